@@ -14,13 +14,15 @@ import (
 )
 
 // States keeps the durable state of grains in the ledger. Before the first load of a slot's grains, its silo claims the
-// slot there: it writes its token into a record of the slot. Each save is a block that has read this record, so it fails
+// slot there: it writes its token into a record of the slot. Each save is in a block that has read this record, so it fails
 // when another silo has claimed the slot.
 type States struct {
 	Blocks *Coordinator
 	Ledger *commit.Ledger // this silo's replica
 	// Applied returns when the replica has applied the log up to a position.
 	Applied func(ctx context.Context, pos uint64) error
+
+	saves batcher
 
 	mu     sync.Mutex
 	claims map[wire.ID]*claim
@@ -179,7 +181,7 @@ func (s *States) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 		if err != nil {
 			return "", err
 		}
-		made, err := s.Blocks.Write(ctx, []commit.Read{slot, {Key: w.Key, Version: known}}, []commit.Write{w})
+		made, err := s.saves.write(ctx, s.Blocks, save{slot, commit.Read{Key: w.Key, Version: known}, w.Value})
 		switch {
 		case errors.Is(err, ErrStale):
 			if known, err = s.now(ctx, by, w.Key, r.Version); err != nil {
@@ -187,7 +189,7 @@ func (s *States) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 			}
 			continue
 		case err != nil:
-			s.saved(c, !errors.As(err, new(*wire.InDoubt)))
+			s.saved(c, !inDoubt(err))
 			return "", err
 		}
 		s.saved(c, true)
@@ -214,15 +216,22 @@ func (s *States) now(ctx context.Context, by state.Owner, key commit.StateKey, k
 	return version, err
 }
 
-// versionText is the version of a value as its grain knows it; versionOf reads it.
-func versionText(v commit.Attempt) string { return fmt.Sprintf("%x.%x.%x", v.ID.Client, v.ID.Seq, v.N) }
+// versionSize is the length of a versionText.
+const versionSize = 8 + 8 + 4
+
+// versionText is the version of a value as its grain knows it; versionOf reads it. It is never stored.
+func versionText(v commit.Attempt) string {
+	b := binary.BigEndian.AppendUint64(make([]byte, 0, versionSize), v.ID.Client)
+	return string(binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(b, v.ID.Seq), v.N))
+}
 
 func versionOf(text string) (v commit.Attempt, ok bool) {
-	if text == "" {
-		return v, true
+	if len(text) != versionSize {
+		return v, text == ""
 	}
-	_, err := fmt.Sscanf(text, "%x.%x.%x", &v.ID.Client, &v.ID.Seq, &v.N)
-	return v, err == nil
+	b := []byte(text)
+	v.ID.Client, v.ID.Seq, v.N = binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint32(b[16:])
+	return v, true
 }
 
 func textOf(version commit.Attempt, value []byte) string {

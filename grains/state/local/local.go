@@ -11,7 +11,6 @@
 package local
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -24,6 +23,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/state"
 )
 
@@ -46,6 +46,15 @@ type Store struct {
 type shard struct {
 	sync.Mutex
 	owners map[slot]uint64
+	recent map[field]string // versions of what was saved lately: the next save need not read the disk
+}
+
+// mostRecent is how many versions a shard remembers.
+const mostRecent = 1024
+
+type field struct {
+	grain  grains.ID
+	number uint32
 }
 
 type slot struct {
@@ -65,7 +74,7 @@ func Open(dir string) (*Store, error) {
 	s := &Store{db: db, seed: maphash.MakeSeed()}
 	_, _ = rand.Read(s.run[:]) // it never fails
 	for i := range s.shards {
-		s.shards[i].owners = map[slot]uint64{}
+		s.shards[i].owners, s.shards[i].recent = map[slot]uint64{}, map[field]string{}
 	}
 	return s, nil
 }
@@ -79,7 +88,7 @@ type quiet struct{ pebble.Logger }
 func (quiet) Infof(string, ...any) {}
 
 // own locks the shard of an owner's slot, whose owner it is if no later one was there.
-func (s *Store) own(by state.Owner, load bool) (unlock func(), err error) {
+func (s *Store) own(by state.Owner, load bool) (*shard, error) {
 	at := slot{by.Grain.Kind(), by.Slot}
 	sh := &s.shards[maphash.Comparable(s.seed, at)%uint64(len(s.shards))]
 	sh.Lock()
@@ -90,12 +99,13 @@ func (s *Store) own(by state.Owner, load bool) (unlock func(), err error) {
 	if load {
 		sh.owners[at] = by.Token
 	}
-	return sh.Unlock, nil
+	return sh, nil
 }
 
 // key is where a field is: the lengths keep names apart that have any bytes.
 func key(by state.Owner, f state.Field) []byte {
-	b := binary.AppendUvarint(nil, uint64(len(by.Grain.Kind())))
+	b := make([]byte, 0, len(by.Grain.Kind())+len(by.Grain.Key())+8)
+	b = binary.AppendUvarint(b, uint64(len(by.Grain.Kind())))
 	b = append(b, by.Grain.Kind()...)
 	b = binary.AppendUvarint(b, uint64(len(by.Grain.Key())))
 	b = append(b, by.Grain.Key()...)
@@ -125,11 +135,11 @@ func (s *Store) Load(_ context.Context, by state.Owner, fields []state.Field) ([
 	if by.Silos > 1 {
 		return nil, ErrNotAlone
 	}
-	unlock, err := s.own(by, true)
+	sh, err := s.own(by, true)
 	if err != nil {
 		return nil, err
 	}
-	defer unlock()
+	defer sh.Unlock()
 	all := make([]state.Record, len(fields))
 	for i, f := range fields {
 		if all[i], err = s.get(key(by, f)); err != nil {
@@ -156,25 +166,33 @@ func (s *Store) Save(_ context.Context, by state.Owner, f state.Field, r state.R
 
 // prepare writes a record, which others see, and does not wait until it is on the disk: saves wait for that together.
 func (s *Store) prepare(by state.Owner, f state.Field, r state.Record, version *string) (*pebble.Batch, error) {
-	unlock, err := s.own(by, false)
+	sh, err := s.own(by, false)
 	if err != nil {
 		return nil, err
 	}
-	defer unlock()
-	at := key(by, f)
-	switch now, err := s.get(at); {
-	case err != nil:
-		return nil, err
-	case now.Version != r.Version:
+	defer sh.Unlock()
+	at, name := key(by, f), field{by.Grain, f.Number}
+	stored, known := sh.recent[name]
+	if !known {
+		now, err := s.get(at)
+		if err != nil {
+			return nil, err
+		}
+		stored = now.Version
+	}
+	if stored != r.Version {
 		return nil, state.ErrChanged
 	}
 	b := s.db.NewBatch()
 	if r.Value == nil {
 		err = b.Delete(at, nil)
 	} else {
-		stored := binary.BigEndian.AppendUint64(bytes.Clone(s.run[:]), s.versions.Add(1))
-		*version = string(stored)
-		err = b.Set(at, append(stored, r.Value...), nil)
+		op := b.SetDeferred(len(at), versionSize+len(r.Value))
+		copy(op.Key, at)
+		copy(op.Value, s.run[:])
+		binary.BigEndian.PutUint64(op.Value[len(s.run):], s.versions.Add(1))
+		copy(op.Value[versionSize:], r.Value)
+		*version, err = string(op.Value[:versionSize]), op.Finish()
 	}
 	if err == nil {
 		err = s.db.ApplyNoSyncWait(b, pebble.Sync)
@@ -182,5 +200,9 @@ func (s *Store) prepare(by state.Owner, f state.Field, r state.Record, version *
 	if err != nil {
 		return nil, fmt.Errorf("local: %w", err)
 	}
+	if !known && len(sh.recent) >= mostRecent {
+		clear(sh.recent)
+	}
+	sh.recent[name] = *version
 	return b, nil
 }
