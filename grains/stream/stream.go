@@ -140,6 +140,8 @@ func newID() string {
 //		last = e.At
 //	}
 //
+// If an event cannot be decoded, the error comes with its position in At: go on after that to skip it.
+//
 // Do not use it in a turn of a grain, which would not end: see [Subscribe].
 func (t Topic[E]) Events(ctx context.Context, after Position) iter.Seq2[Event[E], error] {
 	return func(yield func(Event[E], error) bool) {
@@ -159,7 +161,7 @@ func (t Topic[E]) Events(ctx context.Context, after Position) iter.Seq2[Event[E]
 				made.Value, err = codec.Decode(e.Data)
 			}
 			if err != nil {
-				yield(Event[E]{}, fmt.Errorf("stream %s: %w", t, err))
+				yield(Event[E]{At: made.At}, fmt.Errorf("stream %s: %w", t, err))
 				return
 			}
 			if !yield(made, nil) {

@@ -25,7 +25,8 @@ func (s *Subscription) Stop() { s.end() }
 //	}
 //
 // An event is repeated until on returns nil, or has failed 16 times within about seven minutes. Then the silo logs that,
-// and goes on with the next. To read again what was there before, stop the subscription, and subscribe from an earlier
+// and goes on with the next. It also logs and skips an event that cannot be decoded.
+// To read again what was there before, stop the subscription, and subscribe from an earlier
 // position.
 //
 // The subscription ends with the activation. It does not keep the grain in memory, nor bring it back: see
@@ -47,17 +48,28 @@ func Subscribe[E any](g grains.Implementation, t Topic[E], after Position, on fu
 		for tries := 0; life.Err() == nil; tries++ {
 			for e, err := range t.Events(life, after) {
 				if err != nil {
-					break // what was read is not lost: it goes on behind that
+					if life.Err() == nil {
+						report(g, t.String(), err)
+					}
+					if e.At != 0 { // it cannot be decoded, now or later
+						after, tries = e.At, 0
+					}
+					break
 				}
 				if !inTurns(life, g, t.String(), func(ctx context.Context) error { return on(ctx, e.Value, e.At) }) {
 					return
 				}
 				after, tries = e.At, 0
 			}
-			pause(life, min(time.Second<<min(tries, 5), longestPause))
+			pause(life, pauseAfter(tries))
 		}
 	}()
 	return &Subscription{end}, nil
+}
+
+// report has the silo log an error, as that of a turn of g.
+func report(g grains.Implementation, name string, err error) {
+	_, _ = wire.BeginTimer(g, wire.Ticking{Name: "reading " + name, Do: func(context.Context) error { return err }}) // fails if g is gone
 }
 
 // inTurns calls f in turns of g until it returns nil or has failed too often. It returns false when the activation is over.

@@ -15,6 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/stream"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // seen waits until a grain has received as many events, and returns what it has received.
@@ -151,4 +152,21 @@ func TestStreamsThatCannotBe(t *testing.T) {
 	require.ErrorAs(t, market.Notes.On(c).PublishOnce(t.Context(), strings.Repeat("x", 129), "x"), &invalid)
 	require.ErrorIs(t, stream.Of[string]("unknown").On(c).Publish(t.Context(), "x"), grains.ErrNoSuchKind)
 	require.ErrorIs(t, stream.Of[int]("notes").On(c).Publish(t.Context(), 1), grains.ErrNoSuchKind)
+}
+
+// Programs in other languages can publish anything.
+func TestASubscriptionSkipsWhatCannotBeDecoded(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		events := stream.NewMemory()
+		c := graintest.StartWith(t, graintest.Config{Grains: market.Grains(), Streams: events})
+		log, err := events.Open(wire.EventSite{})
+		require.NoError(t, err)
+		_, err = log.Append(t.Context(), "sales", wire.Event{Key: "ghent", Data: []byte{0xff}})
+		require.NoError(t, err)
+		require.NoError(t, market.Sales.At(c, "ghent").Publish(t.Context(), market.Sale{Item: "good"}))
+		a := market.GetAuditor(c, "ann")
+		require.NoError(t, a.Follow(t.Context(), "ghent", stream.Start))
+		require.Equal(t, []string{"good"}, seen(t, a, 1).Items)
+	})
 }

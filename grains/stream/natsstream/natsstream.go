@@ -26,7 +26,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"log/slog"
 	"strconv"
 	"strings"
@@ -62,6 +61,8 @@ type Config struct {
 const (
 	// pending is how many events wait for their acknowledgement; more wait to be sent.
 	pending = 8192
+	// mostReaders is how many may read one stream at a time. The server's default is 1,000.
+	mostReaders = 100_000
 	// ackTimeout is how long an acknowledgement may take before the event is sent again, under the same name.
 	ackTimeout = 5 * time.Second
 	// duplicates is for how long the server remembers names, and retryWithin for how long an event may be sent again: less,
@@ -139,6 +140,7 @@ func (l *log) ensure(ctx context.Context, stream string) error {
 	subject := l.Prefix + "." + stream + "."
 	wanted := jetstream.StreamConfig{
 		Name: l.name(stream), Subjects: []string{subject + "*"}, Storage: jetstream.FileStorage, Replicas: l.Count(), MaxAge: l.MaxAge, Duplicates: duplicates, AllowDirect: true,
+		MaxConsumers: mostReaders,
 		// Positions grow also where a stream is made anew, after its server was lost: grains drop what they have had by them.
 		FirstSeq: uint64(time.Now().UnixMicro()),
 		SubjectTransform: &jetstream.SubjectTransformConfig{
@@ -218,7 +220,7 @@ func (l *log) publish(ctx context.Context, to string, e wire.Event) (position ui
 		return stored.Sequence, false, nil
 	case err := <-ack.Err():
 		refused := (*jetstream.APIError)(nil)
-		if errors.As(err, &refused) || errors.Is(err, nats.ErrNoResponders) {
+		if errors.As(err, &refused) || errors.Is(err, jetstream.ErrNoStreamResponse) {
 			l.forget(to) // perhaps it was removed
 			return 0, false, err
 		}
@@ -240,62 +242,6 @@ func (l *log) forget(stream string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.made, stream)
-}
-
-// Read implements wire.EventLog.
-func (l *log) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Event, error] {
-	return func(yield func(wire.Event, error) bool) {
-		if err := l.read(ctx, q, func(e wire.Event) bool { return yield(e, nil) }); err != nil && ctx.Err() == nil {
-			yield(wire.Event{}, err)
-		}
-	}
-}
-
-func (l *log) read(ctx context.Context, q wire.EventQuery, yield func(wire.Event) bool) error {
-	if err := l.ensure(ctx, q.Stream); err != nil {
-		return err
-	}
-	subject := l.Prefix + "." + q.Stream + "."
-	config := jetstream.OrderedConsumerConfig{FilterSubjects: []string{subject + "*." + stream.KeyToken(q.Key)}, DeliverPolicy: jetstream.DeliverAllPolicy}
-	if q.Part != 0 {
-		config.FilterSubjects = []string{subject + strconv.Itoa(q.Part-1) + ".*"}
-	}
-	switch q.After {
-	case 0:
-	case wire.NoEvent:
-		config.DeliverPolicy = jetstream.DeliverNewPolicy
-	default:
-		config.DeliverPolicy, config.OptStartSeq = jetstream.DeliverByStartSequencePolicy, q.After+1
-	}
-	consumer, err := l.js.OrderedConsumer(ctx, l.name(q.Stream), config)
-	if err != nil {
-		l.forget(q.Stream)
-		return err
-	}
-	messages, err := consumer.Messages(jetstream.PullMaxMessages(500), jetstream.PullExpiry(10*time.Second), jetstream.PullHeartbeat(2*time.Second))
-	if err != nil {
-		return err
-	}
-	defer messages.Stop()
-	for {
-		m, err := messages.Next(jetstream.NextContext(ctx))
-		if err != nil {
-			return err
-		}
-		about, err := m.Metadata()
-		if err != nil {
-			return err
-		}
-		token := m.Subject()[strings.LastIndexByte(m.Subject(), '.')+1:]
-		key, err := stream.ParseKeyToken(token)
-		if err != nil {
-			l.logger.Error("an event is left out: somebody else has published it on a subject that names no key", slog.String("subject", m.Subject()), slog.Any("error", err))
-			continue
-		}
-		if !yield(wire.Event{Position: about.Sequence.Stream, Key: key, ID: m.Headers().Get(nats.MsgIdHdr), Data: m.Data(), Time: about.Timestamp}) {
-			return nil
-		}
-	}
 }
 
 func pause(ctx context.Context, d time.Duration) {

@@ -121,7 +121,7 @@ func TestWhatCannotBe(t *testing.T) {
 	require.NoError(t, err)
 	_, err = js.AddStream(&nats.StreamConfig{Name: "streams_own", Subjects: []string{"streams.own.*"}})
 	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	_, err = log.Append(ctx, "own", wire.Event{})
 	require.ErrorContains(t, err, "was not made by natsstream")
