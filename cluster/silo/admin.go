@@ -94,6 +94,9 @@ func (s *run) sendAway(from actor.Peer, r *link.AdminRequest) *link.AdminReply {
 	if alone := hostedAlone(table, own); own.State == view.Active && len(alone) > 0 {
 		return refused(link.AdminAlone, "no other active silo hosts %s. Start one first. If those grains may be away, stop this silo like any other process", strings.Join(alone, ", "))
 	}
+	if no := s.keepsEvents(s.id); no != nil {
+		return no
+	}
 	s.log.Info("an operator has this silo leave", "from", from.Addr, "principal", from.Principal)
 	s.order()
 	return &link.AdminReply{Status: link.AdminOK}
@@ -202,6 +205,11 @@ func (s *run) removeStore(ctx context.Context, from actor.Peer, r *link.AdminReq
 		return refused(link.AdminUnknown, "no store %s is a member: it was removed, or never let in", r.Silo)
 	case inView && known.Alive() && !r.Force:
 		return refused(link.AdminLiving, "silo %s is %s: drain it first; if it cannot be reached, wait until the others have found it dead, or force the removal, which cuts its calls off", known.Addr, known.State)
+	}
+	if !r.Force {
+		if no := s.keepsEvents(r.Silo); no != nil {
+			return no
+		}
 	}
 	data, _ := s.group.Members()
 	inLedger, _ := data.Find(string(r.Silo))

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -31,13 +32,13 @@ func (c Config) checkStreams(kinds map[string]wire.Kind) error {
 	return nil
 }
 
-// eventProvider is where events are kept, nil where there are no streams.
+// eventProvider is where events are kept, nil if the silo needs no such place.
 func (s *run) eventProvider() wire.EventProvider {
+	if s.config.Streams != nil { // without streams too: it may keep states
+		return s.config.Streams
+	}
 	for _, k := range s.kinds {
 		if e := k.Events(); e != nil {
-			if s.config.Streams != nil {
-				return s.config.Streams
-			}
 			own := &s.config.Network.events
 			own.once.Do(func() { own.kept = e.Memory() })
 			return own.kept
@@ -100,12 +101,35 @@ func (s *run) addresses() map[string]string {
 	}
 	if t := s.views.Current(); t != nil {
 		for _, m := range t.Members {
-			if all[string(m.ID)] != "" || m.Alive() { // one that was removed is there too for a while, dead
+			if m.Alive() { // a dead one may have been removed, or have moved
 				all[string(m.ID)] = m.Addr
 			}
 		}
 	}
 	return all
+}
+
+// keepsEvents refuses an operator's order that would take away the only copy of the events; nil if it does not.
+func (s *run) keepsEvents(store view.SiloID) *link.AdminReply {
+	if s.config.Streams == nil {
+		return nil
+	}
+	select {
+	case <-s.membership.serving:
+	default:
+		return refused(link.AdminLater, "silo %s is joining its cluster", s.addr)
+	}
+	keeper, ok := s.events.(wire.EventKeeper)
+	if !ok {
+		return nil
+	}
+	switch alone, err := keeper.KeepsAlone(string(store)); {
+	case err != nil:
+		return refused(link.AdminLater, "which silos have the events of streams is not known: %v", err)
+	case alone:
+		return refused(link.AdminAlone, "it has the only copy of the events of streams. Keep it running until they have moved to the other silos. A forced removal gives them up")
+	}
+	return nil
 }
 
 // notes are records in the ledger.

@@ -45,6 +45,12 @@ type EventLog interface {
 	Close(ctx context.Context) error
 }
 
+// EventKeeper is an EventLog that keeps events on the disks of the silos.
+type EventKeeper interface {
+	// KeepsAlone says whether the silo of a store has the only copy of the events.
+	KeepsAlone(store string) (bool, error)
+}
+
 // EventProvider opens the log of a silo. Open does not wait for servers: the methods of the log do.
 type EventProvider interface {
 	Open(at EventSite) (EventLog, error)

@@ -2,6 +2,7 @@ package streams
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -17,10 +18,13 @@ import (
 )
 
 // The tests run this program again, as what they kill: "nats PORT DIR" is a server of NATS, and "silo ADDR DIR JOIN LISTEN" a
-// silo that has one inside.
+// silo that has one inside. "saver PROVIDER ADDR DIR JOIN" is a silo whose grains save their states.
 func TestMain(m *testing.M) {
-	roles := map[string]func([]string) error{"nats": serve, "silo": serveSilo}
+	roles := map[string]func([]string) error{"nats": serve, "silo": serveSilo, "saver": serveSaver}
 	if len(os.Args) < 2 || roles[os.Args[1]] == nil {
+		if err := flag.Set("test.parallel", "6"); err != nil { // they wait for elections most of the time
+			panic(err)
+		}
 		os.Exit(m.Run())
 	}
 	if err := roles[os.Args[1]](os.Args[1:]); err != nil {

@@ -2,6 +2,8 @@ package streams
 
 import (
 	"fmt"
+	"net"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -145,4 +147,26 @@ func TestServersInSilos(t *testing.T) {
 	silos[2].Kill()
 	l.more(t, 100)
 	l.check(t)
+}
+
+// The events cannot move, because another program has the port of the first silo's server.
+func TestTheOnlyCopyOfTheEventsIsNotDrained(t *testing.T) {
+	t.Parallel()
+	first, second := newProcess(t), newProcess(t)
+	at := netip.MustParseAddrPort(first.addr)
+	taken, err := net.Listen("tcp", netip.AddrPortFrom(at.Addr(), at.Port()+2).String())
+	require.NoError(t, err)
+	defer taken.Close()
+	start(t, "", first)
+	c, err := cluster.Connect(t.Context(), cluster.Config{Silos: first.addr, Grains: market.Shared()})
+	require.NoError(t, err)
+	defer c.Close()
+	require.NoError(t, market.Notes.On(c).Publish(t.Context(), "kept"))
+	start(t, first.addr, second)
+	operator, err := cluster.Operate(t.Context(), cluster.Config{Silos: first.addr}, "")
+	require.NoError(t, err)
+	defer operator.Close()
+	err = operator.Drain(t.Context(), first.addr, nil)
+	require.ErrorIs(t, err, cluster.ErrOnlySilo)
+	require.ErrorContains(t, err, "the only copy of the events")
 }

@@ -4,6 +4,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -24,6 +28,26 @@ func streams(of *server.JSInfo) held {
 		}
 	}
 	return all
+}
+
+// whole returns an error if a server has skipped a stream that has events on its disk. NATS only warns of that.
+func whole(up *server.Server) error {
+	all, err := up.Jsz(&server.JSzOptions{Streams: true})
+	if err != nil {
+		return err
+	}
+	opened, dir := streams(all), filepath.Join(up.StoreDir(), server.DEFAULT_GLOBAL_ACCOUNT, "streams")
+	blocks, err := fs.Glob(os.DirFS(dir), "[^.]*/msgs/*.blk") // a dot marks a stream that is being deleted
+	for _, block := range blocks {
+		name, _, _ := strings.Cut(block, "/")
+		if _, ok := opened[name]; ok {
+			continue
+		}
+		if info, err := os.Stat(filepath.Join(dir, block)); err != nil || info.Size() > 0 {
+			return fmt.Errorf("the stream in %s is damaged. Restore that directory from a copy, or remove it to give up its events", filepath.Join(dir, name))
+		}
+	}
+	return err
 }
 
 // arrive waits until each stream of a server is on so many servers of the group. A server says that it has restored a stream

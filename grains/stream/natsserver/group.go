@@ -102,6 +102,12 @@ func (s *node) open() (g group, replace func(group) error, err error) {
 	}, err
 }
 
+// KeepsAlone implements wire.EventKeeper.
+func (s *node) KeepsAlone(store string) (bool, error) {
+	g, _, err := s.open()
+	return g.From == store || slices.Equal(g.Servers, []string{store}), err
+}
+
 func (s *node) wait(d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -116,6 +122,7 @@ type running struct {
 	*server.Server
 	group
 	seen    string // what it was when all was as it should be
+	routes  string // that it was started with
 	checked time.Time
 	joining time.Time // since when this one has led while another joined
 }
@@ -153,7 +160,7 @@ func (s *node) run() {
 		}
 		seen := ""
 		if s.mine != nil {
-			seen = fmt.Sprint(slices.Sorted(maps.Keys(members)), len(s.mine.ActivePeers()), s.mine.JetStreamIsLeader())
+			seen = fmt.Sprint(members, len(s.mine.ActivePeers()), s.mine.JetStreamIsLeader())
 			if seen == s.mine.seen && time.Since(s.mine.checked) < sureEvery {
 				continue
 			}
@@ -185,6 +192,9 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	}
 	gone := s.removed(g.Servers, members)
 	if next, other := g.next(s.at.Store, members, gone); other {
+		if len(gone) > 0 && (len(gone) == len(g.Servers) || slices.Contains(gone, g.From)) {
+			s.at.Logger.Error("the silos that had the events of streams are no members any more: streams begin empty", slog.Any("stores", gone))
+		}
 		return false, replace(next)
 	}
 	if !slices.Contains(g.Servers, s.at.Store) {
@@ -203,6 +213,9 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	if len(g.Servers) > 1 && !s.led() {
 		if len(gone) == len(g.Servers)-1 {
 			return false, s.lead()
+		}
+		if fmt.Sprint(s.routes(g.Servers)) != s.mine.routes { // silos have moved since it started
+			s.stop()
 		}
 		s.say("the servers of %d silos have no leader yet. If this lasts, start those that are away, or remove those that are gone for good", len(g.Servers))
 		return false, nil
@@ -255,11 +268,12 @@ func (s *node) start(g group) (err error) {
 		}
 	}
 	s.admit(o)
+	routes := fmt.Sprint(o.Routes)
 	up, err := s.launch(o)
 	if err != nil {
 		return err
 	}
-	s.mine = &running{Server: up}
+	s.mine = &running{Server: up, routes: routes}
 	return nil
 }
 
@@ -274,6 +288,15 @@ func (s *node) launch(o *server.Options) (*server.Server, error) {
 	if why := said.fatal.Load(); why != nil {
 		up.Shutdown()
 		return nil, fmt.Errorf("the server of NATS does not start: %v", why)
+	}
+	if len(o.Routes) > 0 { // it gets from the others what it lacks
+		return up, nil
+	}
+	if err := whole(up); err != nil {
+		up.Shutdown()
+		s.say("%v", err)
+		s.wait(patience) // only an operator can help
+		return nil, err
 	}
 	return up, nil
 }

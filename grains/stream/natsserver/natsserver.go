@@ -3,7 +3,7 @@
 //	silo.Run(ctx, silo.Config{Streams: natsserver.New(natsserver.Config{}), Grains: …, Listen: …, DataDir: …, Join: …})
 //
 // Give it to all silos of a cluster. An event is on disk when Publish returns: with one silo there, with two on both, and
-// from three on, on two of three at least.
+// from three on, on two of three at least. The servers can keep the durable state of grains too: see [Server.States].
 //
 // # Ports
 //
@@ -51,13 +51,19 @@ type Config struct {
 }
 
 // New returns a Config.Streams.
-func New(c Config) grains.EventProvider { return provider{c} }
+func New(c Config) *Server { return &Server{config: c} }
 
-type provider struct{ Config }
+// Server runs a server of NATS in the silo that has it as its Config.Streams.
+type Server struct {
+	config Config
+	newest atomic.Pointer[node] // a silo opens another one when it joins again
+}
 
-// Open implements wire.EventProvider.
-func (p provider) Open(at wire.EventSite) (wire.EventLog, error) {
-	s := &node{Config: p.Config, at: at, dir: at.Dir, password: rand.Text(), opened: make(chan struct{}), gone: map[string]time.Time{}}
+var _ grains.EventProvider = (*Server)(nil)
+
+// Open is for silos. It implements wire.EventProvider.
+func (p *Server) Open(at wire.EventSite) (wire.EventLog, error) {
+	s := &node{Config: p.config, at: at, dir: at.Dir, password: rand.Text(), opened: make(chan struct{}), gone: map[string]time.Time{}}
 	if err := s.check(); err != nil {
 		return nil, err
 	}
@@ -71,6 +77,7 @@ func (p provider) Open(at wire.EventSite) (wire.EventLog, error) {
 	s.life, s.end = context.WithCancel(context.Background())
 	s.say("the silo does not know the cluster yet")
 	s.running.Go(s.run)
+	p.newest.Store(s)
 	return s, nil
 }
 
@@ -94,6 +101,7 @@ type node struct {
 	mu      sync.Mutex
 	opened  chan struct{} // closed while there is one that serves
 	events  wire.EventLog // in it; nil before the first
+	bucket  bucket
 }
 
 // say notes why nothing can be published, nothing if it can.
@@ -208,6 +216,7 @@ func (s *node) Close(ctx context.Context) error {
 	if s.events != nil {
 		err = s.events.Close(ctx)
 	}
+	s.bucket.close()
 	s.stop()
 	return errors.Join(err, s.clear())
 }

@@ -355,3 +355,23 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		s.failsWith(t, time.Second, says)
 	}
 }
+
+// A stream that its only server cannot open is neither served as empty nor left behind by a move.
+func TestADamagedStreamIsRefused(t *testing.T) {
+	t.Parallel()
+	c := newCluster()
+	a := c.join(t, "a")
+	c.start(t, a)
+	a.publish(t, "one")
+	a.stop(t)
+	sum := filepath.Join(a.dir, "1", "jetstream", "$G", "streams", "streams_s", "meta.sum")
+	right, err := os.ReadFile(sum)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(sum, []byte("wrong"), 0o600))
+	c.start(t, a)
+	a.failsWith(t, 100*time.Millisecond, "streams_s is damaged")
+	a.stop(t)
+	require.NoError(t, os.WriteFile(sum, right, 0o600))
+	c.start(t, a)
+	a.reads(t, "one")
+}

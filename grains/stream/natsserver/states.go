@@ -1,0 +1,110 @@
+package natsserver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/martinelli-go/martinelli/grains/state"
+	"github.com/martinelli-go/martinelli/grains/state/natskv"
+)
+
+// States returns a Config.States that keeps the durable state of grains in the key-value bucket "grains" of the silos'
+// own servers. A save is as durable as an event. Make one Server for each silo, and give it to the silo twice:
+//
+//	server := natsserver.New(natsserver.Config{})
+//	silo.Run(ctx, silo.Config{Streams: server, States: server.States(), …})
+func (p *Server) States() state.Provider { return states{p} }
+
+const bucketName = "grains"
+
+var errNoServer = errors.New("natsserver: the server of Config.States does not run: set Config.Streams to the same natsserver.Server")
+
+type states struct{ *Server }
+
+// Load implements state.Provider.
+func (p states) Load(ctx context.Context, by state.Owner, fields []state.Field) ([]state.Record, error) {
+	kv, err := p.provider(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return kv.Load(ctx, by, fields)
+}
+
+// Save implements state.Provider.
+func (p states) Save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
+	kv, err := p.provider(ctx)
+	if err != nil {
+		return "", err
+	}
+	return kv.Save(ctx, by, f, r)
+}
+
+// provider waits until the silo's server serves.
+func (p states) provider(ctx context.Context) (state.Provider, error) {
+	s := p.newest.Load()
+	if s == nil {
+		return nil, errNoServer
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*answerWithin)
+	defer cancel()
+	if _, err := s.log(ctx); err != nil {
+		return nil, err
+	}
+	kv, err := s.bucket.open(ctx, s)
+	if err != nil {
+		return nil, s.explain(fmt.Errorf("natsserver: open the bucket %q: %w", bucketName, err))
+	}
+	return kv, nil
+}
+
+// bucket is a silo's connection to the bucket. It is made at the first use, and follows the silo from server to server.
+type bucket struct {
+	mu       sync.Mutex // is not held while a server is asked
+	conn     *nats.Conn
+	provider state.Provider
+}
+
+func (b *bucket) open(ctx context.Context, s *node) (state.Provider, error) {
+	provider, conn, err := b.connect(s)
+	if provider != nil || err != nil {
+		return provider, err
+	}
+	js, err := jetstream.New(conn)
+	if err != nil {
+		return nil, err
+	}
+	kv, err := js.KeyValue(ctx, bucketName)
+	if errors.Is(err, jetstream.ErrBucketNotFound) {
+		kv, err = js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: bucketName, Replicas: s.copies()})
+	}
+	if err != nil {
+		return nil, err
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.provider = natskv.New(kv)
+	return b.provider, nil
+}
+
+// connect returns the connection, and the provider if there is one already.
+func (b *bucket) connect(s *node) (_ state.Provider, _ *nats.Conn, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if err = s.life.Err(); err == nil && b.conn == nil {
+		b.conn, err = nats.Connect("", append(s.connection(s), nats.MaxReconnects(-1), nats.ReconnectWait(lookEvery))...)
+	}
+	return b.provider, b.conn, err
+}
+
+func (b *bucket) close() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.conn != nil {
+		b.conn.Close()
+	}
+}
