@@ -1,6 +1,7 @@
 package actor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ type Network struct {
 	tamper func(from, to string, s Service) (drop bool, delay time.Duration)
 	lines  map[lane]*line
 	owners map[string]string
+	paused map[string]chan struct{} // closed by Resume
 }
 
 // direction is from one address to another.
@@ -108,6 +110,35 @@ func (w *Network) Drop(from, to string, drop bool) {
 // Delay holds each message from one address to another for d, in order.
 func (w *Network) Delay(from, to string, d time.Duration) {
 	w.setRule(from, to, func(r *rule) { r.delay = d })
+}
+
+// Pause holds all messages from and to an address, in order, until Resume.
+func (w *Network) Pause(addr string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.paused == nil {
+		w.paused = map[string]chan struct{}{}
+	}
+	if w.paused[addr] == nil {
+		w.paused[addr] = make(chan struct{})
+	}
+}
+
+// Resume undoes Pause.
+func (w *Network) Resume(addr string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if resumed := w.paused[addr]; resumed != nil {
+		close(resumed)
+		delete(w.paused, addr)
+	}
+}
+
+// held returns what the messages of a direction wait for; nil if neither end is paused.
+func (w *Network) held(d direction) <-chan struct{} {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	return cmp.Or(w.paused[d.from], w.paused[d.to])
 }
 
 func (w *Network) setRule(from, to string, set func(*rule)) {
@@ -239,7 +270,7 @@ func (m *memory) send(o outgoing) error {
 		return nil
 	}
 	ch := o.channel()
-	w.line(lane{l, ch}).push(w, lane{l, ch}, delayed{time.Now().Add(r.delay), m.node, encoded}, r.delay > 0)
+	w.line(lane{l, ch}).push(w, lane{l, ch}, delayed{time.Now().Add(r.delay), m.node, encoded}, r.delay > 0 || w.held(l) != nil)
 	if o.call != nil && w.node(l.to) != target {
 		// It left between our look and our push, perhaps before this call
 		// could be seen to have begun.
@@ -302,6 +333,9 @@ func (q *line) run(w *Network, l lane) {
 		q.mu.Unlock()
 		if wait := time.Until(next.due); wait > 0 {
 			time.Sleep(wait)
+		}
+		for resumed := w.held(l.direction); resumed != nil; resumed = w.held(l.direction) {
+			<-resumed
 		}
 		w.deliver(l, next)
 	}

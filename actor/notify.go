@@ -82,12 +82,21 @@ func (b *inboxes) init(n *Node) {
 
 // root is where the actors are started.
 func (b *inboxes) root() *protoactor.RootContext {
-	b.start.Do(func() {
-		b.system = protoactor.NewActorSystem(func(c *protoactor.Config) {
-			c.LoggerFactory = func(*protoactor.ActorSystem) *slog.Logger { return slog.New(demoted{b.node.cfg.Logger.Handler()}) }
-		})
-	})
+	if b.node.cfg.Network != nil {
+		return systemInMemory().Root
+	}
+	b.start.Do(func() { b.system = newSystem(demoted{b.node.cfg.Logger.Handler()}) })
 	return b.system.Root
+}
+
+// systemInMemory serves all nodes in memory. Tests start thousands of them, and a system takes milliseconds to make. It has
+// no goroutine, and each node stops its own actors.
+var systemInMemory = sync.OnceValue(func() *protoactor.ActorSystem { return newSystem(slog.DiscardHandler) })
+
+func newSystem(log slog.Handler) *protoactor.ActorSystem {
+	return protoactor.NewActorSystem(func(c *protoactor.Config) {
+		c.LoggerFactory = func(*protoactor.ActorSystem) *slog.Logger { return slog.New(log) }
+	})
 }
 
 // dispatcher runs an inbox while it has messages, each time on a goroutine of its own.

@@ -12,10 +12,11 @@ import (
 //
 // What is cut is refused at once, and what was open is closed, as by a reset.
 type Network struct {
-	mu    sync.Mutex
-	nodes map[endpoint]*memoryListener
-	cuts  map[[2]string]bool
-	links map[*link]struct{}
+	mu     sync.Mutex
+	nodes  map[endpoint]*memoryListener
+	cuts   map[[2]string]bool
+	links  map[*link]struct{}
+	paused map[string]bool
 }
 
 // endpoint is a group at an address.
@@ -60,6 +61,24 @@ func (n *Network) Heal(addr string) {
 			delete(n.cuts, p)
 		}
 	}
+}
+
+// Pause makes an address unreachable until Resume, apart from all cuts.
+func (n *Network) Pause(addr string) {
+	n.mu.Lock()
+	if n.paused == nil {
+		n.paused = map[string]bool{}
+	}
+	n.paused[addr] = true
+	n.mu.Unlock()
+	n.sever(func(l *link) bool { return l.from == addr || l.to == addr })
+}
+
+// Resume undoes Pause.
+func (n *Network) Resume(addr string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.paused, addr)
 }
 
 // Kill makes an address vanish with its connections, as the death of its
@@ -132,7 +151,7 @@ func (n *Network) listen(addr string, group byte) (net.Listener, error) {
 func (n *Network) dial(from, to string, group byte) (net.Conn, error) {
 	n.mu.Lock()
 	l := n.nodes[endpoint{to, group}]
-	reachable := l != nil && n.nodes[endpoint{from, group}] != nil && !n.cuts[pair(from, to)]
+	reachable := l != nil && n.nodes[endpoint{from, group}] != nil && !n.cuts[pair(from, to)] && !n.paused[from] && !n.paused[to]
 	if !reachable {
 		n.mu.Unlock()
 		return nil, fmt.Errorf("%s from %s: %w", to, from, errUnreachable)

@@ -24,9 +24,15 @@ const (
 	Cuts
 	// Delays: messages between two silos take up to half a second for a while.
 	Delays
+	// Pauses: a silo stands still for a while, and its messages arrive late.
+	Pauses
+	// Partitions: a silo reaches no other silo for a while.
+	Partitions
+	// Drops: messages from one silo to another are lost for a while, in one direction.
+	Drops
 
 	// AllFaults are all of them.
-	AllFaults = Kills | Cuts | Delays
+	AllFaults = Kills | Cuts | Delays | Pauses | Partitions | Drops
 )
 
 // Explore runs a program on one new cluster after the other, lets other faults happen to each, and fails the test at the
@@ -66,7 +72,7 @@ func Explore(t *testing.T, config Config, seeds int, faults Fault, program func(
 	}
 	e := exploration{config, faults, program, invariant}
 	if f := e.search(t, tries); f != nil {
-		t.Fatalf("with seed %d: %v\n%s\nTo try it again: GRAINTEST_SEED=%[1]d go test -run '^%s$'", f.seed, f.err, strings.Join(f.history, "\n"), t.Name())
+		t.Fatalf("with seed %d: %v\n%s\nTo try it again: GRAINTEST_SEED=%[1]d go test -run '^%[4]s$'", f.seed, f.err, strings.Join(f.history, "\n"), t.Name())
 	}
 }
 
@@ -112,6 +118,7 @@ func (e exploration) try(t *testing.T, seed uint64) *finding {
 		e.program(ctx, c, rand.New(rand.NewPCG(seed, 2)))
 	}()
 	late := ctx.Err()
+	c.Settle()
 	if err := e.invariant(t.Context(), c); err != nil {
 		return &finding{seed, errors.Join(err, late), d.history}
 	}
@@ -156,8 +163,7 @@ func (d *disturbance) run(stop <-chan struct{}) {
 	for over := pause(time.Second); !over; over = pause(3 * time.Second) {
 		i := d.r.IntN(len(d.silos))
 		j := (i + 1 + d.r.IntN(len(d.silos)-1)) % len(d.silos)
-		a, b := d.silos[i].config.Advertise, d.silos[j].config.Advertise
-		var end func()
+		end := func() { d.note("the fault ends"); d.Heal() }
 		switch all[d.r.IntN(len(all))] {
 		case Kills:
 			d.note("silo %d dies", i)
@@ -165,16 +171,20 @@ func (d *disturbance) run(stop <-chan struct{}) {
 			end = func() { d.note("silo %d starts again", i); d.Restart(i) }
 		case Cuts:
 			d.note("silos %d and %d lose each other", i, j)
-			d.network.Cut(a, b)
-			end = func() { d.note("silos %d and %d find each other", i, j); d.network.Heal(a, b) }
+			d.network.Cut(d.addr(i), d.addr(j))
 		case Delays:
 			delay := time.Duration(d.r.Int64N(int64(500 * time.Millisecond)))
 			d.note("messages from silo %d to silo %d take %v", i, j, delay.Round(time.Millisecond))
-			d.network.Messages.Delay(a, b, delay)
-			end = func() {
-				d.note("messages from silo %d to silo %d take no time", i, j)
-				d.network.Messages.Delay(a, b, 0)
-			}
+			d.Delay(i, j, delay)
+		case Pauses:
+			d.note("silo %d stands still", i)
+			d.Pause(i)
+		case Partitions:
+			d.note("silo %d loses all others", i)
+			d.Partition(i)
+		case Drops:
+			d.note("messages from silo %d to silo %d are lost", i, j)
+			d.Drop(i, j)
 		}
 		pause(5 * time.Second)
 		end()

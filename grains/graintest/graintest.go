@@ -14,6 +14,8 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"slices"
 	"strconv"
@@ -28,6 +30,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/state"
 )
 
 // Cluster is a cluster in memory. It is also a client of that cluster, and so a grains.Caller. It is stopped when the
@@ -71,6 +74,7 @@ type Config struct {
 	IdleAfter, ReaderPause              time.Duration
 	Authorize                           func(ctx context.Context, c grains.Call) error
 	Streams                             grains.EventProvider
+	States                              state.Provider
 }
 
 // StartWith is Start for clusters that need more settings.
@@ -92,7 +96,7 @@ func StartWith(t testing.TB, config Config) *Cluster {
 			Network: c.network, Memory: silo.NewMemory(), Logger: c.logger,
 			Incoming: config.Incoming, Outgoing: config.Outgoing,
 			MaxMessage: config.MaxMessage, Queue: config.Queue, Calls: config.Calls, CallBytes: config.CallBytes,
-			IdleAfter: config.IdleAfter, ReaderPause: config.ReaderPause, Authorize: config.Authorize, Streams: config.Streams,
+			IdleAfter: config.IdleAfter, ReaderPause: config.ReaderPause, Authorize: config.Authorize, Streams: config.Streams, States: config.States,
 		}})
 	}
 	t.Cleanup(c.stop)
@@ -135,6 +139,28 @@ func (c *Cluster) await(up int) {
 	require.Eventually(c.t, func() bool { return c.active() == up && c.View().Settled() }, timeout, 10*time.Millisecond, "waiting for %d silos to share the slots", up)
 }
 
+// Settle waits until all silos that are up serve, all others have been removed, and no grain moves. It requires a
+// majority, and a network without faults.
+func (c *Cluster) Settle() {
+	c.t.Helper()
+	require.Eventually(c.t, c.settled, 2*timeout, 50*time.Millisecond, "waiting for the silos that are up to share the slots")
+}
+
+func (c *Cluster) settled() bool {
+	up := 0
+	for _, m := range c.silos {
+		if m.silo == nil {
+			continue
+		}
+		up++
+		answer := httptest.NewRecorder()
+		if m.silo.Handler().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/readyz", nil)); answer.Code != http.StatusOK {
+			return false
+		}
+	}
+	return c.active() == up && c.View().Settled()
+}
+
 func (c *Cluster) active() (n int) {
 	for _, m := range c.View().Members {
 		if m.State == view.Active {
@@ -158,6 +184,17 @@ func (c *Cluster) Kill(i int) {
 	cancel()
 	_ = m.silo.Stop(dead) // it cannot say anything to anybody, and nobody waits for it
 	m.silo = nil
+	c.Resume(i)
+}
+
+// Stop stops the i-th silo as a planned shutdown does: its grains move to the others first. See silo.Silo.Stop.
+func (c *Cluster) Stop(ctx context.Context, i int) error {
+	m := c.silos[i]
+	if m.silo == nil {
+		return fmt.Errorf("silo %d is down already", i)
+	}
+	defer func() { m.silo = nil }()
+	return m.silo.Stop(ctx)
 }
 
 func (c *Cluster) halt(m *member) {
@@ -179,6 +216,7 @@ func (c *Cluster) Restart(i int) {
 }
 
 func (c *Cluster) stop() {
+	c.Heal()
 	if c.Client != nil {
 		if err := c.Client.Close(); err != nil {
 			c.t.Errorf("closing the client: %v", err)

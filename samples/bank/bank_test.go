@@ -1,7 +1,9 @@
 package bank_test
 
 import (
+	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -17,40 +19,68 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// However many pay each other, while silos die, no money appears or disappears.
+var seeds = flag.Int("seeds", 10, "how many fault schedules TestMoneyStays tries")
+
+// However many pay each other, and whatever happens to the silos, no money appears or disappears.
 func TestMoneyStays(t *testing.T) {
 	t.Parallel()
-	c := graintest.Start(t, 3, bank.Grains())
 	const accounts, each = 10, 100_00
 	name := func(i int) string { return fmt.Sprint("account-", i) }
-	for i := range accounts {
-		require.NoError(t, bank.GetAccount(c, name(i)).Deposit(t.Context(), each))
+	pay := func(ctx context.Context, c *graintest.Cluster, r *rand.Rand) {
+		for range 30 {
+			err := bank.GetAccount(c, name(r.IntN(accounts))).Pay(ctx, name(r.IntN(accounts)), bank.Cents(1+r.Int64N(each)))
+			_, unknown := txn.IDOf(err)
+			switch {
+			case err == nil, errors.Is(err, bank.ErrBalance), errors.Is(err, bank.ErrSelf), errors.Is(err, txn.ErrAborted),
+				errors.Is(err, grains.ErrNotExecuted), errors.Is(err, grains.ErrUnknown), unknown:
+			default:
+				t.Errorf("an error of no known type: %v", err)
+			}
+			time.Sleep(200 * time.Millisecond) // simulated: faults need time to happen
+		}
 	}
-	var payers sync.WaitGroup
-	for range 8 {
-		payers.Go(func() {
-			for range 50 {
-				from, to := rand.IntN(accounts), rand.IntN(accounts)
-				err := bank.GetAccount(c, name(from)).Pay(t.Context(), name(to), bank.Cents(1+rand.Int64N(each)))
-				switch {
-				case err == nil, errors.Is(err, bank.ErrBalance), errors.Is(err, bank.ErrSelf), errors.Is(err, txn.ErrAborted),
-					errors.Is(err, grains.ErrNotExecuted), errors.Is(err, grains.ErrUnknown):
-				default:
-					t.Errorf("%v", err)
+	program := func(ctx context.Context, c *graintest.Cluster, r *rand.Rand) {
+		open := func(ctx context.Context) error { // may be repeated
+			for i := range accounts {
+				s, err := bank.GetAccount(c, name(i)).Statement(ctx)
+				if err == nil && len(s.Last) == 0 {
+					err = bank.GetAccount(c, name(i)).Deposit(ctx, each)
+				}
+				if err != nil {
+					return err
 				}
 			}
+			return nil
+		}
+		for txn.Atomic(ctx, c, open) != nil && ctx.Err() == nil {
+			time.Sleep(time.Second)
+		}
+		var payers sync.WaitGroup
+		for range 4 {
+			r := rand.New(rand.NewPCG(r.Uint64(), 0))
+			payers.Go(func() { pay(ctx, c, r) })
+		}
+		payers.Wait()
+	}
+	invariant := func(ctx context.Context, c *graintest.Cluster) error {
+		sum, err := txn.AtomicValue(ctx, c, func(ctx context.Context) (sum bank.Cents, _ error) {
+			for i := range accounts {
+				s, err := bank.GetAccount(c, name(i)).Statement(ctx)
+				if err != nil {
+					return 0, err
+				}
+				if sum += s.Balance; s.Balance < 0 {
+					return 0, fmt.Errorf("%s is overdrawn", name(i))
+				}
+			}
+			return sum, nil
 		})
+		if err == nil && sum != accounts*each {
+			err = fmt.Errorf("the bank has %d cents instead of %d", sum, accounts*each)
+		}
+		return err
 	}
-	c.Kill(0)
-	payers.Wait()
-	var sum bank.Cents
-	for i := range accounts {
-		s, err := bank.GetAccount(c, name(i)).Statement(t.Context())
-		require.NoError(t, err)
-		require.GreaterOrEqual(t, s.Balance, bank.Cents(0))
-		sum += s.Balance
-	}
-	require.EqualValues(t, accounts*each, sum)
+	graintest.Explore(t, graintest.Config{Silos: 3, Grains: bank.Grains()}, *seeds, graintest.AllFaults, program, invariant)
 }
 
 func TestAStandingOrderPaysEachTickOnce(t *testing.T) {

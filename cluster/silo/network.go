@@ -1,0 +1,64 @@
+package silo
+
+import (
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+)
+
+// Network connects silos and clients of one process in memory.
+type Network struct {
+	Messages *actor.Network
+	log      *consensus.Network
+	events   memoryOfEvents
+}
+
+// NewNetwork returns a network without nodes.
+func NewNetwork() *Network {
+	return &Network{Messages: &actor.Network{}, log: &consensus.Network{}}
+}
+
+// Kill cuts off the silo at addr for good, as the death of its process would: it answers nothing, and
+// nothing that it does reaches anybody. Start another at the same address to bring it back.
+func (n *Network) Kill(addr string) {
+	n.Messages.Kill(addr)
+	if at, err := logAddr(addr); err == nil {
+		n.log.Kill(at)
+	}
+}
+
+// Cut severs everything between two silos, until Heal.
+func (n *Network) Cut(a, b string) {
+	n.Messages.Cut(a, b)
+	n.logs(a, b, n.log.Cut)
+}
+
+// Heal undoes Cut.
+func (n *Network) Heal(a, b string) {
+	n.Messages.Heal(a, b)
+	n.logs(a, b, n.log.Mend)
+}
+
+func (n *Network) logs(a, b string, do func(a, b string)) {
+	at, err := logAddr(a)
+	to, err2 := logAddr(b)
+	if err == nil && err2 == nil {
+		do(at, to)
+	}
+}
+
+// Pause makes the silo at addr look to all others as if its process stood still, until Resume. Messages from it and to
+// it wait, and it takes no part in the cluster's logs.
+func (n *Network) Pause(addr string) {
+	n.Messages.Pause(addr)
+	if at, err := logAddr(addr); err == nil {
+		n.log.Pause(at)
+	}
+}
+
+// Resume undoes Pause: the messages that waited arrive.
+func (n *Network) Resume(addr string) {
+	n.Messages.Resume(addr)
+	if at, err := logAddr(addr); err == nil {
+		n.log.Resume(at)
+	}
+}

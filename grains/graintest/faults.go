@@ -1,0 +1,47 @@
+package graintest
+
+import (
+	"slices"
+	"time"
+)
+
+func (c *Cluster) addr(i int) string { return c.silos[i].config.Advertise }
+
+// Pause makes the i-th silo look to all others as if its process stood still, until Resume or Heal. Messages from it and
+// to it wait, and then arrive late. It loses its lease after 2.5 seconds, and its grains move. Its own goroutines go on.
+func (c *Cluster) Pause(i int) { c.network.Pause(c.addr(i)) }
+
+// Resume undoes Pause. A silo that the others have removed meanwhile joins again.
+func (c *Cluster) Resume(i int) { c.network.Resume(c.addr(i)) }
+
+// Partition cuts these silos off from all other silos, until Heal. The client reaches both sides: use [Cluster.Silo] to
+// call from one side.
+func (c *Cluster) Partition(side ...int) {
+	for _, i := range side {
+		for j := range c.silos {
+			if !slices.Contains(side, j) {
+				c.network.Cut(c.addr(i), c.addr(j))
+			}
+		}
+	}
+}
+
+// Drop loses all messages from one silo to another, until Heal. The other direction and the cluster's logs go on.
+func (c *Cluster) Drop(from, to int) { c.network.Messages.Drop(c.addr(from), c.addr(to), true) }
+
+// Delay holds each message from one silo to another for d, until Heal. The cluster's logs are not delayed.
+func (c *Cluster) Delay(from, to int, d time.Duration) {
+	c.network.Messages.Delay(c.addr(from), c.addr(to), d)
+}
+
+// Heal undoes every Pause, Partition, Drop and Delay. It does not wait for the silos: [Cluster.Settle] does.
+func (c *Cluster) Heal() {
+	for i := range c.silos {
+		c.Resume(i)
+		for j := range c.silos {
+			c.network.Heal(c.addr(i), c.addr(j))
+			c.network.Messages.Drop(c.addr(i), c.addr(j), false)
+			c.Delay(i, j, 0)
+		}
+	}
+}

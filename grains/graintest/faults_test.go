@@ -1,0 +1,73 @@
+package graintest
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/graintest/purse"
+)
+
+// keyAt returns the key of a purse on the i-th silo.
+func (c *Cluster) keyAt(i int) int64 {
+	for key := int64(0); ; key++ {
+		if at, _ := c.View().Owner(purse.GetPurse(c, key).GrainID()); at.Addr == c.addr(i) {
+			return key
+		}
+	}
+}
+
+func TestFaults(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]func(t *testing.T, c *Cluster, add func(from int) error){
+		"the messages of a paused silo wait": func(t *testing.T, c *Cluster, add func(int) error) {
+			began := time.Now()
+			c.Pause(0)
+			time.AfterFunc(300*time.Millisecond, func() { c.Resume(0) })
+			require.NoError(t, add(1))
+			require.GreaterOrEqual(t, time.Since(began), 300*time.Millisecond)
+		},
+		"the grains of a paused silo move": func(t *testing.T, c *Cluster, add func(int) error) {
+			c.Pause(0)
+			time.Sleep(10 * time.Second)
+			require.NoError(t, add(1))
+		},
+		"only the majority of a partition serves": func(t *testing.T, c *Cluster, add func(int) error) {
+			c.Partition(0)
+			time.Sleep(10 * time.Second)
+			require.ErrorIs(t, add(0), grains.ErrNoLease)
+			require.NoError(t, add(1))
+		},
+		"a dropped reply leaves the outcome unknown": func(t *testing.T, c *Cluster, add func(int) error) {
+			c.Drop(0, 1)
+			require.ErrorIs(t, add(1), grains.ErrUnknown)
+		},
+		"a delayed call arrives late": func(t *testing.T, c *Cluster, add func(int) error) {
+			began := time.Now()
+			c.Delay(1, 0, 100*time.Millisecond)
+			require.NoError(t, add(1))
+			require.GreaterOrEqual(t, time.Since(began), 100*time.Millisecond)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := Start(t, 3, purse.Grains())
+				key := c.keyAt(0)
+				add := func(from int) error {
+					ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+					defer cancel()
+					return purse.GetPurse(c.Silo(from), key).Change(ctx, 1)
+				}
+				require.NoError(t, add(1))
+				test(t, c, add)
+				c.Heal()
+				c.Settle()
+				require.NoError(t, add(0))
+			})
+		})
+	}
+}
