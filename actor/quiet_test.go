@@ -35,9 +35,14 @@ func TestQuietConnectionsEnd(t *testing.T) {
 			require.NoError(t, err)
 		}
 	}
+	useAll := func() { // on a busy machine the first connection may end before the last is made
+		for tries := 0; len(from(silo, client.Addr())) < int(channels); tries++ {
+			require.Less(t, tries, 10)
+			use(client)
+		}
+	}
 	use(other)
-	use(client)
-	require.Len(t, from(silo, client.Addr()), int(channels))
+	useAll()
 	gone := make(chan string, 16) // more than there are connections
 	silo.OnPeerGone(func(addr string) { gone <- addr })
 	result := make(chan error, 1)
@@ -53,8 +58,7 @@ func TestQuietConnectionsEnd(t *testing.T) {
 	require.Len(t, from(other, silo.Addr()), int(channels))
 	require.Empty(t, result)
 	require.Empty(t, gone, "nobody was lost")
-	use(client)
-	require.Len(t, from(silo, client.Addr()), int(channels))
+	useAll()
 }
 
 // What a node asks another while that one ends a connection is answered over the next.

@@ -203,6 +203,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 		var reached *LimitReached
 		require.ErrorAs(t, err, &reached)
 		require.Equal(t, 2, reached.Limit)
+		require.ErrorContains(t, err, "Config.Connections")
 		require.ErrorIs(t, err, ErrNotExecuted)
 	}
 	require.NoError(t, first.far.Close())

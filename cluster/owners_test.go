@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -46,6 +47,10 @@ func (f *fleet) lose(ctx context.Context, client string, call func(context.Conte
 // Others who know its id neither learn its reply nor end it.
 func TestIDsBelongToTheirPrincipal(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, idsBelongToTheirPrincipal)
+}
+
+func idsBelongToTheirPrincipal(t *testing.T) {
 	ctx := within(t, 60*time.Second)
 	f := newFleet(t)
 	f.start(ctx, "", "a:1")

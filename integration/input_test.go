@@ -21,6 +21,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/integration/bank"
+	sample "github.com/martinelli-go/martinelli/samples/bank"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -186,4 +187,11 @@ func TestAfterTheEnd(t *testing.T) {
 		require.ErrorIs(t, txn.Atomic(ctx, at, func(context.Context) error { return nil }), txn.ErrAborted)
 		require.Less(t, time.Since(began), time.Second)
 	}
+}
+
+func TestKindsOfOneNameShowBothPackages(t *testing.T) {
+	t.Parallel()
+	_, err := silo.Start(t.Context(), silo.Config{Grains: append(bank.Grains(), sample.Grains()...)})
+	require.ErrorContains(t, err, "in "+module+"integration/bank and in "+module+"samples/bank")
+	require.ErrorContains(t, err, "//grain:kind")
 }

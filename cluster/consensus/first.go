@@ -20,7 +20,8 @@ func (g *Group) callFirst() {
 	}
 	first := founders[0]
 	began := time.Now()
-	for time.Since(began) < g.cfg.Heartbeat && g.knownLeader() == (Server{}) {
+	leaderless := func() bool { return time.Since(began) < g.cfg.Heartbeat && g.knownLeader() == (Server{}) }
+	for leaderless() {
 		there, up := false, 1
 		for _, f := range founders {
 			if f.ID != g.cfg.Self.ID && g.reaches(f.Addr) {
@@ -29,7 +30,7 @@ func (g *Group) callFirst() {
 			}
 		}
 		enough := up == len(founders) || up > len(founders)/2 && time.Since(began) > g.cfg.Heartbeat/4 // who is late hears of the leader late
-		if there && enough {
+		if there && enough && leaderless() {                                                           // dialling may have taken long
 			call := raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
 			if err := g.net.TimeoutNow(raft.ServerID(first.ID), raft.ServerAddress(first.Addr), &call, &raft.TimeoutNowResponse{}); err != nil {
 				g.log.Debug("calling the first founder to stand for election", "founder", first.Addr, "error", err)

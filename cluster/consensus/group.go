@@ -99,6 +99,8 @@ type Config struct {
 	// wrapLog lets tests make the log's storage fail or wait.
 	wrapLog func(raft.LogStore) raft.LogStore
 	off     switches
+	// uncalled lets tests keep a new group without a leader: see callFirst.
+	uncalled bool
 }
 
 const snapshotAfter = 16 << 20
@@ -326,7 +328,7 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 	go g.takeSnapshots()
 	go g.watch(leading, seen)
 	go g.inquire()
-	if end.index == 1 && !restored { // the founders, and nothing else
+	if end.index == 1 && !restored && !cfg.uncalled { // the founders, and nothing else
 		g.tasks.Add(1)
 		go g.callFirst()
 	}

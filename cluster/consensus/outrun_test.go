@@ -28,7 +28,7 @@ const follower = 1
 func lead(t *testing.T, onDisk bool, f func(p *puppet)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		idle := func(c *Config) { c.Heartbeat = time.Hour } // none of them stands for election
+		idle := func(c *Config) { c.Heartbeat, c.uncalled = time.Hour, true } // none of them stands for election
 		var (
 			c     *trio
 			disks []*fullDisk

@@ -14,6 +14,22 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bank"
 )
 
+func TestAnIdleDirectoryIsSmall(t *testing.T) {
+	t.Parallel()
+	ctx, dir := within(t, 30*time.Second), t.TempDir()
+	s, err := silo.Start(ctx, silo.Config{Advertise: "a:1", Network: silo.NewNetwork(), DataDir: dir, Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	require.NoError(t, s.Stop(ctx))
+	var size int64
+	require.NoError(t, filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
+		if err == nil {
+			size += info.Size()
+		}
+		return err
+	}))
+	require.Less(t, size, int64(72<<20), "one file of the ledger has 64 MiB")
+}
+
 // No other account of the machine can read what a silo stores, nor what one of an earlier release has left.
 func TestDataIsPrivate(t *testing.T) {
 	t.Parallel()
