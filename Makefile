@@ -11,9 +11,14 @@ run: ## run a wine shop on three silos on this machine, one of which is killed a
 	@echo building... && mkdir -p bin && $(GO) build -o bin/wine ./samples/wine/cmd/wine
 	@bin/wine $(ARGS)
 
+# Many tests wait for leases and elections. So more packages run at once than there are processors, the longest first.
+# make lint runs vet.
+AT_ONCE ?= $$(($$(getconf _NPROCESSORS_ONLN) + 1))
+LONG := ./integration/streams ./integration/chaos ./grains/stream/natsserver
+
 .PHONY: test
 test: ## run all tests, and those that need Node.js or PostgreSQL if these are there or can be installed (some minutes once compiled)
-	$(GO) test ./...
+	$(GO) test -vet=off -p $(AT_ONCE) $(LONG) ./...
 	@$(MAKE) --no-print-directory test-deploy
 	@if .ci/postgres >/dev/null; then $(MAKE) --no-print-directory test-postgres; else echo "test-postgres is skipped."; fi
 	@if .ci/node; then $(MAKE) --no-print-directory test-wasm; else echo "test-wasm is skipped."; fi
@@ -61,6 +66,7 @@ lint: ## check formatting, vet, staticcheck, browser builds of what applications
 	@fmt=$$(gofmt -l $$(git ls-files '*.go' | grep -v '^codegen/.*testdata/')) && if [ -n "$$fmt" ]; then echo "not formatted (run gofmt -w):"; echo "$$fmt"; exit 1; fi
 	$(GO) vet ./...
 	$(GO) tool staticcheck ./...
+	@check=$$($(GO) tool -n staticcheck) && for module in grains/state/postgres samples/deploy/validate; do (cd $$module && $(GO) vet ./... && "$$check" ./...) || exit 1; done
 	GOOS=js GOARCH=wasm $(GO) build ./crdt/... ./grains ./grains/wire ./grains/variable ./grains/dataflow ./txn
 	$(GO) tool grainc -check ./samples/... ./integration/...
 
@@ -112,7 +118,7 @@ bench-flow: ## compare operators of 10³ to 10⁶ elements with a bare map and a
 
 .PHONY: bench-grains
 bench-grains: ## measure reminders, streams and saves, against their bars (five minutes)
-	$(GO) run ./integration/benchgrains $(ARGS)
+	PATH="$$PATH:$$(.ci/postgres)" $(GO) run ./integration/benchgrains $(ARGS)
 
 .PHONY: bench-growth
 bench-growth: ## measure what operations cost with 10⁴, 10⁵ and 10⁶ keys, against their bars (some ten minutes, 8 GB)

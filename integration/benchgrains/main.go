@@ -4,8 +4,9 @@
 //
 // It starts three silos in one process, with networks and disks in memory, and gives 100,000 grains a reminder each that is
 // due every ten seconds. Then it measures how late they are, ends one of the silos as SIGKILL would, and counts what was
-// lost and what came twice. Then it publishes events beside bare NATS JetStream, and delivers some to 1,000 grains. At
-// last grains save their states: in the ledger, on the disk and in NATS, each beside the same storage without grains.
+// lost and what came twice. Then it publishes events beside bare NATS JetStream, and delivers some to 1,000 grains. Then
+// grains save their states with each provider, beside the same storage without grains. At last it times tests that use
+// graintest.
 //
 // It exits 0 when it could measure, even if a bar is missed, and says so; 1 when it could not; 2 for flags that it does
 // not know. The bars are written to integration/results/grains.json too.
@@ -50,7 +51,7 @@ var command = report.Command{
 			p = shortPlan
 		}
 		r := &report.Report{Environment: report.Machine()}
-		for _, measure := range []func(context.Context, *report.Report, io.Writer) error{p.measure, p.streams, p.saves} {
+		for _, measure := range []func(context.Context, *report.Report, io.Writer) error{p.measure, p.streams, p.saves, p.postgres, p.tests} {
 			if err := measure(ctx, r, stderr); err != nil {
 				r.Failures = append(r.Failures, fmt.Errorf("not measured: %w", err))
 			}

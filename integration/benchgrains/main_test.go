@@ -28,7 +28,7 @@ func TestEveryBarIsMeasured(t *testing.T) {
 	}
 	r = &report.Report{}
 	require.NoError(t, plan{rounds: 1, round: 50 * time.Millisecond, beats: 1}.streams(t.Context(), r, io.Discard))
-	require.Len(t, r.Bars, 3)
+	require.Len(t, r.Bars, 4)
 	r = &report.Report{}
 	require.NoError(t, plan{rounds: 1, round: 50 * time.Millisecond}.saves(t.Context(), r, io.Discard))
 	require.Len(t, r.Bars, 3)

@@ -43,6 +43,8 @@ const (
 	valueSize = 200
 )
 
+var saveColumns = report.Row{"", "saves/s", "p99", "bare/s", "p99"}
+
 // backends opens all, each on this machine's disk.
 func backends(ctx context.Context, dir string) (all []backend, err error) {
 	for _, open := range []func(context.Context, string) (backend, error){ledgerBackend, localBackend, natsBackend} {
@@ -169,7 +171,7 @@ func (p plan) saves(ctx context.Context, r *report.Report, stderr io.Writer) (er
 	if err != nil {
 		return err
 	}
-	table := &report.Section{Title: fmt.Sprintf("saves of %d bytes by %d grains at a time", valueSize, savers), Columns: report.Row{"", "saves/s", "p99", "bare/s", "p99"}}
+	table := &report.Section{Title: fmt.Sprintf("saves of %d bytes by %d grains at a time", valueSize, savers), Columns: saveColumns}
 	for i, b := range all {
 		s, err := silo.Start(ctx, silo.Config{Grains: clocks.Grains(), States: b.provider, DataDir: filepath.Join(dir, fmt.Sprint("silo-", i)), Network: silo.NewNetwork(), Advertise: "alone:1", Logger: slog.New(slog.DiscardHandler)})
 		if err != nil {
@@ -193,8 +195,8 @@ func (p plan) saves(ctx context.Context, r *report.Report, stderr io.Writer) (er
 			}
 			ours, bare, ratios, late, bareLate = append(ours, o), append(bare, a), append(ratios, o/a), append(late, l.Seconds()), append(bareLate, m.Seconds())
 		}
-		table.Rows = append(table.Rows, report.Row{b.name, report.Number(middle(ours)), seconds(middle(late)), report.Number(middle(bare)), seconds(middle(bareLate))})
-		r.AtLeast("saves "+b.name, middle(ratios), 0.7)
+		table.Rows = append(table.Rows, report.Row{b.name, report.Number(report.Median(ours)), seconds(report.Median(late)), report.Number(report.Median(bare)), seconds(report.Median(bareLate))})
+		r.AtLeast("saves "+b.name, report.Median(ratios), 0.7)
 		fmt.Fprintf(stderr, "saves %s: measured\n", b.name)
 		if err := stop(); err != nil {
 			return err
@@ -206,9 +208,4 @@ func (p plan) saves(ctx context.Context, r *report.Report, stderr io.Writer) (er
 
 func seconds(s float64) time.Duration {
 	return time.Duration(s * float64(time.Second)).Round(10 * time.Microsecond)
-}
-
-func middle(of []float64) float64 {
-	of = slices.Sorted(slices.Values(of))
-	return of[len(of)/2]
 }

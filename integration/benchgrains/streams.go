@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/martinelli-go/martinelli/grains/stream"
 	"github.com/martinelli-go/martinelli/grains/stream/natsstream"
 	"github.com/martinelli-go/martinelli/integration/benchgrains/clocks"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
@@ -89,7 +90,12 @@ func (p plan) streams(ctx context.Context, r *report.Report, stderr io.Writer) (
 		return err
 	}
 	data := make([]byte, 10) // as large as a beat
-	var bare, own, ratios []float64
+	publish := func(to stream.Family[int64, int64]) (float64, error) {
+		return rate(ctx, publishers, p.round, func(ctx context.Context, i int) error {
+			return to.At(c.silos[i%len(c.silos)], int64(-1-i)).Publish(ctx, time.Now().UnixNano())
+		})
+	}
+	var bare, own, ratios, heard []float64
 	for range p.rounds {
 		b, err := rate(ctx, publishers, p.round, func(ctx context.Context, i int) error {
 			_, err := js.Publish(ctx, fmt.Sprint("bare.", i), data)
@@ -98,16 +104,15 @@ func (p plan) streams(ctx context.Context, r *report.Report, stderr io.Writer) (
 		if err != nil {
 			return fmt.Errorf("publish to bare JetStream: %w", err)
 		}
-		o, err := rate(ctx, publishers, p.round, func(ctx context.Context, i int) error {
-			return clocks.Beats.At(c.silos[i%len(c.silos)], int64(-1-i)).Publish(ctx, time.Now().UnixNano())
-		})
+		o, err := publish(clocks.Unheard)
 		if err != nil {
 			return fmt.Errorf("publish: %w", err)
 		}
-		bare, own, ratios = append(bare, b), append(own, o), append(ratios, o/b)
-	}
-	if err := quiet(ctx); err != nil {
-		return err
+		h, err := publish(clocks.Beats)
+		if err := errors.Join(err, quiet(ctx)); err != nil {
+			return fmt.Errorf("publish to listeners: %w", err)
+		}
+		bare, own, ratios, heard = append(bare, b), append(own, o), append(ratios, o/b), append(heard, h/b)
 	}
 	clocks.Heard.Take()
 	began := time.Now()
@@ -147,6 +152,7 @@ func (p plan) streams(ctx context.Context, r *report.Report, stderr io.Writer) (
 		},
 	})
 	r.AtLeast("publishing, times the rate of bare JetStream", ratios[len(ratios)/2], 0.7)
+	r.Figure("the same while each event is also delivered to a grain", report.Median(heard))
 	r.Figure(fmt.Sprintf("events a second delivered to %d grains", listeners), float64(len(delays))/took.Seconds())
 	r.Figure("from publishing to the grain, median, ms", float64(delays[len(delays)/2].Microseconds())/1000)
 	return nil

@@ -12,6 +12,9 @@ import (
 // Beats are events for listeners: when each was published, in nanoseconds since 1970.
 var Beats = stream.By[int64](stream.Of[int64]("beats"))
 
+// Unheard has no subscriber, like the bare stream that it is compared with.
+var Unheard = stream.By[int64](stream.Of[int64]("unheard"))
+
 // Listener receives the beats of its key.
 type Listener interface {
 	grains.Keyed[int64]

@@ -203,6 +203,7 @@ func Grains() []grains.Kind {
 func Shared() []grains.Kind {
 	return []grains.Kind{
 		stream.KindBy(Beats, codecInt64),
+		stream.KindBy(Unheard, codecInt64),
 	}
 }
 

@@ -1,0 +1,89 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/integration/internal/report"
+)
+
+// goTest runs tests in a directory of the repository. It returns the numbers that they report by testing.T.Attr, and as
+// "elapsed" the seconds that they took without the build. Simulated time and other modules are only to be had this way.
+func goTest(ctx context.Context, dir string, args ...string) (map[string]float64, error) {
+	root, err := report.ModuleRoot()
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.CommandContext(ctx, "go", append([]string{"test", "-json", "-count=1", "-vet=off", "."}, args...)...)
+	cmd.Dir = filepath.Join(root, dir)
+	out, failed := cmd.CombinedOutput()
+	figures := map[string]float64{}
+	var said strings.Builder
+	for line := range bytes.Lines(out) {
+		var e struct {
+			Action, Test, Key, Value, Output string
+			Elapsed                          float64
+		}
+		if json.Unmarshal(line, &e) != nil {
+			e.Output = string(line)
+		}
+		said.WriteString(e.Output)
+		switch {
+		case e.Action == "attr":
+			if figures[e.Key], err = strconv.ParseFloat(e.Value, 64); err != nil {
+				return nil, err
+			}
+		case e.Action == "skip":
+			failed = fmt.Errorf("%s was skipped", e.Test)
+		case e.Action == "pass" && e.Test == "":
+			figures["elapsed"] = e.Elapsed
+		}
+	}
+	if failed != nil {
+		return nil, fmt.Errorf("tests of %s: %w\n%s", dir, failed, &said)
+	}
+	return figures, nil
+}
+
+// tests measures what an application's tests take.
+func (p plan) tests(ctx context.Context, r *report.Report, stderr io.Writer) error {
+	start, err := goTest(ctx, "grains/graintest", "-run", "^TestStartOfThreeSilos$")
+	if err != nil {
+		return err
+	}
+	r.AtMost("three silos start under synctest, ms of real time", 1000*start["seconds"], 20)
+	var took []float64
+	for range p.rounds {
+		bank, err := goTest(ctx, "samples/bank", "-seeds", "10")
+		if err != nil {
+			return err
+		}
+		took = append(took, bank["elapsed"])
+	}
+	r.AtMost("the bank's tests with ten fault schedules, s", report.Median(took), 10)
+	fmt.Fprintln(stderr, "tests: measured")
+	return nil
+}
+
+// postgres measures saves in PostgreSQL, whose client is in a module of its own.
+func (p plan) postgres(ctx context.Context, r *report.Report, stderr io.Writer) error {
+	f, err := goTest(ctx, "grains/state/postgres", "-run", "^TestSavesBesideUpdates$", "-rounds", strconv.Itoa(p.rounds), "-round", p.round.String())
+	if err != nil {
+		return err
+	}
+	const name = "in PostgreSQL, beside an UPDATE"
+	r.Sections = append(r.Sections, &report.Section{
+		Title: "saves in PostgreSQL", Columns: saveColumns,
+		Rows: []report.Row{{name, report.Number(f["saves"]), seconds(f["saves-p99"]), report.Number(f["bare"]), seconds(f["bare-p99"])}},
+	})
+	r.AtLeast("saves "+name, f["ratio"], 0.7)
+	fmt.Fprintf(stderr, "saves %s: measured\n", name)
+	return nil
+}
