@@ -89,6 +89,7 @@ var house = []struct {
 	{path: "samples/wine"},
 	{path: "samples/wine/cmd/wine"},
 	{path: "integration/bank"},
+	{path: "integration/internal/hooks"},
 	{path: "integration"},
 	{path: "integration/docs"},
 	{path: "integration/internal/report"},

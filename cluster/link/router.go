@@ -27,6 +27,9 @@ type Router struct {
 	// silo has none and reaches nobody. Longer rides out more of an election; shorter lets callers turn to
 	// another silo sooner. Default 3 s.
 	Patience time.Duration
+	// Slot is the slot of a grain as far as this silo knows. It is nil for a client, which goes by the hash: the silo
+	// there forwards the calls of a grain whose slot was chosen.
+	Slot func(wire.ID) int
 
 	workers workers // the kinds that each silo serves
 
@@ -100,7 +103,7 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 			}
 		}
 		v := r.Peers.Views.Current()
-		owner, ok := r.workers.owner(v, to)
+		owner, ok := r.owner(v, to)
 		switch {
 		case straight != "":
 			answer = j.attempt(ctx, straight)

@@ -36,6 +36,7 @@ const (
 	ServiceRun       = actor.OnControl | 19       // how far a silo's run has come
 	ServiceBackup    = actor.OnBulk | 20          // the steps of a backup, and what it pulls
 	ServiceObservers = actor.OnCalls | 21         // calls of observers, to where they are
+	ServiceLoad      = actor.OnCalls | 22         // how many activations a silo has
 )
 
 // ViewIfLeased behind the number of the view that a client has says that only a silo with a lease may answer: one that

@@ -46,8 +46,11 @@ func (w *workers) knows(kind string) bool {
 }
 
 // owner is the silo that a call goes to: who holds the grain, or any silo for a worker.
-func (w *workers) owner(v *view.Table, to wire.ID) (view.Member, bool) {
-	if !w.knows(to.Kind()) {
+func (r *Router) owner(v *view.Table, to wire.ID) (view.Member, bool) {
+	if !r.workers.knows(to.Kind()) {
+		if r.Slot != nil {
+			return v.OwnerOfSlot(to.Kind(), r.Slot(to))
+		}
 		return v.Owner(to)
 	}
 	all := v.Members

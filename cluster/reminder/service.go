@@ -146,7 +146,9 @@ func (s *Service) Stop(ctx context.Context) error {
 	}
 	defer cancel()
 	stop := context.AfterFunc(patient, s.end)
-	s.calling.Wait()
+	if !wire.RunOrAbandon(patient, s.calling.Wait) {
+		s.Logger.Warn("the silo stops while the method of a reminder ignores the end of its context")
+	}
 	last, cancel := context.WithTimeout(ctx, flushEvery) // without a majority there is nobody to tell
 	s.flush(last)
 	cancel()

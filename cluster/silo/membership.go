@@ -22,14 +22,15 @@ import (
 // from any goroutine; the machines are stepped under mu, and what they ask for is done by one goroutine,
 // outside of it.
 type membership struct {
-	self  view.Run
-	addr  string
-	now   func() time.Duration
-	views *view.Holder
-	node  *actor.Node
-	log   *slog.Logger
-	times view.Times
-	seal  func(rows []view.Row, drained func([]view.Row))
+	self     view.Run
+	addr     string
+	now      func() time.Duration
+	views    *view.Holder
+	node     *actor.Node
+	log      *slog.Logger
+	times    view.Times
+	founders int // how many; 0 if this silo is none of them
+	seal     func(rows []view.Row, drained func([]view.Row))
 	// forget is how long nothing is heard of a store before it is taken for gone; waited are the stores that
 	// the ledger keeps for, which those that are gone leave by farewell.
 	forget   time.Duration
@@ -237,7 +238,7 @@ func (m *membership) toLeader(s actor.Service, payload []byte, in view.Input) {
 }
 
 func (m *membership) leadConfig() view.LeadConfig {
-	return view.LeadConfig{Times: m.times, Format: func(t *view.Table) int { return t.FormatOf(m.hasCopy) }}
+	return view.LeadConfig{Times: m.times, Founders: m.founders, Format: func(t *view.Table) int { return t.FormatOf(m.hasCopy) }}
 }
 
 // leading makes a lead when this silo gains leadership, and drops it when it loses that.

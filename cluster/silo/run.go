@@ -160,6 +160,16 @@ func (s *run) open(context.Context) (err error) {
 
 var errSilosOnly = actor.Refuse("only silos may ask this, and who asks has not shown to be one")
 
+// handleForSilos serves requests that clients must not make.
+func (s *run) handleForSilos(service actor.Service, serve func(context.Context, []byte) ([]byte, error)) {
+	s.node.Handle(service, func(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
+		if !from.Silo {
+			return nil, errSilosOnly
+		}
+		return serve(ctx, b)
+	})
+}
+
 // overhead is what a message measures besides the arguments or the change that it carries.
 const overhead = 64 << 10
 
@@ -202,6 +212,7 @@ func (s *run) found(ctx context.Context) error {
 	s.ledger = commit.NewLedger(s.ledgerConfig(founders))
 	s.builds.kinds, s.builds.changed = s.kinds, s.ledger.Changed
 	s.membership.forget, s.membership.waited = s.config.Forget, s.ledger.Silos
+	s.membership.founders = len(founders)
 	s.membership.farewell = func(store string) []byte {
 		return commit.EncodeEntry(commit.Left{Silo: store})
 	}
@@ -377,6 +388,7 @@ func (s *run) host(context.Context) (err error) {
 		},
 	})
 	s.grains.Blocks, s.grains.Schedulable = s.blocks, reminder.Check
+	s.grains.Directory, router.Slot = blocks.Directory{Blocks: s.blocks, Ledger: s.ledger, Applied: s.group.WaitApplied}, s.grains.Slot
 	if s.grains.States = s.config.States; s.grains.States == nil {
 		s.grains.States = &blocks.States{Blocks: s.blocks, Ledger: s.ledger, Applied: s.group.WaitApplied}
 	}
@@ -422,18 +434,9 @@ func (s *run) host(context.Context) (err error) {
 	s.node.HandleNotify(link.ServiceVote, s.membership.voted)
 	s.node.HandleNotify(link.ServiceRun, s.advanced)
 	s.node.Handle(link.ServiceCalls, s.serveCall)
-	s.node.Handle(link.ServiceHandover, func(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
-		if !from.Silo {
-			return nil, errSilosOnly
-		}
-		return s.grains.ServeHandover(ctx, b)
-	})
-	s.node.Handle(link.ServiceObservers, func(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
-		if !from.Silo {
-			return nil, errSilosOnly
-		}
-		return s.observers.Serve(ctx, b)
-	})
+	s.handleForSilos(link.ServiceHandover, s.grains.ServeHandover)
+	s.handleForSilos(link.ServiceLoad, s.grains.ServeLoad)
+	s.handleForSilos(link.ServiceObservers, s.observers.Serve)
 	s.node.HandleNotify(link.ServiceBlocks, s.notice)
 	s.node.Handle(link.ServiceStatus, s.serveStatus)
 	s.node.Handle(link.ServiceVariables, s.serveVariables)

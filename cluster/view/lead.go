@@ -49,6 +49,9 @@ type LeadConfig struct {
 	Fresh time.Duration
 	// Format is the newest form that the cluster may write, see [Table.FormatOf]. Nil: [Table.Format].
 	Format func(*Table) int
+	// Founders is how many silos have founded the cluster. They become active in one entry, if they are ready within two
+	// Times.Retry. Otherwise the first gets all slots, and has to give most of them away.
+	Founders int
 }
 
 // Lead is the leader's side of the view group, during one term: it gathers renewals into entries, counts
@@ -64,10 +67,12 @@ type Lead struct {
 	cfg   LeadConfig
 	hooks hooks
 
-	now, last time.Duration // of its own time, which stalls do not count in; and of the host's clock
-	table     *Table
-	runs      map[Run]*reckoning
-	batched   time.Duration // last entry of renewals
+	now, last  time.Duration // of its own time, which stalls do not count in; and of the host's clock
+	table      *Table
+	runs       map[Run]*reckoning
+	batched    time.Duration // last entry of renewals
+	ready      []Command     // of founders that wait for the others
+	firstReady time.Duration // when the first of them asked
 }
 
 // reckoning is what a leader knows of a member.
@@ -119,7 +124,7 @@ func (l *Lead) Step(now time.Duration, in Input, out []Effect) []Effect {
 			k.over = true
 		}
 	case Tick:
-		out = l.remove(l.batch(out))
+		out = l.remove(l.batch(l.activate(out)))
 	}
 	return out
 }
@@ -153,6 +158,17 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 			}
 		}
 		return l.batch(out)
+	case Ready:
+		if slices.ContainsFunc(l.table.Members, func(m Member) bool { return m.State != Joining }) {
+			break // the cluster is not new
+		}
+		if len(l.ready) == 0 {
+			l.firstReady = l.now
+		}
+		if !slices.Contains(l.ready, Command(c)) {
+			l.ready = append(l.ready, c)
+		}
+		return l.activate(out)
 	case Join:
 		if m, known := l.table.Member(c.Member.ID); known && m.Alive() && m.Incarnation < c.Member.Incarnation {
 			l.runs[m.Run].over = true // its next run has the store: it asks again when this one is removed
@@ -166,6 +182,15 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 	case Join, Ready, Leave, Left, Release:
 		out = append(out, Propose{[]Command{c}})
 	}
+	return out
+}
+
+// activate proposes the founders that are ready, when all are or the first has waited long enough.
+func (l *Lead) activate(out []Effect) []Effect {
+	if len(l.ready) == 0 || len(l.ready) < l.cfg.Founders && l.now-l.firstReady < 2*l.cfg.Times.Retry {
+		return out
+	}
+	out, l.ready = append(out, Propose{l.ready}), nil
 	return out
 }
 

@@ -26,6 +26,8 @@ const (
 	// Starting: the silo had no lease yet, which it gets when a majority of the silos is there. That says nothing of being
 	// cut off. Try again.
 	Starting
+	// Unplaced: the grain's first call chooses its slot, and the ledger has not recorded one yet. Try again.
+	Unplaced
 )
 
 func (r Reason) String() string {
@@ -42,6 +44,8 @@ func (r Reason) String() string {
 		return "nowhere"
 	case Starting:
 		return "starting"
+	case Unplaced:
+		return "unplaced"
 	}
 	return fmt.Sprintf("Reason(%d)", uint8(r))
 }
@@ -70,6 +74,8 @@ func (r *Refusal) Error() string {
 		return what + ": it is moving to another silo: try again"
 	case Starting:
 		return what + ": it has just been started and waits for a majority of the silos: try again"
+	case Unplaced:
+		return what + ": the ledger has not recorded the placement of the grain yet: try again"
 	}
 	return what + ": no silo that is active can: try again, or start one that hosts the kind"
 }

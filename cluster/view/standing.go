@@ -52,7 +52,12 @@ func (s *Standing) Left(now time.Duration) time.Duration { return max(0, s.until
 // Activate says whether an activation of a grain may begin here, and under which token. Errors are
 // *Refusal.
 func (s *Standing) Activate(now time.Duration, id wire.ID) (Grant, error) {
-	g := Grant{Kind: id.Kind(), Slot: Slot(id)}
+	return s.ActivateIn(now, id.Kind(), Slot(id))
+}
+
+// ActivateIn is Activate for a slot that need not be the hash of a name.
+func (s *Standing) ActivateIn(now time.Duration, kind string, slot int) (Grant, error) {
+	g := Grant{Kind: kind, Slot: slot}
 	p := s.table.kinds[g.Kind]
 	if p == nil {
 		return g, s.refuse(Nowhere, g)

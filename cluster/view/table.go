@@ -92,22 +92,28 @@ func (t *Table) Living() []Member {
 
 // Of returns the row of a grain, an operator or a process; false for a kind that no member hosts. It is
 // two look-ups in maps and allocates nothing.
-func (t *Table) Of(id wire.ID) (Row, bool) {
-	p := t.kinds[id.Kind()]
+func (t *Table) Of(id wire.ID) (Row, bool) { return t.OfSlot(id.Kind(), Slot(id)) }
+
+// OfSlot is Of for a slot that need not be the hash of a name.
+func (t *Table) OfSlot(kind string, slot int) (Row, bool) {
+	p := t.kinds[kind]
 	if p == nil {
 		return Row{}, false
 	}
-	return t.row(p, Slot(id)), true
+	return t.row(p, slot), true
 }
 
 // Owner returns the member that holds the slot of a grain, an operator or a process; false while nobody
 // does.
-func (t *Table) Owner(id wire.ID) (Member, bool) {
-	p := t.kinds[id.Kind()]
+func (t *Table) Owner(id wire.ID) (Member, bool) { return t.OwnerOfSlot(id.Kind(), Slot(id)) }
+
+// OwnerOfSlot is Owner for a slot that need not be the hash of a name.
+func (t *Table) OwnerOfSlot(kind string, slot int) (Member, bool) {
+	p := t.kinds[kind]
 	if p == nil {
 		return Member{}, false
 	}
-	i, ok := t.seats[p.rows[Slot(id)].holder]
+	i, ok := t.seats[p.rows[slot].holder]
 	if !ok {
 		return Member{}, false
 	}

@@ -140,6 +140,8 @@
 //	                     to so many activations of each key
 //	//grain:place label=gpu  an implementation: its grains are on silos with that label; label=zone=eu asks for one
 //	                     value of it
+//	//grain:place local  an implementation: the first call of a grain puts it on the caller's silo
+//	//grain:place least-loaded=3  an implementation: the first call puts it on the least loaded of 3 silos (default 2)
 //	//grain:was Old      what was called Old
 //	//crdt:lattice       a struct of lattices
 //
@@ -252,7 +254,7 @@
 //	  //grain:readonly or //grain:idempotent
 //	//grain:worker above an implementation that      another grain for what it saves
 //	  saves something, or has a stream or a reminder
-//	//grain:place with what is no label, or above a  label=gpu, or label=zone=eu; remove one
+//	//grain:place with an unknown word, or above a   local, least-loaded or label=gpu; remove one
 //	  //grain:worker
 //	//grain:subscribe with what is no stream, one    the variable of a stream with the grain's keys;
 //	  with other keys, or a method that does not fit   its signature is printed

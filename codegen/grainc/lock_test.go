@@ -437,3 +437,17 @@ const least = 3
 	src, helper = was, strings.Replace(wasHelper, "min(1", "min(2", 1)
 	require.NotEqual(t, first, print(), "a function of another package of the module")
 }
+
+// A kind cannot change between slots by hash and slots by choice. It can change how it chooses.
+func TestLockPlacement(t *testing.T) {
+	t.Parallel()
+	e := evolve(t)
+	e.change("type account struct", "//grain:place local\ntype account struct")
+	require.Contains(t, e.refused(), "were placed by a hash and are now placed by their first call")
+	write(t, "", e.dir, "grain_gen.lock")
+	e.ok()
+	e.change("place local", "place least-loaded")
+	e.ok()
+	e.change("//grain:place least-loaded\n", "")
+	require.Contains(t, e.refused(), "were placed by their first call and are now placed by a hash")
+}

@@ -211,13 +211,18 @@ func (*d) F(context.Context) error { return nil }
 type U interface { grains.Keyed[string]; F(ctx context.Context) error }
 //grain:place label=` + strings.Repeat("x", 101) + `
 type e struct { grains.Implements[U] }
-func (*e) F(context.Context) error { return nil }`, []string{
-		"//grain:place gpu: it says which label of silo.Config.Labels a silo needs: //grain:place label=gpu, or label=zone=eu for one value of it",
+func (*e) F(context.Context) error { return nil }
+type T interface { grains.Keyed[string]; F(ctx context.Context) error }
+//grain:place least-loaded=1
+type f struct { grains.Implements[T] }
+func (*f) F(context.Context) error { return nil }`, []string{
+		"//grain:place gpu is not known: write local, least-loaded, or a label of silo.Config.Labels: label=gpu, or label=zone=eu",
 		"//grain:place label=zone=: the label is a name, or a name and a value, without spaces: //grain:place label=gpu, or label=zone=eu",
 		"c is a //grain:worker, which runs on the silo that calls it: remove that or //grain:place",
 		"//grain:place belongs directly above a struct that embeds grains.Implements",
 		"//grain:place needs something after it: //grain:place label=gpu",
 		"//grain:place: a label of 101 bytes: 100 at most",
+		"//grain:place least-loaded=1: it says how many silos are compared, from 2 to 16: //grain:place least-loaded=3",
 	}},
 	{"subscribe", `import "github.com/martinelli-go/martinelli/grains/stream"
 var S = stream.By[int64](stream.Of[int]("s"))

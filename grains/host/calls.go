@@ -137,6 +137,11 @@ func (h *Host) try(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *run
 	if kind.Workers > 0 {
 		return h.employ(ctx, to, kind, r)
 	}
+	if kind.ChoosesSlot() {
+		if refused := h.place(ctx, to, kind); refused != nil {
+			return nil, notRun, refused
+		}
+	}
 	if crowded := h.crowded(to, r); crowded != nil {
 		if _, refused := h.activate(to); refused != nil {
 			return nil, notRun, refused // another silo may have room
@@ -186,7 +191,7 @@ var errNotHosted = errors.New("this silo does not host the kind")
 
 // holds says whether this silo holds the slot of a grain, whatever it may serve.
 func (h *Host) holds(id wire.ID) bool {
-	owner, ok := h.Standing().Table().Owner(id)
+	owner, ok := h.Standing().Table().OwnerOfSlot(id.Kind(), h.Slot(id))
 	return ok && owner.ID == h.Self
 }
 
@@ -346,7 +351,7 @@ func refusal(err error) *link.CallReply {
 			reply.Status, reply.Holder, reply.Detail = link.StatusNotOwner, err.Holder.Addr, ""
 		case view.NoLease:
 			reply.Status = link.StatusNoLease
-		case view.Starting: // it becomes ready without a newer view
+		case view.Starting, view.Unplaced: // it becomes ready without a newer view
 		default:
 			reply.Status = link.StatusMoving
 		}

@@ -28,7 +28,7 @@ func (a *activation) handOver(e ending) {
 		return
 	}
 	var memory []byte
-	err := a.guard("HandOver", func() (err error) {
+	err := a.hook(e.in, "HandOver", func() (err error) {
 		memory, err = from.HandOver(e.in)
 		return err
 	})
@@ -85,8 +85,8 @@ func decodeHandover(b []byte) (m handover, err error) {
 		return err
 	})
 	m.id = wire.NewID(m.grant.Kind, key)
-	if err == nil && (m.memory == nil || m.grant.Kind == "" || view.Slot(m.id) != m.grant.Slot) {
-		err = errors.New("a grant of another grain, or no memory")
+	if err == nil && (m.memory == nil || m.grant.Kind == "") {
+		err = errors.New("no grant, or no memory")
 	}
 	return m, err
 }
@@ -100,6 +100,9 @@ func (h *Host) ServeHandover(_ context.Context, payload []byte) ([]byte, error) 
 	}
 	if kind, ok := h.Kinds[m.id.Kind()]; !ok || kind.Grain() == nil {
 		return nil, fmt.Errorf("the memory of %s: silo %s does not host it", m.id, h.Addr)
+	}
+	if h.Slot(m.id) != m.grant.Slot {
+		return nil, fmt.Errorf("the memory of %s has the grant of another grain", m.id)
 	}
 	return nil, h.memories.put(h, m)
 }
@@ -120,6 +123,7 @@ type memories struct {
 }
 
 type memory struct {
+	slot  int
 	from  uint64 // the token of whom it was
 	under uint64 // the one that follows; 0: not seen yet
 	b     []byte
@@ -131,7 +135,7 @@ func (s *memories) put(h *Host, m handover) error {
 	s.observe(h, t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if row, ok := t.Of(m.id); !ok || row.Token > m.grant.Token {
+	if row, ok := t.OfSlot(m.grant.Kind, m.grant.Slot); !ok || row.Token > m.grant.Token {
 		return fmt.Errorf("the memory of %s comes too late: its slot has been acquired since", m.id)
 	}
 	if h.draining.Load() {
@@ -144,7 +148,7 @@ func (s *memories) put(h *Host, m handover) error {
 	if s.bytes+len(m.memory) > h.HandoverRoom {
 		return fmt.Errorf("the memory of %s: %d bytes, and there is room for %d more", m.id, len(m.memory), h.HandoverRoom-s.bytes)
 	}
-	kept := &memory{from: m.grant.Token, b: m.memory}
+	kept := &memory{slot: m.grant.Slot, from: m.grant.Token, b: m.memory}
 	kept.timer = time.AfterFunc(handoverKept, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -170,7 +174,7 @@ func (s *memories) observe(h *Host, t *view.Table) {
 		return
 	}
 	for id, m := range s.all {
-		row, ok := t.Of(id)
+		row, ok := t.OfSlot(id.Kind(), m.slot)
 		switch {
 		case ok && row.Token <= m.from: // it has not moved yet
 		case ok && row.Holder.ID == h.Self && row.Token == m.under:

@@ -80,6 +80,8 @@ type Config struct {
 	Blocks Coordinator
 	// States keeps the durable state of grains. It may be set after New as well. Nil: grains with such state are refused.
 	States states.Provider
+	// Directory is required where a kind chooses slots. It may be set after New as well.
+	Directory Directory
 	// Schedulable says what is wrong with the schedule of a reminder. Nil: there are no reminders here.
 	Schedulable func(wire.Schedule) error
 	// Observers has those of this silo, and calls others'. Nil: there are none.
@@ -493,6 +495,6 @@ func (h *Host) held(t *view.Table, a *activation) bool {
 	if a.anywhere() {
 		return true
 	}
-	row, ok := t.Of(a.id())
+	row, ok := t.OfSlot(a.id().Kind(), int(a.slot))
 	return ok && row.Holder.ID == h.Self && (row.Token == a.token || h.faults.compareHolders)
 }

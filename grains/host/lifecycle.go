@@ -196,10 +196,33 @@ func (a *activation) stop(ctx context.Context, e ending) error {
 	if e.to != "" {
 		a.handOver(e)
 	}
-	if off, ok := a.impl.(leaver); ok {
-		return a.guard("OnDeactivate", func() error { return a.last(ctx, off.OnDeactivate) })
+	off, ok := a.impl.(leaver)
+	if !ok || a.isDropped() { // HandOver may still run
+		return nil
 	}
-	return nil
+	ctx, cancel := context.WithTimeout(ctx, leaveTime)
+	defer cancel()
+	return a.hook(ctx, "OnDeactivate", func() error { return a.last(ctx, off.OnDeactivate) })
+}
+
+// hook runs a method of a grain that leaves. If the method ignores the end of ctx, the activation is fenced and ends
+// without it.
+func (a *activation) hook(ctx context.Context, method string, f func() error) error {
+	var err error
+	if wire.RunOrAbandon(ctx, func() { err = a.guard(method, f) }) {
+		return err
+	}
+	why := fmt.Errorf("%s of %s ignores the end of its context and was abandoned: %w", method, a.id(), ctx.Err())
+	a.fence(why)
+	return why
+}
+
+// fence takes the effect from everything that the activation does from now on.
+func (a *activation) fence(why error) {
+	a.wake()
+	a.dropped = true
+	a.rest()
+	a.revoke(why)
 }
 
 // leaveTime bounds OnDeactivate, as a call without a deadline is bounded.
@@ -207,8 +230,6 @@ const leaveTime = link.DefaultTimeout
 
 // last runs what comes after the last turn, as a turn that the calls which it makes are found to come back to.
 func (a *activation) last(ctx context.Context, f func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, leaveTime)
-	defer cancel()
 	t := &turn{Context: ctx, activation: a, call: a.host.number(a.at), traits: leaving, method: ownTurn, began: stampOf(a.host.Now())}
 	a.wake()
 	a.turns = append(a.turns, t)
@@ -264,10 +285,7 @@ func (f *farewells) over(by *activation) {
 // save comes too late, because another activation may have begun.
 func (a *activation) lost(in *view.Table) {
 	why := fmt.Errorf("in version %d of the membership its slot has another holder, or was acquired anew", in.Number)
-	a.wake()
-	a.dropped = true
-	a.rest()
-	a.revoke(why)
+	a.fence(why)
 	if !a.host.retire(a, math.MaxInt64, why.Error()) { // it is not idle
 		a.host.leave(a, why.Error())
 	}

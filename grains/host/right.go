@@ -37,7 +37,7 @@ func (h *Host) newest() *view.Table {
 // activate says whether an activation of id may begin here, and under which grant; the error is a
 // *view.Refusal.
 func (h *Host) activate(id wire.ID) (view.Grant, error) {
-	g, err := h.Standing().Activate(h.clock(), id)
+	g, err := h.Standing().ActivateIn(h.clock(), id.Kind(), h.Slot(id))
 	if h.faults.activateAnything && lost(err) {
 		return g, nil
 	}

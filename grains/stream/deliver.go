@@ -97,7 +97,9 @@ func deliver(h wire.EventHost, kind string, m *wire.Method[brought, bool], handl
 		unwatch()
 		leave()
 		cut := context.AfterFunc(ctx, end)
-		running.Wait()
+		if !wire.RunOrAbandon(ctx, running.Wait) {
+			d.Logger.Warn("the silo stops while a subscribed method ignores the end of its context", slog.String("kind", d.kind))
+		}
 		cut()
 		end()
 	}
@@ -290,7 +292,7 @@ func (f *following) flush(ctx context.Context, noted []byte, replace func(contex
 		if !changed {
 			continue
 		}
-		writing, cancel := context.WithTimeout(context.WithoutCancel(ctx), 4*flushEvery)
+		writing, cancel := context.WithTimeout(f.life, 4*flushEvery)
 		err := replace(writing, next)
 		if err == nil {
 			noted = next

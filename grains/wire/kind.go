@@ -90,7 +90,17 @@ type KindOptions struct {
 	Workers int
 	// Label is the label that a silo needs to have the grains, as a name or as name=value. "": each silo may have them.
 	Label string
+	// PreferLocal puts a grain on the silo that makes its first call, or receives it from a client.
+	PreferLocal bool
+	// LeastLoadedOf puts a grain on the silo with the fewest activations, of so many that its first call picks at random.
+	LeastLoadedOf int
 }
+
+// ChoosesSlot says whether the first call of a grain chooses its slot. Otherwise a hash of its name does.
+func (o *KindOptions) ChoosesSlot() bool { return o.PreferLocal || o.LeastLoadedOf > 0 }
+
+// PlaceState is the number of the state in which the ledger keeps the slot that was chosen for a grain.
+const PlaceState = ReminderState + 3
 
 // NewKind returns the kind of a grain. Where the methods say what the kind of their interface is, that is its name.
 func NewKind[G interface{ attach(*Grain) }](name string, o KindOptions, build func(*Grain) G, methods ...Handler) Kind {

@@ -80,18 +80,20 @@ type Param struct {
 
 // Impl is a struct that implements a grain interface.
 type Impl struct {
-	Name        string
-	Pos         token.Pos
-	Iface       types.Type
-	Local       *Interface // nil if the interface is another package's
-	Kind        string
-	Key         types.Type
-	Constructor *types.Func
-	States      []*State
-	Receives    []*Receiver
-	IdleAfter   time.Duration
-	Workers     int
-	Label       string // that silos need to have the grains; "" for none
+	Name          string
+	Pos           token.Pos
+	Iface         types.Type
+	Local         *Interface // nil if the interface is another package's
+	Kind          string
+	Key           types.Type
+	Constructor   *types.Func
+	States        []*State
+	Receives      []*Receiver
+	IdleAfter     time.Duration
+	Workers       int
+	Label         string // that silos need to have the grains; "" for none
+	PreferLocal   bool
+	LeastLoadedOf int
 }
 
 // State is a field of transactional state, of durable state, or a journal.

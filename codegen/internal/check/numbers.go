@@ -16,6 +16,9 @@ import (
 // that is no warning, numbers and file are not to be used.
 func (m *Model) Number(f *lock.File) []load.Problem {
 	n := numberer{m: m, f: f}
+	for _, i := range m.Impls {
+		n.place(i)
+	}
 	n.sections()
 	n.cures = n.renamed()
 	for _, i := range m.Interfaces {

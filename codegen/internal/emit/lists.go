@@ -89,6 +89,12 @@ func (e *emitter) kind(i *check.Impl, names []string) {
 	if i.Label != "" {
 		options = append(options, fmt.Sprintf("Label: %q", i.Label))
 	}
+	if i.PreferLocal {
+		options = append(options, "PreferLocal: true")
+	}
+	if i.LeastLoadedOf > 0 {
+		options = append(options, fmt.Sprintf("LeastLoadedOf: %d", i.LeastLoadedOf))
+	}
 	ends := e.receives(i)
 	e.p("%s.NewKind(%q, %s.KindOptions{%s}, func(at *%s.Grain) *%s {", e.wire(), i.Kind, e.wire(), strings.Join(options, ", "), e.wire(), i.Name)
 	if i.Constructor == nil {

@@ -4,6 +4,7 @@ package placed
 
 import (
 	"context"
+	"strconv"
 
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -14,8 +15,12 @@ const _ = wire.GeneratedCodeAndModuleDisagree_RunGoGenerate_3
 var (
 	_ Model   = modelRef{}
 	_ Citizen = citizenRef{}
+	_ Session = sessionRef{}
+	_ Job     = jobRef{}
 	_ Model   = (*model)(nil)
 	_ Citizen = (*citizen)(nil)
+	_ Session = (*session)(nil)
+	_ Job     = (*job)(nil)
 )
 
 // GetModel returns the Model of that key; it makes no call.
@@ -94,6 +99,127 @@ func CitizenMethods() []wire.Handler {
 	return []wire.Handler{&methodCitizenGreet}
 }
 
+// GetSession returns the Session of that key; it makes no call.
+func GetSession(c grains.Caller, key int64) Session {
+	return sessionRef{wire.NewRef(c, "placed.Session", strconv.FormatInt(key, 10))}
+}
+
+type sessionRef struct{ wire.Ref }
+
+var interfaceSession = wire.Interface{Kind: "placed.Session", Fingerprint: 0x1ce978e6036c9587, Lineage: 0x1ce978e6036c9587}
+
+var refSession = wire.RefType[Session]{
+	Kind: "placed.Session",
+	Make: func(r wire.Ref) Session { return sessionRef{r} },
+	Check: func(key string) error {
+		_, err := wire.ParseInt64Key(key)
+		return err
+	},
+}
+
+// ParseSession is the opposite of what a reference prints as: "placed.Session/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseSession(c grains.Caller, text string) (Session, error) { return refSession.Parse(c, text) }
+
+// SessionRefType is for the generated code of packages that pass references to Session on.
+func SessionRefType() *wire.RefType[Session] { return &refSession }
+
+func (r sessionRef) Count(ctx context.Context) (Counts, error) {
+	return wire.Call(ctx, r.Ref, &methodSessionCount, struct{}{})
+}
+
+func (r sessionRef) Spend(ctx context.Context, a1 int64) (int64, error) {
+	return wire.Call(ctx, r.Ref, &methodSessionSpend, a1)
+}
+
+func (r sessionRef) Expire(ctx context.Context, a1 wire.Tick) error {
+	_, err := wire.Call(ctx, r.Ref, &methodSessionExpire, a1)
+	return err
+}
+
+var methodSessionCount = wire.Method[struct{}, Counts]{
+	Number: 1, Name: "Count", Of: &interfaceSession,
+	Args: wire.EmptyCodec, Result: codecCounts,
+	Do: func(ctx context.Context, impl any, _ struct{}) (Counts, error) {
+		return impl.(Session).Count(ctx)
+	},
+}
+
+var methodSessionSpend = wire.Method[int64, int64]{
+	Number: 2, Name: "Spend", Of: &interfaceSession,
+	Args: codecInt64, Result: codecInt64,
+	Do: func(ctx context.Context, impl any, args int64) (int64, error) {
+		return impl.(Session).Spend(ctx, args)
+	},
+}
+
+var methodSessionExpire = wire.Method[wire.Tick, struct{}]{
+	Number: 3, Name: "Expire", Of: &interfaceSession,
+	Traits: wire.Traits{Reminder: true},
+	Args:   codecWireTick, Result: wire.EmptyCodec,
+	Do: func(ctx context.Context, impl any, args wire.Tick) (struct{}, error) {
+		return struct{}{}, impl.(Session).Expire(ctx, args)
+	},
+}
+
+// SetSessionExpire has Expire called by a schedule, which takes the place of the one before.
+func SetSessionExpire(ctx context.Context, to Session, s grains.Schedule) error {
+	return wire.SetReminder(ctx, to, &methodSessionExpire, s)
+}
+
+// ClearSessionExpire ends the schedule by which Expire is called.
+func ClearSessionExpire(ctx context.Context, to Session) error {
+	return wire.ClearReminder(ctx, to, &methodSessionExpire)
+}
+
+// SessionMethods is for the generated code of packages that implement Session.
+func SessionMethods() []wire.Handler {
+	return []wire.Handler{&methodSessionCount, &methodSessionSpend, &methodSessionExpire}
+}
+
+// GetJob returns the Job of that key; it makes no call.
+func GetJob(c grains.Caller, key int64) Job {
+	return jobRef{wire.NewRef(c, "placed.Job", strconv.FormatInt(key, 10))}
+}
+
+type jobRef struct{ wire.Ref }
+
+var interfaceJob = wire.Interface{Kind: "placed.Job", Fingerprint: 0x6f1d311b1a90fa5f, Lineage: 0x6f1d311b1a90fa5f}
+
+var refJob = wire.RefType[Job]{
+	Kind: "placed.Job",
+	Make: func(r wire.Ref) Job { return jobRef{r} },
+	Check: func(key string) error {
+		_, err := wire.ParseInt64Key(key)
+		return err
+	},
+}
+
+// ParseJob is the opposite of what a reference prints as: "placed.Job/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseJob(c grains.Caller, text string) (Job, error) { return refJob.Parse(c, text) }
+
+// JobRefType is for the generated code of packages that pass references to Job on.
+func JobRefType() *wire.RefType[Job] { return &refJob }
+
+func (r jobRef) Run(ctx context.Context) error {
+	_, err := wire.Call(ctx, r.Ref, &methodJobRun, struct{}{})
+	return err
+}
+
+var methodJobRun = wire.Method[struct{}, struct{}]{
+	Number: 1, Name: "Run", Of: &interfaceJob,
+	Args: wire.EmptyCodec, Result: wire.EmptyCodec,
+	Do: func(ctx context.Context, impl any, _ struct{}) (struct{}, error) {
+		return struct{}{}, impl.(Job).Run(ctx)
+	},
+}
+
+// JobMethods is for the generated code of packages that implement Job.
+func JobMethods() []wire.Handler {
+	return []wire.Handler{&methodJobRun}
+}
+
 // Key is the key of the grain.
 func (g *model) Key() string {
 	return g.GrainID().Key()
@@ -102,6 +228,16 @@ func (g *model) Key() string {
 // Key is the key of the grain.
 func (g *citizen) Key() string {
 	return g.GrainID().Key()
+}
+
+// Key is the key of the grain.
+func (g *session) Key() int64 {
+	return wire.MustKey(wire.ParseInt64Key(g.GrainID().Key()))
+}
+
+// Key is the key of the grain.
+func (g *job) Key() int64 {
+	return wire.MustKey(wire.ParseInt64Key(g.GrainID().Key()))
 }
 
 // Grains returns everything in this package that a silo hosts.
@@ -116,6 +252,16 @@ func Grains() []grains.Kind {
 			impl := new(citizen)
 			return impl
 		}, &methodCitizenGreet),
+		wire.NewKind("placed.Session", wire.KindOptions{PreferLocal: true}, func(at *wire.Grain) *session {
+			impl := new(session)
+			wire.Keep(at, 1, "saved", &impl.saved, &impl.saved.Value, codecInt64)
+			wire.Bind(at, 2, "spent", &impl.spent, codecInt64)
+			return impl
+		}, &methodSessionCount, &methodSessionSpend, &methodSessionExpire),
+		wire.NewKind("placed.Job", wire.KindOptions{LeastLoadedOf: 3}, func(at *wire.Grain) *job {
+			impl := new(job)
+			return impl
+		}, &methodJobRun),
 	)
 }
 
@@ -124,7 +270,109 @@ func Shared() []grains.Kind {
 	return nil
 }
 
+func appendCounts(b []byte, v *Counts) []byte {
+	if v.Saved != 0 {
+		b = wire.AppendVarint(append(b, 0x08), wire.ZigZag(v.Saved))
+	}
+	if v.InMemory != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.InMemory))
+	}
+	return b
+}
+
+var fieldsOfCounts = wire.Fields{
+	{0x08, "Counts.Saved"},
+	{0x10, "Counts.InMemory"},
+}
+
+func readCounts(b []byte, v *Counts) error {
+	r := wire.NewReader(b, fieldsOfCounts)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x08: // Counts.Saved
+			v.Saved = wire.ReadInt[int64](&r)
+		case 0x10: // Counts.InMemory
+			v.InMemory = wire.ReadInt[int64](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func appendWireTick(b []byte, v *wire.Tick) []byte {
+	if !v.Due.IsZero() {
+		b = wire.AppendMoment(append(b, 0x0a), v.Due)
+	}
+	if v.Missed != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.Missed))
+	}
+	if v.Try != 0 {
+		b = wire.AppendVarint(append(b, 0x18), wire.ZigZag(v.Try))
+	}
+	return b
+}
+
+var fieldsOfWireTick = wire.Fields{
+	{0x0a, "WireTick.Due"},
+	{0x10, "WireTick.Missed"},
+	{0x18, "WireTick.Try"},
+}
+
+func readWireTick(b []byte, v *wire.Tick) error {
+	r := wire.NewReader(b, fieldsOfWireTick)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // WireTick.Due
+			v.Due = r.TimePart(v.Due)
+		case 0x10: // WireTick.Missed
+			v.Missed = wire.ReadInt[int64](&r)
+		case 0x18: // WireTick.Try
+			v.Try = wire.ReadInt[int64](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func encodeCounts(b []byte, v Counts) []byte {
+	if b != nil {
+		return appendCounts(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendCounts(s.Bytes(), &v))
+}
+
+func decodeCounts(b []byte) (v Counts, err error) {
+	if err := readCounts(b, &v); err != nil {
+		var none Counts // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+func encodeWireTick(b []byte, v wire.Tick) []byte {
+	if b != nil {
+		return appendWireTick(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendWireTick(s.Bytes(), &v))
+}
+
+func decodeWireTick(b []byte) (v wire.Tick, err error) {
+	if err := readWireTick(b, &v); err != nil {
+		var none wire.Tick // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 var (
-	codecInt64  = wire.IntCodec[int64]()
-	codecString = wire.StringCodec[string]()
+	codecCounts   = wire.Codec[Counts]{Append: encodeCounts, Decode: decodeCounts}
+	codecInt64    = wire.IntCodec[int64]()
+	codecString   = wire.StringCodec[string]()
+	codecWireTick = wire.Codec[wire.Tick]{Append: encodeWireTick, Decode: decodeWireTick}
 )

@@ -1,0 +1,130 @@
+package host
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// The first call of some grains chooses their slot (wire.KindOptions.ChoosesSlot). The choice never changes. So leases and
+// tokens guard such a grain like every other one in its slot, and it moves with that slot.
+
+// Directory keeps the slots that were chosen for grains.
+type Directory interface {
+	// Find returns the slot of a grain, if this silo knows it. It does not wait.
+	Find(id wire.ID) (slot int, ok bool)
+	// Record gives the grain a slot unless it has one, and returns when Find knows the grain.
+	Record(ctx context.Context, id wire.ID, slot int) error
+}
+
+// Slot returns the slot of a grain. It is that of the hash while no choice is known here.
+func (h *Host) Slot(id wire.ID) int {
+	if h.chooses(id) {
+		if slot, ok := h.Directory.Find(id); ok {
+			return slot
+		}
+	}
+	return view.Slot(id)
+}
+
+func (h *Host) chooses(id wire.ID) bool {
+	k := h.Kinds[id.Kind()].Grain()
+	return k != nil && k.ChoosesSlot()
+}
+
+// placeWithin bounds one try to record a slot. The router then tries again, or finds that the lease is gone.
+const placeWithin = 2 * time.Second
+
+// place makes sure that this silo knows the slot of a grain whose kind chooses slots. It comes before every activation.
+// The error is a *view.Refusal.
+func (h *Host) place(ctx context.Context, id wire.ID, kind *wire.GrainKind) error {
+	if _, known := h.Directory.Find(id); known {
+		return nil
+	}
+	if _, err := h.activate(id); err != nil && !lost(err) { // no lease
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, placeWithin)
+	defer cancel()
+	table, silo := h.newest(), h.Self
+	if kind.LeastLoadedOf > 0 {
+		silo = h.leastLoaded(ctx, table, id.Kind(), kind.LeastLoadedOf)
+	}
+	if err := h.Directory.Record(ctx, id, slotAt(table, id, silo)); err != nil {
+		h.Logger.Debug("the slot of a grain was not recorded", "grain", id.String(), "error", err)
+		return &view.Refusal{Reason: view.Unplaced, Silo: view.Run{ID: h.Self}, Kind: id.Kind(), Slot: view.Slot(id), View: table.Number}
+	}
+	return nil
+}
+
+// slotAt returns the first slot from the grain's hash on that is meant for a silo; that of the hash if none is.
+func slotAt(t *view.Table, id wire.ID, silo view.SiloID) int {
+	first := view.Slot(id)
+	for i := range view.Slots {
+		if row, ok := t.OfSlot(id.Kind(), (first+i)%view.Slots); ok && row.Target.ID == silo {
+			return row.Slot
+		}
+	}
+	return first
+}
+
+// loadWithin is how long a silo has to tell its load. One that takes longer counts as fully loaded.
+const loadWithin = 250 * time.Millisecond
+
+// leastLoaded picks n hosts of a kind at random, and returns the one with the fewest activations (Mitzenmacher, The Power
+// of Two Choices in Randomized Load Balancing, 2001).
+func (h *Host) leastLoaded(ctx context.Context, t *view.Table, kind string, n int) view.SiloID {
+	silos := slices.DeleteFunc(t.Living(), func(m view.Member) bool { return m.State != view.Active || !m.Hosts(kind) })
+	if len(silos) == 0 {
+		return h.Self
+	}
+	rand.Shuffle(len(silos), func(i, j int) { silos[i], silos[j] = silos[j], silos[i] })
+	ctx, cancel := context.WithTimeout(ctx, loadWithin)
+	defer cancel()
+	loads := make([]uint64, min(n, len(silos)))
+	var asked sync.WaitGroup
+	for i := range loads {
+		asked.Go(func() { loads[i] = h.loadOf(ctx, silos[i].ID) })
+	}
+	asked.Wait()
+	return silos[slices.Index(loads, slices.Min(loads))].ID
+}
+
+func (h *Host) loadOf(ctx context.Context, silo view.SiloID) uint64 {
+	if silo == h.Self {
+		return h.count()
+	}
+	b, err := h.Router.Peers.With(link.ServiceLoad).Request(ctx, silo, nil)
+	if load, n := binary.Uvarint(b); err == nil && n > 0 {
+		return load
+	}
+	return math.MaxUint64
+}
+
+// ServeLoad is the handler of link.ServiceLoad.
+func (h *Host) ServeLoad(context.Context, []byte) ([]byte, error) {
+	if h.draining.Load() {
+		return nil, errors.New("the silo is stopping")
+	}
+	return binary.AppendUvarint(nil, h.count()), nil
+}
+
+// count is how many activations there are, of all kinds.
+func (h *Host) count() (n uint64) {
+	for i := range h.shards {
+		s := &h.shards[i]
+		s.mu.Lock()
+		n += uint64(len(s.row))
+		s.mu.Unlock()
+	}
+	return n
+}

@@ -1,0 +1,30 @@
+package wire
+
+import (
+	"context"
+	"time"
+)
+
+// Grace is how long an application's code may take to return after its context has ended.
+const Grace = time.Second
+
+// RunOrAbandon calls f on a goroutine of its own, and returns true when f has returned. It returns false if f still runs
+// a [Grace] after ctx has ended. Go cannot end a goroutine, so f is then left behind.
+func RunOrAbandon(ctx context.Context, f func()) (returned bool) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		f()
+	}()
+	select {
+	case <-done:
+		return true
+	case <-ctx.Done():
+	}
+	select {
+	case <-done:
+		return true
+	case <-time.After(Grace):
+		return false
+	}
+}
