@@ -22,3 +22,14 @@ func TestAFoundedGroupHasALeaderAtOnce(t *testing.T) {
 		require.Equal(t, at, c.groups[0].Stats().Leadership.Term, "it is called once")
 	})
 }
+
+func TestTheOnlyVoterLeadsAtOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		c := newTrio(t, 1, nil)
+		c.leader()
+		require.Less(t, time.Since(began), c.groups[0].cfg.Heartbeat)
+		require.Equal(t, c.groups[0].cfg.Heartbeat, c.groups[0].raft.ReloadableConfig().HeartbeatTimeout)
+	})
+}

@@ -332,6 +332,7 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 		g.tasks.Add(1)
 		go g.callFirst()
 	}
+	g.standIfAlone()
 	return g, nil
 }
 

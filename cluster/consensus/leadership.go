@@ -189,13 +189,15 @@ func (g *Group) confirm() {
 	g.queue.poke()
 }
 
+// refresh publishes who leads. It looks under the lock: otherwise an earlier look could replace a later one, and a leader
+// would never learn that it leads.
 func (g *Group) refresh() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	now := Leadership{Leader: g.knownLeader(), Self: g.IsLeader(), Term: g.raft.CurrentTerm()}
 	if g.isClosed() {
 		now.Leader, now.Self = Server{}, false
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
 	if now == g.state {
 		return
 	}
