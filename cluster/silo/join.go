@@ -255,7 +255,7 @@ func (s *run) serveAdmit(ctx context.Context, from actor.Peer, payload []byte) (
 		return nil, actor.Refuse("the cluster is still being founded")
 	}
 	t := s.views.Current()
-	if err := t.Admits(t.FormatOf(s.membership.hasCopy), view.SiloID(a.ID), max(a.Format, 1)); err != nil {
+	if err := t.AdmitsAt(t.FormatOf(s.membership.hasCopy), view.SiloID(a.ID), max(a.Format, 1)); err != nil {
 		return nil, actor.Refuse(err.Error())
 	}
 	admission, err := group.Admit(ctx, a)

@@ -80,9 +80,12 @@ func (e *OldBuild) Error() string {
 		e.Silo, e.Knows, e.Writes, e.Requires)
 }
 
-// Admits says whether a silo whose build knows that format can be a member where a format is written. The error is an
+// Admits is [Table.AdmitsAt] for the format that [Table.Format] allows.
+func (t *Table) Admits(id SiloID, format int) error { return t.AdmitsAt(t.Format(), id, format) }
+
+// AdmitsAt says whether a silo whose build knows that format can be a member where a format is written. The error is an
 // *[OldBuild].
-func (t *Table) Admits(writes int, id SiloID, format int) error {
+func (t *Table) AdmitsAt(writes int, id SiloID, format int) error {
 	if format >= writes {
 		return nil
 	}

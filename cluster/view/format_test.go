@@ -49,11 +49,11 @@ func TestAnOldBuildIsNotLetInWhereANewerFormIsWritten(t *testing.T) {
 	}
 	newer := Pair{formatName, "2"}
 	mixed := &Table{Members: []Member{knows("a", true, newer), knows("b", true)}}
-	require.NoError(t, mixed.Admits(mixed.Format(), old.ID, old.Format()))
+	require.NoError(t, mixed.Admits(old.ID, old.Format()))
 
 	upgraded := &Table{Members: []Member{knows("a", true, newer, Pair{BuildVersion, "v2.0.0"}), knows("b", true, newer)}}
 	var refused *OldBuild
-	require.ErrorAs(t, upgraded.Admits(upgraded.Format(), old.ID, old.Format()), &refused)
+	require.ErrorAs(t, upgraded.Admits(old.ID, old.Format()), &refused)
 	require.Equal(t, &OldBuild{Silo: "c", Knows: 1, Writes: 2, Requires: "v2.0.0"}, refused)
 	require.ErrorContains(t, refused, "start it with build v2.0.0 or a later one")
 

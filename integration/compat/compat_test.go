@@ -20,24 +20,34 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/compat/testdata/format1/theatre"
+	second "github.com/martinelli-go/martinelli/integration/compat/testdata/format2/theatre"
+	third "github.com/martinelli-go/martinelli/integration/compat/testdata/format3/theatre"
 )
 
 // programs are those of all formats, by format: what each does with the silo that has opened its directory.
 var programs = map[int]func(ctx context.Context, dir string) error{
-	1: func(ctx context.Context, dir string) error {
-		s, err := silo.Start(ctx, silo.Config{Grains: theatre.Grains(), DataDir: dir, Logger: slog.New(slog.DiscardHandler)})
+	1: readAndTouch(theatre.Grains(), theatre.Read, theatre.Touch),
+	2: readAndTouch(second.Grains(), second.Read, second.Touch),
+	3: third.Check,
+}
+
+func readAndTouch(kinds []grains.Kind, read, touch func(context.Context, grains.Caller) error) func(context.Context, string) error {
+	return func(ctx context.Context, dir string) error {
+		s, err := silo.Start(ctx, silo.Config{Grains: kinds, DataDir: dir, Logger: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			return err
 		}
-		err = errors.Join(theatre.Read(ctx, s), theatre.Touch(ctx, s), theatre.Read(ctx, s))
-		return errors.Join(err, s.Stop(ctx))
-	},
+		return errors.Join(read(ctx, s), touch(ctx, s), read(ctx, s), s.Stop(ctx))
+	}
 }
 
 // What a release stored is read whole by this build, written on, and read again.
 func TestStoredDirectoriesOpen(t *testing.T) {
 	t.Parallel()
+	require.Len(t, programs, view.Format, "each format has a program: see the package comment")
 	for format, use := range programs {
 		t.Run(fmt.Sprint("format", format), func(t *testing.T) {
 			t.Parallel()

@@ -6,7 +6,7 @@
 //
 //	theatre/          a program of that time, with the code that was generated then; it is never changed
 //	cmd/              its command
-//	directory.tar.gz  what it stored, by "theatre store", with snapshots of both logs
+//	directory.tar.gz  what it stored, by "theatre store", with snapshots of the logs
 //	api.txt           what the release exported
 //
 // To add the folder of a release that writes a new format, copy the newest one without its directory.tar.gz, let the
