@@ -19,10 +19,10 @@ type kind struct {
 
 	sums      map[*peer]uint64 // over the counted variables that are shared with each neighbour
 	uncounted int              // variables that are not in sums as they are now
-	changed   []*entry         // among them those that have changed since they were; at most maxChanged
+	changed   []*entry         // among them those that have changed since they were; see maxChanged
 }
 
-// maxChanged is how many variables are counted again before a comparison. If more have changed, the comparison goes
+// maxChanged is how many variables are counted again before a comparison, or a 32nd of all. If more have changed, it goes
 // through all of them.
 const maxChanged = 1 << 10
 
@@ -63,7 +63,7 @@ func (m *Machine) uncount(e *entry) bool {
 }
 
 func (k *kind) noteChanged(e *entry) {
-	if !e.listed && len(k.changed) < maxChanged {
+	if !e.listed && len(k.changed) < max(maxChanged, k.index.len/32) { // a pass over all would cost far more
 		e.listed = true
 		k.changed = append(k.changed, e)
 	}

@@ -79,6 +79,14 @@ func (m *Machine) Add(key wire.ID, object Object) {
 	m.add(key, object)
 }
 
+// Count hashes a variable now, for a host that has just fetched it. The next pass would have to, and would find a million
+// of them all over the memory.
+func (m *Machine) Count(key wire.ID) {
+	if e := m.byKey[key]; e != nil {
+		m.count(e)
+	}
+}
+
 // Object returns the object that the machine has for a key, nil when it has none.
 func (m *Machine) Object(key wire.ID) Object {
 	if e := m.byKey[key]; e != nil {

@@ -127,14 +127,15 @@ func (p plan) variables(ctx context.Context, n int, _ string, take note) (err er
 	var (
 		t                *town
 		listing, joining []time.Duration
-		writes           []time.Duration // while a silo joined
+		writes           []time.Duration // while a silo fetched variables
+		longest          time.Duration   // of all writes, also while it compared them afterwards
 	)
 	defer func() {
 		if t != nil {
 			err = errors.Join(err, t.leave())
 		}
 	}()
-	for t == nil || len(writes) < p.writes { // few keys are fetched quickly: so several clusters are looked at
+	for len(joining) < max(p.clusters, 1) || len(writes) < p.writes { // few keys are fetched quickly, and need more clusters
 		if t != nil {
 			left := t
 			t = nil
@@ -151,17 +152,17 @@ func (p plan) variables(ctx context.Context, n int, _ string, take note) (err er
 		}
 		listing = append(listing, took)
 		began := time.Now()
-		some, err := t.joined(ctx, n)
+		some, most, err := t.joined(ctx, n)
 		if err != nil {
 			return err
 		}
 		joining = append(joining, time.Since(began))
-		writes = append(writes, some...)
+		writes, longest = append(writes, some...), max(longest, most)
 	}
 	take("listing all keys from a client, ms", grows, ms(median(listing)))
 	take("joining, ms", grows, ms(median(joining)))
 	take(fmt.Sprintf("longest of %d writes in a row meanwhile, ms", inARow), flat, ms(median(longests(writes))))
-	take("longest of all writes meanwhile, ms", bounded, ms(slices.Max(writes)))
+	take("longest of all writes meanwhile, ms", bounded, ms(longest))
 
 	took := make([]time.Duration, p.changes)
 	for i := range took {
@@ -195,12 +196,13 @@ func longests(writes []time.Duration) (all []time.Duration) {
 	return all
 }
 
-// joined lets a second silo join, until it has all variables, and returns how long each write took while it fetched them.
-func (t *town) joined(ctx context.Context, n int) (took []time.Duration, err error) {
+// joined lets a second silo join, until it has all variables. It returns how long each write took while it fetched them,
+// and the longest write from then on.
+func (t *town) joined(ctx context.Context, n int) (took []time.Duration, longest time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, joinWithin)
 	defer cancel()
 	stop, wrote := make(chan struct{}), make(chan error, 1)
-	var fetching atomic.Bool
+	var fetched atomic.Int64
 	go func() {
 		for i := 0; ; i++ {
 			began := time.Now()
@@ -208,8 +210,10 @@ func (t *town) joined(ctx context.Context, n int) (took []time.Duration, err err
 				wrote <- fmt.Errorf("write while a silo joins: %w", err)
 				return
 			}
-			if fetching.Load() || i == 0 { // few keys may be there before the second write
-				took = append(took, time.Since(began))
+			if has := fetched.Load(); has > 0 || i == 0 { // few keys may be there before the second write
+				if longest = max(longest, time.Since(began)); has < int64(n) || i == 0 {
+					took = append(took, time.Since(began))
+				}
 			}
 			select {
 			case <-stop:
@@ -225,7 +229,7 @@ func (t *town) joined(ctx context.Context, n int) (took []time.Duration, err err
 		if s.VariablesSynced && s.Variables >= n {
 			break
 		}
-		fetching.Store(s.Variables > 0)
+		fetched.Store(int64(s.Variables))
 		select {
 		case <-time.After(time.Millisecond):
 		case <-ctx.Done():
@@ -233,7 +237,8 @@ func (t *town) joined(ctx context.Context, n int) (took []time.Duration, err err
 		}
 	}
 	close(stop)
-	return took, errors.Join(err, <-wrote)
+	err = errors.Join(err, <-wrote)
+	return took, longest, err
 }
 
 // follow changes a variable, and returns how long it takes until the process has written what follows from it.

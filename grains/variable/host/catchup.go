@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -145,14 +147,17 @@ func (h *Host) hear(ctx context.Context, a *arrival, silo view.SiloID) (pause ti
 	}
 	a.mu.Unlock()
 	if known == nil || !known.listed {
-		behind, err := h.compare(ctx, a, silo)
+		lacks, err = h.compare(ctx, a, silo)
 		if err == nil {
 			err = h.Durable(ctx) // what is equal may be on its way to the disk
 		}
 		if err != nil {
 			return 0, err
 		}
-		lacks = lackingOf(behind) // before the lock: those who want a variable wait for that
+		behind := make(map[wire.ID]uint64, len(lacks)) // before the lock: those who want a variable wait for that
+		for _, one := range lacks {
+			behind[one.id] = one.hash
+		}
 		a.mu.Lock()
 		if known = a.heard[silo]; known != nil {
 			for id := range known.early {
@@ -171,13 +176,29 @@ type lacking struct {
 	hash uint64
 }
 
-// lackingOf lists what is behind, in another order each time.
+// lackingOf lists what is behind, kind by kind.
 func lackingOf(behind map[wire.ID]uint64) []lacking {
 	all := make([]lacking, 0, len(behind))
 	for id, hash := range behind {
 		all = append(all, lacking{id, hash})
 	}
+	slices.SortFunc(all, func(a, b lacking) int { return strings.Compare(a.id.Kind(), b.id.Kind()) })
 	return all
+}
+
+// runsOf cuts a list into runs of one kind, and shuffles them. Within a run keys keep their order, in which the store
+// takes them with the least work.
+func runsOf(lacks []lacking) (runs [][]lacking) {
+	longest := max(askedAtOnce, len(lacks)/16)
+	for len(lacks) > 0 {
+		n := 1
+		for n < min(len(lacks), longest) && lacks[n].id.Kind() == lacks[0].id.Kind() {
+			n++
+		}
+		runs, lacks = append(runs, lacks[:n]), lacks[n:]
+	}
+	rand.Shuffle(len(runs), func(i, j int) { runs[i], runs[j] = runs[j], runs[i] })
+	return runs
 }
 
 // set notes what was heard of a silo. The caller holds mu.
@@ -206,9 +227,8 @@ func (a *arrival) note(silo view.SiloID, ids []wire.ID) {
 	}
 }
 
-// compare returns the variables that this silo became a replica of and another silo has otherwise.
-func (h *Host) compare(ctx context.Context, a *arrival, silo view.SiloID) (map[wire.ID]uint64, error) {
-	behind := map[wire.ID]uint64{}
+// compare returns the variables that this silo became a replica of and another silo has otherwise, kind by kind.
+func (h *Host) compare(ctx context.Context, a *arrival, silo view.SiloID) (behind []lacking, _ error) {
 	applied := h.position.upTo.Load() // before it was a replica, maybe
 	for kind := range h.cfg.Kinds {
 		k := h.cfg.Kinds[kind].Variable()
@@ -218,7 +238,7 @@ func (h *Host) compare(ctx context.Context, a *arrival, silo view.SiloID) (map[w
 		err := h.bulk.pages(ctx, silo, request{op: opAll, kind: kind, before: a.from.Number, after: a.to.Number, applied: applied}, func(i item) {
 			id := wire.NewID(kind, i.key)
 			if !h.has(id, i.hash) && isReplica(a.to, k, id, h.cfg.Self) && !isReplica(a.from, k, id, h.cfg.Self) {
-				behind[id] = i.hash
+				behind = doubling(behind, lacking{id, i.hash})
 			}
 		})
 		if err != nil && !(answered(err) && errors.Is(err, wire.ErrNoSuchKind)) { // then it has none of them
@@ -235,13 +255,9 @@ func (h *Host) has(id wire.ID, hash uint64) bool {
 
 // fetchAll fetches what a silo that has said what it has is yet to be heard of.
 func (h *Host) fetchAll(ctx context.Context, a *arrival, silo view.SiloID, lacks []lacking) (pause time.Duration, err error) {
-	kinds := map[string][]lacking{}
-	for _, one := range lacks {
-		kinds[one.id.Kind()] = append(kinds[one.id.Kind()], one)
-	}
 	before := func() error { return nil } // waits until the batch before is durable
-	for kind, all := range kinds {
-		left := &batch{kind: kind}
+	for _, all := range runsOf(lacks) {
+		left := &batch{kind: all[0].id.Kind()}
 		for len(all)+len(left.ids) > 0 {
 			for len(all) > 0 && len(left.ids) < askedAtOnce {
 				if one := all[0]; h.has(one.id, one.hash) {
@@ -321,10 +337,14 @@ func (h *Host) ask(ctx context.Context, silo view.SiloID, b *batch, r request) e
 	if err != nil {
 		return err
 	}
-	if n := len(answer.items); n == 0 || n > len(r.items) {
+	items := make([]item, 0, len(r.items))
+	if err := answer.items.each(func(i item) { items = append(items, i) }); err != nil {
+		return fmt.Errorf("silo %s: %w", silo, err)
+	}
+	if n := len(items); n == 0 || n > len(r.items) {
 		return fmt.Errorf("silo %s: %w", silo, &wire.DecodeFailure{Err: fmt.Errorf("an answer about %d variables, of %d", n, len(r.items))})
 	}
-	for n, i := range answer.items {
+	for n, i := range items {
 		id := b.ids[n]
 		if i.coming {
 			b.pause = max(b.pause, comingPause)
@@ -335,7 +355,7 @@ func (h *Host) ask(ctx context.Context, silo view.SiloID, b *batch, r request) e
 		}
 		b.heard = append(b.heard, id)
 	}
-	b.ids = b.ids[len(answer.items):]
+	b.ids = b.ids[len(items):]
 	return nil
 }
 
@@ -478,7 +498,7 @@ func (h *Host) sinceMany(ctx context.Context, from view.SiloID, k *wire.Variable
 		if size += i.size(); size > min(answerBytes, h.cfg.RepairLimit-slack) && len(answer.items) > 0 {
 			break
 		}
-		answer.items = append(answer.items, i)
+		answer.items = answer.items.with(i)
 	}
 	return answer, nil
 }

@@ -161,21 +161,21 @@ func (c *Client) ask(ctx context.Context, silo view.SiloID, payload []byte) (rep
 // pages calls each with all items that a silo answers a request with.
 func (c *Client) pages(ctx context.Context, silo view.SiloID, r request, each func(item)) error {
 	for {
+		var last string
 		page, err := c.ask(ctx, silo, r.append(nil))
+		if err == nil {
+			err = page.items.each(func(i item) { last = i.key; each(i) })
+		}
 		if err != nil {
 			return fmt.Errorf("silo %s: %w", silo, err)
-		}
-		for _, i := range page.items {
-			each(i)
 		}
 		if !page.more {
 			return nil
 		}
-		n := len(page.items)
-		if n == 0 || r.resumed && page.items[n-1].key <= r.key {
+		if len(page.items) == 0 || r.resumed && last <= r.key {
 			return fmt.Errorf("silo %s: %w", silo, &wire.DecodeFailure{Err: errors.New("a page that does not advance")})
 		}
-		r.key, r.resumed = page.items[n-1].key, true
+		r.key, r.resumed = last, true
 	}
 }
 
@@ -211,7 +211,7 @@ func (c *Client) keys(ctx context.Context, family string, self view.SiloID, here
 		default:
 			asking.Go(func() {
 				var theirs []string
-				err := c.pages(ctx, s.ID, request{op: opKeys, kind: family}, func(i item) { theirs = append(theirs, i.key) })
+				err := c.pages(ctx, s.ID, request{op: opKeys, kind: family}, func(i item) { theirs = doubling(theirs, i.key) })
 				mu.Lock()
 				defer mu.Unlock()
 				if err != nil {

@@ -255,6 +255,9 @@ func (h *Host) publish(batch []*entry) {
 			}
 		case len(e.novelty) > 0:
 			h.machine.Add(e.variable.id, e.variable)
+			if e.bulk && e.variable.base+e.variable.log <= logMin {
+				h.machine.Count(e.variable.id)
+			}
 			if len(e.novelty) <= h.cfg.Limit-slack && !e.repaired { // what is larger, Apply brought, here as elsewhere
 				h.step(replica.Local{Key: e.variable.id, Novelty: e.novelty})
 			}

@@ -492,7 +492,7 @@ func FuzzServeRequest(f *testing.F) {
 	f.Add(request{op: opMutate, kind: "test.Bag", body: add("a")}.append(nil))
 	f.Add(request{op: opKeys, kind: "test.Bags", key: "k", resumed: true}.append(nil))
 	f.Add(request{op: opFollowing, kinds: []string{"a"}, incarnation: 3}.append(nil))
-	f.Add(reply{items: []item{{key: "k", hash: 7}}, body: []byte("x"), more: true}.append(nil))
+	f.Add(reply{items: page(nil).with(item{key: "k", hash: 7}), body: []byte("x"), more: true}.append(nil))
 	f.Add(reply{err: errors.New("x")}.append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
@@ -501,6 +501,7 @@ func FuzzServeRequest(f *testing.F) {
 		require.NoError(t, err)
 		_, _ = decodeReply(answer)
 		_, _ = decodeReply(b)
+		_ = page(b).each(func(item) {})
 		h.ServeNotify("store-9", 1, b)
 	})
 }

@@ -97,9 +97,17 @@ func (h *Host) page(r request, l list) reply {
 			break
 		}
 		if answer.items == nil { // the others will be about as large
-			answer.items = make([]item, 0, min(len(awake)+len(rest), h.cfg.Limit/i.size()+1))
+			answer.items = make(page, 0, min((len(awake)+len(rest))*i.size(), h.cfg.Limit))
 		}
-		answer.items = append(answer.items, i)
+		answer.items = answer.items.with(i)
 	}
 	return answer
+}
+
+// doubling is append for long lists. Append grows them by a quarter, and so allocates five times what they hold.
+func doubling[E any](all []E, e E) []E {
+	if len(all) == cap(all) {
+		all = append(make([]E, 0, max(16, 2*len(all))), all...)
+	}
+	return append(all, e)
 }

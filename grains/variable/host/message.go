@@ -3,7 +3,6 @@ package host
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -132,7 +131,9 @@ func decodeRequest(b []byte) (r request, err error) {
 		case 14:
 			r.question, err = f.Bytes()
 		case 15:
-			r.items, err = appendItem(r.items, f)
+			var i item
+			i, err = decodeItem(f)
+			r.items = append(r.items, i)
 		}
 		return err
 	})
@@ -156,29 +157,31 @@ type item struct {
 func (i item) size() int { return len(i.key) + len(i.digest) + len(i.delta) + 24 }
 
 func appendItems(b []byte, number protowire.Number, items []item) []byte {
-	var m []byte
 	for _, i := range items {
-		m = appendText(m[:0], 1, i.key)
+		b = i.append(b, number)
+	}
+	return b
+}
+
+func (i item) append(b []byte, number protowire.Number) []byte {
+	return wire.AppendElement(b, number, i, func(m []byte, i item) []byte {
+		m = appendText(m, 1, i.key)
 		if i.hash != 0 {
 			m = protowire.AppendTag(m, 2, protowire.Fixed64Type)
 			m = protowire.AppendFixed64(m, i.hash)
 		}
 		m = wire.AppendBytes(m, 3, i.digest)
 		m = wire.AppendBytes(m, 4, i.delta)
-		m = appendUint(m, 5, protowire.EncodeBool(i.coming))
-		b = protowire.AppendTag(b, number, protowire.BytesType)
-		b = protowire.AppendBytes(b, m)
-	}
-	return b
+		return appendUint(m, 5, protowire.EncodeBool(i.coming))
+	})
 }
 
-// appendItem decodes one more item, whose digest and delta alias the message.
-func appendItem(items []item, f wire.Field) ([]item, error) {
+// decodeItem decodes an item, whose digest and delta alias the message.
+func decodeItem(f wire.Field) (i item, err error) {
 	m, err := f.Bytes()
 	if err != nil {
-		return items, err
+		return i, err
 	}
-	var i item
 	err = wire.EachField(m, func(f wire.Field) (err error) {
 		switch f.Number {
 		case 1:
@@ -194,10 +197,32 @@ func appendItem(items []item, f wire.Field) ([]item, error) {
 		}
 		return err
 	})
-	if len(items) == cap(items) {
-		items = slices.Grow(items, max(16, len(items))) // pages have many, and append grows by less
+	return i, err
+}
+
+// page is the items of a reply, encoded: a page has tens of thousands, and decoded they take ten times the memory. It may
+// have other fields of the reply too.
+type page []byte
+
+const itemsField = 3
+
+func (p page) with(i item) page { return i.append(p, itemsField) }
+
+func (p page) each(f func(item)) error {
+	err := wire.EachField(p, func(field wire.Field) error {
+		if field.Number != itemsField {
+			return nil
+		}
+		i, err := decodeItem(field)
+		if err == nil {
+			f(i)
+		}
+		return err
+	})
+	if err != nil {
+		return &wire.DecodeFailure{Err: err}
 	}
-	return append(items, i), err
+	return nil
 }
 
 // reply answers a request:
@@ -207,7 +232,7 @@ func appendItem(items []item, f wire.Field) ([]item, error) {
 type reply struct {
 	err      error
 	body     []byte
-	items    []item
+	items    page
 	more     bool
 	version  uint64 // of opRead: of the state of which body is a page; 0 where it is the whole state
 	answered bool   // of opRead: body is the answer to the question
@@ -223,7 +248,7 @@ func (r reply) append(b []byte) []byte {
 		b = protowire.AppendTag(b, 2, protowire.BytesType)
 		b = protowire.AppendBytes(b, r.body)
 	}
-	b = appendItems(b, 3, r.items)
+	b = append(b, r.items...)
 	b = appendUint(b, 4, protowire.EncodeBool(r.more))
 	b = appendUint(b, 5, r.at)
 	b = appendUint(b, 6, r.version)
@@ -304,8 +329,8 @@ func decodeReply(b []byte) (r reply, err error) {
 			}
 		case 2:
 			r.body, err = f.Bytes()
-		case 3:
-			r.items, err = appendItem(r.items, f)
+		case itemsField:
+			r.items = b
 		case 4:
 			r.more, err = f.Bool()
 		case 5:

@@ -271,8 +271,9 @@ func (t *table) ids() (all []wire.ID) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	for kind, f := range t.kinds {
-		for _, v := range f.byKey {
-			all = append(all, v.id)
+		all = slices.Grow(all, len(f.byKey))
+		for key := range f.byKey {
+			all = append(all, wire.NewID(kind, key))
 		}
 		f.resting.each("", func(key, _ []byte) bool {
 			all = append(all, wire.NewID(kind, string(key)))

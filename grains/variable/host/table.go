@@ -1,8 +1,6 @@
 package host
 
 import (
-	"cmp"
-	"encoding/binary"
 	"slices"
 	"strings"
 	"sync"
@@ -137,40 +135,6 @@ func (t *table) all() (all []*variable) {
 		}
 	}
 	return all
-}
-
-func byKey(a, b *variable) int { return strings.Compare(a.id.Key(), b.id.Key()) }
-
-// sortedByKey returns a sorted copy. It compares the first bytes in which the keys differ, which lie beside each other
-// in memory, and looks at the keys themselves only where those are equal.
-func sortedByKey(all []*variable) []*variable {
-	type ranked struct {
-		rank uint64
-		v    *variable
-	}
-	same := all[0].id.Key()
-	for _, v := range all {
-		for !strings.HasPrefix(v.id.Key(), same) {
-			same = same[:len(same)-1]
-		}
-	}
-	ranks := make([]ranked, len(all))
-	for i, v := range all {
-		var first [8]byte
-		copy(first[:], v.id.Key()[len(same):])
-		ranks[i] = ranked{binary.BigEndian.Uint64(first[:]), v}
-	}
-	slices.SortFunc(ranks, func(a, b ranked) int {
-		if a.rank != b.rank {
-			return cmp.Compare(a.rank, b.rank)
-		}
-		return byKey(a.v, b.v)
-	})
-	sorted := make([]*variable, len(all))
-	for i, r := range ranks {
-		sorted[i] = r.v
-	}
-	return sorted
 }
 
 // merged merges two sorted lists, into a new one if neither is empty. What is equal comes once.

@@ -76,7 +76,7 @@ func TestAListGoesOnAtARestartedSilo(t *testing.T) {
 	stored(t, 3, h)
 	next, err := h.serve(t.Context(), "", request{op: opKeys, kind: count.Name, key: "key 000000", resumed: true})
 	require.NoError(t, err)
-	require.Equal(t, []item{{key: "key 000001"}, {key: "key 000002"}}, next.items)
+	require.Equal(t, page(nil).with(item{key: "key 000001"}).with(item{key: "key 000002"}), next.items)
 }
 
 func TestSortedByKey(t *testing.T) {
@@ -85,7 +85,7 @@ func TestSortedByKey(t *testing.T) {
 		rng := rand.New(rand.NewPCG(1, uint64(len(prefix))))
 		var keys []string
 		var all []*variable
-		for range 500 {
+		for range 5000 {
 			b := make([]byte, rng.IntN(12))
 			for i := range b {
 				b[i] = byte(rng.IntN(3)) // also keys that are equal but for zero bytes at their end

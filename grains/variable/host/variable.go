@@ -20,6 +20,7 @@ type variable struct {
 	own    []byte // what this store keeps for itself, as of the last write that is queued
 	hash   uint64 // of the object
 	hashed bool   // it has not changed since
+	filled bool   // the object is known to hold something: a list of keys need not look at it
 
 	rests atomic.Bool // another takes its place when it is needed; set under mu
 	tired bool        // it is in the list of that name, under whose lock this is
@@ -48,7 +49,7 @@ func (v *variable) use(f func(wire.Object)) {
 func (v *variable) Join(delta []byte) ([]byte, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.hashed = false
+	v.hashed, v.filled = false, false
 	return v.object.Join(delta)
 }
 
@@ -95,5 +96,6 @@ func (v *variable) State() []byte {
 func (v *variable) empty() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.object.Empty()
+	v.filled = v.filled || !v.object.Empty()
+	return !v.filled
 }
