@@ -1,6 +1,9 @@
 package integration
 
 import (
+	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -12,13 +15,14 @@ import (
 
 	"github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/saved"
 	"github.com/martinelli-go/martinelli/grains/graintest"
+	"github.com/martinelli-go/martinelli/grains/state"
 )
 
 // Whatever is appended is there, in order, in each later activation, and the state is what the events come to.
 func TestJournals(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: saved.Grains(), IdleAfter: time.Minute})
+		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: saved.Grains(), IdleAfter: time.Second})
 		ctx, r := t.Context(), rand.New(rand.NewPCG(1, 2))
 		book := saved.GetBook(c, "cash")
 		var want []saved.Entry
@@ -37,11 +41,11 @@ func TestJournals(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, saved.Balance{Cents: sum, Entries: int64(len(want))}, balance)
 			if round%7 == 0 {
-				time.Sleep(5 * time.Minute) // the grain leaves memory
+				time.Sleep(5 * time.Second) // the grain leaves memory
 			}
 			if round == 30 {
 				c.Kill(1)
-				time.Sleep(time.Minute)
+				time.Sleep(10 * time.Second)
 				c.Restart(1)
 			}
 			from := r.IntN(len(want) + 2)
@@ -72,4 +76,37 @@ func TestJournalsRefuseWhatIsTooLarge(t *testing.T) {
 	balance, err := book.Balance(ctx)
 	require.NoError(t, err)
 	require.Equal(t, saved.Balance{Cents: 4, Entries: 4}, balance)
+}
+
+// doubtful is a provider that loses the answer to each save with the text "doubt".
+type doubtful struct{ state.Memory }
+
+func (d *doubtful) Save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
+	version, err := d.Memory.Save(ctx, by, f, r)
+	if bytes.Contains(r.Value, []byte("doubt")) {
+		return "", errors.New("the answer was lost")
+	}
+	return version, err
+}
+
+// What is appended after a failure is there in the next activation.
+func TestAJournalGoesOnAfterAFailedAppend(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := graintest.StartWith(t, graintest.Config{Grains: saved.Grains(), States: &doubtful{}, IdleAfter: time.Second})
+		for name, text := range map[string]string{"in doubt": "doubt", "in doubt and full": strings.Repeat("doubt", 20_000), "fold": "panic"} {
+			book, one := saved.GetBook(c, name), saved.Entry{Cents: 1}
+			_, err := book.Enter(t.Context(), []saved.Entry{one})
+			require.NoError(t, err)
+			_, err = book.Enter(t.Context(), []saved.Entry{{Cents: 100}, {Text: text}})
+			require.Error(t, err, name)
+			before, err := book.Enter(t.Context(), []saved.Entry{one})
+			require.NoError(t, err, name)
+			require.Equal(t, saved.Balance{Cents: 2, Entries: 2}, before, name)
+			time.Sleep(3 * time.Second) // the grain leaves memory
+			after, err := book.Balance(t.Context())
+			require.NoError(t, err, name)
+			require.Equal(t, before, after, name)
+		}
+	})
 }

@@ -120,6 +120,7 @@ type journal[S, E any] struct {
 	fold   func(S, E) S
 
 	state S
+	base  S           // a copy of state before the events of tail: a fold may change state in place
 	count uint64      // of events
 	next  uint32      // the segment that a new snapshot leaves to be loaded first
 	tail  *segment[E] // the last one; nil until the snapshot is loaded
@@ -185,13 +186,13 @@ func (l *journal[S, E]) Next() Saved {
 // grow begins the next segment.
 func (l *journal[S, E]) grow() {
 	l.tail = l.segment(l.next)
-	l.tail.from = l.count
+	l.tail.from, l.base = l.count, l.states.Copy(l.state)
 	l.next++
 }
 
 func (l *journal[S, E]) take(events []E) {
 	for _, e := range events {
-		l.state = l.fold(l.state, e)
+		l.state = l.fold(l.state, l.events.Copy(e)) // the state may keep it, and change it
 	}
 	l.count += uint64(len(events))
 }
@@ -231,13 +232,20 @@ func (l *Log[S, E]) AppendEvents(ctx context.Context, events []E) error {
 	for i, e := range events {
 		events[i] = l.events.Copy(e)
 	}
-	before := l.tail.events
+	before, bytes, saved := l.tail.events, l.tail.bytes, false
+	defer func() {
+		if !saved {
+			l.tail.events, l.tail.bytes = before, bytes
+			l.state, l.count = l.states.Copy(l.base), l.tail.from
+			l.take(before)
+		}
+	}()
+	l.take(events) // first: an event that makes the fold panic must not be stored
 	l.tail.events = append(before[:len(before):len(before)], events...)
 	if err := at.Save(ctx, l.tail, false); err != nil {
-		l.tail.events = before
 		return err
 	}
-	l.take(events)
+	saved = true
 	if l.tail.isFull() {
 		_ = at.Save(ctx, l.journal, false) // without it the next activation has more to load, and that is all
 	}

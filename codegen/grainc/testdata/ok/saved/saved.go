@@ -111,8 +111,13 @@ type Entry struct {
 // Balance is what entries come to.
 type Balance struct{ Cents, Entries int64 }
 
-// Fold returns the balance after an entry.
-func (b Balance) Fold(e Entry) Balance { return Balance{b.Cents + e.Cents, b.Entries + 1} }
+// Fold returns the balance after an entry. It panics if the entry says so.
+func (b Balance) Fold(e Entry) Balance {
+	if e.Text == "panic" {
+		panic("as the entry says")
+	}
+	return Balance{b.Cents + e.Cents, b.Entries + 1}
+}
 
 // Book keeps accounts.
 type Book interface {
