@@ -236,3 +236,27 @@ func TestObserversCannotBeCalledJustAnywhere(t *testing.T) {
 	require.ErrorAs(t, err, &invalid)
 	require.Equal(t, "nil", invalid.Value)
 }
+
+func TestAGrainThatRarelyNotifiesDropsObserversToo(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := graintest.Start(t, 3, crowd.Grains(nil))
+		room := crowd.GetRoom(c, "lobby")
+		owner, _ := c.View().Owner(room.GrainID())
+		other := slices.IndexFunc([]int{0, 1, 2}, func(i int) bool { return c.Silo(i).Addr() != owner.Addr })
+		var silent, stops, stays listener
+		joins(t, t.Context(), c.Silo(other), &silent, "lobby", 0)
+		joins(t, t.Context(), c, &stays, "lobby", 0)
+		_, stop := joins(t, t.Context(), c, &stops, "lobby", 0)
+		stop()
+		c.Partition(other)
+		var left int
+		for range 4 {
+			time.Sleep(75 * time.Second)
+			var err error
+			left, err = room.Say(t.Context(), "ann", "who is here?")
+			require.NoError(t, err)
+		}
+		require.Equal(t, 1, left)
+	})
+}

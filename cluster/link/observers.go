@@ -1,6 +1,7 @@
 package link
 
 import (
+	"container/list"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,7 @@ type Observers struct {
 	mu      sync.Mutex
 	own     map[uint64]*observer
 	lines   map[wire.ObserverRef]*line // to others, while there is something to send, or news of their end
+	marks   list.List                  // of wire.ObserverRef: the lines without a sender, the oldest first
 	last    uint64
 	life    context.Context
 	end     context.CancelFunc
@@ -45,8 +47,10 @@ const (
 	observerGoneAfter = 10 * time.Second
 	// observerTimeout bounds one try.
 	observerTimeout = 3 * time.Second
-	// observerNews is how long it is remembered that one is gone, for the next who calls it.
+	// observerNews is how long a single silence counts as the end of an observer: its client may be back later.
 	observerNews = time.Minute
+	// observerMarks is how many observers are remembered as gone or silent, for the next call.
+	observerMarks = 16 << 10
 )
 
 // backlog is what waits for one observer.
@@ -58,19 +62,19 @@ type backlog struct {
 
 // put is false if there is no room.
 func (q *backlog) put(t wire.Told) bool {
-	if len(q.waiting) >= observerQueue || len(q.waiting) > 0 && q.bytes+len(t.Args) > observerBytes {
+	if len(q.waiting) >= observerQueue || len(q.waiting) > 0 && q.bytes+t.Size() > observerBytes {
 		return false
 	}
-	q.waiting, q.bytes = append(q.waiting, t), q.bytes+len(t.Args)
+	q.waiting, q.bytes = append(q.waiting, t), q.bytes+t.Size()
 	return true
 }
 
 // take returns the first calls, of about that many bytes in all; at least one if there is any.
 func (q *backlog) take(bytes int) (all []wire.Told) {
 	n, size := 0, 0
-	for n < len(q.waiting) && (n == 0 || size+len(q.waiting[n].Args) <= bytes) {
-		size += len(q.waiting[n].Args) + 64
-		q.bytes -= len(q.waiting[n].Args)
+	for n < len(q.waiting) && (n == 0 || size+q.waiting[n].Size() <= bytes) {
+		size += q.waiting[n].Size() + 64
+		q.bytes -= q.waiting[n].Size()
 		n++
 	}
 	all, q.waiting = q.waiting[:n:n], q.waiting[n:]
@@ -91,7 +95,10 @@ type observer struct {
 // line is what this node has for an observer of another.
 type line struct {
 	backlog
-	gone bool
+	since time.Time     // since when nothing has got there; of the sender
+	gone  time.Time     // when it was given up last; zero while it answers
+	sure  bool          // its node says that it is gone, or it was given up twice
+	mark  *list.Element // in Observers.marks, while nobody sends
 }
 
 var errClosed = fmt.Errorf("this node has stopped: %w", wire.ErrNotExecuted)
@@ -151,11 +158,16 @@ func (o *Observers) Tell(_ context.Context, to wire.ObserverRef, t wire.Told) er
 		return nil
 	}
 	l := o.lines[to]
+	rests := l != nil && l.mark != nil
+	if rests {
+		o.marks.Remove(l.mark)
+		l.mark = nil
+	}
 	switch {
 	case l == nil:
 		l = &line{}
 		o.lines[to] = l
-	case l.gone: // it is asked again next time: a client that was cut off may be back
+	case rests && (l.sure || !l.gone.IsZero() && time.Since(l.gone) < observerNews): // it is asked again next time: a client that was cut off may be back
 		delete(o.lines, to)
 		return wire.ErrObserverGone
 	}
@@ -172,13 +184,11 @@ func (o *Observers) Tell(_ context.Context, to wire.ObserverRef, t wire.Told) er
 
 // send works off what waits for an observer of another node.
 func (o *Observers) send(to wire.ObserverRef, l *line) {
-	var since time.Time // since when nothing has got there
 	for {
 		o.mu.Lock()
 		batch := l.take(observerBatch)
 		if len(batch) == 0 {
-			l.busy = false
-			delete(o.lines, to)
+			o.rest(to, l)
 		}
 		o.mu.Unlock()
 		if len(batch) == 0 {
@@ -193,15 +203,15 @@ func (o *Observers) send(to wire.ObserverRef, l *line) {
 		for pause := firstPause; ; pause = min(2*pause, lastPause) {
 			dropped, gone, err := o.request(to, payload)
 			if err == nil && !gone {
-				since = time.Time{}
+				l.since, l.gone = time.Time{}, time.Time{}
 				o.count(len(batch)-dropped, dropped)
 				break
 			}
-			if since.IsZero() {
-				since = time.Now()
+			if l.since.IsZero() {
+				l.since = time.Now()
 			}
-			if o.life.Err() != nil || gone || time.Since(since) > observerGoneAfter {
-				o.lost(to, l, len(batch))
+			if o.life.Err() != nil || gone || time.Since(l.since) > observerGoneAfter {
+				o.lost(to, l, len(batch), gone)
 				return
 			}
 			if Fate(err) != wire.ErrNotExecuted { // it may have arrived, and does not come twice
@@ -236,22 +246,24 @@ func (o *Observers) count(delivered, dropped int) {
 }
 
 // lost notes that an observer is gone, with what was on its way.
-func (o *Observers) lost(to wire.ObserverRef, l *line, with int) {
+func (o *Observers) lost(to wire.ObserverRef, l *line, with int, sure bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.counts.Gone++
 	o.counts.Dropped += uint64(with + len(l.waiting))
-	l.backlog, l.gone = backlog{}, true
-	if o.closed {
+	l.backlog, l.gone, l.sure = backlog{}, time.Now(), sure || !l.gone.IsZero()
+	o.rest(to, l)
+}
+
+// rest ends the sender of a line. The line stays for the next call if its observer has not answered. mu is held.
+func (o *Observers) rest(to wire.ObserverRef, l *line) {
+	if l.busy = false; l.since.IsZero() {
+		delete(o.lines, to)
 		return
 	}
-	time.AfterFunc(observerNews, func() {
-		o.mu.Lock()
-		defer o.mu.Unlock()
-		if o.lines[to] == l {
-			delete(o.lines, to)
-		}
-	})
+	if l.mark = o.marks.PushBack(to); o.marks.Len() > observerMarks {
+		delete(o.lines, o.marks.Remove(o.marks.Front()).(wire.ObserverRef))
+	}
 }
 
 // Serve takes calls of an observer of this node. It is the handler of ServiceObservers; only silos are to be let in.

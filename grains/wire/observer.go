@@ -160,3 +160,11 @@ type ObserverCounts struct {
 	Dropped   uint64 // were lost, because the observer was slow or gone
 	Gone      uint64 // observers that were found to be gone
 }
+
+// Size is about how many bytes the arguments and values of the call take.
+func (t Told) Size() int {
+	if t.Values == nil {
+		return len(t.Args)
+	}
+	return len(t.Args) + t.Values.size + 8*len(t.Values.all)
+}
