@@ -14,8 +14,9 @@ import (
 // owner is who the activation is for the provider of durable state.
 func (a *activation) owner() states.Owner {
 	silos := 0
-	for _, m := range a.host.newest().Members {
-		if m.State != view.Dead {
+	members := a.host.Standing().Table().Members
+	for i := range members {
+		if members[i].State != view.Dead {
 			silos++
 		}
 	}

@@ -86,12 +86,9 @@ var errMalformed = errors.New("malformed")
 // come back in that order too: see [DecodeResults].
 func EncodeEntry(cmds ...Command) []byte {
 	b := []byte{formatV1}
-	var body []byte
 	for _, c := range cmds {
 		b[0] = max(b[0], formatOf(c))
-		body = c.body(body[:0])
-		b = protowire.AppendTag(b, c.tag(), protowire.BytesType)
-		b = protowire.AppendBytes(b, body)
+		b = wire.AppendElement(b, c.tag(), c, func(b []byte, c Command) []byte { return c.body(b) })
 	}
 	return b
 }
@@ -276,20 +273,31 @@ func (c Logged) body(b []byte) []byte {
 
 func (c Left) body(b []byte) []byte { return appendBytes(b, 1, []byte(c.Silo)) }
 
-func (d Decision) body(b []byte) []byte {
-	b = appendAttempt(b, 1, d.Attempt)
-	var sub []byte
+// room is about how many bytes a decision takes, with a small command after it.
+func (d Decision) room() int {
+	const beside = 24 // tags, lengths and numbers of one part
+	n := 3*beside + len(d.Reply)
 	for _, r := range d.Reads {
-		sub = appendRead(sub[:0], r)
-		b = protowire.AppendTag(b, 2, protowire.BytesType)
-		b = protowire.AppendBytes(b, sub)
+		n += beside + len(r.Key.Grain.Kind()) + len(r.Key.Grain.Key())
 	}
 	for _, w := range d.Writes {
-		sub = appendKey(sub[:0], w.Key)
-		sub = appendBytes(sub, 4, w.Value)
-		b = protowire.AppendTag(b, 3, protowire.BytesType)
-		b = protowire.AppendBytes(b, sub)
+		n += beside + len(w.Key.Grain.Kind()) + len(w.Key.Grain.Key()) + len(w.Value)
 	}
+	for _, o := range d.Ops {
+		n += beside + len(o.Variable.Kind()) + len(o.Variable.Key()) + len(o.Op)
+	}
+	return n
+}
+
+func (d Decision) body(b []byte) []byte {
+	b = appendAttempt(slices.Grow(b, d.room()), 1, d.Attempt)
+	for _, r := range d.Reads {
+		b = wire.AppendElement(b, 2, r, appendRead)
+	}
+	for _, w := range d.Writes {
+		b = wire.AppendElement(b, 3, w, func(b []byte, w Write) []byte { return appendBytes(appendKey(b, w.Key), 4, w.Value) })
+	}
+	var sub []byte
 	for _, o := range d.Ops {
 		sub = appendBytes(sub[:0], 1, []byte(o.Variable.Kind()))
 		sub = appendBytes(sub, 2, []byte(o.Variable.Key()))
@@ -311,7 +319,14 @@ func (d Decision) body(b []byte) []byte {
 }
 
 func decodeDecision(b []byte, format byte) (Decision, error) {
-	var d Decision
+	var parts [4]int
+	_ = eachField(b, func(n protowire.Number, _ field) error { // its error comes again below
+		if int(n) < len(parts) {
+			parts[n]++
+		}
+		return nil
+	})
+	d := Decision{Reads: slices.Grow([]Read(nil), parts[2]), Writes: slices.Grow([]Write(nil), parts[3])}
 	err := eachField(b, func(n protowire.Number, f field) (err error) {
 		if n > 5 && format < formatV2 || n > 6 && format < formatV3 {
 			return unknownField(n, f)

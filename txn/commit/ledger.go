@@ -372,22 +372,20 @@ func (l *Ledger) refuse(a Attempt, r Result) Result {
 
 // check says what is wrong with d by itself; "" if nothing is.
 func (d Decision) check() string {
-	read := make(map[StateKey]struct{}, len(d.Reads))
-	for _, r := range d.Reads {
-		if _, twice := read[r.Key]; twice {
+	written := make(map[StateKey]bool, len(d.Reads)) // has all that were read
+	for i, r := range d.Reads {
+		if written[r.Key] = false; len(written) == i {
 			return "two reads of " + r.Key.String()
 		}
-		read[r.Key] = struct{}{}
 	}
-	written := make(map[StateKey]struct{}, len(d.Writes))
 	for _, w := range d.Writes {
-		if _, ok := read[w.Key]; !ok {
+		switch twice, read := written[w.Key]; {
+		case !read:
 			return "a write of " + w.Key.String() + ", whose version was not read"
-		}
-		if _, twice := written[w.Key]; twice {
+		case twice:
 			return "two writes of " + w.Key.String()
 		}
-		written[w.Key] = struct{}{}
+		written[w.Key] = true
 	}
 	return ""
 }

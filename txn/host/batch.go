@@ -3,7 +3,9 @@ package host
 import (
 	"context"
 	"errors"
+	"runtime"
 	"sync"
+	"time"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -14,12 +16,13 @@ const (
 	batchBytes = 48 << 10
 	// saveOverhead is the most that a save adds to a decision beside its names and its value.
 	saveOverhead = 96
-	// batchesAtOnce is how many batches are on their way to the ledger: one fills while they are.
-	batchesAtOnce = 2
+	// deafFor is how long a save waits without a look at its context. Watching the context of a turn costs a fifth of a save.
+	deafFor = 10 * time.Millisecond
 )
 
 // save writes one record, if the record and the claim of its slot have the versions that were read.
 type save struct {
+	slot          *claim
 	claim, record commit.Read
 	value         []byte
 }
@@ -31,48 +34,72 @@ func (s save) size() int {
 
 // batch is saves that share one decision.
 type batch struct {
-	read   map[commit.StateKey]commit.Attempt
+	number uint64
 	reads  []commit.Read
 	writes []commit.Write
 	bytes  int
 
+	// awake is closed with done, or after deafFor.
+	awake   chan struct{}
+	alarm   *time.Timer
 	done    chan struct{} // closed when the following are set
 	version commit.Attempt
 	err     error
 }
 
-// add adds a save, unless the batch is full or the save contradicts one of it.
+// batchRead says which batch has read a claim last, and in which version.
+type batchRead struct {
+	batch   uint64
+	version commit.Attempt
+}
+
+// add adds a save, unless the batch is full. The ledger refuses a batch that reads a claim or a record twice.
 func (b *batch) add(s save) bool {
-	claim, claimed := b.read[s.claim.Key]
-	if _, twice := b.read[s.record.Key]; twice || claimed && claim != s.claim.Version || b.bytes+s.size() > batchBytes {
+	if b.bytes+s.size() > batchBytes {
 		return false
 	}
-	if !claimed {
-		b.read[s.claim.Key], b.reads = s.claim.Version, append(b.reads, s.claim)
+	if read := (batchRead{b.number, s.claim.Version}); s.slot.read != read {
+		s.slot.read, b.reads = read, append(b.reads, s.claim)
 	}
-	b.read[s.record.Key], b.reads = s.record.Version, append(b.reads, s.record)
+	b.reads = append(b.reads, s.record)
 	b.writes = append(b.writes, commit.Write{Key: s.record.Key, Value: s.value})
 	b.bytes += s.size()
 	return true
 }
 
-// batcher is group commit for saves. It has no timer: a save that is alone leaves at once. The zero value is ready.
+// wait returns false if ctx ends before the batch is done.
+func (b *batch) wait(ctx context.Context) bool {
+	<-b.awake
+	select {
+	case <-b.done:
+		return true
+	default:
+	}
+	select {
+	case <-b.done:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// batcher is group commit for saves. A save that is alone leaves at once. The zero value is ready.
 type batcher struct {
 	mu      sync.Mutex
 	waiting []*batch
 	senders int
+	made    uint64
+	usual   int // saves of the largest recent batch
 }
 
 // write is [Coordinator.Write] for a save. One stale save makes its batch fail, so each is then tried alone.
 func (q *batcher) write(ctx context.Context, c *Coordinator, s save) (commit.Attempt, error) {
 	if s.size() <= batchBytes/4 && ctx.Err() == nil {
 		b := q.join(c, s)
-		select {
-		case <-b.done:
-		case <-ctx.Done():
+		if !b.wait(ctx) {
 			return commit.Attempt{}, errors.Join(errUnanswered, context.Cause(ctx))
 		}
-		if len(b.writes) == 1 || !errors.Is(b.err, ErrStale) {
+		if !errors.Is(b.err, ErrStale) {
 			return b.version, b.err
 		}
 	}
@@ -93,10 +120,13 @@ func (q *batcher) join(c *Coordinator, s save) *batch {
 	if n := len(q.waiting); n > 0 && q.waiting[n-1].add(s) {
 		return q.waiting[n-1]
 	}
-	b := &batch{read: map[commit.StateKey]commit.Attempt{}, done: make(chan struct{})}
+	q.made++
+	b := &batch{number: q.made, reads: make([]commit.Read, 0, 2*q.usual), writes: make([]commit.Write, 0, q.usual)}
+	b.awake, b.done = make(chan struct{}), make(chan struct{})
+	b.alarm = time.AfterFunc(deafFor, func() { close(b.awake) })
 	b.add(s)
 	q.waiting = append(q.waiting, b)
-	if q.senders < batchesAtOnce || len(q.waiting) > 1 { // a full batch gains nothing by waiting
+	if q.senders == 0 || len(q.waiting) > 1 { // a full batch gains nothing by waiting
 		q.senders++
 		go q.send(c)
 	}
@@ -106,13 +136,16 @@ func (q *batcher) join(c *Coordinator, s save) *batch {
 // send writes batches until none waits. They fail at once when the coordinator has stopped.
 func (q *batcher) send(c *Coordinator) {
 	for b := q.next(); b != nil; b = q.next() {
-		b.version, b.err = c.Write(c.life, b.reads, b.writes)
-		close(b.done)
+		b.version, b.err = c.writeOnce(b.reads, b.writes)
+		if close(b.done); b.alarm.Stop() {
+			close(b.awake)
+		}
 	}
 }
 
 // next takes the oldest batch. After nil the caller is no sender any more.
 func (q *batcher) next() *batch {
+	runtime.Gosched() // grains that the last batch has woken may save again
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.waiting) == 0 {
@@ -121,5 +154,6 @@ func (q *batcher) next() *batch {
 	}
 	b := q.waiting[0]
 	q.waiting[0], q.waiting = nil, q.waiting[1:]
+	q.usual = max(len(b.writes), q.usual*7/8)
 	return b
 }

@@ -51,7 +51,7 @@ func TestSavesShareEntriesAndFailAlone(t *testing.T) {
 		}
 		before := len(f.log)
 		require.Zero(t, saveAll("first"))
-		require.LessOrEqual(t, len(f.log)-before, batchesAtOnce+1)
+		require.LessOrEqual(t, len(f.log)-before, 2)
 
 		successor := f.states(t, 2)
 		_, err := successor.Load(t.Context(), owner(0, 2), fields)

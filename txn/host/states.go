@@ -25,13 +25,22 @@ type States struct {
 	saves batcher
 
 	mu     sync.Mutex
-	claims map[wire.ID]*claim
+	claims map[slotOfKind]*claim
 }
 
 var _ state.Provider = (*States)(nil)
 
+type slotOfKind struct {
+	kind string
+	slot int
+}
+
 // claim is what this silo has claimed a slot with.
 type claim struct {
+	key    commit.StateKey
+	taking chan struct{} // one: a lock, held while the ledger is asked
+	read   batchRead     // guarded by batcher.mu
+
 	mu      sync.Mutex
 	token   uint64
 	version commit.Attempt // zero: not yet
@@ -52,24 +61,29 @@ func slotOf(by state.Owner) commit.StateKey {
 
 // claim makes the slot of a grain this silo's, if it is not yet, and returns its record as it was read.
 func (s *States) claim(ctx context.Context, by state.Owner) (*claim, commit.Read, error) {
-	key := slotOf(by)
+	at := slotOfKind{by.Grain.Kind(), by.Slot}
 	s.mu.Lock()
-	c := s.claims[key.Grain]
+	c := s.claims[at]
 	if c == nil {
 		if s.claims == nil {
-			s.claims = map[wire.ID]*claim{}
+			s.claims = map[slotOfKind]*claim{}
 		}
-		c = &claim{}
-		s.claims[key.Grain] = c
+		c = &claim{key: slotOf(by), taking: make(chan struct{}, 1)}
+		s.claims[at] = c
 	}
 	s.mu.Unlock()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch {
-	case by.Token < c.token:
-		return nil, commit.Read{}, state.ErrFenced
-	case by.Token == c.token && !c.version.IsZero():
-		return c, commit.Read{Key: key, Version: c.version}, nil
+	key := c.key
+	if version, err := c.under(by.Token); err != nil || !version.IsZero() {
+		return c, commit.Read{Key: key, Version: version}, err
+	}
+	select {
+	case c.taking <- struct{}{}:
+		defer func() { <-c.taking }()
+	case <-ctx.Done():
+		return nil, commit.Read{}, context.Cause(ctx)
+	}
+	if version, err := c.under(by.Token); err != nil || !version.IsZero() { // another grain has claimed it meanwhile
+		return c, commit.Read{Key: key, Version: version}, err
 	}
 	made, err := s.take(ctx, key, by.Token)
 	if err == nil {
@@ -78,8 +92,23 @@ func (s *States) claim(ctx context.Context, by state.Owner) (*claim, commit.Read
 	if err != nil {
 		return nil, commit.Read{}, fmt.Errorf("claiming slot %d of %s: %w", by.Slot, by.Grain.Kind(), err)
 	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.token, c.version, c.upTo = by.Token, made, 0
 	return c, commit.Read{Key: key, Version: made}, nil
+}
+
+// under returns the version of the claim for a token, zero if the slot has to be claimed.
+func (c *claim) under(token uint64) (none commit.Attempt, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case token < c.token:
+		return none, state.ErrFenced
+	case token > c.token:
+		return none, nil
+	}
+	return c.version, nil
 }
 
 // take writes a token into the record of a slot.
@@ -161,7 +190,7 @@ func (s *States) Load(ctx context.Context, by state.Owner, fields []state.Field)
 func (s *States) Save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
 	w := commit.Write{Key: keyOf(by, f)}
 	if r.Value != nil {
-		w.Value = append([]byte{held}, r.Value...)
+		w.Value = append(append(make([]byte, 0, 1+len(r.Value)), held), r.Value...)
 	}
 	known, ok := versionOf(r.Version)
 	if !ok {
@@ -181,7 +210,7 @@ func (s *States) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 		if err != nil {
 			return "", err
 		}
-		made, err := s.saves.write(ctx, s.Blocks, save{slot, commit.Read{Key: w.Key, Version: known}, w.Value})
+		made, err := s.saves.write(ctx, s.Blocks, save{c, slot, commit.Read{Key: w.Key, Version: known}, w.Value})
 		switch {
 		case errors.Is(err, ErrStale):
 			if known, err = s.now(ctx, by, w.Key, r.Version); err != nil {

@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -33,4 +34,32 @@ func (c *Coordinator) Write(ctx context.Context, reads []commit.Read, writes []c
 		Restore: func(any, []byte) error { return nil },
 	}, nil)
 	return version, err
+}
+
+// writeOnce is Write for many records. It makes one attempt, until the coordinator stops, and leaves it to the ledger to
+// check the records. The error is ErrStale whenever the ledger has refused them.
+func (c *Coordinator) writeOnce(reads []commit.Read, writes []commit.Write) (none commit.Attempt, err error) {
+	ctx, cancel := context.WithTimeout(c.life, c.Settle)
+	defer cancel()
+	x, err := c.begin(ctx, wire.Closure{}, nil)
+	if err != nil {
+		return none, err
+	}
+	d, err := x.block.Submit(nil, false)
+	if err != nil {
+		return none, err
+	}
+	d.Reads, d.Writes = reads, writes
+	v := x.decide(ctx, link.RootBranch(x.block, c.Addr, &x.using), d)
+	if v.Action == commit.InDoubt {
+		return none, &wire.InDoubt{ID: wire.BlockID(x.id)}
+	}
+	c.Answer(wire.BlockID(x.id))
+	switch {
+	case v.Committed:
+		return d.Attempt, nil
+	case errors.Is(v.Err, wire.ErrNotExecuted):
+		return none, fmt.Errorf("%w: %w", wire.ErrAborted, v.Err)
+	}
+	return none, ErrStale
 }

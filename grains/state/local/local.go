@@ -16,9 +16,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/maphash"
+	"maps"
 	"sync"
-	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -35,22 +34,25 @@ const format = pebble.FormatValueSeparation
 
 // Store is a directory with states. It implements [state.Provider].
 type Store struct {
-	db       *pebble.DB
-	run      [8]byte // differs in each run, so that versions do
-	versions atomic.Uint64
-	seed     maphash.Seed
-	shards   [64]shard
+	db  *pebble.DB
+	run [8]byte // differs in each run, so that versions do
+
+	mu       sync.Mutex
+	versions uint64
+	owners   map[slot]uint64
+	recent   map[field]*saved // what was saved lately, and all that is on its way to the disk
+	waiting  []*group
+	writing  bool
 }
 
-// shard has the owners of some slots. Its lock also keeps saves of their grains apart.
-type shard struct {
-	sync.Mutex
-	owners map[slot]uint64
-	recent map[field]string // versions of what was saved lately: the next save need not read the disk
-}
+// mostRecent is how many versions are remembered. The next save of such a field need not read the disk.
+const mostRecent = 64 << 10
 
-// mostRecent is how many versions a shard remembers.
-const mostRecent = 1024
+// saved is the last save of a field.
+type saved struct {
+	version string
+	in      *group
+}
 
 type field struct {
 	grain  grains.ID
@@ -71,11 +73,8 @@ func Open(dir string) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("local: open %s: %w", dir, err)
 	}
-	s := &Store{db: db, seed: maphash.MakeSeed()}
+	s := &Store{db: db, owners: map[slot]uint64{}, recent: map[field]*saved{}}
 	_, _ = rand.Read(s.run[:]) // it never fails
-	for i := range s.shards {
-		s.shards[i].owners, s.shards[i].recent = map[slot]uint64{}, map[field]string{}
-	}
 	return s, nil
 }
 
@@ -87,24 +86,8 @@ type quiet struct{ pebble.Logger }
 
 func (quiet) Infof(string, ...any) {}
 
-// own locks the shard of an owner's slot, whose owner it is if no later one was there.
-func (s *Store) own(by state.Owner, load bool) (*shard, error) {
-	at := slot{by.Grain.Kind(), by.Slot}
-	sh := &s.shards[maphash.Comparable(s.seed, at)%uint64(len(s.shards))]
-	sh.Lock()
-	if by.Token < sh.owners[at] {
-		sh.Unlock()
-		return nil, state.ErrFenced
-	}
-	if load {
-		sh.owners[at] = by.Token
-	}
-	return sh, nil
-}
-
 // key is where a field is: the lengths keep names apart that have any bytes.
-func key(by state.Owner, f state.Field) []byte {
-	b := make([]byte, 0, len(by.Grain.Kind())+len(by.Grain.Key())+8)
+func key(b []byte, by state.Owner, f state.Field) []byte {
 	b = binary.AppendUvarint(b, uint64(len(by.Grain.Kind())))
 	b = append(b, by.Grain.Kind()...)
 	b = binary.AppendUvarint(b, uint64(len(by.Grain.Key())))
@@ -135,74 +118,86 @@ func (s *Store) Load(_ context.Context, by state.Owner, fields []state.Field) ([
 	if by.Silos > 1 {
 		return nil, ErrNotAlone
 	}
-	sh, err := s.own(by, true)
+	all := make([]state.Record, len(fields))
+	before, err := s.own(by, fields)
 	if err != nil {
 		return nil, err
 	}
-	defer sh.Unlock()
-	all := make([]state.Record, len(fields))
+	for _, g := range before {
+		if err := g.wait(); err != nil {
+			return nil, err
+		}
+	}
 	for i, f := range fields {
-		if all[i], err = s.get(key(by, f)); err != nil {
+		if all[i], err = s.get(key(nil, by, f)); err != nil {
 			return nil, err
 		}
 	}
 	return all, nil
 }
 
+// own makes a slot the owner's, and returns the groups that have the last saves of the fields.
+func (s *Store) own(by state.Owner, fields []state.Field) (before []*group, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	at := slot{by.Grain.Kind(), by.Slot}
+	if by.Token < s.owners[at] {
+		return nil, state.ErrFenced
+	}
+	s.owners[at] = by.Token
+	for _, f := range fields {
+		if last := s.recent[field{by.Grain, f.Number}]; last != nil {
+			before = append(before, last.in)
+		}
+	}
+	return before, nil
+}
+
 // Save implements [state.Provider].
-func (s *Store) Save(_ context.Context, by state.Owner, f state.Field, r state.Record) (version string, err error) {
+func (s *Store) Save(_ context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
 	if by.Silos > 1 {
 		return "", ErrNotAlone
 	}
-	b, err := s.prepare(by, f, r, &version)
+	made, err := s.enter(by, f, r)
+	if err == nil {
+		err = made.in.wait()
+	}
 	if err != nil {
 		return "", err
 	}
-	if err := b.SyncWait(); err != nil {
-		return "", fmt.Errorf("local: %w", err)
-	}
-	return version, b.Close()
+	return made.version, nil
 }
 
-// prepare writes a record, which others see, and does not wait until it is on the disk: saves wait for that together.
-func (s *Store) prepare(by state.Owner, f state.Field, r state.Record, version *string) (*pebble.Batch, error) {
-	sh, err := s.own(by, false)
-	if err != nil {
-		return nil, err
+// enter checks a save, and adds it to the group that is written next.
+func (s *Store) enter(by state.Owner, f state.Field, r state.Record) (made saved, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if by.Token < s.owners[slot{by.Grain.Kind(), by.Slot}] {
+		return made, state.ErrFenced
 	}
-	defer sh.Unlock()
-	at, name := key(by, f), field{by.Grain, f.Number}
-	stored, known := sh.recent[name]
-	if !known {
-		now, err := s.get(at)
+	name := field{by.Grain, f.Number}
+	last, known := s.recent[name]
+	if !known { // the load has brought it into pebble's cache
+		stored, err := s.get(key(nil, by, f))
 		if err != nil {
-			return nil, err
+			return made, err
 		}
-		stored = now.Version
+		last = &saved{version: stored.Version}
 	}
-	if stored != r.Version {
-		return nil, state.ErrChanged
+	if last.version != r.Version {
+		return made, state.ErrChanged
 	}
-	b := s.db.NewBatch()
-	if r.Value == nil {
-		err = b.Delete(at, nil)
-	} else {
-		op := b.SetDeferred(len(at), versionSize+len(r.Value))
-		copy(op.Key, at)
-		copy(op.Value, s.run[:])
-		binary.BigEndian.PutUint64(op.Value[len(s.run):], s.versions.Add(1))
-		copy(op.Value[versionSize:], r.Value)
-		*version, err = string(op.Value[:versionSize]), op.Finish()
+	if made.in = s.group(); r.Value != nil {
+		s.versions++
+		made.version = string(binary.BigEndian.AppendUint64(append(make([]byte, 0, versionSize), s.run[:]...), s.versions))
 	}
-	if err == nil {
-		err = s.db.ApplyNoSyncWait(b, pebble.Sync)
+	if err := made.in.add(key(make([]byte, 0, 128), by, f), made.version, r.Value); err != nil {
+		return made, fmt.Errorf("local: %w", err)
 	}
-	if err != nil {
-		return nil, fmt.Errorf("local: %w", err)
+	if *last = made; !known {
+		if s.recent[name] = last; len(s.recent)%mostRecent == 0 {
+			maps.DeleteFunc(s.recent, func(_ field, last *saved) bool { return last.in.written })
+		}
 	}
-	if !known && len(sh.recent) >= mostRecent {
-		clear(sh.recent)
-	}
-	sh.recent[name] = *version
-	return b, nil
+	return made, nil
 }
