@@ -13,15 +13,16 @@ run: ## run a wine shop on three silos on this machine, one of which is killed a
 
 # Many tests wait for leases and elections. So more packages run at once than there are processors, the longest first.
 # make lint runs vet.
-AT_ONCE ?= $$(($$(getconf _NPROCESSORS_ONLN) + 1))
-LONG := ./integration/streams ./integration/chaos ./grains/stream/natsserver
+AT_ONCE ?= $$(($$(getconf _NPROCESSORS_ONLN) + 2))
+LONG := ./integration/streams ./integration/chaos ./grains/stream/natsserver ./cluster/view ./samples/wine/cmd/wine ./integration/upgrade
 
 .PHONY: test
 test: ## run all tests, and those that need Node.js or PostgreSQL if these are there or can be installed (some minutes once compiled)
 	$(GO) test -vet=off -p $(AT_ONCE) $(LONG) ./...
-	@$(MAKE) --no-print-directory test-deploy
-	@if .ci/postgres >/dev/null; then $(MAKE) --no-print-directory test-postgres; else echo "test-postgres is skipped."; fi
-	@if .ci/node; then $(MAKE) --no-print-directory test-wasm; else echo "test-wasm is skipped."; fi
+	@more=test-deploy; \
+	if .ci/postgres >/dev/null; then more="$$more test-postgres"; else echo "test-postgres is skipped."; fi; \
+	if .ci/node; then more="$$more test-wasm"; else echo "test-wasm is skipped."; fi; \
+	$(MAKE) --no-print-directory -j $$more
 
 # It is a module of its own: nobody who uses Martinelli gets the modules of Kubernetes.
 .PHONY: test-deploy

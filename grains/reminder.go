@@ -44,7 +44,8 @@ func At(t time.Time) Schedule { return Schedule{At: t} }
 func In(d time.Duration) Schedule { return Schedule{In: d} }
 
 // CallKey returns, in a method with //grain:durable, what is the same in each try of the call and differs from all other
-// calls: an idempotency key for payment services and the like. It is "" in other calls.
+// calls: an idempotency key for payment services and the like. Plain calls that the method makes see the same key, so add
+// a suffix for each of several payments. It is "" elsewhere.
 func CallKey(ctx context.Context) string { return wire.CallKeyOf(ctx) }
 
 // ClearReminder ends one of [Reminders]: a durable call that can never succeed, for example.

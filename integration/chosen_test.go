@@ -2,6 +2,7 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/placed"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
+	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -107,7 +109,7 @@ func TestLeastLoadedPlacementEvensOutActivations(t *testing.T) {
 	})
 }
 
-// Two activations of one grain would acknowledge the same count twice.
+// Two activations of one grain would acknowledge the same count twice, or find what the other has saved.
 func TestChosenSlotsUnderFaults(t *testing.T) {
 	t.Parallel()
 	var acknowledged, twice sync.Map
@@ -123,6 +125,8 @@ func TestChosenSlotsUnderFaults(t *testing.T) {
 								if _, was := acknowledged.Swap([2]int64{key, got.Saved}, true); was {
 									twice.Store(key, got.Saved)
 								}
+							} else {
+								assert.NotContains(t, err.Error(), state.ErrChanged.Error())
 							}
 						}
 						time.Sleep(200 * time.Millisecond)
@@ -143,4 +147,17 @@ func TestChosenSlotsUnderFaults(t *testing.T) {
 			}
 			return nil
 		})
+}
+
+func TestAuthorizeIsAskedAboutGrainsWithChosenSlots(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		deny := func(context.Context, grains.Call) error { return errors.New("no") }
+		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: placed.Grains(), Authorize: deny})
+		countSessions(t, c.Silo(1), placed.Counts{Saved: 1, InMemory: 1})
+		for key := range int64(2 * sessions) { // half of them are new
+			_, err := placed.GetSession(c, key).Count(t.Context())
+			require.ErrorIs(t, err, grains.ErrDenied)
+		}
+	})
 }

@@ -49,7 +49,7 @@ func TestWhatGrainsKeepWhateverHappens(t *testing.T) {
 			users.Wait()
 		},
 		func(ctx context.Context, c *graintest.Cluster) error {
-			time.Sleep(2 * time.Minute) // pauses between tries of a call grow
+			time.Sleep(time.Minute) // pauses between tries of a call grow
 			charged := map[string]bool{}
 			for i := range grainsOfAKind {
 				last, err := saved.GetProfile(c, fmt.Sprint(i)).Move(ctx, saved.Address{})

@@ -4,21 +4,28 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"net/http/httptest"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/saved"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// Reminders tick on whichever silo there is, and none is lost when one dies. What was due while there was none comes as
-// one tick.
+// period is longer than a silo's death keeps ticks waiting. Simulated time is not free: silos renew leases in it.
+const period = 10 * time.Second
+
+// Reminders tick on whichever silo there is, and none is lost when one dies.
 func TestReminders(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -27,20 +34,20 @@ func TestReminders(t *testing.T) {
 		const tenants = 30
 		begun := time.Now()
 		for i := range int64(tenants) {
-			require.NoError(t, saved.SetTenantPayRent(ctx, saved.GetTenant(c, i), grains.Each(time.Minute)))
+			require.NoError(t, saved.SetTenantPayRent(ctx, saved.GetTenant(c, i), grains.Each(period)))
 		}
 		all, err := grains.Reminders(ctx, saved.GetTenant(c, 3))
 		require.NoError(t, err)
 		require.Len(t, all, 1)
 		require.Equal(t, "PayRent", all[0].Name)
-		time.Sleep(5*time.Minute + 30*time.Second)
+		time.Sleep(5*period + period/2)
 		for i := range int64(tenants) { // as a program does whenever it starts
-			require.NoError(t, saved.SetTenantPayRent(ctx, saved.GetTenant(c, i), grains.Each(time.Minute)))
+			require.NoError(t, saved.SetTenantPayRent(ctx, saved.GetTenant(c, i), grains.Each(period)))
 		}
 		c.Kill(0)
-		time.Sleep(5 * time.Minute)
+		time.Sleep(5 * period)
 		c.Restart(0)
-		time.Sleep(5 * time.Minute)
+		time.Sleep(5 * period)
 		for i := range int64(tenants) {
 			paid, err := saved.GetTenant(c, i).Paid(ctx)
 			require.NoError(t, err)
@@ -56,7 +63,7 @@ func TestReminders(t *testing.T) {
 		require.NoError(t, saved.ClearTenantPayRent(ctx, saved.GetTenant(c, 3)))
 		before, err := saved.GetTenant(c, 3).Paid(ctx)
 		require.NoError(t, err)
-		time.Sleep(10 * time.Minute)
+		time.Sleep(4 * period)
 		after, err := saved.GetTenant(c, 3).Paid(ctx)
 		require.NoError(t, err)
 		require.Equal(t, before, after)
@@ -72,20 +79,20 @@ func TestRemindersForOneTime(t *testing.T) {
 		ctx := t.Context()
 		fails := saved.GetTenant(c, -3) // fails three times
 		begun := time.Now()
-		require.NoError(t, saved.SetTenantPayRent(ctx, fails, grains.In(time.Minute).Retry(5, time.Second)))
+		require.NoError(t, saved.SetTenantPayRent(ctx, fails, grains.In(period).Retry(5, time.Second)))
 		gives := saved.GetTenant(c, -9)
-		require.NoError(t, saved.SetTenantPayRent(ctx, gives, grains.In(time.Minute).Retry(5, time.Second)))
+		require.NoError(t, saved.SetTenantPayRent(ctx, gives, grains.In(period).Retry(5, time.Second)))
 		undone := saved.GetTenant(c, 1)
 		require.Error(t, txn.Atomic(ctx, c, func(ctx context.Context) error {
-			require.NoError(t, saved.SetTenantPayRent(ctx, undone, grains.In(time.Minute)))
+			require.NoError(t, saved.SetTenantPayRent(ctx, undone, grains.In(period)))
 			return errors.New("another opinion")
 		}))
-		time.Sleep(10 * time.Minute)
+		time.Sleep(4 * period)
 		paid, err := fails.Paid(ctx)
 		require.NoError(t, err)
 		require.Len(t, paid, 1)
 		require.EqualValues(t, 3, paid[0].Try)
-		require.WithinDuration(t, begun.Add(time.Minute), paid[0].Due, time.Second)
+		require.WithinDuration(t, begun.Add(period), paid[0].Due, time.Second)
 		for _, tenant := range []saved.Tenant{fails, gives, undone} {
 			left, err := grains.Reminders(ctx, tenant)
 			require.NoError(t, err)
@@ -100,10 +107,71 @@ func TestRemindersForOneTime(t *testing.T) {
 func TestRemindersThatCannotBe(t *testing.T) {
 	t.Parallel()
 	c := graintest.Start(t, 1, saved.Grains())
-	err := saved.SetTenantPayRent(t.Context(), saved.GetTenant(c, 1), grains.Cron("61 * * * *"))
-	var invalid *grains.Invalid
-	require.ErrorAs(t, err, &invalid)
-	require.Equal(t, `Cron("61 * * * *")`, invalid.Value)
+	for _, text := range []string{"61 * * * *", "CRON_TZ=UTC", "@every 100ms", "@every -1h"} {
+		err := saved.SetTenantPayRent(t.Context(), saved.GetTenant(c, 1), grains.Cron(text))
+		var invalid *grains.Invalid
+		require.ErrorAs(t, err, &invalid)
+		require.Equal(t, `Cron("`+text+`")`, invalid.Value)
+	}
+}
+
+func TestAfterAnOutageAReminderTicksOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := graintest.Start(t, 1, saved.Grains())
+		tenant := saved.GetTenant(c, 1)
+		require.NoError(t, saved.SetTenantPayRent(t.Context(), tenant, grains.Each(time.Minute)))
+		c.Kill(0)
+		time.Sleep(5*time.Minute + time.Second)
+		c.Restart(0)
+		time.Sleep(5 * time.Second)
+		paid, err := tenant.Paid(t.Context())
+		require.NoError(t, err)
+		require.Len(t, paid, 1)
+		require.EqualValues(t, 4, paid[0].Missed)
+	})
+}
+
+func TestATickThatStopCutsOffComesAgain(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var ticks atomic.Int64
+		slowAtFirst := func(ctx context.Context, call grains.CallInfo, next func(context.Context) error) error {
+			if call.Method == "PayRent" && ticks.Add(1) == 1 {
+				<-ctx.Done()
+				return ctx.Err()
+			}
+			return next(ctx)
+		}
+		c := graintest.StartWith(t, graintest.Config{Grains: saved.Grains(), Incoming: []grains.Interceptor{slowAtFirst}})
+		require.NoError(t, saved.SetTenantPayRent(t.Context(), saved.GetTenant(c, 1), grains.Each(time.Minute)))
+		time.Sleep(70 * time.Second)
+		metrics := httptest.NewRecorder()
+		c.Silo(0).Handler().ServeHTTP(metrics, httptest.NewRequest("GET", "/metrics", nil))
+		require.Contains(t, metrics.Body.String(), "martinelli_background_overdue_seconds 10")
+		require.NoError(t, c.Stop(within(t, time.Second), 0))
+		c.Restart(0)
+		time.Sleep(5 * time.Second)
+		require.EqualValues(t, 2, ticks.Load())
+	})
+}
+
+func TestADurableCallToAKindThatTheCallersSiloLacks(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		network := silo.NewNetwork()
+		var s *silo.Silo
+		for i, kind := range []string{"saved.Till", "saved.Shop"} {
+			kinds := slices.DeleteFunc(saved.Grains(), func(k grains.Kind) bool { return k.Name() != kind })
+			var err error
+			s, err = silo.Start(t.Context(), silo.Config{Grains: kinds, Network: network, Advertise: fmt.Sprintf("s%d:1", i), Join: "s0:1", Logger: slog.New(slog.DiscardHandler)})
+			require.NoError(t, err)
+			defer s.Stop(within(t, time.Minute))
+		}
+		shop := saved.GetShop(s, "a")
+		require.NoError(t, shop.Sell(t.Context(), "till", time.Second))
+		require.Eventually(t, func() bool { sold, _ := shop.Sold(t.Context()); return sold == 2 }, 20*time.Second, time.Second)
+	})
 }
 
 // A call of a durable method that was made in a block is made if that commits, until it succeeds, under one key.

@@ -2,15 +2,19 @@ package integration
 
 import (
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/saved"
 	"github.com/martinelli-go/martinelli/grains/graintest"
+	"github.com/martinelli-go/martinelli/grains/state"
 )
 
 // Each silo in turn dies while grains save, and comes back. The last save that was acknowledged is there, or one that
@@ -65,4 +69,30 @@ func TestSavedStateOutlivesASilo(t *testing.T) {
 	}
 	more()
 	finish()
+}
+
+// Setting or removing Config.States never makes a stored grain look new.
+func TestStatesStayWhereTheyBegan(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		move := func(disk *silo.Memory, states state.Provider) (string, error) {
+			s, err := silo.Start(t.Context(), silo.Config{Grains: saved.Grains(), Memory: disk, States: states, Network: silo.NewNetwork(), Logger: slog.New(slog.DiscardHandler)})
+			require.NoError(t, err)
+			before, err := saved.GetProfile(s, "ada").Move(t.Context(), saved.Address{City: "Ghent"})
+			require.NoError(t, s.Stop(t.Context()))
+			return before.City, err
+		}
+		disk := silo.NewMemory()
+		_, err := move(disk, nil)
+		require.NoError(t, err)
+		city, err := move(disk, &state.Memory{})
+		require.NoError(t, err)
+		require.Equal(t, "Ghent", city)
+
+		disk = silo.NewMemory()
+		_, err = move(disk, &state.Memory{})
+		require.NoError(t, err)
+		_, err = move(disk, nil)
+		require.ErrorContains(t, err, "set Config.States as it was")
+	})
 }

@@ -3,6 +3,7 @@ package reminder
 import (
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/robfig/cron/v3"
@@ -79,6 +80,14 @@ func planOf(s wire.Schedule, set time.Time) (plan, error) {
 		return once(s.At), nil
 	}
 	const example = `grains.Cron("30 6 * * 1-5")`
+	if strings.Contains(s.Cron, "TZ=") && !strings.Contains(s.Cron, " ") { // the parser would panic
+		return nil, invalid("Cron("+strconv.Quote(s.Cron)+")", "a space and the fields must follow the time zone", example)
+	}
+	if _, period, ok := strings.Cut(s.Cron, "@every "); ok { // the parser would round it up
+		if d, err := time.ParseDuration(period); err == nil && d < MinPeriod {
+			return nil, invalid("Cron("+strconv.Quote(s.Cron)+")", "a period is a second or more", `grains.Cron("@every 90s")`)
+		}
+	}
 	parsed, err := parser.Parse(s.Cron)
 	if err != nil {
 		return nil, invalid("Cron("+strconv.Quote(s.Cron)+")", err.Error(), example)

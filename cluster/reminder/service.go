@@ -10,10 +10,12 @@ package reminder
 import (
 	"container/heap"
 	"context"
+	"errors"
 	"log/slog"
 	"math"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -40,8 +42,8 @@ const (
 	// atOnce is how many methods run at a time. One kind has at most as many as are free then: half of them, if it is
 	// alone. So methods that hang do not stop the reminders of other kinds.
 	atOnce = 8192
-	// slotsPerWrite bounds an entry of the ledger.
-	slotsPerWrite = 256
+	// slotsPerWrite and bytesPerWrite bound an entry of the ledger.
+	slotsPerWrite, bytesPerWrite = 256, 32 << 10
 	// soonest and latest bound the pause after a call that no grain has taken.
 	soonest, latest = 50 * time.Millisecond, 5 * time.Second
 	// firstPause and longestPause are those between two tries of a call that was posted.
@@ -53,11 +55,12 @@ const (
 // Service runs until Stop.
 type Service struct {
 	Config
-	unwatch func()
-	life    context.Context
-	end     context.CancelFunc
-	running sync.WaitGroup
-	calling sync.WaitGroup
+	unwatch  func()
+	life     context.Context
+	end      context.CancelFunc
+	running  sync.WaitGroup
+	calling  sync.WaitGroup
+	flushing atomic.Bool
 
 	news news
 
@@ -109,7 +112,8 @@ type entry struct {
 	failed int // calls in a row that no grain has taken
 	busy   bool
 	done   bool // its only tick was delivered, and it has to be cleared
-	place  int  // in the queue, -1 outside
+	order  order
+	place  int // in the queue, -1 outside
 }
 
 func (e *entry) name() name { return name{e.grain.Key(), e.Method, e.ID} }
@@ -150,7 +154,7 @@ func (s *Service) Stop(ctx context.Context) error {
 		s.Logger.Warn("the silo stops while the method of a reminder ignores the end of its context")
 	}
 	last, cancel := context.WithTimeout(ctx, flushEvery) // without a majority there is nobody to tell
-	s.flush(last)
+	s.write(last, s.notes())
 	cancel()
 	stop()
 	s.end()
@@ -180,9 +184,11 @@ func (s *Service) run() {
 		case <-s.life.Done():
 			return
 		case <-flush.C:
-			s.learn() // first: what is noted as delivered includes what is not known here yet
-			s.flush(s.life)
-			continue
+			s.learn()                                   // first: what is noted as delivered includes what is not known here yet
+			if s.flushing.CompareAndSwap(false, true) { // ticks do not wait for the ledger
+				notes := s.notes()
+				s.running.Go(func() { s.write(s.life, notes); s.flushing.Store(false) })
+			}
 		case <-s.news.changed:
 		case <-due.C:
 		}
@@ -262,13 +268,18 @@ func (s *Service) refresh(id wire.ID) {
 		} else {
 			e.due = p.next(e.after)
 		}
-		s.plan(e, e.due)
+		if r.Post && s.Kinds[e.to().Kind()].Events() != nil {
+			e.order = waiting
+		} else {
+			s.plan(e, e.due)
+		}
 		kept = append(kept, e)
 	}
 	if len(kept) == 0 {
 		delete(s.held, id)
 	} else {
 		s.held[id] = kept
+		s.release(id)
 	}
 }
 
@@ -371,7 +382,10 @@ func (s *Service) call(e *entry, q *queue, tick wire.Tick) {
 		err = s.deliver(e, tick)
 	}
 	_, single := e.plan.(once)
-	untaken := wire.Untaken(err)
+	untaken := wire.Untaken(err) || err != nil && s.life.Err() != nil // Stop has cut it off
+	if err == nil || errors.Is(err, wire.ErrTooLarge) {               // the second never succeeds
+		s.passed(e)
+	}
 	again := !untaken && err != nil && (e.Post || tick.Try+1 < int64(e.Schedule.Tries))
 	if err != nil && !untaken && (!again || e.Post && tick.Try&(tick.Try+1) == 0) {
 		s.Logger.Warn("a reminder's method failed", slog.String("grain", e.to().String()), slog.String("method", e.Name), slog.Any("error", err))
@@ -447,96 +461,4 @@ func (s *Service) method(e *entry) wire.Handler {
 		return g.Method(e.Method)
 	}
 	return nil
-}
-
-// note is what the ledger is to know of a slot.
-type note struct {
-	slot  *slot
-	key   commit.StateKey
-	value []byte
-}
-
-// flush notes in the ledger what was delivered.
-func (s *Service) flush(ctx context.Context) {
-	now := time.Now()
-	var notes []note
-	s.mu.Lock()
-	for at, o := range s.slots {
-		if g, ok := s.Holds(o.grain); !ok || g.Token != o.token { // another silo knows more now, or soon
-			if o.freeze(now); now.Sub(o.frozen.upTo) > forgotten {
-				delete(s.slots, at)
-			}
-			continue
-		}
-		if !o.dirty || o.frozen != nil {
-			continue
-		}
-		o.dirty = false
-		notes = append(notes, note{o, progressKey(at), o.undelivered(now).append(nil)})
-	}
-	s.mu.Unlock()
-	s.write(ctx, notes)
-}
-
-// Settle notes what was delivered of slots of a kind that are about to be given away: their next holder goes on from there.
-func (s *Service) Settle(ctx context.Context, kind string, slots []int) {
-	var notes []note
-	s.mu.Lock()
-	for _, n := range slots {
-		at := place{kind, n}
-		if o := s.slots[at]; o != nil {
-			o.freeze(time.Now())
-			notes = append(notes, note{o, progressKey(at), o.frozen.append(nil)})
-			delete(s.slots, at)
-		}
-	}
-	s.mu.Unlock()
-	for range 3 { // flush may be about to write the same
-		if notes = s.write(ctx, notes); len(notes) == 0 {
-			return
-		}
-	}
-}
-
-// write writes notes, and returns those that were not written.
-func (s *Service) write(ctx context.Context, notes []note) (left []note) {
-	for len(notes) > 0 {
-		some := notes[:min(len(notes), slotsPerWrite)]
-		notes = notes[len(some):]
-		reads, writes := make([]commit.Read, len(some)), make([]commit.Write, len(some))
-		s.mu.Lock()
-		for i, n := range some {
-			reads[i], writes[i] = commit.Read{Key: n.key, Version: n.slot.version}, commit.Write{Key: n.key, Value: n.value}
-		}
-		s.mu.Unlock()
-		version, err := s.Blocks.Write(ctx, reads, writes)
-		s.mu.Lock()
-		for _, n := range some {
-			if n.slot.version = version; err != nil {
-				n.slot.dirty = true
-			}
-		}
-		s.mu.Unlock()
-		if err == nil {
-			continue
-		}
-		left = append(left, some...)
-		for _, n := range some {
-			if ctx.Err() == nil {
-				s.reload(ctx, n.slot, n.key)
-			}
-		}
-	}
-	return left
-}
-
-// reload asks the ledger for the version that it has of a slot's progress, after a write that failed.
-func (s *Service) reload(ctx context.Context, o *slot, key commit.StateKey) {
-	version, _, err := s.Blocks.Load(ctx, key)
-	if err != nil {
-		return
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	o.version = version
 }

@@ -58,6 +58,7 @@ type run struct {
 	grains     *grains.Host
 	blocks     *blocks.Coordinator
 	flows      *dataflow.Host
+	reminders  *reminder.Service
 	observers  link.Observers
 	backups    backups
 	restoring  atomic.Bool // a cluster is being founded from a backup: nobody joins it yet
@@ -230,9 +231,6 @@ func (s *run) found(ctx context.Context) error {
 
 	s.fsm = &fsm{ledger: s.ledger, apply: s.variables.ApplyAt, applied: s.variables.Applied, failed: s.fail}
 	config := consensus.Config{Self: self, Founders: servers, FS: s.config.on(), Fatal: s.fail, Logger: s.log}
-	if len(servers) == 1 && !s.restores() { // which others are about to join
-		config.Heartbeat = aloneHeartbeat
-	}
 	if err := s.openGroups(ctx, config, id, founders); err != nil {
 		return err
 	}
@@ -310,9 +308,6 @@ func (s *run) openGroups(ctx context.Context, config consensus.Config, cluster s
 	return nil
 }
 
-// aloneHeartbeat lets a silo without others lead at once: nobody else can be leading.
-const aloneHeartbeat = 20 * time.Millisecond
-
 func (s *run) dir(name string) string {
 	if s.config.DataDir == "" {
 		return ""
@@ -388,10 +383,9 @@ func (s *run) host(context.Context) (err error) {
 		},
 	})
 	s.grains.Blocks, s.grains.Schedulable = s.blocks, reminder.Check
-	s.grains.Directory, router.Slot = blocks.Directory{Blocks: s.blocks, Ledger: s.ledger, Applied: s.group.WaitApplied}, s.grains.Slot
-	if s.grains.States = s.config.States; s.grains.States == nil {
-		s.grains.States = &blocks.States{Blocks: s.blocks, Ledger: s.ledger, Applied: s.group.WaitApplied}
-	}
+	directory := blocks.Directory{Blocks: s.blocks, Ledger: s.ledger, Applied: s.group.WaitApplied}
+	s.grains.Directory, router.Slot = directory, s.grains.Slot
+	s.grains.States = blocks.NewProviders(directory, s.config.States)
 	settler := &settler{within: settleWithin}
 	s.membership.seal = func(rows []view.Row, drained func([]view.Row)) {
 		both := drainedByBoth(func(rows []view.Row) {
@@ -417,13 +411,15 @@ func (s *run) host(context.Context) (err error) {
 	s.engine = engine.Engine{Route: s.grains.Call, Variables: s.variables, Flows: s.flows, Blocks: s.blocks, Kinds: s.kinds, Outgoing: s.config.Outgoing, Observers: &s.observers, Log: s.events}
 
 	s.deliverEvents()
-	reminders := reminder.Start(reminder.Config{
+	s.reminders = reminder.Start(reminder.Config{
 		Ledger: s.ledger, Blocks: s.blocks, Views: s.views, Kinds: s.kinds, Logger: s.log,
-		Holds:  func(id wire.ID) (view.Grant, bool) { return s.membership.Standing().Holds(id) },
+		Holds: func(id wire.ID) (view.Grant, bool) {
+			return s.membership.Standing().HoldsSlot(id.Kind(), s.grains.Slot(id))
+		},
 		Caller: wire.NewCaller(reminding{&s.engine}),
 	})
-	settler.reminders = reminders
-	s.opened(reminders.Stop)
+	settler.reminders = s.reminders
+	s.opened(s.reminders.Stop)
 	s.opened(func(context.Context) error { return s.backups.close() })
 	s.node.Handle(link.ServiceBackup, s.serveBackup)
 	s.node.Handle(link.ServicePropose, s.serveLeader)

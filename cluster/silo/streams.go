@@ -80,7 +80,13 @@ func (s *run) deliverEvents() {
 	for _, k := range s.kinds {
 		if g := k.Grain(); g != nil && g.Delivery != nil {
 			stop := g.Delivery.Start(host)
-			s.opened(func(ctx context.Context) error { stop(ctx); return nil })
+			s.opened(func(ctx context.Context) error {
+				// Without a majority a method may wait for ever, and what stops later needs time too. Its event comes again.
+				ctx, cancel := context.WithTimeout(ctx, s.config.Lease)
+				defer cancel()
+				stop(ctx)
+				return nil
+			})
 		}
 	}
 }
@@ -127,7 +133,7 @@ func (s *run) keepsEvents(store view.SiloID) *link.AdminReply {
 	case err != nil:
 		return refused(link.AdminLater, "which silos have the events of streams is not known: %v", err)
 	case alone:
-		return refused(link.AdminAlone, "it has the only copy of the events of streams. Keep it running until they have moved to the other silos. A forced removal gives them up")
+		return refused(link.AdminAlone, "it has the only copy of the events of streams, and of states that are kept with them. Keep it running until they have moved to the other silos. A forced removal gives them up")
 	}
 	return nil
 }

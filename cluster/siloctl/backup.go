@@ -49,7 +49,7 @@ func backUp(ctx context.Context, to operator, o orderOptions, tell func(cluster.
 	if err != nil {
 		return done{}, err
 	}
-	return done{cluster: b.Cluster, said: o.argument + " has " + described(b)}, nil
+	return done{cluster: b.Cluster, said: o.argument + " has " + described(b) + ". It does not hold the events of streams, nor what Config.States keeps"}, nil
 }
 
 func described(b *cluster.Backup) string {

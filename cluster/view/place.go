@@ -3,6 +3,7 @@ package view
 import (
 	"cmp"
 	"slices"
+	"sync"
 
 	"github.com/zeebo/xxh3"
 )
@@ -103,10 +104,14 @@ func shed(rows *[Slots]row, from []candidate, at map[seat]int, room []int) (free
 
 // deal gives the free slots to those who have room, each to the one with the highest weight for it.
 func deal(rows *[Slots]row, from []candidate, free []int, room []int) {
-	slices.SortFunc(free, func(a, b int) int { // no slot is always dealt last
-		return cmp.Or(cmp.Compare(mix(uint64(a), 1), mix(uint64(b), 1)), cmp.Compare(a, b))
-	})
+	var isFree [Slots]bool
 	for _, slot := range free {
+		isFree[slot] = true
+	}
+	for _, slot := range dealOrder() {
+		if !isFree[slot] {
+			continue
+		}
 		best, weight := -1, uint64(0)
 		for i, c := range from {
 			if w := mix(c.seed, uint64(slot)); room[i] > 0 && (best < 0 || w > weight) {
@@ -117,5 +122,15 @@ func deal(rows *[Slots]row, from []candidate, free []int, room []int) {
 		room[best]--
 	}
 }
+
+// dealOrder is all slots in the order in which they are dealt: neighbours are not dealt together.
+var dealOrder = sync.OnceValue(func() []int {
+	order := make([]int, Slots)
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(mix(uint64(a), 1), mix(uint64(b), 1)) }) // mix is one to one
+	return order
+})
 
 func seedOf(id SiloID) uint64 { return xxh3.HashString(string(id)) }

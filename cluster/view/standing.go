@@ -68,8 +68,11 @@ func (s *Standing) ActivateIn(now time.Duration, kind string, slot int) (Grant, 
 
 // Holds says whether this silo holds the slot of id, under which token, and has not sealed it: what it may do
 // there whenever it has a lease.
-func (s *Standing) Holds(id wire.ID) (Grant, bool) {
-	g := Grant{Kind: id.Kind(), Slot: Slot(id)}
+func (s *Standing) Holds(id wire.ID) (Grant, bool) { return s.HoldsSlot(id.Kind(), Slot(id)) }
+
+// HoldsSlot is Holds for a slot that need not be the hash of a name.
+func (s *Standing) HoldsSlot(kind string, slot int) (Grant, bool) {
+	g := Grant{Kind: kind, Slot: slot}
 	p := s.table.kinds[g.Kind]
 	if p == nil {
 		return g, false

@@ -48,7 +48,7 @@ var rows = map[string][]string{
 	"a stream's name":              {"streamnames"},
 	"//grain:oneway with":          {"directivesofmethods", "streams"},
 	"//grain:worker above":         {"worker"},
-	"//grain:place with":           {"place"},
+	"//grain:place with":           {"place", "placement"},
 	"a version that is no":         {"directivesofmethods"},
 	"//crdt:lattice above":         {"latticemarks"},
 	"a field of a lattice":         {"latticefields", "latticefieldnames", "latticegone", "latticeparts"},

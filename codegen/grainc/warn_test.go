@@ -176,6 +176,11 @@ var ErrOld = errors.New("old")`,
 		}},
 	{name: "keys", source: `type X interface { grains.Keyed[int64]; F(ctx context.Context) error }`,
 		want: []string{"the key of X was string and is now int64, so neither callers nor what is stored would find its grains: keep the key, and declare another interface for grains with the new one (or, if there never were any, delete the section of X in grain_gen.lock)"}},
+	{name: "placement", source: `type X interface { grains.Keyed[string]; F(ctx context.Context) error }
+//grain:place local
+type x struct { grains.Implements[X] }
+func (*x) F(context.Context) error { return nil }`,
+		want: []string{"were placed by a hash and are now placed by their first call"}},
 	{name: "renamedtypes", source: `type X interface { grains.Keyed[string]; F(ctx context.Context, y Z, a New) (Two, error) }
 type Z interface { grains.Keyed[string]; G(ctx context.Context) error }
 type New struct { A int; Next []New }
@@ -193,6 +198,7 @@ type X interface { grains.Keyed[string]; F(ctx context.Context, x X) error }`,
 // lockFiles are those of some of the packages.
 var lockFiles = map[string]string{
 	"renames":          "errors\n\t1 ErrOld variable\n\ninterface X\n\t1 A ()\n\t2 B ()\n\ninterface Y\n\t1 A ()\n\ninterface V\n\t1 A ()\n\t2 B ()\n\nstruct S\n\t1 B int\n",
+	"placement":        "interface X\n\tkey string\n\t1 F ()\n",
 	"keys":             "interface X\n\tkey string\n\t1 F ()\n",
 	"renamedtypes":     "interface X\n\tkey string\n\t1 F (&Y, Old) One\n\ninterface Y\n\t1 G ()\n\nstruct Old\n\t1 A int\n\t2 Next []Old\n\nstruct One\n\t1 A int\n\t2 B int\n\nstruct Other\n\t1 A int\n\t2 B int\n",
 	"renamedtype":      "interface X\n\tkey string\n\t1 F (&Y, *Old)\n\ninterface Y\n\t1 G ()\n\nstruct Old\n\t1 A int\n\t2 Next []Old\n",

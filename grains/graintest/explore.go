@@ -72,7 +72,7 @@ func Explore(t *testing.T, config Config, seeds int, faults Fault, program func(
 	}
 	e := exploration{config, faults, program, invariant}
 	if f := e.search(t, tries); f != nil {
-		t.Fatalf("with seed %d: %v\n%s\nTo try it again: GRAINTEST_SEED=%[1]d go test -run '^%[4]s$'", f.seed, f.err, strings.Join(f.history, "\n"), t.Name())
+		t.Fatal(f.text(t))
 	}
 }
 
@@ -89,6 +89,10 @@ type finding struct {
 	seed    uint64
 	err     error
 	history []string
+}
+
+func (f finding) text(t *testing.T) string {
+	return fmt.Sprintf("with seed %d: %v\n%s\nTo try it again: GRAINTEST_SEED=%d go test -run '^%s$'", f.seed, f.err, strings.Join(f.history, "\n"), f.seed, t.Name())
 }
 
 func (e exploration) search(t *testing.T, seeds []uint64) (found *finding) {
@@ -109,6 +113,11 @@ func (e exploration) try(t *testing.T, seed uint64) *finding {
 	ctx, cancel := context.WithTimeout(t.Context(), tryWithin)
 	defer cancel()
 	d := &disturbance{Cluster: c, r: rand.New(rand.NewPCG(seed, 1)), kinds: e.faults, began: time.Now()}
+	defer func() {
+		if t.Failed() { // by the program itself, or because the cluster has not recovered
+			t.Log(finding{seed, errors.New("the test has failed"), d.history}.text(t))
+		}
+	}()
 	stop := make(chan struct{})
 	var disturbing sync.WaitGroup
 	disturbing.Go(func() { d.run(stop) })

@@ -75,6 +75,7 @@ type Config struct {
 	Authorize                           func(ctx context.Context, c grains.Call) error
 	Streams                             grains.EventProvider
 	States                              state.Provider
+	Services                            []silo.Service
 }
 
 // StartWith is Start for clusters that need more settings.
@@ -96,7 +97,8 @@ func StartWith(t testing.TB, config Config) *Cluster {
 			Network: c.network, Memory: silo.NewMemory(), Logger: c.logger,
 			Incoming: config.Incoming, Outgoing: config.Outgoing,
 			MaxMessage: config.MaxMessage, Queue: config.Queue, Calls: config.Calls, CallBytes: config.CallBytes,
-			IdleAfter: config.IdleAfter, ReaderPause: config.ReaderPause, Authorize: config.Authorize, Streams: config.Streams, States: config.States,
+			IdleAfter: config.IdleAfter, ReaderPause: config.ReaderPause, Authorize: config.Authorize, Streams: config.Streams,
+			States: config.States, Services: config.Services,
 		}})
 	}
 	t.Cleanup(c.stop)

@@ -137,16 +137,16 @@ func (h *Host) try(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *run
 	if kind.Workers > 0 {
 		return h.employ(ctx, to, kind, r)
 	}
-	if kind.ChoosesSlot() {
-		if refused := h.place(ctx, to, kind); refused != nil {
-			return nil, notRun, refused
-		}
-	}
 	if crowded := h.crowded(to, r); crowded != nil {
 		if _, refused := h.activate(to); refused != nil {
 			return nil, notRun, refused // another silo may have room
 		}
 		return nil, notRun, crowded
+	}
+	if kind.ChoosesSlot() {
+		if refused := h.place(ctx, to, kind); refused != nil {
+			return nil, notRun, refused
+		}
 	}
 	if a, err = h.reach(to, kind); err != nil {
 		return nil, notRun, err

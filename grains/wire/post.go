@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"math"
 )
 
 // A grain keeps at most maxPosts calls of durable methods that have not succeeded, with maxPostBytes of arguments or one.
@@ -44,8 +45,11 @@ func Post[A any](ctx context.Context, r Ref, m *Method[A, struct{}], args A) err
 	if err != nil {
 		return notSent(r.id, m.Name, err)
 	}
+	if with := WithValue(ctx, postKey, keyOfPost(0, math.MaxUint64)); with.Err() != nil { // no delivery would have room for it
+		return Ended(with, r.id, m.Name)
+	}
 	c := reminderChange{Reminder: Reminder{Method: m.Number, Name: m.Name, Post: true, Args: b, Values: ValuesOf(ctx)}}
-	if own, ok := r.at().(Activation); ok && ctx.Value(WaiterKey{}) == any(own) && TurnOf(ctx) != r.id {
+	if own, ok := r.at().(Activation); ok && ctx.Value(WaiterKey{}) == any(own) && TurnOf(ctx) != r.id && hosts(own, r.id) {
 		c.To = r.id
 		if _, err := changeReminders(ctx, TurnOf(ctx), own, c); !errors.Is(err, ErrReadOnly) && !errors.Is(err, ErrUnsupported) {
 			return err
@@ -55,6 +59,14 @@ func Post[A any](ctx context.Context, r Ref, m *Method[A, struct{}], args A) err
 	_, err = change(ctx, r, c)
 	return err
 }
+
+// hosts says whether a silo knows the methods of a grain. Only then can it make a stored call of one.
+func hosts(e Engine, id ID) bool {
+	k, _ := e.Hosted(id.Kind())
+	return k.Grain() != nil
+}
+
+func keyOfPost(grain, call uint64) string { return fmt.Sprintf("%016x-%x", grain, call) }
 
 // postKey is the name of the value by which the calls of a durable method are told apart.
 const postKey = "martinelli.key"
@@ -69,7 +81,7 @@ func CallKeyOf(ctx context.Context) string {
 func Deliver(ctx context.Context, e Engine, kept, to ID, h Handler, r Reminder) error {
 	grain := fnv.New64a()
 	_, _ = fmt.Fprintf(grain, "%s/%s", kept.Kind(), kept.Key())
-	ctx = WithValue(WithValues(ctx, r.Values), postKey, fmt.Sprintf("%016x-%x", grain.Sum64(), r.ID))
+	ctx = WithValue(WithValues(ctx, r.Values), postKey, keyOfPost(grain.Sum64(), r.ID))
 	return e.Call(ctx, to, posted{h, r.Args})
 }
 

@@ -18,7 +18,7 @@ import (
 )
 
 // The tests run this program again, as what they kill: "nats PORT DIR" is a server of NATS, and "silo ADDR DIR JOIN LISTEN" a
-// silo that has one inside. "saver PROVIDER ADDR DIR JOIN" is a silo whose grains save their states.
+// silo that has one inside. "saver PROVIDER ADDR DIR JOIN LISTEN" is a silo whose grains save their states.
 func TestMain(m *testing.M) {
 	roles := map[string]func([]string) error{"nats": serve, "silo": serveSilo, "saver": serveSaver}
 	if len(os.Args) < 2 || roles[os.Args[1]] == nil {

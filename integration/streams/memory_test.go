@@ -170,3 +170,31 @@ func TestASubscriptionSkipsWhatCannotBeDecoded(t *testing.T) {
 		require.Equal(t, []string{"good"}, seen(t, a, 1).Items)
 	})
 }
+
+func TestEventsOfBlocksKeepTheirOrder(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := graintest.Start(t, 3, market.Grains())
+		var want []string
+		for i := range 40 {
+			want = append(want, fmt.Sprint(i, "a"), fmt.Sprint(i, "b"))
+			require.NoError(t, market.GetShop(c, "ghent").SellAll(t.Context(), []market.Sale{{Item: want[2*i]}, {Item: want[2*i+1]}}))
+		}
+		require.Equal(t, want, seen(t, market.GetReport(c, "ghent"), len(want)).Items)
+	})
+}
+
+func TestASiloWithoutAMajorityStopsWhileSubscribersSave(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := graintest.Start(t, 2, market.Grains())
+		c.Kill(0)
+		for i := range 50 {
+			require.NoError(t, market.Sales.At(c.Silo(1), market.ShopID(fmt.Sprint(i))).Publish(t.Context(), market.Sale{}))
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+		defer cancel()
+		require.NoError(t, c.Stop(ctx, 1))
+		require.NoError(t, ctx.Err())
+	})
+}

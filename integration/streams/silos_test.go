@@ -70,8 +70,8 @@ func start(t *testing.T, join string, all ...*process) {
 	}
 }
 
-// serves waits until the sales are on three silos, of which p is one.
-func (p *process) serves(t *testing.T) {
+// serves waits until a stream of NATS is on three silos, of which p is one.
+func (p *process) serves(t *testing.T, stream string) {
 	t.Helper()
 	c, err := nats.Connect(p.listen, nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond))
 	require.NoError(t, err)
@@ -85,7 +85,7 @@ func (p *process) serves(t *testing.T) {
 		}
 	}()
 	require.Eventually(t, func() bool {
-		s, err := js.Stream(t.Context(), "streams_sales")
+		s, err := js.Stream(t.Context(), stream)
 		if err != nil {
 			seen = err.Error()
 			return false
@@ -104,7 +104,7 @@ func (p *process) serves(t *testing.T) {
 			}
 		}
 		return current == 3 && mine
-	}, 2*time.Minute, 100*time.Millisecond, "the sales are not on three silos")
+	}, 2*time.Minute, 100*time.Millisecond, "%s is not on three silos", stream)
 }
 
 // A cluster grows from one silo to three. What was acknowledged is there after one was killed, after all were, and after
@@ -123,7 +123,7 @@ func TestServersInSilos(t *testing.T) {
 	l := begin(t.Context(), c)
 	l.more(t, 100)
 	start(t, addrs[0], silos[1:3]...)
-	silos[0].serves(t)
+	silos[0].serves(t, "streams_sales")
 	l.more(t, 100)
 
 	silos[0].Kill() // which had all at first
@@ -143,7 +143,7 @@ func TestServersInSilos(t *testing.T) {
 	require.NoError(t, err)
 	defer operator.Close()
 	require.Eventually(t, func() bool { return operator.Remove(t.Context(), silos[1].addr, false, nil) == nil }, time.Minute, time.Second)
-	silos[3].serves(t)
+	silos[3].serves(t, "streams_sales")
 	silos[2].Kill()
 	l.more(t, 100)
 	l.check(t)

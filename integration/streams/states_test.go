@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/saved"
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/state/local"
@@ -33,7 +35,7 @@ func serveSaver(args []string) (err error) {
 	case "local":
 		c.States, err = local.Open(filepath.Join(args[3], "states"))
 	case "embedded":
-		server := natsserver.New(natsserver.Config{})
+		server := natsserver.New(natsserver.Config{Listen: args[5]})
 		c.Streams, c.States = server, server.States()
 	default:
 		c.States, err = bucketAt(provider)
@@ -96,7 +98,7 @@ func save(t *testing.T, addr string) (more func()) {
 }
 
 func (p *process) save(t *testing.T, provider, join string) {
-	p.Process = spawn(t, "saver", provider, p.addr, p.dir, join)
+	p.Process = spawn(t, "saver", provider, p.addr, p.dir, join, p.listen)
 }
 
 func TestSavesOutliveSIGKILLOfTheSilo(t *testing.T) {
@@ -139,8 +141,18 @@ func TestSavesInTheServersOfSeveralSilos(t *testing.T) {
 	more()
 	second.save(t, "embedded", first.addr)
 	third.save(t, "embedded", first.addr)
+	third.serves(t, "KV_grains")
 	more()
+	awaitVoters(t, first.addr, 3)
 	first.Kill()
-	first.save(t, "embedded", second.addr)
 	more()
+}
+
+func awaitVoters(t *testing.T, addr string, n int) {
+	c, err := cluster.Connect(t.Context(), cluster.Config{Silos: addr})
+	require.NoError(t, err)
+	defer c.Close()
+	require.Eventually(t, func() bool {
+		return c.View().Settled() && len(slices.DeleteFunc(c.View().Living(), func(m view.Member) bool { return !m.Voter })) == n
+	}, time.Minute, 50*time.Millisecond)
 }

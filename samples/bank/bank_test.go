@@ -92,11 +92,11 @@ func TestAStandingOrderPaysEachTickOnce(t *testing.T) {
 		require.NoError(t, ada.Rename(ctx, "Ada Lovelace"))
 		require.NoError(t, ada.Deposit(ctx, 100_00))
 		require.NoError(t, rent.Set(ctx, bank.Order{From: "ada", To: "bob", Amount: 30_00}))
-		require.NoError(t, bank.SetStandingOrderPay(ctx, rent, grains.Each(time.Minute)))
-		time.Sleep(70 * time.Second)
-		require.NoError(t, rent.Pay(ctx, grains.Tick{Due: time.Now().Add(-time.Minute)}), "a tick that was paid")
+		require.NoError(t, bank.SetStandingOrderPay(ctx, rent, grains.Each(10*time.Second)))
+		time.Sleep(12 * time.Second)
+		require.NoError(t, rent.Pay(ctx, grains.Tick{Due: time.Now().Add(-10 * time.Second)}), "a tick that was paid")
 		c.Kill(1)
-		time.Sleep(5 * time.Minute) // the money is enough for three
+		time.Sleep(50 * time.Second) // the money is enough for three
 		s, err := ada.Statement(ctx)
 		require.NoError(t, err)
 		require.Equal(t, "Ada Lovelace", s.Owner)

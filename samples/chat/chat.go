@@ -143,9 +143,11 @@ func (r *room) OnMessage(ctx context.Context, m Message, at stream.Position) err
 	if at <= last {
 		return nil
 	}
-	all := append(r.log.Value.Positions, at)
+	before := r.log.Value.Positions
+	all := append(before, at)
 	r.log.Value.Positions = all[max(0, len(all)-shown-1):]
 	if err := r.log.Save(ctx); err != nil {
+		r.log.Value.Positions = before // or the next try would take the message for a duplicate
 		return err
 	}
 	r.guests.Value.Notify(func(g GuestRef) error { return g.Said(ctx, m, at, last) })

@@ -62,6 +62,6 @@ func (n *numberer) place(i *Impl) {
 		n.report(i.Pos, "grains of %s were placed %s and are now placed %s, so two builds would look for a grain on different silos: keep //grain:place as it was, and declare another interface for the new placement (or, if no cluster has had these grains, delete their sections in %s)", i.Kind, how[chose], how[chooses], lock.Name)
 	}
 	if chooses {
-		n.take(n.f.Section(title), "placement ", []numbered{{i.Pos, "slot", "", "chosen", "restore the line from version control", new(uint32)}})
+		n.take(n.f.Section(title), "placement ", []numbered{{i.Pos, "slot", "", "chosen", "restore it", new(uint32)}})
 	}
 }

@@ -193,7 +193,7 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	gone := s.removed(g.Servers, members)
 	if next, other := g.next(s.at.Store, members, gone); other {
 		if len(gone) > 0 && (len(gone) == len(g.Servers) || slices.Contains(gone, g.From)) {
-			s.at.Logger.Error("the silos that had the events of streams are no members any more: streams begin empty", slog.Any("stores", gone))
+			s.at.Logger.Error("the silos that had the events of streams are no members any more: streams, and states of grains that were kept with them, begin empty", slog.Any("stores", gone))
 		}
 		return false, replace(next)
 	}

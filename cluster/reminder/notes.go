@@ -1,0 +1,110 @@
+package reminder
+
+import (
+	"context"
+	"time"
+
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// note is what the ledger is to know of a slot.
+type note struct {
+	slot  *slot
+	key   commit.StateKey
+	value []byte
+}
+
+// notes returns what was delivered since the last time.
+func (s *Service) notes() (notes []note) {
+	now := time.Now()
+	s.mu.Lock()
+	for at, o := range s.slots {
+		if g, ok := s.Holds(o.grain); !ok || g.Token != o.token { // another silo knows more now, or soon
+			if o.freeze(now); now.Sub(o.frozen.upTo) > forgotten {
+				delete(s.slots, at)
+			}
+			continue
+		}
+		if !o.dirty || o.frozen != nil {
+			continue
+		}
+		o.dirty = false
+		notes = append(notes, note{o, progressKey(at), o.undelivered(now).append(nil)})
+	}
+	s.mu.Unlock()
+	return notes
+}
+
+// Settle notes what was delivered of slots of a kind that are about to be given away: their next holder goes on from there.
+func (s *Service) Settle(ctx context.Context, kind string, slots []int) {
+	var notes []note
+	s.mu.Lock()
+	for _, n := range slots {
+		at := place{kind, n}
+		if o := s.slots[at]; o != nil {
+			o.freeze(time.Now())
+			notes = append(notes, note{o, progressKey(at), o.frozen.append(nil)})
+			delete(s.slots, at)
+		}
+	}
+	s.mu.Unlock()
+	for range 3 { // flush may be about to write the same
+		if notes = s.write(ctx, notes); len(notes) == 0 {
+			return
+		}
+	}
+}
+
+// write writes notes, and returns those that were not written.
+func (s *Service) write(ctx context.Context, notes []note) (left []note) {
+	for len(notes) > 0 {
+		some := oneEntry(notes)
+		notes = notes[len(some):]
+		reads, writes := make([]commit.Read, len(some)), make([]commit.Write, len(some))
+		s.mu.Lock()
+		for i, n := range some {
+			reads[i], writes[i] = commit.Read{Key: n.key, Version: n.slot.version}, commit.Write{Key: n.key, Value: n.value}
+		}
+		s.mu.Unlock()
+		version, err := s.Blocks.Write(ctx, reads, writes)
+		s.mu.Lock()
+		for _, n := range some {
+			if n.slot.version = version; err != nil {
+				n.slot.dirty = true
+			}
+		}
+		s.mu.Unlock()
+		if err == nil {
+			continue
+		}
+		left = append(left, some...)
+		for _, n := range some {
+			if ctx.Err() == nil {
+				s.reload(ctx, n.slot, n.key)
+			}
+		}
+	}
+	return left
+}
+
+// reload asks the ledger for the version that it has of a slot's progress, after a write that failed.
+func (s *Service) reload(ctx context.Context, o *slot, key commit.StateKey) {
+	version, _, err := s.Blocks.Load(ctx, key)
+	if err != nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	o.version = version
+}
+
+// oneEntry returns the first notes that fit an entry of the ledger, at least one.
+func oneEntry(notes []note) []note {
+	size := 0
+	for i, n := range notes {
+		if size += len(n.value); i == slotsPerWrite || i > 0 && size > bytesPerWrite {
+			return notes[:i]
+		}
+	}
+	return notes
+}
