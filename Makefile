@@ -16,7 +16,9 @@ run: ## run a wine shop on three silos on this machine, one of which is killed a
 AT_ONCE ?= $$(($$(getconf _NPROCESSORS_ONLN) + 2))
 LONG := ./integration/streams ./integration/chaos ./grains/stream/natsserver ./cluster/view ./samples/wine/cmd/wine ./integration/upgrade
 
+# Fewer collections of garbage save a quarter of the time, in the linker too.
 .PHONY: test
+test: export GOGC ?= 400
 test: ## run all tests, and those that need Node.js or PostgreSQL if these are there or can be installed (some minutes once compiled)
 	$(GO) test -vet=off -p $(AT_ONCE) $(LONG) ./...
 	@more=test-deploy; \
@@ -38,7 +40,7 @@ test-postgres: ## test package grains/state/postgres with a server of its own, w
 .PHONY: test-wasm
 test-wasm: ## run the tests of crdt/... in WebAssembly, under Node.js, which apt-get installs if it is missing
 	@.ci/node
-	GOOS=js GOARCH=wasm $(GO) test -exec 'env -i PATH="$(PATH)" HOME="$(HOME)" RAPID_CHECKS=20 $(shell $(GO) env GOROOT)/lib/wasm/go_js_wasm_exec' ./crdt/...
+	GOOS=js GOARCH=wasm $(GO) test -exec 'env -i PATH="$(PATH)" HOME="$(HOME)" GOGC="$(GOGC)" RAPID_CHECKS=20 $(shell $(GO) env GOROOT)/lib/wasm/go_js_wasm_exec' ./crdt/...
 
 .PHONY: test-seeds
 test-seeds: ## run the tests of crdt/... RUNS times (default 20), each with its own seed, which is printed
