@@ -3,6 +3,7 @@ package wire
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -290,13 +291,12 @@ func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange
 // with returns the reminders after a change.
 func (all Reminders) with(c reminderChange, now time.Time) (after Reminders) {
 	set := c.Reminder
-	set.Set, set.ID = now, uint64(now.UnixNano())
+	set.Set, set.ID = now, rand.Uint64()|1 // not the time: a clock may stand still, or go back when the grain moves
 	for _, r := range all {
 		same := !c.Post && !r.Post && r.Method == c.Method
 		if recurs := r.Schedule.Cron != "" || r.Schedule.Period != 0; recurs && !c.clear && same && r.Schedule == set.Schedule {
 			return all // a program that sets it whenever it starts does not put its ticks off
 		}
-		set.ID = max(set.ID, r.ID+1)
 		if c.clear && c.ID != 0 {
 			same = c.ID == r.ID
 		}
