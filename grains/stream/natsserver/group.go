@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -121,10 +122,15 @@ func (s *node) wait(d time.Duration) {
 type running struct {
 	*server.Server
 	group
-	seen    string // what it was when all was as it should be
-	routes  string // that it was started with
+	seen    string     // what it was when all was as it should be
+	routes  []*url.URL // that it was started with
+	rescued time.Time  // when it was told last to go on alone
 	checked time.Time
 	joining time.Time // since when this one has led while another joined
+}
+
+func (r *running) lacks(route *url.URL) bool {
+	return !slices.ContainsFunc(r.routes, func(has *url.URL) bool { return has.Host == route.Host })
 }
 
 // led says whether the servers have a leader that answers. What is asked before gets no answer.
@@ -214,7 +220,7 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 		if len(gone) == len(g.Servers)-1 {
 			return false, s.lead()
 		}
-		if fmt.Sprint(s.routes(g.Servers)) != s.mine.routes { // silos have moved since it started
+		if slices.ContainsFunc(s.routes(g.Servers), s.mine.lacks) { // silos have moved since it started
 			s.stop()
 		}
 		s.say("the servers of %d silos have no leader yet. If this lasts, start those that are away, or remove those that are gone for good", len(g.Servers))
@@ -268,7 +274,7 @@ func (s *node) start(g group) (err error) {
 		}
 	}
 	s.admit(o)
-	routes := fmt.Sprint(o.Routes)
+	routes := slices.Clone(o.Routes)
 	up, err := s.launch(o)
 	if err != nil {
 		return err

@@ -375,3 +375,18 @@ func TestADamagedStreamIsRefused(t *testing.T) {
 	c.start(t, a)
 	a.reads(t, "one")
 }
+
+// The silo that is left has to elect itself.
+func TestOneSiloIsLeftAndStartsAgain(t *testing.T) {
+	t.Parallel()
+	c := newCluster()
+	a, b := c.join(t, "a"), c.join(t, "b")
+	c.start(t, a, b)
+	a.publish(t, "one")
+	a.isOn(t, 2)
+	a.stop(t)
+	b.stop(t)
+	c.remove(b)
+	c.start(t, a)
+	a.reads(t, "one")
+}

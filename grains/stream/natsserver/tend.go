@@ -51,6 +51,9 @@ func (s *node) joined(id string, gone []string) bool {
 
 // lead has this silo's server go on without the others of its group, which are gone for good.
 func (s *node) lead() error {
+	if time.Since(s.mine.rescued) < 2*answerWithin { // each request puts the election off
+		return nil
+	}
 	c, err := s.connect(s.mine.Server, systemUser)
 	if err != nil {
 		return err
@@ -60,6 +63,7 @@ func (s *node) lead() error {
 	if err := s.ask(c, server.JSApiMetaRescue, server.JSApiMetaRescueRequest{QuorumNeeded: 1}, &said, &said.ApiResponse); err != nil {
 		return fmt.Errorf("go on without the other servers: %w", err)
 	}
+	s.mine.rescued = time.Now()
 	return nil
 }
 
