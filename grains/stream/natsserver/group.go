@@ -125,6 +125,8 @@ type running struct {
 	seen    string     // what it was when all was as it should be
 	routes  []*url.URL // that it was started with
 	rescued time.Time  // when it was told last to go on alone
+	cluster server.ClusterOpts
+	company *server.Server // see accompany
 	checked time.Time
 	joining time.Time // since when this one has led while another joined
 }
@@ -274,12 +276,12 @@ func (s *node) start(g group) (err error) {
 		}
 	}
 	s.admit(o)
-	routes := slices.Clone(o.Routes)
+	routes, cluster := slices.Clone(o.Routes), o.Cluster
 	up, err := s.launch(o)
 	if err != nil {
 		return err
 	}
-	s.mine = &running{Server: up, routes: routes}
+	s.mine = &running{Server: up, routes: routes, cluster: cluster}
 	return nil
 }
 
@@ -318,5 +320,9 @@ func (s *node) stop() {
 	}
 	s.mine.Shutdown()
 	s.mine.WaitForShutdown()
+	if s.mine.company != nil {
+		s.mine.company.Shutdown()
+		s.mine.company.WaitForShutdown()
+	}
 	s.mine = nil
 }

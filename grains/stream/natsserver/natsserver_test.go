@@ -388,5 +388,6 @@ func TestOneSiloIsLeftAndStartsAgain(t *testing.T) {
 	b.stop(t)
 	c.remove(b)
 	c.start(t, a)
-	a.reads(t, "one")
+	a.publish(t, "two")
+	a.reads(t, "one", "two")
 }

@@ -54,6 +54,9 @@ func (s *node) lead() error {
 	if time.Since(s.mine.rescued) < 2*answerWithin { // each request puts the election off
 		return nil
 	}
+	if err := s.accompany(); err != nil {
+		return fmt.Errorf("go on without the other servers: %w", err)
+	}
 	c, err := s.connect(s.mine.Server, systemUser)
 	if err != nil {
 		return err
@@ -65,6 +68,21 @@ func (s *node) lead() error {
 	}
 	s.mine.rescued = time.Now()
 	return nil
+}
+
+// accompany starts a server that stores nothing and connects to this silo's. A server applies its log and holds an election
+// only after its first route, and the log may have events that were acknowledged.
+func (s *node) accompany() (err error) {
+	if s.mine.company != nil {
+		return nil
+	}
+	at := s.mine.cluster
+	at.Host, at.Port, at.Advertise = "127.0.0.1", server.RANDOM_PORT, ""
+	o := s.single("")
+	o.ServerName, o.JetStream, o.Cluster, o.Routes = s.at.Store+"-company", false, at, s.routes([]string{s.at.Store})
+	o.DontListen, o.Host, o.Port = false, "127.0.0.1", server.RANDOM_PORT
+	s.mine.company, err = s.launch(o)
+	return err
 }
 
 // dismiss takes all servers out of the group but those of silos.
