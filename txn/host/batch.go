@@ -38,6 +38,7 @@ type batch struct {
 	reads  []commit.Read
 	writes []commit.Write
 	bytes  int
+	savers sync.WaitGroup // that have not returned from wait
 
 	// awake is closed with done, or after deafFor.
 	awake   chan struct{}
@@ -64,11 +65,13 @@ func (b *batch) add(s save) bool {
 	b.reads = append(b.reads, s.record)
 	b.writes = append(b.writes, commit.Write{Key: s.record.Key, Value: s.value})
 	b.bytes += s.size()
+	b.savers.Add(1)
 	return true
 }
 
 // wait returns false if ctx ends before the batch is done.
 func (b *batch) wait(ctx context.Context) bool {
+	defer b.savers.Done()
 	<-b.awake
 	select {
 	case <-b.done:
@@ -140,6 +143,8 @@ func (q *batcher) send(c *Coordinator) {
 		if close(b.done); b.alarm.Stop() {
 			close(b.awake)
 		}
+		// All are runnable, so this takes microseconds. Without it, busy grains split into two groups that take turns at the disk.
+		b.savers.Wait()
 	}
 }
 
