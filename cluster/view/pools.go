@@ -4,7 +4,11 @@ import (
 	"encoding/binary"
 	"maps"
 	"slices"
+	"sync"
 )
+
+// drafts has rows to work in. Most commands change none.
+var drafts = sync.Pool{New: func() any { return new([Slots]row) }}
 
 // arrange brings the pools in line with the members: who hosts what, who is to hold what, and who holds
 // what nobody holds. It is called once for each entry that changed members or rows; t is still being made.
@@ -16,10 +20,12 @@ func (g *Registry) arrange(t *Table, members bool) {
 	} else {
 		t.pools = slices.Clone(t.pools)
 	}
+	rows := drafts.Get().(*[Slots]row)
+	defer drafts.Put(rows)
 	for i, p := range t.pools {
-		rows := *p.rows
+		*rows = *p.rows
 		if members {
-			place(&rows, candidates(t.Members, p.kinds[0]))
+			place(rows, candidates(t.Members, p.kinds[0]))
 			for _, first := range t.pools[:i] {
 				if hosts[first.kinds[0]] == hosts[p.kinds[0]] { // so that the two can become one
 					for slot := range rows {
@@ -29,9 +35,10 @@ func (g *Registry) arrange(t *Table, members bool) {
 				}
 			}
 		}
-		t.acquire(&rows)
-		if rows != *p.rows {
-			t.pools[i] = &pool{p.id, p.kinds, &rows}
+		t.acquire(rows)
+		if *rows != *p.rows {
+			changed := *rows
+			t.pools[i] = &pool{p.id, p.kinds, &changed}
 		}
 	}
 	t.pools = g.merge(t.pools, hosts)

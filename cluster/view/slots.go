@@ -208,6 +208,9 @@ func (k *Keeper) gained(old *Table) (rows []Row) {
 		for slot := range p.rows {
 			r := &p.rows[slot]
 			if r.holder == k.member.seat && (was == nil || was.rows[slot].holder != r.holder || was.rows[slot].token != r.token) {
+				if rows == nil && (was == nil || was.rows[slot].target == 0) { // the first share: rows are large, and growing copies them
+					rows = make([]Row, 0, len(k.table.pools)*(Slots/len(k.table.Members)+1))
+				}
 				rows = append(rows, k.table.row(p, slot))
 			}
 		}
