@@ -15,6 +15,9 @@ import (
 const (
 	// readBytes is what is read at a time: some hundred small requests.
 	readBytes = 32 << 10
+	// firstReadBytes is the same until a read fills the buffer. A silo has
+	// thousands of connections that never carry more than one small request.
+	firstReadBytes = 1 << 10
 	// bulkReadBytes is the same on the Bulk channel, whose chunks are read to
 	// where they belong.
 	bulkReadBytes = 4 << 10
@@ -32,6 +35,9 @@ type incoming struct {
 	sender string   // who speaks here; known from the first envelope
 	spare  *arrival // to decode the next into
 	most   int      // bytes of a frame
+
+	filled bool   // a read has filled the buffer of in
+	unread []byte // what was left in that buffer when it was replaced
 
 	open map[uint32]*arriving // on the Bulk channel: transfers by number
 	buf  []byte               // on the Bulk channel: a frame of which nothing is kept
@@ -61,7 +67,7 @@ func (t *tcp) serve(conn net.Conn, ch Channel, who identity, order uint64) {
 		in.in, in.most = bufio.NewReaderSize(in, bulkReadBytes), chunkBytes+maxHead
 		in.open, in.buf = map[uint32]*arriving{}, make([]byte, in.most)
 	} else {
-		in.in, in.most = bufio.NewReaderSize(in, readBytes), t.node.cfg.Limit+envelopeOverhead
+		in.in, in.most = bufio.NewReaderSize(in, firstReadBytes), t.node.cfg.Limit+envelopeOverhead
 	}
 	t.ins.Store(in, nil)
 	if t.closed.Load() {
@@ -91,6 +97,10 @@ func (t *tcp) serve(conn net.Conn, ch Channel, who identity, order uint64) {
 // read returns when the connection ends or breaks the rules, with the reason.
 func (in *incoming) read() error {
 	for {
+		if in.filled && in.in.Size() == firstReadBytes {
+			in.unread, _ = in.in.Peek(in.in.Buffered()) // cannot fail
+			in.in = bufio.NewReaderSize(in, readBytes)
+		}
 		head, err := in.in.Peek(frameHead)
 		if err != nil {
 			return err
@@ -131,6 +141,11 @@ func (in *incoming) read() error {
 // word. Who has much to say is told meanwhile that this end is there, since its
 // pings come behind that.
 func (in *incoming) Read(b []byte) (int, error) {
+	if len(in.unread) > 0 {
+		n := copy(b, in.unread)
+		in.unread = in.unread[n:]
+		return n, nil
+	}
 	now := time.Now()
 	if in.deadline.Sub(now) < silence-silence/8 {
 		in.deadline = now.Add(silence)
@@ -143,7 +158,9 @@ func (in *incoming) Read(b []byte) (int, error) {
 			return 0, err
 		}
 	}
-	return in.conn.Read(b)
+	n, err := in.conn.Read(b)
+	in.filled = in.filled || n == len(b)
+	return n, err
 }
 
 // pong answers the last ping.

@@ -2,7 +2,7 @@ package link
 
 import "github.com/martinelli-go/martinelli/txn/commit"
 
-// keptEnded is how many attempts an Ended remembers at least. It may remember twice as many.
+// keptEnded is how many attempts an Ended remembers at least, until they age. It may remember twice as many.
 const keptEnded = 3072
 
 // Ended remembers something of the last attempts that have ended, in constant memory. The zero value is ready for use.
@@ -30,3 +30,6 @@ func (e *Ended[V]) Get(a commit.Attempt) (v V, ok bool) {
 	}
 	return v, ok
 }
+
+// Age forgets what was put before the previous call of Age, and releases its memory.
+func (e *Ended[V]) Age() { e.newer, e.older = nil, e.newer }

@@ -36,3 +36,15 @@ func TestEnded(t *testing.T) { // not in parallel: it counts allocations
 	_, ok := e.Get(next())
 	require.False(t, ok)
 }
+
+func TestEndedAges(t *testing.T) {
+	t.Parallel()
+	var e Ended[int]
+	a := commit.Attempt{ID: commit.ID{Client: 1, Seq: 1}, N: 1}
+	e.Put(a, 7)
+	e.Age()
+	v, _ := e.Get(a)
+	require.Equal(t, 7, v)
+	e.Age()
+	require.Zero(t, e)
+}

@@ -77,6 +77,16 @@ func (h *Host) Over(coordinator string, a commit.Attempt) {
 	}
 }
 
+// overFor is how long an aborted attempt is remembered at least, unless thousands follow it. A call that comes later
+// holds its grain until the coordinator is asked, or until another block wounds it.
+const overFor = 5 * time.Second
+
+func (p *presence) age() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.over.Age()
+}
+
 func (p *presence) visit(t *attempt, at *activation) *visit {
 	t.heard, t.missed = time.Now(), 0
 	for _, v := range t.visits {
@@ -225,8 +235,13 @@ func (h *Host) Tell(n link.Notice) {
 func (h *Host) ask() {
 	tick := time.NewTicker(h.AskAfter / 2)
 	defer tick.Stop()
+	age := time.NewTicker(overFor)
+	defer age.Stop()
 	for {
 		select {
+		case <-age.C:
+			h.presence.age()
+			continue
 		case <-h.life.Done():
 			h.giveUp()
 			return

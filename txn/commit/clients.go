@@ -1,62 +1,103 @@
 package commit
 
 import (
+	"cmp"
 	"iter"
-	"maps"
+	"slices"
+	"unique"
 )
 
-// clients are those that the ledger remembers, by their numbers. Most have no outcomes: they have confirmed them, or are
-// gone. Of those little is kept.
+// clients are those that the ledger remembers, in the order of their numbers. Most are gone without a goodbye and have
+// no outcomes, so each is kept in few bytes. Numbers are given out in ascending order: a new client is appended.
 type clients struct {
-	busy map[uint64]client
-	idle map[uint64]idle
+	list    []listed
+	removed int // of list
 }
 
-// idle is a client without outcomes.
-type idle struct {
-	horizon, touched uint64
-	owner            Owner
+// listed is a client in the list.
+type listed struct {
+	number, horizon, touched uint64
+	owner                    unique.Handle[Owner] // zero: the client was removed
+	outcomes                 *outcomes            // nil: it has none
 }
 
-func newClients() clients { return clients{map[uint64]client{}, map[uint64]idle{}} }
+// outcomes is the rest of a client.
+type outcomes struct {
+	highest, lowest, replies uint64
+	records, bytes           int
+}
 
-func (s clients) get(n uint64) (c client, ok bool) {
-	if c, ok = s.busy[n]; ok {
-		return c, true
+func (l listed) isRemoved() bool { return l.owner == unique.Handle[Owner]{} }
+
+func (s *clients) find(n uint64) (at int, found bool) {
+	return slices.BinarySearchFunc(s.list, n, func(l listed, n uint64) int { return cmp.Compare(l.number, n) })
+}
+
+func (s *clients) get(n uint64) (c client, ok bool) {
+	at, found := s.find(n)
+	if !found || s.list[at].isRemoved() {
+		return c, false
 	}
-	i, ok := s.idle[n]
-	return client{horizon: i.horizon, highest: i.horizon, touched: i.touched, owner: i.owner}, ok
+	l := &s.list[at]
+	c = client{horizon: l.horizon, highest: l.horizon, touched: l.touched, owner: l.owner.Value()}
+	if o := l.outcomes; o != nil {
+		c.highest, c.lowest, c.replies, c.records, c.bytes = o.highest, o.lowest, o.replies, o.records, o.bytes
+	}
+	return c, true
 }
 
-func (s clients) put(n uint64, c client) {
+func (s *clients) put(n uint64, c client) {
+	at, found := s.find(n)
+	if !found {
+		s.list = slices.Insert(s.list, at, listed{number: n})
+	} else if s.list[at].isRemoved() {
+		s.removed--
+	}
+	l := &s.list[at]
+	if l.isRemoved() || l.owner.Value() != c.owner {
+		l.owner = unique.Make(c.owner)
+	}
+	l.horizon, l.touched = c.horizon, c.touched
 	if c.records == 0 && c.highest == c.horizon {
-		s.idle[n] = idle{c.horizon, c.touched, c.owner}
-		delete(s.busy, n)
+		l.outcomes = nil
 		return
 	}
-	s.busy[n] = c
-	delete(s.idle, n)
+	if l.outcomes == nil {
+		l.outcomes = new(outcomes)
+	}
+	*l.outcomes = outcomes{c.highest, c.lowest, c.replies, c.records, c.bytes}
 }
 
-func (s clients) remove(n uint64) {
-	delete(s.busy, n)
-	delete(s.idle, n)
+// remove leaves a gap. Gaps are closed when they are an eighth of the list.
+func (s *clients) remove(n uint64) {
+	at, found := s.find(n)
+	if !found || s.list[at].isRemoved() {
+		return
+	}
+	s.list[at] = listed{number: n}
+	if s.removed++; s.removed > len(s.list)/8 {
+		s.list, s.removed = slices.Clone(slices.DeleteFunc(s.list, listed.isRemoved)), 0
+	}
 }
 
-func (s clients) len() int { return len(s.busy) + len(s.idle) }
+func (s *clients) len() int { return len(s.list) - s.removed }
 
-func (s clients) clone() clients { return clients{maps.Clone(s.busy), maps.Clone(s.idle)} }
-
-// numbers are those of all clients, in no order.
-func (s clients) numbers() iter.Seq[uint64] {
-	return func(yield func(uint64) bool) {
-		for n := range s.busy {
-			if !yield(n) {
-				return
-			}
+func (s *clients) clone() clients {
+	list := slices.Clone(s.list)
+	for i, l := range list {
+		if l.outcomes != nil {
+			copied := *l.outcomes
+			list[i].outcomes = &copied
 		}
-		for n := range s.idle {
-			if !yield(n) {
+	}
+	return clients{list, s.removed}
+}
+
+// numbers are those of all clients, in ascending order.
+func (s *clients) numbers() iter.Seq[uint64] {
+	return func(yield func(uint64) bool) {
+		for _, l := range s.list {
+			if !l.isRemoved() && !yield(l.number) {
 				return
 			}
 		}

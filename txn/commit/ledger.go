@@ -136,7 +136,7 @@ func NewLedger(c Config) *Ledger {
 
 func (l *Ledger) reset() {
 	l.pos, l.hash, l.nextClient = 0, 0, 1
-	l.clients = newClients()
+	l.clients = clients{}
 	l.kept, l.remembered = newTable[ID, kept](), 0
 	l.states = newTable[StateKey, state]()
 	l.own, l.kinds = newTable[wire.ID, []byte](), map[string]bool{}

@@ -119,7 +119,7 @@ func (s *Snapshot) Write(w io.Writer) error {
 		b = appendNum(b, 2, s.hash)
 		return appendNum(b, 3, s.nextClient)
 	})
-	for _, n := range slices.Sorted(s.clients.numbers()) {
+	for n := range s.clients.numbers() {
 		c, _ := s.clients.get(n)
 		e.record(recClient, func(b []byte) []byte {
 			b = appendNum(b, 1, n)
@@ -129,7 +129,7 @@ func (s *Snapshot) Write(w io.Writer) error {
 			return c.owner.append(b, 5)
 		})
 	}
-	writeSorted(&e, recKept, s.kept.all, ID.Compare, func(b []byte, id ID, k kept) []byte {
+	writeAll(&e, recKept, sortedByID(s.kept), func(b []byte, id ID, k kept) []byte {
 		b = appendAttempt(b, 1, Attempt{ID: id, N: k.n})
 		if k.committed {
 			b = appendNum(b, 2, 1)
@@ -149,11 +149,11 @@ func (s *Snapshot) Write(w io.Writer) error {
 			s.states.all(func(k StateKey, st state) bool { return k.State == SlotState || yield(k, st) })
 		}
 	}
-	writeSorted(&e, recState, states, StateKey.Compare, func(b []byte, k StateKey, st state) []byte {
+	writeAll(&e, recState, sortedByName(states, func(k StateKey) wire.ID { return k.Grain }, StateKey.Compare), func(b []byte, k StateKey, st state) []byte {
 		b = appendRead(b, Read{Key: k, Version: st.version})
 		return appendBytes(b, 5, st.value)
 	})
-	writeSorted(&e, recOwn, s.own.all, compareID, func(b []byte, v wire.ID, own []byte) []byte {
+	writeAll(&e, recOwn, sortedByName(s.own.all, func(v wire.ID) wire.ID { return v }, compareID), func(b []byte, v wire.ID, own []byte) []byte {
 		return appendBytes(appendVariable(b, v), 3, own)
 	})
 	for _, silo := range slices.Sorted(maps.Keys(s.logged)) {
@@ -190,18 +190,9 @@ func appendVariable(b []byte, v wire.ID) []byte {
 	return appendBytes(b, 2, []byte(v.Key()))
 }
 
-func writeSorted[K comparable, V any](e *recordWriter, tag uint64, t iter.Seq2[K, V], order func(a, b K) int, body func([]byte, K, V) []byte) {
-	type entry struct {
-		k K
-		v V
-	}
-	var all []entry
-	for k, v := range t {
-		all = append(all, entry{k, v})
-	}
-	slices.SortFunc(all, func(a, b entry) int { return order(a.k, b.k) })
-	for _, a := range all {
-		e.record(tag, func(b []byte) []byte { return body(b, a.k, a.v) })
+func writeAll[K, V any](e *recordWriter, tag uint64, all iter.Seq2[K, V], body func([]byte, K, V) []byte) {
+	for k, v := range all {
+		e.record(tag, func(b []byte) []byte { return body(b, k, v) })
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/martinelli-go/martinelli/cluster/keysort"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -135,6 +136,18 @@ func (t *table) all() (all []*variable) {
 		}
 	}
 	return all
+}
+
+func byKey(a, b *variable) int { return strings.Compare(a.id.Key(), b.id.Key()) }
+
+// sortedByKey returns a sorted copy.
+func sortedByKey(all []*variable) []*variable {
+	sorted := make([]*variable, 0, len(all))
+	key := func(i int) string { return all[i].id.Key() }
+	for i := range keysort.Order(len(all), key, func(i, j int) int { return byKey(all[i], all[j]) }) {
+		sorted = append(sorted, all[i])
+	}
+	return sorted
 }
 
 // merged merges two sorted lists, into a new one if neither is empty. What is equal comes once.

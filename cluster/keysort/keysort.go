@@ -1,0 +1,83 @@
+// Package keysort sorts millions of things by their keys, at a cost for each that does not grow with their number.
+// A sort that compares strings spends its time waiting for memory.
+package keysort
+
+import (
+	"iter"
+	"cmp"
+	"encoding/binary"
+	"slices"
+	"strings"
+)
+
+// Order yields the indices from 0 to n-1 in the order of their keys. Compare must agree with that order, and decides
+// between equal keys.
+//
+// It sorts the first eight bytes in which the keys differ, which lie beside each other in memory, and calls compare only
+// where those are equal.
+func Order(n int, key func(i int) string, compare func(i, j int) int) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		if n == 0 {
+			return
+		}
+		same := key(0)
+		for i := 1; i < n && same != ""; i++ {
+			for k := key(i); !strings.HasPrefix(k, same); {
+				same = same[:len(same)-1]
+			}
+		}
+		ranks := make([]ranked, n)
+		for i := range ranks {
+			var first [8]byte
+			copy(first[:], key(i)[len(same):])
+			ranks[i] = ranked{binary.BigEndian.Uint64(first[:]), i}
+		}
+		sortRanked(ranks, 56, compare)
+		for _, r := range ranks {
+			if !yield(r.index) {
+				return
+			}
+		}
+	}
+}
+
+// ranked is an index with eight bytes of its key.
+type ranked struct {
+	rank  uint64
+	index int
+}
+
+// sortRanked is a radix sort in place, from the byte at shift downwards (McIlroy, Bostic, McIlroy, Engineering Radix Sort,
+// 1993). Its cost for each key does not grow with their number.
+func sortRanked(all []ranked, shift int, compare func(i, j int) int) {
+	const few = 128 // comparing is faster
+	if len(all) <= few || shift < 0 {
+		slices.SortFunc(all, func(a, b ranked) int {
+			if a.rank != b.rank {
+				return cmp.Compare(a.rank, b.rank)
+			}
+			return compare(a.index, b.index)
+		})
+		return
+	}
+	var next, end [256]int // of each bucket
+	for _, r := range all {
+		end[byte(r.rank>>shift)]++
+	}
+	for b := 1; b < len(end); b++ {
+		next[b] = end[b-1]
+		end[b] += end[b-1]
+	}
+	begin := 0
+	for b := range end {
+		for next[b] < end[b] {
+			to := byte(all[next[b]].rank >> shift)
+			all[next[b]], all[next[to]] = all[next[to]], all[next[b]]
+			next[to]++
+		}
+		if end[b]-begin > 1 {
+			sortRanked(all[begin:end[b]], shift-8, compare)
+		}
+		begin = end[b]
+	}
+}

@@ -1,0 +1,73 @@
+package commit
+
+import (
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/keysort"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+type pair[K, V any] struct {
+	k K
+	v V
+}
+
+// sortedByID yields outcomes in the order of their ids.
+func sortedByID(v view[ID, kept]) iter.Seq2[ID, kept] {
+	return func(yield func(ID, kept) bool) {
+		all := make([]pair[ID, kept], 0, len(v.base)+len(v.over))
+		for id, k := range v.all {
+			all = append(all, pair[ID, kept]{id, k})
+		}
+		slices.SortFunc(all, func(a, b pair[ID, kept]) int { return a.k.Compare(b.k) })
+		for _, p := range all {
+			if !yield(p.k, p.v) {
+				return
+			}
+		}
+	}
+}
+
+// sortedByName yields a table in the order of compare, which begins with the kind and the key of each name.
+func sortedByName[K, V any](table iter.Seq2[K, V], name func(K) wire.ID, compare func(a, b K) int) iter.Seq2[K, V] {
+	return func(yield func(K, V) bool) {
+		kinds := map[string]*pile[pair[K, V]]{}
+		for k, v := range table {
+			of := kinds[name(k).Kind()]
+			if of == nil {
+				of = new(pile[pair[K, V]])
+				kinds[name(k).Kind()] = of
+			}
+			of.add(pair[K, V]{k, v})
+		}
+		for _, kind := range slices.Sorted(maps.Keys(kinds)) {
+			all := kinds[kind]
+			key := func(i int) string { return name(all.at(i).k).Key() }
+			for i := range keysort.Order(all.len, key, func(i, j int) int { return compare(all.at(i).k, all.at(j).k) }) {
+				if p := all.at(i); !yield(p.k, p.v) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// pile is a list that grows without being copied. Appending to a slice allocates five times what it holds in the end.
+type pile[E any] struct {
+	pages []*[pilePage]E
+	len   int
+}
+
+const pilePage = 256
+
+func (p *pile[E]) at(i int) *E { return &p.pages[i/pilePage][i%pilePage] }
+
+func (p *pile[E]) add(e E) {
+	if p.len%pilePage == 0 {
+		p.pages = append(p.pages, new([pilePage]E))
+	}
+	*p.at(p.len) = e
+	p.len++
+}
