@@ -43,6 +43,33 @@ func TestOverloadIsRefused(t *testing.T) {
 	})
 }
 
+func TestAnOverloadedPeerIsSparedMoreRequests(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		_, a, b := pair(t, Config{}, Config{PeerServing: leastBound})
+		testServices(b)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		for range leastBound {
+			go func() { _, _ = a.Request(ctx, "b", hang, nil) }() // they end with ctx
+		}
+		synctest.Wait()
+		for asked := range 2 {
+			time.Sleep(boundFor)
+			for range 10 {
+				_, err := a.Request(ctx, "b", echo, nil)
+				require.ErrorIs(t, err, ErrNotExecuted)
+				require.ErrorAs(t, err, new(*LimitReached))
+			}
+			require.EqualValues(t, asked+1, b.refused.Load())
+		}
+		cancel()
+		synctest.Wait()
+		_, err := a.Request(t.Context(), "b", echo, nil)
+		require.NoError(t, err, "there is room again at once")
+	})
+}
+
 func TestSlowNotificationHandlerIsBounded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

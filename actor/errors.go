@@ -3,7 +3,6 @@ package actor
 import (
 	"errors"
 	"fmt"
-	"strings"
 )
 
 var (
@@ -29,12 +28,10 @@ type CallError struct {
 }
 
 func (e *CallError) Error() string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "request to service %v of %s: %v: %s", e.Service, e.To, e.Fate, e.Reason)
-	if e.Cause != nil {
-		fmt.Fprintf(&b, ": %v", e.Cause)
+	if e.Cause == nil {
+		return fmt.Sprintf("request to service %v of %s: %v: %s", e.Service, e.To, e.Fate, e.Reason)
 	}
-	return b.String()
+	return fmt.Sprintf("request to service %v of %s: %v: %s: %v", e.Service, e.To, e.Fate, e.Reason, e.Cause)
 }
 
 // Unwrap gives the fate and the cause to errors.Is and errors.As.

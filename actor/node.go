@@ -106,6 +106,7 @@ type peer struct {
 		calls, bytes atomic.Int64  // this node's requests that are unanswered
 		serving      atomic.Int64  // its requests that are being served here
 		incarnation  atomic.Uint64 // the last that was heard of; 0: none
+		bound        heardBound
 	}
 }
 

@@ -103,6 +103,10 @@ func (n *Node) RequestPeer(ctx context.Context, to Peer, s Service, payload []by
 	case bytes > int64(n.cfg.queueBytes(ch)):
 		return nil, c.error(ErrNotExecuted, "not sent", &LimitReached{"bytes of the unanswered requests to this peer", n.cfg.queueBytes(ch)})
 	}
+	if reached := p.bound.passed(calls); reached != nil {
+		defer n.idle.Put(c) // nobody else has seen it
+		return nil, c.error(ErrNotExecuted, "not sent", reached)
+	}
 
 	remaining := n.cfg.Timeout
 	deadline, bounded := ctx.Deadline()
@@ -231,7 +235,10 @@ func (n *Node) reply(env *Envelope, from origin) {
 		a.err = &RemoteFailure{From: c.to.Addr, Payload: env.Payload, Text: env.Text}
 	case Status_STATUS_NOT_EXECUTED:
 		if env.Limit > 0 {
-			a.err = c.error(ErrNotExecuted, "refused there", &LimitReached{What: env.Text, Limit: int(min(env.Limit, 1<<62))})
+			reached := LimitReached{What: env.Text, Limit: int(min(env.Limit, 1<<62))}
+			p := &from.peer.on[from.channel]
+			p.bound.hear(reached, p.calls.Load())
+			a.err = c.error(ErrNotExecuted, "refused there", &reached)
 		} else {
 			a.err = c.error(ErrNotExecuted, env.Text, nil)
 		}

@@ -41,6 +41,7 @@ var house = []struct {
 	{path: "cluster/machine", wasm: true},
 	{path: "cluster/machine/sim"},    // for tests
 	{path: "cluster/machine/faults"}, // switches, for the program chaos
+	{path: "cluster/keysort", wasm: true},
 	{path: "cluster/view", wasm: true},
 	{path: "cluster/replica", wasm: true},
 	{path: "txn/commit", wasm: true},

@@ -3,9 +3,9 @@
 package keysort
 
 import (
-	"iter"
 	"cmp"
 	"encoding/binary"
+	"iter"
 	"slices"
 	"strings"
 )

@@ -105,12 +105,11 @@ func (m *Machine) count(e *entry) {
 
 // total returns the sum over all that is shared of a kind with p; false where too much has changed to tell.
 func (m *Machine) total(k *kind, p *peer) (sum uint64, known bool) {
-	if k.uncounted > len(k.changed) {
-		return 0, false
-	}
+	// Where the list is not complete a pass counts all. It is emptied then too, for what changes during that pass.
+	complete := k.uncounted <= len(k.changed)
 	for i, e := range k.changed {
 		e.listed = false
-		if !e.gone {
+		if complete && !e.gone {
 			m.count(e)
 		}
 		k.changed[i] = nil

@@ -68,6 +68,25 @@ func TestIdleNodesCompareAtOnce(t *testing.T) {
 	require.InDelta(t, few.bytes, many.bytes, 200)
 }
 
+// A change during a pass over all variables does not require another such pass.
+func TestChangesAreListedAgainAfterTooMany(t *testing.T) {
+	t.Parallel()
+	const n = 2 * maxChanged
+	m := newPairOf(t, Config{}).a.m
+	for i := range n {
+		m.Add(key(i), newSet())
+	}
+	k := m.kinds[key(0).Kind()]
+	_, known := m.total(k, nil)
+	require.False(t, known)
+	for i := range n {
+		m.Count(key(i))
+	}
+	m.Add(key(n-1), nil)
+	_, known = m.total(k, nil)
+	require.True(t, known)
+}
+
 // When one kind is shared anew, no other is looked at.
 func TestOneKindIsComparedAlone(t *testing.T) {
 	t.Parallel()

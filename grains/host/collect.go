@@ -47,7 +47,7 @@ func (h *Host) each(f func(*activation) bool) {
 			if looked += n; looked >= chunk {
 				// While there is always something that can run, Go looks at its connections every ten
 				// milliseconds only: so this takes half of the time, and calls find a processor that waits.
-				time.Sleep(min(time.Since(since), time.Millisecond))
+				time.Sleep(min(time.Since(since), 10*time.Millisecond))
 				looked, since = 0, time.Now()
 			}
 		}

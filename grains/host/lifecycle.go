@@ -164,24 +164,27 @@ type ending struct {
 func (a *activation) stop(ctx context.Context, e ending) error {
 	a.wake()
 	wounds := a.end()
-	first, parting, streams := a.claim(), a.part(), a.streams
+	first, streams := a.claim(), a.streams
+	var over <-chan struct{} // nil for an idle activation, of which millions may end
+	if !first {
+		over = a.part().gone
+	} else if a.phase.hasTurns() {
+		over = a.part().quiet
+	}
 	a.rest()
 	a.act(wounds)
 	if streams != nil {
 		streams.Leave()
 	}
-	if !first {
+	if over != nil {
 		select {
-		case <-parting.gone:
-			return nil
+		case <-over:
 		case <-ctx.Done():
 			return fmt.Errorf("%s still runs a turn: %w", a.id(), ctx.Err())
 		}
 	}
-	select {
-	case <-parting.quiet:
-	case <-ctx.Done():
-		return fmt.Errorf("%s still runs a turn: %w", a.id(), ctx.Err())
+	if !first {
+		return nil
 	}
 	defer a.vanish()
 	defer a.host.forget(a)

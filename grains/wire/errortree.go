@@ -24,7 +24,10 @@ const mostErrors = 1 << 10
 
 // parts are err and what it wraps, level by level, so that all that is near is among them; more says that there are
 // more than mostErrors.
-func parts(err error) (all []error, more bool) {
+func parts(err error) (all []error, more bool) { return appendParts(nil, err) }
+
+// appendParts is parts in the memory of an empty list.
+func appendParts(all []error, err error) (_ []error, more bool) {
 	all = append(all, err)
 	for i := 0; i < len(all); i++ {
 		if len(all) > mostErrors {
@@ -60,7 +63,7 @@ func endless(err error) bool {
 			return false
 		}
 	}
-	_, more := parts(err)
+	_, more := appendParts(make([]error, 0, 8), err)
 	return more
 }
 
@@ -112,7 +115,7 @@ func AsksAbout(err error, id BlockID) bool {
 	if err == nil || id.IsZero() {
 		return false
 	}
-	all, _ := parts(err)
+	all, _ := appendParts(make([]error, 0, 8), err)
 	for _, e := range all {
 		switch e := e.(type) {
 		case *InDoubt:

@@ -140,7 +140,10 @@ func (g *Grain) Cells() []Cell { return g.core.fields().cells }
 // Fields returns the fields of transactional and of durable state that were bound to the grain, in the order in which
 // they are in the code. They are returned once.
 func (g *Grain) Fields() ([]Cell, []Saved) {
-	b := g.core.fields()
+	b := g.core.bound
+	if b == nil {
+		return nil, nil
+	}
 	g.core.bound = nil
 	return b.cells, b.saved
 }

@@ -116,6 +116,9 @@ func (t *Turnstile) unqueue(pick int) {
 
 // woundForWaiters wounds a holder that an older block waits for, once.
 func (t *Turnstile) woundForWaiters() []Signal {
+	if (t.lock.IsPlain() || t.lockHit) && (t.turn.holder.IsPlain() || t.turn.hit) {
+		return t.out // nobody is left to wound, however long the queue is
+	}
 	for i := range t.queue {
 		t.woundFor(t.queue[i].by, true)
 	}
