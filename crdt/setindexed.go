@@ -2,6 +2,7 @@ package crdt
 
 import (
 	"hash/maphash"
+	"runtime"
 	"slices"
 )
 
@@ -158,12 +159,36 @@ func (x *indexed[E]) insertAll(ps []pair[E]) {
 			n++
 		}
 		x.insertDots(b, ps[:n])
+		if n > 1 && x.n > cachedDots {
+			x.prefetch(ps[:n])
+		}
 		for i := range ps[:n] {
 			p := &ps[i]
 			x.enter(p.dot, p.e, spotOf(b.number, uint8(p.dot.Counter)))
 		}
 		ps = ps[n:]
 	}
+}
+
+// cachedDots is up to which size the index by element is taken to fit a processor's cache.
+const cachedDots = 1 << 16
+
+// prefetch reads the slots where the elements of one block belong. The processor then waits for all of them at once.
+func (x *indexed[E]) prefetch(ps []pair[E]) {
+	if len(x.elements.dir) == 0 {
+		return
+	}
+	var homes [blockSize]*slot
+	for i := range ps {
+		hash := x.hash(ps[i].dot, ps[i].e)
+		t := x.elements.table(hash)
+		homes[i] = &t.slots[t.home(hash)]
+	}
+	var sum slot
+	for _, s := range homes[:len(ps)] {
+		sum += *s
+	}
+	runtime.KeepAlive(sum)
 }
 
 // enter puts a live dot that was just inserted at a spot into the index by element.

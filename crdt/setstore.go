@@ -201,9 +201,7 @@ func (s *store[E]) settle() {
 func (s *store[E]) buildIndex() {
 	old := *s
 	s.clearIndexed()
-	for _, p := range old.flat() {
-		s.big().insert(p.dot, p.e)
-	}
+	s.big().insertAll(old.flat())
 }
 
 // reset takes out all dots. What was counted goes on.

@@ -1,5 +1,7 @@
 package crdt
 
+import "slices"
+
 // Append appends the canonical encoding of s, message Set of crdt.proto. It has the context as runs, and the elements
 // in dot order. Equal sets give equal bytes.
 func (s *Set[E]) Append(b []byte, codec Codec[E]) []byte {
@@ -100,6 +102,10 @@ func decodeSetRow[E comparable](s *Set[E], r *reader, last Actor, codec Codec[E]
 			packed.fail("live dot %v is not in the context", d)
 		}
 		if packed.err == nil {
+			if flat := s.live.flat(); len(flat) == cap(flat) && len(flat) > flatMax {
+				// Append would grow a long list by a quarter each time. A counter takes at least one byte.
+				s.live.setFlat(slices.Grow(flat, min(3*len(flat), len(packed.b)-packed.off+1)))
+			}
 			var none E
 			s.live.insert(d, none)
 		}

@@ -15,7 +15,8 @@ import (
 type kind struct {
 	name       string
 	index      index
-	generation uint64 // changes with the answers of Shares about this kind
+	generation uint64  // changes with the answers of Shares about this kind
+	sharers    []*peer // the last list that a variable got; the next may use it too, so it is never changed
 
 	sums      map[*peer]uint64 // over the counted variables that are shared with each neighbour
 	uncounted int              // variables that are not in sums as they are now
@@ -122,12 +123,16 @@ func (m *Machine) total(k *kind, p *peer) (sum uint64, known bool) {
 func (m *Machine) sharersOf(e *entry) []*peer {
 	if e.generation != e.of.generation {
 		e.generation, e.counted = e.of.generation, false
-		e.sharers = e.sharers[:0:0]
+		sharers := make([]*peer, 0, 8)
 		for _, p := range m.order {
 			if m.cfg.Shares(e.key, p.id) {
-				e.sharers = append(e.sharers, p)
+				sharers = append(sharers, p)
 			}
 		}
+		if !slices.Equal(sharers, e.of.sharers) {
+			e.of.sharers = append([]*peer(nil), sharers...)
+		}
+		e.sharers = e.of.sharers
 	}
 	return e.sharers
 }

@@ -164,7 +164,7 @@ func (o *object[L, O]) Hash() uint64 {
 }
 
 func (o *object[L, O]) Digest() []byte { return o.value.Digest() }
-func (o *object[L, O]) State() []byte  { return o.of.states.Append(nil, o.value) }
+func (o *object[L, O]) State() []byte  { return o.of.states.Append(make([]byte, 0, 64), o.value) }
 func (o *object[L, O]) Empty() bool    { return !o.of.shows(o.value) }
 func (o *object[L, O]) String() string { return o.value.String() }
 

@@ -127,6 +127,7 @@ func (p plan) variables(ctx context.Context, n int, _ string, take note) (err er
 	var (
 		t                *town
 		listing, joining []time.Duration
+		firsts, laters   []time.Duration // changes that a process follows
 		writes           []time.Duration // while a silo fetched variables
 		longest          time.Duration   // of all writes, also while it compared them afterwards
 	)
@@ -158,20 +159,20 @@ func (p plan) variables(ctx context.Context, n int, _ string, take note) (err er
 		}
 		joining = append(joining, time.Since(began))
 		writes, longest = append(writes, some...), max(longest, most)
+		changes := make([]time.Duration, p.changes)
+		for i := range changes {
+			if changes[i], err = t.follow(ctx, int64(i+1)); err != nil {
+				return err
+			}
+		}
+		firsts, laters = append(firsts, changes[0]), append(laters, changes[1:]...)
 	}
 	take("listing all keys from a client, ms", grows, ms(median(listing)))
 	take("joining, ms", grows, ms(median(joining)))
 	take(fmt.Sprintf("longest of %d writes in a row meanwhile, ms", inARow), flat, ms(median(longests(writes))))
 	take("longest of all writes meanwhile, ms", bounded, ms(longest))
-
-	took := make([]time.Duration, p.changes)
-	for i := range took {
-		if took[i], err = t.follow(ctx, int64(i+1)); err != nil {
-			return err
-		}
-	}
-	take("first change that a process follows, ms", flat, ms(took[0]))
-	take("a later one, ms", flat, ms(median(took[1:])))
+	take("first change that a process follows, ms", flat, ms(median(firsts)))
+	take("a later one, ms", flat, ms(median(laters)))
 
 	var w report.Stopwatch
 	w.BeginAll()
@@ -278,7 +279,7 @@ func (p plan) set(ctx context.Context, n int, _ string, take note) (err error) {
 	}
 	all := things.All.On(t.client)
 	var took []time.Duration
-	for range 3 {
+	for range 9 {
 		began := time.Now()
 		elements, err := all.All(ctx)
 		if err != nil {

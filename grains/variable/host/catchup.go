@@ -321,7 +321,7 @@ func (h *Host) fetch(ctx context.Context, silo view.SiloID, b *batch) error {
 
 // ask is fetch from a silo whose build answers for many variables at once. r says what the silo is to have reached.
 func (h *Host) ask(ctx context.Context, silo view.SiloID, b *batch, r request) error {
-	r.op, r.kind = opSinceMany, b.kind
+	r.op, r.kind, r.items = opSinceMany, b.kind, make([]item, 0, len(b.ids))
 	size := 0
 	for _, id := range b.ids {
 		i := item{key: id.Key()}
@@ -344,6 +344,7 @@ func (h *Host) ask(ctx context.Context, silo view.SiloID, b *batch, r request) e
 	if n := len(items); n == 0 || n > len(r.items) {
 		return fmt.Errorf("silo %s: %w", silo, &wire.DecodeFailure{Err: fmt.Errorf("an answer about %d variables, of %d", n, len(r.items))})
 	}
+	b.heard = slices.Grow(b.heard, len(items))
 	for n, i := range items {
 		id := b.ids[n]
 		if i.coming {

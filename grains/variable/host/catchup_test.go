@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -118,19 +119,19 @@ func TestAWriteDoesNotWaitForTheBulk(t *testing.T) {
 	}
 	write := &entry{}
 	require.NoError(t, q.put(write, false))
-	batch, _ := q.take()
+	batch, _ := q.take(bulkBytes)
 	require.Same(t, write, batch[0])
 	require.Less(t, len(batch), n/10)
 	taken := len(batch)
 	for taken <= n {
 		require.False(t, q.idle())
-		batch, _ := q.take()
+		batch, _ := q.take(bulkBytes)
 		taken += len(batch)
 	}
 	require.Equal(t, n+1, taken)
 	require.Zero(t, q.bytes)
 	q.close(errClosed)
-	batch, _ = q.take()
+	batch, _ = q.take(bulkBytes)
 	require.Empty(t, batch)
 	require.True(t, q.idle())
 }
@@ -152,4 +153,20 @@ func TestWhatANewReplicaFetchesComesOnce(t *testing.T) {
 	w.synced()
 	w.equal("test.Bags")
 	require.Less(t, sent()-before, 100*each)
+}
+
+func TestJoiningABatchTakesAsLongAsWritingIt(t *testing.T) {
+	t.Parallel()
+	settled := func(writing, byteTakes time.Duration) time.Duration {
+		bytes := bulkBytes
+		for range 100 {
+			bytes = nextBulk(bytes, writing, time.Duration(bytes)*byteTakes)
+		}
+		return time.Duration(bytes) * byteTakes
+	}
+	for _, byteTakes := range []time.Duration{40, 120} {
+		require.InEpsilon(t, bulkTime, settled(0, byteTakes), 0.3)
+		require.InEpsilon(t, time.Millisecond, settled(time.Millisecond, byteTakes), 0.3)
+		require.Equal(t, bulkBytes*byteTakes, settled(10*time.Millisecond, byteTakes), "a slow disk gets full batches")
+	}
 }

@@ -2,7 +2,9 @@ package host
 
 import (
 	"fmt"
+	"slices"
 	"sync"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -16,8 +18,10 @@ const (
 	// queueBytes is what may wait before Apply does.
 	queueBytes = 32 << 20
 	// bulkBytes is how much of what other replicas had before goes into a batch beside little else: a writer waits for
-	// no more than that.
-	bulkBytes = 32 << 10
+	// no more than that. See nextBulk.
+	bulkBytes, leastBulkBytes = 32 << 10, 1 << 10
+	// bulkTime is how long joining it may take, however fast the disk is.
+	bulkTime = 200 * time.Microsecond
 	// logMin is how long a variable's log may become whatever the size of its base.
 	logMin = 4 << 10
 	// publishAtOnce is how many entries are published before others may have the host's lock.
@@ -95,7 +99,7 @@ func (q *queue) tell() {
 
 // take waits for entries and returns those of the next batch, and whether there is something to put to rest; neither when
 // the queue is closed and empty. The batch that was taken before is done.
-func (q *queue) take() (all []*entry, rest bool) {
+func (q *queue) take(bulkLimit int) (all []*entry, rest bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.busy = false
@@ -104,7 +108,7 @@ func (q *queue) take() (all []*entry, rest bool) {
 	}
 	rest, q.rest = q.rest, false
 	batch, size := first(&q.entries, batchBytes)
-	bulk, more := first(&q.bulk, max(size, bulkBytes))
+	bulk, more := first(&q.bulk, max(size, bulkLimit))
 	q.bytes -= size + more
 	q.busy = len(batch)+len(bulk) > 0
 	q.changed.Broadcast()
@@ -141,12 +145,14 @@ func (q *queue) idle() bool {
 
 // commits writes what is queued, batch by batch, until the queue is closed.
 func (h *Host) commits() {
-	for {
-		batch, rest := h.queue.take()
+	for bulk := bulkBytes; ; {
+		batch, rest := h.queue.take(bulk)
 		if len(batch) == 0 && !rest {
 			return
 		}
+		began := time.Now()
 		err := h.write(batch)
+		writing := time.Since(began)
 		if err != nil {
 			h.fail(err)
 			// The batch may be on the disk or not: what becomes of it is seen when the store is opened.
@@ -156,6 +162,9 @@ func (h *Host) commits() {
 			if err := h.compact(batch); err != nil {
 				h.fail(err)
 			}
+		}
+		if len(batch) > 0 && batch[len(batch)-1].bulk {
+			bulk = nextBulk(bulk, writing, time.Since(began)-writing)
 		}
 		if rest && err == nil {
 			if err := h.putToRest(); err != nil {
@@ -168,6 +177,15 @@ func (h *Host) commits() {
 			}
 		}
 	}
+}
+
+// nextBulk returns how many bytes from other replicas go into the next batch, so that joining them takes about as long as
+// writing. Joining gets slower as a silo gets more variables, and a writer's wait should not grow with that.
+func nextBulk(bytes int, writing, joining time.Duration) int {
+	if joining > max(writing, bulkTime) {
+		return max(bytes*3/4, leastBulkBytes)
+	}
+	return min(bytes*5/4, bulkBytes)
 }
 
 func firstOf(errs ...error) error {
@@ -199,14 +217,14 @@ func (h *Host) write(batch []*entry) error {
 		v.next++
 		v.log += len(e.delta)
 		v.touched = true
-		_ = b.Set(logKey(v.prefix, e.seq), e.delta, nil) // a batch in memory cannot fail
+		_ = b.Set(logKey(prefix(v.id), e.seq), e.delta, nil) // a batch in memory cannot fail
 		if e.own != nil {
 			own[v] = e.own // the last is the newest
 		}
 	}
 	if !h.cfg.hooks.skipOwn {
 		for v, record := range own {
-			_ = b.Set(part(v.prefix, partOwn), record, nil)
+			_ = b.Set(part(prefix(v.id), partOwn), record, nil)
 		}
 	}
 	if b.Empty() {
@@ -238,6 +256,7 @@ func (h *Host) publish(batch []*entry) {
 	}
 	h.mu.Lock()
 	now := h.placing.Load()
+	h.changed = slices.Grow(h.changed, len(batch))
 	for i, e := range batch {
 		if i%publishAtOnce == publishAtOnce-1 {
 			h.mu.Unlock()
@@ -277,7 +296,7 @@ func (h *Host) compact(batch []*entry) error {
 	for _, e := range batch {
 		v := e.variable
 		if e.err != nil {
-			_ = b.Delete(logKey(v.prefix, e.seq), nil)
+			_ = b.Delete(logKey(prefix(v.id), e.seq), nil)
 			o = pebble.Sync
 		}
 		if v == nil || !v.touched {
@@ -292,8 +311,8 @@ func (h *Host) compact(batch []*entry) error {
 		// The state holds everything that the log says, since what is durable is joined. It may hold more
 		// that arrived meanwhile and is queued; it holds no dot of this store that is not durable.
 		state := v.State()
-		_ = b.Set(part(v.prefix, partBase), state, nil)
-		_ = b.DeleteRange(logKey(v.prefix, v.first), logKey(v.prefix, v.next), nil)
+		_ = b.Set(part(prefix(v.id), partBase), state, nil)
+		_ = b.DeleteRange(logKey(prefix(v.id), v.first), logKey(prefix(v.id), v.next), nil)
 		v.base, v.log, v.first = len(state), 0, v.next
 	}
 	if b.Empty() {

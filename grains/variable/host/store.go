@@ -41,7 +41,8 @@ func prefix(id wire.ID) []byte {
 	return append(b, id.Key()...)
 }
 
-func part(prefix []byte, what byte) []byte { return append(prefix[:len(prefix):len(prefix)], what) }
+// part returns the name of a record, in the memory of prefix.
+func part(prefix []byte, what byte) []byte { return append(prefix, what) }
 
 func logKey(prefix []byte, seq uint64) []byte {
 	return binary.BigEndian.AppendUint64(part(prefix, partLog), seq)

@@ -12,7 +12,6 @@ import (
 // variable is one variable on this silo. It is its object for the machine, under its own lock.
 type variable struct {
 	id      wire.ID
-	prefix  []byte // of its records
 	lattice wire.Lattice
 
 	mu     sync.Mutex
@@ -37,7 +36,7 @@ type variable struct {
 var _ replica.Object = (*variable)(nil)
 
 func newVariable(id wire.ID, l wire.Lattice) *variable {
-	return &variable{id: id, prefix: prefix(id), lattice: l, object: l.New()}
+	return &variable{id: id, lattice: l, object: l.New()}
 }
 
 func (v *variable) use(f func(wire.Object)) {
