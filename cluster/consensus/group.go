@@ -86,7 +86,7 @@ type Config struct {
 	// TrailingLogs is how many log entries (batches) stay behind a snapshot, at least. On a disk all since the snapshot
 	// before it stay, so that a replica that was away for a moment needs no snapshot. Default 64.
 	TrailingLogs uint64
-	// Segment is the size in bytes of the log's files. Room for one is reserved beforehand. Default 64 MiB.
+	// Segment is the size in bytes of the log's files. Room for one is reserved beforehand. Default 8 MiB.
 	Segment int
 
 	// Fatal, if set, is called once, from any goroutine, when this replica cannot go on: its disk failed

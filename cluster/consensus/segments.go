@@ -31,7 +31,7 @@ const (
 	frameEntry     = 1
 	frameIndex     = 2
 	frameSum       = 3
-	segmentOnOS    = 64 << 20
+	segmentOnOS    = 8 << 20 // each entry of a file takes memory until the whole file is deleted
 	segmentOnOther = 1 << 20 // memory is copied when it is synced
 )
 

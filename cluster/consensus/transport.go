@@ -18,7 +18,10 @@ import (
 
 // transport is raft's own, over connections of one cluster.
 type transport struct {
-	*raft.NetworkTransport
+	*raft.NetworkTransport                        // dials; see unused.go
+	serving                *raft.NetworkTransport // accepts
+	unused                 *time.Timer
+
 	stream *stream
 	quit   chan struct{} // closed by release
 	once   sync.Once
@@ -71,12 +74,11 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 	s.tasks.Add(1)
 	go s.listen()
 	t := &transport{stream: s, quit: make(chan struct{}), resumed: map[raft.ServerID]chan struct{}{}, contacts: map[raft.ServerID]contact{}}
-	t.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream:  s,
-		MaxPool: 1, // each has 256 KiB at both ends, and stays: elections must not add to them
-		Timeout: 4 * cfg.Heartbeat,
-		Logger:  bridge,
-	})
+	over := func(s raft.StreamLayer) *raft.NetworkTransport {
+		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: s, MaxPool: 1, Timeout: 4 * cfg.Heartbeat, Logger: bridge})
+	}
+	t.NetworkTransport, t.serving = over(dialing{s, make(chan struct{})}), over(s)
+	t.unused = time.AfterFunc(keptUnused, t.CloseStreams)
 	return t, nil
 }
 
@@ -103,6 +105,7 @@ func addressOf(id raft.ServerID, peer raft.ServerAddress) string {
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	heartbeat := len(args.Entries) == 0 && args.PrevLogEntry == 0 && args.LeaderCommitIndex == 0
 	if heartbeat {
+		t.unused.Reset(keptUnused)
 		err := t.NetworkTransport.AppendEntries(id, target, args, resp)
 		if err == nil {
 			t.answered(id, contact{at: time.Now(), end: resp.LastLog})
@@ -170,7 +173,9 @@ func (t *transport) release() {
 // Close implements raft.WithClose.
 func (t *transport) Close() error {
 	t.release()
-	err := t.NetworkTransport.Close()
+	t.unused.Stop()
+	err := errors.Join(t.serving.Close(), t.NetworkTransport.Close())
+	t.serving.CloseStreams()
 	t.CloseStreams()
 	t.stream.tasks.Wait()
 	return err

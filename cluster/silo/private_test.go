@@ -27,7 +27,7 @@ func TestAnIdleDirectoryIsSmall(t *testing.T) {
 		}
 		return err
 	}))
-	require.Less(t, size, int64(72<<20), "one file of the ledger has 64 MiB")
+	require.Less(t, size, int64(16<<20), "one file of the ledger has 8 MiB")
 }
 
 // No other account of the machine can read what a silo stores, nor what one of an earlier release has left.

@@ -84,7 +84,7 @@ const storeFormat = pebble.FormatValueSeparation
 
 // tableBytes is how much pebble gathers in memory before it writes a table. Once that much was written, pebble keeps the
 // memory of two such tables. With large ones a silo goes on growing for a long time, even if the same few variables change.
-const tableBytes = 2 << 20
+const tableBytes = 1 << 20
 
 // store is the database. Its methods but fail and err belong to one goroutine.
 type store struct {

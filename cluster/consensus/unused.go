@@ -1,0 +1,50 @@
+package consensus
+
+import (
+	"net"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Raft keeps a connection to each peer that it has ever asked for a vote or led, with 256 KiB at both ends. It can close
+// them only together with those that it has accepted. So one of its transports dials, and another accepts.
+
+// keptUnused is how long a replica that neither leads nor stands for election keeps the connections that it has dialled.
+const keptUnused = 10 * time.Second
+
+// Consumer implements raft.Transport.
+func (t *transport) Consumer() <-chan raft.RPC { return t.serving.Consumer() }
+
+// SetHeartbeatHandler implements raft.Transport.
+func (t *transport) SetHeartbeatHandler(h func(raft.RPC)) { t.serving.SetHeartbeatHandler(h) }
+
+// RequestPreVote implements raft.WithPreVote.
+func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	t.unused.Reset(keptUnused)
+	return t.NetworkTransport.RequestPreVote(id, target, args, resp)
+}
+
+// RequestVote implements raft.Transport.
+func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	t.unused.Reset(keptUnused)
+	return t.NetworkTransport.RequestVote(id, target, args, resp)
+}
+
+// dialing is a stream that accepts nothing.
+type dialing struct {
+	*stream
+	over chan struct{} // closed by Close, which raft calls once
+}
+
+// Accept implements net.Listener.
+func (d dialing) Accept() (net.Conn, error) {
+	<-d.over
+	return nil, net.ErrClosed
+}
+
+// Close implements net.Listener.
+func (d dialing) Close() error {
+	close(d.over)
+	return nil
+}
