@@ -36,5 +36,6 @@ func (b *heardBound) passed(unanswered int64) *LimitReached {
 	if last == nil || unanswered <= int64(last.reached.Limit) || !time.Now().Before(last.until) {
 		return nil
 	}
-	return &last.reached
+	reached := last.reached // callers may keep and change it
+	return &reached
 }

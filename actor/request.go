@@ -236,7 +236,7 @@ func (n *Node) reply(env *Envelope, from origin) {
 	case Status_STATUS_NOT_EXECUTED:
 		if env.Limit > 0 {
 			reached := LimitReached{What: env.Text, Limit: int(min(env.Limit, 1<<62))}
-			p := &from.peer.on[from.channel]
+			p := &n.peer(c.to.Addr).on[from.channel]
 			p.bound.hear(reached, p.calls.Load())
 			a.err = c.error(ErrNotExecuted, "refused there", &reached)
 		} else {

@@ -98,6 +98,37 @@ func TestHostileFrames(t *testing.T) {
 	require.NoError(t, err)
 }
 
+// The first read ends at each byte of a frame, and then the buffer is replaced.
+func TestNoFrameIsLostWhenTheBufferGrows(t *testing.T) {
+	t.Parallel()
+	const service, frames = 99, 100
+	n := overTCP(t, Config{})
+	got := make(chan []byte, frames) // all of one connection
+	n.HandleNotify(service, func(_ Peer, payload []byte) { got <- payload })
+	frame := func(payload []byte) []byte {
+		return asFrame(&Envelope{Codec: codec, Kind: Kind_KIND_NOTIFY, Service: service, Sender: "stranger", Payload: payload})
+	}
+	for shift := range len(frame(number(1))) {
+		all := frame(make([]byte, 1+shift))
+		for i := 1; i < frames; i++ {
+			all = append(all, frame(number(i))...)
+		}
+		require.Greater(t, len(all), 2*firstReadBytes)
+		_, err := stranger(t, n.Addr(), Calls).Write(all)
+		require.NoError(t, err)
+		for i := range frames {
+			select {
+			case payload := <-got:
+				if i > 0 {
+					require.Equal(t, number(i), payload)
+				}
+			case <-time.After(time.Minute):
+				require.FailNow(t, "a frame is lost", "frame %d, shifted by %d", i, shift)
+			}
+		}
+	}
+}
+
 // A connection is for one sender.
 func TestNobodySpeaksInAnothersName(t *testing.T) {
 	t.Parallel()

@@ -105,7 +105,7 @@ func addressOf(id raft.ServerID, peer raft.ServerAddress) string {
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	heartbeat := len(args.Entries) == 0 && args.PrevLogEntry == 0 && args.LeaderCommitIndex == 0
 	if heartbeat {
-		t.unused.Reset(keptUnused)
+		t.used()
 		err := t.NetworkTransport.AppendEntries(id, target, args, resp)
 		if err == nil {
 			t.answered(id, contact{at: time.Now(), end: resp.LastLog})

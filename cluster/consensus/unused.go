@@ -13,6 +13,16 @@ import (
 // keptUnused is how long a replica that neither leads nor stands for election keeps the connections that it has dialled.
 const keptUnused = 10 * time.Second
 
+// used keeps the dialled connections for another keptUnused.
+func (t *transport) used() {
+	t.unused.Reset(keptUnused)
+	select {
+	case <-t.quit: // Close may have stopped the timer already
+		t.unused.Stop()
+	default:
+	}
+}
+
 // Consumer implements raft.Transport.
 func (t *transport) Consumer() <-chan raft.RPC { return t.serving.Consumer() }
 
@@ -21,13 +31,13 @@ func (t *transport) SetHeartbeatHandler(h func(raft.RPC)) { t.serving.SetHeartbe
 
 // RequestPreVote implements raft.WithPreVote.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	t.unused.Reset(keptUnused)
+	t.used()
 	return t.NetworkTransport.RequestPreVote(id, target, args, resp)
 }
 
 // RequestVote implements raft.Transport.
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	t.unused.Reset(keptUnused)
+	t.used()
 	return t.NetworkTransport.RequestVote(id, target, args, resp)
 }
 

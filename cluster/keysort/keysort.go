@@ -1,5 +1,5 @@
-// Package keysort sorts millions of things by their keys, at a cost for each that does not grow with their number.
-// A sort that compares strings spends its time waiting for memory.
+// Package keysort sorts millions of things by their keys. A sort that compares strings spends its time waiting for
+// memory. This one takes linear time if the keys differ within eight bytes after their common beginning.
 package keysort
 
 import (

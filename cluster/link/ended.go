@@ -9,12 +9,15 @@ const keptEnded = 3072
 //
 // Two maps take turns. One map, from which the oldest is deleted for each that comes, would need four times as much after
 // a few million of them.
-type Ended[V any] struct{ newer, older map[commit.Attempt]V }
+type Ended[V any] struct {
+	newer, older map[commit.Attempt]V
+	turned       bool // older was filled after the last Age
+}
 
 // Put notes v of an attempt.
 func (e *Ended[V]) Put(a commit.Attempt, v V) {
 	if len(e.newer) == keptEnded {
-		e.newer, e.older = e.older, e.newer
+		e.newer, e.older, e.turned = e.older, e.newer, true
 		clear(e.newer)
 	}
 	if e.newer == nil {
@@ -31,5 +34,10 @@ func (e *Ended[V]) Get(a commit.Attempt) (v V, ok bool) {
 	return v, ok
 }
 
-// Age forgets what was put before the previous call of Age, and releases its memory.
-func (e *Ended[V]) Age() { e.newer, e.older = nil, e.newer }
+// Age keeps what was put since its previous call. It may forget the rest, and releases its memory.
+func (e *Ended[V]) Age() {
+	if !e.turned {
+		e.newer, e.older = nil, e.newer
+	}
+	e.turned = false
+}

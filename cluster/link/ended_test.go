@@ -39,12 +39,17 @@ func TestEnded(t *testing.T) { // not in parallel: it counts allocations
 
 func TestEndedAges(t *testing.T) {
 	t.Parallel()
-	var e Ended[int]
-	a := commit.Attempt{ID: commit.ID{Client: 1, Seq: 1}, N: 1}
-	e.Put(a, 7)
-	e.Age()
-	v, _ := e.Get(a)
-	require.Equal(t, 7, v)
-	e.Age()
-	require.Zero(t, e)
+	attempt := func(seq uint64) commit.Attempt { return commit.Attempt{ID: commit.ID{Client: 1, Seq: seq}, N: 1} }
+	for _, n := range []uint64{2, keptEnded + 1} {
+		var e Ended[int]
+		for seq := range n {
+			e.Put(attempt(seq), 7)
+		}
+		e.Age()
+		v, _ := e.Get(attempt(n - 2))
+		require.Equal(t, 7, v)
+		e.Age()
+		e.Age()
+		require.Zero(t, e)
+	}
 }

@@ -81,6 +81,7 @@ type Config struct {
 // StartWith is Start for clusters that need more settings.
 func StartWith(t testing.TB, config Config) *Cluster {
 	t.Helper()
+	heapFloor()
 	silos, kinds := max(config.Silos, 1), config.Grains
 	out := &output{of: t}
 	t.Cleanup(out.end) // runs after stop

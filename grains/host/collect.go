@@ -26,7 +26,10 @@ type leaver interface {
 
 // each calls f with every activation that is in the table all the while, with some of the others, and with some
 // twice, until f returns false. Nothing is locked while f runs.
-func (h *Host) each(f func(*activation) bool) {
+func (h *Host) each(f func(*activation) bool) { h.eachPausing(time.Millisecond, f) }
+
+// eachPausing is each, with the longest pause after a chunk.
+func (h *Host) eachPausing(longest time.Duration, f func(*activation) bool) {
 	var some [chunk]*activation
 	looked, since := 0, time.Now()
 	for i := range h.shards {
@@ -47,7 +50,7 @@ func (h *Host) each(f func(*activation) bool) {
 			if looked += n; looked >= chunk {
 				// While there is always something that can run, Go looks at its connections every ten
 				// milliseconds only: so this takes half of the time, and calls find a processor that waits.
-				time.Sleep(min(time.Since(since), 10*time.Millisecond))
+				time.Sleep(min(time.Since(since), longest))
 				looked, since = 0, time.Now()
 			}
 		}
@@ -100,7 +103,7 @@ func (h *Host) collect(every time.Duration) {
 
 func (h *Host) collectIdle() {
 	now := h.now()
-	h.each(func(a *activation) bool {
+	h.eachPausing(10*time.Millisecond, func(a *activation) bool { // nobody waits for it
 		if since := now - h.idleAfter(a.kind); a.idleFor(now) >= now-since && h.retire(a, since, "idle") {
 			h.load.idle.Add(1)
 		}

@@ -18,11 +18,11 @@ type clients struct {
 type listed struct {
 	number, horizon, touched uint64
 	owner                    unique.Handle[Owner] // zero: the client was removed
-	outcomes                 *outcomes            // nil: it has none
+	tally                    *tally               // nil: it has no outcomes
 }
 
-// outcomes is the rest of a client.
-type outcomes struct {
+// tally is the rest of a client that has outcomes.
+type tally struct {
 	highest, lowest, replies uint64
 	records, bytes           int
 }
@@ -40,7 +40,7 @@ func (s *clients) get(n uint64) (c client, ok bool) {
 	}
 	l := &s.list[at]
 	c = client{horizon: l.horizon, highest: l.horizon, touched: l.touched, owner: l.owner.Value()}
-	if o := l.outcomes; o != nil {
+	if o := l.tally; o != nil {
 		c.highest, c.lowest, c.replies, c.records, c.bytes = o.highest, o.lowest, o.replies, o.records, o.bytes
 	}
 	return c, true
@@ -59,13 +59,13 @@ func (s *clients) put(n uint64, c client) {
 	}
 	l.horizon, l.touched = c.horizon, c.touched
 	if c.records == 0 && c.highest == c.horizon {
-		l.outcomes = nil
+		l.tally = nil
 		return
 	}
-	if l.outcomes == nil {
-		l.outcomes = new(outcomes)
+	if l.tally == nil {
+		l.tally = new(tally)
 	}
-	*l.outcomes = outcomes{c.highest, c.lowest, c.replies, c.records, c.bytes}
+	*l.tally = tally{c.highest, c.lowest, c.replies, c.records, c.bytes}
 }
 
 // remove leaves a gap. Gaps are closed when they are an eighth of the list.
@@ -85,9 +85,9 @@ func (s *clients) len() int { return len(s.list) - s.removed }
 func (s *clients) clone() clients {
 	list := slices.Clone(s.list)
 	for i, l := range list {
-		if l.outcomes != nil {
-			copied := *l.outcomes
-			list[i].outcomes = &copied
+		if l.tally != nil {
+			copied := *l.tally
+			list[i].tally = &copied
 		}
 	}
 	return clients{list, s.removed}

@@ -3,6 +3,7 @@ package natsserver
 import (
 	"context"
 	"fmt"
+	"net"
 	"slices"
 	"time"
 
@@ -80,6 +81,13 @@ func (s *node) accompany() (err error) {
 	at.Host, at.Port, at.Advertise = "127.0.0.1", server.RANDOM_PORT, ""
 	o := s.single("")
 	o.ServerName, o.JetStream, o.Cluster, o.Routes = s.at.Store+"-company", false, at, s.routes([]string{s.at.Store})
+	for _, route := range o.Routes { // behind NAT a machine may not reach the address that it advertises
+		host := s.mine.cluster.Host
+		if host == "" || net.ParseIP(host).IsUnspecified() {
+			host = "127.0.0.1"
+		}
+		route.Host = join(host, s.mine.cluster.Port)
+	}
 	o.DontListen, o.Host, o.Port = false, "127.0.0.1", server.RANDOM_PORT
 	s.mine.company, err = s.launch(o)
 	return err

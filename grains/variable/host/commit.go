@@ -217,14 +217,14 @@ func (h *Host) write(batch []*entry) error {
 		v.next++
 		v.log += len(e.delta)
 		v.touched = true
-		_ = b.Set(logKey(prefix(v.id), e.seq), e.delta, nil) // a batch in memory cannot fail
+		_ = b.Set(logKey(v.id, e.seq), e.delta, nil) // a batch in memory cannot fail
 		if e.own != nil {
 			own[v] = e.own // the last is the newest
 		}
 	}
 	if !h.cfg.hooks.skipOwn {
 		for v, record := range own {
-			_ = b.Set(part(prefix(v.id), partOwn), record, nil)
+			_ = b.Set(part(v.id, partOwn), record, nil)
 		}
 	}
 	if b.Empty() {
@@ -296,7 +296,7 @@ func (h *Host) compact(batch []*entry) error {
 	for _, e := range batch {
 		v := e.variable
 		if e.err != nil {
-			_ = b.Delete(logKey(prefix(v.id), e.seq), nil)
+			_ = b.Delete(logKey(v.id, e.seq), nil)
 			o = pebble.Sync
 		}
 		if v == nil || !v.touched {
@@ -311,8 +311,8 @@ func (h *Host) compact(batch []*entry) error {
 		// The state holds everything that the log says, since what is durable is joined. It may hold more
 		// that arrived meanwhile and is queued; it holds no dot of this store that is not durable.
 		state := v.State()
-		_ = b.Set(part(prefix(v.id), partBase), state, nil)
-		_ = b.DeleteRange(logKey(prefix(v.id), v.first), logKey(prefix(v.id), v.next), nil)
+		_ = b.Set(part(v.id, partBase), state, nil)
+		_ = b.DeleteRange(logKey(v.id, v.first), logKey(v.id, v.next), nil)
 		v.base, v.log, v.first = len(state), 0, v.next
 	}
 	if b.Empty() {

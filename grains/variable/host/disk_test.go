@@ -206,7 +206,7 @@ func TestMemoryOfTheStoreIsBounded(t *testing.T) {
 	require.NoError(t, err)
 	for i := range 40 << 20 / len(fill) {
 		b := s.db.NewBatch()
-		require.NoError(t, b.Set(logKey([]byte("x"), uint64(i%10)), []byte(fill), nil))
+		require.NoError(t, b.Set(logKey(theBag, uint64(i%10)), []byte(fill), nil))
 		require.NoError(t, s.commit(b, pebble.NoSync))
 	}
 	require.Eventually(t, func() bool { // tables are written beside

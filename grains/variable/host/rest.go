@@ -142,13 +142,13 @@ func (h *Host) rest(b *pebble.Batch, v *variable) bool {
 	if v.log == 0 {
 		return true
 	}
-	_ = b.Set(part(prefix(v.id), partBase), state, nil)
+	_ = b.Set(part(v.id, partBase), state, nil)
 	if v.next-v.first > 16 {
-		_ = b.DeleteRange(logKey(prefix(v.id), v.first), logKey(prefix(v.id), v.next), nil)
+		_ = b.DeleteRange(logKey(v.id, v.first), logKey(v.id, v.next), nil)
 		return true
 	}
 	for seq := v.first; seq < v.next; seq++ {
-		_ = b.Delete(logKey(prefix(v.id), seq), nil)
+		_ = b.Delete(logKey(v.id, seq), nil)
 	}
 	return true
 }

@@ -41,11 +41,10 @@ func prefix(id wire.ID) []byte {
 	return append(b, id.Key()...)
 }
 
-// part returns the name of a record, in the memory of prefix.
-func part(prefix []byte, what byte) []byte { return append(prefix, what) }
+func part(id wire.ID, what byte) []byte { return append(prefix(id), what) }
 
-func logKey(prefix []byte, seq uint64) []byte {
-	return binary.BigEndian.AppendUint64(part(prefix, partLog), seq)
+func logKey(id wire.ID, seq uint64) []byte {
+	return binary.BigEndian.AppendUint64(part(id, partLog), seq)
 }
 
 func parseKey(b []byte) (id wire.ID, what byte, seq uint64, err error) {
@@ -140,7 +139,7 @@ func openStore(cfg Config) (*store, error) {
 		MemTableSize:       tableBytes,
 		FormatMajorVersion: storeFormat,
 		// More tables wait, in memory and on disk, because they are small.
-		MemTableStopWritesThreshold: 8,
+		MemTableStopWritesThreshold: 16,
 		L0CompactionThreshold:       16,
 		L0StopWritesThreshold:       64,
 		// Tables are read beside the writes, too, and merged into new ones.

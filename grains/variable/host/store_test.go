@@ -146,7 +146,7 @@ func TestStoreIsChecked(t *testing.T) {
 	w.close(0)
 
 	for name, record := range map[string][]byte{
-		"log": logKey(prefix(theBag), 77), "base": part(prefix(theBag), partBase), "name": {1, 200},
+		"log": logKey(theBag, 77), "base": part(theBag, partBase), "name": {1, 200},
 	} {
 		cfg := w.config(0)
 		db, err := pebble.Open("variables", &pebble.Options{FS: cfg.FS, Logger: events{&store{logger: cfg.Logger}}})
@@ -173,7 +173,7 @@ func TestPrefixes(t *testing.T) {
 		for _, b := range ids {
 			require.Equal(t, a == b, strings.HasPrefix(string(prefix(b)), string(prefix(a))), "%v, %v", a, b)
 		}
-		got, what, seq, err := parseKey(logKey(prefix(a), 1<<40))
+		got, what, seq, err := parseKey(logKey(a, 1<<40))
 		require.NoError(t, err)
 		require.Equal(t, a, got)
 		require.EqualValues(t, partLog, what)
