@@ -131,12 +131,13 @@ func TestMetrics(t *testing.T) {
 	}
 	_, err = bank.GetAccount(s, "alice").Transfer(ctx, "bob", 5, "rent") // which calls bob first
 	require.Error(t, err)
+	says(t, s.Handler(), "/metrics", 200, "\nmartinelli_variables_synced 1\n") // Start does not wait for the store's first write
 	code, text := ask(s.Handler(), "GET", "/metrics")
 	require.Equal(t, 200, code, text)
 	for _, line := range []string{
 		"martinelli_ready 1", `martinelli_activations{kind="bank.Account"} 2`, "martinelli_calls_active 0", "martinelli_calls_waiting 0", "martinelli_calls_total 5",
 		`martinelli_blocks_total{outcome="committed"} 3`, `martinelli_blocks_total{outcome="aborted"} 1`, `martinelli_log_leads{log="ledger"} 1`,
-		`martinelli_calls_refused_total{reason="grain"} 0`, "martinelli_turn_longest_seconds 0", "martinelli_variables_synced 1",
+		`martinelli_calls_refused_total{reason="grain"} 0`, "martinelli_turn_longest_seconds 0",
 		`martinelli_label_info{name="zone\n",value="\"a\"\\\n# HELP x"} 1`,
 	} {
 		require.Contains(t, text, "\n"+line+"\n")
