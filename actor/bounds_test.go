@@ -190,3 +190,18 @@ func TestHostileEnvelopes(t *testing.T) {
 		return err == nil
 	}, time.Second, time.Millisecond)
 }
+
+func TestClientsShareInboxes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		_, a, b := pair(t, Config{}, Config{})
+		got := 0
+		for s := range Service(20) {
+			b.HandleNotify(s+1, func(Peer, []byte) { got++ })
+			require.NoError(t, a.Notify("b", s+1, nil))
+			synctest.Wait()
+		}
+		require.Equal(t, 20, got)
+		require.Len(t, b.inboxes.spare.boxes, 1)
+	})
+}

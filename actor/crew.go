@@ -134,7 +134,7 @@ func (c *crew) work(n *Node) {
 			}
 			s = c.take(n, false)
 		}
-		if !c.rest(called) {
+		if !c.rest(n, called) {
 			return
 		}
 		if _, ok := <-called; !ok {
@@ -147,7 +147,7 @@ func (c *crew) work(n *Node) {
 func occupy(*[2304]byte) {}
 
 // rest reports whether who waits to be called is kept.
-func (c *crew) rest(called chan struct{}) bool {
+func (c *crew) rest(n *Node, called chan struct{}) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.stopped || len(c.idle) >= c.most {
@@ -156,7 +156,10 @@ func (c *crew) rest(called chan struct{}) bool {
 	c.idle = append(c.idle, called)
 	if c.sweeper == nil {
 		c.unused = 1
-		c.sweeper = time.AfterFunc(keptWorker, c.sweep)
+		c.sweeper = time.AfterFunc(keptWorker, func() {
+			c.sweep()
+			n.served.shrink()
+		})
 	}
 	return true
 }

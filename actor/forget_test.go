@@ -54,7 +54,7 @@ func TestIdleInboxesEnd(t *testing.T) {
 	b := &n.inboxes
 	put := func(sender string, number int) {
 		env := &Envelope{Kind: Kind_KIND_NOTIFY, Sender: sender, Service: 7, Payload: fmt.Append(nil, number)}
-		require.True(t, b.put(env, origin{channel: Calls}))
+		require.True(t, b.put(env, origin{identity: identity{silo: true}, channel: Calls}))
 	}
 	sweep := func() (left int) {
 		for i := range b.shard {
@@ -82,7 +82,7 @@ func TestIdleInboxesEnd(t *testing.T) {
 	goOn <- struct{}{}
 }
 
-// Senders that come one after the other use the same actors: each new name would stay in protoactor-go's registry.
+// Silos that come one after the other use the same actors: each new name would stay in protoactor-go's registry.
 func TestInboxesAreUsedAgain(t *testing.T) {
 	t.Parallel()
 	got := make(chan string)
@@ -92,7 +92,7 @@ func TestInboxesAreUsedAgain(t *testing.T) {
 	actors := map[string]bool{}
 	for i := range 50 {
 		sender := fmt.Sprint("sender ", i)
-		require.True(t, b.put(&Envelope{Kind: Kind_KIND_NOTIFY, Sender: sender, Service: 7}, origin{channel: Calls}))
+		require.True(t, b.put(&Envelope{Kind: Kind_KIND_NOTIFY, Sender: sender, Service: 7}, origin{identity: identity{silo: true}, channel: Calls}))
 		require.Equal(t, sender, <-got)
 		s := &b.shard[b.of(inboxKey{sender, 7})]
 		require.Eventually(t, func() bool {

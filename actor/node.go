@@ -133,7 +133,6 @@ func Start(cfg Config) (*Node, error) {
 	}
 	n := &Node{cfg: cfg.withDefaults()}
 	n.calls.init()
-	n.served.init()
 	n.inboxes.init(n)
 	n.work.init()
 	var err error

@@ -14,8 +14,9 @@ import (
 )
 
 // inboxes queue notifications for their handlers: an actor of protoactor-go for
-// each (sender, service) that has sent anything for a while. Its mailbox keeps
-// the order; what bounds it is here.
+// each (sender, service) that has sent anything for a while. A client has one
+// only while its messages wait, because clients are many. The mailbox keeps the
+// order; what bounds it is here.
 type inboxes struct {
 	node   *Node
 	start  sync.Once
@@ -174,18 +175,22 @@ func (b *inboxes) open() *inbox {
 
 // sweep takes out the inboxes of a shard, which is locked, that were not used since.
 func (b *inboxes) sweep(boxes map[inboxKey]*inbox, since time.Time) {
+	for _, box := range boxes {
+		if box.waiting == 0 && !box.busy && box.used.Before(since) {
+			b.release(boxes, box)
+		}
+	}
+}
+
+// release takes an empty inbox out of its shard, which is locked. Another sender may have it at once.
+func (b *inboxes) release(boxes map[inboxKey]*inbox, box *inbox) {
+	delete(boxes, box.key)
 	b.spare.Lock()
 	defer b.spare.Unlock()
-	for key, box := range boxes {
-		if box.waiting > 0 || box.busy || !box.used.Before(since) {
-			continue
-		}
-		delete(boxes, key)
-		if len(b.spare.boxes) < maxSpares {
-			b.spare.boxes = append(b.spare.boxes, box)
-		} else {
-			b.root().Stop(box.pid)
-		}
+	if len(b.spare.boxes) < maxSpares {
+		b.spare.boxes = append(b.spare.boxes, box)
+	} else {
+		b.root().Stop(box.pid)
 	}
 }
 
@@ -196,19 +201,28 @@ func (x *inbox) Receive(c protoactor.Context) {
 		return
 	}
 	x.in.bytes.Add(-int64(len(m.Payload) + notifyOverhead))
-	x.is(true)
-	defer x.is(false)
+	x.begin()
+	defer x.end(m.from.silo)
 	if !x.in.node.left.Load() {
 		x.deliver(m)
 	}
 }
 
-// is says that a message is being handled, or has been.
-func (x *inbox) is(busy bool) {
+// begin says that a message is being handled.
+func (x *inbox) begin() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.busy = busy; busy {
-		x.waiting--
+	x.busy = true
+	x.waiting--
+}
+
+// end says that it has been.
+func (x *inbox) end(ofSilo bool) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.busy = false
+	if b := x.in; !ofSilo && x.waiting == 0 && !b.node.left.Load() { // after that, close stops it
+		b.release(b.shard[b.of(x.key)].boxes, x)
 	}
 }
 

@@ -109,9 +109,15 @@ type servedTable struct {
 	}
 }
 
-func (t *servedTable) init() {
+// shrink drops empty maps. A map keeps the memory of its fullest moment.
+func (t *servedTable) shrink() {
 	for i := range t.shard {
-		t.shard[i].requests = map[callKey]*served{}
+		s := &t.shard[i]
+		s.Lock()
+		if len(s.requests) == 0 {
+			s.requests = nil
+		}
+		s.Unlock()
 	}
 }
 
@@ -123,6 +129,9 @@ func (t *servedTable) add(r *served) bool {
 	defer s.Unlock()
 	if _, twice := s.requests[k]; twice {
 		return false
+	}
+	if s.requests == nil {
+		s.requests = map[callKey]*served{}
 	}
 	s.requests[k] = r
 	return true

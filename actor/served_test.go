@@ -154,7 +154,7 @@ func TestIdleWorkersEnd(t *testing.T) {
 		c := &crew{most: 10}
 		rest := func() chan struct{} {
 			called := make(chan struct{}, 1)
-			require.True(t, c.rest(called))
+			require.True(t, c.rest(new(Node), called))
 			return called
 		}
 		idle := func() int {
@@ -174,7 +174,7 @@ func TestIdleWorkersEnd(t *testing.T) {
 			_, ok := <-last
 			require.True(t, ok)
 			require.NotNil(t, c.take(nil, true))
-			require.True(t, c.rest(last))
+			require.True(t, c.rest(new(Node), last))
 		}
 		for _, called := range others {
 			_, ok := <-called

@@ -75,6 +75,8 @@ func (a *activation) rest() {
 		a.work, w.streams = nil, nil
 		_ = w.turnstile.Warm() // another activation may have its first turn behind it
 		spare.Put(w)
+	} else if len(w.waiting) == 0 && w.turnstile.Shrink() { // a grain that blocks have visited keeps its work
+		w.waiting = map[commit.CallID]*waiter{}
 	}
 	a.mu.Unlock()
 }

@@ -188,7 +188,10 @@ func (p plan) one(ctx context.Context, addrs []string, until time.Time, kill boo
 	}
 	line, err := c.Hear(ctx, child.StopWithin)
 	if err == nil {
-		_, err = fmt.Sscan(line, &t.calls, &t.failed)
+		var last string
+		if _, err = fmt.Sscanf(line, "%d %d %q", &t.calls, &t.failed, &last); t.failed > 0 {
+			fmt.Fprintf(stderr, "%d calls of one process failed, the last with: %s\n", t.failed, last)
+		}
 	}
 	return t, errors.Join(err, c.Stop())
 }

@@ -92,19 +92,23 @@ func serveSilo(ctx context.Context, c silo.Config, lines <-chan string, stdout i
 	return errors.Join(err, s.Stop(bounded))
 }
 
+// profile writes a heap profile and then returns all garbage to the system, the profiler's too.
 func profile(file string) (heap float64, err error) {
-	runtime.GC() // pools are emptied by the second, which follows
-	debug.FreeOSMemory()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
 	f, err := os.Create(file)
 	if err != nil {
 		return 0, err
 	}
-	return float64(m.HeapAlloc) / (1 << 20), errors.Join(pprof.Lookup("heap").WriteTo(f, 0), f.Close())
+	runtime.GC()
+	runtime.GC() // the second empties pools
+	err = errors.Join(pprof.Lookup("heap").WriteTo(f, 0), f.Close())
+	debug.FreeOSMemory()
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return float64(m.HeapAlloc) / (1 << 20), err
 }
 
-// serveClients runs clients until it is told to leave. Then it says how many calls they have made, and how many failed.
+// serveClients runs clients until it is told to leave. Then it says how many calls they have made, how many failed,
+// and the last error.
 func serveClients(ctx context.Context, c cluster.Config, n int, lines <-chan string, stdout io.Writer) error {
 	c.Grains, c.HeapFloor = bank.Shared(), -1
 	clients := make([]*cluster.Client, n)
@@ -121,6 +125,8 @@ func serveClients(ctx context.Context, c cluster.Config, n int, lines <-chan str
 	fmt.Fprintln(stdout, "connected")
 
 	var calls, failed atomic.Int64
+	var last atomic.Value // the text of an error
+	last.Store("")
 	leave := make(chan struct{})
 	var all sync.WaitGroup
 	for _, client := range clients {
@@ -136,7 +142,7 @@ func serveClients(ctx context.Context, c cluster.Config, n int, lines <-chan str
 				calls.Add(1)
 				if err := use(ctx, client); err != nil && ctx.Err() == nil {
 					failed.Add(1)
-					c.Logger.Error("a call", slog.Any("error", err))
+					last.Store(err.Error())
 				}
 			}
 		})
@@ -152,7 +158,7 @@ func serveClients(ctx context.Context, c cluster.Config, n int, lines <-chan str
 		closing.Go(client.Close)
 	}
 	err := closing.Wait()
-	fmt.Fprintln(stdout, calls.Load(), failed.Load())
+	fmt.Fprintf(stdout, "%d %d %q\n", calls.Load(), failed.Load(), last.Load())
 	return err
 }
 

@@ -1,104 +1,116 @@
 package commit
 
 import (
-	"cmp"
+	"encoding/binary"
 	"iter"
+	"maps"
 	"slices"
-	"unique"
 )
 
-// clients are those that the ledger remembers, in the order of their numbers. Most are gone without a goodbye and have
-// no outcomes, so each is kept in few bytes. Numbers are given out in ascending order: a new client is appended.
+// clients are those that the ledger remembers. Most are gone without a goodbye, so each is packed into some ten bytes.
+// The zero value is ready for use.
 type clients struct {
-	list    []listed
-	removed int // of list
+	pages map[uint64]clientPage // by number / pageClients; none is empty
+	n     int
 }
 
-// listed is a client in the list.
-type listed struct {
-	number, horizon, touched uint64
-	owner                    unique.Handle[Owner] // zero: the client was removed
-	tally                    *tally               // nil: it has no outcomes
+const pageClients = 64
+
+// clientPage holds clients in the order of their numbers. A record is the number's remainder and the record's size in a
+// byte each, the client's figures as varints, and its owner if that is not the page's.
+type clientPage struct {
+	owner   Owner
+	records []byte
 }
 
-// tally is the rest of a client that has outcomes.
-type tally struct {
-	highest, lowest, replies uint64
-	records, bytes           int
-}
-
-func (l listed) isRemoved() bool { return l.owner == unique.Handle[Owner]{} }
-
-func (s *clients) find(n uint64) (at int, found bool) {
-	return slices.BinarySearchFunc(s.list, n, func(l listed, n uint64) int { return cmp.Compare(l.number, n) })
+// find returns where the record of a client begins and ends, or twice where it belongs.
+func (p clientPage) find(n uint64) (from, to int) {
+	place := byte(n % pageClients)
+	for from < len(p.records) && p.records[from] < place {
+		from += int(p.records[from+1])
+	}
+	if from < len(p.records) && p.records[from] == place {
+		return from, from + int(p.records[from+1])
+	}
+	return from, from
 }
 
 func (s *clients) get(n uint64) (c client, ok bool) {
-	at, found := s.find(n)
-	if !found || s.list[at].isRemoved() {
+	p := s.pages[n/pageClients]
+	from, to := p.find(n)
+	if from == to {
 		return c, false
 	}
-	l := &s.list[at]
-	c = client{horizon: l.horizon, highest: l.horizon, touched: l.touched, owner: l.owner.Value()}
-	if o := l.tally; o != nil {
-		c.highest, c.lowest, c.replies, c.records, c.bytes = o.highest, o.lowest, o.replies, o.records, o.bytes
+	b := p.records[from+2 : to]
+	next := func() uint64 {
+		v, size := binary.Uvarint(b)
+		b = b[size:]
+		return v
 	}
+	c = client{horizon: next(), highest: next(), lowest: next(), replies: next(), touched: next(), records: int(next()), bytes: int(next()), owner: p.owner}
+	copy(c.owner[:], b)
 	return c, true
 }
 
 func (s *clients) put(n uint64, c client) {
-	at, found := s.find(n)
-	if !found {
-		s.list = slices.Insert(s.list, at, listed{number: n})
-	} else if s.list[at].isRemoved() {
-		s.removed--
+	if s.pages == nil {
+		s.pages = map[uint64]clientPage{}
 	}
-	l := &s.list[at]
-	if l.isRemoved() || l.owner.Value() != c.owner {
-		l.owner = unique.Make(c.owner)
+	p, known := s.pages[n/pageClients]
+	if !known {
+		p.owner = c.owner
 	}
-	l.horizon, l.touched = c.horizon, c.touched
 	if c.records == 0 && c.highest == c.horizon {
-		l.tally = nil
-		return
+		c.lowest, c.replies = 0, 0 // as after a snapshot
 	}
-	if l.tally == nil {
-		l.tally = new(tally)
+	record := make([]byte, 2, 2+7*binary.MaxVarintLen64+len(c.owner))
+	for _, v := range [...]uint64{c.horizon, c.highest, c.lowest, c.replies, c.touched, uint64(c.records), uint64(c.bytes)} {
+		record = binary.AppendUvarint(record, v)
 	}
-	*l.tally = tally{c.highest, c.lowest, c.replies, c.records, c.bytes}
+	if c.owner != p.owner {
+		record = append(record, c.owner[:]...)
+	}
+	record[0], record[1] = byte(n%pageClients), byte(len(record))
+	from, to := p.find(n)
+	if from == to {
+		s.n++
+	}
+	p.records = slices.Replace(p.records, from, to, record...)
+	s.pages[n/pageClients] = p
 }
 
-// remove leaves a gap. Gaps are closed when they are an eighth of the list.
 func (s *clients) remove(n uint64) {
-	at, found := s.find(n)
-	if !found || s.list[at].isRemoved() {
+	p := s.pages[n/pageClients]
+	from, to := p.find(n)
+	if from == to {
 		return
 	}
-	s.list[at] = listed{number: n}
-	if s.removed++; s.removed > len(s.list)/8 {
-		s.list, s.removed = slices.Clone(slices.DeleteFunc(s.list, listed.isRemoved)), 0
+	s.n--
+	if p.records = slices.Concat(p.records[:from], p.records[to:]); len(p.records) == 0 {
+		delete(s.pages, n/pageClients)
+		return
 	}
+	s.pages[n/pageClients] = p
 }
 
-func (s *clients) len() int { return len(s.list) - s.removed }
+func (s *clients) len() int { return s.n }
 
 func (s *clients) clone() clients {
-	list := slices.Clone(s.list)
-	for i, l := range list {
-		if l.tally != nil {
-			copied := *l.tally
-			list[i].tally = &copied
-		}
+	pages := make(map[uint64]clientPage, len(s.pages))
+	for i, p := range s.pages {
+		pages[i] = clientPage{p.owner, slices.Clone(p.records)}
 	}
-	return clients{list, s.removed}
+	return clients{pages, s.n}
 }
 
 // numbers are those of all clients, in ascending order.
 func (s *clients) numbers() iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
-		for _, l := range s.list {
-			if !l.isRemoved() && !yield(l.number) {
-				return
+		for _, i := range slices.Sorted(maps.Keys(s.pages)) {
+			for b := s.pages[i].records; len(b) > 0; b = b[b[1]:] {
+				if !yield(i*pageClients + uint64(b[0])) {
+					return
+				}
 			}
 		}
 	}

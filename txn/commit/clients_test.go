@@ -14,7 +14,6 @@ func TestClientsAreAMap(t *testing.T) {
 	equal := func(want map[uint64]client, got clients) {
 		require.Equal(t, slices.Sorted(maps.Keys(want)), slices.Collect(got.numbers()))
 		require.Equal(t, len(want), got.len())
-		require.LessOrEqual(t, len(got.list), len(want)*8/7, "gaps are closed")
 		for n := range uint64(100) {
 			c, ok := got.get(n)
 			_, had := want[n]
@@ -28,7 +27,7 @@ func TestClientsAreAMap(t *testing.T) {
 	for range 100 {
 		before, cloned := maps.Clone(model), all.clone()
 		for range 30 {
-			n, seq := rng.Uint64N(100), rng.Uint64N(1000)
+			n, seq := rng.Uint64N(100), rng.Uint64N(maxSeq)>>rng.IntN(64)
 			c := client{horizon: seq, highest: seq, touched: seq + 9, owner: []Owner{{}, Silos, Blocks}[rng.IntN(3)]}
 			switch rng.IntN(3) {
 			case 0:
@@ -44,4 +43,8 @@ func TestClientsAreAMap(t *testing.T) {
 		equal(model, all)
 		equal(before, cloned)
 	}
+	for n := range model {
+		all.remove(n)
+	}
+	require.Empty(t, all.pages)
 }

@@ -97,6 +97,18 @@ func (t *Turnstile) push(w waiter) {
 	t.room = t.queue[:0]
 }
 
+// keptRoom is for how many waiters an idle turnstile keeps memory.
+const keptRoom = 4
+
+// Shrink releases the memory of a long queue if t is idle, and says whether it did.
+func (t *Turnstile) Shrink() bool {
+	if cap(t.room) <= keptRoom || !t.Idle() {
+		return false
+	}
+	t.queue, t.room, t.out = nil, nil, nil
+	return true
+}
+
 // unqueue takes a waiter out. The slot that it leaves is the first block's slot before it, not its
 // own: the blocks that it overtook each move back by one.
 func (t *Turnstile) unqueue(pick int) {

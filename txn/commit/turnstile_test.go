@@ -409,3 +409,20 @@ func BenchmarkUncontendedTurn(b *testing.B) {
 		_ = ts.Leave(1)
 	}
 }
+
+func TestAnIdleTurnstileShrinks(t *testing.T) {
+	t.Parallel()
+	var s Turnstile
+	for range 2 {
+		for call := range CallID(20) {
+			s.Arrive(call+1, Holder{}, 0)
+		}
+		for call := range CallID(20) {
+			require.False(t, s.Shrink())
+			require.Equal(t, 19-int(call), s.Queued())
+			s.Leave(call + 1)
+		}
+		require.True(t, s.Shrink())
+		require.Zero(t, cap(s.room))
+	}
+}
