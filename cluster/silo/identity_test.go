@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster"
@@ -59,10 +60,12 @@ func TestAllSilosMoveAtOnce(t *testing.T) {
 		silos := startAll(t, addrs, func(i int) silo.Config { return silo.Config{Network: network, Memory: memory[i]} })
 		client, err := cluster.Connect(within(t, 20*time.Second), cluster.Config{Silos: addrs[0], Network: network.Messages, Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
-		require.Len(t, client.View().Living(), len(addrs))
-		for _, m := range client.View().Members {
-			require.Contains(t, addrs, m.Addr)
-		}
+		require.EventuallyWithT(t, func(t *assert.CollectT) { // the silo that the client asks may lag behind the last one
+			require.Len(t, client.View().Living(), len(addrs))
+			for _, m := range client.View().Members {
+				require.Contains(t, addrs, m.Addr)
+			}
+		}, 30*time.Second, 10*time.Millisecond)
 		require.NoError(t, client.Close())
 		stopAll(t, silos)
 	}

@@ -123,6 +123,7 @@ func TestMetrics(t *testing.T) {
 	s, err := silo.Start(ctx, silo.Config{
 		Grains: bank.Grains(), Advertise: "a:1", Network: silo.NewNetwork(), DataDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
 		Labels: map[string]string{"zone\n": "\"a\"\\\n# HELP x"},
+		Lease:  10 * time.Second, // a second must be left even if a renewal stalls
 	})
 	require.NoError(t, err)
 	for range 3 {

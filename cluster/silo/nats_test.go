@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/actor/porttest"
 	"github.com/martinelli-go/martinelli/cluster/discovery"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 )
@@ -40,7 +41,10 @@ func TestFoundingByNATS(t *testing.T) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	t.Logf("seed %d", seed)
 	ctx := within(t, 90*time.Second)
-	first := broker(t, 0)
+	reserved, release, err := porttest.Reserve(1)
+	require.NoError(t, err)
+	t.Cleanup(release)
+	first := broker(t, reserved)
 	port, join := first.Addr().(*net.TCPAddr).Port, first.ClientURL()+"/wine"
 	source, err := discovery.Parse(join)
 	require.NoError(t, err)

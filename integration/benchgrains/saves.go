@@ -86,7 +86,7 @@ func natsBackend(ctx context.Context, _ string) (backend, error) {
 	if err != nil {
 		return backend{}, err
 	}
-	js, err := jetstream.New(conn)
+	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(time.Minute)) // a caller may wait for the fsyncs of all others
 	if err != nil {
 		return backend{}, err
 	}

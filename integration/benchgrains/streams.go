@@ -77,7 +77,7 @@ func (p plan) streams(ctx context.Context, r *report.Report, stderr io.Writer) (
 		return err
 	}
 	defer conn.Close()
-	js, err := jetstream.New(conn)
+	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(time.Minute)) // a caller may wait for the fsyncs of all others
 	if err != nil {
 		return err
 	}

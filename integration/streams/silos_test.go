@@ -126,6 +126,7 @@ func TestServersInSilos(t *testing.T) {
 	silos[0].serves(t, "streams_sales")
 	l.more(t, 100)
 
+	awaitVoters(t, addrs[0], 3)
 	silos[0].Kill() // which had all at first
 	l.more(t, 100)
 	start(t, strings.Join(addrs[:3], ","), silos[0])

@@ -41,7 +41,10 @@ func TestTheReadme(t *testing.T) {
 		require.NoError(t, run(t.Context(), addr, args, &out), "%v", args)
 		if args[0] == "statement" {
 			require.Contains(t, out.String(), "12.50")
-			require.Eventually(t, func() bool { return strings.Contains(statement(), "22.50") }, 20*time.Second, 100*time.Millisecond)
+			var shown string // the order goes on paying, so a slow poll may miss any one balance
+			paid := func() int { return strings.Count(shown, " 5.00 ") }
+			require.Eventually(t, func() bool { shown = statement(); return paid() >= 2 }, 20*time.Second, 100*time.Millisecond)
+			require.Contains(t, shown, text(bank.Cents(1250+500*paid())))
 		}
 	}
 }

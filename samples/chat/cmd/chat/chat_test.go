@@ -128,6 +128,7 @@ func TestTwoPeopleTalk(t *testing.T) {
 	c.Kill(2)
 	toBob, _ = bob.opens(t, "lobby")
 	gets(t, toBob, third, says(bob, "Bob", "Here I am."))
+	gets(t, toAda, line{"Bob", "Here I am."})
 	other, _ := ada.opens(t, "cellar")
 	status, answer := bob.says(t, "cellar", "Bob", "Only here.")
 	require.Equal(t, http.StatusNoContent, status, answer)
