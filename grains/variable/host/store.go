@@ -83,7 +83,7 @@ const storeFormat = pebble.FormatValueSeparation
 
 // tableBytes is how much pebble gathers in memory before it writes a table. Once that much was written, pebble keeps the
 // memory of two such tables. With large ones a silo goes on growing for a long time, even if the same few variables change.
-const tableBytes = 1 << 20
+const tableBytes = 512 << 10
 
 // store is the database. Its methods but fail and err belong to one goroutine.
 type store struct {
@@ -139,9 +139,9 @@ func openStore(cfg Config) (*store, error) {
 		MemTableSize:       tableBytes,
 		FormatMajorVersion: storeFormat,
 		// More tables wait, in memory and on disk, because they are small.
-		MemTableStopWritesThreshold: 16,
-		L0CompactionThreshold:       16,
-		L0StopWritesThreshold:       64,
+		MemTableStopWritesThreshold: 32,
+		L0CompactionThreshold:       32,
+		L0StopWritesThreshold:       128,
 		// Tables are read beside the writes, too, and merged into new ones.
 		EventListener: &pebble.EventListener{DataCorruption: func(i pebble.DataCorruptionInfo) { s.fail(fmt.Errorf("%s is damaged: %w", i.Path, i.Details)) }},
 	})
