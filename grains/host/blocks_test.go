@@ -110,6 +110,7 @@ func TestAClientThatIsGoneLosesItsBlocks(t *testing.T) {
 	for name, end := range map[string]func(w *world, client string){
 		"killed":       func(w *world, client string) { w.network.Kill(client) },
 		"stands still": func(w *world, client string) { w.network.Cut(w.silos[0].addr, client) },
+		"port closed":  func(w *world, client string) { w.network.Kill(client); w.refusing.Store(true) },
 		"lives":        func(*world, string) {},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -139,9 +140,12 @@ func TestAClientThatIsGoneLosesItsBlocks(t *testing.T) {
 				began := time.Now()
 				require.NoError(t, w.call(within(t, 2*time.Minute), w.silos[0], key, adds(5)))
 				took := time.Since(began)
-				if name == "lives" {
+				switch name {
+				case "lives":
 					require.Greater(t, took, 50*time.Second)
-				} else {
+				case "port closed":
+					require.LessOrEqual(t, took, 1500*time.Millisecond)
+				default:
 					require.LessOrEqual(t, took, 5*time.Second)
 					require.GreaterOrEqual(t, took, 2*time.Second)
 				}

@@ -2,10 +2,12 @@ package host
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
@@ -309,9 +311,21 @@ func (h *Host) askAbout(a commit.Attempt, coordinator string) {
 		h.Tell(link.Notice{Kind: link.NoticeLost, Attempt: a})
 	case err == nil:
 		h.Tell(n)
+	case errors.Is(err, syscall.ECONNREFUSED) && h.isClient(coordinator): // its process has ended: no need to wait
+		h.Tell(link.Notice{Kind: link.NoticeLost, Attempt: a})
 	case h.life.Err() == nil:
 		h.loseIfGone(a, coordinator)
 	}
+}
+
+// isClient says whether the view knows no silo at an address.
+func (h *Host) isClient(addr string) bool {
+	t := h.Views.Current()
+	if t == nil {
+		return false
+	}
+	_, silo := t.At(addr)
+	return !silo
 }
 
 // answered notes what became of a question.

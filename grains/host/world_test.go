@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -27,6 +28,8 @@ import (
 // world is some silos, as far as grains and blocks go, over a network in memory. One ledger stands for the
 // log; each silo has a view of its own, which tests set.
 type world struct {
+	refusing atomic.Bool // questions to coordinators find their ports closed
+
 	t       *testing.T
 	network *actor.Network
 	silos   []*node
@@ -227,6 +230,10 @@ func (w *world) host(n *node, faults []host.Fault) {
 			_ = n.node.Notify(addr, link.ServiceBlocks, notice.Append(nil))
 		},
 		Ask: func(ctx context.Context, addr string, a commit.Attempt) (link.Notice, error) {
+			if w.refusing.Load() {
+				_, err := link.Told(nil, &actor.CallError{To: addr, Fate: actor.ErrNotExecuted, Cause: syscall.ECONNREFUSED})
+				return link.Notice{}, err
+			}
 			return link.AskStatus(ctx, n.node, addr, a)
 		},
 		Leader: &link.Leader{Self: n.id, Local: w.lead, Hint: func() (link.LeaderAt, bool) { return link.LeaderAt{ID: n.id}, true }},
