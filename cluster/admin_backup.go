@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -47,6 +48,9 @@ const backupTries = 8
 // Errors: *NoSilo; *Refused with ErrIncomplete, ErrUnreachable if a silo is alive in the membership but does not
 // answer, ErrNotNow if the silos do not stay at a common position, ErrNotOperator. All silos must have this build.
 func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions) (*Backup, error) {
+	if _, err := os.Lstat(dir); errors.Is(err, os.ErrNotExist) {
+		defer func() { _ = os.Remove(dir) }() // only if it is still empty: the backup was refused
+	}
 	w, err := backup.Create(dir)
 	if err != nil {
 		return nil, err

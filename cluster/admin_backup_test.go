@@ -60,7 +60,9 @@ func TestABackupRequiresThatAllHaveStayed(t *testing.T) {
 					})
 				}
 				o := &Operator{start("operator"), []string{"a"}}
-				_, err := o.Backup(t.Context(), filepath.Join(t.TempDir(), "backup"), BackupOptions{})
+				dir := filepath.Join(t.TempDir(), "backup")
+				_, err := o.Backup(t.Context(), dir, BackupOptions{})
+				require.NoDirExists(t, dir, "a refused backup leaves nothing")
 				require.ErrorIs(t, err, c.cause)
 				require.ErrorContains(t, err, "backup b: ")
 				require.ErrorContains(t, err, c.says)

@@ -57,7 +57,7 @@ func described(b *cluster.Backup) string {
 	for _, f := range b.Files {
 		size += f.Size
 	}
-	text := fmt.Sprintf("a backup of cluster %s at position %d of its ledger, taken %s, %.1f MB", b.Cluster, b.Position, b.Taken.Format(time.RFC3339), float64(size)/1e6)
+	text := fmt.Sprintf("a backup of cluster %s at position %d of its ledger, taken %s, %s", b.Cluster, b.Position, b.Taken.Format(time.RFC3339), sizeText(size))
 	for _, addr := range b.Missing {
 		text += fmt.Sprintf("; without what the dead silo %s alone had", addr)
 	}
@@ -112,4 +112,12 @@ func (p program) local(c localCommand, args []string) int {
 	o.argument = names[0]
 	came, err := c.run(names)
 	return p.ordered(order{name: c.name}, o, came, nil, err)
+}
+
+// sizeText never shows a small backup as empty.
+func sizeText(bytes int64) string {
+	if bytes < 100_000 {
+		return fmt.Sprintf("%d bytes", bytes)
+	}
+	return fmt.Sprintf("%.1f MB", float64(bytes)/1e6)
 }

@@ -233,3 +233,9 @@ func TestOperatorsByCertificate(t *testing.T) {
 	}
 	require.NoError(t, s.Stop(ctx))
 }
+
+func TestASmallBackupIsNotShownAsEmpty(t *testing.T) {
+	t.Parallel()
+	require.Equal(t, "685 bytes", sizeText(685))
+	require.Equal(t, "0.1 MB", sizeText(100_000))
+}

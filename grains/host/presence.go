@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -312,7 +313,7 @@ func (h *Host) askAbout(a commit.Attempt, coordinator string) {
 	case err == nil:
 		h.Tell(n)
 	case errors.Is(err, syscall.ECONNREFUSED) && h.isClient(coordinator): // its process has ended: no need to wait
-		h.Tell(link.Notice{Kind: link.NoticeLost, Attempt: a})
+		h.lose(a, coordinator)
 	case h.life.Err() == nil:
 		h.loseIfGone(a, coordinator)
 	}
@@ -354,8 +355,16 @@ func (h *Host) loseIfGone(a commit.Attempt, coordinator string) {
 		}
 	}
 	if gone || h.faults.breakUnheard {
-		h.Tell(link.Notice{Kind: link.NoticeLost, Attempt: a})
+		h.lose(a, coordinator)
 	}
+}
+
+// lose frees what an attempt holds here, because its coordinator is gone.
+func (h *Host) lose(a commit.Attempt, coordinator string) {
+	if h.Coordinates(coordinator, a) {
+		h.Logger.Info("the locks of an atomic block are freed: the node that began it is gone", slog.String("node", coordinator))
+	}
+	h.Tell(link.Notice{Kind: link.NoticeLost, Attempt: a})
 }
 
 // silence is for how long nothing was heard of an attempt, nor of its coordinator, and how many questions were not
