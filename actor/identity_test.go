@@ -228,7 +228,11 @@ func TestTheFirstReleaseIsServed(t *testing.T) {
 		dial := func() error {
 			near, far := net.Pipe()
 			defer near.Close()
-			go func() { old.accept(far); _ = far.Close() }()
+			go func() {
+				if !old.accept(far) { // else it stays open: unlike a socket, a pipe whose other end is closed takes no deadline
+					_ = far.Close()
+				}
+			}()
 			_, who, err := silo.dial(near, byte(Calls), destination{}, time.Now().Add(3*time.Second))
 			if err == nil {
 				require.Equal(t, role == roleSilo, who.silo)
