@@ -359,11 +359,6 @@ func (j *journey) attempt(ctx context.Context, addr string) refusal {
 		j.c.In.Join(commit.Participant{Node: addr, Grain: j.to})
 	}
 	b, err := j.Peers.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, j.Peers.Service, j.payload)
-	if e, ok := err.(*actor.CallError); ok && e.Fate == actor.ErrNotExecuted {
-		if limit, ok := e.Cause.(*actor.LimitReached); ok { // the usual refusal makes little garbage: there are many
-			return j.failed(wire.ErrOverloaded, "silo "+addr+": "+e.Reason+": "+limit.Error())
-		}
-	}
 	if err != nil {
 		var large *actor.TooLarge
 		switch fate := Fate(err); {
