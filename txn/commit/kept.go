@@ -147,13 +147,14 @@ func (l *Ledger) Surplus(since uint64, most, limit int) (forget []Command) {
 
 // makeRoom forgets the clients that were quiet for longest: one in 64, because finding them looks at all.
 func (l *Ledger) makeRoom() {
-	quiet := slices.Collect(l.clients.numbers())
-	touched := func(n uint64) uint64 {
+	type one struct{ n, touched uint64 }
+	quiet := make([]one, 0, l.clients.len())
+	for n := range l.clients.numbers() {
 		c, _ := l.clients.get(n)
-		return c.touched
+		quiet = append(quiet, one{n, c.touched})
 	}
-	slices.SortFunc(quiet, func(a, b uint64) int { return cmp.Or(cmp.Compare(touched(a), touched(b)), cmp.Compare(a, b)) })
-	for _, n := range quiet[:max(len(quiet)-l.config.Clients+1, l.config.Clients/64)] {
-		l.forget(n)
+	slices.SortFunc(quiet, func(a, b one) int { return cmp.Or(cmp.Compare(a.touched, b.touched), cmp.Compare(a.n, b.n)) })
+	for _, c := range quiet[:max(len(quiet)-l.config.Clients+1, l.config.Clients/64)] {
+		l.forget(c.n)
 	}
 }
