@@ -41,6 +41,7 @@ var house = []struct {
 	{path: "cluster/machine", wasm: true},
 	{path: "cluster/machine/sim"},    // for tests
 	{path: "cluster/machine/faults"}, // switches, for the program chaos
+	{path: "cluster/keymap", wasm: true},
 	{path: "cluster/keysort", wasm: true},
 	{path: "cluster/view", wasm: true},
 	{path: "cluster/replica", wasm: true},

@@ -212,7 +212,8 @@ func (h *host) open(key wire.ID) *set {
 // states returns what this node has of all variables that it knows.
 func (h *host) states() map[wire.ID]*set {
 	all := maps.Clone(h.rest)
-	for key, e := range h.m.byKey {
+	for e := range h.m.byKey.Values() {
+		key := e.key
 		all[key] = e.object.(*set)
 	}
 	return all

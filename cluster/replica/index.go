@@ -26,6 +26,9 @@ type entry struct {
 	listed  bool   // it is in the changed of its kind
 }
 
+// Key implements keymap.Keyed.
+func (e *entry) Key() wire.ID { return e.key }
+
 // position is the place of a key in the order of a pass. It is the same on every node.
 func position(key wire.ID) uint64 {
 	return xxh3.HashStringSeed(key.Key(), xxh3.HashString(key.Kind()))
@@ -155,7 +158,7 @@ func mix(position, hash uint64) uint64 {
 // entry returns the variable, opening it if need be; on whose account says for whom a failure is reported.
 // It is nil when the variable was refused.
 func (m *Machine) entry(key wire.ID, account machine.NodeID) *entry {
-	if e := m.byKey[key]; e != nil {
+	if e := m.byKey.Get(key); e != nil {
 		return e
 	}
 	object, err := m.cfg.Open(key)
@@ -174,7 +177,7 @@ func (m *Machine) add(key wire.ID, object Object) *entry {
 	}
 	m.rise(k, key)
 	e := &entry{key: key, of: k, position: position(key), object: object}
-	m.byKey[key] = e
+	m.byKey.Put(e)
 	m.index.add(e)
 	k.index.add(e)
 	k.uncounted++
@@ -186,7 +189,7 @@ func (m *Machine) evict(e *entry) {
 	m.uncount(e)
 	e.gone, e.object = true, nil
 	e.of.uncounted--
-	delete(m.byKey, e.key)
+	m.byKey.Delete(e.key)
 	m.index.remove(e)
 	e.of.index.remove(e)
 }

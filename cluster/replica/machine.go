@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/keymap"
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -16,7 +17,7 @@ type Machine struct {
 	cfg   Config
 	now   time.Duration
 	out   []Effect
-	byKey map[wire.ID]*entry
+	byKey keymap.Map[wire.ID, *entry]
 	index index // of all, for neighbours whose builds do not compare by kind
 	kinds map[string]*kind
 	none  index
@@ -62,7 +63,7 @@ func New(cfg Config) *Machine {
 	}
 	return &Machine{
 		cfg:   cfg.withDefaults(),
-		byKey: map[wire.ID]*entry{}, index: newIndex(), kinds: map[string]*kind{}, none: newIndex(),
+		index: newIndex(), kinds: map[string]*kind{}, none: newIndex(),
 		peers: map[machine.NodeID]*peer{},
 	}
 }
@@ -72,7 +73,7 @@ func New(cfg Config) *Machine {
 // Of a key that is known already it says that the host has changed the object: whoever joins something by itself must
 // call it afterwards, because hashes are kept.
 func (m *Machine) Add(key wire.ID, object Object) {
-	if e := m.byKey[key]; e != nil {
+	if e := m.byKey.Get(key); e != nil {
 		m.changed(e)
 		return
 	}
@@ -82,14 +83,14 @@ func (m *Machine) Add(key wire.ID, object Object) {
 // Count hashes a variable now, for a host that has just fetched it. The next pass would have to, and would find a million
 // of them all over the memory.
 func (m *Machine) Count(key wire.ID) {
-	if e := m.byKey[key]; e != nil {
+	if e := m.byKey.Get(key); e != nil {
 		m.count(e)
 	}
 }
 
 // Object returns the object that the machine has for a key, nil when it has none.
 func (m *Machine) Object(key wire.ID) Object {
-	if e := m.byKey[key]; e != nil {
+	if e := m.byKey.Get(key); e != nil {
 		return e.object
 	}
 	return nil
@@ -125,7 +126,7 @@ func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
 	case Replaced:
 		m.replaced(in)
 	case Evicted:
-		if e := m.byKey[in.Key]; e != nil {
+		if e := m.byKey.Get(in.Key); e != nil {
 			m.evict(e)
 		} else if k := m.kinds[in.Key.Kind()]; k != nil {
 			m.rise(k, in.Key)

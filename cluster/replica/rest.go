@@ -23,7 +23,7 @@ type resting struct {
 // a neighbour has another state of it, and Add says that the host has changed it. It is false, and nothing is forgotten,
 // while the variable is being logged, compared or repaired, and while the build of a neighbour does not compare by kind.
 func (m *Machine) Rest(key wire.ID) bool {
-	e := m.byKey[key]
+	e := m.byKey.Get(key)
 	if e == nil {
 		return m.rests(key)
 	}
@@ -69,7 +69,7 @@ func (m *Machine) rests(key wire.ID) bool {
 
 // known returns a variable that this node has, nil if there is none. One that rests is opened.
 func (m *Machine) known(key wire.ID, account machine.NodeID) *entry {
-	if e := m.byKey[key]; e != nil || !m.rests(key) {
+	if e := m.byKey.Get(key); e != nil || !m.rests(key) {
 		return e
 	}
 	return m.entry(key, account)

@@ -101,8 +101,8 @@ func TestWhatRestsIsComparedAsBefore(t *testing.T) {
 		p.a.step(replaced)
 		p.exchangeFor(300)
 		require.True(t, p.a.m.Idle() && p.b.m.Idle())
-		require.Empty(t, p.a.m.byKey)
-		require.Len(t, p.b.m.byKey, n/2)
+		require.Zero(t, p.a.m.byKey.Len())
+		require.Equal(t, n/2, p.b.m.byKey.Len())
 	}
 	for _, x := range []*end{p.a, p.b} {
 		for _, k := range x.m.kinds {

@@ -85,7 +85,7 @@ type load struct {
 func (h *Host) handOverAll(ctx context.Context, at *placing, before map[wire.ID]uint64, which func(*wire.VariableKind, wire.ID) bool) (handed map[wire.ID]uint64, left bool) {
 	handed = map[wire.ID]uint64{}
 	loads := map[load][]wire.ID{}
-	for _, id := range h.table.ids() {
+	for id := range h.table.ids {
 		k := h.cfg.Kinds[id.Kind()].Variable()
 		if !which(k, id) {
 			continue

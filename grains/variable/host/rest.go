@@ -205,7 +205,7 @@ func (t *table) rest(v *variable, r resting) bool {
 	f := t.kinds[v.id.Kind()]
 	v.rests.Store(true)
 	f.resting.put(v.id.Key(), r.encode())
-	delete(f.byKey, v.id.Key())
+	f.byKey.Delete(v.id.Key())
 	f.moves++
 	f.stale++
 	return true
@@ -214,7 +214,7 @@ func (t *table) rest(v *variable, r resting) bool {
 // rise returns a variable, nil if there is none here, after it has put it back into its place where it was at rest. The
 // caller holds mu.
 func (t *table) rise(f *family, id wire.ID) *variable {
-	if v := f.byKey[id.Key()]; v != nil {
+	if v := f.byKey.Get(id.Key()); v != nil {
 		return v
 	}
 	b, ok := f.resting.get(id.Key())
@@ -223,7 +223,7 @@ func (t *table) rise(f *family, id wire.ID) *variable {
 	}
 	v := decodeResting(b).risen(id, f.lattice)
 	f.resting.drop(id.Key())
-	f.byKey[id.Key()] = v
+	f.byKey.Put(v)
 	f.fresh = append(f.fresh, v)
 	f.moves++
 	t.tired.add(v, 0)
@@ -238,7 +238,7 @@ func (t *table) look(id wire.ID) *variable {
 	if f == nil {
 		return nil
 	}
-	if v := f.byKey[id.Key()]; v != nil {
+	if v := f.byKey.Get(id.Key()); v != nil {
 		return v
 	}
 	if b, ok := f.resting.get(id.Key()); ok {
@@ -252,7 +252,7 @@ func (t *table) hash(id wire.ID) uint64 {
 	t.mu.RLock()
 	var v *variable
 	if f := t.kinds[id.Kind()]; f != nil {
-		if v = f.byKey[id.Key()]; v == nil {
+		if v = f.byKey.Get(id.Key()); v == nil {
 			if b, ok := f.resting.get(id.Key()); ok {
 				defer t.mu.RUnlock()
 				return decodeResting(b).hash
@@ -266,21 +266,27 @@ func (t *table) hash(id wire.ID) uint64 {
 	return v.Hash()
 }
 
-// ids names every variable, at rest or not.
-func (t *table) ids() (all []wire.ID) {
+// ids yields the name of every variable, at rest or not. One that went to rest a moment ago may come twice.
+func (t *table) ids(yield func(wire.ID) bool) {
+	var rest []wire.ID
+	var lists [][]*variable // read without the lock, for which writers wait
 	t.mu.RLock()
-	defer t.mu.RUnlock()
 	for kind, f := range t.kinds {
-		all = slices.Grow(all, len(f.byKey))
-		for key := range f.byKey {
-			all = append(all, wire.NewID(kind, key))
-		}
+		lists = append(lists, f.sorted, f.fresh)
 		f.resting.each("", func(key, _ []byte) bool {
-			all = append(all, wire.NewID(kind, string(key)))
+			rest = append(rest, wire.NewID(kind, string(key)))
 			return true
 		})
 	}
-	return all
+	t.mu.RUnlock()
+	for _, list := range lists {
+		for _, v := range list {
+			if !yield(v.id) {
+				return
+			}
+		}
+	}
+	slices.Values(rest)(yield)
 }
 
 // with calls each with the variables of a kind that are at rest, in the order of their keys from one on, until it returns

@@ -23,7 +23,7 @@ func atRest(h *Host, kind string) (n int, all bool) {
 		return 0, true
 	}
 	f.resting.each("", func(_, _ []byte) bool { n++; return true })
-	return n, len(f.byKey) == 0
+	return n, f.byKey.Len() == 0
 }
 
 func (w *world) rested(kind string, n int, nodes ...int) {

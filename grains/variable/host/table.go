@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/martinelli-go/martinelli/cluster/keymap"
 	"github.com/martinelli-go/martinelli/cluster/keysort"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -19,7 +20,7 @@ type table struct {
 // family is the variables of one kind.
 type family struct {
 	lattice wire.Lattice
-	byKey   map[string]*variable
+	byKey   keymap.Map[string, *variable]
 	resting shelf
 	sorted  []*variable // of byKey, by key; replaced, never changed
 	fresh   []*variable // those that are not in sorted yet, in no order; only appended to, or replaced
@@ -38,7 +39,7 @@ func (t *table) get(id wire.ID) *variable {
 		t.mu.RUnlock()
 		return nil
 	}
-	v, rests := f.byKey[id.Key()], false
+	v, rests := f.byKey.Get(id.Key()), false
 	if v == nil {
 		_, rests = f.resting.get(id.Key())
 	}
@@ -63,14 +64,14 @@ func (t *table) make(id wire.ID, l wire.Lattice) *variable {
 		if t.kinds == nil {
 			t.kinds = map[string]*family{}
 		}
-		f = &family{lattice: l, byKey: map[string]*variable{}}
+		f = &family{lattice: l}
 		t.kinds[id.Kind()] = f
 	}
 	if v := t.rise(f, id); v != nil {
 		return v
 	}
 	v := newVariable(id, l)
-	f.byKey[id.Key()] = v
+	f.byKey.Put(v)
 	f.fresh = append(f.fresh, v)
 	return v
 }
@@ -131,9 +132,7 @@ func (t *table) all() (all []*variable) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	for _, f := range t.kinds {
-		for _, v := range f.byKey {
-			all = append(all, v)
-		}
+		all = slices.AppendSeq(all, f.byKey.Values())
 	}
 	return all
 }

@@ -39,6 +39,9 @@ func newVariable(id wire.ID, l wire.Lattice) *variable {
 	return &variable{id: id, lattice: l, object: l.New()}
 }
 
+// Key implements keymap.Keyed.
+func (v *variable) Key() string { return v.id.Key() }
+
 func (v *variable) use(f func(wire.Object)) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

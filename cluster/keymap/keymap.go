@@ -1,0 +1,79 @@
+// Package keymap finds millions of values by the keys that they hold.
+//
+// A Go map with string keys reads a thousand strings whenever a part of it grows. In a large heap each is a cache miss,
+// and the caller holds its lock for half a millisecond. A Map stores the hashes of the keys, and grows without reading
+// any key.
+//
+// It is exported for the engines, with no compatibility promise.
+package keymap
+
+import (
+	"hash/maphash"
+	"iter"
+)
+
+// Keyed is a value whose key never changes.
+type Keyed[K comparable] interface{ Key() K }
+
+// Map holds at most one value for each key. The zero value is empty. It requires the same locking as a Go map.
+type Map[K comparable, V Keyed[K]] struct {
+	byHash   map[uint64]V
+	collided map[K]V // values whose hash another key had when they were put
+	ignored  uint64  // bits of the hash; tests set them to cause collisions
+}
+
+// seed keeps users from choosing keys that collide.
+var seed = maphash.MakeSeed()
+
+func (m *Map[K, V]) hash(key K) uint64 { return maphash.Comparable(seed, key) &^ m.ignored }
+
+// Get returns the value of a key, or the zero value.
+func (m *Map[K, V]) Get(key K) V {
+	if v, ok := m.byHash[m.hash(key)]; ok && v.Key() == key {
+		return v
+	}
+	return m.collided[key]
+}
+
+// Put adds a value, or replaces the one with its key.
+func (m *Map[K, V]) Put(v V) {
+	if m.byHash == nil {
+		m.byHash, m.collided = map[uint64]V{}, map[K]V{}
+	}
+	key := v.Key()
+	hash := m.hash(key)
+	if other, taken := m.byHash[hash]; taken && other.Key() != key {
+		m.collided[key] = v
+		return
+	}
+	m.byHash[hash] = v
+	delete(m.collided, key)
+}
+
+// Delete removes the value of a key, if there is one.
+func (m *Map[K, V]) Delete(key K) {
+	hash := m.hash(key)
+	if v, ok := m.byHash[hash]; ok && v.Key() == key {
+		delete(m.byHash, hash)
+	}
+	delete(m.collided, key)
+}
+
+// Len returns the number of values.
+func (m *Map[K, V]) Len() int { return len(m.byHash) + len(m.collided) }
+
+// Values yields all values, in no order.
+func (m *Map[K, V]) Values() iter.Seq[V] {
+	return func(yield func(V) bool) {
+		for _, v := range m.byHash {
+			if !yield(v) {
+				return
+			}
+		}
+		for _, v := range m.collided {
+			if !yield(v) {
+				return
+			}
+		}
+	}
+}
