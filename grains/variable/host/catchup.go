@@ -410,12 +410,13 @@ func (h *Host) keep(from view.SiloID, id wire.ID, delta []byte) error {
 	if err != nil {
 		return err
 	}
-	changes, err := check(k.Lattice, delta)
-	if err != nil || !changes {
+	e, err := fetched(k.Lattice, delta)
+	if e == nil {
 		return err
 	}
-	stays := isReplica(h.placing.Load().view, k, id, from) // then it tells the others itself
-	return h.queue.put(&entry{variable: h.table.make(id, k.Lattice), delta: delta, repaired: stays, bulk: true}, true)
+	e.variable = h.table.make(id, k.Lattice)
+	e.repaired = isReplica(h.placing.Load().view, k, id, from) // then it tells the others itself
+	return h.queue.put(e, true)
 }
 
 // hearOf hears those that were replicas of a variable before of that one alone, because somebody waits for it.

@@ -32,6 +32,7 @@ const (
 type entry struct {
 	variable  *variable // nil: nothing to write but settled, only to be told when all before in its line is durable
 	delta     []byte
+	alone     summary    // of delta as a state, if it may stay encoded: see packed.go
 	own       []byte     // nil: unchanged
 	ticket    uint64     // the machine's, for what it has joined already; 0: to be joined when durable
 	repaired  bool       // others have it: it is not sent to them, and passes find where that is wrong
@@ -239,7 +240,7 @@ func (h *Host) publish(batch []*entry) {
 		if e.variable == nil || e.ticket != 0 {
 			continue
 		}
-		if e.novelty, e.err = e.variable.Join(e.delta); e.err != nil {
+		if e.novelty, e.err = e.join(); e.err != nil {
 			// It joined into an empty state before it was queued. It is taken back: a record that does
 			// not join would keep the store from being opened.
 			e.err = fmt.Errorf("variable %v: a delta that was logged does not join: %w", e.variable.id, e.err)

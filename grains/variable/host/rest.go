@@ -182,7 +182,7 @@ func decodeResting(b []byte) resting {
 // risen returns the variable as it was before it was put to rest.
 func (r resting) risen(id wire.ID, l wire.Lattice) *variable {
 	v := newVariable(id, l)
-	if _, err := v.object.Join(bytes.Clone(r.state)); err != nil {
+	if _, err := v.Join(bytes.Clone(r.state)); err != nil {
 		panic(fmt.Sprintf("variable %v: the state that it was put to rest with does not decode: %v", id, err)) // see same
 	}
 	if len(r.own) > 0 {

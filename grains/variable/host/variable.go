@@ -1,6 +1,7 @@
 package host
 
 import (
+	"bytes"
 	"iter"
 	"sync"
 	"sync/atomic"
@@ -14,12 +15,13 @@ type variable struct {
 	id      wire.ID
 	lattice wire.Lattice
 
-	mu     sync.Mutex
-	object wire.Object
-	own    []byte // what this store keeps for itself, as of the last write that is queued
-	hash   uint64 // of the object
-	hashed bool   // it has not changed since
-	filled bool   // the object is known to hold something: a list of keys need not look at it
+	mu      sync.Mutex
+	decoded wire.Object // nil before its first use: see object
+	packed  []byte      // its state until then; nil: the empty one
+	own     []byte      // what this store keeps for itself, as of the last write that is queued
+	hash    uint64      // of the object
+	hashed  bool        // it has not changed since
+	filled  bool        // the object is known to hold something: a list of keys need not look at it
 
 	rests atomic.Bool // another takes its place when it is needed; set under mu
 	tired bool        // it is in the list of that name, under whose lock this is
@@ -36,7 +38,7 @@ type variable struct {
 var _ replica.Object = (*variable)(nil)
 
 func newVariable(id wire.ID, l wire.Lattice) *variable {
-	return &variable{id: id, lattice: l, object: l.New()}
+	return &variable{id: id, lattice: l, hashed: true}
 }
 
 // Key implements keymap.Keyed.
@@ -45,21 +47,21 @@ func (v *variable) Key() string { return v.id.Key() }
 func (v *variable) use(f func(wire.Object)) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	f(v.object)
+	f(v.object())
 }
 
 func (v *variable) Join(delta []byte) ([]byte, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.hashed, v.filled = false, false
-	return v.object.Join(delta)
+	return v.object().Join(delta)
 }
 
 func (v *variable) Hash() uint64 {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if !v.hashed {
-		v.hash, v.hashed = v.object.Hash(), true
+		v.hash, v.hashed = v.object().Hash(), true
 	}
 	return v.hash
 }
@@ -67,37 +69,40 @@ func (v *variable) Hash() uint64 {
 func (v *variable) Digest() []byte {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.object.Digest()
+	return v.object().Digest()
 }
 
 func (v *variable) Since(digest []byte) ([]byte, error) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
 	if len(digest) == 0 { // an empty state's, for the machine
-		if v.object.Hash() == 0 {
+		if v.Hash() == 0 {
 			return nil, nil
 		}
-		return v.object.State(), nil
+		return v.State(), nil
 	}
-	return v.object.Since(digest)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.object().Since(digest)
 }
 
 func (v *variable) Pieces(digest []byte, limit int) (iter.Seq[[]byte], error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.object.Pieces(digest, limit)
+	return v.object().Pieces(digest, limit)
 }
 
 func (v *variable) State() []byte {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.object.State()
+	if v.packed != nil {
+		return bytes.Clone(v.packed)
+	}
+	return v.object().State()
 }
 
 // empty says whether a reader would see nothing.
 func (v *variable) empty() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.filled = v.filled || !v.object.Empty()
+	v.filled = v.filled || v.decoded != nil && !v.decoded.Empty()
 	return !v.filled
 }

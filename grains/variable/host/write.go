@@ -58,7 +58,7 @@ func (h *Host) enqueue(v *variable, op []byte, at *placing) (*entry, error) {
 	if v.rests.Load() { // since the caller got it
 		return h.enqueue(h.table.make(v.id, v.lattice), op, at)
 	}
-	prepared, err := v.object.Prepare(h.cfg.Now().UnixNano(), op)
+	prepared, err := v.object().Prepare(h.cfg.Now().UnixNano(), op)
 	if err != nil {
 		return nil, err
 	}

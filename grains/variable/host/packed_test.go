@@ -1,0 +1,55 @@
+package host
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+func TestAPackedVariableEqualsADecodedOne(t *testing.T) {
+	t.Parallel()
+	l, id := kinds()[count.Name].Variable().Lattice, wire.NewID(count.Name, "a")
+	for name, fetches := range map[string][]bool{
+		"fetched":               {true},
+		"fetched twice":         {true, true},
+		"fetched, then written": {true, false},
+		"written, then fetched": {false, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			v, want := newVariable(id, l), l.New()
+			for i, fetch := range fetches {
+				delta, _, err := l.Effect(crdt.Actor(7+i), nil, plus(1))
+				require.NoError(t, err)
+				e := &entry{delta: delta}
+				if fetch {
+					e, err = fetched(l, delta)
+					require.NoError(t, err)
+				}
+				e.variable = v
+				novelty, err := e.join()
+				require.NoError(t, err)
+				wanted, err := want.Join(delta)
+				require.NoError(t, err)
+				require.Equal(t, wanted, novelty)
+			}
+			whole, err := v.Since(nil)
+			require.NoError(t, err)
+			require.Equal(t, want.State(), whole)
+			require.Equal(t, want.State(), v.State())
+			require.Equal(t, want.Hash(), v.Hash())
+			require.False(t, v.empty())
+			require.Equal(t, len(fetches) == 1, v.decoded == nil, "comparisons and lists do not decode it")
+			v.use(func(o wire.Object) { require.Equal(t, want.State(), o.State()) })
+		})
+	}
+}
+
+func TestAFetchedDeltaMustDecode(t *testing.T) {
+	t.Parallel()
+	_, err := fetched(kinds()[count.Name].Variable().Lattice, []byte{0xff})
+	require.ErrorAs(t, err, new(*crdt.DecodeError))
+}
