@@ -52,17 +52,18 @@ var command = report.Command{
 
 // plan is how much is measured.
 type plan struct {
-	sizes    []int         // ascending, each ten times the one before
-	idle     time.Duration // for which silos have nothing to do
-	load     time.Duration // for which states change
-	changes  int           // of which the median is taken
-	writes   int           // at least, while a silo joins
-	clusters int           // at least, of which the median is taken
+	sizes     []int         // ascending, each ten times the one before
+	idle      time.Duration // for which silos have nothing to do
+	load      time.Duration // for which states change
+	changes   int           // of each key that the process follows
+	questions int           // for elements of a set, in each turn
+	writes    int           // at least, while a silo joins
+	clusters  int           // at least, of which the median is taken
 }
 
 var (
-	fullPlan  = plan{[]int{1e4, 1e5, 1e6}, 25 * time.Second, 20 * time.Second, 300, 400, 3}
-	shortPlan = plan{[]int{1e3, 1e4}, time.Second, time.Second, 5, 1, 1}
+	fullPlan  = plan{[]int{1e4, 1e5, 1e6}, 25 * time.Second, 20 * time.Second, 30, 30_000, 400, 3}
+	shortPlan = plan{[]int{1e3, 1e4}, time.Second, time.Second, 5, 500, 1, 1}
 )
 
 // kind is how a figure may depend on the size.

@@ -21,7 +21,7 @@ func TestHelp(t *testing.T) {
 func TestEveryBarIsMeasured(t *testing.T) {
 	t.Parallel()
 	r := &report.Report{}
-	p := plan{sizes: []int{50, 500}, idle: time.Millisecond, load: 10 * time.Millisecond, changes: 2}
+	p := plan{sizes: []int{50, 500}, idle: time.Millisecond, load: 10 * time.Millisecond, changes: 2, questions: 200}
 	require.NoError(t, p.measure(t.Context(), r, t.TempDir(), io.Discard))
 	require.Len(t, r.Sections, 1)
 	require.Len(t, r.Bars, len(r.Sections[0].Rows))

@@ -26,6 +26,8 @@ const (
 	joinWithin = 10 * time.Minute
 	// inARow is how many writes are looked at together while a silo joins.
 	inARow = 20
+	// followed is how many variables the process follows.
+	followed = 32
 )
 
 // town is a cluster in this process, and a client.
@@ -159,13 +161,12 @@ func (p plan) variables(ctx context.Context, n int, _ string, take note) (err er
 		}
 		joining = append(joining, time.Since(began))
 		writes, longest = append(writes, some...), max(longest, most)
-		changes := make([]time.Duration, p.changes)
-		for i := range changes {
-			if changes[i], err = t.follow(ctx, int64(i+1)); err != nil {
-				return err
-			}
+		runtime.GC() // what joining has left over is not part of what follows
+		first, later, err := t.followAll(ctx, p.changes)
+		if err != nil {
+			return err
 		}
-		firsts, laters = append(firsts, changes[0]), append(laters, changes[1:]...)
+		firsts, laters = append(firsts, first), append(laters, later)
 	}
 	take("listing all keys from a client, ms", grows, ms(median(listing)))
 	take("joining, ms", grows, ms(median(joining)))
@@ -242,14 +243,32 @@ func (t *town) joined(ctx context.Context, n int) (took []time.Duration, longest
 	return took, longest, err
 }
 
+// followAll returns how long the process takes for the first change, and for later ones. A change takes twice as long if
+// the other silo runs the process for its key, and chance decides that. So later is the mean of many keys' medians.
+func (t *town) followAll(ctx context.Context, changes int) (first, later time.Duration, err error) {
+	took := make([]time.Duration, changes)
+	for key := range things.Key(followed) {
+		for i := range took {
+			if took[i], err = t.follow(ctx, key, int64(i+1)); err != nil {
+				return 0, 0, err
+			}
+		}
+		if key == 0 {
+			first = took[0]
+		}
+		later += median(took[1:]) / followed
+	}
+	return first, later, nil
+}
+
 // follow changes a variable, and returns how long it takes until the process has written what follows from it.
-func (t *town) follow(ctx context.Context, want int64) (time.Duration, error) {
+func (t *town) follow(ctx context.Context, key things.Key, want int64) (time.Duration, error) {
 	began := time.Now()
-	if err := things.Counted.At(t.silos[0], 1).Add(ctx, 1); err != nil {
+	if err := things.Counted.At(t.silos[0], key).Add(ctx, 1); err != nil {
 		return 0, err
 	}
 	for {
-		n, _, err := things.Copied.At(t.silos[0], 1).Value(ctx)
+		n, _, err := things.Copied.At(t.silos[0], key).Value(ctx)
 		if err != nil {
 			return 0, err
 		}
@@ -299,17 +318,17 @@ func (p plan) set(ctx context.Context, n int, _ string, take note) (err error) {
 	took = nil
 	for range 5 {
 		began := time.Now()
-		err := each(ctx, p.changes*100, func(ctx context.Context, i int) error {
-			held, err := all.Contains(ctx, int64(i*n/(p.changes*100)))
+		err := each(ctx, p.questions, func(ctx context.Context, i int) error {
+			held, err := all.Contains(ctx, int64(i*n/p.questions))
 			if err == nil && !held {
-				err = fmt.Errorf("element %d is not held", i*n/(p.changes*100))
+				err = fmt.Errorf("element %d is not held", i*n/p.questions)
 			}
 			return err
 		})
 		if err != nil {
 			return fmt.Errorf("ask for elements: %w", err)
 		}
-		took = append(took, time.Since(began)/time.Duration(p.changes*100))
+		took = append(took, time.Since(began)/time.Duration(p.questions))
 	}
 	take("asking for one of its elements, many at once, µs", flat, 1000*ms(median(took)))
 	return nil
