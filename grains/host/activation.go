@@ -226,6 +226,11 @@ func (a *activation) run(ctx context.Context, r running) (verdict, error) {
 		}
 		defer a.leave(t)
 	}
+	return a.perform(t, &r, inside)
+}
+
+// perform runs a call that has the turn. Its results are those of run.
+func (a *activation) perform(t *turn, r *running, inside bool) (verdict, error) {
 	// Having the turn comes before this question: who seals the slot asks for the turns after its silo has
 	// published that, and so sees this one or has it refused here.
 	began, err := a.begin(r.by, inside)
@@ -237,7 +242,7 @@ func (a *activation) run(ctx context.Context, r running) (verdict, error) {
 		if len(a.host.Incoming) == 0 || r.own {
 			err = a.guard(r.name, func() error { return r.what.Run(t, impl) })
 		} else {
-			err = a.guard(r.name, func() error { return a.intercepted(t, impl, r) })
+			err = a.guard(r.name, func() error { return a.intercepted(t, impl, *r) })
 		}
 	}
 	if r.in != nil {

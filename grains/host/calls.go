@@ -31,11 +31,12 @@ func (h *Host) Call(ctx context.Context, to wire.ID, inv wire.Invocation, root w
 
 // call makes a call, which the grain of by makes if by is not nil.
 func (h *Host) call(ctx context.Context, by *activation, to wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) error {
-	if inv.Traits().OneWay {
+	name, traits := wire.Describe(inv)
+	if traits.OneWay {
 		return h.send(ctx, by, to, inv)
 	}
 	if ctx.Err() != nil {
-		return wire.Ended(ctx, to, inv.Method().Info().Name)
+		return wire.Ended(ctx, to, name)
 	}
 	done, _, err := h.here(ctx, by.asks(), to, inv, root, retry)
 	switch {
@@ -81,8 +82,7 @@ func (h *Host) elsewhere(ctx context.Context, by *activation, to wire.ID, inv wi
 // here makes a call here, if this silo holds the grain. Done is false where it was not executed and may be
 // made again, here or elsewhere; refused then says why.
 func (h *Host) here(ctx context.Context, by view.Grant, to wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) (done bool, refused, err error) {
-	info := inv.Method().Info()
-	name := info.Name
+	name, traits := wire.Describe(inv)
 	kind, ok := h.Kinds[to.Kind()]
 	if !ok || kind.Grain() == nil {
 		if h.holds(to) {
@@ -93,7 +93,7 @@ func (h *Host) here(ctx context.Context, by view.Grant, to wire.ID, inv wire.Inv
 	}
 	r := running{
 		from: turnOf(ctx), in: link.BranchOf(wire.BlockOf(ctx)), root: root, retry: retry, local: true,
-		method: inv.Method(), name: name, traits: inv.Traits(), what: inv, by: by,
+		method: inv.Method(), name: name, traits: *traits, what: inv, by: by,
 	}
 	r.inCourse(r.from.course(r.in))
 	var since waitingSince

@@ -192,27 +192,34 @@ func (a *activation) revoke(why error) {
 	}
 }
 
-// fence is a view.Fence for many goroutines.
+// fence is a view.Fence for many goroutines. Every call by a grain reads it, and processors would wait for each other at
+// one lock. So a reader takes one of many locks, and a writer takes all.
 type fence struct {
-	mu   sync.RWMutex
+	locks [16]struct {
+		sync.RWMutex
+		_ [104]byte // a cache line of its own
+	}
 	seen view.Fence
 }
 
-func (f *fence) apply(t *view.Table) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.seen.Apply(t)
+func (f *fence) change(do func()) {
+	for i := range f.locks {
+		f.locks[i].Lock()
+		defer f.locks[i].Unlock()
+	}
+	do()
 }
 
+func (f *fence) apply(t *view.Table) { f.change(func() { f.seen.Apply(t) }) }
+
 // admit lets a grant pass or returns a *view.StaleToken.
-func (f *fence) admit(g view.Grant) error {
-	f.mu.RLock()
+func (f *fence) admit(g view.Grant) (err error) {
+	lock := &f.locks[g.Slot%len(f.locks)]
+	lock.RLock()
 	newest := f.seen.Newest(g.Kind, g.Slot)
-	f.mu.RUnlock()
-	if g.Token == newest {
-		return nil
+	lock.RUnlock()
+	if g.Token != newest {
+		f.change(func() { err = f.seen.Admit(g) })
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.seen.Admit(g)
+	return err
 }

@@ -201,6 +201,18 @@ func Call[A, R any](ctx context.Context, r Ref, m *Method[A, R], args A) (R, err
 	return c.result, nil
 }
 
+// Describe returns the name of an invocation's method, and its traits, which must not be changed. It is for hosts. Traits
+// that are returned by value are stored byte by byte and loaded as a word, which stalls the processor.
+func Describe(inv Invocation) (method string, traits *Traits) {
+	if c, ok := inv.(interface{ describe() (string, *Traits) }); ok {
+		return c.describe()
+	}
+	t := inv.Traits()
+	return inv.Method().Info().Name, &t
+}
+
+func (c *call[A, R]) describe() (string, *Traits) { return c.m.Name, &c.m.Traits }
+
 // Send makes the call of a method that is one-way. The stub of a method with //grain:oneway is
 //
 //	func (r userRef) Poke(ctx context.Context, a string) error {

@@ -24,6 +24,11 @@ type series struct {
 // its call, and still runs, could commit then, though the call was called aborted.
 func (s *series) isCrowded() bool { return s.last.Load() > s.known.upTo.Load()+window }
 
+// outlived says that a series has to be replaced. While one caller replaces a crowded series, the others go on with it.
+func (c *Coordinator) outlived(s *series) bool {
+	return s == nil || !s.owned && c.hasOwners() || !s.leaves.Load() && s.isCrowded()
+}
+
 func (s *series) next() commit.ID { return commit.ID{Client: s.client, Seq: s.last.Add(1)} }
 
 // numbered is a node's newest series of one kind; nil before the ledger has given out a number.
@@ -123,11 +128,11 @@ func (c *Coordinator) Gone(n uint64) {
 // grains need no log, and their calls must not wait for it. A call without an id cannot be asked about.
 func (c *Coordinator) NextCall(ctx context.Context) wire.BlockID {
 	s := c.calls.Load()
-	if (s == nil || !s.owned && c.hasOwners() || s.isCrowded()) && time.Now().UnixNano() >= c.without.Load() {
+	if c.outlived(s) && time.Now().UnixNano() >= c.without.Load() {
 		ctx, cancel := context.WithTimeout(ctx, registerTime)
 		defer cancel()
 		var err error
-		if s, err = c.number(ctx, &c.calls); err != nil || !s.owned && c.hasOwners() || s.isCrowded() && !s.leaves.Load() {
+		if s, err = c.number(ctx, &c.calls); err != nil || c.outlived(s) {
 			c.without.Store(time.Now().Add(registerTime).UnixNano())
 		}
 	}
