@@ -54,7 +54,7 @@ func (s *segments) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &checkedWriter{SegmentWriter: w, checked: checked{base: info.BaseIndex}}, nil
+	return s.checking(w, info, nil), nil
 }
 
 // RecoverTail implements types.SegmentFiler.
@@ -76,7 +76,7 @@ func (s *segments) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, err
 	if found := w.LastIndex(); found != last {
 		return nil, errors.Join(fmt.Errorf("%w: log entry %d of %s, the last is %d", types.ErrCorrupt, max(last+1, info.BaseIndex), segment.FileName(info), found), w.Close())
 	}
-	return &checkedWriter{SegmentWriter: w, checked: checked{base: info.BaseIndex, sums: sums}}, nil
+	return s.checking(w, info, sums), nil
 }
 
 // Open implements types.SegmentFiler.
@@ -124,28 +124,6 @@ type checkedReader struct {
 // GetLog implements types.SegmentReader.
 func (r *checkedReader) GetLog(index uint64) (*types.PooledBuffer, error) {
 	return r.checked.read(r.SegmentReader, index)
-}
-
-type checkedWriter struct {
-	types.SegmentWriter
-	checked checked
-}
-
-// GetLog implements types.SegmentReader.
-func (w *checkedWriter) GetLog(index uint64) (*types.PooledBuffer, error) {
-	return w.checked.read(w.SegmentWriter, index)
-}
-
-// Append implements types.SegmentWriter. Nothing is appended after one that failed.
-func (w *checkedWriter) Append(entries []types.LogEntry) error {
-	sums := make([]uint32, len(entries))
-	for i, e := range entries {
-		sums[i] = crc32.Checksum(e.Data, castagnoli)
-	}
-	w.checked.mu.Lock()
-	w.checked.sums = append(w.checked.sums, sums...)
-	w.checked.mu.Unlock()
-	return w.SegmentWriter.Append(entries)
 }
 
 // logFiles gives raft-wal the file system of the silo. It implements types.VFS.

@@ -1,0 +1,103 @@
+package consensus
+
+import (
+	"hash/crc32"
+	"sync"
+
+	"github.com/hashicorp/raft-wal/segment"
+	"github.com/hashicorp/raft-wal/types"
+)
+
+// checkedWriter appends to one file of the log, and checks what is read from it. It implements types.SegmentWriter.
+//
+// Raft-wal reads a full file through its writer until the file is deleted. A writer keeps the position of each entry and
+// a buffer for its largest append. So a reader takes its place when the file is full.
+type checkedWriter struct {
+	checked checked
+	info    types.SegmentInfo
+	filer   *segment.Filer
+
+	mu   sync.RWMutex // is held for reading while file is used
+	file types.SegmentWriter
+}
+
+func (s *segments) checking(w types.SegmentWriter, info types.SegmentInfo, sums []uint32) *checkedWriter {
+	return &checkedWriter{checked: checked{base: info.BaseIndex, sums: sums}, info: info, filer: s.Filer, file: w}
+}
+
+// Append appends entries. Nothing is appended after one that failed.
+func (w *checkedWriter) Append(entries []types.LogEntry) error {
+	sums := make([]uint32, len(entries))
+	for i, e := range entries {
+		sums[i] = crc32.Checksum(e.Data, castagnoli)
+	}
+	w.checked.mu.Lock()
+	w.checked.sums = append(w.checked.sums, sums...)
+	w.checked.mu.Unlock()
+	w.mu.RLock()
+	err := w.file.Append(entries)
+	w.mu.RUnlock()
+	if err == nil {
+		w.retire()
+	}
+	return err
+}
+
+// retire replaces the writer of a full file. If no reader can be opened, the writer stays and serves as well.
+func (w *checkedWriter) retire() {
+	full, index, err := w.Sealed()
+	if !full || err != nil {
+		return
+	}
+	info := w.info
+	info.IndexStart, info.MaxIndex = index, w.LastIndex()
+	r, err := w.filer.Open(info)
+	if err != nil {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	_ = w.file.Close() // all that it wrote is durable
+	w.file = fullFile{r, info}
+}
+
+func (w *checkedWriter) GetLog(index uint64) (*types.PooledBuffer, error) {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	return w.checked.read(w.file, index)
+}
+
+func (w *checkedWriter) Sealed() (bool, uint64, error) {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	return w.file.Sealed()
+}
+
+func (w *checkedWriter) ForceSeal() (uint64, error) {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	return w.file.ForceSeal()
+}
+
+func (w *checkedWriter) LastIndex() uint64 {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	return w.file.LastIndex()
+}
+
+func (w *checkedWriter) Close() error {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	return w.file.Close()
+}
+
+// fullFile is a reader that answers as the writer of a full file does.
+type fullFile struct {
+	types.SegmentReader
+	info types.SegmentInfo
+}
+
+func (f fullFile) Append([]types.LogEntry) error { return types.ErrSealed }
+func (f fullFile) Sealed() (bool, uint64, error) { return true, f.info.IndexStart, nil }
+func (f fullFile) ForceSeal() (uint64, error)    { return f.info.IndexStart, nil }
+func (f fullFile) LastIndex() uint64             { return f.info.MaxIndex }
