@@ -25,15 +25,15 @@ func (l *Ledger) keep(id ID, k kept) {
 		l.remembered += outcomeCost
 	}
 	l.kept.put(id, k)
-	l.remembered += len(k.reply) - len(old.reply)
-	c.bytes += len(k.reply) - len(old.reply)
+	l.remembered += k.reply.len() - old.reply.len()
+	c.bytes += k.reply.len() - old.reply.len()
 	c.touched = l.pos
 	if window := uint64(l.config.Window); id.Seq > c.horizon+window {
 		l.raise(id.Client, &c, id.Seq-window)
 	}
 	c.highest = max(c.highest, id.Seq)
 	if l.format >= formatV3 {
-		l.dropReplies(id, len(k.reply), &c)
+		l.dropReplies(id, k.reply.len(), &c)
 	} else { // as the builds do that know no owners
 		for c.bytes > l.config.KeptBytes && c.horizon+1 < c.highest {
 			l.raise(id.Client, &c, c.horizon+1)
@@ -51,10 +51,10 @@ func (l *Ledger) dropReplies(id ID, kept int, c *client) {
 	c.replies = max(c.replies, c.lowest)
 	for ; c.bytes > l.config.KeptBytes && c.replies < c.highest; c.replies++ {
 		id.Seq = c.replies
-		if k, ok := l.kept.get(id); ok && len(k.reply) > 0 {
-			c.bytes -= len(k.reply)
-			l.remembered -= len(k.reply)
-			k.reply, k.hasReply = nil, false
+		if k, ok := l.kept.get(id); ok && k.reply.len() > 0 {
+			c.bytes -= k.reply.len()
+			l.remembered -= k.reply.len()
+			k.reply, k.hasReply = keptReply{}, false
 			l.kept.put(id, k)
 		}
 	}
@@ -71,8 +71,8 @@ func (l *Ledger) raise(n uint64, c *client, to uint64) {
 		id := ID{Client: n, Seq: c.lowest}
 		if k, ok := l.kept.get(id); ok {
 			c.records--
-			c.bytes -= len(k.reply)
-			l.remembered -= outcomeCost + len(k.reply)
+			c.bytes -= k.reply.len()
+			l.remembered -= outcomeCost + k.reply.len()
 			l.kept.remove(id)
 		}
 	}

@@ -118,7 +118,7 @@ type kept struct {
 	part      bool // another block has committed that is a part of the call
 	hasReply  bool
 	n         uint32 // the attempt that committed, or the last that is aborted
-	reply     []byte
+	reply     keptReply
 }
 
 type state struct {
@@ -327,7 +327,7 @@ func (l *Ledger) decide(d Decision) Result {
 	}
 	if k, ok := l.kept.get(id); ok {
 		if k.committed {
-			return Result{Code: AlreadyCommitted, Attempt: Attempt{ID: id, N: k.n}, Reply: k.reply, HasReply: k.hasReply}
+			return Result{Code: AlreadyCommitted, Attempt: Attempt{ID: id, N: k.n}, Reply: k.reply.bytes(), HasReply: k.hasReply}
 		}
 		if d.Attempt.N <= k.n {
 			return Result{Code: Refused, Attempt: Attempt{ID: id, N: k.n}}
@@ -359,7 +359,7 @@ func (l *Ledger) decide(d Decision) Result {
 		}
 	}
 	l.emit(effects)
-	l.keep(id, kept{committed: true, n: d.Attempt.N, hasReply: d.HasReply, reply: bytes.Clone(d.Reply)})
+	l.keep(id, kept{committed: true, n: d.Attempt.N, hasReply: d.HasReply, reply: keepReply(d.Reply)})
 	l.takePart(d.Call.ID)
 	return Result{Code: Committed, Attempt: d.Attempt}
 }
@@ -412,7 +412,7 @@ func (l *Ledger) inquire(q Inquire) Result {
 	}
 	k, ok := l.kept.get(q.ID)
 	if ok && (k.committed || k.part && q.N == 0) { // who names an attempt is the block's coordinator
-		return Result{Code: Committed, Attempt: Attempt{ID: q.ID, N: k.n}, Reply: k.reply, HasReply: k.hasReply}
+		return Result{Code: Committed, Attempt: Attempt{ID: q.ID, N: k.n}, Reply: k.reply.bytes(), HasReply: k.hasReply}
 	}
 	if !ok && q.ID.Seq > c.highest && q.ID.Seq-c.highest > uint64(l.config.Window) {
 		return invalid("the sequence is too far ahead of its client's") // its record would push out live ones

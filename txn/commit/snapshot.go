@@ -136,7 +136,7 @@ func (s *Snapshot) Write(w io.Writer) error {
 		}
 		if k.hasReply {
 			b = protowire.AppendTag(b, 3, protowire.BytesType)
-			b = protowire.AppendBytes(b, k.reply)
+			b = protowire.AppendBytes(b, k.reply.bytes())
 		}
 		if k.part {
 			b = appendNum(b, 4, 1)
@@ -432,7 +432,7 @@ func (l *Ledger) readKept(b []byte) error {
 		case 2:
 			k.committed = f.num == 1
 		case 3:
-			k.reply, k.hasReply = f.bytes, true
+			k.reply, k.hasReply = keepReply(f.bytes), true
 		case 4:
 			if k.part = f.num == 1; !k.part || l.format < formatV3 {
 				err = errMalformed
@@ -458,8 +458,8 @@ func (l *Ledger) readKept(b []byte) error {
 	}
 	c.lowest = min(c.lowest, a.ID.Seq)
 	c.records++
-	c.bytes += len(k.reply)
-	l.remembered += outcomeCost + len(k.reply)
+	c.bytes += k.reply.len()
+	l.remembered += outcomeCost + k.reply.len()
 	l.clients.put(a.ID.Client, c)
 	l.kept.put(a.ID, k)
 	return nil

@@ -1,0 +1,19 @@
+package commit
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestRepliesOfAnyLengthAreKept(t *testing.T) {
+	t.Parallel()
+	const text = "a reply that is too long to be stored in place"
+	for n := range len(text) {
+		b := []byte(text[:n])
+		r := keepReply(b)
+		clear(b)
+		require.Equal(t, n, r.len())
+		require.Equal(t, text[:n], string(r.bytes()))
+	}
+}
