@@ -14,15 +14,15 @@ import (
 func (c *Coordinator) Status(a commit.Attempt) link.Notice {
 	c.mu.Lock()
 	r, runs := c.attempts[a]
-	n, over := c.ended.Get(a)
+	kind, over := c.ended.Get(a)
 	c.mu.Unlock()
 	switch {
 	case over:
-		return n
+		return link.Notice{Kind: kind, Attempt: a}
 	case !runs:
 		return link.Notice{Kind: link.NoticeLost, Attempt: a}
 	}
-	n = link.Notice{Kind: link.NoticeRunning, Attempt: a}
+	n := link.Notice{Kind: link.NoticeRunning, Attempt: a}
 	r.branch.With(func(b *commit.Block) {
 		// One that has ended says so itself, in a moment; until then its function may still be at its state.
 		if b.Attempt() == a && (b.Phase() == commit.Submitted || b.Phase() == commit.Asking) {

@@ -57,7 +57,7 @@ type Coordinator struct {
 
 	mu       sync.Mutex
 	attempts map[commit.Attempt]*running
-	ended    link.Ended[link.Notice] // for participants that ask
+	ended    link.Ended[link.NoticeKind] // for participants that ask
 
 	life   context.Context
 	cancel context.CancelFunc
@@ -559,9 +559,13 @@ func (c *Coordinator) tell(branch *link.Branch, n link.Notice) {
 
 // end records an attempt's outcome and tells it.
 func (c *Coordinator) end(branch *link.Branch, n link.Notice) {
+	answer := n.Kind
+	if len(n.Stale) > 0 { // the list is not kept: a participant that has missed the notice loads all its states again
+		answer = link.NoticeLost
+	}
 	c.mu.Lock()
 	delete(c.attempts, n.Attempt)
-	c.ended.Put(n.Attempt, n)
+	c.ended.Put(n.Attempt, answer)
 	c.mu.Unlock()
 	c.tell(branch, n)
 }
