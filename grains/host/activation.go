@@ -52,7 +52,7 @@ type work struct {
 }
 
 // spare is work that nobody has, as good as new.
-var spare = sync.Pool{New: func() any { return &work{waiting: map[commit.CallID]*waiter{}} }}
+var spare = sync.Pool{New: func() any { return new(work) }}
 
 // parting is how others wait for the end of an activation.
 type parting struct {
@@ -76,7 +76,7 @@ func (a *activation) rest() {
 		_ = w.turnstile.Warm() // another activation may have its first turn behind it
 		spare.Put(w)
 	} else if len(w.waiting) == 0 && w.turnstile.Shrink() { // a grain that blocks have visited keeps its work
-		w.waiting = map[commit.CallID]*waiter{}
+		w.waiting = nil
 	}
 	a.mu.Unlock()
 }
@@ -495,6 +495,9 @@ func (a *activation) regain(inside []commit.CallID) {
 // wait notes a waiting call; a.mu is held.
 func (a *activation) wait(call commit.CallID) *waiter {
 	w := &waiter{done: make(chan struct{})}
+	if a.waiting == nil {
+		a.waiting = map[commit.CallID]*waiter{}
+	}
 	a.waiting[call] = w
 	return w
 }

@@ -97,15 +97,12 @@ func (t *Turnstile) push(w waiter) {
 	t.room = t.queue[:0]
 }
 
-// keptRoom is for how many waiters an idle turnstile keeps memory.
-const keptRoom = 4
-
-// Shrink releases the memory of a long queue if t is idle, and says whether it did.
+// Shrink releases what an idle turnstile keeps for waiters, and says whether there was anything.
 func (t *Turnstile) Shrink() bool {
-	if cap(t.room) <= keptRoom || !t.Idle() {
+	if cap(t.room)+cap(t.inside)+cap(t.out) == 0 || !t.Idle() {
 		return false
 	}
-	t.queue, t.room, t.out = nil, nil, nil
+	t.queue, t.room, t.inside, t.out = nil, nil, nil, nil
 	return true
 }
 
