@@ -161,7 +161,6 @@ func (p plan) variables(ctx context.Context, n int, _ string, take note) (err er
 		}
 		joining = append(joining, time.Since(began))
 		writes, longest = append(writes, some...), max(longest, most)
-		runtime.GC() // what joining has left over is not part of what follows
 		first, later, err := t.followAll(ctx, p.changes)
 		if err != nil {
 			return err
