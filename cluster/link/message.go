@@ -557,7 +557,7 @@ const (
 	NoticeAborted                         // by the coordinator; also of an attempt that was never submitted
 	NoticeWound                           // to the coordinator: an older block needs what the attempt holds
 	NoticeRunning                         // an answer to a question: neither submitted nor over
-	NoticeLost                            // the outcome is not known: load again
+	NoticeLost                            // the outcome, or what was stale, is not known: load again
 )
 
 // Append appends the notice's encoding to b.

@@ -327,7 +327,7 @@ func (l *Ledger) decide(d Decision) Result {
 	}
 	if k, ok := l.kept.get(id); ok {
 		if k.committed {
-			return Result{Code: AlreadyCommitted, Attempt: Attempt{ID: id, N: k.n}, Reply: k.reply.bytes(), HasReply: k.hasReply}
+			return Result{Code: AlreadyCommitted, Attempt: Attempt{ID: id, N: k.n}, Reply: k.answer(), HasReply: k.hasReply}
 		}
 		if d.Attempt.N <= k.n {
 			return Result{Code: Refused, Attempt: Attempt{ID: id, N: k.n}}
@@ -412,7 +412,7 @@ func (l *Ledger) inquire(q Inquire) Result {
 	}
 	k, ok := l.kept.get(q.ID)
 	if ok && (k.committed || k.part && q.N == 0) { // who names an attempt is the block's coordinator
-		return Result{Code: Committed, Attempt: Attempt{ID: q.ID, N: k.n}, Reply: k.reply.bytes(), HasReply: k.hasReply}
+		return Result{Code: Committed, Attempt: Attempt{ID: q.ID, N: k.n}, Reply: k.answer(), HasReply: k.hasReply}
 	}
 	if !ok && q.ID.Seq > c.highest && q.ID.Seq-c.highest > uint64(l.config.Window) {
 		return invalid("the sequence is too far ahead of its client's") // its record would push out live ones

@@ -30,5 +30,13 @@ func (r keptReply) bytes() []byte {
 	if r.long != nil {
 		return *r.long
 	}
-	return append([]byte(nil), r.short[:r.n]...)
+	return append([]byte{}, r.short[:r.n]...)
+}
+
+// answer returns the reply of an outcome, nil if it has none.
+func (k kept) answer() []byte {
+	if !k.hasReply {
+		return nil
+	}
+	return k.reply.bytes()
 }

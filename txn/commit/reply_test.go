@@ -14,6 +14,6 @@ func TestRepliesOfAnyLengthAreKept(t *testing.T) {
 		r := keepReply(b)
 		clear(b)
 		require.Equal(t, n, r.len())
-		require.Equal(t, text[:n], string(r.bytes()))
+		require.Equal(t, []byte(text[:n]), r.bytes())
 	}
 }

@@ -99,7 +99,7 @@ func (t *Turnstile) push(w waiter) {
 
 // Shrink releases what an idle turnstile keeps for waiters, and says whether there was anything.
 func (t *Turnstile) Shrink() bool {
-	if cap(t.room)+cap(t.inside)+cap(t.out) == 0 || !t.Idle() {
+	if cap(t.room)+cap(t.inside)+cap(t.out) == 0 || !t.Idle() || len(t.inside) > 0 {
 		return false
 	}
 	t.queue, t.room, t.inside, t.out = nil, nil, nil, nil

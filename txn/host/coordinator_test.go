@@ -391,3 +391,24 @@ func TestAWoundOfWhatIsOver(t *testing.T) {
 	require.Len(t, told(faults{}), 1)
 	require.Empty(t, told(faults{ignoreLateWounds: true}))
 }
+
+// A participant that has missed which of its states were stale must load all of them again.
+func TestAStaleAttemptIsAnsweredAsLost(t *testing.T) {
+	t.Parallel()
+	c, _ := coordinator(t, faults{})
+	ctx := bounded(t, 10*time.Second)
+	var ran int
+	block := write(&ran, "v")
+	require.NoError(t, c.Atomic(ctx, block, nil))
+	var attempts []commit.Attempt
+	stale := block.Run
+	block.Run = func(ctx context.Context) error {
+		if attempts = append(attempts, link.BranchOf(wire.BlockOf(ctx)).Holder.Attempt); len(attempts) == 1 {
+			return stale(ctx)
+		}
+		return nil
+	}
+	require.NoError(t, c.Atomic(ctx, block, nil))
+	require.Len(t, attempts, 2)
+	require.Equal(t, link.NoticeLost, c.Status(attempts[0]).Kind)
+}
