@@ -179,7 +179,7 @@ type Object interface {
 	// Join merges a delta and returns the part of it that was new, nil for none. After an error the
 	// state is as it was.
 	Join(delta []byte) (novelty []byte, err error)
-	// Hash is equal for equal states.
+	// Hash is equal for equal states. It is 0 for the state of a new object, which is Empty.
 	Hash() uint64
 	// Digest and Since: Since(d) is the smallest delta that a replica whose Digest is d lacks, nil for
 	// none.

@@ -111,6 +111,9 @@ func (h *Host) handOverAll(ctx context.Context, at *placing, before map[wire.ID]
 				return handed, false
 			}
 			hash := h.table.hash(id)
+			if handed[id] == hash { // it is listed twice
+				continue
+			}
 			if err == nil && theirs[id.Key()] != hash {
 				err = h.give(ctx, l.to, h.table.look(id))
 			}

@@ -8,7 +8,7 @@ import (
 )
 
 // A new replica fetches all variables, and few of them are used soon. So a small one stays encoded until somebody reads or
-// changes it. Lists, comparisons and other new replicas do not require its object.
+// changes it. Lists, comparisons of hashes and other new replicas do not require its object.
 
 // packedBytes is the largest state that stays encoded. Its first user waits while it is decoded.
 const packedBytes = 1 << 10

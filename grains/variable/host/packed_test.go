@@ -1,6 +1,8 @@
 package host
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -52,4 +54,32 @@ func TestAFetchedDeltaMustDecode(t *testing.T) {
 	t.Parallel()
 	_, err := fetched(kinds()[count.Name].Variable().Lattice, []byte{0xff})
 	require.ErrorAs(t, err, new(*crdt.DecodeError))
+}
+
+func TestFetchedVariablesRestRiseAndSurviveACrash(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 2, 1)
+	w.hooks.restAtOnce = true
+	hosts := w.startAll()
+	w.keep(0)
+	const kind = "test.Bags"
+	small, large, emptied := wire.NewID(kind, "small"), wire.NewID(kind, "large"), wire.NewID(kind, "emptied")
+	long := strings.Repeat("x", packedBytes)
+	for id, element := range map[wire.ID]string{small: "a", large: long, emptied: "b"} {
+		require.NoError(t, hosts[0].Mutate(t.Context(), id, add(element)))
+	}
+	require.NoError(t, hosts[0].Mutate(t.Context(), emptied, remove("b")))
+	w.keep(0, 1)
+	w.synced()
+	w.eventually("the emptied one rests", func() bool { n, _ := atRest(hosts[1], kind); return n == 1 })
+	require.Subset(t, slices.Collect(hosts[1].table.ids), []wire.ID{small, large, emptied})
+	require.Equal(t, []string{"large", "small"}, hosts[1].keysHere(kind))
+	require.NoError(t, hosts[1].Mutate(t.Context(), emptied, add("c")))
+
+	w.close(0)
+	w.crash(1, 0)
+	again := w.start(1)
+	for id, want := range map[wire.ID]string{small: "a", large: long, emptied: "c"} {
+		require.Equal(t, want, of(t, again, id))
+	}
 }

@@ -266,7 +266,7 @@ func (t *table) hash(id wire.ID) uint64 {
 	return v.Hash()
 }
 
-// ids yields the name of every variable, at rest or not. One that went to rest a moment ago may come twice.
+// ids yields the name of every variable, at rest or not. One that has been at rest may come several times.
 func (t *table) ids(yield func(wire.ID) bool) {
 	var rest []wire.ID
 	var lists [][]*variable // read without the lock, for which writers wait
