@@ -77,6 +77,10 @@ lint: ## check formatting, vet, staticcheck, browser builds of what applications
 test-random: ## run grainc on 100 random interfaces (make test: on 24); each run makes others
 	$(GO) test -count=1 -run TestRandomInterfaces ./codegen/grainc -random.long -v
 
+.PHONY: test-sync
+test-sync: ## compare the exact counts of bench-sync with the recorded ones (requires ../shared/data/overlays.json)
+	$(GO) test -run TestExactCounts ./integration/benchsync -exact
+
 .PHONY: test-protoc
 test-protoc: ## check that protoc accepts the output of grainc -proto; apt-get installs protoc if it is missing
 	@.ci/protoc
@@ -122,6 +126,10 @@ bench-flow: ## compare operators of 10³ to 10⁶ elements with a bare map and a
 .PHONY: bench-grains
 bench-grains: ## measure reminders, streams and saves, against their bars (five minutes)
 	PATH="$$PATH:$$(.ci/postgres)" $(GO) run ./integration/benchgrains $(ARGS)
+
+.PHONY: bench-sync
+bench-sync: ## count what replicas send each other, beside five published algorithms (one minute; requires ../shared/data/overlays.json)
+	$(GO) run ./integration/benchsync $(ARGS)
 
 .PHONY: bench-growth
 bench-growth: ## measure what operations cost with 10⁴, 10⁵ and 10⁶ keys, against their bars (some ten minutes, 8 GB)

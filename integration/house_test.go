@@ -110,6 +110,7 @@ var house = []struct {
 	{path: "integration/benchgrains"},
 	{path: "integration/benchgrowth/things"},
 	{path: "integration/benchgrowth"},
+	{path: "integration/benchsync"},
 	{path: "integration/soakclients"},
 	{path: "integration/bench/shop"},
 	{path: "integration/bench"},

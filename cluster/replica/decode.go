@@ -366,3 +366,27 @@ func (d *decoder) answers(b []byte) (*answers, error) {
 	})
 	return m, err
 }
+
+// Deltas returns the deltas that the message of a Send carries, for measurements. They alias the message.
+func Deltas(message []byte) (all [][]byte, err error) {
+	m, err := decode(message)
+	if err != nil {
+		return nil, err
+	}
+	add := func(delta []byte) {
+		if len(delta) > 0 {
+			all = append(all, delta)
+		}
+	}
+	if m.batch != nil {
+		for _, f := range m.batch.frames {
+			add(f.delta)
+		}
+	}
+	if m.answers != nil {
+		for _, a := range m.answers.items {
+			add(a.delta)
+		}
+	}
+	return all, nil
+}

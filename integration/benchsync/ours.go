@@ -1,0 +1,108 @@
+package main
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/cluster/replica"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// tick is how often a silo tells its machine the time.
+const tick = 50 * time.Millisecond
+
+var variable = wire.NewID("sync", "")
+
+// replicator is a node that runs the machine of silos, with its default settings. It is the machine's only object, too.
+type replicator[L crdt.Lattice[L]] struct {
+	place[L, []byte]
+	machine *replica.Machine
+	fail    func(error) // ignores nil
+}
+
+// ours returns what silos send.
+func (w workload[L]) ours(net network) (traffic, error) {
+	var failed error
+	sent, err := simulate(w, net, func(p place[L, []byte]) node[L, []byte] {
+		r := &replicator[L]{place: p, fail: func(err error) { failed = cmp.Or(failed, err) }}
+		r.machine = replica.New(replica.Config{Self: p.ID(), Incarnation: 1, Open: func(wire.ID) (replica.Object, error) { return r, nil }})
+		p.After(0, func() { // when all nodes exist
+			for _, n := range p.neighbours {
+				r.step(replica.PeerUp{ID: n, Incarnation: 1})
+			}
+		})
+		p.Every(tick, func() { r.step(replica.Tick{}) })
+		return r
+	})
+	return sent, cmp.Or(failed, err)
+}
+
+func (r *replicator[L]) wrote(delta L) {
+	r.step(replica.Local{Key: variable, Novelty: r.encode(delta)})
+}
+
+// Receive implements sim.Handler.
+func (r *replicator[L]) Receive(from machine.NodeID, m []byte) {
+	r.step(replica.Received{From: from, Incarnation: 1, Message: m})
+}
+
+func (r *replicator[L]) step(in replica.Input) {
+	for _, e := range r.machine.Step(r.Now(), in, nil) {
+		switch e := e.(type) {
+		case replica.Send:
+			r.count(e.Message)
+			r.Send(e.To, e.Message)
+		case replica.Log:
+			r.Append(nil, func() { r.step(replica.Logged{Ticket: e.Ticket}) })
+		case replica.Failed:
+			r.fail(e.Err)
+		}
+	}
+}
+
+func (r *replicator[L]) count(message []byte) {
+	deltas, err := replica.Deltas(message)
+	r.fail(err)
+	r.sent.metadata += len(message)
+	for _, b := range deltas {
+		delta, err := r.codec.Decode(b)
+		r.fail(err)
+		r.sent.entries += delta.Size()
+		r.sent.metadata -= len(b)
+	}
+}
+
+func (r *replicator[L]) encode(delta L) []byte {
+	if delta.IsEmpty() {
+		return nil
+	}
+	return r.codec.Append(nil, delta)
+}
+
+func (r *replicator[L]) State() []byte  { return r.encode(r.state) }
+func (r *replicator[L]) Digest() []byte { return r.state.Digest() }
+
+func (r *replicator[L]) Hash() uint64 {
+	if r.state.IsEmpty() {
+		return 0
+	}
+	return r.state.Hash()
+}
+
+func (r *replicator[L]) Join(b []byte) ([]byte, error) {
+	delta, err := r.codec.Decode(b)
+	if err != nil {
+		return nil, err
+	}
+	return r.encode(r.state.Join(delta)), nil
+}
+
+func (r *replicator[L]) Since(digest []byte) ([]byte, error) {
+	if len(digest) == 0 {
+		return r.State(), nil
+	}
+	delta, err := r.state.Since(digest)
+	return r.encode(delta), err
+}
