@@ -278,7 +278,7 @@ func (c *Client) find(ctx context.Context) error {
 		if err != nil {
 			refused[c.seeds.source.String()] = err
 		}
-		if len(refused) > 0 { // else ctx has ended
+		if reasons == nil || ctx.Err() == nil { // a round that ctx has cut short hides the real reasons
 			reasons = texts(refused)
 		}
 		if len(addrs) > 0 && len(foreign) == len(addrs) { // they do not change their minds

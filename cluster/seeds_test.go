@@ -77,9 +77,19 @@ func TestOneSeedIsEnough(t *testing.T) {
 	require.ErrorContains(t, none, "create it")
 
 	w.write("a:1\nb:1\n")
-	w.silo("b:1", 1, "b", view.Dead)
+	// The context ends during the second round. The reasons of the first stay.
+	short, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var rounds atomic.Int64
+	w.node("b:1").Handle(link.ServiceView, func(context.Context, actor.Peer, []byte) ([]byte, error) {
+		if rounds.Add(1) == 2 {
+			cancel()
+			return nil, short.Err()
+		}
+		return view.Frozen(1, nil, view.Member{Run: view.Run{ID: "b", Incarnation: 1}, Addr: "b:1", State: view.Dead}).Append(nil), nil
+	})
 	w.client.seeds.asked = time.Time{}
-	require.ErrorAs(t, w.client.find(bounded(t, 200*time.Millisecond)), &none)
+	require.ErrorAs(t, w.client.find(short), &none)
 	require.Contains(t, none.Reasons, "a:1")
 	require.Equal(t, errFounding.Error(), none.Reasons["b:1"])
 

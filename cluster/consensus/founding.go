@@ -140,6 +140,7 @@ func Found(ctx context.Context, store *Store, self string, addrs []string, ask f
 		return f.Founders, f.ClusterID, nil
 	}
 	store.announce(list)
+	var last map[string]string // the reasons of the last round that ctx has not cut short, or of the first
 	for {
 		answers, silent := askAll(ctx, store, self, list, ask)
 		step, reasons, err := decide(self, list, answers)
@@ -148,6 +149,9 @@ func Found(ctx context.Context, store *Store, self string, addrs []string, ask f
 		}
 		for addr, err := range silent {
 			reasons[addr] = fmt.Sprintf("did not answer (%v)", err)
+		}
+		if len(last) == 0 || ctx.Err() == nil {
+			last = reasons
 		}
 		switch step.kind {
 		case stepPromise:
@@ -165,7 +169,7 @@ func Found(ctx context.Context, store *Store, self string, addrs []string, ask f
 		select {
 		case <-time.After(askPause):
 		case <-ctx.Done():
-			return nil, "", &NotFounded{Reasons: reasons, Cause: ctx.Err()}
+			return nil, "", &NotFounded{Reasons: last, Cause: ctx.Err()}
 		}
 	}
 }

@@ -411,3 +411,27 @@ func TestHostileAnswers(t *testing.T) {
 	_, err := DecodeAnswer(make([]byte, storeLimit+1))
 	require.Error(t, err)
 }
+
+func TestTheEndOfTheContextHidesNoReason(t *testing.T) {
+	t.Parallel()
+	// refusing refuses once, and ends the context during the second try.
+	refusing := func() (context.Context, func() error) {
+		ctx, cancel := context.WithCancel(t.Context())
+		tries := 0
+		return ctx, func() error {
+			if tries++; tries == 1 {
+				return errors.New("connection refused")
+			}
+			cancel()
+			return ctx.Err()
+		}
+	}
+	var s silos
+	ctx, try := refusing()
+	_, _, err := Found(ctx, s.up(t, "a:1", ""), "a:1", []string{"a:1", "b:1"}, func(context.Context, string) (Answer, error) { return Answer{}, try() })
+	require.ErrorContains(t, err, "connection refused")
+
+	ctx, try = refusing()
+	_, err = Join(ctx, s.up(t, "c:1", ""), "c:1", []string{"b:1"}, func(context.Context, string, Application) (Admission, error) { return Admission{}, try() })
+	require.ErrorContains(t, err, "connection refused")
+}

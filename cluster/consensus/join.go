@@ -132,7 +132,9 @@ func Join(ctx context.Context, store *Store, addr string, seeds []string, apply 
 			if cluster != "" || err != nil {
 				return cluster, err
 			}
-			reasons[seed] = reason
+			if reasons[seed] == "" || ctx.Err() == nil { // a try that ctx has cut short hides the real reason
+				reasons[seed] = reason
+			}
 		}
 		select {
 		case <-time.After(askPause):
