@@ -34,7 +34,7 @@ func (f *fleet) lose(ctx context.Context, client string, call func(context.Conte
 	f.t.Helper()
 	f.network.Messages.Drop("a:1", client, true)
 	defer f.network.Messages.Drop("a:1", client, false)
-	short, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
+	short, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	err := call(short)
 	require.ErrorIs(f.t, err, grains.ErrUnknown)

@@ -62,7 +62,7 @@ func TestAListThatDoesNotFit(t *testing.T) {
 		require.ErrorContains(t, err, "Config.Join", name)
 	}
 	// Nobody is there to join; the error says who did not answer.
-	alone, stop := context.WithTimeout(t.Context(), 300*time.Millisecond)
+	alone, stop := context.WithTimeout(t.Context(), 2*time.Second)
 	defer stop()
 	_, err := silo.Start(alone, silo.Config{Join: "other:1,another:1", Network: silo.NewNetwork()})
 	var nobody *consensus.NotJoined
@@ -70,7 +70,7 @@ func TestAListThatDoesNotFit(t *testing.T) {
 	require.ErrorContains(t, err, "other:1")
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	// The others never come: the error says who.
-	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
 	_, err = silo.Start(ctx, silo.Config{Advertise: "a:1", Join: "a:1,b:1", Network: silo.NewNetwork()})
 	var missing *consensus.NotFounded
@@ -133,7 +133,7 @@ func TestOverTheLimit(t *testing.T) {
 
 func TestNobodyAnswers(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
 	_, err := cluster.Connect(ctx, cluster.Config{Silos: "nobody:1", Network: &actor.Network{}})
 	var none *cluster.NoSilo

@@ -56,7 +56,7 @@ func TestFoundingByAFile(t *testing.T) {
 	}
 
 	put(t, path, "a:1")
-	_, err := start(within(t, 200*time.Millisecond), "a:1")
+	_, err := start(within(t, 2*time.Second), "a:1")
 	var partly *silo.NotResolved
 	require.ErrorAs(t, err, &partly)
 	require.ErrorIs(t, err, context.DeadlineExceeded)

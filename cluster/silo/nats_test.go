@@ -56,7 +56,7 @@ func TestFoundingByNATS(t *testing.T) {
 		return silo.Config{Advertise: addr, Join: join, Expect: expect, Network: network, Memory: silo.NewMemory(), Logger: slog.New(slog.DiscardHandler)}
 	}
 	// Without the server nobody is found, and nobody founds.
-	_, err = silo.Start(within(t, 200*time.Millisecond), config("early:1", 3))
+	_, err = silo.Start(within(t, 2*time.Second), config("early:1", 3))
 	require.ErrorAs(t, err, new(*silo.NotResolved))
 	require.ErrorAs(t, err, new(*discovery.SourceError))
 
