@@ -112,6 +112,9 @@ type (
 	Local struct {
 		Key     wire.ID
 		Novelty []byte
+		// Spare says that the neighbours usually get it another way, too. On a busy stream it waits for others, until the
+		// first Step for that neighbour that comes gatherTime after the last message.
+		Spare bool
 	}
 	// Received is a message from another node's machine, and that node's incarnation. Messages may be
 	// lost, doubled, delayed and reordered.

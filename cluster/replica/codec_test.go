@@ -126,7 +126,7 @@ func FuzzReceive(f *testing.F) {
 	f.Add((&message{to: 1, sums: &sums{id: 1, kind: "other", shift: 64, sums: []uint64{7}}}).encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p := newPair(t)
-		p.a.step(Local{key(1), p.a.set(key(1)).add(dot{1, 1}, "x")})
+		p.a.step(Local{Key: key(1), Novelty: p.a.set(key(1)).add(dot{1, 1}, "x")})
 		p.a.step(Received{2, 1, b})
 		p.a.step(Tick{})
 		p.exchangeFor(200) // a neighbour that lied about its numbers may repeat itself for ever

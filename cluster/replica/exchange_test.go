@@ -152,7 +152,7 @@ func TestTooLarge(t *testing.T) {
 		t.Parallel()
 		p := newPairOf(t, cfg)
 		p.exchange()
-		p.a.step(Local{key(1), p.a.set(key(1)).add(dot{1, 1}, large)})
+		p.a.step(Local{Key: key(1), Novelty: p.a.set(key(1)).add(dot{1, 1}, large)})
 		p.exchangeFor(500) // it asks again and again
 		require.Empty(t, p.b.set(key(1)).elems())
 		done(t, p, 1)
@@ -208,8 +208,8 @@ func TestBadDelta(t *testing.T) {
 	t.Parallel()
 	p := newPair(t)
 	p.exchange()
-	p.a.step(Local{key(1), []byte{1}})
-	p.a.step(Local{key(2), p.a.set(key(2)).add(dot{1, 1}, "x")})
+	p.a.step(Local{Key: key(1), Novelty: []byte{1}})
+	p.a.step(Local{Key: key(2), Novelty: p.a.set(key(2)).add(dot{1, 1}, "x")})
 	p.exchange()
 	require.Len(t, p.b.failed, 1)
 	require.ErrorIs(t, p.b.failed[0].Err, errSet)
@@ -237,8 +237,8 @@ func TestRefusedKind(t *testing.T) {
 		}
 		return newSet(), nil
 	}
-	p.a.step(Local{wire.NewID("strange", "1"), p.a.set(wire.NewID("strange", "1")).add(dot{1, 1}, "x")})
-	p.a.step(Local{key(2), p.a.set(key(2)).add(dot{1, 1}, "x")})
+	p.a.step(Local{Key: wire.NewID("strange", "1"), Novelty: p.a.set(wire.NewID("strange", "1")).add(dot{1, 1}, "x")})
+	p.a.step(Local{Key: key(2), Novelty: p.a.set(key(2)).add(dot{1, 1}, "x")})
 	p.exchange()
 	require.Len(t, p.b.failed, 1)
 	require.ErrorIs(t, p.b.failed[0].Err, errKindUnknown)
@@ -252,7 +252,7 @@ func TestReplaced(t *testing.T) {
 	shared := false
 	p := newPairOf(t, Config{AntiEntropy: -1, Shares: func(k wire.ID, _ machine.NodeID) bool { return shared || k != key(1) }})
 	for i := range 3 {
-		p.a.step(Local{key(i), p.a.set(key(i)).add(dot{1, 1}, "x")})
+		p.a.step(Local{Key: key(i), Novelty: p.a.set(key(i)).add(dot{1, 1}, "x")})
 	}
 	p.exchange()
 	require.True(t, p.a.m.Idle())
@@ -270,7 +270,7 @@ func TestEvictedAndRemoved(t *testing.T) {
 	t.Parallel()
 	p := newPair(t)
 	for i := range 3 {
-		p.a.step(Local{key(i), p.a.set(key(i)).add(dot{1, 1}, "x")})
+		p.a.step(Local{Key: key(i), Novelty: p.a.set(key(i)).add(dot{1, 1}, "x")})
 	}
 	p.exchange()
 	p.a.step(Evicted{key(1)})
@@ -281,7 +281,7 @@ func TestEvictedAndRemoved(t *testing.T) {
 	require.Equal(t, []string{"x"}, p.a.set(key(1)).elems(), "it is shared, so it comes back")
 	p.a.step(PeerRemoved{2})
 	require.True(t, p.a.m.Idle())
-	p.a.step(Local{key(1), p.a.set(key(1)).add(dot{1, 2}, "y")})
+	p.a.step(Local{Key: key(1), Novelty: p.a.set(key(1)).add(dot{1, 2}, "y")})
 	p.b.step(PeerDown{1})
 	p.exchange()
 	p.a.step(PeerUp{2, p.b.incarnation}) // as a new session, with the other side knowing the old one
@@ -297,7 +297,7 @@ func TestBackoff(t *testing.T) {
 	t.Parallel()
 	p := newPair(t)
 	p.exchange()
-	p.a.step(Local{key(1), p.a.set(key(1)).add(dot{1, 1}, "x")})
+	p.a.step(Local{Key: key(1), Novelty: p.a.set(key(1)).add(dot{1, 1}, "x")})
 	sends := 0
 	for range 600 {
 		p.now += 100 * time.Millisecond
@@ -338,7 +338,7 @@ func BenchmarkNovelties(b *testing.B) {
 	for i := 0; i < b.N; {
 		for range 100 { // one turn of a host: a batch of writes, then the network
 			if i < b.N {
-				p.a.step(Local{keys[i%len(keys)], deltas[i]})
+				p.a.step(Local{Key: keys[i%len(keys)], Novelty: deltas[i]})
 				i++
 			}
 		}
@@ -362,4 +362,35 @@ func BenchmarkNovelties(b *testing.B) {
 		}
 	}
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "novelties/s")
+}
+
+func TestSpareNoveltiesGatherOnABusyStream(t *testing.T) {
+	t.Parallel()
+	p := newPair(t)
+	p.exchange()
+	n := uint64(0)
+	sent := func() (deltas int) {
+		for _, e := range p.a.take() {
+			all, err := Deltas(e.(Send).Message)
+			require.NoError(t, err)
+			deltas += len(all)
+		}
+		return deltas
+	}
+	write := func(spare bool) int {
+		n++
+		p.a.step(Local{Key: key(1), Novelty: p.a.set(key(1)).add(dot{1, n}, "x"), Spare: spare})
+		return sent()
+	}
+	require.Equal(t, 1, write(true), "an idle stream sends at once")
+	require.Zero(t, write(true))
+	require.Equal(t, 2, write(false), "any other novelty takes it along")
+	require.Zero(t, write(true))
+	p.now += gatherTime
+	p.a.step(Tick{})
+	require.Equal(t, 1, sent())
+
+	p.b.step(Local{Key: key(1), Novelty: p.b.set(key(1)).add(dot{1, 2}, "x"), Spare: true})
+	p.exchange()
+	require.Equal(t, p.a.set(key(1)).State(), p.b.set(key(1)).State(), "only the copy of a spare novelty is skipped")
 }

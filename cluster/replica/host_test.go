@@ -260,7 +260,7 @@ func (h *host) write(key wire.ID, delta []byte) {
 	r := record{key, delta}
 	h.env.Append(r, func() {
 		h.c.durable = append(h.c.durable, r)
-		h.step(Local{key, delta})
+		h.step(Local{Key: key, Novelty: delta, Spare: len(h.c.durable)%2 == 0})
 	})
 }
 

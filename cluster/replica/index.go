@@ -20,6 +20,7 @@ type entry struct {
 	sharers    []*peer // by id
 	generation uint64  // of sharers; see kind.generation
 
+	spare   uint64 // the hash of its last spare novelty, which the neighbours will send, too; 0: none
 	hash    uint64 // of the object, as it was when it was asked for last
 	hashed  bool   // it has not changed since
 	counted bool   // hash is in the sums of its kind, if generation is the kind's

@@ -15,7 +15,7 @@ func TestLag(t *testing.T) {
 	p.exchange()
 	require.Zero(t, p.a.m.Lag(2, p.now))
 	require.Zero(t, p.a.m.Lag(3, p.now), "nobody has that id")
-	p.a.step(Local{key(1), p.a.set(key(1)).add(dot{1, 1}, "x")})
+	p.a.step(Local{Key: key(1), Novelty: p.a.set(key(1)).add(dot{1, 1}, "x")})
 	for range 100 {
 		p.a.take() // all is lost
 		p.now += 100 * time.Millisecond

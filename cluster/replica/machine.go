@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/zeebo/xxh3"
+
 	"github.com/martinelli-go/martinelli/cluster/keymap"
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -159,21 +161,27 @@ func (m *Machine) local(in Local) {
 		return
 	}
 	m.changed(e)
-	m.spread(e, in.Novelty, m.cfg.Self)
+	if in.Spare {
+		e.spare = xxh3.Hash(in.Novelty)
+	}
+	m.spread(e, in.Novelty, m.cfg.Self, in.Spare)
 }
 
 // spread puts a durable novelty into the streams of all that share the variable, but for the one that it
 // came from.
-func (m *Machine) spread(e *entry, novelty []byte, from machine.NodeID) {
+func (m *Machine) spread(e *entry, novelty []byte, from machine.NodeID, spare bool) {
 	for _, p := range m.sharersOf(e) {
 		if p.id != from {
-			m.push(p, e, novelty)
+			m.push(p, e, novelty, spare)
 		}
 	}
 }
 
 // join merges what a neighbour sent, and has the novelty logged.
 func (m *Machine) join(p *peer, e *entry, delta []byte) {
+	if e.spare != 0 && e.spare == xxh3.Hash(delta) {
+		return
+	}
 	novelty, err := e.object.Join(delta)
 	if err != nil {
 		m.failed(e.key, p.id, &ObjectError{Key: e.key, Peer: p.id, Op: "join", Err: err})
@@ -199,7 +207,7 @@ func (m *Machine) onLogged(ticket uint64) {
 			continue
 		}
 		m.effect(Changed{Key: l.entry.key, Novelty: l.novelty, From: l.from})
-		m.spread(l.entry, l.novelty, l.from)
+		m.spread(l.entry, l.novelty, l.from, false)
 	}
 	for _, p := range m.order {
 		m.releaseAcks(p)

@@ -45,7 +45,7 @@ func TestNewIncarnationStartsWithDigests(t *testing.T) {
 func TestStaleMessages(t *testing.T) {
 	t.Parallel()
 	p := newPair(t)
-	p.a.step(Local{key(1), newSet().add(dot{1, 1}, "x")})
+	p.a.step(Local{Key: key(1), Novelty: newSet().add(dot{1, 1}, "x")})
 	p.exchange()
 	require.True(t, p.a.m.Idle())
 	old := p.b.incarnation
@@ -53,7 +53,7 @@ func TestStaleMessages(t *testing.T) {
 	p.b.restart()
 	p.a.step(PeerUp{2, p.b.incarnation})
 	p.a.take() // the pass begins
-	p.a.step(Local{key(2), newSet().add(dot{1, 2}, "y")})
+	p.a.step(Local{Key: key(2), Novelty: newSet().add(dot{1, 2}, "y")})
 	p.a.take()
 	before := *p.a.m.peers[2]
 	p.a.step(Received{2, old, ackOfOld.encode()})             // from the dead
@@ -152,7 +152,7 @@ func TestNothingLeavesBeforeTheLog(t *testing.T) {
 		p.b.m.hooks.ackEarly = early
 		p.b.step(PeerUp{3, 1})
 		p.b.take()
-		p.a.step(Local{key(1), newSet().add(dot{1, 1}, "x")})
+		p.a.step(Local{Key: key(1), Novelty: newSet().add(dot{1, 1}, "x")})
 		for _, e := range p.a.take() {
 			p.b.step(Received{1, p.a.incarnation, e.(Send).Message})
 			p.b.step(Received{1, p.a.incarnation, e.(Send).Message}) // doubled: still not durable

@@ -12,6 +12,9 @@ import (
 // a stream has so many, novelties gather and go out together: this is what makes batches under load.
 const maxFlight = 4
 
+// gatherTime is the least time between a message of a stream and the next one that has only spare novelties.
+const gatherTime = 25 * time.Millisecond
+
 // maxBackoff is by how much waiting for a silent neighbour grows.
 const maxBackoff = 16
 
@@ -27,6 +30,8 @@ type peer struct {
 	window           fifo[frame]
 	base, sent, next uint64
 	bytes            int
+	urgent           uint64        // the frames from this one on are spare
+	gathers          time.Duration // until when those wait
 	flight           fifo[uint64]  // the end of each message that was sent and not acknowledged
 	waitingSince     time.Duration // when it last acknowledged something, or was first sent something
 	wait             time.Duration // before sending again
@@ -88,7 +93,7 @@ func (m *Machine) again(p *peer) {
 }
 
 // push puts a novelty into the stream to p. What overflows the window goes to repair.
-func (m *Machine) push(p *peer, e *entry, novelty []byte) {
+func (m *Machine) push(p *peer, e *entry, novelty []byte, spare bool) {
 	if p.dirty.has(e) {
 		return // the repair that is due will bring it
 	}
@@ -103,7 +108,11 @@ func (m *Machine) push(p *peer, e *entry, novelty []byte) {
 		}
 		return
 	}
+	urgent := p.urgent
 	m.append(p, f)
+	if spare {
+		p.urgent = urgent
+	}
 }
 
 // fits says whether that many bytes of a variable may go into a message, and has the host bring them when not.
@@ -125,6 +134,7 @@ func (m *Machine) append(p *peer, f frame) {
 	p.window.push(f)
 	p.bytes += f.size()
 	p.next++
+	p.urgent = p.next
 	m.touch(p)
 }
 
@@ -166,7 +176,11 @@ func (m *Machine) pump(p *peer) {
 		p.flight.clear()
 		p.wait = min(2*p.wait, maxBackoff*m.cfg.Retry)
 	}
-	for p.sent < p.next && p.flight.len() < maxFlight {
+	if m.now >= p.gathers || p.bytes >= m.cfg.MaxMessage {
+		p.urgent = p.next
+	}
+	for p.sent < p.urgent && p.flight.len() < maxFlight {
+		p.gathers = m.now + gatherTime
 		if p.flight.len() == 0 {
 			p.waitingSince = m.now
 		}
