@@ -36,6 +36,7 @@ type entry struct {
 	own       []byte     // nil: unchanged
 	ticket    uint64     // the machine's, for what it has joined already; 0: to be joined when durable
 	repaired  bool       // others have it: it is not sent to them, and passes find where that is wrong
+	applied   bool       // it is from the ledger, which the other replicas apply, too
 	settled   []byte     // who kept variables when all was heard; nil: unchanged
 	at        *placing   // by which a writer found this silo to be a replica; nil: nobody asked
 	displaced bool       // another silo keeps it, which may lack this: it is handed over
@@ -198,7 +199,8 @@ func firstOf(errs ...error) error {
 	return nil
 }
 
-// write makes a batch durable, with one fsync.
+// write makes a batch durable, with one fsync. A batch of the ledger's deltas alone waits for the next fsync: they are durable
+// in the ledger, which hands them over again after a crash unless Durable has returned since.
 func (h *Host) write(batch []*entry) error {
 	b := h.store.db.NewBatch()
 	own := map[*variable][]byte{}
@@ -228,9 +230,17 @@ func (h *Host) write(batch []*entry) error {
 			_ = b.Set(part(v.id, partOwn), record, nil)
 		}
 	}
+	if !slices.ContainsFunc(batch, func(e *entry) bool { return !e.applied }) && !b.Empty() {
+		h.unsynced = true
+		return h.store.commit(b, pebble.NoSync)
+	}
+	if b.Empty() && h.unsynced {
+		_ = b.LogData(nil, nil) // pebble syncs for no empty batch
+	}
 	if b.Empty() {
 		return firstOf(h.store.err(), b.Close())
 	}
+	h.unsynced = false
 	return h.store.commit(b, pebble.Sync)
 }
 
@@ -279,7 +289,7 @@ func (h *Host) publish(batch []*entry) {
 				h.machine.Count(e.variable.id)
 			}
 			if len(e.novelty) <= h.cfg.Limit-slack && !e.repaired { // what is larger, Apply brought, here as elsewhere
-				h.step(replica.Local{Key: e.variable.id, Novelty: e.novelty})
+				h.step(replica.Local{Key: e.variable.id, Novelty: e.novelty, Spare: e.applied})
 			}
 			h.changed = append(h.changed, change{e.variable.id, e.novelty})
 		}

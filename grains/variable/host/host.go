@@ -34,6 +34,8 @@ type Host struct {
 	queue  *queue
 	start  time.Time
 
+	unsynced bool // deltas of the ledger wait for an fsync; it belongs to the goroutine that commits
+
 	position position
 	states   states
 	placing  placingPointer // for reading without mu; changed under mu

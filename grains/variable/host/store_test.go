@@ -182,3 +182,17 @@ func TestPrefixes(t *testing.T) {
 	_, _, _, err := parseKey(binary.AppendUvarint([]byte{1}, 1<<60))
 	require.Error(t, err)
 }
+
+func TestDurableSyncsTheDeltasOfTheLedger(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1, 1)
+	h, id := w.start(0), wire.NewID(count.Name, "a")
+	delta, _, err := kinds()[count.Name].Variable().Lattice.Effect(7, nil, plus(3))
+	require.NoError(t, err)
+	require.NoError(t, h.Durable(t.Context()))
+	require.NoError(t, h.ApplyAt(1, []Delta{{id, delta}}))
+	w.eventually("it is shown", func() bool { return value(t, h, id) == 3 })
+	require.NoError(t, h.Durable(t.Context()))
+	w.crash(0, 0)
+	require.EqualValues(t, 3, value(t, w.start(0), id))
+}

@@ -225,7 +225,7 @@ func (h *Host) ApplyAt(pos uint64, deltas []Delta) error {
 			continue
 		}
 		if changes {
-			entries = append(entries, &entry{variable: h.table.make(d.Variable, k.Lattice), delta: d.Bytes, at: at, displaced: !holds})
+			entries = append(entries, &entry{variable: h.table.make(d.Variable, k.Lattice), delta: d.Bytes, at: at, displaced: !holds, applied: pos > 0})
 		}
 	}
 	if len(entries) == 0 {
