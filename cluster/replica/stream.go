@@ -12,7 +12,7 @@ import (
 // a stream has so many, novelties gather and go out together: this is what makes batches under load.
 const maxFlight = 4
 
-// gatherTime is the least time between a message of a stream and the next one that has only spare novelties.
+// gatherTime is how long spare novelties wait after a message of their stream, unless they fill a message.
 const gatherTime = 25 * time.Millisecond
 
 // maxBackoff is by how much waiting for a silent neighbour grows.
@@ -30,8 +30,8 @@ type peer struct {
 	window           fifo[frame]
 	base, sent, next uint64
 	bytes            int
-	urgent           uint64        // the frames from this one on are spare
-	gathers          time.Duration // until when those wait
+	urgent           uint64        // frames below this are sent at once
+	gathers          time.Duration // until when the others wait
 	flight           fifo[uint64]  // the end of each message that was sent and not acknowledged
 	waitingSince     time.Duration // when it last acknowledged something, or was first sent something
 	wait             time.Duration // before sending again

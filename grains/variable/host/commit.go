@@ -37,6 +37,7 @@ type entry struct {
 	ticket    uint64     // the machine's, for what it has joined already; 0: to be joined when durable
 	repaired  bool       // others have it: it is not sent to them, and passes find where that is wrong
 	applied   bool       // it is from the ledger, which the other replicas apply, too
+	replayed  bool       // it needs no fsync of its own: see write
 	settled   []byte     // who kept variables when all was heard; nil: unchanged
 	at        *placing   // by which a writer found this silo to be a replica; nil: nobody asked
 	displaced bool       // another silo keeps it, which may lack this: it is handed over
@@ -199,8 +200,11 @@ func firstOf(errs ...error) error {
 	return nil
 }
 
-// write makes a batch durable, with one fsync. A batch of the ledger's deltas alone waits for the next fsync: they are durable
-// in the ledger, which hands them over again after a crash unless Durable has returned since.
+// write makes a batch durable, with one fsync.
+//
+// Deltas of the ledger wait for the next fsync if their variable is on all silos. They count as durable: the ledger hands
+// them over again after a crash, unless Durable has returned since. With fewer replicas, all of them could be removed
+// while they are down, and the ledger would forget the deltas.
 func (h *Host) write(batch []*entry) error {
 	b := h.store.db.NewBatch()
 	own := map[*variable][]byte{}
@@ -230,12 +234,13 @@ func (h *Host) write(batch []*entry) error {
 			_ = b.Set(part(v.id, partOwn), record, nil)
 		}
 	}
-	if !slices.ContainsFunc(batch, func(e *entry) bool { return !e.applied }) && !b.Empty() {
+	mustSync := slices.ContainsFunc(batch, func(e *entry) bool { return !e.replayed })
+	if !mustSync && !b.Empty() {
 		h.unsynced = true
 		return h.store.commit(b, pebble.NoSync)
 	}
 	if b.Empty() && h.unsynced {
-		_ = b.LogData(nil, nil) // pebble syncs for no empty batch
+		_ = b.LogData(nil, nil) // pebble does not sync an empty batch
 	}
 	if b.Empty() {
 		return firstOf(h.store.err(), b.Close())
@@ -301,7 +306,7 @@ func (h *Host) publish(batch []*entry) {
 }
 
 // compact rewrites the variables of a batch whose log has become longer than their base. What it writes
-// is not waited for: it becomes durable with the next batch or not at all, and says the same either way.
+// is not waited for: it becomes durable with the next fsync or not at all, and says the same either way.
 func (h *Host) compact(batch []*entry) error {
 	b, o := h.store.db.NewBatch(), pebble.NoSync
 	for _, e := range batch {

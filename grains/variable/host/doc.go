@@ -15,7 +15,7 @@
 // again, and the second element that gets it vanishes everywhere.
 //
 // What arrives from others is joined at once and queued likewise; it is acknowledged and shown to
-// watchers when it is durable. What atomic blocks did is durable in the ledger already, and is shown before
+// watchers when it is durable. What atomic blocks did is durable in the ledger already, and may be shown before
 // the next fsync here.
 //
 // # Placement

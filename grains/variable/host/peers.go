@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -185,6 +186,13 @@ func (h *Host) byKind(node machine.NodeID) bool {
 func (p *placing) everyone(silo view.SiloID, k *wire.VariableKind, kind string) bool {
 	m, _ := memberOf(p.view, silo)
 	return m.Keeps() && len(p.view.Replicas(wire.NewID(kind, ""), k.Replicas)) == len(p.view.Keepers())
+}
+
+// onAll says whether every silo is a replica of the variables of a kind. Any majority of the ledger then includes one.
+func (p *placing) onAll(k *wire.VariableKind) bool {
+	replicas := cmp.Or(k.Replicas, view.DefaultReplicas)
+	own, known := memberOf(p.view, p.self)
+	return known && own.State == view.Active && (replicas < 0 || replicas >= len(p.view.Members))
 }
 
 // replicaBy says who holds what, for an operation on a variable. A new view can be read, here and elsewhere, before this

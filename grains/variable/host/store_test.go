@@ -183,16 +183,32 @@ func TestPrefixes(t *testing.T) {
 	require.Error(t, err)
 }
 
-func TestDurableSyncsTheDeltasOfTheLedger(t *testing.T) {
+func TestWhenDeltasOfTheLedgerAreSynced(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 1, 1)
-	h, id := w.start(0), wire.NewID(count.Name, "a")
-	delta, _, err := kinds()[count.Name].Variable().Lattice.Effect(7, nil, plus(3))
-	require.NoError(t, err)
-	require.NoError(t, h.Durable(t.Context()))
-	require.NoError(t, h.ApplyAt(1, []Delta{{id, delta}}))
-	w.eventually("it is shown", func() bool { return value(t, h, id) == 3 })
-	require.NoError(t, h.Durable(t.Context()))
-	w.crash(0, 0)
-	require.EqualValues(t, 3, value(t, w.start(0), id))
+	for name, c := range map[string]struct {
+		silos   int // the variable has two replicas
+		confirm bool
+	}{
+		"on all silos, before the silo confirms them": {2, true},
+		"on some silos, before they are shown":        {3, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := newWorld(t, c.silos, 1)
+			hosts, id := w.startAll(), wire.NewID("test.Bags", "a")
+			w.synced()
+			w.silent(true)
+			i := w.index(w.views.Current().Replicas(id, 2)[0].ID)
+			delta, _, err := kinds()[id.Kind()].Variable().Lattice.Effect(7, nil, add("x"))
+			require.NoError(t, err)
+			require.NoError(t, hosts[i].ApplyAt(1, []Delta{{id, delta}}))
+			w.eventually("it is shown", func() bool { return hosts[i].table.hash(id) != 0 })
+			if c.confirm {
+				require.NoError(t, hosts[i].Durable(t.Context()))
+			}
+			want := hosts[i].table.hash(id)
+			w.crash(i, 0)
+			require.Equal(t, want, w.start(i).table.hash(id))
+		})
+	}
 }

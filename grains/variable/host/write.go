@@ -225,7 +225,8 @@ func (h *Host) ApplyAt(pos uint64, deltas []Delta) error {
 			continue
 		}
 		if changes {
-			entries = append(entries, &entry{variable: h.table.make(d.Variable, k.Lattice), delta: d.Bytes, at: at, displaced: !holds, applied: pos > 0})
+			entries = append(entries, &entry{variable: h.table.make(d.Variable, k.Lattice), delta: d.Bytes, at: at, displaced: !holds,
+				applied: pos > 0, replayed: pos > 0 && at.onAll(k)})
 		}
 	}
 	if len(entries) == 0 {
