@@ -112,8 +112,8 @@ type (
 	Local struct {
 		Key     wire.ID
 		Novelty []byte
-		// Spare says that the neighbours usually get it another way, too. On a busy stream it waits for others, until the
-		// first Step for that neighbour that comes gatherTime after the last message.
+		// Spare says that the neighbours usually get it another way, too. A busy stream gathers such novelties
+		// into one message. That delays each by at most 25 ms and one Tick.
 		Spare bool
 	}
 	// Received is a message from another node's machine, and that node's incarnation. Messages may be

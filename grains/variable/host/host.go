@@ -242,6 +242,7 @@ func (h *Host) wait(ctx context.Context, e *entry) error {
 
 // Synced says whether this silo counts wherever it is a replica, and whether all variables that it shares with
 // silos that are up were found equal, and all that happened since was acknowledged by them and is durable here.
+// Deltas of the ledger may still wait for an fsync: Durable waits for those.
 func (h *Host) Synced() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
