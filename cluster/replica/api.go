@@ -37,6 +37,9 @@ type Config struct {
 	// host has loaded. It is called once for each key, until Evicted. An error refuses the variable,
 	// because its kind is not known here, say; it is reported as Failed.
 	Open func(key wire.ID) (Object, error)
+	// Empty returns an empty object of the variable's type that belongs to no variable. With it, repairs leave out what is
+	// on its way already. Default: they leave out nothing.
+	Empty func(key wire.ID) Object
 	// Shares says whether this node and peer both hold the variable. The answers are cached until the
 	// next Replaced, or change of neighbours. Novelties and repairs of what is not shared are neither sent nor taken. Default:
 	// every variable is shared with every neighbour.

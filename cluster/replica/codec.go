@@ -99,6 +99,7 @@ type keyHash struct {
 // digests asks what is new beyond each digest.
 type digests struct {
 	id    uint64
+	at    standing
 	items []keyDigest
 }
 
@@ -110,6 +111,8 @@ type keyDigest struct {
 // answers answers digests, in part where not everything fits.
 type answers struct {
 	id    uint64
+	at    standing
+	owes  bool // the answers leave out what is under way
 	items []answer
 }
 
@@ -195,6 +198,12 @@ func nested(b []byte, f protowire.Number, body []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(b, f, protowire.BytesType), body)
 }
 
+// append appends the fields 3 to 6 of digests and of answers.
+func (s standing) append(b []byte) []byte {
+	b = varint(varint(b, 3, s.takes.stream), 4, s.takes.number)
+	return varint(varint(b, 5, s.gives.stream), 6, s.gives.number)
+}
+
 // encode returns the message's bytes.
 func (m *message) encode() []byte {
 	var k kinds
@@ -255,14 +264,15 @@ func (m *message) encode() []byte {
 		}
 	case m.digests != nil:
 		field = fieldDigests
-		body = varint(body, 1, m.digests.id)
+		body = m.digests.at.append(varint(body, 1, m.digests.id))
 		for _, d := range m.digests.items {
 			item = bytesField(id(item[:0], d.key), 3, d.digest)
 			body = nested(body, 2, item)
 		}
 	case m.answers != nil:
 		field = fieldAnswers
-		body = varint(body, 1, m.answers.id)
+		body = m.answers.at.append(varint(body, 1, m.answers.id))
+		body = varint(body, 7, protowire.EncodeBool(m.answers.owes))
 		for _, a := range m.answers.items {
 			item = bytesField(bytesField(id(item[:0], a.key), 3, a.digest), 4, a.delta)
 			if a.refused {

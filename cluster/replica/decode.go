@@ -314,6 +314,19 @@ func (d *decoder) unequal(b []byte) (*unequal, error) {
 	return m, err
 }
 
+func (s *standing) decode(f field) {
+	switch f.id {
+	case 3:
+		s.takes.stream = f.number
+	case 4:
+		s.takes.number = f.number
+	case 5:
+		s.gives.stream = f.number
+	case 6:
+		s.gives.number = f.number
+	}
+}
+
 func (d *decoder) digests(b []byte) (*digests, error) {
 	m := &digests{}
 	err := fields(b, func(f field) error {
@@ -330,6 +343,8 @@ func (d *decoder) digests(b []byte) (*digests, error) {
 			})
 			m.items = append(m.items, kd)
 			return err
+		default:
+			m.at.decode(f)
 		}
 		return nil
 	})
@@ -361,6 +376,10 @@ func (d *decoder) answers(b []byte) (*answers, error) {
 			})
 			m.items = append(m.items, a)
 			return err
+		case 7:
+			m.owes = f.number != 0
+		default:
+			m.at.decode(f)
 		}
 		return nil
 	})

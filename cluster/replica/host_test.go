@@ -143,6 +143,7 @@ func (c *cluster) boot(env *sim.Env[packet]) sim.Handler[packet] {
 	cfg := c.cfg
 	cfg.Self, cfg.Incarnation = env.ID(), env.Incarnation()
 	cfg.Open = func(key wire.ID) (Object, error) { return h.open(key), nil }
+	cfg.Empty = func(wire.ID) Object { return newSet() }
 	if cfg.AntiEntropy == 0 {
 		cfg.AntiEntropy = -1 // what a test shows must not be the safety net's doing
 	}

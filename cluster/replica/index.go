@@ -113,7 +113,7 @@ func split[E any](all []E, first func(E) bool) (yes, no []E) {
 func (x *index) remove(e *entry) {
 	b := x.bucket(e.position)
 	if i := slices.Index(b.entries, e); i >= 0 {
-		b.entries = append(b.entries[:i:i], b.entries[i+1:]...)
+		b.entries = slices.Concat(b.entries[:i], b.entries[i+1:])
 		x.len--
 	}
 }

@@ -44,6 +44,7 @@ type logging struct {
 	entry   *entry
 	novelty []byte
 	from    machine.NodeID
+	also    []machine.NodeID // have sent the same meanwhile
 }
 
 // hooks switch safety off, so that tests can show that it is what keeps them green.
@@ -164,37 +165,37 @@ func (m *Machine) local(in Local) {
 	if in.Spare {
 		e.spare = xxh3.Hash(in.Novelty)
 	}
-	m.spread(e, in.Novelty, m.cfg.Self, in.Spare)
+	m.spread(logging{entry: e, novelty: in.Novelty, from: m.cfg.Self}, in.Spare)
 }
 
-// spread puts a durable novelty into the streams of all that share the variable, but for the one that it
-// came from.
-func (m *Machine) spread(e *entry, novelty []byte, from machine.NodeID, spare bool) {
-	for _, p := range m.sharersOf(e) {
-		if p.id != from {
-			m.push(p, e, novelty, spare)
+// spread puts a durable novelty into the streams of all that share the variable, except those that it came from.
+func (m *Machine) spread(l logging, spare bool) {
+	for _, p := range m.sharersOf(l.entry) {
+		if p.id != l.from && !slices.Contains(l.also, p.id) {
+			m.push(p, l.entry, l.novelty, spare)
 		}
 	}
 }
 
-// join merges what a neighbour sent, and has the novelty logged.
-func (m *Machine) join(p *peer, e *entry, delta []byte) {
-	if e.spare != 0 && e.spare == xxh3.Hash(delta) {
-		return
+// join merges what a neighbour sent, has the novelty logged, and returns it.
+func (m *Machine) join(p *peer, e *entry, delta []byte) []byte {
+	if e.spare != 0 && e.spare == xxh3.Hash(delta) || m.sentTwice(p, e, delta) {
+		return nil
 	}
 	novelty, err := e.object.Join(delta)
 	if err != nil {
 		m.failed(e.key, p.id, &ObjectError{Key: e.key, Peer: p.id, Op: "join", Err: err})
-		return
+		return nil
 	}
 	if len(novelty) == 0 {
-		return
+		return nil
 	}
 	m.changed(e)
 	m.ticket++
 	e.logging++
-	m.logging.push(logging{m.ticket, e, novelty, p.id})
+	m.logging.push(logging{ticket: m.ticket, entry: e, novelty: novelty, from: p.id})
 	m.effect(Log{Key: e.key, Novelty: novelty, Ticket: m.ticket})
+	return novelty
 }
 
 // onLogged lets go what has waited for the log.
@@ -207,7 +208,7 @@ func (m *Machine) onLogged(ticket uint64) {
 			continue
 		}
 		m.effect(Changed{Key: l.entry.key, Novelty: l.novelty, From: l.from})
-		m.spread(l.entry, l.novelty, l.from, false)
+		m.spread(l, false)
 	}
 	for _, p := range m.order {
 		m.releaseAcks(p)
@@ -309,7 +310,7 @@ func (m *Machine) replaced(in Replaced) {
 func (m *Machine) Synced(id machine.NodeID) bool {
 	p := m.peers[id]
 	return p != nil && p.pass.complete && p.dirty.len() == 0 && len(p.asked) == 0 && len(p.stuck)+len(p.bringing) == 0 &&
-		m.logged >= p.caughtUp
+		m.logged >= p.caughtUp && p.holds(p.owed)
 }
 
 // Idle says whether nothing is under way: every neighbour is synced, and has acknowledged all that it was

@@ -108,7 +108,7 @@ func (m *Machine) pumpRepair(p *peer) {
 // ask sends a question: about what it was about, or else about the first of what is dirty. Afterwards it
 // is about what could be asked.
 func (m *Machine) ask(p *peer, q *question) {
-	d := &digests{id: q.id}
+	d := &digests{id: q.id, at: p.standing()}
 	size := 0
 	impossible := func(e *entry) bool {
 		if e.gone || !m.shares(e, p) {
@@ -141,19 +141,19 @@ func (m *Machine) ask(p *peer, q *question) {
 // onDigests answers a question, as far as a message takes it.
 func (m *Machine) onDigests(p *peer, d *digests) {
 	m.serving(p)
-	a := &answers{id: d.id}
+	a, u := &answers{id: d.id, at: p.standing()}, m.underWay(p, d.at)
 	size := 0
 	for _, item := range d.items {
-		one, bytes := m.answer(p, item)
+		one, bytes := m.answer(p, item, u)
 		if size += bytes; size > m.cfg.MaxMessage && len(a.items) > 0 {
 			break
 		}
-		a.items = append(a.items, one)
+		a.items, a.owes = append(a.items, one), a.owes || len(u[item.key]) > 0
 	}
 	m.send(p, message{answers: a})
 }
 
-func (m *Machine) answer(p *peer, item keyDigest) (answer, int) {
+func (m *Machine) answer(p *peer, item keyDigest, u underWay) (answer, int) {
 	one := answer{key: item.key}
 	size := len(item.key.Key()) + 16
 	e := m.known(item.key, p.id)
@@ -168,7 +168,7 @@ func (m *Machine) answer(p *peer, item keyDigest) (answer, int) {
 	var delta []byte
 	var err error
 	if one.coming = p.bringing[e.key]; !one.coming {
-		delta, err = e.object.Since(item.digest)
+		delta, err = m.lacking(e, item.digest, u)
 	}
 	if err != nil {
 		m.failed(e.key, p.id, &ObjectError{Key: e.key, Peer: p.id, Op: "since", Err: err})
@@ -199,12 +199,15 @@ func (m *Machine) onAnswers(p *peer, a *answers) {
 	for _, e := range q.about {
 		open[e.key] = e
 	}
-	before := len(open)
+	before, u := len(open), m.underWay(p, a.at)
+	if a.owes && !p.pass.complete && (a.at.gives.stream != p.owed.stream || a.at.gives.number > p.owed.number) {
+		p.owed = a.at.gives
+	}
 	for _, item := range a.items {
 		if e := open[item.key]; e != nil {
 			delete(open, item.key)
 			if !e.gone {
-				m.onAnswer(p, e, item)
+				m.onAnswer(p, e, item, u)
 			}
 		}
 	}
@@ -219,7 +222,7 @@ func (m *Machine) onAnswers(p *peer, a *answers) {
 	}
 }
 
-func (m *Machine) onAnswer(p *peer, e *entry, item answer) {
+func (m *Machine) onAnswer(p *peer, e *entry, item answer, u underWay) {
 	delete(p.stuck, e.key)
 	if item.tooLarge > 0 {
 		m.failed(e.key, p.id, &TooLargeError{Key: e.key, Peer: m.cfg.Self, Size: int(min(item.tooLarge, 1<<40)), Limit: m.cfg.MaxDelta})
@@ -235,7 +238,7 @@ func (m *Machine) onAnswer(p *peer, e *entry, item answer) {
 	if len(item.delta) > 0 {
 		m.join(p, e, item.delta)
 	}
-	lacking, err := e.object.Since(item.digest)
+	lacking, err := m.lacking(e, item.digest, u)
 	if err != nil {
 		m.failed(e.key, p.id, &ObjectError{Key: e.key, Peer: p.id, Op: "since", Err: err})
 		p.stuck[e.key] = true

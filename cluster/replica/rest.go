@@ -7,10 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A variable of which everything was removed is still there: its state says which dots are dead, and a neighbour that
-// has missed the removal would bring them back to life. It need not take much memory, though. The host puts its object
-// away (Machine.Rest), and the machine keeps the variable's name and the hash of its state. So comparisons count it as
-// before, and neighbours cannot tell. When its object is needed the machine asks Open for it.
+// A variable that nobody uses need not take much memory. The host puts its object away (Machine.Rest), and the machine
+// keeps the variable's name and the hash of its state. So comparisons count it as before, and neighbours cannot tell. When
+// its object is needed the machine asks Open for it.
 
 // resting is a variable that rests.
 type resting struct {
@@ -25,10 +24,14 @@ type resting struct {
 func (m *Machine) Rest(key wire.ID) bool {
 	e := m.byKey.Get(key)
 	if e == nil {
-		return m.rests(key)
+		return true
 	}
-	if !m.quiet(e) && !m.hooks.restEarly || m.hash(e) == 0 {
+	if !m.quiet(e) && !m.hooks.restEarly {
 		return false
+	}
+	if m.hash(e) == 0 { // it counts as absent
+		m.evict(e)
+		return true
 	}
 	r := resting{e.position, e.hash, key.Key()}
 	k, sharers := e.of, m.sharersOf(e)

@@ -15,6 +15,9 @@ const maxFlight = 4
 // gatherTime is how long spare novelties wait after a message of their stream, unless they fill a message.
 const gatherTime = 25 * time.Millisecond
 
+// reorderPart is the part of Config.Retry after which a message that was overtaken counts as lost.
+const reorderPart = 20
+
 // maxBackoff is by how much waiting for a silent neighbour grows.
 const maxBackoff = 16
 
@@ -35,12 +38,17 @@ type peer struct {
 	flight           fifo[uint64]  // the end of each message that was sent and not acknowledged
 	waitingSince     time.Duration // when it last acknowledged something, or was first sent something
 	wait             time.Duration // before sending again
+	given            lately        // what it has acknowledged
 	hurried          uint64        // the last number that was sent again because it was missing
 	lags             time.Duration // since when the first of window waits, or that it acknowledged something after that
 
 	// The stream from it: everything below expected has been joined.
 	inStream, expected uint64
-	gaps               []early // what came too early
+	gaps               []early       // what came too early
+	gapSince           time.Duration // when expected was first overtaken
+	gapTold            bool
+	taken              lately
+	owed               point // its repairs may have left out the frames before this
 	gapBytes           int
 	acks               fifo[ackWait]
 	durable            uint64 // what an acknowledgement may say
@@ -160,9 +168,12 @@ func (m *Machine) pump(p *peer) {
 	if !p.up {
 		return
 	}
-	if p.ackDue {
+	p.given.expire(m.now - m.cfg.Retry)
+	p.taken.expire(m.now - m.cfg.Retry)
+	lost := len(p.gaps) > 0 && m.now-p.gapSince >= m.cfg.Retry/reorderPart
+	if p.ackDue || lost && !p.gapTold {
 		a := &ack{stream: p.inStream, next: p.durable}
-		if len(p.gaps) > 0 {
+		if p.gapTold = lost; lost {
 			a.missing, a.until = p.expected, p.gaps[0].first
 			for _, g := range p.gaps {
 				a.until = min(a.until, g.first)
@@ -172,8 +183,13 @@ func (m *Machine) pump(p *peer) {
 		p.ackDue = false
 	}
 	if p.flight.len() > 0 && m.now-p.waitingSince >= p.wait {
-		p.sent, p.waitingSince = p.base, m.now
-		p.flight.clear()
+		if p.hurried, p.waitingSince = 0, m.now; p.wait == m.cfg.Retry {
+			// Perhaps only the acknowledgement was lost. A message without frames has the neighbour say what it lacks.
+			m.sendFrames(p, p.sent, p.sent)
+		} else {
+			p.sent = p.base
+			p.flight.clear()
+		}
 		p.wait = min(2*p.wait, maxBackoff*m.cfg.Retry)
 	}
 	if m.now >= p.gathers || p.bytes >= m.cfg.MaxMessage {
@@ -224,6 +240,7 @@ func (m *Machine) onAck(p *peer, a *ack) {
 	if a.next > p.base {
 		for p.base < a.next {
 			f := p.window.pop()
+			p.given.add(arrived{f, point{p.stream, p.base}, m.now})
 			p.bytes -= f.size()
 			p.base++
 		}
@@ -254,14 +271,19 @@ func (m *Machine) onBatch(p *peer, b *batch, size int) {
 		p.expected = b.base
 	}
 	if b.first > p.expected {
-		known := slices.ContainsFunc(p.gaps, func(g early) bool { return g.first == b.first })
+		if len(p.gaps) == 0 {
+			p.gapSince, p.gapTold = m.now, false
+		}
+		known := slices.ContainsFunc(p.gaps, func(g early) bool { return g.first == b.first && len(g.frames) >= len(b.frames) })
 		if !known && p.gapBytes+size <= m.cfg.Window {
 			p.gaps = append(p.gaps, early{b, size})
 			p.gapBytes += size
 		}
 		return
 	}
-	m.take(p, b)
+	if m.take(p, b) {
+		p.gapSince, p.gapTold = m.now, false
+	}
 	for progress := true; progress; {
 		progress = false
 		rest := p.gaps[:0]
@@ -297,7 +319,8 @@ func (m *Machine) take(p *peer, b *batch) bool {
 		}
 		before := m.ticket
 		if e := m.entry(f.key, p.id); e != nil && m.shares(e, p) {
-			m.join(p, e, f.delta)
+			novelty := m.join(p, e, f.delta)
+			p.taken.add(arrived{frame{e.key, novelty}, point{p.inStream, p.expected}, m.now})
 		}
 		if m.hooks.noopsStall && m.ticket == before {
 			return true

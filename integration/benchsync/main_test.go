@@ -38,7 +38,9 @@ func TestExactCounts(t *testing.T) {
 				}
 			}
 			require.Equal(t, want[e.name], got)
-			require.InEpsilonSlice(t, e.baseline[:], got[:len(algorithms)], mostDeviation/100.0)
+			for _, bar := range r.Bars {
+				require.True(t, bar.OK, "%+v", bar)
+			}
 		})
 	}
 }
@@ -52,7 +54,7 @@ func TestAnUpdateCrossesEachLinkOfALineOnce(t *testing.T) {
 	require.Equal(t, nodes*updates*links, theirs.entries)
 	ours, err := sets.ours(line)
 	require.NoError(t, err)
-	require.GreaterOrEqual(t, ours.entries, theirs.entries, "fewer are not possible")
+	require.Equal(t, theirs.entries, ours.entries)
 }
 
 func TestNodesThatDivergeHaveNoCount(t *testing.T) {

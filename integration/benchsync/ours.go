@@ -27,7 +27,12 @@ func (w workload[L]) ours(net network) (traffic, error) {
 	var failed error
 	sent, err := simulate(w, net, func(p place[L, []byte]) node[L, []byte] {
 		r := &replicator[L]{place: p, fail: func(err error) { failed = cmp.Or(failed, err) }}
-		r.machine = replica.New(replica.Config{Self: p.ID(), Incarnation: 1, Open: func(wire.ID) (replica.Object, error) { return r, nil }})
+		r.machine = replica.New(replica.Config{
+			Self: p.ID(), Incarnation: 1, Open: func(wire.ID) (replica.Object, error) { return r, nil },
+			Empty: func(wire.ID) replica.Object {
+				return &replicator[L]{place: place[L, []byte]{codec: p.codec, state: crdt.EmptyState(p.codec)}}
+			},
+		})
 		p.After(0, func() { // when all nodes exist
 			for _, n := range p.neighbours {
 				r.step(replica.PeerUp{ID: n, Incarnation: 1})

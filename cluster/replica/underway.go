@@ -1,0 +1,123 @@
+package replica
+
+import (
+	"bytes"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A digest is old when it arrives: novelties have travelled in both directions since it was made. So each digest says where
+// its maker stood in both streams, and a repair leaves out the frames after that.
+
+const (
+	// maxLately is how many frames are remembered of each direction, for Config.Retry at the longest.
+	maxLately = 32
+	// maxLatelyBytes is the size of the largest such frame.
+	maxLatelyBytes = 4 << 10
+	// maxUnderWay is how many frames of a window, and how many novelties that wait for the log, a repair looks at.
+	maxUnderWay = 256
+)
+
+// point is a frame's number in a stream. Zero is none.
+type point struct{ stream, number uint64 }
+
+// standing is where a node is in its two streams with a neighbour. Older builds do not say it.
+type standing struct {
+	takes point // the next frame that it takes
+	gives point // the next frame that it queues
+}
+
+func (p *peer) standing() standing {
+	return standing{point{p.inStream, p.expected}, point{p.stream, p.next}}
+}
+
+// holds says whether the neighbour's frames before a point are durable here, or were given up with their stream.
+func (p *peer) holds(before point) bool {
+	return before.number <= 1 || p.inStream > before.stream || p.inStream == before.stream && p.durable >= before.number
+}
+
+// lately is the last frames of a stream that have arrived.
+type lately struct{ fifo[arrived] }
+
+type arrived struct {
+	frame
+	at   point
+	when time.Duration
+}
+
+func (l *lately) add(a arrived) {
+	if len(a.delta) == 0 || len(a.delta) > maxLatelyBytes {
+		return
+	}
+	if l.push(a); l.len() > maxLately {
+		l.pop()
+	}
+}
+
+func (l *lately) expire(before time.Duration) {
+	for l.len() > 0 && l.first().when < before {
+		l.pop()
+	}
+}
+
+// underWay is deltas that a neighbour has or will get, by variable.
+type underWay map[wire.ID][][]byte
+
+func (u underWay) add(f frame) { u[f.key] = append(u[f.key], f.delta) }
+
+// from adds the frames from a point on. The stream 0 stands for the neighbour's first, of which it has taken nothing.
+func (u underWay) from(l *lately, first point) {
+	for i := range l.len() {
+		if a := l.at(i); first.stream < a.at.stream || first.stream == a.at.stream && first.number <= a.at.number {
+			u.add(a.frame)
+		}
+	}
+}
+
+// underWay returns what digests lack that a neighbour made at that standing, and that it needs no repair for.
+func (m *Machine) underWay(p *peer, then standing) underWay {
+	if m.cfg.Empty == nil || then.gives.stream == 0 {
+		return nil
+	}
+	u := underWay{}
+	u.from(&p.given, then.takes)
+	u.from(&p.taken, then.gives)
+	for i := range min(p.window.len(), maxUnderWay) {
+		// It may have dropped an earlier frame, because it did not share the variable then.
+		if then.takes.stream < p.stream || then.takes.number <= p.base+uint64(i) {
+			u.add(*p.window.at(i))
+		}
+	}
+	for i := range min(m.logging.len(), maxUnderWay) {
+		l := m.logging.at(i)
+		u.add(frame{l.entry.key, l.novelty})
+	}
+	return u
+}
+
+// lacking returns what the maker of a digest lacks of a variable, without what is under way.
+func (m *Machine) lacking(e *entry, digest []byte, u underWay) ([]byte, error) {
+	delta, err := e.object.Since(digest)
+	if err != nil || len(delta) == 0 || len(delta) > m.cfg.MaxMessage || len(u[e.key]) == 0 {
+		return delta, err
+	}
+	known := m.cfg.Empty(e.key)
+	for _, d := range u[e.key] {
+		if _, err := known.Join(d); err != nil {
+			return nil, err
+		}
+	}
+	return known.Join(delta)
+}
+
+// sentTwice says whether a delta equals a novelty that waits for the log. Its second sender is then not sent it either.
+func (m *Machine) sentTwice(p *peer, e *entry, delta []byte) bool {
+	for i, n := 0, m.logging.len(); e.logging > 0 && i < min(n, maxLately); i++ {
+		if l := m.logging.at(n - 1 - i); l.entry == e && bytes.Equal(l.novelty, delta) {
+			l.also = append(l.also, p.id)
+			return true
+		}
+	}
+	return false
+}
