@@ -10,6 +10,7 @@ package keymap
 import (
 	"hash/maphash"
 	"iter"
+	"maps"
 )
 
 // Keyed is a value whose key never changes.
@@ -19,6 +20,7 @@ type Keyed[K comparable] interface{ Key() K }
 type Map[K comparable, V Keyed[K]] struct {
 	byHash   map[uint64]V
 	collided map[K]V // values whose hash another key had when they were put
+	most     int     // values that byHash has held at once
 	ignored  uint64  // bits of the hash; tests set them to cause collisions
 }
 
@@ -47,6 +49,7 @@ func (m *Map[K, V]) Put(v V) {
 		return
 	}
 	m.byHash[hash] = v
+	m.most = max(m.most, len(m.byHash))
 	delete(m.collided, key)
 }
 
@@ -57,6 +60,11 @@ func (m *Map[K, V]) Delete(key K) {
 		delete(m.byHash, hash)
 	}
 	delete(m.collided, key)
+	if n := len(m.byHash); m.most > 1024 && n < m.most/8 { // a Go map never shrinks
+		smaller := make(map[uint64]V, n)
+		maps.Copy(smaller, m.byHash)
+		m.byHash, m.most = smaller, n
+	}
 }
 
 // Len returns the number of values.
