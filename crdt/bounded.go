@@ -101,6 +101,14 @@ func (c *BoundedCounter) Value() uint64 {
 	return c.up.minus(c.spent)
 }
 
+// Spent returns the sum of all decrements, or the largest uint64 if that is more. It only grows. O(1).
+func (c *BoundedCounter) Spent() uint64 {
+	if c == nil {
+		return 0
+	}
+	return c.spent.minus(wide{})
+}
+
 // Rights returns how much a replica may decrement or transfer: what it incremented and received, minus what it
 // decremented and gave. Only the replica itself knows the exact number; others return what they last heard. Replica
 // id 0, nobody, has no rights. O(numbers).

@@ -15,6 +15,7 @@ type Elements[L crdt.Lattice[L], E comparable] struct {
 	elem   crdt.Codec[E]
 	join   func(state, delta L, tell func(e E, weight int64))
 	each   func(state L, tell func(e E, weight int64))
+	hash   func(state L) uint64 // nil where it would cost O(n)
 }
 
 // Codec returns the codec of the elements. Bind the source with it.
@@ -24,7 +25,7 @@ func (e Elements[L, E]) Codec() crdt.Codec[E] { return e.elem }
 func SetElements[E comparable](elem crdt.Codec[E]) Elements[*crdt.Set[E], E] {
 	type tell = func(E, int64)
 	return Elements[*crdt.Set[E], E]{
-		states: crdt.SetCodec(elem), elem: elem,
+		states: crdt.SetCodec(elem), elem: elem, hash: (*crdt.Set[E]).Hash,
 		join: func(s, delta *crdt.Set[E], tell tell) {
 			s.JoinTrace(delta, func(e E, _ crdt.Dot) { tell(e, +1) }, func(e E, _ crdt.Dot) { tell(e, -1) })
 		},
@@ -40,7 +41,7 @@ func SetElements[E comparable](elem crdt.Codec[E]) Elements[*crdt.Set[E], E] {
 func RWSetElements[E comparable](elem crdt.Codec[E]) Elements[*crdt.RWSet[E], E] {
 	type tell = func(E, int64)
 	return Elements[*crdt.RWSet[E], E]{
-		states: crdt.RWSetCodec(elem), elem: elem,
+		states: crdt.RWSetCodec(elem), elem: elem, hash: (*crdt.RWSet[E]).Hash,
 		join: func(s, delta *crdt.RWSet[E], tell tell) {
 			s.JoinTrace(delta, func(e E) { tell(e, +1) }, func(e E) { tell(e, -1) })
 		},
@@ -95,7 +96,7 @@ func ValueElements[L crdt.Lattice[L], V comparable](states crdt.Codec[L], value 
 	}
 	born, died := each(+1), each(-1)
 	return Elements[L, V]{
-		states: states, elem: value, each: born,
+		states: states, elem: value, each: born, hash: L.Hash,
 		join: func(l, delta L, tell tell) {
 			died(l, tell)
 			l.Join(delta)
@@ -122,8 +123,10 @@ func RegisterMapElements[K, V comparable](keys crdt.Codec[K], values crdt.Codec[
 
 // ORMapKeys describes the keys of an add-wins map.
 func ORMapKeys[K comparable, S crdt.DotStore[S]](keys crdt.Codec[K], states crdt.Codec[S]) Elements[*crdt.ORMap[K, S], K] {
-	return mapElements(crdt.ORMapCodec(keys, states), keys, (*crdt.ORMap[K, S]).All, (*crdt.ORMap[K, S]).Get, (*crdt.ORMap[K, S]).JoinTrace,
+	e := mapElements(crdt.ORMapCodec(keys, states), keys, (*crdt.ORMap[K, S]).All, (*crdt.ORMap[K, S]).Get, (*crdt.ORMap[K, S]).JoinTrace,
 		func(k K, _ S, tell func(K)) { tell(k) })
+	e.hash = (*crdt.ORMap[K, S]).Hash
+	return e
 }
 
 // ORMapElements describes the entries of an add-wins map: one for each V that list yields for the value of a key, as

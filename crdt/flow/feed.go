@@ -4,6 +4,7 @@ import (
 	"iter"
 
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/zeebo/xxh3"
 )
 
 // Feed turns the deltas of one variable, or of one family, into weighted elements: +1 when a dot that supports an
@@ -18,6 +19,14 @@ type Feed interface {
 	Join(key string, delta []byte) (batch []byte, err error)
 	// Snapshot returns the whole collection as batches of at most about limit bytes.
 	Snapshot(limit int) iter.Seq[[]byte]
+}
+
+// HashedFeed is what the feeds of this package are, for hosts.
+type HashedFeed interface {
+	Feed
+	// Hash is equal for feeds with equal states, and different for feeds with different collections. It is a sum over the keys.
+	// Its first call must come before the first Join.
+	Hash() uint64
 }
 
 // NewFeed returns the feed of one variable, which is empty at first. It ignores keys. It holds a replica of the
@@ -41,16 +50,20 @@ type feed[L crdt.Lattice[L], E, Out comparable] struct {
 	out   crdt.Codec[Out]
 	under func(key string) (func(E) Out, error)
 	held  map[string]*fed[L, E, Out]
+
+	hashed bool
+	hash   uint64
 }
 
 // fed is one variable.
 type fed[L crdt.Lattice[L], E, Out comparable] struct {
 	state L
 	put   func(E) Out
+	hash  uint64 // its part of the feed's
 }
 
 func newFeed[L crdt.Lattice[L], E, Out comparable](of Elements[L, E], out crdt.Codec[Out], under func(string) (func(E) Out, error)) *feed[L, E, Out] {
-	return &feed[L, E, Out]{of, out, under, make(map[string]*fed[L, E, Out])}
+	return &feed[L, E, Out]{of: of, out: out, under: under, held: make(map[string]*fed[L, E, Out])}
 }
 
 // Join implements Feed.
@@ -65,12 +78,41 @@ func (f *feed[L, E, Out]) Join(key string, delta []byte) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		at = &fed[L, E, Out]{crdt.EmptyState(f.of.states), put}
+		at = &fed[L, E, Out]{state: crdt.EmptyState(f.of.states), put: put}
 		f.held[key] = at
 	}
 	var items []Weighted[Out]
 	f.of.join(at.state, d, at.weigh(&items))
-	return AppendBatch(nil, items, f.out), nil
+	batch := AppendBatch(nil, items, f.out)
+	if f.hashed {
+		f.hash -= at.hash
+		if f.of.hash == nil {
+			at.hash += HashBatch(batch)
+		} else if !at.state.IsEmpty() {
+			at.hash = xxh3.HashStringSeed(key, f.of.hash(at.state))
+		}
+		f.hash += at.hash
+	}
+	return batch, nil
+}
+
+// Hash implements HashedFeed.
+func (f *feed[L, E, Out]) Hash() uint64 {
+	f.hashed = true
+	return f.hash
+}
+
+// HashBatch returns the sum of the hashes of a batch's elements, each times its weight. So the hashes of changes add up to
+// that of the collection. It stops at bytes that are not a batch.
+func HashBatch(batch []byte) (sum uint64) {
+	for at := 0; at < len(batch); {
+		elem, weight, next, err := readItem(batch, at)
+		if err != nil {
+			break
+		}
+		sum, at = sum+uint64(weight)*xxh3.Hash(elem), next
+	}
+	return sum
 }
 
 // Snapshot implements Feed.

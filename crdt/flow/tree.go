@@ -54,6 +54,14 @@ func (w *twig[E]) each(yield func(E) bool) bool {
 	return w == nil || w.left.each(yield) && yield(w.elem) && w.right.each(yield)
 }
 
+// from is each without the first elements, for which skips is true.
+func (w *twig[E]) from(skips, yield func(E) bool) bool {
+	for w != nil && skips(w.elem) {
+		w = w.right
+	}
+	return w == nil || w.left.from(skips, yield) && yield(w.elem) && w.right.each(yield)
+}
+
 func (w *twig[E]) insert(e E, order func(a, b E) int, steps *int64) *twig[E] {
 	*steps++
 	if w == nil {
