@@ -133,7 +133,7 @@ func (t *turn) Value(key any) any {
 		return t.activation.id()
 	case wire.WaiterKey{}, wire.TellerKey{}:
 		return t.activation
-	case wire.StreamKey{}:
+	case wire.StreamKey{}, wire.ConsistencyKey{}:
 		return nil
 	}
 	if own := t.own.Load(); own != nil {

@@ -18,6 +18,7 @@ const (
 	askEntry question = 4 // of a map: the value of a key. The answer is empty if there is none, and else begins with a 1
 	askOn    question = 5 // of a flag
 	askCount question = 6 // of a bounded counter
+	askSum   question = 7 // of a grow-only counter
 )
 
 // encode returns the question:

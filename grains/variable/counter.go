@@ -17,7 +17,7 @@ type CounterHandle struct {
 
 // Counter declares a counter.
 func Counter(name string, options ...Option) Var[*CounterHandle] {
-	return Var[*CounterHandle]{declared[*CounterHandle]{Name: name}, replicas(options), func(p Place, id wire.ID) *CounterHandle {
+	return Var[*CounterHandle]{declared[*CounterHandle]{Name: name}, chosen(options), func(p Place, id wire.ID) *CounterHandle {
 		return &CounterHandle{base: at(p, id)}
 	}}
 }
@@ -33,12 +33,20 @@ func CounterKindBy[K comparable](f Family[K, *CounterHandle]) wire.Kind {
 }
 
 // Add adds n, which may be negative. After an error that wraps grains.ErrUnknown it may have been added:
-// adding again may count twice.
+// adding again may count twice. AddOnce does not.
 func (h *CounterHandle) Add(ctx context.Context, n int64) error {
 	if _, err := lattice[*counterLattice](h.base); err != nil {
 		return err
 	}
 	return h.engine.Mutate(ctx, h.id, crdt.CounterOp{N: n}.Append(nil))
+}
+
+// AddOnce is Add that counts once, however often it is called with the same [Once].
+func (h *CounterHandle) AddOnce(ctx context.Context, once *Once, n int64) error {
+	if _, err := lattice[*counterLattice](h.base); err != nil {
+		return err
+	}
+	return h.mutateOnce(ctx, once, crdt.CounterOp{N: n}.Append(nil))
 }
 
 // Value is the sum of all additions that the nearest replica knows.
@@ -56,14 +64,20 @@ func newCounterLattice() *counterLattice {
 		shows:   func(c *crdt.Counter) bool { return c.Value() != 0 },
 		answers: answer(askValue, numbers, (*crdt.Counter).Value),
 		prepare: unprepared[*crdt.Counter, crdt.CounterOp],
-		effect: func(op crdt.CounterOp, actor crdt.Actor, own []byte, _ wire.Past) (_ *crdt.Counter, _ []byte, err error) {
-			var row crdt.CounterRow
-			if own != nil {
-				if row, err = crdt.DecodeCounterRow(own); err != nil {
-					return nil, nil, err
-				}
+		effect:  counted(crdt.CounterOp.Effect),
+	}
+}
+
+// counted is effect of operations whose replica keeps its row.
+func counted[L, O any](effect func(O, crdt.Actor, *crdt.CounterRow) L) func(O, crdt.Actor, []byte, wire.Past) (L, []byte, error) {
+	return func(op O, actor crdt.Actor, own []byte, _ wire.Past) (delta L, _ []byte, err error) {
+		var row crdt.CounterRow
+		if own != nil {
+			if row, err = crdt.DecodeCounterRow(own); err != nil {
+				return delta, nil, err
 			}
-			return op.Effect(actor, &row), row.Append(nil), nil
-		},
+		}
+		delta = effect(op, actor, &row)
+		return delta, row.Append(nil), nil
 	}
 }

@@ -10,7 +10,7 @@
 //	err := Favorites.At(c, "alice").Add(ctx, "100062")
 //
 // Besides [Set], [Counter], [Register] and [Map] there are [EWFlag], [DWFlag], [MVRegister], [GSet], [RWSet],
-// [BoundedCounter] and [ORMap]. [Of] declares a variable of any other type of package crdt, of a composition, or of
+// [GCounter], [BoundedCounter] and [ORMap]. [Of] declares a variable of any other type of package crdt, of a composition, or of
 // a type of your own.
 //
 // A declaration only names the variable and its type; grainc lists it among the package's kinds. On (of a single
@@ -18,7 +18,7 @@
 // They make no call, and cost an allocation. Several goroutines may share a handle.
 //
 // In graphs of package dataflow, [Set], [GSet] and [RWSet] are collections of their elements, [Map] of its entries,
-// [ORMap] of its keys, and [Counter] and [Register] of one element. The compiler refuses flow.From of any other type.
+// [ORMap] of its keys, and [Counter], [GCounter] and [Register] of one element. The compiler refuses flow.From of any other type.
 //
 // # What is promised
 //
@@ -27,8 +27,9 @@
 // number of times, hold the same value (strong eventual consistency). During a partition, every side that has a
 // replica goes on reading and writing. A variable is kept on three silos unless its declaration says otherwise.
 //
-// There are no session guarantees in this version. A read may miss a write that has returned if another replica
-// answers it than the one that took the write: because a silo is down, or because you read at another place.
+// By default a read may miss a write that another replica has taken. [WithSession] gives read-your-writes and monotonic
+// reads, and [WithLevel] has more replicas take part. [Cursor] describes how to watch a variable, and [Growing] how to wait
+// for a threshold.
 //
 // Inside an atomic block (package txn) a write is an operation of the block: it is applied everywhere if the block
 // commits, and nowhere if it does not. Blocks write in the order in which they commit, and a later one wins. A read
@@ -49,7 +50,7 @@
 //
 //	grains.ErrNotExecuted  the write was not made, and repeating it is safe
 //	grains.ErrUnknown      the write may have been made; adding to a set again does no harm, adding to a
-//	                       counter again may count twice
+//	                       counter again may count twice, except with a Once
 //	grains.ErrTooLarge     the change, or the name with the key, is over its limit
 //	grains.ErrNoSuchKind   the node was started without the variable
 package variable

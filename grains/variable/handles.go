@@ -172,7 +172,7 @@ type RWSetHandle[E comparable] struct {
 
 // RWSet declares a remove-wins set. A removed element costs as much as one that is present; see [crdt.RWSet].
 func RWSet[E comparable](name string, options ...Option) Var[*RWSetHandle[E]] {
-	return Var[*RWSetHandle[E]]{declared[*RWSetHandle[E]]{Name: name}, replicas(options), func(p Place, id wire.ID) *RWSetHandle[E] {
+	return Var[*RWSetHandle[E]]{declared[*RWSetHandle[E]]{Name: name}, chosen(options), func(p Place, id wire.ID) *RWSetHandle[E] {
 		return &RWSetHandle[E]{base: at(p, id)}
 	}}
 }
@@ -233,81 +233,6 @@ func (h *RWSetHandle[E]) Contains(ctx context.Context, e E) (held bool, err erro
 	return holds[*crdt.RWSet[E]](ctx, h.base, e)
 }
 
-// BoundedCounterHandle is a handle on a counter that never falls below zero. A replica can take only as much as it
-// has rights to: what was added there, or given to it; see [crdt.BoundedCounter]. Atomic blocks have rights of their
-// own, which they get when a block adds to the counter.
-type BoundedCounterHandle struct{ Handle[*crdt.BoundedCounter] }
-
-// BoundedCounter declares a bounded counter.
-func BoundedCounter(name string, options ...Option) Var[*BoundedCounterHandle] {
-	return declare(name, options, func(h Handle[*crdt.BoundedCounter]) *BoundedCounterHandle { return &BoundedCounterHandle{h} })
-}
-
-// BoundedCounterKind returns the kind of a bounded counter, for generated code.
-func BoundedCounterKind(v Var[*BoundedCounterHandle]) wire.Kind { return kindOf(v, newBounded()) }
-
-// BoundedCounterKindBy returns the kind of a family of bounded counters, for
-// generated code.
-func BoundedCounterKindBy[K comparable](f Family[K, *BoundedCounterHandle]) wire.Kind {
-	return kindBy(f, newBounded())
-}
-
-func newBounded() *drafts[*crdt.BoundedCounter] {
-	l := newDrafts(crdt.CodecOf(crdt.DecodeBoundedCounter))
-	l.shows = func(c *crdt.BoundedCounter) bool { return c.Value() > 0 }
-	l.answers = answer(askCount, amounts, (*crdt.BoundedCounter).Value)
-	return l
-}
-
-// Add adds n, and gives the nearest replica the rights to it. After an error that wraps grains.ErrUnknown it
-// may have been added: adding again may count twice.
-func (h *BoundedCounterHandle) Add(ctx context.Context, n uint64) error {
-	as := crdt.NewDraft()
-	return h.Join(ctx, crdt.NewBoundedCounter().Inc(as.Actor, n))
-}
-
-// Take subtracts n, using the rights of the nearest replica. If that has too few, nothing changes, and the error is a
-// *crdt.NoRights, whose Actor is the id of the replica: give it more rights, or take elsewhere. What was taken is
-// logged before Take returns.
-func (h *BoundedCounterHandle) Take(ctx context.Context, n uint64) error {
-	return h.spend(ctx, n, (*crdt.BoundedCounter).Dec)
-}
-
-// Give transfers n rights from the nearest replica to another one, whose id Rights returns. If the nearest replica
-// has too few, the error is a *crdt.NoRights.
-func (h *BoundedCounterHandle) Give(ctx context.Context, to crdt.Actor, n uint64) error {
-	return h.spend(ctx, n, func(c *crdt.BoundedCounter, as crdt.Actor, n uint64) (*crdt.BoundedCounter, error) {
-		return c.Transfer(as, to, n)
-	})
-}
-
-// spend sends a draft that is made of as many rights as it takes: those of the replica are what counts.
-func (h *BoundedCounterHandle) spend(ctx context.Context, n uint64, how func(*crdt.BoundedCounter, crdt.Actor, uint64) (*crdt.BoundedCounter, error)) error {
-	c := crdt.NewBoundedCounter()
-	c.Inc(1, n)
-	draft, err := how(c, crdt.NewDraft().Actor, n)
-	if err != nil {
-		return err
-	}
-	return h.Join(ctx, draft)
-}
-
-// Count returns the value of the counter that the nearest replica knows.
-func (h *BoundedCounterHandle) Count(ctx context.Context) (n uint64, err error) {
-	return askFor(ctx, h.base, askCount, amounts, (*crdt.BoundedCounter).Value)
-}
-
-// Rights returns how much each replica may take, as far as the nearest one knows.
-func (h *BoundedCounterHandle) Rights(ctx context.Context) (rights map[crdt.Actor]uint64, err error) {
-	rights = map[crdt.Actor]uint64{}
-	err = h.Read(ctx, func(c *crdt.BoundedCounter) {
-		for actor, n := range c.All() {
-			rights[actor] = n
-		}
-	})
-	return rights, err
-}
-
 // ORMapHandle is a handle on an add-wins map of causal values. The values are stores of package crdt, which can be
 // maps themselves. As a source of graphs it is the collection of its keys.
 type ORMapHandle[K comparable, S crdt.DotStore[S]] struct {
@@ -324,7 +249,7 @@ type ORMapHandle[K comparable, S crdt.DotStore[S]] struct {
 //		return n.Add(as, 1)
 //	})
 func ORMap[K comparable, S crdt.DotStore[S]](name string, options ...Option) Var[*ORMapHandle[K, S]] {
-	return Var[*ORMapHandle[K, S]]{declared[*ORMapHandle[K, S]]{Name: name}, replicas(options), func(p Place, id wire.ID) *ORMapHandle[K, S] {
+	return Var[*ORMapHandle[K, S]]{declared[*ORMapHandle[K, S]]{Name: name}, chosen(options), func(p Place, id wire.ID) *ORMapHandle[K, S] {
 		return &ORMapHandle[K, S]{base: at(p, id)}
 	}}
 }

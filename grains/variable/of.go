@@ -35,7 +35,7 @@ func Of[L crdt.Lattice[L]](name string, options ...Option) Var[*Handle[L]] {
 
 // declare makes a variable whose handle is made of a plain one.
 func declare[L crdt.Lattice[L], H any](name string, options []Option, wrap func(Handle[L]) H) Var[H] {
-	return Var[H]{declared[H]{Name: name}, replicas(options), func(p Place, id wire.ID) H { return wrap(Handle[L]{at(p, id)}) }}
+	return Var[H]{declared[H]{Name: name}, chosen(options), func(p Place, id wire.ID) H { return wrap(Handle[L]{at(p, id)}) }}
 }
 
 // OfKind returns the kind of a variable that Of declares, for generated code. The codec also makes the empty state.
@@ -50,11 +50,11 @@ func OfKindBy[K comparable, L crdt.Lattice[L]](f Family[K, *Handle[L]], codec wi
 }
 
 func kindOf[H any](v Var[H], l wire.Lattice) wire.Kind {
-	return wire.NewVariable(v.Name, wire.VariableKind{Lattice: l, Replicas: v.replicas})
+	return wire.NewVariable(v.Name, wire.VariableKind{Lattice: l, Replicas: v.options.replicas})
 }
 
 func kindBy[K comparable, H any](f Family[K, H], l wire.Lattice) wire.Kind {
-	return wire.NewVariable(f.Name, wire.VariableKind{Lattice: l, Replicas: f.replicas, Family: true, Problem: f.problem})
+	return wire.NewVariable(f.Name, wire.VariableKind{Lattice: l, Replicas: f.options.replicas, Family: true, Problem: f.problem})
 }
 
 // Value returns a copy of the state at the nearest replica.

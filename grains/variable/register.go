@@ -20,7 +20,7 @@ type RegisterHandle[V comparable] struct {
 
 // Register declares a last-writer-wins register.
 func Register[V comparable](name string, options ...Option) Var[*RegisterHandle[V]] {
-	return Var[*RegisterHandle[V]]{declared[*RegisterHandle[V]]{Name: name}, replicas(options), func(p Place, id wire.ID) *RegisterHandle[V] {
+	return Var[*RegisterHandle[V]]{declared[*RegisterHandle[V]]{Name: name}, chosen(options), func(p Place, id wire.ID) *RegisterHandle[V] {
 		return &RegisterHandle[V]{base: at(p, id)}
 	}}
 }
@@ -51,6 +51,12 @@ func (h *RegisterHandle[V]) Value(ctx context.Context) (v V, set bool, err error
 	return v, set, err
 }
 
+// Read calls use with the register at the nearest replica, which has the time of its write too. use must neither change nor
+// keep it.
+func (h *RegisterHandle[V]) Read(ctx context.Context, use func(*crdt.Register[V])) error {
+	return read(ctx, h.base, use)
+}
+
 // registerLattice is a register as hosts know it.
 type registerLattice[V any] = typed[*crdt.Register[V], crdt.RegisterOp[V]]
 
@@ -78,7 +84,7 @@ type MapHandle[K, V comparable] struct {
 
 // Map declares a map of last-writer-wins registers. As a source of graphs it is the collection of its entries.
 func Map[K, V comparable](name string, options ...Option) Var[*MapHandle[K, V]] {
-	return Var[*MapHandle[K, V]]{declared[*MapHandle[K, V]]{Name: name}, replicas(options), func(p Place, id wire.ID) *MapHandle[K, V] {
+	return Var[*MapHandle[K, V]]{declared[*MapHandle[K, V]]{Name: name}, chosen(options), func(p Place, id wire.ID) *MapHandle[K, V] {
 		return &MapHandle[K, V]{base: at(p, id)}
 	}}
 }

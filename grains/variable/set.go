@@ -24,7 +24,7 @@ type SetHandle[E comparable] struct {
 
 // Set declares an add-wins set.
 func Set[E comparable](name string, options ...Option) Var[*SetHandle[E]] {
-	return Var[*SetHandle[E]]{declared[*SetHandle[E]]{Name: name}, replicas(options), func(p Place, id wire.ID) *SetHandle[E] {
+	return Var[*SetHandle[E]]{declared[*SetHandle[E]]{Name: name}, chosen(options), func(p Place, id wire.ID) *SetHandle[E] {
 		return &SetHandle[E]{base: at(p, id)}
 	}}
 }

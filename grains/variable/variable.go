@@ -15,20 +15,28 @@ type Place = wire.Place
 
 // Option is a choice in the declaration of a variable. Of several that contradict each other the last one
 // counts.
-type Option struct{ replicas int }
+type Option struct{ replicas, parts int }
 
 // Everywhere keeps the variable on all silos: reads are always local, and every write travels to each.
-var Everywhere = Option{wire.Everywhere}
+var Everywhere = Option{replicas: wire.Everywhere}
 
 // Replicas keeps the variable on n silos, or on all if there are fewer. The default is 3: two may be lost without
 // losing what was acknowledged and has spread. An n below 1 counts as 1; grainc refuses a constant below 1.
-func Replicas(n int) Option { return Option{max(n, 1)} }
+func Replicas(n int) Option { return Option{replicas: max(n, 1)} }
 
-func replicas(options []Option) (n int) {
+// Split divides a family by key into n parts for graphs, at most 64. Each part, and each Map, FlatMap and Filter of it, is an
+// operator of its own, and its silo follows only the keys of that part. Split has no effect on a single variable.
+func Split(n int) Option { return Option{parts: min(max(n, 1), 64)} }
+
+func chosen(options []Option) (all Option) {
 	for _, o := range options {
-		n = o.replicas
+		if o.parts > 0 {
+			all.parts = o.parts
+		} else {
+			all.replicas = o.replicas
+		}
 	}
-	return n
+	return all
 }
 
 type (
@@ -41,8 +49,8 @@ type (
 // Var is one declared variable, whose handle is H.
 type Var[H any] struct {
 	declared[H]
-	replicas int
-	bind     func(p Place, id wire.ID) H
+	options Option
+	bind    func(p Place, id wire.ID) H
 }
 
 // On returns the variable's handle at p.
@@ -51,17 +59,17 @@ func (v Var[H]) On(p Place) H { return v.bind(p, wire.NewID(v.Name, "")) }
 // Family is one variable of the same type for each key.
 type Family[K comparable, H any] struct {
 	family[K, H]
-	replicas int
-	bind     func(p Place, id wire.ID) H
-	keys     wire.KeyCodec[K]
-	problem  error
+	options Option
+	bind    func(p Place, id wire.ID) H
+	keys    wire.KeyCodec[K]
+	problem error
 }
 
 // By turns the declaration of one variable into that of a family. K is a string, an int64, a [16]byte, a type made of
 // one of them, or a struct of them. Nodes refuse a family with any other K.
 func By[K comparable, H any](v Var[H]) Family[K, H] {
 	keys, err := wire.KeyCodecFor[K]()
-	return Family[K, H]{family[K, H]{Name: v.Name}, v.replicas, v.bind, keys, err}
+	return Family[K, H]{family[K, H]{Name: v.Name}, v.options, v.bind, keys, err}
 }
 
 // At returns the handle of the variable of that key at p.
@@ -128,6 +136,9 @@ func lattice[L wire.Lattice](h base) (L, error) {
 		return none, fmt.Errorf("variable %s: %w: add the Shared() of its package to this node's Config.Grains", h.id, wire.ErrNoSuchKind)
 	}
 	l, ok := k.Variable().Lattice.(L)
+	if outer, wraps := k.Variable().Lattice.(interface{ inner() wire.Lattice }); wraps {
+		l, ok = outer.inner().(L)
+	}
 	if !ok {
 		wanted := reflect.New(reflect.TypeFor[L]().Elem()).Interface()
 		return none, &otherType{h.id, stateType(wanted), stateType(k.Variable().Lattice)}

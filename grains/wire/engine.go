@@ -55,6 +55,24 @@ type Sharer interface {
 	Shared(ctx context.Context, name string, make func(ctx context.Context, e Engine) (any, error)) (any, error)
 }
 
+// Fenced is implemented by the engine of a process's turn: a durable record for its key, and calls of grains. All of it fails
+// once another silo may have the key.
+type Fenced interface {
+	// Load returns the record, nil if there is none. It comes before Save and Finish.
+	Load(ctx context.Context) ([]byte, error)
+	Save(ctx context.Context, record []byte) error
+	// Finish is Save. If that fails, the next Load on this silo saves the record first.
+	Finish(ctx context.Context, record []byte) error
+	// Caller returns an engine that can do everything. What is read there starts no run.
+	Caller() Engine
+}
+
+// Stamped is a Followed that serves sessions.
+type Stamped interface {
+	// UseIn is Use of a copy that is not behind what the session has read. Errors: ErrBehind and ErrReset.
+	UseIn(ctx context.Context, s *Session, use func(materialized any)) error
+}
+
 // Followed is a node's copy of an operator's output.
 type Followed interface {
 	// Use calls use with the copy, a *flow.Materialized of the operator's element type, while nothing

@@ -202,6 +202,8 @@ type VariableKind struct {
 	Replicas int
 	// Family says that there is one variable for each key.
 	Family bool
+	// Parts is into how many parts a family is split as a source; 0 and 1: it is not.
+	Parts int
 	// Source is the variable as a source of graphs, and NewFeed makes what feeds it; both are nil where
 	// the lattice has no elements.
 	Source  *NodeKind
@@ -221,6 +223,10 @@ type NodeKind struct {
 	Bound flow.Bound
 	// Materialize makes an empty copy of the operator's output, for readers.
 	Materialize func() Materialized
+	// Index is set if states of grains feed the node.
+	Index *Index
+
+	codec any // a Codec of its elements
 }
 
 // Materialized is what hosts know of a *flow.Materialized: a reader's copy of an operator's output.
@@ -243,7 +249,7 @@ func NewNode[E comparable](n flow.Node[E], codec Codec[E], fingerprint uint64) K
 
 // BindNode returns what is needed to host n.
 func BindNode[E comparable](n flow.Node[E], codec Codec[E], fingerprint uint64) *NodeKind {
-	return &NodeKind{Bound: flow.Bind(n, codec, fingerprint), Materialize: func() Materialized {
+	return &NodeKind{Bound: flow.Bind(n, codec, fingerprint), codec: codec, Materialize: func() Materialized {
 		return &materialized[E]{*flow.NewMaterialized(codec)}
 	}}
 }
@@ -276,6 +282,10 @@ type ProcessKind struct {
 	// Round is the least time between two runs because of views; changes of variables start a run at
 	// once.
 	Round time.Duration
+	// Stays says that a run lasts until its silo loses the process. It watches by itself what it depends on.
+	Stays bool
+	// Copies says that reads without a level show the silo's own copy, whose changes are what starts runs.
+	Copies bool
 	// Run is one run, for key, on the engine of the turn.
 	Run func(ctx context.Context, turn Engine, key string) error
 }

@@ -1,0 +1,123 @@
+package variable
+
+import (
+	"context"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// BoundedCounterHandle is a handle on a counter that never falls below zero. A replica can take only as much as it
+// has rights to: what was added there, or given to it; see [crdt.BoundedCounter]. Replicas give each other rights as
+// Take requires them. Atomic blocks have rights of their own, which they get when a block adds to the counter.
+type BoundedCounterHandle struct{ Handle[*crdt.BoundedCounter] }
+
+// BoundedCounter declares a bounded counter.
+func BoundedCounter(name string, options ...Option) Var[*BoundedCounterHandle] {
+	return declare(name, options, func(h Handle[*crdt.BoundedCounter]) *BoundedCounterHandle { return &BoundedCounterHandle{h} })
+}
+
+// BoundedCounterKind returns the kind of a bounded counter, for generated code.
+func BoundedCounterKind(v Var[*BoundedCounterHandle]) wire.Kind { return kindOf(v, newBounded()) }
+
+// BoundedCounterKindBy returns the kind of a family of bounded counters, for
+// generated code.
+func BoundedCounterKindBy[K comparable](f Family[K, *BoundedCounterHandle]) wire.Kind {
+	return kindBy(f, newBounded())
+}
+
+func newBounded() wire.LendingLattice {
+	l := newDrafts(crdt.CodecOf(crdt.DecodeBoundedCounter))
+	l.shows = func(c *crdt.BoundedCounter) bool { return c.Value() > 0 }
+	l.answers = answer(askCount, amounts, (*crdt.BoundedCounter).Value)
+	return boundedLattice{l}
+}
+
+// boundedLattice is a bounded counter as hosts know it.
+type boundedLattice struct{ *drafts[*crdt.BoundedCounter] }
+
+func (l boundedLattice) inner() wire.Lattice { return l.drafts }
+
+// Spends implements wire.LendingLattice.
+func (l boundedLattice) Spends(op []byte) bool {
+	draft, err := l.ops.Decode(op)
+	return err == nil && draft.Spent() > 0
+}
+
+// Rights implements wire.LendingLattice.
+func (boundedLattice) Rights(state wire.Object, of crdt.Actor) (own, all uint64) {
+	c := state.(interface{ state() *crdt.BoundedCounter }).state()
+	return c.Rights(of), c.Value()
+}
+
+// Gift implements wire.LendingLattice.
+func (boundedLattice) Gift(to crdt.Actor, n uint64) ([]byte, error) {
+	draft, err := boundedDraft(crdt.BoundedCounterOp{Give: n, To: to})
+	return draft.Append(nil), err
+}
+
+// boundedDraft returns a draft that is made of as many rights as it takes: those of the replica are what counts.
+func boundedDraft(op crdt.BoundedCounterOp) (*crdt.BoundedCounter, error) {
+	c := crdt.NewBoundedCounter()
+	c.Inc(1, op.Dec+op.Give)
+	return op.Effect(crdt.NewDraft().Actor, c)
+}
+
+// Add adds n, and gives the nearest replica the rights to it. After an error that wraps grains.ErrUnknown it
+// may have been added: adding again may count twice. AddOnce does not.
+func (h *BoundedCounterHandle) Add(ctx context.Context, n uint64) error {
+	return h.change(ctx, nil, crdt.BoundedCounterOp{Inc: n})
+}
+
+// AddOnce is Add that counts once, however often it is called with the same [Once].
+func (h *BoundedCounterHandle) AddOnce(ctx context.Context, once *Once, n uint64) error {
+	return h.change(ctx, once, crdt.BoundedCounterOp{Inc: n})
+}
+
+// Take subtracts n, using the rights of the nearest replica. If that has too few, it asks the other silos for theirs. If
+// those within reach have too few together, nothing is taken, and the error is a *crdt.NoRights, whose Actor is the id of
+// the replica. What was taken is logged before Take returns.
+func (h *BoundedCounterHandle) Take(ctx context.Context, n uint64) error {
+	return h.change(ctx, nil, crdt.BoundedCounterOp{Dec: n})
+}
+
+// TakeOnce is Take that counts once, however often it is called with the same [Once].
+func (h *BoundedCounterHandle) TakeOnce(ctx context.Context, once *Once, n uint64) error {
+	return h.change(ctx, once, crdt.BoundedCounterOp{Dec: n})
+}
+
+// Give transfers n rights from the nearest replica to another one, whose id Rights returns. If the nearest replica
+// has too few, the error is a *crdt.NoRights.
+func (h *BoundedCounterHandle) Give(ctx context.Context, to crdt.Actor, n uint64) error {
+	return h.change(ctx, nil, crdt.BoundedCounterOp{Give: n, To: to})
+}
+
+func (h *BoundedCounterHandle) change(ctx context.Context, once *Once, op crdt.BoundedCounterOp) error {
+	draft, err := boundedDraft(op)
+	if err != nil {
+		return err
+	}
+	if once == nil || draft.IsEmpty() {
+		return h.Join(ctx, draft)
+	}
+	if _, err := lattice[*drafts[*crdt.BoundedCounter]](h.base); err != nil {
+		return err
+	}
+	return h.mutateOnce(ctx, once, draft.Append(nil))
+}
+
+// Count returns the value of the counter that the nearest replica knows.
+func (h *BoundedCounterHandle) Count(ctx context.Context) (n uint64, err error) {
+	return askFor(ctx, h.base, askCount, amounts, (*crdt.BoundedCounter).Value)
+}
+
+// Rights returns how much each replica may take, as far as the nearest one knows.
+func (h *BoundedCounterHandle) Rights(ctx context.Context) (rights map[crdt.Actor]uint64, err error) {
+	rights = map[crdt.Actor]uint64{}
+	err = h.Read(ctx, func(c *crdt.BoundedCounter) {
+		for actor, n := range c.All() {
+			rights[actor] = n
+		}
+	})
+	return rights, err
+}

@@ -1,0 +1,66 @@
+package variable
+
+import (
+	"context"
+	"encoding/base64"
+	"fmt"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Level is how many replicas take part in a read or a write. A read shows a write that has returned if their levels
+// together are more than all replicas: Majority for both, or All for one of them.
+type Level = wire.Level
+
+// The levels.
+const (
+	One      = wire.One // the nearest replica; the default
+	Majority = wire.Majority
+	All      = wire.All
+)
+
+// WithLevel returns a context whose reads and writes of variables have a level. If too few replicas answer before a read or a
+// write, the error is a grains.ErrNotExecuted. If too few confirm a write, it is a grains.ErrUnknown.
+//
+// The level does not travel with calls of grains, and writes in atomic blocks ignore it.
+func WithLevel(ctx context.Context, l Level) context.Context {
+	return wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Level = l })
+}
+
+// ErrBehind says that a read or a write in a session was not made: the silo that served the session last is out of reach,
+// and no other replica is known to hold what that one had. It comes with grains.ErrNotExecuted.
+var ErrBehind = wire.ErrBehind
+
+// Session remembers what was read and written, in about 30 bytes and the name of each variable, for up to 10,000 variables.
+// The zero Session is empty and ready for use. Several goroutines may share one.
+type Session struct{ seen wire.Session }
+
+// WithSession returns a context whose reads and writes belong to s. Each of them sees all that s has read and written of the
+// same variable, at whichever replica, or fails with [ErrBehind]. A nil s stands for no session.
+//
+// The session does not travel with calls of grains: pass its token. It does not cover writes in atomic blocks.
+func WithSession(ctx context.Context, s *Session) context.Context {
+	return wire.WithConsistency(ctx, func(c *wire.Consistency) {
+		if c.Session = nil; s != nil {
+			c.Session = &s.seen
+		}
+	})
+}
+
+// Token returns the session as a text for a cookie, a header or an argument. It contains the keys of the variables, and is
+// not encrypted.
+func (s *Session) Token() string { return base64.RawURLEncoding.EncodeToString(s.seen.Append(nil)) }
+
+// ResumeSession continues the session of a token, in any process. The empty token starts a new session.
+func ResumeSession(token string) (*Session, error) {
+	s := new(Session)
+	b, err := base64.RawURLEncoding.DecodeString(strings.TrimSpace(token))
+	if err == nil {
+		err = s.seen.Merge(b)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("variable: this is not the token of a session; start a new one: %w", err)
+	}
+	return s, nil
+}

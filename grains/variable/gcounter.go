@@ -1,0 +1,69 @@
+package variable
+
+import (
+	"context"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// GCounterHandle is a handle on a counter that only goes up. So it has thresholds: see [Growing].
+type GCounterHandle struct {
+	//lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded
+	of[uint64]
+	base
+}
+
+// GCounter declares a grow-only counter.
+func GCounter(name string, options ...Option) Var[*GCounterHandle] {
+	return declare(name, options, func(h Handle[*crdt.GCounter]) *GCounterHandle { return &GCounterHandle{base: h.base} })
+}
+
+// GCounterKind returns the kind of a grow-only counter, for generated code.
+func GCounterKind(v Var[*GCounterHandle]) wire.Kind {
+	return source(v, newGCounter(), gcounterElements())
+}
+
+// GCounterKindBy returns the kind of a family of grow-only counters, for generated code.
+func GCounterKindBy[K comparable](f Family[K, *GCounterHandle]) wire.Kind {
+	return sourceBy(f, newGCounter(), gcounterElements())
+}
+
+func gcounterElements() flow.Elements[*crdt.GCounter, uint64] {
+	return flow.ValueElements(crdt.CodecOf(crdt.DecodeGCounter), amounts, func(c *crdt.GCounter) (uint64, bool) { return c.Value(), !c.IsEmpty() })
+}
+
+// Add adds n. After an error that wraps grains.ErrUnknown it may have been added: adding again may count twice. AddOnce does not.
+func (h *GCounterHandle) Add(ctx context.Context, n uint64) error {
+	if _, err := lattice[*gcounterLattice](h.base); err != nil {
+		return err
+	}
+	return h.engine.Mutate(ctx, h.id, crdt.GCounterOp{N: n}.Append(nil))
+}
+
+// AddOnce is Add that counts once, however often it is called with the same [Once].
+func (h *GCounterHandle) AddOnce(ctx context.Context, once *Once, n uint64) error {
+	if _, err := lattice[*gcounterLattice](h.base); err != nil {
+		return err
+	}
+	return h.mutateOnce(ctx, once, crdt.GCounterOp{N: n}.Append(nil))
+}
+
+// Value is the sum of all additions that the nearest replica knows.
+func (h *GCounterHandle) Value(ctx context.Context) (uint64, error) {
+	return askFor(ctx, h.base, askSum, amounts, (*crdt.GCounter).Value)
+}
+
+type gcounterLattice = typed[*crdt.GCounter, crdt.GCounterOp]
+
+func newGCounter() *gcounterLattice {
+	return &gcounterLattice{
+		states:  crdt.CodecOf(crdt.DecodeGCounter),
+		ops:     wire.Codec[crdt.GCounterOp]{Append: func(b []byte, op crdt.GCounterOp) []byte { return op.Append(b) }, Decode: crdt.DecodeGCounterOp},
+		shows:   shows[*crdt.GCounter],
+		answers: answer(askSum, amounts, (*crdt.GCounter).Value),
+		prepare: unprepared[*crdt.GCounter, crdt.GCounterOp],
+		effect:  counted(crdt.GCounterOp.Effect),
+	}
+}

@@ -1,0 +1,57 @@
+package variable
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Once identifies one change of a counter, so that it can be repeated without counting twice. The zero Once is ready for use.
+// It is not safe for concurrent use.
+//
+//	var once variable.Once
+//	err := shown.AddOnce(ctx, &once, 1)
+//	for errors.Is(err, grains.ErrUnknown) && ctx.Err() == nil {
+//		time.Sleep(time.Second)
+//		err = shown.AddOnce(ctx, &once, 1)
+//	}
+//
+// The replica that may have made the change has its id on disk, and repetitions go there. While that silo is down they fail
+// with grains.ErrUnknown. An hour after the first try they fail with [ErrTooLate].
+type Once struct {
+	write    wire.Once
+	variable wire.ID
+	op       []byte
+	first    time.Time
+	done     bool
+}
+
+// ErrTooLate says that a change was not repeated, because its replica may have forgotten the id. It may have been made.
+var ErrTooLate = errors.New("the first try is more than an hour ago, and a repetition could count twice")
+
+// mutateOnce makes a write at most once.
+func (h base) mutateOnce(ctx context.Context, o *Once, op []byte) error {
+	again := o.write.Silo != ""
+	switch {
+	case wire.BlockOf(ctx) != nil:
+		return fmt.Errorf("variable %s: a Once in an atomic block: %w: repeat the block with txn.Retry instead", h.id, wire.ErrUnsupported)
+	case !again && !o.done:
+		*o = Once{write: wire.Once{ID: rand.Text()}, variable: h.id, op: op, first: time.Now()}
+	case o.variable != h.id || !bytes.Equal(o.op, op):
+		return fmt.Errorf("variable %s: the Once belongs to another change, of %s; use a new one for each change", h.id, o.variable)
+	case o.done:
+		return nil
+	case max(time.Since(o.first), time.Since(o.first.Round(0))) > wire.OnceTime: // the monotonic clock stops while a machine sleeps
+		return fmt.Errorf("variable %s: %w", h.id, ErrTooLate)
+	}
+	err := h.engine.Mutate(wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Once = &o.write }), h.id, op)
+	if o.done = err == nil; again && errors.Is(err, wire.ErrNotExecuted) {
+		return fmt.Errorf("variable %s: %w: the change may have been made before, and was not repeated: %v", h.id, wire.ErrUnknown, err)
+	}
+	return err
+}

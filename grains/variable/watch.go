@@ -1,0 +1,181 @@
+package variable
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"time"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Cursor is how far a Watch has come. The zero Cursor is before everything. One Watch at a time may use it.
+//
+// Every handle has a method Watch. It yields the present value first, and then each change, in the order in which the nearest
+// replica logged them. It never goes backwards. Several changes come as one if the reader is more than a megabyte or a minute
+// behind, or if another replica takes over. The sequence ends with an error: that of ctx, or when no replica has answered for
+// half a minute. A Watch with the same Cursor goes on after the last change that was yielded; nil stands for a new Cursor.
+//
+// Atomic blocks and processes cannot watch. In the method of a stream, other calls of the grain run while Watch waits.
+type Cursor struct {
+	variable wire.ID
+	tail     wire.Tail
+	copy     wire.Object // of the variable, as of the last change; nil before the first
+	encoded  []byte      // the copy after UnmarshalBinary, until its type is known
+}
+
+// MarshalBinary encodes the cursor for another process. It contains the variable's state.
+func (c *Cursor) MarshalBinary() ([]byte, error) {
+	b := wire.AppendString(wire.AppendString(nil, 1, c.variable.Kind()), 2, c.variable.Key())
+	b = wire.AppendUint(wire.AppendUint(b, 3, c.tail.Trail), 4, c.tail.Number-uint64(len(c.tail.Novelties)))
+	if c.copy == nil {
+		return wire.AppendBytes(b, 5, c.encoded), nil
+	}
+	return wire.AppendBytes(b, 5, c.copy.State()), nil
+}
+
+// UnmarshalBinary decodes what MarshalBinary has returned.
+func (c *Cursor) UnmarshalBinary(b []byte) error {
+	var next Cursor
+	var kind, key string
+	err := wire.EachField(bytes.Clone(b), func(f wire.Field) (err error) {
+		switch f.Number {
+		case 1:
+			kind, err = f.String()
+		case 2:
+			key, err = f.String()
+		case 3:
+			next.tail.Trail, err = f.Uint()
+		case 4:
+			next.tail.Number, err = f.Uint()
+		case 5:
+			next.encoded, err = f.Bytes()
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("variable: this is not a cursor: %w", err)
+	}
+	next.variable = wire.NewID(kind, key)
+	*c = next
+	return nil
+}
+
+const (
+	// watchPatience is how long a watch goes on while no replica answers, and watchPause the time between its tries.
+	watchPatience, watchPause = 30 * time.Second, 100 * time.Millisecond
+)
+
+// watchable is a lattice whose states are of type L.
+type watchable[L any] interface {
+	wire.Lattice
+	decode(delta []byte) (L, error)
+}
+
+func (t *typed[L, O]) decode(delta []byte) (L, error) { return t.states.Decode(delta) }
+
+// open binds the cursor to a variable, and returns its copy.
+func open[L any](h base, c *Cursor) (l watchable[L], state L, err error) {
+	hosted, err := lattice[wire.Lattice](h)
+	if err != nil {
+		return nil, state, err
+	}
+	l, ok := hosted.(watchable[L])
+	if !ok {
+		return nil, state, &otherType{h.id, fmt.Sprintf("%T", state), stateType(hosted)}
+	}
+	if c.variable.Kind() != "" && c.variable != h.id {
+		return nil, state, fmt.Errorf("variable %s: the cursor belongs to %s; use one for each variable", h.id, c.variable)
+	}
+	if c.variable = h.id; c.copy == nil {
+		o := l.New()
+		if len(c.encoded) > 0 {
+			if _, err := o.Join(c.encoded); err != nil {
+				return nil, state, fmt.Errorf("variable %s: the state in the cursor: %w", h.id, err)
+			}
+		}
+		c.copy, c.encoded = o, nil
+	}
+	return l, c.copy.(interface{ state() L }).state(), nil
+}
+
+// watch yields what step makes of each delta. step joins the delta into the state, and says whether a reader would notice.
+func watch[L crdt.Lattice[L], V any](ctx context.Context, h base, at *Cursor, step func(state, delta L) (V, bool)) iter.Seq2[V, error] {
+	return func(yield func(V, error) bool) {
+		c := cmp.Or(at, new(Cursor))
+		l, state, err := open[L](h, c)
+		for err == nil {
+			first := c.tail.Trail == 0
+			var delta L
+			if delta, err = nextDelta(ctx, h, l, c); err != nil {
+				break
+			}
+			if v, changed := step(state, delta); (changed || first) && !yield(v, nil) {
+				return
+			}
+		}
+		var none V
+		yield(none, err)
+	}
+}
+
+// nextDelta waits for the next novelty, or for the whole state.
+func nextDelta[L crdt.Lattice[L]](ctx context.Context, h base, l watchable[L], c *Cursor) (delta L, err error) {
+	if wire.BlockOf(ctx) != nil {
+		return delta, fmt.Errorf("variable %s: waiting in an atomic block: %w: wait before the block", h.id, wire.ErrUnsupported)
+	}
+	for answered := time.Now(); ctx.Err() == nil; {
+		if rest := c.tail.Novelties; len(rest) > 0 {
+			c.tail.Novelties = rest[1:]
+			return l.decode(rest[0])
+		}
+		tail, whole := c.tail, false
+		err := withoutTurn(ctx, func(ctx context.Context) error {
+			ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Tail = &tail })
+			return read(ctx, h, func(state L) { delta, whole = state.Clone(), true })
+		})
+		switch {
+		case err == nil:
+			if c.tail, answered = tail, time.Now(); whole {
+				return delta, nil
+			}
+		case ctx.Err() != nil:
+		case time.Since(answered) > watchPatience || !errors.Is(err, wire.ErrNotExecuted) && !errors.Is(err, wire.ErrUnknown):
+			return delta, err
+		default:
+			select {
+			case <-time.After(watchPause):
+			case <-ctx.Done():
+			}
+		}
+	}
+	return delta, ctx.Err()
+}
+
+// withoutTurn calls wait. In the method of a stream other calls of the grain run meanwhile, and wait's context ends when the
+// grain leaves its silo.
+func withoutTurn(ctx context.Context, wait func(context.Context) error) (err error) {
+	if ctx.Value(wire.StreamKey{}) == nil {
+		return wait(ctx)
+	}
+	wire.AwaitNext(ctx, func(leaving <-chan struct{}) bool {
+		inner, cancel := context.WithCancel(context.WithValue(ctx, wire.StreamKey{}, nil))
+		defer cancel()
+		done := make(chan error, 1) // one: nobody waits to send it
+		go func() { done <- wait(inner) }()
+		select {
+		case err = <-done:
+			return false
+		case <-leaving:
+			cancel()
+			<-done
+			err = wire.ErrStreamLost
+			return true
+		}
+	})
+	return err
+}

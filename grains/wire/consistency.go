@@ -1,0 +1,81 @@
+package wire
+
+import (
+	"context"
+	"time"
+
+	"github.com/martinelli-go/martinelli/crdt"
+)
+
+// Level is how many replicas of a variable take part in a read or a write.
+type Level uint8
+
+// The levels. Their numbers are part of the protocol.
+const (
+	One Level = iota
+	Majority
+	All
+)
+
+// Of returns how many of n replicas the level requires.
+func (l Level) Of(n int) int {
+	switch l {
+	case One:
+		return 1
+	case Majority:
+		return n/2 + 1
+	}
+	return n
+}
+
+// Consistency is what a context requires of reads and writes of variables.
+type Consistency struct {
+	Level   Level
+	Session *Session
+	Once    *Once // of one write
+	Tail    *Tail // of one read
+}
+
+// ConsistencyKey is the key of a Consistency. A turn has none: it must not matter whether its caller is on the same silo.
+type ConsistencyKey struct{}
+
+// ConsistencyOf returns what ctx requires.
+func ConsistencyOf(ctx context.Context) Consistency {
+	c, _ := ctx.Value(ConsistencyKey{}).(Consistency)
+	return c
+}
+
+// WithConsistency returns a context that requires what ctx does, with a change.
+func WithConsistency(ctx context.Context, change func(*Consistency)) context.Context {
+	c := ConsistencyOf(ctx)
+	change(&c)
+	return context.WithValue(ctx, ConsistencyKey{}, c)
+}
+
+// OnceTime is for how long after its first try a write with an id may be repeated.
+const OnceTime = time.Hour
+
+// Once identifies a write that may be repeated.
+type Once struct {
+	ID string
+	// Silo is set by the engine to the replica that may have made the write. Repetitions go to that one alone.
+	Silo string
+}
+
+// Tail turns a read into a wait for the next changes of a variable. The read ends after some seconds if there is none. If the
+// replica does not know the position, the state is read as usual. Either way the engine advances the position.
+type Tail struct {
+	Trail, Number uint64   // the position
+	Novelties     [][]byte // set by the engine
+}
+
+// LendingLattice is a Lattice whose replicas have rights, which they can give to each other.
+type LendingLattice interface {
+	Lattice
+	// Spends says whether an operation uses rights up.
+	Spends(op []byte) bool
+	// Rights returns those of one replica and the sum of all, as far as a state knows.
+	Rights(state Object, of crdt.Actor) (own, all uint64)
+	// Gift returns the operation that gives rights to a replica.
+	Gift(to crdt.Actor, n uint64) ([]byte, error)
+}

@@ -1,0 +1,74 @@
+package wire
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/martinelli-go/martinelli/crdt/flow"
+)
+
+// Index says which state of which grains feeds a source. Each grain that has stored the state is one element, its row.
+type Index struct {
+	Grain   string // the kind
+	State   uint32
+	Durable bool // it is a grains.State, not a txn.State
+	// Row returns the encoded row of a grain's key and encoded state.
+	Row func(key string, state []byte) ([]byte, error)
+}
+
+// NewIndex returns the kind of an index, for generated code. Methods are those of an interface of another package, which say
+// what its kind is.
+func NewIndex[K, E comparable, T any](n flow.Node[E], rows Codec[E], fingerprint uint64, x Index, states Codec[T], row func(K, T) E, methods ...Handler) Kind {
+	if len(methods) > 0 && methods[0].Info().Of != nil {
+		x.Grain = cmp.Or(methods[0].Info().Of.Kind, x.Grain)
+	}
+	keys := MustKeyCodec[K]()
+	x.Row = func(key string, state []byte) ([]byte, error) {
+		k, err := keys.Parse(key)
+		if err != nil {
+			return nil, err
+		}
+		v, err := states.Decode(state)
+		if err != nil {
+			return nil, err
+		}
+		return rows.Append(nil, row(k, v)), nil
+	}
+	kind := NewNode(n, rows, fingerprint)
+	kind.node.Index = &x
+	return kind
+}
+
+// NodeCodec returns the codec of a node's elements; false if k is no node with elements of that type.
+func NodeCodec[E any](k Kind) (c Codec[E], ok bool) {
+	if n := k.Node(); n != nil {
+		c, ok = n.codec.(Codec[E])
+	}
+	return c, ok
+}
+
+// Query asks an operator for one page of a group; see flow.Operator.Page. With a Query in its context, Engine.Follow answers it
+// and returns no copy.
+type Query struct {
+	From  []byte
+	After bool
+	Size  int
+
+	// The answer.
+	Entries [][]byte
+	Total   int
+	More    bool
+}
+
+type queryKey struct{}
+
+// WithQuery returns a context that asks q.
+func WithQuery(ctx context.Context, q *Query) context.Context {
+	return context.WithValue(ctx, queryKey{}, q)
+}
+
+// QueryOf returns what ctx asks, or nil.
+func QueryOf(ctx context.Context) *Query {
+	q, _ := ctx.Value(queryKey{}).(*Query)
+	return q
+}

@@ -1,0 +1,184 @@
+package wire
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// ErrBehind is variable.ErrBehind.
+var ErrBehind = errors.New("no replica within reach is known to hold what the session has seen; try again, or start a new session")
+
+// ErrReset is dataflow.ErrReset.
+var ErrReset = errors.New("it has started again since the session read it, and may lack changes that the session saw; read again to accept that")
+
+// SessionLimit is how many variables a session may use.
+const SessionLimit = 10_000
+
+// Stamp names a state that a replica had of a variable.
+type Stamp struct {
+	Silo        uint64 // the hash of its id
+	Run, Number uint64 // its incarnation, and how many stamps that had made
+	View        uint64 // the version of the membership
+	Hash        uint64 // of the state; 0 for a large one
+}
+
+// AppendStamps appends a repeated field. Each is five varints.
+func AppendStamps(b []byte, n protowire.Number, all []Stamp) []byte {
+	for _, s := range all {
+		b = AppendBytes(b, n, appendNumbers(s.Silo, s.Run, s.Number, s.View, s.Hash))
+	}
+	return b
+}
+
+// maxStamps bounds the stamps of a variable: each names another silo.
+const maxStamps = 256
+
+// DecodeStamp adds the stamp of a field to a list.
+func DecodeStamp(f Field, to []Stamp) ([]Stamp, error) {
+	if len(to) == maxStamps {
+		return nil, f.Errorf("more than %d stamps", maxStamps)
+	}
+	var s Stamp
+	err := decodeNumbers(f, &s.Silo, &s.Run, &s.Number, &s.View, &s.Hash)
+	return append(to, s), err
+}
+
+func appendNumbers(all ...uint64) (b []byte) {
+	for _, n := range all {
+		b = protowire.AppendVarint(b, n)
+	}
+	return b
+}
+
+func decodeNumbers(f Field, all ...*uint64) error {
+	b, err := f.Bytes()
+	if err != nil {
+		return err
+	}
+	for _, to := range all {
+		var size int
+		if *to, size = protowire.ConsumeVarint(b); size < 0 {
+			return f.Errorf("fewer than %d numbers", len(all))
+		}
+		b = b[size:]
+	}
+	return nil
+}
+
+// ViewStamp names a state of a view.
+type ViewStamp struct {
+	Frontier
+	Hash uint64 // of its sources; 0: not known
+}
+
+// Session is what engines know of a variable.Session. Its methods may be called from any goroutine.
+type Session struct {
+	mu        sync.Mutex
+	variables map[ID][]Stamp // each list is replaced, never changed
+	views     map[string]ViewStamp
+}
+
+// Stamps returns the states that a replica must hold before it serves the session. The error is an ErrTooLarge.
+func (s *Session) Stamps(id ID) ([]Stamp, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all, known := s.variables[id]
+	if !known && len(s.variables) >= SessionLimit {
+		return nil, fmt.Errorf("variable %v: %w: the session has used %d variables; start a new one", id, ErrTooLarge, SessionLimit)
+	}
+	return all, nil
+}
+
+// Saw notes a state that holds those of before. Stamps that other goroutines have added meanwhile stay.
+func (s *Session) Saw(id ID, before []Stamp, now Stamp) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var next []Stamp
+	for _, old := range s.variables[id] {
+		switch {
+		case slices.Contains(before, old):
+		case old.Silo != now.Silo:
+			next = append(next, old)
+		case cmp.Or(cmp.Compare(old.Run, now.Run), cmp.Compare(old.Number, now.Number)) > 0:
+			now = old
+		}
+	}
+	if s.variables == nil {
+		s.variables = map[ID][]Stamp{}
+	}
+	s.variables[id] = append(next, now)
+}
+
+// View returns the newest state that the session has read of a view, or zero.
+func (s *Session) View(name string) ViewStamp {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.views[name]
+}
+
+// SawView notes a state of a view, unless the session has read a later one.
+func (s *Session) SawView(name string, now ViewStamp) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.views == nil {
+		s.views = map[string]ViewStamp{}
+	}
+	if old := s.views[name]; old.Ingress != now.Ingress || old.Number <= now.Number {
+		s.views[name] = now
+	}
+}
+
+// Append appends the session:
+//
+//	1 entries, repeated: 1 kind or view  2 key  3 stamps, repeated  4 stamp of a view
+func (s *Session) Append(b []byte) []byte {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for id, stamps := range s.variables {
+		b = AppendBytes(b, 1, AppendStamps(AppendString(AppendString(nil, 1, id.Kind()), 2, id.Key()), 3, stamps))
+	}
+	for name, v := range s.views {
+		b = AppendBytes(b, 1, AppendBytes(AppendString(nil, 1, name), 4, appendNumbers(v.Ingress, v.Number, v.Hash)))
+	}
+	return b
+}
+
+// Merge adds what Append has encoded.
+func (s *Session) Merge(b []byte) error {
+	return EachField(b, func(f Field) error {
+		entry, err := f.Bytes()
+		if err != nil {
+			return err
+		}
+		var name, key string
+		var stamps []Stamp
+		err = EachField(entry, func(f Field) (err error) {
+			switch f.Number {
+			case 1:
+				name, err = f.String()
+			case 2:
+				key, err = f.String()
+			case 3:
+				stamps, err = DecodeStamp(f, stamps)
+			case 4:
+				var v ViewStamp
+				if err = decodeNumbers(f, &v.Ingress, &v.Number, &v.Hash); err == nil {
+					s.SawView(name, v)
+				}
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		for _, stamp := range stamps {
+			s.Saw(NewID(name, key), nil, stamp)
+		}
+		return nil
+	})
+}
