@@ -85,7 +85,8 @@ type Ledger struct {
 	fresh      []Delta  // made and not yet drained
 	watched    uint32   // the number of the states of which watch hears
 	watch      func(grain wire.ID)
-	generation uint64 // counts restores: a capture of an older one has nothing to give back
+	writers    []*func([]Write) // see WatchWrites
+	generation uint64           // counts restores: a capture of an older one has nothing to give back
 
 	faults faults
 }
@@ -357,6 +358,9 @@ func (l *Ledger) decide(d Decision) Result {
 		if l.watch != nil && w.Key.State == l.watched {
 			l.watch(w.Key.Grain)
 		}
+	}
+	if len(d.Writes) > 0 {
+		l.tellWrites(d.Writes)
 	}
 	l.emit(effects)
 	l.keep(id, kept{committed: true, n: d.Attempt.N, hasReply: d.HasReply, reply: keepReply(d.Reply)})

@@ -233,6 +233,7 @@ func (l *Ledger) Restore(r io.Reader) error {
 	l.clients, l.kept, l.remembered, l.states, l.own, l.kinds = n.clients, n.kept, n.remembered, n.states, n.own, n.kinds
 	l.outbox, l.past, l.format, l.halted, l.fresh = n.outbox, n.past, n.format, nil, n.fresh
 	l.generation++
+	l.tellWrites(nil)
 	if l.watch != nil {
 		l.watch(wire.ID{})
 	}

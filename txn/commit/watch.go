@@ -1,6 +1,10 @@
 package commit
 
-import "github.com/martinelli-go/martinelli/grains/wire"
+import (
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
 
 // Watch has f called with the grain whenever a state of that number was written, and with the zero ID when the ledger was
 // restored. f must return at once, and not use the ledger.
@@ -12,13 +16,21 @@ func (l *Ledger) Watch(number uint32, f func(grain wire.ID)) {
 
 // Grains returns the grains of which a state of that number is there. Entries are applied meanwhile.
 func (l *Ledger) Grains(number uint32) (all []wire.ID) {
+	l.States(func(w Write) {
+		if w.Key.State == number && len(w.Value) > 0 {
+			all = append(all, w.Key.Grain)
+		}
+	})
+	return all
+}
+
+// States calls each with the last write of every state, as of one moment. Entries are applied meanwhile.
+func (l *Ledger) States(each func(Write)) {
 	l.mu.Lock()
 	states, generation := l.states.capture(), l.generation
 	l.mu.Unlock()
 	states.all(func(k StateKey, s state) bool {
-		if k.State == number && len(s.value) > 0 {
-			all = append(all, k.Grain)
-		}
+		each(Write{Key: k, Value: s.value})
 		return true
 	})
 	l.mu.Lock()
@@ -26,5 +38,23 @@ func (l *Ledger) Grains(number uint32) (all []wire.ID) {
 	if l.generation == generation {
 		l.states.release()
 	}
-	return all
+}
+
+// WatchWrites has f called with the writes of each decision that commits, and with nil when the ledger was restored, until
+// cancel is called. f must return at once, keep nothing, and not use the ledger.
+func (l *Ledger) WatchWrites(f func([]Write)) (cancel func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.writers = append(l.writers, &f)
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.writers = slices.DeleteFunc(l.writers, func(g *func([]Write)) bool { return g == &f })
+	}
+}
+
+func (l *Ledger) tellWrites(writes []Write) {
+	for _, f := range l.writers {
+		(*f)(writes)
+	}
 }

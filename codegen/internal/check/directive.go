@@ -41,6 +41,7 @@ var words = []*word{
 	{"//grain:", "worker", "8", aGrainImpl},
 	{"//grain:", "place", "label=gpu", aGrainImpl},
 	{"//grain:", "subscribe", "Sales", aReceiver},
+	{"//grain:", "indexed", "", "a txn.State or grains.State of a grain, or a field of its struct, in the package of the grain"},
 	{"//grain:", "was", "Old", anything},
 	{"//crdt:", "lattice", "", "a struct whose fields are lattices"},
 }

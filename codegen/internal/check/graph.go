@@ -25,7 +25,7 @@ func (c *checker) variables() {
 	names := map[string]string{}
 	for _, v := range vars {
 		t := v.Type()
-		if !load.IsShared(t) && !load.IsRule(t) {
+		if !load.IsShared(t) && !load.IsRule(t) || c.isGenerated(v.Pos()) {
 			continue
 		}
 		call := c.declaration(v)
@@ -169,7 +169,7 @@ func (c *checker) variable(v *types.Var, call *ast.CallExpr) string {
 	case "Handle":
 		m.Func = "OfKind"
 		m.Lattices = c.lattices(c.lattice(v.Pos(), "the type of "+v.Name(), of[0]))
-	case "EWFlagHandle", "DWFlagHandle", "BoundedCounterHandle":
+	case "EWFlagHandle", "DWFlagHandle", "BoundedCounterHandle", "GCounterHandle":
 		m.Func = strings.TrimSuffix(handle.Obj().Name(), "Handle") + "Kind"
 	case "MVRegisterHandle":
 		m.Func = "MVRegisterKind"

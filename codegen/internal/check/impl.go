@@ -61,6 +61,7 @@ func (c *checker) impl(t *types.TypeName) {
 	c.lifecycle(t, of)
 	c.handsOver(t, of)
 	c.states(m, named.Underlying().(*types.Struct))
+	c.indexes(t, m)
 	c.place(t, m)
 	c.stateless(t, m, of)
 	c.receivers(m, named)

@@ -133,6 +133,7 @@ type Node struct {
 	Called      string
 	Pos         token.Pos
 	Elem        *Type
+	Index       *Index // nil for a node that people have declared
 	Fingerprint uint64
 	functions   []string // normal form of the source of its functions and of what they call
 }

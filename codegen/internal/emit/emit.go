@@ -76,6 +76,7 @@ func File(m *check.Model) (text []byte, names []string, err error) {
 	for _, l := range m.Lattices {
 		e.lattice(l)
 	}
+	e.indexes()
 	e.lists()
 	e.errors()
 	e.encoders()

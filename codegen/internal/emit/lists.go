@@ -55,6 +55,10 @@ func (e *emitter) lists() {
 	}
 	e.streams()
 	for _, n := range e.m.Nodes {
+		if n.Index != nil {
+			e.indexKind(n)
+			continue
+		}
 		e.p("%s.NewNode(%s, %s, %#016x),", e.wire(), n.Name, e.codec(n.Elem), n.Fingerprint)
 	}
 	e.p("}\n}\n")

@@ -26,7 +26,7 @@ func latticeStructs(files []*ast.File) (names []string) {
 					continue
 				}
 				_, isStruct := t.Type.(*ast.StructType)
-				if isStruct && (marked(t.Doc) || len(g.Specs) == 1 && marked(g.Doc)) {
+				if isStruct && (marked(t.Doc, LatticeDirective) || len(g.Specs) == 1 && marked(g.Doc, LatticeDirective)) {
 					names = append(names, t.Name.Name)
 				}
 			}
@@ -35,12 +35,12 @@ func latticeStructs(files []*ast.File) (names []string) {
 	return names
 }
 
-func marked(doc *ast.CommentGroup) bool {
+func marked(doc *ast.CommentGroup, directive string) bool {
 	if doc == nil {
 		return false
 	}
 	for _, line := range doc.List {
-		if strings.TrimSpace(line.Text) == LatticeDirective {
+		if strings.TrimSpace(line.Text) == directive {
 			return true
 		}
 	}

@@ -51,6 +51,9 @@ func (l *loader) stub(p *Package, sketch *types.Package) (*ast.File, error) {
 		if !ok || generic(t) {
 			continue
 		}
+		if k, ok := KeyOf(iface); ok {
+			b.WriteString(indexStub(p, t, k, qualify))
+		}
 		if k, ok := KeyOf(iface); ok && !hasMethod(t, "Key") {
 			fmt.Fprintf(&b, "func (*%s) Key() %s { panic(0) }\n", t.Name(), types.TypeString(k, qualify))
 		}
