@@ -17,6 +17,7 @@ type place = wire.AtPlace
 type Turn struct {
 	place
 	engine wire.Engine
+	key    string // the text of the key that the run is for
 }
 
 // Rule is a process. grainc lists it among the kinds of its package.
@@ -56,7 +57,7 @@ func Process(name string, f func(ctx context.Context, t *Turn) error, options ..
 
 func rule(name, of string, options []Option, run func(context.Context, *Turn, string) error) Rule {
 	k := wire.ProcessKind{Of: of, Round: time.Second, Run: func(ctx context.Context, e wire.Engine, key string) error {
-		return run(ctx, &Turn{wire.NewPlace(e), e}, key)
+		return run(ctx, &Turn{wire.NewPlace(e), e, key}, key)
 	}}
 	for _, o := range options {
 		o(&k)
@@ -71,7 +72,7 @@ func rule(name, of string, options []Option, run func(context.Context, *Turn, st
 func Shared[T any](ctx context.Context, t *Turn, name string, f func(ctx context.Context, t *Turn) (T, error)) (T, error) {
 	var none T
 	v, err := t.engine.(wire.Sharer).Shared(ctx, name, func(ctx context.Context, e wire.Engine) (any, error) {
-		return f(ctx, &Turn{wire.NewPlace(e), e})
+		return f(ctx, &Turn{place: wire.NewPlace(e), engine: e})
 	})
 	if err != nil {
 		return none, err

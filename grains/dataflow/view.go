@@ -1,6 +1,7 @@
 package dataflow
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -15,6 +16,10 @@ import (
 // which it panicked) and Panic. The view is complete again when that element is removed or changed, or when the function
 // is mended.
 type OperatorError = wire.OperatorError
+
+// ErrReset is the error of reading a view in a session (variable.WithSession) after a source of the view has started again on
+// another silo. The view may then lack changes that the session has seen. The error comes once: the next read goes on from there.
+var ErrReset = wire.ErrReset
 
 // Frontier says which updates of its source a view contains.
 type Frontier = wire.Frontier
@@ -109,13 +114,19 @@ func (v *View[E]) use(ctx context.Context, use func(*flow.Materialized[E])) erro
 		return err
 	}
 	var wrong error
-	f.Use(func(m any) {
+	typed := func(m any) {
 		typed, ok := m.(*flow.Materialized[E])
 		if !ok {
 			wrong = fmt.Errorf("view %s is a %T on this node: %w: two nodes share the name", v.name, m, wire.ErrNoSuchKind)
 			return
 		}
 		use(typed)
-	})
-	return wrong
+	}
+	stamped, ok := f.(wire.Stamped)
+	if s := wire.ConsistencyOf(ctx).Session; ok && s != nil {
+		err = stamped.UseIn(ctx, s, typed)
+	} else {
+		f.Use(typed)
+	}
+	return cmp.Or(err, wrong)
 }

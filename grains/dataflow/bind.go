@@ -1,0 +1,137 @@
+package dataflow
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Bind declares a process that keeps a set equal to the output of a node. The output is then stored and replicated like any
+// variable. Bind owns the set: it undoes what others write there. It costs O(change), and holds a copy of both on its silo.
+func Bind[E comparable](name string, n flow.Node[E], to variable.Var[*variable.SetHandle[E]]) Rule {
+	r := Process(name, func(ctx context.Context, t *Turn) error {
+		c := wire.NewPlace(t.engine.(wire.Fenced).Caller())
+		return bind(ctx, On(c, n), to.On(c))
+	})
+	r.kind.Stays = true
+	return r
+}
+
+const (
+	// bindAtOnce is how many elements go into one write.
+	bindAtOnce = 1024
+	// bindAgain is after how long a write is repeated whose effect has not shown: a concurrent write may have won.
+	bindAgain = time.Second
+)
+
+// difference is the elements in which a view and a set differ.
+type difference[E comparable] struct {
+	mu      sync.Mutex
+	surplus map[E]int     // +1: in the view alone; -1: in the set alone
+	due     map[E]bool    // those of them that were not written yet
+	heard   [2]bool       // the first change of the view, and of the set
+	changed chan struct{} // one: that there is something is enough
+}
+
+func (d *difference[E]) add(side int, plus, minus []E) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	count := func(all []E, by int) {
+		for _, e := range all {
+			d.due[e] = true
+			if d.surplus[e] += by; d.surplus[e] == 0 {
+				delete(d.surplus, e)
+				delete(d.due, e)
+			}
+		}
+	}
+	count(plus, +1)
+	count(minus, -1)
+	d.heard[side] = true
+	select {
+	case d.changed <- struct{}{}:
+	default:
+	}
+}
+
+// take returns what is due, or with all the whole difference.
+func (d *difference[E]) take(all bool) (add, remove []E) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.heard[0] || !d.heard[1] {
+		return nil, nil
+	}
+	elements := maps.Keys(d.due)
+	if d.due = map[E]bool{}; all {
+		elements = maps.Keys(d.surplus)
+	}
+	for e := range elements {
+		if d.surplus[e] > 0 {
+			add = append(add, e)
+		} else {
+			remove = append(remove, e)
+		}
+	}
+	return add, remove
+}
+
+// bind runs until ctx ends or something fails.
+func bind[E comparable](ctx context.Context, view *View[E], set *variable.SetHandle[E]) error {
+	var watchers sync.WaitGroup
+	defer watchers.Wait()
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	d := &difference[E]{surplus: map[E]int{}, due: map[E]bool{}, changed: make(chan struct{}, 1)}
+	watchers.Go(func() { fail(each(view.Watch(ctx), func(c Change[E]) { d.add(0, c.Born, c.Died) })) })
+	watchers.Go(func() { fail(each(set.Watch(ctx, nil), func(c variable.Change[E]) { d.add(1, c.Removed, c.Added) })) })
+	for again := time.After(bindAgain); ; {
+		all := false
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-d.changed:
+		case <-again:
+			all = true
+		}
+		add, remove := d.take(all)
+		if err := writeAll(ctx, set, add, remove); err != nil {
+			return err
+		}
+		if all || len(add)+len(remove) > bindAtOnce {
+			again = time.After(bindAgain)
+		}
+	}
+}
+
+// each calls f with the changes of a watch, and returns its error.
+func each[C any](changes iter.Seq2[C, error], f func(C)) error {
+	for c, err := range changes {
+		if err != nil {
+			return err
+		}
+		f(c)
+	}
+	return nil
+}
+
+// writeAll makes one write, or several if that would be too large.
+func writeAll[E comparable](ctx context.Context, set *variable.SetHandle[E], add, remove []E) error {
+	n := len(add) + len(remove)
+	if n <= bindAtOnce {
+		if err := set.Change(ctx, add, remove); n <= 1 || !errors.Is(err, wire.ErrTooLarge) {
+			return err
+		}
+	}
+	a, r := len(add)/2, (len(remove)+1)/2
+	if err := writeAll(ctx, set, add[:a], remove[:r]); err != nil {
+		return err
+	}
+	return writeAll(ctx, set, add[a:], remove[r:])
+}

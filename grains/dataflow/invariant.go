@@ -1,0 +1,172 @@
+package dataflow
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Limit is what can be the threshold of an invariant: a constant, one register for all keys, or a register for each key. A
+// register that was never set is never reached.
+type Limit[K comparable] interface {
+	variable.Threshold | variable.Var[*variable.RegisterHandle[uint64]] | variable.Family[K, *variable.RegisterHandle[uint64]]
+}
+
+// Crossing is one occasion on which a variable has reached its threshold.
+type Crossing struct {
+	// ID is the idempotency key: it is the same each time that the action runs for this crossing, and no other crossing in the
+	// cluster has it.
+	ID string
+	// Number counts the crossings of one key, from 1.
+	Number uint64
+	// Amount is what the variable had when the crossing was noticed, and Threshold what it had to reach.
+	Amount, Threshold uint64
+}
+
+type crossingKey struct{}
+
+// CrossingOf returns the crossing for which an action runs. Give it the context of the action.
+func CrossingOf(ctx context.Context) Crossing {
+	c, _ := ctx.Value(crossingKey{}).(Crossing)
+	return c
+}
+
+// Invariant declares a process that runs action when a variable of a family reaches its threshold: once in the whole cluster
+// for each crossing. A variable crosses again if its threshold is raised, and it reaches that one too.
+//
+// Each crossing is recorded in the replicated log before its action runs, so actions wait while there is no majority. An action
+// runs again, with the same [Crossing], if it returned an error, or if its silo lost the key before the success was recorded. Calls
+// and writes through c fail on a silo that has lost the key. The context of an action ends after a minute.
+func Invariant[K comparable, H variable.Growing, L Limit[K]](name string, of variable.Family[K, H], threshold L, action func(ctx context.Context, c grains.Caller, k K) error) Rule {
+	r := ForEach(name, of, func(ctx context.Context, t *Turn, k K) error {
+		amount, err := of.At(t, k).Amount(ctx)
+		if err != nil {
+			return err
+		}
+		fenced := t.engine.(wire.Fenced)
+		return enforce(ctx, fenced, amount, limitOf(threshold, t, k), func(c Crossing) error {
+			c.ID = fmt.Sprintf("%s/%s/%d", url.PathEscape(name), url.PathEscape(t.key), c.Number)
+			return action(context.WithValue(ctx, crossingKey{}, c), wire.NewCaller(fenced.Caller()), k)
+		})
+	})
+	r.kind.Copies = true
+	return r
+}
+
+// limit is a threshold as it was read.
+type limit struct {
+	set     bool
+	n       uint64
+	written int64 // the timestamp of its register; 0: it is a constant
+}
+
+func limitOf[K comparable, L Limit[K]](threshold L, t *Turn, k K) func(context.Context) (limit, error) {
+	var register *variable.RegisterHandle[uint64]
+	switch l := any(threshold).(type) {
+	case variable.Threshold:
+		return func(context.Context) (limit, error) { return limit{set: true, n: uint64(l)}, nil }
+	case variable.Var[*variable.RegisterHandle[uint64]]:
+		register = l.On(t)
+	case variable.Family[K, *variable.RegisterHandle[uint64]]:
+		register = l.At(t, k)
+	}
+	return func(ctx context.Context) (l limit, err error) {
+		err = register.Read(ctx, func(r *crdt.Register[uint64]) {
+			l.n, l.set = r.Get()
+			l.written = r.Timestamp()
+		})
+		return l, err
+	}
+}
+
+// enforce finishes a crossing that has begun, and then records and runs the next one if that is due.
+func enforce(ctx context.Context, f wire.Fenced, amount uint64, read func(context.Context) (limit, error), act func(Crossing) error) error {
+	l, err := read(ctx)
+	if err != nil || !l.set {
+		return err
+	}
+	b, err := f.Load(ctx)
+	if err != nil {
+		return err
+	}
+	r, err := decodeCrossings(b)
+	for err == nil {
+		if r.pending {
+			if err := act(Crossing{Number: r.number, Amount: r.amount, Threshold: r.threshold}); err != nil {
+				return err
+			}
+			r.pending = false
+			err = f.Finish(ctx, r.encode())
+			continue
+		}
+		if r.after(amount, l) == r {
+			return nil
+		}
+		// The copy on this silo may be old.
+		var confirmed limit
+		if confirmed, err = read(variable.WithLevel(ctx, variable.Majority)); err != nil {
+			break
+		}
+		if confirmed.written > l.written {
+			l = confirmed
+		}
+		if next := r.after(amount, l); next != r {
+			r, err = next, f.Save(ctx, next.encode())
+		}
+	}
+	return err
+}
+
+// crossings is the record of an invariant for one key. It is stored:
+//
+//	1 number  2 amount  3 threshold  4 written  5 pending  6 reached
+type crossings struct {
+	number, amount uint64 // of the last crossing
+	threshold      uint64
+	written        int64 // see limit
+	pending        bool  // its action has not succeeded yet
+	reached        bool  // no threshold since was above the amount
+}
+
+// after returns the record after an amount and a threshold were read. Either may be older than what another silo recorded.
+func (r crossings) after(amount uint64, l limit) crossings {
+	switch amount = max(amount, r.amount); {
+	case l.written != 0 && l.written < r.written:
+	case amount >= l.n && (!r.reached || l.n > r.threshold):
+		return crossings{r.number + 1, amount, l.n, l.written, true, true}
+	case amount < l.n && r.reached && l.written != 0: // two builds may differ in a constant, and take turns
+		r.written, r.reached = l.written, false
+	}
+	return r
+}
+
+func (r crossings) encode() []byte {
+	b := wire.AppendUint(wire.AppendUint(wire.AppendUint(nil, 1, r.number), 2, r.amount), 3, r.threshold)
+	return wire.AppendBool(wire.AppendBool(wire.AppendInt(b, 4, r.written), 5, r.pending), 6, r.reached)
+}
+
+func decodeCrossings(b []byte) (r crossings, err error) {
+	err = wire.EachField(b, func(f wire.Field) (err error) {
+		switch f.Number {
+		case 1:
+			r.number, err = f.Uint()
+		case 2:
+			r.amount, err = f.Uint()
+		case 3:
+			r.threshold, err = f.Uint()
+		case 4:
+			r.written, err = f.Int()
+		case 5:
+			r.pending, err = f.Bool()
+		case 6:
+			r.reached, err = f.Bool()
+		}
+		return err
+	})
+	return r, err
+}
