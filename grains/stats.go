@@ -22,6 +22,8 @@ type Stats struct {
 	// that are up and keep them too, and whether all writes that the silo has made are durable there.
 	Variables       int
 	VariablesSynced bool
+	// ActiveVariables is how many variables of each kind are in memory. The others are idle, and on disk.
+	ActiveVariables map[string]int
 	// Dropped counts messages from other nodes that were lost because there was no room for them or no receiver. What
 	// replicas and operators miss by that is repaired, and other messages are requested again.
 	Dropped uint64

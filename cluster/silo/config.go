@@ -118,14 +118,14 @@ type Config struct {
 	// BulkRate is how many bytes per second this silo sends of states and snapshots, to all others together. A higher
 	// rate brings new replicas up to date sooner, and delays calls more meanwhile. Default 64 MiB; negative: no limit.
 	BulkRate int
-	// IdleAfter is how long a grain stays in memory without calls, unless its implementation says otherwise. Default 10
-	// minutes.
+	// IdleAfter is how long a grain stays in memory without calls, unless its implementation says otherwise. A variable
+	// that nobody uses stays for between once and twice that time. Default 10 minutes.
 	IdleAfter time.Duration
 	// ReaderPause is how long the reader of a stream may take before it asks for more elements. After that the stream
 	// is lost. A longer pause keeps grains in memory for readers that are gone. Default 1 minute.
 	ReaderPause time.Duration
 	// MemoryLimit is how many bytes the process may use. When more than three quarters of that are alive on the heap,
-	// the grains that were idle the longest leave memory, even before IdleAfter. Default: GOMEMLIMIT, if it is set;
+	// idle variables and the grains that were idle the longest leave memory early. Default: GOMEMLIMIT, if it is set;
 	// negative: no limit.
 	MemoryLimit int64
 	// HeapFloor is how many bytes of heap the process reserves and never touches. Without it, Go collects garbage

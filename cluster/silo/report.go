@@ -128,7 +128,8 @@ func (s *Silo) Stats() grains.Stats {
 	load.Refused.Node = r.node.Refused()
 	kept, synced := r.variables.Kept()
 	return grains.Stats{
-		Variables: kept, VariablesSynced: synced, Activations: r.grains.Counts(), Calls: load.Calls, Waiting: load.Waiting, ArgumentBytes: load.Bytes,
+		Variables: kept, VariablesSynced: synced, ActiveVariables: r.variables.Active(),
+		Activations: r.grains.Counts(), Calls: load.Calls, Waiting: load.Waiting, ArgumentBytes: load.Bytes,
 		Refused: load.Refused, Collected: load.Collected, OneWay: r.grains.OneWay(), Observers: r.observers.Counts(), Dropped: r.node.Dropped(),
 	}
 }

@@ -58,6 +58,7 @@ type run struct {
 	grains     *grains.Host
 	blocks     *blocks.Coordinator
 	flows      *dataflow.Host
+	copies     *dataflow.Copies // of the silo
 	reminders  *reminder.Service
 	observers  link.Observers
 	backups    backups
@@ -88,7 +89,7 @@ type run struct {
 // begin starts a run, and returns when it serves.
 func (s *Silo) begin(ctx context.Context) (_ *run, err error) {
 	r := &run{
-		config: s.config, source: s.source, kinds: s.kinds, addr: s.config.Advertise, log: s.log,
+		config: s.config, source: s.source, kinds: s.kinds, addr: s.config.Advertise, log: s.log, copies: s.copies,
 		views: &view.Holder{}, done: make(chan struct{}), failed: s.fail, course: &s.course, clock: leaseClock(s.config.Network != nil),
 		admits: map[byte]*atomic.Pointer[consensus.Group]{viewGroup: {}, dataGroup: {}},
 		order:  s.order, invited: make(chan []string, 1), dismissed: make(chan struct{}),
@@ -223,7 +224,7 @@ func (s *run) found(ctx context.Context) error {
 		Requests: link.Transport{Peers: s.peers.With(link.ServiceVariables)}, Replicas: link.Transport{Peers: s.peers.With(link.ServiceReplicas)},
 		Repairs: link.Transport{Peers: s.peers.With(link.ServiceRepairs)}, RepairLimit: repairLimit,
 		Dir: s.dir("variables"), FS: s.files(), Limit: s.config.MaxMessage + overhead/2, Now: time.Now, Logger: s.log, Fatal: s.fail,
-		MayChange: s.mayChange,
+		MayChange: s.mayChange, IdleAfter: s.config.IdleAfter, Short: func() bool { return grains.MemoryShort(s.config.MemoryLimit) },
 	}); err != nil {
 		return fmt.Errorf("silo: %w", err)
 	}
@@ -398,7 +399,8 @@ func (s *run) host(context.Context) (err error) {
 	s.opened(func(context.Context) error { s.blocks.Stop(); return nil })
 	if s.flows, err = dataflow.New(dataflow.Config{
 		Self: s.id, Incarnation: s.incarnation, Views: s.views, Standing: s.membership.Standing, Now: s.membership.now,
-		Kinds: s.kinds, Variables: s.variables, Engine: &s.engine,
+		Kinds: s.kinds, Variables: s.variables, Engine: &s.engine, Copies: s.copies, Mailbox: s.node.Mailbox,
+		Indexes: blocks.Indexes{Ledger: s.ledger}, Records: &blocks.States{Blocks: s.blocks, Ledger: s.ledger, Applied: s.group.WaitApplied},
 		Transport: link.Transport{Peers: s.peers.With(link.ServiceSnapshots), Notified: link.ServiceDataflow}, Limit: s.config.MaxMessage, Logger: s.log,
 	}); err != nil {
 		return fmt.Errorf("silo: %w", err)

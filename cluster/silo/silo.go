@@ -25,6 +25,7 @@
 package silo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,6 +56,7 @@ type Silo struct {
 	log    *slog.Logger
 	kinds  map[string]wire.Kind
 	door   engine.Door
+	copies *dataflow.Copies
 
 	life    context.Context // until Stop
 	end     context.CancelFunc
@@ -105,7 +107,7 @@ func Start(ctx context.Context, c Config) (_ *Silo, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.checkStreams(kinds); err != nil {
+	if err := cmp.Or(c.checkStreams(kinds), c.checkIndexes(kinds)); err != nil {
 		return nil, err
 	}
 	if c.DataDir == "" && c.Network == nil {
@@ -115,6 +117,7 @@ func Start(ctx context.Context, c Config) (_ *Silo, err error) {
 		config: c.inMemory(), source: source, kinds: kinds, log: c.Logger.With("silo", c.Advertise),
 		kept: make(chan struct{}), failure: make(chan error, 1), ordered: make(chan struct{}), gone: make(chan struct{}),
 	}
+	s.copies = dataflow.NewCopies(s.gone)
 	s.door.Node = "silo " + c.Advertise
 	s.caller = wire.NewCaller(&s.door)
 	s.life, s.end = context.WithCancel(context.Background())
@@ -214,6 +217,16 @@ func kindsOf(list []wire.Kind) (map[string]wire.Kind, error) {
 		}
 	}
 	return kinds, nil
+}
+
+// checkIndexes refuses an index that would stay empty: indexes read the ledger.
+func (c Config) checkIndexes(kinds map[string]wire.Kind) error {
+	for name, k := range kinds {
+		if n := k.Node(); c.States != nil && n != nil && n.Index != nil && n.Index.Durable {
+			return &ConfigError{"States", fmt.Sprintf("keeps the grains.State of the index %s outside of the cluster, where it cannot be indexed. Make it a txn.State, or remove the provider", name)}
+		}
+	}
+	return nil
 }
 
 // fail notes an error with which the silo cannot go on.

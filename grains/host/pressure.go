@@ -33,6 +33,18 @@ func liveHeap() (live, cycle uint64) {
 	return samples[0].Value.Uint64(), samples[1].Value.Uint64()
 }
 
+// MemoryShort says whether so much is alive on the heap that what is idle should leave it. The limit is as Config.MemoryLimit.
+func MemoryShort(limit int64) bool {
+	if limit == 0 {
+		limit = memoryLimit()
+	}
+	if limit <= 0 {
+		return false
+	}
+	live, _ := liveHeap()
+	return float64(live) > shortAbove*float64(limit)
+}
+
 // relieve deactivates the grains that have been idle the longest, as many as memory is short of, once for each
 // collection of garbage: only the next tells what that has brought.
 func (h *Host) relieve(live, cycle uint64) {

@@ -395,7 +395,20 @@ func (r *replica) Follow(kind string) error {
 	return nil
 }
 
-func (r *replica) Snapshot(kind string, each func(wire.ID, []byte)) {
+func (r *replica) FollowShare(_ string, s view.Share) error { return r.Follow(s.Kind) }
+
+func (r *replica) ReadCopy(id wire.ID, use func(wire.Object)) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	use(r.object(id))
+	return nil
+}
+
+func (r *replica) Names(kind string, each func(wire.ID)) {
+	_ = r.Snapshot(kind, func(id wire.ID, _ []byte) { each(id) })
+}
+
+func (r *replica) Snapshot(kind string, each func(wire.ID, []byte)) error {
 	r.mu.Lock()
 	states := map[wire.ID][]byte{}
 	for id, o := range r.objects {
@@ -407,6 +420,7 @@ func (r *replica) Snapshot(kind string, each func(wire.ID, []byte)) {
 	for id, s := range states {
 		each(id, s)
 	}
+	return nil
 }
 
 func (r *replica) Keys(_ context.Context, family string) ([]string, error) {

@@ -10,6 +10,9 @@
 // sequence of the station's run. A station begins when the first subscriber asks for it and ends some time
 // after the last has left, or when a view gives its name to another silo.
 //
+// A node over a family that is split has a station for each part (site.go). A node whose sources are on every silo may have a
+// local station on each, for readers that are cut off (fallback.go).
+//
 // # Subscriptions
 //
 // A subscriber (a link) asks for a snapshot, and is sent each change after it as notifications, which
@@ -30,7 +33,8 @@
 //
 // # Locks
 //
-// In the order in which they may be taken: link.mu, station.mu, follower.mu; Host.mu, scheduler.mu and
+// In the order in which they may be taken: link.mu or Copies.mu, station.mu or follower.switching, follower.mu;
+// Host.mu, scheduler.mu and
 // those of queues are held for nothing but their own maps. Transport.NotifyAt is called under station.mu,
 // so that messages leave in order; it must not call back.
 package host

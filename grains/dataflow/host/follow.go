@@ -30,6 +30,9 @@ type FollowerConfig struct {
 type Follower struct {
 	kinds  map[string]wire.Kind
 	graph  *flow.Graph // nil where the node does not know the whole graph
+	plan   plan
+	hooks  hooks
+	copies *Copies
 	peers  *peers
 	timing timing
 	limit  int // most bytes of one message
@@ -41,12 +44,17 @@ type Follower struct {
 	work   sync.WaitGroup
 	cancel func() // of the subscription to views
 
-	mu        sync.Mutex
-	stopped   bool
-	links     map[uint64]*link
-	lastLink  uint64
-	followers map[string]*follower
-	changed   func(node string) // told of each change of a copy
+	mu       sync.Mutex
+	stopped  bool
+	links    map[uint64]*link
+	lastLink uint64
+	changed  func(node string) // told of each change of a copy
+}
+
+// hooks switch safety off, so that tests can show that it is what keeps them green.
+type hooks struct {
+	neverLocal bool // no copy falls back to a local station
+	unfenced   bool // processes act whether their silo holds their key or not
 }
 
 // NewFollower returns what a client follows views with, until Stop.
@@ -65,9 +73,11 @@ func NewFollower(c FollowerConfig) *Follower {
 func newFollower(p *peers, kinds map[string]wire.Kind, graph *flow.Graph, t timing, limit int, log *slog.Logger) *Follower {
 	f := &Follower{
 		kinds: kinds, graph: graph, peers: p, timing: t, limit: limit, log: log, sender: rand.Uint64(),
-		links: map[uint64]*link{}, followers: map[string]*follower{}, changed: func(string) {},
+		links: map[uint64]*link{}, plan: planOf(graph, kinds), changed: func(string) {},
 	}
 	f.life, f.end = context.WithCancel(context.Background())
+	f.copies = NewCopies(f.life.Done())
+	f.adopt()
 	f.cancel = p.views.Subscribe(func(*view.Table) {
 		for _, l := range f.linked() {
 			l.moved()
@@ -103,7 +113,16 @@ func (f *Follower) linked() []*link {
 	return all
 }
 
-// open starts a link to the node for s, until ctx ends; nil when the node stops.
+// spawn runs work on a goroutine that Stop waits for, unless the node stops.
+func (f *Follower) spawn(work func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.stopped {
+		f.work.Go(work)
+	}
+}
+
+// open starts a link to the site for s, until ctx ends; nil when the node stops.
 func (f *Follower) open(ctx context.Context, node string, s sink) *link {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -116,10 +135,16 @@ func (f *Follower) open(ctx context.Context, node string, s sink) *link {
 		kick: make(chan struct{}, 1),
 	}
 	if f.graph != nil {
-		info, _ := f.graph.Node(node)
+		info, _ := f.graph.Node(siteOf(node).node)
 		l.fingerprint = info.Fingerprint
 	}
 	l.current.Store(time.Now().UnixNano())
+	if port, ok := s.(in); ok {
+		l.mailbox = port.s.mailbox
+	}
+	if f.plan.whole[siteOf(node).node] {
+		f.work.Go(func() { l.probe(ctx) })
+	}
 	f.links[l.id] = l
 	f.work.Go(func() {
 		l.run(ctx)
@@ -140,27 +165,12 @@ func (f *Follower) Follow(ctx context.Context, node string) (wire.Followed, erro
 	if len(node)+overhead > f.limit {
 		return nil, fmt.Errorf("view %.40s: %w: its name does not fit in a message of %d bytes", node, wire.ErrTooLarge, f.limit)
 	}
-	f.mu.Lock()
-	if f.stopped {
-		f.mu.Unlock()
-		return nil, ErrStopped
+	if q := wire.QueryOf(ctx); q != nil {
+		return nil, f.query(ctx, node, q)
 	}
-	c := f.followers[node]
-	made := c == nil
-	life := f.life
-	if made {
-		var end func()
-		life, end = context.WithCancel(f.life)
-		c = &follower{
-			node: node, ready: make(chan struct{}), stopped: f.life.Done(), denied: make(chan struct{}), end: end,
-			changed: func() { f.changed(node) }, news: make(chan struct{}),
-			copy: kind.Node().Materialize(), watchers: map[*watcher]struct{}{},
-		}
-		f.followers[node] = c
-	}
-	f.mu.Unlock()
-	if made {
-		f.open(life, node, c)
+	c, err := f.copies.copyOf(node, kind.Node())
+	if err != nil {
+		return nil, err
 	}
 	for {
 		news, why := c.broken()
@@ -178,7 +188,7 @@ func (f *Follower) Follow(ctx context.Context, node string) (wire.Followed, erro
 		case <-c.denied:
 			return nil, f.turnedAway(c)
 		case <-news:
-		case <-f.life.Done():
+		case <-c.stopped:
 			return nil, ErrStopped
 		case <-ctx.Done():
 			return nil, c.late(ctx)
@@ -189,10 +199,10 @@ func (f *Follower) Follow(ctx context.Context, node string) (wire.Followed, erro
 // turnedAway forgets the copy of an operator that this node may not follow, and returns why: who asks again may be let in.
 func (f *Follower) turnedAway(c *follower) error {
 	c.end()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.followers[c.node] == c {
-		delete(f.followers, c.node)
+	f.copies.mu.Lock()
+	defer f.copies.mu.Unlock()
+	if f.copies.all[c.node] == c {
+		delete(f.copies.all, c.node)
 	}
 	return fmt.Errorf("view %s: %w", c.node, c.refusal())
 }
@@ -222,7 +232,10 @@ func (f *Follower) told(m *message) {
 	l := f.links[m.Subscription]
 	f.mu.Unlock()
 	if l != nil && l.node == m.Node && (m.Type == tellChange || m.Type == tellUnknown) {
-		l.take(m)
+		if m.Type == tellChange {
+			l.reach.hear(m)
+		}
+		l.mailbox.put(m, func() { l.take(m) })
 	}
 }
 

@@ -22,9 +22,13 @@ type follower struct {
 	end     func()        // of its link
 	changed func()        // told of each change, without the lock
 
+	switching sync.Mutex // comes before mu; see fallback.go
+	local     bool       // a local station feeds it
+
 	mu       sync.RWMutex
 	copy     wire.Materialized
 	frontier frontiers
+	earlier  []wire.Frontier     // of other ingresses; it contains them
 	trouble  error               // why there is no first snapshot yet
 	failure  *wire.OperatorError // why the copy is not what it should be
 	news     chan struct{}       // closed, and made anew, when failure has changed
@@ -51,7 +55,8 @@ func (f *follower) replace(batches [][]byte, at frontiers, began bool) error {
 	born, died, err := f.copy.Replace(batches)
 	first := false
 	if err == nil {
-		f.frontier = at
+		began = began || f.frontier.whole().Ingress != at.whole().Ingress
+		f.advance(at)
 		f.tell(born, died, began)
 		select {
 		case <-f.ready:
@@ -71,13 +76,13 @@ func (f *follower) replace(batches [][]byte, at frontiers, began bool) error {
 func (f *follower) change(c *change) error {
 	f.mu.Lock()
 	if len(c.batch) == 0 {
-		f.frontier = c.frontier
+		f.advance(c.frontier)
 		f.mu.Unlock()
 		return nil
 	}
 	born, died, err := f.copy.Apply(c.batch)
 	if err == nil {
-		f.frontier = c.frontier
+		f.advance(c.frontier)
 		f.tell(born, died, c.reset)
 	}
 	f.mu.Unlock()

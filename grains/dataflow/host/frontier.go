@@ -11,22 +11,44 @@ import (
 )
 
 // frontiers says for each source which of its updates an output contains.
-type frontiers map[string]wire.Frontier
+type frontiers map[string]frontier
+
+// frontier is a wire.Frontier of one source, or of one part of it.
+type frontier struct {
+	Ingress, Number uint64
+	// Hash is that of the source's state, if Exact: all paths from the source have come equally far. Older builds send none.
+	Hash  uint64
+	Exact bool
+}
+
+// hash is equal for two outputs of a node if they are made of equal states, wherever that was done; 0: it is not known.
+func (f frontiers) hash() (sum uint64) {
+	for _, one := range f {
+		if !one.Exact {
+			return 0
+		}
+		sum += one.Hash
+	}
+	return max(sum, uint64(min(len(f), 1)))
+}
 
 // merge returns the frontier of what is made of inputs with these frontiers: for each source what all
 // inputs contain. Where inputs have come from different runs of an ingress that is nothing of the later.
 func merge(inputs []frontiers) frontiers {
+	if len(inputs) == 1 {
+		return inputs[0]
+	}
 	merged := frontiers{}
 	for _, in := range inputs {
 		for source, f := range in {
 			old, known := merged[source]
 			switch {
-			case !known:
+			case !known || old == f:
 				merged[source] = f
 			case old.Ingress == f.Ingress:
-				merged[source] = wire.Frontier{Ingress: f.Ingress, Number: min(old.Number, f.Number)}
+				merged[source] = frontier{Ingress: f.Ingress, Number: min(old.Number, f.Number)}
 			default:
-				merged[source] = wire.Frontier{Ingress: max(old.Ingress, f.Ingress)}
+				merged[source] = frontier{Ingress: max(old.Ingress, f.Ingress)}
 			}
 		}
 	}
@@ -50,7 +72,7 @@ func (f frontiers) whole() wire.Frontier {
 	for i, source := range slices.Sorted(maps.Keys(f)) {
 		one := f[source]
 		if i == 0 {
-			all = one
+			all = wire.Frontier{Ingress: one.Ingress, Number: one.Number}
 			continue
 		}
 		all.Number += one.Number
@@ -59,13 +81,14 @@ func (f frontiers) whole() wire.Frontier {
 	return all
 }
 
-// On the wire: repeated Frontier { string source = 1; uint64 ingress = 2; uint64 number = 3; }
+// On the wire: repeated Frontier { string source = 1; uint64 ingress = 2; uint64 number = 3; uint64 hash = 4; bool exact = 5; }
 func (f frontiers) append(b []byte, n protowire.Number) []byte {
 	for _, source := range slices.Sorted(maps.Keys(f)) {
-		b = wire.AppendElement(b, n, f[source], func(b []byte, f wire.Frontier) []byte {
+		b = wire.AppendElement(b, n, f[source], func(b []byte, f frontier) []byte {
 			b = wire.AppendString(b, 1, source)
 			b = wire.AppendUint(b, 2, f.Ingress)
-			return wire.AppendUint(b, 3, f.Number)
+			b = wire.AppendUint(b, 3, f.Number)
+			return wire.AppendBool(wire.AppendUint(b, 4, f.Hash), 5, f.Exact)
 		})
 	}
 	return b
@@ -80,7 +103,7 @@ func decodeFrontier(f wire.Field, to frontiers) (frontiers, error) {
 		return to, err
 	}
 	var source string
-	var one wire.Frontier
+	var one frontier
 	err = wire.EachField(b, func(f wire.Field) (err error) {
 		switch f.Number {
 		case 1:
@@ -89,6 +112,10 @@ func decodeFrontier(f wire.Field, to frontiers) (frontiers, error) {
 			one.Ingress, err = f.Uint()
 		case 3:
 			one.Number, err = f.Uint()
+		case 4:
+			one.Hash, err = f.Uint()
+		case 5:
+			one.Exact, err = f.Bool()
 		}
 		return err
 	})

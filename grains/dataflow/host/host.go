@@ -13,6 +13,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -23,9 +24,15 @@ type Variables interface {
 	Watch(match func(wire.ID) bool, f func(id wire.ID, novelty []byte)) (cancel func())
 	// Follow keeps all variables of the kind on this silo from now on.
 	Follow(kind string) error
+	// FollowShare keeps a part of a family here, in place of the share that had this name.
+	FollowShare(name string, s view.Share) error
+	// ReadCopy calls use with what this silo holds of a variable.
+	ReadCopy(id wire.ID, use func(wire.Object)) error
+	// Names is Snapshot without the states.
+	Names(kind string, each func(wire.ID))
 	// Snapshot calls each with the state of every variable of the kind here. What changes after a Watch
 	// has begun is in the one or the other, or in both.
-	Snapshot(kind string, each func(id wire.ID, state []byte))
+	Snapshot(kind string, each func(id wire.ID, state []byte)) error
 	// Keys returns the keys of a family that hold anything, sorted.
 	Keys(ctx context.Context, family string) ([]string, error)
 }
@@ -42,6 +49,13 @@ type Config struct {
 	Now       func() time.Duration
 	Kinds     map[string]wire.Kind
 	Variables Variables
+	// Indexes feeds the sources that are states of grains, and Records keeps what invariants have done.
+	Indexes Indexes
+	Records state.Provider
+	// Mailbox makes the mailbox of a station, which lives until ctx ends. Nil: operators work where their changes arrive.
+	Mailbox func(ctx context.Context) (post func(func()))
+	// Copies are those of the silo's earlier runs, if it keeps them.
+	Copies *Copies
 	// Engine is the silo's: processes read and write through it.
 	Engine    wire.Engine
 	Transport Transport
@@ -52,6 +66,7 @@ type Config struct {
 	Logger *slog.Logger
 
 	timing timing // usual, but in tests
+	hooks  hooks
 }
 
 // Host runs the stations and processes of a silo, and keeps its copies of outputs. Its methods may be
@@ -95,7 +110,11 @@ func New(c Config) (*Host, error) {
 	h.Follower = newFollower(p, c.Kinds, graph, c.timing, c.Limit, c.Logger)
 	// Runs wait for their writes most of the time: a few for each processor keep it busy.
 	h.scheduler = newScheduler(h, 4*runtime.GOMAXPROCS(0))
-	h.changed = h.scheduler.viewChanged
+	h.changed, h.hooks = h.scheduler.viewChanged, c.hooks
+	if c.Copies != nil {
+		h.copies = c.Copies
+		h.copies.feeder.CompareAndSwap(nil, h.Follower)
+	}
 	return h, nil
 }
 
@@ -109,6 +128,7 @@ func (h *Host) Start(context.Context) error {
 	h.moveStations()
 	h.work.Go(h.deliverLocal)
 	h.work.Go(h.tick)
+	h.adopt()
 	return h.scheduler.start()
 }
 
@@ -160,6 +180,9 @@ func (h *Host) tick() {
 			return
 		case <-t.C:
 		}
+		for _, node := range h.plan.ordered {
+			_, _ = h.station(node) // it is elsewhere, or its readers are told why it cannot begin
+		}
 		h.smu.Lock()
 		all := make([]*station, 0, len(h.stations))
 		for _, s := range h.stations {
@@ -177,10 +200,10 @@ func (h *Host) tick() {
 // endStation forgets s. After a failure its node waits before it may begin again.
 func (h *Host) endStation(s *station, failure error) {
 	h.smu.Lock()
-	if h.stations[s.node.Name] == s {
-		delete(h.stations, s.node.Name)
+	if h.stations[s.site.name()] == s {
+		delete(h.stations, s.site.name())
 		if failure != nil {
-			h.broken[s.node.Name] = brokenNode{time.Now().Add(h.timing.backoff), failure}
+			h.broken[s.site.name()] = brokenNode{time.Now().Add(h.timing.backoff), failure}
 		}
 	}
 	h.smu.Unlock()
@@ -192,7 +215,7 @@ func (h *Host) moveStations() {
 	h.smu.Lock()
 	defer h.smu.Unlock()
 	for name, s := range h.stations {
-		if owner, err := h.peers.owner(name); err == nil && owner.ID != h.config.Self {
+		if owner, err := h.peers.owner(name); err == nil && owner.ID != h.config.Self && !s.site.local {
 			delete(h.stations, name)
 			go s.close() // whoever sets a view does not wait for an operator at work
 		}
@@ -201,16 +224,12 @@ func (h *Host) moveStations() {
 
 // station returns the station of a node that this silo owns, and begins it if need be.
 func (h *Host) station(node string) (*station, error) {
-	info, ok := h.graph.Node(node)
-	if !ok {
+	info, ok := h.graph.Node(siteOf(node).node)
+	if !ok || !h.plan.has(node) {
 		return nil, fmt.Errorf("this silo's graph has no node %q", node)
 	}
-	owner, err := h.peers.owner(node)
-	if err != nil {
+	if err := h.owns(node); err != nil {
 		return nil, err
-	}
-	if owner.ID != h.config.Self {
-		return nil, fmt.Errorf("the operator is at silo %s in version %d of the membership", owner.Addr, h.config.Views.Current().Number)
 	}
 	h.smu.Lock()
 	defer h.smu.Unlock()
@@ -224,57 +243,78 @@ func (h *Host) station(node string) (*station, error) {
 		return nil, fmt.Errorf("the operator failed a moment ago: %w", b.why)
 	}
 	delete(h.broken, node)
-	s, err := h.begin(info)
+	s, err := h.begin(info, siteOf(node))
 	if err == nil {
 		h.stations[node] = s
 	}
 	return s, err
 }
 
+// owns says why a station is not to run on this silo; nil if it is.
+func (h *Host) owns(name string) error {
+	if siteOf(name).local {
+		return nil
+	}
+	owner, err := h.peers.owner(name)
+	if err == nil && owner.ID != h.config.Self {
+		err = fmt.Errorf("the operator is at silo %s in version %d of the membership", owner.Addr, h.config.Views.Current().Number)
+	}
+	return err
+}
+
+// running returns a station, nil if it does not run here.
+func (h *Host) running(name string) *station {
+	h.smu.Lock()
+	defer h.smu.Unlock()
+	return h.stations[name]
+}
+
 // begin starts a station. It is called with smu held, under which f.mu may be taken.
-func (h *Host) begin(info flow.NodeInfo) (*station, error) {
-	s := &station{host: h, node: info, ready: make(chan struct{}), failed: make(chan struct{}), news: make(chan struct{}), touched: time.Now()}
+func (h *Host) begin(info flow.NodeInfo, at site) (s *station, err error) {
+	s = &station{host: h, node: info, site: at, ready: make(chan struct{}), failed: make(chan struct{}), news: make(chan struct{}), touched: time.Now()}
 	s.out = publisher{
-		node: info.Name, limit: h.limit, timing: h.timing, send: h.peers.notify,
-		incarnation: xxh3.HashStringSeed(string(h.config.Self), h.config.Incarnation+h.runs.Add(1)) | 1, // never 0
+		node: at.name(), limit: h.limit, timing: h.timing, send: h.peers.notify,
+		incarnation: xxh3.HashStringSeed(string(h.config.Self), h.config.Incarnation<<32+h.runs.Add(1)) | 1, // never 0
 		subscribers: map[subscriber]time.Time{}, snapshots: map[uint64]*snapshot{},
 	}
 	var ctx context.Context
 	ctx, s.end = context.WithCancel(h.life)
-	if info.Source != "" {
-		v := h.kinds[info.Source].Variable()
-		if v == nil {
-			s.end()
-			return nil, fmt.Errorf("source %q (%s) is no variable that this silo was given: add the Shared() of its package to Config.Grains", info.Source, info.Place)
-		}
-		if v.NewFeed == nil {
-			s.end()
-			return nil, fmt.Errorf("source %q (%s) is a variable whose type is no collection that graphs read: sets, counters, registers and maps are", info.Source, info.Place)
-		}
-		s.source = v.NewFeed()
-		h.work.Go(func() { s.ingress(ctx, info.Source) })
-		return s, nil
+	if h.config.Mailbox != nil {
+		s.mailbox = &mailbox{post: h.config.Mailbox(ctx)}
 	}
-	if len(info.Inputs) == 0 {
-		s.end()
-		return nil, fmt.Errorf("node %q (%s) is an input that no variable feeds", info.Name, info.Place)
+	if len(info.Inputs) == 0 && !h.plan.gathers(at) {
+		err = s.beginIngress(ctx)
+	} else {
+		err = s.beginOperator(ctx)
 	}
-	op, err := h.graph.New(info.Name)
 	if err != nil {
-		s.end()
+		s.close()
 		return nil, err
 	}
-	s.op = op
+	return s, nil
+}
+
+// beginOperator links a station to its inputs.
+func (s *station) beginOperator(ctx context.Context) (err error) {
+	h, inputs, build := s.host, s.node.Inputs, s.host.graph.New
+	if h.plan.gathers(s.site) {
+		inputs, build = []string{s.node.Name}, newGatherer
+	}
+	if s.op, err = build(s.node.Name); err != nil {
+		return err
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ports = make([]port, len(info.Inputs))
-	for i, input := range info.Inputs {
-		if s.ports[i].link = h.open(ctx, input, in{s, i}); s.ports[i].link == nil {
-			s.end()
-			return nil, ErrStopped
+	for i, input := range inputs {
+		for _, from := range h.plan.feeding(s.site, input) {
+			l := h.open(ctx, from.name(), in{s, len(s.ports)})
+			if l == nil {
+				return ErrStopped
+			}
+			s.ports = append(s.ports, port{input: i, link: l})
 		}
 	}
-	return s, nil
+	return nil
 }
 
 // ServeRequest answers a request of the node at from.
@@ -288,22 +328,23 @@ func (h *Host) ServeRequest(ctx context.Context, from string, payload []byte) ([
 
 func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message {
 	switch m.Type {
-	case askSubscribe:
+	case askReach:
+		s := h.running(m.Node)
+		return &message{Type: answerCurrent, Cut: h.owns(m.Node) != nil || s != nil && s.cut()}
+	case askSubscribe, askQuery:
 		s, err := h.station(m.Node)
 		if err != nil {
 			return refused(err)
 		}
 		if m.Fingerprint != 0 && m.Fingerprint != s.node.Fingerprint {
-			return refusal(fmt.Sprintf("node %s is made by other code there than here: the same version must run everywhere", m.Node))
+			return refusal(fmt.Sprintf("node %s is made by other code there than here: the same version must run everywhere", s.node.Name))
 		}
 		// Shorter than the subscriber waits, so that it is told what it waits for.
 		ctx, cancel := context.WithTimeout(ctx, h.timing.request*4/5)
 		defer cancel()
 		return s.subscribe(ctx, from, m)
 	case askPage:
-		h.smu.Lock()
-		s := h.stations[m.Node]
-		h.smu.Unlock()
+		s := h.running(m.Node)
 		if s == nil {
 			return refusal("the operator has moved or ended")
 		}
@@ -327,17 +368,21 @@ func (h *Host) notified(from string, payload []byte, silo bool) {
 	}
 	switch m.Type {
 	case tellAlive, tellGone:
-		h.smu.Lock()
-		s := h.stations[m.Node]
-		h.smu.Unlock()
+		s := h.running(m.Node)
 		who := subscriber{from, m.Sender, m.Subscription}
-		switch {
-		case m.Type == tellGone && s != nil:
-			s.gone(who)
-		case m.Type == tellAlive && (s == nil || !s.alive(who, m)):
-			unknown := message{Type: tellUnknown, Node: m.Node, Subscription: m.Subscription, Incarnation: m.Incarnation}
-			h.peers.notify(from, unknown.append(nil))
+		var box *mailbox
+		if s != nil {
+			box = s.mailbox
 		}
+		box.put(m, func() {
+			switch {
+			case m.Type == tellGone && s != nil:
+				s.gone(who)
+			case m.Type == tellAlive && (s == nil || !s.alive(who, m)):
+				unknown := message{Type: tellUnknown, Node: m.Node, Subscription: m.Subscription, Incarnation: m.Incarnation}
+				h.peers.notify(from, unknown.append(nil))
+			}
+		})
 	default:
 		if silo {
 			h.told(m)

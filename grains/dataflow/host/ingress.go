@@ -3,13 +3,17 @@ package host
 import (
 	"context"
 	"fmt"
+	"iter"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/zeebo/xxh3"
 )
 
 // intake is what the variables of a source have learned and its ingress has not taken yet.
@@ -31,11 +35,20 @@ type novelty struct {
 const maxIntakeBytes = 16 << 20
 
 func (q *intake) put(key string, delta []byte) {
+	q.putAll(func(yield func(string, []byte) bool) { yield(key, delta) })
+}
+
+// putAll puts novelties that are taken together; nil stands for any number of them.
+func (q *intake) putAll(all iter.Seq2[string, []byte]) {
 	q.mu.Lock()
-	if q.bytes += len(key) + len(delta); q.bytes > maxIntakeBytes {
+	if all != nil && !q.missed {
+		for key, delta := range all {
+			q.items = append(q.items, novelty{key, slices.Clone(delta)})
+			q.bytes += len(key) + len(delta)
+		}
+	}
+	if all == nil || q.bytes > maxIntakeBytes {
 		q.items, q.missed = nil, true
-	} else {
-		q.items = append(q.items, novelty{key, slices.Clone(delta)})
 	}
 	q.mu.Unlock()
 	select {
@@ -52,88 +65,169 @@ func (q *intake) take() (items []novelty, missed bool) {
 	return items, missed
 }
 
-// ingress feeds a source's station with what the variables of kind learn on this silo, until ctx ends.
-func (s *station) ingress(ctx context.Context, kind string) {
-	q := &intake{wake: make(chan struct{}, 1)}
-	if err := s.host.variables.Follow(kind); err != nil {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.fail(fmt.Errorf("following %s: %w", kind, err))
-		return
+// origin is what feeds a source.
+type origin interface {
+	// watch has all that changes from now on put into q, until cancel is called.
+	watch(q *intake) (cancel func(), err error)
+	// awaited returns the keys that there are in the cluster. An ingress has no output before it has something of each, or has
+	// waited for a while: where it is new its copies are still to come, and a view would shrink and grow again.
+	awaited(ctx context.Context) map[string]struct{}
+	// all calls join with the state of every key here.
+	all(join func(key string, state []byte)) error
+}
+
+// beginIngress has a source's station fed until ctx ends.
+func (s *station) beginIngress(ctx context.Context) error {
+	h, info := s.host, s.node
+	var from origin
+	switch v, n := h.kinds[info.Source].Variable(), h.kinds[info.Name].Node(); {
+	case info.Source == "" && n != nil && n.Index != nil:
+		s.source, from = &rows{of: n.Index, held: map[string]string{}}, states{h.config.Indexes, n.Index}
+	case info.Source == "":
+		return fmt.Errorf("node %q (%s) is an input that no variable feeds", info.Name, info.Place)
+	case v == nil:
+		return fmt.Errorf("source %q (%s) is no variable that this silo was given: add the Shared() of its package to Config.Grains", info.Source, info.Place)
+	case v.NewFeed == nil:
+		return fmt.Errorf("source %q (%s) is a variable whose type is no collection that graphs read: sets, counters, registers and maps are", info.Source, info.Place)
+	default:
+		s.source, from = v.NewFeed(), replicasOf(s)
 	}
-	cancel := s.host.variables.Watch(func(id wire.ID) bool { return id.Kind() == kind }, func(id wire.ID, delta []byte) {
-		q.put(id.Key(), delta)
+	s.sourceAt(0) // the feed hashes from now on
+	h.spawn(func() {
+		if err := s.ingress(ctx, from); err != nil {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.fail(fmt.Errorf("following %s: %w", info.Name, err))
+		}
 	})
+	return nil
+}
+
+// busyBatch is the number of novelties at once from which an ingress counts as busy.
+const busyBatch = 16
+
+func (s *station) ingress(ctx context.Context, from origin) error {
+	q := &intake{wake: make(chan struct{}, 1)}
+	cancel, err := from.watch(q)
+	if err != nil {
+		return err
+	}
 	defer cancel()
-	late := s.awaited(ctx, kind)
+	late := from.awaited(ctx)
 	patience := time.NewTimer(s.host.timing.silence)
 	defer patience.Stop()
 	var number uint64
-	learn := func(each func(func(key string, delta []byte))) {
+	shown := false // the first output has no subscriber, and needs no batch
+	learn := func(items []novelty, all bool) error {
 		var batches [][]byte
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		each(func(key string, delta []byte) {
-			batches = append(batches, s.join(key, delta))
+		join := func(key string, delta []byte) {
+			if batch := s.join(key, delta); shown {
+				batches = append(batches, batch)
+			}
 			delete(late, key)
 			number++
-		})
-		if len(late) == 0 {
+		}
+		for _, n := range items {
+			join(n.key, n.delta)
+		}
+		if all {
+			if err := from.all(join); err != nil {
+				return err
+			}
+		}
+		if shown = len(late) == 0; shown {
+			late = nil
 			s.learned(batches, number)
 		}
+		return nil
 	}
-	all := func() {
-		learn(func(join func(string, []byte)) {
-			s.host.variables.Snapshot(kind, func(id wire.ID, state []byte) { join(id.Key(), state) })
-		})
-	}
-	all()
-	for {
+	for err = learn(nil, true); err == nil; {
 		select {
 		case <-ctx.Done():
-			return
+			return nil
 		case <-patience.C:
-			if len(late) > 0 {
-				clear(late)
-				learn(func(func(string, []byte)) {}) // the output begins with what there is
-			}
-			continue
+			clear(late) // the output begins with what there is
 		case <-q.wake:
 		}
-		// What comes within a moment travels together.
-		t := time.NewTimer(s.host.timing.coalesce)
-		select {
-		case <-ctx.Done():
-			t.Stop()
-			return
-		case <-t.C:
-		}
 		items, missed := q.take()
-		if missed {
-			all()
-			continue
+		if err = learn(items, missed); len(items) >= busyBatch {
+			pause(ctx, s.host.timing.coalesce)
 		}
-		learn(func(join func(string, []byte)) {
-			for _, n := range items {
-				join(n.key, n.delta)
-			}
-		})
 	}
+	return err
 }
 
-// awaited returns the keys that the silos hold now. An ingress has no output before it has something of
-// each, or has waited for a while: where it is new its copies are still to come, and a view would shrink
-// and grow again.
-func (s *station) awaited(ctx context.Context, kind string) map[string]struct{} {
-	ctx, cancel := context.WithTimeout(ctx, s.host.timing.silence)
-	defer cancel()
-	keys, err := s.host.variables.Keys(ctx, kind)
-	if err != nil {
-		s.host.log.Info("an ingress begins without knowing what there is", "source", kind, "error", err)
+// sourceAt returns the frontier of a source's station.
+func (s *station) sourceAt(number uint64) frontiers {
+	at := frontier{Ingress: s.out.incarnation, Number: number}
+	if feed, ok := s.source.(flow.HashedFeed); ok {
+		at.Hash, at.Exact = feed.Hash()*(xxh3.HashString(s.node.Name)|1), true // the parts of a source add up
 	}
-	late := make(map[string]struct{}, len(keys))
+	return frontiers{s.site.name(): at}
+}
+
+// replicas is the origin of a variable, a family, or a part of one.
+type replicas struct {
+	*station
+	share *view.Share // nil: all keys
+}
+
+func replicasOf(s *station) replicas {
+	if s.site.part == 0 {
+		return replicas{s, nil}
+	}
+	share := s.site.share()
+	return replicas{s, &share}
+}
+
+func (r replicas) has(id wire.ID) bool {
+	return id.Kind() == r.node.Source && (r.share == nil || r.share.Has(id))
+}
+
+func (r replicas) watch(q *intake) (cancel func(), err error) {
+	variables, name := r.host.variables, strconv.FormatUint(r.out.incarnation, 16)
+	if r.share == nil {
+		err = variables.Follow(r.node.Source)
+	} else {
+		err = variables.FollowShare(name, *r.share)
+	}
+	if err != nil {
+		return nil, err
+	}
+	stop := variables.Watch(r.has, func(id wire.ID, delta []byte) { q.put(id.Key(), delta) })
+	return func() {
+		if stop(); r.share != nil {
+			_ = variables.FollowShare(name, view.Share{Kind: r.node.Source}) // it has not failed for this kind before
+		}
+	}, nil
+}
+
+func (r replicas) all(join func(string, []byte)) error {
+	return r.host.variables.Snapshot(r.node.Source, func(id wire.ID, state []byte) {
+		if r.has(id) {
+			join(id.Key(), state)
+		}
+	})
+}
+
+func (r replicas) awaited(ctx context.Context) map[string]struct{} {
+	within := r.host.timing.silence
+	if r.site.local { // some silos will not answer
+		within /= 4
+	}
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	keys, err := r.host.variables.Keys(ctx, r.node.Source)
+	if err != nil {
+		r.host.log.Info("an ingress begins without knowing what there is", "source", r.node.Source, "error", err)
+	}
+	late := map[string]struct{}{}
 	for _, k := range keys {
-		late[k] = struct{}{}
+		if r.has(wire.NewID(r.node.Source, k)) {
+			late[k] = struct{}{}
+		}
 	}
 	return late
 }
@@ -159,7 +253,7 @@ func (s *station) learned(batches [][]byte, number uint64) {
 		s.fail(fmt.Errorf("the feed of %s: %w", s.node.Name, err))
 		return
 	}
-	s.emit(batch, frontiers{s.node.Name: {Ingress: s.out.incarnation, Number: number}}, false)
+	s.emit(batch, s.sourceAt(number), false)
 }
 
 // opaque takes elements as their encodings, which are equal when they are.

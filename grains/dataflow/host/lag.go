@@ -20,7 +20,8 @@ func (f *Follower) Lags() map[string]time.Duration {
 	all := map[string]time.Duration{}
 	now := time.Now().UnixNano()
 	for _, l := range f.linked() { // without their locks, which are held while an operator is at work
-		all[l.node] = max(all[l.node], time.Duration(now-l.current.Load()))
+		node := siteOf(l.node).node
+		all[node] = max(all[node], time.Duration(now-l.current.Load()))
 	}
 	return all
 }

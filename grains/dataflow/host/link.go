@@ -30,7 +30,8 @@ type sink interface {
 
 // link follows the output of one node, wherever its station is, for one sink, until its run ends.
 type link struct {
-	node        string
+	node        string   // the name of a site
+	mailbox     *mailbox // of the station that it feeds; nil: messages are taken where they arrive
 	id, sender  uint64
 	fingerprint uint64
 	peers       *peers
@@ -43,6 +44,8 @@ type link struct {
 	rx      receiver
 	heard   time.Time
 	failure *wire.OperatorError // what the sink was told last
+
+	reach reach
 
 	gap atomic.Bool // a snapshot is needed
 
@@ -62,7 +65,7 @@ func (l *link) wake() {
 
 // moved looks whether the station has moved; it is called with each view.
 func (l *link) moved() {
-	owner, err := l.peers.owner(l.node)
+	owner, err := l.upstream()
 	l.amu.Lock()
 	defer l.amu.Unlock()
 	if err != nil || owner.ID == l.at.ID && owner.Incarnation == l.at.Incarnation {
@@ -116,7 +119,7 @@ func (l *link) stalled(why *wire.OperatorError) {
 func (l *link) applied(c *change, gap bool) {
 	if c != nil {
 		if err := l.sink.change(c); err != nil {
-			l.log.Warn("a change of a view cannot be applied; its snapshot is fetched", "node", l.node, "error", err)
+			l.log.Warn("a change of a view cannot be applied; its snapshot is fetched", "node", siteOf(l.node).node, "error", err)
 			l.rx.unsync()
 			l.rx.forget()
 			gap = true
@@ -136,6 +139,7 @@ func (l *link) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		if err := l.sync(ctx); err != nil {
 			l.sink.failed(err)
+			l.reach.choice.Add(1)
 			if why := (*wire.OperatorError)(nil); errors.As(err, &why) {
 				l.mu.Lock()
 				l.stalled(why)
@@ -143,7 +147,7 @@ func (l *link) run(ctx context.Context) {
 			}
 			if !failing && ctx.Err() == nil && pause > l.timing.backoff/4 {
 				failing = true
-				l.log.Warn("the output of an operator cannot be followed yet", "node", l.node, "error", err)
+				l.log.Warn("the output of an operator cannot be followed yet", "node", siteOf(l.node).node, "error", err)
 			}
 			l.sleep(ctx, pause)
 			pause = min(2*pause, l.timing.backoff)
@@ -167,7 +171,7 @@ func (l *link) sleep(ctx context.Context, d time.Duration) {
 // sync subscribes at the owner, and fetches a snapshot unless the owner has nothing that is not here.
 func (l *link) sync(ctx context.Context) error {
 	l.gap.Store(false) // before the owner is looked up: one that changes then sets it again
-	owner, err := l.peers.owner(l.node)
+	owner, err := l.upstream()
 	if err != nil {
 		return err
 	}
@@ -200,13 +204,7 @@ func (l *link) sync(ctx context.Context) error {
 			return err
 		}
 	default:
-		if first.Failure != nil {
-			return first.Failure
-		}
-		if first.Denied {
-			return fmt.Errorf("silo %s refuses: %s: %w", owner.Addr, first.Text, wire.ErrDenied)
-		}
-		return fmt.Errorf("silo %s refuses: %s", owner.Addr, first.Text)
+		return first.refusalBy(owner)
 	}
 
 	l.mu.Lock()

@@ -1,8 +1,11 @@
 package host
 
 import (
+	"fmt"
+
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -18,6 +21,9 @@ const (
 	answerCurrent            // the subscriber holds everything
 	answerChange             // what the subscriber lacks, as one change
 	answerRefused            // Text says why
+	askReach                 // request: whether the station is Cut
+	askQuery                 // request: Part entries of a group, from the entry Batch on, or after it if Last
+	answerQuery              // Entries; To is the size of the group, and Last says that none follows
 )
 
 // message is everything that hosts say to each other: few types share many fields. On the wire it is a
@@ -40,6 +46,10 @@ type message struct {
 	Failure *wire.OperatorError
 	// Denied is 16, of answerRefused: the subscriber may not follow the node.
 	Denied bool
+	// Cut is 17: a station that the output is computed from is out of reach.
+	Cut bool
+	// Entries is 18, repeated.
+	Entries [][]byte
 }
 
 func (m *message) append(b []byte) []byte {
@@ -58,6 +68,10 @@ func (m *message) append(b []byte) []byte {
 	b = wire.AppendUint(b, 14, m.Sender)
 	b = m.Failure.Append(b, 15)
 	b = wire.AppendBool(b, 16, m.Denied)
+	b = wire.AppendBool(b, 17, m.Cut)
+	for _, e := range m.Entries {
+		b = protowire.AppendBytes(protowire.AppendTag(b, 18, protowire.BytesType), e)
+	}
 	return wire.AppendUint(b, 3, m.Subscription)
 }
 
@@ -98,6 +112,12 @@ func decodeMessage(b []byte) (*message, error) {
 			m.Failure, err = wire.DecodeOperatorError(f)
 		case 16:
 			m.Denied, err = f.Bool()
+		case 17:
+			m.Cut, err = f.Bool()
+		case 18:
+			var e []byte
+			e, err = f.Bytes()
+			m.Entries = append(m.Entries, e)
 		}
 		return err
 	})
@@ -113,7 +133,7 @@ func Asked(payload []byte) string {
 	if err != nil {
 		return ""
 	}
-	return m.Node
+	return siteOf(m.Node).node
 }
 
 // Denied is the answer to a request for a view that may not be followed.
@@ -121,6 +141,17 @@ func Denied(why error) []byte {
 	m := refusal(why.Error())
 	m.Denied = true
 	return m.append(nil)
+}
+
+// refusalBy is the error of an answer that refuses.
+func (m *message) refusalBy(silo view.Member) error {
+	switch {
+	case m.Failure != nil:
+		return m.Failure
+	case m.Denied:
+		return fmt.Errorf("silo %s refuses: %s: %w", silo.Addr, m.Text, wire.ErrDenied)
+	}
+	return fmt.Errorf("silo %s refuses: %s", silo.Addr, m.Text)
 }
 
 // overhead is what a message measures at most besides batch, name and frontier.

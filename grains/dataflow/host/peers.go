@@ -8,6 +8,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/zeebo/xxh3"
 )
 
 // Transport carries messages to other nodes. Its methods may be called from any goroutine, and must not
@@ -26,7 +27,7 @@ type Transport interface {
 
 // timing is how often things are done.
 type timing struct {
-	coalesce time.Duration // an ingress gathers novelties for so long
+	coalesce time.Duration // a busy ingress gathers novelties for so long
 	tick     time.Duration // between looks at what is due
 	beat     time.Duration // between heartbeats, and signs of life of subscribers
 	silence  time.Duration // an upstream is asked again after so long without a word
@@ -76,6 +77,25 @@ func (p *peers) owner(node string) (view.Member, error) {
 		return silo, errNoOwner
 	}
 	return silo, nil
+}
+
+// nearby returns a silo that computes views locally for this node: itself, or for a client the one that a number chooses.
+func (p *peers) nearby(choice uint64) (best view.Member, err error) {
+	rank := func(m view.Member) uint64 { return xxh3.HashStringSeed(string(m.ID), choice) }
+	if v := p.views.Current(); v != nil {
+		for _, m := range v.Members {
+			if m.ID == p.self {
+				return m, nil
+			}
+			if m.State == view.Active && (best.ID == "" || rank(m) < rank(best)) {
+				best = m
+			}
+		}
+	}
+	if best.ID == "" {
+		return best, errNoOwner
+	}
+	return best, nil
 }
 
 // selfAddr is the address of a silo's own.

@@ -22,6 +22,8 @@ type process struct {
 	lastRound time.Time
 	timer     bool // a timer will begin a round
 
+	own owned
+
 	shared  map[string]*shared
 	failing map[*job]struct{} // whose last run failed
 }
@@ -43,6 +45,7 @@ type job struct {
 	failures        int
 
 	outputs map[string]struct{} // its record, as the last run left it; the run's own
+	unsaved []byte              // see wire.Fenced.Finish; likewise
 
 	read  reads // what the last whole run read, and what was read since
 	fresh reads // what the present run has read so far
@@ -115,6 +118,28 @@ func (s *scheduler) run(ctx context.Context, j *job) (err error) {
 		}
 	}()
 	return j.p.kind.Run(ctx, &turn{engine: s.host.config.Engine, s: s, job: j}, j.key)
+}
+
+// stay runs j on a goroutine of its own, and again after each failure, until the silo loses it.
+func (s *scheduler) stay(j *job) {
+	ctx, cancel := context.WithCancel(s.host.life)
+	j.running, j.cancel = true, cancel
+	s.host.spawn(func() {
+		defer cancel()
+		for logged := ""; ; {
+			err := s.run(ctx, j)
+			if !pause(ctx, s.host.timing.backoff) {
+				break
+			}
+			if text := fmt.Sprint(err); text != logged {
+				logged = text
+				s.host.log.Error("a process failed and is tried again", "process", j.p.name, "error", err)
+			}
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.end(j)
+	})
 }
 
 // held is what the silo holds a key of p under. It may have no lease at the moment: then runs fail, and are

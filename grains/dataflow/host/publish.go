@@ -23,6 +23,7 @@ type publisher struct {
 	seq         uint64
 	frontier    frontiers
 	failure     *wire.OperatorError // of what the output is computed from
+	cut         bool                // something of that is out of reach
 	recent      []change            // the last ones up to seq, within maxRecentBytes
 	recentBytes int
 	untold      bool // the frontier has advanced since anything was sent
@@ -114,6 +115,7 @@ func (p *publisher) beat(now time.Time) {
 }
 
 func (p *publisher) tell(m *message) {
+	m.Cut = p.cut
 	body := m.append(nil)
 	for s := range p.subscribers {
 		p.send(s.addr, wire.AppendUint(slices.Clip(body), 3, s.id))

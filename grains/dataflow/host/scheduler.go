@@ -78,14 +78,13 @@ func (s *scheduler) start() error {
 				}
 			},
 		))
-		if err := s.host.variables.Follow(outputs.Name); err != nil {
-			return fmt.Errorf("following the records of processes: %w", err)
+		for _, p := range s.processes {
+			if err := s.followOwn(p, outputs.Name, p.kind.Of); err != nil {
+				return fmt.Errorf("following the variables of process %s: %w", p.name, err)
+			}
 		}
 		for family := range s.keys {
-			if err := s.host.variables.Follow(family); err != nil {
-				return fmt.Errorf("following %s for its processes: %w", family, err)
-			}
-			s.host.variables.Snapshot(family, func(id wire.ID, _ []byte) { s.variableChanged(id, nil) })
+			s.host.variables.Names(family, func(id wire.ID) { s.variableChanged(id, nil) })
 		}
 		s.stops = append(s.stops, s.host.config.Views.Subscribe(func(*view.Table) { s.moved() }))
 		s.moved()
@@ -115,6 +114,9 @@ func (s *scheduler) stop() {
 
 // moved takes up the keys that the view gives to this silo, and leaves those that it gives to others.
 func (s *scheduler) moved() {
+	for _, p := range s.processes {
+		s.refollow(p)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range s.processes {
@@ -142,7 +144,10 @@ func (s *scheduler) take(p *process, key string, changed bool) {
 			return
 		}
 		j = &job{p: p, key: key, grant: g, read: newReads()}
-		p.jobs[key] = j
+		if p.jobs[key] = j; p.kind.Stays {
+			s.stay(j)
+			return
+		}
 		changed = true
 	}
 	if changed {
@@ -263,7 +268,9 @@ func (s *scheduler) serve() {
 // end notes that j does not run any more.
 func (s *scheduler) end(j *job) {
 	j.running, j.cancel = false, nil
-	s.running--
+	if !j.p.kind.Stays {
+		s.running--
+	}
 	if j.over != nil {
 		j.over()
 		j.over = nil

@@ -75,7 +75,11 @@ func (s *scheduler) seal(rows []view.Row, table *view.Table) (left []int, ended 
 			if j.running {
 				left[i]++
 				running, in = append(running, j), append(in, i)
-				time.AfterFunc(sealTime, cancel)
+				if p.kind.Stays {
+					cancel()
+				} else {
+					time.AfterFunc(sealTime, cancel)
+				}
 			}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/crdt/flow"
@@ -17,11 +18,15 @@ import (
 
 // station is a node of the graph at work on this silo.
 type station struct {
-	host   *Host
-	node   flow.NodeInfo
-	end    context.CancelFunc
-	ready  chan struct{} // closed at the first output
-	failed chan struct{} // closed when the station is given up; failure says why
+	host    *Host
+	node    flow.NodeInfo
+	site    site
+	mailbox *mailbox
+	end     context.CancelFunc
+	ready   chan struct{} // closed at the first output
+	failed  chan struct{} // closed when the station is given up; failure says why
+
+	ticking atomic.Bool // a tick waits for mu
 
 	mu      sync.Mutex
 	out     publisher
@@ -34,8 +39,9 @@ type station struct {
 	news    chan struct{} // closed, and made anew, when what the inputs lack has changed
 }
 
-// port is an input of an operator.
+// port is an input of an operator, or one part of an input that is split.
 type port struct {
+	input    int // of the operator
 	link     *link
 	frontier frontiers
 	pending  *snapshotIn
@@ -117,12 +123,12 @@ func (s *station) replace(n int, batches [][]byte, f frontiers, began bool) erro
 		return nil
 	}
 	s.ports[n].pending = &snapshotIn{batches: batches, frontier: f, began: began}
-	inputs := make([][][]byte, len(s.ports))
-	for i, p := range s.ports {
+	inputs := make([][][]byte, s.op.Ports())
+	for _, p := range s.ports {
 		if p.pending == nil {
 			p.link.wake()
 		} else {
-			inputs[i] = p.pending.batches
+			inputs[p.input] = append(inputs[p.input], p.pending.batches...)
 			began = began || p.pending.began
 		}
 	}
@@ -167,7 +173,7 @@ func (s *station) change(n int, c *change) error {
 	var out []byte
 	if len(c.batch) > 0 {
 		var err error
-		if out, err = s.guarded(func() ([]byte, error) { return s.op.Apply(n, c.batch) }); err != nil {
+		if out, err = s.guarded(func() ([]byte, error) { return s.op.Apply(p.input, c.batch) }); err != nil {
 			return err
 		}
 	}
@@ -235,7 +241,7 @@ func (s *station) fail(err error) {
 	go s.host.endStation(s, err)
 }
 
-// subscribe answers a subscriber, when there is an output.
+// subscribe answers a subscriber or a query, when there is an output.
 func (s *station) subscribe(ctx context.Context, from subscriber, m *message) *message {
 	if why := s.await(ctx); why != nil {
 		return refused(why)
@@ -250,6 +256,9 @@ func (s *station) subscribe(ctx context.Context, from subscriber, m *message) *m
 	}
 	now := time.Now()
 	s.touched = now
+	if m.Type == askQuery {
+		return s.query(m)
+	}
 	return s.out.subscribe(from, m.Incarnation, m.To, s.snapshot, now)
 }
 
@@ -310,13 +319,30 @@ func (s *station) gone(from subscriber) {
 
 // tick does what is due, and says whether nobody has needed the station for long.
 func (s *station) tick(now time.Time) (idle bool) {
-	s.mu.Lock()
+	if !s.mu.TryLock() { // it is at work, and the other stations must not wait for that
+		if !s.ticking.Swap(true) {
+			s.host.spawn(func() {
+				s.mu.Lock()
+				s.ticked(time.Now())
+				s.ticking.Store(false)
+			})
+		}
+		return false
+	}
+	return s.ticked(now)
+}
+
+// ticked is tick with the lock, which it releases.
+func (s *station) ticked(now time.Time) (idle bool) {
 	defer s.mu.Unlock()
 	if s.ended {
 		return false
 	}
+	if cut := s.cut(); cut != s.out.cut {
+		s.out.cut, s.out.untold = cut, true
+	}
 	s.out.tick(now)
-	if len(s.out.subscribers) > 0 {
+	if len(s.out.subscribers) > 0 || s.node.Op == flow.OpOrderBy && !s.site.local {
 		s.touched = now
 	}
 	return now.Sub(s.touched) > s.out.timing.expire

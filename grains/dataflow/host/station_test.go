@@ -28,7 +28,7 @@ func twoInputs(t *testing.T) *station {
 		},
 	}
 	for range 2 {
-		s.ports = append(s.ports, port{link: &link{kick: make(chan struct{}, 1)}})
+		s.ports = append(s.ports, port{input: len(s.ports), link: &link{kick: make(chan struct{}, 1)}})
 	}
 	return s
 }

@@ -14,9 +14,10 @@ type engine = wire.Engine
 // wire.Sharer.
 type turn struct {
 	engine
-	s   *scheduler
-	job *job
-	run string // names this run in the record; "" before it has put anything there
+	s       *scheduler
+	job     *job
+	run     string // names this run in the record; "" before it has put anything there
+	version string // of the record that it has loaded: see fenced.go
 }
 
 func (t *turn) unsupported(what string) error {
@@ -43,12 +44,19 @@ func (t *turn) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
 
 // may says whether the run may still write.
 func (t *turn) may() error {
-	c := t.s.host.config
+	c := &t.s.host.config
+	if c.hooks.unfenced {
+		return nil
+	}
 	return c.Standing().Resume(c.Now(), t.job.grant)
 }
 
 // Read implements wire.Engine.
-func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
+func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) (err error) {
+	how := wire.ConsistencyOf(ctx)
+	if how.Tail != nil {
+		return t.unsupported("waits for variable " + variable.String())
+	}
 	t.s.mu.Lock()
 	if c := wire.ConcernOf(ctx); c != nil {
 		note(t.s, t.job, variable, c, t.job.read.concerns, t.job.fresh.concerns, t.s.byConcern)
@@ -57,8 +65,16 @@ func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)
 	}
 	t.s.mu.Unlock()
 	// What is not kept here would change without a word.
-	if err := t.s.host.variables.Follow(variable.Kind()); err != nil {
+	if variable.Key() == t.job.key {
+		err = t.s.followOwn(t.job.p, variable.Kind())
+	} else {
+		err = t.s.host.variables.Follow(variable.Kind())
+	}
+	if err != nil {
 		return fmt.Errorf("variable %s, for process %s: %w", variable, t.job.p.name, err)
+	}
+	if t.job.p.kind.Copies && how.Level == wire.One {
+		return t.s.host.variables.ReadCopy(variable, use)
 	}
 	return t.engine.Read(ctx, variable, use)
 }
@@ -76,6 +92,9 @@ func (t *turn) Keys(ctx context.Context, family string) ([]string, error) {
 
 // Follow implements wire.Engine.
 func (t *turn) Follow(ctx context.Context, node string) (wire.Followed, error) {
+	if wire.QueryOf(ctx) != nil {
+		return nil, t.unsupported("reads a page of " + node)
+	}
 	f, err := t.engine.Follow(ctx, node)
 	if err != nil {
 		return nil, err
@@ -176,6 +195,9 @@ func (t *sharedTurn) Atomic(context.Context, wire.Closure) error {
 
 // Follow implements wire.Engine.
 func (t *sharedTurn) Follow(ctx context.Context, node string) (wire.Followed, error) {
+	if wire.QueryOf(ctx) != nil {
+		return nil, t.unsupported("reads a page of " + node)
+	}
 	f, err := t.engine.Follow(ctx, node)
 	if err != nil {
 		return nil, err

@@ -75,7 +75,12 @@ func (c *Client) RemoteHashes(ctx context.Context, silo view.SiloID, kind string
 }
 
 func (c *Client) mutate(ctx context.Context, id wire.ID, op []byte, self view.SiloID) error {
-	_, err := c.atReplica(ctx, request{op: opMutate, kind: id.Kind(), key: id.Key(), body: op, applied: c.known.of(id)}, self, false)
+	d, err := demandsOf(wire.ConsistencyOf(ctx), id)
+	if err != nil {
+		return err
+	}
+	answer, err := c.atReplica(ctx, request{op: opMutate, kind: id.Kind(), key: id.Key(), body: op, applied: c.known.of(id), demands: d}, self, false)
+	d.served(id, answer.stamps)
 	return err
 }
 
@@ -106,21 +111,31 @@ func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, har
 	var tried []string
 	var last error
 	var fresh *NotCounted // a replica refused because it is new
-	for _, s := range v.Replicas(id, k.Replicas) {
+	behind := false       // or because it lacks what the session has seen
+	silos := v.Replicas(id, k.Replicas)
+	if only := r.pinned(); only != "" {
+		silos = slices.DeleteFunc(slices.Clone(v.Members), func(m view.Member) bool { return m.ID != only })
+	}
+	for _, s := range silos {
 		if !s.Alive() || s.ID == self {
 			tried = append(tried, s.Addr+" is "+state(s))
 			continue
 		}
 		answer, err := c.ask(ctx, s.ID, payload)
 		errors.As(err, &fresh)
+		behind = behind || errors.Is(err, wire.ErrBehind)
 		switch {
 		case err == nil:
+			r.reached(s.ID)
 			return answer, nil
 		case notExecuted(err), answered(err) && errors.Is(err, wire.ErrNoSuchKind):
 		case answered(err) && r.pages && errors.Is(err, wire.ErrTooLarge): // an older build sends no pages, others do
+		case answered(err) && (r.demands.any() || r.op == opTail) && errors.Is(err, wire.ErrUnsupported): // likewise
 		case answered(err), errors.Is(err, wire.ErrTooLarge):
+			r.reached(s.ID)
 			return reply{}, fmt.Errorf("variable %v at silo %s: %w", id, s.Addr, err)
 		case ctx.Err() != nil, !harmless:
+			r.reached(s.ID)
 			return reply{}, fmt.Errorf("variable %v at silo %s: %w: %w", id, s.Addr, wire.ErrUnknown, err)
 		}
 		tried = append(tried, fmt.Sprintf("%s: %v", s.Addr, err))
@@ -133,6 +148,9 @@ func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, har
 		return reply{}, fmt.Errorf("variable %v: %w", id, last)
 	}
 	err = &wire.CallError{To: id, Cause: wire.ErrNotExecuted, Detail: fmt.Sprintf("no replica served it (%s)", strings.Join(tried, "; "))}
+	if behind {
+		err = fmt.Errorf("%w: %w", err, wire.ErrBehind)
+	}
 	if fresh != nil {
 		err = fmt.Errorf("%w: %w", err, fresh)
 	}

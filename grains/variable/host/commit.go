@@ -34,6 +34,7 @@ type entry struct {
 	delta     []byte
 	alone     summary    // of delta as a state, if it may stay encoded: see packed.go
 	own       []byte     // nil: unchanged
+	receipt   string     // the id of the write; "": it has none
 	ticket    uint64     // the machine's, for what it has joined already; 0: to be joined when durable
 	repaired  bool       // others have it: it is not sent to them, and passes find where that is wrong
 	applied   bool       // it is from the ledger, which the other replicas apply, too
@@ -175,6 +176,9 @@ func (h *Host) commits() {
 			}
 		}
 		for _, e := range batch {
+			if e.receipt != "" {
+				h.receipts.written(e.receipt)
+			}
 			if e.done != nil {
 				e.done <- firstOf(err, e.err)
 			}
@@ -224,6 +228,10 @@ func (h *Host) write(batch []*entry) error {
 		v.next++
 		v.log += len(e.delta)
 		v.touched = true
+		v.large.Store(v.base+v.log > largeBytes)
+		if e.receipt != "" {
+			h.receipts.write(b, e.receipt)
+		}
 		_ = b.Set(logKey(v.id, e.seq), e.delta, nil) // a batch in memory cannot fail
 		if e.own != nil {
 			own[v] = e.own // the last is the newest
@@ -236,16 +244,16 @@ func (h *Host) write(batch []*entry) error {
 	}
 	mustSync := slices.ContainsFunc(batch, func(e *entry) bool { return !e.replayed })
 	if !mustSync && !b.Empty() {
-		h.unsynced = true
+		h.unsynced.Store(true)
 		return h.store.commit(b, pebble.NoSync)
 	}
-	if b.Empty() && h.unsynced {
+	if b.Empty() && h.unsynced.Load() {
 		_ = b.LogData(nil, nil) // pebble does not sync an empty batch
 	}
 	if b.Empty() {
 		return firstOf(h.store.err(), b.Close())
 	}
-	h.unsynced = false
+	h.unsynced.Store(false)
 	return h.store.commit(b, pebble.Sync)
 }
 
@@ -303,6 +311,7 @@ func (h *Host) publish(batch []*entry) {
 	h.changed = nil
 	h.mu.Unlock()
 	h.watchers.tell(changed)
+	h.trails.tell(changed)
 }
 
 // compact rewrites the variables of a batch whose log has become longer than their base. What it writes
@@ -319,7 +328,7 @@ func (h *Host) compact(batch []*entry) error {
 			continue
 		}
 		if v.touched = false; v.empty() {
-			h.table.tired.add(v, v.next)
+			h.table.emptied.add(v)
 		}
 		if v.log <= v.base+logMin || h.closeGaps(v) {
 			continue

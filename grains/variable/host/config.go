@@ -51,6 +51,10 @@ type Config struct {
 	// RepairLimit is the same of what Repairs carries. Of a variable that is larger, states travel in pieces.
 	// Default Limit.
 	RepairLimit int
+	// IdleAfter is how long a variable stays in memory without being used, at least; default 10 minutes.
+	IdleAfter time.Duration
+	// Short says whether memory is short. Variables then leave it sooner. It is asked every second; nil: never.
+	Short func() bool
 	// Now is the clock of timestamps; default time.Now.
 	Now func() time.Time
 	// MayChange says why atomic blocks may not change variables of a kind now; nil: they may change all.
@@ -71,6 +75,8 @@ type hooks struct {
 
 	countAtOnce   bool // a new replica serves before it has heard from those before it
 	trustOldViews bool // what blocks did is left out by views of a log that is being replayed
+
+	ignoreDemands bool // levels, sessions and the ids of writes have no effect
 
 	restAtOnce   bool // variables are put to rest as soon as they hold nothing
 	forgetAtRest bool // what is at rest is gone
@@ -113,6 +119,12 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.Dir == "" {
 		c.Dir = "variables"
+	}
+	if c.IdleAfter <= 0 {
+		c.IdleAfter = 10 * time.Minute
+	}
+	if c.Short == nil {
+		c.Short = func() bool { return false }
 	}
 	if c.Now == nil {
 		c.Now = time.Now

@@ -21,7 +21,7 @@
 // # Placement
 //
 // A variable is at the silos that the view ranks highest for it, down or not. Besides, a silo may follow
-// a whole kind (Host.Follow): it then keeps copies that no write waits for. A silo that ceases to be a
+// a kind or a share of it (follow.go): it then keeps copies that no write waits for. A silo that ceases to be a
 // replica hands over what it has and the others have not (former.go). A new replica
 // counts, for what it was none of before, once it has heard from a quorum of the replicas before it, or from
 // all of them that are up (newcomer.go); until then it refuses, and others serve.
@@ -29,6 +29,6 @@
 // # Locks
 //
 // Host.mu guards the machine, variable.mu an object; the first is taken before the second, never after.
-// The queue's and the table's locks are leaves. Nobody holds any of them while waiting for the disk or
-// the network.
+// The queue's and the table's locks are leaves. Nobody holds any of them while waiting for an fsync or
+// the network. A variable at rest that a neighbour names is read under Host.mu.
 package host

@@ -115,7 +115,10 @@ func (h *Host) handOverAll(ctx context.Context, at *placing, before map[wire.ID]
 				continue
 			}
 			if err == nil && theirs[id.Key()] != hash {
-				err = h.give(ctx, l.to, h.table.look(id))
+				v := h.table.look(id)
+				if err = h.table.err(); err == nil {
+					err = h.give(ctx, l.to, v)
+				}
 			}
 			if errors.Is(err, errNeverTaken) {
 				h.logger.Error("variable: what a former replica holds was not handed over", "variable", id.String(), "to", string(l.to), "error", err)

@@ -1,12 +1,12 @@
 package host
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/machine"
@@ -34,10 +34,14 @@ type Host struct {
 	queue  *queue
 	start  time.Time
 
-	unsynced bool // deltas of the ledger wait for an fsync; it belongs to the goroutine that commits
+	unsynced atomic.Bool // deltas of the ledger wait for an fsync
+	short    atomic.Bool // of memory
 
 	position position
 	states   states
+	trails   trails
+	vouching vouching
+	receipts receipts
 	placing  placingPointer // for reading without mu; changed under mu
 	watchers watchers
 
@@ -65,7 +69,7 @@ type Host struct {
 }
 
 // Open loads what is stored and begins to serve and to synchronise. The host runs until Close; ctx bounds
-// the loading only. It costs reading everything once; what is loaded stays in memory.
+// the loading only. It costs reading everything once.
 //
 // A directory of another store gives a *ForeignStore, one that cannot be read a *StoreError.
 func Open(ctx context.Context, cfg Config) (*Host, error) {
@@ -82,29 +86,27 @@ func Open(ctx context.Context, cfg Config) (*Host, error) {
 		remote:   NewClient(cfg.Views, cfg.Kinds, cfg.Requests, cfg.Limit),
 		bulk:     NewClient(cfg.Views, cfg.Kinds, patient{cfg.Repairs}, cfg.RepairLimit),
 		peers:    map[machine.NodeID]*peer{},
+		trails:   trails{of: map[wire.ID]*trail{}},
+		vouching: vouching{to: map[view.SiloID]*unvouched{}, by: map[machine.NodeID]vouched{}},
 		reported: map[report]bool{},
 		announce: make(chan struct{}, 1), displaced: make(chan struct{}, 1), arrived: make(chan struct{}, 1), wanted: make(chan wire.ID, wants),
 		ended: make(chan struct{}), commitsEnd: make(chan struct{}),
 	}
+	h.table = table{kinds: map[string]*family{}, active: line{bit: 1}, emptied: line{bit: 2}, fetch: h.fetchResting}
 	h.placing.Store(&placing{self: cfg.Self})
 	if h.settled, err = s.keepers(); err != nil {
-		return nil, errors.Join(err, s.close())
-	}
-	if err := h.load(ctx); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
 	delta := cfg.Limit - slack
 	h.machine = replica.New(replica.Config{
 		Self: nodeOf(cfg.Self), Incarnation: machine.Incarnation(cfg.Incarnation),
-		Open: h.open, Shares: h.shares, Fetching: h.fetching, ByKind: h.byKind,
+		Empty: func(id wire.ID) replica.Object { return cfg.Kinds[id.Kind()].Variable().Lattice.New() },
+		Open:  h.open, Shares: h.shares, Fetching: h.fetching, ByKind: h.byKind,
 		MaxDelta: cfg.RepairLimit - slack, MaxDeltaTo: h.wholeTo, MaxMessage: min(256<<10, delta), MaxPage: min(128<<10, delta),
 	})
-	for _, v := range h.table.all() {
-		if h.machine.Add(v.id, v); v.empty() {
-			h.table.tired.add(v, v.next)
-		}
+	if err := h.load(ctx); err != nil {
+		return nil, errors.Join(err, s.close())
 	}
-
 	running, stop := context.WithCancel(context.Background())
 	h.life = running
 	go func() { defer close(h.commitsEnd); h.commits() }()
@@ -127,54 +129,15 @@ func Open(ctx context.Context, cfg Config) (*Host, error) {
 	return h, nil
 }
 
-// load reads the store into the table.
-func (h *Host) load(ctx context.Context) error {
-	unknown := map[string]int{}
-	var v *variable
-	err := h.store.each(h.store.db, func(id wire.ID, what byte, seq uint64, value []byte) error {
-		if ctx.Err() != nil {
-			return fmt.Errorf("variable host: loading %s: %w", h.cfg.Dir, ctx.Err())
-		}
-		kind := h.cfg.Kinds[id.Kind()].Variable()
-		if kind == nil {
-			unknown[id.Kind()]++
-			return nil
-		}
-		if v == nil || v.id != id {
-			v = h.table.make(id, kind.Lattice)
-		}
-		bad := func(what string, err error) error {
-			return &StoreError{Dir: h.cfg.Dir, Variable: id, What: what, Err: err}
-		}
-		switch what {
-		case partBase:
-			if _, err := v.Join(bytes.Clone(value)); err != nil {
-				return bad("the stored state does not decode", err)
-			}
-			v.base = len(value)
-		case partLog:
-			if _, err := v.Join(bytes.Clone(value)); err != nil {
-				return bad(fmt.Sprintf("stored delta %d does not decode", seq), err)
-			}
-			if v.log == 0 {
-				v.first = seq
-			}
-			v.log += len(value)
-			v.next = seq + 1
-		case partOwn:
-			v.own = bytes.Clone(value)
-			v.joined = v.own
-		}
-		return nil
-	})
-	if err != nil {
-		return err
+// begin runs f on a goroutine that Close waits for, unless the host is closed.
+func (h *Host) begin(f func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	select {
+	case <-h.ended:
+	default:
+		h.running.Go(f)
 	}
-	for kind, records := range unknown {
-		h.logger.Warn("variable: stored variables of a kind that this silo is not given are kept and not served",
-			"kind", kind, "records", records, "dir", h.cfg.Dir)
-	}
-	return nil
 }
 
 // fail stops the host because the store cannot be written any more.
@@ -202,7 +165,7 @@ func (h *Host) Close() error {
 func (h *Host) ticks(ctx context.Context) {
 	t := time.NewTicker(tick)
 	defer t.Stop()
-	for {
+	for ran := tick; ; ran += tick {
 		select {
 		case <-ctx.Done():
 			return
@@ -211,7 +174,11 @@ func (h *Host) ticks(ctx context.Context) {
 		h.states.mu.Lock()
 		h.states.expire(time.Now().Add(-statesTime))
 		h.states.mu.Unlock()
-		h.rests(time.Now())
+		if ran%time.Second == 0 {
+			h.short.Store(h.cfg.Short())
+			h.trails.expire(time.Now())
+		}
+		h.rests()
 		h.table.sweep()
 		h.mu.Lock()
 		h.step(replica.Tick{})

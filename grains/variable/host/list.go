@@ -8,14 +8,14 @@ import (
 
 // list says what is shown of the variables of a kind.
 type list struct {
-	show    func(*variable) (i item, shown bool)
-	resting bool               // those at rest are shown, too, by their hashes
-	keeps   func(wire.ID) bool // which are shown at all; nil: all
+	show   func(*variable) (i item, shown bool)
+	hashes bool               // else only those that hold something are shown
+	keeps  func(wire.ID) bool // which are shown at all; nil: all
 }
 
 var (
 	// hashesOf shows the hashes of the variables that somebody has written.
-	hashesOf = list{resting: true, show: func(v *variable) (item, bool) {
+	hashesOf = list{hashes: true, show: func(v *variable) (item, bool) {
 		hash := v.Hash()
 		return item{key: v.id.Key(), hash: hash}, hash != 0
 	}}
@@ -42,12 +42,15 @@ func (l list) find(t *table, r request, limit int) (awake []*variable, rest []it
 		}
 		return t.of(r.kind)
 	}
-	if !l.resting {
-		return all(), nil
-	}
 	size := 0
 	awake = t.with(r.kind, r.key, func(key []byte, of resting) bool {
-		i := item{key: string(key), hash: of.hash}
+		if !l.hashes && !of.filled {
+			return true
+		}
+		i := item{key: string(key)}
+		if l.hashes {
+			i.hash = of.hash
+		}
 		if r.resumed && i.key == r.key || l.keeps != nil && !l.keeps(wire.NewID(r.kind, i.key)) {
 			return true
 		}

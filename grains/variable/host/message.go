@@ -24,6 +24,16 @@ const (
 	opAll       = 9  // a page of hashes of all that is here, for who becomes a replica: see newcomer.go
 	opSince     = 10 // likewise: what the digest lacks
 	opSinceMany = 11 // likewise, of many variables of a kind
+
+	// On the wire alone: opMutate and opRead with demands, which older builds must refuse and not ignore.
+	opMutateWith = 12
+	opReadWith   = 13
+
+	opConsult = 14 // what another replica has more: see level.go
+	opDiffer  = 15 // which of some variables have other hashes: see session.go
+	opVouch   = 16 // likewise: the receiver holds the states of some stamps
+	opBorrow  = 17 // see rights.go
+	opTail    = 18 // see trail.go
 )
 
 // maxFollowed bounds the kinds that one silo follows.
@@ -33,6 +43,7 @@ const maxFollowed = 1 << 12
 //
 //	1 op  2 kind  3 key  4 body  5 incarnation  6 kinds, repeated  7 resumed: key is the last of a page
 //	8 before  9 after  10 applied  11 pages  12 version  13 from  14 question  15 items, repeated
+//	16 level  17 session  18 stamps, repeated  19 once  20 again  21 hash  22 actor  23 amount  24 shares, repeated
 type request struct {
 	op          uint64
 	kind, key   string
@@ -48,9 +59,21 @@ type request struct {
 	question    []byte // of opRead: to be answered in place of sending the state
 	items       []item // of opSinceMany: keys and digests
 	applied     uint64 // of opMutate, opPrepare, opRead: the position of the ledger that the replica has applied first
+
+	demands
+	hash   uint64       // of opConsult
+	actor  crdt.Actor   // of opBorrow: who lacks
+	amount uint64       // that many rights
+	shares []view.Share // of opFollowing: of their kinds, no more is followed
 }
 
 func (r request) append(b []byte) []byte {
+	switch {
+	case r.op == opMutate && r.demands.any():
+		r.op = opMutateWith
+	case r.op == opRead && r.demands.any():
+		r.op = opReadWith
+	}
 	b = appendUint(b, 1, r.op)
 	b = appendText(b, 2, r.kind)
 	b = appendText(b, 3, r.key)
@@ -74,7 +97,19 @@ func (r request) append(b []byte) []byte {
 		b = protowire.AppendTag(b, 14, protowire.BytesType)
 		b = protowire.AppendBytes(b, r.question)
 	}
-	return appendItems(b, 15, r.items)
+	b = appendItems(b, 15, r.items)
+	b = appendUint(b, 16, uint64(r.level))
+	b = wire.AppendBool(b, 17, r.session)
+	b = wire.AppendStamps(b, 18, r.stamps)
+	b = appendText(b, 19, r.once)
+	b = wire.AppendBool(b, 20, r.again)
+	b = appendUint(b, 21, r.hash)
+	b = appendUint(b, 22, uint64(r.actor))
+	b = appendUint(b, 23, r.amount)
+	for _, s := range r.shares {
+		b = wire.AppendElement(b, 24, s, appendShare)
+	}
+	return b
 }
 
 func appendUint(b []byte, number protowire.Number, v uint64) []byte {
@@ -98,7 +133,12 @@ func decodeRequest(b []byte) (r request, err error) {
 	err = wire.EachField(b, func(f wire.Field) (err error) {
 		switch f.Number {
 		case 1:
-			r.op, err = f.Uint()
+			switch r.op, err = f.Uint(); r.op {
+			case opMutateWith:
+				r.op = opMutate
+			case opReadWith:
+				r.op = opRead
+			}
 		case 2:
 			r.kind, err = f.String()
 		case 3:
@@ -134,6 +174,28 @@ func decodeRequest(b []byte) (r request, err error) {
 			var i item
 			i, err = decodeItem(f)
 			r.items = append(r.items, i)
+		case 16:
+			r.level, err = wire.DecodeUint[wire.Level](f)
+		case 17:
+			r.session, err = f.Bool()
+		case 18:
+			r.stamps, err = wire.DecodeStamp(f, r.stamps)
+		case 19:
+			if r.once, err = f.String(); len(r.once) > maxReceipt {
+				return f.Errorf("an id of more than %d bytes", maxReceipt)
+			}
+		case 20:
+			r.again, err = f.Bool()
+		case 21:
+			r.hash, err = f.Uint()
+		case 22:
+			r.actor, err = wire.DecodeUint[crdt.Actor](f)
+		case 23:
+			r.amount, err = f.Uint()
+		case 24:
+			var s view.Share
+			s, err = decodeShare(f)
+			r.shares = append(r.shares, s)
 		}
 		return err
 	})
@@ -228,15 +290,16 @@ func (p page) each(f func(item)) error {
 // reply answers a request:
 //
 //	1 error (wire.AppendError)  2 body  3 items, repeated  4 more: there is another page
-//	5 at  6 version  7 answered
+//	5 at  6 version  7 answered  8 stamp
 type reply struct {
 	err      error
 	body     []byte
 	items    page
 	more     bool
-	version  uint64 // of opRead: of the state of which body is a page; 0 where it is the whole state
-	answered bool   // of opRead: body is the answer to the question
-	at       uint64 // of opPrepare and opRead: the position of the ledger that the replica had applied
+	version  uint64       // of opRead: of the state of which body is a page; 0 where it is the whole state
+	answered bool         // of opRead: body is the answer to the question
+	at       uint64       // of opPrepare and opRead: the position of the ledger that the replica had applied
+	stamps   []wire.Stamp // for a session: one, or none if the variable is empty
 }
 
 func (r reply) append(b []byte) []byte {
@@ -252,7 +315,8 @@ func (r reply) append(b []byte) []byte {
 	b = appendUint(b, 4, protowire.EncodeBool(r.more))
 	b = appendUint(b, 5, r.at)
 	b = appendUint(b, 6, r.version)
-	return appendUint(b, 7, protowire.EncodeBool(r.answered))
+	b = appendUint(b, 7, protowire.EncodeBool(r.answered))
+	return wire.AppendStamps(b, 8, r.stamps)
 }
 
 // refusals are the errors of operations that keep their type on the way.
@@ -310,7 +374,7 @@ var refusals = &wire.ErrorTable{Errors: []wire.ErrorEntry{wire.ErrorStruct(1, wi
 			return err
 		})
 	},
-})}}
+}), wire.Sentinel(4, wire.ErrBehind)}}
 
 // errorReply is an error that the other side answered with.
 type errorReply struct{ error }
@@ -339,6 +403,8 @@ func decodeReply(b []byte) (r reply, err error) {
 			r.version, err = f.Uint()
 		case 7:
 			r.answered, err = f.Bool()
+		case 8:
+			r.stamps, err = wire.DecodeStamp(f, r.stamps)
 		}
 		return err
 	})

@@ -146,8 +146,8 @@ func (h *Host) nearest(ctx context.Context, k *wire.VariableKind, id wire.ID, he
 		var refused error
 		if isReplica(at.view, k, id, h.cfg.Self) {
 			if refused = h.refusal(at, k, id); refused == nil {
-				if err := here(at); !errors.Is(err, wire.ErrNotExecuted) {
-					return err
+				if refused = here(at); !notExecuted(refused) {
+					return refused
 				}
 			}
 		}

@@ -2,11 +2,8 @@ package host
 
 import (
 	"cmp"
-	"context"
-	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -36,7 +33,8 @@ func nodeOf(s view.SiloID) machine.NodeID {
 type placing struct {
 	self    view.SiloID
 	view    *view.Table // nil before the first
-	follows []string    // kinds that this silo follows, in the order of Follow
+	since   uint64      // the number of the first view with its keepers
+	follows following   // by this silo
 	theirs  map[view.SiloID]following
 
 	arrivals []*arrival // what this silo may be a new replica by: see newcomer.go
@@ -69,25 +67,11 @@ func (p *placing) held(k *wire.VariableKind, id wire.ID) bool {
 	})
 }
 
-// following is what another silo follows.
-type following struct {
-	incarnation uint64
-	kinds       map[string]bool
-}
-
 type placingPointer struct{ atomic.Pointer[placing] }
-
-// follow says whether a silo follows a kind.
-func (p *placing) follow(s view.SiloID, kind string) bool {
-	if s == p.self {
-		return slices.Contains(p.follows, kind)
-	}
-	return p.theirs[s].kinds[kind]
-}
 
 // holds says whether a variable is kept on this silo. Before the first view it may be.
 func (p *placing) holds(k *wire.VariableKind, id wire.ID) bool {
-	return p.view == nil || isReplica(p.view, k, id, p.self) || p.follow(p.self, id.Kind())
+	return p.view == nil || isReplica(p.view, k, id, p.self) || p.follow(p.self, id)
 }
 
 // peer is another silo that has been up.
@@ -156,7 +140,8 @@ func (h *Host) open(id wire.ID) (replica.Object, error) {
 	if err := CheckID(id); err != nil {
 		return nil, err
 	}
-	return h.table.make(id, k.Lattice), nil
+	v := h.table.make(id, k.Lattice)
+	return v, h.table.err()
 }
 
 // shares says whether this silo and another both keep a variable, at least one of them because the view
@@ -168,7 +153,7 @@ func (h *Host) shares(id wire.ID, node machine.NodeID) bool {
 	}
 	at := h.placing.Load()
 	here, there := isReplica(at.view, k, id, h.cfg.Self), isReplica(at.view, k, id, p.silo)
-	return here && there || here && at.follow(p.silo, id.Kind()) || there && at.follow(h.cfg.Self, id.Kind())
+	return here && there || here && at.follow(p.silo, id) || there && at.follow(h.cfg.Self, id)
 }
 
 // byKind says whether a silo's build compares kinds by themselves.
@@ -231,7 +216,7 @@ func (h *Host) onView(v *view.Table) {
 	}
 	moved := old.view == nil || !slices.EqualFunc(old.view.Keepers(), v.Keepers(), func(a, b view.Member) bool { return a.ID == b.ID })
 	if moved {
-		next.former = old.replaced(time.Now())
+		next.former, next.since = old.replaced(time.Now()), v.Number
 	}
 	next.arrivals = h.arrive(old, v)
 	h.settle(&next)
@@ -304,114 +289,5 @@ func (h *Host) ServeNotify(from view.SiloID, incarnation uint64, payload []byte)
 	node := nodeOf(from)
 	if p := h.peers[node]; p != nil && p.silo == from {
 		h.step(replica.Received{From: node, Incarnation: machine.Incarnation(incarnation), Message: payload})
-	}
-}
-
-// Follow keeps all variables of a kind on this silo from now on, until the host is closed, whether the
-// view places them here or not. The copies count for no write; the first come with the next comparison.
-func (h *Host) Follow(kind string) error {
-	k, err := kindOf(h.cfg.Kinds, kind)
-	if err != nil || slices.Contains(h.placing.Load().follows, kind) {
-		return err
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	old := h.placing.Load()
-	if slices.Contains(old.follows, kind) {
-		return nil
-	}
-	next := *old
-	next.follows = append(slices.Clone(old.follows), kind)
-	h.placing.Store(&next)
-	if !next.everyone(h.cfg.Self, k, kind) {
-		h.step(replica.Replaced{Kind: kind})
-	}
-	h.kick()
-	return nil
-}
-
-// onFollowing takes what another silo says that it follows.
-func (h *Host) onFollowing(from view.SiloID, f following) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	old := h.placing.Load()
-	known := old.theirs[from]
-	if f.incarnation < known.incarnation ||
-		f.incarnation == known.incarnation && len(f.kinds) <= len(known.kinds) { // a run only follows more
-		return
-	}
-	next := *old
-	next.theirs = maps.Clone(old.theirs)
-	if next.theirs == nil {
-		next.theirs = map[view.SiloID]following{}
-	}
-	next.theirs[from] = f
-	h.placing.Store(&next)
-	for kind := range f.kinds {
-		k := h.cfg.Kinds[kind].Variable()
-		if k != nil && k.Lattice != nil && !known.kinds[kind] && !next.everyone(from, k, kind) {
-			h.step(replica.Replaced{Peer: nodeOf(from), Kind: kind})
-		}
-	}
-}
-
-// kick has announcements looked at.
-func (h *Host) kick() {
-	select {
-	case h.announce <- struct{}{}:
-	default:
-	}
-}
-
-// announcements tells every silo that is up what this one follows, until it has answered; each run of
-// each silo, and again when it becomes more.
-func (h *Host) announcements(ctx context.Context) {
-	type told struct {
-		incarnation uint64
-		kinds       int
-	}
-	var mu sync.Mutex
-	done := map[view.SiloID]told{}
-	for again := false; ; {
-		var retry <-chan time.Time
-		if again {
-			retry = time.After(announceWait)
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-h.announce:
-		case <-retry:
-		}
-		again = false
-		at := h.placing.Load()
-		if at.view == nil || len(at.follows) == 0 {
-			continue
-		}
-		var all sync.WaitGroup
-		message := request{op: opFollowing, incarnation: h.cfg.Incarnation, kinds: at.follows}.append(nil)
-		for _, s := range at.view.Members {
-			now := told{s.Incarnation, len(at.follows)}
-			mu.Lock()
-			known := done[s.ID] == now
-			mu.Unlock()
-			if s.ID == h.cfg.Self || !s.Alive() || known {
-				continue
-			}
-			all.Go(func() {
-				ctx, cancel := context.WithTimeout(ctx, announceWait)
-				defer cancel()
-				_, err := h.remote.ask(ctx, s.ID, message)
-				mu.Lock()
-				defer mu.Unlock()
-				if err != nil {
-					again = true
-					h.logger.Debug("variable: announcing what is followed", "to", string(s.ID), "error", fmt.Sprint(err))
-					return
-				}
-				done[s.ID] = now
-			})
-		}
-		all.Wait()
 	}
 }

@@ -17,6 +17,9 @@ func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byt
 	if err == nil {
 		answer, err = h.serve(ctx, from, r)
 	}
+	if err == nil && r.op != opMutate {
+		err = h.table.err() // what could not be read looked empty
+	}
 	if err != nil {
 		answer = reply{err: err}
 	}
@@ -49,16 +52,21 @@ func Read(payload []byte) (id wire.ID, keys, prepares bool) {
 func Refused(err error) []byte { return reply{err: err}.append(nil) }
 
 func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, error) {
-	if r.op == opFollowing {
+	switch r.op {
+	case opFollowing, opConsult, opDiffer, opVouch, opBorrow:
 		if from == "" {
-			return reply{}, fmt.Errorf("following kinds: %w: only silos do", wire.ErrUnsupported)
+			return reply{}, fmt.Errorf("request %d to a host of variables: %w: only silos make it", r.op, wire.ErrUnsupported)
 		}
-		f := following{r.incarnation, make(map[string]bool, len(r.kinds))}
-		for _, kind := range r.kinds {
-			f.kinds[kind] = true
-		}
-		h.onFollowing(from, f)
+	}
+	switch r.op {
+	case opFollowing:
+		h.onFollowing(from, followingOf(r))
 		return reply{}, nil
+	case opVouch:
+		h.vouching.onVouch(from, r)
+		return reply{}, nil
+	case opDiffer:
+		return h.differing(ctx, r)
 	}
 	k, err := kindOf(h.cfg.Kinds, r.kind)
 	if err != nil {
@@ -96,38 +104,56 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		}
 		return bounded(id, digest, h.cfg.RepairLimit)
 	}
-	if !isReplica(at.view, k, id, h.cfg.Self) {
-		return reply{}, fmt.Errorf("variable %v: silo %s is no replica of it: %w", id, h.cfg.Self, wire.ErrNotExecuted)
-	}
-	switch r.op {
-	case opMutate, opPrepare, opRead:
-		if err := h.refusal(at, k, id); err != nil {
-			return reply{}, err
-		}
-	}
-	if r.op == opMutate || r.op == opRead {
-		h.position.await(ctx, r.applied)
-	}
-	switch r.op {
-	case opMutate:
-		return reply{}, h.mutateHere(ctx, at, k, id, r.body)
+	switch t := (target{at, k, id}); r.op {
 	case opDigest, opTake:
-		return reply{}, fmt.Errorf("variable %v: it is handed over by silos alone: %w", id, wire.ErrNotExecuted)
-	case opPrepare:
-		prepared, position, err := h.prepareHere(ctx, k, id, r.body, r.applied)
-		if err != nil {
-			return reply{}, err
-		}
-		answer, err := bounded(id, prepared, h.cfg.Limit)
-		answer.at = position
-		return answer, err
-	case opRead:
-		position := h.position.now()
-		answer, err := h.read(k, id, r)
-		answer.at = position
-		return answer, err
+		return reply{}, fmt.Errorf("variable %v: it is handed over by silos alone, to its replicas: %w", id, wire.ErrNotExecuted)
+	case opConsult:
+		return h.consulted(t, r)
+	case opBorrow:
+		return h.lend(ctx, t, r)
+	case opMutate, opPrepare, opRead, opTail:
+		return h.serveUser(ctx, t, r)
 	}
 	return reply{}, fmt.Errorf("request %d to a host of variables: %w: this silo's release does not know it", r.op, wire.ErrUnsupported)
+}
+
+// serves says why this silo does not serve a variable; nil if it does.
+func (h *Host) serves(t target) error {
+	if !isReplica(t.at.view, t.kind, t.id, h.cfg.Self) {
+		return fmt.Errorf("variable %v: silo %s is no replica of it: %w", t.id, h.cfg.Self, wire.ErrNotExecuted)
+	}
+	return h.refusal(t.at, t.kind, t.id)
+}
+
+// serveUser answers what the handles of variables ask.
+func (h *Host) serveUser(ctx context.Context, t target, r request) (answer reply, err error) {
+	repeated := r.op == opMutate && r.again && t.at.view != nil // no other silo has its receipt
+	if err := h.serves(t); err != nil && !repeated {
+		return reply{}, err
+	}
+	var position uint64
+	var stamps []wire.Stamp
+	switch r.op {
+	case opTail:
+		return h.tail(ctx, t.id, r)
+	case opMutate:
+		h.position.await(ctx, r.applied)
+		stamps, err = h.writeAs(ctx, t, r.demands, r.body)
+	case opPrepare:
+		var prepared []byte
+		if prepared, position, err = h.prepareHere(ctx, t.kind, t.id, r.body, r.applied); err == nil {
+			answer, err = bounded(t.id, prepared, h.cfg.Limit)
+		}
+	case opRead:
+		h.position.await(ctx, r.applied)
+		position = h.position.now()
+		stamps, err = h.readAs(ctx, t, r.demands, func() (err error) {
+			answer, err = h.read(t.kind, t.id, r)
+			return err
+		})
+	}
+	answer.at, answer.stamps = position, stamps
+	return answer, err
 }
 
 // bounded returns the reply that carries body, if a message of that many bytes takes it.

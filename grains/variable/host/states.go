@@ -109,7 +109,7 @@ func (s *states) expire(before time.Time) {
 
 // read answers opRead.
 func (h *Host) read(k *wire.VariableKind, id wire.ID, r request) (reply, error) {
-	v := h.table.look(id)
+	v := h.table.get(id)
 	if l, ok := k.Lattice.(wire.AnsweringLattice); ok && len(r.question) > 0 {
 		var answer []byte
 		asked := func(o wire.Object) { answer, ok = l.Answer(o, r.question) }
@@ -155,11 +155,32 @@ func (h *Host) read(k *wire.VariableKind, id wire.ID, r request) (reply, error) 
 
 // read calls use with a copy of the object at the nearest replica, or has that answer the question that ctx carries.
 func (c *Client) read(ctx context.Context, id wire.ID, after uint64, use func(wire.Object), self view.SiloID) (at uint64, err error) {
+	how := wire.ConsistencyOf(ctx)
+	d, err := demandsOf(how, id)
+	if err != nil {
+		return 0, err
+	}
+	if how.Tail == nil {
+		return c.readState(ctx, id, after, d, use, self)
+	}
+	d.pin = new(string)
+	return 0, advance(how.Tail, id, func(r request) (reply, error) {
+		ctx, cancel := context.WithTimeout(ctx, 2*tailTime)
+		defer cancel()
+		r.pin = d.pin
+		return c.atReplica(ctx, r, self, true)
+	}, func() error {
+		_, err := c.readState(ctx, id, after, d, use, self)
+		return err
+	})
+}
+
+func (c *Client) readState(ctx context.Context, id wire.ID, after uint64, d demands, use func(wire.Object), self view.SiloID) (at uint64, err error) {
 	k, err := kindOf(c.kinds, id.Kind())
 	if err != nil {
 		return 0, err
 	}
-	r := request{op: opRead, kind: id.Kind(), key: id.Key(), applied: max(after, c.known.of(id)), pages: true}
+	r := request{op: opRead, kind: id.Kind(), key: id.Key(), applied: max(after, c.known.of(id)), pages: true, demands: d}
 	question := wire.QuestionOf(ctx)
 	if question != nil {
 		if r.question = question.Encode(); len(r.question) > c.limit-slack {
@@ -172,6 +193,7 @@ func (c *Client) read(ctx context.Context, id wire.ID, after uint64, use func(wi
 		if err != nil {
 			return 0, err
 		}
+		d.served(id, answer.stamps)
 		if answer.answered {
 			if err := question.Answered(answer.body); err != nil {
 				return 0, fmt.Errorf("variable %v: the answer of a replica: %w", id, &wire.DecodeFailure{Err: err})

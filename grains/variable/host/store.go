@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -17,12 +19,15 @@ import (
 
 // The layout: under metaKey the store's actor, and under keepersKey who kept variables when this silo last had heard
 // all of what it became a replica of; for each variable, under its prefix, its base (a state),
-// the log of deltas since, by sequence number, and its own record.
+// the log of deltas since, by sequence number, and its own record. Receipts follow the variables.
 var (
 	metaKey       = []byte{0, 'a'}
 	keepersKey    = []byte{0, 'k'}
+	restsKey      = []byte{0, 'r'} // a variable has rested: all builds of the cluster compare by kind
 	variablesFrom = []byte{1}
 	variablesTo   = []byte{2}
+	receiptsFrom  = variablesTo
+	receiptsTo    = []byte{3}
 )
 
 const (
@@ -85,7 +90,7 @@ const storeFormat = pebble.FormatValueSeparation
 // memory of two such tables. With large ones a silo goes on growing for a long time, even if the same few variables change.
 const tableBytes = 512 << 10
 
-// store is the database. Its methods but fail and err belong to one goroutine.
+// store is the database. One goroutine writes; any may read.
 type store struct {
 	dir     string
 	db      *pebble.DB
@@ -93,6 +98,10 @@ type store struct {
 	logger  *slog.Logger
 	failure atomic.Pointer[error] // set once: nothing more becomes durable
 	broken  atomic.Bool           // pebble has met what it cannot go on after: it may hold its locks for ever
+	rests   bool                  // it has restsKey
+
+	open   sync.RWMutex // readers hold it
+	closed bool
 }
 
 // fail notes why nothing more becomes durable. The first reason counts.
@@ -222,7 +231,16 @@ func (s *store) keepers() (*view.Table, error) {
 // each calls f with every stored record, variable by variable, of each first the base, then the log in
 // its order, then the own record. value is valid during the call. from is the database, or a snapshot of it.
 func (s *store) each(from pebble.Reader, f func(id wire.ID, what byte, seq uint64, value []byte) error) error {
-	it, err := from.NewIter(&pebble.IterOptions{LowerBound: variablesFrom, UpperBound: variablesTo})
+	return s.under(from, variablesFrom, f)
+}
+
+// under is each for the records whose keys have a prefix.
+func (s *store) under(from pebble.Reader, prefix []byte, f func(id wire.ID, what byte, seq uint64, value []byte) error) error {
+	end := slices.Clone(prefix)
+	for end[len(end)-1]++; end[len(end)-1] == 0; end[len(end)-1]++ {
+		end = end[:len(end)-1]
+	}
+	it, err := from.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: end})
 	if err != nil {
 		return &StoreError{Dir: s.dir, What: "cannot read", Err: err}
 	}
@@ -275,6 +293,9 @@ func (s *store) err() error {
 // close closes the database, unless pebble has given up: then its locks may be held for ever. A failure
 // that was there before is not told again.
 func (s *store) close() error {
+	s.open.Lock()
+	defer s.open.Unlock()
+	s.closed = true
 	before := s.err()
 	if s.broken.Load() {
 		return nil

@@ -1,20 +1,26 @@
 package host
 
 import (
+	"math"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/martinelli-go/martinelli/cluster/keymap"
 	"github.com/martinelli-go/martinelli/cluster/keysort"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// table holds the variables by kind and key. Those that hold nothing may be at rest: see rest.go.
+// table holds the variables by kind and key. Some may be at rest: see rest.go.
 type table struct {
 	mu    sync.RWMutex
 	kinds map[string]*family
-	tired tired
+
+	active  line // all that are in memory
+	emptied line // those that held nothing when they were written last
+	fetch   func(wire.ID, wire.Lattice) *variable
+	unread  atomic.Pointer[error]
 }
 
 // family is the variables of one kind.
@@ -31,49 +37,52 @@ type family struct {
 	sorting sync.Mutex // of who changes sorted; it comes before table.mu
 }
 
-// get returns the variable, nil if there is none here. One that is at rest rises.
+// get returns a variable for use, nil if there is none here. One that is at rest rises.
 func (t *table) get(id wire.ID) *variable {
-	t.mu.RLock()
-	f := t.kinds[id.Kind()]
-	if f == nil {
-		t.mu.RUnlock()
-		return nil
+	v := t.reach(id, true)
+	if v != nil {
+		v.used.Store(math.MaxUint32)
 	}
-	v, rests := f.byKey.Get(id.Key()), false
-	if v == nil {
-		_, rests = f.resting.get(id.Key())
-	}
-	t.mu.RUnlock()
-	if !rests {
-		return v
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.rise(f, id)
+	return v
 }
 
-// make returns the variable, an empty new one if there is none yet.
+// make is get that makes an empty variable if there is none yet. After err that is not in the table.
 func (t *table) make(id wire.ID, l wire.Lattice) *variable {
-	if v := t.get(id); v != nil {
-		return v
+	for {
+		if v := t.get(id); v != nil {
+			return v
+		}
+		if v := newVariable(id, l); t.err() != nil || t.add(v) {
+			return v
+		}
 	}
+}
+
+// add adds a variable, unless the table has one of its name.
+func (t *table) add(v *variable) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	f := t.kinds[id.Kind()]
-	if f == nil {
-		if t.kinds == nil {
-			t.kinds = map[string]*family{}
-		}
-		f = &family{lattice: l}
-		t.kinds[id.Kind()] = f
+	f := t.family(v.id.Kind(), v.lattice)
+	if f.byKey.Get(v.id.Key()) != nil || f.rests(v.id.Key()).hash != 0 {
+		return false
 	}
-	if v := t.rise(f, id); v != nil {
-		return v
+	t.put(f, v)
+	return true
+}
+
+// family returns the variables of a kind. The caller holds mu.
+func (t *table) family(kind string, l wire.Lattice) *family {
+	if t.kinds[kind] == nil {
+		t.kinds[kind] = &family{lattice: l}
 	}
-	v := newVariable(id, l)
+	return t.kinds[kind]
+}
+
+// put puts a variable into memory. The caller holds mu.
+func (t *table) put(f *family, v *variable) {
 	f.byKey.Put(v)
 	f.fresh = append(f.fresh, v)
-	return v
+	t.active.add(v)
 }
 
 // of returns the variables of a kind, sorted by key. It must not be changed. It costs nothing for each variable, unless
@@ -127,14 +136,17 @@ func (t *table) after(kind, key string) []*variable {
 	return all[at:]
 }
 
-// all returns every variable that is not at rest.
-func (t *table) all() (all []*variable) {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	for _, f := range t.kinds {
-		all = slices.AppendSeq(all, f.byKey.Values())
+// Active returns how many variables of each kind are in memory.
+func (h *Host) Active() map[string]int {
+	h.table.mu.RLock()
+	defer h.table.mu.RUnlock()
+	counts := map[string]int{}
+	for kind, f := range h.table.kinds {
+		if n := f.byKey.Len(); n > 0 {
+			counts[kind] = n
+		}
 	}
-	return all
+	return counts
 }
 
 func byKey(a, b *variable) int { return strings.Compare(a.id.Key(), b.id.Key()) }

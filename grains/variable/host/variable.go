@@ -23,8 +23,10 @@ type variable struct {
 	hashed  bool        // it has not changed since
 	filled  bool        // the object is known to hold something: a list of keys need not look at it
 
-	rests atomic.Bool // another takes its place when it is needed; set under mu
-	tired bool        // it is in the list of that name, under whose lock this is
+	rests atomic.Bool   // another takes its place when it is needed; set under mu
+	large atomic.Bool   // more than largeBytes of it are stored
+	lined atomic.Uint32 // a bit for each line that it is in
+	used  atomic.Uint32 // likewise: it was used since it got there
 
 	// Of the goroutine that commits:
 	base        int    // bytes of the stored base
@@ -34,6 +36,9 @@ type variable struct {
 	joined      []byte // own as of the last write that the object holds
 	closing     bool   // its gaps are being closed before its log is rewritten
 }
+
+// largeBytes is the size from which a variable is not hashed for each stamp.
+const largeBytes = 16 << 10
 
 var _ replica.Object = (*variable)(nil)
 

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"math"
@@ -63,24 +62,43 @@ func (h *Host) Watch(match func(wire.ID) bool, f func(id wire.ID, novelty []byte
 }
 
 // Snapshot calls each with the state of every variable of the kind that is here. What a snapshot lacks, a
-// watcher that was registered before it hears; a watcher may hear what the snapshot had.
-func (h *Host) Snapshot(kind string, each func(id wire.ID, state []byte)) {
-	type one struct {
-		id    wire.ID
-		state []byte
+// watcher that was registered before it hears; a watcher may hear what the snapshot had. each must not call the host.
+func (h *Host) Snapshot(kind string, each func(id wire.ID, state []byte)) error {
+	rests := false
+	all := h.table.with(kind, "", func([]byte, resting) bool { rests = true; return false }, func() []*variable { return h.table.of(kind) })
+	if rests {
+		return h.snapshotStored(kind, each)
 	}
-	var rest []one
-	all := h.table.with(kind, "", func(key []byte, r resting) bool {
-		rest = append(rest, one{wire.NewID(kind, string(key)), bytes.Clone(r.state)})
-		return true
-	}, func() []*variable { return h.table.of(kind) })
 	for _, v := range all {
 		if v.Hash() != 0 {
 			each(v.id, v.State())
 		}
 	}
-	for _, r := range rest {
-		each(r.id, r.state)
+	return nil
+}
+
+// snapshotStored is Snapshot by one pass through the store.
+func (h *Host) snapshotStored(kind string, each func(id wire.ID, state []byte)) error {
+	l := h.cfg.Kinds[kind].Variable().Lattice
+	under := prefix(wire.NewID(kind, ""))
+	under = under[:len(under)-1] // without the length of the key
+	return h.store.reading(func() error {
+		at := h.store.db.NewSnapshot()
+		defer at.Close()
+		if err := h.Durable(h.life); err != nil { // the store shows a batch before its fsync
+			return err
+		}
+		return h.store.variables(at, under, func(wire.ID) wire.Lattice { return l }, func(v *variable) error {
+			each(v.id, v.State())
+			return h.life.Err()
+		})
+	})
+}
+
+// Names calls each with the name of every variable of the kind that is here, as Snapshot does. It reads no state.
+func (h *Host) Names(kind string, each func(wire.ID)) {
+	for i := range hashesOf.items(hashesOf.find(&h.table, request{kind: kind}, math.MaxInt)) {
+		each(wire.NewID(kind, i.key))
 	}
 }
 

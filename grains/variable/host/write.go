@@ -21,42 +21,63 @@ func (h *Host) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	if err != nil {
 		return err
 	}
-	return h.nearest(ctx, k, id,
-		func(at *placing) error {
-			h.position.await(ctx, h.remote.known.of(id))
-			return h.mutateHere(ctx, at, k, id, op)
-		},
-		func() error { return h.remote.mutate(ctx, id, op, h.cfg.Self) })
-}
-
-// mutateHere applies an operation at this replica, which it is as far as at says.
-func (h *Host) mutateHere(ctx context.Context, at *placing, k *wire.VariableKind, id wire.ID, op []byte) error {
-	if err := CheckID(id); err != nil {
+	d, err := demandsOf(wire.ConsistencyOf(ctx), id)
+	if err != nil {
 		return err
 	}
-	if err := ctx.Err(); err != nil {
-		return fmt.Errorf("variable %v: %w: %w", id, wire.ErrNotExecuted, err)
+	here := func(at *placing) error {
+		h.position.await(ctx, h.remote.known.of(id))
+		stamps, err := h.writeAs(ctx, target{at, k, id}, d, op)
+		if d.served(id, stamps); !notExecuted(err) {
+			d.reached(h.cfg.Self)
+		}
+		return err
 	}
-	e, err := h.enqueue(h.table.make(id, k.Lattice), op, at)
+	elsewhere := func() error { return h.remote.mutate(ctx, id, op, h.cfg.Self) }
+	switch at := h.placing.Load(); {
+	case !d.again:
+		return h.nearest(ctx, k, id, here, elsewhere)
+	case d.pinned() == h.cfg.Self && at.view != nil:
+		return here(at)
+	}
+	return elsewhere()
+}
+
+// mutateHere applies an operation on this silo, and returns its delta. once is its id, if it has one.
+func (h *Host) mutateHere(ctx context.Context, t target, op []byte, once string) ([]byte, error) {
+	if err := CheckID(t.id); err != nil {
+		return nil, err
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, fmt.Errorf("variable %v: %w: %w", t.id, wire.ErrNotExecuted, err)
+	}
+	enqueue := h.enqueue
+	if once != "" {
+		enqueue = h.enqueueOnce
+	}
+	e, err := enqueue(h.table.make(t.id, t.kind.Lattice), op, t.at, once)
 	if err != nil {
-		return fmt.Errorf("variable %v: %w", id, err)
+		return nil, fmt.Errorf("variable %v: %w", t.id, err)
 	}
 	if e == nil || h.cfg.hooks.ackNow {
-		return nil
+		return nil, nil
 	}
 	if err := h.wait(ctx, e); err != nil {
-		return fmt.Errorf("variable %v: %w", id, err)
+		return nil, fmt.Errorf("variable %v: %w", t.id, err)
 	}
-	return nil
+	return e.delta, nil
 }
 
 // enqueue turns an operation into a delta and queues it; nil if it changes nothing. The variable's lock
 // makes the order of what it keeps for itself that of the queue.
-func (h *Host) enqueue(v *variable, op []byte, at *placing) (*entry, error) {
+func (h *Host) enqueue(v *variable, op []byte, at *placing, receipt string) (*entry, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.rests.Load() { // since the caller got it
-		return h.enqueue(h.table.make(v.id, v.lattice), op, at)
+		return h.enqueue(h.table.make(v.id, v.lattice), op, at, receipt)
+	}
+	if err := h.table.err(); err != nil {
+		return nil, err
 	}
 	prepared, err := v.object().Prepare(h.cfg.Now().UnixNano(), op)
 	if err != nil {
@@ -72,7 +93,8 @@ func (h *Host) enqueue(v *variable, op []byte, at *placing) (*entry, error) {
 	if changes, err := check(v.lattice, delta); err != nil || !changes {
 		return nil, err
 	}
-	e := &entry{variable: v, delta: delta, own: own, at: at, done: make(chan error, 1)}
+	e := &entry{variable: v, delta: delta, own: own, at: at, receipt: receipt, done: make(chan error, 1)}
+	e.displaced = !at.holds(h.cfg.Kinds[v.id.Kind()].Variable(), v.id) // a former replica lends rights, and takes repetitions
 	if bytes.Equal(own, v.own) {
 		e.own = nil
 	}
@@ -122,13 +144,13 @@ func (h *Host) prepareHere(ctx context.Context, k *wire.VariableKind, id wire.ID
 	}
 	at = h.position.now()
 	now := h.cfg.Now().UnixNano()
-	if v := h.table.look(id); v != nil {
+	if v := h.table.get(id); v != nil {
 		v.use(func(o wire.Object) { prepared, err = o.Prepare(now, op) })
 	} else {
 		prepared, err = k.Lattice.New().Prepare(now, op)
 	}
 	if err == nil {
-		err = try(k.Lattice, prepared)
+		err = firstOf(h.table.err(), try(k.Lattice, prepared))
 	}
 	if err != nil {
 		return nil, 0, fmt.Errorf("variable %v: %w", id, err)
@@ -169,28 +191,52 @@ func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wi
 	if err != nil {
 		return 0, err
 	}
-	err = h.nearest(ctx, k, id, func(*placing) error {
-		h.position.await(ctx, max(after, h.remote.known.of(id)))
-		at = h.position.now()
-		h.readHere(k, id, use)
-		return nil
+	how := wire.ConsistencyOf(ctx)
+	d, err := demandsOf(how, id)
+	if err != nil {
+		return 0, err
+	}
+	err = h.nearest(ctx, k, id, func(by *placing) error {
+		read := func() error {
+			h.position.await(ctx, max(after, h.remote.known.of(id)))
+			at = h.position.now()
+			stamps, err := h.readAs(ctx, target{by, k, id}, d, func() error { return h.readHere(k, id, use) })
+			d.served(id, stamps)
+			return err
+		}
+		if how.Tail == nil {
+			return read()
+		}
+		return advance(how.Tail, id, func(r request) (reply, error) { return h.tail(ctx, id, r) }, read)
 	}, func() (err error) {
 		at, err = h.remote.read(ctx, id, after, use, h.cfg.Self)
-		if err != nil && h.placing.Load().follow(h.cfg.Self, id.Kind()) && h.table.look(id) != nil {
-			h.readHere(k, id, use)
-			return nil
+		if err != nil && how == (wire.Consistency{}) && h.placing.Load().follow(h.cfg.Self, id) && h.table.get(id) != nil {
+			return h.readHere(k, id, use)
 		}
 		return err
 	})
 	return at, err
 }
 
-func (h *Host) readHere(k *wire.VariableKind, id wire.ID, use func(wire.Object)) {
-	if v := h.table.look(id); v != nil {
-		v.use(use)
-		return
+// ReadCopy is Read of what this silo holds, replica or not. It shows all that watchers here were told.
+func (h *Host) ReadCopy(id wire.ID, use func(wire.Object)) error {
+	k, err := kindOf(h.cfg.Kinds, id.Kind())
+	if err != nil {
+		return err
 	}
-	use(k.Lattice.New())
+	return h.readHere(k, id, use)
+}
+
+func (h *Host) readHere(k *wire.VariableKind, id wire.ID, use func(wire.Object)) error {
+	switch v := h.table.get(id); {
+	case v != nil:
+		v.use(use)
+	case h.table.err() != nil:
+		return h.table.err()
+	default:
+		use(k.Lattice.New())
+	}
+	return nil
 }
 
 // Apply hands over deltas that were made elsewhere and are durable there: they are joined, in their

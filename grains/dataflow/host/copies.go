@@ -1,0 +1,60 @@
+package host
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Copies are a node's copies of outputs. A silo keeps them from one run to the next, so that its readers go on.
+type Copies struct {
+	stopped <-chan struct{}
+	feeder  atomic.Pointer[Follower]
+
+	mu  sync.Mutex
+	all map[string]*follower
+}
+
+// NewCopies returns none. Their readers end when stopped is closed.
+func NewCopies(stopped <-chan struct{}) *Copies {
+	return &Copies{stopped: stopped, all: map[string]*follower{}}
+}
+
+// adopt has f feed all copies from now on.
+func (f *Follower) adopt() {
+	f.copies.mu.Lock()
+	defer f.copies.mu.Unlock()
+	if f.copies.feeder.Swap(f) == f {
+		return
+	}
+	for _, c := range f.copies.all {
+		c.stalled(nil)
+		f.feed(f.life, c)
+	}
+}
+
+// copyOf returns the copy of a node's output, and makes it if there is none.
+func (cs *Copies) copyOf(node string, kind *wire.NodeKind) (*follower, error) {
+	select {
+	case <-cs.stopped:
+		return nil, ErrStopped
+	default:
+	}
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	c := cs.all[node]
+	if c == nil {
+		f := cs.feeder.Load()
+		life, end := context.WithCancel(f.life)
+		c = &follower{
+			node: node, ready: make(chan struct{}), stopped: cs.stopped, denied: make(chan struct{}), end: end,
+			changed: func() { cs.feeder.Load().changed(node) }, news: make(chan struct{}),
+			copy: kind.Materialize(), watchers: map[*watcher]struct{}{},
+		}
+		cs.all[node] = c
+		f.feed(life, c)
+	}
+	return c, nil
+}

@@ -1,0 +1,81 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/grains/state"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// recordField is where the record of a process's key is kept, as if that were a grain.
+var recordField = state.Field{Number: 1, Name: "record"}
+
+func (t *turn) owner() state.Owner {
+	j := t.job
+	return state.Owner{Grain: wire.NewID(j.p.name, j.key), Slot: j.grant.Slot, Token: j.grant.Token}
+}
+
+// Load implements wire.Fenced.
+func (t *turn) Load(ctx context.Context) ([]byte, error) {
+	if err := t.may(); err != nil {
+		return nil, err
+	}
+	all, err := t.s.host.config.Records.Load(ctx, t.owner(), []state.Field{recordField})
+	if err != nil {
+		return nil, fmt.Errorf("loading its record: %w", err)
+	}
+	t.version = all[0].Version
+	if record := t.job.unsaved; record != nil {
+		return record, t.Finish(ctx, record)
+	}
+	return all[0].Value, nil
+}
+
+// Save implements wire.Fenced.
+func (t *turn) Save(ctx context.Context, record []byte) (err error) {
+	if t.version, err = t.s.host.config.Records.Save(ctx, t.owner(), recordField, state.Record{Version: t.version, Value: record}); err != nil {
+		return fmt.Errorf("saving its record: %w", err)
+	}
+	return t.may() // the silo may have stood still meanwhile
+}
+
+// Finish implements wire.Fenced.
+func (t *turn) Finish(ctx context.Context, record []byte) error {
+	t.job.unsaved = record
+	err := t.Save(ctx, record)
+	if err == nil {
+		t.job.unsaved = nil
+	}
+	return err
+}
+
+// Caller implements wire.Fenced.
+func (t *turn) Caller() wire.Engine { return fenced{t.engine, t} }
+
+// fenced is the silo's engine for as long as the silo holds the key of a run.
+type fenced struct {
+	engine
+	turn *turn
+}
+
+// Call implements wire.Engine.
+func (f fenced) Call(ctx context.Context, to wire.ID, c wire.Invocation) error {
+	if err := f.turn.may(); err != nil {
+		return fmt.Errorf("process %s calls grain %s: %w", f.turn.job.p.name, to, err)
+	}
+	return f.engine.Call(ctx, to, c)
+}
+
+// Mutate implements wire.Engine.
+func (f fenced) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
+	return f.turn.Mutate(ctx, variable, op)
+}
+
+// Atomic implements wire.Engine.
+func (f fenced) Atomic(ctx context.Context, b wire.Closure) error {
+	run := b.Run
+	b.Run = func(ctx context.Context) error { return cmp.Or(run(ctx), f.turn.may()) }
+	return f.engine.Atomic(ctx, b)
+}

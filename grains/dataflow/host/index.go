@@ -1,0 +1,73 @@
+package host
+
+import (
+	"context"
+	"iter"
+
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Indexes is the committed states of grains, as this silo has them. A nil state is one that was cleared.
+type Indexes interface {
+	// Watch calls changed with the states that each commit writes, by key, and with nil if any may have changed, until cancel is
+	// called. changed is quick and keeps nothing.
+	Watch(x *wire.Index, changed func(iter.Seq2[string, []byte])) (cancel func())
+	// Snapshot calls each with all states, as of one moment.
+	Snapshot(x *wire.Index, each func(key string, state []byte))
+}
+
+// states is the origin of an index.
+type states struct {
+	Indexes
+	of *wire.Index
+}
+
+func (s states) watch(q *intake) (func(), error) { return s.Watch(s.of, q.putAll), nil }
+
+func (s states) awaited(context.Context) map[string]struct{} { return nil }
+
+func (s states) all(join func(string, []byte)) error {
+	s.Snapshot(s.of, join)
+	return nil
+}
+
+// rows is the feed of an index: the encoded row of each grain, by key.
+type rows struct {
+	of   *wire.Index
+	held map[string]string
+	hash uint64
+}
+
+// Join implements flow.Feed. The state replaces the one before.
+func (r *rows) Join(key string, state []byte) ([]byte, error) {
+	var items []flow.Weighted[string]
+	if old, ok := r.held[key]; ok {
+		items = append(items, flow.Weighted[string]{Elem: old, Weight: -1})
+	}
+	if state == nil {
+		delete(r.held, key)
+	} else {
+		row, err := r.of.Row(key, state)
+		if err != nil {
+			return nil, err
+		}
+		born := flow.Weighted[string]{Elem: string(row), Weight: +1}
+		r.held[key], items = born.Elem, append(items, born)
+	}
+	batch := flow.AppendBatch(nil, items, opaque)
+	r.hash += flow.HashBatch(batch)
+	return batch, nil
+}
+
+// Hash implements flow.HashedFeed.
+func (r *rows) Hash() uint64 { return r.hash }
+
+// Snapshot implements flow.Feed.
+func (r *rows) Snapshot(limit int) iter.Seq[[]byte] {
+	items := make([]flow.Weighted[string], 0, len(r.held))
+	for _, row := range r.held {
+		items = append(items, flow.Weighted[string]{Elem: row, Weight: 1})
+	}
+	return flow.SplitBatch(flow.AppendBatch(nil, items, opaque), limit)
+}

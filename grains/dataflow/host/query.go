@@ -1,0 +1,77 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// query has the station of a node answer q. It asks again while the station starts or moves.
+func (f *Follower) query(ctx context.Context, node string, q *wire.Query) error {
+	ctx, cancel := context.WithTimeout(ctx, f.timing.run)
+	defer cancel()
+	ask := &message{Type: askQuery, Node: node, Batch: q.From, Last: q.After, Part: uint64(q.Size)}
+	if f.graph != nil {
+		info, _ := f.graph.Node(node)
+		ask.Fingerprint = info.Fingerprint
+	}
+	for wait := 5 * time.Millisecond; f.life.Err() == nil; wait = min(2*wait, f.timing.beat) {
+		answer, err := f.askOwner(ctx, ask)
+		switch {
+		case err == nil && answer.Text != "":
+			return fmt.Errorf("view %s: %s", node, answer.Text)
+		case err == nil:
+			q.Entries, q.Total, q.More = answer.Entries, int(answer.To), !answer.Last
+			return nil
+		case errors.As(err, new(*wire.OperatorError)), errors.Is(err, wire.ErrDenied), errors.Is(err, wire.ErrTooLarge):
+			return fmt.Errorf("view %s: %w", node, err)
+		case !pause(ctx, wait):
+			return fmt.Errorf("view %s: waiting for a page: %w; at last: %w", node, context.Cause(ctx), err)
+		}
+	}
+	return ErrStopped
+}
+
+func (f *Follower) askOwner(ctx context.Context, ask *message) (*message, error) {
+	owner, err := f.peers.owner(ask.Node)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, f.timing.request)
+	defer cancel()
+	answer, err := f.peers.request(ctx, owner, ask)
+	if err == nil && answer.Type != answerQuery {
+		err = answer.refusalBy(owner)
+	}
+	return answer, err
+}
+
+// query answers askQuery. A Text in the answer says what is wrong with the question. The caller holds mu.
+func (s *station) query(m *message) *message {
+	if s.out.failure != nil {
+		return refused(s.out.failure)
+	}
+	answer := &message{Type: answerQuery, Last: true}
+	if s.op == nil {
+		answer.Text = "a source has no pages"
+		return answer
+	}
+	left := room(s.out.limit, "", nil)
+	total, err := s.op.Page(m.Batch, m.Last, func(entry []byte) bool {
+		left -= 2 + protowire.SizeBytes(len(entry))
+		if n := uint64(len(answer.Entries)); n > 0 && (n >= m.Part || left < 0) {
+			answer.Last = false
+			return false
+		}
+		answer.Entries = append(answer.Entries, entry)
+		return true
+	})
+	if answer.To = uint64(total); err != nil {
+		answer.Text = short(err)
+	}
+	return answer
+}

@@ -1,0 +1,72 @@
+package host
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// reach is whether the stations behind a link can be reached. It has no lock, because a link's is held while an operator works.
+type reach struct {
+	heard  atomic.Int64 // UnixNano
+	cut    atomic.Bool
+	choice atomic.Uint64 // see peers.nearby; it changes after each failure
+}
+
+func (r *reach) hear(m *message) {
+	r.heard.Store(time.Now().UnixNano())
+	r.cut.Store(m.Cut)
+}
+
+func (r *reach) silence() time.Duration { return time.Duration(time.Now().UnixNano() - r.heard.Load()) }
+
+// upstream returns the silo of the link's station.
+func (l *link) upstream() (view.Member, error) {
+	if siteOf(l.node).local {
+		return l.peers.nearby(l.sender + l.reach.choice.Load())
+	}
+	return l.peers.owner(l.node)
+}
+
+// probe asks the silo of a silent station, until ctx ends. A station that is merely busy is within reach.
+func (l *link) probe(ctx context.Context) {
+	l.reach.hear(&message{})
+	for pause(ctx, l.timing.beat) {
+		if l.reach.silence() < l.timing.silence {
+			continue
+		}
+		at, err := l.upstream()
+		var answer *message
+		if err == nil {
+			bounded, cancel := context.WithTimeout(ctx, l.timing.silence/2)
+			answer, err = l.peers.request(bounded, at, &message{Type: askReach, Node: l.node})
+			cancel()
+		}
+		if l.reach.cut.Store(err != nil || answer.Cut); err != nil {
+			l.reach.choice.Add(1)
+			l.moved()
+		}
+	}
+}
+
+// pause waits for a while; false if ctx has ended.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}
+
+// cut says whether an input of a station is out of reach. It requires no lock.
+func (s *station) cut() bool {
+	for i := range s.ports {
+		if s.ports[i].link.reach.cut.Load() {
+			return true
+		}
+	}
+	return false
+}

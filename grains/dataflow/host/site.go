@@ -1,0 +1,103 @@
+package host
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// site names a station. Most nodes have one, whose name is the node's.
+type site struct {
+	node        string
+	part, parts int  // of a node that is split, from 1; 0: the whole output
+	local       bool // the silo that is asked computes it, from its own replicas
+}
+
+// name is the site in messages. It is placed by the hash of that.
+func (s site) name() string {
+	switch {
+	case s.local:
+		return s.node + "\x00local"
+	case s.part > 0:
+		return fmt.Sprintf("%s\x00%d/%d", s.node, s.part, s.parts)
+	}
+	return s.node
+}
+
+// siteOf reads a name. If that is not a site's, the result has another name.
+func siteOf(name string) site {
+	node, rest, _ := strings.Cut(name, "\x00")
+	s := site{node: node, local: rest == "local"}
+	if part, parts, ok := strings.Cut(rest, "/"); ok {
+		s.part, _ = strconv.Atoi(part)
+		s.parts, _ = strconv.Atoi(parts)
+	}
+	return s
+}
+
+// share is the variables that a part of a source follows.
+func (s site) share() view.Share {
+	return view.Share{Kind: s.node, By: s.node, Slots: view.SlotsWhere(func(slot int) bool { return slot%s.parts == s.part-1 })}
+}
+
+// plan is which stations a graph has. It is immutable.
+type plan struct {
+	parts   map[string]int  // of the nodes that are split: a family, and what is made of it element by element
+	whole   map[string]bool // every silo holds all sources of the node
+	ordered []string        // nodes with pages, which run without a subscriber
+}
+
+func planOf(g *flow.Graph, kinds map[string]wire.Kind) plan {
+	p := plan{parts: map[string]int{}, whole: map[string]bool{}}
+	if g == nil {
+		return p
+	}
+	for _, n := range g.Nodes() {
+		p.whole[n.Name] = !slices.ContainsFunc(n.Inputs, func(in string) bool { return !p.whole[in] })
+		switch v := kinds[n.Source].Variable(); {
+		case v != nil:
+			if p.whole[n.Name] = v.Replicas == wire.Everywhere; v.Parts > 1 {
+				p.parts[n.Name] = v.Parts
+			}
+		case n.Op == "map" || n.Op == "flat-map" || n.Op == "filter":
+			p.parts[n.Name] = p.parts[n.Inputs[0]]
+		case n.Op == flow.OpOrderBy:
+			p.ordered = append(p.ordered, n.Name)
+		}
+	}
+	return p
+}
+
+// has says whether a name is that of a site of its node.
+func (p plan) has(name string) bool {
+	s := siteOf(name)
+	return s.name() == name && (!s.local || p.whole[s.node]) && (s.part == 0 || s.parts == p.parts[s.node] && s.part <= s.parts)
+}
+
+// gathers says whether a station only puts the parts of its node together, for readers.
+func (p plan) gathers(s site) bool { return !s.local && s.part == 0 && p.parts[s.node] > 0 }
+
+// feeding returns the stations from which a station gets an input.
+func (p plan) feeding(s site, input string) (all []site) {
+	if s.node = input; !p.gathers(s) {
+		return []site{s}
+	}
+	for i := range p.parts[input] {
+		all = append(all, site{node: input, part: i + 1, parts: p.parts[input]})
+	}
+	return all
+}
+
+// newGatherer returns an operator whose output is its input, whatever the elements are.
+func newGatherer(node string) (*flow.Operator, error) {
+	g, err := flow.Compile([]flow.Bound{flow.Bind(flow.Input[string](node), opaque, 0)})
+	if err != nil {
+		return nil, err
+	}
+	return g.New(node)
+}

@@ -1,0 +1,116 @@
+package host
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// demands is what a read or a write requires beyond the nearest replica.
+type demands struct {
+	level   wire.Level
+	session bool
+	stamps  []wire.Stamp // of the session
+	once    string       // the id of a write that may be repeated
+	again   bool         // this is a repetition
+
+	// These stay with the caller.
+	of  *wire.Session
+	pin *string // the silo that may have served the request; once it is set, no other is asked
+}
+
+func (d demands) any() bool { return d.level != wire.One || d.session || d.once != "" }
+
+// pinned returns the only silo that may be asked; "": any.
+func (d demands) pinned() view.SiloID {
+	if d.pin == nil {
+		return ""
+	}
+	return view.SiloID(*d.pin)
+}
+
+// reached notes a silo that may have served the request.
+func (d demands) reached(silo view.SiloID) {
+	if d.pin != nil {
+		*d.pin = string(silo)
+	}
+}
+
+// served notes the stamps of a reply in the session.
+func (d demands) served(id wire.ID, stamps []wire.Stamp) {
+	if d.of != nil && len(stamps) > 0 {
+		d.of.Saw(id, d.stamps, stamps[0])
+	}
+}
+
+func demandsOf(c wire.Consistency, id wire.ID) (d demands, err error) {
+	d.level = c.Level
+	if c.Once != nil {
+		d.once, d.again, d.pin = c.Once.ID, c.Once.Silo != "", &c.Once.Silo
+	}
+	if c.Session != nil {
+		d.session, d.of = true, c.Session
+		d.stamps, err = c.Session.Stamps(id)
+	}
+	return d, err
+}
+
+// target is a variable that this silo serves.
+type target struct {
+	at   *placing // by which it does
+	kind *wire.VariableKind
+	id   wire.ID
+}
+
+func (t target) replicas() []view.Member { return t.at.view.Replicas(t.id, t.kind.Replicas) }
+
+// writeAs makes a write here as it demands. It returns the stamp for its session.
+func (h *Host) writeAs(ctx context.Context, t target, d demands, op []byte) ([]wire.Stamp, error) {
+	equal, err := h.meet(ctx, t, d)
+	if err != nil {
+		return nil, err
+	}
+	delta, err := h.borrowing(ctx, t, op, d.once)
+	if err != nil || !d.any() {
+		return nil, err
+	}
+	stamps, err := h.stamp(ctx, t, d)
+	if err == nil {
+		err = h.spread(ctx, t, d.level, delta, equal)
+	}
+	if err != nil { // not wrapped: it may say that something was not executed
+		return nil, fmt.Errorf("variable %v: %w: silo %s has made the write, but %v", t.id, wire.ErrUnknown, h.cfg.Self, err)
+	}
+	return stamps, nil
+}
+
+// readAs calls read when the state here is as it demands. It returns the stamp for its session.
+func (h *Host) readAs(ctx context.Context, t target, d demands, read func() error) ([]wire.Stamp, error) {
+	if _, err := h.meet(ctx, t, d); err != nil {
+		return nil, err
+	}
+	if err := read(); err != nil {
+		return nil, err
+	}
+	return h.stamp(ctx, t, d)
+}
+
+// meet brings the state here up to a session and a level. It returns the replicas whose states were equal to this one.
+func (h *Host) meet(ctx context.Context, t target, d demands) (equal []view.SiloID, err error) {
+	if !d.any() || h.cfg.hooks.ignoreDemands {
+		return nil, nil
+	}
+	if err := CheckID(t.id); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, consultTime)
+	defer cancel()
+	for _, s := range d.stamps {
+		if err := h.cover(ctx, t, s); err != nil {
+			return nil, err
+		}
+	}
+	return h.gather(ctx, t, d.level)
+}

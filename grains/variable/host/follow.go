@@ -1,0 +1,232 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/cluster/replica"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// following is what a silo keeps beside the variables that it is a replica of. It is immutable.
+type following struct {
+	incarnation, version uint64
+	kinds                map[string]bool        // whole
+	shares               map[string]*view.Share // by any name
+}
+
+// follow says whether a silo follows a variable.
+func (p *placing) follow(s view.SiloID, id wire.ID) bool {
+	f := p.follows
+	if s != p.self {
+		f = p.theirs[s]
+	}
+	for _, share := range f.shares {
+		if share.Has(id) {
+			return true
+		}
+	}
+	return f.kinds[id.Kind()]
+}
+
+// request announces what is followed. Older builds know no shares, and send their kinds whole.
+func (f following) request(incarnation uint64) request {
+	r := request{op: opFollowing, incarnation: incarnation, version: f.version, kinds: slices.Collect(maps.Keys(f.kinds))}
+	for _, name := range slices.Sorted(maps.Keys(f.shares)) {
+		if s := f.shares[name]; !f.kinds[s.Kind] {
+			r.kinds, r.shares = append(r.kinds, s.Kind), append(r.shares, *s)
+		}
+	}
+	return r
+}
+
+func followingOf(r request) following {
+	// Older builds send no version, and only ever follow more.
+	f := following{r.incarnation, cmp.Or(r.version, uint64(len(r.kinds))), map[string]bool{}, map[string]*view.Share{}}
+	for _, kind := range r.kinds {
+		f.kinds[kind] = true
+	}
+	for i, s := range r.shares {
+		delete(f.kinds, s.Kind)
+		f.shares[strconv.Itoa(i)] = &s
+	}
+	return f
+}
+
+// beyond adds the kinds of which f may follow something that g does not.
+func (f following) beyond(g following, kinds map[string]bool) {
+	for kind := range f.kinds {
+		if !g.kinds[kind] {
+			kinds[kind] = true
+		}
+	}
+	others := slices.Collect(maps.Values(g.shares))
+	for _, s := range f.shares {
+		if !g.kinds[s.Kind] && !slices.ContainsFunc(others, func(o *view.Share) bool { return *o == *s }) {
+			kinds[s.Kind] = true
+		}
+	}
+}
+
+// appendShare encodes a share:
+//
+//	1 kind  2 prefix  3 by  4 slots
+func appendShare(b []byte, s view.Share) []byte {
+	return wire.AppendBytes(appendText(appendText(appendText(b, 1, s.Kind), 2, s.Prefix), 3, s.By), 4, s.Slots[:])
+}
+
+func decodeShare(f wire.Field) (s view.Share, err error) {
+	b, err := f.Bytes()
+	if err != nil {
+		return s, err
+	}
+	var parts [4][]byte
+	err = wire.EachField(b, func(f wire.Field) (err error) {
+		if f.Number >= 1 && int(f.Number) <= len(parts) {
+			parts[f.Number-1], err = f.Bytes()
+		}
+		return err
+	})
+	if err != nil || len(parts[3]) != len(s.Slots) {
+		return s, firstOf(err, f.Errorf("a share without its slots"))
+	}
+	return view.Share{Kind: string(parts[0]), Prefix: string(parts[1]), By: string(parts[2]), Slots: view.SlotSet(parts[3])}, nil
+}
+
+// Follow keeps all variables of a kind on this silo from now on, until the host is closed, whether the
+// view places them here or not. The copies count for no write; the first come with the next comparison.
+func (h *Host) Follow(kind string) error {
+	if _, err := kindOf(h.cfg.Kinds, kind); err != nil || h.placing.Load().follows.kinds[kind] {
+		return err
+	}
+	h.refollow(func(f following) { f.kinds[kind] = true })
+	return nil
+}
+
+// FollowShare is Follow for a part of a family. It replaces the share that had this name.
+func (h *Host) FollowShare(name string, s view.Share) error {
+	old := h.placing.Load().follows.shares[name]
+	if _, err := kindOf(h.cfg.Kinds, s.Kind); err != nil || old != nil && *old == s {
+		return err
+	}
+	h.refollow(func(f following) {
+		if f.shares[name] = &s; s.Slots == (view.SlotSet{}) {
+			delete(f.shares, name)
+		}
+	})
+	return nil
+}
+
+// refollow changes what this silo follows.
+func (h *Host) refollow(change func(following)) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	next := *h.placing.Load()
+	old := next.follows
+	next.follows = following{version: old.version + 1, kinds: map[string]bool{}, shares: map[string]*view.Share{}}
+	maps.Copy(next.follows.kinds, old.kinds)
+	maps.Copy(next.follows.shares, old.shares)
+	change(next.follows)
+	h.placing.Store(&next)
+	h.compareFollowed(h.cfg.Self, 0, old, next.follows)
+	h.kick()
+}
+
+// onFollowing takes what another silo says that it follows.
+func (h *Host) onFollowing(from view.SiloID, f following) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	next := *h.placing.Load()
+	known := next.theirs[from]
+	if f.incarnation < known.incarnation || f.incarnation == known.incarnation && f.version <= known.version {
+		return
+	}
+	if next.theirs = maps.Clone(next.theirs); next.theirs == nil {
+		next.theirs = map[view.SiloID]following{}
+	}
+	next.theirs[from] = f
+	h.placing.Store(&next)
+	h.compareFollowed(from, nodeOf(from), known, f)
+}
+
+// compareFollowed has the kinds compared of which a silo follows something else now: with one neighbour, or with all if that
+// is 0. The caller holds mu.
+func (h *Host) compareFollowed(silo view.SiloID, with machine.NodeID, old, now following) {
+	kinds := map[string]bool{}
+	old.beyond(now, kinds)
+	now.beyond(old, kinds)
+	for kind := range kinds {
+		if k, err := kindOf(h.cfg.Kinds, kind); err == nil && !h.placing.Load().everyone(silo, k, kind) {
+			h.step(replica.Replaced{Peer: with, Kind: kind})
+		}
+	}
+}
+
+// kick has announcements looked at.
+func (h *Host) kick() {
+	select {
+	case h.announce <- struct{}{}:
+	default:
+	}
+}
+
+// announcements tells every silo that is up what this one follows, until it has answered; each run of
+// each silo, and again when that changes.
+func (h *Host) announcements(ctx context.Context) {
+	type told struct {
+		incarnation uint64
+		version     uint64
+	}
+	var mu sync.Mutex
+	done := map[view.SiloID]told{}
+	for again := false; ; {
+		var retry <-chan time.Time
+		if again {
+			retry = time.After(announceWait)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-h.announce:
+		case <-retry:
+		}
+		again = false
+		at := h.placing.Load()
+		if at.view == nil || at.follows.version == 0 {
+			continue
+		}
+		var all sync.WaitGroup
+		message := at.follows.request(h.cfg.Incarnation).append(nil)
+		for _, s := range at.view.Members {
+			now := told{s.Incarnation, at.follows.version}
+			mu.Lock()
+			known := done[s.ID] == now
+			mu.Unlock()
+			if s.ID == h.cfg.Self || !s.Alive() || known {
+				continue
+			}
+			all.Go(func() {
+				ctx, cancel := context.WithTimeout(ctx, announceWait)
+				defer cancel()
+				_, err := h.remote.ask(ctx, s.ID, message)
+				mu.Lock()
+				defer mu.Unlock()
+				if err != nil {
+					again = true
+					h.logger.Debug("variable: announcing what is followed", "to", string(s.ID), "error", fmt.Sprint(err))
+					return
+				}
+				done[s.ID] = now
+			})
+		}
+		all.Wait()
+	}
+}

@@ -1,0 +1,169 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A replica that serves a session stamps its state, which only grows. Another replica serves that session once it holds the
+// stamped state: it has the same hash, or it fetches from the first, or the first has vouched for it. A replica vouches in the
+// background, so that a session outlives it: it brings the others up to what it has stamped, and tells them up to which stamp.
+
+const (
+	// vouchPause is the shortest time between two rounds of vouching. After a long round it is four times that round.
+	vouchPause = 20 * time.Millisecond
+	// maxUnvouched bounds the variables that wait for one silo. Beyond it, their stamps are never vouched for there.
+	maxUnvouched = 1 << 16
+)
+
+// vouching is what this silo has stamped, and what others have vouched for. Its lock comes before Host.mu.
+type vouching struct {
+	mu     sync.Mutex
+	number uint64 // of the last stamp
+	to     map[view.SiloID]*unvouched
+	by     map[machine.NodeID]vouched
+}
+
+// unvouched is the variables that were stamped since the last round for a silo began.
+type unvouched struct {
+	ids     map[wire.ID]struct{}
+	after   uint64 // stamps up to this one were given up
+	running bool
+}
+
+// vouched is the stamps of a run whose states this silo holds, where it was a replica.
+type vouched struct{ run, after, upTo uint64 }
+
+// stamp returns the stamp of a variable's state, once that is durable. There is none without a session or a state.
+func (h *Host) stamp(ctx context.Context, t target, d demands) ([]wire.Stamp, error) {
+	if !d.session {
+		return nil, nil
+	}
+	v := h.table.get(t.id)
+	if v == nil {
+		return nil, nil
+	}
+	s := h.nextStamp(t, v)
+	// Whoever has joined something holds mu until it is queued.
+	h.mu.Lock()
+	idle := h.queue.idle() && !h.unsynced.Load()
+	h.mu.Unlock()
+	if idle {
+		return []wire.Stamp{s}, nil
+	}
+	return []wire.Stamp{s}, h.Durable(ctx)
+}
+
+func (h *Host) nextStamp(t target, v *variable) wire.Stamp {
+	w := &h.vouching
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.number++
+	s := wire.Stamp{Silo: uint64(nodeOf(h.cfg.Self)), Run: h.cfg.Incarnation, Number: w.number, View: t.at.view.Number}
+	if !v.large.Load() { // some types hash all their elements
+		s.Hash = v.Hash() // under the lock, so that a later stamp has a later state
+	}
+	for _, m := range t.replicas() {
+		if m.ID == h.cfg.Self {
+			continue
+		}
+		u := w.to[m.ID]
+		if u == nil {
+			u = &unvouched{ids: map[wire.ID]struct{}{}}
+			w.to[m.ID] = u
+		}
+		if u.ids[t.id] = struct{}{}; len(u.ids) > maxUnvouched {
+			u.ids, u.after = map[wire.ID]struct{}{}, w.number
+		}
+		if !u.running {
+			u.running = true
+			h.begin(func() { h.vouchTo(m.ID, u) })
+		}
+	}
+	return s
+}
+
+// vouchTo vouches to a silo, round by round, until nothing is left or the host closes.
+func (h *Host) vouchTo(silo view.SiloID, u *unvouched) {
+	w := &h.vouching
+	for pause := vouchPause; ; {
+		select {
+		case <-time.After(pause):
+		case <-h.life.Done():
+			return
+		}
+		w.mu.Lock()
+		ids, r := u.ids, request{op: opVouch, incarnation: h.cfg.Incarnation, before: u.after, after: w.number}
+		u.ids, u.running = map[wire.ID]struct{}{}, len(ids) > 0
+		w.mu.Unlock()
+		if len(ids) == 0 {
+			return
+		}
+		began := time.Now()
+		err := h.vouch(silo, ids, r)
+		if pause = max(vouchPause, 4*time.Since(began)); err != nil {
+			h.logger.Debug("variable: vouching for sessions", "to", string(silo), "error", err)
+			w.mu.Lock()
+			u.after, pause = max(u.after, r.after), handOverPause
+			w.mu.Unlock()
+		}
+	}
+}
+
+func (h *Host) vouch(silo view.SiloID, ids map[wire.ID]struct{}, r request) error {
+	ctx, cancel := context.WithTimeout(h.life, spreadTime)
+	defer cancel()
+	keys := map[string][]string{}
+	for id := range ids {
+		keys[id.Kind()] = append(keys[id.Kind()], id.Key())
+	}
+	for kind, all := range keys {
+		for some := range slices.Chunk(all, askedAtOnce) {
+			if err := h.equalise(ctx, silo, kind, some); err != nil {
+				return err
+			}
+		}
+	}
+	_, err := h.remote.ask(ctx, silo, r.append(nil))
+	return err
+}
+
+// onVouch takes opVouch.
+func (w *vouching) onVouch(from view.SiloID, r request) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.by[nodeOf(from)] = vouched{r.incarnation, r.before, r.after}
+}
+
+func (w *vouching) covers(s wire.Stamp) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	v := w.by[machine.NodeID(s.Silo)]
+	return v.run == s.Run && v.after < s.Number && s.Number <= v.upTo
+}
+
+// cover makes sure that the state here holds a stamped one.
+func (h *Host) cover(ctx context.Context, t target, s wire.Stamp) error {
+	wasReplica := t.at.since <= s.View && s.View <= t.at.view.Number && isReplica(t.at.view, t.kind, t.id, h.cfg.Self)
+	if s.Silo == uint64(nodeOf(h.cfg.Self)) || wasReplica && h.vouching.covers(s) || s.Hash != 0 && h.has(t.id, s.Hash) {
+		return nil
+	}
+	err := errors.New("it is down")
+	for _, m := range t.at.view.Members {
+		if uint64(nodeOf(m.ID)) == s.Silo && m.Alive() {
+			_, err = h.consult(ctx, t, m.ID, wire.One, h.table.hash(t.id))
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("variable %v: asking the silo that served the session last: %v: %w: %w", t.id, err, wire.ErrNotExecuted, wire.ErrBehind)
+	}
+	return nil
+}

@@ -1,0 +1,155 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A replica keeps the last novelties of each variable that somebody watches: its trail. It keeps nothing for a watcher, who
+// asks for what came after a position and waits if nothing did. A watcher whose position is not on the trail reads the state.
+
+const (
+	// tailTime is how long a request waits for a novelty.
+	tailTime = 5 * time.Second
+	// trailTime is how long a trail is kept after its last request.
+	trailTime = time.Minute
+	// trailBytes bounds one trail, trailsBytes all together. A novelty counts noveltyBytes more than its length.
+	trailBytes, trailsBytes, noveltyBytes = 1 << 20, 64 << 20, 32
+	// maxTrails is how many variables may be watched at a silo.
+	maxTrails = 1 << 17
+)
+
+// trails has a lock that is a leaf.
+type trails struct {
+	mu    sync.Mutex
+	of    map[wire.ID]*trail
+	bytes int
+	swept time.Time
+}
+
+type trail struct {
+	id        uint64 // random, so that a position is valid for one trail
+	first     uint64 // the number of the first novelty
+	novelties [][]byte
+	bytes     int
+	asked     time.Time
+	grown     chan struct{} // closed at the next novelty; nil while nobody waits
+}
+
+func (ts *trails) tell(changed []change) {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	for _, c := range changed {
+		t := ts.of[c.id]
+		if t == nil {
+			continue
+		}
+		ts.bytes -= t.bytes
+		t.add(c.novelty, min(trailBytes, trailsBytes-ts.bytes))
+		ts.bytes += t.bytes
+	}
+}
+
+func (t *trail) add(novelty []byte, room int) {
+	t.novelties = append(t.novelties, novelty)
+	for t.bytes += len(novelty) + noveltyBytes; t.bytes > room; t.first++ {
+		t.bytes -= len(t.novelties[0]) + noveltyBytes
+		t.novelties[0] = nil
+		t.novelties = t.novelties[1:]
+	}
+	if t.grown != nil {
+		close(t.grown)
+		t.grown = nil
+	}
+}
+
+func (ts *trails) expire(now time.Time) {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	if now.Sub(ts.swept) < trailTime/4 {
+		return
+	}
+	ts.swept = now
+	for id, t := range ts.of {
+		if now.Sub(t.asked) > trailTime {
+			ts.bytes -= t.bytes
+			delete(ts.of, id)
+		}
+	}
+}
+
+// after returns the novelties after a position, up to limit bytes, and the next position as version and at. More says that
+// the state must be read. If there is nothing new, grown is closed when there is.
+func (ts *trails) after(id wire.ID, of, number uint64, limit int) (answer reply, grown <-chan struct{}, err error) {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	t := ts.of[id]
+	if t == nil {
+		if len(ts.of) >= maxTrails {
+			return reply{}, nil, fmt.Errorf("variable %v: %d others are watched at this silo; watch a view of their family instead: %w", id, maxTrails, wire.ErrOverloaded)
+		}
+		t = &trail{id: rand.Uint64() | 1}
+		ts.of[id] = t
+	}
+	t.asked = time.Now()
+	end := t.first + uint64(len(t.novelties))
+	answer = reply{version: t.id, at: number}
+	if of == t.id && number == end {
+		if t.grown == nil {
+			t.grown = make(chan struct{})
+		}
+		return answer, t.grown, nil
+	}
+	for ; of == t.id && t.first <= answer.at && answer.at < end; answer.at++ {
+		i := item{delta: t.novelties[answer.at-t.first]}
+		if len(answer.items)+i.size() > limit {
+			break
+		}
+		answer.items = answer.items.with(i)
+	}
+	if len(answer.items) == 0 {
+		answer.at, answer.more = end, true
+	}
+	return answer, nil, nil
+}
+
+// tail answers opTail.
+func (h *Host) tail(ctx context.Context, id wire.ID, r request) (reply, error) {
+	if err := CheckID(id); err != nil {
+		return reply{}, err
+	}
+	answer, grown, err := h.trails.after(id, r.version, r.from, h.cfg.Limit-slack)
+	if grown == nil {
+		return answer, err
+	}
+	select {
+	case <-grown:
+		answer, _, err = h.trails.after(id, r.version, r.from, h.cfg.Limit-slack)
+	case <-time.After(tailTime):
+	case <-ctx.Done():
+	case <-h.ended:
+		err = errClosed
+	}
+	return answer, err
+}
+
+// advance moves a tail on by asking one replica. read reads the state at the same replica.
+func advance(t *wire.Tail, id wire.ID, ask func(request) (reply, error), read func() error) error {
+	answer, err := ask(request{op: opTail, kind: id.Kind(), key: id.Key(), version: t.Trail, from: t.Number})
+	if err == nil && answer.more {
+		err = read()
+	}
+	next := wire.Tail{Trail: answer.version, Number: answer.at}
+	if err == nil {
+		err = answer.items.each(func(i item) { next.Novelties = append(next.Novelties, i.delta) })
+	}
+	if err == nil {
+		*t = next
+	}
+	return err
+}
