@@ -123,6 +123,10 @@ bench-crdt: ## compare an add-wins set of 10³ to 10⁷ elements with a bare map
 bench-flow: ## compare operators of 10³ to 10⁶ elements with a bare map and a recomputation, against their bars (some minutes)
 	$(GO) run ./integration/benchflow $(ARGS)
 
+.PHONY: bench-flow-cluster
+bench-flow-cluster: ## measure five operators on three silos, a million idle variables and a query over a million grains (five minutes, 6 GB)
+	$(GO) run ./integration/benchflowcluster $(ARGS)
+
 .PHONY: bench-grains
 bench-grains: ## measure reminders, streams and saves, against their bars (five minutes)
 	PATH="$$PATH:$$(.ci/postgres)" $(GO) run ./integration/benchgrains $(ARGS)

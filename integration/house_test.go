@@ -106,6 +106,8 @@ var house = []struct {
 	{path: "integration/upgrade"},
 	{path: "integration/benchcrdt"},
 	{path: "integration/benchflow"},
+	{path: "integration/benchflowcluster/graphs"},
+	{path: "integration/benchflowcluster"},
 	{path: "integration/benchgrains/clocks"},
 	{path: "integration/benchgrains"},
 	{path: "integration/benchgrowth/things"},

@@ -1,0 +1,18 @@
+package main
+
+import (
+	"io"
+	"testing"
+	"time"
+
+	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/stretchr/testify/require"
+)
+
+func TestEveryBarIsMeasured(t *testing.T) {
+	t.Parallel()
+	b := bench{plan{[]int{200}, time.Second / 2, 1, 2, 200 * time.Millisecond}, &report.Report{}, t.TempDir(), io.Discard}
+	b.measure(t.Context())
+	require.Empty(t, b.Failures)
+	require.Len(t, b.Bars, 12)
+}
