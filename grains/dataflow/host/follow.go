@@ -235,7 +235,11 @@ func (f *Follower) told(m *message) {
 		if m.Type == tellChange {
 			l.reach.hear(m)
 		}
-		l.mailbox.put(m, func() { l.take(m) })
+		arrived := time.Now()
+		l.mailbox.put(m, func() {
+			l.take(m)
+			l.counts.took(m, arrived)
+		})
 	}
 }
 

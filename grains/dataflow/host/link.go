@@ -45,7 +45,8 @@ type link struct {
 	heard   time.Time
 	failure *wire.OperatorError // what the sink was told last
 
-	reach reach
+	reach  reach
+	counts linkCounts
 
 	gap atomic.Bool // a snapshot is needed
 

@@ -26,6 +26,7 @@ type station struct {
 	ready   chan struct{} // closed at the first output
 	failed  chan struct{} // closed when the station is given up; failure says why
 
+	counts  stationCounts
 	ticking atomic.Bool // a tick waits for mu
 
 	mu      sync.Mutex
@@ -223,6 +224,9 @@ const mostText = 200
 // emit is called with the lock held.
 func (s *station) emit(batch []byte, f frontiers, reset bool) {
 	s.out.emit(batch, f, reset, time.Now())
+	if s.op != nil {
+		s.counts.elements.Store(int64(s.op.Len()))
+	}
 	select {
 	case <-s.ready:
 	default:
