@@ -6,6 +6,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/zeebo/xxh3"
 )
 
 // maxFlight is the number of messages of a stream, and of questions, that may be without an answer. While
@@ -183,7 +184,7 @@ func (m *Machine) pump(p *peer) {
 		p.ackDue = false
 	}
 	if p.flight.len() > 0 && m.now-p.waitingSince >= p.wait {
-		if p.hurried, p.waitingSince = 0, m.now; p.wait == m.cfg.Retry {
+		if p.hurried, p.waitingSince = 0, m.now; p.wait <= 4*m.cfg.Retry {
 			// Perhaps only the acknowledgement was lost. A message without frames has the neighbour say what it lacks.
 			m.sendFrames(p, p.sent, p.sent)
 		} else {
@@ -240,7 +241,7 @@ func (m *Machine) onAck(p *peer, a *ack) {
 	if a.next > p.base {
 		for p.base < a.next {
 			f := p.window.pop()
-			p.given.add(arrived{f, point{p.stream, p.base}, m.now})
+			p.given.add(arrived{frame: f, at: point{p.stream, p.base}, when: m.now})
 			p.bytes -= f.size()
 			p.base++
 		}
@@ -252,6 +253,7 @@ func (m *Machine) onAck(p *peer, a *ack) {
 	}
 	if n := a.missing; n >= p.base && n < min(a.until, p.sent) && n != p.hurried {
 		p.hurried = n
+		m.emptyCrossed(p, n, min(a.until, p.sent))
 		m.sendFrames(p, n, min(a.until, p.sent))
 	}
 }
@@ -320,7 +322,7 @@ func (m *Machine) take(p *peer, b *batch) bool {
 		before := m.ticket
 		if e := m.entry(f.key, p.id); e != nil && m.shares(e, p) {
 			novelty := m.join(p, e, f.delta)
-			p.taken.add(arrived{frame{e.key, novelty}, point{p.inStream, p.expected}, m.now})
+			p.taken.add(arrived{frame{e.key, novelty}, point{p.inStream, p.expected}, m.now, xxh3.Hash(f.delta)})
 		}
 		if m.hooks.noopsStall && m.ticket == before {
 			return true

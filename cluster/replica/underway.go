@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/zeebo/xxh3"
 )
 
 // A digest is old when it arrives: novelties have travelled in both directions since it was made. So each digest says where
@@ -44,11 +45,12 @@ type arrived struct {
 	frame
 	at   point
 	when time.Duration
+	hash uint64 // of the delta that the neighbour sent, of which frame has the novelty
 }
 
 func (l *lately) add(a arrived) {
-	if len(a.delta) == 0 || len(a.delta) > maxLatelyBytes {
-		return
+	if len(a.delta) > maxLatelyBytes {
+		a.delta = nil
 	}
 	if l.push(a); l.len() > maxLately {
 		l.pop()
@@ -64,7 +66,11 @@ func (l *lately) expire(before time.Duration) {
 // underWay is deltas that a neighbour has or will get, by variable.
 type underWay map[wire.ID][][]byte
 
-func (u underWay) add(f frame) { u[f.key] = append(u[f.key], f.delta) }
+func (u underWay) add(f frame) {
+	if len(f.delta) > 0 {
+		u[f.key] = append(u[f.key], f.delta)
+	}
+}
 
 // from adds the frames from a point on. The stream 0 stands for the neighbour's first, of which it has taken nothing.
 func (u underWay) from(l *lately, first point) {
@@ -120,4 +126,19 @@ func (m *Machine) sentTwice(p *peer, e *entry, delta []byte) bool {
 		}
 	}
 	return false
+}
+
+// emptyCrossed empties the frames from first to before end whose deltas the neighbour has sent here, too.
+func (m *Machine) emptyCrossed(p *peer, first, end uint64) {
+	for n := first; m.cfg.Empty != nil && n < min(end, first+maxUnderWay); n++ {
+		f := p.window.at(int(n - p.base))
+		hash := xxh3.Hash(f.delta)
+		for i := range p.taken.len() {
+			if a := p.taken.at(i); a.hash == hash && a.key == f.key {
+				p.bytes -= f.size()
+				f.delta = m.cfg.Empty(f.key).State()
+				p.bytes += f.size()
+			}
+		}
+	}
 }

@@ -86,7 +86,7 @@ func (r *replicator[L]) encode(delta L) []byte {
 	return r.codec.Append(nil, delta)
 }
 
-func (r *replicator[L]) State() []byte  { return r.encode(r.state) }
+func (r *replicator[L]) State() []byte  { return r.codec.Append(nil, r.state) }
 func (r *replicator[L]) Digest() []byte { return r.state.Digest() }
 
 func (r *replicator[L]) Hash() uint64 {
