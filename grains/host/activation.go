@@ -38,6 +38,8 @@ type activation struct {
 	phase     phase
 	outwaited bool // since it refuses calls, a block has waited until younger ones here are gone
 	dropped   bool // it is not this silo's any more, and not told of its end
+
+	tag uint32 // guarded by its shard; here it takes no room
 }
 
 // work is what an activation has that is at work; only wake and rest set it.

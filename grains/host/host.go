@@ -154,6 +154,7 @@ type Host struct {
 	draining  atomic.Bool
 	settled   atomic.Bool // one-way calls are refused too
 	// deactivating has room for those that tell idle grains of their end at one time.
+	idleDeadline sharedDeadline
 	deactivating chan struct{}
 	unwatch      func()
 
@@ -199,71 +200,6 @@ type faults struct {
 	expectLate   func() // a block holds its opener's turn before it can be wounded; called in between
 }
 
-const shards = 64
-
-// shard is a part of the table of activations. It finds them by a hash of their names: a number takes less room
-// than a name, and the table grows without a look at the grains.
-type shard struct {
-	mu  sync.Mutex
-	all map[uint64]*activation // the first of those with that hash
-	row []*activation          // all, each at its place, so that a few can be looked at, and a few more later
-	// crews are those of stateless workers, nil while there are none.
-	crews map[wire.ID]*crew
-
-	// A call writes to nothing that calls of other shards write to: processors wait for each other there.
-	turns atomic.Uint64 // so many had numbers
-	room  atomic.Int64  // for calls: counted as Stats.Calls and not in use
-	// visits are those of blocks' attempts, which have numbers too.
-	visits atomic.Uint64
-	_      [128]byte
-}
-
-// number returns a number that no other turn or activation here has.
-func (h *Host) number(at uint8) commit.CallID {
-	return h.first + commit.CallID(h.shards[at].turns.Add(1)*shards) + commit.CallID(at)
-}
-
-// find returns the activation of a grain, nil for none; mu is held.
-func (s *shard) find(hash uint64, id wire.ID) *activation {
-	a := s.all[hash]
-	for a != nil && a.id() != id {
-		a = a.next
-	}
-	return a
-}
-
-// put adds an activation; mu is held.
-func (s *shard) put(hash uint64, a *activation) {
-	a.place = uint32(len(s.row))
-	s.row = append(s.row, a)
-	a.next = s.all[hash]
-	s.all[hash] = a
-}
-
-// remove takes one out that is there; mu is held.
-func (s *shard) remove(hash uint64, a *activation) {
-	switch first := s.all[hash]; {
-	case first == a && a.next == nil:
-		delete(s.all, hash)
-	case first == a:
-		s.all[hash] = a.next
-	default:
-		for first.next != a {
-			first = first.next
-		}
-		first.next = a.next
-	}
-	a.next = nil
-	last := len(s.row) - 1
-	s.row[a.place] = s.row[last]
-	s.row[a.place].place = a.place
-	s.row[last] = nil
-	s.row = s.row[:last]
-	if cap(s.row) > 1024 && len(s.row) < cap(s.row)/4 { // as the map, it need not stay as large as it was
-		s.row = append(make([]*activation, 0, cap(s.row)/2), s.row...)
-	}
-}
-
 // New returns a host that runs until Stop.
 func New(c Config) *Host {
 	if c.IdleAfter <= 0 {
@@ -305,7 +241,7 @@ func New(c Config) *Host {
 	h.life, h.end = context.WithCancel(context.Background())
 	h.presence.attempts = map[commit.Attempt]*attempt{}
 	for i := range h.shards {
-		h.shards[i].all = map[uint64]*activation{}
+		h.shards[i].all = map[uint32]uint32{}
 	}
 	moved := make(chan struct{}, 1) // one: a second change before the first is seen to adds nothing
 	h.memories.all = map[wire.ID]*memory{}
@@ -462,7 +398,7 @@ func (h *Host) forget(a *activation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.find(hash, a.id()) == a {
-		s.remove(hash, a)
+		s.remove(a)
 	}
 }
 

@@ -203,9 +203,33 @@ func (a *activation) stop(ctx context.Context, e ending) error {
 	if !ok || a.isDropped() { // HandOver may still run
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, leaveTime)
+	bounded, cancel := a.host.leaveWithin(ctx)
 	defer cancel()
-	return a.hook(ctx, "OnDeactivate", func() error { return a.last(ctx, off.OnDeactivate) })
+	return a.hook(bounded, "OnDeactivate", func() error { return a.last(bounded, off.OnDeactivate) })
+}
+
+// sharedDeadline is the context of all idle grains that begin to leave within a moment. A timer for each of a million would
+// make the garbage collector run, and delay calls.
+type sharedDeadline struct {
+	mu     sync.Mutex
+	ctx    context.Context
+	cancel context.CancelFunc // not called: the context ends by its deadline, or with the host
+	made   time.Time
+}
+
+// leaveWithin bounds ctx by about leaveTime.
+func (h *Host) leaveWithin(ctx context.Context) (context.Context, context.CancelFunc) {
+	if ctx != h.life {
+		return context.WithTimeout(ctx, leaveTime)
+	}
+	d := &h.idleDeadline
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if time.Since(d.made) > leaveTime/1000 {
+		d.made = time.Now()
+		d.ctx, d.cancel = context.WithTimeout(ctx, leaveTime)
+	}
+	return d.ctx, func() {}
 }
 
 // hook runs a method of a grain that leaves. If the method ignores the end of ctx, the activation is fenced and ends

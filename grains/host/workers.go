@@ -195,7 +195,7 @@ func (h *Host) forgetWorker(a *activation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if hash := h.own(a); s.find(hash, a.id()) == a {
-		s.remove(hash, a)
+		s.remove(a)
 	}
 	c := s.crew(a.id())
 	c.idle = without(c.idle, a)
