@@ -40,7 +40,7 @@ type spares struct {
 }
 
 // maxSpares bounds what is kept after many senders at a time.
-const maxSpares = 4096
+const maxSpares = 64
 
 type inboxKey struct {
 	sender  string

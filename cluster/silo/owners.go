@@ -3,7 +3,7 @@ package silo
 import (
 	"context"
 	"fmt"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -14,19 +14,30 @@ import (
 const formatOfOwners = 3
 
 // owners remembers whose client numbers are, as the ledger says: each call of a client is looked at. A number has one
-// owner for ever.
-type owners [1024]atomic.Pointer[owned]
+// owner for ever. It allocates nothing: small objects that outlive their clients would each pin a page of the heap.
+type owners [1024]owned
 
 type owned struct {
+	mu        sync.Mutex
+	set       bool
 	client    uint64
 	principal string // who has used it last, and may
 }
 
-func (o *owners) at(client uint64) *atomic.Pointer[owned] { return &o[client%uint64(len(o))] }
+func (o *owners) at(client uint64) *owned { return &o[client%uint64(len(o))] }
 
 func (o *owners) has(client uint64, principal string) bool {
-	known := o.at(client).Load()
-	return known != nil && known.client == client && known.principal == principal
+	known := o.at(client)
+	known.mu.Lock()
+	defer known.mu.Unlock()
+	return known.set && known.client == client && known.principal == principal
+}
+
+func (o *owners) put(client uint64, principal string) {
+	known := o.at(client)
+	known.mu.Lock()
+	defer known.mu.Unlock()
+	known.set, known.client, known.principal = true, client, principal
 }
 
 // mayUse says why the ids of a client number are none of a principal's. Who knows such an id could have the reply that is
@@ -42,7 +53,7 @@ func (s *run) mayUse(ctx context.Context, principal string, client uint64) error
 	if by != (commit.Owner{}) && by != commit.OwnerOf(principal) {
 		return fmt.Errorf("the ids that begin with %d are those of another principal: %w", client, wire.ErrDenied)
 	}
-	s.owners.at(client).Store(&owned{client, principal})
+	s.owners.put(client, principal)
 	return nil
 }
 
