@@ -2,7 +2,7 @@
 // testing/synctest, where leases and timeouts take no time.
 //
 //	func TestPurchase(t *testing.T) {
-//		c := graintest.Start(t, 3, wine.Grains(labels))
+//		c := graintest.Start(t, 3, wine.Shop(labels))
 //		c.Kill(0)
 //		_, err := wine.GetUser(c, "alice").Purchase(t.Context(), "100062")
 //		require.ErrorIs(t, err, wine.ErrNoMoney)
