@@ -7,8 +7,6 @@ import (
 	"image"
 	"image/jpeg"
 	"net/http"
-
-	"golang.org/x/image/draw"
 )
 
 // Limits on an upload, checked before it is decoded.
@@ -97,18 +95,4 @@ func decode(data []byte) (image.Image, error) {
 		return nil, &NotJPEGError{Format: "image/jpeg", Head: head, Err: err}
 	}
 	return img, nil
-}
-
-// grey scales the brightness of img to w x h.
-func grey(img image.Image, w, h int) plane {
-	if c, ok := img.(*image.YCbCr); ok { // its brightness is there already
-		img = &image.Gray{Pix: c.Y, Stride: c.YStride, Rect: c.Rect}
-	}
-	small := image.NewGray(image.Rect(0, 0, w, h))
-	draw.BiLinear.Scale(small, small.Bounds(), img, img.Bounds(), draw.Src, nil)
-	p := newPlane(w, h)
-	for i, v := range small.Pix {
-		p.v[i] = float32(v)
-	}
-	return p
 }

@@ -104,11 +104,11 @@ func New(photos map[string][]byte) (*Index, error) {
 func (x *Index) Wines() int { return len(x.wines) }
 
 func newEntry(photo []byte) (entry, error) {
-	img, err := decode(photo)
+	small, err := Reduce(photo)
 	if err != nil {
 		return entry{}, err
 	}
-	g := grey(img, fineWidth, fineHeight)
+	g := small.plane()
 	e := entry{fine: newKnownLevel(fineNormal(g)), middle: newKnownLevel(middleNormal(g))}
 	for _, w := range views {
 		e.rough = append(e.rough, e.look(w))
@@ -166,11 +166,20 @@ func unit(v []float32) []float32 {
 // error. Cost for 80 labels: 6 ms when one is recognised,
 // 25 ms when none is.
 func (x *Index) Match(jpeg []byte) (Match, error) {
-	img, err := decode(jpeg)
+	small, err := Reduce(jpeg)
 	if err != nil {
 		return Match{}, err
 	}
-	g := grey(img, fineWidth, fineHeight)
+	return x.Recognize(small)
+}
+
+// Recognize is [Index.Match] for a picture that [Reduce] has reduced. The error
+// is [ErrSize] if the thumbnail has the wrong length.
+func (x *Index) Recognize(small Thumbnail) (Match, error) {
+	if err := small.check(); err != nil {
+		return Match{}, err
+	}
+	g := small.plane()
 	middle, fine := newLevel(middleNormal(g)), newLevel(fineNormal(g))
 	upload := entry{middle: middle}
 	var aligned []candidate
