@@ -1,14 +1,18 @@
 // Package wine is a shop that recommends wines: grains for its customers and cellars, variables for what
 // they like, what is recommended to them and what they have bought, a dataflow for which wines are liked
-// together, and a process that recommends. The command cmd/wine runs it on three silos, kills one, and
-// checks every figure against a recomputation.
+// together, a process that classifies photographs, and one that recommends. A silo hosts [Shop]. The command
+// cmd/wine runs it on three silos, kills one, and checks every figure against a recomputation.
 //
 // The three classes of state, and who keeps what:
 //
-//	convergent     Favorites, Recs, Orders; the views Likes and Together, derived from Favorites
-//	exclusive      User and Cellar, which answer one call at a time
-//	transactional  a user's wallet and a cellar's shelf, changed in atomic blocks together with Recs and
-//	               Orders
+//	convergent     Photos, Thumbnails, Verdicts, Favorites, Recs, Orders; the views Likes and Together,
+//	               derived from Favorites
+//	exclusive      User, Picture and Cellar, which answer one call at a time
+//	transactional  a user's wallet, a picture's bytes and a cellar's shelf, changed in atomic blocks together
+//	               with variables
+//
+// The way of a photograph: User.Upload stores it in a Picture and adds its hash to Photos; the process
+// classify recognises the wine, and writes Verdicts and Favorites. From there it goes the way of a rating.
 //
 // The way of a rating: User.Rate adds to Favorites; the change travels through Likes and Together; the
 // process recommend runs again, for that user at once and for the others in the next round, and writes

@@ -15,11 +15,138 @@ import (
 const _ = wire.GeneratedCodeAndModuleDisagree_RunGoGenerate_3
 
 var (
-	_ User   = userRef{}
-	_ Cellar = cellarRef{}
-	_ User   = (*user)(nil)
-	_ Cellar = (*cellar)(nil)
+	_ Picture = pictureRef{}
+	_ User    = userRef{}
+	_ Cellar  = cellarRef{}
+	_ Picture = (*picture)(nil)
+	_ User    = (*user)(nil)
+	_ Cellar  = (*cellar)(nil)
 )
+
+// GetPicture returns the Picture of that key; it makes no call.
+func GetPicture(c grains.Caller, key PhotoID) Picture {
+	return pictureRef{wire.NewRef(c, "wine.Picture", string(key))}
+}
+
+type pictureRef struct{ wire.Ref }
+
+var interfacePicture = wire.Interface{Kind: "wine.Picture", Fingerprint: 0x23e116c9a6b3c9ea, Lineage: 0x23e116c9a6b3c9ea}
+
+var refPicture = wire.RefType[Picture]{
+	Kind: "wine.Picture",
+	Make: func(r wire.Ref) Picture { return pictureRef{r} },
+}
+
+// ParsePicture is the opposite of what a reference prints as: "wine.Picture/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParsePicture(c grains.Caller, text string) (Picture, error) { return refPicture.Parse(c, text) }
+
+// PictureRefType is for the generated code of packages that pass references to Picture on.
+func PictureRefType() *wire.RefType[Picture] { return &refPicture }
+
+func (r pictureRef) Keep(ctx context.Context, a1 UserID, a2 []byte) error {
+	_, err := wire.Call(ctx, r.Ref, &methodPictureKeep, argsPictureKeep{a1, a2})
+	return err
+}
+
+func (r pictureRef) Fetch(ctx context.Context, a1 UserID) ([]byte, error) {
+	return wire.Call(ctx, r.Ref, &methodPictureFetch, a1)
+}
+
+func (r pictureRef) Release(ctx context.Context, a1 UserID) error {
+	_, err := wire.Call(ctx, r.Ref, &methodPictureRelease, a1)
+	return err
+}
+
+type argsPictureKeep struct {
+	A1 UserID
+	A2 []byte
+}
+
+func appendArgsPictureKeep(b []byte, v *argsPictureKeep) []byte {
+	if len(v.A1) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.A1)
+	}
+	if len(v.A2) > 0 {
+		b = wire.AppendText(append(b, 0x12), v.A2)
+	}
+	return b
+}
+
+var fieldsOfArgsPictureKeep = wire.Fields{
+	{0x0a, "owner"},
+	{0x12, "jpeg"},
+}
+
+func readArgsPictureKeep(b []byte, v *argsPictureKeep) error {
+	r := wire.NewReader(b, fieldsOfArgsPictureKeep)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // owner
+			v.A1 = UserID(r.Text())
+		case 0x12: // jpeg
+			v.A2 = r.Blob()
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneArgsPictureKeep(v argsPictureKeep) argsPictureKeep {
+	v.A2 = wire.CloneBytes[[]byte](v.A2)
+	return v
+}
+
+func encodeArgsPictureKeep(b []byte, v argsPictureKeep) []byte {
+	if b != nil {
+		return appendArgsPictureKeep(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendArgsPictureKeep(s.Bytes(), &v))
+}
+
+func decodeArgsPictureKeep(b []byte) (v argsPictureKeep, err error) {
+	if err := readArgsPictureKeep(b, &v); err != nil {
+		var none argsPictureKeep // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+var methodPictureKeep = wire.Method[argsPictureKeep, struct{}]{
+	Number: 1, Name: "Keep", Of: &interfacePicture,
+	Args: wire.Codec[argsPictureKeep]{Append: encodeArgsPictureKeep, Decode: decodeArgsPictureKeep, Clone: cloneArgsPictureKeep}, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args argsPictureKeep) (struct{}, error) {
+		return struct{}{}, impl.(Picture).Keep(ctx, args.A1, args.A2)
+	},
+}
+
+var methodPictureFetch = wire.Method[UserID, []byte]{
+	Number: 2, Name: "Fetch", Of: &interfacePicture,
+	Traits: wire.Traits{ReadOnly: true},
+	Args:   codecUserID, Result: codecBytes,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args UserID) ([]byte, error) {
+		return impl.(Picture).Fetch(ctx, args)
+	},
+}
+
+var methodPictureRelease = wire.Method[UserID, struct{}]{
+	Number: 3, Name: "Release", Of: &interfacePicture,
+	Args: codecUserID, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args UserID) (struct{}, error) {
+		return struct{}{}, impl.(Picture).Release(ctx, args)
+	},
+}
+
+// PictureMethods is for the generated code of packages that implement Picture.
+func PictureMethods() []wire.Handler {
+	return []wire.Handler{&methodPictureKeep, &methodPictureFetch, &methodPictureRelease}
+}
 
 // GetUser returns the User of that key; it makes no call.
 func GetUser(c grains.Caller, key UserID) User {
@@ -28,7 +155,7 @@ func GetUser(c grains.Caller, key UserID) User {
 
 type userRef struct{ wire.Ref }
 
-var interfaceUser = wire.Interface{Kind: "wine.User", Fingerprint: 0x9e1e49065fd7ec3f, Lineage: 0x9e1e49065fd7ec3f}
+var interfaceUser = wire.Interface{Kind: "wine.User", Fingerprint: 0x618a1569bda4fa83, Lineage: 0x9e1e49065fd7ec3f}
 
 var refUser = wire.RefType[User]{
 	Kind: "wine.User",
@@ -47,8 +174,22 @@ func (r userRef) Rate(ctx context.Context, a1 []Rating) error {
 	return err
 }
 
+func (r userRef) RemoveFavorite(ctx context.Context, a1 WineID) error {
+	_, err := wire.Call(ctx, r.Ref, &methodUserRemoveFavorite, a1)
+	return err
+}
+
 func (r userRef) Upload(ctx context.Context, a1 []byte) (Match, error) {
 	return wire.Call(ctx, r.Ref, &methodUserUpload, a1)
+}
+
+func (r userRef) Photo(ctx context.Context, a1 PhotoID) ([]byte, error) {
+	return wire.Call(ctx, r.Ref, &methodUserPhoto, a1)
+}
+
+func (r userRef) RemovePhoto(ctx context.Context, a1 PhotoID) error {
+	_, err := wire.Call(ctx, r.Ref, &methodUserRemovePhoto, a1)
+	return err
 }
 
 func (r userRef) Deposit(ctx context.Context, a1 Money) error {
@@ -73,12 +214,40 @@ var methodUserRate = wire.Method[[]Rating, struct{}]{
 	},
 }
 
+var methodUserRemoveFavorite = wire.Method[WineID, struct{}]{
+	Number: 6, Name: "RemoveFavorite", Of: &interfaceUser,
+	Args: codecWineID, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args WineID) (struct{}, error) {
+		return struct{}{}, impl.(User).RemoveFavorite(ctx, args)
+	},
+}
+
 var methodUserUpload = wire.Method[[]byte, Match]{
 	Number: 2, Name: "Upload", Of: &interfaceUser,
 	Args: codecBytes, Result: codecMatch,
 	Errors: errorTable,
 	Do: func(ctx context.Context, impl any, args []byte) (Match, error) {
 		return impl.(User).Upload(ctx, args)
+	},
+}
+
+var methodUserPhoto = wire.Method[PhotoID, []byte]{
+	Number: 7, Name: "Photo", Of: &interfaceUser,
+	Traits: wire.Traits{ReadOnly: true},
+	Args:   codecPhotoID, Result: codecBytes,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args PhotoID) ([]byte, error) {
+		return impl.(User).Photo(ctx, args)
+	},
+}
+
+var methodUserRemovePhoto = wire.Method[PhotoID, struct{}]{
+	Number: 8, Name: "RemovePhoto", Of: &interfaceUser,
+	Args: codecPhotoID, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args PhotoID) (struct{}, error) {
+		return struct{}{}, impl.(User).RemovePhoto(ctx, args)
 	},
 }
 
@@ -112,7 +281,7 @@ var methodUserPurchase = wire.Method[WineID, Order]{
 
 // UserMethods is for the generated code of packages that implement User.
 func UserMethods() []wire.Handler {
-	return []wire.Handler{&methodUserRate, &methodUserUpload, &methodUserDeposit, &methodUserBalance, &methodUserPurchase}
+	return []wire.Handler{&methodUserRate, &methodUserRemoveFavorite, &methodUserUpload, &methodUserPhoto, &methodUserRemovePhoto, &methodUserDeposit, &methodUserBalance, &methodUserPurchase}
 }
 
 // GetCellar returns the Cellar of that key; it makes no call.
@@ -235,6 +404,11 @@ func CellarMethods() []wire.Handler {
 }
 
 // Key is the key of the grain.
+func (g *picture) Key() PhotoID {
+	return PhotoID(g.GrainID().Key())
+}
+
+// Key is the key of the grain.
 func (g *user) Key() UserID {
 	return UserID(g.GrainID().Key())
 }
@@ -247,11 +421,17 @@ func (g *cellar) Key() WineID {
 // Grains returns everything in this package that a silo hosts.
 func Grains(labels *label.Index) []grains.Kind {
 	return append(Shared(),
+		wire.NewKind("wine.Picture", wire.KindOptions{}, func(at *wire.Grain) *picture {
+			impl := new(picture)
+			wire.Bind(at, 1, "owners", &impl.owners, codecSliceOfUserID)
+			wire.Bind(at, 2, "jpeg", &impl.jpeg, codecBytes)
+			return impl
+		}, &methodPictureKeep, &methodPictureFetch, &methodPictureRelease),
 		wire.NewKind("wine.User", wire.KindOptions{}, func(at *wire.Grain) *user {
 			impl := newUser(labels)
 			wire.Bind(at, 1, "wallet", &impl.wallet, codecWallet)
 			return impl
-		}, &methodUserRate, &methodUserUpload, &methodUserDeposit, &methodUserBalance, &methodUserPurchase),
+		}, &methodUserRate, &methodUserRemoveFavorite, &methodUserUpload, &methodUserPhoto, &methodUserRemovePhoto, &methodUserDeposit, &methodUserBalance, &methodUserPurchase),
 		wire.NewKind("wine.Cellar", wire.KindOptions{}, func(at *wire.Grain) *cellar {
 			impl := new(cellar)
 			wire.Bind(at, 1, "shelf", &impl.shelf, codecShelf)
@@ -264,21 +444,28 @@ func Grains(labels *label.Index) []grains.Kind {
 // Shared returns its variables and operators: what clients need of it.
 func Shared() []grains.Kind {
 	return []grains.Kind{
+		variable.MapKindBy(Verdicts, codecPhotoID, codecVerdict),
+		variable.SetKindBy(rated, codecWineID),
+		variable.EWFlagKindBy(tracked),
+		variable.SetKindBy(dismissed, codecWineID),
 		variable.SetKindBy(Favorites, codecWineID),
 		variable.SetKindBy(Recs, codecWineID),
 		variable.SetKindBy(Orders, codecOrder),
+		variable.SetKindBy(Photos, codecPhotoID),
+		variable.RegisterKindBy(Thumbnails, codecString),
 		wire.NewNode(Likes, codecElementFlowEntryOfWineIDAndInt64, 0x892c4751183def0f),
 		wire.NewNode(Together, codecElementFlowEntryOfFlowPairOfWineIDAndWineIDAndInt64, 0xaaa6f8f76e37b325),
 	}
 }
 
 var errorTable = &wire.ErrorTable{Package: "github.com/martinelli-go/martinelli/samples/wine", Errors: []wire.ErrorEntry{
+	wire.Sentinel(3, ErrPhotoSize),
+	wire.Sentinel(4, ErrNoLabels),
+	wire.Sentinel(7, ErrNoPhoto),
+	wire.ErrorStruct(5, codecPointerToNotJPEG),
 	wire.Sentinel(1, ErrNoMoney),
 	wire.Sentinel(2, ErrNoBottle),
 	wire.Sentinel(6, ErrAmount),
-	wire.Sentinel(3, ErrPhotoSize),
-	wire.Sentinel(4, ErrNoLabels),
-	wire.ErrorStruct(5, codecPointerToNotJPEG),
 }}
 
 func appendSliceOfRating(b []byte, v []Rating) []byte {
@@ -321,6 +508,12 @@ func appendMatch(b []byte, v *Match) []byte {
 	if v.Known {
 		b = append(b, 0x18, 1)
 	}
+	if len(v.Photo) > 0 {
+		b = wire.AppendText(append(b, 0x22), v.Photo)
+	}
+	if v.Pending {
+		b = append(b, 0x28, 1)
+	}
 	return b
 }
 
@@ -328,6 +521,8 @@ var fieldsOfMatch = wire.Fields{
 	{0x0a, "Match.Wine"},
 	{0x11, "Match.Score"},
 	{0x18, "Match.Known"},
+	{0x22, "Match.Photo"},
+	{0x28, "Match.Pending"},
 }
 
 func readMatch(b []byte, v *Match) error {
@@ -342,6 +537,10 @@ func readMatch(b []byte, v *Match) error {
 			v.Score = r.Float64()
 		case 0x18: // Match.Known
 			v.Known = r.Bool()
+		case 0x22: // Match.Photo
+			v.Photo = PhotoID(r.Text())
+		case 0x28: // Match.Pending
+			v.Pending = r.Bool()
 		default:
 			r.Skip()
 		}
@@ -453,6 +652,72 @@ func readShelf(b []byte, v *Shelf) error {
 			v.Sold = wire.ReadInt[int64](&r)
 		case 0x18: // Shelf.Price
 			v.Price = wire.ReadInt[Money](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func appendSliceOfUserID(b []byte, v []UserID) []byte {
+	for _, x := range v {
+		b = wire.AppendText(append(b, 0x0a), x)
+	}
+	return b
+}
+
+var fieldsOfSliceOfUserID = wire.Fields{
+	{0x0a, "SliceOfUserID"},
+}
+
+func readSliceOfUserID(b []byte, v *[]UserID) error {
+	r := wire.NewReader(b, fieldsOfSliceOfUserID)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // SliceOfUserID
+			*v = append(wire.Room(&r, *v), UserID(r.Text()))
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneSliceOfUserID(v []UserID) []UserID {
+	return wire.CloneSlice(v, nil)
+}
+
+func appendVerdict(b []byte, v *Verdict) []byte {
+	if len(v.Wine) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.Wine)
+	}
+	if v.Permille != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.Permille))
+	}
+	if v.Known {
+		b = append(b, 0x18, 1)
+	}
+	return b
+}
+
+var fieldsOfVerdict = wire.Fields{
+	{0x0a, "Verdict.Wine"},
+	{0x10, "Verdict.Permille"},
+	{0x18, "Verdict.Known"},
+}
+
+func readVerdict(b []byte, v *Verdict) error {
+	r := wire.NewReader(b, fieldsOfVerdict)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Verdict.Wine
+			v.Wine = WineID(r.Text())
+		case 0x10: // Verdict.Permille
+			v.Permille = wire.ReadInt[int64](&r)
+		case 0x18: // Verdict.Known
+			v.Known = r.Bool()
 		default:
 			r.Skip()
 		}
@@ -627,6 +892,22 @@ func decodeShelf(b []byte) (v Shelf, err error) {
 	return v, nil
 }
 
+func encodeSliceOfUserID(b []byte, v []UserID) []byte {
+	if b != nil {
+		return appendSliceOfUserID(b, v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendSliceOfUserID(s.Bytes(), v))
+}
+
+func decodeSliceOfUserID(b []byte) (v []UserID, err error) {
+	if err := readSliceOfUserID(b, &v); err != nil {
+		var none []UserID // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 func encodePointerToNotJPEG(b []byte, v *NotJPEG) []byte {
 	if b != nil {
 		return appendPointerToNotJPEG(b, v)
@@ -643,6 +924,22 @@ func decodePointerToNotJPEG(b []byte) (v *NotJPEG, err error) {
 	return v, nil
 }
 
+func encodeVerdict(b []byte, v Verdict) []byte {
+	if b != nil {
+		return appendVerdict(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendVerdict(s.Bytes(), &v))
+}
+
+func decodeVerdict(b []byte) (v Verdict, err error) {
+	if err := readVerdict(b, &v); err != nil {
+		var none Verdict // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 var (
 	codecBytes                                               = wire.BytesCodec[[]byte]()
 	codecElementFlowEntryOfFlowPairOfWineIDAndWineIDAndInt64 = flow.EntryCodec(codecElementFlowPairOfWineIDAndWineID, codecInt64)
@@ -652,9 +949,14 @@ var (
 	codecMatch                                               = wire.Codec[Match]{Append: encodeMatch, Decode: decodeMatch}
 	codecMoney                                               = wire.IntCodec[Money]()
 	codecOrder                                               = wire.Codec[Order]{Append: encodeOrder, Decode: decodeOrder}
+	codecPhotoID                                             = wire.StringCodec[PhotoID]()
 	codecPointerToNotJPEG                                    = wire.Codec[*NotJPEG]{Append: encodePointerToNotJPEG, Decode: decodePointerToNotJPEG, Clone: clonePointerToNotJPEG}
 	codecShelf                                               = wire.Codec[Shelf]{Append: encodeShelf, Decode: decodeShelf}
 	codecSliceOfRating                                       = wire.Codec[[]Rating]{Append: encodeSliceOfRating, Decode: decodeSliceOfRating, Clone: cloneSliceOfRating}
+	codecSliceOfUserID                                       = wire.Codec[[]UserID]{Append: encodeSliceOfUserID, Decode: decodeSliceOfUserID, Clone: cloneSliceOfUserID}
+	codecString                                              = wire.StringCodec[string]()
+	codecUserID                                              = wire.StringCodec[UserID]()
+	codecVerdict                                             = wire.Codec[Verdict]{Append: encodeVerdict, Decode: decodeVerdict}
 	codecWallet                                              = wire.Codec[Wallet]{Append: encodeWallet, Decode: decodeWallet}
 	codecWineID                                              = wire.StringCodec[WineID]()
 )

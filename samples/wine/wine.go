@@ -7,7 +7,6 @@ import (
 	"math"
 
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/samples/wine/internal/catalogue"
 	"github.com/martinelli-go/martinelli/samples/wine/internal/label"
 	"github.com/martinelli-go/martinelli/txn"
 )
@@ -29,13 +28,6 @@ type (
 type Rating struct {
 	Wine  WineID
 	Stars float64 // 1 to 5
-}
-
-// Match is the answer to an upload.
-type Match struct {
-	Wine  WineID  // the wine that is most alike
-	Score float64 // how much, 0 to 1
-	Known bool    // whether that is enough to say that it is this wine
 }
 
 // Order is a bottle that was paid for. It is an element of [Orders], and therefore comparable.
@@ -76,28 +68,22 @@ func add[N ~int64](sum, amount N) (N, error) {
 	return sum + amount, nil
 }
 
-// Errors of an upload. What is no JPEG at all gives a *[NotJPEG].
-var (
-	ErrPhotoSize = errors.New("photograph of unacceptable size")
-	ErrNoLabels  = errors.New("this silo was started without label photographs")
-)
-
-// NotJPEG is the error of an upload that is something else.
-type NotJPEG struct {
-	Format string // as its first bytes say, such as "image/png"
-}
-
-func (e *NotJPEG) Error() string {
-	return "the upload is not a JPEG but " + e.Format + ": convert it and upload it again"
-}
-
 // User is one customer's account.
 type User interface {
 	grains.Keyed[UserID]
 	// Rate takes any number of ratings; a wine with 4 stars or more becomes a favourite.
 	Rate(ctx context.Context, ratings []Rating) error
-	// Upload says which wine a photograph of a bottle shows.
+	// RemoveFavorite removes a favourite. A rating can bring it back, but a photograph cannot.
+	RemoveFavorite(ctx context.Context, wine WineID) error
+	// Upload keeps a photograph of a bottle, and waits up to a second for the process classify to name the
+	// wine, which becomes a favourite. Repeating it does no harm. Errors: *NotJPEG, ErrPhotoSize, ErrNoLabels.
 	Upload(ctx context.Context, jpeg []byte) (Match, error)
+	// Photo returns a photograph that this customer has uploaded. Error: ErrNoPhoto.
+	//grain:readonly
+	Photo(ctx context.Context, id PhotoID) ([]byte, error)
+	// RemovePhoto removes a photograph. Its wine stays a favourite only if it is rated as one, or another
+	// photograph shows it. Error: ErrNoPhoto.
+	RemovePhoto(ctx context.Context, id PhotoID) error
 	// Deposit puts money into the wallet. Error: ErrAmount.
 	Deposit(ctx context.Context, amount Money) error
 	// Balance returns the wallet.
@@ -122,38 +108,11 @@ type Cellar interface {
 
 type user struct {
 	grains.Implements[User]
-	wallet txn.State[Wallet]
-	labels *label.Index
+	wallet    txn.State[Wallet]
+	hasLabels bool
 }
 
-func newUser(labels *label.Index) *user { return &user{labels: labels} }
-
-func (u *user) Rate(ctx context.Context, ratings []Rating) error {
-	var liked []WineID
-	for _, r := range ratings {
-		if r.Stars >= catalogue.FavoriteStars {
-			liked = append(liked, r.Wine)
-		}
-	}
-	if len(liked) == 0 {
-		return nil
-	}
-	return Favorites.At(u, u.Key()).Add(ctx, liked...)
-}
-
-func (u *user) Upload(_ context.Context, jpeg []byte) (Match, error) {
-	if u.labels == nil {
-		return Match{}, ErrNoLabels
-	}
-	m, err := u.labels.Match(jpeg)
-	if wrong := (*label.NotJPEGError)(nil); errors.As(err, &wrong) {
-		return Match{}, &NotJPEG{wrong.Format}
-	}
-	if errors.Is(err, label.ErrSize) {
-		return Match{}, fmt.Errorf("%w: %v", ErrPhotoSize, err)
-	}
-	return Match{WineID(m.Wine), m.Score, m.Known}, err
-}
+func newUser(labels *label.Index) *user { return &user{hasLabels: labels != nil} }
 
 func (u *user) Deposit(ctx context.Context, amount Money) error {
 	return txn.Atomic(ctx, u, func(ctx context.Context) error {

@@ -1,13 +1,9 @@
 package wine_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"image"
-	"image/png"
 	"math"
-	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -19,8 +15,6 @@ import (
 	"github.com/martinelli-go/martinelli/grains/dataflow"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/samples/wine"
-	"github.com/martinelli-go/martinelli/samples/wine/internal/catalogue"
-	"github.com/martinelli-go/martinelli/samples/wine/internal/label"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -206,53 +200,4 @@ func TestRecommendationsFollow(t *testing.T) {
 	require.NoError(t, wine.GetUser(c, "bob").Rate(ctx, []wine.Rating{{Wine: "rueda", Stars: 5}}))
 	same(t, recs(c, "dan"), "rueda")
 	same(t, recs(c, "ann"), "rueda")
-}
-
-func TestUpload(t *testing.T) {
-	t.Parallel()
-	shop := catalogue.Builtin(1)
-	known := shop.Photographed()[:5]
-	photos := map[string][]byte{}
-	for _, id := range known {
-		photo, err := shop.Photo(id)
-		require.NoError(t, err)
-		photos[id] = photo
-	}
-	index, err := label.New(photos)
-	require.NoError(t, err)
-	c := graintest.Start(t, 1, wine.Grains(index))
-	alice := wine.GetUser(c, "alice")
-	ctx := t.Context()
-
-	upload, err := label.Disturb(photos[known[2]], rand.New(rand.NewPCG(1, 2)))
-	require.NoError(t, err)
-	m, err := alice.Upload(ctx, upload)
-	require.NoError(t, err)
-	require.True(t, m.Known)
-	require.Equal(t, wine.WineID(known[2]), m.Wine)
-
-	m, err = alice.Upload(ctx, label.Noise(rand.New(rand.NewPCG(1, 2))))
-	require.NoError(t, err)
-	require.False(t, m.Known)
-
-	var drawn bytes.Buffer
-	require.NoError(t, png.Encode(&drawn, image.NewGray(image.Rect(0, 0, 240, 320))))
-	_, err = alice.Upload(ctx, drawn.Bytes())
-	var wrong *wine.NotJPEG
-	require.ErrorAs(t, err, &wrong)
-	require.Equal(t, "image/png", wrong.Format)
-	require.ErrorContains(t, err, "not a JPEG")
-
-	_, err = alice.Upload(ctx, upload[:len(upload)/3])
-	require.ErrorAs(t, err, &wrong)
-
-	_, err = alice.Upload(ctx, make([]byte, 2<<20))
-	require.ErrorIs(t, err, grains.ErrTooLarge)
-}
-
-func TestSiloWithoutLabelsSaysSo(t *testing.T) {
-	t.Parallel()
-	c := graintest.Start(t, 1, wine.Grains(nil))
-	_, err := wine.GetUser(c, "alice").Upload(t.Context(), []byte("anything"))
-	require.ErrorIs(t, err, wine.ErrNoLabels)
 }

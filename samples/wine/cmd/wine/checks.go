@@ -31,6 +31,8 @@ func (d *demo) checkAll(ctx context.Context) error {
 	variables, err := settleReplicas(ctx, d.client)
 	d.report.check("the replicas of all variables are equal on all silos", err)
 	d.report.ReplicasEqual = err == nil
+	d.report.check("photographs can be fetched, unless they were removed", d.album.checkPictures(ctx, d.client))
+	d.report.check("favourites follow photographs, ratings and removals", d.album.checkFavorites(ctx, d.client, want.favorites))
 	b, err := d.readBooks(ctx)
 	if err != nil {
 		return err

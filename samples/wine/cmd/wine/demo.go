@@ -27,7 +27,8 @@ type demo struct {
 	progress *progress
 	report   *report
 	market   *market
-	// settled is what everything should be after all ratings, and before the first purchase.
+	album    album
+	// settled is what everything should be after all ratings and photographs, and before the first purchase.
 	settled *expectation
 }
 
@@ -120,7 +121,8 @@ func (d *demo) drive(ctx context.Context) (err error) {
 	defer d.client.Close()
 	s.ends("%s; logs in %s", d.fleet.list(), d.dir)
 
-	for _, part := range []func(context.Context) error{d.measure, d.photographs, d.rateRest, d.buy, d.checkAll} {
+	// Photographs come first. Later, their favourites would cost one more round of recommendations for all users.
+	for _, part := range []func(context.Context) error{d.photographs, d.measure, d.rateRest, d.buy, d.checkAll} {
 		if err := part(ctx); err != nil {
 			return err
 		}
@@ -171,7 +173,7 @@ func (d *demo) settle(ctx context.Context, name string, want *expectation) (map[
 // measure loads all ratings but those that are held out, and measures how many of those are recommended.
 func (d *demo) measure(ctx context.Context) error {
 	expected := make(chan *expectation, 1)
-	go func() { expected <- expect(d.in.kept, nil) }() // while the cluster computes the same
+	go func() { expected <- expect(d.album.favorites(d.in.kept), nil) }() // while the cluster computes the same
 	if err := d.rate(ctx, "load ratings but those held out", d.in.first); err != nil {
 		return err
 	}
@@ -191,7 +193,7 @@ func (d *demo) measure(ctx context.Context) error {
 // rateRest loads what was held out; views and recommendations follow.
 func (d *demo) rateRest(ctx context.Context) error {
 	expected := make(chan *expectation, 1)
-	go func() { expected <- expect(d.in.favorites, nil) }()
+	go func() { expected <- expect(d.album.favorites(d.in.favorites), nil) }()
 	if err := d.rate(ctx, "load the rest", d.in.rest); err != nil {
 		return err
 	}
@@ -200,18 +202,20 @@ func (d *demo) rateRest(ctx context.Context) error {
 	return err
 }
 
-func (d *demo) photographs(ctx context.Context) error {
-	all, err := d.in.uploads(d.options.seed)
-	if err != nil {
+// photographs uploads pictures, waits until they are classified, and removes some of them and of their favourites.
+func (d *demo) photographs(ctx context.Context) (err error) {
+	if d.album, err = d.in.uploads(d.options.seed); err != nil {
 		return err
 	}
-	s := d.progress.begins("upload photographs", len(all))
-	result, err := uploadAll(ctx, d.client, all, s)
-	if err != nil {
+	s := d.progress.begins("upload photographs", len(d.album))
+	if err := d.album.upload(ctx, d.client, s); err != nil {
 		return err
 	}
-	d.report.photographed(result)
-	s.ends("%d uploads", len(all))
+	d.report.photographed(d.album.result())
+	if err := d.album.retract(ctx, d.client); err != nil {
+		return err
+	}
+	s.ends("%d kept and classified; every tenth removed again", len(d.album))
 	return nil
 }
 

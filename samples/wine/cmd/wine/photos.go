@@ -1,12 +1,9 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
-	"sync/atomic"
 
-	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/samples/wine"
 	"github.com/martinelli-go/martinelli/samples/wine/internal/label"
 )
@@ -19,17 +16,30 @@ type photoResult struct {
 	Others  int `json:"others"`  // others that were uploaded
 }
 
-// upload is a picture and what it should be answered with.
+// upload is a picture, the wine that it shows, and what became of it.
 type upload struct {
 	user string
 	jpeg []byte
 	wine wine.WineID // "" for unknown
+
+	id        wine.PhotoID
+	verdict   wine.Verdict
+	removed   bool // the user has removed the photograph
+	dismissed bool // the user has removed the favourite that came from it
+}
+
+// failed adds to an error whose photograph it is about. Nil stays nil.
+func (u *upload) failed(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("photograph %.8s of user %s: %w", wine.PhotoIDOf(u.jpeg), u.user, err)
 }
 
 // uploads makes the pictures: every photograph as a phone would have taken it, and three that show no
 // label.
-func (in *input) uploads(seed uint64) ([]upload, error) {
-	var all []upload
+func (in *input) uploads(seed uint64) (album, error) {
+	var all album
 	owner := func() string { return in.users[len(all)*7919%len(in.users)] }
 	source := func() *rand.Rand { return rand.New(rand.NewPCG(seed, uint64(len(all)))) }
 	known, unseen := photographs(in.catalogue, seed)
@@ -46,7 +56,7 @@ func (in *input) uploads(seed uint64) ([]upload, error) {
 			if err != nil {
 				return nil, fmt.Errorf("the photograph of %s: %w", id, err)
 			}
-			u := upload{user: owner(), jpeg: jpeg}
+			u := &upload{user: owner(), jpeg: jpeg}
 			if part.named {
 				u.wine = wine.WineID(id)
 			}
@@ -54,36 +64,24 @@ func (in *input) uploads(seed uint64) ([]upload, error) {
 		}
 	}
 	for _, draw := range []func(*rand.Rand) []byte{label.Noise, label.Gradient, label.Text} {
-		all = append(all, upload{user: owner(), jpeg: draw(source())})
+		all = append(all, &upload{user: owner(), jpeg: draw(source())})
 	}
 	return all, nil
 }
 
-// uploadAll uploads each picture to its user's grain.
-func uploadAll(ctx context.Context, c grains.Caller, all []upload, s *step) (photoResult, error) {
-	var named, known, unknown atomic.Int64
-	err := each(ctx, all, func(ctx context.Context, u upload) error {
-		defer s.add(1)
+// result compares the verdicts with what the pictures show.
+func (a album) result() (r photoResult) {
+	for _, u := range a {
 		if u.wine != "" {
-			known.Add(1)
+			r.Known++
 		}
-		var m wine.Match
-		err := repeated(ctx, func(ctx context.Context) (err error) {
-			m, err = wine.GetUser(c, wine.UserID(u.user)).Upload(ctx, u.jpeg)
-			return err
-		})
 		switch {
-		case err != nil:
-			return fmt.Errorf("upload of user %s: %w", u.user, err)
-		case u.wine == "" && !m.Known:
-			unknown.Add(1)
-		case u.wine != "" && m.Known && m.Wine == u.wine:
-			named.Add(1)
+		case u.wine == "" && !u.verdict.Known:
+			r.Unknown++
+		case u.verdict.Known && u.verdict.Wine == u.wine:
+			r.Named++
 		}
-		return nil
-	})
-	return photoResult{
-		Named: int(named.Load()), Known: int(known.Load()),
-		Unknown: int(unknown.Load()), Others: len(all) - int(known.Load()),
-	}, err
+	}
+	r.Others = len(a) - r.Known
+	return r
 }

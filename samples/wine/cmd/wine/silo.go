@@ -34,7 +34,7 @@ func runSilo(ctx context.Context, o siloOptions, stdin io.Reader, stdout, stderr
 		}()
 	}
 	s, err := silo.Start(ctx, silo.Config{
-		Grains: wine.Grains(index), Listen: o.listen, Join: o.join, DataDir: o.dir,
+		Grains: wine.Shop(index), Listen: o.listen, Join: o.join, DataDir: o.dir,
 		Logger: slog.New(slog.NewTextHandler(stderr, nil)),
 	})
 	if taken := (*actor.PortInUse)(nil); errors.As(err, &taken) {

@@ -1,0 +1,103 @@
+package wine
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/dataflow"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/samples/wine/internal/label"
+)
+
+// Verdict says what a photograph shows.
+type Verdict struct {
+	Wine     WineID // the wine that is most alike, if there is one
+	Permille int64  // how much, 0 to 1000
+	Known    bool   // whether that is enough to say that it is this wine
+}
+
+// Verdicts has a verdict for each photograph of a customer, recognised or not. The process classify writes it.
+var Verdicts = variable.By[UserID](variable.Map[PhotoID, Verdict]("verdicts", variable.Everywhere))
+
+// Shop returns all that a silo of the shop hosts: [Grains] and the process classify. Grains lists only processes
+// that are declared at package level, and such a process could not be given the labels.
+func Shop(labels *label.Index) []grains.Kind {
+	return append(Grains(labels), classify(labels).Kind())
+}
+
+// classify turns the photographs of each customer into favourites.
+//
+// Its inputs are on every silo, so a run reads the same copy whose change has started it. That takes no more memory:
+// a silo follows the whole of each family that its processes read.
+func classify(labels *label.Index) dataflow.Rule {
+	return dataflow.ForEach("classify", Photos, func(ctx context.Context, t *dataflow.Turn, u UserID) error {
+		liked, err := recognizeAll(ctx, t, u, labels)
+		if err != nil {
+			return err
+		}
+		unwanted, err := dismissed.At(t, u).All(ctx)
+		if err != nil {
+			return err
+		}
+		for wine := range unwanted {
+			delete(liked, wine)
+		}
+		// Assign removes a wine that it once added and is no longer given, whoever else has added it. So it is
+		// given the rated wines too.
+		wanted, err := rated.At(t, u).All(ctx)
+		if err != nil {
+			return err
+		}
+		for wine := range wanted {
+			liked[wine] = true
+		}
+		return Favorites.At(t, u).Assign(ctx, maps.Keys(liked))
+	})
+}
+
+// recognizeAll makes a customer's verdicts follow the photographs, and returns the wines that they show.
+func recognizeAll(ctx context.Context, t *dataflow.Turn, u UserID, labels *label.Index) (map[WineID]bool, error) {
+	photos, err := Photos.At(t, u).All(ctx)
+	if err != nil {
+		return nil, err
+	}
+	verdicts, err := Verdicts.At(t, u).All(ctx)
+	if err != nil {
+		return nil, err
+	}
+	shown, unused := map[WineID]bool{}, maps.Collect(verdicts)
+	for id := range photos {
+		v, held := unused[id]
+		delete(unused, id)
+		if !held {
+			if v, err = recognize(ctx, t, u, id, labels); err != nil {
+				return nil, fmt.Errorf("photograph %s of %s: %w", id, u, err)
+			}
+		}
+		if v.Known {
+			shown[v.Wine] = true
+		}
+	}
+	return shown, Verdicts.At(t, u).Remove(ctx, slices.Collect(maps.Keys(unused))...)
+}
+
+// recognize writes and returns the verdict of one photograph. If the thumbnail has not reached this silo, it writes
+// nothing: the process runs again when the thumbnail arrives.
+func recognize(ctx context.Context, t *dataflow.Turn, u UserID, id PhotoID, labels *label.Index) (Verdict, error) {
+	small, _, err := Thumbnails.At(t, id).Value(ctx)
+	if err != nil || small == "" {
+		return Verdict{}, err
+	}
+	if labels == nil {
+		return Verdict{}, ErrNoLabels
+	}
+	m, err := labels.Recognize(label.Thumbnail(small))
+	if err != nil {
+		return Verdict{}, err
+	}
+	v := Verdict{Wine: WineID(m.Wine), Permille: int64(1000 * m.Score), Known: m.Known}
+	return v, Verdicts.At(t, u).Set(ctx, id, v)
+}

@@ -1,0 +1,116 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/samples/wine"
+)
+
+// album is all uploads of a run, and what became of them.
+type album []*upload
+
+// upload sends each picture to its user's grain, and notes the verdicts of the process classify.
+func (a album) upload(ctx context.Context, c grains.Caller, s *step) error {
+	err := each(ctx, a, func(ctx context.Context, u *upload) error {
+		return u.failed(repeated(ctx, func(ctx context.Context) error {
+			m, err := wine.GetUser(c, wine.UserID(u.user)).Upload(ctx, u.jpeg)
+			u.id = m.Photo
+			return err
+		}))
+	})
+	if err != nil {
+		return err
+	}
+	return each(ctx, a, func(ctx context.Context, u *upload) error {
+		defer s.add(1)
+		return u.failed(settled(ctx, "its verdict", func(ctx context.Context) (string, error) {
+			v, held, err := wine.Verdicts.At(c, wine.UserID(u.user)).Get(ctx, u.id)
+			if !held {
+				return "there is none", err
+			}
+			u.verdict = v
+			return "", err
+		}))
+	})
+}
+
+// retract removes every tenth photograph, and the favourites that came from another tenth.
+func (a album) retract(ctx context.Context, c grains.Caller) error {
+	for i, u := range a {
+		u.removed, u.dismissed = i%10 == 0, i%10 == 5 && u.verdict.Known
+	}
+	return each(ctx, a, func(ctx context.Context, u *upload) error {
+		user := wine.GetUser(c, wine.UserID(u.user))
+		return u.failed(repeated(ctx, func(ctx context.Context) error {
+			switch {
+			case u.dismissed:
+				return user.RemoveFavorite(ctx, u.verdict.Wine)
+			case u.removed:
+				// An earlier try may have removed it.
+				if err := user.RemovePhoto(ctx, u.id); !errors.Is(err, wine.ErrNoPhoto) {
+					return err
+				}
+			}
+			return nil
+		}))
+	})
+}
+
+// favorites returns what each user should like, if the ratings are given after retract.
+func (a album) favorites(rated map[string][]string) map[string][]string {
+	all := maps.Clone(rated)
+	for _, u := range a {
+		id := string(u.verdict.Wine)
+		dismissed := slices.ContainsFunc(a, func(other *upload) bool {
+			return other.dismissed && other.user == u.user && other.verdict.Wine == u.verdict.Wine
+		})
+		if u.verdict.Known && !u.removed && !dismissed && !slices.Contains(all[u.user], id) {
+			all[u.user] = append(slices.Clone(all[u.user]), id)
+			slices.Sort(all[u.user])
+		}
+	}
+	return all
+}
+
+// checkPictures fetches every photograph.
+func (a album) checkPictures(ctx context.Context, c grains.Caller) error {
+	return each(ctx, a, func(ctx context.Context, u *upload) error {
+		return u.failed(repeated(ctx, func(ctx context.Context) error {
+			jpeg, err := wine.GetUser(c, wine.UserID(u.user)).Photo(ctx, u.id)
+			switch {
+			case u.removed && errors.Is(err, wine.ErrNoPhoto):
+				return nil
+			case err != nil:
+				return err
+			case u.removed:
+				return errors.New("it was removed, but can be fetched")
+			case !bytes.Equal(jpeg, u.jpeg):
+				return errors.New("it differs from the upload")
+			}
+			return nil
+		}))
+	})
+}
+
+// checkFavorites compares the favourites of each user who has uploaded a photograph.
+func (a album) checkFavorites(ctx context.Context, c grains.Caller, want map[string][]string) error {
+	return each(ctx, a, func(ctx context.Context, u *upload) error {
+		return repeated(ctx, func(ctx context.Context) error {
+			liked, err := wine.Favorites.At(c, wine.UserID(u.user)).All(ctx)
+			if err != nil {
+				return fmt.Errorf("favourites of %s: %w", u.user, err)
+			}
+			have, should := slices.Sorted(liked), slices.Sorted(slices.Values(want[u.user]))
+			if !slices.EqualFunc(have, should, func(a wine.WineID, b string) bool { return string(a) == b }) {
+				return fmt.Errorf("user %s likes %v, it should be %v", u.user, have, should)
+			}
+			return nil
+		})
+	})
+}

@@ -1,0 +1,131 @@
+package wine
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/samples/wine/internal/label"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+// PhotoID names a photograph: the SHA-256 hash of its bytes, in hexadecimal.
+type PhotoID string
+
+// PhotoIDOf returns the name of a photograph.
+func PhotoIDOf(jpeg []byte) PhotoID { return PhotoID(fmt.Sprintf("%x", sha256.Sum256(jpeg))) }
+
+// Thumbnails hold the reduced form of each picture, or "" once it is deleted. The process classify reads them,
+// because it cannot call a [Picture].
+var Thumbnails = variable.By[PhotoID](variable.Register[string]("thumbnails", variable.Everywhere))
+
+// Picture stores one photograph once, however many customers own it. [User] calls it.
+type Picture interface {
+	grains.Keyed[PhotoID]
+	// Keep adds an owner, and stores the picture if it is the first. Errors: *NotJPEG, ErrPhotoSize.
+	Keep(ctx context.Context, owner UserID, jpeg []byte) error
+	// Fetch returns the picture to one of its owners. Error: ErrNoPhoto.
+	//grain:readonly
+	Fetch(ctx context.Context, owner UserID) ([]byte, error)
+	// Release removes an owner, and deletes the picture if it was the last. Error: ErrNoPhoto.
+	Release(ctx context.Context, owner UserID) error
+}
+
+type picture struct {
+	grains.Implements[Picture]
+	// An update sends the whole of a state. With two states, a change of owners does not send the picture again.
+	owners txn.State[[]UserID]
+	jpeg   txn.State[[]byte]
+}
+
+func (p *picture) Keep(ctx context.Context, owner UserID, jpeg []byte) error {
+	if id := PhotoIDOf(jpeg); id != p.Key() {
+		return fmt.Errorf("photograph %s cannot be kept as %s: use PhotoIDOf for the key", id, p.Key())
+	}
+	return txn.Atomic(ctx, p, func(ctx context.Context) error {
+		owners, err := p.owners.Read(ctx)
+		if err != nil || slices.Contains(owners, owner) {
+			return err
+		}
+		if len(owners) == 0 {
+			small, err := reduce(jpeg)
+			if err != nil {
+				return err
+			}
+			if err := p.store(ctx, jpeg, small); err != nil {
+				return err
+			}
+		}
+		return p.owners.Update(ctx, func(all *[]UserID) error {
+			*all = append(*all, owner)
+			return nil
+		})
+	})
+}
+
+func (p *picture) Fetch(ctx context.Context, owner UserID) (jpeg []byte, err error) {
+	// Not AtomicValue: the ledger may keep the value of such a block for a repeated call.
+	err = txn.Atomic(ctx, p, func(ctx context.Context) (err error) {
+		if _, err = p.ownersWith(ctx, owner); err == nil {
+			jpeg, err = p.jpeg.Read(ctx)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return jpeg, nil
+}
+
+func (p *picture) Release(ctx context.Context, owner UserID) error {
+	return txn.Atomic(ctx, p, func(ctx context.Context) error {
+		owners, err := p.ownersWith(ctx, owner)
+		if err != nil {
+			return err
+		}
+		if len(owners) == 1 {
+			if err := p.store(ctx, nil, ""); err != nil {
+				return err
+			}
+		}
+		return p.owners.Update(ctx, func(all *[]UserID) error {
+			*all = slices.DeleteFunc(*all, func(u UserID) bool { return u == owner })
+			return nil
+		})
+	})
+}
+
+// ownersWith returns the owners, or ErrNoPhoto if owner is not among them.
+func (p *picture) ownersWith(ctx context.Context, owner UserID) ([]UserID, error) {
+	owners, err := p.owners.Read(ctx)
+	if err == nil && !slices.Contains(owners, owner) {
+		return nil, fmt.Errorf("%w: %s does not own %q", ErrNoPhoto, owner, p.Key())
+	}
+	return owners, err
+}
+
+func (p *picture) store(ctx context.Context, jpeg []byte, small label.Thumbnail) error {
+	if err := Thumbnails.At(p, p.Key()).Set(ctx, string(small)); err != nil {
+		return err
+	}
+	return p.jpeg.Update(ctx, func(stored *[]byte) error {
+		*stored = jpeg
+		return nil
+	})
+}
+
+// reduce is label.Reduce with the errors of this package, which keep their type on the wire.
+func reduce(jpeg []byte) (label.Thumbnail, error) {
+	small, err := label.Reduce(jpeg)
+	if wrong := (*label.NotJPEGError)(nil); errors.As(err, &wrong) {
+		return "", &NotJPEG{wrong.Format}
+	}
+	if errors.Is(err, label.ErrSize) {
+		return "", fmt.Errorf("%w: %v", ErrPhotoSize, err)
+	}
+	return small, err
+}
