@@ -89,7 +89,7 @@ func manual(t *testing.T) []page {
 // imports are the packages that code of the manual uses without saying so.
 var imports = func() map[string]string {
 	all := map[string]string{"rand": "math/rand/v2"}
-	for _, path := range strings.Fields(`context errors fmt iter log log/slog maps net/http os os/signal slices strconv strings
+	for _, path := range strings.Fields(`cmp context errors fmt iter log log/slog maps net/http os os/signal slices strconv strings
 		sync syscall testing testing/synctest time
 		github.com/stretchr/testify/assert github.com/stretchr/testify/require
 		go.opentelemetry.io/otel/metric go.opentelemetry.io/otel/trace`) {
