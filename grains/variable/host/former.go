@@ -170,8 +170,11 @@ func (p *placing) takes(k *wire.VariableKind, id wire.ID) bool {
 	return p.holds(k, id) || slices.ContainsFunc(p.arrivals, func(a *arrival) bool { return isReplica(a.to, k, id, p.self) })
 }
 
+// relayBytes is the size up to which a delta of another replica is passed on. It may be a write whose sender dies next.
+const relayBytes = 4 << 10
+
 // take logs what another silo brings. What a former replica hands over, or one that leaves, is shared as if it was
-// written here; one that stays a replica tells the others itself.
+// written here; one that stays a replica brings large deltas to the others itself.
 func (h *Host) take(ctx context.Context, from view.SiloID, k *wire.VariableKind, id wire.ID, delta []byte) error {
 	if err := CheckID(id); err != nil {
 		return err
@@ -183,7 +186,7 @@ func (h *Host) take(ctx context.Context, from view.SiloID, k *wire.VariableKind,
 	now := h.placing.Load().view
 	sender, _ := memberOf(now, from)
 	e := &entry{variable: h.table.make(id, k.Lattice), delta: bytes.Clone(delta), done: make(chan error, 1),
-		repaired: sender.State == view.Active && isReplica(now, k, id, from)}
+		repaired: len(delta) > relayBytes && sender.State == view.Active && isReplica(now, k, id, from)}
 	if err := h.queue.put(e, false); err != nil {
 		return err
 	}
