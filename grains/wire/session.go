@@ -179,6 +179,9 @@ func (s *Session) Merge(b []byte) error {
 		for _, stamp := range stamps {
 			s.Saw(NewID(name, key), nil, stamp)
 		}
+		if all, _ := s.Stamps(NewID(name, key)); len(all) > maxStamps { // entries may repeat a variable
+			return f.Errorf("more than %d stamps", maxStamps)
+		}
 		return nil
 	})
 }

@@ -140,6 +140,13 @@ func (q *queue) close(why error) {
 	q.changed.Broadcast()
 }
 
+// open says whether entries are taken.
+func (q *queue) open() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.closed == nil
+}
+
 // idle says whether nothing waits and nothing is being written.
 func (q *queue) idle() bool {
 	q.mu.Lock()

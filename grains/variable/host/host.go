@@ -87,7 +87,7 @@ func Open(ctx context.Context, cfg Config) (*Host, error) {
 		bulk:     NewClient(cfg.Views, cfg.Kinds, patient{cfg.Repairs}, cfg.RepairLimit),
 		peers:    map[machine.NodeID]*peer{},
 		trails:   trails{of: map[wire.ID]*trail{}},
-		vouching: vouching{to: map[view.SiloID]*unvouched{}, by: map[machine.NodeID]vouched{}},
+		vouching: vouching{to: map[view.SiloID]*unvouched{}, by: map[machine.NodeID][]vouched{}},
 		reported: map[report]bool{},
 		announce: make(chan struct{}, 1), displaced: make(chan struct{}, 1), arrived: make(chan struct{}, 1), wanted: make(chan wire.ID, wants),
 		ended: make(chan struct{}), commitsEnd: make(chan struct{}),

@@ -34,6 +34,7 @@ type placing struct {
 	self    view.SiloID
 	view    *view.Table // nil before the first
 	since   uint64      // the number of the first view with its keepers
+	epochs  []epoch     // before that, oldest first
 	follows following   // by this silo
 	theirs  map[view.SiloID]following
 
@@ -217,6 +218,9 @@ func (h *Host) onView(v *view.Table) {
 	moved := old.view == nil || !slices.EqualFunc(old.view.Keepers(), v.Keepers(), func(a, b view.Member) bool { return a.ID == b.ID })
 	if moved {
 		next.former, next.since = old.replaced(time.Now()), v.Number
+	}
+	if moved && old.view != nil {
+		next.epochs = newest(old.epochs, epoch{old.since, old.view}, maxEpochs)
 	}
 	next.arrivals = h.arrive(old, v)
 	h.settle(&next)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -22,6 +23,12 @@ const (
 	vouchPause = 20 * time.Millisecond
 	// maxUnvouched bounds the variables that wait for one silo. Beyond it, their stamps are never vouched for there.
 	maxUnvouched = 1 << 16
+	// vouchTries is how many rounds in a row may stay without an answer before their stamps are given up.
+	vouchTries = 30
+	// maxVouched bounds the ranges of stamps that are remembered of a silo. A restart, or giving up, begins a new range.
+	maxVouched = 16
+	// maxEpochs is how many changes of the keepers a vouched stamp outlives.
+	maxEpochs = 16
 )
 
 // vouching is what this silo has stamped, and what others have vouched for. Its lock comes before Host.mu.
@@ -29,7 +36,7 @@ type vouching struct {
 	mu     sync.Mutex
 	number uint64 // of the last stamp
 	to     map[view.SiloID]*unvouched
-	by     map[machine.NodeID]vouched
+	by     map[machine.NodeID][]vouched // oldest first
 }
 
 // unvouched is the variables that were stamped since the last round for a silo began.
@@ -48,13 +55,13 @@ func (h *Host) stamp(ctx context.Context, t target, d demands) ([]wire.Stamp, er
 		return nil, nil
 	}
 	v := h.table.get(t.id)
-	if v == nil {
-		return nil, nil
+	if v == nil || !v.large.Load() && v.Hash() == 0 {
+		return nil, h.table.err()
 	}
 	s := h.nextStamp(t, v)
-	// Whoever has joined something holds mu until it is queued.
+	// Whoever has joined something holds mu until it is queued. A closed queue drops it.
 	h.mu.Lock()
-	idle := h.queue.idle() && !h.unsynced.Load()
+	idle := h.queue.idle() && h.queue.open() && !h.unsynced.Load()
 	h.mu.Unlock()
 	if idle {
 		return []wire.Stamp{s}, nil
@@ -94,7 +101,7 @@ func (h *Host) nextStamp(t target, v *variable) wire.Stamp {
 // vouchTo vouches to a silo, round by round, until nothing is left or the host closes.
 func (h *Host) vouchTo(silo view.SiloID, u *unvouched) {
 	w := &h.vouching
-	for pause := vouchPause; ; {
+	for pause, failed := vouchPause, 0; ; {
 		select {
 		case <-time.After(pause):
 		case <-h.life.Done():
@@ -109,12 +116,18 @@ func (h *Host) vouchTo(silo view.SiloID, u *unvouched) {
 		}
 		began := time.Now()
 		err := h.vouch(silo, ids, r)
-		if pause = max(vouchPause, 4*time.Since(began)); err != nil {
-			h.logger.Debug("variable: vouching for sessions", "to", string(silo), "error", err)
-			w.mu.Lock()
-			u.after, pause = max(u.after, r.after), handOverPause
-			w.mu.Unlock()
+		if err == nil {
+			pause, failed = max(vouchPause, 4*time.Since(began)), 0
+			continue
 		}
+		h.logger.Debug("variable: vouching for sessions", "to", string(silo), "error", err)
+		w.mu.Lock()
+		if pause, failed = handOverPause, failed+1; failed < vouchTries && !answered(err) {
+			maps.Copy(u.ids, ids)
+		} else { // it may be no replica of one of them any more
+			u.after = max(u.after, r.after)
+		}
+		w.mu.Unlock()
 	}
 }
 
@@ -140,20 +153,44 @@ func (h *Host) vouch(silo view.SiloID, ids map[wire.ID]struct{}, r request) erro
 func (w *vouching) onVouch(from view.SiloID, r request) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.by[nodeOf(from)] = vouched{r.incarnation, r.before, r.after}
+	all := w.by[nodeOf(from)]
+	if i := slices.IndexFunc(all, func(v vouched) bool { return v.run == r.incarnation && v.after == r.before }); i >= 0 {
+		all[i].upTo = max(all[i].upTo, r.after)
+		return
+	}
+	w.by[nodeOf(from)] = newest(all, vouched{r.incarnation, r.before, r.after}, maxVouched)
+}
+
+// newest returns a copy of a list with one more element, and without the oldest beyond a limit.
+func newest[E any](all []E, e E, limit int) []E {
+	return append(slices.Clone(all[max(0, len(all)+1-limit):]), e)
 }
 
 func (w *vouching) covers(s wire.Stamp) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	v := w.by[machine.NodeID(s.Silo)]
-	return v.run == s.Run && v.after < s.Number && s.Number <= v.upTo
+	return slices.ContainsFunc(w.by[machine.NodeID(s.Silo)], func(v vouched) bool {
+		return v.run == s.Run && v.after < s.Number && s.Number <= v.upTo
+	})
+}
+
+// epoch is consecutive views with the same keepers.
+type epoch struct {
+	first uint64
+	last  *view.Table
+}
+
+// wasReplica says whether this silo is known to have been a replica in the view of that number.
+func (t target) wasReplica(number uint64) bool {
+	in := func(e epoch) bool {
+		return e.first <= number && number <= e.last.Number && isReplica(e.last, t.kind, t.id, t.at.self)
+	}
+	return in(epoch{t.at.since, t.at.view}) || slices.ContainsFunc(t.at.epochs, in)
 }
 
 // cover makes sure that the state here holds a stamped one.
 func (h *Host) cover(ctx context.Context, t target, s wire.Stamp) error {
-	wasReplica := t.at.since <= s.View && s.View <= t.at.view.Number && isReplica(t.at.view, t.kind, t.id, h.cfg.Self)
-	if s.Silo == uint64(nodeOf(h.cfg.Self)) || wasReplica && h.vouching.covers(s) || s.Hash != 0 && h.has(t.id, s.Hash) {
+	if s.Silo == uint64(nodeOf(h.cfg.Self)) || t.wasReplica(s.View) && h.vouching.covers(s) || s.Hash != 0 && h.has(t.id, s.Hash) {
 		return nil
 	}
 	err := errors.New("it is down")
