@@ -2,7 +2,9 @@ package host
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -97,6 +99,10 @@ func (h *Host) readAs(ctx context.Context, t target, d demands, read func() erro
 	return h.stamp(ctx, t, d)
 }
 
+// errSilent says that other replicas have not answered in time. The request is not passed on to them: that would take a
+// whole timeout, and leave the outcome of a write unknown.
+var errSilent = errors.New("other replicas do not answer")
+
 // meet brings the state here up to a session and a level. It returns the replicas whose states were equal to this one.
 func (h *Host) meet(ctx context.Context, t target, d demands) (equal []view.SiloID, err error) {
 	if !d.any() || h.cfg.hooks.ignoreDemands {
@@ -107,6 +113,11 @@ func (h *Host) meet(ctx context.Context, t target, d demands) (equal []view.Silo
 	}
 	ctx, cancel := context.WithTimeout(ctx, consultTime)
 	defer cancel()
+	defer func() {
+		if deadline, _ := ctx.Deadline(); err != nil && !time.Now().Before(deadline) {
+			err = fmt.Errorf("%w: %w", errSilent, err)
+		}
+	}()
 	for _, s := range d.stamps {
 		if err := h.cover(ctx, t, s); err != nil {
 			return nil, err
