@@ -21,6 +21,7 @@ type following struct {
 	incarnation, version uint64
 	kinds                map[string]bool        // whole
 	shares               map[string]*view.Share // by any name
+	ever                 map[string]bool        // kinds of which this silo has had a share
 }
 
 // follow says whether a silo follows a variable.
@@ -37,12 +38,22 @@ func (p *placing) follow(s view.SiloID, id wire.ID) bool {
 	return f.kinds[id.Kind()]
 }
 
-// request announces what is followed. Older builds know no shares, and send their kinds whole.
+// request announces what is followed. Older builds know no shares, and send their kinds whole. They ignore an
+// announcement that has no more kinds than the last, so a kind stays in it with an empty share.
 func (f following) request(incarnation uint64) request {
 	r := request{op: opFollowing, incarnation: incarnation, version: f.version, kinds: slices.Collect(maps.Keys(f.kinds))}
 	for _, name := range slices.Sorted(maps.Keys(f.shares)) {
 		if s := f.shares[name]; !f.kinds[s.Kind] {
-			r.kinds, r.shares = append(r.kinds, s.Kind), append(r.shares, *s)
+			r.shares = append(r.shares, *s)
+		}
+	}
+	for kind := range f.ever {
+		if f.kinds[kind] {
+			continue
+		}
+		r.kinds = append(r.kinds, kind)
+		if !slices.ContainsFunc(r.shares, func(s view.Share) bool { return s.Kind == kind }) {
+			r.shares = append(r.shares, view.Share{Kind: kind})
 		}
 	}
 	return r
@@ -50,7 +61,7 @@ func (f following) request(incarnation uint64) request {
 
 func followingOf(r request) following {
 	// Older builds send no version, and only ever follow more.
-	f := following{r.incarnation, cmp.Or(r.version, uint64(len(r.kinds))), map[string]bool{}, map[string]*view.Share{}}
+	f := following{r.incarnation, cmp.Or(r.version, uint64(len(r.kinds))), map[string]bool{}, map[string]*view.Share{}, nil}
 	for _, kind := range r.kinds {
 		f.kinds[kind] = true
 	}
@@ -113,12 +124,12 @@ func (h *Host) Follow(kind string) error {
 
 // FollowShare is Follow for a part of a family. It replaces the share that had this name.
 func (h *Host) FollowShare(name string, s view.Share) error {
-	old := h.placing.Load().follows.shares[name]
-	if _, err := kindOf(h.cfg.Kinds, s.Kind); err != nil || old != nil && *old == s {
+	old, empty := h.placing.Load().follows.shares[name], s.Slots == view.SlotSet{}
+	if _, err := kindOf(h.cfg.Kinds, s.Kind); err != nil || old == nil && empty || old != nil && *old == s {
 		return err
 	}
 	h.refollow(func(f following) {
-		if f.shares[name] = &s; s.Slots == (view.SlotSet{}) {
+		if f.shares[name], f.ever[s.Kind] = &s, true; empty {
 			delete(f.shares, name)
 		}
 	})
@@ -131,7 +142,8 @@ func (h *Host) refollow(change func(following)) {
 	defer h.mu.Unlock()
 	next := *h.placing.Load()
 	old := next.follows
-	next.follows = following{version: old.version + 1, kinds: map[string]bool{}, shares: map[string]*view.Share{}}
+	next.follows = following{version: old.version + 1, kinds: map[string]bool{}, shares: map[string]*view.Share{}, ever: map[string]bool{}}
+	maps.Copy(next.follows.ever, old.ever)
 	maps.Copy(next.follows.kinds, old.kinds)
 	maps.Copy(next.follows.shares, old.shares)
 	change(next.follows)
