@@ -2,17 +2,19 @@ package variable
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"time"
 
+	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // Once identifies one change of a counter, so that it can be repeated without counting twice. The zero Once is ready for use.
-// It is not safe for concurrent use.
+// A nil pointer stands for a new Once. It is not safe for concurrent use.
 //
 //	var once variable.Once
 //	err := shown.AddOnce(ctx, &once, 1)
@@ -36,6 +38,7 @@ var ErrTooLate = errors.New("the first try is more than an hour ago, and a repet
 
 // mutateOnce makes a write at most once.
 func (h base) mutateOnce(ctx context.Context, o *Once, op []byte) error {
+	o = cmp.Or(o, new(Once))
 	again := o.write.Silo != ""
 	switch {
 	case wire.BlockOf(ctx) != nil:
@@ -52,6 +55,9 @@ func (h base) mutateOnce(ctx context.Context, o *Once, op []byte) error {
 	err := h.engine.Mutate(wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Once = &o.write }), h.id, op)
 	if o.done = err == nil; again && errors.Is(err, wire.ErrNotExecuted) {
 		return fmt.Errorf("variable %s: %w: the change may have been made before, and was not repeated: %v", h.id, wire.ErrUnknown, err)
+	}
+	if _, refused := errors.AsType[*crdt.NoRights](err); refused && !again {
+		o.write.Silo = "" // nothing was made, so any replica may take the next try
 	}
 	return err
 }
