@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -15,28 +16,39 @@ import (
 
 // A replica that lacks rights to a bounded counter asks the other silos. Each gives half of its own, or what is lacking if
 // that is more. A gift is an ordinary write: it is logged before anybody hears of it, and it arrives even if its reply is lost.
+// Request and reply both carry the state. So if a round changes nothing, nobody within reach has rights or is about to get any.
 
 const (
-	// borrowRounds bounds how often one write asks. Other writes may use what it was given.
-	borrowRounds = 8
+	// borrowPatience bounds how long one write asks. Other writes may use or borrow what it was given.
+	borrowPatience = 3 * time.Second
+	// borrowPause is the longest pause between rounds. Pauses are random, so that one of two rivals wins.
+	borrowPause = 200 * time.Millisecond
 	// borrowTime bounds a round.
 	borrowTime = time.Second
 )
 
 // borrowing is mutateHere, which borrows rights if it lacks some.
 func (h *Host) borrowing(ctx context.Context, t target, op []byte, once string) ([]byte, error) {
-	for round := 0; ; round++ {
+	l, lends := t.kind.Lattice.(wire.LendingLattice)
+	if !lends {
+		return h.mutateHere(ctx, t, op, once)
+	}
+	var asked uint64 // the hash before the last round
+	for began, pause := time.Now(), time.Duration(0); ; pause = min(2*pause+time.Millisecond, borrowPause) {
 		delta, err := h.mutateHere(ctx, t, op, once)
 		lack, lacks := errors.AsType[*crdt.NoRights](err)
-		l, lends := t.kind.Lattice.(wire.LendingLattice)
-		if !lacks || !lends || round >= borrowRounds || !l.Spends(op) {
+		if !lacks || !l.Spends(op) || time.Since(began) > borrowPatience {
 			return delta, err
 		}
-		if _, all := h.rights(l, t.id); all < lack.Want {
+		own, all := h.rights(l, t.id) // own differs while writes wait for the disk
+		if all < lack.Want || own == lack.Have && h.has(t.id, asked) {
 			return nil, err
 		}
-		if !h.borrow(ctx, t, l, lack) {
-			round = borrowRounds // one more try: another write here may have borrowed them
+		select {
+		case <-time.After(rand.N(pause + 1)):
+			asked = h.table.hash(t.id)
+			h.borrow(ctx, t, l, lack)
+		case <-ctx.Done():
 		}
 	}
 }
@@ -48,15 +60,13 @@ func (h *Host) rights(l wire.LendingLattice, id wire.ID) (own, all uint64) {
 	return own, all
 }
 
-// borrow asks the replicas, and if that changes nothing, the other silos, which may have been replicas. It says whether
-// anything has changed.
-func (h *Host) borrow(ctx context.Context, t target, l wire.LendingLattice, lack *crdt.NoRights) bool {
+// borrow asks the replicas, and if that changes nothing, the other silos, which may have been replicas.
+func (h *Host) borrow(ctx context.Context, t target, l wire.LendingLattice, lack *crdt.NoRights) {
 	before := h.table.hash(t.id)
 	if h.borrowFrom(ctx, t, l, lack, t.replicas()); h.has(t.id, before) {
 		replica := func(m view.Member) bool { return isReplica(t.at.view, t.kind, t.id, m.ID) }
 		h.borrowFrom(ctx, t, l, lack, slices.DeleteFunc(slices.Clone(t.at.view.Members), replica))
 	}
-	return !h.has(t.id, before)
 }
 
 // borrowFrom asks some silos at once, until the rights here suffice.
@@ -64,6 +74,9 @@ func (h *Host) borrowFrom(ctx context.Context, t target, l wire.LendingLattice, 
 	ctx, enough := context.WithTimeout(ctx, borrowTime)
 	defer enough()
 	r := request{op: opBorrow, kind: t.id.Kind(), key: t.id.Key(), actor: h.cfg.Actor, amount: lack.Want - lack.Have}
+	if v := h.table.get(t.id); v != nil {
+		r.body = v.State()
+	}
 	var all sync.WaitGroup
 	for _, m := range silos {
 		if m.ID == h.cfg.Self || !m.Alive() {
@@ -85,10 +98,13 @@ func (h *Host) borrowFrom(ctx context.Context, t target, l wire.LendingLattice, 
 }
 
 // lend answers opBorrow with the state after the gift.
-func (h *Host) lend(ctx context.Context, t target, r request) (reply, error) {
+func (h *Host) lend(ctx context.Context, from view.SiloID, t target, r request) (reply, error) {
 	l, ok := t.kind.Lattice.(wire.LendingLattice)
 	if !ok || r.actor == 0 {
 		return reply{}, fmt.Errorf("variable %v: lending rights: %w", t.id, wire.ErrUnsupported)
+	}
+	if err := h.receive(ctx, from, t, l, r); err != nil {
+		return reply{}, err
 	}
 	for own, _ := h.rights(l, t.id); own > 0; {
 		op, err := l.Gift(r.actor, min(own, max(r.amount, own/2)))
@@ -111,4 +127,20 @@ func (h *Host) lend(ctx context.Context, t target, r request) (reply, error) {
 		return bounded(t.id, v.State(), h.cfg.Limit)
 	}
 	return reply{}, nil
+}
+
+// receive logs a borrower's state, if the rights here are too few and that state may have a gift which has not arrived.
+func (h *Host) receive(ctx context.Context, from view.SiloID, t target, l wire.LendingLattice, r request) error {
+	own, _ := h.rights(l, t.id)
+	if own >= r.amount || len(r.body) == 0 {
+		return nil
+	}
+	theirs := l.New()
+	if _, err := theirs.Join(r.body); err != nil {
+		return fmt.Errorf("variable %v: the state of a borrower: %w", t.id, err)
+	}
+	if granted, _ := l.Rights(theirs, h.cfg.Actor); granted <= own {
+		return nil
+	}
+	return h.take(ctx, from, t.kind, t.id, r.body)
 }

@@ -110,7 +110,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	case opConsult:
 		return h.consulted(t, r)
 	case opBorrow:
-		return h.lend(ctx, t, r)
+		return h.lend(ctx, from, t, r)
 	case opMutate, opPrepare, opRead, opTail:
 		return h.serveUser(ctx, t, r)
 	}
