@@ -20,6 +20,9 @@ import (
 // behind, or if another replica takes over. The sequence ends with an error: that of ctx, or when no replica has answered for
 // half a minute. A Watch with the same Cursor goes on after the last change that was yielded; nil stands for a new Cursor.
 //
+// A silo tells 4,096 watchers on other nodes of a change at once. Further ones ask every second.
+// A level or a session applies to the present value, and not to the changes after it.
+//
 // Atomic blocks and processes cannot watch. In the method of a stream, other calls of the grain run while Watch waits.
 type Cursor struct {
 	variable wire.ID
@@ -68,6 +71,8 @@ func (c *Cursor) UnmarshalBinary(b []byte) error {
 const (
 	// watchPatience is how long a watch goes on while no replica answers, and watchPause the time between its tries.
 	watchPatience, watchPause = 30 * time.Second, 100 * time.Millisecond
+	// watchPoll is the time between the requests to a replica that has too many watchers to let this one wait.
+	watchPoll = time.Second
 )
 
 // watchable is a lattice whose states are of type L.
@@ -133,10 +138,14 @@ func nextDelta[L crdt.Lattice[L]](ctx context.Context, h base, l watchable[L], c
 			c.tail.Novelties = rest[1:]
 			return l.decode(rest[0])
 		}
-		tail, whole := c.tail, false
+		tail, whole, asked := c.tail, false, time.Now()
 		err := withoutTurn(ctx, func(ctx context.Context) error {
 			ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Tail = &tail })
-			return read(ctx, h, func(state L) { delta, whole = state.Clone(), true })
+			err := read(ctx, h, func(state L) { delta, whole = state.Clone(), true })
+			if err == nil && !whole && len(tail.Novelties) == 0 {
+				sleep(ctx, watchPoll-time.Since(asked))
+			}
+			return err
 		})
 		switch {
 		case err == nil:
@@ -147,13 +156,17 @@ func nextDelta[L crdt.Lattice[L]](ctx context.Context, h base, l watchable[L], c
 		case time.Since(answered) > watchPatience || !errors.Is(err, wire.ErrNotExecuted) && !errors.Is(err, wire.ErrUnknown):
 			return delta, err
 		default:
-			select {
-			case <-time.After(watchPause):
-			case <-ctx.Done():
-			}
+			sleep(ctx, watchPause)
 		}
 	}
 	return delta, ctx.Err()
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
 }
 
 // withoutTurn calls wait. In the method of a stream other calls of the grain run meanwhile, and wait's context ends when the

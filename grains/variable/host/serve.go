@@ -135,7 +135,7 @@ func (h *Host) serveUser(ctx context.Context, t target, r request) (answer reply
 	var stamps []wire.Stamp
 	switch r.op {
 	case opTail:
-		return h.tail(ctx, t.id, r)
+		return h.serveTail(ctx, t.id, r)
 	case opMutate:
 		h.position.await(ctx, r.applied)
 		stamps, err = h.writeAs(ctx, t, r.demands, r.body)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -22,6 +23,9 @@ const (
 	trailBytes, trailsBytes, noveltyBytes = 1 << 20, 64 << 20, 32
 	// maxTrails is how many variables may be watched at a silo.
 	maxTrails = 1 << 17
+	// maxWaiting bounds the requests of other nodes that wait: they count against the limit that calls of grains have too.
+	// Further watchers are answered at once, and poll.
+	maxWaiting = 1 << 12
 )
 
 // trails has a lock that is a leaf.
@@ -30,6 +34,8 @@ type trails struct {
 	of    map[wire.ID]*trail
 	bytes int
 	swept time.Time
+
+	waiting atomic.Int64 // requests of other nodes
 }
 
 type trail struct {
@@ -118,8 +124,17 @@ func (ts *trails) after(id wire.ID, of, number uint64, limit int) (answer reply,
 	return answer, nil, nil
 }
 
-// tail answers opTail.
-func (h *Host) tail(ctx context.Context, id wire.ID, r request) (reply, error) {
+// serveTail answers opTail.
+func (h *Host) serveTail(ctx context.Context, id wire.ID, r request) (reply, error) {
+	defer h.trails.waiting.Add(-1)
+	if h.trails.waiting.Add(1) > maxWaiting {
+		return h.tail(ctx, id, r, 0)
+	}
+	return h.tail(ctx, id, r, tailTime)
+}
+
+// tail returns what follows a position, and waits for that long if nothing does.
+func (h *Host) tail(ctx context.Context, id wire.ID, r request, wait time.Duration) (reply, error) {
 	if err := CheckID(id); err != nil {
 		return reply{}, err
 	}
@@ -130,7 +145,7 @@ func (h *Host) tail(ctx context.Context, id wire.ID, r request) (reply, error) {
 	select {
 	case <-grown:
 		answer, _, err = h.trails.after(id, r.version, r.from, h.cfg.Limit-slack)
-	case <-time.After(tailTime):
+	case <-time.After(wait):
 	case <-ctx.Done():
 	case <-h.ended:
 		err = errClosed
