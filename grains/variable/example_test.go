@@ -8,6 +8,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/integration/bank"
 )
 
@@ -78,4 +79,92 @@ func ExampleOf() {
 	// <nil>
 	// Alice [555-0100 555-0199] 2
 	// <nil>
+}
+
+// start starts a silo with the variables of the examples below:
+//
+//	var (
+//		tags  = variable.Set[string]("test.tags")
+//		shown = variable.GCounter("test.shown")
+//		stock = variable.BoundedCounter("test.stock")
+//	)
+func start(ctx context.Context) *silo.Silo {
+	s, err := silo.Start(ctx, silo.Config{Grains: allKinds(), Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		panic(err)
+	}
+	return s
+}
+
+func ExampleWithSession() {
+	ctx := context.Background()
+	s := start(ctx)
+	defer s.Stop(ctx)
+
+	var session variable.Session
+	fmt.Println(tags.On(s).Add(variable.WithSession(ctx, &session), "red"))
+	cookie := session.Token()
+
+	// The next request sees that write, at any silo.
+	resumed, err := variable.ResumeSession(cookie)
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	fmt.Println(tags.On(s).Contains(variable.WithSession(ctx, resumed), "red"))
+	// Output:
+	// <nil>
+	// true <nil>
+}
+
+func ExampleOnce() {
+	ctx := context.Background()
+	s := start(ctx)
+	defer s.Stop(ctx)
+
+	var once variable.Once
+	fmt.Println(shown.On(s).AddOnce(ctx, &once, 1))
+	fmt.Println(shown.On(s).AddOnce(ctx, &once, 1)) // as after grains.ErrUnknown
+	fmt.Println(shown.On(s).Value(variable.WithLevel(ctx, variable.All)))
+	// Output:
+	// <nil>
+	// <nil>
+	// 1 <nil>
+}
+
+func ExampleCursor() {
+	ctx := context.Background()
+	s := start(ctx)
+	defer s.Stop(ctx)
+
+	set := tags.On(s)
+	var at variable.Cursor
+	printNext := func() {
+		for change, err := range set.Watch(ctx, &at) {
+			fmt.Printf("%+v %v\n", change, err)
+			break
+		}
+	}
+	printNext() // the present value
+	fmt.Println(set.Add(ctx, "red"), set.Remove(ctx, "red"))
+	printNext()
+	printNext()
+	// Output:
+	// {Added:[] Removed:[]} <nil>
+	// <nil> <nil>
+	// {Added:[red] Removed:[]} <nil>
+	// {Added:[] Removed:[red]} <nil>
+}
+
+func ExampleAwaitAny() {
+	ctx := context.Background()
+	s := start(ctx)
+	defer s.Stop(ctx)
+
+	soldOut, shownEnough := stock.On(s).Reaches(variable.AtLeast(10)), shown.On(s).Reaches(variable.AtLeast(500))
+	fmt.Println(shown.On(s).Add(ctx, 501))
+	fmt.Println(variable.AwaitAny(ctx, soldOut, shownEnough))
+	// Output:
+	// <nil>
+	// 1 <nil>
 }

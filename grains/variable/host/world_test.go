@@ -29,6 +29,7 @@ var (
 	lone   = declare.By[string](declare.Set[string]("test.Lone", declare.Replicas(1)))
 	count  = declare.By[string](declare.Counter("test.Count"))
 	reg    = declare.By[string](declare.Register[string]("test.Reg"))
+	seats  = declare.BoundedCounter("test.Seats")
 	labels = declare.Map[string, string]("test.Labels")
 )
 
@@ -38,7 +39,7 @@ func kinds() map[string]wire.Kind {
 		declare.SetKind(bag, text), declare.SetKindBy(bags, text), declare.SetKindBy(lone, text),
 		declare.CounterKindBy(count), declare.RegisterKindBy(reg, text),
 		declare.MapKind(labels, text, text),
-		declare.OfKindBy(pairs, twoSetsCodec),
+		declare.OfKindBy(pairs, twoSetsCodec), declare.BoundedCounterKind(seats),
 	} {
 		all[k.Name()] = k
 	}
@@ -53,6 +54,8 @@ type world struct {
 	hooks hooks
 	kinds map[string]wire.Kind
 	over  atomic.Bool
+	idle  time.Duration
+	short atomic.Bool
 
 	mu    sync.Mutex
 	rng   *rand.Rand
@@ -118,6 +121,7 @@ func (w *world) config(i int) Config {
 	return Config{
 		Self: n.id, Incarnation: n.incarnation, Actor: crdt.Actor(100 + i), Views: w.views, Kinds: w.kinds,
 		Requests: wires{w, i, n.incarnation}, Replicas: wires{w, i, n.incarnation}, Repairs: repairs{wires{w, i, n.incarnation}},
+		IdleAfter: w.idle, Short: w.short.Load,
 		FS: n.fs, Dir: n.dir, Limit: w.limit, RepairLimit: w.limit * repairRoom,
 		Logger: slog.New(slog.NewTextHandler(testWriter{w}, nil)), Fatal: func(err error) { fatal <- err }, hooks: w.hooks,
 	}

@@ -1,0 +1,78 @@
+package host
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	declare "github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+func TestAReadShowsAWriteIfTheirLevelsOverlap(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ write, read wire.Level }{{wire.Majority, wire.Majority}, {wire.All, wire.One}, {wire.One, wire.All}} {
+		demanded(t, 3, func(t *testing.T, w *world) bool {
+			w.silent(true)
+			if c.write != wire.All {
+				w.partition(2)
+			}
+			require.NoError(t, bag.On(w.on(0)).Add(declare.WithLevel(t.Context(), c.write), "a"))
+			for i := range 3 {
+				w.kill(i)
+			}
+			w.partition()
+			w.startAll()
+			if c.read != wire.All {
+				w.kill(0)
+			}
+			return inBag(declare.WithLevel(t.Context(), c.read), t, w.on(2), "a")
+		})
+	}
+}
+
+func TestARemovalObservesTheReplicasOfItsLevel(t *testing.T) {
+	t.Parallel()
+	demanded(t, 3, func(t *testing.T, w *world) bool {
+		w.silent(true)
+		require.NoError(t, bag.On(w.on(0)).Add(t.Context(), "a"))
+		require.NoError(t, bag.On(w.on(1)).Remove(declare.WithLevel(t.Context(), wire.All), "a"))
+		return of(t, w.host(0), theBag) == ""
+	})
+}
+
+func TestTheErrorOfALevelSaysWhetherTheWriteWasMade(t *testing.T) {
+	t.Parallel()
+	simulate(t, 3, func(t *testing.T, w *world) {
+		ctx := declare.WithLevel(t.Context(), wire.All)
+		for made, p := range []wire.Place{w.on(0), w.client()} {
+			n := count.At(p, "k")
+			w.partition(2)
+			requireNotExecuted(t, n.Add(ctx, 100))
+			_, err := n.Value(ctx)
+			requireNotExecuted(t, err)
+			require.ErrorContains(t, err, "requires 3 of 3 replicas")
+
+			w.partition()
+			w.refuse(func(r request) bool { return r.op == opTake || r.op == opDiffer })
+			requireUnknown(t, n.Add(ctx, 1))
+			w.synced()
+			require.EqualValues(t, made+1, value(t, w.host(1), n.ID()))
+		}
+	})
+}
+
+// The third replica must not have to wait for the next comparison.
+func TestAMajorityWriteSpreadsAfterItsCoordinatorDied(t *testing.T) {
+	t.Parallel()
+	simulate(t, 3, func(t *testing.T, w *world) {
+		w.silent(true)
+		w.partition(2)
+		require.NoError(t, bag.On(w.on(0)).Add(declare.WithLevel(t.Context(), wire.Majority), "a"))
+		w.kill(0)
+		w.partition()
+		w.silent(false)
+		w.synced()
+		require.Equal(t, "a", of(t, w.host(2), theBag))
+	})
+}

@@ -1,0 +1,91 @@
+package host
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	declare "github.com/martinelli-go/martinelli/grains/variable"
+)
+
+// pull returns the function that waits for the next value of a watch.
+func pull[V any](t *testing.T, watch iter.Seq2[V, error]) func() V {
+	next, stop := iter.Pull2(watch)
+	t.Cleanup(stop)
+	return func() V {
+		t.Helper()
+		v, err, _ := next()
+		require.NoError(t, err)
+		return v
+	}
+}
+
+func TestAWatchDoesNotGoBackAtAnotherReplica(t *testing.T) {
+	t.Parallel()
+	simulate(t, 2, func(t *testing.T, w *world) {
+		w.silent(true)
+		n, first := count.At(w.client(), "k"), w.first(theCount)
+		require.NoError(t, n.Add(t.Context(), 10))
+		next := pull(t, n.Watch(t.Context(), nil))
+		require.EqualValues(t, 10, next())
+		time.AfterFunc(time.Second, func() { w.kill(first) })
+		time.AfterFunc(2*time.Second, func() { assert.NoError(t, n.Add(t.Context(), 1)) })
+		require.EqualValues(t, 11, next())
+
+		synctest.Wait()
+		w.kill(1 - first)
+		began := time.Now()
+		for _, err := range n.Watch(t.Context(), nil) {
+			requireNotExecuted(t, err)
+		}
+		require.InDelta(t, 30, time.Since(began).Seconds(), 1)
+	})
+}
+
+func TestASlowWatcherGetsSeveralChangesAsOne(t *testing.T) {
+	t.Parallel()
+	simulate(t, 1, func(t *testing.T, w *world) {
+		set, trails := bag.On(w.client()), &w.host(0).trails
+		next := pull(t, set.Watch(t.Context(), nil))
+		require.Zero(t, next())
+		require.NoError(t, set.Add(t.Context(), "a"))
+		require.Equal(t, []string{"a"}, next().Added)
+
+		for i := range 5 {
+			require.NoError(t, set.Add(t.Context(), strings.Repeat(fmt.Sprint(i), trailBytes/4)))
+		}
+		require.LessOrEqual(t, trails.bytes, trailBytes)
+		require.Equal(t, 5, len(next().Added))
+
+		require.NoError(t, set.Remove(t.Context(), "a"))
+		require.NoError(t, set.Add(t.Context(), "b"))
+		time.Sleep(2 * trailTime)
+		synctest.Wait()
+		require.Empty(t, trails.of)
+		require.Zero(t, trails.bytes)
+		require.Equal(t, declare.Change[string]{Added: []string{"b"}, Removed: []string{"a"}}, next())
+	})
+}
+
+func TestWatchersBeyondTheLimitPoll(t *testing.T) {
+	t.Parallel()
+	simulate(t, 1, func(t *testing.T, w *world) {
+		n, waiting := count.At(w.client(), "k"), &w.host(0).trails.waiting
+		waiting.Store(maxWaiting)
+		next := pull(t, n.Watch(t.Context(), nil))
+		require.Zero(t, next())
+		time.AfterFunc(2500*time.Millisecond, func() {
+			assert.EqualValues(t, maxWaiting, waiting.Load())
+			assert.NoError(t, errors.Join(n.Add(t.Context(), 1), n.Add(t.Context(), 1)))
+		})
+		require.Equal(t, []int64{1, 2}, []int64{next(), next()})
+		require.Equal(t, 5, w.asked[opTail])
+	})
+}
