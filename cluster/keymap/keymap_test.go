@@ -4,6 +4,7 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strconv"
 	"testing"
@@ -39,5 +40,29 @@ func TestItBehavesLikeAGoMap(t *testing.T) {
 				require.ElementsMatch(t, slices.Collect(maps.Values(want)), slices.Collect(m.Values()), "step %d", step)
 			}
 		})
+	}
+}
+
+func TestItShrinksAndKeepsWhatIsLeft(t *testing.T) {
+	heap := func() int64 {
+		runtime.GC()
+		var s runtime.MemStats
+		runtime.ReadMemStats(&s)
+		return int64(s.HeapAlloc)
+	}
+	const n, left = 50_000, 100
+	var m Map[string, value]
+	empty := heap()
+	for i := range n {
+		m.Put(value{strconv.Itoa(i), i})
+	}
+	full := heap()
+	for i := left; i < n; i++ {
+		m.Delete(strconv.Itoa(i))
+	}
+	require.Less(t, heap()-empty, (full-empty)/10)
+	require.Equal(t, left, m.Len())
+	for i := range left {
+		require.Equal(t, value{strconv.Itoa(i), i}, m.Get(strconv.Itoa(i)))
 	}
 }
