@@ -34,6 +34,8 @@ type Consistency struct {
 	Session *Session
 	Once    *Once // of one write
 	Tail    *Tail // of one read
+	// Followed says that a read must show all that watchers on this silo were told: a process runs because of that.
+	Followed bool
 }
 
 // ConsistencyKey is the key of a Consistency. A turn has none: it must not matter whether its caller is on the same silo.

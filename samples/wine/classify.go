@@ -20,7 +20,7 @@ type Verdict struct {
 }
 
 // Verdicts has a verdict for each photograph of a customer, recognised or not. The process classify writes it.
-var Verdicts = variable.By[UserID](variable.Map[PhotoID, Verdict]("verdicts", variable.Everywhere))
+var Verdicts = variable.By[UserID](variable.Map[PhotoID, Verdict]("verdicts"))
 
 // Shop returns all that a silo of the shop hosts: [Grains] and the process classify. Grains lists only processes
 // that are declared at package level, and such a process could not be given the labels.
@@ -29,9 +29,6 @@ func Shop(labels *label.Index) []grains.Kind {
 }
 
 // classify turns the photographs of each customer into favourites.
-//
-// Its inputs are on every silo, so a run reads the same copy whose change has started it. That takes no more memory:
-// a silo follows the whole of each family that its processes read.
 func classify(labels *label.Index) dataflow.Rule {
 	return dataflow.ForEach("classify", Photos, func(ctx context.Context, t *dataflow.Turn, u UserID) error {
 		liked, err := recognizeAll(ctx, t, u, labels)

@@ -13,12 +13,12 @@ import (
 // These variables tell classify what the customer has decided. Only atomic blocks write them.
 var (
 	// rated are the favourites that do not depend on a photograph.
-	rated = variable.By[UserID](variable.Set[WineID]("rated", variable.Everywhere))
+	rated = variable.By[UserID](variable.Set[WineID]("rated"))
 	// tracked says that rated is kept up to date, from the customer's first upload on. Until then classify does
 	// not run for the customer, and a rating needs no block.
-	tracked = variable.By[UserID](variable.EWFlag("tracked", variable.Everywhere))
+	tracked = variable.By[UserID](variable.EWFlag("tracked"))
 	// dismissed are the wines that no photograph makes a favourite.
-	dismissed = variable.By[UserID](variable.Set[WineID]("dismissed", variable.Everywhere))
+	dismissed = variable.By[UserID](variable.Set[WineID]("dismissed"))
 )
 
 func (u *user) Rate(ctx context.Context, ratings []Rating) error {

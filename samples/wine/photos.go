@@ -11,7 +11,7 @@ import (
 )
 
 // Photos names the photographs of each customer. User.Upload and User.RemovePhoto write it.
-var Photos = variable.By[UserID](variable.Set[PhotoID]("photos", variable.Everywhere))
+var Photos = variable.By[UserID](variable.Set[PhotoID]("photos"))
 
 const (
 	// MaxPhoto is the largest upload in bytes. It leaves room for the rest of a call, whose limit is 1 MiB.

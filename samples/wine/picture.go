@@ -21,7 +21,7 @@ func PhotoIDOf(jpeg []byte) PhotoID { return PhotoID(fmt.Sprintf("%x", sha256.Su
 
 // Thumbnails hold the reduced form of each picture, or "" once it is deleted. The process classify reads them,
 // because it cannot call a [Picture].
-var Thumbnails = variable.By[PhotoID](variable.Register[string]("thumbnails", variable.Everywhere))
+var Thumbnails = variable.By[PhotoID](variable.Register[string]("thumbnails"))
 
 // Picture stores one photograph once, however many customers own it. [User] calls it.
 type Picture interface {

@@ -76,7 +76,7 @@ func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)
 	if t.job.p.kind.Copies && how.Level == wire.One {
 		return t.s.host.variables.ReadCopy(variable, use)
 	}
-	return t.engine.Read(ctx, variable, use)
+	return t.engine.Read(wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Followed = true }), variable, use)
 }
 
 // Keys implements wire.Engine.

@@ -14,7 +14,7 @@ import (
 type demands struct {
 	level   wire.Level
 	session bool
-	stamps  []wire.Stamp // of the session
+	stamps  []wire.Stamp // of the session, or of a copy that is followed
 	once    string       // the id of a write that may be repeated
 	again   bool         // this is a repetition
 
@@ -105,7 +105,7 @@ var errSilent = errors.New("other replicas do not answer")
 
 // meet brings the state here up to a session and a level. It returns the replicas whose states were equal to this one.
 func (h *Host) meet(ctx context.Context, t target, d demands) (equal []view.SiloID, err error) {
-	if !d.any() || h.cfg.hooks.ignoreDemands {
+	if !d.any() && len(d.stamps) == 0 || h.cfg.hooks.ignoreDemands {
 		return nil, nil
 	}
 	if err := CheckID(t.id); err != nil {

@@ -242,3 +242,12 @@ func (h *Host) announcements(ctx context.Context) {
 		all.Wait()
 	}
 }
+
+// followedStamp returns the stamp of the copy here, if a read must not be behind it. The replica that answers may not be the
+// one that brought the last change.
+func (h *Host) followedStamp(how wire.Consistency, id wire.ID) []wire.Stamp {
+	if !how.Followed || h.has(id, 0) {
+		return nil
+	}
+	return []wire.Stamp{{Silo: uint64(nodeOf(h.cfg.Self)), Hash: h.table.hash(id)}}
+}

@@ -154,13 +154,13 @@ func (h *Host) read(k *wire.VariableKind, id wire.ID, r request) (reply, error) 
 }
 
 // read calls use with a copy of the object at the nearest replica, or has that answer the question that ctx carries.
-func (c *Client) read(ctx context.Context, id wire.ID, after uint64, use func(wire.Object), self view.SiloID) (at uint64, err error) {
+func (c *Client) read(ctx context.Context, id wire.ID, after uint64, use func(wire.Object), self view.SiloID, least ...wire.Stamp) (at uint64, err error) {
 	how := wire.ConsistencyOf(ctx)
 	d, err := demandsOf(how, id)
 	if err != nil {
 		return 0, err
 	}
-	if how.Tail == nil {
+	if d.stamps = slices.Concat(d.stamps, least); how.Tail == nil {
 		return c.readState(ctx, id, after, d, use, self)
 	}
 	d.pin = new(string)

@@ -209,8 +209,8 @@ func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wi
 		}
 		return advance(how.Tail, id, func(r request) (reply, error) { return h.tail(ctx, id, r, tailTime) }, read)
 	}, func() (err error) {
-		at, err = h.remote.read(ctx, id, after, use, h.cfg.Self)
-		if err != nil && how == (wire.Consistency{}) && h.placing.Load().follow(h.cfg.Self, id) && h.table.get(id) != nil {
+		at, err = h.remote.read(ctx, id, after, use, h.cfg.Self, h.followedStamp(how, id)...)
+		if err != nil && !d.any() && how.Tail == nil && h.placing.Load().follow(h.cfg.Self, id) && h.table.get(id) != nil {
 			return h.readHere(k, id, use)
 		}
 		return err
