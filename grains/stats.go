@@ -24,6 +24,10 @@ type Stats struct {
 	VariablesSynced bool
 	// ActiveVariables is how many variables of each kind are in memory. The others are idle, and on disk.
 	ActiveVariables map[string]int
+	// ActiveOperators is how many dataflow operators of each kind run on the silo. As with a variable, the kind is the
+	// declared name. Each part of a split operator counts. So do a local operator, and the one that unites parts for
+	// readers. Sources do not count.
+	ActiveOperators map[string]int
 	// Dropped counts messages from other nodes that were lost because there was no room for them or no receiver. What
 	// replicas and operators miss by that is repaired, and other messages are requested again.
 	Dropped uint64

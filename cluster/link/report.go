@@ -13,6 +13,7 @@ import (
 // ReportRequest asks a silo how it is.
 type ReportRequest struct {
 	Grains bool // count activations too: the silo looks at each
+	Flow   bool // describe the dataflow graph too
 }
 
 // Report is how a silo is, and how it sees the cluster. It changes nothing and promises nothing.
@@ -42,6 +43,9 @@ type Report struct {
 	Suspects []ReportSuspect
 
 	ReportFigures
+
+	// Flow answers a request for grains or for the graph. Older builds send none.
+	Flow *ReportFlow
 }
 
 // ReportMember is a member of the silo's newest view, or a store of the log that is in no view, without a State.
@@ -75,7 +79,7 @@ type ReportSuspect struct {
 	Condemned bool          // it is granted no lease any more
 }
 
-// KindCount is how many grains of a kind are active.
+// KindCount is how many grains, variables or operators of a kind are active.
 type KindCount struct {
 	Kind  string
 	Count int
@@ -83,14 +87,17 @@ type KindCount struct {
 
 // Append appends the request's encoding to b.
 func (r ReportRequest) Append(b []byte) []byte {
-	return appendUint(b, 1, protowire.EncodeBool(r.Grains))
+	return wire.AppendBool(wire.AppendBool(b, 1, r.Grains), 2, r.Flow)
 }
 
 // DecodeReportRequest decodes a request.
 func DecodeReportRequest(b []byte) (r ReportRequest, err error) {
 	return r, wire.EachField(b, func(f wire.Field) (err error) {
-		if f.Number == 1 {
+		switch f.Number {
+		case 1:
 			r.Grains, err = f.Bool()
+		case 2:
+			r.Flow, err = f.Bool()
 		}
 		return err
 	})
@@ -121,9 +128,7 @@ func (r *Report) Append(b []byte) []byte {
 		}
 		b = appendBytes(b, 10, p)
 	}
-	for _, k := range r.Kinds {
-		b = appendBytes(b, 11, appendUint(appendText(nil, 1, k.Kind), 2, uint64(k.Count)))
-	}
+	b = appendKindCounts(b, 11, r.Kinds)
 	for _, x := range r.Suspects {
 		p := appendText(nil, 1, string(x.ID))
 		p = appendUint(p, 2, uint64(x.Votes))
@@ -132,7 +137,17 @@ func (r *Report) Append(b []byte) []byte {
 	}
 	b = appendText(b, 13, string(r.Ledger))
 	b = appendUint(b, 14, protowire.EncodeBool(r.LeadsLedger))
+	if r.Flow != nil {
+		b = appendBytes(b, 20, r.Flow.append(nil))
+	}
 	return r.ReportFigures.append(appendUint(b, 15, r.LedgerTerm))
+}
+
+func appendKindCounts(b []byte, n protowire.Number, all []KindCount) []byte {
+	for _, k := range all {
+		b = appendBytes(b, n, appendUint(appendText(nil, 1, k.Kind), 2, uint64(k.Count)))
+	}
+	return b
 }
 
 // DecodeReport decodes a report.
@@ -180,6 +195,9 @@ func DecodeReport(b []byte) (*Report, error) {
 			r.LeadsLedger, err = f.Bool()
 		case 15:
 			r.LedgerTerm, err = f.Uint()
+		case 20:
+			r.Flow = &ReportFlow{}
+			err = eachFieldOf(f, r.Flow.decode)
 		default:
 			err = r.ReportFigures.decode(f)
 		}

@@ -113,7 +113,16 @@ func (s *run) measure(out sheet) {
 	out.counter("martinelli_blocks_total", blocks, b.Aborted, "outcome", "aborted")
 	out.counter("martinelli_blocks_total", blocks, b.Unknown, "outcome", "unknown")
 	out.counter("martinelli_block_retries_total", "Further attempts of atomic blocks, because others were in their way.", b.Again)
-	out.gauge("martinelli_operators", "Dataflow operators that run here.", float64(s.flows.Operators()))
+	s.measureFlows(out)
+}
+
+func (s *run) measureFlows(out sheet) {
+	operators := 0
+	for kind, n := range s.flows.Operators() {
+		operators += n
+		out.gauge("martinelli_operators_active", "Dataflow operators that run here, by kind: the declared name.", float64(n), "kind", kind)
+	}
+	out.gauge("martinelli_operators", "Dataflow operators that run here.", float64(operators))
 	for node, lag := range s.flows.Lags() {
 		out.gauge("martinelli_flow_lag_seconds", "How long ago the operators and views here were known to have all of this output. Up to half a second is normal.",
 			lag.Seconds(), "output", node)
@@ -179,6 +188,9 @@ func (s *run) measureMembership(out sheet) {
 func (s *run) measureVariables(out sheet) {
 	kept, synced := s.variables.Kept()
 	out.gauge("martinelli_variables", "Variables that the silo keeps.", float64(kept))
+	for kind, n := range s.variables.Active() {
+		out.gauge("martinelli_variables_active", "Variables that are in memory here, by kind.", float64(n), "kind", kind)
+	}
 	out.gauge("martinelli_variables_synced", "Whether the variables here are the same as on all silos that are up and keep them too: 1 or 0.", truth(synced))
 	v := s.views.Current()
 	for id, lag := range s.variables.Lags() {

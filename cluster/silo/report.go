@@ -56,11 +56,13 @@ func (s *run) serveReport(_ context.Context, from actor.Peer, payload []byte) ([
 	for _, x := range s.membership.suspects() {
 		r.Suspects = append(r.Suspects, link.ReportSuspect{ID: x.Run.ID, Votes: x.Votes, Silent: x.Silent, Condemned: x.Condemned})
 	}
+	if q.Grains || q.Flow {
+		r.Flow = &link.ReportFlow{}
+	}
 	if q.Grains {
 		survey := s.grains.Survey(turnsTold)
-		for _, kind := range slices.Sorted(maps.Keys(survey.Kinds)) {
-			r.Kinds = append(r.Kinds, link.KindCount{Kind: kind, Count: survey.Kinds[kind]})
-		}
+		r.Kinds = kindCounts(survey.Kinds)
+		r.Flow.Variables, r.Flow.Operators = kindCounts(s.variables.Active()), kindCounts(s.flows.Operators())
 		operator := s.operates(from)
 		for _, t := range survey.Turns {
 			if !operator { // keys may be personal data
@@ -74,8 +76,20 @@ func (s *run) serveReport(_ context.Context, from actor.Peer, payload []byte) ([
 			r.DiskFree, r.DiskUsed = u.AvailBytes, u.UsedBytes
 		}
 	}
+	if q.Flow {
+		room := s.config.MaxMessage - len(r.Append(nil))
+		s.reportGraph(r.Flow, s.operates(from))
+		r.Flow.Trim(room)
+	}
 	r.Now = time.Now().UnixNano() // last, so that it is the time of the answer
 	return r.Append(nil), nil
+}
+
+func kindCounts(counts map[string]int) (all []link.KindCount) {
+	for _, kind := range slices.Sorted(maps.Keys(counts)) {
+		all = append(all, link.KindCount{Kind: kind, Count: counts[kind]})
+	}
+	return all
 }
 
 // turnsTold is how many of the longest turns a report has.
@@ -128,7 +142,7 @@ func (s *Silo) Stats() grains.Stats {
 	load.Refused.Node = r.node.Refused()
 	kept, synced := r.variables.Kept()
 	return grains.Stats{
-		Variables: kept, VariablesSynced: synced, ActiveVariables: r.variables.Active(),
+		Variables: kept, VariablesSynced: synced, ActiveVariables: r.variables.Active(), ActiveOperators: r.flows.Operators(),
 		Activations: r.grains.Counts(), Calls: load.Calls, Waiting: load.Waiting, ArgumentBytes: load.Bytes,
 		Refused: load.Refused, Collected: load.Collected, OneWay: r.grains.OneWay(), Observers: r.observers.Counts(), Dropped: r.node.Dropped(),
 	}

@@ -33,6 +33,8 @@
 // Observe adds the silo's own counters:
 //
 //	grains.activations          grains in memory, by kind
+//	grains.variables.active     variables in memory, by kind
+//	grains.operators.active     dataflow operators that run, by kind (the declared name)
 //	grains.collected            grains that left memory (grains.reason): idle, memory, requested
 //	grains.calls.waiting        calls that wait for their turn
 //	grains.calls.arguments      bytes of arguments of calls from elsewhere that run or wait

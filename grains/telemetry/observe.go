@@ -30,6 +30,8 @@ func (c Config) Observe(s Observed) (stop func() error, err error) {
 		return n
 	}
 	activations := gauge("grains.activations", "{grain}", "Grains in memory.")
+	variables := gauge("grains.variables.active", "{variable}", "Variables in memory.")
+	operators := gauge("grains.operators.active", "{operator}", "Dataflow operators that run.")
 	collected := counter("grains.collected", "{grain}", "Grains that left memory though they did not move.")
 	waiting := gauge("grains.calls.waiting", "{call}", "Calls that wait for their turn.")
 	held := gauge("grains.calls.arguments", "By", "Arguments of calls from elsewhere that run or wait.")
@@ -47,9 +49,14 @@ func (c Config) Observe(s Observed) (stop func() error, err error) {
 				o.ObserveInt64(of, int64(n), metric.WithAttributes(attribute.String(key, value)))
 			}
 		}
-		for kind, n := range stats.Activations {
-			o.ObserveInt64(activations, int64(n), metric.WithAttributes(attribute.String("grains.kind", kind)))
+		byKind := func(of metric.Int64Observable, counts map[string]int) {
+			for kind, n := range counts {
+				o.ObserveInt64(of, int64(n), metric.WithAttributes(attribute.String("grains.kind", kind)))
+			}
 		}
+		byKind(activations, stats.Activations)
+		byKind(variables, stats.ActiveVariables)
+		byKind(operators, stats.ActiveOperators)
 		by(collected, "grains.reason", map[string]uint64{
 			"idle": stats.Collected.Idle, "memory": stats.Collected.Memory, "requested": stats.Collected.Requested,
 		})

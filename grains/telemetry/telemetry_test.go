@@ -227,6 +227,28 @@ func TestMetricsHaveNoKeys(t *testing.T) {
 	require.Nil(t, g.metric(t, "grains.activations"))
 }
 
+type fixedStats grains.Stats
+
+func (s fixedStats) Stats() grains.Stats { return grains.Stats(s) }
+
+func TestVariablesAndOperatorsAreObserved(t *testing.T) {
+	t.Parallel()
+	g := gather()
+	stats := fixedStats{Activations: map[string]int{"wine.User": 1}, ActiveVariables: map[string]int{"favorites": 7, "stock": 2}, ActiveOperators: map[string]int{"likes": 3}}
+	stop, err := g.config.Observe(stats)
+	require.NoError(t, err)
+	for name, want := range map[string]map[string]int{
+		"grains.activations": stats.Activations, "grains.variables.active": stats.ActiveVariables, "grains.operators.active": stats.ActiveOperators,
+	} {
+		got := map[string]int{}
+		for _, p := range g.metric(t, name).(metricdata.Gauge[int64]).DataPoints {
+			got[value(p.Attributes.ToSlice(), "grains.kind")] = int(p.Value)
+		}
+		require.Equal(t, want, got, name)
+	}
+	require.NoError(t, stop())
+}
+
 func TestSlowCallsAreLogged(t *testing.T) {
 	t.Parallel()
 	log := &lines{}

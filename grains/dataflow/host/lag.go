@@ -2,16 +2,17 @@ package host
 
 import "time"
 
-// Operators is how many operators run on this silo, without the sources.
-func (h *Host) Operators() (n int) {
+// Operators returns how many stations of each operator run on this silo. Sources do not count.
+func (h *Host) Operators() map[string]int {
 	h.smu.Lock()
 	defer h.smu.Unlock()
+	all := map[string]int{}
 	for _, s := range h.stations {
 		if s.source == nil {
-			n++
+			all[s.node.Name]++
 		}
 	}
-	return n
+	return all
 }
 
 // Lags returns, for each output that operators and views follow here, for how long the slowest of them has not had all

@@ -1,0 +1,135 @@
+package host
+
+import (
+	"maps"
+	"time"
+)
+
+// Survey is the part of the graph that runs on one silo, in no order.
+type Survey struct {
+	Declared int // operators in the silo's build, running or not
+	Stations []SurveyedStation
+	Links    []SurveyedLink
+}
+
+// Site names a station in a Survey.
+type Site struct {
+	Node        string
+	Part, Parts int // of a node that is split, from 1; 0: the whole output
+	Local       bool
+}
+
+// SurveyedStation is a station that runs, or that has failed and is still asked for.
+type SurveyedStation struct {
+	Site
+	Kind     string // the operator, "source" or "gather"
+	Ready    bool   // it has an output
+	Counted  bool   // Elements is known
+	Elements int64
+	Failure  error // may quote an element
+}
+
+// SurveyedLink is an input of a station, or of the silo's copy of an output.
+type SurveyedLink struct {
+	ID       uint64 // the same in each Survey; 0: closed, because its station has failed
+	From, To Site   // To is zero for a copy
+	Silo     string // the address of From; "" if it has no owner
+	Elements int64  // that changes have brought or taken so far
+	// Delay is how long the last change took from its arrival until it was applied. Queued says that more messages wait.
+	Delay  time.Duration
+	Queued bool
+	// Behind is how long ago the link was known to have the whole output; 0 while heartbeats come in time.
+	Behind time.Duration
+	Cut    bool
+}
+
+// Survey describes what runs here. It takes no lock of a station or a link: those are held while an operator works.
+func (h *Host) Survey() (all Survey) {
+	for _, n := range h.graph.Nodes() {
+		if len(n.Inputs) > 0 {
+			all.Declared++
+		}
+	}
+	h.smu.Lock()
+	stations, broken := maps.Clone(h.stations), maps.Clone(h.broken)
+	h.smu.Unlock()
+	for _, s := range stations {
+		all.Stations = append(all.Stations, s.surveyed())
+	}
+	for name, b := range broken {
+		// A subscriber would have started it again by now. So an older failure is of a node that nobody reads.
+		if time.Since(b.until) < h.timing.expire && h.owns(name) == nil {
+			at := siteOf(name)
+			all.Stations = append(all.Stations, SurveyedStation{Site: at.surveyed(), Kind: h.kindAt(at), Failure: b.why})
+			all.Links = append(all.Links, h.closedLinks(at)...)
+		}
+	}
+	for _, l := range h.linked() {
+		one := l.surveyed()
+		if port, ok := l.sink.(in); ok {
+			if stations[port.s.site.name()] != port.s {
+				continue // the station has just begun or ended
+			}
+			one.To = port.s.site.surveyed()
+		}
+		all.Links = append(all.Links, one)
+	}
+	return all
+}
+
+func (s site) surveyed() Site {
+	return Site{Node: s.node, Part: s.part, Parts: s.parts, Local: s.local}
+}
+
+func (s *station) surveyed() SurveyedStation {
+	one := SurveyedStation{Site: s.site.surveyed(), Kind: s.host.kindAt(s.site)}
+	select {
+	case <-s.ready:
+		one.Ready, one.Counted, one.Elements = true, s.source == nil, s.counts.elements.Load()
+	default:
+	}
+	return one
+}
+
+func (l *link) surveyed() SurveyedLink {
+	from, _ := l.upstream() // without an owner there is no address
+	one := SurveyedLink{
+		ID: l.sender + l.id, From: siteOf(l.node).surveyed(), Silo: from.Addr, Cut: l.reach.cut.Load(),
+		Elements: l.counts.elements.Load(), Delay: time.Duration(l.counts.delay.Load()),
+		Queued: l.mailbox != nil && l.mailbox.bytes.Load() > 0,
+	}
+	if age := time.Since(time.Unix(0, l.current.Load())); age > 2*l.timing.beat {
+		one.Behind = age
+	}
+	return one
+}
+
+// closedLinks returns the inputs that a failed operator had, so that it keeps its place in the graph.
+func (h *Host) closedLinks(at site) (all []SurveyedLink) {
+	info, _ := h.graph.Node(at.node)
+	if h.plan.gathers(at) {
+		info.Inputs = []string{at.node}
+	}
+	for _, input := range info.Inputs {
+		for _, from := range h.plan.feeding(at, input) {
+			addr := h.peers.selfAddr()
+			if !from.local {
+				owner, _ := h.peers.owner(from.name()) // without an owner there is no address
+				addr = owner.Addr
+			}
+			all = append(all, SurveyedLink{From: from.surveyed(), To: at.surveyed(), Silo: addr})
+		}
+	}
+	return all
+}
+
+func (h *Host) kindAt(at site) string {
+	switch info, _ := h.graph.Node(at.node); {
+	case h.plan.gathers(at):
+		return "gather"
+	case len(info.Inputs) == 0:
+		return "source"
+	default:
+		return info.Op
+	}
+}
