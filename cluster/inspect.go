@@ -35,8 +35,10 @@ type Report struct {
 	// Problems says what keeps the cluster from being healthy, one sentence each. It is empty if the cluster is
 	// healthy.
 	Problems []string `json:"problems"`
-	// Warnings says what will become a problem if nobody does anything: a disk that fills.
+	// Warnings says what will become a problem if nobody does anything: a disk that fills. It also says what the report lacks.
 	Warnings []string `json:"warnings,omitempty"`
+	// Flow is the dataflow graph, if the Inspection asked for it. Its nodes that have failed or are cut off are Problems.
+	Flow *Flow `json:"flow,omitempty"`
 }
 
 // SiloReport is one silo of a Report. What only the silo itself knows is zero if it did not answer.
@@ -69,6 +71,12 @@ type SiloReport struct {
 	// Grains is how many grains are active, by kind, if the Inspection asked
 	// for it.
 	Grains map[string]int `json:"grains,omitempty"`
+	// Variables is how many variables are in memory, and Operators how many dataflow operators run, by their declared
+	// names, if the Inspection asked for Grains.
+	Variables map[string]int `json:"variables,omitempty"`
+	Operators map[string]int `json:"operators,omitempty"`
+	// OlderBuild says that the Inspection asked for variables, operators or the Flow, which the silo's build cannot report.
+	OlderBuild bool `json:"older_build,omitempty"`
 	// Turns are the calls that have run for the longest, up to ten, if the Inspection asked for Grains.
 	Turns []LongTurn `json:"turns,omitempty"`
 	// ClockAhead is by how many seconds its clock is ahead of the middle one of all silos' clocks. ClockAhead and Disk
@@ -101,6 +109,8 @@ const stateAbsent = "absent"
 // Inspection says what Inspect reports in addition to what costs nothing.
 type Inspection struct {
 	Grains bool // count activations, and find the longest turns: each silo looks at each of its grains
+	// Flow, if it is positive, asks for the dataflow graph. It is the time between the two samples that give the rates.
+	Flow time.Duration
 }
 
 // inspectTimeout bounds the wait for one silo.
@@ -181,8 +191,8 @@ func facing(ctx context.Context, addrs []string) string {
 
 // inspection collects what silos say.
 type inspection struct {
-	node    *actor.Node
-	payload []byte
+	node *actor.Node
+	what Inspection
 
 	mu      sync.Mutex
 	told    map[string]*link.Report // by address
@@ -192,15 +202,29 @@ type inspection struct {
 	cluster string               // the first one's
 }
 
-// inspect asks the seeds until one answers, then all silos that any of the answers names.
+func newInspection(node *actor.Node, what Inspection) *inspection {
+	return &inspection{node: node, what: what, told: map[string]*link.Report{}, silent: map[string]string{}, clocks: map[string]reading{}, heard: map[string]time.Time{}}
+}
+
 func inspect(ctx context.Context, node *actor.Node, seeds []string, what Inspection) (*Report, error) {
-	in := &inspection{node: node, payload: link.ReportRequest{Grains: what.Grains}.Append(nil), told: map[string]*link.Report{}, silent: map[string]string{}, clocks: map[string]reading{}, heard: map[string]time.Time{}}
+	in := newInspection(node, what)
+	if err := in.collect(ctx, seeds); err != nil {
+		return nil, err
+	}
+	if what.Flow > 0 {
+		return in.sampleFlow(ctx)
+	}
+	return in.report(), nil
+}
+
+// collect asks the seeds until one answers, then all silos that any of the answers names.
+func (in *inspection) collect(ctx context.Context, seeds []string) error {
 	if reasons := askAny(ctx, seeds, in.ask); reasons != nil {
-		return nil, &NoSilo{texts(reasons), errors.Join(append(foreigners(reasons), cmp.Or(context.Cause(ctx), errAskedOnce))...)}
+		return &NoSilo{texts(reasons), errors.Join(append(foreigners(reasons), cmp.Or(context.Cause(ctx), errAskedOnce))...)}
 	}
 	in.askAll(ctx)
 	in.catchUp(ctx)
-	return in.report(), nil
+	return nil
 }
 
 // askAll asks all silos that any of the answers names and that were not asked yet.
@@ -270,7 +294,7 @@ func (in *inspection) ask(ctx context.Context, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	asked := time.Now()
-	b, err := in.node.Request(ctx, addr, link.ServiceReport, in.payload)
+	b, err := in.node.Request(ctx, addr, link.ServiceReport, link.ReportRequest{Grains: in.what.Grains, Flow: in.what.Flow > 0}.Append(nil))
 	if err != nil {
 		return err
 	}
@@ -336,12 +360,11 @@ func (in *inspection) report() *Report {
 			s.LeadsLedger, s.LedgerTerm = r.LeadsLedger, r.LedgerTerm
 			clock, compared := off[m.Addr]
 			s.figures(r, clock, compared, in.heard[m.Addr])
-			for _, k := range r.Kinds {
-				if s.Grains == nil {
-					s.Grains = map[string]int{}
-				}
-				s.Grains[k.Kind] += k.Count
+			s.Grains = countsByKind(r.Kinds)
+			if r.Flow != nil {
+				s.Variables, s.Operators = countsByKind(r.Flow.Variables), countsByKind(r.Flow.Operators)
 			}
+			s.OlderBuild = r.Flow == nil && (in.what.Grains || in.what.Flow > 0)
 		} else if r != nil {
 			s.Silent = fmt.Sprintf("another silo is there, %s", r.Silo)
 		}
@@ -350,6 +373,18 @@ func (in *inspection) report() *Report {
 	slices.SortFunc(out.Silos, func(a, b SiloReport) int { return cmp.Or(cmp.Compare(a.Addr, b.Addr), cmp.Compare(a.ID, b.ID)) })
 	out.judge()
 	return out
+}
+
+// countsByKind returns nil for none.
+func countsByKind(all []link.KindCount) map[string]int {
+	if len(all) == 0 {
+		return nil
+	}
+	counts := map[string]int{}
+	for _, k := range all {
+		counts[k.Kind] += k.Count
+	}
+	return counts
 }
 
 // suspects are those of the silo that leads in the latest term.
@@ -414,6 +449,11 @@ func (r *Report) judge() {
 	}
 	problems, warnings := r.wrongMachines()
 	r.Problems, r.Warnings = append(r.Problems, problems...), warnings
+	for _, s := range r.Silos {
+		if s.OlderBuild {
+			r.Warnings = append(r.Warnings, fmt.Sprintf("silo %s has an older build (%s), which does not report its variables and operators", s.Addr, s.Version))
+		}
+	}
 }
 
 // Healthy says that there are no problems.

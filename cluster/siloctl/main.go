@@ -2,12 +2,13 @@
 //
 //	siloctl status  --silos 10.0.0.1:7000      whether the cluster is healthy, and if not, why, and what to do
 //	siloctl members --silos dns:silos:7000     the silos, their states and their part in the logs
-//	siloctl grains  --silos file:/etc/silos    active grains for each kind and silo, and the longest turns
+//	siloctl grains  --silos file:/etc/silos    active grains, variables and operators by kind and silo, and the longest turns
 //	siloctl slots   --silos nats://n:4222/wine the slots that each silo holds, and those that are moving
+//	siloctl flow    --silos 10.0.0.1:7000      the running dataflow graph, with rates and lag; --svg FILE draws it
 //
 // --silos takes what cluster.Config.Silos takes; the environment variable MARTINELLI_SILOS stands in for it.
 // One silo that answers is enough, and no majority is needed. With --json each of these commands prints one
-// document, the [cluster.Report], in which the counts of grains are those that the command grains asked for.
+// document, the [cluster.Report], which has the counts of grains or the graph if the command is grains or flow.
 //
 // Three commands change something. Silos take them from operators alone: from who shows the cluster's secret
 // (--secret-file, or the environment variable MARTINELLI_SECRET) or a certificate with a name in the silos'
@@ -99,8 +100,9 @@ type command struct {
 var commands = []command{
 	{"status", "whether the cluster is healthy, and if not, why, and what to do", cluster.Inspection{}, printStatus},
 	{"members", "the silos, their states and their part in the logs", cluster.Inspection{}, printMembers},
-	{"grains", "active grains for each kind and silo, and the longest turns", cluster.Inspection{Grains: true}, printGrains},
+	{"grains", "active grains, variables and operators by kind and silo, and the longest turns", cluster.Inspection{Grains: true}, printGrains},
 	{"slots", "the slots that each silo holds, and those that are moving", cluster.Inspection{}, printSlots},
+	{"flow", "the running dataflow graph, with rate and lag for each edge; --svg draws it", cluster.Inspection{Flow: flowInterval}, printFlow},
 }
 
 // options are the flags, the same for all commands.
@@ -156,9 +158,14 @@ func commandNames() (names []string) {
 func (p program) command(ctx context.Context, c command, args []string) int {
 	var o options
 	f := newFlags(c.name, &o, readTimeout)
+	var help, svg string
+	if c.what.Flow > 0 {
+		help = flowHelp
+		flowFlags(f, &c.what.Flow, &svg)
+	}
 	switch err := f.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprintf(p.stdout, "siloctl %s: %s.\n\n%s%s", c.name, c.about, flagUsage(f), codes)
+		fmt.Fprintf(p.stdout, "siloctl %s: %s.\n\n%s%s%s", c.name, c.about, help, flagUsage(f), codes)
 		return exitHealthy
 	case err != nil:
 		return p.misused("%v", err)
@@ -166,6 +173,8 @@ func (p program) command(ctx context.Context, c command, args []string) int {
 		return p.misused("%s takes no argument %.50q", c.name, f.Arg(0))
 	case o.timeout <= 0:
 		return p.misused("--timeout %v is no time to wait", o.timeout)
+	case c.what.Flow >= o.timeout:
+		return p.misused("--interval %v must be shorter than --timeout %v", c.what.Flow, o.timeout)
 	}
 	if code := p.whichSilos(&o); code != exitHealthy {
 		return code
@@ -180,7 +189,14 @@ func (p program) command(ctx context.Context, c command, args []string) int {
 		fmt.Fprintln(p.stderr, unreachable(err))
 		return exitUnreachable
 	}
-	return p.tell(c, o, r)
+	code := p.tell(c, o, r)
+	if svg != "" {
+		if err := os.WriteFile(svg, drawFlow(r), 0o644); err != nil {
+			fmt.Fprintln(p.stderr, "siloctl: --svg:", printable(err.Error()))
+			return exitUnhealthy
+		}
+	}
+	return code
 }
 
 // whichSilos makes sure that it is said where silos are.

@@ -99,32 +99,44 @@ func remarks(s cluster.SiloReport) string {
 	return strings.Join(all, ", ")
 }
 
-// printGrains prints a row for each kind and a column for each silo that answered, and the turns that have run for the
-// longest.
+// printGrains prints the grains, the variables and operators if there are any, and the turns that have run for the longest.
 func printGrains(w io.Writer, r *cluster.Report) {
+	render(w, countsTable(r, "kind", func(s cluster.SiloReport) (map[string]int, bool) { return s.Grains, true }))
+	for _, t := range []table.Writer{
+		countsTable(r, "variable", func(s cluster.SiloReport) (map[string]int, bool) { return s.Variables, !s.OlderBuild }),
+		countsTable(r, "operator", func(s cluster.SiloReport) (map[string]int, bool) { return s.Operators, !s.OlderBuild }),
+	} {
+		if t.Length() > 0 {
+			render(w, t)
+		}
+	}
+	printTurns(w, r)
+}
+
+// countsTable has a row for each kind, and a column for each silo that told its counts.
+func countsTable(r *cluster.Report, title string, of func(cluster.SiloReport) (counts map[string]int, told bool)) table.Writer {
 	kinds := map[string]int{}
-	head := []any{"kind"}
+	head := []any{title}
+	var columns []map[string]int
 	for _, s := range r.Silos {
-		if s.Silent != "" {
+		counts, told := of(s)
+		if s.Silent != "" || !told {
 			continue
 		}
-		head = append(head, printable(s.Addr))
-		for kind, n := range s.Grains {
+		head, columns = append(head, printable(s.Addr)), append(columns, counts)
+		for kind, n := range counts {
 			kinds[kind] += n
 		}
 	}
 	t := newTable(append(head, "all")...)
 	for _, kind := range sorted(kinds) {
 		row := table.Row{printable(kind)}
-		for _, s := range r.Silos {
-			if s.Silent == "" {
-				row = append(row, s.Grains[kind])
-			}
+		for _, counts := range columns {
+			row = append(row, counts[kind])
 		}
 		t.AppendRow(append(row, kinds[kind]))
 	}
-	render(w, t)
-	printTurns(w, r)
+	return t
 }
 
 func printSlots(w io.Writer, r *cluster.Report) {
@@ -147,7 +159,7 @@ func printSlots(w io.Writer, r *cluster.Report) {
 const none = "–"
 
 // figures are the columns of numbers.
-var figures = []string{"membership", "applied", "slots", "share", "incarnation", "held", "moving away", "disk", "runs for"}
+var figures = []string{"membership", "applied", "slots", "share", "incarnation", "held", "moving away", "disk", "runs for", "elements", "rate", "lag"}
 
 func newTable(columns ...any) table.Writer {
 	t := table.NewWriter()

@@ -1,0 +1,169 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+)
+
+// sampleFlow takes the second sample, and reports the graph. If ctx ends before that, the graph has no rates.
+func (in *inspection) sampleFlow(ctx context.Context) (*Report, error) {
+	second := newInspection(in.node, in.what)
+	select {
+	case <-ctx.Done():
+		r := in.report()
+		r.addFlow(second, in) // compared with an empty sample
+		r.Warnings = append(r.Warnings, "the edges have no rates: the time ran out before the second sample")
+		return r, nil
+	case <-time.After(in.what.Flow):
+	}
+	second.cluster, second.silent = in.cluster, in.silent // silent silos are not waited for twice
+	if err := second.collect(ctx, slices.Sorted(maps.Keys(in.told))); err != nil {
+		return nil, err
+	}
+	r := second.report()
+	r.addFlow(in, second)
+	return r, nil
+}
+
+// addFlow makes one graph of what the silos have said, and says what is wrong with it.
+func (r *Report) addFlow(before, now *inspection) {
+	r.Flow = &Flow{Nodes: []FlowNode{}, Edges: []FlowEdge{}}
+	nodes, complete := flowNodes{}, map[string]bool{}
+	for _, s := range r.Silos {
+		told := now.told[s.Addr]
+		if s.Silent != "" || told == nil || told.Flow == nil {
+			continue
+		}
+		r.Flow.Declared = max(r.Flow.Declared, told.Flow.Declared)
+		for _, station := range told.Flow.Stations {
+			nodes.add(s.Addr, station)
+		}
+		r.Flow.Edges = append(r.Flow.Edges, edgesInto(s.Addr, before, now)...)
+		if complete[s.Addr] = told.Flow.Omitted == 0; !complete[s.Addr] {
+			r.Warnings = append(r.Warnings, fmt.Sprintf("silo %s left out %d nodes and edges: they do not fit in its Config.MaxMessage", s.Addr, told.Flow.Omitted))
+		}
+	}
+	for _, e := range r.Flow.Edges {
+		nodes.connect(e, complete)
+	}
+	r.Flow.arrange(nodes)
+	r.judgeFlow()
+}
+
+func flowID(silo string, s link.ReportSite) FlowID {
+	return FlowID{Name: s.Node, Part: s.Part, Parts: s.Parts, Local: s.Local, Silo: silo}
+}
+
+// edgesInto returns the edges that end on a silo.
+func edgesInto(silo string, before, now *inspection) (all []FlowEdge) {
+	counted := map[uint64]uint64{}
+	if r := before.told[silo]; r != nil && r.Flow != nil {
+		for _, l := range r.Flow.Links {
+			counted[l.ID] = l.Elements
+		}
+	}
+	seconds := now.heard[silo].Sub(before.heard[silo]).Seconds()
+	for _, l := range now.told[silo].Flow.Links {
+		e := FlowEdge{From: flowID(l.Silo, l.From), To: flowID(silo, l.To), State: FlowRunning, Lag: max(l.Delay, l.Behind).Seconds()}
+		if l.To == (link.ReportSite{}) {
+			e.To = FlowID{Name: l.From.Node, Copy: true, Silo: silo}
+		}
+		if n, ok := counted[l.ID]; ok && l.ID != 0 && n <= l.Elements && seconds > 0 {
+			e.Rate = new(float64(l.Elements-n) / seconds)
+			if n == l.Elements && !l.Queued { // the delay is that of a change long ago
+				e.Lag = l.Behind.Seconds()
+			}
+		}
+		switch {
+		case l.ID == 0:
+			e.State = FlowClosed
+		case l.Cut:
+			e.State = FlowCutOff
+		case l.Behind > 0:
+			e.State = FlowBehind
+		}
+		all = append(all, e)
+	}
+	return all
+}
+
+type flowNodes map[FlowID]*FlowNode
+
+func (all flowNodes) add(silo string, s link.ReportStation) {
+	n := &FlowNode{FlowID: flowID(silo, s.Site), Kind: s.Kind, State: FlowRunning}
+	switch {
+	case s.Failed:
+		n.State, n.Failure, n.FailureHidden = FlowFailed, s.Failure, s.Failure == ""
+	case !s.Ready:
+		n.State = FlowStarting
+	case s.Counted:
+		n.Elements = &s.Elements
+	}
+	all[n.FlowID] = n
+}
+
+// connect adds the ends of e that no silo has listed, and passes its state on. complete are the silos that listed all.
+func (all flowNodes) connect(e FlowEdge, complete map[string]bool) {
+	for _, id := range []FlowID{e.From, e.To} {
+		switch {
+		case all[id] != nil:
+		case id.Copy:
+			all[id] = &FlowNode{FlowID: id, Kind: "readers", State: FlowRunning}
+		case complete[id.Silo]:
+			all[id] = &FlowNode{FlowID: id, State: FlowAbsent}
+		default:
+			all[id] = &FlowNode{FlowID: id, State: FlowUnknown}
+		}
+	}
+	if to := all[e.To]; e.State == FlowCutOff || e.State == FlowBehind && to.State == FlowRunning {
+		to.State = e.State
+	}
+}
+
+// arrange puts each node one layer after the last of its inputs, and sorts nodes and edges.
+func (f *Flow) arrange(nodes flowNodes) {
+	inputs, seen := map[FlowID][]FlowID{}, map[FlowID]bool{}
+	for _, e := range f.Edges {
+		inputs[e.To] = append(inputs[e.To], e.From)
+	}
+	var layer func(FlowID) int
+	layer = func(id FlowID) int {
+		n := nodes[id]
+		if !seen[id] {
+			seen[id] = true // first, because different builds can form a cycle
+			for _, from := range inputs[id] {
+				n.Layer = max(n.Layer, min(layer(from)+1, len(nodes)))
+			}
+		}
+		return n.Layer
+	}
+	order := func(a, b FlowID) int {
+		return cmp.Or(cmp.Compare(layer(a), layer(b)), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Part, b.Part),
+			cmp.Compare(a.Label(), b.Label()), cmp.Compare(a.Silo, b.Silo))
+	}
+	for _, id := range slices.SortedFunc(maps.Keys(nodes), order) {
+		f.Nodes = append(f.Nodes, *nodes[id])
+	}
+	slices.SortFunc(f.Edges, func(a, b FlowEdge) int { return cmp.Or(order(a.To, b.To), order(a.From, b.From)) })
+}
+
+// judgeFlow adds a problem for each node that has failed, and for each silo with nodes that are cut off.
+func (r *Report) judgeFlow() {
+	cut := map[string]bool{}
+	for _, n := range r.Flow.Nodes {
+		switch {
+		case n.State == FlowFailed:
+			why := cmp.Or(n.Failure, "the reason may quote an element, and is shown only to those in Config.Operators")
+			r.Problems = append(r.Problems, fmt.Sprintf("%s has failed on silo %s: %s", n.Label(), n.Silo, why))
+		case n.State == FlowCutOff && !cut[n.Silo]:
+			cut[n.Silo] = true
+			r.Problems = append(r.Problems, fmt.Sprintf("%s on silo %s is cut off from its sources. See whether the silos reach each other", n.Label(), n.Silo))
+		}
+	}
+}
