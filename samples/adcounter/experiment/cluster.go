@@ -1,0 +1,51 @@
+package experiment
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/samples/adcounter"
+)
+
+// withCluster calls use with a client of three silos, and stops them afterwards. Their network and disks are in memory.
+func withCluster(ctx context.Context, use func(variable.Place) error) error {
+	addrs := []string{"silo-0:7000", "silo-1:7010", "silo-2:7020"}
+	join, network := strings.Join(addrs, ","), silo.NewNetwork()
+	logger := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
+	silos := make([]*silo.Silo, len(addrs))
+	defer stop(silos)
+	founders, founding := errgroup.WithContext(ctx)
+	for i, addr := range addrs {
+		founders.Go(func() (err error) {
+			silos[i], err = silo.Start(founding, silo.Config{Grains: adcounter.Grains(), Advertise: addr, Join: join, Network: network, Memory: silo.NewMemory(), Logger: logger})
+			return err
+		})
+	}
+	if err := founders.Wait(); err != nil {
+		return err
+	}
+	client, err := cluster.Connect(ctx, cluster.Config{Grains: adcounter.Shared(), Silos: join, Network: network.Messages, Logger: logger})
+	if err != nil {
+		return err
+	}
+	return errors.Join(use(client), client.Close())
+}
+
+// stop ends the silos without moving anything.
+func stop(silos []*silo.Silo) {
+	over, cancel := context.WithCancel(context.Background())
+	cancel()
+	for _, s := range silos {
+		if s != nil {
+			_ = s.Stop(over) // it says that it was cut short
+		}
+	}
+}

@@ -1,0 +1,69 @@
+package experiment
+
+import (
+	"context"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/variable"
+)
+
+// Series is runs that differ in one number of their setting.
+type Series struct {
+	// Name is that of the number, and Label describes it.
+	Name   string  `json:"name"`
+	Label  string  `json:"label"`
+	Points []Point `json:"points"`
+}
+
+// Point is one value of a series, with a run in each mode.
+type Point struct {
+	Value   int    `json:"value"`
+	Plain   Result `json:"plain"`
+	Bounded Result `json:"bounded"`
+}
+
+// Sweep is a series for the period, one for the number of phones, and one for the time offline.
+type Sweep []Series
+
+// Around plans a sweep. Each series goes from a quarter of the value in base to four times that value.
+func Around(base Setting) Sweep {
+	series := func(name, label string, least int, number func(*Setting) *int) Series {
+		all, n := Series{Name: name, Label: label}, *number(&base)
+		for _, value := range slices.Compact([]int{max(n/4, least), max(n/2, least), n, 2 * n, 4 * n}) {
+			s := base
+			*number(&s) = value
+			p := Point{value, Result{Setting: s}, Result{Setting: s}}
+			p.Plain.Setting.Bounded, p.Bounded.Setting.Bounded = false, true
+			all.Points = append(all.Points, p)
+		}
+		return all
+	}
+	return Sweep{
+		series("period", "synchronisation period, ticks", 1, func(s *Setting) *int { return &s.Period }),
+		series("phones", "number of phones", 1, func(s *Setting) *int { return &s.Phones }),
+		series("offline", "time offline, ticks", 0, func(s *Setting) *int { return &s.Offline }),
+	}
+}
+
+// Results returns those of all runs. Before Measure they have only their settings.
+func (s Sweep) Results() (all []*Result) {
+	for _, series := range s {
+		for i := range series.Points {
+			all = append(all, &series.Points[i].Plain, &series.Points[i].Bounded)
+		}
+	}
+	return all
+}
+
+// Measure makes the runs on a new cluster of three silos in memory. It calls progress after each.
+func (s Sweep) Measure(ctx context.Context, progress func(done int)) error {
+	return withCluster(ctx, func(cluster variable.Place) (err error) {
+		for i, r := range s.Results() {
+			if *r, err = Run(ctx, cluster, r.Setting); err != nil {
+				return err
+			}
+			progress(i + 1)
+		}
+		return nil
+	})
+}
