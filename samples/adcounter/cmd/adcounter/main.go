@@ -1,0 +1,65 @@
+// Command adcounter measures the over-delivery of package samples/adcounter against the synchronisation period, the number of
+// phones and their time offline. It prints tables and writes plots; adcounter --help lists the flags.
+//
+// It exits 0 if all runs kept their promises, 1 if one did not or could not be made, and 2 for a wrong argument.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/martinelli-go/martinelli/samples/adcounter/experiment"
+)
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	code := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
+	stop()
+	os.Exit(code)
+}
+
+func run(ctx context.Context, args []string, stdout, stderr io.Writer) (code int) {
+	o, err := parse(args)
+	switch {
+	case errors.Is(err, flag.ErrHelp):
+		usage(stdout)
+		return 0
+	case err != nil:
+		fmt.Fprintf(stderr, "adcounter: %v\nadcounter --help lists the flags.\n", err)
+		return 2
+	}
+	if err := measure(ctx, o, stdout, stderr); err != nil {
+		if ctx.Err() != nil {
+			err = errors.New("interrupted")
+		}
+		fmt.Fprintln(stderr, "adcounter:", err)
+		return 1
+	}
+	return 0
+}
+
+func measure(ctx context.Context, o options, stdout, stderr io.Writer) error {
+	if err := os.MkdirAll(o.out, 0o755); err != nil {
+		return fmt.Errorf("--out must name a directory for the plots: %w", err)
+	}
+	sweep := experiment.Around(o.Setting)
+	advance, end := progress(stderr, len(sweep.Results()))
+	err := sweep.Measure(ctx, advance)
+	end()
+	if err != nil {
+		return err
+	}
+	var broken error
+	for _, r := range sweep.Results() {
+		broken = errors.Join(broken, r.Check())
+	}
+	plots, err := writePlots(o.out, sweep)
+	r := report{broken == nil, o.Setting, sweep, plots}
+	return errors.Join(broken, err, r.print(stdout, o.json))
+}
