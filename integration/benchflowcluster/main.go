@@ -2,7 +2,8 @@
 //
 //	go run ./integration/benchflowcluster [--short] [--json]
 //
-// The silos run in this process. Each has a data directory, and they talk over TCP.
+// The silos run in this process. Each has a data directory, and they talk over TCP. Those of the advertisement counter
+// are in memory.
 //
 // It exits 0 when it could measure, even if a bar is missed, and says so; 1 when it could not; 2 for flags that it does
 // not know. The bars are written to integration/results/flow-cluster.json too.
@@ -20,6 +21,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/samples/adcounter/experiment"
 )
 
 func main() {
@@ -45,16 +47,17 @@ var command = report.Command{
 
 // plan is how much is measured.
 type plan struct {
-	sizes   []int         // ascending
-	turn    time.Duration // of each load
-	turns   int           // of which the median is taken
-	samples int           // of single operations
-	idle    time.Duration // the IdleAfter of the silo with many variables
+	sizes   []int              // ascending
+	turn    time.Duration      // of each load
+	turns   int                // of which the median is taken
+	samples int                // of single operations
+	idle    time.Duration      // the IdleAfter of the silo with many variables
+	ads     experiment.Setting // around which the advertisement counter is swept
 }
 
 var (
-	fullPlan  = plan{[]int{1e3, 1e4, 1e5, 1e6}, 2 * time.Second, 3, 1000, 5 * time.Second}
-	shortPlan = plan{[]int{1e3, 1e4}, time.Second / 2, 1, 100, time.Second}
+	fullPlan  = plan{[]int{1e3, 1e4, 1e5, 1e6}, 2 * time.Second, 3, 1000, 5 * time.Second, experiment.Default()}
+	shortPlan = plan{[]int{1e3, 1e4}, time.Second / 2, 1, 100, time.Second, fewAds(1000)}
 )
 
 // mostNoise is by how much a figure may change that is to stay flat.
@@ -68,7 +71,7 @@ type bench struct {
 }
 
 func (b bench) measure(ctx context.Context) {
-	for _, part := range []func(context.Context) error{b.idleVariables, b.operators, b.queries} {
+	for _, part := range []func(context.Context) error{b.idleVariables, b.operators, b.queries, b.advertisements} {
 		if err := part(ctx); err != nil {
 			b.Failures = append(b.Failures, fmt.Errorf("not measured: %w", err))
 		}

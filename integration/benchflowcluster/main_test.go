@@ -11,8 +11,8 @@ import (
 
 func TestEveryBarIsMeasured(t *testing.T) {
 	t.Parallel()
-	b := bench{plan{[]int{200}, time.Second / 2, 1, 2, 200 * time.Millisecond}, &report.Report{}, t.TempDir(), io.Discard}
+	b := bench{plan{[]int{200}, time.Second / 2, 1, 2, 200 * time.Millisecond, fewAds(50)}, &report.Report{}, t.TempDir(), io.Discard}
 	b.measure(t.Context())
 	require.Empty(t, b.Failures)
-	require.Len(t, b.Bars, 12)
+	require.Len(t, b.Bars, 16)
 }
