@@ -82,6 +82,9 @@ var house = []struct {
 	{path: "samples/deploy"},
 	{path: "samples/bank"},
 	{path: "samples/bank/cmd/bank"},
+	{path: "samples/adcounter"},
+	{path: "samples/adcounter/experiment"},
+	{path: "samples/adcounter/cmd/adcounter"},
 	{path: "samples/chat"},
 	{path: "samples/chat/cmd/chat"},
 	{path: "samples/wine/internal/table", not: []string{"grains", "cluster"}},
@@ -134,6 +137,7 @@ var soleImporters = map[string][]string{
 	"github.com/nats-io":                {"cluster/discovery", "grains/state/natskv", "grains/stream/natsstream", "grains/stream/natsserver", "integration/benchgrains"},
 	"github.com/prometheus":             {"cluster/silo"},
 	"go.opentelemetry.io":               {"grains/telemetry"},
+	"gonum.org/v1/plot":                 {"samples/adcounter/cmd/adcounter"},
 	"github.com/robfig/cron":            {"cluster/reminder"},
 	"github.com/wlynxg/chardet":         {"samples/wine/internal/table"},
 }
