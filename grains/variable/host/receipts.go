@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/zeebo/xxh3"
 )
 
 // A write with an id is logged together with a receipt. Receipts are stored by generation, and the last two are kept. A
@@ -22,10 +23,37 @@ const (
 
 // receipts are the ids of the writes that this store has made lately. Its lock comes before those of table and variables.
 type receipts struct {
-	mu         sync.Mutex
-	generation uint64
-	began      time.Time
-	queued     map[string]bool // not durable yet
+	mu           sync.Mutex
+	generation   uint64
+	began        time.Time
+	queued       map[string]bool // not durable yet
+	last, before filter          // of the two generations
+}
+
+// filter is a Bloom filter with one hash. It saves most new ids a search of the store. Nil is empty.
+type filter []byte
+
+const filterBits = 1 << 24
+
+func (f *filter) add(id string) {
+	if *f == nil {
+		*f = make(filter, filterBits/8)
+	}
+	bit := xxh3.HashString(id) % filterBits
+	(*f)[bit/8] |= 1 << (bit % 8)
+}
+
+func (f filter) mayHave(id string) bool {
+	bit := xxh3.HashString(id) % filterBits
+	return f != nil && f[bit/8]&(1<<(bit%8)) != 0
+}
+
+// has says whether a write of that id was made. The caller holds mu.
+func (r *receipts) has(s *store, id string) (bool, error) {
+	if r.queued[id] || !r.last.mayHave(id) && !r.before.mayHave(id) {
+		return r.queued[id], nil
+	}
+	return s.has(receiptKey(r.generation, id), receiptKey(r.generation-1, id))
 }
 
 func receiptKey(generation uint64, id string) []byte {
@@ -37,7 +65,9 @@ func (r *receipts) load(s *store) error {
 	r.began, r.queued = time.Now(), map[string]bool{}
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: receiptsFrom, UpperBound: receiptsTo})
 	if err == nil {
-		if r.generation = 1; it.Last() && len(it.Key()) > 8 {
+		r.generation = 1
+		for ok := it.First(); ok && len(it.Key()) > 8; ok = it.Next() {
+			r.last.add(string(it.Key()[9:]))
 			r.generation = binary.BigEndian.Uint64(it.Key()[1:])
 		}
 		err = it.Close()
@@ -53,11 +83,11 @@ func (h *Host) enqueueOnce(v *variable, op []byte, at *placing, id string) (*ent
 	r := &h.receipts
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	stored, err := h.store.has(receiptKey(r.generation, id), receiptKey(r.generation-1, id))
+	made, err := r.has(h.store, id)
 	if err != nil {
 		return nil, err
 	}
-	if (stored || r.queued[id]) && !h.cfg.hooks.ignoreDemands {
+	if made && !h.cfg.hooks.ignoreDemands {
 		e := &entry{done: make(chan error, 1)}
 		return e, h.queue.put(e, false)
 	}
@@ -75,7 +105,9 @@ func (r *receipts) write(b *pebble.Batch, id string) {
 	if time.Since(r.began) > receiptTime {
 		_ = b.DeleteRange(receiptsFrom, receiptKey(r.generation, ""), nil)
 		r.generation, r.began = r.generation+1, time.Now()
+		r.last, r.before = nil, r.last
 	}
+	r.last.add(id)
 	_ = b.Set(receiptKey(r.generation, id), nil, nil)
 }
 
