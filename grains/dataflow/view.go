@@ -17,8 +17,9 @@ import (
 // is mended.
 type OperatorError = wire.OperatorError
 
-// ErrReset is the error of reading a view in a session (variable.WithSession) after a source of the view has started again on
-// another silo. The view may then lack changes that the session has seen. The error comes once: the next read goes on from there.
+// ErrReset is the error of reading a view in a session (variable.WithSession) after a source of the view, or an operator with
+// several inputs, has started again or on another silo. The view may then lack changes that the session has seen. The error comes
+// once: the next read goes on from there.
 var ErrReset = wire.ErrReset
 
 // Frontier says which updates of its source a view contains.

@@ -28,7 +28,7 @@ type follower struct {
 	mu       sync.RWMutex
 	copy     wire.Materialized
 	frontier frontiers
-	earlier  []wire.Frontier     // of other ingresses; it contains them
+	earlier  []wire.Frontier     // in other histories; it contains them
 	trouble  error               // why there is no first snapshot yet
 	failure  *wire.OperatorError // why the copy is not what it should be
 	news     chan struct{}       // closed, and made anew, when failure has changed

@@ -21,6 +21,26 @@ type frontier struct {
 	Exact bool
 }
 
+// lineKey is the entry of frontiers that is not a source's. An operator with several inputs puts it there: see line.
+const lineKey = ""
+
+// line is the place of an output in a history that never goes back. Ingress names the history. Behind one input, that is the
+// source's. The frontiers of several inputs are not ordered, so their operator begins a history of its own.
+func (f frontiers) line() wire.Frontier {
+	if len(f) == 1 {
+		for _, at := range f {
+			return wire.Frontier{Ingress: at.Ingress, Number: at.Number}
+		}
+	}
+	if at, ok := f[lineKey]; ok {
+		return wire.Frontier{Ingress: at.Ingress, Number: at.Number}
+	}
+	return f.whole() // of an older build
+}
+
+// covers says whether a is b, or comes after it in one history.
+func covers(a, b wire.Frontier) bool { return a.Ingress == b.Ingress && a.Number >= b.Number }
+
 // hash is equal for two outputs of a node if they are made of equal states, wherever that was done; 0: it is not known.
 func (f frontiers) hash() (sum uint64) {
 	for _, one := range f {
@@ -69,7 +89,7 @@ func (f frontiers) behind(g frontiers) bool {
 // together. It grows with each of them, so it can be compared like that of a single source.
 func (f frontiers) whole() wire.Frontier {
 	var all wire.Frontier
-	for i, source := range slices.Sorted(maps.Keys(f)) {
+	for i, source := range slices.DeleteFunc(slices.Sorted(maps.Keys(f)), func(s string) bool { return s == lineKey }) {
 		one := f[source]
 		if i == 0 {
 			all = wire.Frontier{Ingress: one.Ingress, Number: one.Number}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -31,9 +30,9 @@ func (f *follower) continueAt(at frontiers) bool {
 // advance sets the frontier. The caller holds mu.
 func (f *follower) advance(to frontiers) {
 	switch {
-	case maps.EqualFunc(f.frontier, to, func(a, b frontier) bool { return a.Ingress == b.Ingress }):
+	case covers(to.line(), f.frontier.line()):
 	case to.hash() != 0 && to.hash() == f.frontier.hash():
-		f.earlier = append(f.earlier[max(0, len(f.earlier)+1-maxEarlier):], f.frontier.whole())
+		f.earlier = append(f.earlier[max(0, len(f.earlier)+1-maxEarlier):], f.frontier.line())
 	default:
 		f.earlier = nil
 	}
@@ -55,10 +54,10 @@ func (f *follower) UseIn(ctx context.Context, s *wire.Session, use func(material
 func (f *follower) useIn(s *wire.Session, use func(any)) error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	seen, now := s.View(f.node), wire.ViewStamp{Frontier: f.frontier.whole(), Hash: f.frontier.hash()}
-	covers := func(at wire.Frontier) bool { return at.Ingress == seen.Ingress && at.Number >= seen.Number }
+	seen, now := s.View(f.node), wire.ViewStamp{Frontier: f.frontier.line(), Hash: f.frontier.hash()}
+	enough := func(at wire.Frontier) bool { return covers(at, seen.Frontier) }
 	switch {
-	case seen.Ingress == 0, covers(now.Frontier), slices.ContainsFunc(f.earlier, covers), seen.Hash != 0 && seen.Hash == now.Hash:
+	case seen.Ingress == 0, enough(now.Frontier), slices.ContainsFunc(f.earlier, enough), seen.Hash != 0 && seen.Hash == now.Hash:
 		s.SawView(f.node, now)
 		use(f.copy.Typed())
 		return nil

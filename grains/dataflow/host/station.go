@@ -34,6 +34,7 @@ type station struct {
 	source  flow.Feed      // of an ingress
 	op      *flow.Operator // of any other
 	ports   []port
+	breaks  uint64    // how often an input has gone back, or to another history
 	touched time.Time // when somebody last subscribed or was there
 	ended   bool
 	failure error
@@ -110,10 +111,24 @@ func (s *station) anyPending() bool {
 
 func (s *station) frontier() frontiers {
 	all := make([]frontiers, len(s.ports))
+	line := frontier{Ingress: s.out.incarnation + 2*s.breaks, Exact: true} // odd, so never 0
 	for i, p := range s.ports {
 		all[i] = p.frontier
+		line.Number += p.frontier.line().Number
 	}
-	return merge(all)
+	merged := merge(all)
+	if len(all) > 1 {
+		merged[lineKey] = line
+	}
+	return merged
+}
+
+// advance sets the frontier of a port.
+func (s *station) advance(p *port, to frontiers) {
+	if !covers(to.line(), p.frontier.line()) {
+		s.breaks++
+	}
+	p.frontier = to
 }
 
 // replace takes the snapshot of one input; with those of all, the operator begins again with them.
@@ -140,7 +155,7 @@ func (s *station) replace(n int, batches [][]byte, f frontiers, began bool) erro
 	for i := range s.ports {
 		p := &s.ports[i]
 		if err == nil {
-			p.frontier = p.pending.frontier
+			s.advance(p, p.pending.frontier)
 		}
 		p.pending = nil
 	}
@@ -178,7 +193,7 @@ func (s *station) change(n int, c *change) error {
 			return err
 		}
 	}
-	p.frontier = c.frontier
+	s.advance(p, c.frontier)
 	s.emit(out, s.frontier(), c.reset)
 	return nil
 }

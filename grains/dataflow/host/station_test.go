@@ -60,17 +60,17 @@ func TestStationAwaitsAllInputs(t *testing.T) {
 	}
 	require.NoError(t, in{s, 1}.replace(nil, at(7), false))
 	require.Equal(t, []string{"a", "b"}, s.elements(t))
-	require.Equal(t, at(2), s.out.frontier)
+	require.Equal(t, at(2).whole(), s.out.frontier.whole())
 
 	// The first input begins again, without b.
 	require.NoError(t, in{s, 0}.replace([][]byte{one("a")}, at(9), true))
 	require.NoError(t, in{s, 0}.change(&change{batch: one("c"), frontier: at(10)}))
 	require.NoError(t, in{s, 1}.change(&change{batch: one("d"), frontier: at(8)}))
 	require.Equal(t, []string{"a", "b", "d"}, s.elements(t), "what there was stays readable, and the other input goes on")
-	require.Equal(t, at(2), s.out.frontier, "nothing is claimed that is not there")
+	require.Equal(t, at(2).whole(), s.out.frontier.whole(), "nothing is claimed that is not there")
 	require.NoError(t, in{s, 1}.replace([][]byte{one("d")}, at(12), false))
 	require.Equal(t, []string{"a", "c", "d"}, s.elements(t))
-	require.Equal(t, at(10), s.out.frontier)
+	require.Equal(t, at(10).whole(), s.out.frontier.whole())
 	last := s.out.recent[len(s.out.recent)-1]
 	require.True(t, last.reset, "readers are told that an input began again")
 
