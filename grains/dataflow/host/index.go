@@ -39,25 +39,26 @@ type rows struct {
 	hash uint64
 }
 
-// Join implements flow.Feed. The state replaces the one before.
-func (r *rows) Join(key string, state []byte) ([]byte, error) {
+// Join implements flow.Feed. The state replaces the one before. Unlike other feeds it returns a change with its error: a
+// state that cannot be read has no row, as in an ingress that starts later.
+func (r *rows) Join(key string, state []byte) (batch []byte, err error) {
 	var items []flow.Weighted[string]
 	if old, ok := r.held[key]; ok {
 		items = append(items, flow.Weighted[string]{Elem: old, Weight: -1})
 	}
-	if state == nil {
+	var row []byte
+	if state != nil {
+		row, err = r.of.Row(key, state)
+	}
+	if state == nil || err != nil {
 		delete(r.held, key)
 	} else {
-		row, err := r.of.Row(key, state)
-		if err != nil {
-			return nil, err
-		}
 		born := flow.Weighted[string]{Elem: string(row), Weight: +1}
 		r.held[key], items = born.Elem, append(items, born)
 	}
-	batch := flow.AppendBatch(nil, items, opaque)
+	batch = flow.AppendBatch(nil, items, opaque)
 	r.hash += flow.HashBatch(batch)
-	return batch, nil
+	return batch, err
 }
 
 // Hash implements flow.HashedFeed.
