@@ -142,6 +142,7 @@
 //	                     value of it
 //	//grain:place local  an implementation: the first call of a grain puts it on the caller's silo
 //	//grain:place least-loaded=3  an implementation: the first call puts it on the least loaded of 3 silos (default 2)
+//	//grain:indexed      a txn.State or grains.State of an implementation, or fields of its struct: see Indexes
 //	//grain:was Old      what was called Old
 //	//crdt:lattice       a struct of lattices
 //
@@ -183,6 +184,12 @@
 // layout, is hashed into the operator's fingerprint, with the constants that are used and the shape of the elements,
 // so that views made by different code are never mixed. Code of other modules is not part of the hash. Inputs are
 // package-level nodes, or flow.From and flow.Each in place.
+//
+// # Indexes
+//
+// If the state details of the grain Order has //grain:indexed, grainc writes the source OrderDetailsIndex and the type of
+// its elements, OrderDetailsRow. A row has the grain's Key and each marked field, or Value if the state itself is marked. A
+// time.Time becomes its UnixMicro. A struct with marked fields must be declared in the package of the implementation.
 //
 // # What it refuses
 //
@@ -258,6 +265,8 @@
 //	  //grain:worker
 //	//grain:subscribe with what is no stream, one    the variable of a stream with the grain's keys;
 //	  with other keys, or a method that does not fit   its signature is printed
+//	//grain:indexed above what cannot be an element  other fields; another name
+//	  of a set, or is called Key
 //	a stream's name that cannot be in a subject      letters, digits, hyphens and underscores
 //	a version that is no number from 1 on, a time    one
 //	  that is none, or under a second

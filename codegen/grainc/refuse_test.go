@@ -330,7 +330,7 @@ type s struct{
 			"//grains:readonly is a plain comment to grainc: write //grain:readonly",
 			"/*grain:readonly*/ is a plain comment to grainc: write //grain:readonly",
 			"//grain:readOnly is a plain comment to grainc: write //grain:readonly",
-			"//grain:foo is not known: the words are readonly, reentrant, oneway, idempotent, reminder, durable, version, kind, idle, worker, place, subscribe, was",
+			"//grain:foo is not known: the words are readonly, reentrant, oneway, idempotent, reminder, durable, version, kind, idle, worker, place, subscribe, indexed, was",
 			"//grain:one-way is not known: did you mean //grain:oneway?",
 			"// grain:idempotent is a plain comment to grainc: write //grain:idempotent",
 			"//Grain:Version 3 is a plain comment to grainc: write //grain:version 3",
@@ -575,6 +575,25 @@ type S struct { grains.Unknown; Rest grains.Unknown }`,
 		[]string{
 			"argument a of X.F: a grains.Unknown keeps what is unknown of the struct that it is a field of: embed it in a struct",
 			"argument s of X.F: S has two fields for what is unknown, Unknown and Rest: one keeps all",
+		}},
+	{"indexed", `type X interface { grains.Keyed[string]; F(ctx context.Context) error }
+type S struct {
+	Tags []string //grain:indexed
+	Price float64 //grain:indexed
+	Key string //grain:indexed
+}
+type XCountRow struct{}
+type a struct {
+	grains.Implements[X]
+	s grains.State[S]
+	count grains.State[int64] //grain:indexed
+	plain int64 //grain:indexed
+}
+func (*a) F(context.Context) error { return nil }`,
+		[]string{
+			"the indexed field Tags contains a []string, which cannot be compared", "the indexed field Price contains a float64",
+			"XSRow has a field Key of its own: rename the indexed one",
+			"grainc writes XCountRow for the index of count: rename this one", "//grain:indexed belongs directly above",
 		}},
 	{"syntax", `
 //grain:version 2

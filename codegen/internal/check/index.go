@@ -36,8 +36,6 @@ func (c *checker) row(x load.Index) types.Type {
 		c.notes.has(column.Field.Pos(), "//grain:", "indexed")
 		if reason, fix := notAnElement(column.Type, nil); reason != "" {
 			c.report(column.Field.Pos(), "the indexed field %s %s: %s, or index other fields", column.Field.Name(), reason, fix)
-		} else if !types.Comparable(column.Type) {
-			c.report(column.Field.Pos(), "the indexed field %s (%s) is not comparable: index strings, integers, booleans, times, or structs of them", column.Field.Name(), c.show(column.Type))
 		}
 	}
 	if column, clash := x.Clash(); clash {
