@@ -37,6 +37,7 @@
 //	CountTogether            (pair of items, groups with both)         n               elements, counts
 //	SumBy, AverageBy         (k, sum), (k, mean), of integers          1               elements, sums
 //	MinBy, MaxBy, TopBy      (k, e) for the least, the n greatest      log n           elements, in order
+//	OrderBy                  (k, e) for all, read in pages             log n           elements, in order
 //	FoldBy                   (k, join of all)                          log n joins     elements, in a tree
 //
 // The type checker refuses sums of floats. Float addition is not associative, so such a sum would depend on the
@@ -64,7 +65,8 @@
 //
 // Elements says which collection a type of package crdt holds: the elements of a set, the one value of a counter or
 // register, the entries or keys of a map. NewFeed and NewFeedBy make feeds, which turn deltas of the type into
-// batches. Without a cluster, an Input takes these batches.
+// batches. Without a cluster, an Input takes these batches. Each of these feeds is a HashedFeed: a host compares
+// their hashes to find out that two instances of a graph have the same input.
 //
 // # Running
 //
@@ -72,7 +74,8 @@
 // them. Graph.New makes an Operator, which takes and returns encoded changes, at a cost of O(change) index accesses
 // (Work counts them). A reader keeps the collection of a node in a Materialized. Batches may be split or merged: an
 // operator's view depends only on the sum of its input. A death that overtakes its birth makes a weight negative
-// until the birth arrives. AppendState and Restore save and restore an operator's state.
+// until the birth arrives. AppendState and Restore save and restore an operator's state. Page reads a part of a
+// sorted group from an OrderBy.
 //
 // A program without a cluster can run a graph by hand, in one place. Errors are left out here. The last argument of
 // Bind tells versions of a node's function apart, and may be 0 if only one version of the program runs:

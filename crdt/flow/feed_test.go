@@ -46,6 +46,7 @@ func (f feeding[L, E]) follow(t *testing.T) {
 		twice := rapid.SliceOfN(rapid.SampledFrom(deltas), 0, 5).Draw(t, "again")
 		one, family := flow.NewFeed(f.of), flow.NewFeedBy(textCodec, f.of)
 		mirror, told := crdt.EmptyState(f.states), map[E]int64{}
+		hashed := map[uint64]map[E]int64{one.(flow.HashedFeed).Hash(): {}}
 		for _, delta := range rapid.Permutation(append(deltas, twice...)).Draw(t, "order") {
 			novelty := mirror.Join(delta)
 			b := f.states.Append(nil, delta)
@@ -56,6 +57,11 @@ func (f feeding[L, E]) follow(t *testing.T) {
 			}
 			addTo(t, told, f.of.Codec(), batch)
 			require.Equal(t, f.truth(mirror), told)
+			hash := one.(flow.HashedFeed).Hash()
+			if before, known := hashed[hash]; known {
+				require.Equal(t, before, told, "equal hashes are of equal collections")
+			}
+			hashed[hash] = f.truth(mirror)
 
 			under, err := family.Join("k", b)
 			require.NoError(t, err)
@@ -74,7 +80,24 @@ func (f feeding[L, E]) follow(t *testing.T) {
 		all := map[E]int64{}
 		addTo(t, all, f.of.Codec(), slices.Collect(one.Snapshot(20))...)
 		require.Equal(t, told, all, "a snapshot is the sum")
+
+		whole := f.states.Append(nil, mirror)
+		require.Equal(t, one.(flow.HashedFeed).Hash(), hashAfter(t, flow.NewFeed(f.of), whole, ""), "the way to a state does not count")
+		under := func(keys ...string) uint64 { return hashAfter(t, flow.NewFeedBy(textCodec, f.of), whole, keys...) }
+		a, b := under("a"), under("b")
+		require.Equal(t, a+b, under("a", "b"), "the parts of a family add up")
+		require.True(t, a != b || len(told) == 0, "the key counts")
 	})
+}
+
+// hashAfter returns the hash of a new feed that has one state under each key.
+func hashAfter(t require.TestingT, f flow.Feed, state []byte, keys ...string) uint64 {
+	require.Zero(t, f.(flow.HashedFeed).Hash())
+	for _, key := range keys {
+		_, err := f.Join(key, state)
+		require.NoError(t, err)
+	}
+	return f.(flow.HashedFeed).Hash()
 }
 
 func addTo[E comparable](t require.TestingT, sum map[E]int64, c crdt.Codec[E], batches ...[]byte) {
