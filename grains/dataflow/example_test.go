@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strings"
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/crdt/flow"
@@ -37,8 +38,8 @@ func kinds() []grains.Kind {
 	}
 }
 
-func start(ctx context.Context) (*silo.Silo, error) {
-	return silo.Start(ctx, silo.Config{Grains: kinds(), Logger: slog.New(slog.DiscardHandler)})
+func start(ctx context.Context, more ...grains.Kind) (*silo.Silo, error) {
+	return silo.Start(ctx, silo.Config{Grains: append(kinds(), more...), Logger: slog.New(slog.DiscardHandler)})
 }
 
 // A view follows the variables that it is computed from.
@@ -86,4 +87,73 @@ func ExampleForEach() {
 		}
 	}
 	// Output: alice has given 2 likes <nil>
+}
+
+// An advertisement is withdrawn when it has been shown often enough.
+func ExampleInvariant() {
+	shown, withdrawn := variable.By[string](variable.GCounter("shown")), variable.GSet[string]("withdrawn")
+	withdraw := dataflow.Invariant("withdraw", shown, variable.AtLeast(3), func(ctx context.Context, c grains.Caller, ad string) error {
+		fmt.Println("crossing", dataflow.CrossingOf(ctx).ID)
+		return withdrawn.On(c).Add(ctx, ad)
+	})
+	ctx := context.Background()
+	s, err := start(ctx, variable.GCounterKindBy(shown), variable.GSetKind(withdrawn, wire.StringCodec[string]()), withdraw.Kind())
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer s.Stop(ctx)
+
+	for range 5 {
+		_ = shown.At(s, "barolo").Add(ctx, 1)
+	}
+	_ = withdrawn.On(s).Holds("barolo").Await(ctx)
+	// Output: crossing withdraw/barolo/1
+}
+
+// The output of an operator is kept in a variable.
+func ExampleBind() {
+	wines := flow.Map("wines", flow.Each(Favorites), func(e flow.Entry[string, string]) string { return e.Value })
+	menu, text := variable.Set[string]("menu"), wire.StringCodec[string]()
+	keep := dataflow.Bind("keep", wines, menu)
+	ctx := context.Background()
+	s, err := start(ctx, wire.NewNode(wines, text, 1), variable.SetKind(menu, text), keep.Kind())
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer s.Stop(ctx)
+
+	_ = Favorites.At(s, "alice").Add(ctx, "barolo")
+	for change, err := range menu.On(s).Watch(ctx, nil) {
+		if err != nil || len(change.Added) > 0 {
+			fmt.Println(change.Added, err)
+			return
+		}
+	}
+	// Output: [barolo] <nil>
+}
+
+// The wines of one initial, two on a page.
+func ExampleGroup_Page() {
+	menu, text := variable.Set[string]("menu"), wire.StringCodec[string]()
+	sorted := flow.OrderBy("sorted", flow.From(menu), func(wine string) string { return wine[:1] }, strings.Compare)
+	ctx := context.Background()
+	s, err := start(ctx, variable.SetKind(menu, text), wire.NewNode(sorted, flow.EntryCodec(text, text), 1))
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer s.Stop(ctx)
+
+	_ = menu.On(s).Add(ctx, "brunello", "syrah", "barolo", "barbera")
+	for change := range dataflow.On(s, sorted).Watch(ctx) { // the operator is a moment behind the write
+		if len(change.Born) > 0 {
+			break
+		}
+	}
+	first, _ := dataflow.In(s, sorted, "b").Page(ctx, "", 2)
+	second, _ := dataflow.In(s, sorted, "b").Page(ctx, first.Next, 2)
+	fmt.Println(first.Items, second.Items, "of", first.Total)
+	// Output: [barbera barolo] [brunello] of 3
 }

@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -102,4 +105,51 @@ func TestReadersOfAViewWhoseFunctionPanicsAreTold(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The function is that of one part of a split node, or that of the order itself.
+func TestPagesAndSplitNodesTellOfAPanic(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		var mended atomic.Bool // stands for a new build
+		trip := func(operator, s string) string {
+			if s == "bad for "+operator && !mended.Load() {
+				panic("as asked")
+			}
+			return s
+		}
+		carts := variable.By[string](variable.Set[string]("carts", variable.Everywhere, variable.Split(4)))
+		items := flow.Map("items", flow.Each(carts), func(o order) string { return trip("items", o.Value) })
+		sorted := flow.OrderBy("sorted", items, func(s string) string { return trip("sorted", s)[:1] }, strings.Compare)
+		c, ctx := graintest.Start(t, 3, []grains.Kind{
+			variable.SetKindBy(carts, textCodec), wire.NewNode(items, textCodec, 1), wire.NewNode(sorted, flow.EntryCodec(textCodec, textCodec), 2),
+		}), t.Context()
+		page := func(ctx context.Context) (iter.Seq[string], error) {
+			p, err := dataflow.In(c, sorted, "b").Page(ctx, "", 10)
+			return slices.Values(p.Items), err
+		}
+		fails := func(read func(context.Context) (iter.Seq[string], error), operator string) {
+			t.Helper()
+			for range 8 { // also while the operator is tried again
+				time.Sleep(700 * time.Millisecond)
+				_, err := read(ctx)
+				var failed *dataflow.OperatorError
+				require.ErrorAs(t, err, &failed)
+				require.Equal(t, operator, failed.Operator)
+				require.Contains(t, failed.Element, "bad for "+operator)
+			}
+		}
+		require.NoError(t, carts.At(c, "alice").Add(ctx, "barolo"))
+		becomes(t, page, "barolo")
+		require.NoError(t, carts.At(c, "bob").Add(ctx, "bad for items"))
+		fails(page, "items")
+		fails(dataflow.On(c, items).All, "items")
+		require.NoError(t, carts.At(c, "bob").Remove(ctx, "bad for items"))
+		becomes(t, page, "barolo")
+
+		require.NoError(t, carts.At(c, "bob").Add(ctx, "bad for sorted"))
+		fails(page, "sorted")
+		becomes(t, dataflow.On(c, items).All, "bad for sorted", "barolo")
+		mended.Store(true)
+		becomes(t, page, "bad for sorted", "barolo")
+	})
 }

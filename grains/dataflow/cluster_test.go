@@ -1,0 +1,53 @@
+package dataflow_test
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/grains/graintest"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+var textCodec = wire.StringCodec[string]()
+
+// inBubble runs a test in a time that passes at once.
+func inBubble(t *testing.T, test func(t *testing.T)) {
+	t.Parallel()
+	synctest.Test(t, test)
+}
+
+// holder returns which of three silos runs a process for a key.
+func holder(c *graintest.Cluster, process, key string) int {
+	owner, _ := c.View().Owner(wire.NewID(process, key))
+	return slices.IndexFunc([]int{0, 1, 2}, func(i int) bool { return c.Silo(i) != nil && c.Silo(i).Addr() == owner.Addr })
+}
+
+// becomes waits until a set or a view has these elements.
+func becomes(t *testing.T, all func(context.Context) (iter.Seq[string], error), want ...string) {
+	t.Helper()
+	want = slices.Sorted(slices.Values(want))
+	for end := time.Now().Add(30 * time.Second); ; time.Sleep(250 * time.Millisecond) {
+		elements, err := all(t.Context())
+		var got []string
+		if err == nil {
+			if got = slices.Sorted(elements); slices.Equal(want, got) {
+				return
+			}
+		}
+		require.True(t, time.Now().Before(end), "%d elements, not %d: %.20q; error: %v", len(got), len(want), got[:min(len(got), 10)], err)
+	}
+}
+
+func numbered(prefix string, n int) (all []string) {
+	for i := range n {
+		all = append(all, fmt.Sprint(prefix, i))
+	}
+	return all
+}
