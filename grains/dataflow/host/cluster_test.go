@@ -92,12 +92,15 @@ type world struct {
 	views *view.Holder
 	limit int
 	times timing
+	tune  func(*Config) // changes each silo's; may be nil
 
 	mu    sync.Mutex
 	rng   *rand.Rand
 	loss  float64 // of notifications
 	dup   float64
 	swap  float64          // a notification is overtaken by the next
+	mute  float64          // the answer to a request is lost
+	apart map[string]bool  // the addresses on one side of a partition
 	nodes map[string]*node // by address
 	view  []view.Member
 	count uint64
@@ -147,10 +150,14 @@ func quiet() *slog.Logger { return slog.New(slog.NewTextHandler(io.Discard, nil)
 
 func (w *world) add(s view.Member) *node {
 	n := &node{w: w, addr: s.Addr, id: s.ID, vars: newReplica(w), inbox: make(chan envelope, 1<<14), stopped: make(chan struct{})}
-	h, err := New(Config{
+	c := Config{
 		Self: s.ID, Incarnation: s.Incarnation, Views: w.views, Standing: w.standing(s.Run), Now: func() time.Duration { return 0 }, Kinds: w.kinds, Variables: n.vars, Engine: &testEngine{n},
 		Transport: &network{w, s.Addr}, Limit: w.limit, Logger: quiet(), timing: w.times,
-	})
+	}
+	if w.tune != nil {
+		w.tune(&c)
+	}
+	h, err := New(c)
 	require.NoError(w.t, err)
 	n.host = h
 	w.mu.Lock()
@@ -259,7 +266,13 @@ func (n *network) find(addr string) (*node, bool) {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
 	self, to := n.w.nodes[n.from], n.w.nodes[addr]
-	return to, to != nil && !to.dead && (self == nil || !self.dead)
+	return to, to != nil && !to.dead && (self == nil || !self.dead) && n.w.apart[n.from] == n.w.apart[addr]
+}
+
+func (n *network) losesAnswer() bool {
+	n.w.mu.Lock()
+	defer n.w.mu.Unlock()
+	return n.w.mute > 0 && n.w.rng.Float64() < n.w.mute
 }
 
 func (n *network) Request(ctx context.Context, to view.SiloID, payload []byte) ([]byte, error) {
@@ -275,7 +288,7 @@ func (n *network) RequestAt(ctx context.Context, addr string, payload []byte) ([
 		return nil, errDead
 	}
 	b, err := to.host.ServeRequest(ctx, n.from, slices.Clone(payload))
-	if _, ok := n.find(addr); !ok {
+	if _, ok := n.find(addr); !ok || n.losesAnswer() {
 		return nil, errDead
 	}
 	if len(b) > n.w.limit {

@@ -66,7 +66,6 @@ type Config struct {
 	Logger *slog.Logger
 
 	timing timing // usual, but in tests
-	hooks  hooks
 }
 
 // Host runs the stations and processes of a silo, and keeps its copies of outputs. Its methods may be
@@ -110,7 +109,7 @@ func New(c Config) (*Host, error) {
 	h.Follower = newFollower(p, c.Kinds, graph, c.timing, c.Limit, c.Logger)
 	// Runs wait for their writes most of the time: a few for each processor keep it busy.
 	h.scheduler = newScheduler(h, 4*runtime.GOMAXPROCS(0))
-	h.changed, h.hooks = h.scheduler.viewChanged, c.hooks
+	h.changed = h.scheduler.viewChanged
 	if c.Copies != nil {
 		h.copies = c.Copies
 		h.copies.feeder.CompareAndSwap(nil, h.Follower)

@@ -1,0 +1,33 @@
+package host
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// The membership does not change here, so no operator moves to the client's side.
+func TestClientFallsBackToASiloThatItReaches(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 3, 1)
+		client, m := w.addClient("client"), model{"alice": {}}
+		m.check(t, client)
+		owner, err := client.client.peers.owner("likes")
+		require.NoError(t, err)
+		for i, cut := range []bool{true, false, true, false} {
+			w.mu.Lock()
+			w.apart = map[string]bool{owner.Addr: cut}
+			w.mu.Unlock()
+			wine := fmt.Sprint("wine", i)
+			m["alice"][wine] = true
+			require.NoError(t, favorites.At(w.at(0).place(), "alice").Add(t.Context(), wine))
+			m.check(t, client)
+			time.Sleep(2 * quick.silence)
+			require.Equal(t, cut, IsLocal(t, client.place(), "likes"))
+		}
+	})
+}
