@@ -15,6 +15,7 @@ import (
 type fallback struct {
 	copy    *follower
 	placed  *link
+	leased  func() bool
 	standby frontiers // of the placed station, while the local one feeds the copy
 	drop    func()    // ends the link to the local station; nil: there is none
 
@@ -32,7 +33,7 @@ type side struct {
 func (f *Follower) feed(ctx context.Context, c *follower) {
 	c.switching.Lock()
 	defer c.switching.Unlock()
-	b := &fallback{copy: c}
+	b := &fallback{copy: c, leased: f.leased}
 	if b.placed = f.open(ctx, c.node, side{b, ctx, false}); b.placed == nil || !f.plan.whole[c.node] {
 		return
 	}
@@ -43,11 +44,15 @@ func (f *Follower) feed(ctx context.Context, c *follower) {
 	})
 }
 
+// cut says whether the placed station is out of reach. A silo without a lease assumes so, even if that station is its own: the
+// majority may have started another one, which lacks this silo's writes.
+func (b *fallback) cut() bool { return b.placed.reach.cut.Load() || !b.leased() }
+
 // look opens the link to the local station if that is needed, and ends it if not.
 func (b *fallback) look(ctx context.Context, f *Follower) {
 	b.copy.switching.Lock()
 	defer b.copy.switching.Unlock()
-	if b.settle(); b.drop == nil && (b.copy.local || b.placed.reach.cut.Load()) && !f.hooks.neverLocal {
+	if b.settle(); b.drop == nil && (b.copy.local || b.cut()) && !f.hooks.neverLocal {
 		life, drop := context.WithCancel(ctx)
 		b.drop = drop
 		f.open(life, site{node: b.copy.node, local: true}.name(), side{b, life, true})
@@ -56,7 +61,7 @@ func (b *fallback) look(ctx context.Context, f *Follower) {
 
 // settle returns to the placed station if that is possible.
 func (b *fallback) settle() {
-	if b.drop == nil || b.placed.reach.cut.Load() || b.copy.local && !b.copy.continueAt(b.standby) {
+	if b.drop == nil || b.cut() || b.copy.local && !b.copy.continueAt(b.standby) {
 		return
 	}
 	b.drop()

@@ -38,6 +38,7 @@ type Follower struct {
 	limit  int // most bytes of one message
 	log    *slog.Logger
 	sender uint64
+	leased func() bool // always true for a client
 
 	life   context.Context
 	end    context.CancelFunc
@@ -73,7 +74,7 @@ func NewFollower(c FollowerConfig) *Follower {
 func newFollower(p *peers, kinds map[string]wire.Kind, graph *flow.Graph, t timing, limit int, log *slog.Logger) *Follower {
 	f := &Follower{
 		kinds: kinds, graph: graph, peers: p, timing: t, limit: limit, log: log, sender: rand.Uint64(),
-		links: map[uint64]*link{}, plan: planOf(graph, kinds), changed: func(string) {},
+		links: map[uint64]*link{}, plan: planOf(graph, kinds), changed: func(string) {}, leased: func() bool { return true },
 	}
 	f.life, f.end = context.WithCancel(context.Background())
 	f.copies = NewCopies(f.life.Done())

@@ -110,6 +110,7 @@ func New(c Config) (*Host, error) {
 	// Runs wait for their writes most of the time: a few for each processor keep it busy.
 	h.scheduler = newScheduler(h, 4*runtime.GOMAXPROCS(0))
 	h.changed = h.scheduler.viewChanged
+	h.leased = func() bool { return c.Standing().Leased(c.Now()) }
 	if c.Copies != nil {
 		h.copies = c.Copies
 		h.copies.feeder.CompareAndSwap(nil, h.Follower)

@@ -3,6 +3,7 @@ package host_test
 import (
 	"context"
 	"fmt"
+	"iter"
 	"slices"
 	"sync"
 	"testing"
@@ -123,5 +124,40 @@ func TestViewStandsStillWithoutLocalComputation(t *testing.T) {
 		}
 		host.NeverLocal(c.Silo(alone))
 		require.False(t, cutAndWrite(t, c, alone))
+	})
+}
+
+// The silo reaches the operator all the time, because that is its own. The majority starts another one, which lacks its writes.
+func TestSiloThatIsCutOffWithItsOperatorKeepsItsWrites(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startBoard(t)
+		owner, _ := c.View().Owner(wire.NewID(host.NodeKind, "pinned"))
+		alone := slices.IndexFunc([]int{0, 1, 2}, func(i int) bool { return c.Silo(i).Addr() == owner.Addr })
+		s := c.Silo(alone)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		next, stop := iter.Pull2(dataflow.On(s, flow.From(pinned)).Watch(ctx))
+		defer stop()
+		born := func(want ...string) {
+			t.Helper()
+			change, err, _ := next()
+			require.NoError(t, err)
+			require.Empty(t, change.Died)
+			require.ElementsMatch(t, want, change.Born)
+		}
+		born()
+		c.Partition(alone)
+		require.NoError(t, pinned.On(s).Add(ctx, "minority"))
+		require.NoError(t, pinned.On(c.Silo((alone+1)%3)).Add(ctx, "majority"))
+		born("minority")
+		time.Sleep(15 * time.Second)
+		require.True(t, host.IsLocal(t, s, "pinned"))
+		c.Heal()
+		c.Settle()
+		born("majority")
+		require.True(t, soon(func() bool { return !host.IsLocal(t, s, "pinned") }))
+		require.NoError(t, pinned.On(c).Add(ctx, "after"))
+		born("after")
 	})
 }

@@ -87,7 +87,7 @@ func (p *peers) nearby(choice uint64) (best view.Member, err error) {
 			if m.ID == p.self {
 				return m, nil
 			}
-			if m.State == view.Active && (best.ID == "" || rank(m) < rank(best)) {
+			if p.self == "" && m.State == view.Active && (best.ID == "" || rank(m) < rank(best)) {
 				best = m
 			}
 		}
