@@ -49,12 +49,12 @@ type index struct {
 // bucket is the variables in one range of positions.
 type bucket struct {
 	entries []*entry
-	resting []resting // see rest.go
-	counted uint64    // the generation of the kind in whose sums those are
-	double  bool      // what belongs into the next bucket is here, too: see at
+	resting rested // see rest.go
+	counted uint64 // the generation of the kind in whose sums those are
+	double  bool   // what belongs into the next bucket is here, too: see at
 }
 
-func (b bucket) len() int { return len(b.entries) + len(b.resting) }
+func (b bucket) len() int { return len(b.entries) + b.resting.len() }
 
 func newIndex() index { return index{buckets: make([]bucket, 1)} }
 
@@ -69,7 +69,8 @@ func (x *index) at(i uint64) *bucket {
 		half := uint64(1) << x.shift()
 		lower.double, higher.counted = false, lower.counted
 		lower.entries, higher.entries = split(lower.entries, func(e *entry) bool { return e.position&half == 0 })
-		lower.resting, higher.resting = split(lower.resting, func(r resting) bool { return r.position&half == 0 })
+		higher.resting = lower.resting.where(func(r resting) bool { return r.position&half != 0 })
+		lower.resting = lower.resting.where(func(r resting) bool { return r.position&half == 0 })
 	}
 	return &x.buckets[i]
 }
@@ -136,11 +137,7 @@ func (x *index) walk(lo, last uint64, f func(last uint64, inside bucket) bool) {
 					inside.entries = append(inside.entries, e)
 				}
 			}
-			for _, r := range b.resting {
-				if r.position >= lo && r.position <= last {
-					inside.resting = append(inside.resting, r)
-				}
-			}
+			inside.resting = b.resting.where(func(r resting) bool { return r.position >= lo && r.position <= last })
 		}
 		if !f(min(bucketLast, last), inside) || i == end {
 			return

@@ -117,9 +117,9 @@ func (m *Machine) sum(p *peer, x *index, b bucket) (sum uint64) {
 		}
 	}
 	if len(b.resting) > 0 {
-		m.countResting(x.of, x.bucket(b.resting[0].position))
+		m.countResting(x.of, x.bucket(b.resting.first().position))
 	}
-	for _, r := range b.resting {
+	for r := range b.resting.all {
 		if m.cfg.Shares(x.of.id(r), p.id) {
 			sum += summand(r.position, r.hash)
 		}
@@ -176,7 +176,7 @@ func (m *Machine) onSums(p *peer, s *sums) {
 					list(e.key, e.hash)
 				}
 			}
-			for _, r := range b.resting {
+			for r := range b.resting.all {
 				if id := x.of.id(r); m.cfg.Shares(id, p.id) {
 					list(id, r.hash)
 				}
@@ -250,7 +250,7 @@ func (m *Machine) differing(p *peer, x *index, s segment) {
 			}
 			delete(theirs, e.key)
 		}
-		for _, r := range b.resting {
+		for r := range b.resting.all {
 			id := x.of.id(r)
 			if m.cfg.Shares(id, p.id) && theirs[id] != r.hash {
 				others = append(others, id)

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"encoding/binary"
 	"slices"
 
 	"github.com/martinelli-go/martinelli/cluster/machine"
@@ -16,6 +17,58 @@ type resting struct {
 	position uint64
 	hash     uint64
 	key      string
+}
+
+// rested is the variables that rest in a bucket, one after the other: position, hash, the length of the key, and the key. A
+// million keys of their own would keep the pages of the heap in use that their variables have left.
+type rested string
+
+// restedHead is the size of a record without its key.
+const restedHead = 8 + 8 + 4
+
+func (r resting) append(b []byte) []byte {
+	b = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, r.position), r.hash)
+	return append(binary.LittleEndian.AppendUint32(b, uint32(len(r.key))), r.key...)
+}
+
+func (s rested) first() resting {
+	head := []byte(s[:restedHead])
+	return resting{binary.LittleEndian.Uint64(head), binary.LittleEndian.Uint64(head[8:]), string(s[restedHead:][:binary.LittleEndian.Uint32(head[16:])])}
+}
+
+func (s rested) all(yield func(resting) bool) {
+	for s != "" {
+		r := s.first()
+		if s = s[restedHead+len(r.key):]; !yield(r) {
+			return
+		}
+	}
+}
+
+func (s rested) len() (n int) {
+	for range s.all {
+		n++
+	}
+	return n
+}
+
+func (s rested) where(keep func(resting) bool) rested {
+	b := make([]byte, 0, 1024)
+	for r := range s.all {
+		if keep(r) {
+			b = r.append(b)
+		}
+	}
+	return rested(b)
+}
+
+func (s rested) find(key string) (resting, bool) {
+	for r := range s.all {
+		if r.key == key {
+			return r, true
+		}
+	}
+	return resting{}, false
 }
 
 // Rest forgets the object of a variable that the host has put away, or will before the next Step. Open gives it back when
@@ -41,7 +94,7 @@ func (m *Machine) Rest(key wire.ID) bool {
 	for _, p := range sharers {
 		k.sums[p] += summand(r.position, r.hash)
 	}
-	b.resting = append(b.resting, r)
+	b.resting += rested(r.append(make([]byte, 0, 64)))
 	k.index.len++
 	return true
 }
@@ -60,14 +113,11 @@ func (m *Machine) quiet(e *entry) bool {
 	return true
 }
 
-func (b *bucket) indexOf(position uint64, key string) int {
-	return slices.IndexFunc(b.resting, func(r resting) bool { return r.position == position && r.key == key })
-}
-
-func (m *Machine) rests(key wire.ID) bool {
-	k := m.kinds[key.Kind()]
-	at := position(key)
-	return k != nil && k.index.bucket(at).indexOf(at, key.Key()) >= 0
+func (m *Machine) rests(key wire.ID) (found bool) {
+	if k := m.kinds[key.Kind()]; k != nil {
+		_, found = k.index.bucket(position(key)).resting.find(key.Key())
+	}
+	return found
 }
 
 // known returns a variable that this node has, nil if there is none. One that rests is opened.
@@ -80,36 +130,37 @@ func (m *Machine) known(key wire.ID, account machine.NodeID) *entry {
 
 // rise forgets that a variable rests, if it does.
 func (m *Machine) rise(k *kind, key wire.ID) {
-	at := position(key)
-	b := k.index.bucket(at)
-	i := b.indexOf(at, key.Key())
-	if i < 0 {
+	b := k.index.bucket(position(key))
+	r, found := b.resting.find(key.Key())
+	if !found {
 		return
 	}
 	if b.counted == k.generation {
-		m.addResting(k, b.resting[i:i+1], func(sum, more uint64) uint64 { return sum - more })
+		m.addResting(k, r, -summand(r.position, r.hash))
 	} else {
 		k.uncounted--
 	}
-	b.resting = slices.Delete(b.resting, i, i+1)
+	b.resting = b.resting.where(func(other resting) bool { return other != r })
 	k.index.len--
 }
 
 // countResting has the states of all that rest in a bucket in the sums of their kind.
 func (m *Machine) countResting(k *kind, b *bucket) {
-	if b.counted != k.generation {
-		b.counted = k.generation
-		k.uncounted -= len(b.resting)
-		m.addResting(k, b.resting, func(sum, more uint64) uint64 { return sum + more })
+	if b.counted == k.generation {
+		return
+	}
+	b.counted = k.generation
+	for r := range b.resting.all {
+		k.uncounted--
+		m.addResting(k, r, summand(r.position, r.hash))
 	}
 }
 
-func (m *Machine) addResting(k *kind, all []resting, add func(sum, more uint64) uint64) {
-	for _, r := range all {
-		for _, p := range m.order {
-			if m.cfg.Shares(k.id(r), p.id) {
-				k.sums[p] = add(k.sums[p], summand(r.position, r.hash))
-			}
+// addResting adds to the sums of all that share a variable.
+func (m *Machine) addResting(k *kind, r resting, n uint64) {
+	for _, p := range m.order {
+		if m.cfg.Shares(k.id(r), p.id) {
+			k.sums[p] += n
 		}
 	}
 }

@@ -30,24 +30,29 @@ func (b bench) idleVariables(ctx context.Context) error {
 		if err := each(ctx, n, 256, write); err != nil {
 			return err
 		}
-		err := until(ctx, "only the variables in use are in memory", b.idle/4, func(ctx context.Context) (bool, error) {
-			err := each(ctx, n/inUse, 256, func(ctx context.Context, i int) error { return write(ctx, i*inUse) })
-			return s.Stats().ActiveVariables[graphs.Carts.Name] == n/inUse, err
-		})
-		if err != nil {
-			return err
+		// The first variables in use were made among all others, and keep the pages of the heap in use that those have left.
+		var heap [2]runtime.MemStats
+		for offset := range heap {
+			err := until(ctx, "only the variables in use are in memory", b.idle/4, func(ctx context.Context) (bool, error) {
+				err := each(ctx, n/inUse, 256, func(ctx context.Context, i int) error { return write(ctx, i*inUse+offset) })
+				return s.Stats().ActiveVariables[graphs.Carts.Name] == n/inUse, err
+			})
+			if err != nil {
+				return err
+			}
+			runtime.GC()
+			runtime.ReadMemStats(&heap[offset])
 		}
-		runtime.GC()
-		var m runtime.MemStats
-		runtime.ReadMemStats(&m)
-		b.AtMost(fmt.Sprintf("%d variables, 1 %% in use: heap of the process, MB", n), float64(m.HeapInuse)/1e6, 200)
+		b.AtMost(fmt.Sprintf("%d variables, 1 %% in use: live heap of the process, MB", n), float64(max(heap[0].HeapAlloc, heap[1].HeapAlloc))/1e6, 200)
+		b.Figure("its pages in use, right after all variables were made, MB", float64(heap[0].HeapInuse)/1e6)
+		b.AtMost("its pages in use, when another 1 % is in use, MB", float64(heap[1].HeapInuse)/1e6, 200)
 
 		order := rand.Perm(n / inUse)
 		for offset, use := range []struct {
 			name string
 			do   func(int) error
 		}{{"read", read}, {"write", func(i int) error { return write(ctx, i) }}} {
-			took, err := timed(min(b.samples, len(order)), func(i int) error { return use.do(order[i]*inUse + offset + 1) })
+			took, err := timed(min(b.samples, len(order)), func(i int) error { return use.do(order[i]*inUse + len(heap) + offset) })
 			if err != nil {
 				return err
 			}

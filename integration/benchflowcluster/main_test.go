@@ -14,5 +14,5 @@ func TestEveryBarIsMeasured(t *testing.T) {
 	b := bench{plan{[]int{200}, time.Second / 2, 1, 2, 200 * time.Millisecond, fewAds(50)}, &report.Report{}, t.TempDir(), io.Discard}
 	b.measure(t.Context())
 	require.Empty(t, b.Failures)
-	require.Len(t, b.Bars, 16)
+	require.Len(t, b.Bars, 18)
 }
