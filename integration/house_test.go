@@ -99,6 +99,7 @@ var house = []struct {
 	{path: "integration/docs"},
 	{path: "integration/internal/report"},
 	{path: "integration/internal/child"},
+	{path: "integration/flows"},
 	{path: "integration/streams"},
 	{path: "integration/internal/encoders/mixed"},
 	{path: "integration/internal/encoders/parcel"},

@@ -54,7 +54,7 @@ func Invariant[K comparable, H variable.Growing, L Limit[K]](name string, of var
 			return action(context.WithValue(ctx, crossingKey{}, c), wire.NewCaller(fenced.Caller()), k)
 		})
 	})
-	r.kind.Copies = true
+	r.kind.Acts = true
 	return r
 }
 

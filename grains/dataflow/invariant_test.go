@@ -179,3 +179,29 @@ func TestCrossingsSurviveARestartOfAllSilos(t *testing.T) {
 		c.ran("stop/later/1")
 	})
 }
+
+func TestABusyCounterDoesNotHurryAFailingAction(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := startCampaign(t, variable.AtLeast(1))
+		for range 50 {
+			c.results <- func() error { return errors.New("not now") }
+			c.show(c, 1, "ad")
+			time.Sleep(20 * time.Millisecond)
+		}
+		require.InDelta(t, 7, len(c.runs), 2, "pauses double from 10 ms")
+	})
+}
+
+func TestActionsThatWaitDelayNoOthers(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := startCampaign(t, variable.AtLeast(1))
+		const ads = 90
+		for range ads {
+			c.results <- func() error { time.Sleep(3 * time.Second); return nil }
+		}
+		c.show(c, 1, numbered("ad", ads)...)
+		time.Sleep(2 * time.Second)
+		require.Len(t, c.runs, ads)
+		time.Sleep(3 * time.Second)
+	})
+}

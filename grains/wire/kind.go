@@ -284,8 +284,9 @@ type ProcessKind struct {
 	Round time.Duration
 	// Stays says that a run lasts until its silo loses the process. It watches by itself what it depends on.
 	Stays bool
-	// Copies says that reads without a level show the silo's own copy, whose changes are what starts runs.
-	Copies bool
+	// Acts says that runs have effects outside. Their reads without a level show the silo's own copy, and no change shortens
+	// the pause after a failure.
+	Acts bool
 	// Run is one run, for key, on the engine of the turn.
 	Run func(ctx context.Context, turn Engine, key string) error
 }

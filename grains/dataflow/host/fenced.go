@@ -52,7 +52,12 @@ func (t *turn) Finish(ctx context.Context, record []byte) error {
 }
 
 // Caller implements wire.Fenced.
-func (t *turn) Caller() wire.Engine { return fenced{t.engine, t} }
+func (t *turn) Caller() wire.Engine {
+	if t.job.p.kind.Acts {
+		t.s.relieve(t.job)
+	}
+	return fenced{t.engine, t}
+}
 
 // fenced is the silo's engine for as long as the silo holds the key of a run.
 type fenced struct {

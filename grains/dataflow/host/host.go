@@ -143,7 +143,7 @@ func (h *Host) Stop(ctx context.Context) error {
 	h.scheduler.stop()
 	h.smu.Lock()
 	for name, s := range h.stations {
-		s.close()
+		h.work.Go(s.close) // an operator may be at work for longer than ctx lasts
 		delete(h.stations, name)
 	}
 	h.smu.Unlock()

@@ -38,6 +38,7 @@ type job struct {
 	checkOnly       bool // queued to compare its record with outputs, and to run if they differ
 	again           bool // something changed while it ran
 	suspect         bool // its record changed while it ran
+	relieved        bool // see scheduler.relieve
 	gone            bool // the silo does not own it any more
 	cancel          context.CancelFunc
 	over            func() // is called, once, when the present run has ended; nil while nobody waits for that

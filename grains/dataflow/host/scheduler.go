@@ -28,6 +28,7 @@ type scheduler struct {
 	keys      map[string]map[string]struct{} // of those families, that are known here
 	queue     []*job
 	running   int
+	relieved  int // workers that another has replaced
 	runs      int
 	rounds    int
 	logged    map[string]bool // processes whose failure has been logged
@@ -175,6 +176,8 @@ func (s *scheduler) enqueue(j *job) {
 	switch {
 	case j.gone || s.stopped:
 		return
+	case j.retry != nil && j.p.kind.Acts: // a busy counter must not cut the pause short
+		return
 	case j.queued:
 		j.checkOnly = false
 		return
@@ -262,6 +265,25 @@ func (s *scheduler) serve() {
 		s.end(j)
 		s.runs++
 		s.ended(j, err, inRound)
+		if j.relieved {
+			j.relieved = false
+			s.relieved--
+			return
+		}
+	}
+}
+
+// maxRelieved is how many actions may wait without taking a worker from other processes.
+const maxRelieved = 256
+
+// relieve starts a worker in place of the one that runs j, which ends after this run.
+func (s *scheduler) relieve(j *job) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !j.relieved && s.relieved < maxRelieved {
+		j.relieved = true
+		s.relieved++
+		s.host.spawn(s.serve)
 	}
 }
 
@@ -320,6 +342,9 @@ func (s *scheduler) failed(j *job, err error) {
 	j.retry = time.AfterFunc(pause, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+		if j.p.kind.Acts {
+			j.retry = nil
+		}
 		s.enqueue(j)
 	})
 }

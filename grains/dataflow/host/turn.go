@@ -73,7 +73,7 @@ func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)
 	if err != nil {
 		return fmt.Errorf("variable %s, for process %s: %w", variable, t.job.p.name, err)
 	}
-	if t.job.p.kind.Copies && how.Level == wire.One {
+	if t.job.p.kind.Acts && how.Level == wire.One {
 		return t.s.host.variables.ReadCopy(variable, use)
 	}
 	return t.engine.Read(wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Followed = true }), variable, use)
