@@ -69,8 +69,8 @@ func (x *index) at(i uint64) *bucket {
 		half := uint64(1) << x.shift()
 		lower.double, higher.counted = false, lower.counted
 		lower.entries, higher.entries = split(lower.entries, func(e *entry) bool { return e.position&half == 0 })
-		higher.resting = lower.resting.where(func(r resting) bool { return r.position&half != 0 })
-		lower.resting = lower.resting.where(func(r resting) bool { return r.position&half == 0 })
+		higher.resting = lower.resting.where(nil, func(r resting) bool { return r.position&half != 0 })
+		lower.resting = lower.resting.where(lower.resting[:0], func(r resting) bool { return r.position&half == 0 })
 	}
 	return &x.buckets[i]
 }
@@ -137,7 +137,7 @@ func (x *index) walk(lo, last uint64, f func(last uint64, inside bucket) bool) {
 					inside.entries = append(inside.entries, e)
 				}
 			}
-			inside.resting = b.resting.where(func(r resting) bool { return r.position >= lo && r.position <= last })
+			inside.resting = b.resting.where(nil, func(r resting) bool { return r.position >= lo && r.position <= last })
 		}
 		if !f(min(bucketLast, last), inside) || i == end {
 			return
@@ -165,6 +165,18 @@ func (m *Machine) entry(key wire.ID, account machine.NodeID) *entry {
 		return nil
 	}
 	return m.add(key, object)
+}
+
+// sharedEntry is entry for a variable that is shared with p, and nil for any other, which it does not open.
+func (m *Machine) sharedEntry(key wire.ID, p *peer) *entry {
+	e := m.byKey.Get(key)
+	if e == nil && m.cfg.Shares(key, p.id) {
+		e = m.entry(key, p.id)
+	}
+	if e == nil || !m.shares(e, p) {
+		return nil
+	}
+	return e
 }
 
 func (m *Machine) add(key wire.ID, object Object) *entry {

@@ -33,7 +33,7 @@ func newKind(name string) *kind {
 	return k
 }
 
-func (k *kind) id(r resting) wire.ID { return wire.NewID(k.name, r.key) }
+func (k *kind) id(r resting) wire.ID { return wire.NewID(k.name, string(r.key)) }
 
 // shared notes that Shares may answer otherwise now for this kind. It costs nothing for each variable.
 func (k *kind) shared() {

@@ -16,28 +16,30 @@ import (
 type resting struct {
 	position uint64
 	hash     uint64
-	key      string
+	key      []byte // valid until its bucket changes
 }
 
 // rested is the variables that rest in a bucket, one after the other: position, hash, the length of the key, and the key. A
 // million keys of their own would keep the pages of the heap in use that their variables have left.
-type rested string
+type rested []byte
 
 // restedHead is the size of a record without its key.
 const restedHead = 8 + 8 + 4
 
-func (r resting) append(b []byte) []byte {
+func (r resting) append(b rested) rested {
+	if b == nil { // growing would leave holes in the heap
+		b = make(rested, 0, (bucketSize+2)*(restedHead+min(len(r.key), 64)))
+	}
 	b = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, r.position), r.hash)
 	return append(binary.LittleEndian.AppendUint32(b, uint32(len(r.key))), r.key...)
 }
 
 func (s rested) first() resting {
-	head := []byte(s[:restedHead])
-	return resting{binary.LittleEndian.Uint64(head), binary.LittleEndian.Uint64(head[8:]), string(s[restedHead:][:binary.LittleEndian.Uint32(head[16:])])}
+	return resting{binary.LittleEndian.Uint64(s), binary.LittleEndian.Uint64(s[8:]), s[restedHead:][:binary.LittleEndian.Uint32(s[16:])]}
 }
 
 func (s rested) all(yield func(resting) bool) {
-	for s != "" {
+	for len(s) > 0 {
 		r := s.first()
 		if s = s[restedHead+len(r.key):]; !yield(r) {
 			return
@@ -52,19 +54,19 @@ func (s rested) len() (n int) {
 	return n
 }
 
-func (s rested) where(keep func(resting) bool) rested {
-	b := make([]byte, 0, 1024)
+// where appends some variables to b, which may be s[:0].
+func (s rested) where(b rested, keep func(resting) bool) rested {
 	for r := range s.all {
 		if keep(r) {
 			b = r.append(b)
 		}
 	}
-	return rested(b)
+	return b
 }
 
 func (s rested) find(key string) (resting, bool) {
 	for r := range s.all {
-		if r.key == key {
+		if string(r.key) == key {
 			return r, true
 		}
 	}
@@ -86,7 +88,7 @@ func (m *Machine) Rest(key wire.ID) bool {
 		m.evict(e)
 		return true
 	}
-	r := resting{e.position, e.hash, key.Key()}
+	r := resting{e.position, e.hash, []byte(key.Key())}
 	k, sharers := e.of, m.sharersOf(e)
 	m.evict(e)
 	b := k.index.bucket(r.position)
@@ -94,7 +96,7 @@ func (m *Machine) Rest(key wire.ID) bool {
 	for _, p := range sharers {
 		k.sums[p] += summand(r.position, r.hash)
 	}
-	b.resting += rested(r.append(make([]byte, 0, 64)))
+	b.resting = r.append(b.resting)
 	k.index.len++
 	return true
 }
@@ -140,7 +142,7 @@ func (m *Machine) rise(k *kind, key wire.ID) {
 	} else {
 		k.uncounted--
 	}
-	b.resting = b.resting.where(func(other resting) bool { return other != r })
+	b.resting = b.resting.where(b.resting[:0], func(other resting) bool { return string(other.key) != key.Key() })
 	k.index.len--
 }
 

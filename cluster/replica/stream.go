@@ -320,7 +320,7 @@ func (m *Machine) take(p *peer, b *batch) bool {
 			continue
 		}
 		before := m.ticket
-		if e := m.entry(f.key, p.id); e != nil && m.shares(e, p) {
+		if e := m.sharedEntry(f.key, p); e != nil {
 			novelty := m.join(p, e, f.delta)
 			p.taken.add(arrived{frame{e.key, novelty}, point{p.inStream, p.expected}, m.now, xxh3.Hash(f.delta)})
 		}

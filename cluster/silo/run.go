@@ -224,7 +224,8 @@ func (s *run) found(ctx context.Context) error {
 		Requests: link.Transport{Peers: s.peers.With(link.ServiceVariables)}, Replicas: link.Transport{Peers: s.peers.With(link.ServiceReplicas)},
 		Repairs: link.Transport{Peers: s.peers.With(link.ServiceRepairs)}, RepairLimit: repairLimit,
 		Dir: s.dir("variables"), FS: s.files(), Limit: s.config.MaxMessage + overhead/2, Now: time.Now, Logger: s.log, Fatal: s.fail,
-		MayChange: s.mayChange, IdleAfter: s.config.IdleAfter, Short: func() bool { return grains.MemoryShort(s.config.MemoryLimit) },
+		MayChange: s.mayChange, BlindWriters: s.config.AuthorizeRead != nil,
+		IdleAfter: s.config.IdleAfter, Short: func() bool { return grains.MemoryShort(s.config.MemoryLimit) },
 	}); err != nil {
 		return fmt.Errorf("silo: %w", err)
 	}

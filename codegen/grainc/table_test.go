@@ -48,6 +48,7 @@ var rows = map[string][]string{
 	"a stream's name":              {"streamnames"},
 	"//grain:oneway with":          {"directivesofmethods", "streams"},
 	"//grain:worker above":         {"worker"},
+	"//grain:indexed above":        {"indexed"},
 	"//grain:place with":           {"place", "placement"},
 	"a version that is no":         {"directivesofmethods"},
 	"//crdt:lattice above":         {"latticemarks"},

@@ -114,7 +114,7 @@ func TestFailedActionRunsAgainWithTheSameCrossing(t *testing.T) {
 func TestActionThatEndsDuringAPlannedStopIsNotRepeated(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := startCampaign(t, variable.AtLeast(1))
-		c.results <- func() error { time.Sleep(time.Second); return nil }
+		c.results <- func() error { time.Sleep(3 * time.Second); return nil } // its context ends after two
 		c.show(c, 1, "ad")
 		<-c.runs
 		require.NoError(t, c.Stop(t.Context(), holder(c.Cluster, "stop", "ad")))
@@ -183,8 +183,10 @@ func TestCrossingsSurviveARestartOfAllSilos(t *testing.T) {
 func TestABusyCounterDoesNotHurryAFailingAction(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := startCampaign(t, variable.AtLeast(1))
-		for range 50 {
+		for range cap(c.results) {
 			c.results <- func() error { return errors.New("not now") }
+		}
+		for range 50 {
 			c.show(c, 1, "ad")
 			time.Sleep(20 * time.Millisecond)
 		}

@@ -154,8 +154,8 @@ type Host struct {
 	draining  atomic.Bool
 	settled   atomic.Bool // one-way calls are refused too
 	// deactivating has room for those that tell idle grains of their end at one time.
-	idleDeadline sharedDeadline
 	deactivating chan struct{}
+	idleDeadline sharedDeadline
 	unwatch      func()
 
 	done       chan struct{}  // closed when Stop begins

@@ -12,7 +12,7 @@ import (
 const shards = 64
 
 // shard is a part of the table of activations. It finds them by a hash of their names: a number takes less room
-// than a name, and the table grows without a look at the grains. It has no pointers, so the garbage collector
+// than a name, and the table grows without a look at the grains. Its map has no pointers, so the garbage collector
 // meets the grains in the order of the row, which is about that of their addresses.
 type shard struct {
 	mu  sync.Mutex

@@ -42,7 +42,9 @@ func (t *turn) Save(ctx context.Context, record []byte) (err error) {
 }
 
 // Finish implements wire.Fenced.
-func (t *turn) Finish(ctx context.Context, record []byte) error {
+func (t *turn) Finish(_ context.Context, record []byte) error {
+	ctx, cancel := context.WithTimeout(t.s.host.life, sealTime) // also if the key is about to move
+	defer cancel()
 	t.job.unsaved = record
 	err := t.Save(ctx, record)
 	if err == nil {

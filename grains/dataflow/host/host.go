@@ -370,6 +370,7 @@ func (h *Host) notified(from string, payload []byte, silo bool) {
 	case tellAlive, tellGone:
 		s := h.running(m.Node)
 		who := subscriber{from, m.Sender, m.Subscription}
+		m = &message{Type: m.Type, Node: m.Node, Subscription: m.Subscription, Incarnation: m.Incarnation} // no more of it waits
 		var box *mailbox
 		if s != nil {
 			box = s.mailbox

@@ -69,8 +69,8 @@ func (q *intake) take() (items []novelty, missed bool) {
 type origin interface {
 	// watch has all that changes from now on put into q, until cancel is called.
 	watch(q *intake) (cancel func(), err error)
-	// awaited returns the keys that there are in the cluster. An ingress has no output before it has something of each, or has
-	// waited for a while: where it is new its copies are still to come, and a view would shrink and grow again.
+	// awaited returns the keys that there are in the cluster. An ingress has no output before it has something of each, or none
+	// has come for a while: where it is new its copies are still to come, and a view would shrink and grow again.
 	awaited(ctx context.Context) map[string]struct{}
 	// all calls join with the state of every key here.
 	all(join func(key string, state []byte)) error
@@ -152,8 +152,12 @@ func (s *station) ingress(ctx context.Context, from origin) error {
 		case <-q.wake:
 		}
 		items, missed := q.take()
+		awaited := len(late)
 		if err = learn(items, missed); len(items) >= busyBatch {
 			pause(ctx, s.host.timing.coalesce)
+		}
+		if len(late) < awaited { // the copies are still coming
+			patience.Reset(s.host.timing.silence)
 		}
 	}
 	return err
@@ -213,9 +217,9 @@ func (r replicas) all(join func(string, []byte)) error {
 }
 
 func (r replicas) awaited(ctx context.Context) map[string]struct{} {
-	within := r.host.timing.silence
+	within := r.host.timing.request
 	if r.site.local { // some silos will not answer
-		within /= 4
+		within = r.host.timing.silence / 4
 	}
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()

@@ -51,6 +51,8 @@ type Config struct {
 	// RepairLimit is the same of what Repairs carries. Of a variable that is larger, states travel in pieces.
 	// Default Limit.
 	RepairLimit int
+	// BlindWriters says that some clients may write what they may not read.
+	BlindWriters bool
 	// IdleAfter is how long a variable stays in memory without being used, at least; default 10 minutes.
 	IdleAfter time.Duration
 	// Short says whether memory is short. Variables then leave it sooner. It is asked every second; nil: never.

@@ -70,6 +70,13 @@ func (t target) replicas() []view.Member { return t.at.view.Replicas(t.id, t.kin
 
 // writeAs makes a write here as it demands. It returns the stamp for its session.
 func (h *Host) writeAs(ctx context.Context, t target, d demands, op []byte) ([]wire.Stamp, error) {
+	if d.once != "" {
+		done, err := h.receipts.serve(ctx, d.once)
+		if err != nil {
+			return nil, fmt.Errorf("variable %v: %w", t.id, err)
+		}
+		defer done()
+	}
 	equal, err := h.meet(ctx, t, d)
 	if err != nil {
 		return nil, err

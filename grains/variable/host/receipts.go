@@ -1,7 +1,9 @@
 package host
 
 import (
+	"context"
 	"encoding/binary"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -12,7 +14,8 @@ import (
 )
 
 // A write with an id is logged together with a receipt. Receipts are stored by generation, and the last two are kept. A
-// generation ends after the silo has run for receiptTime, so neither a restart nor a wrong clock shortens it.
+// generation ends after the silo has run for receiptTime, so neither a restart nor a wrong clock shortens it. Each receipt
+// has that running time as its value.
 
 const (
 	// receiptTime is longer than a write may be repeated, by more than a request takes.
@@ -21,13 +24,14 @@ const (
 	maxReceipt = 32
 )
 
-// receipts are the ids of the writes that this store has made lately. Its lock comes before those of table and variables.
+// receipts are the ids of the writes that this store has made lately. Its lock is a leaf.
 type receipts struct {
 	mu           sync.Mutex
 	generation   uint64
 	began        time.Time
-	queued       map[string]bool // not durable yet
-	last, before filter          // of the two generations
+	queued       map[string]bool          // not durable yet
+	serving      map[string]chan struct{} // closed when the write has its answer
+	last, before filter                   // of the two generations
 }
 
 // filter is a Bloom filter with one hash. It saves most new ids a search of the store. Nil is empty.
@@ -48,12 +52,40 @@ func (f filter) mayHave(id string) bool {
 	return f != nil && f[bit/8]&(1<<(bit%8)) != 0
 }
 
-// has says whether a write of that id was made. The caller holds mu.
-func (r *receipts) has(s *store, id string) (bool, error) {
-	if r.queued[id] || !r.last.mayHave(id) && !r.before.mayHave(id) {
-		return r.queued[id], nil
+// serve waits until no other write of that id is being served: a refusal must not overtake a try that borrows rights.
+func (r *receipts) serve(ctx context.Context, id string) (done func(), err error) {
+	for own := make(chan struct{}); ; {
+		r.mu.Lock()
+		other := r.serving[id]
+		if other == nil {
+			r.serving[id] = own
+		}
+		r.mu.Unlock()
+		if other == nil {
+			return func() {
+				r.mu.Lock()
+				defer r.mu.Unlock()
+				delete(r.serving, id)
+				close(own)
+			}, nil
+		}
+		select {
+		case <-other:
+		case <-ctx.Done():
+			return nil, fmt.Errorf("%w: waiting for an earlier try: %w", wire.ErrUnknown, ctx.Err())
+		}
 	}
-	return s.has(receiptKey(r.generation, id), receiptKey(r.generation-1, id))
+}
+
+// has says whether a write of that id was made.
+func (r *receipts) has(s *store, id string) (bool, error) {
+	r.mu.Lock()
+	queued, perhaps, generation := r.queued[id], r.last.mayHave(id) || r.before.mayHave(id), r.generation
+	r.mu.Unlock()
+	if queued || !perhaps {
+		return queued, nil
+	}
+	return s.has(receiptKey(generation, id), receiptKey(generation-1, id))
 }
 
 func receiptKey(generation uint64, id string) []byte {
@@ -62,14 +94,18 @@ func receiptKey(generation uint64, id string) []byte {
 
 // load continues the last generation that is stored.
 func (r *receipts) load(s *store) error {
-	r.began, r.queued = time.Now(), map[string]bool{}
+	r.serving, r.queued = map[string]chan struct{}{}, map[string]bool{}
+	ran := map[uint64]uint64{} // by generation
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: receiptsFrom, UpperBound: receiptsTo})
 	if err == nil {
 		r.generation = 1
 		for ok := it.First(); ok && len(it.Key()) > 8; ok = it.Next() {
 			r.last.add(string(it.Key()[9:]))
 			r.generation = binary.BigEndian.Uint64(it.Key()[1:])
+			seconds, _ := binary.Uvarint(it.Value())
+			ran[r.generation] = max(ran[r.generation], seconds)
 		}
+		r.began = time.Now().Add(-time.Duration(ran[r.generation]) * time.Second)
 		err = it.Close()
 	}
 	if err != nil {
@@ -78,11 +114,9 @@ func (r *receipts) load(s *store) error {
 	return nil
 }
 
-// enqueueOnce is enqueue for a write with an id. For one that was made before it queues an entry without a change.
+// enqueueOnce is enqueue for a write whose id the caller serves. For one that was made before it queues an entry without a change.
 func (h *Host) enqueueOnce(v *variable, op []byte, at *placing, id string) (*entry, error) {
 	r := &h.receipts
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	made, err := r.has(h.store, id)
 	if err != nil {
 		return nil, err
@@ -91,9 +125,12 @@ func (h *Host) enqueueOnce(v *variable, op []byte, at *placing, id string) (*ent
 		e := &entry{done: make(chan error, 1)}
 		return e, h.queue.put(e, false)
 	}
+	r.mu.Lock()
+	r.queued[id] = true
+	r.mu.Unlock()
 	e, err := h.enqueue(v, op, at, id)
-	if e != nil {
-		r.queued[id] = true
+	if e == nil {
+		r.written(id)
 	}
 	return e, err
 }
@@ -108,10 +145,10 @@ func (r *receipts) write(b *pebble.Batch, id string) {
 		r.last, r.before = nil, r.last
 	}
 	r.last.add(id)
-	_ = b.Set(receiptKey(r.generation, id), nil, nil)
+	_ = b.Set(receiptKey(r.generation, id), binary.AppendUvarint(nil, uint64(time.Since(r.began)/time.Second)), nil)
 }
 
-// written notes that the store has a receipt.
+// written notes that a receipt does not wait for the disk any more.
 func (r *receipts) written(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -127,7 +127,7 @@ func (h *Host) serves(t target) error {
 
 // serveUser answers what the handles of variables ask.
 func (h *Host) serveUser(ctx context.Context, t target, r request) (answer reply, err error) {
-	repeated := r.op == opMutate && r.again && t.at.view != nil // no other silo has its receipt
+	repeated := r.op == opMutate && r.again && r.once != "" && t.at.view != nil // no other silo has its receipt
 	if err := h.serves(t); err != nil && !repeated {
 		return reply{}, err
 	}
@@ -138,7 +138,9 @@ func (h *Host) serveUser(ctx context.Context, t target, r request) (answer reply
 		return h.serveTail(ctx, t.id, r)
 	case opMutate:
 		h.position.await(ctx, r.applied)
+		h.hideHashes(r.stamps)
 		stamps, err = h.writeAs(ctx, t, r.demands, r.body)
+		h.hideHashes(stamps)
 	case opPrepare:
 		var prepared []byte
 		if prepared, position, err = h.prepareHere(ctx, t.kind, t.id, r.body, r.applied); err == nil {

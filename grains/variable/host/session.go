@@ -204,3 +204,12 @@ func (h *Host) cover(ctx context.Context, t target, s wire.Stamp) error {
 	}
 	return nil
 }
+
+// hideHashes takes the hashes out of the stamps of a write, if its writer may not read. They would confirm a guess of the state.
+func (h *Host) hideHashes(stamps []wire.Stamp) {
+	for i := range stamps {
+		if h.cfg.BlindWriters {
+			stamps[i].Hash = 0
+		}
+	}
+}

@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -21,7 +20,7 @@ const (
 	trailTime = time.Minute
 	// trailBytes bounds one trail, trailsBytes all together. A novelty counts noveltyBytes more than its length.
 	trailBytes, trailsBytes, noveltyBytes = 1 << 20, 64 << 20, 32
-	// maxTrails is how many variables may be watched at a silo.
+	// maxTrails is how many trails a silo keeps. Beyond it a random one goes, and its watchers read the state.
 	maxTrails = 1 << 17
 	// maxWaiting bounds the requests of other nodes that wait: they count against the limit that calls of grains have too.
 	// Further watchers are answered at once, and poll.
@@ -91,13 +90,17 @@ func (ts *trails) expire(now time.Time) {
 
 // after returns the novelties after a position, up to limit bytes, and the next position as version and at. More says that
 // the state must be read. If there is nothing new, grown is closed when there is.
-func (ts *trails) after(id wire.ID, of, number uint64, limit int) (answer reply, grown <-chan struct{}, err error) {
+func (ts *trails) after(id wire.ID, of, number uint64, limit int) (answer reply, grown <-chan struct{}) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	t := ts.of[id]
 	if t == nil {
-		if len(ts.of) >= maxTrails {
-			return reply{}, nil, fmt.Errorf("variable %v: %d others are watched at this silo; watch a view of their family instead: %w", id, maxTrails, wire.ErrOverloaded)
+		for other, old := range ts.of {
+			if len(ts.of) < maxTrails {
+				break
+			}
+			ts.bytes -= old.bytes
+			delete(ts.of, other)
 		}
 		t = &trail{id: rand.Uint64() | 1}
 		ts.of[id] = t
@@ -109,7 +112,7 @@ func (ts *trails) after(id wire.ID, of, number uint64, limit int) (answer reply,
 		if t.grown == nil {
 			t.grown = make(chan struct{})
 		}
-		return answer, t.grown, nil
+		return answer, t.grown
 	}
 	for ; of == t.id && t.first <= answer.at && answer.at < end; answer.at++ {
 		i := item{delta: t.novelties[answer.at-t.first]}
@@ -121,7 +124,7 @@ func (ts *trails) after(id wire.ID, of, number uint64, limit int) (answer reply,
 	if len(answer.items) == 0 {
 		answer.at, answer.more = end, true
 	}
-	return answer, nil, nil
+	return answer, nil
 }
 
 // serveTail answers opTail.
@@ -138,19 +141,19 @@ func (h *Host) tail(ctx context.Context, id wire.ID, r request, wait time.Durati
 	if err := CheckID(id); err != nil {
 		return reply{}, err
 	}
-	answer, grown, err := h.trails.after(id, r.version, r.from, h.cfg.Limit-slack)
+	answer, grown := h.trails.after(id, r.version, r.from, h.cfg.Limit-slack)
 	if grown == nil {
-		return answer, err
+		return answer, nil
 	}
 	select {
 	case <-grown:
-		answer, _, err = h.trails.after(id, r.version, r.from, h.cfg.Limit-slack)
+		answer, _ = h.trails.after(id, r.version, r.from, h.cfg.Limit-slack)
 	case <-time.After(wait):
 	case <-ctx.Done():
 	case <-h.ended:
-		err = errClosed
+		return reply{}, errClosed
 	}
-	return answer, err
+	return answer, nil
 }
 
 // advance moves a tail on by asking one replica. read reads the state at the same replica.
