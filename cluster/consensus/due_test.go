@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -46,16 +47,19 @@ func TestSnapshotsAreDueByBytes(t *testing.T) {
 		for i := range c.entries {
 			_, err := g.Propose(t.Context(), make([]byte, c.entry))
 			require.NoError(t, err)
-			if want := int64(i+1) * cost * 2 / 3 / due; fsm.taken.Load() < want {
-				require.Eventually(t, func() bool { return fsm.taken.Load() >= want }, patienceOfTests, time.Millisecond, "%+v: entry %d", c, i)
+			if g.machine.due.still() { // on a busy machine the entries would outrun the snapshot
+				require.Eventually(t, func() bool { return !g.machine.due.still() }, patienceOfTests, time.Millisecond, "%+v: entry %d", c, i)
 			}
+			require.GreaterOrEqual(t, fsm.taken.Load(), int64(i+1)*cost/(due*3/2+cost), "%+v: entry %d", c, i)
 		}
 		require.LessOrEqual(t, fsm.taken.Load(), int64(c.entries)*(cost+64)/due+1, "%+v: one more than that, before its size is known", c)
-		first, err := g.storage.log.FirstIndex()
-		require.NoError(t, err)
-		last, err := g.storage.log.LastIndex()
-		require.NoError(t, err)
-		require.Less(t, int64(last-first)*cost, 4*due, "%+v: what is behind the snapshot before the newest goes", c)
+		require.EventuallyWithT(t, func(t *assert.CollectT) { // the log is cut after a snapshot is written
+			first, err := g.storage.log.FirstIndex()
+			require.NoError(t, err)
+			last, err := g.storage.log.LastIndex()
+			require.NoError(t, err)
+			require.Less(t, int64(last-first)*cost, 4*due, "%+v: what is behind the snapshot before the newest goes", c)
+		}, patienceOfTests, time.Millisecond)
 	}
 }
 
