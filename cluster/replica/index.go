@@ -199,6 +199,7 @@ func (m *Machine) evict(e *entry) {
 	m.uncount(e)
 	e.gone, e.object = true, nil
 	e.of.uncounted--
+	e.of.noteEvicted(e)
 	m.byKey.Delete(e.key)
 	m.index.remove(e)
 	e.of.index.remove(e)

@@ -21,6 +21,7 @@ type kind struct {
 	sums      map[*peer]uint64 // over the counted variables that are shared with each neighbour
 	uncounted int              // variables that are not in sums as they are now
 	changed   []*entry         // among them those that have changed since they were; see maxChanged
+	evicted   int              // of changed
 }
 
 // maxChanged is how many variables are counted again before a comparison, or a 32nd of all. If more have changed, it goes
@@ -70,6 +71,16 @@ func (k *kind) noteChanged(e *entry) {
 	}
 }
 
+// noteEvicted lets go of the evicted variables in changed, once they are many. Without neighbours nothing else would.
+func (k *kind) noteEvicted(e *entry) {
+	if !e.listed {
+		return
+	}
+	if k.evicted++; k.evicted > len(k.changed)/2 {
+		k.changed, k.evicted = slices.DeleteFunc(k.changed, func(e *entry) bool { return e.gone }), 0
+	}
+}
+
 // summand is what a variable adds to sums. In its empty state it counts as absent.
 func summand(position, hash uint64) uint64 {
 	if hash == 0 {
@@ -115,7 +126,7 @@ func (m *Machine) total(k *kind, p *peer) (sum uint64, known bool) {
 		}
 		k.changed[i] = nil
 	}
-	k.changed = k.changed[:0]
+	k.changed, k.evicted = k.changed[:0], 0
 	return k.sums[p], k.uncounted == 0
 }
 
