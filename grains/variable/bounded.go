@@ -66,40 +66,44 @@ func boundedDraft(op crdt.BoundedCounterOp) (*crdt.BoundedCounter, error) {
 // Add adds n, and gives the nearest replica the rights to it. After an error that wraps grains.ErrUnknown it
 // may have been added: adding again may count twice. AddOnce does not.
 func (h *BoundedCounterHandle) Add(ctx context.Context, n uint64) error {
-	return h.change(ctx, nil, crdt.BoundedCounterOp{Inc: n})
+	return h.change(ctx, crdt.BoundedCounterOp{Inc: n})
 }
 
 // AddOnce is Add that counts once, however often it is called with the same [Once].
 func (h *BoundedCounterHandle) AddOnce(ctx context.Context, once *Once, n uint64) error {
-	return h.change(ctx, once, crdt.BoundedCounterOp{Inc: n})
+	return h.changeOnce(ctx, once, crdt.BoundedCounterOp{Inc: n})
 }
 
 // Take subtracts n, using the rights of the nearest replica. If that has too few, it asks the other silos for theirs. If
 // those within reach have too few together, nothing is taken, and the error is a *crdt.NoRights, whose Actor is the id of
-// the replica. It asks only if the count that it knows suffices, and for three seconds at most. Use a level or a session
-// to take what was added elsewhere a moment ago. What was taken is logged before Take returns.
+// the replica. It asks for about three seconds at most. What was taken is logged before Take returns.
 func (h *BoundedCounterHandle) Take(ctx context.Context, n uint64) error {
-	return h.change(ctx, nil, crdt.BoundedCounterOp{Dec: n})
+	return h.change(ctx, crdt.BoundedCounterOp{Dec: n})
 }
 
 // TakeOnce is Take that counts once, however often it is called with the same [Once].
 func (h *BoundedCounterHandle) TakeOnce(ctx context.Context, once *Once, n uint64) error {
-	return h.change(ctx, once, crdt.BoundedCounterOp{Dec: n})
+	return h.changeOnce(ctx, once, crdt.BoundedCounterOp{Dec: n})
 }
 
 // Give transfers n rights from the nearest replica to another one, whose id Rights returns. If the nearest replica
 // has too few, the error is a *crdt.NoRights.
 func (h *BoundedCounterHandle) Give(ctx context.Context, to crdt.Actor, n uint64) error {
-	return h.change(ctx, nil, crdt.BoundedCounterOp{Give: n, To: to})
+	return h.change(ctx, crdt.BoundedCounterOp{Give: n, To: to})
 }
 
-func (h *BoundedCounterHandle) change(ctx context.Context, once *Once, op crdt.BoundedCounterOp) error {
+func (h *BoundedCounterHandle) change(ctx context.Context, op crdt.BoundedCounterOp) error {
 	draft, err := boundedDraft(op)
 	if err != nil {
 		return err
 	}
-	if once == nil || draft.IsEmpty() {
-		return h.Join(ctx, draft)
+	return h.Join(ctx, draft)
+}
+
+func (h *BoundedCounterHandle) changeOnce(ctx context.Context, once *Once, op crdt.BoundedCounterOp) error {
+	draft, err := boundedDraft(op)
+	if err != nil || draft.IsEmpty() {
+		return err
 	}
 	if _, err := lattice[*drafts[*crdt.BoundedCounter]](h.base); err != nil {
 		return err

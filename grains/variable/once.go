@@ -2,7 +2,6 @@ package variable
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -14,7 +13,7 @@ import (
 )
 
 // Once identifies one change of a counter, so that it can be repeated without counting twice. The zero Once is ready for use.
-// A nil pointer stands for a new Once. It is not safe for concurrent use.
+// It is not safe for concurrent use.
 //
 //	var once variable.Once
 //	err := shown.AddOnce(ctx, &once, 1)
@@ -38,7 +37,9 @@ var ErrTooLate = errors.New("the first try is more than an hour ago, and a repet
 
 // mutateOnce makes a write at most once.
 func (h base) mutateOnce(ctx context.Context, o *Once, op []byte) error {
-	o = cmp.Or(o, new(Once))
+	if o == nil {
+		return fmt.Errorf("variable %s: the Once is nil; declare one for each change, and pass it to every try", h.id)
+	}
 	again := o.write.Silo != ""
 	switch {
 	case wire.BlockOf(ctx) != nil:

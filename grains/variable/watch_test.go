@@ -89,7 +89,8 @@ func watchEveryType(t *testing.T, p variable.Place) {
 	ctx := t.Context()
 	n, g, b := hits.On(p), shown.On(p), stock.On(p)
 	watched(t, n.Watch, nil)("0, 2, 0, 5", n.Add(ctx, 2), n.Add(ctx, -2), n.Add(ctx, 5))
-	watched(t, g.Watch, nil)("0, 2, 5", g.Add(ctx, 2), g.Add(ctx, 0), g.AddOnce(ctx, nil, 3))
+	watched(t, g.Watch, nil)("0, 2, 5", g.Add(ctx, 2), g.Add(ctx, 0), g.AddOnce(ctx, new(variable.Once), 3))
+	require.ErrorContains(t, g.AddOnce(ctx, nil, 3), "the Once is nil")
 	watched(t, b.Watch, nil)("0, 5, 3", b.Add(ctx, 5), b.Give(ctx, 7, 1), b.Take(ctx, 2))
 
 	ew, dw := lights.On(p), alarm.On(p)

@@ -149,7 +149,7 @@ func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, har
 	}
 	err = &wire.CallError{To: id, Cause: wire.ErrNotExecuted, Detail: fmt.Sprintf("no replica served it (%s)", strings.Join(tried, "; "))}
 	if behind {
-		err = fmt.Errorf("%w: %w", err, wire.ErrBehind)
+		err = fmt.Errorf("variable %v: %w: %w", id, wire.ErrNotExecuted, wire.ErrBehind)
 	}
 	if fresh != nil {
 		err = fmt.Errorf("%w: %w", err, fresh)

@@ -37,8 +37,10 @@ func (h *Host) quorum(ctx context.Context, t target, level wire.Level, ask func(
 		default:
 			go func() {
 				err := ask(ctx, m.ID)
-				if err != nil {
+				if answered(err) {
 					err = fmt.Errorf("%s: %w", m.Addr, err)
+				} else if err != nil {
+					err = fmt.Errorf("%s does not answer", m.Addr)
 				}
 				results <- err
 			}()

@@ -25,6 +25,8 @@ const (
 	borrowPause = 200 * time.Millisecond
 	// borrowTime bounds a round.
 	borrowTime = time.Second
+	// refreshTime bounds the question whether more was added elsewhere. Each refusal may wait for that long.
+	refreshTime = 250 * time.Millisecond
 )
 
 // borrowing is mutateHere, which borrows rights if it lacks some.
@@ -37,12 +39,16 @@ func (h *Host) borrowing(ctx context.Context, t target, op []byte, once string) 
 	for began, pause := time.Now(), time.Duration(0); ; pause = min(2*pause+time.Millisecond, borrowPause) {
 		delta, err := h.mutateHere(ctx, t, op, once)
 		lack, lacks := errors.AsType[*crdt.NoRights](err)
-		if !lacks || !l.Spends(op) || time.Since(began) > borrowPatience {
+		if !lacks || !l.Spends(op) {
 			return delta, err
 		}
 		own, all := h.rights(l, t.id) // own differs while writes wait for the disk
-		if all < lack.Want || own == lack.Have && h.has(t.id, asked) {
-			return nil, err
+		if all < lack.Want && pause == 0 {
+			h.refresh(ctx, t)
+			own, all = h.rights(l, t.id)
+		}
+		if all < lack.Want || own == lack.Have && h.has(t.id, asked) || time.Since(began) > borrowPatience {
+			return nil, &shortage{lack, all}
 		}
 		select {
 		case <-time.After(rand.N(pause + 1)):
@@ -51,6 +57,35 @@ func (h *Host) borrowing(ctx context.Context, t target, op []byte, once string) 
 		case <-ctx.Done():
 		}
 	}
+}
+
+// shortage is the refusal of a write that has tried to borrow.
+type shortage struct {
+	lack  *crdt.NoRights
+	count uint64
+}
+
+func (e *shortage) Error() string {
+	if e.count < e.lack.Want {
+		return fmt.Sprintf("cannot take %d: the counter holds %d", e.lack.Want, e.count)
+	}
+	return fmt.Sprintf("cannot take %d: the counter holds %d, but this silo got rights to only %d; the rest belongs to atomic blocks, or to silos that are busy or out of reach",
+		e.lack.Want, e.count, e.lack.Have)
+}
+
+func (e *shortage) Unwrap() error { return e.lack }
+
+// refresh fetches what the replicas within reach have more.
+func (h *Host) refresh(ctx context.Context, t target) {
+	ctx, cancel := context.WithTimeout(ctx, refreshTime)
+	defer cancel()
+	var all sync.WaitGroup
+	for _, m := range t.replicas() {
+		if m.ID != h.cfg.Self && m.Alive() {
+			all.Go(func() { _, _ = h.consult(ctx, t, m.ID, wire.One, h.table.hash(t.id)) }) // a silent one would not lend either
+		}
+	}
+	all.Wait()
 }
 
 func (h *Host) rights(l wire.LendingLattice, id wire.ID) (own, all uint64) {

@@ -94,3 +94,17 @@ func TestAFormerReplicaLendsItsRights(t *testing.T) {
 		require.Equal(t, 5, takeAtOnce(t, w, 5, 1, 1, 2))
 	})
 }
+
+func TestTakeFindsWhatWasJustAddedElsewhere(t *testing.T) {
+	t.Parallel()
+	simulate(t, 3, func(t *testing.T, w *world) {
+		w.mu.Lock()
+		w.drop = 1
+		w.mu.Unlock()
+		require.NoError(t, seats.On(w.on(0)).Add(t.Context(), 10))
+		require.NoError(t, seats.On(w.on(1)).Take(t.Context(), 6))
+		err := seats.On(w.on(2)).Take(t.Context(), 50)
+		require.ErrorAs(t, err, new(*crdt.NoRights))
+		require.ErrorContains(t, err, "cannot take 50: the counter holds 4")
+	})
+}

@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -193,14 +192,14 @@ func (h *Host) cover(ctx context.Context, t target, s wire.Stamp) error {
 	if s.Silo == uint64(nodeOf(h.cfg.Self)) || t.wasReplica(s.View) && h.vouching.covers(s) || s.Hash != 0 && h.has(t.id, s.Hash) {
 		return nil
 	}
-	err := errors.New("it is down")
+	err := wire.ErrBehind
 	for _, m := range t.at.view.Members {
 		if uint64(nodeOf(m.ID)) == s.Silo && m.Alive() {
 			_, err = h.consult(ctx, t, m.ID, wire.One, h.table.hash(t.id))
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("variable %v: asking the silo that served the session last: %v: %w: %w", t.id, err, wire.ErrNotExecuted, wire.ErrBehind)
+		return fmt.Errorf("variable %v: %w: %w", t.id, wire.ErrNotExecuted, wire.ErrBehind)
 	}
 	return nil
 }
