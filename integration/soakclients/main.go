@@ -6,6 +6,7 @@
 // The first ninety seconds are not counted: they fill caches and pools. Then the silos say how much memory they use when
 // all clients are gone, before the ten minutes and after them. Each has returned its garbage to the system. Heap profiles
 // of these moments are left in integration/results, so that what was kept can be found: go tool pprof -diff_base.
+// They require GODEBUG=memprofilerate=4096. The profiler is off otherwise, because its own tables grow for as long as it runs.
 //
 // It exits 0 when it could measure, even if a bar is missed, and says so; 1 when it could not; 2 for flags that it does
 // not know. The bars are written to integration/results/soak-clients.json too.

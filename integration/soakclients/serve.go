@@ -13,6 +13,7 @@ import (
 	"runtime/debug"
 	"runtime/pprof"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -68,6 +69,9 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 
 // serveSilo runs a silo. To each line, the name of a file for a heap profile, it answers with the MiB that live on the heap.
 func serveSilo(ctx context.Context, c silo.Config, lines <-chan string, stdout io.Writer) error {
+	if !strings.Contains(os.Getenv("GODEBUG"), "memprofilerate") {
+		runtime.MemProfileRate = 0
+	}
 	c.Grains, c.HeapFloor = bank.Grains(), -1 // which would count as heap
 	s, err := silo.Start(ctx, c)
 	if err != nil {
