@@ -4,6 +4,7 @@ package flows
 
 import (
 	"context"
+	"iter"
 	"strconv"
 
 	"github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/shop"
@@ -17,8 +18,10 @@ const _ = wire.GeneratedCodeAndModuleDisagree_RunGoGenerate_3
 
 var (
 	_ Order     = orderRef{}
+	_ Poll      = pollRef{}
 	_ Order     = (*order)(nil)
 	_ shop.Till = (*till)(nil)
+	_ Poll      = (*poll)(nil)
 )
 
 // GetOrder returns the Order of that key; it makes no call.
@@ -77,6 +80,58 @@ func OrderMethods() []wire.Handler {
 	return []wire.Handler{&methodOrderSet, &methodOrderClear}
 }
 
+// GetPoll returns the Poll of that key; it makes no call.
+func GetPoll(c grains.Caller, key string) Poll {
+	return pollRef{wire.NewRef(c, "flows.Poll", key)}
+}
+
+type pollRef struct{ wire.Ref }
+
+var interfacePoll = wire.Interface{Kind: "flows.Poll", Fingerprint: 0x137e2af9ee664cbd, Lineage: 0x137e2af9ee664cbd}
+
+var refPoll = wire.RefType[Poll]{
+	Kind: "flows.Poll",
+	Make: func(r wire.Ref) Poll { return pollRef{r} },
+}
+
+// ParsePoll is the opposite of what a reference prints as: "flows.Poll/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParsePoll(c grains.Caller, text string) (Poll, error) { return refPoll.Parse(c, text) }
+
+// PollRefType is for the generated code of packages that pass references to Poll on.
+func PollRefType() *wire.RefType[Poll] { return &refPoll }
+
+func (r pollRef) Vote(ctx context.Context) error {
+	_, err := wire.Call(ctx, r.Ref, &methodPollVote, struct{}{})
+	return err
+}
+
+func (r pollRef) Results(ctx context.Context) iter.Seq2[uint64, error] {
+	return wire.Stream(ctx, r.Ref, &methodPollResults, struct{}{})
+}
+
+var methodPollVote = wire.Method[struct{}, struct{}]{
+	Number: 1, Name: "Vote", Of: &interfacePoll,
+	Args: wire.EmptyCodec, Result: wire.EmptyCodec,
+	Do: func(ctx context.Context, impl any, _ struct{}) (struct{}, error) {
+		return struct{}{}, impl.(Poll).Vote(ctx)
+	},
+}
+
+var methodPollResults = wire.StreamMethod[struct{}, uint64]{
+	Number: 2, Name: "Results", Of: &interfacePoll,
+	Traits: wire.Traits{Stream: true},
+	Args:   wire.EmptyCodec, Element: codecUint64,
+	Do: func(ctx context.Context, impl any, _ struct{}) iter.Seq2[uint64, error] {
+		return impl.(Poll).Results(ctx)
+	},
+}
+
+// PollMethods is for the generated code of packages that implement Poll.
+func PollMethods() []wire.Handler {
+	return []wire.Handler{&methodPollVote, &methodPollResults}
+}
+
 // Key is the key of the grain.
 func (g *order) Key() int64 {
 	return wire.MustKey(wire.ParseInt64Key(g.GrainID().Key()))
@@ -85,6 +140,11 @@ func (g *order) Key() int64 {
 // Key is the key of the grain.
 func (g *till) Key() int64 {
 	return wire.MustKey(wire.ParseInt64Key(g.GrainID().Key()))
+}
+
+// Key is the key of the grain.
+func (g *poll) Key() string {
+	return g.GrainID().Key()
 }
 
 // OrderDetailsRow is what is indexed of the state details of one grain.
@@ -121,6 +181,10 @@ func Grains() []grains.Kind {
 			wire.Bind(at, 2, "sum", &impl.sum, codecInt64)
 			return impl
 		}, shop.TillMethods()...),
+		wire.NewKind("flows.Poll", wire.KindOptions{}, func(at *wire.Grain) *poll {
+			impl := new(poll)
+			return impl
+		}, &methodPollVote, &methodPollResults),
 		binding.Kind(),
 	)
 }
@@ -128,6 +192,7 @@ func Grains() []grains.Kind {
 // Shared returns its variables and operators: what clients need of it.
 func Shared() []grains.Kind {
 	return []grains.Kind{
+		variable.GCounterKind(votes),
 		variable.SetKind(left, codecInt64),
 		variable.SetKind(right, codecInt64),
 		variable.SetKind(bound, codecInt64),
@@ -384,4 +449,5 @@ var (
 	codecOrderDetailsRow                                   = wire.Codec[OrderDetailsRow]{Append: encodeOrderDetailsRow, Decode: decodeOrderDetailsRow}
 	codecString                                            = wire.StringCodec[string]()
 	codecTillSumRow                                        = wire.Codec[TillSumRow]{Append: encodeTillSumRow, Decode: decodeTillSumRow}
+	codecUint64                                            = wire.UintCodec[uint64]()
 )

@@ -4,11 +4,13 @@ package flows
 import (
 	"cmp"
 	"context"
+	"iter"
 	"time"
 
 	"github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/shop"
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -68,4 +70,21 @@ func (t *till) Pay(ctx context.Context, cents int64, _ string) error {
 func (t *till) Receipt(ctx context.Context) (shop.Receipt, error) {
 	sum, err := txn.AtomicValue(ctx, t, t.sum.Read)
 	return shop.Receipt{Sum: sum}, err
+}
+
+// Poll watches a variable in a stream.
+type Poll interface {
+	grains.Keyed[string]
+	Vote(ctx context.Context) error
+	Results(ctx context.Context) iter.Seq2[uint64, error]
+}
+
+var votes = variable.GCounter("votes")
+
+type poll struct{ grains.Implements[Poll] }
+
+func (p *poll) Vote(ctx context.Context) error { return votes.On(p).Add(ctx, 1) }
+
+func (p *poll) Results(ctx context.Context) iter.Seq2[uint64, error] {
+	return votes.On(p).Watch(ctx, nil)
 }

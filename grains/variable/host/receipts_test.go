@@ -146,3 +146,14 @@ func TestARefusedTakeMayBeRepeatedElsewhere(t *testing.T) {
 		require.NoError(t, s.TakeOnce(t.Context(), &once, 1), "the first try has taken the last one")
 	})
 }
+
+func TestAGenerationAgesOverRestarts(t *testing.T) {
+	t.Parallel()
+	simulate(t, 1, func(t *testing.T, w *world) {
+		w.host(0).receipts.began = time.Now().Add(-time.Hour)
+		unanswered(t, w)
+		w.kill(0)
+		time.Sleep(time.Hour) // does not count
+		require.Equal(t, time.Hour, time.Since(w.start(0).receipts.began).Round(time.Minute))
+	})
+}
