@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"slices"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -9,6 +10,7 @@ import (
 const (
 	recentEntries = 256
 	recentBytes   = 16 << 10 // of one entry; larger ones are read from the disk
+	smallEntry    = 512
 )
 
 // recent is the end of the log, in memory. Raft reads entries back soon after it has stored them: followers to apply
@@ -16,6 +18,19 @@ const (
 type recent struct {
 	mu      sync.Mutex
 	entries [recentEntries]raft.Log // by index; an index of 0 is a free place
+	block   []byte                  // is only appended to
+}
+
+// packed returns small data inside a block. Where it was allocated, each would keep a page of the heap in use.
+func (r *recent) packed(data []byte) []byte {
+	if len(data) == 0 || len(data) > smallEntry {
+		return data
+	}
+	if len(data) > cap(r.block)-len(r.block) {
+		r.block = make([]byte, 0, recentBytes)
+	}
+	r.block = append(r.block, data...)
+	return slices.Clip(r.block[len(r.block)-len(data):])
 }
 
 func (r *recent) put(entries []*raft.Log) {
@@ -25,6 +40,7 @@ func (r *recent) put(entries []*raft.Log) {
 		place := &r.entries[e.Index%recentEntries]
 		if len(e.Data)+len(e.Extensions) <= recentBytes {
 			*place = *e
+			place.Data = r.packed(e.Data)
 		} else {
 			*place = raft.Log{}
 		}
