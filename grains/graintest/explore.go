@@ -105,6 +105,9 @@ func (e exploration) search(t *testing.T, seeds []uint64) (found *finding) {
 	return nil
 }
 
+// aftermath is longer than a lease. A silo may serve when the last fault ends, and lose its lease a moment later.
+const aftermath = 3 * time.Second
+
 // tryWithin bounds a program, by the simulated clock.
 const tryWithin = 10 * time.Minute
 
@@ -127,6 +130,7 @@ func (e exploration) try(t *testing.T, seed uint64) *finding {
 		e.program(ctx, c, rand.New(rand.NewPCG(seed, 2)))
 	}()
 	late := ctx.Err()
+	time.Sleep(aftermath)
 	c.Settle()
 	if err := e.invariant(t.Context(), c); err != nil {
 		return &finding{seed, errors.Join(err, late), d.history}
