@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -174,6 +175,7 @@ func (p plan) variables(ctx context.Context, n int, _ string, take note) (err er
 	take("first change that a process follows, ms", flat, ms(median(firsts)))
 	take("a later one, ms", flat, ms(median(laters)))
 
+	debug.FreeOSMemory() // or the runtime returns the garbage of all clusters so far while these silos are measured
 	var w report.Stopwatch
 	w.BeginAll()
 	select {
