@@ -53,16 +53,16 @@ var command = report.Command{
 // plan is how much is measured.
 type plan struct {
 	sizes     []int         // ascending, each ten times the one before
-	idle      time.Duration // for which silos have nothing to do
+	idle      time.Duration // for which silos have nothing to do in each round; they compare every ten seconds
 	load      time.Duration // for which states change
 	changes   int           // of each key that the process follows
 	questions int           // for elements of a set, in each turn
-	writes    int           // at least, while a silo joins
-	clusters  int           // at least, of which the median is taken
+	writes    int           // at least in each round, while a silo joins
+	rounds    int           // of which the median is taken
 }
 
 var (
-	fullPlan  = plan{[]int{1e4, 1e5, 1e6}, 25 * time.Second, 20 * time.Second, 30, 30_000, 400, 3}
+	fullPlan  = plan{[]int{1e4, 1e5, 1e6}, 11 * time.Second, 20 * time.Second, 30, 30_000, 140, 3}
 	shortPlan = plan{[]int{1e3, 1e4}, time.Second, time.Second, 5, 500, 1, 1}
 )
 
@@ -94,24 +94,45 @@ const (
 // note takes a figure down.
 type note func(name string, k kind, value float64)
 
-func (p plan) measure(ctx context.Context, r *report.Report, results string, stderr io.Writer) error {
-	var all []*figure
-	for _, n := range p.sizes {
-		i := 0
-		take := func(name string, k kind, value float64) {
-			fmt.Fprintf(stderr, "%d: %s: %.3g\n", n, name, value)
-			if i == len(all) {
-				all = append(all, &figure{name: name, kind: k})
-			}
-			all[i].values = append(all[i].values, value)
-			i++
-		}
-		for _, part := range []func(context.Context, int, string, note) error{p.variables, p.set, p.states} {
-			if err := part(ctx, n, results, take); err != nil {
-				return fmt.Errorf("with %d: %w", n, err)
+// inTurns measures one part at all sizes, round by round, because the speed of a shared machine changes within minutes. A figure
+// is the median of the rounds, and a longest wait their maximum.
+func (p plan) inTurns(rounds int, stderr io.Writer, part func(n int, take note) error) (all []*figure, err error) {
+	taken := map[[2]int][]float64{} // by figure and size
+	for range rounds {
+		for size, n := range p.sizes {
+			i := 0
+			err := part(n, func(name string, k kind, value float64) {
+				fmt.Fprintf(stderr, "%d: %s: %.3g\n", n, name, value)
+				if i == len(all) {
+					all = append(all, &figure{name, k, make([]float64, len(p.sizes))})
+				}
+				at := [2]int{i, size}
+				taken[at] = append(taken[at], value)
+				if all[i].values[size] = report.Median(taken[at]); k == bounded {
+					all[i].values[size] = slices.Max(taken[at])
+				}
+				i++
+			})
+			if err != nil {
+				return nil, fmt.Errorf("with %d: %w", n, err)
 			}
 			debug.FreeOSMemory()
 		}
+	}
+	return all, nil
+}
+
+func (p plan) measure(ctx context.Context, r *report.Report, results string, stderr io.Writer) error {
+	var all []*figure
+	for _, part := range []struct {
+		rounds int
+		run    func(context.Context, int, string, note) error
+	}{{p.rounds, p.variables}, {p.rounds, p.set}, {1, p.states}} {
+		some, err := p.inTurns(max(part.rounds, 1), stderr, func(n int, take note) error { return part.run(ctx, n, results, take) })
+		if err != nil {
+			return err
+		}
+		all = append(all, some...)
 	}
 	s := &report.Section{Title: "with so many keys, elements or states", Columns: report.Row{"measured"}}
 	for _, n := range p.sizes {

@@ -139,7 +139,7 @@ func (p plan) variables(ctx context.Context, n int, _ string, take note) (err er
 			err = errors.Join(err, t.leave())
 		}
 	}()
-	for len(joining) < max(p.clusters, 1) || len(writes) < p.writes { // few keys are fetched quickly, and need more clusters
+	for len(joining) == 0 || len(writes) < p.writes { // few keys are fetched quickly, and need more clusters
 		if t != nil {
 			left := t
 			t = nil
