@@ -99,6 +99,8 @@ type draftRules struct {
 	taken *taken
 	// walk is set where a state is visited in place of a draft, for its contexts.
 	walk *gapWalk
+	// naming is set where the draft is a device's.
+	naming *Naming
 }
 
 // admits refuses a change by another actor than the draft's. known says that own has it.
@@ -145,6 +147,7 @@ func Effect[L Lattice[L]](draft L, m *Minter, own L) (delta L, err error) {
 		var none L
 		return none, err
 	}
+	follows(draft, delta, m)
 	return orNil(delta), nil
 }
 

@@ -32,7 +32,9 @@ func renamedDots[E comparable](s, own *Set[E], m *Minter) (*Set[E], error) {
 		live = append(live, pair[E]{d, e})
 	}
 	slices.SortFunc(live, func(a, b pair[E]) int { return a.dot.Compare(b.dot) }) // the draft's had been the last
-	out.live.setFlat(live)
+	if !m.withdraws() {
+		out.live.setFlat(live)
+	}
 	out.ctx = renamedContext(&s.ctx, &fresh, m)
 	m.closeGap(&out.ctx, own.Context(), first)
 	return orNil(out), nil
@@ -52,9 +54,11 @@ func observedOf(c *Context, m *Minter) error {
 // and ended are nowhere. What the draft had observed of its own block has m's names by now.
 func renamedContext(c, fresh *Context, m *Minter) (out Context) {
 	for r := range c.Runs() {
-		switch r.Actor {
-		case draftActor:
-		case BlockActor:
+		switch {
+		case r.Actor == draftActor:
+		case m.naming() != nil:
+			m.naming().observe(fresh, r, m)
+		case r.Actor == BlockActor:
 			if own, made := m.run(r); made {
 				fresh.AddRun(own)
 			}
@@ -135,7 +139,9 @@ func (m *ORMap[K, S]) Effect(as *Minter, own *ORMap[K, S]) (*ORMap[K, S], error)
 			to = as.Mint()
 			fresh.AddRun(Run{to.Actor, to.Counter, to.Counter})
 		}
-		out.store.Take(&m.store, d, to)
+		if !as.withdraws() {
+			out.store.Take(&m.store, d, to)
+		}
 	}
 	out.store.keys.ctx = renamedContext(m.Context(), &fresh, as)
 	as.closeGap(out.Context(), own.Context(), first)
@@ -146,6 +152,7 @@ func (m *ORMap[K, S]) Effect(as *Minter, own *ORMap[K, S]) (*ORMap[K, S], error)
 
 // Effect implements Operation. It adds the draft's additions to the replica's row in own.
 func (c *Counter) Effect(m *Minter, own *Counter) (*Counter, error) {
+	m.addsToRow()
 	for _, r := range c.list() {
 		have := own.Row(r.actor)
 		if err := m.admitsRow(r.actor, r.P <= have.P && r.N <= have.N); err != nil {
@@ -176,6 +183,7 @@ func (c *Counter) Effect(m *Minter, own *Counter) (*Counter, error) {
 
 // Effect implements Operation, as Counter.Effect.
 func (c *GCounter) Effect(m *Minter, own *GCounter) (*GCounter, error) {
+	m.addsToRow()
 	for _, r := range c.list() {
 		if err := m.admitsRow(r.of, r.n <= own.list().get(r.number)); err != nil {
 			return nil, err
@@ -198,6 +206,7 @@ func (c *GCounter) Effect(m *Minter, own *GCounter) (*GCounter, error) {
 
 // Effect implements Operation, as Counter.Effect.
 func (c *LexCounter) Effect(m *Minter, own *LexCounter) (*LexCounter, error) {
+	m.addsToRow()
 	for _, r := range c.list() {
 		if err := m.admitsRow(r.actor, r.compare(own.Row(r.actor)) <= 0); err != nil {
 			return nil, err
@@ -222,7 +231,14 @@ func (c *LexCounter) Effect(m *Minter, own *LexCounter) (*LexCounter, error) {
 // Effect implements Operation. It adds the draft's additions that the draft did not reset to the replica's row in
 // own. It resets what the draft observed of others.
 func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, error) {
-	m.depends(slices.ContainsFunc(c.list(), func(a amount) bool { return a.sub == observedP || a.sub == observedN }))
+	resets := slices.ContainsFunc(c.list(), func(a amount) bool { return a.sub == observedP || a.sub == observedN })
+	m.depends(resets)
+	if m.addsToRow(); resets && m.online("amounts that a reset has observed cannot be told apart in the ledger's row") {
+		for _, a := range c.list() {
+			m.meets(a.of)
+		}
+		return nil, nil
+	}
 	if err := c.admitted(m, own); err != nil || m.rules.check {
 		return nil, err
 	}
@@ -287,6 +303,12 @@ func (c *BoundedCounter) Observe(draft *BoundedCounter, _ int64) *BoundedCounter
 // rights; they are checked only here.
 func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter, error) {
 	mustOwn(m.Actor)
+	spends := func(r amount) bool {
+		return r.of == draftActor && r.sub != uint64(draftActor) || m.meets(r.of) || m.meets(Actor(r.sub))
+	}
+	if m.addsToRow(); slices.ContainsFunc(c.list(), spends) && m.online("only a silo knows the rights to a bounded counter") {
+		return nil, nil
+	}
 	if err := c.admitted(m, own); err != nil || m.rules.check {
 		return nil, err
 	}
@@ -379,8 +401,7 @@ func (s stamp) of(m *Minter, known bool) (stamp, error) {
 	case s.at == DraftTime && !m.rules.check:
 		return s, errNotObserved
 	}
-	s.actor = m.Actor
-	return s, nil
+	return m.naming().sign(s.at, m.Actor), nil
 }
 
 // Observe implements Observer. It does for each key what Register.Observe does.

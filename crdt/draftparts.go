@@ -33,6 +33,9 @@ func (p *LexPair[A, B]) Observe(draft *LexPair[A, B], now int64) *LexPair[A, B] 
 // written, and ends with it. Deltas carry the first part as it is. So Effect takes changes under other identities
 // there for observed; CheckDraft can tell them apart.
 func (p *LexPair[A, B]) Effect(m *Minter, own *LexPair[A, B]) (*LexPair[A, B], error) {
+	if m.online("a change of a LexPair carries its first part as it is") {
+		return nil, nil
+	}
 	mineA, mineB := own.a, own.b
 	observing := *m
 	observing.rules.observed = true
@@ -134,5 +137,9 @@ func (l *Layout[S]) Effect(draft *S, m *Minter, own *S) (*S, error) {
 	for _, k := range keep {
 		k()
 	}
-	return l.Delta(out), nil
+	out = l.Delta(out)
+	if n := m.naming(); n != nil {
+		n.made = out
+	}
+	return out, nil
 }

@@ -30,7 +30,9 @@ func (op ORMapOp[K, S]) Effect(m *Minter) *ORMap[K, S] {
 	var fresh Context
 	for d := range op.draft.store.Dots() {
 		as := m.Mint()
-		out.store.Take(&op.draft.store, d, as)
+		if !m.withdraws() {
+			out.store.Take(&op.draft.store, d, as)
+		}
 		fresh.push(Run{as.Actor, as.Counter, as.Counter})
 	}
 	out.store.keys.ctx = renamedContext(op.draft.Context(), &fresh, m)

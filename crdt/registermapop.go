@@ -58,19 +58,7 @@ func (m *RegisterMap[K, V]) Prepare(op RegisterMapOp[K, V], now int64) RegisterM
 }
 
 // Effect returns the delta, or nil if op has no entries. It needs no state.
-func (op RegisterMapOp[K, V]) Effect(actor Actor) *RegisterMap[K, V] {
-	if len(op.Set)+len(op.Remove) == 0 {
-		return nil
-	}
-	delta := NewRegisterMap(op.keys, op.values)
-	for _, e := range op.Remove {
-		delta.putLater(e.Key, mapEntry[V]{stamp: stamp{e.Timestamp, actor}})
-	}
-	for _, e := range op.Set {
-		delta.putLater(e.Key, mapEntry[V]{stamp{e.Timestamp, actor}, true, e.Value})
-	}
-	return delta
-}
+func (op RegisterMapOp[K, V]) Effect(actor Actor) *RegisterMap[K, V] { return op.EffectAs(actor, nil) }
 
 // putLater puts e unless the key has a later stamp; of equal stamps, which only an op that was not prepared
 // has, the one put last stays.

@@ -61,6 +61,9 @@ func (op SetOp[E]) Effect(m *Minter) *Set[E] {
 		return nil
 	}
 	delta := &Set[E]{ctx: contextOf(append([]Dot(nil), op.Observed...))}
+	if n := m.naming(); n != nil {
+		delta.ctx = n.context(&delta.ctx, m)
+	}
 	add := unique(op.Add)
 	if len(add) == 0 {
 		if delta.ctx.IsEmpty() {
@@ -68,14 +71,16 @@ func (op SetOp[E]) Effect(m *Minter) *Set[E] {
 		}
 		return delta
 	}
-	if len(add) > 1 {
+	if len(add) > 1 && !m.withdraws() {
 		delta.live.more = &more[E]{flat: make([]pair[E], 0, len(add))}
 	}
 	var fresh Context
 	for _, e := range add {
 		d := m.Mint()
 		fresh.push(Run{d.Actor, d.Counter, d.Counter})
-		delta.live.insert(d, e)
+		if !m.withdraws() {
+			delta.live.insert(d, e)
+		}
 	}
 	delta.ctx.Join(&fresh)
 	return delta

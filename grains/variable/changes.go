@@ -3,6 +3,7 @@ package variable
 import (
 	"context"
 	"iter"
+	"slices"
 
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/crdt/flow"
@@ -15,6 +16,22 @@ func (c *Change[E]) add(e E)    { c.Added = append(c.Added, e) }
 func (c *Change[E]) remove(e E) { c.Removed = append(c.Removed, e) }
 
 func (c *Change[E]) any() (Change[E], bool) { return *c, len(c.Added)+len(c.Removed) > 0 }
+
+// since turns the first change of a watch into the difference to the first change of an earlier one.
+func (c *Change[E]) since(earlier Change[E]) (changed bool) {
+	gone := make(map[any]bool, len(earlier.Added))
+	for _, e := range earlier.Added {
+		gone[e] = true
+	}
+	c.Added = slices.DeleteFunc(c.Added, func(e E) bool {
+		stays := gone[e]
+		delete(gone, e)
+		return stays
+	})
+	c.Removed = slices.DeleteFunc(earlier.Added, func(e E) bool { return !gone[e] })
+	_, changed = c.any()
+	return changed
+}
 
 // values is the step of a watch that yields something of the state after each novelty.
 func values[L crdt.Lattice[L], V any](of func(L) V) func(state, delta L) (V, bool) {

@@ -69,8 +69,11 @@ func newCounterLattice() *counterLattice {
 }
 
 // counted is effect of operations whose replica keeps its row.
-func counted[L, O any](effect func(O, crdt.Actor, *crdt.CounterRow) L) func(O, crdt.Actor, []byte, wire.Past) (L, []byte, error) {
-	return func(op O, actor crdt.Actor, own []byte, _ wire.Past) (delta L, _ []byte, err error) {
+func counted[L, O any](effect func(O, crdt.Actor, *crdt.CounterRow) L) func(O, crdt.Actor, []byte, origin) (L, []byte, error) {
+	return func(op O, actor crdt.Actor, own []byte, from origin) (delta L, _ []byte, err error) {
+		if from.naming != nil {
+			from.naming.Found.Rows = true
+		}
 		var row crdt.CounterRow
 		if own != nil {
 			if row, err = crdt.DecodeCounterRow(own); err != nil {

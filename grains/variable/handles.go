@@ -202,6 +202,8 @@ func newRWSetLattice[E comparable](elem wire.Codec[E]) *rwSetLattice[E] {
 		prepare: func(s *crdt.RWSet[E], op crdt.RWSetOp[E], _ int64) crdt.RWSetOp[E] { return s.Prepare(op) },
 		effect:  minted(crdt.RWSetOp[E].Effect),
 		late:    late((*crdt.RWSet[E]).ObserveLate, nil),
+
+		observes: func(op crdt.RWSetOp[E]) bool { return len(op.Add) > 0 },
 	}
 }
 

@@ -17,9 +17,10 @@ type typed[L crdt.Lattice[L], O any] struct {
 	shows func(L) bool
 	// prepare adds to an operation what it observes; now is in nanoseconds since 1970.
 	prepare func(state L, op O, now int64) O
-	// effect makes the delta of an operation. own is what the replica keeps for itself, nil at first; past is nil outside
-	// of blocks.
-	effect func(op O, actor crdt.Actor, own []byte, past wire.Past) (delta L, newOwn []byte, err error)
+	// effect makes the delta of an operation. own is what the replica keeps for itself, nil at first.
+	effect func(op O, actor crdt.Actor, own []byte, from origin) (delta L, newOwn []byte, err error)
+	// observes says whether an operation means something else without the state; nil: none does.
+	observes func(O) bool
 	// answers is what the type answers in place of sending a state, and arguments the codec of what is asked with; nil
 	// for none.
 	answers   answers[L]
@@ -29,6 +30,12 @@ type typed[L crdt.Lattice[L], O any] struct {
 	// closeGaps returns the delta that closes the gaps of an actor's dots, of which own is what it keeps; nil for types
 	// that get none.
 	closeGaps func(state L, actor crdt.Actor, own []byte) (L, error)
+}
+
+// origin is where an operation comes from. It is zero for one that a replica makes itself.
+type origin struct {
+	past   wire.Past    // of an operation of an atomic block
+	naming *crdt.Naming // of one that a device has made
 }
 
 var (
@@ -49,7 +56,7 @@ func (t *typed[L, O]) Effect(actor crdt.Actor, own, op []byte) (delta, newOwn []
 	if err != nil {
 		return nil, nil, err
 	}
-	d, newOwn, err := t.effect(o, actor, own, nil)
+	d, newOwn, err := t.effect(o, actor, own, origin{})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -64,7 +71,7 @@ func (t *typed[L, O]) EffectAfter(actor crdt.Actor, own, op []byte, past wire.Pa
 	if err != nil {
 		return nil, nil, err
 	}
-	d, newOwn, err := t.effect(o, actor, own, past)
+	d, newOwn, err := t.effect(o, actor, own, origin{past: past})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -103,20 +110,23 @@ func (p inBlock) Changed() (bool, error)         { return false, nil }
 func (p inBlock) Change() uint64                 { return p.change }
 func (p inBlock) Before(uint64) ([]byte, bool)   { return nil, false }
 
-// within has m put into effect an operation that may have observed earlier ones of its block. minter reads what m's
-// replica had minted out of what it keeps.
-func within(m *crdt.Minter, past wire.Past, minter func(own []byte) (crdt.Minter, error)) {
-	if past == nil {
-		return
+// prepare has m put into effect an operation that may have observed earlier ones of its block, or of its device. minter
+// reads what m's replica had minted out of what it keeps. Call done after the effect.
+func (o origin) prepare(m *crdt.Minter, minter func(own []byte) (crdt.Minter, error)) (done func()) {
+	if o.naming != nil {
+		return m.Name(o.naming)
 	}
-	m.Within(past.Change(), func(change uint64) (crdt.Minter, bool) {
-		own, made := past.Before(change)
-		if !made {
-			return crdt.Minter{}, false
-		}
-		before, err := minter(own)
-		return before, err == nil
-	})
+	if past := o.past; past != nil {
+		m.Within(past.Change(), func(change uint64) (crdt.Minter, bool) {
+			own, made := past.Before(change)
+			if !made {
+				return crdt.Minter{}, false
+			}
+			before, err := minter(own)
+			return before, err == nil
+		})
+	}
+	return func() {}
 }
 
 // encoded is a delta's encoding, nil for one that says nothing.
@@ -211,13 +221,13 @@ func late[L, O any](observe func(L, O) O, needed func(O) bool) func(O, wire.Past
 }
 
 // minted is effect of operations that need fresh dots: their replica keeps its minter.
-func minted[L, O any](effect func(O, *crdt.Minter) L) func(O, crdt.Actor, []byte, wire.Past) (L, []byte, error) {
-	return func(op O, actor crdt.Actor, own []byte, past wire.Past) (delta L, newOwn []byte, err error) {
+func minted[L, O any](effect func(O, *crdt.Minter) L) func(O, crdt.Actor, []byte, origin) (L, []byte, error) {
+	return func(op O, actor crdt.Actor, own []byte, from origin) (delta L, newOwn []byte, err error) {
 		m, err := decodeMinter(actor, own)
 		if err != nil {
 			return delta, nil, err
 		}
-		within(&m, past, func(own []byte) (crdt.Minter, error) { return decodeMinter(actor, own) })
+		defer from.prepare(&m, func(own []byte) (crdt.Minter, error) { return decodeMinter(actor, own) })()
 		delta = effect(op, &m)
 		return delta, m.Append(nil), nil
 	}
@@ -236,8 +246,8 @@ func decodeMinter(actor crdt.Actor, own []byte) (crdt.Minter, error) {
 }
 
 // signed is effect of operations that need their replica's id alone, which keeps nothing.
-func signed[L, O any](effect func(O, crdt.Actor) L) func(O, crdt.Actor, []byte, wire.Past) (L, []byte, error) {
-	return func(op O, actor crdt.Actor, own []byte, _ wire.Past) (L, []byte, error) {
-		return effect(op, actor), own, nil
+func signed[L, O any](effect func(O, crdt.Actor, *crdt.Naming) L) func(O, crdt.Actor, []byte, origin) (L, []byte, error) {
+	return func(op O, actor crdt.Actor, own []byte, from origin) (L, []byte, error) {
+		return effect(op, actor, from.naming), own, nil
 	}
 }

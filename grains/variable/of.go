@@ -79,8 +79,19 @@ func (h *Handle[L]) Read(ctx context.Context, use func(L)) error { return read(c
 // there, and Mutate returns a *crdt.NoRights if the replica has less.
 //
 // Mutate needs a copy of the state, which comes over the network if this node is not a replica. See Join for deltas
-// that need no state.
+// that need no state. On an edge node, change may be called again if it requires the silos.
 func (h *Handle[L]) Mutate(ctx context.Context, change func(l L, as *crdt.Minter) (delta L, err error)) error {
+	for try := 1; ; try++ {
+		if err := h.mutate(ctx, change); try == staleTries || !errors.Is(err, wire.ErrStale) {
+			return err
+		}
+	}
+}
+
+// staleTries is how often a change is made that a device finds stale.
+const staleTries = 3
+
+func (h *Handle[L]) mutate(ctx context.Context, change func(l L, as *crdt.Minter) (delta L, err error)) error {
 	state, err := h.Value(ctx)
 	if err != nil {
 		return err
@@ -138,7 +149,7 @@ type drafts[L crdt.Lattice[L]] = typed[L, L]
 func newDrafts[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
 	return &drafts[L]{
 		states: codec, ops: codec, shows: shows[L], prepare: crdt.Observe[L],
-		effect: func(draft L, actor crdt.Actor, own []byte, past wire.Past) (delta L, newOwn []byte, err error) {
+		effect: func(draft L, actor crdt.Actor, own []byte, from origin) (delta L, newOwn []byte, err error) {
 			if !performs[L]() {
 				return draft, own, nil
 			}
@@ -146,11 +157,11 @@ func newDrafts[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
 			if err != nil {
 				return delta, nil, err
 			}
-			within(&k.minter, past, func(own []byte) (crdt.Minter, error) {
+			defer from.prepare(&k.minter, func(own []byte) (crdt.Minter, error) {
 				before, err := decodeKept(codec, actor, own)
 				return before.minter, err
-			})
-			if past == nil {
+			})()
+			if from.past == nil && from.naming == nil || actor.OnDevice() {
 				// Replicas close gaps from the state. Ledgers in which silos of ea1da76 take part make what those make.
 				k.minter.LeaveGaps()
 			}

@@ -69,7 +69,7 @@ func newRegisterLattice[V any](value wire.Codec[V]) *registerLattice[V] {
 		},
 		shows:   func(r *crdt.Register[V]) bool { return !r.IsEmpty() },
 		prepare: (*crdt.Register[V]).Prepare,
-		effect:  signed(crdt.RegisterOp[V].Effect),
+		effect:  signed(crdt.RegisterOp[V].EffectAs),
 		late:    late((*crdt.Register[V]).ObserveLate, nil),
 	}
 }
@@ -159,7 +159,7 @@ func newMapLattice[K, V comparable](key wire.Codec[K], value wire.Codec[V]) *map
 		},
 		shows:   func(m *crdt.RegisterMap[K, V]) bool { return m.Len() > 0 },
 		prepare: (*crdt.RegisterMap[K, V]).Prepare,
-		effect:  signed(crdt.RegisterMapOp[K, V].Effect),
+		effect:  signed(crdt.RegisterMapOp[K, V].EffectAs),
 		late:    late((*crdt.RegisterMap[K, V]).ObserveLate, nil),
 	}
 }

@@ -220,6 +220,7 @@ type setLattice[E comparable] struct {
 }
 
 func newSetLattice[E comparable](elem wire.Codec[E]) *setLattice[E] {
+	removes := func(op crdt.SetOp[E]) bool { return len(op.Remove) > 0 }
 	return &setLattice[E]{typed[*crdt.Set[E], crdt.SetOp[E]]{
 		states: crdt.SetCodec(elem),
 		ops: wire.Codec[crdt.SetOp[E]]{
@@ -230,6 +231,6 @@ func newSetLattice[E comparable](elem wire.Codec[E]) *setLattice[E] {
 		prepare: func(s *crdt.Set[E], op crdt.SetOp[E], _ int64) crdt.SetOp[E] { return s.Prepare(op) },
 		effect:  minted(crdt.SetOp[E].Effect),
 		answers: setAnswers[*crdt.Set[E]](elem), arguments: elem,
-		late: late((*crdt.Set[E]).ObserveLate, func(op crdt.SetOp[E]) bool { return len(op.Remove) > 0 }),
+		late: late((*crdt.Set[E]).ObserveLate, removes), observes: removes,
 	}, elem}
 }

@@ -23,6 +23,8 @@ import (
 // A silo tells 4,096 watchers on other nodes of a change at once. Further ones ask every second.
 // A level or a session applies to the present value, and not to the changes after it.
 //
+// On an edge node, Watch follows what the node shows. That goes back if the silos refuse a change.
+//
 // Atomic blocks and processes cannot watch. In the method of a stream, other calls of the grain run while Watch waits.
 type Cursor struct {
 	variable wire.ID
@@ -119,13 +121,41 @@ func watch[L crdt.Lattice[L], V any](ctx context.Context, h base, at *Cursor, st
 			if delta, err = nextDelta(ctx, h, l, c); err != nil {
 				break
 			}
-			if v, changed := step(state, delta); (changed || first) && !yield(v, nil) {
+			var v V
+			var changed bool
+			if c.tail.Reset {
+				c.tail.Reset = false
+				state, v, changed = replace(l, c, delta, step)
+			} else {
+				v, changed = step(state, delta)
+			}
+			if (changed || first) && !yield(v, nil) {
 				return
 			}
 		}
 		var none V
 		yield(none, err)
 	}
+}
+
+// replace makes a state the cursor's copy, and returns what a reader notices of that. A device replaces what it shows
+// when a change of its own was refused, or has got the ledger's name.
+func replace[L crdt.Lattice[L], V any](l watchable[L], c *Cursor, whole L, step func(state, delta L) (V, bool)) (state L, v V, changed bool) {
+	stateOf := func(o wire.Object) L { return o.(interface{ state() L }).state() }
+	old := stateOf(c.copy)
+	before, _ := step(stateOf(l.New()), old)
+	c.copy = l.New()
+	state = stateOf(c.copy)
+	v, _ = step(state, whole)
+	switch now := any(&v).(type) {
+	case interface{ since(V) bool }:
+		changed = now.since(before)
+	case *int64, *uint64, *bool:
+		changed = any(v) != any(before)
+	default:
+		changed = !old.Equal(state)
+	}
+	return state, v, changed
 }
 
 // nextDelta waits for the next novelty, or for the whole state.

@@ -69,6 +69,8 @@ type Once struct {
 type Tail struct {
 	Trail, Number uint64   // the position
 	Novelties     [][]byte // set by the engine
+	// Reset is set by the engine of a device with a state that it has read: that replaces what the watcher knows.
+	Reset bool
 }
 
 // LendingLattice is a Lattice whose replicas have rights, which they can give to each other.

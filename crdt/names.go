@@ -1,0 +1,180 @@
+package crdt
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+)
+
+// A device that is offline makes a change under a name of its own, and shows its effect. Later the ledger puts the same
+// change into effect under the ledger's name. A change mints equally many dots under any name. So its dots move by one
+// offset, and a later change that has observed them is translated.
+
+// The ids from FirstOpening up to 2^63-1 are openings: the names under which devices make changes. The ids from
+// FirstOverlay up to FirstOpening are for changes that never leave a device. No replica on a silo has any of them.
+const (
+	FirstOverlay Actor = 1 << 61
+	FirstOpening Actor = 1 << 62
+)
+
+// IsOpening says whether a is the name of a device's changes that the ledger will make its own.
+func (a Actor) IsOpening() bool { return a >= FirstOpening && a < 2*FirstOpening }
+
+// OnDevice says whether a is an opening or an overlay.
+func (a Actor) OnDevice() bool { return a >= FirstOverlay && a < 2*FirstOpening }
+
+// Naming says how one change of a device takes effect, and records what the change was found to do. Give it to
+// [Minter.Name] before the change's Effect. Edge nodes and the ledger use it; applications do not need it.
+type Naming struct {
+	// After is the counter after which the dots of the change begin, if the minter is not beyond it.
+	After uint64
+	// Became calls each with the names that observed dots of a device have now. Nil: they stay as they are.
+	Became func(observed Run, each func(Run)) error
+	// Writer signs last-writer-wins writes. 0: the minter's replica does.
+	Writer Actor
+	// Latest is the greatest timestamp that a write gets. 0: there is no bound.
+	Latest int64
+	// Withdraw makes the change's own dots dead. That delta takes back what the change has added.
+	Withdraw bool
+
+	// Found is set by Effect.
+	Found Findings
+
+	made any // what a Layout has just returned
+}
+
+// Findings is what a change does with names.
+type Findings struct {
+	// First and Last are the minter's counter before and after the change.
+	First, Last uint64
+	// Rows says that it adds to its replica's row of a counter, and Stamps that it has a last-writer-wins write.
+	Rows, Stamps bool
+	// Observed says that it has observed changes under the name of a device.
+	Observed bool
+	// Online says why the change cannot be made under one name and take effect under another; "" if it can. The delta
+	// is incomplete then.
+	Online string
+	// Err is why an observed dot cannot be translated. The delta is incomplete then.
+	Err error
+}
+
+// Name has the next Effect with m follow n. Call done after it.
+func (m *Minter) Name(n *Naming) (done func()) {
+	m.rules.naming, m.Next = n, max(m.Next, n.After)
+	n.Found.First = m.Next
+	return func() { m.rules.naming, n.Found.Last = nil, m.Next }
+}
+
+// naming returns what m follows, nil for nothing. m may be nil.
+func (m *Minter) naming() *Naming {
+	if m == nil {
+		return nil
+	}
+	return m.rules.naming
+}
+
+// withdraws says whether minted dots are dead at once.
+func (m *Minter) withdraws() bool { return m.naming() != nil && m.naming().Withdraw }
+
+// addsToRow notes that a change is an addition to a counter.
+func (m *Minter) addsToRow() {
+	if n := m.naming(); n != nil {
+		n.Found.Rows = true
+	}
+}
+
+// online notes that a part of a device's change requires the silos. It is false for the changes of others.
+func (m *Minter) online(why string) bool {
+	n := m.naming()
+	if n != nil && n.Found.Online == "" {
+		n.Found.Online = why
+	}
+	return n != nil
+}
+
+// meets notes the name of a row that a change has observed, and says whether it is a device's.
+func (m *Minter) meets(a Actor) bool {
+	n := m.naming()
+	if n == nil || !a.OnDevice() {
+		return false
+	}
+	n.Found.Observed = true
+	return true
+}
+
+// observe adds observed dots to the context of a delta, under the names that they have now.
+func (n *Naming) observe(into *Context, r Run, m *Minter) {
+	var err error
+	switch {
+	case r.Actor >= BlockActor, r.Actor == m.Actor && r.To > n.Found.First:
+		err = &NotWritten{r.Actor} // they would be dead when they are minted
+	case !m.meets(r.Actor) || n.Became == nil:
+		into.AddRun(r)
+	default:
+		err = n.Became(r, func(r Run) { into.AddRun(r) })
+	}
+	if n.Found.Err == nil {
+		n.Found.Err = err
+	}
+}
+
+// context returns observed dots under the names that they have now.
+func (n *Naming) context(observed *Context, m *Minter) (out Context) {
+	for r := range observed.Runs() {
+		n.observe(&out, r, m)
+	}
+	return out
+}
+
+// sign returns the stamp that a write of replica a at that time gets.
+func (n *Naming) sign(at int64, a Actor) stamp {
+	if n == nil {
+		return stamp{at, a}
+	}
+	n.Found.Stamps = true
+	if n.Latest != 0 {
+		at = min(at, n.Latest)
+	}
+	if n.Writer != 0 {
+		a = n.Writer
+	}
+	return stamp{at, a}
+}
+
+// EffectAs is Effect of a write that a device has made; see [Naming]. n may be nil.
+func (op RegisterOp[V]) EffectAs(actor Actor, n *Naming) *Register[V] {
+	s := n.sign(op.Timestamp, actor)
+	op.Timestamp = s.at
+	return op.Effect(s.actor)
+}
+
+// EffectAs is Effect of writes that a device has made; see [Naming]. n may be nil.
+func (op RegisterMapOp[K, V]) EffectAs(actor Actor, n *Naming) *RegisterMap[K, V] {
+	if len(op.Set)+len(op.Remove) == 0 {
+		return nil
+	}
+	delta := NewRegisterMap(op.keys, op.values)
+	for _, e := range op.Remove {
+		delta.putLater(e.Key, mapEntry[V]{stamp: n.sign(e.Timestamp, actor)})
+	}
+	for _, e := range op.Set {
+		delta.putLater(e.Key, mapEntry[V]{n.sign(e.Timestamp, actor), true, e.Value})
+	}
+	return delta
+}
+
+// follows checks that a draft's type has obeyed the naming. The types of this package do, and so do structs with a
+// Layout. Any other type does only if its deltas are the same under every name.
+func follows[L Lattice[L]](draft, delta L, m *Minter) {
+	n, t := m.naming(), reflect.TypeFor[L]()
+	if n == nil || any(delta) == n.made || t.Kind() == reflect.Pointer && t.Elem().PkgPath() == reflect.TypeFor[Actor]().PkgPath() {
+		return
+	}
+	var none L
+	op := any(draft).(Operation[L])
+	one, errOne := op.Effect(&Minter{Actor: FirstOverlay}, none.Clone())
+	other, errOther := op.Effect(&Minter{Actor: FirstOverlay + 1}, none.Clone())
+	if errOne != nil || errOther != nil || !one.Equal(other) {
+		m.online(fmt.Sprintf("changes of a %s have names that cannot be translated", strings.TrimPrefix(t.String(), "*")))
+	}
+}

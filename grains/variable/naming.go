@@ -1,0 +1,49 @@
+package variable
+
+import (
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+var (
+	_ wire.NamingLattice = (*typed[*crdt.Counter, crdt.CounterOp])(nil)
+	_ wire.Copyable      = (*object[*crdt.Counter, crdt.CounterOp])(nil)
+)
+
+// EffectAs implements wire.NamingLattice. Operations come from devices, and one that panics must not end all silos.
+func (t *typed[L, O]) EffectAs(actor crdt.Actor, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			delta, newOwn, err = nil, nil, fmt.Errorf("the operation makes its type panic: %v", p)
+		}
+	}()
+	o, err := t.ops.Decode(op)
+	if err != nil {
+		return nil, nil, err
+	}
+	d, newOwn, err := t.effect(o, actor, own, origin{naming: n})
+	if err != nil {
+		return nil, nil, err
+	}
+	return t.encoded(d), newOwn, n.Found.Err
+}
+
+// Blind implements wire.NamingLattice.
+func (t *typed[L, O]) Blind(op []byte) bool {
+	if t.observes == nil {
+		return true
+	}
+	o, err := t.ops.Decode(op)
+	return err != nil || !t.observes(o)
+}
+
+// Clone implements wire.Copyable.
+func (o *object[L, O]) Clone() wire.Copyable { return &object[L, O]{o.of, o.value.Clone()} }
+
+// Covers implements wire.Copyable.
+func (o *object[L, O]) Covers(delta []byte) bool {
+	d, err := o.of.states.Decode(delta)
+	return err == nil && d.LessOrEqual(o.value)
+}

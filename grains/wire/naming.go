@@ -1,0 +1,29 @@
+package wire
+
+import (
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/crdt"
+)
+
+// ErrStale says that a change requires the silos, and was made from a state with changes that they know under other names.
+var ErrStale = fmt.Errorf("the change was made from changes of this device that were still on their way. Make it again: %w", ErrNotExecuted)
+
+// NamingLattice is a Lattice whose operations can be made on a device, and take effect in the ledger later.
+type NamingLattice interface {
+	Lattice
+	// EffectAs is Effect by a naming, which it fills in. The delta is not valid if the naming has found that the operation
+	// requires the silos. An operation that makes the type panic gives an error.
+	EffectAs(actor crdt.Actor, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error)
+	// Blind says whether an operation that is not prepared yet means the same without the variable's state.
+	Blind(op []byte) bool
+}
+
+// Copyable is what the objects of a NamingLattice are.
+type Copyable interface {
+	Object
+	// Clone returns a copy that shares nothing.
+	Clone() Copyable
+	// Covers says whether joining a delta would change nothing.
+	Covers(delta []byte) bool
+}
