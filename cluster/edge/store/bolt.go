@@ -1,0 +1,165 @@
+//go:build !js
+
+package store
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"sync"
+
+	"go.etcd.io/bbolt"
+)
+
+// The file has one bucket. Its keys have a prefix, because bbolt has no empty key. Its values begin with a checksum.
+// Its sequence is the sum of all checksums, which shows that a record is missing.
+var bucket = []byte("records")
+
+const prefix = "r"
+
+type bolt struct {
+	dir string
+
+	mu      sync.Mutex
+	db      *bbolt.DB // nil when closed
+	release func() error
+	damage  error
+}
+
+// guard turns bbolt's panics and faults into errors. It trusts the file that it maps, and has both if that is damaged.
+func guard(dir string, f func() error) (err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		if p := recover(); p != nil {
+			err = &DamagedError{dir, fmt.Errorf("%v", p)}
+		}
+	}()
+	return f()
+}
+
+// use runs f unless the store is closed or damaged, and remembers damage.
+func (s *bolt) use(f func() error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.db == nil {
+		return ErrClosed
+	}
+	if s.damage != nil {
+		return s.damage
+	}
+	err := guard(s.dir, f)
+	if _, ok := errors.AsType[*DamagedError](err); ok {
+		s.damage = err
+	}
+	return err
+}
+
+func (s *bolt) Load(ctx context.Context, each func(key string, value []byte) error) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	// each runs afterwards: it sees nothing of a damaged store, and its own panics are not taken for damage.
+	var records []Record
+	err := s.use(func() error {
+		return s.db.View(func(tx *bbolt.Tx) (err error) {
+			if records, err = readAll(tx); err != nil {
+				return &DamagedError{s.dir, err}
+			}
+			return nil
+		})
+	})
+	if err != nil {
+		return err
+	}
+	return visit(records, each)
+}
+
+func readAll(tx *bbolt.Tx) (records []Record, err error) {
+	b := tx.Bucket(bucket)
+	if b == nil {
+		return nil, errors.New("the file has no list of records")
+	}
+	var total uint64
+	err = b.ForEach(func(key, stored []byte) error {
+		if len(stored) < sumSize || binary.BigEndian.Uint32(stored) != checksum(key, stored[sumSize:]) {
+			return errChecksum
+		}
+		total += weight(stored)
+		records = append(records, Record{string(key[len(prefix):]), bytes.Clone(stored[sumSize:])})
+		return nil
+	})
+	if err == nil && total != b.Sequence() {
+		err = errors.New("records are missing")
+	}
+	return records, err
+}
+
+// weight is what a stored value adds to the bucket's sequence.
+func weight(stored []byte) uint64 {
+	if stored == nil {
+		return 0
+	}
+	return 1<<32 + uint64(binary.BigEndian.Uint32(stored))
+}
+
+// Write always syncs. Without that, a power cut can damage all of a bbolt file.
+func (s *bolt) Write(ctx context.Context, batch []Record, _ bool) error {
+	return s.use(func() error {
+		if err := admit(ctx, batch); err != nil || len(batch) == 0 {
+			return err
+		}
+		var id int
+		err := s.db.Update(func(tx *bbolt.Tx) error {
+			id = tx.ID()
+			return apply(tx.Bucket(bucket), batch)
+		})
+		if err == nil {
+			return nil
+		}
+		// If only the last sync failed, the file shows the batch and the disk may not.
+		_ = s.db.View(func(tx *bbolt.Tx) error {
+			if tx.ID() == id {
+				err = &DamagedError{s.dir, err}
+			}
+			return nil
+		})
+		return explain("write to", s.dir, err)
+	})
+}
+
+func apply(b *bbolt.Bucket, batch []Record) (err error) {
+	total := b.Sequence()
+	for _, r := range batch {
+		key := []byte(prefix + r.Key)
+		total -= weight(b.Get(key))
+		if r.Value == nil {
+			err = b.Delete(key)
+		} else {
+			stored := binary.BigEndian.AppendUint32(make([]byte, 0, sumSize+len(r.Value)), checksum(key, r.Value))
+			total += weight(stored)
+			err = b.Put(key, append(stored, r.Value...))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return b.SetSequence(total)
+}
+
+func (s *bolt) Close() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.db == nil {
+		return nil
+	}
+	db := s.db
+	s.db = nil
+	if s.damage != nil {
+		// After a panic bbolt may hold its own locks for ever. Then only its mapping stays behind.
+		return s.release()
+	}
+	return db.Close()
+}

@@ -1,0 +1,159 @@
+//go:build !js
+
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"syscall"
+	"time"
+
+	"go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
+)
+
+const (
+	fileName = "edge.db"
+	lockWait = 200 * time.Millisecond // for a process that is just ending
+)
+
+// Open opens the store in a directory, and makes both if they are missing. No other account can read what it makes.
+// In a browser, dir is the name of an IndexedDB database.
+//
+// It returns [ErrInUse], [ErrFull] or a [DamagedError].
+func Open(ctx context.Context, dir string) (Store, error) {
+	if dir == "" {
+		return nil, errNoName
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	s, path := &bolt{dir: dir}, filepath.Join(dir, fileName)
+	err := create(path)
+	if err == nil {
+		err = inspect(dir, path)
+	}
+	if err == nil {
+		err = guard(dir, func() (err error) {
+			s.db, err = bbolt.Open(path, 0o600, &bbolt.Options{Timeout: lockWait, NoStatistics: true, OpenFile: s.openFile})
+			return err
+		})
+	}
+	if err != nil {
+		if s.release != nil {
+			_ = s.release()
+		}
+		return nil, explain("open", dir, err)
+	}
+	return s, nil
+}
+
+// openFile keeps a way to let go of the file without bbolt.
+func (s *bolt) openFile(name string, flag int, mode os.FileMode) (*os.File, error) {
+	f, err := os.OpenFile(name, flag, mode)
+	if err == nil {
+		s.release = func() error {
+			unlock(f)
+			return f.Close()
+		}
+	}
+	return f, err
+}
+
+// create makes the file if it is missing. It gets its name when it is whole, so a crash leaves no half of one.
+func create(path string) error {
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	dir := filepath.Dir(path)
+	if err := makeDir(dir); err != nil {
+		return err
+	}
+	draft, err := os.CreateTemp(dir, fileName+".new-")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(draft.Name())
+	if err := errors.Join(draft.Close(), format(draft.Name())); err != nil {
+		return err
+	}
+	// A link never replaces the file of a process that was faster. Some file systems have no links.
+	if os.Link(draft.Name(), path) != nil {
+		if _, err = os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+			err = os.Rename(draft.Name(), path)
+		}
+	}
+	return errors.Join(err, syncDir(dir))
+}
+
+func format(path string) error {
+	db, err := bbolt.Open(path, 0o600, nil)
+	if err != nil {
+		return err
+	}
+	err = db.Update(func(tx *bbolt.Tx) error {
+		_, err := tx.CreateBucket(bucket)
+		return err
+	})
+	return errors.Join(err, db.Close())
+}
+
+// makeDir makes a directory and those above it, so that a power cut loses none.
+func makeDir(dir string) error {
+	parent := filepath.Dir(dir)
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) || parent == dir {
+		return err
+	}
+	if err := makeDir(parent); err != nil {
+		return err
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return syncDir(parent)
+}
+
+func syncDir(dir string) error {
+	if runtime.GOOS == "windows" { // it cannot, and logs changes of directories itself
+		return nil
+	}
+	d, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.Sync(), d.Close())
+}
+
+// explain gives an error of bbolt or of the system its type.
+func explain(doing, dir string, err error) error {
+	if _, ok := errors.AsType[*DamagedError](err); ok {
+		return err
+	}
+	switch {
+	case errors.Is(err, bolterrors.ErrTimeout):
+		err = ErrInUse
+	case full(err):
+		err = fmt.Errorf("%w (%v)", ErrFull, err)
+	}
+	return fmt.Errorf("%s the store %q: %w", doing, dir, err)
+}
+
+// full goes by texts, because bbolt keeps only those when it fails to grow the file.
+func full(err error) bool {
+	numbers := []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG}
+	if runtime.GOOS == "windows" {
+		numbers = []syscall.Errno{39, 112} // ERROR_HANDLE_DISK_FULL, ERROR_DISK_FULL
+	}
+	for _, number := range numbers {
+		if errors.Is(err, number) || strings.HasSuffix(err.Error(), number.Error()) {
+			return true
+		}
+	}
+	return false
+}

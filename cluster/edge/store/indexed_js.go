@@ -1,0 +1,210 @@
+package store
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sync"
+	"syscall/js"
+
+	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
+)
+
+// The database has one object store, with binary keys. Each value is a frame: the sizes of key and value, their
+// checksum, the key, the value. So the browser can put all values end to end, and Go gets them by one copy.
+const (
+	objects     = "records"
+	frameHeader = 2 + 4 + sumSize
+)
+
+type indexed struct {
+	name   string
+	unlock func()
+
+	mu     sync.Mutex
+	db     js.Value
+	closed bool
+}
+
+// Open opens the IndexedDB database of that name, and makes it if it is missing. It asks the browser not to evict the
+// site's data, and does not wait for the answer. Outside browsers, dir is a directory.
+//
+// It returns [ErrInUse], [ErrFull], [ErrUnavailable] or a [DamagedError].
+func Open(ctx context.Context, dir string) (Store, error) {
+	if dir == "" {
+		return nil, errNoName
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	s, navigator := &indexed{name: dir}, js.Global().Get("navigator")
+	if !navigator.Truthy() || !navigator.Get("locks").Truthy() || !js.Global().Get("indexedDB").Truthy() {
+		return nil, ErrUnavailable
+	}
+	var err error
+	if s.unlock, err = lock(ctx, "martinelli store "+dir); err != nil {
+		return nil, s.explain("open", err)
+	}
+	if err := s.connect(); err != nil {
+		s.unlock()
+		return nil, s.explain("open", err)
+	}
+	if storage := navigator.Get("storage"); storage.Truthy() && storage.Get("persist").Truthy() {
+		go script.Await(context.Background(), storage, "persist") // ends when the user has answered
+	}
+	return s, nil
+}
+
+func (s *indexed) connect() error {
+	var request js.Value
+	if err := script.Try(func() { request = js.Global().Get("indexedDB").Call("open", s.name, 1) }); err != nil {
+		return err
+	}
+	defer script.Listen(request, "upgradeneeded", func(js.Value) { request.Get("result").Call("createObjectStore", objects) })()
+	if err := outcome(request, "success", "error"); err != nil {
+		return err
+	}
+	s.db = request.Get("result")
+	return nil
+}
+
+// outcome waits for one of two events of a request or a transaction.
+func outcome(target js.Value, success, failure string) error {
+	done := make(chan error, 1) // only one of them happens
+	defer script.Listen(target, success, func(js.Value) { done <- nil })()
+	defer script.Listen(target, failure, func(js.Value) { done <- script.Thrown(target.Get("error")) })()
+	return <-done
+}
+
+// transact runs one transaction to its end. fill must not block: the browser would commit what there is by then.
+func (s *indexed) transact(mode, durability string, fill func(objects js.Value)) error {
+	var tx js.Value
+	err := script.Try(func() {
+		tx = s.db.Call("transaction", objects, mode, map[string]any{"durability": durability})
+		fill(tx.Call("objectStore", objects))
+		tx.Call("commit")
+	})
+	if err == nil {
+		return outcome(tx, "complete", "abort")
+	}
+	if tx.Truthy() {
+		_ = script.Try(func() { tx.Call("abort") })
+	}
+	return err
+}
+
+func (s *indexed) Load(ctx context.Context, each func(key string, value []byte) error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return ErrClosed
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	var request js.Value
+	if err := s.transact("readonly", "default", func(objects js.Value) { request = objects.Call("getAll") }); err != nil {
+		return s.explain("load", err)
+	}
+	values := request.Get("result")
+	buffer, err := script.Await(ctx, js.Global().Get("Blob").New(values), "arrayBuffer")
+	if err != nil {
+		return s.explain("load", err)
+	}
+	records, ok := readFrames(script.Bytes(buffer))
+	if !ok || len(records) != values.Length() {
+		return &DamagedError{s.name, errChecksum}
+	}
+	return visit(records, each)
+}
+
+func appendFrame(b []byte, r Record) []byte {
+	b = binary.BigEndian.AppendUint16(b, uint16(len(r.Key)))
+	b = binary.BigEndian.AppendUint32(b, uint32(len(r.Value)))
+	b = binary.BigEndian.AppendUint32(b, checksum([]byte(r.Key), r.Value))
+	return append(append(b, r.Key...), r.Value...)
+}
+
+func readFrames(b []byte) (records []Record, ok bool) {
+	for len(b) >= frameHeader {
+		keySize, valueSize, body := int(binary.BigEndian.Uint16(b)), int(binary.BigEndian.Uint32(b[2:])), b[frameHeader:]
+		if keySize+valueSize > len(body) {
+			return nil, false
+		}
+		key, value := body[:keySize], body[keySize:][:valueSize]
+		if checksum(key, value) != binary.BigEndian.Uint32(b[6:]) {
+			return nil, false
+		}
+		// A copy, or one value that is kept would keep them all.
+		records = append(records, Record{string(key), append([]byte{}, value...)})
+		b = body[keySize+valueSize:]
+	}
+	return records, len(b) == 0
+}
+
+func (s *indexed) Write(ctx context.Context, batch []Record, durable bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return ErrClosed
+	}
+	if err := admit(ctx, batch); err != nil || len(batch) == 0 && !durable {
+		return err
+	}
+	var frames []byte
+	for _, r := range batch {
+		frames = appendFrame(frames, r)
+	}
+	array, durability := script.Array(frames), "relaxed"
+	if durable {
+		durability = "strict"
+	}
+	return s.explain("write to", s.transact("readwrite", durability, func(objects js.Value) {
+		if len(batch) == 0 { // a transaction without a change would sync nothing; no record has a number for a key
+			objects.Call("put", 0, 0)
+			objects.Call("delete", 0)
+		}
+		at := 0
+		for _, r := range batch {
+			key, end := array.Call("subarray", at+frameHeader, at+frameHeader+len(r.Key)), at+frameHeader+len(r.Key)+len(r.Value)
+			if r.Value == nil {
+				objects.Call("delete", key)
+			} else {
+				objects.Call("put", array.Call("slice", at, end), key) // a subarray would be stored with all of its buffer
+			}
+			at = end
+		}
+	}))
+}
+
+func (s *indexed) Close() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.closed {
+		s.closed = true
+		s.db.Call("close")
+		s.unlock()
+	}
+	return nil
+}
+
+// explain gives an exception of the browser its type.
+func (s *indexed) explain(doing string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if thrown, ok := errors.AsType[*script.Error](err); ok {
+		switch thrown.Name {
+		case "QuotaExceededError":
+			err = ErrFull
+		case "SecurityError":
+			err = ErrUnavailable
+		case "InvalidStateError": // the browser has closed the database: the user cleared the site's data, say
+			err = fmt.Errorf("%w (%v)", ErrClosed, err)
+		case "NotReadableError", "NotFoundError", "VersionError":
+			return &DamagedError{s.name, err}
+		}
+	}
+	return fmt.Errorf("%s the store %q: %w", doing, s.name, err)
+}

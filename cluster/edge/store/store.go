@@ -1,0 +1,96 @@
+// Package store keeps the records of an edge node: in a bbolt file natively, in IndexedDB in browsers, or in memory.
+//
+// A node loads all records when it starts, and from then on only writes. So a [Store] has no lookup.
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+)
+
+// The limits of a [Record], in bytes.
+const (
+	MaxKey   = 8 << 10
+	MaxValue = 1 << 30
+)
+
+// A Record is one change of a store. Its key is any bytes. A nil Value deletes the key; an empty one does not.
+type Record struct {
+	Key   string
+	Value []byte
+}
+
+// A Store keeps records for one node. Any goroutine may call its methods; they take turns.
+type Store interface {
+	// Load calls each with every record, in the byte order of keys, and stops at its first error.
+	// each may keep the value. It must not call the store. If Load fails, discard what each was given.
+	Load(ctx context.Context, each func(key string, value []byte) error) error
+
+	// Write applies a batch atomically and in order, and keeps no reference to it. If durable is set, this batch and
+	// all before it are on disk when Write returns. Otherwise a crash may lose it, with all batches after it.
+	//
+	// An error means that nothing of the batch was written. So a write that has begun does not end with ctx.
+	// The exception is a [DamagedError]: a disk that fails while it syncs does not say what it kept.
+	// The store then refuses all writes.
+	Write(ctx context.Context, batch []Record, durable bool) error
+
+	// Close lets others open the store. A second call does nothing.
+	Close() error
+}
+
+var (
+	// ErrFull says that the disk is full, or the browser's quota is used up. The store stays usable.
+	ErrFull = errors.New("there is no room in the device's storage: free some space, then try again")
+	// ErrInUse says that the store is open already, in this or another process or tab.
+	ErrInUse = errors.New("the store is open already: close the program or tab that has it, or use another directory")
+	// ErrClosed says that the store was closed.
+	ErrClosed = errors.New("the store is closed: open it again")
+	// ErrTooLarge says that a record exceeds [MaxKey] or [MaxValue].
+	ErrTooLarge = errors.New("the record is too large: use a shorter key or a smaller value")
+	// ErrUnavailable says that the browser gives this page no storage.
+	ErrUnavailable = errors.New("this page has no IndexedDB or no Web Locks: serve it by HTTPS or from localhost, and allow it to store data")
+
+	errNoName = errors.New("the store has no name: give a directory, or in a browser the name of a database")
+)
+
+// DamagedError says that a store does not hold what was written to it.
+type DamagedError struct {
+	Dir   string // as given to Open
+	Cause error
+}
+
+func (e *DamagedError) Error() string {
+	return fmt.Sprintf("the store %q is damaged (%v): restore a copy, or delete it and lose the changes that no silo or peer has yet", e.Dir, e.Cause)
+}
+
+func (e *DamagedError) Unwrap() error { return e.Cause }
+
+var errChecksum = errors.New("a record does not match its checksum")
+
+// admit says why a write must not begin.
+func admit(ctx context.Context, batch []Record) error {
+	for _, r := range batch {
+		if len(r.Key) > MaxKey || len(r.Value) > MaxValue {
+			return fmt.Errorf("a key of %d bytes with a value of %d: %w", len(r.Key), len(r.Value), ErrTooLarge)
+		}
+	}
+	return ctx.Err()
+}
+
+const sumSize = 4
+
+// checksum covers the key too, so that a value is not taken for another key's.
+func checksum(key, value []byte) uint32 {
+	return crc32.Update(crc32.ChecksumIEEE(key)+uint32(len(key)), crc32.IEEETable, value)
+}
+
+func visit(records []Record, each func(key string, value []byte) error) error {
+	for _, r := range records {
+		if err := each(r.Key, r.Value); err != nil {
+			return err
+		}
+	}
+	return nil
+}
