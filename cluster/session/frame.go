@@ -1,0 +1,134 @@
+package session
+
+import (
+	"encoding/binary"
+	"fmt"
+)
+
+// A frame is a sequence of chunks. Numbers are unsigned varints.
+//
+//	first chunk of a message:  kind<<2|class  service  id  timeout  size  length  bytes
+//	each further chunk:        kindMore<<2|class                          length  bytes
+//
+// Size is that of the whole message. A class has one unfinished message at a time.
+
+type kind uint8
+
+const (
+	kindMore kind = iota
+	kindRequest
+	kindAnswer
+	kindFailure // an answer that is an error
+	kindNotify
+	kindCancel
+	kindPing
+	kindPong
+	kindClose // the service is a Reason, or 0; the bytes are a text
+
+	kinds
+)
+
+// maxHead is the most that a chunk needs besides its bytes.
+const maxHead = 2 + 4*binary.MaxVarintLen64
+
+// head describes a message.
+type head struct {
+	kind    kind
+	class   Class
+	service Service
+	id      uint64 // of the request
+	timeout uint64 // of a request, in milliseconds; 0 for none
+	size    uint64
+}
+
+func appendChunk(b []byte, h head, data []byte) []byte {
+	b = append(b, byte(h.kind)<<2|byte(h.class))
+	if h.kind != kindMore {
+		b = append(b, byte(h.service))
+		b = binary.AppendUvarint(b, h.id)
+		b = binary.AppendUvarint(b, h.timeout)
+		b = binary.AppendUvarint(b, h.size)
+	}
+	return append(binary.AppendUvarint(b, uint64(len(data))), data...)
+}
+
+// cutChunk takes the first chunk from a frame that is not empty.
+func cutChunk(b []byte) (h head, data, rest []byte, err error) {
+	h.kind, h.class, b = kind(b[0]>>2), Class(b[0]&3), b[1:]
+	if h.kind >= kinds {
+		return h, nil, nil, fmt.Errorf("%w: a message of kind %d", ErrProtocol, h.kind)
+	}
+	whole := true
+	number := func() uint64 {
+		v, n := binary.Uvarint(b)
+		if n <= 0 {
+			whole = false
+			return 0
+		}
+		b = b[n:]
+		return v
+	}
+	if h.kind != kindMore && len(b) > 0 {
+		h.service, b = Service(b[0]), b[1:]
+		h.id = number()
+		h.timeout = number()
+		h.size = number()
+	}
+	length := number()
+	if !whole || length > uint64(len(b)) {
+		return h, nil, nil, fmt.Errorf("%w: a frame ends inside a chunk", ErrProtocol)
+	}
+	return h, b[:length:length], b[length:], nil
+}
+
+// assembler makes messages of chunks. It takes memory as bytes arrive, not as they are announced.
+type assembler struct {
+	limit uint64
+	open  [classes]struct {
+		head
+		data    []byte
+		missing uint64
+	}
+}
+
+// take reads a frame, and calls deliver for each message that it completes. A message beyond the limit is delivered
+// without its bytes.
+func (a *assembler) take(frame []byte, deliver func(h head, data []byte) error) error {
+	if len(frame) > MaxFrame {
+		return fmt.Errorf("%w: a frame of %d bytes", ErrProtocol, len(frame))
+	}
+	for len(frame) > 0 {
+		h, data, rest, err := cutChunk(frame)
+		if err != nil {
+			return err
+		}
+		frame = rest
+		if h.kind >= kindCancel { // These are never split, and may stand between the chunks of another message.
+			if err := deliver(h, data); err != nil {
+				return err
+			}
+			continue
+		}
+		m := &a.open[h.class]
+		if (h.kind == kindMore) != (m.missing > 0) {
+			return fmt.Errorf("%w: chunks out of order", ErrProtocol)
+		}
+		if h.kind != kindMore {
+			m.head, m.missing = h, h.size
+		}
+		if uint64(len(data)) > m.missing {
+			return fmt.Errorf("%w: a message is longer than announced", ErrProtocol)
+		}
+		m.missing -= uint64(len(data))
+		if m.size <= a.limit { // A copy, so that a small message that is kept does not keep its frame.
+			m.data = append(m.data, data...)
+		}
+		if m.missing == 0 {
+			data, m.data = m.data, nil
+			if err := deliver(m.head, data); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

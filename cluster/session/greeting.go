@@ -1,0 +1,170 @@
+package session
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// The first frame in each direction is the magic word and a protobuf message. Fields that a side does not know are
+// skipped, so the greeting can grow without a new version.
+
+const magic = "martinelli\n"
+
+// The versions of the protocol that this build speaks.
+const oldestVersion, newestVersion uint64 = 1, 1
+
+// The fields of both greetings.
+const (
+	fieldOldest, fieldNewest, fieldToken                    = 1, 2, 3
+	fieldCluster, fieldPrincipal, fieldNow, fieldMaxMessage = 4, 5, 6, 7
+	fieldReason, fieldDetail                                = 8, 9
+)
+
+// maxDetail bounds the text of a refusal or of a session's end, in bytes.
+const maxDetail = 1 << 10
+
+// Hello is what the side that has dialled says first.
+type Hello struct {
+	// Token says who asks. It may be empty.
+	Token string
+}
+
+// Welcome is what a silo says to a node that it admits.
+type Welcome struct {
+	// Cluster is the cluster's id, and Principal who the node is to the silo.
+	Cluster, Principal string
+	// Now is the silo's clock, in Unix nanoseconds.
+	Now int64
+	// MaxMessage is the silo's limit for the arguments of a call or one change, in bytes.
+	MaxMessage int
+}
+
+type greeting struct {
+	oldest, newest uint64
+	Hello
+	Welcome
+	refused Refused
+}
+
+func (g greeting) encode() []byte {
+	b := wire.AppendUint([]byte(magic), fieldOldest, g.oldest)
+	b = wire.AppendUint(b, fieldNewest, g.newest)
+	b = wire.AppendString(b, fieldToken, g.Token)
+	b = wire.AppendString(b, fieldCluster, g.Cluster)
+	b = wire.AppendString(b, fieldPrincipal, g.Principal)
+	b = wire.AppendUint(b, fieldNow, uint64(g.Now))
+	b = wire.AppendUint(b, fieldMaxMessage, uint64(g.MaxMessage))
+	b = wire.AppendUint(b, fieldReason, uint64(g.refused.Reason))
+	return wire.AppendString(b, fieldDetail, short(g.refused.Detail))
+}
+
+func decodeGreeting(frame []byte) (g greeting, err error) {
+	b, ok := bytes.CutPrefix(frame, []byte(magic))
+	if !ok {
+		return g, fmt.Errorf("%w. Check that the URL is that of Silo.Edges", ErrProtocol)
+	}
+	err = wire.EachField(b, func(f wire.Field) (err error) {
+		var n uint64
+		switch f.Number {
+		case fieldOldest:
+			g.oldest, err = f.Uint()
+		case fieldNewest:
+			g.newest, err = f.Uint()
+		case fieldToken:
+			g.Token, err = f.String()
+		case fieldCluster:
+			g.Cluster, err = f.String()
+		case fieldPrincipal:
+			g.Principal, err = f.String()
+		case fieldNow:
+			n, err = f.Uint()
+			g.Now = int64(n)
+		case fieldMaxMessage:
+			n, err = f.Uint()
+			g.MaxMessage = int(min(n, 1<<30))
+		case fieldReason:
+			n, err = f.Uint()
+			g.refused.Reason = Reason(min(n, 255))
+		case fieldDetail:
+			g.refused.Detail, err = f.String()
+		}
+		return err
+	})
+	if err != nil {
+		return g, fmt.Errorf("%w: its greeting: %v", ErrProtocol, err)
+	}
+	return g, nil
+}
+
+// mismatch says why this build cannot talk to the side that has sent g; nil if it can.
+func (g greeting) mismatch() error {
+	if g.oldest <= newestVersion && g.newest >= oldestVersion {
+		return nil
+	}
+	return &Refused{Incompatible, fmt.Sprintf("one side speaks versions %d to %d of the protocol, the other %d to %d",
+		g.oldest, g.newest, oldestVersion, newestVersion)}
+}
+
+func (g greeting) send(ctx context.Context, c Conn) error {
+	g.oldest, g.newest = oldestVersion, newestVersion
+	frame := g.encode()
+	if len(frame) > MaxFrame {
+		return fmt.Errorf("the greeting has %d bytes, of %d at most. Use a shorter token or principal: %w", len(frame), MaxFrame, wire.ErrTooLarge)
+	}
+	return c.Write(ctx, frame)
+}
+
+func awaitGreeting(ctx context.Context, c Conn) (greeting, error) {
+	frame, err := c.Read(ctx)
+	if err != nil {
+		return greeting{}, fmt.Errorf("waiting for the greeting: %w", err)
+	}
+	return decodeGreeting(frame)
+}
+
+// Greet says hello on a connection that this side has dialled, and waits for the answer. A refusal is a *Refused.
+// After any error the caller closes the connection.
+func Greet(ctx context.Context, c Conn, h Hello) (Welcome, error) {
+	if err := (greeting{Hello: h}).send(ctx, c); err != nil {
+		return Welcome{}, err
+	}
+	g, err := awaitGreeting(ctx, c)
+	switch {
+	case err != nil:
+		return Welcome{}, err
+	case g.refused.Reason != 0:
+		return Welcome{}, &g.refused
+	}
+	return g.Welcome, g.mismatch()
+}
+
+// AwaitHello waits for the greeting of the side that has dialled. If the error is a *Refused, pass it to [Refuse].
+func AwaitHello(ctx context.Context, c Conn) (Hello, error) {
+	g, err := awaitGreeting(ctx, c)
+	if err != nil {
+		return Hello{}, err
+	}
+	return g.Hello, g.mismatch()
+}
+
+// Admit answers a hello. The session may start when it has returned.
+func Admit(ctx context.Context, c Conn, w Welcome) error { return greeting{Welcome: w}.send(ctx, c) }
+
+// Refuse answers a hello, and closes the connection. The reason goes in a frame, because browsers cannot see the HTTP
+// status of a WebSocket.
+func Refuse(ctx context.Context, c Conn, why *Refused) {
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(ctx, partingTime)
+	defer cancel()
+	err := greeting{refused: *why}.send(ctx, c)
+	for err == nil { // Closing first could reset the connection before the other side has read the reason.
+		_, err = c.Read(ctx)
+	}
+}
+
+// short returns a text that may travel as a reason.
+func short(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxDetail)], "") }

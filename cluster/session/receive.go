@@ -1,0 +1,184 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// maxRefusals bounds the refusals that wait for a side which sends requests and reads nothing.
+const maxRefusals = 1 << 14
+
+// maxTimeout is the longest deadline that travels, in milliseconds. A longer one counts as none.
+const maxTimeout = 1 << 40
+
+// read reads frames until the connection ends.
+func (s *Session) read() {
+	a := assembler{limit: uint64(s.config.MaxMessage)}
+	for {
+		frame, err := s.conn.Read(s.io)
+		if err != nil {
+			s.lost(err)
+			return
+		}
+		s.received.Add(uint64(len(frame)))
+		s.handling.Store(true)
+		err = a.take(frame, s.deliver)
+		s.handling.Store(false)
+		if err != nil {
+			s.Close(err)
+			return
+		}
+	}
+}
+
+// deliver acts on one message. An error ends the session.
+func (s *Session) deliver(h head, data []byte) error {
+	switch {
+	case s.ctx.Err() != nil:
+		return nil
+	case h.kind == kindNotify:
+		return s.notify(h, data)
+	case h.kind == kindClose:
+		s.end(closedBy(Reason(h.service), short(string(data))), nil)
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch h.kind {
+	case kindRequest:
+		return s.admit(h, data)
+	case kindAnswer, kindFailure:
+		s.answered(h, data)
+	case kindCancel:
+		if cancel := s.serving[h.id]; cancel != nil {
+			cancel()
+		}
+	case kindPing:
+		s.say(kindPong)
+	}
+	return nil
+}
+
+// closedBy is the cause of a session that the other side has closed.
+func closedBy(reason Reason, text string) error {
+	switch {
+	case reason != 0:
+		return &Refused{reason, text}
+	case text == "":
+		return fmt.Errorf("%w by the other side", ErrClosed)
+	}
+	return fmt.Errorf("%w by the other side: %s", ErrClosed, text)
+}
+
+// tooLarge says why a message came without its bytes; nil if it has them.
+func (s *Session) tooLarge(h head) error {
+	if h.size <= uint64(s.config.MaxMessage) {
+		return nil
+	}
+	return fmt.Errorf("%d bytes, of %d at most: %w", h.size, s.config.MaxMessage, wire.ErrTooLarge)
+}
+
+func (s *Session) notify(h head, data []byte) (err error) {
+	if err := s.tooLarge(h); err != nil {
+		return fmt.Errorf("a notification of %w", err)
+	}
+	s.mu.Lock()
+	handle := s.notified[h.service]
+	s.mu.Unlock()
+	if handle == nil {
+		return nil
+	}
+	defer func() {
+		if v := recover(); v != nil {
+			err = s.panicked(h.service, v)
+		}
+	}()
+	return handle(data)
+}
+
+func (s *Session) panicked(service Service, v any) error {
+	if s.config.Panicked != nil {
+		s.config.Panicked(service, v, debug.Stack())
+	}
+	return fmt.Errorf("the handler of service %d panicked: %w", service, wire.ErrUnknown)
+}
+
+// answered finishes a request of this side. The caller holds mu.
+func (s *Session) answered(h head, data []byte) {
+	r := s.waiting[h.id]
+	if r == nil { // Its caller has given up.
+		return
+	}
+	delete(s.waiting, h.id)
+	switch err := s.tooLarge(h); {
+	case err != nil:
+		r.finish(nil, fmt.Errorf("an answer of %w: %w", err, wire.ErrUnknown))
+	case h.kind == kindFailure:
+		r.finish(nil, wire.DecodeError(data, nil))
+	default:
+		r.finish(data, nil)
+	}
+}
+
+var errBusy = fmt.Errorf("the session has too many requests: %w", wire.ErrOverloaded)
+
+// admit starts the handler of a request, or refuses it. The caller holds mu.
+func (s *Session) admit(h head, data []byte) error {
+	handle, refusal := s.handlers[h.service], s.tooLarge(h)
+	switch {
+	case s.serving[h.id] != nil:
+		return fmt.Errorf("%w: two requests have the number %d", ErrProtocol, h.id)
+	case refusal != nil:
+		refusal = fmt.Errorf("a request of %w: %w", refusal, wire.ErrNotExecuted)
+	case handle == nil:
+		refusal = fmt.Errorf("the other side lacks service %d. Upgrade it: %w: %w", h.service, wire.ErrUnsupported, wire.ErrNotExecuted)
+	case len(s.serving) >= s.config.MaxRequests || s.held+len(data) > 2*s.config.MaxMessage:
+		refusal = errBusy
+	}
+	if refusal != nil {
+		if s.refusals++; s.refusals > maxRefusals {
+			return errors.New("requests keep coming, and their answers are not read")
+		}
+		s.push(&message{head: head{kind: kindFailure, class: h.class, id: h.id}, data: wire.AppendError(nil, refusal, nil), refusal: true})
+		return nil
+	}
+	ctx, cancel := s.contextOf(h)
+	s.serving[h.id] = cancel
+	s.held += len(data)
+	go s.serve(ctx, cancel, handle, h, data)
+	return nil
+}
+
+func (s *Session) contextOf(h head) (context.Context, context.CancelFunc) {
+	if h.timeout == 0 || h.timeout > maxTimeout {
+		return context.WithCancel(s.ctx)
+	}
+	return context.WithTimeout(s.ctx, time.Duration(h.timeout)*time.Millisecond)
+}
+
+// serve runs a handler and queues its answer.
+func (s *Session) serve(ctx context.Context, cancel func(), handle func(context.Context, []byte) ([]byte, error), h head, data []byte) {
+	answer := &message{head: head{kind: kindFailure, class: h.class, id: h.id}}
+	returned := false
+	defer func() {
+		if !returned {
+			answer.data = wire.AppendError(nil, s.panicked(h.service, recover()), nil)
+		}
+		cancel()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.held += len(answer.data) - int(h.size)
+		s.push(answer)
+	}()
+	if b, err := handle(ctx, data); err != nil {
+		answer.data = wire.AppendError(nil, err, nil)
+	} else {
+		answer.kind, answer.data = kindAnswer, b
+	}
+	returned = true
+}

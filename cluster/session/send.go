@@ -1,0 +1,236 @@
+package session
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// queueBytes is how much may wait in one class before senders wait. A message of any size fits into an empty queue.
+const queueBytes = 256 << 10
+
+// message is what waits to be written. Session.mu guards it.
+type message struct {
+	head
+	data      []byte // what has not been written
+	cost      int    // in its queue
+	begun     bool
+	done      bool // the writer has taken all of it
+	withdrawn bool // before it was begun
+	refusal   bool // of a request that was not served
+	next      *message
+}
+
+type queue struct {
+	first, last *message
+	bytes       int
+	room        chan struct{} // closed when the queue is no longer full; nil if nobody waits
+}
+
+// request is a request of this side that waits for its answer.
+type request struct {
+	message  message
+	answered chan struct{}
+	answer   []byte
+	err      error
+}
+
+func (r *request) finish(answer []byte, err error) {
+	r.answer, r.err = answer, err
+	close(r.answered)
+}
+
+// Request sends b and waits for the answer, which the caller may keep. It returns the handler's error, or one that is
+// wire.ErrNotExecuted if the handler surely did not run, or one that is wire.ErrUnknown. It does not keep b.
+func (s *Session) Request(ctx context.Context, service Service, class Class, b []byte) ([]byte, error) {
+	r := &request{answered: make(chan struct{})}
+	m := &r.message
+	m.head, m.data = head{kind: kindRequest, class: class, service: service}, bytes.Clone(b)
+	if err := s.lockWithRoom(ctx, class); err != nil {
+		return nil, err
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		m.timeout = uint64(max(time.Until(deadline), 0)/time.Millisecond) + 1
+	}
+	s.lastID++
+	m.id = s.lastID
+	s.waiting[m.id] = r
+	s.push(m)
+	s.mu.Unlock()
+	select {
+	case <-r.answered:
+	case <-ctx.Done():
+		s.giveUp(r, ctx.Err())
+	}
+	return r.answer, r.err
+}
+
+// giveUp finishes a request whose caller waits no longer.
+func (s *Session) giveUp(r *request, why error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	m := &r.message
+	if s.waiting[m.id] == nil { // It has just been finished.
+		return
+	}
+	delete(s.waiting, m.id)
+	if !m.begun {
+		m.withdrawn, m.data = true, nil
+		r.finish(nil, fmt.Errorf("%w before the request was sent: %w", why, wire.ErrNotExecuted))
+		return
+	}
+	cancel := &message{head: head{kind: kindCancel, id: m.id}}
+	if !m.done { // It must not overtake its request.
+		cancel.class = m.class
+	}
+	s.push(cancel)
+	r.finish(nil, fmt.Errorf("%w before the answer came: %w", why, wire.ErrUnknown))
+}
+
+// Notify queues b, and waits while the queue of the class is full. Its errors are wire.ErrNotExecuted. It does not
+// keep b. Nothing says whether a notification arrived before the session ended.
+func (s *Session) Notify(ctx context.Context, service Service, class Class, b []byte) error {
+	m := &message{head: head{kind: kindNotify, class: class, service: service}, data: bytes.Clone(b)}
+	if err := s.lockWithRoom(ctx, class); err != nil {
+		return err
+	}
+	defer s.mu.Unlock()
+	s.push(m)
+	return nil
+}
+
+// lockWithRoom waits for room in a queue. It holds mu if it returns nil.
+func (s *Session) lockWithRoom(ctx context.Context, class Class) error {
+	if class >= classes {
+		return fmt.Errorf("there is no class %d: %w", class, wire.ErrNotExecuted)
+	}
+	for ctx.Err() == nil {
+		s.mu.Lock()
+		q := &s.queues[class]
+		if s.ended {
+			s.mu.Unlock()
+			return notSent(context.Cause(s.ctx))
+		}
+		if q.bytes < queueBytes {
+			return nil
+		}
+		if q.room == nil {
+			q.room = make(chan struct{})
+		}
+		room := q.room
+		s.mu.Unlock()
+		select {
+		case <-room:
+		case <-ctx.Done():
+		case <-s.ctx.Done():
+		}
+	}
+	return fmt.Errorf("%w before the message was sent: %w", ctx.Err(), wire.ErrNotExecuted)
+}
+
+// push queues a message, whether there is room or not. The caller holds mu.
+func (s *Session) push(m *message) {
+	if s.ended {
+		return
+	}
+	const overhead = 100 // of a message in memory
+	m.size, m.cost = uint64(len(m.data)), len(m.data)+overhead
+	q := &s.queues[m.class]
+	if q.bytes += m.cost; q.first == nil {
+		q.first = m
+	} else {
+		q.last.next = m
+	}
+	q.last = m
+	s.wake()
+}
+
+// pop takes the first message out of a queue. The caller holds mu.
+func (s *Session) pop(q *queue) {
+	m := q.first
+	if q.first = m.next; q.first == nil {
+		q.last = nil
+	}
+	m.next, m.data, m.done = nil, nil, true
+	if q.bytes -= m.cost; q.bytes < queueBytes && q.room != nil {
+		close(q.room)
+		q.room = nil
+	}
+	switch {
+	case m.refusal:
+		s.refusals--
+	case m.kind == kindAnswer || m.kind == kindFailure:
+		delete(s.serving, m.id)
+		s.held -= int(m.size)
+	}
+}
+
+// wake starts the writer unless it runs. The caller holds mu.
+func (s *Session) wake() {
+	if s.started && !s.writing {
+		s.writing = true
+		go s.write()
+	}
+}
+
+var frames = sync.Pool{New: func() any { return new([MaxFrame]byte) }}
+
+// write writes frames until nothing waits.
+func (s *Session) write() {
+	buffer := frames.Get().(*[MaxFrame]byte)
+	defer frames.Put(buffer)
+	for {
+		s.mu.Lock()
+		frame, ended := s.fill(buffer[:0]), s.ended
+		s.writing = len(frame) > 0
+		s.mu.Unlock()
+		if len(frame) == 0 {
+			if ended {
+				s.hangUp()
+			}
+			return
+		}
+		if err := s.conn.Write(s.io, frame); err != nil {
+			s.lost(err)
+			return
+		}
+		s.sent.Add(uint64(len(frame)))
+	}
+}
+
+// lost ends the session because its connection has failed.
+func (s *Session) lost(err error) {
+	s.end(fmt.Errorf("the connection was lost: %v", err), nil)
+	s.hangUp()
+}
+
+// fill makes the next frame, of the most urgent that waits. The caller holds mu.
+func (s *Session) fill(frame []byte) []byte {
+	if m := s.signal; m != nil {
+		frame, s.signal = appendChunk(frame, m.head, m.data), nil
+	}
+	for class := range s.queues {
+		for q := &s.queues[class]; q.first != nil; s.pop(q) {
+			m, room := q.first, MaxFrame-len(frame)-maxHead
+			if m.withdrawn {
+				continue
+			}
+			if room <= 0 {
+				return frame
+			}
+			h, n := m.head, min(room, len(m.data))
+			if m.begun {
+				h.kind = kindMore
+			}
+			frame, m.data, m.begun = appendChunk(frame, h, m.data[:n]), m.data[n:], true
+			if len(m.data) > 0 {
+				return frame
+			}
+		}
+	}
+	return frame
+}

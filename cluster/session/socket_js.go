@@ -1,0 +1,159 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"syscall/js"
+	"time"
+)
+
+const (
+	// maxBuffered is how much the browser may hold unsent before Write waits. Urgent messages cannot overtake that.
+	maxBuffered = 128 << 10
+	// maxUnread bounds what has arrived and was not read. A browser cannot tell the other side to wait.
+	maxUnread = 64 << 20
+)
+
+// Dial opens a WebSocket to a ws:// or wss:// URL, or to a path at the page's origin.
+func Dial(ctx context.Context, url string) (_ Conn, err error) {
+	defer func() {
+		if v := recover(); v != nil { // JavaScript throws for a bad URL, and for ws:// from a secure page.
+			err = fmt.Errorf("opening a WebSocket: %v", v)
+		}
+	}()
+	if strings.HasPrefix(url, "/") {
+		url = "ws" + strings.TrimPrefix(js.Global().Get("location").Get("origin").String(), "http") + url
+	}
+	s := &socket{ws: js.Global().Get("WebSocket").New(url), arrived: make(chan struct{}, 1), closed: make(chan struct{})}
+	s.ws.Set("binaryType", "arraybuffer")
+	opened := make(chan struct{})
+	s.on("open", func(js.Value) { close(opened) })
+	s.on("message", s.receive)
+	s.on("error", func(js.Value) { s.end(errors.New("the WebSocket failed; the browser's console says why")) })
+	s.on("close", func(e js.Value) { s.end(fmt.Errorf("the WebSocket was closed with code %d", e.Get("code").Int())) })
+	select {
+	case <-opened:
+		return s, nil
+	case <-s.closed:
+		return nil, s.why
+	case <-ctx.Done():
+		s.end(ctx.Err())
+		return nil, ctx.Err()
+	}
+}
+
+type socket struct {
+	ws       js.Value
+	releases []func()
+	arrived  chan struct{} // one: that there is something is enough
+	closed   chan struct{}
+	why      error // set before closed is closed
+	once     sync.Once
+
+	mu     sync.Mutex
+	frames [][]byte
+	unread int
+}
+
+func (s *socket) on(event string, handle func(js.Value)) {
+	f := js.FuncOf(func(_ js.Value, args []js.Value) any {
+		handle(args[0])
+		return nil
+	})
+	s.ws.Set("on"+event, f)
+	s.releases = append(s.releases, func() {
+		s.ws.Set("on"+event, js.Null())
+		f.Release()
+	})
+}
+
+func (s *socket) receive(event js.Value) {
+	data := event.Get("data")
+	if data.Type() != js.TypeObject || data.Get("byteLength").Int() > MaxFrame {
+		s.end(ErrProtocol)
+		return
+	}
+	frame := make([]byte, data.Get("byteLength").Int())
+	js.CopyBytesToGo(frame, js.Global().Get("Uint8Array").New(data))
+	s.mu.Lock()
+	s.frames, s.unread = append(s.frames, frame), s.unread+len(frame)
+	full := s.unread > maxUnread
+	s.mu.Unlock()
+	if full {
+		s.end(errors.New("frames arrive faster than this node reads them"))
+	}
+	select {
+	case s.arrived <- struct{}{}:
+	default:
+	}
+}
+
+func (s *socket) Read(ctx context.Context) ([]byte, error) {
+	for closed := false; ; {
+		if frame, ok := s.next(); ok {
+			return frame, nil
+		}
+		if closed {
+			return nil, s.why
+		}
+		select {
+		case <-s.arrived:
+		case <-s.closed:
+			closed = true
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+func (s *socket) next() (frame []byte, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.frames) == 0 {
+		return nil, false
+	}
+	frame, s.frames[0] = s.frames[0], nil
+	s.frames, s.unread = s.frames[1:], s.unread-len(frame)
+	return frame, true
+}
+
+func (s *socket) Write(ctx context.Context, frame []byte) error {
+	// No event says that the buffer has drained.
+	for pause := time.Millisecond; s.ws.Get("bufferedAmount").Int() > maxBuffered; pause = min(2*pause, 50*time.Millisecond) {
+		select {
+		case <-time.After(pause):
+		case <-s.closed:
+			return s.why
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	select {
+	case <-s.closed:
+		return s.why
+	default:
+	}
+	data := js.Global().Get("Uint8Array").New(len(frame))
+	js.CopyBytesToJS(data, frame)
+	s.ws.Call("send", data)
+	return nil
+}
+
+func (s *socket) Close() error {
+	s.end(ErrClosed)
+	return nil
+}
+
+func (s *socket) end(why error) {
+	s.once.Do(func() {
+		s.why = why
+		close(s.closed)
+		for _, release := range s.releases {
+			release()
+		}
+		s.ws.Call("close")
+	})
+}
