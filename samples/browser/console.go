@@ -1,0 +1,78 @@
+package browser
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strings"
+)
+
+// Console returns all lines of the page's console so far, also those from before a reload.
+// A Go program's standard output and standard error are among them.
+func (p *Page) Console() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.console)
+}
+
+// Errors returns the lines of the console that are errors: calls of console.error, exceptions that nobody caught,
+// panics of Go programs, and a crash of the tab. A request that fails is none.
+func (p *Page) Errors() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.errors)
+}
+
+func (p *Page) event(m message) {
+	var e struct {
+		Type             string
+		Args             []remote
+		ExceptionDetails exception
+	}
+	_ = json.Unmarshal(m.Params, &e) // other events have other fields
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch m.Method {
+	case "Page.loadEventFired":
+		close(p.loaded)
+		p.loaded = make(chan struct{})
+	case "Runtime.consoleAPICalled":
+		words := make([]string, len(e.Args))
+		for i, arg := range e.Args {
+			words[i] = arg.String()
+		}
+		line := strings.Join(words, " ")
+		p.print(line, e.Type == "error" || e.Type == "assert" || strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: "))
+	case "Runtime.exceptionThrown":
+		p.print(e.ExceptionDetails.String(), true)
+	case "Inspector.targetCrashed":
+		p.print("the tab has crashed", true)
+	}
+}
+
+func (p *Page) print(line string, failure bool) {
+	p.console = append(p.console, line)
+	if failure {
+		p.errors = append(p.errors, line)
+	}
+}
+
+// remote is a value of JavaScript, as the protocol describes it.
+type remote struct {
+	Type, Description, ObjectID string
+	Value                       json.RawMessage
+}
+
+func (r remote) String() (text string) {
+	if r.Type == "string" && json.Unmarshal(r.Value, &text) == nil {
+		return text
+	}
+	return cmp.Or(r.Description, string(r.Value), r.Type)
+}
+
+type exception struct {
+	Text      string
+	Exception remote
+}
+
+func (e exception) String() string { return cmp.Or(e.Exception.String(), e.Text) }
