@@ -23,11 +23,12 @@ type Reason uint8
 
 // The reasons.
 const (
-	Denied       Reason = 1 // the application does not know who asks, or the login has expired
-	Full         Reason = 2 // the silo has as many sessions as it allows
-	Unavailable  Reason = 3 // the silo is starting or stopping
-	Incompatible Reason = 4 // the two sides share no version of the protocol
-	WrongOrigin  Reason = 5 // the page comes from an origin that the silo does not allow
+	Denied        Reason = 1 // the application does not know who asks, or the login has expired
+	Full          Reason = 2 // the silo has as many sessions as it allows
+	Unavailable   Reason = 3 // the silo is starting or stopping
+	Incompatible  Reason = 4 // the two sides share no version of the protocol
+	WrongOrigin   Reason = 5 // the page comes from an origin that the silo does not allow
+	Misconfigured Reason = 6 // the application has set up its handler wrongly
 )
 
 // Refused is the error of a session that the other side did not admit, or has ended on purpose. It is a

@@ -66,6 +66,7 @@ type run struct {
 	engine     engine.Engine
 	events     wire.EventLog // of streams; nil where there are none
 	owners     owners
+	edges      edges
 	seen       *view.Table // the view before; of moved
 	compared   sync.Map    // incarnations of others whose settings have been compared
 
@@ -318,7 +319,7 @@ func (s *run) dir(name string) string {
 }
 
 // ledgerActor mints the dots of what atomic blocks do to variables.
-const ledgerActor crdt.Actor = 1
+const ledgerActor = commit.Actor
 
 // actorOf is the actor of a store, apart from the ledger's.
 func actorOf(id view.SiloID) crdt.Actor { return crdt.Actor(xxh3.HashString(string(id)) | 1<<63) }
@@ -352,6 +353,16 @@ func (s *run) ledgerConfig(founders []consensus.Server) commit.Config {
 				return l.EffectAfter(ledgerActor, own, op, past)
 			}
 			return l.Effect(ledgerActor, own, op)
+		},
+		EffectAs: func(variable wire.ID, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error) {
+			l, err := s.lattice(variable)
+			if err != nil {
+				return nil, nil, err
+			}
+			if l, ok := l.(wire.NamingLattice); ok {
+				return l.EffectAs(ledgerActor, own, op, n)
+			}
+			return nil, nil, errors.New("its type takes no changes of devices")
 		},
 		Object: func(variable wire.ID) wire.Object { return s.kinds[variable.Kind()].Variable().Lattice.New() },
 	}
@@ -581,6 +592,7 @@ func (s *run) awaitView(ctx context.Context, number uint64) {
 
 // close ends everything that the run has opened. Turns may end until ctx does.
 func (s *run) close(ctx context.Context) error {
+	s.edges.close()
 	s.end()
 	close(s.done)
 	s.loops.Wait()

@@ -1,0 +1,63 @@
+// Package gateway is the silo's side of sessions (package session). It admits clients without a listening port and edge
+// nodes, and speaks for them in the cluster. Applications use it through Silo.Edges.
+//
+// A [Handler] turns HTTP requests into sessions. A [Host] holds the sessions of one run of a silo. Each session is a
+// [Guest], which the host's [Part]s serve. A guest is never trusted: whatever it sends is checked under its principal.
+//
+// It is exported for silos, with no compatibility promise.
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Guest is a node that has a session with this silo. Its fields do not change.
+type Guest struct {
+	// Principal is who the application has found the node to be.
+	Principal string
+	Session   *session.Session
+	// Every is the interval at which authorization is asked again.
+	Every time.Duration
+	// Authorize and AuthorizeRead are those of the silo's Config; nil allows everything. Use MayWrite and MayRead.
+	Authorize     func(context.Context, wire.Access) error
+	AuthorizeRead func(context.Context, wire.Reading) error
+}
+
+// MayWrite asks whether the guest may change a variable. A refusal is wire.ErrDenied, and wraps the hook's error.
+func (g *Guest) MayWrite(ctx context.Context, variable wire.ID) error {
+	if g.Authorize == nil {
+		return nil
+	}
+	a := wire.Access{Principal: g.Principal, Variable: variable}
+	return denied(a, g.Authorize(ctx, a))
+}
+
+// MayRead asks whether the guest may read something; it sets r.Principal. A refusal is wire.ErrDenied, and wraps the
+// hook's error.
+func (g *Guest) MayRead(ctx context.Context, r wire.Reading) error {
+	if g.AuthorizeRead == nil {
+		return nil
+	}
+	r.Principal = g.Principal
+	return denied(r, g.AuthorizeRead(ctx, r))
+}
+
+func denied(what fmt.Stringer, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%v: %w: %w", what, err, wire.ErrDenied)
+}
+
+// Part is something that a silo does for its guests. If it has a method Close() or Close() error, that is called when
+// the silo's run ends, after the last detach.
+type Part interface {
+	// Attach registers the part's handlers. The session has not started yet. Detach may be nil. It is called once, when
+	// the session has ended; handlers may still be running then.
+	Attach(g *Guest) (detach func())
+}

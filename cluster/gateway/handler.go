@@ -1,0 +1,237 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"path"
+	"runtime/debug"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/session"
+)
+
+// Config says which sessions a handler admits. The zero value works.
+type Config struct {
+	// Origins are the origins whose pages may connect, besides the handler's own: "https://shop.example" or
+	// "https://*.example". Such a page acts with the user's cookies, so list only origins that you trust.
+	Origins []string
+	// MaxSessions bounds the sessions, with those that have not been admitted yet. Default 10,000.
+	MaxSessions int
+	// Every is the interval at which the application is asked again who a node is, and what it may hold. A revocation
+	// takes up to that long. Default 5 minutes.
+	Every time.Duration
+}
+
+// greetingTime is how long a node may take to say hello, and the application to say who that is.
+const greetingTime = 10 * time.Second
+
+// maxRefusing bounds the connections that are kept only to tell them why they are refused.
+const maxRefusing = 256
+
+// Handler turns HTTP requests into sessions.
+type Handler struct {
+	config Config
+	who    func(*http.Request) (string, error)
+	host   func() *Host
+	logger *slog.Logger
+	broken error // what is wrong with the arguments of NewHandler
+
+	sessions, refusing atomic.Int64
+}
+
+// NewHandler returns a handler. Who is as for Silo.Edges. Host returns the host of the present run, or nil while the
+// silo does not serve. If an argument is wrong, the handler logs that and refuses every session.
+func NewHandler(who func(*http.Request) (string, error), host func() *Host, logger *slog.Logger, configs ...Config) *Handler {
+	h := &Handler{who: who, host: host, logger: logger}
+	if len(configs) > 0 {
+		h.config = configs[0]
+	}
+	if h.config.MaxSessions <= 0 {
+		h.config.MaxSessions = 10_000
+	}
+	if h.broken = h.check(len(configs)); h.broken != nil {
+		logger.Error("all sessions will be refused", "error", h.broken)
+	}
+	return h
+}
+
+func (h *Handler) check(configs int) error {
+	if h.who == nil {
+		return errors.New("the function who of Silo.Edges is nil. Pass one that returns the principal of a request")
+	}
+	if configs > 1 {
+		return fmt.Errorf("%d configurations were passed to Silo.Edges. Pass one", configs)
+	}
+	for _, origin := range h.config.Origins {
+		_, host, ok := strings.Cut(origin, "://")
+		if _, err := path.Match(origin, ""); err != nil || !ok || strings.Contains(host, "/") {
+			return fmt.Errorf("%q among the Origins of Silo.Edges is no origin. Write it like https://shop.example", origin)
+		}
+	}
+	return nil
+}
+
+// ServeHTTP returns as soon as the session has started, so that the HTTP server keeps nothing for it.
+func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	counter, full := &h.sessions, false
+	if !take(counter, h.config.MaxSessions) {
+		if counter, full = &h.refusing, true; !take(counter, maxRefusing) {
+			http.Error(w, "the silo has too many sessions", http.StatusServiceUnavailable)
+			return
+		}
+	}
+	var g *Guest
+	defer func() {
+		if g == nil {
+			counter.Add(-1)
+			return
+		}
+		context.AfterFunc(g.Session.Context(), func() { counter.Add(-1) })
+	}()
+	c, err := session.Accept(w, r)
+	if err != nil {
+		return // It has answered.
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), greetingTime)
+	defer cancel()
+	if g, err = h.admit(ctx, c, r, full); err != nil {
+		h.logger.Debug("a session was not admitted", "from", r.RemoteAddr, "error", err)
+	}
+}
+
+// take takes one of so many places.
+func take(taken *atomic.Int64, places int) bool {
+	if taken.Add(1) > int64(places) {
+		taken.Add(-1)
+		return false
+	}
+	return true
+}
+
+// admit starts a session on c, or closes it.
+func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, full bool) (*Guest, error) {
+	refuse := func(why *session.Refused) (*Guest, error) {
+		session.Refuse(ctx, c, why)
+		return nil, why
+	}
+	hello, err := session.AwaitHello(ctx, c)
+	if why, ok := errors.AsType[*session.Refused](err); ok {
+		return refuse(why)
+	}
+	switch {
+	case err != nil:
+		return nil, errors.Join(err, c.Close())
+	case h.broken != nil:
+		return refuse(&session.Refused{Reason: session.Misconfigured, Detail: h.broken.Error()})
+	case !h.allows(r):
+		return refuse(&session.Refused{Reason: session.WrongOrigin, Detail: "the page is from " + r.Header.Get("Origin")})
+	case full:
+		return refuse(&session.Refused{Reason: session.Full, Detail: fmt.Sprintf("the silo allows %d sessions", h.config.MaxSessions)})
+	}
+	l := &login{handler: h, request: r.Clone(context.Background()), byToken: hello.Token != ""}
+	l.request.Body, l.request.GetBody = http.NoBody, nil
+	principal, why := l.ask(ctx, hello.Token)
+	if why != nil {
+		return refuse(why)
+	}
+	host := h.host()
+	if host == nil {
+		return refuse(errUnavailable)
+	}
+	g, err := host.Serve(ctx, c, principal, h.config.Every)
+	if err == nil {
+		l.watch(g)
+	}
+	return g, err
+}
+
+// allows says whether the page that makes a request may. Programs other than browsers name no origin.
+func (h *Handler) allows(r *http.Request) bool {
+	origin := strings.ToLower(r.Header.Get("Origin"))
+	if origin == "" {
+		return true
+	}
+	// Behind a proxy that ends TLS, the scheme of the request is not known.
+	if u, err := url.Parse(origin); err == nil && strings.EqualFold(u.Host, r.Host) && (r.TLS == nil || u.Scheme == "https") {
+		return true
+	}
+	for _, pattern := range h.config.Origins {
+		if ok, _ := path.Match(strings.ToLower(pattern), origin); ok { // Patterns were checked.
+			return true
+		}
+	}
+	return false
+}
+
+// login is what says who a guest is.
+type login struct {
+	handler *Handler
+	request *http.Request
+	byToken bool
+}
+
+// ask asks the application.
+func (l *login) ask(ctx context.Context, token string) (principal string, why *session.Refused) {
+	defer func() {
+		if v := recover(); v != nil {
+			l.handler.logger.Error("the function who of Silo.Edges panicked", "panic", v, "stack", string(debug.Stack()))
+			why = &session.Refused{Reason: session.Misconfigured, Detail: "the function who of Silo.Edges panicked"}
+		}
+	}()
+	r := l.request.Clone(ctx)
+	if token != "" {
+		r.Header.Set("Authorization", "Bearer "+token)
+	}
+	principal, err := l.handler.who(r)
+	if err != nil {
+		return "", &session.Refused{Reason: session.Denied, Detail: err.Error()}
+	}
+	return principal, nil
+}
+
+// watch asks again at each interval, until the session ends.
+func (l *login) watch(g *Guest) {
+	life := g.Session.Context()
+	var stop atomic.Pointer[func() bool]
+	timer := time.AfterFunc(g.Every, func() {
+		if stop := stop.Load(); stop != nil {
+			(*stop)()
+		}
+		if err := l.confirm(g); err != nil {
+			g.Session.Close(err)
+		} else if life.Err() == nil {
+			l.watch(g)
+		}
+	})
+	stop.Store(new(context.AfterFunc(life, func() { timer.Stop() })))
+}
+
+// confirm says why the guest is no longer who it was. A guest with a token is asked for its present one, so a login
+// that was renewed keeps its session.
+func (l *login) confirm(g *Guest) error {
+	ctx, cancel := context.WithTimeout(g.Session.Context(), greetingTime)
+	defer cancel()
+	var token []byte
+	if l.byToken {
+		var err error
+		if token, err = g.Session.Request(ctx, session.ServiceToken, session.Control, nil); err != nil {
+			return fmt.Errorf("asking for the token again: %w", err)
+		}
+		if len(token) > session.MaxFrame {
+			return &session.Refused{Reason: session.Denied, Detail: "the token is too long"}
+		}
+	}
+	switch principal, why := l.ask(ctx, string(token)); {
+	case why != nil:
+		return why
+	case principal != g.Principal:
+		return &session.Refused{Reason: session.Denied, Detail: "the login is now that of another principal"}
+	}
+	return nil
+}

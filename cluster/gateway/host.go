@@ -1,0 +1,144 @@
+package gateway
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Host holds the sessions of one run of a silo. Set its fields before the first use. Its methods may be called from
+// any goroutine.
+type Host struct {
+	// Cluster is the cluster's id, and MaxMessage the silo's Config.MaxMessage.
+	Cluster    string
+	MaxMessage int
+	// Authorize and AuthorizeRead are those of the silo's Config.
+	Authorize     func(context.Context, wire.Access) error
+	AuthorizeRead func(context.Context, wire.Reading) error
+	Parts         []Part
+	// Logger defaults to slog.Default().
+	Logger *slog.Logger
+
+	mu       sync.Mutex
+	closed   bool
+	guests   map[*Guest]struct{}
+	attached sync.WaitGroup
+}
+
+var errUnavailable = &session.Refused{Reason: session.Unavailable, Detail: "the silo is starting or stopping"}
+
+// defaultEvery is how long a decision about a guest holds.
+const defaultEvery = 5 * time.Minute
+
+// Serve welcomes a node that has said hello on c, and starts its session. It closes c if it fails. Every is
+// Guest.Every; zero means five minutes.
+func (h *Host) Serve(ctx context.Context, c session.Conn, principal string, every time.Duration) (*Guest, error) {
+	if every <= 0 {
+		every = defaultEvery
+	}
+	s := session.New(c, session.Config{MaxMessage: max(16<<20, 2*h.MaxMessage), Panicked: h.panicked})
+	g := &Guest{Principal: principal, Session: s, Every: every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead}
+	welcome := session.Welcome{Cluster: h.Cluster, Principal: principal, Now: time.Now().UnixNano(), MaxMessage: h.MaxMessage}
+	if h.isClosed() {
+		session.Refuse(ctx, c, errUnavailable)
+		return nil, errUnavailable
+	}
+	err := session.Admit(ctx, c, welcome)
+	if err == nil && !h.add(g) {
+		err = errUnavailable
+	}
+	if err != nil {
+		s.Close(err)
+		return nil, err
+	}
+	var detaches []func()
+	defer func() { // also if a part panics
+		context.AfterFunc(s.Context(), func() { h.remove(g, detaches) })
+	}()
+	for _, p := range h.Parts {
+		if detach := p.Attach(g); detach != nil {
+			detaches = append(detaches, detach)
+		}
+	}
+	s.Start()
+	return g, nil
+}
+
+func (h *Host) isClosed() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.closed
+}
+
+func (h *Host) add(g *Guest) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.closed {
+		return false
+	}
+	if h.guests == nil {
+		h.guests = map[*Guest]struct{}{}
+	}
+	h.guests[g] = struct{}{}
+	h.attached.Add(1)
+	return true
+}
+
+func (h *Host) remove(g *Guest, detaches []func()) {
+	defer h.attached.Done()
+	for _, detach := range slices.Backward(detaches) {
+		detach()
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(h.guests, g)
+}
+
+func (h *Host) logger() *slog.Logger {
+	if h.Logger == nil {
+		return slog.Default()
+	}
+	return h.Logger
+}
+
+func (h *Host) panicked(service session.Service, value any, stack []byte) {
+	h.logger().Error("a handler of a session panicked", "service", service, "panic", value, "stack", string(stack))
+}
+
+// Sessions returns how many sessions there are.
+func (h *Host) Sessions() int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.guests)
+}
+
+// Close ends all sessions, waits until the parts have detached them, and closes the parts.
+func (h *Host) Close() {
+	h.mu.Lock()
+	again := h.closed
+	h.closed = true
+	for g := range h.guests {
+		g.Session.Close(errUnavailable)
+	}
+	h.mu.Unlock()
+	if again {
+		return
+	}
+	h.attached.Wait()
+	for _, p := range slices.Backward(h.Parts) {
+		switch p := p.(type) {
+		case interface{ Close() }:
+			p.Close()
+		case io.Closer:
+			if err := p.Close(); err != nil {
+				h.logger().Warn("closing what serves edge nodes", "error", err)
+			}
+		}
+	}
+}

@@ -1,0 +1,101 @@
+// Package remote keeps a session (package session) with a silo, and makes calls, atomic blocks and operations on
+// variables through it. It is what clients without a listening port and edge nodes are made of. It builds for the
+// browser.
+//
+// It is exported for them, with no compatibility promise.
+package remote
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Config says where a link connects, and what runs over it. Only URLs is required.
+type Config struct {
+	// URLs are where silos serve Silo.Edges: ws:// or wss://, separated by commas. They are tried in turn. In a browser
+	// one may be a path at the page's origin, such as "/edge".
+	URLs string
+	// Token returns what says who this node is. It is called for each session, and again whenever the silo checks the
+	// login. The token travels inside the connection, never in the URL.
+	Token func(ctx context.Context) (string, error)
+	// Dial opens connections. Default session.Dial.
+	Dial session.DialFunc
+	// TrustNetwork allows ws:// to hosts other than this machine. Everybody on that network can then read the token.
+	TrustNetwork bool
+	// Kinds are the variables and operators that the engine uses, by name.
+	Kinds map[string]wire.Kind
+	// Logger gets what operators want to know. Default: nothing is logged.
+	Logger *slog.Logger
+	// Outgoing interceptors run around every call. The first is the outermost.
+	Outgoing []wire.Interceptor
+	// Attach is called for each new session, before it starts. An error ends that session, and is the link's state.
+	// Detach may be nil. It is called when the session has ended, and before the next Attach.
+	Attach func(s *session.Session, w session.Welcome) (detach func(), err error)
+	// Changed is called when the link has gone online or offline, or has another reason to be offline. It must return
+	// soon, and must not wait for the link or close it.
+	Changed func()
+	// Follow serves the engine's Follow. Without it, views give wire.ErrUnsupported.
+	Follow func(ctx context.Context, node string) (wire.Followed, error)
+}
+
+// ConfigError says which field of a Config is wrong, and how to mend it.
+type ConfigError struct{ Field, Reason string }
+
+func (e *ConfigError) Error() string { return "remote: Config." + e.Field + ": " + e.Reason }
+
+// urls returns the checked URLs.
+func (c Config) urls() ([]string, error) {
+	urls := strings.Split(c.URLs, ",")
+	for i := range urls {
+		urls[i] = strings.TrimSpace(urls[i])
+		if reason := c.wrong(urls[i]); reason != "" {
+			return nil, &ConfigError{"URLs", reason}
+		}
+	}
+	if i := slices.IndexFunc(c.Outgoing, func(f wire.Interceptor) bool { return f == nil }); i >= 0 {
+		return nil, &ConfigError{"Outgoing", fmt.Sprintf("has a nil function at index %d. Remove it", i)}
+	}
+	return urls, nil
+}
+
+// wrong says what is wrong with a URL; "" if nothing is. Package net/url would make the WebAssembly larger.
+func (c Config) wrong(url string) string {
+	if inBrowser && strings.HasPrefix(url, "/") && !strings.HasPrefix(url, "//") {
+		return ""
+	}
+	scheme, host, _ := strings.Cut(url, "://")
+	if end := strings.IndexAny(host, `/?#\`); end >= 0 {
+		host = host[:end]
+	}
+	switch {
+	case strings.Contains(host, "@"):
+		return "a URL holds a user or a password. Set Token instead"
+	case scheme != "ws" && scheme != "wss" || host == "":
+		return fmt.Sprintf("%q is no WebSocket URL. Write it like wss://shop.example/edge", url)
+	case scheme == "ws" && !c.TrustNetwork && !loopback(host):
+		return fmt.Sprintf("%q is not encrypted, and not on this machine: anybody on the network could read and change everything. Use wss://. If you trust everybody on the network, set TrustNetwork", url)
+	}
+	return ""
+}
+
+// loopback says whether a host, with or without a port, is this machine.
+func loopback(host string) bool {
+	if i := strings.LastIndexByte(host, ':'); i > strings.LastIndexByte(host, ']') {
+		host = host[:i]
+	}
+	if strings.EqualFold(host, "localhost") || host == "[::1]" {
+		return true
+	}
+	parts := strings.Split(host, ".")
+	return len(parts) == 4 && parts[0] == "127" && !slices.ContainsFunc(parts, func(part string) bool {
+		_, err := strconv.ParseUint(part, 10, 8)
+		return err != nil
+	})
+}

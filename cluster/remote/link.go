@@ -1,0 +1,335 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// ErrOffline is session.ErrOffline.
+var ErrOffline = session.ErrOffline
+
+// Refused is session.Refused.
+type Refused = session.Refused
+
+var (
+	errConnecting = fmt.Errorf("no silo has answered yet: %w", ErrOffline)
+	errClosed     = fmt.Errorf("the connection to the silos has been closed for good: %w", ErrOffline)
+)
+
+// Link keeps one session with a silo. Its methods may be called from any goroutine.
+type Link struct {
+	config Config
+	urls   []string
+	engine *engine
+
+	life  context.Context
+	end   context.CancelFunc
+	done  chan struct{} // closed when keep has returned
+	hurry chan struct{} // one: somebody wants an attempt now
+	once  sync.Once
+
+	mu            sync.Mutex
+	line          *line         // nil while offline
+	why           error         // nil while online
+	begun, failed uint64        // the numbers of the last round of attempts, and of the last one that has failed
+	changed       chan struct{} // closed and replaced when any of these changes
+}
+
+// line is a session that a silo has admitted.
+type line struct {
+	*session.Session
+	session.Welcome
+	detach func()
+}
+
+func (n *line) isUp() bool { return n != nil && n.Context().Err() == nil }
+
+// Keep returns a link at once, which connects in the background and again whenever its session ends. Close ends it.
+// The only error is a *ConfigError.
+func Keep(c Config) (*Link, error) {
+	urls, err := c.urls()
+	if err != nil {
+		return nil, err
+	}
+	if c.Dial == nil {
+		c.Dial = session.Dial
+	}
+	l := &Link{
+		config: c, urls: urls, why: errConnecting,
+		done: make(chan struct{}), hurry: make(chan struct{}, 1), changed: make(chan struct{}),
+	}
+	l.life, l.end = context.WithCancel(context.Background())
+	l.engine = newEngine(l)
+	go l.keep()
+	return l, nil
+}
+
+// Engine returns what makes calls, blocks and operations through the link.
+func (l *Link) Engine() wire.Engine { return l.engine }
+
+// State says whether the link is online, and if not, why: an error that is ErrOffline, or a *Refused. If Config.Attach
+// or Config.Token has failed, it wraps their error.
+func (l *Link) State() (online bool, why error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	n, why := l.state()
+	return n != nil, why
+}
+
+// state returns the line, or why there is none. The caller holds mu.
+func (l *Link) state() (*line, error) {
+	switch {
+	case l.life.Err() != nil:
+		return nil, errClosed
+	case l.line.isUp():
+		return l.line, nil
+	case l.line != nil:
+		return nil, ended(l.line)
+	}
+	return nil, l.why
+}
+
+// Await waits until the link is online. If ctx ends first, the error wraps both its error and that of State.
+func (l *Link) Await(ctx context.Context) error {
+	_, err := l.await(ctx, func(error) bool { return false })
+	return err
+}
+
+// Try returns nil if the link is online, or is after one attempt at each URL, made now. Else it returns the error of
+// State.
+func (l *Link) Try(ctx context.Context) error {
+	_, err := l.try(ctx)
+	return err
+}
+
+func (l *Link) try(ctx context.Context) (*line, error) {
+	l.mu.Lock()
+	n, _ := l.state()
+	begun := l.begun
+	l.mu.Unlock()
+	if n != nil {
+		return n, nil
+	}
+	l.hasten()
+	return l.await(ctx, func(error) bool { return l.failed > begun })
+}
+
+// await waits for a line until ctx ends, or enough says so. Enough is called under mu, with the link's state.
+func (l *Link) await(ctx context.Context, enough func(why error) bool) (*line, error) {
+	for {
+		l.mu.Lock()
+		n, why := l.state()
+		over, changed := n != nil || l.life.Err() != nil || enough(why), l.changed
+		l.mu.Unlock()
+		if over {
+			return n, why
+		}
+		select {
+		case <-changed:
+		case <-l.life.Done():
+		case <-ctx.Done():
+			return nil, fmt.Errorf("%w: %w", ctx.Err(), why)
+		}
+	}
+}
+
+// hasten cuts the pause before the next attempt short.
+func (l *Link) hasten() {
+	select {
+	case l.hurry <- struct{}{}:
+	default:
+	}
+}
+
+// Close ends the link, after its last detach. It waits up to 5 seconds for one-way calls that are on their way.
+func (l *Link) Close() error {
+	l.once.Do(func() {
+		l.engine.close()
+		l.end()
+	})
+	<-l.done
+	return nil
+}
+
+// keep connects until the link is closed.
+func (l *Link) keep() {
+	defer close(l.done)
+	defer onOnline(l.hasten)()
+	since, next := time.Now(), 0
+	for l.life.Err() == nil {
+		n, err := l.round(&next)
+		if err == nil {
+			began := time.Now()
+			err = l.hold(n)
+			if time.Since(began) > time.Second { // Sessions that end at once count as one outage.
+				since = time.Now()
+			}
+		}
+		pause := time.NewTimer(backoff(time.Since(since), err))
+		select {
+		case <-pause.C:
+		case <-l.hurry:
+		case <-l.life.Done():
+		}
+		pause.Stop()
+	}
+}
+
+// backoff is the pause before the next round of attempts, after an outage that has lasted so long. It is at most half a
+// second in the first five minutes, and grows to 15 seconds in two and a half hours. After a lasting refusal it grows
+// sooner.
+func backoff(outage time.Duration, why error) time.Duration {
+	const shortest, quick, longest = 20 * time.Millisecond, 500 * time.Millisecond, 15 * time.Second
+	most := max(min(shortest+outage/2, quick), outage/600)
+	if isLasting(why) {
+		most = max(most, outage/2)
+	}
+	most = min(most, longest)
+	return most/2 + rand.N(most/2)
+}
+
+func isLasting(why error) bool {
+	refused, ok := errors.AsType[*Refused](why)
+	return ok && refused.Lasting()
+}
+
+// round tries each URL once. Next is the one to begin with; it ends up behind the last that was tried.
+func (l *Link) round(next *int) (n *line, why error) {
+	l.mu.Lock()
+	l.begun++
+	select {
+	case <-l.hurry: // This round serves whoever has asked so far.
+	default:
+	}
+	l.mu.Unlock()
+	for range l.urls {
+		url := l.urls[*next]
+		*next = (*next + 1) % len(l.urls)
+		n, err := l.connect(url)
+		if err == nil {
+			return n, nil
+		}
+		if !isLasting(why) { // That says more than a silo which is down.
+			why = err
+		}
+	}
+	l.set(nil, why)
+	return nil, why
+}
+
+// connectTime bounds one attempt.
+const connectTime = 10 * time.Second
+
+// connect returns a session that has started, or what the link's state is without it.
+func (l *Link) connect(url string) (*line, error) {
+	ctx, cancel := context.WithTimeout(l.life, connectTime)
+	defer cancel()
+	c, welcome, err := l.greet(ctx, url)
+	if err != nil {
+		return nil, offline(url, err)
+	}
+	// States of variables and views may be far larger than calls.
+	s := session.New(c, session.Config{MaxMessage: max(256<<20, 2*welcome.MaxMessage), Panicked: l.panicked})
+	n := &line{Session: s, Welcome: welcome}
+	if l.config.Token != nil {
+		s.Handle(session.ServiceToken, func(ctx context.Context, _ []byte) ([]byte, error) {
+			token, err := l.config.Token(ctx)
+			return []byte(token), err
+		})
+	}
+	if l.config.Attach != nil {
+		if n.detach, err = l.config.Attach(s, welcome); err != nil {
+			s.Close(err)
+			return nil, offline(url, err)
+		}
+	}
+	l.engine.attach(n)
+	s.Start()
+	return n, nil
+}
+
+func (l *Link) greet(ctx context.Context, url string) (c session.Conn, w session.Welcome, err error) {
+	var hello session.Hello
+	if l.config.Token != nil {
+		if hello.Token, err = l.config.Token(ctx); err != nil {
+			return nil, w, fmt.Errorf("getting the token: %w", err)
+		}
+	}
+	if c, err = l.config.Dial(ctx, url); err != nil {
+		return nil, w, err
+	}
+	if w, err = session.Greet(ctx, c, hello); err != nil {
+		_ = c.Close() // It is of no use either way.
+	}
+	return c, w, err
+}
+
+// hold is online until the session ends, and returns why it did.
+func (l *Link) hold(n *line) error {
+	l.set(n, nil)
+	select {
+	case <-n.Context().Done():
+	case <-l.life.Done():
+		n.Close(nil)
+	}
+	if n.detach != nil {
+		n.detach()
+	}
+	why := ended(n)
+	l.set(nil, why)
+	return why
+}
+
+// set changes the state, and tells of it.
+func (l *Link) set(n *line, why error) {
+	l.mu.Lock()
+	news := n != l.line || why.Error() != l.why.Error()
+	if n == nil && l.line == nil {
+		l.failed = l.begun
+	}
+	flipped := n != l.line
+	l.line, l.why = n, why
+	close(l.changed)
+	l.changed = make(chan struct{})
+	l.mu.Unlock()
+	if log := l.config.Logger; log != nil && flipped && l.life.Err() == nil {
+		if n != nil {
+			log.Debug("connected to a silo", "principal", n.Principal)
+		} else {
+			log.Info("the connection to the silo has ended: connecting again", "why", why)
+		}
+	}
+	if news && l.config.Changed != nil {
+		l.config.Changed()
+	}
+}
+
+func (l *Link) panicked(service session.Service, value any, stack []byte) {
+	if log := l.config.Logger; log != nil {
+		log.Error("a handler of the session panicked", "service", service, "panic", value, "stack", string(stack))
+	}
+}
+
+// offline is the state of a link that has failed at something.
+func offline(what string, err error) error {
+	if refused, ok := errors.AsType[*Refused](err); ok {
+		return refused
+	}
+	return fmt.Errorf("%s: %w: %w", what, err, ErrOffline)
+}
+
+// ended is the state of a link whose session has ended.
+func ended(n *line) error {
+	cause := context.Cause(n.Context())
+	if errors.Is(cause, wire.ErrUnknown) { // The state says that nothing is sent.
+		cause = errors.New(wire.WithoutFate(cause.Error()))
+	}
+	return offline("the session has ended", cause)
+}

@@ -1,0 +1,80 @@
+package silo
+
+import (
+	"net/http"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/cluster/gateway"
+)
+
+// EdgeConfig says which sessions the handler of [Silo.Edges] admits. The zero value works.
+type EdgeConfig = gateway.Config
+
+// Edges returns the handler at which edge nodes, browsers and clients without a listening port connect by WebSocket.
+// Mount it in your own HTTPS server:
+//
+//	mux.Handle("/edge", s.Edges(who))
+//
+// Who returns the principal of a request, from its cookie, its certificate or its token. Config.Authorize and
+// Config.AuthorizeRead see that principal. A client's token is in the header "Authorization: Bearer …". An error
+// refuses the session, and its text goes to the client. Who is asked again every five minutes, with the same request
+// and the client's present token; an error or another principal then ends the session. If who is nil, every session
+// is refused.
+//
+// Only pages of the handler's own origin may connect. Pass one EdgeConfig to change that, or the limits.
+//
+// Sessions end when the silo stops or has to join again. Stopping the HTTP server does not end them.
+func (s *Silo) Edges(who func(*http.Request) (principal string, err error), options ...EdgeConfig) http.Handler {
+	return gateway.NewHandler(who, s.edgeHost, s.log, options...)
+}
+
+// edgeParts returns what serves the guests of this run. It is called once, for the first of them.
+func (s *run) edgeParts() []gateway.Part {
+	return []gateway.Part{
+		// One line for each part.
+	}
+}
+
+// edges holds the sessions of a run.
+type edges struct {
+	mu     sync.Mutex
+	host   *gateway.Host // nil until the first guest comes
+	closed bool
+}
+
+// edgeHost returns the host of the present run; nil while the silo takes no sessions.
+func (s *Silo) edgeHost() *gateway.Host {
+	r := s.serving.Load()
+	if r == nil || s.stop.Load() {
+		return nil
+	}
+	r.edges.mu.Lock()
+	defer r.edges.mu.Unlock()
+	if r.edges.host == nil && !r.edges.closed {
+		r.edges.host = &gateway.Host{
+			Cluster: r.store.Cluster(), MaxMessage: r.config.MaxMessage, Logger: r.log,
+			Authorize: r.config.Authorize, AuthorizeRead: r.config.AuthorizeRead, Parts: r.edgeParts(),
+		}
+	}
+	return r.edges.host
+}
+
+func (e *edges) close() {
+	e.mu.Lock()
+	host := e.host
+	e.closed = true
+	e.mu.Unlock()
+	if host != nil {
+		host.Close()
+	}
+}
+
+// sessions returns how many there are.
+func (e *edges) sessions() int {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.host == nil {
+		return 0
+	}
+	return e.host.Sessions()
+}
