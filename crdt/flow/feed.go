@@ -29,6 +29,14 @@ type HashedFeed interface {
 	Hash() uint64
 }
 
+// ReplacingFeed is what the feeds of this package are, for hosts whose variables do not only grow by joins.
+type ReplacingFeed interface {
+	Feed
+	// Replace makes state all that the feed knows of the variable at key. It returns the change, or nil if there is none. It
+	// costs O(old state + new state). After an error, nothing has changed.
+	Replace(key string, state []byte) (batch []byte, err error)
+}
+
 // NewFeed returns the feed of one variable, which is empty at first. It ignores keys. It holds a replica of the
 // variable. Join costs what the type's JoinTrace costs, and encodes what changed.
 func NewFeed[L crdt.Lattice[L], E comparable](of Elements[L, E]) Feed {
@@ -68,6 +76,16 @@ func newFeed[L crdt.Lattice[L], E, Out comparable](of Elements[L, E], out crdt.C
 
 // Join implements Feed.
 func (f *feed[L, E, Out]) Join(key string, delta []byte) ([]byte, error) {
+	return f.take(key, delta, false)
+}
+
+// Replace implements ReplacingFeed.
+func (f *feed[L, E, Out]) Replace(key string, state []byte) ([]byte, error) {
+	return f.take(key, state, true)
+}
+
+// take joins a delta: with the state at key, or with an empty one that replaces it.
+func (f *feed[L, E, Out]) take(key string, delta []byte, replace bool) ([]byte, error) {
 	d, err := f.of.states.Decode(delta)
 	if err != nil {
 		return nil, err
@@ -82,13 +100,17 @@ func (f *feed[L, E, Out]) Join(key string, delta []byte) ([]byte, error) {
 		f.held[key] = at
 	}
 	var items []Weighted[Out]
+	if replace {
+		f.of.each(at.state, func(e E, weight int64) { items = append(items, Weighted[Out]{at.put(e), -weight}) })
+		at.state = crdt.EmptyState(f.of.states)
+	}
 	f.of.join(at.state, d, at.weigh(&items))
 	batch := AppendBatch(nil, items, f.out)
 	if f.hashed {
 		f.hash -= at.hash
 		if f.of.hash == nil {
 			at.hash += HashBatch(batch)
-		} else if !at.state.IsEmpty() {
+		} else if at.hash = 0; !at.state.IsEmpty() {
 			at.hash = xxh3.HashStringSeed(key, f.of.hash(at.state))
 		}
 		f.hash += at.hash

@@ -29,6 +29,9 @@ func Bind[E comparable](n Node[E], c crdt.Codec[E], fingerprint uint64) Bound {
 // Spec describes the bound node.
 func (b Bound) Spec() *Spec { return b.spec }
 
+// Fingerprint returns the fingerprint that the node was bound with. It does not cover the nodes before it.
+func (b Bound) Fingerprint() uint64 { return b.fingerprint }
+
 // NodeInfo describes a node of a compiled graph.
 type NodeInfo struct {
 	Name   string

@@ -39,6 +39,9 @@ func On[E comparable](p variable.Place, n flow.Node[E]) *View[E] {
 	return &View[E]{wire.Of(p), n.Spec().Name}
 }
 
+// ID names the view, for a device that holds it.
+func (v *View[E]) ID() wire.ID { return wire.NewID(v.name, "") }
+
 // All returns the elements, in no particular order.
 func (v *View[E]) All(ctx context.Context) (iter.Seq[E], error) {
 	var all []E

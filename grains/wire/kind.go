@@ -226,7 +226,14 @@ type NodeKind struct {
 	// Index is set if states of grains feed the node.
 	Index *Index
 
-	codec any // a Codec of its elements
+	codec  any // a Codec of its elements
+	encode func(elements any, yield func([]byte) bool)
+}
+
+// Encode yields the encoding of each element of a slice that a Materialized of k has returned. An encoding is valid until
+// the next is yielded.
+func (k *NodeKind) Encode(elements any) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) { k.encode(elements, yield) }
 }
 
 // Materialized is what hosts know of a *flow.Materialized: a reader's copy of an operator's output.
@@ -249,7 +256,16 @@ func NewNode[E comparable](n flow.Node[E], codec Codec[E], fingerprint uint64) K
 
 // BindNode returns what is needed to host n.
 func BindNode[E comparable](n flow.Node[E], codec Codec[E], fingerprint uint64) *NodeKind {
-	return &NodeKind{Bound: flow.Bind(n, codec, fingerprint), codec: codec, Materialize: func() Materialized {
+	encode := func(elements any, yield func([]byte) bool) {
+		var b []byte
+		all, _ := elements.([]E)
+		for _, e := range all {
+			if b = codec.Append(b[:0], e); !yield(b) {
+				return
+			}
+		}
+	}
+	return &NodeKind{Bound: flow.Bind(n, codec, fingerprint), codec: codec, encode: encode, Materialize: func() Materialized {
 		return &materialized[E]{*flow.NewMaterialized(codec)}
 	}}
 }

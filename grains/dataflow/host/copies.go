@@ -51,7 +51,7 @@ func (cs *Copies) copyOf(node string, kind *wire.NodeKind) (*follower, error) {
 		c = &follower{
 			node: node, ready: make(chan struct{}), stopped: cs.stopped, denied: make(chan struct{}), end: end,
 			changed: func() { cs.feeder.Load().changed(node) }, news: make(chan struct{}),
-			copy: kind.Materialize(), watchers: map[*watcher]struct{}{},
+			copy: kind.Materialize(),
 		}
 		cs.all[node] = c
 		f.feed(life, c)

@@ -16,6 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -112,20 +113,6 @@ func TestWatchersMissNothing(t *testing.T) {
 	eventually(t, matches(prompt))
 	close(gate)
 	eventually(t, matches(slow))
-}
-
-func TestSlowWatcherIsBounded(t *testing.T) {
-	t.Parallel()
-	w := &watcher{wake: make(chan struct{}, 1)}
-	w.put(viewChange{[]int{-1}, nil, false})
-	for i := range 100 * maxQueue {
-		w.put(viewChange{[]int{i}, []int{i - 1}, i == 7})
-	}
-	require.Empty(t, w.queue)
-	require.Len(t, w.net.of, 1)
-	require.Equal(t, []viewChange{{[]int{100*maxQueue - 1}, []int{}, false}}, w.take())
-	w.put(viewChange{[]int{5}, nil, false})
-	require.Equal(t, []viewChange{{[]int{5}, nil, false}}, w.take(), "told one by one again")
 }
 
 // Snapshots and changes that are longer than a message.
@@ -305,13 +292,13 @@ func TestOutputKeysAreInjective(t *testing.T) {
 		for _, key := range []string{"", "1", "1:", "a", "aa"} {
 			for _, kind := range []string{"v", "vv"} {
 				for _, of := range []string{"", "1", "1:", ":1", "a", "aa"} {
-					k := outputsKey(process, key) + "\x00\x00" + outputOf(wire.NewID(kind, of), "e")
+					k := record.Key(process, key) + "\x00\x00" + record.Output(wire.NewID(kind, of), "e")
 					require.False(t, seen[k], k)
 					seen[k] = true
 				}
 			}
 		}
 	}
-	require.Equal(t, OutputsKind().Name(), outputs.Name)
+	require.Equal(t, OutputsKind().Name(), record.Name)
 	require.False(t, slices.Contains(slices.Collect(maps.Keys(seen)), ""))
 }

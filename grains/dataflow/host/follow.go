@@ -10,6 +10,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -159,9 +160,9 @@ func (f *Follower) open(ctx context.Context, node string, s sink) *link {
 // Follow returns the copy of the node's output, which is made at the first call and kept up to date from
 // then on. ctx bounds the wait for its first snapshot.
 func (f *Follower) Follow(ctx context.Context, node string) (wire.Followed, error) {
-	kind, ok := f.kinds[node]
-	if !ok || kind.Node() == nil {
-		return nil, fmt.Errorf("view %s: %w: add what its package's Grains() or Shared() returns to this node's Config.Grains", node, wire.ErrNoSuchKind)
+	kind, err := follow.KindOf(f.kinds, node)
+	if err != nil {
+		return nil, err
 	}
 	if len(node)+overhead > f.limit {
 		return nil, fmt.Errorf("view %.40s: %w: its name does not fit in a message of %d bytes", node, wire.ErrTooLarge, f.limit)
@@ -169,7 +170,7 @@ func (f *Follower) Follow(ctx context.Context, node string) (wire.Followed, erro
 	if q := wire.QueryOf(ctx); q != nil {
 		return nil, f.query(ctx, node, q)
 	}
-	c, err := f.copies.copyOf(node, kind.Node())
+	c, err := f.copies.copyOf(node, kind)
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"iter"
 
 	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -56,7 +57,7 @@ func (r *rows) Join(key string, state []byte) (batch []byte, err error) {
 		born := flow.Weighted[string]{Elem: string(row), Weight: +1}
 		r.held[key], items = born.Elem, append(items, born)
 	}
-	batch = flow.AppendBatch(nil, items, opaque)
+	batch = flow.AppendBatch(nil, items, follow.Opaque)
 	r.hash += flow.HashBatch(batch)
 	return batch, err
 }
@@ -70,5 +71,5 @@ func (r *rows) Snapshot(limit int) iter.Seq[[]byte] {
 	for _, row := range r.held {
 		items = append(items, flow.Weighted[string]{Elem: row, Weight: 1})
 	}
-	return flow.SplitBatch(flow.AppendBatch(nil, items, opaque), limit)
+	return flow.SplitBatch(flow.AppendBatch(nil, items, follow.Opaque), limit)
 }

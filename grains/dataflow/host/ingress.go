@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/view"
-	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/zeebo/xxh3"
 )
@@ -252,33 +252,10 @@ func (s *station) learned(batches [][]byte, number uint64) {
 	if s.ended {
 		return
 	}
-	batch, err := sum(batches)
+	batch, err := follow.Sum(batches)
 	if err != nil {
 		s.fail(fmt.Errorf("the feed of %s: %w", s.node.Name, err))
 		return
 	}
 	s.emit(batch, s.sourceAt(number), false)
-}
-
-// opaque takes elements as their encodings, which are equal when they are.
-var opaque = crdt.Codec[string]{
-	Append: func(b []byte, e string) []byte { return append(b, e...) },
-	Decode: func(b []byte) (string, error) { return string(b), nil },
-}
-
-// sum returns one batch that does what the batches do one after the other.
-func sum(batches [][]byte) ([]byte, error) {
-	batches = slices.DeleteFunc(batches, func(b []byte) bool { return len(b) == 0 })
-	if len(batches) <= 1 {
-		return slices.Concat(batches...), nil
-	}
-	var items []flow.Weighted[string]
-	for _, b := range batches {
-		more, err := flow.DecodeBatch(b, opaque)
-		if err != nil {
-			return nil, err
-		}
-		items = append(items, more...)
-	}
-	return flow.AppendBatch(nil, items, opaque), nil
 }

@@ -32,7 +32,7 @@ func TestRefusedChangeIsFollowedByASnapshot(t *testing.T) {
 	n := w.at(0)
 	extraNode := w.kinds["extra"].Node()
 	sink := &picky{follower: &follower{
-		ready: make(chan struct{}), changed: func() {}, copy: extraNode.Materialize(), watchers: map[*watcher]struct{}{},
+		ready: make(chan struct{}), changed: func() {}, copy: extraNode.Materialize(),
 	}}
 	l := n.host.open(n.host.life, "extra", sink)
 	<-sink.ready
@@ -64,7 +64,7 @@ func TestClientsFeedNoView(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1, 1)
 	h := w.at(0).host
-	sink := &follower{ready: make(chan struct{}), changed: func() {}, copy: w.kinds["extra"].Node().Materialize(), watchers: map[*watcher]struct{}{}}
+	sink := &follower{ready: make(chan struct{}), changed: func() {}, copy: w.kinds["extra"].Node().Materialize()}
 	l := h.open(h.life, "extra", sink)
 	<-sink.ready
 	seq := func() uint64 {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -17,7 +18,7 @@ import (
 func late(t *testing.T, w *world, actor crdt.Actor, id wire.ID, elem string) {
 	t.Helper()
 	codec := wire.StringCodec[string]()
-	if id.Kind() == outputs.Name {
+	if id.Kind() == record.Name {
 		codec = wire.Codec[string]{Append: func(b []byte, v string) []byte { return append(b, v...) }}
 	}
 	op := crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: []string{elem}}, codec)
@@ -35,15 +36,15 @@ func late(t *testing.T, w *world, actor crdt.Actor, id wire.ID, elem string) {
 func TestLateOutputsOfAPredecessorAreTakenBack(t *testing.T) {
 	t.Parallel()
 	result := wire.NewID("results", "u")
-	record := wire.NewID(outputs.Name, outputsKey("rank", "u"))
+	kept := wire.NewID(record.Name, record.Key("rank", "u"))
 	elem := string(wire.StringCodec[string]().Append(nil, "ghost=7"))
 	steps := map[string]func(t *testing.T, w *world, actor crdt.Actor){
 		"output": func(t *testing.T, w *world, a crdt.Actor) { late(t, w, a, result, "ghost=7") },
 		"begun": func(t *testing.T, w *world, a crdt.Actor) {
-			late(t, w, a+1, record, markDoubtful+"another run #001"+outputOf(result, elem))
+			late(t, w, a+1, kept, record.Doubtful+"another run #001"+record.Output(result, elem))
 		},
 		"recorded": func(t *testing.T, w *world, a crdt.Actor) {
-			late(t, w, a+2, record, markWritten+"another run #002"+outputOf(result, elem))
+			late(t, w, a+2, kept, record.Written+"another run #002"+record.Output(result, elem))
 		},
 	}
 	for i, order := range [][]string{
@@ -113,7 +114,7 @@ func TestARunLeavesOthersOnRecord(t *testing.T) {
 	w := newWorld(t, 1, 1, rank(&runs, 0).Kind())
 	ctx := t.Context()
 	result := wire.NewID("results", "u")
-	record := wire.NewID(outputs.Name, outputsKey("rank", "u"))
+	kept := wire.NewID(record.Name, record.Key("rank", "u"))
 	s := w.at(0).host.scheduler
 	grant, held := s.held(s.processes["rank"], "u")
 	require.True(t, held)
@@ -124,7 +125,7 @@ func TestARunLeavesOthersOnRecord(t *testing.T) {
 	_, doubtful, err := mine.Outputs(ctx, result)
 	require.NoError(t, err)
 	require.Contains(t, doubtful, "x")
-	late(t, w, 200, record, markDoubtful+"another run #001"+outputOf(result, "x"))
+	late(t, w, 200, kept, record.Doubtful+"another run #001"+record.Output(result, "x"))
 	require.NoError(t, mine.RecordOutputs(ctx, result, wire.OutputChange{Written: []string{"x"}}))
 	written, doubtful, err := mine.Outputs(ctx, result)
 	require.NoError(t, err)

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 )
 
 // owned is the families of which a silo follows the keys that it runs a process for. Its lock comes before those of variables,
@@ -51,8 +52,8 @@ func (s *scheduler) refollow(p *process) {
 
 func (s *scheduler) followShare(p *process, family string) error {
 	share := view.Share{Kind: family, By: p.name, Slots: p.own.slots}
-	if family == outputs.Name {
-		share.Prefix = outputsKey(p.name, "")
+	if family == record.Name {
+		share.Prefix = record.Key(p.name, "")
 	}
 	return s.host.variables.FollowShare(p.name+"\x00"+family, share)
 }

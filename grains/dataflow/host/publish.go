@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -102,7 +103,7 @@ func (p *publisher) since(seq uint64) *message {
 		m.Reset = m.Reset || c.reset
 	}
 	var err error
-	if m.Batch, err = sum(batches); err != nil || len(m.Batch) > room(p.limit, p.node, p.frontier) {
+	if m.Batch, err = follow.Sum(batches); err != nil || len(m.Batch) > room(p.limit, p.node, p.frontier) {
 		return nil
 	}
 	return m

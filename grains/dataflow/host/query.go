@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"google.golang.org/protobuf/encoding/protowire"
 )
@@ -71,7 +72,7 @@ func (s *station) query(m *message) *message {
 		return true
 	})
 	if answer.To = uint64(total); err != nil {
-		answer.Text = short(err)
+		answer.Text = follow.Short(err)
 	}
 	return answer
 }

@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -122,11 +123,11 @@ func TestPublisherAndReceiver(t *testing.T) {
 			if from > 0 {
 				items = append(items, flow.Weighted[string]{Elem: strings.Repeat("x", from%70) + string(rune('A'+from)), Weight: -1})
 			}
-			return flow.AppendBatch(nil, items, opaque)
+			return flow.AppendBatch(nil, items, follow.Opaque)
 		}
 		n := 0
 		var r receiver
-		held := flow.NewMaterialized(opaque)
+		held := flow.NewMaterialized(follow.Opaque)
 		at := map[uint64]int{0: 0} // what the output is at each number
 		subscribe := func() {
 			r.unsync()
@@ -231,7 +232,7 @@ func TestRecentChangesAreBounded(t *testing.T) {
 	}
 	for i := range 50 {
 		elem := string(rune('a'+i)) + strings.Repeat("x", maxRecentBytes/10)
-		p.emit(flow.AppendBatch(nil, []flow.Weighted[string]{{Elem: elem, Weight: 1}}, opaque), nil, i == 47, time.Time{})
+		p.emit(flow.AppendBatch(nil, []flow.Weighted[string]{{Elem: elem, Weight: 1}}, follow.Opaque), nil, i == 47, time.Time{})
 		require.LessOrEqual(t, p.recentBytes, maxRecentBytes)
 		require.Equal(t, p.seq, p.recent[len(p.recent)-1].to)
 	}
@@ -239,7 +240,7 @@ func TestRecentChangesAreBounded(t *testing.T) {
 	require.Nil(t, p.since(50), "nothing is missing")
 	require.Nil(t, p.since(51), "from a future that never was")
 	m := p.since(46)
-	items, err := flow.DecodeBatch(m.Batch, opaque)
+	items, err := flow.DecodeBatch(m.Batch, follow.Opaque)
 	require.NoError(t, err)
 	require.Len(t, items, 4)
 	require.True(t, m.Reset)

@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -72,7 +72,7 @@ func (s *scheduler) start() error {
 		s.stops = append(s.stops, s.host.variables.Watch(
 			func(wire.ID) bool { return true },
 			func(id wire.ID, novelty []byte) {
-				if id.Kind() == outputs.Name {
+				if id.Kind() == record.Name {
 					s.outputsChanged(id)
 				} else {
 					s.variableChanged(id, novelty)
@@ -80,7 +80,7 @@ func (s *scheduler) start() error {
 			},
 		))
 		for _, p := range s.processes {
-			if err := s.followOwn(p, outputs.Name, p.kind.Of); err != nil {
+			if err := s.followOwn(p, record.Name, p.kind.Of); err != nil {
 				return fmt.Errorf("following the variables of process %s: %w", p.name, err)
 			}
 		}
@@ -197,7 +197,7 @@ func (s *scheduler) enqueue(j *job) {
 // outputsChanged has the record of a job compared with what its last run left there. A run's own writes
 // come by here, too; what a silo that ran it before had written, and brings late, is what matters.
 func (s *scheduler) outputsChanged(id wire.ID) {
-	name, key, _ := strings.Cut(id.Key(), "\x00")
+	name, key, _ := record.Split(id.Key())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p := s.processes[name]
@@ -216,7 +216,7 @@ func (s *scheduler) outputsChanged(id wire.ID) {
 
 // check compares j's record with what its last run left there, without the lock.
 func (s *scheduler) check(ctx context.Context, j *job) (same bool) {
-	now, err := recorded(ctx, s.host.config.Engine, j)
+	now, err := record.Read(ctx, s.host.config.Engine, j.p.name, j.key)
 	return err == nil && maps.Equal(now, j.outputs)
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -95,7 +96,7 @@ func (p plan) feeding(s site, input string) (all []site) {
 
 // newGatherer returns an operator whose output is its input, whatever the elements are.
 func newGatherer(node string) (*flow.Operator, error) {
-	g, err := flow.Compile([]flow.Bound{flow.Bind(flow.Input[string](node), opaque, 0)})
+	g, err := flow.Compile([]flow.Bound{flow.Bind(flow.Input[string](node), follow.Opaque, 0)})
 	if err != nil {
 		return nil, err
 	}

@@ -3,16 +3,15 @@ package host
 import (
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -203,38 +202,13 @@ func (s *station) change(n int, c *change) error {
 func (s *station) guarded(do func() ([]byte, error)) (out []byte, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = s.panicked(p)
+			err = follow.Panicked(s.node, p)
 			s.host.log.Error("an operator is ended", "error", err, "stack", string(debug.Stack()))
 			s.fail(err)
 		}
 	}()
 	return do()
 }
-
-// panicked is the error of those who read the output of an operator of which a function has panicked.
-func (s *station) panicked(p any) *wire.OperatorError {
-	e := &wire.OperatorError{Operator: s.node.Name, Place: s.node.Place}
-	if f, ok := p.(*flow.Panicked); ok {
-		p = f.Value
-		if f.Element != nil {
-			e.Element = short(f.Element)
-		}
-	}
-	e.Panic = short(p)
-	return e
-}
-
-// short is the text of a value, for people, and for a message that has room for more.
-func short(v any) string {
-	text := []rune(strings.ToValidUTF8(fmt.Sprintf("%+v", v), "\uFFFD"))
-	if len(text) > mostText {
-		text = append(text[:mostText], '…')
-	}
-	return string(text)
-}
-
-// mostText is how many characters of an element, or of what a function panicked with, readers are told.
-const mostText = 200
 
 // emit is called with the lock held.
 func (s *station) emit(batch []byte, f frontiers, reset bool) {

@@ -9,9 +9,12 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
 )
 
-func batchOf(items ...flow.Weighted[string]) []byte { return flow.AppendBatch(nil, items, opaque) }
+func batchOf(items ...flow.Weighted[string]) []byte {
+	return flow.AppendBatch(nil, items, follow.Opaque)
+}
 
 // twoInputs is a station of the union of names and extra, without links.
 func twoInputs(t *testing.T) *station {

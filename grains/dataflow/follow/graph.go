@@ -1,0 +1,114 @@
+// Package follow is what silos, clients and devices share to keep copies of views: the readers that watch a copy, the part of
+// the graph that a view needs, and the error of an operator that has panicked. It builds for the browser. There is no promise of
+// compatibility.
+package follow
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// KindOf returns the kind of a view. The error is a wire.ErrNoSuchKind.
+func KindOf(kinds map[string]wire.Kind, node string) (*wire.NodeKind, error) {
+	if kind := kinds[node].Node(); kind != nil {
+		return kind, nil
+	}
+	return nil, fmt.Errorf("view %s: %w: add what its package's Grains() or Shared() returns to this node's Config.Grains", node, wire.ErrNoSuchKind)
+}
+
+// GraphOf returns the graph of a node and of all that it is computed from. It returns nil if kinds lack a part of that.
+func GraphOf(kinds map[string]wire.Kind, node string) *flow.Graph {
+	var nodes []flow.Bound
+	seen := map[string]bool{}
+	var visit func(name string)
+	visit = func(name string) {
+		kind := kinds[name].Node()
+		if seen[name] || kind == nil || kind.Bound.Spec() == nil {
+			return
+		}
+		seen[name] = true
+		nodes = append(nodes, kind.Bound)
+		for _, in := range kind.Bound.Spec().Inputs {
+			if in != nil {
+				visit(in.Name)
+			}
+		}
+	}
+	visit(node)
+	graph, err := flow.Compile(nodes)
+	if err != nil || len(nodes) == 0 {
+		return nil
+	}
+	return graph
+}
+
+// Fingerprint identifies the code that computes a view. It is 0 if kinds lack a part of that code.
+func Fingerprint(kinds map[string]wire.Kind, node string) uint64 {
+	graph := GraphOf(kinds, node)
+	if graph == nil {
+		return 0
+	}
+	info, _ := graph.Node(node)
+	return info.Fingerprint
+}
+
+// Opaque takes elements as their encodings, which are equal when the elements are.
+var Opaque = crdt.Codec[string]{
+	Append: func(b []byte, e string) []byte { return append(b, e...) },
+	Decode: func(b []byte) (string, error) { return string(b), nil },
+}
+
+// Sum returns one batch that does what the batches do one after the other.
+func Sum(batches [][]byte) ([]byte, error) {
+	batches = slices.DeleteFunc(batches, func(b []byte) bool { return len(b) == 0 })
+	if len(batches) <= 1 {
+		return slices.Concat(batches...), nil
+	}
+	var items []flow.Weighted[string]
+	for _, b := range batches {
+		more, err := flow.DecodeBatch(b, Opaque)
+		if err != nil {
+			return nil, err
+		}
+		items = append(items, more...)
+	}
+	return flow.AppendBatch(nil, items, Opaque), nil
+}
+
+// Weigh appends the encodings of elements, a slice of the kind's element type, to items, each with that weight.
+func Weigh(items []flow.Weighted[string], kind *wire.NodeKind, elements any, weight int64) []flow.Weighted[string] {
+	for elem := range kind.Encode(elements) {
+		items = append(items, flow.Weighted[string]{Elem: string(elem), Weight: weight})
+	}
+	return items
+}
+
+// Panicked returns the error for readers of a node after a panic with p. A *flow.Panicked names its own node.
+func Panicked(node flow.NodeInfo, p any) *wire.OperatorError {
+	e := &wire.OperatorError{Operator: node.Name, Place: node.Place}
+	if f, ok := p.(*flow.Panicked); ok {
+		e.Operator, e.Place, p = f.Node, f.Place, f.Value
+		if f.Element != nil {
+			e.Element = Short(f.Element)
+		}
+	}
+	e.Panic = Short(p)
+	return e
+}
+
+// mostText is how many characters of an element, or of what a function panicked with, readers are told.
+const mostText = 200
+
+// Short is the text of a value, for people, and for a message that has room for more.
+func Short(v any) string {
+	text := []rune(strings.ToValidUTF8(fmt.Sprintf("%+v", v), "\uFFFD"))
+	if len(text) > mostText {
+		text = append(text[:mostText], '…')
+	}
+	return string(text)
+}

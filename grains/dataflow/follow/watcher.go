@@ -1,0 +1,211 @@
+package follow
+
+import (
+	"context"
+	"reflect"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Tapped is a copy from which another copy can be made, with exact frontiers.
+type Tapped interface {
+	// Tap returns the whole copy, as a slice of the element type, and a watcher of the changes after that.
+	Tap() (all any, w *Watcher)
+	// Drain takes the changes of w. They lead to the frontier at. err is the error that a reader of the copy would get.
+	Drain(w *Watcher) (changes []Change, at wire.Frontier, err error)
+}
+
+// Watchers are the readers that watch one copy. The zero value has none. The copy's owner calls Add and Tell under the lock of
+// the copy. No method blocks or calls anybody.
+type Watchers struct {
+	mu  sync.Mutex
+	all map[*Watcher]struct{}
+}
+
+// Add returns a watcher of all changes from now on, until its Stop.
+func (ws *Watchers) Add() *Watcher {
+	w := &Watcher{of: ws, wake: make(chan struct{}, 1)}
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	if ws.all == nil {
+		ws.all = map[*Watcher]struct{}{}
+	}
+	ws.all[w] = struct{}{}
+	return w
+}
+
+// Tell gives a change to all watchers. began says that the operator has started again since the last change.
+func (ws *Watchers) Tell(born, died any, began bool) {
+	if Len(born)+Len(died) == 0 {
+		return
+	}
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	for w := range ws.all {
+		w.put(Change{born, died, began && Len(died) > 0})
+	}
+}
+
+// Wake has all watchers look at the copy again.
+func (ws *Watchers) Wake() {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	for w := range ws.all {
+		w.look()
+	}
+}
+
+// Stop ends the watcher.
+func (w *Watcher) Stop() {
+	w.of.mu.Lock()
+	defer w.of.mu.Unlock()
+	delete(w.of.all, w)
+}
+
+// Woken has a value when there may be changes to take, or after Wake.
+func (w *Watcher) Woken() <-chan struct{} { return w.wake }
+
+// Run is wire.Followed.Watch for a reader that begins with all. It stops the watcher at its end. It calls check before each
+// wait, and ends with the error of that. Once stopped is closed, check must return an error. stopped may be nil.
+func (w *Watcher) Run(ctx context.Context, all any, stopped <-chan struct{}, check func() error, changed func(born, died any, reset bool) bool) error {
+	defer w.Stop()
+	if !changed(all, nil, false) {
+		return nil
+	}
+	for {
+		for _, c := range w.Take() {
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+			if !changed(c.Born, c.Died, c.Reset) {
+				return nil
+			}
+		}
+		if err := check(); err != nil {
+			return err
+		}
+		var ended error
+		wire.AwaitNext(ctx, func(leaving <-chan struct{}) bool {
+			select {
+			case <-ctx.Done():
+				ended = ctx.Err()
+			case <-leaving:
+				ended = wire.ErrStreamLost
+			case <-stopped:
+			case <-w.wake:
+			}
+			return ended == wire.ErrStreamLost
+		})
+		if ended != nil {
+			return ended
+		}
+	}
+}
+
+// Change is a change as watchers are told it: slices of the element type.
+type Change struct {
+	Born, Died any
+	Reset      bool
+}
+
+// Watcher is what one reader has not been told yet. When it does not keep up, its changes are put together
+// to one, in which what came and left again does not appear: so it holds no more than the difference of two
+// states of the view.
+type Watcher struct {
+	of   *Watchers
+	wake chan struct{} // one: that there is something is enough
+
+	mu    sync.Mutex
+	queue []Change
+	net   *net // of what is more than maxQueue
+}
+
+// maxQueue changes are told one by one.
+const maxQueue = 256
+
+func (w *Watcher) put(c Change) {
+	w.mu.Lock()
+	switch {
+	case w.net != nil:
+		w.net.add(c)
+	case len(w.queue) >= maxQueue:
+		w.net = &net{of: map[any]int{}}
+		for _, old := range w.queue {
+			w.net.add(old)
+		}
+		w.net.add(c)
+		w.queue = nil
+	default:
+		w.queue = append(w.queue, c)
+	}
+	w.mu.Unlock()
+	w.look()
+}
+
+func (w *Watcher) look() {
+	select {
+	case w.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Take returns the changes that the reader has not been told yet.
+func (w *Watcher) Take() []Change {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	queue := w.queue
+	if w.net != nil {
+		queue = append(queue, w.net.change())
+	}
+	w.queue, w.net = nil, nil
+	return queue
+}
+
+// net is the sum of changes: +1 for each element that came, -1 for each that left.
+type net struct {
+	of    map[any]int
+	slice reflect.Type
+	reset bool
+}
+
+func (n *net) add(c Change) {
+	n.sum(c.Born, +1)
+	n.sum(c.Died, -1)
+	n.reset = n.reset || c.Reset
+}
+
+func (n *net) sum(elements any, by int) {
+	v := reflect.ValueOf(elements)
+	if !v.IsValid() {
+		return
+	}
+	n.slice = v.Type()
+	for i := range v.Len() {
+		e := v.Index(i).Interface()
+		if n.of[e] += by; n.of[e] == 0 {
+			delete(n.of, e)
+		}
+	}
+}
+
+func (n *net) change() Change {
+	born, died := reflect.MakeSlice(n.slice, 0, 0), reflect.MakeSlice(n.slice, 0, 0)
+	for e, by := range n.of {
+		if by > 0 {
+			born = reflect.Append(born, reflect.ValueOf(e))
+		} else {
+			died = reflect.Append(died, reflect.ValueOf(e))
+		}
+	}
+	return Change{born.Interface(), died.Interface(), n.reset && died.Len() > 0}
+}
+
+// Len returns the length of a slice in an any.
+func Len(elements any) int {
+	v := reflect.ValueOf(elements)
+	if !v.IsValid() {
+		return 0
+	}
+	return v.Len()
+}

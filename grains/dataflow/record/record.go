@@ -1,0 +1,131 @@
+// Package record is the format of the hidden family in which silos note what each process has written for each of its keys. A
+// process that has moved, has started again or runs on a device goes on by difference to that. The package is meant for silos and
+// devices; there is no promise of compatibility, except for the stored bytes.
+//
+// A record is a set of entries. An entry is a mark, the run that made it, a variable, and an element that was written there. It
+// is a set, and not one value, so that the records of two silos that ran the process one after the other are merged, whichever
+// arrives first. It names runs, so that a run removes what it has seen there and never what another is just adding.
+package record
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Name is the family's name.
+const Name = "dataflow.outputs"
+
+// The marks of entries.
+const (
+	Written  = "+"
+	Doubtful = "~" // a write was begun, or is taken back
+)
+
+// RunLength is how many bytes of an entry name the run.
+const RunLength = 16
+
+var (
+	family = variable.By[string](variable.Set[string](Name))
+	codec  = wire.Codec[string]{
+		Append: func(b []byte, v string) []byte { return append(b, v...) },
+		Decode: func(b []byte) (string, error) { return string(b), nil },
+	}
+)
+
+// Kind returns the family's kind. Nodes that run processes host it besides what they are given.
+func Kind() wire.Kind { return variable.SetKindBy(family, codec) }
+
+// Key returns the key of the record of a process for one of its keys. Names of processes have no zero byte.
+func Key(process, of string) string { return process + "\x00" + of }
+
+// Split takes the key of a record apart. It returns false if Key did not make it.
+func Split(key string) (process, of string, ok bool) { return strings.Cut(key, "\x00") }
+
+// Output returns the end of an entry: all but its mark and its run.
+func Output(variable wire.ID, elem string) string {
+	b := wire.AppendText(wire.AppendText(nil, variable.Kind()), variable.Key())
+	return string(append(b, elem...))
+}
+
+// Parse returns the mark of an entry and its Output.
+func Parse(entry string) (mark, output string, ok bool) {
+	if len(entry) < 1+RunLength {
+		return "", "", false
+	}
+	return entry[:1], entry[1+RunLength:], true
+}
+
+// At returns the record of a process for one of its keys.
+func At(e wire.Engine, process, of string) *variable.SetHandle[string] {
+	return family.At(wire.NewPlace(e), Key(process, of))
+}
+
+// Read returns the entries of a record.
+func Read(ctx context.Context, e wire.Engine, process, of string) (map[string]struct{}, error) {
+	all, err := At(e, process, of).All(ctx)
+	if err != nil {
+		return nil, err
+	}
+	entries := map[string]struct{}{}
+	for entry := range all {
+		entries[entry] = struct{}{}
+	}
+	return entries, nil
+}
+
+// Outputs returns the elements of one variable that the entries name, as wire.Recorder does.
+func Outputs(entries map[string]struct{}, variable wire.ID) (written, doubtful map[string]struct{}) {
+	written, doubtful = map[string]struct{}{}, map[string]struct{}{}
+	prefix := Output(variable, "")
+	for entry := range entries {
+		mark, output, ok := Parse(entry)
+		elem, ours := strings.CutPrefix(output, prefix)
+		switch {
+		case !ok || !ours:
+		case mark == Written:
+			written[elem] = struct{}{}
+		case mark == Doubtful:
+			doubtful[elem] = struct{}{}
+		}
+	}
+	return written, doubtful
+}
+
+// Variables returns the variables whose elements a delta or a state of a record shows, each once. Removals show none. The error
+// is a wire.ErrDecode; nobody can then tell what the delta shows.
+func Variables(delta []byte) ([]wire.ID, error) {
+	set, err := crdt.SetCodec(codec).Decode(delta)
+	if err != nil {
+		return nil, fmt.Errorf("the record of a process: %w", &wire.DecodeFailure{Err: err})
+	}
+	var all []wire.ID
+	seen := map[wire.ID]bool{}
+	for entry := range set.All() {
+		_, output, _ := Parse(entry)
+		kind, rest, hasKind := cutText(output)
+		key, _, hasKey := cutText(rest)
+		if !hasKind || !hasKey {
+			return nil, fmt.Errorf("the record of a process: %w: an entry names no variable", wire.ErrDecode)
+		}
+		if id := wire.NewID(kind, key); !seen[id] {
+			seen[id] = true
+			all = append(all, id)
+		}
+	}
+	return all, nil
+}
+
+// cutText takes a text with its length off the front of s.
+func cutText(s string) (text, rest string, ok bool) {
+	length, n := binary.Uvarint([]byte(s[:min(len(s), binary.MaxVarintLen64)]))
+	if n <= 0 || length > uint64(len(s)-n) {
+		return "", "", false
+	}
+	return s[n : n+int(length)], s[n+int(length):], true
+}
