@@ -1,0 +1,97 @@
+package mirror
+
+import (
+	"context"
+	"iter"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/cluster/mirror/exchange"
+	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// contents is the copy of one view. It is a wire.Followed and a follow.Tapped. Whoever changes it holds Copies.mu.
+type contents struct {
+	// The hash of the whole under the seed of the last silo, if hashed. Copies.mu guards them.
+	whole  exchange.Whole
+	seed   exchange.Seed
+	hashed bool
+
+	mu       sync.RWMutex
+	elements wire.Materialized
+	frontier wire.Frontier
+	err      error // ends watches
+	watchers follow.Watchers
+}
+
+// Use implements wire.Followed.
+func (c *contents) Use(use func(materialized any)) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	use(c.elements.Typed())
+}
+
+// Frontier implements wire.Followed.
+func (c *contents) Frontier() wire.Frontier {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.frontier
+}
+
+// Watch implements wire.Followed.
+func (c *contents) Watch(ctx context.Context, changed func(born, died any, reset bool) bool) error {
+	all, w := c.Tap()
+	return w.Run(ctx, all, nil, func() error {
+		c.mu.RLock()
+		defer c.mu.RUnlock()
+		return c.err
+	}, changed)
+}
+
+// Tap implements follow.Tapped.
+func (c *contents) Tap() (all any, w *follow.Watcher) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.elements.All(), c.watchers.Add()
+}
+
+// Drain implements follow.Tapped.
+func (c *contents) Drain(w *follow.Watcher) ([]follow.Change, wire.Frontier, error) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return w.Take(), c.frontier, c.err
+}
+
+func (c *contents) setError(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.err = err
+	c.watchers.Wake()
+}
+
+// change calls do, which leads to the frontier at, and tells the watchers. After an error nothing has changed.
+func (c *contents) change(at wire.Frontier, reset bool, do func(wire.Materialized) (born, died any, err error)) (changed bool, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	born, died, err := do(c.elements)
+	if err != nil {
+		return false, err
+	}
+	c.watchers.Tell(born, died, reset || at.Ingress != c.frontier.Ingress)
+	c.frontier = at
+	return follow.Len(born)+follow.Len(died) > 0, nil
+}
+
+// encoded yields the encodings of the elements that there are at the call.
+func (c *contents) encoded(kind *wire.NodeKind) iter.Seq[string] {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	all := c.elements.All()
+	return func(yield func(string) bool) {
+		for elem := range kind.Encode(all) {
+			if !yield(string(elem)) {
+				return
+			}
+		}
+	}
+}
