@@ -29,9 +29,10 @@ type Host struct {
 	closed   bool
 	guests   map[*Guest]struct{}
 	attached sync.WaitGroup
+	closing  sync.Once
 }
 
-var errUnavailable = &session.Refused{Reason: session.Unavailable, Detail: "the silo is starting or stopping"}
+var errUnavailable = &session.Refused{Reason: session.Unavailable, Detail: "the silo is starting, stopping, or waiting for older silos to be upgraded"}
 
 // defaultEvery is how long a decision about a guest holds.
 const defaultEvery = 5 * time.Minute
@@ -118,18 +119,37 @@ func (h *Host) Sessions() int {
 	return len(h.guests)
 }
 
-// Close ends all sessions, waits until the parts have detached them, and closes the parts.
-func (h *Host) Close() {
+// drainTime is how long guests may take to finish what they have begun.
+const drainTime = 2 * time.Second
+
+// Drain admits no more guests, and ends each session as soon as its calls and blocks have their answers. So a silo that
+// stops leaves no fate unknown. It waits for at most two seconds, or until ctx ends. Call Close afterwards.
+func (h *Host) Drain(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, drainTime)
+	defer cancel()
+	var asked sync.WaitGroup
 	h.mu.Lock()
-	again := h.closed
+	h.closed = true
+	for g := range h.guests {
+		asked.Go(func() {
+			_, _ = g.Session.Request(ctx, session.ServiceLeaving, session.Control, nil) // It ends whatever it says.
+			g.Session.Close(errUnavailable)
+		})
+	}
+	h.mu.Unlock()
+	asked.Wait()
+}
+
+// Close ends all sessions, waits until the parts have detached them, and closes the parts.
+func (h *Host) Close() { h.closing.Do(h.close) }
+
+func (h *Host) close() {
+	h.mu.Lock()
 	h.closed = true
 	for g := range h.guests {
 		g.Session.Close(errUnavailable)
 	}
 	h.mu.Unlock()
-	if again {
-		return
-	}
 	h.attached.Wait()
 	for _, p := range slices.Backward(h.Parts) {
 		switch p := p.(type) {

@@ -55,6 +55,16 @@ type Calling struct {
 	May func() error
 	// Unsure says that the call was made before, and may have run.
 	Unsure bool
+	// For is the client that a silo makes the call for; nil for a call of its own. Here is not used then.
+	For *Relay
+}
+
+// Relay says how a silo makes a call for a client that cannot route it. The call travels as one that was sent on, so
+// the silo that runs it asks whether the client may.
+type Relay struct {
+	Principal string
+	// Serve is this silo's handler of calls from silos.
+	Serve func(ctx context.Context, request []byte) ([]byte, error)
 }
 
 // Stale is the error of a call that was refused because the grain that called has a successor. It was not
@@ -111,7 +121,7 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 			return j.fail(wire.ErrNoSuchKind, fmt.Sprintf("as of version %d of the membership, %s", v.Number, missing(v, to.Kind())))
 		case !ok:
 			answer.why = fmt.Errorf("no silo that is active can serve it%s", labelled(v, to.Kind()))
-		case owner.ID == self:
+		case owner.ID == self && c.For == nil:
 			answer = j.here(ctx)
 		default:
 			answer = j.attempt(ctx, owner.Addr)
@@ -162,6 +172,9 @@ func encode(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling) []
 	if c.In != nil {
 		req.Block, req.Coordinator, req.After = c.In.Holder, c.In.Coordinator, c.In.After
 		req.Changes, req.Changed = c.In.passed()
+	}
+	if c.For != nil {
+		req.Forwarded, req.Origin, req.Principal = true, OriginClient, c.For.Principal
 	}
 	if method.Of != nil {
 		req.Of = *method.Of
@@ -358,7 +371,7 @@ func (j *journey) attempt(ctx context.Context, addr string) refusal {
 	if j.c.In != nil {
 		j.c.In.Join(commit.Participant{Node: addr, Grain: j.to})
 	}
-	b, err := j.Peers.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, j.Peers.Service, j.payload)
+	b, err := j.request(ctx, addr)
 	if err != nil {
 		var large *actor.TooLarge
 		switch fate := Fate(err); {
@@ -388,6 +401,13 @@ func (j *journey) attempt(ctx context.Context, addr string) refusal {
 		}
 	}
 	return j.answered(ctx, addr, &reply)
+}
+
+func (j *journey) request(ctx context.Context, addr string) ([]byte, error) {
+	if j.c.For != nil && addr == j.Peers.Node.Addr() {
+		return j.c.For.Serve(ctx, j.payload)
+	}
+	return j.Peers.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, j.Peers.Service, j.payload)
 }
 
 // called adds to what a silo says of the caller which node that is.

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -41,6 +42,12 @@ type Config struct {
 	// Changed is called when the link has gone online or offline, or has another reason to be offline. It must return
 	// soon, and must not wait for the link or close it.
 	Changed func()
+	// Patience is how long the engine waits for a session before it returns ErrOffline. Longer rides out more of a
+	// reconnect; shorter tells users sooner. Default 3 seconds.
+	Patience time.Duration
+	// ObserversLost is called, on a goroutine of its own, when this node's observers have ended because their silo no
+	// longer has them: the new session is with another silo, or came more than 10 seconds late. Observe again there.
+	ObserversLost func()
 	// Follow serves the engine's Follow. Without it, views give wire.ErrUnsupported.
 	Follow func(ctx context.Context, node string) (wire.Followed, error)
 }

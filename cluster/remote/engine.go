@@ -1,14 +1,128 @@
 package remote
 
-import "github.com/martinelli-go/martinelli/grains/wire"
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
 
 // engine is the wire.Engine of a link.
 type engine struct {
-	wire.Engine
-	link *Link
+	link      *Link
+	ids       ids
+	outbox    outbox
+	observers observers
+	blocks    sync.Map // *execution by wire.BlockID
 }
 
-func newEngine(l *Link) *engine { return &engine{wire.Of(wire.AtPlace{}), l} }
+func newEngine(l *Link) *engine {
+	e := &engine{link: l}
+	e.ids.getting = make(chan struct{}, 1)
+	e.outbox.sending = make(chan struct{}, maxSending)
+	return e
+}
 
-func (e *engine) attach(*line) {}
-func (e *engine) close()       {}
+// attach registers the handlers of a session that has not started.
+func (e *engine) attach(n *line) {
+	n.Handle(session.ServiceRun, e.serveRun)
+	n.Handle(session.ServiceLeaving, n.leave)
+	n.HandleNotify(session.ServiceObservers, e.told)
+	e.resume(n)
+}
+
+// close lets one-way calls end, and says goodbye.
+func (e *engine) close() {
+	e.outbox.close()
+	e.observers.clear()
+	e.link.mu.Lock()
+	n, _ := e.link.state()
+	e.link.mu.Unlock()
+	if n != nil {
+		e.ids.end(n)
+	}
+}
+
+// defaultTimeout bounds a call or a block whose context has no deadline, as on every node.
+const defaultTimeout = 30 * time.Second
+
+var errDefault = fmt.Errorf("%v have passed, which is the limit for a context without a deadline", defaultTimeout)
+
+func bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeoutCause(ctx, defaultTimeout, errDefault)
+}
+
+// enter returns the line for a request, which the caller must exit. It waits for one for Config.Patience, unless the
+// silos refuse this node for good. Its errors are wire.ErrNotExecuted.
+func (e *engine) enter(ctx context.Context) (*line, error) {
+	l := e.link
+	l.mu.Lock()
+	n, _ := l.state()
+	begun := l.begun
+	l.mu.Unlock()
+	if n != nil && n.enter() {
+		return n, nil
+	}
+	patient, cancel := context.WithTimeout(ctx, l.config.Patience)
+	defer cancel()
+	l.hasten()
+	for {
+		n, err := l.await(patient, func(why error) bool { return l.failed > begun && isLasting(why) })
+		if err != nil {
+			if _, why := l.State(); why != nil && ctx.Err() == nil {
+				err = why // It is not the caller's context that has ended.
+			}
+			return nil, err
+		}
+		if n.enter() {
+			return n, nil
+		}
+		select {
+		case <-n.Context().Done():
+		case <-patient.Done():
+			return nil, fmt.Errorf("the silo is stopping: %w", ErrOffline)
+		}
+	}
+}
+
+// ask makes a request that belongs to no block. One that is harmless is made again if its session ends.
+func (e *engine) ask(ctx context.Context, service session.Service, class session.Class, r *protocol.Request, harmless bool) (*protocol.Reply, error) {
+	for {
+		n, err := e.enter(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if harmless { // A silo that stops need not wait for it.
+			n.exit()
+		}
+		reply, err := n.ask(ctx, service, class, r)
+		if !harmless {
+			n.exit()
+		}
+		if err == nil || ctx.Err() != nil || n.isUp() || !harmless && !errors.Is(err, wire.ErrNotExecuted) {
+			return reply, err
+		}
+	}
+}
+
+// Follow implements wire.Engine.
+func (e *engine) Follow(ctx context.Context, node string) (wire.Followed, error) {
+	if e.link.config.Follow == nil {
+		return nil, fmt.Errorf("view %s: this node follows no views: %w", node, wire.ErrUnsupported)
+	}
+	return e.link.config.Follow(ctx, node)
+}
+
+// Hosted implements wire.Engine.
+func (e *engine) Hosted(name string) (wire.Kind, bool) {
+	k, ok := e.link.config.Kinds[name]
+	return k, ok
+}

@@ -42,15 +42,6 @@ type Link struct {
 	changed       chan struct{} // closed and replaced when any of these changes
 }
 
-// line is a session that a silo has admitted.
-type line struct {
-	*session.Session
-	session.Welcome
-	detach func()
-}
-
-func (n *line) isUp() bool { return n != nil && n.Context().Err() == nil }
-
 // Keep returns a link at once, which connects in the background and again whenever its session ends. Close ends it.
 // The only error is a *ConfigError.
 func Keep(c Config) (*Link, error) {
@@ -60,6 +51,9 @@ func Keep(c Config) (*Link, error) {
 	}
 	if c.Dial == nil {
 		c.Dial = session.Dial
+	}
+	if c.Patience <= 0 {
+		c.Patience = 3 * time.Second
 	}
 	l := &Link{
 		config: c, urls: urls, why: errConnecting,
@@ -140,6 +134,16 @@ func (l *Link) await(ctx context.Context, enough func(why error) bool) (*line, e
 	}
 }
 
+// fits refuses a message that is too large for the silo, if the link is online.
+func (l *Link) fits(size int) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.line == nil {
+		return nil
+	}
+	return l.line.fits(size)
+}
+
 // hasten cuts the pause before the next attempt short.
 func (l *Link) hasten() {
 	select {
@@ -167,7 +171,9 @@ func (l *Link) keep() {
 		n, err := l.round(&next)
 		if err == nil {
 			began := time.Now()
-			err = l.hold(n)
+			if err = l.hold(n); !errors.Is(err, session.ErrSilent) && !errors.As(err, new(*Refused)) {
+				next = (next + len(l.urls) - 1) % len(l.urls) // The same silo first: it has this node's observers.
+			}
 			if time.Since(began) > time.Second { // Sessions that end at once count as one outage.
 				since = time.Now()
 			}

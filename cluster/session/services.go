@@ -12,6 +12,7 @@ const (
 	ServiceAtomic    Service = 5 // a client asks the silo to coordinate an atomic block
 	ServiceRun       Service = 6 // the silo asks the client to run the function of that block
 	ServiceObservers Service = 7 // calls of the client's observers
+	ServiceLeaving   Service = 8 // the silo stops, and asks the client to finish what it has begun
 
 	ServiceSync        Service = 16 // held variables and hand-ins
 	ServiceViews       Service = 17 // requests to follow views

@@ -1,10 +1,14 @@
 package silo
 
 import (
+	"context"
 	"net/http"
 	"sync"
 
+	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/gateway"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // EdgeConfig says which sessions the handler of [Silo.Edges] admits. The zero value works.
@@ -32,7 +36,22 @@ func (s *Silo) Edges(who func(*http.Request) (principal string, err error), opti
 func (s *run) edgeParts() []gateway.Part {
 	return []gateway.Part{
 		// One line for each part.
+		s.edgeClients(),
 	}
+}
+
+// edgeClients returns the part that makes the calls and blocks of guests. It asks what is asked about other clients.
+func (s *run) edgeClients() gateway.Part {
+	return gateway.NewClients(gateway.Silo{
+		Self: s.id, Views: s.views, Kinds: s.kinds, MaxMessage: s.config.MaxMessage,
+		Router: s.grains.Router, Blocks: s.blocks, Observers: &s.observers,
+		Replicas:  link.Transport{Peers: s.peers.With(link.ServiceVariables)},
+		ServeCall: s.grains.Serve, MayUse: s.mayUse, MayAsk: s.mayAsk,
+		ServeVariables: func(ctx context.Context, b []byte) ([]byte, error) { return s.variables.ServeRequest(ctx, "", b) },
+		MayDecide: func(ctx context.Context, principal string, d commit.Decision) error {
+			return s.decisionDenied(ctx, actor.Peer{Principal: principal}, d)
+		},
+	})
 }
 
 // edges holds the sessions of a run.
@@ -42,10 +61,11 @@ type edges struct {
 	closed bool
 }
 
-// edgeHost returns the host of the present run; nil while the silo takes no sessions.
+// edgeHost returns the host of the present run; nil while the silo takes no sessions. Older silos would not know whose
+// a call or an id is.
 func (s *Silo) edgeHost() *gateway.Host {
 	r := s.serving.Load()
-	if r == nil || s.stop.Load() {
+	if r == nil || s.stop.Load() || r.membership.Format() < formatOfOwners {
 		return nil
 	}
 	r.edges.mu.Lock()
@@ -59,12 +79,14 @@ func (s *Silo) edgeHost() *gateway.Host {
 	return r.edges.host
 }
 
-func (e *edges) close() {
+// close ends the sessions. What guests have begun may finish until ctx ends.
+func (e *edges) close(ctx context.Context) {
 	e.mu.Lock()
 	host := e.host
 	e.closed = true
 	e.mu.Unlock()
 	if host != nil {
+		host.Drain(ctx)
 		host.Close()
 	}
 }

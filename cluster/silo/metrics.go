@@ -101,6 +101,7 @@ func (s *run) measure(out sheet) {
 	out.gauge("martinelli_info", "The silo's address, its store and the version of Martinelli in its build, with the value 1.", 1,
 		"address", s.addr, "store", string(s.id), "version", version())
 	s.measureCalls(out)
+	out.gauge("martinelli_sessions", "Edge nodes and clients that are connected to this silo by WebSocket.", float64(s.edges.sessions()))
 	s.measureMembership(out)
 	s.measureVariables(out)
 	due := s.reminders.Backlog()

@@ -592,7 +592,7 @@ func (s *run) awaitView(ctx context.Context, number uint64) {
 
 // close ends everything that the run has opened. Turns may end until ctx does.
 func (s *run) close(ctx context.Context) error {
-	s.edges.close()
+	s.edges.close(ctx)
 	s.end()
 	close(s.done)
 	s.loops.Wait()

@@ -79,13 +79,17 @@ func (c *Coordinator) Load(ctx context.Context, key commit.StateKey) (commit.Att
 
 // Outcome asks what became of a block, logging its abort first where nothing is known.
 func (c *Coordinator) Outcome(ctx context.Context, id wire.BlockID) (wire.Outcome, error) {
+	return c.outcome(ctx, id, true)
+}
+
+func (c *Coordinator) outcome(ctx context.Context, id wire.BlockID, own bool) (wire.Outcome, error) {
 	if id.IsZero() {
 		return 0, errors.New("txn: the zero ID names no atomic block")
 	}
 	if c.faults.guessOutcome {
 		return wire.Aborted, nil
 	}
-	r, err := c.inquire(ctx, commit.Inquire{ID: commit.ID(id)})
+	r, err := c.inquireAs(ctx, commit.Inquire{ID: commit.ID(id)}, own)
 	if err != nil {
 		return 0, fmt.Errorf("asking for the outcome of atomic block %v: %w", id, err)
 	}
@@ -102,6 +106,11 @@ func (c *Coordinator) Outcome(ctx context.Context, id wire.BlockID) (wire.Outcom
 
 // inquire asks the ledger. A question may be repeated: it never changes an outcome.
 func (c *Coordinator) inquire(ctx context.Context, q commit.Inquire) (commit.Result, error) {
+	return c.inquireAs(ctx, q, true)
+}
+
+// inquireAs is inquire. It has the ledger forget what is far behind the id only if that is the asker's own.
+func (c *Coordinator) inquireAs(ctx context.Context, q commit.Inquire, own bool) (commit.Result, error) {
 	ahead := false
 	for tries := 0; ; tries++ {
 		pause(ctx, tries)
@@ -110,7 +119,7 @@ func (c *Coordinator) inquire(ctx context.Context, q commit.Inquire) (commit.Res
 		case errors.Is(err, wire.ErrUnknown) && ctx.Err() == nil:
 		case err != nil:
 			return r, err
-		case r.Code == commit.Invalid && !ahead && q.ID.Seq > window:
+		case r.Code == commit.Invalid && own && !ahead && q.ID.Seq > window:
 			// Many calls that began no block lie between: what is that old is surely over.
 			ahead = true
 			if _, err := c.propose(ctx, commit.Confirm{Client: q.ID.Client, UpTo: q.ID.Seq - window}); err != nil && !errors.Is(err, wire.ErrUnknown) {

@@ -208,6 +208,7 @@ type execution struct {
 	*Coordinator
 	cl     wire.Closure
 	opener host.Opener
+	guest  *Guest // nil unless the block is a client's
 	id     commit.ID
 	call   commit.Attempt // from outside, whose part the block is; its execution has attempts up to that one
 	// The ledger may forget the outcomes of this client's ids up to upTo, if the number is not this node's.
@@ -416,7 +417,7 @@ func (x *execution) decide(ctx context.Context, branch *link.Branch, d commit.De
 	}
 	var cmd commit.Command = d
 	var applied uint64
-	wrong := x.Check(d)
+	wrong := x.check(ctx, d)
 	for tries := 0; ; tries++ {
 		pause(ctx, tries)
 		var r commit.Result
@@ -475,13 +476,16 @@ func (c *Coordinator) Late() bool { return c.Format() >= lateFormat }
 func (c *Coordinator) hasOwners() bool { return c.Format() >= ownersFormat }
 
 // changes notes at which position a decision has changed variables.
-func (c *Coordinator) changes(d commit.Decision, pos uint64) {
+func (x *execution) changes(d commit.Decision, pos uint64) {
 	if len(d.Ops) == 0 || pos == 0 {
 		return
 	}
-	raise(&c.changed, pos)
+	raise(&x.changed, pos)
 	for _, o := range d.Ops {
-		c.Committed(o.Variable, pos)
+		x.Committed(o.Variable, pos)
+		if x.guest != nil {
+			x.guest.Committed(o.Variable, pos)
+		}
 	}
 }
 

@@ -1,0 +1,138 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// attempt is one run of a block's function at the guest. Its number means nothing in other sessions.
+type attempt struct {
+	ctx     context.Context // inside the block
+	changes int             // calls and operations that are on their way; client.mu guards it
+	bytes   int             // of its operations; likewise
+}
+
+// maxOperations bounds what one attempt records for variables, in bytes. The ledger takes no larger entry.
+const maxOperations = 64 << 20
+
+var (
+	errFailed      = errors.New("the function of the block has returned an error")
+	errAttemptOver = fmt.Errorf("the block's attempt is over: %w: %w", wire.ErrAborted, wire.ErrNotExecuted)
+)
+
+// atomic coordinates a block under one of the guest's ids.
+func (c *client) atomic(ctx context.Context, r *protocol.Request) protocol.Reply {
+	principal := c.guest.Principal
+	err := errors.New("it has no id, or is inside another")
+	if r.ID.Client != 0 && r.Block == 0 {
+		err = c.silo.MayUse(ctx, principal, r.ID.Client)
+	}
+	if err != nil {
+		return protocol.Reply{Error: fmt.Errorf("atomic block %v: %w: %w", r.ID, wire.ErrAborted, err)}
+	}
+	err = c.silo.Blocks.AtomicFor(ctx, blocks.Guest{
+		ID: r.ID, Answered: r.Answered, Committed: c.variables.Committed,
+		Run:   func(ctx context.Context) error { return c.run(ctx, r.ID) },
+		Check: func(ctx context.Context, d commit.Decision) error { return c.silo.MayDecide(ctx, principal, d) },
+	})
+	if errors.Is(err, errFailed) {
+		return protocol.Reply{Status: protocol.Failed}
+	}
+	return protocol.Reply{Error: err}
+}
+
+// run has the guest run the function once.
+func (c *client) run(ctx context.Context, id wire.BlockID) error {
+	a := &attempt{ctx: ctx}
+	c.mu.Lock()
+	if c.attempts == nil {
+		c.attempts = map[uint64]*attempt{}
+	}
+	c.last++
+	r := protocol.Request{ID: id, Block: c.last}
+	c.attempts[r.Block] = a
+	c.mu.Unlock()
+
+	b, err := c.guest.Session.Request(ctx, session.ServiceRun, session.Calls, r.Append(nil))
+
+	c.mu.Lock()
+	delete(c.attempts, r.Block)
+	unfinished := a.changes > 0
+	c.mu.Unlock()
+	var reply *protocol.Reply
+	if err == nil {
+		reply, err = protocol.DecodeReply(b)
+	}
+	if err != nil {
+		return fmt.Errorf("atomic block %v: running its function: %s: %w", id, wire.WithoutFate(err.Error()), wire.ErrAborted)
+	}
+	if unfinished || reply.Error != nil {
+		link.BranchOf(wire.BlockOf(ctx)).Doom(fmt.Errorf("its function has not waited for a call or an operation: %w", wire.ErrAborted))
+	}
+	if reply.Status != 0 {
+		return errFailed
+	}
+	return nil
+}
+
+// enter returns the context of a request inside an attempt of this guest's. It ends with the attempt.
+func (c *client) enter(ctx context.Context, r *protocol.Request) (inside context.Context, exit func(), err error) {
+	changes := 1
+	if r.Op == protocol.Read {
+		changes = 0
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	a := c.attempts[r.Block]
+	if a == nil {
+		return nil, nil, errAttemptOver
+	}
+	if r.Op == protocol.Mutate {
+		const overhead = 128 // of an operation in memory
+		if a.bytes += overhead + len(r.To.Key()) + len(r.Body); a.bytes > maxOperations {
+			return nil, nil, fmt.Errorf("the block changes too much. Split it: %w: %w", wire.ErrTooLarge, wire.ErrNotExecuted)
+		}
+	}
+	a.changes += changes
+	inside, cancel := context.WithCancel(wire.WithBlock(ctx, wire.BlockOf(a.ctx)))
+	stop := context.AfterFunc(a.ctx, cancel)
+	return inside, func() {
+		stop()
+		cancel()
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		a.changes -= changes
+	}, nil
+}
+
+// ledger serves what a guest wants of its ids.
+func (c *client) ledger(ctx context.Context, r *protocol.Request) (reply protocol.Reply) {
+	ctx, cancel := link.Bounded(ctx)
+	defer cancel()
+	principal, number := c.guest.Principal, r.ID.Client
+	switch r.Op {
+	case protocol.Register:
+		reply.Number, reply.Error = c.silo.Blocks.RegisterFor(ctx, commit.OwnerOf(principal))
+	case protocol.Outcome:
+		if err := c.silo.MayAsk(ctx, principal, number); err != nil {
+			return protocol.Reply{Error: fmt.Errorf("asking for the outcome of atomic block %v: %w", r.ID, err)}
+		}
+		outcome, err := c.silo.Blocks.OutcomeFor(ctx, r.ID, c.silo.MayUse(ctx, principal, number) == nil)
+		reply.Number, reply.Error = uint64(outcome), err
+	case protocol.End:
+		if reply.Error = c.silo.MayUse(ctx, principal, number); reply.Error == nil {
+			reply.Error = c.silo.Blocks.EndFor(ctx, number)
+		}
+	default:
+		return unsupported(r)
+	}
+	return reply
+}

@@ -1,0 +1,64 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// call sends a guest's call to the silo that has the grain, as one that is sent on for a client. That silo asks
+// Authorize, because it knows the method.
+func (c *client) call(ctx context.Context, r *protocol.Request) protocol.Reply {
+	how := link.Calling{
+		In:  link.BranchOf(wire.BlockOf(ctx)),
+		For: &link.Relay{Principal: c.guest.Principal, Serve: c.silo.ServeCall},
+	}
+	refuse := func(cause error, detail string) protocol.Reply {
+		return protocol.Reply{Error: &wire.CallError{To: r.To, Method: r.Method.Name, Cause: cause, Detail: detail}}
+	}
+	if how.In != nil && r.Method.OneWay {
+		return refuse(wire.ErrOneWayInBlock, "")
+	}
+	if how.In == nil && r.ID.Client != 0 {
+		if err := c.silo.MayUse(ctx, c.guest.Principal, r.ID.Client); errors.Is(err, wire.ErrDenied) {
+			return refuse(wire.ErrDenied, err.Error())
+		} else if err != nil {
+			return refuse(wire.ErrNotExecuted, err.Error())
+		}
+		how.Root, how.Retry, how.Answered = r.ID, r.Retry, r.Answered
+	}
+	m := r.Method
+	inv := &relayed{args: r.Body, method: wire.Method[struct{}, struct{}]{Number: m.Number, Name: m.Name, Traits: m.Traits, Of: m.Of}}
+	err := c.silo.Router.Call(wire.WithValues(ctx, r.Values), c.silo.Self, r.To, inv, how)
+	if err != nil && err == inv.failure {
+		return protocol.Reply{Status: protocol.MethodError, Body: inv.result}
+	}
+	return protocol.Reply{Error: err, Body: inv.result}
+}
+
+// relayed is a call whose arguments, result and error stay encoded. This silo may not know its interface.
+type relayed struct {
+	method       wire.Method[struct{}, struct{}]
+	args, result []byte
+	failure      error // what result decodes to, if that is an error
+}
+
+func (r *relayed) Method() wire.Handler       { return &r.method }
+func (r *relayed) Traits() wire.Traits        { return r.method.Traits }
+func (r *relayed) AppendArgs(b []byte) []byte { return append(b, r.args...) }
+
+// Run is never called: the router encodes a relayed call for this silo too.
+func (r *relayed) Run(context.Context, any) error { return wire.ErrUnsupported }
+
+func (r *relayed) DecodeResult(b []byte) error {
+	r.result = b
+	return nil
+}
+
+func (r *relayed) DecodeError(b []byte) error {
+	r.result, r.failure = b, wire.DecodeError(b, nil)
+	return r.failure
+}

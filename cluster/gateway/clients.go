@@ -1,0 +1,106 @@
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/cluster/engine"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// Silo is what [Clients] need of their silo.
+type Silo struct {
+	Self  view.SiloID
+	Views *view.Holder
+	Kinds map[string]wire.Kind
+	// MaxMessage is that of the silo's Config.
+	MaxMessage int
+	Router     *link.Router
+	Blocks     *blocks.Coordinator
+	Observers  wire.ObserverHost
+	// Replicas carries requests about variables to other silos.
+	Replicas variables.Transport
+	// ServeCall and ServeVariables serve, at this silo, what would otherwise be sent to another.
+	ServeCall, ServeVariables func(ctx context.Context, request []byte) ([]byte, error)
+	// MayUse says why a principal may not use the ids of a number, and MayAsk why it may not ask for their outcomes.
+	MayUse, MayAsk func(ctx context.Context, principal string, number uint64) error
+	// MayDecide says why a principal's block may not be submitted.
+	MayDecide func(ctx context.Context, principal string, d commit.Decision) error
+}
+
+// Clients is the [Part] that does for guests what a client with a listening port does for itself: it routes calls,
+// coordinates blocks, asks replicas and keeps observers. It serves the engine of package remote.
+type Clients struct {
+	silo      Silo
+	variables *variables.Client
+	engine    engine.Engine // for variables, in blocks and outside
+	deputies  deputies
+}
+
+// NewClients returns the part.
+func NewClients(s Silo) *Clients {
+	c := &Clients{silo: s}
+	// Guests use the replicas that other clients use, and not this silo's own. So they read what they wrote, at
+	// whichever silo their next session is.
+	c.variables = variables.NewClient(s.Views, s.Kinds, replicas{s.Replicas, &c.silo}, s.MaxMessage+protocol.Slack)
+	c.engine = engine.Engine{Variables: c.variables, Blocks: s.Blocks, Kinds: s.Kinds}
+	return c
+}
+
+// client is a guest as Clients see it.
+type client struct {
+	*Clients
+	guest *Guest
+
+	mu       sync.Mutex
+	last     uint64              // the number of the last attempt
+	attempts map[uint64]*attempt // whose function runs
+}
+
+// Attach implements Part.
+func (c *Clients) Attach(g *Guest) (detach func()) {
+	one := &client{Clients: c, guest: g}
+	one.handle(session.ServiceCalls, (*client).call)
+	one.handle(session.ServiceVariables, (*client).variable)
+	one.handle(session.ServiceLedger, (*client).ledger)
+	one.handle(session.ServiceAtomic, (*client).atomic)
+	one.handle(session.ServiceObservers, (*client).observer)
+	return func() { c.deputies.leave(g) }
+}
+
+// Close ends the observers that wait for their clients to come back.
+func (c *Clients) Close() { c.deputies.close() }
+
+// handle serves a service, inside the attempt that a request names.
+func (c *client) handle(service session.Service, serve func(*client, context.Context, *protocol.Request) protocol.Reply) {
+	c.guest.Session.Handle(service, func(ctx context.Context, b []byte) ([]byte, error) {
+		r, err := protocol.DecodeRequest(b)
+		if err != nil {
+			return nil, err
+		}
+		if most := c.silo.MaxMessage; len(r.Body) > most+protocol.Slack {
+			return nil, fmt.Errorf("%d bytes, of %d at most: %w: %w", len(r.Body), most, wire.ErrTooLarge, wire.ErrNotExecuted)
+		}
+		if r.Block != 0 {
+			var exit func()
+			if ctx, exit, err = c.enter(ctx, r); err != nil {
+				return nil, err
+			}
+			defer exit()
+		}
+		reply := serve(c, ctx, r)
+		return reply.Append(nil), nil
+	})
+}
+
+func unsupported(r *protocol.Request) protocol.Reply {
+	return protocol.Reply{Error: fmt.Errorf("the silo does not know operation %d. Upgrade it: %w: %w", r.Op, wire.ErrUnsupported, wire.ErrNotExecuted)}
+}

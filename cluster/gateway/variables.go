@@ -1,0 +1,118 @@
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// variable serves an operation, a read or a list of keys. Replicas take the requests for this silo's, so everything is
+// authorized here.
+func (c *client) variable(ctx context.Context, r *protocol.Request) (reply protocol.Reply) {
+	how := wire.Consistency{Level: r.Level}
+	if r.Session {
+		how.Session = new(wire.Session)
+		for _, stamp := range r.Stamps {
+			how.Session.Saw(r.To, nil, stamp)
+		}
+	}
+	switch r.Op {
+	case protocol.Mutate:
+		reply = c.mutate(ctx, r, how)
+	case protocol.Read:
+		reply = c.read(ctx, r, how)
+	case protocol.Keys:
+		family := r.To.Kind()
+		if reply.Error = c.guest.MayRead(ctx, wire.Reading{Variable: wire.NewID(family, ""), Keys: true}); reply.Error == nil {
+			reply.Texts, reply.Error = c.engine.Keys(ctx, family)
+		}
+	default:
+		return unsupported(r)
+	}
+	if r.Session {
+		stamps, _ := how.Session.Stamps(r.To) // It has one variable, so it is not full.
+		reply.Stamps = slices.DeleteFunc(stamps, func(s wire.Stamp) bool { return slices.Contains(r.Stamps, s) })
+	}
+	return reply
+}
+
+func requiring(ctx context.Context, how wire.Consistency) context.Context {
+	return wire.WithConsistency(ctx, func(c *wire.Consistency) { *c = how })
+}
+
+func (c *client) mutate(ctx context.Context, r *protocol.Request, how wire.Consistency) (reply protocol.Reply) {
+	if err := c.guest.MayWrite(ctx, r.To); err != nil {
+		return protocol.Reply{Error: err}
+	}
+	if r.Once == "" || r.Block != 0 {
+		return protocol.Reply{Error: c.engine.Mutate(requiring(ctx, how), r.To, r.Body)}
+	}
+	how.Once = &wire.Once{ID: r.Once, Silo: r.Silo}
+	choice := &choice{only: view.SiloID(r.Only)}
+	if r.Silo == "" {
+		ctx = context.WithValue(ctx, choiceKey{}, choice)
+	}
+	reply.Error = c.engine.Mutate(requiring(ctx, how), r.To, r.Body)
+	if reply.Silo = how.Once.Silo; r.Only == "" && len(choice.others) > 0 {
+		reply.Status, reply.Texts = protocol.Choose, choice.others
+	}
+	return reply
+}
+
+func (c *client) read(ctx context.Context, r *protocol.Request, how wire.Consistency) (reply protocol.Reply) {
+	if err := c.guest.MayRead(ctx, wire.Reading{Variable: r.To}); err != nil {
+		return protocol.Reply{Error: err}
+	}
+	if r.Tail {
+		how.Tail = &wire.Tail{Trail: r.Trail, Number: r.Number}
+	}
+	if len(r.Body) > 0 {
+		ctx = wire.WithQuestion(ctx, &wire.Question{
+			Encode: func() []byte { return r.Body },
+			Answered: func(answer []byte) error {
+				reply.Status, reply.Body = protocol.Answer, answer
+				return nil
+			},
+		})
+	}
+	err := c.engine.Read(requiring(ctx, how), r.To, func(o wire.Object) { reply.Status, reply.Body = protocol.State, o.State() })
+	if err != nil {
+		return protocol.Reply{Error: err}
+	}
+	if r.Tail {
+		reply.Trail, reply.Number, reply.Novelties = how.Tail.Trail, how.Tail.Number, how.Tail.Novelties
+	}
+	return reply
+}
+
+// choice limits the first try of a write with an id to the replica that the guest has named; see protocol.Request.Only.
+type choice struct {
+	only   view.SiloID
+	others []string // that would have been asked, in their order
+}
+
+type choiceKey struct{}
+
+var errNotChosen = fmt.Errorf("the client has chosen another replica: %w", wire.ErrNotExecuted)
+
+// replicas carries requests about variables to any silo, this one too.
+type replicas struct {
+	variables.Transport
+	silo *Silo
+}
+
+func (t replicas) Request(ctx context.Context, to view.SiloID, payload []byte) ([]byte, error) {
+	if c, _ := ctx.Value(choiceKey{}).(*choice); c != nil && to != c.only {
+		c.others = append(c.others, string(to))
+		return nil, errNotChosen
+	}
+	if to == t.silo.Self {
+		return t.silo.ServeVariables(ctx, payload)
+	}
+	return t.Transport.Request(ctx, to, payload)
+}

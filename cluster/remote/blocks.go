@@ -1,0 +1,185 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// The silo coordinates a block. For each attempt it asks this node to run the function, and submits the attempt only
+// if the answer says that it went well. So a block whose session ends is in doubt only after such an answer.
+
+// execution is one block from its first attempt to its end.
+type execution struct {
+	runs chan *attempt // to the goroutine that has called Atomic
+	over chan struct{} // closed when that takes no more
+}
+
+// attempt is one run of a block's function. It is what contexts inside the block carry.
+type attempt struct {
+	engine *engine
+	line   *line
+	id     wire.BlockID
+	number uint64          // the silo's; later attempts have higher ones
+	wanted context.Context // ends when the silo gives the attempt up
+	answer chan *protocol.Reply
+	doom   atomic.Pointer[error]
+}
+
+// BlockID implements wire.Block.
+func (a *attempt) BlockID() wire.BlockID { return a.id }
+
+var errForeignBlock = fmt.Errorf("the atomic block was begun at another node. Use the client that has begun it: %w: %w",
+	wire.ErrOutsideBlock, wire.ErrNotExecuted)
+
+// attemptOf returns the attempt that ctx is inside of; nil for none.
+func (e *engine) attemptOf(ctx context.Context) (*attempt, error) {
+	b := wire.BlockOf(ctx)
+	if b == nil {
+		return nil, nil
+	}
+	if a, ok := b.(*attempt); ok && a.engine == e {
+		return a, nil
+	}
+	return nil, errForeignBlock
+}
+
+// ask makes a request inside the attempt. If its fate is unknown, the attempt must not commit, whatever the function
+// makes of the error.
+func (a *attempt) ask(ctx context.Context, service session.Service, class session.Class, r *protocol.Request) (*protocol.Reply, error) {
+	r.Block = a.number
+	reply, err := a.line.ask(ctx, service, class, r)
+	if err != nil && r.Op != protocol.Read && !errors.Is(err, wire.ErrNotExecuted) {
+		a.doom.Store(&err)
+	}
+	return reply, err
+}
+
+// Atomic implements wire.Engine. The function runs on the caller's goroutine.
+func (e *engine) Atomic(ctx context.Context, c wire.Closure) error {
+	if in, err := e.attemptOf(ctx); err != nil {
+		return fmt.Errorf("%w: %w", wire.ErrAborted, err)
+	} else if in != nil {
+		return c.Run(ctx)
+	}
+	ctx, cancel := bounded(ctx)
+	defer cancel()
+	for renewed := false; ; renewed = true {
+		id, err := e.atomic(ctx, c)
+		if !wire.AsksAbout(err, id) {
+			e.ids.answer(id)
+		}
+		if renewed || !errors.Is(err, wire.ErrClientGone) || !errors.Is(err, wire.ErrAborted) {
+			return err
+		}
+		e.ids.gone(id.Client) // This node was quiet for long. Nothing under that id has taken effect.
+	}
+}
+
+// atomic runs a block under one id.
+func (e *engine) atomic(ctx context.Context, c wire.Closure) (id wire.BlockID, err error) {
+	n, err := e.enter(ctx)
+	if err != nil {
+		return id, fmt.Errorf("beginning an atomic block: %w: %w", wire.ErrAborted, err)
+	}
+	defer n.exit()
+	if id, err = e.ids.next(ctx, n); err != nil {
+		return id, aborted(ctx, "beginning an atomic block", err)
+	}
+	x := &execution{runs: make(chan *attempt), over: make(chan struct{})}
+	e.blocks.Store(id, x)
+	defer e.blocks.Delete(id)
+	defer close(x.over)
+
+	var reply *protocol.Reply
+	var lost error
+	decided := make(chan struct{})
+	go func() { // It ends with ctx, also if the function panics.
+		defer close(decided)
+		reply, lost = n.ask(ctx, session.ServiceAtomic, session.Calls, &protocol.Request{ID: id, Answered: e.ids.answered(id)})
+	}()
+	var last uint64
+	var failed error // of the last attempt
+	offered := false // the silo may submit the last attempt
+	for {
+		select {
+		case a := <-x.runs:
+			if a.number <= last { // It was given up before it began. Running it would replace the block's value.
+				a.answer <- &protocol.Reply{Status: protocol.Failed}
+				continue
+			}
+			last, a.line = a.number, n
+			offered, failed = a.run(ctx, c)
+			continue
+		case <-decided:
+		}
+		switch {
+		case lost != nil && offered:
+			return id, &wire.InDoubt{ID: id}
+		case lost != nil:
+			return id, aborted(ctx, fmt.Sprintf("atomic block %v", id), lost)
+		case reply.Status == protocol.Failed && failed != nil:
+			return id, wire.Undone(failed)
+		case reply.Status == protocol.Failed:
+			return id, aborted(ctx, fmt.Sprintf("atomic block %v", id), errors.New("its last attempt was given up"))
+		}
+		return id, reply.Error
+	}
+}
+
+// run calls the function, and answers the silo. It returns whether the attempt may commit, and the function's error.
+func (a *attempt) run(ctx context.Context, c wire.Closure) (offered bool, failed error) {
+	answer := &protocol.Reply{Status: protocol.Failed}
+	defer func() { a.answer <- answer }()
+	inside, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(a.wanted, cancel)()
+	failed = c.Run(wire.WithBlock(inside, a))
+	if doom := a.doom.Load(); doom != nil {
+		answer.Error = *doom
+	}
+	if failed == nil && ctx.Err() == nil && a.wanted.Err() == nil {
+		answer.Status = 0
+	}
+	return answer.Status == 0 && answer.Error == nil, failed
+}
+
+// aborted is the error of a block that the silo surely has not submitted. That a request of it may have arrived is no
+// doubt about the block.
+func aborted(ctx context.Context, what string, err error) error {
+	if errors.Is(err, wire.ErrUnknown) {
+		err = errors.New(wire.WithoutFate(err.Error()))
+	}
+	if ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
+		err = fmt.Errorf("%v: %w", err, ctx.Err())
+	}
+	return fmt.Errorf("%s: %w: %w", what, wire.ErrAborted, err)
+}
+
+var errBlockOver = fmt.Errorf("the client has given the block up: %w", wire.ErrAborted)
+
+// serveRun is the handler of session.ServiceRun.
+func (e *engine) serveRun(ctx context.Context, b []byte) ([]byte, error) {
+	r, err := protocol.DecodeRequest(b)
+	if err != nil {
+		return nil, err
+	}
+	found, ok := e.blocks.Load(r.ID)
+	if !ok {
+		return nil, errBlockOver
+	}
+	x := found.(*execution)
+	a := &attempt{engine: e, id: r.ID, number: r.Block, wanted: ctx, answer: make(chan *protocol.Reply, 1)} // one: its only answer
+	select {
+	case x.runs <- a:
+		return (<-a.answer).Append(nil), nil
+	case <-x.over:
+	case <-ctx.Done():
+	}
+	return nil, errBlockOver
+}

@@ -1,0 +1,71 @@
+package remote
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// line is a session that a silo has admitted.
+type line struct {
+	*session.Session
+	session.Welcome
+	detach func()
+
+	mu      sync.Mutex
+	leaving bool           // the silo stops
+	users   sync.WaitGroup // calls, writes and blocks, whose fate would be unknown if the session ended
+}
+
+func (n *line) isUp() bool { return n != nil && n.Context().Err() == nil }
+
+// identity says whose ids a session may use.
+type identity struct{ cluster, principal string }
+
+func (n *line) identity() identity { return identity{n.Cluster, n.Principal} }
+
+// enter counts one more user, unless the silo stops.
+func (n *line) enter() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if !n.leaving {
+		n.users.Add(1)
+	}
+	return !n.leaving
+}
+
+func (n *line) exit() { n.users.Done() }
+
+// leave is the handler of session.ServiceLeaving. It answers when the silo can end the session without leaving anything
+// in doubt.
+func (n *line) leave(context.Context, []byte) ([]byte, error) {
+	n.mu.Lock()
+	n.leaving = true
+	n.mu.Unlock()
+	n.users.Wait()
+	return nil, nil
+}
+
+// fits refuses arguments, or an operation, that the silo would.
+func (n *line) fits(size int) error {
+	if n.MaxMessage > 0 && size > n.MaxMessage+protocol.Slack {
+		return fmt.Errorf("%d bytes, of %d at most: %w: %w", size, n.MaxMessage, wire.ErrTooLarge, wire.ErrNotExecuted)
+	}
+	return nil
+}
+
+// ask makes one request. The error is the session's; what the silo says is in the reply.
+func (n *line) ask(ctx context.Context, service session.Service, class session.Class, r *protocol.Request) (*protocol.Reply, error) {
+	if err := n.fits(len(r.Body)); err != nil {
+		return nil, err
+	}
+	b, err := n.Request(ctx, service, class, r.Append(make([]byte, 0, 128+len(r.Body))))
+	if err != nil {
+		return nil, err
+	}
+	return protocol.DecodeReply(b)
+}

@@ -1,0 +1,230 @@
+package remote
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"runtime/debug"
+	"strconv"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// observerQueue and observerBytes bound what waits for one observer. What does not fit is dropped, as on every node.
+const observerQueue, observerBytes = 1024, 4 << 20
+
+// observers are those of this node. Each has a deputy at the silo, which is what grains call. The silo keeps the
+// deputies for some seconds after a session has ended, for the next session that shows their key.
+type observers struct {
+	// claiming is held while the silo is asked about deputies, so that it hears of them in order.
+	claiming sync.Mutex
+	key      string
+	at       *line // the session that has the deputies
+
+	mu   sync.Mutex
+	last uint64
+	all  map[uint64]*observer
+}
+
+type observer struct {
+	hear    wire.Hear
+	ctx     context.Context
+	end     context.CancelFunc
+	waiting []wire.Told
+	bytes   int
+	busy    bool
+}
+
+// Observe implements wire.ObserverHost. It takes a round trip.
+func (e *engine) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
+	ctx, cancel := bounded(e.link.life)
+	defer cancel()
+	n, err := e.enter(ctx)
+	if err != nil {
+		return ref, nil, fmt.Errorf("observing: %w", err)
+	}
+	defer n.exit()
+	o := &e.observers
+	o.claiming.Lock()
+	defer o.claiming.Unlock()
+	if err := e.claim(ctx, n); err != nil {
+		return ref, nil, fmt.Errorf("observing: %w", err)
+	}
+	one := &observer{hear: hear}
+	one.ctx, one.end = context.WithCancel(e.link.life)
+	number := o.add(one)
+	stop = sync.OnceFunc(func() {
+		o.remove(number)
+		go e.forget(number)
+	})
+	reply, err := n.ask(ctx, session.ServiceObservers, session.Calls, &protocol.Request{Op: protocol.Observe, Observer: number, Key: o.key})
+	if err == nil {
+		err = reply.Error
+	}
+	if err != nil {
+		stop()
+		return ref, nil, fmt.Errorf("observing: %w", err)
+	}
+	return reply.Observer, stop, nil
+}
+
+// Tell implements wire.ObserverHost.
+func (e *engine) Tell(context.Context, wire.ObserverRef, wire.Told) error {
+	return fmt.Errorf("only grains and services call observers: %w", wire.ErrUnsupported)
+}
+
+func (o *observers) add(one *observer) uint64 {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.all == nil {
+		o.all = map[uint64]*observer{}
+	}
+	o.last++
+	o.all[o.last] = one
+	return o.last
+}
+
+func (o *observers) remove(number uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if one := o.all[number]; one != nil {
+		one.end()
+		delete(o.all, number)
+	}
+}
+
+// clear ends all observers, and says whether there were any.
+func (o *observers) clear() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, one := range o.all {
+		one.end()
+	}
+	some := len(o.all) > 0
+	o.all = nil
+	return some
+}
+
+// forget ends a deputy. If the silo does not hear this, the deputy's next call makes this node say it again.
+func (e *engine) forget(number uint64) {
+	ctx, cancel := bounded(e.link.life)
+	defer cancel()
+	_, _ = e.ask(ctx, session.ServiceObservers, session.Calls, &protocol.Request{Op: protocol.Forget, Observer: number}, true)
+}
+
+// resume claims the deputies for a new session, in the background.
+func (e *engine) resume(n *line) {
+	o := &e.observers
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.all) == 0 {
+		return
+	}
+	go func() {
+		ctx, cancel := bounded(n.Context())
+		defer cancel()
+		o.claiming.Lock()
+		defer o.claiming.Unlock()
+		if err := e.claim(ctx, n); err != nil {
+			n.Close(fmt.Errorf("claiming the observers: %w", err)) // The next session tries again.
+		}
+	}()
+}
+
+// claim makes a session the one that has the deputies. If the silo lacks them, the observers end. The caller holds
+// claiming.
+func (e *engine) claim(ctx context.Context, n *line) error {
+	o := &e.observers
+	if o.at == n {
+		return nil
+	}
+	if o.at != nil {
+		reply, err := n.ask(ctx, session.ServiceObservers, session.Calls, &protocol.Request{Op: protocol.Resume, Key: o.key})
+		if err == nil {
+			err = reply.Error
+		}
+		if err != nil {
+			return err
+		}
+		if reply.Status != protocol.Gone {
+			o.at = n
+			return nil
+		}
+		if lost := e.link.config.ObserversLost; o.clear() && lost != nil {
+			go lost()
+		}
+	}
+	// The runtime seeds this generator from the system's randomness. Package crypto/rand would enlarge the WebAssembly.
+	o.at, o.key = n, strconv.FormatUint(rand.Uint64(), 36)+"."+strconv.FormatUint(rand.Uint64(), 36)
+	return nil
+}
+
+// told is the handler of the notifications of session.ServiceObservers.
+func (e *engine) told(b []byte) error {
+	r, err := protocol.DecodeRequest(b)
+	if err != nil {
+		return err
+	}
+	t, err := wire.DecodeTold(r.Body)
+	if err != nil {
+		return fmt.Errorf("a call of an observer: %w", err)
+	}
+	o := &e.observers
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	one := o.all[r.Observer]
+	if one == nil {
+		go e.forget(r.Observer)
+		return nil
+	}
+	if len(one.waiting) >= observerQueue || len(one.waiting) > 0 && one.bytes+t.Size() > observerBytes {
+		return nil
+	}
+	one.waiting, one.bytes = append(one.waiting, t), one.bytes+t.Size()
+	if !one.busy {
+		one.busy = true
+		go e.work(one)
+	}
+	return nil
+}
+
+// work calls an observer with what waits for it, one call at a time.
+func (e *engine) work(one *observer) {
+	over := false
+	defer func() {
+		if over {
+			return
+		}
+		e.observerFailed(fmt.Errorf("it panicked: %v\n%s", recover(), debug.Stack()))
+		go e.work(one)
+	}()
+	for !over {
+		t, ok := e.observers.next(one)
+		if over = !ok; ok {
+			if err := one.hear(wire.WithValues(one.ctx, t.Values), t); err != nil && one.ctx.Err() == nil {
+				e.observerFailed(err)
+			}
+		}
+	}
+}
+
+func (o *observers) next(one *observer) (t wire.Told, ok bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(one.waiting) == 0 || one.ctx.Err() != nil {
+		one.waiting, one.bytes, one.busy = nil, 0, false
+		return t, false
+	}
+	t, one.waiting[0] = one.waiting[0], wire.Told{}
+	one.waiting, one.bytes = one.waiting[1:], one.bytes-t.Size()
+	return t, true
+}
+
+func (e *engine) observerFailed(err error) {
+	if log := e.link.config.Logger; log != nil {
+		log.Warn("an observer has failed", "error", err)
+	}
+}

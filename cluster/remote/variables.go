@@ -1,0 +1,134 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+func (e *engine) lattice(kind string) (wire.Lattice, error) {
+	k := e.link.config.Kinds[kind].Variable()
+	if k == nil || k.Lattice == nil {
+		return nil, fmt.Errorf("variables of kind %s: %w: add the Shared() of its package to Config.Grains", kind, wire.ErrNoSuchKind)
+	}
+	return k.Lattice, nil
+}
+
+// askVariable makes a request about a variable, with the level, the session and the block of ctx. If the silo has
+// answered with an error, it returns the reply too.
+func (e *engine) askVariable(ctx context.Context, class session.Class, r *protocol.Request) (reply *protocol.Reply, err error) {
+	how := wire.ConsistencyOf(ctx)
+	if r.Level, r.Session = how.Level, how.Session != nil; r.Session {
+		if r.Stamps, err = how.Session.Stamps(r.To); err != nil {
+			return nil, err
+		}
+	}
+	in, err := e.attemptOf(ctx)
+	if in != nil {
+		reply, err = in.ask(ctx, session.ServiceVariables, class, r)
+	} else if err == nil {
+		harmless := r.Op == protocol.Read || r.Once != "" && r.Silo == "" && r.Only == ""
+		reply, err = e.ask(ctx, session.ServiceVariables, class, r, harmless)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("variable %v: %w", r.To, err)
+	}
+	if r.Session {
+		for _, stamp := range reply.Stamps {
+			how.Session.Saw(r.To, r.Stamps, stamp)
+		}
+	}
+	return reply, reply.Error
+}
+
+// Mutate implements wire.Engine.
+func (e *engine) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
+	if _, err := e.lattice(variable.Kind()); err != nil {
+		return err
+	}
+	r := &protocol.Request{Op: protocol.Mutate, To: variable, Body: op}
+	once := wire.ConsistencyOf(ctx).Once
+	if once == nil || wire.BlockOf(ctx) != nil {
+		_, err := e.askVariable(ctx, session.Calls, r)
+		return err
+	}
+	r.Once, r.Silo = once.ID, once.Silo
+	reply, err := e.askVariable(ctx, session.Calls, r)
+	if reply == nil || reply.Status != protocol.Choose {
+		return err
+	}
+	// Only the replica that has made a write can tell a repetition. So this node names one at a time.
+	for _, r.Only = range reply.Texts {
+		var answer *protocol.Reply
+		if answer, err = e.askVariable(ctx, session.Calls, r); answer != nil {
+			once.Silo = answer.Silo
+		} else if !errors.Is(err, wire.ErrNotExecuted) {
+			once.Silo = r.Only
+		}
+		if answer == nil || once.Silo != "" || !errors.Is(err, wire.ErrNotExecuted) {
+			break
+		}
+	}
+	return err
+}
+
+// Read implements wire.Engine.
+func (e *engine) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
+	lattice, err := e.lattice(variable.Kind())
+	if err != nil {
+		return err
+	}
+	r := &protocol.Request{Op: protocol.Read, To: variable}
+	class := session.Changes // A state may be large, and must not keep calls waiting.
+	question := wire.QuestionOf(ctx)
+	if question != nil {
+		if b := question.Encode(); len(b) > 0 && e.link.fits(len(b)) == nil {
+			r.Body, class = b, session.Calls
+		}
+	}
+	tail := wire.ConsistencyOf(ctx).Tail
+	if tail != nil {
+		r.Tail, r.Trail, r.Number = true, tail.Trail, tail.Number
+	}
+	reply, err := e.askVariable(ctx, class, r)
+	if err != nil {
+		return err
+	}
+	switch {
+	case reply.Status == protocol.Answer && question != nil:
+		err = question.Answered(reply.Body)
+	case reply.Status == protocol.State:
+		object := lattice.New()
+		if len(reply.Body) > 0 {
+			_, err = object.Join(reply.Body)
+		}
+		if err == nil {
+			use(object)
+		}
+	case tail == nil:
+		err = errors.New("it has neither a state nor an answer")
+	}
+	if err != nil {
+		return fmt.Errorf("variable %v: the reply of the silo: %w", variable, &wire.DecodeFailure{Err: err})
+	}
+	if tail != nil {
+		*tail = wire.Tail{Trail: reply.Trail, Number: reply.Number, Novelties: reply.Novelties}
+	}
+	return nil
+}
+
+// Keys implements wire.Engine.
+func (e *engine) Keys(ctx context.Context, family string) ([]string, error) {
+	if _, err := e.lattice(family); err != nil {
+		return nil, err
+	}
+	reply, err := e.ask(ctx, session.ServiceVariables, session.Changes, &protocol.Request{Op: protocol.Keys, To: wire.NewID(family, "")}, true)
+	if err != nil {
+		return nil, fmt.Errorf("keys of %s: %w", family, err)
+	}
+	return reply.Texts, reply.Error
+}

@@ -1,0 +1,63 @@
+package host
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Here is what a silo's coordinator does for a client that has none of its own. The ledger takes it for the silo's, so
+// the caller checks first that the ids are the client's.
+
+// Guest is a block of such a client.
+type Guest struct {
+	// ID is the client's, so that it can ask for the outcome even if it hears nothing more. The block never gets
+	// another. The ledger may forget the client's ids up to Answered.
+	ID       wire.BlockID
+	Answered uint64
+	// Run runs the function once.
+	Run func(ctx context.Context) error
+	// Check says why the client may not have a decision submitted.
+	Check func(ctx context.Context, d commit.Decision) error
+	// Committed is called besides that of the Config.
+	Committed func(variable wire.ID, pos uint64)
+}
+
+// AtomicFor runs a client's block.
+func (c *Coordinator) AtomicFor(ctx context.Context, g Guest) error {
+	ctx, cancel := link.Bounded(ctx)
+	defer cancel()
+	x := &execution{Coordinator: c, cl: wire.Closure{Run: g.Run}, id: commit.ID(g.ID), upTo: g.Answered, guest: &g}
+	x.block = commit.NewBlock(x.id, commit.Timestamp{Time: c.clock.at(c.Now()), Client: x.id.Client, Seq: x.id.Seq})
+	return x.execute(ctx)
+}
+
+// check says why a decision must not be submitted.
+func (x *execution) check(ctx context.Context, d commit.Decision) error {
+	if err := x.Check(d); err != nil || x.guest == nil {
+		return err
+	}
+	return x.guest.Check(ctx, d)
+}
+
+// RegisterFor gets a number for a client's ids.
+func (c *Coordinator) RegisterFor(ctx context.Context, owner commit.Owner) (uint64, error) {
+	r, err := c.propose(ctx, commit.Register{Owner: owner})
+	return r.Client, err
+}
+
+// EndFor has the ledger forget a client's ids.
+func (c *Coordinator) EndFor(ctx context.Context, number uint64) error {
+	if _, err := c.propose(ctx, commit.End{Client: number}); err != nil {
+		return fmt.Errorf("ending the number %d: %w", number, err)
+	}
+	return nil
+}
+
+// OutcomeFor is Outcome for a client. Only if the id is its own may the question make the ledger forget older ones.
+func (c *Coordinator) OutcomeFor(ctx context.Context, id wire.BlockID, own bool) (wire.Outcome, error) {
+	return c.outcome(ctx, id, own)
+}
