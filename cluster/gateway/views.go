@@ -1,0 +1,264 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/mirror/exchange"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/dataflow"
+	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// viewLinger is for how long a silo keeps the encoded copy of a view after its last guest. So a guest that comes and goes cannot
+// make the silo encode the view all the time.
+const viewLinger = 5 * time.Second
+
+// Views is the Part that serves the copies of package mirror. It keeps one encoded copy of each view that guests follow. For a
+// guest it keeps a position in that copy's changes, and at most 1 MiB while the two compare their elements.
+//
+// Locks, in the order in which they may be taken: viewGuest.mu, Views.mu; viewSubscription.mu, sharedView.mu.
+type Views struct {
+	engine       wire.Engine
+	kinds        map[string]wire.Kind
+	fingerprints map[string]uint64
+	seed         exchange.Seed
+
+	life context.Context
+	end  context.CancelFunc
+	work sync.WaitGroup
+
+	mu     sync.Mutex
+	shared map[string]*sharedView
+}
+
+// NewViews returns the part for a silo's engine and kinds.
+func NewViews(engine wire.Engine, kinds map[string]wire.Kind) *Views {
+	p := &Views{
+		engine: engine, kinds: kinds, fingerprints: map[string]uint64{}, seed: exchange.Seed(rand.Uint64()),
+		shared: map[string]*sharedView{},
+	}
+	for name, k := range kinds {
+		if k.Node() != nil {
+			p.fingerprints[name] = follow.Fingerprint(kinds, name)
+		}
+	}
+	p.life, p.end = context.WithCancel(context.Background())
+	return p
+}
+
+// Close drops all copies.
+func (p *Views) Close() {
+	p.mu.Lock()
+	p.end()
+	p.mu.Unlock()
+	p.work.Wait()
+}
+
+// Copies returns of how many views there is an encoded copy.
+func (p *Views) Copies() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.shared)
+}
+
+// acquire returns the copy of a view, until ctx ends.
+func (p *Views) acquire(ctx context.Context, name string) (*sharedView, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.life.Err() != nil {
+		return nil, fmt.Errorf("the silo stops: %w", wire.ErrNotExecuted)
+	}
+	v := p.shared[name]
+	if v == nil {
+		life, drop := context.WithCancel(p.life)
+		v = newSharedView(name, p.kinds[name].Node(), p.seed, drop)
+		p.shared[name] = v
+		p.work.Go(func() {
+			err := v.run(life, p.engine)
+			p.mu.Lock()
+			p.remove(v)
+			p.mu.Unlock()
+			v.end(err)
+		})
+	}
+	if v.users++; v.linger != nil {
+		v.linger.Stop()
+	}
+	context.AfterFunc(ctx, func() { p.release(v) })
+	return v, nil
+}
+
+func (p *Views) release(v *sharedView) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if v.users--; v.users > 0 || p.shared[v.name] != v {
+		return
+	}
+	v.linger = time.AfterFunc(viewLinger, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if v.users == 0 {
+			p.remove(v)
+		}
+	})
+}
+
+// remove drops a copy. The caller holds mu.
+func (p *Views) remove(v *sharedView) {
+	if v.drop(); v.linger != nil {
+		v.linger.Stop()
+	}
+	if p.shared[v.name] == v {
+		delete(p.shared, v.name)
+	}
+}
+
+// viewGuest is what one guest follows.
+type viewGuest struct {
+	*Guest
+	part *Views
+	life context.Context
+
+	mu            sync.Mutex
+	subscriptions map[string]*viewSubscription // the last of each view
+}
+
+// Attach implements Part.
+func (p *Views) Attach(g *Guest) (detach func()) {
+	life, end := context.WithCancel(g.Session.Context())
+	guest := &viewGuest{Guest: g, part: p, life: life, subscriptions: map[string]*viewSubscription{}}
+	g.Session.Handle(session.ServiceViews, func(ctx context.Context, b []byte) ([]byte, error) {
+		m, err := exchange.Decode(b)
+		if err == nil {
+			m, err = guest.serve(ctx, m)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return m.Encode(), nil
+	})
+	return end
+}
+
+func (g *viewGuest) serve(ctx context.Context, m *exchange.Message) (*exchange.Message, error) {
+	switch m.Type {
+	case exchange.Open:
+		return g.open(ctx, m)
+	case exchange.Page:
+		return g.page(ctx, m)
+	}
+	g.mu.Lock()
+	s := g.subscriptions[m.View]
+	g.mu.Unlock()
+	if s == nil || s.id != m.Subscription || s.life.Err() != nil {
+		return &exchange.Message{Behind: true}, nil
+	}
+	switch m.Type {
+	case exchange.Compare:
+		return s.compare(m.Cells)
+	case exchange.Piece:
+		return s.view.piece(m.Version, m.Part), nil
+	case exchange.Since:
+		answer, _ := s.view.since(m.Version)
+		return answer, nil
+	case exchange.Listen:
+		s.listen(m.Version)
+	case exchange.Leave:
+		g.leave(s)
+	default:
+		return nil, fmt.Errorf("request %d about a view: %w: upgrade the silos", m.Type, wire.ErrUnsupported)
+	}
+	return &exchange.Message{}, nil
+}
+
+// mayFollow asks whether the guest may read a view. The error is a wire.ErrDenied, or a wire.ErrNotExecuted if the hook could not
+// decide.
+func (g *viewGuest) mayFollow(ctx context.Context, view string) error {
+	err := g.MayRead(ctx, wire.Reading{View: view})
+	if errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("the silo could not find out who may read the view. Try again later (%s): %w", err.Error(), wire.ErrNotExecuted)
+	}
+	return err
+}
+
+// admit checks a request that names a view for the first time. A guest that may not read a view does not learn whether it exists.
+func (g *viewGuest) admit(ctx context.Context, m *exchange.Message) error {
+	if m.View == "" {
+		return fmt.Errorf("the request names no view: %w", wire.ErrDecode)
+	}
+	if err := g.mayFollow(ctx, m.View); err != nil {
+		return err
+	}
+	ours, known := g.part.fingerprints[m.View]
+	switch {
+	case !known:
+		return fmt.Errorf("%w: add the Shared() of the view's package to the silos' Config.Grains", wire.ErrNoSuchKind)
+	case ours != 0 && m.Fingerprint != 0 && ours != m.Fingerprint:
+		return fmt.Errorf("other code computes the view on the silo. Upgrade the older side: %w", wire.ErrIncompatible)
+	}
+	return nil
+}
+
+func (g *viewGuest) open(ctx context.Context, m *exchange.Message) (*exchange.Message, error) {
+	if err := g.admit(ctx, m); err != nil {
+		return nil, err
+	}
+	s, err := g.subscribe(m.View, m.Subscription)
+	if s == nil {
+		return &exchange.Message{Behind: true}, err
+	}
+	answer, err := s.view.opened(ctx)
+	if err != nil {
+		g.leave(s)
+	} else if s.life.Err() != nil {
+		answer = &exchange.Message{Behind: true}
+	}
+	return answer, err
+}
+
+// subscribe replaces the guest's subscription to a view. It returns nil if a later request has overtaken this one.
+func (g *viewGuest) subscribe(view string, id uint64) (_ *viewSubscription, err error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if old := g.subscriptions[view]; old != nil && old.id >= id {
+		return nil, nil
+	} else if old != nil {
+		old.end()
+	}
+	s := &viewSubscription{guest: g, id: id, allowed: make(chan struct{}, 1)}
+	s.life, s.end = context.WithCancel(g.life)
+	if s.view, err = g.part.acquire(s.life, view); err != nil {
+		s.end()
+		return nil, err
+	}
+	g.subscriptions[view] = s
+	go s.guard()
+	return s, nil
+}
+
+func (g *viewGuest) leave(s *viewSubscription) {
+	s.end()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.subscriptions[s.view.name] == s {
+		delete(g.subscriptions, s.view.name)
+	}
+}
+
+func (g *viewGuest) page(ctx context.Context, m *exchange.Message) (*exchange.Message, error) {
+	if err := g.admit(ctx, m); err != nil {
+		return nil, err
+	}
+	q := &wire.Query{From: m.Batch, After: m.More, Size: int(min(m.Want, dataflow.MaxPage))}
+	_, err := g.part.engine.Follow(wire.WithQuery(ctx, q), m.View)
+	if failure, ok := errors.AsType[*wire.OperatorError](err); ok {
+		return &exchange.Message{Failure: failure}, nil
+	}
+	return &exchange.Message{Entries: q.Entries, Want: uint64(q.Total), More: q.More}, err
+}

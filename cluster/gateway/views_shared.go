@@ -1,0 +1,370 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/mirror/exchange"
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+const (
+	// viewCombine is the least time between two changes of a copy. What happens meanwhile is one change.
+	viewCombine = 200 * time.Millisecond
+	// viewLook is how often a quiet copy takes its frontier, and how often a view whose operator has panicked is tried.
+	viewLook = time.Second
+
+	// viewBatch bounds a change or a difference in one message, in bytes. After a larger change guests fetch a snapshot.
+	viewBatch = 768 << 10
+	// viewPiece is the size of the pieces of a snapshot, in bytes.
+	viewPiece = 256 << 10
+	// The log of a copy holds so many bytes and changes at most.
+	viewLogBytes, viewLogChanges = 4 << 20, 4096
+	// A copy keeps so many snapshots at most, each for so long after its last use.
+	viewSnapshots, viewSnapshotTime = 3, time.Minute
+)
+
+// sharedView is the encoded copy of a view that all guests of a silo share.
+type sharedView struct {
+	name string
+	kind *wire.NodeKind
+	seed exchange.Seed
+	drop context.CancelFunc
+
+	// Views.mu guards these.
+	users  int
+	linger *time.Timer
+
+	mu       sync.RWMutex
+	news     chan struct{} // closed, and made anew, when something has changed
+	ready    bool
+	failure  *wire.OperatorError
+	ended    error
+	state    exchange.State
+	elements map[uint64]string   // by name
+	twins    map[string]struct{} // elements whose name another had first; comparisons may miss them, and end in a snapshot
+	bytes    int
+	table    exchange.Table // as long as guests have needed it
+	log      []viewChange   // the last one leads to state.Version
+	logBytes int
+
+	snapshots []*viewSnapshot // the newest last
+}
+
+// viewChange leads from one version to the next.
+type viewChange struct {
+	batch []byte
+	reset bool
+	after exchange.State
+}
+
+type viewSnapshot struct {
+	state  exchange.State
+	pieces [][]byte
+	used   time.Time
+}
+
+func newSharedView(name string, kind *wire.NodeKind, seed exchange.Seed, drop context.CancelFunc) *sharedView {
+	return &sharedView{
+		name: name, kind: kind, seed: seed, drop: drop, news: make(chan struct{}),
+		elements: map[uint64]string{}, twins: map[string]struct{}{},
+	}
+}
+
+// run keeps the copy up to date. It returns why it has stopped.
+func (v *sharedView) run(ctx context.Context, engine wire.Engine) error {
+	source, err := v.source(ctx, engine)
+	if err != nil {
+		return err
+	}
+	all, w := source.Tap()
+	defer w.Stop()
+	v.mu.Lock()
+	for elem := range v.kind.Encode(all) {
+		v.put(string(elem), +1)
+	}
+	v.mu.Unlock()
+	look := time.NewTicker(viewLook)
+	defer look.Stop()
+	for {
+		if err := v.take(source.Drain(w)); err != nil {
+			return err
+		}
+		if !viewPause(ctx, viewCombine) {
+			return ctx.Err()
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-w.Woken():
+		case <-look.C:
+		}
+	}
+}
+
+func viewPause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// source returns the silo's own copy. It waits while the operator has panicked.
+func (v *sharedView) source(ctx context.Context, engine wire.Engine) (follow.Tapped, error) {
+	for {
+		followed, err := engine.Follow(ctx, v.name)
+		failure, panicked := errors.AsType[*wire.OperatorError](err)
+		if tapped, ok := followed.(follow.Tapped); ok && err == nil {
+			return tapped, nil
+		} else if err == nil {
+			return nil, fmt.Errorf("a %T cannot be passed on to guests: %w", followed, wire.ErrUnsupported)
+		} else if !panicked {
+			return nil, err
+		}
+		v.mu.Lock()
+		v.failure = failure
+		v.announce()
+		v.mu.Unlock()
+		if !viewPause(ctx, viewLook) {
+			return nil, ctx.Err()
+		}
+	}
+}
+
+func (v *sharedView) announce() {
+	close(v.news)
+	v.news = make(chan struct{})
+}
+
+func (v *sharedView) end(why error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.ended = why
+	v.announce()
+}
+
+// take applies changes of the silo's own copy as one.
+func (v *sharedView) take(changes []follow.Change, at wire.Frontier, err error) error {
+	failure, panicked := errors.AsType[*wire.OperatorError](err)
+	if err != nil && !panicked {
+		return err
+	}
+	var items []flow.Weighted[string]
+	reset := false
+	for _, c := range changes {
+		items, reset = follow.Weigh(follow.Weigh(items, v.kind, c.Died, -1), v.kind, c.Born, +1), reset || c.Reset
+	}
+	batch := flow.AppendBatch(nil, items, follow.Opaque)
+
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.snapshots = slices.DeleteFunc(v.snapshots, func(s *viewSnapshot) bool { return time.Since(s.used) > viewSnapshotTime })
+	for _, it := range items {
+		v.put(it.Elem, it.Weight)
+	}
+	if v.ready && len(batch) == 0 && at == v.state.Frontier && failure == v.failure {
+		return nil
+	}
+	v.ready, v.state.Frontier, v.failure = true, at, failure
+	if len(batch) > 0 {
+		v.state.Version++
+		v.remember(viewChange{batch, reset, v.state})
+	}
+	v.announce()
+	return nil
+}
+
+// put adds an element that the copy lacks, or removes one that it has.
+func (v *sharedView) put(elem string, weight int64) {
+	name, part := v.seed.Hash(elem)
+	switch first, taken := v.elements[name]; {
+	case weight > 0 && taken:
+		v.twins[elem] = struct{}{}
+	case weight > 0:
+		v.elements[name] = elem
+	case taken && first == elem:
+		delete(v.elements, name)
+	default:
+		delete(v.twins, elem)
+	}
+	v.state.Whole.Add(part, weight)
+	v.bytes += int(weight) * (len(elem) + exchange.ItemOverhead)
+	v.table.Flip(name)
+}
+
+func (v *sharedView) remember(c viewChange) {
+	if len(c.batch) > viewBatch {
+		v.log, v.logBytes = nil, 0
+		return
+	}
+	v.log, v.logBytes = append(v.log, c), v.logBytes+len(c.batch)
+	for v.logBytes > viewLogBytes || len(v.log) > viewLogChanges {
+		v.logBytes -= len(v.log[0].batch)
+		v.log[0] = viewChange{}
+		v.log = v.log[1:]
+	}
+}
+
+// logged returns the changes after a version, and false if the log does not have them all.
+func (v *sharedView) logged(version uint64) ([]viewChange, bool) {
+	if version > v.state.Version || v.state.Version-version > uint64(len(v.log)) {
+		return nil, false
+	}
+	return v.log[len(v.log)-int(v.state.Version-version):], true
+}
+
+// mostCells is how many cells are worth sending: a third of the bytes of a snapshot, or so.
+func (v *sharedView) mostCells() uint64 {
+	return uint64(min(max(v.bytes/32, exchange.FirstCells), exchange.MaxCells))
+}
+
+// opened waits until there is a copy, or a failure, and returns the answer to exchange.Open.
+func (v *sharedView) opened(ctx context.Context) (*exchange.Message, error) {
+	for {
+		v.mu.RLock()
+		answer := &exchange.Message{Seed: v.seed, State: v.state, Want: v.mostCells(), Failure: v.failure}
+		ready, ended, news := v.ready, v.ended, v.news
+		v.mu.RUnlock()
+		if ended != nil {
+			return nil, fmt.Errorf("the silo cannot follow the view: %w", ended)
+		}
+		if ready || answer.Failure != nil {
+			return answer, nil
+		}
+		select {
+		case <-news:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// since returns the changes after a version as one, as far as they fit into a message. news is closed when there may be more.
+func (v *sharedView) since(version uint64) (m *exchange.Message, news <-chan struct{}) {
+	v.mu.RLock()
+	changes, ok := v.logged(version)
+	m = &exchange.Message{State: v.state, Failure: v.failure}
+	ok, news = ok && v.ready && v.ended == nil, v.news
+	var batches [][]byte
+	size := 0
+	for i, c := range changes {
+		if size += len(c.batch); size > viewBatch {
+			m.State = changes[i-1].after
+			break
+		}
+		batches, m.Reset = append(batches, c.batch), m.Reset || c.reset
+	}
+	v.mu.RUnlock()
+	var err error
+	if m.Batch, err = follow.Sum(batches); err != nil || !ok {
+		return &exchange.Message{Behind: true}, news
+	}
+	return m, news
+}
+
+// compare answers exchange.Compare for a guest whose table begins with these cells.
+func (v *sharedView) compare(cells exchange.Table) *exchange.Message {
+	v.extendTable(len(cells))
+	v.mu.RLock()
+	defer v.mu.RUnlock()
+	if !v.ready {
+		return &exchange.Message{Behind: true}
+	}
+	names, ok := cells.Differing(v.table)
+	if !ok {
+		if uint64(len(cells)) >= v.mostCells() {
+			return &exchange.Message{Behind: true}
+		}
+		return &exchange.Message{Want: uint64(min(2*len(cells), exchange.MaxCells))}
+	}
+	answer := &exchange.Message{State: v.state, Failure: v.failure}
+	var born []flow.Weighted[string]
+	size := 0
+	for _, name := range names {
+		if elem, ours := v.elements[name]; ours {
+			born, size = append(born, flow.Weighted[string]{Elem: elem, Weight: 1}), size+len(elem)+exchange.ItemOverhead
+		} else {
+			answer.Drop, size = append(answer.Drop, name), size+8
+		}
+	}
+	if size > viewBatch {
+		return &exchange.Message{Behind: true}
+	}
+	answer.Batch = flow.AppendBatch(nil, born, follow.Opaque)
+	return answer
+}
+
+// extendTable makes the table at least n cells long. It visits all elements, three times at most in the life of a copy.
+func (v *sharedView) extendTable(n int) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if len(v.table) >= n {
+		return
+	}
+	v.table = make(exchange.Table, min(max(8*n, 2048), exchange.MaxCells))
+	for name := range v.elements {
+		v.table.Flip(name)
+	}
+	for elem := range v.twins {
+		name, _ := v.seed.Hash(elem)
+		v.table.Flip(name)
+	}
+}
+
+// piece answers exchange.Piece. Part 0 chooses a snapshot; the later ones name its version.
+func (v *sharedView) piece(version, part uint64) *exchange.Message {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if part == 0 && v.ready {
+		version = v.snapshot().state.Version
+	}
+	for _, s := range v.snapshots {
+		if n := uint64(len(s.pieces)); s.state.Version == version && part < n {
+			s.used = time.Now()
+			return &exchange.Message{State: s.state, Batch: s.pieces[part], More: part+1 < n, Failure: v.failure}
+		}
+	}
+	return &exchange.Message{Behind: true}
+}
+
+// snapshot returns one from which a guest can catch up. It makes a new one only when the last is far behind, so guests cannot make
+// the silo encode more than the view's own changes pay for.
+func (v *sharedView) snapshot() *viewSnapshot {
+	if n := len(v.snapshots); n > 0 {
+		changes, ok := v.logged(v.snapshots[n-1].state.Version)
+		size := 0
+		for _, c := range changes {
+			size += len(c.batch)
+		}
+		if ok && size <= min(v.bytes, viewLogBytes)/2 {
+			return v.snapshots[n-1]
+		}
+	}
+	s := &viewSnapshot{state: v.state, used: time.Now(), pieces: exchange.Pieces(v.all, viewPiece)}
+	if len(v.snapshots) == viewSnapshots {
+		v.snapshots = slices.Delete(v.snapshots, 0, 1)
+	}
+	v.snapshots = append(v.snapshots, s)
+	return s
+}
+
+func (v *sharedView) all(yield func(string) bool) {
+	for _, elem := range v.elements {
+		if !yield(elem) {
+			return
+		}
+	}
+	for elem := range v.twins {
+		if !yield(elem) {
+			return
+		}
+	}
+}
