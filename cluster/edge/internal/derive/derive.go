@@ -1,0 +1,178 @@
+// Package derive is what a device computes itself: views of the variables that it holds, and processes for the keys that it holds.
+//
+// # Views
+//
+// A view whose sources are all single variables that the node holds is computed here. Any other is followed from a silo. Views
+// have no goroutine: whoever reads or watches one brings it up to date.
+//
+// # Processes
+//
+// One goroutine runs all processes. While the node is settled, the silos' own run counts. A run here is then dry: its reads make
+// the node hold what the process needs, and its writes are discarded. Otherwise its writes go to the node's overlays. These are
+// dropped a little after the node has settled, when the silos' result has arrived.
+//
+// # Locks
+//
+// In the order in which they may be taken: view.mu or scheduler.writing, the node's own lock, Host.mu or scheduler.mu. Nobody calls
+// the node under the last two.
+package derive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// ErrClosed is the error of reading a view after Close.
+var ErrClosed = errors.New("this node is closed, and computes no views")
+
+// Node is the device. Its methods are called from any goroutine, from New on.
+type Node interface {
+	// Read reads a variable, and holds it if the node is online. Offline, one that is not held gives Config.NotHeld.
+	Read(ctx context.Context, id wire.ID, use func(wire.Object)) error
+	// Keys asks a silo for the keys of a family. Offline it fails with Config.NotHeld or session.ErrOffline.
+	Keys(ctx context.Context, family string) ([]string, error)
+	// Held returns the keys of a kind that are held here; "" stands for a single variable.
+	Held(kind string) []string
+	// Pull advances at, which is zero at first, and never waits. Either at.Novelties are the deltas since, or at.Reset is set and
+	// state replaces all that was known.
+	Pull(id wire.ID, at *wire.Tail) (state []byte, held bool)
+	// Overlay applies an operation as wire.Engine.Mutate does, in a layer over the variable that is in memory only and never handed
+	// in. If that changes the variable, Overlay calls Host.VariableChanged once, before it returns.
+	Overlay(id wire.ID, op []byte) error
+	// DropOverlay drops that layer.
+	DropOverlay(id wire.ID)
+	// Settled says whether the node is online and no change waits.
+	Settled() bool
+}
+
+// Config is what a Host works with. Only Failed may be missing.
+type Config struct {
+	Node Node
+	// Kinds contain record.Kind() if they contain a process.
+	Kinds map[string]wire.Kind
+	// Follow is that of the node's mirror.Copies, whose Changed calls Host.ViewChanged.
+	Follow func(ctx context.Context, node string) (wire.Followed, error)
+	// NotHeld is the error of reading what the node does not hold while it is offline.
+	NotHeld error
+	// Failed is told of each run that has failed or panicked, unless it only lacked something. It must not call Close.
+	Failed func(process, key string, err error)
+}
+
+// Host computes the views and runs the processes of a device. Its methods may be called from any goroutine.
+type Host struct {
+	config    Config
+	life      context.Context
+	end       context.CancelFunc
+	scheduler *scheduler
+
+	mu       sync.Mutex
+	views    map[string]*view    // that have been read; nil for one that only silos can compute
+	bySource map[wire.ID][]*view // each list only grows
+}
+
+// New returns a host, and starts the processes for the keys that the node holds.
+func New(c Config) (*Host, error) {
+	if c.Node == nil || c.Follow == nil || c.NotHeld == nil {
+		return nil, errors.New("derive: set Config.Node, Config.Follow and Config.NotHeld")
+	}
+	if c.Failed == nil {
+		c.Failed = func(string, string, error) {}
+	}
+	h := &Host{config: c, views: map[string]*view{}, bySource: map[wire.ID][]*view{}}
+	h.scheduler = newScheduler(h)
+	if len(h.scheduler.processes) > 0 && c.Kinds[record.Name].Variable() == nil {
+		return nil, fmt.Errorf("derive: processes need %s: %w: add record.Kind() to Config.Kinds", record.Name, wire.ErrNoSuchKind)
+	}
+	h.life, h.end = context.WithCancel(context.Background())
+	h.scheduler.start()
+	return h, nil
+}
+
+// Follow is wire.Engine.Follow. A view that is computed here shows all writes that have returned on this device.
+func (h *Host) Follow(ctx context.Context, node string) (wire.Followed, error) {
+	if h.life.Err() != nil {
+		return nil, ErrClosed
+	}
+	v, err := h.viewOf(node)
+	if err != nil {
+		return nil, err
+	}
+	if v == nil {
+		return h.config.Follow(ctx, node)
+	}
+	if q := wire.QueryOf(ctx); q != nil {
+		if answered, err := v.page(q); answered {
+			return nil, err
+		}
+		return h.config.Follow(ctx, node)
+	}
+	if err := v.refresh(ctx); err != nil {
+		return nil, err
+	}
+	return v, nil
+}
+
+// viewOf returns nil for a view that this node could not compute whatever it held.
+func (h *Host) viewOf(node string) (*view, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if v, known := h.views[node]; known {
+		return v, nil
+	}
+	kind, err := follow.KindOf(h.config.Kinds, node)
+	if err != nil {
+		return nil, err
+	}
+	var v *view
+	if p := planOf(h.config.Kinds, node); p != nil {
+		v = newView(h, kind, p)
+		for _, source := range p.sources {
+			h.bySource[source] = append(h.bySource[source], v)
+		}
+	}
+	h.views[node] = v
+	return v, nil
+}
+
+// VariableChanged says that a variable has changed, has become held or is gone. It is quick, and does not call the node.
+func (h *Host) VariableChanged(id wire.ID) {
+	h.mu.Lock()
+	views := h.bySource[id]
+	h.mu.Unlock()
+	var names []string
+	for _, v := range views {
+		v.watchers.Wake()
+		names = append(names, v.plan.node.Name)
+	}
+	h.scheduler.variableChanged(id, names)
+}
+
+// ViewChanged says that the copy of a followed view has come, changed, failed or gone. It is quick, and does not call the node.
+func (h *Host) ViewChanged(node string) {
+	h.mu.Lock()
+	v := h.views[node]
+	h.mu.Unlock()
+	if v != nil {
+		if v.computed.Load() {
+			return
+		}
+		v.watchers.Wake()
+	}
+	h.scheduler.viewChanged(node)
+}
+
+// SettledChanged says that Node.Settled may have changed. It is quick, and does not call the node.
+func (h *Host) SettledChanged() { h.scheduler.settledChanged() }
+
+// Close ends all watches of views that could be computed here, and waits for the run that is under way. Do not call it under the
+// node's lock. Overlays stay as they are.
+func (h *Host) Close() {
+	h.end()
+	h.scheduler.work.Wait()
+}

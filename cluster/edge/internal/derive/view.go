@@ -1,0 +1,186 @@
+package derive
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// view is a view that the node computes while it holds the sources, and follows otherwise. Either way feeds one copy, so readers
+// see a switch as one more change. It is a wire.Followed.
+type view struct {
+	host     *Host
+	kind     *wire.NodeKind
+	plan     *plan
+	watchers follow.Watchers
+	computed atomic.Bool // there is a network
+
+	mu       sync.Mutex
+	copy     wire.Materialized
+	frontier wire.Frontier
+	// At most one of these feeds the copy.
+	network *network
+	mirror  follow.Tapped
+	tap     *follow.Watcher // of mirror
+}
+
+func newView(h *Host, kind *wire.NodeKind, p *plan) *view {
+	return &view{host: h, kind: kind, plan: p, copy: kind.Materialize()}
+}
+
+// Use implements wire.Followed.
+func (v *view) Use(use func(materialized any)) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	_, _ = v.compute() // Follow returns errors; here the copy stays as it was.
+	use(v.copy.Typed())
+}
+
+// Frontier implements wire.Followed. That of a computed view cannot be compared with those of other nodes.
+func (v *view) Frontier() wire.Frontier {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.frontier
+}
+
+// Watch implements wire.Followed.
+func (v *view) Watch(ctx context.Context, changed func(born, died any, reset bool) bool) error {
+	v.mu.Lock()
+	all, w := v.copy.All(), v.watchers.Add()
+	v.mu.Unlock()
+	return w.Run(ctx, all, v.host.life.Done(), func() error {
+		v.mu.Lock()
+		mirror := v.mirror
+		v.mu.Unlock()
+		if mirror == nil || v.host.life.Err() != nil {
+			return v.refresh(ctx)
+		}
+		_, err := v.update(mirror) // refresh would hold a view again that was released
+		return err
+	}, changed)
+}
+
+// refresh brings the copy up to date, and returns the error that its readers get.
+func (v *view) refresh(ctx context.Context) error {
+	if v.host.life.Err() != nil {
+		return ErrClosed
+	}
+	if computed, err := v.update(nil); computed {
+		return err
+	}
+	followed, err := v.host.config.Follow(ctx, v.plan.node.Name) // may wait, so not under the lock
+	mirror, ok := followed.(follow.Tapped)
+	if err == nil && !ok {
+		return fmt.Errorf("view %s: %w: Config.Follow returns a %T, and not a copy of package mirror", v.plan.node.Name, wire.ErrUnsupported, followed)
+	}
+	if computed, failure := v.update(mirror); computed || err == nil {
+		return failure
+	}
+	return err
+}
+
+// update computes the view if it can, and else takes what mirror has. mirror may be nil.
+func (v *view) update(mirror follow.Tapped) (computed bool, err error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if computed, err = v.compute(); computed || mirror == nil {
+		return computed, err
+	}
+	var items []flow.Weighted[string]
+	whole, reset := v.mirror != mirror, false
+	if whole {
+		v.untap()
+		var all any
+		all, v.tap = mirror.Tap()
+		v.mirror, items = mirror, follow.Weigh(nil, v.kind, all, +1)
+	}
+	changes, at, failure := mirror.Drain(v.tap)
+	for _, c := range changes {
+		items, reset = follow.Weigh(follow.Weigh(items, v.kind, c.Died, -1), v.kind, c.Born, +1), reset || c.Reset
+	}
+	if err := v.show(flow.AppendBatch(nil, items, follow.Opaque), whole, reset); err != nil {
+		v.untap()
+		return false, err
+	}
+	v.frontier = at
+	return false, failure
+}
+
+func (v *view) untap() {
+	if v.tap != nil {
+		v.tap.Stop()
+	}
+	v.mirror, v.tap = nil, nil
+}
+
+// compute brings the copy up to date from the node's variables, if all are held. The caller holds mu.
+func (v *view) compute() (computed bool, err error) {
+	node := v.host.config.Node
+	if v.network == nil {
+		for _, id := range v.plan.sources {
+			if len(node.Held(id.Kind())) == 0 {
+				return false, nil
+			}
+		}
+		v.untap()
+		v.setNetwork(newNetwork(v.plan, v.host.config.Kinds))
+	}
+	batches, held, err := v.network.pull(node)
+	if !held || err != nil {
+		v.setNetwork(nil)
+		return held, v.named(err)
+	}
+	change, whole, err := v.network.run(batches)
+	if err != nil || len(change) == 0 && !whole {
+		return true, v.named(err)
+	}
+	if err := v.show(change, whole, false); err != nil {
+		v.setNetwork(nil)
+		return true, err
+	}
+	if whole {
+		v.frontier = wire.Frontier{Ingress: rand.Uint64() | 1}
+	}
+	v.frontier.Number++
+	return true, nil
+}
+
+func (v *view) setNetwork(n *network) {
+	v.network = n
+	v.computed.Store(n != nil)
+}
+
+// show applies a change to the copy, or replaces the copy if the batch is the whole view.
+func (v *view) show(batch []byte, whole, reset bool) (err error) {
+	var born, died any
+	if whole {
+		born, died, err = v.copy.Replace([][]byte{batch})
+	} else {
+		born, died, err = v.copy.Apply(batch)
+	}
+	v.watchers.Tell(born, died, whole || reset)
+	return v.named(err)
+}
+
+func (v *view) named(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("view %s: %w", v.plan.node.Name, err)
+}
+
+// page answers a query if the view is computed here.
+func (v *view) page(q *wire.Query) (answered bool, err error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if computed, err := v.compute(); !computed || err != nil {
+		return computed, err
+	}
+	return true, v.named(v.network.page(q))
+}
