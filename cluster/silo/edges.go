@@ -35,7 +35,10 @@ func (s *Silo) Edges(who func(*http.Request) (principal string, err error), opti
 // edgeParts returns what serves the guests of this run. It is called once, for the first of them.
 func (s *run) edgeParts() []gateway.Part {
 	return []gateway.Part{
+		s.holds(),
 		// One line for each part.
+		gateway.NewViews(&s.engine, s.kinds),
+		s.peerPart(),
 		s.edgeClients(),
 	}
 }

@@ -13,7 +13,8 @@ import (
 //	1: ea1da76
 //	2: blocks change variables in the order of their commits; silos say who they are when connections begin
 //	3: the ledger knows whose the ids of calls and blocks are
-const Format = 3
+//	4: devices hand changes in to the ledger
+const Format = 4
 
 // FormatVersion is the version by which a member shows its Format.
 func FormatVersion() Pair { return Pair{formatName, strconv.Itoa(Format)} }

@@ -12,7 +12,7 @@ import (
 )
 
 // Command is one thing that an entry asks of the ledger: [Register], [Decision], [Inquire], [Confirm],
-// [End], [Logged] or [Left].
+// [End], [Logged], [Left] or [HandIn].
 type Command interface {
 	tag() protowire.Number
 	body(b []byte) []byte
@@ -66,8 +66,9 @@ const (
 	formatV1 = 1
 	formatV2 = 2 // decisions may be Late
 	formatV3 = 3 // numbers have owners, and decisions the call that they are a part of
+	formatV4 = 4 // devices hand in changes
 
-	newestFormat = formatV3
+	newestFormat = formatV4
 
 	tagRegister = 1
 	tagDecision = 2
@@ -76,6 +77,7 @@ const (
 	tagEnd      = 5
 	tagLogged   = 6
 	tagLeft     = 7
+	tagHandIn   = 8
 
 	maxSiloName = 256 // bytes
 )
@@ -96,6 +98,8 @@ func EncodeEntry(cmds ...Command) []byte {
 // formatOf is the first format of entries that can have a command.
 func formatOf(c Command) byte {
 	switch c := c.(type) {
+	case HandIn:
+		return formatV4
 	case Register:
 		if c.Owner != (Owner{}) {
 			return formatV3
@@ -238,6 +242,10 @@ func decodeCommand(n protowire.Number, b []byte, format byte) (Command, error) {
 			return nil
 		})
 		return c, err
+	case tagHandIn:
+		if format >= formatV4 {
+			return DecodeHandIn(b)
+		}
 	}
 	return nil, fmt.Errorf("%w: unknown command %d", errMalformed, n)
 }

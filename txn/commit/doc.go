@@ -35,4 +35,11 @@
 // lacked that: the ledger keeps it for a while. They become deltas when its entry is applied, under the ledger's own
 // actor, and stay in the ledger until all silos that it waits for have logged them: those that have reported
 // [Logged] once and have not [Left].
+//
+// # Changes of devices
+//
+// A device that is offline keeps its changes, and names each by its [Sequence] and a number. Any device of the same
+// principal may [HandIn] a change, any number of times. The ledger applies it once, under its own actor, and keeps a
+// [Receipt]: how many changes of the sequence it has applied, and what their dots have become. So no state on a silo
+// contains the name of a device.
 package commit

@@ -10,6 +10,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
+	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -24,7 +25,9 @@ type Config struct {
 	// EffectAfter is Effect for decisions that are Late; see [wire.LateLattice]. Where it returns a wire.ErrMissed the
 	// decision is refused as a Conflict. Nil: past is left out.
 	EffectAfter func(variable wire.ID, own, op []byte, past wire.Past) (delta, newOwn []byte, err error)
-	// Object returns an empty state of a variable that EffectAfter knows.
+	// EffectAs is Effect for the changes of devices, under [Actor]; see [wire.NamingLattice]. Nil: every [HandIn] is Invalid.
+	EffectAs func(variable wire.ID, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error)
+	// Object returns an empty state of a variable that EffectAfter or EffectAs knows.
 	Object func(variable wire.ID) wire.Object
 	// Past is about how many bytes are kept of what blocks did to variables lately, for operations that were prepared
 	// without it. A block that takes longer than that reaches back may be refused as a Conflict. Default 16 MiB.
@@ -80,6 +83,7 @@ type Ledger struct {
 	kinds      map[string]bool // of variables in own
 	outbox     outbox
 	past       past
+	devices    devices
 	format     byte     // the newest of the entries that were applied
 	halted     *Unknown // why nothing more is applied
 	fresh      []Delta  // made and not yet drained
@@ -143,7 +147,7 @@ func (l *Ledger) reset() {
 	l.own, l.kinds = newTable[wire.ID, []byte](), map[string]bool{}
 	l.outbox = newOutbox(l.config.Silos)
 	l.past, l.format, l.halted = past{}, formatV1, nil
-	l.fresh = nil
+	l.fresh, l.devices = nil, newDevices()
 }
 
 // Apply applies the entry at pos of the log, from [EncodeEntry], and returns what [DecodeResults]
@@ -215,6 +219,8 @@ func (l *Ledger) applyCommand(c Command) Result {
 		return l.logged(c)
 	case Left:
 		return l.left(c)
+	case HandIn:
+		return l.handIn(c)
 	}
 	return invalid("unknown command")
 }

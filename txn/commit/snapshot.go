@@ -34,6 +34,7 @@ type Snapshot struct {
 	logged                map[string]uint64
 	owed                  []Delta
 	past                  []captured
+	devices               capturedDevices
 	format                byte
 	detached              bool // from its cluster, see Detach
 }
@@ -53,6 +54,7 @@ func (l *Ledger) Snapshot() *Snapshot {
 		logged:  maps.Clone(l.outbox.logged),
 		owed:    slices.Clone(l.outbox.kept),
 		past:    l.past.capture(),
+		devices: l.devices.capture(),
 		format:  l.format,
 	}
 	return s
@@ -73,18 +75,20 @@ func (s *Snapshot) Release() {
 	l.kept.release()
 	l.states.release()
 	l.own.release()
+	l.devices.release()
 }
 
 // A snapshot is its magic, then records (tag, length, body) in a fixed order, then the hash of all
 // that stands before it.
 //
 // From the first entry of format 2 on, the magic is another one, and the ledger's past stands before the end. From the
-// first of format 3 on, it is another one again, and clients have owners. Builds that know no such entries are never given
-// such a snapshot.
+// first of format 3 on, it is another one again, and clients have owners. Format 4 adds devices. Builds that know no
+// such entries are never given such a snapshot.
 const (
 	snapshotMagic       = "martinelli ledger 2\n"
 	snapshotMagicPast   = "martinelli ledger 3\n"
 	snapshotMagicOwners = "martinelli ledger 4\n"
+	snapshotMagicEdge   = "martinelli ledger 5\n"
 
 	recHead   = 1
 	recClient = 2
@@ -98,12 +102,17 @@ const (
 	recEra     = 9  // after which position one begins
 	recPast    = 10 // a delta of one
 	recPastEnd = 11 // in place of recEnd
+	// Of format 4:
+	recTimes   = 12
+	recDevice  = 13
+	recReceipt = 14
+	recEdgeEnd = 15 // in place of recPastEnd
 
 	maxRecord = 1 << 30 // bytes
 )
 
 // magics are those of snapshots, by the newest format of the entries that were applied.
-var magics = map[byte]string{formatV1: snapshotMagic, formatV2: snapshotMagicPast, formatV3: snapshotMagicOwners}
+var magics = map[byte]string{formatV1: snapshotMagic, formatV2: snapshotMagicPast, formatV3: snapshotMagicOwners, formatV4: snapshotMagicEdge}
 
 // Write writes the snapshot. Two ledgers that were fed the same entries write the same bytes. It sorts
 // the keys, so it takes time, but holds no lock.
@@ -170,6 +179,10 @@ func (s *Snapshot) Write(w io.Writer) error {
 			e.record(recPast, func(b []byte) []byte { return appendDelta(b, d) })
 		}
 	}
+	if s.format >= formatV4 {
+		s.devices.write(&e)
+		end = recEdgeEnd
+	}
 	e.record(end, func(b []byte) []byte { return protowire.AppendFixed64(b, e.sum.Sum64()) })
 	if e.err != nil {
 		return fmt.Errorf("commit: write snapshot at %d: %w", s.pos, e.err)
@@ -232,6 +245,7 @@ func (l *Ledger) Restore(r io.Reader) error {
 	l.pos, l.hash, l.nextClient = n.pos, n.hash, n.nextClient
 	l.clients, l.kept, l.remembered, l.states, l.own, l.kinds = n.clients, n.kept, n.remembered, n.states, n.own, n.kinds
 	l.outbox, l.past, l.format, l.halted, l.fresh = n.outbox, n.past, n.format, nil, n.fresh
+	l.devices = n.devices
 	l.generation++
 	l.tellWrites(nil)
 	if l.watch != nil {
@@ -253,6 +267,8 @@ func (l *Ledger) read(r io.Reader) error {
 		end, l.format = recPastEnd, formatV2
 	case snapshotMagicOwners:
 		end, l.format = recPastEnd, formatV3
+	case snapshotMagicEdge:
+		end, l.format = recEdgeEnd, formatV4
 	default:
 		return fmt.Errorf("%w: it begins with %q", ErrSnapshot, magic)
 	}
@@ -319,6 +335,12 @@ func (l *Ledger) readRecord(tag uint64, b []byte) error {
 		return l.readEra(b)
 	case recPast:
 		return l.readPast(b)
+	case recTimes:
+		return l.devices.readTimes(b)
+	case recDevice:
+		return l.devices.readDevice(b)
+	case recReceipt:
+		return l.devices.readReceipt(b)
 	}
 	return errMalformed
 }

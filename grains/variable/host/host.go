@@ -45,6 +45,8 @@ type Host struct {
 	placing  placingPointer // for reading without mu; changed under mu
 	watchers watchers
 
+	subscribers subscribers
+
 	others   sync.Mutex // held, before mu, by who takes a message: a writer waits for one of them, not for all
 	mu       sync.Mutex
 	machine  *replica.Machine

@@ -34,6 +34,8 @@ const (
 	opVouch   = 16 // likewise: the receiver holds the states of some stamps
 	opBorrow  = 17 // see rights.go
 	opTail    = 18 // see trail.go
+	opLacks   = 19 // see subscriber.go: version names the subscriber, from the interest; pages allows a large answer
+	opNews    = 20 // likewise
 )
 
 // maxFollowed bounds the kinds that one silo follows.

@@ -53,7 +53,7 @@ func Refused(err error) []byte { return reply{err: err}.append(nil) }
 
 func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, error) {
 	switch r.op {
-	case opFollowing, opConsult, opDiffer, opVouch, opBorrow:
+	case opFollowing, opConsult, opDiffer, opVouch, opBorrow, opLacks, opNews:
 		if from == "" {
 			return reply{}, fmt.Errorf("request %d to a host of variables: %w: only silos make it", r.op, wire.ErrUnsupported)
 		}
@@ -67,10 +67,15 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		return reply{}, nil
 	case opDiffer:
 		return h.differing(ctx, r)
+	case opNews:
+		return h.serveNews(ctx, r)
 	}
 	k, err := kindOf(h.cfg.Kinds, r.kind)
 	if err != nil {
 		return reply{}, fmt.Errorf("silo %s: %w", h.cfg.Self, err)
+	}
+	if r.op == opLacks {
+		return h.serveLacks(ctx, k, r)
 	}
 	if r.op == opKeys || r.op == opHashes {
 		l := keysOf

@@ -1,0 +1,246 @@
+package device
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// openingTime is how long one opening makes changes. The ledger forgets one that is silent for commit.DeviceTime.
+const openingTime = 30 * 24 * time.Hour
+
+// Make prepares a change, and returns its record. The host writes that durably, after all records that it has taken before,
+// and then calls Stored or NotStored. The record has no key if the operation changes nothing.
+//
+// Errors: ErrNotHeld or wire.ErrDenied for an operation that depends on a state that cannot be read, *NeedsSilo,
+// ErrTooMany, wire.ErrTooLarge, and those of the variable's type.
+func (m *Machine) Make(id wire.ID, op []byte) (Record, error) {
+	v, err := m.known(id)
+	if err != nil {
+		return Record{}, err
+	}
+	defer m.tidy(v)
+	if err := m.unreadable(v); err != nil && !v.lattice.Blind(op) {
+		return Record{}, err
+	}
+	if m.Now()-m.opening.Born > int64(openingTime) {
+		m.reopen(false)
+	}
+	e := &entry{Change: commit.Change{Opening: m.opening, Variable: id}, own: true}
+	s := m.made[e.Sequence()]
+	if s == nil {
+		s = &sequence{}
+	}
+	naming := &crdt.Naming{After: s.dots}
+	var delta []byte
+	if e.Op, delta, _, err = m.try(v, op, m.opening.Name, nil, naming); err != nil || len(delta) == 0 {
+		return Record{}, err
+	}
+	switch {
+	case len(e.Op) > m.meta.maxMessage:
+		return Record{}, fmt.Errorf("%w: the change has %d bytes, and the limit is %d: make it in several", wire.ErrTooLarge, len(e.Op), m.meta.maxMessage)
+	case m.bytes+e.Size() > m.config.MaxPending:
+		return Record{}, fmt.Errorf("%w: they take %d bytes, and Config.MaxPending is %d", ErrTooMany, m.bytes, m.config.MaxPending)
+	}
+	e.Number, e.After, e.Last, e.Previous = s.number+1, s.dots, max(s.dots, naming.Found.Last), s.sum
+	e.Seal()
+	s.number, s.dots, s.sum = e.Number, e.Last, e.Sum
+	m.last++
+	e.place, m.made[e.Sequence()] = m.last, s
+	m.drafts, m.bytes = append(m.drafts, e), m.bytes+e.Size()
+	return e.record(changePrefix), nil
+}
+
+// try prepares an operation on what is shown, and makes its delta.
+func (m *Machine) try(v *variable, op []byte, as crdt.Actor, own []byte, n *crdt.Naming) (prepared, delta, newOwn []byte, err error) {
+	if prepared, err = m.view(v).Prepare(m.Now(), op); err != nil {
+		return nil, nil, nil, err
+	}
+	delta, newOwn, err = v.lattice.EffectAs(as, own, prepared, n)
+	if n.Found.Online != "" {
+		err = &NeedsSilo{n.Found.Online, n.Found.Observed}
+	}
+	return prepared, delta, newOwn, err
+}
+
+// Stored says that the oldest n records of Make are durable.
+func (m *Machine) Stored(n int) {
+	for _, e := range m.drafts[:n] {
+		v := m.variable(e.Variable)
+		m.show(v, e)
+		if m.forked[e.Sequence()] {
+			e.done, e.Refusal = true, commit.CauseForked
+			m.settle(v)
+		} else {
+			m.shareLog(v)
+		}
+	}
+	m.drafts = slices.Delete(m.drafts, 0, n)
+}
+
+// NotStored says that the records of Make that were not Stored never will be. Later changes take their numbers.
+func (m *Machine) NotStored() {
+	for _, e := range slices.Backward(m.drafts) {
+		s := m.made[e.Sequence()]
+		s.number, s.dots, s.sum = e.Number-1, e.After, e.Previous
+		m.bytes -= e.Size()
+	}
+	m.drafts = nil
+}
+
+// Overlay applies an operation in a layer over a variable, which is not stored and never leaves the device.
+func (m *Machine) Overlay(id wire.ID, op []byte) error {
+	v := m.variables[id]
+	if err := m.unreadable(v); err != nil {
+		return err
+	}
+	o := v.overlay
+	if o == nil {
+		o = &overlay{actor: crdt.FirstOverlay | crdt.Actor(m.config.Random()>>3), state: v.lattice.New()}
+	}
+	_, delta, own, err := m.try(v, op, o.actor, o.own, &crdt.Naming{})
+	if err != nil || len(delta) == 0 {
+		return err
+	}
+	if _, err := o.state.Join(delta); err != nil {
+		return err
+	}
+	m.apart(v)
+	o.own, v.overlay = own, o
+	if novelty := v.join(delta); len(novelty) > 0 {
+		v.trail.add(novelty)
+		m.changed(v)
+	}
+	return nil
+}
+
+// DropOverlay takes that layer away.
+func (m *Machine) DropOverlay(id wire.ID) {
+	if v := m.variables[id]; v != nil && v.overlay != nil {
+		v.overlay = nil
+		v.rebuild()
+		m.changed(v)
+	}
+}
+
+// Pending is the changes of one variable that wait.
+type Pending struct {
+	Variable wire.ID
+	// Own were made with this store, and Others by peers.
+	Own, Others int
+	// Waits is why the silo does not take them now; "" if there is no silo, or nothing is wrong.
+	Waits string
+}
+
+// Pending returns what waits, sorted by variable.
+func (m *Machine) Pending() (all []Pending) {
+	for _, v := range m.sorted() {
+		p := Pending{Variable: v.id, Waits: v.waits}
+		for _, e := range v.log {
+			if e.own {
+				p.Own++
+			} else {
+				p.Others++
+			}
+		}
+		if m.silo != nil && p.Waits == "" {
+			p.Waits = m.silo.stalled
+		}
+		if len(v.log) > 0 {
+			all = append(all, p)
+		}
+	}
+	return all
+}
+
+// Count returns how many changes wait.
+func (m *Machine) Count() int { return m.pending }
+
+// Mark returns a position after all changes so far.
+func (m *Machine) Mark() uint64 { return m.last }
+
+// Waits says whether a change up to a mark still waits: of one variable, or of any if that is zero.
+func (m *Machine) Waits(id wire.ID, mark uint64) bool {
+	waits := func(v *variable) bool { return v != nil && len(v.log) > 0 && v.log[0].place <= mark }
+	if !id.IsZero() || m.pending == 0 {
+		return waits(m.variables[id])
+	}
+	for _, v := range m.variables {
+		if waits(v) {
+			return true
+		}
+	}
+	return false
+}
+
+// Refused is a change of this store that has left its log, and is not known to have had an effect.
+type Refused struct {
+	Place uint64 // names it in the store
+	commit.Change
+}
+
+// maxRefused is how many are kept. The oldest give way.
+const maxRefused = 10_000
+
+// Refused returns them, oldest first. The caller must not change them.
+func (m *Machine) Refused() []Refused { return m.refused }
+
+// Dismiss forgets those of which gone says so.
+func (m *Machine) Dismiss(gone func(Refused) bool) {
+	m.refused = slices.DeleteFunc(slices.Clone(m.refused), func(r Refused) bool {
+		is := gone(r)
+		if is {
+			m.store(placeKey(refusedPrefix, r.Place), nil)
+		}
+		return is
+	})
+	m.out.Moved = true
+}
+
+// Undelivered returns the state that a refused change makes of an empty one; nil if this build cannot tell.
+func (m *Machine) Undelivered(r Refused) wire.Object {
+	v := &variable{id: r.Variable, lattice: m.lattice(r.Variable)}
+	if v.lattice == nil {
+		return nil
+	}
+	v.log = []*entry{{Change: r.Change}}
+	return m.apart(v)
+}
+
+// leave takes an entry out of the store. The application is told of one of its own that was refused.
+func (m *Machine) leave(e *entry) {
+	m.pending, m.bytes, e.done = m.pending-1, m.bytes-e.Size()+len(e.Reason), true
+	m.store(placeKey(changePrefix, e.place), nil)
+	if e.Refusal == 0 || !e.own {
+		return
+	}
+	m.out.Records = append(m.out.Records, e.record(refusedPrefix))
+	if m.refused = append(m.refused, Refused{e.place, e.Change}); len(m.refused) > maxRefused {
+		m.store(placeKey(refusedPrefix, m.refused[0].Place), nil)
+		m.refused = m.refused[1:]
+	}
+}
+
+// StartOver deletes all bases, gives up all changes, and forgets cluster and principal. There must be no session, no peer and
+// no record of Make that waits. What was asked for is still asked for.
+func (m *Machine) StartOver() {
+	for _, v := range m.sorted() {
+		for _, e := range v.log {
+			if !e.done {
+				e.Refusal = commit.CauseWithdrawn
+			}
+			m.leave(e)
+		}
+		v.log, v.inbox, v.denied, v.broken = nil, nil, "", nil
+		if m.dropBase(v); v.asked {
+			m.storeHeader(v)
+		}
+		m.tidy(v)
+	}
+	m.queue, m.meta.cluster, m.meta.principal, m.meta.pos = nil, "", "", 0
+	m.reopen(true)
+}

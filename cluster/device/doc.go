@@ -1,0 +1,26 @@
+// Package device is the state machine of an edge node: what it holds, the changes that it has made, and how both travel to
+// silos and peers. It has no I/O, clock or goroutine. Package edge drives it over a store and sessions, and a seeded
+// simulator drives it in tests. It is exported for those, with no compatibility promise.
+//
+// # Bases and logs
+//
+// For each variable a [Machine] keeps a base, which is the state as silos have it, and a log of changes that the base
+// lacks. It shows the base joined with the effects of the log. Changes go up, and states come down: no silo joins a
+// state of a device. A change is named by its sequence and its number; see package commit.
+//
+//   - A change is shown and sent only when it is stored.
+//   - A change leaves the log in the same write that adds it to the base. So it shows once.
+//   - A change is exposed when the ledger may have applied it without this device's knowledge: it was sent, it was
+//     loaded, or it came from a peer. What a silo sends of a variable with exposed changes may contain them. It is
+//     staged until their receipts have come.
+//   - A log is in causal order.
+//
+// # Peers
+//
+// Peers exchange bases with their receipts, and then logs. While a silo answers, a device keeps its changes from its
+// peers, and lets theirs wait for the hand-in that is under way. Otherwise there could always be an exposed change, and
+// the base would never move.
+//
+// A base may contain a change whose receipt neither peer has. If one of them still has that change in its log, a counter
+// shows it twice until the next hand-in. What silos store stays right.
+package device

@@ -1,0 +1,34 @@
+package device
+
+import (
+	"errors"
+	"fmt"
+)
+
+// ErrNotHeld says that the device has no copy of a variable or a view that it may show.
+var ErrNotHeld = errors.New("this device does not hold it. Call Hold while the device is online")
+
+// ErrTooMany says that the changes that wait take all the room that they may.
+var ErrTooMany = errors.New("too many changes wait for the silos")
+
+// NeedsSilo says that a change cannot wait on the device.
+type NeedsSilo struct {
+	Reason string
+	// Stale says that it has observed changes of a device. It must be made again when they have arrived.
+	Stale bool
+}
+
+func (e *NeedsSilo) Error() string { return "the change requires the silos, because " + e.Reason }
+
+// Mismatch says that a silo belongs to another cluster, or knows the device as another principal, than the silos that
+// the store has met before. Nothing is exchanged with it.
+type Mismatch struct {
+	// What is "cluster" or "principal".
+	What string
+	// Stored is the one that the store belongs to, and Found the one that the silo has named.
+	Stored, Found string
+}
+
+func (e *Mismatch) Error() string {
+	return fmt.Sprintf("the store of this device belongs to %s %q, and the silo names %q: use a store for each %[1]s, or call StartOver", e.What, e.Stored, e.Found)
+}

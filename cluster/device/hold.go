@@ -1,0 +1,144 @@
+package device
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Hold has the device hold a variable until Release, or until a silo refuses it.
+func (m *Machine) Hold(id wire.ID) error {
+	v, err := m.known(id)
+	if err != nil || v.asked {
+		return err
+	}
+	v.asked, v.denied, v.broken = true, "", nil
+	m.storeHeader(v)
+	m.Refresh(id)
+	for _, p := range m.peers {
+		m.want(p, []*variable{v})
+	}
+	return nil
+}
+
+// Refresh has a variable that is held compared with a replica.
+func (m *Machine) Refresh(id wire.ID) {
+	if v := m.variables[id]; v != nil && v.asked {
+		v.stale = true
+		m.wantFetch(v)
+	}
+}
+
+// Release deletes the base of a variable. Its changes still wait to be handed in.
+func (m *Machine) Release(id wire.ID) {
+	if v := m.variables[id]; v != nil {
+		m.release(v, "")
+	}
+}
+
+func (m *Machine) release(v *variable, denied string) {
+	if v.asked {
+		m.dropBase(v)
+		v.asked, v.stale, v.fetch = false, false, 0
+		m.store(headerKey(v.id), nil)
+		if m.silo != nil {
+			m.send(Silo, Message{Release: []wire.ID{v.id}})
+		}
+		for _, p := range m.peers {
+			delete(p.asked, v.id)
+			m.send(p.id, Message{Release: []wire.ID{v.id}})
+		}
+	}
+	v.denied = denied
+	m.settle(v)
+}
+
+// dropBase forgets all that silos and peers have said of a variable.
+func (m *Machine) dropBase(v *variable) {
+	m.deleteBase(v)
+	v.base, v.receipts, v.overlay, v.staged, v.answered = nil, nil, nil, nil, nil
+	v.complete, v.arrived, v.confirmed = false, false, 0
+	for i := range v.inbox {
+		v.inbox[i].based = false
+	}
+	for _, p := range m.peers {
+		if w := p.wants[v.id]; w != nil && w.served {
+			*w = want{number: w.number} // the next base may be older
+		}
+	}
+	v.rebuild()
+	m.changed(v)
+}
+
+// Read returns what the device shows of a variable. It is valid until the next call of the machine. The error is an
+// ErrNotHeld, or a wire.ErrDenied if a silo has refused the variable.
+func (m *Machine) Read(id wire.ID) (wire.Object, error) {
+	v := m.variables[id]
+	if err := m.unreadable(v); err != nil {
+		return nil, err
+	}
+	return m.view(v), nil
+}
+
+func (m *Machine) unreadable(v *variable) error {
+	switch {
+	case v == nil:
+		return ErrNotHeld
+	case v.denied != "":
+		return fmt.Errorf("%s: %w", v.denied, wire.ErrDenied)
+	case v.broken != nil:
+		return fmt.Errorf("what was sent of it is of another type than this build's: %w", &wire.DecodeFailure{Err: v.broken})
+	case !v.complete && v.waits != "":
+		return fmt.Errorf("%s: %w", v.waits, ErrNotHeld)
+	case !v.complete:
+		return ErrNotHeld
+	case !m.current(v) && m.Now()-v.confirmed > int64(m.config.Keep):
+		return fmt.Errorf("no silo has confirmed it for %v: %w", time.Duration(m.Now()-v.confirmed).Round(time.Second), ErrNotHeld)
+	}
+	return nil
+}
+
+// current says whether a silo sends the changes of a variable.
+func (m *Machine) current(v *variable) bool {
+	return m.silo != nil && v.asked && !v.stale && v.fetch == 0
+}
+
+// Current says whether the base of a variable has been compared with a replica in this session, and follows it.
+func (m *Machine) Current(id wire.ID) bool {
+	v := m.variables[id]
+	return v != nil && m.current(v) && !v.arrived
+}
+
+// Asked says whether the device is to hold a variable.
+func (m *Machine) Asked(id wire.ID) bool { return m.variables[id] != nil && m.variables[id].asked }
+
+// Held returns the variables that can be read, sorted: of one kind, or of all if that is "".
+func (m *Machine) Held(kind string) (ids []wire.ID) {
+	for _, v := range m.sorted() {
+		if (kind == "" || v.id.Kind() == kind) && m.unreadable(v) == nil {
+			ids = append(ids, v.id)
+		}
+	}
+	return ids
+}
+
+// Pull advances a watcher. It returns a state if that replaces what the watcher knows; see Read.
+func (m *Machine) Pull(id wire.ID, at *wire.Tail) (wire.Object, error) {
+	state, err := m.Read(id)
+	if err != nil {
+		return nil, err
+	}
+	v := m.variables[id]
+	if v.trail == nil {
+		v.trail = &trail{id: m.config.Random() | 1}
+	}
+	t := v.trail
+	next := wire.Tail{Trail: t.id, Number: t.first + uint64(len(t.novelties))}
+	if next.Reset = at.Trail != t.id || at.Number < t.first || at.Number > next.Number; !next.Reset {
+		next.Novelties, state = slices.Clone(t.novelties[at.Number-t.first:]), nil
+	}
+	*at = next
+	return state, nil
+}

@@ -1,0 +1,218 @@
+package device
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Config is what a Machine needs. All of it must be set.
+type Config struct {
+	Kinds map[string]wire.Kind
+	// Now is the device's clock, in nanoseconds since 1970. It may be wrong, and may jump.
+	Now    func() int64
+	Random func() uint64
+	// Keep is for how long a base is shown that no silo has confirmed.
+	Keep time.Duration
+	// MaxPending bounds the bytes of the changes that wait.
+	MaxPending int
+	// Peers says that the device may have peers.
+	Peers bool
+
+	faults faults
+}
+
+// faults switch safety checks off, for the tests that prove that the simulator notices.
+type faults struct {
+	noStaging    bool // a base is taken without its counts
+	sameOpening  bool // an opening is kept over a restart
+	noPeerBases  bool // peers exchange logs without bases
+	untranslated bool // pending changes do not observe what earlier ones have become
+}
+
+// TickTime is how often a Machine is to be told of the passing of time.
+const TickTime = 250 * time.Millisecond
+
+// PeerID names one connection to a peer. Silo stands for the connection to a silo.
+type PeerID uint64
+
+// Silo is the PeerID of the silo.
+const Silo PeerID = 0
+
+// Record is one entry of the store. A nil Value deletes it.
+type Record struct {
+	Key   string
+	Value []byte
+}
+
+// Send is a message to be sent.
+type Send struct {
+	To      PeerID
+	Message Message
+}
+
+// Effects are what the host of a Machine has to do.
+type Effects struct {
+	// Records are to be written together, after all earlier ones. They need not be durable, and may be tried again.
+	Records []Record
+	Sends   []Send
+	// Changed are the variables that show something else now, or are held or not held anew.
+	Changed []wire.ID
+	// Moved says that something has happened that a caller may be waiting for.
+	Moved bool
+}
+
+// Machine is one opening of a device. It is not safe for concurrent use. Give it the stored records by Load, then call
+// Start. After each other method, Take returns what is to be done.
+type Machine struct {
+	config  Config
+	meta    meta
+	opening commit.Opening
+	made    map[commit.Sequence]*sequence
+	forked  map[commit.Sequence]bool // those of them that the ledger takes no more of
+	last    uint64                   // the greatest place in the store that a change has had
+
+	variables map[wire.ID]*variable
+	drafts    []*entry // wait for the store
+	queue     []*entry // in the order of their places; some may be done
+	pending   int      // entries in logs
+	bytes     int      // of those, and of drafts
+	refused   []Refused
+
+	silo    *link // nil while there is no session
+	peers   []*peer
+	fetches uint64 // the number of the last one
+	ticks   int
+
+	out Effects
+}
+
+// sequence is how far the changes of this machine to one variable have come.
+type sequence struct {
+	number, dots uint64
+	sum          uint32
+}
+
+// New returns a machine that has loaded nothing.
+func New(c Config) *Machine {
+	return &Machine{
+		config: c, meta: meta{maxMessage: 1 << 20}, variables: map[wire.ID]*variable{},
+		made: map[commit.Sequence]*sequence{}, forked: map[commit.Sequence]bool{},
+	}
+}
+
+// Start begins a new opening.
+func (m *Machine) Start() {
+	for _, e := range m.queue {
+		if e.own {
+			m.meta.born = max(m.meta.born, e.Opening.Born)
+		}
+	}
+	m.reopen(m.meta.device == 0)
+}
+
+// reopen begins a new opening. A store that has turned out to be a copy goes on as another device, so that the
+// openings of the two do not push each other out of the ledger.
+func (m *Machine) reopen(asAnother bool) {
+	if asAnother {
+		m.meta.device, m.meta.born = m.config.Random()|1, 0
+	}
+	m.meta.born = max(m.Now(), m.meta.born+1)
+	m.opening = commit.Opening{Name: crdt.FirstOpening | crdt.Actor(m.config.Random()>>2), Device: m.meta.device, Born: m.meta.born}
+	if m.config.faults.sameOpening {
+		m.opening.Name = crdt.FirstOpening | crdt.Actor(m.meta.device>>2)
+	}
+	m.storeMeta()
+}
+
+// Now is the device's clock, corrected by what it was off at the last contact with a silo.
+func (m *Machine) Now() int64 { return m.config.Now() + m.meta.offset }
+
+// Take returns what is to be done since it was called last.
+func (m *Machine) Take() Effects {
+	m.handIn()
+	m.fetch()
+	out := m.out
+	m.out = Effects{}
+	return out
+}
+
+func (m *Machine) send(to PeerID, message Message) {
+	m.out.Sends = append(m.out.Sends, Send{to, message})
+}
+
+func (m *Machine) changed(v *variable) {
+	m.out.Changed, m.out.Moved = append(m.out.Changed, v.id), true
+}
+
+// maxName bounds the kind and the key of a variable together, as silos do.
+const maxName = 4 << 10
+
+// known returns a variable of a kind that this build has.
+func (m *Machine) known(id wire.ID) (*variable, error) {
+	if n := len(id.Kind()) + len(id.Key()); n > maxName {
+		return nil, fmt.Errorf("%w: its name has %d bytes, and the limit is %d", wire.ErrTooLarge, n, maxName)
+	}
+	if m.lattice(id) == nil {
+		return nil, fmt.Errorf("%w: add the Shared() of its package to this node's Config.Grains", wire.ErrNoSuchKind)
+	}
+	return m.variable(id), nil
+}
+
+func (m *Machine) lattice(id wire.ID) wire.NamingLattice {
+	k := m.config.Kinds[id.Kind()].Variable()
+	if k == nil {
+		return nil
+	}
+	l, _ := k.Lattice.(wire.NamingLattice)
+	return l
+}
+
+func (m *Machine) variable(id wire.ID) *variable {
+	v := m.variables[id]
+	if v == nil {
+		v = &variable{id: id, lattice: m.lattice(id)}
+		m.variables[id] = v
+	}
+	return v
+}
+
+// tidy forgets a variable of which nothing is kept.
+func (m *Machine) tidy(v *variable) {
+	if !v.asked && v.denied == "" && len(v.log)+len(v.inbox) == 0 && v.overlay == nil {
+		delete(m.variables, v.id)
+	}
+}
+
+// sorted returns all variables, in an order that depends on their names alone.
+func (m *Machine) sorted() []*variable {
+	return slices.SortedFunc(maps.Values(m.variables), func(a, b *variable) int {
+		return cmp.Or(strings.Compare(a.id.Kind(), b.id.Kind()), strings.Compare(a.id.Key(), b.id.Key()))
+	})
+}
+
+// Tick tells the machine that TickTime has passed.
+func (m *Machine) Tick() {
+	m.ticks++
+	l := m.silo
+	if l == nil {
+		return
+	}
+	if l.handing != nil && m.ticks-l.sent > stallTicks {
+		m.stall("the silo has not answered yet")
+	}
+	if m.ticks%retryTicks == 0 {
+		for _, v := range l.later {
+			v.paused = false
+			m.wantFetch(v)
+		}
+		l.later = nil
+	}
+}

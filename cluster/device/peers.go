@@ -1,0 +1,298 @@
+package device
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// peer is one connection to another device of the same principal.
+type peer struct {
+	id      PeerID
+	greeted bool
+	wants   map[wire.ID]*want          // what it holds
+	has     map[commit.Sequence]uint64 // changes that it needs no more
+	looked  map[wire.ID]uint64         // the place up to which a log was offered to it
+	asked   map[wire.ID]*asked         // what it was asked for
+	crowded bool                       // a change of it has found no room
+	partial *Share                     // whose rest is to come
+}
+
+// want is a variable that a peer has asked for.
+type want struct {
+	number uint64
+	digest []byte // until it is served
+	served bool   // its base has all that this device's has
+}
+
+// asked is a variable that a peer was asked for.
+type asked struct {
+	number uint64
+	served bool
+}
+
+// shared is a Share that has arrived whole.
+type shared struct {
+	*Share
+	from  *peer
+	based bool // with its deltas, the base has all that the peer's had
+}
+
+// maxPeerWants bounds the variables that a peer may ask for.
+const maxPeerWants = 1 << 16
+
+// Meet begins a connection to a peer, whose id is new and not Silo.
+func (m *Machine) Meet(id PeerID) {
+	p := &peer{id: id, wants: map[wire.ID]*want{}, has: map[commit.Sequence]uint64{}, looked: map[wire.ID]uint64{}, asked: map[wire.ID]*asked{}}
+	m.peers, m.out.Moved = append(m.peers, p), true
+	all := m.sorted()
+	m.want(p, slices.DeleteFunc(slices.Clone(all), func(v *variable) bool { return !v.asked }))
+	var counts []Count
+	for _, v := range all {
+		at := map[crdt.Actor]int{}
+		for _, e := range v.log {
+			if _, listed := at[e.Opening.Name]; !listed {
+				at[e.Opening.Name], counts = len(counts), append(counts, Count{Sequence: e.Sequence()})
+			}
+			counts[at[e.Opening.Name]].Number = e.Number
+		}
+	}
+	for part := range slices.Chunk(counts, MaxWants) {
+		m.send(id, Message{Counts: part})
+	}
+	m.send(id, Message{Greeted: true})
+}
+
+// Part ends a connection to a peer.
+func (m *Machine) Part(id PeerID) {
+	m.peers, m.out.Moved = slices.DeleteFunc(m.peers, func(p *peer) bool { return p.id == id }), true
+}
+
+// Peers returns how many peers are connected.
+func (m *Machine) Peers() int { return len(m.peers) }
+
+// want asks a peer for variables.
+func (m *Machine) want(p *peer, all []*variable) {
+	for part := range slices.Chunk(all, MaxWants) {
+		m.fetches++
+		f := &Fetch{Number: m.fetches}
+		for _, v := range part {
+			f.Wants, p.asked[v.id] = append(f.Wants, v.want()), &asked{number: f.Number}
+		}
+		m.send(p.id, Message{Fetch: f})
+	}
+}
+
+// Receive takes a message of the silo or of a peer. After an error the connection is to be ended.
+func (m *Machine) Receive(from PeerID, message Message) error {
+	if from == Silo && m.silo != nil {
+		m.fromSilo(message)
+	}
+	i := slices.IndexFunc(m.peers, func(p *peer) bool { return p.id == from })
+	if i < 0 {
+		return nil
+	}
+	p := m.peers[i]
+	for _, id := range message.Release {
+		delete(p.wants, id)
+	}
+	for _, c := range message.Counts {
+		p.has[c.Sequence] = c.Number
+	}
+	if f := message.Fetch; f != nil {
+		for _, w := range f.Wants {
+			p.wants[w.Variable] = &want{number: f.Number, digest: w.Digest}
+			if v := m.variables[w.Variable]; v != nil {
+				m.serve(p, v)
+			}
+		}
+	}
+	if len(p.wants) > maxPeerWants {
+		return fmt.Errorf("a peer asks for more than %d variables", maxPeerWants)
+	}
+	if message.Greeted {
+		p.greeted = true
+		for _, v := range m.sorted() {
+			m.serve(p, v)
+			m.offer(p, v)
+		}
+	}
+	if message.Share != nil {
+		return m.takeShare(p, message.Share)
+	}
+	return nil
+}
+
+// serve sends a peer what it lacks of a base, once both are ready for that.
+func (m *Machine) serve(p *peer, v *variable) {
+	w := p.wants[v.id]
+	if w == nil || w.served || !p.greeted || m.unreadable(v) != nil || m.config.faults.noPeerBases {
+		return
+	}
+	pieces, err := v.baseState().Pieces(w.digest, batchBytes)
+	if err != nil {
+		delete(p.wants, v.id) // its build has another type of that name
+		return
+	}
+	for piece := range pieces {
+		m.send(p.id, Message{Share: &Share{Variable: v.id, Deltas: [][]byte{piece}, More: true}})
+	}
+	w.served, w.digest = true, nil
+	m.send(p.id, Message{Share: &Share{Variable: v.id, Answers: w.number, Confirmed: v.confirmed, Receipts: slices.Clone(v.receipts)}})
+}
+
+// shareBase tells peers of what a base has got. Those that do not hold it hear which changes need no hand-in any more.
+func (m *Machine) shareBase(v *variable, from *peer, novelty []byte, news []Receipt, taken []*entry) {
+	for _, p := range m.peers {
+		switch w := p.wants[v.id]; {
+		case w != nil && !w.served:
+			m.serve(p, v)
+		case w != nil && len(novelty) > batchBytes && p != from:
+			m.shareLarge(p, v, novelty, news)
+		case w != nil && len(novelty)+len(news) > 0 && p != from:
+			m.send(p.id, Message{Share: &Share{Variable: v.id, Deltas: [][]byte{novelty}, Confirmed: v.confirmed, Receipts: news}})
+		case w == nil && len(taken) > 0 && len(news) > 0 && p.greeted && p != from:
+			m.send(p.id, Message{Share: &Share{Variable: v.id, Receipts: news}})
+		}
+	}
+}
+
+func (m *Machine) shareLarge(p *peer, v *variable, novelty []byte, news []Receipt) {
+	state := v.lattice.New()
+	_, _ = state.Join(novelty)                 // the base has just returned it
+	pieces, _ := state.Pieces(nil, batchBytes) // only a digest can be wrong
+	for piece := range pieces {
+		m.send(p.id, Message{Share: &Share{Variable: v.id, Deltas: [][]byte{piece}, More: true}})
+	}
+	m.send(p.id, Message{Share: &Share{Variable: v.id, Confirmed: v.confirmed, Receipts: news}})
+}
+
+// turnToPeers exchanges the changes of a variable with peers, because the silo does not answer for them.
+func (m *Machine) turnToPeers(v *variable) {
+	m.readInbox(v)
+	m.shareLog(v)
+}
+
+func (m *Machine) shareLog(v *variable) {
+	for _, p := range m.peers {
+		m.offer(p, v)
+	}
+}
+
+// offer sends a peer the changes of a variable that it lacks.
+func (m *Machine) offer(p *peer, v *variable) {
+	if !p.greeted || m.calm(v) || len(v.log) == 0 {
+		return
+	}
+	first := len(v.log)
+	for first > 0 && v.log[first-1].place > p.looked[v.id] {
+		first--
+	}
+	p.looked[v.id] = v.log[len(v.log)-1].place
+	var changes []commit.Change
+	size := 0
+	for i, e := range v.log[first:] {
+		if e.Number > p.has[e.Sequence()] {
+			c := e.Change
+			c.Refusal, c.Reason = 0, ""
+			e.exposed, p.has[e.Sequence()], changes, size = true, e.Number, append(changes, c), size+c.Size()
+		}
+		if len(changes) > 0 && (size > batchBytes || first+i == len(v.log)-1) {
+			m.send(p.id, Message{Share: &Share{Variable: v.id, Changes: changes}})
+			changes, size = nil, 0
+		}
+	}
+}
+
+var errTorn = errors.New("a peer has begun to send another variable in the middle of one")
+
+// takeShare puts a Share together, and lets it wait while the silo is about to answer for that variable.
+func (m *Machine) takeShare(p *peer, s *Share) error {
+	if first := p.partial; first != nil {
+		if first.Variable != s.Variable {
+			return errTorn
+		}
+		s.Deltas, p.partial = append(first.Deltas, s.Deltas...), nil
+	}
+	if s.More {
+		p.partial = s
+		return nil
+	}
+	for _, c := range s.Changes {
+		if c.Variable != s.Variable || c.Refusal != 0 || c.Reason != "" {
+			return errors.New("a peer has sent a change that belongs elsewhere")
+		}
+		p.has[c.Sequence()] = max(p.has[c.Sequence()], c.Number)
+	}
+	a := p.asked[s.Variable]
+	if a != nil && s.Answers == a.number {
+		a.served = true
+	}
+	if len(s.Variable.Kind())+len(s.Variable.Key()) > maxName {
+		return nil
+	}
+	v := m.variable(s.Variable)
+	v.inbox = append(v.inbox, shared{s, p, a != nil && a.served && s.Confirmed != 0})
+	if !m.calm(v) || len(v.log) == 0 {
+		m.turnToPeers(v)
+	}
+	m.tidy(v)
+	return nil
+}
+
+// readInbox takes what peers have sent.
+func (m *Machine) readInbox(v *variable) {
+	inbox := v.inbox
+	v.inbox = nil
+	for _, s := range inbox {
+		if s.based || !v.asked {
+			m.absorbShared(v, s)
+		}
+		for _, c := range s.Changes {
+			m.adopt(v, s.from, c)
+		}
+	}
+}
+
+func (m *Machine) absorbShared(v *variable, s shared) {
+	if s.based && s.Confirmed > v.confirmed {
+		m.confirmOne(v, s.Confirmed)
+		m.changed(v)
+	}
+	m.absorb(v, s.from, s.Deltas, s.Receipts, s.based, func(e *entry) bool {
+		r := find(s.Receipts, e.Opening.Name)
+		if r == nil || e.Number > r.Count {
+			return false
+		}
+		m.conclude(e, &r.Receipt)
+		return true
+	})
+}
+
+// adopt adds a peer's change to the log, unless the device has it. One that finds no room stays with the peer.
+func (m *Machine) adopt(v *variable, p *peer, c commit.Change) {
+	if r := find(v.receipts, c.Opening.Name); r != nil && c.Number <= r.Count || m.made[c.Sequence()] != nil || c.Opening.Name == m.opening.Name {
+		return
+	}
+	for _, e := range slices.Backward(v.log) {
+		if e.Opening.Name == c.Opening.Name {
+			if c.Number <= e.Number {
+				return
+			}
+			break
+		}
+	}
+	if m.bytes+c.Size() > m.config.MaxPending/2 || p.crowded {
+		p.crowded = true // what follows it may depend on it
+		return
+	}
+	m.last++
+	e := &entry{Change: c, place: m.last, exposed: true}
+	m.bytes += e.Size()
+	m.out.Records = append(m.out.Records, e.record(changePrefix))
+	m.show(v, e)
+}

@@ -1,0 +1,237 @@
+package device
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// The keys of the store begin with one of these. Numbers in keys have 8 bytes, the most significant first.
+//
+//	c place        a change: 1 change  2 own
+//	m              1 format  2 device  3 born  4 cluster  5 principal  6 offset  7 max message  8 position
+//	r place        a change that was refused, as above
+//	v name         a variable that is asked for: 1 complete  2 confirmed  3 receipts, repeated
+//	v name number  a delta of its base
+//
+// A name is the kind and the key, each after its length as a varint.
+const (
+	changePrefix   = 'c'
+	metaPrefix     = 'm'
+	refusedPrefix  = 'r'
+	variablePrefix = 'v'
+)
+
+// Format is the form of the store that this build writes.
+const Format = 1
+
+// meta is what the store remembers of the device and its silos.
+type meta struct {
+	device             uint64
+	born               int64 // of the last opening
+	cluster, principal string
+	offset             int64 // the silo's clock less the device's
+	maxMessage         int
+	pos                uint64 // of the ledger, at the last hand-in
+}
+
+// storedBase is which records a base has.
+type storedBase struct {
+	first, next uint64
+	whole, rest int // bytes of the first, and of the others
+	confirmed   int64
+}
+
+// A base is written anew when its deltas take more than it did. Each counts recordCost beside its bytes.
+const leastRest, recordCost = 4 << 10, 64
+
+func (m *Machine) store(key string, value []byte) {
+	m.out.Records = append(m.out.Records, Record{key, value})
+}
+
+func (m *Machine) storeMeta() {
+	b := wire.AppendInt(wire.AppendUint(wire.AppendUint(nil, 1, uint(Format)), 2, m.meta.device), 3, m.meta.born)
+	b = wire.AppendInt(wire.AppendString(wire.AppendString(b, 4, m.meta.cluster), 5, m.meta.principal), 6, m.meta.offset)
+	m.store(string(metaPrefix), wire.AppendUint(wire.AppendInt(b, 7, m.meta.maxMessage), 8, m.meta.pos))
+}
+
+func placeKey(prefix byte, place uint64) string {
+	return string(binary.BigEndian.AppendUint64([]byte{prefix}, place))
+}
+
+func (e *entry) record(prefix byte) Record {
+	return Record{placeKey(prefix, e.place), wire.AppendBool(commit.AppendChanges(nil, 1, []commit.Change{e.Change}), 2, e.own)}
+}
+
+func headerKey(id wire.ID) string {
+	return string(protowire.AppendString(protowire.AppendString([]byte{variablePrefix}, id.Kind()), id.Key()))
+}
+
+func deltaKey(id wire.ID, number uint64) string {
+	return string(binary.BigEndian.AppendUint64([]byte(headerKey(id)), number))
+}
+
+func (m *Machine) storeHeader(v *variable) {
+	v.stored.confirmed = v.confirmed
+	m.store(headerKey(v.id), appendReceipts(wire.AppendInt(wire.AppendBool([]byte{}, 1, v.complete), 2, v.confirmed), 3, v.receipts))
+}
+
+// storeBase stores a novelty of the base. That costs its size, averaged over many.
+func (m *Machine) storeBase(v *variable, novelty []byte) {
+	s := &v.stored
+	if s.rest += len(novelty) + recordCost; s.rest > s.whole+leastRest {
+		m.deleteBase(v)
+		novelty = v.base.State()
+		s.whole = len(novelty)
+	}
+	m.store(deltaKey(v.id, s.next), novelty)
+	s.next++
+}
+
+func (m *Machine) deleteBase(v *variable) {
+	s := &v.stored
+	for ; s.first < s.next; s.first++ {
+		m.store(deltaKey(v.id, s.first), nil)
+	}
+	s.whole, s.rest = 0, 0
+}
+
+// NewerStore says that a later build has written the store.
+type NewerStore struct{ Format uint64 }
+
+func (e *NewerStore) Error() string {
+	return fmt.Sprintf("the store has format %d, and this build knows formats up to %d: run the build that wrote it, or a later one", e.Format, Format)
+}
+
+// Load takes a stored record. Records come in the order of their keys; those of others are ignored. It keeps value.
+func (m *Machine) Load(key string, value []byte) (err error) {
+	if key == "" {
+		return nil
+	}
+	switch key[0] {
+	case changePrefix, refusedPrefix:
+		err = m.loadChange(key, value)
+	case metaPrefix:
+		err = m.loadMeta(value)
+	case variablePrefix:
+		err = m.loadVariable([]byte(key[1:]), value)
+	}
+	if err != nil && !errors.As(err, new(*NewerStore)) {
+		return fmt.Errorf("record %q: %w", key, &wire.DecodeFailure{Err: err})
+	}
+	return err
+}
+
+var errKey = errors.New("its key has the wrong form")
+
+func (m *Machine) loadChange(key string, value []byte) error {
+	var one []commit.Change
+	var own bool
+	err := wire.EachField(value, func(f wire.Field) (err error) {
+		switch f.Number {
+		case 1:
+			var b []byte
+			if b, err = f.Bytes(); err == nil {
+				one, err = commit.DecodeChange(nil, b)
+			}
+		case 2:
+			own, err = f.Bool()
+		}
+		return err
+	})
+	switch {
+	case err != nil:
+		return err
+	case len(key) != 9 || len(one) == 0:
+		return errKey
+	}
+	e := &entry{Change: one[0], place: binary.BigEndian.Uint64([]byte(key[1:])), own: own, exposed: true}
+	if m.last = max(m.last, e.place); key[0] == refusedPrefix {
+		m.refused = append(m.refused, Refused{e.place, e.Change})
+		return nil
+	}
+	v := m.variable(e.Variable)
+	v.log, m.queue = append(v.log, e), append(m.queue, e)
+	m.pending, m.bytes = m.pending+1, m.bytes+e.Size()
+	return nil
+}
+
+func (m *Machine) loadMeta(value []byte) error {
+	return wire.EachField(value, func(f wire.Field) (err error) {
+		var n int64
+		switch f.Number {
+		case 1:
+			var format uint64
+			if format, err = f.Uint(); format > Format {
+				return &NewerStore{format}
+			}
+		case 2:
+			m.meta.device, err = f.Uint()
+		case 3:
+			m.meta.born, err = f.Int()
+		case 4:
+			m.meta.cluster, err = f.String()
+		case 5:
+			m.meta.principal, err = f.String()
+		case 6:
+			m.meta.offset, err = f.Int()
+		case 7:
+			n, err = f.Int()
+			m.meta.maxMessage = int(n)
+		case 8:
+			m.meta.pos, err = f.Uint()
+		}
+		return err
+	})
+}
+
+// loadVariable takes the header of a variable, or a delta of its base. What this build cannot read is deleted: silos have it.
+func (m *Machine) loadVariable(name, value []byte) error {
+	kind, n := protowire.ConsumeString(name)
+	key, k := protowire.ConsumeString(name[max(n, 0):])
+	if n < 0 || k < 0 || len(name) != n+k && len(name) != n+k+8 {
+		return errKey
+	}
+	id, number := wire.NewID(kind, key), name[n+k:]
+	if m.lattice(id) == nil {
+		m.store(string(variablePrefix)+string(name), nil)
+		return nil
+	}
+	v := m.variable(id)
+	if len(number) == 0 {
+		return v.loadHeader(value)
+	}
+	s := &v.stored
+	if s.first == s.next {
+		s.first, s.whole = binary.BigEndian.Uint64(number), len(value)
+	} else {
+		s.rest += len(value) + recordCost
+	}
+	s.next = binary.BigEndian.Uint64(number) + 1
+	if _, err := v.baseState().Join(value); err != nil {
+		m.dropBase(v)
+		m.storeHeader(v)
+	}
+	return nil
+}
+
+func (v *variable) loadHeader(value []byte) error {
+	v.asked, v.stale = true, true
+	return wire.EachField(value, func(f wire.Field) (err error) {
+		switch f.Number {
+		case 1:
+			v.complete, err = f.Bool()
+		case 2:
+			v.confirmed, err = f.Int()
+			v.stored.confirmed = v.confirmed
+		case 3:
+			v.receipts, err = decodeReceipt(v.receipts, f)
+		}
+		return err
+	})
+}

@@ -1,0 +1,110 @@
+package device
+
+import (
+	"slices"
+
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// conclude notes what a receipt says of an entry.
+func (m *Machine) conclude(e *entry, r *commit.Receipt) {
+	if e.Number > r.Count {
+		return
+	}
+	e.done = true
+	s := m.made[e.Sequence()]
+	if m.forked[e.Sequence()] || s != nil && r.Count > s.number || e.Number == r.Count && e.Sum != r.Sum {
+		e.Refusal = commit.CauseForked
+		m.forsake(e)
+	} else if why, refused := r.Refused(e.Number); refused {
+		e.Refusal, e.Reason = why.Cause, why.Reason
+	}
+}
+
+// forsake ends the sequence of an entry: the ledger takes no more of it.
+func (m *Machine) forsake(e *entry) {
+	if m.made[e.Sequence()] != nil {
+		m.forked[e.Sequence()] = true
+	}
+	if e.Opening.Name == m.opening.Name {
+		m.reopen(true)
+	}
+}
+
+// settle moves what the silo has sent into the base, and takes the changes out of the log that the ledger has answered. It
+// does nothing while the first may contain changes that are not among the second.
+func (m *Machine) settle(v *variable) {
+	defer m.tidy(v)
+	if v.asked && !m.config.faults.noStaging {
+		if v.stale || v.fetch != 0 || !v.complete && !v.arrived {
+			return
+		}
+		for _, e := range slices.Backward(v.log) {
+			if e.exposed && !e.done {
+				return
+			}
+		}
+	}
+	deltas, receipts, whole := v.staged, v.answered, v.arrived
+	v.staged, v.answered, v.arrived = nil, nil, false
+	m.absorb(v, nil, deltas, receipts, whole, func(e *entry) bool { return e.done })
+	m.readInbox(v)
+}
+
+// absorb joins deltas and their receipts into the base, and takes the entries out of the log that these contain. It makes one
+// write of that. whole says that the base is complete then. from is the peer that has sent them, or nil.
+func (m *Machine) absorb(v *variable, from *peer, deltas [][]byte, receipts []Receipt, whole bool, contained func(*entry) bool) {
+	var novelty []byte
+	news := receipts
+	if v.asked {
+		novelty, news = m.joinBase(v, deltas...), nil
+		for _, r := range receipts {
+			if merge(&v.receipts, r) {
+				news = append(news, *find(v.receipts, r.Opening))
+			}
+		}
+		v.receipts = v.receipts[max(0, len(v.receipts)-maxReceipts):]
+	}
+	var taken []*entry
+	v.log = slices.DeleteFunc(v.log, func(e *entry) bool {
+		if !e.done && m.forked[e.Sequence()] {
+			e.Refusal = commit.CauseForked
+		} else if !contained(e) {
+			return false
+		}
+		taken = append(taken, e)
+		m.leave(e)
+		return true
+	})
+	completed := whole && v.asked && !v.complete
+	if len(novelty)+len(news)+len(taken) == 0 && !completed {
+		return
+	}
+	if v.complete = v.complete || completed; completed || v.asked && len(news) > 0 {
+		m.storeHeader(v)
+	}
+	if v.complete {
+		m.advance(v, novelty, taken, len(news) > 0)
+	} else {
+		v.rebuild()
+	}
+	m.changed(v)
+	m.shareBase(v, from, novelty, news, taken)
+}
+
+// joinBase joins deltas into the base, stores what was new, and returns that.
+func (m *Machine) joinBase(v *variable, deltas ...[]byte) []byte {
+	sum, err := v.sum(deltas)
+	var novelty []byte
+	if len(sum) > 0 {
+		novelty, err = v.baseState().Join(sum)
+	}
+	if err != nil {
+		v.broken = err
+		m.changed(v)
+	}
+	if len(novelty) > 0 {
+		m.storeBase(v, novelty)
+	}
+	return novelty
+}

@@ -1,0 +1,348 @@
+package device
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+const (
+	// MaxChanges bounds the changes of one hand-in, and MaxWants the variables of one fetch.
+	MaxChanges, MaxWants = 512, 256
+	// batchBytes is the size at which a message takes no more changes or digests.
+	batchBytes = 256 << 10
+	// stallTicks is how long a hand-in may take before peers get its changes. retryTicks is how often something is tried
+	// again that the silo could not do.
+	stallTicks, retryTicks = 4, 4
+	// maxStaged is how many deltas are staged before they are joined into one.
+	maxStaged = 256
+)
+
+// link is one session with a silo. Nothing of it is resumed.
+type link struct {
+	handing []*entry // the hand-in that is under way
+	sent    int      // the tick at which it was sent, or has failed
+	failed  bool     // the next hand-in waits for the next tick
+	stalled string   // why hand-ins are not answered; "" while they are
+
+	wanted  []*variable // wait to be fetched
+	fetches map[uint64][]*variable
+	later   []*variable // wait to be tried again
+}
+
+// Welcome is what a silo says when a session begins.
+type Welcome struct {
+	Cluster, Principal string
+	Now                int64
+	MaxMessage         int
+}
+
+// Connect begins a session with a silo. The error is a *Mismatch.
+func (m *Machine) Connect(w Welcome) error {
+	first := m.meta.cluster == ""
+	switch {
+	case !first && w.Cluster != m.meta.cluster:
+		return &Mismatch{"cluster", m.meta.cluster, w.Cluster}
+	case !first && w.Principal != m.meta.principal:
+		return &Mismatch{"principal", m.meta.principal, w.Principal}
+	}
+	m.meta.cluster, m.meta.principal, m.meta.maxMessage = w.Cluster, w.Principal, w.MaxMessage
+	if m.meta.offset = w.Now - m.config.Now(); first {
+		m.redate(w.Now)
+	}
+	m.storeMeta()
+	m.silo, m.out.Moved = &link{fetches: map[uint64][]*variable{}}, true
+	for _, v := range m.sorted() {
+		for _, e := range v.log {
+			e.exposed = true // a copy of the store may have been online meanwhile
+		}
+		m.Refresh(v.id)
+	}
+	return nil
+}
+
+// redate corrects the births of openings that a clock has dated which is far behind: the ledger would take them for ones
+// that it has forgotten. No silo has seen them yet.
+func (m *Machine) redate(now int64) {
+	born := map[crdt.Actor]int64{}
+	correct := func(o *commit.Opening) bool {
+		if o.Born > now-int64(commit.DeviceTime)/2 {
+			return false
+		}
+		if born[o.Name] == 0 {
+			born[o.Name] = now + int64(len(born))
+		}
+		o.Born = born[o.Name]
+		m.meta.born = max(m.meta.born, o.Born)
+		return true
+	}
+	for _, e := range m.queue {
+		if correct(&e.Opening) {
+			m.out.Records = append(m.out.Records, e.record(changePrefix))
+		}
+	}
+	for _, e := range m.drafts {
+		correct(&e.Opening)
+	}
+	correct(&m.opening)
+}
+
+// Disconnect ends the session with the silo.
+func (m *Machine) Disconnect() {
+	if m.silo == nil {
+		return
+	}
+	m.confirm()
+	m.silo, m.out.Moved = nil, true
+	for _, v := range m.sorted() {
+		v.stale = v.stale || v.fetch != 0 // a part of it may be staged
+		v.fetch, v.queued, v.paused, v.waits = 0, false, false, ""
+		m.turnToPeers(v)
+	}
+}
+
+// calm says whether the silo is about to answer for the changes of a variable.
+func (m *Machine) calm(v *variable) bool {
+	return m.silo != nil && m.silo.stalled == "" && v.waits == ""
+}
+
+// stall notes that hand-ins are not answered.
+func (m *Machine) stall(why string) {
+	before := m.silo.stalled
+	if m.silo.stalled = why; before != "" {
+		return
+	}
+	m.out.Moved = true
+	for _, v := range m.sorted() {
+		m.turnToPeers(v)
+	}
+}
+
+// handIn sends the oldest changes that have no answer.
+func (m *Machine) handIn() {
+	for len(m.queue) > 0 && m.queue[0].done {
+		m.queue[0], m.queue = nil, m.queue[1:]
+	}
+	l := m.silo
+	if l == nil || l.handing != nil || l.failed && l.sent == m.ticks {
+		return
+	}
+	h := &commit.HandIn{Device: m.opening.Device, Open: m.opening.Born, Shared: m.config.Peers}
+	size := 0
+	for _, e := range m.queue {
+		if e.done || m.variables[e.Variable].paused {
+			continue
+		}
+		if size += e.Size(); len(l.handing) == MaxChanges || size > min(batchBytes, m.meta.maxMessage) && len(l.handing) > 0 {
+			break
+		}
+		e.exposed = true
+		l.handing, h.Changes = append(l.handing, e), append(h.Changes, e.Change)
+	}
+	if l.handing == nil {
+		return
+	}
+	for _, oldest := range [][]*entry{m.queue, m.drafts} {
+		if i := slices.IndexFunc(oldest, func(e *entry) bool { return e.Opening.Device == h.Device }); i >= 0 {
+			h.Open = min(h.Open, oldest[i].Opening.Born)
+		}
+	}
+	l.sent, l.failed = m.ticks, false
+	m.send(Silo, Message{HandIn: h})
+}
+
+func (m *Machine) wantFetch(v *variable) {
+	if m.silo != nil && v.stale && !v.queued && !v.paused && v.fetch == 0 {
+		v.queued, m.silo.wanted = true, append(m.silo.wanted, v)
+	}
+}
+
+// fetch asks for the variables that are stale.
+func (m *Machine) fetch() {
+	for l := m.silo; l != nil && len(l.wanted) > 0 && len(l.fetches) < MaxFetches; {
+		m.fetches++
+		f := &Fetch{Number: m.fetches, After: m.meta.pos}
+		for size := 0; len(l.wanted) > 0 && len(f.Wants) < MaxWants && size < batchBytes; l.wanted = l.wanted[1:] {
+			v := l.wanted[0]
+			if v.queued = false; !v.stale {
+				continue
+			}
+			v.stale, v.fetch = false, f.Number
+			f.Wants, l.fetches[f.Number] = append(f.Wants, v.want()), append(l.fetches[f.Number], v)
+			size += len(f.Wants[len(f.Wants)-1].Digest)
+		}
+		if len(f.Wants) > 0 {
+			m.send(Silo, Message{Fetch: f})
+		}
+	}
+}
+
+func (v *variable) want() Want {
+	if v.base == nil || v.base.Hash() == 0 {
+		return Want{Variable: v.id}
+	}
+	return Want{v.id, v.base.Hash(), v.base.Digest()}
+}
+
+// fromSilo takes a message of the silo.
+func (m *Machine) fromSilo(message Message) {
+	l := m.silo
+	for _, d := range message.Deltas {
+		if v := m.variables[d.Variable]; v != nil && v.asked {
+			m.stage(v, d.Bytes)
+			m.settle(v)
+		}
+	}
+	if message.Handed != nil {
+		m.handed(message.Handed)
+	}
+	if message.Failed != "" {
+		l.handing, l.sent, l.failed = nil, m.ticks, true
+		m.stall(message.Failed)
+	}
+	if message.Fetched != nil {
+		m.fetched(message.Fetched)
+	}
+	for _, id := range message.Stale {
+		m.Refresh(id)
+	}
+	for _, p := range message.Revoked {
+		if v := m.variables[p.Variable]; v != nil && v.asked {
+			m.release(v, cmp.Or(p.Reason, "the silo has refused it"))
+		}
+	}
+	if message.Confirmed {
+		m.confirm()
+	}
+}
+
+// stage keeps a delta of the silo until it may be shown. A base that is not complete shows nothing, and takes it at once: a
+// transfer that is cut off continues.
+func (m *Machine) stage(v *variable, delta []byte) {
+	if !v.complete {
+		m.joinBase(v, delta)
+		v.rebuild()
+		return
+	}
+	if v.staged = append(v.staged, delta); len(v.staged) > maxStaged && v.fetch == 0 {
+		sum, err := v.sum(v.staged)
+		v.staged, v.broken = [][]byte{sum}, cmp.Or(err, v.broken)
+	}
+}
+
+func (m *Machine) fetched(f *Fetched) {
+	problems := map[wire.ID]Problem{}
+	for _, p := range f.Problems {
+		problems[p.Variable] = p
+	}
+	all := m.silo.fetches[f.Number]
+	delete(m.silo.fetches, f.Number)
+	for _, v := range all {
+		if v.fetch != f.Number { // it was released
+			continue
+		}
+		v.fetch, m.out.Moved = 0, true
+		switch p, failed := problems[v.id]; {
+		case p.Denied:
+			m.release(v, cmp.Or(p.Reason, "the silo has refused it"))
+		case failed:
+			v.stale = true
+			m.postpone(v, p.Reason)
+		default:
+			v.arrived, v.waits = true, ""
+			m.confirmOne(v, m.Now())
+			m.wantFetch(v)
+			m.settle(v)
+		}
+	}
+}
+
+// postpone has a variable tried again later.
+func (m *Machine) postpone(v *variable, why string) {
+	if v.waits, m.out.Moved = cmp.Or(why, "the silo cannot serve it now"), true; !v.paused {
+		v.paused, m.silo.later = true, append(m.silo.later, v)
+	}
+	m.turnToPeers(v)
+}
+
+// confirm notes that the silo lets the device read all that it follows.
+func (m *Machine) confirm() {
+	for _, v := range m.sorted() {
+		if m.current(v) {
+			m.confirmOne(v, m.Now())
+		}
+	}
+}
+
+// confirmOne stores the time only when it has moved by a hundredth of Keep.
+func (m *Machine) confirmOne(v *variable, at int64) {
+	v.confirmed = at
+	if moved := at - v.stored.confirmed; max(moved, -moved) > int64(m.config.Keep)/100 {
+		m.storeHeader(v)
+	}
+}
+
+// handed takes the answer to the hand-in.
+func (m *Machine) handed(h *commit.Handed) {
+	l := m.silo
+	answers := map[commit.Sequence]*commit.Answered{}
+	for i, a := range h.Sequences {
+		answers[a.Sequence] = &h.Sequences[i]
+	}
+	touched := map[uint64]*variable{} // by the place of a change, for an order
+	seen := map[*variable]bool{}
+	for _, e := range l.handing {
+		a, v := answers[e.Sequence()], m.variables[e.Variable]
+		if v == nil { // a peer had its receipt first
+			continue
+		}
+		if !seen[v] {
+			seen[v], touched[e.place], v.waits = true, v, ""
+		}
+		switch {
+		case a == nil:
+			m.postpone(v, "")
+		case a.Stop == commit.CauseLater:
+			m.postpone(v, a.Reason)
+		default:
+			m.answer(v, e, a)
+		}
+	}
+	for _, d := range h.Deltas {
+		switch v := m.variables[d.Variable]; {
+		case v == nil || !v.asked:
+		case len(d.Bytes) == 0:
+			v.stale = true
+		default:
+			m.stage(v, d.Bytes)
+		}
+	}
+	l.handing, l.stalled, m.meta.pos = nil, "", max(m.meta.pos, h.Pos)
+	if h.Newest > m.opening.Born {
+		m.reopen(true)
+	}
+	m.storeMeta()
+	for _, place := range slices.Sorted(maps.Keys(touched)) {
+		m.wantFetch(touched[place])
+		m.settle(touched[place])
+	}
+}
+
+// answer notes what became of one change.
+func (m *Machine) answer(v *variable, e *entry, a *commit.Answered) {
+	if !e.done {
+		m.conclude(e, &a.Receipt)
+	}
+	if a.Stop != 0 && (e.Number > a.Receipt.Count || e.Number <= a.Before) {
+		e.done, e.Refusal = true, a.Stop // it is not known where two sequences of one name have parted
+		m.forsake(e)
+	}
+	merge(&v.answered, Receipt{e.Opening.Name, a.Receipt})
+	if v.asked && (e.Number <= a.Before || a.Stop != 0) {
+		v.stale = true // what was applied before is not among the deltas
+	}
+}

@@ -1,0 +1,114 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
+	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// handInTime is how long one hand-in waits for the ledger. The device then sends it again.
+const handInTime = 5 * time.Second
+
+// handIn has the ledger apply the changes of a device, and answers it.
+func (d *holder) handIn(h *commit.HandIn) {
+	ctx, cancel := context.WithTimeout(d.guest.Session.Context(), handInTime)
+	defer cancel()
+	var answer device.Message
+	handed, err := d.propose(ctx, *h)
+	if err != nil {
+		answer.Failed = err.Error()
+	} else {
+		answer.Handed = &handed
+	}
+	d.holds.mu.Lock()
+	for i, one := range handed.Deltas {
+		if !d.held[one.Variable].allowed { // a counter's delta has what others have added
+			handed.Deltas[i].Bytes = nil
+		}
+	}
+	d.handing = false
+	d.holds.mu.Unlock()
+	d.send(session.Changes, &answer)
+}
+
+// propose replaces what is refused by its refusal, which the ledger counts. It leaves out what has to wait.
+func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Handed, err error) {
+	config := &d.holds.config
+	verdicts := map[wire.ID]error{}
+	var later []commit.Answered
+	all, bytes := h.Changes, 0
+	h.Changes = nil
+	for _, c := range all {
+		verdict, asked := verdicts[c.Variable]
+		if !asked {
+			verdict = d.mayChange(ctx, c.Variable)
+			verdicts[c.Variable] = verdict
+		}
+		switch c.Refusal, c.Reason = 0, ""; {
+		case refuses(verdict):
+			c.Op, c.Refusal, c.Reason = nil, commit.CauseDenied, reasonOf(verdict)
+		case verdict != nil:
+			later = append(later, commit.Answered{Sequence: c.Sequence(), Stop: commit.CauseLater, Reason: verdict.Error()})
+			continue
+		case len(c.Op) > config.MaxMessage:
+			c.Refusal, c.Reason = commit.CauseInvalid, fmt.Sprintf("it has %d bytes, and the limit is %d", len(c.Op), config.MaxMessage)
+			c.Op = nil
+		}
+		c.Reason = c.Reason[:min(len(c.Reason), commit.MaxReason)]
+		if bytes += c.Size(); bytes > config.MaxMessage && len(h.Changes) > 0 {
+			break // the device sends the rest again
+		}
+		h.Changes = append(h.Changes, c)
+	}
+	if len(h.Changes) > 0 {
+		h.Owner, h.Now = commit.OwnerOf(d.guest.Principal), time.Now().UnixNano()
+		if handed, err = decodeHanded(config.Propose(ctx, commit.EncodeEntry(h))); err != nil {
+			return commit.Handed{}, err
+		}
+	}
+	handed.Sequences = append(handed.Sequences, later...)
+	return handed, nil
+}
+
+// mayChange says why the changes of a variable are refused, or have to wait.
+func (d *holder) mayChange(ctx context.Context, id wire.ID) error {
+	config := &d.holds.config
+	k := config.Kinds[id.Kind()].Variable()
+	switch {
+	case k == nil:
+		return fmt.Errorf("the silo's build does not have variable %.100s: %w", id.Kind(), wire.ErrNoSuchKind)
+	case variables.CheckID(id) != nil:
+		return variables.CheckID(id)
+	}
+	if err := config.MayHandIn(id.Kind()); err != nil {
+		return err
+	}
+	if id.Kind() == record.Name || !k.Family && id.Key() != "" {
+		return fmt.Errorf("no device writes %v: %w", id, wire.ErrDenied)
+	}
+	return d.guest.MayWrite(ctx, id)
+}
+
+func decodeHanded(result []byte, err error) (commit.Handed, error) {
+	if err != nil {
+		return commit.Handed{}, err
+	}
+	results, err := commit.DecodeResults(result)
+	switch {
+	case err != nil:
+		return commit.Handed{}, err
+	case len(results) != 1:
+		return commit.Handed{}, errors.New("the ledger has not answered the hand-in")
+	case results[0].Code != commit.Done:
+		return commit.Handed{}, fmt.Errorf("the ledger has refused the hand-in: %s", results[0].Reason)
+	}
+	return commit.DecodeHanded(results[0].Reply)
+}

@@ -1,0 +1,297 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+const (
+	// maxHeld bounds the variables that one device holds.
+	maxHeld = 1 << 14
+	// maxBacklog bounds the bytes of novelties that wait for one device. It is told to fetch the variables of further ones.
+	maxBacklog = 256 << 10
+	// maxLarge is how many large variables are compared and sent at a time. Each takes its size in memory.
+	maxLarge = 16
+)
+
+// HoldsConfig is what serving edge nodes requires of a silo.
+type HoldsConfig struct {
+	Kinds      map[string]wire.Kind
+	Variables  *variables.Host
+	MaxMessage int
+	// MayHandIn says why the ledger cannot take changes of a kind now.
+	MayHandIn func(kind string) error
+	// Propose appends an entry to the ledger, and returns its result.
+	Propose func(ctx context.Context, entry []byte) ([]byte, error)
+
+	askOnce bool // switches the repetition of authorization off, for a test
+}
+
+// Holds is the Part that sends devices the variables that they hold, and hands their changes in. It keeps no state of a
+// variable, and nothing of a device that is away.
+type Holds struct {
+	config    HoldsConfig
+	interests *variables.Interests
+	large     chan struct{} // a token for each large variable that is being sent
+
+	mu sync.Mutex // guards the holders too; taken before the lock of interests
+	of map[wire.ID][]*holder
+}
+
+// holder is one device.
+type holder struct {
+	holds *Holds
+	guest *Guest
+	timer *time.Timer // asks for authorization again
+	large sync.Mutex  // held while it has a token
+
+	held     map[wire.ID]hold
+	fetches  int // under way
+	handing  bool
+	backlog  device.Message
+	bytes    int
+	flushing bool
+	records  map[wire.ID][]wire.ID // the variables that the records of processes name
+}
+
+// hold is a variable that a device has asked for.
+type hold struct {
+	fetch   uint64 // that has asked last
+	allowed bool
+	stale   bool // the device is told that it has missed something
+}
+
+// NewHolds returns the part. Close ends it.
+func NewHolds(c HoldsConfig) *Holds {
+	h := &Holds{config: c, large: make(chan struct{}, maxLarge), of: map[wire.ID][]*holder{}}
+	h.interests = c.Variables.Interests(h.changed, func(id wire.ID) { h.changed(id, nil) })
+	return h
+}
+
+// Close ends the part.
+func (h *Holds) Close() { h.interests.Close() }
+
+// Attach implements Part.
+func (h *Holds) Attach(g *Guest) (detach func()) {
+	d := &holder{holds: h, guest: g, held: map[wire.ID]hold{}}
+	g.Session.HandleNotify(session.ServiceSync, d.hear)
+	return func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if d.timer != nil {
+			d.timer.Stop()
+		}
+		for id := range d.held {
+			d.release(id)
+		}
+		d.held = nil
+	}
+}
+
+var errEager = errors.New("the device asks for more at a time than the protocol allows")
+
+// hear takes a message of the device.
+func (d *holder) hear(b []byte) error {
+	m, err := device.DecodeMessage(b)
+	if err != nil {
+		return err
+	}
+	d.holds.mu.Lock()
+	defer d.holds.mu.Unlock()
+	if d.held == nil {
+		return session.ErrClosed
+	}
+	for _, id := range m.Release {
+		d.release(id)
+	}
+	if f := m.Fetch; f != nil {
+		if d.fetches++; d.fetches > device.MaxFetches || len(f.Wants) > device.MaxWants {
+			return errEager
+		}
+		for _, w := range f.Wants {
+			if one, has := d.held[w.Variable]; has || len(d.held) < maxHeld && variables.CheckID(w.Variable) == nil {
+				d.held[w.Variable] = hold{fetch: f.Number, allowed: one.allowed}
+			}
+		}
+		if d.timer == nil {
+			d.timer = time.AfterFunc(d.guest.Every, d.askAgain)
+		}
+		go d.guarded(func() { d.serve(f) })
+	}
+	if h := m.HandIn; h != nil {
+		if d.handing || len(h.Changes) > device.MaxChanges {
+			return errEager
+		}
+		d.handing = true
+		go d.guarded(func() { d.handIn(h) })
+	}
+	return nil
+}
+
+// guarded ends the session, and not the silo, if a hook or a type of the application panics.
+func (d *holder) guarded(f func()) {
+	defer func() {
+		if p := recover(); p != nil {
+			d.guest.Session.Close(fmt.Errorf("the silo has panicked while it served this device: %v", p))
+		}
+	}()
+	f()
+}
+
+// release ends a hold. The caller holds the lock.
+func (d *holder) release(id wire.ID) {
+	h := d.holds
+	if d.held[id].allowed {
+		h.of[id] = slices.DeleteFunc(h.of[id], func(other *holder) bool { return other == d })
+	}
+	delete(d.held, id)
+	delete(d.records, id)
+	h.dropUnheld(id)
+}
+
+func (h *Holds) dropUnheld(id wire.ID) {
+	if len(h.of[id]) == 0 {
+		delete(h.of, id)
+		h.interests.Drop(id)
+	}
+}
+
+func (d *holder) send(class session.Class, m *device.Message) {
+	s := d.guest.Session
+	_ = s.Notify(s.Context(), session.ServiceSync, class, m.Append(nil)) // it fails only when the session has ended
+}
+
+// serve answers a fetch. Small deltas share a message.
+func (d *holder) serve(f *device.Fetch) {
+	answer, bytes := &device.Message{}, 0
+	done := &device.Fetched{Number: f.Number}
+	for _, w := range f.Wants {
+		err := d.serveOne(f, w, func(piece []byte) {
+			answer.Deltas = append(answer.Deltas, commit.Delta{Variable: w.Variable, Bytes: piece})
+			if bytes += len(piece); bytes >= session.MaxFrame {
+				d.send(session.Bulk, answer)
+				answer.Deltas, bytes = nil, 0
+			}
+		})
+		if err != nil {
+			done.Problems = append(done.Problems, device.Problem{Variable: w.Variable, Denied: refuses(err), Reason: reasonOf(err)})
+		}
+	}
+	d.holds.mu.Lock()
+	d.fetches--
+	d.holds.mu.Unlock()
+	answer.Fetched = done
+	d.send(session.Bulk, answer)
+}
+
+func (d *holder) serveOne(f *device.Fetch, w device.Want, send func(piece []byte)) error {
+	ctx, h, id := d.guest.Session.Context(), d.holds, w.Variable
+	err := d.mayHold(ctx, id)
+	if err = d.allow(id, f.Number, err); err != nil {
+		return err
+	}
+	defer func() { // it may have been released meanwhile
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.dropUnheld(id)
+	}()
+	c := variables.Comparison{Variable: id, Hash: w.Hash, Digest: w.Digest, After: f.After}
+	pieces, err := h.interests.Lacks(ctx, c)
+	if errors.Is(err, variables.ErrLarge) {
+		d.large.Lock()
+		defer d.large.Unlock()
+		select {
+		case h.large <- struct{}{}:
+			defer func() { <-h.large }()
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		c.Large = true
+		pieces, err = h.interests.Lacks(ctx, c)
+	}
+	for _, piece := range pieces {
+		if err = d.maySee(ctx, id, piece); err != nil {
+			return d.allow(id, f.Number, err)
+		}
+		send(piece)
+	}
+	return err
+}
+
+// allow records what authorization has said of a hold, and returns why the variable is not sent.
+func (d *holder) allow(id wire.ID, fetch uint64, verdict error) error {
+	h := d.holds
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	one, has := d.held[id]
+	switch {
+	case !has || one.fetch != fetch:
+		return fmt.Errorf("a device may hold %d variables. Release some", maxHeld)
+	case verdict != nil:
+		d.release(id)
+	case !one.allowed:
+		one.allowed = true
+		d.held[id], h.of[id] = one, append(h.of[id], d)
+	}
+	return verdict
+}
+
+// changed queues a novelty for all who hold the variable. Without one, they are told to fetch it.
+func (h *Holds) changed(id wire.ID, novelty []byte) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, d := range h.of[id] {
+		switch one := d.held[id]; {
+		case one.stale:
+			continue
+		case novelty == nil || d.bytes > maxBacklog:
+			one.stale = true
+			d.held[id], d.backlog.Stale = one, append(d.backlog.Stale, id)
+		default:
+			d.backlog.Deltas = append(d.backlog.Deltas, commit.Delta{Variable: id, Bytes: novelty})
+			d.bytes += len(novelty) + len(id.Key()) + 64
+		}
+		d.flushSoon()
+	}
+}
+
+// flushSoon has the backlog sent. The caller holds the lock.
+func (d *holder) flushSoon() {
+	if !d.flushing {
+		d.flushing = true
+		go d.guarded(d.flush)
+	}
+}
+
+func (d *holder) flush() {
+	for {
+		d.holds.mu.Lock()
+		m := d.backlog
+		d.backlog, d.bytes = device.Message{}, 0
+		d.flushing = len(m.Deltas)+len(m.Stale)+len(m.Revoked) > 0 || m.Confirmed
+		more := d.flushing
+		d.holds.mu.Unlock()
+		if !more {
+			return
+		}
+		m.Deltas = slices.DeleteFunc(m.Deltas, func(one commit.Delta) bool {
+			large := len(one.Bytes) > d.holds.config.MaxMessage // a fetch brings it in pieces
+			if large || d.maySee(d.guest.Session.Context(), one.Variable, one.Bytes) != nil {
+				m.Stale = append(m.Stale, one.Variable)
+				return true
+			}
+			return false
+		})
+		d.send(session.Changes, &m)
+	}
+}

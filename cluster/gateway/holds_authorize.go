@@ -1,0 +1,115 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// refuses says whether an error of authorization is final. A hook that could not decide says so by wire.ErrNotExecuted, or by
+// the error of a context: nothing on a device is given up because of that.
+func refuses(err error) bool {
+	return errors.Is(err, wire.ErrDenied) && !errors.Is(err, wire.ErrNotExecuted) && !errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded)
+}
+
+// reasonOf is the text of an error for a device, which adds itself that it is a refusal.
+func reasonOf(err error) string { return strings.TrimSuffix(err.Error(), ": "+wire.ErrDenied.Error()) }
+
+// mayHold asks whether the device may hold a variable. The record of what a process has written for a key may be held by
+// those who may read that key, and all variables that the record names.
+func (d *holder) mayHold(ctx context.Context, id wire.ID) error {
+	kinds := d.holds.config.Kinds
+	if kinds[id.Kind()].Variable() == nil {
+		return fmt.Errorf("variable %v: %w", id, wire.ErrNoSuchKind)
+	}
+	if id.Kind() != record.Name {
+		return d.guest.MayRead(ctx, wire.Reading{Variable: id})
+	}
+	name, key, _ := record.Split(id.Key())
+	process := kinds[name].Process()
+	if process == nil {
+		return fmt.Errorf("process %s: %w", name, wire.ErrNoSuchKind)
+	}
+	d.holds.mu.Lock()
+	named := slices.Clone(d.records[id])
+	d.holds.mu.Unlock()
+	if process.Of != "" {
+		named = append(named, wire.NewID(process.Of, key))
+	}
+	for _, v := range named {
+		if err := d.guest.MayRead(ctx, wire.Reading{Variable: v}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// maySee asks whether the device may see a delta of a variable that it may hold.
+func (d *holder) maySee(ctx context.Context, id wire.ID, delta []byte) error {
+	if id.Kind() != record.Name || d.guest.AuthorizeRead == nil {
+		return nil
+	}
+	named, err := record.Variables(delta)
+	for _, v := range named {
+		if err = d.guest.MayRead(ctx, wire.Reading{Variable: v}); err != nil {
+			break
+		}
+		d.holds.mu.Lock()
+		if d.held[id].allowed && !slices.Contains(d.records[id], v) {
+			if d.records == nil {
+				d.records = map[wire.ID][]wire.ID{}
+			}
+			d.records[id] = append(d.records[id], v)
+		}
+		d.holds.mu.Unlock()
+	}
+	return err
+}
+
+// askAgain asks for all that the device holds, and has it delete what is refused now.
+func (d *holder) askAgain() {
+	h := d.holds
+	if h.config.askOnce {
+		return
+	}
+	h.mu.Lock()
+	var ids []wire.ID
+	for id, one := range d.held {
+		if one.allowed {
+			ids = append(ids, id)
+		}
+	}
+	h.mu.Unlock()
+	d.guarded(func() {
+		for _, id := range ids {
+			if err := d.mayHold(d.guest.Session.Context(), id); err != nil {
+				d.suspend(id, err)
+			}
+		}
+	})
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if d.held != nil {
+		d.backlog.Confirmed = true
+		d.flushSoon()
+		d.timer.Reset(d.guest.Every)
+	}
+}
+
+// suspend stops sending a variable. If authorization could not decide, the device keeps what it has and asks again.
+func (d *holder) suspend(id wire.ID, why error) {
+	d.holds.mu.Lock()
+	defer d.holds.mu.Unlock()
+	if d.release(id); refuses(why) {
+		d.backlog.Revoked = append(d.backlog.Revoked, device.Problem{Variable: id, Denied: true, Reason: reasonOf(why)})
+	} else {
+		d.backlog.Stale = append(d.backlog.Stale, id)
+	}
+	d.flushSoon()
+}

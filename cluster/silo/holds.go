@@ -1,0 +1,34 @@
+package silo
+
+import (
+	"context"
+	"errors"
+
+	"github.com/martinelli-go/martinelli/cluster/gateway"
+	"github.com/martinelli-go/martinelli/cluster/link"
+)
+
+// formatOfDevices is the format from which the ledger takes changes of devices.
+const formatOfDevices = 4
+
+var errOldSilos = errors.New("the ledger takes changes of devices when all silos have been upgraded")
+
+// holds returns what sends devices their variables, and hands their changes in.
+func (s *run) holds() *gateway.Holds {
+	return gateway.NewHolds(gateway.HoldsConfig{
+		Kinds: s.kinds, Variables: s.variables, MaxMessage: s.config.MaxMessage,
+		MayHandIn: func(kind string) error {
+			if s.membership.Format() < formatOfDevices {
+				return errOldSilos
+			}
+			return s.mayChange(kind)
+		},
+		Propose: func(ctx context.Context, entry []byte) ([]byte, error) {
+			reply, err := s.blocks.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: entry})
+			if err != nil {
+				return nil, err
+			}
+			return reply.Result, nil
+		},
+	})
+}

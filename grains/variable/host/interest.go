@@ -1,0 +1,269 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A silo tells its devices of the changes of single variables, of which it is seldom a replica. It keeps no copy. For each
+// variable it has one source, a replica that says what a state lacks and then sends every novelty. The other end is in
+// subscriber.go.
+
+// Interests are the variables whose novelties a silo passes on. Its methods may be called from any goroutine.
+type Interests struct {
+	host    *Host
+	changed func(id wire.ID, novelty []byte)
+	lost    func(wire.ID)
+	life    context.Context
+	end     func()
+	running sync.WaitGroup
+
+	mu      sync.Mutex
+	of      map[wire.ID]interest
+	sources map[view.SiloID]*source
+	serial  uint64
+}
+
+// interest is where the novelties of a variable come from. Its serial tells it from an earlier one that has ended.
+type interest struct {
+	source *source
+	serial uint64
+}
+
+// source is one subscription at one replica. It is never resumed.
+type source struct {
+	silo   view.SiloID
+	id     uint64
+	opened chan struct{} // closed when err is set
+	err    error
+	ended  []news // interests, by their serials, that the replica has not been told of yet
+}
+
+// ErrLarge says that a variable is large, and differs.
+var ErrLarge = errors.New("the variable is large")
+
+// Interests returns an empty set of interests. changed is called with each novelty, and lost when some may be missed from now
+// on: the interest has ended then. Both must be quick.
+func (h *Host) Interests(changed func(id wire.ID, novelty []byte), lost func(wire.ID)) *Interests {
+	in := &Interests{host: h, changed: changed, lost: lost, of: map[wire.ID]interest{}, sources: map[view.SiloID]*source{}}
+	life, cancel := context.WithCancel(h.life)
+	unwatch := h.Watch(func(id wire.ID) bool {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		i, ok := in.of[id]
+		return ok && i.source.silo == h.cfg.Self
+	}, changed)
+	in.life, in.end = life, func() { unwatch(); cancel() }
+	in.running.Go(in.watchReplicas)
+	return in
+}
+
+// Close ends all interests.
+func (in *Interests) Close() {
+	in.mu.Lock()
+	in.end()
+	in.mu.Unlock()
+	in.running.Wait()
+}
+
+// Comparison is a state of which Lacks is asked.
+type Comparison struct {
+	Variable wire.ID
+	Hash     uint64
+	Digest   []byte // nil: the state is empty
+	// After is the position of the ledger that the replica must have applied.
+	After uint64
+	// Large allows a large variable to be compared.
+	Large bool
+}
+
+// Lacks returns what a state lacks, in pieces, and begins an interest in the variable. The error is ErrLarge if that applies.
+func (in *Interests) Lacks(ctx context.Context, c Comparison) (pieces [][]byte, err error) {
+	h, id := in.host, c.Variable
+	k, err := kindOf(h.cfg.Kinds, id.Kind())
+	if err = firstOf(err, CheckID(id)); err != nil {
+		return nil, err
+	}
+	err = patiently(ctx, func() error {
+		err := fmt.Errorf("variable %v: none of its replicas is up: %w", id, wire.ErrNotExecuted)
+		for _, silo := range in.candidates(k, id) {
+			i := in.begin(id, silo)
+			if pieces, err = in.ask(ctx, k, i, c); err == nil || errors.Is(err, ErrLarge) || errors.Is(err, wire.ErrDecode) || ctx.Err() != nil {
+				return err
+			}
+			in.lose(func(_ wire.ID, now interest) bool { return now == i }, id)
+		}
+		return err
+	})
+	return pieces, err
+}
+
+// candidates returns the replicas that are up, this silo first.
+func (in *Interests) candidates(k *wire.VariableKind, id wire.ID) (silos []view.SiloID) {
+	v := in.host.replicaBy(k, id).view
+	if v == nil {
+		return nil
+	}
+	for _, m := range v.Replicas(id, k.Replicas) {
+		if m.ID == in.host.cfg.Self {
+			silos = slices.Insert(silos, 0, m.ID)
+		} else if m.Alive() {
+			silos = append(silos, m.ID)
+		}
+	}
+	return silos
+}
+
+// begin returns the interest in a variable. If there is none, it begins one at that silo.
+func (in *Interests) begin(id wire.ID, silo view.SiloID) interest {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if i, ok := in.of[id]; ok {
+		return i
+	}
+	s := in.sources[silo]
+	if s == nil {
+		s = &source{silo: silo, id: rand.Uint64() | 1, opened: make(chan struct{}), err: in.life.Err()}
+		if in.sources[silo] = s; silo == in.host.cfg.Self || s.err != nil {
+			close(s.opened)
+		} else {
+			in.running.Go(func() { in.listen(s) })
+		}
+	}
+	in.serial++
+	in.of[id] = interest{s, in.serial}
+	return in.of[id]
+}
+
+func (in *Interests) ask(ctx context.Context, k *wire.VariableKind, i interest, c Comparison) (pieces [][]byte, err error) {
+	h, s := in.host, i.source
+	select {
+	case <-s.opened:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	switch {
+	case s.err != nil:
+		return nil, s.err
+	case s.silo == h.cfg.Self:
+		return h.lacks(ctx, k, c)
+	}
+	by := h.remote
+	if c.Large {
+		by = h.bulk
+	} else {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, tailTime)
+		defer cancel()
+	}
+	r := request{op: opLacks, kind: c.Variable.Kind(), key: c.Variable.Key(), hash: c.Hash, body: c.Digest, applied: c.After, pages: c.Large, version: s.id, from: i.serial}
+	if len(c.Digest) > largeBytes && !c.Large {
+		return nil, ErrLarge
+	}
+	answer, err := by.ask(ctx, s.silo, r.append(nil))
+	if err != nil {
+		return nil, err
+	}
+	if answer.more {
+		return nil, ErrLarge
+	}
+	err = answer.items.each(func(i item) { pieces = append(pieces, i.delta) })
+	return pieces, err
+}
+
+// Drop ends the interest in a variable.
+func (in *Interests) Drop(id wire.ID) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.drop(id)
+}
+
+func (in *Interests) drop(id wire.ID) {
+	i, ok := in.of[id]
+	if delete(in.of, id); ok && i.source.silo != in.host.cfg.Self {
+		i.source.ended = append(i.source.ended, news{id: id, serial: i.serial})
+	}
+}
+
+// lose ends the interests of which gone says so, among some or, if there are none, among all.
+func (in *Interests) lose(gone func(wire.ID, interest) bool, among ...wire.ID) {
+	in.mu.Lock()
+	if len(among) == 0 {
+		for id := range in.of {
+			among = append(among, id)
+		}
+	}
+	among = slices.DeleteFunc(among, func(id wire.ID) bool {
+		i, ok := in.of[id]
+		return !ok || !gone(id, i)
+	})
+	for _, id := range among {
+		in.drop(id)
+	}
+	in.mu.Unlock()
+	for _, id := range among {
+		in.lost(id)
+	}
+}
+
+// listen asks a replica for novelties until that fails once.
+func (in *Interests) listen(s *source) {
+	ask := func(r request) (reply, error) {
+		ctx, cancel := context.WithTimeout(in.life, 2*tailTime)
+		defer cancel()
+		r.op, r.version = opNews, s.id
+		return in.host.remote.ask(ctx, s.silo, r.append(nil))
+	}
+	_, err := ask(request{})
+	s.err = err
+	close(s.opened)
+	for err == nil {
+		in.mu.Lock()
+		var ended []byte
+		for ; len(s.ended) > 0 && len(ended) < in.host.cfg.Limit/2; s.ended = s.ended[1:] {
+			ended = s.ended[0].append(ended)
+		}
+		in.mu.Unlock()
+		var answer reply
+		if answer, err = ask(request{resumed: true, body: ended}); err == nil {
+			err = eachNews(answer.body, func(n news) {
+				if n.novelty != nil {
+					in.changed(n.id, n.novelty)
+				} else {
+					in.lose(func(_ wire.ID, i interest) bool { return i.source == s }, n.id)
+				}
+			})
+		}
+	}
+	in.mu.Lock()
+	delete(in.sources, s.silo)
+	in.mu.Unlock()
+	in.lose(func(_ wire.ID, i interest) bool { return i.source == s })
+}
+
+// watchReplicas ends the interests whose sources are no replicas any more.
+func (in *Interests) watchReplicas() {
+	t := time.NewTicker(time.Second)
+	defer t.Stop()
+	for since := uint64(0); ; {
+		select {
+		case <-in.life.Done():
+			return
+		case <-t.C:
+		}
+		if at := in.host.placing.Load(); at.since != since {
+			since = at.since
+			in.lose(func(id wire.ID, i interest) bool {
+				return !isReplica(at.view, in.host.cfg.Kinds[id.Kind()].Variable(), id, i.source.silo)
+			})
+		}
+	}
+}

@@ -1,0 +1,223 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+const (
+	// subscriberTime is how long a subscriber is kept that does not ask.
+	subscriberTime = 3 * tailTime
+	// newsBytes bounds the novelties that wait for one subscriber. It loses the variables of further ones.
+	newsBytes = 8 << 20
+	// pieceBytes is the size of the pieces in which a device gets a large state.
+	pieceBytes = 256 << 10
+)
+
+// subscribers are the other silos' sources here; see interest.go.
+type subscribers struct {
+	mu  sync.Mutex
+	all map[uint64]*subscriber
+}
+
+type subscriber struct {
+	expiry *time.Timer
+	wake   chan struct{} // one: that there is something is enough
+
+	mu    sync.Mutex
+	of    map[wire.ID]uint64 // the serials of its interests
+	news  []news
+	bytes int
+}
+
+// news is a novelty. Without one, it says that an interest has ended:
+//
+//	1 repeated: 1 kind  2 key  3 novelty  4 serial
+type news struct {
+	id      wire.ID
+	novelty []byte
+	serial  uint64
+}
+
+func (n news) size() int { return len(n.id.Kind()) + len(n.id.Key()) + len(n.novelty) + 32 }
+
+func (n news) append(b []byte) []byte {
+	return wire.AppendElement(b, 1, n, func(b []byte, n news) []byte {
+		return appendUint(wire.AppendBytes(appendText(appendText(b, 1, n.id.Kind()), 2, n.id.Key()), 3, n.novelty), 4, n.serial)
+	})
+}
+
+func eachNews(b []byte, each func(news)) error {
+	return wire.EachField(b, func(f wire.Field) error {
+		b, err := f.Bytes()
+		if err != nil {
+			return err
+		}
+		var n news
+		var kind, key string
+		err = wire.EachField(b, func(f wire.Field) (err error) {
+			switch f.Number {
+			case 1:
+				kind, err = f.String()
+			case 2:
+				key, err = f.String()
+			case 3:
+				n.novelty, err = f.Bytes()
+			case 4:
+				n.serial, err = f.Uint()
+			}
+			return err
+		})
+		if n.id = wire.NewID(kind, key); err == nil {
+			each(n)
+		}
+		return err
+	})
+}
+
+// subscribe begins a subscriber.
+func (h *Host) subscribe(id uint64) {
+	s := &subscriber{wake: make(chan struct{}, 1), of: map[wire.ID]uint64{}}
+	unwatch := h.Watch(func(wire.ID) bool { return true }, func(id wire.ID, novelty []byte) { s.tell(news{id: id, novelty: novelty}, h.cfg.Limit-slack) })
+	all := &h.subscribers
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	s.expiry = time.AfterFunc(subscriberTime, func() {
+		all.mu.Lock()
+		delete(all.all, id)
+		all.mu.Unlock()
+		unwatch()
+	})
+	if all.all == nil {
+		all.all = map[uint64]*subscriber{}
+	}
+	all.all[id] = s
+}
+
+func (h *Host) subscriber(id uint64) (*subscriber, error) {
+	h.subscribers.mu.Lock()
+	defer h.subscribers.mu.Unlock()
+	if s := h.subscribers.all[id]; s != nil {
+		return s, nil
+	}
+	return nil, fmt.Errorf("silo %s has ended the subscription: %w", h.cfg.Self, wire.ErrNotExecuted)
+}
+
+func (s *subscriber) tell(n news, limit int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.of[n.id] == 0 {
+		return
+	}
+	if len(n.novelty) > limit || s.bytes+n.size() > newsBytes {
+		n.novelty = nil
+		delete(s.of, n.id)
+	}
+	s.news, s.bytes = append(s.news, n), s.bytes+n.size()
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// take returns the oldest news, at least one if there is any.
+func (s *subscriber) take(limit int) (b []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for len(s.news) > 0 && (b == nil || len(b)+s.news[0].size() <= limit) {
+		b, s.bytes = s.news[0].append(b), s.bytes-s.news[0].size()
+		s.news[0], s.news = news{}, s.news[1:]
+	}
+	return b
+}
+
+// serveNews answers opNews. The first request begins the subscriber, and later ones wait for its news.
+func (h *Host) serveNews(ctx context.Context, r request) (reply, error) {
+	if !r.resumed {
+		h.subscribe(r.version)
+		return reply{}, nil
+	}
+	s, err := h.subscriber(r.version)
+	if err != nil {
+		return reply{}, err
+	}
+	s.expiry.Reset(subscriberTime)
+	err = eachNews(r.body, func(n news) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.of[n.id] <= n.serial {
+			delete(s.of, n.id)
+		}
+	})
+	for late := time.After(tailTime); err == nil; {
+		if b := s.take(h.cfg.Limit - slack); b != nil {
+			return reply{body: b}, nil
+		}
+		select {
+		case <-s.wake:
+		case <-late:
+			return reply{}, nil
+		case <-ctx.Done():
+			err = ctx.Err()
+		case <-h.ended:
+			err = errClosed
+		}
+	}
+	return reply{}, err
+}
+
+// serveLacks answers opLacks. The interest begins before the state is read, so nothing is missed in between.
+func (h *Host) serveLacks(ctx context.Context, k *wire.VariableKind, r request) (answer reply, err error) {
+	s, err := h.subscriber(r.version)
+	if err != nil {
+		return reply{}, err
+	}
+	id := wire.NewID(r.kind, r.key)
+	s.mu.Lock()
+	s.of[id] = max(s.of[id], r.from)
+	s.mu.Unlock()
+	pieces, err := h.lacks(ctx, k, Comparison{id, r.hash, r.body, r.applied, r.pages})
+	if err == ErrLarge {
+		return reply{more: true}, nil
+	}
+	for _, p := range pieces {
+		answer.items = answer.items.with(item{delta: p})
+	}
+	if len(answer.items) > h.cfg.Limit-slack && !r.pages {
+		return reply{more: true}, nil
+	}
+	if _, tooLarge := bounded(id, answer.items, h.cfg.RepairLimit); tooLarge != nil {
+		return reply{}, tooLarge
+	}
+	return answer, err
+}
+
+// lacks returns what a state lacks of the replica here.
+func (h *Host) lacks(ctx context.Context, k *wire.VariableKind, c Comparison) (pieces [][]byte, err error) {
+	id := c.Variable
+	if err := firstOf(h.serves(target{h.replicaBy(k, id), k, id}), h.behind(ctx, id, c.After)); err != nil {
+		return nil, err
+	}
+	if h.table.hash(id) == c.Hash {
+		return nil, h.table.err()
+	}
+	v := h.table.look(id)
+	if v == nil {
+		return nil, h.table.err()
+	}
+	if v.large.Load() && !c.Large {
+		return nil, ErrLarge
+	}
+	all, err := v.Pieces(c.Digest, pieceBytes)
+	if err != nil {
+		return nil, fmt.Errorf("variable %v: the digest: %w", id, &wire.DecodeFailure{Err: err})
+	}
+	for p := range all {
+		pieces = append(pieces, p)
+	}
+	return pieces, nil
+}

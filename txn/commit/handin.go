@@ -1,0 +1,313 @@
+package commit
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Actor is the replica id under which the ledger changes variables.
+const Actor crdt.Actor = 1
+
+const (
+	// keptOpenings is how many openings of a device are remembered although it has their answers: a copy of its store
+	// may lack them. maxOpenings is how many are remembered at all.
+	keptOpenings, maxOpenings = 8, 1024
+	// sharedTime is how long an opening is remembered to which changes of peers may refer.
+	sharedTime = int64(30 * 24 * time.Hour)
+	// DeviceTime is how long a device is remembered after its last change.
+	DeviceTime = 400 * 24 * time.Hour
+	// sweepTime is how often devices are looked at for that.
+	sweepTime = int64(24 * time.Hour)
+)
+
+// devices is what the ledger remembers of the changes that were handed in.
+type devices struct {
+	all      *table[deviceKey, device]
+	receipts *table[receiptKey, receipt]
+	times    deviceTimes
+}
+
+// deviceTimes are in nanoseconds since 1970.
+type deviceTimes struct {
+	latest  int64 // the bound of timestamps of the last change
+	swept   int64
+	horizon int64 // of devices that are not remembered
+}
+
+func newDevices() devices {
+	return devices{all: newTable[deviceKey, device](), receipts: newTable[receiptKey, receipt]()}
+}
+
+type deviceKey struct {
+	owner Owner
+	id    uint64
+}
+
+type receiptKey struct {
+	owner Owner
+	Sequence
+}
+
+type receipt struct {
+	Receipt
+	device uint64
+}
+
+// device is copied before it is changed: a snapshot may be reading it.
+type device struct {
+	// horizon is the last birth of the openings that are forgotten. One that is not known and was born later is new.
+	horizon  int64
+	openings []opening // by birth
+}
+
+type opening struct {
+	name          crdt.Actor
+	born, touched int64
+	shared        bool
+	variables     []wire.ID // that it has receipts for; only appended to
+}
+
+func (d *device) find(name crdt.Actor) int {
+	return slices.IndexFunc(d.openings, func(o opening) bool { return o.name == name })
+}
+
+// handing is one hand-in while it is applied.
+type handing struct {
+	HandIn
+	ledger  *Ledger
+	devices map[uint64]*device // copies
+	answers map[Sequence]*answering
+	order   []*answering
+	deltas  map[wire.ID][][]byte
+	changed []wire.ID // in the order of their first deltas
+}
+
+type answering struct {
+	Answered
+	first *Change
+}
+
+func (l *Ledger) handIn(c HandIn) Result {
+	if l.config.EffectAs == nil {
+		return invalid("this ledger takes no changes of devices")
+	}
+	l.devices.sweep(c.Now)
+	h := &handing{HandIn: c, ledger: l, devices: map[uint64]*device{}, answers: map[Sequence]*answering{}, deltas: map[wire.ID][][]byte{}}
+	for i := range c.Changes {
+		if h.take(&c.Changes[i]); l.halted != nil {
+			return Result{}
+		}
+	}
+	answer := Handed{Pos: l.pos, Deltas: h.joined()}
+	l.emit(effects{deltas: answer.Deltas})
+	for _, a := range h.order {
+		if a.Receipt.Count > a.Before {
+			l.devices.receipts.put(receiptKey{c.Owner, a.Sequence}, receipt{a.Receipt, a.first.Opening.Device})
+		}
+		a.Receipt = a.Receipt.since(a.first)
+		answer.Sequences = append(answer.Sequences, a.Answered)
+	}
+	for id, d := range h.devices { // in any order: each concerns its own receipts
+		if len(d.openings) == 0 {
+			continue
+		}
+		if id == c.Device {
+			answer.Newest = d.openings[len(d.openings)-1].born
+		}
+		h.prune(id, d)
+		l.devices.all.put(deviceKey{c.Owner, id}, *d)
+	}
+	return Result{Code: Done, Reply: answer.Append(nil), HasReply: true}
+}
+
+// take applies one change if it is the next of its sequence.
+func (h *handing) take(c *Change) {
+	a := h.answerOf(c)
+	r := &a.Receipt
+	switch {
+	case a.Stop != 0:
+		return
+	case c.Number < r.Count:
+		return
+	case c.Number == r.Count && c.Sum == r.Sum:
+		return
+	case c.Number != r.Count+1 || c.Previous != r.Sum || c.After != r.Dots:
+		a.Stop = CauseForked
+		return
+	}
+	cause, reason := c.Refusal, c.Reason
+	if cause == 0 {
+		cause, reason = h.apply(c, r)
+	}
+	if cause != 0 {
+		r.refuse(cause, reason)
+	}
+	if r.Count == 0 {
+		d := h.device(c.Opening.Device)
+		o := &d.openings[d.find(c.Opening.Name)]
+		o.variables = append(o.variables, c.Variable)
+	}
+	r.Count, r.Sum, r.Dots = c.Number, c.Sum, c.Last
+}
+
+// answerOf returns the answer for the sequence of a change, which begins as what is remembered.
+func (h *handing) answerOf(c *Change) *answering {
+	a := h.answers[c.Sequence()]
+	if a != nil {
+		if a.first.Opening != c.Opening {
+			a.Stop = CauseForked
+		}
+		return a
+	}
+	known, has := h.ledger.devices.receipts.get(receiptKey{h.Owner, c.Sequence()})
+	a = &answering{Answered{Sequence: c.Sequence(), Receipt: known.Receipt, Before: known.Count}, c}
+	h.answers[c.Sequence()], h.order = a, append(h.order, a)
+	d := h.device(c.Opening.Device)
+	at := d.find(c.Opening.Name)
+	switch {
+	case has && known.device != c.Opening.Device:
+		a.Stop = CauseForked
+		return a
+	case at < 0 && c.Opening.Born <= d.horizon:
+		a.Stop = CauseForgotten
+		return a
+	case at < 0:
+		at, _ = slices.BinarySearchFunc(d.openings, c.Opening.Born, func(o opening, born int64) int { return cmp.Compare(o.born, born) })
+		d.openings = slices.Insert(d.openings, at, opening{name: c.Opening.Name, born: c.Opening.Born})
+	}
+	o := &d.openings[at]
+	o.touched, o.shared = h.Now, o.shared || h.Shared
+	return a
+}
+
+func (h *handing) device(id uint64) *device {
+	if h.devices[id] == nil {
+		d, known := h.ledger.devices.all.get(deviceKey{h.Owner, id})
+		if d.openings = slices.Clone(d.openings); !known {
+			d.horizon = h.ledger.devices.times.horizon
+		}
+		h.devices[id] = &d
+	}
+	return h.devices[id]
+}
+
+// apply puts a change into effect under the ledger's name, or says why it has none.
+func (h *handing) apply(c *Change, r *Receipt) (Cause, string) {
+	l := h.ledger
+	own, _ := l.own.get(c.Variable)
+	naming := &crdt.Naming{Latest: l.devices.times.next(h.Now), Became: func(run crdt.Run, each func(crdt.Run)) error {
+		return h.became(c.Variable, run, each)
+	}}
+	delta, newOwn, err := l.config.EffectAs(c.Variable, own, bytes.Clone(c.Op), naming)
+	found := naming.Found
+	switch {
+	case errors.As(err, &l.halted):
+		return CauseLater, ""
+	case errors.Is(err, ErrNameLost):
+		return CauseTooOld, err.Error()
+	case err != nil:
+		return CauseInvalid, err.Error()
+	case found.Online != "":
+		return CauseInvalid, found.Online
+	case found.Last-found.First != c.Last-c.After:
+		return CauseInvalid, "it has another number of dots than on its device"
+	}
+	l.putOwn(c.Variable, newOwn)
+	r.fold(Fold{c.After, c.Last, found.First})
+	if len(delta) > 0 {
+		if h.deltas[c.Variable] == nil {
+			h.changed = append(h.changed, c.Variable)
+		}
+		h.deltas[c.Variable] = append(h.deltas[c.Variable], delta)
+	}
+	return 0, ""
+}
+
+// became translates observed dots of a device. Those of an overlay are no part of any state here.
+func (h *handing) became(variable wire.ID, run crdt.Run, each func(crdt.Run)) error {
+	if !run.Actor.IsOpening() {
+		return nil
+	}
+	s := Sequence{run.Actor, variable}
+	if a := h.answers[s]; a != nil {
+		return a.Receipt.Became(run, Actor, each)
+	}
+	r, _ := h.ledger.devices.receipts.get(receiptKey{h.Owner, s})
+	return r.Became(run, Actor, each)
+}
+
+// joined returns one delta for each variable.
+func (h *handing) joined() (deltas []Delta) {
+	for _, v := range h.changed {
+		all := h.deltas[v]
+		if len(all) > 1 {
+			sum := h.ledger.config.Object(v)
+			for _, d := range all {
+				_, _ = sum.Join(d) // the type has just encoded it
+			}
+			all[0] = sum.State()
+		}
+		deltas = append(deltas, Delta{Pos: h.ledger.pos, Variable: v, Bytes: all[0]})
+	}
+	return deltas
+}
+
+// prune forgets the oldest openings of a device, if it has their answers.
+func (h *handing) prune(id uint64, d *device) {
+	for len(d.openings) > keptOpenings {
+		o := d.openings[0]
+		needed := id != h.Device || o.born >= h.Open || o.shared && h.Now-o.touched < sharedTime
+		if needed && len(d.openings) <= maxOpenings {
+			return
+		}
+		h.ledger.devices.forget(h.Owner, o)
+		d.horizon, d.openings = max(d.horizon, o.born), d.openings[1:]
+	}
+}
+
+func (d *devices) forget(owner Owner, o opening) {
+	for _, v := range o.variables {
+		d.receipts.remove(receiptKey{owner, Sequence{o.name, v}})
+	}
+}
+
+// sweep forgets the devices that have changed nothing for DeviceTime.
+func (d *devices) sweep(now int64) {
+	if since := now - d.times.swept; since < sweepTime && since > -sweepTime {
+		return
+	}
+	d.times.swept = now
+	var gone []deviceKey
+	view[deviceKey, device]{d.all.base, d.all.over}.all(func(k deviceKey, one device) bool {
+		if !slices.ContainsFunc(one.openings, func(o opening) bool { return max(o.touched, o.born) > now-int64(DeviceTime) }) {
+			gone = append(gone, k)
+		}
+		return true
+	})
+	for _, k := range gone {
+		one, _ := d.all.get(k)
+		for _, o := range one.openings {
+			d.forget(k.owner, o)
+			d.times.horizon = max(d.times.horizon, o.born)
+		}
+		d.all.remove(k)
+	}
+}
+
+// next returns the greatest timestamp that the next change may have. It grows, so that bounded writes keep their order. It is
+// a little ahead, because a write must win over what it has observed, also from a silo whose clock is. It does not follow a
+// silo whose clock was far ahead.
+func (t *deviceTimes) next(now int64) int64 {
+	bound := now + int64(crdt.DefaultMaxDrift)
+	if t.latest >= bound && t.latest-bound < int64(time.Minute) {
+		bound = t.latest + 1
+	}
+	t.latest = bound
+	return bound
+}

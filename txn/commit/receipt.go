@@ -1,0 +1,339 @@
+package commit
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Cause is why a change of a device has not taken effect. The numbers are stored.
+type Cause uint8
+
+const (
+	// CauseDenied: its principal may not write the variable.
+	CauseDenied Cause = iota + 1
+	// CauseInvalid: the variable's type has refused it, or it is too large.
+	CauseInvalid
+	// CauseTooOld: it refers to changes whose names the ledger has forgotten.
+	CauseTooOld
+	// CauseForgotten: the ledger does not remember whether it has applied it.
+	CauseForgotten
+	// CauseForked: another change has its name, or the name of one before it.
+	CauseForked
+	// CauseLater: it cannot be handed in now. It stays on the device.
+	CauseLater
+	// CauseWithdrawn: the device has given it up.
+	CauseWithdrawn
+)
+
+func (f field) cause() (Cause, error) {
+	if f.num > uint64(CauseWithdrawn) {
+		return 0, fmt.Errorf("%w: unknown cause %d", errMalformed, f.num)
+	}
+	return Cause(f.num), nil
+}
+
+// Fold says which dots of the ledger those of a sequence have become: those after After, up to Last, are the ledger's after To.
+type Fold struct{ After, Last, To uint64 }
+
+// Refusal says that the changes of a sequence from First to Last were counted, and had no effect.
+type Refusal struct {
+	First, Last uint64
+	Cause       Cause
+	Reason      string
+}
+
+// Receipt is what the ledger remembers of a sequence. Its slices are shared, and only appended to.
+type Receipt struct {
+	Count uint64 // of changes that were applied or refused
+	Sum   uint32 // of the last of them
+	Dots  uint64 // the last dot of these
+
+	// Folds are in order, and Newest comes after them. A dot that is in none belongs to a refused change, unless it is Lost or
+	// before that.
+	Folds  []Fold
+	Newest Fold
+	Lost   uint64
+
+	Refusals []Refusal // in order
+}
+
+const (
+	// maxFolds bounds the folds of a receipt. A new one begins when others have added to the variable in between.
+	maxFolds = 1024
+	// maxRefusals bounds its refusals.
+	maxRefusals = 32
+	// MaxReason bounds the text of one.
+	MaxReason = 256
+)
+
+// ErrNameLost says that a change has observed another, whose dots cannot be translated.
+var ErrNameLost = errors.New("it refers to an earlier change whose name the ledger does not know")
+
+// Became calls each with the dots that a run of the sequence has become, under the ledger's id. The error is ErrNameLost.
+func (r *Receipt) Became(run crdt.Run, ledger crdt.Actor, each func(crdt.Run)) error {
+	move := func(f Fold) {
+		if from, to := max(run.From, f.After+1), min(run.To, f.Last); from <= to {
+			each(crdt.Run{Actor: ledger, From: from - f.After + f.To, To: to - f.After + f.To})
+		}
+	}
+	first, _ := slices.BinarySearchFunc(r.Folds, run.From, func(f Fold, dot uint64) int { return cmp.Compare(f.Last, dot) })
+	for _, f := range r.Folds[first:] {
+		if f.After >= run.To {
+			break
+		}
+		move(f)
+	}
+	move(r.Newest)
+	if run.From <= r.Lost || run.To > r.Dots {
+		return ErrNameLost
+	}
+	return nil
+}
+
+// Refused returns why a change was refused; false if it was not.
+func (r *Receipt) Refused(number uint64) (Refusal, bool) {
+	i := slices.IndexFunc(r.Refusals, func(f Refusal) bool { return f.First <= number && number <= f.Last })
+	if i < 0 {
+		return Refusal{}, false
+	}
+	return r.Refusals[i], true
+}
+
+// fold adds a fold that ends after all others.
+func (r *Receipt) fold(f Fold) {
+	switch n := r.Newest; {
+	case f.Last <= n.Last || f.Last == f.After:
+		return
+	case n.Last == 0:
+	case f.After <= n.Last && f.To-f.After == n.To-n.After:
+		f.After, f.To = n.After, n.To
+	case f.After < n.Last: // only the receipt of a peer can contradict itself
+		return
+	default:
+		if r.Folds = append(r.Folds, n); len(r.Folds) > maxFolds {
+			r.Lost, r.Folds = r.Folds[maxFolds/4-1].Last, slices.Clone(r.Folds[maxFolds/4:])
+		}
+	}
+	r.Newest = f
+}
+
+// refuse notes that the next change had no effect. Of the oldest refusals it is forgotten which changes they were.
+func (r *Receipt) refuse(cause Cause, reason string) {
+	f := Refusal{r.Count + 1, r.Count + 1, cause, strings.Clone(reason[:min(len(reason), MaxReason)])}
+	all := slices.Clone(r.Refusals)
+	if n := len(all) - 1; n >= 0 && all[n].Last == r.Count && all[n].Cause == cause && all[n].Reason == f.Reason {
+		all[n].Last++
+	} else if all = append(all, f); len(all) > maxRefusals {
+		all[1] = Refusal{all[0].First, all[1].Last, CauseForgotten, ""}
+		all = all[1:]
+	}
+	r.Refusals = all
+}
+
+// since returns the part that is about a change and those after it.
+func (r Receipt) since(c *Change) Receipt {
+	first, _ := slices.BinarySearchFunc(r.Folds, c.After+1, func(f Fold, dot uint64) int { return cmp.Compare(f.Last, dot) })
+	r.Folds = r.Folds[first:]
+	r.Refusals = slices.DeleteFunc(slices.Clone(r.Refusals), func(f Refusal) bool { return f.Last < c.Number })
+	return r
+}
+
+// Merge adds another receipt of the same sequence, or a part of one, if that is newer.
+func (r *Receipt) Merge(other Receipt) {
+	if other.Count <= r.Count {
+		return
+	}
+	for _, f := range other.Folds {
+		r.fold(f)
+	}
+	r.fold(other.Newest)
+	older := slices.DeleteFunc(slices.Clone(r.Refusals), func(f Refusal) bool {
+		return len(other.Refusals) > 0 && f.Last >= other.Refusals[0].First
+	})
+	r.Refusals = append(older[max(0, len(older)-maxRefusals):], other.Refusals...)
+	r.Count, r.Sum, r.Dots, r.Lost = other.Count, other.Sum, other.Dots, max(r.Lost, other.Lost)
+}
+
+// Append appends the encoding:
+//
+//	1 count  2 sum  3 dots  4 lost  5 folds: for each the gap before it, its length and To, as varints
+//	6 refusals, repeated: 1 first  2 last  3 cause  4 reason
+func (r *Receipt) Append(b []byte) []byte {
+	b = appendNum(appendNum(appendNum(appendNum(b, 1, r.Count), 2, uint64(r.Sum)), 3, r.Dots), 4, r.Lost)
+	var folds []byte
+	var last uint64
+	for _, f := range append(slices.Clip(r.Folds), r.Newest) {
+		if f.Last > 0 {
+			folds = protowire.AppendVarint(protowire.AppendVarint(protowire.AppendVarint(folds, f.After-last), f.Last-f.After), f.To)
+			last = f.Last
+		}
+	}
+	b = appendBytes(b, 5, folds)
+	for _, f := range r.Refusals {
+		b = wire.AppendElement(b, 6, f, func(b []byte, f Refusal) []byte {
+			return appendBytes(appendNum(appendNum(appendNum(b, 1, f.First), 2, f.Last), 3, uint64(f.Cause)), 4, []byte(f.Reason))
+		})
+	}
+	return b
+}
+
+// DecodeReceipt is the inverse of [Receipt.Append].
+func DecodeReceipt(b []byte) (r Receipt, err error) {
+	err = eachField(b, func(n protowire.Number, f field) (err error) {
+		switch n {
+		case 1:
+			r.Count = f.num
+		case 2:
+			r.Sum, err = f.uint32()
+		case 3:
+			r.Dots = f.num
+		case 4:
+			r.Lost = f.num
+		case 5:
+			err = r.decodeFolds(f.bytes)
+		case 6:
+			err = r.decodeRefusal(f.bytes)
+		default:
+			err = unknownField(n, f)
+		}
+		return err
+	})
+	return r, err
+}
+
+func (r *Receipt) decodeFolds(b []byte) error {
+	for len(b) > 0 {
+		var v [3]uint64
+		for i := range v {
+			var n int
+			if v[i], n = protowire.ConsumeVarint(b); n < 0 || v[i] > 2*maxDots {
+				return errMalformed
+			}
+			b = b[n:]
+		}
+		after := r.Newest.Last + v[0]
+		if v[1] == 0 || after > 2*maxDots {
+			return errMalformed
+		}
+		if r.Newest.Last > 0 {
+			r.Folds = append(r.Folds, r.Newest)
+		}
+		r.Newest = Fold{after, after + v[1], v[2]}
+	}
+	return nil
+}
+
+func (r *Receipt) decodeRefusal(b []byte) error {
+	var one Refusal
+	err := eachField(b, func(n protowire.Number, f field) (err error) {
+		switch n {
+		case 1:
+			one.First = f.num
+		case 2:
+			one.Last = f.num
+		case 3:
+			one.Cause, err = f.cause()
+		case 4:
+			one.Reason = string(f.bytes)
+		default:
+			err = unknownField(n, f)
+		}
+		return err
+	})
+	r.Refusals = append(r.Refusals, one)
+	return err
+}
+
+// Handed is what became of a [HandIn].
+type Handed struct {
+	// Pos is the position of its entry. A replica that has applied the ledger up to there shows all that the receipts count.
+	Pos       uint64
+	Sequences []Answered
+	// Deltas are what the changes have made that were applied now, one for each variable.
+	Deltas []Delta
+	// Newest is when the newest opening was born that the ledger knows of the device. If that is none of its own, it is a copy.
+	Newest int64
+}
+
+// Answered is what became of the changes of one sequence.
+type Answered struct {
+	Sequence
+	// Receipt has the folds and refusals from the first of these changes on.
+	Receipt Receipt
+	// Before is its Count before. What was applied then is not among the deltas.
+	Before uint64
+	// Stop is why changes after Count were not applied; 0 if there were none.
+	Stop   Cause
+	Reason string
+}
+
+// Append appends the encoding:
+//
+//	1 position  2 sequences, repeated: 1 kind  2 key  3 opening  4 receipt  5 before  6 stop  7 reason
+//	3 deltas, repeated  4 newest
+func (a *Handed) Append(b []byte) []byte {
+	b = appendNum(b, 1, a.Pos)
+	for _, s := range a.Sequences {
+		b = wire.AppendElement(b, 2, s, func(b []byte, s Answered) []byte {
+			b = appendBytes(appendNum(appendVariable(b, s.Variable), 3, uint64(s.Opening)), 4, s.Receipt.Append(nil))
+			return appendBytes(appendNum(appendNum(b, 5, s.Before), 6, uint64(s.Stop)), 7, []byte(s.Reason))
+		})
+	}
+	for _, d := range a.Deltas {
+		b = wire.AppendElement(b, 3, Delta{Variable: d.Variable, Bytes: d.Bytes}, appendDelta)
+	}
+	return appendNum(b, 4, uint64(a.Newest))
+}
+
+// DecodeHanded is the inverse of [Handed.Append]. What it returns shares b's memory.
+func DecodeHanded(b []byte) (a Handed, err error) {
+	err = eachField(b, func(n protowire.Number, f field) error {
+		switch n {
+		case 1:
+			a.Pos = f.num
+		case 2:
+			s, err := decodeAnswered(f.bytes)
+			a.Sequences = append(a.Sequences, s)
+			return err
+		case 3:
+			o, _, err := readVariable(f.bytes)
+			a.Deltas = append(a.Deltas, Delta{Variable: o.Variable, Bytes: o.Op})
+			return err
+		case 4:
+			a.Newest = int64(f.num)
+		}
+		return nil // devices may be older than silos
+	})
+	return a, err
+}
+
+func decodeAnswered(b []byte) (s Answered, err error) {
+	err = eachField(b, func(n protowire.Number, f field) (err error) {
+		switch n {
+		case 1:
+			s.Variable = wire.NewID(string(f.bytes), "")
+		case 2:
+			s.Variable = wire.NewID(s.Variable.Kind(), string(f.bytes))
+		case 3:
+			s.Opening = crdt.Actor(f.num)
+		case 4:
+			s.Receipt, err = DecodeReceipt(f.bytes)
+		case 5:
+			s.Before = f.num
+		case 6:
+			s.Stop, err = f.cause()
+		case 7:
+			s.Reason = string(f.bytes)
+		}
+		return err
+	})
+	return s, err
+}
