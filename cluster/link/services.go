@@ -37,6 +37,7 @@ const (
 	ServiceBackup    = actor.OnBulk | 20          // the steps of a backup, and what it pulls
 	ServiceObservers = actor.OnCalls | 21         // calls of observers, to where they are
 	ServiceLoad      = actor.OnCalls | 22         // how many activations a silo has
+	ServiceSignals   = actor.OnCalls | 23         // what edge nodes tell each other to connect by WebRTC
 )
 
 // ViewIfLeased behind the number of the view that a client has says that only a silo with a lease may answer: one that

@@ -1,0 +1,138 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync"
+	"sync/atomic"
+	"syscall/js"
+
+	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
+	"github.com/martinelli-go/martinelli/cluster/session"
+)
+
+// A browser delivers messages whether or not anybody reads them. So a side sends at most a window of frames that the
+// other has not read. Frames are binary messages. A text message says that another batch of them was read.
+const (
+	window, batch = 128, 32 // frames
+	maxBuffered   = 256 << 10
+)
+
+var errChannel = errors.New("the data channel has failed or was closed")
+
+// channel is a session.Conn over an RTCDataChannel.
+type channel struct {
+	data          js.Value
+	stops         []func()
+	opened, ended chan struct{} // by the browser's word
+	closed        chan struct{} // by Close
+	fail, shut    func()
+
+	frames   chan []byte   // a window
+	read     int           // of the reader's goroutine
+	unread   atomic.Int32  // frames sent, and not known to be read
+	writable chan struct{} // one: the writer looks for itself what has changed
+}
+
+func newChannel(data js.Value) *channel {
+	c := &channel{
+		data: data, opened: make(chan struct{}), ended: make(chan struct{}), closed: make(chan struct{}),
+		frames: make(chan []byte, window), writable: make(chan struct{}, 1),
+	}
+	c.fail = sync.OnceFunc(func() { close(c.ended) })
+	c.shut = sync.OnceFunc(func() {
+		close(c.closed)
+		data.Call("close")
+	})
+	open := sync.OnceFunc(func() { close(c.opened) })
+	data.Set("binaryType", "arraybuffer")
+	data.Set("bufferedAmountLowThreshold", maxBuffered/2)
+	c.stops = []func(){
+		script.Listen(data, "open", func(js.Value) { open() }),
+		script.Listen(data, "close", func(js.Value) { c.fail() }),
+		script.Listen(data, "bufferedamountlow", func(js.Value) { offer(c.writable, struct{}{}) }),
+		script.Listen(data, "message", func(event js.Value) { c.receive(event.Get("data")) }),
+	}
+	return c
+}
+
+func (c *channel) receive(message js.Value) {
+	switch {
+	case over(c.ended): // nothing may follow a frame that was dropped
+	case message.Type() == js.TypeString:
+		c.unread.Add(-batch)
+		offer(c.writable, struct{}{})
+	case message.Get("byteLength").Int() > session.MaxFrame || len(c.frames) == window:
+		c.fail()
+	default:
+		c.frames <- script.Bytes(message)
+	}
+}
+
+func over(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+func (c *channel) Read(ctx context.Context) (frame []byte, _ error) {
+	select {
+	case frame = <-c.frames:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-c.closed:
+		return nil, io.ErrClosedPipe
+	case <-c.ended:
+		if len(c.frames) == 0 {
+			return nil, io.EOF
+		}
+		frame = <-c.frames
+	}
+	if c.read++; c.read%batch == 0 {
+		_ = c.send("read") // a failure shows at the next call
+	}
+	return frame, nil
+}
+
+func (c *channel) Write(ctx context.Context, frame []byte) error {
+	if len(frame) > session.MaxFrame {
+		return tooLarge(len(frame))
+	}
+	for c.unread.Load() >= window || c.data.Get("bufferedAmount").Int() > maxBuffered {
+		select {
+		case <-c.writable:
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-c.closed:
+			return io.ErrClosedPipe
+		case <-c.ended:
+			return errChannel
+		}
+	}
+	c.unread.Add(1)
+	return c.send(script.Array(frame))
+}
+
+func (c *channel) send(message any) error {
+	if over(c.ended) || script.Try(func() { c.data.Call("send", message) }) != nil {
+		return errChannel
+	}
+	return nil
+}
+
+func (c *channel) Close() error {
+	c.shut()
+	return nil
+}
+
+// release ends the channel and its listeners.
+func (c *channel) release() {
+	c.fail()
+	for _, stop := range c.stops {
+		stop()
+	}
+}

@@ -1,0 +1,80 @@
+package peer
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/cluster/session/peering"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A link is the place of one peer among the node's connections. Whoever gets it from admit releases it.
+type link struct {
+	peer peering.NodeID
+	last peering.Day // the peer has shown its right until the end of this day
+	ctx  context.Context
+	end  context.CancelFunc
+}
+
+var errLinked = errors.New("the two nodes are connected already")
+
+// leads says whether this node decides which connection to a peer counts. Exactly one of two nodes does.
+func (p *Peers) leads(peer peering.NodeID) bool { return bytes.Compare(p.id[:], peer[:]) < 0 }
+
+// admit makes the link to a peer that was checked against a ticket. The node that leads keeps a link that it has.
+// The other replaces it: the leader would not have chosen a new connection if the old one worked.
+func (p *Peers) admit(peer peering.NodeID, by *peering.Ticket, last peering.Day) (*link, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch old := p.links[peer]; {
+	case by == nil || p.ticket == nil || p.ticket.Group != by.Group: // it was forgotten or replaced meanwhile
+		return nil, ErrNoTicket
+	case old != nil && p.leads(peer):
+		return nil, errLinked
+	case old != nil:
+		old.end()
+	case len(p.links) >= MaxPeers:
+		return nil, ErrTooMany
+	}
+	l := &link{peer: peer, last: last}
+	l.ctx, l.end = context.WithCancel(p.life)
+	p.links[peer] = l
+	return l, nil
+}
+
+func (p *Peers) release(l *link) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l.end()
+	if p.links[l.peer] == l {
+		delete(p.links, l.peer)
+	}
+}
+
+// linkTo returns the link to a peer, or nil.
+func (p *Peers) linkTo(peer peering.NodeID) *link {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.links[peer]
+}
+
+// serve runs Config.Serve, and closes the connection when the link ends or its last day is over.
+func (p *Peers) serve(l *link, c session.Conn) {
+	defer l.end()
+	p.workers.Go(func() {
+		// It looks at the clock again and again: that may jump, and timers stand still while a device sleeps.
+		for p.today() <= l.last && pause(l.ctx, time.Second) {
+		}
+		l.end()
+		_ = c.Close()
+	})
+	p.config.Serve(l.ctx, c)
+}
+
+func tooLarge(size int) error {
+	return fmt.Errorf("a frame of %d bytes, of %d at most: %w", size, session.MaxFrame, wire.ErrTooLarge)
+}

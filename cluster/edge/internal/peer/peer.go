@@ -1,0 +1,193 @@
+// Package peer connects an edge node to the other devices of its principal. The connections are authenticated and
+// encrypted, and need no silo once they are made. What is said over them is up to [Config.Serve].
+//
+// A silo gives the node a ticket for seven days. Without a valid one the node has no peers.
+//
+// Natively, nodes dial addresses that are given by hand. They speak TLS 1.3, and both sides prove that they have the key
+// of one day of the ticket. In browsers, nodes speak WebRTC. Silos pass the offers and answers, which hold the
+// fingerprints of both certificates, and only between sessions of one principal.
+//
+// A native node and a browser cannot be peers.
+package peer
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/cluster/session/peering"
+)
+
+// Config says how a node finds peers. Without Listen, Addrs and WebRTC it has none, and asks for no ticket.
+// Its functions are called on goroutines of this package. They may call Forget, but not Close.
+type Config struct {
+	// Listen is the host:port at which peers may connect. Addrs are those of peers to dial; the node's own may be among
+	// them. Neither works in browsers.
+	Listen string
+	Addrs  []string
+	// WebRTC connects a browser to the principal's other browsers. ICEServers are needed for peers behind other routers.
+	// Neither works natively.
+	WebRTC     bool
+	ICEServers []ICEServer
+
+	// Ticket is what Save was last given.
+	Ticket []byte
+	// Save keeps a new ticket, which is a secret. Nil means that there is none any more. Calls come one at a time.
+	Save func(ticket []byte)
+	// Now is the time, corrected by the silos' clock. It must not call Peers. Default: time.Now.
+	Now func() time.Time
+	// Serve is called on both sides of each connection. It must return when ctx ends, or the connection fails.
+	// The connection is closed when it returns, and then made again.
+	Serve func(ctx context.Context, c session.Conn)
+	// Failed is told why there is no ticket, or no connection to a peer. A failure that repeats is told once.
+	Failed func(error)
+}
+
+// ICEServer is a STUN or TURN server.
+type ICEServer struct {
+	URLs                 []string
+	Username, Credential string
+}
+
+// ConfigError says which option is wrong.
+type ConfigError struct{ Option, Problem string }
+
+func (e *ConfigError) Error() string { return fmt.Sprintf("peers: %s %s", e.Option, e.Problem) }
+
+// MaxPeers bounds the connections of a node.
+const MaxPeers = 16
+
+var (
+	// ErrNoTicket says that the node has no ticket, or one that has expired.
+	ErrNoTicket = errors.New("this node has no valid ticket for peers: connect it to a silo")
+	// ErrStranger says that the other node has not proved to be a peer.
+	ErrStranger = errors.New("the other node has no valid ticket of the same principal and cluster: connect both to a silo, as the same principal")
+	// ErrTooMany says that the node has MaxPeers connections.
+	ErrTooMany = errors.New("this node has as many peers as it allows: stop some of them")
+	// ErrUnreachable says that there is no way to a peer. The node keeps trying.
+	ErrUnreachable = errors.New("a peer cannot be reached")
+)
+
+// Peers holds the connections of one node. Any goroutine may call its methods.
+type Peers struct {
+	config Config
+	id     peering.NodeID
+	idle   bool
+	transport
+
+	life    context.Context
+	end     context.CancelFunc
+	workers sync.WaitGroup // all goroutines; each ends with life
+	unsaved chan struct{}  // one: the newest ticket is saved, not each
+
+	mu       sync.Mutex
+	ticket   *peering.Ticket // nil if there is none; never changed in place
+	renewed  chan struct{}   // closed and replaced when ticket is
+	links    map[peering.NodeID]*link
+	detach   context.CancelFunc // of the last session
+	reported map[string]string  // the last failure, by subject
+}
+
+// Start begins to look for peers. It returns a [ConfigError], or the error of listening.
+func Start(config Config) (*Peers, error) {
+	if config.Now == nil {
+		config.Now = time.Now
+	}
+	if err := checkPlatform(config); err != nil {
+		return nil, err
+	}
+	p := &Peers{
+		config: config, idle: config.Listen == "" && len(config.Addrs) == 0 && !config.WebRTC,
+		unsaved: make(chan struct{}, 1), renewed: make(chan struct{}), detach: func() {},
+		links: map[peering.NodeID]*link{}, reported: map[string]string{},
+	}
+	if !p.idle && config.Serve == nil {
+		return nil, &ConfigError{"Serve", "is nil. Give the function that uses a connection"}
+	}
+	p.life, p.end = context.WithCancel(context.Background())
+	if p.idle {
+		return p, nil
+	}
+	_, _ = rand.Read(p.id[:]) // it never fails
+	var damage error
+	if len(config.Ticket) > 0 {
+		p.ticket, damage = peering.DecodeTicket(config.Ticket)
+	}
+	if err := p.start(); err != nil {
+		p.end()
+		return nil, err
+	}
+	p.workers.Go(func() {
+		p.report("ticket", damage)
+		p.save()
+	})
+	return p, nil
+}
+
+// Attach has the node use a session with a silo, in place of any earlier one. Call it before the session starts.
+// Connections to peers outlive the session.
+func (p *Peers) Attach(s *session.Session) (detach func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.idle || p.life.Err() != nil {
+		return func() {}
+	}
+	p.detach()
+	ctx, cancel := context.WithCancel(s.Context())
+	p.detach = cancel
+	ticketed := make(chan struct{})
+	p.attach(ctx, s, ticketed)
+	p.workers.Go(func() { p.renew(ctx, s, sync.OnceFunc(func() { close(ticketed) })) })
+	return cancel
+}
+
+// Forget drops the ticket and all connections, and does not wait. The next Attach gets another ticket.
+func (p *Peers) Forget() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.detach()
+	p.setTicket(nil)
+}
+
+// Close ends all connections and frees the port. It waits for Serve and Save to return.
+func (p *Peers) Close() error {
+	p.mu.Lock()
+	p.detach()
+	p.end()
+	p.mu.Unlock()
+	p.workers.Wait()
+	return nil
+}
+
+// report tells of a failure, unless it was the last one of that subject. Nil says that the subject works again.
+func (p *Peers) report(subject string, err error) {
+	text := ""
+	if err != nil {
+		text = err.Error()
+		for _, kind := range []error{ErrStranger, ErrUnreachable} { // their details differ from try to try
+			if errors.Is(err, kind) {
+				text = kind.Error()
+			}
+		}
+	}
+	p.mu.Lock()
+	news := p.reported[subject] != text
+	p.reported[subject] = text
+	p.mu.Unlock()
+	if news && err != nil && p.config.Failed != nil && p.life.Err() == nil {
+		p.config.Failed(err)
+	}
+}
+
+// pause waits, and says whether ctx has lasted.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}

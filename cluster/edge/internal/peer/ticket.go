@@ -1,0 +1,115 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/cluster/session/peering"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+const (
+	// A ticket changes once a day. It is asked for more often, because timers stand still while a device sleeps.
+	renewEvery   = time.Hour
+	ticketWithin = 10 * time.Second
+)
+
+// renew gets tickets over a session, until ctx ends. It calls got after each.
+func (p *Peers) renew(ctx context.Context, s *session.Session, got func()) {
+	const first = 250 * time.Millisecond
+	for retry := first; ; {
+		err := p.fetch(ctx, s)
+		if ctx.Err() != nil {
+			return
+		}
+		p.report("ticket", err)
+		wait := renewEvery
+		switch {
+		case err == nil:
+			got()
+			retry = first
+		case errors.Is(err, wire.ErrDenied), errors.Is(err, wire.ErrUnsupported):
+			return
+		default:
+			wait, retry = retry, min(2*retry, 30*time.Second)
+		}
+		if !pause(ctx, wait) {
+			return
+		}
+	}
+}
+
+func (p *Peers) fetch(ctx context.Context, s *session.Session) error {
+	bounded, cancel := context.WithTimeout(ctx, ticketWithin)
+	defer cancel()
+	var ticket *peering.Ticket
+	b, err := s.Request(bounded, session.ServiceTicket, session.Control, nil)
+	if err == nil {
+		ticket, err = peering.DecodeTicket(b)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	// Forget ends ctx under the lock, so an answer that was on its way does not undo it.
+	if ctx.Err() == nil && (err == nil || errors.Is(err, wire.ErrDenied)) {
+		p.setTicket(ticket)
+	}
+	if err != nil {
+		return fmt.Errorf("get a ticket for peers: %w", err)
+	}
+	return nil
+}
+
+// setTicket replaces the ticket. Connections end unless it is for the same principal and cluster. The caller holds mu.
+func (p *Peers) setTicket(t *peering.Ticket) {
+	if old := p.ticket; t == nil || old == nil || t.Group != old.Group {
+		for _, l := range p.links {
+			l.end()
+		}
+		clear(p.links)
+	} else if *t == *old {
+		return
+	}
+	p.ticket = t
+	close(p.renewed)
+	p.renewed = make(chan struct{})
+	select {
+	case p.unsaved <- struct{}{}:
+	default:
+	}
+}
+
+// validTicket returns the ticket; nil if there is none or it has expired. The channel is closed when it is replaced.
+func (p *Peers) validTicket() (*peering.Ticket, <-chan struct{}) {
+	today := p.today()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.ticket == nil || p.ticket.Last() < today {
+		return nil, p.renewed
+	}
+	return p.ticket, p.renewed
+}
+
+func (p *Peers) today() peering.Day { return peering.DayOf(p.config.Now()) }
+
+// save passes each new ticket to Config.Save, also one that comes just before Close.
+func (p *Peers) save() {
+	for p.life.Err() == nil || len(p.unsaved) > 0 {
+		select {
+		case <-p.life.Done():
+			continue
+		case <-p.unsaved:
+		}
+		var b []byte
+		p.mu.Lock()
+		if p.ticket != nil {
+			b = p.ticket.Encode()
+		}
+		p.mu.Unlock()
+		if p.config.Save != nil {
+			p.config.Save(b)
+		}
+	}
+}

@@ -1,0 +1,51 @@
+package peering
+
+import (
+	"encoding/binary"
+	"errors"
+)
+
+// NodeID names one run of an edge node among its peers. It is random.
+type NodeID [16]byte
+
+// Kind says what a signal is. The numbers travel. Silos pass on kinds that they do not know, and nodes ignore them.
+type Kind uint8
+
+// The kinds.
+const (
+	Hello     Kind = 1 // the sender looks for peers
+	Offer     Kind = 2 // the body is a session description
+	Answer    Kind = 3 // so is this one's
+	Candidate Kind = 4 // the body is an ICE candidate
+)
+
+// MaxSignal is the size of the largest encoded signal, in bytes. A session description has some 500.
+const MaxSignal = 8 << 10
+
+// A Signal is a notification of session.ServiceSignal. Silos pass it, at most once, to those other sessions of the
+// same principal that have sent a signal themselves.
+type Signal struct {
+	Kind     Kind
+	From, To NodeID // a zero To means everybody
+	Attempt  uint32 // the offer that it belongs to, as its maker numbers them
+	Body     string
+}
+
+const signalHeader = 1 + 16 + 16 + 4
+
+// Encode returns the signal as it travels.
+func (s Signal) Encode() []byte {
+	b := append(append([]byte{byte(s.Kind)}, s.From[:]...), s.To[:]...)
+	return append(binary.BigEndian.AppendUint32(b, s.Attempt), s.Body...)
+}
+
+// ErrSignal says that bytes are no signal.
+var ErrSignal = errors.New("a signal for peers is too short, too long or without a sender: use the same release on both sides")
+
+// DecodeSignal undoes Encode, or returns [ErrSignal].
+func DecodeSignal(b []byte) (Signal, error) {
+	if len(b) < signalHeader || len(b) > MaxSignal || NodeID(b[1:]) == (NodeID{}) {
+		return Signal{}, ErrSignal
+	}
+	return Signal{Kind(b[0]), NodeID(b[1:]), NodeID(b[17:]), binary.BigEndian.Uint32(b[33:]), string(b[signalHeader:])}, nil
+}

@@ -1,0 +1,62 @@
+// Package peering holds what silos and edge nodes exchange so that the devices of one principal can connect to each
+// other: a [Ticket] to trust each other by, and [Signal]s to find each other. It builds for the browser.
+//
+// It is exported for silos and edge nodes, with no compatibility promise.
+package peering
+
+import (
+	"encoding/binary"
+	"errors"
+	"time"
+)
+
+// Day counts the days of UTC since 1970.
+type Day uint32
+
+// DayOf returns the day of a time.
+func DayOf(t time.Time) Day { return Day(max(t.Unix(), 0) / (24 * 60 * 60)) }
+
+// TicketDays is the number of days that a ticket has seeds for.
+const TicketDays = 7
+
+// A Ticket is the answer to a request of session.ServiceTicket. It is a secret: whoever has it counts as a device of
+// the principal, until its last day is over.
+type Ticket struct {
+	// Group is the same in all tickets of one principal of one cluster.
+	Group [32]byte
+	// Seeds are for First and the days after it. All tickets of a group have the same seed for the same day.
+	First Day
+	Seeds [TicketDays][32]byte
+}
+
+// Last returns the last day on which the ticket is valid.
+func (t *Ticket) Last() Day { return t.First + TicketDays - 1 }
+
+const ticketForm, ticketSize = 1, 1 + 4 + 32 + TicketDays*32
+
+// Encode returns the ticket as it travels and is saved.
+func (t *Ticket) Encode() []byte {
+	b := append(binary.BigEndian.AppendUint32([]byte{ticketForm}, uint32(t.First)), t.Group[:]...)
+	for _, seed := range t.Seeds {
+		b = append(b, seed[:]...)
+	}
+	return b
+}
+
+// ErrTicket says that bytes are no ticket.
+var ErrTicket = errors.New("the ticket for peers is damaged, or of a newer release: connect to a silo to get another")
+
+// DecodeTicket undoes Encode, or returns [ErrTicket].
+func DecodeTicket(b []byte) (*Ticket, error) {
+	if len(b) != ticketSize || b[0] != ticketForm {
+		return nil, ErrTicket
+	}
+	t := &Ticket{First: Day(binary.BigEndian.Uint32(b[1:])), Group: [32]byte(b[5:])}
+	if t.Last()+1 < t.First {
+		return nil, ErrTicket
+	}
+	for i := range t.Seeds {
+		t.Seeds[i] = [32]byte(b[5+32+i*32:])
+	}
+	return t, nil
+}
