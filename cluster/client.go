@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -16,6 +17,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/discovery"
 	"github.com/martinelli-go/martinelli/cluster/engine"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/mirror"
+	"github.com/martinelli-go/martinelli/cluster/remote"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
@@ -30,14 +33,26 @@ type Config struct {
 	// Silos says where to find silos: their addresses (Config.Advertise of each) separated by commas, or dns:name:port,
 	// dns+srv:_service._tcp.name, file:/path or nats://host:port/name (see package discovery). One silo that answers is
 	// enough. While none does, the client looks there again.
+	//
+	// Or it is wss:// URLs at which silos serve Silo.Edges, separated by commas. The client then opens one WebSocket and
+	// needs no port, so it works behind NAT. Listen, MaxMessage, HeapFloor and Network are not used.
 	Silos string
+	// Token returns what says who a client by WebSocket is. It is called for each connection, and whenever the silo
+	// checks the login again. The application gets it as "Authorization: Bearer …". Default: none.
+	Token func(ctx context.Context) (string, error)
+	// HTTPClient opens the WebSocket: with its CA, certificate, cookies and proxy. Default http.DefaultClient.
+	HTTPClient *http.Client
+	// ObserversLost is called when the observers of a client by WebSocket have ended, because it has reconnected to
+	// another silo, or after more than 10 seconds. Observe again there. It runs on a goroutine of its own.
+	ObserversLost func()
 	// Grains are the variables and operators that the client uses: what the Shared functions of your packages return.
 	// Calling grains does not require it.
 	Grains []grains.Kind
 	// Listen is the host:port at which silos send their answers. Default: any free port of 127.0.0.1. A client on
 	// another machine must set an address that the silos reach.
 	Listen string
-	// TLS names the files of the client's certificate, and of the CA by which it recognises silos.
+	// TLS names the files of the client's certificate, and of the CA by which it recognises silos. By WebSocket the
+	// certificate and the CA are each optional, and the server's certificate must bear the host of the URL.
 	TLS TLS
 	// TrustNetwork lets the client connect without TLS to addresses that are not loopback addresses. Everybody on that
 	// network can then read the traffic, and pretend to be the client or a silo.
@@ -93,6 +108,21 @@ func (c Config) trusts(addrs []string) error {
 	return nil
 }
 
+// kinds returns the checked Grains by their names.
+func (c Config) kinds() (map[string]wire.Kind, error) {
+	kinds := map[string]wire.Kind{}
+	for _, k := range c.Grains {
+		if other, twice := kinds[k.Name()]; twice {
+			return nil, &ConfigError{"Grains", other.Clash(k)}
+		}
+		if v := k.Variable(); v != nil && v.Problem != nil {
+			return nil, &ConfigError{"Grains", fmt.Sprintf("variable %q: %v", k.Name(), v.Problem)}
+		}
+		kinds[k.Name()] = k
+	}
+	return kinds, nil
+}
+
 // ConfigError says which field of a Config is wrong, and how to mend it.
 type ConfigError struct{ Field, Reason string }
 
@@ -119,6 +149,10 @@ type Client struct {
 	outbox    link.Outbox
 	observers link.Observers
 
+	// A client by WebSocket has these, and neither a node nor a view.
+	remote *remote.Link
+	copies *mirror.Copies
+
 	life  context.Context
 	end   context.CancelFunc
 	loops sync.WaitGroup
@@ -131,10 +165,17 @@ const overhead = 64 << 10
 
 // Connect returns a client when a silo has answered and the cluster serves. ctx limits that wait, not the client's
 // life, which Close ends. Give ctx a deadline: without one, Connect waits for as long as no silo answers. Errors:
-// *ConfigError, and *NoSilo when ctx has ended, which says for each silo what was wrong.
+// *ConfigError, and *NoSilo when ctx has ended, which says for each silo what was wrong. By WebSocket also
+// *SessionRefused.
 func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 	c = c.withDefaults()
-	cl := &Client{kinds: map[string]wire.Kind{}, views: &view.Holder{}}
+	if c.byWebSocket() {
+		return connectByWebSocket(ctx, c)
+	}
+	if c.Token != nil || c.HTTPClient != nil {
+		return nil, &ConfigError{"Silos", "names no wss:// URL, and Token and HTTPClient are only for those. Remove them, or connect by WebSocket"}
+	}
+	cl := &Client{views: &view.Holder{}}
 	cl.life, cl.end = context.WithCancel(context.Background())
 	if cl.seeds.source, err = discovery.Parse(c.Silos); err != nil {
 		return nil, &ConfigError{"Silos", err.Error()}
@@ -152,14 +193,8 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 		return nil, err
 	}
 	cl.seeds.trusted = c.trusts
-	for _, k := range c.Grains {
-		if other, twice := cl.kinds[k.Name()]; twice {
-			return nil, &ConfigError{"Grains", other.Clash(k)}
-		}
-		if v := k.Variable(); v != nil && v.Problem != nil {
-			return nil, &ConfigError{"Grains", fmt.Sprintf("variable %q: %v", k.Name(), v.Problem)}
-		}
-		cl.kinds[k.Name()] = k
+	if cl.kinds, err = c.kinds(); err != nil {
+		return nil, err
 	}
 	cl.node, err = c.start("")
 	if err != nil {
@@ -260,7 +295,12 @@ func (c *Client) route(ctx context.Context, to wire.ID, inv wire.Invocation, roo
 }
 
 // OneWay is what became of the one-way calls that were made on this client.
-func (c *Client) OneWay() grains.OneWayCounts { return c.outbox.Counts() }
+func (c *Client) OneWay() grains.OneWayCounts {
+	if c.remote != nil {
+		return c.remote.OneWay()
+	}
+	return c.outbox.Counts()
+}
 
 // find asks the seeds for a view in which some silo is up.
 func (c *Client) find(ctx context.Context) error {
@@ -460,6 +500,10 @@ func (c *Client) serveStatus(_ context.Context, _ actor.Peer, payload []byte) ([
 // calls that are on their way.
 func (c *Client) Close() error {
 	c.once.Do(func() {
+		if c.remote != nil {
+			c.closeRemote()
+			return
+		}
 		c.door.Close()
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
@@ -489,15 +533,24 @@ func (c *Client) sayGoodbye(ctx context.Context) {
 const goodbyeTime = time.Second
 
 // Membership returns the client's copy of the newest membership: which silos there are, and which of them serves what.
-func (c *Client) Membership() *view.Table { return c.views.Current() }
+// A client by WebSocket has none, and gets an empty table with the number 0.
+func (c *Client) Membership() *view.Table {
+	if c.remote != nil {
+		return &view.Table{}
+	}
+	return c.views.Current()
+}
 
 // View is another name of Membership.
 func (c *Client) View() *view.Table { return c.Membership() }
 
 // Audit returns the hash of every variable that each silo holds, by the silo's address, kind and key: for tests and
 // tools that compare replicas. Removed stores are left out. If a store is only down, Audit returns an error. It costs
-// one message per some thousand variables.
+// one message per some thousand variables. A client by WebSocket gets an error.
 func (c *Client) Audit(ctx context.Context) (map[string]map[string]map[string]uint64, error) {
+	if c.remote != nil {
+		return nil, errByWebSocket
+	}
 	all := map[string]map[string]map[string]uint64{}
 	for _, s := range c.views.Current().Members {
 		if !s.Keeps() {

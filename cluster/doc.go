@@ -6,4 +6,7 @@
 //
 // A client has a copy of the membership, and calls the silo that holds a grain directly. It coordinates the atomic
 // blocks that are begun on it. [Inspect] reports the state of a cluster, even if it has no majority.
+//
+// A client that silos cannot dial, behind NAT for example, connects to a URL instead: Silos: "wss://shop.example/edge".
+// That silo then routes its calls and coordinates its blocks.
 package cluster

@@ -131,6 +131,9 @@ func Inspect(ctx context.Context, c Config, what Inspection) (_ *Report, err err
 
 // visit starts a node by which silos are asked now, and says where they are.
 func (c Config) visit(ctx context.Context, secret string) (*actor.Node, []string, error) {
+	if c.byWebSocket() {
+		return nil, nil, &ConfigError{"Silos", "is a URL, and operators ask each silo. Name the silos' own addresses"}
+	}
 	source, err := discovery.Parse(c.Silos)
 	if err != nil {
 		return nil, nil, &ConfigError{"Silos", err.Error()}
@@ -162,8 +165,12 @@ func endVisit(ctx context.Context, node *actor.Node) error {
 	return node.Stop(stop)
 }
 
-// Inspect reports the state of the client's cluster; see the function Inspect.
+// Inspect reports the state of the client's cluster; see the function Inspect. A client by WebSocket gets
+// an error.
 func (c *Client) Inspect(ctx context.Context, what Inspection) (*Report, error) {
+	if c.remote != nil {
+		return nil, errByWebSocket
+	}
 	var addrs []string
 	for _, s := range c.views.Current().Members {
 		addrs = append(addrs, s.Addr)

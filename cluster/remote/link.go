@@ -96,23 +96,25 @@ func (l *Link) Await(ctx context.Context) error {
 	return err
 }
 
-// Try returns nil if the link is online, or is after one attempt at each URL, made now. Else it returns the error of
-// State.
-func (l *Link) Try(ctx context.Context) error {
-	_, err := l.try(ctx)
+// AwaitAdmission is Await, but also returns when the silos refuse this node for a reason that lasts.
+func (l *Link) AwaitAdmission(ctx context.Context) error {
+	_, err := l.await(ctx, isLasting)
 	return err
 }
 
-func (l *Link) try(ctx context.Context) (*line, error) {
+// Try returns nil if the link is online, or is after one attempt at each URL, made now. Else it returns the error of
+// State.
+func (l *Link) Try(ctx context.Context) error {
 	l.mu.Lock()
 	n, _ := l.state()
 	begun := l.begun
 	l.mu.Unlock()
 	if n != nil {
-		return n, nil
+		return nil
 	}
 	l.hasten()
-	return l.await(ctx, func(error) bool { return l.failed > begun })
+	_, err := l.await(ctx, func(error) bool { return l.failed > begun })
+	return err
 }
 
 // await waits for a line until ctx ends, or enough says so. Enough is called under mu, with the link's state.

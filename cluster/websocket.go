@@ -1,0 +1,129 @@
+package cluster
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/mirror"
+	"github.com/martinelli-go/martinelli/cluster/remote"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Here is the client whose Config.Silos are URLs. It opens one WebSocket, and its silo speaks for it.
+
+// ErrOffline says that a client by WebSocket has sent nothing, because it has no session with a silo. It is a
+// grains.ErrNotExecuted too.
+var ErrOffline = session.ErrOffline
+
+// SessionRefused is the error of a client by WebSocket that a silo does not admit. It says why. It is a grains.ErrDenied too
+// if the application does not know who asks.
+type SessionRefused = session.Refused
+
+var errByWebSocket = fmt.Errorf("a client by WebSocket reaches only one silo. Connect to the silos' own addresses for this: %w", wire.ErrUnsupported)
+
+func (c Config) byWebSocket() bool {
+	silos := strings.TrimSpace(c.Silos)
+	return strings.HasPrefix(silos, "ws://") || strings.HasPrefix(silos, "wss://")
+}
+
+// connectByWebSocket is Connect for URLs.
+func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
+	kinds, err := c.kinds()
+	if err != nil {
+		return nil, err
+	}
+	dial, err := c.dial()
+	if err != nil {
+		return nil, err
+	}
+	cl := &Client{kinds: kinds, views: &view.Holder{}, copies: mirror.New(mirror.Config{Kinds: kinds})}
+	var first string // the cluster; only the link's goroutine uses it
+	cl.remote, err = remote.Keep(remote.Config{
+		URLs: c.Silos, Token: c.Token, Dial: dial, TrustNetwork: c.TrustNetwork, Kinds: kinds, Logger: c.Logger,
+		Outgoing: c.Outgoing, Patience: link.DefaultTimeout, ObserversLost: c.ObserversLost, Follow: cl.copies.Follow,
+		Attach: func(s *session.Session, w session.Welcome) (func(), error) {
+			if first == "" {
+				first = w.Cluster
+			}
+			if w.Cluster != first {
+				return nil, errors.New("it is a silo of another cluster. Connect anew to use that one")
+			}
+			return cl.copies.Attach(s), nil
+		},
+	})
+	if wrong, ok := errors.AsType[*remote.ConfigError](err); ok {
+		cl.copies.Close()
+		return nil, &ConfigError{strings.Replace(wrong.Field, "URLs", "Silos", 1), wrong.Reason}
+	}
+	cl.caller = wire.NewCaller(cl.remote.Engine())
+	if err = cl.remote.AwaitAdmission(ctx); err == nil {
+		return cl, nil
+	}
+	_, why := cl.remote.State()
+	cl.closeRemote()
+	if refused, ok := errors.AsType[*SessionRefused](err); ok && refused.Lasting() {
+		return nil, fmt.Errorf("cluster: %w", refused)
+	}
+	if why == nil {
+		why = err
+	}
+	return nil, &NoSilo{map[string]string{"WebSocket": strings.TrimSuffix(why.Error(), ": "+ErrOffline.Error())}, context.Cause(ctx)}
+}
+
+func (c *Client) closeRemote() {
+	_ = c.remote.Close() // It cannot fail.
+	c.copies.Close()
+}
+
+// dial returns what opens the client's connections.
+func (c Config) dial() (session.DialFunc, error) {
+	switch {
+	case c.TLS.IsZero():
+		return session.DialWith(c.HTTPClient), nil
+	case c.HTTPClient != nil:
+		return nil, &ConfigError{"TLS", "is set, and so is HTTPClient. Put the certificates into that client, or remove it"}
+	}
+	if _, err := webTLS(c.TLS); err != nil {
+		return nil, &ConfigError{"TLS", err.Error()}
+	}
+	return func(ctx context.Context, url string) (session.Conn, error) {
+		config, err := webTLS(c.TLS) // The files may have been renewed.
+		if err != nil {
+			return nil, fmt.Errorf("reading the files of Config.TLS: %w", err)
+		}
+		transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config}
+		defer transport.CloseIdleConnections()
+		return session.DialWith(&http.Client{Transport: transport})(ctx, url)
+	}, nil
+}
+
+// webTLS reads the files for an HTTPS server, whose certificate must bear the URL's host.
+func webTLS(files TLS) (*tls.Config, error) {
+	config := &tls.Config{MinVersion: tls.VersionTLS12}
+	if files.Cert != "" || files.Key != "" {
+		cert, err := tls.LoadX509KeyPair(files.Cert, files.Key)
+		if err != nil {
+			return nil, fmt.Errorf("certificate %q with key %q: %w", files.Cert, files.Key, err)
+		}
+		config.Certificates = []tls.Certificate{cert}
+	}
+	if files.CA != "" {
+		pem, err := os.ReadFile(files.CA)
+		if err != nil {
+			return nil, fmt.Errorf("CA: %w", err)
+		}
+		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem) {
+			return nil, fmt.Errorf("CA %s holds no certificate in PEM", files.CA)
+		}
+	}
+	return config, nil
+}
