@@ -372,7 +372,7 @@ func (s *scheduler) ended(t *turn, err error) error {
 			s.enqueue(j, j.depth)
 		}
 	} else if err != nil {
-		s.paused[j], j.stale = struct{}{}, true
+		s.paused[j] = struct{}{}
 	}
 	if !s.echo(t) && err == nil {
 		err = fmt.Errorf("process %s: %w", j.p.name, ErrRestless)
