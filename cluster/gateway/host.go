@@ -59,7 +59,11 @@ func (h *Host) Serve(ctx context.Context, c session.Conn, principal string, ever
 		return nil, err
 	}
 	var detaches []func()
-	defer func() { // also if a part panics
+	started := false
+	defer func() {
+		if !started { // A part has panicked.
+			s.Close(nil)
+		}
 		context.AfterFunc(s.Context(), func() { h.remove(g, detaches) })
 	}()
 	for _, p := range h.Parts {
@@ -68,6 +72,7 @@ func (h *Host) Serve(ctx context.Context, c session.Conn, principal string, ever
 		}
 	}
 	s.Start()
+	started = true
 	return g, nil
 }
 

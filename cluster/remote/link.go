@@ -40,6 +40,7 @@ type Link struct {
 	why           error         // nil while online
 	begun, failed uint64        // the numbers of the last round of attempts, and of the last one that has failed
 	changed       chan struct{} // closed and replaced when any of these changes
+	giveUp        func()        // ends the attempt that is being made
 }
 
 // Keep returns a link at once, which connects in the background and again whenever its session ends. Close ends it.
@@ -154,6 +155,16 @@ func (l *Link) hasten() {
 	}
 }
 
+// networkIsBack begins a new attempt at once. One that has begun without a network may hang until its time is over.
+func (l *Link) networkIsBack() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.giveUp != nil {
+		l.giveUp()
+	}
+	l.hasten()
+}
+
 // Close ends the link, after its last detach. It waits up to 5 seconds for one-way calls that are on their way.
 func (l *Link) Close() error {
 	l.once.Do(func() {
@@ -167,7 +178,7 @@ func (l *Link) Close() error {
 // keep connects until the link is closed.
 func (l *Link) keep() {
 	defer close(l.done)
-	defer onOnline(l.hasten)()
+	defer onOnline(l.networkIsBack)()
 	since, next := time.Now(), 0
 	for l.life.Err() == nil {
 		n, err := l.round(&next)
@@ -239,6 +250,9 @@ const connectTime = 10 * time.Second
 func (l *Link) connect(url string) (*line, error) {
 	ctx, cancel := context.WithTimeout(l.life, connectTime)
 	defer cancel()
+	l.mu.Lock()
+	l.giveUp = cancel
+	l.mu.Unlock()
 	c, welcome, err := l.greet(ctx, url)
 	if err != nil {
 		return nil, offline(url, err)

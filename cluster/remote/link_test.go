@@ -113,6 +113,27 @@ func TestRefusedAndOffline(t *testing.T) {
 	})
 }
 
+func TestAttemptThatHangsEndsWhenTheNetworkIsBack(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, hung := new(server), false
+		l, err := Keep(Config{URLs: "wss://alive", Dial: func(ctx context.Context, url string) (session.Conn, error) {
+			if hung = !hung; hung {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return s.dial(ctx, url)
+		}})
+		require.NoError(t, err)
+		defer l.Close()
+		synctest.Wait()
+		back := time.Now()
+		l.networkIsBack()
+		require.NoError(t, l.Await(t.Context()))
+		require.Zero(t, time.Since(back))
+	})
+}
+
 func TestErrorOfAttachIsTheState(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -1,0 +1,201 @@
+package sessions
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/remote"
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/integration/bank"
+)
+
+const patience, tick = 30 * time.Second, 5 * time.Millisecond
+
+var quiet = slog.New(slog.DiscardHandler)
+
+// fixture is silos in this process, each with an HTTP server on a loopback port.
+type fixture struct {
+	t     *testing.T
+	ctx   context.Context
+	silos []*silo.Silo
+	urls  []string
+	probe atomic.Pointer[Probe]
+}
+
+// byToken takes the token for the principal.
+func byToken(r *http.Request) (string, error) {
+	principal, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+	if !ok || principal == "expired" {
+		return "", errors.New("no valid token")
+	}
+	return principal, nil
+}
+
+func token(s string) func(context.Context) (string, error) {
+	return func(context.Context) (string, error) { return s, nil }
+}
+
+func shared() []grains.Kind { return slices.Concat(Shared(), bank.Shared()) }
+
+func start(t *testing.T, n int, config silo.Config) *fixture {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	t.Cleanup(cancel)
+	f := &fixture{t: t, ctx: ctx, silos: make([]*silo.Silo, n)}
+	var addrs []string
+	for i := range n {
+		addrs = append(addrs, fmt.Sprintf("silo-%d:7000", i))
+	}
+	config.Network, config.Join, config.Logger = silo.NewNetwork(), strings.Join(addrs, ","), quiet
+	config.Grains = slices.Concat(bank.Grains(), Grains(func(ctx context.Context, method string) {
+		if probe := f.probe.Load(); probe != nil {
+			(*probe)(ctx, method)
+		}
+	}))
+	var started sync.WaitGroup
+	for i := range n {
+		config := config
+		config.Advertise, config.Memory = addrs[i], silo.NewMemory()
+		started.Go(func() {
+			var err error
+			f.silos[i], err = silo.Start(ctx, config)
+			assert.NoError(t, err)
+		})
+	}
+	started.Wait()
+	for _, s := range f.silos {
+		require.NotNil(t, s)
+		t.Cleanup(func() { _ = s.Stop(t.Context()) }) // That has ended: nobody waits for grains to move.
+		f.urls = append(f.urls, f.serve(s.Edges(byToken)))
+	}
+	c, err := cluster.Connect(ctx, cluster.Config{Silos: config.Join, Network: config.Network.Messages, Logger: quiet})
+	require.NoError(t, err)
+	defer c.Close()
+	require.Eventually(t, func() bool { return len(c.View().Living()) == n && c.View().Settled() }, patience, tick)
+	return f
+}
+
+// serve returns the URL of a handler.
+func (f *fixture) serve(h http.Handler) string {
+	server := httptest.NewServer(h)
+	f.t.Cleanup(server.Close)
+	return "ws" + strings.TrimPrefix(server.URL, "http")
+}
+
+// once does something the next time that a method has done its work.
+func (f *fixture) once(method string, do func()) {
+	var done atomic.Bool
+	f.probe.Store(new(Probe(func(_ context.Context, called string) {
+		if called == method && !done.Swap(true) {
+			do()
+		}
+	})))
+}
+
+func (f *fixture) connect(principal string, urls ...string) *cluster.Client {
+	c, err := cluster.Connect(f.ctx, cluster.Config{Silos: strings.Join(urls, ","), Token: token(principal), Grains: shared(), Logger: quiet})
+	require.NoError(f.t, err)
+	f.t.Cleanup(func() { assert.NoError(f.t, c.Close()) })
+	return c
+}
+
+// roamer is a client whose link can be cut. Each session is with the next of its silos.
+type roamer struct {
+	wire.AtCaller
+	link *remote.Link
+	conn atomic.Pointer[session.Conn]
+	lost chan struct{}
+	// afterWrite is called with each frame that has left.
+	afterWrite atomic.Pointer[func([]byte)]
+}
+
+type watched struct {
+	session.Conn
+	of *roamer
+}
+
+func (w watched) Write(ctx context.Context, b []byte) error {
+	err := w.Conn.Write(ctx, b)
+	if f := w.of.afterWrite.Load(); f != nil {
+		(*f)(b)
+	}
+	return err
+}
+
+func (f *fixture) roam(principal string, urls ...string) *roamer {
+	r := &roamer{lost: make(chan struct{}, 1)}
+	kinds := map[string]wire.Kind{}
+	for _, k := range shared() {
+		kinds[k.Name()] = k
+	}
+	dials := 0
+	var err error
+	r.link, err = remote.Keep(remote.Config{
+		URLs: urls[0], Token: token(principal), Kinds: kinds, Patience: patience, ObserversLost: func() { r.lost <- struct{}{} },
+		Dial: func(ctx context.Context, _ string) (session.Conn, error) {
+			c, err := session.Dial(ctx, urls[dials%len(urls)])
+			dials++
+			r.conn.Store(&c)
+			return watched{c, r}, err
+		},
+	})
+	require.NoError(f.t, err)
+	f.t.Cleanup(func() { assert.NoError(f.t, r.link.Close()) })
+	require.NoError(f.t, r.link.Await(f.ctx))
+	r.AtCaller = wire.NewCaller(r.link.Engine())
+	return r
+}
+
+func (r *roamer) cut() { _ = (*r.conn.Load()).Close() }
+
+// bare is a session without an engine, for requests that no engine makes.
+type bare struct {
+	*session.Session
+	*fixture
+}
+
+func (f *fixture) bare(principal, url string) bare {
+	c, err := session.Dial(f.ctx, url)
+	require.NoError(f.t, err)
+	_, err = session.Greet(f.ctx, c, session.Hello{Token: principal})
+	require.NoError(f.t, err)
+	s := session.New(c, session.Config{})
+	s.Start()
+	f.t.Cleanup(func() { s.Close(nil) })
+	return bare{s, f}
+}
+
+func (b bare) ask(service session.Service, r protocol.Request) (*protocol.Reply, error) {
+	answer, err := b.Request(b.ctx, service, session.Calls, r.Append(nil))
+	if err != nil {
+		return nil, err
+	}
+	reply, err := protocol.DecodeReply(answer)
+	require.NoError(b.t, err)
+	return reply, reply.Error
+}
+
+// must is the value of a call that has to succeed.
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
