@@ -67,6 +67,9 @@ func (m *Machine) try(v *variable, op []byte, as crdt.Actor, own []byte, n *crdt
 	return prepared, delta, newOwn, err
 }
 
+// Drafts returns how many records of Make wait for the store.
+func (m *Machine) Drafts() int { return len(m.drafts) }
+
 // Stored says that the oldest n records of Make are durable.
 func (m *Machine) Stored(n int) {
 	for _, e := range m.drafts[:n] {

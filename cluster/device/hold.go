@@ -14,13 +14,17 @@ func (m *Machine) Hold(id wire.ID) error {
 	if err != nil || v.asked {
 		return err
 	}
-	v.asked, v.denied, v.broken = true, "", nil
+	v.asked, v.barred, v.denied, v.broken = true, v.denied != "", "", nil
 	m.storeHeader(v)
 	m.Refresh(id)
+	m.askPeers(v)
+	return nil
+}
+
+func (m *Machine) askPeers(v *variable) {
 	for _, p := range m.peers {
 		m.want(p, []*variable{v})
 	}
-	return nil
 }
 
 // Refresh has a variable that is held compared with a replica.
@@ -51,7 +55,7 @@ func (m *Machine) release(v *variable, denied string) {
 			m.send(p.id, Message{Release: []wire.ID{v.id}})
 		}
 	}
-	v.denied = denied
+	v.denied, m.out.Moved = denied, true
 	m.settle(v)
 }
 
@@ -59,6 +63,9 @@ func (m *Machine) release(v *variable, denied string) {
 func (m *Machine) dropBase(v *variable) {
 	m.deleteBase(v)
 	v.base, v.receipts, v.overlay, v.staged, v.answered = nil, nil, nil, nil, nil
+	if v.complete {
+		m.changed(v)
+	}
 	v.complete, v.arrived, v.confirmed = false, false, 0
 	for i := range v.inbox {
 		v.inbox[i].based = false
@@ -69,7 +76,6 @@ func (m *Machine) dropBase(v *variable) {
 		}
 	}
 	v.rebuild()
-	m.changed(v)
 }
 
 // Read returns what the device shows of a variable. It is valid until the next call of the machine. The error is an
@@ -111,16 +117,19 @@ func (m *Machine) Current(id wire.ID) bool {
 	return v != nil && m.current(v) && !v.arrived
 }
 
-// Asked says whether the device is to hold a variable.
-func (m *Machine) Asked(id wire.ID) bool { return m.variables[id] != nil && m.variables[id].asked }
+// Postponed says whether the silo could not serve a variable when it was asked last.
+func (m *Machine) Postponed(id wire.ID) bool {
+	return m.variables[id] != nil && m.variables[id].waits != ""
+}
 
 // Held returns the variables that can be read, sorted: of one kind, or of all if that is "".
 func (m *Machine) Held(kind string) (ids []wire.ID) {
-	for _, v := range m.sorted() {
-		if (kind == "" || v.id.Kind() == kind) && m.unreadable(v) == nil {
-			ids = append(ids, v.id)
+	for id, v := range m.variables {
+		if (kind == "" || id.Kind() == kind) && m.unreadable(v) == nil {
+			ids = append(ids, id)
 		}
 	}
+	slices.SortFunc(ids, compareIDs)
 	return ids
 }
 
@@ -142,3 +151,6 @@ func (m *Machine) Pull(id wire.ID, at *wire.Tail) (wire.Object, error) {
 	*at = next
 	return state, nil
 }
+
+// Asked says whether the device is to hold a variable.
+func (m *Machine) Asked(id wire.ID) bool { return m.variables[id] != nil && m.variables[id].asked }

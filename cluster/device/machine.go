@@ -135,6 +135,9 @@ func (m *Machine) reopen(asAnother bool) {
 // Now is the device's clock, corrected by what it was off at the last contact with a silo.
 func (m *Machine) Now() int64 { return m.config.Now() + m.meta.offset }
 
+// Offset is that correction.
+func (m *Machine) Offset() time.Duration { return time.Duration(m.meta.offset) }
+
 // Take returns what is to be done since it was called last.
 func (m *Machine) Take() Effects {
 	m.handIn()
@@ -193,9 +196,11 @@ func (m *Machine) tidy(v *variable) {
 
 // sorted returns all variables, in an order that depends on their names alone.
 func (m *Machine) sorted() []*variable {
-	return slices.SortedFunc(maps.Values(m.variables), func(a, b *variable) int {
-		return cmp.Or(strings.Compare(a.id.Kind(), b.id.Kind()), strings.Compare(a.id.Key(), b.id.Key()))
-	})
+	return slices.SortedFunc(maps.Values(m.variables), func(a, b *variable) int { return compareIDs(a.id, b.id) })
+}
+
+func compareIDs(a, b wire.ID) int {
+	return cmp.Or(strings.Compare(a.Kind(), b.Kind()), strings.Compare(a.Key(), b.Key()))
 }
 
 // Tick tells the machine that TickTime has passed.

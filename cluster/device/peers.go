@@ -50,7 +50,7 @@ func (m *Machine) Meet(id PeerID) {
 	p := &peer{id: id, wants: map[wire.ID]*want{}, has: map[commit.Sequence]uint64{}, looked: map[wire.ID]uint64{}, asked: map[wire.ID]*asked{}}
 	m.peers, m.out.Moved = append(m.peers, p), true
 	all := m.sorted()
-	m.want(p, slices.DeleteFunc(slices.Clone(all), func(v *variable) bool { return !v.asked }))
+	m.want(p, slices.Clone(all))
 	var counts []Count
 	for _, v := range all {
 		at := map[crdt.Actor]int{}
@@ -75,8 +75,9 @@ func (m *Machine) Part(id PeerID) {
 // Peers returns how many peers are connected.
 func (m *Machine) Peers() int { return len(m.peers) }
 
-// want asks a peer for variables.
+// want asks a peer for those of some variables that the device is to hold.
 func (m *Machine) want(p *peer, all []*variable) {
+	all = slices.DeleteFunc(all, func(v *variable) bool { return !v.asked || v.barred })
 	for part := range slices.Chunk(all, MaxWants) {
 		m.fetches++
 		f := &Fetch{Number: m.fetches}

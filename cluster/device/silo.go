@@ -245,6 +245,7 @@ func (m *Machine) fetched(f *Fetched) {
 		if v.fetch != f.Number { // it was released
 			continue
 		}
+		hidden := v.complete && m.unreadable(v) != nil
 		v.fetch, m.out.Moved = 0, true
 		switch p, failed := problems[v.id]; {
 		case p.Denied:
@@ -254,9 +255,14 @@ func (m *Machine) fetched(f *Fetched) {
 			m.postpone(v, p.Reason)
 		default:
 			v.arrived, v.waits = true, ""
-			m.confirmOne(v, m.Now())
+			if m.confirmOne(v, m.Now()); hidden {
+				m.changed(v)
+			}
 			m.wantFetch(v)
-			m.settle(v)
+			if m.settle(v); v.barred {
+				v.barred = false
+				m.askPeers(v)
+			}
 		}
 	}
 }

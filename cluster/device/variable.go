@@ -17,6 +17,7 @@ type variable struct {
 	complete  bool   // the base has arrived
 	confirmed int64  // when a silo said last that it may be read
 	denied    string // why a silo has refused it
+	barred    bool   // it was refused, and no silo has allowed it since: peers are not asked
 	broken    error  // why what was sent of it cannot be read
 
 	base     wire.Copyable // nil: empty

@@ -1,0 +1,97 @@
+package edge
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/edge/internal/peer"
+	"github.com/martinelli-go/martinelli/cluster/edge/store"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Config says where a node keeps its data, and with whom it synchronises.
+type Config struct {
+	// Grains are the variables, views and processes that the node uses: what the Shared functions of your packages return.
+	Grains []grains.Kind
+	// Dir is the directory of the node's store; in a browser, the name of an IndexedDB database. Use one for each user.
+	// Without Dir and Store, nothing outlives the node.
+	Dir string
+	// Store takes the place of Dir. The node closes it.
+	Store store.Store
+
+	// Sync is where silos serve Silo.Edges: wss:// URLs separated by commas, which are tried in turn. In a browser it may be a
+	// path, such as "/edge". Without it the node stays offline.
+	Sync string
+	// Token returns what says who this node is. The silo's application gets it as a bearer token. It is called for each
+	// session, and whenever the silo checks the login. Cookies and certificates need none.
+	Token func(ctx context.Context) (string, error)
+	// Dial opens connections to silos. Natively, session.DialWith takes an HTTP client with your CA or certificate.
+	Dial session.DialFunc
+	// TrustNetwork allows ws:// to other machines. Everybody on the network can then read and change everything.
+	TrustNetwork bool
+
+	// Listen is the host:port at which other devices of the same principal may connect, and Peers are their addresses. One of
+	// two devices must have the address of the other. Neither works in a browser.
+	Listen string
+	Peers  []string
+	// WebRTC connects a browser to the other browsers of its principal. ICEServers are needed if they are behind different
+	// routers. Neither works natively.
+	WebRTC     bool
+	ICEServers []ICEServer
+
+	// Keep is for how long the node shows what no silo has confirmed. It bounds how long a device that stays offline shows
+	// something that it may not read any more. Default 30 days.
+	Keep time.Duration
+	// MaxPending bounds the bytes of the changes that wait. Each takes about 130 beside its elements. Default 64 MiB.
+	MaxPending int
+	// Outgoing interceptors run around every call of a grain. The first is the outermost.
+	Outgoing []grains.Interceptor
+	// Logger is told of processes that fail, of peers that cannot connect, and of storage that fails. Default: nothing is logged.
+	Logger *slog.Logger
+	// Now is the device's clock, for tests. Default time.Now.
+	Now func() time.Time
+}
+
+// ICEServer is a STUN or TURN server. Its fields are URLs, Username and Credential.
+type ICEServer = peer.ICEServer
+
+func (c Config) withDefaults() Config {
+	if c.Keep <= 0 {
+		c.Keep = 30 * 24 * time.Hour
+	}
+	if c.MaxPending <= 0 {
+		c.MaxPending = 64 << 20
+	}
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.Now == nil {
+		c.Now = time.Now
+	}
+	return c
+}
+
+func (c Config) hasPeers() bool { return c.Listen != "" || len(c.Peers) > 0 || c.WebRTC }
+
+// kinds checks the Config, and returns its kinds by name.
+func (c Config) kinds() (map[string]wire.Kind, error) {
+	if c.Dir != "" && c.Store != nil {
+		return nil, &ConfigError{"Store", "is set, and so is Dir. Remove one"}
+	}
+	kinds := map[string]wire.Kind{record.Name: record.Kind()}
+	for _, k := range c.Grains {
+		if other, twice := kinds[k.Name()]; twice {
+			return nil, &ConfigError{"Grains", other.Clash(k)}
+		}
+		if v := k.Variable(); v != nil && v.Problem != nil {
+			return nil, &ConfigError{"Grains", fmt.Sprintf("variable %q: %v", k.Name(), v.Problem)}
+		}
+		kinds[k.Name()] = k
+	}
+	return kinds, nil
+}

@@ -1,0 +1,270 @@
+package edge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+// engine is the node as handles see it. What belongs to an atomic block goes to the silo.
+type engine Node
+
+func named(id wire.ID, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("variable %.300v: %w", id, err)
+}
+
+// silo returns the engine of the session, if there is one or one can be had.
+func (e *engine) silo(ctx context.Context) (wire.Engine, error) {
+	if wire.BlockOf(ctx) == nil || e.link == nil {
+		if err := (*Node)(e).contact(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return e.link.Engine(), nil
+}
+
+// demanding says whether a read or a write asks for what only replicas can give.
+func demanding(how wire.Consistency) bool { return how.Level != wire.One || how.Session != nil }
+
+// Read implements wire.Engine.
+func (e *engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
+	n, how := (*Node)(e), wire.ConsistencyOf(ctx)
+	switch {
+	case how.Tail != nil:
+		return named(id, n.tail(ctx, id, how.Tail, use))
+	case demanding(how) || wire.BlockOf(ctx) != nil:
+		silo, err := e.behindChanges(ctx, id)
+		if err != nil {
+			return named(id, err)
+		}
+		return silo.Read(ctx, id, use)
+	}
+	return named(id, n.whenHeld(ctx, id, func() error {
+		state, err := n.machine.Read(id)
+		if err == nil {
+			use(state)
+		}
+		return err
+	}))
+}
+
+// behindChanges returns the engine of the session when the changes of a variable that wait here have arrived.
+func (e *engine) behindChanges(ctx context.Context, id wire.ID) (wire.Engine, error) {
+	silo, err := e.silo(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := (*Node)(e).flush(ctx, id, true); err != nil {
+		return nil, fmt.Errorf("%w: %w", err, wire.ErrNotExecuted)
+	}
+	return silo, nil
+}
+
+// tail waits for what follows a position of a watcher.
+func (n *Node) tail(ctx context.Context, id wire.ID, at *wire.Tail, use func(wire.Object)) error {
+	for {
+		var changed chan struct{}
+		err := n.whenHeld(ctx, id, func() error {
+			state, err := n.machine.Pull(id, at)
+			if state != nil {
+				use(state)
+			} else if err == nil && len(at.Novelties) == 0 {
+				if changed = n.watching[id]; changed == nil {
+					changed = make(chan struct{})
+					n.watching[id] = changed
+				}
+			}
+			return err
+		})
+		if err == nil && changed != nil {
+			err = n.wait(ctx, changed)
+		}
+		switch {
+		case errors.Is(err, wire.ErrNotExecuted): // a watch would take it for a replica that is away, and try again
+			return final{err}
+		case err != nil || changed == nil:
+			return err
+		}
+		n.mu.Lock()
+		_, err = n.machine.Read(id)
+		n.mu.Unlock()
+		if err != nil { // it was released or revoked, and must not be fetched again
+			return err
+		}
+	}
+}
+
+// final is an error that is no wire.ErrNotExecuted, whatever its cause is.
+type final struct{ cause error }
+
+func (e final) Error() string { return e.cause.Error() }
+func (e final) Is(target error) bool {
+	return target != wire.ErrNotExecuted && errors.Is(e.cause, target)
+}
+func (e final) As(target any) bool { return errors.As(e.cause, target) }
+
+// Mutate implements wire.Engine. It waits for the disk whatever becomes of ctx, so that its outcome is never unknown.
+func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
+	n := (*Node)(e)
+	if err := ctx.Err(); err != nil {
+		return named(id, fmt.Errorf("%w: %w", err, wire.ErrNotExecuted))
+	}
+	if how := wire.ConsistencyOf(ctx); demanding(how) || wire.BlockOf(ctx) != nil || how.Once != nil && how.Once.Silo != "" {
+		return e.mutateAtSilo(ctx, id, op, nil)
+	}
+	var stored <-chan error
+	err := n.whenHeld(ctx, id, func() error {
+		record, err := n.machine.Make(id, op)
+		if n.act(); record.Key != "" {
+			stored = n.writer.commit(record)
+		}
+		return err
+	})
+	if needs, ok := errors.AsType[*device.NeedsSilo](err); ok {
+		return e.mutateAtSilo(ctx, id, op, needs)
+	}
+	if stored != nil {
+		err = <-stored
+	}
+	if errors.Is(err, device.ErrTooMany) {
+		err = tooMany{err}
+	}
+	return named(id, err)
+}
+
+// tooMany is an ErrFull that freeing space does not mend.
+type tooMany struct{ error }
+
+func (e tooMany) Error() string        { return e.error.Error() + ": go online, or raise it" }
+func (e tooMany) Is(target error) bool { return target == ErrFull }
+
+// mutateAtSilo has a replica make a change, as a client does. needs is why, if the change itself is the reason.
+func (e *engine) mutateAtSilo(ctx context.Context, id wire.ID, op []byte, needs *device.NeedsSilo) error {
+	silo, err := e.behindChanges(ctx, id)
+	switch {
+	case err != nil && needs != nil:
+		return named(id, fmt.Errorf("%v: %w", needs, err))
+	case err != nil:
+		return named(id, err)
+	case needs != nil && needs.Stale:
+		return named(id, wire.ErrStale)
+	}
+	err = silo.Mutate(ctx, id, op)
+	if wire.BlockOf(ctx) != nil {
+		return err
+	}
+	if errors.As(err, new(*crdt.NoRights)) && wire.ConsistencyOf(ctx).Once == nil {
+		// What devices have added are the ledger's rights.
+		inLedger := txn.Atomic(ctx, wire.NewCaller(silo), func(ctx context.Context) error { return silo.Mutate(ctx, id, op) })
+		if inLedger == nil || errors.Is(inLedger, wire.ErrUnknown) {
+			err = inLedger
+		}
+	}
+	if err == nil {
+		(*Node)(e).catchUp(ctx, id)
+	}
+	return err
+}
+
+// Keys implements wire.Engine. Only silos know the keys of a family.
+func (e *engine) Keys(ctx context.Context, family string) ([]string, error) {
+	silo, err := e.silo(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("keys of %s: %w", family, err)
+	}
+	return silo.Keys(ctx, family)
+}
+
+// Follow implements wire.Engine.
+func (e *engine) Follow(ctx context.Context, node string) (wire.Followed, error) {
+	if e.life.Err() != nil {
+		return nil, fmt.Errorf("view %s: %w", node, ErrClosed)
+	}
+	return e.derived.Load().Follow(ctx, node)
+}
+
+// Hosted implements wire.Engine.
+func (e *engine) Hosted(name string) (wire.Kind, bool) {
+	k, ok := e.kinds[name]
+	return k, ok
+}
+
+// The rest is reached through a Session alone, so there is a link.
+
+// Call implements wire.Engine.
+func (e *engine) Call(ctx context.Context, to wire.ID, c wire.Invocation) error {
+	return e.link.Engine().Call(ctx, to, c)
+}
+
+// Atomic implements wire.Engine.
+func (e *engine) Atomic(ctx context.Context, c wire.Closure) error {
+	return e.link.Engine().Atomic(ctx, c)
+}
+
+// Outcome implements wire.Engine.
+func (e *engine) Outcome(ctx context.Context, id wire.BlockID) (wire.Outcome, error) {
+	return e.link.Engine().Outcome(ctx, id)
+}
+
+// Observe implements wire.ObserverHost.
+func (e *engine) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
+	return e.link.Engine().(wire.ObserverHost).Observe(hear)
+}
+
+// Tell implements wire.ObserverHost.
+func (e *engine) Tell(ctx context.Context, to wire.ObserverRef, t wire.Told) error {
+	return e.link.Engine().(wire.ObserverHost).Tell(ctx, to, t)
+}
+
+// local is the node as its own views and processes see it.
+type local Node
+
+func (l *local) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
+	return (*engine)(l).Read(ctx, id, use)
+}
+
+func (l *local) Keys(ctx context.Context, family string) ([]string, error) {
+	return (*engine)(l).Keys(ctx, family)
+}
+
+func (l *local) Held(kind string) (keys []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, id := range l.machine.Held(kind) {
+		keys = append(keys, id.Key())
+	}
+	return keys
+}
+
+func (l *local) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	object, err := l.machine.Pull(id, at)
+	if object != nil {
+		state = object.State()
+	}
+	return state, err == nil
+}
+
+func (l *local) Overlay(id wire.ID, op []byte) (err error) {
+	(*Node)(l).step(func(m *device.Machine) { err = m.Overlay(id, op) })
+	return named(id, err)
+}
+
+func (l *local) DropOverlay(id wire.ID) {
+	(*Node)(l).step(func(m *device.Machine) { m.DropOverlay(id) })
+}
+
+func (l *local) Settled() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.settled
+}

@@ -1,0 +1,45 @@
+package edge
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/edge/store"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+var (
+	// ErrOffline says that something requires a silo, and none can be reached. Nothing was done: it is a
+	// grains.ErrNotExecuted too.
+	ErrOffline = session.ErrOffline
+	// ErrNotHeld says that the node has no copy of a variable or a view, or only one that is older than Config.Keep.
+	ErrNotHeld = device.ErrNotHeld
+	// ErrFull says that a change was not made, because the disk or the browser's quota is full, or Config.MaxPending is reached.
+	ErrFull = store.ErrFull
+	// ErrInUse says that the store is open already, in this or another process or tab.
+	ErrInUse = store.ErrInUse
+	// ErrRefused is what every [Refusal] is.
+	ErrRefused = errors.New("the silos have not applied the change")
+	// ErrClosed says that the node was closed. It is a grains.ErrNotExecuted too.
+	ErrClosed = fmt.Errorf("the edge node is closed: %w", wire.ErrNotExecuted)
+)
+
+type (
+	// SessionRefused says that a silo does not admit this node. Its fields are Reason and Detail. It is a grains.ErrDenied if
+	// the application does not know who asks.
+	SessionRefused = session.Refused
+	// Mismatch says that the store belongs to another cluster, or another principal, than the silo names. Its fields are What,
+	// Stored and Found. The node stays offline and keeps everything; see [Node.StartOver].
+	Mismatch = device.Mismatch
+	// Damaged says that the store does not hold what was written to it.
+	Damaged = store.DamagedError
+	// NewerStore says that a later build has written the store.
+	NewerStore = device.NewerStore
+)
+
+// ConfigError says which field of a Config is wrong, and how to mend it.
+type ConfigError struct{ Field, Reason string }
+
+func (e *ConfigError) Error() string { return "edge: Config." + e.Field + ": " + e.Reason }

@@ -1,0 +1,176 @@
+package edge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/session"
+)
+
+// maxQueued bounds the bytes that wait for a peer. A base that is larger cannot be shared.
+const maxQueued = 256 << 20
+
+var errLagging = errors.New("the other side takes messages more slowly than they are made")
+
+// line carries the machine's messages over one session, so that the machine never waits for the network.
+type line struct {
+	session *session.Session
+
+	mu      sync.Mutex
+	queue   [][]byte
+	bytes   int
+	sending bool
+}
+
+func (l *line) put(b []byte) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.bytes += len(b); l.bytes > maxQueued {
+		l.session.Close(errLagging)
+		return
+	}
+	if l.queue = append(l.queue, b); !l.sending {
+		l.sending = true
+		go l.send()
+	}
+}
+
+// send ends when the queue is empty, or the session has ended.
+func (l *line) send() {
+	for {
+		l.mu.Lock()
+		if l.sending = len(l.queue) > 0; !l.sending {
+			l.queue = nil
+			l.mu.Unlock()
+			return
+		}
+		b := l.queue[0]
+		l.queue[0], l.queue, l.bytes = nil, l.queue[1:], l.bytes-len(b)
+		l.mu.Unlock()
+		if err := l.session.Notify(l.session.Context(), session.ServiceSync, session.Changes, b); err != nil {
+			l.session.Close(err)
+			return
+		}
+	}
+}
+
+// connect lets the machine speak over a session that has not started. The caller holds mu. leave ends that.
+func (n *Node) connect(id device.PeerID, s *session.Session) (leave func()) {
+	l := &line{session: s}
+	n.lines[id] = l
+	s.HandleNotify(session.ServiceSync, func(b []byte) error {
+		message, err := device.DecodeMessage(b)
+		n.step(func(m *device.Machine) {
+			if err == nil && n.lines[id] == l {
+				err = m.Receive(id, message)
+			}
+		})
+		return err
+	})
+	return func() {
+		n.step(func(*device.Machine) {
+			if n.lines[id] == l {
+				n.drop(id)
+			}
+		})
+	}
+}
+
+// drop tells the machine that a line has ended. The caller holds mu.
+func (n *Node) drop(id device.PeerID) {
+	if delete(n.lines, id); id == device.Silo {
+		n.machine.Disconnect()
+	} else {
+		n.machine.Part(id)
+	}
+}
+
+// attach takes a new session with a silo.
+func (n *Node) attach(s *session.Session, w session.Welcome) (detach func(), err error) {
+	var leave func()
+	n.step(func(m *device.Machine) {
+		if err = ErrClosed; n.closed {
+			return
+		}
+		if err = m.Connect(device.Welcome(w)); err == nil {
+			leave = n.connect(device.Silo, s)
+			n.running.Go(func() { n.tick(s.Context()) })
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	leaveViews, leavePeers := n.copies.Attach(s), n.peers.Attach(s)
+	return func() {
+		leavePeers()
+		leaveViews()
+		leave()
+	}, nil
+}
+
+// tick tells the machine of the time while a session lasts.
+func (n *Node) tick(ctx context.Context) {
+	t := time.NewTicker(device.TickTime)
+	defer t.Stop()
+	for {
+		select {
+		case <-t.C:
+			n.step((*device.Machine).Tick)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// servePeer synchronises with a peer until its connection ends.
+func (n *Node) servePeer(ctx context.Context, c session.Conn) {
+	s := session.New(c, session.Config{})
+	var leave func()
+	n.step(func(m *device.Machine) {
+		n.met++
+		leave = n.connect(n.met, s)
+		m.Meet(n.met)
+	})
+	defer leave()
+	s.Start()
+	select {
+	case <-ctx.Done():
+		s.Close(nil)
+	case <-s.Context().Done():
+	}
+}
+
+// contactTime is how long something that requires a silo waits for a session.
+const contactTime = 3 * time.Second
+
+var errNoSync = fmt.Errorf("edge.Config.Sync is empty: %w", ErrOffline)
+
+// contact returns nil if the node is online, or is after one more attempt.
+func (n *Node) contact(ctx context.Context) error {
+	switch {
+	case n.life.Err() != nil:
+		return ErrClosed
+	case n.link == nil:
+		return errNoSync
+	}
+	bounded, cancel := context.WithTimeout(ctx, contactTime)
+	defer cancel()
+	err := n.link.Try(bounded)
+	if err != nil && ctx.Err() == nil && bounded.Err() != nil {
+		_, err = n.link.State() // it is not the caller's context that has ended
+	}
+	if err != nil && !errors.Is(err, ErrOffline) {
+		return &refusedLink{err}
+	}
+	return err
+}
+
+// refusedLink is why there is no session. It is an ErrOffline too: a program that works offline goes on doing so.
+type refusedLink struct{ why error }
+
+func (e *refusedLink) Error() string   { return e.why.Error() }
+func (e *refusedLink) Unwrap() []error { return []error{e.why, ErrOffline} }

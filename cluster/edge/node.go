@@ -1,0 +1,313 @@
+package edge
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/edge/internal/derive"
+	"github.com/martinelli-go/martinelli/cluster/edge/internal/peer"
+	"github.com/martinelli-go/martinelli/cluster/edge/store"
+	"github.com/martinelli-go/martinelli/cluster/mirror"
+	"github.com/martinelli-go/martinelli/cluster/remote"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+type place = wire.AtPlace
+
+// Node is an application's state on one device. It is a variable.Place. Its methods may be called from any goroutine.
+type Node struct {
+	place
+	config Config
+	kinds  map[string]wire.Kind
+	writer *writer
+	copies *mirror.Copies
+	peers  *peer.Peers
+	link   *remote.Link // nil without Config.Sync
+	// derived is nil while the node opens.
+	derived atomic.Pointer[derive.Host]
+	offset  atomic.Int64 // the machine's, for those who must not wait for mu
+
+	life    context.Context
+	end     context.CancelFunc
+	running sync.WaitGroup
+	closing sync.Once
+	err     error
+
+	// mu is taken before the locks of the writer and of lines.
+	mu       sync.Mutex
+	machine  *device.Machine
+	closed   bool
+	lines    map[device.PeerID]*line
+	met      device.PeerID // the last peer
+	settled  bool
+	moved    chan struct{}             // closed when something has happened; nil while nobody waits
+	watching map[wire.ID]chan struct{} // likewise, for the change of one variable
+}
+
+// The keys of the store that are not the machine's begin with these.
+const viewsPrefix, ticketKey = "w", "t"
+
+// Open loads the store and returns a node, without waiting for a silo. The node connects in the background, and again
+// whenever it has lost its session. ctx bounds the loading, and not the node's life, which Close ends. All that the node holds
+// is in memory.
+//
+// Errors: *ConfigError, ErrInUse, ErrFull, *Damaged and *NewerStore.
+func Open(ctx context.Context, c Config) (_ *Node, err error) {
+	c = c.withDefaults()
+	n := &Node{config: c, lines: map[device.PeerID]*line{}, watching: map[wire.ID]chan struct{}{}}
+	if n.kinds, err = c.kinds(); err != nil {
+		return nil, err
+	}
+	s := c.Store
+	if c.Dir != "" {
+		if s, err = store.Open(ctx, c.Dir); err != nil {
+			return nil, fmt.Errorf("edge: %w", err)
+		}
+	} else if s == nil {
+		s = store.NewMemory()
+	}
+	n.place = wire.NewPlace((*engine)(n))
+	n.life, n.end = context.WithCancel(context.Background())
+	n.writer = newWriter(n, s)
+	n.machine = device.New(device.Config{
+		Kinds: n.kinds, Keep: c.Keep, MaxPending: c.MaxPending, Peers: c.hasPeers(),
+		Now: func() int64 { return c.Now().UnixNano() }, Random: random,
+	})
+	n.copies = mirror.New(mirror.Config{
+		Kinds: n.kinds, Now: n.now, Keep: c.Keep, NotHeld: ErrNotHeld, Contact: n.contact,
+		Save: func(key string, value []byte) { n.writer.add(device.Record{Key: key, Value: value}) },
+		Changed: func(view string) {
+			if d := n.derived.Load(); d != nil {
+				d.ViewChanged(view)
+			}
+		},
+	})
+	ticket, err := n.load(ctx, s)
+	if err != nil {
+		n.copies.Close()
+		n.end()
+		return nil, errors.Join(err, s.Close())
+	}
+	go n.writer.run()
+	n.step((*device.Machine).Start)
+	if err := n.start(ticket); err != nil {
+		return nil, errors.Join(err, n.Close())
+	}
+	return n, nil
+}
+
+func random() uint64 {
+	var b [8]byte
+	_, _ = rand.Read(b[:]) // it never fails
+	return binary.LittleEndian.Uint64(b[:])
+}
+
+// now is the device's clock, corrected by that of the silos.
+func (n *Node) now() time.Time { return n.config.Now().Add(time.Duration(n.offset.Load())) }
+
+func (n *Node) load(ctx context.Context, s store.Store) (ticket []byte, err error) {
+	err = s.Load(ctx, func(key string, value []byte) error {
+		switch {
+		case key == ticketKey:
+			ticket = value
+			return nil
+		case strings.HasPrefix(key, viewsPrefix):
+			return n.copies.Load(key, value)
+		}
+		return n.machine.Load(key, value)
+	})
+	if errors.Is(err, wire.ErrDecode) {
+		err = &Damaged{Dir: n.config.Dir, Cause: err}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("edge: %w", err)
+	}
+	return ticket, nil
+}
+
+// start begins what connects and computes.
+func (n *Node) start(ticket []byte) (err error) {
+	c := n.config
+	n.peers, err = peer.Start(peer.Config{
+		Listen: c.Listen, Addrs: c.Peers, WebRTC: c.WebRTC, ICEServers: c.ICEServers, Ticket: ticket, Now: n.now, Serve: n.servePeer,
+		Save:   func(ticket []byte) { n.writer.add(device.Record{Key: ticketKey, Value: ticket}) },
+		Failed: func(err error) { c.Logger.Warn("edge: no connection to a peer", "error", err) },
+	})
+	if wrong, ok := errors.AsType[*peer.ConfigError](err); ok {
+		return &ConfigError{strings.Replace(wrong.Option, "Addrs", "Peers", 1), wrong.Problem}
+	} else if err != nil {
+		return fmt.Errorf("edge: Config.Listen: %w", err)
+	}
+	if c.Sync != "" {
+		n.link, err = remote.Keep(remote.Config{
+			URLs: c.Sync, Token: c.Token, Dial: c.Dial, TrustNetwork: c.TrustNetwork, Kinds: n.kinds, Outgoing: c.Outgoing,
+			Patience: contactTime, Attach: n.attach, Changed: n.wake,
+		})
+	}
+	if wrong, ok := errors.AsType[*remote.ConfigError](err); ok {
+		return &ConfigError{strings.Replace(wrong.Field, "URLs", "Sync", 1), wrong.Reason}
+	} else if err != nil {
+		return err
+	}
+	d, err := derive.New(derive.Config{
+		Node: (*local)(n), Kinds: n.kinds, Follow: n.copies.Follow, NotHeld: ErrNotHeld,
+		Failed: func(process, key string, err error) {
+			c.Logger.Error("edge: a process has failed, and is tried again", "process", process, "key", key, "error", err)
+		},
+	})
+	if err != nil {
+		return &ConfigError{"Grains", err.Error()}
+	}
+	n.derived.Store(d)
+	// What has happened while it was made.
+	d.SettledChanged()
+	for _, id := range n.Held() {
+		d.VariableChanged(id)
+	}
+	return nil
+}
+
+// step calls f with the machine, and does what follows from that.
+func (n *Node) step(f func(*device.Machine)) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	f(n.machine)
+	n.act()
+}
+
+// act does what the machine asks for. The caller holds mu.
+func (n *Node) act() {
+	effects := n.machine.Take()
+	n.offset.Store(int64(n.machine.Offset()))
+	n.writer.add(effects.Records...)
+	for _, s := range effects.Sends {
+		if l := n.lines[s.To]; l != nil {
+			l.put(s.Message.Append(nil))
+		}
+	}
+	d := n.derived.Load()
+	// First, so that a process knows that a change of this device is the reason for its run.
+	if settled := n.lines[device.Silo] != nil && n.machine.Count() == 0; settled != n.settled {
+		if n.settled = settled; d != nil {
+			d.SettledChanged()
+		}
+	}
+	for _, id := range effects.Changed {
+		if changed := n.watching[id]; changed != nil {
+			close(changed)
+			delete(n.watching, id)
+		}
+		if d != nil {
+			d.VariableChanged(id)
+		}
+	}
+	if effects.Moved {
+		n.tell()
+	}
+}
+
+// tell wakes all who wait. The caller holds mu.
+func (n *Node) tell() {
+	if n.moved != nil {
+		close(n.moved)
+		n.moved = nil
+	}
+}
+
+func (n *Node) wake() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.tell()
+}
+
+// await calls done under mu whenever something has happened, until it is true or ctx ends.
+func (n *Node) await(ctx context.Context, done func(*device.Machine) bool) error {
+	for {
+		n.mu.Lock()
+		is, moved := done(n.machine), n.next()
+		n.mu.Unlock()
+		if is {
+			return nil
+		}
+		if err := n.wait(ctx, moved); err != nil {
+			return err
+		}
+	}
+}
+
+// next returns what is closed when something happens. The caller holds mu.
+func (n *Node) next() <-chan struct{} {
+	if n.moved == nil {
+		n.moved = make(chan struct{})
+	}
+	return n.moved
+}
+
+func (n *Node) wait(ctx context.Context, event <-chan struct{}) error {
+	select {
+	case <-event:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-n.life.Done():
+		return ErrClosed
+	}
+}
+
+// Addr returns the address at which peers may connect, or "" without Config.Listen.
+func (n *Node) Addr() string { return n.peers.Addr() }
+
+// Close ends the node and lets go of its store. It does not wait for the silos: changes stay in the store, and are handed in
+// after the next Open. Call Flush before to wait for them.
+func (n *Node) Close() error {
+	n.closing.Do(func() {
+		n.mu.Lock()
+		n.closed = true
+		n.mu.Unlock()
+		n.end()
+		if d := n.derived.Load(); d != nil {
+			d.Close()
+		}
+		if n.link != nil {
+			n.err = n.link.Close()
+		}
+		if n.peers != nil {
+			n.err = errors.Join(n.err, n.peers.Close())
+		}
+		n.copies.Close()
+		n.running.Wait()
+		n.err = errors.Join(n.err, n.writer.close())
+	})
+	return n.err
+}
+
+// StartOver makes the store that of a new device: for another user, or for a cluster that was restored from a backup. It
+// deletes all copies, and moves the changes that wait to Refused. What was held is fetched again.
+func (n *Node) StartOver(ctx context.Context) error {
+	err := n.await(ctx, func(m *device.Machine) bool {
+		if m.Drafts() > 0 {
+			return false
+		}
+		for id, l := range n.lines {
+			l.session.Close(nil)
+			n.drop(id)
+		}
+		m.StartOver()
+		n.act()
+		return true
+	})
+	if err != nil {
+		return err
+	}
+	n.peers.Forget()
+	n.copies.Clear()
+	return n.writer.sync(ctx)
+}

@@ -1,0 +1,120 @@
+package edge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Status is what a page shows of its node.
+type Status struct {
+	// Offline is why the node has no session with a silo; nil if it has one. It is an ErrOffline, and may be a
+	// *SessionRefused or a *Mismatch.
+	Offline error
+	// Peers is how many other devices are connected.
+	Peers int
+	// Pending is how many changes wait for the silos, and Refused how many are in Node.Refused.
+	Pending, Refused int
+	// Storage is why copies cannot be stored now, an ErrFull for example. They are kept in memory meanwhile.
+	Storage error
+}
+
+// Online says whether the node has a session with a silo.
+func (s Status) Online() bool { return s.Offline == nil }
+
+// Status returns the node's status now.
+func (n *Node) Status() Status {
+	s := Status{Offline: errNoSync, Storage: n.writer.failed()}
+	if n.link != nil {
+		if _, s.Offline = n.link.State(); s.Offline != nil && !errors.Is(s.Offline, ErrOffline) {
+			s.Offline = &refusedLink{s.Offline}
+		}
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	s.Peers, s.Pending, s.Refused = n.machine.Peers(), n.machine.Count(), len(n.machine.Refused())
+	return s
+}
+
+// Watch yields the status, and again whenever it has changed, until ctx ends or the node is closed.
+func (n *Node) Watch(ctx context.Context) iter.Seq[Status] {
+	return func(yield func(Status) bool) {
+		for last := ""; ; {
+			n.mu.Lock()
+			moved := n.next()
+			n.mu.Unlock()
+			s := n.Status()
+			if text := fmt.Sprint(s); text != last {
+				if last = text; !yield(s) {
+					return
+				}
+			}
+			if n.wait(ctx, moved) != nil {
+				return
+			}
+		}
+	}
+}
+
+// Pending is the changes of one variable that wait for the silos. Its fields are Variable; Own and Others, which count the
+// changes of this device and of its peers; and Waits, which says why a silo that is connected does not take them.
+type Pending = device.Pending
+
+// Pending returns what waits for the silos, by variable. It is lost if the store is.
+func (n *Node) Pending() []Pending {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.machine.Pending()
+}
+
+// Flush waits until the silos have applied or refused all changes that were made before it. It waits while the node is offline,
+// until ctx ends. Its error then says what they wait for.
+func (n *Node) Flush(ctx context.Context) error { return n.flush(ctx, wire.ID{}, false) }
+
+// flush is Flush for one variable, or for all if that is zero. With whileOnline it gives up when the session ends.
+func (n *Node) flush(ctx context.Context, id wire.ID, whileOnline bool) error {
+	n.mu.Lock()
+	mark := n.machine.Mark()
+	n.mu.Unlock()
+	waits := false
+	err := n.await(ctx, func(m *device.Machine) bool {
+		waits = m.Waits(id, mark)
+		return !waits || whileOnline && n.lines[device.Silo] == nil
+	})
+	switch offline := n.Status().Offline; {
+	case !waits:
+		return nil
+	case err == nil:
+		return ErrOffline
+	case offline != nil && !errors.Is(err, ErrClosed):
+		return fmt.Errorf("changes wait for the silos: %w: %w", err, offline)
+	}
+	for _, p := range n.Pending() {
+		if p.Waits != "" {
+			return fmt.Errorf("changes of %v wait for the silos (%s): %w", p.Variable, p.Waits, err)
+		}
+	}
+	return fmt.Errorf("changes wait for the silos: %w", err)
+}
+
+type caller = wire.AtCaller
+
+// Session is a node that was online a moment ago. It is a grains.Caller: grains can be called on it, and atomic blocks begun.
+// These fail with ErrOffline while the node has no silo, and work again when it has one. Outside of blocks, its variables are
+// those of its node.
+type Session struct{ caller }
+
+// Online returns a Session if the node is connected to a silo, or can connect now. Otherwise the error is an ErrOffline, and
+// may be a *SessionRefused or a *Mismatch.
+//
+// A grain sees the node's changes when they have arrived: call Flush first if it has to.
+func (n *Node) Online(ctx context.Context) (*Session, error) {
+	if err := n.contact(ctx); err != nil {
+		return nil, err
+	}
+	return &Session{wire.NewCaller((*engine)(n))}, nil
+}

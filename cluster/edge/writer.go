@@ -1,0 +1,215 @@
+package edge
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/edge/store"
+)
+
+const (
+	// gatherTime is how long records that nobody waits for may wait for others.
+	gatherTime = 100 * time.Millisecond
+	// retryTime is after how long they are tried again when the store has refused them.
+	retryTime = 5 * time.Second
+)
+
+// writer is the one goroutine that writes the store. Changes that wait at the same time share a write. All other records are
+// copies of what silos have: if there is no room for them, they wait in memory, and changes are written without them.
+type writer struct {
+	node  *Node
+	store store.Store
+	wake  chan struct{} // one: that there is something is enough
+	ended chan struct{}
+
+	mu      sync.Mutex
+	records []store.Record
+	changes []change
+	syncs   []chan error
+	timer   *time.Timer // runs while records wait
+	failure error       // of the last try to write them
+	due     bool
+	closed  bool
+}
+
+// change is a record that must be durable before done is told. Done has capacity 1.
+type change struct {
+	record store.Record
+	done   chan error
+}
+
+func newWriter(n *Node, s store.Store) *writer {
+	return &writer{node: n, store: s, wake: make(chan struct{}, 1), ended: make(chan struct{})}
+}
+
+func (w *writer) kick() {
+	select {
+	case w.wake <- struct{}{}:
+	default:
+	}
+}
+
+// add has records written together, after all that were added before.
+func (w *writer) add(records ...device.Record) {
+	if len(records) == 0 {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, r := range records {
+		w.records = append(w.records, store.Record(r))
+	}
+	w.writeAfter(gatherTime)
+}
+
+// writeAfter sets the timer, unless it is set. The caller holds mu.
+func (w *writer) writeAfter(d time.Duration) {
+	if w.timer != nil || w.closed {
+		return
+	}
+	w.timer = time.AfterFunc(d, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.timer, w.due = nil, true
+		w.kick()
+	})
+}
+
+// commit has a change written durably. The caller holds the node's lock.
+func (w *writer) commit(r device.Record) <-chan error {
+	c := change{store.Record(r), make(chan error, 1)}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.changes = append(w.changes, c)
+	w.kick()
+	return c.done
+}
+
+// sync waits until all records so far are durable.
+func (w *writer) sync(ctx context.Context) error {
+	done := make(chan error, 1) // one: nobody waits to send it
+	w.mu.Lock()
+	w.syncs = append(w.syncs, done)
+	w.mu.Unlock()
+	w.kick()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-w.ended:
+		return ErrClosed
+	}
+}
+
+// failed returns why copies are not stored now.
+func (w *writer) failed() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.failure
+}
+
+// close writes what is left. Copies that find no room are no error: they are fetched again.
+func (w *writer) close() error {
+	w.mu.Lock()
+	if w.closed = true; w.timer != nil {
+		w.timer.Stop()
+	}
+	w.mu.Unlock()
+	w.kick()
+	<-w.ended
+	return w.store.Close()
+}
+
+func (w *writer) run() {
+	defer close(w.ended)
+	for last := false; !last; {
+		<-w.wake
+		w.mu.Lock()
+		changes, syncs := w.changes, w.syncs
+		var records []store.Record
+		if last = w.closed; last || w.due || w.failure == nil || len(syncs) > 0 {
+			records, w.records = w.records, nil
+		}
+		w.changes, w.syncs, w.due = nil, nil, false
+		w.mu.Unlock()
+		err := w.write(records, changes, last || len(syncs) > 0)
+		for _, done := range syncs {
+			done <- err
+		}
+	}
+}
+
+// write writes a batch, and tells the node what became of its changes.
+func (w *writer) write(records []store.Record, changes []change, durable bool) error {
+	if len(records)+len(changes) == 0 && !durable {
+		return nil
+	}
+	records = latest(records)
+	batch := slices.Clip(records)
+	for _, c := range changes {
+		batch = append(batch, c.record)
+	}
+	err := w.store.Write(context.Background(), batch, durable || len(changes) > 0)
+	ofChanges := err
+	if len(records) > 0 {
+		w.wrote(records, err)
+		if errors.Is(err, store.ErrFull) && len(changes) > 0 {
+			ofChanges = w.store.Write(context.Background(), batch[len(records):], true)
+		}
+	}
+	if len(changes) == 0 {
+		return err
+	}
+	w.node.step(func(m *device.Machine) {
+		if w.node.tell(); ofChanges == nil {
+			m.Stored(len(changes))
+			return
+		}
+		m.NotStored() // later ones have numbers that follow these
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		changes, w.changes = append(changes, w.changes...), nil
+	})
+	for _, c := range changes {
+		c.done <- ofChanges
+	}
+	return err
+}
+
+// wrote notes whether records were written, and puts back those that were not.
+func (w *writer) wrote(records []store.Record, err error) {
+	w.mu.Lock()
+	news := (w.failure == nil) != (err == nil)
+	if w.failure = err; err != nil {
+		w.records = append(slices.Clip(records), w.records...)
+		w.writeAfter(retryTime)
+	}
+	w.mu.Unlock()
+	if news && err != nil {
+		w.node.config.Logger.Warn("edge: copies cannot be stored, and are kept in memory", "error", err)
+	}
+	if news {
+		w.node.wake()
+	}
+}
+
+// latest returns the last record of each key.
+func latest(records []store.Record) []store.Record {
+	last := make(map[string]int, len(records))
+	for i, r := range records {
+		last[r.Key] = i
+	}
+	kept := records[:0]
+	for i, r := range records {
+		if last[r.Key] == i {
+			kept = append(kept, r)
+		}
+	}
+	clear(records[len(kept):])
+	return kept
+}
