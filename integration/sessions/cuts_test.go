@@ -110,25 +110,17 @@ func TestWriteWithAnIDCountsOnceAcrossSilos(t *testing.T) {
 	f := start(t, 3, silo.Config{})
 	ctx, r := f.ctx, f.roam("alice", f.urls...)
 	everywhere := variable.WithLevel(ctx, variable.All)
-	doubts := 0
 	for i := range spread {
 		var frames atomic.Int32
 		sent := bank.Sent.At(r, account(i))
-		r.afterWrite.Store(new(func(frame []byte) {
-			if bytes.Contains(frame, []byte("bank.sent")) && frames.Add(1) == 2 { // The first asks for the replicas.
-				r.cut()
-			}
+		r.losesAnswer.Store(new(func(frame []byte) bool {
+			return bytes.Contains(frame, []byte("bank.sent")) && frames.Add(1) == 2 // The first asks for the replicas.
 		}))
 		var once variable.Once
-		err := sent.AddOnce(ctx, &once, 1)
-		if errors.Is(err, grains.ErrUnknown) {
-			doubts++
-			err = sent.AddOnce(ctx, &once, 1)
-		}
-		require.NoError(t, err)
+		require.ErrorIs(t, sent.AddOnce(ctx, &once, 1), grains.ErrUnknown)
+		require.NoError(t, sent.AddOnce(ctx, &once, 1))
 		require.EqualValues(t, 1, must(sent.Value(everywhere)))
 	}
-	require.NotZero(t, doubts)
 }
 
 type bell chan int64

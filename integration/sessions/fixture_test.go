@@ -122,8 +122,9 @@ type roamer struct {
 	link *remote.Link
 	conn atomic.Pointer[session.Conn]
 	lost chan struct{}
-	// afterWrite is called with each frame that has left.
-	afterWrite atomic.Pointer[func([]byte)]
+	// losesAnswer is asked about each frame that leaves. If it says so, the link is cut when the next one arrives.
+	losesAnswer atomic.Pointer[func([]byte) bool]
+	doomed      atomic.Bool
 }
 
 type watched struct {
@@ -132,11 +133,18 @@ type watched struct {
 }
 
 func (w watched) Write(ctx context.Context, b []byte) error {
-	err := w.Conn.Write(ctx, b)
-	if f := w.of.afterWrite.Load(); f != nil {
-		(*f)(b)
+	if f := w.of.losesAnswer.Load(); f != nil && (*f)(b) {
+		w.of.doomed.Store(true)
 	}
-	return err
+	return w.Conn.Write(ctx, b)
+}
+
+func (w watched) Read(ctx context.Context) ([]byte, error) {
+	b, err := w.Conn.Read(ctx)
+	if w.of.doomed.Swap(false) {
+		return nil, errors.New("the link is cut")
+	}
+	return b, err
 }
 
 func (f *fixture) roam(principal string, urls ...string) *roamer {
