@@ -58,7 +58,7 @@ var flags = []string{
 	"--disable-breakpad", "--disable-domain-reliability", "--no-proxy-server",
 	"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1, EXCLUDE ::1",
 	"--disable-features=WebRtcHideLocalIpsWithMdns,MediaRouter,DialMediaRouteProvider,OptimizationHints,Translate,NetworkTimeServiceQuerying,AutofillServerCommunication",
-	"--allow-loopback-in-peer-connection",
+	"--allow-loopback-in-peer-connection", "--use-fake-device-for-media-stream",
 	"--disable-background-timer-throttling", "--disable-renderer-backgrounding", "--disable-backgrounding-occluded-windows",
 	"--disable-dev-shm-usage", "--password-store=basic", "--use-mock-keychain",
 }
@@ -123,7 +123,8 @@ func (b *Browser) start(ctx context.Context) error {
 		_ = cmd.Wait()
 		killGroup(cmd.Process) // its helpers would go on writing to the profile
 	}()
-	if err := b.Call(ctx, "Browser.getVersion", nil, nil); err != nil {
+	// Only pages that may use the microphone see the loopback interface in WebRTC. The microphone is a fake.
+	if err := b.Call(ctx, "Browser.grantPermissions", map[string]any{"permissions": []string{"audioCapture"}}, nil); err != nil {
 		b.Kill()
 		said, _ := os.ReadFile(log.Name())
 		return fmt.Errorf("start %s: %w\n%s", path, err, said)

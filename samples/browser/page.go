@@ -27,7 +27,17 @@ type ScriptError struct{ Text string }
 
 func (e *ScriptError) Error() string { return e.Text }
 
-// Open opens a tab, and waits until the page has loaded.
+// loopbackOnly hides all candidates of WebRTC from a page but those of the loopback interface.
+const loopbackOnly = `if (globalThis.RTCPeerConnection) globalThis.RTCPeerConnection = class extends RTCPeerConnection {
+	constructor(config) {
+		super(config);
+		this.addEventListener("icecandidate", e => {
+			if (e.candidate && e.candidate.address != "127.0.0.1") e.stopImmediatePropagation();
+		});
+	}
+}`
+
+// Open opens a tab, and waits until the page has loaded. The page's WebRTC gets loopback candidates only.
 func (b *Browser) Open(ctx context.Context, url string) (*Page, error) {
 	var ids struct{ TargetID, SessionID string }
 	if err := b.Call(ctx, "Target.createTarget", map[string]any{"url": "about:blank"}, &ids); err != nil {
@@ -44,6 +54,9 @@ func (b *Browser) Open(ctx context.Context, url string) (*Page, error) {
 		if err == nil {
 			err = p.Call(ctx, method, nil, nil)
 		}
+	}
+	if err == nil {
+		err = p.Call(ctx, "Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": loopbackOnly}, nil)
 	}
 	if err == nil {
 		err = p.Navigate(ctx, url)

@@ -50,6 +50,7 @@ globalThis.exited = new Promise((resolve, reject) => {
 	const go = new Go();
 	go.argv = ["main", ...new URLSearchParams(location.search).getAll("arg")];
 	go.exit = resolve;
+	addEventListener("error", e => reject(e.error)); // an exception that passes through Go leaves it stuck
 	WebAssembly.instantiateStreaming(fetch("main.wasm"), go.importObject).then(r => go.run(r.instance)).catch(reject);
 });
 </script>
