@@ -77,11 +77,11 @@ func outcome(target js.Value, success, failure string) error {
 	return <-done
 }
 
-// transact runs one transaction to its end. fill must not block: the browser would commit what there is by then.
-func (s *indexed) transact(mode, durability string, fill func(objects js.Value)) error {
+// transact runs one writing transaction to its end. fill must not block: the browser would commit what there is by then.
+func (s *indexed) transact(durability string, fill func(objects js.Value)) error {
 	var tx js.Value
 	err := script.Try(func() {
-		tx = s.db.Call("transaction", objects, mode, map[string]any{"durability": durability})
+		tx = s.db.Call("transaction", objects, "readwrite", map[string]any{"durability": durability})
 		fill(tx.Call("objectStore", objects))
 		tx.Call("commit")
 	})
@@ -104,7 +104,11 @@ func (s *indexed) Load(ctx context.Context, each func(key string, value []byte) 
 		return err
 	}
 	var request js.Value
-	if err := s.transact("readonly", "default", func(objects js.Value) { request = objects.Call("getAll") }); err != nil {
+	err := script.Try(func() { request = s.db.Call("transaction", objects).Call("objectStore", objects).Call("getAll") })
+	if err == nil {
+		err = outcome(request, "success", "error") // not that of the transaction, which may end before large values are read
+	}
+	if err != nil {
 		return s.explain("load", err)
 	}
 	values := request.Get("result")
@@ -160,7 +164,7 @@ func (s *indexed) Write(ctx context.Context, batch []Record, durable bool) error
 	if durable {
 		durability = "strict"
 	}
-	return s.explain("write to", s.transact("readwrite", durability, func(objects js.Value) {
+	return s.explain("write to", s.transact(durability, func(objects js.Value) {
 		if len(batch) == 0 { // a transaction without a change would sync nothing; no record has a number for a key
 			objects.Call("put", 0, 0)
 			objects.Call("delete", 0)

@@ -42,6 +42,7 @@ type Store interface {
 
 var (
 	// ErrFull says that the disk is full, or the browser's quota is used up. The store stays usable.
+	// A browser may go on counting what was deleted or refused, until it compacts its files.
 	ErrFull = errors.New("there is no room in the device's storage: free some space, then try again")
 	// ErrInUse says that the store is open already, in this or another process or tab.
 	ErrInUse = errors.New("the store is open already: close the program or tab that has it, or use another directory")
