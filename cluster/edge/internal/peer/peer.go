@@ -12,9 +12,10 @@ package peer
 
 import (
 	"context"
-	"crypto/rand"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -112,7 +113,8 @@ func Start(config Config) (*Peers, error) {
 	if p.idle {
 		return p, nil
 	}
-	_, _ = rand.Read(p.id[:]) // it never fails
+	binary.BigEndian.PutUint64(p.id[:], rand.Uint64()) // the id is no secret
+	binary.BigEndian.PutUint64(p.id[8:], rand.Uint64())
 	var damage error
 	if len(config.Ticket) > 0 {
 		p.ticket, damage = peering.DecodeTicket(config.Ticket)

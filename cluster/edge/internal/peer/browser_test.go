@@ -1,0 +1,128 @@
+//go:build !js
+
+package peer
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/samples/browser"
+)
+
+func TestInBrowsers(t *testing.T) {
+	ctx, dir, mux := browser.Need(t), t.TempDir(), http.NewServeMux()
+	require.NoError(t, browser.BuildTests(ctx, ".", dir))
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	mux.Handle("/", browser.Handler(dir))
+	server := httptest.NewServer(mux)
+	defer server.Close()
+
+	network, silos := silo.NewNetwork(), make([]*silo.Silo, 3)
+	all := func(do func(i int) error) {
+		var each sync.WaitGroup
+		for i := range silos {
+			each.Go(func() { assert.NoError(t, do(i)) })
+		}
+		each.Wait()
+		require.False(t, t.Failed())
+	}
+	all(func(i int) (err error) {
+		silos[i], err = silo.Start(ctx, silo.Config{Network: network, Advertise: fmt.Sprintf("s%d:1", i), Join: "s0:1,s1:1,s2:1", Logger: slog.New(slog.DiscardHandler)})
+		if err == nil {
+			mux.Handle(fmt.Sprint("/edge/", i), silos[i].Edges(func(r *http.Request) (string, error) {
+				return strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "), nil
+			}))
+		}
+		return err
+	})
+	stop := func() { all(func(i int) error { return silos[i].Stop(context.WithoutCancel(ctx)) }) }
+	defer stop()
+
+	do := func(p *browser.Page, script string) { t.Helper(); require.NoError(t, p.Eval(ctx, script, nil)) }
+	until := func(p *browser.Page, condition string) {
+		t.Helper()
+		require.NoError(t, p.Wait(ctx, condition), p.Console())
+	}
+	is := func(p *browser.Page, expression string, want int) {
+		t.Helper()
+		var got int
+		require.NoError(t, p.Eval(ctx, expression, &got))
+		require.Equal(t, want, got, expression)
+	}
+	connect := func(p *browser.Page, silo int) {
+		until(p, "device")
+		do(p, fmt.Sprintf(`device.connect("ws://" + location.host + "/edge/%d")`, silo))
+		until(p, "device.ticket")
+	}
+	open := func(b *browser.Browser, principal string) *browser.Page {
+		p, err := b.Open(ctx, browser.WithArgs(server.URL, "-test.run=TestRoleDevice", "-token="+principal))
+		require.NoError(t, err)
+		do(p, `globalThis.offers = 0; RTCPeerConnection = class extends RTCPeerConnection { constructor(c) { super(c); offers++; globalThis.latest = this } }`)
+		return p
+	}
+	one, two := browser.New(t), browser.New(t)
+	one.Run(t, server.URL, "-test.run=TestConfig")
+	a, b, stranger, c, d := open(one, "alice"), open(two, "alice"), open(one, "bob"), open(one, "carol"), open(two, "carol")
+	connect(stranger, 0)
+	connect(a, 0)
+	began := time.Now()
+	connect(b, 1)
+	until(a, "device.links == 1")
+	until(b, "device.links == 1")
+	t.Log("connected through two silos in", time.Since(began))
+	until(a, `latest.remoteDescription.sdp.match(/a=candidate.*/g).every(line => line.includes(" 127.0.0.1 "))`)
+
+	// A channel that ends is made again. What was written before its end arrives.
+	do(a, "device.write(3)")
+	until(a, "device.written == 3")
+	do(a, "device.hangUp()")
+	until(a, "device.made == 2 && device.links == 1")
+	until(b, "device.made == 2 && device.links == 1 && device.read == 3")
+
+	// Two nodes at one silo meet too, and Forget parts them.
+	connect(c, 2)
+	connect(d, 2)
+	until(c, "device.links == 1")
+	until(d, "device.links == 1")
+	do(c, "device.forget()")
+	until(c, "device.links == 0 && !device.ticket")
+	until(d, "device.links == 0")
+
+	stop()
+	until(a, "!device.online")
+	until(b, "!device.online")
+
+	// A writer waits for a reader that lags, and loses nothing.
+	do(a, "device.paused = true")
+	do(b, "device.write(3000)")
+	until(b, "device.written >= 128")
+	do(a, "device.write(1)")
+	until(b, "device.read == 4")
+	is(b, "device.written", 128)
+	began = time.Now()
+	do(a, "device.paused = false")
+	until(a, "device.read == 3000")
+	t.Log("17 MB have passed without silos in", time.Since(began))
+	is(a, "device.made", 2)
+
+	do(a, "device.days = 8")
+	until(a, "device.links == 0")
+	until(b, "device.links == 0")
+
+	is(stranger, "offers", 0)
+	for _, p := range []*browser.Page{a, b, stranger, c, d} {
+		require.Empty(t, p.Errors())
+	}
+}
