@@ -119,3 +119,22 @@ func FuzzLoad(f *testing.F) {
 		c.Close()
 	})
 }
+
+func TestChangeIsNotStoredBehindHalfASnapshot(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.change(wines(0, 100), nil)
+		d := w.device(1, nil).connect(0)
+		d.shows(wines(0, 100)...)
+		d.disconnect()
+		cut := len(d.saved()) + 1
+		more := []string{strings.Repeat("x", 200_000), strings.Repeat("y", 200_000)}
+		w.change(more, wines(0, 100))
+		d.connect(0).shows(more...)
+
+		w.change(wines(0, 101), more)
+		again := w.device(1, d.saved()[:cut])
+		again.shows(wines(0, 100)...)
+		again.connect(0)
+		w.device(1, again.saved()).shows(wines(0, 101)...)
+	})
+}

@@ -31,7 +31,7 @@ func TestReplaceForgetsWhatAFeedHasSeen(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, AppendBatch(nil, []Weighted[string]{{"b", -1}, {"c", +1}}, text), batch)
 
-	_, err = feed.Replace("", nil)
+	_, err = feed.Replace("", crdt.SetCodec(text).Append(nil, crdt.NewSet[string]()))
 	require.NoError(t, err)
 	require.Equal(t, empty, hash())
 }

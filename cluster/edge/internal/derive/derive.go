@@ -40,7 +40,7 @@ type Node interface {
 	// Held returns the keys of a kind that are held here; "" stands for a single variable.
 	Held(kind string) []string
 	// Pull advances at, which is zero at first, and never waits. Either at.Novelties are the deltas since, or at.Reset is set and
-	// state replaces all that was known.
+	// state replaces all that was known. No bytes stand for an empty state.
 	Pull(id wire.ID, at *wire.Tail) (state []byte, held bool)
 	// Overlay applies an operation as wire.Engine.Mutate does, in a layer over the variable that is in memory only and never handed
 	// in. If that changes the variable, Overlay calls Host.VariableChanged once, before it returns.

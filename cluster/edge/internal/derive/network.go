@@ -47,16 +47,18 @@ type network struct {
 }
 
 type source struct {
-	id     wire.ID
-	feed   flow.ReplacingFeed
-	at     wire.Tail
-	number uint64 // of the last batch
+	id      wire.ID
+	lattice wire.Lattice
+	feed    flow.ReplacingFeed
+	at      wire.Tail
+	number  uint64 // of the last batch
 }
 
 func newNetwork(p *plan, kinds map[string]wire.Kind) *network {
 	n := &network{plan: p}
 	for _, id := range p.sources {
-		n.sources = append(n.sources, &source{id: id, feed: kinds[id.Kind()].Variable().NewFeed().(flow.ReplacingFeed)})
+		v := kinds[id.Kind()].Variable()
+		n.sources = append(n.sources, &source{id: id, lattice: v.Lattice, feed: v.NewFeed().(flow.ReplacingFeed)})
 	}
 	return n
 }
@@ -81,6 +83,9 @@ func (n *network) pull(from Node) (batches [][]byte, held bool, err error) {
 
 func (s *source) take(state []byte) ([]byte, error) {
 	if s.at.Reset {
+		if len(state) == 0 {
+			state = s.lattice.New().State()
+		}
 		return s.feed.Replace("", state)
 	}
 	batches := make([][]byte, len(s.at.Novelties))

@@ -218,9 +218,9 @@ func (n *node) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
 	if !k.held {
 		return nil, false
 	}
-	if at.Reset = at.Trail != k.trail; at.Reset {
+	if at.Reset = at.Trail != k.trail; at.Reset && k.shown.Hash() != 0 {
 		state = k.shown.State()
-	} else {
+	} else if !at.Reset {
 		at.Novelties = k.novelties[at.Number:]
 	}
 	at.Trail, at.Number = k.trail, uint64(len(k.novelties))
