@@ -195,3 +195,14 @@ func TestURLs(t *testing.T) {
 	_, err := Config{URLs: "ws://shop.example", TrustNetwork: true}.urls()
 	require.NoError(t, err)
 }
+
+func TestOneWayCallsAreBounded(t *testing.T) {
+	t.Parallel()
+	var many, large outbox
+	for range maxPending {
+		require.NoError(t, many.begin(0))
+	}
+	require.ErrorIs(t, many.begin(0), wire.ErrOverloaded)
+	require.NoError(t, large.begin(maxPendingBytes))
+	require.ErrorIs(t, large.begin(1), wire.ErrOverloaded)
+}
