@@ -85,14 +85,16 @@ func (m *Machine) Stored(n int) {
 	m.drafts = slices.Delete(m.drafts, 0, n)
 }
 
-// NotStored says that the records of Make that were not Stored never will be. Later changes take their numbers.
+// NotStored says that the records of Make that were not Stored never will be. A new opening begins: a disk that has failed, or
+// a copy of it, may have them all the same.
 func (m *Machine) NotStored() {
-	for _, e := range slices.Backward(m.drafts) {
-		s := m.made[e.Sequence()]
-		s.number, s.dots, s.sum = e.Number-1, e.After, e.Previous
-		m.bytes -= e.Size()
+	for _, e := range m.drafts {
+		if m.bytes -= e.Size(); e.Number == 1 {
+			delete(m.made, e.Sequence())
+		}
 	}
 	m.drafts = nil
+	m.reopen(false)
 }
 
 // Overlay applies an operation in a layer over a variable, which is not stored and never leaves the device.
@@ -164,11 +166,11 @@ func (m *Machine) Pending() (all []Pending) {
 func (m *Machine) Count() int { return m.pending }
 
 // Mark returns a position after all changes so far.
-func (m *Machine) Mark() uint64 { return m.last }
+func (m *Machine) Mark() uint64 { return m.turns }
 
 // Waits says whether a change up to a mark still waits: of one variable, or of any if that is zero.
 func (m *Machine) Waits(id wire.ID, mark uint64) bool {
-	waits := func(v *variable) bool { return v != nil && len(v.log) > 0 && v.log[0].place <= mark }
+	waits := func(v *variable) bool { return v != nil && len(v.log) > 0 && v.log[0].turn <= mark }
 	if !id.IsZero() || m.pending == 0 {
 		return waits(m.variables[id])
 	}

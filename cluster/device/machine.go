@@ -81,9 +81,10 @@ type Machine struct {
 
 	variables map[wire.ID]*variable
 	drafts    []*entry // wait for the store
-	queue     []*entry // in the order of their places; some may be done
-	pending   int      // entries in logs
-	bytes     int      // of those, and of drafts
+	queue     []*entry // in the order of their turns; some may be done
+	turns     uint64
+	pending   int // entries in logs
+	bytes     int // of those, and of drafts
 	refused   []Refused
 
 	silo    *link // nil while there is no session

@@ -16,7 +16,7 @@ type peer struct {
 	greeted bool
 	wants   map[wire.ID]*want          // what it holds
 	has     map[commit.Sequence]uint64 // changes that it needs no more
-	looked  map[wire.ID]uint64         // the place up to which a log was offered to it
+	looked  map[wire.ID]uint64         // the turn up to which a log was offered to it
 	asked   map[wire.ID]*asked         // what it was asked for
 	crowded bool                       // a change of it has found no room
 	partial *Share                     // whose rest is to come
@@ -190,10 +190,10 @@ func (m *Machine) offer(p *peer, v *variable) {
 		return
 	}
 	first := len(v.log)
-	for first > 0 && v.log[first-1].place > p.looked[v.id] {
+	for first > 0 && v.log[first-1].turn > p.looked[v.id] {
 		first--
 	}
-	p.looked[v.id] = v.log[len(v.log)-1].place
+	p.looked[v.id] = v.log[len(v.log)-1].turn
 	var changes []commit.Change
 	size := 0
 	for i, e := range v.log[first:] {

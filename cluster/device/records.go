@@ -155,9 +155,8 @@ func (m *Machine) loadChange(key string, value []byte) error {
 		m.refused = append(m.refused, Refused{e.place, e.Change})
 		return nil
 	}
-	v := m.variable(e.Variable)
-	v.log, m.queue = append(v.log, e), append(m.queue, e)
-	m.pending, m.bytes = m.pending+1, m.bytes+e.Size()
+	m.log(m.variable(e.Variable), e)
+	m.bytes += e.Size()
 	return nil
 }
 

@@ -49,6 +49,7 @@ type variable struct {
 type entry struct {
 	commit.Change
 	place uint64 // in the store
+	turn  uint64 // grows along a log. Places need not: a peer's change may overtake one that waits for the disk
 	own   bool   // this store has made it
 	found crdt.Findings
 
@@ -158,9 +159,14 @@ func (m *Machine) show(v *variable, e *entry) {
 		m.apart(v)
 		v.trail.add(v.join(m.nextEffect(v, e)))
 	}
-	v.log, m.queue = append(v.log, e), append(m.queue, e)
-	m.pending++
+	m.log(v, e)
 	m.changed(v)
+}
+
+func (m *Machine) log(v *variable, e *entry) {
+	m.turns++
+	m.pending++
+	e.turn, v.log, m.queue = m.turns, append(v.log, e), append(m.queue, e)
 }
 
 // rebuild has what is shown made anew, when something has to leave it that no delta can take back.

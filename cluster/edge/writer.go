@@ -170,7 +170,7 @@ func (w *writer) write(records []store.Record, changes []change, durable bool) e
 			m.Stored(len(changes))
 			return
 		}
-		m.NotStored() // later ones have numbers that follow these
+		m.NotStored() // those that wait have numbers that follow these
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		changes, w.changes = append(changes, w.changes...), nil

@@ -33,8 +33,6 @@ type HoldsConfig struct {
 	MayHandIn func(kind string) error
 	// Propose appends an entry to the ledger, and returns its result.
 	Propose func(ctx context.Context, entry []byte) ([]byte, error)
-
-	askOnce bool // switches the repetition of authorization off, for a test
 }
 
 // Holds is the Part that sends devices the variables that they hold, and hands their changes in. It keeps no state of a

@@ -75,9 +75,6 @@ func (d *holder) maySee(ctx context.Context, id wire.ID, delta []byte) error {
 // askAgain asks for all that the device holds, and has it delete what is refused now.
 func (d *holder) askAgain() {
 	h := d.holds
-	if h.config.askOnce {
-		return
-	}
 	h.mu.Lock()
 	var ids []wire.ID
 	for id, one := range d.held {

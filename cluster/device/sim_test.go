@@ -1,0 +1,292 @@
+package device
+
+import (
+	"bytes"
+	"flag"
+	"fmt"
+	"math/bits"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+var (
+	histories = flag.Uint64("histories", 3_000, "how many random histories to run")
+	firstSeed = flag.Uint64("seed", 0, "the seed of the first")
+)
+
+const (
+	maxActions = 28 // their amounts fit an int64
+	steps      = 150
+)
+
+// oracle says what a set of changes must show. It makes each change a second time, under a replica id of its own that is
+// never translated, on a state with exactly the changes that its maker showed.
+type oracle struct {
+	events []event
+
+	acknowledged ids // by their devices
+	denied       ids // the silos refuse them
+	applied      ids // by the ledger, or made at a replica
+	doubled      int // checks at which a device showed a change twice, as it may
+}
+
+type event struct {
+	action
+	saw   ids
+	delta []byte
+}
+
+func (w *world) ideal(of ids) wire.Object {
+	state := w.subject.lattice().New()
+	for id, e := range w.events {
+		if of.has(id) && len(e.delta) > 0 {
+			must(state.Join(e.delta))
+		}
+	}
+	return state
+}
+
+// propose returns a random operation on a state, and the event that it is; nil if it changes nothing.
+func (w *world) propose(state *tracedState) ([]byte, event) {
+	e := event{action: action{len(w.events), w.r.IntN(3), w.r.IntN(3), w.r.IntN(12)}, saw: state.ids}
+	op := w.subject.operation(state.inner, e.action)
+	if op == nil || e.id == maxActions {
+		return nil, e
+	}
+	ideal := w.ideal(e.saw)
+	if same := w.subject.operation(ideal, e.action); same != nil {
+		delta, _, err := w.subject.lattice().Effect(crdt.Actor(100+e.id), nil, must(ideal.Prepare(w.now, same)))
+		e.delta = must(delta, err)
+	}
+	return trace(1<<e.id, op), e
+}
+
+func (w *world) change(d *simDevice) {
+	v := d.variable(w.id)
+	state := d.view(v).(*tracedState)
+	if w.subject.read(state.inner).elements != w.subject.read(w.ideal(state.ids)).elements {
+		return // it shows a change twice, and the oracle cannot tell what that observes
+	}
+	op, e := w.propose(state)
+	if op == nil || d.blind && !w.lattice.Blind(op) {
+		return
+	}
+	record := must(d.Make(w.id, op))
+	if w.act(d); record.Key == "" {
+		return
+	}
+	w.say("%s makes %+v, having seen %b", d.name, e.action, e.saw)
+	w.events, d.drafts = append(w.events, e), append(d.drafts, draft{record, e.id})
+	if w.r.IntN(10) == 0 {
+		w.denied |= 1 << e.id
+	}
+	if w.mutated.answersEarly {
+		w.acknowledged |= 1 << e.id
+	}
+}
+
+func (w *world) changeAtSilo(at int) {
+	r := w.replicas[at]
+	op, e := w.propose(r.state.(*tracedState))
+	if op == nil {
+		return
+	}
+	w.say("replica %d makes %+v, having seen %b", at, e.action, e.saw)
+	delta, own, err := w.lattice.Effect(crdt.Actor(1<<63+uint64(at)), r.own, must(r.state.Prepare(w.now, op)))
+	ok(err)
+	r.own, w.events, w.applied = own, append(w.events, e), w.applied|1<<e.id
+	w.join(r, delta)
+	w.replicas[1-at].queue = append(w.replicas[1-at].queue, commit.Delta{Bytes: delta})
+}
+
+// wrong says how a state differs from what its changes must show; "" if it does not. A counter's row may be ahead of the
+// changes that a state is known to have, unless exact.
+func (w *world) wrong(state *tracedState, exact bool) string {
+	got := w.subject.read(state.inner)
+	if want := w.subject.read(w.ideal(state.ids)).elements; got.elements != want {
+		return fmt.Sprintf("shows %s, not %s", got.elements, want)
+	}
+	for id := 0; id < maxActions && w.subject.counts; id++ {
+		times := got.sum >> (2 * id) & 3
+		if times > 1 || times == 0 && state.ids.has(id) || times == 1 && !state.ids.has(id) && (exact || !w.applied.has(id)) {
+			return fmt.Sprintf("counts change %d %d times", id, times)
+		}
+	}
+	for key := 0; key < 3 && w.subject.writes != nil; key++ {
+		var writes, overwritten ids
+		mayLack := false
+		for id, e := range w.events {
+			if k, _ := w.subject.writes(e.action); k == key && state.ids.has(id) {
+				writes, overwritten = writes|1<<id, overwritten|e.saw
+			}
+		}
+		for id, e := range w.events {
+			_, removes := w.subject.writes(e.action)
+			mayLack = mayLack || removes && (writes&^overwritten).has(id)
+		}
+		if id, has := got.winners[key]; has && !(writes&^overwritten).has(id) || !has && writes != 0 && !mayLack {
+			return fmt.Sprintf("shows write %d (%v) under key %d, and the last are %b", id, has, key, writes&^overwritten)
+		}
+	}
+	return ""
+}
+
+// check holds each device against the oracle.
+func (w *world) check() {
+	for _, d := range w.devices {
+		object, err := d.Read(w.id)
+		if d.blind {
+			w.require(err != nil, "%s shows what it does not hold", d.name)
+			continue
+		}
+		state, v := must(object, err).(*tracedState), d.variables[w.id]
+		var logged ids
+		for _, e := range v.log {
+			id, _ := untrace(e.Op)
+			w.require(logged&id == 0, "%s has a change twice in its log", d.name)
+			logged |= id
+			saw := w.events[bits.TrailingZeros32(uint32(id))].saw
+			w.require(w.blind || saw&^state.ids&^w.denied == 0, "%s shows %b without %b, which its maker saw", d.name, id, saw&^state.ids)
+		}
+		base := v.baseState().(*tracedState)
+		w.require(state.ids == base.ids|logged, "%s shows %b, and has %b and %b", d.name, state.ids, base.ids, logged)
+		w.watch(d, state)
+		wrong := w.wrong(state, false)
+		if wrong == "" {
+			continue
+		}
+		// It may show twice what somebody has handed in whose receipt it has not heard of.
+		w.require((d.heard || w.copies) && (logged&w.applied != 0 || w.blind && logged != 0), "%s %s", d.name, wrong)
+		w.doubled++
+	}
+}
+
+// watch checks that a watcher's copy is what the device shows.
+func (w *world) watch(d *simDevice, state *tracedState) {
+	if d.name == "A" && len(w.events) < 8 { // some begin late
+		return
+	}
+	if whole := must(d.Pull(w.id, &d.watcher)); whole != nil {
+		d.copy = whole.(wire.Copyable).Clone()
+	}
+	for _, n := range d.watcher.Novelties {
+		must(d.copy.Join(n))
+	}
+	w.require(d.copy.Hash() == state.Hash(), "a watcher of %s has %v, not %v", d.name, d.copy, state)
+}
+
+// finish lets all arrive, and checks that everybody has the same, with each change once.
+func (w *world) finish() {
+	w.say("all come to rest")
+	w.rest()
+	final := w.replicas[0].state.(*tracedState)
+	w.require(final.ids == w.applied && bytes.Equal(final.State(), w.replicas[1].state.State()), "the replicas differ")
+	w.require(w.wrong(final, true) == "", "a replica %s", w.wrong(final, true))
+	var refused ids
+	for _, d := range w.devices {
+		w.require(d.Count() == 0 && d.bytes == 0, "%s still has %d changes of %d bytes", d.name, d.Count(), d.bytes)
+		for _, r := range d.Refused() {
+			id, _ := untrace(r.Op)
+			w.require(w.denied&id != 0 || r.Refusal == commit.CauseForgotten || r.Refusal == commit.CauseTooOld, "%s has a refusal without a reason: %+v", d.name, r)
+			w.require(w.denied&id != 0 || w.copies || w.peers, "%s has a refusal although nobody else had its changes: %+v", d.name, r)
+			refused |= id
+		}
+		for _, restarted := range []bool{false, true} {
+			if restarted {
+				w.restart(d)
+			}
+			if object, err := d.Read(w.id); !d.blind {
+				state := must(object, err).(*tracedState)
+				w.require(state.ids == final.ids && w.wrong(state, true) == "", "%s has %b, not %b, or %s", d.name, state.ids, final.ids, w.wrong(state, true))
+				w.require(!restarted || bytes.Equal(state.State(), final.State()), "%s has stored %v, not %v", d.name, state, final)
+			}
+		}
+	}
+	w.require(w.acknowledged&^w.applied&^refused == 0, "changes %b were acknowledged and are lost", w.acknowledged&^w.applied&^refused)
+	w.require(w.applied&w.denied == 0, "changes %b were denied and applied", w.applied&w.denied)
+	w.require(bytes.Equal(snapshotOf(w.ledger), snapshotOf(w.follower)), "the snapshots of the ledgers differ")
+	for _, name := range namesIn(final.inner.State()) {
+		w.require(!name.OnDevice(), "a replica has the name of a device: %v", final)
+	}
+}
+
+// namesIn returns every number in an encoding that is long enough to be a replica id of a device. Timestamps are shorter.
+func namesIn(b []byte) (names []crdt.Actor) {
+	for i := 0; i+9 <= len(b); i++ {
+		if (i == 0 || b[i-1] < 0x80) && !slices.ContainsFunc(b[i:i+8], func(c byte) bool { return c < 0x80 }) && b[i+8] >= 0x40 && b[i+8] < 0x7f {
+			names = append(names, crdt.Actor(b[i+8])<<56)
+		}
+	}
+	return names
+}
+
+// run plays the history of a seed.
+func run(seed uint64, subjects []subject, m mutation) (w *world, err error) {
+	defer func() {
+		p := recover()
+		if _, bug := p.(runtime.Error); bug {
+			p = fmt.Sprintf("%v\n%s", p, debug.Stack())
+		}
+		if p != nil && w == nil {
+			err = fmt.Errorf("seed %d: %v", seed, p)
+		} else if p != nil {
+			err = fmt.Errorf("seed %d (go test -run TestHistories -seed %[1]d -histories 1), %v: %v\n%s", seed, w.id, p, strings.Join(w.story, "\n"))
+		}
+	}()
+	w = newWorld(seed, &subjects[seed%uint64(len(subjects))], m)
+	for range steps {
+		w.step()
+		w.check()
+	}
+	w.finish()
+	return w, nil
+}
+
+// Devices with the real ledger and every type: lost answers, crashes, full disks, copied stores, wrong clocks and peers.
+func TestHistories(t *testing.T) {
+	t.Parallel()
+	subjects := slices.Concat(plain(), drafted())
+	changes, doubled := 0, 0
+	for seed := *firstSeed; seed < *firstSeed+*histories; seed++ {
+		w, err := run(seed, subjects, mutation{})
+		require.NoError(t, err)
+		changes, doubled = changes+len(w.events), doubled+min(w.doubled, 1)
+	}
+	t.Logf("%d histories of %d types with %d changes; in %d a device showed a change twice until its next hand-in", *histories, len(subjects), changes, doubled)
+}
+
+func TestMutationsAreCaught(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		mutation
+		says string
+	}{
+		"the ledger forgets counts":                  {mutation{forgetsCounts: true}, "twice"},
+		"observed names are not translated":          {mutation{untranslated: true}, "shows"},
+		"a device does not translate observed names": {mutation{faults: faults{untranslated: true}}, "shows"},
+		"a base is taken without its counts":         {mutation{faults: faults{noStaging: true}}, "2 times"},
+		"an opening is kept over a restart":          {mutation{faults: faults{sameOpening: true}}, "are lost"},
+		"peers exchange logs without bases":          {mutation{faults: faults{noPeerBases: true}}, "which its maker saw"},
+		"a change is answered before it is stored":   {mutation{answersEarly: true}, "are lost"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			subjects := plain()
+			for seed := range uint64(2_000) {
+				if _, err := run(seed, subjects, c.mutation); err != nil && strings.Contains(strings.SplitN(err.Error(), "\n", 2)[0], c.says) {
+					return
+				}
+			}
+			t.Fatal("no history has noticed it")
+		})
+	}
+}
