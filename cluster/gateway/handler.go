@@ -105,6 +105,18 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// Pipe returns a connection in memory, which the handler serves as one that an empty request has opened. It does not count
+// among Config.MaxSessions.
+func (h *Handler) Pipe() session.Conn {
+	near, far := session.Pipe()
+	go func() {
+		ctx, cancel := context.WithTimeout(context.Background(), greetingTime)
+		defer cancel()
+		_, _ = h.admit(ctx, far, &http.Request{Header: http.Header{}}, false) // The near end learns of an error.
+	}()
+	return near
+}
+
 // take takes one of so many places.
 func take(taken *atomic.Int64, places int) bool {
 	if taken.Add(1) > int64(places) {

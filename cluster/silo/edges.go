@@ -8,6 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/gateway"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -30,6 +31,12 @@ type EdgeConfig = gateway.Config
 // Sessions end when the silo stops or has to join again. Stopping the HTTP server does not end them.
 func (s *Silo) Edges(who func(*http.Request) (principal string, err error), options ...EdgeConfig) http.Handler {
 	return gateway.NewHandler(who, s.edgeHost, s.log, options...)
+}
+
+// EdgePipe returns a connection in memory that the silo serves as [Silo.Edges] would, for a principal that it does not check.
+// It is for tests and simulations: return it from edge.Config.Dial. The caller closes it.
+func (s *Silo) EdgePipe(principal string) session.Conn {
+	return gateway.NewHandler(func(*http.Request) (string, error) { return principal, nil }, s.edgeHost, s.log).Pipe()
 }
 
 // edgeParts returns what serves the guests of this run. It is called once, for the first of them.
