@@ -1,0 +1,53 @@
+//go:build js
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"strconv"
+
+	"github.com/martinelli-go/martinelli/integration/benchedge/things"
+)
+
+// timeWrites adds to a set online. Then it opens the store without a silo, and does the same.
+func timeWrites(ctx context.Context, user string) (result, error) {
+	count, err := strconv.Atoi(os.Args[2])
+	if err != nil {
+		return nil, err
+	}
+	key := rand.Int64()
+	online, err := write(ctx, user, "/edge", key, count)
+	if err != nil {
+		return nil, err
+	}
+	offline, err := write(ctx, user, "", key, count)
+	return result{"Online": online, "Offline": offline}, err
+}
+
+func write(ctx context.Context, user, sync string, key int64, count int) (times []any, err error) {
+	n, err := open(ctx, user, sync)
+	if err != nil {
+		return nil, err
+	}
+	set := things.Sets.At(n, key)
+	if err := n.Hold(ctx, set); err != nil {
+		return nil, err
+	}
+	for range count {
+		e := fmt.Sprintf("%024x", rand.Uint64())
+		began := now()
+		if err := set.Add(ctx, e); err != nil {
+			return nil, err
+		}
+		times = append(times, now()-began)
+	}
+	if sync != "" {
+		if err := n.Flush(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return times, n.Close()
+}

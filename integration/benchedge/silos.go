@@ -1,0 +1,87 @@
+package main
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/martinelli-go/martinelli/actor/certtest"
+	"github.com/martinelli-go/martinelli/integration/internal/child"
+)
+
+// What the silos share in their directory.
+const (
+	serverName = "edge" // of the certificate that devices see
+	certFile   = serverName + ".pem"
+	keyFile    = serverName + ".key"
+	siteDir    = "site" // what they serve to browsers
+)
+
+// silos are three processes. The Ready of each is the address of its HTTPS server.
+type silos struct {
+	all   []*child.Process
+	join  string
+	dir   string
+	roots string // the file of the authority's certificate
+}
+
+// startSilos founds a cluster in a new directory under parent.
+func startSilos(ctx context.Context, parent string) (*silos, error) {
+	dir, err := os.MkdirTemp(parent, "silos")
+	if err != nil {
+		return nil, err
+	}
+	authority, err := certtest.New(dir)
+	if err != nil {
+		return nil, err
+	}
+	if _, _, err := authority.Issue(serverName, serverName); err != nil {
+		return nil, err
+	}
+	addrs, err := child.SiloAddrs(3)
+	if err != nil {
+		return nil, err
+	}
+	s := &silos{all: make([]*child.Process, len(addrs)), join: strings.Join(addrs, ","), dir: dir, roots: authority.File}
+	var g errgroup.Group
+	for i, addr := range addrs {
+		g.Go(func() (err error) {
+			s.all[i], err = child.Spawn(ctx, serveCommand, roleSilo, addr, s.join, dir)
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		s.kill()
+		return nil, err
+	}
+	return s, nil
+}
+
+// kill ends the silos. Nobody needs their data, so they need not stop in order.
+func (s *silos) kill() {
+	for _, p := range s.all {
+		if p != nil {
+			p.Kill()
+		}
+	}
+}
+
+// url is where devices reach a silo. The numbers wrap around.
+func (s *silos) url(i int) string { return "wss://" + s.all[i%len(s.all)].Ready + "/edge" }
+
+func (s *silos) site() string { return filepath.Join(s.dir, siteDir) }
+
+// await returns when the replica of each silo shows the contents.
+func (s *silos) await(ctx context.Context, c contents) error {
+	g, ctx := errgroup.WithContext(ctx)
+	for _, p := range s.all {
+		g.Go(func() error {
+			_, err := ask(ctx, p, siloRequest{Await: &c})
+			return err
+		})
+	}
+	return g.Wait()
+}
