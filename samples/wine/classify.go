@@ -6,10 +6,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
 	"github.com/martinelli-go/martinelli/grains/variable"
-	"github.com/martinelli-go/martinelli/samples/wine/internal/label"
 )
 
 // Verdict says what a photograph shows.
@@ -22,18 +20,27 @@ type Verdict struct {
 // Verdicts has a verdict for each photograph of a customer, recognised or not. The process classify writes it.
 var Verdicts = variable.By[UserID](variable.Map[PhotoID, Verdict]("verdicts"))
 
-// Shop returns all that a silo of the shop hosts: [Grains] and the process classify. Grains lists only processes
-// that are declared at package level, and such a process could not be given the labels.
-func Shop(labels *label.Index) []grains.Kind {
-	return append(Grains(labels), classify(labels).Kind())
+// Labels is the image processing of a silo; see [Shop]. It is an interface so that devices do not link it.
+type Labels interface {
+	// Reduce returns the thumbnail of a photograph. Errors: *NotJPEG, ErrPhotoSize.
+	Reduce(jpeg []byte) (thumbnail string, err error)
+	// Recognize says what a thumbnail shows.
+	Recognize(thumbnail string) (Verdict, error)
 }
 
 // classify turns the photographs of each customer into favourites.
-func classify(labels *label.Index) dataflow.Rule {
+func classify(labels Labels) dataflow.Rule {
 	return dataflow.ForEach("classify", Photos, func(ctx context.Context, t *dataflow.Turn, u UserID) error {
 		liked, err := recognizeAll(ctx, t, u, labels)
 		if err != nil {
 			return err
+		}
+		old, err := earlier.At(t, u).All(ctx)
+		if err != nil {
+			return err
+		}
+		for wine := range old {
+			liked[wine] = true
 		}
 		unwanted, err := dismissed.At(t, u).All(ctx)
 		if err != nil {
@@ -56,7 +63,7 @@ func classify(labels *label.Index) dataflow.Rule {
 }
 
 // recognizeAll makes a customer's verdicts follow the photographs, and returns the wines that they show.
-func recognizeAll(ctx context.Context, t *dataflow.Turn, u UserID, labels *label.Index) (map[WineID]bool, error) {
+func recognizeAll(ctx context.Context, t *dataflow.Turn, u UserID, labels Labels) (map[WineID]bool, error) {
 	photos, err := Photos.At(t, u).All(ctx)
 	if err != nil {
 		return nil, err
@@ -83,7 +90,7 @@ func recognizeAll(ctx context.Context, t *dataflow.Turn, u UserID, labels *label
 
 // recognize writes and returns the verdict of one photograph. If the thumbnail has not reached this silo, it writes
 // nothing: the process runs again when the thumbnail arrives.
-func recognize(ctx context.Context, t *dataflow.Turn, u UserID, id PhotoID, labels *label.Index) (Verdict, error) {
+func recognize(ctx context.Context, t *dataflow.Turn, u UserID, id PhotoID, labels Labels) (Verdict, error) {
 	small, _, err := Thumbnails.At(t, id).Value(ctx)
 	if err != nil || small == "" {
 		return Verdict{}, err
@@ -91,10 +98,9 @@ func recognize(ctx context.Context, t *dataflow.Turn, u UserID, id PhotoID, labe
 	if labels == nil {
 		return Verdict{}, ErrNoLabels
 	}
-	m, err := labels.Recognize(label.Thumbnail(small))
+	v, err := labels.Recognize(small)
 	if err != nil {
 		return Verdict{}, err
 	}
-	v := Verdict{Wine: WineID(m.Wine), Permille: int64(1000 * m.Score), Known: m.Known}
 	return v, Verdicts.At(t, u).Set(ctx, id, v)
 }

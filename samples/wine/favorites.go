@@ -5,12 +5,14 @@ import (
 	"slices"
 
 	"github.com/martinelli-go/martinelli/grains/variable"
-	"github.com/martinelli-go/martinelli/samples/wine/internal/catalogue"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// FavoriteStars is the rating from which a wine is a favourite.
+const FavoriteStars = 4.0
+
 // Favorites has two writers, the customer and the process classify, and a set does not say who added an element.
-// These variables tell classify what the customer has decided. Only atomic blocks write them.
+// These variables tell classify what the customer has decided.
 var (
 	// rated are the favourites that do not depend on a photograph.
 	rated = variable.By[UserID](variable.Set[WineID]("rated"))
@@ -19,12 +21,37 @@ var (
 	tracked = variable.By[UserID](variable.EWFlag("tracked"))
 	// dismissed are the wines that no photograph makes a favourite.
 	dismissed = variable.By[UserID](variable.Set[WineID]("dismissed"))
+	// earlier are the favourites that the customer had at the first upload. They count as rated until they are dismissed.
+	// They are not put into rated, because a device that was offline then could not remove them there.
+	earlier = variable.By[UserID](variable.Set[WineID]("earlier"))
 )
+
+// AddFavorites adds favourites that stay, whatever becomes of the customer's photographs. On a device it works offline.
+// Outside of an atomic block it is two writes: repeat it after an error.
+func AddFavorites(ctx context.Context, p variable.Place, u UserID, wines ...WineID) error {
+	if err := rated.At(p, u).Add(ctx, wines...); err != nil {
+		return err
+	}
+	return Favorites.At(p, u).Add(ctx, wines...)
+}
+
+// RemoveFavorite removes a favourite, so that no photograph brings it back. On a device it works offline.
+// Outside of an atomic block it is three writes: repeat it after an error.
+func RemoveFavorite(ctx context.Context, p variable.Place, u UserID, wine WineID) error {
+	if err := rated.At(p, u).Remove(ctx, wine); err != nil {
+		return err
+	}
+	if err := Favorites.At(p, u).Remove(ctx, wine); err != nil {
+		return err
+	}
+	// This comes last, because trackRatings takes a favourite that is dismissed for one that was rated again.
+	return dismissed.At(p, u).Add(ctx, wine)
+}
 
 func (u *user) Rate(ctx context.Context, ratings []Rating) error {
 	var liked []WineID
 	for _, r := range ratings {
-		if r.Stars >= catalogue.FavoriteStars {
+		if r.Stars >= FavoriteStars {
 			liked = append(liked, r.Wine)
 		}
 	}
@@ -38,27 +65,14 @@ func (u *user) Rate(ctx context.Context, ratings []Rating) error {
 	if !on {
 		return Favorites.At(u, u.Key()).Add(ctx, liked...)
 	}
-	return txn.Atomic(ctx, u, func(ctx context.Context) error {
-		if err := rated.At(u, u.Key()).Add(ctx, liked...); err != nil {
-			return err
-		}
-		return Favorites.At(u, u.Key()).Add(ctx, liked...)
-	})
+	return txn.Atomic(ctx, u, func(ctx context.Context) error { return AddFavorites(ctx, u, u.Key(), liked...) })
 }
 
 func (u *user) RemoveFavorite(ctx context.Context, wine WineID) error {
-	return txn.Atomic(ctx, u, func(ctx context.Context) error {
-		if err := dismissed.At(u, u.Key()).Add(ctx, wine); err != nil {
-			return err
-		}
-		if err := rated.At(u, u.Key()).Remove(ctx, wine); err != nil {
-			return err
-		}
-		return Favorites.At(u, u.Key()).Remove(ctx, wine)
-	})
+	return txn.Atomic(ctx, u, func(ctx context.Context) error { return RemoveFavorite(ctx, u, u.Key(), wine) })
 }
 
-// trackRatings runs in the block of each upload. At the first, no favourite comes from a photograph, so all are rated.
+// trackRatings runs in the block of each upload. At the first, no favourite comes from a photograph, so all were rated.
 func (u *user) trackRatings(ctx context.Context) error {
 	if on, err := tracked.At(u, u.Key()).On(ctx); err != nil || on {
 		return err
@@ -67,8 +81,21 @@ func (u *user) trackRatings(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := rated.At(u, u.Key()).Add(ctx, slices.Collect(liked)...); err != nil {
+	removed, err := dismissed.At(u, u.Key()).All(ctx)
+	if err != nil {
 		return err
+	}
+	all := slices.Sorted(liked)
+	if err := earlier.At(u, u.Key()).Add(ctx, all...); err != nil {
+		return err
+	}
+	for wine := range removed {
+		if _, ratedAgain := slices.BinarySearch(all, wine); !ratedAgain {
+			continue
+		}
+		if err := rated.At(u, u.Key()).Add(ctx, wine); err != nil {
+			return err
+		}
 	}
 	return tracked.At(u, u.Key()).Enable(ctx)
 }

@@ -14,7 +14,7 @@ import (
 
 // What is shared, one set for each customer.
 var (
-	// Favorites are written by User and by the process classify.
+	// Favorites are written by [AddFavorites], [RemoveFavorite], User and the process classify.
 	Favorites = variable.By[UserID](variable.Set[WineID]("favorites"))
 	// Recs are written by the process recommend; a purchase takes off what was bought.
 	Recs = variable.By[UserID](variable.Set[WineID]("recs"))

@@ -9,7 +9,6 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
-	"github.com/martinelli-go/martinelli/samples/wine/internal/label"
 )
 
 const _ = wire.GeneratedCodeAndModuleDisagree_RunGoGenerate_3
@@ -419,10 +418,10 @@ func (g *cellar) Key() WineID {
 }
 
 // Grains returns everything in this package that a silo hosts.
-func Grains(labels *label.Index) []grains.Kind {
+func Grains(labels Labels) []grains.Kind {
 	return append(Shared(),
 		wire.NewKind("wine.Picture", wire.KindOptions{}, func(at *wire.Grain) *picture {
-			impl := new(picture)
+			impl := newPicture(labels)
 			wire.Bind(at, 1, "owners", &impl.owners, codecSliceOfUserID)
 			wire.Bind(at, 2, "jpeg", &impl.jpeg, codecBytes)
 			return impl
@@ -448,6 +447,7 @@ func Shared() []grains.Kind {
 		variable.SetKindBy(rated, codecWineID),
 		variable.EWFlagKindBy(tracked),
 		variable.SetKindBy(dismissed, codecWineID),
+		variable.SetKindBy(earlier, codecWineID),
 		variable.SetKindBy(Favorites, codecWineID),
 		variable.SetKindBy(Recs, codecWineID),
 		variable.SetKindBy(Orders, codecOrder),

@@ -142,7 +142,7 @@ func TestUnrecognisedPhotographHasAVerdict(t *testing.T) {
 }
 
 func TestUploadIsPendingWithoutClassify(t *testing.T) {
-	inShop(t, 1, wine.Grains, func(t *testing.T, s shop) {
+	inShop(t, 1, wine.WithoutClassify, func(t *testing.T, s shop) {
 		require.Equal(t, wine.Match{Photo: wine.PhotoIDOf(s.rioja), Pending: true}, s.upload(s.rioja))
 		s.likes()
 	})

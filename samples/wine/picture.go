@@ -3,13 +3,11 @@ package wine
 import (
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/variable"
-	"github.com/martinelli-go/martinelli/samples/wine/internal/label"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -26,7 +24,7 @@ var Thumbnails = variable.By[PhotoID](variable.Register[string]("thumbnails"))
 // Picture stores one photograph once, however many customers own it. [User] calls it.
 type Picture interface {
 	grains.Keyed[PhotoID]
-	// Keep adds an owner, and stores the picture if it is the first. Errors: *NotJPEG, ErrPhotoSize.
+	// Keep adds an owner, and stores the picture if it is the first. Errors: *NotJPEG, ErrPhotoSize, ErrNoLabels.
 	Keep(ctx context.Context, owner UserID, jpeg []byte) error
 	// Fetch returns the picture to one of its owners. Error: ErrNoPhoto.
 	//grain:readonly
@@ -40,9 +38,15 @@ type picture struct {
 	// An update sends the whole of a state. With two states, a change of owners does not send the picture again.
 	owners txn.State[[]UserID]
 	jpeg   txn.State[[]byte]
+	labels Labels
 }
 
+func newPicture(labels Labels) *picture { return &picture{labels: labels} }
+
 func (p *picture) Keep(ctx context.Context, owner UserID, jpeg []byte) error {
+	if p.labels == nil {
+		return ErrNoLabels
+	}
 	if id := PhotoIDOf(jpeg); id != p.Key() {
 		return fmt.Errorf("photograph %s cannot be kept as %s: use PhotoIDOf for the key", id, p.Key())
 	}
@@ -52,7 +56,7 @@ func (p *picture) Keep(ctx context.Context, owner UserID, jpeg []byte) error {
 			return err
 		}
 		if len(owners) == 0 {
-			small, err := reduce(jpeg)
+			small, err := p.labels.Reduce(jpeg)
 			if err != nil {
 				return err
 			}
@@ -108,24 +112,12 @@ func (p *picture) ownersWith(ctx context.Context, owner UserID) ([]UserID, error
 	return owners, err
 }
 
-func (p *picture) store(ctx context.Context, jpeg []byte, small label.Thumbnail) error {
-	if err := Thumbnails.At(p, p.Key()).Set(ctx, string(small)); err != nil {
+func (p *picture) store(ctx context.Context, jpeg []byte, small string) error {
+	if err := Thumbnails.At(p, p.Key()).Set(ctx, small); err != nil {
 		return err
 	}
 	return p.jpeg.Update(ctx, func(stored *[]byte) error {
 		*stored = jpeg
 		return nil
 	})
-}
-
-// reduce is label.Reduce with the errors of this package, which keep their type on the wire.
-func reduce(jpeg []byte) (label.Thumbnail, error) {
-	small, err := label.Reduce(jpeg)
-	if wrong := (*label.NotJPEGError)(nil); errors.As(err, &wrong) {
-		return "", &NotJPEG{wrong.Format}
-	}
-	if errors.Is(err, label.ErrSize) {
-		return "", fmt.Errorf("%w: %v", ErrPhotoSize, err)
-	}
-	return small, err
 }

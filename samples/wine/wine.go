@@ -7,7 +7,6 @@ import (
 	"math"
 
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/samples/wine/internal/label"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -112,7 +111,7 @@ type user struct {
 	hasLabels bool
 }
 
-func newUser(labels *label.Index) *user { return &user{hasLabels: labels != nil} }
+func newUser(labels Labels) *user { return &user{hasLabels: labels != nil} }
 
 func (u *user) Deposit(ctx context.Context, amount Money) error {
 	return txn.Atomic(ctx, u, func(ctx context.Context) error {
