@@ -1,0 +1,103 @@
+//go:build js
+
+package main
+
+import (
+	"context"
+	"errors"
+	"syscall/js"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/edge"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/samples/wine"
+	"github.com/martinelli-go/martinelli/samples/wine/internal/shopper"
+)
+
+// actWithin bounds an action.
+const actWithin = time.Minute
+
+// actions returns what the script can do. All but jpeg return a promise, which is rejected with a failure.
+func actions(s *shopper.Shopper) map[string]any {
+	return map[string]any{
+		"addFavorite": action(func(ctx context.Context, id js.Value) error {
+			return s.AddFavorite(ctx, wine.WineID(id.String()))
+		}),
+		"removeFavorite": action(func(ctx context.Context, id js.Value) error {
+			return s.RemoveFavorite(ctx, wine.WineID(id.String()))
+		}),
+		"addPhoto": action(func(ctx context.Context, array js.Value) error {
+			jpeg := make([]byte, array.Length())
+			js.CopyBytesToGo(jpeg, array)
+			return s.AddPhoto(ctx, jpeg)
+		}),
+		"removePhoto": action(func(ctx context.Context, id js.Value) error {
+			return s.RemovePhoto(ctx, wine.PhotoID(id.String()))
+		}),
+		"buy": action(func(ctx context.Context, id js.Value) error {
+			_, err := s.Buy(ctx, wine.WineID(id.String()))
+			return err
+		}),
+		"dismissRefused": action(func(context.Context, js.Value) error {
+			s.DismissRefused()
+			return nil
+		}),
+		"startOver": action(func(ctx context.Context, _ js.Value) error { return s.StartOver(ctx) }),
+		"jpeg": js.FuncOf(func(_ js.Value, args []js.Value) any {
+			jpeg := s.JPEG(wine.PhotoID(args[0].String()))
+			array := js.Global().Get("Uint8Array").New(len(jpeg))
+			js.CopyBytesToJS(array, jpeg)
+			return array
+		}),
+	}
+}
+
+// action makes a function of one argument that returns a promise. f runs on a goroutine, because a callback must not wait.
+func action(f func(ctx context.Context, arg js.Value) error) js.Func {
+	return js.FuncOf(func(_ js.Value, args []js.Value) any {
+		arg := append(args, js.Undefined())[0]
+		promise := js.Global().Get("Promise").Call("withResolvers")
+		go func() {
+			ctx, cancel := context.WithTimeout(context.Background(), actWithin)
+			defer cancel()
+			if err := f(ctx, arg); err != nil {
+				promise.Call("reject", failure(err))
+			} else {
+				promise.Call("resolve")
+			}
+		}()
+		return promise.Get("promise")
+	})
+}
+
+// kinds names the errors for which the script has words of its own. The first that fits counts.
+var kinds = []struct {
+	name string
+	err  error
+}{
+	{"unknown", grains.ErrUnknown}, {"notHeld", edge.ErrNotHeld}, {"offline", edge.ErrOffline}, {"full", edge.ErrFull},
+	{"inUse", edge.ErrInUse}, {"noMoney", wine.ErrNoMoney}, {"noBottle", wine.ErrNoBottle},
+}
+
+// failure is an error for the script: its kind and its message. Nil becomes null.
+func failure(err error) any {
+	if err == nil {
+		return nil
+	}
+	f := map[string]any{"kind": "", "message": err.Error()}
+	if _, ok := errors.AsType[*edge.Mismatch](err); ok {
+		f["kind"] = "mismatch"
+		return f
+	}
+	if _, ok := errors.AsType[*edge.SessionRefused](err); ok && errors.Is(err, grains.ErrDenied) {
+		f["kind"] = "denied"
+		return f
+	}
+	for _, k := range kinds {
+		if errors.Is(err, k.err) {
+			f["kind"] = k.name
+			break
+		}
+	}
+	return f
+}

@@ -1,0 +1,68 @@
+//go:build js
+
+// Command page is the wine shop's program in a browser. It opens the customer's edge node, gives the page's script
+// the customer's actions, and has it draw each change. Package site has the page and builds this program.
+//
+// The script provides the global object "page", with the field customer and the methods start, draw and fail.
+package main
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"syscall/js"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/edge"
+	"github.com/martinelli-go/martinelli/samples/wine"
+	"github.com/martinelli-go/martinelli/samples/wine/internal/shopper"
+)
+
+// drawEvery is the least time between two drawings.
+const drawEvery = 30 * time.Millisecond
+
+func main() {
+	ctx, page := context.Background(), js.Global().Get("page")
+	user := wine.UserID(page.Get("customer").String())
+	s, err := open(ctx, user)
+	if err != nil {
+		page.Call("fail", failure(err))
+		return
+	}
+	page.Call("start", actions(s))
+	page.Call("draw", drawing(s.State(ctx)))
+	js.Global().Set("firstOutput", js.Global().Get("performance").Call("now"))
+	for range s.Changed() {
+		page.Call("draw", drawing(s.State(ctx)))
+		time.Sleep(drawEvery)
+	}
+}
+
+// open tries for a moment, because a page that is being reloaded may not have let go of its store yet.
+func open(ctx context.Context, user wine.UserID) (*shopper.Shopper, error) {
+	for begin := time.Now(); ; time.Sleep(50 * time.Millisecond) {
+		s, err := shopper.Open(ctx, user, edge.Config{Dir: "wine-" + string(user), Sync: "/edge", WebRTC: true, Logger: slog.New(console{})})
+		if !errors.Is(err, edge.ErrInUse) || time.Since(begin) > time.Second {
+			return s, err
+		}
+	}
+}
+
+// console logs to the browser's console. The handlers of package slog would make the program larger.
+type console struct{}
+
+func (console) Enabled(context.Context, slog.Level) bool { return true }
+func (c console) WithAttrs([]slog.Attr) slog.Handler     { return c }
+func (c console) WithGroup(string) slog.Handler          { return c }
+
+func (console) Handle(_ context.Context, r slog.Record) error {
+	line, method := r.Message, "warn"
+	for a := range r.Attrs {
+		line += " " + a.String()
+	}
+	if r.Level >= slog.LevelError {
+		method = "error"
+	}
+	js.Global().Get("console").Call(method, line)
+	return nil
+}

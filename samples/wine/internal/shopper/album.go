@@ -1,0 +1,83 @@
+package shopper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/cluster/edge/store"
+	"github.com/martinelli-go/martinelli/samples/wine"
+)
+
+// stage is how far a photograph has come. It is the first byte of its record.
+type stage byte
+
+const (
+	waiting  stage = 'w' // only this device has it
+	sent     stage = 's' // the shop has taken it, and the node has not heard of that yet
+	listed   stage = 'l' // it is a copy of one that wine.Photos lists
+	rejected stage = 'r' // the shop does not take it; the record has the reason in place of the bytes
+)
+
+type entry struct {
+	stage stage
+	data  []byte
+}
+
+// album keeps photographs on the device. They are no variables, because only a call of a grain can upload them.
+type album struct {
+	store   store.Store
+	writing sync.Mutex // taken before mu
+
+	mu      sync.Mutex
+	entries map[wine.PhotoID]entry
+}
+
+func openAlbum(ctx context.Context, dir string) (*album, error) {
+	s, err := store.Open(ctx, dir)
+	if err != nil {
+		return nil, fmt.Errorf("open the photographs: %w", err)
+	}
+	a := &album{store: s, entries: map[wine.PhotoID]entry{}}
+	err = s.Load(ctx, func(key string, value []byte) error {
+		if len(value) > 0 {
+			a.entries[wine.PhotoID(key)] = entry{stage(value[0]), value[1:]}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("load the photographs: %w", err), s.Close())
+	}
+	return a, nil
+}
+
+// all returns a copy of the entries. Nobody changes their bytes.
+func (a *album) all() map[wine.PhotoID]entry {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return maps.Clone(a.entries)
+}
+
+// move replaces the entry of a photograph durably, unless that has left the stage from. Stage zero stands for no entry.
+func (a *album) move(ctx context.Context, id wine.PhotoID, from stage, to entry) error {
+	a.writing.Lock()
+	defer a.writing.Unlock()
+	if a.all()[id].stage != from {
+		return nil
+	}
+	record := store.Record{Key: string(id)}
+	if to.stage != 0 {
+		record.Value = append([]byte{byte(to.stage)}, to.data...)
+	}
+	if err := a.store.Write(ctx, []store.Record{record}, true); err != nil {
+		return fmt.Errorf("store photograph %.8s: %w", id, err)
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.entries[id] = to; to.stage == 0 {
+		delete(a.entries, id)
+	}
+	return nil
+}

@@ -1,0 +1,92 @@
+package shopper
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/samples/wine"
+)
+
+// AddPhoto returns when the photograph is on the device's disk. It is uploaded as soon as there is a connection.
+func (s *Shopper) AddPhoto(ctx context.Context, jpeg []byte) error {
+	defer signal(s.changed, s.errands)
+	return s.album.move(ctx, wine.PhotoIDOf(jpeg), 0, entry{waiting, slices.Clone(jpeg)})
+}
+
+// JPEG returns a photograph, or nil if the device does not have it. Do not change the bytes.
+func (s *Shopper) JPEG(id wine.PhotoID) []byte {
+	if e := s.album.all()[id]; e.stage != rejected {
+		return e.data
+	}
+	return nil
+}
+
+// RemovePhoto removes a photograph. If the shop has it, that needs a connection: the error is an edge.ErrOffline without one.
+func (s *Shopper) RemovePhoto(ctx context.Context, id wine.PhotoID) error {
+	defer signal(s.changed)
+	at := s.album.all()[id].stage
+	if at != waiting && at != rejected {
+		err := s.call(ctx, func(ctx context.Context, u wine.User) error { return u.RemovePhoto(ctx, id) })
+		if err != nil && !errors.Is(err, wine.ErrNoPhoto) {
+			return err
+		}
+	}
+	return s.album.move(ctx, id, at, entry{})
+}
+
+// exchangePhotos uploads what waits, and makes the device's copies follow wine.Photos.
+func (s *Shopper) exchangePhotos(ctx context.Context) error {
+	defer signal(s.changed)
+	all, err := wine.Photos.At(s.node, s.user).All(ctx)
+	if err != nil {
+		return err
+	}
+	atShop, here := slices.Collect(all), s.album.all()
+	for id, e := range here {
+		switch has := slices.Contains(atShop, id); {
+		case has && (e.stage == waiting || e.stage == sent):
+			err = errors.Join(err, s.album.move(ctx, id, e.stage, entry{listed, e.data}))
+		case !has && e.stage == listed:
+			err = errors.Join(err, s.album.move(ctx, id, listed, entry{}))
+		case e.stage == waiting:
+			err = errors.Join(err, s.upload(ctx, id, e.data))
+		}
+	}
+	for _, id := range atShop {
+		if here[id].stage == 0 {
+			err = errors.Join(err, s.download(ctx, id))
+		}
+	}
+	return err
+}
+
+// upload is repeated if its answer is lost. The shop names a photograph by its hash, and so keeps it once.
+func (s *Shopper) upload(ctx context.Context, id wine.PhotoID, jpeg []byte) error {
+	err := s.call(ctx, func(ctx context.Context, u wine.User) error {
+		_, err := u.Upload(ctx, jpeg) // the verdict comes by wine.Verdicts
+		return err
+	})
+	_, noJPEG := errors.AsType[*wine.NotJPEG](err)
+	switch {
+	case err == nil:
+		return s.album.move(ctx, id, waiting, entry{sent, jpeg})
+	case noJPEG || errors.Is(err, wine.ErrPhotoSize) || errors.Is(err, grains.ErrTooLarge) || errors.Is(err, grains.ErrDenied):
+		return s.album.move(ctx, id, waiting, entry{rejected, []byte(err.Error())})
+	}
+	return err
+}
+
+func (s *Shopper) download(ctx context.Context, id wine.PhotoID) error {
+	return s.call(ctx, func(ctx context.Context, u wine.User) error {
+		jpeg, err := u.Photo(ctx, id)
+		if err == nil {
+			return s.album.move(ctx, id, 0, entry{listed, jpeg})
+		}
+		if errors.Is(err, wine.ErrNoPhoto) { // it was removed just now
+			return nil
+		}
+		return err
+	})
+}
