@@ -41,11 +41,17 @@ type Cluster struct {
 	network *silo.Network
 	silos   []*member
 	logger  *slog.Logger
+	kinds   []grains.Kind
+
+	mu      sync.Mutex // guards devices, their connections, and member.reachable
+	devices []*Device
 }
 
 type member struct {
 	config silo.Config
 	silo   *silo.Silo // nil while it is down
+	// reachable is the silo as devices see it. They dial from goroutines of their own.
+	reachable *silo.Silo
 }
 
 // timeout bounds every step, so that a cluster that hangs fails its test.
@@ -69,10 +75,11 @@ type Config struct {
 	// [grains.Interceptor].
 	Incoming, Outgoing []grains.Interceptor
 	// The other fields are those of the same names in silo.Config, for every silo, with the same defaults. MaxMessage
-	// is also the client's. The client has no certificate, so the Principal that Authorize gets is empty.
+	// is also the client's. The client has no certificate, so its Principal is empty. A [Device] has one.
 	MaxMessage, Queue, Calls, CallBytes int
 	IdleAfter, ReaderPause              time.Duration
 	Authorize                           func(ctx context.Context, c grains.Call) error
+	AuthorizeRead                       func(ctx context.Context, r grains.Reading) error
 	Streams                             grains.EventProvider
 	States                              state.Provider
 	Services                            []silo.Service
@@ -85,7 +92,7 @@ func StartWith(t testing.TB, config Config) *Cluster {
 	silos, kinds := max(config.Silos, 1), config.Grains
 	out := &output{of: t}
 	t.Cleanup(out.end) // runs after stop
-	c := &Cluster{t: t, network: silo.NewNetwork(), logger: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+	c := &Cluster{t: t, kinds: kinds, network: silo.NewNetwork(), logger: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelWarn}))}
 	var addrs []string
 	for i := range silos {
 		addrs = append(addrs, fmt.Sprintf("silo-%d:%d", i, 7000+10*i))
@@ -99,7 +106,7 @@ func StartWith(t testing.TB, config Config) *Cluster {
 			Incoming: config.Incoming, Outgoing: config.Outgoing,
 			MaxMessage: config.MaxMessage, Queue: config.Queue, Calls: config.Calls, CallBytes: config.CallBytes,
 			IdleAfter: config.IdleAfter, ReaderPause: config.ReaderPause, Authorize: config.Authorize, Streams: config.Streams,
-			States: config.States, Services: config.Services,
+			AuthorizeRead: config.AuthorizeRead, States: config.States, Services: config.Services,
 		}})
 	}
 	t.Cleanup(c.stop)
@@ -134,6 +141,9 @@ func (c *Cluster) start(m *member) {
 		return
 	}
 	m.silo = s
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	m.reachable = s
 }
 
 // await waits until the client knows that so many silos are up, and nothing moves between them.
@@ -183,6 +193,7 @@ func (c *Cluster) Kill(i int) {
 	m := c.silos[i]
 	require.NotNil(c.t, m.silo, "silo %d is down already", i)
 	c.network.Kill(m.config.Advertise)
+	c.hangUp(m)
 	dead, cancel := context.WithCancel(context.Background())
 	cancel()
 	_ = m.silo.Stop(dead) // it cannot say anything to anybody, and nobody waits for it
@@ -197,6 +208,7 @@ func (c *Cluster) Stop(ctx context.Context, i int) error {
 		return fmt.Errorf("silo %d is down already", i)
 	}
 	defer func() { m.silo = nil }()
+	defer c.hangUp(m)
 	return m.silo.Stop(ctx)
 }
 
@@ -219,6 +231,7 @@ func (c *Cluster) Restart(i int) {
 }
 
 func (c *Cluster) stop() {
+	c.closeDevices()
 	c.Heal()
 	if c.Client != nil {
 		if err := c.Client.Close(); err != nil {
