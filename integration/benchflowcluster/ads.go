@@ -16,7 +16,7 @@ func (b bench) advertisements(ctx context.Context) error {
 		return err
 	}
 	s := &report.Section{
-		Title:   fmt.Sprintf("advertisement counter, %d %% of the replies lost: per cent of the impressions ordered", b.ads.Loss),
+		Title:   fmt.Sprintf("advertisement counter, %d %% of the hand-ins cut: per cent of the impressions ordered", b.ads.Loss),
 		Columns: report.Row{"varied", "value", "plain: over-delivery", "bound", "bounded: under-delivery"},
 	}
 	var lost, twice, boundedOver int

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
 	"github.com/martinelli-go/martinelli/grains/graintest"
@@ -27,29 +28,55 @@ var (
 	bounded = adcounter.Offer{Contract: adcounter.Contract{Ad: "jam", Bounded: true}, Banner: "Eat jam"}
 )
 
-// booked runs a test in simulated time, with an order of 10 impressions and a phone whose allowance is 4.
-func booked(t *testing.T, silos int, o adcounter.Offer, test func(*testing.T, *graintest.Cluster, *adcounter.Phone)) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c, p := graintest.Start(t, silos, adcounter.Grains()), adcounter.NewPhone(4)
-		require.NoError(t, adcounter.Book(t.Context(), c, o, 10))
-		synchronise(t, c, p)
-		test(t, c, p)
-	})
+// phone is a Phone and its device.
+type phone struct {
+	*adcounter.Phone
+	*graintest.Device
+	allowance uint64
 }
 
-func synchronise(t *testing.T, at variable.Place, p *adcounter.Phone) {
+func newPhone(c *graintest.Cluster, allowance uint64) *phone {
+	d := c.DeviceWith("phone", edge.Config{Grains: adcounter.Shared()})
+	return &phone{adcounter.NewPhone(d.Node, allowance), d, allowance}
+}
+
+func (p *phone) restart() {
+	p.Restart()
+	p.Phone = adcounter.NewPhone(p.Node, p.allowance)
+}
+
+func (p *phone) synchronise(t *testing.T) {
 	t.Helper()
-	require.NoError(t, p.Report(t.Context(), at))
+	require.NoError(t, p.Flush(t.Context()))
 	time.Sleep(time.Second) // simulated: the offers follow
-	require.NoError(t, p.Refresh(t.Context(), at))
+	require.NoError(t, p.Refill(t.Context()))
 }
 
-func show(p *adcounter.Phone, pages int) (impressions int) {
+func (p *phone) page(t *testing.T) []adcounter.Offer {
+	t.Helper()
+	page, err := p.Show(t.Context())
+	require.NoError(t, err)
+	return page
+}
+
+func (p *phone) show(t *testing.T, pages int) (impressions int) {
+	t.Helper()
 	for range pages {
-		impressions += len(p.Show())
+		impressions += len(p.page(t))
 	}
 	return impressions
+}
+
+// booked runs a test in simulated time, with an order of 10 impressions and a phone whose allowance is 4.
+func booked(t *testing.T, silos int, o adcounter.Offer, test func(*testing.T, *graintest.Cluster, *phone)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := graintest.Start(t, silos, adcounter.Grains())
+		p := newPhone(c, 4)
+		require.NoError(t, adcounter.Book(t.Context(), c, o, 10))
+		p.synchronise(t)
+		test(t, c, p)
+	})
 }
 
 func counted(ctx context.Context, at variable.Place, o adcounter.Offer) (int, error) {
@@ -58,46 +85,47 @@ func counted(ctx context.Context, at variable.Place, o adcounter.Offer) (int, er
 }
 
 func TestAnOfferNeedsAnAdvertisementAndItsContract(t *testing.T) {
-	booked(t, 3, plain, func(t *testing.T, c *graintest.Cluster, p *adcounter.Phone) {
+	booked(t, 3, plain, func(t *testing.T, c *graintest.Cluster, p *phone) {
 		require.NoError(t, adcounter.Ads.On(c).Set(t.Context(), "unsold", "Buy this"))
 		require.NoError(t, adcounter.Contracts.On(c).Add(t.Context(), adcounter.Contract{Ad: "unwritten"}))
-		synchronise(t, c, p)
-		require.Equal(t, []adcounter.Offer{plain}, p.Show())
+		p.synchronise(t)
+		require.Equal(t, []adcounter.Offer{plain}, p.page(t))
 		require.NoError(t, adcounter.Contracts.On(c).Remove(t.Context(), plain.Contract))
-		synchronise(t, c, p)
-		require.Empty(t, p.Show())
+		p.synchronise(t)
+		require.Empty(t, p.page(t))
 	})
 }
 
 func TestWithdrawalFollowsARaisedOrder(t *testing.T) {
-	booked(t, 3, plain, func(t *testing.T, c *graintest.Cluster, p *adcounter.Phone) {
-		require.Equal(t, 9, show(p, 9))
-		synchronise(t, c, p)
+	booked(t, 3, plain, func(t *testing.T, c *graintest.Cluster, p *phone) {
+		require.Equal(t, 9, p.show(t, 9))
+		p.synchronise(t)
 		require.NoError(t, adcounter.Ordered.At(c, "tea").Set(variable.WithLevel(t.Context(), variable.Majority), 12))
 		for range 3 {
-			require.Len(t, p.Show(), 1)
-			synchronise(t, c, p)
+			require.Len(t, p.page(t), 1)
+			p.synchronise(t)
 		}
-		require.Empty(t, p.Show())
+		require.Empty(t, p.page(t))
 	})
 }
 
-// Phones run side by side and lose replies, while silos die and lose each other.
+// Phones run side by side, go offline and lose replies, while silos die and lose each other.
 func TestEveryImpressionCountsOnce(t *testing.T) {
 	t.Parallel()
 	const ordered = 150
 	var mu sync.Mutex
 	var shown map[adcounter.Offer]int
-	var phones []*adcounter.Phone
-	use := func(ctx context.Context, at variable.Place, p *adcounter.Phone) error {
+	var phones []*phone
+	use := func(ctx context.Context, p *phone) error {
+		ctx, cancel := context.WithTimeout(ctx, 300*time.Millisecond) // a slower reply is lost
+		defer cancel()
+		page, err := p.Show(ctx)
 		mu.Lock()
-		for _, o := range p.Show() {
+		for _, o := range page {
 			shown[o]++
 		}
 		mu.Unlock()
-		ctx, cancel := context.WithTimeout(ctx, 300*time.Millisecond) // a slower reply is lost
-		defer cancel()
-		return errors.Join(p.Report(ctx, at), p.Refresh(ctx, at))
+		return errors.Join(err, p.Refill(ctx), p.Flush(ctx))
 	}
 	program := func(ctx context.Context, c *graintest.Cluster, _ *rand.Rand) {
 		shown, phones = map[adcounter.Offer]int{}, nil
@@ -106,15 +134,12 @@ func TestEveryImpressionCountsOnce(t *testing.T) {
 		}
 		var all sync.WaitGroup
 		for range 4 {
-			p := adcounter.NewPhone(3)
+			p := newPhone(c, 3)
 			phones = append(phones, p)
 			all.Go(func() {
 				for i := range 50 {
-					var at variable.Place = c
-					if i%4 == 3 {
-						at = withoutReplies(c)
-					}
-					err := use(ctx, at, p)
+					[]func(){p.Connect, p.Connect, p.LoseAnswers, p.Connect, p.Disconnect, p.Connect}[i%6]()
+					err := use(ctx, p)
 					if err != nil && !errors.Is(err, grains.ErrUnknown) && !errors.Is(err, grains.ErrNotExecuted) && !errors.Is(err, context.DeadlineExceeded) {
 						t.Errorf("an error of no known type: %v", err)
 					}
@@ -127,7 +152,7 @@ func TestEveryImpressionCountsOnce(t *testing.T) {
 	complete := func(ctx context.Context, c *graintest.Cluster) error {
 		offers, err := dataflow.On(c, adcounter.Offers).Len(ctx)
 		for _, p := range phones {
-			err = errors.Join(err, use(ctx, c, p))
+			err = errors.Join(err, use(ctx, p))
 		}
 		for _, o := range []adcounter.Offer{plain, bounded} {
 			n, unread := counted(ctx, c, o)

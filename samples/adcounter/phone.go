@@ -1,122 +1,117 @@
 package adcounter
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 
+	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
-// Phone shows advertisements from its last copy of [Offers]. To synchronise, call Report and then Refresh. After an error,
-// the next call continues where that one failed. A Phone is not safe for concurrent use.
+// Phone shows advertisements on an edge node. Whenever the node is online, it hands in the impressions and follows the offers
+// by itself. A Phone is not safe for concurrent use.
 type Phone struct {
-	allowance uint64
-	offers    []Offer
-	tallies   map[AdID]*tally
+	node       *edge.Node
+	most       uint64
+	allowances map[AdID]*allowance
 }
 
-// tally is what a phone remembers about one advertisement.
-type tally struct {
-	shown     uint64 // impressions that are in no report yet
-	allowed   uint64 // impressions that were taken from the budget, and not shown yet
-	reporting change
-	taking    change
+// allowance is what a phone may show of a bounded contract. It is in memory, so a restart never shows it twice.
+type allowance struct {
+	left uint64 // taken from the budget, and not shown yet
+	// asked is an amount that the cluster has not confirmed. It is asked for again, with the same Once.
+	asked uint64
+	once  variable.Once
 }
 
-// change is a change of a counter that the cluster has not confirmed. It is repeated with the same amount and the same Once.
-type change struct {
-	n    uint64 // 0: there is none
-	once variable.Once
+// NewPhone returns a phone that holds up to most impressions of each bounded contract. The node must know [Shared].
+func NewPhone(node *edge.Node, most uint64) *Phone {
+	return &Phone{node: node, most: most, allowances: map[AdID]*allowance{}}
 }
 
-// NewPhone returns a phone that holds up to allowance impressions of each bounded contract.
-func NewPhone(allowance uint64) *Phone {
-	return &Phone{allowance: allowance, tallies: map[AdID]*tally{}}
+// offers returns them in the order of their AdIDs. The node holds the sources of the view, so it computes that itself.
+func (p *Phone) offers(ctx context.Context) ([]Offer, error) {
+	if err := p.node.Hold(ctx, Ads.On(p.node), Contracts.On(p.node)); err != nil {
+		return nil, err
+	}
+	all, err := dataflow.On(p.node, Offers).All(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return slices.SortedFunc(all, func(a, b Offer) int { return cmp.Compare(a.Contract.Ad, b.Contract.Ad) }), nil
 }
 
-// Show returns a page with all that the phone may show, and counts one impression for each. It needs no connection.
-func (p *Phone) Show() (page []Offer) {
-	for _, o := range p.offers {
-		t := p.tally(o.Contract.Ad)
-		if o.Contract.Bounded {
-			if t.allowed == 0 {
-				continue
-			}
-			t.allowed--
+// Show returns a page with all that the phone may show. One impression of each is then counted on the phone's disk, also
+// if there is an error. It needs no connection, but fails with edge.ErrNotHeld until the phone has been online once.
+func (p *Phone) Show(ctx context.Context) (page []Offer, err error) {
+	offers, err := p.offers(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, o := range offers {
+		c := o.Contract
+		if c.Bounded && p.allowance(c.Ad).left == 0 {
+			continue
 		}
-		t.shown++
+		if err := Counted.At(p.node, c.Ad).Add(ctx, 1); err != nil {
+			return page, err // a write at a node that fails has no effect
+		}
+		if c.Bounded {
+			p.allowance(c.Ad).left--
+		}
 		page = append(page, o)
 	}
-	return page
+	return page, nil
 }
 
-// Report adds the phone's impressions to the counters. If the error is a variable.ErrTooLate, the phone has dropped a report
-// that was unconfirmed for an hour, and that may not have been counted.
-func (p *Phone) Report(ctx context.Context, at variable.Place) (err error) {
-	for ad, t := range p.tallies {
-		err = errors.Join(err, t.report(ctx, Counted.At(at, ad)))
-		if t.shown+t.allowed+t.reporting.n+t.taking.n == 0 {
-			delete(p.tallies, ad)
-		}
-	}
-	return err
-}
-
-// Refresh copies the offers, and fills the allowances up as far as the budgets go.
-func (p *Phone) Refresh(ctx context.Context, at variable.Place) error {
-	offers, err := dataflow.On(at, Offers).All(ctx)
+// Refill fills the allowances up, as far as the budgets go. That requires a connection: without one the error is an
+// edge.ErrOffline. After an error, the next call continues where this one failed.
+func (p *Phone) Refill(ctx context.Context) error {
+	offers, err := p.offers(ctx)
 	if err != nil {
 		return err
 	}
-	p.offers = slices.Collect(offers)
-	for _, o := range p.offers {
+	// With a level the silos answer, and the phone need not follow what all other phones take.
+	ctx = variable.WithLevel(ctx, variable.Majority)
+	for _, o := range offers {
 		if c := o.Contract; c.Bounded {
-			err = errors.Join(err, p.tally(c.Ad).fill(ctx, Budget.At(at, c.Ad), p.allowance))
+			err = errors.Join(err, p.allowance(c.Ad).fill(ctx, Budget.At(p.node, c.Ad), p.most))
 		}
 	}
 	return err
 }
 
-func (p *Phone) tally(ad AdID) *tally {
-	if p.tallies[ad] == nil {
-		p.tallies[ad] = new(tally)
+func (p *Phone) allowance(ad AdID) *allowance {
+	if p.allowances[ad] == nil {
+		p.allowances[ad] = new(allowance)
 	}
-	return p.tallies[ad]
+	return p.allowances[ad]
 }
 
-func (t *tally) report(ctx context.Context, counted *variable.GCounterHandle) (err error) {
-	for err == nil && t.reporting.n+t.shown > 0 {
-		if t.reporting.n == 0 {
-			t.reporting.n, t.shown = t.shown, 0
-		}
-		err = counted.AddOnce(ctx, &t.reporting.once, t.reporting.n)
-		if err == nil || errors.Is(err, variable.ErrTooLate) {
-			t.reporting = change{}
-		}
+func (a *allowance) fill(ctx context.Context, budget *variable.BoundedCounterHandle, most uint64) error {
+	if a.left == most {
+		return nil
 	}
-	return err
-}
-
-func (t *tally) fill(ctx context.Context, budget *variable.BoundedCounterHandle, allowance uint64) error {
-	if t.taking.n == 0 {
-		left, err := budget.Count(ctx)
-		if err != nil || left == 0 || t.allowed == allowance {
+	if a.asked == 0 {
+		rest, err := budget.Count(ctx)
+		if err != nil || rest == 0 {
 			return err
 		}
-		t.taking.n = min(allowance-t.allowed, left)
+		a.asked = min(most-a.left, rest)
 	}
 	var refused *crdt.NoRights
-	switch err := budget.TakeOnce(ctx, &t.taking.once, t.taking.n); {
+	switch err := budget.TakeOnce(ctx, &a.once, a.asked); {
 	case err == nil:
-		t.allowed += t.taking.n
+		a.left += a.asked
 	case errors.As(err, &refused): // another phone was faster, or the rights are out of reach
 	case errors.Is(err, variable.ErrTooLate): // if it was taken, nobody shows it
 	default:
 		return err
 	}
-	t.taking = change{}
+	*a = allowance{left: a.left}
 	return nil
 }

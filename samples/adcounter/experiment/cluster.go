@@ -15,8 +15,16 @@ import (
 	"github.com/martinelli-go/martinelli/samples/adcounter"
 )
 
-// withCluster calls use with a client of three silos, and stops them afterwards. Their network and disks are in memory.
-func withCluster(ctx context.Context, use func(variable.Place) error) error {
+// Cluster is where an experiment runs.
+type Cluster struct {
+	// Client books the advertisements and reads the counters.
+	Client variable.Place
+	// Silos share the phones.
+	Silos []*silo.Silo
+}
+
+// withCluster calls use with three silos, and stops them afterwards. Their network and disks are in memory.
+func withCluster(ctx context.Context, use func(Cluster) error) error {
 	addrs := []string{"silo-0:7000", "silo-1:7010", "silo-2:7020"}
 	join, network := strings.Join(addrs, ","), silo.NewNetwork()
 	logger := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
@@ -36,7 +44,7 @@ func withCluster(ctx context.Context, use func(variable.Place) error) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(use(client), client.Close())
+	return errors.Join(use(Cluster{client, silos}), client.Close())
 }
 
 // stop ends the silos without moving anything.

@@ -1,30 +1,97 @@
 package experiment
 
 import (
+	"bytes"
 	"context"
-	"fmt"
-	"math/rand/v2"
+	"errors"
+	"sync"
 
-	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/cluster/silo"
 )
 
-var errLostReply = fmt.Errorf("the reply was lost: %w", grains.ErrUnknown)
+var (
+	errNoSignal  = errors.New("the radio is off")
+	errLostReply = errors.New("the reply was lost")
+)
 
-// radio is the phones' connection. It loses replies to writes that the cluster has made. It reports each loss at once: a
-// network that drops the message would cost a timeout.
+// radio connects one phone to its silo. It is off at first.
 type radio struct {
-	wire.Engine
-	random *rand.Rand
-	loss   int // per cent
-	lost   int
+	silo      *silo.Silo
+	principal string
+
+	mu   sync.Mutex
+	on   bool
+	conn session.Conn // the last one
+	loss *loss        // nil if none is planned
 }
 
-func (r *radio) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
-	err := r.Engine.Mutate(ctx, variable, op)
-	if err == nil && r.random.IntN(100) < r.loss {
-		r.lost++
-		return errLostReply
+// loss is a reply that will be lost. The radio goes off in its place, because a silent loss would cost a timeout.
+type loss struct {
+	variable []byte // frames that contain this name are requests
+	requests int    // how many the phone sends before the loss
+	tell     context.CancelCauseFunc
+}
+
+func (r *radio) dial(context.Context, string) (session.Conn, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.on {
+		return nil, errNoSignal
 	}
-	return err
+	r.conn = &channel{r.silo.EdgePipe(r.principal), r}
+	return r.conn, nil
+}
+
+// turnOn lets the phone connect, and replaces the loss that is planned.
+func (r *radio) turnOn(l *loss) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.on, r.loss = true, l
+}
+
+// turnOff cuts the connection.
+func (r *radio) turnOff() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.cut()
+}
+
+func (r *radio) cut() {
+	if r.on, r.loss = false, nil; r.conn != nil {
+		_ = r.conn.Close() // a pipe has no error
+	}
+	r.conn = nil
+}
+
+// channel is the phone's end of a connection.
+type channel struct {
+	session.Conn
+	radio *radio
+}
+
+func (c *channel) Write(ctx context.Context, frame []byte) error {
+	r := c.radio
+	r.mu.Lock()
+	if r.loss != nil && bytes.Contains(frame, r.loss.variable) {
+		r.loss.requests--
+	}
+	r.mu.Unlock()
+	return c.Conn.Write(ctx, frame)
+}
+
+func (c *channel) Read(ctx context.Context) ([]byte, error) {
+	frame, err := c.Conn.Read(ctx)
+	r := c.radio
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case r.conn != c:
+		return nil, errNoSignal
+	case r.loss != nil && r.loss.requests <= 0:
+		r.loss.tell(errLostReply)
+		r.cut()
+		return nil, errLostReply
+	}
+	return frame, err
 }

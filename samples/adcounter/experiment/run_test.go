@@ -2,14 +2,16 @@ package experiment
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/variable"
-	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/samples/adcounter"
 )
 
@@ -17,9 +19,9 @@ func small() Setting {
 	return Setting{Impressions: []int{100, 203}, Phones: 5, Period: 3, Online: 10, Offline: 8, Allowance: 4, Loss: 30, Seed: 1}
 }
 
-func mustRun(t *testing.T, at variable.Place, s Setting) Result {
+func mustRun(t *testing.T, c *graintest.Cluster, s Setting) Result {
 	t.Helper()
-	r, err := Run(t.Context(), at, s)
+	r, err := Run(t.Context(), Cluster{c, []*silo.Silo{c.Silo(0), c.Silo(1), c.Silo(2)}}, s)
 	require.NoError(t, err)
 	return r
 }
@@ -48,29 +50,31 @@ func TestTheBoundIsTight(t *testing.T) {
 	})
 }
 
-// faulty makes each write of a phone so many times, without its Once.
-type faulty struct {
-	wire.Engine
-	times int
-}
-
-func (f faulty) Mutate(ctx context.Context, id wire.ID, op []byte) (err error) {
-	if wire.ConsistencyOf(ctx).Once == nil {
-		return f.Engine.Mutate(ctx, id, op)
-	}
-	for i := 0; i < f.times && err == nil; i++ {
-		err = f.Engine.Mutate(wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Once = nil }), id, op)
-	}
-	return err
-}
-
+// The faults are planted where a silo is asked whether a phone may hand in.
 func TestCheckFindsPlantedFaults(t *testing.T) {
 	t.Parallel()
-	for times, findings := range [][]string{{"lost", "shown beyond the bound"}, {"counted twice"}, {"never shown"}} {
+	for _, fault := range []struct {
+		refusal  error
+		extra    uint64
+		findings []string
+	}{
+		{refusal: errors.New("planted"), findings: []string{"lost", "shown beyond the bound"}},
+		{extra: 1, findings: []string{"counted twice"}},
+		{extra: 20, findings: []string{"never shown"}},
+	} {
 		synctest.Test(t, func(t *testing.T) {
-			c := graintest.Start(t, 1, adcounter.Grains())
-			err := mustRun(t, wire.NewPlace(faulty{wire.Of(c), times}), small()).Check()
-			for _, finding := range findings {
+			var c *graintest.Cluster
+			c = graintest.StartWith(t, graintest.Config{Silos: 3, Grains: adcounter.Grains(), Authorize: func(ctx context.Context, call grains.Call) error {
+				switch {
+				case call.Principal == "":
+					return nil
+				case fault.refusal != nil:
+					return fault.refusal
+				}
+				return adcounter.Counted.At(c, adcounter.AdID(call.Variable.Key())).Add(variable.WithLevel(ctx, variable.All), fault.extra)
+			}})
+			err := mustRun(t, c, small()).Check()
+			for _, finding := range fault.findings {
 				require.ErrorContains(t, err, "impressions were "+finding)
 			}
 		})

@@ -1,8 +1,8 @@
 // Package experiment measures the over-delivery of package adcounter.
 //
-// Phones follow a logical clock. In each tick, the phones that are due and online report, the cluster withdraws what has
-// reached its number, those phones refresh, and every phone shows one page. The clock waits for the cluster, so the counts
-// depend on the setting alone, and not on the speed of the machine.
+// Phones follow a logical clock. In each tick, the phones that are due and online connect and hand in their impressions,
+// the cluster withdraws what has reached its number, and those phones follow, refill and disconnect. Then every phone shows
+// one page. The clock waits for the cluster, so the counts depend on the setting alone, and not on the speed of the machine.
 package experiment
 
 import (
@@ -24,7 +24,8 @@ type Setting struct {
 	// Bounded selects bounded contracts. A phone holds up to Allowance impressions of each.
 	Bounded   bool `json:"bounded"`
 	Allowance int  `json:"allowance"`
-	// Loss is the share of the phones' writes whose reply is lost, in per cent.
+	// Loss is the share of the phones' hand-ins and refills that lose a reply, in per cent. A refill with
+	// little to do may be over before its loss.
 	Loss int `json:"loss"`
 	// Seed decides when each phone's periods and spells begin, and which replies are lost.
 	Seed uint64 `json:"seed"`

@@ -3,8 +3,6 @@ package experiment
 import (
 	"context"
 	"slices"
-
-	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
 // Series is runs that differ in one number of their setting.
@@ -57,7 +55,7 @@ func (s Sweep) Results() (all []*Result) {
 
 // Measure makes the runs on a new cluster of three silos in memory. It calls progress after each.
 func (s Sweep) Measure(ctx context.Context, progress func(done int)) error {
-	return withCluster(ctx, func(cluster variable.Place) (err error) {
+	return withCluster(ctx, func(cluster Cluster) (err error) {
 		for i, r := range s.Results() {
 			if *r, err = Run(ctx, cluster, r.Setting); err != nil {
 				return err

@@ -28,7 +28,7 @@ func (o *options) flags() *flag.FlagSet {
 	f.IntVar(&o.Online, "online", o.Online, "ticks for which a phone stays online")
 	f.IntVar(&o.Offline, "offline", o.Offline, "ticks for which it then stays offline")
 	f.IntVar(&o.Allowance, "allowance", o.Allowance, "impressions of a bounded contract that a phone holds")
-	f.IntVar(&o.Loss, "loss", o.Loss, "per cent of the writes whose reply is lost")
+	f.IntVar(&o.Loss, "loss", o.Loss, "per cent of the hand-ins and refills that lose a reply")
 	f.Uint64Var(&o.Seed, "seed", o.Seed, "seed of the phones' schedules and of the losses")
 	f.StringVar(&o.out, "out", "adcounter-plots", "directory for the plots")
 	f.BoolVar(&o.json, "json", false, "print JSON instead of tables")

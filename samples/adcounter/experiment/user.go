@@ -1,0 +1,75 @@
+package experiment
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/martinelli-go/martinelli/cluster/edge"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains/dataflow"
+	"github.com/martinelli-go/martinelli/samples/adcounter"
+)
+
+// user carries a phone. Its radio is on only while it synchronises.
+type user struct {
+	*adcounter.Phone
+	node   *edge.Node
+	radio  *radio
+	unsent map[*campaign]int // impressions since its last hand-in
+	phase  int               // of the spells online and offline
+	next   int               // the tick at which it is due to synchronise
+}
+
+// newUser opens a node whose store is in memory. The caller closes it.
+func newUser(ctx context.Context, name string, at *silo.Silo, allowance int) (*user, error) {
+	r := &radio{silo: at, principal: name}
+	n, err := edge.Open(ctx, edge.Config{Grains: adcounter.Shared(), Sync: "wss://silo/edge", Dial: r.dial})
+	if err != nil {
+		return nil, err
+	}
+	return &user{Phone: adcounter.NewPhone(n, uint64(allowance)), node: n, radio: r, unsent: map[*campaign]int{}}, nil
+}
+
+// online connects, and makes a call. The error is errLostReply if l, which may be nil, has happened: the phone is then offline.
+func (u *user) online(ctx context.Context, l *loss, call func(context.Context) error) error {
+	try, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	if l != nil {
+		l.tell = cancel
+	}
+	u.radio.turnOn(l)
+	_, err := u.node.Online(try)
+	if err == nil {
+		err = call(try)
+	}
+	if errors.Is(context.Cause(try), errLostReply) {
+		return cmp.Or(u.offline(ctx), errLostReply)
+	}
+	return err
+}
+
+// offline cuts the connection, and waits until the node has noticed.
+func (u *user) offline(ctx context.Context) error {
+	u.radio.turnOff()
+	for s := range u.node.Watch(ctx) {
+		if !s.Online() {
+			return nil
+		}
+	}
+	return ctx.Err()
+}
+
+// await waits until the phone's own view has an offer, or lacks it.
+func (u *user) await(ctx context.Context, o adcounter.Offer, offered bool) error {
+	view := dataflow.On(u.node, adcounter.Offers)
+	for _, err := range view.Watch(ctx) {
+		if err != nil {
+			return err
+		}
+		if has, err := view.Contains(ctx, o); err != nil || has == offered {
+			return err
+		}
+	}
+	return ctx.Err()
+}
