@@ -105,20 +105,11 @@ func (d *demo) drive(ctx context.Context) (err error) {
 	if err := d.fleet.startAll(ctx); err != nil {
 		return err
 	}
-	log, err := os.Create(filepath.Join(d.dir, "client.log"))
+	disconnect, err := d.connect(ctx)
 	if err != nil {
 		return err
 	}
-	defer log.Close()
-	connect, cancel := context.WithTimeout(ctx, startWithin)
-	defer cancel()
-	d.client, err = cluster.Connect(connect, cluster.Config{
-		Silos: d.fleet.list(), Grains: wine.Shared(), Logger: slog.New(slog.NewTextHandler(log, nil)),
-	})
-	if err != nil {
-		return err
-	}
-	defer d.client.Close()
+	defer disconnect()
 	s.ends("%s; logs in %s", d.fleet.list(), d.dir)
 
 	// Photographs come first. Later, their favourites would cost one more round of recommendations for all users.
@@ -128,6 +119,27 @@ func (d *demo) drive(ctx context.Context) (err error) {
 		}
 	}
 	return nil
+}
+
+// connect sets d.client.
+func (d *demo) connect(ctx context.Context) (disconnect func(), err error) {
+	log, err := os.OpenFile(filepath.Join(d.dir, "client.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, startWithin)
+	defer cancel()
+	client, err := cluster.Connect(ctx, cluster.Config{
+		Silos: d.fleet.list(), Grains: wine.Shared(), Logger: slog.New(slog.NewTextHandler(log, nil)),
+	})
+	if err != nil {
+		return nil, errors.Join(err, log.Close())
+	}
+	d.client = client
+	return func() {
+		client.Close()
+		log.Close()
+	}, nil
 }
 
 // rate loads ratings, all of a user in one call.

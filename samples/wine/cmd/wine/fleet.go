@@ -9,6 +9,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -32,6 +33,8 @@ type fleet struct {
 	dir   string // has a directory and a log for each
 	addrs []string
 	args  []string // of every silo
+	env   []string // of every silo, besides that of this process
+	webs  []string // where each serves the page; nil if they do not
 	procs []*process
 }
 
@@ -48,6 +51,20 @@ type process struct {
 func newFleet(dir string, port int, args ...string) (*fleet, error) {
 	addrs, err := pickPorts(port)
 	return &fleet{dir: dir, addrs: addrs, args: args, procs: make([]*process, silos)}, err
+}
+
+// pickWebs picks the ports at which the silos serve the page.
+func (f *fleet) pickWebs() (err error) {
+	port := func(addr string) int { return int(netip.MustParseAddrPort(addr).Port()) }
+	for {
+		if f.webs, err = pickPorts(0); err != nil {
+			return err
+		}
+		// The silos do not listen yet, so their ports seem free.
+		if apart := port(f.webs[0]) - port(f.addrs[0]); max(apart, -apart) >= 2*silos {
+			return nil
+		}
+	}
 }
 
 func (f *fleet) list() string { return strings.Join(f.addrs, ",") }
@@ -78,7 +95,11 @@ func (f *fleet) start(ctx context.Context, i int) error {
 		"silo", "--child", "--listen", f.addrs[i], "--join", f.list(),
 		"--dir", filepath.Join(f.dir, fmt.Sprintf("silo-%d", i+1)),
 	}, f.args...)
+	if f.webs != nil {
+		args = append(args, "--web", f.webs[i])
+	}
 	p.cmd = exec.Command(exe, args...)
+	p.cmd.Env = append(os.Environ(), f.env...)
 	p.cmd.Stderr = p.log
 	stdin, err := p.cmd.StdinPipe()
 	if err != nil {

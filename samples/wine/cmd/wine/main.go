@@ -3,9 +3,10 @@
 // recomputation in plain Go, and exits non-zero if anything differs.
 //
 //	wine [flags]        the demonstration: three silo processes, which it starts and stops
+//	wine edge [flags]   the shop in two browsers, which go on while all silos are stopped
 //	wine silo [flags]   one silo
 //
-// See the flags with wine -h and wine silo -h.
+// See the flags with wine -h, wine edge -h and wine silo -h.
 package main
 
 import (
@@ -16,6 +17,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"syscall"
 )
 
@@ -40,6 +42,13 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 			return code
 		}
 		return said(stderr, runSilo(ctx, *o, stdin, stdout, stderr))
+	}
+	if len(args) > 0 && args[0] == "edge" {
+		o, code := parseEdge(args[1:], stderr)
+		if o == nil {
+			return code
+		}
+		return said(stderr, runEdge(ctx, *o, stdin, stdout))
 	}
 	o, code := parseDemo(args, stderr)
 	if o == nil {
@@ -75,7 +84,7 @@ type demoOptions struct {
 
 func parseDemo(args []string, stderr io.Writer) (*demoOptions, int) {
 	var o demoOptions
-	f := newFlags("wine", "wine [flags]\n       wine silo [flags]   (one silo; wine silo -h lists its flags)", stderr)
+	f := newFlags("wine", "wine [flags]\n       wine edge [flags]   (the shop in browsers; wine edge -h lists its flags)\n       wine silo [flags]   (one silo; wine silo -h lists its flags)", stderr)
 	f.StringVar(&o.data, "data", "", dataUsage)
 	f.Uint64Var(&o.seed, "seed", 1, "what is held out, photographed, bought and killed follows from this `number`")
 	f.IntVar(&o.port, "port", 0, "the silos listen on this `port` of 127.0.0.1 and the five after it (default: any that are free)")
@@ -99,10 +108,39 @@ func parseDemo(args []string, stderr io.Writer) (*demoOptions, int) {
 	return &o, exitOK
 }
 
+// edgeOptions are the flags of the demonstration in browsers.
+type edgeOptions struct {
+	data, shots string
+	seed        uint64
+	users       int
+	serve, keep bool
+}
+
+func parseEdge(args []string, stderr io.Writer) (*edgeOptions, int) {
+	var o edgeOptions
+	f := newFlags("wine edge", "wine edge [flags]", stderr)
+	f.StringVar(&o.data, "data", "", dataUsage)
+	f.StringVar(&o.shots, "screenshots", filepath.Join("bin", "demo-edge"), "`directory` for a screenshot of each stage")
+	f.Uint64Var(&o.seed, "seed", 1, "which of the photographs the silos know follows from this `number`")
+	f.IntVar(&o.users, "users", 1000, "take the ratings of only so many users; 0 takes all")
+	f.BoolVar(&o.serve, "serve", false, "start no browser, but leave the silos running for yours; Enter stops and starts them")
+	f.BoolVar(&o.keep, "keep", false, "keep the silos' directories and logs, and the browsers' profiles")
+	if code, ok := parse(f, args, stderr); !ok {
+		return nil, code
+	}
+	if o.users < 0 {
+		fmt.Fprintf(stderr, "wine edge: --users %d is out of range\n", o.users)
+		f.Usage()
+		return nil, exitUsage
+	}
+	return &o, exitOK
+}
+
 // siloOptions are the flags of one silo.
 type siloOptions struct {
 	listen, join, dir string
 	data              string
+	web, site         string
 	seed              uint64
 	child             bool
 }
@@ -115,6 +153,8 @@ func parseSilo(args []string, stderr io.Writer) (*siloOptions, int) {
 	f.StringVar(&o.dir, "dir", "", "`directory` that belongs to this silo alone (default: in memory)")
 	f.StringVar(&o.data, "data", "", dataUsage)
 	f.Uint64Var(&o.seed, "seed", 1, "which of the photographs the silo knows follows from this `number`")
+	f.StringVar(&o.web, "web", "", "loopback `host:port` at which the silo serves the page and its edge nodes; requires --site, and "+secretVariable+" in the environment")
+	f.StringVar(&o.site, "site", "", "`directory` with the page, as wine edge builds it")
 	f.BoolVar(&o.child, "child", false, "stop when standard input ends, as it does when the parent dies")
 	if code, ok := parse(f, args, stderr); !ok {
 		return nil, code

@@ -33,20 +33,34 @@ func runSilo(ctx context.Context, o siloOptions, stdin io.Reader, stdout, stderr
 			stop()
 		}()
 	}
-	s, err := silo.Start(ctx, silo.Config{
+	config := silo.Config{
 		Grains: wine.Shop(index), Listen: o.listen, Join: o.join, DataDir: o.dir,
 		Logger: slog.New(slog.NewTextHandler(stderr, nil)),
-	})
+	}
+	if o.web != "" {
+		if err := admitCustomers(&config, o); err != nil {
+			return err
+		}
+	}
+	s, err := silo.Start(ctx, config)
 	if taken := (*actor.PortInUse)(nil); errors.As(err, &taken) {
 		return fmt.Errorf("--listen %s: %w (a silo uses that port and the next: give --listen another)", o.listen, err)
 	}
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(stdout, "%s on %s\n", serving, s.Addr())
-	select {
-	case <-ctx.Done():
-	case err = <-s.Failed():
+	if o.web != "" {
+		var closeWeb func() error
+		if closeWeb, err = serveWeb(s, o); err == nil {
+			defer closeWeb()
+		}
+	}
+	if err == nil {
+		fmt.Fprintf(stdout, "%s on %s\n", serving, s.Addr())
+		select {
+		case <-ctx.Done():
+		case err = <-s.Failed():
+		}
 	}
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopWithin)
 	defer cancel()

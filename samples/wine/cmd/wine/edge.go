@@ -1,0 +1,192 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/martinelli-go/martinelli/samples/browser"
+	"github.com/martinelli-go/martinelli/samples/wine"
+	"github.com/martinelli-go/martinelli/samples/wine/internal/site"
+)
+
+const (
+	// pocketMoney is what the customer of the page has at first.
+	pocketMoney wine.Money = 200_00
+	// stocked is how many bottles there are of each wine.
+	stocked = 12
+)
+
+// webShop is the demonstration's silos when they serve the page, with one customer who has money.
+type webShop struct {
+	*demo
+	wines    []site.Wine
+	customer wine.UserID
+}
+
+// runEdge opens the shop for browsers, and plays the story or lets a person play.
+func runEdge(ctx context.Context, o edgeOptions, stdin io.Reader, stdout io.Writer) (err error) {
+	if _, err := browser.Find(); err != nil && !o.serve {
+		return fmt.Errorf("%w; or use your own browser, with --serve", err)
+	}
+	// Lines and no bars, because --serve goes on printing.
+	w := &webShop{demo: &demo{options: demoOptions{data: o.data, seed: o.seed, users: o.users}, progress: &progress{out: stdout, begin: time.Now()}}}
+	if w.in, err = w.load(); err != nil {
+		return err
+	}
+	if w.dir, err = os.MkdirTemp("", "wine-edge-"); err != nil {
+		return err
+	}
+	if err = w.open(ctx); err == nil && o.serve {
+		err = w.serve(ctx, stdin, stdout)
+	} else if err == nil {
+		err = play(ctx, w, o.shots)
+	}
+	if w.fleet != nil {
+		err = errors.Join(err, w.fleet.died(), w.fleet.stop())
+	}
+	switch {
+	case err != nil:
+		fmt.Fprintf(stdout, "FAILED %v\nThe logs are in %s\n", err, w.dir)
+		return errReported
+	case o.keep:
+		fmt.Fprintf(stdout, "The logs are in %s\n", w.dir)
+	default:
+		err = os.RemoveAll(w.dir)
+	}
+	if err == nil && !o.serve {
+		fmt.Fprintf(stdout, "ok in %.0f s; screenshots are in %s\n", time.Since(w.progress.begin).Seconds(), o.shots)
+	}
+	return err
+}
+
+func (w *webShop) siteDir() string { return filepath.Join(w.dir, "site") }
+
+// url is the address of the page at the i-th silo. It fills in the login form.
+func (w *webShop) url(i int) string {
+	return fmt.Sprintf("http://%s/?customer=%s", w.fleet.webs[i], w.customer)
+}
+
+// open builds the page, starts the silos, and loads ratings, bottles and money.
+func (w *webShop) open(ctx context.Context) (err error) {
+	if w.customer, err = chooseCustomer(w.in); err != nil {
+		return err
+	}
+	s := w.progress.begins("build the page", 1)
+	for _, entry := range w.in.catalogue.Wines {
+		w.wines = append(w.wines, site.Wine{
+			ID: wine.WineID(entry.ID), Name: entry.Name, Winery: entry.Winery, Type: entry.Type, Country: entry.Country, Price: priceOf(entry.ID),
+		})
+	}
+	if err := site.Build(ctx, w.siteDir(), w.wines); err != nil {
+		return err
+	}
+	s.ends("in %s", w.siteDir())
+
+	s = w.progress.begins("start three silos", 1)
+	if err := w.start(ctx); err != nil {
+		return err
+	}
+	disconnect, err := w.connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer disconnect()
+	s.ends("pages at %v", w.fleet.webs)
+
+	if err := w.stock(ctx); err != nil {
+		return err
+	}
+	ratings := map[string][]wine.Rating{}
+	for _, user := range w.in.users {
+		ratings[user] = slices.Concat(w.in.first[user], w.in.rest[user])
+	}
+	if err := w.rate(ctx, "load ratings", ratings); err != nil {
+		return err
+	}
+	_, err = w.settle(ctx, "recommend", expect(w.in.favorites, nil))
+	return err
+}
+
+func (w *webShop) start(ctx context.Context) error {
+	f, err := newFleet(w.dir, 0, "--data", w.in.dir, "--seed", strconv.FormatUint(w.options.seed, 10), "--site", w.siteDir())
+	if err != nil {
+		return err
+	}
+	if err := f.pickWebs(); err != nil {
+		return err
+	}
+	f.env = []string{secretVariable + "=" + rand.Text()}
+	w.fleet = f
+	return f.startAll(ctx)
+}
+
+// stock fills the cellars and the customer's wallet.
+func (w *webShop) stock(ctx context.Context) error {
+	s := w.progress.begins("fill cellars and the wallet", len(w.wines))
+	err := each(ctx, w.wines, func(ctx context.Context, entry site.Wine) error {
+		return wine.GetCellar(w.client, entry.ID).Put(ctx, stocked, entry.Price)
+	})
+	if err == nil {
+		err = wine.GetUser(w.client, w.customer).Deposit(ctx, pocketMoney)
+	}
+	if err == nil {
+		s.ends("%d cellars; customer %s", len(w.wines), w.customer)
+	}
+	return err
+}
+
+// priceOf invents a price between 8.90 and 47.90: the data has none.
+func priceOf(id string) wine.Money {
+	h := fnv.New32a()
+	h.Write([]byte(id))
+	return wine.Money(890 + h.Sum32()%40*100)
+}
+
+// chooseCustomer returns a user with a few favourites, so that one more changes the recommendations.
+func chooseCustomer(in *input) (wine.UserID, error) {
+	for _, user := range in.users {
+		if n := len(in.favorites[user]); 3 <= n && n <= 8 {
+			return wine.UserID(user), nil
+		}
+	}
+	return "", errors.New("no user has between three and eight favourites: give more --users, or other --data")
+}
+
+// serve stops or starts all silos at each line of stdin, until ctx ends.
+func (w *webShop) serve(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
+	fmt.Fprintf(stdout, "\nOpen two of these. Each address is a device of its own:\n\n")
+	for i := range silos {
+		fmt.Fprintf(stdout, "    %s\n", w.url(i))
+	}
+	entered := make(chan struct{})
+	go func() { // it ends with stdin, or with the process
+		for lines := bufio.NewScanner(stdin); lines.Scan(); {
+			entered <- struct{}{}
+		}
+	}()
+	for running := true; ; running = !running {
+		prompt, toggle := "The silos run. Enter stops them", w.fleet.stop
+		if !running {
+			prompt, toggle = "The silos are stopped. Enter starts them", func() error { return w.fleet.startAll(ctx) }
+		}
+		fmt.Fprintf(stdout, "\n%s, and Ctrl-C ends.\n", prompt)
+		select {
+		case <-entered:
+		case <-ctx.Done():
+			return w.fleet.stop() // the silos have got the signal too, and have not died
+		}
+		if err := toggle(); err != nil && ctx.Err() == nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,318 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/martinelli-go/martinelli/samples/wine"
+	"github.com/martinelli-go/martinelli/samples/wine/internal/label"
+	"github.com/martinelli-go/martinelli/samples/wine/internal/site"
+	"github.com/martinelli-go/martinelli/samples/wine/internal/walk"
+)
+
+const (
+	// sceneWithin bounds each scene of the story.
+	sceneWithin = 45 * time.Second
+	// reloadAfter is how many writes of the burst are acknowledged before the page is reloaded.
+	reloadAfter = 10
+)
+
+// story is one customer with two browsers, which go on while all silos are stopped.
+type story struct {
+	*webShop
+	laptop, phone *device
+	err           error // the first, of either device
+
+	graph      *walk.Graph // of all favourites, before the customer changes any
+	favorites  []string    // what the customer's favourites should be
+	removed    []string    // the favourites that the customer has removed
+	photo      wine.PhotoID
+	photoShows string
+}
+
+// play plays the story, and saves screenshots in the directory shots.
+func play(ctx context.Context, w *webShop, shots string) error {
+	if err := os.MkdirAll(shots, 0o755); err != nil {
+		return err
+	}
+	s := &story{webShop: w, favorites: slices.Clone(w.in.favorites[string(w.customer)])}
+	likes, together := walk.Count(w.in.favorites)
+	s.graph = walk.NewGraph(likes, slices.Values(together))
+	s.laptop, s.phone = &device{name: "laptop", err: &s.err}, &device{name: "phone", err: &s.err}
+	defer s.both(func(d *device) {
+		if d.browser != nil {
+			d.browser.Close()
+		}
+	})
+	for i, scene := range []struct {
+		name string
+		play func(context.Context) (note string)
+	}{
+		{"sign in", s.signIn},
+		{"stop all silos", s.stopSilos},
+		{"share favourites offline", s.shareFavorites},
+		{"choose a photograph offline", s.choosePhoto},
+		{"try to buy offline", s.buyOffline},
+		{"reload offline", s.reloadOffline},
+		{"reload in a burst of writes", s.reloadInBurst},
+		{"start the silos again", s.startSilos},
+		{"buy a bottle", s.buyOnline},
+		{"take a new build", s.takeNewBuild},
+	} {
+		step := s.progress.begins(scene.name, 1)
+		bounded, cancel := context.WithTimeout(ctx, sceneWithin)
+		note := scene.play(bounded)
+		cancel()
+		name := filepath.Join(shots, fmt.Sprintf("%02d-%s", i+1, strings.ReplaceAll(scene.name, " ", "-")))
+		if err := errors.Join(s.err, s.look(ctx, name)); err != nil {
+			return fmt.Errorf("%s: %w", scene.name, err)
+		}
+		step.ends("%s", note)
+	}
+	return nil
+}
+
+// look saves a screenshot and the console of each device, also after a failure. Errors in a console fail the story.
+func (s *story) look(ctx context.Context, name string) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, sceneWithin)
+	defer cancel()
+	s.both(func(d *device) {
+		if d.page == nil {
+			return
+		}
+		console := []byte(strings.Join(d.page.Console(), "\n"))
+		err = errors.Join(err, d.screenshot(ctx, name+"-"+d.name+".png"), os.WriteFile(filepath.Join(s.dir, d.name+".log"), console, 0o600))
+		if said := d.page.Errors(); len(said) > 0 {
+			err = errors.Join(err, fmt.Errorf("the console of the %s has errors: %q", d.name, said))
+		}
+	})
+	return err
+}
+
+func (s *story) both(f func(*device)) {
+	f(s.laptop)
+	f(s.phone)
+}
+
+// do calls f unless something has failed.
+func (s *story) do(f func() error) {
+	if s.err == nil {
+		s.err = f()
+	}
+}
+
+func (s *story) check(ok bool, format string, args ...any) {
+	if !ok {
+		s.do(func() error { return fmt.Errorf(format, args...) })
+	}
+}
+
+// recommended returns what a device that is offline should recommend, best first.
+func (s *story) recommended() []string { return s.graph.Recommend(s.favorites, nil, wine.Recommended) }
+
+// shows waits until a device that is offline shows the favourites, and the recommendations that follow from them.
+func (s *story) shows(ctx context.Context, d *device) {
+	d.lists(ctx, "favorites", s.favorites)
+	d.lists(ctx, "recs", s.recommended())
+}
+
+func (s *story) title(id string) string {
+	entry, _ := s.in.catalogue.Wine(id)
+	return entry.Title()
+}
+
+func (s *story) signIn(ctx context.Context) string {
+	s.laptop.open(ctx, s.dir, s.url(0), 1280, 800)
+	s.phone.open(ctx, s.dir, s.url(1), 390, 2000)
+	var times []float64
+	s.both(func(d *device) {
+		d.await(ctx, "navigator.serviceWorker.controller")
+		d.click(ctx, "#login button")
+		times = append(times, d.firstOutput(ctx))
+	})
+	s.both(func(d *device) {
+		d.says(ctx, "#connection", "Online")
+		d.says(ctx, "#peers", "1 other device")
+		d.says(ctx, "#balance", "200.00")
+		s.shows(ctx, d)
+	})
+	return fmt.Sprintf("a laptop at silo 1 and a phone at silo 2; first output after %.0f and %.0f ms", times[0], times[1])
+}
+
+func (s *story) stopSilos(ctx context.Context) string {
+	s.do(s.fleet.stop)
+	s.both(func(d *device) {
+		d.says(ctx, "#connection", "Offline")
+		d.says(ctx, "#peers", "1 other device")
+		s.shows(ctx, d)
+	})
+	return "both are offline, and still connected to each other"
+}
+
+// shareFavorites leaves a trap for the silos. The phone removes a wine that the laptop has added, and both will hand in both
+// changes. A second application of the addition would not be covered by the removal, so the wine would be back.
+func (s *story) shareFavorites(ctx context.Context) string {
+	before := s.recommended()
+	if s.check(len(before) >= 2, "too few wines are recommended: give more --users"); s.err != nil {
+		return ""
+	}
+	kept, regretted, old := before[0], before[1], s.favorites[0]
+	for _, id := range []string{kept, regretted} {
+		s.laptop.addFavorite(ctx, id, s.title(id))
+		s.favorites = append(s.favorites, id)
+		s.both(func(d *device) { s.shows(ctx, d) })
+	}
+	for _, id := range []string{regretted, old} {
+		s.phone.press(ctx, "favorites", id, "removeFavorite")
+		s.favorites, s.removed = without(s.favorites, id), append(s.removed, id)
+		s.both(func(d *device) { s.shows(ctx, d) })
+	}
+	fresh := without(s.recommended(), before...)
+	s.check(len(fresh) > 0, "the recommendations have not changed")
+	return fmt.Sprintf("2 added on the laptop, 2 removed on the phone; both show it, and recommend %d other wines", len(fresh))
+}
+
+func without(all []string, ids ...string) []string {
+	return slices.DeleteFunc(slices.Clone(all), func(id string) bool { return slices.Contains(ids, id) })
+}
+
+func (s *story) choosePhoto(ctx context.Context) string {
+	s.do(func() error {
+		known, _ := photographs(s.in.catalogue, s.options.seed)
+		// A photograph does not bring back a favourite that was removed.
+		known = without(known, slices.Concat(s.favorites, s.removed)...)
+		if len(known) == 0 {
+			return errors.New("the catalogue has too few photographs: give other --data")
+		}
+		s.photoShows = known[0]
+		original, err := s.in.catalogue.Photo(s.photoShows)
+		if err != nil {
+			return err
+		}
+		jpeg, err := label.Disturb(original, rand.New(rand.NewPCG(1, 1)))
+		if err != nil {
+			return err
+		}
+		s.photo = wine.PhotoIDOf(jpeg)
+		file := filepath.Join(s.dir, "bottle.jpg")
+		if err := os.WriteFile(file, jpeg, 0o600); err != nil {
+			return err
+		}
+		return s.laptop.page.SetFiles(ctx, "#file", file)
+	})
+	s.laptop.says(ctx, "#photos", "Waits on this device")
+	return "it waits on the laptop"
+}
+
+func (s *story) buyOffline(ctx context.Context) string {
+	s.phone.click(ctx, "#recs [data-action=buy]")
+	s.phone.says(ctx, "#notice", "You are offline. Buying needs a connection")
+	return "the page says that buying needs a connection"
+}
+
+func (s *story) reloadOffline(ctx context.Context) string {
+	var pending string
+	s.laptop.eval(ctx, `$("pending").textContent`, &pending)
+	ms := s.laptop.reload(ctx)
+	s.shows(ctx, s.laptop)
+	s.laptop.says(ctx, "#pending", pending)
+	s.laptop.says(ctx, "#photos", "Waits on this device")
+	s.laptop.says(ctx, "#peers", "No other devices") // only a silo can introduce them again
+	return fmt.Sprintf("first output after %.0f ms; the laptop has its favourites and its photograph, and %s", ms, pending)
+}
+
+// burst adds favourites one after the other, and notes each acknowledgement where a reload does not lose it.
+const burst = `void (async wines => {
+	for (const [i, id] of wines.entries()) {
+		await page.shop.addFavorite(id);
+		sessionStorage.acknowledged = i + 1;
+	}
+})(%s)`
+
+// reloadInBurst runs while the laptop has no peer, so only its own store can keep the writes.
+func (s *story) reloadInBurst(ctx context.Context) string {
+	var wines []string
+	for _, entry := range s.wines {
+		wines = append(wines, string(entry.ID))
+	}
+	// The wines that were removed stay so.
+	wines = without(wines, slices.Concat(s.favorites, s.removed, []string{s.photoShows})...)
+	s.laptop.eval(ctx, fmt.Sprintf(burst, quoted(wines)), nil)
+	s.laptop.await(ctx, "sessionStorage.acknowledged >= %d", reloadAfter)
+	s.laptop.reload(ctx)
+	var acknowledged int
+	s.laptop.eval(ctx, "+sessionStorage.acknowledged", &acknowledged)
+	if s.check(acknowledged < len(wines), "the burst was over before the reload"); s.err != nil {
+		return ""
+	}
+	// The write that was cut off may have been made, or half of it. Making it again settles that.
+	s.favorites = append(s.favorites, wines[:acknowledged+1]...)
+	s.laptop.eval(ctx, fmt.Sprintf("page.shop.addFavorite(%s)", quoted(wines[acknowledged])), nil)
+	s.shows(ctx, s.laptop)
+	return fmt.Sprintf("%d of %d writes were acknowledged, and none of those is lost", acknowledged, len(wines))
+}
+
+func (s *story) startSilos(ctx context.Context) string {
+	s.do(func() error { return s.fleet.startAll(ctx) })
+	s.favorites = append(s.favorites, s.photoShows)
+	s.both(func(d *device) {
+		d.says(ctx, "#connection", "Online")
+		d.says(ctx, "#pending", "No changes wait")
+		d.says(ctx, "#photos", "Recognised")
+		d.says(ctx, "#peers", "1 other device")
+		d.await(ctx, `document.querySelector("#photos img").naturalWidth`)
+		d.lists(ctx, "favorites", s.favorites)
+		d.lists(ctx, "refused", nil)
+	})
+	s.atSilos(ctx, nil)
+	return fmt.Sprintf("%d favourites and one upload have arrived once; the photograph shows %s", len(s.favorites), s.title(s.photoShows))
+}
+
+func (s *story) buyOnline(ctx context.Context) string {
+	recs := s.phone.rows(ctx, "recs")
+	if s.check(len(recs) > 0, "nothing is recommended"); s.err != nil {
+		return ""
+	}
+	s.phone.press(ctx, "recs", recs[0], "buy")
+	s.phone.says(ctx, "#notice", "You have bought")
+	left := pocketMoney - priceOf(recs[0])
+	s.both(func(d *device) {
+		d.lists(ctx, "orders", []string{string(s.customer) + "#1"})
+		d.says(ctx, "#balance", fmt.Sprintf("%d.%02d", left/100, left%100))
+	})
+	s.atSilos(ctx, recs[:1])
+	return fmt.Sprintf("%s; both show the order and the wallet", s.title(recs[0]))
+}
+
+// atSilos compares the silos with a recomputation, and then the devices' recommendations with theirs.
+func (s *story) atSilos(ctx context.Context, bought []string) {
+	favorites := maps.Clone(s.in.favorites)
+	favorites[string(s.customer)] = slices.Sorted(slices.Values(s.favorites))
+	want := expect(favorites, map[string][]string{string(s.customer): bought})
+	s.do(func() error { return s.checkCustomer(ctx, want, bought) })
+	s.both(func(d *device) { d.lists(ctx, "recs", want.recs[string(s.customer)]) })
+}
+
+// takeNewBuild changes the catalogue. The reload finds the new build, and the next one runs it.
+func (s *story) takeNewBuild(ctx context.Context) string {
+	const name = "Cuvée <b>Nouvelle</b>" // it must be shown as it is written
+	s.do(func() error {
+		return site.Write(s.siteDir(), append(slices.Clone(s.wines), site.Wine{ID: "new", Name: name, Winery: "The wine shop"}))
+	})
+	s.laptop.reload(ctx)
+	s.laptop.click(ctx, "#reload")
+	s.laptop.await(ctx, `catalogue.has("new") && window.firstOutput`)
+	s.laptop.do(func() error { return s.laptop.page.Type(ctx, "#search", "cuvee nouvelle") })
+	s.laptop.says(ctx, "#found", name)
+	s.laptop.says(ctx, "#connection", "Online")
+	s.laptop.lists(ctx, "favorites", s.favorites)
+	return "the laptop offers it, and keeps its data"
+}
