@@ -16,7 +16,8 @@ import (
 
 // Config says where a node keeps its data, and with whom it synchronises.
 type Config struct {
-	// Grains are the variables, views and processes that the node uses: what the Shared functions of your packages return.
+	// Grains are the variables and views that the node uses: what the Shared functions of your packages return. Add the Kind
+	// of each process that is to run on the device too.
 	Grains []grains.Kind
 	// Dir is the directory of the node's store; in a browser, the name of an IndexedDB database. Use one for each user.
 	// Without Dir and Store, nothing outlives the node.
