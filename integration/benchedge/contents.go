@@ -13,8 +13,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/martinelli-go/martinelli/cluster/edge"
+	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
 	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/benchedge/things"
 )
 
@@ -73,7 +75,7 @@ func (s shape) read(ctx context.Context, p variable.Place, key int) (iter.Seq[st
 	}, err
 }
 
-// edit is one change. In a map it adds one element at most, which takes the place of one with the same key.
+// edit is one change. In a map, an element takes the place of one with the same key.
 type edit struct {
 	Shape       shape
 	Key         int
@@ -81,15 +83,22 @@ type edit struct {
 }
 
 func (e edit) write(ctx context.Context, p variable.Place) error {
-	switch {
-	case e.Shape == inSets:
+	switch e.Shape {
+	case inSets:
 		return things.Sets.At(p, int64(e.Key)).Change(ctx, e.Add, e.Remove)
-	case e.Shape == inView:
+	case inView:
 		return things.Source.On(p).Change(ctx, e.Add, e.Remove)
-	case len(e.Add) > 0:
-		return things.Maps.At(p, int64(e.Key)).Set(ctx, e.Add[0][:keySize], e.Add[0][keySize:])
 	}
-	return things.Maps.At(p, int64(e.Key)).Remove(ctx, e.Remove[0][:keySize])
+	// This is the operation of the handle's Set and Remove. Set takes one entry, and a million writes would take minutes.
+	var op crdt.RegisterMapOp[string, string]
+	for _, removed := range e.Remove {
+		op.Remove = append(op.Remove, crdt.RegisterMapRemove[string]{Key: removed[:keySize]})
+	}
+	for _, added := range e.Add {
+		op.Set = append(op.Set, crdt.RegisterMapSet[string, string]{Key: added[:keySize], Value: added[keySize:]})
+	}
+	text := wire.StringCodec[string]()
+	return wire.Of(p).Mutate(ctx, e.Shape.handle(p, e.Key).ID(), crdt.AppendRegisterMapOp(nil, op, text, text))
 }
 
 // filling gives the keys from 0 on Each elements. Key k gets those from k*Each on.
@@ -99,10 +108,7 @@ type filling struct {
 }
 
 func (f filling) write(ctx context.Context, p variable.Place) error {
-	batch, writers := 5000, 4
-	if f.Shape == inMaps { // it takes one entry at a time, so many writes must share an fsync
-		batch, writers = 1, 2048
-	}
+	const batch, writers = 5000, 4
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(writers)
 	for key := range f.Keys {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -33,12 +34,12 @@ const (
 // crowd is the first silo, its devices, and a client that calls its grains.
 type crowd struct {
 	*bench
-	silo, devices *child.Process
-	client        *cluster.Client
+	devices *child.Process
+	client  *cluster.Client
 
 	memories *report.Section
-	base     memory // before the devices came
-	most     memory // of the growth
+	base     []memory // of that silo and of another, before the devices came
+	most     []memory // that they have grown by
 }
 
 // memory is that of a process, in MB of 10⁶ bytes.
@@ -46,7 +47,7 @@ type memory struct{ resident, heap float64 }
 
 // crowd measures what many devices cost one silo.
 func (b *bench) crowd(ctx context.Context) (err error) {
-	c := &crowd{bench: b, silo: b.silos.all[0]}
+	c := &crowd{bench: b}
 	c.client, err = cluster.Connect(ctx, cluster.Config{Silos: b.silos.join, Grains: things.Shared(), Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return err
@@ -62,8 +63,8 @@ func (b *bench) crowd(ctx context.Context) (err error) {
 func (c *crowd) measure(ctx context.Context) error {
 	p := c.plan.crowd
 	c.memories = c.section(fmt.Sprintf("memory of a silo with %d devices of %d sets each, MB", p.devices, p.keys),
-		report.Row{"", "resident", "grown by", "live heap", "grown by"},
-		"The silo has a replica of each set. Its heap includes 34 MB that it reserves and never touches.")
+		report.Row{"", "resident", "grown by", "live heap", "grown by", "a silo without devices: resident grown by", "heap grown by"},
+		"Each silo has a replica of each set. A heap includes 34 MB that the silo reserves and never touches.")
 	for i := range int64(tills) {
 		if _, err := things.GetTill(c.client, i).Echo(ctx, i); err != nil {
 			return err
@@ -74,12 +75,12 @@ func (c *crowd) measure(ctx context.Context) error {
 	type step = func() error
 	steps := []step{
 		func() error { return c.calls(ctx, &empty) },
-		func() (err error) { c.base, err = c.weigh(ctx, "before the devices"); return err },
+		func() error { return c.weigh(ctx, "before the devices") },
 		func() error {
 			c.say("%d devices write %d sets each", p.devices, p.keys)
 			return c.tell(ctx, devicesRequest{Found: &founding{p.devices, p.keys}})
 		},
-		func() error { _, err := c.weigh(ctx, "when they have written their sets"); return err },
+		func() error { return c.weigh(ctx, "when they have written their sets") },
 	}
 	for round := 1; round <= p.rounds; round++ {
 		steps = append(steps,
@@ -91,7 +92,7 @@ func (c *crowd) measure(ctx context.Context) error {
 			func() error { return c.tell(ctx, devicesRequest{Open: true}) },
 			func() error { return c.callsBesideWrites(ctx, &loaded, seldom, &seldomWrites) },
 			func() error { return c.callsBesideWrites(ctx, &busy, often, &oftenWrites) },
-			func() error { _, err := c.weigh(ctx, fmt.Sprintf("after round %d", round)); return err },
+			func() error { return c.weigh(ctx, fmt.Sprintf("after round %d", round)) },
 		)
 	}
 	for _, do := range steps {
@@ -108,8 +109,9 @@ func (c *crowd) measure(ctx context.Context) error {
 		busy.row(fmt.Sprintf("all online, each writes every %v (%d writes)", often, oftenWrites)),
 	}
 	name := fmt.Sprintf("%d devices: ", p.devices)
-	c.report.AtMost(name+"the silo's resident set grows by, MB", c.most.resident, 100)
-	c.report.Figure(name+"its live heap grows by, MB", c.most.heap)
+	c.report.AtMost(name+"the silo's resident set grows by, MB", c.most[0].resident, 100)
+	c.report.Figure(name+"its live heap grows by, MB", c.most[0].heap)
+	c.report.Figure(name+"a silo with their sets and no device grows by, MB", c.most[1].resident)
 	c.report.AtMost(name+"p99 of calls ÷ quiet, a write a minute each", loaded.p99Over(&quiet), 2)
 	c.report.Figure(name+"p99 of calls ÷ quiet, a write every 5 s each", busy.p99Over(&quiet))
 	return nil
@@ -123,24 +125,34 @@ func (c *crowd) tell(ctx context.Context, r devicesRequest) error {
 	return sleep(ctx, c.plan.crowd.rest)
 }
 
-// weigh has the silo return its garbage to the system, and adds a row with what is left.
-func (c *crowd) weigh(ctx context.Context, when string) (memory, error) {
-	heap, err := ask(ctx, c.silo, siloRequest{Heap: true})
-	if err != nil {
-		return memory{}, err
+// weigh adds a row with the memory of the devices' silo, and of another.
+func (c *crowd) weigh(ctx context.Context, when string) error {
+	var now []memory
+	for i, profile := range []string{filepath.Join(c.results, "edge-heap.pprof"), filepath.Join(c.dir, "other.pprof")} {
+		heap, err := ask(ctx, c.silos.all[i], siloRequest{Heap: profile})
+		if err != nil {
+			return err
+		}
+		mib, _ := c.silos.all[i].Memory()
+		if mib == 0 {
+			return errors.New("this system does not tell the resident set of a process")
+		}
+		now = append(now, memory{mib * (1 << 20) / 1e6, float64(heap) / 1e6})
 	}
-	mib, _ := c.silo.Memory()
-	if mib == 0 {
-		return memory{}, errors.New("this system does not tell the resident set of a process")
+	if c.base == nil {
+		c.base, c.most = now, make([]memory, len(now))
 	}
-	m, grown := memory{mib * (1 << 20) / 1e6, float64(heap) / 1e6}, memory{}
-	if c.base != (memory{}) {
-		grown = memory{m.resident - c.base.resident, m.heap - c.base.heap}
+	grown := make([]memory, len(now))
+	for i, m := range now {
+		grown[i] = memory{m.resident - c.base[i].resident, m.heap - c.base[i].heap}
+		c.most[i] = memory{max(c.most[i].resident, grown[i].resident), max(c.most[i].heap, grown[i].heap)}
 	}
-	c.most = memory{max(c.most.resident, grown.resident), max(c.most.heap, grown.heap)}
-	c.memories.Rows = append(c.memories.Rows,
-		report.Row{when, report.Number(m.resident), report.Number(grown.resident), report.Number(m.heap), report.Number(grown.heap)})
-	return m, nil
+	row := report.Row{when}
+	for _, mb := range []float64{now[0].resident, grown[0].resident, now[0].heap, grown[0].heap, grown[1].resident, grown[1].heap} {
+		row = append(row, report.Number(mb))
+	}
+	c.memories.Rows = append(c.memories.Rows, row)
+	return nil
 }
 
 // callsBesideWrites times calls while each device writes at an interval, and adds to the count of writes.

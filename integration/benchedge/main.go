@@ -12,7 +12,8 @@
 //	lost    offline increments whose answers are lost
 //
 // It exits 0 when it could measure, even if a bar is missed, and says so; 1 when it could not; 2 for flags that it does
-// not know. The bars are written to integration/results/edge.json too.
+// not know. The bars are written to integration/results/edge.json too, and the heap of the silo with many devices to
+// edge-heap.pprof beside it.
 package main
 
 import (
@@ -69,11 +70,11 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 		About: "Measures edge nodes, natively and in Chromium, against three silo processes; six minutes.\n" +
 			"  -only parts\n    \twhat to measure, separated by commas: " + partNames() + " (default all)",
 		Results: "edge.json",
-		Measure: func(ctx context.Context, short bool, _ string, stderr io.Writer) *report.Report {
+		Measure: func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {
 			if short {
-				return shortPlan.measure(ctx, chosen, stderr)
+				return shortPlan.measure(ctx, chosen, results, stderr)
 			}
-			return fullPlan.measure(ctx, chosen, stderr)
+			return fullPlan.measure(ctx, chosen, results, stderr)
 		},
 	}
 	return command.Run(ctx, args, stdout, stderr)
@@ -144,12 +145,13 @@ var (
 
 // bench is one part while it is measured.
 type bench struct {
-	plan   plan
-	report *report.Report
-	stderr io.Writer
-	name   string
-	dir    string // is deleted afterwards
-	silos  *silos
+	plan    plan
+	report  *report.Report
+	stderr  io.Writer
+	name    string
+	dir     string // is deleted afterwards
+	results string // the directory for what stays
+	silos   *silos
 }
 
 func (b *bench) say(format string, args ...any) {
@@ -162,10 +164,10 @@ func (b *bench) section(title string, columns report.Row, notes ...string) *repo
 	return s
 }
 
-func (p plan) measure(ctx context.Context, chosen []part, stderr io.Writer) *report.Report {
+func (p plan) measure(ctx context.Context, chosen []part, results string, stderr io.Writer) *report.Report {
 	r := &report.Report{Environment: report.Machine()}
 	for _, one := range chosen {
-		b, began := &bench{plan: p, report: r, stderr: stderr, name: one.name}, time.Now()
+		b, began := &bench{plan: p, report: r, stderr: stderr, name: one.name, results: results}, time.Now()
 		if err := b.run(ctx, one); err != nil {
 			r.Failures = append(r.Failures, fmt.Errorf("%s was not measured: %w", one.name, err))
 		}

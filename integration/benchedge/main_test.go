@@ -41,14 +41,14 @@ func TestFlags(t *testing.T) {
 
 func TestEveryBarIsMeasured(t *testing.T) {
 	t.Parallel()
-	bars := map[string]int{"page": 6, "device": 8, "back": 2, "away": 8, "crowd": 4, "lost": 2}
+	bars := map[string]int{"page": 6, "device": 8, "back": 2, "away": 8, "crowd": 5, "lost": 2}
 	for _, p := range parts {
 		t.Run(p.name, func(t *testing.T) {
 			t.Parallel()
 			if p.name == "page" {
 				browser.Need(t)
 			}
-			r := shortPlan.measure(t.Context(), []part{p}, io.Discard)
+			r := shortPlan.measure(t.Context(), []part{p}, t.TempDir(), io.Discard)
 			require.Empty(t, r.Failures)
 			require.Len(t, r.Bars, bars[p.name])
 			for _, b := range r.Bars {

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
+	"runtime/pprof"
 	"strings"
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
@@ -25,7 +26,7 @@ type siloRequest struct {
 	Edit    *edit
 	Await   *contents
 	Counter *int64 // answers with the value of this key of Counters
-	Heap    bool   // returns garbage to the system, and answers with the bytes that live on the heap
+	Heap    string // the file for a heap profile; returns garbage to the system, and answers with the bytes that live
 }
 
 // serveSilo runs a silo and its HTTPS server. The first silo of join has all tills.
@@ -69,8 +70,8 @@ func serveSilo(ctx context.Context, addr, join, dir string, stdin io.Reader, std
 			return 0, r.Await.await(ctx, s)
 		case r.Counter != nil:
 			return things.Counters.At(s, *r.Counter).Value(ctx)
-		case r.Heap:
-			return liveHeap(), nil
+		case r.Heap != "":
+			return liveHeap(r.Heap)
 		}
 		return 0, errors.New("an empty request")
 	})
@@ -101,10 +102,16 @@ func site(dir string) http.HandlerFunc {
 	}
 }
 
-func liveHeap() int64 {
-	runtime.GC() // the next collection empties pools
+func liveHeap(profile string) (int64, error) {
+	f, err := os.Create(profile)
+	if err != nil {
+		return 0, err
+	}
+	runtime.GC()
+	runtime.GC() // the second empties pools
+	err = errors.Join(pprof.Lookup("heap").WriteTo(f, 0), f.Close())
 	debug.FreeOSMemory()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
+	return int64(m.HeapAlloc), err
 }
