@@ -27,7 +27,7 @@ func main() {
 	s, err := open(ctx, user)
 	if err != nil {
 		page.Call("fail", failure(err))
-		return
+		select {} // the browser may still call back into the program
 	}
 	page.Call("start", actions(s))
 	page.Call("draw", drawing(s.State(ctx)))

@@ -17,6 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/samples/browser"
 	"github.com/martinelli-go/martinelli/samples/wine"
 	"github.com/martinelli-go/martinelli/samples/wine/internal/site"
+	"github.com/martinelli-go/martinelli/samples/wine/internal/walk"
 )
 
 const (
@@ -31,6 +32,7 @@ type webShop struct {
 	*demo
 	wines    []site.Wine
 	customer wine.UserID
+	graph    *walk.Graph // of all favourites, before the customer changes any
 }
 
 // runEdge opens the shop for browsers, and plays the story or lets a person play.
@@ -113,8 +115,14 @@ func (w *webShop) open(ctx context.Context) (err error) {
 	if err := w.rate(ctx, "load ratings", ratings); err != nil {
 		return err
 	}
-	_, err = w.settle(ctx, "recommend", expect(w.in.favorites, nil))
-	return err
+	s = w.progress.begins("count what is liked", 1)
+	want := expectFor([]string{string(w.customer)}, w.in.favorites, nil)
+	w.graph = want.graph
+	if err := settleViews(ctx, w.client, want); err != nil {
+		return err
+	}
+	s.ends("%d wines, %d pairs", len(want.likes), len(want.together))
+	return nil
 }
 
 func (w *webShop) start(ctx context.Context) error {

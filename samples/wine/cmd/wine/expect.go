@@ -27,6 +27,11 @@ type expectation struct {
 
 // expect computes it for favourites, and what each user has bought.
 func expect(favorites, bought map[string][]string) *expectation {
+	return expectFor(slices.Collect(maps.Keys(favorites)), favorites, bought)
+}
+
+// expectFor is expect with the recommendations of only some users.
+func expectFor(users []string, favorites, bought map[string][]string) *expectation {
 	likes, together := walk.Count(favorites)
 	e := &expectation{
 		favorites: favorites,
@@ -40,7 +45,7 @@ func expect(favorites, bought map[string][]string) *expectation {
 	for _, p := range together {
 		e.together[pair{A: wine.WineID(p.A), B: wine.WineID(p.B)}] = p.Count
 	}
-	e.recs = e.recommend(slices.Collect(maps.Keys(favorites)), bought)
+	e.recs = e.recommend(users, bought)
 	return e
 }
 

@@ -15,7 +15,6 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine"
 	"github.com/martinelli-go/martinelli/samples/wine/internal/label"
 	"github.com/martinelli-go/martinelli/samples/wine/internal/site"
-	"github.com/martinelli-go/martinelli/samples/wine/internal/walk"
 )
 
 const (
@@ -31,9 +30,8 @@ type story struct {
 	laptop, phone *device
 	err           error // the first, of either device
 
-	graph      *walk.Graph // of all favourites, before the customer changes any
-	favorites  []string    // what the customer's favourites should be
-	removed    []string    // the favourites that the customer has removed
+	favorites  []string // what the customer's favourites should be
+	removed    []string // the favourites that the customer has removed
 	photo      wine.PhotoID
 	photoShows string
 }
@@ -44,8 +42,6 @@ func play(ctx context.Context, w *webShop, shots string) error {
 		return err
 	}
 	s := &story{webShop: w, favorites: slices.Clone(w.in.favorites[string(w.customer)])}
-	likes, together := walk.Count(w.in.favorites)
-	s.graph = walk.NewGraph(likes, slices.Values(together))
 	s.laptop, s.phone = &device{name: "laptop", err: &s.err}, &device{name: "phone", err: &s.err}
 	defer s.both(func(d *device) {
 		if d.browser != nil {
@@ -131,7 +127,7 @@ func (s *story) title(id string) string {
 
 func (s *story) signIn(ctx context.Context) string {
 	s.laptop.open(ctx, s.dir, s.url(0), 1280, 800)
-	s.phone.open(ctx, s.dir, s.url(1), 390, 2000)
+	s.phone.open(ctx, s.dir, s.url(1), 390, 2200)
 	var times []float64
 	s.both(func(d *device) {
 		d.await(ctx, "navigator.serviceWorker.controller")
@@ -177,7 +173,7 @@ func (s *story) shareFavorites(ctx context.Context) string {
 	}
 	fresh := without(s.recommended(), before...)
 	s.check(len(fresh) > 0, "the recommendations have not changed")
-	return fmt.Sprintf("2 added on the laptop, 2 removed on the phone; both show it, and recommend %d other wines", len(fresh))
+	return fmt.Sprintf("2 added on the laptop, 2 removed on the phone; both show that, and %d of their recommendations changed", len(fresh))
 }
 
 func without(all []string, ids ...string) []string {
@@ -229,10 +225,10 @@ func (s *story) reloadOffline(ctx context.Context) string {
 	return fmt.Sprintf("first output after %.0f ms; the laptop has its favourites and its photograph, and %s", ms, pending)
 }
 
-// burst adds favourites one after the other, and notes each acknowledgement where a reload does not lose it.
+// burst adds favourites one after the other without end, and notes each acknowledgement where a reload does not lose it.
 const burst = `void (async wines => {
-	for (const [i, id] of wines.entries()) {
-		await page.shop.addFavorite(id);
+	for (let i = 0; ; i++) {
+		await page.shop.addFavorite(wines[i %% wines.length]);
 		sessionStorage.acknowledged = i + 1;
 	}
 })(%s)`
@@ -245,19 +241,20 @@ func (s *story) reloadInBurst(ctx context.Context) string {
 	}
 	// The wines that were removed stay so.
 	wines = without(wines, slices.Concat(s.favorites, s.removed, []string{s.photoShows})...)
+	s.check(len(wines) > 0, "the catalogue has too few wines: give other --data")
 	s.laptop.eval(ctx, fmt.Sprintf(burst, quoted(wines)), nil)
 	s.laptop.await(ctx, "sessionStorage.acknowledged >= %d", reloadAfter)
 	s.laptop.reload(ctx)
 	var acknowledged int
 	s.laptop.eval(ctx, "+sessionStorage.acknowledged", &acknowledged)
-	if s.check(acknowledged < len(wines), "the burst was over before the reload"); s.err != nil {
+	if s.err != nil {
 		return ""
 	}
 	// The write that was cut off may have been made, or half of it. Making it again settles that.
-	s.favorites = append(s.favorites, wines[:acknowledged+1]...)
-	s.laptop.eval(ctx, fmt.Sprintf("page.shop.addFavorite(%s)", quoted(wines[acknowledged])), nil)
+	s.favorites = append(s.favorites, wines[:min(acknowledged+1, len(wines))]...)
+	s.laptop.eval(ctx, fmt.Sprintf("page.shop.addFavorite(%s)", quoted(wines[acknowledged%len(wines)])), nil)
 	s.shows(ctx, s.laptop)
-	return fmt.Sprintf("%d of %d writes were acknowledged, and none of those is lost", acknowledged, len(wines))
+	return fmt.Sprintf("%d writes were acknowledged, and none of those is lost", acknowledged)
 }
 
 func (s *story) startSilos(ctx context.Context) string {
@@ -296,7 +293,7 @@ func (s *story) buyOnline(ctx context.Context) string {
 func (s *story) atSilos(ctx context.Context, bought []string) {
 	favorites := maps.Clone(s.in.favorites)
 	favorites[string(s.customer)] = slices.Sorted(slices.Values(s.favorites))
-	want := expect(favorites, map[string][]string{string(s.customer): bought})
+	want := expectFor([]string{string(s.customer)}, favorites, map[string][]string{string(s.customer): bought})
 	s.do(func() error { return s.checkCustomer(ctx, want, bought) })
 	s.both(func(d *device) { d.lists(ctx, "recs", want.recs[string(s.customer)]) })
 }
