@@ -36,6 +36,8 @@ var house = []struct {
 	{path: "grains/stream/natsstream"},
 	{path: "grains/variable", wasm: true},
 	{path: "grains/dataflow", wasm: true},
+	{path: "grains/dataflow/record", wasm: true},
+	{path: "grains/dataflow/follow", wasm: true},
 	{path: "txn", wasm: true},
 	// Machines: no I/O, no clock, no goroutine.
 	{path: "cluster/machine", wasm: true},
@@ -46,6 +48,19 @@ var house = []struct {
 	{path: "cluster/view", wasm: true},
 	{path: "cluster/replica", wasm: true},
 	{path: "txn/commit", wasm: true},
+	{path: "cluster/device", wasm: true},
+	// Sessions and the edge. They build for the browser, and reach nothing of a silo.
+	{path: "cluster/session", wasm: true},
+	{path: "cluster/session/peering", wasm: true},
+	{path: "cluster/remote/protocol", wasm: true},
+	{path: "cluster/remote", wasm: true},
+	{path: "cluster/mirror/exchange", wasm: true},
+	{path: "cluster/mirror", wasm: true},
+	{path: "cluster/edge/internal/script", wasm: true},
+	{path: "cluster/edge/store", wasm: true},
+	{path: "cluster/edge/internal/peer", wasm: true},
+	{path: "cluster/edge/internal/derive", wasm: true},
+	{path: "cluster/edge", wasm: true},
 	// Engines.
 	{path: "actor/certtest"}, // for tests
 	{path: "actor/porttest"}, // for tests
@@ -65,6 +80,7 @@ var house = []struct {
 	{path: "txn/host"},
 	{path: "cluster/reminder"},
 	{path: "cluster/engine"},
+	{path: "cluster/gateway"},
 	{path: "cluster"},
 	// Roots.
 	{path: "cluster/silo"},
@@ -78,6 +94,7 @@ var house = []struct {
 	{path: "codegen/internal/emit", not: []string{"actor", "cluster"}},
 	{path: "codegen/internal/roundtrip"}, // for tests
 	{path: "codegen/grainc", not: []string{"actor", "cluster"}},
+	{path: "samples/browser"},
 	{path: "samples/hello"},
 	{path: "samples/deploy"},
 	{path: "samples/bank"},
@@ -100,6 +117,8 @@ var house = []struct {
 	{path: "integration/internal/report"},
 	{path: "integration/internal/child"},
 	{path: "integration/flows"},
+	{path: "integration/sessions"},
+	{path: "integration/edges"},
 	{path: "integration/streams"},
 	{path: "integration/internal/encoders/mixed"},
 	{path: "integration/internal/encoders/parcel"},
@@ -117,6 +136,9 @@ var house = []struct {
 	{path: "integration/benchgrowth/things"},
 	{path: "integration/benchgrowth"},
 	{path: "integration/benchsync"},
+	{path: "integration/benchedge/things"},
+	{path: "integration/benchedge/page", wasm: true},
+	{path: "integration/benchedge"},
 	{path: "integration/soakclients"},
 	{path: "integration/bench/shop"},
 	{path: "integration/bench"},
@@ -139,6 +161,8 @@ var soleImporters = map[string][]string{
 	"github.com/prometheus":             {"cluster/silo"},
 	"go.opentelemetry.io":               {"grains/telemetry"},
 	"gonum.org/v1/plot":                 {"samples/adcounter/cmd/adcounter"},
+	"github.com/coder/websocket":        {"cluster/session"},
+	"go.etcd.io/bbolt":                  {"cluster/edge/store"},
 	"github.com/robfig/cron":            {"cluster/reminder"},
 	"github.com/wlynxg/chardet":         {"samples/wine/internal/table"},
 }

@@ -73,6 +73,9 @@ func (n *Node) Pending() []Pending {
 
 // Flush waits until the silos have applied or refused all changes that were made before it. It waits while the node is offline,
 // until ctx ends. Its error then says what they wait for.
+//
+// The changes are on the disks of a majority then. Replicas show them a moment later, as after an atomic block. Reads at the
+// node's own silo wait for that.
 func (n *Node) Flush(ctx context.Context) error { return n.flush(ctx, wire.ID{}, false) }
 
 // flush is Flush for one variable, or for all if that is zero. With whileOnline it gives up when the session ends.
@@ -111,7 +114,7 @@ type Session struct{ caller }
 // Online returns a Session if the node is connected to a silo, or can connect now. Otherwise the error is an ErrOffline, and
 // may be a *SessionRefused or a *Mismatch.
 //
-// A grain sees the node's changes when they have arrived: call Flush first if it has to.
+// Calls do not wait for the node's changes; see Flush.
 func (n *Node) Online(ctx context.Context) (*Session, error) {
 	if err := n.contact(ctx); err != nil {
 		return nil, err

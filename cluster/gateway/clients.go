@@ -55,6 +55,9 @@ func NewClients(s Silo) *Clients {
 	return c
 }
 
+// Committed notes that the ledger has changed a variable at a position. Guests read it at replicas that show that.
+func (c *Clients) Committed(variable wire.ID, pos uint64) { c.variables.Committed(variable, pos) }
+
 // client is a guest as Clients see it.
 type client struct {
 	*Clients

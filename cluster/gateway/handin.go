@@ -74,6 +74,9 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 			return commit.Handed{}, err
 		}
 	}
+	for _, s := range handed.Sequences {
+		config.Committed(s.Variable, handed.Pos)
+	}
 	handed.Sequences = append(handed.Sequences, later...)
 	return handed, nil
 }

@@ -33,6 +33,8 @@ type HoldsConfig struct {
 	MayHandIn func(kind string) error
 	// Propose appends an entry to the ledger, and returns its result.
 	Propose func(ctx context.Context, entry []byte) ([]byte, error)
+	// Committed is told at which position of the ledger a variable was changed, before the device is.
+	Committed func(variable wire.ID, pos uint64)
 }
 
 // Holds is the Part that sends devices the variables that they hold, and hands their changes in. It keeps no state of a

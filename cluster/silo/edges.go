@@ -41,17 +41,12 @@ func (s *Silo) EdgePipe(principal string) session.Conn {
 
 // edgeParts returns what serves the guests of this run. It is called once, for the first of them.
 func (s *run) edgeParts() []gateway.Part {
-	return []gateway.Part{
-		s.holds(),
-		// One line for each part.
-		gateway.NewViews(&s.engine, s.kinds),
-		s.peerPart(),
-		s.edgeClients(),
-	}
+	clients := s.edgeClients()
+	return []gateway.Part{s.holds(clients), gateway.NewViews(&s.engine, s.kinds), s.peerPart(), clients}
 }
 
 // edgeClients returns the part that makes the calls and blocks of guests. It asks what is asked about other clients.
-func (s *run) edgeClients() gateway.Part {
+func (s *run) edgeClients() *gateway.Clients {
 	return gateway.NewClients(gateway.Silo{
 		Self: s.id, Views: s.views, Kinds: s.kinds, MaxMessage: s.config.MaxMessage,
 		Router: s.grains.Router, Blocks: s.blocks, Observers: &s.observers,

@@ -6,6 +6,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/gateway"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // formatOfDevices is the format from which the ledger takes changes of devices.
@@ -14,7 +15,7 @@ const formatOfDevices = 4
 var errOldSilos = errors.New("the ledger takes changes of devices when all silos have been upgraded")
 
 // holds returns what sends devices their variables, and hands their changes in.
-func (s *run) holds() *gateway.Holds {
+func (s *run) holds(clients *gateway.Clients) *gateway.Holds {
 	return gateway.NewHolds(gateway.HoldsConfig{
 		Kinds: s.kinds, Variables: s.variables, MaxMessage: s.config.MaxMessage,
 		MayHandIn: func(kind string) error {
@@ -22,6 +23,10 @@ func (s *run) holds() *gateway.Holds {
 				return errOldSilos
 			}
 			return s.mayChange(kind)
+		},
+		Committed: func(variable wire.ID, pos uint64) {
+			s.variables.Committed(variable, pos)
+			clients.Committed(variable, pos)
 		},
 		Propose: func(ctx context.Context, entry []byte) ([]byte, error) {
 			reply, err := s.blocks.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: entry})

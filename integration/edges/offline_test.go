@@ -307,6 +307,17 @@ func TestChangesThatRequireTheSilos(t *testing.T) {
 	require.EqualValues(t, 1, must(Stock.On(p).Count(ctx)))
 }
 
+func TestAReadWithALevelShowsTheDevicesWrites(t *testing.T) {
+	t.Parallel()
+	f := start(t, 3, silo.Config{})
+	ctx, p := f.ctx, f.phone("ada")
+	for i := range int64(20) {
+		require.NoError(t, Clicks.At(p, "ada").Add(ctx, 1))
+		require.Equal(t, i+1, must(Clicks.At(p, "ada").Value(variable.WithLevel(ctx, variable.Majority))))
+		require.Equal(t, i+1, must(Clicks.At(f.silos[0], "ada").Value(ctx)))
+	}
+}
+
 func TestManyWritersAtOnce(t *testing.T) {
 	t.Parallel()
 	f := start(t, 3, silo.Config{})
