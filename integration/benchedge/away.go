@@ -53,7 +53,7 @@ func (b *bench) away(ctx context.Context) error {
 
 func (b *bench) leaveAndReturn(ctx context.Context, name string, f filling) (first, second visit, err error) {
 	b.say("%s: the silos are filled", name)
-	if _, err := ask(ctx, b.silos.all[0], siloRequest{Fill: &f}); err != nil {
+	if err := b.silos.fill(ctx, f); err != nil {
 		return first, second, err
 	}
 	want := f.contents()

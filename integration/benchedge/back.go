@@ -22,7 +22,7 @@ type backPlan struct {
 func (b *bench) back(ctx context.Context) (err error) {
 	p := b.plan.back
 	f := filling{inSets, p.variables, 10}
-	if _, err := ask(ctx, b.silos.all[0], siloRequest{Fill: &f}); err != nil {
+	if err := b.silos.fill(ctx, f); err != nil {
 		return err
 	}
 	n, net, err := b.open(ctx, "alice")

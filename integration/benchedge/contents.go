@@ -24,6 +24,8 @@ const (
 	elementSize = 24
 	// keySize is how many bytes of an element are the key, in a map. The rest is the value.
 	keySize = 16
+	// batch is how many elements one write of a filling adds.
+	batch = 5000
 )
 
 // element returns the element of a number. Elements share no prefix, and have no order.
@@ -108,7 +110,7 @@ type filling struct {
 }
 
 func (f filling) write(ctx context.Context, p variable.Place) error {
-	const batch, writers = 5000, 4
+	const writers = 4
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(writers)
 	for key := range f.Keys {
@@ -175,4 +177,16 @@ func (c contents) await(ctx context.Context, p variable.Place) error {
 		}
 	}
 	return nil
+}
+
+// awaitEntry returns when the first map has the key of an element.
+func awaitEntry(ctx context.Context, p variable.Place, e string) error {
+	for {
+		if _, held, err := things.Maps.At(p, 0).Get(ctx, e[:keySize]); held || err != nil {
+			return err
+		}
+		if err := sleep(ctx, 2*time.Millisecond); err != nil {
+			return err
+		}
+	}
 }

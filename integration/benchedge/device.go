@@ -35,7 +35,7 @@ func (b *bench) open(ctx context.Context, user string) (*edge.Node, *network, er
 // device times the reads and writes of a native node.
 func (b *bench) device(ctx context.Context) (err error) {
 	f := filling{inSets, 1, b.plan.device.elements}
-	if _, err := ask(ctx, b.silos.all[0], siloRequest{Fill: &f}); err != nil {
+	if err := b.silos.fill(ctx, f); err != nil {
 		return err
 	}
 	n, net, err := b.open(ctx, "alice")

@@ -25,6 +25,7 @@ type siloRequest struct {
 	Fill    *filling
 	Edit    *edit
 	Await   *contents
+	Entry   string // answers when the first of Maps has the key of this element
 	Counter *int64 // answers with the value of this key of Counters
 	Heap    string // the file for a heap profile; returns garbage to the system, and answers with the bytes that live
 }
@@ -68,6 +69,8 @@ func serveSilo(ctx context.Context, addr, join, dir string, stdin io.Reader, std
 			return 0, r.Edit.write(ctx, s)
 		case r.Await != nil:
 			return 0, r.Await.await(ctx, s)
+		case r.Entry != "":
+			return 0, awaitEntry(ctx, s, r.Entry)
 		case r.Counter != nil:
 			return things.Counters.At(s, *r.Counter).Value(ctx)
 		case r.Heap != "":

@@ -74,6 +74,27 @@ func (s *silos) url(i int) string { return "wss://" + s.all[i%len(s.all)].Ready 
 
 func (s *silos) site() string { return filepath.Join(s.dir, siteDir) }
 
+// fill writes at the first silo. A map, of which there must be one, grows in step at all silos: a replica that falls behind
+// is repaired by digests, and each digest of a map encodes all its entries.
+func (s *silos) fill(ctx context.Context, f filling) error {
+	if f.Shape != inMaps {
+		_, err := ask(ctx, s.all[0], siloRequest{Fill: &f})
+		return err
+	}
+	for i := 0; i < f.Each; i += batch {
+		e := edit{Shape: inMaps, Add: elements(i, min(i+batch, f.Each))}
+		if _, err := ask(ctx, s.all[0], siloRequest{Edit: &e}); err != nil {
+			return err
+		}
+		for _, p := range s.all[1:] {
+			if _, err := ask(ctx, p, siloRequest{Entry: e.Add[0]}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // await returns when the replica of each silo shows the contents.
 func (s *silos) await(ctx context.Context, c contents) error {
 	g, ctx := errgroup.WithContext(ctx)
