@@ -6,6 +6,8 @@ import (
 	"iter"
 	"math"
 	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
 // BoundedCounter is a counter that never falls below zero, although a replica decrements it without asking the
@@ -329,7 +331,7 @@ func (r *reader) boundedRow(a Actor) (row tally) {
 	if len(row) == 0 {
 		r.fail("a row without counts")
 	}
-	slices.SortFunc(row, func(a, b amount) int { return a.compare(b.number) })
+	order.By(row, func(a, b amount) int { return a.compare(b.number) })
 	return row
 }
 

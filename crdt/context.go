@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sort"
 	"strings"
+
+	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
 // Run is the dots From to To of one replica, including both ends.
@@ -190,7 +192,7 @@ func (c *Context) within(r Run, f func(Run)) {
 
 // contextOf returns the context that holds just the given dots, which it sorts in place.
 func contextOf(dots []Dot) Context {
-	slices.SortFunc(dots, Dot.Compare)
+	order.By(dots, Dot.Compare)
 	var c Context
 	for _, d := range dots {
 		if !d.IsZero() {

@@ -1,6 +1,10 @@
 package crdt
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt/internal/order"
+)
 
 // renamedDots returns the set with fresh dots of m in place of the draft's.
 func renamedDots[E comparable](s, own *Set[E], m *Minter) (*Set[E], error) {
@@ -31,7 +35,7 @@ func renamedDots[E comparable](s, own *Set[E], m *Minter) (*Set[E], error) {
 		}
 		live = append(live, pair[E]{d, e})
 	}
-	slices.SortFunc(live, func(a, b pair[E]) int { return a.dot.Compare(b.dot) }) // the draft's had been the last
+	order.By(live, func(a, b pair[E]) int { return a.dot.Compare(b.dot) }) // the draft's had been the last
 	if !m.withdraws() {
 		out.live.setFlat(live)
 	}

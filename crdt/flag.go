@@ -2,8 +2,9 @@ package crdt
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
+
+	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
 // GFlag is a boolean that stays on once it is on. See GSet for the paper. The zero GFlag is off, and nil can be read
@@ -157,7 +158,7 @@ func decodeFlag(b []byte, message string, disables bool) (*Set[bool], error) {
 		for _, d := range off {
 			marks = append(marks, pair[bool]{d, false})
 		}
-		slices.SortFunc(marks, func(a, b pair[bool]) int { return a.dot.Compare(b.dot) })
+		order.By(marks, func(a, b pair[bool]) int { return a.dot.Compare(b.dot) })
 		for i, p := range marks {
 			if i > 0 && marks[i-1].dot == p.dot {
 				r.fail("dot %v both enables and disables", p.dot)

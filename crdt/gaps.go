@@ -3,7 +3,8 @@ package crdt
 import (
 	"cmp"
 	"math"
-	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
 // The parts of a composition have a context each, and one minter makes the dots of all. So each part sees only some
@@ -225,7 +226,7 @@ func (m *GMap[K, L]) prune(as *Minter) {
 			keys = append(keys, key{k, seen.Max(as.Actor)})
 		}
 	}
-	slices.SortStableFunc(keys, func(a, b key) int { return cmp.Compare(a.last, b.last) })
+	order.StableBy(keys, func(a, b key) int { return cmp.Compare(a.last, b.last) })
 	half := len(keys) / 2
 	if left := memory(m.entries[keys[0].k], as); !left.IsEmpty() {
 		m.entries[keys[half].k].Join(left)

@@ -4,7 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"iter"
-	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
 // graphItem is a vertex, from, or an edge.
@@ -213,7 +214,7 @@ func (g *Graph[V]) Neighbours(v V) iter.Seq[Edge[V]] {
 				found = append(found, dated{g.set.Dots(e)[0], e})
 			}
 		}
-		slices.SortFunc(found, func(a, b dated) int { return a.dot.Compare(b.dot) })
+		order.By(found, func(a, b dated) int { return a.dot.Compare(b.dot) })
 		for _, f := range found {
 			if !yield(Edge[V]{f.e.from, f.e.to}) {
 				return

@@ -2,7 +2,8 @@ package crdt
 
 import (
 	"cmp"
-	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
 // keyState is one entry of a grow-only map as its digest tells it.
@@ -33,7 +34,7 @@ func (each keyStates) append(b []byte, n int) []byte {
 	}
 	states := make([]keyState, 0, n)
 	each(func(s keyState) { states = append(states, s) })
-	slices.SortFunc(states, func(a, b keyState) int {
+	order.By(states, func(a, b keyState) int {
 		return cmp.Or(cmp.Compare(a.key, b.key), cmp.Compare(a.value, b.value))
 	})
 	for _, s := range states {

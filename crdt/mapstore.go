@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
 // MapStore is a map of dot stores, and is itself a dot store. An [ORMap] consists of a MapStore and a context, and
@@ -210,7 +212,7 @@ func (s *MapStore[K, S]) index(r *reader, dots []pair[K]) {
 	if r.err != nil {
 		return
 	}
-	slices.SortFunc(dots, func(a, b pair[K]) int { return a.dot.Compare(b.dot) })
+	order.By(dots, func(a, b pair[K]) int { return a.dot.Compare(b.dot) })
 	var last Dot
 	for _, p := range dots {
 		if p.dot.IsZero() || p.dot == last {
@@ -274,7 +276,7 @@ func sortedEntries[K comparable, V any](m map[K]V, keys Codec[K]) []sortedEntry[
 		mustHave(keys)
 		out = append(out, sortedEntry[K, V]{k, keys.Append(nil, k), v})
 	}
-	slices.SortFunc(out, func(a, b sortedEntry[K, V]) int { return bytes.Compare(a.bytes, b.bytes) })
+	order.By(out, func(a, b sortedEntry[K, V]) int { return bytes.Compare(a.bytes, b.bytes) })
 	return out
 }
 

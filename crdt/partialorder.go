@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
 // Position is a place in a [PartialOrder]: an element, the start or the end.
@@ -230,7 +232,7 @@ func (o *PartialOrder[E]) line() []E {
 		rest = append(rest, e)
 	}
 	byName := func(a, b E) int { return slices.Compare(names[a], names[b]) }
-	slices.SortFunc(rest, byName)
+	order.By(rest, byName)
 	ready := &elementHeap[E]{compare: byName}
 	for _, e := range rest {
 		if before[e] == 0 {

@@ -7,6 +7,8 @@ import (
 
 	"github.com/zeebo/xxh3"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
 // phases is the state of grow-only and two-phase types: each element is unseen, added or removed, in this
@@ -148,7 +150,7 @@ func (p *phases[E]) sorted(codec Codec[E], removed bool) []encodedElement[E] {
 			out = append(out, encodedElement[E]{codec.Append(nil, e), e})
 		}
 	}
-	slices.SortFunc(out, func(a, b encodedElement[E]) int { return bytes.Compare(a.raw, b.raw) })
+	order.By(out, func(a, b encodedElement[E]) int { return bytes.Compare(a.raw, b.raw) })
 	return out
 }
 

@@ -2,7 +2,8 @@ package crdt
 
 import (
 	"iter"
-	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
 // Pieces returns what a replica with that digest lacks of l, as Since does, but in pieces. It is for transports and
@@ -78,7 +79,7 @@ func divided[L Lattice[L]](l L, n func() int) iter.Seq[L] {
 	}
 	return func(yield func(L) bool) {
 		parts := l.Parts()
-		slices.SortStableFunc(parts, func(a, b L) int { return boolInt(a.Size() == 0) - boolInt(b.Size() == 0) })
+		order.StableBy(parts, func(a, b L) int { return boolInt(a.Size() == 0) - boolInt(b.Size() == 0) })
 		for len(parts) > 0 {
 			several := parts[:min(len(parts), max(1, n()))]
 			piece := several[0].Clone()

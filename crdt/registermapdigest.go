@@ -2,10 +2,11 @@ package crdt
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/zeebo/xxh3"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
 // A register map's digest lists hash of key, stamp and hash of value for each entry while they are few; beyond
@@ -56,7 +57,7 @@ func (m *RegisterMap[K, V]) Digest() []byte {
 	}
 	ids := make([]entryID, 0, m.Size())
 	m.ids(func(_ K, id entryID) { ids = append(ids, id) })
-	slices.SortFunc(ids, func(a, b entryID) int { return cmp.Compare(a.key, b.key) })
+	order.By(ids, func(a, b entryID) int { return cmp.Compare(a.key, b.key) })
 	for _, id := range ids {
 		b = appendNested(b, 2, func(b []byte) []byte {
 			b = appendFixed64(b, 1, id.key)

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
 // SetOp is an operation on a Set before it has dots. An atomic block records it. Whoever applies the block's log
@@ -141,7 +143,7 @@ func (r *reader) context() Context {
 // runs they take a byte for each dot or more, so that few bytes never stand for many dots.
 func appendDots(b []byte, num protowire.Number, dots []Dot) []byte {
 	dots = slices.Clone(dots)
-	slices.SortFunc(dots, Dot.Compare)
+	order.By(dots, Dot.Compare)
 	dots = slices.Compact(dots)
 	for len(dots) > 0 {
 		n := 1

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
 // Weighted is an element with a change of its weight. The weight of an element in a collection is the number of its
@@ -109,7 +110,7 @@ func appendBatch[E any](b []byte, items []Weighted[E], c crdt.Codec[E], r *room)
 
 // appendSpans sorts, sums and writes; it is not generic so that it is compiled once.
 func appendSpans(b, arena []byte, spans []span) ([]byte, int) {
-	slices.SortFunc(spans, func(x, y span) int {
+	order.By(spans, func(x, y span) int {
 		return bytes.Compare(arena[x.from:x.to], arena[y.from:y.to])
 	})
 	spans = summed(arena, spans)

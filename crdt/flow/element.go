@@ -3,12 +3,12 @@ package flow
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
 // Pair is an element of two parts.
@@ -131,7 +131,7 @@ func sortByBytes[E any](elems []E, c crdt.Codec[E]) {
 		buf = c.Append(buf[:0], e)
 		keyed[i] = encoded{string(buf), e}
 	}
-	slices.SortFunc(keyed, func(a, b encoded) int { return strings.Compare(a.bytes, b.bytes) })
+	order.By(keyed, func(a, b encoded) int { return strings.Compare(a.bytes, b.bytes) })
 	for i, k := range keyed {
 		elems[i] = k.elem
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
 // Bound is a node with its codec and its fingerprint, which only generated code knows.
@@ -99,7 +100,7 @@ func Compile(nodes []Bound) (*Graph, error) {
 	for s := range c.bound {
 		roots = append(roots, s)
 	}
-	slices.SortFunc(roots, func(a, b *Spec) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Place, b.Place)) })
+	order.By(roots, func(a, b *Spec) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Place, b.Place)) })
 	for _, s := range roots {
 		c.visit(s)
 	}
