@@ -10,12 +10,14 @@ import (
 
 // Digests of types without dots list their entries while these are few, and are answered exactly. Beyond,
 // entries are put into buckets by their key's hash, about 16 in each, and the digest has the sum of each
-// bucket's hashes; a bucket that differs is answered in full.
+// bucket's hashes; a bucket that differs is answered in full. A fine digest has fewer buckets, and a table
+// that tells exactly which entries differ, if they are few.
 
 const (
-	listedEntries  = 256
-	bucketEntries  = 16
-	maxBucketsLog2 = 20
+	listedEntries     = 256
+	bucketEntries     = 16
+	fineBucketEntries = 64
+	maxBucketsLog2    = 20
 )
 
 // entryHash is one entry as a digest tells it: hashes of its key and of its value.
@@ -39,22 +41,34 @@ func (each entryHashes) sum() (sum uint64) {
 
 // buckets are the sums of a digest that has them; without sums it lists entries.
 type buckets struct {
-	log2 uint64
-	sums []uint64
+	log2  uint64
+	sums  []uint64
+	table bloom // of a fine digest
 }
 
-func (each entryHashes) buckets(log2 uint64) buckets {
-	d := buckets{log2, make([]uint64, 1<<log2)}
-	each(func(h entryHash) { d.sums[d.of(h.key)] += h.hash() })
-	return d
+// add adds all entries to the sums and to the table, with a sign of 1 or minusOne.
+func (d *buckets) add(each entryHashes, sign uint64) {
+	each(func(h entryHash) {
+		hash := h.hash()
+		if d.sums[d.of(h.key)] += sign * hash; d.table != nil {
+			d.table.add(hash, sign)
+		}
+	})
 }
 
 func (d *buckets) of(key uint64) uint64 { return key >> (64 - d.log2) } // a shift by 64 gives 0
 
-// append appends buckets for n entries, more than are listed, as fields num and num+1.
-func (each entryHashes) append(b []byte, num protowire.Number, n int) []byte {
-	log2 := min(uint64(bits.Len(uint(n/bucketEntries))), maxBucketsLog2)
-	return appendWords(appendUint(b, num, log2), num+1, each.buckets(log2).sums)
+// append appends buckets for n entries, more than are listed, as fields num and num+1. A fine digest has its table
+// as num+2.
+func (each entryHashes) append(b []byte, num protowire.Number, n int, fine bool) []byte {
+	d, count := buckets{}, n/bucketEntries
+	if fine {
+		d.table, count = newBloom(n), n/fineBucketEntries
+	}
+	d.log2 = min(uint64(bits.Len(uint(count))), maxBucketsLog2)
+	d.sums = make([]uint64, 1<<d.log2)
+	d.add(each, 1)
+	return d.table.append(appendWords(appendUint(b, num, d.log2), num+1, d.sums), num+2)
 }
 
 func appendWords(b []byte, num protowire.Number, words []uint64) []byte {
@@ -98,7 +112,7 @@ func (d *buckets) readSums(r *reader) {
 
 // finish checks what was read; listed says whether the digest lists entries.
 func (d *buckets) finish(r *reader, listed bool) error {
-	if r.err == nil && d.log2 != 0 && d.sums == nil {
+	if r.err == nil && (d.log2 != 0 || d.table != nil) && d.sums == nil {
 		r.fail("the buckets are missing")
 	}
 	if r.err == nil && d.log2 != 0 && listed {
@@ -107,11 +121,13 @@ func (d *buckets) finish(r *reader, listed bool) error {
 	return r.finish()
 }
 
-// differ returns which keys are in buckets that differ from those of mine, given that there are sums.
-func (d *buckets) differ(mine entryHashes) func(key uint64) bool {
-	ours := mine.buckets(d.log2)
-	return func(key uint64) bool {
-		at := d.of(key)
-		return ours.sums[at] != d.sums[at]
+// differ returns which entries of mine the digest's owner may lack, given that there are sums. It uses up d.
+func (d *buckets) differ(mine entryHashes) func(entryHash) bool {
+	d.add(mine, minusOne)
+	if d.table != nil {
+		if onlyMine, ok := d.table.subtracted(); ok {
+			return func(h entryHash) bool { return onlyMine[h.hash()] }
+		}
 	}
+	return func(h entryHash) bool { return d.sums[d.of(h.key)] != 0 }
 }

@@ -177,6 +177,7 @@ func dense(t require.TestingT, n int) map[string][]byte {
 	out["GMap"] = gmap.Append(nil, str, counterCodec())
 	out["TwoPhaseGraph"], out["PartialOrder"] = phasedGraph.Append(nil, str), order.Append(nil, str)
 	out["SetHashes of buckets"], out["RegisterMapDigest of buckets"], out["KeyDigest of buckets"] = gset.Digest(), regs.Digest(), gmap.Digest()
+	out["SetHashes of a table"], out["RegisterMapDigest of a table"], out["KeyDigest of a table"] = FineDigest(gset), FineDigest(regs), FineDigest(gmap)
 
 	pair := NewPair(up, NewSet[string]())
 	out["Pair"] = pair.Append(nil, gcounterPart(), SetCodec(str))

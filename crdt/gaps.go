@@ -39,6 +39,9 @@ type gapWalk struct {
 	upTo Dot     // the last dot of the actor whose gaps are closed; zero: none are
 	kept Context // in place of gaps, the first part answers this
 	made any     // what a Layout has just answered
+
+	// layout is set by FineDigest. A Layout then visits no field, and passes it the function that makes its digests.
+	layout func(digestOf func(fine bool) []byte)
 }
 
 // gapped is implemented by the types of this package that have dots.
@@ -129,6 +132,10 @@ func (m *GMap[K, L]) closeGaps(w *gapWalk) *GMap[K, L] {
 }
 
 func (l *Layout[S]) closeGaps(s *S, w *gapWalk) *S {
+	if w.layout != nil {
+		w.layout(func(fine bool) []byte { return l.digest(s, fine) })
+		return nil
+	}
 	out := new(S)
 	for _, f := range l.fields {
 		f.closeGaps(s, w, out)

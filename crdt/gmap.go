@@ -192,7 +192,7 @@ func (m *GMap[K, L]) states(f func(K, keyState)) {
 	for k, v := range m.list() {
 		mustHave(m.keys)
 		buf = m.keys.Append(buf[:0], k)
-		f(k, keyState{entryHash{xxh3.Hash(buf), v.Hash()}, v.Digest})
+		f(k, keyState{entryHash{xxh3.Hash(buf), v.Hash()}, func(fine bool) []byte { return partDigest(v, fine) }})
 	}
 }
 
@@ -205,7 +205,7 @@ func (m *GMap[K, L]) Hash() uint64 { return m.keyStates().hashes().sum() }
 
 // Digest implements Lattice. With up to 256 keys, it has the digest of each value, and with more about half a byte
 // for each key.
-func (m *GMap[K, L]) Digest() []byte { return m.keyStates().append(nil, m.Len()) }
+func (m *GMap[K, L]) Digest() []byte { return m.keyStates().digest(m.Len()) }
 
 // Since implements Lattice. If the digest lists keys, the answer is as exact as those of the values. If it has
 // buckets, the answer is all entries of the buckets that differ.

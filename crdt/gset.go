@@ -80,7 +80,7 @@ func DecodeGSet[E comparable](b []byte, codec Codec[E]) (*GSet[E], error) {
 
 // Digest implements Lattice. It encodes all elements: O(n). With up to 256 entries, it has 8 bytes for each, and with
 // more about half a byte.
-func (s *GSet[E]) Digest() []byte { return s.inner().digest() }
+func (s *GSet[E]) Digest() []byte { return s.inner().digest(false) }
 
 // Since implements Lattice. If the digest lists elements, the answer is exact. If it has buckets, the answer is all
 // elements of the buckets that differ.

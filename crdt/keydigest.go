@@ -9,7 +9,7 @@ import (
 // keyState is one entry of a grow-only map as its digest tells it.
 type keyState struct {
 	entryHash
-	state func() []byte // the value's own digest
+	state func(fine bool) []byte // the value's own digest
 }
 
 // keyStates calls a function with every entry.
@@ -26,12 +26,35 @@ type keyDigest struct {
 	listed map[uint64][]byte
 }
 
-// append appends the digest of n entries.
-func (each keyStates) append(b []byte, n int) []byte {
-	b = appendVersion(b)
+// digest returns the digest of n entries.
+func (each keyStates) digest(n int) []byte {
 	if n > listedEntries {
-		return each.hashes().append(b, 3, n)
+		return each.hashes().append(appendVersion(nil), 3, n, false)
 	}
+	return each.list(n, false)
+}
+
+// A fine digest lists more than listedEntries keys if that takes few bytes. Then large values are not sent whole.
+const (
+	listedBytesPerElement = 2
+	maxListedBytes        = 4 << 20
+	minListedKeyBytes     = 15
+)
+
+// fineDigest returns the fine digest of n entries, whose values have size elements in all.
+func (each keyStates) fineDigest(n, size int) []byte {
+	limit := min(listedBytesPerElement*size, maxListedBytes)
+	if n <= listedEntries || n*minListedKeyBytes <= limit {
+		if b := each.list(n, true); n <= listedEntries || len(b) <= limit {
+			return b
+		}
+	}
+	return each.hashes().append(appendVersion(nil), 3, n, true)
+}
+
+// list returns a digest that lists all n entries.
+func (each keyStates) list(n int, fine bool) []byte {
+	b := appendVersion(nil)
 	states := make([]keyState, 0, n)
 	each(func(s keyState) { states = append(states, s) })
 	order.By(states, func(a, b keyState) int {
@@ -40,7 +63,7 @@ func (each keyStates) append(b []byte, n int) []byte {
 	for _, s := range states {
 		b = appendNested(b, 2, func(b []byte) []byte {
 			b = appendFixed64(b, 1, s.key)
-			return appendBytes(b, 2, s.state())
+			return appendBytes(b, 2, s.state(fine))
 		})
 	}
 	return b
@@ -73,6 +96,8 @@ func decodeKeyDigest(b []byte) (*keyDigest, error) {
 			d.readLog2(&r)
 		case 4:
 			d.readSums(&r)
+		case 5:
+			d.table = r.bloom()
 		default:
 			r.unknown()
 		}
@@ -89,7 +114,7 @@ func (d *keyDigest) lacking(each keyStates, f func(s keyState, theirs []byte)) {
 	}
 	differs := d.differ(each.hashes())
 	each(func(s keyState) {
-		if differs(s.key) {
+		if differs(s.entryHash) {
 			f(s, nil)
 		}
 	})

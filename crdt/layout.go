@@ -54,7 +54,7 @@ type StructField[S any] struct {
 	isEmpty     func(s *S) bool
 	size        func(s *S) int
 	hash        func(s *S) uint64
-	digest      func(s *S) []byte
+	digest      func(s *S, fine bool) []byte
 	since       func(s *S, message string, digest []byte, to *S) error
 	parts       func(s *S, each func() *S)
 	text        func(s *S) string
@@ -85,7 +85,7 @@ func Field[S any, L Lattice[L]](num int, name string, at func(*S) *L, codec Code
 		isEmpty:     func(s *S) bool { return get(s).IsEmpty() },
 		size:        func(s *S) int { return get(s).Size() },
 		hash:        func(s *S) uint64 { return mixHash(num, get(s).Hash()) },
-		digest:      func(s *S) []byte { return get(s).Digest() },
+		digest:      func(s *S, fine bool) []byte { return partDigest(get(s), fine) },
 		since: func(s *S, message string, digest []byte, to *S) error {
 			lacking, err := partSince(message, num, get(s), digest)
 			if err == nil {
@@ -206,10 +206,12 @@ func (l *Layout[S]) Hash(s *S) (h uint64) {
 }
 
 // Digest implements Lattice.Digest. It contains the digest of each field, under the field's number.
-func (l *Layout[S]) Digest(s *S) []byte {
+func (l *Layout[S]) Digest(s *S) []byte { return l.digest(s, false) }
+
+func (l *Layout[S]) digest(s *S, fine bool) []byte {
 	b := appendVersion(nil)
 	for _, f := range l.fields {
-		b = appendBytes(b, f.num, f.digest(s))
+		b = appendBytes(b, f.num, f.digest(s, fine))
 	}
 	return b
 }

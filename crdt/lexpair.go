@@ -190,10 +190,12 @@ func LexPairCodec[A Lattice[A], B Lattice[B]](first Codec[A], second Codec[B]) C
 
 // Digest implements Lattice. It contains the digests of both parts, and the hash of the first part, which tells
 // whether the first parts are the same.
-func (p *LexPair[A, B]) Digest() []byte {
+func (p *LexPair[A, B]) Digest() []byte { return p.digest(false) }
+
+func (p *LexPair[A, B]) digest(fine bool) []byte {
 	b := appendVersion(nil)
-	b = appendBytes(b, 2, p.First().Digest())
-	b = appendBytes(b, 3, p.Second().Digest())
+	b = appendBytes(b, 2, partDigest(p.First(), fine))
+	b = appendBytes(b, 3, partDigest(p.Second(), fine))
 	return appendFixed64(b, 4, p.First().Hash())
 }
 

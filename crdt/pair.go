@@ -168,10 +168,12 @@ func PairCodec[A Lattice[A], B Lattice[B]](first Codec[A], second Codec[B]) Code
 }
 
 // Digest implements Lattice. It contains the digests of both parts.
-func (p *Pair[A, B]) Digest() []byte {
+func (p *Pair[A, B]) Digest() []byte { return p.digest(false) }
+
+func (p *Pair[A, B]) digest(fine bool) []byte {
 	b := appendVersion(nil)
-	b = appendBytes(b, 2, p.First().Digest())
-	return appendBytes(b, 3, p.Second().Digest())
+	b = appendBytes(b, 2, partDigest(p.First(), fine))
+	return appendBytes(b, 3, partDigest(p.Second(), fine))
 }
 
 // Since implements Lattice. The answer is as exact as those of the parts.

@@ -317,7 +317,7 @@ func (o *PartialOrder[E]) Hash() uint64 { return o.inner().hash() }
 
 // Digest implements Lattice. Up to 256 adds and removes it has 8 bytes for each, beyond about half a
 // byte.
-func (o *PartialOrder[E]) Digest() []byte { return o.inner().digest() }
+func (o *PartialOrder[E]) Digest() []byte { return o.inner().digest(false) }
 
 // Since implements Lattice. If the digest is of at most 256 adds and removes, the answer is exact. Otherwise it is
 // all adds and removes of the buckets that differ.

@@ -246,10 +246,10 @@ func (p *phases[E]) hashes() entryHashes {
 
 func (p *phases[E]) hash() uint64 { return p.hashes().sum() }
 
-func (p *phases[E]) digest() []byte {
+func (p *phases[E]) digest(fine bool) []byte {
 	b := appendVersion(nil)
 	if p.size() > listedEntries {
-		return p.hashes().append(b, 4, p.size())
+		return p.hashes().append(b, 4, p.size(), fine)
 	}
 	var lists [2][]uint64
 	p.hashes()(func(h entryHash) { lists[h.value] = append(lists[h.value], h.key) })
@@ -284,6 +284,8 @@ func decodePhasesDigest(b []byte) (*phasesDigest, error) {
 			d.readLog2(&r)
 		case 5:
 			d.readSums(&r)
+		case 6:
+			d.table = r.bloom()
 		default:
 			r.unknown()
 		}
@@ -310,7 +312,7 @@ func (p *phases[E]) since(digest []byte) (*phases[E], error) {
 	has := d.has
 	if d.sums != nil {
 		differs := d.differ(p.hashes())
-		has = func(h entryHash) bool { return !differs(h.key) }
+		has = func(h entryHash) bool { return !differs(h) }
 	}
 	var delta *phases[E]
 	p.eachHash(func(e E, h entryHash) {

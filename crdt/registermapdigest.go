@@ -50,10 +50,12 @@ func (m *RegisterMap[K, V]) Hash() uint64 { return m.hashes().sum() }
 
 // Digest implements Lattice. It encodes all entries: O(n). With up to 256 entries, it has about 30 bytes for each,
 // and with more about half a byte.
-func (m *RegisterMap[K, V]) Digest() []byte {
+func (m *RegisterMap[K, V]) Digest() []byte { return m.digest(false) }
+
+func (m *RegisterMap[K, V]) digest(fine bool) []byte {
 	b := appendVersion(nil)
 	if m.Size() > listedEntries {
-		return m.hashes().append(b, 3, m.Size())
+		return m.hashes().append(b, 3, m.Size(), fine)
 	}
 	ids := make([]entryID, 0, m.Size())
 	m.ids(func(_ K, id entryID) { ids = append(ids, id) })
@@ -75,7 +77,7 @@ func appendFixed64(b []byte, num protowire.Number, v uint64) []byte {
 
 // Since implements Lattice. If the digest lists entries, the answer is exact, with one exception: if two different
 // values have the same stamp, the value here is sent, even if the other one is larger. If the digest has buckets, the
-// answer is all entries of the buckets that differ.
+// answer is all entries of the buckets that differ. See also [FineDigest].
 func (m *RegisterMap[K, V]) Since(digest []byte) (*RegisterMap[K, V], error) {
 	d, err := decodeMapDigest(digest)
 	if err != nil || m.IsEmpty() {
@@ -84,7 +86,7 @@ func (m *RegisterMap[K, V]) Since(digest []byte) (*RegisterMap[K, V], error) {
 	has := d.lists
 	if d.sums != nil {
 		differs := d.differ(m.hashes())
-		has = func(id entryID) bool { return !differs(id.key) }
+		has = func(id entryID) bool { return !differs(id.entryHash) }
 	}
 	var delta *RegisterMap[K, V]
 	m.ids(func(k K, id entryID) {
@@ -133,6 +135,8 @@ func decodeMapDigest(b []byte) (*mapDigest, error) {
 			d.readLog2(&r)
 		case 4:
 			d.readSums(&r)
+		case 5:
+			d.table = r.bloom()
 		default:
 			r.unknown()
 		}

@@ -173,7 +173,7 @@ func (g *TwoPhaseGraph[V]) Size() int { return g.inner().size() }
 func (g *TwoPhaseGraph[V]) Hash() uint64 { return g.inner().hash() }
 
 // Digest implements Lattice. With up to 256 items, it has 8 bytes for each, and with more about half a byte.
-func (g *TwoPhaseGraph[V]) Digest() []byte { return g.inner().digest() }
+func (g *TwoPhaseGraph[V]) Digest() []byte { return g.inner().digest(false) }
 
 // Since implements Lattice. If the digest is of at most 256 items, the answer is exact. Otherwise it is all items of
 // the buckets that differ.

@@ -151,7 +151,7 @@ func TestOnlyCanonicalBytesOfRegistersDecode(t *testing.T) {
 		{"buckets missing", hashes, v + "\x20\x01", "missing"},
 		{"too many buckets", hashes, v + "\x20\x3f", "buckets"},
 		{"too few buckets", hashes, v + "\x20\x02\x2a\x08\x00\x00\x00\x00\x00\x00\x00\x00", "1 words for 2^2"},
-		{"digest field 6", hashes, v + "\x30\x01", "unknown"},
+		{"digest field 7", hashes, v + "\x38\x01", "unknown"},
 		{"mark", rw, ctx + "\x1a\x0a\x08\x01\x12\x01\x04\x1a\x03\x12\x01a", ""},
 		{"mark without element", rw, ctx + "\x1a\x09\x08\x01\x12\x01\x04\x1a\x02\x08\x01", "element is missing"},
 		{"mark field 3", rw, ctx + "\x1a\x09\x08\x01\x12\x01\x04\x1a\x02\x18\x01", "unknown"},

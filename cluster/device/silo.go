@@ -185,7 +185,7 @@ func (v *variable) want() Want {
 	if v.base == nil || v.base.Hash() == 0 {
 		return Want{Variable: v.id}
 	}
-	return Want{v.id, v.base.Hash(), v.base.Digest()}
+	return Want{v.id, v.base.Hash(), v.base.FineDigest()}
 }
 
 // fromSilo takes a message of the silo.

@@ -87,6 +87,7 @@ func (s *tracedState) Pieces(digest []byte, _ int) (iter.Seq[[]byte], error) {
 func (s *tracedState) Since([]byte) ([]byte, error) { panic("devices ask for pieces") }
 func (s *tracedState) Hash() uint64                 { return s.inner.Hash() ^ uint64(s.ids)<<32 }
 func (s *tracedState) Digest() []byte               { return s.inner.Digest() }
+func (s *tracedState) FineDigest() []byte           { return s.inner.FineDigest() }
 func (s *tracedState) State() []byte                { return trace(s.ids, s.inner.State()) }
 func (s *tracedState) Empty() bool                  { return s.inner.Empty() }
 func (s *tracedState) String() string               { return s.inner.String() }

@@ -47,3 +47,6 @@ func (o *object[L, O]) Covers(delta []byte) bool {
 	d, err := o.of.states.Decode(delta)
 	return err == nil && d.LessOrEqual(o.value)
 }
+
+// FineDigest implements wire.Copyable.
+func (o *object[L, O]) FineDigest() []byte { return crdt.FineDigest(o.value) }

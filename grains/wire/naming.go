@@ -26,4 +26,7 @@ type Copyable interface {
 	Clone() Copyable
 	// Covers says whether joining a delta would change nothing.
 	Covers(delta []byte) bool
+	// FineDigest is a digest that gets smaller answers from Since and Pieces; see [crdt.FineDigest]. Only devices send it,
+	// because silos of earlier releases cannot read it.
+	FineDigest() []byte
 }
