@@ -11,6 +11,12 @@ run: ## run a wine shop on three silos on this machine, one of which is killed a
 	@echo building... && mkdir -p bin && $(GO) build -o bin/wine ./samples/wine/cmd/wine
 	@bin/wine $(ARGS)
 
+.PHONY: demo-edge
+demo-edge: ## run the wine shop in two headless browsers while its silos stop and start (a minute; ARGS=--serve: use your own browser)
+	@echo building... && mkdir -p bin && $(GO) build -o bin/wine ./samples/wine/cmd/wine
+	@case " $(ARGS) " in *" --serve "*|*" -h "*) ;; *) .ci/chromium ;; esac
+	@bin/wine edge $(ARGS)
+
 # Many tests wait for leases and elections. So more packages run at once than there are processors, the longest first.
 # make lint runs vet.
 AT_ONCE ?= $$(($$(getconf _NPROCESSORS_ONLN) + 2))
@@ -42,6 +48,15 @@ test-wasm: ## run the tests of crdt/... in WebAssembly, under Node.js, which apt
 	@.ci/node
 	GOOS=js GOARCH=wasm $(GO) test -exec 'env -i PATH="$(PATH)" HOME="$(HOME)" GOGC="$(GOGC)" RAPID_CHECKS=20 $(shell $(GO) env GOROOT)/lib/wasm/go_js_wasm_exec' ./crdt/...
 
+.PHONY: test-browser
+test-browser: ## run the tests of the edge in Chromium, which apt-get installs if it is missing
+	@.ci/chromium
+	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 ./samples/browser ./cluster/edge/store ./cluster/edge/internal/peer
+
+.PHONY: test-devices
+test-devices: ## simulate HISTORIES histories of devices (default 100,000; make test: 3,000; some ten minutes)
+	$(GO) test -count=1 -timeout 0 -run 'TestHistories|TestMutationsAreCaught' -v ./cluster/device -histories $(or $(HISTORIES),100000)
+
 .PHONY: test-seeds
 test-seeds: ## run the tests of crdt/... RUNS times (default 20), each with its own seed, which is printed
 	@for run in $$(seq $(or $(RUNS),20)); do \
@@ -64,6 +79,9 @@ cover: ## measure the test coverage of crdt and crdt/flow; it fails below 90 %
 race: ## run all tests under the race detector (requires a C compiler)
 	CGO_ENABLED=1 $(GO) test -race -timeout 30m -parallel $$(getconf _NPROCESSORS_ONLN) ./...
 
+# These have files for browsers only.
+PAGES := ./cluster/edge/... ./cluster/session ./grains/wire ./crdt/internal/order ./samples/wine/cmd/page ./samples/wine/internal/shopper ./integration/benchedge/page
+
 .PHONY: lint
 lint: ## check formatting, vet, staticcheck, browser builds of what applications import, and that generated code is fresh
 	@fmt=$$(gofmt -l $$(git ls-files '*.go' | grep -v '^codegen/.*testdata/')) && if [ -n "$$fmt" ]; then echo "not formatted (run gofmt -w):"; echo "$$fmt"; exit 1; fi
@@ -71,6 +89,8 @@ lint: ## check formatting, vet, staticcheck, browser builds of what applications
 	$(GO) tool staticcheck ./...
 	@check=$$($(GO) tool -n staticcheck) && for module in grains/state/postgres samples/deploy/validate; do (cd $$module && $(GO) vet ./... && "$$check" ./...) || exit 1; done
 	GOOS=js GOARCH=wasm $(GO) build ./crdt/... ./grains ./grains/wire ./grains/variable ./grains/dataflow ./txn
+	GOOS=js GOARCH=wasm $(GO) vet $(PAGES)
+	@check=$$($(GO) tool -n staticcheck) && GOOS=js GOARCH=wasm "$$check" -tests=false $(PAGES)
 	$(GO) tool grainc -check ./samples/... ./integration/...
 
 .PHONY: test-random
@@ -134,6 +154,11 @@ bench-grains: ## measure reminders, streams and saves, against their bars (five 
 .PHONY: bench-sync
 bench-sync: ## count what replicas send each other, beside five published algorithms (one minute; requires ../shared/data/overlays.json)
 	$(GO) run ./integration/benchsync $(ARGS)
+
+.PHONY: bench-edge
+bench-edge: ## measure devices, natively and in Chromium, and what they cost a silo, against their bars (some ten minutes, 4 GB)
+	@.ci/chromium
+	$(GO) run ./integration/benchedge $(ARGS)
 
 .PHONY: bench-growth
 bench-growth: ## measure what operations cost with 10⁴, 10⁵ and 10⁶ keys, against their bars (some ten minutes, 8 GB)

@@ -48,7 +48,7 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 	cl := &Client{kinds: kinds, views: &view.Holder{}, copies: mirror.New(mirror.Config{Kinds: kinds})}
 	var first string // the cluster; only the link's goroutine uses it
 	cl.remote, err = remote.Keep(remote.Config{
-		URLs: c.Silos, Token: c.Token, Dial: dial, TrustNetwork: c.TrustNetwork, Kinds: kinds, Logger: c.Logger,
+		URLs: c.Silos, Token: c.Token, Dial: dial, TrustNetwork: c.TrustNetwork, Kinds: kinds, Logger: remote.OrDiscard(c.Logger),
 		Outgoing: c.Outgoing, Patience: link.DefaultTimeout, ObserversLost: c.ObserversLost, Follow: cl.copies.Follow,
 		Attach: func(s *session.Session, w session.Welcome) (func(), error) {
 			if first == "" {

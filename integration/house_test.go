@@ -24,6 +24,7 @@ var house = []struct {
 }{
 	// Applications import these.
 	{path: "crdt/internal/seeds"}, // for tests
+	{path: "crdt/internal/order", wasm: true},
 	{path: "crdt", wasm: true},
 	{path: "crdt/flow", wasm: true},
 	{path: "crdt/crdttest"}, // for tests: testify comes with it
@@ -94,6 +95,8 @@ var house = []struct {
 	{path: "codegen/internal/emit", not: []string{"actor", "cluster"}},
 	{path: "codegen/internal/roundtrip"}, // for tests
 	{path: "codegen/grainc", not: []string{"actor", "cluster"}},
+	{path: "codegen/wasm", not: []string{"actor", "cluster", "grains"}},
+	{path: "codegen/wasmc"},
 	{path: "samples/browser"},
 	{path: "samples/hello"},
 	{path: "samples/deploy"},
@@ -108,7 +111,10 @@ var house = []struct {
 	{path: "samples/wine/internal/catalogue", not: []string{"grains", "cluster"}},
 	{path: "samples/wine/internal/label", not: []string{"grains", "cluster"}},
 	{path: "samples/wine/internal/walk", not: []string{"grains", "cluster"}},
-	{path: "samples/wine"},
+	{path: "samples/wine", wasm: true},
+	{path: "samples/wine/internal/shopper", wasm: true},
+	{path: "samples/wine/internal/site"},
+	{path: "samples/wine/cmd/page", wasm: true},
 	{path: "samples/wine/cmd/wine"},
 	{path: "integration/bank"},
 	{path: "integration/internal/hooks"},
@@ -162,6 +168,7 @@ var soleImporters = map[string][]string{
 	"go.opentelemetry.io":               {"grains/telemetry"},
 	"gonum.org/v1/plot":                 {"samples/adcounter/cmd/adcounter"},
 	"github.com/coder/websocket":        {"cluster/session"},
+	"github.com/andybalholm/brotli":     {"codegen/wasm"},
 	"go.etcd.io/bbolt":                  {"cluster/edge/store"},
 	"github.com/robfig/cron":            {"cluster/reminder"},
 	"github.com/wlynxg/chardet":         {"samples/wine/internal/table"},

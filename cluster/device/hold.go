@@ -3,6 +3,7 @@ package device
 import (
 	"fmt"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -129,7 +130,7 @@ func (m *Machine) Held(kind string) (ids []wire.ID) {
 			ids = append(ids, id)
 		}
 	}
-	slices.SortFunc(ids, compareIDs)
+	sort.Slice(ids, func(i, j int) bool { return compareIDs(ids[i], ids[j]) < 0 }) // smaller in a browser than slices.SortFunc
 	return ids
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
@@ -197,7 +198,9 @@ func (m *Machine) tidy(v *variable) {
 
 // sorted returns all variables, in an order that depends on their names alone.
 func (m *Machine) sorted() []*variable {
-	return slices.SortedFunc(maps.Values(m.variables), func(a, b *variable) int { return compareIDs(a.id, b.id) })
+	all := slices.Collect(maps.Values(m.variables))
+	sort.Slice(all, func(i, j int) bool { return compareIDs(all[i].id, all[j].id) < 0 })
+	return all
 }
 
 func compareIDs(a, b wire.ID) int {

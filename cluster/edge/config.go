@@ -3,11 +3,11 @@ package edge
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/peer"
 	"github.com/martinelli-go/martinelli/cluster/edge/store"
+	"github.com/martinelli-go/martinelli/cluster/remote"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow/record"
@@ -53,10 +53,13 @@ type Config struct {
 	// Outgoing interceptors run around every call of a grain. The first is the outermost.
 	Outgoing []grains.Interceptor
 	// Logger is told of processes that fail, of peers that cannot connect, and of storage that fails. Default: nothing is logged.
-	Logger *slog.Logger
+	Logger Logger
 	// Now is the device's clock, for tests. Default time.Now.
 	Now func() time.Time
 }
+
+// Logger has the methods Debug, Info, Warn and Error of a *slog.Logger.
+type Logger = remote.Logger
 
 // ICEServer is a STUN or TURN server. Its fields are URLs, Username and Credential.
 type ICEServer = peer.ICEServer
@@ -68,9 +71,7 @@ func (c Config) withDefaults() Config {
 	if c.MaxPending <= 0 {
 		c.MaxPending = 64 << 20
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = remote.OrDiscard(c.Logger)
 	if c.Now == nil {
 		c.Now = time.Now
 	}

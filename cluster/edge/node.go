@@ -2,7 +2,6 @@ package edge
 
 import (
 	"context"
-	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -106,7 +105,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 
 func random() uint64 {
 	var b [8]byte
-	_, _ = rand.Read(b[:]) // it never fails
+	wire.ReadRandom(b[:])
 	return binary.LittleEndian.Uint64(b[:])
 }
 

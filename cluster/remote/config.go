@@ -8,7 +8,7 @@ package remote
 import (
 	"context"
 	"fmt"
-	"log/slog"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -33,7 +33,7 @@ type Config struct {
 	// Kinds are the variables and operators that the engine uses, by name.
 	Kinds map[string]wire.Kind
 	// Logger gets what operators want to know. Default: nothing is logged.
-	Logger *slog.Logger
+	Logger Logger
 	// Outgoing interceptors run around every call. The first is the outermost.
 	Outgoing []wire.Interceptor
 	// Attach is called for each new session, before it starts. An error ends that session, and is the link's state.
@@ -106,3 +106,27 @@ func loopback(host string) bool {
 		return err != nil
 	})
 }
+
+// Logger takes messages, with their attributes as pairs of name and value. A *slog.Logger is one. Package slog is not named
+// here, because it makes a program for browsers larger.
+type Logger interface {
+	Debug(message string, attributes ...any)
+	Info(message string, attributes ...any)
+	Warn(message string, attributes ...any)
+	Error(message string, attributes ...any)
+}
+
+// OrDiscard returns l, or a logger that drops everything if l is nil or a nil pointer.
+func OrDiscard(l Logger) Logger {
+	if v := reflect.ValueOf(l); l == nil || v.Kind() == reflect.Pointer && v.IsNil() {
+		return discard{}
+	}
+	return l
+}
+
+type discard struct{}
+
+func (discard) Debug(string, ...any) {}
+func (discard) Info(string, ...any)  {}
+func (discard) Warn(string, ...any)  {}
+func (discard) Error(string, ...any) {}

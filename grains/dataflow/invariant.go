@@ -3,7 +3,6 @@ package dataflow
 import (
 	"context"
 	"fmt"
-	"net/url"
 
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains"
@@ -50,7 +49,7 @@ func Invariant[K comparable, H variable.Growing, L Limit[K]](name string, of var
 		}
 		fenced := t.engine.(wire.Fenced)
 		return enforce(ctx, fenced, amount, limitOf(threshold, t, k), func(c Crossing) error {
-			c.ID = fmt.Sprintf("%s/%s/%d", url.PathEscape(name), url.PathEscape(t.key), c.Number)
+			c.ID = fmt.Sprintf("%s/%s/%d", escape(name), escape(t.key), c.Number)
 			return action(context.WithValue(ctx, crossingKey{}, c), wire.NewCaller(fenced.Caller()), k)
 		})
 	})

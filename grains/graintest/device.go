@@ -57,7 +57,8 @@ func (c *Cluster) DeviceWith(principal string, config edge.Config) *Device {
 	if config.Grains == nil {
 		config.Grains = c.kinds
 	}
-	config.Store, config.Sync, config.Dial, config.Logger = d.store, strings.Join(urls, ","), d.dial, cmp.Or(config.Logger, c.logger)
+	config.Store, config.Sync, config.Dial = d.store, strings.Join(urls, ","), d.dial
+	config.Logger = cmp.Or[edge.Logger](config.Logger, c.logger)
 	d.config = config
 	d.open()
 	return d

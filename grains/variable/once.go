@@ -3,7 +3,7 @@ package variable
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"time"
@@ -45,7 +45,9 @@ func (h base) mutateOnce(ctx context.Context, o *Once, op []byte) error {
 	case wire.BlockOf(ctx) != nil:
 		return fmt.Errorf("variable %s: a Once in an atomic block: %w: repeat the block with txn.Retry instead", h.id, wire.ErrUnsupported)
 	case !again && !o.done:
-		*o = Once{write: wire.Once{ID: rand.Text()}, variable: h.id, op: op, first: time.Now()}
+		var id [18]byte
+		wire.ReadRandom(id[:])
+		*o = Once{write: wire.Once{ID: base64.RawURLEncoding.EncodeToString(id[:])}, variable: h.id, op: op, first: time.Now()}
 	case o.variable != h.id || !bytes.Equal(o.op, op):
 		return fmt.Errorf("variable %s: the Once belongs to another change, of %s; use a new one for each change", h.id, o.variable)
 	case o.done:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"log/slog"
 	"time"
 )
 
@@ -67,7 +66,7 @@ type EventSite struct {
 	Notes   EventNotes
 	// Secret is that of the cluster, "" for none. The others are the files of certificates, and the name in those of silos.
 	Secret, Cert, Key, CA, SiloName string
-	Logger                          *slog.Logger
+	Logger                          siloLogger
 }
 
 // EventNotes are small records that all silos share.
@@ -116,7 +115,7 @@ type EventHost struct {
 	// Watch has f called when what Holds says may have changed.
 	Watch  func(f func()) (cancel func())
 	Notes  EventNotes
-	Logger *slog.Logger
+	Logger siloLogger
 }
 
 // Delivery delivers events to the grains of a kind.

@@ -1,6 +1,6 @@
 // Package browser drives a headless Chromium, for samples and tests.
 //
-// [Start] runs a browser on a profile, and [Browser.Open] gives a [Page]. [Build] compiles a program to WebAssembly,
+// [Start] runs a browser on a profile, and [Browser.Open] gives a [Page]. [BuildTests] compiles tests to WebAssembly,
 // and [Handler] serves it. Tests begin with [Need], and [RunTests] runs a package's own tests in the browser.
 //
 // It speaks the DevTools protocol over a pair of pipes. So it opens no port, and the browser ends with the program

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/codegen/wasm"
 	"github.com/martinelli-go/martinelli/samples/browser"
 )
 
@@ -78,7 +79,7 @@ func TestPage(t *testing.T) {
 
 func TestProgram(t *testing.T) {
 	ctx, dir := browser.Need(t), t.TempDir()
-	require.NoError(t, browser.Build(ctx, "./testdata/echo", dir))
+	require.NoError(t, wasm.Build(ctx, "./testdata/echo", dir))
 	server := httptest.NewServer(browser.Handler(dir))
 	defer server.Close()
 	p, err := browser.New(t).Open(ctx, browser.WithArgs(server.URL, "a b", "c&d"))

@@ -1,7 +1,6 @@
 package commit
 
 import (
-	"crypto/sha256"
 	"fmt"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -10,24 +9,6 @@ import (
 // Owner is who may use the ids of a client number: to make blocks by them, to have them forgotten, and to ask what
 // became of them. The zero Owner is everybody.
 type Owner [16]byte
-
-var (
-	// Silos owns the numbers by which silos make calls.
-	Silos = ownerOf("silos", "")
-	// Blocks owns those by which silos begin blocks of their own, and of grains. A client may be told such an id, so
-	// each may ask by it. Replies are not kept for them, and a block that is asked about before it has ended goes on
-	// under another id.
-	Blocks = ownerOf("blocks", "")
-)
-
-// OwnerOf is the owner of the numbers of all clients with a principal.
-func OwnerOf(principal string) Owner { return ownerOf("clients", principal) }
-
-func ownerOf(of, name string) (o Owner) {
-	sum := sha256.Sum256([]byte(of + " " + name))
-	copy(o[:], sum[:])
-	return o
-}
 
 func (o Owner) append(b []byte, n protowire.Number) []byte {
 	if o == (Owner{}) {

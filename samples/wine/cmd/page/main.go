@@ -9,7 +9,7 @@ package main
 import (
 	"context"
 	"errors"
-	"log/slog"
+	"fmt"
 	"syscall/js"
 	"time"
 
@@ -41,28 +41,21 @@ func main() {
 // open tries for a moment, because a page that is being reloaded may not have let go of its store yet.
 func open(ctx context.Context, user wine.UserID) (*shopper.Shopper, error) {
 	for begin := time.Now(); ; time.Sleep(50 * time.Millisecond) {
-		s, err := shopper.Open(ctx, user, edge.Config{Dir: "wine-" + string(user), Sync: "/edge", WebRTC: true, Logger: slog.New(console{})})
+		s, err := shopper.Open(ctx, user, edge.Config{Dir: "wine-" + string(user), Sync: "/edge", WebRTC: true, Logger: console{}})
 		if !errors.Is(err, edge.ErrInUse) || time.Since(begin) > time.Second {
 			return s, err
 		}
 	}
 }
 
-// console logs to the browser's console. The handlers of package slog would make the program larger.
+// console logs to the browser's console. Package slog would make the program larger.
 type console struct{}
 
-func (console) Enabled(context.Context, slog.Level) bool { return true }
-func (c console) WithAttrs([]slog.Attr) slog.Handler     { return c }
-func (c console) WithGroup(string) slog.Handler          { return c }
+func (c console) Debug(message string, attributes ...any) { c.log("debug", message, attributes) }
+func (c console) Info(message string, attributes ...any)  { c.log("info", message, attributes) }
+func (c console) Warn(message string, attributes ...any)  { c.log("warn", message, attributes) }
+func (c console) Error(message string, attributes ...any) { c.log("error", message, attributes) }
 
-func (console) Handle(_ context.Context, r slog.Record) error {
-	line, method := r.Message, "warn"
-	for a := range r.Attrs {
-		line += " " + a.String()
-	}
-	if r.Level >= slog.LevelError {
-		method = "error"
-	}
-	js.Global().Get("console").Call(method, line)
-	return nil
+func (console) log(level, message string, attributes []any) {
+	js.Global().Get("console").Call(level, message, fmt.Sprintln(attributes...))
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"log/slog"
 	"sync"
 	"time"
 
@@ -28,7 +27,7 @@ type Shopper struct {
 	user  wine.UserID
 	node  *edge.Node
 	album *album
-	log   *slog.Logger
+	log   edge.Logger // or nil
 
 	// Each has room for one: that there is something to do is enough.
 	changed, errands chan struct{}
@@ -47,9 +46,7 @@ func Open(ctx context.Context, user wine.UserID, c edge.Config) (*Shopper, error
 	if err != nil {
 		return nil, err
 	}
-	if c.Grains = wine.Device(); c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Grains = wine.Device()
 	n, err := edge.Open(ctx, c)
 	if err != nil {
 		return nil, errors.Join(err, photos.store.Close())
@@ -154,7 +151,9 @@ func (s *Shopper) runErrands(ctx context.Context) {
 		}
 		err := errors.Join(s.readWallet(ctx), s.exchangePhotos(ctx))
 		if err != nil && pause(ctx) {
-			s.log.Warn("a call has failed, and is made again", "error", err)
+			if s.log != nil {
+				s.log.Warn("a call has failed, and is made again", "error", err)
+			}
 			signal(s.errands)
 		}
 	}

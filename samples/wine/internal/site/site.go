@@ -15,7 +15,7 @@ import (
 	"path/filepath"
 	"regexp"
 
-	"github.com/martinelli-go/martinelli/samples/browser"
+	"github.com/martinelli-go/martinelli/codegen/wasm"
 	"github.com/martinelli-go/martinelli/samples/wine"
 )
 
@@ -39,7 +39,7 @@ type Wine struct {
 
 // Build compiles the page's program into dir, and calls Write. It runs the go command, which must be within this module.
 func Build(ctx context.Context, dir string, wines []Wine) error {
-	if err := browser.Build(ctx, program, dir); err != nil {
+	if err := wasm.Build(ctx, program, dir); err != nil {
 		return err
 	}
 	return Write(dir, wines)

@@ -1,0 +1,75 @@
+// Package wasm builds a program for browsers so that it compresses well. The command wasmc is its front.
+package wasm
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"github.com/andybalholm/brotli"
+)
+
+// The files that Build writes.
+const (
+	Program = "main.wasm"
+	Loader  = "wasm_exec.js"
+)
+
+// Build compiles a main package, named as for go build, and writes Program and Loader into dir.
+//
+// The program has no paths and no symbols, and no function is inlined. Its stack traces still have files and lines. The
+// build tag martinelli_page is set beside tags: it leaves out packages that only silos use.
+func Build(ctx context.Context, pkg, dir string, tags ...string) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	file := filepath.Join(dir, Program)
+	// The go command would keep a file that has the build id of the program, whatever has happened to it since.
+	if err := os.Remove(file); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-gcflags=all=-l", "-ldflags=-s -w",
+		"-tags="+strings.Join(append([]string{"martinelli_page"}, tags...), ","), "-o", file, pkg)
+	cmd.Env = append(os.Environ(), "GOOS=js", "GOARCH=wasm")
+	if said, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("compile %s for browsers: %w\n%s", pkg, err, bytes.TrimSpace(said))
+	}
+	module, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	if !bytes.HasPrefix(module, []byte(header)) {
+		return errors.Join(fmt.Errorf("%s is no program: name a package main", pkg), os.Remove(file))
+	}
+	if module, err = joinData(module); err != nil {
+		return fmt.Errorf("%s: %w", file, err)
+	}
+	return errors.Join(os.WriteFile(file, module, 0o644), WriteLoader(ctx, dir))
+}
+
+// WriteLoader copies the Loader of the installed Go into dir. It must be of the version that has compiled the program.
+func WriteLoader(ctx context.Context, dir string) error {
+	root, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
+	if err != nil {
+		return fmt.Errorf("go env GOROOT: %w", err)
+	}
+	loader, err := os.ReadFile(filepath.Join(strings.TrimSpace(string(root)), "lib", "wasm", Loader))
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, Loader), loader, 0o644)
+}
+
+// Compress returns b in brotli, with the largest window that browsers read. Quality is from 0 to 11.
+func Compress(b []byte, quality int) []byte {
+	var out bytes.Buffer
+	w := brotli.NewWriterOptions(&out, brotli.WriterOptions{Quality: quality, LGWin: 24})
+	_, _ = w.Write(b) // a buffer takes everything
+	_ = w.Close()
+	return out.Bytes()
+}

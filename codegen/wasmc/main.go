@@ -1,0 +1,94 @@
+// Command wasmc builds a program for browsers, as small as it gets. See docs/edge.md.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/codegen/wasm"
+)
+
+const usage = `usage: go tool wasmc [flags] [package]
+
+wasmc compiles a package main for browsers. The default is the current directory. It writes:
+
+  main.wasm      the program
+  main.wasm.br   the same in brotli; serve it as main.wasm, with "Content-Encoding: br"
+  wasm_exec.js   Go's loader
+
+flags:
+  -o DIR        where the files go (default: site)
+  -quality N    of brotli, from 0 to 11 (default 11, which takes half a minute)
+  -tags A,B     more build tags
+
+Exit codes: 0 success, 1 errors, 2 wrong command line.
+`
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	code := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
+	stop()
+	os.Exit(code)
+}
+
+// run is the command. It returns the exit code.
+func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+	flags := flag.NewFlagSet("wasmc", flag.ContinueOnError)
+	flags.SetOutput(io.Discard)
+	dir, quality, tags := flags.String("o", "site", ""), flags.Int("quality", 11, ""), flags.String("tags", "", "")
+	err := flags.Parse(args)
+	switch {
+	case errors.Is(err, flag.ErrHelp):
+		fmt.Fprint(stdout, usage)
+		return 0
+	case err == nil && flags.NArg() > 1:
+		err = errors.New("name one package, after the flags")
+	case err == nil && (*quality < 0 || *quality > 11):
+		err = errors.New("-quality must be from 0 to 11")
+	}
+	if err != nil {
+		fmt.Fprintf(stderr, "wasmc: %v\n\n%s", err, usage)
+		return 2
+	}
+	pkg := "."
+	if flags.NArg() == 1 {
+		pkg = flags.Arg(0)
+	}
+	if err := build(ctx, pkg, *dir, *quality, strings.FieldsFunc(*tags, func(r rune) bool { return r == ',' }), stdout, stderr); err != nil {
+		fmt.Fprintln(stderr, "wasmc:", err)
+		return 1
+	}
+	return 0
+}
+
+func build(ctx context.Context, pkg, dir string, quality int, tags []string, stdout, progress io.Writer) error {
+	file := filepath.Join(dir, wasm.Program)
+	if err := os.Remove(file + ".br"); err != nil && !errors.Is(err, os.ErrNotExist) { // it would be stale after a failure
+		return err
+	}
+	fmt.Fprintln(progress, "compiling...")
+	if err := wasm.Build(ctx, pkg, dir, tags...); err != nil {
+		return err
+	}
+	program, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintln(progress, "compressing...")
+	done := make(chan []byte, 1)
+	go func() { done <- wasm.Compress(program, quality) }()
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case packed := <-done:
+		fmt.Fprintf(stdout, "%s: %.2f MB, with brotli %.2f MB\n", file, float64(len(program))/1e6, float64(len(packed))/1e6)
+		return os.WriteFile(file+".br", packed, 0o644)
+	}
+}
