@@ -23,6 +23,6 @@
 //
 // # In a browser
 //
-// The package builds with GOOS=js GOARCH=wasm. Its methods wait for the browser, so a callback of package syscall/js must call
+// The package builds with GOOS=js GOARCH=wasm, smallest by the command wasmc. Its methods wait for the browser, so a callback of package syscall/js must call
 // them on a goroutine of its own.
 package edge
