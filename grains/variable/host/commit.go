@@ -336,6 +336,8 @@ func (h *Host) compact(batch []*entry) error {
 		}
 		if v.touched = false; v.empty() {
 			h.table.emptied.add(v)
+		} else if e.alone.hash == 0 && v.base <= packedBytes && !v.large.Load() {
+			h.table.written.add(v)
 		}
 		if v.log <= v.base+logMin || h.closeGaps(v) {
 			continue

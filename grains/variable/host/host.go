@@ -94,7 +94,8 @@ func Open(ctx context.Context, cfg Config) (*Host, error) {
 		announce: make(chan struct{}, 1), displaced: make(chan struct{}, 1), arrived: make(chan struct{}, 1), wanted: make(chan wire.ID, wants),
 		ended: make(chan struct{}), commitsEnd: make(chan struct{}),
 	}
-	h.table = table{kinds: map[string]*family{}, active: line{bit: 1}, emptied: line{bit: 2}, fetch: h.fetchResting}
+	h.table = table{kinds: map[string]*family{}, active: line{bit: 1}, emptied: line{bit: 2}, written: line{bit: 4},
+		fetch: h.fetchResting}
 	h.placing.Store(&placing{self: cfg.Self})
 	if h.settled, err = s.keepers(); err != nil {
 		return nil, errors.Join(err, s.close())
@@ -181,6 +182,7 @@ func (h *Host) ticks(ctx context.Context) {
 			h.trails.expire(time.Now())
 		}
 		h.rests()
+		h.table.packIdle(packAfter)
 		h.table.sweep()
 		h.mu.Lock()
 		h.step(replica.Tick{})

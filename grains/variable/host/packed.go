@@ -3,15 +3,25 @@ package host
 import (
 	"bytes"
 	"fmt"
+	"time"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // A new replica fetches all variables, and few of them are used soon. So a small one stays encoded until somebody reads or
 // changes it. Lists, comparisons of hashes and other new replicas do not require its object.
+//
+// A small variable that was written is encoded again when nobody has used it for a few seconds. Its object takes several
+// times the memory, and the collector has to follow its pointers.
 
-// packedBytes is the largest state that stays encoded. Its first user waits while it is decoded.
-const packedBytes = 1 << 10
+const (
+	// packedBytes is the largest state that stays encoded. Its first user waits while it is decoded.
+	packedBytes = 1 << 10
+	// packAfter is how long a variable stays decoded after its last use, at least.
+	packAfter = 3 * time.Second
+	// packBatches bounds the work of one tick, in batches of a line.
+	packBatches = 8
+)
 
 // summary is what lists and comparisons require of a state. Its zero value stands for none.
 type summary struct {
@@ -57,17 +67,55 @@ func (v *variable) pack(state []byte, s summary) bool {
 	return true
 }
 
-// object returns the variable's object, which the first call makes. The caller holds mu.
+// packIdle encodes the written variables that have not been used for that long.
+func (t *table) packIdle(after time.Duration) {
+	l := &t.written
+	for range packBatches {
+		for _, v := range l.take(after) {
+			if !v.rests.Load() && (v.used.Load()&l.bit != 0 || !v.repack()) {
+				l.add(v)
+			}
+		}
+	}
+}
+
+// repack replaces the object by its state, if that is small. It does not wait: it is false if the variable is in use.
+func (v *variable) repack() bool {
+	if !v.mu.TryLock() {
+		return false
+	}
+	defer v.mu.Unlock()
+	o := v.decoded
+	if o == nil || v.large.Load() {
+		return true
+	}
+	state := o.State()
+	if len(state) == 0 || len(state) > packedBytes {
+		return true
+	}
+	if hash := o.Hash(); same(v.lattice, state, hash) {
+		v.decoded, v.packed = nil, bytes.Clone(state) // without spare capacity
+		v.hash, v.hashed, v.filled = hash, true, !o.Empty()
+	}
+	return true
+}
+
+// object returns the variable's object, and keeps it decoded. The caller holds mu.
 func (v *variable) object() wire.Object {
+	v.decoded, v.packed = v.peek(), nil
+	return v.decoded
+}
+
+// peek returns the variable's object for reading. A packed variable stays packed. The caller holds mu.
+func (v *variable) peek() wire.Object {
 	if v.decoded != nil {
 		return v.decoded
 	}
 	o := v.lattice.New()
 	if v.packed != nil {
 		if _, err := o.Join(v.packed); err != nil {
-			panic(fmt.Sprintf("variable %v: its state decoded when it was fetched, and does not now: %v", v.id, err))
+			panic(fmt.Sprintf("variable %v: its state decoded when it was packed, and does not now: %v", v.id, err))
 		}
 	}
-	v.decoded, v.packed = o, nil
 	return o
 }

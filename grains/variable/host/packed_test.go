@@ -83,3 +83,42 @@ func TestFetchedVariablesRestRiseAndSurviveACrash(t *testing.T) {
 		require.Equal(t, want, of(t, again, id))
 	}
 }
+
+func TestAnIdleVariableIsPackedAgain(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1, 1)
+	h := w.startAll()[0]
+	small, large := wire.NewID("test.Bags", "small"), wire.NewID("test.Bags", "large")
+	require.NoError(t, h.Mutate(t.Context(), small, add("a")))
+	require.NoError(t, h.Mutate(t.Context(), large, add(strings.Repeat("x", packedBytes))))
+	packed := func(id wire.ID) bool {
+		h.table.packIdle(0)
+		v := h.table.look(id)
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		return v.packed != nil && v.decoded == nil
+	}
+	v := h.table.look(small)
+	hash, state, digest := v.Hash(), v.State(), v.Digest()
+	require.True(t, packed(small))
+	require.False(t, packed(large))
+
+	require.Equal(t, hash, v.Hash())
+	require.Equal(t, digest, v.Digest())
+	require.Equal(t, []string{"large", "small"}, h.keysHere("test.Bags"))
+	pieces, err := v.Pieces(nil, pieceBytes)
+	require.NoError(t, err)
+	require.Equal(t, [][]byte{state}, slices.Collect(pieces))
+	novelty, err := v.Join(state)
+	require.NoError(t, err)
+	require.Empty(t, novelty)
+	_, err = v.Join([]byte{0xff})
+	require.Error(t, err)
+	require.True(t, packed(small), "nothing of that has changed it")
+
+	require.NoError(t, h.Mutate(t.Context(), small, add("b")))
+	require.True(t, packed(small))
+	require.NotEqual(t, hash, v.Hash())
+	require.NoError(t, h.Mutate(t.Context(), small, remove("a")))
+	require.Equal(t, "b", of(t, h, small))
+}

@@ -19,6 +19,7 @@ type table struct {
 
 	active  line // all that are in memory
 	emptied line // those that held nothing when they were written last
+	written line // small ones that are decoded since they were written: see packed.go
 	fetch   func(wire.ID, wire.Lattice) *variable
 	unread  atomic.Pointer[error]
 }

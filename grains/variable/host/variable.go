@@ -16,8 +16,8 @@ type variable struct {
 	lattice wire.Lattice
 
 	mu      sync.Mutex
-	decoded wire.Object // nil before its first use: see object
-	packed  []byte      // its state until then; nil: the empty one
+	decoded wire.Object // nil before its first use, and while it is packed: see packed.go
+	packed  []byte      // its state meanwhile; nil: the empty one
 	own     []byte      // what this store keeps for itself, as of the last write that is queued
 	hash    uint64      // of the object
 	hashed  bool        // it has not changed since
@@ -32,8 +32,8 @@ type variable struct {
 	base        int    // bytes of the stored base
 	log         int    // bytes of the stored log
 	first, next uint64 // the log's sequence numbers: [first, next)
-	touched     bool   // by the batch at hand
 	joined      []byte // own as of the last write that the object holds
+	touched     bool   // by the batch at hand
 	closing     bool   // its gaps are being closed before its log is rewritten
 }
 
@@ -58,6 +58,14 @@ func (v *variable) use(f func(wire.Object)) {
 func (v *variable) Join(delta []byte) ([]byte, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	if v.packed != nil { // what it has already leaves it packed
+		o := v.peek()
+		novelty, err := o.Join(delta)
+		if len(novelty) > 0 {
+			v.decoded, v.packed, v.hashed, v.filled = o, nil, false, false
+		}
+		return novelty, err
+	}
 	v.hashed, v.filled = false, false
 	return v.object().Join(delta)
 }
@@ -74,7 +82,7 @@ func (v *variable) Hash() uint64 {
 func (v *variable) Digest() []byte {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.object().Digest()
+	return v.peek().Digest()
 }
 
 func (v *variable) Since(digest []byte) ([]byte, error) {
@@ -86,13 +94,13 @@ func (v *variable) Since(digest []byte) ([]byte, error) {
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.object().Since(digest)
+	return v.peek().Since(digest)
 }
 
 func (v *variable) Pieces(digest []byte, limit int) (iter.Seq[[]byte], error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.object().Pieces(digest, limit)
+	return v.peek().Pieces(digest, limit)
 }
 
 func (v *variable) State() []byte {
