@@ -30,7 +30,7 @@ func (d *holder) handIn(h *commit.HandIn) {
 	}
 	d.holds.mu.Lock()
 	for i, one := range handed.Deltas {
-		if !d.held[one.Variable].allowed { // a counter's delta has what others have added
+		if !d.allowed(one.Variable) { // a counter's delta has what others have added
 			handed.Deltas[i].Bytes = nil
 		}
 	}
@@ -45,7 +45,7 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 	verdicts := map[wire.ID]error{}
 	var later []commit.Answered
 	all, bytes := h.Changes, 0
-	h.Changes = nil
+	h.Changes = make([]commit.Change, 0, len(all))
 	for _, c := range all {
 		verdict, asked := verdicts[c.Variable]
 		if !asked {

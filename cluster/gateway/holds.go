@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/keymap"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -45,7 +46,7 @@ type Holds struct {
 	large     chan struct{} // a token for each large variable that is being sent
 
 	mu sync.Mutex // guards the holders too; taken before the lock of interests
-	of map[wire.ID][]*holder
+	of holdsByVariable
 }
 
 // holder is one device.
@@ -55,7 +56,8 @@ type holder struct {
 	timer *time.Timer // asks for authorization again
 	large sync.Mutex  // held while it has a token
 
-	held     map[wire.ID]hold
+	held     keymap.Map[wire.ID, *hold]
+	detached bool
 	fetches  int // under way
 	handing  bool
 	backlog  device.Message
@@ -64,16 +66,9 @@ type holder struct {
 	records  map[wire.ID][]wire.ID // the variables that the records of processes name
 }
 
-// hold is a variable that a device has asked for.
-type hold struct {
-	fetch   uint64 // that has asked last
-	allowed bool
-	stale   bool // the device is told that it has missed something
-}
-
 // NewHolds returns the part. Close ends it.
 func NewHolds(c HoldsConfig) *Holds {
-	h := &Holds{config: c, large: make(chan struct{}, maxLarge), of: map[wire.ID][]*holder{}}
+	h := &Holds{config: c, large: make(chan struct{}, maxLarge)}
 	h.interests = c.Variables.Interests(h.changed, func(id wire.ID) { h.changed(id, nil) })
 	return h
 }
@@ -83,7 +78,7 @@ func (h *Holds) Close() { h.interests.Close() }
 
 // Attach implements Part.
 func (h *Holds) Attach(g *Guest) (detach func()) {
-	d := &holder{holds: h, guest: g, held: map[wire.ID]hold{}}
+	d := &holder{holds: h, guest: g}
 	g.Session.HandleNotify(session.ServiceSync, d.hear)
 	return func() {
 		h.mu.Lock()
@@ -91,10 +86,10 @@ func (h *Holds) Attach(g *Guest) (detach func()) {
 		if d.timer != nil {
 			d.timer.Stop()
 		}
-		for id := range d.held {
-			d.release(id)
+		for _, one := range slices.Collect(d.held.Values()) {
+			d.release(one.id)
 		}
-		d.held = nil
+		d.detached = true
 	}
 }
 
@@ -108,7 +103,7 @@ func (d *holder) hear(b []byte) error {
 	}
 	d.holds.mu.Lock()
 	defer d.holds.mu.Unlock()
-	if d.held == nil {
+	if d.detached {
 		return session.ErrClosed
 	}
 	for _, id := range m.Release {
@@ -118,10 +113,8 @@ func (d *holder) hear(b []byte) error {
 		if d.fetches++; d.fetches > device.MaxFetches || len(f.Wants) > device.MaxWants {
 			return errEager
 		}
-		for _, w := range f.Wants {
-			if one, has := d.held[w.Variable]; has || len(d.held) < maxHeld && variables.CheckID(w.Variable) == nil {
-				d.held[w.Variable] = hold{fetch: f.Number, allowed: one.allowed}
-			}
+		for i := range f.Wants {
+			f.Wants[i].Variable = d.want(f.Wants[i].Variable, f.Number)
 		}
 		if d.timer == nil {
 			d.timer = time.AfterFunc(d.guest.Every, d.askAgain)
@@ -138,6 +131,32 @@ func (d *holder) hear(b []byte) error {
 	return nil
 }
 
+// want notes that a fetch asks for a variable, unless the device holds too many. It returns the same id, in the strings
+// that the silo keeps already. The caller holds the lock.
+func (d *holder) want(id wire.ID, fetch uint64) wire.ID {
+	one := d.held.Get(id)
+	if one == nil {
+		if d.held.Len() >= maxHeld || variables.CheckID(id) != nil {
+			return id
+		}
+		if other := d.holds.of.first.Get(id); other != nil {
+			id = other.id
+		} else if k := d.holds.config.Kinds[id.Kind()]; k.Name() == id.Kind() {
+			id = wire.NewID(k.Name(), id.Key())
+		}
+		one = &hold{id: id, holder: d}
+		d.held.Put(one)
+	}
+	one.fetch, one.stale = fetch, false
+	return one.id
+}
+
+// allowed says whether the device holds a variable, and may. The caller holds the lock.
+func (d *holder) allowed(id wire.ID) bool {
+	one := d.held.Get(id)
+	return one != nil && one.allowed
+}
+
 // guarded ends the session, and not the silo, if a hook or a type of the application panics.
 func (d *holder) guarded(f func()) {
 	defer func() {
@@ -151,24 +170,30 @@ func (d *holder) guarded(f func()) {
 // release ends a hold. The caller holds the lock.
 func (d *holder) release(id wire.ID) {
 	h := d.holds
-	if d.held[id].allowed {
-		h.of[id] = slices.DeleteFunc(h.of[id], func(other *holder) bool { return other == d })
+	if d.allowed(id) {
+		h.of.remove(d.held.Get(id))
 	}
-	delete(d.held, id)
+	d.held.Delete(id)
 	delete(d.records, id)
 	h.dropUnheld(id)
 }
 
 func (h *Holds) dropUnheld(id wire.ID) {
-	if len(h.of[id]) == 0 {
-		delete(h.of, id)
+	if h.of.first.Get(id) == nil {
 		h.interests.Drop(id)
 	}
 }
 
+// encodings has the buffers in which messages are encoded. A session keeps a copy of the exact size.
+var encodings = sync.Pool{New: func() any { return new([]byte) }}
+
 func (d *holder) send(class session.Class, m *device.Message) {
-	s := d.guest.Session
-	_ = s.Notify(s.Context(), session.ServiceSync, class, m.Append(nil)) // it fails only when the session has ended
+	s, b := d.guest.Session, encodings.Get().(*[]byte)
+	*b = m.Append((*b)[:0])
+	_ = s.Notify(s.Context(), session.ServiceSync, class, *b) // it fails only when the session has ended
+	if cap(*b) <= maxBacklog {
+		encodings.Put(b)
+	}
 }
 
 // serve answers a fetch. Small deltas share a message.
@@ -233,15 +258,14 @@ func (d *holder) allow(id wire.ID, fetch uint64, verdict error) error {
 	h := d.holds
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	one, has := d.held[id]
-	switch {
-	case !has || one.fetch != fetch:
+	switch one := d.held.Get(id); {
+	case one == nil || one.fetch != fetch:
 		return fmt.Errorf("a device may hold %d variables. Release some", maxHeld)
 	case verdict != nil:
 		d.release(id)
 	case !one.allowed:
 		one.allowed = true
-		d.held[id], h.of[id] = one, append(h.of[id], d)
+		h.of.add(one)
 	}
 	return verdict
 }
@@ -250,13 +274,14 @@ func (d *holder) allow(id wire.ID, fetch uint64, verdict error) error {
 func (h *Holds) changed(id wire.ID, novelty []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, d := range h.of[id] {
-		switch one := d.held[id]; {
+	for one := h.of.first.Get(id); one != nil; one = one.next {
+		d := one.holder
+		switch {
 		case one.stale:
 			continue
 		case novelty == nil || d.bytes > maxBacklog:
 			one.stale = true
-			d.held[id], d.backlog.Stale = one, append(d.backlog.Stale, id)
+			d.backlog.Stale = append(d.backlog.Stale, id)
 		default:
 			d.backlog.Deltas = append(d.backlog.Deltas, commit.Delta{Variable: id, Bytes: novelty})
 			d.bytes += len(novelty) + len(id.Key()) + 64

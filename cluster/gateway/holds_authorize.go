@@ -61,7 +61,7 @@ func (d *holder) maySee(ctx context.Context, id wire.ID, delta []byte) error {
 			break
 		}
 		d.holds.mu.Lock()
-		if d.held[id].allowed && !slices.Contains(d.records[id], v) {
+		if d.allowed(id) && !slices.Contains(d.records[id], v) {
 			if d.records == nil {
 				d.records = map[wire.ID][]wire.ID{}
 			}
@@ -77,9 +77,9 @@ func (d *holder) askAgain() {
 	h := d.holds
 	h.mu.Lock()
 	var ids []wire.ID
-	for id, one := range d.held {
+	for one := range d.held.Values() {
 		if one.allowed {
-			ids = append(ids, id)
+			ids = append(ids, one.id)
 		}
 	}
 	h.mu.Unlock()
@@ -92,7 +92,7 @@ func (d *holder) askAgain() {
 	})
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if d.held != nil {
+	if !d.detached {
 		d.backlog.Confirmed = true
 		d.flushSoon()
 		d.timer.Reset(d.guest.Every)

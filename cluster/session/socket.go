@@ -4,11 +4,13 @@ package session
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
+	"sync"
 
 	"github.com/coder/websocket"
 )
@@ -76,9 +78,21 @@ func newSocket(c *websocket.Conn) socket {
 	return socket{c}
 }
 
+// arriving has the buffers into which frames are read. A socket has one only while a frame arrives.
+var arriving = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+
 func (s socket) Read(ctx context.Context) ([]byte, error) {
-	_, frame, err := s.c.Read(ctx)
-	return frame, err
+	_, r, err := s.c.Reader(ctx)
+	if err != nil {
+		return nil, err
+	}
+	buffer := arriving.Get().(*bytes.Buffer)
+	defer arriving.Put(buffer)
+	buffer.Reset()
+	if _, err := buffer.ReadFrom(r); err != nil { // also beyond MaxFrame
+		return nil, err
+	}
+	return bytes.Clone(buffer.Bytes()), nil
 }
 
 func (s socket) Write(ctx context.Context, frame []byte) error {

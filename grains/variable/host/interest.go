@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/keymap"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -27,16 +29,21 @@ type Interests struct {
 	running sync.WaitGroup
 
 	mu      sync.Mutex
-	of      map[wire.ID]interest
+	of      keymap.Map[wire.ID, *interest]
 	sources map[view.SiloID]*source
 	serial  uint64
 }
 
-// interest is where the novelties of a variable come from. Its serial tells it from an earlier one that has ended.
+// interest is where the novelties of a variable come from. Its serial tells it from an earlier one that has ended. It never
+// changes.
 type interest struct {
+	id     wire.ID
 	source *source
 	serial uint64
 }
+
+// Key implements keymap.Keyed.
+func (i *interest) Key() wire.ID { return i.id }
 
 // source is one subscription at one replica. It is never resumed.
 type source struct {
@@ -53,13 +60,13 @@ var ErrLarge = errors.New("the variable is large")
 // Interests returns an empty set of interests. changed is called with each novelty, and lost when some may be missed from now
 // on: the interest has ended then. Both must be quick.
 func (h *Host) Interests(changed func(id wire.ID, novelty []byte), lost func(wire.ID)) *Interests {
-	in := &Interests{host: h, changed: changed, lost: lost, of: map[wire.ID]interest{}, sources: map[view.SiloID]*source{}}
+	in := &Interests{host: h, changed: changed, lost: lost, sources: map[view.SiloID]*source{}}
 	life, cancel := context.WithCancel(h.life)
 	unwatch := h.Watch(func(id wire.ID) bool {
 		in.mu.Lock()
 		defer in.mu.Unlock()
-		i, ok := in.of[id]
-		return ok && i.source.silo == h.cfg.Self
+		i := in.of.Get(id)
+		return i != nil && i.source.silo == h.cfg.Self
 	}, changed)
 	in.life, in.end = life, func() { unwatch(); cancel() }
 	in.running.Go(in.watchReplicas)
@@ -94,39 +101,38 @@ func (in *Interests) Lacks(ctx context.Context, c Comparison) (pieces [][]byte, 
 	}
 	err = patiently(ctx, func() error {
 		err := fmt.Errorf("variable %v: none of its replicas is up: %w", id, wire.ErrNotExecuted)
-		for _, silo := range in.candidates(k, id) {
+		for silo := range in.candidates(k, id) {
 			i := in.begin(id, silo)
 			if pieces, err = in.ask(ctx, k, i, c); err == nil || errors.Is(err, ErrLarge) || errors.Is(err, wire.ErrDecode) || ctx.Err() != nil {
 				return err
 			}
-			in.lose(func(_ wire.ID, now interest) bool { return now == i }, id)
+			in.lose(func(now *interest) bool { return now == i }, id)
 		}
 		return err
 	})
 	return pieces, err
 }
 
-// candidates returns the replicas that are up, this silo first.
-func (in *Interests) candidates(k *wire.VariableKind, id wire.ID) (silos []view.SiloID) {
-	v := in.host.replicaBy(k, id).view
-	if v == nil {
-		return nil
-	}
-	for _, m := range v.Replicas(id, k.Replicas) {
-		if m.ID == in.host.cfg.Self {
-			silos = slices.Insert(silos, 0, m.ID)
-		} else if m.Alive() {
-			silos = append(silos, m.ID)
+// candidates yields the replicas that are up, this silo first. It lists the others only if they are needed.
+func (in *Interests) candidates(k *wire.VariableKind, id wire.ID) iter.Seq[view.SiloID] {
+	return func(yield func(view.SiloID) bool) {
+		v, self := in.host.replicaBy(k, id).view, in.host.cfg.Self
+		if v == nil || isReplica(v, k, id, self) && !yield(self) {
+			return
+		}
+		for _, m := range v.Replicas(id, k.Replicas) {
+			if m.ID != self && m.Alive() && !yield(m.ID) {
+				return
+			}
 		}
 	}
-	return silos
 }
 
 // begin returns the interest in a variable. If there is none, it begins one at that silo.
-func (in *Interests) begin(id wire.ID, silo view.SiloID) interest {
+func (in *Interests) begin(id wire.ID, silo view.SiloID) *interest {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if i, ok := in.of[id]; ok {
+	if i := in.of.Get(id); i != nil {
 		return i
 	}
 	s := in.sources[silo]
@@ -139,11 +145,12 @@ func (in *Interests) begin(id wire.ID, silo view.SiloID) interest {
 		}
 	}
 	in.serial++
-	in.of[id] = interest{s, in.serial}
-	return in.of[id]
+	i := &interest{id, s, in.serial}
+	in.of.Put(i)
+	return i
 }
 
-func (in *Interests) ask(ctx context.Context, k *wire.VariableKind, i interest, c Comparison) (pieces [][]byte, err error) {
+func (in *Interests) ask(ctx context.Context, k *wire.VariableKind, i *interest, c Comparison) (pieces [][]byte, err error) {
 	h, s := in.host, i.source
 	select {
 	case <-s.opened:
@@ -187,23 +194,23 @@ func (in *Interests) Drop(id wire.ID) {
 }
 
 func (in *Interests) drop(id wire.ID) {
-	i, ok := in.of[id]
-	if delete(in.of, id); ok && i.source.silo != in.host.cfg.Self {
+	i := in.of.Get(id)
+	if in.of.Delete(id); i != nil && i.source.silo != in.host.cfg.Self {
 		i.source.ended = append(i.source.ended, news{id: id, serial: i.serial})
 	}
 }
 
 // lose ends the interests of which gone says so, among some or, if there are none, among all.
-func (in *Interests) lose(gone func(wire.ID, interest) bool, among ...wire.ID) {
+func (in *Interests) lose(gone func(*interest) bool, among ...wire.ID) {
 	in.mu.Lock()
 	if len(among) == 0 {
-		for id := range in.of {
-			among = append(among, id)
+		for i := range in.of.Values() {
+			among = append(among, i.id)
 		}
 	}
 	among = slices.DeleteFunc(among, func(id wire.ID) bool {
-		i, ok := in.of[id]
-		return !ok || !gone(id, i)
+		i := in.of.Get(id)
+		return i == nil || !gone(i)
 	})
 	for _, id := range among {
 		in.drop(id)
@@ -238,7 +245,7 @@ func (in *Interests) listen(s *source) {
 				if n.novelty != nil {
 					in.changed(n.id, n.novelty)
 				} else {
-					in.lose(func(_ wire.ID, i interest) bool { return i.source == s }, n.id)
+					in.lose(func(i *interest) bool { return i.source == s }, n.id)
 				}
 			})
 		}
@@ -246,7 +253,7 @@ func (in *Interests) listen(s *source) {
 	in.mu.Lock()
 	delete(in.sources, s.silo)
 	in.mu.Unlock()
-	in.lose(func(_ wire.ID, i interest) bool { return i.source == s })
+	in.lose(func(i *interest) bool { return i.source == s })
 }
 
 // watchReplicas ends the interests whose sources are no replicas any more.
@@ -261,8 +268,8 @@ func (in *Interests) watchReplicas() {
 		}
 		if at := in.host.placing.Load(); at.since != since {
 			since = at.since
-			in.lose(func(id wire.ID, i interest) bool {
-				return !isReplica(at.view, in.host.cfg.Kinds[id.Kind()].Variable(), id, i.source.silo)
+			in.lose(func(i *interest) bool {
+				return !isReplica(at.view, in.host.cfg.Kinds[i.id.Kind()].Variable(), i.id, i.source.silo)
 			})
 		}
 	}

@@ -1,0 +1,48 @@
+package gateway
+
+import (
+	"github.com/martinelli-go/martinelli/cluster/keymap"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// hold is a variable that a device has asked for. A silo has one for each key of each device, so it is small.
+type hold struct {
+	id      wire.ID
+	holder  *holder
+	fetch   uint64 // that has asked last
+	allowed bool   // it is in Holds.of
+	stale   bool   // the device is told that it has missed something
+
+	previous, next *hold // of the same variable
+}
+
+// Key implements keymap.Keyed.
+func (h *hold) Key() wire.ID { return h.id }
+
+// holdsByVariable has a list of holds for each variable. Adding or removing one takes the same time however many devices
+// hold its variable. The zero value is empty.
+type holdsByVariable struct {
+	first keymap.Map[wire.ID, *hold]
+}
+
+func (x *holdsByVariable) add(h *hold) {
+	if h.next = x.first.Get(h.id); h.next != nil {
+		h.next.previous = h
+	}
+	x.first.Put(h)
+}
+
+func (x *holdsByVariable) remove(h *hold) {
+	if h.next != nil {
+		h.next.previous = h.previous
+	}
+	switch {
+	case h.previous != nil:
+		h.previous.next = h.next
+	case h.next != nil:
+		x.first.Put(h.next)
+	default:
+		x.first.Delete(h.id)
+	}
+	h.previous, h.next = nil, nil
+}
