@@ -54,11 +54,6 @@ type receiptKey struct {
 	Sequence
 }
 
-type receipt struct {
-	Receipt
-	device uint64
-}
-
 // device is copied before it is changed: a snapshot may be reading it.
 type device struct {
 	// horizon is the last birth of the openings that are forgotten. One that is not known and was born later is new.
@@ -108,7 +103,7 @@ func (l *Ledger) handIn(c HandIn) Result {
 	l.emit(effects{deltas: answer.Deltas})
 	for _, a := range h.order {
 		if a.Receipt.Count > a.Before {
-			l.devices.receipts.put(receiptKey{c.Owner, a.Sequence}, receipt{a.Receipt, a.first.Opening.Device})
+			l.devices.receipts.put(receiptKey{c.Owner, a.Sequence}, keepReceipt(a.Receipt, a.first.Opening.Device))
 		}
 		a.Receipt = a.Receipt.since(a.first)
 		answer.Sequences = append(answer.Sequences, a.Answered)
@@ -166,7 +161,7 @@ func (h *handing) answerOf(c *Change) *answering {
 		return a
 	}
 	known, has := h.ledger.devices.receipts.get(receiptKey{h.Owner, c.Sequence()})
-	a = &answering{Answered{Sequence: c.Sequence(), Receipt: known.Receipt, Before: known.Count}, c}
+	a = &answering{Answered{Sequence: c.Sequence(), Receipt: known.whole(), Before: known.count}, c}
 	h.answers[c.Sequence()], h.order = a, append(h.order, a)
 	d := h.device(c.Opening.Device)
 	at := d.find(c.Opening.Name)
@@ -238,7 +233,8 @@ func (h *handing) became(variable wire.ID, run crdt.Run, each func(crdt.Run)) er
 	if a := h.answers[s]; a != nil {
 		return a.Receipt.Became(run, Actor, each)
 	}
-	r, _ := h.ledger.devices.receipts.get(receiptKey{h.Owner, s})
+	known, _ := h.ledger.devices.receipts.get(receiptKey{h.Owner, s})
+	r := known.whole()
 	return r.Became(run, Actor, each)
 }
 

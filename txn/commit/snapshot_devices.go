@@ -58,7 +58,8 @@ func (d *capturedDevices) write(e *recordWriter) {
 	})
 	writeAll(e, recReceipt, sorted, func(b []byte, k receiptKey, r receipt) []byte {
 		b = appendNum(appendNum(k.owner.append(appendVariable(b, k.Variable), 3), 4, uint64(k.Opening)), 5, r.device)
-		return appendBytes(b, 6, r.Append(nil))
+		whole := r.whole()
+		return appendBytes(b, 6, whole.Append(nil))
 	})
 }
 
@@ -105,7 +106,8 @@ func (d *devices) readDevice(b []byte) error {
 
 func (d *devices) readReceipt(b []byte) error {
 	var k receiptKey
-	var r receipt
+	var r Receipt
+	var device uint64
 	err := eachField(b, func(n protowire.Number, f field) (err error) {
 		switch n {
 		case 1:
@@ -117,9 +119,9 @@ func (d *devices) readReceipt(b []byte) error {
 		case 4:
 			k.Opening = crdt.Actor(f.num)
 		case 5:
-			r.device = f.num
+			device = f.num
 		case 6:
-			r.Receipt, err = DecodeReceipt(f.bytes)
+			r, err = DecodeReceipt(f.bytes)
 		default:
 			err = unknownField(n, f)
 		}
@@ -128,12 +130,12 @@ func (d *devices) readReceipt(b []byte) error {
 	if err != nil {
 		return err
 	}
-	one, _ := d.all.get(deviceKey{k.owner, r.device})
+	one, _ := d.all.get(deviceKey{k.owner, device})
 	at := one.find(k.Opening)
 	if at < 0 {
 		return fmt.Errorf("%w: a receipt of %v without its opening", errMalformed, k.Variable)
 	}
 	one.openings[at].variables = append(one.openings[at].variables, k.Variable)
-	d.receipts.put(k, r)
+	d.receipts.put(k, keepReceipt(r, device))
 	return nil
 }
