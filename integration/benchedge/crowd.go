@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"path/filepath"
 	"sync"
 	"time"
 
@@ -37,13 +36,8 @@ type crowd struct {
 	devices *child.Process
 	client  *cluster.Client
 
-	memories *report.Section
-	base     []memory // of that silo and of another, before the devices came
-	most     []memory // that they have grown by
+	scales scales
 }
-
-// memory is that of a process, in MB of 10⁶ bytes.
-type memory struct{ resident, heap float64 }
 
 // crowd measures what many devices cost one silo.
 func (b *bench) crowd(ctx context.Context) (err error) {
@@ -62,9 +56,6 @@ func (b *bench) crowd(ctx context.Context) (err error) {
 
 func (c *crowd) measure(ctx context.Context) error {
 	p := c.plan.crowd
-	c.memories = c.section(fmt.Sprintf("memory of a silo with %d devices of %d sets each, MB", p.devices, p.keys),
-		report.Row{"", "resident", "grown by", "live heap", "grown by", "a silo without devices: resident grown by", "heap grown by"},
-		"Each silo has a replica of each set. A heap includes 34 MB that the silo reserves and never touches.")
 	for i := range int64(tills) {
 		if _, err := things.GetTill(c.client, i).Echo(ctx, i); err != nil {
 			return err
@@ -75,7 +66,7 @@ func (c *crowd) measure(ctx context.Context) error {
 	type step = func() error
 	steps := []step{
 		func() error { return c.calls(ctx, &empty) },
-		func() error { return c.weigh(ctx, "before the devices") },
+		func() error { return c.tare(ctx) },
 		func() error {
 			c.say("%d devices write %d sets each", p.devices, p.keys)
 			return c.tell(ctx, devicesRequest{Found: &founding{p.devices, p.keys}})
@@ -109,9 +100,7 @@ func (c *crowd) measure(ctx context.Context) error {
 		busy.row(fmt.Sprintf("all online, each writes every %v (%d writes)", often, oftenWrites)),
 	}
 	name := fmt.Sprintf("%d devices: ", p.devices)
-	c.report.AtMost(name+"the silo's resident set grows by, MB", c.most[0].resident, 100)
-	c.report.Figure(name+"its live heap grows by, MB", c.most[0].heap)
-	c.report.Figure(name+"a silo with their sets and no device grows by, MB", c.most[1].resident)
+	c.reportMemory(name)
 	c.report.AtMost(name+"p99 of calls ÷ quiet, a write a minute each", loaded.p99Over(&quiet), 2)
 	c.report.Figure(name+"p99 of calls ÷ quiet, a write every 5 s each", busy.p99Over(&quiet))
 	return nil
@@ -123,36 +112,6 @@ func (c *crowd) tell(ctx context.Context, r devicesRequest) error {
 		return err
 	}
 	return sleep(ctx, c.plan.crowd.rest)
-}
-
-// weigh adds a row with the memory of the devices' silo, and of another.
-func (c *crowd) weigh(ctx context.Context, when string) error {
-	var now []memory
-	for i, profile := range []string{filepath.Join(c.results, "edge-heap.pprof"), filepath.Join(c.dir, "other.pprof")} {
-		heap, err := ask(ctx, c.silos.all[i], siloRequest{Heap: profile})
-		if err != nil {
-			return err
-		}
-		mib, _ := c.silos.all[i].Memory()
-		if mib == 0 {
-			return errors.New("this system does not tell the resident set of a process")
-		}
-		now = append(now, memory{mib * (1 << 20) / 1e6, float64(heap) / 1e6})
-	}
-	if c.base == nil {
-		c.base, c.most = now, make([]memory, len(now))
-	}
-	grown := make([]memory, len(now))
-	for i, m := range now {
-		grown[i] = memory{m.resident - c.base[i].resident, m.heap - c.base[i].heap}
-		c.most[i] = memory{max(c.most[i].resident, grown[i].resident), max(c.most[i].heap, grown[i].heap)}
-	}
-	row := report.Row{when}
-	for _, mb := range []float64{now[0].resident, grown[0].resident, now[0].heap, grown[0].heap, grown[1].resident, grown[1].heap} {
-		row = append(row, report.Number(mb))
-	}
-	c.memories.Rows = append(c.memories.Rows, row)
-	return nil
 }
 
 // callsBesideWrites times calls while each device writes at an interval, and adds to the count of writes.

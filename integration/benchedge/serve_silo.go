@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
+	"runtime/metrics"
 	"runtime/pprof"
 	"strings"
 
@@ -28,6 +29,7 @@ type siloRequest struct {
 	Entry   string // answers when the first of Maps has the key of this element
 	Counter *int64 // answers with the value of this key of Counters
 	Heap    string // the file for a heap profile; returns garbage to the system, and answers with the bytes that live
+	Metric  string // answers with this value of package runtime/metrics
 }
 
 // serveSilo runs a silo and its HTTPS server. The first silo of join has all tills.
@@ -75,6 +77,10 @@ func serveSilo(ctx context.Context, addr, join, dir string, stdin io.Reader, std
 			return things.Counters.At(s, *r.Counter).Value(ctx)
 		case r.Heap != "":
 			return liveHeap(r.Heap)
+		case r.Metric != "":
+			sample := []metrics.Sample{{Name: r.Metric}}
+			metrics.Read(sample)
+			return int64(sample[0].Value.Uint64()), nil
 		}
 		return 0, errors.New("an empty request")
 	})
