@@ -78,6 +78,9 @@ func TestADirectorySaysWhichBuildsKnowIt(t *testing.T) {
 	require.NoError(t, err)
 	_, err = bank.GetAccount(s, "a").Deposit(ctx, 5)
 	require.NoError(t, err)
+	n := deviceOf(t, s) // its changes are of the newest form
+	require.NoError(t, bank.Sent.At(n, "a").Add(ctx, 1))
+	require.NoError(t, n.Flush(ctx))
 	require.NoError(t, s.Stop(ctx))
 
 	store, err := consensus.OpenStore(dir)

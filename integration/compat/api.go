@@ -80,6 +80,9 @@ func short(p *types.Package) string { return strings.TrimPrefix(p.Path(), module
 
 // text is a type as it is written, without the names of parameters.
 func (l *lister) text(t types.Type) string {
+	if a, ok := t.(*types.Alias); ok && a.Obj().Pkg() != nil && !a.Obj().Exported() { // nobody can write its name
+		t = types.Unalias(t)
+	}
 	l.follow(t, 0)
 	text := types.TypeString(unnamed(t), short)
 	if s, ok := t.(*types.Signature); ok && s.TypeParams().Len() > 0 {
