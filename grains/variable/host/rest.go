@@ -119,6 +119,7 @@ func (h *Host) putToRest() error {
 	}
 	t.emptied.rested(rested)
 	t.active.rested(rested)
+	t.written.rested(rested)
 	if rested > 0 && !h.store.rests {
 		h.store.rests = true
 		_ = b.Set(restsKey, nil, nil)
