@@ -46,16 +46,13 @@ func (h *Host) Serve(ctx context.Context, c session.Conn, principal string, ever
 	s := session.New(c, session.Config{MaxMessage: max(16<<20, 2*h.MaxMessage), Panicked: h.panicked})
 	g := &Guest{Principal: principal, Session: s, Every: every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead}
 	welcome := session.Welcome{Cluster: h.Cluster, Principal: principal, Now: time.Now().UnixNano(), MaxMessage: h.MaxMessage}
-	if h.isClosed() {
+	if !h.add(g) { // Before the welcome, so that a silo which stops tells all who have one why.
 		session.Refuse(ctx, c, errUnavailable)
 		return nil, errUnavailable
 	}
-	err := session.Admit(ctx, c, welcome)
-	if err == nil && !h.add(g) {
-		err = errUnavailable
-	}
-	if err != nil {
+	if err := session.Admit(ctx, c, welcome); err != nil {
 		s.Close(err)
+		h.remove(g, nil)
 		return nil, err
 	}
 	var detaches []func()
@@ -74,12 +71,6 @@ func (h *Host) Serve(ctx context.Context, c session.Conn, principal string, ever
 	s.Start()
 	started = true
 	return g, nil
-}
-
-func (h *Host) isClosed() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.closed
 }
 
 func (h *Host) add(g *Guest) bool {
