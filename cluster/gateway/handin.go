@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
@@ -14,15 +15,19 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// handInTime is how long one hand-in waits for the ledger. The device then sends it again.
-const handInTime = 5 * time.Second
+const (
+	// handInTime is how long one hand-in waits for the ledger, or for one call of Authorize. The device then sends it again.
+	handInTime = 5 * time.Second
+	// authorizeTime is for how long one hand-in begins calls of Authorize. The changes of the remaining variables have to wait.
+	authorizeTime = time.Second
+)
+
+var errNotAsked = errors.New("the silo is still authorizing other changes of this device")
 
 // handIn has the ledger apply the changes of a device, and answers it.
 func (d *holder) handIn(h *commit.HandIn) {
-	ctx, cancel := context.WithTimeout(d.guest.Session.Context(), handInTime)
-	defer cancel()
 	var answer device.Message
-	handed, err := d.propose(ctx, *h)
+	handed, err := d.propose(d.guest.Session.Context(), *h)
 	if err != nil {
 		answer.Failed = err.Error()
 	} else {
@@ -42,16 +47,12 @@ func (d *holder) handIn(h *commit.HandIn) {
 // propose replaces what is refused by its refusal, which the ledger counts. It leaves out what has to wait.
 func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Handed, err error) {
 	config := &d.holds.config
-	verdicts := map[wire.ID]error{}
+	verdicts := d.authorize(ctx, h.Changes)
 	var later []commit.Answered
 	all, bytes := h.Changes, 0
 	h.Changes = make([]commit.Change, 0, len(all))
 	for _, c := range all {
-		verdict, asked := verdicts[c.Variable]
-		if !asked {
-			verdict = d.mayChange(ctx, c.Variable)
-			verdicts[c.Variable] = verdict
-		}
+		verdict := verdicts[c.Variable]
 		switch c.Refusal, c.Reason = 0, ""; {
 		case refuses(verdict):
 			c.Op, c.Refusal, c.Reason = nil, commit.CauseDenied, reasonOf(verdict)
@@ -69,6 +70,8 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 		h.Changes = append(h.Changes, c)
 	}
 	if len(h.Changes) > 0 {
+		ctx, cancel := context.WithTimeout(ctx, handInTime)
+		defer cancel()
 		h.Owner, h.Now = commit.OwnerOf(d.guest.Principal), time.Now().UnixNano()
 		if handed, err = decodeHanded(config.Propose(ctx, commit.EncodeEntry(h))); err != nil {
 			return commit.Handed{}, err
@@ -79,6 +82,30 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 	}
 	handed.Sequences = append(handed.Sequences, later...)
 	return handed, nil
+}
+
+// authorize returns a verdict for the variable of each change. It begins where the last hand-in ran out of time, so that a
+// variable for which Authorize hangs does not keep the others waiting.
+func (d *holder) authorize(ctx context.Context, changes []commit.Change) map[wire.ID]error {
+	verdicts, began := map[wire.ID]error{}, time.Now()
+	first := max(0, slices.IndexFunc(changes, func(c commit.Change) bool { return c.Variable == d.notAsked }))
+	d.notAsked = wire.ID{}
+	for i := range changes {
+		id := changes[(first+i)%len(changes)].Variable
+		if _, seen := verdicts[id]; seen {
+			continue
+		}
+		if time.Since(began) > authorizeTime {
+			if verdicts[id] = errNotAsked; d.notAsked.IsZero() {
+				d.notAsked = id
+			}
+			continue
+		}
+		ctx, cancel := context.WithTimeout(ctx, handInTime)
+		verdicts[id] = d.mayChange(ctx, id)
+		cancel()
+	}
+	return verdicts
 }
 
 // mayChange says why the changes of a variable are refused, or have to wait.

@@ -60,6 +60,7 @@ type holder struct {
 	detached bool
 	fetches  int // under way
 	handing  bool
+	notAsked wire.ID // the first variable that the last hand-in had no time for; only the hand-in under way uses it
 	backlog  device.Message
 	bytes    int
 	flushing bool
