@@ -19,7 +19,8 @@ const (
 )
 
 // writer is the one goroutine that writes the store. Changes that wait at the same time share a write. All other records are
-// copies of what silos have: if there is no room for them, they wait in memory, and changes are written without them.
+// copies of what silos have: if there is no room for them, they wait in memory, and changes are written without them. If
+// there is no room for changes either, those that the silos have answered are deleted first; see makeRoom.
 type writer struct {
 	node  *Node
 	store store.Store
@@ -165,6 +166,9 @@ func (w *writer) write(records []store.Record, changes []change, durable bool) e
 	if len(changes) == 0 {
 		return err
 	}
+	if errors.Is(ofChanges, store.ErrFull) && w.makeRoom() {
+		ofChanges = w.store.Write(context.Background(), batch[len(records):], true)
+	}
 	w.node.step(func(m *device.Machine) {
 		if w.node.tell(); ofChanges == nil {
 			m.Stored(len(changes))
@@ -179,6 +183,40 @@ func (w *writer) write(records []store.Record, changes []change, durable bool) e
 		c.done <- ofChanges
 	}
 	return err
+}
+
+// makeRoom writes the records that wait or, if they do not fit, the deletions among them. It says whether it has written any.
+func (w *writer) makeRoom() bool {
+	w.mu.Lock()
+	records := latest(w.records)
+	w.records = nil
+	w.mu.Unlock()
+	if len(records) == 0 {
+		return false
+	}
+	err := w.store.Write(context.Background(), records, false)
+	if !errors.Is(err, store.ErrFull) {
+		w.wrote(records, err)
+		return err == nil
+	}
+	batch, rest, incomplete := device.MakeRoom(converted[device.Record](records))
+	written := batch != nil && w.store.Write(context.Background(), converted[store.Record](batch), false) == nil
+	if written {
+		if records = converted[store.Record](rest); len(rest) == 0 {
+			err = nil
+		}
+	}
+	w.wrote(records, err)
+	w.node.step(func(m *device.Machine) { m.StoreHeaders(incomplete) })
+	return written
+}
+
+func converted[To, From device.Record | store.Record](records []From) []To {
+	all := make([]To, len(records))
+	for i, r := range records {
+		all[i] = To(r)
+	}
+	return all
 }
 
 // wrote notes whether records were written, and puts back those that were not.

@@ -1,0 +1,70 @@
+package device
+
+import (
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// MakeRoom splits records that do not fit into the store, at most one of each key. The batch deletes what they delete, and
+// stores no base; it is nil if no change and no variable is deleted. The rest still has to be written later, as one.
+//
+// A stored base must contain every change that has left the store. So the batch marks each base as incomplete of which a delta
+// is left out, and a device that restarts does not show it before it has fetched it. After writing the batch, the host gives
+// those variables to StoreHeaders.
+func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
+	frees := false
+	released, behind := map[wire.ID]bool{}, map[wire.ID]bool{}
+	for _, r := range records {
+		if id, delta, ok := variableOf(r.Key); ok && delta {
+			behind[id] = true
+		} else if ok && r.Value == nil {
+			released[id] = true
+		}
+	}
+	marked := map[wire.ID]bool{}
+	for _, r := range records {
+		id, delta, ofVariable := variableOf(r.Key)
+		switch {
+		case ofVariable && behind[id] && !released[id]:
+			if rest = append(rest, r); delta {
+				batch = append(batch, Record{Key: r.Key}) // the store may have a delta of an earlier base under this key
+			}
+			if !marked[id] {
+				marked[id], incomplete = true, append(incomplete, id)
+				batch = append(batch, Record{headerKey(id), []byte{}})
+			}
+		case ofVariable || r.Key[0] == changePrefix || r.Key[0] == refusedPrefix || r.Key[0] == metaPrefix:
+			batch, frees = append(batch, r), frees || r.Value == nil
+		default:
+			rest = append(rest, r)
+		}
+	}
+	if !frees {
+		return nil, records, nil
+	}
+	return batch, rest, incomplete
+}
+
+// StoreHeaders has the true headers of variables written with the rest of MakeRoom.
+func (m *Machine) StoreHeaders(ids []wire.ID) {
+	for _, id := range ids {
+		if m.Asked(id) {
+			m.storeHeader(m.variables[id])
+		}
+	}
+}
+
+// variableOf returns the variable whose header, or delta, has a key.
+func variableOf(key string) (id wire.ID, delta, ok bool) {
+	if key == "" || key[0] != variablePrefix {
+		return id, false, false
+	}
+	name := []byte(key[1:])
+	kind, n := protowire.ConsumeString(name)
+	member, k := protowire.ConsumeString(name[max(n, 0):])
+	if n < 0 || k < 0 {
+		return id, false, false
+	}
+	return wire.NewID(kind, member), len(name) > n+k, true
+}
