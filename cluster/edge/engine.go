@@ -111,7 +111,8 @@ func (e final) Is(target error) bool {
 }
 func (e final) As(target any) bool { return errors.As(e.cause, target) }
 
-// Mutate implements wire.Engine. It waits for the disk whatever becomes of ctx, so that its outcome is never unknown.
+// Mutate implements wire.Engine. It waits for the disk whatever becomes of ctx, so that only a store that fails leaves
+// the outcome unknown.
 func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	n := (*Node)(e)
 	if err := ctx.Err(); err != nil {
@@ -159,6 +160,7 @@ func (e *engine) mutateAtSilo(ctx context.Context, id wire.ID, op []byte, needs 
 	}
 	err = silo.Mutate(ctx, id, op)
 	if wire.BlockOf(ctx) != nil {
+		noteWritten(ctx, id)
 		return err
 	}
 	if errors.As(err, new(*crdt.NoRights)) && wire.ConsistencyOf(ctx).Once == nil {
@@ -202,11 +204,6 @@ func (e *engine) Hosted(name string) (wire.Kind, bool) {
 // Call implements wire.Engine.
 func (e *engine) Call(ctx context.Context, to wire.ID, c wire.Invocation) error {
 	return e.link.Engine().Call(ctx, to, c)
-}
-
-// Atomic implements wire.Engine.
-func (e *engine) Atomic(ctx context.Context, c wire.Closure) error {
-	return e.link.Engine().Atomic(ctx, c)
 }
 
 // Outcome implements wire.Engine.

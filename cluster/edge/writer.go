@@ -3,12 +3,14 @@ package edge
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/cluster/edge/store"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 const (
@@ -80,7 +82,8 @@ func (w *writer) writeAfter(d time.Duration) {
 	})
 }
 
-// commit has a change written durably. The caller holds the node's lock.
+// commit has a change written durably. The result is nil, a store.ErrFull if nothing was written, or a wire.ErrUnknown: the
+// change is not shown, but the next Open may find it. The caller holds the node's lock.
 func (w *writer) commit(r device.Record) <-chan error {
 	c := change{store.Record(r), make(chan error, 1)}
 	w.mu.Lock()
@@ -179,6 +182,9 @@ func (w *writer) write(records []store.Record, changes []change, durable bool) e
 		defer w.mu.Unlock()
 		changes, w.changes = append(changes, w.changes...), nil
 	})
+	if ofChanges != nil && !errors.Is(ofChanges, store.ErrFull) {
+		ofChanges = fmt.Errorf("the store has failed, and may have kept the change: %w: %w", ofChanges, wire.ErrUnknown)
+	}
 	for _, c := range changes {
 		c.done <- ofChanges
 	}
