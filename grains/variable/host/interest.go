@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/keymap"
@@ -34,12 +35,12 @@ type Interests struct {
 	serial  uint64
 }
 
-// interest is where the novelties of a variable come from. Its serial tells it from an earlier one that has ended. It never
-// changes.
+// interest is where the novelties of a variable come from. Its serial tells it from an earlier one that has ended.
 type interest struct {
 	id     wire.ID
 	source *source
 	serial uint64
+	served atomic.Bool // the source has answered a comparison, so devices rely on it
 }
 
 // Key implements keymap.Keyed.
@@ -56,6 +57,9 @@ type source struct {
 
 // ErrLarge says that a variable is large, and differs.
 var ErrLarge = errors.New("the variable is large")
+
+// errLags says that a replica has not applied Comparison.After.
+var errLags = fmt.Errorf("its replica has not yet applied all that the device has seen of the ledger: %w", wire.ErrNotExecuted)
 
 // Interests returns an empty set of interests. changed is called with each novelty, and lost when some may be missed from now
 // on: the interest has ended then. Both must be quick.
@@ -93,17 +97,23 @@ type Comparison struct {
 }
 
 // Lacks returns what a state lacks, in pieces, and begins an interest in the variable. The error is ErrLarge if that applies.
+// An interest that others rely on does not end because its source has not applied c.After: the caller tries again later.
 func (in *Interests) Lacks(ctx context.Context, c Comparison) (pieces [][]byte, err error) {
 	h, id := in.host, c.Variable
 	k, err := kindOf(h.cfg.Kinds, id.Kind())
 	if err = firstOf(err, CheckID(id)); err != nil {
 		return nil, err
 	}
+	c.After = max(c.After, h.remote.known.of(id)) // the device may have begun that block
 	err = patiently(ctx, func() error {
 		err := fmt.Errorf("variable %v: none of its replicas is up: %w", id, wire.ErrNotExecuted)
 		for silo := range in.candidates(k, id) {
 			i := in.begin(id, silo)
-			if pieces, err = in.ask(ctx, k, i, c); err == nil || errors.Is(err, ErrLarge) || errors.Is(err, wire.ErrDecode) || ctx.Err() != nil {
+			switch pieces, err = in.ask(ctx, k, i, c); {
+			case err == nil || errors.Is(err, ErrLarge):
+				i.served.Store(true)
+				return err
+			case errors.Is(err, errLags) && i.served.Load(), errors.Is(err, wire.ErrDecode), ctx.Err() != nil:
 				return err
 			}
 			in.lose(func(now *interest) bool { return now == i }, id)
@@ -145,7 +155,7 @@ func (in *Interests) begin(id wire.ID, silo view.SiloID) *interest {
 		}
 	}
 	in.serial++
-	i := &interest{id, s, in.serial}
+	i := &interest{id: id, source: s, serial: in.serial}
 	in.of.Put(i)
 	return i
 }
@@ -178,6 +188,9 @@ func (in *Interests) ask(ctx context.Context, k *wire.VariableKind, i *interest,
 	answer, err := by.ask(ctx, s.silo, r.append(nil))
 	if err != nil {
 		return nil, err
+	}
+	if answer.more && answer.at != 0 {
+		return nil, errLags
 	}
 	if answer.more {
 		return nil, ErrLarge

@@ -171,6 +171,7 @@ func (h *Host) serveNews(ctx context.Context, r request) (reply, error) {
 }
 
 // serveLacks answers opLacks. The interest begins before the state is read, so nothing is missed in between.
+// A reply with more stands for ErrLarge, or for errLags if at has the position that the replica lacks.
 func (h *Host) serveLacks(ctx context.Context, k *wire.VariableKind, r request) (answer reply, err error) {
 	s, err := h.subscriber(r.version)
 	if err != nil {
@@ -181,8 +182,11 @@ func (h *Host) serveLacks(ctx context.Context, k *wire.VariableKind, r request) 
 	s.of[id] = max(s.of[id], r.from)
 	s.mu.Unlock()
 	pieces, err := h.lacks(ctx, k, Comparison{id, r.hash, r.body, r.applied, r.pages})
-	if err == ErrLarge {
+	switch err {
+	case ErrLarge:
 		return reply{more: true}, nil
+	case errLags:
+		return reply{more: true, at: r.applied}, nil
 	}
 	for _, p := range pieces {
 		answer.items = answer.items.with(item{delta: p})
@@ -199,8 +203,11 @@ func (h *Host) serveLacks(ctx context.Context, k *wire.VariableKind, r request) 
 // lacks returns what a state lacks of the replica here.
 func (h *Host) lacks(ctx context.Context, k *wire.VariableKind, c Comparison) (pieces [][]byte, err error) {
 	id := c.Variable
-	if err := firstOf(h.serves(target{h.replicaBy(k, id), k, id}), h.behind(ctx, id, c.After)); err != nil {
+	if err := h.serves(target{h.replicaBy(k, id), k, id}); err != nil {
 		return nil, err
+	}
+	if !h.position.await(ctx, c.After) {
+		return nil, errLags
 	}
 	if h.table.hash(id) == c.Hash {
 		return nil, h.table.err()
