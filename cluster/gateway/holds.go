@@ -244,6 +244,7 @@ func (d *holder) serveOne(f *device.Fetch, w device.Want, send func(piece []byte
 		}
 		c.Large = true
 		pieces, err = h.interests.Lacks(ctx, c)
+		defer d.demandProgress()()
 	}
 	for _, piece := range pieces {
 		if err = d.maySee(ctx, id, piece); err != nil {
