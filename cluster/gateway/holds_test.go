@@ -1,0 +1,49 @@
+package gateway
+
+import (
+	"strconv"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+func TestEagerDeviceIsRejected(t *testing.T) {
+	t.Parallel()
+	id := wire.NewID("notes", "ada")
+	wants, changes := make([]device.Want, device.MaxWants+1), make([]commit.Change, device.MaxChanges+1)
+	for i := range wants {
+		wants[i].Variable = id
+	}
+	for i := range changes {
+		changes[i] = commit.Change{Opening: commit.Opening{Name: crdt.FirstOpening | 1, Device: 1, Born: 1}, Variable: id, Number: 1}
+	}
+	for name, c := range map[string]struct {
+		holder  *holder
+		message device.Message
+	}{
+		"too many fetches": {&holder{fetches: device.MaxFetches}, device.Message{Fetch: &device.Fetch{Number: 1, Wants: wants[:1]}}},
+		"too many wants":   {&holder{}, device.Message{Fetch: &device.Fetch{Number: 1, Wants: wants}}},
+		"a second hand-in": {&holder{handing: true}, device.Message{HandIn: &commit.HandIn{Device: 1, Changes: changes[:1]}}},
+		"too many changes": {&holder{}, device.Message{HandIn: &commit.HandIn{Device: 1, Changes: changes}}},
+	} {
+		c.holder.holds = &Holds{}
+		require.ErrorIs(t, c.holder.hear(c.message.Append(nil)), errEager, name)
+	}
+}
+
+func TestHoldsOfADeviceAreBounded(t *testing.T) {
+	t.Parallel()
+	d := &holder{holds: &Holds{}}
+	hold := func(i int) error { return d.allow(d.want(wire.NewID("notes", strconv.Itoa(i)), 1), 1, nil) }
+	for i := range maxHeld {
+		require.NoError(t, hold(i))
+	}
+	require.ErrorContains(t, hold(maxHeld), "Release some")
+	require.Equal(t, maxHeld, d.held.Len())
+	require.NoError(t, hold(0), "what is held may be fetched again")
+}
