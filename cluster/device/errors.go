@@ -3,10 +3,12 @@ package device
 import (
 	"errors"
 	"fmt"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // ErrNotHeld says that the device has no copy of a variable or a view that it may show.
-var ErrNotHeld = errors.New("this device does not hold it. Call Hold while the device is online")
+var ErrNotHeld = errors.New("this device has no copy of it")
 
 // ErrTooMany says that the changes that wait take all the room that they may.
 var ErrTooMany = errors.New("too many changes wait for the silos")
@@ -32,3 +34,11 @@ type Mismatch struct {
 func (e *Mismatch) Error() string {
 	return fmt.Sprintf("the store of this device belongs to %s %q, and the silo names %q: use a store for each %[1]s, or call StartOver", e.What, e.Stored, e.Found)
 }
+
+// errNoKind is a wire.ErrNoSuchKind that is not the silos' fault.
+type errNoKind struct{}
+
+func (errNoKind) Error() string {
+	return "this node does not know the kind: add the Shared() of its package to edge.Config.Grains"
+}
+func (errNoKind) Unwrap() error { return wire.ErrNoSuchKind }

@@ -15,11 +15,31 @@ func (m *Machine) Hold(id wire.ID) error {
 	if err != nil || v.asked {
 		return err
 	}
+	if m.holdsTheMost() {
+		m.tidy(v)
+		return fmt.Errorf("%w: a device may hold %d variables. Release some", wire.ErrTooLarge, MaxHeld)
+	}
 	v.asked, v.barred, v.denied, v.broken = true, v.denied != "", "", nil
 	m.storeHeader(v)
 	m.Refresh(id)
 	m.askPeers(v)
 	return nil
+}
+
+// MaxHeld bounds the variables that a device holds.
+const MaxHeld = 1 << 14
+
+func (m *Machine) holdsTheMost() bool {
+	if len(m.variables) <= MaxHeld {
+		return false
+	}
+	held := 0
+	for _, v := range m.variables {
+		if v.asked {
+			held++
+		}
+	}
+	return held >= MaxHeld
 }
 
 func (m *Machine) askPeers(v *variable) {

@@ -166,7 +166,7 @@ func (m *Machine) known(id wire.ID) (*variable, error) {
 		return nil, fmt.Errorf("%w: its name has %d bytes, and the limit is %d", wire.ErrTooLarge, n, maxName)
 	}
 	if m.lattice(id) == nil {
-		return nil, fmt.Errorf("%w: add the Shared() of its package to this node's Config.Grains", wire.ErrNoSuchKind)
+		return nil, errNoKind{}
 	}
 	return m.variable(id), nil
 }
@@ -214,6 +214,7 @@ func (m *Machine) Tick() {
 	if l == nil {
 		return
 	}
+	m.stayAwake()
 	if l.handing != nil && m.ticks-l.sent > stallTicks {
 		m.stall("the silo has not answered yet")
 	}

@@ -83,18 +83,11 @@ func TestAFirstOpeningWithAClockFarBehind(t *testing.T) {
 	require.True(t, w.applied.has(old) && w.applied.has(last-1) && w.applied.has(last))
 }
 
-// counted counts the copies of a whole state.
-type counted struct {
-	traced
-	copies *int
-}
-
+// countedState counts the copies of a whole state.
 type countedState struct {
 	*tracedState
 	copies *int
 }
-
-func (c counted) New() wire.Object { return countedState{c.traced.New().(*tracedState), c.copies} }
 
 func (s countedState) Clone() wire.Copyable {
 	*s.copies++
@@ -208,7 +201,7 @@ func TestAnOwnTypeWithNamesRequiresTheSilos(t *testing.T) {
 		return err
 	}
 	require.ErrorAs(t, add(1), new(*NeedsSilo))
-	require.ErrorContains(t, add(13), "panic: unlucky")
+	require.ErrorContains(t, add(13), "makes its type panic")
 }
 
 // Whatever a silo or a peer sends, the machine does not panic, and its store can be loaded.

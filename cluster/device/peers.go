@@ -211,8 +211,13 @@ func (m *Machine) offer(p *peer, v *variable) {
 
 var errTorn = errors.New("a peer has begun to send another variable in the middle of one")
 
+var errRoom = errors.New("changes of the peer found no room here, and do now: it is to connect again")
+
 // takeShare puts a Share together, and lets it wait while the silo is about to answer for that variable.
 func (m *Machine) takeShare(p *peer, s *Share) error {
+	if p.crowded && m.bytes < m.config.MaxPending/8 {
+		return errRoom
+	}
 	if first := p.partial; first != nil {
 		if first.Variable != s.Variable {
 			return errTorn

@@ -32,6 +32,9 @@ const Format = 1
 
 // meta is what the store remembers of the device and its silos.
 type meta struct {
+	// open is the birth of the last opening in which nothing has waited. Changes that wait may have observed those made since.
+	open int64
+
 	device             uint64
 	born               int64 // of the last opening
 	cluster, principal string
@@ -57,7 +60,7 @@ func (m *Machine) store(key string, value []byte) {
 func (m *Machine) storeMeta() {
 	b := wire.AppendInt(wire.AppendUint(wire.AppendUint(nil, 1, uint(Format)), 2, m.meta.device), 3, m.meta.born)
 	b = wire.AppendInt(wire.AppendString(wire.AppendString(b, 4, m.meta.cluster), 5, m.meta.principal), 6, m.meta.offset)
-	m.store(string(metaPrefix), wire.AppendUint(wire.AppendInt(b, 7, m.meta.maxMessage), 8, m.meta.pos))
+	m.store(string(metaPrefix), wire.AppendInt(wire.AppendUint(wire.AppendInt(b, 7, m.meta.maxMessage), 8, m.meta.pos), 9, m.meta.open))
 }
 
 func placeKey(prefix byte, place uint64) string {
@@ -184,6 +187,8 @@ func (m *Machine) loadMeta(value []byte) error {
 			m.meta.maxMessage = int(n)
 		case 8:
 			m.meta.pos, err = f.Uint()
+		case 9:
+			m.meta.open, err = f.Int()
 		}
 		return err
 	})

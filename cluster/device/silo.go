@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -20,6 +21,8 @@ const (
 	stallTicks, retryTicks = 4, 4
 	// maxStaged is how many deltas are staged before they are joined into one.
 	maxStaged = 256
+	// sleepTime is the pause between two ticks that means that the device has slept. Hidden tabs tick once a minute.
+	sleepTime = int64(5 * time.Minute)
 )
 
 // link is one session with a silo. Nothing of it is resumed.
@@ -27,6 +30,7 @@ type link struct {
 	handing []*entry // the hand-in that is under way
 	sent    int      // the tick at which it was sent, or has failed
 	failed  bool     // the next hand-in waits for the next tick
+	awake   int64    // when the session was last known to live
 	stalled string   // why hand-ins are not answered; "" while they are
 
 	wanted  []*variable // wait to be fetched
@@ -55,7 +59,7 @@ func (m *Machine) Connect(w Welcome) error {
 		m.redate(w.Now)
 	}
 	m.storeMeta()
-	m.silo, m.out.Moved = &link{fetches: map[uint64][]*variable{}}, true
+	m.silo, m.out.Moved = &link{fetches: map[uint64][]*variable{}, awake: w.Now}, true
 	for _, v := range m.sorted() {
 		for _, e := range v.log {
 			e.exposed = true // a copy of the store may have been online meanwhile
@@ -96,12 +100,20 @@ func (m *Machine) Disconnect() {
 	if m.silo == nil {
 		return
 	}
+	m.stayAwake()
 	m.confirm()
 	m.silo, m.out.Moved = nil, true
 	for _, v := range m.sorted() {
 		v.stale = v.stale || v.fetch != 0 // a part of it may be staged
 		v.fetch, v.queued, v.paused, v.waits = 0, false, false, ""
 		m.turnToPeers(v)
+	}
+}
+
+// stayAwake notes that the session has lasted until now. A device that has slept does not know that until the silo speaks.
+func (m *Machine) stayAwake() {
+	if now := m.Now(); now-m.silo.awake < sleepTime {
+		m.silo.awake = now
 	}
 }
 
@@ -127,11 +139,15 @@ func (m *Machine) handIn() {
 	for len(m.queue) > 0 && m.queue[0].done {
 		m.queue[0], m.queue = nil, m.queue[1:]
 	}
+	if m.pending+len(m.drafts) == 0 && m.meta.open != m.opening.Born {
+		m.meta.open = m.opening.Born
+		m.storeMeta()
+	}
 	l := m.silo
 	if l == nil || l.handing != nil || l.failed && l.sent == m.ticks {
 		return
 	}
-	h := &commit.HandIn{Device: m.opening.Device, Open: m.opening.Born, Shared: m.config.Peers}
+	h := &commit.HandIn{Device: m.opening.Device, Open: min(m.meta.open, m.opening.Born), Shared: m.config.Peers}
 	size := 0
 	for _, e := range m.queue {
 		if e.done || m.variables[e.Variable].paused {
@@ -146,7 +162,7 @@ func (m *Machine) handIn() {
 	if l.handing == nil {
 		return
 	}
-	for _, oldest := range [][]*entry{m.queue, m.drafts} {
+	for _, oldest := range [][]*entry{m.queue, m.drafts} { // a peer may have brought back changes of a copy
 		if i := slices.IndexFunc(oldest, func(e *entry) bool { return e.Opening.Device == h.Device }); i >= 0 {
 			h.Open = min(h.Open, oldest[i].Opening.Born)
 		}
@@ -191,6 +207,7 @@ func (v *variable) want() Want {
 // fromSilo takes a message of the silo.
 func (m *Machine) fromSilo(message Message) {
 	l := m.silo
+	l.awake = m.Now()
 	for _, d := range message.Deltas {
 		if v := m.variables[d.Variable]; v != nil && v.asked {
 			m.stage(v, d.Bytes)
@@ -279,7 +296,7 @@ func (m *Machine) postpone(v *variable, why string) {
 func (m *Machine) confirm() {
 	for _, v := range m.sorted() {
 		if m.current(v) {
-			m.confirmOne(v, m.Now())
+			m.confirmOne(v, m.silo.awake)
 		}
 	}
 }
@@ -344,7 +361,7 @@ func (m *Machine) answer(v *variable, e *entry, a *commit.Answered) {
 		m.conclude(e, &a.Receipt)
 	}
 	if a.Stop != 0 && (e.Number > a.Receipt.Count || e.Number <= a.Before) {
-		e.done, e.Refusal = true, a.Stop // it is not known where two sequences of one name have parted
+		e.done, e.Refusal, e.Reason = true, a.Stop, a.Reason // it is not known where two sequences of one name have parted
 		m.forsake(e)
 	}
 	merge(&v.answered, Receipt{e.Opening.Name, a.Receipt})

@@ -145,15 +145,20 @@ func (n *Node) obtain(ctx context.Context, id wire.ID, offline error) (err error
 type notHeld struct{ missing, offline error }
 
 func (e *notHeld) Error() string {
-	return fmt.Sprintf("%v (%s)", e.missing, wire.WithoutFate(e.offline.Error()))
+	return fmt.Sprintf("%v, and cannot fetch one: %s", e.missing, wire.WithoutFate(e.offline.Error()))
 }
 func (e *notHeld) Unwrap() []error { return []error{e.missing, e.offline} }
 
-// catchUp waits, for a moment at most, until a variable that is held shows what a replica has.
-func (n *Node) catchUp(ctx context.Context, id wire.ID) {
-	n.step(func(m *device.Machine) { m.Refresh(id) })
+// catchUp waits, for a moment at most, until variables that are held show what a replica has.
+func (n *Node) catchUp(ctx context.Context, all ...wire.ID) {
+	n.step(func(m *device.Machine) {
+		for _, id := range all {
+			m.Refresh(id)
+		}
+	})
 	ctx, cancel := context.WithTimeout(ctx, contactTime)
 	defer cancel()
-	// The change is made, whatever becomes of this.
-	_ = n.await(ctx, func(m *device.Machine) bool { return !m.Asked(id) || m.Current(id) || n.lines[device.Silo] == nil })
+	for _, id := range all { // the changes are made, whatever becomes of this
+		_ = n.await(ctx, func(m *device.Machine) bool { return !m.Asked(id) || m.Current(id) || n.lines[device.Silo] == nil })
+	}
 }

@@ -18,7 +18,7 @@ import (
 
 const (
 	// maxHeld bounds the variables that one device holds.
-	maxHeld = 1 << 14
+	maxHeld = device.MaxHeld
 	// maxBacklog bounds the bytes of novelties that wait for one device. It is told to fetch the variables of further ones.
 	maxBacklog = 256 << 10
 	// maxLarge is how many large variables are compared and sent at a time. Each takes its size in memory.

@@ -26,7 +26,7 @@ func reasonOf(err error) string { return strings.TrimSuffix(err.Error(), ": "+wi
 func (d *holder) mayHold(ctx context.Context, id wire.ID) error {
 	kinds := d.holds.config.Kinds
 	if kinds[id.Kind()].Variable() == nil {
-		return fmt.Errorf("variable %v: %w", id, wire.ErrNoSuchKind)
+		return fmt.Errorf("%w: add %s to the silos' Config.Grains", wire.ErrNoSuchKind, id.Kind())
 	}
 	if id.Kind() != record.Name {
 		return d.guest.MayRead(ctx, wire.Reading{Variable: id})

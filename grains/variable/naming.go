@@ -1,7 +1,7 @@
 package variable
 
 import (
-	"fmt"
+	"errors"
 
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -15,8 +15,8 @@ var (
 // EffectAs implements wire.NamingLattice. Operations come from devices, and one that panics must not end all silos.
 func (t *typed[L, O]) EffectAs(actor crdt.Actor, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error) {
 	defer func() {
-		if p := recover(); p != nil {
-			delta, newOwn, err = nil, nil, fmt.Errorf("the operation makes its type panic: %v", p)
+		if recover() != nil { // the ledger stores the text, so it must be the same on all silos
+			delta, newOwn, err = nil, nil, errors.New("the operation makes its type panic")
 		}
 	}()
 	o, err := t.ops.Decode(op)

@@ -24,6 +24,10 @@ const (
 	DeviceTime = 400 * 24 * time.Hour
 	// sweepTime is how often devices are looked at for that.
 	sweepTime = int64(24 * time.Hour)
+	// jumpTime is the longest step of time that is believed. A longer one may come from a silo with a wrong clock.
+	jumpTime = 30 * sweepTime
+	// maxDenied bounds, for one principal, the bytes of receipts that began with a refusal.
+	maxDenied = 1 << 20
 )
 
 // devices is what the ledger remembers of the changes that were handed in.
@@ -31,6 +35,7 @@ type devices struct {
 	all      *table[deviceKey, device]
 	receipts *table[receiptKey, receipt]
 	times    deviceTimes
+	denied   map[Owner]int // see maxDenied; it follows from the receipts
 }
 
 // deviceTimes are in nanoseconds since 1970.
@@ -38,10 +43,11 @@ type deviceTimes struct {
 	latest  int64 // the bound of timestamps of the last change
 	swept   int64
 	horizon int64 // of devices that are not remembered
+	skipped int64 // the sum of the steps that were not believed
 }
 
 func newDevices() devices {
-	return devices{all: newTable[deviceKey, device](), receipts: newTable[receiptKey, receipt]()}
+	return devices{all: newTable[deviceKey, device](), receipts: newTable[receiptKey, receipt](), denied: map[Owner]int{}}
 }
 
 type deviceKey struct {
@@ -63,7 +69,7 @@ type device struct {
 
 type opening struct {
 	name          crdt.Actor
-	born, touched int64
+	born, touched int64 // touched is without the skipped time
 	shared        bool
 	variables     []wire.ID // that it has receipts for; only appended to
 }
@@ -103,13 +109,13 @@ func (l *Ledger) handIn(c HandIn) Result {
 	l.emit(effects{deltas: answer.Deltas})
 	for _, a := range h.order {
 		if a.Receipt.Count > a.Before {
-			l.devices.receipts.put(receiptKey{c.Owner, a.Sequence}, keepReceipt(a.Receipt, a.first.Opening.Device))
+			l.devices.receipts.put(receiptKey{c.Owner, a.Sequence}, keepReceipt(a.Receipt.compact(), a.first.Opening.Device))
 		}
 		a.Receipt = a.Receipt.since(a.first)
 		answer.Sequences = append(answer.Sequences, a.Answered)
 	}
 	for id, d := range h.devices { // in any order: each concerns its own receipts
-		if len(d.openings) == 0 {
+		if d.openings = slices.DeleteFunc(d.openings, func(o opening) bool { return len(o.variables) == 0 }); len(d.openings) == 0 {
 			continue
 		}
 		if id == c.Device {
@@ -140,6 +146,13 @@ func (h *handing) take(c *Change) {
 	if cause == 0 {
 		cause, reason = h.apply(c, r)
 	}
+	if cause != 0 && r.Count == 0 {
+		if h.ledger.devices.denied[h.Owner] >= maxDenied {
+			a.Stop, a.Reason = cause, reason
+			return
+		}
+		h.ledger.devices.denied[h.Owner] += deniedSize(c.Variable)
+	}
 	if cause != 0 {
 		r.refuse(cause, reason)
 	}
@@ -150,6 +163,9 @@ func (h *handing) take(c *Change) {
 	}
 	r.Count, r.Sum, r.Dots = c.Number, c.Sum, c.Last
 }
+
+// deniedSize is about what a receipt with a refusal takes.
+func deniedSize(v wire.ID) int { return len(v.Kind()) + len(v.Key()) + 2*MaxReason }
 
 // answerOf returns the answer for the sequence of a change, which begins as what is remembered.
 func (h *handing) answerOf(c *Change) *answering {
@@ -177,7 +193,7 @@ func (h *handing) answerOf(c *Change) *answering {
 		d.openings = slices.Insert(d.openings, at, opening{name: c.Opening.Name, born: c.Opening.Born})
 	}
 	o := &d.openings[at]
-	o.touched, o.shared = h.Now, o.shared || h.Shared
+	o.touched, o.shared = h.Now-h.ledger.devices.times.skipped, o.shared || h.Shared
 	return a
 }
 
@@ -258,7 +274,7 @@ func (h *handing) joined() (deltas []Delta) {
 func (h *handing) prune(id uint64, d *device) {
 	for len(d.openings) > keptOpenings {
 		o := d.openings[0]
-		needed := id != h.Device || o.born >= h.Open || o.shared && h.Now-o.touched < sharedTime
+		needed := id != h.Device || o.born >= h.Open || o.shared && h.Now-h.ledger.devices.times.skipped-o.touched < sharedTime
 		if needed && len(d.openings) <= maxOpenings {
 			return
 		}
@@ -269,19 +285,30 @@ func (h *handing) prune(id uint64, d *device) {
 
 func (d *devices) forget(owner Owner, o opening) {
 	for _, v := range o.variables {
-		d.receipts.remove(receiptKey{owner, Sequence{o.name, v}})
+		k := receiptKey{owner, Sequence{o.name, v}}
+		if r, _ := d.receipts.get(k); r.beganRefused() {
+			if d.denied[owner] -= deniedSize(v); d.denied[owner] == 0 {
+				delete(d.denied, owner)
+			}
+		}
+		d.receipts.remove(k)
 	}
 }
 
 // sweep forgets the devices that have changed nothing for DeviceTime.
 func (d *devices) sweep(now int64) {
-	if since := now - d.times.swept; since < sweepTime && since > -sweepTime {
+	since := now - d.times.swept
+	if max(since, -since) < sweepTime {
 		return
 	}
-	d.times.swept = now
+	if d.times.swept = now; max(since, -since) > jumpTime {
+		d.times.skipped += since
+		return
+	}
+	before := now - int64(DeviceTime)
 	var gone []deviceKey
 	view[deviceKey, device]{d.all.base, d.all.over}.all(func(k deviceKey, one device) bool {
-		if !slices.ContainsFunc(one.openings, func(o opening) bool { return max(o.touched, o.born) > now-int64(DeviceTime) }) {
+		if !slices.ContainsFunc(one.openings, func(o opening) bool { return max(o.touched+d.times.skipped, o.born) > before }) {
 			gone = append(gone, k)
 		}
 		return true

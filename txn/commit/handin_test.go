@@ -220,13 +220,65 @@ func TestOpeningsAreForgottenButNeverAppliedTwice(t *testing.T) {
 	}
 	require.Empty(t, c.hand(c.open(3).remove(shared)).Receipt.Refusals, "a peer may refer to it")
 
-	c.now += int64(DeviceTime) + sweepTime
-	c.hand(c.open(4).add("a year later"))
+	other := c.open(4)
+	for until := c.now + int64(DeviceTime); c.now <= until; {
+		c.now += jumpTime / 2
+		c.hand(other.make(crdt.SetOp[string]{}))
+	}
+	c.hand(other.add("a year later"))
 	require.Len(t, c.devices.all.base, 1)
 	require.Len(t, c.devices.receipts.base, 1)
 	require.Equal(t, CauseForgotten, c.hand(shared).Stop)
 	require.Zero(t, c.hand(c.open(2).add("back")).Stop)
 	require.EqualValues(t, 3*keptOpenings+2*keptOpenings+4, c.state.Context().Max(Actor))
+}
+
+func TestASiloWithAWrongClockForgetsNobody(t *testing.T) {
+	c := newDepot(t)
+	a, b := c.open(1), c.open(2)
+	c.hand(a.add("x"))
+	for range 3 {
+		c.now += 2 * int64(DeviceTime)
+		c.hand(b.add("ahead"))
+		c.now += sweepTime
+		c.hand(b.add("a day later"))
+		c.now -= 2 * int64(DeviceTime)
+		require.Zero(t, c.hand(a.add("y")).Stop)
+	}
+}
+
+func TestWhoMayWriteNothingCannotFillTheLedger(t *testing.T) {
+	c := newDepot(t)
+	var all []Change
+	for i := range 2 * maxDenied / deniedSize(wordsID) {
+		one := c.open(uint64(i + 1)).add("x")
+		one.Refusal, one.Reason = CauseDenied, "no"
+		all = append(all, one)
+	}
+	for part := range slices.Chunk(all, 512) {
+		c.hand(part...)
+	}
+	last := c.hand(all[len(all)-1])
+	require.Equal(t, []any{CauseDenied, "no"}, []any{last.Stop, last.Reason})
+	require.Len(t, c.devices.all.base, maxDenied/deniedSize(wordsID)+1)
+	require.Zero(t, c.hand(c.open(1<<40).add("allowed")).Stop)
+}
+
+func TestAnAnswerHasAllItsRefusals(t *testing.T) {
+	c := newDepot(t)
+	a := c.open(1)
+	var all []Change
+	for range 2 * maxRefusals {
+		applied, denied := a.add("x"), a.add("y")
+		denied.Refusal = CauseDenied
+		all = append(all, applied, denied)
+	}
+	answer := c.hand(all...)
+	for _, one := range all {
+		why, _ := answer.Receipt.Refused(one.Number)
+		require.Equal(t, one.Refusal, why.Cause)
+	}
+	require.Len(t, c.hand(all...).Receipt.Refusals, maxRefusals)
 }
 
 func TestASnapshotIsNotChangedByLaterHandIns(t *testing.T) {

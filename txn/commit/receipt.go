@@ -89,6 +89,11 @@ func keepReceipt(r Receipt, device uint64) receipt {
 	return kept
 }
 
+// beganRefused says whether the first change of its sequence was refused.
+func (r receipt) beganRefused() bool {
+	return r.past != nil && len(r.past.refusals) > 0 && r.past.refusals[0].First == 1
+}
+
 // whole is the inverse of keepReceipt.
 func (r receipt) whole() Receipt {
 	whole := Receipt{Count: r.count, Sum: r.sum, Dots: r.dots, Newest: r.newest}
@@ -158,17 +163,24 @@ func (r *Receipt) fold(f Fold) {
 	r.Newest = f
 }
 
-// refuse notes that the next change had no effect. Of the oldest refusals it is forgotten which changes they were.
+// refuse notes that the next change had no effect.
 func (r *Receipt) refuse(cause Cause, reason string) {
 	f := Refusal{r.Count + 1, r.Count + 1, cause, strings.Clone(reason[:min(len(reason), MaxReason)])}
 	all := slices.Clone(r.Refusals)
 	if n := len(all) - 1; n >= 0 && all[n].Last == r.Count && all[n].Cause == cause && all[n].Reason == f.Reason {
 		all[n].Last++
-	} else if all = append(all, f); len(all) > maxRefusals {
-		all[1] = Refusal{all[0].First, all[1].Last, CauseForgotten, ""}
-		all = all[1:]
+	} else {
+		all = append(all, f)
 	}
 	r.Refusals = all
+}
+
+// compact returns the receipt as it is kept. Of the oldest refusals it is forgotten which changes they were.
+func (r Receipt) compact() Receipt {
+	if over := len(r.Refusals) - maxRefusals; over > 0 {
+		r.Refusals = append([]Refusal{{r.Refusals[0].First, r.Refusals[over].Last, CauseForgotten, ""}}, r.Refusals[over+1:]...)
+	}
+	return r
 }
 
 // since returns the part that is about a change and those after it.

@@ -31,12 +31,13 @@ func (d *devices) release() {
 
 // write writes the records:
 //
-//	times    1 latest  2 swept  3 horizon
+//	times    1 latest  2 swept  3 horizon  4 skipped
 //	device   1 owner  2 id  3 horizon  4 openings, repeated: 1 name  2 born  3 touched  4 shared
 //	receipt  1 kind  2 key  3 owner  4 opening  5 device  6 receipt
 func (d *capturedDevices) write(e *recordWriter) {
 	e.record(recTimes, func(b []byte) []byte {
-		return appendNum(appendNum(appendNum(b, 1, uint64(d.times.latest)), 2, uint64(d.times.swept)), 3, uint64(d.times.horizon))
+		b = appendNum(appendNum(b, 1, uint64(d.times.latest)), 2, uint64(d.times.swept))
+		return appendNum(appendNum(b, 3, uint64(d.times.horizon)), 4, uint64(d.times.skipped))
 	})
 	all := maps.Collect(d.all.all)
 	for _, k := range slices.SortedFunc(maps.Keys(all), func(a, b deviceKey) int {
@@ -64,7 +65,7 @@ func (d *capturedDevices) write(e *recordWriter) {
 }
 
 func (d *devices) readTimes(b []byte) error {
-	return readNumbers(b, &d.times.latest, &d.times.swept, &d.times.horizon)
+	return readNumbers(b, &d.times.latest, &d.times.swept, &d.times.horizon, &d.times.skipped)
 }
 
 // readNumbers reads a message whose fields, from 1 on, are numbers.
@@ -136,6 +137,9 @@ func (d *devices) readReceipt(b []byte) error {
 		return fmt.Errorf("%w: a receipt of %v without its opening", errMalformed, k.Variable)
 	}
 	one.openings[at].variables = append(one.openings[at].variables, k.Variable)
-	d.receipts.put(k, keepReceipt(r, device))
+	kept := keepReceipt(r, device)
+	if d.receipts.put(k, kept); kept.beganRefused() {
+		d.denied[k.owner] += deniedSize(k.Variable)
+	}
 	return nil
 }
