@@ -165,9 +165,6 @@ func (m *Machine) Pending() (all []Pending) {
 // Count returns how many changes wait.
 func (m *Machine) Count() int { return m.pending }
 
-// Mark returns a position after all changes so far.
-func (m *Machine) Mark() uint64 { return m.turns }
-
 // Waits says whether a change up to a mark still waits: of one variable, or of any if that is zero.
 func (m *Machine) Waits(id wire.ID, mark uint64) bool {
 	waits := func(v *variable) bool { return v != nil && len(v.log) > 0 && v.log[0].turn <= mark }

@@ -215,6 +215,7 @@ func (m *Machine) Tick() {
 		return
 	}
 	m.stayAwake()
+	l.pace.tick(m.turns)
 	if l.handing != nil && m.ticks-l.sent > stallTicks {
 		m.stall("the silo has not answered yet")
 	}

@@ -30,8 +30,9 @@ type link struct {
 	handing []*entry // the hand-in that is under way
 	sent    int      // the tick at which it was sent, or has failed
 	failed  bool     // the next hand-in waits for the next tick
-	awake   int64    // when the session was last known to live
-	stalled string   // why hand-ins are not answered; "" while they are
+	pace    pace
+	awake   int64  // when the session was last known to live
+	stalled string // why hand-ins are not answered; "" while they are
 
 	wanted  []*variable // wait to be fetched
 	fetches map[uint64][]*variable
@@ -59,7 +60,7 @@ func (m *Machine) Connect(w Welcome) error {
 		m.redate(w.Now)
 	}
 	m.storeMeta()
-	m.silo, m.out.Moved = &link{fetches: map[uint64][]*variable{}, awake: w.Now}, true
+	m.silo, m.out.Moved = &link{fetches: map[uint64][]*variable{}, awake: w.Now, pace: pace{turns: m.turns, hurried: m.turns}}, true
 	for _, v := range m.sorted() {
 		for _, e := range v.log {
 			e.exposed = true // a copy of the store may have been online meanwhile
@@ -144,7 +145,7 @@ func (m *Machine) handIn() {
 		m.storeMeta()
 	}
 	l := m.silo
-	if l == nil || l.handing != nil || l.failed && l.sent == m.ticks {
+	if l == nil || l.handing != nil || l.failed && l.sent == m.ticks || len(m.queue) == 0 || !l.pace.allows(m.queue[0].turn, m.turns) {
 		return
 	}
 	h := &commit.HandIn{Device: m.opening.Device, Open: min(m.meta.open, m.opening.Born), Shared: m.config.Peers}
@@ -168,6 +169,7 @@ func (m *Machine) handIn() {
 		}
 	}
 	l.sent, l.failed = m.ticks, false
+	l.pace.used++
 	m.send(Silo, Message{HandIn: h})
 }
 

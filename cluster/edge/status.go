@@ -80,9 +80,8 @@ func (n *Node) Flush(ctx context.Context) error { return n.flush(ctx, wire.ID{},
 
 // flush is Flush for one variable, or for all if that is zero. With whileOnline it gives up when the session ends.
 func (n *Node) flush(ctx context.Context, id wire.ID, whileOnline bool) error {
-	n.mu.Lock()
-	mark := n.machine.Mark()
-	n.mu.Unlock()
+	var mark uint64
+	n.step(func(m *device.Machine) { mark = m.Hurry() })
 	waits := false
 	err := n.await(ctx, func(m *device.Machine) bool {
 		waits = m.Waits(id, mark)

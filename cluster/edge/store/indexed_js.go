@@ -24,6 +24,7 @@ type indexed struct {
 
 	mu     sync.Mutex
 	db     js.Value
+	sizes  keySizes
 	closed bool
 }
 
@@ -120,6 +121,10 @@ func (s *indexed) Load(ctx context.Context, each func(key string, value []byte) 
 	if !ok || len(records) != values.Length() {
 		return &DamagedError{s.name, errChecksum}
 	}
+	for _, r := range records {
+		s.sizes.note(r.Key)
+	}
+	s.sizes.loaded = true
 	return visit(records, each)
 }
 
@@ -159,6 +164,7 @@ func (s *indexed) Write(ctx context.Context, batch []Record, durable bool) error
 	var frames []byte
 	for _, r := range batch {
 		frames = appendFrame(frames, r)
+		s.sizes.note(r.Key)
 	}
 	array, durability := script.Array(frames), "relaxed"
 	if durable {
@@ -169,15 +175,22 @@ func (s *indexed) Write(ctx context.Context, batch []Record, durable bool) error
 			objects.Call("put", 0, 0)
 			objects.Call("delete", 0)
 		}
-		at := 0
-		for _, r := range batch {
-			key, end := array.Call("subarray", at+frameHeader, at+frameHeader+len(r.Key)), at+frameHeader+len(r.Key)+len(r.Value)
-			if r.Value == nil {
-				objects.Call("delete", key)
-			} else {
-				objects.Call("put", array.Call("slice", at, end), key) // a subarray would be stored with all of its buffer
+		for at, rest := 0, batch; len(rest) > 0; {
+			r, n := rest[0], s.sizes.run(rest) // a range costs the browser as much as one key
+			size := frameHeader + len(r.Key) + len(r.Value)
+			key := func(i int) js.Value {
+				from := at + i*size + frameHeader
+				return array.Call("subarray", from, from+len(r.Key))
 			}
-			at = end
+			switch {
+			case n > 1:
+				objects.Call("delete", js.Global().Get("IDBKeyRange").Call("bound", key(0), key(n-1)))
+			case r.Value == nil:
+				objects.Call("delete", key(0))
+			default:
+				objects.Call("put", array.Call("slice", at, at+size), key(0)) // a subarray would be stored with all of its buffer
+			}
+			at, rest = at+n*size, rest[n:]
 		}
 	}))
 }

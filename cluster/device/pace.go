@@ -1,0 +1,41 @@
+package device
+
+// A hand-in costs the device and the silos much more than a change. So a device that writes in a loop gathers its changes, for a
+// tick at most. One that writes now and then hands in at once.
+
+const (
+	// promptHandIns is how many hand-ins of one tick go at once.
+	promptHandIns = 4
+	// burstChanges is how many changes in one tick are a burst.
+	burstChanges = 16
+	// enoughChanges do not wait. The answer to many more would keep a browser busy for longer than a write may take.
+	enoughChanges = 32
+)
+
+// pace is a part of a link.
+type pace struct {
+	used    int    // hand-ins in this tick
+	turns   uint64 // of the machine, when the tick began
+	hurried uint64 // somebody waits for the changes up to this turn
+}
+
+// Hurry has all changes so far handed in without a pause. It returns a position after them, for Waits.
+func (m *Machine) Hurry() (mark uint64) {
+	if m.silo != nil {
+		m.silo.pace.hurried = m.turns
+	}
+	return m.turns
+}
+
+// allows says whether the changes from a turn on may be handed in now. last is the turn of the last of them.
+func (p *pace) allows(first, last uint64) bool {
+	return p.used < promptHandIns || first <= p.hurried || last-first+1 >= enoughChanges
+}
+
+// tick begins the next tick.
+func (p *pace) tick(turns uint64) {
+	if p.used = 0; turns-p.turns >= burstChanges {
+		p.used = promptHandIns - 1
+	}
+	p.turns = turns
+}
