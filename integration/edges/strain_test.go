@@ -154,7 +154,8 @@ type gated struct {
 
 func (g gated) Read(ctx context.Context) ([]byte, error) {
 	g.gate.RLock()
-	g.gate.RUnlock() //nolint:staticcheck // it only waits
+	//lint:ignore SA2001 it only waits
+	g.gate.RUnlock()
 	return g.Conn.Read(ctx)
 }
 
