@@ -40,8 +40,11 @@ func (p *randomPackage) source(order []int) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "package %s\n\nimport (\n", p.name)
 	var paths []string
+	text := strings.Join(p.decls, "\n")
 	for path := range p.imports {
-		paths = append(paths, path)
+		if strings.Contains(text, path[strings.LastIndexByte(path, '/')+1:]+".") { // a type may be drawn and then dropped
+			paths = append(paths, path)
+		}
 	}
 	slices.Sort(paths)
 	for _, path := range paths {
