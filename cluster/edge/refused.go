@@ -3,6 +3,7 @@ package edge
 import (
 	"context"
 	"fmt"
+	"sort"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/grains"
@@ -59,6 +60,7 @@ func (n *Node) Refused() (all []*Refusal) {
 	for _, r := range n.machine.Refused() {
 		all = append(all, &Refusal{wire.NewPlace(undelivered{wire.Of(place{}), n, r}), r.Variable, r})
 	}
+	sort.Slice(all, func(i, j int) bool { return all[i].change.Place < all[j].change.Place }) // variables are answered in any order
 	return all
 }
 
