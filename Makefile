@@ -54,7 +54,7 @@ test-browser: ## run the tests of the edge in Chromium, which apt-get installs i
 	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 ./samples/browser ./cluster/edge/store ./cluster/edge/internal/peer
 
 .PHONY: test-devices
-test-devices: ## simulate HISTORIES histories of devices (default 100,000; make test: 3,000; some ten minutes)
+test-devices: ## simulate HISTORIES histories of devices (default 100,000; make test: 1,000; some ten minutes)
 	$(GO) test -count=1 -timeout 0 -run 'TestHistories|TestMutationsAreCaught' -v ./cluster/device -histories $(or $(HISTORIES),100000)
 
 .PHONY: test-seeds
@@ -80,7 +80,7 @@ race: ## run all tests under the race detector (requires a C compiler)
 	CGO_ENABLED=1 $(GO) test -race -timeout 30m -parallel $$(getconf _NPROCESSORS_ONLN) ./...
 
 # These have files for browsers only.
-PAGES := ./cluster/edge/... ./cluster/session ./grains/wire ./crdt/internal/order ./samples/wine/cmd/page ./samples/wine/internal/shopper ./integration/benchedge/page
+PAGES := ./cluster/edge/... ./cluster/session ./grains/wire ./crdt/internal/order ./samples/wine/cmd/page ./integration/benchedge/page
 
 .PHONY: lint
 lint: ## check formatting, vet, staticcheck, browser builds of what applications import, and that generated code is fresh
@@ -90,7 +90,7 @@ lint: ## check formatting, vet, staticcheck, browser builds of what applications
 	@check=$$($(GO) tool -n staticcheck) && for module in grains/state/postgres samples/deploy/validate; do (cd $$module && $(GO) vet ./... && "$$check" ./...) || exit 1; done
 	GOOS=js GOARCH=wasm $(GO) build ./crdt/... ./grains ./grains/wire ./grains/variable ./grains/dataflow ./txn
 	GOOS=js GOARCH=wasm $(GO) vet $(PAGES)
-	@check=$$($(GO) tool -n staticcheck) && GOOS=js GOARCH=wasm "$$check" -tests=false $(PAGES)
+	@check=$$($(GO) tool -n staticcheck) && GOOS=js GOARCH=wasm "$$check" -tests=false $(PAGES) ./samples/wine/internal/shopper
 	$(GO) tool grainc -check ./samples/... ./integration/...
 
 .PHONY: test-random

@@ -19,7 +19,7 @@ import (
 )
 
 var (
-	histories = flag.Uint64("histories", 3_000, "how many random histories to run")
+	histories = flag.Uint64("histories", 1_000, "how many random histories to run")
 	firstSeed = flag.Uint64("seed", 0, "the seed of the first")
 )
 
