@@ -54,7 +54,7 @@ test-browser: ## run the tests of the edge in Chromium, which apt-get installs i
 	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 ./samples/browser ./cluster/edge/store ./cluster/edge/internal/peer
 
 .PHONY: test-devices
-test-devices: ## simulate HISTORIES histories of devices (default 100,000; make test: 1,000; some ten minutes)
+test-devices: ## simulate HISTORIES histories of devices (default 100,000; make test: 1,000; some twenty minutes)
 	$(GO) test -count=1 -timeout 0 -run 'TestHistories|TestMutationsAreCaught' -v ./cluster/device -histories $(or $(HISTORIES),100000)
 
 .PHONY: test-seeds
@@ -156,7 +156,7 @@ bench-sync: ## count what replicas send each other, beside five published algori
 	$(GO) run ./integration/benchsync $(ARGS)
 
 .PHONY: bench-edge
-bench-edge: ## measure devices, natively and in Chromium, and what they cost a silo, against their bars (some ten minutes, 4 GB)
+bench-edge: ## measure devices, natively and in Chromium, and what they cost a silo, against their bars (five minutes, 4 GB)
 	@.ci/chromium
 	$(GO) run ./integration/benchedge $(ARGS)
 

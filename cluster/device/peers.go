@@ -262,6 +262,9 @@ func (m *Machine) readInbox(v *variable) {
 			m.adopt(v, s.from, c)
 		}
 	}
+	if len(inbox) > 0 && (v.arrived || len(v.staged)+len(v.answered) > 0) {
+		m.settle(v) // a peer's receipt may have answered the change that these were waiting for
+	}
 }
 
 func (m *Machine) absorbShared(v *variable, s shared) {

@@ -264,6 +264,13 @@ func TestHistories(t *testing.T) {
 	t.Logf("%d histories of %d types with %d changes; in %d a device showed a change twice until its next hand-in", *histories, len(subjects), changes, doubled)
 }
 
+// What the silo has sent waits for the answer to a change, and that answer comes from a peer.
+func TestAPeersReceiptReleasesWhatWasStaged(t *testing.T) {
+	t.Parallel()
+	_, err := run(39613, slices.Concat(plain(), drafted()), mutation{})
+	require.NoError(t, err)
+}
+
 func TestMutationsAreCaught(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
