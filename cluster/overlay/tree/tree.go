@@ -1,0 +1,114 @@
+// Package tree is the bookkeeping of epidemic broadcast trees (Leitão, Pereira and Rodrigues, "Epidemic Broadcast Trees",
+// SRDS 2007). It sends nothing and has no clock. Its user owns the neighbours, the messages and the time.
+//
+// A node passes a new payload on over its eager links, and announces it over its lazy ones. All links begin eager. A node
+// that gets a payload twice prunes a link, so the eager links become a tree. A node that misses an announced payload grafts
+// the link to an announcer, which mends the tree.
+//
+//	the node gets      it calls                        and then
+//	a payload          Missing.Arrived, Tree.Arrived   prunes if told to; passes a new payload on as Tree.Eager says
+//	an announcement    Missing.Announced               waits
+//	a prune            Tree.Prune
+//	a graft            Tree.Graft                      sends the payload
+//	a tick             Missing.Due                     sends grafts; calls Tree.Adopt for whoever answers first
+//	a neighbour's end  Forest.Forget, Missing.Forget
+//
+// A Forest has one tree for each root, the node where a payload begins. Such trees are shallow, and stay as they are when
+// many nodes send at once. The first payload of each root floods.
+//
+// All roots may also share one Tree, as in the paper. Its links work in both directions, so the user calls neither Arrived nor
+// Adopt. It calls Prune for the sender of a duplicate, and Graft for the sender of a new payload and for whoever it grafts.
+// Only the first payload of all floods then, but concurrent payloads can cut the tree until grafts mend it.
+//
+// Nothing here is safe for concurrent use. No result depends on the order of a map.
+package tree
+
+import "slices"
+
+// Tree is one node's part of a tree. N names neighbours. In the zero Tree all links are eager, also those to new neighbours.
+type Tree[N comparable] struct {
+	pruned, grafted []N
+	parent          N
+	hasParent       bool
+}
+
+// Eager says whether a neighbour is sent payloads. If not, it is sent announcements.
+func (t *Tree[N]) Eager(n N) bool { return !slices.Contains(t.pruned, n) }
+
+// Grafted says whether a neighbour has asked for payloads. A node that knows that the root itself sends to all its neighbours
+// uses this instead of Eager, and then not even the first payload floods.
+func (t *Tree[N]) Grafted(n N) bool { return slices.Contains(t.grafted, n) }
+
+// Prune makes the link to a neighbour lazy.
+func (t *Tree[N]) Prune(n N) { t.pruned, t.grafted = with(t.pruned, n), without(t.grafted, n) }
+
+// Graft makes the link to a neighbour eager.
+func (t *Tree[N]) Graft(n N) { t.pruned, t.grafted = without(t.pruned, n), with(t.grafted, n) }
+
+// Arrived notes a payload in the tree of one root, and says whether its sender is to be pruned. The first neighbour that
+// brings a new payload becomes the parent, and the parent is never pruned. Otherwise two payloads that overtake each other
+// on two links would prune both.
+func (t *Tree[N]) Arrived(from N, duplicate bool) (prune bool) {
+	if !t.hasParent && !duplicate {
+		t.Adopt(from)
+	}
+	return duplicate && !(t.hasParent && t.parent == from)
+}
+
+// Adopt makes a neighbour the parent: one that has answered a graft, or the root itself. The next duplicate prunes the
+// former parent.
+func (t *Tree[N]) Adopt(parent N) { t.parent, t.hasParent = parent, true }
+
+// Forget drops all about a neighbour that has left or restarted.
+func (t *Tree[N]) Forget(n N) {
+	t.pruned, t.grafted = without(t.pruned, n), without(t.grafted, n)
+	t.hasParent = t.hasParent && t.parent != n
+}
+
+func with[N comparable](all []N, n N) []N {
+	if slices.Contains(all, n) {
+		return all
+	}
+	return append(all, n)
+}
+
+func without[N comparable](all []N, n N) []N {
+	if i := slices.Index(all, n); i >= 0 {
+		return slices.Delete(all, i, i+1)
+	}
+	return all
+}
+
+// Forest is one node's part of the trees of many roots. R names a root, or a root within a group.
+type Forest[R, N comparable] struct {
+	trees Recent[R, *Tree[N]]
+}
+
+// NewForest returns a forest that keeps the trees of the last limit roots that were used, and of at most twice as many. The
+// next payload of a forgotten root floods.
+func NewForest[R, N comparable](limit int) *Forest[R, N] {
+	return &Forest[R, N]{Recent[R, *Tree[N]]{Limit: limit}}
+}
+
+// Of returns the tree of a root, a new one if there is none.
+func (f *Forest[R, N]) Of(root R) *Tree[N] {
+	if t := f.trees.young[root]; t != nil {
+		return t
+	}
+	t := f.trees.old[root]
+	if t == nil {
+		t = &Tree[N]{}
+	}
+	f.trees.Put(root, t)
+	return t
+}
+
+// Forget drops all about a neighbour, in every tree.
+func (f *Forest[R, N]) Forget(n N) {
+	for _, t := range f.trees.young {
+		t.Forget(n)
+	}
+	for _, t := range f.trees.old {
+		t.Forget(n)
+	}
+}
