@@ -22,8 +22,9 @@ const (
 
 // Build compiles a main package, named as for go build, and writes Program and Loader into dir.
 //
-// The program has no paths and no symbols, and no function is inlined. Its stack traces still have files and lines. The
-// build tag martinelli_page is set beside tags: it leaves out packages that only silos use.
+// The program has no paths and no symbols. Its stack traces still have files and lines. Functions are inlined only in
+// syscall/js, which would otherwise allocate for each call of JavaScript. The build tag martinelli_page is set beside tags:
+// it leaves out packages that only silos use.
 func Build(ctx context.Context, pkg, dir string, tags ...string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -33,7 +34,7 @@ func Build(ctx context.Context, pkg, dir string, tags ...string) error {
 	if err := os.Remove(file); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-gcflags=all=-l", "-ldflags=-s -w",
+	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-gcflags=all=-l", "-gcflags=syscall/js=", "-ldflags=-s -w",
 		"-tags="+strings.Join(append([]string{"martinelli_page"}, tags...), ","), "-o", file, pkg)
 	cmd.Env = append(os.Environ(), "GOOS=js", "GOARCH=wasm")
 	if said, err := cmd.CombinedOutput(); err != nil {

@@ -26,6 +26,10 @@ type indexed struct {
 	db     js.Value
 	sizes  keySizes
 	closed bool
+	// onEnd hears the end of each writing transaction, and sends its outcome to ended. One runs at a time, so that has
+	// capacity 1. A listener for each transaction would take seven more calls of JavaScript.
+	onEnd js.Func
+	ended chan error
 }
 
 // Open opens the IndexedDB database of that name, and makes it if it is missing. It asks the browser not to evict the
@@ -63,18 +67,26 @@ func (s *indexed) connect() error {
 		return err
 	}
 	defer script.Listen(request, "upgradeneeded", func(js.Value) { request.Get("result").Call("createObjectStore", objects) })()
-	if err := outcome(request, "success", "error"); err != nil {
+	if err := outcome(request); err != nil {
 		return err
 	}
-	s.db = request.Get("result")
+	s.db, s.ended = request.Get("result"), make(chan error, 1)
+	s.onEnd = js.FuncOf(func(tx js.Value, args []js.Value) any {
+		if args[0].Get("type").String() == "complete" {
+			s.ended <- nil
+		} else {
+			s.ended <- script.Thrown(tx.Get("error"))
+		}
+		return nil
+	})
 	return nil
 }
 
-// outcome waits for one of two events of a request or a transaction.
-func outcome(target js.Value, success, failure string) error {
+// outcome waits for the end of a request.
+func outcome(request js.Value) error {
 	done := make(chan error, 1) // only one of them happens
-	defer script.Listen(target, success, func(js.Value) { done <- nil })()
-	defer script.Listen(target, failure, func(js.Value) { done <- script.Thrown(target.Get("error")) })()
+	defer script.Listen(request, "success", func(js.Value) { done <- nil })()
+	defer script.Listen(request, "error", func(js.Value) { done <- script.Thrown(request.Get("error")) })()
 	return <-done
 }
 
@@ -87,7 +99,9 @@ func (s *indexed) transact(durability string, fill func(objects js.Value)) error
 		tx.Call("commit")
 	})
 	if err == nil {
-		return outcome(tx, "complete", "abort")
+		tx.Set("oncomplete", s.onEnd)
+		tx.Set("onabort", s.onEnd)
+		return <-s.ended
 	}
 	if tx.Truthy() {
 		_ = script.Try(func() { tx.Call("abort") })
@@ -107,7 +121,7 @@ func (s *indexed) Load(ctx context.Context, each func(key string, value []byte) 
 	var request js.Value
 	err := script.Try(func() { request = s.db.Call("transaction", objects).Call("objectStore", objects).Call("getAll") })
 	if err == nil {
-		err = outcome(request, "success", "error") // not that of the transaction, which may end before large values are read
+		err = outcome(request) // not that of the transaction, which may end before large values are read
 	}
 	if err != nil {
 		return s.explain("load", err)
@@ -201,6 +215,7 @@ func (s *indexed) Close() error {
 	if !s.closed {
 		s.closed = true
 		s.db.Call("close")
+		s.onEnd.Release()
 		s.unlock()
 	}
 	return nil
