@@ -1,0 +1,166 @@
+package overlay
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// group is a node's part in one group: its links, and its ends of the trees over them.
+type group struct {
+	m          *Machine
+	id         Group
+	subscribed bool // false at a server that carries it for clients
+
+	membership          membership
+	links               []*link   // by id
+	pending             []pending // by time
+	lost                []lostPeer
+	retries             int
+	retryIn, retryPause int // heartbeats
+
+	streams    map[Sender]*stream
+	log        log
+	waiting    []*stream // those with wants
+	wants      int
+	graftAt    time.Duration
+	announceAt time.Duration
+}
+
+func (m *Machine) group(id Group) *group {
+	for _, g := range m.groups {
+		if g.id == id {
+			return g
+		}
+	}
+	return nil
+}
+
+func (m *Machine) addGroup(id Group) *group {
+	g := &group{m: m, id: id, graftAt: never, announceAt: never}
+	g.streams = m.former.take(id)
+	g.membership = g.newMembership()
+	m.groups = append(m.groups, g)
+	return g
+}
+
+func (g *group) newMembership() membership {
+	switch cfg := &g.m.cfg; {
+	case g.id != Everybody && cfg.Client:
+		return viaServer{static{g}}
+	case g.id != Everybody || cfg.Membership == HyParView:
+		return newHyParView(g)
+	case cfg.Membership == Static:
+		return static{g}
+	default:
+		return mesh{static{g}}
+	}
+}
+
+func (m *Machine) subscribe(id Group) error {
+	g := m.group(id)
+	if g == nil {
+		if len(m.groups) > MaxGroups {
+			return fmt.Errorf("%w: a node carries at most %d groups: unsubscribe from one", ErrLimit, MaxGroups)
+		}
+		g = m.addGroup(id)
+	}
+	g.subscribed = true
+	return nil
+}
+
+// relay takes a message of a group that this node does not carry. A server begins to carry it if a client asks.
+func (m *Machine) relay(from Peer, msg *Message) *group {
+	if msg.Kind == KindRequest && msg.Client && m.cfg.Membership == ClientServer && !m.cfg.Client && len(m.groups) <= MaxGroups {
+		return m.addGroup(msg.Group)
+	}
+	if msg.Kind == KindRequest || msg.Kind == KindAccept || msg.Kind == KindHeartbeat {
+		m.send(from, Message{Kind: KindDisconnect, Group: msg.Group, Force: true})
+	}
+	return nil
+}
+
+func (m *Machine) dropIfUnused(g *group) {
+	if g.subscribed || slices.ContainsFunc(g.links, func(l *link) bool { return l.client }) {
+		return
+	}
+	g.leave()
+	m.groups = slices.DeleteFunc(m.groups, func(other *group) bool { return other == g })
+	m.former.keep(g)
+}
+
+// former remembers what was delivered in groups that the node has left lately. So a node that subscribes again
+// gets no broadcast twice.
+type former []formerGroup
+
+type formerGroup struct {
+	id      Group
+	streams map[Sender]*stream
+	until   time.Duration
+}
+
+func (f *former) keep(g *group) {
+	for _, s := range g.streams {
+		*s = stream{Sender: s.Sender, seen: s.seen, used: s.used}
+	}
+	*f = append((*f)[max(0, len(*f)+1-MaxGroups):], formerGroup{g.id, g.streams, g.m.now + 2*g.m.cfg.Retain})
+}
+
+func (f *former) take(id Group) (streams map[Sender]*stream) {
+	if i := slices.IndexFunc(*f, func(g formerGroup) bool { return g.id == id }); i >= 0 {
+		streams = (*f)[i].streams
+		*f = slices.Delete(*f, i, i+1)
+	}
+	return streams
+}
+
+func (f *former) expire(now time.Duration) {
+	*f = slices.DeleteFunc(*f, func(g formerGroup) bool { return g.until < now })
+}
+
+const (
+	maxAdvertBeats   = 15
+	staleAdvertBeats = 4 // older adverts come from the log of a new neighbour
+)
+
+// advertise has the leader of each component of a group tell everybody where it is. The payload of an advert is
+// the join that it invites, with Force if the node has no neighbours in the group.
+func (h *hyParView) advertise(alone bool) {
+	m := h.g.m
+	if h.leader != m.self.ID {
+		h.advertIn, h.advertPause = 2, 0
+		return
+	}
+	if h.advertIn--; h.advertIn > 0 {
+		return
+	}
+	h.advertPause = min(max(2, 2*h.advertPause), maxAdvertBeats)
+	h.advertIn = h.advertPause
+	m.base.originate(KindAdvert, Encode(m.run, Message{Kind: KindForwardJoin, Group: h.g.id, Peer: m.self, Force: alone}))
+}
+
+func (m *Machine) onAdvert(payload []byte, age time.Duration) {
+	_, messages, err := Decode(payload)
+	if err != nil || len(messages) != 1 || age > m.inBeats(staleAdvertBeats) {
+		return
+	}
+	advert := &messages[0]
+	g := m.group(advert.Group)
+	if g == nil || g == m.base || advert.Peer.ID == 0 || advert.Peer.ID == m.self.ID {
+		return
+	}
+	h, ok := g.membership.(*hyParView)
+	switch {
+	case !ok || h.leader != m.self.ID:
+	case len(g.peers(0)) == 0:
+		if m.now >= h.advertAnswer {
+			h.advertAnswer, h.advertIn = m.now+m.cfg.Heartbeat/4, 2
+			h.join(advert.Peer)
+		}
+	case advert.Force:
+		h.admit(advert.Peer)
+	case m.now >= h.advertAnswer:
+		h.advertAnswer = m.now + m.cfg.Heartbeat
+		g.request(advert.Peer, true)
+	}
+}

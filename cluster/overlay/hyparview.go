@@ -1,0 +1,283 @@
+package overlay
+
+import (
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine"
+)
+
+const (
+	joinWalk    = 6 // hops of a forward-join
+	shuffleWalk = 4
+	// A shuffle names the node, so many neighbours, and so many spares.
+	shuffleActive, shufflePassive = 3, 4
+
+	shuffleBeats   = 10
+	fillBeats      = 5  // between requests for the last free place
+	leaderBeats    = 20 // the age at which news of a leader ends
+	settledBeats   = 6  // how long a node must have had its leader before it takes another for a sign of a partition
+	minProbeBeats  = 4
+	maxProbeBeats  = 32
+	minJoinsAtOnce = 4
+)
+
+// hyParView keeps Config.Active links, and spares to replace them. It adds three things to the paper.
+//
+// A node that lacks two links forces one. The node that makes room sends the neighbour that it drops to the
+// newcomer. So one link becomes two, the overlay stays connected, and nearly all nodes have all their links.
+//
+// A contact admits half as many newcomers again as it did a moment ago, and the others ask again. If a thousand
+// joined at once, all walks would end at the first few nodes, and the overlay would be long and thin.
+//
+// Heartbeats name the leader: the lowest id that is heard of. Nodes with different leaders are in different
+// components, and link when they meet. A leader has no other task than to advertise its group.
+type hyParView struct {
+	g       *group
+	passive []Peer
+	beats   int
+
+	joining Peer // the contact that has not answered yet
+
+	window          time.Duration // when the present count of joins ends
+	admitted, quota int
+
+	leader       machine.NodeID
+	leaderHeard  time.Duration // when the leader said so
+	leaderSince  time.Duration
+	probeIn      int // heartbeats
+	probePause   int
+	advertIn     int
+	advertPause  int
+	advertAnswer time.Duration // when an advert may be answered again
+}
+
+func newHyParView(g *group) *hyParView {
+	return &hyParView{g: g, leader: g.m.self.ID, leaderSince: g.m.now, probeIn: minProbeBeats, probePause: minProbeBeats}
+}
+
+// free counts the places that neither a link nor a request takes. Clients take none.
+func (h *hyParView) free() int {
+	n := h.g.m.cfg.Active - len(h.g.pending)
+	for _, l := range h.g.links {
+		if !l.client {
+			n--
+		}
+	}
+	return n
+}
+
+// lacking is free without the links that forced requests bring with them.
+func (h *hyParView) lacking() int {
+	n := h.free()
+	for _, p := range h.g.pending {
+		if p.force {
+			n--
+		}
+	}
+	return n
+}
+
+func (h *hyParView) join(contact Peer) {
+	h.joining = contact
+	h.g.send(contact, Message{Kind: KindJoin})
+}
+
+func (h *hyParView) admits(from Peer, request *Message) bool {
+	return request.Force || request.Client || h.g.asked(from.ID) || h.free() > 0
+}
+
+func (h *hyParView) introduce(Peer, *Message) []Peer { return nil }
+
+func (h *hyParView) learn(peers []Peer, answer Kind) {
+	for _, p := range peers {
+		if h.spare(p); answer == KindDisconnect && h.free() > 0 {
+			h.g.request(p, false)
+		}
+	}
+}
+
+// spare adds a node to the passive view, in place of a random one if that is full.
+func (h *hyParView) spare(p Peer) {
+	m := h.g.m
+	switch i := index(h.passive, p.ID); {
+	case p.ID == 0 || p.ID == m.self.ID || h.g.link(p.ID) != nil:
+	case i >= 0:
+		h.passive[i] = p
+	case len(h.passive) < m.cfg.Passive:
+		h.passive = append(h.passive, p)
+	default:
+		h.passive[m.rand.IntN(len(h.passive))] = p
+	}
+}
+
+func (h *hyParView) linked(l *link) {
+	g := h.g
+	h.passive = without(h.passive, l.ID)
+	if others := g.peers(l.ID); !l.client && len(others) >= g.m.cfg.Active {
+		dropped := g.m.sample(others, 1)[0]
+		g.send(dropped, Message{Kind: KindDisconnect, Peers: []Peer{l.Peer}})
+		g.drop(g.link(dropped.ID), Replaced)
+	}
+}
+
+func (h *hyParView) unlinked(p Peer, why Reason) {
+	if why == Failed || why == Left {
+		h.passive = without(h.passive, p.ID)
+	} else if l := h.g.m.base.link(p.ID); l == nil || !l.client {
+		h.spare(p)
+	}
+}
+
+func (h *hyParView) beat() Message {
+	g, m := h.g, h.g.m
+	h.beats++
+	alone := len(g.peers(0)) == 0
+	if alone || m.now-h.leaderHeard > m.inBeats(leaderBeats) {
+		h.follow(m.self.ID, m.now)
+	}
+	if h.leader == m.self.ID {
+		h.leaderHeard = m.now
+	}
+	h.fill()
+	if h.beats%shuffleBeats == 0 || h.beats < shuffleBeats && h.beats%2 == 0 {
+		for _, p := range m.sample(g.peers(0), 1) {
+			g.send(p, Message{Kind: KindShuffle, Peer: m.self, Peers: h.known(p.ID), Hops: shuffleWalk})
+		}
+	}
+	if g == m.base {
+		h.askContacts(alone)
+	} else {
+		h.advertise(alone)
+	}
+	return Message{Kind: KindHeartbeat, Peer: Peer{ID: h.leader}, Age: m.now - h.leaderHeard}
+}
+
+// fill asks spares for the links that are lacking.
+func (h *hyParView) fill() {
+	if h.lacking() <= 0 {
+		return
+	}
+	for _, p := range slices.Clone(h.g.m.sample(h.passive, h.g.m.cfg.Active)) {
+		n := h.lacking()
+		if n <= 0 || n == 1 && h.beats%fillBeats != 0 {
+			return
+		}
+		h.g.request(p, n > 1)
+	}
+}
+
+// askContacts repeats a join that had no answer, and looks now and then whether the contacts are in another component.
+func (h *hyParView) askContacts(alone bool) {
+	m := h.g.m
+	if len(m.contacts) == 0 {
+		return
+	}
+	if alone || h.joining.ID != 0 {
+		h.join(m.sample(m.contacts, 1)[0])
+		return
+	}
+	if h.probeIn--; h.probeIn > 0 || !h.settled() {
+		return
+	}
+	if h.leader != m.self.ID {
+		h.probePause = min(2*h.probePause, maxProbeBeats)
+	}
+	h.probeIn = h.probePause
+	h.g.send(m.sample(m.contacts, 1)[0], Message{Kind: KindProbe, Peer: Peer{ID: h.leader}})
+}
+
+func (h *hyParView) follow(leader machine.NodeID, heard time.Duration) {
+	if leader != h.leader {
+		h.leader, h.leaderSince = leader, h.g.m.now
+		h.probeIn, h.probePause = h.g.m.rand.IntN(minProbeBeats), minProbeBeats
+	}
+	h.leaderHeard = heard
+}
+
+func (h *hyParView) settled() bool { return h.g.m.now-h.leaderSince >= h.g.m.inBeats(settledBeats) }
+
+// known is a sample of the nodes that this one knows.
+func (h *hyParView) known(except machine.NodeID) []Peer {
+	m := h.g.m
+	return append(m.sample(h.g.peers(except), shuffleActive), m.sample(h.passive, shufflePassive)...)
+}
+
+func (h *hyParView) handle(from Peer, msg *Message) {
+	g, m := h.g, h.g.m
+	switch msg.Kind {
+	case KindHeartbeat:
+		// Each hop adds to the age, so that news of a dead leader cannot circle for ever.
+		heard := m.now - msg.Age - m.cfg.Heartbeat/8
+		if id := msg.Peer.ID; id != 0 && m.now-heard < m.inBeats(leaderBeats) && (id < h.leader || id == h.leader && heard > h.leaderHeard) {
+			h.follow(id, heard)
+		}
+	case KindJoin:
+		h.admit(from)
+	case KindForwardJoin:
+		if !h.walk(from, msg) {
+			h.offer(msg.Peer)
+		}
+	case KindOffer:
+		if joining := h.joining.ID != 0; h.lacking() > 0 || joining {
+			g.request(from, joining || h.lacking() > 1)
+		}
+		h.joining = Peer{}
+		h.learn(msg.Peers, msg.Kind)
+	case KindShuffle:
+		if !h.walk(from, msg) && msg.Peer.ID != 0 && msg.Peer.ID != m.self.ID {
+			g.send(msg.Peer, Message{Kind: KindPeers, Peers: h.known(msg.Peer.ID)})
+			h.spare(msg.Peer)
+			h.learn(msg.Peers, msg.Kind)
+		}
+	case KindPeers:
+		h.spare(from)
+		h.learn(msg.Peers, msg.Kind)
+	case KindProbe:
+		if msg.Peer.ID != h.leader && h.settled() {
+			g.request(from, true)
+		}
+	}
+}
+
+// admit starts the walks that find neighbours for a newcomer.
+func (h *hyParView) admit(newcomer Peer) {
+	g, m := h.g, h.g.m
+	if span := m.cfg.Heartbeat / 4; m.now >= h.window || h.quota == 0 {
+		if m.now >= h.window+m.cfg.Heartbeat {
+			h.admitted = 0
+		}
+		h.window, h.quota, h.admitted = m.now+span, max(minJoinsAtOnce, h.admitted*3/2), 0
+	}
+	if h.admitted == h.quota {
+		return
+	}
+	h.admitted++
+	peers := g.peers(newcomer.ID)
+	if len(peers) == 0 || h.free() > 0 {
+		h.offer(newcomer)
+	}
+	for _, p := range m.sample(peers, (m.cfg.Active+1)/2) {
+		g.send(p, Message{Kind: KindForwardJoin, Peer: newcomer, Hops: joinWalk})
+	}
+}
+
+// walk passes a message on to a random neighbour, and says whether it has.
+func (h *hyParView) walk(from Peer, msg *Message) bool {
+	if msg.Hops == 0 {
+		return false
+	}
+	for _, p := range h.g.m.sample(without(h.g.peers(from.ID), msg.Peer.ID), 1) {
+		next := *msg
+		next.Hops--
+		h.g.send(p, next)
+		return true
+	}
+	return false
+}
+
+func (h *hyParView) offer(newcomer Peer) {
+	if newcomer.ID != 0 && newcomer.ID != h.g.m.self.ID {
+		h.g.send(newcomer, Message{Kind: KindOffer, Peers: h.known(newcomer.ID)})
+	}
+}

@@ -1,0 +1,262 @@
+package overlay
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine"
+)
+
+// link is this node's end of a link in one group. It is up once both ends have heard each other.
+type link struct {
+	Peer
+	run    machine.Incarnation
+	client bool
+	up     bool
+	heard  time.Duration
+
+	told, acked    uint64        // positions in this node's log
+	toldAt         time.Duration // since when told is ahead of acked without progress
+	ackFrom, ackTo uint64        // positions in the peer's log that are still to be acknowledged
+}
+
+// pending is a request for a link that has no answer yet.
+type pending struct {
+	Peer
+	force bool
+	at    time.Duration
+}
+
+// lostPeer is a neighbour that failed. It is tried again, which is how the parts of a partition find each other.
+type lostPeer struct {
+	Peer
+	at time.Duration
+}
+
+const (
+	maxLost       = 8
+	lostBeats     = 3600 // how long a lost neighbour is tried
+	maxRetryBeats = 8    // the longest pause between two tries
+)
+
+// membership chooses the links of a group. The group makes and keeps them.
+type membership interface {
+	// join takes a new contact.
+	join(contact Peer)
+	// admits says whether a request is granted.
+	admits(from Peer, request *Message) bool
+	// introduce returns the peers that an answer to a request names.
+	introduce(to Peer, request *Message) []Peer
+	// learn takes the peers that an answer names.
+	learn(peers []Peer, answer Kind)
+	// linked is told of a link that is up, and unlinked of one that has ended or was never made.
+	linked(l *link)
+	unlinked(p Peer, why Reason)
+	// beat is called at each heartbeat, and returns the heartbeat to send.
+	beat() Message
+	// handle takes heartbeats, and the messages that only memberships know.
+	handle(from Peer, msg *Message)
+}
+
+func (g *group) find(id machine.NodeID) (int, bool) {
+	return slices.BinarySearchFunc(g.links, id, func(l *link, id machine.NodeID) int { return cmp.Compare(l.ID, id) })
+}
+
+func (g *group) link(id machine.NodeID) *link {
+	if i, ok := g.find(id); ok {
+		return g.links[i]
+	}
+	return nil
+}
+
+// peers lists the neighbours that are no clients, without one.
+func (g *group) peers(except machine.NodeID) []Peer {
+	var peers []Peer
+	for _, l := range g.links {
+		if l.up && !l.client && l.ID != except {
+			peers = append(peers, l.Peer)
+		}
+	}
+	return peers
+}
+
+func (g *group) send(to Peer, msg Message) {
+	msg.Group = g.id
+	g.m.send(to, msg)
+}
+
+func (g *group) asked(id machine.NodeID) bool {
+	return slices.ContainsFunc(g.pending, func(p pending) bool { return p.ID == id })
+}
+
+// answered forgets the request to a node, and says whether there was one.
+func (g *group) answered(id machine.NodeID) bool {
+	n := len(g.pending)
+	g.pending = slices.DeleteFunc(g.pending, func(p pending) bool { return p.ID == id })
+	return len(g.pending) < n
+}
+
+// request asks a node for a link, unless there is one or a request is under way.
+func (g *group) request(p Peer, force bool) {
+	if p.ID == 0 || p.ID == g.m.self.ID || g.link(p.ID) != nil || g.asked(p.ID) || len(g.links)+len(g.pending) >= MaxLinks {
+		return
+	}
+	g.pending = append(g.pending, pending{p, force, g.m.now})
+	g.send(p, Message{Kind: KindRequest, Force: force, Client: g.m.cfg.Client})
+}
+
+func (g *group) add(p Peer, run machine.Incarnation, client bool) *link {
+	l := &link{Peer: p, run: run, client: client, heard: g.m.now}
+	i, _ := g.find(p.ID)
+	g.links = slices.Insert(g.links, i, l)
+	return l
+}
+
+func (g *group) mayLink(from Peer, msg *Message) bool {
+	return len(g.links) < MaxLinks && !(msg.Client && g.m.cfg.Client) && g.membership.admits(from, msg)
+}
+
+func (g *group) onRequest(from Peer, run machine.Incarnation, l *link, msg *Message) {
+	if l == nil && !g.mayLink(from, msg) {
+		g.send(from, Message{Kind: KindDisconnect, Peers: g.membership.introduce(from, msg)})
+		return
+	}
+	if l == nil {
+		l = g.add(from, run, msg.Client)
+	}
+	g.answered(from.ID)
+	l.heard = g.m.now
+	l.told, l.acked = 0, 0 // the peer may have dropped the link, and forgotten what it was told
+	g.send(from, Message{Kind: KindAccept, Client: g.m.cfg.Client, Peers: g.membership.introduce(from, msg)})
+}
+
+func (g *group) onAccept(from Peer, run machine.Incarnation, l *link, msg *Message) {
+	if l == nil && !g.mayLink(from, msg) {
+		g.send(from, Message{Kind: KindDisconnect})
+		return
+	}
+	if l == nil {
+		l = g.add(from, run, msg.Client)
+	}
+	g.answered(from.ID)
+	g.send(from, Message{Kind: KindHeartbeat})
+	g.confirm(l)
+	g.membership.learn(msg.Peers, KindAccept)
+}
+
+func (g *group) onHeartbeat(from Peer, l *link, msg *Message) {
+	switch {
+	case l != nil:
+		g.confirm(l)
+		g.membership.handle(from, msg)
+	case !g.asked(from.ID): // otherwise it has overtaken the accept
+		g.send(from, Message{Kind: KindDisconnect})
+	}
+}
+
+// confirm notes that the peer has the link too.
+func (g *group) confirm(l *link) {
+	l.heard = g.m.now
+	if l.up {
+		return
+	}
+	l.up = true
+	g.forgetLost(l.ID)
+	g.m.emit(Up{g.id, l.Peer})
+	g.announceSoon()
+	g.membership.linked(l)
+}
+
+func (g *group) forgetLost(id machine.NodeID) {
+	g.lost = slices.DeleteFunc(g.lost, func(p lostPeer) bool { return p.ID == id })
+}
+
+func (g *group) onDisconnect(from Peer, l *link, msg *Message) {
+	asked := g.answered(from.ID)
+	why := Replaced
+	if msg.Force {
+		why = Left
+		g.forgetLost(from.ID)
+	}
+	switch {
+	case l != nil:
+		g.drop(l, why)
+	case asked:
+		g.membership.unlinked(from, why)
+	default:
+		return
+	}
+	g.membership.learn(msg.Peers, KindDisconnect)
+}
+
+// drop ends a link without a word to the peer.
+func (g *group) drop(l *link, why Reason) {
+	i, _ := g.find(l.ID)
+	g.links = slices.Delete(g.links, i, i+1)
+	if l.up {
+		g.m.emit(Down{g.id, l.Peer, why})
+		if why == Failed && !l.client { // clients come back by themselves
+			g.lost = append(g.lost[max(0, len(g.lost)+1-maxLost):], lostPeer{l.Peer, g.m.now})
+			g.retryPause, g.retryIn = 0, 0
+		}
+	}
+	g.membership.unlinked(l.Peer, why)
+}
+
+// leave ends all links. Each neighbour is given another, so that the gap closes.
+func (g *group) leave() {
+	peers := g.peers(0)
+	for i, l := range g.links {
+		msg := Message{Kind: KindDisconnect, Force: true}
+		if j := index(peers, l.ID); j >= 0 && len(peers) > 1 {
+			msg.Peers = []Peer{peers[(j+1)%len(peers)]}
+		}
+		g.send(l.Peer, msg)
+		if g.links[i] = nil; l.up {
+			g.m.emit(Down{g.id, l.Peer, Left})
+		}
+	}
+	g.links, g.pending, g.lost = nil, nil, nil
+	g.membership = g.newMembership()
+}
+
+// beat drops what is silent, and sends heartbeats with what else is due on each link.
+func (g *group) beat() {
+	m := g.m
+	for i := len(g.links) - 1; i >= 0; i-- {
+		if l := g.links[i]; m.now-l.heard >= m.cfg.Timeout {
+			g.send(l.Peer, Message{Kind: KindDisconnect}) // in case the other direction works
+			g.drop(l, Failed)
+		}
+	}
+	for len(g.pending) > 0 && m.now-g.pending[0].at >= m.cfg.Heartbeat {
+		p := g.pending[0].Peer
+		g.pending = g.pending[1:]
+		g.membership.unlinked(p, Failed)
+	}
+	if len(g.pending) == 0 {
+		g.pending = nil
+	}
+	heartbeat := g.membership.beat()
+	g.retryLost()
+	for _, l := range g.links {
+		g.send(l.Peer, heartbeat)
+		g.acknowledge(l)
+		g.announce(l)
+	}
+}
+
+// retryLost asks one lost neighbour after another for a link, with growing pauses.
+func (g *group) retryLost() {
+	g.lost = slices.DeleteFunc(g.lost, func(p lostPeer) bool { return g.m.now-p.at > g.m.inBeats(lostBeats) })
+	if g.retryIn--; g.retryIn > 0 || len(g.lost) == 0 {
+		return
+	}
+	g.retryPause = min(g.retryPause+1, maxRetryBeats)
+	if g.retryIn = g.retryPause; len(g.links) == 0 {
+		g.retryIn = 1
+	}
+	g.retries++
+	g.request(g.lost[g.retries%len(g.lost)].Peer, true)
+}

@@ -1,0 +1,137 @@
+package overlay
+
+import (
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine"
+)
+
+// log keeps the broadcasts of a group in the order of their arrival, for neighbours that lack them.
+// Positions count from the first that ever arrived.
+type log struct {
+	first   uint64 // the position of entries[0]
+	entries []entry
+	bytes   int
+}
+
+type entry struct {
+	stream  *stream
+	number  uint64
+	born    time.Duration // by this node's clock
+	from    machine.NodeID
+	payload []byte
+	back    uint32 // how many positions before it the previous entry of its stream is; 0: none
+	hops    uint16
+	kind    Kind
+}
+
+const entryOverhead = 64
+
+func (l *log) end() uint64 { return l.first + uint64(len(l.entries)) }
+
+func (l *log) add(e entry, limit int) {
+	if after := e.stream.after; after > l.first {
+		e.back = uint32(l.end() + 1 - after)
+	}
+	l.entries = append(l.entries, e)
+	e.stream.after = l.end()
+	for l.bytes += len(e.payload) + entryOverhead; l.bytes > limit; {
+		l.pop()
+	}
+}
+
+func (l *log) pop() {
+	l.bytes -= len(l.entries[0].payload) + entryOverhead
+	l.entries[0], l.entries = entry{}, l.entries[1:]
+	if l.first++; len(l.entries) == 0 {
+		l.entries = nil
+	}
+}
+
+// displaces says whether a payload of that size would push out an entry that was born after a time.
+func (l *log) displaces(size, limit int, after time.Duration) bool {
+	excess := l.bytes + size + entryOverhead - limit
+	for i := 0; excess > 0 && i < len(l.entries); i++ {
+		if l.entries[i].born > after {
+			return true
+		}
+		excess -= len(l.entries[i].payload) + entryOverhead
+	}
+	return false
+}
+
+// find returns the entries of a stream with the numbers first to last, oldest first.
+func (l *log) find(s *stream, first, last uint64) []*entry {
+	var found []*entry
+	for after := s.after; after > l.first && uint64(len(found)) <= last-first; {
+		e := &l.entries[after-1-l.first]
+		if first <= e.number && e.number <= last {
+			found = append(found, e)
+		}
+		if e.back == 0 {
+			break
+		}
+		after -= uint64(e.back)
+	}
+	slices.Reverse(found)
+	return found
+}
+
+// numbers is a set of numbers, as sorted ranges that do not touch.
+type numbers []numberRange
+
+type numberRange struct{ first, last uint64 }
+
+// maxRanges bounds a set. Beyond it the oldest gap is closed, so those broadcasts are never delivered.
+const maxRanges = 1 << 14
+
+// from returns the index of the first range that ends at n or later.
+func (s numbers) from(n uint64) int {
+	return sort.Search(len(s), func(i int) bool { return s[i].last >= n })
+}
+
+func (s numbers) has(n uint64) bool {
+	i := s.from(n)
+	return i < len(s) && s[i].first <= n
+}
+
+// add adds a number that is greater than 0 and not in the set.
+func (s *numbers) add(n uint64) {
+	r := *s
+	switch i := r.from(n - 1); {
+	case i < len(r) && r[i].last == n-1 && i+1 < len(r) && r[i+1].first == n+1:
+		r[i].last = r[i+1].last
+		r = slices.Delete(r, i+1, i+2)
+	case i < len(r) && r[i].last == n-1:
+		r[i].last = n
+	case i < len(r) && r[i].first == n+1:
+		r[i].first = n
+	default:
+		r = slices.Insert(r, i, numberRange{n, n})
+	}
+	if len(r) > maxRanges {
+		r[1].first = r[0].first
+		r = r[1:]
+	}
+	*s = r
+}
+
+// lacks returns the parts of a range that are not in the set.
+func (s numbers) lacks(r numberRange) []numberRange {
+	var gaps []numberRange
+	for _, have := range s[s.from(r.first):] {
+		if have.first > r.last {
+			break
+		}
+		if have.first > r.first {
+			gaps = append(gaps, numberRange{r.first, have.first - 1})
+		}
+		r.first = have.last + 1
+	}
+	if r.first <= r.last {
+		gaps = append(gaps, r)
+	}
+	return gaps
+}

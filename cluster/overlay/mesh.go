@@ -1,0 +1,79 @@
+package overlay
+
+// static links a node to its contacts, and to whoever asks.
+type static struct{ g *group }
+
+func (s static) join(contact Peer)             { s.g.request(contact, true) }
+func (static) admits(Peer, *Message) bool      { return true }
+func (static) introduce(Peer, *Message) []Peer { return nil }
+func (static) learn([]Peer, Kind)              {}
+func (static) linked(*link)                    {}
+func (static) unlinked(Peer, Reason)           {}
+func (static) handle(Peer, *Message)           {}
+
+func (s static) beat() Message {
+	for _, p := range s.g.m.contacts {
+		s.g.request(p, true)
+	}
+	return Message{Kind: KindHeartbeat}
+}
+
+// mesh also links a node to each node that a neighbour names. Neighbours name only the nodes that they have
+// links to, so a node that is gone is forgotten without a tombstone. They never name clients. So this is
+// FullMesh if there are none, and otherwise ClientServer.
+type mesh struct{ static }
+
+const (
+	meshShuffleBeats = 2
+	maxNamed         = 1024 // peers in one message; a larger mesh is learnt from several
+)
+
+func (s mesh) named(to Peer) []Peer { return s.g.m.sample(s.g.peers(to.ID), maxNamed) }
+
+func (s mesh) introduce(to Peer, request *Message) []Peer {
+	if !request.Force { // the node was named by a neighbour, which has named the others too
+		return nil
+	}
+	return s.named(to)
+}
+
+func (s mesh) learn(peers []Peer, _ Kind) {
+	for _, p := range peers {
+		s.g.request(p, false)
+	}
+}
+
+func (s mesh) beat() Message {
+	if m := s.g.m; m.beats%meshShuffleBeats == 0 {
+		for _, p := range m.sample(s.g.peers(0), 1) {
+			s.g.send(p, Message{Kind: KindShuffle, Peers: s.named(p)})
+		}
+	}
+	return s.static.beat()
+}
+
+func (s mesh) handle(from Peer, msg *Message) {
+	if msg.Kind == KindShuffle {
+		s.g.send(from, Message{Kind: KindPeers, Peers: s.named(from)})
+	}
+	s.learn(msg.Peers, msg.Kind)
+}
+
+// viaServer is how a client takes part in a group: it links to one of its servers.
+type viaServer struct{ static }
+
+func (s viaServer) admits(from Peer, _ *Message) bool {
+	return s.g.asked(from.ID) || len(s.g.links) == 0
+}
+
+func (s viaServer) linked(l *link) { s.g.lost = nil }
+
+func (s viaServer) beat() Message {
+	if g := s.g; len(g.links)+len(g.pending) == 0 {
+		g.lost = nil
+		for _, p := range g.m.sample(g.m.base.peers(0), 1) {
+			g.request(p, true)
+		}
+	}
+	return Message{Kind: KindHeartbeat}
+}

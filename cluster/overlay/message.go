@@ -1,0 +1,126 @@
+package overlay
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// Kind says what a message is for. The numbers are part of the protocol.
+type Kind uint8
+
+// The kinds of messages.
+const (
+	KindRequest     Kind = iota + 1 // asks for a link; with Force also of a node that has no room
+	KindAccept                      // grants it
+	KindDisconnect                  // refuses or ends a link; Peers may be tried instead; with Force the sender leaves
+	KindHeartbeat                   // keeps a link; names the leader in Peer, and the Age of that news
+	KindJoin                        // asks a contact for neighbours
+	KindForwardJoin                 // walks Hops further, to find a neighbour for Peer
+	KindOffer                       // tells a newcomer where a walk has ended
+	KindShuffle                     // walks Hops further with Peers that Peer knows
+	KindPeers                       // answers a shuffle
+	KindProbe                       // names the leader in Peer to a contact, which links if it has another
+	KindGossip                      // a broadcast
+	KindAdvert                      // a broadcast of the overlay's own, by which a group is found
+	KindHint                        // announces one broadcast at once, while its tree is being built
+	KindAnnounce                    // names the broadcasts at the positions From to To of the sender's log
+	KindAck                         // acknowledges those positions
+	KindGraft                       // makes a link eager, and with Force asks for the payloads of Span
+	KindPrune                       // makes a link lazy for the sender of Span
+	KindDirect                      // a payload for one node
+	KindReport                      // tells a monitor the links in Peers; with Force the sender leaves
+	KindRepair                      // a monitor's order to link to Peer
+	kinds
+)
+
+// field is a part of a Message on the wire.
+type field uint8
+
+const (
+	withPeer field = 1 << iota
+	withPeers
+	withHops
+	withAge
+	withPositions
+	withSpan
+	withSpans
+	withPayload
+)
+
+var forms = [kinds]struct {
+	name   string
+	fields field
+}{
+	KindRequest:     {"request", 0},
+	KindAccept:      {"accept", withPeers},
+	KindDisconnect:  {"disconnect", withPeers},
+	KindHeartbeat:   {"heartbeat", withPeer | withAge},
+	KindJoin:        {"join", 0},
+	KindForwardJoin: {"forward-join", withPeer | withHops},
+	KindOffer:       {"offer", withPeers},
+	KindShuffle:     {"shuffle", withPeer | withPeers | withHops},
+	KindPeers:       {"peers", withPeers},
+	KindProbe:       {"probe", withPeer},
+	KindGossip:      {"gossip", withSpan | withAge | withPayload},
+	KindAdvert:      {"advert", withSpan | withAge | withPayload},
+	KindHint:        {"hint", withSpan},
+	KindAnnounce:    {"announce", withPositions | withSpans},
+	KindAck:         {"ack", withPositions},
+	KindGraft:       {"graft", withSpan},
+	KindPrune:       {"prune", withSpan},
+	KindDirect:      {"direct", withPayload},
+	KindReport:      {"report", withPeers},
+	KindRepair:      {"repair", withPeer},
+}
+
+func (k Kind) known() bool { return k > 0 && k < kinds }
+
+func (k Kind) String() string {
+	if k.known() {
+		return forms[k].name
+	}
+	return fmt.Sprintf("kind %d", uint8(k))
+}
+
+// Message is what one node tells another. Its kind says which fields travel. Hooks see messages one by one.
+type Message struct {
+	Kind     Kind
+	Force    bool
+	Client   bool // the sender is a client; set in requests, accepts and reports
+	Group    Group
+	Peer     Peer
+	Peers    []Peer
+	Hops     int
+	Age      time.Duration // rounded up to milliseconds
+	From, To uint64
+	Span     Span
+	Spans    []Span // smallest on the wire if sorted by sender
+	Payload  []byte
+}
+
+// String prints the kind and the fields that say most, for traces.
+func (m Message) String() string {
+	var b strings.Builder
+	b.WriteString(m.Kind.String())
+	if m.Force {
+		b.WriteByte('!')
+	}
+	if !m.Kind.known() {
+		return b.String()
+	}
+	add := func(is bool, format string, args ...any) {
+		if is {
+			fmt.Fprintf(&b, format, args...)
+		}
+	}
+	fields := forms[m.Kind].fields
+	add(m.Group != Everybody, " group %d", m.Group)
+	add(m.Peer.ID != 0, " %v", m.Peer)
+	add(len(m.Peers) > 0, " %v", m.Peers)
+	add(fields&withPositions != 0, " %d..%d", m.From, m.To)
+	add(fields&withSpan != 0, " %v", m.Span)
+	add(len(m.Spans) > 0, " %v", m.Spans)
+	add(fields&withPayload != 0 && m.Kind != KindAdvert, " %.32q", m.Payload)
+	return b.String()
+}

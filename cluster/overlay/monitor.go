@@ -1,0 +1,203 @@
+package overlay
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine"
+)
+
+const (
+	reportBeats  = 3       // between reports, and between the monitor's rounds
+	silentRounds = 4       // without a report, before a node counts as silent
+	lastRounds   = 3       // that a problem must last: reports are of different moments, and links change
+	forgetRounds = 200     // after which a silent node is forgotten
+	maxWatched   = 1 << 20 // nodes and links, in the present reports and again in all snapshots
+	maxRepairs   = 64      // in one round
+)
+
+type monitor struct {
+	m         *Machine
+	cfg       MonitorConfig
+	nodes     map[machine.NodeID]*watched
+	size      int // of nodes
+	open      []finding
+	snapshots []Snapshot
+}
+
+type watched struct {
+	Report
+	at time.Duration
+}
+
+// finding is a problem, and the number of rounds for which it has lasted.
+type finding struct {
+	Problem
+	rounds int
+}
+
+func newMonitor(m *Machine, cfg MonitorConfig) *monitor {
+	cfg.Snapshots = cmp.Or(cfg.Snapshots, 64)
+	return &monitor{m: m, cfg: cfg, nodes: map[machine.NodeID]*watched{}}
+}
+
+// report tells the monitors whom this node hears, also on links that are not up.
+func (m *Machine) report() {
+	if len(m.monitors) == 0 && m.monitor == nil {
+		return
+	}
+	msg := Message{Kind: KindReport, Client: m.cfg.Client}
+	for _, l := range m.base.links {
+		msg.Peers = append(msg.Peers, Peer{ID: l.ID})
+	}
+	for _, p := range m.monitors {
+		m.send(p, msg)
+	}
+	if m.monitor != nil {
+		m.monitor.onReport(m.self, &msg)
+		m.monitor.round()
+	}
+}
+
+func (o *monitor) onReport(from Peer, msg *Message) {
+	o.forget(from.ID)
+	if msg.Force || o.size+1+len(msg.Peers) > maxWatched {
+		return
+	}
+	links := make([]Peer, len(msg.Peers))
+	for i, p := range msg.Peers {
+		links[i].ID = p.ID
+	}
+	slices.SortFunc(links, byID)
+	o.nodes[from.ID] = &watched{Report{from, msg.Client, links}, o.m.now}
+	o.size += 1 + len(links)
+}
+
+func (o *monitor) forget(id machine.NodeID) {
+	if w := o.nodes[id]; w != nil {
+		o.size -= 1 + len(w.Links)
+		delete(o.nodes, id)
+	}
+}
+
+func (o *monitor) round() {
+	m := o.m
+	now := Snapshot{At: m.now}
+	var silent []Problem
+	for _, id := range slices.Sorted(maps.Keys(o.nodes)) {
+		switch w := o.nodes[id]; {
+		case m.now-w.at > m.inBeats(forgetRounds*reportBeats):
+			o.forget(id)
+		case m.now-w.at > m.inBeats(silentRounds*reportBeats):
+			silent = append(silent, Problem{Trouble: Silent, Node: w.Peer})
+		default:
+			now.Nodes = append(now.Nodes, w.Report)
+		}
+	}
+	problems, components := now.analyse()
+	now.Problems = o.alert(append(problems, silent...))
+	if !o.cfg.AlertOnly {
+		o.repair(now.Problems, components)
+	}
+	o.keep(now)
+}
+
+// alert raises and ends alerts, and returns the problems that have lasted.
+func (o *monitor) alert(problems []Problem) (lasting []Problem) {
+	key := func(p Problem) Problem { p.Size = 0; return p }
+	rounds := make(map[Problem]int, len(o.open))
+	for _, f := range o.open {
+		rounds[key(f.Problem)] = f.rounds
+	}
+	open := make([]finding, len(problems))
+	for i, p := range problems {
+		open[i] = finding{p, rounds[key(p)] + 1}
+		delete(rounds, key(p))
+		if open[i].rounds == lastRounds {
+			o.m.emit(Alert{Problem: p})
+		}
+		if open[i].rounds >= lastRounds {
+			lasting = append(lasting, p)
+		}
+	}
+	for _, f := range o.open {
+		if rounds[key(f.Problem)] >= lastRounds {
+			o.m.emit(Alert{f.Problem, true})
+		}
+	}
+	o.open = open
+	return lasting
+}
+
+// repair orders a link from each component to the largest, and the missing half of each one-way link.
+func (o *monitor) repair(problems []Problem, components [][]Report) {
+	m := o.m
+	for _, i := range m.rand.Perm(len(problems))[:min(len(problems), maxRepairs)] {
+		switch p := problems[i]; p.Trouble {
+		case OneWay:
+			o.order(p.Other, p.Node)
+		case Isolated, Split:
+			c := components[slices.IndexFunc(components, func(c []Report) bool { return c[0].ID == p.Node.ID })]
+			a, b := o.choose(c), o.choose(components[0])
+			if b.Client { // a client may have no address, so it has to ask
+				a, b = b, a
+			}
+			if a.ID != b.ID && !b.Client {
+				o.order(a.Peer, b.Peer)
+			}
+		}
+	}
+}
+
+// choose returns a random node of a component, and no client if it can.
+func (o *monitor) choose(component []Report) Report {
+	start := o.m.rand.IntN(len(component))
+	for i := range component {
+		if r := component[(start+i)%len(component)]; !r.Client {
+			return r
+		}
+	}
+	return component[start]
+}
+
+func (o *monitor) order(node, to Peer) {
+	if node.ID == o.m.self.ID {
+		o.m.base.request(to, true)
+	} else {
+		o.m.send(node, Message{Kind: KindRepair, Peer: to})
+	}
+}
+
+// keep stores a snapshot if it differs from the last.
+func (o *monitor) keep(s Snapshot) {
+	if n := len(o.snapshots); n > 0 && slices.Equal(o.snapshots[n-1].Problems, s.Problems) &&
+		slices.EqualFunc(o.snapshots[n-1].Nodes, s.Nodes, func(a, b Report) bool { return a.Peer == b.Peer && slices.Equal(a.Links, b.Links) }) {
+		return
+	}
+	o.snapshots = append(o.snapshots, s)
+	kept, size := 1, s.size()
+	for ; kept < min(len(o.snapshots), o.cfg.Snapshots); kept++ {
+		if size += o.snapshots[len(o.snapshots)-1-kept].size(); size > maxWatched {
+			break
+		}
+	}
+	o.snapshots = slices.Delete(o.snapshots, 0, len(o.snapshots)-kept)
+}
+
+func (s Snapshot) size() int {
+	n := len(s.Nodes) + len(s.Problems)
+	for _, r := range s.Nodes {
+		n += len(r.Links)
+	}
+	return n
+}
+
+// Snapshots is [Overlay.Snapshots]. Their contents are shared, and must not be changed.
+func (m *Machine) Snapshots() []Snapshot {
+	if m.monitor == nil {
+		return nil
+	}
+	return slices.Clone(m.monitor.snapshots)
+}

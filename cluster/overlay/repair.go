@@ -1,0 +1,263 @@
+package overlay
+
+import (
+	"cmp"
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine"
+)
+
+// Each link is told the ids of all entries of the log, in order, and acknowledges their positions. What is not
+// acknowledged is told again, and a new link is told all that is kept. So no broadcast depends on a later one
+// to be noticed, and a node that was cut off catches up with its next neighbour.
+
+const (
+	retellBeats = 2 // acknowledgements travel with heartbeats
+	quickTries  = 8 // grafts without an answer before they slow down
+)
+
+// want is a range of broadcasts that were announced and have not arrived. The wants of a stream are sorted,
+// and overlap neither each other nor what was seen.
+type want struct {
+	numberRange
+	holders    [4]machine.NodeID // the last neighbours that announced it
+	tries      int
+	since, due time.Duration
+}
+
+func (w *want) hold(id machine.NodeID) {
+	if slices.Contains(w.holders[:], id) {
+		return
+	}
+	i := slices.Index(w.holders[:], 0)
+	if i < 0 {
+		i = len(w.holders) - 1
+	}
+	w.holders[i] = id
+}
+
+func (g *group) announceSoon() { g.announceAt = min(g.announceAt, g.m.now+g.m.cfg.Announce) }
+
+func (g *group) announceAll() {
+	g.announceAt = never
+	for _, l := range g.links {
+		if g.announce(l) {
+			g.acknowledge(l)
+		}
+	}
+}
+
+// announce tells a link what it has not been told, and says whether there was anything.
+func (g *group) announce(l *link) bool {
+	m := g.m
+	l.acked = max(l.acked, g.log.first)
+	if l.told < l.acked || m.now-l.toldAt > m.inBeats(retellBeats) {
+		l.told = l.acked
+	}
+	end := min(g.log.end(), l.told+maxSpans)
+	if !l.up || l.told == end {
+		return false
+	}
+	var spans []Span
+	for i := l.told; i < end; i++ {
+		e := &g.log.entries[i-g.log.first]
+		if e.from != l.ID && e.stream.Sender != (Sender{l.ID, l.run}) && !g.old(e) {
+			spans = append(spans, e.span())
+		}
+	}
+	if end < g.log.end() && (len(spans) > 0 || l.told == l.acked) {
+		g.announceSoon()
+	}
+	if len(spans) == 0 {
+		if l.told == l.acked {
+			l.told, l.acked = end, end
+		}
+		return false
+	}
+	if l.told == l.acked {
+		l.toldAt = m.now
+	}
+	g.send(l.Peer, Message{Kind: KindAnnounce, From: l.told, To: end, Spans: merged(spans)})
+	l.told = end
+	return true
+}
+
+// merged sorts single broadcasts, and joins those that follow each other.
+func merged(spans []Span) []Span {
+	slices.SortFunc(spans, func(a, b Span) int {
+		return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.Run, b.Run), cmp.Compare(a.First, b.First))
+	})
+	out := spans[:1]
+	for _, s := range spans[1:] {
+		if last := &out[len(out)-1]; last.Sender == s.Sender && last.Last+1 == s.First {
+			last.Last, last.Hops = s.Last, s.Hops
+		} else {
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+func (g *group) acknowledge(l *link) {
+	if l.ackFrom < l.ackTo {
+		g.send(l.Peer, Message{Kind: KindAck, From: l.ackFrom, To: l.ackTo})
+		l.ackFrom, l.ackTo = 0, 0
+	}
+}
+
+func (g *group) onAnnounce(l *link, msg *Message) {
+	for _, span := range msg.Spans {
+		if !g.announced(l, span, false) {
+			return // unacknowledged, it comes again
+		}
+	}
+	if l.ackFrom < l.ackTo && msg.From <= l.ackTo && l.ackFrom <= msg.To {
+		l.ackFrom, l.ackTo = min(l.ackFrom, msg.From), max(l.ackTo, msg.To)
+		return
+	}
+	g.acknowledge(l)
+	l.ackFrom, l.ackTo = msg.From, msg.To
+}
+
+// announced notes that a neighbour has a span, and says whether there was room for that.
+func (g *group) announced(l *link, span Span, hint bool) bool {
+	m, s := g.m, g.stream(span.Sender)
+	if s == nil {
+		return false
+	}
+	gaps := s.seen.lacks(numberRange{span.First, span.Last})
+	if len(gaps) == 0 {
+		// The optimisation of the paper's section 3.8: a lazy link that is a shorter way becomes the eager one.
+		if span.Last == s.latest() && span.Hops+1 < int(s.hops) && l.ID != s.parent {
+			s.hops = uint16(span.Hops + 1)
+			g.graft(s, l, span, false)
+		}
+		return true
+	}
+	for _, gap := range gaps {
+		for i := s.wantFrom(gap.first); gap.first <= gap.last; i++ {
+			if i == len(s.wants) || s.wants[i].first > gap.first {
+				if g.wants >= maxWants {
+					return false
+				}
+				w := want{numberRange: gap, since: m.now, due: m.now + m.cfg.Graft}
+				if i < len(s.wants) {
+					w.last = min(w.last, s.wants[i].first-1)
+				}
+				g.addWant(s, i, w)
+			}
+			w := &s.wants[i]
+			w.hold(l.ID)
+			// Without a parent nothing will be pushed. A parent hints only what it has not pushed.
+			if g.link(s.parent) == nil || hint && l.ID == s.parent && w.tries == 0 {
+				g.ask(s, w, l)
+			}
+			g.graftAt = min(g.graftAt, w.due)
+			gap.first = w.last + 1
+		}
+	}
+	return true
+}
+
+// wantFrom returns the index of the first want that ends at n or later.
+func (s *stream) wantFrom(n uint64) int {
+	return sort.Search(len(s.wants), func(i int) bool { return s.wants[i].last >= n })
+}
+
+func (g *group) addWant(s *stream, i int, w want) {
+	if !s.waiting {
+		s.waiting, g.waiting = true, append(g.waiting, s)
+	}
+	s.wants = slices.Insert(s.wants, i, w)
+	g.wants++
+}
+
+// supplied takes a broadcast that has arrived out of the wants.
+func (g *group) supplied(s *stream, n uint64) {
+	i := s.wantFrom(n)
+	if i == len(s.wants) || s.wants[i].first > n {
+		return
+	}
+	w := &s.wants[i]
+	w.tries = min(w.tries, 1)
+	switch {
+	case w.first == w.last:
+		s.wants = slices.Delete(s.wants, i, i+1)
+		g.wants--
+	case n == w.first:
+		w.first++
+	case n == w.last:
+		w.last--
+	default:
+		rest := *w
+		w.last, rest.first = n-1, n+1
+		g.addWant(s, i+1, rest)
+	}
+}
+
+func (g *group) ask(s *stream, w *want, l *link) {
+	m := g.m
+	w.tries++
+	if w.due = m.now + 2*m.cfg.Graft; w.tries > quickTries {
+		w.due = m.now + 8*m.cfg.Graft
+	}
+	s.building = m.now + 4*m.cfg.Graft // the nodes below may lack a parent too
+	g.graft(s, l, s.span(w.first, w.last), true)
+}
+
+// graftOverdue asks for the broadcasts that should have come by now, and gives up those that nobody keeps any more.
+func (g *group) graftOverdue() {
+	m := g.m
+	g.graftAt = never
+	g.waiting = slices.DeleteFunc(g.waiting, func(s *stream) bool {
+		s.wants = slices.DeleteFunc(s.wants, func(w want) bool {
+			if m.now-w.since <= m.cfg.Retain {
+				return false
+			}
+			if g.wants--; g.subscribed {
+				m.emit(Missed{g.id, s.span(w.first, w.last)})
+			}
+			return true
+		})
+		for i := range s.wants {
+			w := &s.wants[i]
+			if w.due <= m.now {
+				if l := g.holder(w); l != nil {
+					g.ask(s, w, l)
+				} else {
+					w.due = m.now + m.cfg.Heartbeat
+				}
+			}
+			g.graftAt = min(g.graftAt, w.due)
+		}
+		if len(s.wants) == 0 {
+			s.wants, s.waiting = nil, false
+		}
+		return !s.waiting
+	})
+	if len(g.waiting) == 0 {
+		g.waiting = nil
+	}
+}
+
+// holder chooses whom to ask next: those that announced it in turns. If they fail, the other neighbours get turns
+// too, because a want remembers only some of its holders, and a holder may have only a part of it.
+func (g *group) holder(w *want) *link {
+	var holders []*link
+	for _, id := range w.holders {
+		if l := g.link(id); l != nil {
+			holders = append(holders, l)
+		}
+	}
+	switch {
+	case len(g.links) == 0:
+		return nil
+	case len(holders) == 0 || w.tries >= quickTries && w.tries%2 == 0:
+		return g.links[g.m.rand.IntN(len(g.links))]
+	case w.tries >= quickTries:
+		return holders[w.tries/2%len(holders)]
+	}
+	return holders[w.tries%len(holders)]
+}
