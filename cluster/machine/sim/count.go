@@ -129,3 +129,6 @@ func (s *Sim[M]) Trace() string {
 	}
 	return b.String()
 }
+
+// Format prints a message as a trace does.
+func (s *Sim[M]) Format(m M) string { return s.cfg.Format(m) }

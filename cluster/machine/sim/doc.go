@@ -22,6 +22,8 @@
 // them without their noticing. What a node appended to its Disk survives a crash once it was told so;
 // what was under way survives in part, as it does on a real one.
 //
+// Record keeps the history of a run and loses chosen messages; package omit searches with it.
+//
 // A run that fails prints its seed and its last events. SIM_SEED=n runs that seed alone; SIM_SEEDS=n sets
 // how many seeds each Run tries.
 package sim

@@ -93,7 +93,16 @@ func (s *Sim[M]) cut(l Link) bool {
 func (s *Sim[M]) send(from, to machine.NodeID, m M) {
 	l := Link{from, to}
 	n := s.node(to)
-	s.counts.sent(l, s.cfg.Type(m), s.cfg.Size(m))
+	typ := s.cfg.Type(m)
+	s.counts.sent(l, typ, s.cfg.Size(m))
+	way, index := s.rand, None
+	if s.history != nil {
+		var omitted bool
+		if index, way, omitted = s.history.send(s.seed, s.now, l, typ, m); omitted {
+			s.drop(l, m, "omitted")
+			return
+		}
+	}
 	q := Quality{s.cfg.MinDelay, s.cfg.MaxDelay, s.cfg.Loss, s.cfg.Duplicate}
 	if st := s.links[l]; st != nil && st.quality != nil {
 		q = *st.quality
@@ -102,14 +111,14 @@ func (s *Sim[M]) send(from, to machine.NodeID, m M) {
 		s.drop(l, m, "cut")
 		return
 	}
-	if q.Loss > 0 && s.rand.Float64() < q.Loss {
+	if q.Loss > 0 && way.Float64() < q.Loss {
 		s.drop(l, m, "lost")
 		return
 	}
-	s.events.push(event[M]{at: s.now + s.between(q.MinDelay, q.MaxDelay), node: n, message: true, from: from, msg: m})
-	if q.Duplicate > 0 && s.rand.Float64() < q.Duplicate {
+	s.schedule(event[M]{at: s.now + between(way, q.MinDelay, q.MaxDelay), node: n, message: true, from: from, msg: m, sent: int32(index)})
+	if q.Duplicate > 0 && way.Float64() < q.Duplicate {
 		s.counts.duplicated++
-		s.events.push(event[M]{at: s.now + s.between(q.MinDelay, 3*q.MaxDelay), node: n, message: true, from: from, msg: m})
+		s.schedule(event[M]{at: s.now + between(way, q.MinDelay, 3*q.MaxDelay), node: n, message: true, from: from, msg: m, sent: int32(index)})
 	}
 }
 

@@ -58,7 +58,7 @@ func (e *Env[M]) DiskNumber() int { return e.node.lives }
 func (e *Env[M]) Now() time.Duration { return e.sim.now + e.node.skew }
 
 // Rand is the source of all randomness.
-func (e *Env[M]) Rand() *rand.Rand { return e.sim.rand }
+func (e *Env[M]) Rand() *rand.Rand { return e.sim.randOf(e.node.id) }
 
 // Disk is what of the node survives a crash.
 func (e *Env[M]) Disk() *Disk { return e.node.disk }
@@ -75,7 +75,7 @@ func (e *Env[M]) Send(to machine.NodeID, m M) {
 
 // After calls f after d, unless the run has ended by then.
 func (e *Env[M]) After(d time.Duration, f func()) {
-	e.sim.events.push(event[M]{at: e.sim.now + max(d, 0), node: e.node, incarnation: e.incarnation, fn: f})
+	e.sim.schedule(event[M]{at: e.sim.now + max(d, 0), node: e.node, incarnation: e.incarnation, fn: f})
 }
 
 // Every calls f after d and then again every d, until the run ends.
@@ -99,8 +99,8 @@ func (e *Env[M]) Append(record any, done func()) {
 	s, d := e.sim, e.node.disk
 	d.pending = append(d.pending, appending{record, done})
 	d.busyUntil = max(d.busyUntil, s.now) // one append need not wait for the last: syncs are grouped
-	d.busyUntil = max(d.busyUntil, s.now+s.between(s.cfg.MinSync, s.cfg.MaxSync))
-	s.events.push(event[M]{at: d.busyUntil, node: e.node, incarnation: e.incarnation, fn: func() {
+	d.busyUntil = max(d.busyUntil, s.now+between(e.Rand(), s.cfg.MinSync, s.cfg.MaxSync))
+	s.schedule(event[M]{at: d.busyUntil, node: e.node, incarnation: e.incarnation, fn: func() {
 		if d != e.node.disk || len(d.pending) == 0 {
 			return
 		}
@@ -165,7 +165,7 @@ func (s *Sim[M]) Crash(id machine.NodeID) {
 		return
 	}
 	n.up, n.paused, n.held, n.handler = false, false, nil, nil
-	kept := s.rand.IntN(len(n.disk.pending) + 1)
+	kept := s.randOf(id).IntN(len(n.disk.pending) + 1)
 	records := n.disk.records
 	for _, p := range n.disk.pending[:kept] {
 		records = append(records, p.record)

@@ -17,6 +17,7 @@ type event[M any] struct {
 	message     bool
 	from        machine.NodeID
 	msg         M
+	cause, sent int32 // indexes in the History, if there is one
 }
 
 // queue is a binary heap of events by time and, within one time, by the order of their coming. The

@@ -13,14 +13,7 @@ import (
 // The environment decides otherwise: SIM_SEEDS=n tries n seeds, SIM_SEED=n that seed alone.
 func Run[M any](t *testing.T, seeds int, cfg Config[M], f func(t *testing.T, s *Sim[M])) {
 	t.Helper()
-	first := uint64(1)
-	if one, ok := environment(t, "SIM_SEED"); ok {
-		first, seeds = one, 1
-	} else if n, ok := environment(t, "SIM_SEEDS"); ok {
-		seeds = int(n)
-	}
-	for i := range seeds {
-		seed := first + uint64(i)
+	for _, seed := range Seeds(t, seeds) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			s := New(seed, cfg)
@@ -34,6 +27,21 @@ func Run[M any](t *testing.T, seeds int, cfg Config[M], f func(t *testing.T, s *
 			finished = true
 		})
 	}
+}
+
+// Seeds returns the seeds that Run tries: 1 to n, unless the environment says otherwise.
+func Seeds(t *testing.T, n int) (seeds []uint64) {
+	t.Helper()
+	if one, ok := environment(t, "SIM_SEED"); ok {
+		return []uint64{one}
+	}
+	if many, ok := environment(t, "SIM_SEEDS"); ok {
+		n = int(many)
+	}
+	for i := range n {
+		seeds = append(seeds, uint64(i)+1)
+	}
+	return seeds
 }
 
 // parent is the name of the test that called Run, without the seed.

@@ -72,6 +72,8 @@ type Sim[M any] struct {
 	counts counts
 	trace  trace[M]
 	faults *disturbance
+
+	history *History[M] // nil unless the run is recorded
 }
 
 // New returns a cluster without nodes whose run is determined by seed. Most tests use Run instead.
@@ -106,7 +108,7 @@ func (s *Sim[M]) Notef(format string, args ...any) {
 
 // After calls f once d has passed, independently of any node.
 func (s *Sim[M]) After(d time.Duration, f func()) {
-	s.events.push(event[M]{at: s.now + max(d, 0), fn: f})
+	s.schedule(event[M]{at: s.now + max(d, 0), fn: f})
 }
 
 // Step runs the next event and says whether there was one.
@@ -121,6 +123,7 @@ func (s *Sim[M]) Step() bool {
 	e := s.events.pop()
 	s.now = e.at
 	s.run(e)
+	s.history.end()
 	return true
 }
 
@@ -148,6 +151,7 @@ func (s *Sim[M]) RunUntil(done func() bool, limit time.Duration) bool {
 // run carries out an event, unless the node that it was meant for is gone or has become another run.
 func (s *Sim[M]) run(e event[M]) {
 	if e.node == nil {
+		s.history.begin(e)
 		e.fn()
 		return
 	}
@@ -169,6 +173,7 @@ func (s *Sim[M]) run(e event[M]) {
 		n.held = append(n.held, e)
 		return
 	}
+	s.history.begin(e)
 	if !e.message {
 		e.fn()
 		return
@@ -178,9 +183,9 @@ func (s *Sim[M]) run(e event[M]) {
 	n.handler.Receive(e.from, e.msg)
 }
 
-func (s *Sim[M]) between(lo, hi time.Duration) time.Duration {
+func between(r *rand.Rand, lo, hi time.Duration) time.Duration {
 	if hi <= lo {
 		return lo
 	}
-	return lo + time.Duration(s.rand.Int64N(int64(hi-lo)+1))
+	return lo + time.Duration(r.Int64N(int64(hi-lo)+1))
 }

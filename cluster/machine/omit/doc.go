@@ -1,0 +1,26 @@
+// Package omit searches for the smallest set of lost messages that breaks a protocol in the simulator.
+//
+// It follows lineage-driven fault injection (Alvaro, Rosen and Hellerstein, SIGMOD 2015). A scenario runs once and
+// passes. The search asks which messages the good outcome depended on, and runs the scenario again without one of
+// them. If that run passes too, the protocol has found another way, and the search takes a message from that way in
+// addition. It tries all sets of one message, then those of two, and so on.
+//
+// # Lineage
+//
+// A scenario names its good outcomes with [Run.Reached]: "this node now has x". The lineage of an outcome is:
+//
+//   - the chain of its causes: the message that arrived, the event that sent it, the event that set that timer, and so on;
+//   - for each message on that chain, the lineage of the same fact at its sender, if the sender had it;
+//   - for each message on that chain that a timer sent, the last message that its sender had from its receiver.
+//
+// The messages of a set all come from the lineages of one outcome: each is an attempt to prevent it.
+//
+// Lineage does not see what a node only remembers, such as a handshake long ago. [Options.Wide] takes every message
+// that happened before any outcome, and combines them freely. That leaves out only what cannot have influenced an
+// outcome, and costs many more runs.
+//
+// # Replay
+//
+// A message is named by its link, its type and its number among those: n1>n2/batch/3. A seed and a set of names
+// determine a run. [Check] prints the command that repeats a failing run, with SIM_SEED and OMIT.
+package omit

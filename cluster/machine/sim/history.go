@@ -1,0 +1,128 @@
+package sim
+
+import (
+	"hash/fnv"
+	"math/rand/v2"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine"
+)
+
+// None is the index of no event and of no message.
+const None = -1
+
+// History is what has happened in a recorded run, and why. Package omit searches it.
+type History[M any] struct {
+	Events   []Event   // in the order in which they ran
+	Messages []Sent[M] // in the order in which they were sent
+	Running  int       // the event that runs now; None while the test's own code does
+
+	omit    func(Sent[M]) bool
+	streams map[stream]int // how many messages each has had
+	nodes   map[machine.NodeID]*rand.Rand
+	source  rand.PCG
+	way     *rand.Rand // over source
+}
+
+// Event is the arrival of a message, a timer or a completed write.
+type Event struct {
+	Node    machine.NodeID // 0 for a timer of the test
+	Cause   int            // the event that sent the message, set the timer or began the write
+	Message int            // that arrived
+}
+
+// Sent is a message that was sent. It is the Nth of its Type on its Link, from 1.
+type Sent[M any] struct {
+	Link
+	Type string
+	N    int
+	At   time.Duration
+	By   int // the event that sent it
+	Past int // how many events had begun by then
+	Body M
+}
+
+// stream is the messages of one type on one link.
+type stream struct {
+	Link
+	typ string
+}
+
+// Record makes the simulation keep its history, and lose each message for which omit returns true. It must be called
+// before any node is added.
+//
+// A recorded run differs from the plain run of its seed. Each node has its own source of randomness, and the way of
+// a message depends only on its link, its type and its number. So an omission changes only what follows from it.
+func (s *Sim[M]) Record(omit func(Sent[M]) bool) *History[M] {
+	if len(s.order) > 0 || s.events.len() > 0 {
+		panic("sim: Record must be called before anything happens")
+	}
+	h := &History[M]{Running: None, omit: omit, streams: map[stream]int{}, nodes: map[machine.NodeID]*rand.Rand{}}
+	h.way = rand.New(&h.source)
+	s.history = h
+	return h
+}
+
+// send notes a message. It returns its index, and the randomness of its way.
+func (h *History[M]) send(seed uint64, now time.Duration, l Link, typ string, m M) (index int, way *rand.Rand, omitted bool) {
+	h.streams[stream{l, typ}]++
+	sent := Sent[M]{Link: l, Type: typ, N: h.streams[stream{l, typ}], At: now, By: h.Running, Past: len(h.Events), Body: m}
+	h.Messages = append(h.Messages, sent)
+	name := fnv.New64a()
+	_, _ = name.Write([]byte(typ)) // cannot fail
+	h.source.Seed(mix(seed, name.Sum64(), uint64(sent.N)), mix(uint64(l.From), uint64(l.To)))
+	return len(h.Messages) - 1, h.way, h.omit(sent)
+}
+
+// mix makes one number of several, with the finalizer of SplitMix64.
+func mix(numbers ...uint64) (x uint64) {
+	for _, n := range numbers {
+		x += n + 0x9e3779b97f4a7c15
+		x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
+		x = (x ^ x>>27) * 0x94d049bb133111eb
+		x ^= x >> 31
+	}
+	return x
+}
+
+// randOf is the source of a node's randomness.
+func (s *Sim[M]) randOf(id machine.NodeID) *rand.Rand {
+	h := s.history
+	if h == nil {
+		return s.rand
+	}
+	if h.nodes[id] == nil {
+		h.nodes[id] = rand.New(rand.NewPCG(mix(s.seed), mix(uint64(id))))
+	}
+	return h.nodes[id]
+}
+
+// schedule queues an event, of which the event that runs now is the cause.
+func (s *Sim[M]) schedule(e event[M]) {
+	if s.history != nil {
+		e.cause = int32(s.history.Running)
+	}
+	s.events.push(e)
+}
+
+// begin notes that an event runs.
+func (h *History[M]) begin(e event[M]) {
+	if h == nil {
+		return
+	}
+	one := Event{Cause: int(e.cause), Message: None}
+	if e.node != nil {
+		one.Node = e.node.id
+	}
+	if e.message {
+		one.Message = int(e.sent)
+	}
+	h.Running, h.Events = len(h.Events), append(h.Events, one)
+}
+
+// end notes that none does.
+func (h *History[M]) end() {
+	if h != nil {
+		h.Running = None
+	}
+}
