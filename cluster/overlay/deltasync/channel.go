@@ -1,0 +1,246 @@
+package deltasync
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/machine"
+)
+
+const (
+	// MaxRecord is the most bytes that a batch or a digest may have.
+	MaxRecord = 64 << 20
+	// MaxFrame is the most bytes that a frame has.
+	MaxFrame = maxSegment + 7*binary.MaxVarintLen64
+
+	maxSegment = 32 << 10
+	window     = 64 // segments in flight: one for each bit of frame.early
+	// resendTicks is when a segment counts as lost. The peer acknowledges at its own tick, up to a period later.
+	resendTicks = 2
+	stuckTicks  = 16
+	maxBacklog  = 3 * MaxRecord // a digest, a first batch, and what gathers behind them
+)
+
+// epoch names one end of a channel. A later one is greater. The zero epoch means "not known".
+type epoch struct {
+	incarnation machine.Incarnation
+	number      uint64
+}
+
+func (e epoch) compare(o epoch) int {
+	return cmp.Or(cmp.Compare(e.incarnation, o.incarnation), cmp.Compare(e.number, o.number))
+}
+
+// frame is what crosses a link: varints in this order, then the segment. A frame without a segment ends after early.
+type frame struct {
+	from, to epoch
+	received uint64 // segments that have arrived without a gap
+	early    uint64 // bit i: the segment received+i has arrived too
+	number   uint64 // of the segment, from 0
+	segment  []byte
+}
+
+func (f frame) encode() []byte {
+	b := make([]byte, 0, len(f.segment)+16)
+	for _, n := range [...]uint64{uint64(f.from.incarnation), f.from.number, uint64(f.to.incarnation), f.to.number, f.received, f.early} {
+		b = binary.AppendUvarint(b, n)
+	}
+	if len(f.segment) == 0 {
+		return b
+	}
+	return append(binary.AppendUvarint(b, f.number), f.segment...)
+}
+
+func decodeFrame(b []byte) (f frame, err error) {
+	r := reader{b: b}
+	f.from = epoch{machine.Incarnation(r.uint()), r.uint()}
+	f.to = epoch{machine.Incarnation(r.uint()), r.uint()}
+	f.received, f.early = r.uint(), r.uint()
+	if len(r.b) > 0 {
+		f.number = r.uint()
+		f.segment = r.b
+	}
+	if r.bad || f.from.number == 0 || len(f.segment) > maxSegment {
+		return frame{}, fmt.Errorf("%w: %d bytes are no frame", ErrMalformed, len(b))
+	}
+	return f, nil
+}
+
+// reader reads varints. After a fault it returns zeros.
+type reader struct {
+	b   []byte
+	bad bool
+}
+
+func (r *reader) uint() uint64 {
+	n, size := binary.Uvarint(r.b)
+	if size <= 0 {
+		r.b, r.bad = nil, true
+		return 0
+	}
+	r.b = r.b[size:]
+	return n
+}
+
+// segment is a piece of the stream that the peer has not acknowledged.
+type segment struct {
+	bytes   []byte
+	entries int
+	sealed  bool   // it has been sent, so it cannot grow
+	sent    bool   // false again when it counts as lost
+	arrived bool   // but one before it has not
+	at      uint64 // the tick of the last sending
+}
+
+// channel carries records in order and once, by selective repeat. A record is its length, its kind and its body.
+// The stream of records is cut into segments. A channel lasts for one pair of epochs. Nothing is written to it before
+// the epoch of the peer is known.
+type channel struct {
+	mine, theirs epoch
+
+	queue    []segment
+	first    uint64 // the number of queue[0]
+	backlog  int    // bytes in queue
+	progress uint64 // the last tick at which the queue was empty or became shorter
+
+	received uint64
+	early    map[uint64][]byte
+	partial  []byte // the start of a record
+	owed     bool   // the peer lacks an acknowledgement
+	urgent   bool   // and gets it before the next tick
+}
+
+func (c *channel) writeLarge(kind byte, body []byte, entries int) error {
+	if len(body) > MaxRecord {
+		return ErrTooLarge
+	}
+	c.write(kind, body, entries)
+	return nil
+}
+
+func (c *channel) write(kind byte, body []byte, entries int) {
+	var head [binary.MaxVarintLen64 + 1]byte
+	c.put(append(binary.AppendUvarint(head[:0], uint64(len(body)+1)), kind))
+	c.put(body)
+	c.queue[len(c.queue)-1].entries += entries
+}
+
+func (c *channel) put(b []byte) {
+	c.backlog += len(b)
+	for len(b) > 0 {
+		if n := len(c.queue); n == 0 || c.queue[n-1].sealed || len(c.queue[n-1].bytes) == maxSegment {
+			c.queue = append(c.queue, segment{})
+		}
+		last := &c.queue[len(c.queue)-1]
+		n := min(len(b), maxSegment-len(last.bytes))
+		last.bytes, b = append(last.bytes, b[:n]...), b[n:]
+	}
+}
+
+// due marks what is to be sent at a tick: lost segments, and the acknowledgement.
+func (c *channel) due(now uint64) {
+	c.urgent = c.owed
+	for i := range c.queue[:min(window, len(c.queue))] {
+		if s := &c.queue[i]; now-s.at >= resendTicks {
+			s.sent = false
+		}
+	}
+}
+
+// stuck says whether the peer takes too little. It is called at each tick.
+func (c *channel) stuck(now uint64) bool {
+	if len(c.queue) == 0 {
+		c.progress = now
+	}
+	return now-c.progress > stuckTicks || c.backlog > maxBacklog
+}
+
+// send appends a frame for each segment that may go, or one for an urgent acknowledgement.
+func (c *channel) send(to machine.NodeID, now uint64, out []Effect) []Effect {
+	f := frame{from: c.mine, to: c.theirs, received: c.received}
+	for number := range c.early {
+		f.early |= 1 << (number - c.received)
+	}
+	for i := range c.queue[:min(window, len(c.queue))] {
+		if s := &c.queue[i]; !s.sent && !s.arrived {
+			s.sealed, s.sent, s.at = true, true, now
+			f.number, f.segment = c.first+uint64(i), s.bytes
+			out = append(out, Send{to, f.encode(), s.entries})
+			c.owed, c.urgent = false, false
+		}
+	}
+	if c.urgent {
+		out = append(out, Send{To: to, Frame: f.encode()})
+		c.owed, c.urgent = false, false
+	}
+	return out
+}
+
+// take reads a frame of the peer's current epoch, and returns the records that it completes. None is empty.
+func (c *channel) take(f frame, now uint64) (records [][]byte, err error) {
+	if f.to != c.mine { // the next frame tells the peer of this epoch
+		c.owed = true
+		return nil, nil
+	}
+	if err := c.acknowledge(f, now); err != nil || len(f.segment) == 0 {
+		return nil, err
+	}
+	c.owed = true
+	c.urgent = c.urgent || len(f.segment) == maxSegment // more may wait for room in the window
+	if f.number < c.received || f.number-c.received >= window {
+		return nil, nil
+	}
+	if f.number > c.received {
+		if c.early == nil {
+			c.early = map[uint64][]byte{}
+		}
+		c.early[f.number] = f.segment
+		return nil, nil
+	}
+	for next := f.segment; next != nil; next = c.early[c.received] {
+		delete(c.early, c.received)
+		c.partial = append(c.partial, next...)
+		c.received++
+	}
+	return c.cut()
+}
+
+func (c *channel) acknowledge(f frame, now uint64) error {
+	if f.received < c.first {
+		return nil
+	}
+	n := f.received - c.first
+	if n > uint64(len(c.queue)) || n > 0 && !c.queue[n-1].sealed {
+		return fmt.Errorf("%w: it acknowledges what was not sent", ErrMalformed)
+	}
+	for _, s := range c.queue[:n] {
+		c.backlog -= len(s.bytes)
+		c.progress = now
+	}
+	c.queue, c.first = slices.Delete(c.queue, 0, int(n)), f.received
+	for i := range c.queue[:min(window, len(c.queue))] {
+		if s := &c.queue[i]; s.sealed && f.early>>i&1 == 1 {
+			s.arrived = true
+		}
+	}
+	return nil
+}
+
+// cut takes the whole records off the start of the stream.
+func (c *channel) cut() (records [][]byte, err error) {
+	for len(c.partial) > 0 {
+		size, head := binary.Uvarint(c.partial)
+		if head < 0 || head > 0 && (size == 0 || size > MaxRecord+1) {
+			return nil, fmt.Errorf("%w: a record of %d bytes", ErrMalformed, size)
+		}
+		end := head + int(size)
+		if head == 0 || len(c.partial) < end {
+			return records, nil
+		}
+		records, c.partial = append(records, c.partial[head:end:end]), c.partial[end:]
+	}
+	c.partial = nil
+	return records, nil
+}

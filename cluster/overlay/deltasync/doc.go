@@ -1,0 +1,32 @@
+// Package deltasync keeps one CRDT equal on many nodes that all write to it.
+//
+// A broadcast costs a message for each change and node. That is too much when a thousand nodes write all the time.
+// Here each node gathers what was new to it, and sends it on once a period, as one batch for each link of a
+// spanning tree. So each change crosses n − 1 links, and the number of messages does not depend on the number of
+// changes. The price is time: a change waits up to one period at each hop.
+//
+// A [Machine] does no I/O (see package machine). Its host tells it the neighbours that the overlay has, carries its
+// frames, and calls [Tick] once a period. Frames may be lost, doubled and reordered.
+//
+// # The tree
+//
+// The node with the least id is the root. Each other node takes a neighbour that is nearest to the root as its
+// parent. A link carries batches if one end is the parent of the other, or while its ends name different roots.
+// So changes keep flowing while a tree is repaired.
+//
+// # Batches
+//
+// A node asks a neighbour for batches by sending the digest of its state. The first batch is what the digest lacks.
+// Each later one is the join of the novelties since the last, without those that came from that node (Enes, Almeida,
+// Baquero, Leitão, "Efficient Synchronization of State-based CRDTs", 2019). Batches are applied in order. So a node
+// that has a change also has everything that its writer had at that time.
+//
+// A [Coder] belongs to one direction of one link, and may refer to earlier batches. [NewCounterCoder] sends each
+// replica id once, and then needs about a byte for a row. [Plain] uses the type's own encoding.
+//
+// # Limits
+//
+// Nothing is stored: a node that restarts gets the state from its neighbours, and must write under a new replica id.
+// A batch or a digest has at most [MaxRecord] bytes. A link that acknowledges nothing for 16 periods drops what waits
+// and begins again with digests. Neighbours are believed: one that lies about the tree can keep changes from nodes.
+package deltasync

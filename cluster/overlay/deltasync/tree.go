@@ -1,0 +1,107 @@
+package deltasync
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/machine"
+)
+
+const (
+	// maxDepth ends a rumour of a dead root at the latest. Nodes that are further from the root form another
+	// tree, and the links between the two carry batches.
+	maxDepth = 1024
+	// holdTicks is how long a node distrusts long ways to a root that it has lost.
+	holdTicks = 3
+	maxLost   = 32
+)
+
+// position is what a node tells a neighbour about its place in the tree. The zero position means "not told yet".
+type position struct {
+	root  machine.NodeID
+	depth uint64
+	child bool // the neighbour is its parent
+}
+
+func (p position) append(b []byte) []byte {
+	depth := p.depth << 1
+	if p.child {
+		depth++
+	}
+	return binary.AppendUvarint(binary.AppendUvarint(b, uint64(p.root)), depth)
+}
+
+func decodePosition(b []byte) (position, error) {
+	r := reader{b: b}
+	root, depth := r.uint(), r.uint()
+	if r.bad || len(r.b) > 0 || root == 0 || depth>>1 > maxDepth {
+		return position{}, fmt.Errorf("%w: no position in a tree", ErrMalformed)
+	}
+	return position{machine.NodeID(root), depth >> 1, depth&1 == 1}, nil
+}
+
+// tree is a node's own place.
+//
+// A neighbour that is deeper than this node has ever been may be its descendant, whose way to the root leads through
+// this node. Taking such a parent would close a loop, in which a dead root lives on. So the node gives up the root
+// instead, and accepts those ways only after the news has had time to spread. This is the feasibility condition of
+// distance-vector routing.
+type tree struct {
+	root, parent machine.NodeID
+	depth        uint64
+	floor        uint64 // the least depth that the node has had under this root
+	lost         []lostRoot
+}
+
+type lostRoot struct {
+	root         machine.NodeID
+	floor, until uint64
+}
+
+func (t *tree) feasible(p position) bool {
+	if p.root == 0 || p.child || p.depth >= maxDepth || p.root == t.root && p.depth > t.floor {
+		return false
+	}
+	return !slices.ContainsFunc(t.lost, func(l lostRoot) bool { return l.root == p.root && p.depth > l.floor })
+}
+
+func (t *tree) forget(now uint64) {
+	t.lost = slices.DeleteFunc(t.lost, func(l lostRoot) bool { return l.until <= now })
+}
+
+// uses says whether the link to a peer in that position is to carry batches.
+func (t *tree) uses(peer machine.NodeID, p position) bool {
+	return p.root != 0 && (peer == t.parent || p.child || p.root != t.root)
+}
+
+// place chooses the parent, and tells the neighbours what has changed for them. It does not wait for a tick.
+func (m *Machine[L]) place(out []Effect) []Effect {
+	if m.cfg.Mode != Tree {
+		return out
+	}
+	t := &m.tree
+	root, parent, depth := m.cfg.Self, machine.NodeID(0), uint64(0)
+	for _, l := range m.links {
+		p := l.heard
+		nearer := p.depth+1 < depth || p.depth+1 == depth && l.peer == t.parent
+		if (p.root < root || p.root == root && nearer) && t.feasible(p) {
+			root, parent, depth = p.root, l.peer, p.depth+1
+		}
+	}
+	if root > t.root {
+		t.lost = append(t.lost[max(0, len(t.lost)-maxLost+1):], lostRoot{t.root, t.floor, m.ticks + holdTicks})
+	}
+	if root != t.root || depth < t.floor {
+		t.floor = depth
+	}
+	t.root, t.parent, t.depth = root, parent, depth
+	for _, l := range m.links {
+		if p := (position{root, depth, l.peer == parent}); p != l.told && l.theirs != (epoch{}) {
+			l.told = p
+			l.write(recordPosition, p.append(nil), 0)
+			out = m.flush(l, out)
+		}
+	}
+	return out
+}
