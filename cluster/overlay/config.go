@@ -93,7 +93,8 @@ type ConfigError struct{ Field, Problem string }
 
 func (e *ConfigError) Error() string { return "overlay: " + e.Field + " " + e.Problem }
 
-func (c Config) withDefaults() Config {
+// WithDefaults returns the configuration with the default in place of each zero.
+func (c Config) WithDefaults() Config {
 	c.Active = cmp.Or(c.Active, 6)
 	c.Passive = cmp.Or(c.Passive, 30)
 	c.Heartbeat = cmp.Or(c.Heartbeat, time.Second)
@@ -107,7 +108,7 @@ func (c Config) withDefaults() Config {
 
 // Check returns a [*ConfigError] if a setting is wrong.
 func (c Config) Check() error {
-	c = c.withDefaults()
+	c = c.WithDefaults()
 	for _, rule := range []struct {
 		broken         bool
 		field, problem string

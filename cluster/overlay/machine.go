@@ -61,7 +61,7 @@ func New(self Peer, run machine.Incarnation, cfg Config, random *rand.Rand) (*Ma
 	if !self.valid() || run == 0 || random == nil {
 		return nil, &ConfigError{"New", "needs an id, an address of at most 255 bytes, an incarnation and a source of randomness"}
 	}
-	m := &Machine{cfg: cfg.withDefaults(), self: self, run: run, rand: random, wake: never}
+	m := &Machine{cfg: cfg.WithDefaults(), self: self, run: run, rand: random, wake: never}
 	m.base = m.addGroup(Everybody)
 	m.base.subscribed = true
 	if cfg.Monitor != nil {
@@ -192,9 +192,7 @@ func tooLarge(size, limit int) error {
 }
 
 func (m *Machine) tick() {
-	if m.wake <= m.now {
-		m.wake = never
-	}
+	m.wake = never // each tick is answered by a Wake
 	m.release()
 	if m.nextBeat <= m.now {
 		m.beat()

@@ -1,0 +1,133 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/overlay"
+)
+
+// contact is an address that the node was told to join. Who is there is known only when it answers.
+type contact struct {
+	cancel context.CancelFunc
+	err    error // of the last try; guarded by Node.mu
+}
+
+// joinAddr joins whoever answers at an address. While the node has no neighbour it asks again, because
+// the address may lead to another node by then. The caller holds mu.
+func (n *Node) joinAddr(addr string) {
+	if n.contacts[addr] != nil {
+		return
+	}
+	ctx, cancel := context.WithCancel(n.ctx)
+	c := &contact{cancel: cancel}
+	n.contacts[addr] = c
+	n.running.Go(func() {
+		for {
+			n.resolve(ctx, addr, &c.err, func(p overlay.Peer) overlay.Input { return overlay.Join{Contact: p} })
+			for alone := false; !alone; alone = len(n.Neighbours(overlay.Everybody)) == 0 {
+				if !pause(ctx, 2*n.cfg.Overlay.Timeout) {
+					return
+				}
+			}
+		}
+	})
+}
+
+func (n *Node) reportToAddr(addr string) {
+	n.running.Go(func() {
+		n.resolve(n.ctx, addr, new(error), func(p overlay.Peer) overlay.Input { return overlay.ReportTo{Monitor: p} })
+	})
+}
+
+func (n *Node) forgetContacts() {
+	for _, c := range n.contacts {
+		c.cancel()
+	}
+	clear(n.contacts)
+}
+
+// resolve dials until a node answers or ctx ends, and gives the machine an input about that node.
+// It keeps the last error in last, and logs the first of each sort.
+func (n *Node) resolve(ctx context.Context, addr string, last *error, input func(overlay.Peer) overlay.Input) {
+	for wait := n.cfg.Overlay.Heartbeat / 8; ; wait = min(2*wait, 2*n.cfg.Overlay.Heartbeat) {
+		socket, other, err := n.dial(ctx, addr)
+		n.mu.Lock()
+		if err == nil {
+			n.adopt(socket, other)
+		}
+		if ctx.Err() != nil {
+			n.mu.Unlock()
+			return
+		}
+		if err == nil {
+			err = n.step(input(other.peer))
+		}
+		news := *last == nil || isForeign(err) != isForeign(*last)
+		*last = err
+		n.changed.Broadcast()
+		n.mu.Unlock()
+		if err == nil || errors.Is(err, errSelf) || errors.Is(err, ErrStopped) {
+			return
+		}
+		if news {
+			n.cfg.Logger.Warn("a node of the overlay cannot be reached, and is tried again", slog.String("addr", addr), slog.Any("error", err))
+		}
+		if !pause(ctx, wait) {
+			return
+		}
+	}
+}
+
+func isForeign(err error) bool {
+	_, is := errors.AsType[*actor.Foreign](err)
+	return is
+}
+
+// pause waits, and says whether ctx goes on.
+func pause(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-ctx.Done():
+		return false
+	case <-t.C:
+		return true
+	}
+}
+
+// Joined waits until the node has a neighbour. If all contacts refuse it, it returns at once with an
+// [*actor.Foreign]. If ctx ends, the error says why the contacts could not be reached. The node keeps trying either way.
+func (n *Node) Joined(ctx context.Context) error {
+	defer context.AfterFunc(ctx, func() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.changed.Broadcast()
+	})()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for ; len(n.machine.Neighbours(overlay.Everybody)) == 0; n.changed.Wait() {
+		var errs []error
+		hope := false
+		for _, addr := range slices.Sorted(maps.Keys(n.contacts)) {
+			if err := n.contacts[addr].err; !errors.Is(err, errSelf) {
+				errs, hope = append(errs, err), hope || !isForeign(err)
+			}
+		}
+		switch {
+		case n.stopped:
+			return ErrStopped
+		case len(errs) > 0 && !hope:
+			return fmt.Errorf("overlay: join: %w", errors.Join(errs...))
+		case ctx.Err() != nil:
+			return fmt.Errorf("overlay: the node has no neighbour yet: %w", errors.Join(append(errs, ctx.Err())...))
+		}
+	}
+	return nil
+}

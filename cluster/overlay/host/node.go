@@ -1,0 +1,313 @@
+// Package host runs a node of package overlay over TCP.
+//
+// Two nodes share a connection for both directions, so a client of ClientServer needs no port. A connection
+// ends when its peer has been silent for twice the overlay's Timeout. So a node of HyParView keeps about ten,
+// however large the overlay is. Package actor would keep a connection to every node that it ever met,
+// which is why only its certificates are used.
+package host
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/cluster/overlay"
+)
+
+// ErrStopped is the error of a node that has been stopped.
+var ErrStopped = errors.New("overlay: the node has stopped")
+
+const (
+	maxEventBytes = 16 << 20
+	eventOverhead = 128
+)
+
+// Node is a running node. All methods may be called from any goroutine.
+type Node struct {
+	overlay.Driver
+
+	cfg      Config
+	hello    hello
+	tls      *tls.Config // nil: none
+	listener net.Listener
+	started  time.Time
+	ctx      context.Context // ends with Stop
+	cancel   context.CancelFunc
+	running  sync.WaitGroup // all goroutines
+
+	mu         sync.Mutex // guards all below, and the fields of each conn that say so
+	changed    sync.Cond  // events were added or handled, a contact has answered, or the node has stopped
+	machine    *overlay.Machine
+	timer      *time.Timer
+	effects    []overlay.Effect
+	events     []overlay.Event
+	eventBytes int
+	conns      map[*conn]struct{}
+	routes     map[machine.NodeID]*conn // over which to send to a node
+	queued     int                      // bytes, of all conns
+	greeting   map[string]int           // accepted connections without a hello, by host; "" counts all
+	contacts   map[string]*contact
+	stopped    bool
+}
+
+var _ overlay.Overlay = (*Node)(nil)
+
+// Start opens a node and begins to join. It does not wait for the contacts: see [Node.Joined].
+// A wrong setting is an [*overlay.ConfigError], and a taken port an [*actor.PortInUse].
+func Start(cfg Config) (*Node, error) {
+	cfg = cfg.withDefaults()
+	if err := cfg.check(); err != nil {
+		return nil, err
+	}
+	n := &Node{cfg: cfg, started: time.Now(), conns: map[*conn]struct{}{}, routes: map[machine.NodeID]*conn{},
+		greeting: map[string]int{}, contacts: map[string]*contact{}}
+	n.Driver, n.changed.L = n.do, &n.mu
+	if err := n.open(); err != nil {
+		if n.listener != nil {
+			n.listener.Close()
+		}
+		return nil, err
+	}
+	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.timer = time.NewTimer(0)
+	n.running.Go(n.keepTime)
+	n.running.Go(n.handEvents)
+	if n.listener != nil {
+		n.running.Go(n.accept)
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, addr := range cfg.Join {
+		n.joinAddr(addr)
+	}
+	for _, addr := range cfg.Monitors {
+		n.reportToAddr(addr)
+	}
+	return n, nil
+}
+
+func (n *Node) open() (err error) {
+	cfg := &n.cfg
+	if !cfg.TLS.IsZero() {
+		if n.tls, err = cfg.TLS.BetweenSilos(cfg.Logger); err != nil {
+			return wrong("TLS", "cannot be used: %v", err)
+		}
+		if own, _ := n.tls.GetCertificate(nil); own.Leaf != nil && own.Leaf.VerifyHostname(cfg.TLS.SiloName) != nil {
+			return wrong("TLS", "has a certificate without the DNS name %s, which other nodes require: issue one with that name", cfg.TLS.SiloName)
+		}
+	}
+	self := overlay.Peer{ID: machine.NodeID(rand.Uint64() | 1)}
+	if cfg.Listen != "" {
+		if n.listener, err = net.Listen("tcp", cfg.Listen); errors.Is(err, syscall.EADDRINUSE) {
+			return &actor.PortInUse{Addr: cfg.Listen, Cause: err}
+		} else if err != nil {
+			return wrong("Listen", "cannot be used: %v", err)
+		}
+		if self = PeerAt(n.listener.Addr().String()); cfg.Advertise != "" {
+			self = PeerAt(cfg.Advertise)
+		}
+	}
+	n.hello = hello{name: cfg.Name, membership: cfg.Overlay.Membership, peer: self, run: nextRun(n.started)}
+	if n.machine, err = overlay.New(self, n.hello.run, cfg.Overlay, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))); err != nil {
+		return err
+	}
+	for _, g := range cfg.Groups {
+		for _, e := range n.machine.Step(n.now(), overlay.Subscribe{Group: g}, nil) {
+			if refused, is := e.(overlay.Refused); is {
+				return wrong("Groups", "cannot be used: %v", refused.Err)
+			}
+		}
+	}
+	return nil
+}
+
+// nextRun is the time of a start in milliseconds. It waits for the next one, so that two runs on one port differ.
+func nextRun(start time.Time) machine.Incarnation {
+	time.Sleep(time.Millisecond)
+	return machine.Incarnation(start.UnixMilli())
+}
+
+// now is monotonic, and near to the time since 1970.
+func (n *Node) now() time.Duration {
+	return time.Duration(n.started.UnixNano()) + time.Since(n.started)
+}
+
+// do takes an input of the application. It finds out who is meant where a peer has only an address.
+func (n *Node) do(in overlay.Input) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.stopped {
+		return ErrStopped
+	}
+	switch in := in.(type) {
+	case overlay.Join:
+		if err := n.cfg.checkAddr("Join", in.Contact.Addr); err != nil {
+			return err
+		}
+		n.joinAddr(in.Contact.Addr)
+		return n.step(overlay.Join{Contact: n.hello.peer}) // it has not left any more
+	case overlay.ReportTo:
+		if err := n.cfg.checkAddr("Monitors", in.Monitor.Addr); err != nil {
+			return err
+		}
+		n.reportToAddr(in.Monitor.Addr)
+		return nil
+	case overlay.Leave:
+		n.forgetContacts()
+	case overlay.Broadcast:
+		if n.eventBytes > maxEventBytes {
+			return fmt.Errorf("overlay: OnEvent is behind: %w", overlay.ErrBusy)
+		}
+	case overlay.Send:
+		if in.To.ID == 0 && in.To.Addr != "" {
+			in.To = PeerAt(in.To.Addr)
+		}
+		if in.To.ID == n.hello.peer.ID && n.eventBytes > maxEventBytes {
+			return fmt.Errorf("overlay: OnEvent is behind: %w", overlay.ErrBusy)
+		}
+		if in.To.ID != 0 && in.To.ID != n.hello.peer.ID && n.routes[in.To.ID] == nil {
+			if err := n.cfg.checkAddr("Send", in.To.Addr); err != nil {
+				return err
+			}
+		}
+		return n.step(in)
+	}
+	return n.step(in)
+}
+
+// step runs the machine. The caller holds mu.
+func (n *Node) step(in overlay.Input) (err error) {
+	if n.stopped {
+		return ErrStopped
+	}
+	now := n.now()
+	n.effects = n.machine.Step(now, in, n.effects[:0])
+	for _, e := range n.effects {
+		switch e := e.(type) {
+		case overlay.Transmit:
+			n.transmit(e.To, e.Packet)
+		case overlay.Wake:
+			n.timer.Reset(e.At - now)
+		case overlay.Refused:
+			err = e.Err
+		case overlay.Event:
+			n.events, n.eventBytes = append(n.events, e), n.eventBytes+sizeOf(e)
+			n.changed.Broadcast()
+		}
+	}
+	clear(n.effects)
+	return err
+}
+
+func sizeOf(e overlay.Event) int {
+	switch e := e.(type) {
+	case overlay.Delivered:
+		return eventOverhead + len(e.Payload)
+	case overlay.Received:
+		return eventOverhead + len(e.Payload)
+	}
+	return eventOverhead
+}
+
+func (n *Node) keepTime() {
+	sweep := time.NewTicker(n.cfg.Overlay.Timeout / 2)
+	defer sweep.Stop()
+	for {
+		select {
+		case <-n.ctx.Done():
+			return
+		case <-n.timer.C:
+			_ = n.do(overlay.Tick{}) // fails only after Stop
+		case <-sweep.C:
+			n.closeSilent()
+		}
+	}
+}
+
+func (n *Node) handEvents() {
+	for {
+		n.mu.Lock()
+		for len(n.events) == 0 && !n.stopped {
+			n.changed.Wait()
+		}
+		events := n.events
+		n.events = nil
+		n.mu.Unlock()
+		if len(events) == 0 {
+			return
+		}
+		size := 0
+		for _, e := range events {
+			if a, is := e.(overlay.Alert); is && a.Ended {
+				n.cfg.Logger.Info("a problem of the overlay has ended", slog.String("problem", a.String()))
+			} else if is {
+				n.cfg.Logger.Warn("the overlay has a problem", slog.String("problem", a.String()))
+			}
+			if size += sizeOf(e); n.cfg.OnEvent != nil {
+				n.cfg.OnEvent(e)
+			}
+		}
+		n.mu.Lock()
+		n.eventBytes -= size
+		n.changed.Broadcast()
+		n.mu.Unlock()
+	}
+}
+
+// Stop leaves the overlay, hands over the events that wait, and releases the port. Neighbours get up to
+// a second to hear of it. Stopping twice is harmless.
+func (n *Node) Stop() {
+	n.mu.Lock()
+	_ = n.step(overlay.Leave{}) // fails only at a second Stop
+	n.stopped = true
+	for c := range n.conns {
+		n.finish(c)
+	}
+	n.changed.Broadcast()
+	n.mu.Unlock()
+	n.cancel()
+	if n.listener != nil {
+		n.listener.Close()
+	}
+	n.running.Wait()
+}
+
+// Self implements [overlay.Overlay].
+func (n *Node) Self() overlay.Peer { return n.hello.peer }
+
+// Members implements [overlay.Overlay].
+func (n *Node) Members() []overlay.Peer {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.machine.Members()
+}
+
+// Neighbours implements [overlay.Overlay].
+func (n *Node) Neighbours(g overlay.Group) []overlay.Peer {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.machine.Neighbours(g)
+}
+
+// Snapshots implements [overlay.Overlay].
+func (n *Node) Snapshots() []overlay.Snapshot {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.machine.Snapshots()
+}
+
+// Stats implements [overlay.Overlay].
+func (n *Node) Stats() overlay.Stats {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.machine.Stats()
+}
