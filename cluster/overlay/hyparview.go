@@ -33,9 +33,10 @@ const (
 // Heartbeats name the leader: the lowest id that is heard of. Nodes with different leaders are in different
 // components, and link when they meet. A leader has no other task than to advertise its group.
 type hyParView struct {
-	g       *group
-	passive []Peer
-	beats   int
+	g          *group
+	passive    []Peer
+	beats      int
+	hurryUntil int // after a loss, the last free place is asked for at each heartbeat up to this one
 
 	joining Peer // the contact that has not answered yet
 
@@ -47,6 +48,7 @@ type hyParView struct {
 	leaderSince  time.Duration
 	probeIn      int // heartbeats
 	probePause   int
+	probes       int
 	advertIn     int
 	advertPause  int
 	advertAnswer time.Duration // when an advert may be answered again
@@ -123,7 +125,7 @@ func (h *hyParView) linked(l *link) {
 
 func (h *hyParView) unlinked(p Peer, why Reason) {
 	if why == Failed || why == Left {
-		h.passive = without(h.passive, p.ID)
+		h.passive, h.hurryUntil = without(h.passive, p.ID), h.beats+fillBeats
 	} else if l := h.g.m.base.link(p.ID); l == nil || !l.client {
 		h.spare(p)
 	}
@@ -160,7 +162,7 @@ func (h *hyParView) fill() {
 	}
 	for _, p := range slices.Clone(h.g.m.sample(h.passive, h.g.m.cfg.Active)) {
 		n := h.lacking()
-		if n <= 0 || n == 1 && h.beats%fillBeats != 0 {
+		if n <= 0 || n == 1 && h.beats%fillBeats != 0 && h.beats > h.hurryUntil {
 			return
 		}
 		h.g.request(p, n > 1)
@@ -174,7 +176,7 @@ func (h *hyParView) askContacts(alone bool) {
 		return
 	}
 	if alone || h.joining.ID != 0 {
-		h.join(m.sample(m.contacts, 1)[0])
+		h.join(m.contacts[m.rand.IntN(len(m.contacts))])
 		return
 	}
 	if h.probeIn--; h.probeIn > 0 || !h.settled() {
@@ -184,7 +186,8 @@ func (h *hyParView) askContacts(alone bool) {
 		h.probePause = min(2*h.probePause, maxProbeBeats)
 	}
 	h.probeIn = h.probePause
-	h.g.send(m.sample(m.contacts, 1)[0], Message{Kind: KindProbe, Peer: Peer{ID: h.leader}})
+	h.probes++
+	h.g.send(m.contacts[h.probes%len(m.contacts)], Message{Kind: KindProbe, Peer: Peer{ID: h.leader}})
 }
 
 func (h *hyParView) follow(leader machine.NodeID, heard time.Duration) {

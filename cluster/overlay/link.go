@@ -16,6 +16,7 @@ type link struct {
 	up     bool
 	heard  time.Duration
 
+	since          uint64        // the end of this node's log when the link was made
 	told, acked    uint64        // positions in this node's log
 	toldAt         time.Duration // since when told is ahead of acked without progress
 	ackFrom, ackTo uint64        // positions in the peer's log that are still to be acknowledged
@@ -107,7 +108,7 @@ func (g *group) request(p Peer, force bool) {
 }
 
 func (g *group) add(p Peer, run machine.Incarnation, client bool) *link {
-	l := &link{Peer: p, run: run, client: client, heard: g.m.now}
+	l := &link{Peer: p, run: run, client: client, heard: g.m.now, since: g.log.end()}
 	i, _ := g.find(p.ID)
 	g.links = slices.Insert(g.links, i, l)
 	return l
@@ -207,13 +208,14 @@ func (g *group) drop(l *link, why Reason) {
 // leave ends all links. Each neighbour is given another, so that the gap closes.
 func (g *group) leave() {
 	peers := g.peers(0)
-	for i, l := range g.links {
+	for _, l := range g.links {
+		g.handOver(l)
 		msg := Message{Kind: KindDisconnect, Force: true}
 		if j := index(peers, l.ID); j >= 0 && len(peers) > 1 {
 			msg.Peers = []Peer{peers[(j+1)%len(peers)]}
 		}
 		g.send(l.Peer, msg)
-		if g.links[i] = nil; l.up {
+		if l.up {
 			g.m.emit(Down{g.id, l.Peer, Left})
 		}
 	}

@@ -42,6 +42,7 @@ type Machine struct {
 	out     []Effect
 	queue   []queued
 	encoded []byte
+	decoded [3]Message // enough for most packets
 }
 
 // queued is a message for a peer, at encoded[start:end].
@@ -243,7 +244,8 @@ func (m *Machine) deadline() time.Duration {
 }
 
 func (m *Machine) receive(in Receive) {
-	run, messages, err := Decode(in.Packet)
+	run, messages, err := decode(in.Packet, m.decoded[:0])
+	defer clear(m.decoded[:])
 	if err != nil || !in.From.valid() || in.From.ID == m.self.ID {
 		m.stats.Malformed++
 		return

@@ -113,10 +113,13 @@ func (o *monitor) alert(problems []Problem) (lasting []Problem) {
 	}
 	open := make([]finding, len(problems))
 	for i, p := range problems {
-		open[i] = finding{p, rounds[key(p)] + 1}
+		open[i] = finding{p, rounds[key(p)]}
 		delete(rounds, key(p))
-		if open[i].rounds == lastRounds {
-			o.m.emit(Alert{Problem: p})
+		// The last report of a node that has died proves nothing of its links.
+		if p.Trouble == Silent || o.fresh(p.Node) && o.fresh(p.Other) {
+			if open[i].rounds++; open[i].rounds == lastRounds {
+				o.m.emit(Alert{Problem: p})
+			}
 		}
 		if open[i].rounds >= lastRounds {
 			lasting = append(lasting, p)
@@ -129,6 +132,12 @@ func (o *monitor) alert(problems []Problem) (lasting []Problem) {
 	}
 	o.open = open
 	return lasting
+}
+
+// fresh says whether a node has reported since about the last round, or is nobody.
+func (o *monitor) fresh(p Peer) bool {
+	w := o.nodes[p.ID]
+	return w == nil || o.m.now-w.at <= o.m.inBeats(reportBeats+1)
 }
 
 // repair orders a link from each component to the largest, and the missing half of each one-way link.

@@ -20,12 +20,14 @@ type stream struct {
 	used     time.Duration // when something of it was heard last
 	building time.Duration // until when broadcasts are hinted on lazy links
 	hops     uint16        // of the broadcast with the highest number
+	hints    uint8         // broadcasts that may still be hinted until then
 	waiting  bool          // it is in group.waiting
 }
 
 const (
 	streamRetains = 5       // an idle stream is kept for so many times Config.Retain
 	busyBeats     = 2       // a broadcast is refused rather than displace one that is younger
+	maxHints      = 64      // in a burst; the rest is announced as a whole
 	maxSupplied   = 1 << 20 // bytes in answer to one graft; the rest is asked for again
 )
 
@@ -39,11 +41,22 @@ func (g *group) stream(sender Sender) *stream {
 		if g.streams == nil {
 			g.streams = map[Sender]*stream{}
 		}
-		s = &stream{Sender: sender, building: g.m.now + 2*g.m.cfg.Graft}
+		s = &stream{Sender: sender}
+		g.build(s)
 		g.streams[sender] = s
 	}
 	s.used = g.m.now
 	return s
+}
+
+// build has the next broadcasts of a stream hinted, because neighbours may have no parent in its tree.
+func (g *group) build(s *stream) {
+	if g.m.now >= s.building {
+		s.hints = maxHints
+	}
+	if s.hints > 0 {
+		s.building = g.m.now + 4*g.m.cfg.Graft
+	}
 }
 
 // expire forgets old broadcasts, and the senders of which none can come any more.
@@ -93,7 +106,7 @@ func (g *group) originate(kind Kind, payload []byte) {
 		m.numbers[g.id]++
 	}
 	if len(s.children) == 0 {
-		s.building = m.now + 2*m.cfg.Graft
+		g.build(s)
 	}
 	g.spread(entry{stream: s, number: m.numbers[g.id], born: m.now, payload: bytes.Clone(payload), kind: kind})
 }
@@ -152,9 +165,10 @@ func (g *group) spread(e entry) {
 		return
 	}
 	g.announceSoon()
-	if m.now >= s.building {
+	if m.now >= s.building || s.hints == 0 {
 		return
 	}
+	s.hints--
 	for _, l := range g.links {
 		if _, eager := slices.BinarySearch(s.children, l.ID); l.up && !eager && l.ID != e.from && l.ID != s.Node {
 			g.send(l.Peer, Message{Kind: KindHint, Span: e.span()})
@@ -164,6 +178,15 @@ func (g *group) spread(e entry) {
 
 func (g *group) push(l *link, e *entry) {
 	g.send(l.Peer, Message{Kind: e.kind, Span: e.span(), Age: g.m.now - e.born, Payload: e.payload})
+}
+
+// handOver pushes this node's last broadcasts before it leaves, because then nobody can graft them.
+func (g *group) handOver(l *link) {
+	for i := max(l.acked, g.log.first); i < g.log.end(); i++ {
+		if e := &g.log.entries[i-g.log.first]; e.hops == 0 && e.kind == KindGossip {
+			g.push(l, e)
+		}
+	}
 }
 
 func (e *entry) span() Span { return Span{e.stream.Sender, e.number, e.number, int(e.hops)} }

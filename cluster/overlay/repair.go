@@ -63,7 +63,8 @@ func (g *group) announce(l *link) bool {
 	var spans []Span
 	for i := l.told; i < end; i++ {
 		e := &g.log.entries[i-g.log.first]
-		if e.from != l.ID && e.stream.Sender != (Sender{l.ID, l.run}) && !g.old(e) {
+		// What came over an earlier link may have come from an earlier run.
+		if has := e.from == l.ID && i >= l.since || e.stream.Sender == (Sender{l.ID, l.run}); !has && !g.old(e) {
 			spans = append(spans, e.span())
 		}
 	}
@@ -203,7 +204,7 @@ func (g *group) ask(s *stream, w *want, l *link) {
 	if w.due = m.now + 2*m.cfg.Graft; w.tries > quickTries {
 		w.due = m.now + 8*m.cfg.Graft
 	}
-	s.building = m.now + 4*m.cfg.Graft // the nodes below may lack a parent too
+	g.build(s) // the nodes below may lack a parent too
 	g.graft(s, l, s.span(w.first, w.last), true)
 }
 

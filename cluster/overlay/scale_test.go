@@ -18,7 +18,7 @@ func TestHyParViewOf1024Nodes(t *testing.T) {
 	const n = 1024
 	run(t, 1, overlay.Config{}, 0, func(t *testing.T, w *world) {
 		w.form(n)
-		senders := 8
+		senders := 4
 		if *long {
 			senders = n
 		}

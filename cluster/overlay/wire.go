@@ -106,13 +106,15 @@ func appendSpan(b []byte, s Span, before Sender) []byte {
 
 // Decode returns the run that has sent a packet, and its messages. Their payloads refer to the packet.
 // The error is [ErrMalformed].
-func Decode(packet []byte) (machine.Incarnation, []Message, error) {
+func Decode(packet []byte) (machine.Incarnation, []Message, error) { return decode(packet, nil) }
+
+// decode appends to messages, which is empty.
+func decode(packet []byte, messages []Message) (machine.Incarnation, []Message, error) {
 	if len(packet) > MaxPacket {
 		return 0, nil, fmt.Errorf("%w: it has %d bytes, and the limit is %d", ErrMalformed, len(packet), MaxPacket)
 	}
 	r := reader{rest: packet}
 	run := machine.Incarnation(r.number(math.MaxUint64))
-	var messages []Message
 	for len(r.rest) > 0 {
 		if len(messages) == maxMessages {
 			r.fail("it has too many messages")
