@@ -1,0 +1,32 @@
+package main
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/integration/internal/report"
+)
+
+func TestBroadcastsThatMissANodeAreNoticed(t *testing.T) {
+	a, err := newAudience(1, 20)
+	require.NoError(t, err)
+	var sound, cut broadcasts
+	require.NoError(t, a.steady(t.Context(), 2, &sound))
+	require.Equal(t, 4, sound.complete)
+	require.GreaterOrEqual(t, sound.payloads, 19)
+
+	a.Sim.Partition([]machine.NodeID{1, 2, 3, 4, 5, 6, 7, 8, 9, 10})
+	require.NoError(t, a.steady(t.Context(), 1, &cut))
+	require.NoError(t, a.massacre(&cut))
+	require.Zero(t, cut.complete)
+	require.Equal(t, patience, cut.repaired)
+}
+
+func TestAnUnknownPartIsRefused(t *testing.T) {
+	var stdout, stderr bytes.Buffer
+	require.Equal(t, report.ExitUsage, run(t.Context(), []string{"--short", "--only", "lasp,lisp"}, &stdout, &stderr))
+	require.Contains(t, stderr.String(), `unknown part "lisp": choose from lasp, large`)
+}

@@ -1,0 +1,138 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"gonum.org/v1/plot/plotter"
+
+	"github.com/martinelli-go/martinelli/integration/experiments/trial"
+)
+
+// chapter is what the report shows of one scenario.
+type chapter struct {
+	Scenario, Common, Outcome string
+	Table                     [][]string
+	Failures                  []string
+	Figures                   []figure
+}
+
+type figure struct {
+	Title string
+	SVG   []byte
+}
+
+// drawAll writes each chart as SVG and PNG, and returns the chapters of the report.
+func drawAll(dir string, results, earlier []trial.Result) (chapters []chapter, err error) {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return nil, err
+	}
+	for _, scenario := range trial.Scenarios {
+		other := func(r trial.Result) bool { return r.Scenario != scenario }
+		now, before := slices.DeleteFunc(slices.Clone(results), other), slices.DeleteFunc(slices.Clone(earlier), other)
+		if len(now) == 0 {
+			continue
+		}
+		ch := chapter{Scenario: scenario, Outcome: trial.Outcome(scenario), Table: summary(now, before)}
+		_, ch.Common = describe(now[0].Setting, slices.Concat(now, before))
+		for _, r := range now {
+			if r.Failure != "" {
+				ch.Failures = append(ch.Failures, r.Name()+": "+r.Failure)
+			}
+		}
+		for _, c := range chartsOf(scenario, now, before) {
+			for _, format := range []string{"svg", "png"} {
+				b, err := c.render(format)
+				if err == nil {
+					err = replaceFile(filepath.Join(dir, scenario+"-"+c.name+"."+format), b)
+				}
+				if err != nil {
+					return nil, fmt.Errorf("plotting %q: %w", c.title, err)
+				}
+				if format == "svg" {
+					ch.Figures = append(ch.Figures, figure{c.title, b})
+				}
+			}
+		}
+		chapters = append(chapters, ch)
+	}
+	return chapters, nil
+}
+
+// chartsOf returns the charts of one scenario: figures against the number of nodes, then the course of the runs for
+// each number of nodes. A variant has the same colour in all of them.
+func chartsOf(scenario string, now, before []trial.Result) (charts []chart) {
+	all := slices.Concat(now, before)
+	var variants []string
+	var sizes []int
+	variantOf := make([]int, len(all))
+	for i, r := range all {
+		name, _ := describe(r.Setting, all)
+		if !slices.Contains(variants, name) {
+			variants = append(variants, name)
+		}
+		variantOf[i] = slices.Index(variants, name)
+		if i < len(now) {
+			sizes = append(sizes, r.Nodes)
+		}
+	}
+	add := func(c chart, points func(trial.Result) plotter.XYs) {
+		c.title = scenario + ": " + c.title
+		for i, r := range all {
+			v, earlier := variantOf[i], i >= len(now)
+			at := slices.IndexFunc(c.curves, func(k curve) bool { return k.style == v && k.earlier == earlier })
+			if xys := points(r); len(xys) == 0 {
+				continue
+			} else if at < 0 {
+				c.curves = append(c.curves, curve{variants[v], v, earlier, xys})
+			} else {
+				c.curves[at].points = append(c.curves[at].points, xys...)
+				slices.SortStableFunc(c.curves[at].points, func(a, b plotter.XY) int { return cmp.Compare(a.X, b.X) })
+			}
+		}
+		if len(c.curves) > 0 {
+			charts = append(charts, c)
+		}
+	}
+	bySize := func(c chart, y func(trial.Result) float64) {
+		c.bySize, c.x = true, "nodes"
+		add(c, func(r trial.Result) plotter.XYs {
+			if r.Failure != "" || c.log && y(r) <= 0 {
+				return nil
+			}
+			return plotter.XYs{{X: float64(r.Nodes), Y: y(r)}}
+		})
+	}
+	bySize(chart{name: "bytes", title: "bytes sent", y: "all nodes, overlay included", bytes: true, log: true},
+		func(r trial.Result) float64 { return float64(r.Bytes) })
+	bySize(chart{name: "overhead", title: "overhead", y: "entries sent ÷ the least possible"}, trial.Result.Overhead)
+	bySize(chart{name: "memory", title: "memory", y: "for each node", bytes: true},
+		func(r trial.Result) float64 { return float64(r.Memory) })
+	bySize(chart{name: "convergence", title: "time to converge", y: "seconds after the last change"},
+		func(r trial.Result) float64 { return float64(r.Converged) })
+	if outcome := trial.Outcome(scenario); outcome != "" {
+		bySize(chart{name: "outcome", title: outcome, y: "per cent"}, func(r trial.Result) float64 { return r.Outcome })
+	}
+	slices.Sort(sizes)
+	for _, nodes := range slices.Compact(sizes) {
+		overTime := func(c chart, y func(trial.Sample) float64) {
+			c.name, c.title, c.x = fmt.Sprintf("%s-%d", c.name, nodes), fmt.Sprintf("%s, %d nodes", c.title, nodes), "seconds"
+			add(c, func(r trial.Result) (xys plotter.XYs) {
+				if r.Nodes == nodes {
+					for _, s := range r.Samples {
+						xys = append(xys, plotter.XY{X: float64(s.At), Y: y(s)})
+					}
+				}
+				return xys
+			})
+		}
+		overTime(chart{name: "divergence", title: "divergence", y: "changes that a node lacks, on average"},
+			func(s trial.Sample) float64 { return s.Divergence })
+		overTime(chart{name: "bytes", title: "bytes sent so far", y: "all nodes, overlay included", bytes: true},
+			func(s trial.Sample) float64 { return float64(s.Bytes) })
+	}
+	return charts
+}
