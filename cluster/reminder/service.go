@@ -387,7 +387,7 @@ func (s *Service) call(e *entry, q *queue, tick wire.Tick) {
 		s.passed(e)
 	}
 	again := !untaken && err != nil && (e.Post || tick.Try+1 < int64(e.Schedule.Tries))
-	if err != nil && !untaken && (!again || e.Post && tick.Try&(tick.Try+1) == 0) {
+	if err != nil && !untaken && (!again || e.endless() && tick.Try&(tick.Try+1) == 0) {
 		s.Logger.Warn("a reminder's method failed", slog.String("grain", e.to().String()), slog.String("method", e.Name), slog.Any("error", err))
 	}
 	if untaken && e.failed >= 7 && e.failed&(e.failed+1) == 0 { // not what a silo that stops brings with it
@@ -427,11 +427,18 @@ func (s *Service) call(e *entry, q *queue, tick wire.Tick) {
 	}
 }
 
+// endless says whether the method is called until it succeeds, as for durable calls and the runs of sagas. Pauses are
+// bounded then, and failures are logged on the way.
+func (e *entry) endless() bool { return e.Post || e.Schedule.Tries >= math.MaxInt32 }
+
 // pause is how long to wait after that many tries have failed, and one more.
 func (e *entry) pause(before int64) time.Duration {
 	first, longest := e.Schedule.Pause, time.Duration(math.MaxInt64)
 	if e.Post {
-		first, longest = firstPause, longestPause
+		first = firstPause
+	}
+	if e.endless() {
+		longest = max(first, longestPause)
 	}
 	if pause := first << min(before, 20); pause > 0 {
 		return min(pause, longest)

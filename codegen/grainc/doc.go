@@ -25,7 +25,8 @@
 //     also needs Effect(m *crdt.Minter, own *T) (*T, error) of crdt.Operation, which returns the receiver if the
 //     deltas of T need no identity.
 //   - Package-level variables of type variable.Var, variable.Family, flow.Node and dataflow.Rule.
-//   - Exported errors of a package with grain interfaces: variables Err… of type error, and structs that
+//   - Package-level sagas and signals: txn.Saga and txn.Signal. The lock file keeps the steps of each version.
+//   - Exported errors of a package with grain interfaces or sagas: variables Err… of type error, and structs that
 //     are errors, by value or by pointer.
 //
 // # What it writes
@@ -39,7 +40,7 @@
 //	                                           ends that
 //	func (u *user) Key() K                     the typed key of an implementation
 //	func Grains(mail Mailer) []grains.Kind     all that a silo hosts: Shared, grains, processes
-//	func Shared() []grains.Kind                variables and operators, for clients
+//	func Shared() []grains.Kind                variables, operators and sagas, for clients
 //	func XMethods() []wire.Handler             for implementations in other packages
 //	func XRefType() *wire.RefType[X]           for packages that pass references to X on
 //	func NewS() *S                             an empty struct of lattices, whose fields are not nil
@@ -268,6 +269,8 @@
 //	//grain:indexed above what cannot be an element  other fields; another name
 //	  of a set, or is called Key
 //	a stream's name that cannot be in a subject      letters, digits, hyphens and underscores
+//	other steps in a version of a saga than before   a new Version, with Finishes or Moves
+//	a step that is a function literal                Named
 //	a version that is no number from 1 on, a time    one
 //	  that is none, or under a second
 //	//crdt:lattice above what is no struct, is       a struct of lattices

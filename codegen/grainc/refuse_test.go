@@ -595,6 +595,33 @@ func (*a) F(context.Context) error { return nil }`,
 			"XSRow has a field Key of its own: rename the indexed one",
 			"grainc writes XCountRow for the index of count: rename this one", "//grain:indexed belongs directly above",
 		}},
+	{"sagas", `import "github.com/martinelli-go/martinelli/txn"
+func pay(context.Context, grains.Caller, *string) error { return nil }
+func ship(context.Context, grains.Caller, *string) error { return nil }
+func made() txn.SagaOf[string] { return A }
+var A = txn.Saga("a b", txn.Step(pay, nil))
+var B = txn.Saga("b", txn.Step(func(context.Context, grains.Caller, *string) error { return nil }, nil))
+var C = txn.Saga[chan int]("c")
+var D = txn.Saga("b", txn.Step(func(context.Context, grains.Caller, *string) error { return nil }, nil).Named("fine"))
+var E = made()
+var F = A.Keep(1)
+var G = txn.Signal[func()]("g")`,
+		[]string{
+			`the name of A is "a b": give it one of up to 64 letters`, "a function literal has no name by which runs could find their step",
+			"the data of C: a channel", `B and D both have the name "saga:b"`, "E must be declared by a direct call of package txn",
+			"F must be declared in one go", "the value of G: a function",
+		}},
+	{"sagasteps", `import "github.com/martinelli-go/martinelli/txn"
+func pay(context.Context, grains.Caller, *string) error { return nil }
+func ship(context.Context, grains.Caller, *string) error { return nil }
+var A = txn.Saga("a", txn.Call(pay, nil).Pivot(), txn.Step(ship, nil))
+var B = txn.Saga("b", txn.Call(pay, nil), txn.Step(ship, nil)).Version(2).Finishes(1, txn.Call(ship, nil).Named("pay"))
+var C = txn.Saga("c", txn.Call(pay, nil)).Version(2).Finishes(1, txn.Step(pay, nil))
+var G = txn.Signal[int]("g")`,
+		[]string{
+			"saga a: version1 was (call pay) and is now (call pay, step ship), so what was sent or stored before could not be read: give the new steps .Version(2)",
+			"saga c: version1 was (call pay) and is now (step pay)", "signal g: value was string and is now int",
+		}},
 	{"syntax", `
 //grain:version 2
 type X interface {

@@ -60,6 +60,9 @@ func Check(program *load.Program, p *load.Package) (*Model, []load.Problem) {
 	}
 	c.latticeStructs()
 	c.variables()
+	if len(c.m.Interfaces) == 0 && len(c.m.Sagas) > 0 {
+		c.errors()
+	}
 	c.replicas()
 	c.constructors()
 	c.m.Types.finish()

@@ -25,7 +25,7 @@ func (c *checker) variables() {
 	names := map[string]string{}
 	for _, v := range vars {
 		t := v.Type()
-		if !load.IsShared(t) && !load.IsRule(t) || c.isGenerated(v.Pos()) {
+		if !load.IsShared(t) && !load.IsRule(t) && !load.IsSignal(t) || c.isGenerated(v.Pos()) {
 			continue
 		}
 		call := c.declaration(v)
@@ -40,6 +40,8 @@ func (c *checker) variables() {
 			}
 		case isNode(t):
 			called = c.node(v, call)
+		case load.IsSaga(t), load.IsSignal(t):
+			called = c.saga(v, call)
 		case load.IsStream(t):
 			called = c.events(v, call)
 		default:
@@ -75,10 +77,14 @@ func (c *checker) declaration(v *types.Var) *ast.CallExpr {
 	case *ast.CallExpr:
 		if f := callee(c.p.Info, x); f != nil && f.Pkg() != nil {
 			switch f.Pkg().Path() {
-			case variablePath, flowPath, dataflowPath, streamPath:
+			case variablePath, flowPath, dataflowPath, streamPath, txnPath:
 				return x
 			}
 		}
+	}
+	if load.IsSaga(v.Type()) || load.IsSignal(v.Type()) {
+		c.report(init.Pos(), "%s must be declared by a direct call of package txn, so that its name can be read", v.Name())
+		return nil
 	}
 	c.report(init.Pos(), "%s must be declared by a direct call of package variable, flow, dataflow or stream, so that its name and functions can be read", v.Name())
 	return nil

@@ -25,6 +25,8 @@ type Model struct {
 	Streams    []*Stream
 	Nodes      []*Node
 	Rules      []*Rule
+	Sagas      []*Saga
+	Signals    []*Signal
 	Lattices   []*LatticeStruct
 	// Types holds every type that needs a codec, by its identity.
 	Types *Types
@@ -37,7 +39,7 @@ func (m *Model) Empty() bool {
 
 // Lists says whether the package has the functions Grains and Shared.
 func (m *Model) Lists() bool {
-	return len(m.Impls) > 0 || len(m.Variables) > 0 || len(m.Streams) > 0 || len(m.Nodes) > 0 || len(m.Rules) > 0
+	return len(m.Impls) > 0 || len(m.Variables) > 0 || len(m.Streams) > 0 || len(m.Nodes) > 0 || len(m.Rules) > 0 || len(m.Sagas) > 0
 }
 
 // Interface is a grain interface.

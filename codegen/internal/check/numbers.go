@@ -57,6 +57,7 @@ func (m *Model) Number(f *lock.File) []load.Problem {
 		}
 		n.take(f.Section("state "+i.Kind), "state "+i.Name+".", all)
 	}
+	n.sagas()
 	if len(m.Errors) > 0 || f.Has("errors") {
 		var all []numbered
 		for _, e := range m.Errors {

@@ -38,11 +38,26 @@ func (e *emitter) lists() {
 	e.declare("Shared")
 	e.p("// Shared returns its variables and operators: what clients need of it.")
 	e.p("func Shared() []%s.Kind {", e.grains())
-	if len(e.m.Variables) == 0 && len(e.m.Nodes) == 0 && len(e.m.Streams) == 0 {
-		e.p("return nil\n}\n")
-		return
+	others := len(e.m.Variables) > 0 || len(e.m.Nodes) > 0 || len(e.m.Streams) > 0
+	switch {
+	case len(e.m.Sagas) > 0:
+		e.p("return %s.Concat(", e.use("slices", "slices"))
+		if others {
+			e.shared("", ",")
+		}
+		e.sagas()
+		e.p(")")
+	case others:
+		e.shared("return ", "")
+	default:
+		e.p("return nil")
 	}
-	e.p("return []%s.Kind{", e.grains())
+	e.p("}\n")
+}
+
+// shared writes the list of variables, streams and operators.
+func (e *emitter) shared(before, after string) {
+	e.p("%s[]%s.Kind{", before, e.grains())
 	for _, v := range e.m.Variables {
 		args := []string{v.Name}
 		for _, c := range v.Codecs {
@@ -61,7 +76,7 @@ func (e *emitter) lists() {
 		}
 		e.p("%s.NewNode(%s, %s, %#016x),", e.wire(), n.Name, e.codec(n.Elem), n.Fingerprint)
 	}
-	e.p("}\n}\n")
+	e.p("}%s", after)
 }
 
 // depNames gives the parameters of Grains names that hide nothing.

@@ -124,7 +124,19 @@ func Lower(s string) string {
 // IsShared says whether a package-level variable of that type belongs in Shared.
 func IsShared(t types.Type) bool {
 	p, n, _ := named(t)
-	return p == variablePath && (n == "Var" || n == "Family") || p == flowPath && n == "Node" || IsStream(t)
+	return p == variablePath && (n == "Var" || n == "Family") || p == flowPath && n == "Node" || IsStream(t) || IsSaga(t)
+}
+
+// IsSaga says whether a package-level variable of that type is a saga.
+func IsSaga(t types.Type) bool {
+	_, ok := Is(t, Module+"/txn", "SagaOf")
+	return ok
+}
+
+// IsSignal says whether a package-level variable of that type is a signal of sagas.
+func IsSignal(t types.Type) bool {
+	_, ok := Is(t, Module+"/txn", "SignalOf")
+	return ok
 }
 
 // IsStream says whether a package-level variable of that type is a stream that grains publish to.

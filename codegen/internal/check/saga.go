@@ -1,0 +1,192 @@
+package check
+
+import (
+	"fmt"
+	"go/ast"
+	"go/constant"
+	"go/token"
+	"go/types"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/codegen/internal/load"
+)
+
+// Saga is a package-level txn.SagaOf.
+type Saga struct {
+	Name   string // of the Go variable
+	Called string
+	Pos    token.Pos
+	Data   *Type
+	// Versions are those whose steps can be read in the declaration.
+	Versions []SagaVersion
+}
+
+// SagaVersion is the steps of one version, as the lock file has them: "(step reserve, call pay)".
+type SagaVersion struct {
+	Number uint64
+	Steps  string
+	Pos    token.Pos
+}
+
+// Signal is a package-level txn.SignalOf.
+type Signal struct {
+	Name   string // of the Go variable
+	Called string
+	Pos    token.Pos
+	Value  *Type
+}
+
+// chain returns the call with which x.A().B() begins, and the calls of methods behind it, in order.
+func (c *checker) chain(call *ast.CallExpr) (first *ast.CallExpr, methods []*ast.CallExpr) {
+	for {
+		f := callee(c.p.Info, call)
+		sel, ok := ast.Unparen(call.Fun).(*ast.SelectorExpr)
+		if !ok || f == nil || f.Signature().Recv() == nil {
+			break
+		}
+		inner, ok := ast.Unparen(sel.X).(*ast.CallExpr)
+		if !ok {
+			break
+		}
+		methods, call = append(methods, call), inner
+	}
+	slices.Reverse(methods)
+	return call, methods
+}
+
+// ofTxn returns the name of the function or method of package txn that is called, "" for anything else.
+func (c *checker) ofTxn(call *ast.CallExpr) string {
+	if f := callee(c.p.Info, call); f != nil && f.Pkg() != nil && f.Pkg().Path() == txnPath {
+		return f.Name()
+	}
+	return ""
+}
+
+// saga reads a txn.SagaOf or a txn.SignalOf, and returns a name that is unique in the cluster.
+func (c *checker) saga(v *types.Var, call *ast.CallExpr) string {
+	first, methods := c.chain(call)
+	what := c.ofTxn(first)
+	if what != "Saga" && what != "Signal" {
+		c.report(call.Pos(), "%s must be declared in one go, txn.Saga(\"name\", …), so that its name can be read", v.Name())
+		return ""
+	}
+	called := c.declaredName(v, first)
+	if called == "" {
+		return ""
+	}
+	if !isStreamName(called) {
+		c.report(first.Args[0].Pos(), "the name of %s is %q: give it one of up to 64 letters, digits, hyphens and underscores", v.Name(), called)
+	}
+	if args, ok := load.Is(v.Type(), txnPath, "SignalOf"); ok {
+		if value := c.stored(v.Pos(), "the value of "+v.Name(), args[0]); value != nil {
+			c.m.Signals = append(c.m.Signals, &Signal{v.Name(), called, v.Pos(), value})
+		}
+		return "signal:" + called
+	}
+	args, _ := load.Is(v.Type(), txnPath, "SagaOf")
+	s := &Saga{Name: v.Name(), Called: called, Pos: v.Pos(), Data: c.stored(v.Pos(), "the data of "+v.Name(), args[0])}
+	present := uint64(1)
+	for _, m := range methods {
+		switch name := c.ofTxn(m); {
+		case len(m.Args) == 0:
+		case name == "Version":
+			present = c.number(m.Args[0])
+		case name == "Finishes":
+			c.sagaVersion(s, c.number(m.Args[0]), m)
+		}
+	}
+	c.sagaVersion(s, present, first)
+	if s.Data != nil {
+		c.m.Sagas = append(c.m.Sagas, s)
+	}
+	return "saga:" + called
+}
+
+// number is the value of a constant, 0 for anything else.
+func (c *checker) number(e ast.Expr) uint64 {
+	value := c.p.Info.Types[e].Value
+	if value == nil {
+		return 0
+	}
+	n, _ := constant.Uint64Val(constant.ToInt(value))
+	return n
+}
+
+// sagaVersion reads the steps that follow the first argument of a call. What only the running program knows is left to the
+// silos, which compare the steps with those of each run.
+func (c *checker) sagaVersion(s *Saga, number uint64, call *ast.CallExpr) {
+	var labels []string
+	for _, arg := range call.Args[1:] {
+		labels = append(labels, c.stepLabel(arg))
+	}
+	if number > 0 && len(labels) > 0 && !slices.Contains(labels, "") {
+		s.Versions = append(s.Versions, SagaVersion{number, "(" + strings.Join(labels, ", ") + ")", call.Pos()})
+	}
+}
+
+// stepLabel returns the sort and the name of a step, "" if they cannot be read.
+func (c *checker) stepLabel(e ast.Expr) string {
+	call := c.callOf(e)
+	if call == nil {
+		return ""
+	}
+	first, methods := c.chain(call)
+	sort, name := c.ofTxn(first), ""
+	if sort != "Step" && sort != "Call" && sort != "Await" || len(first.Args) == 0 {
+		return ""
+	}
+	if f := function(c.p.Info, first.Args[0]); f != nil {
+		name = f.Name()
+	} else if signal := c.callOf(first.Args[0]); signal != nil && c.ofTxn(signal) == "Signal" {
+		name = c.firstText(signal)
+	}
+	_, literal := ast.Unparen(first.Args[0]).(*ast.FuncLit)
+	for _, m := range methods {
+		if c.ofTxn(m) == "Named" {
+			name, literal = c.firstText(m), false
+		}
+	}
+	if literal {
+		c.report(first.Args[0].Pos(), "a function literal has no name by which runs could find their step: add .Named(\"name\") to the step, or declare the function")
+	}
+	if name == "" || !isStreamName(name) {
+		return ""
+	}
+	return strings.ToLower(sort) + " " + name
+}
+
+// callOf returns the call that an expression is, or that a package-level variable was declared with.
+func (c *checker) callOf(e ast.Expr) *ast.CallExpr {
+	if id, ok := ast.Unparen(e).(*ast.Ident); ok {
+		e = c.inits[c.p.Info.Uses[id]]
+	}
+	call, _ := ast.Unparen(e).(*ast.CallExpr)
+	return call
+}
+
+func (c *checker) firstText(call *ast.CallExpr) string {
+	if len(call.Args) > 0 {
+		if value := c.p.Info.Types[call.Args[0]].Value; value != nil && value.Kind() == constant.String {
+			return constant.StringVal(value)
+		}
+	}
+	return ""
+}
+
+// sagas locks what runs store: the types of their data and signals, and the steps of each version.
+func (n *numberer) sagas() {
+	var unused uint32
+	for _, s := range n.m.Sagas {
+		all := []numbered{{s.Pos, "data", "", n.m.Types.Shape(s.Data), "keep the type, or declare a saga with another name", &unused}}
+		for _, v := range s.Versions {
+			fix := fmt.Sprintf("give the new steps .Version(%d), and say with .Finishes(%d, …) or .Moves(%[2]d, …) what becomes of unfinished runs", v.Number+1, v.Number)
+			all = append(all, numbered{v.Pos, fmt.Sprint("version", v.Number), "", v.Steps, fix, &unused})
+		}
+		n.take(n.f.Section("saga "+s.Called), "saga "+s.Called+": ", all)
+	}
+	for _, s := range n.m.Signals {
+		value := numbered{s.Pos, "value", "", n.m.Types.Shape(s.Value), "keep the type, or declare a signal with another name", &unused}
+		n.take(n.f.Section("signal "+s.Called), "signal "+s.Called+": ", []numbered{value})
+	}
+}

@@ -1,0 +1,23 @@
+package emit
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/codegen/internal/load"
+)
+
+// sagas writes a list of kinds for each saga, as arguments.
+func (e *emitter) sagas() {
+	table := "nil"
+	if len(e.m.Errors) > 0 {
+		table = "errorTable"
+	}
+	for _, s := range e.m.Sagas {
+		args := []string{s.Name, e.codec(s.Data), table}
+		for _, signal := range e.m.Signals {
+			args = append(args, fmt.Sprintf("%s.Codec(%s)", signal.Name, e.codec(signal.Value)))
+		}
+		e.p("%s.SagaKinds(%s),", e.use(load.Module+"/txn", "txn"), strings.Join(args, ", "))
+	}
+}

@@ -1,0 +1,240 @@
+package txn
+
+// Nothing in the files saga*.go may run when a program starts: the linker drops all of it from programs without a saga.
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// SagaOf is a saga whose runs have data of type T. [Saga] declares one. Its methods may be called from any goroutine.
+type SagaOf[T any] struct {
+	name          string
+	version       uint32
+	steps         []StepOf[T]
+	earlier       []earlierSteps[T]
+	moves         []earlierData[T]
+	keep, timeout time.Duration
+}
+
+type earlierSteps[T any] struct {
+	version uint32
+	steps   []StepOf[T]
+}
+
+type earlierData[T any] struct {
+	version uint32
+	convert func(*T) error
+}
+
+// Saga declares steps that are made one after the other, whatever happens to the silos. If a step fails, the steps before
+// it are compensated, in reverse order.
+//
+//	var Buy = txn.Saga("buy", txn.Step(reserve, release), txn.Call(pay, refund), txn.Step(ship, nil))
+//
+//	run := Buy.At(c, "order-17")
+//	err := run.Start(ctx, Order{Wine: "rioja"})
+//	order, err := run.Wait(ctx)
+//
+// Declare it at package level: grainc then lists it in Shared and Grains. The name has up to 64 letters, digits, hyphens and
+// underscores, and is unique in the cluster. T must be a type that grainc can encode, and its encoding has at most 256 KiB.
+//
+// Each run is a grain of the kind "saga:NAME", whose transactional state is the run's position and data. Runs are not
+// isolated: others see what a step has done before it is compensated.
+func Saga[T any](name string, steps ...StepOf[T]) SagaOf[T] {
+	return SagaOf[T]{name: name, version: 1, steps: steps, keep: 24 * time.Hour}
+}
+
+// Keep says how long a finished run is kept: 24 hours by default. Then its result is forgotten, and its id can start a new run.
+func (s SagaOf[T]) Keep(d time.Duration) SagaOf[T] {
+	s.keep = d
+	return s
+}
+
+// Timeout fails a run with [ErrTimeout] if it has not completed within d. Compensations have no such limit.
+func (s SagaOf[T]) Timeout(d time.Duration) SagaOf[T] {
+	s.timeout = d
+	return s
+}
+
+// Version numbers the list of steps, 1 by default. Raise it when you add, remove, rename or reorder steps, and say with
+// [SagaOf.Finishes] or [SagaOf.Moves] what becomes of the unfinished runs. A build leaves runs of other versions untouched,
+// and reports them as stuck.
+func (s SagaOf[T]) Version(n uint32) SagaOf[T] {
+	s.version = n
+	return s
+}
+
+// Finishes has the runs of an earlier version finish with that version's steps.
+func (s SagaOf[T]) Finishes(version uint32, steps ...StepOf[T]) SagaOf[T] {
+	s.earlier = append(slices.Clip(s.earlier), earlierSteps[T]{version, steps})
+	return s
+}
+
+// Moves has the runs of an earlier version go on with the present steps. A run moves when it next wakes: convert, which may be
+// nil, changes its data. The run then makes each present step that it has not made, in their order. Steps are matched by name.
+//
+// A run cannot move while the present version lacks a [Call] that the run has begun, or a compensation that it may need.
+// Declare Finishes too for such runs.
+func (s SagaOf[T]) Moves(version uint32, convert func(*T) error) SagaOf[T] {
+	s.moves = append(slices.Clip(s.moves), earlierData[T]{version, convert})
+	return s
+}
+
+// Action is the function of a step, or its compensation. It calls grains through c. What it changes in data is kept if it
+// returns nil. [TryOf] tells it which run it serves. A panic is a failed try.
+type Action[T any] = func(ctx context.Context, c grains.Caller, data *T) error
+
+// StepOf is a step of a [SagaOf] T. [Step], [Call] and [Await] make one. Its name is that of its function, or of its signal.
+type StepOf[T any] struct {
+	stepRules
+	do, undo Action[T]
+	receive  func(signal any) (func(ctx context.Context, c grains.Caller, data *T, payload []byte) error, bool)
+	when     func(*T) bool
+	at       func(*T) time.Time
+}
+
+// stepRules is the part of a step that does not depend on the type of the data.
+type stepRules struct {
+	sort                  stepSort
+	name                  string
+	tries                 int // 0: no limit
+	pause, timeout, after time.Duration
+	pivot                 bool
+}
+
+// stepSort is how a step is made. It is stored.
+type stepSort string
+
+const (
+	blockStep stepSort = "step"
+	callStep  stepSort = "call"
+	awaitStep stepSort = "await"
+)
+
+// Step is a step that is an atomic block. It commits together with the run's position, so it takes effect exactly once. So
+// does its compensation undo, which may be nil. The rules of [Atomic] hold for both.
+//
+// An error of do fails the run, unless the step has a [StepOf.Retry]. If do could not reach a grain, or panicked, it is tried
+// again without limit.
+func Step[T any](do, undo Action[T]) StepOf[T] {
+	return StepOf[T]{stepRules: stepRules{sort: blockStep, tries: 1, pause: time.Second, timeout: 30 * time.Second}, do: do, undo: undo}
+}
+
+// Call is a step that acts outside of the cluster. It is made at least once, and [grains.CallKey] is the same in each try:
+// pass that on as the idempotency key. It is tried until it returns nil or a [Final] error, or as [StepOf.Retry] says.
+//
+// Its compensation undo may be nil. It runs for every call that was begun, also for one that has failed, because an answer may
+// have been lost. So it must succeed if there is nothing to undo. A request of do may also arrive after that of undo, and the
+// other system must then refuse it: [Try.Key] tells undo the key of do.
+func Call[T any](do, undo Action[T]) StepOf[T] {
+	return StepOf[T]{stepRules: stepRules{sort: callStep, pause: time.Second, timeout: 30 * time.Second}, do: do, undo: undo}
+}
+
+// Await is a step that waits until the run has been sent a signal, without limit or as [StepOf.Timeout] says. Then it is
+// a [Step] whose function gets the signal's value. A signal that comes early is kept.
+func Await[T, V any](signal SignalOf[V], do func(ctx context.Context, c grains.Caller, data *T, value V) error, undo Action[T]) StepOf[T] {
+	s := StepOf[T]{stepRules: stepRules{sort: awaitStep, name: signal.name, tries: 1, pause: time.Second}, undo: undo}
+	if do == nil {
+		return s
+	}
+	s.receive = func(declared any) (func(context.Context, grains.Caller, *T, []byte) error, bool) {
+		codec, ok := declared.(wire.Codec[V])
+		return func(ctx context.Context, c grains.Caller, data *T, payload []byte) error {
+			value, err := codec.Decode(payload)
+			if err != nil {
+				return &wire.DecodeFailure{Err: wire.At("signal "+signal.name, err)}
+			}
+			return do(ctx, c, data, value)
+		}, ok
+	}
+	return s
+}
+
+// Named gives a [Step] or a [Call] another name than that of its function. A function literal requires one. So does a
+// function that you rename while runs are under way.
+func (s StepOf[T]) Named(name string) StepOf[T] {
+	s.name = name
+	return s
+}
+
+// Retry has the step tried up to that many times while it fails; 0 means without limit. The pause is between the first two
+// tries, a second by default. It doubles up to five minutes. A compensation has the same pauses, and no limit.
+func (s StepOf[T]) Retry(tries int, pause time.Duration) StepOf[T] {
+	s.tries, s.pause = tries, pause
+	return s
+}
+
+// Timeout bounds each try of a [Step] or a [Call] and of its compensation: 30 seconds by default. For an [Await] it bounds
+// the wait, after which the run fails with [ErrTimeout].
+func (s StepOf[T]) Timeout(d time.Duration) StepOf[T] {
+	s.timeout = d
+	return s
+}
+
+// After has the run sleep for d before the step. A run that sleeps needs no activation.
+func (s StepOf[T]) After(d time.Duration) StepOf[T] {
+	s.after = d
+	return s
+}
+
+// At has the run sleep before the step, until the time that f finds in its data.
+func (s StepOf[T]) At(f func(*T) time.Time) StepOf[T] {
+	s.at = f
+	return s
+}
+
+// If leaves the step out, and its compensation, unless f returns true when the run comes to it.
+func (s StepOf[T]) If(f func(*T) bool) StepOf[T] {
+	s.when = f
+	return s
+}
+
+// Pivot marks the point of no return. Once the step has succeeded, the run is never compensated: later steps are tried, and
+// signals are awaited, without limit. From then on Cancel is refused; if the step is a [Call], from when it begins.
+func (s StepOf[T]) Pivot() StepOf[T] {
+	s.pivot = true
+	return s
+}
+
+// Final marks the error of a step as final: the step is not tried again, and the run fails. Final(nil) is nil. The step's own
+// function must mark it, because the mark does not travel with the error of a grain.
+func Final(err error) error {
+	if err == nil {
+		return nil
+	}
+	return finalError{err}
+}
+
+type finalError struct{ error }
+
+func (f finalError) Unwrap() error { return f.error }
+
+// Try describes one try of a step, or of its compensation.
+type Try struct {
+	// Saga, Run and Step are the saga's name, the run's id and the step's name.
+	Saga, Run, Step string
+	// Key is the step's [grains.CallKey]. The compensation finds it here, and has a CallKey of its own.
+	Key string
+	// Failed counts the tries before this one that are known to have failed.
+	Failed int
+}
+
+type tryKey struct{}
+
+// TryOf returns the try for which an [Action] runs. Give it the context of the action.
+func TryOf(ctx context.Context) Try {
+	t, _ := ctx.Value(tryKey{}).(Try)
+	return t
+}
+
+// SignalOf is a message with a value of type V that runs can [Await].
+type SignalOf[V any] struct{ name string }
+
+// Signal declares a signal. Declare it at package level, in the package of the saga. Names are as those of sagas, and V must be
+// a type that grainc can encode.
+func Signal[V any](name string) SignalOf[V] { return SignalOf[V]{name} }

@@ -1,0 +1,273 @@
+package txn
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// sagaFlight is a try of a Call that is under way.
+type sagaFlight struct {
+	seen   *sagaRecord
+	cancel context.CancelFunc
+}
+
+// errLeaving ends a turn whose grain moves. The reminder is still there, and the next silo goes on.
+const errLeaving = sagaError("the run's grain leaves this silo")
+
+// advance does what is due, until the run rests. The silo clears the reminder that it serves if it returns nil. So it returns
+// nil only after a block that has set the next reminder, or has seen that the run needs none.
+func (g *sagaGrain) advance(ctx context.Context) error {
+	if g.flight != nil { // another turn waits for a call: the run may have been cancelled
+		r, err := AtomicValue(ctx, g, g.run.Read)
+		if err != nil {
+			return err
+		}
+		if g.flight != nil && !r.isAt(g.flight.seen) {
+			g.flight.cancel()
+		}
+	}
+	if _, ok := grains.Receive(ctx, g.driver); !ok {
+		return errLeaving
+	}
+	defer func() { g.driver <- struct{}{} }()
+	d := sagaDriver{sagaGrain: g}
+	var err error
+	if d.seen, err = AtomicValue(ctx, g, g.run.Read); err != nil {
+		return err
+	}
+	for !d.rests && err == nil {
+		err = d.next(ctx)
+	}
+	if !d.seen.unfinished() {
+		close(g.ended)
+		g.ended = make(chan struct{})
+	}
+	return errors.Join(err, d.warning)
+}
+
+// sagaDriver is one turn that advances a run.
+type sagaDriver struct {
+	*sagaGrain
+	seen    sagaRecord // as the last block has committed it
+	rests   bool       // that block has provided for the next turn
+	warning error      // for the silo's log
+}
+
+// next makes one change of the position.
+func (d *sagaDriver) next(ctx context.Context) error {
+	r, now := d.seen, time.Now()
+	if !r.unfinished() {
+		if !r.due(now) {
+			return d.change(ctx, nil, nil)
+		}
+		return d.change(ctx, nil, func(r *sagaRecord, _ time.Time) error {
+			*r = sagaRecord{}
+			return nil
+		})
+	}
+	plan, err := d.program.planOf(&r)
+	if err != nil {
+		return fmt.Errorf("the run is left untouched: %w", err)
+	}
+	if limit := r.limit(); !limit.IsZero() && !limit.After(now) {
+		return d.change(ctx, nil, func(r *sagaRecord, now time.Time) error {
+			if limit := r.limit(); !limit.IsZero() && !limit.After(now) { // unless the signal has just come
+				r.fail(timedOut, ErrTimeout.Error(), now)
+			}
+			return nil
+		})
+	}
+	s := plan.step(r.Step)
+	switch {
+	case plan.version != r.Version && !r.Again.After(now):
+		return d.move(ctx, plan)
+	case !r.due(now):
+		return d.change(ctx, nil, nil)
+	case !r.Begun:
+		return d.change(ctx, nil, func(r *sagaRecord, now time.Time) error {
+			r.begin(s, now)
+			return nil
+		})
+	case s.sort == callStep:
+		return d.call(ctx, plan, s)
+	}
+	return d.block(ctx, plan, s)
+}
+
+// change is one atomic block. If the run is still where it was seen, it calls work and then apply; both may be nil. If the
+// run has nothing to do then, it sets the reminder.
+func (d *sagaDriver) change(ctx context.Context, work func(context.Context) error, apply func(*sagaRecord, time.Time) error) error {
+	var rests bool
+	r, err := AtomicValue(ctx, d.sagaGrain, func(ctx context.Context) (r sagaRecord, err error) {
+		if r, err = d.run.Read(ctx); err != nil {
+			return r, err
+		}
+		if apply != nil && r.isAt(&d.seen) {
+			if r, err = d.make(ctx, r, work, apply); err != nil {
+				return r, err
+			}
+		}
+		rests = !r.due(time.Now())
+		if at, ok := r.next(); ok && rests {
+			err = d.remind(ctx, at)
+		}
+		return r, err
+	})
+	if err == nil {
+		d.seen, d.rests = r, rests
+	}
+	return err
+}
+
+func (d *sagaDriver) make(ctx context.Context, r sagaRecord, work func(context.Context) error, apply func(*sagaRecord, time.Time) error) (_ sagaRecord, err error) {
+	if work != nil {
+		if err := work(ctx); err != nil {
+			return r, err
+		}
+		if r, err = d.run.Read(ctx); err != nil { // it may have sent its own run a signal
+			return r, err
+		}
+		if !r.isAt(&d.seen) {
+			return r, Final(errors.New("a step cannot end its own run: return an error instead"))
+		}
+	}
+	if err := apply(&r, time.Now()); err != nil {
+		return r, err
+	}
+	return r, d.store(ctx, r)
+}
+
+func (d *sagaDriver) move(ctx context.Context, to *sagaPlan) error {
+	err := d.change(ctx, nil, func(r *sagaRecord, now time.Time) error {
+		data, err := d.program.moves[r.Version](r.Data)
+		if err != nil {
+			return fmt.Errorf("moving from version %d: %w", r.Version, err)
+		}
+		return r.move(to, data, now)
+	})
+	if err == nil {
+		return nil
+	}
+	return d.failed(ctx, &sagaStep{stepRules: stepRules{pause: time.Second}}, err, false)
+}
+
+// block tries a step that is an atomic block, or its compensation.
+func (d *sagaDriver) block(ctx context.Context, plan *sagaPlan, s *sagaStep) error {
+	action, try := d.action(ctx, s)
+	if s.sort != awaitStep {
+		var cancel context.CancelFunc
+		try, cancel = context.WithTimeout(try, s.timeout)
+		defer cancel()
+	}
+	var data []byte
+	err := d.change(try, func(ctx context.Context) (err error) {
+		data, err = action(ctx, d.sagaGrain, d.seen.Data, d.seen.Signals[s.name])
+		return err
+	}, func(r *sagaRecord, now time.Time) error { return r.succeed(plan, s, data, now) })
+	if err == nil {
+		return nil
+	}
+	// If the block is in doubt, the next one finds the run elsewhere or keeps it from committing.
+	return d.failed(ctx, s, err, isAnswer(err))
+}
+
+// isAnswer says whether the error of a block is the application's own answer, and not a fault of the cluster or the build.
+func isAnswer(err error) bool {
+	_, call := errors.AsType[*grains.CallError](err)
+	_, panicked := errors.AsType[*stepPanic](err)
+	for _, fault := range []error{wire.ErrFenced, wire.ErrNoSuchKind, wire.ErrIncompatible, wire.ErrPanic, wire.ErrDecode, wire.ErrReplyLost} {
+		if errors.Is(err, fault) {
+			return false
+		}
+	}
+	return !call && !panicked && !unreached(err)
+}
+
+// flightGrace is how long a call may take to return after its context has ended.
+const flightGrace = time.Second
+
+// call tries a step that acts outside, or its compensation. Other turns run meanwhile.
+func (d *sagaDriver) call(ctx context.Context, plan *sagaPlan, s *sagaStep) error {
+	seen, g := d.seen, d.sagaGrain
+	end := time.Now().Add(s.timeout)
+	if limit := seen.limit(); !limit.IsZero() && limit.Before(end) {
+		end = limit
+	}
+	action, try := d.action(context.Background(), s) // it is no part of the turn, which it may outlive
+	try, cancel := context.WithDeadline(try, end)
+	defer cancel()
+	type result struct {
+		data []byte
+		err  error
+	}
+	done := make(chan result, 1) // one: nobody may wait for it any more
+	go func() {
+		data, err := action(try, g, seen.Data, nil)
+		done <- result{data, err}
+	}()
+	wait, stop := context.WithDeadline(ctx, end.Add(flightGrace))
+	defer stop()
+	g.flight = &sagaFlight{&seen, cancel}
+	got, ok := grains.Receive(wait, done)
+	g.flight = nil
+	switch {
+	case !ok && (ctx.Err() != nil || wait.Err() == nil):
+		return errLeaving
+	case !ok:
+		got.err = fmt.Errorf("no answer within %v, and the function ignores the end of its context: %w", s.timeout, context.DeadlineExceeded)
+	}
+	if got.err != nil {
+		return d.failed(ctx, s, got.err, true)
+	}
+	err := d.change(ctx, nil, func(r *sagaRecord, now time.Time) error { return r.succeed(plan, s, got.data, now) })
+	if err == nil {
+		return nil
+	}
+	return d.failed(ctx, s, err, false)
+}
+
+// maxCallKey is the length of the longest idempotency key, or more.
+const maxCallKey = 128
+
+// action returns what is to be called at the run's position, and its context.
+func (d *sagaDriver) action(ctx context.Context, s *sagaStep) (sagaAction, context.Context) {
+	t := Try{Saga: d.program.name, Run: d.GrainID().Key(), Step: s.name, Key: d.seen.Nonce + "." + s.name, Failed: d.seen.Tries}
+	action, key := s.do, t.Key
+	if d.seen.Phase == Compensating {
+		action, key = s.undo, t.Key+".undo"
+	}
+	return action, context.WithValue(withCallKey(ctx, d.seen.Values, key), tryKey{}, t)
+}
+
+// withCallKey sets the value that grains.CallKey reads.
+func withCallKey(ctx context.Context, values *wire.Values, key string) context.Context {
+	return wire.WithValue(wire.WithValues(ctx, values), "martinelli.key", key)
+}
+
+// failed notes a failed try. Only one that counts can fail the run.
+func (d *sagaDriver) failed(ctx context.Context, s *sagaStep, cause error, counts bool) error {
+	_, final := errors.AsType[finalError](cause)
+	err := d.change(ctx, nil, func(r *sagaRecord, now time.Time) error {
+		if counts {
+			r.Spent++
+		}
+		if counts && r.Phase == Running && !r.Past && (final || s.tries > 0 && r.Spent >= s.tries) {
+			r.Cause = wire.AppendError(nil, cause, d.program.errors)
+			r.fail(stepFailed, briefly(cause), now)
+		} else {
+			r.retry(cause, s.pause, now)
+		}
+		return nil
+	})
+	if p, ok := errors.AsType[*stepPanic](cause); ok {
+		d.warning = fmt.Errorf("a function of the saga has panicked: %s\n%s", p.value, p.stack)
+	} else if err == nil && d.seen.stuck() {
+		d.warning = fmt.Errorf("the run is stuck: %d tries of %s have failed while it is %v: %s", d.seen.Tries, nameOf(d.seen.Step), d.seen.Phase, d.seen.Error)
+	}
+	return err
+}

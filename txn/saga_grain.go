@@ -1,0 +1,253 @@
+package txn
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// sagaGrain is the grain of one run. The one with the empty key has no run, and lists the others.
+//
+// A run that has something to do, now or later, has a reminder. Each block that changes when that is sets the reminder anew.
+type sagaGrain struct {
+	wire.Grain
+	program *sagaProgram
+	run     State[sagaRecord]
+
+	driver chan struct{} // holds one token while a turn drives the run
+	ended  chan struct{} // is closed, and replaced, when the driver finds the run finished
+	flight *sagaFlight   // the call that is under way, or nil
+}
+
+// sagaOp is the number of a method. It travels.
+type sagaOp uint32
+
+const (
+	opAdvance sagaOp = iota + 1
+	opStart
+	opStatus
+	opData
+	opWait
+	opList
+	opSignal
+	opCancel
+	opResume
+	opAbandon
+)
+
+// sagaState is the number of the state that holds the record.
+const sagaState = 1
+
+// startMethod is the method Start of a hosted saga. Callers find the codecs in it.
+type startMethod struct {
+	*wire.Method[sagaRequest, sagaReply]
+	program *sagaProgram
+}
+
+func (p *sagaProgram) grain() grains.Kind {
+	methods := []wire.Handler{advanceMethod(), startMethod{opStart.method(), p}}
+	for op := opStatus; op <= opAbandon; op++ {
+		methods = append(methods, op.method())
+	}
+	return wire.NewKind(SagaPrefix+p.name, wire.KindOptions{IdleAfter: time.Minute}, func(at *wire.Grain) *sagaGrain {
+		g := &sagaGrain{program: p, driver: make(chan struct{}, 1), ended: make(chan struct{})}
+		g.driver <- struct{}{}
+		wire.Bind(at, sagaState, "run", &g.run, sagaRecordCodec())
+		return g
+	}, methods...)
+}
+
+func advanceMethod() *wire.Method[wire.Tick, struct{}] {
+	return &wire.Method[wire.Tick, struct{}]{
+		Number: uint32(opAdvance), Name: "Advance", Traits: wire.Traits{Reminder: true}, Result: wire.EmptyCodec,
+		Args: wire.Codec[wire.Tick]{ // the record says what is due
+			Append: func(b []byte, _ wire.Tick) []byte { return b },
+			Decode: func([]byte) (wire.Tick, error) { return wire.Tick{}, nil },
+		},
+		Do: func(ctx context.Context, impl any, _ wire.Tick) (struct{}, error) {
+			return struct{}{}, impl.(*sagaGrain).advance(ctx)
+		},
+	}
+}
+
+func (op sagaOp) method() *wire.Method[sagaRequest, sagaReply] {
+	reads := op >= opStatus && op <= opList
+	return &wire.Method[sagaRequest, sagaReply]{
+		Number: uint32(op), Traits: wire.Traits{ReadOnly: reads, Idempotent: !reads},
+		Name:   [...]string{"Start", "Status", "Data", "Wait", "List", "Signal", "Cancel", "Resume", "Abandon"}[op-opStart],
+		Args:   wire.Codec[sagaRequest]{Append: appendSagaRequest, Decode: decodeSagaRequest},
+		Result: wire.Codec[sagaReply]{Append: appendSagaReply, Decode: decodeSagaReply},
+		Errors: &wire.ErrorTable{Package: "github.com/martinelli-go/martinelli/txn", Errors: []wire.ErrorEntry{
+			wire.Sentinel(1, ErrNoRun), wire.Sentinel(2, ErrTooLate), wire.Sentinel(3, ErrRunLimit), wire.Sentinel(4, ErrNoSignal),
+		}},
+		Do: func(ctx context.Context, impl any, q sagaRequest) (sagaReply, error) {
+			return impl.(*sagaGrain).serve(ctx, op, q)
+		},
+	}
+}
+
+func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaReply, error) {
+	switch op {
+	case opList:
+		return g.list(ctx, q)
+	case opWait:
+		return g.wait(ctx)
+	case opStatus, opData:
+		return g.read(ctx, op == opData)
+	}
+	return AtomicValue(ctx, g, func(ctx context.Context) (sagaReply, error) {
+		r, err := g.run.Read(ctx)
+		if err != nil {
+			return sagaReply{}, err
+		}
+		now := time.Now()
+		changed, err := g.apply(ctx, op, q, &r, now)
+		if err != nil {
+			return sagaReply{}, g.about(err)
+		}
+		if !changed {
+			return sagaReply{}, nil
+		}
+		if err := g.store(ctx, r); err != nil {
+			return sagaReply{}, err
+		}
+		return sagaReply{}, g.remind(ctx, now)
+	})
+}
+
+func (g *sagaGrain) about(err error) error {
+	return fmt.Errorf("run %.256q of saga %s: %w", g.GrainID().Key(), g.program.name, err)
+}
+
+func (g *sagaGrain) store(ctx context.Context, r sagaRecord) error {
+	return g.run.Update(ctx, func(kept *sagaRecord) error {
+		*kept = r
+		return nil
+	})
+}
+
+// remind has advance called at a time, and again until it returns nil.
+func (g *sagaGrain) remind(ctx context.Context, at time.Time) error {
+	return wire.SetReminder(ctx, g, advanceMethod(), grains.At(at).Retry(math.MaxInt32, time.Second))
+}
+
+// apply makes the change that a caller asks for. It returns false if that was made before.
+func (g *sagaGrain) apply(ctx context.Context, op sagaOp, q sagaRequest, r *sagaRecord, now time.Time) (changed bool, err error) {
+	switch {
+	case op == opStart && r.Phase != 0:
+		return false, nil
+	case op == opStart:
+		return true, g.start(ctx, r, q.Data, now)
+	case r.Phase == 0:
+		return false, ErrNoRun
+	case op == opSignal:
+		return g.receive(r, q)
+	case op == opResume:
+		r.Again = time.Time{}
+		return r.unfinished(), nil
+	case op == opCancel && (r.Phase == Compensating || r.Phase == Compensated), op == opAbandon && r.Phase == Abandoned:
+		return false, nil
+	case !r.unfinished():
+		return false, fmt.Errorf("%w: it is %v", ErrTooLate, r.Phase)
+	case op == opAbandon:
+		if r.Phase == Running {
+			r.Reason, r.Failed, r.Why = abandoned, r.Step, ErrAbandoned.Error()
+		}
+		r.finish(Abandoned, now)
+	case r.Firm:
+		return false, fmt.Errorf("%w: it has reached its pivot", ErrTooLate)
+	default:
+		r.fail(cancelled, ErrCancelled.Error(), now)
+	}
+	return true, nil
+}
+
+func (g *sagaGrain) start(ctx context.Context, r *sagaRecord, data []byte, now time.Time) error {
+	p := g.program
+	if err := checkRunID(g.GrainID().Key()); err != nil {
+		return err
+	}
+	if len(data) > maxSagaData {
+		return tooMuchData(len(data))
+	}
+	if err := p.check(data); err != nil {
+		return err
+	}
+	*r = sagaRecord{
+		Phase: Running, Nonce: rand.Text(), Version: p.present.version, Plan: p.present.hash,
+		Data: data, Values: wire.ValuesOf(ctx), Started: now, Keep: p.keep,
+	}
+	if longest := withCallKey(context.Background(), r.Values, string(make([]byte, maxCallKey))); longest.Err() != nil {
+		return fmt.Errorf("%w: no room for the key of a step: %w", ErrRunLimit, context.Cause(longest))
+	}
+	if p.timeout > 0 {
+		r.Deadline = now.Add(p.timeout)
+	}
+	return r.arrive(p.present, now)
+}
+
+func (g *sagaGrain) receive(r *sagaRecord, q sagaRequest) (changed bool, err error) {
+	if _, sent := r.Signals[q.Name]; sent {
+		return false, nil
+	}
+	signal, known := g.program.signals[q.Name]
+	size := len(q.Data)
+	for _, value := range r.Signals {
+		size += len(value)
+	}
+	switch {
+	case !known:
+		return false, g.program.noSignal(q.Name)
+	case r.Phase != Running:
+		return false, fmt.Errorf("%w: it is %v", ErrTooLate, r.Phase)
+	case size > maxSagaData:
+		return false, tooMuchData(size)
+	}
+	if err := signal.check(q.Data); err != nil {
+		return false, &wire.DecodeFailure{Err: wire.At("signal "+q.Name, err)}
+	}
+	r.signal(q.Name, q.Data)
+	return true, nil
+}
+
+func (g *sagaGrain) read(ctx context.Context, withData bool) (sagaReply, error) {
+	r, err := AtomicValue(ctx, g, g.run.Read)
+	if err != nil {
+		return sagaReply{}, err
+	}
+	if r.Phase == 0 {
+		return sagaReply{}, g.about(ErrNoRun)
+	}
+	told := g.program.summary(g.GrainID().Key(), r)
+	if withData {
+		told.Data, told.Cause = r.Data, r.Cause
+	}
+	return sagaReply{Run: told}, nil
+}
+
+// longestPoll is how long one call waits for the end of a run. A call without a deadline has 30 seconds.
+const longestPoll = 20 * time.Second
+
+// wait returns the run when it has finished, or else after some time.
+func (g *sagaGrain) wait(ctx context.Context) (sagaReply, error) {
+	a, err := g.read(ctx, true)
+	if err != nil || !a.Run.unfinished() {
+		return a, err
+	}
+	ended := g.ended // the turn was not given up since the record was read
+	poll, cancel := context.WithTimeout(ctx, longestPoll)
+	defer cancel()
+	grains.Receive(poll, ended)
+	select {
+	case <-ended:
+		return g.read(ctx, true)
+	default:
+		a.Run.Data = nil
+		return a, nil
+	}
+}

@@ -1,0 +1,174 @@
+package txn
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"fmt"
+	"iter"
+
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Selection says which runs [SagaOf.List] returns.
+type Selection uint8
+
+// The selections.
+const (
+	// Unfinished runs are listed oldest first.
+	Unfinished Selection = iota + 1
+	// Stuck runs are the unfinished ones whose Status says so, oldest first.
+	Stuck
+	// Finished runs are listed by their end, latest first.
+	Finished
+)
+
+// maxRunPage is the largest size of a page.
+const maxRunPage = 1000
+
+// RunPage is a part of a list of runs.
+type RunPage struct {
+	Runs []Status
+	// Total is the length of the whole list.
+	Total int
+	// Next continues after the last run. It is "" on the last page.
+	Next string
+}
+
+// List returns up to size runs, from 1 to 1,000. after is "" for the first page, and else the Next of the page before. The list
+// is an index: it follows the runs some milliseconds later, and is no part of an atomic block.
+func (s SagaOf[T]) List(ctx context.Context, c grains.Caller, which Selection, after string, size int) (RunPage, error) {
+	q := sagaRequest{Which: which, Name: after, Size: size}
+	if err := q.checkPage(); err != nil {
+		return RunPage{}, err
+	}
+	a, err := runRef{caller: c, saga: s.name}.call(ctx, opList, q)
+	page := RunPage{Total: a.Total, Next: a.Next}
+	for _, r := range a.Page {
+		page.Runs = append(page.Runs, r.status())
+	}
+	return page, err
+}
+
+func (q sagaRequest) checkPage() error {
+	if q.Which < Unfinished || q.Which > Finished || q.Size < 1 || q.Size > maxRunPage {
+		return fmt.Errorf("%w: a page of %d runs of selection %d: ask for 1 to %d of txn.Unfinished, txn.Stuck or txn.Finished", ErrRunLimit, q.Size, q.Which, maxRunPage)
+	}
+	return nil
+}
+
+// summary returns what callers are told of a run: all that its Status needs.
+func (p *sagaProgram) summary(id string, r sagaRecord) sagaRecord {
+	if r.unfinished() {
+		if _, err := p.planOf(&r); err != nil {
+			r.Problem = err.Error()
+		}
+		r.Undo = nil
+	}
+	names := r.Signals
+	r.ID, r.Nonce, r.Data, r.Cause, r.Values, r.Done, r.Signals = id, "", nil, nil, nil, nil, nil
+	for name := range names {
+		r.signal(name, nil)
+	}
+	return r
+}
+
+// sagaRow is a run in the index.
+type sagaRow struct {
+	In      Selection // 0: the run is forgotten
+	Order   int64
+	ID      string
+	Summary string // encoded
+}
+
+func (p *sagaProgram) row(id string, r sagaRecord) sagaRow {
+	if r.Phase == 0 {
+		return sagaRow{ID: id}
+	}
+	r = p.summary("", r)
+	row := sagaRow{In: Unfinished, Order: r.Started.UnixMicro(), ID: id, Summary: string(appendSagaRecord(nil, r))}
+	switch {
+	case !r.unfinished():
+		row.In, row.Order = Finished, -r.Ended.UnixMicro()
+	case r.stuck():
+		row.In = Stuck
+	}
+	return row
+}
+
+// lists yields the row once for each list that it is in.
+func (r sagaRow) lists() iter.Seq[sagaRow] {
+	return func(yield func(sagaRow) bool) {
+		if r.In != 0 && yield(r) && r.In == Stuck {
+			r.In = Unfinished
+			yield(r)
+		}
+	}
+}
+
+func sagaRowCodecs() (wire.Codec[sagaRow], wire.Codec[flow.Entry[Selection, sagaRow]]) {
+	rows := wire.Codec[sagaRow]{Append: appendSagaRow, Decode: decodeSagaRow}
+	return rows, flow.EntryCodec(wire.UintCodec[Selection](), rows)
+}
+
+// sagaIndexCode is the fingerprint of the index's operators. Raise it when rows change so that builds cannot share them.
+const sagaIndexCode = 1
+
+func (p *sagaProgram) view() string { return SagaPrefix + p.name + ".runs" }
+
+// index returns the operators that sort the runs.
+func (p *sagaProgram) index() []grains.Kind {
+	kind := SagaPrefix + p.name
+	states := flow.Input[sagaRow](kind + ".states")
+	listed := flow.FlatMap(kind+".listed", states, sagaRow.lists)
+	runs := flow.OrderBy(p.view(), listed, func(r sagaRow) Selection { return r.In }, func(a, b sagaRow) int {
+		return cmp.Or(cmp.Compare(a.Order, b.Order), cmp.Compare(a.ID, b.ID))
+	})
+	rows, entries := sagaRowCodecs()
+	return []grains.Kind{
+		wire.NewIndex(states, rows, sagaIndexCode, wire.Index{Grain: kind, State: sagaState}, sagaRecordCodec(), p.row),
+		wire.NewNode(listed, rows, sagaIndexCode),
+		wire.NewNode(runs, entries, sagaIndexCode),
+	}
+}
+
+// list reads a page of the index, so that callers need not know the saga.
+func (g *sagaGrain) list(ctx context.Context, q sagaRequest) (a sagaReply, err error) {
+	if err := q.checkPage(); err != nil {
+		return a, err
+	}
+	rows, entries := sagaRowCodecs()
+	from := flow.Entry[Selection, sagaRow]{Key: q.Which}
+	if q.Name != "" {
+		b, err := base64.RawURLEncoding.DecodeString(q.Name)
+		if err == nil {
+			from.Value, err = rows.Decode(b)
+		}
+		if err != nil || from.Value.In != q.Which {
+			return a, fmt.Errorf("%w: %.40q is not the Next of a page of this list: start again with the first page", ErrRunLimit, q.Name)
+		}
+	}
+	query := &wire.Query{From: entries.Append(nil, from), After: q.Name != "", Size: q.Size}
+	if _, err := wire.Of(g).Follow(wire.WithQuery(ctx, query), g.program.view()); err != nil {
+		return a, err
+	}
+	a.Total = query.Total
+	for _, b := range query.Entries {
+		e, err := entries.Decode(b)
+		if err != nil {
+			return a, err
+		}
+		r, err := decodeSagaRecord([]byte(e.Value.Summary))
+		if err != nil {
+			return a, err
+		}
+		r.ID = e.Value.ID
+		a.Page = append(a.Page, r)
+		if query.More {
+			a.Next = base64.RawURLEncoding.EncodeToString(rows.Append(nil, e.Value))
+		}
+	}
+	return a, nil
+}

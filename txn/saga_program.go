@@ -1,0 +1,309 @@
+package txn
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"reflect"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// SagaPrefix stands before a saga's name in the kind of its runs' grains.
+const SagaPrefix = "saga:"
+
+// maxSagaData bounds the encoded data of a run, and all its signals together. Each step writes them.
+const maxSagaData = 256 << 10
+
+// sagaProgram is a saga as one build knows it, with its data as bytes.
+type sagaProgram struct {
+	name          string
+	keep, timeout time.Duration
+	present       *sagaPlan
+	earlier       map[uint32]*sagaPlan
+	moves         map[uint32]func(data []byte) ([]byte, error)
+	signals       map[string]SignalCodec // those that some version awaits
+	codec         any                    // a wire.Codec of the data
+	check         func(data []byte) error
+	errors        *wire.ErrorTable // of the saga's package
+}
+
+// sagaPlan is the steps of one version.
+type sagaPlan struct {
+	version uint32
+	hash    uint64 // of the labels
+	steps   []*sagaStep
+}
+
+type sagaStep struct {
+	stepRules
+	label    string // sort and name: how records refer to it
+	do, undo sagaAction
+	// enter says whether the step is made, and not before when.
+	enter func(data []byte, now time.Time) (made bool, at time.Time, err error)
+}
+
+type sagaAction func(ctx context.Context, c grains.Caller, data, signal []byte) ([]byte, error)
+
+// SignalCodec is a signal with its encoding, for generated code.
+type SignalCodec struct {
+	name  string
+	codec any
+	check func([]byte) error
+}
+
+// Codec is for generated code.
+func (s SignalOf[V]) Codec(codec wire.Codec[V]) SignalCodec {
+	return SignalCodec{s.name, codec, func(b []byte) error {
+		_, err := codec.Decode(b)
+		return err
+	}}
+}
+
+// SagaKinds returns the grains and the index of a saga, for generated code. Nodes refuse to start with the kinds of a wrong
+// declaration.
+func SagaKinds[T any](s SagaOf[T], codec wire.Codec[T], errs *wire.ErrorTable, signals ...SignalCodec) []grains.Kind {
+	p, err := compileSaga(s, codec, errs, signals)
+	if err != nil {
+		return []grains.Kind{wire.NewVariable(SagaPrefix+s.name, wire.VariableKind{Problem: err})}
+	}
+	return append(p.index(), p.grain())
+}
+
+func compileSaga[T any](s SagaOf[T], codec wire.Codec[T], errs *wire.ErrorTable, signals []SignalCodec) (p *sagaProgram, err error) {
+	switch {
+	case !isSagaName(s.name):
+		return nil, errors.New("the name of a saga has 1 to 64 letters, digits, hyphens and underscores")
+	case s.version == 0:
+		return nil, errors.New("versions count from 1")
+	case s.keep < time.Second:
+		return nil, fmt.Errorf("Keep(%v) is too short for anybody to get the result: keep runs for a second or more", s.keep)
+	case s.timeout < 0:
+		return nil, fmt.Errorf("Timeout(%v) is negative", s.timeout)
+	}
+	p = &sagaProgram{
+		name: s.name, keep: s.keep, timeout: s.timeout, codec: codec, errors: errs,
+		earlier: map[uint32]*sagaPlan{}, moves: map[uint32]func([]byte) ([]byte, error){}, signals: map[string]SignalCodec{},
+	}
+	p.check = func(data []byte) error {
+		_, err := withData(codec, data, func(*T) error { return nil })
+		return err
+	}
+	if p.present, err = compilePlan(p, s.version, s.steps, codec, signals); err != nil {
+		return nil, err
+	}
+	for _, e := range s.earlier {
+		if e.version == 0 || e.version == s.version || p.earlier[e.version] != nil {
+			return nil, fmt.Errorf("Finishes(%d) names no other version, or one twice: the saga has Version(%d)", e.version, s.version)
+		}
+		if p.earlier[e.version], err = compilePlan(p, e.version, e.steps, codec, signals); err != nil {
+			return nil, err
+		}
+	}
+	for _, m := range s.moves {
+		if m.version == 0 || m.version >= s.version || p.moves[m.version] != nil { // two builds must not move a run back and forth
+			return nil, fmt.Errorf("Moves(%d) names no earlier version, or one twice: the saga has Version(%d)", m.version, s.version)
+		}
+		p.moves[m.version] = func(data []byte) ([]byte, error) {
+			if m.convert == nil {
+				return data, nil
+			}
+			return withData(codec, data, m.convert)
+		}
+	}
+	return p, nil
+}
+
+func compilePlan[T any](p *sagaProgram, version uint32, steps []StepOf[T], codec wire.Codec[T], signals []SignalCodec) (*sagaPlan, error) {
+	if len(steps) == 0 {
+		return nil, fmt.Errorf("version %d of the saga has no step", version)
+	}
+	plan, hash := &sagaPlan{version: version}, fnv.New64a()
+	for i, declared := range steps {
+		s, err := compileStep(p, declared, codec, signals)
+		if err == nil && slices.ContainsFunc(plan.steps, func(o *sagaStep) bool { return o.name == s.name }) {
+			err = fmt.Errorf("another step is called %s too: give one of them another name with Named", s.name)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("step %d of version %d of the saga: %w", i+1, version, err)
+		}
+		plan.steps = append(plan.steps, s)
+		_, _ = fmt.Fprintln(hash, s.label)
+	}
+	plan.hash = hash.Sum64()
+	return plan, nil
+}
+
+func compileStep[T any](p *sagaProgram, d StepOf[T], codec wire.Codec[T], signals []SignalCodec) (*sagaStep, error) {
+	s := &sagaStep{stepRules: d.stepRules, do: bindAction(codec, d.do), undo: bindAction(codec, d.undo)}
+	if d.do == nil && d.receive == nil {
+		return nil, errors.New("its function is nil")
+	}
+	if s.name == "" && d.do != nil {
+		s.name = functionName(d.do)
+	}
+	switch {
+	case s.name == "":
+		return nil, errors.New(`a function literal has no name: add .Named("name") to the step`)
+	case !isSagaName(s.name):
+		return nil, fmt.Errorf("its name is %q: give it one of up to 64 letters, digits, hyphens and underscores", s.name)
+	case s.tries < 0 || s.pause <= 0:
+		return nil, fmt.Errorf("Retry(%d, %v) requires 0 or more tries and a positive pause, such as Retry(5, time.Second)", s.tries, s.pause)
+	case s.timeout < 0 || s.timeout == 0 && s.sort != awaitStep:
+		return nil, fmt.Errorf("Timeout(%v) is not positive", s.timeout)
+	}
+	s.label = string(s.sort) + " " + s.name
+	s.enter = func(data []byte, now time.Time) (made bool, at time.Time, err error) {
+		made, at = true, now.Add(d.after)
+		if d.when == nil && d.at == nil {
+			return made, at, nil
+		}
+		_, err = withData(codec, data, func(v *T) error {
+			if made = d.when == nil || d.when(v); made && d.at != nil {
+				at = later(at, d.at(v))
+			}
+			return nil
+		})
+		return made, at, err
+	}
+	if s.sort != awaitStep {
+		return s, nil
+	}
+	for _, signal := range signals {
+		if receive, ok := d.receive(signal.codec); ok && signal.name == s.name {
+			p.signals[s.name] = signal
+			s.do = func(ctx context.Context, c grains.Caller, data, payload []byte) ([]byte, error) {
+				return withData(codec, data, func(v *T) error { return receive(ctx, c, v, payload) })
+			}
+			return s, nil
+		}
+	}
+	return nil, fmt.Errorf("no signal %s is known: declare it at package level beside the saga, do not rename its step, and run go generate", s.name)
+}
+
+func bindAction[T any](codec wire.Codec[T], f Action[T]) sagaAction {
+	if f == nil {
+		return nil
+	}
+	return func(ctx context.Context, c grains.Caller, data, _ []byte) ([]byte, error) {
+		return withData(codec, data, func(v *T) error { return f(ctx, c, v) })
+	}
+}
+
+// withData calls a function of the application with the decoded data, and returns what it has made of them.
+func withData[T any](codec wire.Codec[T], data []byte, f func(*T) error) (changed []byte, err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = &stepPanic{fmt.Sprint(p), debug.Stack()}
+		}
+	}()
+	v, err := codec.Decode(data)
+	if err != nil {
+		return nil, &wire.DecodeFailure{Err: wire.At("the data of the run", err)}
+	}
+	if err := f(&v); err != nil {
+		_ = err.Error() // a nil pointer may panic
+		return nil, err
+	}
+	if changed = codec.Append(nil, v); len(changed) > maxSagaData {
+		return nil, Final(tooMuchData(len(changed)))
+	}
+	return changed, nil
+}
+
+func tooMuchData(size int) error {
+	return fmt.Errorf("%w: %d bytes of data, of %d at most: keep large things in a grain, and their key in the run", ErrRunLimit, size, maxSagaData)
+}
+
+type stepPanic struct {
+	value string
+	stack []byte
+}
+
+func (p *stepPanic) Error() string { return "panic: " + p.value }
+
+// functionName is the name with which a function or method was declared, "" for a literal.
+func functionName[T any](f Action[T]) string {
+	full := runtime.FuncForPC(reflect.ValueOf(f).Pointer()).Name()
+	full = strings.TrimSuffix(strings.TrimSuffix(full, "-fm"), "[...]")
+	name := full[strings.LastIndexByte(full, '.')+1:]
+	if strings.Trim(strings.TrimPrefix(name, "func"), "0123456789") == "" {
+		return ""
+	}
+	return name
+}
+
+func isSagaName(name string) bool {
+	return name != "" && len(name) <= 64 && strings.Trim(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_") == ""
+}
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+func (p *sagaPlan) step(label string) *sagaStep {
+	for _, s := range p.steps {
+		if s.label == label {
+			return s
+		}
+	}
+	return nil
+}
+
+// lacks names what an unfinished run needs and the plan does not have; "" for nothing.
+func (p *sagaPlan) lacks(r *sagaRecord) string {
+	if r.Phase == Running && r.Begun && sortOf(r.Step) == callStep && p.step(r.Step) == nil {
+		return "the call " + nameOf(r.Step)
+	}
+	for _, label := range r.Undo {
+		if s := p.step(label); s == nil || s.undo == nil {
+			return "the compensation of " + nameOf(label)
+		}
+	}
+	return ""
+}
+
+// planOf returns the plan by which this build goes on with an unfinished run. If its version is not the run's, the run moves
+// to it. The error says why this build cannot go on.
+func (p *sagaProgram) planOf(r *sagaRecord) (*sagaPlan, error) {
+	if p.moves[r.Version] != nil && p.present.lacks(r) == "" {
+		return p.present, nil
+	}
+	own := p.earlier[r.Version]
+	if r.Version == p.present.version {
+		own = p.present
+	}
+	switch {
+	case own == nil && r.Version > p.present.version:
+		return nil, fmt.Errorf("the run has version %d, and this silo's build has version %d: it waits for a silo with the newer build", r.Version, p.present.version)
+	case own == nil && p.moves[r.Version] != nil:
+		return nil, fmt.Errorf("the run cannot move from version %d, because version %d lacks %s: declare Finishes(%[1]d, …) too", r.Version, p.present.version, p.present.lacks(r))
+	case own == nil:
+		return nil, fmt.Errorf("the run has version %d, and this silo's build has version %d: declare Finishes(%[1]d, …) or Moves(%[1]d, …)", r.Version, p.present.version)
+	case own.hash != r.Plan:
+		return nil, fmt.Errorf("version %d has other steps in this silo's build than when the run began: restore them, and give the new steps a new Version", r.Version)
+	case own.lacks(r) != "":
+		return nil, fmt.Errorf("version %d lacks %s in this silo's build: restore it", r.Version, own.lacks(r))
+	}
+	return own, nil
+}
+
+func sortOf(label string) stepSort {
+	sort, _, _ := strings.Cut(label, " ")
+	return stepSort(sort)
+}
+
+func nameOf(label string) string {
+	_, name, _ := strings.Cut(label, " ")
+	return name
+}

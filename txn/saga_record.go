@@ -1,0 +1,246 @@
+package txn
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// sagaRecord is the transactional state of a run. Its methods are the rules of sagas: they do no I/O and read no clock. The
+// zero record is no run.
+type sagaRecord struct {
+	Phase   Phase
+	Nonce   string // tells the run from others with its id, and begins its idempotency keys
+	Change  uint64 // counts changes of the position
+	Version uint32
+	Plan    uint64 // the hash of that version's steps
+
+	Step  string   // the label of what is made or compensated next
+	Begun bool     // the sleep before it is over
+	Done  []string // steps that were made or left out
+	Undo  []string // steps to compensate, the last one first
+	Firm  bool     // a pivot may have been made: no cancelling
+	Past  bool     // a pivot was made: no failing
+
+	Data    []byte
+	Signals map[string][]byte
+	Values  *wire.Values // of the call that started it
+
+	Tries, Spent int    // that failed at this position; those of them that count towards the step's limit
+	Error        string // of the last one
+
+	Started, Ended time.Time
+	Due            time.Time // the end of the sleep before the step; of a finished run, when it is forgotten
+	Again          time.Time // the end of the pause after a failed try
+	Until          time.Time // the end of the wait for a signal
+	Deadline       time.Time // of the run
+	Keep           time.Duration
+
+	Reason failureReason
+	Failed string // the step at which the run failed
+	Why    string // the text of the cause, shortened
+	Cause  []byte // the step's error, encoded
+
+	// Only replies have these.
+	ID      string
+	Problem string // why the build cannot go on
+}
+
+// failureReason is why a run did not complete. It is stored.
+type failureReason uint8
+
+const (
+	stepFailed failureReason = iota + 1
+	timedOut
+	cancelled
+	abandoned
+)
+
+const (
+	longestSagaPause = 5 * time.Minute
+	// stuckAfter is how many tries in a row fail before a run counts as stuck.
+	stuckAfter = 5
+	// maxErrorInStatus bounds the text of an error in a Status, in bytes.
+	maxErrorInStatus = 400
+)
+
+func (r *sagaRecord) unfinished() bool { return r.Phase == Running || r.Phase == Compensating }
+
+// isAt says whether the run is still where it was seen.
+func (r *sagaRecord) isAt(seen *sagaRecord) bool {
+	return r.Nonce == seen.Nonce && r.Change == seen.Change
+}
+
+// leave ends the present position.
+func (r *sagaRecord) leave() {
+	r.Change++
+	r.Step, r.Begun = "", false
+	r.Tries, r.Spent, r.Error = 0, 0, ""
+	r.Due, r.Again, r.Until = time.Time{}, time.Time{}, time.Time{}
+}
+
+// arrive goes to the first step that is still to be made.
+func (r *sagaRecord) arrive(p *sagaPlan, now time.Time) error {
+	r.leave()
+	for _, s := range p.steps {
+		if slices.Contains(r.Done, s.label) {
+			continue
+		}
+		made, at, err := s.enter(r.Data, now)
+		if err != nil {
+			return fmt.Errorf("the If or At of %s: %w", s.name, err)
+		}
+		if !made {
+			r.Done = append(r.Done, s.label)
+			continue
+		}
+		if r.Step, r.Due = s.label, at; !at.After(now) {
+			r.begin(s, now)
+		}
+		return nil
+	}
+	r.finish(Completed, now)
+	return nil
+}
+
+// begin ends the sleep before a step. A call may take effect from now on, so its compensation is noted first.
+func (r *sagaRecord) begin(s *sagaStep, now time.Time) {
+	r.Change++
+	r.Begun, r.Due = true, time.Time{}
+	switch {
+	case s.sort == callStep:
+		r.acts(s)
+	case s.sort == awaitStep && s.timeout > 0 && !r.Past:
+		r.Until = now.Add(s.timeout)
+	}
+}
+
+func (r *sagaRecord) acts(s *sagaStep) {
+	if s.undo != nil && !r.Past {
+		r.Undo = append(r.Undo, s.label)
+	}
+	if s.pivot {
+		r.Firm, r.Deadline = true, time.Time{}
+	}
+}
+
+// succeed notes that the step, or its compensation, has returned nil.
+func (r *sagaRecord) succeed(p *sagaPlan, s *sagaStep, data []byte, now time.Time) error {
+	r.Data = data
+	if r.Phase == Compensating {
+		r.Undo = r.Undo[:len(r.Undo)-1]
+		r.compensate(now)
+		return nil
+	}
+	if s.sort != callStep {
+		r.acts(s)
+	}
+	if s.pivot {
+		r.Past, r.Undo = true, nil
+	}
+	r.Done = append(r.Done, s.label)
+	return r.arrive(p, now)
+}
+
+// retry notes a failed try, and the pause before the next.
+func (r *sagaRecord) retry(err error, first time.Duration, now time.Time) {
+	pause := first
+	for i := 0; i < r.Tries && pause < longestSagaPause; i++ {
+		pause = min(2*pause, longestSagaPause)
+	}
+	r.Change++
+	r.Tries++
+	r.Error, r.Again = briefly(err), now.Add(pause)
+}
+
+// fail turns the run back.
+func (r *sagaRecord) fail(reason failureReason, why string, now time.Time) {
+	r.Phase, r.Reason, r.Failed, r.Why = Compensating, reason, r.Step, why
+	r.compensate(now)
+}
+
+// compensate goes to the last step that is still to be compensated.
+func (r *sagaRecord) compensate(now time.Time) {
+	r.leave()
+	if len(r.Undo) == 0 {
+		r.finish(Compensated, now)
+		return
+	}
+	r.Step, r.Begun = r.Undo[len(r.Undo)-1], true
+}
+
+func (r *sagaRecord) finish(p Phase, now time.Time) {
+	r.leave()
+	r.Phase, r.Ended, r.Due = p, now, now.Add(r.Keep)
+	r.Done, r.Values = nil, nil
+	if p != Abandoned { // those say what is left to do by hand
+		r.Undo = nil
+	}
+	for name := range r.Signals {
+		r.Signals[name] = nil // the name answers a Send that is repeated
+	}
+}
+
+// move gives the run another version, which has all that it needs.
+func (r *sagaRecord) move(to *sagaPlan, data []byte, now time.Time) error {
+	r.Change++
+	r.Version, r.Plan, r.Data = to.version, to.hash, data
+	r.Tries, r.Error, r.Again = 0, "", time.Time{}
+	if r.Phase == Compensating || r.Begun && sortOf(r.Step) == callStep {
+		return nil
+	}
+	next := slices.IndexFunc(to.steps, func(s *sagaStep) bool { return !slices.Contains(r.Done, s.label) })
+	if next >= 0 && to.steps[next].label == r.Step { // its sleep does not begin again
+		return nil
+	}
+	return r.arrive(to, now)
+}
+
+// awaits says whether the run waits for a signal.
+func (r *sagaRecord) awaits() bool {
+	_, sent := r.Signals[nameOf(r.Step)]
+	return r.Phase == Running && r.Begun && sortOf(r.Step) == awaitStep && !sent
+}
+
+// limit is when the run times out if nothing else happens; zero for never.
+func (r *sagaRecord) limit() time.Time {
+	switch {
+	case r.Phase != Running:
+		return time.Time{}
+	case r.awaits() && !r.Until.IsZero() && (r.Deadline.IsZero() || r.Until.Before(r.Deadline)):
+		return r.Until
+	}
+	return r.Deadline
+}
+
+// next is when there is something to do: the zero time for at once. It is false if only a call can change the run.
+func (r *sagaRecord) next() (at time.Time, ok bool) {
+	at, ok = later(r.Due, r.Again), r.Phase != 0 && !r.awaits()
+	if limit := r.limit(); !limit.IsZero() && (!ok || limit.Before(at)) {
+		return limit, true
+	}
+	return at, ok
+}
+
+// due says whether there is something to do now.
+func (r *sagaRecord) due(now time.Time) bool {
+	at, ok := r.next()
+	return ok && !at.After(now)
+}
+
+func briefly(err error) string {
+	text := err.Error()
+	if len(text) <= maxErrorInStatus {
+		return text
+	}
+	return strings.ToValidUTF8(text[:maxErrorInStatus], "") + " …"
+}
+
+func cloneSagaRecord(r sagaRecord) sagaRecord {
+	r.Done, r.Undo, r.Signals = slices.Clone(r.Done), slices.Clone(r.Undo), maps.Clone(r.Signals) // bytes are replaced, never changed
+	return r
+}

@@ -1,0 +1,331 @@
+package txn
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+type sagaError string
+
+func (e sagaError) Error() string { return string(e) }
+
+// Errors of sagas, for errors.Is.
+var (
+	// ErrNoRun: no run has that id. It was never started, or it finished longer ago than runs are kept.
+	ErrNoRun error = sagaError("no such run: it was never started, or it has finished and is forgotten")
+	// ErrTooLate: the run has finished, has failed, or is past its pivot.
+	ErrTooLate error = sagaError("it is too late for that")
+	// ErrRunLimit: an id, the data, a signal or a page is outside of its limits.
+	ErrRunLimit error = sagaError("outside of the limits of sagas")
+	// ErrNoSignal: no version of the saga awaits that signal in the build of the run's silo.
+	ErrNoSignal error = sagaError("the saga awaits no such signal")
+	// ErrWaitInBlock: Wait was called inside an atomic block, whose locks would keep the run from going on.
+	ErrWaitInBlock error = sagaError("a run cannot be awaited inside an atomic block. Wait after the block")
+	// ErrCancelled is the cause of a [Failure] after Cancel.
+	ErrCancelled error = sagaError("the run was cancelled")
+	// ErrAbandoned is the cause of a [Failure] after Abandon.
+	ErrAbandoned error = sagaError("the run was abandoned")
+	// ErrTimeout is the cause of a [Failure] if a signal, or the run's end, did not come in time.
+	ErrTimeout error = sagaError("the run has timed out")
+)
+
+// Phase is how far a run is.
+type Phase uint8
+
+// The phases. The last three are those of finished runs.
+const (
+	// Running: steps are made.
+	Running Phase = iota + 1
+	// Compensating: the run has failed or was cancelled, and compensations are made.
+	Compensating
+	// Completed: all steps were made.
+	Completed
+	// Compensated: all compensations were made.
+	Compensated
+	// Abandoned: the run was ended without its remaining compensations.
+	Abandoned
+)
+
+func (p Phase) String() string {
+	if p < Running || p > Abandoned {
+		return "none"
+	}
+	return [...]string{"running", "compensating", "completed", "compensated", "abandoned"}[p-1]
+}
+
+// MarshalText is String.
+func (p Phase) MarshalText() ([]byte, error) { return []byte(p.String()), nil }
+
+// Status describes a run at one moment.
+type Status struct {
+	ID      string `json:"id"`
+	Version uint32 `json:"version"`
+	Phase   Phase  `json:"phase"`
+	// Step is made or compensated next; "" if the run has finished. Awaits says that it waits for its signal.
+	Step   string `json:"step,omitempty"`
+	Awaits bool   `json:"awaits,omitempty"`
+	// Tries counts how often that has failed.
+	Tries int `json:"tries,omitempty"`
+	// Stuck says that five tries or more have failed, or that the silo's build cannot go on with the run.
+	Stuck bool `json:"stuck"`
+	// Problem is the error of the last try, or what the build lacks.
+	Problem string `json:"problem,omitempty"`
+	// Cause is why the run does not complete, with the name of the step.
+	Cause string `json:"cause,omitempty"`
+	// Uncompensated names the steps of an abandoned run whose compensations were not made.
+	Uncompensated []string `json:"uncompensated,omitempty"`
+
+	Started time.Time `json:"started"`
+	Ended   time.Time `json:"ended,omitzero"`
+	// Wakes is when the sleep, the pause or the wait of an unfinished run ends; zero if there is no such time.
+	Wakes time.Time `json:"wakes,omitzero"`
+}
+
+// status is what a summary says.
+func (r *sagaRecord) status() Status {
+	s := Status{
+		ID: r.ID, Version: r.Version, Phase: r.Phase, Step: nameOf(r.Step), Awaits: r.awaits(), Tries: r.Tries,
+		Stuck: r.stuck(), Problem: r.Problem, Started: r.Started, Ended: r.Ended,
+	}
+	if s.Problem == "" {
+		s.Problem = r.Error
+	}
+	if r.Reason != 0 {
+		s.Cause = nameOf(r.Failed) + ": " + r.Why
+	}
+	if at, ok := r.next(); ok && r.unfinished() {
+		s.Wakes = at
+	}
+	if r.Phase == Abandoned {
+		for _, label := range r.Undo {
+			s.Uncompensated = append(s.Uncompensated, nameOf(label))
+		}
+	}
+	return s
+}
+
+func (r *sagaRecord) stuck() bool { return r.Tries >= stuckAfter || r.Problem != "" }
+
+// Failure is the error of a run that has finished without completing. errors.Is and errors.As find its cause. They do not find
+// the errors of calls and contexts in it, such as grains.ErrUnknown: the fate of the run is known.
+type Failure struct {
+	// Saga and Run are the saga's name and the run's id. Step is where the run was when it failed.
+	Saga, Run, Step string
+	// Cause is the step's last error, [ErrCancelled], [ErrTimeout] or [ErrAbandoned]. The exported errors of the saga's
+	// package keep their identity.
+	Cause error
+}
+
+func (f *Failure) Error() string {
+	return fmt.Sprintf("run %q of saga %s failed at %s: %v", f.Run, f.Saga, f.Step, f.Cause)
+}
+
+// Is looks in the cause.
+func (f *Failure) Is(target error) bool { return !unreached(target) && errors.Is(f.Cause, target) }
+
+// As looks in the cause.
+func (f *Failure) As(target any) bool {
+	switch target.(type) {
+	case **InDoubt, **grains.CallError:
+		return false
+	}
+	return errors.As(f.Cause, target)
+}
+
+// unreached says whether an error is that of a call or block that did not get its answer.
+func unreached(err error) bool {
+	for _, e := range []error{wire.ErrUnknown, wire.ErrNotExecuted, wire.ErrAborted, context.Canceled, context.DeadlineExceeded} {
+		if errors.Is(err, e) {
+			return true
+		}
+	}
+	return false
+}
+
+// Run is a reference to one run of a saga. Its methods are calls of the run's grain, and may be called from any goroutine.
+// Repeating any of them does no harm. Inside an atomic block they are a part of the block, except Wait. All but Start return
+// [ErrNoRun] if there is no such run.
+type Run[T any] struct{ runRef }
+
+// AnyRun is a [Run] of any saga.
+type AnyRun interface{ ref() runRef }
+
+type runRef struct {
+	caller   grains.Caller
+	saga, id string
+}
+
+// maxRunID bounds the id of a run, in bytes.
+const maxRunID = 256
+
+// At returns the run with that id, which has 1 to 256 bytes. It makes no call.
+func (s SagaOf[T]) At(c grains.Caller, id string) Run[T] { return Run[T]{runRef{c, s.name, id}} }
+
+func (r runRef) ref() runRef { return r }
+
+func (r runRef) call(ctx context.Context, op sagaOp, q sagaRequest) (sagaReply, error) {
+	if op != opList {
+		if err := checkRunID(r.id); err != nil {
+			return sagaReply{}, err
+		}
+	}
+	return wire.Call(ctx, wire.NewRef(r.caller, SagaPrefix+r.saga, r.id), op.method(), q)
+}
+
+func checkRunID(id string) error {
+	if id == "" || len(id) > maxRunID {
+		return fmt.Errorf("%w: the id of a run has %d bytes: give it 1 to %d", ErrRunLimit, len(id), maxRunID)
+	}
+	return nil
+}
+
+// program returns the saga as the caller's node knows it.
+func (r runRef) program() (*sagaProgram, error) {
+	if k, _ := wire.Of(r.caller).Hosted(SagaPrefix + r.saga); k.Grain() != nil {
+		if m, ok := k.Grain().Method(uint32(opStart)).(startMethod); ok {
+			return m.program, nil
+		}
+	}
+	return nil, fmt.Errorf("saga %s: %w: add the Shared() of its package to this node's Config.Grains", r.saga, wire.ErrNoSuchKind)
+}
+
+func (r Run[T]) codec() (*sagaProgram, wire.Codec[T], error) {
+	p, err := r.program()
+	if err != nil {
+		return nil, wire.Codec[T]{}, err
+	}
+	codec, ok := p.codec.(wire.Codec[T])
+	if !ok {
+		err = fmt.Errorf("saga %s has data of another type at this node: %w", r.saga, wire.ErrIncompatible)
+	}
+	return p, codec, err
+}
+
+// Start stores a new run, which the silos then finish. If a run has that id already, Start returns nil and ignores data.
+// Inside an atomic block the run starts if the block commits. Its steps get the values of ctx ([grains.Value]).
+func (r Run[T]) Start(ctx context.Context, data T) error {
+	_, codec, err := r.codec()
+	if err == nil {
+		_, err = r.call(ctx, opStart, sagaRequest{Data: codec.Append(nil, data)})
+	}
+	return err
+}
+
+// waitPatience is how long Wait goes on while no silo answers.
+const waitPatience = time.Minute
+
+// Wait waits until the run has finished, and returns its data. If it did not complete, the error is a *[Failure], and all
+// compensations have been made unless the run was abandoned. Any other error says nothing about the run: ctx has ended, or no
+// silo has answered for a minute.
+//
+// A grain that waits keeps its turn unless its method is reentrant. Steps that call this grain then wait too.
+func (r Run[T]) Wait(ctx context.Context) (data T, err error) {
+	p, codec, err := r.codec()
+	if err != nil {
+		return data, err
+	}
+	run, err := r.finished(ctx)
+	if err != nil {
+		return data, err
+	}
+	if data, err = codec.Decode(run.Data); err != nil || run.Phase == Completed {
+		return data, err
+	}
+	f := &Failure{Saga: r.saga, Run: r.id, Step: nameOf(run.Failed)}
+	switch {
+	case run.Phase == Abandoned:
+		f.Cause = ErrAbandoned
+	case run.Reason == cancelled:
+		f.Cause = ErrCancelled
+	case run.Reason == timedOut:
+		f.Cause = ErrTimeout
+	default:
+		f.Cause = wire.DecodeError(run.Cause, p.errors)
+	}
+	return data, f
+}
+
+func (r runRef) finished(ctx context.Context) (sagaRecord, error) {
+	if wire.BlockOf(ctx) != nil {
+		return sagaRecord{}, ErrWaitInBlock
+	}
+	for answered := time.Now(); ; {
+		a, err := r.call(ctx, opWait, sagaRequest{})
+		switch {
+		case err == nil && !a.Run.unfinished():
+			return a.Run, nil
+		case err == nil:
+			answered = time.Now()
+		case !unreached(err) || ctx.Err() != nil || time.Since(answered) > waitPatience:
+			return sagaRecord{}, err
+		}
+		select {
+		case <-time.After(100 * time.Millisecond): // the grain may be moving
+		case <-ctx.Done():
+		}
+	}
+}
+
+// Data returns the run's data as its last step has left them.
+func (r Run[T]) Data(ctx context.Context) (data T, err error) {
+	_, codec, err := r.codec()
+	if err != nil {
+		return data, err
+	}
+	a, err := r.call(ctx, opData, sagaRequest{})
+	if err != nil {
+		return data, err
+	}
+	return codec.Decode(a.Run.Data)
+}
+
+// Status says where the run is.
+func (r Run[T]) Status(ctx context.Context) (Status, error) {
+	a, err := r.call(ctx, opStatus, sagaRequest{})
+	return a.Run.status(), err
+}
+
+// Cancel fails the run with [ErrCancelled], and ends the context of a [Call] that is under way. If it returns nil, the run will
+// be compensated or has been. Error: [ErrTooLate].
+func (r Run[T]) Cancel(ctx context.Context) error {
+	_, err := r.call(ctx, opCancel, sagaRequest{})
+	return err
+}
+
+// Resume ends the pause after a failed try, and moves a run that waits to the present version. It does not shorten a sleep.
+func (r Run[T]) Resume(ctx context.Context) error {
+	_, err := r.call(ctx, opResume, sagaRequest{})
+	return err
+}
+
+// Abandon finishes the run at once, without further steps or compensations. It is for a compensation that can never succeed:
+// [Status.Uncompensated] then names what is left to you. Error: [ErrTooLate].
+func (r Run[T]) Abandon(ctx context.Context) error {
+	_, err := r.call(ctx, opAbandon, sagaRequest{})
+	return err
+}
+
+// Send stores the signal in a run. Only the first value counts: sending again returns nil. Inside an atomic block the signal
+// is sent if the block commits. Errors: [ErrNoRun], [ErrNoSignal], [ErrTooLate] and [ErrRunLimit].
+func (s SignalOf[V]) Send(ctx context.Context, to AnyRun, value V) error {
+	r := to.ref()
+	p, err := r.program()
+	if err != nil {
+		return err
+	}
+	codec, ok := p.signals[s.name].codec.(wire.Codec[V])
+	if !ok {
+		return p.noSignal(s.name)
+	}
+	_, err = r.call(ctx, opSignal, sagaRequest{Name: s.name, Data: codec.Append(nil, value)})
+	return err
+}
+
+func (p *sagaProgram) noSignal(name string) error {
+	return fmt.Errorf("signal %.64q to saga %s: %w: add a txn.Await, or finish the upgrade", name, p.name, ErrNoSignal)
+}
