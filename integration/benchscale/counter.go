@@ -80,7 +80,7 @@ func (b *bench) lasp(ctx context.Context) error {
 
 func (b *bench) large(ctx context.Context) error {
 	s := trial.Lasp(10_000)
-	if s.Duration = 30; b.short {
+	if s.Duration = 20; b.short {
 		s.Nodes = 500
 	}
 	// By default the heap would grow to twice the states. They hold few pointers, so collecting often is cheap.

@@ -42,11 +42,11 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 		name, values, help string
 		set                func(s *trial.Setting, value string) error
 	}{
-		{"scenarios", "counter", strings.Join(trial.Scenarios, ", "),
+		{"scenarios", "counter", "scenarios: " + strings.Join(trial.Scenarios, ", "),
 			func(s *trial.Setting, v string) error { s.Scenario = v; return nil }},
 		{"nodes", "16,32,64", "numbers of nodes",
 			func(s *trial.Setting, v string) (err error) { s.Nodes, err = strconv.Atoi(v); return err }},
-		{"memberships", "hyparview,client-server", strings.Join(trial.Memberships, ", "),
+		{"memberships", "hyparview,client-server", "memberships: " + strings.Join(trial.Memberships, ", "),
 			func(s *trial.Setting, v string) error { s.Membership = v; return nil }},
 		{"sync", "tree", "what nodes send: tree (novelties over a spanning tree), flood (over all links), state (whole states)",
 			func(s *trial.Setting, v string) error { s.Sync = v; return nil }},
@@ -61,7 +61,7 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 			func(s *trial.Setting, v string) (err error) { s.Seed, err = strconv.ParseUint(v, 10, 64); return err }},
 	}
 	for i, a := range axes {
-		flags.StringVar(&axes[i].values, a.name, a.values, "`list`: "+a.help)
+		flags.StringVar(&axes[i].values, a.name, a.values, "`list` of "+a.help)
 	}
 	interval := flags.Duration("interval", 10*time.Second, "time between two updates of a node")
 	duration := flags.Duration("duration", 5*time.Minute, "how long nodes make updates")

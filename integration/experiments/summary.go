@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 
@@ -60,7 +61,11 @@ func change(now, before float64) string {
 	if now == before || before == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" (%+.1f %%)", 100*(now/before-1))
+	percent := 100 * (now/before - 1)
+	if math.Abs(percent) < 0.1 {
+		return fmt.Sprintf(" (%+.1g %%)", percent)
+	}
+	return fmt.Sprintf(" (%+.1f %%)", percent)
 }
 
 // summary returns a header and a row for each run. Exact counts show how they differ from the earlier run of the same setting.
