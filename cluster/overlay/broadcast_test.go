@@ -43,7 +43,7 @@ func TestAllSendAtOnceWithoutDuplicates(t *testing.T) {
 		counts := w.CountKinds()
 		require.Equal(t, least, send(7*time.Millisecond))
 		require.Equal(t, least, counts[overlay.KindGossip].Messages)
-		require.Zero(t, counts[overlay.KindGraft].Messages+counts[overlay.KindHint].Messages)
+		require.Zero(t, counts[overlay.KindHint].Messages, "all is pushed")
 	})
 }
 
@@ -251,6 +251,23 @@ func TestSubscribingAgainDeliversNothingTwice(t *testing.T) {
 		require.NotContains(t, nodes[1].Neighbours(1), nodes[0].Self())
 		require.NoError(t, nodes[0].Subscribe(1))
 		w.reach(nodes, 10*time.Second, w.broadcast(nodes[0], 1), w.broadcast(nodes[1], 1))
+	})
+}
+
+func TestServerThatCarriesAGroupAgainHasItsBroadcasts(t *testing.T) {
+	t.Parallel()
+	run(t, 1, overlay.Config{Membership: overlay.ClientServer}, 0, func(t *testing.T, w *world) {
+		w.Servers = 1
+		w.form(3)
+		first, _ := w.subscribe(1, 2)
+		text := w.broadcast(first[0], 1)
+		w.Sim.RunFor(3 * time.Second)
+		w.Sim.Cut(1, 2)
+		w.Sim.RunFor(10 * time.Second)
+		require.Zero(t, w.Node(1).Stats().Retained-w.Node(3).Stats().Retained, "the server keeps only the adverts that all keep")
+		w.Sim.Heal()
+		second, _ := w.subscribe(1, 3)
+		w.reach(second, 10*time.Second, text)
 	})
 }
 

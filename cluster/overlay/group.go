@@ -38,7 +38,6 @@ func (m *Machine) group(id Group) *group {
 
 func (m *Machine) addGroup(id Group) *group {
 	g := &group{m: m, id: id, graftAt: never, announceAt: never}
-	g.streams = m.former.take(id)
 	g.membership = g.newMembership()
 	m.groups = append(m.groups, g)
 	return g
@@ -89,29 +88,29 @@ func (m *Machine) dropIfUnused(g *group) {
 	m.former.keep(g)
 }
 
-// former remembers what was delivered in groups that the node has left lately. So a node that subscribes again
-// gets no broadcast twice.
+// former remembers what had arrived in the groups that the node has left lately. A node that subscribes again
+// fetches those broadcasts for its neighbours, but does not deliver them twice.
 type former []formerGroup
 
 type formerGroup struct {
-	id      Group
-	streams map[Sender]*stream
-	until   time.Duration
+	id    Group
+	seen  map[Sender]numbers
+	until time.Duration
 }
 
 func (f *former) keep(g *group) {
-	for _, s := range g.streams {
-		*s = stream{Sender: s.Sender, seen: s.seen, used: s.used}
+	if len(g.streams) == 0 {
+		return
 	}
-	*f = append((*f)[max(0, len(*f)+1-MaxGroups):], formerGroup{g.id, g.streams, g.m.now + 2*g.m.cfg.Retain})
+	seen := make(map[Sender]numbers, len(g.streams))
+	for sender, s := range g.streams {
+		seen[sender] = s.seen
+	}
+	*f = append((*f)[max(0, len(*f)+1-MaxGroups):], formerGroup{g.id, seen, g.m.now + streamRetains*g.m.cfg.Retain})
 }
 
-func (f *former) take(id Group) (streams map[Sender]*stream) {
-	if i := slices.IndexFunc(*f, func(g formerGroup) bool { return g.id == id }); i >= 0 {
-		streams = (*f)[i].streams
-		*f = slices.Delete(*f, i, i+1)
-	}
-	return streams
+func (f former) has(id Group, sender Sender, number uint64) bool {
+	return slices.ContainsFunc(f, func(g formerGroup) bool { return g.id == id && g.seen[sender].has(number) })
 }
 
 func (f *former) expire(now time.Duration) {

@@ -91,9 +91,9 @@ func (h *hyParView) admits(from Peer, request *Message) bool {
 
 func (h *hyParView) introduce(Peer, *Message) []Peer { return nil }
 
-func (h *hyParView) learn(peers []Peer, answer Kind) {
+func (h *hyParView) learn(peers []Peer, by Kind) {
 	for _, p := range peers {
-		if h.spare(p); answer == KindDisconnect && h.free() > 0 {
+		if h.spare(p); by == KindDisconnect && h.free() > 0 {
 			h.g.request(p, false)
 		}
 	}

@@ -49,8 +49,8 @@ type membership interface {
 	admits(from Peer, request *Message) bool
 	// introduce returns the peers that an answer to a request names.
 	introduce(to Peer, request *Message) []Peer
-	// learn takes the peers that an answer names.
-	learn(peers []Peer, answer Kind)
+	// learn takes peers that a message of some kind has made known.
+	learn(peers []Peer, by Kind)
 	// linked is told of a link that is up, and unlinked of one that has ended or was never made.
 	linked(l *link)
 	unlinked(p Peer, why Reason)
@@ -153,6 +153,9 @@ func (g *group) onHeartbeat(from Peer, l *link, msg *Message) {
 		g.membership.handle(from, msg)
 	case !g.asked(from.ID): // otherwise it has overtaken the accept
 		g.send(from, Message{Kind: KindDisconnect})
+		if g.id == Everybody { // this node may have restarted, and know nobody else
+			g.membership.learn([]Peer{from}, KindHeartbeat)
+		}
 	}
 }
 

@@ -170,6 +170,17 @@ func TestQuickRestart(t *testing.T) {
 	})
 }
 
+func TestRestartedNodeWithoutContactFindsItsNeighbours(t *testing.T) {
+	t.Parallel()
+	run(t, 12, overlay.Config{}, 0, func(t *testing.T, w *world) {
+		w.form(10)
+		w.Sim.Crash(1)
+		w.Sim.Restart(1)
+		w.Sim.RunFor(3 * time.Second)
+		require.True(t, w.Connected())
+	})
+}
+
 func TestPartitionHeals(t *testing.T) {
 	runEach(t, 2, 0, func(t *testing.T, w *world, m overlay.Membership) {
 		w.form(18)

@@ -150,7 +150,7 @@ func (g *group) spread(e entry) {
 	g.log.add(e, m.cfg.RetainBytes)
 	if e.kind == KindAdvert {
 		m.onAdvert(e.payload, m.now-e.born)
-	} else if g.subscribed {
+	} else if g.subscribed && !m.former.has(g.id, s.Sender, e.number) {
 		m.stats.Delivered++
 		m.emit(Delivered{g.id, s.Sender, e.number, int(e.hops), e.payload})
 	}

@@ -23,8 +23,16 @@ const (
 type want struct {
 	numberRange
 	holders    [4]machine.NodeID // the last neighbours that announced it
+	shortest   way
 	tries      int
 	since, due time.Duration
+}
+
+// way says after how many hops a neighbour had a broadcast.
+type way struct {
+	neighbour machine.NodeID
+	number    uint64
+	hops      int
 }
 
 func (w *want) hold(id machine.NodeID) {
@@ -130,11 +138,7 @@ func (g *group) announced(l *link, span Span, hint bool) bool {
 	}
 	gaps := s.seen.lacks(numberRange{span.First, span.Last})
 	if len(gaps) == 0 {
-		// The optimisation of the paper's section 3.8: a lazy link that is a shorter way becomes the eager one.
-		if span.Last == s.latest() && span.Hops+1 < int(s.hops) && l.ID != s.parent {
-			s.hops = uint16(span.Hops + 1)
-			g.graft(s, l, span, false)
-		}
+		g.shorten(s, way{l.ID, span.Last, span.Hops})
 		return true
 	}
 	for _, gap := range gaps {
@@ -151,6 +155,9 @@ func (g *group) announced(l *link, span Span, hint bool) bool {
 			}
 			w := &s.wants[i]
 			w.hold(l.ID)
+			if w.last == span.Last && (w.shortest.number != w.last || span.Hops < w.shortest.hops) {
+				w.shortest = way{l.ID, span.Last, span.Hops}
+			}
 			// Without a parent nothing will be pushed. A parent hints only what it has not pushed.
 			if g.link(s.parent) == nil || hint && l.ID == s.parent && w.tries == 0 {
 				g.ask(s, w, l)
@@ -160,6 +167,17 @@ func (g *group) announced(l *link, span Span, hint bool) bool {
 		}
 	}
 	return true
+}
+
+// shorten is the paper's optimisation of trees: a lazy link that is a shorter way becomes the eager one.
+func (g *group) shorten(s *stream, w way) {
+	if w.number != s.latest() || w.hops+1 >= int(s.hops) || w.neighbour == s.parent {
+		return
+	}
+	if l := g.link(w.neighbour); l != nil {
+		s.hops = uint16(w.hops + 1)
+		g.graft(s, l, s.span(w.number, w.number), false)
+	}
 }
 
 // wantFrom returns the index of the first want that ends at n or later.
@@ -183,6 +201,7 @@ func (g *group) supplied(s *stream, n uint64) {
 	}
 	w := &s.wants[i]
 	w.tries = min(w.tries, 1)
+	g.shorten(s, w.shortest)
 	switch {
 	case w.first == w.last:
 		s.wants = slices.Delete(s.wants, i, i+1)
