@@ -66,12 +66,13 @@ type Config struct {
 	// MaxPage is the size in bytes up to which keys and hashes are put together. Default 128 KiB.
 	MaxPage int
 	// Retry is how long the machine waits for an answer or an acknowledgement before it repeats itself;
-	// the wait doubles up to 16 times this while none comes. Default 500 ms.
+	// the wait doubles up to 16 times this while none comes. Announcements wait for half of it. Default 500 ms.
 	Retry time.Duration
 	// AntiEntropy is the time in which one slow pass over everything is made with each neighbour. It costs one Hash
 	// of every variable that has changed since the last one, and one message if nothing differs. Kinds that differ, or
-	// of which more than some thousand variables have changed, cost half a byte of traffic for each variable. Default
-	// 10 s; negative: never.
+	// of which more than some thousand variables have changed, cost half a byte of traffic for each variable. A
+	// variable whose novelties are travelling along trees is repaired only when two passes in a row find a difference, and
+	// with about two neighbours at a time. Default 10 s; negative: never.
 	AntiEntropy time.Duration
 }
 
@@ -116,7 +117,7 @@ type (
 		Key     wire.ID
 		Novelty []byte
 		// Spare says that the neighbours usually get it another way, too. A busy stream gathers such novelties
-		// into one message. That delays each by at most 25 ms and one Tick.
+		// into one message. That delays each by at most 25 ms and one Tick. More than two sharers are only sent announcements.
 		Spare bool
 	}
 	// Received is a message from another node's machine, and that node's incarnation. Messages may be

@@ -20,6 +20,9 @@ const (
 	// Neighbours whose builds do not compare by kind are not sent these.
 	fieldTotals  = 9
 	fieldUnequal = 10
+	// Every message has fieldTrees, which older builds skip. Only who has sent it is sent notes and announcements.
+	fieldTrees = 11
+	fieldNote  = 12
 )
 
 // batch carries novelties of a stream: frames with the numbers first, first+1, …. The sender has nothing
@@ -33,10 +36,35 @@ type batch struct {
 type frame struct {
 	key   wire.ID
 	delta []byte
+	news  *news // nil: it travels along no tree
+	lazy  bool  // only the id of its news is sent
 }
 
-func (f frame) mark() bool { return f.key.IsZero() && len(f.delta) == 0 }
-func (f frame) size() int  { return len(f.key.Kind()) + len(f.key.Key()) + len(f.delta) + 16 }
+// note is what changes trees. It belongs to no stream, and is not acknowledged.
+type note struct {
+	grafts   []uint64 // ids of announced news that the sender lacks
+	prunes   []uint64 // roots whose news the sender gets from another neighbour
+	settled  []uint64 // ids of the sender's own news that all its sharers have logged
+	supplies []frame  // the answers to grafts
+}
+
+// sentSize is what a frame takes of a message, and size what it takes of a window.
+func (f frame) sentSize() int {
+	if f.lazy {
+		return 9
+	}
+	return f.size()
+}
+
+func (f frame) mark() bool { return f.key.IsZero() && len(f.delta) == 0 && !f.lazy }
+
+func (f frame) size() int {
+	size := len(f.key.Kind()) + len(f.key.Key()) + len(f.delta) + 16
+	if f.news != nil {
+		size += 18
+	}
+	return size
+}
 
 // ack says that everything below next is durable at the receiver of the stream. If missing is not zero it
 // has received something from until on and waits for what is before.
@@ -83,6 +111,7 @@ func (s *sums) rangeEnd(i int) uint64 {
 type pages struct {
 	id, last uint64
 	segments []segment
+	stalled  bool // the sender's stream is; older builds do not say it
 }
 
 // segment lists all that the sender holds of the positions lo to last.
@@ -130,6 +159,8 @@ type answer struct {
 // message is a decoded message; exactly one body is set.
 type message struct {
 	to      machine.Incarnation
+	trees   bool
+	note    *note
 	batch   *batch
 	ack     *ack
 	sums    *sums
@@ -179,6 +210,14 @@ func fixed(b []byte, f protowire.Number, v uint64) []byte {
 	return protowire.AppendFixed64(protowire.AppendTag(b, f, protowire.Fixed64Type), v)
 }
 
+// fixedEach appends a repeated field, zeros too.
+func fixedEach(b []byte, f protowire.Number, all ...uint64) []byte {
+	for _, v := range all {
+		b = protowire.AppendFixed64(protowire.AppendTag(b, f, protowire.Fixed64Type), v)
+	}
+	return b
+}
+
 func bytesField(b []byte, f protowire.Number, v []byte) []byte {
 	if len(v) == 0 {
 		return b
@@ -212,23 +251,39 @@ func (m *message) encode() []byte {
 	id := func(b []byte, key wire.ID) []byte { // fields 1 and 2 of everything that has a key
 		return stringField(varint(b, 1, k.number(key.Kind())), 2, key.Key())
 	}
+	payload := func(f frame) []byte {
+		item = bytesField(id(item[:0], f.key), 3, f.delta)
+		if f.news != nil {
+			item = fixed(fixed(item, 4, f.news.root), 5, f.news.circle)
+		}
+		return item
+	}
 	switch {
+	case m.note != nil:
+		field = fieldNote
+		body = fixedEach(fixedEach(fixedEach(body, 1, m.note.grafts...), 2, m.note.prunes...), 3, m.note.settled...)
+		for _, f := range m.note.supplies {
+			body = nested(body, 4, payload(f))
+		}
 	case m.batch != nil:
 		field = fieldBatch
 		size := 0
 		for _, f := range m.batch.frames {
-			size += len(f.delta) + len(f.key.Key()) + 16
+			size += f.sentSize()
 		}
 		body = make([]byte, 0, size+32)
 		body = varint(body, 1, m.batch.stream)
 		body = varint(body, 2, m.batch.base)
 		body = varint(body, 3, m.batch.first)
 		for _, f := range m.batch.frames {
-			item = item[:0]
-			if !f.mark() {
-				item = bytesField(id(item, f.key), 3, f.delta)
+			switch {
+			case f.lazy:
+				body = fixedEach(body, 5, f.news.id)
+			case f.mark():
+				body = nested(body, 4, nil)
+			default:
+				body = nested(body, 4, payload(f))
 			}
-			body = nested(body, 4, item)
 		}
 	case m.ack != nil:
 		field = fieldAck
@@ -253,6 +308,7 @@ func (m *message) encode() []byte {
 		field = fieldPages
 		body = varint(body, 1, m.pages.id)
 		body = fixed(body, 2, m.pages.last)
+		body = varint(body, 4, protowire.EncodeBool(m.pages.stalled))
 		var e []byte
 		for _, s := range m.pages.segments {
 			item = fixed(fixed(item[:0], 1, s.lo), 2, s.last)
@@ -302,6 +358,7 @@ func (m *message) encode() []byte {
 	}
 	out := make([]byte, 0, len(body)+64)
 	out = varint(out, fieldTo, uint64(m.to))
+	out = varint(out, fieldTrees, protowire.EncodeBool(m.trees))
 	for _, kind := range k.list {
 		out = nested(out, fieldKind, []byte(kind))
 	}

@@ -22,13 +22,23 @@ func drawMessage(t *rapid.T) *message {
 	id := rapid.Custom(func(t *rapid.T) wire.ID {
 		return wire.NewID(rapid.SampledFrom([]string{"a.A", "b.B", ""}).Draw(t, "kind"), rapid.String().Draw(t, "key"))
 	})
-	m := &message{to: machine.Incarnation(number.Draw(t, "to"))}
-	switch rapid.IntRange(0, 7).Draw(t, "body") {
+	m := &message{to: machine.Incarnation(number.Draw(t, "to")), trees: rapid.Bool().Draw(t, "trees")}
+	payload := rapid.Custom(func(t *rapid.T) frame {
+		f := frame{key: id.Draw(t, "key"), delta: append(data.Draw(t, "delta"), 1)}
+		if rapid.Bool().Draw(t, "news") {
+			f.news = &news{root: rapid.Uint64Min(1).Draw(t, "root"), circle: number.Draw(t, "circle")}
+		}
+		return f
+	})
+	switch rapid.IntRange(0, 8).Draw(t, "body") {
 	case 0:
 		first := rapid.Uint64Range(1, math.MaxUint64-100).Draw(t, "first")
 		m.batch = &batch{stream: rapid.Uint64Min(1).Draw(t, "stream"), base: rapid.Uint64Range(1, first).Draw(t, "base"), first: first}
 		for range rapid.IntRange(0, 9).Draw(t, "frames") {
-			f := frame{id.Draw(t, "key"), append(data.Draw(t, "delta"), 1)}
+			f := payload.Draw(t, "frame")
+			if rapid.Bool().Draw(t, "lazy") {
+				f = frame{news: &news{id: number.Draw(t, "id")}, lazy: true}
+			}
 			m.batch.frames = append(m.batch.frames, f)
 		}
 		if rapid.Bool().Draw(t, "mark") {
@@ -44,7 +54,7 @@ func drawMessage(t *rapid.T) *message {
 			m.sums.sums = append(m.sums.sums, number.Draw(t, "sum"))
 		}
 	case 3:
-		m.pages = &pages{id: number.Draw(t, "id"), last: number.Draw(t, "last")}
+		m.pages = &pages{id: number.Draw(t, "id"), last: number.Draw(t, "last"), stalled: rapid.Bool().Draw(t, "stalled")}
 		for range rapid.IntRange(0, 4).Draw(t, "segments") {
 			s := segment{lo: number.Draw(t, "lo"), last: number.Draw(t, "last")}
 			for range rapid.IntRange(0, 4).Draw(t, "entries") {
@@ -68,6 +78,12 @@ func drawMessage(t *rapid.T) *message {
 		for range rapid.IntRange(0, 4).Draw(t, "kinds") {
 			m.totals.kinds = append(m.totals.kinds, kindSum{id.Draw(t, "kind").Kind(), number.Draw(t, "sum")})
 		}
+	case 8:
+		m.note = &note{}
+		for _, list := range []*[]uint64{&m.note.grafts, &m.note.prunes, &m.note.settled} {
+			*list = append(*list, rapid.SliceOfN(number, 0, 3).Draw(t, "numbers")...)
+		}
+		m.note.supplies = append(m.note.supplies, rapid.SliceOfN(payload, 0, 3).Draw(t, "supplies")...)
 	case 7:
 		m.unequal = &unequal{id: number.Draw(t, "id")}
 		for range rapid.IntRange(0, 4).Draw(t, "kinds") {
@@ -89,7 +105,7 @@ func TestCodecRoundTrip(t *testing.T) {
 
 func TestCodecRefuses(t *testing.T) {
 	t.Parallel()
-	whole := (&message{to: 1, batch: &batch{stream: 1, base: 1, first: 1, frames: []frame{{key(1), []byte("x")}}}}).encode()
+	whole := (&message{to: 1, batch: &batch{stream: 1, base: 1, first: 1, frames: []frame{{key: key(1), delta: []byte("x")}}}}).encode()
 	for cut := range whole {
 		_, err := decode(whole[:cut])
 		require.Error(t, err, "cut at %d", cut)
@@ -115,7 +131,7 @@ func TestCodecRefuses(t *testing.T) {
 
 // FuzzReceive feeds any bytes to a machine that is in the middle of everything.
 func FuzzReceive(f *testing.F) {
-	f.Add((&message{to: 1, batch: &batch{stream: 1, base: 1, first: 1, frames: []frame{{key(1), []byte{1, 1, 0}}, {}}}}).encode())
+	f.Add((&message{to: 1, batch: &batch{stream: 1, base: 1, first: 1, frames: []frame{{key: key(1), delta: []byte{1, 1, 0}}, {}}}}).encode())
 	f.Add((&message{to: 1, ack: &ack{stream: 1, next: 2, missing: 1}}).encode())
 	f.Add((&message{to: 1, sums: &sums{id: 1, shift: 64, sums: []uint64{7}}}).encode())
 	f.Add((&message{to: 1, pages: &pages{id: 1, last: math.MaxUint64, segments: []segment{{last: math.MaxUint64, entries: []keyHash{{key(2), 3}}}}}}).encode())
@@ -124,6 +140,9 @@ func FuzzReceive(f *testing.F) {
 	f.Add((&message{to: 1, totals: &totals{id: 1, kinds: []kindSum{{"test.Var", 7}, {"other", 0}}}}).encode())
 	f.Add((&message{to: 1, unequal: &unequal{id: 1, kinds: []string{"test.Var", "other"}}}).encode())
 	f.Add((&message{to: 1, sums: &sums{id: 1, kind: "other", shift: 64, sums: []uint64{7}}}).encode())
+	f.Add((&message{to: 1, trees: true, batch: &batch{stream: 1, base: 1, first: 1, frames: []frame{{news: &news{id: 7}, lazy: true}}}}).encode())
+	f.Add((&message{to: 1, note: &note{grafts: []uint64{7}, prunes: []uint64{0}, settled: []uint64{7},
+		supplies: []frame{{key: key(1), delta: []byte{2, 1, 0}, news: &news{root: 5}}}}}).encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p := newPair(t)
 		p.a.step(Local{Key: key(1), Novelty: p.a.set(key(1)).add(dot{1, 1}, "x")})

@@ -67,10 +67,13 @@ func decode(b []byte) (*message, error) {
 		case fieldTo:
 			m.to = machine.Incarnation(f.number)
 			return nil
+		case fieldTrees:
+			m.trees = f.number != 0
+			return nil
 		case fieldKind:
 			names = append(names, string(f.data))
 			return nil
-		case fieldBatch, fieldAck, fieldSums, fieldPages, fieldDigests, fieldAnswers, fieldTotals, fieldUnequal:
+		case fieldBatch, fieldAck, fieldSums, fieldPages, fieldDigests, fieldAnswers, fieldTotals, fieldUnequal, fieldNote:
 		default:
 			return nil
 		}
@@ -81,6 +84,8 @@ func decode(b []byte) (*message, error) {
 		d.kinds = names // the kinds come before the body
 		var err error
 		switch f.id {
+		case fieldNote:
+			m.note, err = d.note(f.data)
 		case fieldBatch:
 			m.batch, err = d.batch(f.data)
 		case fieldAck:
@@ -145,21 +150,19 @@ func (d *decoder) batch(b []byte) (*batch, error) {
 			m.base = f.number
 		case 3:
 			m.first = f.number
-		case 4:
+		case 4, 5:
 			if n := len(m.frames); n > 0 && m.frames[n-1].mark() {
 				return errRange // a mark ends its message
+			}
+			if f.id == 5 {
+				m.frames = append(m.frames, frame{news: &news{id: f.number}, lazy: true})
+				return nil
 			}
 			if len(f.data) == 0 {
 				m.frames = append(m.frames, frame{})
 				return nil
 			}
-			var fr frame
-			var err error
-			fr.key, err = d.keyed(f.data, func(f field) {
-				if f.id == 3 {
-					fr.delta = f.data
-				}
-			})
+			fr, err := d.payload(f.data)
 			m.frames = append(m.frames, fr)
 			return err
 		}
@@ -168,6 +171,44 @@ func (d *decoder) batch(b []byte) (*batch, error) {
 	if err == nil && (m.stream == 0 || m.base == 0 || m.base > m.first || m.first > math.MaxUint64-uint64(len(m.frames))) {
 		err = errRange
 	}
+	return m, err
+}
+
+func (d *decoder) payload(b []byte) (fr frame, err error) {
+	var root, circle uint64
+	fr.key, err = d.keyed(b, func(f field) {
+		switch f.id {
+		case 3:
+			fr.delta = f.data
+		case 4:
+			root = f.number
+		case 5:
+			circle = f.number
+		}
+	})
+	if root != 0 {
+		fr.news = &news{root: root, circle: circle}
+	}
+	return fr, err
+}
+
+func (d *decoder) note(b []byte) (*note, error) {
+	m := &note{}
+	err := fields(b, func(f field) error {
+		switch f.id {
+		case 1:
+			m.grafts = append(m.grafts, f.number)
+		case 2:
+			m.prunes = append(m.prunes, f.number)
+		case 3:
+			m.settled = append(m.settled, f.number)
+		case 4:
+			fr, err := d.payload(f.data)
+			m.supplies = append(m.supplies, fr)
+			return err
+		}
+		return nil
+	})
 	return m, err
 }
 
@@ -238,6 +279,8 @@ func (d *decoder) pages(b []byte) (*pages, error) {
 			s, err := d.segment(f.data)
 			m.segments = append(m.segments, s)
 			return err
+		case 4:
+			m.stalled = f.number != 0
 		}
 		return nil
 	})
@@ -384,28 +427,4 @@ func (d *decoder) answers(b []byte) (*answers, error) {
 		return nil
 	})
 	return m, err
-}
-
-// Deltas returns the deltas that the message of a Send carries, for measurements. They alias the message.
-func Deltas(message []byte) (all [][]byte, err error) {
-	m, err := decode(message)
-	if err != nil {
-		return nil, err
-	}
-	add := func(delta []byte) {
-		if len(delta) > 0 {
-			all = append(all, delta)
-		}
-	}
-	if m.batch != nil {
-		for _, f := range m.batch.frames {
-			add(f.delta)
-		}
-	}
-	if m.answers != nil {
-		for _, a := range m.answers.items {
-			add(a.delta)
-		}
-	}
-	return all, nil
 }

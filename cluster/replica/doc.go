@@ -2,8 +2,8 @@
 // and finds and repairs what differs. One Machine serves all variables that the node replicates.
 //
 // A variable is an Object: opaque state of which the machine knows how to join a delta, which returns the
-// novelty, how to hash it and how to say what it lacks. Only novelties travel on, and never back to where
-// they came from. What arrives is joined at once, but it is acknowledged, forwarded and shown to watchers
+// novelty, how to hash it and how to say what it lacks. Only what was new travels on, and never back to where
+// it came from. What arrives is joined at once, but it is acknowledged, forwarded and shown to watchers
 // only after the host has logged it.
 //
 // # Streams
@@ -12,6 +12,22 @@
 // here, with acknowledgement, retransmission and a window that is bounded in bytes. A stream is valid for
 // one incarnation of either end. What overflows the window is dropped and its variables are repaired
 // instead: a neighbour that does not answer costs a bounded amount of memory and loses nothing.
+//
+// # Trees
+//
+// A novelty of a variable that has more than two sharers travels along a broadcast tree (package tree), one for each root.
+// The root is the node that wrote it, or that got it by a repair or from an older build. The root sends the payload to all
+// its sharers. Any other node sends it over its eager links, and a little later announces its id over the lazy ones.
+//
+// An announcement is a frame of the stream. Its payload stays in the sender's window, and the receiver acknowledges it only
+// when it has logged the payload, from whomever that came. If none comes, it grafts an announcer. So an acknowledgement means
+// the same on all links, and a tree that is wrong costs time or duplicates but no novelty.
+//
+// A payload names the circle of its root: the root and its sharers. A node with the same circle knows that the root sends to
+// all its own sharers, as on a full mesh. So its links begin lazy. When all have acknowledged, the root settles the novelty,
+// and nobody announces it. A write then costs one payload and one note for each other node, and their acknowledgements.
+//
+// Each message says whether its sender knows trees. A neighbour that does not is sent payloads in place of announcements.
 //
 // # Repair
 //

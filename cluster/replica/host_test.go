@@ -29,6 +29,8 @@ func (p packet) String() string {
 		return err.Error()
 	}
 	switch {
+	case m.note != nil:
+		return fmt.Sprintf("%v→%v note: grafts %x prunes %x settled %x supplies %d", p.incarnation, m.to, m.note.grafts, m.note.prunes, m.note.settled, len(m.note.supplies))
 	case m.batch != nil:
 		return fmt.Sprintf("%v→%v batch s%d base %d first %d frames %d", p.incarnation, m.to, m.batch.stream, m.batch.base, m.batch.first, len(m.batch.frames))
 	case m.ack != nil:
@@ -57,6 +59,8 @@ func packetType(p packet) string {
 	switch {
 	case err != nil:
 		return "malformed"
+	case m.note != nil:
+		return "note"
 	case m.batch != nil:
 		return "batch"
 	case m.ack != nil:
@@ -103,9 +107,11 @@ type cluster struct {
 	failed []Failed
 	edges  func(a, b machine.NodeID) bool // who is whose neighbour; nil: everybody
 
-	key     func(i int) wire.ID
-	follows followed         // nil: see cfg.Shares
-	old     []machine.NodeID // whose builds do not compare by kind
+	key      func(i int) wire.ID
+	follows  followed                                  // nil: see cfg.Shares
+	old      []machine.NodeID                          // whose builds do not compare by kind
+	treeless []machine.NodeID                          // whose builds know no trees
+	look     func(from, to machine.NodeID, m *message) // sees what is sent
 
 	durable []record // writes that were acknowledged to their writers
 
@@ -235,7 +241,7 @@ func (h *host) step(in Input) {
 	for _, e := range h.m.Step(h.env.Now(), in, nil) {
 		switch e := e.(type) {
 		case Send:
-			h.env.Send(e.To, packet{h.env.Incarnation(), e.Message})
+			h.env.Send(e.To, packet{h.env.Incarnation(), h.c.sent(h.env.ID(), e)})
 		case Log:
 			h.env.Append(record{e.Key, e.Novelty}, func() { h.step(Logged{e.Ticket}) })
 		case Failed:

@@ -14,8 +14,9 @@ type entry struct {
 	of       *kind
 	position uint64 // where the key stands in the space that passes go through
 	object   Object
-	gone     bool // evicted, or at rest
-	logging  int  // novelties of it that wait for Logged
+	gone     bool  // evicted, or at rest
+	held     int32 // novelties of it that wait to be announced
+	logging  int   // novelties of it that wait for Logged
 
 	sharers    []*peer // by id
 	generation uint64  // of sharers; see kind.generation
@@ -25,6 +26,7 @@ type entry struct {
 	hashed  bool   // it has not changed since
 	counted bool   // hash is in the sums of its kind, if generation is the kind's
 	listed  bool   // it is in the changed of its kind
+	busy    uint32 // the beat until which news of it counts as under way; see postponed
 }
 
 // Key implements keymap.Keyed.

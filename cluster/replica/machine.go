@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/keymap"
 	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/cluster/overlay/tree"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -33,6 +35,13 @@ type Machine struct {
 	ticket, logged uint64
 	logging        fifo[logging] // novelties that wait for Logged
 
+	tag       uint64 // of this run
+	trees     *tree.Forest[uint64, machine.NodeID]
+	held      holding
+	seen      tree.Recent[uint64, *news] // by id
+	seenUntil time.Duration              // when its generation ends
+	missing   tree.Missing[uint64, machine.NodeID]
+
 	hooks hooks
 }
 
@@ -45,6 +54,8 @@ type logging struct {
 	novelty []byte
 	from    machine.NodeID
 	also    []machine.NodeID // have sent the same meanwhile
+	news    *news            // nil: it came along no tree
+	whole   []byte           // the delta of news
 }
 
 // hooks switch safety off, so that tests can show that it is what keeps them green.
@@ -56,6 +67,10 @@ type hooks struct {
 	ackEarly   bool                // acknowledge before Logged
 	restEarly  bool                // variables rest whatever of them is under way
 	hash       func(Object) uint64 // instead of Object.Hash
+
+	ackAnnounced bool // an announcement is acknowledged before its payload has come
+	settleEarly  bool // a root settles news at the first acknowledgement
+	trustCircles bool // a root is taken to reach all of this node's sharers
 }
 
 // New returns a machine without variables and neighbours. It panics if Self, Incarnation or Open of the
@@ -64,10 +79,16 @@ func New(cfg Config) *Machine {
 	if cfg.Self == 0 || cfg.Incarnation == 0 || cfg.Open == nil {
 		panic("replica: Config.Self, Incarnation and Open must be set")
 	}
+	cfg = cfg.withDefaults()
 	return &Machine{
-		cfg:   cfg.withDefaults(),
+		cfg:   cfg,
 		index: newIndex(), kinds: map[string]*kind{}, none: newIndex(),
 		peers: map[machine.NodeID]*peer{},
+
+		tag:     tag(cfg.Self, cfg.Incarnation),
+		trees:   tree.NewForest[uint64, machine.NodeID](maxRoots),
+		seen:    tree.Recent[uint64, *news]{Limit: maxSeen},
+		missing: tree.Missing[uint64, machine.NodeID]{Wait: cfg.Retry / graftPart, Retry: cfg.Retry / regraftPart, Limit: maxAwaited},
 	}
 }
 
@@ -108,7 +129,7 @@ func (m *Machine) Len() (n int) {
 }
 
 // Step takes one input. See machine.Machine. Its cost is that of what the input carries, of one bounded
-// message and, for Tick, of a look at each neighbour.
+// message and, for Tick, of a look at each neighbour and at each payload that is missing.
 func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
 	m.now, m.out = max(m.now, now), out
 	switch in := in.(type) {
@@ -140,6 +161,7 @@ func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
 			m.mark(p, e)
 		}
 	case Tick:
+		m.tendTrees()
 		for _, p := range m.order {
 			m.touch(p)
 		}
@@ -168,17 +190,9 @@ func (m *Machine) local(in Local) {
 	m.spread(logging{entry: e, novelty: in.Novelty, from: m.cfg.Self}, in.Spare)
 }
 
-// spread puts a durable novelty into the streams of all that share the variable, except those that it came from.
-func (m *Machine) spread(l logging, spare bool) {
-	for _, p := range m.sharersOf(l.entry) {
-		if p.id != l.from && !slices.Contains(l.also, p.id) {
-			m.push(p, l.entry, l.novelty, spare)
-		}
-	}
-}
-
-// join merges what a neighbour sent, has the novelty logged, and returns it.
-func (m *Machine) join(p *peer, e *entry, delta []byte) []byte {
+// join merges what a neighbour sent, has the novelty logged, and returns it. supplied says that it answers a graft.
+func (m *Machine) join(p *peer, e *entry, f frame, supplied bool) []byte {
+	delta, news := f.delta, m.hear(p, e, f, supplied)
 	if e.spare != 0 && e.spare == xxh3.Hash(delta) || m.sentTwice(p, e, delta) {
 		return nil
 	}
@@ -193,7 +207,11 @@ func (m *Machine) join(p *peer, e *entry, delta []byte) []byte {
 	m.changed(e)
 	m.ticket++
 	e.logging++
-	m.logging.push(logging{ticket: m.ticket, entry: e, novelty: novelty, from: p.id})
+	l := logging{ticket: m.ticket, entry: e, novelty: novelty, from: p.id, news: news, whole: novelty}
+	if news != nil && !bytes.Equal(novelty, delta) {
+		l.whole = bytes.Clone(delta) // or it would keep its message in memory
+	}
+	m.logging.push(l)
 	m.effect(Log{Key: e.key, Novelty: novelty, Ticket: m.ticket})
 	return novelty
 }
@@ -232,7 +250,10 @@ func (m *Machine) receive(in Received) {
 		m.begin(p, in.Incarnation)
 	}
 	m.touch(p)
+	p.trees = msg.trees
 	switch {
+	case msg.note != nil:
+		m.onNote(p, msg.note)
 	case msg.batch != nil:
 		m.onBatch(p, msg.batch, len(in.Message))
 	case msg.ack != nil:
@@ -280,6 +301,8 @@ func (m *Machine) peerRemoved(id machine.NodeID) {
 		return
 	}
 	p.up = false
+	m.stopAwaiting(p)
+	m.trees.Forget(id)
 	delete(m.peers, id)
 	m.order = slices.DeleteFunc(m.order, func(q *peer) bool { return q == p })
 	m.shared("")
@@ -317,11 +340,11 @@ func (m *Machine) Synced(id machine.NodeID) bool {
 // sent. Neighbours that are down count.
 func (m *Machine) Idle() bool {
 	for _, p := range m.order {
-		if !m.Synced(p.id) || p.window.len() > 0 || p.gapBytes > 0 {
+		if !m.Synced(p.id) || p.window.len() > 0 || p.gapBytes > 0 || p.awaited.len() > 0 {
 			return false
 		}
 	}
-	return m.logging.len() == 0
+	return m.logging.len() == 0 && m.held.len() == 0
 }
 
 func (m *Machine) effect(e Effect) { m.out = append(m.out, e) }
@@ -332,8 +355,8 @@ func (m *Machine) failed(key wire.ID, peer machine.NodeID, err error) {
 
 func (m *Machine) send(p *peer, msg message) {
 	if p.up {
-		msg.to = p.incarnation
-		m.effect(Send{To: p.id, Message: msg.encode(), Repair: msg.batch == nil && msg.ack == nil})
+		msg.to, msg.trees = p.incarnation, true
+		m.effect(Send{To: p.id, Message: msg.encode(), Repair: msg.batch == nil && msg.ack == nil && msg.note == nil})
 	}
 }
 

@@ -23,6 +23,8 @@ type pass struct {
 	at       time.Duration // also: when the next comparison may be made
 	complete bool          // one has been completed in this session, since Replaced
 	slow     bool          // the one under way is for safety only and takes its time
+	routine  bool          // it is slow, and nothing was known to differ when it began
+	differed bool          // it has found that a busy variable differs
 
 	only    []string // the kinds that it is about; nil: all
 	running bool
@@ -46,6 +48,8 @@ func (m *Machine) pumpPass(p *peer) {
 	}
 	if ps.wanted && !ps.running && m.now >= ps.at {
 		*ps = pass{running: true, at: m.now, complete: ps.complete, slow: ps.complete, only: ps.only}
+		ps.routine = ps.slow && len(p.stuck)+len(p.bringing) == 0
+		p.passes++
 		if !m.cfg.ByKind(p.id) {
 			ps.told, ps.todo = true, []string{""}
 		}
@@ -152,7 +156,7 @@ func (m *Machine) onSums(p *peer, s *sums) {
 	}
 	m.serving(p)
 	x := m.scope(s.kind)
-	answer := &pages{id: s.id, last: s.last()}
+	answer := &pages{id: s.id, last: s.last(), stalled: m.stalled(p)}
 	size, visited := 0, 0
 	lo := s.lo
 	for i, want := range s.sums {
@@ -231,13 +235,13 @@ func (m *Machine) onPages(p *peer, pg *pages) {
 	}
 	for _, s := range pg.segments {
 		if s.lo <= s.last && s.lo >= cursor && s.last <= pg.last {
-			m.differing(p, x, s)
+			m.differing(p, x, s, pg.stalled || m.stalled(p))
 		}
 	}
 }
 
 // differing marks what is not the same on both sides of a segment.
-func (m *Machine) differing(p *peer, x *index, s segment) {
+func (m *Machine) differing(p *peer, x *index, s segment, stalled bool) {
 	theirs := make(map[wire.ID]uint64, len(s.entries))
 	for _, kh := range s.entries {
 		theirs[kh.key] = kh.hash
@@ -245,7 +249,7 @@ func (m *Machine) differing(p *peer, x *index, s segment) {
 	var others []wire.ID // which rest here, and not there in the same state
 	x.walk(s.lo, s.last, func(_ uint64, b bucket) bool {
 		for _, e := range b.entries {
-			if m.shares(e, p) && theirs[e.key] != m.hash(e) {
+			if m.shares(e, p) && theirs[e.key] != m.hash(e) && !m.postponed(p, e, stalled) {
 				m.mark(p, e)
 			}
 			delete(theirs, e.key)
@@ -275,12 +279,29 @@ func (m *Machine) differing(p *peer, x *index, s segment) {
 	}
 }
 
+// beat is the time in Config.Retry.
+func (m *Machine) beat() uint32 { return uint32(m.now / m.cfg.Retry) }
+
+// postponed says whether a routine pass leaves a variable that differs to a later one. A busy variable often differs only by
+// what is under way, and its repair may send much that the other side has. So it is repaired only if the pass before found
+// a difference too, and if neither stream is stalled. And neighbours take turns, so that a node repairs it with about two of
+// them in each Config.AntiEntropy.
+func (m *Machine) postponed(p *peer, e *entry, stalled bool) bool {
+	if !p.pass.routine || m.beat() >= e.busy {
+		return false
+	}
+	p.pass.differed = true
+	turns := uint64(len(e.sharers)+1) / 2
+	return stalled || !p.differed || ((m.tag^p.tag)%turns+p.passes)%turns != 0
+}
+
 // finishPass ends a pass that has compared all, now that its repairs are done, tells the neighbour, and plans the next one.
 func (m *Machine) finishPass(p *peer) {
 	ps := &p.pass
 	if !ps.running || !ps.listed {
 		return
 	}
+	p.differed = ps.differed
 	*ps = pass{complete: true}
 	if m.cfg.AntiEntropy > 0 {
 		ps.wanted, ps.at = true, m.now+m.cfg.AntiEntropy

@@ -141,6 +141,7 @@ func (m *Machine) ask(p *peer, q *question) {
 // onDigests answers a question, as far as a message takes it.
 func (m *Machine) onDigests(p *peer, d *digests) {
 	m.serving(p)
+	m.announceAll(p)
 	a, u := &answers{id: d.id, at: p.standing()}, m.underWay(p, d.at)
 	size := 0
 	for _, item := range d.items {
@@ -199,6 +200,7 @@ func (m *Machine) onAnswers(p *peer, a *answers) {
 	for _, e := range q.about {
 		open[e.key] = e
 	}
+	m.announceAll(p)
 	before, u := len(open), m.underWay(p, a.at)
 	if a.owes && !p.pass.complete && (a.at.gives.stream != p.owed.stream || a.at.gives.number > p.owed.number) {
 		p.owed = a.at.gives
@@ -236,7 +238,7 @@ func (m *Machine) onAnswer(p *peer, e *entry, item answer, u underWay) {
 		return
 	}
 	if len(item.delta) > 0 {
-		m.join(p, e, item.delta)
+		m.join(p, e, frame{key: e.key, delta: item.delta}, false)
 	}
 	lacking, err := m.lacking(e, item.digest, u)
 	if err != nil {
@@ -250,7 +252,7 @@ func (m *Machine) onAnswer(p *peer, e *entry, item answer, u underWay) {
 	if !m.fits(p, e.key, len(lacking)) {
 		return
 	}
-	f := frame{e.key, lacking}
+	f := frame{key: e.key, delta: lacking}
 	if p.bytes > 0 && p.bytes+f.size() > m.cfg.Window {
 		m.mark(p, e) // asked again when the window has drained
 		return

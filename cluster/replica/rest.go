@@ -75,7 +75,7 @@ func (s rested) find(key string) (resting, bool) {
 
 // Rest forgets the object of a variable that the host has put away, or will before the next Step. Open gives it back when
 // a neighbour has another state of it, and Add says that the host has changed it. It is false, and nothing is forgotten,
-// while the variable is being logged, compared or repaired, and while the build of a neighbour does not compare by kind.
+// while the variable is being logged, announced, compared or repaired, and while the build of a neighbour does not compare by kind.
 func (m *Machine) Rest(key wire.ID) bool {
 	e := m.byKey.Get(key)
 	if e == nil {
@@ -103,7 +103,7 @@ func (m *Machine) Rest(key wire.ID) bool {
 
 // quiet says whether nothing of a variable is under way.
 func (m *Machine) quiet(e *entry) bool {
-	if e.logging > 0 {
+	if e.logging > 0 || e.held > 0 {
 		return false
 	}
 	for _, p := range m.order {

@@ -88,13 +88,17 @@ func TestSimulated(t *testing.T) {
 	}
 	placed := small
 	placed.Shares = byKey
+	lossy := func(c *sim.Config[packet]) { c.Loss, c.Duplicate, c.MaxDelay = 0.1, 0.1, 30*time.Millisecond }
+	rough := sim.Faults{Partition: time.Second, OneWay: time.Second, Crash: time.Second, Pause: time.Second}
 	cases := []struct {
-		name   string
-		nodes  int
-		cfg    Config
-		net    func(*sim.Config[packet])
-		faults sim.Faults
-		ring   bool
+		name     string
+		nodes    int
+		cfg      Config
+		net      func(*sim.Config[packet])
+		faults   sim.Faults
+		ring     bool
+		edges    func(a, b machine.NodeID) bool
+		treeless []machine.NodeID
 	}{
 		{name: "calm", nodes: 3},
 		{name: "lossy", nodes: 3, net: func(c *sim.Config[packet]) { c.Loss, c.Duplicate = 0.2, 0.2 }},
@@ -106,6 +110,10 @@ func TestSimulated(t *testing.T) {
 			net: func(c *sim.Config[packet]) { c.Loss, c.Duplicate, c.MaxDelay = 0.1, 0.1, 50*time.Millisecond },
 			faults: sim.Faults{Partition: time.Second, OneWay: time.Second, Crash: time.Second, Wipe: 2 * time.Second,
 				Pause: time.Second}},
+		{name: "full mesh", nodes: 6, cfg: small, net: lossy, faults: rough},
+		{name: "partial mesh", nodes: 8, cfg: small, net: lossy, faults: rough, edges: chords(8)},
+		{name: "upgrade", nodes: 6, cfg: small, net: lossy, faults: rough, treeless: []machine.NodeID{2, 5}},
+		{name: "upgrade of a partial mesh", nodes: 8, cfg: small, net: lossy, faults: rough, edges: chords(8), treeless: []machine.NodeID{2, 5}},
 		{name: "placed", nodes: 3, cfg: placed,
 			net:    func(c *sim.Config[packet]) { c.Loss, c.Duplicate = 0.1, 0.1 },
 			faults: sim.Faults{Partition: time.Second, Crash: time.Second, Pause: time.Second}},
@@ -117,7 +125,11 @@ func TestSimulated(t *testing.T) {
 			if tc.net != nil {
 				tc.net(&net)
 			}
-			sim.Run(t, 12, net, func(t *testing.T, s *sim.Sim[packet]) {
+			seeds := 12
+			if tc.nodes > 5 {
+				seeds = 2
+			}
+			sim.Run(t, seeds, net, func(t *testing.T, s *sim.Sim[packet]) {
 				cfg := tc.cfg
 				if cfg.Shares != nil { // both ends have to hold it
 					shares := cfg.Shares
@@ -125,6 +137,7 @@ func TestSimulated(t *testing.T) {
 				}
 				c := newCluster(t, s, tc.nodes, cfg, hooks{})
 				c.rests = s.Rand().IntN(2) == 0
+				c.edges, c.treeless = tc.edges, tc.treeless
 				if tc.ring {
 					c.edges = func(a, b machine.NodeID) bool {
 						n := machine.NodeID(tc.nodes)

@@ -29,6 +29,11 @@ type peer struct {
 	up          bool
 	touched     bool
 
+	tag       uint64 // of its run
+	trees     bool   // its build knows trees, as its messages say
+	note      note   // what the next Tick sends it
+	announced uint64 // what is held under a lower number is in its stream already
+
 	// The stream to it: window holds the frames base to next-1, of which those below sent have been sent.
 	stream           uint64
 	window           fifo[frame]
@@ -51,12 +56,15 @@ type peer struct {
 	taken              lately
 	owed               point // its repairs may have left out the frames before this
 	gapBytes           int
+	awaited            fifo[awaited]
 	acks               fifo[ackWait]
 	durable            uint64 // what an acknowledgement may say
 	ackDue             bool
 
 	repair
-	pass pass
+	pass     pass
+	passes   uint64 // begun so far
+	differed bool   // a busy variable did, in the last complete pass
 }
 
 // early is a message that arrived before one that precedes it.
@@ -74,9 +82,11 @@ func (m *Machine) begin(p *peer, incarnation machine.Incarnation) {
 		p.incarnation, p.up = incarnation, true
 		return
 	}
+	m.stopAwaiting(p)
+	m.trees.Forget(p.id)
 	m.streams++
 	*p = peer{
-		id: p.id, incarnation: incarnation, up: true, touched: p.touched,
+		id: p.id, incarnation: incarnation, up: true, touched: p.touched, tag: tag(p.id, incarnation),
 		stream: m.streams, base: 1, sent: 1, next: 1, wait: m.cfg.Retry,
 		repair: newRepair(),
 		pass:   pass{wanted: true, at: m.now},
@@ -101,13 +111,15 @@ func (m *Machine) again(p *peer) {
 	}
 }
 
+// stalled says whether the stream to p has timed out, and nothing was acknowledged since.
+func (m *Machine) stalled(p *peer) bool { return p.wait > m.cfg.Retry && p.window.len() > 0 }
+
 // push puts a novelty into the stream to p. What overflows the window goes to repair.
-func (m *Machine) push(p *peer, e *entry, novelty []byte, spare bool) {
+func (m *Machine) push(p *peer, e *entry, f frame, spare bool) {
 	if p.dirty.has(e) {
 		return // the repair that is due will bring it
 	}
-	f := frame{e.key, novelty}
-	if !m.fits(p, e.key, len(novelty)) {
+	if !m.fits(p, e.key, len(f.delta)) {
 		return
 	}
 	if p.bytes+f.size() > m.cfg.Window && !m.hooks.noCollapse {
@@ -215,7 +227,7 @@ func (m *Machine) sendFrames(p *peer, first, end uint64) uint64 {
 	size, at := 0, first
 	for ; at < end; at++ {
 		f := p.window.at(int(at - p.base))
-		if size += f.size(); size > m.cfg.MaxMessage && len(b.frames) > 0 {
+		if size += f.sentSize(); size > m.cfg.MaxMessage && len(b.frames) > 0 {
 			break
 		}
 		b.frames = append(b.frames, *f)
@@ -241,6 +253,9 @@ func (m *Machine) onAck(p *peer, a *ack) {
 	if a.next > p.base {
 		for p.base < a.next {
 			f := p.window.pop()
+			if f.news != nil {
+				m.acknowledged(f.news)
+			}
 			p.given.add(arrived{frame: f, at: point{p.stream, p.base}, when: m.now})
 			p.bytes -= f.size()
 			p.base++
@@ -267,10 +282,14 @@ func (m *Machine) onBatch(p *peer, b *batch, size int) {
 		p.inStream, p.expected, p.durable = b.stream, b.base, b.base
 		p.gaps, p.gapBytes = nil, 0
 		p.acks.clear()
+		m.stopAwaiting(p)
 	}
 	p.ackDue = true
 	if b.base > p.expected { // the sender left them to repair
 		p.expected = b.base
+	}
+	if p.awaited.len() > 0 && b.base > p.awaited.first().number { // likewise, with its whole window
+		m.stopAwaiting(p)
 	}
 	if b.first > p.expected {
 		if len(p.gaps) == 0 {
@@ -300,12 +319,20 @@ func (m *Machine) onBatch(p *peer, b *batch, size int) {
 		clear(p.gaps[len(rest):])
 		p.gaps = rest
 	}
-	ticket := m.ticket // whatever of these frames was not new may still be on its way to the log
-	if m.hooks.ackEarly {
-		ticket = 0
-	}
-	p.acks.push(ackWait{p.expected, ticket})
+	m.queueAck(p)
 	m.releaseAcks(p)
+}
+
+// queueAck has all that is joined of a stream acknowledged once it is durable.
+func (m *Machine) queueAck(p *peer) {
+	a := ackWait{p.expected, m.ticket} // whatever of these frames was not new may still be on its way to the log
+	if p.awaited.len() > 0 {
+		a.next = p.awaited.first().number
+	}
+	if m.hooks.ackEarly {
+		a.ticket = 0
+	}
+	p.acks.push(a)
 }
 
 // take joins the frames of b that are new and says whether there were any.
@@ -319,10 +346,17 @@ func (m *Machine) take(p *peer, b *batch) bool {
 			p.expected++
 			continue
 		}
+		if f.lazy {
+			if !m.await(p, f.news.id) {
+				return false
+			}
+			p.expected++
+			continue
+		}
 		before := m.ticket
 		if e := m.sharedEntry(f.key, p); e != nil {
-			novelty := m.join(p, e, f.delta)
-			p.taken.add(arrived{frame{e.key, novelty}, point{p.inStream, p.expected}, m.now, xxh3.Hash(f.delta)})
+			novelty := m.join(p, e, f, false)
+			p.taken.add(arrived{frame{key: e.key, delta: novelty}, point{p.inStream, p.expected}, m.now, xxh3.Hash(f.delta)})
 		}
 		if m.hooks.noopsStall && m.ticket == before {
 			return true
@@ -334,6 +368,9 @@ func (m *Machine) take(p *peer, b *batch) bool {
 
 // releaseAcks acknowledges what is durable.
 func (m *Machine) releaseAcks(p *peer) {
+	if m.dropArrived(p) {
+		m.queueAck(p)
+	}
 	for p.acks.len() > 0 && p.acks.first().ticket <= m.logged {
 		p.durable = max(p.durable, p.acks.pop().next)
 		p.ackDue = true

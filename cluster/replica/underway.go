@@ -97,7 +97,7 @@ func (m *Machine) underWay(p *peer, then standing) underWay {
 	}
 	for i := range min(m.logging.len(), maxUnderWay) {
 		l := m.logging.at(i)
-		u.add(frame{l.entry.key, l.novelty})
+		u.add(frame{key: l.entry.key, delta: l.novelty})
 	}
 	return u
 }
@@ -132,6 +132,9 @@ func (m *Machine) sentTwice(p *peer, e *entry, delta []byte) bool {
 func (m *Machine) emptyCrossed(p *peer, first, end uint64) {
 	for n := first; m.cfg.Empty != nil && n < min(end, first+maxUnderWay); n++ {
 		f := p.window.at(int(n - p.base))
+		if f.news != nil {
+			continue // its id is that of its delta
+		}
 		hash := xxh3.Hash(f.delta)
 		for i := range p.taken.len() {
 			if a := p.taken.at(i); a.hash == hash && a.key == f.key {

@@ -1,4 +1,4 @@
-package main
+package synccount
 
 import (
 	"github.com/martinelli-go/martinelli/crdt"
@@ -16,7 +16,9 @@ const (
 type workload[L crdt.Lattice[L]] struct {
 	codec crdt.Codec[L]
 	// update makes the nth update of one of the nodes, all counted from 0. It returns the delta.
-	update func(state L, node, nodes, n int) L
+	update  func(state L, node, nodes, n int) L
+	updates int           // of each node
+	carried func(delta L) // if set, it sees each delta in each message of a silo
 }
 
 type registers = crdt.GMap[int, *crdt.MaxRegister[int]]
@@ -25,14 +27,14 @@ var (
 	numbers = crdt.IntCodec[int]()
 
 	sets = workload[*crdt.GSet[int]]{
-		crdt.GSetCodec(numbers),
-		func(s *crdt.GSet[int], node, _, n int) *crdt.GSet[int] { return s.Add(node*updates + n) },
+		codec: crdt.GSetCodec(numbers), updates: updates,
+		update: func(s *crdt.GSet[int], node, _, n int) *crdt.GSet[int] { return s.Add(node*updates + n) },
 	}
 	counters = workload[*crdt.GCounter]{
-		crdt.CodecOf(crdt.DecodeGCounter),
-		func(c *crdt.GCounter, node, _, _ int) *crdt.GCounter { return c.Add(crdt.Actor(node+1), 1) },
+		codec: crdt.CodecOf(crdt.DecodeGCounter), updates: updates,
+		update: func(c *crdt.GCounter, node, _, _ int) *crdt.GCounter { return c.Add(crdt.Actor(node+1), 1) },
 	}
-	registerMaps = workload[*registers]{crdt.GMapCodec(numbers, crdt.MaxRegisterCodec(numbers)), setKeys}
+	registerMaps = workload[*registers]{codec: crdt.GMapCodec(numbers, crdt.MaxRegisterCodec(numbers)), update: setKeys, updates: updates}
 )
 
 // setKeys goes round the keys that a node owns.

@@ -1,4 +1,4 @@
-package main
+package synccount
 
 import (
 	"cmp"
@@ -13,6 +13,9 @@ import (
 // tick is how often a silo tells its machine the time.
 const tick = 50 * time.Millisecond
 
+// linger is how long what silos send is still counted when all have everything, so that late duplicates count.
+const linger = 2 * time.Second
+
 var variable = wire.NewID("sync", "")
 
 // replicator is a node that runs the machine of silos, with its default settings. It is the machine's only object, too.
@@ -20,13 +23,15 @@ type replicator[L crdt.Lattice[L]] struct {
 	place[L, []byte]
 	machine *replica.Machine
 	fail    func(error) // ignores nil
+	carried func(L)
 }
 
 // ours returns what silos send.
 func (w workload[L]) ours(net network) (traffic, error) {
 	var failed error
+	net.linger = linger
 	sent, err := simulate(w, net, func(p place[L, []byte]) node[L, []byte] {
-		r := &replicator[L]{place: p, fail: func(err error) { failed = cmp.Or(failed, err) }}
+		r := &replicator[L]{place: p, carried: w.carried, fail: func(err error) { failed = cmp.Or(failed, err) }}
 		r.machine = replica.New(replica.Config{
 			Self: p.ID(), Incarnation: 1, Open: func(wire.ID) (replica.Object, error) { return r, nil },
 			Empty: func(wire.ID) replica.Object {
@@ -68,14 +73,30 @@ func (r *replicator[L]) step(in replica.Input) {
 }
 
 func (r *replicator[L]) count(message []byte) {
-	deltas, err := replica.Deltas(message)
+	c, err := replica.ContentsOf(message)
 	r.fail(err)
+	switch {
+	case len(c.Deltas) > 0:
+		r.sent.carrying++
+	case c.Announcements > 0:
+		r.sent.announcing++
+	case c.Acknowledgement:
+		r.sent.acks++
+	case c.Note:
+		r.sent.notes++
+	case c.Comparison:
+		r.sent.comparisons++
+	}
+	r.sent.announcements += c.Announcements
 	r.sent.metadata += len(message)
-	for _, b := range deltas {
+	for _, b := range c.Deltas {
 		delta, err := r.codec.Decode(b)
 		r.fail(err)
 		r.sent.entries += delta.Size()
 		r.sent.metadata -= len(b)
+		if r.carried != nil {
+			r.carried(delta)
+		}
 	}
 }
 

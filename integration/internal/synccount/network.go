@@ -1,20 +1,42 @@
-package main
+package synccount
 
 import (
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/cluster/machine/sim"
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
 // overlay lists the neighbours of each node. Nodes are counted from 0.
 type overlay [][]int
+
+// fullMesh is the overlay of silos: each is a neighbour of all others.
+func fullMesh(nodes int) overlay {
+	o := make(overlay, nodes)
+	for i := range nodes * nodes {
+		if node, other := i/nodes, i%nodes; node != other {
+			o[node] = append(o[node], other)
+		}
+	}
+	return o
+}
+
+// sharedOverlay reads one of the overlays that lie beside the repository.
+func sharedOverlay(name string) (overlay, error) {
+	root, err := report.ModuleRoot()
+	if err != nil {
+		return nil, err
+	}
+	return readOverlay(filepath.Join(root, "..", "shared", "data", "overlays.json"), name)
+}
 
 // readOverlay reads one of the overlays of a JSON file.
 func readOverlay(file, name string) (overlay, error) {
@@ -45,13 +67,19 @@ type network struct {
 	overlay overlay
 	faults  float64 // the share of messages that are lost, and of those that arrive twice
 	seed    uint64
+	linger  time.Duration // for how long counting goes on when all nodes have everything
 }
 
 // traffic is what all nodes sent, lost messages included.
 type traffic struct {
 	entries  int // elements of sets, rows of counters, or entries of maps
+	least    int // entries, if each reached each other node once
 	messages int
-	metadata int // bytes beside the deltas; only our own messages are encoded
+
+	// Of silos only.
+	metadata                                       int // bytes beside the deltas
+	announcements                                  int
+	carrying, announcing, acks, notes, comparisons int // messages, each counted once, under the first that fits
 }
 
 // place is what a node is given to synchronise its state with messages of type M.
@@ -89,21 +117,23 @@ func simulate[L crdt.Lattice[L], M any](w workload[L], net network, start func(p
 		s.AddNode(machine.NodeID(i+1), func(env *sim.Env[M]) sim.Handler[M] {
 			p.Env = env
 			node, first := start(p), p.phase()
-			for n := range updates {
+			for n := range w.updates {
 				env.After(first+time.Duration(n)*time.Second, func() {
 					delta := w.update(p.state, i, len(net.overlay), n)
 					want.Join(delta)
+					sent.least += delta.Size() * (len(net.overlay) - 1)
 					node.wrote(delta)
 				})
 			}
 			return node
 		})
 	}
-	s.RunFor(updates * time.Second)
+	s.RunFor(time.Duration(w.updates) * time.Second)
 	lacks := func(state L) bool { return !state.Equal(want) }
 	if !s.RunUntil(func() bool { return !slices.ContainsFunc(states, lacks) }, convergeWithin) {
 		return traffic{}, fmt.Errorf("seed %d: %w after %v", net.seed, errDiverged, s.Now())
 	}
+	s.RunFor(net.linger)
 	sent.messages = s.Counts().Sent.Messages
 	return sent, nil
 }

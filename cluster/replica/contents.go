@@ -1,0 +1,45 @@
+package replica
+
+// Contents is what the message of a Send carries, for measurements.
+type Contents struct {
+	Deltas          [][]byte // they alias the message
+	Announcements   int
+	Acknowledgement bool
+	Note            bool // it grafts, prunes, settles, or answers a graft
+	Comparison      bool // it has sums, hashes or digests
+}
+
+// ContentsOf reads the message of a Send.
+func ContentsOf(message []byte) (c Contents, err error) {
+	m, err := decode(message)
+	if err != nil {
+		return c, err
+	}
+	c.Acknowledgement, c.Note = m.ack != nil, m.note != nil
+	var frames []frame
+	switch {
+	case m.batch != nil:
+		frames = m.batch.frames
+	case m.note != nil:
+		frames = m.note.supplies
+	case m.answers != nil:
+		for _, a := range m.answers.items {
+			frames = append(frames, frame{delta: a.delta})
+		}
+	}
+	c.Comparison = m.batch == nil && m.ack == nil && m.note == nil
+	for _, f := range frames {
+		if f.lazy {
+			c.Announcements++
+		} else if len(f.delta) > 0 {
+			c.Deltas = append(c.Deltas, f.delta)
+		}
+	}
+	return c, nil
+}
+
+// Deltas returns the deltas that the message of a Send carries. They alias the message.
+func Deltas(message []byte) ([][]byte, error) {
+	c, err := ContentsOf(message)
+	return c.Deltas, err
+}
