@@ -99,7 +99,7 @@ var (
 	// block, as a call that comes back to the grain does. The inner Update is kept; the outer one changes nothing.
 	// Make such calls before Update or after it.
 	ErrNestedUpdate = wire.ErrNestedUpdate
-	// ErrReadOnly: a method with the directive //grain:readonly has called Update.
+	// ErrReadOnly: a method with the directive //grain:readonly has called Update, or a ReadAtomic has changed something.
 	ErrReadOnly = wire.ErrReadOnly
 	// ErrAborted: the block had no effect, and trying again is safe.
 	ErrAborted = wire.ErrAborted
@@ -113,7 +113,8 @@ type slot[T any] = wire.Slot[T]
 
 // State is a field of a grain that atomic blocks read and update. Its zero value, in a struct that a
 // silo made, is the zero T until the first update. T must be a type that grainc can encode. The state is
-// kept by the ledger, on every silo, and outlives activations. Keep it small: each update sends all of it.
+// kept by the ledger, on every silo, and outlives activations. Each update encodes all of it. From 512
+// bytes on, only the difference travels.
 //
 // Read and Update work only inside a block. So a method that only reads begins a block too, or is called
 // inside its caller's.
@@ -143,8 +144,8 @@ func (s *State[T]) Update(ctx context.Context, f func(*T) error) error {
 // an ErrAborted too if f failed because no silo could serve a call. Otherwise Atomic returns nil, an *InDoubt, or an
 // error that wraps ErrAborted.
 //
-// f must use the context that it is given, and only while it runs. Each block costs one entry of the ledger,
-// also if it only reads. Ending ctx aborts a block that is not submitted yet; after that it only ends the
+// f must use the context that it is given, and only while it runs. A block that changes something costs one entry of
+// the ledger. Ending ctx aborts a block that is not submitted yet; after that it only ends the
 // wait, with an *InDoubt.
 func Atomic(ctx context.Context, c grains.Caller, f func(context.Context) error) error {
 	return wire.Of(c).Atomic(ctx, wire.Closure{Run: f, Encode: encodeNothing, Restore: restoreNothing})

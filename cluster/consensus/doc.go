@@ -27,9 +27,9 @@
 // # Reading
 //
 // [Group.ReadIndex] returns a position that covers everything committed before
-// the call, confirmed by an entry that was committed after the call. A leader
-// that has been replaced cannot commit one, so it cannot be fooled, as a check
-// of leadership by messages can that were answered before the question was put.
+// the call. A majority confirms the leader, by answering a heartbeat or an entry
+// that was sent after the call. Answers to earlier messages never count: the
+// leader may have been replaced since.
 //
 // # Founding
 //

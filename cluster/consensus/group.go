@@ -207,6 +207,7 @@ type Group struct {
 	net     *transport
 
 	confirmed atomic.Uint64 // term whose first batch this replica proposed and applied
+	questions questions
 
 	changing chan struct{} // one token: changes of the membership go one by one
 
@@ -404,13 +405,16 @@ func (g *Group) submit(entry []byte, read bool) (*Pending, error) {
 }
 
 // ReadIndex returns a position that no entry committed before the call lies
-// beyond, and that this replica has applied. It succeeds only on the leader,
-// whose leadership an entry confirms that was submitted after the call: it
-// travels with the next batch, or alone, and callers at the same time share it.
-// It costs what a proposal costs. After an error nothing has happened.
+// beyond, and that this replica has applied. It succeeds only on the leader.
+// An idle leader has a majority answer a heartbeat, and writes nothing. Otherwise
+// the next batch confirms it, which may be empty. Callers at the same time share
+// either. After an error nothing has happened.
 func (g *Group) ReadIndex(ctx context.Context) (uint64, error) {
 	if err := ctx.Err(); err != nil {
 		return 0, &NotSubmitted{Cause: err}
+	}
+	if position, ok := g.confirmIdle(ctx); ok {
+		return position, nil
 	}
 	p, err := g.submit(nil, true)
 	if err != nil {

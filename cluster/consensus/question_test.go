@@ -33,8 +33,8 @@ func TestQuestionIsNotAnsweredByWhatWasSubmittedBefore(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// A check of leadership by messages would cost no entry, and could be answered too early.
-func TestQuestionCostsAnEntry(t *testing.T) {
+// TestCutOffLeaderCannotRead shows that the heartbeats of a moment ago do not count.
+func TestAnIdleLeaderAnswersWithoutAnEntry(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t, 3, nil)
@@ -43,7 +43,7 @@ func TestQuestionCostsAnEntry(t *testing.T) {
 			before := g.Stats().Batches
 			_, err := g.ReadIndex(within(t, patienceOfTests))
 			require.NoError(t, err)
-			require.Greater(t, g.Stats().Batches, before)
+			require.Equal(t, before, g.Stats().Batches)
 		}
 	})
 }

@@ -120,6 +120,9 @@ func (e *Engine) Mutate(ctx context.Context, variable wire.ID, op []byte) error 
 // Prepare makes an operation that ctx's block does.
 func (e *Engine) Prepare(ctx context.Context, variable wire.ID, op []byte) (commit.Operation, error) {
 	in := link.BranchOf(wire.BlockOf(ctx))
+	if in.Mode&link.ModeReadOnly != 0 {
+		return commit.Operation{}, fmt.Errorf("variable %v: %w", variable, link.ErrReadsOnly)
+	}
 	prepared, at, err := e.Variables.Prepare(ctx, variable, op, in.After)
 	if err != nil {
 		return commit.Operation{}, err
@@ -130,8 +133,14 @@ func (e *Engine) Prepare(ctx context.Context, variable wire.ID, op []byte) (comm
 // Read implements wire.Engine: a block sees its own changes.
 func (e *Engine) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
 	in := link.BranchOf(wire.BlockOf(ctx))
-	if in == nil || !e.Blocks.Late() {
+	checked, err := checks(ctx, in)
+	switch {
+	case err != nil:
+		return fmt.Errorf("variable %v: %w", variable, err)
+	case in == nil || !e.Blocks.Late():
 		return e.Variables.Read(ctx, variable, use)
+	case in.Copies != nil && wire.ConsistencyOf(ctx).Tail == nil:
+		return e.readCopy(ctx, in, variable, use)
 	}
 	if len(in.Changes(variable)) > 0 { // the answer of a replica would lack them
 		ctx = wire.WithQuestion(ctx, nil)
@@ -152,6 +161,9 @@ func (e *Engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 	}
 	if err == nil {
 		in.Read(variable, at)
+	}
+	if err == nil && checked {
+		in.Check(commit.Check{Variable: variable, At: at})
 	}
 	return err
 }

@@ -39,7 +39,7 @@ func (c *client) atomic(ctx context.Context, r *protocol.Request) protocol.Reply
 		return protocol.Reply{Error: fmt.Errorf("atomic block %v: %w: %w", r.ID, wire.ErrAborted, err)}
 	}
 	err = c.silo.Blocks.AtomicFor(ctx, blocks.Guest{
-		ID: r.ID, Answered: r.Answered, Committed: c.variables.Committed,
+		ID: r.ID, Answered: r.Answered, ReadOnly: r.Op.Reads(), Committed: c.variables.Committed,
 		Run:   func(ctx context.Context) error { return c.run(ctx, r.ID) },
 		Check: func(ctx context.Context, d commit.Decision) error { return c.silo.MayDecide(ctx, principal, d) },
 	})
@@ -86,7 +86,7 @@ func (c *client) run(ctx context.Context, id wire.BlockID) error {
 // enter returns the context of a request inside an attempt of this guest's. It ends with the attempt.
 func (c *client) enter(ctx context.Context, r *protocol.Request) (inside context.Context, exit func(), err error) {
 	changes := 1
-	if r.Op == protocol.Read {
+	if r.Op.Reads() {
 		changes = 0
 	}
 	c.mu.Lock()

@@ -14,7 +14,7 @@ import (
 // variable serves an operation, a read or a list of keys. Replicas take the requests for this silo's, so everything is
 // authorized here.
 func (c *client) variable(ctx context.Context, r *protocol.Request) (reply protocol.Reply) {
-	how := wire.Consistency{Level: r.Level}
+	how := wire.Consistency{Level: r.Level, Validated: r.Op == protocol.Validate}
 	if r.Session {
 		how.Session = new(wire.Session)
 		for _, stamp := range r.Stamps {
@@ -24,7 +24,7 @@ func (c *client) variable(ctx context.Context, r *protocol.Request) (reply proto
 	switch r.Op {
 	case protocol.Mutate:
 		reply = c.mutate(ctx, r, how)
-	case protocol.Read:
+	case protocol.Read, protocol.Validate:
 		reply = c.read(ctx, r, how)
 	case protocol.Keys:
 		family := r.To.Kind()

@@ -17,6 +17,9 @@ type Branch struct {
 	// After is the position of the ledger that replicas of variables have applied before they serve the attempt. It is
 	// set before the branch is used.
 	After uint64
+	// Mode and Copies are set then too. Copies is nil but at the coordinator.
+	Mode   Mode
+	Copies *Copies
 
 	changes changes
 

@@ -17,6 +17,9 @@ type changes struct {
 	ops  []commit.Operation // by Order
 	last uint64             // the highest Order
 	read map[wire.ID]uint64 // up to which position of the ledger the state was applied that the block has read last
+	// checks has the positions of [Branch.Check].
+	checks    map[wire.ID]uint64
+	unsettled bool // see [Branch.Settled]
 }
 
 // passedBytes bounds how much of its changes a block sends along with each of its calls. Of a variable whose changes

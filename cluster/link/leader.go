@@ -14,6 +14,10 @@ type LeaderRequest struct {
 	Entry []byte          // of OpPropose
 	Key   commit.StateKey // of OpLoad
 	Reads []commit.Read   // of OpValidate
+	// Checks are validated too. If one does not hold, the reply has the deltas that Copies lack.
+	Checks, Copies []commit.Check
+	// Locked says that Entry begins with the decision of a block whose locks were released to others.
+	Locked bool
 	// Pass has a silo that does not lead send the request on, once: who asks cannot reach the leader.
 	Pass bool
 }
@@ -35,6 +39,7 @@ type LeaderReply struct {
 	Version commit.Attempt // of OpLoad
 	Value   []byte         // of OpLoad; nil if never written
 	Stale   []commit.Read  // of OpValidate
+	Since   commit.Since   // of OpValidate
 	Leader  view.SiloID    // of LeaderElsewhere; "" if not known
 	Addr    string         // of Leader: it may be in no view yet
 	Detail  string
@@ -64,13 +69,14 @@ func (r *LeaderRequest) Append(b []byte) []byte {
 	b = appendUint(b, 1, uint64(r.Op))
 	switch r.Op {
 	case OpPropose:
-		b = appendBytes(b, 2, r.Entry)
+		b = appendUint(appendBytes(b, 2, r.Entry), 18, protowire.EncodeBool(r.Locked))
 	case OpLoad:
 		b = appendKey(b, 3, r.Key)
 	case OpValidate:
 		for _, read := range r.Reads {
 			b = appendBytes(b, 4, appendRead(nil, read))
 		}
+		b = appendChecks(appendChecks(b, 16, r.Checks), 17, r.Copies)
 	}
 	return appendUint(b, 5, protowire.EncodeBool(r.Pass))
 }
@@ -94,6 +100,12 @@ func DecodeLeaderRequest(b []byte) (*LeaderRequest, error) {
 			r.Reads = append(r.Reads, read)
 		case 5:
 			r.Pass, err = f.Bool()
+		case 16:
+			r.Checks, err = decodeCheck(f, r.Checks)
+		case 17:
+			r.Copies, err = decodeCheck(f, r.Copies)
+		case 18:
+			r.Locked, err = f.Bool()
 		}
 		return err
 	})
@@ -116,6 +128,12 @@ func (r *LeaderReply) Append(b []byte) []byte {
 	b = appendText(b, 7, r.Detail)
 	b = appendText(b, 8, r.Addr)
 	b = appendUint(b, 9, r.Applied)
+	b = appendUint(b, 16, r.Since.Pos)
+	b = appendUint(b, 17, protowire.EncodeBool(r.Since.Changed))
+	b = appendUint(b, 18, protowire.EncodeBool(r.Since.Missed))
+	for _, d := range r.Since.Deltas {
+		b = appendOperation(b, 19, commit.Operation{Variable: d.Variable, Op: d.Bytes, At: d.Pos})
+	}
 	return appendUint(b, 10, uint64(r.Now))
 }
 
@@ -151,6 +169,16 @@ func DecodeLeaderReply(b []byte) (*LeaderReply, error) {
 		case 10:
 			n, err = f.Uint()
 			r.Now = int64(n)
+		case 16:
+			r.Since.Pos, err = f.Uint()
+		case 17:
+			r.Since.Changed, err = f.Bool()
+		case 18:
+			r.Since.Missed, err = f.Bool()
+		case 19:
+			var o commit.Operation
+			o, err = decodeOperation(f)
+			r.Since.Deltas = append(r.Since.Deltas, commit.Delta{Variable: o.Variable, Bytes: o.Op, Pos: o.At})
 		}
 		return err
 	})

@@ -30,8 +30,9 @@ type CallRequest struct {
 	// node that it began on.
 	Block       commit.Holder
 	Coordinator string
-	// After is that of the block's [Branch].
+	// After and Mode are those of the block's [Branch].
 	After uint64
+	Mode  Mode
 	// Changes is what the block did to variables before the call, as far as it is passed on, and Changed the number of
 	// the last of all.
 	Changes []commit.Operation
@@ -79,6 +80,7 @@ type CallReply struct {
 	Number uint64          // the view of a silo that does not serve the grain
 	Holder string          // of StatusNotOwner: where the grain is, in that view
 	Record []commit.Record // what was done in the call's block
+	Checks []commit.Check  // what it has read of variables, and requires to hold
 	Doomed []byte          // why the block cannot commit, by wire.AppendError
 	// Anywhere says that each silo serves grains of the kind, of the silo's own choice.
 	Anywhere bool
@@ -225,6 +227,7 @@ func (r *CallRequest) Append(b []byte) []byte {
 			b = appendOperation(b, 19, o)
 		}
 		b = appendUint(b, 20, r.Changed)
+		b = appendUint(b, 25, uint64(r.Mode))
 	}
 	if r.By.Kind != "" {
 		b = appendBytes(b, 13, AppendGrant(nil, r.By))
@@ -323,6 +326,9 @@ func (r *CallRequest) Decode(b []byte) error {
 			r.Answered, err = f.Uint()
 		case 24:
 			r.Within, err = decodeAttempt(f)
+		case 25:
+			n, err = f.Uint()
+			r.Mode = Mode(n)
 		}
 		return err
 	})
@@ -370,7 +376,7 @@ func (r *CallReply) Append(b []byte) []byte {
 	if r.Anywhere {
 		b = appendUint(b, 9, 1)
 	}
-	return b
+	return appendChecks(b, 10, r.Checks)
 }
 
 // DecodeCallReply decodes a reply; Result, Error and Doomed alias b.
@@ -403,6 +409,8 @@ func DecodeCallReply(b []byte) (r CallReply, err error) {
 		case 9:
 			n, err = f.Uint()
 			r.Anywhere = n > 0
+		case 10:
+			r.Checks, err = decodeCheck(f, r.Checks)
 		}
 		return err
 	})
@@ -441,7 +449,7 @@ func appendRecord(b []byte, r *commit.Record) []byte {
 	}
 	for _, w := range r.Writes {
 		m := appendKey(nil, 1, w.Key)
-		b = appendBytes(b, 6, appendBytes(m, 2, w.Value))
+		b = appendBytes(b, 6, appendUint(appendBytes(m, 2, w.Value), 3, protowire.EncodeBool(w.Patch)))
 	}
 	for _, o := range r.Ops {
 		b = appendOperation(b, 7, o)
@@ -521,6 +529,8 @@ func decodeRecord(b []byte) (r commit.Record, err error) {
 					w.Key, err = decodeKey(f)
 				case 2:
 					w.Value, err = cloned(f)
+				case 3:
+					w.Patch, err = f.Bool()
 				}
 				return err
 			})

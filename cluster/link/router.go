@@ -170,7 +170,7 @@ func encode(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling) []
 	method := inv.Method().Info()
 	req := CallRequest{To: to, Method: method.Number, Args: *args, Root: c.Root, Retry: c.Retry, Answered: c.Answered, Within: c.Within, Chain: c.Chain, By: c.By, Values: wire.ValuesOf(ctx), OneWay: inv.Traits().OneWay}
 	if c.In != nil {
-		req.Block, req.Coordinator, req.After = c.In.Holder, c.In.Coordinator, c.In.After
+		req.Block, req.Coordinator, req.After, req.Mode = c.In.Holder, c.In.Coordinator, c.In.After, c.In.Mode
 		req.Changes, req.Changed = c.In.passed()
 	}
 	if c.For != nil {
@@ -396,6 +396,7 @@ func (j *journey) attempt(ctx context.Context, addr string) refusal {
 	}
 	if j.c.In != nil {
 		j.c.In.Merge(reply.Record...)
+		j.c.In.Check(reply.Checks...)
 		if len(reply.Doomed) > 0 {
 			j.c.In.Doom(fmt.Errorf("silo %s: %w", addr, wire.DecodeError(reply.Doomed, nil)))
 		}

@@ -54,7 +54,7 @@ func (e *engine) attemptOf(ctx context.Context) (*attempt, error) {
 func (a *attempt) ask(ctx context.Context, service session.Service, class session.Class, r *protocol.Request) (*protocol.Reply, error) {
 	r.Block = a.number
 	reply, err := a.line.ask(ctx, service, class, r)
-	if err != nil && r.Op != protocol.Read && !errors.Is(err, wire.ErrNotExecuted) {
+	if err != nil && !r.Op.Reads() && !errors.Is(err, wire.ErrNotExecuted) {
 		a.doom.Store(&err)
 	}
 	return reply, err
@@ -101,7 +101,11 @@ func (e *engine) atomic(ctx context.Context, c wire.Closure) (id wire.BlockID, e
 	decided := make(chan struct{})
 	go func() { // It ends with ctx, also if the function panics.
 		defer close(decided)
-		reply, lost = n.ask(ctx, session.ServiceAtomic, session.Calls, &protocol.Request{ID: id, Answered: e.ids.answered(id)})
+		r := &protocol.Request{ID: id, Answered: e.ids.answered(id)}
+		if c.ReadOnly {
+			r.Op = protocol.Read
+		}
+		reply, lost = n.ask(ctx, session.ServiceAtomic, session.Calls, r)
 	}()
 	var last uint64
 	var failed error // of the last attempt

@@ -31,7 +31,7 @@ func (e *engine) askVariable(ctx context.Context, class session.Class, r *protoc
 	if in != nil {
 		reply, err = in.ask(ctx, session.ServiceVariables, class, r)
 	} else if err == nil {
-		harmless := r.Op == protocol.Read || r.Once != "" && r.Silo == "" && r.Only == ""
+		harmless := r.Op.Reads() || r.Once != "" && r.Silo == "" && r.Only == ""
 		reply, err = e.ask(ctx, session.ServiceVariables, class, r, harmless)
 	}
 	if err != nil {
@@ -83,6 +83,9 @@ func (e *engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 		return err
 	}
 	r := &protocol.Request{Op: protocol.Read, To: variable}
+	if wire.ConsistencyOf(ctx).Validated {
+		r.Op = protocol.Validate
+	}
 	class := session.Changes // A state may be large, and must not keep calls waiting.
 	question := wire.QuestionOf(ctx)
 	if question != nil {

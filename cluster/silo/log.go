@@ -23,6 +23,11 @@ func (s *run) serveLeader(ctx context.Context, from actor.Peer, payload []byte) 
 		if r.Op == link.OpLoad {
 			return nil, errSilosOnly
 		}
+		for _, c := range r.Copies {
+			if err := s.unreadable(ctx, from, wire.Reading{Variable: c.Variable}); err != nil {
+				return (&link.LeaderReply{Status: link.LeaderDenied, Detail: err.Error()}).Append(nil), nil
+			}
+		}
 		if r.Op == link.OpPropose {
 			if r.Entry, err = s.admitEntry(ctx, from, r.Entry); err != nil {
 				reply := link.LeaderReply{Status: link.LeaderDenied, Detail: err.Error()}
@@ -47,7 +52,7 @@ func (s *run) lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply
 		if err := commit.Known(r.Entry); err != nil {
 			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 		}
-		result, err := s.group.Propose(ctx, r.Entry)
+		result, err := s.proposeInOrder(ctx, r)
 		switch {
 		case err == nil:
 			return &link.LeaderReply{Status: link.LeaderOK, Result: result, Applied: s.ledger.Pos(), Now: time.Now().UnixNano()}
@@ -77,9 +82,31 @@ func (s *run) lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply
 		if err != nil {
 			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 		}
-		return &link.LeaderReply{Status: link.LeaderOK, Stale: s.ledger.Validate(r.Reads)}
+		// What still holds at the second look held at the first.
+		reply := &link.LeaderReply{Status: link.LeaderOK, Stale: s.ledger.Validate(r.Reads)}
+		if len(r.Checks) > 0 {
+			reply.Since = s.ledger.Since(r.Checks, 0)
+		}
+		if reply.Since.Changed && !reply.Since.Missed && len(r.Copies) > 0 {
+			reply.Since = s.ledger.Since(r.Copies, s.config.MaxMessage/2)
+			reply.Since.Changed = true
+		}
+		return reply
 	}
 	return &link.LeaderReply{Status: link.LeaderRefused, Detail: "an unknown operation: this silo is older than who asks"}
+}
+
+// proposeInOrder appends an entry, and returns its result.
+func (s *run) proposeInOrder(ctx context.Context, r *link.LeaderRequest) (_ []byte, err error) {
+	if !r.Locked || !s.group.IsLeader() || ctx.Err() != nil {
+		return s.group.Propose(ctx, r.Entry)
+	}
+	var p *consensus.Pending
+	s.decisions.Submit(ctx, s.ledger, r.Entry, func() { p, err = s.group.Submit(r.Entry) })
+	if err != nil {
+		return nil, err
+	}
+	return p.Wait(ctx)
 }
 
 // ledgerLeader is who leads the log of the ledger, as far as this silo knows.

@@ -14,7 +14,8 @@ import (
 //	2: blocks change variables in the order of their commits; silos say who they are when connections begin
 //	3: the ledger knows whose the ids of calls and blocks are
 //	4: devices hand changes in to the ledger
-const Format = 4
+//	5: blocks validate reads of variables, and write large states by difference
+const Format = 5
 
 // FormatVersion is the version by which a member shows its Format.
 func FormatVersion() Pair { return Pair{formatName, strconv.Itoa(Format)} }

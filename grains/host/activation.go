@@ -126,6 +126,8 @@ type cell struct {
 	versions commit.Versions
 	owner    commit.Attempt // that touched it last
 	dirty    bool           // holds a draft of owner's
+	// The encodings of the current version and of the draft, if they are large enough for patches.
+	base, draft []byte
 }
 
 func newActivation(h *Host, at uint8, id wire.ID, kind *wire.GrainKind, grant view.Grant) *activation {
@@ -401,6 +403,9 @@ func (a *activation) exit(t *turn) {
 	t.state |= left
 	a.tellChange()
 	wounds := a.signal(a.turnstile.Leave(t.call))
+	if t.in != nil && t.in.Mode&link.ModeLight != 0 && !a.drafted() {
+		wounds = append(wounds, a.signal(a.turnstile.Unlock(t.in.Holder.Attempt))...)
+	}
 	a.settle()
 	a.rest()
 	a.act(wounds)

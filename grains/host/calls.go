@@ -430,7 +430,7 @@ func (h *Host) serve(ctx context.Context, s *service, admitted func()) (_ *link.
 	}
 	if !req.Block.IsPlain() {
 		r.in = link.NewBranch(req.Block, req.Coordinator)
-		r.in.After = req.After
+		r.in.After, r.in.Mode = req.After, req.Mode
 		r.in.Learn(req.Changes, req.Changed)
 		ctx = wire.WithBlock(ctx, r.in)
 	} else {
@@ -474,7 +474,7 @@ func (h *Host) serve(ctx context.Context, s *service, admitted func()) (_ *link.
 		}
 	}
 	if r.in != nil {
-		reply.Record = r.in.Records()
+		reply.Record, reply.Checks = r.in.Records(), r.in.Checks()
 		if err := r.in.Err(); err != nil {
 			reply.Doomed = wire.AppendError(nil, err, nil)
 		}

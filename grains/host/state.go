@@ -30,6 +30,9 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) er
 	if err == nil && update && t.traits&readOnly != 0 && !a.host.faults.readersWrite {
 		err = wire.ErrReadOnly
 	}
+	if err == nil && update && in.Mode&link.ModeReadOnly != 0 {
+		err = link.ErrReadsOnly
+	}
 	if err != nil {
 		return fmt.Errorf("state %s of %s: %w", field.Name(), a.id(), err)
 	}
@@ -43,7 +46,7 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) er
 	c := a.cell(field)
 	if c.owner != in.Holder.Attempt { // a draft of an attempt that was given up
 		c.Discard()
-		c.owner, c.dirty = in.Holder.Attempt, false
+		c.owner, c.dirty, c.draft = in.Holder.Attempt, false, nil
 	}
 	version, known := c.versions.Current()
 	drafted := c.dirty
@@ -122,8 +125,44 @@ func (a *activation) load(ctx context.Context, c *cell) (commit.Attempt, error) 
 	a.wake()
 	defer a.rest()
 	c.versions.Loaded(version)
+	c.base = large(value)
 	return version, nil
 }
+
+// large returns an encoding if it is worth keeping for a patch.
+func large(value []byte) []byte {
+	if len(value) < commit.PatchFrom {
+		return nil
+	}
+	return value
+}
+
+// drafted says whether the attempt that has the lock has changed a state; a.mu is held.
+func (a *activation) drafted() bool {
+	by, _ := a.turnstile.Held()
+	return slices.ContainsFunc(a.cells, func(c *cell) bool { return c.dirty && c.owner == by.Attempt })
+}
+
+// write returns the draft of a cell as it travels: as a patch, if that is much smaller.
+func (a *activation) write(c *cell, in *link.Branch) commit.Write {
+	w := commit.Write{Key: c.key, Value: c.AppendDraft(make([]byte, 0, 64))}
+	a.wake()
+	base := c.base
+	if c.owner == in.Holder.Attempt {
+		c.draft = large(w.Value)
+	}
+	a.rest()
+	// A value must fit one message, or no other silo could load it.
+	if base != nil && in.Mode&link.ModeChecks != 0 && len(w.Value) <= a.host.Limit-patchSlack {
+		if patch, ok := commit.Diff(base, w.Value); ok {
+			w.Value, w.Patch = patch, true
+		}
+	}
+	return w
+}
+
+// patchSlack is the most that the reply to a load has beside the value, in bytes.
+const patchSlack = 1 << 10
 
 // Change implements wire.Activation: the draft counts while the attempt that has touched the field holds the lock.
 func (a *activation) Change(ctx context.Context, d wire.Draft) error {
@@ -148,7 +187,7 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) error {
 	case !taken:
 		return fmt.Errorf("state %s of %s: %w", d.Name(), a.id(), wire.ErrNestedUpdate)
 	}
-	if err := a.host.presence.wrote(attempt, a, commit.Write{Key: c.key, Value: c.AppendDraft(make([]byte, 0, 64))}); err != nil {
+	if err := a.host.presence.wrote(attempt, a, a.write(c, in)); err != nil {
 		return a.doom(in, d, err)
 	}
 	a.reportOwn(t, in)
@@ -300,6 +339,7 @@ func (a *activation) tell(n link.Notice) {
 				c.dirty = false
 				if c.versions.Submitted(n.Attempt) {
 					c.Install()
+					c.base, c.draft = c.draft, nil
 				}
 			}
 		case link.NoticeCommitted:

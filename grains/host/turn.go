@@ -192,9 +192,9 @@ func (t *turn) link(in *link.Branch) link.Link {
 // Root implements Opener.
 func (t *turn) Root() Root {
 	if t.root.IsZero() || t.in != nil {
-		return Root{}
+		return Root{ReadOnly: t.traits&readOnly != 0}
 	}
-	r := Root{ID: t.root, Own: t.traits&passedOn == 0 && !t.done.set(isRooted), After: t.after}
+	r := Root{ID: t.root, Own: t.traits&passedOn == 0 && !t.done.set(isRooted), After: t.after, ReadOnly: t.traits&readOnly != 0}
 	if t.unanswered > 0 {
 		r.Answered = t.root.Seq - uint64(t.unanswered)
 	}

@@ -36,6 +36,8 @@ type Consistency struct {
 	Tail    *Tail // of one read
 	// Followed says that a read must show all that watchers on this silo were told: a process runs because of that.
 	Followed bool
+	// Validated says that a read is a part of the conflict check of its atomic block.
+	Validated bool
 }
 
 // ConsistencyKey is the key of a Consistency. A turn has none: it must not matter whether its caller is on the same silo.

@@ -99,6 +99,8 @@ type Closure struct {
 	Encode func(resultCodec any) ([]byte, bool)
 	// Restore sets the block's value from such an encoding.
 	Restore func(resultCodec any, b []byte) error
+	// ReadOnly says that the block may change nothing, and that all its reads of variables are validated.
+	ReadOnly bool
 }
 
 // BlockID names an atomic block for as long as its outcome is kept, and a call from outside that may

@@ -41,7 +41,7 @@ func TestBlockMergesTheLatestRecords(t *testing.T) {
 	require.Equal(t, Decision{
 		Attempt: attempt(1, 1, 1),
 		Reads:   []Read{{key("x"), attempt(9, 9, 9)}, {key("y"), Attempt{}}},
-		Writes:  []Write{{key("x"), []byte{1}}, {key("y"), []byte{2}}},
+		Writes:  []Write{{Key: key("x"), Value: []byte{1}}, {Key: key("y"), Value: []byte{2}}},
 		Ops: []Operation{
 			operation(wire.NewID("test.Var", "y"), "\x02"), operation(wire.NewID("test.Var", "x"), "\x01"),
 			operation(wire.NewID("test.Var", "own"), "add"),

@@ -67,8 +67,9 @@ const (
 	formatV2 = 2 // decisions may be Late
 	formatV3 = 3 // numbers have owners, and decisions the call that they are a part of
 	formatV4 = 4 // devices hand in changes
+	formatV5 = 5 // decisions have checks and patches
 
-	newestFormat = formatV4
+	newestFormat = formatV5
 
 	tagRegister = 1
 	tagDecision = 2
@@ -106,6 +107,8 @@ func formatOf(c Command) byte {
 		}
 	case Decision:
 		switch {
+		case len(c.Checks) > 0 || slices.ContainsFunc(c.Writes, func(w Write) bool { return w.Patch }):
+			return formatV5
 		case !c.Call.IsZero():
 			return formatV3
 		case c.Late:
@@ -303,7 +306,7 @@ func (d Decision) body(b []byte) []byte {
 		b = wire.AppendElement(b, 2, r, appendRead)
 	}
 	for _, w := range d.Writes {
-		b = wire.AppendElement(b, 3, w, func(b []byte, w Write) []byte { return appendBytes(appendKey(b, w.Key), 4, w.Value) })
+		b = wire.AppendElement(b, 3, w, appendWrite)
 	}
 	var sub []byte
 	for _, o := range d.Ops {
@@ -323,7 +326,17 @@ func (d Decision) body(b []byte) []byte {
 	if d.Late {
 		b = appendNum(b, 6, 1)
 	}
+	for _, c := range d.Checks {
+		b = wire.AppendElement(b, 8, c, appendCheck)
+	}
 	return appendAttempt(b, 7, d.Call)
+}
+
+func appendWrite(b []byte, w Write) []byte {
+	if w.Patch {
+		return appendNum(appendBytes(appendKey(b, w.Key), 4, w.Value), 5, 1)
+	}
+	return appendBytes(appendKey(b, w.Key), 4, w.Value)
 }
 
 func decodeDecision(b []byte, format byte) (Decision, error) {
@@ -336,7 +349,7 @@ func decodeDecision(b []byte, format byte) (Decision, error) {
 	})
 	d := Decision{Reads: slices.Grow([]Read(nil), parts[2]), Writes: slices.Grow([]Write(nil), parts[3])}
 	err := eachField(b, func(n protowire.Number, f field) (err error) {
-		if n > 5 && format < formatV2 || n > 6 && format < formatV3 {
+		if n > 5 && format < formatV2 || n > 6 && format < formatV3 || n > 7 && format < formatV5 {
 			return unknownField(n, f)
 		}
 		switch n {
@@ -348,7 +361,7 @@ func decodeDecision(b []byte, format byte) (Decision, error) {
 			d.Reads = append(d.Reads, r)
 		case 3:
 			var w Write
-			w, err = decodeWrite(f.bytes)
+			w, err = decodeWrite(f.bytes, format)
 			d.Writes = append(d.Writes, w)
 		case 4:
 			var o Operation
@@ -362,6 +375,10 @@ func decodeDecision(b []byte, format byte) (Decision, error) {
 			}
 		case 7:
 			d.Call, err = decodeAttempt(f.bytes)
+		case 8:
+			var c Check
+			c, err = decodeCheck(f.bytes)
+			d.Checks = append(d.Checks, c)
 		default:
 			err = unknownField(n, f)
 		}
@@ -392,12 +409,16 @@ func decodeRead(b []byte) (Read, error) {
 	return r, err
 }
 
-func decodeWrite(b []byte) (Write, error) {
+func decodeWrite(b []byte, format byte) (Write, error) {
 	var w Write
 	var kind, key string
 	err := eachField(b, func(n protowire.Number, f field) error {
 		if n == 4 {
 			w.Value = f.bytes
+			return nil
+		}
+		if n == 5 && f.num == 1 && format >= formatV5 {
+			w.Patch = true
 			return nil
 		}
 		return decodeKeyField(n, f, &kind, &key, &w.Key.State)

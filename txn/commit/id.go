@@ -113,6 +113,8 @@ type Read struct {
 type Write struct {
 	Key   StateKey
 	Value []byte
+	// Patch says that Value is from [Diff], of the version that was read. It is a form of [view.Format] 5.
+	Patch bool
 }
 
 // Operation is what a block does to a variable: the operation and what it had observed, in the
@@ -144,4 +146,6 @@ type Decision struct {
 	// an effect. If the call was called aborted, or was retried with attempts after this one, the block is refused. It is
 	// of the same form as Late.
 	Call Attempt
+	// Checks are reads of variables that must hold. They require Late, and are a form of [view.Format] 5.
+	Checks []Check
 }

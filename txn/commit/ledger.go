@@ -98,6 +98,7 @@ type Ledger struct {
 // faults switch safety checks off, for the tests that prove that the checkers notice.
 type faults struct {
 	skipVersions   bool
+	skipChecks     bool
 	sameVersion    func(key StateKey, current, read Attempt) bool // in place of comparing names
 	answerUnlogged bool                                           // Inquire answers without recording
 	firstToLog     bool                                           // the outbox waits for one silo, not for all
@@ -171,7 +172,7 @@ func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 	before := l.pos
 	l.pos = pos
 	if err == nil {
-		l.format = max(l.format, entry[0])
+		l.format = max(l.format, min(entry[0], formatV4)) // checks and patches leave nothing new in a snapshot
 	}
 	var rs []Result
 	if err != nil {
@@ -349,6 +350,12 @@ func (l *Ledger) decide(d Decision) Result {
 	}
 	if stale := l.stale(d.Reads); len(stale) > 0 {
 		return l.refuse(d.Attempt, Result{Code: Conflict, Stale: stale})
+	}
+	if l.since(d.Checks, 0).Changed {
+		return l.refuse(d.Attempt, Result{Code: Conflict, After: l.pos})
+	}
+	if err := l.expand(d.Writes); err != nil {
+		return l.refuse(d.Attempt, invalid(err.Error()))
 	}
 	effects, err := l.effects(d)
 	switch {

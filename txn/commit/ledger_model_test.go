@@ -224,7 +224,7 @@ func drawCommand(t *rapid.T, pos uint64, made []Attempt) Command {
 		}
 		d.Reads = append(d.Reads, Read{key(name), rapid.SampledFrom(append(made, Attempt{})).Draw(t, "version")})
 		if rapid.Bool().Draw(t, "write") {
-			d.Writes = append(d.Writes, Write{key(name), []byte(d.Attempt.String())})
+			d.Writes = append(d.Writes, Write{Key: key(name), Value: []byte(d.Attempt.String())})
 		}
 	}
 	for range rapid.IntRange(0, 2).Draw(t, "ops") {

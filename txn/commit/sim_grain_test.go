@@ -261,7 +261,7 @@ func (a *activation) exec(id CallID) {
 			w.now.By = append(slices.Clone(w.now.By), at)
 		}
 		w.now.Balance += c.add
-		w.record.Writes = []Write{{simKey(a.grain), w.now.encode()}}
+		w.record.Writes = []Write{{Key: simKey(a.grain), Value: w.now.encode()}}
 		w.record.Ops = append(slices.Clone(w.record.Ops), Operation{Variable: simVariable, Op: fmt.Append(nil, at)})
 	}
 	w.record.Revision++

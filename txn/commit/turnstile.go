@@ -362,6 +362,16 @@ func (t *Turnstile) Leave(call CallID) []Signal {
 	return t.settle()
 }
 
+// Unlock frees the lock of an attempt that goes on, unless that has the turn. The attempt may take the lock again.
+func (t *Turnstile) Unlock(a Attempt) []Signal {
+	t.out = t.out[:0]
+	if t.lock.Attempt != a || t.turn.holder.Attempt == a {
+		return nil
+	}
+	t.lock, t.lockHit = Holder{}, false
+	return t.settle()
+}
+
 // Release frees what an attempt holds here, when it was submitted or aborted: its lock at once; a turn
 // of its own counts as plain until it ends. Its calls that still wait are refused, and late ones will
 // be; so are those of earlier attempts, which are over by then.

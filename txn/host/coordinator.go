@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -129,7 +130,11 @@ func (c *Coordinator) propose(ctx context.Context, cmd commit.Command) (commit.R
 // whose results nobody wants, may share the entry.
 func (c *Coordinator) append(ctx context.Context, cmd commit.Command, beside ...commit.Command) (commit.Result, uint64, error) {
 	sent := c.Now()
-	reply, err := c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(append([]commit.Command{cmd}, beside...)...)})
+	d, _ := cmd.(commit.Decision)
+	reply, err := c.Leader.Do(ctx, &link.LeaderRequest{
+		Op: link.OpPropose, Entry: commit.EncodeEntry(append([]commit.Command{cmd}, beside...)...),
+		Locked: len(d.Reads) > 0 && !slices.ContainsFunc(d.Reads, isClaim),
+	})
 	if err != nil {
 		return commit.Result{}, 0, err
 	}
@@ -146,6 +151,9 @@ func (c *Coordinator) append(ctx context.Context, cmd commit.Command, beside ...
 	raise(&c.decided, reply.Applied)
 	return rs[0], reply.Applied, nil
 }
+
+// isClaim says whether a read is that of a save, which takes no lock.
+func isClaim(r commit.Read) bool { return r.Key.State == commit.SlotState }
 
 // raise makes a number that only grows at least n.
 func raise(to *atomic.Uint64, n uint64) {
@@ -219,14 +227,16 @@ type execution struct {
 	failed error // what the function returned, when that is the block's end
 	tries  int
 	after  uint64 // up to where replicas apply the ledger before they prepare the block's operations
+	reading
 }
 
 func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Opener) (*execution, error) {
 	x := &execution{Coordinator: c, cl: cl, opener: opener}
 	var root host.Root
-	if opener != nil {
+	if opener != nil && !cl.ReadOnly {
 		root = opener.Root()
 	}
+	x.light = cl.ReadOnly || root.ReadOnly
 	var before uint32
 	switch {
 	case root.Own:
@@ -256,6 +266,7 @@ func (x *execution) attempt(ctx context.Context) commit.Verdict {
 	if branch.After = x.after; !x.Late() { // else the ledger has operations observe what they missed
 		branch.After = max(branch.After, x.changed.Load())
 	}
+	branch.Mode, branch.Copies = x.mode(), x.copies
 	name := branch.Holder.Attempt
 	inside, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -328,23 +339,6 @@ func (x *execution) abandon(branch *link.Branch, err error) (v commit.Verdict) {
 	return v
 }
 
-// validate says whether all that the attempt has read is committed and current; conflict if not.
-func (x *execution) validate(ctx context.Context, branch *link.Branch) error {
-	var reads []commit.Read
-	branch.With(func(b *commit.Block) { reads = b.Reads() })
-	if len(reads) == 0 {
-		return nil
-	}
-	reply, err := x.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpValidate, Reads: reads})
-	if err != nil {
-		return fmt.Errorf("validating what was read: %w: %w", commit.ErrConflict, err)
-	}
-	if len(reply.Stale) == 0 {
-		return nil
-	}
-	return fmt.Errorf("%w: %v", commit.ErrConflict, reply.Stale[0].Key)
-}
-
 // encode is the block's value as its reply keeps it. A value that cannot be encoded leaves nothing behind.
 func (x *execution) encode(branch *link.Branch) (reply []byte, has bool, err error) {
 	defer func() {
@@ -381,10 +375,8 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 	if x.opener != nil {
 		x.opener.Close(branch)
 	}
-	if len(d.Reads)+len(d.Writes)+len(d.Ops) == 0 && !x.rooted {
-		branch.With(func(b *commit.Block) { b.Resolved(commit.Result{Code: commit.Committed, Attempt: d.Attempt}) })
-		x.end(branch, link.Notice{Kind: link.NoticeCommitted, Attempt: d.Attempt})
-		return commit.Verdict{Action: commit.Answer, Committed: true}
+	if d.Checks = branch.Checks(); len(d.Writes)+len(d.Ops) == 0 && x.mayAsk(d) {
+		return x.ask(ctx, branch, d)
 	}
 	x.tell(branch, link.Notice{Kind: link.NoticeSubmitted, Attempt: d.Attempt})
 	verdict := make(chan commit.Verdict, 1) // one: the only send never waits
@@ -411,7 +403,7 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 
 // decide submits the decision until its outcome is known, and tells the participants.
 func (x *execution) decide(ctx context.Context, branch *link.Branch, d commit.Decision) (v commit.Verdict) {
-	d.Late = len(d.Ops) > 0 && x.Late()
+	d.Late = len(d.Ops)+len(d.Checks) > 0 && x.Late()
 	if !x.call.IsZero() && len(d.Ops)+len(d.Writes) > 0 && x.hasOwners() {
 		d.Call = x.call
 	}

@@ -18,6 +18,8 @@ type Guest struct {
 	// another. The ledger may forget the client's ids up to Answered.
 	ID       wire.BlockID
 	Answered uint64
+	// ReadOnly is that of wire.Closure.
+	ReadOnly bool
 	// Run runs the function once.
 	Run func(ctx context.Context) error
 	// Check says why the client may not have a decision submitted.
@@ -30,7 +32,8 @@ type Guest struct {
 func (c *Coordinator) AtomicFor(ctx context.Context, g Guest) error {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
-	x := &execution{Coordinator: c, cl: wire.Closure{Run: g.Run}, id: commit.ID(g.ID), upTo: g.Answered, guest: &g}
+	x := &execution{Coordinator: c, cl: wire.Closure{Run: g.Run, ReadOnly: g.ReadOnly}, id: commit.ID(g.ID), upTo: g.Answered, guest: &g}
+	x.light = g.ReadOnly
 	x.block = commit.NewBlock(x.id, commit.Timestamp{Time: c.clock.at(c.Now()), Client: x.id.Client, Seq: x.id.Seq})
 	return x.execute(ctx)
 }

@@ -28,7 +28,13 @@ const (
 	Observe Op = 7 // ServiceObservers
 	Forget  Op = 8
 	Resume  Op = 9 // the observers of an earlier session go on in this one
+
+	// Validate is a Read that is a part of its block's conflict check. Silos before format 5 refuse it.
+	Validate Op = 10
 )
+
+// Reads says whether the operation is a read. Of ServiceAtomic it says that the block may change nothing.
+func (o Op) Reads() bool { return o == Read || o == Validate }
 
 // Slack is by how much the arguments of a call, or an operation, may exceed the silo's MaxMessage.
 const Slack = 32 << 10

@@ -1,0 +1,137 @@
+package consensus
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// questionTime is how long a round waits for a majority. Then an entry confirms the leader instead.
+const questionTime = 100 * time.Millisecond
+
+// questions confirms an idle leader without an entry: a majority answers a heartbeat of its term (Ongaro's dissertation,
+// section 6.4). The heartbeats are sent for that purpose, after the call. Raft's VerifyLeader also counts answers to
+// earlier ones.
+type questions struct {
+	mu      sync.Mutex
+	next    *round // has not begun; callers join it
+	running bool
+	busy    map[raft.ServerID]bool // have not answered an earlier round
+}
+
+type round struct {
+	done chan struct{}
+	term uint64 // that a majority has confirmed; 0: none
+}
+
+// confirmIdle returns the applied position, if no entry is on its way and a majority confirms that this replica leads.
+func (g *Group) confirmIdle(ctx context.Context) (position uint64, ok bool) {
+	// In this order: if this term's leader has nothing in flight now, it has applied all that was committed.
+	term := g.confirmed.Load()
+	if g.isClosed() || g.proposable() != nil || !g.queue.empty() {
+		return 0, false
+	}
+	q := &g.questions
+	q.mu.Lock()
+	if q.next == nil {
+		q.next = &round{done: make(chan struct{})}
+	}
+	r := q.next
+	if !q.running {
+		q.running = true
+		go g.askRounds()
+	}
+	q.mu.Unlock()
+	select {
+	case <-r.done:
+		return g.AppliedIndex(), r.term != 0 && r.term == term
+	case <-ctx.Done():
+		return 0, false
+	}
+}
+
+// askRounds ends when nobody waits.
+func (g *Group) askRounds() {
+	q := &g.questions
+	for {
+		q.mu.Lock()
+		r := q.next
+		q.next, q.running = nil, r != nil
+		q.mu.Unlock()
+		if r == nil {
+			return
+		}
+		if term := g.confirmed.Load(); g.proposable() == nil && g.majorityFollows(term) {
+			r.term = term
+		}
+		close(r.done)
+	}
+}
+
+// majorityFollows asks the voters whether they are still in a term.
+func (g *Group) majorityFollows(term uint64) bool {
+	configuration := g.raft.GetConfiguration()
+	if configuration.Error() != nil {
+		return false
+	}
+	servers := configuration.Configuration().Servers
+	answers := make(chan bool, len(servers)) // one for each: nobody waits to send
+	voters := 0
+	for _, s := range servers {
+		if s.Suffrage == raft.Voter {
+			voters++
+			go func() { answers <- g.follows(s, term) }() // ends with the transport's timeout
+		}
+	}
+	late := time.NewTimer(questionTime)
+	defer late.Stop()
+	for yes, heard := 0, 0; heard < voters; heard++ {
+		select {
+		case follows := <-answers:
+			if follows {
+				yes++
+			}
+		case <-late.C:
+			return false
+		}
+		if yes > voters/2 {
+			return true
+		}
+	}
+	return false
+}
+
+// follows asks one voter, unless that still owes an answer.
+func (g *Group) follows(s raft.Server, term uint64) bool {
+	self := raft.ServerID(g.cfg.Self.ID)
+	if s.ID == self {
+		return g.raft.CurrentTerm() == term
+	}
+	q := &g.questions
+	q.mu.Lock()
+	owes := q.busy[s.ID]
+	if q.busy == nil {
+		q.busy = map[raft.ServerID]bool{}
+	}
+	q.busy[s.ID] = true
+	q.mu.Unlock()
+	if owes {
+		return false
+	}
+	var answer raft.AppendEntriesResponse
+	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self), Addr: g.net.EncodePeer(self, g.net.LocalAddr())}
+	err := g.net.AppendEntries(s.ID, s.Address, &raft.AppendEntriesRequest{RPCHeader: header, Term: term}, &answer)
+	q.mu.Lock()
+	delete(q.busy, s.ID)
+	q.mu.Unlock()
+	return err == nil && answer.Success && answer.Term == term
+}
+
+// empty says that no entry waits or is in flight.
+func (q *queue) empty() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.waiting)+len(q.inFlight) == 0
+}

@@ -1,0 +1,54 @@
+package engine
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+var errNoChecks = fmt.Errorf("reads of variables cannot be validated while a silo, or the client that began the block, runs an "+
+	"older release. Upgrade them: %w", wire.ErrUnsupported)
+
+// errNoBlock is a wire.ErrNoBlock, whose own text speaks of txn.State.
+type errNoBlock struct{}
+
+func (errNoBlock) Error() string {
+	return "txn.Validate was used outside an atomic block. Use it inside txn.Atomic"
+}
+func (errNoBlock) Is(target error) bool { return target == wire.ErrNoBlock }
+
+// checks says whether a read of a variable is a part of the conflict check. in is nil outside of blocks.
+func checks(ctx context.Context, in *link.Branch) (bool, error) {
+	switch {
+	case !wire.ConsistencyOf(ctx).Validated && (in == nil || in.Mode&link.ModeReadOnly == 0):
+		return false, nil
+	case in == nil:
+		return false, errNoBlock{}
+	case in.Mode&link.ModeChecks == 0:
+		return false, errNoChecks
+	}
+	return true, nil
+}
+
+// readCopy reads the block's own copy of a variable, which it makes if there is none.
+func (e *Engine) readCopy(ctx context.Context, in *link.Branch, variable wire.ID, use func(wire.Object)) error {
+	if in.ReadCopy(variable, use) {
+		return nil
+	}
+	var encoded []byte
+	at, err := e.Variables.ReadAt(wire.WithQuestion(ctx, nil), variable, in.After, func(o wire.Object) { encoded = o.State() })
+	if err != nil {
+		return err
+	}
+	state := e.Kinds[variable.Kind()].Variable().Lattice.New()
+	if len(encoded) > 0 {
+		if _, err := state.Join(encoded); err != nil {
+			return fmt.Errorf("copying variable %v: %w", variable, err)
+		}
+	}
+	in.Copies.Keep(variable, state, at)
+	in.ReadCopy(variable, use)
+	return nil
+}

@@ -1,0 +1,158 @@
+package link
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sync"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Mode says how an attempt runs. It travels with its calls; coordinators before format 5 send none.
+type Mode uint8
+
+const (
+	// ModeChecks: the coordinator and all silos know checks of variables and patches of states.
+	ModeChecks Mode = 1 << iota
+	// ModeReadOnly: the attempt may change nothing, and all its reads of variables are checked.
+	ModeReadOnly
+	// ModeLight: a grain that the attempt has only read is unlocked when the call returns.
+	ModeLight
+)
+
+// ErrReadsOnly is the error of a change in a block of ModeReadOnly.
+var ErrReadsOnly error = readsOnly{}
+
+type readsOnly struct{}
+
+func (readsOnly) Error() string        { return "txn.ReadAtomic changes nothing: use txn.Atomic" }
+func (readsOnly) Is(target error) bool { return target == wire.ErrReadOnly }
+
+// Check notes reads of variables that must hold when the attempt commits. The earliest read of each counts.
+func (b *Branch) Check(checks ...commit.Check) {
+	if len(checks) > 0 {
+		b.check(false, checks...)
+	}
+}
+
+func (b *Branch) check(settled bool, checks ...commit.Check) {
+	c := &b.changes
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.unsettled = c.unsettled || !settled
+	if c.checks == nil {
+		c.checks = map[wire.ID]uint64{}
+	}
+	for _, one := range checks {
+		if at, had := c.checks[one.Variable]; !had || one.At < at {
+			c.checks[one.Variable] = one.At
+		}
+	}
+}
+
+// Settled says that all checks are of copies that the ledger has brought to one position.
+func (b *Branch) Settled() bool {
+	c := &b.changes
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !c.unsettled
+}
+
+// Checks returns them, by variable.
+func (b *Branch) Checks() (all []commit.Check) {
+	c := &b.changes
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for variable, at := range c.checks {
+		all = append(all, commit.Check{Variable: variable, At: at})
+	}
+	slices.SortFunc(all, func(x, y commit.Check) int {
+		return cmp.Or(cmp.Compare(x.Variable.Kind(), y.Variable.Kind()), cmp.Compare(x.Variable.Key(), y.Variable.Key()))
+	})
+	return all
+}
+
+// Copies are the variables that a block of ModeReadOnly has read at its coordinator. A variable that blocks change all the
+// time would fail every check. So the ledger's deltas bring all copies to one position, and the next attempt reads those
+// (the repair of RAMP; Bailis et al., SIGMOD 2014). The zero value has none. It is safe for concurrent use.
+type Copies struct {
+	mu  sync.Mutex
+	all map[wire.ID]*copied
+}
+
+type copied struct {
+	state wire.Object
+	at    uint64
+	// settled says that it has nothing of later blocks. A replica may have that from another replica.
+	settled bool
+}
+
+// ReadCopy calls use with the copy of a variable, and notes the check. It returns false if there is no copy.
+func (b *Branch) ReadCopy(variable wire.ID, use func(wire.Object)) bool {
+	c := b.Copies
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	one := c.all[variable]
+	if one == nil {
+		return false
+	}
+	use(one.state)
+	b.check(one.settled, commit.Check{Variable: variable, At: one.at})
+	return true
+}
+
+// Keep takes a state that has all that the ledger did up to a position, unless the variable has a copy.
+func (c *Copies) Keep(variable wire.ID, state wire.Object, at uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.all == nil {
+		c.all = map[wire.ID]*copied{}
+	}
+	if c.all[variable] == nil {
+		c.all[variable] = &copied{state: state, at: at}
+	}
+}
+
+// Positions returns those of all copies.
+func (c *Copies) Positions() (all []commit.Check) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for variable, one := range c.all {
+		all = append(all, commit.Check{Variable: variable, At: one.at})
+	}
+	return all
+}
+
+// Advance takes the ledger's answer to what Positions returned.
+func (c *Copies) Advance(asked []commit.Check, s commit.Since) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, d := range s.Deltas {
+		if one := c.all[d.Variable]; one != nil {
+			if _, err := one.state.Join(d.Bytes); err != nil {
+				return fmt.Errorf("variable %v: %w", d.Variable, err)
+			}
+		}
+	}
+	for _, check := range asked {
+		one := c.all[check.Variable]
+		one.at, one.settled = s.Pos, true
+	}
+	return nil
+}
+
+func appendChecks(b []byte, n protowire.Number, checks []commit.Check) []byte {
+	for _, c := range checks {
+		b = appendOperation(b, n, commit.Operation{Variable: c.Variable, At: c.At})
+	}
+	return b
+}
+
+func decodeCheck(f wire.Field, checks []commit.Check) ([]commit.Check, error) {
+	o, err := decodeOperation(f)
+	return append(checks, commit.Check{Variable: o.Variable, At: o.At}), err
+}

@@ -1,0 +1,96 @@
+package commit
+
+import (
+	"slices"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Check says that an attempt has read a variable at a replica that had applied the log up to At. It holds while no entry
+// after At has changed the variable. Writes outside of blocks are not in the log, and do not count.
+type Check struct {
+	Variable wire.ID
+	At       uint64
+}
+
+// Since is what the ledger knows of variables after the positions of some checks.
+type Since struct {
+	// Pos is the position of the ledger.
+	Pos uint64
+	// Changed says that a check does not hold, or that Missed is set.
+	Changed bool
+	// Missed says that the ledger does not remember that far back, or that the deltas are too large.
+	Missed bool
+	// Deltas bring the variables up to Pos.
+	Deltas []Delta
+}
+
+// Since says whether checks hold. If room is positive it returns the deltas too, of so many bytes at most. As with
+// [Ledger.Validate], the caller first makes sure that this replica is current.
+func (l *Ledger) Since(checks []Check, room int) Since {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	if l.halted != nil {
+		return Since{Changed: true, Missed: true}
+	}
+	return l.since(checks, room)
+}
+
+func (l *Ledger) since(checks []Check, room int) Since {
+	s, collect := Since{Pos: l.pos}, room > 0
+	missed := Since{Pos: l.pos, Changed: true, Missed: true}
+	for _, c := range checks {
+		if l.faults.skipChecks || c.At >= l.pos && len(l.past.eras) == 0 {
+			continue
+		}
+		if len(l.past.eras) == 0 || l.past.eras[0].after > c.At {
+			return missed
+		}
+		for _, e := range l.past.eras {
+			of := e.of[c.Variable]
+			if of == nil || of.last <= c.At {
+				continue
+			}
+			if s.Changed = true; !collect {
+				return s
+			}
+			for _, i := range slices.Backward(of.at) {
+				d := e.log[i]
+				if d.Pos <= c.At {
+					break
+				}
+				if room -= changeCost + len(d.Bytes) + len(d.Variable.Kind()) + len(d.Variable.Key()); room < 0 {
+					return missed
+				}
+				s.Deltas = append(s.Deltas, d)
+			}
+		}
+	}
+	return s
+}
+
+func appendCheck(b []byte, c Check) []byte {
+	b = appendBytes(appendBytes(b, 1, []byte(c.Variable.Kind())), 2, []byte(c.Variable.Key()))
+	return appendNum(b, 3, c.At)
+}
+
+func decodeCheck(b []byte) (c Check, err error) {
+	var kind, key string
+	err = eachField(b, func(n protowire.Number, f field) error {
+		switch n {
+		case 1:
+			kind = string(f.bytes)
+		case 2:
+			key = string(f.bytes)
+		case 3:
+			c.At = f.num
+		default:
+			return unknownField(n, f)
+		}
+		return nil
+	})
+	c.Variable = wire.NewID(kind, key)
+	return c, err
+}

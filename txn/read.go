@@ -1,0 +1,49 @@
+package txn
+
+import (
+	"context"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// ErrUnsupported: a silo, or the client that began the block, runs a release that cannot validate reads of variables.
+var ErrUnsupported = wire.ErrUnsupported
+
+// ReadAtomic runs f as a block that only reads, and returns its value. The variables and states that f reads, itself or
+// in the grains that it calls, show all or none of the changes of each block, and all of those that had returned before.
+// Writes to variables outside of blocks show as they arrive.
+//
+// f may run several times. If blocks change its variables meanwhile, it runs on copies of them, which costs as much as
+// reading them whole. Only the variables that f reads itself are copied, and only if it reads no State: otherwise a
+// variable that blocks change all the time may keep it from ending before ctx does.
+//
+// Inside another block it is f under [Validate]. Errors: those of f, ErrAborted, ErrReadOnly for a change, and
+// ErrUnsupported.
+func ReadAtomic[T any](ctx context.Context, c grains.Caller, f func(context.Context) (T, error)) (T, error) {
+	var value T
+	err := wire.Of(c).Atomic(ctx, wire.Closure{
+		Run: func(ctx context.Context) (err error) {
+			value, err = f(Validate(ctx))
+			return err
+		},
+		Encode: encodeNothing, Restore: restoreNothing, ReadOnly: true,
+	})
+	if err != nil {
+		var none T
+		return none, err
+	}
+	return value, nil
+}
+
+// Validate returns a context under which reads of variables are a part of the block's conflict check. If another block, or
+// a device, changes such a variable between the read and the commit, the block runs again. Other writes are not noticed.
+// So blocks can keep a rule over a variable that only blocks change:
+//
+//	n, err := Seats.At(c, show).Len(txn.Validate(ctx))
+//
+// It does not extend to the grains that are called under it. A read fails with ErrNoBlock outside a block. It may
+// fail with ErrUnsupported.
+func Validate(ctx context.Context) context.Context {
+	return wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Validated = true })
+}
