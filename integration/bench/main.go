@@ -3,8 +3,10 @@
 //
 //	go run ./integration/bench [--short] [--json]
 //	go run ./integration/bench calls [--short] [--json]
+//	go run ./integration/bench txn [--short] [--json]
+//	go run ./integration/bench txn-peers [--short] [--json]
 //
-// The second measures calls and what belongs to them against the bars for it: local and remote calls, with
+// The last two measure atomic blocks against their bars, and beside PostgreSQL and etcd. The second measures calls and what belongs to them against the bars for it: local and remote calls, with
 // TLS too, many idle grains, encoders, overload, the generator, a rolling upgrade. The first has three
 // sections, each in several rounds in which the rivals take turns, so that whatever else happens on the
 // machine happens to all of them; every figure is the median of the rounds, every ratio the median of the
@@ -19,7 +21,7 @@
 //
 // It exits 0 when it could measure, even if a bar is missed, and says so plainly; 1 when it could not; 2
 // for flags that it does not know. The bars are written to
-// integration/results too, to bench.json or calls.json.
+// integration/results too, to bench.json, calls.json, txn.json or txn-peers.json.
 package main
 
 import (
@@ -60,6 +62,9 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	}
 	if len(args) > 0 && args[0] == callsCommand {
 		return runCalls(ctx, args[1:], stdout, stderr)
+	}
+	if len(args) > 0 && (args[0] == txnCommand || args[0] == peersCommand) {
+		return runTxn(ctx, args[0], args[1:], stdout, stderr)
 	}
 	command := report.Command{
 		Name:    "bench",

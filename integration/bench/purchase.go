@@ -13,11 +13,9 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster"
-	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/bench/shop"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
-	"github.com/martinelli-go/martinelli/txn"
 )
 
 const (
@@ -106,77 +104,21 @@ func (s *store) cpu() (sum time.Duration, known bool) {
 	return sum, true
 }
 
-// trade is what happened in one round.
-type trade struct {
-	sample
-	commits int64         // with the first purchase of each client, which comes before the clock runs
-	tries   int64         // of the commits: one each, and more where blocks got into each other's way
-	refused int64         // answered with an error that says that nothing happened
-	cpu     time.Duration // of the silos
-}
-
-func (t trade) aborts() float64 { return float64(t.tries)/float64(t.commits) - 1 }
-
-// trade lets clients buy for a while, and counts what was committed.
-func (s *store) trade(ctx context.Context, clients int, d time.Duration) (t trade, err error) {
-	ctx, cancel := context.WithTimeout(ctx, d+child.StartWithin)
-	defer cancel()
-	var tries, refused, committed atomic.Int64
-	random := make([]*rand.Rand, clients)
-	for i := range random {
-		random[i] = rand.New(rand.NewPCG(uint64(i), uint64(clients)))
-	}
-	buy := func(ctx context.Context, client int) error {
-		r := random[client]
-		n, err := shop.GetWallet(s.client, shop.WalletID(r.IntN(wallets))).Buy(ctx, shop.ItemID(r.IntN(items)))
-		if err == nil {
-			tries.Add(n)
-			committed.Add(1)
-			return nil
-		}
-		if errors.Is(err, txn.ErrAborted) || errors.Is(err, grains.ErrNotExecuted) {
-			refused.Add(1)
-			return nil
-		}
-		id, ok := txn.IDOf(err)
-		if !ok {
-			return err
-		}
-		result, asked := txn.Outcome(ctx, s.client, id)
-		switch {
-		case asked != nil:
-			return errors.Join(err, asked)
-		case result == txn.Committed:
-			tries.Add(1)
-			committed.Add(1)
-		case result == txn.Aborted:
-			refused.Add(1)
-		default:
-			return fmt.Errorf("%w; asked, the answer is %v", err, result)
-		}
-		return nil
-	}
-	r := rival{name: "purchase", calls: func(ctx context.Context, client, n int) error {
-		for range n {
-			if err := buy(ctx, client); err != nil {
-				return err
-			}
-		}
-		return nil
-	}}
-	before, known := s.cpu()
-	t.sample, err = r.turn(ctx, clients, 1, d)
-	after, still := s.cpu()
+// trade lets clients buy from the first so many items for a while, and checks the books.
+func (s *store) trade(ctx context.Context, clients, among int, d time.Duration) (trade, error) {
+	t, err := s.load(ctx, clients, d, func(ctx context.Context, r *rand.Rand) (int64, error) {
+		return shop.GetWallet(s.client, shop.WalletID(r.IntN(wallets))).Buy(ctx, shop.ItemID(r.IntN(among)))
+	})
 	if err != nil {
 		return t, err
 	}
-	t.commits, t.tries, t.refused = committed.Load(), tries.Load(), refused.Load()
 	s.bought += t.commits
-	if known && still {
-		t.cpu = after - before
+	books, err := s.books(ctx)
+	if err != nil {
+		return t, fmt.Errorf("read the books: %w", err)
 	}
-	if t.calls = int(t.commits) - clients; t.calls <= 0 {
-		return t, fmt.Errorf("%d of %d purchases were refused", t.refused, t.refused+t.commits)
+	if err := books.check(); err != nil {
+		return t, fmt.Errorf("the run is thrown away: %w", err)
 	}
 	return t, nil
 }
@@ -207,7 +149,7 @@ func (b *bench) purchases(ctx context.Context, r *report.Report) (err error) {
 	defer func() { err = errors.Join(err, open.close()) }()
 	s := &report.Section{
 		Title:   fmt.Sprintf("purchase: %d silo processes; debit one of %d wallets, take one of %d items, insert an order", silos, wallets, items),
-		Columns: report.Row{"clients", "purchases/s", "spread", "p50", "p99", "p999", "aborts a commit", "refused", "silos' CPU a commit"},
+		Columns: tradeColumns("clients", "purchases/s"),
 		Notes: []string{
 			"Isolation: strict serializable. Durability: fsync on most of three replicas before the answer, all on this machine's disk.",
 			"Clients are goroutines of one client process, each with one purchase under way. Aborts are tries that were undone and made again.",
@@ -217,24 +159,19 @@ func (b *bench) purchases(ctx context.Context, r *report.Report) (err error) {
 	}
 	found := &report.Report{} // counts only once everything is known to be conserved
 	for _, clients := range purchaseClients {
-		var trades []trade
+		var all trades
 		for round := range b.plan.purchaseRounds {
 			b.progress("purchase, clients: %d, round %d of %d", clients, round+1, b.plan.purchaseRounds)
-			t, err := open.trade(ctx, clients, b.plan.purchase)
+			t, err := open.trade(ctx, clients, items, b.plan.purchase)
+			if errors.As(err, new(*notConserved)) {
+				r.Require(conservation, 0, report.None, false)
+			}
 			if err != nil {
 				return err
 			}
-			trades = append(trades, t)
-			books, err := open.books(ctx)
-			if err != nil {
-				return fmt.Errorf("read the books: %w", err)
-			}
-			if err := books.check(); err != nil {
-				r.Require(conservation, 0, report.None, false)
-				return fmt.Errorf("the run is thrown away: %w", err)
-			}
+			all = append(all, t)
 		}
-		figures(found, s, clients, trades)
+		figures(found, s, clients, all)
 	}
 	r.Bars = append(r.Bars, found.Bars...)
 	r.Require(conservation, 1, report.None, true)
@@ -246,32 +183,15 @@ func (b *bench) purchases(ctx context.Context, r *report.Report) (err error) {
 const conservation = "purchases conserve money, stock and orders"
 
 // figures adds what rounds with so many clients have shown.
-func figures(r *report.Report, s *report.Section, clients int, trades []trade) {
-	var all samples
-	var aborts, cpu []float64
-	var refused int64
-	for _, t := range trades {
-		all = append(all, t.sample)
-		aborts = append(aborts, t.aborts())
-		cpu = append(cpu, float64(t.cpu)/float64(t.commits))
-		refused += t.refused
-	}
-	used := report.None
-	if cost := report.Median(cpu); cost > 0 {
-		used = report.Nanos(cost)
-	}
-	s.Rows = append(s.Rows, report.Row{
-		clients, report.Number(all.median(sample.perSecond)), report.Percent(all.spread(sample.perSecond)),
-		report.Nanos(all.median(p50)), report.Nanos(all.median(p99)), report.Nanos(all.median(p999)),
-		report.Number(report.Median(aborts)), refused, used,
-	})
+func figures(r *report.Report, s *report.Section, clients int, all trades) {
+	s.Rows = append(s.Rows, all.row(clients))
 	title := func(rest string) string { return fmt.Sprintf("purchase, clients %d: %s", clients, rest) }
-	r.Figure(title("purchases/s"), all.median(sample.perSecond))
-	r.Figure(title("p50, ms"), all.median(p50)/1e6)
-	r.Figure(title("p99, ms"), all.median(p99)/1e6)
-	r.Figure(title("p999, ms"), all.median(p999)/1e6)
-	r.Figure(title("aborts a commit"), report.Median(aborts))
-	if used != report.None {
-		r.Figure(title("silos' CPU a commit, ms"), report.Median(cpu)/1e6)
+	r.Figure(title("purchases/s"), all.perSecond())
+	r.Figure(title("p50, ms"), all.samples().median(p50)/1e6)
+	r.Figure(title("p99, ms"), all.samples().median(p99)/1e6)
+	r.Figure(title("p999, ms"), all.samples().median(p999)/1e6)
+	r.Figure(title("aborts a commit"), all.median(trade.aborts))
+	if cost := all.median(trade.cost); cost > 0 {
+		r.Figure(title("silos' CPU a commit, ms"), cost/1e6)
 	}
 }

@@ -21,6 +21,7 @@ var (
 	_ Driver  = driverRef{}
 	_ Wallet  = walletRef{}
 	_ Item    = itemRef{}
+	_ Account = accountRef{}
 	_ Counter = (*counter)(nil)
 	_ List    = (*list)(nil)
 	_ Sleeper = (*sleeper)(nil)
@@ -28,6 +29,7 @@ var (
 	_ Driver  = (*driver)(nil)
 	_ Wallet  = (*wallet)(nil)
 	_ Item    = (*item)(nil)
+	_ Account = (*account)(nil)
 )
 
 // GetCounter returns the Counter of that key; it makes no call.
@@ -509,6 +511,136 @@ func ItemMethods() []wire.Handler {
 	return []wire.Handler{&methodItemPut, &methodItemStock, &methodItemTake}
 }
 
+// GetAccount returns the Account of that key; it makes no call.
+func GetAccount(c grains.Caller, key AccountID) Account {
+	return accountRef{wire.NewRef(c, "shop.Account", strconv.FormatInt(int64(key), 10))}
+}
+
+type accountRef struct{ wire.Ref }
+
+var interfaceAccount = wire.Interface{Kind: "shop.Account", Fingerprint: 0x9ebcff689f56f0af, Lineage: 0x9ebcff689f56f0af}
+
+var refAccount = wire.RefType[Account]{
+	Kind: "shop.Account",
+	Make: func(r wire.Ref) Account { return accountRef{r} },
+	Check: func(key string) error {
+		_, err := wire.ParseInt64Key(key)
+		return err
+	},
+}
+
+// ParseAccount is the opposite of what a reference prints as: "shop.Account/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseAccount(c grains.Caller, text string) (Account, error) { return refAccount.Parse(c, text) }
+
+// AccountRefType is for the generated code of packages that pass references to Account on.
+func AccountRefType() *wire.RefType[Account] { return &refAccount }
+
+func (r accountRef) Transfer(ctx context.Context, a1 int64, a2 []AccountID) (int64, error) {
+	return wire.Call(ctx, r.Ref, &methodAccountTransfer, argsAccountTransfer{a1, a2})
+}
+
+func (r accountRef) Credit(ctx context.Context, a1 int64) error {
+	_, err := wire.Call(ctx, r.Ref, &methodAccountCredit, a1)
+	return err
+}
+
+func (r accountRef) Balance(ctx context.Context) (int64, error) {
+	return wire.Call(ctx, r.Ref, &methodAccountBalance, struct{}{})
+}
+
+type argsAccountTransfer struct {
+	A1 int64
+	A2 []AccountID
+}
+
+func appendArgsAccountTransfer(b []byte, v *argsAccountTransfer) []byte {
+	if v.A1 != 0 {
+		b = wire.AppendVarint(append(b, 0x08), wire.ZigZag(v.A1))
+	}
+	if len(v.A2) > 0 {
+		b = wire.Sealed(wire.PackInts(append(b, 0x12, 0), v.A2), len(b)+2)
+	}
+	return b
+}
+
+var fieldsOfArgsAccountTransfer = wire.Fields{
+	{0x08, "amount"},
+	{0x12, "to"},
+}
+
+func readArgsAccountTransfer(b []byte, v *argsAccountTransfer) error {
+	r := wire.NewReader(b, fieldsOfArgsAccountTransfer)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x08: // amount
+			v.A1 = wire.ReadInt[int64](&r)
+		case 0x12: // to
+			v.A2 = wire.ReadInts(&r, v.A2)
+		case 0x10: // to, not packed
+			v.A2 = append(v.A2, wire.ReadInt[AccountID](&r))
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneArgsAccountTransfer(v argsAccountTransfer) argsAccountTransfer {
+	v.A2 = wire.CloneSlice(v.A2, nil)
+	return v
+}
+
+func encodeArgsAccountTransfer(b []byte, v argsAccountTransfer) []byte {
+	if b != nil {
+		return appendArgsAccountTransfer(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendArgsAccountTransfer(s.Bytes(), &v))
+}
+
+func decodeArgsAccountTransfer(b []byte) (v argsAccountTransfer, err error) {
+	if err := readArgsAccountTransfer(b, &v); err != nil {
+		var none argsAccountTransfer // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+var methodAccountTransfer = wire.Method[argsAccountTransfer, int64]{
+	Number: 1, Name: "Transfer", Of: &interfaceAccount,
+	Args: wire.Codec[argsAccountTransfer]{Append: encodeArgsAccountTransfer, Decode: decodeArgsAccountTransfer, Clone: cloneArgsAccountTransfer}, Result: codecInt64,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args argsAccountTransfer) (int64, error) {
+		return impl.(Account).Transfer(ctx, args.A1, args.A2)
+	},
+}
+
+var methodAccountCredit = wire.Method[int64, struct{}]{
+	Number: 2, Name: "Credit", Of: &interfaceAccount,
+	Args: codecInt64, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args int64) (struct{}, error) {
+		return struct{}{}, impl.(Account).Credit(ctx, args)
+	},
+}
+
+var methodAccountBalance = wire.Method[struct{}, int64]{
+	Number: 3, Name: "Balance", Of: &interfaceAccount,
+	Traits: wire.Traits{ReadOnly: true},
+	Args:   wire.EmptyCodec, Result: codecInt64,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) (int64, error) {
+		return impl.(Account).Balance(ctx)
+	},
+}
+
+// AccountMethods is for the generated code of packages that implement Account.
+func AccountMethods() []wire.Handler {
+	return []wire.Handler{&methodAccountTransfer, &methodAccountCredit, &methodAccountBalance}
+}
+
 // Key is the key of the grain.
 func (g *counter) Key() string {
 	return g.GrainID().Key()
@@ -542,6 +674,11 @@ func (g *wallet) Key() WalletID {
 // Key is the key of the grain.
 func (g *item) Key() ItemID {
 	return ItemID(wire.MustKey(wire.ParseInt64Key(g.GrainID().Key())))
+}
+
+// Key is the key of the grain.
+func (g *account) Key() AccountID {
+	return AccountID(wire.MustKey(wire.ParseInt64Key(g.GrainID().Key())))
 }
 
 // Grains returns everything in this package that a silo hosts.
@@ -578,6 +715,11 @@ func Grains() []grains.Kind {
 			wire.Bind(at, 1, "stock", &impl.stock, codecStock)
 			return impl
 		}, &methodItemPut, &methodItemStock, &methodItemTake),
+		wire.NewKind("shop.Account", wire.KindOptions{}, func(at *wire.Grain) *account {
+			impl := new(account)
+			wire.Bind(at, 1, "balance", &impl.balance, codecInt64)
+			return impl
+		}, &methodAccountTransfer, &methodAccountCredit, &methodAccountBalance),
 	)
 }
 

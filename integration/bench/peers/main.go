@@ -1,0 +1,122 @@
+// Command peers runs the purchase of `bench txn-peers` on PostgreSQL or on etcd. It is a module of its own, so that nobody
+// who uses Martinelli gets their clients.
+//
+//	peers postgres|etcd DIR
+//
+// It starts the system in DIR and prints its version. Then it answers each line of its input, a turn as JSON, with a result.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"sync"
+	"time"
+)
+
+// These are those of package bench.
+const (
+	wallets = 1000
+	items   = 100
+	deposit = 1_000_000_000
+	price   = 7
+)
+
+// turn has clients buy among the first Items for a while. Way is one of the system's ways to buy.
+type turn struct {
+	Way            string
+	Clients, Items int
+	Time           time.Duration
+}
+
+type result struct {
+	Tries     int
+	Took      time.Duration
+	Latencies []time.Duration // sorted; at most kept of them, evenly chosen
+	Commits   int
+}
+
+// kept makes a result fit one line.
+const kept = 2000
+
+// totals are how many purchases the wallets, the items and the orders each show.
+type totals struct{ paid, sold, ordered int64 }
+
+type system interface {
+	version() string
+	buy(ctx context.Context, way string, wallet, item int) (tries int, err error)
+	totals(ctx context.Context) (totals, error)
+	close()
+}
+
+func main() {
+	if err := run(context.Background(), os.Args[1:]); err != nil {
+		fmt.Fprintln(os.Stderr, "peers:", err)
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, args []string) error {
+	starts := map[string]func(context.Context, string) (system, error){"postgres": startPostgres, "etcd": startEtcd}
+	if len(args) != 2 || starts[args[0]] == nil {
+		return errors.New("usage: peers postgres|etcd DIR")
+	}
+	s, err := starts[args[0]](ctx, args[1])
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	fmt.Println(s.version())
+	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	for bought := int64(0); ; {
+		var t turn
+		if err := in.Decode(&t); err == io.EOF {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		r, err := t.run(ctx, s)
+		if err != nil {
+			return err
+		}
+		bought += int64(r.Commits)
+		if found, err := s.totals(ctx); err != nil || found != (totals{bought, bought, bought}) {
+			return errors.Join(err, fmt.Errorf("%d purchases were acknowledged, and the books say %+v", bought, found))
+		}
+		if err := out.Encode(r); err != nil {
+			return err
+		}
+	}
+}
+
+func (t turn) run(ctx context.Context, s system) (r result, err error) {
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	var all []time.Duration
+	start := time.Now()
+	for range t.Clients {
+		wg.Go(func() {
+			for began := start; began.Sub(start) < t.Time; began = time.Now() {
+				tries, failed := s.buy(ctx, t.Way, rand.IntN(wallets), rand.IntN(t.Items))
+				mu.Lock()
+				r.Tries, all, err = r.Tries+tries, append(all, time.Since(began)), errors.Join(err, failed)
+				mu.Unlock()
+				if failed != nil {
+					return
+				}
+			}
+		})
+	}
+	wg.Wait()
+	r.Took, r.Commits = time.Since(start), len(all)
+	slices.Sort(all)
+	for i, n := 0, min(kept, len(all)); i < n; i++ {
+		r.Latencies = append(r.Latencies, all[i*len(all)/n])
+	}
+	return r, err
+}

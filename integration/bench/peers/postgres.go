@@ -1,0 +1,120 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// nobody is who the server runs as in place of root, which it refuses.
+const nobody = 65534
+
+var schema = fmt.Sprintf(`
+create table wallets (id int primary key, balance bigint not null check (balance >= 0));
+create table items (id int primary key, stock bigint not null check (stock >= 0), price bigint not null);
+create table orders (id bigserial primary key, wallet int not null, item int not null, price bigint not null);
+insert into wallets select i, %[1]d from generate_series(0, %[2]d - 1) i;
+insert into items select i, %[1]d, %[4]d from generate_series(0, %[3]d - 1) i;
+create function buy(w int, i int) returns void language plpgsql as $$
+declare p bigint;
+begin
+	update items set stock = stock - 1 where id = i returning price into p;
+	update wallets set balance = balance - p where id = w;
+	insert into orders (wallet, item, price) values (w, i, p);
+end $$`, deposit, wallets, items, price)
+
+// postgres is one server with its default settings, which is reached over a socket of its own.
+type postgres struct {
+	server  *exec.Cmd
+	pool    *pgxpool.Pool
+	sockets string
+	name    string
+}
+
+func startPostgres(ctx context.Context, dir string) (_ system, err error) {
+	p := &postgres{}
+	defer func() {
+		if err != nil {
+			p.close()
+		}
+	}()
+	if p.sockets, err = os.MkdirTemp("", "pg"); err != nil { // a socket's path must be short
+		return nil, err
+	}
+	var as *syscall.SysProcAttr
+	if os.Getuid() == 0 {
+		as = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
+		for _, own := range []string{dir, p.sockets} {
+			if err := os.Chown(own, nobody, nobody); err != nil {
+				return nil, err
+			}
+		}
+	}
+	data := filepath.Join(dir, "data")
+	initdb := exec.CommandContext(ctx, "initdb", "-D", data, "-A", "trust", "-U", "postgres", "--locale=C")
+	server := exec.Command("postgres", "-D", data, "-k", p.sockets, "-c", "listen_addresses=")
+	initdb.Dir, initdb.SysProcAttr, server.Dir, server.SysProcAttr = dir, as, dir, as
+	if said, err := initdb.CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("initdb: %w: %s", err, said)
+	}
+	if err := server.Start(); err != nil {
+		return nil, err
+	}
+	p.server = server
+	if p.pool, err = pgxpool.New(ctx, "user=postgres pool_max_conns=32 pool_min_conns=32 host="+p.sockets); err != nil {
+		return nil, err
+	}
+	for began := time.Now(); p.pool.Ping(ctx) != nil && time.Since(began) < 15*time.Second; {
+		time.Sleep(50 * time.Millisecond)
+	}
+	if _, err := p.pool.Exec(ctx, schema); err != nil {
+		return nil, err
+	}
+	return p, p.pool.QueryRow(ctx, "select 'PostgreSQL ' || split_part(current_setting('server_version'), ' ', 1)").Scan(&p.name)
+}
+
+func (p *postgres) version() string { return p.name }
+
+// buy knows the ways "function" and "statements".
+func (p *postgres) buy(ctx context.Context, way string, wallet, item int) (int, error) {
+	if way == "function" {
+		_, err := p.pool.Exec(ctx, "select buy($1, $2)", wallet, item)
+		return 1, err
+	}
+	return 1, pgx.BeginFunc(ctx, p.pool, func(tx pgx.Tx) error {
+		var cost int64
+		if err := tx.QueryRow(ctx, "update items set stock = stock - 1 where id = $1 returning price", item).Scan(&cost); err != nil {
+			return err
+		}
+		if _, err := tx.Exec(ctx, "update wallets set balance = balance - $2 where id = $1", wallet, cost); err != nil {
+			return err
+		}
+		_, err := tx.Exec(ctx, "insert into orders (wallet, item, price) values ($1, $2, $3)", wallet, item, cost)
+		return err
+	})
+}
+
+func (p *postgres) totals(ctx context.Context) (t totals, err error) {
+	err = p.pool.QueryRow(ctx, `select (select sum($1 - balance)::bigint / $2 from wallets), (select sum($1 - stock)::bigint from items),
+		(select count(*) from orders)`, deposit, price).Scan(&t.paid, &t.sold, &t.ordered)
+	return t, err
+}
+
+// close reports nothing: the directory is thrown away.
+func (p *postgres) close() {
+	if p.pool != nil {
+		p.pool.Close()
+	}
+	if p.server != nil {
+		_ = p.server.Process.Signal(syscall.SIGINT)
+		_ = p.server.Wait()
+	}
+	_ = os.RemoveAll(p.sockets)
+}

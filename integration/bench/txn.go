@@ -1,0 +1,137 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"time"
+
+	"github.com/martinelli-go/martinelli/integration/bench/shop"
+	"github.com/martinelli-go/martinelli/integration/internal/report"
+)
+
+// As the first argument, these measure atomic blocks: against their bars, and beside other systems.
+const (
+	txnCommand   = "txn"
+	peersCommand = "txn-peers"
+)
+
+// manyClients keep three silos busy.
+const manyClients = 256
+
+// txnPlan is how long atomic blocks are measured.
+type txnPlan struct {
+	rounds   int
+	turn     time.Duration
+	accounts int // of SmallBank
+}
+
+var (
+	fullTxn  = txnPlan{rounds: 3, turn: 4 * time.Second, accounts: 10_000}
+	shortTxn = txnPlan{rounds: 1, turn: 500 * time.Millisecond, accounts: 500}
+)
+
+// txnPart is one section, on a cluster of its own.
+type txnPart struct {
+	name    string
+	measure func(*bench, context.Context, *report.Report, *store, txnPlan) error
+}
+
+func runTxn(ctx context.Context, name string, args []string, stdout, stderr io.Writer) int {
+	about := "Measures purchases, reads and SmallBank on three silo processes, against their bars; three minutes."
+	parts := []txnPart{{"purchases", (*bench).purchaseBars}, {"SmallBank", (*bench).smallBank}}
+	if name == peersCommand {
+		about = "Measures purchases on three silo processes, on PostgreSQL and on etcd, in turns; three minutes."
+		parts = []txnPart{{"peers", (*bench).peers}}
+	}
+	command := report.Command{
+		Name: "bench " + name, About: about, Results: name + ".json",
+		Measure: func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {
+			b, p := &bench{results: results, stderr: stderr}, fullTxn
+			if short {
+				p = shortTxn
+			}
+			r := &report.Report{Environment: b.environment()}
+			for _, part := range parts {
+				if err := b.onStore(ctx, r, part, p); err != nil {
+					r.Failures = append(r.Failures, fmt.Errorf("%s: not measured: %w", part.name, err))
+				}
+			}
+			return r
+		},
+	}
+	return command.Run(ctx, args, stdout, stderr)
+}
+
+func (b *bench) onStore(ctx context.Context, r *report.Report, part txnPart, p txnPlan) error {
+	b.progress("%s: three silos start", part.name)
+	s, err := openStore(ctx, b.results)
+	if err != nil {
+		return err
+	}
+	return errors.Join(part.measure(b, ctx, r, s, p), s.close())
+}
+
+// load is one way to keep a system busy for a turn.
+type load struct {
+	name string
+	turn func(context.Context) (trade, error)
+}
+
+// inTurns lets loads take turns, adds a row for each, and returns their rounds.
+func (b *bench) inTurns(ctx context.Context, s *report.Section, rounds int, loads []load) ([]trades, error) {
+	all := make([]trades, len(loads))
+	for round := range rounds {
+		for i, l := range loads {
+			b.progress("%s, round %d of %d", l.name, round+1, rounds)
+			t, err := l.turn(ctx)
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", l.name, err)
+			}
+			all[i] = append(all[i], t)
+		}
+	}
+	for i, l := range loads {
+		s.Rows = append(s.Rows, all[i].row(l.name))
+	}
+	return all, nil
+}
+
+func (s *store) buying(name string, clients, among int, d time.Duration) load {
+	return load{name, func(ctx context.Context) (trade, error) { return s.trade(ctx, clients, among, d) }}
+}
+
+const blockNote = "Strict serializable. A majority of three replicas has synced before the answer, all on this machine's disk."
+
+func (b *bench) purchaseBars(ctx context.Context, r *report.Report, s *store, p txnPlan) error {
+	section := &report.Section{
+		Title:   fmt.Sprintf("purchases: debit one of %d wallets, take an item, insert an order", wallets),
+		Columns: tradeColumns("", "blocks/s"),
+		Notes:   []string{blockNote, "Money, stock and orders are compared after each turn."},
+	}
+	reading := func(ctx context.Context, r *rand.Rand) (int64, error) {
+		_, err := shop.GetWallet(s.client, shop.WalletID(r.IntN(wallets))).Purse(ctx)
+		return 1, err
+	}
+	all, err := b.inTurns(ctx, section, p.rounds, []load{
+		s.buying(fmt.Sprintf("%d items, 1 client", items), 1, items, p.turn),
+		s.buying(fmt.Sprintf("%d items, %d clients", items, manyClients), manyClients, items, p.turn),
+		s.buying(fmt.Sprintf("1 item, %d clients", manyClients), manyClients, 1, p.turn),
+		{"reading a wallet, 1 client", func(ctx context.Context) (trade, error) { return s.load(ctx, 1, p.turn, reading) }},
+		{fmt.Sprintf("reading a wallet, %d clients", manyClients), func(ctx context.Context) (trade, error) {
+			return s.load(ctx, manyClients, p.turn, reading)
+		}},
+	})
+	if err != nil {
+		return err
+	}
+	r.Sections = append(r.Sections, section)
+	r.AtLeast(fmt.Sprintf("purchases/s over %d items", items), all[1].perSecond(), 10_000)
+	r.AtLeast("purchases/s of one hot item", all[2].perSecond(), 5_000)
+	r.AtMost("purchase at one client, p50, ms", all[0].samples().median(p50)/1e6, 2)
+	r.Figure("silos' CPU a purchase, ms", all[1].median(trade.cost)/1e6)
+	r.Figure("blocks that only read, a second", all[4].perSecond())
+	return nil
+}
