@@ -87,7 +87,7 @@ lint: ## check formatting, vet, staticcheck, browser builds of what applications
 	@fmt=$$(gofmt -l $$(git ls-files '*.go' | grep -v '^codegen/.*testdata/')) && if [ -n "$$fmt" ]; then echo "not formatted (run gofmt -w):"; echo "$$fmt"; exit 1; fi
 	$(GO) vet ./...
 	$(GO) tool staticcheck ./...
-	@check=$$($(GO) tool -n staticcheck) && for module in grains/state/postgres samples/deploy/validate; do (cd $$module && $(GO) vet ./... && "$$check" ./...) || exit 1; done
+	@check=$$($(GO) tool -n staticcheck) && for module in grains/state/postgres samples/deploy/validate integration/bench/peers; do (cd $$module && $(GO) vet ./... && "$$check" ./...) || exit 1; done
 	GOOS=js GOARCH=wasm $(GO) build ./crdt/... ./grains ./grains/wire ./grains/variable ./grains/dataflow ./txn
 	GOOS=js GOARCH=wasm $(GO) vet $(PAGES)
 	@check=$$($(GO) tool -n staticcheck) && GOOS=js GOARCH=wasm "$$check" -tests=false $(PAGES) ./samples/wine/internal/shopper
@@ -118,6 +118,14 @@ bench: ## compare calls and purchases with the alternatives, side by side in one
 .PHONY: bench-calls
 bench-calls: ## measure calls, TLS, a million idle grains, encoders, overload, the generator and a rolling upgrade, each against its bar (some ten minutes, 2 GB)
 	$(GO) run ./integration/bench calls $(ARGS)
+
+.PHONY: bench-txn
+bench-txn: ## measure purchases, reads, SmallBank and the capacity of several ledgers, against their bars (three minutes)
+	$(GO) run ./integration/bench txn $(ARGS)
+
+.PHONY: bench-txn-peers
+bench-txn-peers: ## compare purchases with PostgreSQL and etcd, side by side in one run (three minutes)
+	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench txn-peers $(ARGS)
 
 .PHONY: chaos
 chaos: ## inject faults into a cluster under load and check the results, with SEEDS seeds from SEED on (default 20 from 1; 20 minutes; ARGS=--short: two minutes; power cuts require root)
@@ -154,6 +162,23 @@ bench-grains: ## measure reminders, streams and saves, against their bars (five 
 .PHONY: bench-sync
 bench-sync: ## count what replicas send each other, beside five published algorithms (one minute; requires ../shared/data/overlays.json)
 	$(GO) run ./integration/benchsync $(ARGS)
+
+.PHONY: bench-scale
+bench-scale: ## measure overlays and synchronisation at up to 10,000 nodes, against their bars (ten minutes, 9 GB; ARGS="--only lasp": one part)
+	$(GO) run ./integration/benchscale $(ARGS)
+
+.PHONY: graphs
+graphs: ## draw the standard experiments beside the last release, into integration/results/graphs/report.html (half a minute)
+	$(GO) run ./integration/experiments --standard --against integration/experiments/release.json --out integration/results/graphs $(ARGS)
+
+.PHONY: graphs-release
+graphs-release: ## record the standard experiments as those of the release (requires ../shared/data/xwines)
+	$(GO) run ./integration/experiments --standard --out integration/results/graphs
+	cp integration/results/graphs/results.json integration/experiments/release.json
+
+.PHONY: counts
+counts: ## record the exact counts of the standard experiments, which make test compares (requires ../shared/data/xwines)
+	$(GO) test -count=1 -vet=off ./integration/experiments/trial -run TestStandardCounts -rewrite
 
 .PHONY: bench-edge
 bench-edge: ## measure devices, natively and in Chromium, and what they cost a silo, against their bars (five minutes, 4 GB)

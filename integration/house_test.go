@@ -44,6 +44,11 @@ var house = []struct {
 	{path: "cluster/machine", wasm: true},
 	{path: "cluster/machine/sim"},    // for tests
 	{path: "cluster/machine/faults"}, // switches, for the program chaos
+	{path: "cluster/machine/omit"},   // for tests
+	{path: "cluster/overlay/tree", wasm: true},
+	{path: "cluster/overlay", wasm: true},
+	{path: "cluster/overlay/overlaytest"}, // for tests
+	{path: "cluster/overlay/deltasync", wasm: true},
 	{path: "cluster/keymap", wasm: true},
 	{path: "cluster/keysort", wasm: true},
 	{path: "cluster/view", wasm: true},
@@ -66,6 +71,8 @@ var house = []struct {
 	{path: "actor/certtest"}, // for tests
 	{path: "actor/porttest"}, // for tests
 	{path: "actor"},
+	{path: "cluster/overlay/host"},
+	{path: "cluster/live", not: []string{"actor", "grains/wire"}},
 	{path: "grains/stream/natsserver"},
 	{path: "cluster/charset", not: []string{"actor", "grains/wire"}},
 	{path: "cluster/discovery", not: []string{"actor", "grains/wire"}},
@@ -112,6 +119,8 @@ var house = []struct {
 	{path: "samples/wine/internal/label", not: []string{"grains", "cluster"}},
 	{path: "samples/wine/internal/walk", not: []string{"grains", "cluster"}},
 	{path: "samples/wine", wasm: true},
+	{path: "samples/wine/internal/payment", not: []string{"grains", "cluster"}},
+	{path: "samples/wine/checkout"},
 	{path: "samples/wine/internal/shopper", wasm: true},
 	{path: "samples/wine/internal/site"},
 	{path: "samples/wine/cmd/page", wasm: true},
@@ -122,6 +131,13 @@ var house = []struct {
 	{path: "integration/docs"},
 	{path: "integration/internal/report"},
 	{path: "integration/internal/child"},
+	{path: "integration/internal/synccount"},
+	{path: "integration/experiments/trial"},
+	{path: "integration/experiments"},
+	{path: "integration/benchscale/member"},
+	{path: "integration/benchscale"},
+	{path: "integration/omissions"},
+	{path: "integration/sagas"},
 	{path: "integration/flows"},
 	{path: "integration/sessions"},
 	{path: "integration/edges"},
@@ -166,7 +182,7 @@ var soleImporters = map[string][]string{
 	"github.com/nats-io":                {"cluster/discovery", "grains/state/natskv", "grains/stream/natsstream", "grains/stream/natsserver", "integration/benchgrains"},
 	"github.com/prometheus":             {"cluster/silo"},
 	"go.opentelemetry.io":               {"grains/telemetry"},
-	"gonum.org/v1/plot":                 {"samples/adcounter/cmd/adcounter"},
+	"gonum.org/v1/plot":                 {"samples/adcounter/cmd/adcounter", "integration/experiments"},
 	"github.com/coder/websocket":        {"cluster/session"},
 	"github.com/andybalholm/brotli":     {"codegen/wasm"},
 	"go.etcd.io/bbolt":                  {"cluster/edge/store"},
