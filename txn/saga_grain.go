@@ -2,9 +2,9 @@ package txn
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"math"
+	"math/rand/v2" // seeded by the system; crypto/rand would stay in every page
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains"
@@ -179,7 +179,7 @@ func (g *sagaGrain) start(ctx context.Context, r *sagaRecord, data []byte, now t
 		return err
 	}
 	*r = sagaRecord{
-		Phase: Running, Nonce: rand.Text(), Version: p.present.version, Plan: p.present.hash,
+		Phase: Running, Nonce: fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64()), Version: p.present.version, Plan: p.present.hash,
 		Data: data, Values: wire.ValuesOf(ctx), Started: now, Keep: p.keep,
 	}
 	if longest := withCallKey(context.Background(), r.Values, string(make([]byte, maxCallKey))); longest.Err() != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"testing"
 	"time"
 
@@ -89,4 +90,14 @@ func TestASlotThatIsGivenAway(t *testing.T) {
 	o.freeze(began.Add(time.Hour)) // once
 	o.delivered(returns, wire.Tick{Due: began.Add(time.Minute)})
 	require.Equal(t, progress{began.Add(90 * time.Second), map[name]time.Time{waits.name(): began, runs.name(): began}}, *o.frozen)
+}
+
+func TestPausesAreBoundedWhereTriesAreNot(t *testing.T) {
+	pause := func(tries int, before int64) time.Duration {
+		e := entry{Reminder: wire.Reminder{Schedule: wire.Schedule{Tries: tries, Pause: time.Second}}}
+		return e.pause(before)
+	}
+	require.Equal(t, 1024*time.Second, pause(20, 10))
+	require.Equal(t, 8*time.Second, pause(math.MaxInt32, 3))
+	require.Equal(t, longestPause, pause(math.MaxInt32, 10))
 }

@@ -5,15 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -317,4 +321,28 @@ func TestASiloRefusesAWrongDeclaration(t *testing.T) {
 		require.ErrorAs(t, err, new(*silo.ConfigError))
 		require.ErrorContains(t, err, says)
 	}
+}
+
+func TestADeviceStartsARunIfItMay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := graintest.StartWith(t, graintest.Config{Grains: Grains(newWorld()), Authorize: func(_ context.Context, call grains.Call) error {
+			if call.Grain.String() == "saga:leave/"+call.Principal && slices.Contains([]string{"Start", "Signal", "Wait"}, call.Method) {
+				return nil
+			}
+			return errors.New("not yours")
+		}})
+		ctx := t.Context()
+		phone := c.Device("alice")
+		online, err := phone.Online(ctx)
+		require.NoError(t, err)
+		run := Leave.At(online, "alice")
+		require.NoError(t, run.Start(ctx, Trip{Fails: "confirm"}))
+		require.ErrorIs(t, run.Abandon(ctx), grains.ErrDenied)
+		require.ErrorIs(t, Leave.At(online, "bob").Start(ctx, Trip{}), grains.ErrDenied)
+		_, err = Leave.List(ctx, online, txn.Unfinished, "", 1)
+		require.ErrorIs(t, err, grains.ErrDenied)
+		time.AfterFunc(45*time.Second, func() { assert.NoError(t, Approved.Send(ctx, run, "ada")) }) // later than one call may take
+		_, err = run.Wait(ctx)
+		require.ErrorIs(t, err, ErrSoldOut)
+	})
 }
