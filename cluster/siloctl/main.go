@@ -31,6 +31,10 @@
 //
 // The last two ask no silo. They accept the flags that say how to reach one, and ignore them.
 //
+// One is about sagas, and acts as a client of the cluster:
+//
+//	siloctl sagas [SAGA]         the unfinished runs; with show, resume, cancel or abandon SAGA ID, one of them
+//
 // The exit code is 0 if the cluster is healthy, or the command succeeded; 1 if not (standard error and the document
 // say why); 2 if the command line is wrong; and 3 if no silo answered.
 package main
@@ -68,7 +72,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	p := program{
-		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv, inspect: cluster.Inspect,
+		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv, inspect: cluster.Inspect, connect: connect,
 		interactive: term.IsTerminal(int(os.Stdin.Fd())) && term.IsTerminal(int(os.Stderr.Fd())),
 		operate: func(ctx context.Context, c cluster.Config, secret string) (operator, error) {
 			return cluster.Operate(ctx, c, secret)
@@ -85,6 +89,7 @@ type program struct {
 	getenv         func(string) string
 	inspect        func(context.Context, cluster.Config, cluster.Inspection) (*cluster.Report, error)
 	operate        func(ctx context.Context, c cluster.Config, secret string) (operator, error)
+	connect        func(context.Context, cluster.Config) (c *cluster.Client, disconnect func() error, err error)
 }
 
 // silosVariable stands in for the flag --silos.
@@ -123,6 +128,8 @@ func (p program) run(ctx context.Context, args []string) int {
 	case "help", "-h", "-help", "--help":
 		fmt.Fprint(p.stdout, usage())
 		return exitHealthy
+	case "sagas":
+		return p.sagas(ctx, args[1:])
 	}
 	for _, c := range commands {
 		if c.name == args[0] {
@@ -152,7 +159,7 @@ func commandNames() (names []string) {
 	for _, c := range offline {
 		names = append(names, c.name)
 	}
-	return names
+	return append(names, "sagas")
 }
 
 func (p program) command(ctx context.Context, c command, args []string) int {
@@ -329,6 +336,7 @@ func usage() string {
 	for _, c := range orders {
 		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.about)
 	}
+	fmt.Fprintf(&b, "  %-20s %s\n", "sagas [SAGA]", sagasAbout)
 	b.WriteString("\nCommands that need no silo:\n")
 	for _, c := range offline {
 		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.about)

@@ -1,0 +1,257 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+const (
+	sagasAbout = "list the runs of sagas; show, resume, cancel or abandon one"
+	sagasHelp  = `  siloctl sagas [SAGA]           the unfinished runs of one saga or of all, oldest first
+  siloctl sagas show SAGA ID     one run
+  siloctl sagas resume SAGA ID   try its step again now, without waiting for the end of the pause
+  siloctl sagas cancel SAGA ID   fail it, so that its steps are compensated
+  siloctl sagas abandon SAGA ID  finish it without its remaining compensations; requires --yes
+
+A run is stuck if five tries in a row have failed, or if its silo's build lacks the run's version. The exit code of a
+list is 1 if a run is stuck. The command is a client of the cluster: it needs a majority of the silos, and their
+Config.Authorize is asked. Put -- before an id that begins with a hyphen.
+`
+)
+
+// sagaRun is a run of a saga whose data siloctl does not know.
+type sagaRun = txn.Run[struct{}]
+
+var sagaVerbs = map[string]func(sagaRun, context.Context) error{
+	"show":   func(sagaRun, context.Context) error { return nil },
+	"resume": sagaRun.Resume, "cancel": sagaRun.Cancel, "abandon": sagaRun.Abandon,
+}
+
+type sagaOptions struct {
+	options
+	words                []string
+	stuck, finished, yes bool
+	limit                int
+}
+
+// sagaList is what is printed of one saga.
+type sagaList struct {
+	Saga  string       `json:"saga"`
+	Total int          `json:"total"` // of the selection, which may be more than Runs
+	Stuck int          `json:"stuck"`
+	Runs  []txn.Status `json:"runs"`
+}
+
+func (o *sagaOptions) flags() *flag.FlagSet {
+	f := newFlags("sagas", &o.options, readTimeout)
+	f.Lookup("listen").Usage = "`host:port` of this machine at which silos reach this command; required if they are on other machines"
+	f.BoolVar(&o.stuck, "stuck", false, "list only the runs that are stuck")
+	f.BoolVar(&o.finished, "finished", false, "list the finished runs that are still kept, latest first")
+	f.IntVar(&o.limit, "limit", 50, "list at most this `number` of runs of each saga")
+	f.BoolVar(&o.yes, "yes", false, "confirm abandon")
+	return f
+}
+
+// parse reads flags and words in any order.
+func (o *sagaOptions) parse(f *flag.FlagSet, args []string) error {
+	for len(args) > 0 {
+		if err := f.Parse(args); err != nil {
+			return err
+		}
+		if args = f.Args(); len(args) > 0 {
+			o.words, args = append(o.words, args[0]), args[1:]
+		}
+	}
+	switch {
+	case len(o.words) > 1 && (len(o.words) != 3 || sagaVerbs[o.words[0]] == nil):
+		return errors.New("sagas takes the name of a saga, or one of show, resume, cancel and abandon with SAGA ID")
+	case len(o.words) == 3 && o.words[0] == "abandon" && !o.yes:
+		return errors.New("abandon leaves the run's compensations undone for good: give --yes")
+	case o.stuck && o.finished:
+		return errors.New("no finished run is stuck: give --stuck or --finished")
+	case o.limit < 1:
+		return fmt.Errorf("--limit %d lists nothing: give 1 or more", o.limit)
+	case o.timeout <= 0:
+		return fmt.Errorf("--timeout %v is no time to wait", o.timeout)
+	}
+	return nil
+}
+
+func (p program) sagas(ctx context.Context, args []string) int {
+	var o sagaOptions
+	f := o.flags()
+	switch err := o.parse(f, args); {
+	case errors.Is(err, flag.ErrHelp):
+		fmt.Fprintf(p.stdout, "siloctl sagas: %s.\n\n%s\n%s%s", sagasAbout, sagasHelp, flagUsage(f), codes)
+		return exitHealthy
+	case err != nil:
+		return p.misused("%v", err)
+	}
+	if code := p.whichSilos(&o.options); code != exitHealthy {
+		return code
+	}
+	ctx, cancel := context.WithTimeout(ctx, o.timeout)
+	defer cancel()
+	c, disconnect, err := p.connect(ctx, cluster.Config{Silos: o.silos, Listen: o.listen, TLS: o.tls, TrustNetwork: o.trust, Logger: slog.New(slog.DiscardHandler)})
+	if wrong := new(*cluster.ConfigError); errors.As(err, wrong) {
+		return p.misused("%s: %s", flagsOf[(*wrong).Field], (*wrong).Reason)
+	}
+	if err != nil {
+		fmt.Fprintln(p.stderr, unreachable(err))
+		return exitUnreachable
+	}
+	defer disconnect()
+	lists, err := o.ask(ctx, c)
+	if err == nil {
+		err = p.printSagas(o, lists)
+	}
+	if err != nil {
+		fmt.Fprintln(p.stderr, "siloctl:", printable(err.Error()))
+		return exitUnhealthy
+	}
+	code := exitHealthy
+	for _, l := range lists {
+		if l.Stuck > 0 && len(o.words) < 3 {
+			fmt.Fprintf(p.stderr, "siloctl: saga %s has stuck runs: %d. Mend the cause and resume them, or cancel them\n", printable(l.Saga), l.Stuck)
+			code = exitUnhealthy
+		}
+	}
+	return code
+}
+
+func connect(ctx context.Context, config cluster.Config) (*cluster.Client, func() error, error) {
+	c, err := cluster.Connect(ctx, config)
+	return c, c.Close, err
+}
+
+// hostedSagas returns the names of the sagas that the silos have.
+func hostedSagas(c *cluster.Client) (names []string, err error) {
+	view := c.View()
+	if view == nil {
+		return nil, errors.New("--silos is a URL: name the silos' own addresses")
+	}
+	for _, m := range view.Members {
+		for _, kind := range m.Kinds {
+			if name, ok := strings.CutPrefix(kind, txn.SagaPrefix); ok && m.Alive() {
+				names = append(names, name)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
+}
+
+// ask does what the words say, and returns what is to be printed.
+func (o sagaOptions) ask(ctx context.Context, c *cluster.Client) ([]sagaList, error) {
+	names, err := hostedSagas(c)
+	if err != nil {
+		return nil, err
+	}
+	if len(o.words) > 0 {
+		name := o.words[len(o.words)/2]
+		if !slices.Contains(names, name) {
+			return nil, fmt.Errorf("no silo has a saga %.70q: they have %q", name, names)
+		}
+		names = []string{name}
+	}
+	if len(o.words) == 3 {
+		run := txn.Saga[struct{}](names[0]).At(c, o.words[2])
+		if err := sagaVerbs[o.words[0]](run, ctx); err != nil {
+			return nil, err
+		}
+		s, err := run.Status(ctx)
+		l := sagaList{Saga: names[0], Total: 1, Runs: []txn.Status{s}}
+		if s.Stuck {
+			l.Stuck = 1
+		}
+		return []sagaList{l}, err
+	}
+	lists := []sagaList{}
+	for _, name := range names {
+		l, err := o.list(ctx, c, name)
+		if err != nil {
+			return nil, fmt.Errorf("list the runs of saga %s: %w", name, err)
+		}
+		lists = append(lists, l)
+	}
+	return lists, nil
+}
+
+func (o sagaOptions) list(ctx context.Context, c *cluster.Client, name string) (sagaList, error) {
+	saga, which := txn.Saga[struct{}](name), txn.Unfinished
+	if o.stuck {
+		which = txn.Stuck
+	} else if o.finished {
+		which = txn.Finished
+	}
+	page, err := saga.List(ctx, c, txn.Stuck, "", 1)
+	l := sagaList{Saga: name, Stuck: page.Total, Runs: []txn.Status{}}
+	for after := ""; err == nil && len(l.Runs) < o.limit; {
+		page, err = saga.List(ctx, c, which, after, min(o.limit-len(l.Runs), 500))
+		l.Total, l.Runs = page.Total, append(l.Runs, page.Runs...)
+		if after = page.Next; after == "" {
+			break
+		}
+	}
+	return l, err
+}
+
+func (p program) printSagas(o sagaOptions, lists []sagaList) error {
+	if o.json {
+		e := json.NewEncoder(p.stdout)
+		e.SetIndent("", "  ")
+		return e.Encode(lists)
+	}
+	var out strings.Builder
+	if len(lists) == 0 {
+		out.WriteString("the silos have no saga\n")
+	}
+	for _, l := range lists {
+		fmt.Fprintf(&out, "saga %s: %d of %d shown, %d stuck\n", printable(l.Saga), len(l.Runs), l.Total, l.Stuck)
+		t := newTable("run", "version", "phase", "step", "tries", "started (UTC)", "wakes (UTC)", "remarks")
+		for _, s := range l.Runs {
+			phase, step := s.Phase.String(), printable(s.Step)
+			if s.Stuck {
+				phase += ", stuck"
+			}
+			if s.Awaits {
+				step = "awaits " + step
+			}
+			t.AppendRow(table.Row{printable(s.ID), s.Version, phase, step, s.Tries, moment(s.Started), moment(s.Wakes), runRemarks(s)})
+		}
+		if len(l.Runs) > 0 {
+			render(&out, t)
+		}
+	}
+	_, err := fmt.Fprint(p.stdout, out.String())
+	return err
+}
+
+func moment(t time.Time) string {
+	if t.IsZero() {
+		return none
+	}
+	return t.UTC().Format(time.DateTime)
+}
+
+func runRemarks(s txn.Status) string {
+	var lines []string
+	for _, r := range [][2]string{{"failed at ", s.Cause}, {"problem: ", s.Problem}, {"not compensated: ", strings.Join(s.Uncompensated, ", ")}} {
+		if r[1] != "" {
+			lines = append(lines, r[0]+printable(r[1]))
+		}
+	}
+	return strings.Join(lines, "\n")
+}
