@@ -20,5 +20,6 @@
 // Recs.
 //
 // The way of a purchase: one atomic block takes the wine off the buyer's recommendations, a bottle from
-// the cellar and its price from the wallet, and writes the order; all of it happens, or nothing.
+// the cellar and its price from the wallet, and writes the order; all of it happens, or nothing. Guests pay
+// by card instead, through a saga: see package checkout.
 package wine

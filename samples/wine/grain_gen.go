@@ -290,7 +290,7 @@ func GetCellar(c grains.Caller, key WineID) Cellar {
 
 type cellarRef struct{ wire.Ref }
 
-var interfaceCellar = wire.Interface{Kind: "wine.Cellar", Fingerprint: 0x2e6e03b494ad5762, Lineage: 0x2e6e03b494ad5762}
+var interfaceCellar = wire.Interface{Kind: "wine.Cellar", Fingerprint: 0xe802f5072a2ef4f1, Lineage: 0x2e6e03b494ad5762}
 
 var refCellar = wire.RefType[Cellar]{
 	Kind: "wine.Cellar",
@@ -315,6 +315,11 @@ func (r cellarRef) Take(ctx context.Context, a1 int64) (Money, error) {
 
 func (r cellarRef) Shelf(ctx context.Context) (Shelf, error) {
 	return wire.Call(ctx, r.Ref, &methodCellarShelf, struct{}{})
+}
+
+func (r cellarRef) Return(ctx context.Context, a1 int64) error {
+	_, err := wire.Call(ctx, r.Ref, &methodCellarReturn, a1)
+	return err
 }
 
 type argsCellarPut struct {
@@ -397,9 +402,18 @@ var methodCellarShelf = wire.Method[struct{}, Shelf]{
 	},
 }
 
+var methodCellarReturn = wire.Method[int64, struct{}]{
+	Number: 4, Name: "Return", Of: &interfaceCellar,
+	Args: codecInt64, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args int64) (struct{}, error) {
+		return struct{}{}, impl.(Cellar).Return(ctx, args)
+	},
+}
+
 // CellarMethods is for the generated code of packages that implement Cellar.
 func CellarMethods() []wire.Handler {
-	return []wire.Handler{&methodCellarPut, &methodCellarTake, &methodCellarShelf}
+	return []wire.Handler{&methodCellarPut, &methodCellarTake, &methodCellarShelf, &methodCellarReturn}
 }
 
 // Key is the key of the grain.
@@ -435,7 +449,7 @@ func Grains(labels Labels) []grains.Kind {
 			impl := new(cellar)
 			wire.Bind(at, 1, "shelf", &impl.shelf, codecShelf)
 			return impl
-		}, &methodCellarPut, &methodCellarTake, &methodCellarShelf),
+		}, &methodCellarPut, &methodCellarTake, &methodCellarShelf, &methodCellarReturn),
 		recommend.Kind(),
 	)
 }

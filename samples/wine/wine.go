@@ -103,6 +103,8 @@ type Cellar interface {
 	// Shelf returns what is there.
 	//grain:readonly
 	Shelf(ctx context.Context) (Shelf, error)
+	// Return puts back bottles that were taken. Error: ErrAmount.
+	Return(ctx context.Context, bottles int64) error
 }
 
 type user struct {
@@ -191,6 +193,19 @@ func (c *cellar) Take(ctx context.Context, bottles int64) (Money, error) {
 			return nil
 		})
 		return cost, err
+	})
+}
+
+func (c *cellar) Return(ctx context.Context, bottles int64) error {
+	return txn.Atomic(ctx, c, func(ctx context.Context) error {
+		return c.shelf.Update(ctx, func(s *Shelf) error {
+			if bottles <= 0 || bottles > s.Sold {
+				return fmt.Errorf("%w: %d bottles of %d that were sold", ErrAmount, bottles, s.Sold)
+			}
+			s.Bottles += bottles
+			s.Sold -= bottles
+			return nil
+		})
 	})
 }
 

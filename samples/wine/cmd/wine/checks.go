@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/martinelli-go/martinelli/samples/wine"
+	"github.com/martinelli-go/martinelli/samples/wine/checkout"
 )
 
 // books is what wallets, cellars and orders say when all is over.
@@ -18,6 +19,7 @@ type books struct {
 	shelves map[wine.WineID]wine.Shelf
 	orders  map[wine.UserID][]wine.Order // sorted by id
 	recs    map[wine.UserID][]wine.WineID
+	parcels []checkout.Parcel
 }
 
 // checkAll waits until everything has come to rest, and compares it with what it should be. The error is
@@ -28,6 +30,9 @@ func (d *demo) checkAll(ctx context.Context) error {
 	d.report.check("views equal a recomputation from scratch", settleViews(ctx, d.client, want))
 	_, err := settleRecs(ctx, d.client, want, s)
 	d.report.check("recommendations equal a recomputation from scratch", err)
+	if err := d.guests.group.Wait(); err != nil {
+		return err
+	}
 	variables, err := settleReplicas(ctx, d.client)
 	d.report.check("the replicas of all variables are equal on all silos", err)
 	d.report.ReplicasEqual = err == nil
@@ -42,12 +47,13 @@ func (d *demo) checkAll(ctx context.Context) error {
 	d.report.check("no bottle is made or lost", b.bottles(d.market))
 	d.report.check("each order has one debit and one bottle", b.matched(d.market))
 	d.report.check("nobody is charged for what was not acknowledged, nor twice", b.acknowledged(d.market))
+	d.checkGuests(ctx, b.parcels)
 	s.ends("%d variables on each silo", variables)
 	return nil
 }
 
 func (d *demo) readBooks(ctx context.Context) (*books, error) {
-	b := &books{map[wine.UserID]wine.Wallet{}, map[wine.WineID]wine.Shelf{}, map[wine.UserID][]wine.Order{}, map[wine.UserID][]wine.WineID{}}
+	b := &books{map[wine.UserID]wine.Wallet{}, map[wine.WineID]wine.Shelf{}, map[wine.UserID][]wine.Order{}, map[wine.UserID][]wine.WineID{}, nil}
 	var mu sync.Mutex
 	accounts := each(ctx, d.market.accounts, func(ctx context.Context, a *account) error {
 		return repeated(ctx, func(ctx context.Context) error {
@@ -83,7 +89,15 @@ func (d *demo) readBooks(ctx context.Context) (*books, error) {
 			return nil
 		})
 	})
-	return b, errors.Join(accounts, cellars)
+	parcels := repeated(ctx, func(ctx context.Context) error {
+		all, err := checkout.Parcels.On(d.client).All(ctx)
+		if err != nil {
+			return fmt.Errorf("parcels: %w", err)
+		}
+		b.parcels = slices.Collect(all)
+		return nil
+	})
+	return b, errors.Join(accounts, cellars, parcels)
 }
 
 func sorted(orders []wine.Order) []wine.Order {
@@ -132,6 +146,9 @@ func (b *books) bottles(m *market) error {
 func (b *books) matched(m *market) error {
 	var lines []string
 	sold := map[wine.WineID]int64{}
+	for _, p := range b.parcels {
+		sold[p.Wine] += p.Bottles
+	}
 	for user, orders := range b.orders {
 		var spent wine.Money
 		numbers := map[wine.OrderID]bool{}
@@ -155,7 +172,7 @@ func (b *books) matched(m *market) error {
 	}
 	for id, s := range b.shelves {
 		if s.Sold != sold[id] {
-			lines = append(lines, fmt.Sprintf("the cellar of %s sold %d bottles, there are %d orders", id, s.Sold, sold[id]))
+			lines = append(lines, fmt.Sprintf("the cellar of %s sold %d bottles, and orders and parcels have %d", id, s.Sold, sold[id]))
 		}
 	}
 	return wrong(lines)

@@ -14,6 +14,8 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/samples/wine"
+	"github.com/martinelli-go/martinelli/samples/wine/checkout"
+	"github.com/martinelli-go/martinelli/samples/wine/internal/payment"
 	"github.com/martinelli-go/martinelli/samples/wine/internal/walk"
 )
 
@@ -27,6 +29,8 @@ type demo struct {
 	progress *progress
 	report   *report
 	market   *market
+	guests   *guests
+	payments *payment.Server
 	album    album
 	// settled is what everything should be after all ratings and photographs, and before the first purchase.
 	settled *expectation
@@ -101,6 +105,12 @@ func (d *demo) drive(ctx context.Context) (err error) {
 		err = errors.Join(err, d.fleet.stop())
 		s.ends("none is left")
 	}()
+	payments, url, stopPayments, err := servePayments(d.options.seed)
+	if err != nil {
+		return err
+	}
+	defer stopPayments()
+	d.payments, d.fleet.args = payments, append(d.fleet.args, "--payments", url)
 	s := d.progress.begins("start three silos", 1)
 	if err := d.fleet.startAll(ctx); err != nil {
 		return err
@@ -130,7 +140,7 @@ func (d *demo) connect(ctx context.Context) (disconnect func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
 	client, err := cluster.Connect(ctx, cluster.Config{
-		Silos: d.fleet.list(), Grains: wine.Shared(), Logger: slog.New(slog.NewTextHandler(log, nil)),
+		Silos: d.fleet.list(), Grains: append(wine.Shared(), checkout.Shared()...), Logger: slog.New(slog.NewTextHandler(log, nil)),
 	})
 	if err != nil {
 		return nil, errors.Join(err, log.Close())
@@ -231,7 +241,7 @@ func (d *demo) photographs(ctx context.Context) (err error) {
 	return nil
 }
 
-// buy makes the purchases, kills a silo a third of the way, and starts it again after two thirds.
+// buy makes the purchases, kills a silo a third of the way, and starts it again after two thirds. Guests order meanwhile.
 func (d *demo) buy(ctx context.Context) error {
 	m := newMarket(d.in, d.client, d.options.seed, d.options.buyers, d.options.purchases)
 	d.market = m
@@ -241,11 +251,13 @@ func (d *demo) buy(ctx context.Context) error {
 	}
 	s.ends("%d cellars, %d accounts", len(m.stock), len(m.accounts))
 
+	d.guests = newGuests(m, d.options.seed)
+	m.afterEach = func(purchases int) { d.guests.follow(ctx, purchases) }
 	victim := rand.New(rand.NewPCG(d.options.seed, 0x6b696c6c)).IntN(silos)
 	killed, restarted := make(chan error, 1), make(chan error, 1)
 	var died, back time.Time
 	m.atThird = func() {
-		died = time.Now()
+		died, d.report.Guests.AtKill = time.Now(), int(d.guests.underWay.Load())
 		killed <- d.fleet.kill(victim)
 	}
 	m.atTwoThirds = func() {

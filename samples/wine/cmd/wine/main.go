@@ -1,5 +1,5 @@
 // Command wine runs the wine shop of package samples/wine on three silos of this machine, drives it with
-// real ratings, photographs and purchases, kills a silo in the middle, checks everything against a
+// real ratings, photographs, purchases and orders by card, kills a silo in the middle, checks everything against a
 // recomputation in plain Go, and exits non-zero if anything differs.
 //
 //	wine [flags]        the demonstration: three silo processes, which it starts and stops
@@ -15,6 +15,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"net/url"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -141,6 +142,7 @@ type siloOptions struct {
 	listen, join, dir string
 	data              string
 	web, site         string
+	payments          string
 	seed              uint64
 	child             bool
 }
@@ -155,9 +157,14 @@ func parseSilo(args []string, stderr io.Writer) (*siloOptions, int) {
 	f.Uint64Var(&o.seed, "seed", 1, "which of the photographs the silo knows follows from this `number`")
 	f.StringVar(&o.web, "web", "", "loopback `host:port` at which the silo serves the page and its edge nodes; requires --site, and "+secretVariable+" in the environment")
 	f.StringVar(&o.site, "site", "", "`directory` with the page, as wine edge builds it")
+	f.StringVar(&o.payments, "payments", "", "`URL` of the payment service (default: guests cannot order)")
 	f.BoolVar(&o.child, "child", false, "stop when standard input ends, as it does when the parent dies")
 	if code, ok := parse(f, args, stderr); !ok {
 		return nil, code
+	}
+	if u, err := url.Parse(o.payments); o.payments != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
+		fmt.Fprintf(stderr, "wine silo: --payments %q is no URL: give one such as http://127.0.0.1:8080\n", o.payments)
+		return nil, exitUsage
 	}
 	return &o, exitOK
 }

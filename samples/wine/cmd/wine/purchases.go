@@ -47,7 +47,9 @@ type market struct {
 	// atThird and atTwoThirds are called once, when so much is done, from goroutines of their own; the
 	// purchases go on.
 	atThird, atTwoThirds func()
-	progress             *step
+	// afterEach is told how many purchases were answered, and must not wait.
+	afterEach func(purchases int)
+	progress  *step
 
 	mu       sync.Mutex
 	begun    int
@@ -178,6 +180,7 @@ func (m *market) answered() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.ended++
+	m.afterEach(m.ended)
 	switch m.ended {
 	case max(1, m.total/3):
 		go m.atThird()

@@ -56,7 +56,7 @@ func TestCommandsOfTheReadme(t *testing.T) {
 				return
 			}
 			lines := strings.Split(strings.TrimSpace(stdout.String()), "\n")
-			require.Regexp(t, `^ok hit@10=[0-9.]+ popularity@10=[0-9.]+ photos=\d+/\d+ unknown=\d+/\d+ purchases=\d+ aborted=\d+ indoubt-resolved=\d+ outage=[0-9.]+s replicas-equal=true$`, lines[len(lines)-1])
+			require.Regexp(t, `^ok hit@10=[0-9.]+ popularity@10=[0-9.]+ photos=\d+/\d+ unknown=\d+/\d+ purchases=\d+ aborted=\d+ indoubt-resolved=\d+ shipped=\d+ refunded=\d+ outage=[0-9.]+s replicas-equal=true$`, lines[len(lines)-1])
 		})
 	}
 }

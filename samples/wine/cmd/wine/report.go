@@ -36,6 +36,7 @@ type report struct {
 	HeldOut    int            `json:"held_out"`
 	Photos     photoResult    `json:"photos"`
 	Purchases  purchaseCounts `json:"purchases"`
+	Guests     guestCounts    `json:"guests"`
 	// InDoubt is how purchases of unknown fate were cleared up.
 	InDoubt resolutions `json:"in_doubt"`
 	Killed  int         `json:"killed_silo"` // from 1
@@ -112,9 +113,9 @@ func (r *report) ok() bool {
 
 // line is the outcome in one line.
 func (r *report) line() string {
-	figures := fmt.Sprintf("hit@10=%.4f popularity@10=%.4f photos=%d/%d unknown=%d/%d purchases=%d aborted=%d indoubt-resolved=%d outage=%.2fs replicas-equal=%t",
+	figures := fmt.Sprintf("hit@10=%.4f popularity@10=%.4f photos=%d/%d unknown=%d/%d purchases=%d aborted=%d indoubt-resolved=%d shipped=%d refunded=%d outage=%.2fs replicas-equal=%t",
 		r.HitRate, r.Popularity, r.Photos.Named, r.Photos.Known, r.Photos.Unknown, r.Photos.Others,
-		r.Purchases.Done, r.Purchases.refused(), r.InDoubt.ByOutcome+r.InDoubt.ByRetry, r.Outage, r.ReplicasEqual)
+		r.Purchases.Done, r.Purchases.refused(), r.InDoubt.ByOutcome+r.InDoubt.ByRetry, r.Guests.Shipped, r.Guests.Refunded, r.Outage, r.ReplicasEqual)
 	if r.ok() {
 		return "ok " + figures
 	}
@@ -154,6 +155,8 @@ func (r *report) print(out io.Writer, asJSON bool) error {
 		{"answered unknown", fmt.Sprintf("%d/%d", r.Photos.Unknown, r.Photos.Others), "of the rest, noise, a gradient and text"},
 		{"purchases", r.Purchases.Done, fmt.Sprintf("refused: %d no money, %d no bottle", r.Purchases.NoMoney, r.Purchases.NoBottle)},
 		{"fate unknown, cleared up", r.InDoubt.ByOutcome + r.InDoubt.ByRetry, fmt.Sprintf("%d by asking, %d by trying again", r.InDoubt.ByOutcome, r.InDoubt.ByRetry)},
+		{"orders by card", r.Guests.Shipped, fmt.Sprintf("undone: %d refunded, %d never charged; %d were under way at the kill", r.Guests.Refunded, r.Guests.Unpaid, r.Guests.AtKill)},
+		{"faults of payments", r.Guests.Faults, "requests that the service refused, or did not answer in time"},
 		{"outage", fmt.Sprintf("%.2f s", r.Outage), fmt.Sprintf("longest time without a purchase after silo %d was killed", r.Killed)},
 		{"total time", fmt.Sprintf("%.1f s", r.Seconds), ""},
 	})

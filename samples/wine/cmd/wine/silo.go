@@ -6,10 +6,14 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net/http"
+	"strings"
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/samples/wine"
+	"github.com/martinelli-go/martinelli/samples/wine/checkout"
+	"github.com/martinelli-go/martinelli/samples/wine/internal/payment"
 )
 
 // serving is what a silo prints when it serves.
@@ -36,6 +40,10 @@ func runSilo(ctx context.Context, o siloOptions, stdin io.Reader, stdout, stderr
 	config := silo.Config{
 		Grains: wine.Shop(index), Listen: o.listen, Join: o.join, DataDir: o.dir,
 		Logger: slog.New(slog.NewTextHandler(stderr, nil)),
+	}
+	if o.payments != "" {
+		payments := &payment.Client{URL: strings.TrimSuffix(o.payments, "/"), HTTP: &http.Client{}}
+		config.Grains = append(config.Grains, checkout.Grains(payments)...)
 	}
 	if o.web != "" {
 		if err := admitCustomers(&config, o); err != nil {

@@ -1,0 +1,192 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/samples/wine"
+	"github.com/martinelli-go/martinelli/samples/wine/checkout"
+	"github.com/martinelli-go/martinelli/samples/wine/internal/payment"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+const (
+	// perGuest is how many purchases there are for each order of a guest.
+	perGuest = 20
+	// faultyPayments is the share of its requests that the payment service mishandles.
+	faultyPayments = 0.25
+	// orderWithin bounds the wait for one order.
+	orderWithin = 2 * time.Minute
+)
+
+// servePayments starts the payment service on a free port of this machine.
+func servePayments(seed uint64) (_ *payment.Server, url string, stop func() error, err error) {
+	l, err := net.Listen("tcp", local(0))
+	if err != nil {
+		return nil, "", nil, fmt.Errorf("start the payment service: %w", err)
+	}
+	service := payment.NewServer(seed, faultyPayments)
+	server := &http.Server{Handler: service, ReadTimeout: 10 * time.Second}
+	go func() { _ = server.Serve(l) }() // until stop; orders fail their checks if it ends earlier
+	return service, "http://" + l.Addr().String(), server.Close, nil
+}
+
+// guestOrder is one run of the saga, and what its guest was told.
+type guestOrder struct {
+	checkout.Order
+	id     string
+	failed *txn.Failure // nil if it was shipped
+}
+
+// guests order by card, from the cellars of the market, while its purchases go on.
+type guests struct {
+	c        grains.Caller
+	orders   []*guestOrder
+	group    errgroup.Group
+	underWay atomic.Int64
+}
+
+// guestCounts is how their orders ended.
+type guestCounts struct {
+	Shipped  int `json:"shipped"`
+	Refunded int `json:"refunded"`
+	Unpaid   int `json:"unpaid"`  // undone, and never charged
+	AtKill   int `json:"at_kill"` // under way when the silo was killed
+	Faults   int `json:"faults"`  // requests that the payment service refused, or did not answer in time
+}
+
+// newGuests decides what is ordered. Four of ten orders are bound to fail, each in another way.
+func newGuests(m *market, seed uint64) *guests {
+	rng, wines := rand.New(rand.NewPCG(seed, 0x6775657374)), slices.Sorted(maps.Keys(m.stock))
+	g := &guests{c: m.c}
+	for n := range max(1, m.total/perGuest) {
+		o := checkout.Order{Wine: wines[rng.IntN(len(wines))], Bottles: 1 + rng.Int64N(3), Card: "good", Address: "Via Roma 1"}
+		switch n % 10 {
+		case 1:
+			o.Address = ""
+		case 3:
+			o.Card = payment.Silent
+		case 5:
+			o.Card = payment.Declined
+		case 7:
+			o.Bottles = m.stock[o.Wine] + 1
+		}
+		g.orders = append(g.orders, &guestOrder{Order: o, id: fmt.Sprint("order-", n+1)})
+	}
+	return g
+}
+
+// follow starts the order that is due after so many purchases. All start in the first half, around the kill.
+func (g *guests) follow(ctx context.Context, purchases int) {
+	n := (purchases - 1) / (perGuest / 2)
+	if (purchases-1)%(perGuest/2) != 0 || n >= len(g.orders) {
+		return
+	}
+	g.underWay.Add(1)
+	g.group.Go(func() error {
+		defer g.underWay.Add(-1)
+		if err := g.order(ctx, g.orders[n]); err != nil {
+			return fmt.Errorf("%s: %w", g.orders[n].id, err)
+		}
+		return nil
+	})
+}
+
+func (g *guests) order(ctx context.Context, o *guestOrder) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, orderWithin)
+	defer cancel()
+	run := checkout.Buy.At(g.c, o.id)
+	// The id makes it one order, however often it is started.
+	if err := repeated(ctx, func(ctx context.Context) error { return run.Start(ctx, o.Order) }); err != nil {
+		return err
+	}
+	if _, err = run.Wait(ctx); errors.As(err, &o.failed) {
+		return nil
+	}
+	return err
+}
+
+// shipped returns the parcels that guests were promised.
+func (g *guests) shipped() (parcels []checkout.Parcel) {
+	for _, o := range g.orders {
+		if o.failed == nil {
+			parcels = append(parcels, checkout.Parcel{Order: o.id, Wine: o.Wine, Bottles: o.Bottles})
+		}
+	}
+	return parcels
+}
+
+// parcelsMatch compares them with those that the shop has sent.
+func (g *guests) parcelsMatch(sent []checkout.Parcel) error {
+	var lines []string
+	promised := g.shipped()
+	for _, p := range sent {
+		if !slices.Contains(promised, p) {
+			lines = append(lines, fmt.Sprintf("%+v was shipped, and its order has not completed", p))
+		}
+	}
+	for _, p := range promised {
+		if !slices.Contains(sent, p) {
+			lines = append(lines, fmt.Sprintf("%+v was not shipped", p))
+		}
+	}
+	return wrong(lines)
+}
+
+// chargesMatch compares the orders with the books of the payment service, and counts them.
+func (g *guests) chargesMatch(charges []payment.Charge, prices map[wine.WineID]wine.Money) (counts guestCounts, err error) {
+	var lines []string
+	of := map[string][]payment.Charge{}
+	for _, c := range charges {
+		of[c.Order] = append(of[c.Order], c)
+	}
+	for _, o := range g.orders {
+		want := payment.Charge{Order: o.id, Card: o.Card, Cents: o.Bottles * int64(prices[o.Wine]), Refunded: o.failed != nil}
+		switch got := of[o.id]; {
+		case len(got) == 0 && o.failed != nil:
+			counts.Unpaid++
+		case len(got) != 1 || got[0] != want:
+			lines = append(lines, fmt.Sprintf("%s has the charges %+v, and should have %+v", o.id, got, want))
+		case want.Refunded:
+			counts.Refunded++
+		default:
+			counts.Shipped++
+		}
+		delete(of, o.id)
+	}
+	for id := range of {
+		lines = append(lines, fmt.Sprintf("%s was charged, and nobody has ordered it", id))
+	}
+	return counts, wrong(lines)
+}
+
+// checkGuests compares the finished orders with parcels and charges.
+func (d *demo) checkGuests(ctx context.Context, sent []checkout.Parcel) {
+	charges, faults := d.payments.Books()
+	counts, err := d.guests.chargesMatch(charges, d.market.prices)
+	counts.AtKill, counts.Faults = d.report.Guests.AtKill, faults
+	d.report.Guests = counts
+	d.report.check("each guest is charged exactly once, or refunded", err)
+	d.report.check("guests get a parcel exactly if they have paid", d.guests.parcelsMatch(sent))
+	d.report.check("no saga is left unfinished", settled(ctx, "the sagas", func(ctx context.Context) (string, error) {
+		page, err := checkout.Buy.List(ctx, d.client, txn.Unfinished, "", 1)
+		if err != nil || page.Total == 0 {
+			return "", err
+		}
+		return fmt.Sprintf("%d are unfinished, the first is %+v", page.Total, page.Runs[0]), nil
+	}))
+	if d.market.total >= manyTries {
+		d.report.require("some sagas meet the kill, some ship, some refund", counts.AtKill > 0 && counts.Shipped > 0 && counts.Refunded > 0, "%+v", counts)
+	}
+}
