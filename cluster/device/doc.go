@@ -21,6 +21,9 @@
 // peers, and lets theirs wait for the hand-in that is under way. Otherwise there could always be an exposed change, and
 // the base would never move.
 //
+// Changes travel along trees, one for each opening (trees.go). Bases go over every link, because a change must not arrive
+// before the base that its maker saw.
+//
 // A base may contain a change whose receipt neither peer has. If one of them still has that change in its log, a counter
 // shows it twice until the next hand-in. What silos store stays right.
 package device

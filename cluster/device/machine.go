@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/overlay/tree"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -26,6 +27,9 @@ type Config struct {
 	MaxPending int
 	// Peers says that the device may have peers.
 	Peers bool
+	// Trees lets changes travel along trees among peers. The host must then call Tick also while there is no session. Without
+	// it the device passes every change on to all peers, as older builds do.
+	Trees bool
 
 	faults faults
 }
@@ -36,6 +40,7 @@ type faults struct {
 	sameOpening  bool // an opening is kept over a restart
 	noPeerBases  bool // peers exchange logs without bases
 	untranslated bool // pending changes do not observe what earlier ones have become
+	overtaking   bool // an urgent change leaves those behind that are held back
 }
 
 // TickTime is how often a Machine is to be told of the passing of time.
@@ -90,6 +95,7 @@ type Machine struct {
 
 	silo    *link // nil while there is no session
 	peers   []*peer
+	trees   *tree.Forest[crdt.Actor, PeerID]
 	fetches uint64 // the number of the last one
 	ticks   int
 
@@ -106,7 +112,7 @@ type sequence struct {
 func New(c Config) *Machine {
 	return &Machine{
 		config: c, meta: meta{maxMessage: 1 << 20}, variables: map[wire.ID]*variable{},
-		made: map[commit.Sequence]*sequence{}, forked: map[commit.Sequence]bool{},
+		made: map[commit.Sequence]*sequence{}, forked: map[commit.Sequence]bool{}, trees: tree.NewForest[crdt.Actor, PeerID](maxRoots),
 	}
 }
 
@@ -210,6 +216,7 @@ func compareIDs(a, b wire.ID) int {
 // Tick tells the machine that TickTime has passed.
 func (m *Machine) Tick() {
 	m.ticks++
+	m.tendTrees()
 	l := m.silo
 	if l == nil {
 		return

@@ -213,9 +213,10 @@ func FuzzMessages(f *testing.F) {
 	f.Add((&Message{Greeted: true, Fetch: &Fetch{1, 0, []Want{{Variable: id}}}, Counts: []Count{{change.Sequence(), 1}}}).Append(nil))
 	f.Add((&Message{Share: &Share{Variable: id, Deltas: [][]byte{delta}, Answers: 1, Confirmed: 1, Receipts: []Receipt{{change.Opening.Name + 1, receipt}}, Changes: []commit.Change{change}}}).Append(nil))
 	f.Add((&Message{Deltas: []commit.Delta{{Variable: id, Bytes: delta}}, Fetched: &Fetched{Number: 2}, Handed: &commit.Handed{Sequences: []commit.Answered{{Sequence: change.Sequence(), Receipt: receipt}}}}).Append(nil))
+	f.Add((&Message{Greeted: true, Opening: 7, Prunes: []crdt.Actor{change.Opening.Name, 0}, Graft: true, Share: &Share{Variable: id, Changes: []commit.Change{change, change}}}).Append(nil))
 	config := Config{
 		Kinds: map[string]wire.Kind{"set": vars.SetKind(vars.Set[int]("set"), ints)},
-		Now:   func() int64 { return 1 }, Random: func() uint64 { return 0 }, Keep: time.Hour, MaxPending: 1 << 20,
+		Now:   func() int64 { return 1 }, Random: func() uint64 { return 0 }, Keep: time.Hour, MaxPending: 1 << 20, Trees: true,
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		message, err := DecodeMessage(b)
@@ -231,6 +232,7 @@ func FuzzMessages(f *testing.F) {
 		for _, from := range []PeerID{1, Silo, 1} {
 			write(disk, m.Take().Records)
 			_ = m.Receive(from, message)
+			m.Tick()
 			_, _ = m.Read(id)
 			m.Disconnect()
 			require.NoError(t, m.Connect(Welcome{Cluster: "c", Now: 1, MaxMessage: 1 << 20}))

@@ -29,6 +29,11 @@ type Message struct {
 	Counts  []Count
 	Greeted bool
 	Share   *Share
+
+	// Between peers whose builds know trees. Such a peer says its Opening with Greeted, and sends Counts later, too.
+	Opening crdt.Actor
+	Prunes  []crdt.Actor // openings whose changes the sender gets from another peer
+	Graft   bool         // takes back all Prunes
 }
 
 // MaxFetches is how many fetches of one device a silo serves at a time.
@@ -90,6 +95,7 @@ type Receipt struct {
 //	1 hand-in  2 fetch: 1 number  2 after  3 wants  3 release  4 handed  5 failed  6 deltas  7 fetched: 1 number  2 problems
 //	8 stale  9 revoked  10 confirmed  11 counts  12 greeted
 //	13 share: 1 variable  2 deltas  3 more  4 answers  5 confirmed  6 receipts  7 changes
+//	14 opening  15 prunes  16 graft
 //
 // Everything that names a variable is an item.
 func (m *Message) Append(b []byte) []byte {
@@ -120,7 +126,9 @@ func (m *Message) Append(b []byte) []byte {
 	if m.Share != nil {
 		b = wire.AppendElement(b, 13, m.Share, appendShare)
 	}
-	return b
+	b = wire.AppendUint(b, 14, m.Opening)
+	b = appendItems(b, 15, m.Prunes, func(root crdt.Actor) item { return item{opening: root} })
+	return wire.AppendBool(b, 16, m.Graft)
 }
 
 func appendShare(b []byte, s *Share) []byte {
@@ -168,6 +176,13 @@ func DecodeMessage(b []byte) (m Message, err error) {
 			m.Greeted, err = f.Bool()
 		case 13:
 			m.Share, err = nested(f, decodeShare)
+		case 14:
+			m.Opening, err = wire.DecodeUint[crdt.Actor](f)
+		case 15:
+			err = last.decode(f)
+			m.Prunes = append(m.Prunes, last.opening)
+		case 16:
+			m.Graft, err = f.Bool()
 		}
 		return err
 	})

@@ -20,6 +20,7 @@ type peer struct {
 	asked   map[wire.ID]*asked         // what it was asked for
 	crowded bool                       // a change of it has found no room
 	partial *Share                     // whose rest is to come
+	branch
 }
 
 // want is a variable that a peer has asked for.
@@ -48,6 +49,7 @@ const maxPeerWants = 1 << 16
 // Meet begins a connection to a peer, whose id is new and not Silo.
 func (m *Machine) Meet(id PeerID) {
 	p := &peer{id: id, wants: map[wire.ID]*want{}, has: map[commit.Sequence]uint64{}, looked: map[wire.ID]uint64{}, asked: map[wire.ID]*asked{}}
+	p.pruned, p.weighed = map[crdt.Actor]bool{}, map[wire.ID]uint64{}
 	m.peers, m.out.Moved = append(m.peers, p), true
 	all := m.sorted()
 	m.want(p, slices.Clone(all))
@@ -61,15 +63,24 @@ func (m *Machine) Meet(id PeerID) {
 			counts[at[e.Opening.Name]].Number = e.Number
 		}
 	}
-	for part := range slices.Chunk(counts, MaxWants) {
-		m.send(id, Message{Counts: part})
+	m.sendCounts(p, counts)
+	greeting := Message{Greeted: true}
+	if m.config.Trees {
+		greeting.Opening = m.opening.Name
 	}
-	m.send(id, Message{Greeted: true})
+	m.send(id, greeting)
 }
 
 // Part ends a connection to a peer.
 func (m *Machine) Part(id PeerID) {
-	m.peers, m.out.Moved = slices.DeleteFunc(m.peers, func(p *peer) bool { return p.id == id }), true
+	m.peers, m.out.Moved = slices.DeleteFunc(m.peers, func(p *peer) bool {
+		if p.id == id {
+			p.opening = 0 // what it has sent may still be in an inbox
+		}
+		return p.id == id
+	}), true
+	m.trees.Forget(id)
+	m.graftAll()
 }
 
 // Peers returns how many peers are connected.
@@ -102,8 +113,9 @@ func (m *Machine) Receive(from PeerID, message Message) error {
 		delete(p.wants, id)
 	}
 	for _, c := range message.Counts {
-		p.has[c.Sequence] = c.Number
+		p.has[c.Sequence] = max(p.has[c.Sequence], c.Number)
 	}
+	m.takeTrees(p, message)
 	if f := message.Fetch; f != nil {
 		for _, w := range f.Wants {
 			p.wants[w.Variable] = &want{number: f.Number, digest: w.Digest}
@@ -189,20 +201,16 @@ func (m *Machine) offer(p *peer, v *variable) {
 	if !p.greeted || m.calm(v) || len(v.log) == 0 {
 		return
 	}
-	first := len(v.log)
-	for first > 0 && v.log[first-1].turn > p.looked[v.id] {
-		first--
-	}
-	p.looked[v.id] = v.log[len(v.log)-1].turn
+	entries := m.offered(p, v)
 	var changes []commit.Change
 	size := 0
-	for i, e := range v.log[first:] {
-		if e.Number > p.has[e.Sequence()] {
+	for i, e := range entries {
+		if p.lacks(e) {
 			c := e.Change
 			c.Refusal, c.Reason = 0, ""
 			e.exposed, p.has[e.Sequence()], changes, size = true, e.Number, append(changes, c), size+c.Size()
 		}
-		if len(changes) > 0 && (size > batchBytes || first+i == len(v.log)-1) {
+		if len(changes) > 0 && (size > batchBytes || i == len(entries)-1) {
 			m.send(p.id, Message{Share: &Share{Variable: v.id, Changes: changes}})
 			changes, size = nil, 0
 		}
@@ -282,26 +290,33 @@ func (m *Machine) absorbShared(v *variable, s shared) {
 	})
 }
 
-// adopt adds a peer's change to the log, unless the device has it. One that finds no room stays with the peer.
-func (m *Machine) adopt(v *variable, p *peer, c commit.Change) {
+// has says whether the device has a change, or has had it.
+func (m *Machine) has(v *variable, c commit.Change) bool {
 	if r := find(v.receipts, c.Opening.Name); r != nil && c.Number <= r.Count || m.made[c.Sequence()] != nil || c.Opening.Name == m.opening.Name {
-		return
+		return true
 	}
 	for _, e := range slices.Backward(v.log) {
 		if e.Opening.Name == c.Opening.Name {
-			if c.Number <= e.Number {
-				return
-			}
-			break
+			return c.Number <= e.Number
 		}
+	}
+	return false
+}
+
+// adopt adds a peer's change to the log, unless the device has it. One that finds no room stays with the peer.
+func (m *Machine) adopt(v *variable, p *peer, c commit.Change) {
+	duplicate := m.has(v, c)
+	if m.arrived(p, c.Opening.Name, duplicate); duplicate {
+		return
 	}
 	if m.bytes+c.Size() > m.config.MaxPending/2 || p.crowded {
 		p.crowded = true // what follows it may depend on it
 		return
 	}
 	m.last++
-	e := &entry{Change: c, place: m.last, exposed: true}
+	e := &entry{Change: c, place: m.last, exposed: true, due: m.ticks + lazyTicks}
 	m.bytes += e.Size()
 	m.out.Records = append(m.out.Records, e.record(changePrefix))
 	m.show(v, e)
+	m.announce(p, e)
 }

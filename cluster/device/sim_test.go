@@ -26,6 +26,8 @@ var (
 const (
 	maxActions = 28 // their amounts fit an int64
 	steps      = 150
+	// Every meshEvery seeds there is one more history, of meshSteps among four peers. One of them may be of an older build.
+	meshEvery, meshSteps = 17, 500
 )
 
 // oracle says what a set of changes must show. It makes each change a second time, under a replica id of its own that is
@@ -243,8 +245,12 @@ func run(seed uint64, subjects []subject, m mutation) (w *world, err error) {
 		}
 	}()
 	w = newWorld(seed, &subjects[seed%uint64(len(subjects))], m)
-	for range steps {
-		w.step()
+	step, n := w.step, steps
+	if m.mesh > 0 {
+		step, n = w.meshStep, meshSteps
+	}
+	for range n {
+		step()
 		w.check()
 	}
 	w.finish()
@@ -260,6 +266,10 @@ func TestHistories(t *testing.T) {
 		w, err := run(seed, subjects, mutation{})
 		require.NoError(t, err)
 		changes, doubled = changes+len(w.events), doubled+min(w.doubled, 1)
+		if seed%meshEvery == 0 {
+			_, err = run(seed, subjects, mutation{mesh: 4})
+			require.NoError(t, err)
+		}
 	}
 	t.Logf("%d histories of %d types with %d changes; in %d a device showed a change twice until its next hand-in", *histories, len(subjects), changes, doubled)
 }
@@ -267,7 +277,7 @@ func TestHistories(t *testing.T) {
 // What the silo has sent waits for the answer to a change, and that answer comes from a peer.
 func TestAPeersReceiptReleasesWhatWasStaged(t *testing.T) {
 	t.Parallel()
-	_, err := run(39613, slices.Concat(plain(), drafted()), mutation{})
+	_, err := run(39613, slices.Concat(plain(), drafted()), mutation{noTrees: true})
 	require.NoError(t, err)
 }
 
@@ -283,6 +293,7 @@ func TestMutationsAreCaught(t *testing.T) {
 		"a base is taken without its counts":         {mutation{faults: faults{noStaging: true}}, "2 times"},
 		"an opening is kept over a restart":          {mutation{faults: faults{sameOpening: true}}, "are lost"},
 		"peers exchange logs without bases":          {mutation{faults: faults{noPeerBases: true}}, "which its maker saw"},
+		"a change overtakes one that is held back":   {mutation{faults: faults{overtaking: true}, mesh: 4}, "which its maker saw"},
 		"a change is answered before it is stored":   {mutation{answersEarly: true}, "are lost"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -2,6 +2,7 @@ package device
 
 import (
 	"slices"
+	"sort"
 
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -52,6 +53,7 @@ type entry struct {
 	turn  uint64 // grows along a log. Places need not: a peer's change may overtake one that waits for the disk
 	own   bool   // this store has made it
 	found crdt.Findings
+	due   int // of a peer's change: the tick until which lazy links hold it back
 
 	exposed bool
 	done    bool // the ledger has answered; Refusal says if it had no effect
@@ -62,6 +64,11 @@ type overlay struct {
 	actor crdt.Actor
 	own   []byte
 	state wire.Object
+}
+
+// after returns the index of the first entry of the log that is later than a turn.
+func (v *variable) after(turn uint64) int {
+	return sort.Search(len(v.log), func(i int) bool { return v.log[i].turn > turn })
 }
 
 func (v *variable) empty() wire.Copyable { return v.lattice.New().(wire.Copyable) }

@@ -20,6 +20,10 @@ type mutation struct {
 	forgetsCounts bool // the ledger does
 	untranslated  bool // the ledger leaves observed names as they are
 	answersEarly  bool // a change is answered before it is stored
+
+	// No mistakes:
+	mesh    int  // so many devices begin offline, as peers of each other
+	noTrees bool // all are of a build that knows none
 }
 
 // world is devices, the real ledger, two replicas that lag, and the links between them. A gateway is played here.
@@ -98,14 +102,19 @@ func newWorld(seed uint64, s *subject, m mutation) *world {
 	for i := range w.replicas {
 		w.replicas[i] = &replica{state: w.lattice.New()}
 	}
-	for i := range 3 {
+	if m.mesh > 0 {
+		w.peers, w.blind = true, w.blind && m.mesh < 5
+	}
+	for i := range max(3, m.mesh) {
 		d := &simDevice{disk: map[string][]byte{}, blind: w.blind && i == 2}
 		w.add(d)
 		if w.open(d); !d.blind {
 			ok(d.Hold(w.id))
 		}
 	}
-	w.rest()
+	if w.rest(); m.mesh > 0 {
+		w.meetAll()
+	}
 	return w
 }
 
@@ -150,6 +159,7 @@ func (w *world) open(d *simDevice) {
 	d.Machine = New(Config{
 		Kinds: map[string]wire.Kind{w.id.Kind(): wire.NewVariable(w.id.Kind(), wire.VariableKind{Lattice: w.lattice})},
 		Now:   func() int64 { return w.now + d.skew }, Random: w.r.Uint64, Keep: 1 << 62, MaxPending: 1 << 20, Peers: w.peers, faults: w.mutated.faults,
+		Trees: !w.mutated.noTrees && !(w.mutated.mesh == 4 && d.name == "D" && w.copies),
 	})
 	for _, key := range slices.Sorted(maps.Keys(d.disk)) {
 		ok(d.Load(key, d.disk[key]))
@@ -429,10 +439,7 @@ func (w *world) rest() {
 			continue
 		}
 		idle++
-		for _, d := range w.devices {
-			d.Tick()
-			w.act(d)
-		}
+		w.tickAll()
 	}
 	for _, d := range w.devices {
 		w.sync(d)

@@ -1,0 +1,154 @@
+package device
+
+import (
+	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Changes travel among peers along one tree for each opening. A log must stay in causal order, so a lazy link cannot leave a
+// change out on trust. Instead the receiver announces, by a Count, what it has got from elsewhere. The sender holds a change
+// back until then, and grafts the link by itself if no Count comes.
+
+const (
+	// lazyTicks is how long a change is held back on a lazy link. A Count takes up to one tick.
+	lazyTicks = 3
+	// maxRoots is the number of openings whose trees are kept, at least.
+	maxRoots = 256
+)
+
+// branch is what trees add to a peer.
+type branch struct {
+	opening crdt.Actor          // its own; 0 if its build knows no trees, or if it has left
+	pruned  map[crdt.Actor]bool // openings whose changes it was asked to hold back
+	prunes  []crdt.Actor        // yet to be sent
+	counts  []Count             // likewise
+
+	waiting []wire.ID          // variables of which changes are held back from it
+	weighed map[wire.ID]uint64 // for each of them, the turn up to which no change is urgent
+}
+
+// urgent says whether a change that a peer lacks is to be sent now, with all that it lacks before it.
+func (m *Machine) urgent(p *peer, e *entry) bool {
+	if e.due == 0 {
+		return true
+	}
+	t := m.trees.Of(e.Opening.Name)
+	if m.ticks >= e.due && !t.Eager(p.id) {
+		t.Graft(p.id)
+	}
+	return t.Eager(p.id)
+}
+
+// offered returns the part of a log that is offered to a peer now. The rest waits for a Count or a Tick.
+func (m *Machine) offered(p *peer, v *variable) []*entry {
+	first := v.after(p.looked[v.id])
+	weighed, waits := p.weighed[v.id]
+	end := first
+	for i := max(first, v.after(weighed)); i < len(v.log); i++ {
+		if e := v.log[i]; p.lacks(e) && m.urgent(p, e) {
+			end = i + 1
+		}
+	}
+	for end < len(v.log) && !p.lacks(v.log[end]) {
+		end++
+	}
+	if end < len(v.log) {
+		if p.weighed[v.id] = v.log[len(v.log)-1].turn; !waits {
+			p.waiting = append(p.waiting, v.id)
+		}
+	}
+	if end > first {
+		p.looked[v.id] = v.log[end-1].turn
+	}
+	if m.config.faults.overtaking {
+		return slices.DeleteFunc(slices.Clone(v.log[first:end]), func(e *entry) bool { return !m.urgent(p, e) })
+	}
+	return v.log[first:end]
+}
+
+func (p *peer) lacks(e *entry) bool { return e.Number > p.has[e.Sequence()] }
+
+// arrived notes a change that a peer has sent. A duplicate prunes the link, unless the peer is the parent or the maker.
+func (m *Machine) arrived(p *peer, root crdt.Actor, duplicate bool) {
+	switch t := m.trees.Of(root); {
+	case p.opening == 0:
+	case p.opening == root:
+		t.Adopt(p.id)
+	case t.Arrived(p.id, duplicate) && len(p.prunes) < MaxWants && !slices.Contains(p.prunes, root):
+		p.pruned[root], p.prunes = true, append(p.prunes, root)
+	}
+}
+
+// announce tells the peers that hold such changes back that this one is in the log.
+func (m *Machine) announce(from *peer, e *entry) {
+	for _, p := range m.peers {
+		if p == from || !p.pruned[e.Opening.Name] {
+			continue
+		}
+		if n := len(p.counts); n > 0 && p.counts[n-1].Sequence == e.Sequence() {
+			p.counts = p.counts[:n-1]
+		}
+		p.counts = append(p.counts, Count{e.Sequence(), e.Number})
+	}
+}
+
+// tendTrees is the part of a Tick that concerns peers.
+func (m *Machine) tendTrees() {
+	for _, p := range m.peers {
+		if len(p.prunes) > 0 {
+			m.send(p.id, Message{Prunes: p.prunes})
+		}
+		m.sendCounts(p, p.counts)
+		p.prunes, p.counts = nil, nil
+		m.offerWaiting(p)
+	}
+}
+
+func (m *Machine) sendCounts(p *peer, counts []Count) {
+	for part := range slices.Chunk(counts, MaxWants) {
+		m.send(p.id, Message{Counts: part})
+	}
+}
+
+// offerWaiting looks again at what is held back from a peer.
+func (m *Machine) offerWaiting(p *peer) {
+	waiting := p.waiting
+	p.waiting = nil
+	clear(p.weighed)
+	for _, id := range waiting {
+		if v := m.variables[id]; v != nil {
+			m.offer(p, v)
+		}
+	}
+}
+
+// graftAll has all peers send at once again, because one that may have been a parent has left. They would by themselves, but
+// hidden tabs tick seldom.
+func (m *Machine) graftAll() {
+	for _, p := range m.peers {
+		if len(p.pruned) > 0 {
+			clear(p.pruned)
+			p.prunes = nil
+			m.send(p.id, Message{Graft: true})
+		}
+	}
+}
+
+// takeTrees takes what a message says of trees.
+func (m *Machine) takeTrees(p *peer, message Message) {
+	if message.Greeted && m.config.Trees {
+		p.opening = message.Opening
+	}
+	if p.opening == 0 {
+		return
+	}
+	for _, root := range message.Prunes {
+		m.trees.Of(root).Prune(p.id)
+	}
+	if message.Graft {
+		m.trees.Forget(p.id)
+		m.offerWaiting(p)
+	}
+}
