@@ -197,6 +197,20 @@ func TestPartitionHeals(t *testing.T) {
 	})
 }
 
+func TestPartitionHealsWhenTheContactIsGone(t *testing.T) {
+	t.Parallel()
+	for _, m := range []overlay.Membership{overlay.HyParView, overlay.FullMesh} {
+		run(t, 1, overlay.Config{Membership: m}, 0, func(t *testing.T, w *world) {
+			w.form(17)
+			w.Sim.Crash(1)
+			w.Sim.Partition(w.Sim.Nodes()[:9])
+			w.Sim.RunFor(100 * time.Second)
+			w.Sim.Heal()
+			w.reach(w.Nodes(), 20*time.Second, w.broadcast(w.Node(2), overlay.Everybody))
+		})
+	}
+}
+
 // Two full overlays that never had a link find each other through a contact.
 func TestComponentsThatNeverMet(t *testing.T) {
 	t.Parallel()

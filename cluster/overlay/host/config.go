@@ -8,17 +8,9 @@ import (
 	"net"
 	"strconv"
 
-	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
-
-// CertificateName is the DNS name that the certificate of each node must have, unless TLS.SiloName names another.
-// It is not that of silos, so a node that shares their CA cannot act as one.
-const CertificateName = "overlay.martinelli"
-
-// TLS names the files of a node's certificate, its key and the CA.
-type TLS = actor.TLS
 
 // Config says where a node listens, whom it joins and how it behaves.
 type Config struct {
@@ -56,7 +48,6 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	c.Overlay = c.Overlay.WithDefaults()
 	c.Connections = cmp.Or(c.Connections, 2*overlay.MaxLinks)
-	c.TLS.SiloName = cmp.Or(c.TLS.SiloName, CertificateName)
 	c.Logger = cmp.Or(c.Logger, slog.Default())
 	return c
 }
@@ -72,6 +63,8 @@ func (c Config) check() error {
 	switch {
 	case len(c.Name) > overlay.MaxAddr:
 		return wrong("Name", "has %d bytes: use at most %d", len(c.Name), overlay.MaxAddr)
+	case !c.TLS.isZero() && (c.TLS.Cert == "" || c.TLS.Key == "" || c.TLS.CA == ""):
+		return wrong("TLS", "lacks a file: set Cert, Key and CA")
 	case c.Connections < 0:
 		return wrong("Connections", "must not be negative")
 	case c.Listen == "" && (!c.Overlay.Client || c.Advertise != ""):
@@ -110,7 +103,7 @@ func (c Config) checkAddr(field, addr string) error {
 		return wrong(field, "has %.80q: write one host:port, such as 10.0.0.1:7100", addr)
 	case field != "Listen" && (port == 0 || anyHost(addr)):
 		return wrong(field, "has %q, which nobody can dial: name a host and a port", addr)
-	case c.TLS.IsZero() && !c.TrustNetwork && !actor.Loopback(addr):
+	case c.TLS.isZero() && !c.TrustNetwork && !loopback(addr):
 		return wrong("TLS", "is empty, and %q (%s) is not a loopback address: anybody on the network could read and write everything. "+
 			"Set TLS, or use 127.0.0.1. If you trust everybody on the network, set TrustNetwork", addr, field)
 	}

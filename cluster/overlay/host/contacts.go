@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
 
@@ -86,7 +85,7 @@ func (n *Node) resolve(ctx context.Context, addr string, last *error, input func
 }
 
 func isForeign(err error) bool {
-	_, is := errors.AsType[*actor.Foreign](err)
+	_, is := errors.AsType[*Foreign](err)
 	return is
 }
 
@@ -102,8 +101,8 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Joined waits until the node has a neighbour. If all contacts refuse it, it returns at once with an
-// [*actor.Foreign]. If ctx ends, the error says why the contacts could not be reached. The node keeps trying either way.
+// Joined waits until the node has a neighbour. If all contacts refuse it, it returns at once with a
+// [*Foreign]. If ctx ends, the error says why the contacts could not be reached. The node keeps trying either way.
 func (n *Node) Joined(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() {
 		n.mu.Lock()

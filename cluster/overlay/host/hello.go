@@ -10,7 +10,6 @@ import (
 	"net"
 	"time"
 
-	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
@@ -43,7 +42,7 @@ func readHello(r io.Reader, addr string) (hello, error) {
 		return hello{}, err
 	}
 	if string(head[:len(magic)]) != magic {
-		return hello{}, &actor.Foreign{Addr: addr, Reason: "it is no overlay node of this version, or only one of the two has TLS"}
+		return hello{}, &Foreign{Addr: addr, Reason: "it is no overlay node of this version, or only one of the two has TLS"}
 	}
 	fixed := head[len(magic):]
 	if _, err := io.ReadFull(r, fixed); err != nil {
@@ -72,15 +71,15 @@ func (n *Node) dial(ctx context.Context, addr string) (net.Conn, hello, error) {
 }
 
 // greet exchanges hellos, and returns what to use in place of raw. It closes raw on errors.
-func (n *Node) greet(ctx context.Context, raw net.Conn, addr string, secure func(net.Conn, *tls.Config) *tls.Conn) (socket net.Conn, other hello, err error) {
+func (n *Node) greet(ctx context.Context, raw net.Conn, addr string, end func(net.Conn, *tls.Config) *tls.Conn) (socket net.Conn, other hello, err error) {
 	defer context.AfterFunc(ctx, func() { raw.Close() })()
 	defer func() {
 		if err != nil {
 			raw.Close()
 		}
 	}()
-	if socket = raw; n.tls != nil {
-		socket = secure(raw, n.tls)
+	if socket = raw; n.keys != nil {
+		socket = n.keys.secure(raw, end, n.cfg.Logger)
 	}
 	raw.SetDeadline(time.Now().Add(helloTime))
 	if _, err = socket.Write(n.hello.encode()); err == nil {
@@ -102,7 +101,7 @@ func explain(err error, addr string) error {
 	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || op != nil && op.Op != "remote error":
 		return fmt.Errorf("%s did not say hello: it is busy, is no overlay node, or only one of the two has TLS: %w", addr, err)
 	}
-	return &actor.Foreign{Addr: addr, Reason: "TLS failed: give both nodes certificates of the same CA", Cause: err}
+	return &Foreign{Addr: addr, Reason: "TLS failed: give both nodes certificates of the same CA", Cause: err}
 }
 
 func (h hello) meet(other hello, addr string) error {
@@ -121,5 +120,5 @@ func (h hello) meet(other hello, addr string) error {
 	default:
 		return nil
 	}
-	return &actor.Foreign{Addr: addr, Reason: reason}
+	return &Foreign{Addr: addr, Reason: reason}
 }

@@ -8,14 +8,15 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"os"
 	"slices"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/actor/certtest"
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
@@ -133,7 +134,7 @@ func TestContactUnderAnotherNameThatRestarts(t *testing.T) {
 	require.Equal(t, []overlay.Peer{first.Self()}, other.Neighbours(overlay.Everybody))
 
 	_, err := Start(Config{Listen: addr})
-	require.ErrorAs(t, err, new(*actor.PortInUse))
+	require.ErrorIs(t, err, syscall.EADDRINUSE)
 
 	require.NoError(t, first.Broadcast(overlay.Everybody, []byte("first run")))
 	other.delivers(t, []byte("first run"))
@@ -169,7 +170,7 @@ func TestStrangersAreRefused(t *testing.T) {
 			there := start(t, pair[0])
 			pair[1].Join = []string{there.Self().Addr}
 			err := joined(t, start(t, pair[1]))
-			require.ErrorAs(t, err, new(*actor.Foreign))
+			require.ErrorAs(t, err, new(*Foreign))
 			require.ErrorContains(t, err, reason)
 			require.Empty(t, there.Neighbours(overlay.Everybody))
 		})
@@ -178,6 +179,43 @@ func TestStrangersAreRefused(t *testing.T) {
 		_, _, err := start(t, Config{}).dial(t.Context(), start(t, Config{TLS: ours}).Self().Addr)
 		require.ErrorContains(t, err, "only one of the two has TLS")
 	})
+}
+
+// Each end checks the other, also if the other is content.
+func TestEachEndChecksCertificates(t *testing.T) {
+	t.Parallel()
+	ca, err := certtest.New(t.TempDir())
+	require.NoError(t, err)
+	issue := func(name string, dns ...string) TLS {
+		cert, key, err := ca.Issue(name, dns...)
+		require.NoError(t, err)
+		return TLS{Cert: cert, Key: key, CA: ca.File}
+	}
+	ours := issue("ours", CertificateName, "other.example")
+	otherName, otherCA := issue("other", "other.example"), certificate(t, CertificateName)
+	otherName.Name, otherCA.CA = "other.example", ca.File
+	member := start(t, Config{TLS: ours})
+	meet := func(a, b *watched) error {
+		socket, _, err := a.dial(t.Context(), b.Self().Addr)
+		if err == nil {
+			socket.Close()
+		}
+		return err
+	}
+	for _, files := range []TLS{otherName, otherCA} {
+		stranger := start(t, Config{TLS: files})
+		require.Error(t, meet(stranger, member))
+		require.Error(t, meet(member, stranger))
+	}
+
+	// New files are used without a restart, and broken ones are not.
+	renewed := start(t, Config{TLS: otherCA})
+	for from, to := range map[string]string{ours.Cert: otherCA.Cert, ours.Key: otherCA.Key} {
+		require.NoError(t, os.Rename(from, to))
+	}
+	require.NoError(t, meet(renewed, member))
+	require.NoError(t, os.WriteFile(otherCA.Key, nil, 0o600))
+	require.NoError(t, meet(renewed, member))
 }
 
 // None of these settings gets as far as a socket.

@@ -2,13 +2,12 @@
 //
 // Two nodes share a connection for both directions, so a client of ClientServer needs no port. A connection
 // ends when its peer has been silent for twice the overlay's Timeout. So a node of HyParView keeps about ten,
-// however large the overlay is. Package actor would keep a connection to every node that it ever met,
-// which is why only its certificates are used.
+// however large the overlay is. Package actor is not used: it keeps a connection to every node that it
+// has met, and its libraries alone add 3 MB to a process.
 package host
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -18,7 +17,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
@@ -37,7 +35,7 @@ type Node struct {
 
 	cfg      Config
 	hello    hello
-	tls      *tls.Config // nil: none
+	keys     *keys // nil without TLS
 	listener net.Listener
 	started  time.Time
 	ctx      context.Context // ends with Stop
@@ -62,7 +60,7 @@ type Node struct {
 var _ overlay.Overlay = (*Node)(nil)
 
 // Start opens a node and begins to join. It does not wait for the contacts: see [Node.Joined].
-// A wrong setting is an [*overlay.ConfigError], and a taken port an [*actor.PortInUse].
+// A wrong setting is an [*overlay.ConfigError], and a taken port is [syscall.EADDRINUSE].
 func Start(cfg Config) (*Node, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.check(); err != nil {
@@ -97,18 +95,16 @@ func Start(cfg Config) (*Node, error) {
 
 func (n *Node) open() (err error) {
 	cfg := &n.cfg
-	if !cfg.TLS.IsZero() {
-		if n.tls, err = cfg.TLS.BetweenSilos(cfg.Logger); err != nil {
+	if !cfg.TLS.isZero() {
+		n.keys = &keys{files: cfg.TLS}
+		if _, err := n.keys.current(); err != nil {
 			return wrong("TLS", "cannot be used: %v", err)
-		}
-		if own, _ := n.tls.GetCertificate(nil); own.Leaf != nil && own.Leaf.VerifyHostname(cfg.TLS.SiloName) != nil {
-			return wrong("TLS", "has a certificate without the DNS name %s, which other nodes require: issue one with that name", cfg.TLS.SiloName)
 		}
 	}
 	self := overlay.Peer{ID: machine.NodeID(rand.Uint64() | 1)}
 	if cfg.Listen != "" {
 		if n.listener, err = net.Listen("tcp", cfg.Listen); errors.Is(err, syscall.EADDRINUSE) {
-			return &actor.PortInUse{Addr: cfg.Listen, Cause: err}
+			return fmt.Errorf("overlay: %s is in use by another process: stop it, or listen on another port: %w", cfg.Listen, err)
 		} else if err != nil {
 			return wrong("Listen", "cannot be used: %v", err)
 		}
