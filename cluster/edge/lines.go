@@ -98,7 +98,9 @@ func (n *Node) attach(s *session.Session, w session.Welcome) (detach func(), err
 		}
 		if err = m.Connect(device.Welcome(w)); err == nil {
 			leave = n.connect(device.Silo, s)
-			n.running.Go(func() { n.tick(s.Context()) })
+			if !n.config.hasPeers() {
+				n.running.Go(func() { n.tick(s.Context()) })
+			}
 		}
 	})
 	if err != nil {
@@ -112,7 +114,7 @@ func (n *Node) attach(s *session.Session, w session.Welcome) (detach func(), err
 	}, nil
 }
 
-// tick tells the machine of the time while a session lasts.
+// tick tells the machine of the time: while a session lasts, and always if the node may have peers.
 func (n *Node) tick(ctx context.Context) {
 	t := time.NewTicker(device.TickTime)
 	defer t.Stop()

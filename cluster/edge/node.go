@@ -77,7 +77,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	n.life, n.end = context.WithCancel(context.Background())
 	n.writer = newWriter(n, s)
 	n.machine = device.New(device.Config{
-		Kinds: n.kinds, Keep: c.Keep, MaxPending: c.MaxPending, Peers: c.hasPeers(),
+		Kinds: n.kinds, Keep: c.Keep, MaxPending: c.MaxPending, Peers: c.hasPeers(), Trees: c.hasPeers(),
 		Now: func() int64 { return c.Now().UnixNano() }, Random: random,
 	})
 	n.copies = mirror.New(mirror.Config{
@@ -166,6 +166,9 @@ func (n *Node) start(ticket []byte) (err error) {
 		return &ConfigError{"Grains", err.Error()}
 	}
 	n.derived.Store(d)
+	if c.hasPeers() {
+		n.running.Go(func() { n.tick(n.life) })
+	}
 	// What has happened while it was made.
 	d.SettledChanged()
 	for _, id := range n.Held() {

@@ -383,3 +383,38 @@ func TestPeers(t *testing.T) {
 	require.Equal(t, []string{"old"}, f.now(Notes.At(stranger, "ada")))
 	require.Zero(t, stranger.Status().Peers)
 }
+
+// Four peers make trees while they are offline. The trees carry on when one of them has gone.
+func TestFourPeersWithoutASilo(t *testing.T) {
+	t.Parallel()
+	f := start(t, 1, silo.Config{})
+	var all []*phone
+	var addrs []string
+	for range 4 {
+		p := f.phone("ada", func(c *edge.Config, _ *radio) { c.Listen, c.Peers = "127.0.0.1:0", addrs })
+		require.NoError(t, p.Hold(f.ctx, Clicks.At(p, "ada")))
+		all, addrs = append(all, p), append(addrs, p.Addr())
+	}
+	for _, p := range all {
+		p.until(func(s edge.Status) bool { return s.Peers == 3 })
+		p.leave()
+	}
+	var clicks int64
+	click := func() {
+		for _, p := range all {
+			require.NoError(t, Clicks.At(p, "ada").Add(f.ctx, 1))
+			clicks++
+		}
+		for _, p := range all {
+			f.counts(Clicks.At(p, "ada"), clicks)
+		}
+	}
+	for begun := time.Now(); time.Since(begun) < time.Second; {
+		click()
+	}
+	require.NoError(t, all[3].Close())
+	all = all[:3]
+	click()
+	all[0].back()
+	f.counts(Clicks.At(f.silos[0], "ada"), clicks)
+}
