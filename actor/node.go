@@ -108,6 +108,7 @@ type peer struct {
 		incarnation  atomic.Uint64 // the last that was heard of; 0: none
 		bound        heardBound
 	}
+	received traffic // if it is a silo
 }
 
 // wrong says why o must not be sent to who, which was reached at addr; nil if it may.

@@ -37,6 +37,9 @@ func (n *Node) receive(a *arrival, from origin) (kept bool) {
 	if env.Kind != Kind_KIND_REPLY {
 		env.Text = "" // nobody counts it
 	}
+	if from.silo {
+		from.peer.received.count(env)
+	}
 	n.meet(env, from)
 	switch env.Kind {
 	case Kind_KIND_REQUEST:

@@ -14,6 +14,11 @@ import (
 type ReportRequest struct {
 	Grains bool // count activations too: the silo looks at each
 	Flow   bool // describe the dataflow graph too
+
+	// Live asks for the figures of the live page in place of all else. Only silos may. Older builds answer as if it were not set.
+	Live bool
+	Keys bool        // with Live: name grains by their keys
+	Of   view.SiloID // with Live: pass the request on to that silo
 }
 
 // Report is how a silo is, and how it sees the cluster. It changes nothing and promises nothing.
@@ -46,6 +51,8 @@ type Report struct {
 
 	// Flow answers a request for grains or for the graph. Older builds send none.
 	Flow *ReportFlow
+	// Live answers a request for it: see live.Figures. Older builds send none.
+	Live []byte
 }
 
 // ReportMember is a member of the silo's newest view, or a store of the log that is in no view, without a State.
@@ -87,7 +94,9 @@ type KindCount struct {
 
 // Append appends the request's encoding to b.
 func (r ReportRequest) Append(b []byte) []byte {
-	return wire.AppendBool(wire.AppendBool(b, 1, r.Grains), 2, r.Flow)
+	b = wire.AppendBool(wire.AppendBool(b, 1, r.Grains), 2, r.Flow)
+	b = wire.AppendBool(wire.AppendBool(b, 3, r.Live), 4, r.Keys)
+	return appendText(b, 5, string(r.Of))
 }
 
 // DecodeReportRequest decodes a request.
@@ -98,6 +107,12 @@ func DecodeReportRequest(b []byte) (r ReportRequest, err error) {
 			r.Grains, err = f.Bool()
 		case 2:
 			r.Flow, err = f.Bool()
+		case 3:
+			r.Live, err = f.Bool()
+		case 4:
+			r.Keys, err = f.Bool()
+		case 5:
+			r.Of, err = boundedText[view.SiloID](f)
 		}
 		return err
 	})
@@ -139,6 +154,9 @@ func (r *Report) Append(b []byte) []byte {
 	b = appendUint(b, 14, protowire.EncodeBool(r.LeadsLedger))
 	if r.Flow != nil {
 		b = appendBytes(b, 20, r.Flow.append(nil))
+	}
+	if r.Live != nil {
+		b = appendBytes(b, 21, r.Live)
 	}
 	return r.ReportFigures.append(appendUint(b, 15, r.LedgerTerm))
 }
@@ -198,6 +216,8 @@ func DecodeReport(b []byte) (*Report, error) {
 		case 20:
 			r.Flow = &ReportFlow{}
 			err = eachFieldOf(f, r.Flow.decode)
+		case 21:
+			r.Live, err = f.Bytes()
 		default:
 			err = r.ReportFigures.decode(f)
 		}

@@ -160,6 +160,8 @@ type Config struct {
 	Logger *slog.Logger
 	// Monitor, if set, says over HTTP how this silo is, also while it starts. Silo.Handler returns one for later.
 	Monitor *Monitor
+	// Live has the Monitor, and Silo.Handler, serve a page that shows the cluster at /live/. Default: no page.
+	Live Live
 
 	// Network connects silos of one process in memory, instead of Listen; the silo's address there is
 	// Advertise. For tests.
@@ -232,6 +234,9 @@ func (c Config) check() error {
 	}
 	if len(c.Operators) > 0 && c.TLS.IsZero() {
 		return &ConfigError{"Operators", "names owners of certificates, which requires TLS. Set TLS, or use a Secret in place of Operators"}
+	}
+	if err := c.checkLive(); err != nil {
+		return err
 	}
 	source, err := c.source()
 	if err != nil {

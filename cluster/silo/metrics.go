@@ -103,6 +103,7 @@ func (s *run) measure(out sheet) {
 	s.measureCalls(out)
 	out.gauge("martinelli_sessions", "Edge nodes and clients that are connected to this silo by WebSocket.", float64(s.edges.sessions()))
 	s.measureMembership(out)
+	s.measureLinks(out)
 	s.measureVariables(out)
 	due := s.reminders.Backlog()
 	out.gauge("martinelli_reminders", "Reminders that this silo delivers.", float64(due.Reminders))
@@ -128,6 +129,11 @@ func (s *run) measureFlows(out sheet) {
 		out.gauge("martinelli_flow_lag_seconds", "How long ago the operators and views here were known to have all of this output. Up to half a second is normal.",
 			lag.Seconds(), "output", node)
 	}
+	for _, o := range s.outputs() {
+		out.counter("martinelli_flow_elements_total", "Elements of this output that the operators and views here have received.", o.Elements, "output", o.Name)
+		out.gauge("martinelli_flow_delay_seconds", "How long changes of this output wait for the operators and views here. 0 if none waits.", o.Delay, "output", o.Name)
+		out.gauge("martinelli_flow_failed", "Whether the operator of this output has failed here: 1 or 0.", truth(o.Failed), "output", o.Name)
+	}
 }
 
 func (s *run) measureCalls(out sheet) {
@@ -150,6 +156,13 @@ func (s *run) measureCalls(out sheet) {
 	}
 	for kind, n := range survey.Kinds {
 		out.gauge("martinelli_activations", "Grains that are in memory here, by kind.", float64(n), "kind", kind)
+	}
+	hottest := map[string]float64{}
+	for _, g := range s.grains.Hot() {
+		hottest[g.ID.Kind()] = max(hottest[g.ID.Kind()], g.Calls)
+	}
+	for kind, calls := range hottest {
+		out.gauge("martinelli_hottest_grain_calls_per_second", "Calls that the busiest grain of this kind here gets, estimated from a sample. The live page can name it.", calls, "kind", kind)
 	}
 	for reason, n := range map[string]uint64{"idle": load.Collected.Idle, "memory": load.Collected.Memory, "requested": load.Collected.Requested} {
 		out.counter("martinelli_deactivations_total", "Grains that have left memory though they did not move, by reason.", n, "reason", reason)
@@ -183,6 +196,19 @@ func (s *run) measureMembership(out sheet) {
 		out.gauge("martinelli_log_leader_known", "Whether the silo knows a leader of the log: 1 or 0. Without one nothing is decided.", truth(stats.Leadership.Leader.ID != ""), "log", name)
 		out.gauge("martinelli_log_waiting", "Entries that wait here to be appended to the log.", float64(stats.Waiting), "log", name)
 		out.gauge("martinelli_log_snapshot_bytes", "Size of the newest snapshot of the log that the silo has taken or read since it started.", float64(log.SnapshotSize()), "log", name)
+	}
+}
+
+func (s *run) measureLinks(out sheet) {
+	told := map[string]bool{s.addr: true} // a store that has died and its successor may have one address
+	for _, m := range s.views.Current().Members {
+		if !m.Alive() || told[m.Addr] {
+			continue
+		}
+		told[m.Addr] = true
+		t := s.node.Received(m.Addr)
+		out.counter("martinelli_received_messages_total", "Messages that have arrived from another silo, apart from those of the Raft logs.", t.Messages, "from", m.Addr)
+		out.counter("martinelli_received_bytes_total", "Size of the payloads that have arrived from another silo, apart from those of the Raft logs.", t.Bytes, "from", m.Addr)
 	}
 }
 

@@ -11,15 +11,16 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// Monitor tells an HTTP server's clients how a silo is. It is the handler of three paths, for GET and HEAD:
+// Monitor tells an HTTP server's clients how a silo is. It is the handler of these paths, for GET and HEAD:
 //
 //	/healthz  200 while the silo runs; 503 when it has failed or stopped, and the process should be started again
 //	/readyz   200 while the silo serves: it is an active member of its cluster, and has a lease; else 503
 //	/metrics  the silo's figures and those of the Go runtime, for Prometheus
+//	/live/    a page that shows the cluster to people, if Config.Live says so
 //
 // The text of a 503 says why in a sentence. A start can take long, because it waits for other silos. To answer
-// meanwhile, serve a zero Monitor before, and give it to the silo in Config.Monitor. A Monitor belongs to one silo. It
-// has no access control, and its answers name silos and kinds of grains: do not serve it on the internet.
+// meanwhile, serve a zero Monitor before, and give it to the silo in Config.Monitor. A Monitor belongs to one silo. Only
+// the live page has access control. The other answers name silos and kinds of grains: do not serve them on the internet.
 type Monitor struct {
 	silo    atomic.Pointer[Silo]
 	failure atomic.Pointer[error] // of the start
@@ -27,7 +28,7 @@ type Monitor struct {
 	paths   *http.ServeMux
 }
 
-// Handler returns a handler of /healthz, /readyz and /metrics for the application's HTTP server; see [Monitor].
+// Handler returns a handler of /healthz, /readyz, /metrics and /live/ for the application's HTTP server; see [Monitor].
 func (s *Silo) Handler() http.Handler {
 	m := &Monitor{}
 	m.silo.Store(s)
@@ -41,6 +42,8 @@ func (m *Monitor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		m.paths.Handle("GET /healthz", state(m.ill))
 		m.paths.Handle("GET /readyz", state(m.unready))
 		m.paths.Handle("GET /metrics", metricsOf(m))
+		m.paths.HandleFunc("GET /live", m.serveLive)
+		m.paths.HandleFunc("GET /live/", m.serveLive)
 	})
 	m.paths.ServeHTTP(w, r)
 }
@@ -124,6 +127,8 @@ func (s *run) unready() error {
 type course struct {
 	awaited atomic.Pointer[string] // what a run that begins waits for
 	failure atomic.Pointer[error]  // the first that ended the silo
+
+	watching watching
 }
 
 // ended notes why a silo ends.

@@ -19,10 +19,13 @@ import (
 )
 
 // serveReport is the handler of link.ServiceReport.
-func (s *run) serveReport(_ context.Context, from actor.Peer, payload []byte) ([]byte, error) {
+func (s *run) serveReport(ctx context.Context, from actor.Peer, payload []byte) ([]byte, error) {
 	q, err := link.DecodeReportRequest(payload)
 	if err != nil {
 		return nil, err
+	}
+	if q.Live {
+		return s.reportLive(ctx, from, q)
 	}
 	f, _ := s.store.Founded() // else this is not served
 	stats := s.council.Stats()

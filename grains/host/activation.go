@@ -198,6 +198,7 @@ func (a *activation) run(ctx context.Context, r running) (verdict, error) {
 		Context: ctx, activation: a, call: a.host.number(a.at),
 		from: r.from, chain: r.chain, in: r.in, root: r.root, after: r.after, method: r.method,
 	}
+	a.host.shards[a.at].tally.count(a, t.call)
 	if r.traits.ReadOnly {
 		t.traits |= readOnly
 	}

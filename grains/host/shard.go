@@ -26,6 +26,7 @@ type shard struct {
 	room  atomic.Int64  // for calls: counted as Stats.Calls and not in use
 	// visits are those of blocks' attempts, which have numbers too.
 	visits atomic.Uint64
+	tally  tally
 	_      [128]byte
 }
 

@@ -5,6 +5,7 @@
 //	bank pay FROM TO AMOUNT
 //	bank order NAME FROM TO AMOUNT SCHEDULE
 //	bank statement ACCOUNT
+//	bank live [--silos N] [--page ADDR] [--calm]
 //
 // SCHEDULE is a period such as 24h, or the fields of a cron table such as "0 6 1 * *", or "never".
 package main
@@ -34,12 +35,15 @@ const usage = `usage: bank serve [--data DIR]
        bank pay FROM TO AMOUNT
        bank order NAME FROM TO AMOUNT SCHEDULE
        bank statement ACCOUNT
+       bank live [--silos N] [--page ADDR] [--calm]
 
 AMOUNT is 12.50, for example. SCHEDULE is a period (24h), the fields of a cron table ("0 6 1 * *"), or never.
 BANK_ADDR is where the silo serves (default ` + defaultAddr + `).
+live runs a busy bank of its own on N silos (default 5), and serves their live page at ADDR (default ` + defaultPage + `).
+One fault after the other happens to them, unless you say --calm.
 `
 
-const defaultAddr = "127.0.0.1:7410"
+const defaultAddr, defaultPage = "127.0.0.1:7410", "127.0.0.1:7480"
 
 // errUsage is the error of arguments that no command has.
 var errUsage = errors.New("no such command")
@@ -72,6 +76,9 @@ func run(ctx context.Context, addr string, args []string, out io.Writer) error {
 			return errUsage
 		}
 		return serve(ctx, addr, dir, out)
+	}
+	if len(args) > 0 && args[0] == "live" {
+		return showLive(ctx, args[1:], out)
 	}
 	counts := map[string]int{"deposit": 3, "pay": 4, "order": 6, "statement": 2}
 	if len(args) == 0 || counts[args[0]] != len(args) {

@@ -1,0 +1,7 @@
+// Package live is the page on which a silo shows its cluster. Applications do not import it: they set
+// silo.Config.Live, and serve the silo's Handler.
+//
+// Each silo describes itself with [Figures]. A [Watcher] on the silo that serves the page asks all members for theirs,
+// once a second while somebody looks. It makes a [Snapshot] of them: rates, links, and the problems in plain sentences.
+// [Handler] serves the page, which draws snapshots. [Guard] decides who may see it.
+package live

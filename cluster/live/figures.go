@@ -1,0 +1,121 @@
+package live
+
+import (
+	"encoding/json"
+	"fmt"
+)
+
+// Figures are what a silo says of itself. Counters count from the start of its run, and times are in seconds. Silos
+// send them to each other as JSON, so the names are part of the protocol: add fields, and rename none.
+type Figures struct {
+	Run   uint64  `json:"run,string"` // its incarnation
+	Clock float64 `json:"clock"`      // monotonic; only differences within one run have a meaning
+
+	Leased      bool `json:"leased"`
+	Leads       bool `json:"leads,omitempty"` // the membership log
+	LeadsLedger bool `json:"leads_ledger,omitempty"`
+	KnowsLeader bool `json:"knows_leader"`
+	KnowsLedger bool `json:"knows_ledger"` // its leader
+
+	Grains    int     `json:"grains"`
+	Waiting   int     `json:"waiting"` // calls, for their turn
+	Variables int     `json:"variables"`
+	DiskFull  float64 `json:"disk_full,omitempty"` // from 0 to 1
+
+	Calls     uint64 `json:"calls"`
+	Refused   uint64 `json:"refused"` // calls, because of overload
+	Committed uint64 `json:"committed"`
+	Aborted   uint64 `json:"aborted"`
+	Unknown   uint64 `json:"unknown"`
+	Retries   uint64 `json:"retries"`
+
+	Longest *Turn           `json:"longest,omitempty"`
+	Hot     []HotGrain      `json:"hot,omitempty"`
+	Peers   map[string]Peer `json:"peers,omitempty"`   // by id
+	Outputs []Output        `json:"outputs,omitempty"` // those in trouble first
+}
+
+// Grain names a grain. Keys may be personal data.
+type Grain struct {
+	Kind      string `json:"kind"`
+	Key       string `json:"key,omitempty"`
+	KeyHidden bool   `json:"key_hidden,omitempty"`
+}
+
+// Turn is a call that runs.
+type Turn struct {
+	Grain
+	Method  string  `json:"method"`
+	Seconds float64 `json:"seconds"`
+}
+
+// HotGrain is a grain that gets many calls.
+type HotGrain struct {
+	Grain
+	Calls float64 `json:"calls_per_s"`
+	Silo  string  `json:"silo,omitempty"` // in a Snapshot
+}
+
+// Peer is what a silo knows of another. While a page is open, silos probe each other once a second.
+type Peer struct {
+	// Messages and Bytes have arrived from the peer. They begin anew when all connections with it have ended.
+	Messages uint64 `json:"messages,omitempty"`
+	Bytes    uint64 `json:"bytes,omitempty"`
+
+	RoundTrip  float64 `json:"round_trip,omitempty"` // of the last probe that was answered
+	Unanswered float64 `json:"unanswered,omitempty"` // since the first probe that followed the last answer
+	Quiet      int     `json:"quiet,omitempty"`      // rounds of probes in a row in which nothing has arrived from the peer
+
+	Pending        int     `json:"pending,omitempty"`        // changes of variables that the peer has not acknowledged
+	Unacknowledged float64 `json:"unacknowledged,omitempty"` // for how long it has acknowledged none of them
+	Differing      int     `json:"differing,omitempty"`      // variables that differ from the peer's, or may
+}
+
+// Output is a source or an operator of a dataflow graph, as one silo sees it: the silo runs it, follows it, or both.
+type Output struct {
+	Name     string  `json:"name"`
+	Operator string  `json:"operator,omitempty"` // empty unless it runs there
+	Elements uint64  `json:"elements,omitempty"` // that its followers there have received
+	Lag      float64 `json:"lag,omitempty"`      // since those were known to have all of it
+	Delay    float64 `json:"delay,omitempty"`    // of changes that wait for them
+	Cut      bool    `json:"cut,omitempty"`      // they do not reach it
+	Failed   bool    `json:"failed,omitempty"`
+	Failure  string  `json:"failure,omitempty"` // why; it may quote an element, so it is hidden like keys
+}
+
+// Encode returns the figures in at most limit bytes, if leaving out outputs and peers can achieve that.
+func (f Figures) Encode(limit int) ([]byte, error) {
+	for {
+		b, err := json.Marshal(f)
+		switch {
+		case err != nil || len(b) <= limit || len(f.Outputs)+len(f.Peers) == 0:
+			return b, err
+		case len(f.Outputs) > 0:
+			f.Outputs = f.Outputs[:len(f.Outputs)/2]
+		default:
+			f.Peers = nil
+		}
+	}
+}
+
+// DecodeFigures reads what Encode returns. It ignores fields of later builds.
+func DecodeFigures(b []byte) (*Figures, error) {
+	f := new(Figures)
+	if err := json.Unmarshal(b, f); err != nil {
+		return nil, fmt.Errorf("the figures of a silo: %w", err)
+	}
+	return f, nil
+}
+
+// HideKeys removes all that may be personal data.
+func (f *Figures) HideKeys() {
+	if f.Longest != nil {
+		f.Longest.Key, f.Longest.KeyHidden = "", true
+	}
+	for i := range f.Hot {
+		f.Hot[i].Key, f.Hot[i].KeyHidden = "", true
+	}
+	for i := range f.Outputs {
+		f.Outputs[i].Failure = ""
+	}
+}

@@ -1,0 +1,65 @@
+package live
+
+import (
+	"crypto/x509"
+	"errors"
+	"net"
+	"net/http"
+	"net/netip"
+	"strings"
+)
+
+// Guard says who may see the page. The zero value lets nobody in.
+type Guard struct {
+	// Loopback lets in browsers on this machine.
+	Loopback bool
+	// Operator, if set, lets in those whose certificates it accepts. The chain has not been verified.
+	Operator func(chain []*x509.Certificate) error
+}
+
+// check says why a request is refused.
+func (g Guard) check(r *http.Request) error {
+	// Browsers show certificates and reach loopback addresses for any site. Only a link may lead here from another.
+	link := r.Header.Get("Sec-Fetch-Mode") == "navigate" && r.Header.Get("Sec-Fetch-Dest") == "document"
+	if site := r.Header.Get("Sec-Fetch-Site"); (site == "cross-site" || site == "same-site") && !link {
+		return errors.New("a page of another site has made this request")
+	}
+	refusal := errors.New("the page is open to nobody")
+	if g.Loopback {
+		if refusal = local(r); refusal == nil {
+			return nil
+		}
+	}
+	switch {
+	case g.Operator == nil:
+		return refusal
+	case r.TLS != nil && len(r.TLS.PeerCertificates) > 0:
+		return g.Operator(r.TLS.PeerCertificates)
+	case g.Loopback:
+		return errors.Join(refusal, errNoCertificate)
+	}
+	return errNoCertificate
+}
+
+var errNoCertificate = errors.New("no operator's certificate was shown: use HTTPS with one, at a server that asks for it (tls.Config.ClientAuth)")
+
+// local says why a request is not known to come from a browser on this machine that meant to ask this machine.
+func local(r *http.Request) error {
+	if from, err := netip.ParseAddrPort(r.RemoteAddr); err != nil || !from.Addr().IsLoopback() {
+		return errors.New("the request comes from another machine: use a tunnel (ssh -L, kubectl port-forward), or an operator's certificate")
+	}
+	for _, header := range []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip", "Via"} {
+		if r.Header[header] != nil {
+			return errors.New("a proxy has passed the request on, so it may come from anywhere: ask the silo's own port")
+		}
+	}
+	// With DNS rebinding, a foreign site makes its own name resolve to 127.0.0.1. That name is then in the header Host.
+	host, _, err := net.SplitHostPort(r.Host)
+	if err != nil {
+		host = strings.TrimSuffix(strings.TrimPrefix(r.Host, "["), "]")
+	}
+	if addr, err := netip.ParseAddr(host); err == nil && addr.IsLoopback() || strings.EqualFold(host, "localhost") {
+		return nil
+	}
+	return errors.New("the address names another host: open the page at localhost or 127.0.0.1")
+}

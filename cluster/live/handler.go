@@ -1,0 +1,60 @@
+package live
+
+import (
+	"embed"
+	"encoding/json"
+	"net/http"
+	"path"
+)
+
+//go:embed page
+var page embed.FS
+
+// policy keeps the page from loading or sending anything elsewhere, and from running any script but its own.
+const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+
+var contentTypes = map[string]string{".html": "text/html", ".css": "text/css", ".js": "text/javascript"}
+
+// Handler serves the page at /live/, and the snapshots that look returns at /live/state.json. The page refers to its
+// parts by relative addresses, so it also works behind http.StripPrefix.
+func Handler(g Guard, look func() *Snapshot) http.Handler {
+	paths := http.NewServeMux()
+	paths.HandleFunc("GET /live", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Location", "live/")
+		w.WriteHeader(http.StatusFound)
+	})
+	paths.HandleFunc("GET /live/{$}", func(w http.ResponseWriter, r *http.Request) { serveFile(w, r, "index.html") })
+	paths.HandleFunc("GET /live/{file}", func(w http.ResponseWriter, r *http.Request) { serveFile(w, r, r.PathValue("file")) })
+	paths.HandleFunc("GET /live/state.json", func(w http.ResponseWriter, _ *http.Request) {
+		b, err := json.Marshal(look())
+		if err != nil {
+			http.Error(w, "the figures of a silo are out of range: "+err.Error(), http.StatusInternalServerError)
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = w.Write(b) // who has gone does not want it
+	})
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		for name, value := range map[string]string{
+			"Content-Security-Policy": policy, "X-Content-Type-Options": "nosniff", "Cache-Control": "no-store",
+			"Cross-Origin-Resource-Policy": "same-origin", "Referrer-Policy": "no-referrer",
+		} {
+			w.Header().Set(name, value)
+		}
+		if err := g.check(r); err != nil {
+			http.Error(w, "refused: "+err.Error(), http.StatusForbidden)
+			return
+		}
+		paths.ServeHTTP(w, r)
+	})
+}
+
+func serveFile(w http.ResponseWriter, r *http.Request, name string) {
+	b, err := page.ReadFile("page/" + name)
+	if err != nil {
+		http.NotFound(w, r)
+		return
+	}
+	w.Header().Set("Content-Type", contentTypes[path.Ext(name)]+"; charset=utf-8")
+	_, _ = w.Write(b) // who has gone does not want it
+}

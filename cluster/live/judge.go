@@ -1,0 +1,292 @@
+package live
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Severity says how soon somebody must act.
+type Severity string
+
+// The severities.
+const (
+	Critical Severity = "critical" // calls fail, or will with one more fault
+	Warning  Severity = "warning"  // something is late or near a limit
+	Note     Severity = "note"     // the page lacks something
+)
+
+// Problem is one thing that is wrong.
+type Problem struct {
+	Severity Severity `json:"severity"`
+	Text     string   `json:"text"`
+	Advice   string   `json:"advice"`
+	Silos    []string `json:"silos,omitempty"` // addresses
+}
+
+const (
+	named         = 3    // of a list, the others are counted
+	stuckAfter    = 10.0 // seconds of one turn
+	divergedLong  = 5.0  // seconds
+	diskFull      = 0.95
+	retriesAtWork = 5 // a second; fewer are no contention
+)
+
+// outside is the snapshot of a silo that belongs to no cluster now.
+func outside(at time.Time, why error) *Snapshot {
+	s := emptySnapshot(at)
+	s.Settled = true
+	s.say(Critical, nil, "Open the page of another silo.", "This silo cannot show the cluster: %v.", why)
+	return s
+}
+
+func (s *Snapshot) say(severity Severity, silos []string, advice, format string, args ...any) {
+	s.Problems = append(s.Problems, Problem{severity, fmt.Sprintf(format, args...), advice, silos})
+}
+
+// judge finds the problems. Causes come before their effects.
+func (s *Snapshot) judge() {
+	if !s.judgeMajority() {
+		s.judgeLeases()
+	}
+	s.judgeMembers()
+	s.judgeLinks()
+	s.judgeFlows()
+	s.judgeVariables()
+	s.judgeLoad()
+	if old := s.those(func(x *Silo) bool { return x.Condition == OlderBuild }); len(old) > 0 {
+		s.say(Note, old, "The totals leave out what runs there.", "%s an older build, which sends no figures.", subject(old, "runs", "run"))
+	}
+	order := []Severity{Critical, Warning, Note}
+	slices.SortStableFunc(s.Problems, func(a, b Problem) int {
+		return cmp.Compare(slices.Index(order, a.Severity), slices.Index(order, b.Severity))
+	})
+}
+
+// those returns the addresses of some silos.
+func (s *Snapshot) those(which func(*Silo) bool) (addrs []string) {
+	for i := range s.Silos {
+		if which(&s.Silos[i]) {
+			addrs = append(addrs, s.Silos[i].Addr)
+		}
+	}
+	return addrs
+}
+
+// telling is those for silos that have figures.
+func (s *Snapshot) telling(which func(*Silo) bool) []string {
+	return s.those(func(x *Silo) bool { return x.figures != nil && which(x) })
+}
+
+// judgeMajority says whether the silos that answer cannot decide anything.
+func (s *Snapshot) judgeMajority() (stopped bool) {
+	all := s.telling(func(*Silo) bool { return true })
+	if len(all) == 0 {
+		return false
+	}
+	voters := len(s.those(func(x *Silo) bool { return x.Voter }))
+	missing := s.those(func(x *Silo) bool {
+		return x.Voter && (x.Condition == Silent || x.Condition == Down || x.Condition == Absent)
+	})
+	leased := len(s.telling(func(x *Silo) bool { return x.figures.Leased })) > 0
+	led := len(s.telling(func(x *Silo) bool { return x.figures.KnowsLeader })) > 0
+	const logs = "An election takes a few seconds. If this lasts, check that the silos reach each other at the port after their own."
+	switch {
+	case len(missing) > 0 && 2*(voters-len(missing)) <= voters && (!leased || !led):
+		s.say(Critical, missing, "Either the others are down, or this silo is cut off from them. Open the page of another silo to tell which.",
+			"No majority: this silo reaches %d of %d voting silos. Grains and atomic blocks are refused on this side.", voters-len(missing), voters)
+		return true
+	case !led:
+		s.say(Critical, nil, logs, "The membership log has no leader, so no silo can renew its lease.")
+		return true
+	case len(s.telling(func(x *Silo) bool { return x.figures.KnowsLedger })) == 0:
+		s.say(Critical, nil, logs, "The ledger has no leader, so no atomic block commits and no state is saved.")
+	}
+	return false
+}
+
+func (s *Snapshot) judgeLeases() {
+	if cut := s.those(func(x *Silo) bool { return x.Condition == NoLease }); len(cut) > 0 {
+		s.say(Critical, cut, "Without a lease a silo serves no grains. Check both of its ports, and whether its process stalls.",
+			"%s cut off from the majority.", subject(cut, "is", "are"))
+	}
+}
+
+func (s *Snapshot) judgeMembers() {
+	const down = "A silo is removed when it dies, stops or is cut off. Start it again, or remove it for good with siloctl remove."
+	if voters := s.those(func(x *Silo) bool { return x.Condition == Down && x.Voter }); len(voters) > 0 {
+		s.say(Critical, voters, "The cluster misses a vote. "+down, "%s down.", subject(voters, "is", "are"))
+	}
+	if others := s.those(func(x *Silo) bool { return x.Condition == Down && !x.Voter }); len(others) > 0 {
+		s.say(Warning, others, down, "%s down.", subject(others, "is", "are"))
+	}
+	if absent := s.those(func(x *Silo) bool { return x.Condition == Absent }); len(absent) > 0 {
+		s.say(Warning, absent, "That is normal while a silo starts. If it lasts, see its log and the leader's.", "%s not joined yet.", subject(absent, "has", "have"))
+	}
+	if removed := s.those(func(x *Silo) bool { return x.Condition == Removed }); len(removed) > 0 {
+		s.say(Critical, removed, "A removed silo joins again by itself. If it does not, check its link to the silo that leads the membership log.",
+			"%s running, but removed from the cluster.", subject(removed, "is", "are"))
+	}
+	silent := s.those(func(x *Silo) bool { return x.Condition == Silent })
+	if len(silent) == 0 {
+		return
+	}
+	advice := "Check the process, the machine and the network."
+	if first := s.Silos[slices.IndexFunc(s.Silos, func(x Silo) bool { return x.Condition == Silent })]; first.watched.failure != nil {
+		advice += fmt.Sprintf(" Last error from %s: %.200v.", first.Addr, first.watched.failure)
+	}
+	s.say(Critical, silent, advice, "%s not answer.", subject(silent, "does", "do"))
+}
+
+// judgeLinks blames the silo with the most faulty links first, so that one cause gives one sentence.
+func (s *Snapshot) judgeLinks() {
+	left := slices.DeleteFunc(slices.Clone(s.Links), func(l Link) bool { return l.Fault == "" })
+	for said := 0; len(left) > 0; said++ {
+		if said == named {
+			s.say(Critical, nil, "The graph shows them in red.", "%s faulty too.", count(len(left), "more link is", "more links are"))
+			return
+		}
+		faults := make([]int, len(s.Silos))
+		for _, l := range left {
+			faults[l.From]++
+			faults[l.To]++
+		}
+		worst := slices.Index(faults, slices.Max(faults))
+		var broken, mute, deaf []string
+		left = slices.DeleteFunc(left, func(l Link) bool {
+			switch {
+			case l.From != worst && l.To != worst:
+				return false
+			case l.Fault == Broken:
+				broken = append(broken, s.Silos[l.From+l.To-worst].Addr)
+			case l.From == worst:
+				mute = append(mute, s.Silos[l.To].Addr)
+			default:
+				deaf = append(deaf, s.Silos[l.From].Addr)
+			}
+			return true
+		})
+		const advice = "Calls between them fail. Check firewalls and routes: each silo must be able to connect to each other one."
+		const oneWay = "One-way link: messages from %s do not reach %s. The other direction works."
+		self := s.Silos[worst].Addr
+		if len(mute) > 0 {
+			s.say(Critical, append([]string{self}, mute...), advice, oneWay, self, list(mute))
+		}
+		if len(deaf) > 0 {
+			s.say(Critical, append([]string{self}, deaf...), advice, oneWay, list(deaf), self)
+		}
+		if len(broken) > 0 {
+			s.say(Critical, append([]string{self}, broken...), advice, "Broken link: %s gets no answers from %s.", self, list(broken))
+		}
+	}
+}
+
+func (s *Snapshot) judgeFlows() {
+	var late, where []string
+	lag, failed := 0.0, 0
+	for _, f := range s.Flows {
+		switch f.State {
+		case Failed:
+			if failed++; failed <= named {
+				s.say(Critical, f.Where, cmp.Or(f.Failure, "The silo's log has the reason."), "The flow %s has failed on %s.", f.Name, list(f.Where))
+			}
+		case CutOff, Lagging:
+			late, where, lag = append(late, f.Name), append(where, f.Where...), max(lag, f.Lag)
+		}
+	}
+	if failed > named {
+		s.say(Critical, nil, "The table of flows lists them.", "%s failed too.", count(failed-named, "more flow has", "more flows have"))
+	}
+	if len(late) == 0 {
+		return
+	}
+	where = slices.Compact(slices.Sorted(slices.Values(where)))
+	format := "The flow %s lags by %.0f s on %s."
+	if len(late) > 1 {
+		format = "The flows %s lag by up to %.0f s on %s."
+	}
+	s.say(Warning, where, "Views there show an old state. If no link is faulty, an operator is too slow.", format, list(late), lag, list(where))
+}
+
+func (s *Snapshot) judgeVariables() {
+	long := slices.DeleteFunc(slices.Clone(s.Diverged), func(d Divergence) bool { return d.Seconds < divergedLong })
+	if len(long) == 0 {
+		return
+	}
+	d, more := long[0], ""
+	if len(long) > 1 {
+		more = fmt.Sprintf(" %s too.", count(len(long)-1, "more replica lags", "more replicas lag"))
+	}
+	s.say(Warning, []string{d.From, d.To}, "Reads there may be stale. Replicas converge once they reach each other.",
+		"Variables diverge: %s has not been up to date with %s for %.0f s.%s", d.To, d.From, d.Seconds, more)
+}
+
+func (s *Snapshot) judgeLoad() {
+	if full := s.telling(func(x *Silo) bool { return x.Load.Refused > 0 }); len(full) > 0 {
+		s.say(Critical, full, "Look at the hot grains: one grain runs one call at a time.",
+			"%s overloaded: %s calls a second are refused.", subject(full, "is", "are"), number(s.Total.Refused))
+	}
+	if stuck := s.telling(func(x *Silo) bool { return x.figures.Longest != nil && x.figures.Longest.Seconds >= stuckAfter }); len(stuck) > 0 {
+		var t Turn
+		at := ""
+		for _, x := range s.Silos {
+			if x.figures != nil && x.figures.Longest != nil && x.figures.Longest.Seconds > t.Seconds {
+				t, at = *x.figures.Longest, x.Addr
+			}
+		}
+		s.say(Warning, stuck, "Other calls of that grain wait. The command siloctl grains lists the longest calls.",
+			"A call of %s has been running for %.0f s in %s on %s.", t.Method, t.Seconds, t.Grain, at)
+	}
+	if unsure := s.telling(func(x *Silo) bool { return x.Load.Unknown > 0 }); len(unsure) > 0 {
+		s.say(Warning, unsure, "They may have committed. Their callers must ask for the outcome.", "%s atomic blocks a second end in doubt.", number(s.Total.Unknown))
+	}
+	if t := s.Total; t.Retries >= retriesAtWork && t.Retries > t.Committed {
+		s.say(Warning, nil, "Look at the hot grains: blocks that use the same grains get in each other's way.",
+			"Atomic blocks contend: there are %s retries a second, and %s commits.", number(t.Retries), number(t.Committed))
+	}
+	if full := s.telling(func(x *Silo) bool { return x.figures.DiskFull >= diskFull }); len(full) > 0 {
+		s.say(Warning, full, "A silo stops when its disk is full. Free some space, or enlarge the disk.", "%s less than 5 %% of the disk left.", subject(full, "has", "have"))
+	}
+}
+
+func (g Grain) String() string {
+	if g.KeyHidden {
+		return "a grain of " + g.Kind
+	}
+	return g.Kind + "/" + g.Key
+}
+
+// subject returns "Silo a is" or "Silos a and b are".
+func subject(silos []string, one, many string) string {
+	if len(silos) == 1 {
+		return "Silo " + silos[0] + " " + one
+	}
+	return "Silos " + list(silos) + " " + many
+}
+
+// list returns "a", "a and b" or "a, b, c and 7 more".
+func list(names []string) string {
+	switch n := len(names); {
+	case n <= 1:
+		return strings.Join(names, "")
+	case n <= named+1:
+		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:named], ", "), len(names)-named)
+}
+
+func count(n int, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprint(n, " ", many)
+}
+
+func number(x float64) string {
+	if x < 10 {
+		return fmt.Sprintf("%.1f", x)
+	}
+	return fmt.Sprintf("%.0f", x)
+}

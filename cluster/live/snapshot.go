@@ -1,0 +1,339 @@
+package live
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"time"
+)
+
+// Snapshot is what the page shows at one moment. Rates are those of the last five seconds.
+type Snapshot struct {
+	At time.Time `json:"at"`
+	// Settled is false in the first seconds of watching, when a problem may not have shown yet.
+	Settled  bool         `json:"settled"`
+	Problems []Problem    `json:"problems"` // the worst first
+	Total    Load         `json:"total"`    // of the silos that answer
+	Silos    []Silo       `json:"silos"`    // by address
+	Links    []Link       `json:"links"`
+	Flows    []Flow       `json:"flows"`    // the worst first
+	Hot      []HotGrain   `json:"hot"`      // the hottest first
+	Diverged []Divergence `json:"diverged"` // the longest first
+}
+
+// Load is what silos do.
+type Load struct {
+	Grains    int     `json:"grains"`
+	Waiting   int     `json:"waiting"`
+	Variables int     `json:"variables"`
+	Calls     float64 `json:"calls_per_s"`
+	Refused   float64 `json:"refused_per_s"`
+	Committed float64 `json:"committed_per_s"`
+	Aborted   float64 `json:"aborted_per_s"`
+	Unknown   float64 `json:"unknown_per_s"`
+	Retries   float64 `json:"retries_per_s"`
+}
+
+func (l *Load) add(o Load) {
+	*l = Load{
+		l.Grains + o.Grains, l.Waiting + o.Waiting, l.Variables + o.Variables, l.Calls + o.Calls, l.Refused + o.Refused,
+		l.Committed + o.Committed, l.Aborted + o.Aborted, l.Unknown + o.Unknown, l.Retries + o.Retries,
+	}
+}
+
+// Condition is how a silo is, in a word or two.
+type Condition string
+
+// The conditions.
+const (
+	Serving    Condition = "serving"
+	Joining    Condition = "joining"
+	Leaving    Condition = "leaving"
+	Asked      Condition = "being asked" // it has not had its time to answer yet
+	OlderBuild Condition = "older build" // it answers, without figures
+	NoLease    Condition = "no lease"
+	Removed    Condition = "removed" // it answers, and is no member
+	Silent     Condition = "no answer"
+	Down       Condition = "down"
+	Absent     Condition = "not joined"
+)
+
+// Silo is a member with its figures.
+type Silo struct {
+	Member
+	Condition   Condition `json:"condition"`
+	Leads       bool      `json:"leads,omitempty"`
+	LeadsLedger bool      `json:"leads_ledger,omitempty"`
+	Load        *Load     `json:"load,omitempty"` // nil without figures
+
+	watched *watched
+	figures *Figures // nil unless they are of now
+}
+
+// answers says that the silo was reached.
+func (s *Silo) answers() bool { return s.figures != nil || s.Condition == OlderBuild }
+
+// LinkFault is what is wrong with a link.
+type LinkFault string
+
+// The faults of links.
+const (
+	Broken LinkFault = "broken"  // requests get no answers
+	OneWay LinkFault = "one-way" // what From sends does not arrive; what To sends does
+)
+
+// Link is what passes between two silos, apart from the Raft logs.
+type Link struct {
+	From      int       `json:"from"` // index in Snapshot.Silos
+	To        int       `json:"to"`
+	Forth     Traffic   `json:"forth"`
+	Back      Traffic   `json:"back"`
+	RoundTrip float64   `json:"round_trip_s,omitempty"`
+	Fault     LinkFault `json:"fault,omitempty"`
+}
+
+// Traffic is what arrives over one direction of a link.
+type Traffic struct {
+	Messages float64 `json:"messages_per_s"`
+	Bytes    float64 `json:"bytes_per_s"`
+}
+
+// FlowState is how an output is.
+type FlowState string
+
+// The states of flows.
+const (
+	Running FlowState = "running"
+	Lagging FlowState = "lagging"
+	CutOff  FlowState = "cut off"
+	Failed  FlowState = "failed"
+)
+
+// Flow is an output of a dataflow graph, over all silos.
+type Flow struct {
+	Name     string    `json:"name"`
+	Operator string    `json:"operator"`
+	RunsOn   []string  `json:"runs_on"`
+	Elements float64   `json:"elements_per_s"` // that all its followers receive
+	Lag      float64   `json:"lag_s"`          // of the slowest follower
+	State    FlowState `json:"state"`
+	Where    []string  `json:"where,omitempty"` // the silos on which it has that state, unless it is Running
+	Failure  string    `json:"failure,omitempty"`
+}
+
+// Divergence is what one silo has of variables that another may lack.
+type Divergence struct {
+	From      string  `json:"from"`
+	To        string  `json:"to"`
+	Pending   int     `json:"pending"`   // changes
+	Differing int     `json:"differing"` // variables
+	Seconds   float64 `json:"seconds"`
+}
+
+const (
+	hotShown      = 10
+	divergedAfter = 1.0 // seconds; changes that are younger are on their way
+	laggingAfter  = 3.0 // seconds
+	deafAfter     = 3   // rounds
+	settledAfter  = 4   // samples
+)
+
+func emptySnapshot(at time.Time) *Snapshot {
+	return &Snapshot{At: at, Problems: []Problem{}, Silos: []Silo{}, Links: []Link{}, Flows: []Flow{}, Hot: []HotGrain{}, Diverged: []Divergence{}}
+}
+
+func snapshotOf(all []*watched, now time.Time) *Snapshot {
+	slices.SortFunc(all, func(a, b *watched) int {
+		return cmp.Or(cmp.Compare(len(a.Addr), len(b.Addr)), cmp.Compare(a.Addr, b.Addr), cmp.Compare(a.ID, b.ID)) // silo-9 before silo-10
+	})
+	s := emptySnapshot(now)
+	for _, w := range all {
+		one := siloOf(w, now)
+		s.Silos, s.Settled = append(s.Silos, one), s.Settled || len(w.samples) >= settledAfter
+		if one.figures == nil {
+			continue
+		}
+		s.Total.add(*one.Load)
+		for _, h := range one.figures.Hot {
+			h.Silo = one.Addr
+			s.Hot = append(s.Hot, h)
+		}
+	}
+	slices.SortStableFunc(s.Hot, func(a, b HotGrain) int { return cmp.Compare(b.Calls, a.Calls) })
+	s.Hot = s.Hot[:min(len(s.Hot), hotShown)]
+	s.addLinks()
+	s.addFlows()
+	s.addDivergence(now)
+	s.judge()
+	return s
+}
+
+func siloOf(w *watched, now time.Time) Silo {
+	s, f := Silo{Member: w.Member, watched: w}, w.newest()
+	switch {
+	case w.State == StateAbsent:
+		s.Condition = Absent
+	case w.State == stateDead && (f == nil || f.Leased || !w.waiting.IsZero()):
+		s.Condition = Down
+	case w.silent(now) && w.State == stateJoining: // it answers once it has opened its logs
+		s.Condition = Joining
+	case w.silent(now):
+		s.Condition = Silent
+	case w.answered.IsZero():
+		s.Condition = Asked
+	case f == nil:
+		s.Condition = OlderBuild
+	default:
+		s.Condition, s.figures, s.Leads, s.LeadsLedger = conditionOf(w.State, f), f, f.Leads, f.LeadsLedger
+		s.Load = &Load{
+			Grains: f.Grains, Waiting: f.Waiting, Variables: f.Variables,
+			Calls:     w.rate(func(f *Figures) uint64 { return f.Calls }),
+			Refused:   w.rate(func(f *Figures) uint64 { return f.Refused }),
+			Committed: w.rate(func(f *Figures) uint64 { return f.Committed }),
+			Aborted:   w.rate(func(f *Figures) uint64 { return f.Aborted }),
+			Unknown:   w.rate(func(f *Figures) uint64 { return f.Unknown }),
+			Retries:   w.rate(func(f *Figures) uint64 { return f.Retries }),
+		}
+	}
+	return s
+}
+
+func conditionOf(state string, f *Figures) Condition {
+	switch c := Condition(state); {
+	case state == stateDead:
+		return Removed
+	case c == Joining || c == Leaving:
+		return c
+	case !f.Leased:
+		return NoLease
+	}
+	return Serving
+}
+
+// peer returns what a silo says of another.
+func (s *Silo) peer(o *Silo) (p Peer, known bool) {
+	if s.figures != nil {
+		p, known = s.figures.Peers[o.ID]
+	}
+	return p, known
+}
+
+// arriving returns the traffic from another silo.
+func (s *Silo) arriving(from *Silo) Traffic {
+	if s.figures == nil {
+		return Traffic{}
+	}
+	return Traffic{
+		math.Round(s.watched.rate(func(f *Figures) uint64 { return f.Peers[from.ID].Messages })),
+		math.Round(s.watched.rate(func(f *Figures) uint64 { return f.Peers[from.ID].Bytes })),
+	}
+}
+
+// addLinks adds those between silos that answer. That nobody reaches the others needs no line for each.
+func (s *Snapshot) addLinks() {
+	for i := range s.Silos {
+		for j := i + 1; j < len(s.Silos); j++ {
+			a, b := &s.Silos[i], &s.Silos[j]
+			ab, told := a.peer(b)
+			ba, toldBack := b.peer(a)
+			if !a.answers() || !b.answers() || !told && !toldBack {
+				continue
+			}
+			l := Link{From: i, To: j, Forth: b.arriving(a), Back: a.arriving(b), RoundTrip: max(ab.RoundTrip, ba.RoundTrip)}
+			// A silo that has just died is Silent a moment later. Until then its last figures blame nobody.
+			fresh := a.watched.waiting.IsZero() && b.watched.waiting.IsZero()
+			switch both := told && toldBack; {
+			case max(ab.Unanswered, ba.Unanswered) < Patience.Seconds():
+			case !fresh && min(ab.Unanswered, ba.Unanswered) == 0:
+			case both && ba.Quiet >= deafAfter && ab.Quiet <= 1:
+				l.Fault = OneWay
+			case both && ab.Quiet >= deafAfter && ba.Quiet <= 1:
+				l.Fault, l.From, l.To, l.Forth, l.Back = OneWay, j, i, l.Back, l.Forth
+			default:
+				l.Fault = Broken
+			}
+			s.Links = append(s.Links, l)
+		}
+	}
+}
+
+var flowStates = []FlowState{Running, Lagging, CutOff, Failed} // from good to bad
+
+func worse(a, b FlowState) int {
+	return cmp.Compare(slices.Index(flowStates, a), slices.Index(flowStates, b))
+}
+
+func (o Output) state() FlowState {
+	switch {
+	case o.Failed:
+		return Failed
+	case o.Cut:
+		return CutOff
+	case max(o.Lag, o.Delay) >= laggingAfter:
+		return Lagging
+	}
+	return Running
+}
+
+// SortOutputs puts those in trouble first.
+func SortOutputs(all []Output) {
+	slices.SortFunc(all, func(a, b Output) int { return cmp.Or(worse(b.state(), a.state()), cmp.Compare(a.Name, b.Name)) })
+}
+
+func (s *Snapshot) addFlows() {
+	flows := map[string]*Flow{}
+	for _, silo := range s.Silos {
+		if silo.figures == nil {
+			continue
+		}
+		received := map[*Figures]map[string]uint64{}
+		for _, sample := range silo.watched.samples {
+			received[sample] = map[string]uint64{}
+			for _, o := range sample.Outputs {
+				received[sample][o.Name] = o.Elements
+			}
+		}
+		for _, o := range silo.figures.Outputs {
+			if flows[o.Name] == nil {
+				flows[o.Name] = &Flow{Name: o.Name, RunsOn: []string{}, State: Running}
+			}
+			f := flows[o.Name]
+			f.Elements += silo.watched.rate(func(sample *Figures) uint64 { return received[sample][o.Name] })
+			f.take(silo.Addr, o)
+		}
+	}
+	for _, f := range slices.SortedFunc(maps.Values(flows), func(a, b *Flow) int { return cmp.Or(worse(b.State, a.State), cmp.Compare(a.Name, b.Name)) }) {
+		s.Flows = append(s.Flows, *f)
+	}
+}
+
+// take adds what one silo says.
+func (f *Flow) take(silo string, o Output) {
+	f.Lag, f.Failure = max(f.Lag, o.Lag, o.Delay), cmp.Or(f.Failure, o.Failure)
+	if o.Operator != "" {
+		f.Operator, f.RunsOn = o.Operator, append(f.RunsOn, silo)
+	}
+	switch state := o.state(); {
+	case worse(state, f.State) > 0:
+		f.State, f.Where = state, []string{silo}
+	case state == f.State && state != Running:
+		f.Where = append(f.Where, silo)
+	}
+}
+
+func (s *Snapshot) addDivergence(now time.Time) {
+	for _, from := range s.Silos {
+		for _, to := range s.Silos {
+			p, _ := from.peer(&to)
+			d := Divergence{From: from.Addr, To: to.Addr, Pending: p.Pending, Differing: p.Differing, Seconds: p.Unacknowledged}
+			if since, differs := from.watched.differs[to.ID]; differs && p.Differing > 0 {
+				d.Seconds = max(d.Seconds, now.Sub(since).Seconds())
+			}
+			if d.Seconds >= divergedAfter {
+				s.Diverged = append(s.Diverged, d)
+			}
+		}
+	}
+	slices.SortStableFunc(s.Diverged, func(a, b Divergence) int { return cmp.Compare(math.Floor(b.Seconds), math.Floor(a.Seconds)) })
+}

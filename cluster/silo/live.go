@@ -1,0 +1,195 @@
+package silo
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/live"
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// Live says who may see the live page, which the silo's [Monitor] serves at /live/. The page shows the whole cluster,
+// and changes nothing. With the zero value there is no page.
+type Live struct {
+	// Loopback opens the page to browsers on the silo's machine, at localhost or a loopback address. That includes every
+	// account there, and every tunnel that ends there. Do not set it if a proxy on that machine passes on requests of
+	// strangers: the silo refuses only those that the proxy has marked as forwarded.
+	Loopback bool
+	// Operators opens the page to the owners of the certificates that Config.Operators names. Your HTTPS server must
+	// ask for certificates (tls.RequestClientCert suffices). The silo verifies them against Config.TLS.CA.
+	Operators bool
+	// Keys shows the keys of hot grains, and why flows have failed. Both may be personal data.
+	Keys bool
+}
+
+func (c Config) checkLive() error {
+	switch l := c.Live; {
+	case l.Operators && len(c.Operators) == 0:
+		return &ConfigError{"Live", "opens the page to operators, and Config.Operators names none. Name them, or set Live.Loopback instead"}
+	case l.Keys && !l.Loopback && !l.Operators:
+		return &ConfigError{"Live", "has Keys, but opens the page to nobody. Set Live.Loopback or Live.Operators"}
+	}
+	return nil
+}
+
+// watching is what a silo keeps for live pages: its own, and those of other silos.
+type watching struct {
+	making   sync.Once
+	page     http.Handler
+	probes   probes
+	received received
+}
+
+// serveLive is the handler of /live/.
+func (m *Monitor) serveLive(w http.ResponseWriter, r *http.Request) {
+	s := m.silo.Load()
+	if s == nil {
+		state(m.unready).ServeHTTP(w, r)
+		return
+	}
+	own := &s.course.watching
+	own.making.Do(func() { own.page = s.livePage(m) })
+	own.page.ServeHTTP(w, r)
+}
+
+func (s *Silo) livePage(m *Monitor) http.Handler {
+	c := s.config
+	if !c.Live.Loopback && !c.Live.Operators {
+		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, "this silo serves no live page: set Config.Live", http.StatusNotFound)
+		})
+	}
+	guard := live.Guard{Loopback: c.Live.Loopback}
+	if c.Live.Operators {
+		guard.Operator = s.operatorsOnly()
+	}
+	return live.Handler(guard, live.NewWatcher(s.life, watched{s, m}).Look)
+}
+
+// operatorsOnly does not rely on what the HTTP server has verified: that may trust other authorities too.
+func (s *Silo) operatorsOnly() func([]*x509.Certificate) error {
+	var mu sync.Mutex
+	var principalOf func([]*x509.Certificate) (string, error)
+	return func(chain []*x509.Certificate) (err error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if principalOf == nil {
+			if principalOf, err = s.config.TLS.Principals(s.log); err != nil {
+				s.log.Error("the live page cannot check certificates", "error", err)
+				return errors.New("the silo cannot read its certificates: see its log")
+			}
+		}
+		name, err := principalOf(chain)
+		if err != nil {
+			return fmt.Errorf("the certificate is not valid in this cluster: %w", err)
+		}
+		if name == "" || !slices.Contains(s.config.Operators, name) {
+			return fmt.Errorf("%q is not an operator: add that name to Config.Operators", name)
+		}
+		return nil
+	}
+}
+
+// watched is the cluster as a silo's live page reaches it.
+type watched struct {
+	silo    *Silo
+	monitor *Monitor
+}
+
+// run returns the silo's present run, or says why there is none.
+func (w watched) run() (*run, error) {
+	if err := w.monitor.ill(); err != nil {
+		return nil, err
+	}
+	if r := w.silo.serving.Load(); r != nil && !w.silo.stop.Load() {
+		return r, nil
+	}
+	return nil, cmp.Or(w.monitor.unready(), errors.New("the silo is joining"))
+}
+
+// Members implements live.Cluster.
+func (w watched) Members() (all []live.Member, err error) {
+	s, err := w.run()
+	if err != nil {
+		return nil, err
+	}
+	v := s.views.Current()
+	stores, ledger := s.members()
+	for _, m := range v.Members {
+		log := max(standing(stores, m.ID), standing(ledger, m.ID))
+		if !m.Alive() && !m.Keeps() && log == link.NotInLog {
+			continue // it is gone for good
+		}
+		one := live.Member{
+			ID: string(m.ID), Addr: m.Addr, State: m.State.String(), Self: m.ID == s.id, Voter: log == link.Voter,
+			Version: setting(m, view.BuildVersion), Labels: map[string]string{},
+		}
+		one.Slots, one.Moving = v.Held(m.Run)
+		for _, label := range m.Labels {
+			one.Labels[label.Name] = label.Value
+		}
+		all = append(all, one)
+	}
+	for _, store := range stores.List { // these count for a majority too
+		if _, known := v.Member(view.SiloID(store.ID)); !known {
+			addr, _ := siloAddr(store.Addr) // checked when it was let in
+			all = append(all, live.Member{ID: store.ID, Addr: addr, State: live.StateAbsent, Voter: store.Voter})
+		}
+	}
+	return all, nil
+}
+
+// Ask implements live.Cluster.
+func (w watched) Ask(ctx context.Context, id, via string) (*live.Figures, error) {
+	s, err := w.run()
+	if err != nil {
+		return nil, err
+	}
+	q := link.ReportRequest{Live: true, Keys: s.config.Live.Keys}
+	if view.SiloID(id) == s.id {
+		return s.liveFigures(q.Keys), nil
+	}
+	if via != "" {
+		q.Of = view.SiloID(id)
+	}
+	b, err := s.peers.With(link.ServiceReport).Request(ctx, view.SiloID(cmp.Or(via, id)), q.Append(nil))
+	if err != nil {
+		return nil, err
+	}
+	r, err := link.DecodeReport(b)
+	switch {
+	case err != nil:
+		return nil, err
+	case string(r.Silo) != id:
+		return nil, fmt.Errorf("store %s has answered in place of %s", r.Silo, id)
+	case r.Live == nil:
+		return nil, nil // an older build
+	}
+	return live.DecodeFigures(r.Live)
+}
+
+// reportLive answers the live page of another silo: with its own figures, or with those of a silo which that one does
+// not reach.
+func (s *run) reportLive(ctx context.Context, from actor.Peer, q link.ReportRequest) ([]byte, error) {
+	if !from.Silo {
+		return nil, errSilosOnly
+	}
+	q.Keys = q.Keys && s.operates(from)
+	if of := q.Of; of != "" && of != s.id {
+		q.Of = "" // it is passed on once
+		return s.peers.With(link.ServiceReport).Request(ctx, of, q.Append(nil))
+	}
+	figures, err := s.liveFigures(q.Keys).Encode(s.config.MaxMessage + overhead/2)
+	if err != nil {
+		return nil, err
+	}
+	return (&link.Report{Silo: s.id, Live: figures}).Append(nil), nil
+}

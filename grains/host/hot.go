@@ -1,0 +1,127 @@
+package host
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+const (
+	hotWindow  = 3 * time.Second
+	exactCalls = 256 // of a shard in a window are all counted
+	sampleBits = 3   // after those, one call in eight is counted, as eight
+	hotCalls   = 6   // fewer may be chance
+	hotSamples = 3   // likewise
+)
+
+// HotGrain is a grain that gets many calls.
+type HotGrain struct {
+	ID    wire.ID
+	Calls float64 // a second; an estimate
+}
+
+// tally finds the grains of a shard that get the most calls, by the algorithm Space-Saving (Metwally, Agrawal and El
+// Abbadi, 2005). It keeps each grain that has more than a quarter of the shard's calls.
+type tally struct {
+	sampling atomic.Bool
+	mu       sync.Mutex
+	calls    int // in this window, up to exactCalls
+	counts   [4]tallied
+}
+
+type tallied struct {
+	id           wire.ID
+	count, taken uint64 // taken is the part of count that it took over from another grain
+}
+
+// sampled chooses calls by a hash of their numbers. With each eighth, grains that are called in turn would hide each other.
+func sampled(call commit.CallID) bool {
+	x := uint64(call) * 0x9e3779b97f4a7c15
+	return (x^x>>32)*0xbf58476d1ce4e5b9>>(64-sampleBits) == 0
+}
+
+// count counts a call of a grain. It allocates nothing, and never waits: a call that meets another here is left out.
+func (t *tally) count(a *activation, call commit.CallID) {
+	weight := uint64(1)
+	if t.sampling.Load() {
+		if weight <<= sampleBits; !sampled(call) {
+			return
+		}
+	}
+	if t.mu.TryLock() {
+		t.add(a.id(), weight)
+		t.mu.Unlock()
+	}
+}
+
+func (t *tally) add(id wire.ID, weight uint64) {
+	if t.calls < exactCalls {
+		t.calls++
+		t.sampling.Store(t.calls == exactCalls)
+	}
+	least := &t.counts[0]
+	for i := range t.counts {
+		c := &t.counts[i]
+		if c.id == id {
+			c.count += weight
+			return
+		}
+		if c.count < least.count {
+			least = c
+		}
+	}
+	*least = tallied{id, least.count + weight, least.count}
+}
+
+// heat is the result of the last window.
+type heat struct {
+	mu    sync.Mutex // taken before those of tallies
+	since time.Time  // when the present window began
+	last  []HotGrain
+}
+
+// Hot returns the grains that got the most calls, the hottest first. It describes the time between two of its own
+// calls that are at least three seconds apart. Callers share the result, and must not change it.
+func (h *Host) Hot() []HotGrain {
+	h.heat.mu.Lock()
+	defer h.heat.mu.Unlock()
+	window := time.Since(h.heat.since)
+	if window < hotWindow {
+		return h.heat.last
+	}
+	var all []HotGrain
+	for i := range h.shards {
+		t := &h.shards[i].tally
+		t.mu.Lock()
+		counts, least := t.counts, uint64(hotCalls)
+		if t.sampling.Swap(false) {
+			least = hotSamples << sampleBits
+		}
+		t.calls, t.counts = 0, [len(counts)]tallied{}
+		t.mu.Unlock()
+		for _, c := range counts {
+			if sure := c.count - c.taken; sure >= least {
+				all = append(all, HotGrain{c.id, float64(sure) / window.Seconds()})
+			}
+		}
+	}
+	slices.SortStableFunc(all, func(a, b HotGrain) int { return cmp.Compare(b.Calls, a.Calls) })
+	h.heat.since, h.heat.last = time.Now(), all
+	return all
+}
+
+// Len returns how many grains are in memory. It looks at none of them.
+func (h *Host) Len() (n int) {
+	for i := range h.shards {
+		s := &h.shards[i]
+		s.mu.Lock()
+		n += len(s.row)
+		s.mu.Unlock()
+	}
+	return n
+}

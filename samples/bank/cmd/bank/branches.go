@@ -1,0 +1,147 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/dataflow"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/samples/bank"
+)
+
+//go:generate go tool grainc .
+
+var (
+	// Regulars are the customers that each shop has at present.
+	Regulars = variable.By[string](variable.Set[string]("regulars"))
+	// Custom counts them.
+	Custom = flow.CountBy("custom", flow.Each(Regulars), func(e flow.Entry[string, string]) string { return e.Key })
+	// Crowded are the shops that have many.
+	Crowded = flow.Filter("crowded", Custom, func(e flow.Entry[string, int64]) bool { return e.Value >= 10 })
+)
+
+// branches is a bank on silos in this process, with customers who keep it busy.
+type branches struct {
+	network *silo.Network
+	configs []silo.Config
+	silos   []atomic.Pointer[silo.Silo] // nil while one is dead
+	shops   []string                    // the first gets half of all payments
+	leave   context.CancelFunc
+	inside  sync.WaitGroup
+}
+
+func nameOf(i int) string { return fmt.Sprintf("silo-%d:7000", i+1) }
+
+// openBranches starts silos and customers. Close ends them.
+func openBranches(ctx context.Context, n int, shops ...string) (*branches, error) {
+	b := &branches{network: silo.NewNetwork(), silos: make([]atomic.Pointer[silo.Silo], n), shops: append(shops, "bakery", "grocer", "florist")}
+	var founders []string
+	for i := range min(n, 5) {
+		founders = append(founders, nameOf(i))
+	}
+	for i := range n {
+		b.configs = append(b.configs, silo.Config{
+			Grains: slices.Concat(bank.Grains(), Grains()), Advertise: nameOf(i), Join: strings.Join(founders, ","),
+			Network: b.network, Memory: silo.NewMemory(), Logger: slog.New(slog.DiscardHandler),
+			Live: silo.Live{Loopback: true, Keys: true},
+		})
+	}
+	open, leave := context.WithCancel(ctx)
+	b.leave = leave
+	if err := b.mend(ctx); err != nil {
+		b.close()
+		return nil, err
+	}
+	for i := range n {
+		b.inside.Go(func() { b.serve(open, i) })
+	}
+	return b, nil
+}
+
+func (b *branches) silo(i int) *silo.Silo { return b.silos[i].Load() }
+
+// serve lets customers come to a silo: about a hundred a second to all silos together.
+func (b *branches) serve(ctx context.Context, i int) {
+	for sleep(ctx, rand.N(time.Duration(len(b.silos))*20*time.Millisecond)) {
+		if s := b.silo(i); s != nil {
+			b.inside.Go(func() { b.visit(ctx, s) })
+		}
+	}
+}
+
+// visit is what one customer does. Some have no money, and faults make calls fail: the page shows both.
+func (b *branches) visit(ctx context.Context, s *silo.Silo) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	name, shop := fmt.Sprint("customer-", rand.IntN(500)), b.shops[rand.IntN(2)*(1+rand.IntN(len(b.shops)-1))]
+	switch rand.IntN(4) {
+	case 0:
+		_ = bank.GetAccount(s, name).Deposit(ctx, 20_00)
+		_ = Regulars.At(s, shop).Remove(ctx, name)
+	case 1:
+		_, _ = dataflow.On(s, Crowded).All(ctx)
+		_, _ = bank.GetAccount(s, shop).Statement(ctx)
+	default:
+		_ = bank.GetAccount(s, name).Pay(ctx, shop, 2_50)
+		_ = Regulars.At(s, shop).Add(ctx, name)
+	}
+}
+
+func (b *branches) drop(from, to int) { b.network.Messages.Drop(nameOf(from), nameOf(to), true) }
+
+func (b *branches) cutOff(i int) {
+	for other := range b.silos {
+		if other != i {
+			b.network.Cut(nameOf(i), nameOf(other))
+		}
+	}
+}
+
+func (b *branches) kill(i int) {
+	if s := b.silos[i].Swap(nil); s != nil {
+		b.network.Kill(nameOf(i))
+		over, cancel := context.WithCancel(context.Background())
+		cancel()
+		_ = s.Stop(over) // it was cut short on purpose
+	}
+}
+
+// mend heals the network, and starts the silos that do not run.
+func (b *branches) mend(ctx context.Context) error {
+	var starts errgroup.Group
+	for i := range b.silos {
+		for other := range b.silos {
+			b.network.Heal(nameOf(i), nameOf(other))
+			b.network.Messages.Drop(nameOf(i), nameOf(other), false)
+		}
+		if b.silo(i) == nil {
+			starts.Go(func() error {
+				s, err := silo.Start(ctx, b.configs[i])
+				b.silos[i].Store(s)
+				return err
+			})
+		}
+	}
+	return starts.Wait()
+}
+
+func (b *branches) close() {
+	b.leave()
+	b.inside.Wait()
+	var kills sync.WaitGroup
+	for i := range b.silos {
+		kills.Go(func() { b.kill(i) })
+	}
+	kills.Wait()
+}

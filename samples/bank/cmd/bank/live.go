@@ -1,0 +1,89 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor"
+)
+
+// A step of the tour is a fault, and lasts long enough to be looked at.
+const faultTime, calmTime = 20 * time.Second, 15 * time.Second
+
+// showLive runs a busy bank on several silos, and serves their live page.
+func showLive(ctx context.Context, args []string, out io.Writer) error {
+	flags := flag.NewFlagSet("live", flag.ContinueOnError)
+	flags.SetOutput(io.Discard)
+	silos, addr, calm := flags.Int("silos", 5, ""), flags.String("page", defaultPage, ""), flags.Bool("calm", false, "")
+	if flags.Parse(args) != nil || flags.NArg() > 0 {
+		return errUsage
+	}
+	if *silos < 3 || *silos > 64 {
+		return fmt.Errorf("--silos is %d: give a number from 3 to 64", *silos)
+	}
+	if !actor.Loopback(*addr) {
+		return fmt.Errorf("--page is %q: give a loopback address, such as %s", *addr, defaultPage)
+	}
+	l, err := net.Listen("tcp", *addr)
+	if err != nil {
+		return fmt.Errorf("%w\nChoose another port with --page", err)
+	}
+	defer l.Close()
+	fmt.Fprintf(out, "starting %d silos in this process\n", *silos)
+	b, err := openBranches(ctx, *silos)
+	if err != nil {
+		return err
+	}
+	defer b.close()
+	server := &http.Server{Handler: b.silo(0).Handler(), ReadHeaderTimeout: 10 * time.Second}
+	defer server.Close()
+	go func() { _ = server.Serve(l) }() // it ends with Close
+	fmt.Fprintf(out, "open http://%s/live/ (Ctrl-C ends this)\n", l.Addr())
+	if *calm {
+		<-ctx.Done()
+	} else if err := tour(ctx, b, out); !errors.Is(err, context.Canceled) {
+		return err
+	}
+	return nil
+}
+
+// tour lets one fault after the other happen, until ctx ends.
+func tour(ctx context.Context, b *branches, out io.Writer) error {
+	last := len(b.silos) - 1
+	steps := []struct {
+		says string
+		do   func()
+	}{
+		{"messages from " + nameOf(1) + " to " + nameOf(2) + " are lost", func() { b.drop(1, 2) }},
+		{nameOf(last) + " is killed", func() { b.kill(last) }},
+		{nameOf(0) + ", which serves the page, is cut off", func() { b.cutOff(0) }},
+	}
+	for i := 0; sleep(ctx, calmTime); i++ {
+		step := steps[i%len(steps)]
+		fmt.Fprintln(out, time.Now().Format(time.TimeOnly), step.says)
+		if step.do(); !sleep(ctx, faultTime) {
+			break
+		}
+		if err := b.mend(ctx); err != nil {
+			return err
+		}
+		fmt.Fprintln(out, time.Now().Format(time.TimeOnly), "that is mended")
+	}
+	return ctx.Err()
+}
+
+// sleep returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
