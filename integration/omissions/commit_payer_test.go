@@ -69,7 +69,7 @@ func (p *payer) runs(a commit.Attempt) bool {
 }
 
 func (p *payer) decide() {
-	p.block.Operate(commit.Operation{Variable: variable, Op: new(bits(p.amount)).State()})
+	p.block.Operate(commit.Operation{Variable: variable, Op: bits(p.amount).delta()})
 	d, err := p.block.Submit(nil, false)
 	must(err)
 	p.submit("decision", d, p.resolved, p.lost)

@@ -26,16 +26,21 @@ func bitsOf(b []byte) bits {
 func (b *bits) Join(delta []byte) ([]byte, error) {
 	novelty := bitsOf(delta) &^ *b
 	*b |= novelty
-	return novelty.State(), nil
+	return novelty.delta(), nil
 }
 func (b *bits) Hash() uint64                        { return uint64(*b) * 0x9e3779b97f4a7c15 }
-func (b *bits) Digest() []byte                      { return b.State() }
-func (b *bits) Since(digest []byte) ([]byte, error) { return new(*b &^ bitsOf(digest)).State(), nil }
-func (b *bits) State() []byte {
-	if *b == 0 {
+func (b *bits) Digest() []byte                      { return b.delta() }
+func (b *bits) Since(digest []byte) ([]byte, error) { return (*b &^ bitsOf(digest)).delta(), nil }
+
+// State has at least one byte, like the states of real variables.
+func (b *bits) State() []byte { return binary.AppendUvarint(nil, uint64(*b)) }
+
+// delta is nil for no elements.
+func (b bits) delta() []byte {
+	if b == 0 {
 		return nil
 	}
-	return binary.AppendUvarint(nil, uint64(*b))
+	return b.State()
 }
 
 // replicaMessage is what a replica's machine sends.
@@ -43,6 +48,8 @@ type replicaMessage struct {
 	run   machine.Incarnation
 	bytes []byte
 }
+
+func (m replicaMessage) String() string { return fmt.Sprintf("%v %x", m.run, m.bytes) }
 
 // replicaHost drives a replica of the variable.
 type replicaHost struct {
