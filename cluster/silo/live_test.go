@@ -135,5 +135,7 @@ func TestLivePageForOperators(t *testing.T) {
 	require.Regexp(t, `^403 .*no operator's certificate`, get(nil, ""), "a loopback address does not suffice")
 
 	require.NoError(t, s.Stop(ctx))
-	require.Eventually(t, func() bool { return regexp.MustCompile(`^200 .*the silo has been stopped`).MatchString(get(ours, "ada")) }, 10*time.Second, 200*time.Millisecond)
+	require.Eventually(t, func() bool {
+		return regexp.MustCompile(`^200 .*the silo has been stopped`).MatchString(get(ours, "ada"))
+	}, 10*time.Second, 200*time.Millisecond)
 }

@@ -40,7 +40,7 @@ type Coordinator interface {
 type Root struct {
 	// ReadOnly says that the turn's method has the directive readonly.
 	ReadOnly bool
-	ID wire.BlockID // zero: there is none
+	ID       wire.BlockID // zero: there is none
 	// Own says that a block that begins now is the call's: it has the call's id. Only the first block is that which is
 	// begun in the turn that serves the call. Others are parts of the call.
 	Own bool
