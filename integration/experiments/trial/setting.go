@@ -50,8 +50,7 @@ type Setting struct {
 	Processes bool `json:"processes"`
 }
 
-// Lasp returns the counter scenario of Meiklejohn et al., "Practical Evaluation of the Lasp Programming Model at
-// Large Scale" (2017).
+// Lasp returns the counter scenario with which the authors of Lasp evaluated it at up to 1,024 nodes.
 func Lasp(nodes int) Setting {
 	return Setting{Scenario: "counter", Membership: "hyparview", Sync: "tree", Nodes: nodes, Period: 5, Interval: 10, Duration: 1800, Seed: 1}
 }
