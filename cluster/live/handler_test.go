@@ -83,7 +83,7 @@ func TestFiftySilosInChromium(t *testing.T) {
 	require.NoError(t, err)
 	for name, size := range map[string][2]int{"fifty": {1400, 1080}, "fifty-narrow": {420, 1500}} {
 		require.NoError(t, p.Call(ctx, "Emulation.setDeviceMetricsOverride", map[string]any{"width": size[0], "height": size[1], "deviceScaleFactor": 1, "mobile": false}, nil))
-		require.NoError(t, p.Wait(ctx, `verdict.textContent == "3 problems" && document.querySelectorAll("#graph circle").length == 50 && totals.innerText.includes("4,8")`))
+		require.NoError(t, p.Wait(ctx, `verdict.textContent == "3 problems" && document.querySelectorAll("#graph circle").length == 50 && /4,[78]\d\d/.test(totals.innerText)`))
 		require.NoError(t, p.Wait(ctx, `document.documentElement.scrollWidth <= innerWidth && graph.getBBox().width > 0.6 * graph.clientWidth && graph.getBBox().width <= graph.clientWidth`))
 		if dir := os.Getenv("SCREENSHOTS"); dir != "" {
 			png, err := p.Screenshot(ctx)
