@@ -253,6 +253,9 @@ func (m *message) encode() []byte {
 	}
 	payload := func(f frame) []byte {
 		item = bytesField(id(item[:0], f.key), 3, f.delta)
+		if len(item) == 0 { // it would be read as a mark
+			item = protowire.AppendVarint(protowire.AppendTag(item, 1, protowire.VarintType), 0)
+		}
 		if f.news != nil {
 			item = fixed(fixed(item, 4, f.news.root), 5, f.news.circle)
 		}

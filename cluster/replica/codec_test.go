@@ -156,3 +156,13 @@ func FuzzReceive(f *testing.F) {
 		}
 	})
 }
+
+// The empty state of a user's type may have no bytes, and a variable that is no family has no key.
+func TestAFrameWithoutBytesIsNoMark(t *testing.T) {
+	t.Parallel()
+	id := wire.NewID("a.A", "")
+	m := &message{batch: &batch{stream: 1, base: 1, first: 1, frames: []frame{{key: id}, {key: id, delta: []byte{1}}}}}
+	got, err := decode(m.encode())
+	require.NoError(t, err)
+	require.Equal(t, m, got)
+}
