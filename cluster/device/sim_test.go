@@ -78,6 +78,9 @@ func (w *world) change(d *simDevice) {
 	if w.subject.read(state.inner).elements != w.subject.read(w.ideal(state.ids)).elements {
 		return // it shows a change twice, and the oracle cannot tell what that observes
 	}
+	if logged := loggedIDs(v); logged&v.baseState().(*tracedState).ids != 0 && logged&w.denied != 0 {
+		return // likewise: a change that will be refused hides one of the two, and the other can be observed
+	}
 	op, e := w.propose(state)
 	if op == nil || d.blind && !w.lattice.Blind(op) {
 		return
@@ -94,6 +97,14 @@ func (w *world) change(d *simDevice) {
 	if w.mutated.answersEarly {
 		w.acknowledged |= 1 << e.id
 	}
+}
+
+func loggedIDs(v *variable) (logged ids) {
+	for _, e := range v.log {
+		id, _ := untrace(e.Op)
+		logged |= id
+	}
+	return logged
 }
 
 func (w *world) changeAtSilo(at int) {
