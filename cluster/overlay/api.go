@@ -219,8 +219,10 @@ type (
 		From    Peer
 		Payload []byte
 	}
-	// Missed names broadcasts that were announced, and that no neighbour supplied within Config.Retain.
-	// Broadcasts that were never announced to this node are not named.
+	// Missed says that this node lacks broadcasts that nobody keeps any more. The Span names those that were announced,
+	// or that leave a gap in their sender's numbers. It may name one twice, or name an advert of the overlay's own.
+	// A zero Span says that the node had no neighbour for about Config.Retain or longer, so it may lack any.
+	// A node that kept neighbours during a long partition is told only of the gaps that it can see.
 	Missed struct {
 		Group Group
 		Span  Span

@@ -318,3 +318,53 @@ func TestHooks(t *testing.T) {
 		}
 	})
 }
+
+func TestNodeThatWasCutOffForLongIsTold(t *testing.T) {
+	runEach(t, 1, 0, func(t *testing.T, w *world, _ overlay.Membership) {
+		w.form(5)
+		w.Sim.Partition([]machine.NodeID{4})
+		w.broadcast(w.Node(1), overlay.Everybody)
+		w.Sim.RunFor(70 * time.Second)
+		w.Sim.Heal()
+		w.Sim.RunFor(10 * time.Second)
+		require.Equal(t, []overlay.Missed{{}}, eventsOf[overlay.Missed](w, 4))
+		require.Empty(t, eventsOf[overlay.Missed](w, 2))
+	})
+}
+
+// Neither part is ever without neighbours. A node that joins later has missed nothing.
+func TestGapAfterALongPartitionIsMissed(t *testing.T) {
+	t.Parallel()
+	run(t, 1, overlay.Config{}, 0, func(t *testing.T, w *world) {
+		w.form(4)
+		w.reach(w.Nodes(), time.Second, w.broadcast(w.Node(1), overlay.Everybody))
+		w.Sim.Partition([]machine.NodeID{3, 4})
+		w.broadcast(w.Node(1), overlay.Everybody)
+		w.broadcast(w.Node(1), overlay.Everybody)
+		w.Sim.RunFor(70 * time.Second)
+		w.Sim.Heal()
+		w.Grow(1)
+		w.reach(w.Nodes(), 20*time.Second, w.broadcast(w.Node(1), overlay.Everybody), w.broadcast(w.Node(1), overlay.Everybody))
+		w.Sim.RunFor(70 * time.Second)
+		span := overlay.Span{Sender: overlay.Sender{Node: 1, Run: w.Sim.Incarnation(1)}, First: 2, Last: 3}
+		require.Equal(t, []overlay.Missed{{Span: span}}, eventsOf[overlay.Missed](w, 4))
+		require.Empty(t, eventsOf[overlay.Missed](w, 2))
+		require.Empty(t, eventsOf[overlay.Missed](w, 5))
+	})
+}
+
+// A step holds all that it sends in memory. One packet can ask for the same payload a thousand times, and a server
+// has thousands of children.
+func TestOneStepSendsABoundedAmount(t *testing.T) {
+	t.Parallel()
+	run(t, 1, overlay.Config{}, 0, func(t *testing.T, w *world) {
+		w.form(2)
+		n := w.Node(1)
+		require.NoError(t, n.Broadcast(overlay.Everybody, make([]byte, overlay.MaxPayload)))
+		span := overlay.Span{Sender: overlay.Sender{Node: 1, Run: w.Sim.Incarnation(1)}, First: 1, Last: 1}
+		grafts := slices.Repeat([]overlay.Message{{Kind: overlay.KindGraft, Force: true, Span: span}}, 40)
+		before := n.Stats().Payloads
+		n.Receive(2, overlay.Encode(w.Sim.Incarnation(2), grafts...))
+		require.Equal(t, 32, n.Stats().Payloads-before)
+	})
+}

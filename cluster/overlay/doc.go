@@ -19,6 +19,7 @@
 //
 // A broadcast is delivered at most once to each run of a node, in no particular order. It reaches every
 // subscriber that is connected to a node that has it within [Config.Retain]. Nodes that join in that time get it too.
+// A node that comes back later loses it: see [Missed].
 //
 // # Groups
 //

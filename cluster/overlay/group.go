@@ -17,7 +17,8 @@ type group struct {
 	pending             []pending // by time
 	lost                []lostPeer
 	retries             int
-	retryIn, retryPause int // heartbeats
+	retryIn, retryPause int           // heartbeats
+	heard               time.Duration // when a link was last known to work; 0: never
 
 	streams    map[Sender]*stream
 	log        log

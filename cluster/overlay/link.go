@@ -161,7 +161,10 @@ func (g *group) onHeartbeat(from Peer, l *link, msg *Message) {
 
 // confirm notes that the peer has the link too.
 func (g *group) confirm(l *link) {
-	l.heard = g.m.now
+	if cfg := &g.m.cfg; g.heard != 0 && g.m.now-g.heard > cfg.Retain-cfg.Timeout { // catching up takes time too
+		g.missed(Span{})
+	}
+	l.heard, g.heard = g.m.now, g.m.now
 	if l.up {
 		return
 	}

@@ -16,6 +16,7 @@ type stream struct {
 	children []machine.NodeID // the neighbours that this node pushes to, sorted
 	seen     numbers
 	wants    []want
+	checked  uint64        // gaps below this number have been reported
 	after    uint64        // the position in the log after the stream's last entry
 	used     time.Duration // when something of it was heard last
 	building time.Duration // until when broadcasts are hinted on lazy links
@@ -25,10 +26,11 @@ type stream struct {
 }
 
 const (
-	streamRetains = 5       // an idle stream is kept for so many times Config.Retain
-	busyBeats     = 2       // a broadcast is refused rather than displace one that is younger
-	maxHints      = 64      // in a burst; the rest is announced as a whole
-	maxSupplied   = 1 << 20 // bytes in answer to one graft; the rest is asked for again
+	streamRetains = 5        // an idle stream is kept for so many times Config.Retain
+	busyBeats     = 2        // a broadcast is refused rather than displace one that is younger
+	maxHints      = 64       // in a burst; the rest is announced as a whole
+	maxSupplied   = 1 << 20  // bytes in answer to one graft; the rest is asked for again
+	maxPushed     = 32 << 20 // bytes in one step; the rest is announced, and then asked for
 )
 
 // stream returns the stream of a sender, or nil if there is no room for a new one.
@@ -63,6 +65,7 @@ func (g *group) build(s *stream) {
 func (g *group) expire() {
 	m := g.m
 	for len(g.log.entries) > 0 && g.old(&g.log.entries[0]) {
+		g.reportGaps(&g.log.entries[0])
 		g.log.pop()
 	}
 	if m.beats%16 != 0 {
@@ -75,6 +78,25 @@ func (g *group) expire() {
 	}
 	if len(g.streams) == 0 {
 		g.streams = nil
+	}
+}
+
+// reportGaps names what is lacking before a broadcast that expires. That is older still, so nobody keeps it. What
+// precedes the first broadcast that arrived is no gap: the node may have joined later.
+func (g *group) reportGaps(e *entry) {
+	s := e.stream
+	if e.number <= s.checked {
+		return
+	}
+	for _, gap := range s.seen.lacks(numberRange{max(s.checked, s.seen[0].first), e.number}) {
+		g.missed(s.span(gap.first, gap.last))
+	}
+	s.checked = e.number
+}
+
+func (g *group) missed(span Span) {
+	if g.subscribed {
+		g.m.emit(Missed{g.id, span})
 	}
 }
 
@@ -177,6 +199,9 @@ func (g *group) spread(e entry) {
 }
 
 func (g *group) push(l *link, e *entry) {
+	if len(g.m.encoded) >= maxPushed {
+		return
+	}
 	g.send(l.Peer, Message{Kind: e.kind, Span: e.span(), Age: g.m.now - e.born, Payload: e.payload})
 }
 

@@ -236,9 +236,8 @@ func (g *group) graftOverdue() {
 			if m.now-w.since <= m.cfg.Retain {
 				return false
 			}
-			if g.wants--; g.subscribed {
-				m.emit(Missed{g.id, s.span(w.first, w.last)})
-			}
+			g.wants--
+			g.missed(s.span(w.first, w.last))
 			return true
 		})
 		for i := range s.wants {
