@@ -27,13 +27,29 @@ func (s *Shopper) JPEG(id wine.PhotoID) []byte {
 func (s *Shopper) RemovePhoto(ctx context.Context, id wine.PhotoID) error {
 	defer signal(s.changed)
 	at := s.album.all()[id].stage
-	if at != waiting && at != rejected {
-		err := s.call(ctx, func(ctx context.Context, u wine.User) error { return u.RemovePhoto(ctx, id) })
-		if err != nil && !errors.Is(err, wine.ErrNoPhoto) {
+	if at == rejected || at == waiting && !s.arrived(ctx, id) {
+		return s.album.move(ctx, id, at, entry{})
+	}
+	err := s.call(ctx, func(ctx context.Context, u wine.User) error { return u.RemovePhoto(ctx, id) })
+	if err != nil && !errors.Is(err, wine.ErrNoPhoto) {
+		return err
+	}
+	for _, at := range []stage{waiting, sent, listed} { // the upload's answer may move it on meanwhile
+		if err := s.album.move(ctx, id, at, entry{}); err != nil {
 			return err
 		}
 	}
-	return s.album.move(ctx, id, at, entry{})
+	return nil
+}
+
+// arrived says whether the device has heard that the shop has a photograph. It may hear that before the upload is answered.
+func (s *Shopper) arrived(ctx context.Context, id wine.PhotoID) bool {
+	if verdicts := wine.Verdicts.At(s.node, s.user); holds(s.node, verdicts) {
+		if _, has, err := verdicts.Get(ctx, id); err == nil && has {
+			return true
+		}
+	}
+	return slices.Contains(slices.Collect(elements(ctx, s.node, wine.Photos.At(s.node, s.user))), id)
 }
 
 // exchangePhotos uploads what waits, and makes the device's copies follow wine.Photos.
