@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/cluster/machine/omit"
 	"github.com/martinelli-go/martinelli/cluster/machine/sim"
@@ -32,15 +34,14 @@ func (b *bits) Hash() uint64                        { return uint64(*b) * 0x9e37
 func (b *bits) Digest() []byte                      { return b.delta() }
 func (b *bits) Since(digest []byte) ([]byte, error) { return (*b &^ bitsOf(digest)).delta(), nil }
 
-// State has at least one byte, like the states of real variables.
-func (b *bits) State() []byte { return binary.AppendUvarint(nil, uint64(*b)) }
+// State has no bytes for no elements, like that of some users' types.
+func (b *bits) State() []byte { return b.delta() }
 
-// delta is nil for no elements.
 func (b bits) delta() []byte {
 	if b == 0 {
 		return nil
 	}
-	return b.State()
+	return binary.AppendUvarint(nil, uint64(b))
 }
 
 // replicaMessage is what a replica's machine sends.
@@ -225,6 +226,15 @@ func TestReplicas(t *testing.T) {
 	survives(t, "ring", depths{2, 5, 2}, synchronisation{nodes: 5, ring: true, twice: true}.scenario())
 	survives(t, "writer-dies", depths{3, 6, 3}, synchronisation{nodes: 5, dies: true}.scenario())
 	survives(t, "wiped", depths{2, 5, 2}, synchronisation{nodes: 4, wiped: true}.scenario())
+}
+
+// The search has found this set. A delta that was emptied before it was sent again was encoded as no bytes, and its
+// receiver refused the message for ever.
+func TestEmptiedDeltaIsSentAgain(t *testing.T) {
+	t.Parallel()
+	set, err := omit.Parse("n1>n2/delta/1,n1>n2/delta/2")
+	require.NoError(t, err)
+	require.NoError(t, omit.Replay(synchronisation{nodes: 3, twice: true}.scenario(), 1, set))
 }
 
 func TestReplicasWithPlantedFaults(t *testing.T) {
