@@ -236,3 +236,30 @@ func TestALargeStateTravelsByDifference(t *testing.T) {
 		require.Less(t, metricSum(t, c, "martinelli_received_bytes_total")-before, 4000.0, "less than the list, once")
 	})
 }
+
+// Each try that unlocks the account between its two reads fails, so the second one keeps the lock.
+func TestAReaderThatComesBackDoesNotStarve(t *testing.T) {
+	everywhere(t, func(t *testing.T, c *graintest.Cluster, at grains.Caller) {
+		var stop atomic.Bool
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			for ; !stop.Load(); time.Sleep(7 * time.Millisecond) {
+				_, err := bank.GetAccount(c, "a").Deposit(t.Context(), 1)
+				assert.NoError(t, err)
+			}
+		})
+		defer wg.Wait()
+		defer stop.Store(true)
+		runs := 0
+		difference, err := txn.ReadAtomic(t.Context(), at, func(ctx context.Context) (int64, error) {
+			runs++
+			first, err := bank.GetAccount(at, "a").Balance(ctx)
+			time.Sleep(50 * time.Millisecond) // simulated
+			second, again := bank.GetAccount(at, "a").Balance(ctx)
+			return second - first, errors.Join(err, again)
+		})
+		require.NoError(t, err)
+		require.Zero(t, difference)
+		require.Equal(t, 2, runs)
+	})
+}

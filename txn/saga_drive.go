@@ -256,7 +256,9 @@ func (d *sagaDriver) failed(ctx context.Context, s *sagaStep, cause error, count
 		if counts {
 			r.Spent++
 		}
-		if counts && r.Phase == Running && !r.Past && (final || s.tries > 0 && r.Spent >= s.tries) {
+		// A pivot's call may have taken effect. Without a compensation, only its own answer can turn the run back.
+		spent := s.tries > 0 && r.Spent >= s.tries && (!r.Firm || s.undo != nil)
+		if counts && r.Phase == Running && !r.Past && (final || spent) {
 			r.Cause = wire.AppendError(nil, cause, d.program.errors)
 			r.fail(stepFailed, briefly(cause), now)
 		} else {

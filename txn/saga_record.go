@@ -83,11 +83,16 @@ func (r *sagaRecord) leave() {
 	r.Due, r.Again, r.Until = time.Time{}, time.Time{}, time.Time{}
 }
 
+// passed says whether a step of that name was made or left out. A later version may have made another sort of step of it.
+func (r *sagaRecord) passed(s *sagaStep) bool {
+	return slices.ContainsFunc(r.Done, func(label string) bool { return nameOf(label) == s.name })
+}
+
 // arrive goes to the first step that is still to be made.
 func (r *sagaRecord) arrive(p *sagaPlan, now time.Time) error {
 	r.leave()
 	for _, s := range p.steps {
-		if slices.Contains(r.Done, s.label) {
+		if r.passed(s) {
 			continue
 		}
 		made, at, err := s.enter(r.Data, now)
@@ -193,7 +198,7 @@ func (r *sagaRecord) move(to *sagaPlan, data []byte, now time.Time) error {
 	if r.Phase == Compensating || r.Begun && sortOf(r.Step) == callStep {
 		return nil
 	}
-	next := slices.IndexFunc(to.steps, func(s *sagaStep) bool { return !slices.Contains(r.Done, s.label) })
+	next := slices.IndexFunc(to.steps, func(s *sagaStep) bool { return !r.passed(s) })
 	if next >= 0 && to.steps[next].label == r.Step { // its sleep does not begin again
 		return nil
 	}

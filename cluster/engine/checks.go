@@ -6,10 +6,8 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/host"
 )
-
-var errNoChecks = fmt.Errorf("reads of variables cannot be validated while a silo, or the client that began the block, runs an "+
-	"older release. Upgrade them: %w", wire.ErrUnsupported)
 
 // errNoBlock is a wire.ErrNoBlock, whose own text speaks of txn.State.
 type errNoBlock struct{}
@@ -27,7 +25,7 @@ func checks(ctx context.Context, in *link.Branch) (bool, error) {
 	case in == nil:
 		return false, errNoBlock{}
 	case in.Mode&link.ModeChecks == 0:
-		return false, errNoChecks
+		return false, host.ErrNoChecks
 	}
 	return true, nil
 }

@@ -66,11 +66,17 @@ func (s *run) serveVariables(ctx context.Context, from actor.Peer, b []byte) ([]
 	return s.variables.ServeRequest(ctx, s.siloAt(from), b)
 }
 
+// formatOfChecks is the first form of entries with checks and patches.
+const formatOfChecks = 5
+
 // admitEntry returns the entry that is appended for a client, or why none may be.
 func (s *run) admitEntry(ctx context.Context, from actor.Peer, entry []byte) ([]byte, error) {
 	commands, err := commit.DecodeEntry(entry)
 	if err != nil {
 		return nil, err
+	}
+	if form := commit.Form(entry); form >= formatOfChecks && form > s.membership.Format() {
+		return nil, fmt.Errorf("a silo with a copy of the ledger does not know entries of form %d. Upgrade or remove it: %w", form, wire.ErrNotExecuted)
 	}
 	registers := false
 	for i, c := range commands {

@@ -82,7 +82,7 @@ func (s *run) lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply
 		if err != nil {
 			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 		}
-		// What still holds at the second look held at the first.
+		// Checks that hold now also held when the reads were validated.
 		reply := &link.LeaderReply{Status: link.LeaderOK, Stale: s.ledger.Validate(r.Reads)}
 		if len(r.Checks) > 0 {
 			reply.Since = s.ledger.Since(r.Checks, 0)

@@ -346,3 +346,14 @@ func TestADeviceStartsARunIfItMay(t *testing.T) {
 		require.ErrorIs(t, err, ErrSoldOut)
 	})
 }
+
+// The money may be gone, and nothing can bring it back. So the seat must not be released.
+func TestAPivotWithoutACompensationIsNotGivenUp(t *testing.T) {
+	s := txn.Saga("s", txn.Step(seat, unseat), txn.Call(pay, nil).Pivot().Retry(2, time.Second))
+	with(t, 1, sagas{s}, func(t *testing.T, b *bench) {
+		b.loses("pay")
+		run := b.start(s, "a", Trip{})
+		time.Sleep(10 * time.Minute) // simulated
+		require.Equal(t, txn.Running, b.status(run).Phase)
+	})
+}

@@ -106,3 +106,18 @@ func TestARunOfANewBuildWaitsAtAnOldSilo(t *testing.T) {
 		b.completes(old, "seat", "pay", "approve")
 	})
 }
+
+func TestAStepThatHasBecomeACallIsNotMadeAgain(t *testing.T) {
+	v1 := txn.Saga("s", txn.Step(seat, nil), okStep)
+	v2 := txn.Saga("s", txn.Call(pay, nil).Named("seat"), okStep).Version(2).Moves(1, nil)
+	with(t, 1, sagas{v1}, func(t *testing.T, b *bench) {
+		run := b.start(v1, "a", Trip{})
+		b.status(run)
+		b.upgrade(0, v2)
+		require.NoError(t, Approved.Send(t.Context(), run, ""))
+		trip, err := b.wait(run)
+		require.NoError(t, err)
+		require.NotContains(t, trip.Made, "pay")
+		require.Contains(t, trip.Made, "seat")
+	})
+}

@@ -184,6 +184,9 @@ func (c *Coordinator) Atomic(ctx context.Context, cl wire.Closure, opener host.O
 func (x *execution) execute(ctx context.Context) error {
 	became := &x.counts.aborted
 	defer func() { became.Add(1) }()
+	if x.cl.ReadOnly && x.Format() < checksFormat { // an older silo would neither check reads nor refuse changes
+		return fmt.Errorf("txn.ReadAtomic: %w", ErrNoChecks)
+	}
 	for {
 		v := x.attempt(ctx)
 		switch v.Action {
@@ -278,6 +281,7 @@ func (x *execution) attempt(ctx context.Context) commit.Verdict {
 	}
 	err := x.run(wire.WithBlock(inside, branch), branch)
 	doom := branch.Err()
+	x.logs = x.logs || doom != nil // a state that was unlocked may have changed between two calls
 	if err == nil && doom == nil && ctx.Err() == nil {
 		return x.submit(ctx, branch)
 	}
@@ -335,7 +339,8 @@ func (x *execution) abandon(branch *link.Branch, err error) (v commit.Verdict) {
 	if x.opener != nil {
 		x.opener.Close(branch)
 	}
-	x.end(branch, link.Notice{Kind: link.NoticeAborted, Attempt: branch.Holder.Attempt})
+	x.end(branch, link.Notice{Kind: link.NoticeAborted, Attempt: branch.Holder.Attempt, Stale: x.stale})
+	x.stale = nil
 	return v
 }
 
@@ -378,6 +383,7 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 	if d.Checks = branch.Checks(); len(d.Writes)+len(d.Ops) == 0 && x.mayAsk(d) {
 		return x.ask(ctx, branch, d)
 	}
+	x.missed = false
 	x.tell(branch, link.Notice{Kind: link.NoticeSubmitted, Attempt: d.Attempt})
 	verdict := make(chan commit.Verdict, 1) // one: the only send never waits
 	x.settle.Add(1)

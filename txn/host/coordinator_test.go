@@ -412,3 +412,13 @@ func TestAStaleAttemptIsAnsweredAsLost(t *testing.T) {
 	require.Len(t, attempts, 2)
 	require.Equal(t, link.NoticeLost, c.Status(attempts[0]).Kind)
 }
+
+func TestReadAtomicIsRefusedBesideOlderSilos(t *testing.T) {
+	t.Parallel()
+	c, _ := coordinator(t, faults{})
+	ran := 0
+	block := write(&ran, "x")
+	block.ReadOnly = true
+	require.ErrorIs(t, c.Atomic(bounded(t, time.Minute), block, nil), wire.ErrUnsupported)
+	require.Zero(t, ran)
+}

@@ -20,13 +20,20 @@ const checksFormat = 5
 type reading struct {
 	// logs says that attempts which read states have entries.
 	logs bool
-	// missed says that the ledger could not tell whether the last checks hold. An entry has it begin to remember.
+	// missed says that the ledger could not tell whether the last checks hold. The next attempt logs an entry, which starts
+	// the ledger's record of changes.
 	missed bool
 	// light says that the block is expected to change nothing.
 	light bool
+	// stale is what the participants of an abandoned attempt are to load again.
+	stale []commit.Read
 	// copies is nil until a check of a txn.ReadAtomic has failed.
 	copies *link.Copies
 }
+
+// ErrNoChecks is the error of a validated read of a variable before checksFormat.
+var ErrNoChecks = fmt.Errorf("reads of variables cannot be validated while a silo, or the client that began the block, runs an "+
+	"older release. Upgrade them: %w", wire.ErrUnsupported)
 
 // mode is that of the next attempt.
 func (x *execution) mode() (m link.Mode) {
@@ -50,9 +57,7 @@ func (x *execution) mayAsk(d commit.Decision) bool {
 	case len(d.Reads) > 0 && x.logs:
 		return false
 	}
-	missed := x.missed
-	x.missed = false
-	return !missed || len(d.Checks) == 0
+	return !x.missed || len(d.Checks) == 0
 }
 
 // ask has a decision without changes validated, in place of an entry.
@@ -94,6 +99,9 @@ func (x *execution) holds(ctx context.Context, branch *link.Branch, reads []comm
 		return fmt.Errorf("validating what was read: %w: %w", commit.ErrConflict, err)
 	}
 	if len(reply.Stale) > 0 {
+		if x.logs { // the first time, a writer has probably just been faster
+			x.stale = reply.Stale
+		}
 		x.logs, x.copies = true, nil
 		return fmt.Errorf("%w: %v", commit.ErrConflict, reply.Stale[0].Key)
 	}
