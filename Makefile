@@ -49,9 +49,18 @@ test-wasm: ## run the tests of crdt/... in WebAssembly, under Node.js, which apt
 	GOOS=js GOARCH=wasm $(GO) test -exec 'env -i PATH="$(PATH)" HOME="$(HOME)" GOGC="$(GOGC)" RAPID_CHECKS=20 $(shell $(GO) env GOROOT)/lib/wasm/go_js_wasm_exec' ./crdt/...
 
 .PHONY: test-browser
-test-browser: ## run the tests of the edge in Chromium, which apt-get installs if it is missing
+test-browser: ## run the tests of the edge and of the live page in Chromium, which apt-get installs if it is missing
 	@.ci/chromium
 	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 ./samples/browser ./cluster/edge/store ./cluster/edge/internal/peer
+	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 -run Chromium ./cluster/live ./samples/bank/cmd/bank
+
+.PHONY: test-omissions
+test-omissions: ## search more deeply than make test for lost messages that break a protocol
+	$(GO) test -count=1 -vet=off -v -timeout 1h ./integration/omissions -long
+
+.PHONY: test-overlay
+test-overlay: ## simulate overlays of 1,024 nodes, and an hour of churn among 200 (some minutes)
+	$(GO) test -count=1 -vet=off -timeout 1h ./cluster/overlay -run 'Of1024|NodesAreSmall|Churn' -long -churn 200
 
 .PHONY: test-devices
 test-devices: ## simulate HISTORIES histories of devices (default 100,000; make test: 1,000; some twenty minutes)
