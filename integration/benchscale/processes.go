@@ -60,7 +60,7 @@ func (m members) await(ctx context.Context, delivered int) (bool, error) {
 }
 
 func (b *bench) processes(ctx context.Context) (err error) {
-	n, seconds := 64, 20
+	n, seconds := 64, 70 // longer than Retain, so that the logs are full
 	if b.short {
 		n, seconds = 8, 1
 	}
