@@ -120,18 +120,17 @@ func TestReadAtomicShowsVariablesAndStatesTogether(t *testing.T) {
 func TestValidateKeepsARuleOverAVariable(t *testing.T) {
 	everywhere(t, func(t *testing.T, _ *graintest.Cluster, at grains.Caller) {
 		errFull := errors.New("full")
-		seated := func(show bank.AccountID, reading func(context.Context) context.Context) int64 {
+		seated := func(show bank.AccountID, count func(context.Context, bank.AccountID) (int, error)) int64 {
 			var taken atomic.Int64
 			var wg sync.WaitGroup
 			for guest := range 8 {
 				wg.Go(func() {
 					err := txn.Atomic(t.Context(), at, func(ctx context.Context) error {
-						seats := bank.Journal.At(at, show)
-						if n, err := seats.Len(reading(ctx)); err != nil || n >= 3 {
+						if n, err := count(ctx, show); err != nil || n >= 3 {
 							return errors.Join(err, errFull)
 						}
 						time.Sleep(10 * time.Millisecond) // simulated
-						return seats.Add(ctx, fmt.Sprint(guest))
+						return bank.Journal.At(at, show).Add(ctx, fmt.Sprint(guest))
 					})
 					if err == nil {
 						taken.Add(1)
@@ -143,8 +142,17 @@ func TestValidateKeepsARuleOverAVariable(t *testing.T) {
 			wg.Wait()
 			return taken.Load()
 		}
-		require.EqualValues(t, 8, seated("plain", func(ctx context.Context) context.Context { return ctx }))
-		require.EqualValues(t, 3, seated("validated", txn.Validate))
+		require.EqualValues(t, 8, seated("plain", func(ctx context.Context, show bank.AccountID) (int, error) {
+			return bank.Journal.At(at, show).Len(ctx)
+		}))
+		require.EqualValues(t, 3, seated("validated", func(ctx context.Context, show bank.AccountID) (int, error) {
+			return bank.Journal.At(at, show).Len(txn.Validate(ctx))
+		}))
+		for show := range 8 { // on the caller's silo, and on others
+			require.EqualValues(t, 3, seated(bank.AccountID(fmt.Sprint(show)), func(ctx context.Context, show bank.AccountID) (int, error) {
+				return bank.GetAccount(at, show).Notes(txn.Validate(ctx))
+			}))
+		}
 	})
 }
 

@@ -42,8 +42,8 @@ func ReadAtomic[T any](ctx context.Context, c grains.Caller, f func(context.Cont
 //
 //	n, err := Seats.At(c, show).Len(txn.Validate(ctx))
 //
-// It does not extend to the grains that are called under it. A read fails with ErrNoBlock outside a block. It may
-// fail with ErrUnsupported.
+// A grain that is called under it has its reads checked too, and so may be all later reads of the block. A read fails with
+// ErrNoBlock outside a block. It may fail with ErrUnsupported.
 func Validate(ctx context.Context) context.Context {
 	return wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Validated = true })
 }

@@ -261,7 +261,9 @@ func (r runRef) finished(ctx context.Context) (sagaRecord, error) {
 			return a.Run, nil
 		case err == nil:
 			answered = time.Now()
-		case !unreached(err) || ctx.Err() != nil || time.Since(answered) > waitPatience:
+		case ctx.Err() != nil:
+			return sagaRecord{}, fmt.Errorf("the wait for run %q of saga %s has ended, and the run may go on. Wait again, or ask for its Status: %w", r.id, r.saga, ctx.Err())
+		case !unreached(err) || time.Since(answered) > waitPatience:
 			return sagaRecord{}, err
 		}
 		select {

@@ -30,6 +30,9 @@ func (c *client) call(ctx context.Context, r *protocol.Request) protocol.Reply {
 		}
 		how.Root, how.Retry, how.Answered = r.ID, r.Retry, r.Answered
 	}
+	if r.Op == protocol.ValidatedCall {
+		ctx = requiring(ctx, wire.Consistency{Validated: true})
+	}
 	m := r.Method
 	inv := &relayed{args: r.Body, method: wire.Method[struct{}, struct{}]{Number: m.Number, Name: m.Name, Traits: m.Traits, Of: m.Of}}
 	err := c.silo.Router.Call(wire.WithValues(ctx, r.Values), c.silo.Self, r.To, inv, how)

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -19,7 +20,8 @@ type changes struct {
 	read map[wire.ID]uint64 // up to which position of the ledger the state was applied that the block has read last
 	// checks has the positions of [Branch.Check].
 	checks    map[wire.ID]uint64
-	unsettled bool // see [Branch.Settled]
+	unsettled bool        // see [Branch.Settled]
+	validated atomic.Bool // see [Branch.Calls]
 }
 
 // passedBytes bounds how much of its changes a block sends along with each of its calls. Of a variable whose changes

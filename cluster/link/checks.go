@@ -2,6 +2,7 @@ package link
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -22,7 +23,30 @@ const (
 	ModeReadOnly
 	// ModeLight: a grain that the attempt has only read is unlocked when the call returns.
 	ModeLight
+	// ModeValidated: all the attempt's reads of variables are checked.
+	ModeValidated
 )
+
+// Calls notes a call that the attempt makes under ctx. After one under txn.Validate, all its reads are checked: grains in
+// this process share the branch, and their turns do not show the caller's context.
+func (b *Branch) Calls(ctx context.Context) {
+	if wire.ConsistencyOf(ctx).Validated {
+		b.changes.validated.Store(true)
+	}
+}
+
+// Validates says whether all reads of variables are checked.
+func (b *Branch) Validates() bool {
+	return b.Mode&(ModeReadOnly|ModeValidated) != 0 || b.changes.validated.Load()
+}
+
+// passedMode is the mode that goes along with a call under ctx.
+func (b *Branch) passedMode(ctx context.Context) Mode {
+	if b.Calls(ctx); b.Validates() {
+		return b.Mode | ModeValidated
+	}
+	return b.Mode
+}
 
 // ErrReadsOnly is the error of a change in a block of ModeReadOnly.
 var ErrReadsOnly error = readsOnly{}

@@ -170,7 +170,7 @@ func encode(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling) []
 	method := inv.Method().Info()
 	req := CallRequest{To: to, Method: method.Number, Args: *args, Root: c.Root, Retry: c.Retry, Answered: c.Answered, Within: c.Within, Chain: c.Chain, By: c.By, Values: wire.ValuesOf(ctx), OneWay: inv.Traits().OneWay}
 	if c.In != nil {
-		req.Block, req.Coordinator, req.After, req.Mode = c.In.Holder, c.In.Coordinator, c.In.After, c.In.Mode
+		req.Block, req.Coordinator, req.After, req.Mode = c.In.Holder, c.In.Coordinator, c.In.After, c.In.passedMode(ctx)
 		req.Changes, req.Changed = c.In.passed()
 	}
 	if c.For != nil {

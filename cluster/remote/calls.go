@@ -30,6 +30,9 @@ type call struct {
 func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) error {
 	c := &call{inv: inv, Request: protocol.Request{To: to, Method: inv.Method().Info(), Values: wire.ValuesOf(ctx)}}
 	c.Method.Traits = inv.Traits()
+	if wire.ConsistencyOf(ctx).Validated {
+		c.Op = protocol.ValidatedCall
+	}
 	in, err := e.attemptOf(ctx)
 	switch {
 	case c.Method.OneWay && wire.BlockOf(ctx) != nil:

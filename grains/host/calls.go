@@ -95,6 +95,9 @@ func (h *Host) here(ctx context.Context, by view.Grant, to wire.ID, inv wire.Inv
 		from: turnOf(ctx), in: link.BranchOf(wire.BlockOf(ctx)), root: root, retry: retry, local: true,
 		method: inv.Method(), name: name, traits: *traits, what: inv, by: by,
 	}
+	if r.in != nil {
+		r.in.Calls(ctx)
+	}
 	r.inCourse(r.from.course(r.in))
 	var since waitingSince
 	for {

@@ -74,6 +74,8 @@ type Account interface {
 	Big(ctx context.Context, n int64) ([]byte, error)
 	// Wait returns when ctx ends.
 	Wait(ctx context.Context) error
+	// Notes counts the journal.
+	Notes(ctx context.Context) (int, error)
 }
 
 type account struct {
@@ -122,6 +124,8 @@ func (a *account) Transfer(ctx context.Context, to AccountID, amount int64, note
 func (a *account) Balance(ctx context.Context) (int64, error) {
 	return txn.AtomicValue(ctx, a, a.balance.Read)
 }
+
+func (a *account) Notes(ctx context.Context) (int, error) { return Journal.At(a, a.Key()).Len(ctx) }
 
 func (a *account) Outside(ctx context.Context) ([]string, error) {
 	var texts []string

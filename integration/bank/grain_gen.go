@@ -25,7 +25,7 @@ func GetAccount(c grains.Caller, key AccountID) Account {
 
 type accountRef struct{ wire.Ref }
 
-var interfaceAccount = wire.Interface{Kind: "bank.Account", Fingerprint: 0x53de14e2d9885096, Lineage: 0x53de14e2d9885096}
+var interfaceAccount = wire.Interface{Kind: "bank.Account", Fingerprint: 0x8c8ad178d62bc2fe, Lineage: 0x53de14e2d9885096}
 
 var refAccount = wire.RefType[Account]{
 	Kind: "bank.Account",
@@ -72,6 +72,10 @@ func (r accountRef) Big(ctx context.Context, a1 int64) ([]byte, error) {
 func (r accountRef) Wait(ctx context.Context) error {
 	_, err := wire.Call(ctx, r.Ref, &methodAccountWait, struct{}{})
 	return err
+}
+
+func (r accountRef) Notes(ctx context.Context) (int, error) {
+	return wire.Call(ctx, r.Ref, &methodAccountNotes, struct{}{})
 }
 
 var methodAccountDeposit = wire.Method[int64, int64]{
@@ -206,9 +210,18 @@ var methodAccountWait = wire.Method[struct{}, struct{}]{
 	},
 }
 
+var methodAccountNotes = wire.Method[struct{}, int]{
+	Number: 9, Name: "Notes", Of: &interfaceAccount,
+	Args: wire.EmptyCodec, Result: codecInt,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) (int, error) {
+		return impl.(Account).Notes(ctx)
+	},
+}
+
 // AccountMethods is for the generated code of packages that implement Account.
 func AccountMethods() []wire.Handler {
-	return []wire.Handler{&methodAccountDeposit, &methodAccountTransfer, &methodAccountBalance, &methodAccountOutside, &methodAccountCall, &methodAccountPanic, &methodAccountBig, &methodAccountWait}
+	return []wire.Handler{&methodAccountDeposit, &methodAccountTransfer, &methodAccountBalance, &methodAccountOutside, &methodAccountCall, &methodAccountPanic, &methodAccountBig, &methodAccountWait, &methodAccountNotes}
 }
 
 // Key is the key of the grain.
@@ -285,7 +298,7 @@ func Grains() []grains.Kind {
 			impl := new(account)
 			wire.Bind(at, 1, "balance", &impl.balance, codecInt64)
 			return impl
-		}, &methodAccountDeposit, &methodAccountTransfer, &methodAccountBalance, &methodAccountOutside, &methodAccountCall, &methodAccountPanic, &methodAccountBig, &methodAccountWait),
+		}, &methodAccountDeposit, &methodAccountTransfer, &methodAccountBalance, &methodAccountOutside, &methodAccountCall, &methodAccountPanic, &methodAccountBig, &methodAccountWait, &methodAccountNotes),
 	)
 }
 
@@ -469,6 +482,7 @@ func decodePointerToRefused(b []byte) (v *Refused, err error) {
 
 var (
 	codecBytes            = wire.BytesCodec[[]byte]()
+	codecInt              = wire.IntCodec[int]()
 	codecInt64            = wire.IntCodec[int64]()
 	codecPointerToRefused = wire.Codec[*Refused]{Append: encodePointerToRefused, Decode: decodePointerToRefused, Clone: clonePointerToRefused}
 	codecSliceOfAccountID = wire.Codec[[]AccountID]{Append: encodeSliceOfAccountID, Decode: decodeSliceOfAccountID, Clone: cloneSliceOfAccountID}

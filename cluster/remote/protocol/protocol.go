@@ -31,6 +31,8 @@ const (
 
 	// Validate is a Read that is a part of its block's conflict check. Silos before format 5 refuse it.
 	Validate Op = 10
+	// ValidatedCall is a call under txn.Validate. Other calls have no operation.
+	ValidatedCall Op = 11
 )
 
 // Reads says whether the operation is a read. Of ServiceAtomic it says that the block may change nothing.
