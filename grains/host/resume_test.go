@@ -8,8 +8,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // leaderless is a coordinator that cannot ask the ledger.
@@ -35,5 +37,25 @@ func TestACallThatCannotBeResumedIsUnknown(t *testing.T) {
 		require.ErrorContains(t, err, "no leader answers")
 		require.ErrorContains(t, err, "txn.Outcome")
 		require.ErrorContains(t, err, "txn.Retry")
+	})
+}
+
+// A faulty client sends a call again under its id, and does not say that it is a retry. The ledger ignores the second block.
+// The grain must not keep what that has written, under the name of the first.
+func TestAnIDThatIsUsedAgainChangesNothing(t *testing.T) {
+	t.Parallel()
+	eachPlaceInABubble(t, func(t *testing.T, w *world, key string) {
+		ctx, n := within(t, 20*time.Second), w.silos[0]
+		results, err := commit.DecodeResults(w.apply(commit.EncodeEntry(commit.Register{})))
+		require.NoError(t, err)
+		faulty := wire.NewCaller(plain{call: func(ctx context.Context, to wire.ID, c wire.Invocation, _ wire.BlockID, _ bool) error {
+			return n.host.Call(ctx, to, c, wire.BlockID{Client: results[0].Client, Seq: 1}, false)
+		}})
+		require.NoError(t, w.call(ctx, faulty, key, adds(1)))
+		require.NoError(t, w.call(ctx, n, key, func(_ context.Context, g *grain) error { grains.Deactivate(g); return nil }))
+		time.Sleep(time.Second)               // simulated
+		_ = w.call(ctx, faulty, key, adds(1)) // its reply may be lost
+		require.NoError(t, w.call(ctx, n, key, adds(10)))
+		require.EqualValues(t, 11, w.value(key))
 	})
 }

@@ -62,6 +62,9 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) er
 	if err := a.goOn(ctx); err != nil { // it may have waited for the lock, or the ledger
 		return err
 	}
+	if version == in.Holder.Attempt { // a client has used an id again: one name must not stand for two values
+		return a.doom(in, field, errTwoVersions)
+	}
 	if err := a.host.presence.read(in.Holder.Attempt, a, commit.Read{Key: c.key, Version: version}); err != nil {
 		return a.doom(in, field, err)
 	}
