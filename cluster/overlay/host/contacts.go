@@ -125,7 +125,8 @@ func (n *Node) Joined(ctx context.Context) error {
 		case len(errs) > 0 && !hope:
 			return fmt.Errorf("overlay: join: %w", errors.Join(errs...))
 		case ctx.Err() != nil:
-			return fmt.Errorf("overlay: the node has no neighbour yet: %w", errors.Join(append(errs, ctx.Err())...))
+			return fmt.Errorf("overlay: the node has no neighbour yet. Check that a node runs at one of its contacts %q, or wait for one to join: %w",
+				slices.Sorted(maps.Keys(n.contacts)), errors.Join(append(errs, ctx.Err())...))
 		}
 	}
 	return nil
