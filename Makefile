@@ -176,6 +176,10 @@ bench-sync: ## count what replicas send each other, beside five published algori
 bench-scale: ## measure overlays and synchronisation at up to 10,000 nodes, against their bars (ten minutes, 9 GB; ARGS="--only lasp": one part)
 	$(GO) run ./integration/benchscale $(ARGS)
 
+.PHONY: experiments
+experiments: ## run scenarios on many nodes, and draw them (ARGS=-h lists the flags)
+	$(GO) run ./integration/experiments $(ARGS)
+
 .PHONY: graphs
 graphs: ## draw the standard experiments beside the last release, into integration/results/graphs/report.html (half a minute)
 	$(GO) run ./integration/experiments --standard --against integration/experiments/release.json --out integration/results/graphs $(ARGS)
