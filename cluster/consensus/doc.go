@@ -73,6 +73,9 @@
 // the store's id and its newest configuration. From then on its [Standing] is
 // [Removed], it calls nobody, and [Open] refuses it with [*StoreRemoved].
 //
+// The exception is a group with [Config.Returns], whose replicas move among the
+// stores of a cluster: there [Store.Recall] lets a store go on from its log.
+//
 // # Storage
 //
 // With [Config.Dir] the log lies in Dir/raft (raft-wal, each append forced to

@@ -33,6 +33,7 @@ type Answer struct {
 	Promise []Server `json:"promise,omitempty"`
 	Joining string   `json:"joining,omitempty"` // the cluster that it joins or joined, see Join
 	Founding
+	Settings string `json:"settings,omitempty"` // see Store.Settle
 }
 
 // Answer tells others about this store. Serve it for as long as the silo runs:
@@ -42,7 +43,7 @@ func (s *Store) Answer() Answer {
 	defer s.mu.Unlock()
 	return Answer{
 		StoreID: s.state.StoreID, Addrs: slices.Clone(s.addrs), Promise: slices.Clone(s.state.Promise), Joining: s.state.Joining,
-		Founding: Founding{ClusterID: s.state.ClusterID, Founders: slices.Clone(s.state.Founders)},
+		Founding: Founding{ClusterID: s.state.ClusterID, Founders: slices.Clone(s.state.Founders)}, Settings: s.state.Settings,
 	}
 }
 
@@ -120,7 +121,7 @@ const (
 // once.
 //
 // Found goes on asking until ctx ends, then returns *NotFounded. It returns
-// *ForeignStore and *WrongList at once: they do not pass by themselves. A crash
+// *ForeignStore, *WrongList and *OtherSettings at once: they do not pass by themselves. A crash
 // at any point is safe; call Found again. It is for stores that found: one that
 // is founded already needs no list, see [Store.Founded], and one that joins or
 // joined is refused (*ForeignStore).
@@ -300,6 +301,8 @@ func (off unguarded) decide(self string, list []string, answers map[string]Answe
 			reasons[addr] = "is starting"
 		case !slices.Equal(sortedStrings(a.Addrs), list):
 			reasons[addr] = fmt.Sprintf("was started with another list: %v", a.Addrs)
+		case a.Settings != own.Settings:
+			return step{}, nil, &OtherSettings{Addr: addr, Given: own.Settings, Theirs: a.Settings}
 		}
 	}
 	if len(reasons) > 0 {

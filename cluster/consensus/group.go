@@ -40,6 +40,8 @@ type Config struct {
 	// joined; a founder that has none cannot tell that its log was lost, nor,
 	// after a restart, that it was removed.
 	Identity *Store
+	// Returns says that a store which was removed may be added again: see [Store.Recall].
+	Returns bool
 
 	// Dir holds the log (raft/) and the snapshots (snapshots/). Empty: in memory.
 	Dir string
@@ -467,6 +469,11 @@ func (g *Group) StepDown() error {
 		return nil
 	}
 	return endWith(g.raft.LeadershipTransfer(), g.halted).Error()
+}
+
+// HandTo is StepDown in favour of one voter.
+func (g *Group) HandTo(s Server) error {
+	return endWith(g.raft.LeadershipTransferToServer(raft.ServerID(s.ID), raft.ServerAddress(s.Addr)), g.halted).Error()
 }
 
 // Stats are figures for people and metrics.

@@ -38,6 +38,8 @@ type Application struct {
 	// Format is the newest form of entries that the store's build knows; 0 of builds that did not tell, which know
 	// the first.
 	Format int `json:"format,omitempty"`
+	// Settings are those of the store, see [Store.Settle].
+	Settings string `json:"settings,omitempty"`
 }
 
 // Admission is the leader's answer.
@@ -45,6 +47,8 @@ type Admission struct {
 	ClusterID string `json:"cluster"`
 	// Standing of the store: Waiting where it is no member.
 	Standing Standing `json:"standing"`
+	// Settings are those of the leader's store.
+	Settings string `json:"settings,omitempty"`
 }
 
 // EncodeApplication writes an application for the way to the leader.
@@ -188,7 +192,7 @@ const applyTimeout = 5 * time.Second
 // now. Send it to [Group.Admit] when a member has moved.
 func (s *Store) Application(addr string) Application {
 	own := s.now()
-	return Application{Server: Server{ID: own.StoreID, Addr: addr}, ClusterID: own.cluster(), Begun: own.Begun, Joined: own.ClusterID != ""}
+	return Application{Server: Server{ID: own.StoreID, Addr: addr}, ClusterID: own.cluster(), Begun: own.Begun, Joined: own.ClusterID != "", Settings: own.Settings}
 }
 
 type joinKind int
@@ -217,6 +221,8 @@ func (off rashJoins) accept(own storeState, seed string, a Admission) (joinKind,
 		foreign.Reason = "it has promised to found another"
 	case own.Joining != "" && own.Joining != a.ClusterID && !off.promises:
 		foreign.Reason = "it has promised to join cluster " + own.Joining
+	case a.Settings != own.Settings:
+		return joinWait, &OtherSettings{Addr: seed, Given: own.Settings, Theirs: a.Settings}
 	case a.Standing == Removed:
 		return joinWait, &StoreRemoved{StoreID: own.StoreID, ClusterID: a.ClusterID}
 	case own.Joining == "" && a.Standing != Waiting && !off.copies,
@@ -239,13 +245,17 @@ func (off rashJoins) accept(own storeState, seed string, a Admission) (joinKind,
 // here. Who may apply at all is for the caller to check. It fails as ReadIndex
 // and Add do; the store asks again.
 func (g *Group) Admit(ctx context.Context, a Application) (Admission, error) {
+	settings := ""
+	if g.cfg.Identity != nil {
+		settings = g.cfg.Identity.now().Settings
+	}
 	for {
 		if err := g.Barrier(ctx); err != nil {
 			return Admission{}, err
 		}
 		members, _ := g.Members()
 		standing, add := judge(a, g.cfg.ClusterID, members)
-		if add {
+		if add && a.Settings == settings {
 			err := g.Add(ctx, a.Server, members.Version)
 			if errors.As(err, new(*MembersChanged)) {
 				continue // the barrier of the next round comes after that change
@@ -254,7 +264,7 @@ func (g *Group) Admit(ctx context.Context, a Application) (Admission, error) {
 				return Admission{}, err
 			}
 		}
-		return Admission{ClusterID: g.cfg.ClusterID, Standing: standing}, nil
+		return Admission{ClusterID: g.cfg.ClusterID, Standing: standing, Settings: settings}, nil
 	}
 }
 

@@ -174,6 +174,8 @@ type roster struct {
 	self  string
 	store *Store // nil: nothing outlives the group
 	off   switches
+	// returns is Config.Returns. Then joinedAt is the configuration of the last Store.Recall, if that is later.
+	returns bool
 
 	mu        sync.Mutex
 	committed Members // what has been applied
@@ -186,9 +188,9 @@ type roster struct {
 }
 
 func newRoster(cfg Config) *roster {
-	r := &roster{self: cfg.Self.ID, store: cfg.Identity, off: cfg.off, changed: make(chan struct{})}
+	r := &roster{self: cfg.Self.ID, store: cfg.Identity, off: cfg.off, returns: cfg.Returns, changed: make(chan struct{})}
 	r.joined = len(cfg.Founders) > 0
-	if !r.joined {
+	if !r.joined || r.returns {
 		st := r.store.now()
 		r.joined, r.joinedAt = st.ClusterID != "", st.JoinedAt
 	}
@@ -253,6 +255,9 @@ func (r *roster) admitted() bool {
 func (r *roster) member() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.returns {
+		return max(r.named, r.joinedAt)
+	}
 	return r.named
 }
 
@@ -301,9 +306,9 @@ func (r *roster) commit(index uint64, conf raft.Configuration) error {
 	var err error
 	switch {
 	case next.Self != Waiting && !r.joined:
-		r.joined, r.joinedAt = true, index
-		err = r.save(func(st *storeState) { st.ClusterID, st.JoinedAt, st.Begun = st.Joining, index, true })
-	case next.Self == Waiting && r.joined && index > r.joinedAt:
+		r.joined, r.joinedAt = true, max(r.joinedAt, index)
+		err = r.save(func(st *storeState) { st.ClusterID, st.JoinedAt, st.Begun = st.Joining, r.joinedAt, true })
+	case next.Self == Waiting && r.joined && index > r.joinedAt && (!r.returns || index > r.named):
 		err = r.remove()
 	}
 	r.committed = next

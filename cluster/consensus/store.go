@@ -54,6 +54,9 @@ type storeState struct {
 	// afterwards was lost, and the votes and acknowledgements of the store with it.
 	Begun   bool `json:"begun,omitempty"`
 	Removed bool `json:"removed,omitempty"` // from its cluster, for good
+	// Settings are those of Settle, and Parts those of KeptPart.
+	Settings string   `json:"settings,omitempty"`
+	Parts    []string `json:"parts,omitempty"`
 }
 
 // cluster is the one that the store belongs to or has promised to join.

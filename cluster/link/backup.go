@@ -16,6 +16,8 @@ type BackupRequest struct {
 	// Part is what is pulled, of BackupPull, and Seq numbers the pulls of it from 1; the last can be made again.
 	Part BackupPart
 	Seq  uint64
+	// Leaders, of BackupCapture, are the addresses of the silos that hold ledgers 1 and up.
+	Leaders []string
 }
 
 // BackupOp is what a BackupRequest asks for.
@@ -40,6 +42,9 @@ const (
 	BackupOwed                            // records of what blocks did to variables, and some silo may lack
 )
 
+// BackupLedgerPart is a snapshot of one of several ledgers. Silos pull them from each other: BackupLedger is then all in one.
+func BackupLedgerPart(number int) BackupPart { return BackupPart(32 + number) }
+
 // BackupReply answers a BackupRequest.
 type BackupReply struct {
 	Status   AdminStatus
@@ -48,6 +53,9 @@ type BackupReply struct {
 	Data     []byte // of BackupPull
 	End      bool   // Data is the last of its part
 	Stayed   bool   // of BackupGoOn: nothing beyond the position was applied since the capture; builds that cannot tell say false
+	// Of BackupHold: the Count of the cluster's view.Ledgers and, if there are several, those that the silo leads and holds.
+	Ledgers int
+	Leads   []int
 }
 
 // Append appends the request's encoding to b.
@@ -56,6 +64,9 @@ func (r *BackupRequest) Append(b []byte) []byte {
 	b = appendUint(b, 2, r.Backup)
 	b = appendUint(b, 3, r.Position)
 	b = appendUint(b, 4, uint64(r.Part))
+	for _, addr := range r.Leaders {
+		b = appendBytes(b, 6, []byte(addr))
+	}
 	return appendUint(b, 5, r.Seq)
 }
 
@@ -77,6 +88,10 @@ func DecodeBackupRequest(b []byte) (*BackupRequest, error) {
 			r.Part = BackupPart(min(n, 255))
 		case 5:
 			r.Seq, err = f.Uint()
+		case 6:
+			var addr string
+			addr, err = f.String()
+			r.Leaders = append(r.Leaders, addr)
 		}
 		return err
 	})
@@ -89,6 +104,10 @@ func (r *BackupReply) Append(b []byte) []byte {
 	b = appendUint(b, 3, r.Position)
 	b = appendBytes(b, 4, r.Data)
 	b = appendUint(b, 5, protowire.EncodeBool(r.End))
+	b = appendUint(b, 7, uint64(r.Ledgers))
+	for _, number := range r.Leads {
+		b = appendUint(b, 8, uint64(number)+1) // zero would be left out
+	}
 	return appendUint(b, 6, protowire.EncodeBool(r.Stayed))
 }
 
@@ -111,6 +130,12 @@ func DecodeBackupReply(b []byte) (*BackupReply, error) {
 			r.End, err = f.Bool()
 		case 6:
 			r.Stayed, err = f.Bool()
+		case 7:
+			r.Ledgers, err = countOf(f)
+		case 8:
+			var number int
+			number, err = countOf(f)
+			r.Leads = append(r.Leads, number-1)
 		}
 		return err
 	})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -13,7 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Leader asks the leader of the ledger, wherever it is.
+// Leader asks the leader of a ledger, wherever it is.
 type Leader struct {
 	Peers Peers // of ServicePropose
 	// Self is this silo, whose requests go to Local without a message; "" on a client.
@@ -24,9 +25,13 @@ type Leader struct {
 	Patience time.Duration
 	// Hint tells who this node believes to lead, and where that is; nil on a client.
 	Hint func() (LeaderAt, bool)
+	// Ledgers are those of the cluster. HintOf is Hint for those after ledger 0.
+	Ledgers view.Ledgers
+	HintOf  func(ledger int) (LeaderAt, bool)
 
-	last    atomic.Pointer[LeaderAt] // who led when asked last
-	shunned atomic.Pointer[shunned]  // who could not be reached last
+	last    [1 + view.MaxLedgers]atomic.Pointer[LeaderAt] // who led each ledger when asked last
+	plan    atomic.Pointer[plan]
+	shunned atomic.Pointer[shunned] // who could not be reached last
 }
 
 // LeaderAt is a silo that may lead the log. Who leads may be in no view yet, so Addr is its address as the log has
@@ -50,26 +55,29 @@ const shunTime = time.Second
 // surely was not appended, wire.ErrDenied where it may not be, wire.ErrTooLarge where it never can be, and wire.ErrUnknown where it may have
 // been.
 func (l *Leader) Do(ctx context.Context, r *LeaderRequest) (*LeaderReply, error) {
-	refusal := "no silo is known"
-	for try := 0; ; try++ {
-		if to, ok := l.guess(try); ok {
+	if r.Ledger < 0 || r.Ledger > l.Ledgers.Count {
+		return nil, fmt.Errorf("there is no ledger %d in a cluster with %v: %w", r.Ledger, l.Ledgers, wire.ErrDenied)
+	}
+	refusal, last := "no silo is known", &l.last[r.Ledger]
+	for try, turn := 0, 0; ; try++ {
+		if to, ok := l.guessOf(r.Ledger, try, &turn); ok {
 			to, passed := l.detour(to, try)
 			reply, err := l.ask(ctx, to, r, passed)
 			l.shun(to.ID, passed, err)
 			switch {
 			case errors.Is(err, wire.ErrUnknown) && r.Op == OpPropose, errors.Is(err, wire.ErrTooLarge):
 				if !passed && errors.Is(err, wire.ErrUnknown) {
-					l.last.Store(nil)
+					last.Store(nil)
 				}
 				return nil, err
 			case err != nil:
 				refusal = err.Error()
 				if !passed {
-					l.last.Store(nil)
+					last.Store(nil)
 				}
 			case reply.Status == LeaderOK:
 				if !passed {
-					l.last.Store(&to)
+					last.Store(&to)
 				}
 				return reply, nil
 			case reply.Status == LeaderTooLarge:
@@ -80,9 +88,9 @@ func (l *Leader) Do(ctx context.Context, r *LeaderRequest) (*LeaderReply, error)
 				return nil, fmt.Errorf("the ledger's leader %s: %s: %w", to.ID, reply.Detail, wire.ErrUnknown)
 			default:
 				refusal = reply.Detail
-				l.last.Store(nil)
+				last.Store(nil)
 				if reply.Leader != "" && reply.Leader != to.ID {
-					l.last.Store(&LeaderAt{reply.Leader, reply.Addr})
+					last.Store(&LeaderAt{reply.Leader, reply.Addr})
 				}
 			}
 		}
@@ -94,14 +102,14 @@ func (l *Leader) Do(ctx context.Context, r *LeaderRequest) (*LeaderReply, error)
 			t.Stop()
 		}
 		if ctx.Err() != nil {
-			return nil, fmt.Errorf("no leader of the ledger took the request before the context ended (%v; the last refusal: %s): %w", context.Cause(ctx), refusal, wire.ErrNotExecuted)
+			return nil, fmt.Errorf("no leader of %s took the request before the context ended (%v; the last refusal: %s): %w", l.name(r.Ledger), context.Cause(ctx), refusal, wire.ErrNotExecuted)
 		}
 	}
 }
 
 // guess names a silo that may lead: who was named last, who this node follows, or each in turn.
 func (l *Leader) guess(try int) (LeaderAt, bool) {
-	if last := l.last.Load(); last != nil {
+	if last := l.last[0].Load(); last != nil {
 		return *last, true
 	}
 	if l.Hint != nil && try%3 != 2 {
@@ -113,8 +121,65 @@ func (l *Leader) guess(try int) (LeaderAt, bool) {
 	}
 	if l.Hint != nil {
 		try /= 3 // each in turn, also where their number is a multiple of three
+	} else if l.Ledgers.Count > 0 {
+		try = rand.N(len(v.Members)) // any silo serves a client then, and they should share that work
 	}
 	return LeaderAt{ID: v.Members[try%len(v.Members)].ID}, true
+}
+
+// name is what people call a ledger.
+func (l *Leader) name(ledger int) string {
+	if l.Ledgers.Count == 0 {
+		return "the ledger"
+	}
+	return fmt.Sprint("ledger ", ledger)
+}
+
+// guessOf is guess for any ledger. Only the replicas of a ledger know its leader. So those that should have one are asked
+// first, and then all silos: replicas may be moving. Turn counts the silos that were tried.
+func (l *Leader) guessOf(ledger, try int, turn *int) (LeaderAt, bool) {
+	if ledger == 0 {
+		return l.guess(try)
+	}
+	if last := l.last[ledger].Load(); last != nil {
+		return *last, true
+	}
+	if l.HintOf != nil && try%3 != 2 {
+		if to, ok := l.HintOf(ledger); ok {
+			return to, true
+		}
+	}
+	v := l.Peers.Views.Current()
+	if v == nil || len(v.Members) == 0 {
+		return LeaderAt{}, false
+	}
+	silos := slices.Clone(l.Placed(v)[ledger-1])
+	for _, m := range v.Members {
+		if (m.Alive() || m.Voter) && !slices.Contains(silos, m.ID) {
+			silos = append(silos, m.ID)
+		}
+	}
+	if len(silos) == 0 {
+		return LeaderAt{}, false
+	}
+	*turn++
+	return LeaderAt{ID: silos[(*turn-1)%len(silos)]}, true
+}
+
+// plan is where the ledgers should be among some silos.
+type plan struct {
+	among  []view.SiloID
+	placed [][]view.SiloID
+}
+
+// Placed is view.Ledgers.Place for a view. The answer must not be changed.
+func (l *Leader) Placed(v *view.Table) [][]view.SiloID {
+	p, among := l.plan.Load(), v.Staying()
+	if p == nil || !slices.Equal(p.among, among) {
+		p = &plan{among, l.Ledgers.Place(among)}
+		l.plan.Store(p)
+	}
+	return p.placed
 }
 
 // detour names another silo in the place of one that could not be reached a moment ago, each in turn, which shall

@@ -16,6 +16,15 @@ type LeaderRequest struct {
 	Reads []commit.Read   // of OpValidate
 	// Pass has a silo that does not lead send the request on, once: who asks cannot reach the leader.
 	Pass bool
+	// Ledger is the number of the ledger that is meant; see view.Ledgers.
+	Ledger int
+	Follow Cursor // of OpFollow, which takes the kind and the number of the states from Key
+}
+
+// Cursor says how far somebody has followed some states of a ledger.
+type Cursor struct {
+	Feed, Seq uint64 // as the leader said last; a leader with another feed begins again
+	Position  uint64 // of the ledger: a leader that is behind it does not answer
 }
 
 // LeaderOp is what a LeaderRequest asks for.
@@ -26,6 +35,7 @@ const (
 	OpPropose  LeaderOp = iota + 1 // append an entry, answer with its result
 	OpLoad                         // read a transactional state
 	OpValidate                     // say whether all reads are current
+	OpFollow                       // wait for changes of the states that an index shows
 )
 
 // LeaderReply answers a LeaderRequest.
@@ -44,6 +54,46 @@ type LeaderReply struct {
 	// Now, of OpPropose, is the leader's clock when it answered, in nanoseconds since the Unix epoch; 0 from builds that
 	// did not say.
 	Now int64
+	// Changes, of OpFollow, are the newest values of states, up to Next. More says that others follow, without which they
+	// may be a part of a block.
+	Changes []Change
+	Next    Cursor
+	More    bool
+}
+
+// Change is the value of a state of the grain with that key.
+type Change struct {
+	Key   string
+	Value []byte
+}
+
+func (c Cursor) append(b []byte, n protowire.Number) []byte {
+	if c == (Cursor{}) {
+		return b
+	}
+	return appendBytes(b, n, appendUint(appendUint(appendUint(nil, 1, c.Feed), 2, c.Seq), 3, c.Position))
+}
+
+func (c *Cursor) decode(f wire.Field) (err error) {
+	switch f.Number {
+	case 1:
+		c.Feed, err = f.Uint()
+	case 2:
+		c.Seq, err = f.Uint()
+	case 3:
+		c.Position, err = f.Uint()
+	}
+	return err
+}
+
+func (c *Change) decode(f wire.Field) (err error) {
+	switch f.Number {
+	case 1:
+		c.Key, err = f.String()
+	case 2:
+		c.Value, err = cloned(f)
+	}
+	return err
 }
 
 // LeaderStatus says what became of a LeaderRequest.
@@ -65,14 +115,15 @@ func (r *LeaderRequest) Append(b []byte) []byte {
 	switch r.Op {
 	case OpPropose:
 		b = appendBytes(b, 2, r.Entry)
-	case OpLoad:
-		b = appendKey(b, 3, r.Key)
+	case OpLoad, OpFollow:
+		b = r.Follow.append(appendKey(b, 3, r.Key), 7)
 	case OpValidate:
 		for _, read := range r.Reads {
 			b = appendBytes(b, 4, appendRead(nil, read))
 		}
 	}
-	return appendUint(b, 5, protowire.EncodeBool(r.Pass))
+	b = appendUint(b, 5, protowire.EncodeBool(r.Pass))
+	return appendUint(b, 6, uint64(r.Ledger))
 }
 
 // DecodeLeaderRequest decodes a request.
@@ -94,6 +145,10 @@ func DecodeLeaderRequest(b []byte) (*LeaderRequest, error) {
 			r.Reads = append(r.Reads, read)
 		case 5:
 			r.Pass, err = f.Bool()
+		case 6:
+			r.Ledger, err = countOf(f)
+		case 7:
+			err = eachFieldOf(f, r.Follow.decode)
 		}
 		return err
 	})
@@ -116,7 +171,11 @@ func (r *LeaderReply) Append(b []byte) []byte {
 	b = appendText(b, 7, r.Detail)
 	b = appendText(b, 8, r.Addr)
 	b = appendUint(b, 9, r.Applied)
-	return appendUint(b, 10, uint64(r.Now))
+	b = appendUint(b, 10, uint64(r.Now))
+	for _, c := range r.Changes {
+		b = appendBytes(b, 11, appendBytes(appendText(nil, 1, c.Key), 2, c.Value))
+	}
+	return appendUint(r.Next.append(b, 12), 13, protowire.EncodeBool(r.More))
 }
 
 // DecodeLeaderReply decodes a reply.
@@ -151,6 +210,14 @@ func DecodeLeaderReply(b []byte) (*LeaderReply, error) {
 		case 10:
 			n, err = f.Uint()
 			r.Now = int64(n)
+		case 11:
+			var c Change
+			err = eachFieldOf(f, c.decode)
+			r.Changes = append(r.Changes, c)
+		case 12:
+			err = eachFieldOf(f, r.Next.decode)
+		case 13:
+			r.More, err = f.Bool()
 		}
 		return err
 	})

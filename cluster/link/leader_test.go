@@ -146,7 +146,7 @@ func TestALeaderThatStandsStill(t *testing.T) {
 		views.Set(view.Frozen(1, []string{"k"}, view.Member{Run: view.Run{ID: "b", Incarnation: 1}, Addr: "b:1", Kinds: []string{"k"}},
 			view.Member{Run: view.Run{ID: "c", Incarnation: 1}, Addr: "c:1", Kinds: []string{"k"}}))
 		l := &Leader{Peers: Peers{Node: node(t, network, "a:1"), Views: views, Service: ServicePropose}, Patience: 50 * time.Millisecond}
-		l.last.Store(&LeaderAt{"b", "b:1"})
+		l.last[0].Store(&LeaderAt{"b", "b:1"})
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		_, err := l.Do(ctx, &LeaderRequest{Op: OpPropose, Entry: []byte("e")})
@@ -155,7 +155,7 @@ func TestALeaderThatStandsStill(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []byte("taken"), reply.Result)
 
-		l.last.Store(&LeaderAt{"b", "b:1"}) // a read is asked again elsewhere at once
+		l.last[0].Store(&LeaderAt{"b", "b:1"}) // a read is asked again elsewhere at once
 		_, err = l.Do(ctx, &LeaderRequest{Op: OpValidate})
 		require.NoError(t, err)
 	})

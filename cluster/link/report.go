@@ -43,6 +43,7 @@ type Report struct {
 	Suspects []ReportSuspect
 
 	ReportFigures
+	ReportLedgers
 
 	// Flow answers a request for grains or for the graph. Older builds send none.
 	Flow *ReportFlow
@@ -135,6 +136,7 @@ func (r *Report) Append(b []byte) []byte {
 		p = appendUint(p, 3, uint64(max(x.Silent, 0)))
 		b = appendBytes(b, 12, appendUint(p, 4, protowire.EncodeBool(x.Condemned)))
 	}
+	b = r.ReportLedgers.append(b, 30)
 	b = appendText(b, 13, string(r.Ledger))
 	b = appendUint(b, 14, protowire.EncodeBool(r.LeadsLedger))
 	if r.Flow != nil {
@@ -193,6 +195,8 @@ func DecodeReport(b []byte) (*Report, error) {
 			r.Ledger = view.SiloID(text)
 		case 14:
 			r.LeadsLedger, err = f.Bool()
+		case 30:
+			err = eachFieldOf(f, r.ReportLedgers.decode)
 		case 15:
 			r.LedgerTerm, err = f.Uint()
 		case 20:

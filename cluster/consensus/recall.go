@@ -1,0 +1,44 @@
+package consensus
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+)
+
+// A group may have replicas on some of a cluster's silos only, and move them: see [Config.Returns]. A store that was removed
+// from such a group keeps its log, its term and its vote, and goes on from them when it is added again. If it began anew,
+// a replica that missed the removal could win its vote, and lead beside the real leader.
+
+// KeptPart is Part for such a group. The store remembers that it has the part, and is *Damaged once the part is lost.
+func (s *Store) KeptPart(name string) (*Store, error) {
+	if s.Keeps(name) && s.dir != "" {
+		dir := s.files().PathJoin(s.dir, name)
+		if _, err := readState(s.files(), dir); errors.Is(err, fs.ErrNotExist) {
+			return nil, &Damaged{Dir: s.dir, Cause: fmt.Errorf("%s is lost: what this store acknowledged there and whom it voted for is not known", name)}
+		}
+	}
+	p, err := s.Part(name)
+	if err != nil || s.Keeps(name) {
+		return p, err
+	}
+	return p, s.change(func(st *storeState) { st.Parts = append(slices.Clip(st.Parts), name) })
+}
+
+// Keeps says whether KeptPart has made a part.
+func (s *Store) Keeps(name string) bool { return slices.Contains(s.now().Parts, name) }
+
+// Recall makes a part ready to be opened as a replica of a group whose leader has added it, for the first time or again.
+// Version is a Members.Version that names the store: removals before it do not count. The part must not be open.
+func (s *Store) Recall(group string, version uint64) error {
+	if own := s.Cluster(); own != "" && own != group {
+		return &Damaged{Dir: s.dir, Cause: fmt.Errorf("it belongs to cluster %q, not to %q", own, group)}
+	}
+	return s.change(func(st *storeState) {
+		if len(st.Founders) == 0 {
+			st.Joining = group
+		}
+		st.Removed, st.JoinedAt = false, max(st.JoinedAt, version)
+	})
+}

@@ -1,0 +1,146 @@
+package view
+
+import "slices"
+
+// Roster is what the leader of one of several ledgers knows when it decides who has a replica.
+type Roster struct {
+	Table   *Table
+	Servers []Server // the configuration of now
+	Leader  SiloID
+	// Wanted are the silos that [Ledgers.Place] has chosen; Replicas is how many it chooses where there are enough.
+	Wanted   []SiloID
+	Replicas int
+	// Addr is the consensus listener of a member.
+	Addr func(Member) string
+	// CaughtUp says whether a replica answers, and its log is near the leader's.
+	CaughtUp func(SiloID) bool
+	// Gone says that a store has been removed from the cluster.
+	Gone func(SiloID) bool
+}
+
+// Next returns the next change of the configuration, or false if there is none to make now.
+//
+// A replica is replaced in four steps: the new one is added without a vote, it is promoted when it has caught up, the old
+// one is demoted, and it is removed. So one replica is copied at a time, and the voters that answer stay a majority. A voter
+// that nobody can replace keeps its vote, unless the ledger survives more failures without it.
+func (r Roster) Next() (VoterChange, bool) {
+	for _, step := range []func() (VoterChange, bool){r.drop, r.move, r.demote, r.promote, r.add} {
+		if c, ok := step(); ok {
+			return c, true
+		}
+	}
+	return VoterChange{}, false
+}
+
+// Successor names the replica that should lead in place of the leader, if there is one that can.
+func (r Roster) Successor() (SiloID, bool) {
+	for i, id := range r.Wanted {
+		if id == r.Leader || i > 0 && r.wants(r.Leader) {
+			break
+		}
+		if s, ok := r.server(id); ok && s.Voting && r.CaughtUp(id) {
+			return id, true
+		}
+	}
+	return "", false
+}
+
+func (r Roster) wants(id SiloID) bool { return slices.Contains(r.Wanted, id) }
+
+func (r Roster) server(id SiloID) (Server, bool) {
+	i := slices.IndexFunc(r.Servers, func(s Server) bool { return s.ID == id })
+	if i < 0 {
+		return Server{}, false
+	}
+	return r.Servers[i], true
+}
+
+func (r Roster) lives(id SiloID) bool {
+	m, ok := r.Table.Member(id)
+	return ok && m.Alive()
+}
+
+func (r Roster) answers(id SiloID) bool { return id == r.Leader || r.CaughtUp(id) }
+
+// voters counts the voters of which is holds.
+func (r Roster) voters(is func(SiloID) bool) (n int) {
+	for _, s := range r.Servers {
+		if s.Voting && is(s.ID) {
+			n++
+		}
+	}
+	return n
+}
+
+func anybody(SiloID) bool { return true }
+
+// drop removes replicas that neither vote nor are wanted.
+func (r Roster) drop() (VoterChange, bool) {
+	for _, s := range r.Servers {
+		if !s.Voting && !r.wants(s.ID) {
+			return VoterChange{Op: RemoveServer, ID: s.ID}, true
+		}
+	}
+	return VoterChange{}, false
+}
+
+// move notes the new address of a replica.
+func (r Roster) move() (VoterChange, bool) {
+	for _, s := range r.Servers {
+		if c, ok := r.at(s.ID); ok {
+			return c, true
+		}
+	}
+	return VoterChange{}, false
+}
+
+// at adds a living member at its address, unless a replica has that.
+func (r Roster) at(id SiloID) (VoterChange, bool) {
+	m, ok := r.Table.Member(id)
+	if !ok || !m.Alive() || slices.ContainsFunc(r.Servers, func(s Server) bool { return s.Addr == r.Addr(m) }) {
+		return VoterChange{}, false
+	}
+	return VoterChange{AddServer, id, r.Addr(m)}, true
+}
+
+// demote takes the vote from one that is not wanted, from those that do not answer first.
+func (r Roster) demote() (VoterChange, bool) {
+	all, living, answering := r.voters(anybody), r.voters(r.lives), r.voters(r.answers)
+	// Of two voters, one that is dead stops the other. Where a replacement is coming, that is the better cure.
+	helps := r.voters(r.wants) == len(r.Wanted) && living/2 != all/2
+	for _, answers := range []bool{false, true} {
+		for _, s := range r.Servers {
+			if !s.Voting || s.ID == r.Leader || r.wants(s.ID) || r.answers(s.ID) != answers || answers && 2*(answering-1) <= all-1 {
+				continue
+			}
+			if all > r.Replicas || !r.lives(s.ID) && (helps || r.Gone(s.ID)) {
+				return VoterChange{Op: DemoteVoter, ID: s.ID}, true
+			}
+		}
+	}
+	return VoterChange{}, false
+}
+
+func (r Roster) promote() (VoterChange, bool) {
+	for _, s := range r.Servers {
+		if !s.Voting && r.CaughtUp(s.ID) {
+			return VoterChange{PromoteVoter, s.ID, s.Addr}, true
+		}
+	}
+	return VoterChange{}, false
+}
+
+// add brings in one that is wanted, unless another is still being copied.
+func (r Roster) add() (VoterChange, bool) {
+	if r.voters(anybody) < len(r.Servers) {
+		return VoterChange{}, false
+	}
+	for _, id := range r.Wanted {
+		if _, has := r.server(id); !has {
+			if c, ok := r.at(id); ok {
+				return c, true
+			}
+		}
+	}
+	return VoterChange{}, false
+}
