@@ -12,7 +12,7 @@ import (
 )
 
 // Command is one thing that an entry asks of the ledger: [Register], [Decision], [Inquire], [Confirm],
-// [End], [Logged], [Left] or [HandIn].
+// [End], [Logged], [Left] or [HandIn]; with several ledgers also [Prepare] and its kin.
 type Command interface {
 	tag() protowire.Number
 	body(b []byte) []byte
@@ -67,8 +67,9 @@ const (
 	formatV2 = 2 // decisions may be Late
 	formatV3 = 3 // numbers have owners, and decisions the call that they are a part of
 	formatV4 = 4 // devices hand in changes
+	formatV5 = 5 // blocks span ledgers
 
-	newestFormat = formatV4
+	newestFormat = formatV5
 
 	tagRegister = 1
 	tagDecision = 2
@@ -98,6 +99,8 @@ func EncodeEntry(cmds ...Command) []byte {
 // formatOf is the first format of entries that can have a command.
 func formatOf(c Command) byte {
 	switch c := c.(type) {
+	case Prepare, Conclude, Finish, Abort, Peek, Settled:
+		return formatV5
 	case HandIn:
 		return formatV4
 	case Register:
@@ -245,6 +248,10 @@ func decodeCommand(n protowire.Number, b []byte, format byte) (Command, error) {
 	case tagHandIn:
 		if format >= formatV4 {
 			return DecodeHandIn(b)
+		}
+	case tagPrepare, tagConclude, tagFinish, tagAbort, tagPeek, tagSettled:
+		if format >= formatV5 {
+			return decodeSpanCommand(n, b, format)
 		}
 	}
 	return nil, fmt.Errorf("%w: unknown command %d", errMalformed, n)

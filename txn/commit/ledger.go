@@ -46,6 +46,9 @@ type Config struct {
 	// KeptBytes bounds the kept replies of one client; those of the lowest sequences are dropped, and what became of the
 	// blocks stays. Before the first entry of format 3 that is Forgotten, too. Default 16 MiB.
 	KeptBytes int
+	// Number says which ledger of a cluster this is. Ledger 0 gives out client numbers. The others have states and outcomes
+	// alone.
+	Number int
 }
 
 func (c Config) withDefaults() Config {
@@ -84,6 +87,7 @@ type Ledger struct {
 	outbox     outbox
 	past       past
 	devices    devices
+	spans      spans
 	format     byte     // the newest of the entries that were applied
 	halted     *Unknown // why nothing more is applied
 	fresh      []Delta  // made and not yet drained
@@ -102,6 +106,11 @@ type faults struct {
 	answerUnlogged bool                                           // Inquire answers without recording
 	firstToLog     bool                                           // the outbox waits for one silo, not for all
 	blindOps       bool                                           // operations observe what their replica had, and no more
+
+	commitTwice     bool // an attempt may commit after another of its block has
+	freeReads       bool // a prepare does not hold what it has only read
+	seePastPrepares bool // Validate does not look at prepares
+	forgetDecisions bool // a home keeps a commit no longer than other outcomes
 }
 
 // maxSeq keeps sums of sequences from overflowing.
@@ -148,6 +157,9 @@ func (l *Ledger) reset() {
 	l.outbox = newOutbox(l.config.Silos)
 	l.past, l.format, l.halted = past{}, formatV1, nil
 	l.fresh, l.devices = nil, newDevices()
+	if l.config.Number > 0 {
+		l.format = formatV5
+	}
 }
 
 // Apply applies the entry at pos of the log, from [EncodeEntry], and returns what [DecodeResults]
@@ -207,12 +219,13 @@ func (l *Ledger) applyCommand(c Command) Result {
 	case Register:
 		return l.register(c)
 	case Decision:
-		return l.decide(c)
+		return l.decide(c, true)
 	case Inquire:
 		return l.inquire(c)
 	case Confirm:
 		return l.confirm(c)
 	case End:
+		l.admit(c.Client)
 		l.forget(c.Client)
 		return Result{Code: Done}
 	case Logged:
@@ -222,7 +235,7 @@ func (l *Ledger) applyCommand(c Command) Result {
 	case HandIn:
 		return l.handIn(c)
 	}
-	return invalid("unknown command")
+	return l.applySpan(c)
 }
 
 func invalid(reason string) Result { return Result{Code: Invalid, Reason: reason} }
@@ -286,7 +299,7 @@ func (l *Ledger) Validate(reads []Read) (stale []Read) {
 	if l.halted != nil {
 		return reads
 	}
-	return l.stale(reads)
+	return l.doubted(l.stale(reads), reads)
 }
 
 // Changed says whether a block has ever changed a variable of a kind.
@@ -321,34 +334,50 @@ func (l *Ledger) stale(reads []Read) []Read {
 	return stale
 }
 
-// decide commits d where every version that it read is current. It refuses what it does not
+// examine says whether d may commit: every version that it read is current. It refuses what it does not
 // understand as a whole, and records each refusal, so that the same entry a second time cannot commit.
-func (l *Ledger) decide(d Decision) Result {
+// Alone says that d is all of its block.
+func (l *Ledger) examine(d Decision, alone bool) (refusal Result, ok bool) {
 	id := d.Attempt.ID
 	if id.Seq == 0 || id.Seq > maxSeq || d.Attempt.N == 0 || d.Attempt.N == AllAttempts {
-		return invalid("no such attempt")
+		return invalid("no such attempt"), false
 	}
+	l.admit(max(id.Client, d.Call.ID.Client))
 	c, known := l.clients.get(id.Client)
 	if !known || id.Seq <= c.horizon {
-		return Result{Code: Forgotten, Attempt: d.Attempt}
+		return Result{Code: Forgotten, Attempt: d.Attempt}, false
 	}
-	if k, ok := l.kept.get(id); ok {
+	if k, ok := l.kept.get(id); ok && !l.faults.commitTwice {
 		if k.committed {
-			return Result{Code: AlreadyCommitted, Attempt: Attempt{ID: id, N: k.n}, Reply: k.answer(), HasReply: k.hasReply}
+			return Result{Code: AlreadyCommitted, Attempt: Attempt{ID: id, N: k.n}, Reply: k.answer(), HasReply: k.hasReply}, false
 		}
 		if d.Attempt.N <= k.n {
-			return Result{Code: Refused, Attempt: Attempt{ID: id, N: k.n}}
+			return Result{Code: Refused, Attempt: Attempt{ID: id, N: k.n}}, false
 		}
 	}
 	if l.isOver(d.Call) {
 		l.refuse(d.Attempt, Result{})
-		return Result{Code: Refused, Attempt: d.Call}
+		return Result{Code: Refused, Attempt: d.Call}, false
 	}
 	if reason := d.check(); reason != "" {
-		return l.refuse(d.Attempt, invalid(reason))
+		return l.refuse(d.Attempt, invalid(reason)), false
+	}
+	switch wait, lost := l.obstacles(d, alone); {
+	case len(lost) > 0:
+		return l.refuse(d.Attempt, Result{Code: Conflict, Stale: lost}), false
+	case wait:
+		return Result{Code: Held, Attempt: d.Attempt}, false
 	}
 	if stale := l.stale(d.Reads); len(stale) > 0 {
-		return l.refuse(d.Attempt, Result{Code: Conflict, Stale: stale})
+		return l.refuse(d.Attempt, Result{Code: Conflict, Stale: stale}), false
+	}
+	return Result{}, true
+}
+
+// decide commits d if it may.
+func (l *Ledger) decide(d Decision, alone bool) Result {
+	if refusal, ok := l.examine(d, alone); !ok {
+		return refusal
 	}
 	effects, err := l.effects(d)
 	switch {
@@ -359,19 +388,32 @@ func (l *Ledger) decide(d Decision) Result {
 	case err != nil:
 		return l.refuse(d.Attempt, invalid(err.Error()))
 	}
-	for _, w := range d.Writes {
-		l.states.put(w.Key, state{version: d.Attempt, value: bytes.Clone(w.Value)})
+	l.write(d.Attempt, l.values(d.Writes))
+	l.emit(effects)
+	l.keep(d.Attempt.ID, kept{committed: true, n: d.Attempt.N, hasReply: d.HasReply, reply: keepReply(d.Reply)})
+	l.takePart(d.Call.ID)
+	return Result{Code: Committed, Attempt: d.Attempt}
+}
+
+// values gives decoded writes memory of their own.
+func (l *Ledger) values(writes []Write) []Write {
+	for i := range writes {
+		writes[i].Value = bytes.Clone(writes[i].Value)
+	}
+	return writes
+}
+
+// write installs the versions that an attempt has made. It keeps their values.
+func (l *Ledger) write(a Attempt, writes []Write) {
+	for _, w := range writes {
+		l.states.put(w.Key, state{version: a, value: w.Value})
 		if l.watch != nil && w.Key.State == l.watched {
 			l.watch(w.Key.Grain)
 		}
 	}
-	if len(d.Writes) > 0 {
-		l.tellWrites(d.Writes)
+	if len(writes) > 0 {
+		l.tellWrites(writes)
 	}
-	l.emit(effects)
-	l.keep(id, kept{committed: true, n: d.Attempt.N, hasReply: d.HasReply, reply: keepReply(d.Reply)})
-	l.takePart(d.Call.ID)
-	return Result{Code: Committed, Attempt: d.Attempt}
 }
 
 func (l *Ledger) refuse(a Attempt, r Result) Result {
@@ -401,6 +443,9 @@ func (d Decision) check() string {
 }
 
 func (l *Ledger) register(c Register) Result {
+	if l.config.Number > 0 {
+		return invalid("ledger 0 gives out numbers")
+	}
 	if l.clients.len() >= l.config.Clients {
 		l.makeRoom()
 	}
@@ -448,6 +493,7 @@ func (q Inquire) through(n uint32) uint32 {
 }
 
 func (l *Ledger) confirm(q Confirm) Result {
+	l.admit(q.Client)
 	c, ok := l.clients.get(q.Client)
 	if !ok {
 		return Result{Code: Forgotten}

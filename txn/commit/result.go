@@ -27,9 +27,11 @@ const (
 	Aborted
 	// Done: to a Register (with Result.Client), Confirm, End, Logged, Left or HandIn (with a Handed as Result.Reply).
 	Done
+	// Held: a prepare is in the way of a Decision or of another Prepare. Nothing was recorded: send it again.
+	Held
 )
 
-var codeNames = [...]string{"none", "committed", "conflict", "already committed", "refused", "forgotten", "invalid", "aborted", "done"}
+var codeNames = [...]string{"none", "committed", "conflict", "already committed", "refused", "forgotten", "invalid", "aborted", "done", "held"}
 
 func (c Code) String() string {
 	if int(c) < len(codeNames) {
@@ -110,7 +112,7 @@ func decodeResult(b []byte) (Result, error) {
 	err := eachField(b, func(n protowire.Number, f field) (err error) {
 		switch n {
 		case 1:
-			if f.num == 0 || f.num > uint64(Done) {
+			if f.num == 0 || f.num > uint64(Held) {
 				return fmt.Errorf("%w: unknown code %d", errMalformed, f.num)
 			}
 			r.Code = Code(f.num)

@@ -35,6 +35,7 @@ type Snapshot struct {
 	owed                  []Delta
 	past                  []captured
 	devices               capturedDevices
+	spans                 capturedSpans
 	format                byte
 	detached              bool // from its cluster, see Detach
 }
@@ -55,6 +56,7 @@ func (l *Ledger) Snapshot() *Snapshot {
 		owed:    slices.Clone(l.outbox.kept),
 		past:    l.past.capture(),
 		devices: l.devices.capture(),
+		spans:   l.spans.capture(),
 		format:  l.format,
 	}
 	return s
@@ -82,13 +84,14 @@ func (s *Snapshot) Release() {
 // that stands before it.
 //
 // From the first entry of format 2 on, the magic is another one, and the ledger's past stands before the end. From the
-// first of format 3 on, it is another one again, and clients have owners. Format 4 adds devices. Builds that know no
+// first of format 3 on, it is another one again, and clients have owners. Format 4 adds devices, and format 5 spans. Builds that know no
 // such entries are never given such a snapshot.
 const (
 	snapshotMagic       = "martinelli ledger 2\n"
 	snapshotMagicPast   = "martinelli ledger 3\n"
 	snapshotMagicOwners = "martinelli ledger 4\n"
 	snapshotMagicEdge   = "martinelli ledger 5\n"
+	snapshotMagicSpans  = "martinelli ledger 6\n"
 
 	recHead   = 1
 	recClient = 2
@@ -107,12 +110,16 @@ const (
 	recDevice  = 13
 	recReceipt = 14
 	recEdgeEnd = 15 // in place of recPastEnd
+	// Of format 5:
+	recPrepared = 16
+	recDecided  = 17
+	recSpansEnd = 18 // in place of recEdgeEnd
 
 	maxRecord = 1 << 30 // bytes
 )
 
 // magics are those of snapshots, by the newest format of the entries that were applied.
-var magics = map[byte]string{formatV1: snapshotMagic, formatV2: snapshotMagicPast, formatV3: snapshotMagicOwners, formatV4: snapshotMagicEdge}
+var magics = map[byte]string{formatV1: snapshotMagic, formatV2: snapshotMagicPast, formatV3: snapshotMagicOwners, formatV4: snapshotMagicEdge, formatV5: snapshotMagicSpans}
 
 // Write writes the snapshot. Two ledgers that were fed the same entries write the same bytes. It sorts
 // the keys, so it takes time, but holds no lock.
@@ -183,6 +190,10 @@ func (s *Snapshot) Write(w io.Writer) error {
 		s.devices.write(&e)
 		end = recEdgeEnd
 	}
+	if s.format >= formatV5 {
+		s.spans.write(&e)
+		end = recSpansEnd
+	}
 	e.record(end, func(b []byte) []byte { return protowire.AppendFixed64(b, e.sum.Sum64()) })
 	if e.err != nil {
 		return fmt.Errorf("commit: write snapshot at %d: %w", s.pos, e.err)
@@ -246,6 +257,7 @@ func (l *Ledger) Restore(r io.Reader) error {
 	l.clients, l.kept, l.remembered, l.states, l.own, l.kinds = n.clients, n.kept, n.remembered, n.states, n.own, n.kinds
 	l.outbox, l.past, l.format, l.halted, l.fresh = n.outbox, n.past, n.format, nil, n.fresh
 	l.devices = n.devices
+	l.spans.replace(n.spans)
 	l.generation++
 	l.tellWrites(nil)
 	if l.watch != nil {
@@ -269,6 +281,8 @@ func (l *Ledger) read(r io.Reader) error {
 		end, l.format = recPastEnd, formatV3
 	case snapshotMagicEdge:
 		end, l.format = recEdgeEnd, formatV4
+	case snapshotMagicSpans:
+		end, l.format = recSpansEnd, formatV5
 	default:
 		return fmt.Errorf("%w: it begins with %q", ErrSnapshot, magic)
 	}
@@ -341,6 +355,10 @@ func (l *Ledger) readRecord(tag uint64, b []byte) error {
 		return l.devices.readDevice(b)
 	case recReceipt:
 		return l.devices.readReceipt(b)
+	case recPrepared:
+		return l.readPrepared(b)
+	case recDecided:
+		return l.readDecided(b)
 	}
 	return errMalformed
 }

@@ -1,0 +1,92 @@
+package commit
+
+import (
+	"maps"
+	"slices"
+)
+
+// Recovery is what the leader of a ledger does for blocks whose routers may have died. It only passes on what homes have
+// logged, so a replica that wrongly believes to lead does no harm. It is not safe for concurrent use.
+type Recovery struct {
+	Router  Router
+	Replica *Ledger
+
+	rounds map[Attempt]int // for how many each prepare has been here
+}
+
+const (
+	// overdueRounds is the deadline of a prepare: it has been here for so many rounds after the one that found it.
+	overdueRounds = 2
+	// maxRecovered is how many attempts share an entry.
+	maxRecovered = 512
+)
+
+// Round recovers the prepares that are overdue, and settles the commits of this ledger. Call it about once a second. What
+// fails is done again by the next.
+func (c *Recovery) Round(logs Logs) {
+	l := c.Replica
+	l.mu.RLock()
+	now := l.spans.capture()
+	l.mu.RUnlock()
+	rounds := make(map[Attempt]int, len(now.prepared))
+	overdue := map[int][]Command{}
+	for _, a := range sortedAttempts(now.prepared) {
+		if rounds[a] = c.rounds[a] + 1; rounds[a] > overdueRounds && !c.Router.faults.noRecovery {
+			home := now.prepared[a].Home
+			overdue[home] = append(overdue[home], Abort{Attempt: a})
+		}
+	}
+	c.rounds = rounds
+	c.recover(logs, overdue)
+	c.settle(logs, now.decided)
+}
+
+// batches makes entries of the commands for each ledger.
+func batches(commands map[int][]Command) (requests []Request) {
+	for _, n := range slices.Sorted(maps.Keys(commands)) {
+		for some := range slices.Chunk(commands[n], maxRecovered) {
+			requests = append(requests, request(n, some...))
+		}
+	}
+	return requests
+}
+
+// recover asks homes, which log an abort where they have no decision, and finishes the prepares as they say.
+func (c *Recovery) recover(logs Logs, overdue map[int][]Command) {
+	questions := batches(overdue)
+	var finish []Command
+	for i, reply := range logs.Ask(questions...) {
+		for j, r := range reply.Results {
+			a := questions[i].Commands[j].(Abort).Attempt
+			finish = append(finish, Finish{Attempt: a, Commit: commits(r, a) && !c.Router.faults.presumeAbort})
+		}
+	}
+	logs.Ask(batches(map[int][]Command{c.Replica.config.Number: finish})...)
+}
+
+// settle tells participants of commits, in case they have not heard. The home may forget those that all have finished.
+func (c *Recovery) settle(logs Logs, decided map[Attempt][]int) {
+	attempts := sortedAttempts(decided)
+	finish := map[int][]Command{}
+	for _, a := range attempts {
+		for _, n := range decided[a] {
+			finish[n] = append(finish[n], Finish{Attempt: a, Commit: true})
+		}
+	}
+	requests := batches(finish)
+	finished := map[Attempt]int{}
+	for i, reply := range logs.Ask(requests...) {
+		for j, r := range reply.Results {
+			if r.Code == Done {
+				finished[requests[i].Commands[j].(Finish).Attempt]++
+			}
+		}
+	}
+	var settled []Command
+	for _, a := range attempts {
+		if finished[a] == len(decided[a]) {
+			settled = append(settled, Settled{Attempt: a})
+		}
+	}
+	logs.Ask(batches(map[int][]Command{c.Replica.config.Number: settled})...)
+}

@@ -1,0 +1,334 @@
+package commit
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Request is what is asked of the leader of one ledger: to append Commands as one entry, or else to validate Reads.
+type Request struct {
+	Ledger   int
+	Commands []Command
+	Reads    []Read
+}
+
+// Reply answers a Request.
+type Reply struct {
+	Results []Result // one for each command
+	Stale   []Read
+	// Err is a wire.ErrUnknown if the entry may have been appended. After any other it was not.
+	Err error
+}
+
+// Logs is how a [Router] reaches the ledgers, and all that it knows of time.
+type Logs interface {
+	// Ask sends requests at once, and returns their replies in order. It gives up after a few seconds.
+	Ask(requests ...Request) []Reply
+	// Pause waits before something is tried again, the longer the more tries there were: about a second for twelve. It
+	// returns false if the caller's time is over.
+	Pause(tries int) bool
+}
+
+// Router makes several ledgers answer as one would. It keeps nothing between calls, so it may die at any step.
+type Router struct {
+	// Ledgers is how many there are beside ledger 0, and Of the number of the one that has the states of a grain.
+	Ledgers int
+	Of      func(grain wire.ID) int
+	// Zero is a replica of ledger 0. It may lag.
+	Zero *Ledger
+
+	faults routeFaults
+}
+
+// routeFaults switch safety checks off, for the tests that prove that the checkers notice.
+type routeFaults struct {
+	validateOnce bool // reads in several ledgers are validated in one round
+	askHomeOnly  bool // an inquiry records its abort in ledger 0 alone
+	presumeAbort bool // an overdue prepare is aborted without asking its home
+	noRecovery   bool
+}
+
+// maxHeld is how often a decision that prepares are in the way of is sent, before it gives up.
+const maxHeld = 12
+
+// LedgerOf is the ledger of a state that blocks read and write. What silos keep under reserved numbers is in ledger 0.
+func (r Router) LedgerOf(k StateKey) int {
+	if k.State == SlotState || k.State >= wire.ReminderState {
+		return 0
+	}
+	return r.Of(k.Grain)
+}
+
+// Spans says whether a decision concerns more than one ledger.
+func (r Router) Spans(d Decision) bool { return r.spans(d, r.home(d)) }
+
+func (r Router) spans(d Decision, home int) bool {
+	return slices.ContainsFunc(d.Reads, func(x Read) bool { return r.LedgerOf(x.Key) != home }) ||
+		slices.ContainsFunc(d.Writes, func(x Write) bool { return r.LedgerOf(x.Key) != home })
+}
+
+// home is the ledger that decides. That is ledger 0 if it takes part at all: an operation on a variable may be refused when
+// it is applied, and silos read ledger 0 without regard to prepares.
+func (r Router) home(d Decision) int {
+	switch {
+	case len(d.Ops) > 0 || slices.ContainsFunc(d.Reads, func(x Read) bool { return r.LedgerOf(x.Key) == 0 }):
+		return 0
+	case len(d.Writes) > 0:
+		return r.LedgerOf(d.Writes[0].Key)
+	case len(d.Reads) > 0:
+		return r.LedgerOf(d.Reads[0].Key)
+	}
+	return 1 + int((d.Attempt.ID.Client+d.Attempt.ID.Seq)%uint64(r.Ledgers))
+}
+
+// divide returns the command for the home, and the prepares of the other ledgers.
+func (r Router) divide(d Decision, home int) (Command, []Request) {
+	if !r.spans(d, home) {
+		return d, nil
+	}
+	own := d
+	own.Reads, own.Writes = nil, nil
+	shares := map[int]*Decision{home: &own}
+	share := func(k StateKey) *Decision {
+		n := r.LedgerOf(k)
+		if shares[n] == nil {
+			shares[n] = &Decision{Attempt: d.Attempt}
+		}
+		return shares[n]
+	}
+	for _, x := range d.Reads {
+		s := share(x.Key)
+		s.Reads = append(s.Reads, x)
+	}
+	for _, x := range d.Writes {
+		s := share(x.Key)
+		s.Writes = append(s.Writes, x)
+	}
+	delete(shares, home)
+	c := Conclude{Share: own, Participants: slices.Sorted(maps.Keys(shares))}
+	prepares := make([]Request, len(c.Participants))
+	for i, n := range c.Participants {
+		prepares[i] = request(n, Prepare{Share: *shares[n], Home: home})
+	}
+	return c, prepares
+}
+
+func request(ledger int, cmds ...Command) Request { return Request{Ledger: ledger, Commands: cmds} }
+
+// Decide has a decision decided, and returns what one ledger would answer. The commands beside it share the entry of the
+// home. Finish is to be sent afterwards, once; recovery makes up for what is lost of it. The errors are those of a [Reply].
+func (r Router) Decide(logs Logs, d Decision, beside ...Command) (_ Result, finish []Request, err error) {
+	switch live, err := r.isLive(logs, d.Attempt.ID.Client); {
+	case err != nil:
+		return Result{}, nil, err
+	case !live:
+		return Result{Code: Forgotten, Attempt: d.Attempt}, nil, nil
+	}
+	if !d.Call.IsZero() {
+		switch live, err := r.isLive(logs, d.Call.ID.Client); {
+		case err != nil:
+			return Result{}, nil, err
+		case !live:
+			d.Call = Attempt{}
+		}
+	}
+	x := deciding{logs: logs, attempt: d.Attempt, home: r.home(d)}
+	decision, prepares := r.divide(d, x.home)
+	var result Result
+	if against, err := x.vote(prepares); against != nil || err != nil {
+		result, err = x.abort(against, err)
+		return r.ended(&x, prepares, result, err)
+	}
+	result, err = x.conclude(append([]Command{decision}, beside...))
+	return r.ended(&x, prepares, result, err)
+}
+
+// ended returns what Decide does.
+func (r Router) ended(x *deciding, prepares []Request, result Result, err error) (_ Result, finish []Request, _ error) {
+	if x.decided {
+		for _, p := range prepares {
+			finish = append(finish, request(p.Ledger, Finish{Attempt: x.attempt, Commit: commits(result, x.attempt)}))
+		}
+	}
+	if err == nil && result.Code == Refused && result.Attempt == (Attempt{ID: x.attempt.ID, N: AllAttempts}) {
+		// Somebody has asked for the outcome. A retry of the call may have committed in another ledger before that.
+		switch all, failed := r.abortAll(x.logs, Abort{Attempt: result.Attempt}); {
+		case failed != nil:
+			err = unknown(failed)
+		case all.Code == Committed:
+			result, result.Code = all, AlreadyCommitted
+		}
+	}
+	if err == nil && result.Code == Forgotten && x.unsure {
+		err = unknown(ErrClientGone)
+	}
+	return result, finish, err
+}
+
+// commits says whether an answer of the home means that an attempt has committed.
+func commits(r Result, a Attempt) bool {
+	return (r.Code == Committed || r.Code == AlreadyCommitted) && r.Attempt == a
+}
+
+// unknown and notExecuted keep the text of a cause, but not what it says of the fate of another entry.
+func unknown(cause error) error     { return fmt.Errorf("%v: %w", cause, wire.ErrUnknown) }
+func notExecuted(cause error) error { return fmt.Errorf("%v: %w", cause, wire.ErrNotExecuted) }
+
+// isLive says whether ledger 0 knows a client number. It is asked only if the replica has not heard of the number yet.
+func (r Router) isLive(logs Logs, number uint64) (bool, error) {
+	if live, sure := r.Zero.Knows(number); sure {
+		return live, nil
+	}
+	reply := insist(logs, request(0, Confirm{Client: number}))[0]
+	if reply.Err != nil {
+		return false, notExecuted(reply.Err)
+	}
+	return reply.Results[0].Code == Done, nil
+}
+
+// passes says whether a request that failed may go better the next time.
+func passes(err error) bool {
+	return errors.Is(err, wire.ErrUnknown) || errors.Is(err, wire.ErrNotExecuted)
+}
+
+// insist repeats requests until they are answered, or the time is over.
+func insist(logs Logs, requests ...Request) []Reply {
+	replies := logs.Ask(requests...)
+	for i := range replies {
+		for tries := 1; passes(replies[i].Err) && logs.Pause(tries); tries++ {
+			replies[i] = logs.Ask(requests[i])[0]
+		}
+	}
+	return replies
+}
+
+// deciding is one call of Decide.
+type deciding struct {
+	logs    Logs
+	attempt Attempt
+	home    int
+	unsure  bool // the home may have applied a decision whose answer was lost
+	decided bool // the home has answered for good
+}
+
+// vote has all participants prepare. It returns nothing if all have.
+func (x *deciding) vote(prepares []Request) (against *Result, err error) {
+	for tries := 1; len(prepares) > 0; tries++ {
+		var again []Request
+		for i, reply := range x.logs.Ask(prepares...) {
+			switch {
+			case errors.Is(reply.Err, wire.ErrUnknown) || reply.Err == nil && reply.Results[0].Code == Held:
+				again = append(again, prepares[i])
+			case reply.Err != nil:
+				err = reply.Err
+			case reply.Results[0].Code == Done:
+			case against == nil || against.Code == Conflict && reply.Results[0].Code != Conflict:
+				against = &reply.Results[0]
+			case against.Code == Conflict:
+				against.Stale = append(against.Stale, reply.Results[0].Stale...)
+			}
+		}
+		if against != nil {
+			slices.SortFunc(against.Stale, func(a, b Read) int { return a.Key.Compare(b.Key) })
+			return against, nil
+		}
+		if err != nil && !passes(err) {
+			return nil, err
+		}
+		if err != nil || len(again) > 0 && (tries == maxHeld || !x.logs.Pause(tries)) {
+			return &Result{Code: Conflict, Attempt: x.attempt}, nil
+		}
+		prepares = again
+	}
+	return nil, nil
+}
+
+// conclude sends the decision to the home until it is answered. A second copy gets the answer of the first.
+func (x *deciding) conclude(cmds []Command) (Result, error) {
+	for tries := 1; ; tries++ {
+		reply := x.logs.Ask(request(x.home, cmds...))[0]
+		x.unsure = x.unsure || errors.Is(reply.Err, wire.ErrUnknown)
+		switch {
+		case reply.Err == nil && reply.Results[0].Code != Held:
+			x.decided = true
+			return reply.Results[0], nil
+		case reply.Err == nil && (tries >= maxHeld || !x.logs.Pause(tries)):
+			return x.abort(&Result{Code: Conflict, Attempt: x.attempt}, nil)
+		case reply.Err == nil:
+		case !passes(reply.Err):
+			return x.abort(nil, reply.Err)
+		case !x.logs.Pause(tries):
+			return Result{}, x.failure(reply.Err)
+		}
+	}
+}
+
+// abort has the home log the abort, because of a vote or an error. Participants hear of no abort that it has not logged.
+func (x *deciding) abort(against *Result, cause error) (Result, error) {
+	reply := insist(x.logs, request(x.home, Abort{Attempt: x.attempt}))[0]
+	if reply.Err != nil {
+		return Result{}, x.failure(cmp.Or(cause, reply.Err))
+	}
+	x.decided = true
+	r := reply.Results[0]
+	switch {
+	case r.Code == Committed:
+		r.Code = AlreadyCommitted
+	case r.Code != Aborted:
+	case r.Attempt != x.attempt:
+		r.Code = Refused
+	case against == nil:
+		return Result{}, cause
+	default:
+		x.unsure = false
+		if r = *against; commits(r, x.attempt) { // participants must not take it for the answer of the home
+			r = invalid("the attempt has committed in another ledger than its home")
+		}
+	}
+	return r, nil
+}
+
+// failure is the error of a block whose home has not answered.
+func (x *deciding) failure(cause error) error {
+	switch {
+	case x.unsure:
+		return unknown(cause)
+	case passes(cause):
+		return notExecuted(cause)
+	}
+	return cause
+}
+
+// Validate returns those of reads that are stale. If none is, there was one moment during the call at which all were
+// committed and current. In several ledgers that takes two rounds: a version may commit in one ledger after another
+// ledger has answered. The first round shows that all have committed, and the second that none was replaced until then.
+func (r Router) Validate(logs Logs, reads []Read) (stale []Read, err error) {
+	by := map[int][]Read{}
+	for _, x := range reads {
+		n := r.LedgerOf(x.Key)
+		by[n] = append(by[n], x)
+	}
+	var requests []Request
+	for _, n := range slices.Sorted(maps.Keys(by)) {
+		requests = append(requests, Request{Ledger: n, Reads: by[n]})
+	}
+	rounds := min(len(requests), 2)
+	if r.faults.validateOnce {
+		rounds = 1
+	}
+	for ; rounds > 0 && len(stale) == 0; rounds-- {
+		for _, reply := range insist(logs, requests...) {
+			if reply.Err != nil {
+				return nil, reply.Err
+			}
+			stale = append(stale, reply.Stale...)
+		}
+	}
+	slices.SortFunc(stale, func(a, b Read) int { return a.Key.Compare(b.Key) })
+	return stale, nil
+}

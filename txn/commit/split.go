@@ -1,0 +1,106 @@
+package commit
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// These functions turn one ledger into several, and back. They are for ledgers that no log feeds yet.
+
+// Part returns what a ledger after ledger 0 begins with, at position 0: the states for which of returns its number, and all
+// outcomes. So no attempt that has ended can commit there.
+func (l *Ledger) Part(number int, of func(StateKey) int) *Ledger {
+	s := l.Snapshot()
+	defer s.Release()
+	part := NewLedger(Config{Number: number, Window: l.config.Window, Clients: l.config.Clients, KeptBytes: l.config.KeptBytes})
+	part.nextClient = s.nextClient
+	for n := range s.clients.numbers() {
+		c, _ := s.clients.get(n)
+		c.touched, c.owner = 0, Owner{}
+		part.clients.put(n, c)
+		part.remembered += c.cost()
+	}
+	for id, k := range s.kept.all {
+		part.kept.put(id, k)
+	}
+	for key, st := range s.states.all {
+		if of(key) == number {
+			part.states.put(key, st)
+		}
+	}
+	return part
+}
+
+// Shed drops the states for which of returns another number than 0, once [Ledger.Part] has taken them.
+func (l *Ledger) Shed(of func(StateKey) int) {
+	s := l.Snapshot()
+	defer s.Release()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for key := range s.states.all {
+		if of(key) != 0 {
+			l.states.remove(key)
+		}
+	}
+}
+
+// Absorb makes ledger 0 the only one. Parts are ledgers 1 and up, in order. All must be as they were at one moment. A prepare
+// takes effect if its home had committed it by then.
+func (l *Ledger) Absorb(parts []*Ledger) error {
+	if l.config.Number != 0 {
+		return errors.New("commit: only ledger 0 absorbs others")
+	}
+	all := []*Snapshot{l.Snapshot()}
+	all[0].Release() // its spans are a copy
+	for _, part := range parts {
+		s := part.Snapshot()
+		defer s.Release()
+		all = append(all, s)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for i, s := range all[1:] {
+		for key, st := range s.states.all {
+			l.states.put(key, st)
+		}
+		for a, p := range s.spans.prepared {
+			if p.Home >= len(all) {
+				return fmt.Errorf("commit: ledger %d has prepared %v for ledger %d, and there are %d", i+1, a, p.Home, len(parts))
+			}
+			if all[p.Home].spans.decided[a] != nil {
+				l.write(a, p.Share.Writes)
+			}
+		}
+		l.absorbOutcomes(s)
+	}
+	l.spans.decided = nil
+	return nil
+}
+
+// absorbOutcomes takes over what another ledger knows of blocks, and forgets what that has forgotten.
+func (l *Ledger) absorbOutcomes(s *Snapshot) {
+	for _, n := range slices.Collect(l.clients.numbers()) {
+		c, _ := l.clients.get(n)
+		if theirs, ok := s.clients.get(n); ok {
+			l.raise(n, &c, theirs.horizon)
+			l.clients.put(n, c)
+		} else if n < s.nextClient {
+			l.forget(n)
+		}
+	}
+	for id, theirs := range sortedByID(s.kept) {
+		if c, known := l.clients.get(id.Client); !known || id.Seq <= c.horizon {
+			continue
+		}
+		k, _ := l.kept.get(id)
+		part := k.part || theirs.part
+		if !k.committed && (theirs.committed || theirs.n > k.n) {
+			k = theirs
+		}
+		if k.part = part; part {
+			l.format = max(l.format, formatV3)
+		}
+		l.keep(id, k)
+	}
+}
