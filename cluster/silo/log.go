@@ -20,7 +20,7 @@ func (s *run) serveLeader(ctx context.Context, from actor.Peer, payload []byte) 
 		return nil, err
 	}
 	if !from.Silo {
-		if r.Op == link.OpLoad {
+		if r.Op == link.OpLoad || r.Op == link.OpFollow {
 			return nil, errSilosOnly
 		}
 		if r.Op == link.OpPropose {
@@ -32,14 +32,23 @@ func (s *run) serveLeader(ctx context.Context, from actor.Peer, payload []byte) 
 				return reply.Append(nil), nil
 			}
 		}
+		if r.Ledger = 0; s.shelf.Count > 0 { // this silo finds the ledgers that it concerns
+			return s.blocks.Serve(ctx, r).Append(nil), nil
+		}
 	}
 	return s.peers.With(link.ServicePropose).PassOn(ctx, r, s.lead(ctx, r)).Append(nil), nil
 }
 
-// lead does what is asked of the leader of the ledger, if that is this silo.
+// lead does what is asked of the leader of a ledger, if that is this silo.
 func (s *run) lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
+	group, ledger, one := s.group, s.ledger, s.shelf.replica(r.Ledger)
+	if one != nil {
+		group, ledger = one.group, one.ledger
+	} else if r.Ledger != 0 {
+		return &link.LeaderReply{Status: link.LeaderElsewhere, Detail: "silo " + s.addr + " has no replica of the ledger"}
+	}
 	elsewhere := func() *link.LeaderReply {
-		leader, _ := s.ledgerLeader()
+		leader, _ := s.leaderIn(group)
 		return &link.LeaderReply{Status: link.LeaderElsewhere, Leader: leader.ID, Addr: leader.Addr, Detail: "silo " + s.addr + " does not lead the ledger"}
 	}
 	switch r.Op {
@@ -47,10 +56,10 @@ func (s *run) lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply
 		if err := commit.Known(r.Entry); err != nil {
 			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 		}
-		result, err := s.group.Propose(ctx, r.Entry)
+		result, err := group.Propose(ctx, r.Entry)
 		switch {
 		case err == nil:
-			return &link.LeaderReply{Status: link.LeaderOK, Result: result, Applied: s.ledger.Pos(), Now: time.Now().UnixNano()}
+			return &link.LeaderReply{Status: link.LeaderOK, Result: result, Applied: ledger.Pos(), Now: time.Now().UnixNano()}
 		case errors.Is(err, consensus.ErrNotLeader):
 			return elsewhere()
 		case errors.Is(err, consensus.ErrInDoubt):
@@ -61,30 +70,43 @@ func (s *run) lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply
 		return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 	case link.OpLoad:
 		// No leadership is confirmed: a stale answer makes a block fail that is tried again, no more.
-		if !s.group.IsLeader() {
+		if !group.IsLeader() {
 			return elsewhere()
 		}
-		version, value, _ := s.ledger.Get(r.Key)
+		if err := ledger.Await(ctx, r.Key); err != nil {
+			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
+		}
+		version, value, _ := ledger.Get(r.Key)
 		return &link.LeaderReply{Status: link.LeaderOK, Version: version, Value: value}
 	case link.OpValidate:
-		at, err := s.group.ReadIndex(ctx)
+		at, err := group.ReadIndex(ctx)
 		if errors.Is(err, consensus.ErrNotLeader) {
 			return elsewhere()
 		}
 		if err == nil {
-			err = s.group.WaitApplied(ctx, at)
+			err = group.WaitApplied(ctx, at)
+		}
+		if err == nil {
+			err = ledger.AwaitReads(ctx, r.Reads)
 		}
 		if err != nil {
 			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 		}
-		return &link.LeaderReply{Status: link.LeaderOK, Stale: s.ledger.Validate(r.Reads)}
+		return &link.LeaderReply{Status: link.LeaderOK, Stale: ledger.Validate(r.Reads)}
+	case link.OpFollow:
+		if one == nil || !group.IsLeader() {
+			return elsewhere()
+		}
+		return s.follow(ctx, one, r)
 	}
 	return &link.LeaderReply{Status: link.LeaderRefused, Detail: "an unknown operation: this silo is older than who asks"}
 }
 
 // ledgerLeader is who leads the log of the ledger, as far as this silo knows.
-func (s *run) ledgerLeader() (link.LeaderAt, bool) {
-	leader, ok := s.group.Leader()
+func (s *run) ledgerLeader() (link.LeaderAt, bool) { return s.leaderIn(s.group) }
+
+func (s *run) leaderIn(group *consensus.Group) (link.LeaderAt, bool) {
+	leader, ok := group.Leader()
 	if !ok {
 		return link.LeaderAt{}, false
 	}

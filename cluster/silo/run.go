@@ -1,6 +1,7 @@
 package silo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,6 +53,7 @@ type run struct {
 	council    *consensus.Group                          // of the views
 	group      *consensus.Group                          // of the ledger
 	ledger     *commit.Ledger
+	shelf      shelf // of the other ledgers, if there are several
 	fsm        *fsm
 	builds     builds
 	variables  *variables.Host
@@ -136,6 +138,10 @@ func (s *run) open(context.Context) (err error) {
 		}
 	}
 	s.id = view.SiloID(s.store.ID())
+	s.shelf.Ledgers, s.shelf.places = c.ledgers(), make([]place, 1+c.ledgers().Count)
+	if err = s.store.Settle(s.shelf.Setting()); err != nil {
+		return cmp.Or(otherLedgers(err), fmt.Errorf("silo: Config.DataDir: %w", err))
+	}
 	if err = s.beginRun(); err != nil {
 		return err
 	}
@@ -193,7 +199,7 @@ func (s *run) found(ctx context.Context) error {
 	founders, id, err := s.belong(ctx)
 	said()
 	if err != nil {
-		return fmt.Errorf("silo: Config.Join: %w", err)
+		return cmp.Or(otherLedgers(err), fmt.Errorf("silo: Config.Join: %w", err))
 	}
 	at, err := logAddr(s.addr)
 	if err != nil {
@@ -215,7 +221,7 @@ func (s *run) found(ctx context.Context) error {
 	s.ledger = commit.NewLedger(s.ledgerConfig(founders))
 	s.builds.kinds, s.builds.changed = s.kinds, s.ledger.Changed
 	s.membership.forget, s.membership.waited = s.config.Forget, s.ledger.Silos
-	s.membership.founders = len(founders)
+	s.membership.founders, s.membership.needed = len(founders), s.needs
 	s.membership.farewell = func(store string) []byte {
 		return commit.EncodeEntry(commit.Left{Silo: store})
 	}
@@ -241,7 +247,7 @@ func (s *run) found(ctx context.Context) error {
 }
 
 // The groups, by the number that names them on the connections of the log: that of the views and leases, and that
-// of the ledger. What one has to do does not keep the other waiting.
+// of the ledger. What one has to do does not keep the other waiting. Several ledgers have the numbers after them.
 const (
 	viewGroup byte = 1
 	dataGroup byte = 2
@@ -300,15 +306,18 @@ func (s *run) openGroups(ctx context.Context, config consensus.Config, cluster s
 	}
 	data := config
 	data.ClusterID, data.Identity, data.Dir, data.Store, data.FSM, data.Form = id, part, s.dir(ledgerPart), s.config.Memory.log, s.fsm, commit.Form
-	if data.Seed, err = s.seed(); err != nil {
+	seeds, err := s.seeds()
+	if err != nil {
 		return err
 	}
+	data.Seed = seeds[0]
 	if err := open(&s.group, dataGroup, data); err != nil {
 		return err
 	}
 	s.membership.group, s.membership.data = s.council, s.group
 	s.membership.countFormat()
-	return nil
+	s.shelf.cluster, s.shelf.config, s.shelf.port = cluster, config, port
+	return s.openLedgers(ctx, founders, seeds)
 }
 
 func (s *run) dir(name string) string {
@@ -391,8 +400,9 @@ func (s *run) host(context.Context) (err error) {
 	s.blocks = blocks.New(blocks.Config{
 		Addr: s.addr, Silo: true, Tell: s.tell, Ask: s.ask, Logger: s.log,
 		Format: s.membership.Format, Committed: s.variables.Committed, Check: s.checkDecision,
+		Replica: s.ledger,
 		Leader: &link.Leader{
-			Peers: s.peers.With(link.ServicePropose), Self: s.id, Local: s.lead, Hint: s.ledgerLeader,
+			Peers: s.peers.With(link.ServicePropose), Self: s.id, Local: s.lead, Hint: s.ledgerLeader, Ledgers: s.shelf.Ledgers, HintOf: s.leaderOf,
 		},
 	})
 	s.grains.Blocks, s.grains.Schedulable = s.blocks, reminder.Check
@@ -412,7 +422,7 @@ func (s *run) host(context.Context) (err error) {
 	if s.flows, err = dataflow.New(dataflow.Config{
 		Self: s.id, Incarnation: s.incarnation, Views: s.views, Standing: s.membership.Standing, Now: s.membership.now,
 		Kinds: s.kinds, Variables: s.variables, Engine: &s.engine, Copies: s.copies, Mailbox: s.node.Mailbox,
-		Indexes: blocks.Indexes{Ledger: s.ledger}, Records: &blocks.States{Blocks: s.blocks, Ledger: s.ledger, Applied: s.group.WaitApplied},
+		Indexes: s.indexes(), Records: &blocks.States{Blocks: s.blocks, Ledger: s.ledger, Applied: s.group.WaitApplied},
 		Transport: link.Transport{Peers: s.peers.With(link.ServiceSnapshots), Notified: link.ServiceDataflow}, Limit: s.config.MaxMessage, Logger: s.log,
 	}); err != nil {
 		return fmt.Errorf("silo: %w", err)
@@ -484,6 +494,7 @@ func (s *run) serve(ctx context.Context) error {
 	s.loops.Go(s.watchDismissal)
 	s.loops.Go(func() { s.advance(s.life) })
 	s.loops.Go(func() { s.forgetClients(s.life) })
+	s.hostLedgers()
 	said := s.sayWaiting("for a majority of the silos of " + s.source.String())
 	defer said()
 	for _, group := range []*consensus.Group{s.council, s.group} {
@@ -561,6 +572,7 @@ func (s *run) leave(ctx context.Context) {
 	if !s.membership.hasLeft() {
 		return
 	}
+	defer s.handOverLedgers(ctx) // their leaders are at it meanwhile
 	if s.config.Network == nil {
 		s.linger(ctx)
 	}
