@@ -42,6 +42,7 @@ type Machine struct {
 	out     []Effect
 	queue   []queued
 	encoded []byte
+	decoded [3]Message // enough for most packets
 }
 
 // queued is a message for a peer, at encoded[start:end].
@@ -61,7 +62,7 @@ func New(self Peer, run machine.Incarnation, cfg Config, random *rand.Rand) (*Ma
 	if !self.valid() || run == 0 || random == nil {
 		return nil, &ConfigError{"New", "needs an id, an address of at most 255 bytes, an incarnation and a source of randomness"}
 	}
-	m := &Machine{cfg: cfg.withDefaults(), self: self, run: run, rand: random, wake: never}
+	m := &Machine{cfg: cfg.WithDefaults(), self: self, run: run, rand: random, wake: never}
 	m.base = m.addGroup(Everybody)
 	m.base.subscribed = true
 	if cfg.Monitor != nil {
@@ -192,9 +193,7 @@ func tooLarge(size, limit int) error {
 }
 
 func (m *Machine) tick() {
-	if m.wake <= m.now {
-		m.wake = never
-	}
+	m.wake = never // each tick is answered by a Wake
 	m.release()
 	if m.nextBeat <= m.now {
 		m.beat()
@@ -245,7 +244,8 @@ func (m *Machine) deadline() time.Duration {
 }
 
 func (m *Machine) receive(in Receive) {
-	run, messages, err := Decode(in.Packet)
+	run, messages, err := decode(in.Packet, m.decoded[:0])
+	defer clear(m.decoded[:])
 	if err != nil || !in.From.valid() || in.From.ID == m.self.ID {
 		m.stats.Malformed++
 		return

@@ -11,6 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // serveLeader is the handler of link.ServicePropose.
@@ -22,6 +23,11 @@ func (s *run) serveLeader(ctx context.Context, from actor.Peer, payload []byte) 
 	if !from.Silo {
 		if r.Op == link.OpLoad || r.Op == link.OpFollow {
 			return nil, errSilosOnly
+		}
+		for _, c := range r.Copies {
+			if err := s.unreadable(ctx, from, wire.Reading{Variable: c.Variable}); err != nil {
+				return (&link.LeaderReply{Status: link.LeaderDenied, Detail: err.Error()}).Append(nil), nil
+			}
 		}
 		if r.Op == link.OpPropose {
 			if r.Entry, err = s.admitEntry(ctx, from, r.Entry); err != nil {
@@ -41,9 +47,9 @@ func (s *run) serveLeader(ctx context.Context, from actor.Peer, payload []byte) 
 
 // lead does what is asked of the leader of a ledger, if that is this silo.
 func (s *run) lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
-	group, ledger, one := s.group, s.ledger, s.shelf.replica(r.Ledger)
+	group, ledger, order, one := s.group, s.ledger, &s.decisions, s.shelf.replica(r.Ledger)
 	if one != nil {
-		group, ledger = one.group, one.ledger
+		group, ledger, order = one.group, one.ledger, &one.decisions
 	} else if r.Ledger != 0 {
 		return &link.LeaderReply{Status: link.LeaderElsewhere, Detail: "silo " + s.addr + " has no replica of the ledger"}
 	}
@@ -56,7 +62,7 @@ func (s *run) lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply
 		if err := commit.Known(r.Entry); err != nil {
 			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 		}
-		result, err := group.Propose(ctx, r.Entry)
+		result, err := proposeInOrder(ctx, group, ledger, order, r)
 		switch {
 		case err == nil:
 			return &link.LeaderReply{Status: link.LeaderOK, Result: result, Applied: ledger.Pos(), Now: time.Now().UnixNano()}
@@ -92,7 +98,16 @@ func (s *run) lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply
 		if err != nil {
 			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 		}
-		return &link.LeaderReply{Status: link.LeaderOK, Stale: ledger.Validate(r.Reads)}
+		// What still holds at the second look held at the first.
+		reply := &link.LeaderReply{Status: link.LeaderOK, Stale: ledger.Validate(r.Reads)}
+		if len(r.Checks) > 0 {
+			reply.Since = ledger.Since(r.Checks, 0)
+		}
+		if reply.Since.Changed && !reply.Since.Missed && len(r.Copies) > 0 {
+			reply.Since = ledger.Since(r.Copies, s.config.MaxMessage/2)
+			reply.Since.Changed = true
+		}
+		return reply
 	case link.OpFollow:
 		if one == nil || !group.IsLeader() {
 			return elsewhere()
@@ -100,6 +115,19 @@ func (s *run) lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply
 		return s.follow(ctx, one, r)
 	}
 	return &link.LeaderReply{Status: link.LeaderRefused, Detail: "an unknown operation: this silo is older than who asks"}
+}
+
+// proposeInOrder appends an entry, and returns its result.
+func proposeInOrder(ctx context.Context, group *consensus.Group, ledger *commit.Ledger, order *blocks.Order, r *link.LeaderRequest) (_ []byte, err error) {
+	if !r.Locked || !group.IsLeader() || ctx.Err() != nil {
+		return group.Propose(ctx, r.Entry)
+	}
+	var p *consensus.Pending
+	order.Submit(ctx, ledger, r.Entry, func() { p, err = group.Submit(r.Entry) })
+	if err != nil {
+		return nil, err
+	}
+	return p.Wait(ctx)
 }
 
 // ledgerLeader is who leads the log of the ledger, as far as this silo knows.

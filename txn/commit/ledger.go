@@ -102,6 +102,7 @@ type Ledger struct {
 // faults switch safety checks off, for the tests that prove that the checkers notice.
 type faults struct {
 	skipVersions   bool
+	skipChecks     bool
 	sameVersion    func(key StateKey, current, read Attempt) bool // in place of comparing names
 	answerUnlogged bool                                           // Inquire answers without recording
 	firstToLog     bool                                           // the outbox waits for one silo, not for all
@@ -183,14 +184,14 @@ func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 	before := l.pos
 	l.pos = pos
 	if err == nil {
-		l.format = max(l.format, entry[0])
+		l.format = max(l.format, min(entry[0], formatV4)) // see conclude for what format 5 adds to a snapshot
 	}
 	var rs []Result
 	if err != nil {
 		rs = []Result{invalid(err.Error())}
 	}
 	for _, c := range cmds {
-		if d, ok := c.(Decision); ok && d.Late {
+		if ShareOf(c).Late {
 			l.past.begin(before)
 		}
 		rs = append(rs, l.applyCommand(c))
@@ -198,7 +199,7 @@ func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 			return nil
 		}
 	}
-	result = encodeResults(rs)
+	result = EncodeResults(rs)
 	l.chain(entry, result, l.fresh[made:])
 	return result
 }
@@ -336,7 +337,7 @@ func (l *Ledger) stale(reads []Read) []Read {
 
 // examine says whether d may commit: every version that it read is current. It refuses what it does not
 // understand as a whole, and records each refusal, so that the same entry a second time cannot commit.
-// Alone says that d is all of its block.
+// Alone says that d is all of its block. Patches among the writes are values afterwards.
 func (l *Ledger) examine(d Decision, alone bool) (refusal Result, ok bool) {
 	id := d.Attempt.ID
 	if id.Seq == 0 || id.Seq > maxSeq || d.Attempt.N == 0 || d.Attempt.N == AllAttempts {
@@ -370,6 +371,12 @@ func (l *Ledger) examine(d Decision, alone bool) (refusal Result, ok bool) {
 	}
 	if stale := l.stale(d.Reads); len(stale) > 0 {
 		return l.refuse(d.Attempt, Result{Code: Conflict, Stale: stale}), false
+	}
+	if l.since(d.Checks, 0).Changed {
+		return l.refuse(d.Attempt, Result{Code: Conflict, After: l.pos}), false
+	}
+	if err := l.expand(d.Writes); err != nil {
+		return l.refuse(d.Attempt, invalid(err.Error())), false
 	}
 	return Result{}, true
 }

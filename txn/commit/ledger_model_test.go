@@ -224,7 +224,7 @@ func drawCommand(t *rapid.T, pos uint64, made []Attempt) Command {
 		}
 		d.Reads = append(d.Reads, Read{key(name), rapid.SampledFrom(append(made, Attempt{})).Draw(t, "version")})
 		if rapid.Bool().Draw(t, "write") {
-			d.Writes = append(d.Writes, Write{key(name), []byte(d.Attempt.String())})
+			d.Writes = append(d.Writes, Write{Key: key(name), Value: []byte(d.Attempt.String())})
 		}
 	}
 	for range rapid.IntRange(0, 2).Draw(t, "ops") {
@@ -265,7 +265,7 @@ func TestLedgerAgreesWithTheModel(t *testing.T) {
 			entry := EncodeEntry(cmds...)
 			result := a.Apply(m.pos, entry)
 			require.Equal(t, result, b.Apply(m.pos, entry))
-			require.Equal(t, encodeResults(want), result, "%#v", cmds)
+			require.Equal(t, EncodeResults(want), result, "%#v", cmds)
 			a.Drain(func(d Delta) { drained = append(drained, d) })
 			require.ElementsMatch(t, m.kept, a.Outbox(0))
 			require.Equal(t, slices.Sorted(maps.Keys(m.logged)), a.Silos())

@@ -78,7 +78,8 @@ func DecodeResults(b []byte) ([]Result, error) {
 	return rs, nil
 }
 
-func encodeResults(rs []Result) []byte {
+// EncodeResults is the inverse of [DecodeResults].
+func EncodeResults(rs []Result) []byte {
 	b := []byte{formatV1}
 	var body []byte
 	for _, r := range rs {

@@ -10,17 +10,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Request is what is asked of the leader of one ledger: to append Commands as one entry, or else to validate Reads.
+// Request is what is asked of the leader of one ledger: to append Commands as one entry, or else to validate Reads and Checks.
 type Request struct {
 	Ledger   int
 	Commands []Command
 	Reads    []Read
+	Checks   []Check
 }
 
 // Reply answers a Request.
 type Reply struct {
 	Results []Result // one for each command
 	Stale   []Read
+	Since   Since
 	// Err is a wire.ErrUnknown if the entry may have been appended. After any other it was not.
 	Err error
 }
@@ -64,10 +66,19 @@ func (r Router) LedgerOf(k StateKey) int {
 	return r.Of(k.Grain)
 }
 
+// IsSave says whether a decision reads the claim of a slot. Its other states are then those that grains save, which are in
+// ledger 0, and which no lock protects.
+func (d Decision) IsSave() bool {
+	return slices.ContainsFunc(d.Reads, func(r Read) bool { return r.Key.State == SlotState })
+}
+
 // Spans says whether a decision concerns more than one ledger.
 func (r Router) Spans(d Decision) bool { return r.spans(d, r.home(d)) }
 
 func (r Router) spans(d Decision, home int) bool {
+	if d.IsSave() {
+		return false
+	}
 	return slices.ContainsFunc(d.Reads, func(x Read) bool { return r.LedgerOf(x.Key) != home }) ||
 		slices.ContainsFunc(d.Writes, func(x Write) bool { return r.LedgerOf(x.Key) != home })
 }
@@ -76,7 +87,7 @@ func (r Router) spans(d Decision, home int) bool {
 // it is applied, and silos read ledger 0 without regard to prepares.
 func (r Router) home(d Decision) int {
 	switch {
-	case len(d.Ops) > 0 || slices.ContainsFunc(d.Reads, func(x Read) bool { return r.LedgerOf(x.Key) == 0 }):
+	case len(d.Ops)+len(d.Checks) > 0 || slices.ContainsFunc(d.Reads, func(x Read) bool { return r.LedgerOf(x.Key) == 0 }):
 		return 0
 	case len(d.Writes) > 0:
 		return r.LedgerOf(d.Writes[0].Key)
@@ -304,11 +315,14 @@ func (x *deciding) failure(cause error) error {
 	return cause
 }
 
-// Validate returns those of reads that are stale. If none is, there was one moment during the call at which all were
+// Validate returns those of reads that are stale, and whether checks hold. If all is well, there was one moment during the call at which all were
 // committed and current. In several ledgers that takes two rounds: a version may commit in one ledger after another
 // ledger has answered. The first round shows that all have committed, and the second that none was replaced until then.
-func (r Router) Validate(logs Logs, reads []Read) (stale []Read, err error) {
+func (r Router) Validate(logs Logs, reads []Read, checks []Check) (stale []Read, since Since, err error) {
 	by := map[int][]Read{}
+	if len(checks) > 0 {
+		by[0] = nil
+	}
 	for _, x := range reads {
 		n := r.LedgerOf(x.Key)
 		by[n] = append(by[n], x)
@@ -317,18 +331,24 @@ func (r Router) Validate(logs Logs, reads []Read) (stale []Read, err error) {
 	for _, n := range slices.Sorted(maps.Keys(by)) {
 		requests = append(requests, Request{Ledger: n, Reads: by[n]})
 	}
+	if len(checks) > 0 {
+		requests[0].Checks = checks
+	}
 	rounds := min(len(requests), 2)
 	if r.faults.validateOnce {
 		rounds = 1
 	}
-	for ; rounds > 0 && len(stale) == 0; rounds-- {
-		for _, reply := range insist(logs, requests...) {
+	for ; rounds > 0 && len(stale) == 0 && !since.Changed; rounds-- {
+		for i, reply := range insist(logs, requests...) {
 			if reply.Err != nil {
-				return nil, reply.Err
+				return nil, Since{}, reply.Err
+			}
+			if len(requests[i].Checks) > 0 {
+				since = reply.Since
 			}
 			stale = append(stale, reply.Stale...)
 		}
 	}
 	slices.SortFunc(stale, func(a, b Read) int { return a.Key.Compare(b.Key) })
-	return stale, nil
+	return stale, since, nil
 }

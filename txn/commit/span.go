@@ -121,6 +121,7 @@ func (l *Ledger) conclude(c Conclude) Result {
 	r := l.decide(c.Share, false)
 	if r.Code == Committed && !l.faults.forgetDecisions {
 		l.spans.decide(a, c.Participants)
+		l.format = formatV5
 	}
 	return r
 }

@@ -75,6 +75,19 @@ func (c Abort) body(b []byte) []byte   { return appendMarked(b, c.Attempt, c.Par
 func (c Peek) body(b []byte) []byte    { return appendMarked(b, Attempt{ID: c.ID}, c.Parts) }
 func (c Settled) body(b []byte) []byte { return appendMarked(b, c.Attempt, false) }
 
+// ShareOf returns what a command has of a block's decision; the zero Decision if it has nothing.
+func ShareOf(c Command) Decision {
+	switch c := c.(type) {
+	case Decision:
+		return c
+	case Prepare:
+		return c.Share
+	case Conclude:
+		return c.Share
+	}
+	return Decision{}
+}
+
 func appendShare(b []byte, d Decision) []byte { return appendBytes(b, 1, d.body(nil)) }
 
 func appendLedgers(b []byte, ledgers ...int) []byte {

@@ -74,7 +74,7 @@ func (l *Ledger) Absorb(parts []*Ledger) error {
 		}
 		l.absorbOutcomes(s)
 	}
-	l.spans.decided = nil
+	l.spans.decided, l.format = nil, min(l.format, formatV4)
 	return nil
 }
 

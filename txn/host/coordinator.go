@@ -24,6 +24,8 @@ type Config struct {
 	Addr string
 	// Leader takes the decisions.
 	Leader *link.Leader
+	// Replica is a silo's replica of ledger 0; nil on a client.
+	Replica *commit.Ledger
 	// Tell sends a notice to the silo at an address, which may be this one.
 	Tell func(addr string, n link.Notice)
 	// Ask asks the coordinator at an address how far an attempt is.
@@ -82,6 +84,7 @@ type faults struct {
 type running struct {
 	branch *link.Branch
 	stop   context.CancelCauseFunc
+	keeps  atomic.Bool // it is submitted, and keeps its locks
 }
 
 // New returns a coordinator that runs until Stop.
@@ -129,7 +132,13 @@ func (c *Coordinator) propose(ctx context.Context, cmd commit.Command) (commit.R
 // whose results nobody wants, may share the entry.
 func (c *Coordinator) append(ctx context.Context, cmd commit.Command, beside ...commit.Command) (commit.Result, uint64, error) {
 	sent := c.Now()
-	reply, err := c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(append([]commit.Command{cmd}, beside...)...)})
+	var reply *link.LeaderReply
+	var err error
+	if c.routes() {
+		reply, err = c.route(ctx, append([]commit.Command{cmd}, beside...))
+	} else {
+		reply, err = c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(append([]commit.Command{cmd}, beside...)...), Locked: isOrdered(cmd)})
+	}
 	if err != nil {
 		return commit.Result{}, 0, err
 	}
@@ -219,14 +228,16 @@ type execution struct {
 	failed error // what the function returned, when that is the block's end
 	tries  int
 	after  uint64 // up to where replicas apply the ledger before they prepare the block's operations
+	reading
 }
 
 func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Opener) (*execution, error) {
 	x := &execution{Coordinator: c, cl: cl, opener: opener}
 	var root host.Root
-	if opener != nil {
+	if opener != nil && !cl.ReadOnly {
 		root = opener.Root()
 	}
+	x.light = cl.ReadOnly || root.ReadOnly
 	var before uint32
 	switch {
 	case root.Own:
@@ -256,11 +267,12 @@ func (x *execution) attempt(ctx context.Context) commit.Verdict {
 	if branch.After = x.after; !x.Late() { // else the ledger has operations observe what they missed
 		branch.After = max(branch.After, x.changed.Load())
 	}
+	branch.Mode, branch.Copies = x.mode(), x.copies
 	name := branch.Holder.Attempt
 	inside, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	x.mu.Lock()
-	x.attempts[name] = &running{branch, stop}
+	x.attempts[name] = &running{branch: branch, stop: stop}
 	x.mu.Unlock()
 	if x.opener != nil {
 		x.opener.Open(branch)
@@ -328,23 +340,6 @@ func (x *execution) abandon(branch *link.Branch, err error) (v commit.Verdict) {
 	return v
 }
 
-// validate says whether all that the attempt has read is committed and current; conflict if not.
-func (x *execution) validate(ctx context.Context, branch *link.Branch) error {
-	var reads []commit.Read
-	branch.With(func(b *commit.Block) { reads = b.Reads() })
-	if len(reads) == 0 {
-		return nil
-	}
-	reply, err := x.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpValidate, Reads: reads})
-	if err != nil {
-		return fmt.Errorf("validating what was read: %w: %w", commit.ErrConflict, err)
-	}
-	if len(reply.Stale) == 0 {
-		return nil
-	}
-	return fmt.Errorf("%w: %v", commit.ErrConflict, reply.Stale[0].Key)
-}
-
 // encode is the block's value as its reply keeps it. A value that cannot be encoded leaves nothing behind.
 func (x *execution) encode(branch *link.Branch) (reply []byte, has bool, err error) {
 	defer func() {
@@ -381,12 +376,10 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 	if x.opener != nil {
 		x.opener.Close(branch)
 	}
-	if len(d.Reads)+len(d.Writes)+len(d.Ops) == 0 && !x.rooted {
-		branch.With(func(b *commit.Block) { b.Resolved(commit.Result{Code: commit.Committed, Attempt: d.Attempt}) })
-		x.end(branch, link.Notice{Kind: link.NoticeCommitted, Attempt: d.Attempt})
-		return commit.Verdict{Action: commit.Answer, Committed: true}
+	if d.Checks = branch.Checks(); len(d.Writes)+len(d.Ops) == 0 && x.mayAsk(d) {
+		return x.ask(ctx, branch, d)
 	}
-	x.tell(branch, link.Notice{Kind: link.NoticeSubmitted, Attempt: d.Attempt})
+	release := x.release(branch, d)
 	verdict := make(chan commit.Verdict, 1) // one: the only send never waits
 	x.settle.Add(1)
 	go func() {
@@ -394,7 +387,7 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 		actor.DeepStack()
 		deadline, cancel := context.WithTimeout(x.life, x.Settle)
 		defer cancel()
-		verdict <- x.decide(deadline, branch, d)
+		verdict <- x.decide(deadline, branch, d, release)
 	}()
 	select {
 	case v := <-verdict:
@@ -409,9 +402,9 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 	}
 }
 
-// decide submits the decision until its outcome is known, and tells the participants.
-func (x *execution) decide(ctx context.Context, branch *link.Branch, d commit.Decision) (v commit.Verdict) {
-	d.Late = len(d.Ops) > 0 && x.Late()
+// decide submits the decision until its outcome is known, and tells the participants. Release may be nil.
+func (x *execution) decide(ctx context.Context, branch *link.Branch, d commit.Decision, release func()) (v commit.Verdict) {
+	d.Late = len(d.Ops)+len(d.Checks) > 0 && x.Late()
 	if !x.call.IsZero() && len(d.Ops)+len(d.Writes) > 0 && x.hasOwners() {
 		d.Call = x.call
 	}
@@ -449,6 +442,9 @@ func (x *execution) decide(ctx context.Context, branch *link.Branch, d commit.De
 			break
 		}
 		cmd = v.Inquire
+	}
+	if release != nil {
+		release()
 	}
 	n := link.Notice{Attempt: d.Attempt}
 	switch {

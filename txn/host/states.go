@@ -238,7 +238,7 @@ func (s *States) now(ctx context.Context, by state.Owner, key commit.StateKey, k
 	if err != nil {
 		return commit.Attempt{}, err
 	}
-	version, value, err := s.Blocks.Load(ctx, key)
+	version, value, err := s.Blocks.loadFrom(ctx, 0, key)
 	if err == nil && textOf(version, value) != known {
 		err = state.ErrChanged
 	}

@@ -50,7 +50,7 @@ func (c *Coordinator) writeOnce(reads []commit.Read, writes []commit.Write) (non
 		return none, err
 	}
 	d.Reads, d.Writes = reads, writes
-	v := x.decide(ctx, link.RootBranch(x.block, c.Addr, &x.using), d)
+	v := x.decide(ctx, link.RootBranch(x.block, c.Addr, &x.using), d, nil)
 	if v.Action == commit.InDoubt {
 		return none, &wire.InDoubt{ID: wire.BlockID(x.id)}
 	}

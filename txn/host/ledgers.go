@@ -1,0 +1,209 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// With several ledgers, a silo's coordinator hands its requests to a commit.Router, and those of clients too. So clients
+// never prepare or finish anything, and need not know where a ledger is.
+
+const (
+	// askTime is how long the leader of one ledger may take, an election included.
+	askTime = 3 * time.Second
+	// keepLocksTime is how long a block that spans ledgers keeps its locks at most after it is submitted.
+	keepLocksTime = 250 * time.Millisecond
+)
+
+func (c *Coordinator) router() commit.Router {
+	return commit.Router{Ledgers: c.Leader.Ledgers.Count, Of: c.Leader.Ledgers.Of, Zero: c.Replica}
+}
+
+// routes says whether this is the coordinator of a silo in a cluster with several ledgers.
+func (c *Coordinator) routes() bool { return c.Leader.Ledgers.Count > 0 && c.Replica != nil }
+
+// do is link.Leader.Do as if there were one ledger. Positions in the reply are those of ledger 0.
+func (c *Coordinator) do(ctx context.Context, r *link.LeaderRequest) (*link.LeaderReply, error) {
+	if !c.routes() {
+		return c.Leader.Do(ctx, r)
+	}
+	switch r.Op {
+	case link.OpValidate:
+		stale, since, err := c.router().Validate(&logs{leader: c.Leader, ctx: ctx, copies: r.Copies}, r.Reads, r.Checks)
+		return &link.LeaderReply{Status: link.LeaderOK, Stale: stale, Since: since}, err
+	case link.OpPropose:
+		commands, err := commit.DecodeEntry(r.Entry)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", err, wire.ErrDenied)
+		}
+		return c.route(ctx, commands)
+	}
+	return nil, fmt.Errorf("operation %d concerns one ledger: %w", r.Op, wire.ErrDenied)
+}
+
+// route has the commands of an entry applied where they belong.
+func (c *Coordinator) route(ctx context.Context, commands []commit.Command) (*link.LeaderReply, error) {
+	if !slices.ContainsFunc(commands, isOfBlock) {
+		return c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(commands...)})
+	}
+	results := slices.Repeat([]commit.Result{{Code: commit.Done}}, len(commands))
+	via := &logs{leader: c.Leader, ctx: ctx}
+	err := fmt.Errorf("with several ledgers an entry has one decision or question, and then confirmations of the same client: %w", wire.ErrDenied)
+	switch first := commands[0].(type) {
+	case commit.Decision:
+		if confirmsOnly(commands[1:], first.Attempt.ID.Client) {
+			var finish []commit.Request
+			if results[0], finish, err = c.router().Decide(via, first, commands[1:]...); len(finish) > 0 {
+				go (&logs{leader: c.Leader, ctx: c.life}).Ask(finish...) // ends after askTime, or when the coordinator stops
+			}
+		}
+	case commit.Inquire:
+		if confirmsOnly(commands[1:], first.ID.Client) { // they come again with the next decision
+			results[0], err = c.router().Inquire(via, first)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &link.LeaderReply{Status: link.LeaderOK, Result: commit.EncodeResults(results), Applied: via.applied, Now: via.now}, nil
+}
+
+func isOfBlock(c commit.Command) bool {
+	switch c.(type) {
+	case commit.Decision, commit.Inquire:
+		return true
+	}
+	return false
+}
+
+func confirmsOnly(commands []commit.Command, client uint64) bool {
+	return !slices.ContainsFunc(commands, func(c commit.Command) bool {
+		confirm, ok := c.(commit.Confirm)
+		return !ok || confirm.Client != client
+	})
+}
+
+// Serve answers a client's request in a cluster with several ledgers. The caller has checked that the client may make it.
+func (c *Coordinator) Serve(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
+	if r.Op == link.OpPropose { // a block that is left half way holds states until it is recovered
+		ctx = c.life
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*askTime)
+	defer cancel()
+	reply, err := c.do(ctx, r)
+	status := link.LeaderRefused
+	switch {
+	case err == nil:
+		return reply
+	case errors.Is(err, wire.ErrUnknown) && r.Op == link.OpPropose:
+		status = link.LeaderInDoubt
+	case errors.Is(err, wire.ErrTooLarge):
+		status = link.LeaderTooLarge
+	case errors.Is(err, wire.ErrDenied):
+		status = link.LeaderDenied
+	}
+	return &link.LeaderReply{Status: status, Detail: err.Error()}
+}
+
+// release lets the participants of a submitted attempt give their locks to others. If it spans ledgers they keep them until
+// its outcome is known: a successor could not be prepared before that, and a queue of successors would fail as a whole. The
+// caller calls what it returns before it tells the outcome.
+func (x *execution) release(branch *link.Branch, d commit.Decision) (now func()) {
+	notice := link.Notice{Kind: link.NoticeSubmitted, Attempt: d.Attempt}
+	if !x.spans(d) {
+		x.tell(branch, notice)
+		return nil
+	}
+	x.mu.Lock()
+	r := x.attempts[d.Attempt]
+	x.mu.Unlock()
+	r.keeps.Store(true)
+	tell := sync.OnceFunc(func() {
+		r.keeps.Store(false)
+		x.tell(branch, notice)
+	})
+	late := time.AfterFunc(keepLocksTime, tell)
+	return func() {
+		late.Stop()
+		tell()
+	}
+}
+
+func (c *Coordinator) spans(d commit.Decision) bool {
+	return c.Leader.Ledgers.Count > 0 && c.router().Spans(d)
+}
+
+// logs implements commit.Logs for one request.
+type logs struct {
+	leader *link.Leader
+	ctx    context.Context
+	copies []commit.Check // go with the checks
+
+	mu      sync.Mutex
+	applied uint64 // as the leader of ledger 0 said last
+	now     int64  // likewise
+}
+
+func (l *logs) Ask(requests ...commit.Request) []commit.Reply {
+	if len(requests) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(l.ctx, askTime)
+	defer cancel()
+	replies := make([]commit.Reply, len(requests))
+	var others sync.WaitGroup
+	for i := 1; i < len(requests); i++ {
+		others.Go(func() { replies[i] = l.ask(ctx, requests[i]) })
+	}
+	replies[0] = l.ask(ctx, requests[0])
+	others.Wait()
+	return replies
+}
+
+func (l *logs) ask(ctx context.Context, r commit.Request) commit.Reply {
+	request := &link.LeaderRequest{Op: link.OpValidate, Ledger: r.Ledger, Reads: r.Reads, Checks: r.Checks}
+	if len(r.Checks) > 0 {
+		request.Copies = l.copies
+	}
+	if len(r.Commands) > 0 {
+		request.Op, request.Entry, request.Locked = link.OpPropose, commit.EncodeEntry(r.Commands...), isOrdered(r.Commands[0])
+	}
+	reply, err := l.leader.Do(ctx, request)
+	if err != nil {
+		return commit.Reply{Err: err}
+	}
+	if request.Op == link.OpValidate {
+		return commit.Reply{Stale: reply.Stale, Since: reply.Since}
+	}
+	results, err := commit.DecodeResults(reply.Result)
+	if err == nil && len(results) != len(r.Commands) {
+		err = fmt.Errorf("%d results of %d commands", len(results), len(r.Commands))
+	}
+	if err != nil {
+		return commit.Reply{Err: fmt.Errorf("ledger %d: %w: %w", r.Ledger, wire.ErrUnknown, err)}
+	}
+	if r.Ledger == 0 {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.applied, l.now = max(l.applied, reply.Applied), reply.Now
+	}
+	return commit.Reply{Results: results}
+}
+
+func (l *logs) Pause(tries int) bool {
+	t := time.NewTimer(time.Millisecond << min(tries-1, 8))
+	defer t.Stop()
+	select {
+	case <-t.C:
+	case <-l.ctx.Done():
+	}
+	return l.ctx.Err() == nil
+}
