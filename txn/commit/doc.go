@@ -36,6 +36,15 @@
 // actor, and stay in the ledger until all silos that it waits for have logged them: those that have reported
 // [Logged] once and have not [Left].
 //
+// # Several ledgers
+//
+// A cluster may divide the states of grains among ledgers 1 and up. Ledger 0 keeps all else. A [Router] makes them answer
+// as one would. A block within one ledger is one entry there. Of a block that spans several, each participant logs a
+// [Prepare] and holds what that reads and writes. Then the home logs the decision ([Conclude]), and the participants
+// [Finish]. They hear of no outcome that the home has not logged. [Recovery] does the rest for routers that have died.
+//
+// The router and the recovery are straight code that waits only in [Logs], so the simulator runs them as coroutines.
+//
 // # Changes of devices
 //
 // A device that is offline keeps its changes, and names each by its [Sequence] and a number. Any device of the same

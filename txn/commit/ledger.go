@@ -109,7 +109,7 @@ type faults struct {
 	blindOps       bool                                           // operations observe what their replica had, and no more
 
 	commitTwice     bool // an attempt may commit after another of its block has
-	freeReads       bool // a prepare does not hold what it has only read
+	freeReads       bool // a block within the ledger overwrites what a prepare has only read
 	seePastPrepares bool // Validate does not look at prepares
 	forgetDecisions bool // a home keeps a commit no longer than other outcomes
 }

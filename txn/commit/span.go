@@ -74,7 +74,7 @@ func (l *Ledger) obstacles(d Decision, alone bool) (wait bool, lost []Read) {
 		}
 		wait = true
 	}
-	return wait || !l.faults.freeReads && slices.ContainsFunc(d.Writes, func(w Write) bool { return l.spans.holds[w.Key].reads > 0 }), lost
+	return wait || !(alone && l.faults.freeReads) && slices.ContainsFunc(d.Writes, func(w Write) bool { return l.spans.holds[w.Key].reads > 0 }), lost
 }
 
 // applySpan applies the commands that only clusters with several ledgers have.

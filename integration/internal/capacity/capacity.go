@@ -1,0 +1,173 @@
+// Package capacity counts how the entries of several ledgers spread over silos. It runs the real router, ledgers and choice
+// of replicas, without a network or a disk. So its figures are exact, and say nothing of time.
+package capacity
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+const (
+	// leastGrowth is how fast capacity must grow, as a share of how fast the number of silos does.
+	leastGrowth = 0.8
+	grains      = 12_000
+	// perBlock is how many grains a block reads and writes.
+	perBlock = 3
+	// perRound is after how many blocks the leaders do their periodic work: all of it, also what they do each 10 seconds.
+	perRound = 2_500
+)
+
+var sizes = []int{3, 6, 12}
+
+// load is a cluster, and how many of its blocks take their grains from any ledger.
+type load struct {
+	ledgers  view.Ledgers
+	anywhere int // percent
+}
+
+// Bars adds a table and the bar: capacity grows at least 0.8 times as fast as the number of silos, where blocks stay within a
+// ledger. Capacity is blocks for each entry that the busiest silo applies.
+func Bars(r *report.Report, short bool, progress io.Writer) error {
+	blocks, clusters := 20_000, 5
+	if short {
+		blocks, clusters = 5_000, 1
+	}
+	held := load{ledgers: view.Ledgers{Count: 12, Replicas: 3}}
+	s := &report.Section{
+		Title:   "entries that the busiest silo applies for each block",
+		Columns: report.Row{"cluster", "blocks that take any grains", "3 silos", "6 silos", "12 silos", "growth to 6", "growth to 12"},
+		Notes: []string{
+			fmt.Sprintf("%d blocks of %d grains, chosen uniformly. The others stay within a ledger. No block changes a variable: that is an entry on every silo.", blocks, perBlock),
+			fmt.Sprintf("Growth is that of capacity, divided by that of the silos. Each figure is the worst of %d clusters with other ids of silos.", clusters),
+		},
+	}
+	for _, l := range []load{{}, held, {held.ledgers, 10}, {held.ledgers, 100}, {ledgers: view.Ledgers{Count: 12, Replicas: 5}}} {
+		fmt.Fprintf(progress, "counting entries: %v, %d %% of blocks take any grains\n", l.ledgers, l.anywhere)
+		entries, err := l.run(blocks)
+		if err != nil {
+			return fmt.Errorf("counting the entries of %v: %w", l.ledgers, err)
+		}
+		row := report.Row{l.ledgers.String(), fmt.Sprintf("%d %%", l.anywhere)}
+		var costs []float64
+		for _, silos := range sizes {
+			worst := 0
+			for seed := range clusters {
+				worst = max(worst, busiest(l.ledgers, entries, silos, uint64(seed)))
+			}
+			costs = append(costs, float64(worst)/float64(blocks))
+			row = append(row, report.Number(costs[len(costs)-1]))
+		}
+		least := math.Inf(1)
+		for i := 1; i < len(sizes); i++ {
+			growth := costs[0] / costs[i] * float64(sizes[0]) / float64(sizes[i])
+			row, least = append(row, report.Number(growth)), min(least, growth)
+		}
+		if s.Rows = append(s.Rows, row); l == held {
+			r.AtLeast("capacity's growth over that of silos, 3 to 6 and 12, blocks within a ledger of 3 replicas", least, leastGrowth)
+		}
+	}
+	r.Sections = append(r.Sections, s)
+	return nil
+}
+
+// busiest places the ledgers on silos, and returns the most entries that one of these applies. Each has ledger 0.
+func busiest(l view.Ledgers, entries []int, silos int, seed uint64) int {
+	random := rand.New(rand.NewPCG(seed, uint64(silos)))
+	ids := make([]view.SiloID, silos)
+	for i := range ids {
+		ids[i] = view.SiloID(strconv.FormatUint(random.Uint64(), 16))
+	}
+	applied := make([]int, silos)
+	for i, replicas := range l.Place(ids) {
+		for _, id := range replicas {
+			applied[slices.Index(ids, id)] += entries[1+i]
+		}
+	}
+	return entries[0] + slices.Max(applied)
+}
+
+// logs are ledgers that apply each entry at once. It implements commit.Logs.
+type logs []*commit.Ledger
+
+func (all logs) Ask(requests ...commit.Request) []commit.Reply {
+	replies := make([]commit.Reply, len(requests))
+	for i, r := range requests {
+		l := all[r.Ledger]
+		replies[i].Results, replies[i].Err = commit.DecodeResults(l.Apply(l.Pos()+1, commit.EncodeEntry(r.Commands...)))
+	}
+	return replies
+}
+
+func (logs) Pause(int) bool { return false }
+
+func (all logs) send(ledger int, commands ...commit.Command) {
+	if len(commands) > 0 {
+		all.Ask(commit.Request{Ledger: ledger, Commands: commands})
+	}
+}
+
+// run commits blocks, and returns how many entries each ledger has applied.
+func (l load) run(blocks int) (entries []int, err error) {
+	all := make(logs, 1+l.ledgers.Count)
+	for n := range all {
+		all[n] = commit.NewLedger(commit.Config{Number: n})
+	}
+	router := commit.Router{Ledgers: l.ledgers.Count, Of: l.ledgers.Of, Zero: all[0]}
+	keys, by := make([]commit.StateKey, grains), map[int][]commit.StateKey{}
+	for i := range keys {
+		keys[i] = commit.StateKey{Grain: wire.NewID("capacity.Account", strconv.Itoa(i)), State: 1}
+		by[router.LedgerOf(keys[i])] = append(by[router.LedgerOf(keys[i])], keys[i])
+	}
+	clients := slices.Max(sizes)
+	for range clients {
+		all.send(0, commit.Register{})
+	}
+	random := rand.New(rand.NewPCG(1, 1))
+	for i := range blocks {
+		among := keys
+		if random.IntN(100) >= l.anywhere {
+			among = by[router.LedgerOf(keys[random.IntN(grains)])]
+		}
+		d := commit.Decision{Attempt: commit.Attempt{ID: commit.ID{Client: uint64(1 + i%clients), Seq: uint64(1 + i/clients)}, N: 1}}
+		for len(d.Reads) < perBlock {
+			key := among[random.IntN(len(among))]
+			version, _, _ := all[router.LedgerOf(key)].Get(key)
+			if read := (commit.Read{Key: key, Version: version}); !slices.Contains(d.Reads, read) {
+				d.Reads, d.Writes = append(d.Reads, read), append(d.Writes, commit.Write{Key: key, Value: []byte{1}})
+			}
+		}
+		result, finish, err := router.Decide(all, d, commit.Confirm{Client: d.Attempt.ID.Client, UpTo: d.Attempt.ID.Seq - 1})
+		if err != nil || result.Code != commit.Committed {
+			return nil, fmt.Errorf("block %d: %w", i, cmp.Or(err, fmt.Errorf("it is %v", result.Code)))
+		}
+		if all.Ask(finish...); (i+1)%perRound == 0 {
+			all.tend(router)
+		}
+	}
+	for _, ledger := range all {
+		entries = append(entries, int(ledger.Pos()))
+	}
+	return entries, nil
+}
+
+// tend does the periodic work of all leaders.
+func (all logs) tend(router commit.Router) {
+	for n, ledger := range all {
+		(&commit.Recovery{Router: router, Replica: ledger}).Round(all)
+		if n > 0 {
+			here, there := ledger.Follow(all[0], 0)
+			all.send(n, here...)
+			all.send(0, there...)
+		}
+	}
+}

@@ -1,0 +1,187 @@
+package host
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// office is a silo that leads ledgers 0 to 2.
+type office struct {
+	*Coordinator
+	desks [3]desk
+
+	mu   sync.Mutex
+	told []link.NoticeKind
+}
+
+func newOffice(t *testing.T) *office {
+	o := &office{}
+	for n := range o.desks {
+		o.desks[n].ledger = commit.NewLedger(commit.Config{Number: n})
+	}
+	here := link.LeaderAt{ID: "silo"}
+	o.Coordinator = New(Config{
+		Addr: "here", Logger: slog.New(slog.DiscardHandler), Replica: o.desks[0].ledger, Format: func() int { return checksFormat },
+		Tell: func(_ string, n link.Notice) {
+			o.mu.Lock()
+			defer o.mu.Unlock()
+			o.told = append(o.told, n.Kind)
+		},
+		Leader: &link.Leader{
+			Peers: link.Peers{Views: &view.Holder{}}, Self: here.ID, Ledgers: view.Ledgers{Count: 2, Replicas: 3},
+			Local: func(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
+				return o.desks[r.Ledger].do(ctx, r)
+			},
+			Hint:   func() (link.LeaderAt, bool) { return here, true },
+			HintOf: func(int) (link.LeaderAt, bool) { return here, true },
+		},
+	})
+	t.Cleanup(o.Stop)
+	require.NoError(t, o.Register(t.Context()))
+	return o
+}
+
+func (o *office) notices() []link.NoticeKind {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.Clone(o.told)
+}
+
+func (o *office) keyIn(ledger int) commit.StateKey {
+	for i := 0; ; i++ {
+		if grain := wire.NewID("k", strconv.Itoa(i)); o.Leader.Ledgers.Of(grain) == ledger {
+			return commit.StateKey{Grain: grain, State: 1}
+		}
+	}
+}
+
+// change writes a state in each of some ledgers.
+func (o *office) change(ctx context.Context, ledgers ...int) (commit.Attempt, error) {
+	var reads []commit.Read
+	var writes []commit.Write
+	for _, n := range ledgers {
+		reads, writes = append(reads, commit.Read{Key: o.keyIn(n), Version: o.version(n)}), append(writes, commit.Write{Key: o.keyIn(n)})
+	}
+	return o.Write(ctx, reads, writes)
+}
+
+func (o *office) version(ledger int) commit.Attempt {
+	version, _, _ := o.desks[ledger].ledger.Get(o.keyIn(ledger))
+	return version
+}
+
+func (o *office) entries() (n [3]uint64) {
+	for i := range n {
+		n[i] = o.desks[i].ledger.Pos()
+	}
+	return n
+}
+
+func TestWhatBlocksCostInSeveralLedgers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		o := newOffice(t)
+		_, err := o.change(t.Context(), 2)
+		require.NoError(t, err)
+		require.Equal(t, [3]uint64{1, 0, 1}, o.entries(), "ledger 0 has the number alone")
+
+		made, err := o.change(t.Context(), 1, 2)
+		require.NoError(t, err)
+		synctest.Wait()
+		after := o.entries()
+		require.ElementsMatch(t, []uint64{1, 2}, []uint64{after[1], after[2] - 1}, "a decision; a prepare and its end")
+		require.Equal(t, []commit.Attempt{made, made}, []commit.Attempt{o.version(1), o.version(2)})
+
+		claim := commit.StateKey{Grain: wire.NewID("k", "7"), State: commit.SlotState}
+		_, err = o.Write(t.Context(), []commit.Read{{Key: claim}, {Key: o.keyIn(1)}}, []commit.Write{{Key: o.keyIn(1)}})
+		require.NoError(t, err)
+		require.Equal(t, [3]uint64{2, after[1], after[2]}, o.entries(), "a save is in ledger 0")
+	})
+}
+
+func TestABlockThatSpansLedgersKeepsItsLocksForAWhile(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		o := newOffice(t)
+		o.desks[1].slow = 2 * keepLocksTime
+		done := make(chan error)
+		go func() {
+			_, err := o.change(t.Context(), 1, 2)
+			done <- err
+		}()
+		time.Sleep(keepLocksTime / 2)
+		require.Empty(t, o.notices())
+		require.Equal(t, link.NoticeRunning, o.Status(commit.Attempt{ID: commit.ID{Client: 1, Seq: 1}, N: 1}).Kind)
+		time.Sleep(keepLocksTime)
+		require.Equal(t, []link.NoticeKind{link.NoticeSubmitted}, o.notices())
+		require.NoError(t, <-done)
+		require.Equal(t, []link.NoticeKind{link.NoticeSubmitted, link.NoticeCommitted}, o.notices())
+		time.Sleep(askTime)
+	})
+}
+
+func TestLeadersRecoverWhatARouterHasLeft(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		o := newOffice(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		for n := range o.desks {
+			go o.Tend(ctx, n, o.desks[n].ledger, func() bool { return true })
+		}
+		via, a := &logs{leader: o.Leader, ctx: ctx}, commit.Attempt{ID: commit.ID{Client: 1, Seq: 100}, N: 1}
+		via.send(2, []commit.Command{commit.Prepare{Home: 1, Share: commit.Decision{
+			Attempt: a, Reads: []commit.Read{{Key: o.keyIn(2)}}, Writes: []commit.Write{{Key: o.keyIn(2)}},
+		}}})
+		began := time.Now()
+		require.NoError(t, o.desks[2].ledger.Await(ctx, o.keyIn(2)))
+		require.Equal(t, 3*tendTime, time.Since(began))
+		late := via.Ask(commit.Request{Ledger: 1, Commands: []commit.Command{commit.Conclude{Share: commit.Decision{Attempt: a}, Participants: []int{2}}}})
+		require.Equal(t, commit.Refused, late[0].Results[0].Code)
+		require.Zero(t, o.version(2))
+
+		require.NoError(t, o.EndFor(ctx, 1))
+		time.Sleep(followTime)
+		require.Zero(t, o.desks[1].ledger.Remembered()+o.desks[2].ledger.Remembered())
+	})
+}
+
+func TestASiloServesTheEntriesOfClients(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		o := newOffice(t)
+		serve := func(commands ...commit.Command) *link.LeaderReply {
+			return o.Serve(t.Context(), &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(commands...)})
+		}
+		d := commit.Decision{
+			Attempt: commit.Attempt{ID: commit.ID{Client: 1, Seq: 2}, N: 1},
+			Reads:   []commit.Read{{Key: o.keyIn(1)}, {Key: o.keyIn(2)}}, Writes: []commit.Write{{Key: o.keyIn(2)}},
+		}
+		require.Equal(t, link.LeaderDenied, serve(commit.Register{}, d).Status, "it would take effect in ledger 0")
+		require.Equal(t, link.LeaderDenied, serve(d, commit.Confirm{Client: 2}).Status)
+		results, err := commit.DecodeResults(serve(d, commit.Confirm{Client: 1, UpTo: 1}).Result)
+		require.NoError(t, err)
+		require.Equal(t, []commit.Result{{Code: commit.Committed, Attempt: d.Attempt}, {Code: commit.Done}}, results)
+		synctest.Wait()
+		require.Equal(t, []commit.Read{{Key: o.keyIn(2), Version: d.Attempt}}, o.Serve(t.Context(), &link.LeaderRequest{Op: link.OpValidate, Reads: d.Reads}).Stale)
+
+		o.desks[2].answer = func(commit.Command, func() *link.LeaderReply) *link.LeaderReply {
+			return &link.LeaderReply{Status: link.LeaderInDoubt}
+		}
+		d.Attempt.ID.Seq++
+		require.Equal(t, link.LeaderInDoubt, serve(d).Status)
+	})
+}
