@@ -131,7 +131,10 @@ func (o *Operator) Drain(ctx context.Context, name string, progress func(Progres
 		return err
 	}
 	return w.until(ctx, func(s SiloReport) string {
-		if s.State == stateDead || s.Incarnation != w.silo.Incarnation {
+		switch {
+		case s.State == stateDead && s.Silent == "" && s.handsOver > 0:
+			return fmt.Sprintf("it hands %d ledgers over", s.handsOver)
+		case s.State == stateDead || s.Incarnation != w.silo.Incarnation:
 			return ""
 		}
 		return fmt.Sprintf("it is %s and holds %d slots", s.State, s.Slots)
@@ -144,7 +147,7 @@ func (o *Operator) Drain(ctx context.Context, name string, progress func(Progres
 // its calls are cut off.
 //
 // Errors: *NoSilo; *Refused with ErrUnknownSilo, ErrAmbiguous, ErrAlive, ErrNoMajority, ErrNotNow while no silo
-// leads the membership log, ErrNotOperator; *Unfinished.
+// leads the membership log or one of several ledgers may need the store, ErrNotOperator; *Unfinished.
 func (o *Operator) Remove(ctx context.Context, name string, force bool, progress func(Progress)) error {
 	w := watch{Operator: o, order: "remove", name: name, progress: progress, exact: true}
 	if err := w.find(ctx); err != nil {

@@ -45,6 +45,9 @@ const backupTries = 8
 // membership is not part of it. Blocks wait for some milliseconds until all silos are at one position. Their data is
 // then fetched while the cluster goes on. It needs memory for the largest variable.
 //
+// Several ledgers (silo.Config.Ledgers) are captured at one moment, and one silo merges them in its memory. The backup can be
+// restored with any number of ledgers.
+//
 // Errors: *NoSilo; *Refused with ErrIncomplete, ErrUnreachable if a silo is alive in the membership but does not
 // answer, ErrNotNow if the silos do not stay at a common position, ErrNotOperator. All silos must have this build.
 func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions) (*Backup, error) {
@@ -172,8 +175,26 @@ func (b *backingUp) captureHeld(ctx context.Context) error {
 	for _, r := range held {
 		b.position = max(b.position, r.Position)
 	}
-	_, err = b.all(ctx, link.BackupRequest{Op: link.BackupCapture, Position: b.position})
+	leaders, err := b.leaders(held)
+	if err == nil {
+		_, err = b.all(ctx, link.BackupRequest{Op: link.BackupCapture, Position: b.position, Leaders: leaders})
+	}
 	return err
+}
+
+// leaders lists the silos that hold ledgers 1 and up, if there are several. The leader of ledger 0 must take part too.
+func (b *backingUp) leaders(held []*link.BackupReply) (addrs []string, err error) {
+	if len(held) == 0 || held[0].Ledgers == 0 {
+		return nil, nil
+	}
+	for number := 0; number <= held[0].Ledgers; number++ {
+		i := slices.IndexFunc(held, func(r *link.BackupReply) bool { return slices.Contains(r.Leads, number) })
+		if i < 0 {
+			return nil, b.refused("", ErrNotNow, "ledger %d has no leader: see siloctl status", number)
+		}
+		addrs = append(addrs, b.addrs[i])
+	}
+	return addrs[1:], nil
 }
 
 // all asks all that take part at once.

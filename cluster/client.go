@@ -221,7 +221,7 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 	cl.blocks = blocks.New(blocks.Config{
 		Addr: cl.addr, Logger: c.Logger,
 		Format: func() int { return cl.views.Current().Format() }, Committed: cl.variables.Committed,
-		Leader: &link.Leader{Peers: cl.peers.With(link.ServicePropose)},
+		Leader: &link.Leader{Peers: cl.peers.With(link.ServicePropose), Ledgers: cl.views.Current().Ledgers()},
 		Tell: func(addr string, n link.Notice) {
 			if addr != cl.addr {
 				// One that is lost is asked for.

@@ -30,6 +30,8 @@ type Report struct {
 	// LedgerLeader is the address of the silo that leads the ledger, empty if no silo says that it does.
 	LedgerLeader string `json:"ledger_leader"`
 	Slots        int    `json:"slots"` // how many there are
+	// Ledgers are those that hold transactional state, if the cluster has several. LedgerLeader then leads ledger 0.
+	Ledgers []LedgerReport `json:"ledgers,omitempty"`
 	// Silos are the members in the newest membership, and the stores that only the logs have, sorted by address.
 	Silos []SiloReport `json:"silos"`
 	// Problems says what keeps the cluster from being healthy, one sentence each. It is empty if the cluster is
@@ -85,6 +87,7 @@ type SiloReport struct {
 	Disk       *Disk    `json:"disk,omitempty"`
 
 	clockWrong bool // by more than the comparison may be wrong
+	handsOver  int  // ledgers in which it votes, and an active silo could take its place
 }
 
 // Suspicion describes a silo that the leader of the membership log hears too little from.
@@ -379,6 +382,7 @@ func (in *inspection) report() *Report {
 	}
 	slices.SortFunc(out.Silos, func(a, b SiloReport) int { return cmp.Or(cmp.Compare(a.Addr, b.Addr), cmp.Compare(a.ID, b.ID)) })
 	out.judge()
+	in.ledgers(out, newest.Ledgers)
 	return out
 }
 

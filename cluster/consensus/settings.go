@@ -6,7 +6,7 @@ import "fmt"
 // store founds with, and joins, none but stores that were given the same text.
 
 // formOfSettings is the form from which on builds know settings. Older ones refuse a store that has any.
-const formOfSettings = newestForm
+const formOfSettings = 5
 
 // OtherSettings says that a store was given other settings than its cluster has, or than another founder was given.
 type OtherSettings struct {

@@ -135,7 +135,7 @@ func (s *Silo) leaveAsOrdered() {
 func (s *run) loseVote(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, loseVoteTime)
 	defer cancel()
-	for _, group := range []*consensus.Group{s.council, s.group} {
+	for _, group := range s.logs() {
 		for {
 			members, changed := group.Members()
 			if members.Self != consensus.Voter || members.Voters()%2 == 1 {
@@ -218,6 +218,9 @@ func (s *run) removeStore(ctx context.Context, from actor.Peer, r *link.AdminReq
 		if missing, few := minority(string(s.id), string(r.Silo), since, members, data); few {
 			return s.tooFew(missing, s.membership.ledAt(since))
 		}
+	}
+	if err := s.needs(ctx, r.Silo); err != nil { // it may be an election, so the operator asks again for a while
+		return refused(link.AdminLater, "%v. Start the silos that are down, and wait until siloctl status shows the ledger healthy", err)
 	}
 	if r.Silo == s.id {
 		if err := s.council.StepDown(); err != nil {

@@ -34,6 +34,7 @@ type captured struct {
 	idle    *time.Timer
 	parts   map[link.BackupPart]*part
 	writes  sync.WaitGroup // of the parts
+	cancel  func()         // ends the merging of several ledgers; nil with one
 }
 
 // part is pulled from a goroutine that writes it.
@@ -43,6 +44,8 @@ type part struct {
 	seq  uint64
 	last []byte
 	end  bool
+	// ready waits a moment, and says whether the goroutine has begun to write; nil: it begins at once.
+	ready func() bool
 }
 
 // backups has the newest capture.
@@ -80,6 +83,9 @@ func (b *backups) drop() error {
 
 // drop gives the capture back, once nobody writes of it.
 func (c *captured) drop() error {
+	if c.cancel != nil {
+		c.cancel()
+	}
 	for _, p := range c.parts {
 		p.from.CloseWithError(errors.New("the backup is over"))
 	}
@@ -151,12 +157,17 @@ func (s *run) backUp(ctx context.Context, r *link.BackupRequest) (*link.BackupRe
 		if !ok {
 			return nil, errors.New("another backup is being taken")
 		}
+		reply.Ledgers, reply.Leads = s.shelf.Count, s.holdLedgers(r.Backup)
 		reply.Position = max(pos, s.fsm.drained.Load())
 		return reply, nil
 	case link.BackupCapture:
-		return reply, s.captureAt(ctx, r.Backup, r.Position)
+		return reply, s.captureAt(ctx, r.Backup, r.Position, r.Leaders)
 	case link.BackupGoOn:
 		upTo, held := s.fsm.gate.open(r.Backup)
+		if err := s.releaseLedgers(ctx, r.Backup); err != nil {
+			s.backups.end(r.Backup)
+			return nil, err
+		}
 		var err error
 		reply.Stayed, err = s.backups.goOn(r.Backup, upTo, held)
 		return reply, err
@@ -170,6 +181,7 @@ func (s *run) backUp(ctx context.Context, r *link.BackupRequest) (*link.BackupRe
 		return reply, err
 	case link.BackupEnd:
 		s.fsm.gate.open(r.Backup)
+		s.endCut(r.Backup)
 		s.backups.end(r.Backup)
 		return reply, nil
 	}
@@ -177,25 +189,14 @@ func (s *run) backUp(ctx context.Context, r *link.BackupRequest) (*link.BackupRe
 }
 
 // captureAt captures the ledger and the variables when exactly what is up to a position is applied.
-func (s *run) captureAt(ctx context.Context, id, pos uint64) error {
+func (s *run) captureAt(ctx context.Context, id, pos uint64, leaders []string) error {
 	ctx, cancel := context.WithTimeout(ctx, backupHold)
 	defer cancel()
 	if !s.fsm.gate.advance(id, pos) {
 		return errLate
 	}
-	for {
-		held, changed := s.fsm.gate.holds(id)
-		if !held {
-			return errLate
-		}
-		if s.fsm.drained.Load() >= pos {
-			break
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return fmt.Errorf("it is at position %d of the ledger and not at %d yet", s.fsm.drained.Load(), pos)
-		}
+	if err := s.fsm.reach(ctx, id, pos); err != nil {
+		return err
 	}
 	ledger := s.ledger.Snapshot()
 	owed := s.ledger.Outbox(0)
@@ -216,7 +217,28 @@ func (s *run) captureAt(ctx context.Context, id, pos uint64) error {
 		}),
 		link.BackupOwed: c.writing(func(w io.Writer) error { return recordAll(w, owed) }),
 	}
+	if err := s.captureLedgers(ctx, c, leaders); err != nil {
+		return errors.Join(err, c.drop())
+	}
 	return s.backups.put(c)
+}
+
+// reach waits until a ledger that a backup holds is applied up to a position.
+func (f *fsm) reach(ctx context.Context, id, pos uint64) error {
+	for {
+		held, changed := f.gate.holds(id)
+		if !held {
+			return errLate
+		}
+		if f.drained.Load() >= pos {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return fmt.Errorf("it is at position %d of the ledger and not at %d yet", f.drained.Load(), pos)
+		}
+	}
 }
 
 // errLate says that the ledger went on before all silos had captured what they have.
@@ -252,6 +274,9 @@ func (p *part) pull(seq uint64) (data []byte, end bool, err error) {
 		return p.last, p.end, nil
 	case seq != p.seq+1 || p.end:
 		return nil, false, fmt.Errorf("pull %d does not follow on %d", seq, p.seq)
+	case p.ready != nil && !p.ready():
+		p.seq, p.last = seq, nil
+		return nil, false, nil
 	}
 	var b bytes.Buffer
 	_, err = io.CopyN(&b, p.from, backupChunk)

@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -89,6 +90,11 @@ type Config struct {
 	// text. It runs during each read, like Authorize. Reads by grains are not asked about. Default: clients can read
 	// everything.
 	AuthorizeRead func(ctx context.Context, r grains.Reading) error
+
+	// Ledgers is among how many ledgers the transactional state of grains is divided, from 2 to 64. Each has its own leader
+	// and LedgerReplicas replicas, 3 or 5, so more silos commit more atomic blocks. A block over several ledgers costs more.
+	// Both are fixed when the cluster is founded, and must be the same on all silos. Defaults: one ledger, on all silos; 3.
+	Ledgers, LedgerReplicas int
 
 	// States is where the values of grains.State are kept. It must be the same on all silos. Default: the replicated log.
 	States states.Provider
@@ -224,7 +230,7 @@ func (c Config) check() error {
 			}
 		}
 	}
-	if err := checkServices(c.Services); err != nil {
+	if err := cmp.Or(checkServices(c.Services), c.checkLedgers()); err != nil {
 		return err
 	}
 	if err := c.TLS.Check(); err != nil {
@@ -362,6 +368,8 @@ type Memory struct {
 	log   *consensus.MemoryStore // of the ledger
 	views *consensus.MemoryStore
 	files vfs.FS
+	// ledgers has a *consensus.MemoryStore for each of several, by number.
+	ledgers sync.Map
 	// incarnation is that of the last run.
 	incarnation uint64
 }

@@ -50,7 +50,7 @@ func (m *membership) govern(ctx context.Context) {
 		if m.group.IsLeader() {
 			members, _ := m.group.Members()
 			m.report(members)
-			m.governOnce(ctx, m.group, members, m.gone(members))
+			m.governOnce(ctx, m.group, members, m.spare(ctx, m.gone(members)))
 		}
 		if m.data.IsLeader() {
 			if views, _ := m.group.Members(); views.Self == consensus.Removed {
@@ -140,26 +140,30 @@ func (m *membership) governOnce(ctx context.Context, group *consensus.Group, mem
 		caughtUp[id] = s.CaughtUp
 		e.Servers = append(e.Servers, view.Server{ID: id, Addr: s.Addr, Voting: s.Voter})
 	}
-	c, ok := e.Next()
-	if !ok {
-		return
+	if c, ok := e.Next(); ok {
+		m.change(ctx, group, c, members.Version)
 	}
+}
+
+// change changes a group's members as was decided from a version of them, and says whether that has worked.
+func (m *membership) change(ctx context.Context, group *consensus.Group, c view.VoterChange, version uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	var err error
 	switch c.Op {
 	case view.AddServer:
-		err = group.Add(ctx, consensus.Server{ID: string(c.ID), Addr: c.Addr}, members.Version)
+		err = group.Add(ctx, consensus.Server{ID: string(c.ID), Addr: c.Addr}, version)
 	case view.PromoteVoter:
-		err = group.Promote(ctx, string(c.ID), members.Version)
+		err = group.Promote(ctx, string(c.ID), version)
 	case view.DemoteVoter:
-		err = group.Demote(ctx, string(c.ID), members.Version)
+		err = group.Demote(ctx, string(c.ID), version)
 	case view.RemoveServer:
-		err = group.Remove(ctx, string(c.ID), members.Version)
+		err = group.Remove(ctx, string(c.ID), version)
 	}
 	if err == nil {
 		m.log.Info("a log's members", "group", group.ClusterID(), "change", c.Op.String(), "silo", string(c.ID))
 	} else if !errors.Is(err, consensus.ErrNotLeader) && !errors.As(err, new(*consensus.MembersChanged)) {
 		m.log.Warn("a log's members could not be changed", "group", group.ClusterID(), "change", c.Op.String(), "silo", string(c.ID), "error", err)
 	}
+	return err == nil
 }

@@ -36,6 +36,8 @@ type membership struct {
 	forget   time.Duration
 	waited   func() []string
 	farewell func(store string) []byte
+	// needed says why one of several ledgers cannot do without a store.
+	needed func(context.Context, view.SiloID) error
 
 	standing atomic.Pointer[view.Standing]
 	group    *consensus.Group // of the views; set once, before the first tick

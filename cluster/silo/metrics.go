@@ -12,7 +12,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/disk"
 	"github.com/martinelli-go/martinelli/grains"
 )
@@ -103,6 +102,7 @@ func (s *run) measure(out sheet) {
 	s.measureCalls(out)
 	out.gauge("martinelli_sessions", "Edge nodes and clients that are connected to this silo by WebSocket.", float64(s.edges.sessions()))
 	s.measureMembership(out)
+	s.measureLedgers(out)
 	s.measureVariables(out)
 	due := s.reminders.Backlog()
 	out.gauge("martinelli_reminders", "Reminders that this silo delivers.", float64(due.Reminders))
@@ -176,7 +176,7 @@ func (s *run) measureMembership(out sheet) {
 	out.gauge("martinelli_slots_moving", "Slots that are moving from this silo to others.", float64(moving))
 	left := s.membership.Standing().Left(s.membership.now())
 	out.gauge("martinelli_lease_seconds", "Time left of the silo's lease, without which it serves no grains.", left.Seconds())
-	for name, log := range map[string]*consensus.Group{"membership": s.council, "ledger": s.group} {
+	for name, log := range s.logs() {
 		stats := log.Stats()
 		out.gauge("martinelli_log_position", "Position up to which the silo has applied the log.", float64(stats.Applied), "log", name)
 		out.gauge("martinelli_log_leads", "Whether this silo leads the log: 1 or 0.", truth(stats.Leadership.Self), "log", name)

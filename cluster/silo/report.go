@@ -33,6 +33,7 @@ func (s *run) serveReport(_ context.Context, from actor.Peer, payload []byte) ([
 		Leader: view.SiloID(stats.Leadership.Leader.ID), Leads: stats.Leadership.Self, Term: stats.Leadership.Term, Applied: stats.Applied,
 		Ledger: view.SiloID(decides.Leader.ID), LeadsLedger: decides.Self, LedgerTerm: decides.Term,
 	}
+	r.ReportLedgers = link.ReportLedgers{Ledgers: s.shelf.Ledgers, Replicas: s.reportLedgers()}
 	// A store that has gone from the views is a member of the cluster until the ledger does without it too.
 	stores, ledger := s.members()
 	for _, m := range v.Members {

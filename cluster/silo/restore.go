@@ -29,8 +29,8 @@ func (s *run) restores() bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// seed is the backup's ledger, if there is one to restore.
-func (s *run) seed() (*consensus.Seed, error) {
+// seeds are the ledgers of the backup by number, if there is one to restore.
+func (s *run) seeds() (map[int]*consensus.Seed, error) {
 	if !s.restores() {
 		return nil, nil
 	}
@@ -41,14 +41,18 @@ func (s *run) seed() (*consensus.Seed, error) {
 		return nil, fmt.Errorf("silo: founding a cluster from a backup: %w", err)
 	}
 	s.log.Info("founding a new cluster from a backup", "of", m.Cluster, "taken", m.Taken, "position", m.Position)
-	return &consensus.Seed{Position: m.Position, State: func(w io.Writer) error {
+	whole := &consensus.Seed{Position: m.Position, State: func(w io.Writer) error {
 		f, err := os.Open(filepath.Join(dir, backup.Ledger))
 		if err != nil {
 			return err
 		}
 		_, err = io.Copy(w, f)
 		return errors.Join(err, f.Close())
-	}}, nil
+	}}
+	if s.shelf.Count > 0 {
+		return s.split(whole)
+	}
+	return map[int]*consensus.Seed{0: whole}, nil
 }
 
 // seedViews is the membership that the new cluster begins with: nobody, and a number. The old cluster may have gone on after
@@ -57,7 +61,7 @@ func (s *run) seed() (*consensus.Seed, error) {
 func (s *run) seedViews() *consensus.Seed {
 	m, err := backup.Read(backup.Pending(s.config.DataDir))
 	if s.config.DataDir == "" || err != nil {
-		return nil // seed says what is wrong
+		return nil // seeds says what is wrong
 	}
 	now := time.Now()
 	if m.Taken.After(now) { // this machine's clock is late

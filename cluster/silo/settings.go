@@ -56,6 +56,7 @@ func (s *run) asMember() view.Member {
 			view.FormatVersion(),
 		},
 	}
+	m.Versions = append(m.Versions, s.shelf.Versions()...)
 	m.Versions = append(m.Versions, variableVersions(s.kinds)...)
 	m.Versions = append(m.Versions, view.LackingVersions(lacking)...)
 	for name, value := range s.config.Labels {

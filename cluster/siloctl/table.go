@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -39,6 +40,28 @@ func printStatus(w io.Writer, r *cluster.Report) {
 			row = table.Row{printable(s.Addr), printable(s.State), "no", none, none, s.Slots, none, none}
 		}
 		t.AppendRow(row)
+	}
+	render(w, t)
+	if len(r.Ledgers) > 0 {
+		printLedgers(w, r.Ledgers)
+	}
+}
+
+func printLedgers(w io.Writer, all []cluster.LedgerReport) {
+	t := newTable("ledger", "leader", "term", "applied", "prepares", "replicas")
+	for _, l := range all {
+		var replicas []string
+		for _, m := range l.Replicas {
+			name := printable(cmp.Or(m.Addr, string(m.ID)))
+			switch {
+			case !m.Voter:
+				name += " (no vote)"
+			case !m.Current && l.Leader != "":
+				name += " (behind)"
+			}
+			replicas = append(replicas, name)
+		}
+		t.AppendRow(table.Row{l.Number, printable(cmp.Or(l.Leader, "nobody")), l.Term, l.Applied, l.Prepares, cmp.Or(strings.Join(replicas, ", "), none)})
 	}
 	render(w, t)
 }

@@ -77,6 +77,7 @@ type Config struct {
 	// The other fields are those of the same names in silo.Config, for every silo, with the same defaults. MaxMessage
 	// is also the client's. The client has no certificate, so its Principal is empty. A [Device] has one.
 	MaxMessage, Queue, Calls, CallBytes int
+	Ledgers, LedgerReplicas             int
 	IdleAfter, ReaderPause              time.Duration
 	Authorize                           func(ctx context.Context, c grains.Call) error
 	AuthorizeRead                       func(ctx context.Context, r grains.Reading) error
@@ -107,6 +108,7 @@ func StartWith(t testing.TB, config Config) *Cluster {
 			MaxMessage: config.MaxMessage, Queue: config.Queue, Calls: config.Calls, CallBytes: config.CallBytes,
 			IdleAfter: config.IdleAfter, ReaderPause: config.ReaderPause, Authorize: config.Authorize, Streams: config.Streams,
 			AuthorizeRead: config.AuthorizeRead, States: config.States, Services: config.Services,
+			Ledgers: config.Ledgers, LedgerReplicas: config.LedgerReplicas,
 		}})
 	}
 	t.Cleanup(c.stop)

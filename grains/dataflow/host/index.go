@@ -18,6 +18,12 @@ type Indexes interface {
 	Snapshot(x *wire.Index, each func(key string, state []byte))
 }
 
+// RemoteIndexes are Indexes whose states come from other silos, from the first Watch on.
+type RemoteIndexes interface {
+	// Await returns when Snapshot has all states. Watch may tell nothing before that.
+	Await(ctx context.Context, x *wire.Index) error
+}
+
 // states is the origin of an index.
 type states struct {
 	Indexes
@@ -26,7 +32,12 @@ type states struct {
 
 func (s states) watch(q *intake) (func(), error) { return s.Watch(s.of, q.putAll), nil }
 
-func (s states) awaited(context.Context) map[string]struct{} { return nil }
+func (s states) awaited(ctx context.Context) map[string]struct{} {
+	if remote, ok := s.Indexes.(RemoteIndexes); ok {
+		_ = remote.Await(ctx, s.of) // it fails only with ctx, and then the ingress ends
+	}
+	return nil
+}
 
 func (s states) all(join func(string, []byte)) error {
 	s.Snapshot(s.of, join)

@@ -114,6 +114,9 @@ func (s *station) ingress(ctx context.Context, from origin) error {
 	}
 	defer cancel()
 	late := from.awaited(ctx)
+	if ctx.Err() != nil {
+		return nil
+	}
 	patience := time.NewTimer(s.host.timing.silence)
 	defer patience.Stop()
 	var number uint64

@@ -1,0 +1,90 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// LedgerReport is one of several ledgers (silo.Config.Ledgers), as its leader describes it. Without a leader, the replica
+// that has applied the most does.
+type LedgerReport struct {
+	Number int `json:"number"` // from 1
+	// Leader is the address of the silo that leads it, empty if no silo says that it does.
+	Leader  string `json:"leader"`
+	Term    uint64 `json:"term"`
+	Applied uint64 `json:"applied"` // position
+	// Prepares is how many blocks over several ledgers wait in it for their decisions.
+	Prepares int `json:"prepares"`
+	// Replicas are sorted by address. There are none if none has answered.
+	Replicas []LedgerReplica `json:"replicas"`
+}
+
+// LedgerReplica is a silo that has a replica of a ledger.
+type LedgerReplica struct {
+	ID   view.SiloID `json:"id"`
+	Addr string      `json:"addr"` // empty if the store is no member any more
+	// Voter is false while the ledger is being copied to it, and just before it is removed.
+	Voter bool `json:"voter"`
+	// Current says that it answers the leader and is up to date.
+	Current bool `json:"current"`
+}
+
+func (l *LedgerReport) votes(id view.SiloID) bool {
+	return slices.ContainsFunc(l.Replicas, func(m LedgerReplica) bool { return m.ID == id && m.Voter })
+}
+
+// ledgers adds several ledgers to a report that has its silos, and what is wrong with them.
+func (in *inspection) ledgers(out *Report, of view.Ledgers) {
+	addrs := map[view.SiloID]string{}
+	for _, s := range out.Silos {
+		addrs[s.ID] = s.Addr
+	}
+	for number := 1; number <= of.Count; number++ {
+		by, told := in.bestReplica(number)
+		l := LedgerReport{Number: number, Term: told.Term, Applied: told.Applied, Prepares: told.Prepares, Replicas: []LedgerReplica{}}
+		for _, m := range told.Replicas {
+			l.Replicas = append(l.Replicas, LedgerReplica{m.ID, addrs[m.ID], m.Voter, m.Current})
+		}
+		slices.SortFunc(l.Replicas, func(a, b LedgerReplica) int { return cmp.Or(cmp.Compare(a.Addr, b.Addr), cmp.Compare(a.ID, b.ID)) })
+		if told.Leads {
+			l.Leader = by
+		} else {
+			out.Problems = append(out.Problems, fmt.Sprintf("ledger %d has no leader: blocks that use it fail until a majority of its replicas is up", number))
+		}
+		for _, m := range l.Replicas {
+			if told.Leads && m.Voter && !m.Current {
+				out.Problems = append(out.Problems, fmt.Sprintf("the replica of ledger %d on silo %s does not answer its leader, or is behind", number, cmp.Or(m.Addr, string(m.ID))))
+			}
+		}
+		out.Ledgers = append(out.Ledgers, l)
+		spare := slices.ContainsFunc(out.Silos, func(s SiloReport) bool { return s.State == stateUp && !l.votes(s.ID) })
+		for i, s := range out.Silos {
+			if spare && l.votes(s.ID) {
+				out.Silos[i].handsOver++
+			}
+		}
+	}
+}
+
+// bestReplica is the leader of a ledger in the latest term, or else the replica that has applied the most.
+func (in *inspection) bestReplica(number int) (addr string, best link.ReportLedger) {
+	reign := func(l link.ReportLedger) uint64 {
+		if l.Leads {
+			return l.Term
+		}
+		return 0
+	}
+	for _, at := range slices.Sorted(maps.Keys(in.told)) {
+		for _, l := range in.told[at].Replicas {
+			if l.Number == number && (addr == "" || cmp.Or(cmp.Compare(reign(l), reign(best)), cmp.Compare(l.Applied, best.Applied)) > 0) {
+				addr, best = at, l
+			}
+		}
+	}
+	return addr, best
+}
