@@ -262,11 +262,14 @@ func (w *watch) others() []string {
 func (w *watch) give(ctx context.Context, to func() []string, r *link.AdminRequest) error {
 	patient, cancel := context.WithTimeout(ctx, notNow)
 	defer cancel()
+	var later error // the last reason that a silo gave
 	for {
 		last := w.refused(ErrUnreachable, "no silo can be asked")
 		for _, addr := range to() {
 			reply, err := w.ask(patient, addr, r)
 			switch {
+			case err != nil && patient.Err() != nil && later != nil: // a request that is cut short hides the real reason
+				return later
 			case err != nil && len(to()) == 1:
 				return w.refused(ErrUnreachable, "%v", err)
 			case err != nil:
@@ -279,6 +282,7 @@ func (w *watch) give(ctx context.Context, to func() []string, r *link.AdminReque
 			if reply.Status != link.AdminLater {
 				return last
 			}
+			later = last
 		}
 		select {
 		case <-time.After(orderEvery):

@@ -1,8 +1,13 @@
 package silo
 
 import (
+	"context"
 	"fmt"
+	"iter"
+	"maps"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -48,4 +53,41 @@ func TestAFeedOfALedgerIsReadInPages(t *testing.T) {
 	<-changed
 	page, _ := f.page(at, 100)
 	require.Equal(t, link.LeaderRefused, page.Status, "the ledger was restored")
+}
+
+// An index begins when all ledgers have answered, and is shown pages only together with those that complete them.
+func TestAnIndexWaitsForAllLedgers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		pages, x := [3]chan *link.LeaderReply{1: make(chan *link.LeaderReply), 2: make(chan *link.LeaderReply)}, &wire.Index{Grain: "k"}
+		g := &gathered{ledgers: 2, copies: map[*wire.Index]*copied{}, ask: func(ctx context.Context, ledger int, _ *link.LeaderRequest) (*link.LeaderReply, error) {
+			select {
+			case page := <-pages[ledger]:
+				return page, nil
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}}
+		send := func(ledger int, key, value string, more bool) {
+			pages[ledger] <- &link.LeaderReply{Changes: []link.Change{{Key: key, Value: []byte(value)}}, More: more}
+			synctest.Wait()
+		}
+		var shown []string
+		defer g.Watch(x, func(all iter.Seq2[string, []byte]) { shown = append(shown, fmt.Sprintf("%s", maps.Collect(all))) })()
+		send(1, "a", "1", false)
+		short, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		require.Error(t, g.Await(short, x))
+		send(2, "b", "1", false)
+		require.NoError(t, g.Await(t.Context(), x))
+		first := map[string]string{}
+		g.Snapshot(x, func(key string, state []byte) { first[key] = string(state) })
+		require.Equal(t, map[string]string{"a": "1", "b": "1"}, first)
+
+		send(1, "a", "2", true)
+		send(2, "b", "1", false) // a new leader repeats it
+		require.Empty(t, shown)
+		send(1, "c", "2", false)
+		require.Equal(t, []string{"map[a:2 c:2]"}, shown)
+	})
 }

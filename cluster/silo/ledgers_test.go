@@ -17,8 +17,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
@@ -255,7 +257,7 @@ func TestStoresThatALedgerNeedsAreNotRemoved(t *testing.T) {
 		f.kill(down...)
 		time.Sleep(12 * time.Second)
 		require.Contains(t, strings.Join(f.report().Problems, "\n"), "ledger 1 has no leader")
-		require.ErrorContains(t, f.operator.Remove(within(t, 10*time.Second), fleetAddr(down[0]), true, nil), "ledger 1 has no leader")
+		require.ErrorContains(t, f.operator.Remove(t.Context(), fleetAddr(down[0]), true, nil), "ledger 1 has no leader")
 		f.start(down...)
 		f.placed()
 		requireCapital(t, f.up[0])
@@ -352,4 +354,32 @@ func TestABackupOfSeveralLedgersIsAConsistentCut(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, errors.Join(theatre.Audit(ctx, s), s.Stop(ctx)), "%d ledgers", ledgers)
 	}
+}
+
+// A backup is refused if it could lack what a ledger holds: an older siloctl names no leaders, and another leader may have
+// committed while the held one was cut off.
+func TestABackupThatMayLackALedgerIsRefused(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 3, silo.Config{Ledgers: 2})
+		leader := f.placed().Ledgers[0].Leader
+		node, err := actor.Start(actor.Config{Addr: "tool:1", Network: f.config.Network.Messages, Logger: f.config.Logger})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, node.Stop(t.Context())) }()
+		step := func(r link.BackupRequest) *link.BackupReply {
+			b, err := node.Request(t.Context(), leader, link.ServiceBackup, r.Append(nil))
+			require.NoError(t, err)
+			reply, err := link.DecodeBackupReply(b)
+			require.NoError(t, err)
+			return reply
+		}
+		held := step(link.BackupRequest{Op: link.BackupHold, Backup: 1})
+		require.Contains(t, held.Leads, 1)
+		require.Contains(t, step(link.BackupRequest{Op: link.BackupCapture, Backup: 1, Position: held.Position}).Detail, "a siloctl of the silos' build")
+		for i := range 3 {
+			f.config.Network.Cut(leader, fleetAddr(i))
+		}
+		time.Sleep(1500 * time.Millisecond)
+		require.Contains(t, step(link.BackupRequest{Op: link.BackupGoOn, Backup: 1}).Detail, "has changed its leader")
+	})
 }
