@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/integration/bank"
 	"github.com/martinelli-go/martinelli/integration/chaos/lists"
 	"github.com/martinelli-go/martinelli/integration/chaos/register"
@@ -106,6 +107,9 @@ func (r *remains) values(ctx context.Context, c *cluster.Client) error {
 
 // apart lists the kinds of variables whose replicas differ.
 func apart(replicas map[string]map[string]map[string]uint64) (kinds []string) {
+	if len(replicas) > view.DefaultReplicas {
+		return apartAmongMany(replicas)
+	}
 	silos := slices.Sorted(maps.Keys(replicas))
 	for _, s := range silos[min(1, len(silos)):] {
 		first, other := replicas[silos[0]], replicas[s]
@@ -120,6 +124,25 @@ func apart(replicas map[string]map[string]map[string]uint64) (kinds []string) {
 	}
 	slices.Sort(kinds)
 	return kinds
+}
+
+// apartAmongMany is apart where no silo has every variable. Each must have all its replicas, and these must be equal.
+func apartAmongMany(replicas map[string]map[string]map[string]uint64) (differ []string) {
+	hashes := map[string][]uint64{}
+	for _, kinds := range replicas {
+		for kind, keys := range kinds {
+			for key, hash := range keys {
+				hashes[kind+"/"+key] = append(hashes[kind+"/"+key], hash)
+			}
+		}
+	}
+	for name, all := range hashes {
+		if len(all) < view.DefaultReplicas || slices.Min(all) != slices.Max(all) {
+			differ = append(differ, fmt.Sprintf("%s has the hashes %x", name, all))
+		}
+	}
+	slices.Sort(differ)
+	return differ
 }
 
 // check compares what is there with what clients know.

@@ -88,3 +88,17 @@ func TestWhatIsLostOrMadeTwice(t *testing.T) {
 		}
 	}
 }
+
+func TestVariablesAreComparedAmongTheirReplicas(t *testing.T) {
+	t.Parallel()
+	with := func(hashes ...uint64) map[string]map[string]map[string]uint64 {
+		all := map[string]map[string]map[string]uint64{"a": {}, "b": {}, "c": {}, "d": {}}
+		for i, hash := range hashes {
+			all[string(rune('a'+i))]["kind"] = map[string]uint64{"key": hash}
+		}
+		return all
+	}
+	require.Empty(t, apart(with(1, 1, 1)))
+	require.NotEmpty(t, apart(with(1, 1, 2)))
+	require.NotEmpty(t, apart(with(1, 1)))
+}

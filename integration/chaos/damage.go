@@ -157,7 +157,7 @@ func (r *run) cutPower(ctx context.Context, down time.Duration) error {
 		return err
 	}
 	begin := time.Now()
-	each(silos, func(i int) { r.revive(ctx, r.silos[i]) })
+	each(r.size(), func(i int) { r.revive(ctx, r.silos[i]) })
 	r.say("%s: power is back, all serve after %v", r.name, time.Since(begin).Round(time.Millisecond))
 	return nil
 }

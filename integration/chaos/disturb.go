@@ -19,7 +19,7 @@ func runSeed(ctx context.Context, r *run) (*result, error) {
 
 // disturb runs the load, and the faults of the plan at their times.
 func (r *run) disturb(ctx context.Context) error {
-	schedule := plan(r.seed, r.duration, silos)
+	schedule := plan(r.seed, r.duration, r.size())
 	r.locate(ctx, bystanders)
 	return r.underLoad(ctx, func(ctx context.Context) error {
 		r.say("%s: load for %v, %d faults", r.name, r.duration, len(schedule))

@@ -1,6 +1,6 @@
 // Command chaos disturbs silo processes under load, and checks what they have done.
 //
-//	go run ./integration/chaos [--seed 1] [--seeds 1] [--duration 70s] [--only NAMES] [--short] [--mutate NAME] [--json] [--keep]
+//	go run ./integration/chaos [--seed 1] [--seeds 1] [--duration 70s] [--only NAMES] [--short] [--ledgers N] [--mutate NAME] [--json] [--keep]
 //
 // Its phases, which --only names, separated by commas:
 //
@@ -28,6 +28,9 @@
 // activations of a grain were at work at once in a way that counts, and that none was heard that had a
 // successor; variables and accounts hold what was answered, once, and sets what blocks did to them, in the order
 // in which the blocks have committed; replicas are equal.
+//
+// With --ledgers the cluster has several ledgers, and transactions stay within one or span up to five. Seeds have a
+// fourth silo then, so that replicas of ledgers move when one is away.
 //
 // A safety check can be switched off with --mutate, to see that found. Then a scenario that needs the check is
 // played, with it and without, in place of all phases that are not named by --only:
@@ -68,6 +71,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
@@ -85,6 +89,7 @@ type options struct {
 	duration time.Duration
 	only     map[string]bool
 	short    bool
+	ledgers  int // 0: one
 	mutate   string
 	json     bool
 	keep     bool
@@ -162,7 +167,7 @@ func measure(ctx context.Context, o *options, results string, stderr io.Writer) 
 		if ctx.Err() != nil {
 			return
 		}
-		e := &experiment{phase: p, seed: o.seed, short: o.short, mutate: o.mutate, results: results, report: into, say: say}
+		e := &experiment{phase: p, seed: o.seed, short: o.short, ledgers: o.ledgers, mutate: o.mutate, results: results, report: into, say: say}
 		if err := e.perform(ctx, o.keep); err != nil {
 			into.Failures = append(into.Failures, fmt.Errorf("%s: %w", p.name, err))
 		}
@@ -230,6 +235,7 @@ func parse(args []string, stderr io.Writer) (*options, int) {
 	flags.Uint64Var(&o.seed, "seed", 1, "of faults and load; with --seeds, the first")
 	flags.IntVar(&o.seeds, "seeds", 1, "how many seeds to run, one after the other")
 	flags.DurationVar(&o.duration, "duration", wholeRun, "of the load of each seed, at least "+shortestRun.String())
+	flags.IntVar(&o.ledgers, "ledgers", 1, fmt.Sprintf("among how many ledgers transactional state is divided; transactions then span up to %d", mostLedgers))
 	flags.StringVar(&o.mutate, "mutate", "", fmt.Sprintf("switch a safety check off, for a checker to notice: one of %v", faults.All))
 	flags.BoolVar(&o.json, "json", false, "print the rows as JSON instead of tables")
 	flags.BoolVar(&o.keep, "keep", false, "keep histories, journals and logs of runs without violations too")
@@ -244,6 +250,8 @@ func parse(args []string, stderr io.Writer) (*options, int) {
 		fmt.Fprintf(stderr, "chaos: unexpected argument %q: it takes flags alone\n", flags.Arg(0))
 	case o.seeds < 1:
 		fmt.Fprintln(stderr, "chaos: --seeds: at least 1")
+	case o.ledgers < 1 || o.ledgers > view.MaxLedgers:
+		fmt.Fprintf(stderr, "chaos: --ledgers: from 1 to %d\n", view.MaxLedgers)
 	case o.duration < shortestRun:
 		fmt.Fprintf(stderr, "chaos: --duration: at least %v, for there to be a fault\n", shortestRun)
 	default:
@@ -259,6 +267,9 @@ func parse(args []string, stderr io.Writer) (*options, int) {
 
 // complete reads the flags that name something.
 func (o *options) complete(only string) (err error) {
+	if o.ledgers == 1 {
+		o.ledgers = 0
+	}
 	if o.short {
 		o.seeds, o.duration = 1, shortRun
 	}
@@ -279,7 +290,10 @@ func one(ctx context.Context, o *options, seed uint64, results string, say func(
 	if err != nil {
 		return nil, err
 	}
-	r := &run{name: fmt.Sprintf("seed %d", seed), seed: seed, duration: o.duration, mutate: o.mutate, power: true, dir: dir, say: say}
+	r := &run{name: fmt.Sprintf("seed %d", seed), seed: seed, duration: o.duration, ledgers: o.ledgers, mutate: o.mutate, power: true, dir: dir, say: say}
+	if o.ledgers > 0 { // so that no silo has all ledgers, and replicas move
+		r.spare, r.joined = 1, 1
+	}
 	res, err := runSeed(ctx, r)
 	if err != nil {
 		return nil, fmt.Errorf("%w (logs are in %s)", err, dir)

@@ -26,6 +26,9 @@ func newReport(o *options) *report.Report {
 	r := &report.Report{
 		Environment: fmt.Sprintf("%s; %d silo processes, %d callers of %d clients; seeds from %d on, %v each", report.Machine(), silos, clients*callersPerClient, clients, o.seed, o.duration),
 	}
+	if o.ledgers > 0 {
+		r.Environment += fmt.Sprintf("; %d ledgers, and a fourth silo in seeds", o.ledgers)
+	}
 	if o.mutate != "" {
 		r.Environment += "; WITHOUT A SAFETY CHECK: " + o.mutate
 	}
@@ -37,6 +40,7 @@ func sumSeeds(r *report.Report, o *options, results []*result) {
 	r.Sections = append(r.Sections, seedsOf(o, results))
 	sumViolations(r, results)
 	sumOperations(r, o, results)
+	sumSpans(r, o, results)
 	sumFaults(r, o, results)
 	sumGoodput(r, results)
 	sumTakeover(r, o, results)
@@ -86,7 +90,7 @@ func again(o *options, seed uint64) string {
 	if o.mutate != "" {
 		parts = append(parts, "--mutate", o.mutate)
 	}
-	return strings.Join(parts, " ")
+	return strings.Join(parts, " ") + ledgersFlag(o.ledgers)
 }
 
 func sumViolations(r *report.Report, results []*result) {

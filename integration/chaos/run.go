@@ -27,9 +27,10 @@ const silos = 3
 // result is what one run has shown.
 type result struct {
 	Seed       uint64                     `json:"seed"`
-	Operations int                        `json:"operations"` // by the callers
-	Checked    int                        `json:"checked"`    // of these the successful ones
-	Walked     int                        `json:"walked"`     // of these the transactions over lists
+	Operations int                        `json:"operations"`      // by the callers
+	Checked    int                        `json:"checked"`         // of these the successful ones
+	Walked     int                        `json:"walked"`          // of these the transactions over lists
+	Spans      map[int]int                `json:"spans,omitempty"` // and those by the number of their ledgers
 	Outcomes   map[outcome]int            `json:"outcomes"`
 	Faults     map[kind]int               `json:"faults"`
 	Flips      []*flip                    `json:"flips,omitempty"`   // bytes that were changed
@@ -59,7 +60,9 @@ type run struct {
 	seed     uint64
 	duration time.Duration // of the load, where the script does not say
 	mutate   string        // the safety check that the silos run without
+	ledgers  int           // silo.Config.Ledgers; 0: one
 	spare    int           // silos that have a place and are started by the script
+	joined   int           // of those, the ones that run from the beginning
 	places   int           // of clients beyond those
 	power    bool          // all may lose it at once
 	dir      string
@@ -87,7 +90,7 @@ type run struct {
 // perform starts silos, does what the script says, and checks. The error is that it could not.
 func (r *run) perform(ctx context.Context, script func(context.Context) error) (*result, error) {
 	r.history = newHistory()
-	r.result = result{Seed: r.seed, Faults: map[kind]int{}, Outcomes: map[outcome]int{}, Takeover: map[string][]time.Duration{}}
+	r.result = result{Seed: r.seed, Spans: map[int]int{}, Faults: map[kind]int{}, Outcomes: map[outcome]int{}, Takeover: map[string][]time.Duration{}}
 	// The clock on the wall orders what processes note; the other one tells whether it was set meanwhile.
 	wall, mono := time.Now().Round(0), time.Now()
 	watch := watchStalls()
@@ -192,7 +195,7 @@ func (r *run) start(ctx context.Context) error {
 		s := &member{number: n, log: filepath.Join(r.dir, fmt.Sprintf("silo-%d.log", n)), dir: filepath.Join(data, fmt.Sprintf("silo-%d", n))}
 		s.args = []string{
 			"--silo", strconv.Itoa(n), "--listen", net.JoinHostPort(direct.String(), strconv.Itoa(ports[i][0])),
-			"--advertise", r.addrs[i], "--join", r.join(), "--dir", s.dir, "--mutate", r.mutate,
+			"--advertise", r.addrs[i], "--join", r.join(), "--dir", s.dir, "--mutate", r.mutate, "--ledgers", strconv.Itoa(r.ledgers),
 		}
 		r.silos = append(r.silos, s)
 	}
@@ -202,13 +205,22 @@ func (r *run) start(ctx context.Context) error {
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
+	for _, s := range r.silos[silos:r.size()] {
+		if err := s.start(ctx); err != nil {
+			return err
+		}
+	}
 	bounded, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
 	if r.load, err = connect(bounded, r.join(), r.history); err != nil {
 		return err
 	}
-	return r.load.open(bounded, silos)
+	r.load.walks.ledgers = r.ledgers
+	return r.load.open(bounded, r.size())
 }
+
+// size is how many silos run from the beginning.
+func (r *run) size() int { return silos + r.joined }
 
 // join is the list of those who found the cluster. One that comes later is not in it.
 func (r *run) join() string { return strings.Join(r.addrs[:silos], ",") }
@@ -266,7 +278,7 @@ func (r *run) underLoad(ctx context.Context, f func(context.Context) error) erro
 	if err != nil {
 		return err
 	}
-	for _, s := range r.silos[:silos] {
+	for _, s := range r.silos[:r.size()] {
 		if err := s.alive(); err != nil && !s.excused() {
 			r.violate(found(checkSilosStand, "%v", err))
 		}
@@ -384,6 +396,9 @@ func (r *run) count(ops []*operation) {
 			res.Checked++
 			if len(o.Steps) > 0 {
 				res.Walked++
+				if r.ledgers > 0 {
+					res.Spans[r.load.walks.span(o)]++
+				}
 			}
 		}
 	}

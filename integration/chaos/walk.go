@@ -36,6 +36,7 @@ const (
 // walks is which lists are in use.
 type walks struct {
 	appended [walked + marked]atomic.Int64
+	ledgers  int // of the cluster; 0: one
 }
 
 // key names the list that is now at one of the places, and counts what is appended to it.
@@ -73,6 +74,9 @@ func (c *caller) walk() {
 
 // draw makes up a transaction: it mostly reads what it appends to before, often again, and sometimes after that.
 func (w *walks) draw(r *rand.Rand) *operation {
+	if w.ledgers > 0 && r.IntN(2) == 0 {
+		return w.drawAcross(r)
+	}
 	places := make([]int, 1+r.IntN(mostLists))
 	for i := range places {
 		if places[i] = r.IntN(walked); r.IntN(2) == 0 {

@@ -172,7 +172,10 @@ func (r Router) ended(x *deciding, prepares []Request, result Result, err error)
 		case failed != nil:
 			err = unknown(failed)
 		case all.Code == Committed:
-			result, result.Code = all, AlreadyCommitted
+			result = all
+			result.Code = AlreadyCommitted
+		case all.Code != Aborted: // that ledger has forgotten it
+			result = all
 		}
 	}
 	if err == nil && result.Code == Forgotten && x.unsure {

@@ -176,6 +176,15 @@ func TestAnAskerNeedNotKnowTheHome(t *testing.T) {
 	require.Equal(t, Forgotten, s.ask(Inquire{ID: firstOf(1).ID}).Code, "its home has forgotten it")
 }
 
+// A retry has committed in ledger 2, which has forgotten that. A question has aborted the block in ledger 1.
+func TestWhatAnotherLedgerHasForgottenIsNotRefused(t *testing.T) {
+	t.Parallel()
+	s := newShelf(t)
+	s.apply(2, Confirm{Client: 1, UpTo: 1})
+	s.apply(1, Abort{Attempt: Attempt{ID: firstOf(1).ID, N: AllAttempts}})
+	require.Equal(t, Forgotten, s.decide(s.change(1, 1)).Code)
+}
+
 func TestOtherLedgersFollowTheClientsOfLedger0(t *testing.T) {
 	t.Parallel()
 	s := newShelf(t)

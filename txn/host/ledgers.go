@@ -20,7 +20,7 @@ const (
 	// askTime is how long the leader of one ledger may take, an election included.
 	askTime = 3 * time.Second
 	// keepLocksTime is how long a block that spans ledgers keeps its locks at most after it is submitted.
-	keepLocksTime = 250 * time.Millisecond
+	keepLocksTime = time.Second
 )
 
 func (c *Coordinator) router() commit.Router {
