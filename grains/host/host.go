@@ -40,7 +40,7 @@ type Coordinator interface {
 type Root struct {
 	// ReadOnly says that the turn's method has the directive readonly.
 	ReadOnly bool
-	ID wire.BlockID // zero: there is none
+	ID       wire.BlockID // zero: there is none
 	// Own says that a block that begins now is the call's: it has the call's id. Only the first block is that which is
 	// begun in the turn that serves the call. Others are parts of the call.
 	Own bool
@@ -152,6 +152,7 @@ type Host struct {
 	outbox    link.Outbox
 	streams   wire.StreamRoom
 	load      load
+	heat      heat
 	relieved  uint64 // the last collection of garbage after which grains went for memory; collect's
 	draining  atomic.Bool
 	settled   atomic.Bool // one-way calls are refused too
@@ -237,6 +238,7 @@ func New(c Config) *Host {
 	h := &Host{Config: c, seed: maphash.MakeSeed(), epoch: rand.Uint64(), done: make(chan struct{}), deactivating: make(chan struct{}, deactivators)}
 	h.outbox.Limit, h.outbox.Logger = c.Limit, c.Logger
 	h.streams.Bytes = int64(c.CallBytes)
+	h.heat.since = time.Now()
 	h.first = commit.CallID(rand.Uint64N(1<<48) &^ (shards - 1)) // what names a turn here names none elsewhere
 	h.faults.serveAnything, h.faults.forgetReads = mutations.Is(mutations.Ownership), mutations.Is(mutations.Reads)
 	h.faults.readTwice = mutations.Is(mutations.Versions)
