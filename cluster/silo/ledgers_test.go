@@ -165,9 +165,11 @@ func pay(t *testing.T, c grains.Caller) (audit func()) {
 	go func() {
 		defer close(done)
 		for n := int64(0); ; n++ {
-			if purse.GetPurse(c, n%fleetPurses).Pay(t.Context(), (n+1+n/fleetPurses%5)%fleetPurses, 1+n%3) == nil {
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second) // a cut loses calls, and their turns hold up a Stop
+			if purse.GetPurse(c, n%fleetPurses).Pay(ctx, (n+1+n/fleetPurses%5)%fleetPurses, 1+n%3) == nil {
 				paid++
 			}
+			cancel()
 			select {
 			case <-stop:
 				return
