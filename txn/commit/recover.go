@@ -1,3 +1,5 @@
+//go:build !martinelli_page
+
 package commit
 
 import (
@@ -33,7 +35,7 @@ func (c *Recovery) Round(logs Logs) {
 	for _, a := range sortedAttempts(now.prepared) {
 		if rounds[a] = c.rounds[a] + 1; rounds[a] > overdueRounds && !c.Router.faults.noRecovery {
 			home := now.prepared[a].Home
-			overdue[home] = append(overdue[home], Abort{Attempt: a})
+			overdue[home] = append(overdue[home], Abort{Attempt: a, Sum: now.prepared[a].Sum, Bare: true})
 		}
 	}
 	c.rounds = rounds
@@ -57,20 +59,20 @@ func (c *Recovery) recover(logs Logs, overdue map[int][]Command) {
 	var finish []Command
 	for i, reply := range logs.Ask(questions...) {
 		for j, r := range reply.Results {
-			a := questions[i].Commands[j].(Abort).Attempt
-			finish = append(finish, Finish{Attempt: a, Commit: commits(r, a) && !c.Router.faults.presumeAbort})
+			q := questions[i].Commands[j].(Abort)
+			finish = append(finish, Finish{Attempt: q.Attempt, Sum: q.Sum, Commit: r.Decided && !c.Router.faults.presumeAbort})
 		}
 	}
 	logs.Ask(batches(map[int][]Command{c.Replica.config.Number: finish})...)
 }
 
 // settle tells participants of commits, in case they have not heard. The home may forget those that all have finished.
-func (c *Recovery) settle(logs Logs, decided map[Attempt][]int) {
+func (c *Recovery) settle(logs Logs, decided map[Attempt]decided) {
 	attempts := sortedAttempts(decided)
 	finish := map[int][]Command{}
 	for _, a := range attempts {
-		for _, n := range decided[a] {
-			finish[n] = append(finish[n], Finish{Attempt: a, Commit: true})
+		for _, n := range decided[a].participants {
+			finish[n] = append(finish[n], Finish{Attempt: a, Commit: true, Sum: decided[a].sum})
 		}
 	}
 	requests := batches(finish)
@@ -84,7 +86,7 @@ func (c *Recovery) settle(logs Logs, decided map[Attempt][]int) {
 	}
 	var settled []Command
 	for _, a := range attempts {
-		if finished[a] == len(decided[a]) {
+		if finished[a] == len(decided[a].participants) {
 			settled = append(settled, Settled{Attempt: a})
 		}
 	}

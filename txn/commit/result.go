@@ -55,6 +55,9 @@ type Result struct {
 	// After, for Conflict, is the position that a replica must have applied before it prepares the decision's
 	// operations again; 0 where that is not what was wrong.
 	After uint64
+	// Decided, to a Conclude or an Abort, says that the home has committed the attempt with that Sum, and has not settled
+	// it. Nothing else commits a prepare.
+	Decided bool
 }
 
 // DecodeResults reads what [Ledger.Apply] returned: one result a command of the entry, in order. An
@@ -105,7 +108,7 @@ func (r Result) append(b []byte) []byte {
 		b = protowire.AppendBytes(b, r.Reply)
 	}
 	b = appendBytes(b, 6, []byte(r.Reason))
-	return appendNum(b, 7, r.After)
+	return appendNum(appendNum(b, 7, r.After), 8, protowire.EncodeBool(r.Decided))
 }
 
 func decodeResult(b []byte) (Result, error) {
@@ -131,6 +134,8 @@ func decodeResult(b []byte) (Result, error) {
 			r.Reason = string(f.bytes)
 		case 7:
 			r.After = f.num
+		case 8:
+			r.Decided = f.num != 0
 		default:
 			err = unknownField(n, f)
 		}

@@ -1,7 +1,10 @@
+//go:build !martinelli_page
+
 package commit
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"maps"
@@ -53,6 +56,7 @@ type routeFaults struct {
 	askHomeOnly  bool // an inquiry records its abort in ledger 0 alone
 	presumeAbort bool // an overdue prepare is aborted without asking its home
 	noRecovery   bool
+	noSums       bool // an attempt's name alone says what a prepare belongs to
 }
 
 // maxHeld is how often a decision that prepares are in the way of is sent, before it gives up.
@@ -98,7 +102,7 @@ func (r Router) home(d Decision) int {
 }
 
 // divide returns the command for the home, and the prepares of the other ledgers.
-func (r Router) divide(d Decision, home int) (Command, []Request) {
+func (r Router) divide(d Decision, home int, sum Sum, beside []Command) (Command, []Request) {
 	if !r.spans(d, home) {
 		return d, nil
 	}
@@ -121,24 +125,28 @@ func (r Router) divide(d Decision, home int) (Command, []Request) {
 		s.Writes = append(s.Writes, x)
 	}
 	delete(shares, home)
-	c := Conclude{Share: own, Participants: slices.Sorted(maps.Keys(shares))}
+	c := Conclude{Share: own, Sum: sum, Participants: slices.Sorted(maps.Keys(shares))}
 	prepares := make([]Request, len(c.Participants))
 	for i, n := range c.Participants {
-		prepares[i] = request(n, Prepare{Share: *shares[n], Home: home})
+		prepares[i] = request(n, append([]Command{Prepare{Share: *shares[n], Home: home, Sum: sum}}, beside...)...)
 	}
 	return c, prepares
 }
 
 func request(ledger int, cmds ...Command) Request { return Request{Ledger: ledger, Commands: cmds} }
 
-// Decide has a decision decided, and returns what one ledger would answer. The commands beside it share the entry of the
-// home. Finish is to be sent afterwards, once; recovery makes up for what is lost of it. The errors are those of a [Reply].
+// Decide has a decision decided, and returns what one ledger would answer. The commands beside it share its entries.
+// Finish is to be sent afterwards, once; recovery makes up for what is lost of it. The errors are those of a [Reply].
 func (r Router) Decide(logs Logs, d Decision, beside ...Command) (_ Result, finish []Request, err error) {
 	switch live, err := r.isLive(logs, d.Attempt.ID.Client); {
 	case err != nil:
 		return Result{}, nil, err
 	case !live:
 		return Result{Code: Forgotten, Attempt: d.Attempt}, nil, nil
+	}
+	x := deciding{logs: logs, attempt: d.Attempt, home: r.home(d)}
+	if r.spans(d, x.home) && !r.faults.noSums {
+		x.sum = sha256.Sum256(d.body(nil))
 	}
 	if !d.Call.IsZero() {
 		switch live, err := r.isLive(logs, d.Call.ID.Client); {
@@ -148,8 +156,7 @@ func (r Router) Decide(logs Logs, d Decision, beside ...Command) (_ Result, fini
 			d.Call = Attempt{}
 		}
 	}
-	x := deciding{logs: logs, attempt: d.Attempt, home: r.home(d)}
-	decision, prepares := r.divide(d, x.home)
+	decision, prepares := r.divide(d, x.home, x.sum, beside)
 	var result Result
 	if against, err := x.vote(prepares); against != nil || err != nil {
 		result, err = x.abort(against, err)
@@ -163,7 +170,7 @@ func (r Router) Decide(logs Logs, d Decision, beside ...Command) (_ Result, fini
 func (r Router) ended(x *deciding, prepares []Request, result Result, err error) (_ Result, finish []Request, _ error) {
 	if x.decided {
 		for _, p := range prepares {
-			finish = append(finish, request(p.Ledger, Finish{Attempt: x.attempt, Commit: commits(result, x.attempt)}))
+			finish = append(finish, request(p.Ledger, Finish{Attempt: x.attempt, Sum: x.sum, Commit: result.Decided}))
 		}
 	}
 	if err == nil && result.Code == Refused && result.Attempt == (Attempt{ID: x.attempt.ID, N: AllAttempts}) {
@@ -181,12 +188,8 @@ func (r Router) ended(x *deciding, prepares []Request, result Result, err error)
 	if err == nil && result.Code == Forgotten && x.unsure {
 		err = unknown(ErrClientGone)
 	}
+	result.Decided = false
 	return result, finish, err
-}
-
-// commits says whether an answer of the home means that an attempt has committed.
-func commits(r Result, a Attempt) bool {
-	return (r.Code == Committed || r.Code == AlreadyCommitted) && r.Attempt == a
 }
 
 // unknown and notExecuted keep the text of a cause, but not what it says of the fate of another entry.
@@ -226,6 +229,7 @@ type deciding struct {
 	logs    Logs
 	attempt Attempt
 	home    int
+	sum     Sum
 	unsure  bool // the home may have applied a decision whose answer was lost
 	decided bool // the home has answered for good
 }
@@ -284,7 +288,7 @@ func (x *deciding) conclude(cmds []Command) (Result, error) {
 
 // abort has the home log the abort, because of a vote or an error. Participants hear of no abort that it has not logged.
 func (x *deciding) abort(against *Result, cause error) (Result, error) {
-	reply := insist(x.logs, request(x.home, Abort{Attempt: x.attempt}))[0]
+	reply := insist(x.logs, request(x.home, Abort{Attempt: x.attempt, Sum: x.sum}))[0]
 	if reply.Err != nil {
 		return Result{}, x.failure(cmp.Or(cause, reply.Err))
 	}
@@ -300,8 +304,8 @@ func (x *deciding) abort(against *Result, cause error) (Result, error) {
 		return Result{}, cause
 	default:
 		x.unsure = false
-		if r = *against; commits(r, x.attempt) { // participants must not take it for the answer of the home
-			r = invalid("the attempt has committed in another ledger than its home")
+		if r = *against; r.Code == AlreadyCommitted && r.Attempt == x.attempt {
+			r = invalid("another block has committed under the name of this one")
 		}
 	}
 	return r, nil

@@ -1,3 +1,5 @@
+//go:build !martinelli_page
+
 package commit
 
 import "cmp"
@@ -8,8 +10,12 @@ func (r Router) Inquire(logs Logs, q Inquire) (Result, error) {
 	parts := q.N == 0
 	// A question about what has committed aborts nothing: the call may have more parts to run.
 	first := logs.Ask(r.toAll(Peek{ID: q.ID, Parts: parts})...)
+	live, _ := r.Zero.Knows(q.ID.Client)
 	var highest uint64
 	for n := range first {
+		if known, ok := committedOf(first); ok && live && (known.HasReply || q.Past == 0) { // no need to wait for the others
+			return known, nil
+		}
 		if passes(first[n].Err) {
 			first[n] = insist(logs, request(n, Peek{ID: q.ID, Parts: parts}))[0]
 		}
@@ -20,10 +26,7 @@ func (r Router) Inquire(logs Logs, q Inquire) (Result, error) {
 		if n == 0 && a.Code == Forgotten { // others may hear later of it, and nobody knows whose the number was
 			return a, nil
 		}
-		if known, ok := committedOf(first); ok && (known.HasReply || q.Past == 0) {
-			return known, nil
-		}
-		highest = max(highest, a.After)
+		live, highest = true, max(highest, a.After)
 	}
 	if a := combine(first); a.Code != Done {
 		return a, nil

@@ -10,13 +10,25 @@ import (
 type spans struct {
 	prepared map[Attempt]*prepared
 	holds    map[StateKey]hold
-	decided  map[Attempt][]int // committed here, with the participants that may still ask
+	decided  map[Attempt]decided // committed here, with the participants that may still ask
 }
 
 // prepared is a vote to commit. Its Prepare never changes.
 type prepared struct {
 	Prepare
 	finished chan struct{} // closed when it holds nothing any more
+}
+
+// decided is a commit that is not settled.
+type decided struct {
+	sum          Sum
+	participants []int
+}
+
+// commits says whether a home has decided to commit what a prepare is a share of.
+func commits(home map[Attempt]decided, a Attempt, sum Sum) bool {
+	d, ok := home[a]
+	return ok && d.sum == sum
 }
 
 // hold is who keeps a state as it is: one writer, or readers.
@@ -51,11 +63,11 @@ func (s *spans) release(p *prepared) {
 	close(p.finished)
 }
 
-func (s *spans) decide(a Attempt, participants []int) {
+func (s *spans) decide(c Conclude) {
 	if s.decided == nil {
-		s.decided = map[Attempt][]int{}
+		s.decided = map[Attempt]decided{}
 	}
-	s.decided[a] = participants
+	s.decided[c.Share.Attempt] = decided{c.Sum, c.Participants}
 }
 
 // obstacles says what prepares mean for a decision. It waits for one that it comes after: that holds a read of what it
@@ -102,39 +114,42 @@ func (l *Ledger) prepare(c Prepare) Result {
 	if l.config.Number == 0 || c.Home == l.config.Number {
 		return invalid("this ledger is no participant")
 	}
-	if l.spans.prepared[d.Attempt] == nil {
+	if p := l.spans.prepared[d.Attempt]; p != nil && p.Sum != c.Sum {
+		return invalid("another block is prepared under the name of this one")
+	} else if p == nil {
 		if r, ok := l.examine(d, false); !ok {
 			return r
 		}
-		l.spans.hold(Prepare{Share: Decision{Attempt: d.Attempt, Reads: d.Reads, Writes: l.values(d.Writes)}, Home: c.Home})
+		l.spans.hold(Prepare{Share: Decision{Attempt: d.Attempt, Reads: d.Reads, Writes: l.values(d.Writes)}, Home: c.Home, Sum: c.Sum})
 	}
 	return Result{Code: Done, Attempt: d.Attempt}
 }
 
 func (l *Ledger) conclude(c Conclude) Result {
 	a := c.Share.Attempt
-	if l.spans.decided[a] != nil {
-		r := l.abort(Abort{Attempt: a})
+	if _, ok := l.spans.decided[a]; ok {
+		r := l.abort(Abort{Attempt: a, Sum: c.Sum})
 		r.Code = AlreadyCommitted
 		return r
 	}
 	r := l.decide(c.Share, false)
-	if r.Code == Committed && !l.faults.forgetDecisions {
-		l.spans.decide(a, c.Participants)
+	if r.Decided = r.Code == Committed; r.Decided && !l.faults.forgetDecisions {
+		l.spans.decide(c)
 		l.format = formatV5
 	}
 	return r
 }
 
 func (l *Ledger) finish(c Finish) Result {
-	if p := l.spans.prepared[c.Attempt]; p != nil {
+	if p := l.spans.prepared[c.Attempt]; p != nil && p.Sum == c.Sum {
 		l.spans.release(p)
 		if c.Commit {
 			l.write(c.Attempt, p.Share.Writes)
 		}
-	} else if !c.Commit {
-		l.abort(Abort{Attempt: c.Attempt}) // its Prepare may be on the way, and would hold states until it is recovered
 	}
+	// No Prepare of this name is taken from now on. A late one would hold states until it is recovered, and that of another
+	// block would give a version two values.
+	l.abort(Abort{Attempt: c.Attempt, Bare: true})
 	return Result{Code: Done}
 }
 
@@ -142,10 +157,14 @@ func (l *Ledger) abort(c Abort) Result {
 	id := c.Attempt.ID
 	l.admit(id.Client)
 	r := l.peek(Peek{ID: id, Parts: c.Parts})
-	switch {
-	case r.Code != Committed && l.spans.decided[c.Attempt] != nil:
-		return Result{Code: Committed, Attempt: c.Attempt}
-	case r.Code != Done:
+	if _, ok := l.spans.decided[c.Attempt]; ok && r.Code != Committed {
+		r = Result{Code: Committed, Attempt: c.Attempt}
+	}
+	if c.Bare {
+		r.Reply, r.HasReply = nil, false
+	}
+	if r.Code != Done {
+		r.Decided = commits(l.spans.decided, c.Attempt, c.Sum)
 		return r
 	}
 	k, _ := l.kept.get(id)
@@ -226,7 +245,7 @@ func (l *Ledger) Pending() (prepares, decisions int) {
 // capturedSpans are spans as they were at one time.
 type capturedSpans struct {
 	prepared map[Attempt]*prepared
-	decided  map[Attempt][]int
+	decided  map[Attempt]decided
 }
 
 func (s *spans) capture() capturedSpans {
@@ -242,7 +261,7 @@ func (s capturedSpans) write(e *recordWriter) {
 		e.record(recPrepared, s.prepared[a].body)
 	}
 	for _, a := range sortedAttempts(s.decided) {
-		e.record(recDecided, Conclude{Share: Decision{Attempt: a}, Participants: s.decided[a]}.body)
+		e.record(recDecided, Conclude{Share: Decision{Attempt: a}, Participants: s.decided[a].participants, Sum: s.decided[a].sum}.body)
 	}
 }
 
@@ -262,7 +281,7 @@ func (l *Ledger) readPrepared(b []byte) error {
 func (l *Ledger) readDecided(b []byte) error {
 	c, err := decodeSpanCommand(tagConclude, b, formatV5)
 	if err == nil {
-		l.spans.decide(c.(Conclude).Share.Attempt, c.(Conclude).Participants)
+		l.spans.decide(c.(Conclude))
 	}
 	return err
 }

@@ -34,6 +34,8 @@ type spanWorld struct {
 	router         Router
 	skipValidation bool
 	calm           bool
+	// reuse has users make two calls under each id. Names of attempts then mean nothing to the checker, which counts money alone.
+	reuse bool
 
 	values    []spanValue // a state is an index of it
 	numbers   map[Read]int
@@ -134,7 +136,7 @@ func (w *spanWorld) draft(t *task, a Attempt, p spanPlan) (rec Record) {
 	for n, i := range p.accounts {
 		t.sleep(time.Duration(t.Rand().Int64N(int64(3 * time.Millisecond))))
 		v := w.committed(i)
-		if t.chance(35) && len(w.tentative[i].writers) > len(v.writers) || t.chance(2) && w.tentative[i].writers != nil {
+		if !w.reuse && (t.chance(35) && len(w.tentative[i].writers) > len(v.writers) || t.chance(2) && w.tentative[i].writers != nil) {
 			v = w.tentative[i]
 		}
 		tr.saw[i], tr.sum = v.writers, tr.sum+v.balance
@@ -153,7 +155,7 @@ func (w *spanWorld) draft(t *task, a Attempt, p spanPlan) (rec Record) {
 	for i, v := range made {
 		w.tentative[i] = v
 	}
-	if b := w.history.byID[a.ID]; b.tried[a.N] != nil {
+	if b := w.history.byID[a.ID]; b.tried[a.N] != nil && !w.reuse {
 		w.fail("two coordinators have made %v", a)
 	} else {
 		b.tried[a.N] = tr
@@ -229,7 +231,7 @@ func (w *spanWorld) execute(t *task, b *Block, p spanPlan, call Attempt, beside 
 // said notes an answer, also one that nobody waits for any more.
 func (w *spanWorld) said(id ID, o outcome, a Attempt) {
 	b := w.history.byID[id]
-	if b.outcome != saidNothing && (b.outcome != o || b.attempt != a) {
+	if !w.reuse && b.outcome != saidNothing && (b.outcome != o || b.attempt != a) {
 		w.fail("%v was said to be %s (%v), and then %s (%v)", id, b.outcome, b.attempt, o, a)
 	}
 	b.answer(o, a, w.Now())
@@ -255,6 +257,13 @@ func once(f func(*task) bool) func(*task) bool {
 func (w *spanWorld) call(t *task, id ID, p spanPlan) {
 	w.history.begin(id, w.Now())
 	answered := Confirm{Client: id.Client, UpTo: id.Seq - 1}
+	if w.reuse {
+		twin := w.plan()
+		t.spawn(func(t *task) {
+			t.sleep(time.Duration(t.Rand().Int64N(int64(60 * time.Millisecond))))
+			w.at(t, "twin", func(t *task) bool { return !w.execute(t, NewBlock(id, Timestamp{}), twin, Attempt{}).IsZero() })
+		})
+	}
 	done := w.at(t, "call", once(func(t *task) bool {
 		return !w.execute(t, NewBlock(id, Timestamp{}), p, Attempt{}, answered).IsZero()
 	}))
@@ -438,6 +447,14 @@ func (w *spanWorld) check(backup []spanValue) error {
 	if want := spanAccounts * spanBalance; sum != want || sumOfBackup != want {
 		return fmt.Errorf("the accounts hold %d, and %d in a backup, not %d", sum, sumOfBackup, want)
 	}
+	if w.reuse {
+		for i, list := range final {
+			if len(slices.Compact(slices.SortedFunc(slices.Values(list), Attempt.Compare))) != len(list) {
+				return fmt.Errorf("two versions of account %d have one name: %v", i, list)
+			}
+		}
+		return nil
+	}
 	for _, a := range w.refuted {
 		if wrote[a] {
 			return fmt.Errorf("%v was said not to commit, and has", a)
@@ -455,6 +472,14 @@ func TestSeveralLedgersUnderFaults(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, 200, spanNetwork, func(t *testing.T, s *sim.Sim[letter]) {
 		_, err := runSpans(s, func(*spanWorld) {})
+		require.NoError(t, err)
+	})
+}
+
+func TestSeveralLedgersWithIDsThatAreUsedTwice(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, 50, spanNetwork, func(t *testing.T, s *sim.Sim[letter]) {
+		_, err := runSpans(s, func(w *spanWorld) { w.reuse = true })
 		require.NoError(t, err)
 	})
 }
@@ -505,6 +530,7 @@ func TestSeveralLedgersSeeBrokenRules(t *testing.T) {
 			})(w)
 		},
 		"deduplication":              inLedgers(func(f *faults) { f.commitTwice = true }),
+		"sums of decisions":          func(w *spanWorld) { w.reuse, w.router.faults.noSums = true, true },
 		"logged abort":               inLedgers(func(f *faults) { f.answerUnlogged = true }),
 		"abort in every ledger":      func(w *spanWorld) { w.router.faults.askHomeOnly = true },
 		"validation of reads":        func(w *spanWorld) { w.skipValidation = true },

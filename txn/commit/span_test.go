@@ -185,6 +185,54 @@ func TestWhatAnotherLedgerHasForgottenIsNotRefused(t *testing.T) {
 	require.Equal(t, Forgotten, s.decide(s.change(1, 1)).Code)
 }
 
+func TestAnIDThatIsUsedAgainCommitsNothing(t *testing.T) {
+	t.Parallel()
+	s := newShelf(t)
+	s.decide(s.change(1, 1, 2))
+	again := s.change(1, 1, 2)
+	again.Writes[1].Value = []byte("twice")
+	require.Equal(t, AlreadyCommitted, s.decide(again).Code)
+	require.Equal(t, Refused, s.apply(2, Prepare{Share: s.change(1, 2), Home: 1})[0].Code)
+	_, value, _ := s.ledgers[2].Get(inLedger(2))
+	require.NotEqual(t, "twice", string(value))
+
+	s.decide(s.change(2, 1)) // ledger 2 has not heard of this name
+	require.Equal(t, AlreadyCommitted, s.decide(s.change(2, 1, 2)).Code)
+	version, _, _ := s.ledgers[2].Get(inLedger(2))
+	require.Equal(t, firstOf(1), version)
+}
+
+// without is a shelf of which one ledger has no leader.
+type without struct {
+	*shelf
+	ledger int
+}
+
+func (w without) Ask(requests ...Request) []Reply {
+	replies := w.shelf.Ask(requests...)
+	for i, r := range requests {
+		if r.Ledger == w.ledger {
+			replies[i] = Reply{Err: wire.ErrNotExecuted}
+		}
+	}
+	return replies
+}
+
+func (without) Pause(int) bool { return false }
+
+func TestACommitIsToldWhileAnotherLedgerIsAway(t *testing.T) {
+	t.Parallel()
+	s := newShelf(t)
+	s.decide(s.change(1, 2))
+	for away := range 2 {
+		r, err := s.Inquire(without{s, away}, Inquire{ID: firstOf(1).ID})
+		require.NoError(t, err)
+		require.Equal(t, Committed, r.Code)
+		_, err = s.Inquire(without{s, away}, Inquire{ID: firstOf(2).ID})
+		require.ErrorIs(t, err, wire.ErrUnknown)
+	}
+}
+
 func TestOtherLedgersFollowTheClientsOfLedger0(t *testing.T) {
 	t.Parallel()
 	s := newShelf(t)
@@ -238,8 +286,8 @@ func TestCommandsOfSeveralLedgersHaveFormat5(t *testing.T) {
 	t.Parallel()
 	d := newShelf(t).change(1, 1)
 	for _, c := range []Command{
-		Prepare{Share: d}, Prepare{Share: d, Home: 3}, Conclude{Share: d, Participants: []int{1, 64}}, Finish{d.Attempt, true},
-		Finish{Attempt: d.Attempt}, Abort{d.Attempt, true}, Peek{d.Attempt.ID, true}, Settled{d.Attempt},
+		Prepare{Share: d}, Prepare{Share: d, Home: 3, Sum: Sum{1}}, Conclude{Share: d, Participants: []int{1, 64}, Sum: Sum{2}}, Finish{d.Attempt, true, Sum{3}},
+		Finish{Attempt: d.Attempt}, Abort{d.Attempt, true, Sum{4}, true}, Peek{d.Attempt.ID, true}, Settled{d.Attempt},
 	} {
 		entry := EncodeEntry(c)
 		require.Equal(t, formatV5, Form(entry))

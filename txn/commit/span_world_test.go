@@ -164,7 +164,7 @@ func (w *spanWorld) lead(t *task, r Request) Reply {
 		panic(fmt.Sprintf("%v: %v: %v", r, results, err))
 	}
 	for i, c := range r.Commands {
-		if results[i].Code == Invalid {
+		if results[i].Code == Invalid && !w.reuse {
 			w.fail("%+v is invalid: %s", c, results[i].Reason)
 		}
 		w.seen[answerTo{c.tag(), results[i].Code}]++

@@ -68,7 +68,7 @@ func (l *Ledger) Absorb(parts []*Ledger) error {
 			if p.Home >= len(all) {
 				return fmt.Errorf("commit: ledger %d has prepared %v for ledger %d, and there are %d", i+1, a, p.Home, len(parts))
 			}
-			if all[p.Home].spans.decided[a] != nil {
+			if commits(all[p.Home].spans.decided, a, p.Sum) {
 				l.write(a, p.Share.Writes)
 			}
 		}

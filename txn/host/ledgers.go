@@ -19,6 +19,8 @@ import (
 const (
 	// askTime is how long the leader of one ledger may take, an election included.
 	askTime = 3 * time.Second
+	// peekTime is how long a first look at all ledgers may take. One may have the commit, and a client waits 2 seconds.
+	peekTime = time.Second
 	// keepLocksTime is how long a block that spans ledgers keeps its locks at most after it is submitted.
 	keepLocksTime = time.Second
 )
@@ -125,6 +127,9 @@ func (x *execution) release(branch *link.Branch, d commit.Decision) (now func())
 	x.mu.Lock()
 	r := x.attempts[d.Attempt]
 	x.mu.Unlock()
+	if r == nil { // a client has used its id for two calls, and the other has ended
+		r = &running{}
+	}
 	r.keeps.Store(true)
 	tell := sync.OnceFunc(func() {
 		r.keeps.Store(false)
@@ -156,7 +161,13 @@ func (l *logs) Ask(requests ...commit.Request) []commit.Reply {
 	if len(requests) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(l.ctx, askTime)
+	within := askTime
+	if len(requests) > 1 && len(requests[0].Commands) > 0 {
+		if _, peeks := requests[0].Commands[0].(commit.Peek); peeks {
+			within = peekTime
+		}
+	}
+	ctx, cancel := context.WithTimeout(l.ctx, within)
 	defer cancel()
 	replies := make([]commit.Reply, len(requests))
 	var others sync.WaitGroup
