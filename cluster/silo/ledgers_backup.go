@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,7 +15,6 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/link"
-	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -233,7 +234,7 @@ func (s *run) split(whole *consensus.Seed) (map[int]*consensus.Seed, error) {
 	if err = errors.Join(err, from.Close()); err != nil {
 		return nil, fmt.Errorf("silo: founding a cluster from a backup: %w", err)
 	}
-	of, err := ledgerOfStates(ledger, s.kinds, s.shelf.Ledgers)
+	of, err := s.ledgerOfStates(ledger)
 	if err != nil {
 		return nil, err
 	}
@@ -255,16 +256,19 @@ func (s *run) split(whole *consensus.Seed) (map[int]*consensus.Seed, error) {
 
 // ledgerOfStates returns the function that says to which ledger each state of a single ledger belongs. A key does not tell a
 // txn.State from a grains.State, so it makes one instance of each kind of grain, and looks at its fields.
-func ledgerOfStates(ledger *commit.Ledger, kinds map[string]wire.Kind, among view.Ledgers) (func(commit.StateKey) int, error) {
-	stored := map[string]bool{}
+func (s *run) ledgerOfStates(ledger *commit.Ledger) (func(commit.StateKey) int, error) {
+	stored := map[string]map[uint32]bool{} // the numbers of fields, by kind
 	ledger.States(func(w commit.Write) {
-		if w.Key.State != commit.SlotState && w.Key.State < wire.ReminderState {
-			stored[w.Key.Grain.Kind()] = true
+		if kind := w.Key.Grain.Kind(); w.Key.State != commit.SlotState && w.Key.State < wire.ReminderState {
+			if stored[kind] == nil {
+				stored[kind] = map[uint32]bool{}
+			}
+			stored[kind][w.Key.State] = true
 		}
 	})
 	moves := map[field]bool{}
-	for name := range stored {
-		k, ok := kinds[name]
+	for name, unknown := range stored {
+		k, ok := s.kinds[name]
 		if !ok {
 			return nil, &ConfigError{"Grains", fmt.Sprintf("lacks the kind %q, whose states are in the backup. Give it to this silo, which divides them among the ledgers", name)}
 		}
@@ -273,14 +277,23 @@ func ledgerOfStates(ledger *commit.Ledger, kinds map[string]wire.Kind, among vie
 		}
 		grain := new(wire.Core).NewGrain()
 		k.Grain().New(grain)
-		for _, c := range grain.Cells() {
+		cells, saved := grain.Fields()
+		for _, c := range cells {
 			moves[field{name, c.Number()}] = true
+			delete(unknown, c.Number())
+		}
+		for _, f := range saved {
+			delete(unknown, f.Number())
+		}
+		if len(unknown) > 0 { // as a rule they were retired, so they must not stop the restore
+			s.log.Warn("the backup has fields that this build does not declare. They stay in ledger 0, where no txn.State finds them: if another build uses them, restore again with that one",
+				"kind", name, "fields", slices.Sorted(maps.Keys(unknown)))
 		}
 	}
 	return func(key commit.StateKey) int {
 		if !moves[field{key.Grain.Kind(), key.State}] {
 			return 0
 		}
-		return among.Of(key.Grain)
+		return s.shelf.Of(key.Grain)
 	}, nil
 }

@@ -262,11 +262,17 @@ func (s *run) askLeaders(ctx context.Context) map[int]link.ReportLedger {
 	return led
 }
 
-// spare keeps stores from being forgotten that a ledger may need.
+// spare keeps stores from being forgotten that a ledger may need. Their time begins anew: silos that failed together come back
+// together, and the first that brings the ledger back must not make the others superfluous while they start.
 func (m *membership) spare(ctx context.Context, gone map[view.SiloID]bool) map[view.SiloID]bool {
 	for id, is := range gone {
 		if known, ok := m.views.Current().Member(id); is && !(ok && known.Alive()) && !m.isExpelled(id) {
-			gone[id] = m.needed(ctx, id) == nil
+			if m.needed(ctx, id) != nil {
+				gone[id] = false
+				m.mu.Lock()
+				delete(m.added, string(id))
+				m.mu.Unlock()
+			}
 		}
 	}
 	return gone
