@@ -78,7 +78,7 @@ func TestADirectorySaysWhichBuildsKnowIt(t *testing.T) {
 	require.NoError(t, err)
 	_, err = bank.GetAccount(s, "a").Deposit(ctx, 5)
 	require.NoError(t, err)
-	n := deviceOf(t, s) // its changes are of the newest form
+	n := deviceOf(t, s) // the first release does not know its changes
 	require.NoError(t, bank.Sent.At(n, "a").Add(ctx, 1))
 	require.NoError(t, n.Flush(ctx))
 	require.NoError(t, s.Stop(ctx))
@@ -87,7 +87,7 @@ func TestADirectorySaysWhichBuildsKnowIt(t *testing.T) {
 	require.NoError(t, err)
 	ledger, err := store.Part(ledgerPart)
 	require.NoError(t, err)
-	require.Equal(t, view.Format, ledger.Form())
+	require.Equal(t, formatOfDevices, ledger.Form())
 	require.NoError(t, ledger.Require(view.Format+1))
 	require.NoError(t, store.Close())
 	_, err = Start(ctx, config)
