@@ -265,7 +265,7 @@ func TestLedgerAgreesWithTheModel(t *testing.T) {
 			entry := EncodeEntry(cmds...)
 			result := a.Apply(m.pos, entry)
 			require.Equal(t, result, b.Apply(m.pos, entry))
-			require.Equal(t, encodeResults(want), result, "%#v", cmds)
+			require.Equal(t, EncodeResults(want), result, "%#v", cmds)
 			a.Drain(func(d Delta) { drained = append(drained, d) })
 			require.ElementsMatch(t, m.kept, a.Outbox(0))
 			require.Equal(t, slices.Sorted(maps.Keys(m.logged)), a.Silos())

@@ -328,14 +328,14 @@ func FuzzApply(f *testing.F) {
 }
 
 func FuzzDecodeResults(f *testing.F) {
-	f.Add(encodeResults([]Result{{Code: Conflict, Stale: []Read{{Key: key("x"), Version: attempt(1, 1, 1)}}}, {Code: Done, Client: 3}}))
+	f.Add(EncodeResults([]Result{{Code: Conflict, Stale: []Read{{Key: key("x"), Version: attempt(1, 1, 1)}}}, {Code: Done, Client: 3}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		rs, err := DecodeResults(b)
 		if err != nil {
 			return
 		}
-		again, err := DecodeResults(encodeResults(rs))
+		again, err := DecodeResults(EncodeResults(rs))
 		require.NoError(t, err)
-		require.Equal(t, encodeResults(rs), encodeResults(again))
+		require.Equal(t, EncodeResults(rs), EncodeResults(again))
 	})
 }

@@ -27,9 +27,11 @@ const (
 	Aborted
 	// Done: to a Register (with Result.Client), Confirm, End, Logged, Left or HandIn (with a Handed as Result.Reply).
 	Done
+	// Held: a prepare is in the way of a Decision or of another Prepare. Nothing was recorded: send it again.
+	Held
 )
 
-var codeNames = [...]string{"none", "committed", "conflict", "already committed", "refused", "forgotten", "invalid", "aborted", "done"}
+var codeNames = [...]string{"none", "committed", "conflict", "already committed", "refused", "forgotten", "invalid", "aborted", "done", "held"}
 
 func (c Code) String() string {
 	if int(c) < len(codeNames) {
@@ -53,6 +55,9 @@ type Result struct {
 	// After, for Conflict, is the position that a replica must have applied before it prepares the decision's
 	// operations again; 0 where that is not what was wrong.
 	After uint64
+	// Decided, to a Conclude or an Abort, says that the home has committed the attempt with that Sum, and has not settled
+	// it. Nothing else commits a prepare.
+	Decided bool
 }
 
 // DecodeResults reads what [Ledger.Apply] returned: one result a command of the entry, in order. An
@@ -76,7 +81,8 @@ func DecodeResults(b []byte) ([]Result, error) {
 	return rs, nil
 }
 
-func encodeResults(rs []Result) []byte {
+// EncodeResults is the inverse of [DecodeResults].
+func EncodeResults(rs []Result) []byte {
 	b := []byte{formatV1}
 	var body []byte
 	for _, r := range rs {
@@ -102,7 +108,7 @@ func (r Result) append(b []byte) []byte {
 		b = protowire.AppendBytes(b, r.Reply)
 	}
 	b = appendBytes(b, 6, []byte(r.Reason))
-	return appendNum(b, 7, r.After)
+	return appendNum(appendNum(b, 7, r.After), 8, protowire.EncodeBool(r.Decided))
 }
 
 func decodeResult(b []byte) (Result, error) {
@@ -110,7 +116,7 @@ func decodeResult(b []byte) (Result, error) {
 	err := eachField(b, func(n protowire.Number, f field) (err error) {
 		switch n {
 		case 1:
-			if f.num == 0 || f.num > uint64(Done) {
+			if f.num == 0 || f.num > uint64(Held) {
 				return fmt.Errorf("%w: unknown code %d", errMalformed, f.num)
 			}
 			r.Code = Code(f.num)
@@ -128,6 +134,8 @@ func decodeResult(b []byte) (Result, error) {
 			r.Reason = string(f.bytes)
 		case 7:
 			r.After = f.num
+		case 8:
+			r.Decided = f.num != 0
 		default:
 			err = unknownField(n, f)
 		}

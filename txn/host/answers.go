@@ -25,7 +25,7 @@ func (c *Coordinator) Status(a commit.Attempt) link.Notice {
 	n := link.Notice{Kind: link.NoticeRunning, Attempt: a}
 	r.branch.With(func(b *commit.Block) {
 		// One that has ended says so itself, in a moment; until then its function may still be at its state.
-		if b.Attempt() == a && (b.Phase() == commit.Submitted || b.Phase() == commit.Asking) {
+		if b.Attempt() == a && !r.keeps.Load() && (b.Phase() == commit.Submitted || b.Phase() == commit.Asking) {
 			n.Kind = link.NoticeSubmitted
 		}
 	})
@@ -68,9 +68,13 @@ func (c *Coordinator) Ask(ctx context.Context, addr string, a commit.Attempt) (l
 	return c.Config.Ask(ctx, addr, a)
 }
 
-// Load reads transactional state at the leader of the log.
+// Load reads transactional state at the leader of its ledger.
 func (c *Coordinator) Load(ctx context.Context, key commit.StateKey) (commit.Attempt, []byte, error) {
-	reply, err := c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpLoad, Key: key})
+	return c.loadFrom(ctx, c.router().LedgerOf(key), key)
+}
+
+func (c *Coordinator) loadFrom(ctx context.Context, ledger int, key commit.StateKey) (commit.Attempt, []byte, error) {
+	reply, err := c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpLoad, Ledger: ledger, Key: key})
 	if err != nil {
 		return commit.Attempt{}, nil, err
 	}

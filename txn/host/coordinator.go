@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,6 +24,8 @@ type Config struct {
 	Addr string
 	// Leader takes the decisions.
 	Leader *link.Leader
+	// Replica is a silo's replica of ledger 0; nil on a client.
+	Replica *commit.Ledger
 	// Tell sends a notice to the silo at an address, which may be this one.
 	Tell func(addr string, n link.Notice)
 	// Ask asks the coordinator at an address how far an attempt is.
@@ -83,6 +84,7 @@ type faults struct {
 type running struct {
 	branch *link.Branch
 	stop   context.CancelCauseFunc
+	keeps  atomic.Bool // it is submitted, and keeps its locks
 }
 
 // New returns a coordinator that runs until Stop.
@@ -130,11 +132,13 @@ func (c *Coordinator) propose(ctx context.Context, cmd commit.Command) (commit.R
 // whose results nobody wants, may share the entry.
 func (c *Coordinator) append(ctx context.Context, cmd commit.Command, beside ...commit.Command) (commit.Result, uint64, error) {
 	sent := c.Now()
-	d, _ := cmd.(commit.Decision)
-	reply, err := c.Leader.Do(ctx, &link.LeaderRequest{
-		Op: link.OpPropose, Entry: commit.EncodeEntry(append([]commit.Command{cmd}, beside...)...),
-		Locked: len(d.Reads) > 0 && !slices.ContainsFunc(d.Reads, isClaim),
-	})
+	var reply *link.LeaderReply
+	var err error
+	if c.routes() {
+		reply, err = c.route(ctx, append([]commit.Command{cmd}, beside...))
+	} else {
+		reply, err = c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(append([]commit.Command{cmd}, beside...)...), Locked: isOrdered(cmd)})
+	}
 	if err != nil {
 		return commit.Result{}, 0, err
 	}
@@ -151,9 +155,6 @@ func (c *Coordinator) append(ctx context.Context, cmd commit.Command, beside ...
 	raise(&c.decided, reply.Applied)
 	return rs[0], reply.Applied, nil
 }
-
-// isClaim says whether a read is that of a save, which takes no lock.
-func isClaim(r commit.Read) bool { return r.Key.State == commit.SlotState }
 
 // raise makes a number that only grows at least n.
 func raise(to *atomic.Uint64, n uint64) {
@@ -274,7 +275,7 @@ func (x *execution) attempt(ctx context.Context) commit.Verdict {
 	inside, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	x.mu.Lock()
-	x.attempts[name] = &running{branch, stop}
+	x.attempts[name] = &running{branch: branch, stop: stop}
 	x.mu.Unlock()
 	if x.opener != nil {
 		x.opener.Open(branch)
@@ -384,7 +385,7 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 		return x.ask(ctx, branch, d)
 	}
 	x.missed = false
-	x.tell(branch, link.Notice{Kind: link.NoticeSubmitted, Attempt: d.Attempt})
+	release := x.release(branch, d)
 	verdict := make(chan commit.Verdict, 1) // one: the only send never waits
 	x.settle.Add(1)
 	go func() {
@@ -392,7 +393,7 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 		actor.DeepStack()
 		deadline, cancel := context.WithTimeout(x.life, x.Settle)
 		defer cancel()
-		verdict <- x.decide(deadline, branch, d)
+		verdict <- x.decide(deadline, branch, d, release)
 	}()
 	select {
 	case v := <-verdict:
@@ -407,8 +408,8 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 	}
 }
 
-// decide submits the decision until its outcome is known, and tells the participants.
-func (x *execution) decide(ctx context.Context, branch *link.Branch, d commit.Decision) (v commit.Verdict) {
+// decide submits the decision until its outcome is known, and tells the participants. Release may be nil.
+func (x *execution) decide(ctx context.Context, branch *link.Branch, d commit.Decision, release func()) (v commit.Verdict) {
 	d.Late = len(d.Ops)+len(d.Checks) > 0 && x.Late()
 	if !x.call.IsZero() && len(d.Ops)+len(d.Writes) > 0 && x.hasOwners() {
 		d.Call = x.call
@@ -447,6 +448,9 @@ func (x *execution) decide(ctx context.Context, branch *link.Branch, d commit.De
 			break
 		}
 		cmd = v.Inquire
+	}
+	if release != nil {
+		release()
 	}
 	n := link.Notice{Attempt: d.Attempt}
 	switch {

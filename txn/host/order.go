@@ -26,20 +26,30 @@ type arrival struct {
 	waiters int
 }
 
+// isOrdered says whether an entry that begins with a command goes through Order.
+func isOrdered(c commit.Command) bool {
+	_, finishes := c.(commit.Finish)
+	d := commit.ShareOf(c)
+	return finishes || len(d.Reads) > 0 && !d.IsSave()
+}
+
 // Submit calls submit, which queues the entry, after the decisions that the entry depends on.
 func (o *Order) Submit(ctx context.Context, ledger *commit.Ledger, entry []byte, submit func()) {
 	commands, _ := commit.DecodeEntry(entry) // the ledger says what is wrong with it
-	var d commit.Decision
+	var first commit.Command
 	if len(commands) > 0 {
-		d, _ = commands[0].(commit.Decision)
+		first = commands[0]
 	}
+	d := commit.ShareOf(first)
 	for _, r := range d.Reads {
 		if current, _, _ := ledger.Get(r.Key); current != r.Version && !r.Version.IsZero() && !o.await(ctx, r.Version) {
 			break
 		}
 	}
 	submit()
-	if len(d.Writes) == 0 {
+	if finish, ok := first.(commit.Finish); ok { // it makes the versions of a prepare
+		d.Attempt = finish.Attempt
+	} else if _, prepares := first.(commit.Prepare); prepares || len(d.Writes) == 0 {
 		return
 	}
 	o.mu.Lock()

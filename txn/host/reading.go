@@ -93,7 +93,7 @@ func (x *execution) holds(ctx context.Context, branch *link.Branch, reads []comm
 	if x.copies != nil {
 		request.Copies = x.copies.Positions()
 	}
-	reply, err := x.Leader.Do(ctx, request)
+	reply, err := x.do(ctx, request)
 	if err != nil {
 		x.logs, x.missed = true, true // the question may be too large
 		return fmt.Errorf("validating what was read: %w: %w", commit.ErrConflict, err)

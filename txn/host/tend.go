@@ -1,0 +1,72 @@
+package host
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+const (
+	// tendTime is the time between rounds of recovery. A prepare is overdue after two to three of them.
+	tendTime = time.Second
+	// followTime is how often a ledger compares its clients with those of ledger 0, and quietTime how long a client is
+	// quiet at least before its outcomes may be forgotten.
+	followTime = 10 * time.Second
+	quietTime  = 30 * time.Second
+	// A ledger keeps the outcomes of keptQuiet quiet clients, in keptForQuiet bytes, as ledger 0 does.
+	keptQuiet    = 2048
+	keptForQuiet = 8 << 20
+)
+
+// Tend does the work of a ledger's leader in a cluster with several, whenever this silo leads it: it recovers prepares, settles
+// commits and forgets clients. It returns when ctx ends.
+func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledger, leads func() bool) {
+	via := &logs{leader: c.Leader, ctx: ctx}
+	recovery := commit.Recovery{Router: c.router(), Replica: replica}
+	type mark struct {
+		at  time.Time
+		pos uint64
+	}
+	followed, quiet := mark{at: time.Now()}, mark{at: time.Now()}
+	tick := time.NewTicker(tendTime)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		if leads() {
+			recovery.Round(via)
+		}
+		if number == 0 || time.Since(followed.at) < followTime {
+			continue
+		}
+		now := mark{time.Now(), replica.Pos()}
+		if leads() {
+			here, there := replica.Follow(c.Replica, followed.pos)
+			via.send(number, here)
+			via.send(0, there)
+		}
+		if followed = now; now.at.Sub(quiet.at) < quietTime {
+			continue
+		}
+		if leads() && quiet.pos > 0 {
+			// Numbers end in ledger 0 alone.
+			via.send(number, slices.DeleteFunc(replica.Surplus(quiet.pos, keptQuiet, keptForQuiet), func(c commit.Command) bool {
+				_, ends := c.(commit.End)
+				return ends
+			}))
+		}
+		quiet = now
+	}
+}
+
+// send appends commands that are sent again the next time, if they are lost.
+func (l *logs) send(ledger int, commands []commit.Command) {
+	for some := range slices.Chunk(commands, 2048) {
+		l.Ask(commit.Request{Ledger: ledger, Commands: some})
+	}
+}
