@@ -54,6 +54,11 @@ test-browser: ## run the tests of the edge and of the live page in Chromium, whi
 	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 ./samples/browser ./cluster/edge/store ./cluster/edge/internal/peer
 	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 -run Chromium ./cluster/live ./samples/bank/cmd/bank
 
+.PHONY: test-ledgers
+test-ledgers: ## simulate two-phase commit with 20,000 seeds, and silos with several ledgers with 20 (some ten minutes)
+	SIM_SEEDS=20000 $(GO) test -count=1 -vet=off -timeout 1h ./txn/commit -run TestSeveralLedgersUnderFaults
+	SIM_SEEDS=20 $(GO) test -count=1 -vet=off -timeout 1h ./cluster/silo -run RandomFaults
+
 .PHONY: test-omissions
 test-omissions: ## search more deeply than make test for lost messages that break a protocol
 	$(GO) test -count=1 -vet=off -v -timeout 1h ./integration/omissions -long

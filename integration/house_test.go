@@ -132,6 +132,7 @@ var house = []struct {
 	{path: "integration/internal/report"},
 	{path: "integration/internal/child"},
 	{path: "integration/internal/synccount"},
+	{path: "integration/internal/capacity"},
 	{path: "integration/experiments/trial"},
 	{path: "integration/experiments"},
 	{path: "integration/benchscale/member"},

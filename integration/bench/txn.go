@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/integration/bench/shop"
+	"github.com/martinelli-go/martinelli/integration/internal/capacity"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
@@ -57,6 +58,11 @@ func runTxn(ctx context.Context, name string, args []string, stdout, stderr io.W
 			for _, part := range parts {
 				if err := b.onStore(ctx, r, part, p); err != nil {
 					r.Failures = append(r.Failures, fmt.Errorf("%s: not measured: %w", part.name, err))
+				}
+			}
+			if name == txnCommand {
+				if err := capacity.Bars(r, short, stderr); err != nil {
+					r.Failures = append(r.Failures, fmt.Errorf("capacity: not measured: %w", err))
 				}
 			}
 			return r

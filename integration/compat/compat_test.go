@@ -26,6 +26,7 @@ import (
 	second "github.com/martinelli-go/martinelli/integration/compat/testdata/format2/theatre"
 	third "github.com/martinelli-go/martinelli/integration/compat/testdata/format3/theatre"
 	fourth "github.com/martinelli-go/martinelli/integration/compat/testdata/format4/theatre"
+	fifth "github.com/martinelli-go/martinelli/integration/compat/testdata/format5/theatre"
 )
 
 // programs are those of all formats, by format: what each does with the silo that has opened its directory.
@@ -34,6 +35,7 @@ var programs = map[int]func(ctx context.Context, dir string) error{
 	2: readAndTouch(second.Grains(), second.Read, second.Touch),
 	3: third.Check,
 	4: fourth.Check,
+	5: fifth.Check,
 }
 
 func readAndTouch(kinds []grains.Kind, read, touch func(context.Context, grains.Caller) error) func(context.Context, string) error {
