@@ -32,7 +32,9 @@ func (e *engine) silo(ctx context.Context) (wire.Engine, error) {
 }
 
 // demanding says whether a read or a write asks for what only replicas can give.
-func demanding(how wire.Consistency) bool { return how.Level != wire.One || how.Session != nil || how.Validated }
+func demanding(how wire.Consistency) bool {
+	return how.Level != wire.One || how.Session != nil || how.Validated
+}
 
 // Read implements wire.Engine.
 func (e *engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {

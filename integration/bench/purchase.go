@@ -184,7 +184,7 @@ const conservation = "purchases conserve money, stock and orders"
 
 // figures adds what rounds with so many clients have shown.
 func figures(r *report.Report, s *report.Section, clients int, all trades) {
-	s.Rows = append(s.Rows, all.row(clients))
+	s.Rows = append(s.Rows, all.row(fmt.Sprint(clients)))
 	title := func(rest string) string { return fmt.Sprintf("purchase, clients %d: %s", clients, rest) }
 	r.Figure(title("purchases/s"), all.perSecond())
 	r.Figure(title("p50, ms"), all.samples().median(p50)/1e6)

@@ -53,7 +53,7 @@ func tradeColumns(name, rate string) report.Row {
 	return report.Row{name, rate, "spread", "p50", "p99", "p999", "aborts a commit", "refused", "silos' CPU a commit"}
 }
 
-func (all trades) row(name any) report.Row {
+func (all trades) row(name string) report.Row {
 	var refused int64
 	for _, t := range all {
 		refused += t.refused
@@ -133,4 +133,3 @@ func (s *store) load(ctx context.Context, clients int, d time.Duration, do block
 	}
 	return t, nil
 }
-
