@@ -97,6 +97,7 @@ race: ## run all tests under the race detector (requires a C compiler)
 PAGES := ./cluster/edge/... ./cluster/session ./grains/wire ./crdt/internal/order ./samples/wine/cmd/page ./integration/benchedge/page
 
 .PHONY: lint
+lint: export GOGC ?= 300
 lint: ## check formatting, vet, staticcheck, browser builds of what applications import, and that generated code is fresh
 	@fmt=$$(gofmt -l $$(git ls-files '*.go' | grep -v '^codegen/.*testdata/')) && if [ -n "$$fmt" ]; then echo "not formatted (run gofmt -w):"; echo "$$fmt"; exit 1; fi
 	$(GO) vet ./...
