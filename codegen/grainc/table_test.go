@@ -32,6 +32,8 @@ var rows = map[string][]string{
 	"OnActivate or OnDeactivate":   {"lifecycle"},
 	"HandOver or TakeOver":         {"handsover"},
 	"a method Key, or a field":     {"ownkey"},
+	"other steps in a version":     {"sagasteps"},
+	"a step that is a function":    {"sagas"},
 	"a txn.State inside":           {"hiddenstate", "hiddensaved", "instance"},
 	"a constructor that":           {"constructor", "constructorvariadic"},
 	"parameters of constructors":   {"constructorparams"},

@@ -180,7 +180,7 @@ func (n *numberer) sagas() {
 	for _, s := range n.m.Sagas {
 		all := []numbered{{s.Pos, "data", "", n.m.Types.Shape(s.Data), "keep the type, or declare a saga with another name", &unused}}
 		for _, v := range s.Versions {
-			fix := fmt.Sprintf("give the new steps .Version(%d), and say with .Finishes(%d, …) or .Moves(%[2]d, …) what becomes of unfinished runs", v.Number+1, v.Number)
+			fix := fmt.Sprintf("give the new steps .Version(%d), and say with .Finishes(%d, …) or .Moves(%d, …) what becomes of unfinished runs", v.Number+1, v.Number, v.Number)
 			all = append(all, numbered{v.Pos, fmt.Sprint("version", v.Number), "", v.Steps, fix, &unused})
 		}
 		n.take(n.f.Section("saga "+s.Called), "saga "+s.Called+": ", all)
