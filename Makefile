@@ -179,7 +179,7 @@ bench-sync: ## count what replicas send each other, beside five published algori
 	$(GO) run ./integration/benchsync $(ARGS)
 
 .PHONY: bench-scale
-bench-scale: ## measure overlays and synchronisation at up to 10,000 nodes, against their bars (ten minutes, 9 GB; ARGS="--only lasp": one part)
+bench-scale: ## measure overlays and synchronisation at up to 10,000 nodes, against their bars (ten minutes, 7 GB; ARGS="--only lasp": one part)
 	$(GO) run ./integration/benchscale $(ARGS)
 
 .PHONY: experiments

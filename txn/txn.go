@@ -46,6 +46,9 @@
 // current. Locks are released when the entry is submitted, before it is decided: a block that reads what an undecided
 // one wrote fails if that one fails.
 //
+// A block that only reads usually has no entry. In a cluster with several ledgers, a block that spans them commits in two
+// phases, and keeps its locks until it is decided.
+//
 // # Variables
 //
 // A block's operations on variables take effect in the order in which blocks commit: a later block wins over
@@ -113,7 +116,7 @@ type slot[T any] = wire.Slot[T]
 
 // State is a field of a grain that atomic blocks read and update. Its zero value, in a struct that a
 // silo made, is the zero T until the first update. T must be a type that grainc can encode. The state is
-// kept by the ledger, on every silo, and outlives activations. Each update encodes all of it. From 512
+// kept by a ledger, by default on every silo, and outlives activations. Each update encodes all of it. From 512
 // bytes on, only the difference travels.
 //
 // Read and Update work only inside a block. So a method that only reads begins a block too, or is called
