@@ -60,7 +60,11 @@ func writes(id view.SiloID, number uint64) (all []write) {
 			{Attempt: next, Writes: []commit.Write{{Key: commit.StateKey{Grain: account, State: 1}, Value: deposit}}},
 		} {
 			entry := commit.EncodeEntry(commit.Register{}, decision)
-			all = append(all, write{link.ServicePropose, (&link.LeaderRequest{Op: link.OpPropose, Entry: entry}).Append(nil)})
+			r := &link.LeaderRequest{Op: link.OpPropose, Entry: entry}
+			if n%2 == 1 {
+				r = &link.LeaderRequest{Op: link.OpProposeAll, Proposals: []link.Proposed{{Entry: commit.EncodeEntry(commit.Register{})}, {Entry: entry, Locked: true}}}
+			}
+			all = append(all, write{link.ServicePropose, r.Append(nil)})
 		}
 	}
 	for op := link.AdminAsk; op <= link.AdminInit; op++ {

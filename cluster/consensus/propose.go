@@ -3,7 +3,9 @@ package consensus
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -29,7 +31,9 @@ type Pending struct {
 	entry    []byte
 	read     bool // a question for a position: no entry, no doubt
 	queue    *queue
-	sent     bool // guarded by queue.mu
+	sent     bool    // guarded by queue.mu
+	bundle   *Bundle // if set, done is that of the bundle
+	resolved atomic.Bool
 	done     chan struct{}
 	result   []byte // read after done
 	position uint64
@@ -67,7 +71,9 @@ func (p *Pending) Position() uint64 {
 
 func (p *Pending) resolve(result []byte, position uint64, err error) {
 	p.result, p.position, p.err = result, position, err
-	close(p.done)
+	if p.resolved.Store(true); p.bundle == nil || p.bundle.left.Add(-1) == 0 {
+		close(p.done)
+	}
 }
 
 // batch is a packed batch in flight.
@@ -109,10 +115,22 @@ func (q *queue) add(p *Pending) error {
 	if q.closed {
 		return ErrClosed
 	}
+	q.push(p)
+	q.offer()
+	return nil
+}
+
+// push makes p wait. Called under mu.
+func (q *queue) push(p *Pending) {
 	q.waiting = append(q.waiting, p)
 	q.bytes += batchSize(p.entry)
-	q.poke()
-	return nil
+}
+
+// offer wakes run if what waits may leave. Otherwise the end of a batch in flight does. Called under mu.
+func (q *queue) offer() {
+	if len(q.waiting) > 0 && (len(q.inFlight) == 0 || q.bytes >= batchFull) {
+		q.poke()
+	}
 }
 
 func (q *queue) poke() {
@@ -126,18 +144,15 @@ func (q *queue) poke() {
 func (q *queue) withdraw(p *Pending, cause error) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if p.sent {
+	if p.sent || p.resolved.Load() {
 		return false
 	}
-	for i, other := range q.waiting {
-		if other == p {
-			q.waiting = append(q.waiting[:i:i], q.waiting[i+1:]...)
-			q.bytes -= batchSize(p.entry)
-			p.resolve(nil, 0, &NotSubmitted{Cause: cause})
-			return true
-		}
+	if i := slices.Index(q.waiting, p); i >= 0 { // else it is of a bundle, and not queued yet
+		q.waiting = slices.Delete(q.waiting, i, i+1)
+		q.bytes -= batchSize(p.entry)
 	}
-	return false // resolved meanwhile
+	p.resolve(nil, 0, &NotSubmitted{Cause: cause})
+	return true
 }
 
 // run submits until the queue is closed.

@@ -32,6 +32,8 @@ type Leader struct {
 	last    [1 + view.MaxLedgers]atomic.Pointer[LeaderAt] // who led each ledger when asked last
 	plan    atomic.Pointer[plan]
 	shunned atomic.Pointer[shunned] // who could not be reached last
+	lanes   [1 + view.MaxLedgers]lane
+	senders senders
 }
 
 // LeaderAt is a silo that may lead the log. Who leads may be in no view yet, so Addr is its address as the log has
@@ -58,35 +60,42 @@ func (l *Leader) Do(ctx context.Context, r *LeaderRequest) (*LeaderReply, error)
 	if r.Ledger < 0 || r.Ledger > l.Ledgers.Count {
 		return nil, fmt.Errorf("there is no ledger %d in a cluster with %v: %w", r.Ledger, l.Ledgers, wire.ErrDenied)
 	}
-	refusal, last := "no silo is known", &l.last[r.Ledger]
+	reply, _, err := l.do(ctx, r, time.Time{})
+	return reply, err
+}
+
+// do is Do, and says who has answered; nil if another silo has passed the request on. If until is set, no try begins after
+// that, and this silo has no more time to answer than others.
+func (l *Leader) do(ctx context.Context, r *LeaderRequest, until time.Time) (_ *LeaderReply, by *LeaderAt, _ error) {
+	refusal, last, ask := "no silo is known", &l.last[r.Ledger], l.ask
+	if !until.IsZero() {
+		ask = l.askWithin
+	}
 	for try, turn := 0, 0; ; try++ {
 		if to, ok := l.guessOf(r.Ledger, try, &turn); ok {
 			to, passed := l.detour(to, try)
-			reply, err := l.ask(ctx, to, r, passed)
+			reply, err := ask(ctx, to, r, passed)
 			l.shun(to.ID, passed, err)
 			switch {
 			case errors.Is(err, wire.ErrUnknown) && r.Op == OpPropose, errors.Is(err, wire.ErrTooLarge):
 				if !passed && errors.Is(err, wire.ErrUnknown) {
 					last.Store(nil)
 				}
-				return nil, err
+				return nil, nil, err
 			case err != nil:
 				refusal = err.Error()
 				if !passed {
 					last.Store(nil)
 				}
+			case reply.Status == LeaderOK && passed:
+				return reply, nil, nil
 			case reply.Status == LeaderOK:
-				if !passed {
-					last.Store(&to)
-				}
-				return reply, nil
-			case reply.Status == LeaderTooLarge:
-				return nil, fmt.Errorf("the ledger's leader %s: %s: %w", to.ID, reply.Detail, wire.ErrTooLarge)
-			case reply.Status == LeaderDenied:
-				return nil, fmt.Errorf("the ledger's leader %s: %s: %w", to.ID, reply.Detail, wire.ErrDenied)
-			case reply.Status == LeaderInDoubt:
-				return nil, fmt.Errorf("the ledger's leader %s: %s: %w", to.ID, reply.Detail, wire.ErrUnknown)
+				last.Store(&to)
+				return reply, &to, nil
 			default:
+				if err := finalError(to.ID, reply.Status, reply.Detail); err != nil {
+					return nil, nil, err
+				}
 				refusal = reply.Detail
 				last.Store(nil)
 				if reply.Leader != "" && reply.Leader != to.ID {
@@ -102,9 +111,28 @@ func (l *Leader) Do(ctx context.Context, r *LeaderRequest) (*LeaderReply, error)
 			t.Stop()
 		}
 		if ctx.Err() != nil {
-			return nil, fmt.Errorf("no leader of %s took the request before the context ended (%v; the last refusal: %s): %w", l.name(r.Ledger), context.Cause(ctx), refusal, wire.ErrNotExecuted)
+			return nil, nil, fmt.Errorf("no leader of %s took the request before the context ended (%v; the last refusal: %s): %w", l.name(r.Ledger), context.Cause(ctx), refusal, wire.ErrNotExecuted)
+		}
+		if !until.IsZero() && time.Now().After(until) {
+			return nil, nil, fmt.Errorf("no leader of %s took the request within %v (the last refusal: %s): %w", l.name(r.Ledger), l.answerTime(), refusal, wire.ErrNotExecuted)
 		}
 	}
+}
+
+// finalError is the error of a status after which nobody is asked again; nil for any other.
+func finalError(leader view.SiloID, status LeaderStatus, detail string) error {
+	var fate error
+	switch status {
+	case LeaderTooLarge:
+		fate = wire.ErrTooLarge
+	case LeaderDenied:
+		fate = wire.ErrDenied
+	case LeaderInDoubt:
+		fate = wire.ErrUnknown
+	default:
+		return nil
+	}
+	return fmt.Errorf("the ledger's leader %s: %s: %w", leader, detail, fate)
 }
 
 // guess names a silo that may lead: who was named last, who this node follows, or each in turn.
@@ -211,10 +239,18 @@ func (l *Leader) ask(ctx context.Context, to LeaderAt, r *LeaderRequest, pass bo
 	if to.ID == l.Self && l.Local != nil {
 		return l.Local(ctx, r), nil
 	}
-	request := *r
-	request.Pass = pass
+	return l.askWithin(ctx, to, r, pass)
+}
+
+// askWithin asks one silo, and waits for answerTime at most, also for this one.
+func (l *Leader) askWithin(ctx context.Context, to LeaderAt, r *LeaderRequest, pass bool) (*LeaderReply, error) {
 	bounded, cancel := context.WithTimeout(ctx, l.answerTime())
 	defer cancel()
+	if to.ID == l.Self && l.Local != nil {
+		return l.Local(bounded, r), nil
+	}
+	request := *r
+	request.Pass = pass
 	return l.Peers.askLeader(bounded, to, &request)
 }
 

@@ -1,6 +1,9 @@
 package link
 
 import (
+	"fmt"
+	"slices"
+
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -23,7 +26,54 @@ type LeaderRequest struct {
 	// Ledger is the number of the ledger that is meant; see view.Ledgers.
 	Ledger int
 	Follow Cursor // of OpFollow, which takes the kind and the number of the states from Key
+	// Proposals, of OpProposeAll, are 1 to MaxProposals entries.
+	Proposals []Proposed
 }
+
+// Proposed is one entry of several, with what a LeaderRequest says of its own.
+type Proposed struct {
+	Entry  []byte
+	Locked bool
+}
+
+// Outcome says what became of one entry of several.
+type Outcome struct {
+	Status LeaderStatus
+	Result []byte
+	Detail string
+}
+
+// Size is the most that the outcome adds to a reply, in bytes.
+func (o Outcome) Size() int {
+	if size := len(o.Result) + len(o.Detail); size > 0 {
+		return size + 20
+	}
+	return 5
+}
+
+func appendOutcome(b []byte, o Outcome) []byte {
+	b = appendUint(b, 1, uint64(o.Status))
+	if len(o.Result) > 0 {
+		b = appendBytes(b, 2, o.Result)
+	}
+	return appendText(b, 3, o.Detail)
+}
+
+func (o *Outcome) decode(f wire.Field) (err error) {
+	switch f.Number {
+	case 1:
+		var n uint64
+		n, err = f.Uint()
+		o.Status = LeaderStatus(n)
+	case 2:
+		o.Result, err = f.Bytes()
+	case 3:
+		o.Detail, err = f.String()
+	}
+	return err
+}
+
+var errProposals = fmt.Errorf("a request has %d entries at most", MaxProposals)
 
 // Cursor says how far somebody has followed some states of a ledger.
 type Cursor struct {
@@ -36,10 +86,11 @@ type LeaderOp uint8
 
 // The operations.
 const (
-	OpPropose  LeaderOp = iota + 1 // append an entry, answer with its result
-	OpLoad                         // read a transactional state
-	OpValidate                     // say whether all reads are current
-	OpFollow                       // wait for changes of the states that an index shows
+	OpPropose    LeaderOp = iota + 1 // append an entry, answer with its result
+	OpLoad                           // read a transactional state
+	OpValidate                       // say whether all reads are current
+	OpFollow                         // wait for changes of the states that an index shows
+	OpProposeAll                     // OpPropose for several entries; only for a silo that has said TakesAll
 )
 
 // LeaderReply answers a LeaderRequest.
@@ -64,6 +115,10 @@ type LeaderReply struct {
 	Changes []Change
 	Next    Cursor
 	More    bool
+	// Outcomes, of OpProposeAll, are in the order of its entries. Applied and Now hold for all.
+	Outcomes []Outcome
+	// TakesAll, of OpPropose, says that the silo would take an OpProposeAll from who has asked.
+	TakesAll bool
 }
 
 // Change is the value of a state of the grain with that key.
@@ -120,6 +175,15 @@ func (r *LeaderRequest) Append(b []byte) []byte {
 	switch r.Op {
 	case OpPropose:
 		b = appendUint(appendBytes(b, 2, r.Entry), 18, protowire.EncodeBool(r.Locked))
+	case OpProposeAll:
+		size := 16
+		for _, p := range r.Proposals {
+			size += len(p.Entry) + 5
+		}
+		b = appendUint(slices.Grow(b, size), 8, uint64(len(r.Proposals)))
+		for _, p := range r.Proposals {
+			b = appendBytes(b, 9+protowire.Number(protowire.EncodeBool(p.Locked)), p.Entry)
+		}
 	case OpLoad, OpFollow:
 		b = r.Follow.append(appendKey(b, 3, r.Key), 7)
 	case OpValidate:
@@ -132,7 +196,7 @@ func (r *LeaderRequest) Append(b []byte) []byte {
 	return appendUint(b, 6, uint64(r.Ledger))
 }
 
-// DecodeLeaderRequest decodes a request.
+// DecodeLeaderRequest decodes a request. Its Proposals share the memory of b.
 func DecodeLeaderRequest(b []byte) (*LeaderRequest, error) {
 	r := &LeaderRequest{}
 	return r, wire.EachField(b, func(f wire.Field) (err error) {
@@ -155,6 +219,17 @@ func DecodeLeaderRequest(b []byte) (*LeaderRequest, error) {
 			r.Ledger, err = countOf(f)
 		case 7:
 			err = eachFieldOf(f, r.Follow.decode)
+		case 8:
+			var n uint64
+			n, err = f.Uint()
+			r.Proposals = slices.Grow(r.Proposals, int(min(n, MaxProposals)))
+		case 9, 10:
+			if len(r.Proposals) == MaxProposals {
+				return errProposals
+			}
+			p := Proposed{Locked: f.Number == 10}
+			p.Entry, err = f.Bytes()
+			r.Proposals = append(r.Proposals, p)
 		case 16:
 			r.Checks, err = decodeCheck(f, r.Checks)
 		case 17:
@@ -168,7 +243,15 @@ func DecodeLeaderRequest(b []byte) (*LeaderRequest, error) {
 
 // Append appends the reply's encoding to b.
 func (r *LeaderReply) Append(b []byte) []byte {
-	b = appendUint(b, 1, uint64(r.Status))
+	size := 32 + len(r.Result) + len(r.Value)
+	for _, o := range r.Outcomes {
+		size += o.Size()
+	}
+	b = appendUint(slices.Grow(b, size), 1, uint64(r.Status))
+	b = appendUint(appendUint(b, 20, protowire.EncodeBool(r.TakesAll)), 14, uint64(len(r.Outcomes)))
+	for _, o := range r.Outcomes {
+		b = wire.AppendElement(b, 15, o, appendOutcome)
+	}
 	if len(r.Result) > 0 {
 		b = appendBytes(b, 2, r.Result)
 	}
@@ -236,6 +319,18 @@ func DecodeLeaderReply(b []byte) (*LeaderReply, error) {
 			err = eachFieldOf(f, r.Next.decode)
 		case 13:
 			r.More, err = f.Bool()
+		case 14:
+			n, err = f.Uint()
+			r.Outcomes = slices.Grow(r.Outcomes, int(min(n, MaxProposals)))
+		case 15:
+			if len(r.Outcomes) == MaxProposals {
+				return errProposals
+			}
+			var o Outcome
+			err = eachFieldOf(f, o.decode)
+			r.Outcomes = append(r.Outcomes, o)
+		case 20:
+			r.TakesAll, err = f.Bool()
 		case 16:
 			r.Since.Pos, err = f.Uint()
 		case 17:

@@ -16,7 +16,6 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // Here a silo hosts its replicas of ledgers 1 to Config.Ledgers. It opens one when it founds the ledger, or when the
@@ -78,7 +77,7 @@ type replica struct {
 	group     *consensus.Group
 	ledger    *commit.Ledger
 	feeds     feeds
-	decisions blocks.Order
+	decisions decisionOrder
 	fsm       *fsm
 }
 

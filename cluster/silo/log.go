@@ -3,15 +3,12 @@ package silo
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
-	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // serveLeader is the handler of link.ServicePropose.
@@ -31,17 +28,21 @@ func (s *run) serveLeader(ctx context.Context, from actor.Peer, payload []byte) 
 		}
 		if r.Op == link.OpPropose {
 			if r.Entry, err = s.admitEntry(ctx, from, r.Entry); err != nil {
-				reply := link.LeaderReply{Status: link.LeaderDenied, Detail: err.Error()}
-				if errors.Is(err, wire.ErrNotExecuted) {
-					reply.Status = link.LeaderRefused
-				}
-				return reply.Append(nil), nil
+				o := outcomeOf(nil, notAdmitted{err})
+				return (&link.LeaderReply{Status: o.Status, Detail: o.Detail}).Append(nil), nil
 			}
 		}
 		if r.Ledger = 0; s.shelf.Count > 0 { // this silo finds the ledgers that it concerns
-			return s.blocks.Serve(ctx, r).Append(nil), nil
+			reply := s.blocks.Serve(ctx, r)
+			reply.TakesAll = false
+			return reply.Append(nil), nil
+		}
+		if r.Op == link.OpProposeAll {
+			admit := func(entry []byte) ([]byte, error) { return s.admitEntry(ctx, from, entry) }
+			return s.proposeAll(ctx, s.group, s.ledger, &s.decisions, r.Proposals, admit).Append(nil), nil
 		}
 	}
+	r.Pass = r.Pass && r.Op != link.OpProposeAll // the leader may not know it
 	return s.peers.With(link.ServicePropose).PassOn(ctx, r, s.lead(ctx, r)).Append(nil), nil
 }
 
@@ -59,21 +60,15 @@ func (s *run) lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply
 	}
 	switch r.Op {
 	case link.OpPropose:
-		if err := commit.Known(r.Entry); err != nil {
-			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
-		}
-		result, err := proposeInOrder(ctx, group, ledger, order, r)
-		switch {
-		case err == nil:
-			return &link.LeaderReply{Status: link.LeaderOK, Result: result, Applied: ledger.Pos(), Now: time.Now().UnixNano()}
-		case errors.Is(err, consensus.ErrNotLeader):
+		reply := s.proposeAll(ctx, group, ledger, order, []link.Proposed{{Entry: r.Entry, Locked: r.Locked}}, nil)
+		o := reply.Outcomes[0]
+		if o.Status == link.LeaderElsewhere {
 			return elsewhere()
-		case errors.Is(err, consensus.ErrInDoubt):
-			return &link.LeaderReply{Status: link.LeaderInDoubt, Detail: err.Error()}
-		case errors.As(err, new(*consensus.TooLarge)):
-			return &link.LeaderReply{Status: link.LeaderTooLarge, Detail: err.Error()}
 		}
-		return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
+		reply.Status, reply.Result, reply.Detail, reply.Outcomes, reply.TakesAll = o.Status, o.Result, o.Detail, nil, true
+		return reply
+	case link.OpProposeAll:
+		return s.proposeAll(ctx, group, ledger, order, r.Proposals, nil)
 	case link.OpLoad:
 		// No leadership is confirmed: a stale answer makes a block fail that is tried again, no more.
 		if !group.IsLeader() {
@@ -115,19 +110,6 @@ func (s *run) lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply
 		return s.follow(ctx, one, r)
 	}
 	return &link.LeaderReply{Status: link.LeaderRefused, Detail: "an unknown operation: this silo is older than who asks"}
-}
-
-// proposeInOrder appends an entry, and returns its result.
-func proposeInOrder(ctx context.Context, group *consensus.Group, ledger *commit.Ledger, order *blocks.Order, r *link.LeaderRequest) (_ []byte, err error) {
-	if !r.Locked || !group.IsLeader() || ctx.Err() != nil {
-		return group.Propose(ctx, r.Entry)
-	}
-	var p *consensus.Pending
-	order.Submit(ctx, ledger, r.Entry, func() { p, err = group.Submit(r.Entry) })
-	if err != nil {
-		return nil, err
-	}
-	return p.Wait(ctx)
 }
 
 // ledgerLeader is who leads the log of the ledger, as far as this silo knows.

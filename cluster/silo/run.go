@@ -59,7 +59,7 @@ type run struct {
 	variables  *variables.Host
 	grains     *grains.Host
 	blocks     *blocks.Coordinator
-	decisions  blocks.Order
+	decisions  decisionOrder
 	flows      *dataflow.Host
 	copies     *dataflow.Copies // of the silo
 	reminders  *reminder.Service

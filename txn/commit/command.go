@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
+	"unsafe"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -402,17 +404,43 @@ func appendRead(b []byte, r Read) []byte {
 }
 
 func decodeRead(b []byte) (Read, error) {
-	var r Read
-	var kind, key string
-	err := eachField(b, func(n protowire.Number, f field) (err error) {
-		if n == 4 {
-			r.Version, err = decodeAttempt(f.bytes)
-			return err
-		}
-		return decodeKeyField(n, f, &kind, &key, &r.Key.State)
-	})
-	r.Key.Grain = wire.NewID(kind, key)
+	r, err := borrowRead(b)
+	r.Key = r.Key.clone()
 	return r, err
+}
+
+// borrowRead is decodeRead without copies: the names in its key are the memory of b, and must not be kept.
+func borrowRead(b []byte) (r Read, err error) {
+	var kind, key []byte
+	for len(b) > 0 && err == nil {
+		n, f, rest, ok := nextField(b)
+		switch b = rest; {
+		case !ok:
+			err = errMalformed
+		case n == 1:
+			kind = f.bytes
+		case n == 2:
+			key = f.bytes
+		case n == 3:
+			r.Key.State, err = f.uint32()
+		case n == 4:
+			r.Version, err = decodeAttempt(f.bytes)
+		default:
+			err = unknownField(n, f)
+		}
+	}
+	r.Key.Grain = wire.NewID(borrow(kind), borrow(key))
+	return r, err
+}
+
+// borrow is b as a string, for as long as nobody changes b.
+func borrow(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+
+// clone gives the names of a key memory of their own.
+func (k StateKey) clone() StateKey {
+	kind := k.Grain.Kind()
+	both := strings.Clone(kind + k.Grain.Key())
+	return StateKey{Grain: wire.NewID(both[:len(kind)], both[len(kind):]), State: k.State}
 }
 
 func decodeWrite(b []byte, format byte) (Write, error) {
@@ -527,29 +555,45 @@ func unknownField(n protowire.Number, _ field) error {
 
 func eachField(b []byte, f func(protowire.Number, field) error) error {
 	for len(b) > 0 {
-		num, typ, n := protowire.ConsumeTag(b)
-		if n < 0 {
+		num, v, rest, ok := nextField(b)
+		if !ok {
 			return errMalformed
 		}
-		b = b[n:]
-		var v field
-		switch typ {
-		case protowire.VarintType:
-			v.num, n = protowire.ConsumeVarint(b)
-		case protowire.BytesType:
-			v.bytes, n = protowire.ConsumeBytes(b)
-		default:
-			return errMalformed
-		}
-		if n < 0 {
-			return errMalformed
-		}
-		b = b[n:]
 		if err := f(num, v); err != nil {
 			return err
 		}
+		b = rest
 	}
 	return nil
+}
+
+// nextField reads the field that b begins with.
+func nextField(b []byte) (num protowire.Number, v field, rest []byte, ok bool) {
+	if len(b) >= 2 && b[0]|b[1] < 0x80 && b[0] >= 8 { // most have a tag and a number or a length of one byte
+		switch n := int(b[1]); {
+		case protowire.Type(b[0]&7) == protowire.VarintType:
+			return protowire.Number(b[0] >> 3), field{num: uint64(n)}, b[2:], true
+		case protowire.Type(b[0]&7) == protowire.BytesType && n <= len(b)-2:
+			return protowire.Number(b[0] >> 3), field{bytes: b[2 : 2+n]}, b[2+n:], true
+		}
+	}
+	num, typ, n := protowire.ConsumeTag(b)
+	if n < 0 {
+		return 0, v, nil, false
+	}
+	b = b[n:]
+	switch typ {
+	case protowire.VarintType:
+		v.num, n = protowire.ConsumeVarint(b)
+	case protowire.BytesType:
+		v.bytes, n = protowire.ConsumeBytes(b)
+	default:
+		n = -1
+	}
+	if n < 0 {
+		return 0, v, nil, false
+	}
+	return num, v, b[n:], true
 }
 
 func appendNum(b []byte, n protowire.Number, v uint64) []byte {

@@ -119,6 +119,7 @@ func New(c Config) *Coordinator {
 // Stop gives up what is still looked for, and waits for it.
 func (c *Coordinator) Stop() {
 	c.cancel()
+	c.Leader.Stop()
 	c.settle.Wait()
 }
 

@@ -1,7 +1,7 @@
 package host
 
 import (
-	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -9,21 +9,39 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// orderTime is how long a decision waits for those whose versions it has read. They may never come.
-const orderTime = 20 * time.Millisecond
+const (
+	// orderTime is how long a decision waits for one whose version it has read. That may never come.
+	orderTime = 20 * time.Millisecond
+	// chainTime is how long it waits for one that has come, and waits itself. They may wait for each other.
+	chainTime = 10 * orderTime
+)
 
-// Order keeps decisions from overtaking each other on their way into the log. Locks are released before a decision has
+// Log takes entries in the order in which they are to be applied. Queue returns at once, and does not keep the slice.
+type Log[E any] interface{ Queue([]E) }
+
+// Order keeps decisions from overtaking each other on their way into one log. Locks are released before a decision has
 // reached the leader, so the next block's decision may arrive first. It would be refused, and so would all that were built
-// on it. Safety does not depend on Order. The zero value is ready.
-type Order struct {
+// on it. Safety does not depend on Order. E stands for an entry in the log. The zero value is ready.
+type Order[E any] struct {
 	mu      sync.Mutex
+	log     Log[E]
 	queued  link.Ended[struct{}]
-	awaited map[commit.Attempt]*arrival
+	awaited map[commit.Attempt]*waiter[E] // the last that has begun to wait for each
+	held    []*waiter[E]                  // by their arrival; also some that have left
+	alarm   *time.Timer
+	armed   bool
+	ready   []E // for the log
+	freed   []*waiter[E]
 }
 
-type arrival struct {
-	come    chan struct{}
-	waiters int
+// waiter is a decision that is held.
+type waiter[E any] struct {
+	entry   E
+	makes   commit.Attempt
+	missing []commit.Attempt // it waits for the first; nil when it has left
+	since   time.Time
+	next    *waiter[E] // waits for the same
+	room    [2]commit.Attempt
 }
 
 // isOrdered says whether an entry that begins with a command goes through Order.
@@ -33,63 +51,153 @@ func isOrdered(c commit.Command) bool {
 	return finishes || len(d.Reads) > 0 && !d.IsSave()
 }
 
-// Submit calls submit, which queues the entry, after the decisions that the entry depends on.
-func (o *Order) Submit(ctx context.Context, ledger *commit.Ledger, entry []byte, submit func()) {
-	commands, _ := commit.DecodeEntry(entry) // the ledger says what is wrong with it
-	var first commit.Command
-	if len(commands) > 0 {
-		first = commands[0]
+// Submit queues entries, each after the decisions that it depends on, and returns at once. Entries[i] stands for
+// proposals[i]. All that can leave then, also those that have waited, are queued together.
+func (o *Order[E]) Submit(log Log[E], ledger *commit.Ledger, proposals []link.Proposed, entries []E) {
+	var room [8]commit.Attempt
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.log = log
+	for i, p := range proposals {
+		var makes commit.Attempt
+		missing := room[:0]
+		if p.Locked {
+			makes, missing = ledger.Dependencies(p.Entry, missing)
+		}
+		if missing = o.unqueued(missing); len(missing) == 0 {
+			o.release(entries[i], makes)
+			continue
+		}
+		h := &waiter[E]{entry: entries[i], makes: makes, since: time.Now()}
+		h.missing = append(h.room[:0], missing...)
+		o.held = append(o.held, h)
+		o.await(h)
 	}
-	d := commit.ShareOf(first)
-	for _, r := range d.Reads {
-		if current, _, _ := ledger.Get(r.Key); current != r.Version && !r.Version.IsZero() && !o.await(ctx, r.Version) {
+	o.flush()
+}
+
+// unqueued drops attempts from the front of missing while they are queued.
+func (o *Order[E]) unqueued(missing []commit.Attempt) []commit.Attempt {
+	for ; len(missing) > 0; missing = missing[1:] {
+		if _, queued := o.queued.Get(missing[0]); !queued {
 			break
 		}
 	}
-	submit()
-	if finish, ok := first.(commit.Finish); ok { // it makes the versions of a prepare
-		d.Attempt = finish.Attempt
-	} else if _, prepares := first.(commit.Prepare); prepares || len(d.Writes) == 0 {
+	return missing
+}
+
+func (o *Order[E]) await(h *waiter[E]) {
+	if o.awaited == nil {
+		o.awaited = map[commit.Attempt]*waiter[E]{}
+	}
+	h.next, o.awaited[h.missing[0]] = o.awaited[h.missing[0]], h
+}
+
+// release makes an entry ready, and behind it all that waited for nothing else.
+func (o *Order[E]) release(entry E, makes commit.Attempt) {
+	for i := 0; ; i++ {
+		o.ready = append(o.ready, entry)
+		if !makes.IsZero() {
+			o.queued.Put(makes, struct{}{})
+			o.wake(makes)
+		}
+		if i == len(o.freed) {
+			break
+		}
+		entry, makes = o.freed[i].entry, o.freed[i].makes
+	}
+	clear(o.freed)
+	o.freed = o.freed[:0]
+}
+
+// wake has those that wait for an attempt wait for their next one, or frees them in the order of their arrival.
+func (o *Order[E]) wake(a commit.Attempt) {
+	h, from := o.awaited[a], len(o.freed)
+	if h == nil {
 		return
 	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.queued.Put(d.Attempt, struct{}{})
-	if a := o.awaited[d.Attempt]; a != nil {
-		close(a.come)
-		delete(o.awaited, d.Attempt)
+	delete(o.awaited, a)
+	for next := h; next != nil; {
+		h, next = next, next.next
+		if h.missing == nil {
+			continue
+		}
+		if h.missing = o.unqueued(h.missing[1:]); len(h.missing) > 0 {
+			o.await(h)
+			continue
+		}
+		h.missing = nil
+		o.freed = append(o.freed, h)
+	}
+	slices.Reverse(o.freed[from:])
+}
+
+// flush queues what is ready, and sets the alarm for what waits.
+func (o *Order[E]) flush() {
+	if len(o.ready) > 0 {
+		o.log.Queue(o.ready)
+		clear(o.ready)
+		o.ready = o.ready[:0]
+	}
+	for len(o.held) > 0 && o.held[0].missing == nil {
+		o.held[0], o.held = nil, o.held[1:]
+	}
+	if len(o.held) == 0 || o.armed {
+		return
+	}
+	wait := max(orderTime-time.Since(o.held[0].since), orderTime/10)
+	if o.armed = true; o.alarm == nil {
+		o.alarm = time.AfterFunc(wait, o.expire)
+	} else {
+		o.alarm.Reset(wait)
 	}
 }
 
-// await says whether the decision of an attempt is queued in time.
-func (o *Order) await(ctx context.Context, attempt commit.Attempt) bool {
-	o.mu.Lock()
-	if _, queued := o.queued.Get(attempt); queued {
-		o.mu.Unlock()
-		return true
-	}
-	a := o.awaited[attempt]
-	if a == nil {
-		if o.awaited == nil {
-			o.awaited = map[commit.Attempt]*arrival{}
-		}
-		a = &arrival{come: make(chan struct{})}
-		o.awaited[attempt] = a
-	}
-	a.waiters++
-	o.mu.Unlock()
-	late := time.NewTimer(orderTime)
-	defer late.Stop()
-	select {
-	case <-a.come:
-		return true
-	case <-late.C:
-	case <-ctx.Done():
-	}
+// expire queues the decisions that have waited in vain.
+func (o *Order[E]) expire() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if a.waiters--; a.waiters == 0 && o.awaited[attempt] == a {
-		delete(o.awaited, attempt)
+	o.armed = false
+	var here map[commit.Attempt]bool
+	for _, h := range o.held {
+		waited := time.Since(h.since)
+		if waited < orderTime {
+			break
+		}
+		if h.missing == nil {
+			continue
+		}
+		if here == nil {
+			here = o.waiting()
+		}
+		if !here[h.missing[0]] || waited >= chainTime {
+			o.giveUp(h)
+		}
 	}
-	return false
+	o.flush()
+}
+
+// waiting returns the attempts whose decisions are held.
+func (o *Order[E]) waiting() map[commit.Attempt]bool {
+	all := make(map[commit.Attempt]bool, len(o.held))
+	for _, h := range o.held {
+		if h.missing != nil {
+			all[h.makes] = true
+		}
+	}
+	return all
+}
+
+// giveUp releases a decision without what it waits for. It stays in the list of those that wait for the same.
+func (o *Order[E]) giveUp(h *waiter[E]) {
+	a := h.missing[0]
+	h.missing = nil
+	first := o.awaited[a]
+	for first != nil && first.missing == nil {
+		first = first.next
+	}
+	if o.awaited[a] = first; first == nil {
+		delete(o.awaited, a)
+	}
+	o.release(h.entry, h.makes)
 }

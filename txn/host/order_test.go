@@ -1,42 +1,101 @@
 package host
 
 import (
-	"sync"
+	"math/rand/v2"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-func TestADecisionWaitsForThoseThatItHasRead(t *testing.T) {
+// lineup is an Order before a log that notes the sequences of decisions.
+type lineup struct {
+	order  Order[uint64]
+	ledger *commit.Ledger
+	groups [][]uint64
+}
+
+func (l *lineup) Queue(seqs []uint64) { l.groups = append(l.groups, append([]uint64(nil), seqs...)) }
+
+// submit submits the decision of a sequence that has read versions of others.
+func (l *lineup) submit(seq uint64, read ...uint64) {
+	attempt := func(seq uint64) commit.Attempt { return commit.Attempt{ID: commit.ID{Client: 1, Seq: seq}, N: 1} }
+	d := commit.Decision{Attempt: attempt(seq), Writes: []commit.Write{{}}}
+	for i, r := range read {
+		d.Reads = append(d.Reads, commit.Read{Key: commit.StateKey{Grain: wire.NewID("k", "x"), State: uint32(i)}, Version: attempt(r)})
+	}
+	l.order.Submit(l, l.ledger, []link.Proposed{{Entry: commit.EncodeEntry(d), Locked: true}}, []uint64{seq})
+}
+
+// after returns what is queued within d.
+func (l *lineup) after(d time.Duration) (groups [][]uint64) {
+	time.Sleep(d)
+	synctest.Wait()
+	l.order.mu.Lock()
+	defer l.order.mu.Unlock()
+	groups, l.groups = l.groups, nil
+	return groups
+}
+
+func inLineup(t *testing.T, f func(t *testing.T, l *lineup)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var order Order
-		var queued []uint64
-		ledger, key := commit.NewLedger(commit.Config{}), commit.StateKey{Grain: wire.NewID("k", "x"), State: 1}
-		submit := func(seq uint64) {
-			d := commit.Decision{Attempt: commit.Attempt{ID: commit.ID{Client: 1, Seq: seq}, N: 1}, Reads: []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key}}}
-			if seq > 1 {
-				d.Reads[0].Version = commit.Attempt{ID: commit.ID{Client: 1, Seq: seq - 1}, N: 1}
-			}
-			order.Submit(t.Context(), ledger, commit.EncodeEntry(d), func() { queued = append(queued, seq) })
+		l := &lineup{ledger: commit.NewLedger(commit.Config{})}
+		f(t, l)
+		require.Empty(t, l.after(2*chainTime))
+		require.Empty(t, l.order.awaited)
+		require.Empty(t, l.order.held)
+	})
+}
+
+func TestADecisionWaitsForThoseThatItHasRead(t *testing.T) {
+	inLineup(t, func(t *testing.T, l *lineup) {
+		l.submit(3, 2, 1)
+		l.submit(2, 1)
+		l.submit(1)
+		l.submit(4, 3)
+		require.Equal(t, [][]uint64{{1, 2, 3}, {4}}, l.after(0))
+		l.submit(6, 5) // 5 never comes
+		l.submit(7, 5)
+		require.Empty(t, l.after(orderTime-1))
+		require.Equal(t, [][]uint64{{6, 7}}, l.after(1))
+	})
+}
+
+func TestAChainInAnyOrderIsQueuedAtOnce(t *testing.T) {
+	inLineup(t, func(t *testing.T, l *lineup) {
+		chain := []uint64{1}
+		for _, i := range rand.New(rand.NewPCG(1, 2)).Perm(500) {
+			l.submit(uint64(i+2), uint64(i+1))
+			chain = append(chain, uint64(len(chain)+1))
 		}
-		began := time.Now()
-		var wg sync.WaitGroup
-		for _, seq := range []uint64{3, 2, 1} {
-			wg.Go(func() { submit(seq) })
-			synctest.Wait()
-		}
-		wg.Wait()
-		submit(4)
-		require.Zero(t, time.Since(began))
-		submit(6) // 5 never comes
-		require.Equal(t, orderTime, time.Since(began))
-		require.Equal(t, []uint64{1, 2, 3, 4, 6}, queued)
-		require.Empty(t, order.awaited)
+		require.Empty(t, l.after(orderTime/2))
+		l.submit(1)
+		require.Equal(t, [][]uint64{chain}, l.after(0))
+	})
+}
+
+func TestADecisionDoesNotOvertakeOneThatIsHeld(t *testing.T) {
+	inLineup(t, func(t *testing.T, l *lineup) {
+		l.submit(3, 2)
+		require.Empty(t, l.after(orderTime*3/4))
+		l.submit(2, 1)
+		require.Empty(t, l.after(orderTime*3/4))
+		l.submit(1)
+		require.Equal(t, [][]uint64{{1, 2, 3}}, l.after(0))
+	})
+}
+
+func TestDecisionsThatWaitForEachOtherAreQueued(t *testing.T) {
+	inLineup(t, func(t *testing.T, l *lineup) {
+		l.submit(1, 2)
+		l.submit(2, 1)
+		l.submit(3, 3)
+		require.Equal(t, [][]uint64{{1, 2, 3}}, l.after(chainTime+orderTime))
 	})
 }

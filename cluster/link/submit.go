@@ -1,0 +1,246 @@
+package link
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+const (
+	// MaxProposals is how many entries one request of OpProposeAll has at most.
+	MaxProposals = 256
+	// proposalBytes bounds those entries. They fit a message between silos whatever their MaxMessage is.
+	proposalBytes = 48 << 10
+	// gatherTime is how long entries wait for the answer to an earlier request before they leave without it. The leader
+	// may hold that request back until they have arrived.
+	gatherTime = 2 * time.Millisecond
+)
+
+// Proposal is an entry on its way to the leader. Its outcome arrives once.
+type Proposal struct {
+	Proposed
+	done  chan struct{}
+	reply LeaderReply
+	err   error
+}
+
+// Done is closed when the outcome is known.
+func (p *Proposal) Done() <-chan struct{} { return p.done }
+
+// Result waits for the outcome, and returns it as [Leader.Do] does.
+func (p *Proposal) Result() (*LeaderReply, error) {
+	if <-p.done; p.err != nil {
+		return nil, p.err
+	}
+	return &p.reply, nil
+}
+
+func (p *Proposal) fail(err error) {
+	p.err = err
+	close(p.done)
+}
+
+// lane has the proposals for one ledger.
+type lane struct {
+	// to led when it answered last, and has said that it knows OpProposeAll. While it is nil, each entry travels alone.
+	to atomic.Pointer[LeaderAt]
+
+	// Guarded by senders.mu.
+	waiting []*Proposal
+	bytes   int
+	sent    int         // requests that are not answered; not 0 while any proposal waits
+	usual   int         // proposals of the last request
+	alarm   *time.Timer // sends what waits
+}
+
+// senders are the goroutines that ask the leader for those who have submitted. Stop ends them.
+type senders struct {
+	mu      sync.Mutex
+	life    context.Context // nil before the first
+	cancel  context.CancelFunc
+	stopped bool
+	running sync.WaitGroup
+}
+
+// Submit is Do for a request of OpPropose, and returns at once. The entry must not be changed afterwards.
+//
+// An entry that is alone leaves at once. Those that come while a request is unanswered travel together, in their order,
+// and are answered together. Requests may overtake each other; the leader puts Locked entries in order again.
+//
+// A leader is looked for during Patience, and then waited for as long. The proposal ends with wire.ErrNotExecuted if none
+// has taken it. It may be submitted again then.
+func (l *Leader) Submit(r *LeaderRequest) *Proposal {
+	p := &Proposal{Proposed: Proposed{Entry: r.Entry, Locked: r.Locked}, done: make(chan struct{})}
+	ledger, s := r.Ledger, &l.senders
+	if r.Op != OpPropose || ledger < 0 || ledger > l.Ledgers.Count {
+		p.fail(fmt.Errorf("operation %d cannot be submitted to ledger %d of a cluster with %v: %w", r.Op, ledger, l.Ledgers, wire.ErrDenied))
+		return p
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stopped {
+		p.fail(fmt.Errorf("this node has stopped: %w", wire.ErrNotExecuted))
+		return p
+	}
+	if s.life == nil {
+		s.life, s.cancel = context.WithCancel(context.Background())
+	}
+	q := &l.lanes[ledger]
+	if q.to.Load() == nil || len(p.Entry) > proposalBytes/2 {
+		l.sendAlone(ledger, p, time.Now())
+		return p
+	}
+	if len(q.waiting) == MaxProposals || q.bytes+len(p.Entry) > proposalBytes {
+		l.flush(ledger)
+	}
+	if q.waiting == nil {
+		q.waiting = make([]*Proposal, 0, q.usual+q.usual/2+1)
+	}
+	q.waiting, q.bytes = append(q.waiting, p), q.bytes+len(p.Entry)
+	switch {
+	case q.sent == 0:
+		l.flush(ledger)
+	case len(q.waiting) > 1:
+	case q.alarm == nil:
+		q.alarm = time.AfterFunc(gatherTime, func() { l.sendLate(ledger) })
+	default:
+		q.alarm.Reset(gatherTime)
+	}
+	return p
+}
+
+// Stop ends all proposals, and waits for that. Later ones are not executed. Do is not affected.
+func (l *Leader) Stop() {
+	s := &l.senders
+	s.mu.Lock()
+	if s.stopped = true; s.cancel != nil {
+		s.cancel()
+	}
+	s.mu.Unlock()
+	s.running.Wait()
+}
+
+// take returns what waits, as a request that is sent; senders.mu is held.
+func (q *lane) take() []*Proposal {
+	all := q.waiting
+	if len(all) == 0 {
+		return nil
+	}
+	if q.alarm != nil {
+		q.alarm.Stop()
+	}
+	q.waiting, q.bytes, q.usual = nil, 0, len(all)
+	q.sent++
+	return all
+}
+
+// flush sends what waits; senders.mu is held.
+func (l *Leader) flush(ledger int) {
+	l.senders.running.Add(1)
+	go l.send(ledger, l.lanes[ledger].take())
+}
+
+// sendLate sends what has waited for gatherTime.
+func (l *Leader) sendLate(ledger int) {
+	l.senders.mu.Lock()
+	all := l.lanes[ledger].take()
+	if all != nil {
+		l.senders.running.Add(1)
+	}
+	l.senders.mu.Unlock()
+	if all != nil {
+		l.send(ledger, all)
+	}
+}
+
+// send makes a request. If it is the last that is answered, it goes on with what has come meanwhile.
+func (l *Leader) send(ledger int, all []*Proposal) {
+	defer l.senders.running.Done()
+	actor.DeepStack()
+	for q := &l.lanes[ledger]; all != nil; {
+		l.together(ledger, all)
+		l.senders.mu.Lock()
+		if q.sent, all = q.sent-1, nil; q.sent == 0 {
+			all = q.take()
+		}
+		l.senders.mu.Unlock()
+	}
+}
+
+// together ends proposals with one request. Each that surely was not executed is tried again alone.
+func (l *Leader) together(ledger int, all []*Proposal) {
+	began, to := time.Now(), l.lanes[ledger].to.Load()
+	reply, err := l.askAll(ledger, to, all)
+	for i, p := range all {
+		switch {
+		case errors.Is(err, wire.ErrNotExecuted):
+			l.sendAlone(ledger, p, began)
+		case err != nil:
+			p.fail(err)
+		case reply.Outcomes[i].Status == LeaderOK:
+			p.reply.Status, p.reply.Result, p.reply.Applied, p.reply.Now = LeaderOK, reply.Outcomes[i].Result, reply.Applied, reply.Now
+			close(p.done)
+		default:
+			o := reply.Outcomes[i]
+			if final := finalError(to.ID, o.Status, o.Detail); final != nil {
+				p.fail(final)
+				continue
+			}
+			l.lanes[ledger].to.CompareAndSwap(to, nil)
+			l.sendAlone(ledger, p, began)
+		}
+	}
+}
+
+// askAll returns a reply with an outcome for each proposal. The error is wire.ErrNotExecuted or wire.ErrUnknown.
+func (l *Leader) askAll(ledger int, to *LeaderAt, all []*Proposal) (*LeaderReply, error) {
+	if to == nil || l.senders.life.Err() != nil {
+		return nil, wire.ErrNotExecuted
+	}
+	r := &LeaderRequest{Op: OpProposeAll, Ledger: ledger, Proposals: make([]Proposed, len(all))}
+	for i, p := range all {
+		r.Proposals[i] = p.Proposed
+	}
+	reply, err := l.askWithin(l.senders.life, *to, r, false)
+	if err == nil && reply.Status == LeaderOK && len(reply.Outcomes) == len(all) {
+		return reply, nil
+	}
+	l.lanes[ledger].to.CompareAndSwap(to, nil)
+	l.last[ledger].Store(nil)
+	l.shun(to.ID, false, err)
+	switch {
+	case errors.Is(err, wire.ErrUnknown):
+		return nil, err
+	case errors.Is(err, wire.ErrNotExecuted), errors.Is(err, actor.ErrNotExecuted):
+		return nil, wire.ErrNotExecuted
+	case err != nil: // the reply was too large, which says nothing of the entries
+		return nil, fmt.Errorf("the ledger's leader %s: %s: %w", to.ID, err.Error(), wire.ErrUnknown)
+	case reply.Status == LeaderOK, reply.Status == LeaderInDoubt:
+		return nil, fmt.Errorf("the ledger's leader %s has answered %d of %d entries: %w", to.ID, len(reply.Outcomes), len(all), wire.ErrUnknown)
+	}
+	return nil, wire.ErrNotExecuted // also from a silo that has come back with an older build
+}
+
+// sendAlone looks for a leader that takes one proposal. The caller is a sender, or holds senders.mu.
+func (l *Leader) sendAlone(ledger int, p *Proposal, began time.Time) {
+	l.senders.running.Go(func() {
+		actor.DeepStack()
+		r := &LeaderRequest{Op: OpPropose, Entry: p.Entry, Locked: p.Locked, Ledger: ledger}
+		reply, by, err := l.do(l.senders.life, r, began.Add(l.answerTime()))
+		if err != nil {
+			p.fail(err)
+			return
+		}
+		if by != nil && reply.TakesAll {
+			l.lanes[ledger].to.Store(by)
+		}
+		p.reply = *reply
+		close(p.done)
+	})
+}
