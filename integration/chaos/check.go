@@ -34,13 +34,14 @@ const (
 	checkSerial       check = "transactions over lists are strictly serializable"
 	checkMarked       check = "what blocks do to variables takes effect in the order in which they commit"
 	checkDamage       check = "a silo whose files were changed has the right data, or says why it does not serve"
+	checkRestored     check = "a silo with an older copy of its directory says why it does not serve"
 	checkSilosStand   check = "no silo ends by itself, each comes back, and stops when it is asked to"
 	checkClockIsSound check = "the machine's clock was not set during the run"
 )
 
 var checks = []check{
 	checkAnswers, checkLinear, checkActivations, checkCommits, checkRelays, checkSets, checkCounters, checkTransfers,
-	checkConvergence, checkSerial, checkMarked, checkDamage, checkSilosStand, checkClockIsSound,
+	checkConvergence, checkSerial, checkMarked, checkDamage, checkRestored, checkSilosStand, checkClockIsSound,
 }
 
 func found(c check, format string, args ...any) violation {
@@ -66,6 +67,8 @@ func answered(ops []*operation, still []stall) (bad []violation) {
 		switch {
 		case o.Outcome == unanswered:
 			bad = append(bad, found(checkAnswers, "operation %d (%s of %s) was not answered within %v, and not after %v", o.ID, o.Kind, o.Key, within, took))
+		case o.declines() && (o.Outcome == done || o.Settled == committed):
+			bad = append(bad, found(checkAnswers, "operation %d (%s of %s) has failed, and is said to have committed", o.ID, o.Kind, o.Key))
 		case o.Outcome == untyped:
 			bad = append(bad, found(checkAnswers, "operation %d (%s of %s): an error of no known type: %s", o.ID, o.Kind, o.Key, o.Error))
 		case took-stalled(still, o.Deadline, o.Return) > within+lateBy:

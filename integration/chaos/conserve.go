@@ -62,7 +62,7 @@ func (r *remains) read(ctx context.Context, l *load) error {
 	if err := r.values(bounded, c); err != nil {
 		return err
 	}
-	for _, key := range l.walks.keys(walked) {
+	for _, key := range l.walks.keys(walked, walked+marked) {
 		all, err := lists.Marked.At(c, key).All(bounded)
 		if err != nil {
 			return fmt.Errorf("read what is marked in %s: %w", key, err)

@@ -32,7 +32,7 @@ func contending(ctx context.Context, e *experiment) error {
 	}
 	defer func() { c.sum(e.report) }()
 	return c.run(ctx, e, &run{}, func(r *run) func(context.Context) error {
-		return func(ctx context.Context) error { return r.contend(ctx, c.lasted, 12) }
+		return func(ctx context.Context) error { return r.contend(ctx, c.lasted, 12, 30) }
 	})
 }
 
@@ -47,8 +47,8 @@ func (c *contentions) sum(r *report.Report) {
 }
 
 // contend makes transactions that read a list, then another one, and append to the first; some, in hundredths, change
-// sets instead.
-func (r *run) contend(ctx context.Context, lasts time.Duration, sets int) error {
+// sets instead, and some of the rest pass through the hottest list.
+func (r *run) contend(ctx context.Context, lasts time.Duration, sets, rushing int) error {
 	began := time.Now()
 	if r.began.IsZero() {
 		r.began = began
@@ -60,6 +60,10 @@ func (r *run) contend(ctx context.Context, lasts time.Duration, sets int) error 
 			for time.Since(began) < lasts && ctx.Err() == nil {
 				if c.random.IntN(100) < sets {
 					c.mark()
+					continue
+				}
+				if c.random.IntN(100) < rushing {
+					c.do(r.load.walks.drawRush(c.random))
 					continue
 				}
 				a, b := c.random.IntN(contendedLists), c.random.IntN(contendedLists)

@@ -115,11 +115,47 @@ func (r *run) replace(ctx context.Context, s *member, refusal error) error {
 	hangs := s.crash()
 	f := s.damaged.Swap(nil)
 	f.Refused = s.reason()
-	if hangs || strings.HasPrefix(f.Refused, "panic") || strings.HasPrefix(f.Refused, "fatal") || strings.HasPrefix(f.Refused, "SIG") {
+	if hangs || crashed(f.Refused) {
 		r.violate(found(checkDamage, "%v: it must say what is wrong and end: %v", *f, refusal))
 	}
+	return r.startEmpty(ctx, s)
+}
+
+// crashed says whether the last words of a silo are Go's, and not its own.
+func crashed(reason string) bool {
+	return strings.HasPrefix(reason, "panic") || strings.HasPrefix(reason, "fatal") || strings.HasPrefix(reason, "SIG")
+}
+
+// nurse replaces silos that come upon a changed byte long after their start, until the load ends. That happens when a
+// replica of a ledger returns to its old files.
+func (r *run) nurse(ctx context.Context) {
+	for {
+		select {
+		case <-r.load.stop:
+			return
+		case <-time.After(refusedWithin / 4):
+		}
+		r.taking.Lock()
+		r.replaceEnded(ctx)
+		r.taking.Unlock()
+	}
+}
+
+// replaceEnded is called under r.taking.
+func (r *run) replaceEnded(ctx context.Context) {
+	for _, s := range r.silos {
+		if s.excused() && s.alive() != nil {
+			s.fault.Lock()
+			r.revive(ctx, s)
+			s.fault.Unlock()
+		}
+	}
+}
+
+// startEmpty removes the store of a silo that is down, and starts the silo with an empty directory.
+func (r *run) startEmpty(ctx context.Context, s *member) error {
 	if err := r.remove(ctx, s); err != nil {
-		return fmt.Errorf("remove the store of silo %d, which is damaged: %w", s.number, err)
+		return fmt.Errorf("remove the store of silo %d: %w", s.number, err)
 	}
 	if err := os.RemoveAll(s.dir); err != nil {
 		return err

@@ -13,7 +13,7 @@ func runSeed(ctx context.Context, r *run) (*result, error) {
 	if err != nil {
 		return nil, err
 	}
-	res.Goodput = measureGoodput(r.ops, r.began.UnixNano(), r.spans, r.duration)
+	res.Goodput = measureGoodput(r.ops, r.began.UnixNano(), r.spans, r.duration+r.overtime)
 	return res, nil
 }
 
@@ -21,7 +21,21 @@ func runSeed(ctx context.Context, r *run) (*result, error) {
 func (r *run) disturb(ctx context.Context) error {
 	schedule := plan(r.seed, r.duration, r.size())
 	r.locate(ctx, bystanders)
+	if r.paced {
+		r.load.pace = newPace(r.duration)
+	}
 	return r.underLoad(ctx, func(ctx context.Context) error {
+		r.load.hire(r.seed, rushers, (*caller).rush)
+		if r.paced {
+			r.load.callers.Go(r.load.deal)
+			r.load.hire(r.seed, strollers, (*caller).stroll)
+		}
+		r.faulting.Go(func() { r.nurse(ctx) })
+		for _, f := range schedule {
+			if f.Kind == restored {
+				r.prepareCopy(ctx, f)
+			}
+		}
 		r.say("%s: load for %v, %d faults", r.name, r.duration, len(schedule))
 		for _, f := range schedule {
 			hold(ctx, time.Until(r.began.Add(f.At)))
@@ -33,7 +47,7 @@ func (r *run) disturb(ctx context.Context) error {
 		hold(ctx, time.Until(r.began.Add(r.duration)))
 		if late := r.calmUntil() - r.duration; late > 0 && ctx.Err() == nil {
 			r.say("%s: %v longer, for the calm: the last fault ended late", r.name, late.Round(time.Millisecond))
-			r.duration += late
+			r.overtime = late
 			hold(ctx, late)
 		}
 		return context.Cause(ctx)
@@ -55,6 +69,7 @@ func (r *run) inject(ctx context.Context, f fault) {
 	if f.Kind != delayed {
 		r.taking.Lock() // the one before it may have taken longer than planned
 		defer r.taking.Unlock()
+		r.replaceEnded(ctx)
 	}
 	if f.Kind == killedLead {
 		leader, err := r.eitherLeader(ctx)
@@ -129,6 +144,9 @@ func (r *run) make(ctx context.Context, f fault) error {
 		return r.cutPower(ctx, f.For)
 	}
 	s := r.silos[f.Silo-1]
+	if f.Kind == restored {
+		return r.restore(ctx, s, f)
+	}
 	s.fault.Lock()
 	defer s.fault.Unlock()
 	switch f.Kind {

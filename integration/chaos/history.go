@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -25,6 +26,7 @@ const (
 	done       outcome = "ok"
 	refused    outcome = "refused"    // a typed error that says that it has no effect
 	unknown    outcome = "unknown"    // a typed error that says that it may have one
+	declined   outcome = "declined"   // the error that the transaction was told to fail with
 	untyped    outcome = "untyped"    // any other error
 	unanswered outcome = "unanswered" // nothing came, long after the deadline
 )
@@ -51,6 +53,7 @@ type operation struct {
 	Item   int64         `json:"item,omitempty"`   // of a set
 	Own    bool          `json:"own,omitempty"`    // in a block that the client begins, and not the grain
 	Steps  []lists.Step  `json:"steps,omitempty"`  // of a transaction over lists
+	Shape  shape         `json:"shape,omitempty"`  // of one in a rush
 	Did    []lists.Step  `json:"did,omitempty"`    // the same with what they have read, where that was answered
 
 	Invoke   int64         `json:"invoke"` // nanoseconds, by register.Now
@@ -85,7 +88,7 @@ func (o *operation) effect() (has, mayHave bool) {
 	switch {
 	case o.Outcome == done || o.Settled == committed:
 		return true, true
-	case o.Outcome == refused || o.Settled == aborted:
+	case o.Outcome == refused || o.Outcome == declined || o.Settled == aborted:
 		return false, false
 	}
 	return false, true
@@ -96,6 +99,8 @@ func classify(err error) outcome {
 	switch {
 	case err == nil:
 		return done
+	case errors.Is(err, lists.ErrDeclined):
+		return declined
 	case errors.Is(err, grains.ErrUnknown), errors.As(err, new(*txn.InDoubt)), errors.Is(err, txn.ErrReplyLost):
 		return unknown
 	case errors.Is(err, grains.ErrNotExecuted), errors.Is(err, txn.ErrAborted), errors.Is(err, bank.ErrNoMoney):
@@ -154,7 +159,7 @@ func (h *history) endAs(o *operation, seen register.Seen, as outcome, text strin
 	now := register.Now()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.dark && (as == done || as == refused) {
+	if h.dark && (as == done || as == refused || as == declined) {
 		seen, as, text = register.Seen{}, unknown, "answered after the power was cut"
 	}
 	o.Return, o.Seen, o.Outcome, o.Error = now, seen, as, text
@@ -205,14 +210,12 @@ func writeHistory(file string, ops []*operation) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
+	w := bufio.NewWriter(f)
+	lines := json.NewEncoder(w)
 	for _, o := range ops {
-		line, err := json.Marshal(o)
-		if err != nil {
+		if err := lines.Encode(o); err != nil {
 			return fmt.Errorf("operation %d: %w", o.ID, err)
 		}
-		if _, err := f.Write(append(line, '\n')); err != nil {
-			return err
-		}
 	}
-	return nil
+	return w.Flush()
 }

@@ -17,12 +17,12 @@ func (w *walks) ledgerOf(key lists.Key) int {
 	return view.Ledgers{Count: w.ledgers}.Of(wire.NewID("lists.List", string(key)))
 }
 
-// drawAcross makes up a transaction whose lists are all in one ledger, or all in different ones. It reads the first, reads
-// each other one or appends to it, and appends to the first then. One in four only reads.
-func (w *walks) drawAcross(r *rand.Rand) *operation {
+// drawAcross makes up a transaction whose lists are all in one ledger, or all in different ones. It takes the first
+// places that fit. It reads the first list, reads each other one or appends to it, and appends to the first then. One in
+// four only reads.
+func (w *walks) drawAcross(r *rand.Rand, places []int, span int) *operation {
 	o := &operation{Kind: walk, Own: r.IntN(2) == 0}
-	span, changes := 1+r.IntN(mostLedgers), r.IntN(4) > 0
-	places, used := r.Perm(walked), map[int]bool{}
+	changes, used := r.IntN(4) > 0, map[int]bool{}
 	for i, at := range places {
 		step := lists.Step{Key: w.key(at, 0)}
 		ledger := w.ledgerOf(step.Key)
@@ -59,14 +59,11 @@ func (w *walks) span(o *operation) int {
 	return len(used)
 }
 
-// sumSpans requires that transactions over each number of ledgers were checked.
+// sumSpans requires that each seed has committed transactions over each number of ledgers.
 func sumSpans(r *report.Report, o *options, results []*result) {
 	for span := 1; span <= min(o.ledgers, mostLedgers); span++ {
-		n := 0
-		for _, res := range results {
-			n += res.Spans[span]
-		}
-		r.AtLeast(fmt.Sprintf("transactions over %d of the ledgers that were checked", span), float64(n), 1)
+		requireOfEach(r, fmt.Sprintf("committed transactions over %d of the ledgers", span), results, o.share(shapesPerMinute),
+			func(res *result) int { return res.Spans[span] })
 	}
 }
 

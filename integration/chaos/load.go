@@ -70,8 +70,10 @@ type load struct {
 	callers sync.WaitGroup
 	stop    chan struct{} // closed when callers are to begin nothing more
 	walks   walks
+	pace    *pace // nil: callers go as fast as their thinking lets them
 	// impatient callers are every second one, where it is set.
 	impatient bool
+	numbered  int // callers so far
 }
 
 // connect connects the clients.
@@ -158,10 +160,17 @@ func (l *load) begin(seed uint64) {
 		}
 		l.callers.Go(c.run)
 	}
-	for i := range clients * walkersPerClient {
-		n := clients*callersPerClient + i
-		c := &caller{load: l, number: n, client: l.clients[i%clients], random: rand.New(rand.NewPCG(seed, uint64(n))), patience: answerWithin}
-		l.callers.Go(c.walk)
+	l.numbered = clients * callersPerClient
+	l.hire(seed, clients*walkersPerClient, (*caller).walk)
+}
+
+// hire starts n further callers.
+func (l *load) hire(seed uint64, n int, work func(*caller)) {
+	for range n {
+		i := l.numbered
+		l.numbered++
+		c := &caller{load: l, number: i, client: l.clients[i%clients], random: rand.New(rand.NewPCG(seed, uint64(i))), patience: answerWithin}
+		l.callers.Go(func() { work(c) })
 	}
 }
 
@@ -198,12 +207,7 @@ var mix = []struct {
 
 func (c *caller) run() {
 	c.last = map[string]int64{}
-	for {
-		select {
-		case <-c.load.stop:
-			return
-		case <-time.After(time.Duration(c.random.Int64N(int64(thinking)))):
-		}
+	for c.rest(c.load.pace.callersRest(c.random)) {
 		n := c.random.IntN(100)
 		for _, m := range mix {
 			if n -= m.share; n < 0 {
@@ -211,6 +215,16 @@ func (c *caller) run() {
 				break
 			}
 		}
+	}
+}
+
+// rest waits, and says whether the caller goes on.
+func (c *caller) rest(d time.Duration) bool {
+	select {
+	case <-c.load.stop:
+		return false
+	case <-time.After(d):
+		return true
 	}
 }
 
@@ -243,6 +257,9 @@ func (c *caller) settle(o *operation, err error) {
 func (c *caller) do(o *operation) {
 	o.Client = c.number
 	err := c.load.call(c.client, o, c.patience)
+	if err == nil && len(o.Steps) > 0 {
+		c.load.walks.committed.Add(1)
+	}
 	if classify(err) != unknown {
 		return
 	}

@@ -1,12 +1,14 @@
 // Command chaos disturbs silo processes under load, and checks what they have done.
 //
-//	go run ./integration/chaos [--seed 1] [--seeds 1] [--duration 70s] [--only NAMES] [--short] [--ledgers N] [--mutate NAME] [--json] [--keep]
+//	go run ./integration/chaos [--seed 1] [--seeds 1] [--duration 70s] [--only NAMES] [--short] [--ledgers N]
+//		[--paced] [--together N] [--mutate NAME] [--json] [--keep]
 //
 // Its phases, which --only names, separated by commas:
 //
 //	seeds      random faults: silos are killed, the leader of the log too, stopped and started, paused for a
 //	           moment, for longer than a lease, and for as long in the middle of a turn, cut off, delayed;
-//	           all lose power at once, with what was not synced; a byte of what one has stored is changed
+//	           all lose power at once, with what was not synced; a byte of what one has stored is changed;
+//	           one comes back with an older copy of its directory
 //	kill       how soon the grains of a killed silo answer elsewhere
 //	drain      what calls notice of a silo that is told to end
 //	rolling    what calls notice of a restart of all silos, one after the other
@@ -32,6 +34,10 @@
 // With --ledgers the cluster has several ledgers, and transactions stay within one or span up to five. Seeds have a
 // fourth silo then, so that replicas of ledgers move when one is away.
 //
+// In seeds, transactions also come in rushes that all pass through one list: see shapes. With --paced further
+// transactions go over many lists, at a rate that commits 50,000 in three minutes with a margin, and the other callers
+// slow down to leave them the processor.
+//
 // A safety check can be switched off with --mutate, to see that found. Then a scenario that needs the check is
 // played, with it and without, in place of all phases that are not named by --only:
 //
@@ -44,7 +50,8 @@
 //	versions   a block that reads a state in two versions validates the first, and changes the second
 //	order      what a block does to a variable observes a replica, and not the blocks that were committed before
 //
-// It ends with a table of bars, which it writes to integration/results/chaos.json too. It exits 0 when it
+// It ends with a table of bars, which it writes to integration/results/chaos.json too, or with --ledgers to
+// chaos-ledgers.json. It exits 0 when it
 // could run, even if a bar is missed, and says so plainly; 1 when it could not; 2 for flags that it does
 // not know. A run that shows a violation, or in which a takeover took too long or a fault could not be made,
 // leaves its histories, journals and logs behind, and says where.
@@ -90,6 +97,8 @@ type options struct {
 	only     map[string]bool
 	short    bool
 	ledgers  int // 0: one
+	paced    bool
+	together int // clusters at once
 	mutate   string
 	json     bool
 	keep     bool
@@ -134,7 +143,7 @@ func execute(ctx context.Context, args []string, stdin io.Reader, stdout, stderr
 	}
 	net.DefaultResolver = resolver(0)
 	r := measure(ctx, o, results, stderr)
-	if err := r.Write(filepath.Join(results, "chaos.json")); err != nil {
+	if err := r.Write(filepath.Join(results, o.resultsFile())); err != nil {
 		r.Failures = append(r.Failures, err)
 	}
 	if o.json {
@@ -192,7 +201,7 @@ func measure(ctx context.Context, o *options, results string, stderr io.Writer) 
 		}
 	}
 	var next atomic.Int64
-	each(together(), func(int) {
+	each(o.together, func(int) {
 		for i := next.Add(1) - 1; i < int64(len(jobs)) && ctx.Err() == nil; i = next.Add(1) - 1 {
 			jobs[i]()
 		}
@@ -212,7 +221,14 @@ func measure(ctx context.Context, o *options, results string, stderr io.Writer) 
 	return r
 }
 
-// together is how many clusters run at once: each keeps two thirds of a processor busy.
+func (o *options) resultsFile() string {
+	if o.ledgers > 0 {
+		return "chaos-ledgers.json"
+	}
+	return "chaos.json"
+}
+
+// together is how many clusters run at once by default: each keeps two thirds of a processor busy.
 func together() int { return max(1, min(runtime.NumCPU(), 4)) }
 
 // parse reads the flags; the options are nil where there is nothing to run.
@@ -233,7 +249,9 @@ func parse(args []string, stderr io.Writer) (*options, int) {
 		flags.PrintDefaults()
 	}
 	flags.Uint64Var(&o.seed, "seed", 1, "of faults and load; with --seeds, the first")
-	flags.IntVar(&o.seeds, "seeds", 1, "how many seeds to run, one after the other")
+	flags.IntVar(&o.seeds, "seeds", 1, "how many seeds to run")
+	flags.IntVar(&o.together, "together", together(), "how many clusters run at once, each with ports and directories of its own")
+	flags.BoolVar(&o.paced, "paced", false, fmt.Sprintf("pace the load of seeds to commit %d transactions in %v, and require that", pacedBlocks, pacedRun))
 	flags.DurationVar(&o.duration, "duration", wholeRun, "of the load of each seed, at least "+shortestRun.String())
 	flags.IntVar(&o.ledgers, "ledgers", 1, fmt.Sprintf("among how many ledgers transactional state is divided; transactions then span up to %d", mostLedgers))
 	flags.StringVar(&o.mutate, "mutate", "", fmt.Sprintf("switch a safety check off, for a checker to notice: one of %v", faults.All))
@@ -250,6 +268,8 @@ func parse(args []string, stderr io.Writer) (*options, int) {
 		fmt.Fprintf(stderr, "chaos: unexpected argument %q: it takes flags alone\n", flags.Arg(0))
 	case o.seeds < 1:
 		fmt.Fprintln(stderr, "chaos: --seeds: at least 1")
+	case o.together < 1:
+		fmt.Fprintln(stderr, "chaos: --together: at least 1")
 	case o.ledgers < 1 || o.ledgers > view.MaxLedgers:
 		fmt.Fprintf(stderr, "chaos: --ledgers: from 1 to %d\n", view.MaxLedgers)
 	case o.duration < shortestRun:
@@ -290,7 +310,7 @@ func one(ctx context.Context, o *options, seed uint64, results string, say func(
 	if err != nil {
 		return nil, err
 	}
-	r := &run{name: fmt.Sprintf("seed %d", seed), seed: seed, duration: o.duration, ledgers: o.ledgers, mutate: o.mutate, power: true, dir: dir, say: say}
+	r := &run{name: fmt.Sprintf("seed %d", seed), seed: seed, duration: o.duration, ledgers: o.ledgers, mutate: o.mutate, paced: o.paced, power: true, dir: dir, say: say}
 	if o.ledgers > 0 { // so that no silo has all ledgers, and replicas move
 		r.spare, r.joined = 1, 1
 	}
@@ -298,6 +318,7 @@ func one(ctx context.Context, o *options, seed uint64, results string, say func(
 	if err != nil {
 		return nil, fmt.Errorf("%w (logs are in %s)", err, dir)
 	}
+	say("%s: %d transactions have committed, %d violations", r.name, res.Walked, len(res.Violations))
 	if len(res.Violations) > 0 || res.strange() || o.keep {
 		res.Dir = dir
 		return res, r.dropData()

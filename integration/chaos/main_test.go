@@ -18,7 +18,7 @@ import (
 
 func TestFlagsThatCannotBe(t *testing.T) {
 	t.Parallel()
-	for _, args := range [][]string{{"--bogus"}, {"now"}, {"--seeds", "0"}, {"--only", "seeds,nothing"}, {"--duration", "1s"}, {"--mutate", "everything"}} {
+	for _, args := range [][]string{{"--bogus"}, {"now"}, {"--seeds", "0"}, {"--together", "0"}, {"--only", "seeds,nothing"}, {"--duration", "1s"}, {"--mutate", "everything"}} {
 		var stdout, stderr bytes.Buffer
 		require.Equal(t, report.ExitUsage, execute(context.Background(), args, nil, &stdout, &stderr), "%v", args)
 		require.Empty(t, stdout.String())
@@ -35,6 +35,10 @@ func good() *result {
 	for _, k := range kinds {
 		res.Faults[k] = 1
 	}
+	res.Shapes = map[shape]int{}
+	for _, s := range shapes {
+		res.Shapes[s.name] = 100
+	}
 	return res
 }
 
@@ -49,6 +53,8 @@ func TestBarsThatAreMissedAreSaid(t *testing.T) {
 		{"a violation", func(r *result) { r.Violations = []violation{found(checkLinear, "by hand")} }, false},
 		{"everything is refused", func(r *result) { r.Checked = 23_332 }, false},
 		{"too few transactions", func(r *result) { r.Walked = 2_915 }, false},
+		{"too few at the hottest list", func(r *result) { r.Shapes[shapes[4].name] = 34 }, false},
+		{"no directory was restored", func(r *result) { r.Faults[restored] = 0 }, false},
 		{"no power cuts here", func(r *result) { r.Faults[powerCut], r.NoPower = 0, "no root" }, true},
 		{"no power cut", func(r *result) { r.Faults[powerCut] = 0 }, false},
 		{"a kind of fault did not happen", func(r *result) { r.Faults[cutOne] = 0 }, false},

@@ -242,7 +242,7 @@ func (r *run) overtaken(ctx context.Context) error {
 func (r *run) contendUntil(ctx context.Context, lasts time.Duration, sets int, noticed func() bool) error {
 	const enough = 150 * time.Second // on a machine that has hardly any time for it
 	for begin := time.Now(); time.Since(begin) < enough; {
-		if err := r.contend(ctx, lasts, sets); err != nil {
+		if err := r.contend(ctx, lasts, sets, 0); err != nil {
 			return err
 		}
 		if r.mutate == "" || noticed() {

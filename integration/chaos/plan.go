@@ -25,9 +25,10 @@ const (
 	delayed    kind = "delay"         // everything between silos takes longer
 	powerCut   kind = "power-cut"     // all silos lose what was not synced, at the same moment, and start again
 	damaged    kind = "flip-byte"     // a stop by request, one byte of the silo's files is changed, and a start
+	restored   kind = "restore"       // SIGKILL, and a start with an older copy of the directory, which must be refused
 )
 
-var kinds = []kind{killed, killedLead, restarted, paused, pausedLong, pausedTurn, cutBoth, cutOne, delayed, powerCut, damaged}
+var kinds = []kind{killed, killedLead, restarted, paused, pausedLong, pausedTurn, cutBoth, cutOne, delayed, powerCut, damaged, restored}
 
 // spans are how long faults last.
 var spans = map[kind]struct{ least, most time.Duration }{
@@ -42,6 +43,7 @@ var spans = map[kind]struct{ least, most time.Duration }{
 	delayed:    {2 * time.Second, 3 * time.Second},
 	powerCut:   {0, 500 * time.Millisecond},
 	damaged:    {0, 500 * time.Millisecond},
+	restored:   {0, 500 * time.Millisecond},
 }
 
 // leastGap is the shortest time between two faults of a series.
@@ -66,7 +68,7 @@ type fault struct {
 	Silo int           `json:"silo"` // whom it hits; 0 where that is found out when it begins: the leader
 	// Ways are the directions that are cut or delayed.
 	Ways   []pair        `json:"ways,omitempty"`
-	Lose   bool          `json:"lose,omitempty"` // what a cut held is lost; else it arrives late
+	Lose   bool          `json:"lose,omitempty"` // what a cut held, or the directory that a copy replaced; else it comes back
 	Delay  time.Duration `json:"delay,omitempty"`
 	Jitter time.Duration `json:"jitter,omitempty"`
 	Turn   register.Kind `json:"turn,omitempty"`   // in whose middle a silo is paused
@@ -85,7 +87,10 @@ func (f fault) what() string {
 	for _, w := range f.Ways {
 		s += fmt.Sprintf(" %d→%d", w.From, w.To)
 	}
-	if f.Lose {
+	switch {
+	case f.Lose && f.Kind == restored:
+		s += ", the newest directory is lost"
+	case f.Lose:
 		s += ", what was held is lost"
 	}
 	if f.Turn != "" {
@@ -167,7 +172,7 @@ func (f fault) occupies() time.Duration {
 	switch f.Kind {
 	case killed, killedLead, restarted, powerCut:
 		return f.For + comesBack
-	case damaged: // it may refuse, and come back as an empty one
+	case damaged, restored: // it may refuse, and come back as an empty one
 		return f.For + comesBack + refusedWithin
 	}
 	return f.For
@@ -192,6 +197,8 @@ func draw(r *rand.Rand, k kind, silos int) fault {
 		f.Silo = 0
 	case damaged:
 		f.Random = r.Uint64()
+	case restored:
+		f.Lose = r.IntN(2) == 0
 	case pausedTurn:
 		turns := []register.Kind{register.Touch, register.Write, register.Read, register.Relay}
 		f.Turn = turns[r.IntN(len(turns))]

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -8,6 +9,7 @@ import (
 	"net"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -147,6 +149,12 @@ func (f *fabric) lose(p pair) {
 	}
 }
 
+func (w *way) isOpen() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.passes
+}
+
 func (w *way) isShut() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -284,15 +292,23 @@ const (
 // pump passes src's bytes on to dst, then its end.
 func (r *relay) pump(w *way, dst, src net.Conn, random *rand.Rand) {
 	pieces := make(chan piece, inWay)
+	var queued atomic.Int64 // pieces that are not written yet
 	var reading sync.WaitGroup
 	reading.Go(func() {
 		defer close(pieces)
-		for {
-			b := make([]byte, pieceSize)
+		for b := make([]byte, pieceSize); ; {
 			n, err := src.Read(b)
-			if n > 0 {
+			switch lag := w.lag(random); {
+			case n == 0:
+			case lag == 0 && queued.Load() == 0 && w.isOpen(): // most of the time, and at a fraction of the cost
+				if _, err := dst.Write(b[:n]); err != nil {
+					r.end()
+					return
+				}
+			default:
+				queued.Add(1)
 				select {
-				case pieces <- piece{b[:n], time.Now().Add(w.lag(random))}:
+				case pieces <- piece{bytes.Clone(b[:n]), time.Now().Add(lag)}:
 				case <-r.ended:
 					return
 				}
@@ -329,6 +345,7 @@ func (r *relay) pump(w *way, dst, src net.Conn, random *rand.Rand) {
 			r.end()
 			return
 		}
+		queued.Add(-1)
 	}
 	if !w.await(r.ended) {
 		return

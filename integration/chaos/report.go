@@ -16,6 +16,7 @@ import (
 const (
 	checkedPerMinute = 20_000
 	walkedPerMinute  = 2_500
+	shapesPerMinute  = 30 // of each shape in rushes, and over each number of ledgers
 	leastGoodput     = 0.5
 	takeoverShare    = 0.99
 	takeoverAtMost   = 5 * time.Second
@@ -29,6 +30,9 @@ func newReport(o *options) *report.Report {
 	if o.ledgers > 0 {
 		r.Environment += fmt.Sprintf("; %d ledgers, and a fourth silo in seeds", o.ledgers)
 	}
+	if o.paced {
+		r.Environment += fmt.Sprintf("; paced, %d seeds at once", min(o.together, o.seeds))
+	}
 	if o.mutate != "" {
 		r.Environment += "; WITHOUT A SAFETY CHECK: " + o.mutate
 	}
@@ -41,9 +45,29 @@ func sumSeeds(r *report.Report, o *options, results []*result) {
 	sumViolations(r, results)
 	sumOperations(r, o, results)
 	sumSpans(r, o, results)
+	sumShapes(r, o, results)
 	sumFaults(r, o, results)
 	sumGoodput(r, results)
 	sumTakeover(r, o, results)
+	if o.paced {
+		sumPaced(r, o, results)
+	}
+}
+
+// share is what is required of a seed, where so much is of a minute.
+func (o *options) share(perMinute float64) float64 {
+	return math.Floor(perMinute * o.duration.Minutes())
+}
+
+// requireOfEach requires a count of every seed.
+func requireOfEach(r *report.Report, what string, results []*result, need float64, of func(*result) int) {
+	least := 0
+	for i, res := range results {
+		if n := of(res); i == 0 || n < least {
+			least = n
+		}
+	}
+	r.Require(what+", the least of a seed", float64(least), fmt.Sprintf(">= %.0f", need), len(results) > 0 && float64(least) >= need)
 }
 
 // shownViolations is how many of a seed are printed; the rest is in its files.
@@ -90,6 +114,9 @@ func again(o *options, seed uint64) string {
 	if o.mutate != "" {
 		parts = append(parts, "--mutate", o.mutate)
 	}
+	if o.paced {
+		parts = append(parts, "--paced")
+	}
 	return strings.Join(parts, " ") + ledgersFlag(o.ledgers)
 }
 
@@ -108,27 +135,27 @@ func sumViolations(r *report.Report, results []*result) {
 }
 
 func sumOperations(r *report.Report, o *options, results []*result) {
-	need := math.Floor(checkedPerMinute * o.duration.Minutes())
-	least, all := math.Inf(1), 0
+	requireOfEach(r, "successful checked operations", results, o.share(checkedPerMinute), func(res *result) int { return res.Checked })
+	all := 0
 	for _, res := range results {
-		least = min(least, float64(res.Checked))
 		all += res.Checked
 	}
-	r.Require("successful checked operations, the least of a seed", least, fmt.Sprintf(">= %.0f", need), len(results) > 0 && least >= need)
 	r.Figure("successful checked operations", float64(all))
 	sumTransactions(r, o, results)
 }
 
 // sumTransactions counts those over lists, and what became of silos whose files were changed.
 func sumTransactions(r *report.Report, o *options, results []*result) {
-	walked := 0
+	walked, restores := 0, 0
 	var flips []*flip
 	for _, res := range results {
 		walked += res.Walked
+		restores += len(res.Restores)
 		flips = append(flips, res.Flips...)
 	}
 	need := math.Floor(walkedPerMinute * o.duration.Minutes() * float64(max(1, o.seeds)))
 	r.Require("transactions over lists that were checked", float64(walked), fmt.Sprintf(">= %.0f", need), len(results) > 0 && float64(walked) >= need)
+	r.Figure("silos that refused an older copy of their directory", float64(restores))
 	r.Figure("silos that refused to serve because a byte was changed, and were replaced", float64(refusals(flips)))
 }
 

@@ -31,11 +31,15 @@ type result struct {
 	Checked    int                        `json:"checked"`         // of these the successful ones
 	Walked     int                        `json:"walked"`          // of these the transactions over lists
 	Spans      map[int]int                `json:"spans,omitempty"` // and those by the number of their ledgers
+	InTime     int                        `json:"inTime"`          // those that had committed when the planned duration was over
+	AmidFaults int                        `json:"amidFaults"`      // those that committed while a fault lasted
+	Shapes     map[shape]int              `json:"shapes"`          // transactions of rushes that ended as they should
 	Outcomes   map[outcome]int            `json:"outcomes"`
 	Faults     map[kind]int               `json:"faults"`
-	Flips      []*flip                    `json:"flips,omitempty"`   // bytes that were changed
-	Missed     []string                   `json:"missed,omitempty"`  // faults that could not be made, and why
-	NoPower    string                     `json:"noPower,omitempty"` // why power cuts were skipped
+	Flips      []*flip                    `json:"flips,omitempty"`    // bytes that were changed
+	Restores   []string                   `json:"restores,omitempty"` // how older copies were refused
+	Missed     []string                   `json:"missed,omitempty"`   // faults that could not be made, and why
+	NoPower    string                     `json:"noPower,omitempty"`  // why power cuts were skipped
 	Violations []violation                `json:"violations,omitempty"`
 	Goodput    goodput                    `json:"goodput"`
 	Takeover   map[string][]time.Duration `json:"takeover"` // by "silo" and "leader"
@@ -64,6 +68,7 @@ type run struct {
 	spare    int           // silos that have a place and are started by the script
 	joined   int           // of those, the ones that run from the beginning
 	places   int           // of clients beyond those
+	paced    bool          // see pace
 	power    bool          // all may lose it at once
 	dir      string
 	say      func(format string, args ...any)
@@ -76,11 +81,13 @@ type run struct {
 	load      *load
 	outsiders []*outsider
 	began     time.Time
-	ops       []*operation // all, once the script is over
+	overtime  time.Duration // of the load, beyond duration
+	ops       []*operation  // all, once the script is over
 
 	faulting sync.WaitGroup
-	taking   sync.Mutex    // held by the fault that takes silos away: with one of three away, two agree
-	asked    atomic.Uint64 // how often a leader to be killed was asked for
+	taking   sync.Mutex                 // held by the fault that takes silos away: with one of three away, two agree
+	asked    atomic.Uint64              // how often a leader to be killed was asked for
+	copies   map[time.Duration]*oldCopy // by the At of their faults; set before the first fault
 	mu       sync.Mutex
 	result   result
 	spans    []span
@@ -90,7 +97,7 @@ type run struct {
 // perform starts silos, does what the script says, and checks. The error is that it could not.
 func (r *run) perform(ctx context.Context, script func(context.Context) error) (*result, error) {
 	r.history = newHistory()
-	r.result = result{Seed: r.seed, Spans: map[int]int{}, Faults: map[kind]int{}, Outcomes: map[outcome]int{}, Takeover: map[string][]time.Duration{}}
+	r.result = result{Seed: r.seed, Spans: map[int]int{}, Shapes: map[shape]int{}, Faults: map[kind]int{}, Outcomes: map[outcome]int{}, Takeover: map[string][]time.Duration{}}
 	// The clock on the wall orders what processes note; the other one tells whether it was set meanwhile.
 	wall, mono := time.Now().Round(0), time.Now()
 	watch := watchStalls()
@@ -299,7 +306,13 @@ func hold(ctx context.Context, d time.Duration) {
 
 // revive starts a silo that is down, an empty one where it refuses what was damaged.
 func (r *run) revive(ctx context.Context, s *member) {
-	err := s.start(ctx)
+	var err error
+	if s.excused() {
+		err = s.alive() // it has served, and has come upon the damage then
+	}
+	if err == nil {
+		err = s.start(ctx)
+	}
 	if err != nil && ctx.Err() == nil && s.excused() {
 		err = r.replace(ctx, s, err)
 	}
@@ -392,10 +405,19 @@ func (r *run) count(ops []*operation) {
 		}
 		res.Operations++
 		res.Outcomes[o.Outcome]++
+		if o.Shape != "" && (o.Outcome == done || o.Outcome == declined) {
+			res.Shapes[o.Shape]++
+		}
 		if o.Outcome == done {
 			res.Checked++
 			if len(o.Steps) > 0 {
-				res.Walked++
+				if res.Walked++; o.Return <= r.began.Add(r.duration).UnixNano() {
+					res.InTime++
+				}
+				at := time.Duration(o.Return - r.began.UnixNano())
+				if slices.ContainsFunc(r.spans, func(s span) bool { return s.begin <= at && at <= s.end }) {
+					res.AmidFaults++
+				}
 				if r.ledgers > 0 {
 					res.Spans[r.load.walks.span(o)]++
 				}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/martinelli-go/martinelli/integration/chaos/listappend"
+	"github.com/martinelli-go/martinelli/integration/chaos/lists"
 )
 
 // mostAnomalies is how many of a run are kept: a broken store has one in nearly every transaction.
@@ -22,6 +23,11 @@ func transactions(ops []*operation) (all []listappend.Txn) {
 		}
 		steps := o.Steps
 		switch has, mayHave := o.effect(); {
+		case o.declines():
+			t.Outcome = listappend.Aborted
+			if o.Outcome == declined { // it may only fail by what was true
+				all = append(all, listappend.Txn{ID: t.ID, Process: t.Process, Invoke: t.Invoke, Return: t.Return, Outcome: listappend.Committed, Steps: firstReads(o.Did)})
+			}
 		case o.Outcome == done:
 			t.Outcome, steps = listappend.Committed, o.Did
 		case has: // what it has read nobody was told
@@ -37,6 +43,16 @@ func transactions(ops []*operation) (all []listappend.Txn) {
 		all = append(all, t)
 	}
 	return all
+}
+
+// firstReads are the reads that see nothing of the transaction's own appends.
+func firstReads(did []lists.Step) (reads []listappend.Step) {
+	for i, s := range did {
+		if !slices.ContainsFunc(did[:i+1], func(b lists.Step) bool { return b.Key == s.Key && b.Append != 0 }) {
+			reads = append(reads, listappend.Step{Key: string(s.Key), Read: s.Read})
+		}
+	}
+	return reads
 }
 
 // serial checks the transactions over lists, all together.
@@ -72,7 +88,7 @@ func (r *remains) checkMarks(ops []*operation) (bad []violation) {
 			byElement[o.Steps[1].Append] = o
 		}
 		for _, s := range o.Did {
-			if len(s.Read) > len(order[string(s.Key)]) {
+			if o.Outcome == done && len(s.Read) > len(order[string(s.Key)]) {
 				order[string(s.Key)] = s.Read
 			}
 		}

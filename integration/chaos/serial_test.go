@@ -44,6 +44,25 @@ func TestTransactionsAreChecked(t *testing.T) {
 	require.NotEmpty(t, serial([]*operation{first, lost, answeredWalk(4, 6, 7, read(7, 8))}))
 }
 
+func TestTransactionsThatDeclineAreChecked(t *testing.T) {
+	t.Parallel()
+	read := func(list ...int64) lists.Step { return lists.Step{Key: "l", Read: list} }
+	first := answeredWalk(1, 0, 1, lists.Step{Key: "l", Append: 7})
+	declining := func(saw ...int64) *operation {
+		o := answeredWalk(2, 2, 3, read(saw...), lists.Step{Key: "l", Append: 8}, lists.Step{Key: "l", Read: append(saw, 8), Decline: true})
+		o.Outcome = declined
+		return o
+	}
+	require.Empty(t, serial([]*operation{first, declining(7), answeredWalk(3, 4, 5, read(7))}))
+	require.NotEmpty(t, serial([]*operation{first, declining(7), answeredWalk(3, 4, 5, read(7, 8))}), "its append has taken effect")
+	require.NotEmpty(t, serial([]*operation{first, declining(), answeredWalk(3, 4, 5, read(7))}), "it has failed by an old list")
+	lost := declining(7)
+	lost.Outcome = unknown
+	require.NotEmpty(t, serial([]*operation{first, lost, answeredWalk(3, 4, 5, read(7, 8))}), "it never commits, whatever its client has heard")
+	lost.Deadline, lost.Settled = 9, committed
+	require.Len(t, answered([]*operation{lost}, nil), 1)
+}
+
 func TestSetsFollowTheOrderOfCommits(t *testing.T) {
 	t.Parallel()
 	change := func(id, amount int64) *operation {
@@ -93,7 +112,7 @@ func TestTransactionsAreDrawn(t *testing.T) {
 	for _, n := range []int{behind, again, elsewhere} {
 		require.Greater(t, n, 100)
 	}
-	require.Greater(t, len(w.keys(0)), 2*walked, "full lists are left")
+	require.Greater(t, len(w.keys(0, allPlaces)), 2*walked, "full lists are left")
 }
 
 func TestOneByteIsChanged(t *testing.T) {

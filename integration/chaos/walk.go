@@ -2,11 +2,11 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/integration/chaos/lists"
@@ -21,10 +21,19 @@ const (
 	// change. Once so much was appended to a list, a new one takes its place: each update sends all of it.
 	walked, hot, marked = 12, 3, 3
 	fullList            = 40
+	// cold is how many further lists there are, on which transactions rarely meet.
+	cold = 480
 	// mostSteps is how many steps a transaction has, over so many lists.
 	mostSteps, mostLists = 6, 3
 	// marks is how many elements are added to and removed from a set, over and over.
 	marks = 4
+)
+
+// The places of lists are in this order: walked, marked, the hottest, cold.
+const (
+	hottest   = walked + marked
+	firstCold = hottest + 1
+	allPlaces = firstCold + cold
 )
 
 // Kinds of operations of the walkers.
@@ -35,21 +44,33 @@ const (
 
 // walks is which lists are in use.
 type walks struct {
-	appended [walked + marked]atomic.Int64
-	ledgers  int // of the cluster; 0: one
+	appended  [allPlaces]atomic.Int64
+	committed atomic.Int64 // transactions so far
+	ledgers   int          // of the cluster; 0: one
 }
 
 // key names the list that is now at one of the places, and counts what is appended to it.
 func (w *walks) key(i int, appends int64) lists.Key {
-	return listKey(i, w.appended[i].Add(appends)/fullList)
+	return listKey(i, w.appended[i].Add(appends)/fullAt(i))
+}
+
+// fullAt is how much is appended to a list at a place. The hottest lasts through many rushes, and through faults.
+func fullAt(place int) int64 {
+	if place == hottest {
+		return 5 * fullList
+	}
+	return fullList
 }
 
 func listKey(i int, n int64) lists.Key { return lists.Key(fmt.Sprintf("list-%d-%d", i, n)) }
 
-// keys are all lists that were in use at the places from one on.
-func (w *walks) keys(from int) (all []lists.Key) {
-	for i := from; i < len(w.appended); i++ {
-		for n := range w.appended[i].Load()/fullList + 1 {
+// keys are all lists that were in use at the places from one on, and before another.
+func (w *walks) keys(from, to int) (all []lists.Key) {
+	for i := from; i < to; i++ {
+		if i >= hottest && w.appended[i].Load() == 0 { // only some loads use these
+			continue
+		}
+		for n := range w.appended[i].Load()/fullAt(i) + 1 {
 			all = append(all, listKey(i, n))
 		}
 	}
@@ -58,12 +79,7 @@ func (w *walks) keys(from int) (all []lists.Key) {
 
 // walk makes one transaction after the other.
 func (c *caller) walk() {
-	for {
-		select {
-		case <-c.load.stop:
-			return
-		case <-time.After(time.Duration(c.random.Int64N(int64(thinking)))):
-		}
+	for c.rest(c.load.pace.walkersRest(c.random)) {
 		if c.random.IntN(5) == 0 {
 			c.mark()
 		} else {
@@ -75,7 +91,7 @@ func (c *caller) walk() {
 // draw makes up a transaction: it mostly reads what it appends to before, often again, and sometimes after that.
 func (w *walks) draw(r *rand.Rand) *operation {
 	if w.ledgers > 0 && r.IntN(2) == 0 {
-		return w.drawAcross(r)
+		return w.drawAcross(r, r.Perm(walked), 1+r.IntN(mostLedgers))
 	}
 	places := make([]int, 1+r.IntN(mostLists))
 	for i := range places {
@@ -132,7 +148,9 @@ func step(ctx context.Context, c *cluster.Client, o *operation) (did []lists.Ste
 		if err != nil {
 			return nil, err
 		}
-		did = append(did, s)
+		if did = append(did, s); s.Decline {
+			return did, lists.ErrDeclined
+		}
 	}
 	if o.Kind == mark {
 		set := lists.Marked.At(c, lists.Key(o.Key))
@@ -151,8 +169,14 @@ func transact(ctx context.Context, c *cluster.Client, o *operation) error {
 		o.Did = did
 		return err
 	}
-	did, err := txn.AtomicValue(ctx, c, func(ctx context.Context) ([]lists.Step, error) { return step(ctx, c, o) })
-	o.Did = did
+	var did []lists.Step // of the last attempt
+	err := txn.Atomic(ctx, c, func(ctx context.Context) (err error) {
+		did, err = step(ctx, c, o)
+		return err
+	})
+	if err == nil || errors.Is(err, lists.ErrDeclined) {
+		o.Did = did
+	}
 	return err
 }
 
@@ -161,7 +185,7 @@ func (l *load) readLists(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, convergeWithin)
 	defer cancel()
 	var failed atomic.Value
-	keys := l.walks.keys(0)
+	keys := l.walks.keys(0, allPlaces)
 	var next atomic.Int64
 	each(callersPerClient, func(n int) {
 		for i := int(next.Add(1) - 1); i < len(keys); i = int(next.Add(1) - 1) {

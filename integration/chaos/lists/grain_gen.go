@@ -24,7 +24,7 @@ func GetList(c grains.Caller, key Key) List {
 
 type listRef struct{ wire.Ref }
 
-var interfaceList = wire.Interface{Kind: "lists.List", Fingerprint: 0xa8fe32bb6cc3714e, Lineage: 0xa8fe32bb6cc3714e}
+var interfaceList = wire.Interface{Kind: "lists.List", Fingerprint: 0x277ef5fc1bbce5ce, Lineage: 0xa8fe32bb6cc3714e}
 
 var refList = wire.RefType[List]{
 	Kind: "lists.List",
@@ -55,6 +55,7 @@ var methodListRead = wire.Method[struct{}, []int64]{
 	Number: 1, Name: "Read", Of: &interfaceList,
 	Traits: wire.Traits{ReadOnly: true},
 	Args:   wire.EmptyCodec, Result: codecSliceOfInt64,
+	Errors: errorTable,
 	Do: func(ctx context.Context, impl any, _ struct{}) ([]int64, error) {
 		return impl.(List).Read(ctx)
 	},
@@ -63,6 +64,7 @@ var methodListRead = wire.Method[struct{}, []int64]{
 var methodListAppend = wire.Method[int64, struct{}]{
 	Number: 2, Name: "Append", Of: &interfaceList,
 	Args: codecInt64, Result: wire.EmptyCodec,
+	Errors: errorTable,
 	Do: func(ctx context.Context, impl any, args int64) (struct{}, error) {
 		return struct{}{}, impl.(List).Append(ctx, args)
 	},
@@ -71,6 +73,7 @@ var methodListAppend = wire.Method[int64, struct{}]{
 var methodListWalk = wire.Method[[]Step, []Step]{
 	Number: 3, Name: "Walk", Of: &interfaceList,
 	Args: codecSliceOfStep, Result: codecSliceOfStep,
+	Errors: errorTable,
 	Do: func(ctx context.Context, impl any, args []Step) ([]Step, error) {
 		return impl.(List).Walk(ctx, args)
 	},
@@ -103,6 +106,10 @@ func Shared() []grains.Kind {
 		variable.SetKindBy(Marked, codecInt64),
 	}
 }
+
+var errorTable = &wire.ErrorTable{Package: "github.com/martinelli-go/martinelli/integration/chaos/lists", Errors: []wire.ErrorEntry{
+	wire.Sentinel(1, ErrDeclined),
+}}
 
 func appendSliceOfInt64(b []byte, v []int64) []byte {
 	if len(v) > 0 {
@@ -175,6 +182,9 @@ func appendStep(b []byte, v *Step) []byte {
 	if len(v.Read) > 0 {
 		b = wire.Sealed(wire.PackInts(append(b, 0x1a, 0), v.Read), len(b)+2)
 	}
+	if v.Decline {
+		b = append(b, 0x20, 1)
+	}
 	return b
 }
 
@@ -182,6 +192,7 @@ var fieldsOfStep = wire.Fields{
 	{0x0a, "Step.Key"},
 	{0x10, "Step.Append"},
 	{0x1a, "Step.Read"},
+	{0x20, "Step.Decline"},
 }
 
 func readStep(b []byte, v *Step) error {
@@ -198,6 +209,8 @@ func readStep(b []byte, v *Step) error {
 			v.Read = wire.ReadInts(&r, v.Read)
 		case 0x18: // Step.Read, not packed
 			v.Read = append(v.Read, wire.ReadInt[int64](&r))
+		case 0x20: // Step.Decline
+			v.Decline = r.Bool()
 		default:
 			r.Skip()
 		}

@@ -4,6 +4,7 @@ package lists
 
 import (
 	"context"
+	"errors"
 
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/variable"
@@ -20,7 +21,12 @@ type Step struct {
 	Key    Key     `json:"key"`
 	Append int64   `json:"append,omitempty"` // the element; 0: it is a read
 	Read   []int64 `json:"read,omitempty"`   // what a read has seen
+	// Decline makes the transaction fail with ErrDeclined after this step.
+	Decline bool `json:"decline,omitempty"`
 }
+
+// ErrDeclined is the error of a transaction that was told to fail. Nothing that it has appended takes effect.
+var ErrDeclined = errors.New("the transaction declines")
 
 // Marked is changed by blocks alone. Each appends to the list of the same key what it does, so that the list tells
 // the order in which they have committed.
@@ -70,6 +76,9 @@ func (l *list) Walk(ctx context.Context, steps []Step) ([]Step, error) {
 				err = l.add(ctx, s.Append)
 			default:
 				s.Read, err = l.elements.Read(ctx)
+			}
+			if err == nil && s.Decline {
+				err = ErrDeclined
 			}
 			if err != nil {
 				return nil, err

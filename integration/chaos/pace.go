@@ -1,0 +1,124 @@
+package main
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"time"
+
+	"github.com/martinelli-go/martinelli/integration/internal/report"
+)
+
+// The bar of a paced load: so many seeds of that length, each with so many committed transactions over lists.
+const (
+	pacedSeeds  = 20
+	pacedRun    = 3 * time.Minute
+	pacedBlocks = 50_000
+)
+
+const (
+	// strollers make the paced transactions, over cold lists. They are many, because a fault stops each that meets it.
+	strollers = 96
+	// margin is how much more than required a seed aims at.
+	margin = 1.1
+	// dealEvery is how often strollers are sent off. Those that go together share writes to the disk.
+	dealEvery = 100 * time.Millisecond
+	// slower is how much longer the other callers think.
+	slower = 5
+)
+
+// strolls are over how many ledgers strollers go, in hundredths.
+var strolls = [mostLedgers]int{80, 11, 4, 3, 2}
+
+// pace sets the rate of a load by what it has to commit, so that several clusters can share a machine. Nil is no pace.
+type pace struct {
+	lasts time.Duration
+	turns chan struct{} // one for each transaction to begin. What no stroller is free for is dropped
+}
+
+func newPace(lasts time.Duration) *pace {
+	return &pace{lasts: lasts, turns: make(chan struct{}, strollers)}
+}
+
+// blocksIn is how many transactions a seed of some length has to commit.
+func blocksIn(d time.Duration) float64 {
+	return math.Floor(pacedBlocks * d.Seconds() / pacedRun.Seconds())
+}
+
+// rate is how many transactions begin in a second. Faults take about a third of the time that is left.
+func (p *pace) rate(passed time.Duration, committed int64) float64 {
+	goal := margin * blocksIn(p.lasts)
+	even := goal / p.lasts.Seconds()
+	left := max(p.lasts-passed, time.Second)
+	return min(max(1.5*(goal-float64(committed))/left.Seconds(), even), 3*even)
+}
+
+// callersRest is how long a caller thinks.
+func (p *pace) callersRest(r *rand.Rand) time.Duration {
+	d := time.Duration(r.Int64N(int64(thinking)))
+	if p != nil {
+		d *= slower
+	}
+	return d
+}
+
+// walkersRest is that of a walker. Paced walkers begin together, between two rushes: they are few, and have to meet.
+func (p *pace) walkersRest(r *rand.Rand) time.Duration {
+	if p == nil {
+		return p.callersRest(r)
+	}
+	return (untilBeat() + beat/2) % beat
+}
+
+// deal gives strollers their turns, until the load ends.
+func (l *load) deal() {
+	tick := time.NewTicker(dealEvery)
+	defer tick.Stop()
+	for began, last := time.Now(), time.Now(); ; {
+		select {
+		case <-l.stop:
+			return
+		case <-tick.C:
+		}
+		now := time.Now()
+		for range int(l.pace.rate(now.Sub(began), l.walks.committed.Load()) * now.Sub(last).Seconds()) {
+			select {
+			case l.pace.turns <- struct{}{}:
+			default:
+			}
+		}
+		last = now
+	}
+}
+
+// stroll makes a transaction at each turn that it gets.
+func (c *caller) stroll() {
+	for {
+		select {
+		case <-c.load.stop:
+			return
+		case <-c.load.pace.turns:
+		}
+		span := 1
+		for n := c.random.IntN(100); n >= strolls[span-1]; span++ {
+			n -= strolls[span-1]
+		}
+		c.do(c.load.walks.drawAcross(c.random, coldPlaces(c.random)[:4+4*span], span))
+	}
+}
+
+// sumPaced ends the table with the bar. Only transactions over lists count as blocks, and only within the planned duration.
+func sumPaced(r *report.Report, o *options, results []*result) {
+	anomalies, amid, long := 0, 0, 0
+	for _, res := range results {
+		anomalies += len(res.Violations)
+		amid += res.AmidFaults
+	}
+	if o.duration >= pacedRun {
+		long = len(results)
+	}
+	r.Figure("blocks that committed while a fault lasted", float64(amid))
+	r.Require("anomalies", float64(anomalies), "0", anomalies == 0 && len(results) > 0)
+	requireOfEach(r, "committed blocks", results, blocksIn(o.duration), func(res *result) int { return res.InTime })
+	r.AtLeast(fmt.Sprintf("seeds of %.0f minutes", pacedRun.Minutes()), float64(long), pacedSeeds)
+}

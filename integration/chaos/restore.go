@@ -1,0 +1,108 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+)
+
+// copyAge is how old a copy is at least when it is restored. Silos tell each other every 10 seconds how far they are, and
+// cannot tell a younger copy from the newest directory.
+const copyAge = 11 * time.Second
+
+// oldCopy is a copy of a silo's directory, as a snapshot of its disk would make it.
+type oldCopy struct {
+	dir  string
+	done chan struct{} // closed when the following are set
+	at   time.Time
+	err  error
+}
+
+// prepareCopy has the copy taken in time that a fault will restore.
+func (r *run) prepareCopy(ctx context.Context, f fault) {
+	if r.copies == nil {
+		r.copies = map[time.Duration]*oldCopy{}
+	}
+	c := &oldCopy{dir: filepath.Join(r.dir, fmt.Sprint("copy-", len(r.copies))), done: make(chan struct{})}
+	r.copies[f.At] = c
+	r.faulting.Go(func() {
+		defer close(c.done)
+		hold(ctx, time.Until(r.began.Add(f.At-copyAge)))
+		c.err = r.silos[f.Silo-1].copyTo(c.dir)
+		c.at = time.Now()
+	})
+}
+
+// copyTo copies the directory while the silo stands still.
+func (s *member) copyTo(dir string) error {
+	s.fault.Lock()
+	defer s.fault.Unlock()
+	if s.signal(sigStop) == nil { // else it has ended
+		defer func() { _ = s.signal(sigCont) }()
+		time.Sleep(10 * time.Millisecond) // for its threads to leave the kernel
+	}
+	return copyDir(s.dir, dir)
+}
+
+func copyDir(from, to string) error { return command("cp", "-a", "--sparse=always", from, to) }
+
+// restore kills a silo, and starts it with an older copy of its directory. It must refuse that: it has forgotten what it has
+// acknowledged, and whom it has voted for. Then the newest directory is put back, or else an empty silo takes its place.
+func (r *run) restore(ctx context.Context, s *member, f fault) error {
+	c := r.copies[f.At]
+	if <-c.done; c.err != nil {
+		return c.err
+	}
+	defer os.RemoveAll(c.dir)
+	hold(ctx, time.Until(c.at.Add(copyAge)))
+	s.fault.Lock()
+	defer s.fault.Unlock()
+	if err := s.kill(); err != nil {
+		r.revive(ctx, s)
+		return err
+	}
+	newest := s.dir + "-newest"
+	if err := os.Rename(s.dir, newest); err != nil {
+		r.revive(ctx, s)
+		return err
+	}
+	err := copyDir(c.dir, s.dir)
+	if err == nil {
+		hold(ctx, f.For)
+		r.expectRefusal(ctx, s, time.Since(c.at))
+	}
+	if failed := errors.Join(os.RemoveAll(s.dir), os.Rename(newest, s.dir)); failed != nil {
+		return errors.Join(err, failed)
+	}
+	if !f.Lose {
+		r.revive(ctx, s)
+		return err
+	}
+	s.damaged.Store(nil)
+	if failed := r.startEmpty(ctx, s); failed != nil && ctx.Err() == nil {
+		r.violate(found(checkSilosStand, "%v", failed))
+	}
+	return err
+}
+
+// expectRefusal starts a silo that must end before it serves, and say why.
+func (r *run) expectRefusal(ctx context.Context, s *member, age time.Duration) {
+	err := s.start(ctx)
+	hangs := s.crash()
+	what := fmt.Sprintf("silo %d with a copy that is %v old", s.number, age.Round(100*time.Millisecond))
+	switch reason := s.reason(); {
+	case ctx.Err() != nil:
+	case err == nil:
+		r.violate(found(checkRestored, "%s serves\n%s", what, s.tail()))
+	case hangs || crashed(reason):
+		r.violate(found(checkRestored, "%s must say what is wrong and end: %v", what, err))
+	default:
+		r.say("%s: %s is refused: %s", r.name, what, reason)
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.result.Restores = append(r.result.Restores, what+": "+reason)
+	}
+}
