@@ -12,6 +12,12 @@ import (
 type clients struct {
 	pages map[uint64]clientPage // by number / pageClients; none is empty
 	n     int
+	// last has those unpacked that were put last, by their numbers' remainders.
+	last [16]struct {
+		client
+		number uint64
+		known  bool
+	}
 }
 
 const pageClients = 64
@@ -36,6 +42,9 @@ func (p clientPage) find(n uint64) (from, to int) {
 }
 
 func (s *clients) get(n uint64) (c client, ok bool) {
+	if last := &s.last[n%uint64(len(s.last))]; last.known && last.number == n {
+		return last.client, true
+	}
 	p := s.pages[n/pageClients]
 	from, to := p.find(n)
 	if from == to {
@@ -63,6 +72,8 @@ func (s *clients) put(n uint64, c client) {
 	if c.records == 0 && c.highest == c.horizon {
 		c.lowest, c.replies = 0, 0 // as after a snapshot
 	}
+	last := &s.last[n%uint64(len(s.last))]
+	last.client, last.number, last.known = c, n, true
 	record := make([]byte, 2, 2+7*binary.MaxVarintLen64+len(c.owner))
 	for _, v := range [...]uint64{c.horizon, c.highest, c.lowest, c.replies, c.touched, uint64(c.records), uint64(c.bytes)} {
 		record = binary.AppendUvarint(record, v)
@@ -75,6 +86,10 @@ func (s *clients) put(n uint64, c client) {
 	if from == to {
 		s.n++
 	}
+	if to-from == len(record) {
+		copy(p.records[from:], record)
+		return
+	}
 	p.records = slices.Replace(p.records, from, to, record...)
 	s.pages[n/pageClients] = p
 }
@@ -86,6 +101,7 @@ func (s *clients) remove(n uint64) {
 		return
 	}
 	s.n--
+	s.last[n%uint64(len(s.last))].known = false
 	if p.records = slices.Concat(p.records[:from], p.records[to:]); len(p.records) == 0 {
 		delete(s.pages, n/pageClients)
 		return
@@ -100,7 +116,7 @@ func (s *clients) clone() clients {
 	for i, p := range s.pages {
 		pages[i] = clientPage{p.owner, slices.Clone(p.records)}
 	}
-	return clients{pages, s.n}
+	return clients{pages: pages, n: s.n}
 }
 
 // numbers are those of all clients, in ascending order.

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
-	"unsafe"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -90,7 +88,13 @@ var errMalformed = errors.New("malformed")
 // EncodeEntry makes one log entry of several commands, which are applied in their order. Its results
 // come back in that order too: see [DecodeResults].
 func EncodeEntry(cmds ...Command) []byte {
-	b := []byte{formatV1}
+	room := 24 * len(cmds)
+	for _, c := range cmds {
+		if d, ok := c.(Decision); ok {
+			room += d.room()
+		}
+	}
+	b := append(make([]byte, 0, 1+room), formatV1)
 	for _, c := range cmds {
 		b[0] = max(b[0], formatOf(c))
 		b = wire.AppendElement(b, c.tag(), c, func(b []byte, c Command) []byte { return c.body(b) })
@@ -140,7 +144,10 @@ func Known(entry []byte) error {
 
 // DecodeEntry is the inverse of [EncodeEntry]. It allocates in proportion to b, whoever made it. What
 // it returns shares b's memory.
-func DecodeEntry(b []byte) ([]Command, error) {
+func DecodeEntry(b []byte) ([]Command, error) { return decodeEntry(b, nil) }
+
+// decodeEntry decodes into the memory of a scratch, if there is one.
+func decodeEntry(b []byte, into *scratch) ([]Command, error) {
 	if len(b) == 0 || b[0] == 0 {
 		return nil, fmt.Errorf("commit: entry: %w: unknown format", errMalformed)
 	}
@@ -148,8 +155,11 @@ func DecodeEntry(b []byte) ([]Command, error) {
 		return nil, fmt.Errorf("commit: entry: %w", err)
 	}
 	var cmds []Command
+	if into != nil {
+		cmds = into.commands[:0]
+	}
 	err := eachField(b[1:], func(n protowire.Number, f field) error {
-		c, err := decodeCommand(n, f.bytes, b[0])
+		c, err := into.decodeCommand(n, f.bytes, b[0], len(cmds))
 		if err != nil {
 			return err
 		}
@@ -196,19 +206,7 @@ func decodeCommand(n protowire.Number, b []byte, format byte) (Command, error) {
 		})
 		return c, err
 	case tagConfirm:
-		var c Confirm
-		err := eachField(b, func(n protowire.Number, f field) error {
-			switch n {
-			case 1:
-				c.Client = f.num
-			case 2:
-				c.UpTo = f.num
-			default:
-				return unknownField(n, f)
-			}
-			return nil
-		})
-		return c, err
+		return decodeConfirm(b)
 	case tagEnd:
 		var c End
 		err := eachField(b, func(n protowire.Number, f field) error {
@@ -292,10 +290,10 @@ func (c Logged) body(b []byte) []byte {
 
 func (c Left) body(b []byte) []byte { return appendBytes(b, 1, []byte(c.Silo)) }
 
-// room is about how many bytes a decision takes, with a small command after it.
+// room is about how many bytes a decision takes.
 func (d Decision) room() int {
 	const beside = 24 // tags, lengths and numbers of one part
-	n := 3*beside + len(d.Reply)
+	n := 2*beside + len(d.Reply)
 	for _, r := range d.Reads {
 		n += beside + len(r.Key.Grain.Kind()) + len(r.Key.Grain.Key())
 	}
@@ -316,16 +314,11 @@ func (d Decision) body(b []byte) []byte {
 	for _, w := range d.Writes {
 		b = wire.AppendElement(b, 3, w, appendWrite)
 	}
-	var sub []byte
 	for _, o := range d.Ops {
-		sub = appendBytes(sub[:0], 1, []byte(o.Variable.Kind()))
-		sub = appendBytes(sub, 2, []byte(o.Variable.Key()))
-		sub = appendBytes(sub, 3, o.Op)
-		if d.Late {
-			sub = appendNum(sub, 4, o.At)
+		if !d.Late {
+			o.At = 0
 		}
-		b = protowire.AppendTag(b, 4, protowire.BytesType)
-		b = protowire.AppendBytes(b, sub)
+		b = wire.AppendElement(b, 4, o, appendOperation)
 	}
 	if d.HasReply {
 		b = protowire.AppendTag(b, 5, protowire.BytesType)
@@ -340,6 +333,10 @@ func (d Decision) body(b []byte) []byte {
 	return appendAttempt(b, 7, d.Call)
 }
 
+func appendOperation(b []byte, o Operation) []byte {
+	return appendNum(appendBytes(appendID(b, o.Variable), 3, o.Op), 4, o.At)
+}
+
 func appendWrite(b []byte, w Write) []byte {
 	if w.Patch {
 		return appendNum(appendBytes(appendKey(b, w.Key), 4, w.Value), 5, 1)
@@ -347,149 +344,23 @@ func appendWrite(b []byte, w Write) []byte {
 	return appendBytes(appendKey(b, w.Key), 4, w.Value)
 }
 
-func decodeDecision(b []byte, format byte) (Decision, error) {
-	var parts [4]int
-	_ = eachField(b, func(n protowire.Number, _ field) error { // its error comes again below
-		if int(n) < len(parts) {
-			parts[n]++
-		}
-		return nil
-	})
-	d := Decision{Reads: slices.Grow([]Read(nil), parts[2]), Writes: slices.Grow([]Write(nil), parts[3])}
-	err := eachField(b, func(n protowire.Number, f field) (err error) {
-		if n > 5 && format < formatV2 || n > 6 && format < formatV3 || n > 7 && format < formatV5 {
-			return unknownField(n, f)
-		}
-		switch n {
-		case 1:
-			d.Attempt, err = decodeAttempt(f.bytes)
-		case 2:
-			var r Read
-			r, err = decodeRead(f.bytes)
-			d.Reads = append(d.Reads, r)
-		case 3:
-			var w Write
-			w, err = decodeWrite(f.bytes, format)
-			d.Writes = append(d.Writes, w)
-		case 4:
-			var o Operation
-			o, err = decodeOperation(f.bytes, format)
-			d.Ops = append(d.Ops, o)
-		case 5:
-			d.Reply, d.HasReply = f.bytes, true
-		case 6:
-			if d.Late = f.num == 1; !d.Late {
-				err = errMalformed
-			}
-		case 7:
-			d.Call, err = decodeAttempt(f.bytes)
-		case 8:
-			var c Check
-			c, err = decodeCheck(f.bytes)
-			d.Checks = append(d.Checks, c)
-		default:
-			err = unknownField(n, f)
-		}
-		return err
-	})
-	if err == nil && !d.Late && slices.ContainsFunc(d.Ops, func(o Operation) bool { return o.At != 0 }) {
-		err = fmt.Errorf("%w: a position in a decision that is not late", errMalformed)
-	}
-	return d, err
-}
-
 func appendRead(b []byte, r Read) []byte {
 	b = appendKey(b, r.Key)
 	return appendAttempt(b, 4, r.Version)
 }
 
-func decodeRead(b []byte) (Read, error) {
-	r, err := borrowRead(b)
-	r.Key = r.Key.clone()
-	return r, err
-}
-
-// borrowRead is decodeRead without copies: the names in its key are the memory of b, and must not be kept.
-func borrowRead(b []byte) (r Read, err error) {
-	var kind, key []byte
-	for len(b) > 0 && err == nil {
-		n, f, rest, ok := nextField(b)
-		switch b = rest; {
-		case !ok:
-			err = errMalformed
-		case n == 1:
-			kind = f.bytes
-		case n == 2:
-			key = f.bytes
-		case n == 3:
-			r.Key.State, err = f.uint32()
-		case n == 4:
-			r.Version, err = decodeAttempt(f.bytes)
-		default:
-			err = unknownField(n, f)
-		}
-	}
-	r.Key.Grain = wire.NewID(borrow(kind), borrow(key))
-	return r, err
-}
-
-// borrow is b as a string, for as long as nobody changes b.
-func borrow(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
-
-// clone gives the names of a key memory of their own.
-func (k StateKey) clone() StateKey {
-	kind := k.Grain.Kind()
-	both := strings.Clone(kind + k.Grain.Key())
-	return StateKey{Grain: wire.NewID(both[:len(kind)], both[len(kind):]), State: k.State}
-}
-
-func decodeWrite(b []byte, format byte) (Write, error) {
-	var w Write
-	var kind, key string
-	err := eachField(b, func(n protowire.Number, f field) error {
-		if n == 4 {
-			w.Value = f.bytes
-			return nil
-		}
-		if n == 5 && f.num == 1 && format >= formatV5 {
-			w.Patch = true
-			return nil
-		}
-		return decodeKeyField(n, f, &kind, &key, &w.Key.State)
-	})
-	w.Key.Grain = wire.NewID(kind, key)
-	return w, err
-}
-
-func decodeOperation(b []byte, format byte) (Operation, error) {
-	var kind, key string
-	var o Operation
-	err := eachField(b, func(n protowire.Number, f field) error {
-		if n > 3 && format < formatV2 {
-			return unknownField(n, f)
-		}
-		switch n {
-		case 1:
-			kind = string(f.bytes)
-		case 2:
-			key = string(f.bytes)
-		case 3:
-			o.Op = f.bytes
-		case 4:
-			o.At = f.num
-		default:
-			return unknownField(n, f)
-		}
-		return nil
-	})
-	o.Variable = wire.NewID(kind, key)
-	return o, err
-}
-
 func appendKey(b []byte, k StateKey) []byte {
-	b = appendBytes(b, 1, []byte(k.Grain.Kind()))
-	b = appendBytes(b, 2, []byte(k.Grain.Key()))
-	return appendNum(b, 3, uint64(k.State))
+	return appendNum(appendID(b, k.Grain), 3, uint64(k.State))
+}
+
+func appendID(b []byte, id wire.ID) []byte {
+	if kind := id.Kind(); kind != "" {
+		b = protowire.AppendString(append(b, 1<<3|byte(protowire.BytesType)), kind)
+	}
+	if key := id.Key(); key != "" {
+		b = protowire.AppendString(append(b, 2<<3|byte(protowire.BytesType)), key)
+	}
+	return b
 }
 
 func decodeKeyField(n protowire.Number, f field, kind, key *string, state *uint32) (err error) {
@@ -510,30 +381,9 @@ func appendAttempt(b []byte, n protowire.Number, a Attempt) []byte {
 	if a.IsZero() {
 		return b
 	}
-	var sub [32]byte
-	s := appendNum(sub[:0], 1, a.ID.Client)
-	s = appendNum(s, 2, a.ID.Seq)
-	s = appendNum(s, 3, uint64(a.N))
-	b = protowire.AppendTag(b, n, protowire.BytesType)
-	return protowire.AppendBytes(b, s)
-}
-
-func decodeAttempt(b []byte) (Attempt, error) {
-	var a Attempt
-	err := eachField(b, func(n protowire.Number, f field) (err error) {
-		switch n {
-		case 1:
-			a.ID.Client = f.num
-		case 2:
-			a.ID.Seq = f.num
-		case 3:
-			a.N, err = f.uint32()
-		default:
-			err = unknownField(n, f)
-		}
-		return err
-	})
-	return a, err
+	b = append(protowire.AppendTag(b, n, protowire.BytesType), 0)
+	at := len(b)
+	return wire.Sealed(appendNum(appendNum(appendNum(b, 1, a.ID.Client), 2, a.ID.Seq), 3, uint64(a.N)), at)
 }
 
 // field is one decoded protobuf field: num for a varint, bytes for a length-prefixed one.

@@ -27,7 +27,9 @@ func (l *Ledger) Dependencies(entry []byte, missing []Attempt) (makes Attempt, _
 		case 1:
 			attempt, _ = decodeAttempt(f.bytes)
 		case 2:
-			if r, err := borrowRead(f.bytes); err == nil {
+			var r Read
+			if id, err := r.decode(f.bytes); err == nil {
+				r.Key.Grain = id.peek()
 				missing = l.missing(missing, r)
 			}
 		case 3:

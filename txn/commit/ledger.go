@@ -96,7 +96,8 @@ type Ledger struct {
 	writers    []*func([]Write) // see WatchWrites
 	generation uint64           // counts restores: a capture of an older one has nothing to give back
 
-	faults faults
+	scratch scratch
+	faults  faults
 }
 
 // faults switch safety checks off, for the tests that prove that the checkers notice.
@@ -176,8 +177,9 @@ func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 		return nil
 	}
 	made := len(l.fresh)
-	cmds, err := DecodeEntry(entry)
-	if errors.As(err, &l.halted) {
+	defer l.scratch.reset()
+	cmds, err := decodeEntry(entry, &l.scratch)
+	if err != nil && errors.As(err, &l.halted) {
 		return nil
 	}
 	l.past.turn(l.pos, l.config.Past)
@@ -186,12 +188,12 @@ func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 	if err == nil {
 		l.format = max(l.format, min(entry[0], formatV4)) // see conclude for what format 5 adds to a snapshot
 	}
-	var rs []Result
+	rs := l.scratch.results[:0]
 	if err != nil {
-		rs = []Result{invalid(err.Error())}
+		rs = append(rs, invalid(err.Error()))
 	}
 	for _, c := range cmds {
-		if ShareOf(c).Late {
+		if d, ok := c.(*Decision); ok && d.Late || !ok && ShareOf(c).Late {
 			l.past.begin(before)
 		}
 		rs = append(rs, l.applyCommand(c))
@@ -217,6 +219,10 @@ func (l *Ledger) Halted() error {
 
 func (l *Ledger) applyCommand(c Command) Result {
 	switch c := c.(type) {
+	case *Decision:
+		return l.decide(*c, true)
+	case *Confirm:
+		return l.confirm(*c)
 	case Register:
 		return l.register(c)
 	case Decision:
@@ -429,8 +435,33 @@ func (l *Ledger) refuse(a Attempt, r Result) Result {
 	return r
 }
 
+// fewParts is how many reads are compared faster than they are put into a map.
+const fewParts = 8
+
+// isPlain says that d has few reads, of different states, and writes some of these in the same order.
+func (d Decision) isPlain() bool {
+	if len(d.Reads) > fewParts {
+		return false
+	}
+	writes := d.Writes
+	for i, r := range d.Reads {
+		for _, earlier := range d.Reads[:i] {
+			if earlier.Key == r.Key {
+				return false
+			}
+		}
+		if len(writes) > 0 && writes[0].Key == r.Key {
+			writes = writes[1:]
+		}
+	}
+	return len(writes) == 0
+}
+
 // check says what is wrong with d by itself; "" if nothing is.
 func (d Decision) check() string {
+	if d.isPlain() {
+		return ""
+	}
 	written := make(map[StateKey]bool, len(d.Reads)) // has all that were read
 	for i, r := range d.Reads {
 		if written[r.Key] = false; len(written) == i {

@@ -2,8 +2,11 @@ package commit
 
 import (
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // Code says how the ledger answered a command.
@@ -66,7 +69,9 @@ func DecodeResults(b []byte) ([]Result, error) {
 	if len(b) == 0 || b[0] != formatV1 {
 		return nil, fmt.Errorf("commit: results: %w: unknown format", errMalformed)
 	}
-	var rs []Result
+	n := 0
+	_ = eachField(b[1:], func(protowire.Number, field) error { n++; return nil }) // its error comes again below
+	rs := slices.Grow([]Result(nil), min(n, 16))
 	err := eachField(b[1:], func(n protowire.Number, f field) error {
 		if n != 1 {
 			return unknownField(n, f)
@@ -83,25 +88,20 @@ func DecodeResults(b []byte) ([]Result, error) {
 
 // EncodeResults is the inverse of [DecodeResults].
 func EncodeResults(rs []Result) []byte {
-	b := []byte{formatV1}
-	var body []byte
-	for _, r := range rs {
-		body = r.append(body[:0])
-		b = protowire.AppendTag(b, 1, protowire.BytesType)
-		b = protowire.AppendBytes(b, body)
+	b := append(make([]byte, 0, 16+8*len(rs)), formatV1)
+	for i := range rs {
+		b = append(protowire.AppendTag(b, 1, protowire.BytesType), 0)
+		b = wire.Sealed(rs[i].append(b), len(b))
 	}
 	return b
 }
 
-func (r Result) append(b []byte) []byte {
+func (r *Result) append(b []byte) []byte {
 	b = appendNum(b, 1, uint64(r.Code))
 	b = appendAttempt(b, 2, r.Attempt)
 	b = appendNum(b, 3, r.Client)
-	var sub []byte
 	for _, s := range r.Stale {
-		sub = appendRead(sub[:0], s)
-		b = protowire.AppendTag(b, 4, protowire.BytesType)
-		b = protowire.AppendBytes(b, sub)
+		b = wire.AppendElement(b, 4, s, appendRead)
 	}
 	if r.HasReply {
 		b = protowire.AppendTag(b, 5, protowire.BytesType)
