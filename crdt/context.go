@@ -133,6 +133,15 @@ func compareRuns(a, b Run) int {
 	return Dot{a.Actor, a.From}.Compare(Dot{b.Actor, b.From})
 }
 
+// precedes says whether all dots of c come before all dots of o.
+func (c *Context) precedes(o *Context) bool {
+	if len(c.runs) == 0 || len(o.runs) == 0 {
+		return true
+	}
+	last, first := c.runs[len(c.runs)-1], o.runs[0]
+	return Dot{last.Actor, last.To}.Compare(Dot{first.Actor, first.From}) < 0
+}
+
 // meets says whether both contain some dot.
 func (c *Context) meets(o *Context) bool {
 	for _, r := range o.runs {

@@ -34,8 +34,11 @@ func (c *Context) Append(b []byte) []byte {
 
 // DecodeContext reads a context that fills b. Memory stays within 12 times len(b). Other bytes give a
 // *DecodeError.
-func DecodeContext(b []byte) (Context, error) {
-	var c Context
+func DecodeContext(b []byte) (Context, error) { return decodeContext(nil, b) }
+
+// decodeContext puts the runs into room, an empty list, while they fit.
+func decodeContext(room []Run, b []byte) (Context, error) {
+	c := Context{runs: room}
 	r := reader{message: "Context", b: b}
 	var last Actor
 	for r.next(1) {

@@ -88,6 +88,26 @@ func (op SetOp[E]) Effect(m *Minter) *Set[E] {
 	return delta
 }
 
+// AppendSetAdd appends the encoded Effect of an encoded operation that adds one element and has observed no dot. It
+// allocates nothing. For any other bytes, and for the change of a device, ok is false and m is unchanged.
+func AppendSetAdd[E comparable](b, op []byte, m *Minter, codec Codec[E]) (delta []byte, ok bool) {
+	r := reader{message: "SetOp", b: op}
+	if r.version(); !r.next() || r.num != 2 || m.naming() != nil {
+		return b, false
+	}
+	raw := r.bytes()
+	if r.err != nil || r.off != len(op) {
+		return b, false
+	}
+	e, err := codec.Decode(raw)
+	if err != nil {
+		return b, false
+	}
+	d := m.Mint()
+	ctx := Context{runs: []Run{{d.Actor, d.Counter, d.Counter}}}
+	return appendFlatRow(appendNested(appendVersion(b), 2, ctx.Append), []pair[E]{{d, e}}, codec), true
+}
+
 // AppendSetOp appends the encoding of op, message SetOp of crdt.proto. It keeps the order of the elements.
 func AppendSetOp[E comparable](b []byte, op SetOp[E], codec Codec[E]) []byte {
 	b = appendVersion(b)
@@ -129,8 +149,10 @@ func DecodeSetOp[E comparable](b []byte, codec Codec[E]) (SetOp[E], error) {
 }
 
 // context reads a non-empty context.
-func (r *reader) context() Context {
-	c, err := DecodeContext(r.bytes())
+func (r *reader) context() Context { return r.contextIn(nil) }
+
+func (r *reader) contextIn(room []Run) Context {
+	c, err := decodeContext(room, r.bytes())
 	if err != nil {
 		r.failWith(err, "context")
 	} else if r.err == nil && c.IsEmpty() {

@@ -16,11 +16,7 @@ func (s *Set[E]) Append(b []byte, codec Codec[E]) []byte {
 			for n < len(flat) && flat[n].dot.Actor == flat[0].dot.Actor {
 				n++
 			}
-			b = appendSetRow(b, flat[0].dot.Actor, codec, func(f func(uint64, E)) {
-				for i := range flat[:n] {
-					f(flat[i].dot.Counter, flat[i].e)
-				}
-			})
+			b = appendFlatRow(b, flat[:n], codec)
 			flat = flat[n:]
 		}
 		return b
@@ -43,6 +39,25 @@ func (s *Set[E]) Append(b []byte, codec Codec[E]) []byte {
 // EncodedSize returns how many bytes Append appends. It encodes: O(n).
 func (s *Set[E]) EncodedSize(codec Codec[E]) int { return len(s.Append(nil, codec)) }
 
+// appendFlatRow is appendSetRow of dots that one actor has minted. It allocates nothing.
+func appendFlatRow[E comparable](b []byte, row []pair[E], codec Codec[E]) []byte {
+	return appendNested(b, 3, func(b []byte) []byte {
+		b = appendUint(b, 1, uint64(row[0].dot.Actor))
+		b = appendNested(b, 2, func(b []byte) []byte {
+			var last uint64
+			for i := range row {
+				b = appendPacked(b, row[i].dot.Counter-last-1)
+				last = row[i].dot.Counter
+			}
+			return b
+		})
+		for i := range row {
+			b = appendNested(b, 3, func(b []byte) []byte { return codec.Append(b, row[i].e) })
+		}
+		return b
+	})
+}
+
 func appendSetRow[E comparable](b []byte, a Actor, codec Codec[E], each func(func(uint64, E))) []byte {
 	return appendNested(b, 3, func(b []byte) []byte {
 		b = appendUint(b, 1, uint64(a))
@@ -64,14 +79,53 @@ func appendSetRow[E comparable](b []byte, a Actor, codec Codec[E], each func(fun
 // DecodeSet reads a set that fills b. Other bytes give a *DecodeError. So do a live dot outside the context, and
 // different numbers of dots and elements.
 func DecodeSet[E comparable](b []byte, codec Codec[E]) (*Set[E], error) {
-	s := &Set[E]{}
+	d := &addDelta[E]{}
+	if err := d.decode(b, codec); err != nil {
+		return nil, err
+	}
+	return &d.set, nil
+}
+
+// DecodeSets reads several sets and returns their join. It fails as DecodeSet does. Deltas in the order of their dots
+// cost no allocations of their own.
+func DecodeSets[E comparable](all [][]byte, codec Codec[E]) (*Set[E], error) {
+	if len(all) == 1 {
+		return DecodeSet(all[0], codec)
+	}
+	sum := &struct {
+		addDelta[E]
+		more more[E]
+		next addDelta[E]
+	}{more: more[E]{flat: make([]pair[E], 0, len(all))}}
+	s, next := &sum.set, &sum.next.set
+	s.ctx.runs, s.live.more = sum.run[:0], &sum.more
+	for _, b := range all {
+		if err := sum.next.decode(b, codec); err != nil {
+			return nil, err
+		}
+		if s.live.indexed() || next.live.indexed() || !s.ctx.precedes(&next.ctx) {
+			s.Join(next)
+			continue
+		}
+		for _, r := range next.ctx.runs {
+			s.ctx.push(r)
+		}
+		s.live.setFlat(append(s.live.flat(), next.live.flat()...))
+	}
+	return s, nil
+}
+
+// decode replaces the set.
+func (d *addDelta[E]) decode(b []byte, codec Codec[E]) error {
+	d.set = Set[E]{}
+	s := &d.set
 	r := reader{message: "Set", b: b}
 	r.version()
 	var last Actor
 	for r.next(3) {
 		switch r.num {
 		case 2:
-			s.ctx = r.context()
+			s.ctx = r.contextIn(d.run[:0])
 		case 3:
 			row := reader{message: "Set.Row", b: r.bytes()}
 			last = decodeSetRow(s, &row, last, codec)
@@ -81,10 +135,10 @@ func DecodeSet[E comparable](b []byte, codec Codec[E]) (*Set[E], error) {
 		}
 	}
 	if err := r.finish(); err != nil {
-		return nil, err
+		return err
 	}
 	s.live.settle()
-	return s, nil
+	return nil
 }
 
 func decodeSetRow[E comparable](s *Set[E], r *reader, last Actor, codec Codec[E]) Actor {
