@@ -49,15 +49,15 @@ func (l *Ledger) since(checks []Check, room int) Since {
 			return missed
 		}
 		for _, e := range l.past.eras {
-			of := e.of[c.Variable]
-			if of == nil || of.last <= c.At {
+			of := e.since(c.Variable, c.At)
+			if of == nil {
 				continue
 			}
 			if s.Changed = true; !collect {
 				return s
 			}
 			for _, i := range slices.Backward(of.at) {
-				d := e.log[i]
+				d := e.log.delta(i, c.Variable)
 				if d.Pos <= c.At {
 					break
 				}

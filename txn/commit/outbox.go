@@ -1,9 +1,6 @@
 package commit
 
 import (
-	"bytes"
-	"errors"
-	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -27,10 +24,24 @@ func (l *Ledger) Drain(f func(Delta)) {
 	l.mu.Lock()
 	fresh := l.fresh
 	l.fresh = nil
+	if cap(fresh) <= reusedDeltas {
+		l.fresh = fresh[:0] // nothing is applied before f has had all
+	}
 	l.mu.Unlock()
 	for _, d := range fresh {
 		f(d)
 	}
+	clear(fresh)
+}
+
+// reusedDeltas is the longest list of deltas whose memory is used again.
+const reusedDeltas = 1 << 12
+
+// Owes says whether deltas after a position are kept.
+func (l *Ledger) Owes(after uint64) bool {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.outbox.upTo(after) < len(l.outbox.kept)
 }
 
 // Outbox returns the kept deltas after a position, in log order: those that some silo of [Ledger.Silos]
@@ -145,75 +156,13 @@ func (l *Ledger) letGo() {
 		o.floor = slices.Max(slices.Collect(maps.Values(o.logged)))
 	}
 	n := o.upTo(o.floor)
-	clear(o.kept[:n])
-	if o.kept = o.kept[n:]; len(o.kept) == 0 {
+	switch left := len(o.kept) - n; {
+	case left == 0:
 		o.kept = nil
-	}
-}
-
-// effects are what a decision's operations do, computed before anything is changed.
-type effects struct {
-	own    map[wire.ID][]byte
-	deltas []Delta
-}
-
-func (l *Ledger) effects(d Decision) (e effects, err error) {
-	if len(d.Ops) == 0 {
-		return e, nil
-	}
-	if l.config.Effect == nil {
-		return e, errors.New("this ledger takes no operations on variables")
-	}
-	e.own = make(map[wire.ID][]byte, 1)
-	made, all := &era{}, map[wire.ID]*before{}
-	for _, o := range d.Ops {
-		own, ok := e.own[o.Variable]
-		if !ok {
-			own, _ = l.own.get(o.Variable)
-		}
-		past := missed{ledger: l, op: o, made: made, before: &before{}}
-		if d.Late && len(d.Ops) > 1 {
-			if all[o.Variable] == nil {
-				all[o.Variable] = &before{own: map[uint64][]byte{}}
-			}
-			past.before = all[o.Variable]
-			past.change = past.before.names.Next(o.Op)
-		}
-		delta, newOwn, err := l.effect(o, own, d.Late, past)
-		if err != nil {
-			return effects{}, fmt.Errorf("an operation on %v: %w", o.Variable, err)
-		}
-		if past.change != 0 {
-			past.before.own[past.change] = own
-		}
-		e.own[o.Variable] = newOwn
-		if len(delta) > 0 {
-			e.deltas = append(e.deltas, Delta{Pos: l.pos, Variable: o.Variable, Bytes: delta})
-			if d.Late && len(d.Ops) > 1 {
-				made.add(e.deltas[len(e.deltas)-1])
-			}
-		}
-	}
-	return e, nil
-}
-
-// effect lends the host's function the machine's own bytes, but its own copy of the entry's, which it
-// may keep.
-func (l *Ledger) effect(o Operation, own []byte, late bool, past missed) (delta, newOwn []byte, err error) {
-	op := bytes.Clone(o.Op)
-	if late && l.config.EffectAfter != nil {
-		return l.config.EffectAfter(o.Variable, own, op, past)
-	}
-	return l.config.Effect(o.Variable, own, op)
-}
-
-func (l *Ledger) emit(e effects) {
-	for _, v := range slices.SortedFunc(maps.Keys(e.own), compareID) {
-		l.putOwn(v, e.own[v])
-	}
-	for _, d := range e.deltas {
-		l.fresh = append(l.fresh, d)
-		l.outbox.add(d)
-		l.past.add(d)
+	case left <= 4*n && len(o.kept) >= cap(o.kept)/4: // under a steady load the list is never made anew
+		o.kept = slices.Delete(o.kept, 0, n)
+	default:
+		clear(o.kept[:n])
+		o.kept = o.kept[n:]
 	}
 }

@@ -1,7 +1,10 @@
 package commit
 
 import (
+	"encoding/binary"
+	"iter"
 	"slices"
+	"sync"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -13,21 +16,94 @@ import (
 // entries hold the same, and what an era says of a variable is joined once.
 type past struct {
 	eras []*era // oldest first; none until an operation that observes was applied
+	lent missed // to the operation at hand
 }
 
 // era is what was done after a position, up to that of the next era.
 type era struct {
 	after uint64
-	log   []Delta // in order; only appended to
+	last  uint64 // position of the newest
+	log   pages
 	bytes int
-	of    map[wire.ID]*changes
+
+	// Most operations never ask for the past. So the log is indexed only when somebody asks.
+	mu      sync.Mutex // readers of the ledger ask, too
+	indexed mark       // where the first delta stands that is not in index
+	index   map[wire.ID]*changes
+}
+
+// pages are encoded deltas in their order, and only appended to. The collector need not look into them.
+type pages [][]byte
+
+// mark is where a delta stands in pages.
+type mark struct{ page, offset int32 }
+
+// A page is twice as large as the one before it, within these bounds, or as large as its one delta.
+const leastPage, mostPage = 256, 64 << 10
+
+func (p pages) with(d Delta) pages {
+	kind, key := d.Variable.Kind(), d.Variable.Key()
+	size := 4*binary.MaxVarintLen64 + len(kind) + len(key) + len(d.Bytes)
+	if n := len(p); n == 0 {
+		p = append(p, make([]byte, 0, max(size, leastPage)))
+	} else if last := p[n-1]; cap(last)-len(last) < size {
+		p = append(p, make([]byte, 0, max(size, min(2*cap(last), mostPage))))
+	}
+	b := binary.AppendUvarint(p[len(p)-1], d.Pos)
+	b = append(binary.AppendUvarint(b, uint64(len(kind))), kind...)
+	b = append(binary.AppendUvarint(b, uint64(len(key))), key...)
+	p[len(p)-1] = append(binary.AppendUvarint(b, uint64(len(d.Bytes))), d.Bytes...)
+	return p
+}
+
+// read returns the parts of the delta at a mark, and the mark behind it.
+func (p pages) read(at mark) (pos uint64, kind, key, delta []byte, behind mark) {
+	b := p[at.page][at.offset:]
+	next := func() []byte {
+		size, n := binary.Uvarint(b)
+		end := n + int(size)
+		part := b[n:end:end]
+		b = b[end:]
+		return part
+	}
+	pos, n := binary.Uvarint(b)
+	b = b[n:]
+	kind, key, delta = next(), next(), next()
+	return pos, kind, key, delta, mark{at.page, int32(len(p[at.page]) - len(b))}
+}
+
+// delta returns the delta at a mark, which is one of that variable.
+func (p pages) delta(at mark, variable wire.ID) Delta {
+	pos, _, _, delta, _ := p.read(at)
+	return Delta{Pos: pos, Variable: variable, Bytes: delta}
+}
+
+// from yields the deltas from a mark on, and their marks.
+func (p pages) from(at mark) iter.Seq2[mark, Delta] {
+	return func(yield func(mark, Delta) bool) {
+		var name string // of the last kind
+		for int(at.page) < len(p) {
+			if int(at.offset) == len(p[at.page]) {
+				at = mark{page: at.page + 1}
+				continue
+			}
+			pos, kind, key, delta, behind := p.read(at)
+			if string(kind) != name {
+				name = string(kind)
+			}
+			if !yield(at, Delta{Pos: pos, Variable: wire.NewID(name, string(key)), Bytes: delta}) {
+				return
+			}
+			at = behind
+		}
+	}
 }
 
 // changes are an era's of one variable.
 type changes struct {
-	at     []int32 // in the era's log
-	last   uint64  // position of the newest
-	joined int     // how many of them state holds
+	at     []mark
+	last   uint64 // position of the newest
+	joined int    // how many of them state holds
 	state  wire.Object
 }
 
@@ -64,18 +140,41 @@ func (p *past) add(d Delta) {
 }
 
 func (e *era) add(d Delta) {
-	c := e.of[d.Variable]
-	if c == nil {
-		if e.of == nil {
-			e.of = map[wire.ID]*changes{}
-		}
-		c = &changes{}
-		e.of[d.Variable] = c
-	}
-	c.at = append(c.at, int32(len(e.log)))
-	c.last = d.Pos
-	e.log = append(e.log, d)
+	e.log, e.last = e.log.with(d), d.Pos
 	e.bytes += changeCost + len(d.Bytes) + len(d.Variable.Kind()) + len(d.Variable.Key())
+}
+
+// of returns the changes of a variable, nil if there are none. e may be nil.
+func (e *era) of(variable wire.ID) *changes {
+	if e == nil || len(e.log) == 0 {
+		return nil
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.index == nil {
+		e.index = map[wire.ID]*changes{}
+	}
+	for at, d := range e.log.from(e.indexed) {
+		c := e.index[d.Variable]
+		if c == nil {
+			c = &changes{}
+			e.index[d.Variable] = c
+		}
+		c.at, c.last = append(c.at, at), d.Pos
+	}
+	last := len(e.log) - 1
+	e.indexed = mark{int32(last), int32(len(e.log[last]))}
+	return e.index[variable]
+}
+
+// since returns the changes of a variable if there is one after a position, and nil otherwise.
+func (e *era) since(variable wire.ID, pos uint64) *changes {
+	if e.last > pos {
+		if c := e.of(variable); c != nil && c.last > pos {
+			return c
+		}
+	}
+	return nil
 }
 
 // join brings the state of one variable's changes up to date, and returns it.
@@ -84,7 +183,8 @@ func (e *era) join(c *changes, empty func() wire.Object) (wire.Object, error) {
 		c.state = empty()
 	}
 	for ; c.joined < len(c.at); c.joined++ {
-		if _, err := c.state.Join(e.log[c.at[c.joined]].Bytes); err != nil {
+		_, _, _, delta, _ := e.log.read(c.at[c.joined])
+		if _, err := c.state.Join(delta); err != nil {
 			return nil, err
 		}
 	}
@@ -94,13 +194,13 @@ func (e *era) join(c *changes, empty func() wire.Object) (wire.Object, error) {
 // captured is the past as it was at one time, for a snapshot.
 type captured struct {
 	after uint64
-	log   []Delta
+	log   pages
 }
 
 func (p *past) capture() []captured {
 	var all []captured
 	for _, e := range p.eras {
-		all = append(all, captured{e.after, slices.Clip(e.log)})
+		all = append(all, captured{e.after, slices.Clone(e.log)})
 	}
 	return all
 }
@@ -109,7 +209,7 @@ func (p *past) capture() []captured {
 type missed struct {
 	ledger *Ledger
 	op     Operation
-	made   *era // by earlier operations of the same decision
+	made   *era // by earlier operations of the same decision; it and before may be nil
 	before *before
 	change uint64
 }
@@ -136,7 +236,7 @@ func (m missed) States() (states []wire.Object, err error) {
 	}
 	empty := func() wire.Object { return m.ledger.config.Object(m.op.Variable) }
 	for _, e := range m.ledger.past.eras {
-		if c := e.of[m.op.Variable]; c != nil {
+		if c := e.of(m.op.Variable); c != nil {
 			state, err := e.join(c, empty)
 			if err != nil {
 				return nil, err
@@ -144,7 +244,7 @@ func (m missed) States() (states []wire.Object, err error) {
 			states = append(states, state)
 		}
 	}
-	if c := m.made.of[m.op.Variable]; c != nil {
+	if c := m.made.of(m.op.Variable); c != nil {
 		state, err := m.made.join(c, empty)
 		if err != nil {
 			return nil, err
@@ -159,7 +259,9 @@ func (m missed) Change() uint64 { return m.change }
 
 // Before implements wire.Past.
 func (m missed) Before(change uint64) (own []byte, made bool) {
-	own, made = m.before.own[change]
+	if m.before != nil {
+		own, made = m.before.own[change]
+	}
 	return own, made
 }
 
@@ -172,7 +274,7 @@ func (m missed) Changed() (bool, error) {
 		return false, wire.ErrMissed
 	}
 	for _, e := range m.ledger.past.eras {
-		if c := e.of[m.op.Variable]; c != nil && c.last > m.op.At {
+		if e.since(m.op.Variable, m.op.At) != nil {
 			return true, nil
 		}
 	}

@@ -182,7 +182,7 @@ func (s *Snapshot) Write(w io.Writer) error {
 		e.record(recEra, func(b []byte) []byte { return appendNum(b, 1, p.after) })
 	}
 	for _, p := range s.past {
-		for _, d := range p.log {
+		for _, d := range p.log.from(mark{}) {
 			e.record(recPast, func(b []byte) []byte { return appendDelta(b, d) })
 		}
 	}
@@ -425,7 +425,7 @@ func (l *Ledger) readPast(b []byte) error {
 		return fmt.Errorf("%w: a past delta of %v at %d", errMalformed, o.Variable, pos)
 	}
 	e := l.past.eras[i]
-	if n := len(e.log); n > 0 && e.log[n-1].Pos > pos {
+	if e.last > pos {
 		return fmt.Errorf("%w: a past delta of %v at %d", errMalformed, o.Variable, pos)
 	}
 	e.add(Delta{Pos: pos, Variable: o.Variable, Bytes: o.Op})

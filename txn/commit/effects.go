@@ -1,0 +1,111 @@
+package commit
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// effects are what a decision's operations do, computed before anything is changed.
+type effects struct {
+	own    map[wire.ID][]byte
+	deltas []Delta
+
+	// Most decisions have one operation. Then these stand in place of the others.
+	one    bool
+	delta  Delta
+	newOwn []byte
+}
+
+func (l *Ledger) effects(d Decision) (e effects, err error) {
+	if len(d.Ops) == 0 {
+		return e, nil
+	}
+	if l.config.Effect == nil {
+		return e, errors.New("this ledger takes no operations on variables")
+	}
+	if len(d.Ops) == 1 {
+		o := d.Ops[0]
+		own, _ := l.own.get(o.Variable)
+		e.one, e.delta = true, Delta{Pos: l.pos, Variable: o.Variable}
+		e.delta.Bytes, e.newOwn, err = l.effect(own, d.Late, missed{op: o})
+		return e, err
+	}
+	e.own = make(map[wire.ID][]byte, len(d.Ops))
+	made, all := &era{}, map[wire.ID]*before{}
+	for _, o := range d.Ops {
+		own, ok := e.own[o.Variable]
+		if !ok {
+			own, _ = l.own.get(o.Variable)
+		}
+		past := missed{op: o, made: made}
+		if d.Late {
+			if all[o.Variable] == nil {
+				all[o.Variable] = &before{own: map[uint64][]byte{}}
+			}
+			past.before = all[o.Variable]
+			past.change = past.before.names.Next(o.Op)
+		}
+		delta, newOwn, err := l.effect(own, d.Late, past)
+		if err != nil {
+			return effects{}, err
+		}
+		if past.change != 0 {
+			past.before.own[past.change] = own
+		}
+		e.own[o.Variable] = newOwn
+		if len(delta) > 0 {
+			e.deltas = append(e.deltas, Delta{Pos: l.pos, Variable: o.Variable, Bytes: delta})
+			if d.Late {
+				made.add(e.deltas[len(e.deltas)-1])
+			}
+		}
+	}
+	return e, nil
+}
+
+// effect lends the host's function the machine's own bytes and the past, but its own copy of the entry's, which it
+// may keep.
+func (l *Ledger) effect(own []byte, late bool, past missed) (delta, newOwn []byte, err error) {
+	variable, op := past.op.Variable, bytes.Clone(past.op.Op)
+	if late && l.config.EffectAfter != nil {
+		past.ledger = l
+		l.past.lent = past
+		delta, newOwn, err = l.config.EffectAfter(variable, own, op, &l.past.lent)
+		l.past.lent = missed{}
+	} else {
+		delta, newOwn, err = l.config.Effect(variable, own, op)
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("an operation on %v: %w", variable, err)
+	}
+	return delta, newOwn, nil
+}
+
+func (l *Ledger) emit(e effects) {
+	if e.one {
+		l.putOwn(e.delta.Variable, e.newOwn)
+		if len(e.delta.Bytes) > 0 {
+			l.owe(e.delta)
+		}
+		return
+	}
+	if len(e.own) > 0 {
+		for _, v := range slices.SortedFunc(maps.Keys(e.own), compareID) {
+			l.putOwn(v, e.own[v])
+		}
+	}
+	for _, d := range e.deltas {
+		l.owe(d)
+	}
+}
+
+func (l *Ledger) owe(d Delta) {
+	l.fresh = append(l.fresh, d)
+	l.outbox.add(d)
+	l.past.add(d)
+}
