@@ -120,6 +120,16 @@ type (
 		// into one message. That delays each by at most 25 ms and one Tick. More than two sharers are only sent announcements.
 		Spare bool
 	}
+	// Applied is deltas that this node has taken from a log that all neighbours apply, too. They are in the order of the
+	// log, and include all of each of their positions. A neighbour is sent only those that it has not reached within half
+	// of Config.Retry. The machine keeps the list. It does not learn from it that objects have changed: see Machine.Add.
+	Applied struct{ Deltas []Delta }
+	// Omitted says that this node has left out a delta at a position of that log. It comes before the Applied of that
+	// position, or of a later one. Neighbours then send what they have of the kind up to there.
+	Omitted struct {
+		Kind string
+		Pos  uint64
+	}
 	// Received is a message from another node's machine, and that node's incarnation. Messages may be
 	// lost, doubled, delayed and reordered.
 	Received struct {
@@ -158,6 +168,8 @@ type (
 )
 
 func (Local) input()       {}
+func (Applied) input()     {}
+func (Omitted) input()     {}
 func (Received) input()    {}
 func (PeerUp) input()      {}
 func (PeerDown) input()    {}

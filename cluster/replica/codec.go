@@ -68,7 +68,10 @@ func (f frame) size() int {
 
 // ack says that everything below next is durable at the receiver of the stream. If missing is not zero it
 // has received something from until on and waits for what is before.
-type ack struct{ stream, next, missing, until uint64 }
+type ack struct {
+	stream, next, missing, until uint64
+	reach                        // older builds skip it
+}
 
 // totals asks which kinds differ: those whose sums are others, and, unless it is about only these, those that the other
 // side shares and that are not among them.
@@ -294,6 +297,10 @@ func (m *message) encode() []byte {
 		body = varint(body, 2, m.ack.next)
 		body = varint(body, 3, m.ack.missing)
 		body = varint(body, 4, m.ack.until)
+		body = varint(body, 5, m.ack.pos)
+		for _, o := range m.ack.omitted {
+			body = nested(body, 6, varint(varint(item[:0], 1, k.number(o.kind)), 3, o.pos))
+		}
 	case m.sums != nil:
 		field = fieldSums
 		body = varint(body, 1, m.sums.id)

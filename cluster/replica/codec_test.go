@@ -46,6 +46,10 @@ func drawMessage(t *rapid.T) *message {
 		}
 	case 1:
 		m.ack = &ack{stream: number.Draw(t, "stream"), next: number.Draw(t, "next"), missing: number.Draw(t, "missing"), until: number.Draw(t, "until")}
+		m.ack.pos = number.Draw(t, "pos")
+		for _, kind := range []string{"a.A", "b.B"}[:rapid.IntRange(0, 2).Draw(t, "omitted")] {
+			m.ack.omit(Omitted{kind, number.Draw(t, "omission")})
+		}
 	case 2:
 		m.sums = &sums{id: number.Draw(t, "id"), lo: number.Draw(t, "lo"), shift: uint8(rapid.IntRange(0, 64).Draw(t, "shift"))}
 		m.sums.kind = rapid.SampledFrom([]string{"", "a.A", "b.B"}).Draw(t, "kind")

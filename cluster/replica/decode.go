@@ -224,6 +224,18 @@ func (d *decoder) ack(b []byte) (*ack, error) {
 			m.missing = f.number
 		case 4:
 			m.until = f.number
+		case 5:
+			m.pos = f.number
+		case 6:
+			var o omission
+			var err error
+			o.kind, err = d.kind(f.data, func(f field) {
+				if f.id == 3 {
+					o.pos = f.number
+				}
+			})
+			m.omitted = append(m.omitted, o)
+			return err
 		}
 		return nil
 	})

@@ -29,6 +29,12 @@
 //
 // Each message says whether its sender knows trees. A neighbour that does not is sent payloads in place of announcements.
 //
+// # A common log
+//
+// What all nodes take from one log (Applied) need not travel. Each node says in its acknowledgements how far it is in that
+// log. A delta is sent only to a neighbour that has not reached its position a little later: one that lags, that has left
+// it out, or whose build does not say how far it is.
+//
 // # Repair
 //
 // A pass compares all variables that two nodes share. Both keep a sum of state hashes for each kind, which a

@@ -42,6 +42,9 @@ type Machine struct {
 	seenUntil time.Duration              // when its generation ends
 	missing   tree.Missing[uint64, machine.NodeID]
 
+	reach   reach // of this node
+	applied appliedLately
+
 	hooks hooks
 }
 
@@ -135,6 +138,10 @@ func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
 	switch in := in.(type) {
 	case Local:
 		m.local(in)
+	case Applied:
+		m.onApplied(in.Deltas)
+	case Omitted:
+		m.reach.omit(in)
 	case Received:
 		m.receive(in)
 	case Logged:
@@ -161,6 +168,7 @@ func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
 			m.mark(p, e)
 		}
 	case Tick:
+		m.tendApplied()
 		m.tendTrees()
 		for _, p := range m.order {
 			m.touch(p)
@@ -344,7 +352,7 @@ func (m *Machine) Idle() bool {
 			return false
 		}
 	}
-	return m.logging.len() == 0 && m.held.len() == 0
+	return m.logging.len() == 0 && m.held.len() == 0 && m.applied.len() == 0
 }
 
 func (m *Machine) effect(e Effect) { m.out = append(m.out, e) }

@@ -34,6 +34,9 @@ type peer struct {
 	note      note   // what the next Tick sends it
 	announced uint64 // what is held under a lower number is in its stream already
 
+	reach reach  // how far it has said that it is in the log
+	told  uint64 // how far this node has said that it is
+
 	// The stream to it: window holds the frames base to next-1, of which those below sent have been sent.
 	stream           uint64
 	window           fifo[frame]
@@ -186,6 +189,9 @@ func (m *Machine) pump(p *peer) {
 	lost := len(p.gaps) > 0 && m.now-p.gapSince >= m.cfg.Retry/reorderPart
 	if p.ackDue || lost && !p.gapTold {
 		a := &ack{stream: p.inStream, next: p.durable}
+		if p.told != m.reach.pos {
+			a.reach, p.told = m.reach, m.reach.pos
+		}
 		if p.gapTold = lost; lost {
 			a.missing, a.until = p.expected, p.gaps[0].first
 			for _, g := range p.gaps {
@@ -241,6 +247,9 @@ func (m *Machine) sendFrames(p *peer, first, end uint64) uint64 {
 }
 
 func (m *Machine) onAck(p *peer, a *ack) {
+	if a.pos > p.reach.pos {
+		p.reach = a.reach
+	}
 	if a.stream != p.stream {
 		return
 	}

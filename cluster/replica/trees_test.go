@@ -27,7 +27,9 @@ func (c *cluster) sent(from machine.NodeID, s Send) []byte {
 		return s.Message
 	}
 	require.Nil(c.t, m.note, "an older build knows no notes")
-	m.trees = false
+	if m.trees = false; m.ack != nil {
+		m.ack.reach = reach{}
+	}
 	for i := 0; m.batch != nil && i < len(m.batch.frames); i++ {
 		require.False(c.t, m.batch.frames[i].lazy, "an older build knows no announcements")
 		m.batch.frames[i].news = nil
