@@ -65,6 +65,7 @@ type fsm struct {
 	failed  func(error)
 	halted  bool // an entry requires another build
 	gate    gate
+	deltas  []variables.Delta // memory for drain; apply does not keep the list
 
 	drained atomic.Uint64 // up to here, what blocks did to variables is with the replicas here
 }
@@ -87,7 +88,7 @@ func (f *fsm) Apply(pos uint64, entry []byte) []byte {
 
 // drain hands what blocks did to variables to the replicas here.
 func (f *fsm) drain() {
-	var deltas []variables.Delta
+	deltas := f.deltas[:0]
 	f.ledger.Drain(func(d commit.Delta) {
 		deltas = append(deltas, variables.Delta{Variable: d.Variable, Bytes: d.Bytes})
 	})
@@ -97,6 +98,9 @@ func (f *fsm) drain() {
 			f.failed(fmt.Errorf("applying what an atomic block did to variables: %w", err))
 			return
 		}
+	}
+	if clear(deltas); cap(deltas) <= 1<<12 {
+		f.deltas = deltas
 	}
 	f.drained.Store(pos)
 	f.applied(pos)
@@ -133,7 +137,7 @@ func (s *run) confirmLogged() {
 		}
 		// Not the ledger's own position: what it has applied may still be on its way to the replicas.
 		at := s.fsm.drained.Load()
-		if known := slices.Contains(s.ledger.Silos(), string(s.id)); at == 0 || known && (at == confirmed || len(s.ledger.Outbox(confirmed)) == 0) {
+		if known := slices.Contains(s.ledger.Silos(), string(s.id)); at == 0 || known && (at == confirmed || !s.ledger.Owes(confirmed)) {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(s.life, 5*time.Second)

@@ -30,6 +30,11 @@ type typed[L crdt.Lattice[L], O any] struct {
 	// closeGaps returns the delta that closes the gaps of an actor's dots, of which own is what it keeps; nil for types
 	// that get none.
 	closeGaps func(state L, actor crdt.Actor, own []byte) (L, error)
+	// shortcut gives what Effect and EffectAfter would for the commonest operations, without building a delta in memory.
+	// It may be nil.
+	shortcut func(actor crdt.Actor, own, op []byte) (delta, newOwn []byte, ok bool)
+	// decodeAll returns the join of some deltas faster than joining them one by one. It may be nil.
+	decodeAll func(deltas [][]byte) (L, error)
 }
 
 // origin is where an operation comes from. It is zero for one that a replica makes itself.
@@ -52,6 +57,11 @@ func (t *typed[L, O]) stateType() string {
 func (t *typed[L, O]) New() wire.Object { return &object[L, O]{t, crdt.EmptyState(t.states)} }
 
 func (t *typed[L, O]) Effect(actor crdt.Actor, own, op []byte) (delta, newOwn []byte, err error) {
+	if t.shortcut != nil {
+		if delta, newOwn, ok := t.shortcut(actor, own, op); ok {
+			return delta, newOwn, nil
+		}
+	}
 	o, err := t.ops.Decode(op)
 	if err != nil {
 		return nil, nil, err
@@ -64,6 +74,11 @@ func (t *typed[L, O]) Effect(actor crdt.Actor, own, op []byte) (delta, newOwn []
 }
 
 func (t *typed[L, O]) EffectAfter(actor crdt.Actor, own, op []byte, past wire.Past) (delta, newOwn []byte, err error) {
+	if t.shortcut != nil {
+		if delta, newOwn, ok := t.shortcut(actor, own, op); ok {
+			return delta, newOwn, nil
+		}
+	}
 	o, err := t.ops.Decode(op)
 	if err == nil && t.late != nil {
 		o, err = t.late(o, past)
@@ -76,6 +91,34 @@ func (t *typed[L, O]) EffectAfter(actor crdt.Actor, own, op []byte, past wire.Pa
 		return nil, nil, err
 	}
 	return t.encoded(d), newOwn, nil
+}
+
+// Check says whether a delta can be joined, and whether there is anything in it.
+func (t *typed[L, O]) Check(delta []byte) (changes bool, err error) {
+	d, err := t.states.Decode(delta)
+	if err == nil && t.decodeAll == nil { // the type may be the user's own, with any Join
+		d = crdt.EmptyState(t.states).Join(d)
+	}
+	return err == nil && !d.IsEmpty(), err
+}
+
+// joined returns the join of some deltas.
+func (t *typed[L, O]) joined(deltas [][]byte) (all L, err error) {
+	if t.decodeAll != nil {
+		return t.decodeAll(deltas)
+	}
+	if len(deltas) == 1 {
+		return t.states.Decode(deltas[0])
+	}
+	all = crdt.EmptyState(t.states)
+	for _, delta := range deltas {
+		d, err := t.states.Decode(delta)
+		if err != nil {
+			return all, err
+		}
+		all.Join(d)
+	}
+	return all, nil
 }
 
 // With implements wire.LateLattice.
@@ -165,6 +208,23 @@ func (o *object[L, O]) Join(delta []byte) ([]byte, error) {
 	return o.of.encoded(o.value.Join(d)), nil
 }
 
+// JoinAll joins some deltas, or none of them if there is an error. If merge is set it returns one delta that does the
+// same as all of them, nil if they are empty.
+func (o *object[L, O]) JoinAll(deltas [][]byte, merge bool) (merged []byte, err error) {
+	all, err := o.of.joined(deltas)
+	if err != nil || all.IsEmpty() {
+		return nil, err
+	}
+	switch {
+	case merge && len(deltas) == 1:
+		merged = deltas[0]
+	case merge:
+		merged = o.of.encoded(all)
+	}
+	o.value.Join(all)
+	return merged, nil
+}
+
 // Hash is 0 for the empty state alone, which hosts tell by it.
 func (o *object[L, O]) Hash() uint64 {
 	if o.value.IsEmpty() {
@@ -229,7 +289,7 @@ func minted[L, O any](effect func(O, *crdt.Minter) L) func(O, crdt.Actor, []byte
 		}
 		defer from.prepare(&m, func(own []byte) (crdt.Minter, error) { return decodeMinter(actor, own) })()
 		delta = effect(op, &m)
-		return delta, m.Append(nil), nil
+		return delta, m.Append(make([]byte, 0, 16)), nil
 	}
 }
 

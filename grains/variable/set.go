@@ -210,7 +210,8 @@ func (s *SetHandle[E]) mutate(ctx context.Context, op crdt.SetOp[E]) error {
 	if err != nil || len(op.Add)+len(op.Remove) == 0 {
 		return err
 	}
-	return s.engine.Mutate(ctx, s.id, l.ops.Append(nil, op))
+	scratch := wire.NewScratch()
+	return s.engine.Mutate(ctx, s.id, scratch.Copy(crdt.AppendSetOp(scratch.Bytes(), op, l.elem)))
 }
 
 // setLattice is an add-wins set as hosts know it.
@@ -232,5 +233,21 @@ func newSetLattice[E comparable](elem wire.Codec[E]) *setLattice[E] {
 		effect:  minted(crdt.SetOp[E].Effect),
 		answers: setAnswers[*crdt.Set[E]](elem), arguments: elem,
 		late: late((*crdt.Set[E]).ObserveLate, removes), observes: removes,
+
+		decodeAll: func(deltas [][]byte) (*crdt.Set[E], error) { return crdt.DecodeSets(deltas, elem) },
+		shortcut: func(actor crdt.Actor, own, op []byte) (delta, newOwn []byte, ok bool) {
+			m, err := decodeMinter(actor, own)
+			if err != nil {
+				return nil, nil, false
+			}
+			scratch := wire.NewScratch()
+			if delta, ok = crdt.AppendSetAdd(scratch.Bytes(), op, &m, elem); !ok {
+				scratch.Copy(delta) // gives it back
+				return nil, nil, false
+			}
+			n := len(delta)
+			both := scratch.Copy(m.Append(delta))
+			return both[:n:n], both[n:], true
+		},
 	}, elem}
 }

@@ -39,6 +39,8 @@ type entry struct {
 	repaired  bool       // others have it: it is not sent to them, and passes find where that is wrong
 	applied   bool       // it is from the ledger, which the other replicas apply, too
 	replayed  bool       // it needs no fsync of its own: see write
+	logs      bool       // what is unlogged is to be written with it
+	merged    bool       // it was unlogged: its variable shows it, and watchers were told
 	settled   []byte     // who kept variables when all was heard; nil: unchanged
 	at        *placing   // by which a writer found this silo to be a replica; nil: nobody asked
 	displaced bool       // another silo keeps it, which may lack this: it is handed over
@@ -46,6 +48,7 @@ type entry struct {
 	pos       uint64     // of the ledger, of whose entry there this is the last; 0: of none
 	bulk      bool       // other replicas have it, and no writer waits for it: it stands in a line of its own
 
+	later   bool   // it stays unlogged
 	seq     uint64 // in the variable's log
 	novelty []byte
 	err     error
@@ -162,7 +165,9 @@ func (h *Host) commits() {
 			return
 		}
 		began := time.Now()
-		err := h.write(batch)
+		sync := len(batch) == 0 || slices.ContainsFunc(batch, func(e *entry) bool { return !e.replayed })
+		batch = h.withUnlogged(batch, sync)
+		err := h.write(batch, sync)
 		writing := time.Since(began)
 		if err != nil {
 			h.fail(err)
@@ -216,7 +221,7 @@ func firstOf(errs ...error) error {
 // Deltas of the ledger wait for the next fsync if their variable is on all silos. They count as durable: the ledger hands
 // them over again after a crash, unless Durable has returned since. With fewer replicas, all of them could be removed
 // while they are down, and the ledger would forget the deltas.
-func (h *Host) write(batch []*entry) error {
+func (h *Host) write(batch []*entry, mustSync bool) error {
 	b := h.store.db.NewBatch()
 	own := map[*variable][]byte{}
 	for _, e := range batch {
@@ -230,6 +235,9 @@ func (h *Host) write(batch []*entry) error {
 		if v.rests.Load() { // since the entry was made
 			v = h.table.make(v.id, v.lattice)
 			e.variable = v
+		}
+		if e.later {
+			continue
 		}
 		e.seq = v.next
 		v.next++
@@ -249,9 +257,11 @@ func (h *Host) write(batch []*entry) error {
 			_ = b.Set(part(v.id, partOwn), record, nil)
 		}
 	}
-	mustSync := slices.ContainsFunc(batch, func(e *entry) bool { return !e.replayed })
-	if !mustSync && !b.Empty() {
+	if !mustSync {
 		h.unsynced.Store(true)
+		if b.Empty() {
+			return firstOf(h.store.err(), b.Close())
+		}
 		return h.store.commit(b, pebble.NoSync)
 	}
 	if b.Empty() && h.unsynced.Load() {
@@ -267,7 +277,7 @@ func (h *Host) write(batch []*entry) error {
 // publish joins what is durable now, and tells the machine and watchers, in the order of the batch.
 func (h *Host) publish(batch []*entry) {
 	for _, e := range batch {
-		if e.variable == nil || e.ticket != 0 {
+		if e.variable == nil || e.ticket != 0 || e.merged {
 			continue
 		}
 		if e.novelty, e.err = e.join(); e.err != nil {
@@ -275,6 +285,9 @@ func (h *Host) publish(batch []*entry) {
 			// not join would keep the store from being opened.
 			e.err = fmt.Errorf("variable %v: a delta that was logged does not join: %w", e.variable.id, e.err)
 			h.logger.Error("variable: delta refused", "variable", e.variable.id.String(), "error", e.err)
+		}
+		if e.later && e.err == nil {
+			h.unlogged.addJoined(e.variable, e.delta)
 		}
 		if e.own != nil {
 			e.variable.joined = e.own
@@ -287,7 +300,6 @@ func (h *Host) publish(batch []*entry) {
 	}
 	h.mu.Lock()
 	now := h.placing.Load()
-	h.changed = slices.Grow(h.changed, len(batch))
 	for i, e := range batch {
 		if i%publishAtOnce == publishAtOnce-1 {
 			h.mu.Unlock()
@@ -303,12 +315,15 @@ func (h *Host) publish(batch []*entry) {
 			if i+1 == len(batch) || batch[i+1].variable == nil || batch[i+1].ticket == 0 {
 				h.step(replica.Logged{Ticket: e.ticket})
 			}
+		case e.merged:
+			h.machine.Add(e.variable.id, e.variable)
 		case len(e.novelty) > 0:
 			h.machine.Add(e.variable.id, e.variable)
 			if e.bulk && e.variable.base+e.variable.log <= logMin {
 				h.machine.Count(e.variable.id)
 			}
-			if len(e.novelty) <= h.cfg.Limit-slack && !e.repaired { // what is larger, Apply brought, here as elsewhere
+			// What is larger, Apply brought, here as elsewhere. For what is replayed see noteApplied.
+			if len(e.novelty) <= h.cfg.Limit-slack && !e.repaired && !e.replayed {
 				h.step(replica.Local{Key: e.variable.id, Novelty: e.novelty, Spare: e.applied})
 			}
 			h.changed = append(h.changed, change{e.variable.id, e.novelty})
@@ -327,7 +342,7 @@ func (h *Host) compact(batch []*entry) error {
 	b, o := h.store.db.NewBatch(), pebble.NoSync
 	for _, e := range batch {
 		v := e.variable
-		if e.err != nil {
+		if e.err != nil && !e.later {
 			_ = b.Delete(logKey(v.id, e.seq), nil)
 			o = pebble.Sync
 		}

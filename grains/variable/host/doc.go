@@ -16,7 +16,7 @@
 //
 // What arrives from others is joined at once and queued likewise; it is acknowledged and shown to
 // watchers when it is durable. What atomic blocks did is durable in the ledger already, and may be shown before
-// the next fsync here.
+// the next fsync here, or before it is written at all (unlogged.go).
 //
 // # Placement
 //
@@ -29,6 +29,7 @@
 // # Locks
 //
 // Host.mu guards the machine, variable.mu an object; the first is taken before the second, never after.
+// The ledger's goroutine takes the locks of watchers, trails and unlogged, in this order, and then only tries a variable's.
 // The queue's and the table's locks are leaves. Nobody holds any of them while waiting for an fsync or
 // the network. A variable at rest that a neighbour names is read under Host.mu.
 package host

@@ -37,6 +37,7 @@ type Host struct {
 	unsynced atomic.Bool // deltas of the ledger wait for an fsync
 	short    atomic.Bool // of memory
 
+	unlogged unlogged
 	position position
 	states   states
 	trails   trails
@@ -157,6 +158,7 @@ func (h *Host) fail(err error) {
 // Close writes what is queued, and stops. Writes that come later are refused with wire.ErrNotExecuted.
 func (h *Host) Close() error {
 	h.closing.Do(func() {
+		_ = h.queue.put(&entry{logs: true, replayed: true}, false) // it fails if nothing can be written
 		h.queue.close(errClosed)
 		<-h.commitsEnd
 		h.stop()
@@ -185,6 +187,7 @@ func (h *Host) ticks(ctx context.Context) {
 		h.table.packIdle(packAfter)
 		h.table.sweep()
 		h.mu.Lock()
+		h.tendUnlogged()
 		h.step(replica.Tick{})
 		h.mu.Unlock()
 	}
@@ -218,7 +221,7 @@ func (h *Host) Synced() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	at := h.placing.Load()
-	return at.view != nil && len(at.arrivals) == 0 && h.queue.idle() && h.machine.Idle()
+	return at.view != nil && len(at.arrivals) == 0 && h.unlogged.idle() && h.queue.idle() && h.machine.Idle()
 }
 
 // Kept returns how many variables this silo keeps, and what Synced says.

@@ -58,7 +58,7 @@ func (e *entry) join() ([]byte, error) {
 
 // pack gives a variable its first state. It is false if the variable has been used already.
 func (v *variable) pack(state []byte, s summary) bool {
-	v.mu.Lock()
+	v.lock()
 	defer v.mu.Unlock()
 	if v.decoded != nil || v.packed != nil {
 		return false
@@ -85,6 +85,9 @@ func (v *variable) repack() bool {
 		return false
 	}
 	defer v.mu.Unlock()
+	if v.unlogged != nil {
+		return false
+	}
 	o := v.decoded
 	if o == nil || v.large.Load() {
 		return true

@@ -181,6 +181,11 @@ func (p *placing) onAll(k *wire.VariableKind) bool {
 	return known && own.State == view.Active && (replicas < 0 || replicas >= len(p.view.Members))
 }
 
+// common says whether this silo keeps all variables of a kind, as every other does.
+func (p *placing) common(k *wire.VariableKind) bool {
+	return k != nil && k.Lattice != nil && p.onAll(k) && isReplica(p.view, k, wire.ID{}, p.self)
+}
+
 // replicaBy says who holds what, for an operation on a variable. A new view can be read, here and elsewhere, before this
 // host has been told of it. So if the host's own view does not make this silo a replica, the newest one is taken.
 func (h *Host) replicaBy(k *wire.VariableKind, id wire.ID) *placing {

@@ -37,7 +37,7 @@ func (f *family) rests(key string) resting {
 func (t *table) rest(v *variable, s summary) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if !bytes.Equal(v.own, v.joined) {
+	if !bytes.Equal(v.own, v.joined) || v.unlogged != nil {
 		return false
 	}
 	t.mu.Lock()

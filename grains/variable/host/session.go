@@ -60,7 +60,7 @@ func (h *Host) stamp(ctx context.Context, t target, d demands) ([]wire.Stamp, er
 	s := h.nextStamp(t, v)
 	// Whoever has joined something holds mu until it is queued. A closed queue drops it.
 	h.mu.Lock()
-	idle := h.queue.idle() && h.queue.open() && !h.unsynced.Load()
+	idle := h.unlogged.logged() && h.queue.idle() && h.queue.open() && !h.unsynced.Load()
 	h.mu.Unlock()
 	if idle {
 		return []wire.Stamp{s}, nil

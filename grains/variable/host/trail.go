@@ -27,7 +27,7 @@ const (
 	maxWaiting = 1 << 12
 )
 
-// trails has a lock that is a leaf.
+// trails has a lock that is a leaf, except in keepUnlogged.
 type trails struct {
 	mu    sync.Mutex
 	of    map[wire.ID]*trail

@@ -15,13 +15,15 @@ type variable struct {
 	id      wire.ID
 	lattice wire.Lattice
 
-	mu      sync.Mutex
-	decoded wire.Object // nil before its first use, and while it is packed: see packed.go
-	packed  []byte      // its state meanwhile; nil: the empty one
-	own     []byte      // what this store keeps for itself, as of the last write that is queued
-	hash    uint64      // of the object
-	hashed  bool        // it has not changed since
-	filled  bool        // the object is known to hold something: a list of keys need not look at it
+	mu       sync.Mutex
+	decoded  wire.Object    // nil before its first use, and while it is packed: see packed.go
+	packed   []byte         // its state meanwhile; nil: the empty one
+	own      []byte         // what this store keeps for itself, as of the last write that is queued
+	unlogged *unloggedDelta // the newest of them: see unlogged.go
+	hash     uint64         // of the object
+	unjoined int32          // how many of unlogged the object lacks, from the newest on
+	hashed   bool           // it has not changed since hash was made
+	filled   bool           // the object is known to hold something: a list of keys need not look at it
 
 	rests atomic.Bool   // another takes its place when it is needed; set under mu
 	large atomic.Bool   // more than largeBytes of it are stored
@@ -50,13 +52,13 @@ func newVariable(id wire.ID, l wire.Lattice) *variable {
 func (v *variable) Key() string { return v.id.Key() }
 
 func (v *variable) use(f func(wire.Object)) {
-	v.mu.Lock()
+	v.lock()
 	defer v.mu.Unlock()
 	f(v.object())
 }
 
 func (v *variable) Join(delta []byte) ([]byte, error) {
-	v.mu.Lock()
+	v.lock()
 	defer v.mu.Unlock()
 	if v.packed != nil { // what it has already leaves it packed
 		o := v.peek()
@@ -71,7 +73,7 @@ func (v *variable) Join(delta []byte) ([]byte, error) {
 }
 
 func (v *variable) Hash() uint64 {
-	v.mu.Lock()
+	v.lock()
 	defer v.mu.Unlock()
 	if !v.hashed {
 		v.hash, v.hashed = v.object().Hash(), true
@@ -80,7 +82,7 @@ func (v *variable) Hash() uint64 {
 }
 
 func (v *variable) Digest() []byte {
-	v.mu.Lock()
+	v.lock()
 	defer v.mu.Unlock()
 	return v.peek().Digest()
 }
@@ -92,19 +94,19 @@ func (v *variable) Since(digest []byte) ([]byte, error) {
 		}
 		return v.State(), nil
 	}
-	v.mu.Lock()
+	v.lock()
 	defer v.mu.Unlock()
 	return v.peek().Since(digest)
 }
 
 func (v *variable) Pieces(digest []byte, limit int) (iter.Seq[[]byte], error) {
-	v.mu.Lock()
+	v.lock()
 	defer v.mu.Unlock()
 	return v.peek().Pieces(digest, limit)
 }
 
 func (v *variable) State() []byte {
-	v.mu.Lock()
+	v.lock()
 	defer v.mu.Unlock()
 	if v.packed != nil {
 		return bytes.Clone(v.packed)
@@ -114,7 +116,7 @@ func (v *variable) State() []byte {
 
 // empty says whether a reader would see nothing.
 func (v *variable) empty() bool {
-	v.mu.Lock()
+	v.lock()
 	defer v.mu.Unlock()
 	v.filled = v.filled || v.decoded != nil && !v.decoded.Empty()
 	return !v.filled

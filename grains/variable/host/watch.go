@@ -27,6 +27,12 @@ type watchers struct {
 	all []*watcher // replaced, never changed
 }
 
+func (w *watchers) any() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.all) > 0
+}
+
 func (w *watchers) tell(changed []change) {
 	if len(changed) == 0 {
 		return
@@ -81,7 +87,10 @@ func (h *Host) Snapshot(kind string, each func(id wire.ID, state []byte)) error 
 func (h *Host) snapshotStored(kind string, each func(id wire.ID, state []byte)) error {
 	l := h.cfg.Kinds[kind].Variable().Lattice
 	under := prefix(wire.NewID(kind, ""))
-	under = under[:len(under)-1] // without the length of the key
+	under = under[:len(under)-1]              // without the length of the key
+	if err := h.Durable(h.life); err != nil { // what blocks did may not be in the store yet
+		return err
+	}
 	return h.store.reading(func() error {
 		at := h.store.db.NewSnapshot()
 		defer at.Close()

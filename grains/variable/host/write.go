@@ -71,7 +71,7 @@ func (h *Host) mutateHere(ctx context.Context, t target, op []byte, once string)
 // enqueue turns an operation into a delta and queues it; nil if it changes nothing. The variable's lock
 // makes the order of what it keeps for itself that of the queue.
 func (h *Host) enqueue(v *variable, op []byte, at *placing, receipt string) (*entry, error) {
-	v.mu.Lock()
+	v.lock()
 	defer v.mu.Unlock()
 	if v.rests.Load() { // since the caller got it
 		return h.enqueue(h.table.make(v.id, v.lattice), op, at, receipt)
@@ -110,6 +110,11 @@ func (h *Host) enqueue(v *variable, op []byte, at *placing, receipt string) (*en
 func check(l wire.Lattice, delta []byte) (changes bool, err error) {
 	if len(delta) == 0 {
 		return false, nil
+	}
+	if l, ok := l.(interface {
+		Check(delta []byte) (bool, error)
+	}); ok {
+		return l.Check(delta)
 	}
 	novelty, err := l.New().Join(delta)
 	return len(novelty) > 0, err
@@ -248,16 +253,24 @@ func (h *Host) readHere(k *wire.VariableKind, id wire.ID, use func(wire.Object))
 // everywhere; the others are taken. The error says that nothing is taken any more.
 func (h *Host) Apply(deltas []Delta) error { return h.ApplyAt(0, deltas) }
 
-// ApplyAt is Apply of what was done at a position of the ledger; see Applied.
+// ApplyAt is Apply of what was done at a position of the ledger; see Applied. One goroutine calls it, in the order of the
+// log. It keeps the bytes of the deltas, but not the list.
 func (h *Host) ApplyAt(pos uint64, deltas []Delta) error {
+	at := h.placing.Load()
+	if pos > 0 {
+		defer h.noteApplied(at, pos, deltas) // after what is omitted
+		deltas = deltas[h.keepUnlogged(at, deltas):]
+	}
 	var entries []*entry
 	for _, d := range deltas {
 		k := h.cfg.Kinds[d.Variable.Kind()].Variable()
 		if k == nil || k.Lattice == nil {
 			continue
 		}
-		at := h.placing.Load()
 		holds := at.holds(k, d.Variable)
+		if !holds && pos > 0 {
+			h.unlogged.omit(pos, d.Variable.Kind())
+		}
 		if !holds && !h.replays(at) && !at.held(k, d.Variable) {
 			continue
 		}
@@ -267,12 +280,12 @@ func (h *Host) ApplyAt(pos uint64, deltas []Delta) error {
 			changes, err = check(k.Lattice, d.Bytes)
 		}
 		if err != nil {
-			h.logger.Error("variable: what an atomic block did to it cannot be kept, and is left out on all silos", "variable", d.Variable.String(), "error", err)
+			h.leftOut(d.Variable, err)
 			continue
 		}
 		if changes {
 			entries = append(entries, &entry{variable: h.table.make(d.Variable, k.Lattice), delta: d.Bytes, at: at, displaced: !holds,
-				applied: pos > 0, replayed: pos > 0 && at.onAll(k)})
+				applied: pos > 0, replayed: pos > 0 && at.common(k)})
 		}
 	}
 	if len(entries) == 0 {
@@ -288,6 +301,10 @@ func (h *Host) ApplyAt(pos uint64, deltas []Delta) error {
 		}
 	}
 	return nil
+}
+
+func (h *Host) leftOut(id wire.ID, err error) {
+	h.logger.Error("variable: what an atomic block did to it cannot be kept, and is left out on all silos", "variable", id.String(), "error", err)
 }
 
 // replays says whether the views do not have this run yet. They are then those of a log that is being replayed, and

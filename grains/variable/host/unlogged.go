@@ -1,0 +1,284 @@
+package host
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/replica"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// The ledger keeps what blocks did until this silo reports it durable. So if a variable is on all silos, these deltas stay
+// unlogged for a while. Then the deltas of each variable are merged and written as one record. That happens before every
+// fsync, so the disk never has a write without the deltas that its writer may have seen.
+//
+// If nobody watches, an unlogged delta is not even joined until somebody takes its variable's lock, or until it is written.
+
+const (
+	// unloggedTime is how long deltas stay unlogged while more keep coming. Silos report sooner, once a second.
+	unloggedTime = 2 * time.Second
+	// unloggedBytes is how much stays unlogged. A writer may have to wait until it is written. A delta counts
+	// unloggedCost more than its length.
+	unloggedBytes, unloggedCost = 2 << 20, 64
+)
+
+// unloggedDelta is a link of a variable's list, which begins with the newest.
+type unloggedDelta struct {
+	variable *variable
+	delta    []byte
+	before   *unloggedDelta
+}
+
+// unlogged is the deltas of the ledger that are not in the store, and those that the machine has not heard of.
+type unlogged struct {
+	mu        sync.Mutex
+	variables []*variable // that have some, unless they are being written
+	bytes     int
+	since     time.Time // of the first
+	asked     bool      // the queue was told to write them
+
+	applied []replica.Delta
+	omitted map[string]uint64 // the last position, by kind
+}
+
+// add counts a delta that was put into a variable's list. The caller holds mu.
+func (u *unlogged) add(d *unloggedDelta) {
+	if u.bytes == 0 {
+		u.since = time.Now()
+	}
+	if u.bytes += len(d.delta) + unloggedCost; d.before == nil {
+		u.variables = append(u.variables, d.variable)
+	}
+}
+
+// addJoined adds a delta that the variable's object has. It belongs to the goroutine that commits.
+func (u *unlogged) addJoined(v *variable, delta []byte) {
+	v.lock()
+	d := &unloggedDelta{v, delta, v.unlogged}
+	v.unlogged = d
+	v.mu.Unlock()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.add(d)
+}
+
+// omit notes that this silo does not keep a variable that was changed at a position.
+func (u *unlogged) omit(pos uint64, kind string) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.omitted == nil {
+		u.omitted = map[string]uint64{}
+	}
+	u.omitted[kind] = pos
+}
+
+// logged says whether all is in the store, or in the batch at hand.
+func (u *unlogged) logged() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return len(u.variables) == 0
+}
+
+// idle is logged, if the machine has heard of all too.
+func (u *unlogged) idle() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return len(u.variables)+len(u.applied) == 0
+}
+
+// commonKinds returns a function that gives the kind of a variable if all silos keep it, and nil otherwise.
+func (h *Host) commonKinds(at *placing) func(wire.ID) *wire.VariableKind {
+	var name string
+	var k *wire.VariableKind
+	return func(id wire.ID) *wire.VariableKind {
+		if id.Kind() != name {
+			if name, k = id.Kind(), h.cfg.Kinds[id.Kind()].Variable(); !at.common(k) {
+				k = nil
+			}
+		}
+		return k
+	}
+}
+
+// keepUnlogged gives the first deltas to their variables without joining them, and returns how many. It leaves to the
+// queue what somebody watches or would have to wait for, and all that follows that.
+func (h *Host) keepUnlogged(at *placing, deltas []Delta) (n int) {
+	if h.position.joined.Load() < h.position.handed.Load() || h.watchers.any() || !h.queue.open() {
+		return 0
+	}
+	var all []unloggedDelta
+	common := h.commonKinds(at)
+	for _, d := range deltas {
+		k := common(d.Variable)
+		if k == nil || len(d.Bytes) == 0 || CheckID(d.Variable) != nil {
+			break
+		}
+		if all == nil {
+			all = make([]unloggedDelta, 0, len(deltas))
+		}
+		all = append(all, unloggedDelta{variable: h.table.make(d.Variable, k.Lattice), delta: d.Bytes})
+	}
+	// Whoever begins to watch meanwhile reads the state afterwards, and finds these deltas in it.
+	u := &h.unlogged
+	h.watchers.mu.Lock()
+	defer h.watchers.mu.Unlock()
+	h.trails.mu.Lock()
+	defer h.trails.mu.Unlock()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for ; n < len(all) && len(h.watchers.all) == 0 && u.bytes < 2*unloggedBytes; n++ {
+		d := &all[n]
+		if h.trails.of[d.variable.id] != nil || !d.variable.tryKeep(d) {
+			break
+		}
+		u.add(d)
+	}
+	if h.placing.Load() != at {
+		h.handDisplaced() // the view came in between
+	}
+	return n
+}
+
+// tryKeep puts a delta into the variable's list, unless the variable is in use or at rest.
+func (v *variable) tryKeep(d *unloggedDelta) bool {
+	if !v.mu.TryLock() {
+		return false
+	}
+	defer v.mu.Unlock()
+	if v.rests.Load() {
+		return false
+	}
+	d.before, v.unlogged = v.unlogged, d
+	v.unjoined++
+	return true
+}
+
+// noteApplied keeps the deltas that all silos take from the ledger for the machine, which sends them to a silo that lags.
+func (h *Host) noteApplied(at *placing, pos uint64, deltas []Delta) {
+	u, common := &h.unlogged, h.commonKinds(at)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, d := range deltas {
+		if common(d.Variable) != nil && len(d.Bytes) <= h.cfg.Limit-slack && CheckID(d.Variable) == nil {
+			u.applied = append(u.applied, replica.Delta{Pos: pos, Key: d.Variable, Bytes: d.Bytes})
+		}
+	}
+}
+
+// tendUnlogged tells the machine what was applied since the last tick. It has the deltas written if no more are coming, or
+// if they are old or many. The caller holds mu.
+func (h *Host) tendUnlogged() {
+	u := &h.unlogged
+	u.mu.Lock()
+	applied, omitted := u.applied, u.omitted
+	u.applied, u.omitted = make([]replica.Delta, 0, len(applied)+len(applied)/4), nil
+	due := !u.asked && u.bytes > 0 && (len(applied) == 0 || u.bytes >= unloggedBytes || time.Since(u.since) >= unloggedTime)
+	u.asked = u.asked || due
+	u.mu.Unlock()
+	for kind, pos := range omitted {
+		h.step(replica.Omitted{Kind: kind, Pos: pos})
+	}
+	if len(applied) > 0 {
+		h.step(replica.Applied{Deltas: applied})
+	}
+	if due {
+		_ = h.queue.put(&entry{logs: true, replayed: true}, false) // when nothing is taken any more, the ledger has them
+	}
+}
+
+// withUnlogged puts all that is unlogged before a batch, if it is time for that. Otherwise the batch has only deltas of the
+// ledger, and these stay unlogged too. It belongs to the goroutine that commits.
+func (h *Host) withUnlogged(batch []*entry, sync bool) []*entry {
+	u := &h.unlogged
+	u.mu.Lock()
+	if !sync && u.bytes < unloggedBytes && !slices.ContainsFunc(batch, func(e *entry) bool { return e.logs }) {
+		u.mu.Unlock()
+		for _, e := range batch {
+			e.later = true
+		}
+		return batch
+	}
+	variables := u.variables
+	u.variables, u.bytes, u.asked = nil, 0, false
+	u.mu.Unlock()
+	if len(variables) == 0 {
+		return batch
+	}
+	all := make([]*entry, 0, len(variables)+len(batch))
+	for _, v := range variables {
+		records, err := v.takeUnlogged()
+		if err != nil {
+			h.leftOut(v.id, err)
+		}
+		for _, delta := range records {
+			all = append(all, &entry{variable: v, delta: delta, merged: true})
+		}
+		if len(records) == 0 && v.empty() {
+			h.table.emptied.add(v)
+		}
+	}
+	return append(all, batch...)
+}
+
+// lock takes the variable's lock for a caller that looks at its state.
+func (v *variable) lock() {
+	v.mu.Lock()
+	if v.unjoined > 0 {
+		_, _ = v.joinAll(v.newest(int(v.unjoined)), false) // what does not join is reported when it is to be written
+		v.unjoined = 0
+	}
+}
+
+// takeUnlogged returns the records to write for the unlogged deltas, which the object has from then on. The error is about
+// a delta that is left out.
+func (v *variable) takeUnlogged() (records [][]byte, err error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	n := 0
+	for d := v.unlogged; d != nil; d = d.before {
+		n++
+	}
+	deltas := v.newest(n)
+	v.unlogged, v.unjoined = nil, 0
+	return v.joinAll(deltas, true)
+}
+
+// newest returns that many unlogged deltas, oldest first. The caller holds mu.
+func (v *variable) newest(n int) [][]byte {
+	deltas := make([][]byte, n)
+	for d := v.unlogged; n > 0; d = d.before {
+		n--
+		deltas[n] = d.delta
+	}
+	return deltas
+}
+
+// merging is what objects are that join many deltas faster than one by one.
+type merging interface {
+	JoinAll(deltas [][]byte, merge bool) (merged []byte, err error)
+}
+
+// joinAll joins those of the deltas that can be joined. If merge is set, it returns as few as it can that do the same, in the
+// memory of the list. The caller holds mu.
+func (v *variable) joinAll(deltas [][]byte, merge bool) (records [][]byte, err error) {
+	v.hashed, v.filled, records = false, false, deltas[:0]
+	if o, ok := v.object().(merging); ok {
+		if merged, err := o.JoinAll(deltas, merge); err == nil && len(merged) > 0 {
+			return append(records, merged), nil
+		} else if err == nil {
+			return nil, nil
+		}
+	}
+	for _, delta := range deltas {
+		changes, wrong := check(v.lattice, delta)
+		if changes && wrong == nil {
+			_, wrong = v.object().Join(delta)
+		}
+		if changes && wrong == nil {
+			records = append(records, delta)
+		}
+		err = firstOf(err, wrong)
+	}
+	return records, err
+}

@@ -1,0 +1,168 @@
+package host
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// blocks makes the deltas that a ledger would: each adds the text of its position to a set.
+type blocks struct {
+	t   *testing.T
+	pos uint64
+	own []byte
+}
+
+func (b *blocks) add(id wire.ID, hosts ...*Host) {
+	b.pos++
+	delta, own, err := kinds()[id.Kind()].Variable().Lattice.Effect(7, b.own, add(fmt.Sprint(b.pos)))
+	require.NoError(b.t, err)
+	b.own = own
+	for _, h := range hosts {
+		require.NoError(b.t, h.ApplyAt(b.pos, []Delta{{id, delta}}))
+		h.Applied(b.pos)
+	}
+}
+
+func logRecords(t *testing.T, h *Host, id wire.ID) (n int) {
+	require.NoError(t, h.store.under(h.store.db, part(id, partLog), func(wire.ID, byte, uint64, []byte) error { n++; return nil }))
+	return n
+}
+
+// watchedOrNot runs a test on one host for both ways that deltas take.
+func watchedOrNot(t *testing.T, test func(*testing.T, *world, *Host, *blocks)) {
+	for _, watched := range []bool{false, true} {
+		simulate(t, 1, func(t *testing.T, w *world) {
+			if watched {
+				w.host(0).Watch(func(wire.ID) bool { return true }, func(wire.ID, []byte) {})
+			}
+			test(t, w, w.host(0), &blocks{t: t})
+		})
+	}
+}
+
+func TestDeltasOfTheLedgerAreShownAtOnceAndWrittenAsOne(t *testing.T) {
+	t.Parallel()
+	watchedOrNot(t, func(t *testing.T, w *world, h *Host, b *blocks) {
+		for i := range 40 {
+			b.add(theBag, h)
+			if synctest.Wait(); i%7 == 0 {
+				require.Equal(t, b.pos, h.position.now())
+				require.True(t, inBag(t.Context(), t, w.on(0), fmt.Sprint(b.pos)))
+			}
+		}
+		require.Zero(t, logRecords(t, h, theBag))
+		require.False(t, h.Synced())
+		require.NoError(t, h.Durable(t.Context()))
+		require.Equal(t, 1, logRecords(t, h, theBag))
+		w.crash(0, 0)
+		w.start(0)
+		n, err := bag.On(w.on(0)).Len(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, 40, n)
+	})
+}
+
+func TestWhatIsUnloggedReachesTheDisk(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]func(*testing.T, *world){
+		"before any write": func(t *testing.T, w *world) {
+			require.NoError(t, w.host(0).Mutate(t.Context(), wire.NewID("test.Count", "a"), plus(1)))
+			w.crash(0, 0)
+		},
+		"before a session is told of it": func(t *testing.T, w *world) {
+			h := w.host(0)
+			_, err := h.stamp(t.Context(), target{h.placing.Load(), w.kinds[theBag.Kind()].Variable(), theBag}, demands{session: true})
+			require.NoError(t, err)
+			w.crash(0, 0)
+		},
+		"when the host closes": func(_ *testing.T, w *world) { w.close(0) },
+	} {
+		watchedOrNot(t, func(t *testing.T, w *world, h *Host, b *blocks) {
+			b.add(theBag, h)
+			synctest.Wait()
+			end(t, w)
+			w.start(0)
+			require.True(t, inBag(t.Context(), t, w.on(0), "1"), name)
+		})
+	}
+}
+
+func TestAVariableDoesNotRestWithUnloggedDeltas(t *testing.T) {
+	t.Parallel()
+	watchedOrNot(t, func(t *testing.T, w *world, h *Host, b *blocks) {
+		b.add(theBag, h)
+		synctest.Wait()
+		require.False(t, h.rest(h.table.get(theBag)))
+		w.synced()
+		synctest.Wait()
+		require.True(t, h.rest(h.table.get(theBag)))
+		b.add(theBag, h)
+		synctest.Wait()
+		require.True(t, inBag(t.Context(), t, w.on(0), "1") && inBag(t.Context(), t, w.on(0), "2"))
+	})
+}
+
+func TestADeltaThatDoesNotDecodeIsLeftOutAlone(t *testing.T) {
+	t.Parallel()
+	watchedOrNot(t, func(t *testing.T, w *world, h *Host, b *blocks) {
+		b.add(theBag, h)
+		b.pos++
+		require.NoError(t, h.ApplyAt(b.pos, []Delta{{theBag, []byte("no delta")}}))
+		b.add(theBag, h)
+		for range 2 {
+			synctest.Wait()
+			require.True(t, inBag(t.Context(), t, w.on(0), "1") && inBag(t.Context(), t, w.on(0), "3"))
+			w.close(0)
+			w.start(0)
+		}
+	})
+}
+
+func TestTheLedgerDoesNotWaitForAReaderAndWatchersHearAll(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1, 1)
+	h, b := w.start(0), &blocks{t: t}
+	b.add(theBag, h)
+	require.NoError(t, h.ReadCopy(theBag, func(wire.Object) { b.add(theBag, h) }))
+	require.NoError(t, h.Durable(t.Context()))
+	require.True(t, inBag(t.Context(), t, w.on(0), "2"))
+
+	trail, _ := h.trails.after(theBag, 0, 0, 1<<10)
+	b.add(theBag, h)
+	require.NoError(t, h.Durable(t.Context()))
+	later, _ := h.trails.after(theBag, trail.version, trail.at, 1<<10)
+	require.Equal(t, trail.at+1, later.at)
+
+	heard, other := 0, wire.NewID("test.Bags", "a")
+	h.Watch(func(wire.ID) bool { return true }, func(wire.ID, []byte) { heard++ })
+	b.add(other, h)
+	require.NoError(t, h.Durable(t.Context()))
+	require.Equal(t, 1, heard)
+}
+
+func TestOnlyASiloThatLagsIsSentDeltasOfTheLedger(t *testing.T) {
+	t.Parallel()
+	simulate(t, 3, func(t *testing.T, w *world) {
+		notified := func() int {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			return w.notified
+		}
+		b, before := &blocks{t: t}, notified()
+		for range 100 {
+			b.add(theBag, w.host(0), w.host(1), w.host(2))
+		}
+		w.synced()
+		require.Less(t, notified()-before, 200, "bytes")
+
+		b.add(theBag, w.host(0), w.host(1))
+		time.Sleep(360 * time.Millisecond)
+		require.True(t, inBag(t.Context(), t, w.on(2), "101"))
+	})
+}
