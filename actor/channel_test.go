@@ -245,7 +245,6 @@ func TestBulkAnswerWithoutRoom(t *testing.T) {
 	t.Parallel()
 	n := new(Node)
 	n.cfg = Config{BulkLimit: 100, BulkBytes: 150}.withDefaults()
-	n.calls.init()
 	from := origin{channel: Bulk, identity: identity{silo: true}}
 	ask := func(id uint64) *call {
 		c := &call{service: on(Bulk, big), answer: make(chan answer, 1)}

@@ -178,6 +178,7 @@ func (g *Guard) AllNewer() { g.newer.Store(true) }
 // not close conn.
 func (g *Guard) dial(conn net.Conn, channel byte, to destination, until time.Time) (net.Conn, identity, error) {
 	addr := to.addr
+	conn = newSocket(conn)
 	_ = conn.SetDeadline(until)
 	remote := conn.RemoteAddr().String()
 	if g.keys != nil {
@@ -252,7 +253,7 @@ func (g *Guard) accept(raw net.Conn) (_ net.Conn, channel byte, who identity, er
 		return nil, 0, who, err
 	}
 	defer leave()
-	conn := raw
+	conn := newSocket(raw)
 	_ = conn.SetDeadline(time.Now().Add(handshakeTime))
 	if g.keys != nil {
 		secure := tls.Server(conn, g.keys.config())

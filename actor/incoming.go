@@ -193,13 +193,21 @@ func (in *incoming) whole(size int) error {
 		return fmt.Errorf("an envelope that has %d bytes beside its payload, more than %d", beside, envelopeOverhead)
 	}
 	if small {
-		if env.Payload != nil {
-			env.Payload = append(make([]byte, 0, len(env.Payload)), env.Payload...)
-		}
-		_, _ = in.in.Discard(size)
+		_, _ = in.in.Discard(size) // b stays as it is until the next read
 	}
 	if ok, err := in.speaks(env); !ok {
 		return err
+	}
+	if env.Kind == Kind_KIND_NOTIFY && in.from.silo && len(env.Payload) <= in.node.cfg.Limit {
+		if h, ok := lookup(&in.node.atOnce, Service(env.Service)); ok {
+			if in.node.hears(env, in.from) {
+				in.node.deliver(h, env, in.from)
+			}
+			return nil
+		}
+	}
+	if small && env.Payload != nil {
+		env.Payload = append(make([]byte, 0, len(env.Payload)), env.Payload...)
 	}
 	if in.node.receive(in.spare, in.from) {
 		in.spare = new(arrival)

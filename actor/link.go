@@ -50,14 +50,18 @@ func appendHead(b []byte, kind byte, number, length uint32) []byte {
 
 // link is what a node has to one address on one channel. One goroutine dials
 // and writes; it runs while there is something to write or a connection, and
-// the link ends with it.
+// the link ends with it. While that goroutine sleeps, a sender may write in its
+// place; see streamWriter.try.
 type link struct {
 	tcp     *tcp
 	addr    string
 	channel Channel
 	wake    chan struct{} // capacity 1: there is something to write
-	over    chan struct{} // closed by close
 	pinged  uint32        // the last ping on this connection; of who writes
+
+	writing sync.Mutex    // held by who writes; taken before mu
+	asleep  *streamWriter // of the connection, while its goroutine sleeps and it has written all that it took
+	used    bool          // something was written since the last beat
 
 	mu      sync.Mutex // taken before the shards of Node.calls, after nothing
 	running bool
@@ -86,7 +90,7 @@ var errLinkOver = errors.New("the link has ended")
 var errQueueFull = errors.New("overloaded: too many answers wait for the connection to this peer")
 
 func newLink(t *tcp, addr string, ch Channel) *link {
-	return &link{tcp: t, addr: addr, channel: ch, wake: make(chan struct{}, 1), over: make(chan struct{}), changed: make(chan struct{})}
+	return &link{tcp: t, addr: addr, channel: ch, wake: make(chan struct{}, 1), changed: make(chan struct{})}
 }
 
 // send queues o. Replies have twice the room, so that requests cannot starve
@@ -126,10 +130,28 @@ func (l *link) send(o outgoing) error {
 		go l.run()
 	}
 	l.mu.Unlock()
-	if first {
+	if first && !l.try() {
 		l.rouse()
 	}
 	return nil
+}
+
+// try reports whether it has written what waits, without the link's goroutine.
+func (l *link) try() bool {
+	if !l.writing.TryLock() {
+		return false
+	}
+	defer l.writing.Unlock()
+	w := l.asleep
+	if w == nil || !w.mayTry() {
+		return false
+	}
+	l.used = true
+	if !w.try() {
+		l.asleep = nil
+		return false
+	}
+	return true
 }
 
 // queued is what o counts in a queue.
@@ -198,6 +220,12 @@ func (l *link) refuse(waiting []outgoing, why error) {
 	}
 }
 
+func (l *link) hasWaiting() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.waiting) > 0
+}
+
 // written says that so many bytes of the queue are no more.
 func (l *link) written(bytes int) {
 	l.mu.Lock()
@@ -235,61 +263,64 @@ func (l *link) use(conn *watched, who identity) {
 // write writes until the connection or the link ends. Where it may part, it does so when the connection was not used
 // for a while, and says so.
 func (l *link) write(conn *watched, w writer, mayPart bool) (parted bool) {
-	beat := time.NewTicker(beatEvery)
+	l.writing.Lock()
+	defer l.writing.Unlock()
+	var due atomic.Bool // a beat
+	beat := time.AfterFunc(beatEvery, func() {
+		due.Store(true)
+		l.rouse()
+	})
 	defer beat.Stop()
-	l.pinged = 0
-	used, quiet := true, time.Duration(0)
+	l.pinged, l.used = 0, true
+	quiet := time.Duration(0)
 	for {
 		// The ping that a flush waits for comes behind all that was sent before it: what is asked for after the
 		// writer has looked for more waits for its next look.
 		l.mu.Lock()
-		wanted := l.pings
+		wanted, closed := l.pings, l.closed
 		l.mu.Unlock()
-		more, err := w.write()
-		if err != nil {
+		if closed || conn.ended() {
 			return false
 		}
-		if !more {
-			if wanted != l.pinged {
-				l.pinged = wanted
-				if l.ping(conn) != nil {
-					return false
-				}
-				continue
+		more, err := w.write()
+		switch {
+		case err != nil:
+			return false
+		case due.Load():
+			due.Store(false)
+			beat.Reset(beatEvery)
+			if quiet += beatEvery; l.used || more {
+				l.used, quiet = false, 0
 			}
-			select {
-			case <-l.wake:
-				continue
-			case <-beat.C:
+			if !more {
 				w.rest()
-				if quiet += beatEvery; used {
-					used, quiet = false, 0
-				}
-				if mayPart && quiet >= l.tcp.quiet && l.isIdle() {
-					l.part(conn)
-					return true
-				}
-			case <-conn.over:
-				return false
-			case <-l.over:
-				return false
 			}
-		} else {
-			used = true
-			select {
-			case <-beat.C:
-			case <-conn.over:
-				return false
-			case <-l.over:
-				return false
-			default:
-				continue
+			if mayPart && quiet >= l.tcp.quiet && l.isIdle() {
+				l.part(conn)
+				return true
 			}
+		case more:
+			l.used = true
+			continue
+		case wanted != l.pinged:
+			l.pinged = wanted
+		default:
+			l.sleep(w)
+			continue
 		}
 		if l.ping(conn) != nil {
 			return false
 		}
 	}
+}
+
+// sleep returns when the link is roused. Senders may write meanwhile. l.writing is held before and after.
+func (l *link) sleep(w writer) {
+	l.asleep, _ = w.(*streamWriter)
+	l.writing.Unlock()
+	<-l.wake
+	l.writing.Lock()
+	l.asleep = nil
 }
 
 // isIdle says that nobody needs the link, and has another take its place: it takes nothing more.
@@ -331,6 +362,7 @@ func (l *link) readPongs(conn *watched) {
 		_ = conn.SetReadDeadline(time.Now().Add(silence))
 		if _, err := io.ReadFull(conn, head[:]); err != nil || head[0] != framePong || binary.BigEndian.Uint32(head[5:]) != 0 {
 			conn.end()
+			l.rouse()
 			return
 		}
 		l.mu.Lock()
@@ -388,9 +420,9 @@ func (l *link) close() {
 		return
 	}
 	l.closed = true
-	close(l.over)
 	conn, waiting := l.conn, l.takeWaiting()
 	l.mu.Unlock()
+	l.rouse()
 	if conn != nil {
 		conn.end()
 	}

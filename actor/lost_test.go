@@ -184,10 +184,9 @@ func TestALaterConnectionDoesNotHideALoss(t *testing.T) {
 		go func() { _, err := b.Request(t.Context(), addr, 1, nil); result <- err }()
 		var c *call
 		require.Eventually(t, func() bool {
-			s := &b.calls.shard[id%shards]
-			s.Lock()
+			s := b.calls.lock(id)
 			defer s.Unlock()
-			c = s.calls[id]
+			c = s.get(id, id)
 			return c != nil && c.begun.Load()
 		}, 5*time.Second, time.Millisecond)
 		return c, result

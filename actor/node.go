@@ -27,9 +27,10 @@ type Node struct {
 	addr      string
 	transport transport
 
-	mu       sync.Mutex // guards replacement of the maps behind the three pointers
+	mu       sync.Mutex // guards replacement of the maps behind the four pointers
 	handlers atomic.Pointer[map[Service]Handler]
 	notified atomic.Pointer[map[Service]func(Peer, []byte)]
+	atOnce   atomic.Pointer[map[Service]func(Peer, []byte)] // those of notified that a connection's reader may call
 	onGone   atomic.Pointer[[]func(string)]
 
 	ids     atomic.Uint64
@@ -77,6 +78,7 @@ type transport interface {
 // request.
 type outgoing struct {
 	to   string
+	peer *peer // what is known of to, if the sender has looked that up
 	env  *Envelope
 	call *call
 	silo bool // only where the other end has shown to be a silo
@@ -107,6 +109,7 @@ type peer struct {
 		serving      atomic.Int64  // its requests that are being served here
 		incarnation  atomic.Uint64 // the last that was heard of; 0: none
 		bound        heardBound
+		link         atomic.Pointer[link] // the last that was used; it may have ended
 	}
 	received traffic // if it is a silo
 }
@@ -133,7 +136,6 @@ func Start(cfg Config) (*Node, error) {
 		return nil, fmt.Errorf("actor: an address must be UTF-8 of at most %d bytes: %q, %q", maxAddr, cfg.Advertise, cfg.Addr)
 	}
 	n := &Node{cfg: cfg.withDefaults()}
-	n.calls.init()
 	n.inboxes.init(n)
 	n.work.init()
 	var err error
@@ -197,6 +199,16 @@ func (n *Node) HandleNotify(s Service, h func(from Peer, payload []byte)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	register(&n.notified, s, h)
+}
+
+// HandleNotifyAtOnce is [Node.HandleNotify] for a handler that takes microseconds, waits for nothing but locks that are
+// held as briefly, and keeps nothing of the payload. What a silo sends over TCP is handled by the goroutine that reads
+// its connection, so a slow handler delays the whole channel.
+func (n *Node) HandleNotifyAtOnce(s Service, h func(from Peer, payload []byte)) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	register(&n.notified, s, h)
+	register(&n.atOnce, s, h)
 }
 
 func register[H any](p *atomic.Pointer[map[Service]H], s Service, h H) {
@@ -293,11 +305,18 @@ func (n *Node) peer(addr string) *peer {
 	return p.(*peer)
 }
 
+// known is peer, but nil for an address of which nothing is known.
+func (n *Node) known(addr string) *peer {
+	p, _ := n.peers.Load(addr)
+	known, _ := p.(*peer)
+	return known
+}
+
 // showedOlder says whether somebody speaks here from addr who has proved that he
 // knows the secret in the older form of handshakes: an answer may go there in it.
 func (n *Node) showedOlder(addr string) bool {
-	p, ok := n.peers.Load(addr)
-	return ok && p.(*peer).older.Load()
+	p := n.known(addr)
+	return p != nil && p.older.Load()
 }
 
 // hold is peer for a connection, until it calls letGo.

@@ -204,7 +204,7 @@ func (x *inbox) Receive(c protoactor.Context) {
 	x.begin()
 	defer x.end(m.from.silo)
 	if !x.in.node.left.Load() {
-		x.deliver(m)
+		x.in.node.deliver(x.handler, m.Envelope, m.from)
 	}
 }
 
@@ -226,15 +226,15 @@ func (x *inbox) end(ofSilo bool) {
 	}
 }
 
-func (x *inbox) deliver(env *notification) {
-	n := x.in.node
+// deliver calls the handler of a notification.
+func (n *Node) deliver(handler func(Peer, []byte), env *Envelope, from origin) {
 	defer func() {
 		if r := recover(); r != nil {
 			n.cfg.Logger.Error("a notification's handler panicked", slog.String("node", n.addr),
 				slog.Uint64("service", uint64(env.Service)), slog.Any("panic", r), slog.String("stack", string(debug.Stack())))
 		}
 	}()
-	x.handler(env.from.sender(env.Envelope), env.Payload)
+	handler(from.sender(env), env.Payload)
 }
 
 func (b *inboxes) of(key inboxKey) uint64 {

@@ -3,7 +3,6 @@ package actor
 import (
 	"context"
 	"errors"
-	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -93,7 +92,8 @@ func (n *Node) RequestPeer(ctx context.Context, to Peer, s Service, payload []by
 	if limit := n.cfg.limit(ch); len(payload) > limit {
 		return nil, &TooLarge{Size: len(payload), Limit: limit}
 	}
-	p := &n.peer(to.Addr).on[ch]
+	known := n.peer(to.Addr)
+	p := &known.on[ch]
 	calls, bytes := p.calls.Add(1), p.bytes.Add(int64(c.size))
 	defer p.calls.Add(-1)
 	defer p.bytes.Add(int64(-c.size))
@@ -123,7 +123,7 @@ func (n *Node) RequestPeer(ctx context.Context, to Peer, s Service, payload []by
 		n.calls.take(id)
 		return nil, c.error(ErrNotExecuted, "this node has stopped", nil)
 	}
-	err := n.transport.send(outgoing{to: to.Addr, call: c, silo: to.Silo || n.cfg.SilosOnly, store: to.Store, env: env})
+	err := n.transport.send(outgoing{to: to.Addr, peer: known, call: c, silo: to.Silo || n.cfg.SilosOnly, store: to.Store, env: env})
 	if err != nil {
 		n.calls.take(id)
 		return nil, c.error(ErrNotExecuted, "not sent", err)
@@ -179,7 +179,7 @@ func (n *Node) NotifyPeer(peer Peer, s Service, payload []byte) error {
 	if n.left.Load() {
 		return &CallError{To: to, Service: s, Fate: ErrNotExecuted, Reason: "this node has stopped"}
 	}
-	err := n.transport.send(outgoing{to: to, silo: peer.Silo || n.cfg.SilosOnly, store: peer.Store, env: &Envelope{
+	err := n.transport.send(outgoing{to: to, peer: n.known(to), silo: peer.Silo || n.cfg.SilosOnly, store: peer.Store, env: &Envelope{
 		Codec: codec, Kind: Kind_KIND_NOTIFY, Service: uint32(s),
 		Sender: n.addr, SenderIncarnation: n.cfg.Incarnation, Payload: payload,
 	}})
@@ -250,28 +250,12 @@ func (n *Node) reply(env *Envelope, from origin) {
 	c.answer <- a
 }
 
-// shards spreads the tables' locks; a power of two.
-const shards = 64
-
 // callTable holds the requests in flight by id.
-type callTable struct {
-	shard [shards]struct {
-		sync.Mutex
-		calls map[uint64]*call
-		_     [48]byte // a cache line each
-	}
-}
-
-func (t *callTable) init() {
-	for i := range t.shard {
-		t.shard[i].calls = map[uint64]*call{}
-	}
-}
+type callTable struct{ table[uint64, call] }
 
 func (t *callTable) add(id uint64, c *call) {
-	s := &t.shard[id%shards]
-	s.Lock()
-	s.calls[id] = c
+	s := t.lock(id)
+	s.put(id, id, c)
 	s.Unlock()
 }
 
@@ -282,14 +266,13 @@ func (t *callTable) take(id uint64) *call {
 }
 
 func (t *callTable) takeIf(id uint64, which func(*call) bool) *call {
-	s := &t.shard[id%shards]
-	s.Lock()
+	s := t.lock(id)
 	defer s.Unlock()
-	c := s.calls[id]
+	c := s.get(id, id)
 	if c == nil || !which(c) {
 		return nil
 	}
-	delete(s.calls, id)
+	s.delete(id, id)
 	c.over.Store(true)
 	return c
 }
@@ -313,19 +296,12 @@ func (t *callTable) failUpTo(last uint64, addr string, ch Channel) {
 }
 
 // any says whether somebody waits for an answer from addr. It costs a pass over all calls of the node.
-func (t *callTable) any(addr string, ch Channel) bool {
-	for i := range t.shard {
-		s := &t.shard[i]
-		s.Lock()
-		for _, c := range s.calls {
-			if c.to.Addr == addr && c.service.Channel() == ch {
-				s.Unlock()
-				return true
-			}
-		}
-		s.Unlock()
-	}
-	return false
+func (t *callTable) any(addr string, ch Channel) (found bool) {
+	t.deleteIf(func(_ uint64, c *call) bool {
+		found = found || c.to.Addr == addr && c.service.Channel() == ch
+		return false
+	})
+	return found
 }
 
 func (t *callTable) failAll(reason string) {
@@ -335,16 +311,12 @@ func (t *callTable) failAll(reason string) {
 var errGone = errors.New("no answer will come")
 
 func (t *callTable) end(fate error, reason string, which func(*call) bool) {
-	for i := range t.shard {
-		s := &t.shard[i]
-		s.Lock()
-		for id, c := range s.calls {
-			if which(c) {
-				delete(s.calls, id)
-				c.over.Store(true)
-				c.answer <- answer{err: c.error(fate, reason, errGone)} // has room: the table was its only owner
-			}
+	t.deleteIf(func(_ uint64, c *call) bool {
+		if !which(c) {
+			return false
 		}
-		s.Unlock()
-	}
+		c.over.Store(true)
+		c.answer <- answer{err: c.error(fate, reason, errGone)} // has room: the table was its only owner
+		return true
+	})
 }

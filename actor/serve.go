@@ -31,16 +31,9 @@ func (n *Node) receive(a *arrival, from origin) (kept bool) {
 	if from.peer == nil {
 		from.peer = n.peer(env.Sender)
 	}
-	if n.left.Load() || !n.accepts(env, from) {
+	if !n.hears(env, from) {
 		return false
 	}
-	if env.Kind != Kind_KIND_REPLY {
-		env.Text = "" // nobody counts it
-	}
-	if from.silo {
-		from.peer.received.count(env)
-	}
-	n.meet(env, from)
 	switch env.Kind {
 	case Kind_KIND_REQUEST:
 		return n.admit(a, from)
@@ -55,6 +48,21 @@ func (n *Node) receive(a *arrival, from origin) (kept bool) {
 		n.garbage("an envelope of unknown kind", env)
 	}
 	return false
+}
+
+// hears notes that env has arrived, and says whether it is to be handled.
+func (n *Node) hears(env *Envelope, from origin) bool {
+	if n.left.Load() || !n.accepts(env, from) {
+		return false
+	}
+	if env.Kind != Kind_KIND_REPLY {
+		env.Text = "" // nobody counts it
+	}
+	if from.silo {
+		from.peer.received.count(env)
+	}
+	n.meet(env, from)
+	return true
 }
 
 // accepts says whether env is for this node, and of who it says that it is. A
@@ -146,7 +154,7 @@ func (n *Node) do(s *served) {
 	defer s.end()
 	n.serve(s)
 	if n.served.remove(s.key()) { // else nobody waits
-		n.answer(s.env, s.env)
+		n.answerPeer(s.from.peer, s.env, s.env)
 	}
 }
 
@@ -185,11 +193,14 @@ func (n *Node) serve(s *served) {
 
 // answer sends re as the reply to env, of which it may be made. When it cannot
 // be sent the caller learns from the loss of the connection.
-func (n *Node) answer(env, re *Envelope) {
+func (n *Node) answer(env, re *Envelope) { n.answerPeer(nil, env, re) }
+
+// answerPeer is answer where p is known to be the sender of env.
+func (n *Node) answerPeer(p *peer, env, re *Envelope) {
 	to := env.Sender
 	re.Codec, re.Kind, re.Id, re.Service, re.Remaining = codec, Kind_KIND_REPLY, env.Id, env.Service, 0
 	re.Sender, re.SenderIncarnation, re.TargetIncarnation = n.addr, n.cfg.Incarnation, env.SenderIncarnation
-	if err := n.transport.send(outgoing{to: to, env: re}); err != nil {
+	if err := n.transport.send(outgoing{to: to, peer: p, env: re}); err != nil {
 		n.cfg.Logger.Debug("a reply could not be sent", slog.String("node", n.addr), slog.String("to", to), slog.Any("error", err))
 	}
 }

@@ -19,7 +19,8 @@ type served struct {
 
 	mu      sync.Mutex
 	err     error                    // once it has ended
-	waiting atomic.Pointer[standard] // made for the first who asks for Done
+	waiting atomic.Pointer[standard] // set to made for the first who asks for Done
+	made    standard
 }
 
 // standard is a context of package context, which knows how to pass its end on.
@@ -45,7 +46,7 @@ func (s *served) Done() <-chan struct{} {
 	defer s.mu.Unlock()
 	w := s.waiting.Load()
 	if w == nil {
-		w = new(standard)
+		w = &s.made
 		if s.err == context.Canceled { // before its deadline, which may have passed meanwhile
 			w.Context, w.cancel = context.WithCancel(context.Background())
 			w.cancel()
@@ -101,39 +102,17 @@ type callKey struct {
 
 // servedTable holds the requests that are being served and that somebody waits
 // for.
-type servedTable struct {
-	shard [shards]struct {
-		sync.Mutex
-		requests map[callKey]*served
-		_        [48]byte // a cache line each
-	}
-}
-
-// shrink drops empty maps. A map keeps the memory of its fullest moment.
-func (t *servedTable) shrink() {
-	for i := range t.shard {
-		s := &t.shard[i]
-		s.Lock()
-		if len(s.requests) == 0 {
-			s.requests = nil
-		}
-		s.Unlock()
-	}
-}
+type servedTable struct{ table[callKey, served] }
 
 // add reports false when the request is being served already.
 func (t *servedTable) add(r *served) bool {
 	k := r.key()
-	s := &t.shard[k.id%shards]
-	s.Lock()
+	s := t.lock(k.id)
 	defer s.Unlock()
-	if _, twice := s.requests[k]; twice {
+	if s.get(k.id, k) != nil {
 		return false
 	}
-	if s.requests == nil {
-		s.requests = map[callKey]*served{}
-	}
-	s.requests[k] = r
+	s.put(k.id, k, r)
 	return true
 }
 
@@ -141,12 +120,11 @@ func (t *servedTable) add(r *served) bool {
 func (t *servedTable) remove(k callKey) bool { return t.take(k) != nil }
 
 func (t *servedTable) take(k callKey) *served {
-	s := &t.shard[k.id%shards]
-	s.Lock()
+	s := t.lock(k.id)
 	defer s.Unlock()
-	r := s.requests[k]
+	r := s.get(k.id, k)
 	if r != nil {
-		delete(s.requests, k)
+		s.delete(k.id, k)
 	}
 	return r
 }
@@ -172,17 +150,13 @@ func (t *servedTable) cancelAll() {
 
 func (t *servedTable) cancelIf(which func(callKey, *served) bool) {
 	var ended []*served
-	for i := range t.shard {
-		s := &t.shard[i]
-		s.Lock()
-		for k, r := range s.requests {
-			if which(k, r) {
-				ended = append(ended, r)
-				delete(s.requests, k)
-			}
+	t.deleteIf(func(k callKey, r *served) bool {
+		if !which(k, r) {
+			return false
 		}
-		s.Unlock()
-	}
+		ended = append(ended, r)
+		return true
+	})
 	for _, r := range ended { // outside the locks: it runs others' code
 		r.end()
 	}

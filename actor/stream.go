@@ -14,6 +14,9 @@ const (
 	keptBytes = 2 * batchBytes
 	// keptQueue is the same for a queue, in envelopes.
 	keptQueue = 2048
+	// aloneAfter is how many envelopes in a row must have been written alone before senders write their own. From
+	// then on one in so many waits for the link's goroutine, to see whether others join it.
+	aloneAfter = 8
 )
 
 // streamWriter writes to one connection of a channel other than Bulk: all that
@@ -28,7 +31,8 @@ type streamWriter struct {
 	taken []outgoing   // from the queue
 	next  int          // of taken
 	buf   []byte
-	held  int // bytes of the queue that are in buf
+	held  int  // bytes of the queue that are in buf
+	alone uint // batches in a row that had one envelope
 }
 
 func newStreamWriter(l *link, conn *watched, who identity, wrote *atomic.Bool, hello outgoing) *streamWriter {
@@ -39,10 +43,50 @@ func newStreamWriter(l *link, conn *watched, who identity, wrote *atomic.Bool, h
 
 // write writes one batch.
 func (w *streamWriter) write() (more bool, err error) {
-	if w.next == len(w.taken) {
+	if w.next == len(w.taken) && w.link.hasWaiting() {
 		runtime.Gosched()
 		w.take()
 	}
+	if w.fill(); len(w.buf) == 0 {
+		return w.link.hasWaiting(), nil
+	}
+	w.wrote.Store(true)
+	if _, err := w.conn.Write(w.buf); err != nil {
+		return false, err
+	}
+	w.done()
+	return true, nil
+}
+
+// mayTry says whether the next envelope is likely to travel alone, over a connection that can be written without waiting.
+func (w *streamWriter) mayTry() bool {
+	_, plain := w.conn.Conn.(eager)
+	return plain && w.alone > aloneAfter && w.alone%aloneAfter != 0
+}
+
+// try writes what waits on the sender's goroutine, as far as the kernel takes it at once. That spares a lone envelope
+// the time that it takes to wake a thread. It reports false when something is left for write, which also finds errors.
+func (w *streamWriter) try() (all bool) {
+	w.take()
+	if w.fill(); len(w.buf) > 0 {
+		w.wrote.Store(true)
+		if n := w.conn.Conn.(eager).writeNow(w.buf); n < len(w.buf) {
+			w.buf = w.buf[n:]
+			return false
+		}
+		w.done()
+	}
+	return w.next == len(w.taken)
+}
+
+// eager is a connection that can be written without waiting.
+type eager interface {
+	// writeNow returns how much of b the kernel has taken.
+	writeNow(b []byte) int
+}
+
+// fill encodes a batch of what was taken.
+func (w *streamWriter) fill() {
 	for w.next < len(w.taken) && len(w.buf) < batchBytes {
 		o := &w.taken[w.next]
 		w.next++
@@ -61,19 +105,15 @@ func (w *streamWriter) write() (more bool, err error) {
 		}
 		*o = outgoing{}
 	}
-	if len(w.buf) == 0 {
-		return false, nil
-	}
-	w.wrote.Store(true)
-	if _, err := w.conn.Write(w.buf); err != nil {
-		return false, err
-	}
+}
+
+// done says that buf has been written.
+func (w *streamWriter) done() {
 	w.link.written(w.held)
 	w.held, w.buf = 0, w.buf[:0]
 	if cap(w.buf) > keptBytes {
 		w.buf = nil
 	}
-	return true, nil
 }
 
 // take empties the link's queue, and gives it the memory of the last.
@@ -86,6 +126,11 @@ func (w *streamWriter) take() {
 	w.taken, w.next = w.link.waiting, 0
 	w.link.waiting = spare
 	w.link.mu.Unlock()
+	if len(w.taken) > 1 {
+		w.alone = 0
+	} else {
+		w.alone += uint(len(w.taken))
+	}
 }
 
 // rest leaves the queue's memory too, if it is empty.

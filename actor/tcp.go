@@ -149,8 +149,20 @@ func (t *tcp) send(o outgoing) error {
 		}
 		return nil
 	}
+	ch := o.channel()
+	if o.peer != nil {
+		if l := o.peer.on[ch].link.Load(); l != nil {
+			if err := l.send(o); err != errLinkOver {
+				return err
+			}
+		}
+	}
 	for {
-		if err := t.link(o.to, o.channel()).send(o); err != errLinkOver {
+		l := t.link(o.to, ch)
+		if o.peer != nil {
+			o.peer.on[ch].link.Store(l)
+		}
+		if err := l.send(o); err != errLinkOver {
 			return err
 		}
 	}
@@ -274,6 +286,15 @@ type watched struct {
 	net.Conn
 	once sync.Once
 	over chan struct{} // closed when it has ended
+}
+
+func (w *watched) ended() bool {
+	select {
+	case <-w.over:
+		return true
+	default:
+		return false
+	}
 }
 
 // end closes first, so that nothing can be written once its end is told.

@@ -77,7 +77,7 @@ var (
 // unknown fields are skipped, and that the payload points into b. A sender that
 // is the one known needs no memory.
 func decodeEnvelope(env *Envelope, b []byte, known string) error {
-	env.Reset()
+	*env = Envelope{}
 	for len(b) > 0 {
 		field, kind, n := protowire.ConsumeTag(b)
 		if n < 0 {

@@ -19,7 +19,7 @@ func DecodeGrant(b []byte) (g view.Grant, err error) {
 	err = wire.EachField(b, func(f wire.Field) (err error) {
 		switch f.Number {
 		case 1:
-			g.Kind, err = f.String()
+			g.Kind, err = nameOf(f)
 		case 2:
 			var slot uint64
 			if slot, err = f.Uint(); err == nil && slot >= view.Slots {

@@ -144,7 +144,10 @@ func appendUint(b []byte, n protowire.Number, v uint64) []byte {
 	return protowire.AppendVarint(b, v)
 }
 
-func decodeID(f wire.Field) (wire.ID, error) {
+func decodeID(f wire.Field) (wire.ID, error) { return decodeIDLike(f, wire.ID{}) }
+
+// decodeIDLike needs no memory for a key that is the one of like.
+func decodeIDLike(f wire.Field, like wire.ID) (wire.ID, error) {
 	m, err := f.Bytes()
 	if err != nil {
 		return wire.ID{}, err
@@ -153,9 +156,14 @@ func decodeID(f wire.Field) (wire.ID, error) {
 	err = wire.EachField(m, func(f wire.Field) (err error) {
 		switch f.Number {
 		case 1:
-			kind, err = f.String()
+			kind, err = nameOf(f)
 		case 2:
-			key, err = f.String()
+			var b []byte
+			if b, err = f.Bytes(); string(b) == like.Key() {
+				key = like.Key()
+			} else {
+				key = string(b)
+			}
 		}
 		return err
 	})
@@ -163,11 +171,10 @@ func decodeID(f wire.Field) (wire.ID, error) {
 }
 
 func appendAttempt(b []byte, n protowire.Number, a commit.Attempt) []byte {
-	var m []byte
-	m = appendUint(m, 1, a.ID.Client)
-	m = appendUint(m, 2, a.ID.Seq)
-	m = appendUint(m, 3, uint64(a.N))
-	return appendBytes(b, n, m)
+	b, at := beginField(b, n)
+	b = appendUint(b, 1, a.ID.Client)
+	b = appendUint(b, 2, a.ID.Seq)
+	return endField(appendUint(b, 3, uint64(a.N)), at)
 }
 
 func decodeAttempt(f wire.Field) (a commit.Attempt, err error) {
@@ -196,10 +203,20 @@ func uint32Of(f wire.Field) (uint32, error) {
 	return uint32(v), err
 }
 
-// room is about what the encoding takes: a plain call fits.
+// room is about what the encoding takes: a usual call fits.
 func (r *CallRequest) room() int {
-	return 64 + len(r.To.Kind()) + len(r.To.Key()) + len(r.Args) + len(r.Coordinator) + 64*len(r.Chain)
+	room := 64 + sizeID(r.To) + len(r.Args) + len(r.Coordinator) + len(r.By.Kind)
+	if !r.Block.IsPlain() {
+		room += 48
+	}
+	for i := range r.Chain {
+		room += 16 + sizeID(r.Chain[i].Grain)
+	}
+	return room
 }
+
+// sizeID is about what appendID appends.
+func sizeID(id wire.ID) int { return 6 + len(id.Kind()) + len(id.Key()) }
 
 // Append appends the request's encoding to b.
 func (r *CallRequest) Append(b []byte) []byte {
@@ -211,10 +228,9 @@ func (r *CallRequest) Append(b []byte) []byte {
 	b = appendUint(b, 5, r.Root.Seq)
 	b = appendUint(b, 6, protowire.EncodeBool(r.Retry))
 	for _, l := range r.Chain {
-		m := appendID(nil, 1, l.Grain)
-		m = appendUint(m, 2, uint64(l.Call))
-		m = appendUint(m, 3, protowire.EncodeBool(l.InBlock))
-		b = appendBytes(b, 7, m)
+		m, at := beginField(b, 7)
+		m = appendUint(appendID(m, 1, l.Grain), 2, uint64(l.Call))
+		b = endField(appendUint(m, 3, protowire.EncodeBool(l.InBlock)), at)
 	}
 	if !r.Block.IsPlain() {
 		b = appendAttempt(b, 8, r.Block.Attempt)
@@ -230,7 +246,8 @@ func (r *CallRequest) Append(b []byte) []byte {
 		b = appendUint(b, 25, uint64(r.Mode))
 	}
 	if r.By.Kind != "" {
-		b = appendBytes(b, 13, AppendGrant(nil, r.By))
+		m, at := beginField(b, 13)
+		b = endField(AppendGrant(m, r.By), at)
 	}
 	b = appendUint(b, 14, protowire.EncodeBool(r.Forwarded))
 	b = r.Values.Append(b, 15)
@@ -295,7 +312,7 @@ func (r *CallRequest) Decode(b []byte) error {
 		case 11:
 			r.Block.Timestamp.Seq, err = f.Uint()
 		case 12:
-			r.Coordinator, err = f.String()
+			r.Coordinator, err = nameOf(f)
 		case 13:
 			var m []byte
 			if m, err = f.Bytes(); err == nil {
@@ -354,9 +371,26 @@ func decodeLink(f wire.Field) (l Link, err error) {
 	})
 }
 
+// room is about what the encoding takes: a usual reply fits.
+func (r *CallReply) room() int {
+	room := 24 + len(r.Result) + len(r.Error) + len(r.Detail) + len(r.Holder) + len(r.Doomed)
+	for i := range r.Record {
+		rec := &r.Record[i]
+		grain := sizeID(rec.Participant.Grain)
+		room += 20 + len(rec.Participant.Node) + grain + len(rec.Reads)*(28+grain)
+		for j := range rec.Writes {
+			room += 12 + grain + len(rec.Writes[j].Value)
+		}
+		for j := range rec.Ops {
+			room += 16 + sizeID(rec.Ops[j].Variable) + len(rec.Ops[j].Op)
+		}
+	}
+	return room
+}
+
 // Append appends the reply's encoding to b.
 func (r *CallReply) Append(b []byte) []byte {
-	b = slices.Grow(b, 64+len(r.Result)+len(r.Error)+len(r.Detail)+len(r.Holder)+len(r.Doomed))
+	b = slices.Grow(b, r.room())
 	b = appendUint(b, 1, uint64(r.Status))
 	if len(r.Result) > 0 {
 		b = appendBytes(b, 2, r.Result)
@@ -368,7 +402,8 @@ func (r *CallReply) Append(b []byte) []byte {
 	b = appendUint(b, 5, r.Number)
 	b = appendText(b, 8, r.Holder)
 	for i := range r.Record {
-		b = appendBytes(b, 6, appendRecord(nil, &r.Record[i]))
+		m, at := beginField(b, 6)
+		b = endField(appendRecord(m, &r.Record[i]), at)
 	}
 	if len(r.Doomed) > 0 {
 		b = appendBytes(b, 7, r.Doomed)
@@ -418,12 +453,13 @@ func DecodeCallReply(b []byte) (r CallReply, err error) {
 }
 
 func appendKey(b []byte, n protowire.Number, k commit.StateKey) []byte {
-	m := appendID(nil, 1, k.Grain)
-	m = appendUint(m, 2, uint64(k.State))
-	return appendBytes(b, n, m)
+	b, at := beginField(b, n)
+	return endField(appendUint(appendID(b, 1, k.Grain), 2, uint64(k.State)), at)
 }
 
-func decodeKey(f wire.Field) (k commit.StateKey, err error) {
+func decodeKey(f wire.Field) (commit.StateKey, error) { return decodeKeyLike(f, wire.ID{}) }
+
+func decodeKeyLike(f wire.Field, like wire.ID) (k commit.StateKey, err error) {
 	m, err := f.Bytes()
 	if err != nil {
 		return k, err
@@ -431,7 +467,7 @@ func decodeKey(f wire.Field) (k commit.StateKey, err error) {
 	return k, wire.EachField(m, func(f wire.Field) (err error) {
 		switch f.Number {
 		case 1:
-			k.Grain, err = decodeID(f)
+			k.Grain, err = decodeIDLike(f, like)
 		case 2:
 			k.State, err = uint32Of(f)
 		}
@@ -445,11 +481,13 @@ func appendRecord(b []byte, r *commit.Record) []byte {
 	b = appendUint(b, 3, r.Participant.Activation)
 	b = appendUint(b, 4, r.Revision)
 	for _, read := range r.Reads {
-		b = appendBytes(b, 5, appendRead(nil, read))
+		m, at := beginField(b, 5)
+		b = endField(appendRead(m, read), at)
 	}
 	for _, w := range r.Writes {
-		m := appendKey(nil, 1, w.Key)
-		b = appendBytes(b, 6, appendUint(appendBytes(m, 2, w.Value), 3, protowire.EncodeBool(w.Patch)))
+		m, at := beginField(b, 6)
+		m = appendBytes(appendKey(m, 1, w.Key), 2, w.Value)
+		b = endField(appendUint(m, 3, protowire.EncodeBool(w.Patch)), at)
 	}
 	for _, o := range r.Ops {
 		b = appendOperation(b, 7, o)
@@ -458,8 +496,9 @@ func appendRecord(b []byte, r *commit.Record) []byte {
 }
 
 func appendOperation(b []byte, n protowire.Number, o commit.Operation) []byte {
-	m := appendBytes(appendID(nil, 1, o.Variable), 2, o.Op)
-	return appendBytes(b, n, appendUint(appendUint(m, 3, o.At), 4, o.Order))
+	b, at := beginField(b, n)
+	b = appendBytes(appendID(b, 1, o.Variable), 2, o.Op)
+	return endField(appendUint(appendUint(b, 3, o.At), 4, o.Order), at)
 }
 
 func decodeOperation(f wire.Field) (o commit.Operation, err error) {
@@ -486,7 +525,9 @@ func appendRead(b []byte, r commit.Read) []byte {
 	return appendAttempt(appendKey(b, 1, r.Key), 2, r.Version)
 }
 
-func decodeRead(f wire.Field) (r commit.Read, err error) {
+func decodeRead(f wire.Field) (commit.Read, error) { return decodeReadLike(f, wire.ID{}) }
+
+func decodeReadLike(f wire.Field, like wire.ID) (r commit.Read, err error) {
 	m, err := f.Bytes()
 	if err != nil {
 		return r, err
@@ -494,7 +535,7 @@ func decodeRead(f wire.Field) (r commit.Read, err error) {
 	return r, wire.EachField(m, func(f wire.Field) (err error) {
 		switch f.Number {
 		case 1:
-			r.Key, err = decodeKey(f)
+			r.Key, err = decodeKeyLike(f, like)
 		case 2:
 			r.Version, err = decodeAttempt(f)
 		}
@@ -506,7 +547,7 @@ func decodeRecord(b []byte) (r commit.Record, err error) {
 	return r, wire.EachField(b, func(f wire.Field) (err error) {
 		switch f.Number {
 		case 1:
-			r.Participant.Node, err = f.String()
+			r.Participant.Node, err = nameOf(f)
 		case 2:
 			r.Participant.Grain, err = decodeID(f)
 		case 3:
@@ -515,7 +556,7 @@ func decodeRecord(b []byte) (r commit.Record, err error) {
 			r.Revision, err = f.Uint()
 		case 5:
 			var read commit.Read
-			read, err = decodeRead(f)
+			read, err = decodeReadLike(f, r.Participant.Grain)
 			r.Reads = append(r.Reads, read)
 		case 6:
 			var m []byte
@@ -526,7 +567,7 @@ func decodeRecord(b []byte) (r commit.Record, err error) {
 			err = wire.EachField(m, func(f wire.Field) (err error) {
 				switch f.Number {
 				case 1:
-					w.Key, err = decodeKey(f)
+					w.Key, err = decodeKeyLike(f, r.Participant.Grain)
 				case 2:
 					w.Value, err = cloned(f)
 				case 3:
@@ -572,7 +613,7 @@ const (
 
 // Append appends the notice's encoding to b.
 func (n Notice) Append(b []byte) []byte {
-	b = appendUint(b, 1, uint64(n.Kind))
+	b = appendUint(slices.Grow(b, 32), 1, uint64(n.Kind))
 	b = appendAttempt(b, 2, n.Attempt)
 	for _, r := range n.Stale {
 		b = appendBytes(b, 3, appendRead(nil, r))

@@ -34,7 +34,7 @@ func (s *run) tell(addr string, n link.Notice) {
 	_ = s.node.Notify(addr, link.ServiceBlocks, n.Append(nil))
 }
 
-// notice is the handler of link.ServiceBlocks.
+// notice is the handler of link.ServiceBlocks. It must not wait: the reader of a connection calls it.
 func (s *run) notice(from actor.Peer, payload []byte) {
 	n, err := link.DecodeNotice(payload)
 	if err != nil {

@@ -458,7 +458,7 @@ func (s *run) host(context.Context) (err error) {
 	s.handleForSilos(link.ServiceHandover, s.grains.ServeHandover)
 	s.handleForSilos(link.ServiceLoad, s.grains.ServeLoad)
 	s.handleForSilos(link.ServiceObservers, s.observers.Serve)
-	s.node.HandleNotify(link.ServiceBlocks, s.notice)
+	s.node.HandleNotifyAtOnce(link.ServiceBlocks, s.notice)
 	s.node.Handle(link.ServiceStatus, s.serveStatus)
 	s.node.Handle(link.ServiceVariables, s.serveVariables)
 	s.node.Handle(link.ServiceRepairs, func(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {

@@ -1,0 +1,6 @@
+//go:build race && linux
+
+package actor
+
+// raceDetector says that the race detector is on. It must see system calls, to know that a read comes after a write.
+const raceDetector = true

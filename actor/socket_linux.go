@@ -1,0 +1,170 @@
+package actor
+
+import (
+	"io"
+	"net"
+	"os"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+	"unsafe"
+)
+
+// socket is a TCP connection that does not tell Go's scheduler of its system calls while the process is busy. They never
+// block: the waiting is still the poller's. A scheduler that is told wakes its monitor thread, which then looks every
+// 20 µs whether it should give the processor to another thread.
+type socket struct {
+	*net.TCPConn
+	raw     syscall.RawConn
+	in, out transfers
+}
+
+// transfers are the system calls in one direction.
+type transfers struct {
+	sync.Mutex
+	step  func(fd uintptr) (done bool) // made once, so that a call allocates nothing
+	b     []byte
+	n     int
+	errno syscall.Errno
+	once  bool // do not wait for room
+}
+
+// untoldBytes is the most that is copied without telling the scheduler: the collector waits for that.
+const untoldBytes = 128 << 10
+
+// newSocket returns what is not a TCP connection as it is.
+func newSocket(conn net.Conn) net.Conn {
+	tcp, ok := conn.(*net.TCPConn)
+	if !ok {
+		return conn
+	}
+	raw, err := tcp.SyscallConn()
+	if err != nil {
+		return conn
+	}
+	s := &socket{TCPConn: tcp, raw: raw}
+	s.in.step, s.out.step = s.in.read, s.out.write
+	return s
+}
+
+// Read implements net.Conn.
+func (s *socket) Read(b []byte) (int, error) {
+	if len(b) == 0 {
+		return s.TCPConn.Read(b)
+	}
+	t := &s.in
+	t.Lock()
+	defer t.Unlock()
+	t.b, t.n, t.errno = b, 0, 0
+	err := s.raw.Read(t.step)
+	if t.b = nil; err == nil && t.errno == 0 && t.n == 0 {
+		return 0, io.EOF
+	}
+	return t.n, s.failure("read", err, t.errno)
+}
+
+// Write implements net.Conn.
+func (s *socket) Write(b []byte) (int, error) { return s.write(b, false) }
+
+func (s *socket) writeNow(b []byte) int {
+	n, _ := s.write(b, true) // the next Write fails too
+	return n
+}
+
+func (s *socket) write(b []byte, once bool) (int, error) {
+	t := &s.out
+	t.Lock()
+	defer t.Unlock()
+	t.b, t.n, t.errno, t.once = b, 0, 0, once
+	err := s.raw.Write(t.step)
+	t.b = nil
+	return t.n, s.failure("write", err, t.errno)
+}
+
+// failure is the error that package net would return.
+func (s *socket) failure(op string, err error, errno syscall.Errno) error {
+	if e, ok := err.(*net.OpError); ok {
+		err = e.Err
+	} else if errno != 0 {
+		err = os.NewSyscallError(op, errno)
+	}
+	if err == nil {
+		return nil
+	}
+	return &net.OpError{Op: op, Net: "tcp", Source: s.LocalAddr(), Addr: s.RemoteAddr(), Err: err}
+}
+
+func (t *transfers) read(fd uintptr) (done bool) {
+	for {
+		switch n, errno := systemCall(syscall.SYS_READ, syscall.Read, fd, t.b); errno {
+		case syscall.EINTR:
+		case syscall.EAGAIN:
+			return false
+		default:
+			t.n, t.errno = max(n, 0), errno
+			return true
+		}
+	}
+}
+
+func (t *transfers) write(fd uintptr) (done bool) {
+	for t.n < len(t.b) && t.errno == 0 {
+		switch n, errno := systemCall(syscall.SYS_WRITE, syscall.Write, fd, t.b[t.n:]); errno {
+		case 0:
+			t.n += n
+		case syscall.EINTR:
+		case syscall.EAGAIN:
+			return t.once
+		default:
+			t.errno = errno
+		}
+	}
+	return true
+}
+
+// systemCall reads or writes b, which is not empty: by its number, or by told, which tells the scheduler.
+func systemCall(number uintptr, told func(int, []byte) (int, error), fd uintptr, b []byte) (int, syscall.Errno) {
+	if raceDetector || len(b) > untoldBytes || !busy() {
+		n, err := told(int(fd), b)
+		errno, _ := err.(syscall.Errno)
+		return n, errno
+	}
+	n, _, errno := syscall.RawSyscall(number, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)))
+	return int(n), errno
+}
+
+const (
+	// busyFor is how long the monitor may sleep through calls that it is not told of. Go lets a goroutine run as long.
+	busyFor = 10 * time.Millisecond
+	// busyCalls within that time make a process busy. A quiet one needs no timer.
+	busyCalls = 8
+)
+
+// The monitor also preempts goroutines. It sleeps from when the process is idle until a system call or the next timer.
+// So calls go untold only while a timer is due within busyFor.
+var monitor struct {
+	until atomic.Int64 // when that timer is due, since loaded
+	began atomic.Int64 // when the counting of calls began
+	calls atomic.Int32
+}
+
+var loaded = time.Now()
+
+// busy says whether a system call may go untold.
+func busy() bool {
+	now := int64(time.Since(loaded))
+	until := monitor.until.Load()
+	if now < until {
+		return true
+	}
+	if now-monitor.began.Load() > int64(busyFor) {
+		monitor.began.Store(now)
+		monitor.calls.Store(0)
+	}
+	if still := now < until+int64(busyFor/busyCalls); still || monitor.calls.Add(1) == busyCalls {
+		time.AfterFunc(busyFor, func() {})
+		monitor.until.Store(now + int64(busyFor))
+	}
+	return false // this one wakes the monitor, which then knows of the timer
+}
