@@ -135,6 +135,14 @@ func finalError(leader view.SiloID, status LeaderStatus, detail string) error {
 	return fmt.Errorf("the ledger's leader %s: %s: %w", leader, detail, fate)
 }
 
+// Elected says who has begun to lead a ledger. The leader before it may stand still, and would keep each request waiting.
+func (l *Leader) Elected(ledger int, leader LeaderAt) {
+	l.last[ledger].Store(&leader)
+	if to := l.lanes[ledger].to.Load(); to != nil && to.ID != leader.ID {
+		l.lanes[ledger].to.CompareAndSwap(to, nil)
+	}
+}
+
 // guess names a silo that may lead: who was named last, who this node follows, or each in turn.
 func (l *Leader) guess(try int) (LeaderAt, bool) {
 	if last := l.last[0].Load(); last != nil {

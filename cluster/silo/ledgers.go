@@ -180,6 +180,7 @@ func (m *Memory) ledger(number int) *consensus.MemoryStore {
 
 // hostLedgers looks after the ledgers until the run ends.
 func (s *run) hostLedgers() {
+	s.loops.Go(func() { s.followElections(s.life, 0, s.group) })
 	if s.shelf.Count == 0 {
 		return
 	}
@@ -237,7 +238,23 @@ func (s *run) tend(ctx context.Context, r *replica) {
 	defer cancel()
 	tasks.Go(func() { s.blocks.Tend(ctx, r.number, r.ledger, r.group.IsLeader) })
 	tasks.Go(func() { s.governLedger(ctx, r) })
+	tasks.Go(func() { s.followElections(ctx, r.number, r.group) })
 	s.awaitRemoval(ctx, r.group)
+}
+
+// followElections sends this silo's requests to each new leader of a ledger, as soon as the replica here has heard of it.
+func (s *run) followElections(ctx context.Context, number int, group *consensus.Group) {
+	for {
+		_, changed := group.Leadership()
+		if leader, ok := s.leaderIn(group); ok {
+			s.blocks.Leader.Elected(number, leader)
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // recall tells a silo that a version of a ledger's members has it.

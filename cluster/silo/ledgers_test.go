@@ -25,6 +25,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest/purse"
+	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/compat/testdata/format1/theatre"
 	"github.com/martinelli-go/martinelli/txn"
 )
@@ -241,6 +242,38 @@ func TestReplicasOfLedgersFollowTheSilos(t *testing.T) {
 		require.Contains(t, figures, "martinelli_ledgers 3\n")
 		require.Contains(t, figures, `martinelli_log_leader_known{log="ledger-3"} 1`)
 		require.Equal(t, 9, strings.Count(figures, "martinelli_ledger_replica_votes{"))
+	})
+}
+
+// A machine that loses power closes no connection. Blocks of grains on other silos go on after the election, and do not wait
+// until the silo is removed.
+func TestBlocksLeaveALeaderThatStandsStill(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 3, silo.Config{Ledgers: 3, Lease: 10 * time.Second})
+		client, err := cluster.Connect(t.Context(), f.visitor("client:1"))
+		require.NoError(t, err)
+		defer client.Close()
+		r := f.placed()
+		ledger := r.Ledgers[slices.IndexFunc(r.Ledgers, func(l cluster.LedgerReport) bool { return l.Leader != r.Leader })]
+		var purses []purse.Purse
+		for key := range int64(60) {
+			id := wire.NewID("purse.Purse", fmt.Sprint(key))
+			if at, _ := client.View().Owner(id); at.Addr != ledger.Leader && (view.Ledgers{Count: 3}).Of(id) == ledger.Number {
+				purses = append(purses, purse.GetPurse(client, key))
+			}
+		}
+		require.NotEmpty(t, purses)
+		change := func() {
+			for _, p := range purses {
+				require.NoError(t, p.Change(within(t, 100*time.Millisecond), 1))
+			}
+		}
+		change()
+		f.config.Network.Pause(ledger.Leader)
+		defer f.config.Network.Resume(ledger.Leader)
+		time.Sleep(4 * time.Second)
+		change()
 	})
 }
 

@@ -8,7 +8,7 @@ import (
 )
 
 // Recovery is what the leader of a ledger does for blocks whose routers may have died. It only passes on what homes have
-// logged, so a replica that wrongly believes to lead does no harm. It is not safe for concurrent use.
+// logged, so a replica that wrongly believes to lead does no harm. Only Recover and Settle may run concurrently.
 type Recovery struct {
 	Router  Router
 	Replica *Ledger
@@ -26,10 +26,19 @@ const (
 // Round recovers the prepares that are overdue, and settles the commits of this ledger. Call it about once a second. What
 // fails is done again by the next.
 func (c *Recovery) Round(logs Logs) {
-	l := c.Replica
-	l.mu.RLock()
-	now := l.spans.capture()
-	l.mu.RUnlock()
+	c.Recover(logs, c.Overdue())
+	c.Settle(logs)
+}
+
+func (c *Recovery) capture() capturedSpans {
+	c.Replica.mu.RLock()
+	defer c.Replica.mu.RUnlock()
+	return c.Replica.spans.capture()
+}
+
+// Overdue begins a round, and returns the questions about the prepares that are overdue, by their homes.
+func (c *Recovery) Overdue() map[int][]Command {
+	now := c.capture()
 	rounds := make(map[Attempt]int, len(now.prepared))
 	overdue := map[int][]Command{}
 	for _, a := range sortedAttempts(now.prepared) {
@@ -39,8 +48,7 @@ func (c *Recovery) Round(logs Logs) {
 		}
 	}
 	c.rounds = rounds
-	c.recover(logs, overdue)
-	c.settle(logs, now.decided)
+	return overdue
 }
 
 // batches makes entries of the commands for each ledger.
@@ -53,8 +61,8 @@ func batches(commands map[int][]Command) (requests []Request) {
 	return requests
 }
 
-// recover asks homes, which log an abort where they have no decision, and finishes the prepares as they say.
-func (c *Recovery) recover(logs Logs, overdue map[int][]Command) {
+// Recover asks homes, which log an abort where they have no decision, and finishes the prepares as they say.
+func (c *Recovery) Recover(logs Logs, overdue map[int][]Command) {
 	questions := batches(overdue)
 	var finish []Command
 	for i, reply := range logs.Ask(questions...) {
@@ -66,8 +74,9 @@ func (c *Recovery) recover(logs Logs, overdue map[int][]Command) {
 	logs.Ask(batches(map[int][]Command{c.Replica.config.Number: finish})...)
 }
 
-// settle tells participants of commits, in case they have not heard. The home may forget those that all have finished.
-func (c *Recovery) settle(logs Logs, decided map[Attempt]decided) {
+// Settle tells participants of commits, in case they have not heard. The home may forget those that all have finished.
+func (c *Recovery) Settle(logs Logs) {
+	decided := c.capture().decided
 	attempts := sortedAttempts(decided)
 	finish := map[int][]Command{}
 	for _, a := range attempts {

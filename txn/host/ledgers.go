@@ -64,7 +64,7 @@ func (c *Coordinator) route(ctx context.Context, commands []commit.Command) (*li
 		if confirmsOnly(commands[1:], first.Attempt.ID.Client) {
 			var finish []commit.Request
 			if results[0], finish, err = c.router().Decide(via, first, commands[1:]...); len(finish) > 0 {
-				go (&logs{leader: c.Leader, ctx: c.life}).Ask(finish...) // ends after askTime, or when the coordinator stops
+				go c.finish(finish)
 			}
 		}
 	case commit.Inquire:
@@ -76,6 +76,23 @@ func (c *Coordinator) route(ctx context.Context, commands []commit.Command) (*li
 		return nil, err
 	}
 	return &link.LeaderReply{Status: link.LeaderOK, Result: commit.EncodeResults(results), Applied: via.applied, Now: via.now}, nil
+}
+
+// finish tells the participants of a block what its home has decided. They hold its states until they hear that. So it is
+// sent again if a leader has failed, until recovery is due or the coordinator stops.
+func (c *Coordinator) finish(requests []commit.Request) {
+	via, began := &logs{leader: c.Leader, ctx: c.life}, time.Now()
+	for tries := 1; ; tries++ {
+		var lost []commit.Request
+		for i, reply := range via.Ask(requests...) {
+			if errors.Is(reply.Err, wire.ErrUnknown) {
+				lost = append(lost, requests[i])
+			}
+		}
+		if requests = lost; len(lost) == 0 || time.Since(began) > askTime || !via.Pause(tries) {
+			return
+		}
+	}
 }
 
 func isOfBlock(c commit.Command) bool {

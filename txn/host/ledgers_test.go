@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -156,6 +157,62 @@ func TestLeadersRecoverWhatARouterHasLeft(t *testing.T) {
 		require.NoError(t, o.EndFor(ctx, 1))
 		time.Sleep(followTime)
 		require.Zero(t, o.desks[1].ledger.Remembered()+o.desks[2].ledger.Remembered())
+	})
+}
+
+// prepare leaves a state of ledger 2 held for a home, and returns the state.
+func (o *office) prepare(ctx context.Context, home int) commit.StateKey {
+	key := o.keyIn(2)
+	key.State = 1 + uint32(home)
+	(&logs{leader: o.Leader, ctx: ctx}).send(2, []commit.Command{commit.Prepare{Home: home, Share: commit.Decision{
+		Attempt: commit.Attempt{ID: commit.ID{Client: 1, Seq: 100 + uint64(home)}, N: 1}, Reads: []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key}},
+	}}})
+	return key
+}
+
+func TestRecoveryWaitsNeitherForOtherLedgersNorForANewLeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		o, began := newOffice(t), time.Now()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var led atomic.Bool
+		o.desks[0].answer = func(_ commit.Command, apply func() *link.LeaderReply) *link.LeaderReply {
+			if led.Load() {
+				return apply()
+			}
+			return &link.LeaderReply{Status: link.LeaderElsewhere}
+		}
+		stuck, free := o.prepare(ctx, 0), o.prepare(ctx, 1)
+		go o.Tend(ctx, 2, o.desks[2].ledger, func() bool { return time.Since(began) > 2*tendTime })
+		require.NoError(t, o.desks[2].ledger.Await(ctx, free))
+		require.Equal(t, 3*tendTime, time.Since(began))
+
+		time.Sleep(followTime)
+		held, _ := o.desks[2].ledger.Pending()
+		require.Equal(t, 1, held, "only its home can decide it")
+		led.Store(true)
+		require.NoError(t, o.desks[2].ledger.Await(ctx, stuck))
+	})
+}
+
+func TestAFinishThatIsLostIsSentAgain(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		o, lost := newOffice(t), 0
+		o.desks[2].answer = func(c commit.Command, apply func() *link.LeaderReply) *link.LeaderReply {
+			if _, finishes := c.(commit.Finish); finishes && lost < 2 {
+				lost++
+				return &link.LeaderReply{Status: link.LeaderInDoubt}
+			}
+			return apply()
+		}
+		zero := commit.StateKey{Grain: o.keyIn(1).Grain, State: wire.PlaceState} // makes ledger 0 the home
+		made, err := o.Write(t.Context(), []commit.Read{{Key: zero}, {Key: o.keyIn(2)}}, []commit.Write{{Key: o.keyIn(2)}})
+		require.NoError(t, err)
+		time.Sleep(10 * time.Millisecond)
+		require.Equal(t, made, o.version(2))
+		require.Equal(t, 2, lost)
 	})
 }
 

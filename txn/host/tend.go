@@ -3,8 +3,11 @@ package host
 import (
 	"context"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -30,6 +33,19 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 		pos uint64
 	}
 	followed, quiet := mark{at: time.Now()}, mark{at: time.Now()}
+	// A ledger without a leader keeps its askers waiting. That must not hold up the recovery of blocks that other ledgers decide.
+	var errands sync.WaitGroup
+	defer errands.Wait()
+	start := func(busy *atomic.Bool, errand func()) {
+		if !busy.Swap(true) {
+			errands.Go(func() {
+				defer busy.Store(false)
+				errand()
+			})
+		}
+	}
+	var settling atomic.Bool
+	var asking [1 + view.MaxLedgers]atomic.Bool
 	tick := time.NewTicker(tendTime)
 	defer tick.Stop()
 	for {
@@ -38,8 +54,11 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 		case <-ctx.Done():
 			return
 		}
-		if leads() {
-			recovery.Round(via)
+		if overdue := recovery.Overdue(); leads() { // a follower counts too, so that it need not begin anew when it is elected
+			for home, questions := range overdue {
+				start(&asking[uint(home)%uint(len(asking))], func() { recovery.Recover(via, map[int][]commit.Command{home: questions}) })
+			}
+			start(&settling, func() { recovery.Settle(via) })
 		}
 		if number == 0 || time.Since(followed.at) < followTime {
 			continue
