@@ -80,7 +80,9 @@
 //
 // With [Config.Dir] the log lies in Dir/raft (raft-wal, each append forced to
 // disk before it counts) and snapshots in Dir/snapshots; without it both are in
-// memory and gone with the process.
+// memory and gone with the process. A leader sends a batch to the others while it
+// writes it. Nobody applies the batch before it is on the leader's disk and on
+// those of a majority.
 //
 // What is on the disk is compared with its checksums when a group is opened, and
 // each entry again whenever it is read. A directory that holds something else

@@ -57,7 +57,7 @@ type outcome struct {
 	first   uint64 // position of the first entry; that of the last applied for an empty batch
 	term    uint64 // raft's term of the batch
 	results [][]byte
-	err     error // *Corrupt; nothing of the batch was applied
+	err     error // *Corrupt or *DiskFailed; nothing of the batch was applied
 }
 
 // mark says how far a replica has applied, in raft's terms and in ours.
@@ -70,8 +70,9 @@ type mark struct {
 // machine puts an FSM under raft: it unpacks batches, counts positions and
 // wakes those who wait for one.
 type machine struct {
-	fsm FSM
-	due *due
+	fsm   FSM
+	due   *due
+	ahead *aheadLog // nil in memory
 
 	// roster and snapshots are what configurations are told to and read from; nil
 	// in tests of this type alone.
@@ -114,6 +115,10 @@ func (m *machine) Apply(log *raft.Log) any {
 	m.mu.Unlock()
 	if failed != nil {
 		return outcome{err: failed}
+	}
+	if err := m.ahead.await(log.Index); err != nil {
+		m.fail(err)
+		return outcome{err: err}
 	}
 	entries, err := splitBatch(log.Data)
 	if err != nil {

@@ -276,6 +276,10 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 		halted:   make(chan struct{}),
 		done:     make(chan struct{}),
 	}
+	if store.disk != nil {
+		ahead := &aheadLog{LogStore: store.log, net: trans}
+		store.log, store.ahead, trans.ahead, g.machine.ahead = ahead, ahead, ahead, ahead
+	}
 	snapshots, err := store.watch(roster)
 	if err != nil {
 		return nil, errors.Join(err, trans.Close(), store.Close())
@@ -321,6 +325,7 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 	g.machine.watch(g.fail)
 	if store.disk != nil {
 		store.disk.run(g.machine.fail)
+		store.ahead.raft.Store(g.raft)
 	}
 
 	// What is dropped when the channel is full is followed by something else:

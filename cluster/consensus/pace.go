@@ -37,7 +37,8 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 	if err != nil {
 		return nil, err
 	}
-	q := &pipeline{AppendPipeline: p, ready: make(chan raft.AppendFuture), closed: make(chan struct{})}
+	q := &pipeline{AppendPipeline: p, of: t, ready: make(chan raft.AppendFuture), closed: make(chan struct{})}
+	t.pipelines.Add(1)
 	go q.pass()
 	return q, nil
 }
@@ -47,6 +48,7 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 // neither be replicated to nor stopped.
 type pipeline struct {
 	raft.AppendPipeline
+	of     *transport
 	ready  chan raft.AppendFuture // unbuffered: raft takes them one by one
 	closed chan struct{}
 	once   sync.Once
@@ -75,6 +77,7 @@ func (p *pipeline) pass() {
 // AppendEntries implements raft.AppendPipeline.
 func (p *pipeline) AppendEntries(r *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	shorten(r)
+	p.of.ahead.limit(r)
 	return p.AppendPipeline.AppendEntries(r, answer)
 }
 
@@ -85,6 +88,7 @@ func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.ready }
 func (p *pipeline) Close() (err error) {
 	p.once.Do(func() {
 		close(p.closed)
+		p.of.pipelines.Add(-1)
 		err = p.AppendPipeline.Close()
 	})
 	return err

@@ -42,11 +42,13 @@ type storage struct {
 	stable    raft.StableStore
 	snapshots raft.SnapshotStore
 	disk      *raftLog      // nil in memory
+	ahead     *aheadLog     // nil in memory
 	keep      func() uint64 // see rosterLog; nil in memory
 	closers   []io.Closer   // none in memory
 }
 
 func (s *storage) Close() error {
+	_ = s.ahead.settle() // a failure has been told
 	var err error
 	for _, c := range s.closers {
 		err = errors.Join(err, c.Close())

@@ -10,6 +10,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -21,6 +22,9 @@ type transport struct {
 	*raft.NetworkTransport                        // dials; see unused.go
 	serving                *raft.NetworkTransport // accepts
 	unused                 *time.Timer
+
+	ahead     *aheadLog    // nil in memory
+	pipelines atomic.Int64 // that are open
 
 	stream *stream
 	quit   chan struct{} // closed by release
@@ -113,6 +117,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		return err
 	}
 	shorten(args)
+	t.ahead.limit(args)
 	back := t.awaited(id)
 	err := t.NetworkTransport.AppendEntries(id, target, args, resp)
 	if err == nil {
