@@ -24,7 +24,7 @@ const (
 //
 // The program has no paths and no symbols. Its stack traces still have files and lines. Functions are inlined only in
 // syscall/js, which would otherwise allocate for each call of JavaScript. The build tag martinelli_page is set beside tags:
-// it leaves out packages that only silos use.
+// it leaves out packages that only silos use. The result passes through Optimize.
 func Build(ctx context.Context, pkg, dir string, tags ...string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -47,7 +47,7 @@ func Build(ctx context.Context, pkg, dir string, tags ...string) error {
 	if !bytes.HasPrefix(module, []byte(header)) {
 		return errors.Join(fmt.Errorf("%s is no program: name a package main", pkg), os.Remove(file))
 	}
-	if module, err = joinData(module); err != nil {
+	if module, err = Optimize(module); err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}
 	return errors.Join(os.WriteFile(file, module, 0o644), WriteLoader(ctx, dir))

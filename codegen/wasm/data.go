@@ -3,26 +3,14 @@ package wasm
 import (
 	"cmp"
 	"encoding/binary"
-	"errors"
 	"slices"
 )
 
 // Go's linker cuts a program's data into up to 100,000 segments, to leave out runs of zeros. The addresses of these segments
-// compress badly, and the zeros well. The format: https://webassembly.github.io/spec/core/binary/modules.html
+// compress badly, and the zeros well.
 
-const (
-	header = "\x00asm\x01\x00\x00\x00"
-
-	dataSection      = 11
-	dataCountSection = 12
-	i32Const         = 0x41
-	end              = 0x0b
-
-	// maxGap is the longest run of zeros that is written out.
-	maxGap = 4096
-)
-
-var errModule = errors.New("the module is not as Go's linker writes it")
+// maxGap is the longest run of zeros that is written out.
+const maxGap = 4096
 
 // segment is bytes that are copied to an address when the program starts.
 type segment struct {
@@ -30,31 +18,13 @@ type segment struct {
 	bytes   []byte
 }
 
-// joinData returns a module that starts with the same memory, in fewer segments.
-func joinData(module []byte) ([]byte, error) {
-	out, r := []byte(header), reader{rest: module[len(header):]}
-	for len(r.rest) > 0 && !r.failed {
-		id := r.number()
-		section := r.bytes()
-		switch id {
-		case dataCountSection: // code would refer to segments by their numbers
-			return module, nil
-		case dataSection:
-			segments, err := decodeData(section)
-			if err != nil {
-				return nil, err
-			}
-			if segments, err = join(segments); err != nil {
-				return nil, err
-			}
-			section = encodeData(segments)
-		}
-		out = appendBytes(append(out, byte(id)), section)
+// joinData returns a data section that gives the same memory, in fewer segments.
+func joinData(section []byte) ([]byte, error) {
+	segments, err := decodeData(section)
+	if err == nil {
+		segments, err = join(segments)
 	}
-	if r.failed {
-		return nil, errModule
-	}
-	return out, nil
+	return encodeData(segments), err
 }
 
 func join(segments []segment) (joined []segment, _ error) {
@@ -101,36 +71,5 @@ func encodeData(segments []segment) []byte {
 		}
 		b = appendBytes(append(b, end), s.bytes)
 	}
-	return b
-}
-
-func appendBytes(b, field []byte) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(field))), field...)
-}
-
-type reader struct {
-	rest   []byte
-	failed bool
-}
-
-func (r *reader) number() int {
-	n, size := binary.Uvarint(r.rest)
-	if size <= 0 || n >= 1<<31 {
-		r.failed = true
-		return 0
-	}
-	r.rest = r.rest[size:]
-	return int(n)
-}
-
-func (r *reader) expect(n int) { r.failed = r.number() != n || r.failed }
-
-func (r *reader) bytes() (b []byte) {
-	n := r.number()
-	if n > len(r.rest) {
-		r.failed = true
-		return nil
-	}
-	b, r.rest = r.rest[:n], r.rest[n:]
 	return b
 }

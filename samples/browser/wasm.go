@@ -2,6 +2,7 @@ package browser
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -16,12 +17,20 @@ func BuildTests(ctx context.Context, pkg, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", filepath.Join(dir, wasm.Program), pkg)
+	file := filepath.Join(dir, wasm.Program)
+	cmd := exec.CommandContext(ctx, "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", file, pkg)
 	cmd.Env = append(os.Environ(), "GOOS=js", "GOARCH=wasm")
 	if said, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("compile %s for browsers: %w\n%s", pkg, err, said)
 	}
-	return wasm.WriteLoader(ctx, dir)
+	module, err := os.ReadFile(file)
+	if err == nil {
+		module, err = wasm.Optimize(module)
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(os.WriteFile(file, module, 0o644), wasm.WriteLoader(ctx, dir))
 }
 
 const runner = `<!doctype html>

@@ -1,0 +1,79 @@
+package wasm
+
+// The instructions that this package looks for.
+const (
+	block    = 0x02
+	loop     = 0x03
+	ifThen   = 0x04
+	end      = 0x0b
+	br       = 0x0c
+	brIf     = 0x0d
+	brTable  = 0x0e
+	localGet = 0x20
+	localSet = 0x21
+	i32Const = 0x41
+
+	noResult = 0x40 // the type of a block
+)
+
+// instruction is one instruction of a function.
+type instruction struct {
+	op    byte
+	arg   int    // its first immediate, read as unsigned; 0 if that is wider than 32 bits, or missing
+	bytes []byte // all of it
+}
+
+func (i instruction) is(op byte, arg int) bool { return i.op == op && i.arg == arg }
+
+// decodeCode appends the instructions of a function to code. It knows those that Go's compiler uses, and fails at others.
+func decodeCode(code []instruction, b []byte) (_ []instruction, ok bool) {
+	r := reader{rest: b}
+	for len(r.rest) > 0 && !r.failed {
+		from, i := r.rest, instruction{op: r.rest[0]}
+		r.skip(1)
+		switch op := i.op; {
+		case op <= 0x01, op == end, op == 0x0f, op == 0x1a, op == 0x1b, op >= 0x45 && op <= 0xc4: // no immediates
+		case op >= block && op <= ifThen, op == br, op == brIf, op == 0x10, op >= localGet && op <= 0x24, op == 0x3f, op == 0x40:
+			i.arg = r.number()
+		case op == 0x11, op >= 0x28 && op <= 0x3e: // call_indirect, loads and stores
+			r.wide()
+			r.wide()
+		case op == brTable:
+			for n := r.number(); n >= 0 && !r.failed; n-- {
+				r.number()
+			}
+		case op == i32Const:
+			i.arg = int(uint32(r.wide()))
+		case op == 0x42: // i64.const
+			r.wide()
+		case op == 0x43: // f32.const
+			r.skip(4)
+		case op == 0x44: // f64.const
+			r.skip(8)
+		case op == 0xfc:
+			switch which := r.number(); which {
+			case 10: // memory.copy
+				r.skip(2)
+			case 11: // memory.fill
+				r.skip(1)
+			default: // up to 7, they are conversions
+				r.failed = r.failed || which > 7
+			}
+		default:
+			r.failed = true
+		}
+		i.bytes = from[:len(from)-len(r.rest)]
+		code = append(code, i)
+	}
+	return code, !r.failed
+}
+
+// labels returns those of a br_table. The last is its default.
+func (i instruction) labels() []int {
+	r := reader{rest: i.bytes[1:]}
+	all := make([]int, r.number()+1)
+	for at := range all {
+		all[at] = r.number()
+	}
+	return all
+}

@@ -1,0 +1,94 @@
+package wasm
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+)
+
+// The format: https://webassembly.github.io/spec/core/binary/modules.html
+const (
+	header = "\x00asm\x01\x00\x00\x00"
+
+	codeSection      = 10
+	dataSection      = 11
+	dataCountSection = 12
+)
+
+var errModule = errors.New("the module is not as Go's linker writes it")
+
+// Optimize returns a module of Go's linker that does the same, runs faster and compresses better. Build calls it.
+func Optimize(module []byte) (_ []byte, err error) {
+	if !bytes.HasPrefix(module, []byte(header)) {
+		return nil, errModule
+	}
+	out, r := []byte(header), reader{rest: module[len(header):]}
+	for len(r.rest) > 0 && !r.failed {
+		id := r.number()
+		section := r.bytes()
+		switch id {
+		case dataCountSection: // code would refer to segments by their numbers
+			return module, nil
+		case codeSection:
+			section, err = shortenJumps(section)
+		case dataSection:
+			section, err = joinData(section)
+		}
+		if err != nil {
+			return nil, err
+		}
+		out = appendBytes(append(out, byte(id)), section)
+	}
+	if r.failed {
+		return nil, errModule
+	}
+	return out, nil
+}
+
+func appendBytes(b, field []byte) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(field))), field...)
+}
+
+type reader struct {
+	rest   []byte
+	failed bool
+}
+
+func (r *reader) number() int {
+	n, size := binary.Uvarint(r.rest)
+	if size <= 0 || n >= 1<<31 {
+		r.failed = true
+		return 0
+	}
+	r.rest = r.rest[size:]
+	return int(n)
+}
+
+func (r *reader) expect(n int) { r.failed = r.number() != n || r.failed }
+
+func (r *reader) bytes() (b []byte) {
+	n := r.number()
+	if n > len(r.rest) {
+		r.failed = true
+		return nil
+	}
+	b, r.rest = r.rest[:n], r.rest[n:]
+	return b
+}
+
+// wide reads a number of up to 64 bits, signed or not, and returns its bits without extending a sign.
+func (r *reader) wide() (n uint64) {
+	for at, b := range r.rest {
+		if n |= uint64(b&0x7f) << (7 * at); b < 0x80 {
+			r.rest = r.rest[at+1:]
+			return n
+		}
+	}
+	r.failed = true
+	return 0
+}
+
+func (r *reader) skip(n int) {
+	r.failed = r.failed || n > len(r.rest)
+	r.rest = r.rest[min(n, len(r.rest)):]
+}
