@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"syscall/js"
 
@@ -18,6 +19,12 @@ const (
 	frameHeader = 2 + 4 + sumSize
 )
 
+// The arguments of each writing transaction are converted once.
+var (
+	objectsName, readWrite = js.ValueOf(objects), js.ValueOf("readwrite")
+	strict, relaxed        = js.ValueOf(map[string]any{"durability": "strict"}), js.ValueOf(map[string]any{"durability": "relaxed"})
+)
+
 type indexed struct {
 	name   string
 	unlock func()
@@ -26,10 +33,11 @@ type indexed struct {
 	db     js.Value
 	sizes  keySizes
 	closed bool
-	// onEnd hears the end of each writing transaction, and sends its outcome to ended. One runs at a time, so that has
+	// These hear the end of each writing transaction, and send its outcome to ended. One runs at a time, so that has
 	// capacity 1. A listener for each transaction would take seven more calls of JavaScript.
-	onEnd js.Func
-	ended chan error
+	onComplete, onAbort js.Func
+	ended               chan error
+	key, frame          reused
 }
 
 // Open opens the IndexedDB database of that name, and makes it if it is missing. It asks the browser not to evict the
@@ -71,14 +79,8 @@ func (s *indexed) connect() error {
 		return err
 	}
 	s.db, s.ended = request.Get("result"), make(chan error, 1)
-	s.onEnd = js.FuncOf(func(tx js.Value, args []js.Value) any {
-		if args[0].Get("type").String() == "complete" {
-			s.ended <- nil
-		} else {
-			s.ended <- script.Thrown(tx.Get("error"))
-		}
-		return nil
-	})
+	s.onComplete = js.FuncOf(func(js.Value, []js.Value) any { s.ended <- nil; return nil })
+	s.onAbort = js.FuncOf(func(tx js.Value, _ []js.Value) any { s.ended <- script.Thrown(tx.Get("error")); return nil })
 	return nil
 }
 
@@ -91,16 +93,16 @@ func outcome(request js.Value) error {
 }
 
 // transact runs one writing transaction to its end. fill must not block: the browser would commit what there is by then.
-func (s *indexed) transact(durability string, fill func(objects js.Value)) error {
+func (s *indexed) transact(durability js.Value, fill func(objects js.Value)) error {
 	var tx js.Value
 	err := script.Try(func() {
-		tx = s.db.Call("transaction", objects, "readwrite", map[string]any{"durability": durability})
-		fill(tx.Call("objectStore", objects))
+		tx = s.db.Call("transaction", objectsName, readWrite, durability)
+		fill(tx.Call("objectStore", objectsName))
 		tx.Call("commit")
 	})
 	if err == nil {
-		tx.Set("oncomplete", s.onEnd)
-		tx.Set("onabort", s.onEnd)
+		tx.Set("oncomplete", s.onComplete)
+		tx.Set("onabort", s.onAbort)
 		return <-s.ended
 	}
 	if tx.Truthy() {
@@ -143,7 +145,7 @@ func (s *indexed) Load(ctx context.Context, each func(key string, value []byte) 
 }
 
 func appendFrame(b []byte, r Record) []byte {
-	b = binary.BigEndian.AppendUint16(b, uint16(len(r.Key)))
+	b = binary.BigEndian.AppendUint16(slices.Grow(b, frameHeader+len(r.Key)+len(r.Value)), uint16(len(r.Key)))
 	b = binary.BigEndian.AppendUint32(b, uint32(len(r.Value)))
 	b = binary.BigEndian.AppendUint32(b, checksum([]byte(r.Key), r.Value))
 	return append(append(b, r.Key...), r.Value...)
@@ -175,38 +177,54 @@ func (s *indexed) Write(ctx context.Context, batch []Record, durable bool) error
 	if err := admit(ctx, batch); err != nil || len(batch) == 0 && !durable {
 		return err
 	}
-	var frames []byte
 	for _, r := range batch {
-		frames = appendFrame(frames, r)
 		s.sizes.note(r.Key)
 	}
-	array, durability := script.Array(frames), "relaxed"
+	durability := relaxed
 	if durable {
-		durability = "strict"
+		durability = strict
 	}
 	return s.explain("write to", s.transact(durability, func(objects js.Value) {
 		if len(batch) == 0 { // a transaction without a change would sync nothing; no record has a number for a key
 			objects.Call("put", 0, 0)
 			objects.Call("delete", 0)
 		}
-		for at, rest := 0, batch; len(rest) > 0; {
+		var room [256]byte
+		for rest := batch; len(rest) > 0; {
 			r, n := rest[0], s.sizes.run(rest) // a range costs the browser as much as one key
-			size := frameHeader + len(r.Key) + len(r.Value)
-			key := func(i int) js.Value {
-				from := at + i*size + frameHeader
-				return array.Call("subarray", from, from+len(r.Key))
-			}
-			switch {
+			switch key := s.key.fill([]byte(r.Key)); {
 			case n > 1:
-				objects.Call("delete", js.Global().Get("IDBKeyRange").Call("bound", key(0), key(n-1)))
+				objects.Call("delete", js.Global().Get("IDBKeyRange").Call("bound", key, script.Array([]byte(rest[n-1].Key))))
 			case r.Value == nil:
-				objects.Call("delete", key(0))
+				objects.Call("delete", key)
 			default:
-				objects.Call("put", array.Call("slice", at, at+size), key(0)) // a subarray would be stored with all of its buffer
+				objects.Call("put", s.frame.fill(appendFrame(room[:0], r)), key)
 			}
-			at, rest = at+n*size, rest[n:]
+			rest = rest[n:]
 		}
 	}))
+}
+
+// reused is a Uint8Array for arguments that the browser copies before the call returns. Each new one costs Go a finalizer.
+type reused struct {
+	array js.Value
+	size  int
+}
+
+// maxReused is the size of the largest array that is kept.
+const maxReused = 4 << 10
+
+// fill returns an array that has exactly b: a subarray would be stored with all of its buffer.
+func (r *reused) fill(b []byte) js.Value {
+	if len(b) > 0 && len(b) == r.size {
+		js.CopyBytesToJS(r.array, b)
+		return r.array
+	}
+	array := script.Array(b)
+	if len(b) <= maxReused {
+		r.array, r.size = array, len(b)
+	}
+	return array
 }
 
 func (s *indexed) Close() error {
@@ -215,7 +233,8 @@ func (s *indexed) Close() error {
 	if !s.closed {
 		s.closed = true
 		s.db.Call("close")
-		s.onEnd.Release()
+		s.onComplete.Release()
+		s.onAbort.Release()
 		s.unlock()
 	}
 	return nil

@@ -30,11 +30,21 @@ func TestStoreFindsDamage(t *testing.T) {
 	flipped[len(flipped)-1] ^= 1
 	s := mustOpen(t, place(t))
 	for _, stored := range []any{script.Array(flipped), script.Array(frame[:len(frame)-1]), script.Array(nil), "another program's"} {
-		is(t, s.(*indexed).transact("relaxed", func(objects js.Value) { objects.Call("put", stored, script.Array([]byte("a"))) }), nil)
+		is(t, s.(*indexed).transact(relaxed, func(objects js.Value) { objects.Call("put", stored, script.Array([]byte("a"))) }), nil)
 		if _, err := load(s); !errors.As(err, new(*DamagedError)) {
 			t.Fatalf("the error is %v", err)
 		}
 	}
+}
+
+// Write fills the same arrays again while the transaction is open.
+func TestStoreKeepsRecordsOfOneSizeApart(t *testing.T) {
+	s := mustOpen(t, place(t))
+	holds(t, s) // from now on, it deletes ranges
+	all := numbered(9, 3)
+	is(t, s.Write(t.Context(), all[:8], false), nil)
+	is(t, s.Write(t.Context(), []Record{{all[1].Key, nil}, {all[2].Key, nil}, {all[3].Key, nil}, all[8], {all[6].Key, nil}}, true), nil)
+	holds(t, s, all[0], all[4], all[5], all[7], all[8])
 }
 
 // A kill cannot show this: the system keeps what was not synced.
