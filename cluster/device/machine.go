@@ -99,6 +99,8 @@ type Machine struct {
 	fetches uint64 // the number of the last one
 	ticks   int
 
+	givesWay bool // see GiveWay
+
 	out Effects
 }
 

@@ -27,6 +27,16 @@ func (m *Machine) Hurry() (mark uint64) {
 	return m.turns
 }
 
+// GiveWay holds back hand-ins, or lets them go on. Changes that were made before a session began, or before a call of Hurry,
+// are not held back.
+func (m *Machine) GiveWay(on bool) { m.givesWay = on }
+
+// mayHandIn says whether the queue, which is not empty, may be handed in now.
+func (m *Machine) mayHandIn() bool {
+	p, first := &m.silo.pace, m.queue[0].turn
+	return p.allows(first, m.turns) && (!m.givesWay || first <= p.hurried)
+}
+
 // allows says whether the changes from a turn on may be handed in now. last is the turn of the last of them.
 func (p *pace) allows(first, last uint64) bool {
 	return p.used < promptHandIns || first <= p.hurried || last-first+1 >= enoughChanges

@@ -34,3 +34,33 @@ func TestOnlyBurstsWaitForTheTick(t *testing.T) {
 	p.hurried = made
 	require.True(t, p.allows(sent+1, made))
 }
+
+func TestHandInsGiveWay(t *testing.T) {
+	w, add := calmWorld(t)
+	d := w.devices[0]
+	d.GiveWay(true)
+	// applied lets the silo answer, and says whether it has a change.
+	applied := func(change int) bool {
+		for range 2 * retryTicks {
+			for all := w.due(); len(all) > 0; all = w.due() {
+				all[0]()
+			}
+			d.Tick()
+			w.act(d)
+		}
+		return w.applied.has(change)
+	}
+	offline := add(d)
+	w.connect(d)
+	require.True(t, applied(offline), "it is older than the session")
+
+	hurried := add(d)
+	require.False(t, applied(hurried))
+	d.Hurry()
+	require.True(t, applied(hurried))
+
+	last := add(d)
+	require.False(t, applied(last))
+	d.GiveWay(false)
+	require.True(t, applied(last))
+}

@@ -145,7 +145,7 @@ func (m *Machine) handIn() {
 		m.storeMeta()
 	}
 	l := m.silo
-	if l == nil || l.handing != nil || l.failed && l.sent == m.ticks || len(m.queue) == 0 || !l.pace.allows(m.queue[0].turn, m.turns) {
+	if l == nil || l.handing != nil || l.failed && l.sent == m.ticks || len(m.queue) == 0 || !m.mayHandIn() {
 		return
 	}
 	h := &commit.HandIn{Device: m.opening.Device, Open: min(m.meta.open, m.opening.Born), Shared: m.config.Peers}
@@ -158,10 +158,14 @@ func (m *Machine) handIn() {
 			break
 		}
 		e.exposed = true
-		l.handing, h.Changes = append(l.handing, e), append(h.Changes, e.Change)
+		l.handing = append(l.handing, e)
 	}
 	if l.handing == nil {
 		return
+	}
+	h.Changes = make([]commit.Change, len(l.handing))
+	for i, e := range l.handing {
+		h.Changes[i] = e.Change
 	}
 	for _, oldest := range [][]*entry{m.queue, m.drafts} { // a peer may have brought back changes of a copy
 		if i := slices.IndexFunc(oldest, func(e *entry) bool { return e.Opening.Device == h.Device }); i >= 0 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -28,6 +29,7 @@ type writer struct {
 	store store.Store
 	wake  chan struct{} // one: that there is something is enough
 	ended chan struct{}
+	loop  writeLoop
 
 	mu      sync.Mutex
 	records []store.Record
@@ -46,7 +48,9 @@ type change struct {
 }
 
 func newWriter(n *Node, s store.Store) *writer {
-	return &writer{node: n, store: s, wake: make(chan struct{}, 1), ended: make(chan struct{})}
+	return &writer{
+		node: n, store: s, wake: make(chan struct{}, 1), ended: make(chan struct{}), loop: writeLoop{enabled: runtime.GOOS == "js"},
+	}
 }
 
 func (w *writer) kick() {
@@ -63,6 +67,7 @@ func (w *writer) add(records ...device.Record) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.records = slices.Grow(w.records, len(records))
 	for _, r := range records {
 		w.records = append(w.records, store.Record(r))
 	}
@@ -145,6 +150,7 @@ func (w *writer) run() {
 		for _, done := range syncs {
 			done <- err
 		}
+		w.endLoop()
 	}
 }
 
@@ -154,7 +160,7 @@ func (w *writer) write(records []store.Record, changes []change, durable bool) e
 		return nil
 	}
 	records = latest(records)
-	batch := slices.Clip(records)
+	batch := slices.Grow(slices.Clip(records), len(changes))
 	for _, c := range changes {
 		batch = append(batch, c.record)
 	}
@@ -175,6 +181,7 @@ func (w *writer) write(records []store.Record, changes []change, durable bool) e
 	w.node.step(func(m *device.Machine) {
 		if w.node.tell(); ofChanges == nil {
 			m.Stored(len(changes))
+			w.loop.stored(m)
 			return
 		}
 		m.NotStored() // those that wait have numbers that follow these
