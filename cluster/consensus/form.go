@@ -40,12 +40,13 @@ func (l *raftLog) require(entries []*raft.Log) error {
 	if l.form == nil || l.identity == nil || l.identity.now().Format >= newestForm {
 		return nil
 	}
+	var room [usualBatch][]byte
 	newest := 0
 	for _, e := range entries {
 		if e.Type != raft.LogCommand {
 			continue
 		}
-		batch, _ := splitBatch(e.Data) // one that is damaged is found when it is applied
+		batch, _ := appendSplit(room[:0], e.Data) // one that is damaged is found when it is applied
 		for _, entry := range batch {
 			newest = max(newest, l.form(entry))
 		}

@@ -120,7 +120,8 @@ func (m *machine) Apply(log *raft.Log) any {
 		m.fail(err)
 		return outcome{err: err}
 	}
-	entries, err := splitBatch(log.Data)
+	var room [usualBatch][]byte
+	entries, err := appendSplit(room[:0], log.Data)
 	if err != nil {
 		failed = &Corrupt{Cause: fmt.Errorf("log index %d: %w", log.Index, err)}
 		m.fail(failed)

@@ -9,8 +9,11 @@ import (
 
 const (
 	recentEntries = 256
-	recentBytes   = 16 << 10 // of one entry; larger ones are read from the disk
-	smallEntry    = 512
+	recentBytes   = 16 << 10 // of one entry
+	// Of larger entries the last few are kept, up to largeBytes each. Others are read from the disk.
+	largeEntries = 4
+	largeBytes   = 128 << 10
+	smallEntry   = 512
 )
 
 // recent is the end of the log, in memory. Raft reads entries back soon after it has stored them: followers to apply
@@ -18,6 +21,7 @@ const (
 type recent struct {
 	mu      sync.Mutex
 	entries [recentEntries]raft.Log // by index; an index of 0 is a free place
+	large   [largeEntries]raft.Log  // likewise
 	block   []byte                  // is only appended to
 }
 
@@ -37,12 +41,14 @@ func (r *recent) put(entries []*raft.Log) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, e := range entries[max(0, len(entries)-recentEntries):] {
-		place := &r.entries[e.Index%recentEntries]
-		if len(e.Data)+len(e.Extensions) <= recentBytes {
+		place, large := &r.entries[e.Index%recentEntries], &r.large[e.Index%largeEntries]
+		*place, *large = raft.Log{}, raft.Log{}
+		switch size := len(e.Data) + len(e.Extensions); {
+		case size <= recentBytes:
 			*place = *e
 			place.Data = r.packed(e.Data)
-		} else {
-			*place = raft.Log{}
+		case size <= largeBytes:
+			*large = *e
 		}
 	}
 }
@@ -50,9 +56,11 @@ func (r *recent) put(entries []*raft.Log) {
 func (r *recent) get(index uint64, entry *raft.Log) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if e := &r.entries[index%recentEntries]; index != 0 && e.Index == index {
-		*entry = *e
-		return true
+	for _, e := range [...]*raft.Log{&r.entries[index%recentEntries], &r.large[index%largeEntries]} {
+		if index != 0 && e.Index == index {
+			*entry = *e
+			return true
+		}
 	}
 	return false
 }
@@ -61,5 +69,5 @@ func (r *recent) get(index uint64, entry *raft.Log) bool {
 func (r *recent) drop() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.entries = [recentEntries]raft.Log{}
+	r.entries, r.large = [recentEntries]raft.Log{}, [largeEntries]raft.Log{}
 }

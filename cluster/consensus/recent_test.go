@@ -45,4 +45,8 @@ func TestEntriesAreReadBackAsTheyWereStoredLast(t *testing.T) {
 
 	require.NoError(t, l.DeleteRange(1, end-2))
 	check(end-1, end, 2, recentBytes+1)
+	require.NoError(t, l.DeleteRange(end, end))
+	require.ErrorIs(t, l.GetLog(end, new(raft.Log)), wal.ErrNotFound)
+	store(end, end, 3, largeBytes+1)
+	check(end, end, 3, largeBytes+1)
 }
