@@ -9,18 +9,20 @@ import (
 // Bundle is several entries for which one goroutine waits. Each has a fate of its own, and is queued when its time has come.
 type Bundle struct {
 	members []Pending
-	left    atomic.Int64 // members that are not resolved
-	done    chan struct{}
+	left    atomic.Int64  // members that are not resolved
+	queued  atomic.Int64  // those of them that are queued
+	news    chan struct{} // capacity 1: none is queued any more
+	seen    int64         // left, when Wait returned last
 }
 
 // Bundle returns a bundle of n entries, at least one. Each must be given to [Bundle.Add] and then to [Group.Queue], or
 // to [Bundle.Refuse].
 func (g *Group) Bundle(n int) *Bundle {
-	b := &Bundle{members: make([]Pending, n), done: make(chan struct{})}
+	b := &Bundle{members: make([]Pending, n), news: make(chan struct{}, 1), seen: int64(n)}
 	b.left.Store(int64(n))
 	for i := range b.members {
 		p := &b.members[i]
-		p.queue, p.done, p.bundle = g.queue, b.done, b
+		p.queue, p.bundle = g.queue, b
 	}
 	return b
 }
@@ -34,18 +36,40 @@ func (b *Bundle) Add(i int, entry []byte) *Pending {
 // Refuse makes err the outcome of entry i.
 func (b *Bundle) Refuse(i int, err error) { b.members[i].resolve(nil, 0, err) }
 
-// Wait returns when all outcomes are known. When ctx ends first, the entries that have not reached the log are withdrawn,
-// also those that are not queued yet.
-func (b *Bundle) Wait(ctx context.Context) {
-	select {
-	case <-b.done:
-	case <-ctx.Done():
-		for i := range b.members {
-			p := &b.members[i]
-			p.queue.withdraw(p, ctx.Err())
+// resolved counts the outcome of a member.
+func (b *Bundle) resolved(p *Pending) {
+	b.left.Add(-1)
+	if !p.queued || b.queued.Add(-1) == 0 {
+		select {
+		case b.news <- struct{}{}:
+		default:
 		}
 	}
 }
+
+// Wait returns true when all outcomes are known. It returns false when some more are known, and the other entries are not
+// queued yet; call it again for those. When ctx ends first, it withdraws all entries that have not reached the log, and
+// returns true.
+func (b *Bundle) Wait(ctx context.Context) (over bool) {
+	for {
+		if left := b.left.Load(); left == 0 || left < b.seen && b.queued.Load() == 0 {
+			b.seen = left
+			return left == 0
+		}
+		select {
+		case <-b.news:
+		case <-ctx.Done():
+			for i := range b.members {
+				p := &b.members[i]
+				p.queue.withdraw(p, ctx.Err())
+			}
+			return true
+		}
+	}
+}
+
+// Known says whether entry i has its outcome.
+func (b *Bundle) Known(i int) bool { return b.members[i].resolved.Load() }
 
 // Outcome is what [Group.Propose] would return for entry i. Call it after Wait.
 func (b *Bundle) Outcome(i int) ([]byte, error) {
@@ -78,6 +102,8 @@ func (g *Group) Queue(entries []*Pending) {
 		case err != nil:
 			p.resolve(nil, 0, err)
 		default:
+			p.queued = true
+			p.bundle.queued.Add(1)
 			q.push(p)
 		}
 	}

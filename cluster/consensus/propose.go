@@ -32,7 +32,8 @@ type Pending struct {
 	read     bool // a question for a position: no entry, no doubt
 	queue    *queue
 	sent     bool    // guarded by queue.mu
-	bundle   *Bundle // if set, done is that of the bundle
+	bundle   *Bundle // if set, the bundle is waited for, and done is nil
+	queued   bool    // counted in bundle.queued
 	resolved atomic.Bool
 	done     chan struct{}
 	result   []byte // read after done
@@ -71,9 +72,11 @@ func (p *Pending) Position() uint64 {
 
 func (p *Pending) resolve(result []byte, position uint64, err error) {
 	p.result, p.position, p.err = result, position, err
-	if p.resolved.Store(true); p.bundle == nil || p.bundle.left.Add(-1) == 0 {
-		close(p.done)
+	if p.resolved.Store(true); p.bundle != nil {
+		p.bundle.resolved(p)
+		return
 	}
+	close(p.done)
 }
 
 // batch is a packed batch in flight.

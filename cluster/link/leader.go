@@ -23,6 +23,8 @@ type LeaderRequest struct {
 	Locked bool
 	// Pass has a silo that does not lead send the request on, once: who asks cannot reach the leader.
 	Pass bool
+	// Ticket, of an OpProposeAll without entries, asks for the outcomes that an earlier reply has left out.
+	Ticket uint64
 	// Ledger is the number of the ledger that is meant; see view.Ledgers.
 	Ledger int
 	Follow Cursor // of OpFollow, which takes the kind and the number of the states from Key
@@ -119,6 +121,8 @@ type LeaderReply struct {
 	Outcomes []Outcome
 	// TakesAll, of OpPropose, says that the silo would take an OpProposeAll from who has asked.
 	TakesAll bool
+	// Ticket, of OpProposeAll, is set if any outcome is LeaderHeld. It is good for one request.
+	Ticket uint64
 }
 
 // Change is the value of a state of the grain with that key.
@@ -167,6 +171,7 @@ const (
 	LeaderInDoubt                // an entry may or may not be appended
 	LeaderTooLarge               // not executed, and never will be
 	LeaderDenied                 // not executed: not authorized
+	LeaderHeld                   // of an Outcome: the entry waits for another; ask with the Ticket
 )
 
 // Append appends the request's encoding to b.
@@ -193,7 +198,7 @@ func (r *LeaderRequest) Append(b []byte) []byte {
 		b = appendChecks(appendChecks(b, 16, r.Checks), 17, r.Copies)
 	}
 	b = appendUint(b, 5, protowire.EncodeBool(r.Pass))
-	return appendUint(b, 6, uint64(r.Ledger))
+	return appendUint(appendUint(b, 6, uint64(r.Ledger)), 13, r.Ticket)
 }
 
 // DecodeLeaderRequest decodes a request. Its Proposals share the memory of b.
@@ -215,6 +220,8 @@ func DecodeLeaderRequest(b []byte) (*LeaderRequest, error) {
 			r.Reads = append(r.Reads, read)
 		case 5:
 			r.Pass, err = f.Bool()
+		case 13:
+			r.Ticket, err = f.Uint()
 		case 6:
 			r.Ledger, err = countOf(f)
 		case 7:
@@ -265,7 +272,7 @@ func (r *LeaderReply) Append(b []byte) []byte {
 	b = appendText(b, 6, string(r.Leader))
 	b = appendText(b, 7, r.Detail)
 	b = appendText(b, 8, r.Addr)
-	b = appendUint(b, 9, r.Applied)
+	b = appendUint(appendUint(b, 9, r.Applied), 21, r.Ticket)
 	b = appendUint(b, 16, r.Since.Pos)
 	b = appendUint(b, 17, protowire.EncodeBool(r.Since.Changed))
 	b = appendUint(b, 18, protowire.EncodeBool(r.Since.Missed))
@@ -329,6 +336,8 @@ func DecodeLeaderReply(b []byte) (*LeaderReply, error) {
 			var o Outcome
 			err = eachFieldOf(f, o.decode)
 			r.Outcomes = append(r.Outcomes, o)
+		case 21:
+			r.Ticket, err = f.Uint()
 		case 20:
 			r.TakesAll, err = f.Bool()
 		case 16:

@@ -25,9 +25,10 @@ const (
 // Proposal is an entry on its way to the leader. Its outcome arrives once.
 type Proposal struct {
 	Proposed
-	done  chan struct{}
-	reply LeaderReply
-	err   error
+	done   chan struct{}
+	result []byte
+	reply  *LeaderReply // to the request that it was a part of
+	err    error
 }
 
 // Done is closed when the outcome is known.
@@ -38,7 +39,12 @@ func (p *Proposal) Result() (*LeaderReply, error) {
 	if <-p.done; p.err != nil {
 		return nil, p.err
 	}
-	return &p.reply, nil
+	return &LeaderReply{Status: LeaderOK, Result: p.result, Applied: p.reply.Applied, Now: p.reply.Now}, nil
+}
+
+func (p *Proposal) answer(result []byte, reply *LeaderReply) {
+	p.result, p.reply = result, reply
+	close(p.done)
 }
 
 func (p *Proposal) fail(err error) {
@@ -71,7 +77,8 @@ type senders struct {
 // Submit is Do for a request of OpPropose, and returns at once. The entry must not be changed afterwards.
 //
 // An entry that is alone leaves at once. Those that come while a request is unanswered travel together, in their order,
-// and are answered together. Requests may overtake each other; the leader puts Locked entries in order again.
+// and are answered together, but for those that the leader holds back. Requests may overtake each other; the leader puts
+// Locked entries in order again.
 //
 // A leader is looked for during Patience, and then waited for as long. The proposal ends with wire.ErrNotExecuted if none
 // has taken it. It may be submitted again then.
@@ -173,29 +180,57 @@ func (l *Leader) send(ledger int, all []*Proposal) {
 	}
 }
 
-// together ends proposals with one request. Each that surely was not executed is tried again alone.
+// together ends proposals with one request, and asks on for those that the leader holds back.
 func (l *Leader) together(ledger int, all []*Proposal) {
 	began, to := time.Now(), l.lanes[ledger].to.Load()
 	reply, err := l.askAll(ledger, to, all)
-	for i, p := range all {
-		switch {
-		case errors.Is(err, wire.ErrNotExecuted):
+	for err == nil {
+		if all = l.answer(ledger, to, all, reply, began); len(all) == 0 {
+			return
+		}
+		reply, err = l.askHeld(ledger, *to, reply.Ticket, len(all), began)
+	}
+	for _, p := range all {
+		if errors.Is(err, wire.ErrNotExecuted) {
 			l.sendAlone(ledger, p, began)
-		case err != nil:
+		} else {
 			p.fail(err)
-		case reply.Outcomes[i].Status == LeaderOK:
-			p.reply.Status, p.reply.Result, p.reply.Applied, p.reply.Now = LeaderOK, reply.Outcomes[i].Result, reply.Applied, reply.Now
-			close(p.done)
+		}
+	}
+}
+
+// answer gives proposals their outcomes, and returns those that are held. Each that surely was not executed is tried again
+// alone.
+func (l *Leader) answer(ledger int, to *LeaderAt, all []*Proposal, reply *LeaderReply, began time.Time) (held []*Proposal) {
+	for i, p := range all {
+		o := reply.Outcomes[i]
+		switch final := finalError(to.ID, o.Status, o.Detail); {
+		case o.Status == LeaderOK:
+			p.answer(o.Result, reply)
+		case o.Status == LeaderHeld:
+			held = append(held, p)
+		case final != nil:
+			p.fail(final)
 		default:
-			o := reply.Outcomes[i]
-			if final := finalError(to.ID, o.Status, o.Detail); final != nil {
-				p.fail(final)
-				continue
-			}
 			l.lanes[ledger].to.CompareAndSwap(to, nil)
 			l.sendAlone(ledger, p, began)
 		}
 	}
+	return held
+}
+
+// askHeld returns a reply with an outcome for each of n entries that the leader has taken. The error is wire.ErrUnknown.
+func (l *Leader) askHeld(ledger int, to LeaderAt, ticket uint64, n int, began time.Time) (*LeaderReply, error) {
+	ctx, cancel := context.WithDeadline(l.senders.life, began.Add(2*l.answerTime()))
+	defer cancel()
+	reply, err := l.askWithin(ctx, to, &LeaderRequest{Op: OpProposeAll, Ledger: ledger, Ticket: ticket}, false)
+	if err == nil && reply.Status == LeaderOK && len(reply.Outcomes) == n {
+		return reply, nil
+	}
+	if err == nil {
+		err = errors.New(reply.Detail)
+	}
+	return nil, fmt.Errorf("the ledger's leader %s has not said what became of an entry that it held back: %s: %w", to.ID, err.Error(), wire.ErrUnknown)
 }
 
 // askAll returns a reply with an outcome for each proposal. The error is wire.ErrNotExecuted or wire.ErrUnknown.
@@ -240,7 +275,6 @@ func (l *Leader) sendAlone(ledger int, p *Proposal, began time.Time) {
 		if by != nil && reply.TakesAll {
 			l.lanes[ledger].to.Store(by)
 		}
-		p.reply = *reply
-		close(p.done)
+		p.answer(reply.Result, reply)
 	})
 }

@@ -28,6 +28,13 @@ func (c *chair) lead(ctx context.Context, sent *LeaderRequest) *LeaderReply {
 	if err != nil {
 		panic(err)
 	}
+	if r.Ticket != 0 {
+		time.Sleep(time.Second)
+		if r.Ticket == 'b' {
+			return &LeaderReply{Status: LeaderRefused}
+		}
+		return &LeaderReply{Status: LeaderOK, Applied: 7, Outcomes: []Outcome{{Status: LeaderOK, Result: []byte("later a")}}}
+	}
 	all, names := r.Proposals, []string{}
 	if r.Op == OpPropose {
 		all = []Proposed{{Entry: r.Entry}}
@@ -48,6 +55,8 @@ func (c *chair) lead(ctx context.Context, sent *LeaderRequest) *LeaderReply {
 		o := Outcome{Status: LeaderOK, Result: []byte(name)}
 		if status, ok := map[string]LeaderStatus{"doubt": LeaderInDoubt, "denied": LeaderDenied, "large": LeaderTooLarge, "refused": LeaderRefused}[name]; ok {
 			o = Outcome{Status: status}
+		} else if ticket, ok := strings.CutPrefix(name, "later "); ok {
+			o, reply.Ticket = Outcome{Status: LeaderHeld}, uint64(ticket[0])
 		} else if name == "held" {
 			<-ctx.Done()
 			o = Outcome{Status: LeaderInDoubt}
@@ -137,6 +146,17 @@ func TestARequestThatIsHeldDoesNotHoldTheNext(t *testing.T) {
 		_, err := held.Result()
 		require.ErrorIs(t, err, wire.ErrUnknown)
 		require.Equal(t, c.answerTime(), time.Since(began))
+	})
+}
+
+func TestAnEntryThatIsHeldIsAskedForAgain(t *testing.T) {
+	inChair(t, false, func(t *testing.T, c *chair) {
+		require.Equal(t, []string{"x", "later a y"}, c.served(t, "x", "later a", "y"))
+		began, all := time.Now(), c.submit("x", "later b", "y")
+		<-all[2].Done()
+		require.Equal(t, 2*time.Millisecond, time.Since(began))
+		_, err := all[1].Result()
+		require.ErrorIs(t, err, wire.ErrUnknown, "the leader has the entry, whatever it says of the ticket")
 	})
 }
 

@@ -37,7 +37,7 @@ func (s *run) serveLeader(ctx context.Context, from actor.Peer, payload []byte) 
 			reply.TakesAll = false
 			return reply.Append(nil), nil
 		}
-		if r.Op == link.OpProposeAll {
+		if r.Op == link.OpProposeAll && r.Ticket == 0 {
 			admit := func(entry []byte) ([]byte, error) { return s.admitEntry(ctx, from, entry) }
 			return s.proposeAll(ctx, s.group, s.ledger, &s.decisions, r.Proposals, admit).Append(nil), nil
 		}
@@ -68,6 +68,9 @@ func (s *run) lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply
 		reply.Status, reply.Result, reply.Detail, reply.Outcomes, reply.TakesAll = o.Status, o.Result, o.Detail, nil, true
 		return reply
 	case link.OpProposeAll:
+		if r.Ticket != 0 {
+			return s.answerHeld(ctx, r.Ticket)
+		}
 		return s.proposeAll(ctx, group, ledger, order, r.Proposals, nil)
 	case link.OpLoad:
 		// No leadership is confirmed: a stale answer makes a block fail that is tried again, no more.

@@ -3,6 +3,8 @@ package silo
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
+	"sync"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
@@ -49,13 +51,96 @@ func (s *run) proposeAll(ctx context.Context, group *consensus.Group, ledger *co
 	} else {
 		group.Queue(entries)
 	}
-	bundle.Wait(ctx)
-	reply := &link.LeaderReply{Status: link.LeaderOK, Outcomes: make([]link.Outcome, len(all)), Applied: ledger.Pos(), Now: time.Now().UnixNano()}
-	for i := range all {
-		reply.Outcomes[i] = outcomeOf(bundle.Outcome(i))
+	owed := &proposals{bundle: bundle, ledger: ledger, left: make([]int, len(all))}
+	for i := range owed.left {
+		owed.left[i] = i
+	}
+	return s.answerProposals(ctx, owed)
+}
+
+// proposals are the entries of a request.
+type proposals struct {
+	bundle *consensus.Bundle
+	ledger *commit.Ledger
+	left   []int // those whose outcomes the proposer has not been told
+	expiry *time.Timer
+}
+
+// answerProposals waits for outcomes. It does not wait for entries that are held back once the others are applied: what they
+// wait for may wait for the proposers of those.
+func (s *run) answerProposals(ctx context.Context, p *proposals) *link.LeaderReply {
+	over := p.bundle.Wait(ctx)
+	for !over && s.tickets.full() {
+		over = p.bundle.Wait(ctx)
+	}
+	reply := &link.LeaderReply{Status: link.LeaderOK, Outcomes: make([]link.Outcome, len(p.left))}
+	held := p.left[:0]
+	for at, i := range p.left {
+		if over || p.bundle.Known(i) {
+			reply.Outcomes[at] = outcomeOf(p.bundle.Outcome(i))
+		} else {
+			reply.Outcomes[at].Status, held = link.LeaderHeld, append(held, i)
+		}
+	}
+	reply.Applied, reply.Now = p.ledger.Pos(), time.Now().UnixNano() // after the outcomes, so that it covers them
+	if p.left = held; len(held) > 0 {
+		reply.Ticket = s.tickets.give(p)
 	}
 	fit(reply.Outcomes, s.config.MaxMessage+overhead*3/4)
 	return reply
+}
+
+// answerHeld answers for the entries that an earlier reply has called held.
+func (s *run) answerHeld(ctx context.Context, ticket uint64) *link.LeaderReply {
+	p := s.tickets.take(ticket)
+	if p == nil {
+		return &link.LeaderReply{Status: link.LeaderInDoubt, Detail: "the ticket is unknown or has expired"}
+	}
+	return s.answerProposals(ctx, p)
+}
+
+const (
+	// mostTickets bounds the tickets that are out, but for requests that are answered at the same moment. While there are
+	// as many, a reply waits for all its entries.
+	mostTickets = 256
+	// ticketTime is how long a ticket is good.
+	ticketTime = 2 * time.Second
+)
+
+// tickets has the requests that were answered in part. The zero value is ready.
+type tickets struct {
+	mu  sync.Mutex
+	out map[uint64]*proposals
+}
+
+func (t *tickets) full() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.out) >= mostTickets
+}
+
+// give returns a ticket that others cannot guess.
+func (t *tickets) give(p *proposals) uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.out == nil {
+		t.out = map[uint64]*proposals{}
+	}
+	ticket := rand.Uint64() | 1
+	t.out[ticket], p.expiry = p, time.AfterFunc(ticketTime, func() { t.take(ticket) })
+	return ticket
+}
+
+// take returns nil for a ticket that is not out.
+func (t *tickets) take(ticket uint64) *proposals {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.out[ticket]
+	if p != nil {
+		delete(t.out, ticket)
+		p.expiry.Stop()
+	}
+	return p
 }
 
 // outcomeOf is what the proposer of an entry is told.

@@ -59,6 +59,7 @@ type run struct {
 	variables  *variables.Host
 	grains     *grains.Host
 	blocks     *blocks.Coordinator
+	tickets    tickets
 	decisions  decisionOrder
 	flows      *dataflow.Host
 	copies     *dataflow.Copies // of the silo

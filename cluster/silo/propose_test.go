@@ -1,0 +1,75 @@
+package silo
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+func firstResult(t *testing.T, p *link.Proposal) commit.Result {
+	reply, err := p.Result()
+	require.NoError(t, err)
+	results, err := commit.DecodeResults(reply.Result)
+	require.NoError(t, err)
+	return results[0]
+}
+
+// The block that a decision waits for may need the turn of a block whose decision has travelled with it.
+func TestADecisionThatIsHeldKeepsNoOtherWaiting(t *testing.T) {
+	withPeerSilos(t, func(t *testing.T, runs []*run, _ *actor.Node) {
+		for _, s := range runs {
+			submit := func(c commit.Command) *link.Proposal {
+				return s.blocks.Leader.Submit(&link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(c), Locked: true})
+			}
+			client := firstResult(t, submit(commit.Register{})).Client
+			attempt := func(seq uint64) commit.Attempt { return commit.Attempt{ID: commit.ID{Client: client, Seq: seq}, N: 1} }
+			decide := func(seq uint64, state uint32, read commit.Attempt) *link.Proposal {
+				key := commit.StateKey{Grain: wire.NewID("k", s.addr), State: state}
+				return submit(commit.Decision{Attempt: attempt(seq), Reads: []commit.Read{{Key: key, Version: read}}, Writes: []commit.Write{{Key: key}}})
+			}
+			var none commit.Attempt
+			first, held, beside := decide(1, 1, none), decide(2, 2, attempt(4)), decide(3, 3, none)
+			require.Equal(t, commit.Committed, firstResult(t, first).Code)
+			require.Equal(t, commit.Committed, firstResult(t, beside).Code)
+			require.Equal(t, commit.Committed, firstResult(t, decide(4, 2, none)).Code)
+			require.Equal(t, commit.Committed, firstResult(t, held).Code)
+		}
+		synctest.Wait()
+		for _, s := range runs {
+			require.Empty(t, s.tickets.out)
+		}
+	})
+}
+
+func TestEachEntryOfAClientsRequestIsAdmittedByItself(t *testing.T) {
+	withPeerSilos(t, func(t *testing.T, runs []*run, client *actor.Node) {
+		request := &link.LeaderRequest{Op: link.OpProposeAll, Proposals: []link.Proposed{
+			{Entry: commit.EncodeEntry(commit.Left{Silo: "nobody"})}, {Entry: commit.EncodeEntry(commit.Register{})},
+		}}
+		for _, s := range runs {
+			b, err := client.Request(t.Context(), s.addr, link.ServicePropose, request.Append(nil))
+			require.NoError(t, err)
+			reply, err := link.DecodeLeaderReply(b)
+			require.NoError(t, err)
+			second := link.LeaderElsewhere
+			if s.group.IsLeader() {
+				second = link.LeaderOK
+			}
+			require.Equal(t, []link.LeaderStatus{link.LeaderDenied, second}, []link.LeaderStatus{reply.Outcomes[0].Status, reply.Outcomes[1].Status})
+		}
+	})
+}
+
+func TestAResultWithoutRoomIsInDoubt(t *testing.T) {
+	t.Parallel()
+	large, small := link.Outcome{Status: link.LeaderOK, Result: make([]byte, 600)}, link.Outcome{Status: link.LeaderOK, Result: []byte{1}}
+	outcomes := []link.Outcome{large, large, {Status: link.LeaderDenied, Detail: string(large.Result)}, small}
+	fit(outcomes, 1000)
+	require.Equal(t, []link.Outcome{large, {Status: link.LeaderInDoubt}, {Status: link.LeaderDenied}, small}, outcomes)
+}
