@@ -79,6 +79,10 @@ type Config struct {
 	// Election is how long an election may take before the next begins, at
 	// least Heartbeat. Default Heartbeat.
 	Election time.Duration
+	// CommitLag is how late a follower may learn of a commit when nothing
+	// follows it. An idle leader sends each follower a request that often.
+	// Default 20 ms.
+	CommitLag time.Duration
 
 	// MaxEntry is the largest entry in bytes. Default 4 MiB, at most 32 MiB.
 	MaxEntry int
@@ -113,6 +117,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Election == 0 {
 		c.Election = c.Heartbeat
+	}
+	if c.CommitLag == 0 {
+		c.CommitLag = 20 * time.Millisecond
 	}
 	if c.MaxEntry == 0 {
 		c.MaxEntry = 4 << 20
@@ -298,7 +305,7 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 	conf.HeartbeatTimeout = cfg.Heartbeat
 	conf.LeaderLeaseTimeout = cfg.Heartbeat
 	conf.ElectionTimeout = cfg.Election
-	conf.CommitTimeout = 20 * time.Millisecond // how late a follower may learn of a commit when nothing follows it
+	conf.CommitTimeout = cfg.CommitLag
 	conf.MaxAppendEntries = appendEntries
 	conf.BatchApplyCh = true
 	conf.TrailingLogs = cfg.TrailingLogs

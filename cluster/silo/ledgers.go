@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -156,6 +157,7 @@ func (s *run) openReplica(ctx context.Context, number int, part *consensus.Store
 	c.ClusterID, c.Identity, c.Returns, c.Seed, c.Founders = part.Cluster(), part, true, seed, nil
 	c.Dir, c.Store, c.Segment = s.dir(partOf(number)), s.config.Memory.ledger(number), 4<<20
 	c.FSM, c.Form = r.fsm, commit.Form
+	c.CommitLag = 200 * time.Millisecond // nobody reads from a follower
 	c.Group, c.Logger = dataGroup+byte(number), s.log.With("ledger", number)
 	founding, _ := part.Founded()
 	for _, f := range founding.Founders {

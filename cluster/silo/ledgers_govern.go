@@ -50,7 +50,11 @@ func (s *run) governLedger(ctx context.Context, r *replica) {
 			s.recallSilent(r)
 		}
 		members, _ := r.group.Members()
-		if id, ok := s.roster(members, wanted).Successor(); ok && time.Since(failed) > handOverAgain {
+		again := handOverAgain
+		if !slices.Contains(wanted, s.id) { // this silo may be stopping, and has only seconds for that
+			again /= 5
+		}
+		if id, ok := s.roster(members, wanted).Successor(); ok && time.Since(failed) > again {
 			to, _ := members.Find(string(id))
 			if err := r.group.HandTo(to.Server); err != nil {
 				failed = time.Now()
@@ -119,13 +123,19 @@ func (s *run) changeReplicas(ctx context.Context, r *replica, wanted []view.Silo
 const (
 	// handOverTime is how long a silo that leaves waits at most until others have its ledgers.
 	handOverTime = time.Minute
+	// closingTime is what it leaves of its time, to close its files and connections in order.
+	closingTime = time.Second
 	// leaderlessTime is longer than an election takes.
 	leaderlessTime = 2 * time.Second
 )
 
 // handOverLedgers waits until other silos have replaced this one in its ledgers, as far as there are any.
 func (s *run) handOverLedgers(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, handOverTime)
+	within := handOverTime
+	if deadline, ok := ctx.Deadline(); ok {
+		within = min(within, time.Until(deadline)-closingTime)
+	}
+	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	for _, r := range s.shelf.replicas() {
 		if err := s.awaitReplacement(ctx, r); err != nil {

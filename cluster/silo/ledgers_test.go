@@ -277,6 +277,28 @@ func TestBlocksLeaveALeaderThatStandsStill(t *testing.T) {
 	})
 }
 
+// No log reaches the only silo that could take some of its replicas.
+func TestASiloThatIsNotReplacedStopsInTime(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 4, silo.Config{Ledgers: 4, Lease: 30 * time.Second})
+		r := f.placed()
+		others := slices.DeleteFunc([]int{0, 1, 2, 3}, func(i int) bool { return fleetAddr(i) == r.Leader || fleetAddr(i) == r.LedgerLeader })
+		for _, i := range []int{0, 1, 2, 3} {
+			if i != others[0] {
+				f.config.Network.Cut(fleetAddr(others[0]), fleetAddr(i))
+				f.config.Network.Messages.Heal(fleetAddr(others[0]), fleetAddr(i))
+			}
+		}
+		ctx, began := within(t, 10*time.Second), time.Now()
+		err := f.up[others[1]].Stop(ctx)
+		require.NoError(t, err, "after %v", time.Since(began))
+		delete(f.up, others[1])
+		require.NoError(t, ctx.Err())
+		require.GreaterOrEqual(t, time.Since(began), 9*time.Second, "it has waited as long as it could")
+	})
+}
+
 // Two replicas of a ledger are down, and a majority of the silos is up. Neither time nor an operator may take them away.
 func TestStoresThatALedgerNeedsAreNotRemoved(t *testing.T) {
 	t.Parallel()

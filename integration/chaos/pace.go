@@ -24,7 +24,7 @@ const (
 	// dealEvery is how often strollers are sent off. Those that go together share writes to the disk.
 	dealEvery = 100 * time.Millisecond
 	// slower is how much longer the other callers think.
-	slower = 5
+	slower = 8
 )
 
 // strolls are over how many ledgers strollers go, in hundredths.

@@ -190,6 +190,9 @@ func TestRunsUnderRandomFaults(t *testing.T) {
 		return nil
 	}
 	graintest.Explore(t, graintest.Config{Silos: 3, Grains: Grains(w)}, seeds, graintest.AllFaults, program, invariant)
+	// The record of a run, its reminder and the grains of its steps are in different ledgers.
+	w = newWorld() // the same seeds give the same ids
+	graintest.Explore(t, graintest.Config{Silos: 3, Ledgers: 2, Grains: Grains(w)}, (seeds+2)/3, graintest.AllFaults, program, invariant)
 }
 
 // undone says whether a run that was cancelled somewhere has compensated all that it did, once and in order.

@@ -28,10 +28,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-func TestEverythingIsAuthorized(t *testing.T) {
-	t.Parallel()
+func TestEverythingIsAuthorized(t *testing.T) { withLedgers(t, testEverythingIsAuthorized) }
+
+func testEverythingIsAuthorized(t *testing.T, ledgers int) {
 	no := errors.New("not for you")
 	f := start(t, 3, silo.Config{
+		Ledgers: ledgers,
 		Authorize: func(_ context.Context, c grains.Call) error {
 			if c.Principal == "alice" || c.Principal == "caller" && c.Method != "" {
 				return nil

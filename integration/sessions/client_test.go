@@ -119,9 +119,10 @@ func TestVariablesAndViews(t *testing.T) {
 	require.Eventually(t, func() bool { return must(dataflow.On(c, Even).Contains(ctx, 2)) }, patience, tick)
 }
 
-func TestBlocks(t *testing.T) {
-	t.Parallel()
-	f := start(t, 3, silo.Config{})
+func TestBlocks(t *testing.T) { withLedgers(t, testBlocks) }
+
+func testBlocks(t *testing.T, ledgers int) {
+	f := start(t, 3, silo.Config{Ledgers: ledgers})
 	ctx, c := f.ctx, f.connect("alice", f.urls[0])
 	clients := []grains.Caller{c, f.connect("bob", f.urls[1]), f.silos[2], c}
 	var all sync.WaitGroup

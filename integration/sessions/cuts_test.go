@@ -57,10 +57,11 @@ func TestCutInTheMiddleOfACall(t *testing.T) {
 	require.EqualValues(t, 500, count)
 }
 
-func TestCutInTheMiddleOfABlock(t *testing.T) {
-	t.Parallel()
+func TestCutInTheMiddleOfABlock(t *testing.T) { withLedgers(t, testCutInTheMiddleOfABlock) }
+
+func testCutInTheMiddleOfABlock(t *testing.T, ledgers int) {
 	var atDecision atomic.Pointer[func()]
-	f := start(t, 3, silo.Config{Authorize: func(_ context.Context, c grains.Call) error {
+	f := start(t, 3, silo.Config{Ledgers: ledgers, Authorize: func(_ context.Context, c grains.Call) error {
 		if c.Method == "" {
 			if do := atDecision.Swap(nil); do != nil {
 				(*do)()

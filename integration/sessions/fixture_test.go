@@ -92,6 +92,17 @@ func start(t *testing.T, n int, config silo.Config) *fixture {
 	return f
 }
 
+// withLedgers runs a test with one ledger, and with several.
+func withLedgers(t *testing.T, test func(t *testing.T, ledgers int)) {
+	t.Parallel()
+	for _, ledgers := range []int{1, 3} {
+		t.Run(fmt.Sprint("ledgers=", ledgers), func(t *testing.T) {
+			t.Parallel()
+			test(t, ledgers)
+		})
+	}
+}
+
 // serve returns the URL of a handler.
 func (f *fixture) serve(h http.Handler) string {
 	server := httptest.NewServer(h)
