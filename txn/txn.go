@@ -151,15 +151,28 @@ func (s *State[T]) Update(ctx context.Context, f func(*T) error) error {
 // the ledger. Ending ctx aborts a block that is not submitted yet; after that it only ends the
 // wait, with an *InDoubt.
 func Atomic(ctx context.Context, c grains.Caller, f func(context.Context) error) error {
-	return wire.Of(c).Atomic(ctx, wire.Closure{Run: f, Encode: encodeNothing, Restore: restoreNothing})
+	return wire.Of(c).Atomic(ctx, closure(f))
+}
+
+func closure(f func(context.Context) error) wire.Closure {
+	return wire.Closure{Run: f, Encode: encodeNothing, Restore: restoreNothing}
 }
 
 // AtomicValue is Atomic for a function that returns a value. It returns the value of the try that committed.
 func AtomicValue[T any](ctx context.Context, c grains.Caller, f func(context.Context) (T, error)) (T, error) {
 	var value T
-	err := wire.Of(c).Atomic(ctx, wire.Closure{
+	if err := wire.Of(c).Atomic(ctx, valueClosure(&value, f)); err != nil {
+		var none T
+		return none, err
+	}
+	return value, nil
+}
+
+// valueClosure is a block that leaves the result of f in value.
+func valueClosure[T any](value *T, f func(context.Context) (T, error)) wire.Closure {
+	return wire.Closure{
 		Run: func(ctx context.Context) (err error) {
-			value, err = f(ctx)
+			*value, err = f(ctx)
 			return err
 		},
 		Encode: func(codec any) ([]byte, bool) {
@@ -167,22 +180,17 @@ func AtomicValue[T any](ctx context.Context, c grains.Caller, f func(context.Con
 			if !ok {
 				return nil, false
 			}
-			return c.Append(nil, value), true
+			return c.Append(nil, *value), true
 		},
 		Restore: func(codec any, b []byte) (err error) {
 			c, ok := codec.(wire.Codec[T])
 			if !ok {
 				return ErrReplyLost
 			}
-			value, err = c.Decode(b)
+			*value, err = c.Decode(b)
 			return err
 		},
-	})
-	if err != nil {
-		var none T
-		return none, err
 	}
-	return value, nil
 }
 
 func encodeNothing(codec any) ([]byte, bool) {

@@ -2,6 +2,7 @@ package link
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -23,16 +24,18 @@ type Branch struct {
 
 	changes changes
 
-	mu      *sync.Mutex   // of the block, at its coordinator: its attempts share it
-	block   *commit.Block // at the coordinator alone
-	records map[wire.ID]*commit.Record
-	order   []wire.ID
+	mu      *sync.Mutex    // of the block, at its coordinator: its attempts share it
+	block   *commit.Block  // at the coordinator alone
+	records commit.Records // elsewhere
+	own     sync.Mutex     // mu, elsewhere
 	doom    error
 }
 
 // NewBranch returns the branch of a block that was begun elsewhere.
 func NewBranch(h commit.Holder, coordinator string) *Branch {
-	return &Branch{Holder: h, Coordinator: coordinator, mu: new(sync.Mutex), records: map[wire.ID]*commit.Record{}}
+	b := &Branch{Holder: h, Coordinator: coordinator}
+	b.mu = &b.own
+	return b
 }
 
 // RootBranch returns the branch of b's present attempt, at b's coordinator. From here on b is used
@@ -65,9 +68,8 @@ func (b *Branch) Join(p commit.Participant) {
 		b.block.Join(p)
 		return
 	}
-	if b.block == nil && b.records[p.Grain] == nil {
-		b.records[p.Grain] = &commit.Record{Participant: p}
-		b.order = append(b.order, p.Grain)
+	if b.block == nil && b.records.Of(p.Grain) == nil {
+		b.records.Add(commit.Record{Participant: p})
 	}
 }
 
@@ -86,10 +88,9 @@ func (b *Branch) Merge(records ...commit.Record) {
 		if b.block != nil {
 			continue // of an attempt that is over
 		}
-		had := b.records[r.Participant.Grain]
+		had := b.records.Of(r.Participant.Grain)
 		if had == nil {
-			b.order = append(b.order, r.Participant.Grain)
-			b.records[r.Participant.Grain] = &r
+			b.records.Add(r)
 			continue
 		}
 		known := had.Participant.Activation
@@ -104,7 +105,7 @@ func (b *Branch) Merge(records ...commit.Record) {
 		if known != 0 && !r.Follows(had) {
 			b.doomed(fmt.Errorf("%v has seen another version of what it had read: %w", r.Participant.Grain, wire.ErrAborted))
 		}
-		b.records[r.Participant.Grain] = &r
+		*had = r
 	}
 }
 
@@ -159,9 +160,5 @@ func (b *Branch) current() bool {
 func (b *Branch) Records() []commit.Record {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	all := make([]commit.Record, 0, len(b.order))
-	for _, g := range b.order {
-		all = append(all, *b.records[g])
-	}
-	return all
+	return slices.Clone(b.records.All)
 }

@@ -25,6 +25,10 @@ const (
 	ModeLight
 	// ModeValidated: all the attempt's reads of variables are checked.
 	ModeValidated
+	// ModePass: the attempt may pass a grain's lock on when a call that has changed the grain returns.
+	ModePass
+	// ModePlanned: the attempt has places in the lines of grains; see commit.Lines.
+	ModePlanned
 )
 
 // Calls notes a call that the attempt makes under ctx. After one under txn.Validate, all its reads are checked: grains in

@@ -609,6 +609,7 @@ const (
 	NoticeWound                           // to the coordinator: an older block needs what the attempt holds
 	NoticeRunning                         // an answer to a question: neither submitted nor over
 	NoticeLost                            // the outcome, or what was stale, is not known: load again
+	NoticeUnplanned                       // by the coordinator: the attempt runs without its places
 )
 
 // Append appends the notice's encoding to b.

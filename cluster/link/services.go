@@ -39,6 +39,7 @@ const (
 	ServiceLoad      = actor.OnCalls | 22         // how many activations a silo has
 	ServiceSignals   = actor.OnCalls | 23         // what edge nodes tell each other to connect by WebRTC
 	ServiceRecall    = actor.OnControl | 26       // that a silo is to open its replica of one of several ledgers
+	ServicePlans     = actor.OnCalls | 28         // places for a block with a plan
 )
 
 // ViewIfLeased behind the number of the view that a client has says that only a silo with a lease may answer: one that

@@ -80,6 +80,14 @@ func (s *run) serveStatus(_ context.Context, from actor.Peer, payload []byte) ([
 	return s.blocks.Status(n.Attempt).Append(nil), nil
 }
 
+// servePlan is the handler of link.ServicePlans.
+func (s *run) servePlan(_ context.Context, from actor.Peer, payload []byte) ([]byte, error) {
+	if !from.Silo {
+		return nil, errSilosOnly
+	}
+	return s.grains.ServePlan(from.Addr, payload)
+}
+
 // ask asks the coordinator at addr how far an attempt is.
 func (s *run) ask(ctx context.Context, addr string, a commit.Attempt) (link.Notice, error) {
 	return link.AskStatus(ctx, s.node, addr, a)

@@ -461,6 +461,7 @@ func (s *run) host(context.Context) (err error) {
 	s.handleForSilos(link.ServiceObservers, s.observers.Serve)
 	s.node.HandleNotifyAtOnce(link.ServiceBlocks, s.notice)
 	s.node.Handle(link.ServiceStatus, s.serveStatus)
+	s.node.Handle(link.ServicePlans, s.servePlan)
 	s.node.Handle(link.ServiceVariables, s.serveVariables)
 	s.node.Handle(link.ServiceRepairs, func(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
 		if !from.Silo {

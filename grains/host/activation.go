@@ -265,6 +265,9 @@ func (a *activation) perform(t *turn, r *running, inside bool) (verdict, error) 
 		}
 		return unproven, err
 	}
+	if r.in != nil && err == nil && r.in.Err() == nil {
+		t.done.set(isSound)
+	}
 	return ran, err
 }
 
@@ -278,6 +281,9 @@ func (a *activation) enter(ctx context.Context, t *turn, back back, r *running) 
 		}
 		if !a.anywhere() { // which has nothing to lock
 			by = t.in.Holder
+		}
+		if t.in.Mode&link.ModePlanned != 0 && back.within == 0 {
+			a.host.lines.await(ctx, commit.Place{Attempt: t.in.Holder.Attempt, Grain: a.id()})
 		}
 	}
 	share := r.shares()
@@ -404,8 +410,8 @@ func (a *activation) exit(t *turn) {
 	t.state |= left
 	a.tellChange()
 	wounds := a.signal(a.turnstile.Leave(t.call))
-	if t.in != nil && t.in.Mode&link.ModeLight != 0 && !a.drafted() {
-		wounds = append(wounds, a.signal(a.turnstile.Unlock(t.in.Holder.Attempt))...)
+	if t.in != nil {
+		wounds = append(wounds, a.returned(t)...)
 	}
 	a.settle()
 	a.rest()

@@ -31,6 +31,8 @@ type Coordinator interface {
 	Load(ctx context.Context, key commit.StateKey) (version commit.Attempt, value []byte, err error)
 	// Wound asks the coordinator at that address to stop an attempt.
 	Wound(coordinator string, a commit.Attempt)
+	// Forgo says that an attempt is aborted whose versions others may have read, and that no decision of it will come.
+	Forgo(a commit.Attempt)
 	// Ask asks the coordinator at that address how far an attempt is. An error says nothing about that, nor
 	// whether there is a coordinator.
 	Ask(ctx context.Context, coordinator string, a commit.Attempt) (link.Notice, error)
@@ -61,6 +63,8 @@ type Opener interface {
 	Open(b *link.Branch)
 	Close(b *link.Branch)
 	Yield(next commit.Holder) error
+	// Planner returns nil if a block that is begun in this turn cannot follow a plan.
+	Planner() Planner
 }
 
 // Config is what a host needs.
@@ -144,6 +148,7 @@ type Host struct {
 	seed      maphash.Seed  // of the table
 	epoch     uint64        // names what attempts do at activations here apart from all others
 	presence  presence
+	lines     lines
 	farewells farewells
 	timers    timers
 	observing observing

@@ -30,6 +30,9 @@ type presence struct {
 type attempt struct {
 	coordinator string
 	visits      []*visit
+	first       visit // room for the first of them
+	room        [2]*visit
+	planned     bool // it may have places in lines
 	submitted   bool
 	wounded     bool      // an older block needs what it holds here
 	heard       time.Time // when it, or its coordinator, gave the last sign of life
@@ -50,10 +53,27 @@ func (p *presence) expect(a commit.Attempt, coordinator string) {
 	p.get(a, coordinator)
 }
 
+// plans notes an attempt that has places in lines. It returns false if the attempt is over.
+func (p *presence) plans(a commit.Attempt, coordinator string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.isOver(a, coordinator) || p.closed {
+		return false
+	}
+	p.get(a, coordinator).planned = true
+	return true
+}
+
+func (p *presence) isOver(a commit.Attempt, coordinator string) bool {
+	by, over := p.over.Get(a)
+	return over && by == coordinator
+}
+
 func (p *presence) get(a commit.Attempt, coordinator string) *attempt {
 	at := p.attempts[a]
 	if at == nil {
 		at = &attempt{coordinator: coordinator, heard: time.Now()}
+		at.visits = at.room[:0]
 		p.attempts[a] = at
 	}
 	return at
@@ -63,10 +83,16 @@ func (p *presence) get(a commit.Attempt, coordinator string) *attempt {
 func (p *presence) join(a commit.Attempt, coordinator string, at *activation) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if by, over := p.over.Get(a); over && by == coordinator && !at.host.faults.admitLate || p.closed {
+	if p.isOver(a, coordinator) && !at.host.faults.admitLate || p.closed {
 		return errOver
 	}
-	p.visit(p.get(a, coordinator), at)
+	t := p.attempts[a]
+	if t == nil {
+		t = p.get(a, coordinator)
+	} else if coordinator != at.host.Addr {
+		t.heard, t.missed = time.Now(), 0
+	}
+	p.visit(t, at)
 	return nil
 }
 
@@ -91,7 +117,6 @@ func (p *presence) age() {
 }
 
 func (p *presence) visit(t *attempt, at *activation) *visit {
-	t.heard, t.missed = time.Now(), 0
 	for _, v := range t.visits {
 		if v.at == at {
 			return v
@@ -104,7 +129,11 @@ func (p *presence) visit(t *attempt, at *activation) *visit {
 		number += uint64(at.host.number(at.at))
 		at.host.shards[at.at].visits.Add(1)
 	}
-	v := &visit{at: at, record: commit.Record{Participant: commit.Participant{Node: at.host.Addr, Grain: at.participant(number), Activation: number}}}
+	v := &t.first
+	if len(t.visits) > 0 {
+		v = new(visit)
+	}
+	*v = visit{at: at, record: commit.Record{Participant: commit.Participant{Node: at.host.Addr, Grain: at.participant(number), Activation: number}}}
 	t.visits = append(t.visits, v)
 	return v
 }
@@ -212,24 +241,32 @@ func (h *Host) Tell(n link.Notice) {
 		p.mu.Unlock()
 		return
 	}
-	t.heard, t.missed = time.Now(), 0
+	applies := true
 	switch n.Kind {
-	case link.NoticeSubmitted:
-		if t.submitted {
-			p.mu.Unlock()
-			return
-		}
-		t.submitted = true
 	case link.NoticeCommitted, link.NoticeAborted, link.NoticeLost:
 		delete(p.attempts, n.Attempt)
 	default:
-		p.mu.Unlock()
-		return
+		t.heard, t.missed = time.Now(), 0
+		applies = n.Kind == link.NoticeSubmitted && !t.submitted
+		t.submitted = t.submitted || applies
 	}
+	leaves := t.planned && (applies || n.Kind == link.NoticeUnplanned)
+	t.planned = t.planned && !leaves
 	visits := t.visits
+	var reads []commit.Read
+	for i := 0; i < len(visits) && len(n.Stale) > 0; i++ {
+		reads = append(reads, visits[i].record.Reads...)
+	}
 	p.mu.Unlock()
-	for _, v := range visits {
-		v.at.tell(n)
+	forgo := false
+	for i := 0; i < len(visits) && applies; i++ {
+		forgo = visits[i].at.tell(n, reads) || forgo
+	}
+	if leaves {
+		h.lines.leave(n.Attempt)
+	}
+	if forgo {
+		h.Blocks.Forgo(n.Attempt)
 	}
 }
 
@@ -250,6 +287,7 @@ func (h *Host) ask() {
 			return
 		case <-tick.C:
 		}
+		h.lines.tick()
 		silent, missed, wounded := h.presence.overdue(time.Now().Add(-h.AskAfter))
 		for a, coordinator := range wounded {
 			if !h.faults.forgetWounds {

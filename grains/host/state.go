@@ -44,6 +44,12 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) er
 	}
 	a.wake()
 	c := a.cell(field)
+	if !c.dirty || c.owner != in.Holder.Attempt {
+		if err := a.settled(ctx, c, in.Holder.Attempt); err != nil {
+			a.rest()
+			return a.doom(in, field, err)
+		}
+	}
 	if c.owner != in.Holder.Attempt { // a draft of an attempt that was given up
 		c.Discard()
 		c.owner, c.dirty, c.draft = in.Holder.Attempt, false, nil
@@ -90,6 +96,11 @@ func (a *activation) lock(ctx context.Context, t *turn, in *link.Branch) error {
 	if a.outwaited { // an older block waits until the turns that are left have gone
 		a.rest()
 		return fmt.Errorf("the activation ends: %w", wire.ErrAborted)
+	}
+	if a.turnstile.Passed(in.Holder.Attempt) {
+		a.rest()
+		in.Doom(errPassed)
+		return errPassed
 	}
 	granted, out := a.turnstile.Lock(t.call, in.Holder)
 	var w *waiter
@@ -330,8 +341,9 @@ func (a *activation) Atomic(ctx context.Context, c wire.Closure) error {
 
 // tell takes a coordinator's notice about an attempt that was here. It touches what a cell holds only to
 // install what was submitted, when the block's function has returned: at any other time a turn of the
-// attempt, or of the next that holds the lock, may be at it.
-func (a *activation) tell(n link.Notice) {
+// attempt, or of the next that holds the lock, may be at it. Reads are the attempt's here. Forgo says that the attempt
+// had passed the lock on, and will not be submitted.
+func (a *activation) tell(n link.Notice, reads []commit.Read) (forgo bool) {
 	a.wake()
 	by, held := a.turnstile.Held()
 	for _, c := range a.cells {
@@ -339,11 +351,7 @@ func (a *activation) tell(n link.Notice) {
 		switch n.Kind {
 		case link.NoticeSubmitted:
 			if drafted {
-				c.dirty = false
-				if c.versions.Submitted(n.Attempt) {
-					c.Install()
-					c.base, c.draft = c.draft, nil
-				}
+				c.install()
 			}
 		case link.NoticeCommitted:
 			if drafted { // the notice of submission was lost
@@ -351,13 +359,20 @@ func (a *activation) tell(n link.Notice) {
 			}
 			c.versions.Finished(n.Attempt, true, false)
 		case link.NoticeAborted:
-			stale := slices.ContainsFunc(n.Stale, func(r commit.Read) bool { return r.Key == c.key })
+			stale := slices.ContainsFunc(n.Stale, func(r commit.Read) bool { return r.Key == c.key }) &&
+				!slices.ContainsFunc(reads, func(r commit.Read) bool { return r.Key == c.key && !c.versions.Has(r.Version) })
 			c.versions.Finished(n.Attempt, false, stale)
 		case link.NoticeLost:
 			c.versions.Finished(n.Attempt, false, true)
 		}
 	}
+	if n.Kind == link.NoticeAborted || n.Kind == link.NoticeLost {
+		forgo = a.turnstile.Passed(n.Attempt)
+		a.turnstile.Failed(n.Attempt)
+	}
 	signals := a.signal(a.turnstile.Release(n.Attempt))
+	a.tellChange()
 	a.rest()
 	a.act(signals)
+	return forgo
 }

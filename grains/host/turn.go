@@ -44,6 +44,7 @@ type marks struct{ bits atomic.Uint32 }
 const (
 	isOver   uint32 = 1 << iota
 	isRooted        // a block has taken root
+	isSound         // the method has returned nil in a block, and the block is not known to fail
 )
 
 func (m *marks) has(mark uint32) bool { return m.bits.Load()&mark != 0 }

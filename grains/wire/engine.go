@@ -101,7 +101,12 @@ type Closure struct {
 	Restore func(resultCodec any, b []byte) error
 	// ReadOnly says that the block may change nothing, and that all its reads of variables are validated.
 	ReadOnly bool
+	// Plan has the grain of each call that the block will make; nil: it has no plan.
+	Plan []ID
 }
+
+// MaxPlan bounds Closure.Plan.
+const MaxPlan = 256
 
 // BlockID names an atomic block for as long as its outcome is kept, and a call from outside that may
 // begin one.

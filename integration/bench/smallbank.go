@@ -21,6 +21,12 @@ const (
 // skews are Zipf's exponents. 0 is uniform.
 var skews = []float64{0, 0.9, 1.25, 1.5}
 
+// transferForms are the two ways to write the transfer.
+var transferForms = []struct {
+	name     string
+	transfer func(shop.Account, context.Context, int64, []shop.AccountID) (int64, error)
+}{{"no plan", shop.Account.Transfer}, {"planned", shop.Account.TransferPlanned}}
+
 // zipf is the cumulative weights of accounts. That of math/rand requires an exponent above 1.
 type zipf []float64
 
@@ -49,21 +55,23 @@ func (b *bench) smallBank(ctx context.Context, r *report.Report, s *store, p txn
 		return err
 	}
 	var loads []load
-	for _, skew := range skews {
-		z, name := newZipf(p.accounts, skew), fmt.Sprint("Zipf ", skew)
-		if skew == 0 {
-			name = "uniform"
-		}
-		loads = append(loads, load{name, func(ctx context.Context) (trade, error) {
-			t, err := s.load(ctx, bankClients, p.turn, func(ctx context.Context, r *rand.Rand) (int64, error) {
-				ids := z.draw(r, transferSize)
-				return shop.GetAccount(s.client, ids[0]).Transfer(ctx, price, ids[1:])
-			})
-			if err != nil {
-				return t, err
+	for _, form := range transferForms {
+		for _, skew := range skews {
+			z, name := newZipf(p.accounts, skew), fmt.Sprint("Zipf ", skew)
+			if skew == 0 {
+				name = "uniform"
 			}
-			return t, s.checkAccounts(ctx, p.accounts)
-		}})
+			loads = append(loads, load{name + ", " + form.name, func(ctx context.Context) (trade, error) {
+				t, err := s.load(ctx, bankClients, p.turn, func(ctx context.Context, r *rand.Rand) (int64, error) {
+					ids := z.draw(r, transferSize)
+					return form.transfer(shop.GetAccount(s.client, ids[0]), ctx, price, ids[1:])
+				})
+				if err != nil {
+					return t, err
+				}
+				return t, s.checkAccounts(ctx, p.accounts)
+			}})
+		}
 	}
 	section := &report.Section{
 		Title:   fmt.Sprintf("SmallBank: %d clients transfer money between %d of %d accounts", bankClients, transferSize, p.accounts),
@@ -75,7 +83,13 @@ func (b *bench) smallBank(ctx context.Context, r *report.Report, s *store, p txn
 		return err
 	}
 	r.Sections = append(r.Sections, section)
-	r.AtLeast("SmallBank, Zipf 1.5 ÷ uniform", ratio(all[len(all)-1].samples(), all[0].samples(), sample.perSecond), 0.5)
+	plain, planned := all[:len(skews)], all[len(skews):]
+	of := func(skewed []trades, uniform trades) float64 {
+		return ratio(skewed[len(skewed)-1].samples(), uniform.samples(), sample.perSecond)
+	}
+	r.AtLeast("SmallBank, Zipf 1.5 with a plan ÷ the faster uniform", min(of(planned, plain[0]), of(planned, planned[0])), 0.5)
+	r.Figure("SmallBank, Zipf 1.5 ÷ uniform, both with a plan", of(planned, planned[0]))
+	r.Figure("SmallBank, Zipf 1.5 ÷ uniform, both without", of(plain, plain[0]))
 	return nil
 }
 

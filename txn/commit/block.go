@@ -5,33 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-
-	"github.com/martinelli-go/martinelli/grains/wire"
 )
-
-// Participant is one grain that a block called, and where.
-type Participant struct {
-	Node       string // address of the silo
-	Grain      wire.ID
-	Activation uint64 // names this activation, and the attempt's stay there, apart from every other, ever
-}
-
-// Record is what one participant did for one attempt so far, all of it; a later revision replaces an
-// earlier one, so that records may come late, twice and out of order. A participant that only ran
-// calls has a record without contents: it too must hear the outcome.
-type Record struct {
-	Participant Participant
-	Revision    uint64
-	Reads       []Read
-	Writes      []Write
-	Ops         []Operation
-}
-
-// Follows says whether r can be a later revision of had: what was read is never taken back, nor seen in another
-// version.
-func (r *Record) Follows(had *Record) bool {
-	return r.Participant.Activation == had.Participant.Activation && len(r.Reads) >= len(had.Reads) && slices.Equal(r.Reads[:len(had.Reads)], had.Reads)
-}
 
 // Phase is how far an attempt is.
 type Phase uint8
@@ -84,8 +58,8 @@ type Block struct {
 	n       uint32
 	phase   Phase
 	doom    error // why this attempt cannot commit
-	records map[wire.ID]*Record
-	order   []wire.ID // in the order in which they joined
+	records Records
+	room    [2]Record // for the first of them
 	own     []Operation
 	unsure  bool // the submission's answer was lost: a Forgotten proves nothing
 }
@@ -109,7 +83,7 @@ func NewBlockAfter(id ID, ts Timestamp, n uint32) *Block {
 func (b *Block) begin() {
 	b.n++
 	b.phase, b.doom, b.unsure = Running, nil, false
-	b.records, b.order, b.own = map[wire.ID]*Record{}, nil, nil
+	b.records, b.own = Records{All: b.room[:0]}, nil
 }
 
 // Attempt names the attempt that runs.
@@ -117,6 +91,9 @@ func (b *Block) Attempt() Attempt { return Attempt{ID: b.id, N: b.n} }
 
 // Holder is what the attempt's calls carry.
 func (b *Block) Holder() Holder { return Holder{Attempt: b.Attempt(), Timestamp: b.ts} }
+
+// SetTime gives the block another age, before its attempt makes a call.
+func (b *Block) SetTime(nanos int64) { b.ts.Time = nanos }
 
 // Phase says how far the attempt is.
 func (b *Block) Phase() Phase { return b.phase }
@@ -127,14 +104,11 @@ func (b *Block) Err() error { return b.doom }
 // Join notes that the attempt is about to call a grain, before the call leaves: even one that never
 // answers must hear the outcome. Activation may be 0 where it is not known yet.
 func (b *Block) Join(p Participant) {
-	if r, ok := b.records[p.Grain]; ok {
-		if r.Participant.Activation == 0 {
-			r.Participant = p
-		}
-		return
+	if r := b.records.Of(p.Grain); r == nil {
+		b.records.Add(Record{Participant: p})
+	} else if r.Participant.Activation == 0 {
+		r.Participant = p
 	}
-	b.records[p.Grain] = &Record{Participant: p}
-	b.order = append(b.order, p.Grain)
 }
 
 // Merge takes in a participant's record of this attempt. Records of an earlier attempt are the
@@ -145,7 +119,7 @@ func (b *Block) Merge(rec Record) error {
 		return b.doom
 	}
 	b.Join(rec.Participant)
-	had := b.records[rec.Participant.Grain]
+	had := b.records.Of(rec.Participant.Grain)
 	switch {
 	case had.Participant.Activation == 0 && had.Revision == 0:
 		had.Participant = rec.Participant
@@ -192,19 +166,29 @@ func (b *Block) Wound(a Attempt) bool {
 // Participants lists all that must be told when the attempt is submitted and when it has ended, in the
 // order in which they joined.
 func (b *Block) Participants() []Participant {
-	ps := make([]Participant, 0, len(b.order))
-	for _, g := range b.order {
-		ps = append(ps, b.records[g].Participant)
+	ps := make([]Participant, 0, len(b.records.All))
+	for i := range b.records.All {
+		ps = append(ps, b.records.All[i].Participant)
 	}
 	return ps
+}
+
+// AppendNodes appends the addresses of the participants that are not in nodes yet.
+func (b *Block) AppendNodes(nodes []string) []string {
+	for i := range b.records.All {
+		if node := b.records.All[i].Participant.Node; !slices.Contains(nodes, node) {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
 }
 
 // Reads lists what the attempt's records have read so far, in no order; a state that two participants
 // read is there twice.
 func (b *Block) Reads() []Read {
 	var reads []Read
-	for _, g := range b.order {
-		reads = append(reads, b.records[g].Reads...)
+	for i := range b.records.All {
+		reads = append(reads, b.records.All[i].Reads...)
 	}
 	return reads
 }
@@ -217,29 +201,24 @@ func (b *Block) Submit(reply []byte, hasReply bool) (Decision, error) {
 		return Decision{}, fmt.Errorf("commit: block %v is not running", b.Attempt())
 	}
 	d := Decision{Attempt: b.Attempt(), Reply: reply, HasReply: hasReply}
-	reads := map[StateKey]Attempt{}
-	writes := map[StateKey]struct{}{}
-	for _, g := range b.order {
-		r := b.records[g]
-		for _, read := range r.Reads {
-			if v, ok := reads[read.Key]; ok {
-				if v != read.Version {
-					_ = b.Doom(fmt.Errorf("%w: %v as %v and as %v", ErrContradiction, read.Key, v, read.Version))
-				}
-				continue
-			}
-			reads[read.Key] = read.Version
-			d.Reads = append(d.Reads, read)
+	all := b.records.All
+	for i := range all {
+		d.Reads = gather(d.Reads, all[i].Reads, len(all))
+		d.Writes = gather(d.Writes, all[i].Writes, len(all))
+		d.Ops = append(d.Ops, all[i].Ops...)
+	}
+	slices.SortFunc(d.Reads, func(x, y Read) int { return x.Key.Compare(y.Key) })
+	slices.SortFunc(d.Writes, func(x, y Write) int { return x.Key.Compare(y.Key) })
+	d.Reads = slices.Compact(d.Reads)
+	for i := 1; i < len(d.Reads); i++ {
+		if x, y := d.Reads[i-1], d.Reads[i]; x.Key == y.Key {
+			_ = b.Doom(fmt.Errorf("%w: %v as %v and as %v", ErrContradiction, x.Key, x.Version, y.Version))
 		}
-		for _, w := range r.Writes {
-			if _, twice := writes[w.Key]; twice {
-				_ = b.Doom(fmt.Errorf("%w: %v was written by two", ErrContradiction, w.Key))
-				continue
-			}
-			writes[w.Key] = struct{}{}
-			d.Writes = append(d.Writes, w)
+	}
+	for i := 1; i < len(d.Writes); i++ {
+		if key := d.Writes[i].Key; key == d.Writes[i-1].Key {
+			_ = b.Doom(fmt.Errorf("%w: %v was written by two", ErrContradiction, key))
 		}
-		d.Ops = append(d.Ops, r.Ops...)
 	}
 	if b.doom != nil {
 		return Decision{}, b.doom
@@ -248,10 +227,16 @@ func (b *Block) Submit(reply []byte, hasReply bool) (Decision, error) {
 	if !slices.ContainsFunc(d.Ops, func(o Operation) bool { return o.Order == 0 }) {
 		slices.SortStableFunc(d.Ops, func(x, y Operation) int { return cmp.Compare(x.Order, y.Order) })
 	}
-	slices.SortFunc(d.Reads, func(x, y Read) int { return x.Key.Compare(y.Key) })
-	slices.SortFunc(d.Writes, func(x, y Write) int { return x.Key.Compare(y.Key) })
 	b.phase = Submitted
 	return d, nil
+}
+
+// gather is append. It makes room for so many elements at first.
+func gather[T any](to, more []T, room int) []T {
+	if to == nil && len(more) > 0 {
+		to = make([]T, 0, room)
+	}
+	return append(to, more...)
 }
 
 // Abandon ends an attempt that was not submitted: it was doomed, its function failed, or its caller

@@ -87,9 +87,9 @@ type Turnstile struct {
 	lockHit bool     // lock's attempt was wounded
 	inside  []lockWaiter
 	queue   []waiter
-	room    []waiter  // what queue is a part of, from its beginning
-	ended   []Attempt // a ring of attempts that were released; their late calls are refused
-	endedAt int
+	room    []waiter // what queue is a part of, from its beginning
+	ended   ended    // attempts that were released; their late calls are refused
+	passing *passing // nil until blocks have waited here
 	closed  bool
 	out     []Signal
 
@@ -148,10 +148,6 @@ type lockWaiter struct {
 	call CallID
 	by   Holder
 }
-
-// endedRing is how many released attempts an activation remembers to refuse their stragglers. Older
-// stragglers are found by asking the coordinator of a lock that is held for long: see [Turnstile.Held].
-const endedRing = 64
 
 // Arrive asks for a turn for call. Within is the call of the same chain that has this turn already, 0
 // if there is none: then call runs inside it. It returns true where call may run now; otherwise a
@@ -335,7 +331,7 @@ func (t *Turnstile) requeue(w waiter) (granted bool, out []Signal) {
 func (t *Turnstile) Lock(call CallID, by Holder) (granted bool, out []Signal) {
 	t.out = t.out[:0]
 	switch {
-	case by.IsPlain() || t.closed || !t.turn.has(call) || t.isEnded(by.Attempt):
+	case by.IsPlain() || t.closed || !t.turn.has(call) || t.isEnded(by.Attempt) || t.Passed(by.Attempt):
 		return false, t.emit(Signal{Kind: Refuse, Call: call})
 	case t.lock.Attempt == by.Attempt:
 		return true, nil
@@ -383,6 +379,7 @@ func (t *Turnstile) Release(a Attempt) []Signal {
 
 func (t *Turnstile) release(a Attempt) {
 	t.end(a)
+	t.passing.release(a)
 	if t.lock.Attempt == a {
 		t.lock, t.lockHit = Holder{}, false
 	}
@@ -464,7 +461,7 @@ func (t *Turnstile) Idle() bool {
 
 // Blank says whether t is as good as a new one: nothing runs, waits or is held, nor is any attempt remembered.
 func (t *Turnstile) Blank() bool {
-	return t.Idle() && len(t.inside) == 0 && len(t.ended) == 0 && !t.closed
+	return t.Idle() && len(t.inside) == 0 && len(t.ended.attempts) == 0 && t.passing == nil && !t.closed
 }
 
 // Running says whether any call has the turn.

@@ -209,17 +209,9 @@ func (t *Turnstile) dropInside(call CallID) {
 	t.inside = slices.DeleteFunc(t.inside, func(w lockWaiter) bool { return w.call == call })
 }
 
-func (t *Turnstile) end(a Attempt) {
-	if t.isEnded(a) {
-		return
-	}
-	if len(t.ended) < endedRing {
-		t.ended = append(t.ended, a)
-		return
-	}
-	t.ended[t.endedAt] = a
-	t.endedAt = (t.endedAt + 1) % endedRing
-}
+func (t *Turnstile) end(a Attempt) { t.ended.add(a) }
+
+func (t *Turnstile) isEnded(a Attempt) bool { return t.ended.has(a) }
 
 // supersede notes that the attempts before by's are over. Those that wait are refused: an earlier one
 // must not wait for a later one, because they may differ in age when their ID was taken over. What one
@@ -235,15 +227,4 @@ func (t *Turnstile) supersede(by Holder) {
 	}
 	t.end(before)
 	t.refuse(func(o Holder) bool { return o.Attempt.ID == before.ID && o.Attempt.N <= before.N })
-}
-
-// isEnded also covers the attempts before one that was released, because a block's attempts come in
-// order, and all of a client that was dropped, which is kept with sequence 0.
-func (t *Turnstile) isEnded(a Attempt) bool {
-	for _, e := range t.ended {
-		if e.ID == a.ID && a.N <= e.N || e.ID == (ID{Client: a.ID.Client}) {
-			return true
-		}
-	}
-	return false
 }

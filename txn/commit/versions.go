@@ -1,12 +1,16 @@
 package commit
 
+import "slices"
+
 // Versions is what one activation knows of one state's current version, with locks released when an
 // attempt is submitted and not only when it is decided: a successor names the version that its
 // predecessor would make, and fails with it. The zero Versions knows nothing. Not safe for concurrent
 // use. The host keeps one value beside it: that of Current.
 type Versions struct {
 	known   bool
+	wary    uint8 // so many versions are not read before they are decided
 	current Attempt
+	decided Attempt   // the last that is known to be committed
 	open    []Attempt // submitted and undecided, each built upon the one before; the last is current
 }
 
@@ -17,25 +21,46 @@ func (v *Versions) Current() (version Attempt, known bool) { return v.current, v
 // Tentative says whether the current version still waits for its decision: who reads it fails with it.
 func (v *Versions) Tentative() bool { return len(v.open) > 0 }
 
+// waryVersions is how many versions are not read before they are decided, after one has failed. Blocks carry a failure from
+// grain to grain. If each grain went on at once, they would carry it back for ever.
+const waryVersions = 4
+
+// Unsettled says that a block should wait for outcomes before it reads or loads the state, because a version has failed
+// lately. A load would miss what is about to commit. Safety does not depend on that wait.
+func (v *Versions) Unsettled() bool { return len(v.open) > 0 && (!v.known || v.wary > 0) }
+
+// Trust ends that wait, when the outcomes have not come.
+func (v *Versions) Trust() {
+	if v.wary = 0; !v.known {
+		v.Unknown()
+	}
+}
+
+// Has says whether the current version is that one, or is built upon it and was not decided since. If not, a stale read of it
+// says nothing about the current one.
+func (v *Versions) Has(version Attempt) bool {
+	return version == v.decided || slices.Contains(v.open, version)
+}
+
 // Loaded installs what the ledger had. It returns true where the host shall keep the value that came
 // with it; false where something newer was known already, and the value is dropped.
 func (v *Versions) Loaded(version Attempt) (keep bool) {
 	if v.known {
 		return false
 	}
-	v.known, v.current, v.open = true, version, v.open[:0]
+	v.known, v.current, v.decided, v.open = true, version, version, v.open[:0]
 	return true
 }
 
 // Submitted installs the version that a made upon the current one; the host replaces the value that it
-// keeps by a's. A's own coordinator must have said so: from here on a changes the state no more, or one
-// name would stand for two values. It returns false, and the host keeps none, where the current version is not known any
+// keeps by a's. From here on a must not change the state, or one name would stand for two values: its coordinator
+// has said that it is submitted, or it has passed the lock on. It returns false, and the host keeps none, where the current version is not known any
 // more: the attempt read something that has turned out stale, and will fail.
 func (v *Versions) Submitted(a Attempt) (keep bool) {
 	if !v.known {
 		return false
 	}
-	v.current = a
+	v.current, v.wary = a, max(v.wary, 1)-1
 	v.open = append(v.open, a)
 	return true
 }
@@ -44,20 +69,14 @@ func (v *Versions) Submitted(a Attempt) (keep bool) {
 // named this state among those that had changed. It returns false where the host's value is to be
 // dropped, because it is or builds upon a version that will never be: the state must be loaded again.
 func (v *Versions) Finished(a Attempt, committed, stale bool) (keep bool) {
-	if !v.known {
-		return false
-	}
-	at := -1
-	for i, o := range v.open {
-		if o == a {
-			at = i
-		}
-	}
-	switch {
+	switch at := slices.Index(v.open, a); {
 	case committed && at >= 0: // and so are those that it was built upon
-		v.open = append(v.open[:0], v.open[at+1:]...)
-	case !committed && (at >= 0 || stale):
-		v.Unknown()
+		v.decided, v.open = a, append(v.open[:0], v.open[at+1:]...)
+	case !committed && at >= 0: // and so do those that were built upon it
+		v.open = v.open[:at]
+		fallthrough
+	case !committed && stale && v.known:
+		v.known, v.current, v.wary = false, Attempt{}, waryVersions
 	}
 	return v.known
 }

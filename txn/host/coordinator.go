@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -233,6 +234,7 @@ type execution struct {
 	tries  int
 	after  uint64 // up to where replicas apply the ledger before they prepare the block's operations
 	reading
+	planning
 }
 
 func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Opener) (*execution, error) {
@@ -240,6 +242,9 @@ func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Op
 	var root host.Root
 	if opener != nil && !cl.ReadOnly {
 		root = opener.Root()
+	}
+	if opener != nil && cl.Plan != nil {
+		x.planner = opener.Planner()
 	}
 	x.light = cl.ReadOnly || root.ReadOnly
 	var before uint32
@@ -265,6 +270,7 @@ func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Op
 // attempt runs the function once and, if it goes well, has the attempt decided.
 func (x *execution) attempt(ctx context.Context) commit.Verdict {
 	x.failed = nil
+	told, away := x.enter(ctx)
 	x.using.Lock()
 	branch := link.RootBranch(x.block, x.Addr, &x.using)
 	x.using.Unlock()
@@ -278,6 +284,11 @@ func (x *execution) attempt(ctx context.Context) commit.Verdict {
 	x.mu.Lock()
 	x.attempts[name] = &running{branch: branch, stop: stop}
 	x.mu.Unlock()
+	if away {
+		if err := x.await(inside, branch, told); err != nil {
+			return x.abandon(branch, err)
+		}
+	}
 	if x.opener != nil {
 		x.opener.Open(branch)
 	}
@@ -396,6 +407,10 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 		defer cancel()
 		verdict <- x.decide(deadline, branch, d, release)
 	}()
+	if x.planned {
+		x.planner.Away()
+		defer x.planner.Back(ctx) // the turn checks its right again before the method goes on
+	}
 	select {
 	case v := <-verdict:
 		return v
@@ -550,19 +565,16 @@ func (x *execution) again(ctx context.Context, v commit.Verdict) error {
 
 // tell sends a notice to every silo where the attempt was.
 func (c *Coordinator) tell(branch *link.Branch, n link.Notice) {
-	var participants []commit.Participant
-	branch.With(func(b *commit.Block) { participants = b.Participants() })
-	told := map[string]bool{}
-	for _, p := range participants {
-		if !told[p.Node] {
-			told[p.Node] = true
-			c.Tell(p.Node, n)
-		}
-	}
-	if !told[c.Addr] { // the opener's silo may have been wounded without being a participant
-		c.Tell(c.Addr, n)
+	var room [4]string
+	nodes := append(room[:0], c.Addr) // the opener's silo may have been wounded without being a participant
+	branch.With(func(b *commit.Block) { nodes = b.AppendNodes(nodes) })
+	for _, node := range slices.Backward(nodes) {
+		c.Tell(node, n)
 	}
 }
+
+// Forgo implements host.Coordinator.
+func (c *Coordinator) Forgo(a commit.Attempt) {}
 
 // end records an attempt's outcome and tells it.
 func (c *Coordinator) end(branch *link.Branch, n link.Notice) {

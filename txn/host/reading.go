@@ -46,6 +46,12 @@ func (x *execution) mode() (m link.Mode) {
 	if x.light && !x.logs {
 		m |= link.ModeLight
 	}
+	if x.passes() {
+		m |= link.ModePass
+	}
+	if x.planned {
+		m |= link.ModePlanned
+	}
 	return m
 }
 

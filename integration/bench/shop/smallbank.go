@@ -17,6 +17,8 @@ type Account interface {
 	// Transfer gives an amount to each of the others, one after the other, in one atomic block. It returns how many tries
 	// that took. Error: *[Missing].
 	Transfer(ctx context.Context, amount int64, to []AccountID) (tries int64, err error)
+	// TransferPlanned is Transfer in a block that names its accounts beforehand, as in Snapper's deterministic mode.
+	TransferPlanned(ctx context.Context, amount int64, to []AccountID) (tries int64, err error)
 	// Credit adds to the balance.
 	Credit(ctx context.Context, amount int64) error
 	// Balance returns the balance.
@@ -30,8 +32,21 @@ type account struct {
 }
 
 func (a *account) Transfer(ctx context.Context, amount int64, to []AccountID) (int64, error) {
+	return txn.AtomicValue(ctx, a, a.transfer(amount, to))
+}
+
+func (a *account) TransferPlanned(ctx context.Context, amount int64, to []AccountID) (int64, error) {
+	plan := make(txn.Plan, len(to))
+	for i, id := range to {
+		plan[i] = GetAccount(a, id)
+	}
+	return txn.PlannedValue(ctx, a, plan, a.transfer(amount, to))
+}
+
+// transfer is the block of both.
+func (a *account) transfer(amount int64, to []AccountID) func(context.Context) (int64, error) {
 	var tries int64
-	return txn.AtomicValue(ctx, a, func(ctx context.Context) (int64, error) {
+	return func(ctx context.Context) (int64, error) {
 		tries++
 		err := a.balance.Update(ctx, func(b *int64) error {
 			if *b -= amount * int64(len(to)); *b < 0 {
@@ -43,7 +58,7 @@ func (a *account) Transfer(ctx context.Context, amount int64, to []AccountID) (i
 			err = GetAccount(a, to[i]).Credit(ctx, amount)
 		}
 		return tries, err
-	})
+	}
 }
 
 func (a *account) Credit(ctx context.Context, amount int64) error {

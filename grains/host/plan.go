@@ -1,0 +1,212 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Planner is a turn in which a block with a plan is begun.
+type Planner interface {
+	// Away gives the turn up. Back returns when the turn has come back; an error ends the block.
+	Away()
+	Back(ctx context.Context) error
+	// Enter asks for places at the turn's grain and at the planned ones. Whatever it returns, the grains that it names
+	// must hear how the attempt ends.
+	Enter(ctx context.Context, by commit.Holder, plan []wire.ID) ([]commit.Participant, link.PlanReply, error)
+	// Await returns when the attempt is the first at the turn's grain, or ctx has ended.
+	Await(ctx context.Context, a commit.Attempt)
+}
+
+// lines hosts commit.Lines. Its lock is taken after that of an activation.
+type lines struct {
+	mu      sync.Mutex
+	all     commit.Lines
+	waiting map[commit.Place]chan struct{}
+}
+
+// wake lets calls go; mu is held.
+func (l *lines) wake(places []commit.Place) {
+	for _, p := range places {
+		close(l.waiting[p])
+		delete(l.waiting, p)
+	}
+}
+
+func (l *lines) enter(r link.PlanRequest) link.PlanReply {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	ok, after, out := l.all.Enter(r.By, r.Steps)
+	l.wake(out)
+	return link.PlanReply{Late: !ok, After: after}
+}
+
+func (l *lines) await(ctx context.Context, at commit.Place) {
+	l.mu.Lock()
+	if l.all.Go(at) {
+		l.mu.Unlock()
+		return
+	}
+	first := l.waiting[at]
+	if first == nil {
+		if l.waiting == nil {
+			l.waiting = map[commit.Place]chan struct{}{}
+		}
+		first = make(chan struct{})
+		l.waiting[at] = first
+	}
+	l.mu.Unlock()
+	select {
+	case <-first:
+	case <-ctx.Done():
+	}
+}
+
+func (l *lines) returned(at commit.Place) (last bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	last, out := l.all.Returned(at)
+	l.wake(out)
+	return last
+}
+
+func (l *lines) leave(a commit.Attempt) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.wake(l.all.Leave(a))
+}
+
+func (l *lines) tick() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.wake(l.all.Tick())
+}
+
+// ServePlan is the handler of link.ServicePlans, which is for silos alone. Coordinator is the address of who asks.
+func (h *Host) ServePlan(coordinator string, payload []byte) ([]byte, error) {
+	r, err := link.DecodePlanRequest(payload)
+	if err != nil {
+		return nil, fmt.Errorf("a plan: %w", err)
+	}
+	return h.enterLines(coordinator, r).Append(nil), nil
+}
+
+func (h *Host) enterLines(coordinator string, r link.PlanRequest) link.PlanReply {
+	reply := h.lines.enter(r)
+	if !h.presence.plans(r.By.Attempt, coordinator) {
+		h.lines.leave(r.By.Attempt)
+	}
+	return reply
+}
+
+// planner implements Planner.
+type planner struct {
+	*turn
+	gave bool
+}
+
+// Planner implements Opener.
+func (t *turn) Planner() Planner {
+	if t.method == nil || t.activation.anywhere() { // no call may run beside OnActivate, and workers have no state to wait for
+		return nil
+	}
+	return &planner{turn: t}
+}
+
+func (p *planner) Away() {
+	p.activation.disown(p.turn)
+	p.gave = p.activation.giveUp(p.turn)
+}
+
+func (p *planner) Back(ctx context.Context) error {
+	a := p.activation
+	if p.gave {
+		a.comeBack(p.turn)
+	}
+	if err := a.own(ctx, p.turn); err != nil {
+		return err
+	}
+	return a.goOn(ctx)
+}
+
+func (p *planner) Await(ctx context.Context, a commit.Attempt) {
+	p.activation.host.lines.await(ctx, commit.Place{Attempt: a, Grain: p.activation.id()})
+}
+
+// enterTime is how long a silo may take to give places. The block then runs without its plan.
+const enterTime = time.Second
+
+// share is the steps of a plan that are at one silo.
+type share struct {
+	at    view.Member
+	steps []commit.Step
+	reply link.PlanReply
+	err   error
+}
+
+func (p *planner) Enter(ctx context.Context, by commit.Holder, plan []wire.ID) (told []commit.Participant, reply link.PlanReply, err error) {
+	h := p.activation.host
+	shares := h.shares(p.activation.id(), plan)
+	if reply = h.enterLines(h.Addr, link.PlanRequest{By: by, Steps: shares[0].steps}); reply.Late || len(shares) == 1 {
+		return nil, reply, nil // the coordinator's silo hears of every end
+	}
+	others := shares[1:]
+	ctx, cancel := context.WithTimeout(ctx, enterTime)
+	defer cancel()
+	ask := func(s *share) {
+		var b []byte
+		request := link.PlanRequest{By: by, Steps: s.steps}.Append(make([]byte, 0, 128))
+		if b, s.err = h.Router.Peers.With(link.ServicePlans).Request(ctx, s.at.ID, request); s.err == nil {
+			s.reply, s.err = link.DecodePlanReply(b)
+		}
+	}
+	var asking sync.WaitGroup
+	for i := 1; i < len(others); i++ {
+		asking.Go(func() {
+			actor.DeepStack()
+			ask(&others[i])
+		})
+	}
+	ask(&others[0])
+	asking.Wait()
+	for _, s := range others {
+		told = append(told, commit.Participant{Node: s.at.Addr, Grain: s.steps[0].Grain})
+		reply = link.PlanReply{Late: reply.Late || s.reply.Late, After: max(reply.After, s.reply.After)}
+		if s.err != nil {
+			err = s.err
+		}
+	}
+	return told, reply, err
+}
+
+// shares divides a plan among silos. The first is this one, with the grain that begins the block.
+func (h *Host) shares(own wire.ID, plan []wire.ID) []share {
+	table := h.newest()
+	shares := append(make([]share, 0, 3), share{steps: []commit.Step{{Grain: own}}})
+	shares[0].at.ID = h.Self
+	for _, grain := range plan {
+		at, ok := table.OwnerOfSlot(grain.Kind(), h.Slot(grain))
+		if !ok || grain == own {
+			continue
+		}
+		i := slices.IndexFunc(shares, func(s share) bool { return s.at.ID == at.ID })
+		if i < 0 {
+			i, shares = len(shares), append(shares, share{at: at})
+		}
+		s := &shares[i]
+		if step := slices.IndexFunc(s.steps, func(s commit.Step) bool { return s.Grain == grain }); step >= 0 {
+			s.steps[step].Calls++
+		} else {
+			s.steps = append(s.steps, commit.Step{Grain: grain, Calls: 1})
+		}
+	}
+	return shares
+}

@@ -1,0 +1,105 @@
+package commit
+
+import "slices"
+
+// An attempt that has changed a hot grain may pass its lock on when its call returns, before it is submitted. The next
+// attempt reads the version that it would make, and fails if it fails (the retiring of locks in Bamboo; Guo et al., SIGMOD
+// 2021). One name must stand for one value, so an attempt never gets a lock back that it has passed on.
+//
+// A failure then costs all successors. So a turnstile advises passing only after a streak of attempts for which it would
+// have worked, and requires a longer streak after each failure.
+
+const (
+	// shortestStreak and longestStreak bound how many attempts in a row must have gone well.
+	shortestStreak = 32
+	longestStreak  = 1 << 16
+	// worthStreak is how many passes make up for a failure.
+	worthStreak = 4096
+	// maxPassed bounds the attempts that have passed the lock on and are not submitted.
+	maxPassed = 1024
+)
+
+// passing is what a turnstile knows about that.
+type passing struct {
+	passed   []Attempt // and not released
+	returned Attempt   // whose call has returned last with the lock
+	streak   uint32
+	extra    uint8 // doublings of shortestStreak
+
+	relock bool // a fault for tests: an attempt gets a lock back
+}
+
+func (p *passing) required() uint32 { return shortestStreak << p.extra }
+
+func (p *passing) spoil() {
+	switch required := p.required(); {
+	case p.streak >= required+worthStreak && p.extra > 0:
+		p.extra--
+	case p.streak >= required && p.streak < required+worthStreak && required < longestStreak:
+		p.extra++
+	}
+	p.streak = 0
+}
+
+// Returned notes that a call of an attempt has left, and says whether the attempt should pass the lock on.
+func (t *Turnstile) Returned(a Attempt) (pass bool) {
+	if t.lock.Attempt != a {
+		return false
+	}
+	if t.passing == nil {
+		if len(t.queue) == 0 {
+			return false
+		}
+		t.passing = &passing{}
+	}
+	p := t.passing
+	if p.returned == a {
+		p.spoil()
+		return false
+	}
+	p.returned = a
+	if len(t.queue) > 0 || p.streak >= p.required() {
+		p.streak = min(p.streak+1, longestStreak+worthStreak)
+	}
+	return p.streak > p.required()
+}
+
+// Failed notes that an attempt which was here is aborted. It comes before Release. A wound at this grain does not count:
+// passing prevents those.
+func (t *Turnstile) Failed(a Attempt) {
+	if t.passing != nil && !(t.lock.Attempt == a && t.lockHit) {
+		t.passing.spoil()
+	}
+}
+
+// Pass frees the lock of an attempt that goes on, for good. It returns false if the attempt lacks the lock, has the turn
+// or is wounded. After true the host makes the attempt's changes current, before another call runs.
+func (t *Turnstile) Pass(a Attempt) (ok bool, out []Signal) {
+	t.out = t.out[:0]
+	if t.lock.Attempt != a || t.turn.holder.Attempt == a || t.lockHit {
+		return false, nil
+	}
+	if t.passing == nil {
+		t.passing = &passing{}
+	}
+	if len(t.passing.passed) == maxPassed {
+		return false, nil
+	}
+	t.passing.passed = append(t.passing.passed, a)
+	t.lock = Holder{}
+	return true, t.settle()
+}
+
+// Passed says whether an attempt has passed the lock on, and is not released. Lock refuses it.
+func (t *Turnstile) Passed(a Attempt) bool {
+	return t.passing != nil && !t.passing.relock && slices.Contains(t.passing.passed, a)
+}
+
+func (p *passing) release(a Attempt) {
+	if p == nil {
+		return
+	}
+	if i := slices.Index(p.passed, a); i >= 0 {
+		p.passed = slices.Delete(p.passed, i, i+1)
+	}
+}

@@ -1,0 +1,65 @@
+package host
+
+import (
+	"context"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/host"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+const (
+	// plannedTries is how many attempts of a block follow its plan. Each is younger than the last. Those after them keep
+	// their age and their locks, so that the block cannot starve.
+	plannedTries = 3
+	// enterTries is how often an attempt asks for places before it runs without.
+	enterTries = 4
+)
+
+// planning is what an execution keeps for a block with a plan.
+type planning struct {
+	planner host.Planner // nil: the block has no plan, or none that can be followed
+	planned bool         // the attempt has its places
+}
+
+// passes says whether the next attempt may pass locks on before it is submitted. That requires a leader that orders
+// decisions, and a function that does not wait for a client. A block that spans ledgers keeps its locks.
+func (x *execution) passes() bool {
+	return (x.tries == 0 || x.planned) && x.Silo && x.guest == nil && x.Leader.Ledgers.Count == 0 && x.Format() >= checksFormat
+}
+
+// enter gets the next attempt its places, if it has a plan, and returns who must hear how it ends. If away is true, the
+// turn is given up and await follows.
+func (x *execution) enter(ctx context.Context) (told []commit.Participant, away bool) {
+	x.planned = false
+	if x.planner == nil || x.tries >= plannedTries {
+		return nil, false
+	}
+	x.planner.Away()
+	var after int64
+	for range enterTries {
+		x.using.Lock()
+		x.block.SetTime(max(x.clock.at(x.Now()), after+1))
+		by := x.block.Holder()
+		x.using.Unlock()
+		more, reply, err := x.planner.Enter(ctx, by, x.cl.Plan)
+		told, after = append(told, more...), reply.After
+		if x.planned = err == nil && !reply.Late; x.planned || err != nil {
+			break
+		}
+	}
+	return told, true
+}
+
+// await returns when the attempt may begin, with the turn.
+func (x *execution) await(ctx context.Context, branch *link.Branch, told []commit.Participant) error {
+	for _, p := range told {
+		branch.Join(p)
+	}
+	if x.planned {
+		x.planner.Await(ctx, branch.Holder.Attempt)
+	} else { // others must not wait for the places that it did get
+		x.tell(branch, link.Notice{Kind: link.NoticeUnplanned, Attempt: branch.Holder.Attempt})
+	}
+	return x.planner.Back(ctx)
+}

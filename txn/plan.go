@@ -1,0 +1,51 @@
+package txn
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// MaxPlan is how many calls a [Plan] may name.
+const MaxPlan = wire.MaxPlan
+
+// Plan names the grains that a block will call, itself or through other grains: once for each call, in any order.
+type Plan []interface{ GrainID() grains.ID }
+
+// Planned is [Atomic] for a block that knows its calls beforehand. Planned blocks take their turns at all grains in one order,
+// and each passes a grain on to the next when its calls there have returned. So blocks that share several busy grains do not
+// undo each other. A plan costs one more request to each silo that it names.
+//
+// The block gives up its grain's turn while it waits to begin, and while it is committed. Other calls may run there
+// meanwhile, so the method must expect its grain's fields to have changed when f begins and when Planned returns.
+//
+// A wrong plan costs time, and changes no result. A plan is ignored outside of a grain's method, and inside another
+// block. Errors: those of Atomic, and grains.ErrTooLarge for more than MaxPlan calls.
+func Planned(ctx context.Context, c grains.Caller, plan Plan, f func(context.Context) error) error {
+	return plan.run(ctx, c, closure(f))
+}
+
+// PlannedValue is Planned for a function that returns a value.
+func PlannedValue[T any](ctx context.Context, c grains.Caller, plan Plan, f func(context.Context) (T, error)) (T, error) {
+	var value T
+	if err := plan.run(ctx, c, valueClosure(&value, f)); err != nil {
+		var none T
+		return none, err
+	}
+	return value, nil
+}
+
+func (p Plan) run(ctx context.Context, c grains.Caller, block wire.Closure) error {
+	if len(p) > MaxPlan {
+		return fmt.Errorf("a plan names %d calls, and the limit is %d. Name only the busy grains: %w", len(p), MaxPlan, grains.ErrTooLarge)
+	}
+	block.Plan = make([]wire.ID, 0, len(p))
+	for _, ref := range p {
+		if ref != nil {
+			block.Plan = append(block.Plan, ref.GrainID())
+		}
+	}
+	return wire.Of(c).Atomic(ctx, block)
+}
