@@ -109,6 +109,16 @@ func (b *Branch) Merge(records ...commit.Record) {
 	}
 }
 
+// Passed notes that the attempt has passed the lock of a grain on, after it has reported its record.
+func (b *Branch) Passed(grain wire.ID) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.current() {
+		b.block.Passed(grain)
+	}
+	b.records.Pass(grain)
+}
+
 // Operate notes an operation of the block's function itself, outside any grain's turn. Inside of one the
 // grain is the place for it: wire.ErrOutsideBlock.
 func (b *Branch) Operate(o commit.Operation) error {

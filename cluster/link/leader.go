@@ -3,6 +3,7 @@ package link
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -30,12 +31,21 @@ type LeaderRequest struct {
 	Follow Cursor // of OpFollow, which takes the kind and the number of the states from Key
 	// Proposals, of OpProposeAll, are 1 to MaxProposals entries.
 	Proposals []Proposed
+	// Slack is how long Entry may wait at the leader for others to share its batch. It travels only with OpProposeAll, as
+	// the least of all proposals.
+	Slack time.Duration
+	// Forgone is the attempt of OpForgo.
+	Forgone commit.Attempt
 }
+
+// MaxSlack bounds LeaderRequest.Slack.
+const MaxSlack = 5 * time.Millisecond
 
 // Proposed is one entry of several, with what a LeaderRequest says of its own.
 type Proposed struct {
 	Entry  []byte
 	Locked bool
+	Slack  time.Duration
 }
 
 // Outcome says what became of one entry of several.
@@ -93,6 +103,7 @@ const (
 	OpValidate                       // say whether all reads are current
 	OpFollow                         // wait for changes of the states that an index shows
 	OpProposeAll                     // OpPropose for several entries; only for a silo that has said TakesAll
+	OpForgo                          // no decision of an attempt will come: let those go that wait for it. For silos alone
 )
 
 // LeaderReply answers a LeaderRequest.
@@ -181,14 +192,16 @@ func (r *LeaderRequest) Append(b []byte) []byte {
 	case OpPropose:
 		b = appendUint(appendBytes(b, 2, r.Entry), 18, protowire.EncodeBool(r.Locked))
 	case OpProposeAll:
-		size := 16
+		size, slack := 24, MaxSlack
 		for _, p := range r.Proposals {
-			size += len(p.Entry) + 5
+			size, slack = size+len(p.Entry)+5, min(slack, p.Slack)
 		}
-		b = appendUint(slices.Grow(b, size), 8, uint64(len(r.Proposals)))
+		b = appendUint(appendUint(slices.Grow(b, size), 8, uint64(len(r.Proposals))), 11, uint64(slack))
 		for _, p := range r.Proposals {
 			b = appendBytes(b, 9+protowire.Number(protowire.EncodeBool(p.Locked)), p.Entry)
 		}
+	case OpForgo:
+		b = appendAttempt(b, 12, r.Forgone)
 	case OpLoad, OpFollow:
 		b = r.Follow.append(appendKey(b, 3, r.Key), 7)
 	case OpValidate:
@@ -234,9 +247,15 @@ func DecodeLeaderRequest(b []byte) (*LeaderRequest, error) {
 			if len(r.Proposals) == MaxProposals {
 				return errProposals
 			}
-			p := Proposed{Locked: f.Number == 10}
+			p := Proposed{Locked: f.Number == 10, Slack: r.Slack}
 			p.Entry, err = f.Bytes()
 			r.Proposals = append(r.Proposals, p)
+		case 11:
+			var slack uint64
+			slack, err = f.Uint()
+			r.Slack = time.Duration(min(slack, uint64(MaxSlack)))
+		case 12:
+			r.Forgone, err = decodeAttempt(f)
 		case 16:
 			r.Checks, err = decodeCheck(f, r.Checks)
 		case 17:

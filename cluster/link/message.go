@@ -492,7 +492,7 @@ func appendRecord(b []byte, r *commit.Record) []byte {
 	for _, o := range r.Ops {
 		b = appendOperation(b, 7, o)
 	}
-	return b
+	return appendUint(b, 8, protowire.EncodeBool(r.Passed))
 }
 
 func appendOperation(b []byte, n protowire.Number, o commit.Operation) []byte {
@@ -580,6 +580,8 @@ func decodeRecord(b []byte) (r commit.Record, err error) {
 			var o commit.Operation
 			o, err = decodeOperation(f)
 			r.Ops = append(r.Ops, o)
+		case 8:
+			r.Passed, err = f.Bool()
 		}
 		return err
 	})

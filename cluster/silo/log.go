@@ -18,7 +18,7 @@ func (s *run) serveLeader(ctx context.Context, from actor.Peer, payload []byte) 
 		return nil, err
 	}
 	if !from.Silo {
-		if r.Op == link.OpLoad || r.Op == link.OpFollow {
+		if r.Op == link.OpLoad || r.Op == link.OpFollow || r.Op == link.OpForgo {
 			return nil, errSilosOnly
 		}
 		for _, c := range r.Copies {
@@ -72,6 +72,12 @@ func (s *run) lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply
 			return s.answerHeld(ctx, r.Ticket)
 		}
 		return s.proposeAll(ctx, group, ledger, order, r.Proposals, nil)
+	case link.OpForgo:
+		if !group.IsLeader() {
+			return elsewhere()
+		}
+		order.Forgo(r.Forgone)
+		return &link.LeaderReply{Status: link.LeaderOK}
 	case link.OpLoad:
 		// No leadership is confirmed: a stale answer makes a block fail that is tried again, no more.
 		if !group.IsLeader() {

@@ -29,8 +29,12 @@ func (a *activation) returned(t *turn) (wounds []commit.Attempt) {
 		return nil
 	}
 	passed, out := a.turnstile.Pass(attempt)
+	if !passed {
+		return nil
+	}
+	t.in.Passed(a.id())
 	for _, c := range a.cells {
-		if passed && c.dirty && c.owner == attempt {
+		if c.dirty && c.owner == attempt {
 			c.install()
 		}
 	}
@@ -47,7 +51,7 @@ func (c *cell) install() {
 }
 
 // outcomeTime is how long a block waits for the outcomes of tentative versions. A notice may be lost.
-const outcomeTime = 250 * time.Millisecond
+const outcomeTime = 400 * time.Millisecond
 
 // settled waits until the attempt that has the lock may read a state; see commit.Versions.Unsettled. a.mu is held before
 // and after.

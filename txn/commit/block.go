@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // Phase is how far an attempt is.
@@ -173,15 +175,19 @@ func (b *Block) Participants() []Participant {
 	return ps
 }
 
-// AppendNodes appends the addresses of the participants that are not in nodes yet.
-func (b *Block) AppendNodes(nodes []string) []string {
+// AppendNodes appends the addresses of the participants that are not in nodes yet. If holding, it leaves out those that have
+// passed their locks on.
+func (b *Block) AppendNodes(nodes []string, holding bool) []string {
 	for i := range b.records.All {
-		if node := b.records.All[i].Participant.Node; !slices.Contains(nodes, node) {
-			nodes = append(nodes, node)
+		if r := &b.records.All[i]; !(holding && r.Passed) && !slices.Contains(nodes, r.Participant.Node) {
+			nodes = append(nodes, r.Participant.Node)
 		}
 	}
 	return nodes
 }
+
+// Passed notes that the attempt has passed the lock of a grain on.
+func (b *Block) Passed(grain wire.ID) { b.records.Pass(grain) }
 
 // Reads lists what the attempt's records have read so far, in no order; a state that two participants
 // read is there twice.

@@ -22,6 +22,8 @@ type Record struct {
 	Reads       []Read
 	Writes      []Write
 	Ops         []Operation
+	// Passed says that the attempt has passed the lock on. The grain need not hear of the submission.
+	Passed bool
 }
 
 // Follows says whether r can be a later revision of had: what was read is never taken back, nor seen in another
@@ -63,5 +65,12 @@ func (r *Records) Add(rec Record) {
 	}
 	for i := len(r.index); r.index != nil && i < len(r.All); i++ {
 		r.index[r.All[i].Participant.Grain] = i
+	}
+}
+
+// Pass sets Passed in the record of a grain, if there is one.
+func (r *Records) Pass(grain wire.ID) {
+	if rec := r.Of(grain); rec != nil {
+		rec.Passed = true
 	}
 }

@@ -68,6 +68,15 @@ func (c *Coordinator) Ask(ctx context.Context, addr string, a commit.Attempt) (l
 	return c.Config.Ask(ctx, addr, a)
 }
 
+// Forgo implements host.Coordinator. If the leader does not hear it, those who wait for the attempt give up after orderTime.
+func (c *Coordinator) Forgo(a commit.Attempt) {
+	go func() { // ends after orderTime
+		ctx, cancel := context.WithTimeout(c.life, orderTime)
+		defer cancel()
+		_, _ = c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpForgo, Forgone: a})
+	}()
+}
+
 // Load reads transactional state at the leader of its ledger.
 func (c *Coordinator) Load(ctx context.Context, key commit.StateKey) (commit.Attempt, []byte, error) {
 	return c.loadFrom(ctx, c.router().LedgerOf(key), key)

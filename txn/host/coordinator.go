@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/host"
@@ -144,12 +143,17 @@ func (c *Coordinator) append(ctx context.Context, cmd commit.Command, beside ...
 	if err != nil {
 		return commit.Result{}, 0, err
 	}
+	return c.result(sent, reply, 1+len(beside))
+}
+
+// result returns that of the first of so many commands, and the position that the leader had applied.
+func (c *Coordinator) result(sent time.Time, reply *link.LeaderReply, commands int) (commit.Result, uint64, error) {
 	if !c.faults.ownClock {
 		c.clock.observe(sent, reply.Now, c.Now())
 	}
 	rs, err := commit.DecodeResults(reply.Result)
-	if err == nil && len(rs) != 1+len(beside) {
-		err = fmt.Errorf("%d results of %d commands", len(rs), 1+len(beside))
+	if err == nil && len(rs) != commands {
+		err = fmt.Errorf("%d results of %d commands", len(rs), commands)
 	}
 	if err != nil {
 		return commit.Result{}, 0, fmt.Errorf("%w: %w", wire.ErrUnknown, err)
@@ -357,131 +361,6 @@ func (x *execution) abandon(branch *link.Branch, err error) (v commit.Verdict) {
 	return v
 }
 
-// encode is the block's value as its reply keeps it. A value that cannot be encoded leaves nothing behind.
-func (x *execution) encode(branch *link.Branch) (reply []byte, has bool, err error) {
-	defer func() {
-		switch p := recover().(type) {
-		case nil:
-		case *wire.NestedTooDeep:
-			err = p
-		default:
-			x.abandon(branch, errPanicked)
-			panic(p)
-		}
-	}()
-	reply, has = x.cl.Encode(x.opener.Result())
-	return reply, has, nil
-}
-
-// submit has the attempt decided. It returns when that is known, or when ctx ends: then the block is in
-// doubt for the caller, and goes on being looked after.
-func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verdict {
-	var reply []byte
-	var has bool
-	var err error
-	if x.rooted {
-		if reply, has, err = x.encode(branch); err != nil {
-			x.failed = err
-			return x.abandon(branch, err)
-		}
-	}
-	var d commit.Decision
-	branch.With(func(b *commit.Block) { d, err = b.Submit(reply, has) })
-	if err != nil {
-		return x.abandon(branch, nil)
-	}
-	if x.opener != nil {
-		x.opener.Close(branch)
-	}
-	if d.Checks = branch.Checks(); len(d.Writes)+len(d.Ops) == 0 && x.mayAsk(d) {
-		return x.ask(ctx, branch, d)
-	}
-	x.missed = false
-	release := x.release(branch, d)
-	verdict := make(chan commit.Verdict, 1) // one: the only send never waits
-	x.settle.Add(1)
-	go func() {
-		defer x.settle.Done()
-		actor.DeepStack()
-		deadline, cancel := context.WithTimeout(x.life, x.Settle)
-		defer cancel()
-		verdict <- x.decide(deadline, branch, d, release)
-	}()
-	if x.planned {
-		x.planner.Away()
-		defer x.planner.Back(ctx) // the turn checks its right again before the method goes on
-	}
-	select {
-	case v := <-verdict:
-		return v
-	case <-ctx.Done():
-		select {
-		case v := <-verdict:
-			return v
-		default:
-			return commit.Verdict{Action: commit.InDoubt}
-		}
-	}
-}
-
-// decide submits the decision until its outcome is known, and tells the participants. Release may be nil.
-func (x *execution) decide(ctx context.Context, branch *link.Branch, d commit.Decision, release func()) (v commit.Verdict) {
-	d.Late = len(d.Ops)+len(d.Checks) > 0 && x.Late()
-	if !x.call.IsZero() && len(d.Ops)+len(d.Writes) > 0 && x.hasOwners() {
-		d.Call = x.call
-	}
-	var cmd commit.Command = d
-	var applied uint64
-	wrong := x.check(ctx, d)
-	for tries := 0; ; tries++ {
-		pause(ctx, tries)
-		var r commit.Result
-		err := wrong
-		if err == nil {
-			r, applied, err = x.append(ctx, cmd, x.confirm()...)
-		}
-		branch.With(func(b *commit.Block) {
-			switch {
-			case err == nil:
-				v = b.Resolved(r)
-			case b.Phase() == commit.Submitted && (wrong != nil || errors.Is(err, wire.ErrTooLarge) || errors.Is(err, wire.ErrDenied)):
-				// The log never takes it. That is final for the block, and not lost. A question that is refused says nothing.
-				v = b.Resolved(commit.Result{Code: commit.Invalid, Attempt: d.Attempt})
-				v.Err = err
-			case errors.Is(err, wire.ErrNotExecuted) && b.Phase() == commit.Submitted && !x.faults.doubtAll:
-				// No log has taken it, at no time: that is an abort, and no doubt.
-				b.NotSubmitted()
-				v = b.Abandon(err)
-			case ctx.Err() != nil:
-				v = b.GiveUp(err)
-			case x.faults.loseIsAborted:
-				v = b.Resolved(commit.Result{Code: commit.Refused, Attempt: d.Attempt})
-			default:
-				v = b.Lost()
-			}
-		})
-		if v.Action != commit.Ask {
-			break
-		}
-		cmd = v.Inquire
-	}
-	if release != nil {
-		release()
-	}
-	n := link.Notice{Attempt: d.Attempt}
-	switch {
-	case v.Action == commit.InDoubt:
-		n.Kind = link.NoticeLost
-	case v.Action == commit.Answer && v.Committed:
-		n.Kind = link.NoticeCommitted
-		x.changes(d, applied)
-	default:
-		n.Kind, n.Stale = link.NoticeAborted, v.Stale
-	}
-	x.end(branch, n)
-	return v
-}
-
 // The first forms of entries whose decisions may be late, and whose numbers have owners.
 const (
 	lateFormat   = 2
@@ -492,20 +371,6 @@ const (
 func (c *Coordinator) Late() bool { return c.Format() >= lateFormat }
 
 func (c *Coordinator) hasOwners() bool { return c.Format() >= ownersFormat }
-
-// changes notes at which position a decision has changed variables.
-func (x *execution) changes(d commit.Decision, pos uint64) {
-	if len(d.Ops) == 0 || pos == 0 {
-		return
-	}
-	raise(&x.changed, pos)
-	for _, o := range d.Ops {
-		x.Committed(o.Variable, pos)
-		if x.guest != nil {
-			x.guest.Committed(o.Variable, pos)
-		}
-	}
-}
 
 // pause waits a little before a question to the log is repeated: the second time at once, then longer each time.
 func pause(ctx context.Context, tries int) {
@@ -567,14 +432,11 @@ func (x *execution) again(ctx context.Context, v commit.Verdict) error {
 func (c *Coordinator) tell(branch *link.Branch, n link.Notice) {
 	var room [4]string
 	nodes := append(room[:0], c.Addr) // the opener's silo may have been wounded without being a participant
-	branch.With(func(b *commit.Block) { nodes = b.AppendNodes(nodes) })
+	branch.With(func(b *commit.Block) { nodes = b.AppendNodes(nodes, n.Kind == link.NoticeSubmitted) })
 	for _, node := range slices.Backward(nodes) {
 		c.Tell(node, n)
 	}
 }
-
-// Forgo implements host.Coordinator.
-func (c *Coordinator) Forgo(a commit.Attempt) {}
 
 // end records an attempt's outcome and tells it.
 func (c *Coordinator) end(branch *link.Branch, n link.Notice) {

@@ -10,10 +10,11 @@ import (
 )
 
 const (
-	// orderTime is how long a decision waits for one whose version it has read. That may never come.
-	orderTime = 20 * time.Millisecond
+	// orderTime is how long a decision waits for one whose version it has read. That may still wait at a grain, or never
+	// come.
+	orderTime = 200 * time.Millisecond
 	// chainTime is how long it waits for one that has come, and waits itself. They may wait for each other.
-	chainTime = 10 * orderTime
+	chainTime = 3 * orderTime
 )
 
 // Log takes entries in the order in which they are to be applied. Queue returns at once, and does not keep the slice.
@@ -32,6 +33,8 @@ type Order[E any] struct {
 	armed   bool
 	ready   []E // for the log
 	freed   []*waiter[E]
+	due     time.Time   // when ready is queued at the latest; zero: it is empty
+	late    *time.Timer // at due
 }
 
 // waiter is a decision that is held.
@@ -58,7 +61,9 @@ func (o *Order[E]) Submit(log Log[E], ledger *commit.Ledger, proposals []link.Pr
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.log = log
+	slack := link.MaxSlack
 	for i, p := range proposals {
+		slack = min(slack, p.Slack)
 		var makes commit.Attempt
 		missing := room[:0]
 		if p.Locked {
@@ -73,6 +78,39 @@ func (o *Order[E]) Submit(log Log[E], ledger *commit.Ledger, proposals []link.Pr
 		o.held = append(o.held, h)
 		o.await(h)
 	}
+	if slack > 0 && o.linger(slack) {
+		o.watch()
+		return
+	}
+	o.flush()
+}
+
+// linger says whether what is ready may wait for more. Each batch costs all replicas a write to their disks.
+func (o *Order[E]) linger(slack time.Duration) bool {
+	now := time.Now()
+	switch {
+	case !o.due.IsZero() && now.After(o.due):
+		return false
+	case len(o.ready) == 0, !o.due.IsZero() && o.due.Before(now.Add(slack)):
+		return true
+	case o.late == nil:
+		o.late = time.AfterFunc(slack, func() {
+			o.mu.Lock()
+			defer o.mu.Unlock()
+			o.flush()
+		})
+	default:
+		o.late.Reset(slack)
+	}
+	o.due = now.Add(slack)
+	return true
+}
+
+// Forgo queues the decisions that wait for an attempt which will have none. The ledger refuses them.
+func (o *Order[E]) Forgo(a commit.Attempt) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.arrived(a)
 	o.flush()
 }
 
@@ -95,16 +133,21 @@ func (o *Order[E]) await(h *waiter[E]) {
 
 // release makes an entry ready, and behind it all that waited for nothing else.
 func (o *Order[E]) release(entry E, makes commit.Attempt) {
+	o.ready = append(o.ready, entry)
+	o.arrived(makes)
+}
+
+// arrived makes all ready that waited for nothing but an attempt, or for each other.
+func (o *Order[E]) arrived(a commit.Attempt) {
 	for i := 0; ; i++ {
-		o.ready = append(o.ready, entry)
-		if !makes.IsZero() {
-			o.queued.Put(makes, struct{}{})
-			o.wake(makes)
+		if !a.IsZero() {
+			o.queued.Put(a, struct{}{})
+			o.wake(a)
 		}
 		if i == len(o.freed) {
 			break
 		}
-		entry, makes = o.freed[i].entry, o.freed[i].makes
+		o.ready, a = append(o.ready, o.freed[i].entry), o.freed[i].makes
 	}
 	clear(o.freed)
 	o.freed = o.freed[:0]
@@ -132,13 +175,22 @@ func (o *Order[E]) wake(a commit.Attempt) {
 	slices.Reverse(o.freed[from:])
 }
 
-// flush queues what is ready, and sets the alarm for what waits.
+// flush queues what is ready.
 func (o *Order[E]) flush() {
 	if len(o.ready) > 0 {
 		o.log.Queue(o.ready)
 		clear(o.ready)
 		o.ready = o.ready[:0]
 	}
+	if !o.due.IsZero() {
+		o.due = time.Time{}
+		o.late.Stop()
+	}
+	o.watch()
+}
+
+// watch sets the alarm for what waits.
+func (o *Order[E]) watch() {
 	for len(o.held) > 0 && o.held[0].missing == nil {
 		o.held[0], o.held = nil, o.held[1:]
 	}

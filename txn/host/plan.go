@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/host"
@@ -20,6 +21,7 @@ const (
 type planning struct {
 	planner host.Planner // nil: the block has no plan, or none that can be followed
 	planned bool         // the attempt has its places
+	entered time.Time    // when it got them
 }
 
 // passes says whether the next attempt may pass locks on before it is submitted. That requires a leader that orders
@@ -48,6 +50,7 @@ func (x *execution) enter(ctx context.Context) (told []commit.Participant, away 
 			break
 		}
 	}
+	x.entered = x.Now()
 	return told, true
 }
 
@@ -62,4 +65,15 @@ func (x *execution) await(ctx context.Context, branch *link.Branch, told []commi
 		x.tell(branch, link.Notice{Kind: link.NoticeUnplanned, Attempt: branch.Holder.Attempt})
 	}
 	return x.planner.Back(ctx)
+}
+
+// slack is how long the attempt's decision may wait for others to share its batch: a quarter of the time that it has taken.
+// Attempts that come out of a line one by one would have a batch each. Nobody but its caller waits for a planned attempt's
+// outcome.
+func (x *execution) slack(now time.Time) time.Duration {
+	slack := now.Sub(x.entered) / 4
+	if !x.planned || slack < time.Millisecond {
+		return 0
+	}
+	return min(slack, link.MaxSlack)
 }

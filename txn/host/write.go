@@ -50,7 +50,8 @@ func (c *Coordinator) writeOnce(reads []commit.Read, writes []commit.Write) (non
 		return none, err
 	}
 	d.Reads, d.Writes = reads, writes
-	v := x.decide(ctx, link.RootBranch(x.block, c.Addr, &x.using), d, nil)
+	s := submission{execution: x, branch: link.RootBranch(x.block, c.Addr, &x.using), decision: d}
+	v := s.decide(ctx)
 	if v.Action == commit.InDoubt {
 		return none, &wire.InDoubt{ID: wire.BlockID(x.id)}
 	}

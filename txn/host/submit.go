@@ -1,0 +1,220 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// encode is the block's value as its reply keeps it. A value that cannot be encoded leaves nothing behind.
+func (x *execution) encode(branch *link.Branch) (reply []byte, has bool, err error) {
+	defer func() {
+		switch p := recover().(type) {
+		case nil:
+		case *wire.NestedTooDeep:
+			err = p
+		default:
+			x.abandon(branch, errPanicked)
+			panic(p)
+		}
+	}()
+	reply, has = x.cl.Encode(x.opener.Result())
+	return reply, has, nil
+}
+
+// submit has the attempt decided. It returns when that is known, or when ctx ends: then the block is in
+// doubt for the caller, and goes on being looked after.
+func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verdict {
+	var reply []byte
+	var has bool
+	var err error
+	if x.rooted {
+		if reply, has, err = x.encode(branch); err != nil {
+			x.failed = err
+			return x.abandon(branch, err)
+		}
+	}
+	var d commit.Decision
+	branch.With(func(b *commit.Block) { d, err = b.Submit(reply, has) })
+	if err != nil {
+		return x.abandon(branch, nil)
+	}
+	if x.opener != nil {
+		x.opener.Close(branch)
+	}
+	if d.Checks = branch.Checks(); len(d.Writes)+len(d.Ops) == 0 && x.mayAsk(d) {
+		return x.ask(ctx, branch, d)
+	}
+	x.missed = false
+	s := submission{execution: x, branch: branch, release: x.release(branch, d), decision: x.completed(d)}
+	if x.guest == nil && !x.routes() {
+		s.send()
+	}
+	if x.planned {
+		x.planner.Away()
+		defer func() { _ = x.planner.Back(ctx) }() // the turn checks its right again before the method goes on
+	}
+	if s.proposal != nil {
+		select {
+		case <-s.proposal.Done():
+			if r, applied, err := s.first(); err == nil && r.Code == commit.Committed {
+				var v commit.Verdict
+				branch.With(func(b *commit.Block) { v = b.Resolved(r) })
+				return s.finish(v, applied)
+			}
+		case <-ctx.Done():
+		}
+	}
+	return s.pursue(ctx)
+}
+
+// completed returns a decision in the newest form that all silos know.
+func (x *execution) completed(d commit.Decision) commit.Decision {
+	d.Late = len(d.Ops)+len(d.Checks) > 0 && x.Late()
+	if !x.call.IsZero() && len(d.Ops)+len(d.Writes) > 0 && x.hasOwners() {
+		d.Call = x.call
+	}
+	return d
+}
+
+// submission is a decision on its way.
+type submission struct {
+	*execution
+	branch   *link.Branch
+	decision commit.Decision
+	release  func() // may be nil
+
+	// The first try costs no goroutine. Proposal is nil if it was not made.
+	proposal *link.Proposal
+	sent     time.Time
+	commands int
+}
+
+// send makes the first try.
+func (s *submission) send() {
+	if s.Check(s.decision) != nil {
+		return
+	}
+	commands := append(append(make([]commit.Command, 0, 2), s.decision), s.confirm()...)
+	s.sent, s.commands = s.Now(), len(commands)
+	s.proposal = s.Leader.Submit(&link.LeaderRequest{
+		Op: link.OpPropose, Entry: commit.EncodeEntry(commands...), Locked: isOrdered(commands[0]), Slack: s.slack(s.sent),
+	})
+}
+
+// first waits for the result of the first try.
+func (s *submission) first() (commit.Result, uint64, error) {
+	reply, err := s.proposal.Result()
+	if err != nil {
+		return commit.Result{}, 0, err
+	}
+	return s.result(s.sent, reply, s.commands)
+}
+
+// pursue waits for decide, which goes on when ctx has ended.
+func (s submission) pursue(ctx context.Context) commit.Verdict {
+	verdict := make(chan commit.Verdict, 1) // one: the only send never waits
+	s.settle.Go(func() {
+		actor.DeepStack()
+		deadline, cancel := context.WithTimeout(s.life, s.Settle)
+		defer cancel()
+		verdict <- s.decide(deadline)
+	})
+	select {
+	case v := <-verdict:
+		return v
+	case <-ctx.Done():
+		select {
+		case v := <-verdict:
+			return v
+		default:
+			return commit.Verdict{Action: commit.InDoubt}
+		}
+	}
+}
+
+// decide submits the decision until its outcome is known, and tells the participants.
+func (s *submission) decide(ctx context.Context) (v commit.Verdict) {
+	d := s.decision
+	var cmd commit.Command = d
+	var applied uint64
+	var wrong error
+	if s.proposal == nil {
+		wrong = s.check(ctx, d)
+	}
+	for tries := 0; ; tries++ {
+		pause(ctx, tries)
+		var r commit.Result
+		err, tried := wrong, wrong != nil
+		if tries == 0 && s.proposal != nil {
+			r, applied, err = s.first()
+			tried = !errors.Is(err, wire.ErrNotExecuted)
+		}
+		if !tried {
+			r, applied, err = s.append(ctx, cmd, s.confirm()...)
+		}
+		s.branch.With(func(b *commit.Block) {
+			switch {
+			case err == nil:
+				v = b.Resolved(r)
+			case b.Phase() == commit.Submitted && (wrong != nil || errors.Is(err, wire.ErrTooLarge) || errors.Is(err, wire.ErrDenied)):
+				// The log never takes it. That is final for the block, and not lost. A question that is refused says nothing.
+				v = b.Resolved(commit.Result{Code: commit.Invalid, Attempt: d.Attempt})
+				v.Err = err
+			case errors.Is(err, wire.ErrNotExecuted) && b.Phase() == commit.Submitted && !s.faults.doubtAll:
+				// No log has taken it, at no time: that is an abort, and no doubt.
+				b.NotSubmitted()
+				v = b.Abandon(err)
+			case ctx.Err() != nil:
+				v = b.GiveUp(err)
+			case s.faults.loseIsAborted:
+				v = b.Resolved(commit.Result{Code: commit.Refused, Attempt: d.Attempt})
+			default:
+				v = b.Lost()
+			}
+		})
+		if v.Action != commit.Ask {
+			break
+		}
+		cmd = v.Inquire
+	}
+	return s.finish(v, applied)
+}
+
+// finish tells the participants a verdict, and returns it.
+func (s *submission) finish(v commit.Verdict, applied uint64) commit.Verdict {
+	if s.release != nil {
+		s.release()
+	}
+	n := link.Notice{Attempt: s.decision.Attempt}
+	switch {
+	case v.Action == commit.InDoubt:
+		n.Kind = link.NoticeLost
+	case v.Action == commit.Answer && v.Committed:
+		n.Kind = link.NoticeCommitted
+		s.changes(s.decision, applied)
+	default:
+		n.Kind, n.Stale = link.NoticeAborted, v.Stale
+	}
+	s.end(s.branch, n)
+	return v
+}
+
+// changes notes at which position a decision has changed variables.
+func (x *execution) changes(d commit.Decision, pos uint64) {
+	if len(d.Ops) == 0 || pos == 0 {
+		return
+	}
+	raise(&x.changed, pos)
+	for _, o := range d.Ops {
+		x.Committed(o.Variable, pos)
+		if x.guest != nil {
+			x.guest.Committed(o.Variable, pos)
+		}
+	}
+}
