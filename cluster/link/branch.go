@@ -21,6 +21,8 @@ type Branch struct {
 	// Mode and Copies are set then too. Copies is nil but at the coordinator.
 	Mode   Mode
 	Copies *Copies
+	// PassesOwn, likewise, says that the attempt may pass on the grain in whose turn it runs.
+	PassesOwn bool
 
 	changes changes
 

@@ -28,17 +28,47 @@ func (a *activation) returned(t *turn) (wounds []commit.Attempt) {
 	case !drafted || !pass || mode&link.ModePass == 0 || !t.done.has(isSound):
 		return nil
 	}
-	passed, out := a.turnstile.Pass(attempt)
+	_, wounds = a.pass(t.in)
+	return wounds
+}
+
+// pass makes an attempt's drafts the current versions, and frees its lock, if the turnstile agrees. a.mu is held.
+func (a *activation) pass(in *link.Branch) (passed bool, wounds []commit.Attempt) {
+	passed, out := a.turnstile.Pass(in.Holder.Attempt)
 	if !passed {
-		return nil
+		return false, nil
 	}
-	t.in.Passed(a.id())
+	in.Passed(a.id())
 	for _, c := range a.cells {
-		if c.dirty && c.owner == attempt {
+		if c.dirty && c.owner == in.Holder.Attempt {
 			c.install()
 		}
 	}
-	return a.signal(out)
+	return true, a.signal(out)
+}
+
+// passOwn passes on the grain in whose reentrant turn a planned block was begun, if the block has changed it and is about to
+// make a call. It says whether the turn may be given up for that call.
+func (a *activation) passOwn(t *turn, in *link.Branch) bool {
+	if !in.PassesOwn || t.opened.Load() != in {
+		return false
+	}
+	a.wake()
+	var wounds []commit.Attempt
+	by, _ := a.turnstile.Held()
+	passed := a.turnstile.Passed(in.Holder.Attempt)
+	if by == in.Holder && a.drafted() && len(a.inside) == 1 && t.state&nested == 0 && in.Err() == nil {
+		a.turnstile.CloseBlock(t.call)
+		if passed, wounds = a.pass(in); passed {
+			t.state &^= closed
+			a.host.lines.returned(commit.Place{Attempt: in.Holder.Attempt, Grain: a.id()})
+		} else {
+			wounds = a.signal(a.turnstile.OpenBlock(t.call, in.Holder))
+		}
+	}
+	a.rest()
+	a.act(wounds)
+	return passed
 }
 
 // install makes the draft the current version, which is tentative; a.mu is held.

@@ -190,7 +190,7 @@ func (p *planner) Enter(ctx context.Context, by commit.Holder, plan []wire.ID) (
 // shares divides a plan among silos. The first is this one, with the grain that begins the block.
 func (h *Host) shares(own wire.ID, plan []wire.ID) []share {
 	table := h.newest()
-	shares := append(make([]share, 0, 3), share{steps: []commit.Step{{Grain: own}}})
+	shares := append(make([]share, 0, 3), share{steps: []commit.Step{{Grain: own, Calls: 1}}})
 	shares[0].at.ID = h.Self
 	for _, grain := range plan {
 		at, ok := table.OwnerOfSlot(grain.Kind(), h.Slot(grain))

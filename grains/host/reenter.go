@@ -117,10 +117,11 @@ func (t *turn) waiters(in *link.Branch) func(yield func(link.Link) bool) {
 	}
 }
 
-// whileAway makes a call for which t gives the turn up, unless a block is open in it. The turn is back before
-// it returns.
+// whileAway makes a call for which t gives the turn up, unless a block is open in it that holds the grain.
+// The turn is back before it returns.
 func (a *activation) whileAway(ctx context.Context, t *turn, call func() error) error {
-	if t.in == nil && wire.BlockOf(ctx) == nil && a.giveUp(t) {
+	in := link.BranchOf(wire.BlockOf(ctx))
+	if t.in == nil && (in == nil || a.passOwn(t, in)) && a.giveUp(t) {
 		defer a.comeBack(t)
 	}
 	return call()
@@ -225,12 +226,7 @@ func (a *activation) abandon(t *turn) {
 // grain's turn too, or that t must not go on.
 func (a *activation) own(ctx context.Context, t *turn) error {
 	a.wake()
-	for t.state&away != 0 {
-		changed := a.change()
-		a.rest()
-		<-changed
-		a.wake()
-	}
+	a.awaitBack(t)
 	if t.state&sharing != 0 && t.state&nested != 0 {
 		a.rest()
 		return &wire.CallError{To: a.id(), Method: t.method.Info().Name, Cause: wire.ErrCycle,
@@ -264,6 +260,16 @@ func (a *activation) own(ctx context.Context, t *turn) error {
 		return nil
 	}
 	return a.goOn(ctx)
+}
+
+// awaitBack returns when t is not given up; a.mu is held before and after.
+func (a *activation) awaitBack(t *turn) {
+	for t.state&away != 0 {
+		changed := a.change()
+		a.rest()
+		<-changed
+		a.wake()
+	}
 }
 
 // disown says that the block is over; the turn stays t's own.

@@ -25,7 +25,7 @@ type Lines struct {
 // Step is a grain in a plan.
 type Step struct {
 	Grain wire.ID
-	Calls int // 0: the place is kept until the attempt leaves
+	Calls int
 }
 
 // Place is that of an attempt in the line of a grain.
@@ -114,7 +114,7 @@ func (l *Lines) begin(p *place) {
 func (l *Lines) Returned(at Place) (last bool, out []Place) {
 	l.out = l.out[:0]
 	p := l.find(at)
-	if p == nil || p.Calls == 0 {
+	if p == nil {
 		return false, nil
 	}
 	if p.Calls--; p.Calls > 0 {

@@ -282,6 +282,7 @@ func (x *execution) attempt(ctx context.Context) commit.Verdict {
 		branch.After = max(branch.After, x.changed.Load())
 	}
 	branch.Mode, branch.Copies = x.mode(), x.copies
+	branch.PassesOwn = x.planned && x.tries == 0 && x.passes()
 	name := branch.Holder.Attempt
 	inside, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
