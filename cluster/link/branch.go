@@ -21,8 +21,8 @@ type Branch struct {
 	// Mode and Copies are set then too. Copies is nil but at the coordinator.
 	Mode   Mode
 	Copies *Copies
-	// PassesOwn, likewise, says that the attempt may pass on the grain in whose turn it runs.
-	PassesOwn bool
+	// PassOwn is called before each call that the block's function makes; nil but for the first attempt with a plan.
+	PassOwn func(*Branch)
 
 	changes changes
 

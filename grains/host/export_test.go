@@ -36,6 +36,7 @@ var (
 	OneStay          Fault = func(f *faults) { f.oneStay = true }
 	AdmitLate        Fault = func(f *faults) { f.admitLate = true }
 	ReadersWrite     Fault = func(f *faults) { f.readersWrite = true }
+	PassFields       Fault = func(f *faults) { f.passFields = true }
 	EndInPeace       Fault = func(f *faults) { f.endInPeace = true }
 )
 
@@ -152,3 +153,13 @@ func (h *Host) Unsettle() {
 func (h *Host) End(coordinator string, b wire.Block) {
 	h.Over(coordinator, link.BranchOf(b).Holder.Attempt)
 }
+
+// Planned is how many attempts have places in lines here.
+func (h *Host) Planned() int {
+	h.lines.mu.Lock()
+	defer h.lines.mu.Unlock()
+	return h.lines.all.Len()
+}
+
+// OnlyStates is onlyStates.
+var OnlyStates = onlyStates

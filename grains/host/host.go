@@ -200,6 +200,7 @@ type faults struct {
 	forgetReads  bool   // what a block has only read in its opener's turn is not validated
 	readTwice    bool   // of a state that an attempt has seen in two versions the first is validated
 	oneStay      bool   // what an attempt does where it was taken for lost before is added to what it did then
+	passFields   bool   // a planned block goes on without the turn of a grain that has plain fields
 	admitLate    bool   // calls are let in that arrive after their attempt was aborted
 	readersWrite bool   // a method that only reads may update state
 	breakSilent  bool   // an attempt that nothing was heard of counts as lost

@@ -4,10 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -34,6 +40,9 @@ func (a *activation) returned(t *turn) (wounds []commit.Attempt) {
 
 // pass makes an attempt's drafts the current versions, and frees its lock, if the turnstile agrees. a.mu is held.
 func (a *activation) pass(in *link.Branch) (passed bool, wounds []commit.Attempt) {
+	if slices.ContainsFunc(a.cells, func(c *cell) bool { return c.InUse() }) { // by another goroutine of the attempt
+		return false, nil
+	}
 	passed, out := a.turnstile.Pass(in.Holder.Attempt)
 	if !passed {
 		return false, nil
@@ -47,20 +56,17 @@ func (a *activation) pass(in *link.Branch) (passed bool, wounds []commit.Attempt
 	return true, a.signal(out)
 }
 
-// passOwn passes on the grain in whose reentrant turn a planned block was begun, if the block has changed it and is about to
-// make a call. It says whether the turn may be given up for that call.
-func (a *activation) passOwn(t *turn, in *link.Branch) bool {
-	if !in.PassesOwn || t.opened.Load() != in {
-		return false
-	}
+// passOwn passes on the grain in whose turn a planned block was begun, if the block has changed it. The block's function goes
+// on without the turn: to take it back between calls, it would have to wait for blocks that wait for it. So the grain must
+// have no field that another turn could change under the function.
+func (a *activation) passOwn(t *turn, in *link.Branch) (passed bool) {
 	a.wake()
 	var wounds []commit.Attempt
 	by, _ := a.turnstile.Held()
-	passed := a.turnstile.Passed(in.Holder.Attempt)
-	if by == in.Holder && a.drafted() && len(a.inside) == 1 && t.state&nested == 0 && in.Err() == nil {
+	alone := len(a.inside) == 1 && t.state&nested == 0 && t.opened.Load() == in
+	if by == in.Holder && alone && a.drafted() && in.Err() == nil && (onlyStates(a.impl) || a.host.faults.passFields) {
 		a.turnstile.CloseBlock(t.call)
 		if passed, wounds = a.pass(in); passed {
-			t.state &^= closed
 			a.host.lines.returned(commit.Place{Attempt: in.Holder.Attempt, Grain: a.id()})
 		} else {
 			wounds = a.signal(a.turnstile.OpenBlock(t.call, in.Holder))
@@ -69,6 +75,39 @@ func (a *activation) passOwn(t *turn, in *link.Branch) bool {
 	a.rest()
 	a.act(wounds)
 	return passed
+}
+
+// onlyStates says whether a grain has no other fields than grains.Implements and txn.State.
+func onlyStates(impl any) bool {
+	t := reflect.TypeOf(impl)
+	only, known := hasOnlyStates.Load(t)
+	if !known {
+		only = isOnlyStates(t)
+		hasOnlyStates.Store(t, only)
+	}
+	return only.(bool)
+}
+
+// hasOnlyStates remembers that by type.
+var hasOnlyStates sync.Map
+
+func isOnlyStates(t reflect.Type) bool {
+	if t.Kind() != reflect.Pointer || t.Elem().Kind() != reflect.Struct {
+		return false
+	}
+	for f := range t.Elem().Fields() {
+		if !sameGeneric[txn.State[int]](f.Type) && !sameGeneric[grains.Implements[int]](f.Type) {
+			return false
+		}
+	}
+	return true
+}
+
+// sameGeneric says whether t is an instance of the generic type that T is one of.
+func sameGeneric[T any](t reflect.Type) bool {
+	like := reflect.TypeFor[T]()
+	name, _, _ := strings.Cut(like.Name(), "[")
+	return t.PkgPath() == like.PkgPath() && strings.HasPrefix(t.Name(), name+"[")
 }
 
 // install makes the draft the current version, which is tentative; a.mu is held.

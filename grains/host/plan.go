@@ -16,9 +16,12 @@ import (
 
 // Planner is a turn in which a block with a plan is begun.
 type Planner interface {
-	// Away gives the turn up. Back returns when the turn has come back; an error ends the block.
+	// Away gives the turn up, unless it is given up. Back returns when the turn has come back; an error ends the block. Next
+	// is the attempt that is about to begin, if any.
 	Away()
-	Back(ctx context.Context) error
+	Back(ctx context.Context, next commit.Holder) error
+	// PassOwn is Away, if the attempt can pass the turn's grain on to others. It comes before each call that the attempt makes.
+	PassOwn(in *link.Branch)
 	// Enter asks for places at the turn's grain and at the planned ones. Whatever it returns, the grains that it names
 	// must hear how the attempt ends.
 	Enter(ctx context.Context, by commit.Holder, plan []wire.ID) ([]commit.Participant, link.PlanReply, error)
@@ -110,6 +113,7 @@ func (h *Host) enterLines(coordinator string, r link.PlanRequest) link.PlanReply
 // planner implements Planner.
 type planner struct {
 	*turn
+	mu   sync.Mutex // of gave: the block's function may make calls on several goroutines
 	gave bool
 }
 
@@ -122,15 +126,34 @@ func (t *turn) Planner() Planner {
 }
 
 func (p *planner) Away() {
-	p.activation.disown(p.turn)
-	p.gave = p.activation.giveUp(p.turn)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.giveUp()
 }
 
-func (p *planner) Back(ctx context.Context) error {
+func (p *planner) giveUp() {
+	if !p.gave {
+		p.activation.disown(p.turn)
+		p.gave = p.activation.giveUp(p.turn)
+	}
+}
+
+func (p *planner) PassOwn(in *link.Branch) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.gave && p.activation.passOwn(p.turn, in) {
+		p.giveUp()
+	}
+}
+
+func (p *planner) Back(ctx context.Context, next commit.Holder) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	a := p.activation
 	if p.gave {
-		a.comeBack(p.turn)
+		a.comeBack(p.turn, next)
 	}
+	p.gave = false
 	if err := a.own(ctx, p.turn); err != nil {
 		return err
 	}

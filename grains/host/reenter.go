@@ -117,12 +117,11 @@ func (t *turn) waiters(in *link.Branch) func(yield func(link.Link) bool) {
 	}
 }
 
-// whileAway makes a call for which t gives the turn up, unless a block is open in it that holds the grain.
-// The turn is back before it returns.
+// whileAway makes a call for which t gives the turn up, unless a block is open in it. The turn is back before
+// it returns.
 func (a *activation) whileAway(ctx context.Context, t *turn, call func() error) error {
-	in := link.BranchOf(wire.BlockOf(ctx))
-	if t.in == nil && (in == nil || a.passOwn(t, in)) && a.giveUp(t) {
-		defer a.comeBack(t)
+	if t.in == nil && wire.BlockOf(ctx) == nil && a.giveUp(t) {
+		defer a.comeBack(t, commit.Holder{})
 	}
 	return call()
 }
@@ -159,8 +158,8 @@ func (a *activation) giveUp(t *turn) bool {
 
 // comeBack returns when a call for which t gave the turn up is over, and t has the turn again. With several
 // calls under way at a time it comes back when the last of them is over: until then some of t's code waits for a
-// call that may have to come back to the grain.
-func (a *activation) comeBack(t *turn) {
+// call that may have to come back to the grain. By is the attempt that is about to begin in t, if any: it wounds younger ones.
+func (a *activation) comeBack(t *turn, by commit.Holder) {
 	a.wake()
 	defer a.rest()
 	t.out--
@@ -173,7 +172,7 @@ func (a *activation) comeBack(t *turn) {
 			continue
 		}
 		t.state |= coming
-		if !a.fetch(t) {
+		if !a.fetch(t, by) {
 			return
 		}
 		t.state &^= coming
@@ -194,11 +193,11 @@ func (a *activation) comeBack(t *turn) {
 
 // fetch waits for the turn for t, whose method runs, whatever happens meanwhile. It is false where the method
 // has returned. a.mu is held before and after, not in between.
-func (a *activation) fetch(t *turn) bool {
+func (a *activation) fetch(t *turn, by commit.Holder) bool {
 	if a.host.faults.comeBackBeside {
 		return true
 	}
-	granted, w, wounds := a.arrive(t, commit.Holder{}, 0, t.state&sharing != 0)
+	granted, w, wounds := a.arriveAgain(t, by)
 	if w != nil {
 		w.back = true
 	}
@@ -208,7 +207,22 @@ func (a *activation) fetch(t *turn) bool {
 		<-w.done
 	}
 	a.wake()
+	if t.state&left == 0 && !granted && !w.granted && !by.IsPlain() { // the attempt has ended meanwhile
+		return a.fetch(t, commit.Holder{})
+	}
 	return t.state&left == 0
+}
+
+// arriveAgain is arrive for a turn that was given up.
+func (a *activation) arriveAgain(t *turn, by commit.Holder) (granted bool, w *waiter, wounds []commit.Attempt) {
+	if by.IsPlain() {
+		return a.arrive(t, by, 0, t.state&sharing != 0)
+	}
+	granted, out := a.turnstile.Resume(t.call, by)
+	if !granted {
+		w = a.wait(t.call)
+	}
+	return granted, w, a.signal(out)
 }
 
 // abandon ends a turn that is over and was given up for calls that its method has not waited for; a.mu is held.
@@ -226,7 +240,12 @@ func (a *activation) abandon(t *turn) {
 // grain's turn too, or that t must not go on.
 func (a *activation) own(ctx context.Context, t *turn) error {
 	a.wake()
-	a.awaitBack(t)
+	for t.state&away != 0 {
+		changed := a.change()
+		a.rest()
+		<-changed
+		a.wake()
+	}
 	if t.state&sharing != 0 && t.state&nested != 0 {
 		a.rest()
 		return &wire.CallError{To: a.id(), Method: t.method.Info().Name, Cause: wire.ErrCycle,
@@ -260,16 +279,6 @@ func (a *activation) own(ctx context.Context, t *turn) error {
 		return nil
 	}
 	return a.goOn(ctx)
-}
-
-// awaitBack returns when t is not given up; a.mu is held before and after.
-func (a *activation) awaitBack(t *turn) {
-	for t.state&away != 0 {
-		changed := a.change()
-		a.rest()
-		<-changed
-		a.wake()
-	}
 }
 
 // disown says that the block is over; the turn stays t's own.

@@ -303,7 +303,14 @@ func (a *activation) call(ctx context.Context, to wire.ID, c wire.Invocation, ro
 	if err := a.goOn(ctx); err != nil {
 		return err
 	}
-	if t := turnOf(ctx); t != nil && t.activation == a && t.traits&reentrant != 0 && !c.Traits().OneWay {
+	t := turnOf(ctx)
+	own := t != nil && t.activation == a
+	if own {
+		if in := t.opened.Load(); in != nil && in.PassOwn != nil && in == link.BranchOf(wire.BlockOf(ctx)) {
+			in.PassOwn(in)
+		}
+	}
+	if own && t.traits&reentrant != 0 && !c.Traits().OneWay {
 		return a.after(ctx, a.whileAway(ctx, t, func() error { return a.host.call(ctx, a, to, c, root, retry) }))
 	}
 	return a.after(ctx, a.host.call(ctx, a, to, c, root, retry))

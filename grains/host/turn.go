@@ -244,8 +244,6 @@ func (t *turn) Close(b *link.Branch) {
 	t.opened.CompareAndSwap(b, nil)
 	a := t.activation
 	a.wake()
-	a.awaitBack(t) // after passOwn, a call that the function has not waited for may be under way
-	t.state |= closed
 	a.turnstile.CloseBlock(t.call)
 	a.rest()
 }

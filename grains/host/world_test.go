@@ -2,6 +2,7 @@ package host_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -29,6 +30,7 @@ import (
 // log; each silo has a view of its own, which tests set.
 type world struct {
 	refusing atomic.Bool // questions to coordinators find their ports closed
+	planless atomic.Bool // silos know no plans of others, as in the first release
 
 	t       *testing.T
 	network *actor.Network
@@ -41,6 +43,8 @@ type world struct {
 	saves   bool // grains have durable state
 	format  int  // of the ledger's entries; 0: the first
 	patient bool // silos ask, and give up, after the times that are the default
+
+	order *blocks.Order[func()] // if set, decisions are ordered, and coordinators pass locks on
 
 	log    sync.Mutex
 	pos    uint64
@@ -221,7 +225,7 @@ func (w *world) host(n *node, faults []host.Fault) {
 		n.host.Tell(notice)
 	}
 	n.blocks = blocks.New(blocks.Config{
-		Addr: n.addr, Logger: logger, Format: func() int { return max(w.format, 1) },
+		Addr: n.addr, Silo: w.order != nil, Logger: logger, Format: func() int { return max(w.format, 1) },
 		Tell: func(addr string, notice link.Notice) {
 			if addr == n.addr {
 				told(addr, notice)
@@ -250,6 +254,12 @@ func (w *world) host(n *node, faults []host.Fault) {
 	})
 	n.node.Handle(link.ServiceHandover, func(ctx context.Context, _ actor.Peer, b []byte) ([]byte, error) {
 		return n.host.ServeHandover(ctx, b)
+	})
+	n.node.Handle(link.ServicePlans, func(_ context.Context, from actor.Peer, b []byte) ([]byte, error) {
+		if w.planless.Load() {
+			return nil, errors.New("no such service")
+		}
+		return n.host.ServePlan(from.Addr, b)
 	})
 	n.node.HandleNotify(link.ServiceBlocks, func(from actor.Peer, b []byte) {
 		if notice, err := link.DecodeNotice(b); err == nil {
@@ -310,13 +320,28 @@ func (w *world) lead(_ context.Context, r *link.LeaderRequest) *link.LeaderReply
 		if err == nil && w.before != nil {
 			w.before(cmds[0])
 		}
-		reply.Result = w.apply(r.Entry)
+		if w.order == nil {
+			reply.Result = w.apply(r.Entry)
+			break
+		}
+		result := make(chan []byte, 1) // one: the only send never waits
+		w.order.Submit(w, w.ledger, []link.Proposed{{Entry: r.Entry, Locked: r.Locked}}, []func(){func() { result <- w.apply(r.Entry) }})
+		reply.Result = <-result
+	case link.OpForgo:
+		w.order.Forgo(r.Forgone)
 	case link.OpLoad:
 		reply.Version, reply.Value, _ = w.ledger.Get(r.Key)
 	case link.OpValidate:
 		reply.Stale = w.ledger.Validate(r.Reads)
 	}
 	return reply
+}
+
+// Queue implements blocks.Log.
+func (w *world) Queue(entries []func()) {
+	for _, apply := range entries {
+		apply()
+	}
 }
 
 func (w *world) apply(entry []byte) []byte {

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 )
 
@@ -50,6 +51,8 @@ type Cell interface {
 	Install()
 	// AppendDraft appends the draft's encoding to b.
 	AppendDraft(b []byte) []byte
+	// InUse says whether a read or an update is under way.
+	InUse() bool
 }
 
 // Draft is what one update has made of a field of state.
@@ -159,6 +162,7 @@ type Slot[T any] struct {
 	draft   T
 	drafted bool
 	updates uint32 // counts drafts
+	users   int32  // reads and updates under way; atomic
 }
 
 type cell[T any] struct{ *Slot[T] }
@@ -198,6 +202,8 @@ func (c cell[T]) Install() {
 	c.Discard()
 }
 
+func (c cell[T]) InUse() bool { return atomic.LoadInt32(&c.users) > 0 }
+
 func (c cell[T]) AppendDraft(b []byte) []byte { return c.codec.Append(b, c.draft) }
 
 func (s *Slot[T]) slot() *Slot[T] { return s }
@@ -213,6 +219,8 @@ func Bind[T any](g *Grain, number uint32, name string, field interface{ slot() *
 // ReadSlot returns a copy of the field's value as ctx's block sees it.
 func ReadSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }) (T, error) {
 	s := field.slot()
+	atomic.AddInt32(&s.users, 1)
+	defer atomic.AddInt32(&s.users, -1)
 	if err := s.touch(ctx, false); err != nil {
 		var zero T
 		return zero, err
@@ -242,6 +250,8 @@ func (u *update[T]) Take() bool {
 // there the value, unless f returns an error.
 func UpdateSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }, f func(*T) error) error {
 	s := field.slot()
+	atomic.AddInt32(&s.users, 1)
+	defer atomic.AddInt32(&s.users, -1)
 	if err := s.touch(ctx, true); err != nil {
 		return err
 	}

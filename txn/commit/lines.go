@@ -14,8 +14,8 @@ import (
 // Safety does not depend on Lines. The zero value is ready. It is not safe for concurrent use. The places that a method
 // returns had been waiting and may go now; they are valid until the next call of any method.
 type Lines struct {
-	lines map[wire.ID][]*place // the oldest first
-	plans map[Attempt][]place
+	lines map[wire.ID][]*spot // the oldest first
+	plans map[Attempt][]spot
 	begun []Timestamp // the youngest that has gone, by a hash of the grain
 	out   []Place
 
@@ -34,7 +34,7 @@ type Place struct {
 	Grain   wire.ID
 }
 
-type place struct {
+type spot struct {
 	Step
 	by            Holder
 	waits, looked bool // looked: it was the first at the last Tick
@@ -55,7 +55,7 @@ func (l *Lines) begunAt(grain wire.ID) *Timestamp {
 // gone at one of them, the attempt gets none, and must come again with a time after the one that is returned.
 func (l *Lines) Enter(by Holder, steps []Step) (ok bool, after int64, out []Place) {
 	if l.begun == nil {
-		l.lines, l.plans, l.begun = map[wire.ID][]*place{}, map[Attempt][]place{}, make([]Timestamp, begunSlots)
+		l.lines, l.plans, l.begun = map[wire.ID][]*spot{}, map[Attempt][]spot{}, make([]Timestamp, begunSlots)
 	}
 	l.Leave(by.Attempt)
 	ok = true
@@ -67,9 +67,9 @@ func (l *Lines) Enter(by Holder, steps []Step) (ok bool, after int64, out []Plac
 	if !ok {
 		return false, after, l.out
 	}
-	places := make([]place, len(steps))
+	places := make([]spot, len(steps))
 	for i, s := range steps {
-		places[i] = place{Step: s, by: by}
+		places[i] = spot{Step: s, by: by}
 		line := l.lines[s.Grain]
 		at := len(line)
 		for at > 0 && by.Timestamp.Older(line[at-1].by.Timestamp) {
@@ -81,7 +81,7 @@ func (l *Lines) Enter(by Holder, steps []Step) (ok bool, after int64, out []Plac
 	return true, 0, l.out
 }
 
-func (l *Lines) find(at Place) *place {
+func (l *Lines) find(at Place) *spot {
 	places := l.plans[at.Attempt]
 	for i := range places {
 		if p := &places[i]; p.Grain == at.Grain && !p.left {
@@ -104,7 +104,7 @@ func (l *Lines) Go(at Place) bool {
 	return true
 }
 
-func (l *Lines) begin(p *place) {
+func (l *Lines) begin(p *spot) {
 	if begun := l.begunAt(p.Grain); begun.Older(p.by.Timestamp) {
 		*begun = p.by.Timestamp
 	}
@@ -139,9 +139,9 @@ func (l *Lines) Leave(a Attempt) []Place {
 // be slow, or wait for a turn outside of blocks that waits for that other one.
 func (l *Lines) Tick() []Place {
 	l.out = l.out[:0]
-	var stuck []*place
+	var stuck []*spot
 	for _, line := range l.lines {
-		if line[0].looked && slices.ContainsFunc(line, func(p *place) bool { return p.waits }) {
+		if line[0].looked && slices.ContainsFunc(line, func(p *spot) bool { return p.waits }) {
 			stuck = append(stuck, line[0])
 		}
 		line[0].looked = true
@@ -155,7 +155,7 @@ func (l *Lines) Tick() []Place {
 // Len is how many attempts have not left.
 func (l *Lines) Len() int { return len(l.plans) }
 
-func (l *Lines) remove(p *place) {
+func (l *Lines) remove(p *spot) {
 	if p.left {
 		return
 	}
@@ -178,7 +178,7 @@ func (l *Lines) remove(p *place) {
 	}
 }
 
-func (l *Lines) wake(p *place) {
+func (l *Lines) wake(p *spot) {
 	if p.waits {
 		p.waits = false
 		l.out = append(l.out, Place{p.by.Attempt, p.Grain})

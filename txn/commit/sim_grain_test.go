@@ -144,6 +144,7 @@ func (s *silo) activation(grain int) *activation {
 		s.w.activations++
 		a = &activation{s: s, grain: grain, id: s.w.activations, work: map[Attempt]*working{}, asks: map[Attempt]machine.NodeID{},
 			calls: map[CallID]*simCall{}, inTurn: map[CallID]bool{}, seen: map[string]bool{}}
+		a.ts.passing = &passing{relock: s.w.relock}
 		s.acts[grain] = a
 	}
 	return a
@@ -268,6 +269,13 @@ func (a *activation) exec(id CallID) {
 	reply.record = w.record
 	a.s.env.Send(c.from, reply)
 	a.leave(id)
+	if c.write && a.s.env.Rand().IntN(3) == 0 {
+		if passed, out := a.ts.Pass(at); passed {
+			a.s.w.passes++
+			a.submitted(at)
+			a.signals(out)
+		}
+	}
 }
 
 var simVariable = wire.NewID("test.Var", "moves")

@@ -33,6 +33,8 @@ type simWorld struct {
 	faults      faults
 	numbers     map[StateKey]map[Attempt]int
 	sharedNames bool // a fault: who takes a block over names its attempts as the other does
+	relock      bool // another: an attempt gets a lock back that it has passed on
+	passes      int
 	activations uint64
 	stopped     bool
 }
@@ -209,6 +211,7 @@ func TestCommitProtocolUnderFaults(t *testing.T) {
 		}
 		require.Greater(t, outcomes[saidCommitted], 30)
 		require.Positive(t, outcomes[saidAborted])
+		require.Positive(t, w.passes)
 	})
 }
 
@@ -216,9 +219,10 @@ func TestCommitProtocolUnderFaults(t *testing.T) {
 func TestCommitProtocolSeesBrokenLedgers(t *testing.T) {
 	t.Parallel()
 	for name, break_ := range map[string]func(*simWorld){
-		"versions are not checked":             func(w *simWorld) { w.faults.skipVersions = true },
-		"aborted is said without recording it": func(w *simWorld) { w.faults.answerUnlogged = true },
-		"two coordinators use one name":        func(w *simWorld) { w.sharedNames = true },
+		"versions are not checked":                 func(w *simWorld) { w.faults.skipVersions = true },
+		"aborted is said without recording it":     func(w *simWorld) { w.faults.answerUnlogged = true },
+		"two coordinators use one name":            func(w *simWorld) { w.sharedNames = true },
+		"a lock that was passed on is taken again": func(w *simWorld) { w.relock = true },
 		"versions are numbers, not their makers": func(w *simWorld) {
 			w.faults.sameVersion = func(k StateKey, current, read Attempt) bool {
 				return w.numbers[k][current] == w.numbers[k][read]

@@ -312,6 +312,16 @@ func (t *Turnstile) Yield(call CallID, next Holder) (granted bool, out []Signal)
 	return t.requeue(waiter{call: call, by: next, back: &back})
 }
 
+// Resume is the second half of Yield, for a call that has left before an attempt of its block.
+func (t *Turnstile) Resume(call CallID, next Holder) (granted bool, out []Signal) {
+	t.out = t.out[:0]
+	if len(t.queue) == 0 && t.vacant() && t.fits(next) {
+		t.enter(call, Holder{})
+		return true, nil
+	}
+	return t.requeue(waiter{call: call, by: next, back: &turn{call: call}})
+}
+
 // requeue lets who has just given up the turn wait for it again, behind the others.
 func (t *Turnstile) requeue(w waiter) (granted bool, out []Signal) {
 	t.push(w)

@@ -8,7 +8,7 @@ import "slices"
 // use. The host keeps one value beside it: that of Current.
 type Versions struct {
 	known   bool
-	wary    uint8 // so many versions are not read before they are decided
+	wary    uint8 // counts down from waryVersions
 	current Attempt
 	decided Attempt   // the last that is known to be committed
 	open    []Attempt // submitted and undecided, each built upon the one before; the last is current
@@ -21,7 +21,7 @@ func (v *Versions) Current() (version Attempt, known bool) { return v.current, v
 // Tentative says whether the current version still waits for its decision: who reads it fails with it.
 func (v *Versions) Tentative() bool { return len(v.open) > 0 }
 
-// waryVersions is how many versions are not read before they are decided, after one has failed. Blocks carry a failure from
+// waryVersions is which version after a failure is the first that is read before it is decided. Blocks carry a failure from
 // grain to grain. If each grain went on at once, they would carry it back for ever.
 const waryVersions = 4
 

@@ -63,3 +63,30 @@ func TestAStaleReadMakesTheVersionUnknown(t *testing.T) {
 	require.False(t, v.Finished(attempt(2, 1, 2), false, true))
 	requireUnknown(t, &v)
 }
+
+func TestAfterAFailureVersionsAreReadWhenTheyAreDecided(t *testing.T) {
+	t.Parallel()
+	a, b, c := attempt(1, 1, 1), attempt(2, 1, 1), attempt(3, 1, 1)
+	var v Versions
+	v.Loaded(Attempt{})
+	v.Submitted(a)
+	v.Submitted(b)
+	v.Submitted(c)
+	require.False(t, v.Unsettled())
+	v.Finished(b, false, false)
+	require.True(t, v.Unsettled(), "a load would miss a")
+	v.Finished(a, true, false)
+	require.False(t, v.Unsettled(), "c fails with b")
+	v.Loaded(a)
+	require.True(t, v.Has(a))
+	require.False(t, v.Has(b), "that c has read a stale b says nothing any more")
+	waits := 0
+	for seq := range uint64(2 * waryVersions) {
+		v.Submitted(attempt(4, seq, 1))
+		if v.Unsettled() {
+			waits++
+		}
+		v.Finished(attempt(4, seq, 1), true, false)
+	}
+	require.Equal(t, waryVersions-1, waits)
+}

@@ -282,7 +282,9 @@ func (x *execution) attempt(ctx context.Context) commit.Verdict {
 		branch.After = max(branch.After, x.changed.Load())
 	}
 	branch.Mode, branch.Copies = x.mode(), x.copies
-	branch.PassesOwn = x.planned && x.tries == 0 && x.passes()
+	if x.planned && x.tries == 0 && x.passes() {
+		branch.PassOwn = x.planner.PassOwn
+	}
 	name := branch.Holder.Attempt
 	inside, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -290,6 +292,7 @@ func (x *execution) attempt(ctx context.Context) commit.Verdict {
 	x.attempts[name] = &running{branch: branch, stop: stop}
 	x.mu.Unlock()
 	if away {
+		defer func() { _ = x.planner.Back(ctx, commit.Holder{}) }() // the turn checks its right again before it goes on
 		if err := x.await(inside, branch, told); err != nil {
 			return x.abandon(branch, err)
 		}

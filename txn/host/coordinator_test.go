@@ -422,3 +422,5 @@ func TestReadAtomicIsRefusedBesideOlderSilos(t *testing.T) {
 	require.ErrorIs(t, c.Atomic(bounded(t, time.Minute), block, nil), wire.ErrUnsupported)
 	require.Zero(t, ran)
 }
+
+func (*turn) Planner() host.Planner { return nil }

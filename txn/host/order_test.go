@@ -18,6 +18,7 @@ type lineup struct {
 	order  Order[uint64]
 	ledger *commit.Ledger
 	groups [][]uint64
+	slack  time.Duration
 }
 
 func (l *lineup) Queue(seqs []uint64) { l.groups = append(l.groups, append([]uint64(nil), seqs...)) }
@@ -29,7 +30,7 @@ func (l *lineup) submit(seq uint64, read ...uint64) {
 	for i, r := range read {
 		d.Reads = append(d.Reads, commit.Read{Key: commit.StateKey{Grain: wire.NewID("k", "x"), State: uint32(i)}, Version: attempt(r)})
 	}
-	l.order.Submit(l, l.ledger, []link.Proposed{{Entry: commit.EncodeEntry(d), Locked: true}}, []uint64{seq})
+	l.order.Submit(l, l.ledger, []link.Proposed{{Entry: commit.EncodeEntry(d), Locked: true, Slack: l.slack}}, []uint64{seq})
 }
 
 // after returns what is queued within d.
@@ -97,5 +98,34 @@ func TestDecisionsThatWaitForEachOtherAreQueued(t *testing.T) {
 		l.submit(2, 1)
 		l.submit(3, 3)
 		require.Equal(t, [][]uint64{{1, 2, 3}}, l.after(chainTime+orderTime))
+	})
+}
+
+func TestThoseThatWaitForAnAbortedAttemptAreQueuedAtOnce(t *testing.T) {
+	inLineup(t, func(t *testing.T, l *lineup) {
+		l.submit(2, 1)
+		l.submit(3, 2)
+		l.order.Forgo(commit.Attempt{ID: commit.ID{Client: 1, Seq: 1}, N: 1})
+		l.submit(4, 1)
+		require.Equal(t, [][]uint64{{2, 3}, {4}}, l.after(0))
+	})
+}
+
+func TestDecisionsWithSlackShareABatch(t *testing.T) {
+	inLineup(t, func(t *testing.T, l *lineup) {
+		l.slack = 4 * time.Millisecond
+		l.submit(1)
+		require.Empty(t, l.after(time.Millisecond))
+		l.submit(2, 1)
+		require.Empty(t, l.after(3*time.Millisecond-1))
+		require.Equal(t, [][]uint64{{1, 2}}, l.after(1))
+		l.submit(3)
+		l.slack = time.Millisecond
+		l.submit(4)
+		require.Equal(t, [][]uint64{{3, 4}}, l.after(time.Millisecond))
+		l.submit(5)
+		l.slack = 0
+		l.submit(6)
+		require.Equal(t, [][]uint64{{5, 6}}, l.after(0))
 	})
 }

@@ -64,7 +64,7 @@ func (x *execution) await(ctx context.Context, branch *link.Branch, told []commi
 	} else { // others must not wait for the places that it did get
 		x.tell(branch, link.Notice{Kind: link.NoticeUnplanned, Attempt: branch.Holder.Attempt})
 	}
-	return x.planner.Back(ctx)
+	return x.planner.Back(ctx, branch.Holder)
 }
 
 // slack is how long the attempt's decision may wait for others to share its batch: a quarter of the time that it has taken.

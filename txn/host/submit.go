@@ -57,7 +57,6 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 	}
 	if x.planned {
 		x.planner.Away()
-		defer func() { _ = x.planner.Back(ctx) }() // the turn checks its right again before the method goes on
 	}
 	if s.proposal != nil {
 		select {

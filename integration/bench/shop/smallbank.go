@@ -18,7 +18,6 @@ type Account interface {
 	// that took. Error: *[Missing].
 	Transfer(ctx context.Context, amount int64, to []AccountID) (tries int64, err error)
 	// TransferPlanned is Transfer in a block that names its accounts beforehand, as in Snapper's deterministic mode.
-	//grain:reentrant
 	TransferPlanned(ctx context.Context, amount int64, to []AccountID) (tries int64, err error)
 	// Credit adds to the balance.
 	Credit(ctx context.Context, amount int64) error
