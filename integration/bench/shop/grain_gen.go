@@ -518,7 +518,7 @@ func GetAccount(c grains.Caller, key AccountID) Account {
 
 type accountRef struct{ wire.Ref }
 
-var interfaceAccount = wire.Interface{Kind: "shop.Account", Fingerprint: 0x9ebcff689f56f0af, Lineage: 0x9ebcff689f56f0af}
+var interfaceAccount = wire.Interface{Kind: "shop.Account", Fingerprint: 0x3174a705aab09b25, Lineage: 0x9ebcff689f56f0af}
 
 var refAccount = wire.RefType[Account]{
 	Kind: "shop.Account",
@@ -538,6 +538,10 @@ func AccountRefType() *wire.RefType[Account] { return &refAccount }
 
 func (r accountRef) Transfer(ctx context.Context, a1 int64, a2 []AccountID) (int64, error) {
 	return wire.Call(ctx, r.Ref, &methodAccountTransfer, argsAccountTransfer{a1, a2})
+}
+
+func (r accountRef) TransferPlanned(ctx context.Context, a1 int64, a2 []AccountID) (int64, error) {
+	return wire.Call(ctx, r.Ref, &methodAccountTransferPlanned, argsAccountTransferPlanned{a1, a2})
 }
 
 func (r accountRef) Credit(ctx context.Context, a1 int64) error {
@@ -617,6 +621,74 @@ var methodAccountTransfer = wire.Method[argsAccountTransfer, int64]{
 	},
 }
 
+type argsAccountTransferPlanned struct {
+	A1 int64
+	A2 []AccountID
+}
+
+func appendArgsAccountTransferPlanned(b []byte, v *argsAccountTransferPlanned) []byte {
+	if v.A1 != 0 {
+		b = wire.AppendVarint(append(b, 0x08), wire.ZigZag(v.A1))
+	}
+	if len(v.A2) > 0 {
+		b = wire.Sealed(wire.PackInts(append(b, 0x12, 0), v.A2), len(b)+2)
+	}
+	return b
+}
+
+var fieldsOfArgsAccountTransferPlanned = wire.Fields{
+	{0x08, "amount"},
+	{0x12, "to"},
+}
+
+func readArgsAccountTransferPlanned(b []byte, v *argsAccountTransferPlanned) error {
+	r := wire.NewReader(b, fieldsOfArgsAccountTransferPlanned)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x08: // amount
+			v.A1 = wire.ReadInt[int64](&r)
+		case 0x12: // to
+			v.A2 = wire.ReadInts(&r, v.A2)
+		case 0x10: // to, not packed
+			v.A2 = append(v.A2, wire.ReadInt[AccountID](&r))
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneArgsAccountTransferPlanned(v argsAccountTransferPlanned) argsAccountTransferPlanned {
+	v.A2 = wire.CloneSlice(v.A2, nil)
+	return v
+}
+
+func encodeArgsAccountTransferPlanned(b []byte, v argsAccountTransferPlanned) []byte {
+	if b != nil {
+		return appendArgsAccountTransferPlanned(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendArgsAccountTransferPlanned(s.Bytes(), &v))
+}
+
+func decodeArgsAccountTransferPlanned(b []byte) (v argsAccountTransferPlanned, err error) {
+	if err := readArgsAccountTransferPlanned(b, &v); err != nil {
+		var none argsAccountTransferPlanned // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+var methodAccountTransferPlanned = wire.Method[argsAccountTransferPlanned, int64]{
+	Number: 4, Name: "TransferPlanned", Of: &interfaceAccount,
+	Args: wire.Codec[argsAccountTransferPlanned]{Append: encodeArgsAccountTransferPlanned, Decode: decodeArgsAccountTransferPlanned, Clone: cloneArgsAccountTransferPlanned}, Result: codecInt64,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args argsAccountTransferPlanned) (int64, error) {
+		return impl.(Account).TransferPlanned(ctx, args.A1, args.A2)
+	},
+}
+
 var methodAccountCredit = wire.Method[int64, struct{}]{
 	Number: 2, Name: "Credit", Of: &interfaceAccount,
 	Args: codecInt64, Result: wire.EmptyCodec,
@@ -638,7 +710,7 @@ var methodAccountBalance = wire.Method[struct{}, int64]{
 
 // AccountMethods is for the generated code of packages that implement Account.
 func AccountMethods() []wire.Handler {
-	return []wire.Handler{&methodAccountTransfer, &methodAccountCredit, &methodAccountBalance}
+	return []wire.Handler{&methodAccountTransfer, &methodAccountTransferPlanned, &methodAccountCredit, &methodAccountBalance}
 }
 
 // Key is the key of the grain.
@@ -719,7 +791,7 @@ func Grains() []grains.Kind {
 			impl := new(account)
 			wire.Bind(at, 1, "balance", &impl.balance, codecInt64)
 			return impl
-		}, &methodAccountTransfer, &methodAccountCredit, &methodAccountBalance),
+		}, &methodAccountTransfer, &methodAccountTransferPlanned, &methodAccountCredit, &methodAccountBalance),
 	)
 }
 
