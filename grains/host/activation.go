@@ -126,6 +126,8 @@ type cell struct {
 	versions commit.Versions
 	owner    commit.Attempt // that touched it last
 	dirty    bool           // holds a draft of owner's
+	inPlan   bool           // owner follows a plan
+	planned  commit.Attempt // the last that did so, and has made a version
 	// The encodings of the current version and of the draft, if they are large enough for patches.
 	base, draft []byte
 }

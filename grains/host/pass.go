@@ -1,14 +1,11 @@
 package host
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"reflect"
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains"
@@ -117,33 +114,7 @@ func (c *cell) install() {
 		c.Install()
 		c.base, c.draft = c.draft, nil
 	}
-}
-
-// outcomeTime is how long a block waits for the outcomes of tentative versions. A notice may be lost.
-const outcomeTime = 400 * time.Millisecond
-
-// settled waits until the attempt that has the lock may read a state; see commit.Versions.Unsettled. a.mu is held before
-// and after.
-func (a *activation) settled(ctx context.Context, c *cell, attempt commit.Attempt) error {
-	if !c.versions.Unsettled() {
-		return nil
+	if c.inPlan {
+		c.planned = c.owner
 	}
-	late, cancel := context.WithTimeoutCause(ctx, outcomeTime, errTooLong)
-	defer cancel()
-	for c.versions.Unsettled() && late.Err() == nil {
-		changed := a.change()
-		a.rest()
-		select {
-		case <-changed:
-		case <-late.Done():
-		}
-		a.wake()
-	}
-	if errors.Is(context.Cause(late), errTooLong) {
-		c.versions.Trust()
-	}
-	if by, _ := a.turnstile.Held(); by.Attempt != attempt || ctx.Err() != nil {
-		return errOver
-	}
-	return nil
 }

@@ -73,6 +73,12 @@ func (l *lines) await(ctx context.Context, at commit.Place) {
 	}
 }
 
+func (l *lines) has(at commit.Place) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.all.Has(at)
+}
+
 func (l *lines) returned(at commit.Place) (last bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

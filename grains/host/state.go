@@ -44,15 +44,13 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) er
 	}
 	a.wake()
 	c := a.cell(field)
-	if !c.dirty || c.owner != in.Holder.Attempt {
-		if err := a.settled(ctx, c, in.Holder.Attempt); err != nil {
-			a.rest()
-			return a.doom(in, field, err)
-		}
+	if err := a.readable(ctx, c, in); err != nil {
+		a.rest()
+		return a.doom(in, field, err)
 	}
 	if c.owner != in.Holder.Attempt { // a draft of an attempt that was given up
 		c.Discard()
-		c.owner, c.dirty, c.draft = in.Holder.Attempt, false, nil
+		c.owner, c.dirty, c.draft, c.inPlan = in.Holder.Attempt, false, nil, in.Mode&link.ModePlanned != 0
 	}
 	version, known := c.versions.Current()
 	drafted := c.dirty

@@ -91,6 +91,9 @@ func (l *Lines) find(at Place) *spot {
 	return nil
 }
 
+// Has says whether an attempt has that place.
+func (l *Lines) Has(at Place) bool { return l.find(at) != nil }
+
 // Go says whether a call may run. If not, another method returns the place when it may. A call without a place runs at once.
 func (l *Lines) Go(at Place) bool {
 	p := l.find(at)

@@ -21,8 +21,8 @@ const (
 
 // passing is what a turnstile knows about that.
 type passing struct {
-	passed   []Attempt // and not released
-	returned Attempt   // whose call has returned last with the lock
+	passed   []Holder // and not released
+	returned Attempt  // whose call has returned last with the lock
 	streak   uint32
 	extra    uint8 // doublings of shortestStreak
 
@@ -85,21 +85,36 @@ func (t *Turnstile) Pass(a Attempt) (ok bool, out []Signal) {
 	if len(t.passing.passed) == maxPassed {
 		return false, nil
 	}
-	t.passing.passed = append(t.passing.passed, a)
+	t.passing.passed = append(t.passing.passed, t.lock)
 	t.lock = Holder{}
 	return true, t.settle()
 }
 
 // Passed says whether an attempt has passed the lock on, and is not released. Lock refuses it.
 func (t *Turnstile) Passed(a Attempt) bool {
-	return t.passing != nil && !t.passing.relock && slices.Contains(t.passing.passed, a)
+	return t.passing.find(a) >= 0 && !t.passing.relock
+}
+
+// WoundPassed wounds the attempts that have passed the lock on and are younger than one that waits for their outcomes.
+func (t *Turnstile) WoundPassed(by Holder) []Signal {
+	t.out = t.out[:0]
+	for i := 0; t.passing != nil && i < len(t.passing.passed); i++ {
+		if p := t.passing.passed[i]; by.before(p) {
+			t.emit(Signal{Kind: Wound, Attempt: p.Attempt})
+		}
+	}
+	return t.out
+}
+
+func (p *passing) find(a Attempt) int {
+	if p == nil {
+		return -1
+	}
+	return slices.IndexFunc(p.passed, func(h Holder) bool { return h.Attempt == a })
 }
 
 func (p *passing) release(a Attempt) {
-	if p == nil {
-		return
-	}
-	if i := slices.Index(p.passed, a); i >= 0 {
+	if i := p.find(a); i >= 0 {
 		p.passed = slices.Delete(p.passed, i, i+1)
 	}
 }

@@ -21,6 +21,9 @@ func (v *Versions) Current() (version Attempt, known bool) { return v.current, v
 // Tentative says whether the current version still waits for its decision: who reads it fails with it.
 func (v *Versions) Tentative() bool { return len(v.open) > 0 }
 
+// Undecided says whether the current version is built upon that of an attempt, or is that, and its outcome is not known.
+func (v *Versions) Undecided(a Attempt) bool { return slices.Contains(v.open, a) }
+
 // waryVersions is which version after a failure is the first that is read before it is decided. Blocks carry a failure from
 // grain to grain. If each grain went on at once, they would carry it back for ever.
 const waryVersions = 4
@@ -39,7 +42,7 @@ func (v *Versions) Trust() {
 // Has says whether the current version is that one, or is built upon it and was not decided since. If not, a stale read of it
 // says nothing about the current one.
 func (v *Versions) Has(version Attempt) bool {
-	return version == v.decided || slices.Contains(v.open, version)
+	return version == v.decided || v.Undecided(version)
 }
 
 // Loaded installs what the ledger had. It returns true where the host shall keep the value that came

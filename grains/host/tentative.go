@@ -1,0 +1,85 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Here is when an attempt waits for outcomes instead of reading a tentative version. Safety depends on none of it.
+
+const (
+	// outcomeTime is how long an attempt waits after a version has failed. A notice may be lost.
+	outcomeTime = 400 * time.Millisecond
+	// woundAfter is how long an attempt without a place waits for planned ones before it wounds the younger.
+	woundAfter = 5 * time.Millisecond
+	// giveWayAfter is how long it waits before it gives up its locks, for which they may wait. That doubles with each
+	// attempt, up to outcomeTime.
+	giveWayAfter = 25 * time.Millisecond
+)
+
+var errGivesWay = fmt.Errorf("the atomic block gives way to blocks with a plan: %w", wire.ErrAborted)
+
+// readable waits until the attempt that has the lock may read a state. a.mu is held before and after.
+func (a *activation) readable(ctx context.Context, c *cell, in *link.Branch) error {
+	attempt := in.Holder.Attempt
+	if c.dirty && c.owner == attempt {
+		return nil
+	}
+	if c.owner != attempt && c.versions.Undecided(c.planned) && !a.host.lines.has(commit.Place{Attempt: attempt, Grain: a.id()}) {
+		if !a.outwaitPlanned(ctx, c, in) {
+			return errGivesWay
+		}
+	} else if !c.versions.Unsettled() {
+		return nil
+	}
+	if !a.waitWhile(ctx, outcomeTime, c.versions.Unsettled) && ctx.Err() == nil {
+		c.versions.Trust()
+	}
+	if by, _ := a.turnstile.Held(); by.Attempt != attempt || ctx.Err() != nil {
+		return errOver
+	}
+	return nil
+}
+
+// outwaitPlanned waits until the versions of planned attempts are decided, and says whether they are. They may depend on an
+// attempt that has yet to call its other grains. If one outside their order read them and got there first, the two would
+// depend on each other.
+func (a *activation) outwaitPlanned(ctx context.Context, c *cell, in *link.Branch) bool {
+	undecided := func() bool { return c.versions.Undecided(c.planned) }
+	if a.waitWhile(ctx, woundAfter, undecided) {
+		return true
+	}
+	wounds := a.signal(a.turnstile.WoundPassed(in.Holder))
+	a.rest()
+	a.act(wounds)
+	a.wake()
+	patience := giveWayAfter
+	if in.Mode&link.ModePlanned == 0 { // else others may wait for the attempt itself
+		patience = min(patience<<min(in.Holder.Attempt.N-1, 8), outcomeTime)
+	}
+	return a.waitWhile(ctx, patience, undecided)
+}
+
+// waitWhile says whether a condition that notices change has ceased to hold in time. a.mu is held before and after.
+func (a *activation) waitWhile(ctx context.Context, limit time.Duration, holds func() bool) bool {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for holds() {
+		if ctx.Err() != nil {
+			return false
+		}
+		changed := a.change()
+		a.rest()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+		a.wake()
+	}
+	return true
+}
