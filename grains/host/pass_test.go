@@ -181,8 +181,9 @@ func TestPlannedBlocks(t *testing.T) {
 		t.Run(name+", wrong plans, errors and blocks without a plan", func(t *testing.T) {
 			passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
 				began := time.Now()
-				b, tries := w.transfers(ctx, true)
-				t.Log("TOOK", time.Since(began), b, tries)
+				w.transfers(ctx, true)
+				t.Log("TOOK", time.Since(began))
+				require.Less(t, time.Since(began), 5*time.Second, "they wait for each other")
 			}, faults...)
 		})
 	}

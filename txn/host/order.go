@@ -13,8 +13,10 @@ const (
 	// orderTime is how long a decision waits for one whose version it has read. That may still wait at a grain, or never
 	// come.
 	orderTime = 200 * time.Millisecond
-	// chainTime is how long it waits for one that has come, and waits itself. They may wait for each other.
+	// chainTime is how long it waits for one that has come, and waits itself.
 	chainTime = 3 * orderTime
+	// ringTime is how long decisions wait for each other in a ring.
+	ringTime = 10 * time.Millisecond
 )
 
 // Log takes entries in the order in which they are to be applied. Queue returns at once, and does not keep the slice.
@@ -197,11 +199,10 @@ func (o *Order[E]) watch() {
 	if len(o.held) == 0 || o.armed {
 		return
 	}
-	wait := max(orderTime-time.Since(o.held[0].since), orderTime/10)
 	if o.armed = true; o.alarm == nil {
-		o.alarm = time.AfterFunc(wait, o.expire)
+		o.alarm = time.AfterFunc(ringTime, o.expire)
 	} else {
-		o.alarm.Reset(wait)
+		o.alarm.Reset(ringTime)
 	}
 }
 
@@ -210,34 +211,41 @@ func (o *Order[E]) expire() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.armed = false
-	var here map[commit.Attempt]bool
-	for _, h := range o.held {
-		waited := time.Since(h.since)
-		if waited < orderTime {
-			break
+	if len(o.held) > 0 && time.Since(o.held[0].since) >= ringTime {
+		here := o.waiting()
+		for _, h := range o.held {
+			waited := time.Since(h.since)
+			if h.missing != nil && waited >= orderTime && (here[h.missing[0]] == nil || waited >= chainTime) {
+				o.giveUp(h)
+			}
 		}
-		if h.missing == nil {
-			continue
-		}
-		if here == nil {
-			here = o.waiting()
-		}
-		if !here[h.missing[0]] || waited >= chainTime {
-			o.giveUp(h)
-		}
+		o.breakRings(here)
 	}
 	o.flush()
 }
 
-// waiting returns the attempts whose decisions are held.
-func (o *Order[E]) waiting() map[commit.Attempt]bool {
-	all := make(map[commit.Attempt]bool, len(o.held))
+// waiting returns the decisions that are held, by their attempts.
+func (o *Order[E]) waiting() map[commit.Attempt]*waiter[E] {
+	all := make(map[commit.Attempt]*waiter[E], len(o.held))
 	for _, h := range o.held {
 		if h.missing != nil {
-			all[h.makes] = true
+			all[h.makes] = h
 		}
 	}
 	return all
+}
+
+// breakRings releases decisions that wait for each other. The ledger refuses them.
+func (o *Order[E]) breakRings(here map[commit.Attempt]*waiter[E]) {
+	reached := make(map[*waiter[E]]int, len(here)) // by which search
+	for i, h := range o.held {
+		for h != nil && h.missing != nil && reached[h] == 0 {
+			reached[h], h = i+1, here[h.missing[0]]
+		}
+		if h != nil && h.missing != nil && reached[h] == i+1 {
+			o.giveUp(h)
+		}
+	}
 }
 
 // giveUp releases a decision without what it waits for. It stays in the list of those that wait for the same.

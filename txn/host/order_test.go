@@ -97,7 +97,7 @@ func TestDecisionsThatWaitForEachOtherAreQueued(t *testing.T) {
 		l.submit(1, 2)
 		l.submit(2, 1)
 		l.submit(3, 3)
-		require.Equal(t, [][]uint64{{1, 2, 3}}, l.after(chainTime+orderTime))
+		require.Equal(t, [][]uint64{{1, 2, 3}}, l.after(ringTime))
 	})
 }
 
