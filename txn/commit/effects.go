@@ -71,7 +71,7 @@ func (l *Ledger) effects(d Decision) (e effects, err error) {
 // effect lends the host's function the machine's own bytes and the past, but its own copy of the entry's, which it
 // may keep.
 func (l *Ledger) effect(own []byte, late bool, past missed) (delta, newOwn []byte, err error) {
-	variable, op := past.op.Variable, bytes.Clone(past.op.Op)
+	variable, op := past.op.Variable, l.past.copies.of(past.op.Op)
 	if late && l.config.EffectAfter != nil {
 		past.ledger = l
 		l.past.lent = past
@@ -84,6 +84,23 @@ func (l *Ledger) effect(own []byte, late bool, past missed) (delta, newOwn []byt
 		return nil, nil, fmt.Errorf("an operation on %v: %w", variable, err)
 	}
 	return delta, newOwn, nil
+}
+
+// copies makes small copies, many with one allocation. Whoever keeps one keeps its neighbours.
+type copies struct{ room []byte }
+
+const copiesAtOnce = 1 << 10 // bytes
+
+func (c *copies) of(b []byte) []byte {
+	if len(b) == 0 || len(b) > copiesAtOnce/8 {
+		return bytes.Clone(b)
+	}
+	if len(c.room) < len(b) {
+		c.room = make([]byte, copiesAtOnce)
+	}
+	n := copy(c.room, b)
+	b, c.room = c.room[:n:n], c.room[n:]
+	return b
 }
 
 func (l *Ledger) emit(e effects) {

@@ -15,8 +15,9 @@ import (
 // It is kept in eras, which end by what they hold and go as a whole, so that replicas that have applied the same
 // entries hold the same, and what an era says of a variable is joined once.
 type past struct {
-	eras []*era // oldest first; none until an operation that observes was applied
-	lent missed // to the operation at hand
+	eras   []*era // oldest first; none until an operation that observes was applied
+	lent   missed // to the operation at hand
+	copies copies // of operations
 }
 
 // era is what was done after a position, up to that of the next era.

@@ -38,6 +38,7 @@ type Host struct {
 	short    atomic.Bool // of memory
 
 	unlogged unlogged
+	lastKind lastKind
 	position position
 	states   states
 	trails   trails

@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"fmt"
+	"hash/maphash"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -91,16 +92,17 @@ func (h *Host) behind(ctx context.Context, id wire.ID, after uint64) error {
 // that who has committed a block reads what it did. The last keptKnown count, for knownTime: a replica that lacks
 // them then is cut off from the log, and goes on serving what it has.
 type known struct {
-	any  atomic.Bool
-	mu   sync.Mutex
-	at   map[wire.ID]committed
-	ring []wire.ID
-	next int
+	any   atomic.Bool
+	mu    sync.Mutex
+	at    map[uint64]committed // by the hash of the name: two with one hash would only wait for each other's blocks
+	ring  []uint64
+	next  int
+	began time.Time
 }
 
 type committed struct {
 	pos  uint64
-	when time.Time
+	when time.Duration // since began
 }
 
 const (
@@ -108,15 +110,20 @@ const (
 	knownTime = 5 * time.Second
 )
 
-func (k *known) note(id wire.ID, pos uint64) {
+var seed = maphash.MakeSeed()
+
+func hashOf(id wire.ID) uint64 { return maphash.Comparable(seed, id) }
+
+func (k *known) note(variable wire.ID, pos uint64) {
+	id := hashOf(variable)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.at == nil {
-		k.at = map[wire.ID]committed{}
+		k.at, k.began = map[uint64]committed{}, time.Now()
 		k.any.Store(true)
 	}
 	had, ok := k.at[id]
-	k.at[id] = committed{max(had.pos, pos), time.Now()}
+	k.at[id] = committed{max(had.pos, pos), time.Since(k.began)}
 	switch {
 	case ok:
 	case len(k.ring) < keptKnown:
@@ -134,8 +141,8 @@ func (k *known) of(id wire.ID) uint64 {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	c, ok := k.at[id]
-	if !ok || time.Since(c.when) > knownTime {
+	c, ok := k.at[hashOf(id)]
+	if !ok || time.Since(k.began)-c.when > knownTime {
 		return 0
 	}
 	return c.pos

@@ -26,6 +26,7 @@ type table struct {
 
 // family is the variables of one kind.
 type family struct {
+	name    string
 	lattice wire.Lattice
 	byKey   keymap.Map[string, *variable]
 	resting shelf
@@ -41,7 +42,7 @@ type family struct {
 // get returns a variable for use, nil if there is none here. One that is at rest rises.
 func (t *table) get(id wire.ID) *variable {
 	v := t.reach(id, true)
-	if v != nil {
+	if v != nil && v.used.Load() != math.MaxUint32 {
 		v.used.Store(math.MaxUint32)
 	}
 	return v
@@ -67,6 +68,7 @@ func (t *table) add(v *variable) bool {
 	if f.byKey.Get(v.id.Key()) != nil || f.rests(v.id.Key()).hash != 0 {
 		return false
 	}
+	v.id = wire.NewID(f.name, v.id.Key()) // all of a kind share the memory of its name
 	t.put(f, v)
 	return true
 }
@@ -74,7 +76,7 @@ func (t *table) add(v *variable) bool {
 // family returns the variables of a kind. The caller holds mu.
 func (t *table) family(kind string, l wire.Lattice) *family {
 	if t.kinds[kind] == nil {
-		t.kinds[kind] = &family{lattice: l}
+		t.kinds[kind] = &family{name: kind, lattice: l}
 	}
 	return t.kinds[kind]
 }

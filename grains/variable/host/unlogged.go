@@ -87,18 +87,23 @@ func (u *unlogged) idle() bool {
 	return len(u.variables)+len(u.applied) == 0
 }
 
-// commonKinds returns a function that gives the kind of a variable if all silos keep it, and nil otherwise.
-func (h *Host) commonKinds(at *placing) func(wire.ID) *wire.VariableKind {
-	var name string
-	var k *wire.VariableKind
-	return func(id wire.ID) *wire.VariableKind {
-		if id.Kind() != name {
-			if name, k = id.Kind(), h.cfg.Kinds[id.Kind()].Variable(); !at.common(k) {
-				k = nil
-			}
+// lastKind is the last answer of commonKind.
+type lastKind struct {
+	at   *placing
+	name string
+	kind *wire.VariableKind
+}
+
+// commonKind returns the kind of a variable if all silos keep it, and nil otherwise. It belongs to the ledger's goroutine.
+func (h *Host) commonKind(at *placing, id wire.ID) *wire.VariableKind {
+	last := &h.lastKind
+	if last.at != at || last.name != id.Kind() {
+		*last = lastKind{at: at, name: id.Kind()}
+		if k := h.cfg.Kinds[id.Kind()].Variable(); at.common(k) {
+			last.kind = k
 		}
-		return k
 	}
+	return last.kind
 }
 
 // keepUnlogged gives the first deltas to their variables without joining them, and returns how many. It leaves to the
@@ -107,18 +112,7 @@ func (h *Host) keepUnlogged(at *placing, deltas []Delta) (n int) {
 	if h.position.joined.Load() < h.position.handed.Load() || h.watchers.any() || !h.queue.open() {
 		return 0
 	}
-	var all []unloggedDelta
-	common := h.commonKinds(at)
-	for _, d := range deltas {
-		k := common(d.Variable)
-		if k == nil || len(d.Bytes) == 0 || CheckID(d.Variable) != nil {
-			break
-		}
-		if all == nil {
-			all = make([]unloggedDelta, 0, len(deltas))
-		}
-		all = append(all, unloggedDelta{variable: h.table.make(d.Variable, k.Lattice), delta: d.Bytes})
-	}
+	all := h.variablesOf(at, deltas)
 	// Whoever begins to watch meanwhile reads the state afterwards, and finds these deltas in it.
 	u := &h.unlogged
 	h.watchers.mu.Lock()
@@ -140,6 +134,20 @@ func (h *Host) keepUnlogged(at *placing, deltas []Delta) (n int) {
 	return n
 }
 
+// variablesOf finds the variables of the first deltas, up to one that may not stay unlogged.
+func (h *Host) variablesOf(at *placing, deltas []Delta) []unloggedDelta {
+	if n := slices.IndexFunc(deltas, func(d Delta) bool {
+		return h.commonKind(at, d.Variable) == nil || len(d.Bytes) == 0 || CheckID(d.Variable) != nil
+	}); n >= 0 {
+		deltas = deltas[:n]
+	}
+	all := make([]unloggedDelta, len(deltas))
+	for i, d := range deltas {
+		all[i] = unloggedDelta{variable: h.table.make(d.Variable, h.commonKind(at, d.Variable).Lattice), delta: d.Bytes}
+	}
+	return all
+}
+
 // tryKeep puts a delta into the variable's list, unless the variable is in use or at rest.
 func (v *variable) tryKeep(d *unloggedDelta) bool {
 	if !v.mu.TryLock() {
@@ -156,11 +164,11 @@ func (v *variable) tryKeep(d *unloggedDelta) bool {
 
 // noteApplied keeps the deltas that all silos take from the ledger for the machine, which sends them to a silo that lags.
 func (h *Host) noteApplied(at *placing, pos uint64, deltas []Delta) {
-	u, common := &h.unlogged, h.commonKinds(at)
+	u := &h.unlogged
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, d := range deltas {
-		if common(d.Variable) != nil && len(d.Bytes) <= h.cfg.Limit-slack && CheckID(d.Variable) == nil {
+		if h.commonKind(at, d.Variable) != nil && len(d.Bytes) <= h.cfg.Limit-slack && CheckID(d.Variable) == nil {
 			u.applied = append(u.applied, replica.Delta{Pos: pos, Key: d.Variable, Bytes: d.Bytes})
 		}
 	}

@@ -1,11 +1,15 @@
 package host
 
 import (
+	"context"
 	"fmt"
+	"runtime"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -165,4 +169,39 @@ func TestOnlyASiloThatLagsIsSentDeltasOfTheLedger(t *testing.T) {
 		time.Sleep(360 * time.Millisecond)
 		require.True(t, inBag(t.Context(), t, w.on(2), "101"))
 	})
+}
+
+func TestDeltasOfTheLedgerBesideReadersAndWriters(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1, 1)
+	h, b := w.start(0), &blocks{t: t}
+	var others sync.WaitGroup
+	ctx, stop := context.WithCancel(t.Context())
+	for _, do := range []func(){
+		func() {
+			at := h.position.now()
+			assert.True(t, at == 0 || inBag(t.Context(), t, w.on(0), fmt.Sprint(at)), "what the position says is shown")
+		},
+		func() { assert.NoError(t, h.Durable(t.Context())) },
+		func() { assert.NoError(t, h.Mutate(t.Context(), theBag, add("own"))) },
+		func() { h.Watch(func(wire.ID) bool { return true }, func(wire.ID, []byte) {})() },
+	} {
+		others.Go(func() {
+			for ; ctx.Err() == nil; runtime.Gosched() {
+				do()
+			}
+		})
+	}
+	for range 2000 {
+		b.add(theBag, h)
+		runtime.Gosched()
+	}
+	stop()
+	others.Wait()
+	require.NoError(t, h.Mutate(t.Context(), theBag, add("own")))
+	w.crash(0, 0)
+	w.start(0)
+	n, err := bag.On(w.on(0)).Len(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, 2001, n)
 }
