@@ -146,6 +146,10 @@ bench-txn-peers: ## compare purchases with PostgreSQL and etcd, side by side in 
 chaos: ## inject faults into a cluster under load and check the results, with SEEDS seeds from SEED on (default 20 from 1; 20 minutes; ARGS=--short: two minutes; power cuts require root)
 	$(GO) run ./integration/chaos --seed $(or $(SEED),1) --seeds $(or $(SEEDS),20) $(ARGS)
 
+.PHONY: chaos-ledgers
+chaos-ledgers: ## inject faults into 20 clusters with six ledgers for three minutes each, TOGETHER at once (default 2), and count their blocks (32 minutes of two idle cores; requires root)
+	$(GO) run ./integration/chaos --only seeds --ledgers 6 --paced --duration 3m --seed $(or $(SEED),1) --seeds $(or $(SEEDS),20) --together $(or $(TOGETHER),2) $(ARGS)
+
 .PHONY: soak
 soak: ## inject random faults for 10 minutes, with one seed, SEED (default 1)
 	$(GO) run ./integration/chaos --only seeds --seed $(or $(SEED),1) --duration 10m $(ARGS)

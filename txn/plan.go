@@ -21,6 +21,9 @@ type Plan []interface{ GrainID() grains.ID }
 // The block gives up its grain's turn while it waits to begin, and while it is committed. Other calls may run there
 // meanwhile, so the method must expect its grain's fields to have changed when f begins and when Planned returns.
 //
+// If the grain has no other fields than States, it is passed on too, at the first call after f has changed it. If f uses one
+// of them after that, it runs again.
+//
 // A wrong plan costs time, and changes no result. A plan is ignored outside of a grain's method, and inside another
 // block. Errors: those of Atomic, and grains.ErrTooLarge for more than MaxPlan calls.
 func Planned(ctx context.Context, c grains.Caller, plan Plan, f func(context.Context) error) error {

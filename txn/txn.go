@@ -46,6 +46,9 @@
 // current. Locks are released when the entry is submitted, before it is decided: a block that reads what an undecided
 // one wrote fails if that one fails.
 //
+// A grain at which many blocks wait releases its lock sooner, when the call that changed it returns. Blocks that share
+// several such grains should name them beforehand: see [Planned].
+//
 // A block that only reads usually has no entry. In a cluster with several ledgers, a block that spans them commits in two
 // phases, and keeps its locks until it is decided.
 //
@@ -133,7 +136,7 @@ type State[T any] struct {
 func (s *State[T]) Read(ctx context.Context) (T, error) { return wire.ReadSlot(ctx, s) }
 
 // Update calls f with a copy of the state, and keeps what f makes of it. If f returns an error, Update returns it and
-// changes nothing. Later reads of the same block see the update; others see it when the block has been submitted.
+// changes nothing. Later reads of the same block see the update; others see it when the block has released the lock.
 // Errors: those of Read, ErrNestedUpdate and ErrReadOnly.
 //
 // f may read and update other states. If f reads this one, it sees the state before this Update. If f causes

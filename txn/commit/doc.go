@@ -13,6 +13,9 @@
 // known, the participants release their locks: successors read the tentative version, name it, and
 // fail with it.
 //
+// A hot grain may release its lock sooner ([Turnstile.Pass]), and attempts that know their calls beforehand take their turns
+// in one order ([Lines]).
+//
 // The [Ledger] applies the log. It commits a decision if every version that it read is the current
 // one, and keeps the outcome, so that a retry, a duplicate or a question gets the same answer:
 //
