@@ -46,6 +46,9 @@ type faults struct {
 // TickTime is how often a Machine is to be told of the passing of time.
 const TickTime = 250 * time.Millisecond
 
+// IdleTickTime is enough for a Machine that is Idle. It then needs ticks only to tell a quiet session from a device that sleeps.
+const IdleTickTime = 30 * time.Second
+
 // PeerID names one connection to a peer. Silo stands for the connection to a silo.
 type PeerID uint64
 
@@ -213,6 +216,15 @@ func (m *Machine) sorted() []*variable {
 
 func compareIDs(a, b wire.ID) int {
 	return cmp.Or(strings.Compare(a.Kind(), b.Kind()), strings.Compare(a.Key(), b.Key()))
+}
+
+// Idle says that nothing waits for a tick. Until that changes, the host may call Tick once in IdleTickTime.
+func (m *Machine) Idle() bool {
+	if len(m.peers)+len(m.queue)+len(m.drafts) > 0 {
+		return false
+	}
+	l := m.silo
+	return l == nil || l.handing == nil && len(l.later) == 0 && l.pace.used == 0 && l.pace.turns == m.turns
 }
 
 // Tick tells the machine that TickTime has passed.

@@ -64,3 +64,34 @@ func TestHandInsGiveWay(t *testing.T) {
 	d.GiveWay(false)
 	require.True(t, applied(last))
 }
+
+func TestAMachineIsIdleWhenNothingWaitsForATick(t *testing.T) {
+	w, add := calmWorld(t)
+	d := w.devices[0]
+	drain := func() {
+		for all := w.due(); len(all) > 0; all = w.due() {
+			all[0]()
+		}
+	}
+	w.connect(d)
+	drain()
+	require.True(t, d.Idle())
+
+	add(d)
+	require.False(t, d.Idle(), "a hand-in may stall")
+	drain()
+	require.Zero(t, d.Count())
+	require.False(t, d.Idle(), "the hand-in counts until the next tick")
+	d.Tick()
+	require.True(t, d.Idle())
+
+	d.postpone(d.variables[w.id], "")
+	require.False(t, d.Idle(), "a variable is to be tried again")
+	for range retryTicks {
+		d.Tick()
+	}
+	require.True(t, d.Idle())
+
+	w.meet(d, w.devices[1])
+	require.False(t, d.Idle(), "trees need ticks")
+}

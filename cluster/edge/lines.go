@@ -99,7 +99,7 @@ func (n *Node) attach(s *session.Session, w session.Welcome) (detach func(), err
 		if err = m.Connect(device.Welcome(w)); err == nil {
 			leave = n.connect(device.Silo, s)
 			if !n.config.hasPeers() {
-				n.running.Go(func() { n.tick(s.Context()) })
+				n.startTicks(s.Context())
 			}
 		}
 	})
@@ -112,20 +112,6 @@ func (n *Node) attach(s *session.Session, w session.Welcome) (detach func(), err
 		leaveViews()
 		leave()
 	}, nil
-}
-
-// tick tells the machine of the time: while a session lasts, and always if the node may have peers.
-func (n *Node) tick(ctx context.Context) {
-	t := time.NewTicker(device.TickTime)
-	defer t.Stop()
-	for {
-		select {
-		case <-t.C:
-			n.step((*device.Machine).Tick)
-		case <-ctx.Done():
-			return
-		}
-	}
 }
 
 // servePeer synchronises with a peer until its connection ends.

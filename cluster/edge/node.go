@@ -47,6 +47,8 @@ type Node struct {
 	lines    map[device.PeerID]*line
 	met      device.PeerID // the last peer
 	settled  bool
+	ticker   *time.Ticker              // the last that was started
+	idle     bool                      // it is set for a machine that is idle
 	moved    chan struct{}             // closed when something has happened; nil while nobody waits
 	watching map[wire.ID]chan struct{} // likewise, for the change of one variable
 }
@@ -167,7 +169,7 @@ func (n *Node) start(ticket []byte) (err error) {
 	}
 	n.derived.Store(d)
 	if c.hasPeers() {
-		n.running.Go(func() { n.tick(n.life) })
+		n.step(func(*device.Machine) { n.startTicks(n.life) })
 	}
 	// What has happened while it was made.
 	d.SettledChanged()
@@ -190,6 +192,7 @@ func (n *Node) act() {
 	effects := n.machine.Take()
 	n.offset.Store(int64(n.machine.Offset()))
 	n.writer.add(effects.Records...)
+	n.paceTicks()
 	for _, s := range effects.Sends {
 		if l := n.lines[s.To]; l != nil {
 			l.put(s.Message.Append(nil))

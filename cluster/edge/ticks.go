@@ -1,0 +1,38 @@
+package edge
+
+import (
+	"context"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+)
+
+// startTicks tells the machine of the time until ctx ends: while a session lasts, and always if the node may have peers. A
+// node that is idle wakes the device seldom. The caller holds mu.
+func (n *Node) startTicks(ctx context.Context) {
+	t := time.NewTicker(device.TickTime)
+	n.ticker, n.idle = t, false
+	n.running.Go(func() {
+		defer t.Stop()
+		for {
+			select {
+			case <-t.C:
+				n.step((*device.Machine).Tick)
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+}
+
+// paceTicks follows each step. The caller holds mu.
+func (n *Node) paceTicks() {
+	if n.ticker == nil || n.idle == n.machine.Idle() {
+		return
+	}
+	if n.idle = !n.idle; n.idle {
+		n.ticker.Reset(device.IdleTickTime)
+	} else {
+		n.ticker.Reset(device.TickTime)
+	}
+}
