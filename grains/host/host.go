@@ -58,6 +58,8 @@ type Opener interface {
 	Root() Root
 	// Result is the codec of the turn's method.
 	Result() any
+	// Below is context.WithCancelCause, for one attempt at a time.
+	Below(ctx context.Context) (context.Context, context.CancelCauseFunc)
 	// Open and Close say that the block holds the turn, and does no longer; Open may wound the attempt
 	// at once. Yield gives the turn up and returns when it has come back; an error ends the block.
 	Open(b *link.Branch)

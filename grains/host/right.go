@@ -167,6 +167,7 @@ func (t *turn) lose(why error) error {
 	}
 	own := t.cancellable()
 	own.cancel(err)
+	t.stopAttempt(err)
 	if tell := own.lost.Load(); tell != nil {
 		(*tell)(err)
 	}

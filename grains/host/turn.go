@@ -26,10 +26,11 @@ type turn struct {
 	method     wire.Handler
 	opened     atomic.Pointer[link.Branch] // the block that is open in this turn
 
-	own  atomic.Pointer[cancellable] // made when somebody asks for Done
-	lost atomic.Pointer[error]       // why nothing that the turn does counts any more
-	kept atomic.Int32                // by methods that go on in it when its call has been answered
-	done marks
+	own     atomic.Pointer[cancellable]             // made when somebody asks for Done
+	attempt atomic.Pointer[context.CancelCauseFunc] // ends a context that is not below own; see Below
+	lost    atomic.Pointer[error]                   // why nothing that the turn does counts any more
+	kept    atomic.Int32                            // by methods that go on in it when its call has been answered
+	done    marks
 
 	looked time.Duration // when the reply was let go, by the host's clock; 0: it was not
 	traits trait
@@ -121,26 +122,60 @@ func (t *turn) finish() {
 	if own := t.own.Load(); own != nil {
 		own.cancel(errTurnOver)
 	}
+	t.stopAttempt(errTurnOver)
 }
+
+// Below implements Opener. A context below the turn would require the turn's own, and each costs a map and a channel. So the
+// attempt's is below the caller's, and the turn ends it directly.
+func (t *turn) Below(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+	if own, _ := ctx.(*turn); own != t || t.own.Load() != nil {
+		return context.WithCancelCause(ctx)
+	}
+	inside, stop := context.WithCancelCause(uncancelled{t})
+	t.attempt.Store(&stop)
+	if err := t.isLost(); err != nil {
+		stop(err)
+	} else if t.done.has(isOver) {
+		stop(errTurnOver)
+	}
+	return inside, stop
+}
+
+func (t *turn) stopAttempt(why error) {
+	if stop := t.attempt.Load(); stop != nil {
+		(*stop)(why)
+	}
+}
+
+// uncancelled has the values of a turn, and ends with the turn's caller alone.
+type uncancelled struct{ *turn }
+
+func (u uncancelled) Done() <-chan struct{} { return u.Context.Done() }
+func (u uncancelled) Err() error            { return u.Context.Err() }
+func (u uncancelled) Value(key any) any     { return u.value(key, u.Context) }
 
 type turnKey struct{}
 
 // Value finds the turn itself, and the grain whose turn it is.
 func (t *turn) Value(key any) any {
-	switch key {
-	case turnKey{}:
+	if own := t.own.Load(); own != nil {
+		return t.value(key, own) // context.Cause and contexts below look for the one that is cancelled
+	}
+	return t.value(key, t.Context)
+}
+
+func (t *turn) value(key any, above context.Context) any {
+	switch key.(type) {
+	case turnKey:
 		return t
-	case wire.TurnKey{}:
+	case wire.TurnKey:
 		return t.activation.id()
-	case wire.WaiterKey{}, wire.TellerKey{}:
+	case wire.WaiterKey, wire.TellerKey:
 		return t.activation
-	case wire.StreamKey{}, wire.ConsistencyKey{}:
+	case wire.StreamKey, wire.ConsistencyKey:
 		return nil
 	}
-	if own := t.own.Load(); own != nil {
-		return own.Value(key) // context.Cause and contexts below look for the one that is cancelled
-	}
-	return t.Context.Value(key)
+	return above.Value(key)
 }
 
 func turnOf(ctx context.Context) *turn {

@@ -14,7 +14,11 @@ import (
 func (c *Coordinator) Status(a commit.Attempt) link.Notice {
 	c.mu.Lock()
 	r, runs := c.attempts[a]
-	kind, over := c.ended.Get(a)
+	var kind link.NoticeKind
+	over := false
+	if !runs {
+		kind, over = c.ended.get(a)
+	}
 	c.mu.Unlock()
 	switch {
 	case over:

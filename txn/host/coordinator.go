@@ -59,7 +59,7 @@ type Coordinator struct {
 
 	mu       sync.Mutex
 	attempts map[commit.Attempt]*running
-	ended    link.Ended[link.NoticeKind] // for participants that ask
+	ended    endings // for participants that ask
 
 	life   context.Context
 	cancel context.CancelFunc
@@ -286,7 +286,7 @@ func (x *execution) attempt(ctx context.Context) commit.Verdict {
 		branch.PassOwn = x.planner.PassOwn
 	}
 	name := branch.Holder.Attempt
-	inside, stop := context.WithCancelCause(ctx)
+	inside, stop := x.below(ctx)
 	defer stop(nil)
 	x.mu.Lock()
 	x.attempts[name] = &running{branch: branch, stop: stop}
@@ -304,7 +304,7 @@ func (x *execution) attempt(ctx context.Context) commit.Verdict {
 	doom := branch.Err()
 	x.logs = x.logs || doom != nil // a state that was unlocked may have changed between two calls
 	if err == nil && doom == nil && ctx.Err() == nil {
-		return x.submit(ctx, branch)
+		return x.submit(inside, branch)
 	}
 	if ctx.Err() != nil {
 		return x.abandon(branch, fmt.Errorf("the caller's context ended: %w", context.Cause(ctx)))
@@ -322,6 +322,14 @@ func (x *execution) attempt(ctx context.Context) commit.Verdict {
 		return x.abandon(branch, err)
 	}
 	return x.abandon(branch, nil)
+}
+
+// below returns the context of an attempt. A wound ends it, unless the attempt is submitted.
+func (x *execution) below(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+	if x.opener != nil {
+		return x.opener.Below(ctx)
+	}
+	return context.WithCancelCause(ctx)
 }
 
 // run calls the function. One that panics, or ends its goroutine, leaves nothing behind.
@@ -450,7 +458,7 @@ func (c *Coordinator) end(branch *link.Branch, n link.Notice) {
 	}
 	c.mu.Lock()
 	delete(c.attempts, n.Attempt)
-	c.ended.Put(n.Attempt, answer)
+	c.ended.put(n.Attempt, answer)
 	c.mu.Unlock()
 	c.tell(branch, n)
 }

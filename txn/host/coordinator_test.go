@@ -424,3 +424,7 @@ func TestReadAtomicIsRefusedBesideOlderSilos(t *testing.T) {
 }
 
 func (*turn) Planner() host.Planner { return nil }
+
+func (*turn) Below(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+	return context.WithCancelCause(ctx)
+}
