@@ -149,8 +149,8 @@ func (a *activation) reply(t *turn) error {
 
 // isLost says why the turn must not go on, if that was found out.
 func (t *turn) isLost() error {
-	if why := t.lost.Load(); why != nil {
-		return *why
+	if own := t.own.Load(); own != nil && own.why.Load() != nil {
+		return *own.why.Load()
 	}
 	return nil
 }
@@ -162,10 +162,10 @@ func (t *turn) lose(why error) error {
 	if !errors.Is(err, wire.ErrFenced) {
 		err = fenced(t.activation.id(), why)
 	}
-	if !t.lost.CompareAndSwap(nil, &err) {
+	own := t.cancellable()
+	if !own.why.CompareAndSwap(nil, &err) {
 		return t.isLost()
 	}
-	own := t.cancellable()
 	own.cancel(err)
 	t.stopAttempt(err)
 	if tell := own.lost.Load(); tell != nil {

@@ -28,7 +28,6 @@ type turn struct {
 
 	own     atomic.Pointer[cancellable]             // made when somebody asks for Done
 	attempt atomic.Pointer[context.CancelCauseFunc] // ends a context that is not below own; see Below
-	lost    atomic.Pointer[error]                   // why nothing that the turn does counts any more
 	kept    atomic.Int32                            // by methods that go on in it when its call has been answered
 	done    marks
 
@@ -80,6 +79,7 @@ const (
 type cancellable struct {
 	context.Context
 	cancel context.CancelCauseFunc
+	why    atomic.Pointer[error]           // why nothing that the turn does counts any more
 	lost   atomic.Pointer[func(why error)] // is told of the turn's loss; see Keep
 }
 
