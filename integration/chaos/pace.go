@@ -18,11 +18,11 @@ const (
 
 const (
 	// strollers make the paced transactions, over cold lists. They are many, because a fault stops each that meets it.
-	strollers = 96
+	strollers = 192
 	// margin is how much more than required a seed aims at.
-	margin = 1.1
+	margin = 1.08
 	// dealEvery is how often strollers are sent off. Those that go together share writes to the disk.
-	dealEvery = 100 * time.Millisecond
+	dealEvery = 250 * time.Millisecond
 	// slower is how much longer the other callers think.
 	slower = 8
 )

@@ -24,7 +24,7 @@ func TestThePaceMakesUpForFaults(t *testing.T) {
 				committed += p.rate(at, int64(committed)) * dealEvery.Seconds()
 			}
 		}
-		require.InDelta(t, 1.15*pacedBlocks, committed, 0.1*pacedBlocks, "seed %d", seed)
+		require.InDelta(t, 1.14*pacedBlocks, committed, 0.09*pacedBlocks, "seed %d", seed)
 	}
 }
 

@@ -22,7 +22,7 @@ const (
 	walked, hot, marked = 12, 3, 3
 	fullList            = 40
 	// cold is how many further lists there are, on which transactions rarely meet.
-	cold = 480
+	cold = 1920
 	// mostSteps is how many steps a transaction has, over so many lists.
 	mostSteps, mostLists = 6, 3
 	// marks is how many elements are added to and removed from a set, over and over.
