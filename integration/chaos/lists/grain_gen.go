@@ -24,7 +24,7 @@ func GetList(c grains.Caller, key Key) List {
 
 type listRef struct{ wire.Ref }
 
-var interfaceList = wire.Interface{Kind: "lists.List", Fingerprint: 0x277ef5fc1bbce5ce, Lineage: 0xa8fe32bb6cc3714e}
+var interfaceList = wire.Interface{Kind: "lists.List", Fingerprint: 0xce907bc57ae58995, Lineage: 0xa8fe32bb6cc3714e}
 
 var refList = wire.RefType[List]{
 	Kind: "lists.List",
@@ -49,6 +49,10 @@ func (r listRef) Append(ctx context.Context, a1 int64) error {
 
 func (r listRef) Walk(ctx context.Context, a1 []Step) ([]Step, error) {
 	return wire.Call(ctx, r.Ref, &methodListWalk, a1)
+}
+
+func (r listRef) WalkPlanned(ctx context.Context, a1 []Step) ([]Step, error) {
+	return wire.Call(ctx, r.Ref, &methodListWalkPlanned, a1)
 }
 
 var methodListRead = wire.Method[struct{}, []int64]{
@@ -79,9 +83,18 @@ var methodListWalk = wire.Method[[]Step, []Step]{
 	},
 }
 
+var methodListWalkPlanned = wire.Method[[]Step, []Step]{
+	Number: 4, Name: "WalkPlanned", Of: &interfaceList,
+	Args: codecSliceOfStep, Result: codecSliceOfStep,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args []Step) ([]Step, error) {
+		return impl.(List).WalkPlanned(ctx, args)
+	},
+}
+
 // ListMethods is for the generated code of packages that implement List.
 func ListMethods() []wire.Handler {
-	return []wire.Handler{&methodListRead, &methodListAppend, &methodListWalk}
+	return []wire.Handler{&methodListRead, &methodListAppend, &methodListWalk, &methodListWalkPlanned}
 }
 
 // Key is the key of the grain.
@@ -96,7 +109,7 @@ func Grains() []grains.Kind {
 			impl := new(list)
 			wire.Bind(at, 1, "elements", &impl.elements, codecSliceOfInt64)
 			return impl
-		}, &methodListRead, &methodListAppend, &methodListWalk),
+		}, &methodListRead, &methodListAppend, &methodListWalk, &methodListWalkPlanned),
 	)
 }
 

@@ -43,6 +43,8 @@ type List interface {
 	// Walk does steps, one after the other, in one atomic block, and returns what they have seen. It passes the rest
 	// on to the list of the next step where that is another one, which may pass it back.
 	Walk(ctx context.Context, steps []Step) ([]Step, error)
+	// WalkPlanned is Walk in a block with a plan. The plan is wrong where a step comes back to a list.
+	WalkPlanned(ctx context.Context, steps []Step) ([]Step, error)
 }
 
 type list struct {
@@ -63,6 +65,16 @@ func (l *list) add(ctx context.Context, element int64) error {
 		*all = append(*all, element)
 		return nil
 	})
+}
+
+func (l *list) WalkPlanned(ctx context.Context, steps []Step) ([]Step, error) {
+	var plan txn.Plan
+	for i := 1; i < len(steps); i++ {
+		if steps[i].Key != steps[i-1].Key {
+			plan = append(plan, GetList(l, steps[i].Key))
+		}
+	}
+	return txn.PlannedValue(ctx, l, plan, func(ctx context.Context) ([]Step, error) { return l.Walk(ctx, steps) })
 }
 
 func (l *list) Walk(ctx context.Context, steps []Step) ([]Step, error) {
