@@ -33,6 +33,19 @@ func TestQuestionIsNotAnsweredByWhatWasSubmittedBefore(t *testing.T) {
 	require.NoError(t, err)
 }
 
+// A leader that has been replaced may still reach the others. Their answers are no yes.
+func TestAHeartbeatOfAnEarlierTermConfirmsNothing(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrio(t, 3, nil)
+		g := c.groups[c.leader()]
+		term := g.confirmed.Load()
+		require.True(t, g.majorityFollows(term))
+		synctest.Wait() // until nobody owes an answer
+		require.False(t, g.majorityFollows(term-1))
+	})
+}
+
 // TestCutOffLeaderCannotRead shows that the heartbeats of a moment ago do not count.
 func TestAnIdleLeaderAnswersWithoutAnEntry(t *testing.T) {
 	t.Parallel()

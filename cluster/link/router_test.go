@@ -202,6 +202,11 @@ func FuzzDecode(f *testing.F) {
 	f.Add(Notice{Kind: NoticeAborted, Stale: []commit.Read{{}}}.Append(nil))
 	f.Add((&LeaderRequest{Op: OpValidate, Reads: []commit.Read{{}}}).Append(nil))
 	f.Add((&LeaderReply{Status: LeaderOK, Value: []byte{}}).Append(nil))
+	f.Add((&CallReply{Status: StatusOK, Record: []commit.Record{{Passed: true}}}).Append(nil))
+	f.Add((&LeaderRequest{Op: OpProposeAll, Proposals: []Proposed{{Entry: []byte{1}, Slack: time.Millisecond}}}).Append(nil))
+	f.Add((&LeaderRequest{Op: OpForgo, Forgone: req.Block.Attempt}).Append(nil))
+	f.Add(planOf(2).Append(nil))
+	f.Add(PlanReply{Late: true, After: 7}.Append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if r, err := DecodeCallRequest(b); err == nil {
 			again, err := DecodeCallRequest(r.Append(nil))
@@ -211,7 +216,19 @@ func FuzzDecode(f *testing.F) {
 		}
 		_, _ = DecodeCallReply(b)
 		_, _ = DecodeNotice(b)
-		_, _ = DecodeLeaderRequest(b)
+		if r, err := DecodeLeaderRequest(b); err == nil {
+			require.True(t, r.Slack >= 0 && r.Slack <= MaxSlack, r.Slack)
+		}
+		if r, err := DecodePlanRequest(b); err == nil {
+			again, err := DecodePlanRequest(r.Append(nil))
+			require.NoError(t, err)
+			require.Equal(t, r, again)
+		}
+		if r, err := DecodePlanReply(b); err == nil {
+			again, err := DecodePlanReply(r.Append(nil))
+			require.NoError(t, err)
+			require.Equal(t, r, again)
+		}
 		_, _ = DecodeLeaderReply(b)
 	})
 }

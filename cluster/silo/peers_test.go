@@ -21,6 +21,11 @@ import (
 
 // withPeerSilos runs f on a cluster of three, and a node that is no silo.
 func withPeerSilos(t *testing.T, f func(t *testing.T, runs []*run, client *actor.Node)) {
+	withSilosOf(t, Config{}, f)
+}
+
+// withSilosOf is withPeerSilos with more settings.
+func withSilosOf(t *testing.T, config Config, f func(t *testing.T, runs []*run, client *actor.Node)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		network, silos, quiet := NewNetwork(), make([]*Silo, 3), slog.New(slog.DiscardHandler)
@@ -28,7 +33,9 @@ func withPeerSilos(t *testing.T, f func(t *testing.T, runs []*run, client *actor
 		for i := range silos {
 			all.Go(func() {
 				var err error
-				silos[i], err = Start(t.Context(), Config{Network: network, Advertise: fmt.Sprintf("s%d:1", i), Join: "s0:1,s1:1,s2:1", Logger: quiet})
+				c := config
+				c.Network, c.Advertise, c.Join, c.Logger = network, fmt.Sprintf("s%d:1", i), "s0:1,s1:1,s2:1", quiet
+				silos[i], err = Start(t.Context(), c)
 				assert.NoError(t, err)
 			})
 		}

@@ -413,6 +413,35 @@ func TestAStaleAttemptIsAnsweredAsLost(t *testing.T) {
 	require.Equal(t, link.NoticeLost, c.Status(attempts[0]).Kind)
 }
 
+// A function that refuses is validated, and has no entry whose result could name what is stale. A participant that has missed
+// a commit would show the same version for ever.
+func TestParticipantsLoadAgainAfterASecondStaleValidation(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, d := coordinator(t, faults{})
+		ctx := bounded(t, 10*time.Second)
+		require.NoError(t, c.Atomic(ctx, write(new(int), "v"), nil))
+		key := commit.StateKey{Grain: wire.NewID("k", "x"), State: 1}
+		var has commit.Attempt // the participant has missed that write
+		var stale []int
+		c.Tell = func(_ string, n link.Notice) {
+			if stale = append(stale, len(n.Stale)); len(n.Stale) > 0 && n.Stale[0].Key == key {
+				has, _, _ = d.ledger.Get(key)
+			}
+		}
+		refusal := errors.New("no")
+		err := c.Atomic(ctx, wire.Closure{Run: func(ctx context.Context) error {
+			link.BranchOf(wire.BlockOf(ctx)).Merge(commit.Record{
+				Participant: commit.Participant{Node: "here", Grain: key.Grain, Activation: 1}, Revision: 1,
+				Reads: []commit.Read{{Key: key, Version: has}},
+			})
+			return refusal
+		}}, nil)
+		require.ErrorIs(t, err, refusal)
+		require.Equal(t, []int{0, 1, 0}, stale, "how many states each attempt's notice names")
+	})
+}
+
 func TestReadAtomicIsRefusedBesideOlderSilos(t *testing.T) {
 	t.Parallel()
 	c, _ := coordinator(t, faults{})
