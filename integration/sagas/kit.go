@@ -3,6 +3,7 @@ package sagas
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
@@ -18,7 +19,7 @@ func (r *Refusal) Error() string { return "cell " + r.Cell + " refuses" }
 // Cell has three states, which always change together.
 type Cell interface {
 	grains.Keyed[string]
-	// Add adds to each state. Then it fails or panics, if it is told to.
+	// Add adds to each state. Then it fails, panics or ends its activation, if it is told to. "only deactivate" begins no block.
 	Add(ctx context.Context, n int64, then string) error
 	//grain:readonly
 	Get(ctx context.Context) ([]int64, error)
@@ -31,9 +32,21 @@ type cell struct {
 	a, b, c txn.State[int64]
 }
 
+// deactivations counts those of all cells.
+var deactivations atomic.Int64
+
+func (c *cell) OnDeactivate(context.Context) error {
+	deactivations.Add(1)
+	return nil
+}
+
 func (c *cell) states() []*txn.State[int64] { return []*txn.State[int64]{&c.a, &c.b, &c.c} }
 
 func (c *cell) Add(ctx context.Context, n int64, then string) error {
+	if then == "only deactivate" {
+		grains.Deactivate(c)
+		return nil
+	}
 	return txn.Atomic(ctx, c, func(ctx context.Context) error {
 		for _, s := range c.states() {
 			if err := s.Update(ctx, func(v *int64) error { *v += n; return nil }); err != nil {
@@ -43,6 +56,8 @@ func (c *cell) Add(ctx context.Context, n int64, then string) error {
 		switch then {
 		case "fail":
 			return &Refusal{c.Key()}
+		case "deactivate":
+			grains.Deactivate(c)
 		case "panic":
 			panic(fmt.Sprint("cell ", c.Key()))
 		}
