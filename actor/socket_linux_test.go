@@ -118,3 +118,26 @@ func TestSendersWriteWhatTravelsAlone(t *testing.T) {
 	defer l.mu.Unlock()
 	require.Zero(t, l.bytes)
 }
+
+func TestWhatIsSentAfterAResetTakesTheNextConnection(t *testing.T) {
+	t.Parallel()
+	a, b := overTCP(t, Config{Silo: true}), overTCP(t, Config{Silo: true})
+	got := make(chan struct{}, 1) // one is under way at a time
+	b.HandleNotify(1, func(Peer, []byte) { got <- struct{}{} })
+	send := func() {
+		require.NoError(t, a.Notify(b.Addr(), 1, []byte{0}))
+		select {
+		case <-got:
+		case <-time.After(10 * time.Second):
+			t.Fatal("it is lost")
+		}
+	}
+	for range 5 {
+		for range aloneAfter + 2 { // then senders write for themselves
+			send()
+			time.Sleep(time.Millisecond) // the link's goroutine falls asleep
+		}
+		a.transport.reset(b.Addr(), Service(1).Channel())
+		send()
+	}
+}

@@ -61,7 +61,7 @@ func (w *streamWriter) write() (more bool, err error) {
 // mayTry says whether the next envelope is likely to travel alone, over a connection that can be written without waiting.
 func (w *streamWriter) mayTry() bool {
 	_, plain := w.conn.Conn.(eager)
-	return plain && w.alone > aloneAfter && w.alone%aloneAfter != 0
+	return plain && !w.conn.ended() && w.alone > aloneAfter && w.alone%aloneAfter != 0
 }
 
 // try writes what waits on the sender's goroutine, as far as the kernel takes it at once. That spares a lone envelope

@@ -8,7 +8,7 @@ const (
 	promptHandIns = 4
 	// burstChanges is how many changes in one tick are a burst.
 	burstChanges = 16
-	// enoughChanges do not wait. The answer to many more would keep a browser busy for longer than a write may take.
+	// enoughChanges do not wait, unless hand-ins give way. The answer to many more keeps a browser busy for longer.
 	enoughChanges = 32
 )
 

@@ -201,6 +201,7 @@ type faults struct {
 	forgetWounds bool   // a wound is sent once
 	forgetReads  bool   // what a block has only read in its opener's turn is not validated
 	readTwice    bool   // of a state that an attempt has seen in two versions the first is validated
+	loadTwice    bool   // a state is loaded again when an attempt comes back to it, which else takes a rare failure
 	oneStay      bool   // what an attempt does where it was taken for lost before is added to what it did then
 	passFields   bool   // a planned block goes on without the turn of a grain that has plain fields
 	admitLate    bool   // calls are let in that arrive after their attempt was aborted
@@ -250,6 +251,7 @@ func New(c Config) *Host {
 	h.first = commit.CallID(rand.Uint64N(1<<48) &^ (shards - 1)) // what names a turn here names none elsewhere
 	h.faults.serveAnything, h.faults.forgetReads = mutations.Is(mutations.Ownership), mutations.Is(mutations.Reads)
 	h.faults.readTwice = mutations.Is(mutations.Versions)
+	h.faults.loadTwice = h.faults.readTwice
 	h.life, h.end = context.WithCancel(context.Background())
 	h.presence.attempts = map[commit.Attempt]*attempt{}
 	for i := range h.shards {

@@ -44,6 +44,9 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) er
 	}
 	a.wake()
 	c := a.cell(field)
+	if a.host.faults.loadTwice && c.owner == in.Holder.Attempt && !c.dirty {
+		c.versions.Unknown()
+	}
 	if err := a.readable(ctx, c, in); err != nil {
 		a.rest()
 		return a.doom(in, field, err)

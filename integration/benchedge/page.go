@@ -159,7 +159,7 @@ func (b *bench) firstOutput(ctx context.Context) error {
 
 func (b *bench) pageWrites(ctx context.Context) error {
 	p := b.plan.page
-	var offline, online latencies
+	var offline, online, paused latencies
 	nanos := func(ms []float64) []float64 {
 		for i := range ms {
 			ms[i] *= 1e6
@@ -168,16 +168,19 @@ func (b *bench) pageWrites(ctx context.Context) error {
 	}
 	for round := range p.rounds {
 		b.say("writes, round %d of %d", round+1, p.rounds)
-		var ms struct{ Offline, Online []float64 }
+		var ms struct{ Offline, Online, Paused []float64 }
 		if err := b.load(ctx, &ms, fmt.Sprint("writer-", round), strconv.Itoa(p.writes)); err != nil {
 			return err
 		}
 		offline.add(nanos(ms.Offline))
 		online.add(nanos(ms.Online))
+		paused.add(nanos(ms.Paused))
 	}
 	s := b.section("writes in Chromium with IndexedDB, one after the other", latencyColumns, "The browser's clock has steps of 0.1 ms.")
-	s.Rows = []report.Row{offline.row("Add, offline"), online.row("Add, online")}
+	s.Rows = []report.Row{offline.row("Add, offline"), online.row("Add, online"), paused.row("Add, online, with pauses of 16 ms")}
 	b.report.AtMost("a write in Chromium, offline, p99, ms", offline.p99()/1e6, 10)
 	b.report.AtMost("a write in Chromium, online, p99, ms", online.p99()/1e6, 10)
+	b.report.AtMost("a write in Chromium, online with pauses, p99, ms", paused.p99()/1e6, 10)
+	b.report.Figure("the slowest write in Chromium, ms", max(offline.slowest, online.slowest, paused.slowest)/1e6)
 	return nil
 }

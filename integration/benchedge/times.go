@@ -19,12 +19,16 @@ func sleep(ctx context.Context, d time.Duration) error {
 }
 
 // latencies are the medians and the 99th percentiles of rounds, in nanoseconds.
-type latencies struct{ medians, p99s []float64 }
+type latencies struct {
+	medians, p99s []float64
+	slowest       float64 // of all rounds
+}
 
 // add adds a round of at least one time.
 func (l *latencies) add(times []float64) {
 	l.medians = append(l.medians, report.Median(times)) // which sorts them
 	l.p99s = append(l.p99s, times[int(math.Ceil(0.99*float64(len(times))))-1])
+	l.slowest = max(l.slowest, times[len(times)-1])
 }
 
 // time adds a round of n calls of f. Each time includes one reading of the clock.
@@ -53,8 +57,8 @@ func (l *latencies) p99Over(other *latencies) float64 {
 	return report.Median(ratios)
 }
 
-var latencyColumns = report.Row{"", "median", "p99", "p99 of the worst round"}
+var latencyColumns = report.Row{"", "median", "p99", "p99 of the worst round", "slowest"}
 
 func (l *latencies) row(name string) report.Row {
-	return report.Row{name, report.Nanos(l.median()), report.Nanos(l.p99()), report.Nanos(slices.Max(l.p99s))}
+	return report.Row{name, report.Nanos(l.median()), report.Nanos(l.p99()), report.Nanos(slices.Max(l.p99s)), report.Nanos(l.slowest)}
 }

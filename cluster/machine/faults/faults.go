@@ -24,7 +24,7 @@ const (
 	Wait      Fault = "wait"      // a silo is removed before its lease must have run out
 	Reads     Fault = "reads"     // what a block has only read in its opener's turn is not validated
 	Outcome   Fault = "outcome"   // a block that is asked about is called aborted, without logging that
-	Versions  Fault = "versions"  // a block that reads a state in two versions validates the first and changes the second
+	Versions  Fault = "versions"  // a block that reads a state twice loads it again, validates the first version and changes the second
 	Order     Fault = "order"     // what blocks do to variables observes a replica, and not the blocks committed before
 )
 

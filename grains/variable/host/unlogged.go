@@ -21,6 +21,9 @@ const (
 	// unloggedBytes is how much stays unlogged. A writer may have to wait until it is written. A delta counts
 	// unloggedCost more than its length.
 	unloggedBytes, unloggedCost = 2 << 20, 64
+	// besideWriters is how many variables stay unlogged for writersTime after a write that waited for them. Each takes
+	// about 10 µs of the next one's time.
+	besideWriters, writersTime = 64, time.Minute
 )
 
 // unloggedDelta is a link of a variable's list, which begins with the newest.
@@ -36,6 +39,7 @@ type unlogged struct {
 	variables []*variable // that have some, unless they are being written
 	bytes     int
 	since     time.Time // of the first
+	written   time.Time // when a batch had a write outside of blocks last
 	asked     bool      // the queue was told to write them
 
 	applied []replica.Delta
@@ -50,6 +54,11 @@ func (u *unlogged) add(d *unloggedDelta) {
 	if u.bytes += len(d.delta) + unloggedCost; d.before == nil {
 		u.variables = append(u.variables, d.variable)
 	}
+}
+
+// crowded says that a writer may come, and would wait too long for what is unlogged. The caller holds mu.
+func (u *unlogged) crowded() bool {
+	return len(u.variables) >= besideWriters && !u.written.IsZero() && time.Since(u.written) < writersTime
 }
 
 // addJoined adds a delta that the variable's object has. It belongs to the goroutine that commits.
@@ -121,7 +130,7 @@ func (h *Host) keepUnlogged(at *placing, deltas []Delta) (n int) {
 	defer h.trails.mu.Unlock()
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for ; n < len(all) && len(h.watchers.all) == 0 && u.bytes < 2*unloggedBytes; n++ {
+	for ; n < len(all) && len(h.watchers.all) == 0 && u.bytes < 2*unloggedBytes && !u.crowded(); n++ {
 		d := &all[n]
 		if h.trails.of[d.variable.id] != nil || !d.variable.tryKeep(d) {
 			break
@@ -200,7 +209,10 @@ func (h *Host) tendUnlogged() {
 func (h *Host) withUnlogged(batch []*entry, sync bool) []*entry {
 	u := &h.unlogged
 	u.mu.Lock()
-	if !sync && u.bytes < unloggedBytes && !slices.ContainsFunc(batch, func(e *entry) bool { return e.logs }) {
+	if sync && slices.ContainsFunc(batch, func(e *entry) bool { return e.variable != nil && !e.replayed && !e.bulk }) {
+		u.written = time.Now()
+	}
+	if !sync && u.bytes < unloggedBytes && !u.crowded() && !slices.ContainsFunc(batch, func(e *entry) bool { return e.logs }) {
 		u.mu.Unlock()
 		for _, e := range batch {
 			e.later = true

@@ -205,3 +205,22 @@ func TestDeltasOfTheLedgerBesideReadersAndWriters(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 2001, n)
 }
+
+func TestLittleStaysUnloggedBesideWriters(t *testing.T) {
+	t.Parallel()
+	watchedOrNot(t, func(t *testing.T, _ *world, h *Host, b *blocks) {
+		most := func() (n int) {
+			for i := range 4 * besideWriters {
+				b.add(wire.NewID("test.Bags", fmt.Sprint(i)), h)
+				synctest.Wait()
+				h.unlogged.mu.Lock()
+				n = max(n, len(h.unlogged.variables))
+				h.unlogged.mu.Unlock()
+			}
+			return n
+		}
+		require.Greater(t, most(), 2*besideWriters)
+		require.NoError(t, h.Mutate(t.Context(), wire.NewID("test.Count", "a"), plus(1)))
+		require.LessOrEqual(t, most(), besideWriters)
+	})
+}

@@ -8,26 +8,35 @@ import (
 	"math/rand/v2"
 	"os"
 	"strconv"
+	"time"
 
 	"github.com/martinelli-go/martinelli/integration/benchedge/things"
 )
 
-// timeWrites adds to a set online. Then it opens the store without a silo, and does the same.
+// frame is the pause of a page that writes once for each picture.
+const frame = 16 * time.Millisecond
+
+// timeWrites adds to a set online. Then it opens the store without a silo, and does the same. Last it writes to another set
+// online, with pauses.
 func timeWrites(ctx context.Context, user string) (result, error) {
 	count, err := strconv.Atoi(os.Args[2])
 	if err != nil {
 		return nil, err
 	}
 	key := rand.Int64()
-	online, err := write(ctx, user, "/edge", key, count)
+	online, err := write(ctx, user, "/edge", key, count, 0)
 	if err != nil {
 		return nil, err
 	}
-	offline, err := write(ctx, user, "", key, count)
-	return result{"Online": online, "Offline": offline}, err
+	offline, err := write(ctx, user, "", key, count, 0)
+	if err != nil {
+		return nil, err
+	}
+	paused, err := write(ctx, user+"-paused", "/edge", rand.Int64(), count, frame)
+	return result{"Online": online, "Offline": offline, "Paused": paused}, err
 }
 
-func write(ctx context.Context, user, sync string, key int64, count int) (times []any, err error) {
+func write(ctx context.Context, user, sync string, key int64, count int, pause time.Duration) (times []any, err error) {
 	n, err := open(ctx, user, sync)
 	if err != nil {
 		return nil, err
@@ -43,6 +52,7 @@ func write(ctx context.Context, user, sync string, key int64, count int) (times 
 			return nil, err
 		}
 		times = append(times, now()-began)
+		time.Sleep(pause)
 	}
 	if sync != "" {
 		if err := n.Flush(ctx); err != nil {
