@@ -22,9 +22,9 @@ type Plan []interface{ GrainID() grains.ID }
 // meanwhile, so the method must expect its grain's fields to have changed when f begins and when Planned returns.
 //
 // If the grain has no other fields than States, it is passed on too, at the first call after f has changed it. If f uses one
-// of them after that, it runs again.
+// of them after that, it runs again. Name the grain itself in the plan to keep it until f returns.
 //
-// A wrong plan costs time, and changes no result. A plan is ignored outside of a grain's method, and inside another
+// A wrong plan changes no result, but can be much slower than none. A plan is ignored outside of a grain's method, and inside another
 // block. Errors: those of Atomic, and grains.ErrTooLarge for more than MaxPlan calls.
 func Planned(ctx context.Context, c grains.Caller, plan Plan, f func(context.Context) error) error {
 	return plan.run(ctx, c, closure(f))

@@ -22,7 +22,7 @@ type Branch struct {
 	Mode   Mode
 	Copies *Copies
 	// PassOwn is called before each call that the block's function makes; nil but for the first attempt with a plan.
-	PassOwn func(*Branch)
+	PassOwn func(in *Branch, to wire.ID)
 
 	changes changes
 

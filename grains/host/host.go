@@ -66,7 +66,7 @@ type Opener interface {
 	Close(b *link.Branch)
 	Yield(next commit.Holder) error
 	// Planner returns nil if a block that is begun in this turn cannot follow a plan.
-	Planner() Planner
+	Planner(plan []wire.ID) Planner
 }
 
 // Config is what a host needs.

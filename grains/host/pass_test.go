@@ -182,7 +182,6 @@ func TestPlannedBlocks(t *testing.T) {
 			passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
 				began := time.Now()
 				w.transfers(ctx, true)
-				t.Log("TOOK", time.Since(began))
 				require.Less(t, time.Since(began), 5*time.Second, "they wait for each other")
 			}, faults...)
 		})
@@ -194,6 +193,54 @@ func TestPlannedBlocks(t *testing.T) {
 			require.Greater(t, tries, blocks+blocks/10, "so it is the plan that helps")
 		})
 	})
+}
+
+func TestABlockWhosePlanNamesItsOwnGrainKeepsIt(t *testing.T) {
+	passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
+		own, other := w.key(0, 0), w.key(1, 0)
+		runs := func(plan ...string) (n int) {
+			require.NoError(t, w.call(ctx, w.silos[0], own, func(ctx context.Context, g *grain) error {
+				return txn.Planned(ctx, g, g.plan(plan...), func(ctx context.Context) error {
+					n++
+					return errors.Join(g.add(ctx, 1), g.call(ctx, other, credit(1)), g.add(ctx, 1))
+				})
+			}))
+			return n
+		}
+		require.Equal(t, []int{2, 1, 1}, []int{runs(other), runs(other, own), runs()})
+		require.EqualValues(t, 6, w.value(own))
+	}, host.PassFields)
+}
+
+func TestAPlannedReaderSeesOneMomentAmongPlannedWriters(t *testing.T) {
+	passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
+		keys := []string{w.key(0, 0), w.key(0, 1), w.key(1, 0), w.key(1, 1), w.key(2, 0)}
+		var reader sync.WaitGroup
+		defer reader.Wait()
+		reader.Go(func() {
+			for range 20 {
+				var sum atomic.Int64
+				read := func(ctx context.Context, g *grain) error {
+					v, err := g.state.Read(ctx)
+					sum.Add(v)
+					return err
+				}
+				assert.NoError(t, w.callAs(ctx, w.silos[0], w.key(2, 1), &look, func(ctx context.Context, g *grain) error {
+					return txn.Planned(ctx, g, g.plan(keys...), func(ctx context.Context) (err error) {
+						sum.Store(0)
+						for _, key := range keys {
+							err = errors.Join(err, g.call(ctx, key, read))
+						}
+						return err
+					})
+				}))
+				assert.Zero(t, sum.Load())
+				time.Sleep(time.Millisecond)
+			}
+		})
+		blocks, tries := w.transfers(ctx, false)
+		require.Less(t, tries, blocks+blocks/10)
+	}, host.PassFields)
 }
 
 func TestASlowPlannedBlockLosesItsPlace(t *testing.T) {

@@ -21,10 +21,10 @@ type Planner interface {
 	Away()
 	Back(ctx context.Context, next commit.Holder) error
 	// PassOwn is Away, if the attempt can pass the turn's grain on to others. It comes before each call that the attempt makes.
-	PassOwn(in *link.Branch)
+	PassOwn(in *link.Branch, to wire.ID)
 	// Enter asks for places at the turn's grain and at the planned ones. Whatever it returns, the grains that it names
 	// must hear how the attempt ends.
-	Enter(ctx context.Context, by commit.Holder, plan []wire.ID) ([]commit.Participant, link.PlanReply, error)
+	Enter(ctx context.Context, by commit.Holder) ([]commit.Participant, link.PlanReply, error)
 	// Await returns when the attempt is the first at the turn's grain, or ctx has ended.
 	Await(ctx context.Context, a commit.Attempt)
 }
@@ -119,16 +119,17 @@ func (h *Host) enterLines(coordinator string, r link.PlanRequest) link.PlanReply
 // planner implements Planner.
 type planner struct {
 	*turn
+	plan []wire.ID
 	mu   sync.Mutex // of gave: the block's function may make calls on several goroutines
 	gave bool
 }
 
 // Planner implements Opener.
-func (t *turn) Planner() Planner {
+func (t *turn) Planner(plan []wire.ID) Planner {
 	if t.method == nil || t.activation.anywhere() { // no call may run beside OnActivate, and workers have no state to wait for
 		return nil
 	}
-	return &planner{turn: t}
+	return &planner{turn: t, plan: plan}
 }
 
 func (p *planner) Away() {
@@ -144,7 +145,10 @@ func (p *planner) giveUp() {
 	}
 }
 
-func (p *planner) PassOwn(in *link.Branch) {
+func (p *planner) PassOwn(in *link.Branch, to wire.ID) {
+	if !slices.Contains(p.plan, to) || slices.Contains(p.plan, p.activation.id()) {
+		return // the plan is wrong, or says that the block comes back
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.gave && p.activation.passOwn(p.turn, in) {
@@ -181,9 +185,9 @@ type share struct {
 	err   error
 }
 
-func (p *planner) Enter(ctx context.Context, by commit.Holder, plan []wire.ID) (told []commit.Participant, reply link.PlanReply, err error) {
+func (p *planner) Enter(ctx context.Context, by commit.Holder) (told []commit.Participant, reply link.PlanReply, err error) {
 	h := p.activation.host
-	shares := h.shares(p.activation.id(), plan)
+	shares := h.shares(p.activation.id(), p.plan)
 	if reply = h.enterLines(h.Addr, link.PlanRequest{By: by, Steps: shares[0].steps}); reply.Late || len(shares) == 1 {
 		return nil, reply, nil // the coordinator's silo hears of every end
 	}

@@ -308,7 +308,7 @@ func (a *activation) call(ctx context.Context, to wire.ID, c wire.Invocation, ro
 	own := t != nil && t.activation == a
 	if own {
 		if in := t.opened.Load(); in != nil && in.PassOwn != nil && in == link.BranchOf(wire.BlockOf(ctx)) {
-			in.PassOwn(in)
+			in.PassOwn(in, to)
 		}
 	}
 	if own && t.traits&reentrant != 0 && !c.Traits().OneWay {

@@ -30,6 +30,9 @@ func (a *activation) readable(ctx context.Context, c *cell, in *link.Branch) err
 	if c.dirty && c.owner == attempt {
 		return nil
 	}
+	if attempt.N > 1 { // the attempt before is aborted, and the notice may still be on its way
+		c.versions.Finished(commit.Attempt{ID: attempt.ID, N: attempt.N - 1}, false, false)
+	}
 	if c.owner != attempt && c.versions.Undecided(c.planned) && !a.host.lines.has(commit.Place{Attempt: attempt, Grain: a.id()}) {
 		if !a.outwaitPlanned(ctx, c, in) {
 			return errGivesWay

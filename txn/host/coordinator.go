@@ -248,7 +248,7 @@ func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Op
 		root = opener.Root()
 	}
 	if opener != nil && cl.Plan != nil {
-		x.planner = opener.Planner()
+		x.planner = opener.Planner(cl.Plan)
 	}
 	x.light = cl.ReadOnly || root.ReadOnly
 	var before uint32

@@ -452,7 +452,7 @@ func TestReadAtomicIsRefusedBesideOlderSilos(t *testing.T) {
 	require.Zero(t, ran)
 }
 
-func (*turn) Planner() host.Planner { return nil }
+func (*turn) Planner([]wire.ID) host.Planner { return nil }
 
 func (*turn) Below(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	return context.WithCancelCause(ctx)

@@ -44,7 +44,7 @@ func (x *execution) enter(ctx context.Context) (told []commit.Participant, away 
 		x.block.SetTime(max(x.clock.at(x.Now()), after+1))
 		by := x.block.Holder()
 		x.using.Unlock()
-		more, reply, err := x.planner.Enter(ctx, by, x.cl.Plan)
+		more, reply, err := x.planner.Enter(ctx, by)
 		told, after = append(told, more...), reply.After
 		if x.planned = err == nil && !reply.Late; x.planned || err != nil {
 			break

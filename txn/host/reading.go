@@ -43,7 +43,7 @@ func (x *execution) mode() (m link.Mode) {
 	if x.cl.ReadOnly {
 		m |= link.ModeReadOnly
 	}
-	if x.light && !x.logs {
+	if x.light && !x.logs && !x.planned {
 		m |= link.ModeLight
 	}
 	if x.passes() {
@@ -60,7 +60,7 @@ func (x *execution) mayAsk(d commit.Decision) bool {
 	switch {
 	case x.rooted && !x.light: // a retry of the call must not run the method again
 		return false
-	case len(d.Reads) > 0 && x.logs:
+	case len(d.Reads) > 0 && (x.logs || x.planned): // what a planned attempt has read is seldom decided yet
 		return false
 	}
 	return !x.missed || len(d.Checks) == 0
