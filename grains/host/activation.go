@@ -128,6 +128,7 @@ type cell struct {
 	dirty    bool           // holds a draft of owner's
 	inPlan   bool           // owner follows a plan
 	planned  commit.Attempt // the last that did so, and has made a version
+	reader   commit.Attempt // the last that has passed the lock on after it had only read this state
 	// The encodings of the current version and of the draft, if they are large enough for patches.
 	base, draft []byte
 }

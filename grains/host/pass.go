@@ -46,8 +46,12 @@ func (a *activation) pass(in *link.Branch) (passed bool, wounds []commit.Attempt
 	}
 	in.Passed(a.id())
 	for _, c := range a.cells {
-		if c.dirty && c.owner == in.Holder.Attempt {
+		switch {
+		case c.owner != in.Holder.Attempt:
+		case c.dirty:
 			c.install()
+		default:
+			c.reader = c.owner
 		}
 	}
 	return true, a.signal(out)

@@ -212,6 +212,47 @@ func TestABlockWhosePlanNamesItsOwnGrainKeepsIt(t *testing.T) {
 	}, host.PassFields)
 }
 
+func TestABlockThatCallsMoreOftenThanPlannedRunsTwice(t *testing.T) {
+	passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
+		other, runs := w.key(1, 0), 0
+		require.NoError(t, w.call(ctx, w.silos[0], w.key(0, 0), func(ctx context.Context, g *grain) error {
+			return txn.Planned(ctx, g, g.plan(other), func(ctx context.Context) error {
+				runs++
+				return errors.Join(g.call(ctx, other, credit(1)), g.call(ctx, other, credit(1)))
+			})
+		}))
+		require.Equal(t, 2, runs)
+		require.EqualValues(t, 2, w.value(other))
+	})
+}
+
+func TestAWriterWaitsForWhoHasReadTheStateAndPassedTheLockOn(t *testing.T) {
+	passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
+		hot, runs := w.key(1, 0), 0
+		var first sync.WaitGroup
+		first.Go(func() {
+			assert.NoError(t, w.call(ctx, w.silos[0], w.key(0, 0), func(ctx context.Context, g *grain) error {
+				return txn.Planned(ctx, g, g.plan(hot), func(ctx context.Context) error {
+					runs++
+					defer time.Sleep(10 * time.Millisecond)
+					return g.call(ctx, hot, func(ctx context.Context, g *grain) error {
+						_, err := g.other.Read(ctx)
+						return errors.Join(err, g.add(ctx, 1))
+					})
+				})
+			}))
+		})
+		time.Sleep(time.Millisecond)
+		require.NoError(t, w.call(ctx, w.silos[0], hot, func(ctx context.Context, g *grain) error {
+			return txn.Atomic(ctx, g, func(ctx context.Context) error {
+				return g.other.Update(ctx, func(v *int64) error { *v++; return nil })
+			})
+		}))
+		first.Wait()
+		require.Equal(t, 1, runs)
+	})
+}
+
 func TestAPlannedReaderSeesOneMomentAmongPlannedWriters(t *testing.T) {
 	passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
 		keys := []string{w.key(0, 0), w.key(0, 1), w.key(1, 0), w.key(1, 1), w.key(2, 0)}

@@ -47,7 +47,7 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) er
 	if a.host.faults.loadTwice && c.owner == in.Holder.Attempt && !c.dirty {
 		c.versions.Unknown()
 	}
-	if err := a.readable(ctx, c, in); err != nil {
+	if err := a.readable(ctx, c, in, update); err != nil {
 		a.rest()
 		return a.doom(in, field, err)
 	}

@@ -24,8 +24,8 @@ const (
 
 var errGivesWay = fmt.Errorf("the atomic block gives way to blocks with a plan: %w", wire.ErrAborted)
 
-// readable waits until the attempt that has the lock may read a state. a.mu is held before and after.
-func (a *activation) readable(ctx context.Context, c *cell, in *link.Branch) error {
+// readable waits until the attempt that has the lock may read a state, or update it. a.mu is held before and after.
+func (a *activation) readable(ctx context.Context, c *cell, in *link.Branch, update bool) error {
 	attempt := in.Holder.Attempt
 	if c.dirty && c.owner == attempt {
 		return nil
@@ -33,11 +33,15 @@ func (a *activation) readable(ctx context.Context, c *cell, in *link.Branch) err
 	if attempt.N > 1 { // the attempt before is aborted, and the notice may still be on its way
 		c.versions.Finished(commit.Attempt{ID: attempt.ID, N: attempt.N - 1}, false, false)
 	}
+	waited := update && a.turnstile.Passed(c.reader)
+	if waited { // nothing would keep this attempt's decision from overtaking the reader's, and all behind that would fail
+		a.waitWhile(ctx, giveWayAfter, func() bool { return a.turnstile.Passed(c.reader) })
+	}
 	if c.owner != attempt && c.versions.Undecided(c.planned) && !a.host.lines.has(commit.Place{Attempt: attempt, Grain: a.id()}) {
 		if !a.outwaitPlanned(ctx, c, in) {
 			return errGivesWay
 		}
-	} else if !c.versions.Unsettled() {
+	} else if !waited && !c.versions.Unsettled() {
 		return nil
 	}
 	if !a.waitWhile(ctx, outcomeTime, c.versions.Unsettled) && ctx.Err() == nil {

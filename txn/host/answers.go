@@ -74,6 +74,9 @@ func (c *Coordinator) Ask(ctx context.Context, addr string, a commit.Attempt) (l
 
 // Forgo implements host.Coordinator. If the leader does not hear it, those who wait for the attempt give up after orderTime.
 func (c *Coordinator) Forgo(a commit.Attempt) {
+	if !c.Forgoes() {
+		return
+	}
 	go func() { // ends after orderTime
 		ctx, cancel := context.WithTimeout(c.life, orderTime)
 		defer cancel()

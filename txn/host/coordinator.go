@@ -38,6 +38,8 @@ type Config struct {
 	Settle time.Duration
 	// Format is the newest form of entries that all silos know; nil: the first. See view.Table.Format.
 	Format func() int
+	// Forgoes says whether the leader knows link.OpForgo, which passing locks on requires. Default Leader.TakesAll.
+	Forgoes func() bool
 	// Committed says that a block has changed a variable, and at which position of the ledger at the latest; nil:
 	// nobody wants to know.
 	Committed func(variable wire.ID, pos uint64)
@@ -100,6 +102,9 @@ func New(c Config) *Coordinator {
 	}
 	if c.Format == nil {
 		c.Format = func() int { return 1 }
+	}
+	if c.Forgoes == nil {
+		c.Forgoes = c.Leader.TakesAll
 	}
 	if c.Check == nil {
 		c.Check = func(commit.Decision) error { return nil }
@@ -302,6 +307,7 @@ func (x *execution) attempt(ctx context.Context) commit.Verdict {
 	}
 	err := x.run(wire.WithBlock(inside, branch), branch)
 	doom := branch.Err()
+	x.keeps = x.keeps || doom != nil && !errors.Is(doom, commit.ErrWounded)
 	x.logs = x.logs || doom != nil // a state that was unlocked may have changed between two calls
 	if err == nil && doom == nil && ctx.Err() == nil {
 		return x.submit(inside, branch)

@@ -21,13 +21,14 @@ const (
 type planning struct {
 	planner host.Planner // nil: the block has no plan, or none that can be followed
 	planned bool         // the attempt has its places
+	keeps   bool         // it passes no locks on: an earlier attempt may have come back to one
 	entered time.Time    // when it got them
 }
 
 // passes says whether the next attempt may pass locks on before it is submitted. That requires a leader that orders
 // decisions, and a function that does not wait for a client. A block that spans ledgers keeps its locks.
 func (x *execution) passes() bool {
-	return (x.tries == 0 || x.planned) && x.Silo && x.guest == nil && x.Leader.Ledgers.Count == 0 && x.Format() >= checksFormat
+	return (x.tries == 0 || x.planned) && !x.keeps && x.Silo && x.guest == nil && x.Leader.Ledgers.Count == 0 && x.Forgoes()
 }
 
 // enter gets the next attempt its places, if it has a plan, and returns who must hear how it ends. If away is true, the
