@@ -62,15 +62,7 @@ func (l *line) send() {
 func (n *Node) connect(id device.PeerID, s *session.Session) (leave func()) {
 	l := &line{session: s}
 	n.lines[id] = l
-	s.HandleNotify(session.ServiceSync, func(b []byte) error {
-		message, err := device.DecodeMessage(b)
-		n.step(func(m *device.Machine) {
-			if err == nil && n.lines[id] == l {
-				err = m.Receive(id, message)
-			}
-		})
-		return err
-	})
+	s.HandleNotify(session.ServiceSync, func(b []byte) error { return n.receive(id, l, b) })
 	return func() {
 		n.step(func(*device.Machine) {
 			if n.lines[id] == l {
@@ -78,6 +70,23 @@ func (n *Node) connect(id device.PeerID, s *session.Session) (leave func()) {
 			}
 		})
 	}
+}
+
+// receive gives the machine a message that has come over a line.
+func (n *Node) receive(id device.PeerID, l *line, b []byte) error {
+	message, err := device.DecodeMessage(b)
+	if err != nil {
+		return err
+	}
+	n.step(func(m *device.Machine) {
+		if n.lines[id] == l {
+			err = m.Receive(id, message)
+		}
+	})
+	if message.Handed != nil {
+		n.writer.answered()
+	}
+	return err
 }
 
 // drop tells the machine that a line has ended. The caller holds mu.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/edge/store"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 const writeTime = 2 * time.Millisecond
@@ -88,5 +90,84 @@ func TestALoopHoldsHandInsBackForALimitedTime(t *testing.T) {
 		require.Zero(t, p.handedIn())
 		p.write(1)
 		require.Equal(t, held+1, p.handedIn())
+	})
+}
+
+// answer ends the hand-in that is under way with a receipt for all of it.
+func (p page) answer() {
+	p.silo.mu.Lock()
+	queue := p.silo.queue
+	p.silo.mu.Unlock()
+	for _, b := range slices.Backward(queue) {
+		m, err := device.DecodeMessage(b)
+		require.NoError(p.t, err)
+		if m.HandIn != nil {
+			last := m.HandIn.Changes[len(m.HandIn.Changes)-1]
+			handed := &commit.Handed{Sequences: []commit.Answered{
+				{Sequence: last.Sequence(), Receipt: commit.Receipt{Count: last.Number, Sum: last.Sum}},
+			}}
+			require.NoError(p.t, p.receive(device.Silo, p.silo, (&device.Message{Handed: handed}).Append(nil)))
+			return
+		}
+	}
+}
+
+// paced writes with a pause after each write. The silo answers at once, and the machine gets its ticks. It returns the numbers,
+// from 1, of the writes that a hand-in has followed at once. No hand-in may leave later in a pause.
+func (p page) paced(writes int, pause time.Duration) (followed []int) {
+	p.step(func(*device.Machine) { p.startTicks(p.life) })
+	for i := 1; i <= writes; i++ {
+		before := p.handedIn()
+		p.write(1)
+		synctest.Wait()
+		after := p.handedIn()
+		if after > before {
+			require.Equal(p.t, i, after)
+			followed = append(followed, i)
+			p.answer()
+		}
+		time.Sleep(pause)
+		require.Equal(p.t, after, p.handedIn())
+	}
+	return followed
+}
+
+func TestAStreamIsHandedInSeldomAndRightAfterAWrite(t *testing.T) {
+	for _, pause := range []time.Duration{3 * time.Millisecond, 16 * time.Millisecond, 45 * time.Millisecond} {
+		inPage(t, func(p page) {
+			held := int((streamTime-1)/(pause+writeTime)) + 1
+			first := streamPauses + 1
+			writes := first + 2*held + 1
+			require.Equal(t, []int{1, 2, 3, 4, first + held, first + 2*held}, p.paced(writes, pause))
+
+			time.Sleep(streamGap - pause)
+			synctest.Wait()
+			require.Equal(t, writes, p.handedIn(), "the stream has ended")
+			p.answer()
+
+			time.Sleep(device.TickTime)
+			p.write(1)
+			synctest.Wait()
+			require.Equal(t, writes+1, p.handedIn(), "a single write does not wait")
+		})
+	}
+}
+
+func TestSlowWritesAreNoStream(t *testing.T) {
+	for _, pause := range []time.Duration{70 * time.Millisecond, time.Second} {
+		inPage(t, func(p page) { require.Len(t, p.paced(20, pause), 20) })
+	}
+}
+
+func TestAPageStoresAnAnswerBeforeTheNextWrite(t *testing.T) {
+	inPage(t, func(p page) {
+		p.write(1)
+		synctest.Wait()
+		p.answer()
+		require.Zero(t, p.Status().Pending)
+		synctest.Wait() // no time passes
+		p.writer.mu.Lock()
+		defer p.writer.mu.Unlock()
+		require.Empty(t, p.writer.records)
 	})
 }
