@@ -147,8 +147,8 @@ chaos: ## inject faults into a cluster under load and check the results, with SE
 	$(GO) run ./integration/chaos --seed $(or $(SEED),1) --seeds $(or $(SEEDS),20) $(ARGS)
 
 .PHONY: chaos-ledgers
-chaos-ledgers: ## inject faults into 20 clusters with six ledgers for three minutes each, TOGETHER at once (default 2), and count their blocks (32 minutes of two idle cores; requires root)
-	$(GO) run ./integration/chaos --only seeds --ledgers 6 --paced --duration 3m --seed $(or $(SEED),1) --seeds $(or $(SEEDS),20) --together $(or $(TOGETHER),2) $(ARGS)
+chaos-ledgers: ## inject faults into 20 clusters with six ledgers for three minutes each, TOGETHER at once (default 1), and count their blocks (70 minutes of two idle cores; requires root)
+	$(GO) run ./integration/chaos --only seeds --ledgers 6 --paced --duration 3m --seed $(or $(SEED),1) --seeds $(or $(SEEDS),20) --together $(or $(TOGETHER),1) $(ARGS)
 
 .PHONY: soak
 soak: ## inject random faults for 10 minutes, with one seed, SEED (default 1)
