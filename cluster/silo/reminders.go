@@ -2,7 +2,6 @@ package silo
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/engine"
@@ -26,8 +25,14 @@ const settleWithin, settleAgain = time.Second, 20 * time.Millisecond
 type settler struct {
 	reminders *reminder.Service
 
-	mu     sync.Mutex
-	within time.Duration
+	// within has one value, and is a lock too. Simulated time would stand still while somebody waits for a mutex.
+	within chan time.Duration
+}
+
+func newSettler() *settler {
+	s := &settler{within: make(chan time.Duration, 1)}
+	s.within <- settleWithin
+	return s
 }
 
 func (s *settler) settle(table *view.Table, rows []view.Row) {
@@ -37,14 +42,14 @@ func (s *settler) settle(table *view.Table, rows []view.Row) {
 			slots[kind] = append(slots[kind], r.Slot)
 		}
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), s.within)
+	ctx, cancel := context.WithTimeout(context.Background(), <-s.within)
 	defer cancel()
 	for kind, of := range slots {
 		s.reminders.Settle(ctx, kind, of)
 	}
-	if s.within = settleWithin; ctx.Err() != nil {
-		s.within = settleAgain
+	next := settleWithin
+	if ctx.Err() != nil {
+		next = settleAgain
 	}
+	s.within <- next
 }

@@ -411,7 +411,7 @@ func (s *run) host(context.Context) (err error) {
 	directory := blocks.Directory{Blocks: s.blocks, Ledger: s.ledger, Applied: s.group.WaitApplied}
 	s.grains.Directory, router.Slot = directory, s.grains.Slot
 	s.grains.States = blocks.NewProviders(directory, s.config.States)
-	settler := &settler{within: settleWithin}
+	settler := newSettler()
 	s.membership.seal = func(rows []view.Row, drained func([]view.Row)) {
 		both := drainedByBoth(func(rows []view.Row) {
 			settler.settle(s.views.Current(), rows)

@@ -149,7 +149,9 @@ func (p *planner) PassOwn(in *link.Branch, to wire.ID) {
 	if !slices.Contains(p.plan, to) || slices.Contains(p.plan, p.activation.id()) {
 		return // the plan is wrong, or says that the block comes back
 	}
-	p.mu.Lock()
+	if !p.mu.TryLock() { // another call is at it, or the attempt is over
+		return
+	}
 	defer p.mu.Unlock()
 	if !p.gave && p.activation.passOwn(p.turn, in) {
 		p.giveUp()
