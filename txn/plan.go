@@ -42,7 +42,7 @@ func PlannedValue[T any](ctx context.Context, c grains.Caller, plan Plan, f func
 
 func (p Plan) run(ctx context.Context, c grains.Caller, block wire.Closure) error {
 	if len(p) > MaxPlan {
-		return fmt.Errorf("a plan names %d calls, and the limit is %d. Name only the busy grains: %w", len(p), MaxPlan, grains.ErrTooLarge)
+		return fmt.Errorf("a plan names %d calls, and the limit is %d. Split the block, or use Atomic: %w", len(p), MaxPlan, grains.ErrTooLarge)
 	}
 	block.Plan = make([]wire.ID, 0, len(p))
 	for _, ref := range p {

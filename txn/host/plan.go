@@ -22,7 +22,7 @@ type planning struct {
 	planner host.Planner // nil: the block has no plan, or none that can be followed
 	planned bool         // the attempt has its places
 	keeps   bool         // it passes no locks on: an earlier attempt may have come back to one
-	entered time.Time    // when it got them
+	entered time.Time    // when the attempt got its places
 }
 
 // passes says whether the next attempt may pass locks on before it is submitted. That requires a leader that orders
