@@ -200,6 +200,68 @@ func TestABlockThatOnlyReadsHasNoEntry(t *testing.T) {
 	})
 }
 
+// A writer moves money between two accounts in the middle of each try. It would wait for ever for a reader's lock.
+func TestAReaderOfBusyStatesHasNoEntry(t *testing.T) {
+	everywhere(t, func(t *testing.T, c *graintest.Cluster, at grains.Caller) { readBusyStates(t, c, at, true) })
+	t.Run("several ledgers", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			c := graintest.StartWith(t, graintest.Config{Silos: 3, Ledgers: 2, Grains: bank.Grains()})
+			readBusyStates(t, c, c, false)
+		})
+	})
+}
+
+func readBusyStates(t *testing.T, c *graintest.Cluster, at grains.Caller, oneLedger bool) {
+	ctx, accounts := t.Context(), []bank.AccountID{"a", "b", "c", "d", "e", "f"}
+	_, err := bank.GetAccount(c, "a").Deposit(ctx, 100)
+	require.NoError(t, err)
+	moves := 0
+	move := func() error {
+		moves++
+		_, err := bank.GetAccount(c, "a").Transfer(ctx, "b", 1, "note")
+		return err
+	}
+	// sum adds up all accounts, or the first and what a variable says that it has sent.
+	sum := func(sent bank.AccountID, accounts ...bank.AccountID) (runs int) {
+		total, err := txn.ReadAtomic(ctx, at, func(in context.Context) (total int64, err error) {
+			runs++
+			for i, account := range accounts {
+				balance, err := bank.GetAccount(at, account).Balance(in)
+				if i == 0 && err == nil {
+					err = move()
+				}
+				if total += balance; err != nil {
+					return 0, err
+				}
+			}
+			if sent == "" {
+				return total, nil
+			}
+			time.Sleep(time.Second) // simulated: the replicas have the move
+			n, err := bank.Sent.At(at, sent).Value(in)
+			return total + n, err
+		})
+		require.NoError(t, err)
+		require.EqualValues(t, 100, total)
+		return runs
+	}
+	position := func() float64 {
+		time.Sleep(2 * time.Second) // simulated: all silos have applied everything
+		return metricSum(t, c, `martinelli_log_position.*log="ledger"`)
+	}
+	sum("", accounts...) // nodes take numbers for their ids
+	before := position()
+	require.NoError(t, move())
+	each := position() - before
+	before, moves = before+each, 0
+	require.Equal(t, 2, sum("", accounts...))
+	require.Equal(t, 2, sum("quiet", accounts...))
+	if oneLedger {
+		require.Equal(t, 4, sum("a", "a"), "the third run copies the busy variable, and the fourth reads it at the cut")
+	}
+	require.Equal(t, each*float64(moves), position()-before, "all entries are those of moves")
+}
+
 // A state that was written by patches is whole in the ledger, where the next silo loads it.
 func TestALargeStateSurvivesItsSilo(t *testing.T) {
 	t.Parallel()
@@ -245,7 +307,7 @@ func TestALargeStateTravelsByDifference(t *testing.T) {
 	})
 }
 
-// Each try that unlocks the account between its two reads fails, so the second one keeps the lock.
+// The first try fails, because the account changes between its two reads. The second reads a cut.
 func TestAReaderThatComesBackDoesNotStarve(t *testing.T) {
 	everywhere(t, func(t *testing.T, c *graintest.Cluster, at grains.Caller) {
 		var stop atomic.Bool

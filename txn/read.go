@@ -14,9 +14,11 @@ var ErrUnsupported = wire.ErrUnsupported
 // in the grains that it calls, show all or none of the changes of each block, and all of those that had returned before.
 // Writes to variables outside of blocks show as they arrive.
 //
-// f may run several times. If blocks change its variables meanwhile, it runs on copies of them, which costs as much as
-// reading them whole. Only the variables that f reads itself are copied, and only if it reads no State: otherwise a
-// variable that blocks change all the time may keep it from ending before ctx does.
+// f may run several times. If blocks change its states meanwhile, it runs on their values of one moment, without locks.
+// It locks them only as a last resort: see docs/transactions.md. If blocks change its variables meanwhile, it runs on
+// copies of them, which costs as much as reading them whole. Only the variables that f reads itself are copied. Another
+// one that blocks change all the time may keep it from ending before ctx does. So may any, if f reads a State in a
+// cluster with several ledgers.
 //
 // Inside another block it is f under [Validate]. Errors: those of f, ErrAborted, ErrReadOnly for a change, and
 // ErrUnsupported.

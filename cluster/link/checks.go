@@ -29,6 +29,9 @@ const (
 	ModePass
 	// ModePlanned: the attempt has places in the lines of grains; see commit.Lines.
 	ModePlanned
+	// ModeCut: the attempt takes no lock, and reads the values that the leaders keep for its block; see commit.Cut. It
+	// comes with ModeLight, by which an older silo goes.
+	ModeCut
 )
 
 // Calls notes a call that the attempt makes under ctx. After one under txn.Validate, all its reads are checked: grains in

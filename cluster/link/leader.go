@@ -36,6 +36,9 @@ type LeaderRequest struct {
 	Slack time.Duration
 	// Forgone is the attempt of OpForgo.
 	Forgone commit.Attempt
+	// Cut names a block that reads a commit.Cut. OpValidate then keeps the current values of Reads for it, and OpLoad
+	// answers with the kept value if there is one. Older leaders ignore it.
+	Cut commit.ID
 }
 
 // MaxSlack bounds LeaderRequest.Slack.
@@ -109,10 +112,11 @@ const (
 // LeaderReply answers a LeaderRequest.
 type LeaderReply struct {
 	Status  LeaderStatus
+	Cut     commit.Moment  // of OpValidate with Cut
 	Result  []byte         // of OpPropose
 	Version commit.Attempt // of OpLoad
 	Value   []byte         // of OpLoad; nil if never written
-	Stale   []commit.Read  // of OpValidate
+	Stale   []commit.Read  // of OpValidate; of OpLoad with Cut, the current version if that is known
 	Since   commit.Since   // of OpValidate
 	Leader  view.SiloID    // of LeaderElsewhere; "" if not known
 	Addr    string         // of Leader: it may be in no view yet
@@ -210,6 +214,7 @@ func (r *LeaderRequest) Append(b []byte) []byte {
 		}
 		b = appendChecks(appendChecks(b, 16, r.Checks), 17, r.Copies)
 	}
+	b = appendUint(appendUint(b, 24, r.Cut.Client), 25, r.Cut.Seq)
 	b = appendUint(b, 5, protowire.EncodeBool(r.Pass))
 	return appendUint(appendUint(b, 6, uint64(r.Ledger)), 13, r.Ticket)
 }
@@ -262,6 +267,10 @@ func DecodeLeaderRequest(b []byte) (*LeaderRequest, error) {
 			r.Copies, err = decodeCheck(f, r.Copies)
 		case 18:
 			r.Locked, err = f.Bool()
+		case 24:
+			r.Cut.Client, err = f.Uint()
+		case 25:
+			r.Cut.Seq, err = f.Uint()
 		}
 		return err
 	})
@@ -292,7 +301,7 @@ func (r *LeaderReply) Append(b []byte) []byte {
 	b = appendText(b, 7, r.Detail)
 	b = appendText(b, 8, r.Addr)
 	b = appendUint(appendUint(b, 9, r.Applied), 21, r.Ticket)
-	b = appendUint(b, 16, r.Since.Pos)
+	b = appendUint(appendUint(b, 16, r.Since.Pos), 24, uint64(r.Cut))
 	b = appendUint(b, 17, protowire.EncodeBool(r.Since.Changed))
 	b = appendUint(b, 18, protowire.EncodeBool(r.Since.Missed))
 	for _, d := range r.Since.Deltas {
@@ -359,6 +368,9 @@ func DecodeLeaderReply(b []byte) (*LeaderReply, error) {
 			r.Ticket, err = f.Uint()
 		case 20:
 			r.TakesAll, err = f.Bool()
+		case 24:
+			n, err = f.Uint()
+			r.Cut = commit.Moment(n)
 		case 16:
 			r.Since.Pos, err = f.Uint()
 		case 17:

@@ -9,6 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // serveLeader is the handler of link.ServicePropose.
@@ -24,6 +25,12 @@ func (s *run) serveLeader(ctx context.Context, from actor.Peer, payload []byte) 
 		for _, c := range r.Copies {
 			if err := s.unreadable(ctx, from, wire.Reading{Variable: c.Variable}); err != nil {
 				return (&link.LeaderReply{Status: link.LeaderDenied, Detail: err.Error()}).Append(nil), nil
+			}
+		}
+		if r.Cut != (commit.ID{}) { // it replaces the cut of that block
+			if err := s.mayUse(ctx, from.Principal, r.Cut.Client); err != nil {
+				o := outcomeOf(nil, notAdmitted{err})
+				return (&link.LeaderReply{Status: o.Status, Detail: o.Detail}).Append(nil), nil
 			}
 		}
 		if r.Op == link.OpPropose {
@@ -83,6 +90,9 @@ func (s *run) lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply
 		if !group.IsLeader() {
 			return elsewhere()
 		}
+		if reply := s.cuts.Load(ledger, r); reply != nil {
+			return reply
+		}
 		if err := ledger.Await(ctx, r.Key); err != nil {
 			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 		}
@@ -101,6 +111,9 @@ func (s *run) lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply
 		}
 		if err != nil {
 			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
+		}
+		if r.Cut != (commit.ID{}) {
+			return s.cuts.Take(ledger, r, s.config.MaxMessage/2)
 		}
 		// Checks that hold now also held when the reads were validated.
 		reply := &link.LeaderReply{Status: link.LeaderOK, Stale: ledger.Validate(r.Reads)}

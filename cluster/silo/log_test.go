@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -98,6 +99,45 @@ func TestAValidationGivesNoDeltasOfWhatAClientMayNotRead(t *testing.T) {
 		require.Empty(t, reply.Since.Deltas)
 		require.Equal(t, link.LeaderDenied, reply.Status)
 		require.Contains(t, reply.Detail, "bank.sent/secret: not that one")
+	})
+}
+
+// Another leader may have committed more by now.
+func TestALeaderThatIsCutOffGivesNoCut(t *testing.T) {
+	withSilosOf(t, Config{}, func(t *testing.T, runs []*run, _ *actor.Node) {
+		s := runs[slices.IndexFunc(runs, func(s *run) bool { return s.group.IsLeader() })]
+		take := func() commit.Moment {
+			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+			defer cancel()
+			return s.lead(ctx, &link.LeaderRequest{Op: link.OpValidate, Cut: commit.ID{Client: 1, Seq: 1}, Reads: []commit.Read{{}}}).Cut
+		}
+		require.Equal(t, commit.CutAt, take())
+		for _, other := range runs {
+			if other != s {
+				s.config.Network.Cut(s.addr, other.addr)
+				defer s.config.Network.Heal(s.addr, other.addr)
+			}
+		}
+		require.Equal(t, commit.NoCut, take())
+		require.True(t, s.group.IsLeader(), "it does not know yet")
+	})
+}
+
+func TestAClientTakesCutsForItsOwnBlocksAndSeesNoValue(t *testing.T) {
+	atTheLeader(t, Config{}, func(t *testing.T, s *run, client *actor.Node) {
+		_, err := bank.GetAccount(wire.NewCaller(&s.engine), "a").Deposit(t.Context(), 1)
+		require.NoError(t, err)
+		key := commit.StateKey{Grain: wire.NewID("bank.Account", "a"), State: 1}
+		take := func(principal string) *link.LeaderReply {
+			number, err := s.blocks.RegisterFor(t.Context(), commit.OwnerOf(principal))
+			require.NoError(t, err)
+			return askAs(t, client, s, &link.LeaderRequest{Op: link.OpValidate, Cut: commit.ID{Client: number, Seq: 1}, Reads: []commit.Read{{Key: key}}})
+		}
+		own := take("")
+		require.NotEqual(t, commit.NoCut, own.Cut)
+		require.Len(t, own.Stale, 1)
+		require.Nil(t, own.Value)
+		require.Equal(t, link.LeaderDenied, take("alice").Status)
 	})
 }
 

@@ -59,6 +59,7 @@ type run struct {
 	variables  *variables.Host
 	grains     *grains.Host
 	blocks     *blocks.Coordinator
+	cuts       blocks.Cuts
 	tickets    tickets
 	decisions  decisionOrder
 	flows      *dataflow.Host

@@ -283,7 +283,7 @@ func (a *activation) enter(ctx context.Context, t *turn, back back, r *running) 
 			return false, a.tooLate(t, r)
 		}
 		if !a.anywhere() { // which has nothing to lock
-			by = t.in.Holder
+			by = holder(t.in, t.from != nil || len(t.chain) > 0)
 		}
 		if t.in.Mode&link.ModePlanned != 0 && back.within == 0 {
 			a.host.lines.await(ctx, commit.Place{Attempt: t.in.Holder.Attempt, Grain: a.id()})

@@ -63,6 +63,17 @@ func (h *Host) Waiting() (n int) {
 	return n
 }
 
+// Locked says whether the attempt of b has the lock of a grain here.
+func (h *Host) Locked(b wire.Block) (locked bool) {
+	for _, a := range h.activations() {
+		a.wake()
+		by, _ := a.turnstile.Held()
+		a.rest()
+		locked = locked || by.Attempt == link.BranchOf(b).Holder.Attempt
+	}
+	return locked
+}
+
 // Yielded is how many turns here were given up and wait to come back.
 func (h *Host) Yielded() (n int) {
 	for _, a := range h.activations() {

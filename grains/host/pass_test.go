@@ -226,6 +226,34 @@ func TestABlockThatCallsMoreOftenThanPlannedRunsTwice(t *testing.T) {
 	})
 }
 
+// A goroutine of the method is still inside Update when the call returns. It must find the state as it was.
+func TestALockIsNotPassedOnWhileAStateIsInUse(t *testing.T) {
+	passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
+		other := w.key(1, 0)
+		for _, lingers := range []bool{false, true} {
+			require.NoError(t, w.call(ctx, w.silos[0], w.key(0, 0), func(ctx context.Context, g *grain) error {
+				return txn.Planned(ctx, g, g.plan(other), func(ctx context.Context) error {
+					over := make(chan struct{})
+					var late sync.WaitGroup
+					defer late.Wait()
+					defer close(over)
+					err := g.call(ctx, other, func(ctx context.Context, g *grain) error {
+						err := g.add(ctx, 1)
+						if lingers {
+							late.Go(func() { _ = g.other.Update(ctx, func(*int64) error { <-over; return errDeclined }) })
+							synctest.Wait()
+						}
+						return err
+					})
+					assert.Equal(t, lingers, w.silos[1].host.Locked(wire.BlockOf(ctx)))
+					return err
+				})
+			}))
+		}
+		require.EqualValues(t, 2, w.value(other))
+	})
+}
+
 func TestAWriterWaitsForWhoHasReadTheStateAndPassedTheLockOn(t *testing.T) {
 	passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
 		hot, runs := w.key(1, 0), 0

@@ -35,9 +35,11 @@ type attempt struct {
 	planned     bool // it may have places in lines
 	submitted   bool
 	wounded     bool      // an older block needs what it holds here
-	heard       time.Time // when it, or its coordinator, gave the last sign of life
 	asked       bool      // a question about it is on its way to its coordinator
+	heard       time.Time // when it, or its coordinator, gave the last sign of life
 	missed      int       // so many questions since then were not answered
+
+	given map[commit.StateKey]commit.Value // what it has read without a lock
 }
 
 // visit is what one attempt did at one activation.

@@ -39,6 +39,9 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) er
 	if err := a.goOn(ctx); err != nil {
 		return err
 	}
+	if in.Mode&link.ModeCut != 0 {
+		return a.readCut(ctx, t, in, field, update)
+	}
 	if err := a.lock(ctx, t, in); err != nil {
 		return fmt.Errorf("state %s of %s: %w", field.Name(), a.id(), err)
 	}

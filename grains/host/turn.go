@@ -260,7 +260,7 @@ func (t *turn) Open(b *link.Branch) {
 		a.host.presence.expect(b.Holder.Attempt, b.Coordinator)
 	}
 	a.wake()
-	signals := a.signal(a.turnstile.OpenBlock(t.call, b.Holder))
+	signals := a.signal(a.turnstile.OpenBlock(t.call, holder(b, true)))
 	a.rest()
 	if late != nil {
 		late()

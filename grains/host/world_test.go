@@ -31,6 +31,10 @@ import (
 type world struct {
 	refusing atomic.Bool // questions to coordinators find their ports closed
 	planless atomic.Bool // silos know no plans of others, as in the first release
+	cutless  atomic.Bool // the leader knows no cuts
+	modeless atomic.Bool // nor do silos that are called by others
+
+	cuts atomic.Pointer[blocks.Cuts]
 
 	t       *testing.T
 	network *actor.Network
@@ -172,6 +176,7 @@ func unseen(t *testing.T, silos int, faults ...host.Fault) *world {
 
 // with gives the world its silos.
 func (w *world) with(silos int, faults ...host.Fault) *world {
+	w.cuts.Store(&blocks.Cuts{})
 	for i := range silos {
 		n := &node{id: view.SiloID(fmt.Sprint("store-", i)), addr: fmt.Sprint("silo-", i), views: &view.Holder{}}
 		w.silos = append(w.silos, n)
@@ -246,6 +251,12 @@ func (w *world) host(n *node, faults []host.Fault) {
 	n.host.States = &blocks.States{Blocks: n.blocks, Ledger: w.ledger, Applied: func(ctx context.Context, _ uint64) error { return ctx.Err() }}
 	n.AtCaller = wire.NewCaller(&engine.Engine{Route: n.host.Call, Blocks: n.blocks})
 	n.node.Handle(link.ServiceCalls, func(ctx context.Context, _ actor.Peer, b []byte) ([]byte, error) {
+		if w.modeless.Load() {
+			if r, err := link.DecodeCallRequest(b); err == nil {
+				r.Mode &^= link.ModeCut
+				b = r.Append(nil)
+			}
+		}
 		reply, err := n.host.Serve(ctx, b)
 		if w.loses != nil && w.loses(n, b) {
 			return (&link.CallReply{Status: link.StatusUnknown, Detail: "lost"}).Append(nil), nil
@@ -330,8 +341,14 @@ func (w *world) lead(_ context.Context, r *link.LeaderRequest) *link.LeaderReply
 	case link.OpForgo:
 		w.order.Forgo(r.Forgone)
 	case link.OpLoad:
+		if kept := w.cuts.Load().Load(w.ledger, r); kept != nil {
+			return kept
+		}
 		reply.Version, reply.Value, _ = w.ledger.Get(r.Key)
 	case link.OpValidate:
+		if r.Cut != (commit.ID{}) && !w.cutless.Load() {
+			return w.cuts.Load().Take(w.ledger, r, 1<<20)
+		}
 		reply.Stale = w.ledger.Validate(r.Reads)
 	}
 	return reply

@@ -12,7 +12,7 @@ type Activation interface {
 	Engine
 	// Touch makes ctx's block hold the lock of the grain's transactional state, and c's current value
 	// loaded, for an update or to read it alone. Errors: ErrNoBlock, ErrOutsideBlock, that the block was aborted
-	// meanwhile, and for an update ErrReadOnly.
+	// meanwhile, and for an update ErrReadOnly. A read without a lock is answered with a *Given.
 	Touch(ctx context.Context, c Cell, update bool) error
 	// Change takes a draft that ctx's block made of a field that it has touched. Errors: as Touch, and
 	// ErrNestedUpdate.
@@ -222,10 +222,31 @@ func ReadSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }) (T
 	atomic.AddInt32(&s.users, 1)
 	defer atomic.AddInt32(&s.users, -1)
 	if err := s.touch(ctx, false); err != nil {
-		var zero T
-		return zero, err
+		return s.given(err)
 	}
 	return s.codec.Copy(*s.current()), nil
+}
+
+// Given is returned by [Activation.Touch] to a read that shall see another value than the field's. Like io.EOF, it is no
+// failure. Value is an encoding; nil is the zero value.
+type Given struct{ Value []byte }
+
+func (*Given) Error() string { return "the state is read without its lock" }
+
+// given returns the value of a *Given, and any other error as it is.
+func (s *Slot[T]) given(err error) (zero T, _ error) {
+	g, ok := err.(*Given)
+	if !ok {
+		return zero, err
+	}
+	if g.Value == nil {
+		return zero, nil
+	}
+	v, err := s.codec.Decode(g.Value)
+	if err != nil {
+		return zero, &DecodeFailure{Err: At(s.name, err)}
+	}
+	return s.codec.Copy(v), nil // it may share the ledger's memory
 }
 
 // update is one call of UpdateSlot.

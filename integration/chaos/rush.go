@@ -28,7 +28,7 @@ var shapes = []struct {
 	{"append to it once", []string{"Ww", "wW", "WwW", "RwW", "w"}},
 	{"read it, and append in a second call", []string{"rw", "rWw", "WrRw"}},
 	{"append to it in two calls", []string{"ww", "wWw", "wRwr"}},
-	{"only read it", []string{"r", "rW", "Rr", "WrRr"}},
+	{"only read it", []string{"r", "rW", "Rr", "rRr", "WrRr"}},
 	{"fail after they have appended to it", []string{"w!", "Ww!", "rwW!", "wWR!"}},
 }
 

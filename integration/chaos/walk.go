@@ -173,10 +173,15 @@ func transact(ctx context.Context, c *cluster.Client, o *operation) error {
 		return err
 	}
 	var did []lists.Step // of the last attempt
-	err := txn.Atomic(ctx, c, func(ctx context.Context) (err error) {
+	steps := func(ctx context.Context) (_ []lists.Step, err error) {
 		did, err = step(ctx, c, o)
-		return err
-	})
+		return nil, err
+	}
+	block := txn.AtomicValue[[]lists.Step]
+	if !slices.ContainsFunc(o.Steps, func(s lists.Step) bool { return s.Append != 0 }) && o.ID%4 != 0 {
+		block = txn.ReadAtomic
+	}
+	_, err := block(ctx, c, steps)
 	if err == nil || errors.Is(err, lists.ErrDeclined) {
 		o.Did = did
 	}

@@ -199,6 +199,11 @@ func (b *Block) Reads() []Read {
 	return reads
 }
 
+// Changes says whether the attempt has changed anything so far.
+func (b *Block) Changes() bool {
+	return len(b.own) > 0 || slices.ContainsFunc(b.records.All, func(r Record) bool { return len(r.Writes)+len(r.Ops) > 0 })
+}
+
 // Submit closes the attempt and returns its decision, with keys in order. From here on it cannot be
 // wounded nor cancelled, only waited for. It fails where the attempt is doomed or its records
 // contradict each other; then it is not submitted, and [Block.Abandon] follows.

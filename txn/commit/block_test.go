@@ -94,7 +94,7 @@ func TestBlockThatCannotCommit(t *testing.T) {
 			require.Equal(t, Again, v.Action)
 			require.ErrorIs(t, v.Err, c.want)
 			require.Equal(t, attempt(1, 1, 2), b.Retry())
-			require.Equal(t, Holder{attempt(1, 1, 2), Timestamp{Time: 5, Client: 1, Seq: 1}}, b.Holder())
+			require.Equal(t, Holder{Attempt: attempt(1, 1, 2), Timestamp: Timestamp{Time: 5, Client: 1, Seq: 1}}, b.Holder())
 			require.Empty(t, b.Participants())
 			require.NoError(t, b.Err())
 		})

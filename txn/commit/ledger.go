@@ -112,6 +112,7 @@ type faults struct {
 	commitTwice     bool // an attempt may commit after another of its block has
 	freeReads       bool // a block within the ledger overwrites what a prepare has only read
 	seePastPrepares bool // Validate does not look at prepares
+	cutPastPrepares bool // nor does Cut
 	forgetDecisions bool // a home keeps a commit no longer than other outcomes
 }
 

@@ -19,6 +19,7 @@ type Request struct {
 	Commands []Command
 	Reads    []Read
 	Checks   []Check
+	Cut      bool // the leader shall keep the current values of Reads: see [Ledger.Cut]
 }
 
 // Reply answers a Request.
@@ -26,6 +27,7 @@ type Reply struct {
 	Results []Result // one for each command
 	Stale   []Read
 	Since   Since
+	Cut     Moment // of a Request with Cut
 	// Err is a wire.ErrUnknown if the entry may have been appended. After any other it was not.
 	Err error
 }
@@ -53,6 +55,7 @@ type Router struct {
 // routeFaults switch safety checks off, for the tests that prove that the checkers notice.
 type routeFaults struct {
 	validateOnce bool // reads in several ledgers are validated in one round
+	cutOnce      bool // a cut of several ledgers is taken in one round
 	askHomeOnly  bool // an inquiry records its abort in ledger 0 alone
 	presumeAbort bool // an overdue prepare is aborted without asking its home
 	noRecovery   bool
@@ -326,21 +329,7 @@ func (x *deciding) failure(cause error) error {
 // committed and current. In several ledgers that takes two rounds: a version may commit in one ledger after another
 // ledger has answered. The first round shows that all have committed, and the second that none was replaced until then.
 func (r Router) Validate(logs Logs, reads []Read, checks []Check) (stale []Read, since Since, err error) {
-	by := map[int][]Read{}
-	if len(checks) > 0 {
-		by[0] = nil
-	}
-	for _, x := range reads {
-		n := r.LedgerOf(x.Key)
-		by[n] = append(by[n], x)
-	}
-	var requests []Request
-	for _, n := range slices.Sorted(maps.Keys(by)) {
-		requests = append(requests, Request{Ledger: n, Reads: by[n]})
-	}
-	if len(checks) > 0 {
-		requests[0].Checks = checks
-	}
+	requests := r.questions(reads, checks)
 	rounds := min(len(requests), 2)
 	if r.faults.validateOnce {
 		rounds = 1
@@ -358,4 +347,23 @@ func (r Router) Validate(logs Logs, reads []Read, checks []Check) (stale []Read,
 	}
 	slices.SortFunc(stale, func(a, b Read) int { return a.Key.Compare(b.Key) })
 	return stale, since, nil
+}
+
+// questions divides reads among their ledgers, in the order of those. Checks go to ledger 0.
+func (r Router) questions(reads []Read, checks []Check) (requests []Request) {
+	by := map[int][]Read{}
+	if len(checks) > 0 {
+		by[0] = nil
+	}
+	for _, x := range reads {
+		n := r.LedgerOf(x.Key)
+		by[n] = append(by[n], x)
+	}
+	for _, n := range slices.Sorted(maps.Keys(by)) {
+		requests = append(requests, Request{Ledger: n, Reads: by[n]})
+	}
+	if len(checks) > 0 {
+		requests[0].Checks = checks
+	}
+	return requests
 }

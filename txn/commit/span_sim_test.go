@@ -39,6 +39,8 @@ type spanWorld struct {
 
 	values    []spanValue // a state is an index of it
 	numbers   map[Read]int
+	versions  map[Read]int // the indexes of values
+	cuts      int          // that were read
 	tentative [spanAccounts]spanValue
 	history   *history
 	refuted   []Attempt // were said not to commit
@@ -150,6 +152,7 @@ func (w *spanWorld) draft(t *task, a Attempt, p spanPlan) (rec Record) {
 		}
 		tr.writes[i], made[i], w.numbers[Read{spanKey(i), a}] = true, v, len(v.writers)
 		rec.Writes = append(rec.Writes, Write{Key: spanKey(i), Value: binary.AppendUvarint(nil, uint64(len(w.values)))})
+		w.versions[Read{spanKey(i), a}] = len(w.values)
 		w.values = append(w.values, v)
 	}
 	for i, v := range made {
@@ -293,13 +296,33 @@ func (w *spanWorld) look(t *task, id ID, p spanPlan) {
 	w.history.begin(id, w.Now())
 	w.at(t, "look", once(func(t *task) bool {
 		for a := (Attempt{id, 1}); a.N < 6; a.N++ {
-			if stale, _, err := w.router.Validate(t, w.draft(t, a, p).Reads, nil); err == nil && len(stale) == 0 {
+			reads := w.draft(t, a, p).Reads
+			if stale, _, err := w.router.Validate(t, reads, nil); err == nil && len(stale) == 0 || w.readCut(t, a, p, reads) {
 				w.said(id, saidCommitted, a)
 				break
 			}
 		}
 		return true
 	}))
+}
+
+// readCut takes a cut of what an attempt has read, and lets the attempt have seen that instead.
+func (w *spanWorld) readCut(t *task, a Attempt, p spanPlan, reads []Read) bool {
+	reply := w.router.Cut(t, reads, nil)
+	if reply.Cut == NoCut {
+		return false
+	}
+	var cut Cut
+	cut.Add(reads)
+	cut.Add(reply.Stale)
+	tr := &trace{saw: map[int][]Attempt{}}
+	for _, i := range p.accounts {
+		v := w.versions[Read{spanKey(i), cut.Versions[spanKey(i)]}]
+		tr.saw[i], tr.sum = w.values[v].writers, tr.sum+w.values[v].balance
+	}
+	w.history.byID[a.ID].tried[a.N] = tr
+	w.cuts++
+	return true
 }
 
 // callInParts makes a call whose method runs two blocks under ids of their own, and asks about it meanwhile.
@@ -379,6 +402,7 @@ var spanNetwork = sim.Config[letter]{
 // runSpans runs one seed, and says what went wrong. Mutate switches checks off.
 func runSpans(s *sim.Sim[letter], mutate func(*spanWorld)) (*spanWorld, error) {
 	w := &spanWorld{Sim: s, history: newHistory(), values: []spanValue{{balance: spanBalance}}, numbers: map[Read]int{}, seen: map[answerTo]int{}}
+	w.versions = map[Read]int{}
 	defer func() {
 		for _, stop := range w.stops {
 			stop()
@@ -488,15 +512,17 @@ func TestSeveralLedgersWithIDsThatAreUsedTwice(t *testing.T) {
 func TestTheSimulationOfSeveralLedgersReachesEveryAnswer(t *testing.T) {
 	t.Parallel()
 	const seeds = 30
-	seen := map[answerTo]int{}
+	seen, cuts := map[answerTo]int{}, 0
 	for seed := range uint64(seeds) {
 		w, err := runSpans(sim.New(seed, spanNetwork), func(*spanWorld) {})
 		require.NoError(t, err)
+		cuts += w.cuts
 		for a, n := range w.seen {
 			seen[a] += n
 		}
 	}
-	t.Log(seen)
+	t.Log(seen, cuts)
+	require.Greater(t, cuts, seeds)
 	require.Greater(t, seen[answerTo{tagConclude, Committed}], 5*seeds)
 	for command, codes := range map[protowire.Number][]Code{
 		tagDecision: {Committed, AlreadyCommitted, Conflict, Refused, Held},
@@ -535,6 +561,8 @@ func TestSeveralLedgersSeeBrokenRules(t *testing.T) {
 		"abort in every ledger":      func(w *spanWorld) { w.router.faults.askHomeOnly = true },
 		"validation of reads":        func(w *spanWorld) { w.skipValidation = true },
 		"validation minds prepares":  inLedgers(func(f *faults) { f.seePastPrepares = true }),
+		"cuts mind prepares":         inLedgers(func(f *faults) { f.cutPastPrepares = true }),
+		"cuts are confirmed":         func(w *spanWorld) { w.router.faults.cutOnce = true },
 		"prepares hold reads":        inLedgers(func(f *faults) { f.freeReads = true }),
 		"recovery of prepares":       func(w *spanWorld) { w.router.faults.noRecovery = true },
 		"recovery obeys the home":    func(w *spanWorld) { w.router.faults.presumeAbort = true },

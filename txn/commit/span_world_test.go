@@ -157,6 +157,9 @@ func (w *spanWorld) lead(t *task, r Request) Reply {
 		if len(l.spans.holds) > 0 && t.chance(50) { // as AwaitReads may
 			t.sleep(20 * time.Millisecond)
 		}
+		if r.Cut {
+			return cutOf(l, r.Reads)
+		}
 		return Reply{Stale: l.Validate(r.Reads)}
 	}
 	results, err := DecodeResults(l.Apply(l.Pos()+1, EncodeEntry(r.Commands...)))
@@ -170,6 +173,14 @@ func (w *spanWorld) lead(t *task, r Request) Reply {
 		w.seen[answerTo{c.tag(), results[i].Code}]++
 	}
 	return Reply{Results: results}
+}
+
+func cutOf(l *Ledger, reads []Read) Reply {
+	values, since, ok := l.Cut(reads, nil, 0)
+	if !ok {
+		return Reply{}
+	}
+	return Reply{Cut: CutAt, Stale: Replaced(reads, values), Since: since}
 }
 
 // copyOf passes a ledger through a snapshot.

@@ -9,7 +9,20 @@ type CallID uint64
 type Holder struct {
 	Attempt   Attempt
 	Timestamp Timestamp
+	Need      Need // is set by the host for each call, and does not travel
 }
+
+// Need says what a call of a block waits for at a [Turnstile].
+type Need uint8
+
+const (
+	// NeedsLock: the turn, and that no other attempt has the lock.
+	NeedsLock Need = iota
+	// NeedsTurn: the turn alone, because the attempt reads a [Cut]. It wounds a younger block that has the turn.
+	NeedsTurn
+	// AwaitsTurn is NeedsTurn for a call that no turn waits for. It cannot be part of a deadlock, so it wounds nobody.
+	AwaitsTurn
+)
 
 // IsPlain says whether h is of no block.
 func (h Holder) IsPlain() bool { return h.Attempt.IsZero() }
@@ -54,7 +67,7 @@ type Signal struct {
 // A plain call waits for the turn. A call of a block waits, at admission, for the turn and for the
 // lock to be free or its own, so that one that must wait for the lock does not keep the turn from the
 // one that holds it. Only a call that opened its block in its own turn waits for the lock inside it.
-// What waits holds nothing here but that.
+// What waits holds nothing here but that. A block that takes no lock waits for the turn alone: see [Need].
 //
 // # Who shares the turn
 //
@@ -273,7 +286,7 @@ func (t *Turnstile) enter(call CallID, by Holder) {
 
 // fits says whether a call of by could run if the turn were free.
 func (t *Turnstile) fits(by Holder) bool {
-	return by.IsPlain() || t.lock.IsPlain() || t.lock.Attempt == by.Attempt
+	return by.IsPlain() || t.lock.IsPlain() || t.lock.Attempt == by.Attempt || by.Need != NeedsLock
 }
 
 // OpenBlock says that call, which has the turn, opened a block: from now on its turn counts as held by
@@ -428,6 +441,9 @@ func (t *Turnstile) Drop(client uint64) []Signal {
 // yielded comes back without waiting for the lock, which the older one may hold.
 func (t *Turnstile) Outwait(by Holder) (younger bool, out []Signal) {
 	t.out = t.out[:0]
+	if by.Need == NeedsTurn { // the activation does not end while its lock is held
+		by.Need = NeedsLock
+	}
 	t.woundFor(by, true)
 	younger = t.lockHit || t.turn.hit
 	for i := range t.queue {

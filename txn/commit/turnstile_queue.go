@@ -138,11 +138,12 @@ func (t *Turnstile) woundForWaiters() []Signal {
 }
 
 func (t *Turnstile) woundFor(by Holder, needsTurn bool) {
-	if by.IsPlain() {
+	if by.IsPlain() || by.Need == AwaitsTurn {
 		return
 	}
-	hitLock := !t.lock.IsPlain() && by.before(t.lock)
+	hitLock := by.Need == NeedsLock && !t.lock.IsPlain() && by.before(t.lock)
 	hitTurn := needsTurn && !t.blindToTurns && !t.turn.free() && !t.turn.holder.IsPlain() && by.before(t.turn.holder)
+	hitTurn = hitTurn && (t.turn.holder.Need == NeedsLock || t.fits(by)) // else it is not the reader that by waits for
 	same := t.lock.Attempt == t.turn.holder.Attempt
 	if hitLock && !t.lockHit {
 		t.lockHit = true

@@ -308,7 +308,9 @@ func (x *execution) attempt(ctx context.Context) commit.Verdict {
 	err := x.run(wire.WithBlock(inside, branch), branch)
 	doom := branch.Err()
 	x.keeps = x.keeps || doom != nil && !errors.Is(doom, commit.ErrWounded)
-	x.logs = x.logs || doom != nil // a state that was unlocked may have changed between two calls
+	if doom != nil {
+		x.doomed(branch, doom)
+	}
 	if err == nil && doom == nil && ctx.Err() == nil {
 		return x.submit(inside, branch)
 	}
@@ -429,12 +431,16 @@ func (x *execution) again(ctx context.Context, v commit.Verdict) error {
 			return over(context.Cause(ctx))
 		}
 	}
+	x.takeCut(ctx)
 	x.using.Lock()
 	if x.block.Phase() == commit.Ended { // else it has another id now
 		x.block.Retry()
 	}
 	next := x.block.Holder()
 	x.using.Unlock()
+	if x.cut != nil {
+		next.Need = commit.AwaitsTurn
+	}
 	if x.opener != nil {
 		if err := x.opener.Yield(next); err != nil {
 			return over(err)

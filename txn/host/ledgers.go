@@ -39,6 +39,10 @@ func (c *Coordinator) do(ctx context.Context, r *link.LeaderRequest) (*link.Lead
 	}
 	switch r.Op {
 	case link.OpValidate:
+		if r.Cut != (commit.ID{}) {
+			cut := c.router().Cut(&logs{leader: c.Leader, ctx: ctx, copies: r.Copies, cut: r.Cut}, r.Reads, r.Checks)
+			return &link.LeaderReply{Status: link.LeaderOK, Cut: cut.Cut, Stale: cut.Stale, Since: cut.Since}, cut.Err
+		}
 		stale, since, err := c.router().Validate(&logs{leader: c.Leader, ctx: ctx, copies: r.Copies}, r.Reads, r.Checks)
 		return &link.LeaderReply{Status: link.LeaderOK, Stale: stale, Since: since}, err
 	case link.OpPropose:
@@ -166,6 +170,7 @@ func (c *Coordinator) spans(d commit.Decision) bool {
 // logs implements commit.Logs for one request.
 type logs struct {
 	leader *link.Leader
+	cut    commit.ID // the block that cuts are taken for
 	ctx    context.Context
 	copies []commit.Check // go with the checks
 
@@ -198,6 +203,9 @@ func (l *logs) Ask(requests ...commit.Request) []commit.Reply {
 
 func (l *logs) ask(ctx context.Context, r commit.Request) commit.Reply {
 	request := &link.LeaderRequest{Op: link.OpValidate, Ledger: r.Ledger, Reads: r.Reads, Checks: r.Checks}
+	if r.Cut {
+		request.Cut = l.cut
+	}
 	if len(r.Checks) > 0 {
 		request.Copies = l.copies
 	}
@@ -209,7 +217,7 @@ func (l *logs) ask(ctx context.Context, r commit.Request) commit.Reply {
 		return commit.Reply{Err: err}
 	}
 	if request.Op == link.OpValidate {
-		return commit.Reply{Stale: reply.Stale, Since: reply.Since}
+		return commit.Reply{Stale: reply.Stale, Since: reply.Since, Cut: reply.Cut}
 	}
 	results, err := commit.DecodeResults(reply.Result)
 	if err == nil && len(results) != len(r.Commands) {

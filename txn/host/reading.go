@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -11,10 +12,14 @@ import (
 )
 
 // An attempt that has changed nothing requires no entry: the leader says whether what it has read is current. A state that
-// changes all the time would never be. So after such an answer the block locks what it reads and has an entry, like others.
+// changes all the time would never be. So a block that is expected to change nothing then takes a commit.Cut of what it has
+// read, and its next attempt reads that. Other blocks lock what they read and have an entry. So does one that finds no cut.
 
 // checksFormat is the first form of entries with checks of variables and patches of states.
 const checksFormat = 5
+
+// maxVain is after how many attempts that its states have failed a block gives up on cuts.
+const maxVain = 5
 
 // reading is what an execution keeps for attempts that only read.
 type reading struct {
@@ -25,10 +30,22 @@ type reading struct {
 	missed bool
 	// light says that the block is expected to change nothing.
 	light bool
+	// vain counts the attempts for maxVain.
+	vain uint8
+	// cut is nil unless attempts read without locks.
+	cut *cut
 	// stale is what the participants of an abandoned attempt are to load again.
 	stale []commit.Read
 	// copies is nil until a check of a txn.ReadAtomic has failed.
 	copies *link.Copies
+}
+
+// cut is the one that attempts read.
+type cut struct {
+	commit.Cut
+	// due says that it is taken anew before the next attempt. Checks are those of the last.
+	due    bool
+	checks []commit.Check
 }
 
 // ErrNoChecks is the error of a validated read of a variable before checksFormat.
@@ -45,6 +62,9 @@ func (x *execution) mode() (m link.Mode) {
 	}
 	if x.light && !x.logs && !x.planned {
 		m |= link.ModeLight
+	}
+	if x.cut != nil {
+		m |= link.ModeCut
 	}
 	if x.passes() {
 		m |= link.ModePass
@@ -96,19 +116,32 @@ func (x *execution) holds(ctx context.Context, branch *link.Branch, reads []comm
 		return nil
 	}
 	request := &link.LeaderRequest{Op: link.OpValidate, Reads: reads, Checks: branch.Checks()}
-	if x.copies != nil {
+	if x.cut != nil && x.cut.Covers(reads) && (len(request.Checks) == 0 || x.cut.Pos > 0) {
+		if len(request.Checks) == 0 || branch.Settled() && x.cut.isAt(request.Checks) {
+			return nil
+		}
+		request.Reads = nil
+		for i := range request.Checks { // the variables must be what they were at the cut
+			request.Checks[i].At = min(request.Checks[i].At, x.cut.Pos)
+		}
+	}
+	cuts := len(reads) > 0 && x.mayCut(branch)
+	if x.copies != nil && !cuts {
 		request.Copies = x.copies.Positions()
 	}
 	reply, err := x.do(ctx, request)
 	if err != nil {
-		x.logs, x.missed = true, true // the question may be too large
+		x.logs, x.missed, x.cut = true, true, nil // the question may be too large
 		return fmt.Errorf("validating what was read: %w: %w", commit.ErrConflict, err)
+	}
+	if cuts && (len(reply.Stale) > 0 || reply.Since.Changed) {
+		return x.missedMoment(reads, request.Checks, reply)
 	}
 	if len(reply.Stale) > 0 {
 		if x.logs { // the first time, a writer has probably just been faster
 			x.stale = reply.Stale
 		}
-		x.logs, x.copies = true, nil
+		x.lock()
 		return fmt.Errorf("%w: %v", commit.ErrConflict, reply.Stale[0].Key)
 	}
 	if !reply.Since.Changed {
@@ -117,10 +150,97 @@ func (x *execution) holds(ctx context.Context, branch *link.Branch, reads []comm
 	x.after = max(x.after, reply.Since.Pos)
 	switch {
 	case reply.Since.Missed:
-		x.missed, x.copies = true, nil
+		x.missed, x.copies, x.cut = true, nil, nil
 	case x.copies != nil && x.copies.Advance(request.Copies, reply.Since) == nil: // they are settled
 	case x.cl.ReadOnly:
 		x.copies = &link.Copies{}
 	}
-	return fmt.Errorf("%w: a variable that it has read", commit.ErrConflict)
+	return errVariable
+}
+
+var errVariable = fmt.Errorf("%w: a variable that it has read", commit.ErrConflict)
+
+// isAt says whether checks are all of the cut's very position.
+func (c *cut) isAt(checks []commit.Check) bool {
+	return c.Moment == commit.CutAt && !slices.ContainsFunc(checks, func(one commit.Check) bool { return one.At != c.Pos })
+}
+
+// mayCut says whether the attempt after that of branch may read a cut.
+func (x *execution) mayCut(branch *link.Branch) (may bool) {
+	if x.light && !x.logs && x.planner == nil {
+		branch.With(func(b *commit.Block) { may = !b.Changes() })
+	}
+	return may
+}
+
+// lock makes the next attempts lock what they read, and have entries.
+func (x *execution) lock() { x.logs, x.copies, x.cut = true, nil, nil }
+
+// doomed prepares the attempt after one that was wounded, or saw a state change between two calls, or lost a participant.
+func (x *execution) doomed(branch *link.Branch, doom error) {
+	wounded := errors.Is(doom, commit.ErrWounded)
+	switch {
+	case !x.mayCut(branch):
+		x.logs, x.cut = true, nil
+	case !wounded || x.cut == nil: // else the cut is as good as before, and the block will be the oldest some time
+		var reads []commit.Read
+		branch.With(func(b *commit.Block) { reads = b.Reads() })
+		x.wantCut(reads, branch.Checks(), !wounded)
+	}
+}
+
+// missedMoment prepares the attempt after one whose validation has failed, and returns the conflict.
+func (x *execution) missedMoment(reads []commit.Read, checks []commit.Check, reply *link.LeaderReply) error {
+	if reply.Since.Changed && x.copies == nil && x.cl.ReadOnly {
+		x.copies = &link.Copies{}
+	}
+	x.wantCut(reads, checks, len(reply.Stale) > 0) // locks would not help with a variable
+	if x.after = max(x.after, reply.Since.Pos); reply.Since.Missed {
+		x.missed, x.copies, x.cut = true, nil, nil
+	}
+	if len(reply.Stale) > 0 {
+		return fmt.Errorf("%w: %v", commit.ErrConflict, reply.Stale[0].Key)
+	}
+	return errVariable
+}
+
+// wantCut notes that the next attempt requires a new cut, with reads in it.
+func (x *execution) wantCut(reads []commit.Read, checks []commit.Check, vain bool) {
+	if vain {
+		x.vain++
+	}
+	if x.vain >= maxVain {
+		x.lock()
+		return
+	}
+	if x.cut == nil {
+		x.cut = &cut{}
+	}
+	x.cut.Add(reads)
+	x.cut.Moment, x.cut.due, x.cut.checks = commit.NoCut, len(x.cut.Versions) > 0, checks
+}
+
+// takeCut takes the cut that is due, if any, and brings the copies of variables to it.
+func (x *execution) takeCut(ctx context.Context) {
+	c := x.cut
+	if c == nil || !c.due {
+		return
+	}
+	request := &link.LeaderRequest{Op: link.OpValidate, Cut: x.id, Reads: c.Reads(), Checks: c.checks}
+	if x.copies != nil && len(c.checks) > 0 {
+		request.Copies = x.copies.Positions()
+	}
+	reply, err := x.do(ctx, request)
+	if err != nil || reply.Cut == commit.NoCut {
+		x.lock()
+		return
+	}
+	c.Add(reply.Stale)
+	c.Moment, c.Pos, c.due = reply.Cut, reply.Since.Pos, false
+	if len(c.checks) > 0 {
+		x.after = max(x.after, c.Pos)
+	}
+	if len(request.Copies) > 0 && (reply.Since.Missed || x.copies.Advance(request.Copies, reply.Since) != nil) {
+		x.copies = &link.Copies{}
+	}
 }

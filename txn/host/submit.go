@@ -50,7 +50,7 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 	if d.Checks = branch.Checks(); len(d.Writes)+len(d.Ops) == 0 && x.mayAsk(d) {
 		return x.ask(ctx, branch, d)
 	}
-	x.missed = false
+	x.missed, x.cut = false, nil
 	s := submission{execution: x, branch: branch, release: x.release(branch, d), decision: x.completed(d)}
 	if x.guest == nil && !x.routes() {
 		s.send()

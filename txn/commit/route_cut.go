@@ -1,0 +1,103 @@
+//go:build !martinelli_page
+
+package commit
+
+import "slices"
+
+// cutTries bounds how often a router asks a ledger that a prepare is in the way of, and how often it begins anew.
+const cutTries = 4
+
+// Cut has the leaders keep the values that the states of reads had at one moment during the call. Stale has the versions that
+// differ from those of reads. Since is the first answer of ledger 0, if that takes part.
+//
+// Ledgers share no clock. So one of them is read, and the others must be unchanged from before that until after it. If
+// states of two ledgers change all the time, the reply says NoCut.
+func (r Router) Cut(logs Logs, reads []Read, checks []Check) Reply {
+	x := cutting{logs: logs, requests: r.questions(reads, checks)}
+	all := make([]int, len(x.requests))
+	for i := range all {
+		all[i], x.requests[i].Cut = i, true
+	}
+	busy, ok := x.ask(all)
+	if !ok || len(all) == 0 {
+		return Reply{Err: x.err}
+	}
+	reply := Reply{Cut: CutAfter, Since: x.since}
+	if len(all) == 1 && x.requests[0].Ledger == 0 {
+		reply.Cut = CutAt
+	}
+	for tries, done := 0, len(all) == 1 || r.faults.cutOnce; !done; tries++ {
+		if tries == cutTries {
+			return Reply{}
+		}
+		one := 0
+		if len(busy) > 0 {
+			one = busy[tries%len(busy)]
+		}
+		if _, ok = x.ask([]int{one}); ok {
+			busy, ok = x.ask(slices.Delete(slices.Clone(all), one, one+1))
+		}
+		if !ok {
+			return Reply{Err: x.err}
+		}
+		done = len(busy) == 0
+	}
+	for _, read := range reads {
+		if version, ok := x.newer.Versions[read.Key]; ok && version != read.Version {
+			reply.Stale = append(reply.Stale, Read{Key: read.Key, Version: version})
+		}
+	}
+	return reply
+}
+
+// cutting is one call of Cut.
+type cutting struct {
+	logs     Logs
+	requests []Request // with the versions that their ledgers have named last
+	newer    Cut       // those that differ from the caller's
+	since    Since
+	err      error
+}
+
+// ask has some of the requests answered, and returns those whose states have changed. It is not ok if one keeps no values.
+func (x *cutting) ask(which []int) (changed []int, ok bool) {
+	for tries := 1; len(which) > 0; tries++ {
+		if tries > cutTries {
+			return nil, false
+		}
+		requests := make([]Request, len(which))
+		for i, at := range which {
+			requests[i] = x.requests[at]
+		}
+		var again []int
+		for i, reply := range insist(x.logs, requests...) {
+			if x.err = reply.Err; x.err != nil {
+				return nil, false
+			}
+			if reply.Cut == NoCut {
+				again = append(again, which[i])
+				continue
+			}
+			if x.take(&x.requests[which[i]], reply) {
+				changed = append(changed, which[i])
+			}
+		}
+		which = again
+	}
+	return changed, true
+}
+
+// take notes the answer to a request, and says whether a state has changed.
+func (x *cutting) take(r *Request, reply Reply) (changed bool) {
+	if r.Ledger == 0 && x.since.Pos == 0 {
+		x.since, r.Checks = reply.Since, nil
+	}
+	x.newer.Add(reply.Stale)
+	r.Reads = slices.Clone(r.Reads) // a request that was given up may still be on its way
+	for i, read := range r.Reads {
+		if version, ok := x.newer.Versions[read.Key]; ok {
+			r.Reads[i].Version = version
+		}
+	}
+	return len(reply.Stale) > 0
+}
