@@ -215,9 +215,7 @@ func readBusyStates(t *testing.T, c *graintest.Cluster, at grains.Caller, oneLed
 	ctx, accounts := t.Context(), []bank.AccountID{"a", "b", "c", "d", "e", "f"}
 	_, err := bank.GetAccount(c, "a").Deposit(ctx, 100)
 	require.NoError(t, err)
-	moves := 0
 	move := func() error {
-		moves++
 		_, err := bank.GetAccount(c, "a").Transfer(ctx, "b", 1, "note")
 		return err
 	}
@@ -249,16 +247,26 @@ func readBusyStates(t *testing.T, c *graintest.Cluster, at grains.Caller, oneLed
 		time.Sleep(2 * time.Second) // simulated: all silos have applied everything
 		return metricSum(t, c, `martinelli_log_position.*log="ledger"`)
 	}
+	if oneLedger {
+		require.Equal(t, 4, sum("a", "a"), "the third run copies the busy variable, and the fourth reads it at the cut")
+	}
 	sum("", accounts...) // nodes take numbers for their ids
+	moves := 0
+	move = func() error { // without variables, for which silos log entries of their own
+		moves++
+		return txn.Atomic(ctx, c, func(ctx context.Context) error {
+			_, err := bank.GetAccount(c, "a").Deposit(ctx, -1)
+			_, other := bank.GetAccount(c, "b").Deposit(ctx, 1)
+			return errors.Join(err, other)
+		})
+	}
+	require.NoError(t, move())
 	before := position()
 	require.NoError(t, move())
 	each := position() - before
 	before, moves = before+each, 0
 	require.Equal(t, 2, sum("", accounts...))
 	require.Equal(t, 2, sum("quiet", accounts...))
-	if oneLedger {
-		require.Equal(t, 4, sum("a", "a"), "the third run copies the busy variable, and the fourth reads it at the cut")
-	}
 	require.Equal(t, each*float64(moves), position()-before, "all entries are those of moves")
 }
 
