@@ -126,7 +126,7 @@ type plan struct {
 
 var (
 	fullPlan = plan{
-		pagePlan{quality: 11, loads: 5, rounds: 3, writes: 500, rest: time.Second},
+		pagePlan{quality: 11, loads: 5, rounds: 3, writes: 500, rest: time.Second, age: time.Minute},
 		devicePlan{rounds: 5, writes: 1000, elements: 10_000, pending: 1000, reads: 100_000},
 		backPlan{rounds: 7, changes: 1000, variables: 50, outage: 1500 * time.Millisecond},
 		awayPlan{elements: 1_000_000, sets: 1000, changes: 100, still: 500 * time.Millisecond},

@@ -26,6 +26,7 @@ type pagePlan struct {
 	rounds  int           // of writes
 	writes  int           // in each round, offline and online
 	rest    time.Duration // for a browser that has just started
+	age     time.Duration // of a store that is no longer new
 }
 
 // The programs that are weighed, as directories of the module.
@@ -100,7 +101,7 @@ func (b *bench) compress(file, dir string) (bare, packed int, err error) {
 	return len(in), len(out), errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, filepath.Base(file)), out, 0o644))
 }
 
-// load runs the page in a new browser on a new profile, and decodes its result.
+// load runs the page in a new browser on the profile of a user, and decodes its result.
 func (b *bench) load(ctx context.Context, result any, user string, args ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
@@ -157,30 +158,59 @@ func (b *bench) firstOutput(ctx context.Context) error {
 	return nil
 }
 
-func (b *bench) pageWrites(ctx context.Context) error {
-	p := b.plan.page
-	var offline, online, paused latencies
+// pageLatencies are those of writes in one kind of store.
+type pageLatencies struct{ offline, online, paused latencies }
+
+// timeWrites loads the page that writes, on the profile of a round.
+func (b *bench) timeWrites(ctx context.Context, round int, l *pageLatencies) error {
+	var ms struct{ Offline, Online, Paused []float64 }
+	if err := b.load(ctx, &ms, fmt.Sprint("writer-", round), strconv.Itoa(b.plan.page.writes)); err != nil {
+		return err
+	}
 	nanos := func(ms []float64) []float64 {
 		for i := range ms {
 			ms[i] *= 1e6
 		}
 		return ms
 	}
+	l.offline.add(nanos(ms.Offline))
+	l.online.add(nanos(ms.Online))
+	l.paused.add(nanos(ms.Paused))
+	return nil
+}
+
+// pageWrites measures each profile twice: while its stores are new, and when they use their journals.
+func (b *bench) pageWrites(ctx context.Context) error {
+	p := b.plan.page
+	var young, old pageLatencies
+	made := make([]time.Time, p.rounds)
 	for round := range p.rounds {
-		b.say("writes, round %d of %d", round+1, p.rounds)
-		var ms struct{ Offline, Online, Paused []float64 }
-		if err := b.load(ctx, &ms, fmt.Sprint("writer-", round), strconv.Itoa(p.writes)); err != nil {
+		b.say("writes to new stores, round %d of %d", round+1, p.rounds)
+		if err := b.timeWrites(ctx, round, &young); err != nil {
 			return err
 		}
-		offline.add(nanos(ms.Offline))
-		online.add(nanos(ms.Online))
-		paused.add(nanos(ms.Paused))
+		made[round] = time.Now()
 	}
-	s := b.section("writes in Chromium with IndexedDB, one after the other", latencyColumns, "The browser's clock has steps of 0.1 ms.")
-	s.Rows = []report.Row{offline.row("Add, offline"), online.row("Add, online"), paused.row("Add, online, with pauses of 16 ms")}
-	b.report.AtMost("a write in Chromium, offline, p99, ms", offline.p99()/1e6, 10)
-	b.report.AtMost("a write in Chromium, online, p99, ms", online.p99()/1e6, 10)
-	b.report.AtMost("a write in Chromium, online with pauses, p99, ms", paused.p99()/1e6, 10)
-	b.report.Figure("the slowest write in Chromium, ms", max(offline.slowest, online.slowest, paused.slowest)/1e6)
+	for round := range p.rounds {
+		b.say("writes to older stores, round %d of %d", round+1, p.rounds)
+		if err := sleep(ctx, p.age-time.Since(made[round])); err != nil {
+			return err
+		}
+		if err := b.timeWrites(ctx, round, &old); err != nil {
+			return err
+		}
+	}
+	s := b.section("writes in Chromium, one after the other", latencyColumns, "The browser's clock has steps of 0.1 ms.",
+		"In the first minute after a store is made, each write is a transaction of IndexedDB. From then on it goes to a journal.")
+	s.Rows = []report.Row{
+		old.offline.row("Add, offline"), old.online.row("Add, online"), old.paused.row("Add, online, with pauses of 16 ms"),
+		young.offline.row("first minute: offline"), young.online.row("first minute: online"), young.paused.row("first minute: with pauses"),
+	}
+	b.report.AtMost("a write in Chromium, offline, p99, ms", old.offline.p99()/1e6, 10)
+	b.report.AtMost("a write in Chromium, online, p99, ms", old.online.p99()/1e6, 10)
+	b.report.AtMost("a write in Chromium, online with pauses, p99, ms", old.paused.p99()/1e6, 10)
+	b.report.Figure("the highest of these in a store's first minute, ms", max(young.offline.p99(), young.online.p99(), young.paused.p99())/1e6)
+	b.report.Figure("the slowest write in Chromium, ms", max(old.offline.slowest, old.online.slowest, old.paused.slowest,
+		young.offline.slowest, young.online.slowest, young.paused.slowest)/1e6)
 	return nil
 }

@@ -22,32 +22,34 @@ func TestInBrowser(t *testing.T) {
 	t.Run("contract", func(t *testing.T) { b.Run(t, page, "-test.v", "-test.run=TestStore") })
 	t.Run("figures", func(t *testing.T) { b.Run(t, page, "-test.v", "-test.run=TestRoleFigures") })
 
-	t.Run("quota", func(t *testing.T) {
-		b := browser.New(t)
-		p, err := b.Open(ctx, page+"wasm_exec.js")
-		require.NoError(t, err)
-		quota := func(size int) {
-			require.NoError(t, p.Call(ctx, "Storage.overrideQuotaForOrigin", map[string]any{"origin": strings.TrimSuffix(page, "/"), "quotaSize": size}, nil))
-		}
-		quota(1 << 20)
-		require.NoError(t, p.Navigate(ctx, browser.WithArgs(page, "-test.run=TestRoleSmallQuota")))
-		require.NoError(t, p.Wait(ctx, orExited("globalThis.full")))
-		quota(100 << 20)
-		var code int
-		require.NoError(t, p.Eval(ctx, `dispatchEvent(new Event("room")); exited`, &code))
-		require.Zero(t, code, p.Console())
-	})
+	for _, role := range []string{"TestRoleSmallQuota", "TestRoleJournalInSmallQuota"} {
+		t.Run(role, func(t *testing.T) {
+			b := browser.New(t)
+			p, err := b.Open(ctx, page+"wasm_exec.js")
+			require.NoError(t, err)
+			quota := func(size int) {
+				require.NoError(t, p.Call(ctx, "Storage.overrideQuotaForOrigin", map[string]any{"origin": strings.TrimSuffix(page, "/"), "quotaSize": size}, nil))
+			}
+			quota(3 << 19)
+			require.NoError(t, p.Navigate(ctx, browser.WithArgs(page, "-test.run="+role)))
+			require.NoError(t, p.Wait(ctx, orExited("globalThis.full")))
+			quota(100 << 20)
+			var code int
+			require.NoError(t, p.Eval(ctx, `dispatchEvent(new Event("room")); exited`, &code))
+			require.Zero(t, code, p.Console())
+		})
+	}
 
 	t.Run("reloaded and killed while it writes", func(t *testing.T) {
 		var p *browser.Page
-		acknowledged := 0
+		acknowledged, journaled := 0, false
 		writer := func() string {
 			if p != nil {
 				for _, line := range p.Console() {
 					_, _ = fmt.Sscanf(line, "acknowledged %d", &acknowledged)
 				}
 			}
-			return browser.WithArgs(page, "-test.run=TestRoleWriter", fmt.Sprint("-acknowledged=", acknowledged))
+			return browser.WithArgs(page, "-test.run=TestRoleWriter", fmt.Sprint("-acknowledged=", acknowledged), fmt.Sprint("-journaled=", journaled))
 		}
 		writes := func(n int) {
 			require.NoError(t, p.Wait(ctx, orExited(fmt.Sprint("globalThis.written >= ", n))))
@@ -57,6 +59,7 @@ func TestInBrowser(t *testing.T) {
 		}
 		for round := range 4 {
 			var err error
+			journaled = round > 0
 			p, err = b.Open(ctx, writer())
 			require.NoError(t, err)
 			writes(3)

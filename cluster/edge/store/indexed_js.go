@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall/js"
 
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
@@ -29,6 +30,10 @@ type indexed struct {
 	name   string
 	unlock func()
 
+	stop    func()        // ends startJournal, and the listener that sets cleared
+	started chan struct{} // closed when startJournal has ended
+	cleared atomic.Bool   // the browser has closed the database: the user cleared the site's data, say
+
 	mu     sync.Mutex
 	db     js.Value
 	sizes  keySizes
@@ -38,10 +43,14 @@ type indexed struct {
 	onComplete, onAbort js.Func
 	ended               chan error
 	key, frame          reused
+
+	journal journal
+	file    *journalFile // nil while the journal takes nothing
+	broken  error        // refuses all writes
 }
 
 // Open opens the IndexedDB database of that name, and makes it if it is missing. It asks the browser not to evict the
-// site's data, and does not wait for the answer. Outside browsers, dir is a directory.
+// site's data, and does not wait for the answer. Where it can, the store keeps a journal in a private file. Outside browsers, dir is a directory.
 //
 // It returns [ErrInUse], [ErrFull], [ErrUnavailable] or a [DamagedError].
 func Open(ctx context.Context, dir string) (Store, error) {
@@ -63,6 +72,14 @@ func Open(ctx context.Context, dir string) (Store, error) {
 		s.unlock()
 		return nil, s.explain("open", err)
 	}
+	if err := s.recoverJournal(ctx); err != nil {
+		s.disconnect()
+		return nil, err
+	}
+	life, cancel := context.WithCancel(context.Background())
+	unlisten := script.Listen(s.db, "close", func(js.Value) { s.cleared.Store(true) })
+	s.stop, s.started = func() { cancel(); unlisten() }, make(chan struct{})
+	go s.startJournal(life, s.journal.epoch != 0)
 	if storage := navigator.Get("storage"); storage.Truthy() && storage.Get("persist").Truthy() {
 		go script.Await(context.Background(), storage, "persist") // ends when the user has answered
 	}
@@ -92,25 +109,6 @@ func outcome(request js.Value) error {
 	return <-done
 }
 
-// transact runs one writing transaction to its end. fill must not block: the browser would commit what there is by then.
-func (s *indexed) transact(durability js.Value, fill func(objects js.Value)) error {
-	var tx js.Value
-	err := script.Try(func() {
-		tx = s.db.Call("transaction", objectsName, readWrite, durability)
-		fill(tx.Call("objectStore", objectsName))
-		tx.Call("commit")
-	})
-	if err == nil {
-		tx.Set("oncomplete", s.onComplete)
-		tx.Set("onabort", s.onAbort)
-		return <-s.ended
-	}
-	if tx.Truthy() {
-		_ = script.Try(func() { tx.Call("abort") })
-	}
-	return err
-}
-
 func (s *indexed) Load(ctx context.Context, each func(key string, value []byte) error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,28 +118,40 @@ func (s *indexed) Load(ctx context.Context, each func(key string, value []byte) 
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	var request js.Value
-	err := script.Try(func() { request = s.db.Call("transaction", objects).Call("objectStore", objects).Call("getAll") })
-	if err == nil {
-		err = outcome(request) // not that of the transaction, which may end before large values are read
-	}
+	records, err := s.read(ctx, js.Global().Get("IDBKeyRange").Call("lowerBound", markKey, true))
 	if err != nil {
-		return s.explain("load", err)
-	}
-	values := request.Get("result")
-	buffer, err := script.Await(ctx, js.Global().Get("Blob").New(values), "arrayBuffer")
-	if err != nil {
-		return s.explain("load", err)
-	}
-	records, ok := readFrames(script.Bytes(buffer))
-	if !ok || len(records) != values.Length() {
-		return &DamagedError{s.name, errChecksum}
+		return err
 	}
 	for _, r := range records {
 		s.sizes.note(r.Key)
 	}
 	s.sizes.loaded = true
-	return visit(records, each)
+	return visit(s.journal.over(records), each)
+}
+
+// read returns the database's records for a key, or a range of keys.
+func (s *indexed) read(ctx context.Context, keys js.Value) ([]Record, error) {
+	var request js.Value
+	err := script.Try(func() { request = s.db.Call("transaction", objects).Call("objectStore", objects).Call("getAll", keys) })
+	if err == nil {
+		err = outcome(request) // not that of the transaction, which may end before large values are read
+	}
+	if err != nil {
+		return nil, s.explain("load", err)
+	}
+	values := request.Get("result")
+	if values.Length() == 0 {
+		return nil, nil
+	}
+	buffer, err := script.Await(ctx, js.Global().Get("Blob").New(values), "arrayBuffer")
+	if err != nil {
+		return nil, s.explain("load", err)
+	}
+	records, ok := readFrames(script.Bytes(buffer))
+	if !ok || len(records) != values.Length() {
+		return nil, &DamagedError{s.name, errChecksum}
+	}
+	return records, nil
 }
 
 func appendFrame(b []byte, r Record) []byte {
@@ -168,76 +178,26 @@ func readFrames(b []byte) (records []Record, ok bool) {
 	return records, len(b) == 0
 }
 
-func (s *indexed) Write(ctx context.Context, batch []Record, durable bool) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.closed {
-		return ErrClosed
-	}
-	if err := admit(ctx, batch); err != nil || len(batch) == 0 && !durable {
-		return err
-	}
-	for _, r := range batch {
-		s.sizes.note(r.Key)
-	}
-	durability := relaxed
-	if durable {
-		durability = strict
-	}
-	return s.explain("write to", s.transact(durability, func(objects js.Value) {
-		if len(batch) == 0 { // a transaction without a change would sync nothing; no record has a number for a key
-			objects.Call("put", 0, 0)
-			objects.Call("delete", 0)
-		}
-		var room [256]byte
-		for rest := batch; len(rest) > 0; {
-			r, n := rest[0], s.sizes.run(rest) // a range costs the browser as much as one key
-			switch key := s.key.fill([]byte(r.Key)); {
-			case n > 1:
-				objects.Call("delete", js.Global().Get("IDBKeyRange").Call("bound", key, script.Array([]byte(rest[n-1].Key))))
-			case r.Value == nil:
-				objects.Call("delete", key)
-			default:
-				objects.Call("put", s.frame.fill(appendFrame(room[:0], r)), key)
-			}
-			rest = rest[n:]
-		}
-	}))
-}
-
-// reused is a Uint8Array for arguments that the browser copies before the call returns. Each new one costs Go a finalizer.
-type reused struct {
-	array js.Value
-	size  int
-}
-
-// maxReused is the size of the largest array that is kept.
-const maxReused = 4 << 10
-
-// fill returns an array that has exactly b: a subarray would be stored with all of its buffer.
-func (r *reused) fill(b []byte) js.Value {
-	if len(b) > 0 && len(b) == r.size {
-		js.CopyBytesToJS(r.array, b)
-		return r.array
-	}
-	array := script.Array(b)
-	if len(b) <= maxReused {
-		r.array, r.size = array, len(b)
-	}
-	return array
-}
-
 func (s *indexed) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.closed {
-		s.closed = true
-		s.db.Call("close")
-		s.onComplete.Release()
-		s.onAbort.Release()
-		s.unlock()
+	if s.closed {
+		return nil
 	}
+	s.closed = true
+	s.stop()
+	if s.stopJournal(); s.journal.epoch != 0 {
+		_ = s.checkpoint(nil, true) // if it fails, the journal stays for the next Open
+	}
+	s.disconnect()
 	return nil
+}
+
+func (s *indexed) disconnect() {
+	s.db.Call("close")
+	s.onComplete.Release()
+	s.onAbort.Release()
+	s.unlock()
 }
 
 // explain gives an exception of the browser its type.

@@ -15,7 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
 )
 
-var acknowledged = flag.Int("acknowledged", 0, "the last batch of TestRoleWriter that must be there")
+var (
+	acknowledged = flag.Int("acknowledged", 0, "the last batch of TestRoleWriter that must be there")
+	journaled    = flag.Bool("journaled", false, "TestRoleWriter waits for its journal")
+)
 
 func place(t *testing.T) string {
 	if !js.Global().Get("indexedDB").Truthy() {
@@ -50,20 +53,26 @@ func TestStoreKeepsRecordsOfOneSizeApart(t *testing.T) {
 // A kill cannot show this: the system keeps what was not synced.
 func TestStoreAsksForDurability(t *testing.T) {
 	s := mustOpen(t, place(t))
-	db, plain := s.(*indexed).db, js.Global().Get("IDBDatabase").Get("prototype").Get("transaction")
+	asked := durabilities(t, s.(*indexed))
+	is(t, s.Write(t.Context(), numbered(1, 1), true), nil)
+	is(t, s.Write(t.Context(), numbered(1, 1), false), nil)
+	if !slices.Equal(*asked, []string{"strict", "relaxed"}) {
+		t.Fatal(*asked)
+	}
+}
+
+// durabilities collects those of the transactions that follow.
+func durabilities(t *testing.T, s *indexed) *[]string {
+	db, plain := s.db, js.Global().Get("IDBDatabase").Get("prototype").Get("transaction")
 	var asked []string
 	spy := js.FuncOf(func(_ js.Value, args []js.Value) any {
 		tx := plain.Call("call", db, args[0], args[1], args[2])
 		asked = append(asked, tx.Get("durability").String())
 		return tx
 	})
-	defer spy.Release()
+	t.Cleanup(func() { db.Delete("transaction"); spy.Release() })
 	db.Set("transaction", spy)
-	is(t, s.Write(t.Context(), numbered(1, 1), true), nil)
-	is(t, s.Write(t.Context(), numbered(1, 1), false), nil)
-	if !slices.Equal(asked, []string{"strict", "relaxed"}) {
-		t.Fatal(asked)
-	}
+	return &asked
 }
 
 // The roles are parts of the tests in browser_test.go, which run them by name.
@@ -75,7 +84,7 @@ func role(t *testing.T) {
 
 func TestRoleFigures(t *testing.T) {
 	role(t)
-	s, all := mustOpen(t, place(t)), numbered(10_000, 100)
+	s, all := openJournaled(t, place(t)), numbered(10_000, 100)
 	began := time.Now()
 	is(t, s.Write(t.Context(), all, true), nil)
 	t.Logf("10,000 records of 100 bytes are written in %v", time.Since(began))
@@ -98,7 +107,11 @@ func TestRoleFigures(t *testing.T) {
 func TestRoleWriter(t *testing.T) {
 	role(t)
 	const keys = 50
+	journalAge = 0
 	s := mustOpen(t, "shared")
+	if *journaled {
+		<-s.(*indexed).started
+	}
 	all, err := load(s)
 	is(t, err, nil)
 	last := 0
@@ -142,10 +155,15 @@ func TestRoleSmallQuota(t *testing.T) {
 	holds(t, s, batch[:1]...)
 	is(t, s.Write(t.Context(), []Record{{batch[0].Key, nil}}, true), nil) // deleting needs no room
 
+	waitForRoom()
+	is(t, s.Write(t.Context(), batch[1:], true), nil)
+	holds(t, s, batch[1:]...)
+}
+
+// waitForRoom has the quota raised.
+func waitForRoom() {
 	room := make(chan struct{})
 	defer script.Listen(js.Global(), "room", func(js.Value) { close(room) })()
 	js.Global().Set("full", true)
 	<-room
-	is(t, s.Write(t.Context(), batch[1:], true), nil)
-	holds(t, s, batch[1:]...)
 }

@@ -95,7 +95,7 @@ func Handler(dir string, edges http.Handler) http.Handler {
 	mux.Handle("/edge", edges)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store") // the service worker is the cache
-		w.Header().Set("Content-Security-Policy", "default-src 'self'; script-src 'self' 'wasm-unsafe-eval'; img-src 'self' blob:; frame-ancestors 'none'")
+		w.Header().Set("Content-Security-Policy", "default-src 'self'; script-src 'self' 'wasm-unsafe-eval'; worker-src 'self' blob:; img-src 'self' blob:; frame-ancestors 'none'")
 		files.ServeHTTP(w, r)
 	})
 	return mux

@@ -1,0 +1,214 @@
+package store
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"syscall/js"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
+)
+
+// While a journal is in use, the database has a mark with its epoch. The mark's key is a number, which no record has. Its
+// value is a frame that a release without journals reads as the header of a store in format 2. So that release refuses the
+// store, instead of missing the journal's records.
+const (
+	markKey    = 1
+	markRecord = "m"
+	markPrefix = "\x08\x02\x79" // field 1 is 2; field 15 has the 8 bytes that follow
+)
+
+func markOf(epoch uint64) []byte {
+	return appendFrame(nil, Record{markRecord, binary.BigEndian.AppendUint64([]byte(markPrefix), epoch)})
+}
+
+// recoverJournal reads the journal that the last page has left, if there is one.
+func (s *indexed) recoverJournal(ctx context.Context) error {
+	marks, err := s.read(ctx, js.ValueOf(markKey))
+	if err != nil || len(marks) == 0 {
+		return err
+	}
+	if len(marks[0].Value) != len(markPrefix)+8 {
+		return &DamagedError{s.name, errChecksum}
+	}
+	file, err := loadJournalFile(ctx, s.name)
+	if err != nil {
+		return s.explain("read the journal of", err)
+	}
+	if s.journal, err = readJournal(file, binary.BigEndian.Uint64(marks[0].Value[len(markPrefix):])); err != nil {
+		return &DamagedError{s.name, err}
+	}
+	return nil
+}
+
+// startJournal gives the store its journal's file, when that is old enough. Until then, or if it cannot be had, each batch is
+// a transaction. Used says that the file has served before.
+func (s *indexed) startJournal(ctx context.Context, used bool) {
+	defer close(s.started)
+	f, age, err := openJournalFile(ctx, s.name)
+	if err != nil {
+		return
+	}
+	if !used && age < journalAge {
+		select {
+		case <-time.After(journalAge - max(age, 0)):
+		case <-ctx.Done():
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.file = f; s.closed {
+		s.stopJournal()
+	}
+}
+
+func (s *indexed) stopJournal() {
+	if s.file != nil {
+		s.file.close()
+		s.file = nil
+	}
+}
+
+func (s *indexed) Write(ctx context.Context, batch []Record, durable bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.closed, s.cleared.Load():
+		return ErrClosed
+	case s.broken != nil:
+		return s.broken
+	}
+	if err := admit(ctx, batch); err != nil || len(batch) == 0 && !durable {
+		return err
+	}
+	done, failure := s.append(batch, checkpointAt, durable)
+	if done {
+		return nil
+	}
+	err := s.explain("write to", s.checkpoint(batch, durable))
+	if errors.Is(err, ErrFull) && !slices.ContainsFunc(batch, isPut) && failure == nil {
+		if done, failure = s.append(batch, journalSize, true); done {
+			// The journal has these, so the database may lack them. Without them it would never have room again.
+			_ = s.transact(relaxed, func(objects js.Value) { s.apply(objects, slices.DeleteFunc(s.journal.records(), isPut)) })
+			return nil
+		}
+	}
+	if err != nil && failure != nil && !errors.Is(s.explain("", failure), ErrFull) { // the file may have the batch
+		s.broken = &DamagedError{s.name, errors.Join(failure, err)}
+		return s.broken
+	}
+	return err
+}
+
+func isPut(r Record) bool { return r.Value != nil }
+
+// append writes a batch to the journal, if that is in use and has room below limit. A file that fails is not used again.
+func (s *indexed) append(batch []Record, limit int, sync bool) (done bool, err error) {
+	if s.file == nil {
+		return false, nil
+	}
+	entry, at := s.journal.entry(batch, limit)
+	if entry == nil {
+		return false, nil
+	}
+	if err := s.file.write(entry, at, sync); err != nil {
+		s.stopJournal()
+		return false, err
+	}
+	s.journal.written(entry, sync)
+	return true, nil
+}
+
+// checkpoint writes the journal's records and a batch to the database, in one transaction.
+func (s *indexed) checkpoint(batch []Record, durable bool) error {
+	before := s.journal.records()
+	var epoch uint64
+	if s.file != nil && (slices.ContainsFunc(batch, isPut) || slices.ContainsFunc(before, isPut)) { // deletions must need no room
+		epoch = max(rand.Uint64(), 1)
+	}
+	durability := relaxed
+	if durable || epoch != 0 || s.journal.epoch != 0 { // the next entry overwrites the old ones, and its sync covers this batch
+		durability = strict
+	}
+	err := s.transact(durability, func(objects js.Value) {
+		s.apply(objects, before)
+		s.apply(objects, batch)
+		switch {
+		case epoch != 0:
+			objects.Call("put", script.Array(markOf(epoch)), markKey)
+		case s.journal.epoch != 0:
+			objects.Call("delete", markKey)
+		case len(batch) == 0: // a transaction without a change would sync nothing
+			objects.Call("put", 0, 0)
+			objects.Call("delete", 0)
+		}
+	})
+	if err == nil {
+		s.journal.restart(epoch)
+	}
+	return err
+}
+
+// apply adds records to a transaction.
+func (s *indexed) apply(objects js.Value, records []Record) {
+	for _, r := range records {
+		s.sizes.note(r.Key)
+	}
+	var room [256]byte
+	for rest := records; len(rest) > 0; {
+		r, n := rest[0], s.sizes.run(rest) // a range costs the browser as much as one key
+		switch key := s.key.fill([]byte(r.Key)); {
+		case n > 1:
+			objects.Call("delete", js.Global().Get("IDBKeyRange").Call("bound", key, script.Array([]byte(rest[n-1].Key))))
+		case r.Value == nil:
+			objects.Call("delete", key)
+		default:
+			objects.Call("put", s.frame.fill(appendFrame(room[:0], r)), key)
+		}
+		rest = rest[n:]
+	}
+}
+
+// transact runs one writing transaction to its end. fill must not block: the browser would commit what there is by then.
+func (s *indexed) transact(durability js.Value, fill func(objects js.Value)) error {
+	var tx js.Value
+	err := script.Try(func() {
+		tx = s.db.Call("transaction", objectsName, readWrite, durability)
+		fill(tx.Call("objectStore", objectsName))
+		tx.Call("commit")
+	})
+	if err == nil {
+		tx.Set("oncomplete", s.onComplete)
+		tx.Set("onabort", s.onAbort)
+		return <-s.ended
+	}
+	if tx.Truthy() {
+		_ = script.Try(func() { tx.Call("abort") })
+	}
+	return err
+}
+
+// reused is a Uint8Array for arguments that the browser copies before the call returns. Each new one costs Go a finalizer.
+type reused struct {
+	array js.Value
+	size  int
+}
+
+// maxReused is the size of the largest array that is kept.
+const maxReused = 4 << 10
+
+// fill returns an array that has exactly b: a subarray would be stored with all of its buffer.
+func (r *reused) fill(b []byte) js.Value {
+	if len(b) > 0 && len(b) == r.size {
+		js.CopyBytesToJS(r.array, b)
+		return r.array
+	}
+	array := script.Array(b)
+	if len(b) <= maxReused {
+		r.array, r.size = array, len(b)
+	}
+	return array
+}

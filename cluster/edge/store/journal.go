@@ -1,0 +1,158 @@
+package store
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"slices"
+	"strings"
+)
+
+// In a browser, batches go to a journal first, which is a file of fixed size. A checkpoint moves them to the database, in one
+// transaction that also gives the journal a new epoch. Entries of another epoch do not count, so the file is never emptied.
+//
+//	file    8 time of creation; entries
+//	entry   4 checksum of the rest  8 epoch  4 checksum of the entry before  4 bytes synced before it  4 size; records
+//	record  varint size, key; varint size + 1, value; or 0 for a deletion
+const (
+	journalSize  = 512 << 10
+	journalStart = 8
+	entryHeader  = 4 + 8 + 4 + 4 + 4
+
+	// checkpointAt is where entries end at the latest, but for deletions while the database is full.
+	checkpointAt = journalSize / 2
+)
+
+var errJournal = errors.New("its journal lacks a part of what was written to it")
+
+// journal is what the file has of one epoch. The zero value takes nothing.
+type journal struct {
+	epoch   uint64
+	entries []byte
+	sum     uint32 // of the last
+	synced  int    // bytes of entries
+}
+
+// entry returns the next entry and its place in the file, or nil if it would end beyond limit. It counts after [journal.written].
+func (j *journal) entry(batch []Record, limit int) (entry []byte, at int) {
+	at = journalStart + len(j.entries)
+	room := limit - at - entryHeader
+	for _, r := range batch {
+		if room -= len(r.Key) + len(r.Value) + 2*binary.MaxVarintLen32; room < 0 {
+			break
+		}
+	}
+	if j.epoch == 0 || room < 0 {
+		return nil, 0
+	}
+	j.entries = slices.Grow(j.entries, limit-at-room)
+	b := j.entries[len(j.entries):][:entryHeader]
+	for _, r := range batch {
+		b = append(binary.AppendUvarint(b, uint64(len(r.Key))), r.Key...)
+		if r.Value == nil {
+			b = append(b, 0)
+		} else {
+			b = append(binary.AppendUvarint(b, uint64(len(r.Value))+1), r.Value...)
+		}
+	}
+	binary.BigEndian.PutUint64(b[4:], j.epoch)
+	binary.BigEndian.PutUint32(b[12:], j.sum)
+	binary.BigEndian.PutUint32(b[16:], uint32(j.synced))
+	binary.BigEndian.PutUint32(b[20:], uint32(len(b)-entryHeader))
+	binary.BigEndian.PutUint32(b, crc32.ChecksumIEEE(b[4:]))
+	return b, at
+}
+
+// written notes that the file has the entry that was made last.
+func (j *journal) written(entry []byte, synced bool) {
+	j.entries, j.sum = j.entries[:len(j.entries)+len(entry)], binary.BigEndian.Uint32(entry)
+	if synced {
+		j.synced = len(j.entries)
+	}
+}
+
+// restart follows a checkpoint.
+func (j *journal) restart(epoch uint64) { *j = journal{epoch: epoch, entries: j.entries[:0]} }
+
+// readJournal returns the entries of an epoch, up to the first that a crash has torn. It fails if that one had been synced.
+func readJournal(file []byte, epoch uint64) (journal, error) {
+	if len(file) != journalSize {
+		return journal{}, errJournal
+	}
+	j, all, end := journal{epoch: epoch}, file[journalStart:], 0
+	for {
+		e := wholeEntry(all[end:], epoch)
+		if e == nil || binary.BigEndian.Uint32(e[12:]) != j.sum { // one from before a crash may follow one from after it
+			break
+		}
+		end, j.sum = end+len(e), binary.BigEndian.Uint32(e)
+	}
+	name := binary.BigEndian.AppendUint64(nil, epoch)
+	for rest := all[end:]; len(rest) > entryHeader; rest = rest[1:] {
+		i := bytes.Index(rest[4:], name)
+		if i < 0 {
+			break
+		}
+		rest = rest[i:]
+		if e := wholeEntry(rest, epoch); e != nil && int(binary.BigEndian.Uint32(e[16:])) > end {
+			return journal{}, errJournal
+		}
+	}
+	j.entries = bytes.Clone(all[:end])
+	return j, nil
+}
+
+// wholeEntry returns the entry that b begins with, or nil.
+func wholeEntry(b []byte, epoch uint64) []byte {
+	if len(b) < entryHeader || binary.BigEndian.Uint64(b[4:]) != epoch {
+		return nil
+	}
+	size := entryHeader + uint64(binary.BigEndian.Uint32(b[20:]))
+	if size > uint64(len(b)) || crc32.ChecksumIEEE(b[4:size]) != binary.BigEndian.Uint32(b) {
+		return nil
+	}
+	return b[:size]
+}
+
+// records returns the last record of each key, in the order of keys. Their values lie in the journal's memory.
+func (j *journal) records() []Record {
+	var all []Record
+	for rest := j.entries; len(rest) > 0; {
+		size := entryHeader + int(binary.BigEndian.Uint32(rest[20:]))
+		for b := rest[entryHeader:size]; len(b) > 0; {
+			length, n := binary.Uvarint(b)
+			r := Record{Key: string(b[n:][:length])}
+			b = b[n:][length:]
+			length, n = binary.Uvarint(b)
+			if b = b[n:]; length > 0 {
+				r.Value, b = b[:length-1], b[length-1:]
+			}
+			all = append(all, r)
+		}
+		rest = rest[size:]
+	}
+	slices.Reverse(all)
+	slices.SortStableFunc(all, func(a, b Record) int { return strings.Compare(a.Key, b.Key) })
+	return slices.CompactFunc(all, func(a, b Record) bool { return a.Key == b.Key })
+}
+
+// over returns stored records with the journal's changes, both in the order of keys.
+func (j *journal) over(stored []Record) []Record {
+	newer := j.records()
+	if len(newer) == 0 {
+		return stored
+	}
+	all := make([]Record, 0, len(stored)+len(newer))
+	for _, r := range newer {
+		for ; len(stored) > 0 && stored[0].Key <= r.Key; stored = stored[1:] {
+			if stored[0].Key != r.Key {
+				all = append(all, stored[0])
+			}
+		}
+		if r.Value != nil {
+			all = append(all, Record{r.Key, bytes.Clone(r.Value)})
+		}
+	}
+	return append(all, stored...)
+}

@@ -1,0 +1,190 @@
+package store
+
+import (
+	"crypto/rand"
+	"errors"
+	"syscall/js"
+	"testing"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
+)
+
+// openJournaled returns a store whose next small batch goes to its journal.
+func openJournaled(t *testing.T, name string) *indexed {
+	t.Helper()
+	defer func(age time.Duration) { journalAge = age }(journalAge)
+	journalAge = 0
+	s := mustOpen(t, name).(*indexed)
+	if <-s.started; s.file == nil {
+		t.Fatal("the journal has not started")
+	}
+	if s.journal.epoch == 0 {
+		is(t, s.Write(t.Context(), []Record{put("mark", ""), {"mark", nil}}, true), nil)
+	}
+	return s
+}
+
+// abandon ends a store as the end of its page does.
+func (s *indexed) abandon() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.closed = true
+	s.stop()
+	s.stopJournal()
+	s.disconnect()
+}
+
+// inDatabase is what a release without journals would load.
+func inDatabase(t *testing.T, s *indexed) []Record {
+	all, err := s.read(t.Context(), js.Undefined())
+	is(t, err, nil)
+	return all
+}
+
+func await(t *testing.T, object js.Value, method string, args ...any) js.Value {
+	t.Helper()
+	v, err := script.Await(t.Context(), object, method, args...)
+	is(t, err, nil)
+	return v
+}
+
+func TestStoreContractWithAJournal(t *testing.T) {
+	name := place(t)
+	defer func(age time.Duration) { journalAge = age }(journalAge)
+	journalAge = 0
+	contract(t, func() (Store, error) {
+		s, err := Open(t.Context(), name)
+		if err == nil {
+			<-s.(*indexed).started
+		}
+		return s, err
+	})
+}
+
+func TestStoreRecoversItsJournal(t *testing.T) {
+	s, all := openJournaled(t, place(t)), numbered(40, 20_000)
+	for i := range all { // past several checkpoints
+		is(t, s.Write(t.Context(), all[i:i+1], true), nil)
+	}
+	is(t, s.Write(t.Context(), []Record{{all[0].Key, nil}}, true), nil)
+	if n := len(inDatabase(t, s)); n < 20 || n > len(all) {
+		t.Fatalf("the database has %d records", n)
+	}
+	s.abandon()
+
+	s = openJournaled(t, t.Name())
+	holds(t, s, all[1:]...)
+	is(t, s.Write(t.Context(), all[:1], true), nil)
+	s.abandon()
+
+	s = mustOpen(t, t.Name()).(*indexed)
+	holds(t, s, all...)
+	is(t, s.Close(), nil)
+	same(t, len(inDatabase(t, mustOpen(t, t.Name()).(*indexed))), len(all))
+}
+
+func TestStoreDoesNotUseANewJournal(t *testing.T) {
+	s := mustOpen(t, place(t)).(*indexed)
+	select {
+	case <-s.started:
+		t.Fatal("the journal has started, or failed")
+	case <-time.After(time.Second):
+	}
+	is(t, s.Write(t.Context(), numbered(1, 1), true), nil)
+	same(t, s.journal.epoch, 0)
+}
+
+// A kill cannot show this: the system keeps what was not synced.
+func TestStoreSyncsItsJournal(t *testing.T) {
+	s := openJournaled(t, place(t))
+	for _, durable := range []bool{true, false} {
+		is(t, s.Write(t.Context(), numbered(1, 1), durable), nil)
+		same(t, s.file.request.Index(2).Bool(), durable)
+	}
+	asked := durabilities(t, s)
+	is(t, s.Write(t.Context(), numbered(1, checkpointAt), false), nil)
+	same(t, len(*asked), 1)
+	same(t, (*asked)[0], "strict")
+}
+
+func TestStoreGoesOnWithoutAWorker(t *testing.T) {
+	s, all := openJournaled(t, place(t)), numbered(3, 1)
+	is(t, s.Write(t.Context(), all[:1], true), nil)
+	s.file.answers <- answer{err: errNoWorker}
+	is(t, s.Write(t.Context(), all[1:2], true), nil)
+	same(t, len(inDatabase(t, s)), 2)
+	s.abandon()
+
+	s = openJournaled(t, t.Name())
+	is(t, s.Write(t.Context(), all[2:], true), nil)
+	s.abandon()
+	defer js.Global().Set("Worker", js.Global().Get("Worker"))
+	js.Global().Set("Worker", js.Undefined())
+	s = mustOpen(t, t.Name()).(*indexed)
+	<-s.started
+	holds(t, s, all...)
+	is(t, s.Write(t.Context(), []Record{{all[2].Key, nil}}, false), nil)
+	s.abandon()
+	holds(t, mustOpen(t, t.Name()), all[:2]...)
+}
+
+func TestStoreIgnoresTheJournalOfADeletedDatabase(t *testing.T) {
+	s := openJournaled(t, place(t))
+	is(t, s.Write(t.Context(), numbered(1, 1), true), nil)
+	s.abandon()
+	is(t, outcome(js.Global().Get("indexedDB").Call("deleteDatabase", t.Name())), nil)
+	openJournaled(t, t.Name()).abandon()
+	holds(t, mustOpen(t, t.Name()))
+}
+
+func TestStoreMissesADeletedJournal(t *testing.T) {
+	s := openJournaled(t, place(t))
+	is(t, s.Write(t.Context(), numbered(1, 1), true), nil)
+	s.abandon()
+	files := await(t, js.Global().Get("navigator").Get("storage"), "getDirectory")
+	for { // until the worker has ended
+		_, err := script.Await(t.Context(), files, "removeEntry", journalName(t.Name()))
+		if thrown, ok := errors.AsType[*script.Error](err); !ok || thrown.Name != "NoModificationAllowedError" {
+			is(t, err, nil)
+			break
+		}
+	}
+	if _, err := Open(t.Context(), t.Name()); !errors.As(err, new(*DamagedError)) {
+		t.Fatalf("the error is %v", err)
+	}
+}
+
+func TestStoreWithAJournalIsRefusedByEarlierReleases(t *testing.T) {
+	first := inDatabase(t, openJournaled(t, place(t)))[0]
+	if err := new(device.Machine).Load(first.Key, first.Value); !errors.As(err, new(*device.NewerStore)) {
+		t.Fatalf("the error is %v", err)
+	}
+}
+
+// TestRoleJournalInSmallQuota fills the database, and then the journal.
+func TestRoleJournalInSmallQuota(t *testing.T) {
+	role(t)
+	s, all := openJournaled(t, place(t)), numbered(400, 10_000)
+	n := 0
+	for ; ; n++ {
+		_, _ = rand.Read(all[n].Value) // the browser compresses
+		if err := s.Write(t.Context(), all[n:n+1], true); err != nil {
+			is(t, err, ErrFull)
+			break
+		}
+	}
+	holds(t, s, all[:n]...)
+	stored := len(inDatabase(t, s))
+	long := Record{Key: string(make([]byte, MaxKey))}
+	is(t, s.Write(t.Context(), []Record{long, long, {all[0].Key, nil}}, true), nil) // deleting needs no room
+	same(t, len(inDatabase(t, s)), stored-1)
+	is(t, s.Close(), nil)
+
+	s = openJournaled(t, t.Name())
+	holds(t, s, all[1:n]...)
+	waitForRoom()
+	is(t, s.Write(t.Context(), all[n:], true), nil)
+	holds(t, s, all[1:]...)
+}
