@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"context"
 	"errors"
 	"net"
 	"sync"
@@ -11,7 +12,8 @@ import (
 // that names its group.
 type Port struct {
 	listener net.Listener
-	closed   chan struct{}
+	life     context.Context
+	end      context.CancelFunc
 	once     sync.Once
 	tasks    sync.WaitGroup
 	nameless strangers // connections that have not named their group
@@ -24,7 +26,8 @@ type Port struct {
 
 // NewPort takes over a listener; the last of its groups closes it.
 func NewPort(l net.Listener) *Port {
-	p := &Port{listener: l, closed: make(chan struct{}), groups: map[byte]*groupListener{}}
+	p := &Port{listener: l, groups: map[byte]*groupListener{}}
+	p.life, p.end = context.WithCancel(context.Background())
 	p.tasks.Add(1)
 	go p.serve()
 	return p
@@ -44,7 +47,7 @@ func (p *Port) Group(n byte) net.Listener {
 // Close ends the listener for all groups.
 func (p *Port) Close() error {
 	p.once.Do(func() {
-		close(p.closed)
+		p.end()
 		p.failed = p.listener.Close()
 	})
 	p.tasks.Wait()
@@ -60,7 +63,7 @@ func (p *Port) serve() {
 				return
 			}
 			select {
-			case <-p.closed:
+			case <-p.life.Done():
 				return
 			case <-time.After(20 * time.Millisecond): // out of descriptors, mostly
 			}
@@ -80,7 +83,9 @@ func (p *Port) sort(c net.Conn) {
 	defer p.tasks.Done()
 	n := make([]byte, 1)
 	_ = c.SetDeadline(time.Now().Add(handshakeTimeout))
+	keep := context.AfterFunc(p.life, func() { _ = c.Close() }) // Close does not wait for one that says nothing
 	_, err := c.Read(n)
+	keep()
 	p.nameless.leave(c)
 	p.mu.Lock()
 	l := p.groups[n[0]]
@@ -93,7 +98,7 @@ func (p *Port) sort(c net.Conn) {
 	case l.conns <- c:
 	case <-l.closed:
 		_ = c.Close()
-	case <-p.closed:
+	case <-p.life.Done():
 		_ = c.Close()
 	}
 }
@@ -112,7 +117,7 @@ func (l *groupListener) Accept() (net.Conn, error) {
 	case c := <-l.conns:
 		return c, nil
 	case <-l.closed:
-	case <-l.port.closed:
+	case <-l.port.life.Done():
 	}
 	return nil, net.ErrClosed
 }

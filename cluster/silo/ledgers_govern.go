@@ -137,11 +137,12 @@ func (s *run) handOverLedgers(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	for _, r := range s.shelf.replicas() {
+	_ = atOnce(s.shelf.replicas(), func(r *replica) error {
 		if err := s.awaitReplacement(ctx, r); err != nil {
 			s.log.Warn("this silo leaves, and still has a vote in a ledger: keep its directory until siloctl status shows another replica", "ledger", r.number, "error", err)
 		}
-	}
+		return nil
+	})
 }
 
 func (s *run) awaitReplacement(ctx context.Context, r *replica) error {

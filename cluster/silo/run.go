@@ -159,7 +159,7 @@ func (s *run) open(context.Context) (err error) {
 	if s.node, err = actor.Start(config); err != nil {
 		return fmt.Errorf("silo: Config.Listen: %w", err)
 	}
-	s.opened(s.node.Stop)
+	s.opened(s.stopNode)
 	s.peers = link.Peers{Node: s.node, Views: s.views}
 	s.node.Handle(link.ServiceFounding, func(_ context.Context, from actor.Peer, _ []byte) ([]byte, error) {
 		if !from.Silo {
@@ -536,23 +536,6 @@ func (s *run) serve(ctx context.Context) error {
 // errRemoved ends a run before it has served. Another one may fare better.
 var errRemoved = errors.New("silo: the others have removed this run while it joined: it was not heard of for longer than a lease")
 
-// linger refuses, or passes on, what clients still send here, until they have heard where things are now: what
-// arrives while a connection ends may be lost, and nobody knows then whether it ran.
-func (s *run) linger(ctx context.Context) {
-	t := time.NewTimer(lingerTime)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
-}
-
-// lingerTime is longer than a client goes without asking for the view.
-const lingerTime = 800 * time.Millisecond
-
-// partingTime is how long a silo that leaves tries to bring to others what it has more of variables.
-const partingTime = 5 * time.Second
-
 // moved takes a new view, on one goroutine.
 func (s *run) moved(t *view.Table) {
 	link.FailRemoved(s.node, s.views, s.seen, t, s.id)
@@ -563,28 +546,6 @@ func (s *run) moved(t *view.Table) {
 		s.node.Guard().AllNewer()
 	}
 	s.compareSettings(t)
-}
-
-// leave gives what the silo holds to the others, and leadership too.
-func (s *run) leave(ctx context.Context) {
-	s.membership.leave(ctx)
-	for _, group := range []*consensus.Group{s.council, s.group} {
-		if group.IsLeader() {
-			_ = group.StepDown() // who cannot is replaced a moment later
-		}
-	}
-	if !s.membership.hasLeft() {
-		return
-	}
-	defer s.handOverLedgers(ctx) // their leaders are at it meanwhile
-	if s.config.Network == nil {
-		s.linger(ctx)
-	}
-	ctx, cancel := context.WithTimeout(ctx, partingTime)
-	defer cancel()
-	if err := s.variables.HandOver(ctx); err != nil {
-		s.log.Warn("this silo leaves, and some of what was written to variables here may be on its disk alone: start it once more before its directory goes", "error", err)
-	}
 }
 
 // awaitView waits for a view with at least that number, or for ctx.
@@ -604,19 +565,6 @@ func (s *run) awaitView(ctx context.Context, number uint64) {
 			return
 		}
 	}
-}
-
-// close ends everything that the run has opened. Turns may end until ctx does.
-func (s *run) close(ctx context.Context) error {
-	s.edges.close(ctx)
-	s.end()
-	close(s.done)
-	s.loops.Wait()
-	var errs []error
-	for i := len(s.closers) - 1; i >= 0; i-- {
-		errs = append(errs, s.closers[i](ctx))
-	}
-	return errors.Join(errs...)
 }
 
 // fail ends the silo because it cannot go on without lying.

@@ -6,13 +6,18 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/bank"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // A silo that is stopped in one of its own turns says so. Each Stop waits for as long as its own context says.
@@ -53,4 +58,70 @@ func TestStopInATurn(t *testing.T) {
 	<-called
 	require.NoError(t, <-stopped)
 	require.NoError(t, s.Stop(ctx), "it has stopped")
+}
+
+// A request waits for a ledger that cannot answer any more.
+func TestStopDoesNotWaitForWhatCannotBeAnswered(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 3, silo.Config{Ledgers: 2, Lease: time.Second})
+		node, err := actor.Start(actor.Config{Addr: "client:1", Network: f.config.Network.Messages, Logger: f.config.Logger})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, node.Stop(t.Context())) }()
+		f.kill(1, 2)
+		time.Sleep(5 * time.Second)
+		ended := make(chan error, 1)
+		go func() {
+			r := link.LeaderRequest{Op: link.OpValidate, Reads: []commit.Read{{Key: commit.StateKey{Grain: wire.NewID("k", "x"), State: 1}}}}
+			_, err := node.Request(within(t, time.Minute), fleetAddr(0), link.ServicePropose, r.Append(nil))
+			ended <- err
+		}()
+		synctest.Wait()
+		ctx := within(t, 5*time.Second)
+		require.NoError(t, f.up[0].Stop(ctx))
+		require.NoError(t, ctx.Err())
+		require.ErrorIs(t, <-ended, actor.ErrUnknown)
+	})
+}
+
+// The others fail just when a silo has left. It waits for its ledgers side by side.
+func TestStopGivesUpOnAllLedgersAtOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 4, silo.Config{Ledgers: 6})
+		f.placed()
+		gone := &heard{Handler: slog.DiscardHandler, what: "this silo is gone", at: make(chan time.Time, 1)}
+		f.kill(0)
+		f.config.Logger = slog.New(gone)
+		f.start(0)
+		f.placed()
+		stopped := make(chan error, 1)
+		go func() { stopped <- f.up[0].Stop(within(t, time.Minute)) }()
+		left := <-gone.at
+		for i := 1; i < 4; i++ {
+			f.config.Network.Kill(fleetAddr(i))
+		}
+		require.NoError(t, <-stopped)
+		require.Less(t, time.Since(left), 4*time.Second, "each is given up on after two")
+	})
+}
+
+// heard tells when a message is logged first.
+type heard struct {
+	slog.Handler
+	what string
+	at   chan time.Time
+}
+
+func (h *heard) Enabled(context.Context, slog.Level) bool { return true }
+func (h *heard) WithAttrs([]slog.Attr) slog.Handler       { return h }
+
+func (h *heard) Handle(_ context.Context, r slog.Record) error {
+	if strings.HasPrefix(r.Message, h.what) {
+		select {
+		case h.at <- r.Time:
+		default:
+		}
+	}
+	return nil
 }
