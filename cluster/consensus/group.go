@@ -80,9 +80,12 @@ type Config struct {
 	// least Heartbeat. Default Heartbeat.
 	Election time.Duration
 	// CommitLag is how late a follower may learn of a commit when nothing
-	// follows it. An idle leader sends each follower a request that often.
-	// Default 20 ms.
+	// follows it. Default 20 ms.
 	CommitLag time.Duration
+	// Beat, if set, is the time between a leader's heartbeats, at most a third of
+	// Heartbeat. All groups with the same Beat send theirs at the same moment, so
+	// a process wakes once for them. Default: a tenth to a fifth of Heartbeat.
+	Beat time.Duration
 
 	// MaxEntry is the largest entry in bytes. Default 4 MiB, at most 32 MiB.
 	MaxEntry int
@@ -150,6 +153,8 @@ func (c Config) check() error {
 		return fmt.Errorf("consensus: Config.ClusterID must have 1 to %d bytes", maxClusterID)
 	case (c.Listener == nil) == (c.Network == nil):
 		return errors.New("consensus: exactly one of Config.Listener and Config.Network must be given")
+	case c.Beat < 0 || c.Beat > c.Heartbeat/3:
+		return fmt.Errorf("consensus: Config.Beat of %v is not within a third of Config.Heartbeat", c.Beat)
 	case c.MaxEntry < 0 || c.MaxEntry > 32<<20:
 		return fmt.Errorf("consensus: Config.MaxEntry of %d is not within 32 MiB", c.MaxEntry)
 	}

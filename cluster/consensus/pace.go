@@ -52,6 +52,8 @@ type pipeline struct {
 	ready  chan raft.AppendFuture // unbuffered: raft takes them one by one
 	closed chan struct{}
 	once   sync.Once
+	told   told // by the last request without entries; one goroutine sends
+	toldAt time.Time
 }
 
 // pass hands answers on until the pipeline ends.
@@ -78,6 +80,9 @@ func (p *pipeline) pass() {
 func (p *pipeline) AppendEntries(r *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	shorten(r)
 	p.of.ahead.limit(r)
+	if p.repeats(r) {
+		return nil, nil // raft takes futures from Consumer alone
+	}
 	return p.AppendPipeline.AppendEntries(r, answer)
 }
 

@@ -122,7 +122,7 @@ func (g *Group) follows(s raft.Server, term uint64) bool {
 	}
 	var answer raft.AppendEntriesResponse
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self), Addr: g.net.EncodePeer(self, g.net.LocalAddr())}
-	err := g.net.AppendEntries(s.ID, s.Address, &raft.AppendEntriesRequest{RPCHeader: header, Term: term}, &answer)
+	err := g.net.heartbeat(s.ID, s.Address, &raft.AppendEntriesRequest{RPCHeader: header, Term: term}, &answer)
 	q.mu.Lock()
 	delete(q.busy, s.ID)
 	q.mu.Unlock()

@@ -265,7 +265,7 @@ func (l *logFiles) create(dir, name string, size uint64) (*logFile, error) {
 			return nil, errors.Join(fmt.Errorf("reserving %d bytes for the log: %w", size, err), f.Close(), l.on.Remove(path))
 		}
 	}
-	return &logFile{File: f, of: l, name: name}, nil
+	return l.writing(f, name), nil
 }
 
 // reserve takes the room for a file before it is written, so that an append changes no more than its bytes, and a
@@ -302,7 +302,7 @@ func (l *logFiles) OpenWriter(dir, name string) (types.WritableFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &logFile{File: f, of: l, name: name}, nil
+	return l.writing(f, name), nil
 }
 
 // logFile is a file of the log that is written. One goroutine writes and syncs it.
@@ -312,12 +312,43 @@ type logFile struct {
 	name  string
 	end   int64 // of what was written
 	named bool  // the file's name is durable, too
+	// From cleared to size the file is reserved, and may never have been written.
+	cleared, size int64
+}
+
+func (l *logFiles) writing(f disk.File, name string) *logFile {
+	w := &logFile{File: f, of: l, name: name}
+	if disk.OnOS(f) {
+		if info, err := f.Stat(); err == nil {
+			w.size = info.Size()
+		}
+	}
+	return w
+}
+
+// zeros are written ahead of small appends. The first write to a reserved block changes the file system's own records, so
+// its sync also commits their journal. This way only one sync of many does.
+var zeros [256 << 10]byte
+
+// smallAppend is up to which size the journal costs more than writing everything twice.
+const smallAppend = 16 << 10
+
+// clearAhead writes zeros after the end, where the file reads as zeros already or holds an append that was cut short.
+func (f *logFile) clearAhead() error {
+	if f.end <= f.cleared || f.end >= f.size {
+		return nil
+	}
+	f.cleared = min(f.end+int64(len(zeros)), f.size)
+	_, err := f.File.WriteAt(zeros[:f.cleared-f.end], f.end)
+	return err
 }
 
 // WriteAt implements io.WriterAt.
 func (f *logFile) WriteAt(b []byte, offset int64) (int, error) {
 	n, err := f.File.WriteAt(b, offset)
-	f.end = offset + int64(n)
+	if f.end = offset + int64(n); err == nil && n <= smallAppend {
+		err = f.clearAhead()
+	}
 	return n, f.of.note(err)
 }
 

@@ -23,8 +23,10 @@ type transport struct {
 	serving                *raft.NetworkTransport // accepts
 	unused                 *time.Timer
 
-	ahead     *aheadLog    // nil in memory
-	pipelines atomic.Int64 // that are open
+	ahead     *aheadLog     // nil in memory
+	pipelines atomic.Int64  // that are open
+	beat      time.Duration // Config.Beat
+	repeat    time.Duration // see pipeline.repeats
 
 	stream *stream
 	quit   chan struct{} // closed by release
@@ -51,6 +53,7 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 		accepted: make(chan net.Conn),
 		closed:   make(chan struct{}),
 	}
+	s.life, s.end = context.WithCancel(context.Background())
 	if cfg.Network != nil {
 		l, err := cfg.Network.listen(cfg.Self.Addr, cfg.Group)
 		if err != nil {
@@ -63,7 +66,7 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 	} else {
 		s.listener = cfg.Listener
 		s.dial = func(addr string, timeout time.Duration) (net.Conn, error) {
-			c, err := net.DialTimeout("tcp", addr, timeout)
+			c, err := (&net.Dialer{Timeout: timeout}).DialContext(s.life, "tcp", addr)
 			if err != nil {
 				return nil, err
 			}
@@ -78,6 +81,7 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 	s.tasks.Add(1)
 	go s.listen()
 	t := &transport{stream: s, quit: make(chan struct{}), resumed: map[raft.ServerID]chan struct{}{}, contacts: map[raft.ServerID]contact{}}
+	t.beat, t.repeat = cfg.Beat, cfg.Heartbeat/2
 	over := func(s raft.StreamLayer) *raft.NetworkTransport {
 		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: s, MaxPool: 1, Timeout: 4 * cfg.Heartbeat, Logger: bridge})
 	}
@@ -109,12 +113,8 @@ func addressOf(id raft.ServerID, peer raft.ServerAddress) string {
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	heartbeat := len(args.Entries) == 0 && args.PrevLogEntry == 0 && args.LeaderCommitIndex == 0
 	if heartbeat {
-		t.used()
-		err := t.NetworkTransport.AppendEntries(id, target, args, resp)
-		if err == nil {
-			t.answered(id, contact{at: time.Now(), end: resp.LastLog})
-		}
-		return err
+		t.awaitBeat(id)
+		return t.heartbeat(id, target, args, resp)
 	}
 	shorten(args)
 	t.ahead.limit(args)
@@ -130,6 +130,16 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		return t.NetworkTransport.AppendEntries(id, target, args, resp)
 	case <-timer.C:
 	case <-t.quit:
+	}
+	return err
+}
+
+// heartbeat sends one at once.
+func (t *transport) heartbeat(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	t.used()
+	err := t.NetworkTransport.AppendEntries(id, target, args, resp)
+	if err == nil {
+		t.answered(id, contact{at: time.Now(), end: resp.LastLog})
 	}
 	return err
 }
@@ -217,6 +227,9 @@ type stream struct {
 	listener net.Listener
 	dial     func(addr string, timeout time.Duration) (net.Conn, error)
 
+	life context.Context // of dials: raft cannot shut down while one lasts
+	end  context.CancelFunc
+
 	accepted chan net.Conn // unbuffered: raft takes them one by one
 	shaking  strangers
 	closed   chan struct{}
@@ -249,6 +262,7 @@ func (s *stream) Close() error {
 	var err error
 	s.once.Do(func() {
 		close(s.closed)
+		s.end()
 		err = s.listener.Close()
 	})
 	return err

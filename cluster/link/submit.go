@@ -122,8 +122,9 @@ func (l *Leader) Submit(r *LeaderRequest) *Proposal {
 	return p
 }
 
-// TakesAll says whether the leader of ledger 0 has said that it knows OpProposeAll, and with it OpForgo.
-func (l *Leader) TakesAll() bool { return l.lanes[0].to.Load() != nil }
+// TakesAll says whether the leader of ledger 0 has said that it knows OpProposeAll, and with it OpForgo. It is false with
+// several ledgers: OpForgo reaches only one.
+func (l *Leader) TakesAll() bool { return l.Ledgers.Count == 0 && l.lanes[0].to.Load() != nil }
 
 // Stop ends all proposals, and waits for that. Later ones are not executed. Do is not affected.
 func (l *Leader) Stop() {

@@ -118,11 +118,8 @@ func (s *run) openLedgers(ctx context.Context, founders []consensus.Server, seed
 	if h.Count == 0 {
 		return nil
 	}
-	s.opened(func(context.Context) (err error) {
-		for _, r := range h.replicas() {
-			err = errors.Join(err, r.group.Close())
-		}
-		return err
+	s.opened(func(context.Context) error {
+		return atOnce(h.replicas(), func(r *replica) error { return r.group.Close() })
 	})
 	var ids []view.SiloID
 	for _, f := range founders {
@@ -158,6 +155,7 @@ func (s *run) openReplica(ctx context.Context, number int, part *consensus.Store
 	c.Dir, c.Store, c.Segment = s.dir(partOf(number)), s.config.Memory.ledger(number), 4<<20
 	c.FSM, c.Form = r.fsm, commit.Form
 	c.CommitLag = 200 * time.Millisecond // nobody reads from a follower
+	c.Beat = 100 * time.Millisecond
 	c.Group, c.Logger = dataGroup+byte(number), s.log.With("ledger", number)
 	founding, _ := part.Founded()
 	for _, f := range founding.Founders {

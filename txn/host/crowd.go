@@ -1,0 +1,63 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// crowded is from how many blocks at once their entries travel together. Fewer would wait for each other in vain.
+const crowded = 4
+
+// crowd is the blocks that a silo has decided by several ledgers. When there are many, their entries share requests and
+// batches. Each batch costs all replicas of a ledger a write to their disks.
+type crowd struct {
+	deciding atomic.Int64
+	usual    atomic.Int64 // nanoseconds that an entry takes, smoothed
+}
+
+// do is link.Leader.Do. C may be nil.
+func (c *crowd) do(ctx context.Context, leader *link.Leader, r *link.LeaderRequest) (*link.LeaderReply, error) {
+	if c == nil || r.Op != link.OpPropose || c.deciding.Load() < crowded || !outlastsSearch(ctx) {
+		return leader.Do(ctx, r)
+	}
+	r.Slack = c.slack()
+	began, p := time.Now(), leader.Submit(r)
+	select {
+	case <-p.Done():
+	case <-ctx.Done():
+		return nil, fmt.Errorf("the leader of ledger %d has not answered: %v: %w", r.Ledger, context.Cause(ctx), wire.ErrUnknown)
+	}
+	reply, err := p.Result()
+	if errors.Is(err, wire.ErrNotExecuted) { // an election may take longer than Submit looks for a leader
+		return leader.Do(ctx, r)
+	}
+	c.took(time.Since(began))
+	return reply, err
+}
+
+// outlastsSearch says whether ctx lasts until Submit has given up on a ledger without a leader. A proposal cannot be
+// withdrawn, so it is in doubt if ctx ends first.
+func outlastsSearch(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ctx.Err() == nil && (!ok || time.Until(deadline) > askTime*5/6)
+}
+
+// slack is how long an entry may wait at its leader for others: a quarter of what entries take.
+func (c *crowd) slack() time.Duration {
+	if slack := time.Duration(c.usual.Load()) / 4; slack >= time.Millisecond {
+		return min(slack, link.MaxSlack)
+	}
+	return 0
+}
+
+// took notes the time of an entry. One that has met a fault counts like a slow one. Notes at the same moment may be lost.
+func (c *crowd) took(d time.Duration) {
+	usual := c.usual.Load()
+	c.usual.Store(usual + (int64(min(d, 8*link.MaxSlack))-usual)/16)
+}
