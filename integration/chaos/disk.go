@@ -14,14 +14,20 @@ const diskSize = 4 << 30
 
 // disk is an ext4 file system in a file, on which all silos keep their data, so that they can lose power at the
 // same moment: what was not synced is gone, whoever wrote it and however.
-type disk struct{ image, dir string }
+type disk struct{ image, dir, options string }
 
 // errNoDisk: there can be no power cuts here.
 var errNoDisk = errors.New("a power cut needs Linux, root, loop devices, and mkfs.ext4")
 
 // newDisk makes and mounts one in a directory. Errors: errNoDisk.
-func newDisk(dir string) (*disk, error) {
-	d := &disk{filepath.Join(dir, "disk.img"), filepath.Join(dir, "disk")}
+//
+// A cheap one passes no flushes on to the machine's own disk. They take most of a sync's processor time, and a cut keeps what
+// has reached the image, flushed or not.
+func newDisk(dir string, cheap bool) (*disk, error) {
+	d := &disk{filepath.Join(dir, "disk.img"), filepath.Join(dir, "disk"), "loop"}
+	if cheap {
+		d.options += ",barrier=0"
+	}
 	if err := errors.Join(os.Mkdir(d.dir, 0o700), os.WriteFile(d.image, nil, 0o600), os.Truncate(d.image, diskSize)); err != nil {
 		return nil, err
 	}
@@ -35,7 +41,7 @@ func newDisk(dir string) (*disk, error) {
 	return d, nil
 }
 
-func (d *disk) mount() error { return command("mount", "-o", "loop", d.image, d.dir) }
+func (d *disk) mount() error { return command("mount", "-o", d.options, d.image, d.dir) }
 
 // restore gives power back after a cut, when nobody has a file open there any more.
 func (d *disk) restore() error {

@@ -20,7 +20,10 @@ const (
 	// strollers make the paced transactions, over cold lists. They are many, because a fault stops each that meets it.
 	strollers = 192
 	// margin is how much more than required a seed aims at.
-	margin = 1.08
+	margin = 1.2
+	// catchUp is in what time a load tries to make up for a fault. The next one may follow at once, and transactions cost
+	// the less, the more of them share a write to the disk.
+	catchUp = 2 * time.Second
 	// dealEvery is how often strollers are sent off. Those that go together share writes to the disk.
 	dealEvery = 250 * time.Millisecond
 	// slower is how much longer the other callers think.
@@ -45,12 +48,11 @@ func blocksIn(d time.Duration) float64 {
 	return math.Floor(pacedBlocks * d.Seconds() / pacedRun.Seconds())
 }
 
-// rate is how many transactions begin in a second. Faults take about a third of the time that is left.
+// rate is how many transactions begin in a second: an even share of the goal, and more while the load is behind.
 func (p *pace) rate(passed time.Duration, committed int64) float64 {
-	goal := margin * blocksIn(p.lasts)
-	even := goal / p.lasts.Seconds()
-	left := max(p.lasts-passed, time.Second)
-	return min(max(1.5*(goal-float64(committed))/left.Seconds(), even), 3*even)
+	even := margin * blocksIn(p.lasts) / p.lasts.Seconds()
+	behind := max(even*passed.Seconds()-float64(committed), 0)
+	return min(even+behind/catchUp.Seconds(), 3*even)
 }
 
 // callersRest is how long a caller thinks.

@@ -188,7 +188,7 @@ func (r *run) start(ctx context.Context) error {
 	}
 	data := r.dir
 	if r.power {
-		if r.disk, err = newDisk(r.dir); errors.Is(err, errNoDisk) {
+		if r.disk, err = newDisk(r.dir, r.paced); errors.Is(err, errNoDisk) {
 			r.say("%s: without power cuts: %v", r.name, err)
 			r.result.NoPower = err.Error()
 		} else if err != nil {

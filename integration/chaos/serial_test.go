@@ -145,7 +145,12 @@ func TestOneByteIsChanged(t *testing.T) {
 // What was not synced is gone after a power cut, and what was is there.
 func TestADiskLosesPower(t *testing.T) {
 	t.Parallel()
-	d, err := newDisk(t.TempDir())
+	t.Run("with flushes", func(t *testing.T) { cutPower(t, false) })
+	t.Run("cheap", func(t *testing.T) { cutPower(t, true) })
+}
+
+func cutPower(t *testing.T, cheap bool) {
+	d, err := newDisk(t.TempDir(), cheap)
 	if err != nil {
 		require.ErrorIs(t, err, errNoDisk)
 		t.Skip(err)
