@@ -1,0 +1,378 @@
+package commit
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/zeebo/xxh3"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Restore replaces all that the ledger holds by a snapshot; on an error it is as it was. All deltas
+// that the snapshot still keeps are drained again.
+func (l *Ledger) Restore(r io.Reader) error {
+	n := NewLedger(l.config)
+	if err := n.read(r); err != nil {
+		return fmt.Errorf("commit: restore: %w", err)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.pos, l.hash, l.nextClient = n.pos, n.hash, n.nextClient
+	l.clients, l.kept, l.remembered, l.states, l.own, l.kinds = n.clients, n.kept, n.remembered, n.states, n.own, n.kinds
+	l.outbox, l.past, l.format, l.halted, l.fresh = n.outbox, n.past, n.format, nil, n.fresh
+	l.devices = n.devices
+	l.spans.replace(n.spans)
+	l.generation++
+	l.tellWrites(nil)
+	if l.watch != nil {
+		l.watch(wire.ID{})
+	}
+	return nil
+}
+
+func (l *Ledger) read(r io.Reader) error {
+	d := recordReader{r: bufio.NewReaderSize(r, 64<<10)}
+	magic := make([]byte, len(snapshotMagic))
+	if err := d.full(magic); err != nil {
+		return err
+	}
+	end := uint64(recEnd)
+	switch string(magic) {
+	case snapshotMagic:
+	case snapshotMagicPast:
+		end, l.format = recPastEnd, formatV2
+	case snapshotMagicOwners:
+		end, l.format = recPastEnd, formatV3
+	case snapshotMagicEdge:
+		end, l.format = recEdgeEnd, formatV4
+	case snapshotMagicSpans:
+		end, l.format = recSpansEnd, formatV5
+	default:
+		return fmt.Errorf("%w: it begins with %q", ErrSnapshot, magic)
+	}
+	l.outbox = newOutbox(nil) // founders may have left
+	for last, silo := uint64(0), ""; ; {
+		before := d.sum.Sum64()
+		tag, body, err := d.record()
+		if err != nil {
+			return err
+		}
+		if tag < last || tag > end || (tag == recHead) != (last == 0) {
+			return fmt.Errorf("%w: record %d after %d", ErrSnapshot, tag, last)
+		}
+		last = tag
+		if tag == end {
+			if sum, n := protowire.ConsumeFixed64(body); n != len(body) || sum != before {
+				return fmt.Errorf("%w: its checksum does not match", ErrSnapshot)
+			}
+			return nil
+		}
+		if tag == recLogged {
+			silo, err = l.readLogged(body, silo)
+		} else {
+			err = l.readRecord(tag, body)
+		}
+		if err != nil {
+			return fmt.Errorf("%w: record %d: %w", ErrSnapshot, tag, err)
+		}
+	}
+}
+
+func (l *Ledger) readRecord(tag uint64, b []byte) error {
+	switch tag {
+	case recHead:
+		return eachField(b, func(n protowire.Number, f field) error {
+			switch n {
+			case 1:
+				l.pos = f.num
+			case 2:
+				l.hash = f.num
+			case 3:
+				l.nextClient = f.num
+			default:
+				return unknownField(n, f)
+			}
+			return nil
+		})
+	case recClient:
+		return l.readClient(b)
+	case recKept:
+		return l.readKept(b)
+	case recState:
+		return l.readState(b)
+	case recOwn:
+		o, _, err := readVariable(b)
+		if err != nil {
+			return err
+		}
+		l.putOwn(o.Variable, o.Op)
+		return nil
+	case recOwed:
+		return l.readOwed(b)
+	case recEra:
+		return l.readEra(b)
+	case recPast:
+		return l.readPast(b)
+	case recTimes:
+		return l.devices.readTimes(b)
+	case recDevice:
+		return l.devices.readDevice(b)
+	case recReceipt:
+		return l.devices.readReceipt(b)
+	case recPrepared:
+		return l.readPrepared(b)
+	case recDecided:
+		return l.readDecided(b)
+	}
+	return errMalformed
+}
+
+// readLogged reads a silo that is waited for, which comes after another by name, and returns its own.
+func (l *Ledger) readLogged(b []byte, after string) (silo string, err error) {
+	c, err := decodeCommand(tagLogged, b, formatV1)
+	if err != nil {
+		return "", err
+	}
+	s := c.(Logged)
+	switch {
+	case s.Silo <= after, len(l.outbox.logged) >= maxSilos, s.Pos > 0 && s.Pos >= l.pos, !bytes.Equal(s.body(nil), b):
+		return "", fmt.Errorf("%w: silo %q", errMalformed, s.Silo)
+	}
+	l.outbox.enter(s.Silo, s.Pos)
+	return s.Silo, nil
+}
+
+// readOwed reads a delta that some silo waits for.
+func (l *Ledger) readOwed(b []byte) error {
+	o, pos, err := readVariable(b)
+	if err != nil {
+		return err
+	}
+	d := Delta{Pos: pos, Variable: o.Variable, Bytes: o.Op}
+	kept := l.outbox.kept
+	switch {
+	case pos <= l.outbox.floor, pos > l.pos, len(kept) > 0 && kept[len(kept)-1].Pos > pos, !bytes.Equal(appendDelta(nil, d), b):
+		return fmt.Errorf("%w: a delta of %v at %d", errMalformed, d.Variable, pos)
+	}
+	l.outbox.add(d)
+	l.fresh = append(l.fresh, d)
+	return nil
+}
+
+func (l *Ledger) readEra(b []byte) error {
+	e := &era{}
+	err := eachField(b, func(n protowire.Number, f field) error {
+		if n != 1 {
+			return unknownField(n, f)
+		}
+		e.after = f.num
+		return nil
+	})
+	if n := len(l.past.eras); err == nil && (n == eras || e.after >= l.pos || n > 0 && l.past.eras[n-1].after >= e.after) {
+		err = fmt.Errorf("%w: an era after %d", errMalformed, e.after)
+	}
+	l.past.eras = append(l.past.eras, e)
+	return err
+}
+
+// readPast reads a delta of the era whose positions have its own.
+func (l *Ledger) readPast(b []byte) error {
+	o, pos, err := readVariable(b)
+	if err != nil {
+		return err
+	}
+	i := len(l.past.eras) - 1
+	for i >= 0 && l.past.eras[i].after >= pos {
+		i--
+	}
+	if i < 0 || pos > l.pos || i+1 < len(l.past.eras) && len(l.past.eras[i+1].log) > 0 {
+		return fmt.Errorf("%w: a past delta of %v at %d", errMalformed, o.Variable, pos)
+	}
+	e := l.past.eras[i]
+	if e.last > pos {
+		return fmt.Errorf("%w: a past delta of %v at %d", errMalformed, o.Variable, pos)
+	}
+	e.add(Delta{Pos: pos, Variable: o.Variable, Bytes: o.Op})
+	return nil
+}
+
+func (l *Ledger) readClient(b []byte) error {
+	var c client
+	var num uint64
+	err := eachField(b, func(n protowire.Number, f field) error {
+		switch n {
+		case 1:
+			num = f.num
+		case 2:
+			c.horizon = f.num
+		case 3:
+			c.highest = f.num
+		case 4:
+			c.touched = f.num
+		case 5:
+			return c.owner.decode(f)
+		default:
+			return unknownField(n, f)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if num == 0 || num >= l.nextClient || l.format < formatV3 && c.owner != (Owner{}) || c.highest > maxSeq || c.highest < c.horizon || c.highest-c.horizon > uint64(l.config.Window) {
+		return fmt.Errorf("%w: client %d", errMalformed, num)
+	}
+	l.clients.put(num, c)
+	l.remembered += clientCost
+	return nil
+}
+
+func (l *Ledger) readKept(b []byte) error {
+	var a Attempt
+	var k kept
+	err := eachField(b, func(n protowire.Number, f field) (err error) {
+		switch n {
+		case 1:
+			a, err = decodeAttempt(f.bytes)
+		case 2:
+			k.committed = f.num == 1
+		case 3:
+			k.reply, k.hasReply = keepReply(f.bytes), true
+		case 4:
+			if k.part = f.num == 1; !k.part || l.format < formatV3 {
+				err = errMalformed
+			}
+		default:
+			err = unknownField(n, f)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	c, ok := l.clients.get(a.ID.Client)
+	if !ok || a.ID.Seq <= c.horizon || a.ID.Seq > c.highest {
+		return fmt.Errorf("%w: a result of %v", errMalformed, a.ID)
+	}
+	k.n = a.N
+	if _, twice := l.kept.get(a.ID); twice {
+		return fmt.Errorf("%w: two results of %v", errMalformed, a.ID)
+	}
+	if c.records == 0 {
+		c.lowest = a.ID.Seq // they come in order
+	}
+	c.lowest = min(c.lowest, a.ID.Seq)
+	c.records++
+	c.bytes += k.reply.len()
+	l.remembered += outcomeCost + k.reply.len()
+	l.clients.put(a.ID.Client, c)
+	l.kept.put(a.ID, k)
+	return nil
+}
+
+func (l *Ledger) readState(b []byte) error {
+	var r Read
+	var value []byte
+	var kind, key string
+	err := eachField(b, func(n protowire.Number, f field) (err error) {
+		switch n {
+		case 4:
+			r.Version, err = decodeAttempt(f.bytes)
+		case 5:
+			value = f.bytes
+		default:
+			err = decodeKeyField(n, f, &kind, &key, &r.Key.State)
+		}
+		return err
+	})
+	r.Key.Grain = wire.NewID(kind, key)
+	l.states.put(r.Key, state{version: r.Version, value: value})
+	return err
+}
+
+func readVariable(b []byte) (o Operation, pos uint64, err error) {
+	var kind, key string
+	err = eachField(b, func(n protowire.Number, f field) error {
+		switch n {
+		case 1:
+			kind = string(f.bytes)
+		case 2:
+			key = string(f.bytes)
+		case 3:
+			o.Op = f.bytes
+		case 4:
+			pos = f.num
+		default:
+			return unknownField(n, f)
+		}
+		return nil
+	})
+	o.Variable = wire.NewID(kind, key)
+	return o, pos, err
+}
+
+type recordReader struct {
+	r   *bufio.Reader
+	sum xxh3.Hasher
+}
+
+func (d *recordReader) full(b []byte) error {
+	_, err := io.ReadFull(d.r, b)
+	_, _ = d.sum.Write(b)
+	return torn(err)
+}
+
+func torn(err error) error {
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return fmt.Errorf("%w: it ends too early", ErrSnapshot)
+	}
+	return err
+}
+
+func (d *recordReader) varint() (uint64, error) {
+	var b []byte
+	for {
+		c, err := d.r.ReadByte()
+		if err != nil {
+			return 0, torn(err)
+		}
+		if b = append(b, c); c < 0x80 || len(b) == 10 {
+			break
+		}
+	}
+	_, _ = d.sum.Write(b)
+	v, n := protowire.ConsumeVarint(b)
+	if n < 0 {
+		return 0, fmt.Errorf("%w: %w", ErrSnapshot, errMalformed)
+	}
+	return v, nil
+}
+
+// record reads one; memory grows with what is there, not with what a length claims.
+func (d *recordReader) record() (tag uint64, body []byte, err error) {
+	if tag, err = d.varint(); err != nil {
+		return 0, nil, err
+	}
+	size, err := d.varint()
+	if err != nil {
+		return 0, nil, err
+	}
+	if size > maxRecord {
+		return 0, nil, fmt.Errorf("%w: a record of %d bytes", ErrSnapshot, size)
+	}
+	if size <= 64<<10 {
+		body = make([]byte, size)
+		return tag, body, d.full(body)
+	}
+	var buf bytes.Buffer
+	if _, err = io.CopyN(&buf, d.r, int64(size)); err != nil {
+		return 0, nil, torn(err)
+	}
+	_, _ = d.sum.Write(buf.Bytes())
+	return tag, buf.Bytes(), nil
+}
