@@ -54,6 +54,14 @@ func (l *writeLoop) stored(m *device.Machine) {
 	l.last = now
 }
 
+// failed is called in its place if the changes were not stored. The answers to hand-ins may be what makes room.
+func (l *writeLoop) failed(m *device.Machine) {
+	if !l.since.IsZero() {
+		l.since, l.pauses = time.Time{}, 0
+		m.GiveWay(false)
+	}
+}
+
 // endLoop lets the callers of the last writes run. Unless one of them writes again, or a stream lasts, hand-ins go on.
 func (w *writer) endLoop() {
 	l := &w.loop

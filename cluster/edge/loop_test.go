@@ -93,6 +93,21 @@ func TestALoopHoldsHandInsBackForALimitedTime(t *testing.T) {
 	})
 }
 
+// fullStore refuses every write.
+type fullStore struct{ store.Store }
+
+func (fullStore) Write(context.Context, []store.Record, bool) error { return store.ErrFull }
+
+// Only the answers can make room.
+func TestALoopOfRefusedWritesHoldsNothingBack(t *testing.T) {
+	inPage(t, func(p page) {
+		p.write(20)
+		p.writer.store = fullStore{p.writer.store}
+		require.ErrorIs(t, clicks.On(p).Add(t.Context(), 1), ErrFull)
+		require.Equal(t, 20, p.handedIn())
+	})
+}
+
 // answer ends the hand-in that is under way with a receipt for all of it.
 func (p page) answer() {
 	p.silo.mu.Lock()

@@ -185,6 +185,7 @@ func (w *writer) write(records []store.Record, changes []change, durable bool) e
 			return
 		}
 		m.NotStored() // those that wait have numbers that follow these
+		w.loop.failed(m)
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		changes, w.changes = append(changes, w.changes...), nil

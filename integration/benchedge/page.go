@@ -159,11 +159,22 @@ func (b *bench) firstOutput(ctx context.Context) error {
 }
 
 // pageLatencies are those of writes in one kind of store.
-type pageLatencies struct{ offline, online, paused latencies }
+type pageLatencies struct{ offline, online, paused, long latencies }
+
+func (l *pageLatencies) rows(store string) []report.Row {
+	return []report.Row{
+		l.offline.row(store + "offline"), l.online.row(store + "online"), l.paused.row(store + "online, with pauses of 16 ms"),
+		l.long.row(store + "online, ten times as many"),
+	}
+}
+
+func (l *pageLatencies) slowest() float64 {
+	return max(l.offline.slowest, l.online.slowest, l.paused.slowest, l.long.slowest)
+}
 
 // timeWrites loads the page that writes, on the profile of a round.
 func (b *bench) timeWrites(ctx context.Context, round int, l *pageLatencies) error {
-	var ms struct{ Offline, Online, Paused []float64 }
+	var ms struct{ Offline, Online, Paused, Long []float64 }
 	if err := b.load(ctx, &ms, fmt.Sprint("writer-", round), strconv.Itoa(b.plan.page.writes)); err != nil {
 		return err
 	}
@@ -176,6 +187,7 @@ func (b *bench) timeWrites(ctx context.Context, round int, l *pageLatencies) err
 	l.offline.add(nanos(ms.Offline))
 	l.online.add(nanos(ms.Online))
 	l.paused.add(nanos(ms.Paused))
+	l.long.add(nanos(ms.Long))
 	return nil
 }
 
@@ -202,15 +214,12 @@ func (b *bench) pageWrites(ctx context.Context) error {
 	}
 	s := b.section("writes in Chromium, one after the other", latencyColumns, "The browser's clock has steps of 0.1 ms.",
 		"In the first minute after a store is made, each write is a transaction of IndexedDB. From then on it goes to a journal.")
-	s.Rows = []report.Row{
-		old.offline.row("Add, offline"), old.online.row("Add, online"), old.paused.row("Add, online, with pauses of 16 ms"),
-		young.offline.row("first minute: offline"), young.online.row("first minute: online"), young.paused.row("first minute: with pauses"),
-	}
+	s.Rows = append(old.rows("Add, "), young.rows("first minute: ")...)
 	b.report.AtMost("a write in Chromium, offline, p99, ms", old.offline.p99()/1e6, 10)
-	b.report.AtMost("a write in Chromium, online, p99, ms", old.online.p99()/1e6, 10)
+	b.report.AtMost("a write in Chromium, online, p99, ms", max(old.online.p99(), old.long.p99())/1e6, 10)
 	b.report.AtMost("a write in Chromium, online with pauses, p99, ms", old.paused.p99()/1e6, 10)
-	b.report.Figure("the highest of these in a store's first minute, ms", max(young.offline.p99(), young.online.p99(), young.paused.p99())/1e6)
-	b.report.Figure("the slowest write in Chromium, ms", max(old.offline.slowest, old.online.slowest, old.paused.slowest,
-		young.offline.slowest, young.online.slowest, young.paused.slowest)/1e6)
+	b.report.AtMost("the highest of these in a store's first minute, ms",
+		max(young.offline.p99(), young.online.p99(), young.paused.p99(), young.long.p99())/1e6, 10)
+	b.report.Figure("the slowest write in Chromium, ms", max(old.slowest(), young.slowest())/1e6)
 	return nil
 }

@@ -30,9 +30,10 @@ type indexed struct {
 	name   string
 	unlock func()
 
-	stop    func()        // ends startJournal, and the listener that sets cleared
-	started chan struct{} // closed when startJournal has ended
-	cleared atomic.Bool   // the browser has closed the database: the user cleared the site's data, say
+	recovered bool          // Open has found a journal
+	stop      func()        // ends startJournal, and the listener that sets cleared
+	started   chan struct{} // closed when startJournal has ended
+	cleared   atomic.Bool   // the browser has closed the database: the user cleared the site's data, say
 
 	mu     sync.Mutex
 	db     js.Value
@@ -79,7 +80,7 @@ func Open(ctx context.Context, dir string) (Store, error) {
 	life, cancel := context.WithCancel(context.Background())
 	unlisten := script.Listen(s.db, "close", func(js.Value) { s.cleared.Store(true) })
 	s.stop, s.started = func() { cancel(); unlisten() }, make(chan struct{})
-	go s.startJournal(life, s.journal.epoch != 0)
+	go s.startJournal(life)
 	if storage := navigator.Get("storage"); storage.Truthy() && storage.Get("persist").Truthy() {
 		go script.Await(context.Background(), storage, "persist") // ends when the user has answered
 	}
@@ -179,6 +180,9 @@ func readFrames(b []byte) (records []Record, ok bool) {
 }
 
 func (s *indexed) Close() error {
+	if s.recovered {
+		<-s.started // only the worker can erase the journal
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -186,9 +190,7 @@ func (s *indexed) Close() error {
 	}
 	s.closed = true
 	s.stop()
-	if s.stopJournal(); s.journal.epoch != 0 {
-		_ = s.checkpoint(nil, true) // if it fails, the journal stays for the next Open
-	}
+	s.closeJournal()
 	s.disconnect()
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"syscall/js"
@@ -41,18 +42,19 @@ func (s *indexed) recoverJournal(ctx context.Context) error {
 	if s.journal, err = readJournal(file, binary.BigEndian.Uint64(marks[0].Value[len(markPrefix):])); err != nil {
 		return &DamagedError{s.name, err}
 	}
+	s.recovered = true
 	return nil
 }
 
 // startJournal gives the store its journal's file, when that is old enough. Until then, or if it cannot be had, each batch is
-// a transaction. Used says that the file has served before.
-func (s *indexed) startJournal(ctx context.Context, used bool) {
+// a transaction. A file that has served before is old enough.
+func (s *indexed) startJournal(ctx context.Context) {
 	defer close(s.started)
 	f, age, err := openJournalFile(ctx, s.name)
 	if err != nil {
 		return
 	}
-	if !used && age < journalAge {
+	if !s.recovered && age < journalAge {
 		select {
 		case <-time.After(journalAge - max(age, 0)):
 		case <-ctx.Done():
@@ -70,6 +72,21 @@ func (s *indexed) stopJournal() {
 		s.file.close()
 		s.file = nil
 	}
+}
+
+// closeJournal moves the journal's records to the database, and erases them: deleting the database must leave none behind.
+// If there is no room for them, the journal stays for the next Open.
+func (s *indexed) closeJournal() {
+	f := s.file
+	s.file = nil
+	moved := s.journal.epoch == 0 || s.checkpoint(nil, true) == nil
+	if f == nil {
+		return
+	}
+	if moved {
+		_ = f.write(make([]byte, journalSize-journalStart), journalStart, false)
+	}
+	f.close()
 }
 
 func (s *indexed) Write(ctx context.Context, batch []Record, durable bool) error {
@@ -96,8 +113,8 @@ func (s *indexed) Write(ctx context.Context, batch []Record, durable bool) error
 			return nil
 		}
 	}
-	if err != nil && failure != nil && !errors.Is(s.explain("", failure), ErrFull) { // the file may have the batch
-		s.broken = &DamagedError{s.name, errors.Join(failure, err)}
+	if err != nil && failure != nil { // the file may have the batch
+		s.broken = &DamagedError{s.name, fmt.Errorf("%w, and then %v", failure, err)}
 		return s.broken
 	}
 	return err
@@ -114,7 +131,10 @@ func (s *indexed) append(batch []Record, limit int, sync bool) (done bool, err e
 	if entry == nil {
 		return false, nil
 	}
-	if err := s.file.write(entry, at, sync); err != nil {
+	switch err := s.file.write(entry, at, sync); {
+	case errors.Is(s.explain("write to", err), ErrFull): // a part of an entry does not count
+		return false, nil
+	case err != nil:
 		s.stopJournal()
 		return false, err
 	}

@@ -17,6 +17,9 @@ var workerSource string
 // power cut may lose a new file. Systems write such data back within about half a minute.
 var journalAge = time.Minute
 
+// workerTime is how long the worker may take. One that the browser has ended says nothing.
+var workerTime = 10 * time.Second
+
 var errNoWorker = errors.New("the journal's worker has failed")
 
 // journalFile is a file in the origin's private file system, and the worker that writes it. One request runs at a time.
@@ -24,6 +27,7 @@ type journalFile struct {
 	worker  js.Value
 	answers chan answer // one: an answer, or the failure of the worker
 	stop    func()
+	late    *time.Timer
 
 	request js.Value // of write
 	entry   reused
@@ -39,12 +43,22 @@ func journalName(store string) string {
 }
 
 // loadJournalFile returns what the file has. That needs no worker.
-func loadJournalFile(ctx context.Context, store string) ([]byte, error) {
+func loadJournalFile(ctx context.Context, store string) (file []byte, err error) {
+	for range 5 { // the worker of the page before may still change it, once
+		file, err = readFile(ctx, journalName(store))
+		if thrown, ok := errors.AsType[*script.Error](err); !ok || thrown.Name != "NotReadableError" {
+			break
+		}
+	}
+	return file, err
+}
+
+func readFile(ctx context.Context, name string) ([]byte, error) {
 	v := js.Global().Get("navigator").Get("storage")
 	for _, step := range []struct {
 		method string
 		args   []any
-	}{{"getDirectory", nil}, {"getFileHandle", []any{journalName(store)}}, {"getFile", nil}, {"arrayBuffer", nil}} {
+	}{{"getDirectory", nil}, {"getFileHandle", []any{name}}, {"getFile", nil}, {"arrayBuffer", nil}} {
 		var err error
 		if v, err = script.Await(ctx, v, step.method, step.args...); err != nil {
 			return nil, err
@@ -60,7 +74,7 @@ func openJournalFile(ctx context.Context, store string) (f *journalFile, age tim
 	if !global.Get("Worker").Truthy() {
 		return nil, 0, errNoWorker
 	}
-	f = &journalFile{answers: make(chan answer, 1), request: js.ValueOf([]any{nil, 0, false})}
+	f = &journalFile{answers: make(chan answer, 1), request: js.ValueOf([]any{nil, 0, false}), late: time.NewTimer(workerTime)}
 	source := global.Get("Blob").New([]any{workerSource}, map[string]any{"type": "text/javascript"})
 	url := global.Get("URL").Call("createObjectURL", source)
 	defer global.Get("URL").Call("revokeObjectURL", url)
@@ -69,12 +83,7 @@ func openJournalFile(ctx context.Context, store string) (f *journalFile, age tim
 	}
 	f.listen()
 	f.worker.Call("postMessage", map[string]any{"name": journalName(store), "size": journalSize})
-	var a answer
-	select {
-	case a = <-f.answers:
-	case <-ctx.Done():
-		a.err = ctx.Err()
-	}
+	a := f.await(ctx)
 	if a.err != nil {
 		f.close()
 		return nil, 0, a.err
@@ -107,7 +116,20 @@ func (f *journalFile) write(entry []byte, at int, sync bool) error {
 	if err := script.Try(func() { f.worker.Call("postMessage", f.request) }); err != nil {
 		return err
 	}
-	return (<-f.answers).err
+	return f.await(context.Background()).err
+}
+
+func (f *journalFile) await(ctx context.Context) answer {
+	f.late.Reset(workerTime)
+	defer f.late.Stop()
+	select {
+	case a := <-f.answers:
+		return a
+	case <-f.late.C:
+		return answer{err: errNoWorker}
+	case <-ctx.Done():
+		return answer{err: ctx.Err()}
+	}
 }
 
 func (f *journalFile) close() {

@@ -1,8 +1,10 @@
 package store
 
 import (
+	"bytes"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"syscall/js"
 	"testing"
 	"time"
@@ -105,8 +107,70 @@ func TestStoreSyncsItsJournal(t *testing.T) {
 	}
 	asked := durabilities(t, s)
 	is(t, s.Write(t.Context(), numbered(1, checkpointAt), false), nil)
-	same(t, len(*asked), 1)
-	same(t, (*asked)[0], "strict")
+	s.stopJournal()
+	is(t, s.Write(t.Context(), numbered(1, 1), false), nil) // it removes the mark
+	is(t, s.Write(t.Context(), numbered(1, 1), false), nil)
+	same(t, fmt.Sprint(*asked), "[strict strict relaxed]")
+}
+
+// faulty is put before the worker's source. A value of the batch says how the file fails.
+const faulty = `{
+	const handle = FileSystemSyncAccessHandle.prototype, write = handle.write, flush = handle.flush;
+	let last = "";
+	handle.write = function (bytes, options) {
+		last = bytes.byteLength < 100 ? new TextDecoder().decode(bytes) : "";
+		while (last.includes("hangs"));
+		return write.call(this, last.includes("short") ? bytes.subarray(0, -1) : bytes, options);
+	};
+	handle.flush = function () {
+		if (last.includes("unsynced")) throw new DOMException("", "QuotaExceededError");
+		flush.call(this);
+	};
+}`
+
+func TestStoreTellsWhatAFailedJournalMayHave(t *testing.T) {
+	name, source, patience := place(t), workerSource, workerTime
+	defer func() { workerSource, workerTime = source, patience }()
+	workerSource = faulty + source
+	full := js.Global().Call("eval", `() => { throw new DOMException("", "QuotaExceededError") }`)
+	for _, fault := range []string{"short", "unsynced", "hangs"} {
+		workerTime = patience
+		s := openJournaled(t, name+fault)
+		if fault == "hangs" {
+			workerTime = 100 * time.Millisecond
+		}
+		s.db.Set("transaction", full)
+		err := s.Write(t.Context(), []Record{put("a", fault)}, true)
+		s.db.Delete("transaction")
+		if fault == "short" {
+			is(t, err, ErrFull)
+			s.abandon()
+			holds(t, mustOpen(t, name+fault))
+			continue
+		}
+		if !errors.As(err, new(*DamagedError)) || errors.Is(err, ErrFull) {
+			t.Fatalf("%s: the error is %v", fault, err)
+		}
+		is(t, s.Write(t.Context(), numbered(1, 1), true), err)
+	}
+}
+
+func TestStoreErasesItsJournalWhenItCloses(t *testing.T) {
+	s := openJournaled(t, place(t))
+	is(t, s.Write(t.Context(), []Record{put("a", "secret")}, true), nil)
+	s.abandon()
+	is(t, mustOpen(t, t.Name()).Close(), nil)
+	file, err := loadJournalFile(t.Context(), t.Name())
+	is(t, err, nil)
+	same(t, bytes.Count(file[journalStart:], []byte{0}), journalSize-journalStart)
+	holds(t, mustOpen(t, t.Name()), put("a", "secret"))
+}
+
+// The journal's file would still take writes, and lose them.
+func TestStoreRefusesWritesOnceTheSiteIsCleared(t *testing.T) {
+	s := openJournaled(t, place(t))
+	s.db.Call("dispatchEvent", js.Global().Get("Event").New("close"))
+	is(t, s.Write(t.Context(), numbered(1, 1), true), ErrClosed)
 }
 
 func TestStoreGoesOnWithoutAWorker(t *testing.T) {
@@ -157,6 +221,8 @@ func TestStoreMissesADeletedJournal(t *testing.T) {
 }
 
 func TestStoreWithAJournalIsRefusedByEarlierReleases(t *testing.T) {
+	same(t, fmt.Sprintf("%x", markOf(7)), "00010000000b70f4a51c6d0802790000000000000007")
+	same(t, journalName("a/b"), "martinelli-journal-a%2Fb")
 	first := inDatabase(t, openJournaled(t, place(t)))[0]
 	if err := new(device.Machine).Load(first.Key, first.Value); !errors.As(err, new(*device.NewerStore)) {
 		t.Fatalf("the error is %v", err)

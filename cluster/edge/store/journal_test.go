@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"encoding/hex"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -130,4 +131,15 @@ func TestJournalStaysWithinItsLimit(t *testing.T) {
 	same(t, len(d.entries) > checkpointAt-1100, true)
 	entry, _ := new(journal).entry(batch, checkpointAt)
 	same(t, len(entry), 0)
+}
+
+// Later releases must read this.
+func TestJournalOfTheFirstFormIsRead(t *testing.T) {
+	stored, err := hex.DecodeString("427b000000000000" +
+		"6161a2e5000000000000000700000000000000000000000701610278016201" +
+		"3e0c5d0e00000000000000076161a2e50000001f00000003016300")
+	is(t, err, nil)
+	j, err := readJournal(append(stored, make([]byte, 524288-len(stored))...), 7)
+	is(t, err, nil)
+	same(t, fmt.Sprintf("%q", j.over([]Record{put("c", "old")})), `[{"a" "x"} {"b" ""}]`)
 }

@@ -25,7 +25,11 @@ async function open({ name, size }) {
 
 function write([bytes, at, sync]) {
 	if (file.write(bytes, { at }) !== bytes.byteLength) throw new DOMException("a short write", "QuotaExceededError");
-	if (sync) file.flush();
+	try {
+		if (sync) file.flush();
+	} catch (error) { // the file has the bytes, so this must not pass for a lack of room
+		throw new Error(`syncing the journal: ${error}`);
+	}
 	return 0;
 }
 

@@ -17,7 +17,7 @@ import (
 const frame = 16 * time.Millisecond
 
 // timeWrites adds to a set online. Then it opens the store without a silo, and does the same. Last it writes to another set
-// online, with pauses.
+// online, with pauses, and to a third in a loop that is ten times as long. That one fills the journal several times.
 func timeWrites(ctx context.Context, user string) (result, error) {
 	count, err := strconv.Atoi(os.Args[2])
 	if err != nil {
@@ -33,7 +33,11 @@ func timeWrites(ctx context.Context, user string) (result, error) {
 		return nil, err
 	}
 	paused, err := write(ctx, user+"-paused", "/edge", rand.Int64(), count, frame)
-	return result{"Online": online, "Offline": offline, "Paused": paused}, err
+	if err != nil {
+		return nil, err
+	}
+	long, err := write(ctx, user+"-long", "/edge", rand.Int64(), 10*count, 0)
+	return result{"Online": online, "Offline": offline, "Paused": paused, "Long": long}, err
 }
 
 func write(ctx context.Context, user, sync string, key int64, count int, pause time.Duration) (times []any, err error) {
