@@ -14,16 +14,17 @@ import (
 
 // LeaderRequest is what is asked of the leader of the log, through ServicePropose.
 type LeaderRequest struct {
-	Op    LeaderOp
+	Op LeaderOp
+	// Locked says that Entry begins with the decision of a block whose locks were released to others.
+	Locked bool
+	// Pass has a silo that does not lead send the request on, once: who asks cannot reach the leader.
+	Pass bool
+
 	Entry []byte          // of OpPropose
 	Key   commit.StateKey // of OpLoad
 	Reads []commit.Read   // of OpValidate
 	// Checks are validated too. If one does not hold, the reply has the deltas that Copies lack.
 	Checks, Copies []commit.Check
-	// Locked says that Entry begins with the decision of a block whose locks were released to others.
-	Locked bool
-	// Pass has a silo that does not lead send the request on, once: who asks cannot reach the leader.
-	Pass bool
 	// Ticket, of an OpProposeAll without entries, asks for the outcomes that an earlier reply has left out.
 	Ticket uint64
 	// Ledger is the number of the ledger that is meant; see view.Ledgers.

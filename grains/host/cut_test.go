@@ -115,7 +115,7 @@ func TestReadersAmongWritersTakeNoLockAndLogNoEntry(t *testing.T) {
 			})
 			readers.Go(func() { // it keeps turns while it waits for others, as writers do
 				for range 20 {
-					var sum *atomic.Int64
+					sum := new(atomic.Int64)
 					assert.NoError(t, w.callAs(ctx, w.silos[0], b.keys[c], &look, func(ctx context.Context, g *grain) error {
 						return txn.Atomic(ctx, g, func(ctx context.Context) error {
 							own := new(atomic.Int64)

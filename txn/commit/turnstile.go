@@ -95,16 +95,16 @@ type Signal struct {
 type Turnstile struct {
 	turn    turn
 	readers []CallID // that share the turn, which is free for nobody else meanwhile
-	cold    bool     // calls of Share have the turn alone
 	lock    Holder   // zero: free
-	lockHit bool     // lock's attempt was wounded
 	inside  []lockWaiter
 	queue   []waiter
 	room    []waiter // what queue is a part of, from its beginning
 	ended   ended    // attempts that were released; their late calls are refused
 	passing *passing // nil until blocks have waited here
-	closed  bool
 	out     []Signal
+	closed  bool
+	cold    bool // calls of Share have the turn alone
+	lockHit bool // lock's attempt was wounded
 
 	blindToTurns   bool // a fault for tests: turns do not count as held
 	blindToReaders bool // another: who shares the turn keeps nobody from it
