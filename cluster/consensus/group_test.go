@@ -533,6 +533,8 @@ func TestOpenRefusesWhatDoesNotFit(t *testing.T) {
 		"no network":       func(c *Config) { c.Network = nil },
 		"not a founder":    func(c *Config) { c.Self.ID = "b" },
 		"founder twice":    func(c *Config) { c.Founders = append(c.Founders, Server{ID: "b", Addr: "x:1"}) },
+		"negative beat":    func(c *Config) { c.Beat = -1 },
+		"slow beat":        func(c *Config) { c.Heartbeat, c.Beat = 3*time.Second, time.Second+1 },
 		"limit":            func(c *Config) { c.MaxEntry = 1 << 30 },
 	} {
 		t.Run(name, func(t *testing.T) {

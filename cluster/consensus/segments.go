@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -75,6 +76,20 @@ func (s *segments) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, err
 	}
 	if found := w.LastIndex(); found != last {
 		return nil, errors.Join(fmt.Errorf("%w: log entry %d of %s, the last is %d", types.ErrCorrupt, max(last+1, info.BaseIndex), segment.FileName(info), found), w.Close())
+	}
+	// It takes the file for full if it has met an index, even that of a torn append. And what is left of a torn append
+	// could be read as frames behind a shorter one.
+	torn, err := s.files.eraseFrom(segment.FileName(info), held.end)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("erasing a torn append of %s: %w", segment.FileName(info), err), w.Close())
+	}
+	if torn {
+		if err := w.Close(); err != nil {
+			return nil, err
+		}
+		if w, err = s.Filer.RecoverTail(info); err != nil {
+			return nil, err
+		}
 	}
 	return s.checking(w, info, sums), nil
 }
@@ -169,6 +184,37 @@ func (l *logFiles) check(info types.SegmentInfo) (held content, err error) {
 		return held, fmt.Errorf("%w: log entry %d of %s", types.ErrCorrupt, held.next(info), name)
 	}
 	return held, nil
+}
+
+// eraseFrom makes a file read as zeros from an offset on, durably. It says whether anything else was there. No mark moves.
+func (l *logFiles) eraseFrom(name string, at int64) (erased bool, err error) {
+	f, err := l.on.OpenReadWrite(l.path(name), disk.Category)
+	if err != nil {
+		return false, err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	info, err := f.Stat()
+	if err != nil {
+		return false, err
+	}
+	size := info.Size()
+	for b := make([]byte, min(int64(len(zeros)), size)); at < size; at += int64(len(b)) {
+		b = b[:min(int64(len(b)), size-at)]
+		if n, err := f.ReadAt(b, at); n < len(b) {
+			return false, err
+		}
+		if bytes.Equal(b, zeros[:len(b)]) {
+			continue
+		}
+		if _, err := f.WriteAt(zeros[:len(b)], at); err != nil {
+			return false, err
+		}
+		erased = true
+	}
+	if !erased {
+		return false, nil
+	}
+	return true, f.SyncData()
 }
 
 func readSegment(r io.Reader) (held content, err error) {
@@ -333,7 +379,7 @@ var zeros [256 << 10]byte
 // smallAppend is up to which size the journal costs more than writing everything twice.
 const smallAppend = 16 << 10
 
-// clearAhead writes zeros after the end, where the file reads as zeros already or holds an append that was cut short.
+// clearAhead writes zeros after the end, where the file reads as zeros already.
 func (f *logFile) clearAhead() error {
 	if f.end <= f.cleared || f.end >= f.size {
 		return nil
