@@ -60,7 +60,10 @@ func (l *Leader) Do(ctx context.Context, r *LeaderRequest) (*LeaderReply, error)
 	if r.Ledger < 0 || r.Ledger > l.Ledgers.Count {
 		return nil, fmt.Errorf("there is no ledger %d in a cluster with %v: %w", r.Ledger, l.Ledgers, wire.ErrDenied)
 	}
-	reply, _, err := l.do(ctx, r, time.Time{})
+	reply, by, err := l.do(ctx, r, time.Time{})
+	if by != nil && reply.TakesAll && l.Ledgers.Count > 0 {
+		l.lanes[r.Ledger].to.CompareAndSwap(nil, by) // for Offer
+	}
 	return reply, err
 }
 

@@ -182,3 +182,12 @@ func TestStopEndsAllProposals(t *testing.T) {
 		}
 	})
 }
+
+func TestTakesAllIsFalseWithSeveralLedgers(t *testing.T) {
+	inChair(t, false, func(t *testing.T, c *chair) {
+		require.True(t, c.TakesAll())
+		c.Ledgers = view.Ledgers{Count: 2, Replicas: 3}
+		require.Equal(t, []string{"a", "b c"}, c.served(t, "a", "b", "c"), "the leader of ledger 0 is known")
+		require.False(t, c.TakesAll())
+	})
+}

@@ -23,27 +23,27 @@ type crowd struct {
 
 // do is link.Leader.Do. C may be nil.
 func (c *crowd) do(ctx context.Context, leader *link.Leader, r *link.LeaderRequest) (*link.LeaderReply, error) {
-	if c == nil || r.Op != link.OpPropose || c.deciding.Load() < crowded || !outlastsSearch(ctx) {
+	if c == nil || r.Op != link.OpPropose || c.deciding.Load() < crowded || !outlastsOffer(ctx) {
 		return leader.Do(ctx, r)
 	}
 	r.Slack = c.slack()
-	began, p := time.Now(), leader.Submit(r)
+	began, p := time.Now(), leader.Offer(r)
 	select {
 	case <-p.Done():
 	case <-ctx.Done():
 		return nil, fmt.Errorf("the leader of ledger %d has not answered: %v: %w", r.Ledger, context.Cause(ctx), wire.ErrUnknown)
 	}
 	reply, err := p.Result()
-	if errors.Is(err, wire.ErrNotExecuted) { // an election may take longer than Submit looks for a leader
+	if errors.Is(err, wire.ErrNotExecuted) { // Do looks for a leader, and leaves no doubt if ctx ends meanwhile
 		return leader.Do(ctx, r)
 	}
 	c.took(time.Since(began))
 	return reply, err
 }
 
-// outlastsSearch says whether ctx lasts until Submit has given up on a ledger without a leader. A proposal cannot be
+// outlastsOffer says whether ctx lasts until Offer has given up on a leader that cannot be reached. A proposal cannot be
 // withdrawn, so it is in doubt if ctx ends first.
-func outlastsSearch(ctx context.Context) bool {
+func outlastsOffer(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
 	return ctx.Err() == nil && (!ok || time.Until(deadline) > askTime*5/6)
 }

@@ -90,13 +90,35 @@ func TestACrowdIsNotInDoubtWithoutALeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o := newOffice(t)
-		(&counter{absent: true}).serve(o)
+		c := &counter{absent: true}
+		c.serve(o)
 		o.crowd.deciding.Store(crowded)
 		for _, within := range []time.Duration{time.Second, time.Minute} {
 			via, began := &logs{leader: o.Leader, ctx: bounded(t, within), crowd: &o.crowd}, time.Now()
 			reply := via.Ask(commit.Request{Ledger: 1, Commands: []commit.Command{commit.Confirm{Client: 1}}})[0]
 			require.ErrorIs(t, reply.Err, wire.ErrNotExecuted)
 			require.InDelta(t, min(within, askTime), time.Since(began), float64(10*time.Millisecond))
+		}
+
+		present := func(is bool) (entries int) {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.absent = !is
+			return c.entries
+		}
+		ask := func(ctx context.Context) error {
+			via := &logs{leader: o.Leader, ctx: ctx, crowd: &o.crowd}
+			return via.Ask(commit.Request{Ledger: 1, Commands: []commit.Command{commit.Confirm{Client: 1}}})[0].Err
+		}
+		for _, leader := range []string{"was never known", "was known, and has stepped down"} {
+			before := present(false)
+			ctx, cancel := context.WithCancel(t.Context())
+			time.AfterFunc(100*time.Millisecond, cancel)
+			require.ErrorIs(t, ask(ctx), wire.ErrNotExecuted, "cancelled, and the leader %s", leader)
+			present(true)
+			time.Sleep(askTime)
+			require.Equal(t, before, present(true), "the entry is not sent later")
+			require.NoError(t, ask(t.Context()))
 		}
 	})
 }
