@@ -241,9 +241,11 @@ func (s *Silo) fail(err error) {
 
 // Stop stops the silo. Calls by it are refused from now on. What it holds moves to the other silos first: each grain
 // when its turn has ended, while calls from elsewhere go on. If ctx ends before that, or no other silo can take
-// anything, turns that still run are cut off. What was acknowledged is kept all the same. Stop may be called more
-// than once: a call while the silo stops waits for that until its ctx ends. A turn of the silo cannot wait for it:
-// there, and in a [Service], Stop returns [grains.ErrCycle] and does nothing.
+// anything, turns that still run are cut off. What was acknowledged is kept all the same. A silo that has left the
+// cluster waits for its parts for at most one more second after the deadline of ctx; closing files is never cut off.
+//
+// Stop may be called more than once: a call while the silo stops waits for that until its ctx ends. A turn of the silo
+// cannot wait for it: there, and in a [Service], Stop returns [grains.ErrCycle] and does nothing.
 func (s *Silo) Stop(ctx context.Context) error {
 	if r := s.serving.Load(); r != nil {
 		if grain, within := r.grains.Within(ctx); within {

@@ -54,38 +54,53 @@ func (s *run) close(ctx context.Context) error {
 	close(s.done)
 	s.loops.Wait()
 	var errs []error
+	grace := graceInAll
 	for i := len(s.closers) - 1; i >= 0; i-- {
-		ctx, cancel := s.graced(ctx)
-		errs = append(errs, s.closers[i](ctx))
-		cancel()
+		used, err := s.closePart(ctx, s.closers[i], min(grace, graceTime))
+		grace, errs = grace-used, append(errs, err)
 	}
 	return errors.Join(errs...)
 }
 
-// graceTime is longer than a part takes to close if it has no work.
-const graceTime = 500 * time.Millisecond
+const (
+	// graceTime is longer than a part takes to close if it has no work.
+	graceTime = 500 * time.Millisecond
+	// graceInAll is how long all parts together are waited for after the deadline.
+	graceInAll = time.Second
+)
 
-// graced is the context in which one part closes. A silo that has left may have spent all its time on handing over. Its parts
-// still close in order then: without any time they would report work that they do not have.
-func (s *run) graced(ctx context.Context) (context.Context, context.CancelFunc) {
+// closePart closes one part, and says how much of its grace it has used after the deadline. A silo that has left may have
+// spent all its time on handing over. Its parts still close in order then: without any time they would report work that they
+// do not have.
+func (s *run) closePart(ctx context.Context, part func(context.Context) error, grace time.Duration) (time.Duration, error) {
 	deadline, ok := ctx.Deadline()
-	if !ok || time.Until(deadline) > graceTime || errors.Is(ctx.Err(), context.Canceled) || s.membership == nil || !s.membership.hasLeft() {
-		return ctx, func() {}
+	if !ok || time.Until(deadline) > grace || errors.Is(ctx.Err(), context.Canceled) || !s.hasLeft() {
+		return 0, part(ctx)
 	}
-	return context.WithTimeout(context.WithoutCancel(ctx), graceTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
+	defer cancel()
+	began := time.Now()
+	err := part(ctx)
+	return max(0, min(time.Since(began), time.Since(deadline), grace)), err
 }
+
+// hasLeft says that the silo has left in order.
+func (s *run) hasLeft() bool { return s.membership != nil && s.membership.hasLeft() }
 
 // answeringTime is how long a silo that has closed all else goes on answering. Others wait no longer for one that has left.
 const answeringTime = 2 * time.Second
 
 // stopNode closes the connections. Turns have ended by now, and the logs are closed. So a request that is still served may
-// wait for what never comes, for as long as its caller likes. To end it is no failure of the stop.
+// wait for what never comes, for as long as its caller likes. To end it is no failure of the stop, unless ctx has ended on a
+// silo that has not left.
 func (s *run) stopNode(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, answeringTime)
+	answering, cancel := context.WithTimeout(ctx, answeringTime)
 	defer cancel()
-	if err := s.node.Stop(ctx); err != nil {
-		s.log.Info("this silo stops, and may leave requests without an answer: their callers learn that from the end of the connection")
+	err := s.node.Stop(answering)
+	if err == nil || ctx.Err() != nil && !s.hasLeft() {
+		return err
 	}
+	s.log.Warn("this silo stops, and may leave requests without an answer: their callers learn that from the end of the connection")
 	return nil
 }
 
