@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
+	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/martinelli-go/martinelli/cluster/disk"
@@ -113,6 +114,9 @@ func finishFile(meta *metaStore, files *logFiles, dir string, size int) error {
 		return nil // it was to be made next
 	}
 	if err != nil || held.index == 0 {
+		return err
+	}
+	if _, err := files.settle(segment.FileName(*last), held.end); err != nil {
 		return err
 	}
 	last.MaxIndex, last.IndexStart, last.SealTime = held.next(*last)-1, uint64(held.index), time.Now()

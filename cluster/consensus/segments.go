@@ -79,9 +79,9 @@ func (s *segments) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, err
 	}
 	// It takes the file for full if it has met an index, even that of a torn append. And what is left of a torn append
 	// could be read as frames behind a shorter one.
-	torn, err := s.files.eraseFrom(segment.FileName(info), held.end)
+	torn, err := s.files.settle(segment.FileName(info), held.end)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("erasing a torn append of %s: %w", segment.FileName(info), err), w.Close())
+		return nil, errors.Join(fmt.Errorf("recovering %s: %w", segment.FileName(info), err), w.Close())
 	}
 	if torn {
 		if err := w.Close(); err != nil {
@@ -186,8 +186,9 @@ func (l *logFiles) check(info types.SegmentInfo) (held content, err error) {
 	return held, nil
 }
 
-// eraseFrom makes a file read as zeros from an offset on, durably. It says whether anything else was there. No mark moves.
-func (l *logFiles) eraseFrom(name string, at int64) (erased bool, err error) {
+// settle makes a file read as zeros from an offset on, and says whether anything else was there. It syncs the whole file: a
+// process that was killed may have left entries unsynced, and the replica is about to say that it has them. No mark moves.
+func (l *logFiles) settle(name string, at int64) (erased bool, err error) {
 	f, err := l.on.OpenReadWrite(l.path(name), disk.Category)
 	if err != nil {
 		return false, err
@@ -211,10 +212,10 @@ func (l *logFiles) eraseFrom(name string, at int64) (erased bool, err error) {
 		}
 		erased = true
 	}
-	if !erased {
-		return false, nil
+	if err := f.SyncData(); err != nil {
+		return false, err
 	}
-	return true, f.SyncData()
+	return erased, disk.SyncDir(l.on, l.dir)
 }
 
 func readSegment(r io.Reader) (held content, err error) {

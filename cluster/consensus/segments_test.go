@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path"
@@ -172,5 +173,42 @@ func TestZerosAheadOfAppends(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, c.zeros, bytes.Count(b, []byte{0}), "at %d", at)
 		require.NotContains(t, string(b[:at]), "\x00")
+	}
+}
+
+// A process is killed between a write and its sync. The next one finds the entries, and tells the leader that it has them.
+func TestWhatALogOpensWithSurvivesAPowerCut(t *testing.T) {
+	t.Parallel()
+	c := newTear(t, 3, func(l *raftLog) error { return l.StoreLog(entryAt(4, 400)) })
+	for name, run := range map[string]struct {
+		synced int
+		left   []byte
+		last   uint64
+	}{
+		"an append":         {0, c.before[c.name], 3},
+		"an append to seal": {c.from, c.whole, 4},
+	} {
+		mem := vfs.NewCrashableMem()
+		require.NoError(t, disk.MakeDir(mem, "log"))
+		for file, b := range c.before {
+			if file != c.name && file != syncedFile {
+				require.NoError(t, disk.Replace(mem, path.Join("log", file), slices.Clone(b)))
+			}
+		}
+		f, err := mem.Create(path.Join("log", c.name), disk.Category)
+		require.NoError(t, err)
+		_, err = f.Write(slices.Clone(run.left[:run.synced]))
+		require.NoError(t, errors.Join(err, f.Sync()))
+		_, err = f.Write(slices.Clone(run.left[run.synced:]))
+		require.NoError(t, errors.Join(err, f.Close()))
+		for range 2 {
+			l, err := openLog(mem, "log", tornSegment, hclog.NewNullLogger())
+			require.NoError(t, err, name)
+			last, err := l.LastIndex()
+			require.NoError(t, err)
+			require.Equal(t, run.last, last, name)
+			mem = mem.CrashClone(vfs.CrashCloneCfg{})
+			require.NoError(t, l.Close())
+		}
 	}
 }
