@@ -20,8 +20,10 @@ type changes struct {
 	read map[wire.ID]uint64 // up to which position of the ledger the state was applied that the block has read last
 	// checks has the positions of [Branch.Check].
 	checks    map[wire.ID]uint64
-	unsettled bool        // see [Branch.Settled]
-	validated atomic.Bool // see [Branch.Calls]
+	unsettled bool          // see [Branch.Settled]
+	refused   bool          // see [Branch.Refuse]
+	validated atomic.Bool   // see [Branch.Calls]
+	firsts    commit.Firsts // see [Branch.Admit]
 }
 
 // passedBytes bounds how much of its changes a block sends along with each of its calls. Of a variable whose changes

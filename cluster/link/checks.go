@@ -55,6 +55,30 @@ func (b *Branch) passedMode(ctx context.Context) Mode {
 	return b.Mode
 }
 
+// Refuse notes that an attempt of ModeCut has tried to change a state.
+func (b *Branch) Refuse() {
+	b.changes.mu.Lock()
+	defer b.changes.mu.Unlock()
+	b.changes.refused = true
+}
+
+// Refused says whether Refuse was called, here or in a call that has returned.
+func (b *Branch) Refused() bool {
+	if b.Mode&ModeCut == 0 {
+		return false
+	}
+	b.changes.mu.Lock()
+	defer b.changes.mu.Unlock()
+	return b.changes.refused
+}
+
+// Admit is [commit.Firsts.Admit] for the calls that share the branch.
+func (b *Branch) Admit(key commit.StateKey, v commit.Loaded) bool {
+	b.changes.mu.Lock()
+	defer b.changes.mu.Unlock()
+	return b.changes.firsts.Admit(key, v)
+}
+
 // ErrReadsOnly is the error of a change in a block of ModeReadOnly.
 var ErrReadsOnly error = readsOnly{}
 

@@ -114,11 +114,12 @@ const (
 type LeaderReply struct {
 	Status  LeaderStatus
 	Cut     commit.Moment  // of OpValidate with Cut
+	Left    uint32         // of OpLoad with Cut: for how many milliseconds the kept value may still be read
 	Result  []byte         // of OpPropose
 	Version commit.Attempt // of OpLoad
 	Value   []byte         // of OpLoad; nil if never written
 	Stale   []commit.Read  // of OpValidate; of OpLoad with Cut, the current version if that is known
-	Since   commit.Since   // of OpValidate
+	Since   commit.Since   // of OpValidate; of OpLoad with Cut, the position of the cut if that has the state
 	Leader  view.SiloID    // of LeaderElsewhere; "" if not known
 	Addr    string         // of Leader: it may be in no view yet
 	Detail  string
@@ -303,6 +304,7 @@ func (r *LeaderReply) Append(b []byte) []byte {
 	b = appendText(b, 8, r.Addr)
 	b = appendUint(appendUint(b, 9, r.Applied), 21, r.Ticket)
 	b = appendUint(appendUint(b, 16, r.Since.Pos), 24, uint64(r.Cut))
+	b = appendUint(b, 25, uint64(r.Left))
 	b = appendUint(b, 17, protowire.EncodeBool(r.Since.Changed))
 	b = appendUint(b, 18, protowire.EncodeBool(r.Since.Missed))
 	for _, d := range r.Since.Deltas {
@@ -372,6 +374,9 @@ func DecodeLeaderReply(b []byte) (*LeaderReply, error) {
 		case 24:
 			n, err = f.Uint()
 			r.Cut = commit.Moment(n)
+		case 25:
+			n, err = f.Uint()
+			r.Left = uint32(min(n, uint64(commit.CutLife.Milliseconds())))
 		case 16:
 			r.Since.Pos, err = f.Uint()
 		case 17:

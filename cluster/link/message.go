@@ -84,6 +84,8 @@ type CallReply struct {
 	Doomed []byte          // why the block cannot commit, by wire.AppendError
 	// Anywhere says that each silo serves grains of the kind, of the silo's own choice.
 	Anywhere bool
+	// Refused is [Branch.Refused].
+	Refused bool
 }
 
 // Status says how a call ended.
@@ -411,6 +413,9 @@ func (r *CallReply) Append(b []byte) []byte {
 	if r.Anywhere {
 		b = appendUint(b, 9, 1)
 	}
+	if r.Refused {
+		b = appendUint(b, 11, 1)
+	}
 	return appendChecks(b, 10, r.Checks)
 }
 
@@ -446,6 +451,8 @@ func DecodeCallReply(b []byte) (r CallReply, err error) {
 			r.Anywhere = n > 0
 		case 10:
 			r.Checks, err = decodeCheck(f, r.Checks)
+		case 11:
+			r.Refused, err = f.Bool()
 		}
 		return err
 	})

@@ -397,6 +397,9 @@ func (j *journey) attempt(ctx context.Context, addr string) refusal {
 	if j.c.In != nil {
 		j.c.In.Merge(reply.Record...)
 		j.c.In.Check(reply.Checks...)
+		if reply.Refused {
+			j.c.In.Refuse()
+		}
 		if len(reply.Doomed) > 0 {
 			j.c.In.Doom(fmt.Errorf("silo %s: %w", addr, wire.DecodeError(reply.Doomed, nil)))
 		}

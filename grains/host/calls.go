@@ -477,7 +477,7 @@ func (h *Host) serve(ctx context.Context, s *service, admitted func()) (_ *link.
 		}
 	}
 	if r.in != nil {
-		reply.Record, reply.Checks = r.in.Records(), r.in.Checks()
+		reply.Record, reply.Checks, reply.Refused = r.in.Records(), r.in.Checks(), r.in.Refused()
 		if err := r.in.Err(); err != nil {
 			reply.Doomed = wire.AppendError(nil, err, nil)
 		}

@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -11,7 +12,23 @@ import (
 
 // Here is how an attempt reads without a lock; see commit.Cut. It reports versions like any other, and its coordinator judges them.
 
-var errChangesCut = fmt.Errorf("the atomic block changes a state after all, and requires its lock: %w", wire.ErrAborted)
+var (
+	errChangesCut = fmt.Errorf("the atomic block changes a state after all, and requires its lock: %w", wire.ErrAborted)
+	errTwoMoments = fmt.Errorf("the atomic block has read another state of the grain at another moment: %w", wire.ErrAborted)
+)
+
+const (
+	// givenBytes bounds the values that a silo keeps for attempts. Beyond it each read asks the leader again.
+	givenBytes = 32 << 20
+	// givenCost is about what one takes beside its bytes.
+	givenCost = 160
+)
+
+// lockless is what an attempt has read here without a lock.
+type lockless struct {
+	firsts commit.Firsts
+	given  map[commit.StateKey]commit.Loaded
+}
 
 // holder is an attempt as turnstiles see it. Holding says that it keeps a turn while it waits.
 func holder(in *link.Branch, holding bool) commit.Holder {
@@ -29,6 +46,7 @@ func holder(in *link.Branch, holding bool) commit.Holder {
 // readCut is Touch for such an attempt. It returns a *wire.Given, and leaves the field to the block that has the lock.
 func (a *activation) readCut(ctx context.Context, t *turn, in *link.Branch, field wire.Cell, update bool) error {
 	if update {
+		in.Refuse()
 		return a.doom(in, field, errChangesCut)
 	}
 	attempt, p := in.Holder.Attempt, &a.host.presence
@@ -60,6 +78,11 @@ func (a *activation) readCut(ctx context.Context, t *turn, in *link.Branch, fiel
 	if !a.host.faults.forgetReads {
 		a.reportOwn(t, in)
 	}
+	// The read is recorded, so the next cut has the state. The branch is asked too, because a coordinator can make the silo
+	// forget an attempt in the middle of a call.
+	if !p.admit(attempt, c.key, v) || !in.Admit(c.key, v) {
+		return a.doom(in, field, errTwoMoments)
+	}
 	if err := in.Err(); err != nil {
 		return fmt.Errorf("state %s of %s: %w", field.Name(), a.id(), err)
 	}
@@ -82,23 +105,65 @@ func (a *activation) outdated(c *cell, version commit.Attempt) {
 	}
 }
 
-// given returns what an attempt has loaded of a state before.
-func (p *presence) given(a commit.Attempt, key commit.StateKey) (v commit.Value, ok bool) {
+// admit is [commit.Firsts.Admit] for all calls of an attempt.
+func (p *presence) admit(a commit.Attempt, key commit.StateKey, v commit.Loaded) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if t := p.attempts[a]; t != nil {
-		v, ok = t.given[key]
-	}
-	return v, ok
+	l := p.locklessOf(a)
+	return l != nil && l.firsts.Admit(key, v)
 }
 
-func (p *presence) give(a commit.Attempt, key commit.StateKey, v commit.Value) {
+// locklessOf returns nil if the attempt is over. p.mu is held.
+func (p *presence) locklessOf(a commit.Attempt) *lockless {
+	t := p.attempts[a]
+	if t == nil {
+		return nil
+	}
+	if t.lockless == nil {
+		t.lockless = &lockless{given: map[commit.StateKey]commit.Loaded{}}
+	}
+	return t.lockless
+}
+
+// given returns what an attempt has loaded of a state before, while it may be read.
+func (p *presence) given(a commit.Attempt, key commit.StateKey) (v commit.Loaded, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if t := p.attempts[a]; t != nil {
-		if t.given == nil {
-			t.given = map[commit.StateKey]commit.Value{}
-		}
-		t.given[key] = v
+	if l := p.locklessOf(a); l != nil {
+		v, ok = l.given[key]
+	}
+	return v, ok && time.Now().Before(v.Until)
+}
+
+// give keeps a value for the attempt's next read, if there is room.
+func (p *presence) give(a commit.Attempt, key commit.StateKey, v commit.Loaded) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l := p.locklessOf(a)
+	if l == nil {
+		return
+	}
+	more := givenSize(v)
+	if old, ok := l.given[key]; ok {
+		more -= givenSize(old)
+	}
+	if p.kept+more <= givenBytes {
+		l.given[key] = v
+		p.kept += more
 	}
 }
+
+// forget drops some of the values that are kept for an attempt. p.mu is held.
+func (p *presence) forget(t *attempt, which func(commit.Loaded) bool) {
+	if t.lockless == nil {
+		return
+	}
+	for key, v := range t.lockless.given {
+		if which(v) {
+			delete(t.lockless.given, key)
+			p.kept -= givenSize(v)
+		}
+	}
+}
+
+func givenSize(v commit.Loaded) int { return givenCost + len(v.Bytes) }

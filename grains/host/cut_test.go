@@ -191,7 +191,7 @@ func TestWhatIsNotOfTheCutIsNotAccepted(t *testing.T) {
 		}},
 		"a reader that is too slow": {accounts: all, tries: 3, trouble: func(_ *world, try int) {
 			if try == 2 {
-				time.Sleep(31 * time.Second)
+				time.Sleep(commit.CutLife)
 			}
 		}},
 		"an older leader": {accounts: all, tries: 2, entries: 1, trouble: func(w *world, _ int) { w.cutless.Store(true) }},
@@ -216,6 +216,12 @@ func TestWhatIsNotOfTheCutIsNotAccepted(t *testing.T) {
 
 // A readonly method may call one that writes.
 func TestABlockThatWritesAfterAllLosesNoUpdate(t *testing.T) {
+	for name, target := range map[string]int{"same silo": 1, "another silo": 2} {
+		t.Run(name, func(t *testing.T) { writeAfterAll(t, target) })
+	}
+}
+
+func writeAfterAll(t *testing.T, target int) {
 	passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
 		b, tries := newBooks(w), 0
 		require.NoError(t, w.callAs(ctx, w.silos[0], b.keys[3], &look, func(ctx context.Context, g *grain) error {
@@ -225,11 +231,12 @@ func TestABlockThatWritesAfterAllLosesNoUpdate(t *testing.T) {
 					b.move(t.Context(), 0, 1)
 					return err
 				}
-				_ = g.call(in, b.keys[1], credit(10))
+				_ = g.call(in, b.keys[target], credit(10))
 				return err
 			})
 		}))
-		require.EqualValues(t, 11, w.value(b.keys[1]))
+		require.EqualValues(t, 11, w.value(b.keys[1])+w.value(b.keys[2]))
+		require.Equal(t, 3, tries, "the third try locks")
 	})
 }
 
@@ -245,5 +252,127 @@ func TestAReaderMakesAnActivationLoadWhatAnotherHasWritten(t *testing.T) {
 			sum, tries := b.sum(ctx, w.silos[0], all, func(int) {})
 			require.Equal(t, []int{7, want}, []int{int(sum), tries})
 		}
+	})
+}
+
+// raise adds 1 to both states of a grain in the ledger, as a block does that was submitted before.
+func (w *world) raise(t *testing.T, key string) {
+	var reads []commit.Read
+	var writes []commit.Write
+	for state := range uint32(2) {
+		k := commit.StateKey{Grain: wire.NewID(kindName, key), State: 1 + state}
+		version, _, _ := w.ledger.Get(k)
+		reads = append(reads, commit.Read{Key: k, Version: version})
+		writes = append(writes, commit.Write{Key: k, Value: wire.IntCodec[int64]().Append(nil, w.value(key)+1)})
+	}
+	_, err := w.silos[2].blocks.Write(t.Context(), reads, writes)
+	assert.NoError(t, err)
+}
+
+// Both states of the grain are always equal. The first try reads one, so the first cut lacks the other.
+func TestAMethodNeverSeesItsStatesOfTwoMoments(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		reversed, twoCalls bool
+		between            func(ctx context.Context, w *world, key string)
+	}{
+		"the second is missing":        {},
+		"the first is missing":         {reversed: true},
+		"in two calls":                 {twoCalls: true},
+		"both are missing":             {reversed: true, between: func(_ context.Context, w *world, _ string) { w.cuts.Store(&blocks.Cuts{}) }},
+		"the silo forgets the attempt": {between: func(ctx context.Context, w *world, _ string) { w.silos[1].host.Lose(wire.BlockOf(ctx)) }},
+		"the cut is replaced": {between: func(ctx context.Context, w *world, key string) {
+			other := commit.Read{Key: commit.StateKey{Grain: wire.NewID(kindName, key), State: 2}}
+			w.cuts.Load().Take(w.ledger, &link.LeaderRequest{Cut: attemptOf(ctx).ID, Reads: []commit.Read{other}}, 0)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
+				key, at, tries := w.key(1, 0), w.client(), 0
+				_, err := txn.ReadAtomic(ctx, at, func(ctx context.Context) (first int64, _ error) {
+					if tries++; tries > 1 {
+						w.raise(t, key) // the cut is old
+					}
+					one := func(ctx context.Context, g *grain) (err error) {
+						if c.reversed && tries > 1 {
+							first, err = g.other.Read(ctx)
+						} else {
+							first, err = g.state.Read(ctx)
+						}
+						if w.raise(t, key); tries == 2 && c.between != nil {
+							c.between(ctx, w, key)
+						}
+						return err
+					}
+					two := func(ctx context.Context, g *grain) error {
+						state := &g.other
+						if c.reversed {
+							state = &g.state
+						}
+						second, err := state.Read(ctx)
+						if err == nil {
+							assert.Equal(t, first, second, "try %d", tries)
+						}
+						return err
+					}
+					switch {
+					case tries == 1:
+						return 0, w.call(ctx, at, key, one)
+					case c.twoCalls:
+						return 0, errors.Join(w.call(ctx, at, key, one), w.call(ctx, at, key, two))
+					}
+					return 0, w.call(ctx, at, key, func(ctx context.Context, g *grain) error { return errors.Join(one(ctx, g), two(ctx, g)) })
+				})
+				require.NoError(t, err)
+				require.Equal(t, 3, tries)
+			})
+		})
+	}
+}
+
+func TestASiloKeepsAValueNoLongerThanItsCut(t *testing.T) {
+	passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
+		b, tries := newBooks(w), 0
+		time.Sleep(2 * time.Second) // the cut ends between two sweeps of the silo
+		_, err := txn.ReadAtomic(ctx, w.silos[0], func(in context.Context) (int64, error) {
+			read := func() error { return w.call(in, w.silos[0], b.keys[1], b.into(new(atomic.Int64))) }
+			switch tries++; tries {
+			case 1:
+				defer b.move(ctx, 0, 1)
+			case 2:
+				b.move(ctx, 0, 1)
+				time.Sleep(commit.CutLife - time.Second)
+				assert.NoError(t, errors.Join(read(), read()))
+				time.Sleep(time.Second)
+				assert.ErrorIs(t, read(), wire.ErrAborted)
+			}
+			return 0, read()
+		})
+		require.NoError(t, err)
+		require.Equal(t, 3, tries)
+	})
+}
+
+func TestASiloKeepsOnlySoManyValuesForReaders(t *testing.T) {
+	passingWorld(t, func(ctx context.Context, t *testing.T, w *world) {
+		const room = 200 // for one of the two accounts there
+		b, silo := newBooks(w), w.silos[1].host
+		silo.LeaveRoom(room)
+		before, taken := silo.Given(), 0
+		total, err := txn.ReadAtomic(ctx, w.silos[1], func(in context.Context) (_ int64, err error) {
+			var sum atomic.Int64
+			for _, i := range []int{1, 3, 1, 3} {
+				err = errors.Join(err, w.call(in, w.silos[1], b.keys[i], b.into(&sum)))
+				b.move(ctx, 1, 3)
+			}
+			taken = silo.Given() - before
+			return sum.Load(), err
+		})
+		require.NoError(t, err)
+		require.Zero(t, total+b.entries.Load())
+		require.Positive(t, taken)
+		require.LessOrEqual(t, taken, room)
+		time.Sleep(time.Second)
+		require.Equal(t, before, silo.Given())
 	})
 }

@@ -174,3 +174,17 @@ func (h *Host) Planned() int {
 
 // OnlyStates is onlyStates.
 var OnlyStates = onlyStates
+
+// Given is how many bytes are kept here for attempts that read without locks.
+func (h *Host) Given() int {
+	h.presence.mu.Lock()
+	defer h.presence.mu.Unlock()
+	return h.presence.kept
+}
+
+// LeaveRoom lets all but room of those bytes be taken.
+func (h *Host) LeaveRoom(room int) {
+	h.presence.mu.Lock()
+	defer h.presence.mu.Unlock()
+	h.presence.kept = givenBytes - room
+}

@@ -30,7 +30,7 @@ type Coordinator interface {
 	// Load reads transactional state from the ledger, as of now or later.
 	Load(ctx context.Context, key commit.StateKey) (version commit.Attempt, value []byte, err error)
 	// LoadCut is Load for a block that reads a commit.Cut. Newest has the ledger's current version, if that is known.
-	LoadCut(ctx context.Context, block commit.ID, key commit.StateKey) (v commit.Value, newest []commit.Read, err error)
+	LoadCut(ctx context.Context, block commit.ID, key commit.StateKey) (v commit.Loaded, newest []commit.Read, err error)
 	// Wound asks the coordinator at that address to stop an attempt.
 	Wound(coordinator string, a commit.Attempt)
 	// Forgo says that an attempt is aborted whose versions others may have read, and that no decision of it will come.

@@ -25,6 +25,7 @@ type presence struct {
 	// of its attempt's end, and must not take what nobody would release.
 	over   link.Ended[string]
 	closed bool // the host has ended: no attempt is let in
+	kept   int  // what the attempts take of givenBytes
 }
 
 type attempt struct {
@@ -39,7 +40,7 @@ type attempt struct {
 	heard       time.Time // when it, or its coordinator, gave the last sign of life
 	missed      int       // so many questions since then were not answered
 
-	given map[commit.StateKey]commit.Value // what it has read without a lock
+	lockless *lockless // nil unless it has read without a lock
 }
 
 // visit is what one attempt did at one activation.
@@ -116,6 +117,10 @@ func (p *presence) age() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.over.Age()
+	now := time.Now()
+	for _, t := range p.attempts {
+		p.forget(t, func(v commit.Loaded) bool { return !now.Before(v.Until) })
+	}
 }
 
 func (p *presence) visit(t *attempt, at *activation) *visit {
@@ -247,6 +252,7 @@ func (h *Host) Tell(n link.Notice) {
 	switch n.Kind {
 	case link.NoticeCommitted, link.NoticeAborted, link.NoticeLost:
 		delete(p.attempts, n.Attempt)
+		p.forget(t, func(commit.Loaded) bool { return true })
 	default:
 		t.heard, t.missed = time.Now(), 0
 		applies = n.Kind == link.NoticeSubmitted && !t.submitted

@@ -1,6 +1,11 @@
 package commit
 
-import "slices"
+import (
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
 
 // Cut has the versions of some states that were committed and current at one moment. A block that only reads takes one after
 // a conflict, and the leaders keep the values for it. An attempt that has read nothing else is valid without a lock or an
@@ -54,6 +59,40 @@ func (c *Cut) Covers(reads []Read) bool {
 type Value struct {
 	Version Attempt
 	Bytes   []byte
+}
+
+// CutLife is for how long the values of a cut may be read.
+const CutLife = 15 * time.Second
+
+// Loaded is a value that was loaded without a lock.
+type Loaded struct {
+	Value
+	// Pos is the position of its cut in the state's ledger. It is 0 if no cut has the state: the value is the current one.
+	Pos uint64
+	// Until is when it must be loaded again.
+	Until time.Time
+}
+
+// Firsts has the first state that was read of each grain without a lock. The zero value has none.
+type Firsts map[wire.ID]firstRead
+
+type firstRead struct {
+	Read
+	pos uint64
+}
+
+// Admit says whether a value surely existed together with those that were admitted of its grain before. That is so only
+// within one cut: the ledger may change between two loads of current values.
+func (f *Firsts) Admit(key StateKey, v Loaded) bool {
+	read := Read{Key: key, Version: v.Version}
+	if first, ok := (*f)[key.Grain]; ok {
+		return first.Read == read || v.Pos != 0 && v.Pos == first.pos
+	}
+	if *f == nil {
+		*f = Firsts{}
+	}
+	(*f)[key.Grain] = firstRead{read, v.Pos}
+	return true
 }
 
 // Cut returns the values of the states of reads, in their order, and what [Ledger.Since] says of copies, all at one position.

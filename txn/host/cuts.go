@@ -12,13 +12,14 @@ import (
 // Cuts are the values that a silo keeps for blocks that read a commit.Cut, as the leader of some ledgers. Values never pass
 // through a coordinator: it may be a client, which must neither see states nor make them up.
 //
-// A cut is kept for cutTime, unless cutBytes of newer ones follow it. A block whose cut is gone reads current values, and its
+// A cut is kept for commit.CutLife, unless cutBytes of newer ones follow it. A block whose cut is gone reads current values, and its
 // coordinator sees that by their versions. The zero value has none. It is safe for concurrent use.
 type Cuts struct {
 	mu         sync.Mutex
-	young, old map[cutName]map[commit.StateKey]commit.Value
-	bytes      int         // of young
-	aging      *time.Timer // runs while there are any
+	young, old map[cutName]*keptCut
+	charged    map[commit.Read]bool // the values that bytes counts: cuts share them
+	bytes      int                  // of young
+	aging      *time.Timer          // runs while there are any
 }
 
 type cutName struct {
@@ -26,8 +27,13 @@ type cutName struct {
 	block  commit.ID
 }
 
+type keptCut struct {
+	values map[commit.StateKey]commit.Value
+	pos    uint64
+	until  time.Time
+}
+
 const (
-	cutTime  = 15 * time.Second
 	cutBytes = 32 << 20
 	// cutCost is about what a cut takes, and valueCost what a state in it takes beside its name and value, in bytes.
 	cutCost   = 800
@@ -40,42 +46,56 @@ func (c *Cuts) Take(ledger *commit.Ledger, r *link.LeaderRequest, room int) *lin
 	if !ok {
 		return &link.LeaderReply{Status: link.LeaderOK}
 	}
-	cut, size := make(map[commit.StateKey]commit.Value, len(values)), cutCost
+	cut := &keptCut{values: map[commit.StateKey]commit.Value{}, pos: since.Pos, until: time.Now().Add(commit.CutLife)}
 	for i, read := range r.Reads {
-		cut[read.Key] = values[i]
-		size += valueCost + len(read.Key.Grain.Kind()) + len(read.Key.Grain.Key()) + len(values[i].Bytes)
+		cut.values[read.Key] = values[i]
 	}
-	if size > cutBytes {
+	if cut.size(nil) > cutBytes {
 		return &link.LeaderReply{Status: link.LeaderOK}
 	}
-	c.keep(cutName{r.Ledger, r.Cut}, cut, size)
+	c.keep(cutName{r.Ledger, r.Cut}, cut)
 	return &link.LeaderReply{Status: link.LeaderOK, Cut: commit.CutAt, Stale: commit.Replaced(r.Reads, values), Since: since}
 }
 
-func (c *Cuts) keep(name cutName, cut map[commit.StateKey]commit.Value, size int) {
+// size is what the cut takes beside the values that are charged already, in bytes.
+func (k *keptCut) size(charged map[commit.Read]bool) int {
+	size := cutCost
+	for key, v := range k.values {
+		size += valueCost + len(key.Grain.Kind()) + len(key.Grain.Key())
+		if !charged[commit.Read{Key: key, Version: v.Version}] {
+			size += valueCost + len(v.Bytes)
+		}
+	}
+	return size
+}
+
+func (c *Cuts) keep(name cutName, cut *keptCut) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.young == nil || c.bytes+size > cutBytes {
+	if c.young == nil || c.bytes+cut.size(c.charged) > cutBytes {
 		c.age()
-		c.young = map[cutName]map[commit.StateKey]commit.Value{}
+		c.young, c.charged = map[cutName]*keptCut{}, map[commit.Read]bool{}
 		c.ageLater()
 	}
 	c.young[name] = cut
-	c.bytes += size
+	c.bytes += cut.size(c.charged)
+	for key, v := range cut.values {
+		c.charged[commit.Read{Key: key, Version: v.Version}] = true
+	}
 }
 
 func (c *Cuts) age() {
 	if c.young != nil {
-		c.old, c.young, c.bytes = c.young, nil, 0
+		c.old, c.young, c.charged, c.bytes = c.young, nil, nil, 0
 	}
 }
 
 func (c *Cuts) ageLater() {
 	if c.aging != nil {
-		c.aging.Reset(cutTime)
+		c.aging.Reset(commit.CutLife)
 		return
 	}
-	c.aging = time.AfterFunc(cutTime, func() {
+	c.aging = time.AfterFunc(commit.CutLife, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.old = nil
@@ -97,11 +117,15 @@ func (c *Cuts) Load(ledger *commit.Ledger, r *link.LeaderRequest) *link.LeaderRe
 		cut = c.old[name]
 	}
 	c.mu.Unlock()
-	v, ok := cut[r.Key]
-	if !ok {
+	if cut == nil {
 		return nil
 	}
-	reply := &link.LeaderReply{Status: link.LeaderOK, Version: v.Version, Value: v.Bytes}
+	v, ok := cut.values[r.Key]
+	left := time.Until(cut.until).Milliseconds()
+	if !ok || left <= 0 {
+		return nil
+	}
+	reply := &link.LeaderReply{Status: link.LeaderOK, Version: v.Version, Value: v.Bytes, Since: commit.Since{Pos: cut.pos}, Left: uint32(left)}
 	if now, _, ok := ledger.Cut([]commit.Read{{Key: r.Key}}, nil, 0); ok {
 		reply.Stale = []commit.Read{{Key: r.Key, Version: now[0].Version}}
 	}
@@ -109,10 +133,15 @@ func (c *Cuts) Load(ledger *commit.Ledger, r *link.LeaderRequest) *link.LeaderRe
 }
 
 // LoadCut implements host.Coordinator.
-func (c *Coordinator) LoadCut(ctx context.Context, block commit.ID, key commit.StateKey) (commit.Value, []commit.Read, error) {
+func (c *Coordinator) LoadCut(ctx context.Context, block commit.ID, key commit.StateKey) (commit.Loaded, []commit.Read, error) {
+	asked := time.Now()
 	reply, err := c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpLoad, Ledger: c.router().LedgerOf(key), Key: key, Cut: block})
 	if err != nil {
-		return commit.Value{}, nil, err
+		return commit.Loaded{}, nil, err
 	}
-	return commit.Value{Version: reply.Version, Bytes: reply.Value}, reply.Stale, nil
+	left := commit.CutLife
+	if reply.Since.Pos != 0 {
+		left = time.Duration(reply.Left) * time.Millisecond
+	}
+	return commit.Loaded{Value: commit.Value{Version: reply.Version, Bytes: reply.Value}, Pos: reply.Since.Pos, Until: asked.Add(left)}, reply.Stale, nil
 }

@@ -2,6 +2,8 @@ package host
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,30 +19,95 @@ func TestCutsAreBoundedInTimeAndSize(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, d := coordinator(t, faults{})
-		key := commit.StateKey{Grain: wire.NewID("k", "x"), State: 1}
-		_, err := c.Write(t.Context(), []commit.Read{{Key: key}}, []commit.Write{{Key: key, Value: make([]byte, 1<<20)}})
-		require.NoError(t, err)
+		big := func(name string, size int) commit.Read {
+			read := commit.Read{Key: commit.StateKey{Grain: wire.NewID("k", name), State: 1}}
+			_, err := c.Write(t.Context(), []commit.Read{read}, []commit.Write{{Key: read.Key, Value: make([]byte, size)}})
+			require.NoError(t, err)
+			return read
+		}
+		var reads []commit.Read
+		for i := range 34 {
+			reads = append(reads, big(fmt.Sprint(i), 1<<20))
+		}
 		var cuts Cuts
-		take := func(block uint64, times int) commit.Moment {
-			reads := make([]commit.Read, times)
-			for i := range reads {
-				reads[i].Key = key
-			}
+		take := func(block uint64, reads []commit.Read) commit.Moment {
 			return cuts.Take(d.ledger, &link.LeaderRequest{Cut: commit.ID{Seq: block}, Reads: reads}, 0).Cut
 		}
 		kept := func(block uint64) bool {
-			return cuts.Load(d.ledger, &link.LeaderRequest{Cut: commit.ID{Seq: block}, Key: key}) != nil
+			return cuts.Load(d.ledger, &link.LeaderRequest{Cut: commit.ID{Seq: block}, Key: reads[10].Key}) != nil
 		}
-		require.Equal(t, commit.NoCut, take(1, 32))
+		require.Equal(t, commit.NoCut, take(1, reads[:32]))
+		require.Equal(t, commit.CutAt, take(1, slices.Repeat(reads[10:11], 40)), "a state counts once")
 		for block := range uint64(3) {
-			require.Equal(t, commit.CutAt, take(1+block, 31))
+			require.Equal(t, commit.CutAt, take(2+block, reads[:31]))
 		}
-		require.Equal(t, []bool{false, true, true}, []bool{kept(1), kept(2), kept(3)})
-		time.Sleep(cutTime + time.Second)
-		require.Equal(t, []bool{false, true}, []bool{kept(2), kept(3)})
-		time.Sleep(cutTime)
-		require.False(t, kept(3))
+		require.True(t, kept(1), "cuts share values")
+		take(5, reads[3:])
+		time.Sleep(time.Second)
+		take(6, reads[:31])
+		require.Equal(t, []bool{false, true, true}, []bool{kept(4), kept(5), kept(6)})
+		time.Sleep(commit.CutLife - time.Second)
+		require.Equal(t, []bool{false, true}, []bool{kept(5), kept(6)})
+		time.Sleep(time.Second)
+		require.False(t, kept(6))
+		time.Sleep(commit.CutLife + time.Second)
+		cuts.mu.Lock()
+		defer cuts.mu.Unlock()
+		require.Zero(t, len(cuts.young)+len(cuts.old)+len(cuts.charged))
 	})
+}
+
+// The state changes all the time, and the variable every 20 ms. The ledger's position is the time in milliseconds.
+func TestASlowReaderOfACutIsNotStarvedByAVariable(t *testing.T) {
+	t.Parallel()
+	for name, readsState := range map[string]func(try int) bool{
+		"it reads the state":         func(int) bool { return true },
+		"it reads the state no more": func(try int) bool { return try == 1 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, d := coordinator(t, faults{})
+				c.Format = func() int { return checksFormat }
+				began, tries := time.Now(), 0
+				pos := func() uint64 { return 1 + uint64(time.Since(began).Milliseconds()) }
+				c.Leader.Local = func(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
+					reply := &link.LeaderReply{Status: link.LeaderOK, Since: commit.Since{Pos: pos()}}
+					switch {
+					case r.Op != link.OpValidate:
+						return d.do(ctx, r)
+					case r.Cut != commit.ID{}:
+						reply.Cut = commit.CutAt
+					default:
+						reply.Stale = r.Reads
+						reply.Since.Changed = len(r.Checks) > 0 && r.Checks[0].At/20 != pos()/20
+					}
+					return reply
+				}
+				require.NoError(t, c.Atomic(bounded(t, 5*time.Second), wire.Closure{ReadOnly: true, Run: func(ctx context.Context) error {
+					in, grain := link.BranchOf(wire.BlockOf(ctx)), wire.NewID("k", "x")
+					if tries++; readsState(tries) {
+						in.Merge(commit.Record{
+							Participant: commit.Participant{Node: "here", Grain: grain, Activation: 1}, Revision: 1,
+							Reads: []commit.Read{{Key: commit.StateKey{Grain: grain, State: 1}}},
+						})
+					}
+					time.Sleep(50 * time.Millisecond)
+					in.Check(commit.Check{Variable: wire.NewID("v", "x"), At: pos()})
+					return nil
+				}}, nil))
+				require.LessOrEqual(t, tries, maxVain+1)
+			})
+		})
+	}
+}
+
+// Over several ledgers, the states may be of a later moment than the position of the variables.
+func TestCopiesAreOfACutOnlyIfThatIsAtTheirPosition(t *testing.T) {
+	t.Parallel()
+	checks := []commit.Check{{At: 7}}
+	require.True(t, (&cut{Cut: commit.Cut{Moment: commit.CutAt, Pos: 7}}).isAt(checks))
+	require.False(t, (&cut{Cut: commit.Cut{Moment: commit.CutAfter, Pos: 7}}).isAt(checks))
+	require.False(t, (&cut{Cut: commit.Cut{Moment: commit.CutAt, Pos: 8}}).isAt(checks))
 }
 
 // An older leader does not order decisions, and would let a successor overtake the block that it builds on.

@@ -18,7 +18,7 @@ import (
 // checksFormat is the first form of entries with checks of variables and patches of states.
 const checksFormat = 5
 
-// maxVain is after how many attempts that its states have failed a block gives up on cuts.
+// maxVain is after how many attempts that locks might have saved a block gives up on cuts.
 const maxVain = 5
 
 // reading is what an execution keeps for attempts that only read.
@@ -116,12 +116,14 @@ func (x *execution) holds(ctx context.Context, branch *link.Branch, reads []comm
 		return nil
 	}
 	request := &link.LeaderRequest{Op: link.OpValidate, Reads: reads, Checks: branch.Checks()}
-	if x.cut != nil && x.cut.Covers(reads) && (len(request.Checks) == 0 || x.cut.Pos > 0) {
+	widened := false // a check must hold for longer than it would with locks
+	if x.cut != nil && len(reads) > 0 && x.cut.Covers(reads) && (len(request.Checks) == 0 || x.cut.Pos > 0) {
 		if len(request.Checks) == 0 || branch.Settled() && x.cut.isAt(request.Checks) {
 			return nil
 		}
 		request.Reads = nil
 		for i := range request.Checks { // the variables must be what they were at the cut
+			widened = widened || request.Checks[i].At > x.cut.Pos
 			request.Checks[i].At = min(request.Checks[i].At, x.cut.Pos)
 		}
 	}
@@ -135,7 +137,7 @@ func (x *execution) holds(ctx context.Context, branch *link.Branch, reads []comm
 		return fmt.Errorf("validating what was read: %w: %w", commit.ErrConflict, err)
 	}
 	if cuts && (len(reply.Stale) > 0 || reply.Since.Changed) {
-		return x.missedMoment(reads, request.Checks, reply)
+		return x.missedMoment(reads, request.Checks, reply, widened)
 	}
 	if len(reply.Stale) > 0 {
 		if x.logs { // the first time, a writer has probably just been faster
@@ -146,6 +148,9 @@ func (x *execution) holds(ctx context.Context, branch *link.Branch, reads []comm
 	}
 	if !reply.Since.Changed {
 		return nil
+	}
+	if widened { // no newer cut would follow
+		x.lock()
 	}
 	x.after = max(x.after, reply.Since.Pos)
 	switch {
@@ -167,7 +172,7 @@ func (c *cut) isAt(checks []commit.Check) bool {
 
 // mayCut says whether the attempt after that of branch may read a cut.
 func (x *execution) mayCut(branch *link.Branch) (may bool) {
-	if x.light && !x.logs && x.planner == nil {
+	if x.light && !x.logs && x.planner == nil && !branch.Refused() {
 		branch.With(func(b *commit.Block) { may = !b.Changes() })
 	}
 	return may
@@ -190,11 +195,11 @@ func (x *execution) doomed(branch *link.Branch, doom error) {
 }
 
 // missedMoment prepares the attempt after one whose validation has failed, and returns the conflict.
-func (x *execution) missedMoment(reads []commit.Read, checks []commit.Check, reply *link.LeaderReply) error {
+func (x *execution) missedMoment(reads []commit.Read, checks []commit.Check, reply *link.LeaderReply, widened bool) error {
 	if reply.Since.Changed && x.copies == nil && x.cl.ReadOnly {
 		x.copies = &link.Copies{}
 	}
-	x.wantCut(reads, checks, len(reply.Stale) > 0) // locks would not help with a variable
+	x.wantCut(reads, checks, len(reply.Stale) > 0 || widened) // else locks would not help with a variable
 	if x.after = max(x.after, reply.Since.Pos); reply.Since.Missed {
 		x.missed, x.copies, x.cut = true, nil, nil
 	}
