@@ -15,7 +15,7 @@ import (
 type Holdable interface{ ID() grains.ID }
 
 // Hold has the node keep variables and views up to date, and in its store, until Release. It returns when the node has a copy
-// of each: at once if it has them already, also offline. A node may hold 16,384 variables.
+// of each: at once if it has them already, however old they are; see CatchUp. A node may hold 16,384 variables.
 //
 // The error is an ErrNotHeld if a copy is missing and the node is offline; it is fetched at the next contact. It is a
 // grains.ErrDenied if the silo's Config.AuthorizeRead refuses it.
@@ -47,6 +47,31 @@ func (n *Node) Hold(ctx context.Context, all ...Holdable) error {
 		}
 	}
 	return first
+}
+
+// CatchUp waits until each variable that the node holds shows what its silo's replica had when the node connected, or newer.
+// Changes arrive by themselves, so only a program that reads once after Open requires it. It does not wait for views that a
+// silo computes.
+//
+// The error is an ErrOffline if the node has no silo and cannot connect now, or loses it meanwhile. The copies stay readable.
+func (n *Node) CatchUp(ctx context.Context) error {
+	if err := n.contact(ctx); err != nil {
+		return err
+	}
+	for _, id := range n.Held() {
+		current := false
+		err := n.await(ctx, func(m *device.Machine) bool {
+			current = !m.Asked(id) || m.Current(id)
+			return current || n.lines[device.Silo] == nil
+		})
+		if err == nil && !current {
+			err = ErrOffline
+		}
+		if err != nil {
+			return named(id, err)
+		}
+	}
+	return nil
 }
 
 func (n *Node) isView(id wire.ID) bool {

@@ -52,6 +52,23 @@ func TestADeviceKeepsItsChangesOverACrash(t *testing.T) {
 	})
 }
 
+func TestADeviceCatchesUp(t *testing.T) {
+	withDevice(t, func(t *testing.T, c *graintest.Cluster, d *graintest.Device) {
+		requireSent(t, d, 0)
+		for round := range 20 {
+			d.Disconnect()
+			require.ErrorIs(t, d.CatchUp(t.Context()), edge.ErrOffline)
+			require.NoError(t, bank.Sent.At(c, "alice").Add(t.Context(), 1))
+			requireSent(t, d, round)
+			d.Connect()
+			require.NoError(t, d.CatchUp(t.Context()))
+			n, err := bank.Sent.At(d, "alice").Value(t.Context())
+			require.NoError(t, err)
+			require.EqualValues(t, round+1, n)
+		}
+	})
+}
+
 func TestACrashLosesWhatIsNotDurable(t *testing.T) {
 	withDevice(t, func(t *testing.T, _ *graintest.Cluster, d *graintest.Device) {
 		requireSent(t, d, 0) // a node does not sync its disk for a copy
