@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -101,6 +102,9 @@ func testCutInTheMiddleOfABlock(t *testing.T, ledgers int) {
 			sum++
 		}
 		close(submit)
+		for must(d.Sum(ctx)) < sum { // a reader does not wait for a decision that is on its way, and a question would abort it
+			time.Sleep(time.Millisecond)
+		}
 		require.Equal(t, sum, must(d.Sum(ctx)))
 		require.Equal(t, want, must(txn.Outcome(ctx, r, doubt.ID)))
 	}
