@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,6 +19,9 @@ import (
 // anybody is told of it. Stores remember the newest mark of each other store. A directory that does not remember a
 // mark that others were told of has gone back in time, or is a second copy: nobody speaks with it. One that lost
 // only what nobody was told of is not refused.
+//
+// Each start makes a mark, also that of a copy. So marks that a run makes while it serves count first: a copy that was
+// refused has no newer one at its next start, and displaces no directory that has one.
 
 // Run is one opening of a store, as others are told of it.
 type Run struct {
@@ -28,12 +32,24 @@ type Run struct {
 	After uint64 `json:"after,omitempty"`
 	// Mark is the newest that it holds now: at least Number. Marks are times in nanoseconds, or greater.
 	Mark uint64 `json:"mark,omitempty"`
+	// Served is the newest mark that was made while a run served, and ServedBefore what that was when this run began. Both
+	// are 0 if the build does not note them.
+	Served       uint64 `json:"served,omitempty"`
+	ServedBefore uint64 `json:"servedBefore,omitempty"`
 	// Addr is where the run is reached.
 	Addr string `json:"addr,omitempty"`
 }
 
 // follows says whether r may speak for its store to those who know the run known of it.
-func (r Run) follows(known Run) bool { return r.Number == known.Number || r.After >= known.Mark }
+func (r Run) follows(known Run) bool {
+	switch {
+	case r.Number == known.Number:
+		return true
+	case r.ServedBefore != 0 && known.Served != 0 && r.ServedBefore != known.Served:
+		return r.ServedBefore > known.Served
+	}
+	return r.After >= known.Mark
+}
 
 // OldCopy says that a data directory is a copy of one that has been used since, or is in use elsewhere.
 type OldCopy struct {
@@ -133,18 +149,20 @@ func (s *Store) Begin(number, after uint64, addr string) (Run, error) {
 	defer r.mu.Unlock()
 	after = max(after, r.self.Mark)
 	number = max(number, after+1)
-	err := r.save(Run{Store: s.id, Number: number, After: after, Mark: number, Addr: addr})
+	served := cmp.Or(r.self.Served, after)
+	err := r.save(Run{Store: s.id, Number: number, After: after, Mark: number, Served: served, ServedBefore: served, Addr: addr})
 	return r.self, DiskError(r.dir, err)
 }
 
-// Advance notes a new mark. Tell the others of the run that it returns: a copy of the directory from before is
-// refused by those who were told.
+// Advance notes a new mark. Call it only after the others have let the run serve. Tell them of the run that it returns: a
+// copy of the directory from before is refused by those who were told.
 func (s *Store) Advance(now time.Time) (Run, error) {
 	r := s.runs
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next := r.self
 	next.Mark = max(uint64(now.UnixNano()), next.Mark+1)
+	next.Served = next.Mark
 	err := r.save(next)
 	return r.self, err
 }
@@ -170,7 +188,7 @@ func (s *Store) Meet(other Run) error {
 			return nil
 		}
 		known := r.self
-		known.Mark = max(known.Mark, other.After+1) // it runs, here: whatever the copy remembers is from before
+		known.Mark, known.Served = max(known.Mark, other.After+1), 0 // it runs, here: whatever the copy remembers is from before
 		return &OldCopy{Copy: other, Known: known}
 	}
 	known, met := r.others[other.Store]
@@ -178,7 +196,7 @@ func (s *Store) Meet(other Run) error {
 		return &OldCopy{Copy: other, Known: known}
 	}
 	if other.Number == known.Number {
-		other.Mark = max(other.Mark, known.Mark)
+		other.Mark, other.Served = max(other.Mark, known.Mark), max(other.Served, known.Served)
 	}
 	if other == known {
 		return nil

@@ -40,7 +40,7 @@ func TestRunsFollowEachOther(t *testing.T) {
 
 	s = open(dir)
 	require.NoError(t, meet(s, 5, "c:1"), "the clock was set back")
-	require.Equal(t, Run{Store: s.ID(), Number: 11, After: 10, Mark: 11, Addr: "c:1"}, s.Run())
+	require.Equal(t, Run{Store: s.ID(), Number: 11, After: 10, Mark: 11, Served: 10, ServedBefore: 10, Addr: "c:1"}, s.Run())
 	require.NoError(t, peer.Meet(s.Run()), "another connection of the same run")
 	second := open(copied)
 	err := meet(second, 20, "d:1")
@@ -88,6 +88,47 @@ func TestRunsFollowEachOther(t *testing.T) {
 	// A store that runs lets no second one run, however new that is.
 	require.ErrorAs(t, s.Meet(Run{Store: s.ID(), Number: 500, After: s.Run().Mark, Mark: 500, Addr: "e:1"}), &old)
 	require.False(t, Run{Number: 500, After: s.Run().Mark}.follows(old.Known))
+}
+
+// The starts of a copy make marks too. They must not make it the newest directory.
+func TestTheStartsOfACopyDoNotCount(t *testing.T) {
+	t.Parallel()
+	dir, copied := t.TempDir(), t.TempDir()
+	open := func(dir string) *Store {
+		s, err := OpenStore(dir)
+		require.NoError(t, err)
+		return s
+	}
+	begin := func(s *Store, number uint64) Run {
+		run, err := s.Begin(number, 0, "c:1")
+		require.NoError(t, err)
+		return run
+	}
+	advance := func(s *Store, to int64) Run {
+		run, err := s.Advance(time.Unix(0, to))
+		require.NoError(t, err)
+		return run
+	}
+	told, away, s := open(""), open(""), open(dir)
+	begin(s, 10)
+	require.NoError(t, away.Meet(advance(s, 20)))
+	require.NoError(t, os.CopyFS(copied, os.DirFS(dir)))
+	require.NoError(t, told.Meet(advance(s, 30)))
+
+	old := open(copied)
+	for number := range uint64(3) {
+		run := begin(old, 40+number)
+		require.ErrorAs(t, told.Meet(run), new(*OldCopy))
+		require.NoError(t, away.Meet(run), "it has missed the last mark")
+	}
+	for number := range uint64(2) { // the first ends before it serves
+		run := begin(s, 50+number)
+		require.NoError(t, errors.Join(told.Meet(run), away.Meet(run)))
+	}
+
+	// An earlier build runs in between, which knows only marks.
+	require.NoError(t, told.Meet(Run{Store: s.ID(), Number: 60, After: 51, Mark: 60}))
+	require.NoError(t, told.Meet(Run{Store: s.ID(), Number: 70, After: 60, Mark: 70, Served: 30, ServedBefore: 30}))
 }
 
 // Directories of builds that did not note runs go on, and what is damaged is not guessed.

@@ -75,30 +75,37 @@ const formatOfNames = 2
 // markEvery is how old a copy of a data directory may be that others cannot tell from the newest.
 const markEvery = 10 * time.Second
 
-// advance notes now and then how far this run has come, and tells those who vote.
+// advance notes how far this run has come, when it begins to serve and then now and then. An old copy never gets that far.
 func (s *run) advance(ctx context.Context) {
+	select {
+	case <-s.membership.serving:
+	case <-ctx.Done():
+		return
+	}
 	tick := time.NewTicker(markEvery)
 	defer tick.Stop()
 	for {
+		s.mark()
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
-		run, err := s.store.Advance(time.Now())
-		if err != nil {
-			s.log.Warn("how far this silo has come cannot be noted: a copy of its directory would not be known for one", "error", err)
-			continue
-		}
-		b, err := json.Marshal(run)
-		if err != nil {
-			continue
-		}
-		for _, m := range s.views.Current().Members {
-			if m.Voter && m.Alive() && m.ID != s.id {
-				// One that is lost is followed by the next.
-				_ = s.node.NotifyPeer(actor.Peer{Addr: m.Addr, Silo: true, Store: string(m.ID)}, link.ServiceRun, b)
-			}
+	}
+}
+
+// mark notes a mark, and tells those who vote.
+func (s *run) mark() {
+	run, err := s.store.Advance(time.Now())
+	if err != nil {
+		s.log.Warn("how far this silo has come cannot be noted: a copy of its directory would not be known for one", "error", err)
+		return
+	}
+	b, _ := json.Marshal(run) // numbers and texts
+	for _, m := range s.views.Current().Members {
+		if m.Voter && m.Alive() && m.ID != s.id {
+			// One that is lost is followed by the next.
+			_ = s.node.NotifyPeer(actor.Peer{Addr: m.Addr, Silo: true, Store: string(m.ID)}, link.ServiceRun, b)
 		}
 	}
 }

@@ -101,6 +101,7 @@ func TestCopiesOfDirectoriesAreRefused(t *testing.T) {
 	require.NoError(t, last.Stop(within(t, 20*time.Second)))
 	require.ErrorAs(t, start("c:1", dir("copy")), &old)
 	require.Equal(t, dir("copy"), old.Dir)
+	require.ErrorAs(t, start("c:1", dir("copy")), &old, "a supervisor starts it again")
 	require.NoError(t, start("c:1", dir("c:1")), "the newest directory is still there")
 	stopAll(t, silos)
 }

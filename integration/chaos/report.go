@@ -155,7 +155,7 @@ func sumTransactions(r *report.Report, o *options, results []*result) {
 	}
 	need := math.Floor(walkedPerMinute * o.duration.Minutes() * float64(max(1, o.seeds)))
 	r.Require("transactions over lists that were checked", float64(walked), fmt.Sprintf(">= %.0f", need), len(results) > 0 && float64(walked) >= need)
-	r.Figure("silos that refused an older copy of their directory", float64(restores))
+	r.Figure("starts with an older copy of a directory that were refused", float64(restores))
 	r.Figure("silos that refused to serve because a byte was changed, and were replaced", float64(refusals(flips)))
 }
 

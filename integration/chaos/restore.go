@@ -73,6 +73,9 @@ func (r *run) restore(ctx context.Context, s *member, f fault) error {
 	if err == nil {
 		hold(ctx, f.For)
 		r.expectRefusal(ctx, s, time.Since(c.at))
+		if f.Lose { // as its supervisor would
+			r.expectRefusal(ctx, s, time.Since(c.at))
+		}
 	}
 	if failed := errors.Join(os.RemoveAll(s.dir), os.Rename(newest, s.dir)); failed != nil {
 		return errors.Join(err, failed)
