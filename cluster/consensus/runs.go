@@ -1,7 +1,6 @@
 package consensus
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -64,7 +63,7 @@ func (e *OldCopy) Error() string {
 		where = "data directory " + e.Dir + " of the silo at " + e.Copy.Addr
 	}
 	return fmt.Sprintf("%s is an older or second copy of store %s, which has run at %s since (until %s or later): "+
-		"use the newest directory and delete this copy; if the newest is lost, remove the store (siloctl remove %s), then start this silo with an empty directory, to join as a new one",
+		"use the newest directory and set this copy aside; if the newest is lost, remove the store (siloctl remove %s), then start this silo with an empty directory, to join as a new one",
 		where, e.Copy.Store, e.Known.Addr, time.Unix(0, int64(e.Known.Mark)).UTC().Format(time.DateTime), e.Copy.Store)
 }
 
@@ -149,20 +148,31 @@ func (s *Store) Begin(number, after uint64, addr string) (Run, error) {
 	defer r.mu.Unlock()
 	after = max(after, r.self.Mark)
 	number = max(number, after+1)
-	served := cmp.Or(r.self.Served, after)
+	served := r.self.Served
+	if served == 0 { // it was never noted. A run that has made no mark may have been refused
+		if served = r.self.After; r.self.Mark > r.self.Number {
+			served = r.self.Mark
+		}
+	}
 	err := r.save(Run{Store: s.id, Number: number, After: after, Mark: number, Served: served, ServedBefore: served, Addr: addr})
 	return r.self, DiskError(r.dir, err)
 }
 
-// Advance notes a new mark. Call it only after the others have let the run serve. Tell them of the run that it returns: a
-// copy of the directory from before is refused by those who were told.
-func (s *Store) Advance(now time.Time) (Run, error) {
-	r := s.runs
+// Advance notes a new mark of a run that serves. Tell the others of the run that it returns: a copy of the directory from
+// before is refused by those who were told.
+func (s *Store) Advance(now time.Time) (Run, error) { return s.runs.advance(now, true) }
+
+// AdvanceWaiting is Advance for a run that the others have not let serve yet. It may vote all the same.
+func (s *Store) AdvanceWaiting(now time.Time) (Run, error) { return s.runs.advance(now, false) }
+
+func (r *runs) advance(now time.Time, serves bool) (Run, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next := r.self
 	next.Mark = max(uint64(now.UnixNano()), next.Mark+1)
-	next.Served = next.Mark
+	if serves && r.old == nil {
+		next.Served = next.Mark
+	}
 	err := r.save(next)
 	return r.self, err
 }

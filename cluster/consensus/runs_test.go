@@ -40,7 +40,7 @@ func TestRunsFollowEachOther(t *testing.T) {
 
 	s = open(dir)
 	require.NoError(t, meet(s, 5, "c:1"), "the clock was set back")
-	require.Equal(t, Run{Store: s.ID(), Number: 11, After: 10, Mark: 11, Served: 10, ServedBefore: 10, Addr: "c:1"}, s.Run())
+	require.Equal(t, Run{Store: s.ID(), Number: 11, After: 10, Mark: 11, Addr: "c:1"}, s.Run())
 	require.NoError(t, peer.Meet(s.Run()), "another connection of the same run")
 	second := open(copied)
 	err := meet(second, 20, "d:1")
@@ -117,7 +117,9 @@ func TestTheStartsOfACopyDoNotCount(t *testing.T) {
 
 	old := open(copied)
 	for number := range uint64(3) {
-		run := begin(old, 40+number)
+		begin(old, 40+2*number)
+		run, err := old.AdvanceWaiting(time.Unix(0, 0))
+		require.NoError(t, err)
 		require.ErrorAs(t, told.Meet(run), new(*OldCopy))
 		require.NoError(t, away.Meet(run), "it has missed the last mark")
 	}
@@ -126,8 +128,13 @@ func TestTheStartsOfACopyDoNotCount(t *testing.T) {
 		require.NoError(t, errors.Join(told.Meet(run), away.Meet(run)))
 	}
 
+	// A run that waits votes, so its marks count among those of the same history.
+	waiting, err := s.AdvanceWaiting(time.Unix(0, 55))
+	require.NoError(t, errors.Join(err, told.Meet(waiting)))
+	require.ErrorAs(t, told.Meet(Run{Store: s.ID(), Number: 56, After: 51, Mark: 56, Served: 30, ServedBefore: 30}), new(*OldCopy))
+
 	// An earlier build runs in between, which knows only marks.
-	require.NoError(t, told.Meet(Run{Store: s.ID(), Number: 60, After: 51, Mark: 60}))
+	require.NoError(t, told.Meet(Run{Store: s.ID(), Number: 60, After: 55, Mark: 60}))
 	require.NoError(t, told.Meet(Run{Store: s.ID(), Number: 70, After: 60, Mark: 70, Served: 30, ServedBefore: 30}))
 }
 

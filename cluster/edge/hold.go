@@ -51,7 +51,7 @@ func (n *Node) Hold(ctx context.Context, all ...Holdable) error {
 
 // CatchUp waits until each variable that the node holds shows what its silo's replica had when the node connected, or newer.
 // Changes arrive by themselves, so only a program that reads once after Open requires it. It does not wait for views that a
-// silo computes.
+// silo computes. While the silo reaches no replica of a variable, it waits until ctx ends.
 //
 // The error is an ErrOffline if the node has no silo and cannot connect now, or loses it meanwhile. The copies stay readable.
 func (n *Node) CatchUp(ctx context.Context) error {

@@ -75,28 +75,25 @@ const formatOfNames = 2
 // markEvery is how old a copy of a data directory may be that others cannot tell from the newest.
 const markEvery = 10 * time.Second
 
-// advance notes how far this run has come, when it begins to serve and then now and then. An old copy never gets that far.
+// advance notes how far this run has come: now and then, and when it begins to serve.
 func (s *run) advance(ctx context.Context) {
-	select {
-	case <-s.membership.serving:
-	case <-ctx.Done():
-		return
-	}
 	tick := time.NewTicker(markEvery)
 	defer tick.Stop()
+	note, begins := s.store.AdvanceWaiting, s.membership.serving
 	for {
-		s.mark()
 		select {
 		case <-tick.C:
+		case <-begins:
+			note, begins = s.store.Advance, nil
 		case <-ctx.Done():
 			return
 		}
+		s.tellMark(note(time.Now()))
 	}
 }
 
-// mark notes a mark, and tells those who vote.
-func (s *run) mark() {
-	run, err := s.store.Advance(time.Now())
+// tellMark tells those who vote of a mark, if it could be noted.
+func (s *run) tellMark(run consensus.Run, err error) {
 	if err != nil {
 		s.log.Warn("how far this silo has come cannot be noted: a copy of its directory would not be known for one", "error", err)
 		return

@@ -132,7 +132,7 @@ func (s *indexed) append(batch []Record, limit int, sync bool) (done bool, err e
 		return false, nil
 	}
 	switch err := s.file.write(entry, at, sync); {
-	case errors.Is(s.explain("write to", err), ErrFull): // a part of an entry does not count
+	case errors.Is(s.explain("write to", err), ErrFull): // nothing was written
 		return false, nil
 	case err != nil:
 		s.stopJournal()

@@ -120,6 +120,7 @@ const faulty = `{
 	handle.write = function (bytes, options) {
 		last = bytes.byteLength < 100 ? new TextDecoder().decode(bytes) : "";
 		while (last.includes("hangs"));
+		if (last.includes("refused")) throw new DOMException("", "QuotaExceededError");
 		return write.call(this, last.includes("short") ? bytes.subarray(0, -1) : bytes, options);
 	};
 	handle.flush = function () {
@@ -133,7 +134,7 @@ func TestStoreTellsWhatAFailedJournalMayHave(t *testing.T) {
 	defer func() { workerSource, workerTime = source, patience }()
 	workerSource = faulty + source
 	full := js.Global().Call("eval", `() => { throw new DOMException("", "QuotaExceededError") }`)
-	for _, fault := range []string{"short", "unsynced", "hangs"} {
+	for _, fault := range []string{"refused", "short", "unsynced", "hangs"} {
 		workerTime = patience
 		s := openJournaled(t, name+fault)
 		if fault == "hangs" {
@@ -142,7 +143,7 @@ func TestStoreTellsWhatAFailedJournalMayHave(t *testing.T) {
 		s.db.Set("transaction", full)
 		err := s.Write(t.Context(), []Record{put("a", fault)}, true)
 		s.db.Delete("transaction")
-		if fault == "short" {
+		if fault == "refused" {
 			is(t, err, ErrFull)
 			s.abandon()
 			holds(t, mustOpen(t, name+fault))

@@ -24,7 +24,7 @@ async function open({ name, size }) {
 }
 
 function write([bytes, at, sync]) {
-	if (file.write(bytes, { at }) !== bytes.byteLength) throw new DOMException("a short write", "QuotaExceededError");
+	if (file.write(bytes, { at }) !== bytes.byteLength) throw new Error("a short write"); // the rest may be there by chance
 	try {
 		if (sync) file.flush();
 	} catch (error) { // the file has the bytes, so this must not pass for a lack of room
