@@ -86,6 +86,8 @@ func testCutInTheMiddleOfABlock(t *testing.T, ledgers int) {
 	// The link is cut when the silo has the decision. The client asks either before or after that is submitted.
 	var sum int64
 	for _, asksFirst := range []bool{true, false} {
+		// The block cannot run again without its link. So it must not build on a version of the last one, which may still fail.
+		require.Equal(t, sum, must(d.Add(ctx, 0)))
 		submit := make(chan struct{})
 		atDecision.Store(new(func() { r.cut(); <-submit }))
 		err = txn.Atomic(ctx, r, func(ctx context.Context) error {
