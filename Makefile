@@ -204,7 +204,7 @@ counts: ## record the exact counts of the standard experiments, which make test 
 	$(GO) test -count=1 -vet=off ./integration/experiments/trial -run TestStandardCounts -rewrite
 
 .PHONY: bench-edge
-bench-edge: ## measure devices, natively and in Chromium, and what they cost a silo, against their bars (five minutes, 4 GB)
+bench-edge: ## measure devices, natively and in Chromium, and what they cost a silo, against their bars (ten minutes, 4 GB)
 	@.ci/chromium
 	$(GO) run ./integration/benchedge $(ARGS)
 
