@@ -173,7 +173,7 @@ func (g *Group) confirm() {
 		future := g.apply([]byte{batchVersion}, enqueueTimeout)
 		if future.Error() == nil {
 			if out, ok := future.Response().(outcome); ok {
-				g.confirmed.Store(out.term)
+				g.confirmTerm(out.term)
 			}
 			break
 		}
@@ -187,6 +187,14 @@ func (g *Group) confirm() {
 	}
 	g.refresh()
 	g.queue.poke()
+}
+
+// confirmTerm notes a reign's first batch. A replica that replays a long log may apply those of two reigns together, and
+// hear of the older one last.
+func (g *Group) confirmTerm(term uint64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.confirmed.Store(max(term, g.confirmed.Load()))
 }
 
 // refresh publishes who leads. It looks under the lock: otherwise an earlier look could replace a later one, and a leader
