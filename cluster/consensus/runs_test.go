@@ -138,6 +138,46 @@ func TestTheStartsOfACopyDoNotCount(t *testing.T) {
 	require.NoError(t, told.Meet(Run{Store: s.ID(), Number: 70, After: 60, Mark: 70, Served: 30, ServedBefore: 30}))
 }
 
+// A copy may serve for a moment before it hears that it is refused.
+func TestARefusedRunMakesNoServedMark(t *testing.T) {
+	t.Parallel()
+	s, err := OpenStore("")
+	require.NoError(t, err)
+	_, err = s.Begin(10, 0, "c:1")
+	require.NoError(t, err)
+	_, err = s.Advance(time.Unix(0, 20))
+	require.NoError(t, err)
+	_, err = s.Begin(40, 0, "d:1")
+	require.NoError(t, err)
+	newest := Run{Store: s.ID(), Number: 10, Mark: 30, Served: 30}
+	require.ErrorAs(t, s.Outdate(newest), new(*OldCopy))
+
+	_, err = s.Advance(time.Unix(0, 50))
+	require.NoError(t, err)
+	again, err := s.Begin(60, 0, "d:1")
+	require.NoError(t, err)
+	require.EqualValues(t, 20, again.ServedBefore)
+	require.False(t, again.follows(newest))
+}
+
+func TestTheFirstServedMarkOfAnUpgradedDirectory(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		last Run
+		want uint64
+	}{
+		"its last run has made a mark":       {Run{Number: 20, After: 10, Mark: 30}, 30},
+		"its last run may have been refused": {Run{Number: 20, After: 10, Mark: 20}, 10},
+	} {
+		s, err := OpenStore("")
+		require.NoError(t, err)
+		require.NoError(t, s.runs.save(c.last))
+		run, err := s.Begin(40, 0, "c:1")
+		require.NoError(t, err)
+		require.Equal(t, []uint64{c.want, c.want}, []uint64{run.Served, run.ServedBefore}, name)
+	}
+}
+
 // Directories of builds that did not note runs go on, and what is damaged is not guessed.
 func TestRunsOfOtherBuilds(t *testing.T) {
 	t.Parallel()
