@@ -130,7 +130,7 @@ var (
 		devicePlan{rounds: 5, writes: 1000, elements: 10_000, pending: 1000, reads: 100_000},
 		backPlan{rounds: 7, changes: 1000, variables: 50, outage: 1500 * time.Millisecond},
 		awayPlan{elements: 1_000_000, sets: 1000, changes: 100, still: 500 * time.Millisecond},
-		crowdPlan{devices: 1000, keys: 50, rounds: 3, window: 6 * time.Second, rest: 2 * time.Second},
+		crowdPlan{devices: 1000, keys: 50, rounds: 9, window: 6 * time.Second, rest: 2 * time.Second},
 		lostPlan{devices: 100, waves: 4, increments: 25, rest: time.Second},
 	}
 	shortPlan = plan{
