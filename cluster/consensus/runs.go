@@ -153,6 +153,7 @@ func (s *Store) Begin(number, after uint64, addr string) (Run, error) {
 		if served = r.self.After; r.self.Mark > r.self.Number {
 			served = r.self.Mark
 		}
+		served = max(served, 1) // from now on it is noted
 	}
 	err := r.save(Run{Store: s.id, Number: number, After: after, Mark: number, Served: served, ServedBefore: served, Addr: addr})
 	return r.self, DiskError(r.dir, err)

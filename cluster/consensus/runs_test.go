@@ -40,7 +40,7 @@ func TestRunsFollowEachOther(t *testing.T) {
 
 	s = open(dir)
 	require.NoError(t, meet(s, 5, "c:1"), "the clock was set back")
-	require.Equal(t, Run{Store: s.ID(), Number: 11, After: 10, Mark: 11, Addr: "c:1"}, s.Run())
+	require.Equal(t, Run{Store: s.ID(), Number: 11, After: 10, Mark: 11, Served: 1, ServedBefore: 1, Addr: "c:1"}, s.Run())
 	require.NoError(t, peer.Meet(s.Run()), "another connection of the same run")
 	second := open(copied)
 	err := meet(second, 20, "d:1")
@@ -158,6 +158,19 @@ func TestARefusedRunMakesNoServedMark(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 20, again.ServedBefore)
 	require.False(t, again.follows(newest))
+}
+
+func TestMarksOfACopyThatHasNeverServedDoNotCount(t *testing.T) {
+	t.Parallel()
+	s, err := OpenStore("")
+	require.NoError(t, err)
+	_, err = s.Begin(40, 0, "d:1")
+	require.NoError(t, err)
+	_, err = s.AdvanceWaiting(time.Unix(0, 50))
+	require.NoError(t, err)
+	again, err := s.Begin(60, 0, "d:1")
+	require.NoError(t, err)
+	require.False(t, again.follows(Run{Store: s.ID(), Number: 10, Mark: 30, Served: 30}))
 }
 
 func TestTheFirstServedMarkOfAnUpgradedDirectory(t *testing.T) {
