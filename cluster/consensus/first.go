@@ -32,8 +32,7 @@ func (g *Group) callFirst() {
 		}
 		enough := up == len(founders) || up > len(founders)/2 && time.Since(began) > g.cfg.Heartbeat/4 // who is late hears of the leader late
 		if there && enough && leaderless() {                                                           // dialling may have taken long
-			call := raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
-			if err := g.net.TimeoutNow(raft.ServerID(first.ID), raft.ServerAddress(first.Addr), &call, &raft.TimeoutNowResponse{}); err != nil {
+			if err := g.callToStand(raft.ServerID(first.ID), raft.ServerAddress(first.Addr)); err != nil {
 				g.log.Debug("calling the first founder to stand for election", "founder", first.Addr, "error", err)
 			}
 			return

@@ -223,12 +223,11 @@ type Group struct {
 	confirmed atomic.Uint64 // term whose first batch this replica proposed and applied
 	questions questions
 
-	changing chan struct{} // one token: changes of the membership go one by one
+	changing chan struct{} // one token: changes of the membership, and hand-overs, go one by one
 
 	mu      sync.Mutex
 	state   Leadership
 	changed chan struct{} // closed when state is replaced
-	silent  map[string]time.Time
 
 	closed chan struct{} // closed when Close begins
 	halted chan struct{} // closed when raft has shut down
@@ -283,7 +282,6 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 		machine: newMachine(cfg.FSM), roster: roster,
 		changing: make(chan struct{}, 1),
 		changed:  make(chan struct{}),
-		silent:   map[string]time.Time{},
 		closed:   make(chan struct{}),
 		halted:   make(chan struct{}),
 		done:     make(chan struct{}),
@@ -323,6 +321,7 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 	if g.raft, err = newRaft(conf, g.machine, store, trans); err != nil {
 		return nil, errors.Join(fmt.Errorf("consensus: starting replica %s: %w", cfg.Self.ID, err), trans.Close(), store.Close())
 	}
+	trans.raft.Store(g.raft)
 	g.machine.startFrom(end, restored)
 	g.queue = &queue{
 		apply:    g.apply,
@@ -480,21 +479,6 @@ func (g *Group) Snapshot() error {
 		return nil
 	}
 	return err
-}
-
-// StepDown hands leadership to another replica, for a stop that is planned. It
-// returns an error where there is nobody to take it, and does nothing on a
-// replica that does not lead. It takes up to Config.Election.
-func (g *Group) StepDown() error {
-	if g.raft.State() != raft.Leader {
-		return nil
-	}
-	return endWith(g.raft.LeadershipTransfer(), g.halted).Error()
-}
-
-// HandTo is StepDown in favour of one voter.
-func (g *Group) HandTo(s Server) error {
-	return endWith(g.raft.LeadershipTransferToServer(raft.ServerID(s.ID), raft.ServerAddress(s.Addr)), g.halted).Error()
 }
 
 // Stats are figures for people and metrics.

@@ -481,23 +481,6 @@ func TestStepDownHandsLeadershipOver(t *testing.T) {
 	})
 }
 
-func TestSilentFollowersAreNamed(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newTrio(t, 3, nil)
-		l := c.leader()
-		f := (l + 1) % 3
-		c.kill(f)
-		eventually(t, func() bool {
-			s := c.groups[c.leader()].Silent()
-			_, ok := s[c.founders[f]]
-			return ok && len(s) == 1
-		})
-		c.start(f)
-		eventually(t, func() bool { return len(c.groups[c.leader()].Silent()) == 0 })
-	})
-}
-
 func TestCloseRefusesWhatFollows(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -49,21 +49,6 @@ func (g *Group) AwaitLeader(ctx context.Context) (Leadership, error) {
 	}
 }
 
-// Silent returns, on the leader, the other replicas whose heartbeats fail, and
-// when each was heard of last. It is empty elsewhere.
-func (g *Group) Silent() map[Server]time.Time {
-	members, _ := g.roster.members()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	out := make(map[Server]time.Time, len(g.silent))
-	for _, m := range members.List {
-		if at, ok := g.silent[m.ID]; ok {
-			out[m.Server] = at
-		}
-	}
-	return out
-}
-
 // knownLeader names the leader by the address that it gives itself, so that one
 // that moved is named by its address of now.
 func (g *Group) knownLeader() Server {
@@ -111,11 +96,8 @@ func (g *Group) leaderOtherThanSelf() Server {
 }
 
 func observed(o *raft.Observation) bool {
-	switch o.Data.(type) {
-	case raft.LeaderObservation, raft.FailedHeartbeatObservation, raft.ResumedHeartbeatObservation:
-		return true
-	}
-	return false
+	_, ok := o.Data.(raft.LeaderObservation)
+	return ok
 }
 
 // watch follows raft until the group closes. It must not block: raft waits for
@@ -135,15 +117,11 @@ func (g *Group) watch(leading <-chan bool, seen <-chan raft.Observation) {
 			}
 			was = now
 		case lead := <-leading:
-			g.mu.Lock()
-			clear(g.silent)
-			g.mu.Unlock()
 			if lead {
 				g.tasks.Add(1)
 				go g.confirm()
 			}
-		case o := <-seen:
-			g.note(o)
+		case <-seen:
 		case <-g.closed:
 			// Raft must not wait for us while it shuts down; it gives up its
 			// channel when it does.
@@ -151,17 +129,6 @@ func (g *Group) watch(leading <-chan bool, seen <-chan raft.Observation) {
 		}
 		g.refresh()
 		g.queue.poke()
-	}
-}
-
-func (g *Group) note(o raft.Observation) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	switch o := o.Data.(type) {
-	case raft.FailedHeartbeatObservation:
-		g.silent[string(o.PeerID)] = o.LastContact
-	case raft.ResumedHeartbeatObservation:
-		delete(g.silent, string(o.PeerID))
 	}
 }
 
@@ -177,8 +144,7 @@ func (g *Group) confirm() {
 			}
 			break
 		}
-		// A transfer of leadership under way, or a disk that failed: raft steps
-		// down or goes on, and either takes a moment.
+		// The disk has failed, or raft is busy: it steps down or goes on, and either takes a moment.
 		select {
 		case <-time.After(20 * time.Millisecond):
 		case <-g.closed:

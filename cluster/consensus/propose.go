@@ -104,6 +104,7 @@ type queue struct {
 	bytes    int
 	inFlight map[*batch]struct{}
 	closed   bool
+	held     bool           // see hold
 	idle     sync.WaitGroup // run
 
 	batches, packed uint64 // for Stats
@@ -184,7 +185,7 @@ func (q *queue) step() bool {
 		q.failWaiting(err)
 		q.mu.Unlock()
 		return false
-	case err != nil,
+	case err != nil, q.held,
 		len(q.inFlight) >= inFlightLimit,
 		len(q.inFlight) > 0 && q.bytes < batchFull:
 		q.mu.Unlock()

@@ -120,13 +120,19 @@ func (g *Group) follows(s raft.Server, term uint64) bool {
 	if owes {
 		return false
 	}
-	var answer raft.AppendEntriesResponse
-	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self), Addr: g.net.EncodePeer(self, g.net.LocalAddr())}
-	err := g.net.heartbeat(s.ID, s.Address, &raft.AppendEntriesRequest{RPCHeader: header, Term: term}, &answer)
+	answer, err := g.beat(s.ID, s.Address, term)
 	q.mu.Lock()
 	delete(q.busy, s.ID)
 	q.mu.Unlock()
 	return err == nil && answer.Success && answer.Term == term
+}
+
+// beat sends a heartbeat now. This replica must have been elected in the term.
+func (g *Group) beat(to raft.ServerID, at raft.ServerAddress, term uint64) (answer raft.AppendEntriesResponse, err error) {
+	self := raft.ServerID(g.cfg.Self.ID)
+	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self), Addr: g.net.EncodePeer(self, g.net.LocalAddr())}
+	err = g.net.heartbeat(to, at, &raft.AppendEntriesRequest{RPCHeader: header, Term: term}, &answer)
+	return answer, err
 }
 
 // empty says that no entry waits or is in flight.

@@ -77,10 +77,7 @@ func TestReplicaThatWasAwayCatchesUpAtOnce(t *testing.T) {
 		f := (l + 1) % 3
 		c.kill(f)
 		c.propose(l, "while it was away")
-		eventually(t, func() bool {
-			since, ok := c.groups[l].Silent()[c.founders[f]]
-			return ok && time.Since(since) > 4*time.Second
-		})
+		time.Sleep(4 * time.Second)
 		c.start(f)
 		began := time.Now()
 		require.NoError(t, c.groups[f].WaitApplied(within(t, patienceOfTests), 1))

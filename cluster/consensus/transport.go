@@ -23,6 +23,9 @@ type transport struct {
 	serving                *raft.NetworkTransport // accepts
 	unused                 *time.Timer
 
+	raft     atomic.Pointer[raft.Raft] // nil until it runs
+	requests chan raft.RPC             // one: a heartbeat waits there while raft is busy
+
 	ahead     *aheadLog     // nil in memory
 	pipelines atomic.Int64  // that are open
 	beat      time.Duration // Config.Beat
@@ -87,6 +90,9 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 	}
 	t.NetworkTransport, t.serving = over(dialing{s, make(chan struct{})}), over(s)
 	t.unused = time.AfterFunc(keptUnused, t.CloseStreams)
+	t.requests = make(chan raft.RPC, 1)
+	t.serving.SetHeartbeatHandler(t.hear)
+	go t.receive()
 	return t, nil
 }
 

@@ -23,12 +23,6 @@ func (t *transport) used() {
 	}
 }
 
-// Consumer implements raft.Transport.
-func (t *transport) Consumer() <-chan raft.RPC { return t.serving.Consumer() }
-
-// SetHeartbeatHandler implements raft.Transport.
-func (t *transport) SetHeartbeatHandler(h func(raft.RPC)) { t.serving.SetHeartbeatHandler(h) }
-
 // RequestPreVote implements raft.WithPreVote.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	t.used()

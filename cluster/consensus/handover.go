@@ -1,0 +1,158 @@
+package consensus
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// A leader hands over by itself (Ongaro's dissertation, section 3.10): it holds entries back, waits until a voter has its
+// whole log, and tells that voter to stand for election. Raft's own transfer is not used. Once two of those have failed, a
+// leader can refuse all entries until it restarts (hashicorp/raft issue 696).
+
+var errNoSuccessor = errors.New("no other voter can take the lead")
+
+// StepDown hands leadership to another replica, for a stop that is planned. It returns an error if none takes it, and does
+// nothing on a replica that does not lead. Entries wait meanwhile: up to Config.Election for a voter to catch up, and as
+// long again for its election.
+func (g *Group) StepDown() error { return g.handOver(func(raft.ServerID) bool { return true }) }
+
+// HandTo is StepDown in favour of one voter.
+func (g *Group) HandTo(s Server) error {
+	return g.handOver(func(id raft.ServerID) bool { return string(id) == s.ID })
+}
+
+func (g *Group) handOver(eligible func(raft.ServerID) bool) error {
+	term := g.raft.CurrentTerm()
+	if !g.leadsIn(term) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), g.cfg.Election)
+	defer cancel()
+	select {
+	case g.changing <- struct{}{}:
+		defer func() { <-g.changing }()
+	case <-ctx.Done():
+		return errors.New("a change of the members is under way")
+	}
+	voters := slices.DeleteFunc(slices.Clone(g.raft.GetConfiguration().Configuration().Servers), func(s raft.Server) bool {
+		return s.Suffrage != raft.Voter || string(s.ID) == g.cfg.Self.ID || !eligible(s.ID)
+	})
+	if len(voters) == 0 {
+		return errNoSuccessor
+	}
+	defer g.queue.hold()()
+	g.drain(ctx)
+
+	ready := make(chan raft.Server, len(voters)) // one for each: nobody waits to send
+	for _, s := range voters {
+		go func() { // ends with the transport's timeout
+			if g.catchesUp(ctx, s, term) {
+				ready <- s
+			}
+		}()
+	}
+	select {
+	case s := <-ready:
+		cancel()
+		return g.yield(s, term)
+	case <-g.closed:
+		return ErrClosed
+	case <-ctx.Done():
+	}
+	if !g.leadsIn(term) {
+		return nil
+	}
+	return fmt.Errorf("%w: none has confirmed the whole log within %v", errNoSuccessor, g.cfg.Election)
+}
+
+// leadsIn says whether this replica leads, in a term that was read before. Raft raises its term only while it does not lead.
+func (g *Group) leadsIn(term uint64) bool {
+	return g.raft.State() == raft.Leader && g.raft.CurrentTerm() == term
+}
+
+// drain gives the batches in flight a part of the time to be answered. Otherwise they would end in doubt.
+func (g *Group) drain(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, g.cfg.Election/2)
+	defer cancel()
+	for g.queue.sending() && pause(ctx) {
+	}
+}
+
+// catchesUp asks a voter until its log ends where this one does.
+func (g *Group) catchesUp(ctx context.Context, s raft.Server, term uint64) bool {
+	for g.leadsIn(term) {
+		answer, err := g.beat(s.ID, s.Address, term)
+		if err == nil && answer.Success && answer.LastLog == g.raft.LastIndex() {
+			return true
+		}
+		if !pause(ctx) {
+			break
+		}
+	}
+	return false
+}
+
+// yield has a voter stand for election, and waits for the end of this reign.
+func (g *Group) yield(to raft.Server, term uint64) error {
+	late := time.NewTimer(g.cfg.Election)
+	defer late.Stop()
+	called := make(chan error, 1) // one: nobody may wait for it any more
+	if g.leadsIn(term) {
+		go func() { called <- g.callToStand(to.ID, to.Address) }() // ends with the transport's timeout
+	}
+	for {
+		_, changed := g.Leadership()
+		if !g.leadsIn(term) {
+			return nil
+		}
+		select {
+		case <-changed:
+		case err := <-called:
+			if err != nil {
+				return fmt.Errorf("telling store %s to stand for election: %w", to.ID, err)
+			}
+		case <-late.C:
+			return fmt.Errorf("store %s has not stood for election within %v", to.ID, g.cfg.Election)
+		}
+	}
+}
+
+// callToStand has a voter begin an election at once. The others vote in it although they know a leader.
+func (g *Group) callToStand(id raft.ServerID, at raft.ServerAddress) error {
+	call := raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+	return g.net.TimeoutNow(id, at, &call, &raft.TimeoutNowResponse{})
+}
+
+// pause waits for callPause. It is false if ctx ends first.
+func pause(ctx context.Context) bool {
+	select {
+	case <-time.After(callPause):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// hold keeps entries waiting until release is called. One caller holds at a time.
+func (q *queue) hold() (release func()) {
+	set := func(held bool) {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.held = held
+		q.poke()
+	}
+	set(true)
+	return func() { set(false) }
+}
+
+// sending says whether a batch is in flight.
+func (q *queue) sending() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.inFlight) > 0
+}

@@ -1,0 +1,71 @@
+package consensus
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestFailedHandOversDoNotStopALeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrio(t, 3, nil)
+		l := c.leader()
+		dead := (l + 1) % 3
+		c.kill(dead)
+		for range 3 {
+			c.propose(l, "a")
+			time.Sleep(100 * time.Millisecond)
+			require.Error(t, c.groups[l].HandTo(c.founders[dead]))
+		}
+		c.propose(l, "b")
+	})
+}
+
+func TestAnEntryWaitsForAHandOverThatFails(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrio(t, 3, nil)
+		l := c.leader()
+		dead := (l + 1) % 3
+		c.kill(dead)
+		failed := make(chan error)
+		go func() { failed <- c.groups[l].HandTo(c.founders[dead]) }()
+		synctest.Wait()
+		p, err := c.groups[l].Submit([]byte("a"))
+		require.NoError(t, err)
+		synctest.Wait()
+		require.Equal(t, 1, c.groups[l].Stats().Waiting)
+		require.Error(t, <-failed)
+		_, err = p.Wait(within(t, time.Second))
+		require.NoError(t, err)
+	})
+}
+
+func TestStepDownChoosesAVoterThatAnswers(t *testing.T) {
+	t.Parallel()
+	for offset := 1; offset <= 2; offset++ {
+		synctest.Test(t, func(t *testing.T) {
+			c := newTrio(t, 3, nil)
+			l := c.leader()
+			time.Sleep(time.Second) // both have the whole log
+			c.kill((l + offset) % 3)
+			began := time.Now()
+			require.NoError(t, c.groups[l].StepDown())
+			c.propose(c.leader(l), "a")
+			require.Less(t, time.Since(began), 50*time.Millisecond)
+		})
+	}
+}
+
+func TestALoneVoterCannotStepDown(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrio(t, 1, nil)
+		l := c.leader()
+		require.ErrorIs(t, c.groups[l].StepDown(), errNoSuccessor)
+		c.propose(l, "a")
+	})
+}
