@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains"
@@ -252,13 +253,15 @@ func withCallKey(ctx context.Context, values *wire.Values, key string) context.C
 // failed notes a failed try. Only one that counts can fail the run.
 func (d *sagaDriver) failed(ctx context.Context, s *sagaStep, cause error, counts bool) error {
 	_, final := errors.AsType[finalError](cause)
+	_, outgrown := errors.AsType[dataOutgrown](cause)
 	err := d.change(ctx, nil, func(r *sagaRecord, now time.Time) error {
 		if counts {
 			r.Spent++
 		}
 		// A pivot's call may have taken effect. Without a compensation, only its own answer can turn the run back.
-		spent := s.tries > 0 && r.Spent >= s.tries && (!r.Firm || s.undo != nil)
-		if counts && r.Phase == Running && !r.Past && (final || spent) {
+		undoable := !r.Firm || slices.Contains(r.Undo, s.label)
+		spent := s.tries > 0 && r.Spent >= s.tries
+		if counts && r.Phase == Running && !r.Past && (final || undoable && (spent || outgrown)) {
 			r.Cause = wire.AppendError(nil, cause, d.program.errors)
 			r.fail(stepFailed, briefly(cause), now)
 		} else {

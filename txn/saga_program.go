@@ -213,10 +213,15 @@ func withData[T any](codec wire.Codec[T], data []byte, f func(*T) error) (change
 		return nil, err
 	}
 	if changed = codec.Append(nil, v); len(changed) > maxSagaData {
-		return nil, Final(tooMuchData(len(changed)))
+		return nil, dataOutgrown{tooMuchData(len(changed))}
 	}
 	return changed, nil
 }
+
+// dataOutgrown says that a function has succeeded, and left too much data. Another try would too.
+type dataOutgrown struct{ error }
+
+func (e dataOutgrown) Unwrap() error { return e.error }
 
 func tooMuchData(size int) error {
 	return fmt.Errorf("%w: %d bytes of data, of %d at most: keep large things in a grain, and their key in the run", ErrRunLimit, size, maxSagaData)

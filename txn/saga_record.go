@@ -144,7 +144,7 @@ func (r *sagaRecord) succeed(p *sagaPlan, s *sagaStep, data []byte, now time.Tim
 	if s.sort != callStep {
 		r.acts(s)
 	}
-	if s.pivot {
+	if r.Firm { // it was a pivot when it began, whatever this build says
 		r.Past, r.Undo = true, nil
 	}
 	r.Done = append(r.Done, s.label)
@@ -214,7 +214,7 @@ func (r *sagaRecord) awaits() bool {
 // limit is when the run times out if nothing else happens; zero for never.
 func (r *sagaRecord) limit() time.Time {
 	switch {
-	case r.Phase != Running:
+	case r.Phase != Running || r.Past:
 		return time.Time{}
 	case r.awaits() && !r.Until.IsZero() && (r.Deadline.IsZero() || r.Until.Before(r.Deadline)):
 		return r.Until

@@ -357,3 +357,18 @@ func TestAPivotWithoutACompensationIsNotGivenUp(t *testing.T) {
 		require.Equal(t, txn.Running, b.status(run).Phase)
 	})
 }
+
+func TestAPivotThatLeavesTooMuchDataIsNotGivenUp(t *testing.T) {
+	wordy := txn.Call(func(ctx context.Context, c grains.Caller, t *Trip) error {
+		t.Note = strings.Repeat("x", 300<<10)
+		return pay(ctx, c, t)
+	}, nil).Named("pay")
+	plain, pivot := txn.Saga("plain", seatStep, wordy), txn.Saga("pivot", seatStep, wordy.Pivot())
+	with(t, 1, sagas{plain, pivot}, func(t *testing.T, b *bench) {
+		b.fails(b.start(plain, "a", Trip{}), "pay", nil, "seat", "unseat")
+		run := b.start(pivot, "b", Trip{})
+		time.Sleep(time.Minute) // simulated
+		require.True(t, b.status(run).Stuck)
+		require.Equal(t, []string{"seat"}, b.notes("b"))
+	})
+}

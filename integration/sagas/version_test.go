@@ -121,3 +121,42 @@ func TestAStepThatHasBecomeACallIsNotMadeAgain(t *testing.T) {
 		require.Contains(t, trip.Made, "seat")
 	})
 }
+
+// The run has begun its call when the silo gets a build in which the call has other options.
+func TestOptionsOfABegunCallStay(t *testing.T) {
+	bare := txn.Call(pay, nil).Pivot().Retry(2, time.Second)
+	for name, c := range map[string]struct {
+		before, after txn.StepOf[Trip]
+		cancels       bool
+	}{
+		"a new pivot":        {payStep, payStep.Pivot(), true},
+		"a pivot is dropped": {payStep.Pivot(), payStep, false},
+		"a new compensation": {bare, payStep.Pivot().Retry(2, time.Second), false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			saga := func(call txn.StepOf[Trip]) txn.SagaOf[Trip] {
+				return txn.Saga("s", seatStep, call, okStep.Timeout(time.Minute))
+			}
+			with(t, 1, sagas{saga(c.before)}, func(t *testing.T, b *bench) {
+				b.loses("pay")
+				run := b.start(first, "a", Trip{})
+				require.Equal(t, "pay", b.status(run).Step)
+				b.upgrade(0, saga(c.after))
+				time.Sleep(10 * time.Second)
+				require.Equal(t, txn.Running, b.status(run).Phase)
+				b.loses()
+				require.NoError(t, run.Resume(t.Context()))
+				require.True(t, b.status(run).Awaits)
+				if c.cancels {
+					require.NoError(t, run.Cancel(t.Context()))
+					b.fails(run, "approved", txn.ErrCancelled, "seat", "pay", "refund", "unseat")
+					return
+				}
+				require.ErrorIs(t, run.Cancel(t.Context()), txn.ErrTooLate)
+				time.Sleep(2 * time.Minute)
+				require.NoError(t, Approved.Send(t.Context(), run, ""))
+				b.completes(run, "seat", "pay", "approve")
+			})
+		})
+	}
+}
