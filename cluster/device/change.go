@@ -238,6 +238,7 @@ func (m *Machine) StartOver() {
 			m.leave(e)
 		}
 		v.log, v.inbox, v.denied, v.broken = nil, nil, "", nil
+		m.bar(v, false)
 		if m.dropBase(v); v.asked {
 			m.storeHeader(v)
 		}

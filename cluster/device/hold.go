@@ -19,7 +19,7 @@ func (m *Machine) Hold(id wire.ID) error {
 		m.tidy(v)
 		return fmt.Errorf("%w: a device may hold %d variables. Release some", wire.ErrTooLarge, MaxHeld)
 	}
-	v.asked, v.barred, v.denied, v.broken = true, v.denied != "", "", nil
+	v.asked, v.denied, v.broken = true, "", nil
 	m.storeHeader(v)
 	m.Refresh(id)
 	m.askPeers(v)
@@ -77,7 +77,20 @@ func (m *Machine) release(v *variable, denied string) {
 		}
 	}
 	v.denied, m.out.Moved = denied, true
+	m.bar(v, denied != "")
 	m.settle(v)
+}
+
+// bar notes whether a silo has refused a variable. The store keeps that, or a peer would bring it back after a restart.
+func (m *Machine) bar(v *variable, barred bool) {
+	if v.barred == barred || barred && !m.config.Peers {
+		return
+	}
+	var value []byte
+	if v.barred = barred; barred {
+		value = []byte{}
+	}
+	m.store(string(barredPrefix)+headerKey(v.id)[1:], value)
 }
 
 // dropBase forgets all that silos and peers have said of a variable.

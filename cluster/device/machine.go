@@ -202,7 +202,7 @@ func (m *Machine) variable(id wire.ID) *variable {
 
 // tidy forgets a variable of which nothing is kept.
 func (m *Machine) tidy(v *variable) {
-	if !v.asked && v.denied == "" && len(v.log)+len(v.inbox) == 0 && v.overlay == nil {
+	if !v.asked && !v.barred && v.denied == "" && len(v.log)+len(v.inbox) == 0 && v.overlay == nil {
 		delete(m.variables, v.id)
 	}
 }

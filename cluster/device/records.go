@@ -13,6 +13,7 @@ import (
 
 // The keys of the store begin with one of these. Numbers in keys have 8 bytes, the most significant first.
 //
+//	b name         a variable that is barred: empty
 //	c place        a change: 1 change  2 own
 //	m              1 format  2 device  3 born  4 cluster  5 principal  6 offset  7 max message  8 position
 //	r place        a change that was refused, as above
@@ -21,6 +22,7 @@ import (
 //
 // A name is the kind and the key, each after its length as a varint.
 const (
+	barredPrefix   = 'b'
 	changePrefix   = 'c'
 	metaPrefix     = 'm'
 	refusedPrefix  = 'r'
@@ -117,6 +119,10 @@ func (m *Machine) Load(key string, value []byte) (err error) {
 		return nil
 	}
 	switch key[0] {
+	case barredPrefix:
+		if id, _, ok := variableOf(string(variablePrefix) + key[1:]); ok && m.lattice(id) != nil {
+			m.variable(id).barred = true
+		}
 	case changePrefix, refusedPrefix:
 		err = m.loadChange(key, value)
 	case metaPrefix:

@@ -283,7 +283,7 @@ func (m *Machine) fetched(f *Fetched) {
 			}
 			m.wantFetch(v)
 			if m.settle(v); v.barred {
-				v.barred = false
+				m.bar(v, false)
 				m.askPeers(v)
 			}
 		}

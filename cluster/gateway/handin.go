@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// handInTime is how long one hand-in waits for the ledger, or for one call of Authorize. The device then sends it again.
+	// handInTime is how long one hand-in waits for the ledger, and how long one call of a hook may take. The device then asks again.
 	handInTime = 5 * time.Second
 	// authorizeTime is for how long one hand-in begins calls of Authorize. The changes of the remaining variables have to wait.
 	authorizeTime = time.Second
@@ -102,7 +102,7 @@ func (d *holder) authorize(ctx context.Context, changes []commit.Change) map[wir
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, handInTime)
-		verdicts[id] = d.mayChange(ctx, id)
+		verdicts[id] = undecided(ctx, d.mayChange(ctx, id))
 		cancel()
 	}
 	return verdicts

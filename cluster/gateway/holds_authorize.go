@@ -21,6 +21,24 @@ func refuses(err error) bool {
 // reasonOf is the text of an error for a device, which adds itself that it is a refusal.
 func reasonOf(err error) string { return strings.TrimSuffix(err.Error(), ": "+wire.ErrDenied.Error()) }
 
+// mayRead asks the hook, for handInTime at most: the device's other variables wait meanwhile.
+func (d *holder) mayRead(ctx context.Context, id wire.ID) error {
+	if d.guest.AuthorizeRead == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, handInTime)
+	defer cancel()
+	return undecided(ctx, d.guest.MayRead(ctx, wire.Reading{Variable: id}))
+}
+
+// undecided keeps the error of a hook whose time is over from being a refusal. A database may report that in its own words.
+func undecided(ctx context.Context, err error) error {
+	if err == nil || ctx.Err() == nil {
+		return err
+	}
+	return fmt.Errorf("authorization has not decided in time: %s: %w", reasonOf(err), ctx.Err())
+}
+
 // mayHold asks whether the device may hold a variable. The record of what a process has written for a key may be held by
 // those who may read that key, and all variables that the record names.
 func (d *holder) mayHold(ctx context.Context, id wire.ID) error {
@@ -29,7 +47,7 @@ func (d *holder) mayHold(ctx context.Context, id wire.ID) error {
 		return fmt.Errorf("%w: add %s to the silos' Config.Grains", wire.ErrNoSuchKind, id.Kind())
 	}
 	if id.Kind() != record.Name {
-		return d.guest.MayRead(ctx, wire.Reading{Variable: id})
+		return d.mayRead(ctx, id)
 	}
 	name, key, _ := record.Split(id.Key())
 	process := kinds[name].Process()
@@ -43,7 +61,7 @@ func (d *holder) mayHold(ctx context.Context, id wire.ID) error {
 		named = append(named, wire.NewID(process.Of, key))
 	}
 	for _, v := range named {
-		if err := d.guest.MayRead(ctx, wire.Reading{Variable: v}); err != nil {
+		if err := d.mayRead(ctx, v); err != nil {
 			return err
 		}
 	}
@@ -57,7 +75,7 @@ func (d *holder) maySee(ctx context.Context, id wire.ID, delta []byte) error {
 	}
 	named, err := record.Variables(delta)
 	for _, v := range named {
-		if err = d.guest.MayRead(ctx, wire.Reading{Variable: v}); err != nil {
+		if err = d.mayRead(ctx, v); err != nil {
 			break
 		}
 		d.holds.mu.Lock()

@@ -180,7 +180,7 @@ func (g *viewGuest) serve(ctx context.Context, m *exchange.Message) (*exchange.M
 // mayFollow asks whether the guest may read a view. The error is a wire.ErrDenied, or a wire.ErrNotExecuted if the hook could not
 // decide.
 func (g *viewGuest) mayFollow(ctx context.Context, view string) error {
-	err := g.MayRead(ctx, wire.Reading{View: view})
+	err := undecided(ctx, g.MayRead(ctx, wire.Reading{View: view}))
 	if errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("the silo could not find out who may read the view. Try again later (%s): %w", err.Error(), wire.ErrNotExecuted)
 	}

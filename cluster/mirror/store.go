@@ -57,6 +57,15 @@ func recordKey(node string, number uint64) string {
 	return fmt.Sprintf("%s%016x", headKey(node), number)
 }
 
+// ViewOf returns the view that a key of the store belongs to, or "", and whether the key is that of its head.
+func ViewOf(key string) (node string, head bool) {
+	slash := strings.LastIndex(key, "/")
+	if slash < 0 || !strings.HasPrefix(key, keyPrefix) {
+		return "", false
+	}
+	return key[len(keyPrefix):slash], slash == len(key)-1
+}
+
 // code identifies the code that makes the view, as far as this node has it.
 func (v *view) code() uint64 { return cmp.Or(v.fingerprint, v.kind.Bound.Fingerprint()) }
 

@@ -1,0 +1,106 @@
+package edges
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/edge"
+	"github.com/martinelli-go/martinelli/cluster/edge/store"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/dataflow"
+)
+
+var askOften = silo.EdgeConfig{Every: 50 * time.Millisecond}
+
+// loses waits until the node has deleted a variable.
+func (p *phone) loses(h edge.Holdable) {
+	p.f.t.Helper()
+	require.Eventually(p.f.t, func() bool { return !slices.Contains(p.Held(), h.ID()) }, patience, tick)
+}
+
+func TestAHookThatHangsForOneKeyDoesNotStopARevocation(t *testing.T) {
+	t.Parallel()
+	var hangs, fired atomic.Bool
+	f := start(t, 1, silo.Config{AuthorizeRead: func(ctx context.Context, r grains.Reading) error {
+		switch {
+		case r.Variable.Kind() == "clicks" && hangs.Load():
+			fired.Store(true)
+			<-ctx.Done()
+			return errors.New("the database has cancelled the query")
+		case r.Variable.Kind() == "notes" && fired.Load():
+			return errFired
+		}
+		return nil
+	}}, askOften)
+	p := f.phone("ada")
+	require.NoError(t, p.Hold(f.ctx, Clicks.At(p, "ada"), Notes.At(p, "ada")))
+	hangs.Store(true)
+	p.loses(Notes.At(p, "ada"))
+	require.Contains(t, p.Held(), Clicks.At(p, "ada").ID(), "a hook whose time is over has not refused")
+}
+
+func TestARevokedCopyIsDeletedFromAFullDisk(t *testing.T) {
+	t.Parallel()
+	var fired atomic.Bool
+	f := start(t, 1, silo.Config{AuthorizeRead: func(_ context.Context, r grains.Reading) error {
+		if fired.Load() && r.Variable.Kind() != "lonely" {
+			return errFired
+		}
+		return nil
+	}}, askOften)
+	disk := store.NewMemory()
+	secrets := func() (n int) {
+		require.NoError(t, disk.Copy().Load(f.ctx, func(_ string, value []byte) error {
+			n += min(1, strings.Count(string(value), "confidential"))
+			return nil
+		}))
+		return n
+	}
+	require.NoError(t, Notes.At(f.silos[0], "ada").Add(f.ctx, "confidential"))
+	p := f.phone("ada", onDisk(disk))
+	require.NoError(t, p.Hold(f.ctx, Lonely.At(p, "ada"), Notes.At(p, "ada"), dataflow.On(p, Popular)))
+	require.Eventually(t, func() bool { return secrets() == 2 }, patience, tick)
+
+	disk.Limit(20_000)
+	require.NoError(t, Lonely.At(f.silos[0], "ada").Add(f.ctx, strings.Repeat("x", 30_000)))
+	p.until(func(s edge.Status) bool { return errors.Is(s.Storage, edge.ErrFull) })
+	fired.Store(true)
+	require.Eventually(t, func() bool { return secrets() == 0 }, patience, tick)
+}
+
+func TestAPeerDoesNotBringARevokedCopyBack(t *testing.T) {
+	t.Parallel()
+	var rules rules
+	f := start(t, 1, silo.Config{AuthorizeRead: rules.read}, askOften)
+	tablet := f.phone("ada", func(c *edge.Config, _ *radio) { c.Listen = "127.0.0.1:0" })
+	laptop := f.phone("ada", func(c *edge.Config, _ *radio) { c.Peers = []string{tablet.Addr()} })
+	require.NoError(t, Notes.At(f.silos[0], "ada").Add(f.ctx, "confidential"))
+	require.NoError(t, tablet.Hold(f.ctx, Notes.At(tablet, "ada"), Clicks.At(tablet, "ada")))
+	require.NoError(t, laptop.Hold(f.ctx, Notes.At(laptop, "ada")))
+	laptop.until(func(s edge.Status) bool { return s.Peers == 1 })
+	tablet.leave()
+	rules.set(errFired)
+	laptop.loses(Notes.At(laptop, "ada"))
+
+	laptop.leave()
+	laptop.restart()
+	laptop.until(func(s edge.Status) bool { return s.Peers == 1 })
+	require.ErrorIs(t, laptop.Hold(f.ctx, Notes.At(laptop, "ada")), edge.ErrNotHeld)
+	f.counts(Clicks.At(laptop, "ada"), 0) // the peer serves all else
+
+	rules.set(nil)
+	laptop.back()
+	f.shows(Notes.At(laptop, "ada"), "confidential")
+	laptop.leave()
+	laptop.restart()
+	require.NoError(t, Notes.At(tablet, "ada").Add(f.ctx, "again"))
+	f.shows(Notes.At(laptop, "ada"), "confidential", "again")
+}
