@@ -52,7 +52,7 @@ test-wasm: ## run the tests of crdt/... in WebAssembly, under Node.js, which apt
 test-browser: ## run the tests of the edge and of the live page in Chromium, which apt-get installs if it is missing
 	@.ci/chromium
 	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 ./samples/browser ./cluster/edge/store ./cluster/edge/internal/peer
-	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 -run Chromium ./cluster/live ./samples/bank/cmd/bank
+	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 -run 'Chromium|EnterStops' ./cluster/live ./samples/bank/cmd/bank ./samples/wine/cmd/wine
 
 .PHONY: test-ledgers
 test-ledgers: ## simulate two-phase commit with 20,000 seeds, and silos with several ledgers with 20 (some ten minutes)

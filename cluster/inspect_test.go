@@ -39,9 +39,11 @@ func TestInspect(t *testing.T) {
 		return r
 	}
 	r := report()
-	require.Eventually(t, func() bool { r = report(); return r.Healthy() }, 20*time.Second, 20*time.Millisecond)
+	require.Eventually(t, func() bool { // a client hears of a view after the silos
+		r = report()
+		return r.Healthy() && r.View == c.View().Number
+	}, 20*time.Second, 20*time.Millisecond)
 	require.NotEmpty(t, r.Cluster)
-	require.Equal(t, c.View().Number, r.View)
 	require.Len(t, r.Silos, 3)
 	slots, active, leaders := 0, 0, 0
 	for i, s := range r.Silos {

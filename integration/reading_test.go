@@ -23,13 +23,23 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+type testAtNode = func(*testing.T, *graintest.Cluster, grains.Caller)
+
 // everywhere runs a test in simulated time, once for each kind of node that can begin a block.
-func everywhere(t *testing.T, test func(*testing.T, *graintest.Cluster, grains.Caller)) {
+func everywhere(t *testing.T, test testAtNode) { atEachNode(t, 0, test) }
+
+// withAnyLedgers is everywhere, with one ledger and with two.
+func withAnyLedgers(t *testing.T, test testAtNode) {
+	t.Run("several ledgers", func(t *testing.T) { atEachNode(t, 2, test) })
+	everywhere(t, test)
+}
+
+func atEachNode(t *testing.T, ledgers int, test testAtNode) {
 	t.Parallel()
 	for _, where := range []string{"client", "silo", "device"} {
 		t.Run(where, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := graintest.Start(t, 3, bank.Grains())
+				c := graintest.StartWith(t, graintest.Config{Silos: 3, Ledgers: ledgers, Grains: bank.Grains()})
 				var at grains.Caller = c
 				switch where {
 				case "silo":
@@ -47,7 +57,7 @@ func everywhere(t *testing.T, test func(*testing.T, *graintest.Cluster, grains.C
 
 // While blocks move a unit between two counters without a pause, a plain reader sees sums that never were.
 func TestReadAtomicShowsAllOrNoneOfABlock(t *testing.T) {
-	everywhere(t, func(t *testing.T, c *graintest.Cluster, at grains.Caller) {
+	withAnyLedgers(t, func(t *testing.T, c *graintest.Cluster, at grains.Caller) {
 		ctx := t.Context()
 		var stop atomic.Bool
 		var moved atomic.Int64
@@ -71,6 +81,7 @@ func TestReadAtomicShowsAllOrNoneOfABlock(t *testing.T) {
 			}
 			return values, err
 		}
+		time.Sleep(3 * time.Second) // simulated: all ledgers have leaders
 		plain, err := both(ctx)
 		require.NoError(t, err)
 		require.NotZero(t, plain[0]+plain[1])
@@ -87,7 +98,7 @@ func TestReadAtomicShowsAllOrNoneOfABlock(t *testing.T) {
 }
 
 func TestReadAtomicShowsVariablesAndStatesTogether(t *testing.T) {
-	everywhere(t, func(t *testing.T, c *graintest.Cluster, at grains.Caller) {
+	withAnyLedgers(t, func(t *testing.T, c *graintest.Cluster, at grains.Caller) {
 		ctx := t.Context()
 		_, err := bank.GetAccount(c, "a").Deposit(ctx, 10)
 		require.NoError(t, err)
@@ -118,7 +129,7 @@ func TestReadAtomicShowsVariablesAndStatesTogether(t *testing.T) {
 
 // Eight blocks at once take one of three seats each, if one is free.
 func TestValidateKeepsARuleOverAVariable(t *testing.T) {
-	everywhere(t, func(t *testing.T, _ *graintest.Cluster, at grains.Caller) {
+	withAnyLedgers(t, func(t *testing.T, _ *graintest.Cluster, at grains.Caller) {
 		errFull := errors.New("full")
 		seated := func(show bank.AccountID, count func(context.Context, bank.AccountID) (int, error)) int64 {
 			var taken atomic.Int64

@@ -16,13 +16,10 @@ import (
 )
 
 // Silos die, stop, are cut off and return, faster than replicas move. Afterwards every ledger is where it is wanted, and all
-// money is there. SIM_SEEDS says how many orders of faults are tried, 20 at most; each takes some seconds.
+// money is there. SIM_SEEDS says how many orders of faults are tried, from 1 to 20; each takes some seconds.
 func TestLedgersSettleAfterRandomFaults(t *testing.T) {
 	seeds, _ := strconv.Atoi(os.Getenv("SIM_SEEDS"))
-	if seeds == 0 {
-		t.Skip("set SIM_SEEDS")
-	}
-	for seed := range uint64(min(seeds, 20)) {
+	for seed := range uint64(min(max(seeds, 1), 20)) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { randomFaults(t, seed) })
 		})

@@ -152,8 +152,14 @@ func TestAClockThatIsAheadDoesNotWinTheFuture(t *testing.T) {
 	require.NoError(t, Title.At(ahead, "ada").Read(ctx, func(r *crdt.Register[string]) {
 		title, _ := r.Get()
 		assert.Equal(t, "a second", title)
-		assert.WithinDuration(t, time.Now(), time.Unix(0, r.Timestamp()), patience)
+		assert.WithinRange(t, time.Unix(0, r.Timestamp()), time.Now().Add(-patience), time.Now().Add(time.Second))
 	}))
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
+		require.NoError(t, Title.At(f.silos[0], "ada").Set(ctx, "a later one"))
+		title, _, err := Title.At(ahead, "ada").Value(ctx)
+		require.NoError(t, err)
+		require.Equal(t, "a later one", title)
+	}, patience, 100*time.Millisecond)
 	require.NoError(t, Title.At(ahead, "bob").Set(ctx, "with the silo's time"))
 	require.NoError(t, ahead.Flush(ctx))
 	require.NoError(t, Title.At(ahead, "bob").Read(ctx, func(r *crdt.Register[string]) {
