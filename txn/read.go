@@ -12,7 +12,7 @@ var ErrUnsupported = wire.ErrUnsupported
 
 // ReadAtomic runs f as a block that only reads, and returns its value. The variables and states that f reads, itself or
 // in the grains that it calls, show all or none of the changes of each block, and all of those that had returned before.
-// Writes to variables outside of blocks show as they arrive.
+// Writes to variables outside of blocks show as they arrive, and so do views and the Keys of a family.
 //
 // f may run several times. If blocks change its states meanwhile, it runs on their values of one moment, without locks.
 // It locks them only as a last resort: see docs/transactions.md. If blocks change its variables meanwhile, it runs on

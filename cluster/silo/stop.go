@@ -14,7 +14,7 @@ import (
 // leave gives what the silo holds to the others, and leadership too.
 func (s *run) leave(ctx context.Context) {
 	s.membership.leave(ctx)
-	// Who cannot step down is replaced a moment later.
+	// A leader that cannot step down is replaced a moment later.
 	_ = atOnce([]*consensus.Group{s.council, s.group}, (*consensus.Group).StepDown)
 	if !s.membership.hasLeft() {
 		return

@@ -83,7 +83,7 @@ func (f Family[K, H]) At(p Place, k K) H {
 
 // Keys yields the keys of the variables that hold anything (a set with an element, a counter that is not 0, a
 // register that was set), in the order of their texts. Before it yields the first, it asks all silos that may hold
-// some, in parallel. An error ends the sequence.
+// some, in parallel. An error ends the sequence. The keys are never a part of an atomic block's conflict check.
 func (f Family[K, H]) Keys(ctx context.Context, p Place) iter.Seq2[K, error] {
 	return func(yield func(K, error) bool) {
 		var none K
