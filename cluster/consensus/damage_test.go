@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"os"
 	"path"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
@@ -374,4 +376,23 @@ func TestCrashBetweenTwoFilesOfTheLog(t *testing.T) {
 		require.NoError(t, s.log.GetLog(i+1, &raft.Log{}))
 	}
 	require.NoError(t, s.Close())
+}
+
+func TestAReadOfAFileThatWasJustDroppedIsNoDamage(t *testing.T) {
+	t.Parallel()
+	var dropped atomic.Bool
+	on := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileReadAt && dropped.Swap(false) {
+			return os.ErrClosed
+		}
+		return nil
+	}))
+	l, err := openLog(on, "log", 1<<16, hclog.NewNullLogger())
+	require.NoError(t, err)
+	defer l.Close()
+	require.NoError(t, l.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogNoop}))
+	l.last.drop()
+	dropped.Store(true)
+	require.NoError(t, l.GetLog(1, new(raft.Log)))
+	require.False(t, dropped.Load())
 }

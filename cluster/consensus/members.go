@@ -435,7 +435,7 @@ func (l *rosterLog) GetLog(index uint64, entry *raft.Log) error {
 	return err
 }
 
-// IsMonotonic implements raft.MonotonicLogStore: nothing of what an installed snapshot replaces may stay.
+// IsMonotonic implements raft.MonotonicLogStore: raft then deletes what an installed snapshot replaces. See base.
 func (l *rosterLog) IsMonotonic() bool { return true }
 
 // rosterSnapshots tells the roster of the configurations that come with

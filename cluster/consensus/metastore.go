@@ -29,6 +29,9 @@ const (
 	voteBucket  = "stable"
 	sumBucket   = "martinelli"
 	sumKey      = "sum"
+
+	voteTermKey  = "LastVoteTerm"
+	candidateKey = "LastVoteCand"
 )
 
 // metaStore is where the log keeps the list of its files, and raft its term and its vote. Each change replaces the
@@ -41,6 +44,7 @@ type metaStore struct {
 	path   string
 	held   buckets
 	change uint64
+	term   []byte // of a vote whose candidate is still to come
 }
 
 // Load implements types.MetaStore.
@@ -99,16 +103,16 @@ func sumOf(held buckets) uint64 {
 	return h.Sum64()
 }
 
-// set makes a change durable. A nil value removes the key.
-func (m *metaStore) set(bucket, key string, value []byte) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+// set makes a change durable. A nil value removes its key. The caller holds mu.
+func (m *metaStore) set(bucket string, values map[string][]byte) error {
 	next := maps.Clone(m.held)
 	next[bucket] = maps.Clone(next[bucket])
-	if value == nil {
-		delete(next[bucket], key)
-	} else {
-		next[bucket][key] = slices.Clone(value)
+	for key, value := range values {
+		if value == nil {
+			delete(next[bucket], key)
+		} else {
+			next[bucket][key] = slices.Clone(value)
+		}
 	}
 	change := m.change + 1
 	sum := order.AppendUint64(order.AppendUint64(nil, change), sumOf(next))
@@ -129,7 +133,9 @@ func (m *metaStore) CommitState(state types.PersistentState) error {
 	if err != nil {
 		return err
 	}
-	return m.set(stateBucket, stateKey, b)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.set(stateBucket, map[string][]byte{stateKey: b})
 }
 
 // GetStable implements types.MetaStore.
@@ -139,8 +145,21 @@ func (m *metaStore) GetStable(key []byte) ([]byte, error) {
 	return slices.Clone(m.held[voteBucket][string(key)]), nil
 }
 
-// SetStable implements types.MetaStore.
-func (m *metaStore) SetStable(key, value []byte) error { return m.set(voteBucket, string(key), value) }
+// SetStable implements types.MetaStore. Raft sets the term of a vote and then its candidate, and here both are one change.
+// After a crash between them, the candidate of the vote before would get this one, whatever its log (hashicorp/raft issue 661).
+func (m *metaStore) SetStable(key, value []byte) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	values := map[string][]byte{string(key): value}
+	switch {
+	case string(key) == voteTermKey:
+		m.term = slices.Clone(value)
+		return nil
+	case string(key) == candidateKey && m.term != nil:
+		values[voteTermKey], m.term = m.term, nil
+	}
+	return m.set(voteBucket, values)
+}
 
 // Close implements io.Closer.
 func (m *metaStore) Close() error { return nil }

@@ -85,3 +85,22 @@ func TestMetadataWithAWrongByte(t *testing.T) {
 	}
 	require.Greater(t, refused, 500)
 }
+
+func TestAVoteIsStoredWholeOrNotAtAll(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	open := func() *metaStore {
+		m := &metaStore{on: disk.OS}
+		_, err := m.Load(dir)
+		require.NoError(t, err)
+		return m
+	}
+	m := open()
+	for _, step := range []struct{ key, value, afterCrash string }{
+		{"LastVoteTerm", "1", ""}, {"LastVoteCand", "a", "1a"}, {"LastVoteTerm", "3", "1a"}, {"LastVoteCand", "c", "3c"},
+	} {
+		require.NoError(t, m.SetStable([]byte(step.key), []byte(step.value)))
+		vote := open().held[voteBucket]
+		require.Equal(t, step.afterCrash, string(vote[voteTermKey])+string(vote[candidateKey]))
+	}
+}

@@ -21,14 +21,18 @@ const (
 )
 
 // shorten cuts a request. Raft looks at what is in it when it has been sent, and goes on from there.
+//
+// It also ends the commit index with the request. Raft's followers commit up to the end of their own log, which may be an
+// entry of an earlier leader that the request has not compared.
 func shorten(r *raft.AppendEntriesRequest) {
 	size := 0
 	for i, entry := range r.Entries {
 		if size += len(entry.Data); size > appendLimit && i > 0 {
 			r.Entries = r.Entries[:i]
-			return
+			break
 		}
 	}
+	r.LeaderCommitIndex = min(r.LeaderCommitIndex, r.PrevLogEntry+uint64(len(r.Entries)))
 }
 
 // AppendEntriesPipeline implements raft.Transport.

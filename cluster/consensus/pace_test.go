@@ -107,3 +107,31 @@ func TestASenderIsNotLeftWaiting(t *testing.T) {
 		t.Fatal("it waits for room that nobody makes")
 	}
 }
+
+// A new leader reads the end of its log, is delayed while its first entry commits, and then reads the commit index.
+func TestAFollowerCommitsNoEntryThatWasNotCompared(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrio(t, 3, nil)
+		l := c.leader()
+		c.propose(l, "a")
+		old, next := c.groups[l], c.groups[(l+1)%3]
+		end, term := old.raft.LastIndex(), old.raft.CurrentTerm()
+		c.net.Isolate(c.founders[l].Addr)
+		_, err := old.Submit([]byte("lost"))
+		require.NoError(t, err)
+		synctest.Wait()
+		require.Equal(t, end+1, old.raft.LastIndex())
+
+		request := &raft.AppendEntriesRequest{
+			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(next.cfg.Self.ID), Addr: []byte(next.cfg.Self.Addr)},
+			Term:      term + 1, PrevLogEntry: end, PrevLogTerm: term, LeaderCommitIndex: end + 1,
+		}
+		shorten(request)
+		answers := make(chan raft.RPCResponse, 1)
+		old.net.hand(raft.RPC{Command: request, RespChan: answers})
+		require.True(t, (<-answers).Response.(*raft.AppendEntriesResponse).Success)
+		synctest.Wait()
+		require.Equal(t, []string{"a"}, c.fsms[l].all())
+	})
+}

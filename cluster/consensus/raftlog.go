@@ -197,6 +197,9 @@ func (l *raftLog) GetLog(index uint64, entry *raft.Log) error {
 		return raft.ErrLogNotFound // raft-wal goes on showing what was dropped from its last file
 	}
 	err := l.WAL.GetLog(index, entry)
+	if errors.Is(err, fs.ErrClosed) { // raft-wal has dropped the file meanwhile
+		err = l.WAL.GetLog(index, entry)
+	}
 	if err == nil || errors.Is(err, wal.ErrNotFound) || errors.Is(err, wal.ErrClosed) {
 		return err
 	}

@@ -34,7 +34,7 @@ func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 				marked[id], incomplete = true, append(incomplete, id)
 				batch = append(batch, Record{headerKey(id), []byte{}})
 			}
-		case ofVariable || r.Key[0] == changePrefix || r.Key[0] == refusedPrefix || r.Key[0] == metaPrefix || r.Key[0] == barredPrefix:
+		case ofVariable || r.Key[0] == changePrefix || r.Key[0] == refusedPrefix || r.Key[0] == metaPrefix:
 			batch, frees = append(batch, r), frees || r.Value == nil
 		default:
 			rest = append(rest, r)
@@ -44,12 +44,6 @@ func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 		return nil, records, nil
 	}
 	return batch, rest, incomplete
-}
-
-// Releases says whether a record deletes the copy of a variable.
-func (r Record) Releases() bool {
-	_, delta, ok := variableOf(r.Key)
-	return ok && !delta && r.Value == nil
 }
 
 // StoreHeaders has the true headers of variables written with the rest of MakeRoom.

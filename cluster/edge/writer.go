@@ -11,7 +11,6 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/cluster/edge/store"
-	"github.com/martinelli-go/martinelli/cluster/mirror"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -24,8 +23,7 @@ const (
 
 // writer is the one goroutine that writes the store. Changes that wait at the same time share a write. All other records are
 // copies of what silos have: if there is no room for them, they wait in memory, and changes are written without them. If
-// there is no room for changes either, those that the silos have answered are deleted first; see makeRoom. Released copies
-// are deleted in any case.
+// there is no room for changes either, those that the silos have answered are deleted first; see makeRoom.
 type writer struct {
 	node  *Node
 	store store.Store
@@ -170,9 +168,6 @@ func (w *writer) write(records []store.Record, changes []change, durable bool) e
 	ofChanges := err
 	if len(records) > 0 {
 		w.wrote(records, err)
-		if errors.Is(err, store.ErrFull) && slices.ContainsFunc(records, releases) { // the copy may have been revoked
-			w.makeRoom()
-		}
 		if errors.Is(err, store.ErrFull) && len(changes) > 0 {
 			ofChanges = w.store.Write(context.Background(), batch[len(records):], true)
 		}
@@ -219,7 +214,6 @@ func (w *writer) makeRoom() bool {
 		return err == nil
 	}
 	batch, rest, incomplete := device.MakeRoom(converted[device.Record](records))
-	batch, rest = withReleasedViews(batch, rest)
 	written := batch != nil && w.store.Write(context.Background(), converted[store.Record](batch), false) == nil
 	if written {
 		if records = converted[store.Record](rest); len(rest) == 0 {
@@ -229,30 +223,6 @@ func (w *writer) makeRoom() bool {
 	w.wrote(records, err)
 	w.node.step(func(m *device.Machine) { m.StoreHeaders(incomplete) })
 	return written
-}
-
-// releases says whether a record deletes the copy of a variable or a view.
-func releases(r store.Record) bool {
-	_, head := mirror.ViewOf(r.Key)
-	return head && r.Value == nil || device.Record(r).Releases()
-}
-
-// withReleasedViews moves the records of released views, which are all deletions, to the batch.
-func withReleasedViews(batch, rest []device.Record) (_, left []device.Record) {
-	released := map[string]bool{}
-	for _, r := range rest {
-		if view, head := mirror.ViewOf(r.Key); head && r.Value == nil {
-			released[view] = true
-		}
-	}
-	for _, r := range rest {
-		if view, _ := mirror.ViewOf(r.Key); released[view] {
-			batch = append(batch, r)
-		} else {
-			left = append(left, r)
-		}
-	}
-	return batch, left
 }
 
 func converted[To, From device.Record | store.Record](records []From) []To {
