@@ -16,8 +16,8 @@ import (
 
 var errNoSuccessor = errors.New("no other voter can take the lead")
 
-// StepDown hands leadership to another replica, for a stop that is planned. It returns an error if none takes it, and does
-// nothing on a replica that does not lead. Entries wait meanwhile: up to Config.Election for a voter to catch up, and as
+// StepDown hands leadership to another replica, for a stop that is planned. It returns nil once this replica does not
+// lead, and does nothing on one that does not. Entries wait meanwhile: up to Config.Election for a voter to catch up, and as
 // long again for its election.
 func (g *Group) StepDown() error { return g.handOver(func(raft.ServerID) bool { return true }) }
 
@@ -53,6 +53,8 @@ func (g *Group) handOver(eligible func(raft.ServerID) bool) error {
 		go func() { // ends with the transport's timeout
 			if g.catchesUp(ctx, s, term) {
 				ready <- s
+			} else {
+				cancel() // the lead is lost, or the time is over
 			}
 		}()
 	}
@@ -83,11 +85,11 @@ func (g *Group) drain(ctx context.Context) {
 	}
 }
 
-// catchesUp asks a voter until its log ends where this one does.
+// catchesUp asks a voter until it has the whole log.
 func (g *Group) catchesUp(ctx context.Context, s raft.Server, term uint64) bool {
 	for g.leadsIn(term) {
 		answer, err := g.beat(s.ID, s.Address, term)
-		if err == nil && answer.Success && answer.LastLog == g.raft.LastIndex() {
+		if err == nil && answer.LastLog == g.raft.LastIndex() && g.has(s, entryID{answer.LastLog, term}) {
 			return true
 		}
 		if !pause(ctx) {
@@ -95,6 +97,13 @@ func (g *Group) catchesUp(ctx context.Context, s raft.Server, term uint64) bool 
 		}
 	}
 	return false
+}
+
+// has asks a voter whether it has an entry of this reign. Its main loop answers, so it is not busy with a replay either.
+func (g *Group) has(s raft.Server, entry entryID) bool {
+	request := raft.AppendEntriesRequest{RPCHeader: g.header(), Term: entry.term, PrevLogEntry: entry.index, PrevLogTerm: entry.term}
+	var answer raft.AppendEntriesResponse
+	return g.net.NetworkTransport.AppendEntries(s.ID, s.Address, &request, &answer) == nil && answer.Success
 }
 
 // yield has a voter stand for election, and waits for the end of this reign.

@@ -1,10 +1,12 @@
 package consensus
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 )
 
@@ -67,5 +69,34 @@ func TestALoneVoterCannotStepDown(t *testing.T) {
 		l := c.leader()
 		require.ErrorIs(t, c.groups[l].StepDown(), errNoSuccessor)
 		c.propose(l, "a")
+	})
+}
+
+func TestTwoStepDownsAtOnceEndTogether(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrio(t, 3, nil)
+		g := c.groups[c.leader()]
+		began, other := time.Now(), make(chan error)
+		_, err := g.Submit([]byte("a"))
+		require.NoError(t, err)
+		go func() { other <- g.StepDown() }()
+		require.NoError(t, errors.Join(g.StepDown(), <-other))
+		require.Less(t, time.Since(began), 50*time.Millisecond)
+	})
+}
+
+func TestASuccessorMustHaveTheSameLastEntry(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrio(t, 3, nil)
+		former := c.leader()
+		end := c.groups[former].raft.LastIndex()
+		require.NoError(t, c.groups[former].StepDown())
+		g := c.groups[c.leader(former)]
+		time.Sleep(time.Second)
+		s, term := raft.Server{ID: raft.ServerID(c.founders[former].ID), Address: raft.ServerAddress(c.founders[former].Addr)}, g.raft.CurrentTerm()
+		require.True(t, g.has(s, entryID{g.raft.LastIndex(), term}))
+		require.False(t, g.has(s, entryID{end, term}), "that one is of the reign before")
 	})
 }

@@ -129,10 +129,14 @@ func (g *Group) follows(s raft.Server, term uint64) bool {
 
 // beat sends a heartbeat now. This replica must have been elected in the term.
 func (g *Group) beat(to raft.ServerID, at raft.ServerAddress, term uint64) (answer raft.AppendEntriesResponse, err error) {
-	self := raft.ServerID(g.cfg.Self.ID)
-	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self), Addr: g.net.EncodePeer(self, g.net.LocalAddr())}
-	err = g.net.heartbeat(to, at, &raft.AppendEntriesRequest{RPCHeader: header, Term: term}, &answer)
+	err = g.net.heartbeat(to, at, &raft.AppendEntriesRequest{RPCHeader: g.header(), Term: term}, &answer)
 	return answer, err
+}
+
+// header names this replica in a request.
+func (g *Group) header() raft.RPCHeader {
+	self := raft.ServerID(g.cfg.Self.ID)
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self), Addr: g.net.EncodePeer(self, g.net.LocalAddr())}
 }
 
 // empty says that no entry waits or is in flight.

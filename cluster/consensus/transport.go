@@ -92,7 +92,7 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 	t.unused = time.AfterFunc(keptUnused, t.CloseStreams)
 	t.requests = make(chan raft.RPC, 1)
 	t.serving.SetHeartbeatHandler(t.hear)
-	go t.receive()
+	s.tasks.Go(t.receive)
 	return t, nil
 }
 
@@ -240,7 +240,7 @@ type stream struct {
 	shaking  strangers
 	closed   chan struct{}
 	once     sync.Once
-	tasks    sync.WaitGroup // listen and the handshakes
+	tasks    sync.WaitGroup // listen, the handshakes and transport.receive
 	conns    sync.Map       // *tracked → nil
 }
 
