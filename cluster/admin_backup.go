@@ -73,6 +73,7 @@ func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions
 		case <-ctx.Done():
 		}
 	}
+	defer b.keep(ctx)()
 	if err := w.Write(backup.Ledger, func(to io.Writer) error {
 		_, err := io.Copy(to, b.pulled(ctx, b.addrs[0], link.BackupLedger))
 		return err
@@ -87,6 +88,26 @@ func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions
 		return nil, err
 	}
 	return backup.Read(dir)
+}
+
+// keepEvery is a quarter of the time for which a silo keeps a capture that nobody pulls.
+const keepEvery = 30 * time.Second
+
+// keep has all silos keep their captures, also those whose turn has not come, until stop is called.
+func (b *backingUp) keep(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var keeps sync.WaitGroup
+	keeps.Go(func() {
+		for {
+			select {
+			case <-time.After(keepEvery):
+				_, _ = b.all(ctx, link.BackupRequest{Op: link.BackupPull, Part: link.BackupOwed}) // pull 0 is refused, and counts as a use
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	return func() { cancel(); keeps.Wait() }
 }
 
 // backingUp is a backup that is being taken.

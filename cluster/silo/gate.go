@@ -54,7 +54,7 @@ func (g *gate) tell() {
 }
 
 // hold lets nothing more begin, for as long as that, and returns the last position that has begun. It is false while
-// another backup holds the gate.
+// another backup holds the gate. A second call returns the same position: the entry that waits at the gate stays there.
 func (g *gate) hold(holder uint64, d time.Duration) (pos uint64, ok bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -65,8 +65,9 @@ func (g *gate) hold(holder uint64, d time.Duration) (pos uint64, ok bool) {
 		g.timer.Stop()
 	}
 	g.holder = holder
-	g.held.Store(true) // before begun is read: who begins after that sees it
-	g.upTo = g.begun.Load()
+	if !g.held.Swap(true) { // before begun is read: an entry that begins after that sees it
+		g.upTo = g.begun.Load()
+	}
 	g.timer = time.AfterFunc(d, func() { g.open(holder) })
 	g.tell()
 	return g.upTo, true

@@ -92,3 +92,20 @@ func TestABackupHasNoHalfOfABlock(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, received, sent)
 }
+
+func TestASlowBackupKeepsItsCaptures(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		network := silo.NewNetwork()
+		silos := startBacked(t, network, []string{"a:1", "b:1"}, func(string) string { return "" })
+		defer stopBacked(t, silos)
+		config := cluster.Config{Silos: "a:1", Listen: "operator:1", Network: network.Messages, Logger: slog.New(slog.DiscardHandler)}
+		operator, err := cluster.Operate(t.Context(), config, "")
+		require.NoError(t, err)
+		defer operator.Close()
+		slow := sync.OnceFunc(func() { time.Sleep(150 * time.Second) }) // simulated
+		_, err = operator.Backup(t.Context(), filepath.Join(root, "backup"), cluster.BackupOptions{Progress: func(int64) { slow() }})
+		require.NoError(t, err)
+	})
+}
