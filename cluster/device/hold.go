@@ -83,7 +83,7 @@ func (m *Machine) release(v *variable, denied string) {
 
 // bar notes whether a silo has refused a variable. The store keeps that, or a peer would bring it back after a restart.
 func (m *Machine) bar(v *variable, barred bool) {
-	if v.barred == barred || barred && !m.config.Peers {
+	if v.barred == barred {
 		return
 	}
 	var value []byte

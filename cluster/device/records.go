@@ -120,7 +120,7 @@ func (m *Machine) Load(key string, value []byte) (err error) {
 	}
 	switch key[0] {
 	case barredPrefix:
-		if id, _, ok := variableOf(string(variablePrefix) + key[1:]); ok && m.lattice(id) != nil {
+		if id, _, ok := VariableOf(string(variablePrefix) + key[1:]); ok && m.lattice(id) != nil {
 			m.variable(id).barred = true
 		}
 	case changePrefix, refusedPrefix:

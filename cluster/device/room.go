@@ -16,7 +16,7 @@ func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 	frees := false
 	released, behind := map[wire.ID]bool{}, map[wire.ID]bool{}
 	for _, r := range records {
-		if id, delta, ok := variableOf(r.Key); ok && delta {
+		if id, delta, ok := VariableOf(r.Key); ok && delta {
 			behind[id] = true
 		} else if ok && r.Value == nil {
 			released[id] = true
@@ -24,7 +24,7 @@ func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 	}
 	marked := map[wire.ID]bool{}
 	for _, r := range records {
-		id, delta, ofVariable := variableOf(r.Key)
+		id, delta, ofVariable := VariableOf(r.Key)
 		switch {
 		case ofVariable && behind[id] && !released[id]:
 			if rest = append(rest, r); delta {
@@ -55,8 +55,8 @@ func (m *Machine) StoreHeaders(ids []wire.ID) {
 	}
 }
 
-// variableOf returns the variable whose header, or delta, has a key.
-func variableOf(key string) (id wire.ID, delta, ok bool) {
+// VariableOf returns the variable whose header, or delta, has a key.
+func VariableOf(key string) (id wire.ID, delta, ok bool) {
 	if key == "" || key[0] != variablePrefix {
 		return id, false, false
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/cluster/edge/store"
+	"github.com/martinelli-go/martinelli/cluster/mirror"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -23,7 +24,8 @@ const (
 
 // writer is the one goroutine that writes the store. Changes that wait at the same time share a write. All other records are
 // copies of what silos have: if there is no room for them, they wait in memory, and changes are written without them. If
-// there is no room for changes either, those that the silos have answered are deleted first; see makeRoom.
+// there is no room for changes either, those that the silos have answered are deleted first; see makeRoom. Released copies
+// are deleted in any case.
 type writer struct {
 	node  *Node
 	store store.Store
@@ -167,7 +169,11 @@ func (w *writer) write(records []store.Record, changes []change, durable bool) e
 	err := w.store.Write(context.Background(), batch, durable || len(changes) > 0)
 	ofChanges := err
 	if len(records) > 0 {
-		w.wrote(records, err)
+		if errors.Is(err, store.ErrFull) {
+			w.wrote(w.deleteReleased(records), err)
+		} else {
+			w.wrote(records, err)
+		}
 		if errors.Is(err, store.ErrFull) && len(changes) > 0 {
 			ofChanges = w.store.Write(context.Background(), batch[len(records):], true)
 		}
@@ -223,6 +229,44 @@ func (w *writer) makeRoom() bool {
 	w.wrote(records, err)
 	w.node.step(func(m *device.Machine) { m.StoreHeaders(incomplete) })
 	return written
+}
+
+// deleteReleased deletes the copies that records release, which may have been revoked, and returns the other records. The
+// batch has only deletions, so it requires no room.
+func (w *writer) deleteReleased(records []store.Record) []store.Record {
+	released := map[copyName]bool{}
+	for _, r := range records {
+		if name, head := copyOf(r.Key); head && r.Value == nil {
+			released[name] = true
+		}
+	}
+	var batch, rest []store.Record
+	for _, r := range records {
+		if name, _ := copyOf(r.Key); released[name] {
+			batch = append(batch, r)
+		} else {
+			rest = append(rest, r)
+		}
+	}
+	if len(batch) == 0 || w.store.Write(context.Background(), batch, true) != nil {
+		return records
+	}
+	return rest
+}
+
+// copyName names the copy of a variable or of a view. The zero value names none.
+type copyName struct {
+	variable wire.ID
+	view     string
+}
+
+// copyOf returns the copy that a key belongs to, and whether that copy ends with its record.
+func copyOf(key string) (_ copyName, head bool) {
+	if id, delta, ok := device.VariableOf(key); ok {
+		return copyName{variable: id}, !delta
+	}
+	view, head := mirror.ViewOf(key)
+	return copyName{view: view}, head && view != ""
 }
 
 func converted[To, From device.Record | store.Record](records []From) []To {

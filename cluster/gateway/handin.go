@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// handInTime is how long one hand-in waits for the ledger, and how long one call of a hook may take. The device then asks again.
+	// handInTime is how long one hand-in waits for the ledger. The device then sends it again.
 	handInTime = 5 * time.Second
 	// authorizeTime is for how long one hand-in begins calls of Authorize. The changes of the remaining variables have to wait.
 	authorizeTime = time.Second
@@ -101,7 +101,7 @@ func (d *holder) authorize(ctx context.Context, changes []commit.Change) map[wir
 			}
 			continue
 		}
-		ctx, cancel := context.WithTimeout(ctx, handInTime)
+		ctx, cancel := context.WithTimeout(ctx, hookTime)
 		verdicts[id] = undecided(ctx, d.mayChange(ctx, id))
 		cancel()
 	}

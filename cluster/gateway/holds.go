@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
@@ -55,6 +56,8 @@ type holder struct {
 	guest *Guest
 	timer *time.Timer // asks for authorization again
 	large sync.Mutex  // held while it has a token
+
+	lateHooks atomic.Int32 // see mayRead
 
 	held     keymap.Map[wire.ID, *hold]
 	detached bool
@@ -201,6 +204,7 @@ func (d *holder) send(class session.Class, m *device.Message) {
 func (d *holder) serve(f *device.Fetch) {
 	answer, bytes := &device.Message{}, 0
 	done := &device.Fetched{Number: f.Number}
+	d.lateHooks.Store(0)
 	for _, w := range f.Wants {
 		err := d.serveOne(f, w, func(piece []byte) {
 			answer.Deltas = append(answer.Deltas, commit.Delta{Variable: w.Variable, Bytes: piece})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/grains/dataflow/record"
@@ -21,14 +22,22 @@ func refuses(err error) bool {
 // reasonOf is the text of an error for a device, which adds itself that it is a refusal.
 func reasonOf(err error) string { return strings.TrimSuffix(err.Error(), ": "+wire.ErrDenied.Error()) }
 
-// mayRead asks the hook, for handInTime at most: the device's other variables wait meanwhile.
+// hookTime is how long one call of Authorize or AuthorizeRead may take. The device then asks again.
+const hookTime = 5 * time.Second
+
+// mayRead asks the hook. The device's other variables wait meanwhile, so each call that runs out of time halves the time of
+// the later ones in that round, five times at most.
 func (d *holder) mayRead(ctx context.Context, id wire.ID) error {
 	if d.guest.AuthorizeRead == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, handInTime)
+	ctx, cancel := context.WithTimeout(ctx, hookTime>>min(d.lateHooks.Load(), 5))
 	defer cancel()
-	return undecided(ctx, d.guest.MayRead(ctx, wire.Reading{Variable: id}))
+	err := d.guest.MayRead(ctx, wire.Reading{Variable: id})
+	if ctx.Err() != nil {
+		d.lateHooks.Add(1)
+	}
+	return undecided(ctx, err)
 }
 
 // undecided keeps the error of a hook whose time is over from being a refusal. A database may report that in its own words.
@@ -101,6 +110,7 @@ func (d *holder) askAgain() {
 		}
 	}
 	h.mu.Unlock()
+	d.lateHooks.Store(0)
 	d.guarded(func() {
 		for _, id := range ids {
 			if err := d.mayHold(d.guest.Session.Context(), id); err != nil {

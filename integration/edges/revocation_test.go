@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -16,6 +18,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
+	"github.com/martinelli-go/martinelli/grains/graintest"
 )
 
 var askOften = silo.EdgeConfig{Every: 50 * time.Millisecond}
@@ -47,6 +50,19 @@ func TestAHookThatHangsForOneKeyDoesNotStopARevocation(t *testing.T) {
 	require.Contains(t, p.Held(), Clicks.At(p, "ada").ID(), "a hook whose time is over has not refused")
 }
 
+// overQuota takes only batches of deletions once it is full, as a browser does.
+type overQuota struct {
+	store.Store
+	full atomic.Bool
+}
+
+func (s *overQuota) Write(ctx context.Context, batch []store.Record, durable bool) error {
+	if s.full.Load() && slices.ContainsFunc(batch, func(r store.Record) bool { return r.Value != nil }) {
+		return store.ErrFull
+	}
+	return s.Store.Write(ctx, batch, durable)
+}
+
 func TestARevokedCopyIsDeletedFromAFullDisk(t *testing.T) {
 	t.Parallel()
 	var fired atomic.Bool
@@ -65,12 +81,13 @@ func TestARevokedCopyIsDeletedFromAFullDisk(t *testing.T) {
 		return n
 	}
 	require.NoError(t, Notes.At(f.silos[0], "ada").Add(f.ctx, "confidential"))
-	p := f.phone("ada", onDisk(disk))
+	quota := &overQuota{Store: disk}
+	p := f.phone("ada", onDisk(quota))
 	require.NoError(t, p.Hold(f.ctx, Lonely.At(p, "ada"), Notes.At(p, "ada"), dataflow.On(p, Popular)))
 	require.Eventually(t, func() bool { return secrets() == 2 }, patience, tick)
 
-	disk.Limit(20_000)
-	require.NoError(t, Lonely.At(f.silos[0], "ada").Add(f.ctx, strings.Repeat("x", 30_000)))
+	quota.full.Store(true)
+	require.NoError(t, Lonely.At(f.silos[0], "ada").Add(f.ctx, "x"))
 	p.until(func(s edge.Status) bool { return errors.Is(s.Storage, edge.ErrFull) })
 	fired.Store(true)
 	require.Eventually(t, func() bool { return secrets() == 0 }, patience, tick)
@@ -103,4 +120,31 @@ func TestAPeerDoesNotBringARevokedCopyBack(t *testing.T) {
 	laptop.restart()
 	require.NoError(t, Notes.At(tablet, "ada").Add(f.ctx, "again"))
 	f.shows(Notes.At(laptop, "ada"), "confidential", "again")
+}
+
+func TestManyHangingKeysDelayARevocationBySeconds(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var fired atomic.Bool
+		c := graintest.StartWith(t, graintest.Config{Silos: 1, Grains: Grains(), AuthorizeRead: func(ctx context.Context, r grains.Reading) error {
+			if !fired.Load() {
+				return nil
+			}
+			if r.Variable.Kind() == "clicks" {
+				<-ctx.Done()
+			}
+			return errFired
+		}})
+		p := c.Device("ada")
+		for i := range 100 {
+			require.NoError(t, p.Hold(t.Context(), Clicks.At(p, strconv.Itoa(i))))
+		}
+		require.NoError(t, p.Hold(t.Context(), Notes.At(p, "ada")))
+		p.Disconnect()
+		fired.Store(true)
+		p.Connect()
+		time.Sleep(30 * time.Second) // simulated
+		require.Len(t, p.Held(), 100)
+		require.NotContains(t, p.Held(), Notes.At(p, "ada").ID())
+	})
 }
