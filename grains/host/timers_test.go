@@ -3,6 +3,7 @@ package host_test
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -49,14 +50,14 @@ func TestATimerTicks(t *testing.T) {
 func TestATimerTicksOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ticks := 0
+		var ticks atomic.Int64
 		ticking(t, func(g *grain) (*grains.Timer, error) {
-			return grains.After(g, time.Minute, func(context.Context) error { ticks++; return nil })
+			return grains.After(g, time.Minute, func(context.Context) error { ticks.Add(1); return nil })
 		})
 		time.Sleep(time.Minute - 1)
-		require.Zero(t, ticks)
+		require.Zero(t, int(ticks.Load()))
 		time.Sleep(time.Hour)
-		require.Equal(t, 1, ticks)
+		require.Equal(t, 1, int(ticks.Load()))
 	})
 }
 
@@ -89,30 +90,30 @@ func TestATickIsATurn(t *testing.T) {
 func TestATimerEnds(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		ticks := 0
+		var ticks atomic.Int64
 		var timer *grains.Timer
 		w, key := ticking(t, func(g *grain) (_ *grains.Timer, err error) {
-			timer, err = grains.Every(g, time.Second, func(context.Context) error { ticks++; return nil })
+			timer, err = grains.Every(g, time.Second, func(context.Context) error { ticks.Add(1); return nil })
 			return timer, err
 		})
 		time.Sleep(10*time.Second + time.Millisecond)
-		require.Equal(t, 10, ticks)
+		require.Equal(t, 10, int(ticks.Load()))
 		timer.Stop()
 		timer.Stop()
 		time.Sleep(time.Minute)
-		require.Equal(t, 10, ticks)
+		require.Equal(t, 10, int(ticks.Load()))
 
 		require.NoError(t, w.call(t.Context(), w.silos[0], key, func(_ context.Context, g *grain) error { grains.Deactivate(g); return nil }))
 		require.NoError(t, w.call(t.Context(), w.silos[0], key, nothing))
 		time.Sleep(10 * time.Second)
-		require.GreaterOrEqual(t, ticks, 19)
-		before := ticks
+		require.GreaterOrEqual(t, int(ticks.Load()), 19)
+		before := int(ticks.Load())
 		time.Sleep(2 * time.Hour) // the idle time is one
 		require.Zero(t, w.silos[0].host.Activations(kindName))
-		require.LessOrEqual(t, ticks-before, 5500)
-		before = ticks
+		require.LessOrEqual(t, int(ticks.Load())-before, 5500)
+		before = int(ticks.Load())
 		time.Sleep(time.Hour)
-		require.Equal(t, before, ticks)
+		require.Equal(t, before, int(ticks.Load()))
 	})
 }
 

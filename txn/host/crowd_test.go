@@ -63,6 +63,7 @@ func (o *office) rush(t *testing.T, writers int) {
 	}
 	all.Wait()
 	time.Sleep(time.Second)
+	synctest.Wait() // the caller reads what the leader has counted
 }
 
 func TestACrowdSharesRequestsAndALoneBlockWaitsForNobody(t *testing.T) {
