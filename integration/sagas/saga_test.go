@@ -372,3 +372,19 @@ func TestAPivotThatLeavesTooMuchDataIsNotGivenUp(t *testing.T) {
 		require.Equal(t, []string{"seat"}, b.notes("b"))
 	})
 }
+
+func TestAStepWhoseChangesAreTooLargeIsStuck(t *testing.T) {
+	large := txn.Step(func(ctx context.Context, c grains.Caller, _ *Trip) (err error) {
+		for i := 0; i < 9 && err == nil; i++ {
+			err = GetDiary(c, fmt.Sprint(i)).Note(ctx, strings.Repeat("x", 600<<10))
+		}
+		return err
+	}, nil).Named("large")
+	s := txn.Saga("s", seatStep, large)
+	with(t, 1, sagas{s}, func(t *testing.T, b *bench) {
+		run := b.start(s, "a", Trip{})
+		time.Sleep(20 * time.Second) // simulated
+		now := b.status(run)
+		require.Equal(t, []any{txn.Running, "large", true}, []any{now.Phase, now.Step, now.Stuck})
+	})
+}
