@@ -107,6 +107,8 @@ func (r *Report) wrongWith(s *SiloReport) string {
 		return ""
 	case s.State != stateUp && s.Silent == "":
 		return fmt.Sprintf("silo %s answers, but it is %s in version %d of the membership. If this lasts, see its log, and whether the other silos reach both of its ports", s.Addr, s.State, r.View)
+	case s.State != stateUp && !slices.ContainsFunc(r.Silos, func(o SiloReport) bool { return o.Leads }):
+		return fmt.Sprintf("silo %s is %s: %s. Start it: the others may require its vote", s.Addr, s.State, s.Silent)
 	case s.State != stateUp:
 		return fmt.Sprintf("silo %s is %s: %s. Start it, or remove it for good: siloctl remove %s", s.Addr, s.State, s.Silent, s.ID)
 	case s.Silent != "" && unreached:

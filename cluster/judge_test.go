@@ -46,6 +46,8 @@ func TestProblems(t *testing.T) {
 			with("c", func(s *SiloReport) { down(s); s.State, s.Log = stateAbsent, LogNonVoter })}, nil},
 		"never came, and votes": {[]SiloReport{with("a", leads), fine("b"), with("c", func(s *SiloReport) { down(s); s.State = stateAbsent })},
 			[]string{"silo c is absent: refused. Start it, or remove it for good: siloctl remove c"}},
+		"no leader, and one is down": {[]SiloReport{fine("a"), fine("b"), with("c", down)},
+			[]string{"silo c is dead: refused. Start it: the others may require its vote", "the membership log has no leader: nothing is decided until it has one"}},
 		"no leader": {[]SiloReport{fine("a"), fine("b")}, []string{"the membership log has no leader: nothing is decided until it has one"}},
 		"two leaders": {[]SiloReport{with("a", leads), with("b", func(s *SiloReport) { s.Leads, s.Term = true, 3 }), fine("c")},
 			[]string{"2 silos claim to lead the membership log: all except b are cut off, or have not heard yet that they were replaced"}},

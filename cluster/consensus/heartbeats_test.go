@@ -40,7 +40,7 @@ func TestFollowersWithSlowDisksKeepTheirLeader(t *testing.T) {
 			cfg.wrapLog = func(log raft.LogStore) raft.LogStore {
 				return slowLog{log, func(entries []*raft.Log) error {
 					if leader.Load() != self && holds(entries, "slow") {
-						time.Sleep(3 * cfg.Heartbeat)
+						time.Sleep(2 * time.Second)
 					}
 					return nil
 				}}

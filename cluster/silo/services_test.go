@@ -91,6 +91,7 @@ func TestAServiceThatFailsIsRunAgain(t *testing.T) {
 			return nil
 		}})
 		time.Sleep(time.Minute) // of the test's clock
+		synctest.Wait()
 		require.Len(t, began, 4)
 		for i, pause := range []time.Duration{time.Second, 2 * time.Second, 4 * time.Second} {
 			require.Equal(t, pause, began[i+1].Sub(began[i]))

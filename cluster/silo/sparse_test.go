@@ -27,6 +27,7 @@ func TestTheLogIsBounded(t *testing.T) {
 			log.Info("this silo serves")
 			require.Equal(t, sparseLines, count("refused"))
 			require.Equal(t, 1, count("this silo serves"))
+			synctest.Wait() // the timer writes after these reads
 			time.Sleep(sparseTime + time.Second)
 			synctest.Wait()
 			require.Equal(t, 1, count("like=refused count=980"))

@@ -124,7 +124,7 @@ func (p program) sagas(ctx context.Context, args []string) int {
 	code := exitHealthy
 	for _, l := range lists {
 		if l.Stuck > 0 && len(o.words) < 3 {
-			fmt.Fprintf(p.stderr, "siloctl: saga %s has stuck runs: %d. Mend the cause and resume them, or cancel them\n", printable(l.Saga), l.Stuck)
+			fmt.Fprintf(p.stderr, "siloctl: saga %s has stuck runs: %d. Mend the cause and resume them. Or cancel them, or abandon those that are past their pivot\n", printable(l.Saga), l.Stuck)
 			code = exitUnhealthy
 		}
 	}
