@@ -169,11 +169,11 @@ func (w *writer) write(records []store.Record, changes []change, durable bool) e
 	err := w.store.Write(context.Background(), batch, durable || len(changes) > 0)
 	ofChanges := err
 	if len(records) > 0 {
+		left := records
 		if errors.Is(err, store.ErrFull) {
-			w.wrote(w.deleteReleased(records), err)
-		} else {
-			w.wrote(records, err)
+			left = w.deleteReleased(records)
 		}
+		w.wrote(left, err)
 		if errors.Is(err, store.ErrFull) && len(changes) > 0 {
 			ofChanges = w.store.Write(context.Background(), batch[len(records):], true)
 		}
@@ -219,16 +219,17 @@ func (w *writer) makeRoom() bool {
 		w.wrote(records, err)
 		return err == nil
 	}
+	waited := len(records)
+	records = w.deleteReleased(records)
+	freed := len(records) < waited
 	batch, rest, incomplete := device.MakeRoom(converted[device.Record](records))
 	written := batch != nil && w.store.Write(context.Background(), converted[store.Record](batch), false) == nil
 	if written {
-		if records = converted[store.Record](rest); len(rest) == 0 {
-			err = nil
-		}
+		records = converted[store.Record](rest)
 	}
 	w.wrote(records, err)
 	w.node.step(func(m *device.Machine) { m.StoreHeaders(incomplete) })
-	return written
+	return written || freed
 }
 
 // deleteReleased deletes the copies that records release, which may have been revoked, and returns the other records. The
@@ -279,6 +280,9 @@ func converted[To, From device.Record | store.Record](records []From) []To {
 
 // wrote notes whether records were written, and puts back those that were not.
 func (w *writer) wrote(records []store.Record, err error) {
+	if len(records) == 0 { // none is left to fail
+		err = nil
+	}
 	w.mu.Lock()
 	news := (w.failure == nil) != (err == nil)
 	if w.failure = err; err != nil {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
@@ -56,8 +55,6 @@ type holder struct {
 	guest *Guest
 	timer *time.Timer // asks for authorization again
 	large sync.Mutex  // held while it has a token
-
-	lateHooks atomic.Int32 // see mayRead
 
 	held     keymap.Map[wire.ID, *hold]
 	detached bool
@@ -204,9 +201,17 @@ func (d *holder) send(class session.Class, m *device.Message) {
 func (d *holder) serve(f *device.Fetch) {
 	answer, bytes := &device.Message{}, 0
 	done := &device.Fetched{Number: f.Number}
-	d.lateHooks.Store(0)
-	for _, w := range f.Wants {
-		err := d.serveOne(f, w, func(piece []byte) {
+	ids, verdicts := make([]wire.ID, len(f.Wants)), make([]error, len(f.Wants))
+	for i, w := range f.Wants {
+		ids[i], verdicts[i] = w.Variable, errNotAsked
+	}
+	d.askEach(ids, func(i int, err error) { verdicts[i] = err })
+	asked := time.Now()
+	for i, w := range f.Wants {
+		if verdicts[i] == nil && time.Since(asked) > hookTime { // large variables have gone before it
+			verdicts[i] = d.mayHold(d.guest.Session.Context(), w.Variable)
+		}
+		err := d.serveOne(f, w, verdicts[i], func(piece []byte) {
 			answer.Deltas = append(answer.Deltas, commit.Delta{Variable: w.Variable, Bytes: piece})
 			if bytes += len(piece); bytes >= session.MaxFrame {
 				d.send(session.Bulk, answer)
@@ -224,10 +229,9 @@ func (d *holder) serve(f *device.Fetch) {
 	d.send(session.Bulk, answer)
 }
 
-func (d *holder) serveOne(f *device.Fetch, w device.Want, send func(piece []byte)) error {
+func (d *holder) serveOne(f *device.Fetch, w device.Want, verdict error, send func(piece []byte)) error {
 	ctx, h, id := d.guest.Session.Context(), d.holds, w.Variable
-	err := d.mayHold(ctx, id)
-	if err = d.allow(id, f.Number, err); err != nil {
+	if err := d.allow(id, f.Number, verdict); err != nil {
 		return err
 	}
 	defer func() { // it may have been released meanwhile

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
@@ -22,22 +23,47 @@ func refuses(err error) bool {
 // reasonOf is the text of an error for a device, which adds itself that it is a refusal.
 func reasonOf(err error) string { return strings.TrimSuffix(err.Error(), ": "+wire.ErrDenied.Error()) }
 
-// hookTime is how long one call of Authorize or AuthorizeRead may take. The device then asks again.
-const hookTime = 5 * time.Second
+const (
+	// hookTime is how long one call of Authorize or AuthorizeRead may take. The device then asks again.
+	hookTime = 5 * time.Second
+	// hookPause is how long a variable waits for the hook of the one before it.
+	hookPause = 100 * time.Millisecond
+)
 
-// mayRead asks the hook. The device's other variables wait meanwhile, so each call that runs out of time halves the time of
-// the later ones in that round, five times at most.
+// askEach asks whether the device may hold each variable, and returns when the last hook has. It asks one after
+// the other, but passes a slow hook: that must not hold up the revocation of other variables. A hook that panics has no verdict.
+func (d *holder) askEach(ids []wire.ID, verdict func(i int, err error)) {
+	ctx := d.guest.Session.Context()
+	var asks sync.WaitGroup
+	defer asks.Wait()
+	for i, id := range ids {
+		if d.guest.AuthorizeRead == nil {
+			verdict(i, d.mayHold(ctx, id))
+			continue
+		}
+		done := make(chan struct{})
+		asks.Go(func() {
+			defer close(done)
+			d.guarded(func() { verdict(i, d.mayHold(ctx, id)) })
+		})
+		select {
+		case <-done:
+		case <-time.After(hookPause):
+		}
+		if ctx.Err() != nil {
+			return
+		}
+	}
+}
+
+// mayRead asks the hook, for hookTime at most.
 func (d *holder) mayRead(ctx context.Context, id wire.ID) error {
 	if d.guest.AuthorizeRead == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, hookTime>>min(d.lateHooks.Load(), 5))
+	ctx, cancel := context.WithTimeout(ctx, hookTime)
 	defer cancel()
-	err := d.guest.MayRead(ctx, wire.Reading{Variable: id})
-	if ctx.Err() != nil {
-		d.lateHooks.Add(1)
-	}
-	return undecided(ctx, err)
+	return undecided(ctx, d.guest.MayRead(ctx, wire.Reading{Variable: id}))
 }
 
 // undecided keeps the error of a hook whose time is over from being a refusal. A database may report that in its own words.
@@ -110,12 +136,9 @@ func (d *holder) askAgain() {
 		}
 	}
 	h.mu.Unlock()
-	d.lateHooks.Store(0)
-	d.guarded(func() {
-		for _, id := range ids {
-			if err := d.mayHold(d.guest.Session.Context(), id); err != nil {
-				d.suspend(id, err)
-			}
+	d.askEach(ids, func(i int, err error) {
+		if err != nil {
+			d.suspend(ids[i], err)
 		}
 	})
 	h.mu.Lock()

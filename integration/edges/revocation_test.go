@@ -122,29 +122,60 @@ func TestAPeerDoesNotBringARevokedCopyBack(t *testing.T) {
 	f.shows(Notes.At(laptop, "ada"), "confidential", "again")
 }
 
+// The hook hangs for 100 keys, and takes 200 ms to refuse the last one.
 func TestManyHangingKeysDelayARevocationBySeconds(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		var fired atomic.Bool
-		c := graintest.StartWith(t, graintest.Config{Silos: 1, Grains: Grains(), AuthorizeRead: func(ctx context.Context, r grains.Reading) error {
-			if !fired.Load() {
-				return nil
-			}
-			if r.Variable.Kind() == "clicks" {
-				<-ctx.Done()
-			}
-			return errFired
-		}})
-		p := c.Device("ada")
-		for i := range 100 {
-			require.NoError(t, p.Hold(t.Context(), Clicks.At(p, strconv.Itoa(i))))
-		}
-		require.NoError(t, p.Hold(t.Context(), Notes.At(p, "ada")))
-		p.Disconnect()
-		fired.Store(true)
-		p.Connect()
-		time.Sleep(30 * time.Second) // simulated
-		require.Len(t, p.Held(), 100)
-		require.NotContains(t, p.Held(), Notes.At(p, "ada").ID())
-	})
+	for name, contact := range map[string]func(*graintest.Device){
+		"at a contact": func(p *graintest.Device) { p.Disconnect(); p.Connect() },
+		"online":       func(*graintest.Device) { time.Sleep(5 * time.Minute) }, // simulated
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var fired atomic.Bool
+				c := graintest.StartWith(t, graintest.Config{Silos: 1, Grains: Grains(), AuthorizeRead: func(ctx context.Context, r grains.Reading) error {
+					switch {
+					case !fired.Load():
+						return nil
+					case r.Variable.Kind() == "clicks":
+						<-ctx.Done()
+					default:
+						time.Sleep(200 * time.Millisecond)
+					}
+					return errFired
+				}})
+				p := c.Device("ada")
+				for i := range 100 {
+					require.NoError(t, p.Hold(t.Context(), Clicks.At(p, strconv.Itoa(i))))
+				}
+				require.NoError(t, p.Hold(t.Context(), Notes.At(p, "ada")))
+				fired.Store(true)
+				contact(p)
+				time.Sleep(20 * time.Second)
+				require.Len(t, p.Held(), 100)
+				require.NotContains(t, p.Held(), Notes.At(p, "ada").ID())
+			})
+		})
+	}
+}
+
+func TestReleasingAViewMakesRoomAtOnce(t *testing.T) {
+	t.Parallel()
+	f, disk := start(t, 1, silo.Config{}), store.NewMemory()
+	require.NoError(t, Notes.At(f.silos[0], "bob").Add(f.ctx, strings.Repeat("v", 10_000)))
+	f.shows(Shouts.At(f.silos[0], "bob"), strings.Repeat("V", 10_000))
+	p := f.phone("ada", onDisk(disk))
+	require.NoError(t, p.Hold(f.ctx, Lonely.At(p, "ada"), dataflow.On(p, Popular)))
+	require.Eventually(t, func() bool { return must(dataflow.On(p, Popular).Len(f.ctx)) == 1 }, patience, tick)
+	require.NoError(t, p.Close())
+	require.NoError(t, disk.Open())
+	p.open()
+	disk.Limit(15_000)
+	require.NoError(t, Lonely.At(f.silos[0], "ada").Add(f.ctx, strings.Repeat("x", 30_000)))
+	p.until(func(s edge.Status) bool { return errors.Is(s.Storage, edge.ErrFull) })
+	p.leave()
+
+	note := strings.Repeat("n", 8000)
+	require.ErrorIs(t, Notes.At(p, "ada").Add(f.ctx, note), edge.ErrFull)
+	p.Release(dataflow.On(p, Popular))
+	require.NoError(t, Notes.At(p, "ada").Add(f.ctx, note))
 }
