@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -250,6 +251,18 @@ func (s *Store) Where(id string) string {
 	s.runs.mu.Lock()
 	defer s.runs.mu.Unlock()
 	return s.runs.others[id].Addr
+}
+
+// Places are the addresses of up to n other stores, those with the newest marks first.
+func (s *Store) Places(n int) (addrs []string) {
+	s.runs.mu.Lock()
+	defer s.runs.mu.Unlock()
+	for _, o := range slices.SortedFunc(maps.Values(s.runs.others), func(a, b Run) int { return cmp.Compare(b.Mark, a.Mark) }) {
+		if o.Addr != "" && len(addrs) < n && !slices.Contains(addrs, o.Addr) {
+			addrs = append(addrs, o.Addr)
+		}
+	}
+	return addrs
 }
 
 // Outdate takes what another store knows of this one, where that has refused it. It returns the *OldCopy that this

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
@@ -57,15 +58,20 @@ func (s *run) beginRun() error {
 	return nil
 }
 
-// lookBehind asks whether the directory is in use where it was run last: it may have been copied from there a moment
-// ago, and nobody else could tell.
+// lookBehind asks whether the directory is an old or second copy, before any log is opened. Such a copy lacks entries that it
+// has acknowledged. One silo that has missed its last marks would take its vote, and could be elected without those entries.
+//
+// It asks the silos that it knows, and the address of its last run: it may have been copied from there a moment ago.
 func (s *run) lookBehind(ctx context.Context) error {
-	if s.before.Addr == "" || s.before.Addr == s.addr {
-		return nil
-	}
 	ctx, cancel := context.WithTimeout(ctx, seedTimeout)
 	defer cancel()
-	_, _ = s.askSeed(ctx, s.before.Addr) // a silo of this store refuses, and then there is an OldCopy
+	var asks sync.WaitGroup
+	for _, addr := range append(s.store.Places(seedsAtOnce), s.before.Addr) {
+		if addr != "" && addr != s.addr {
+			asks.Go(func() { _, _ = s.askSeed(ctx, addr) }) // a silo that knows better refuses, and then there is an OldCopy
+		}
+	}
+	asks.Wait()
 	return s.store.OldCopy()
 }
 

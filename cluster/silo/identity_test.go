@@ -105,3 +105,35 @@ func TestCopiesOfDirectoriesAreRefused(t *testing.T) {
 	require.NoError(t, start("c:1", dir("c:1")), "the newest directory is still there")
 	stopAll(t, silos)
 }
+
+// With an open log the copy could vote for a silo that does not know better. Its logs are damaged, so opening one is noticed.
+func TestAnOldCopyIsRefusedBeforeItOpensALog(t *testing.T) {
+	t.Parallel()
+	network, home := silo.NewNetwork(), t.TempDir()
+	addrs := []string{"a:1", "b:1", "c:1"}
+	dir := func(name string) string { return filepath.Join(home, name) }
+	silos := startAll(t, addrs, func(i int) silo.Config { return silo.Config{Network: network, DataDir: dir(addrs[i])} })
+	start := func(from string) (*silo.Silo, error) {
+		return silo.Start(within(t, 30*time.Second), silo.Config{
+			Network: network, Advertise: "c:1", Join: strings.Join(addrs, ","), DataDir: dir(from), Logger: slog.New(slog.DiscardHandler),
+		})
+	}
+	defer stopAll(t, silos[:2])
+	require.NoError(t, silos[2].Stop(within(t, 20*time.Second)))
+	require.NoError(t, os.CopyFS(dir("copy"), os.DirFS(dir("c:1"))))
+	newest, err := start("c:1")
+	require.NoError(t, err)
+	stopAll(t, []*silo.Silo{newest})
+
+	damaged := 0
+	require.NoError(t, filepath.WalkDir(dir("copy"), func(path string, d os.DirEntry, err error) error {
+		if err == nil && d.Name() == "wal-meta.db" {
+			damaged++
+			err = os.Remove(path)
+		}
+		return err
+	}))
+	require.NotZero(t, damaged)
+	_, err = start("copy")
+	require.ErrorAs(t, err, new(*consensus.OldCopy))
+}
