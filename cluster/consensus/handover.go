@@ -16,8 +16,8 @@ import (
 
 var errNoSuccessor = errors.New("no other voter can take the lead")
 
-// StepDown hands leadership to another replica, for a stop that is planned. It returns nil once this replica does not
-// lead, and does nothing on one that does not. Entries wait meanwhile: up to Config.Election for a voter to catch up, and as
+// StepDown hands leadership to another replica, for a stop that is planned. It returns nil as soon as this replica no
+// longer leads. Entries wait meanwhile: up to Config.Election for a voter to catch up, and as
 // long again for its election.
 func (g *Group) StepDown() error { return g.handOver(func(raft.ServerID) bool { return true }) }
 
