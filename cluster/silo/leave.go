@@ -92,6 +92,16 @@ func (m *membership) hasLeft() bool {
 	}
 }
 
+// wasRemoved says that the others have removed this run.
+func (m *membership) wasRemoved() bool {
+	select {
+	case <-m.removed:
+		return true
+	default:
+		return false
+	}
+}
+
 func (m *membership) somebodyElse() bool {
 	return slices.ContainsFunc(m.views.Current().Members, func(o view.Member) bool { return o.State == view.Active && o.ID != m.self.ID })
 }

@@ -60,6 +60,8 @@ type Silo struct {
 
 	life    context.Context // until Stop
 	end     context.CancelFunc
+	grace   context.Context // until the context of Stop ends
+	hurry   context.CancelFunc
 	kept    chan struct{}       // closed when keep has returned
 	run     *run                // of keep's goroutine, then of Stop's; nil while there is none
 	serving atomic.Pointer[run] // run, for others
@@ -121,6 +123,7 @@ func Start(ctx context.Context, c Config) (_ *Silo, err error) {
 	s.door.Node = "silo " + c.Advertise
 	s.caller = wire.NewCaller(&s.door)
 	s.life, s.end = context.WithCancel(context.Background())
+	s.grace, s.hurry = context.WithCancel(context.Background())
 	c.Monitor.begins(s)
 	if s.run, err = s.begin(ctx); err != nil {
 		s.end()
@@ -161,6 +164,7 @@ func (s *Silo) keep() {
 // again replaces a run that was removed by a new one.
 func (s *Silo) again() error {
 	s.run.grains.Drop()
+	s.run.handOverWrites(s.grace, removedPartingTime) // Stop may come before the next run serves
 	over, cancel := context.WithCancel(s.life)
 	cancel() // its turns have no effect any more: nothing is gained by waiting for them
 	if err := s.run.close(over); err != nil && !errors.Is(err, context.Canceled) {
@@ -269,6 +273,7 @@ func (s *Silo) Stop(ctx context.Context) error {
 		}
 	}
 	defer close(s.gone)
+	defer context.AfterFunc(ctx, s.hurry)()
 	s.stopServices(ctx)
 	s.door.Close()
 	s.end()

@@ -16,17 +16,28 @@ func (s *run) leave(ctx context.Context) {
 	s.membership.leave(ctx)
 	// A leader that cannot step down is replaced a moment later.
 	_ = atOnce([]*consensus.Group{s.council, s.group}, (*consensus.Group).StepDown)
-	if !s.membership.hasLeft() {
-		return
+	switch {
+	case s.membership.hasLeft():
+		if s.config.Network == nil {
+			s.linger(ctx)
+		}
+		s.handOverWrites(ctx, partingTime)
+		s.handOverLedgers(ctx) // their leaders have been at it meanwhile
+	case s.membership.wasRemoved():
+		s.handOverWrites(ctx, removedPartingTime)
+	case s.membership.somebodyElse() && ctx.Err() == nil && !s.variables.Synced():
+		s.log.Warn(unspreadWrites, "error", "it cannot reach a majority of the silos")
 	}
-	defer s.handOverLedgers(ctx) // their leaders are at it meanwhile
-	if s.config.Network == nil {
-		s.linger(ctx)
-	}
-	ctx, cancel := context.WithTimeout(ctx, partingTime)
+}
+
+const unspreadWrites = "some writes to variables may be on this silo's disk alone: keep its directory until it has served again"
+
+// handOverWrites brings other replicas the writes to variables that they lack. The run takes no writes after it.
+func (s *run) handOverWrites(ctx context.Context, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if err := s.variables.HandOver(ctx); err != nil {
-		s.log.Warn("this silo leaves, and some of what was written to variables here may be on its disk alone: start it once more before its directory goes", "error", err)
+		s.log.Warn(unspreadWrites, "error", err)
 	}
 }
 
@@ -46,6 +57,9 @@ const lingerTime = 800 * time.Millisecond
 
 // partingTime is how long a silo that leaves tries to bring to others what it has more of variables.
 const partingTime = 5 * time.Second
+
+// removedPartingTime is partingTime for a run that was removed. It allows two tries, and the next run waits for it.
+const removedPartingTime = 1500 * time.Millisecond
 
 // close ends everything that the run has opened. Turns may end until ctx does.
 func (s *run) close(ctx context.Context) error {

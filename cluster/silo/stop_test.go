@@ -17,6 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/bank"
+	"github.com/martinelli-go/martinelli/integration/compat/testdata/format1/theatre"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -104,6 +105,56 @@ func TestStopGivesUpOnAllLedgersAtOnce(t *testing.T) {
 		require.NoError(t, <-stopped)
 		require.Less(t, time.Since(left), 4*time.Second, "each is given up on after two")
 	})
+}
+
+// A silo that was cut off has acknowledged a write. It learns that it was removed, stops at once, and never comes back.
+func TestARemovedSiloHandsItsWritesOver(t *testing.T) {
+	t.Parallel()
+	for name, stopsAfter := range map[string]string{"as it stops": "", "as it joins again": "the other silos have removed this one"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				f, removed := cutOffWithAWrite(t, stopsAfter)
+				f.config.Network.Heal(fleetAddr(0), fleetAddr(1))
+				f.config.Network.Heal(fleetAddr(0), fleetAddr(2))
+				if stopsAfter != "" {
+					<-removed.at
+					synctest.Wait()
+				}
+				require.NoError(t, f.up[0].Stop(within(t, time.Minute)))
+				time.Sleep(time.Second)
+				for _, s := range []*silo.Silo{f.up[1], f.up[2]} {
+					n, err := theatre.Payments.On(s).Value(t.Context())
+					require.NoError(t, err)
+					require.EqualValues(t, 7, n)
+				}
+			})
+		})
+	}
+}
+
+func TestASiloThatStopsCutOffWarnsOfItsWrites(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f, warned := cutOffWithAWrite(t, "some writes to variables may be on this silo's disk alone")
+		require.NoError(t, f.up[0].Stop(within(t, time.Minute)))
+		require.Len(t, warned.at, 1)
+	})
+}
+
+// cutOffWithAWrite returns three silos. The others have removed the first, which alone has 7 payments. Its log is heard.
+func cutOffWithAWrite(t *testing.T, message string) (*fleet, *heard) {
+	f := newFleet(t, 3, silo.Config{Grains: theatre.Grains()})
+	log := &heard{Handler: slog.DiscardHandler, what: message, at: make(chan time.Time, 1)}
+	f.kill(0)
+	f.config.Logger = slog.New(log)
+	f.start(0)
+	time.Sleep(5 * time.Second)
+	f.config.Network.Cut(fleetAddr(0), fleetAddr(1))
+	f.config.Network.Cut(fleetAddr(0), fleetAddr(2))
+	time.Sleep(10 * time.Second)
+	require.NoError(t, theatre.Payments.On(f.up[0]).Add(t.Context(), 7))
+	return f, log
 }
 
 // heard tells when a message is logged first.

@@ -45,12 +45,18 @@ func (h *Host) handOver(ctx context.Context) {
 	}
 }
 
-// HandOver has other replicas log what they lack of all that is here, for a silo that leaves: its directory may
-// never be seen again. Nothing must be written here meanwhile. It costs a comparison of hashes with each of them.
+var errParting = fmt.Errorf("the silo hands its variables over: %w", wire.ErrNotExecuted)
+
+// HandOver has other replicas log what they lack of all that is here, for a run that ends: its directory may never be
+// seen again. Writes go to other replicas from now on. It costs a comparison of hashes with each of them.
 func (h *Host) HandOver(ctx context.Context) error {
 	at := h.placing.Load()
 	if at.view == nil {
 		return nil
+	}
+	h.queue.part()
+	if err := h.Durable(ctx); err != nil { // a write that waits for the disk is acknowledged next
+		return fmt.Errorf("variables were not handed over: %w", err)
 	}
 	all := func(*wire.VariableKind, wire.ID) bool { return true }
 	for handed, left := h.handOverAll(ctx, at, nil, all); left; handed, left = h.handOverAll(ctx, h.placing.Load(), handed, all) {

@@ -133,6 +133,11 @@ func TestALeavingSiloHandsOver(t *testing.T) {
 	require.NoError(t, hosts[leaves].Mutate(t.Context(), n, plus(5)))
 	w.tell(leaves, false)
 	require.NoError(t, hosts[leaves].HandOver(t.Context()))
+	require.NoError(t, hosts[leaves].Mutate(t.Context(), n, plus(2)), "it goes to another replica")
+	op, err := crdt.DecodeSetOp(add("b"), text)
+	require.NoError(t, err)
+	decided := []Delta{{wire.NewID("test.Bags", "decided"), op.Effect(&crdt.Minter{Actor: 900}).Append(nil, text)}}
+	require.NoError(t, hosts[leaves].ApplyAt(1, decided), "the ledger goes on")
 	w.close(leaves)
 	for i, h := range hosts {
 		if i != leaves {
@@ -144,7 +149,7 @@ func TestALeavingSiloHandsOver(t *testing.T) {
 	w.mu.Unlock()
 	for i, h := range hosts {
 		if i != leaves {
-			w.eventually("the count is everywhere", func() bool { return value(t, h, n) == 5 })
+			w.eventually("the count is everywhere", func() bool { return value(t, h, n) == 7 })
 		}
 	}
 
