@@ -227,13 +227,7 @@ func (v *variable) sum(deltas [][]byte) ([]byte, error) {
 	case 1:
 		return deltas[0], nil
 	}
-	sum := v.lattice.New()
-	for _, d := range deltas {
-		if _, err := sum.Join(d); err != nil {
-			return nil, err
-		}
-	}
-	return sum.State(), nil
+	return v.lattice.Sum(deltas)
 }
 
 // trail is the last novelties of what a variable shows.

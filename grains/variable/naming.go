@@ -39,6 +39,15 @@ func (t *typed[L, O]) Blind(op []byte) bool {
 	return err != nil || !t.observes(o)
 }
 
+// Sum implements wire.NamingLattice.
+func (t *typed[L, O]) Sum(deltas [][]byte) ([]byte, error) {
+	all, err := t.joined(deltas)
+	if err != nil {
+		return nil, err
+	}
+	return t.encoded(all), nil
+}
+
 // Clone implements wire.Copyable.
 func (o *object[L, O]) Clone() wire.Copyable { return &object[L, O]{o.of, o.value.Clone()} }
 

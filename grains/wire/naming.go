@@ -17,6 +17,8 @@ type NamingLattice interface {
 	EffectAs(actor crdt.Actor, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error)
 	// Blind says whether an operation that is not prepared yet means the same without the variable's state.
 	Blind(op []byte) bool
+	// Sum returns the join of some deltas, nil if that is empty.
+	Sum(deltas [][]byte) ([]byte, error)
 }
 
 // Copyable is what the objects of a NamingLattice are.
