@@ -44,6 +44,19 @@ func (t traced) EffectAs(actor crdt.Actor, own, op []byte, n *crdt.Naming) ([]by
 
 func (t traced) Blind(op []byte) bool { return t.inner.Blind(op[4:]) }
 
+func (t traced) Sum(deltas [][]byte) ([]byte, error) {
+	var all ids
+	var inner [][]byte
+	for _, delta := range deltas {
+		of, delta := untrace(delta)
+		if all |= of; len(delta) > 0 {
+			inner = append(inner, delta)
+		}
+	}
+	sum, err := t.inner.Sum(inner)
+	return trace(all, sum), err
+}
+
 type tracedState struct {
 	ids   ids
 	inner wire.Copyable

@@ -15,10 +15,8 @@ import (
 // taken and stored in the pause. Only a timer can tell that a stream has ended.
 
 const (
-	// loopTime is for how long a loop of writes holds back hand-ins.
-	loopTime = 500 * time.Millisecond
-	// streamTime is the same for a stream.
-	streamTime = device.TickTime
+	// loopTime is for how long a loop or a stream holds back hand-ins. The answer to a larger one delays a write for longer.
+	loopTime = device.TickTime
 	// streamGap is the time from one write to the next that ends a stream.
 	streamGap = 50 * time.Millisecond
 	// streamPauses is how many shorter pauses in a row make one.
@@ -86,13 +84,9 @@ func (w *writer) endLoop() {
 	})
 }
 
-// pauseStream hands in what a stream has held back for long enough. The stream ends unless a write comes in the time left.
+// pauseStream ends the stream, unless a write comes in the time left.
 func (w *writer) pauseStream(left time.Duration) {
 	l := &w.loop
-	if l.last.Sub(l.since) >= streamTime {
-		l.since = l.last
-		w.node.step(func(m *device.Machine) { m.Hurry() })
-	}
 	if l.timer == nil {
 		l.timer = time.AfterFunc(left, w.kick)
 	} else {

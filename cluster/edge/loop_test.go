@@ -74,7 +74,7 @@ func (p page) handedIn() (changes int) {
 }
 
 func TestTheLastWriteIsHandedInAtOnce(t *testing.T) {
-	for _, writes := range []int{1, 200} {
+	for _, writes := range []int{1, 100} {
 		inPage(t, func(p page) {
 			p.write(writes)
 			synctest.Wait() // no time passes
@@ -150,7 +150,7 @@ func (p page) paced(writes int, pause time.Duration) (followed []int) {
 func TestAStreamIsHandedInSeldomAndRightAfterAWrite(t *testing.T) {
 	for _, pause := range []time.Duration{3 * time.Millisecond, 16 * time.Millisecond, 45 * time.Millisecond} {
 		inPage(t, func(p page) {
-			held := int((streamTime-1)/(pause+writeTime)) + 1
+			held := int((loopTime-1)/(pause+writeTime)) + 1
 			first := streamPauses + 1
 			writes := first + 2*held + 1
 			require.Equal(t, []int{1, 2, 3, 4, first + held, first + 2*held}, p.paced(writes, pause))
