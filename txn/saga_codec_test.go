@@ -49,3 +49,8 @@ func TestStepsKeepTheirNames(t *testing.T) {
 	require.EqualValues(t, uint64(0xada8489feb2692d0), p.present.hash)
 	require.Equal(t, "k", grains.CallKey(withCallKey(t.Context(), nil, "k")))
 }
+
+func TestAStoredRunThatIsPastItsPivotHasReachedIt(t *testing.T) {
+	r := sagaRecord{Phase: Running, Past: true}
+	require.True(t, r.status().ReachedPivot)
+}

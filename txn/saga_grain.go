@@ -159,7 +159,7 @@ func (g *sagaGrain) apply(ctx context.Context, op sagaOp, q sagaRequest, r *saga
 			r.Reason, r.Failed, r.Why = abandoned, r.Step, ErrAbandoned.Error()
 		}
 		r.finish(Abandoned, now)
-	case r.Firm || r.Past:
+	case r.reachedPivot():
 		return false, fmt.Errorf("%w: it has reached its pivot", ErrTooLate)
 	default:
 		r.fail(cancelled, ErrCancelled.Error(), now)

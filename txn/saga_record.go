@@ -70,6 +70,9 @@ const (
 
 func (r *sagaRecord) unfinished() bool { return r.Phase == Running || r.Phase == Compensating }
 
+// reachedPivot says that the run cannot be cancelled. An earlier release may have stored Past without Firm.
+func (r *sagaRecord) reachedPivot() bool { return r.Firm || r.Past }
+
 // isAt says whether the run is still where it was seen.
 func (r *sagaRecord) isAt(seen *sagaRecord) bool {
 	return r.Nonce == seen.Nonce && r.Change == seen.Change

@@ -73,6 +73,8 @@ type Status struct {
 	Tries int `json:"tries,omitempty"`
 	// Stuck says that five tries or more have failed, or that the silo's build cannot go on with the run.
 	Stuck bool `json:"stuck"`
+	// ReachedPivot says that a run in the phase Running can no longer be cancelled.
+	ReachedPivot bool `json:"reached_pivot,omitempty"`
 	// Problem is the error of the last try, or what the build lacks.
 	Problem string `json:"problem,omitempty"`
 	// Cause is why the run does not complete, with the name of the step.
@@ -90,7 +92,7 @@ type Status struct {
 func (r *sagaRecord) status() Status {
 	s := Status{
 		ID: r.ID, Version: r.Version, Phase: r.Phase, Step: nameOf(r.Step), Awaits: r.awaits(), Tries: r.Tries,
-		Stuck: r.stuck(), Problem: r.Problem, Started: r.Started, Ended: r.Ended,
+		Stuck: r.stuck(), ReachedPivot: r.Phase == Running && r.reachedPivot(), Problem: r.Problem, Started: r.Started, Ended: r.Ended,
 	}
 	if s.Problem == "" {
 		s.Problem = r.Error

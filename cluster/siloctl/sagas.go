@@ -124,7 +124,7 @@ func (p program) sagas(ctx context.Context, args []string) int {
 	code := exitHealthy
 	for _, l := range lists {
 		if l.Stuck > 0 && len(o.words) < 3 {
-			fmt.Fprintf(p.stderr, "siloctl: saga %s has stuck runs: %d. Mend the cause and resume them. Or cancel them, or abandon those that are past their pivot\n", printable(l.Saga), l.Stuck)
+			fmt.Fprintf(p.stderr, "siloctl: saga %s has stuck runs: %d. Mend the cause and resume them. Or cancel them, or abandon those that have reached their pivot\n", printable(l.Saga), l.Stuck)
 			code = exitUnhealthy
 		}
 	}
@@ -248,6 +248,9 @@ func moment(t time.Time) string {
 
 func runRemarks(s txn.Status) string {
 	var lines []string
+	if s.ReachedPivot {
+		lines = append(lines, "has reached its pivot: it cannot be cancelled")
+	}
 	for _, r := range [][2]string{{"failed at ", s.Cause}, {"problem: ", s.Problem}, {"not compensated: ", strings.Join(s.Uncompensated, ", ")}} {
 		if r[1] != "" {
 			lines = append(lines, r[0]+printable(r[1]))
