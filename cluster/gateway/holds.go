@@ -205,10 +205,10 @@ func (d *holder) serve(f *device.Fetch) {
 	for i, w := range f.Wants {
 		ids[i], verdicts[i] = w.Variable, errNotAsked
 	}
-	d.askEach(ids, func(i int, err error) { verdicts[i] = err })
-	asked := time.Now()
+	asked := make([]time.Time, len(ids))
+	d.askEach(ids, func(i int, err error) { verdicts[i], asked[i] = err, time.Now() })
 	for i, w := range f.Wants {
-		if verdicts[i] == nil && time.Since(asked) > hookTime { // large variables have gone before it
+		if verdicts[i] == nil && time.Since(asked[i]) > hookTime { // slow hooks or large variables have come in between
 			verdicts[i] = d.mayHold(d.guest.Session.Context(), w.Variable)
 		}
 		err := d.serveOne(f, w, verdicts[i], func(piece []byte) {

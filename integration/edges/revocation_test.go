@@ -158,6 +158,34 @@ func TestManyHangingKeysDelayARevocationBySeconds(t *testing.T) {
 	}
 }
 
+// The first key of a fetch is allowed, and revoked while the hooks of the others take nine seconds.
+func TestAnOldVerdictIsAskedAgainBeforeAKeyIsSent(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var slow atomic.Bool
+		var first atomic.Pointer[grains.Reading]
+		c := graintest.StartWith(t, graintest.Config{Silos: 1, Grains: Grains(), AuthorizeRead: func(_ context.Context, r grains.Reading) error {
+			if !slow.Load() || first.CompareAndSwap(nil, &r) {
+				return nil
+			}
+			if first.Load().Variable == r.Variable {
+				return errFired
+			}
+			time.Sleep(90 * time.Millisecond)
+			return nil
+		}})
+		p := c.Device("ada")
+		for i := range 100 {
+			require.NoError(t, p.Hold(t.Context(), Clicks.At(p, strconv.Itoa(i))))
+		}
+		p.Disconnect()
+		slow.Store(true)
+		p.Connect()
+		time.Sleep(20 * time.Second)
+		require.Len(t, p.Held(), 99)
+	})
+}
+
 func TestReleasingAViewMakesRoomAtOnce(t *testing.T) {
 	t.Parallel()
 	f, disk := start(t, 1, silo.Config{}), store.NewMemory()
