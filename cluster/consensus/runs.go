@@ -77,6 +77,8 @@ type runs struct {
 	self   Run
 	others map[string]Run // the newest of each store
 	old    *OldCopy       // set before outdated is closed
+	// witnesses are the stores that Places names, best first. Nil: those with the newest marks.
+	witnesses []string
 
 	outdated chan struct{}
 }
@@ -89,8 +91,9 @@ const (
 
 // savedRuns is what runs.json holds.
 type savedRuns struct {
-	Self   Run   `json:"self"`
-	Others []Run `json:"others,omitempty"`
+	Self      Run      `json:"self"`
+	Others    []Run    `json:"others,omitempty"`
+	Witnesses []string `json:"witnesses,omitempty"`
 }
 
 func newRuns(on disk.FS, dir, id string) *runs {
@@ -117,7 +120,7 @@ func loadRuns(on disk.FS, dir, id string) (*runs, error) {
 	if saved.Self.Store != id {
 		return nil, &Damaged{Dir: dir, Cause: fmt.Errorf("%s is of store %q, the directory of %q", runsFile, saved.Self.Store, id)}
 	}
-	r.self = saved.Self
+	r.self, r.witnesses = saved.Self, saved.Witnesses
 	for _, o := range saved.Others {
 		r.others[o.Store] = o
 	}
@@ -128,7 +131,7 @@ func loadRuns(on disk.FS, dir, id string) (*runs, error) {
 func (r *runs) save(self Run) error {
 	if r.dir != "" {
 		others := slices.SortedFunc(maps.Values(r.others), func(a, b Run) int { return compareIDs(Server{ID: a.Store}, Server{ID: b.Store}) })
-		data, err := json.MarshalIndent(savedRuns{self, others}, "", "\t")
+		data, err := json.MarshalIndent(savedRuns{self, others, r.witnesses}, "", "\t")
 		if err != nil {
 			return fmt.Errorf("consensus: %w", err)
 		}
@@ -253,13 +256,25 @@ func (s *Store) Where(id string) string {
 	return s.runs.others[id].Addr
 }
 
-// Places are the addresses of up to n other stores, those with the newest marks first.
-func (s *Store) Places(n int) (addrs []string) {
+// SetWitnesses notes which other stores would know an older copy of this one, best first. The next mark saves them.
+func (s *Store) SetWitnesses(ids []string) {
 	s.runs.mu.Lock()
 	defer s.runs.mu.Unlock()
-	for _, o := range slices.SortedFunc(maps.Values(s.runs.others), func(a, b Run) int { return cmp.Compare(b.Mark, a.Mark) }) {
-		if o.Addr != "" && len(addrs) < n && !slices.Contains(addrs, o.Addr) {
-			addrs = append(addrs, o.Addr)
+	s.runs.witnesses = ids
+}
+
+// Places are the addresses of up to n witnesses. If there are none, the stores with the newest marks stand in for them.
+func (s *Store) Places(n int) (addrs []string) {
+	r := s.runs
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	ids := r.witnesses
+	if len(ids) == 0 {
+		ids = slices.SortedFunc(maps.Keys(r.others), func(a, b string) int { return cmp.Compare(r.others[b].Mark, r.others[a].Mark) })
+	}
+	for _, id := range ids {
+		if addr := r.others[id].Addr; addr != "" && len(addrs) < n && !slices.Contains(addrs, addr) {
+			addrs = append(addrs, addr)
 		}
 	}
 	return addrs

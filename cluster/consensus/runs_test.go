@@ -353,3 +353,24 @@ func TestOldCopyDoesNotVote(t *testing.T) {
 		})
 	}
 }
+
+func TestAStartAsksTheWitnessesOfTheLastRun(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	s, err := OpenStore(dir)
+	require.NoError(t, err)
+	for mark, id := range []string{"voter", "member", "removed"} {
+		require.NoError(t, s.Meet(Run{Store: id, Number: 1, Mark: uint64(1 + mark), Addr: id + ":1"}))
+	}
+	require.Equal(t, []string{"removed:1", "member:1"}, s.Places(2), "an earlier release has noted no witnesses")
+	s.SetWitnesses([]string{"voter", "never met", "member"})
+	_, err = s.Advance(time.Now())
+	require.NoError(t, err)
+	require.NoError(t, s.Close())
+
+	s, err = OpenStore(dir)
+	require.NoError(t, err)
+	require.Equal(t, []string{"voter:1"}, s.Places(1))
+	require.Equal(t, []string{"voter:1", "member:1"}, s.Places(16))
+	require.NoError(t, s.Close())
+}

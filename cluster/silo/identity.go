@@ -94,8 +94,26 @@ func (s *run) advance(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+		if s.isServing() { // before that, the view may be an old one
+			s.store.SetWitnesses(witnesses(s.views.Current().Members, s.id))
+		}
 		s.tellMark(note(time.Now()))
 	}
+}
+
+// witnesses returns the silos that the next start asks. Voters come first, because only they are told of every mark.
+func witnesses(members []view.Member, self view.SiloID) []string {
+	var voters, others []string
+	for _, m := range members {
+		switch {
+		case m.ID == self:
+		case m.Voter:
+			voters = append(voters, string(m.ID))
+		case m.Alive() && len(others) < seedsAtOnce:
+			others = append(others, string(m.ID))
+		}
+	}
+	return append(voters, others...)
 }
 
 // tellMark tells those who vote of a mark, if it could be noted.
