@@ -15,7 +15,7 @@ import (
 // taken and stored in the pause. Only a timer can tell that a stream has ended.
 
 const (
-	// loopTime is for how long a loop or a stream holds back hand-ins. The answer to a larger one delays a write for longer.
+	// loopTime is for how long a loop or a stream holds back hand-ins. The answer to a larger hand-in delays a write for longer.
 	loopTime = device.TickTime
 	// streamGap is the time from one write to the next that ends a stream.
 	streamGap = 50 * time.Millisecond

@@ -60,7 +60,7 @@ type Silo struct {
 
 	life    context.Context // until Stop
 	end     context.CancelFunc
-	grace   context.Context // until the context of Stop ends
+	patient context.Context // until the context of Stop ends
 	hurry   context.CancelFunc
 	kept    chan struct{}       // closed when keep has returned
 	run     *run                // of keep's goroutine, then of Stop's; nil while there is none
@@ -123,7 +123,7 @@ func Start(ctx context.Context, c Config) (_ *Silo, err error) {
 	s.door.Node = "silo " + c.Advertise
 	s.caller = wire.NewCaller(&s.door)
 	s.life, s.end = context.WithCancel(context.Background())
-	s.grace, s.hurry = context.WithCancel(context.Background())
+	s.patient, s.hurry = context.WithCancel(context.Background())
 	c.Monitor.begins(s)
 	if s.run, err = s.begin(ctx); err != nil {
 		s.end()
@@ -164,7 +164,7 @@ func (s *Silo) keep() {
 // again replaces a run that was removed by a new one.
 func (s *Silo) again() error {
 	s.run.grains.Drop()
-	s.run.handOverWrites(s.grace, removedPartingTime) // Stop may come before the next run serves
+	s.run.handOverWrites(s.patient, removedPartingTime) // Stop may come before the next run serves
 	over, cancel := context.WithCancel(s.life)
 	cancel() // its turns have no effect any more: nothing is gained by waiting for them
 	if err := s.run.close(over); err != nil && !errors.Is(err, context.Canceled) {

@@ -1,6 +1,7 @@
 package silo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -25,10 +26,12 @@ func (s *run) leave(ctx context.Context) {
 		s.handOverLedgers(ctx) // their leaders have been at it meanwhile
 	case s.membership.wasRemoved():
 		s.handOverWrites(ctx, removedPartingTime)
-	case s.membership.somebodyElse() && ctx.Err() == nil && !s.variables.Synced():
-		s.log.Warn(unspreadWrites, "error", "it cannot reach a majority of the silos")
+	case s.membership.somebodyElse() && !s.variables.Synced():
+		s.log.Warn(unspreadWrites, "error", cmp.Or(context.Cause(ctx), errCutOff))
 	}
 }
+
+var errCutOff = errors.New("it cannot reach a majority of the silos")
 
 const unspreadWrites = "some writes to variables may be on this silo's disk alone: keep its directory until it has served again"
 
@@ -58,7 +61,7 @@ const lingerTime = 800 * time.Millisecond
 // partingTime is how long a silo that leaves tries to bring to others what it has more of variables.
 const partingTime = 5 * time.Second
 
-// removedPartingTime is partingTime for a run that was removed. It allows two tries, and the next run waits for it.
+// removedPartingTime is partingTime for a run that was removed. It is short, because the next run waits for it.
 const removedPartingTime = 1500 * time.Millisecond
 
 // close ends everything that the run has opened. Turns may end until ctx does.

@@ -135,14 +135,17 @@ func TestARemovedSiloHandsItsWritesOver(t *testing.T) {
 
 func TestASiloThatStopsCutOffWarnsOfItsWrites(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		f, warned := cutOffWithAWrite(t, "some writes to variables may be on this silo's disk alone")
-		require.NoError(t, f.up[0].Stop(within(t, time.Minute)))
-		require.Len(t, warned.at, 1)
-	})
+	for _, limit := range []time.Duration{time.Millisecond, time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			f, warned := cutOffWithAWrite(t, "some writes to variables may be on this silo's disk alone")
+			_ = f.up[0].Stop(within(t, limit)) // the short limit may cut turns off
+			require.Len(t, warned.at, 1)
+		})
+	}
 }
 
-// cutOffWithAWrite returns three silos. The others have removed the first, which alone has 7 payments. Its log is heard.
+// cutOffWithAWrite returns three silos. The others have removed the first, which alone has 7 payments.
+// The second result tells when it logs the message.
 func cutOffWithAWrite(t *testing.T, message string) (*fleet, *heard) {
 	f := newFleet(t, 3, silo.Config{Grains: theatre.Grains()})
 	log := &heard{Handler: slog.DiscardHandler, what: message, at: make(chan time.Time, 1)}

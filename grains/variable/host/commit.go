@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -37,7 +38,7 @@ type entry struct {
 	receipt   string     // the id of the write; "": it has none
 	ticket    uint64     // the machine's, for what it has joined already; 0: to be joined when durable
 	repaired  bool       // others have it: it is not sent to them, and passes find where that is wrong
-	first     bool       // it is a write that begins here: no other replica or ledger has it
+	original  bool       // it is a write that begins here: no other replica or ledger has it
 	applied   bool       // it is from the ledger, which the other replicas apply, too
 	replayed  bool       // it needs no fsync of its own: see write
 	logs      bool       // what is unlogged is to be written with it
@@ -67,8 +68,9 @@ type queue struct {
 	bytes   int   // of both
 	busy    bool  // a batch was taken and is not done
 	rest    bool  // there is something to put to rest
-	parting bool  // writers are refused
 	closed  error // why nothing more is taken
+
+	parting atomic.Bool // writers are refused; set under mu
 }
 
 func newQueue() *queue {
@@ -88,7 +90,7 @@ func (q *queue) put(e *entry, wait bool) error {
 	if q.closed != nil {
 		return q.closed
 	}
-	if q.parting && e.first {
+	if q.parting.Load() && e.original {
 		return errParting
 	}
 	line := &q.entries
@@ -142,7 +144,7 @@ func first(line *[]*entry, limit int) (taken []*entry, size int) {
 func (q *queue) part() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.parting = true
+	q.parting.Store(true)
 }
 
 // close refuses what comes from now on.

@@ -48,7 +48,7 @@ func (h *Host) handOver(ctx context.Context) {
 var errParting = fmt.Errorf("the silo hands its variables over: %w", wire.ErrNotExecuted)
 
 // HandOver has other replicas log what they lack of all that is here, for a run that ends: its directory may never be
-// seen again. Writes go to other replicas from now on. It costs a comparison of hashes with each of them.
+// seen again. Reads and writes go to other replicas from now on. It costs a comparison of hashes with each of them.
 func (h *Host) HandOver(ctx context.Context) error {
 	at := h.placing.Load()
 	if at.view == nil {

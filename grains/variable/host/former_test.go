@@ -134,6 +134,13 @@ func TestALeavingSiloHandsOver(t *testing.T) {
 	w.tell(leaves, false)
 	require.NoError(t, hosts[leaves].HandOver(t.Context()))
 	require.NoError(t, hosts[leaves].Mutate(t.Context(), n, plus(2)), "it goes to another replica")
+	require.NoError(t, hosts[leaves].Mutate(t.Context(), id, add("b")))
+	var read string
+	require.NoError(t, hosts[leaves].Read(t.Context(), id, func(o wire.Object) { read = o.String() }))
+	require.Contains(t, read, "b", "and so do reads")
+	admitted := target{hosts[leaves].placing.Load(), hosts[leaves].cfg.Kinds[n.Kind()].Variable(), n}
+	_, err := hosts[leaves].mutateHere(t.Context(), admitted, plus(100), "")
+	require.ErrorIs(t, err, wire.ErrNotExecuted, "a write that was admitted just before")
 	op, err := crdt.DecodeSetOp(add("b"), text)
 	require.NoError(t, err)
 	decided := []Delta{{wire.NewID("test.Bags", "decided"), op.Effect(&crdt.Minter{Actor: 900}).Append(nil, text)}}
@@ -141,7 +148,7 @@ func TestALeavingSiloHandsOver(t *testing.T) {
 	w.close(leaves)
 	for i, h := range hosts {
 		if i != leaves {
-			require.Equal(t, "a", of(t, h, id))
+			require.Contains(t, of(t, h, id), "a")
 		}
 	}
 	w.mu.Lock()

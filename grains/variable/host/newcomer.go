@@ -125,9 +125,12 @@ func (p *placing) counts(k *wire.VariableKind, id wire.ID, before uint64) bool {
 	return true
 }
 
-// refusal says why this silo, which is a replica, does not serve a variable yet; nil if it does. If it does not, it
-// asks for that variable before all others.
+// refusal says why this silo, which is a replica, does not serve a variable; nil if it does. If it does not serve it
+// yet, it asks for that variable before all others.
 func (h *Host) refusal(at *placing, k *wire.VariableKind, id wire.ID) error {
+	if h.queue.parting.Load() { // a reader here would miss its own writes, which go elsewhere
+		return errParting
+	}
 	if h.cfg.hooks.countAtOnce || at.counts(k, id, math.MaxUint64) {
 		return nil
 	}

@@ -93,7 +93,7 @@ func (h *Host) enqueue(v *variable, op []byte, at *placing, receipt string) (*en
 	if changes, err := check(v.lattice, delta); err != nil || !changes {
 		return nil, err
 	}
-	e := &entry{variable: v, delta: delta, own: own, at: at, first: true, receipt: receipt, done: make(chan error, 1)}
+	e := &entry{variable: v, delta: delta, own: own, at: at, original: true, receipt: receipt, done: make(chan error, 1)}
 	e.displaced = !at.holds(h.cfg.Kinds[v.id.Kind()].Variable(), v.id) // a former replica lends rights, and takes repetitions
 	if bytes.Equal(own, v.own) {
 		e.own = nil
