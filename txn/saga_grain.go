@@ -160,7 +160,7 @@ func (g *sagaGrain) apply(ctx context.Context, op sagaOp, q sagaRequest, r *saga
 		}
 		r.finish(Abandoned, now)
 	case r.reachedPivot():
-		return false, fmt.Errorf("%w: it has reached its pivot", ErrTooLate)
+		return false, fmt.Errorf("%w: it has reached its pivot. Let it finish, or abandon it", ErrTooLate)
 	default:
 		r.fail(cancelled, ErrCancelled.Error(), now)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 
 	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -119,6 +120,9 @@ func (p program) sagas(ctx context.Context, args []string) int {
 	}
 	if err != nil {
 		fmt.Fprintln(p.stderr, "siloctl:", printable(err.Error()))
+		if ctx.Err() != nil || errors.Is(err, grains.ErrNoLease) {
+			fmt.Fprintln(p.stderr, "Sagas require a majority of the silos: run siloctl status to see whether some are missing.")
+		}
 		return exitUnhealthy
 	}
 	code := exitHealthy

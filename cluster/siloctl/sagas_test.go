@@ -84,3 +84,15 @@ func TestSagasShowsThePivot(t *testing.T) {
 		require.NotContains(t, sagas(exitHealthy, "abandon buy a --yes"), "pivot")
 	})
 }
+
+func TestSagasWithoutAMajorityPointsToStatus(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := graintest.Start(t, 3, txn.SagaKinds(txn.Saga("buy", txn.Call(pay, refund)), wire.StringCodec[string](), nil))
+		c.Kill(1)
+		c.Kill(2)
+		time.Sleep(10 * time.Second)
+		for _, args := range []string{"", "show buy a"} {
+			require.Contains(t, sagasOn(t, c)(exitUnhealthy, args), "run siloctl status")
+		}
+	})
+}
