@@ -133,6 +133,25 @@ func TestARemovedSiloHandsItsWritesOver(t *testing.T) {
 	}
 }
 
+// Whichever replica it would choose, one is enough.
+func TestARemovedSiloHandsOverToTheReplicaThatItReaches(t *testing.T) {
+	t.Parallel()
+	for _, reached := range []int{1, 2} {
+		synctest.Test(t, func(t *testing.T) {
+			f, removed := cutOffWithAWrite(t, "the other silos have removed this one")
+			removed.then = func() { f.config.Network.Cut(fleetAddr(0), fleetAddr(3-reached)) }
+			f.config.Network.Heal(fleetAddr(0), fleetAddr(1))
+			f.config.Network.Heal(fleetAddr(0), fleetAddr(2))
+			<-removed.at
+			synctest.Wait()
+			require.NoError(t, f.up[0].Stop(within(t, time.Minute)))
+			n, err := theatre.Payments.On(f.up[reached]).Value(t.Context())
+			require.NoError(t, err)
+			require.EqualValues(t, 7, n)
+		})
+	}
+}
+
 func TestASiloThatStopsCutOffWarnsOfItsWrites(t *testing.T) {
 	t.Parallel()
 	for _, limit := range []time.Duration{time.Millisecond, time.Minute} {
@@ -165,6 +184,7 @@ type heard struct {
 	slog.Handler
 	what string
 	at   chan time.Time
+	then func() // runs before the silo goes on; may be nil
 }
 
 func (h *heard) Enabled(context.Context, slog.Level) bool { return true }
@@ -172,6 +192,9 @@ func (h *heard) WithAttrs([]slog.Attr) slog.Handler       { return h }
 
 func (h *heard) Handle(_ context.Context, r slog.Record) error {
 	if strings.HasPrefix(r.Message, h.what) {
+		if h.then != nil {
+			h.then()
+		}
 		select {
 		case h.at <- r.Time:
 		default:

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -41,7 +43,7 @@ func (h *Host) handOver(ctx context.Context) {
 		if own, ok := memberOf(at.view, h.cfg.Self); !ok || own.State != view.Active && own.State != view.Leaving {
 			continue // it is about to be a replica again, or is no silo of the cluster
 		}
-		handed, again = h.handOverAll(ctx, at, handed, func(k *wire.VariableKind, id wire.ID) bool { return !at.holds(k, id) })
+		handed, again = h.handOverAll(ctx, at, 0, handed, func(k *wire.VariableKind, id wire.ID) bool { return !at.holds(k, id) })
 	}
 }
 
@@ -50,26 +52,58 @@ var errParting = fmt.Errorf("the silo hands its variables over: %w", wire.ErrNot
 // HandOver has other replicas log what they lack of all that is here, for a run that ends: its directory may never be
 // seen again. Reads and writes go to other replicas from now on. It costs a comparison of hashes with each of them.
 func (h *Host) HandOver(ctx context.Context) error {
-	at := h.placing.Load()
-	if at.view == nil {
+	if h.placing.Load().view == nil {
 		return nil
 	}
 	h.queue.part()
 	if err := h.Durable(ctx); err != nil { // a write that waits for the disk is acknowledged next
 		return fmt.Errorf("variables were not handed over: %w", err)
 	}
-	all := func(*wire.VariableKind, wire.ID) bool { return true }
-	for handed, left := h.handOverAll(ctx, at, nil, all); left; handed, left = h.handOverAll(ctx, h.placing.Load(), handed, all) {
-		select {
-		case <-time.After(handOverPause):
-		case <-ctx.Done():
-			return fmt.Errorf("variables were not handed over: %w", context.Cause(ctx))
-		}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	patience := handOverPause
+	if deadline, ok := ctx.Deadline(); ok {
+		patience = time.Until(deadline) / 3
 	}
-	if ctx.Err() != nil {
+	var done atomic.Bool
+	var tries sync.WaitGroup
+	for choice := range receivers {
+		tries.Go(func() {
+			if sleep(ctx, time.Duration(choice)*patience) && h.handOverTo(ctx, choice) {
+				done.Store(true)
+				cancel()
+			}
+		})
+	}
+	if tries.Wait(); !done.Load() {
 		return fmt.Errorf("variables were not handed over: %w", context.Cause(ctx))
 	}
 	return nil
+}
+
+// receivers is how many replicas of a variable HandOver tries. The first may be cut off, and a run that ends gets no new view.
+const receivers = 2
+
+// handOverTo hands all variables to that choice among their replicas. It is false if ctx ends first.
+func (h *Host) handOverTo(ctx context.Context, choice int) bool {
+	all := func(*wire.VariableKind, wire.ID) bool { return true }
+	var handed map[wire.ID]uint64
+	for left := true; left; {
+		if handed, left = h.handOverAll(ctx, h.placing.Load(), choice, handed, all); left && !sleep(ctx, handOverPause) {
+			return false
+		}
+	}
+	return ctx.Err() == nil
+}
+
+// sleep is false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }
 
 // handDisplaced has that looked at.
@@ -88,7 +122,7 @@ type load struct {
 
 // handOverAll hands over those of which that was not done as they are now. It returns of which it was, and whether
 // something is left.
-func (h *Host) handOverAll(ctx context.Context, at *placing, before map[wire.ID]uint64, which func(*wire.VariableKind, wire.ID) bool) (handed map[wire.ID]uint64, left bool) {
+func (h *Host) handOverAll(ctx context.Context, at *placing, choice int, before map[wire.ID]uint64, which func(*wire.VariableKind, wire.ID) bool) (handed map[wire.ID]uint64, left bool) {
 	handed = map[wire.ID]uint64{}
 	loads := map[load][]wire.ID{}
 	for id := range h.table.ids {
@@ -101,7 +135,7 @@ func (h *Host) handOverAll(ctx context.Context, at *placing, before map[wire.ID]
 		case hash == before[id]:
 			handed[id] = hash
 		default:
-			to, some := receiver(at, id, k.Replicas)
+			to, some := receiver(at, id, k.Replicas, choice)
 			if to == "" {
 				left = left || some
 				continue
@@ -148,16 +182,17 @@ func memberOf(t *view.Table, id view.SiloID) (view.Member, bool) {
 	return t.Member(id)
 }
 
-// receiver is the replica that has been up for longest: it lacks the least. It is "" where none is up; some says
-// that there are others than this silo.
-func receiver(at *placing, id wire.ID, replicas int) (to view.SiloID, some bool) {
+// receiver is one of the replicas that are up. Choice 0 has been up for longest: it lacks the least. It is "" where none is up;
+// some says that there are others than this silo.
+func receiver(at *placing, id wire.ID, replicas, choice int) (to view.SiloID, some bool) {
 	all := slices.DeleteFunc(at.view.Replicas(id, replicas), func(m view.Member) bool { return m.ID == at.self })
 	some = len(all) > 0
 	all = slices.DeleteFunc(all, func(m view.Member) bool { return !m.Alive() })
 	if len(all) == 0 {
 		return "", some
 	}
-	return slices.MinFunc(all, func(a, b view.Member) int { return cmp.Compare(a.Since, b.Since) }).ID, true
+	slices.SortStableFunc(all, func(a, b view.Member) int { return cmp.Compare(a.Since, b.Since) })
+	return all[choice%len(all)].ID, true
 }
 
 // errNeverTaken is wrapped by what will not be otherwise the next time.
