@@ -78,8 +78,9 @@ func (s *run) lookBehind(ctx context.Context) error {
 // formatOfNames is the view.Format from which on silos say who they are when connections begin.
 const formatOfNames = 2
 
-// markEvery is how old a copy of a data directory may be that others cannot tell from the newest.
-const markEvery = 10 * time.Second
+// markEvery is how old a copy of a data directory may be that others cannot tell from the newest. A silo that is paused or cut
+// off tells nobody, which adds that time.
+const markEvery = 2 * time.Second
 
 // advance notes how far this run has come: now and then, and when it begins to serve.
 func (s *run) advance(ctx context.Context) {

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// copyAge is how old a copy is at least when it is restored. Silos tell each other every 10 seconds how far they are, and
-// cannot tell a younger copy from the newest directory.
+// copyAge is how old a copy is at least when it is restored. Silos tell each other every two seconds how far they are, but
+// not while other faults pause them or cut them off.
 const copyAge = 11 * time.Second
 
 // oldCopy is a copy of a silo's directory, as a snapshot of its disk would make it.
