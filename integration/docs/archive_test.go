@@ -51,8 +51,7 @@ func TestInstallFromAnArchive(t *testing.T) {
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "greet"), 0o700))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "greet", "greet.go"), []byte(greet), 0o600))
 	offline := []string{
-		"GOPROXY=file://" + proxy + ",file://" + filepath.Join(cache, "cache/download"), "GONOSUMDB=" + v.Path, "GOWORK=off",
-		"GOFLAGS=-modcacherw " + os.Getenv("GOFLAGS"), // with other flags, all that it imports would be compiled again
+		"GOPROXY=file://" + proxy + ",file://" + filepath.Join(cache, "cache/download"), "GONOSUMDB=" + v.Path, "GOFLAGS=-modcacherw", "GOWORK=off",
 	}
 	command(t, dir, nil, "go", "mod", "init", "example.com/hello")
 	command(t, dir, offline, "go", "get", "-tool", v.Path+"/codegen/grainc@"+v.Version)
