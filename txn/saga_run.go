@@ -18,7 +18,7 @@ func (e sagaError) Error() string { return string(e) }
 var (
 	// ErrNoRun: no run has that id. It was never started, or it finished longer ago than runs are kept.
 	ErrNoRun error = sagaError("no such run: it was never started, or it has finished and is forgotten")
-	// ErrTooLate: the run has finished, has failed, or is past its pivot.
+	// ErrTooLate: the run has finished, has failed, or has reached its pivot.
 	ErrTooLate error = sagaError("it is too late for that")
 	// ErrRunLimit: an id, the data, a signal or a page is outside of its limits.
 	ErrRunLimit error = sagaError("outside of the limits of sagas")
