@@ -47,7 +47,7 @@ func (h *Host) handOver(ctx context.Context) {
 	}
 }
 
-var errParting = fmt.Errorf("the silo hands its variables over: %w", wire.ErrNotExecuted)
+var errParting = fmt.Errorf("the silo is handing its variables over: %w", wire.ErrNotExecuted)
 
 // HandOver has other replicas log what they lack of all that is here, for a run that ends: its directory may never be
 // seen again. Reads and writes go to other replicas from now on. It costs a comparison of hashes with each of them.
