@@ -33,6 +33,8 @@ type typed[L crdt.Lattice[L], O any] struct {
 	// shortcut gives what Effect and EffectAfter would for the commonest operations, without building a delta in memory.
 	// It may be nil.
 	shortcut func(actor crdt.Actor, own, op []byte) (delta, newOwn []byte, ok bool)
+	// plain says that an encoded operation is valid, and observes nothing in the state. It may be nil.
+	plain func(state L, op []byte) bool
 	// decodeAll returns the join of some deltas faster than joining them one by one. It may be nil.
 	decodeAll func(deltas [][]byte) (L, error)
 }
@@ -199,6 +201,10 @@ func (o *object[L, O]) Prepare(now int64, op []byte) ([]byte, error) {
 	scratch := wire.NewScratch()
 	return scratch.Copy(o.of.ops.Append(scratch.Bytes(), o.of.prepare(o.value, p, now))), nil
 }
+
+// Plain says that Prepare would return an operation as it is, and that its effect cannot fail. The operation also has the
+// same result for readers if the state lacks some deltas. False says nothing.
+func (o *object[L, O]) Plain(op []byte) bool { return o.of.plain != nil && o.of.plain(o.value, op) }
 
 func (o *object[L, O]) Join(delta []byte) ([]byte, error) {
 	d, err := o.of.states.Decode(delta)

@@ -1,6 +1,7 @@
 package variable
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"iter"
@@ -234,6 +235,7 @@ func newSetLattice[E comparable](elem wire.Codec[E]) *setLattice[E] {
 		answers: setAnswers[*crdt.Set[E]](elem), arguments: elem,
 		late: late((*crdt.Set[E]).ObserveLate, removes), observes: removes,
 
+		plain:     func(s *crdt.Set[E], op []byte) bool { return addsNew(s, op, elem) },
 		decodeAll: func(deltas [][]byte) (*crdt.Set[E], error) { return crdt.DecodeSets(deltas, elem) },
 		shortcut: func(actor crdt.Actor, own, op []byte) (delta, newOwn []byte, ok bool) {
 			m, err := decodeMinter(actor, own)
@@ -250,4 +252,17 @@ func newSetLattice[E comparable](elem wire.Codec[E]) *setLattice[E] {
 			return both[:n:n], both[n:], true
 		},
 	}, elem}
+}
+
+// addsNew says whether an operation only adds one element that the set lacks, in the encoding that this build gives it.
+func addsNew[E comparable](s *crdt.Set[E], encoded []byte, elem wire.Codec[E]) bool {
+	op, err := crdt.DecodeSetOp(encoded, elem)
+	if err != nil || len(op.Add) != 1 || len(op.Remove)+len(op.Observed) > 0 || s.Contains(op.Add[0]) {
+		return false
+	}
+	scratch := wire.NewScratch()
+	again := crdt.AppendSetOp(scratch.Bytes(), op, elem)
+	same := bytes.Equal(again, encoded)
+	scratch.Copy(again[:0]) // gives it back
+	return same
 }

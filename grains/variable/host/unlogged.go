@@ -24,6 +24,9 @@ const (
 	// besideWriters is how many variables stay unlogged for writersTime after a write that waited for them. Each takes
 	// about 10 µs of the next one's time.
 	besideWriters, writersTime = 64, time.Minute
+	// mostOverlooked is how many unjoined deltas an operation of a block may overlook. Each can leave one more dot of an
+	// element that is added again and again, until the next addition removes it.
+	mostOverlooked = 32
 )
 
 // unloggedDelta is a link of a variable's list, which begins with the newest.
@@ -248,6 +251,14 @@ func (v *variable) lock() {
 		_, _ = v.joinAll(v.newest(int(v.unjoined)), false) // what does not join is reported when it is to be written
 		v.unjoined = 0
 	}
+}
+
+// isPlain says that an operation of a block needs no preparing, not even the unjoined deltas.
+func (v *variable) isPlain(op []byte) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	o, ok := v.decoded.(interface{ Plain(op []byte) bool })
+	return ok && v.unjoined <= mostOverlooked && o.Plain(op)
 }
 
 // takeUnlogged returns the records to write for the unlogged deltas, which the object has from then on. The error is about

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -22,9 +23,11 @@ type blocks struct {
 	own []byte
 }
 
-func (b *blocks) add(id wire.ID, hosts ...*Host) {
+func (b *blocks) add(id wire.ID, hosts ...*Host) { b.apply(id, add(fmt.Sprint(b.pos+1)), hosts...) }
+
+func (b *blocks) apply(id wire.ID, op []byte, hosts ...*Host) {
 	b.pos++
-	delta, own, err := kinds()[id.Kind()].Variable().Lattice.Effect(7, b.own, add(fmt.Sprint(b.pos)))
+	delta, own, err := kinds()[id.Kind()].Variable().Lattice.Effect(7, b.own, op)
 	require.NoError(b.t, err)
 	b.own = own
 	for _, h := range hosts {
@@ -222,5 +225,35 @@ func TestLittleStaysUnloggedBesideWriters(t *testing.T) {
 		require.Greater(t, most(), 2*besideWriters)
 		require.NoError(t, h.Mutate(t.Context(), wire.NewID("test.Count", "a"), plus(1)))
 		require.LessOrEqual(t, most(), besideWriters)
+	})
+}
+
+func TestBlocksOverlookFewUnjoinedAdditions(t *testing.T) {
+	t.Parallel()
+	simulate(t, 1, func(t *testing.T, w *world) {
+		h, b := w.host(0), &blocks{t: t}
+		observes := func(op []byte) (dots int) {
+			prepared, _, err := h.Prepare(t.Context(), theBag, op, b.pos)
+			require.NoError(t, err)
+			b.apply(theBag, prepared, h)
+			o, err := crdt.DecodeSetOp(prepared, text)
+			require.NoError(t, err)
+			return len(o.Observed)
+		}
+		b.add(theBag, h)
+		require.True(t, inBag(t.Context(), t, w.on(0), "1"))
+		for range mostOverlooked + 1 {
+			require.Zero(t, observes(add("x")))
+		}
+		require.Equal(t, mostOverlooked+1, observes(add("x")))
+		require.Equal(t, 1, observes(add("x")), "the set is known to hold it")
+
+		require.Zero(t, observes(add("y")))
+		require.Zero(t, observes(add("y")))
+		require.Equal(t, 2, observes(remove("y")), "a removal overlooks nothing")
+		require.False(t, inBag(t.Context(), t, w.on(0), "y"))
+
+		_, _, err := h.Prepare(t.Context(), theBag, append(add("z"), 0xff), b.pos)
+		require.ErrorAs(t, err, new(*crdt.DecodeError))
 	})
 }

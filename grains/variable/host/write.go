@@ -148,8 +148,12 @@ func (h *Host) prepareHere(ctx context.Context, k *wire.VariableKind, id wire.ID
 		return nil, 0, err
 	}
 	at = h.position.now()
+	v := h.table.get(id)
+	if v != nil && v.isPlain(op) && h.table.err() == nil {
+		return bytes.Clone(op), at, nil
+	}
 	now := h.cfg.Now().UnixNano()
-	if v := h.table.get(id); v != nil {
+	if v != nil {
 		v.use(func(o wire.Object) { prepared, err = o.Prepare(now, op) })
 	} else {
 		prepared, err = k.Lattice.New().Prepare(now, op)
