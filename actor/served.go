@@ -16,11 +16,16 @@ type served struct {
 	size     int // bytes of the payload, as they were counted
 	deadline time.Time
 	next     *served // that waits in the same row
+	table    *servedTable
 
 	mu      sync.Mutex
 	err     error                    // once it has ended
 	waiting atomic.Pointer[standard] // set to made for the first who asks for Done
 	made    standard
+
+	watcher  func() // see Watcher; nil: none waits
+	watchers uint32 // how many there were
+	timed    bool   // it has got a timer for a watcher
 }
 
 // standard is a context of package context, which knows how to pass its end on.
@@ -83,12 +88,16 @@ func (s *served) Value(key any) any {
 // end cancels it, unless its deadline has ended it.
 func (s *served) end() {
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	if s.err == nil {
 		s.err = context.Canceled
 	}
 	if w := s.waiting.Load(); w != nil {
 		w.cancel()
+	}
+	watched := s.watcher != nil
+	s.mu.Unlock()
+	if watched {
+		s.tellWatcher()
 	}
 }
 
@@ -102,7 +111,10 @@ type callKey struct {
 
 // servedTable holds the requests that are being served and that somebody waits
 // for.
-type servedTable struct{ table[callKey, served] }
+type servedTable struct {
+	table[callKey, served]
+	watched atomic.Bool // giveTimers is due
+}
 
 // add reports false when the request is being served already.
 func (t *servedTable) add(r *served) bool {
@@ -112,6 +124,7 @@ func (t *servedTable) add(r *served) bool {
 	if s.get(k.id, k) != nil {
 		return false
 	}
+	r.table = t
 	s.put(k.id, k, r)
 	return true
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn"
 )
 
 var tenant = grains.NewValue[string]("test.tenant")
@@ -148,4 +150,38 @@ func TestATurnsContextNamesItsGrain(t *testing.T) {
 		return nil
 	}))
 	require.Zero(t, wire.TurnOf(t.Context()))
+}
+
+// The end of the caller's context is that of a block in the method, however far the deadline is.
+func TestTheCallersContextReachesABlock(t *testing.T) {
+	t.Parallel()
+	for _, limit := range []time.Duration{time.Second, 20 * time.Second} {
+		for _, want := range []error{context.Canceled, context.DeadlineExceeded} {
+			synctest.Test(t, func(t *testing.T) {
+				w := start(t, 2)
+				ctx, cancel := context.WithTimeout(t.Context(), limit)
+				defer cancel()
+				ended := make(chan error, 1) // one: it runs once
+				began, lasts := time.Now(), limit
+				require.Error(t, w.call(ctx, w.silos[0], w.key(1, 0), func(ctx context.Context, g *grain) error {
+					return txn.Atomic(ctx, g, func(ctx context.Context) error {
+						if want == context.Canceled {
+							lasts = 0
+							cancel()
+						} else { // the caller's cancellation would come in the same moment
+							w.network.Drop(w.silos[0].node.Addr(), w.silos[1].node.Addr(), true)
+						}
+						select {
+						case <-ctx.Done():
+						case <-time.After(2 * limit):
+						}
+						ended <- ctx.Err()
+						return ctx.Err()
+					})
+				}))
+				require.Equal(t, want, <-ended)
+				require.Equal(t, lasts, time.Since(began))
+			})
+		}
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -131,7 +132,11 @@ func (t *turn) Below(ctx context.Context) (context.Context, context.CancelCauseF
 	if own, _ := ctx.(*turn); own != t || t.own.Load() != nil {
 		return context.WithCancelCause(ctx)
 	}
-	inside, stop := context.WithCancelCause(uncancelled{t})
+	var above context.Context = uncancelled{t}
+	if actor.Watch(t.Context) != nil {
+		above = watched{uncancelled{t}}
+	}
+	inside, stop := context.WithCancelCause(above)
 	t.attempt.Store(&stop)
 	if err := t.isLost(); err != nil {
 		stop(err)
@@ -153,6 +158,20 @@ type uncancelled struct{ *turn }
 func (u uncancelled) Done() <-chan struct{} { return u.Context.Done() }
 func (u uncancelled) Err() error            { return u.Context.Err() }
 func (u uncancelled) Value(key any) any     { return u.value(key, u.Context) }
+
+// watched is uncancelled for a call from another node. Only package context sees it, which learns of its end by AfterFunc.
+type watched struct{ uncancelled }
+
+var never = make(chan struct{})
+
+func (watched) Done() <-chan struct{} { return never }
+
+func (w watched) AfterFunc(f func()) (stop func() bool) {
+	if watcher := actor.Watch(w.Context); watcher != nil {
+		return watcher.AfterFunc(f)
+	}
+	return context.AfterFunc(w.Context, f)
+}
 
 type turnKey struct{}
 
