@@ -225,7 +225,9 @@ func (s *store[E]) insert(d Dot, e E) {
 		return
 	}
 	flat := s.flat()
-	if i, _ := s.searchFlat(d); i == len(flat) {
+	if s.more == nil && len(flat) == 0 {
+		s.one[0] = pair[E]{d, e}
+	} else if i, _ := s.searchFlat(d); i == len(flat) {
 		s.setFlat(append(flat, pair[E]{d, e}))
 	} else {
 		s.setFlat(slices.Concat(flat[:i], []pair[E]{{d, e}}, flat[i:]))

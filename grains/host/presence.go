@@ -26,7 +26,12 @@ type presence struct {
 	over   link.Ended[string]
 	closed bool // the host has ended: no attempt is let in
 	kept   int  // what the attempts take of givenBytes
+
+	spare []*attempt // zero, for those that come next: they are in the caches
 }
+
+// maxSpareAttempts bounds presence.spare.
+const maxSpareAttempts = 256
 
 type attempt struct {
 	coordinator string
@@ -75,8 +80,12 @@ func (p *presence) isOver(a commit.Attempt, coordinator string) bool {
 func (p *presence) get(a commit.Attempt, coordinator string) *attempt {
 	at := p.attempts[a]
 	if at == nil {
-		at = &attempt{coordinator: coordinator, heard: time.Now()}
-		at.visits = at.room[:0]
+		if last := len(p.spare) - 1; last >= 0 {
+			at, p.spare = p.spare[last], p.spare[:last]
+		} else {
+			at = new(attempt)
+		}
+		at.coordinator, at.heard, at.visits = coordinator, time.Now(), at.room[:0]
 		p.attempts[a] = at
 	}
 	return at
@@ -248,11 +257,12 @@ func (h *Host) Tell(n link.Notice) {
 		p.mu.Unlock()
 		return
 	}
-	applies := true
+	applies, over := true, false
 	switch n.Kind {
 	case link.NoticeCommitted, link.NoticeAborted, link.NoticeLost:
 		delete(p.attempts, n.Attempt)
 		p.forget(t, func(commit.Loaded) bool { return true })
+		over = true
 	default:
 		t.heard, t.missed = time.Now(), 0
 		applies = n.Kind == link.NoticeSubmitted && !t.submitted
@@ -260,15 +270,21 @@ func (h *Host) Tell(n link.Notice) {
 	}
 	leaves := t.planned && (applies || n.Kind == link.NoticeUnplanned)
 	t.planned = t.planned && !leaves
-	visits := t.visits
+	visited := make([]*activation, 0, 8)
 	var reads []commit.Read
-	for i := 0; i < len(visits) && len(n.Stale) > 0; i++ {
-		reads = append(reads, visits[i].record.Reads...)
+	for _, v := range t.visits {
+		if visited = append(visited, v.at); len(n.Stale) > 0 {
+			reads = append(reads, v.record.Reads...)
+		}
+	}
+	if over && len(p.spare) < maxSpareAttempts { // nobody uses an attempt without p.mu
+		*t = attempt{}
+		p.spare = append(p.spare, t)
 	}
 	p.mu.Unlock()
 	forgo := false
-	for i := 0; i < len(visits) && applies; i++ {
-		forgo = visits[i].at.tell(n, reads) || forgo
+	for i := 0; i < len(visited) && applies; i++ {
+		forgo = visited[i].tell(n, reads) || forgo
 	}
 	if leaves {
 		h.lines.leave(n.Attempt)

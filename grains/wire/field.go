@@ -39,9 +39,11 @@ func (f Field) Errorf(format string, args ...any) error {
 func EachField(b []byte, do func(Field) error) error {
 	for off := 0; off < len(b); {
 		f := Field{Offset: off}
-		num, typ, n := protowire.ConsumeTag(b[off:])
-		if n < 0 {
-			return f.Errorf("bad tag: %v", protowire.ParseError(n))
+		num, typ, n := protowire.Number(b[off]>>3), protowire.Type(b[off]&7), 1
+		if num == 0 || num > 15 { // most tags have one byte
+			if num, typ, n = protowire.ConsumeTag(b[off:]); n < 0 {
+				return f.Errorf("bad tag: %v", protowire.ParseError(n))
+			}
 		}
 		f.Number, f.Type = num, typ
 		off += n

@@ -102,6 +102,17 @@ func EncodeEntry(cmds ...Command) []byte {
 	return b
 }
 
+// EncodeDecision is [EncodeEntry] of a decision, and of a confirmation behind it unless its UpTo is 0. It allocates only the
+// entry.
+func EncodeDecision(d *Decision, c Confirm) []byte {
+	b := append(make([]byte, 0, 32+d.room()), d.format(), tagDecision<<3|byte(protowire.BytesType), 0)
+	if b = wire.Sealed(d.body(b), len(b)); c.UpTo == 0 {
+		return b
+	}
+	b = append(b, tagConfirm<<3|byte(protowire.BytesType), 0)
+	return wire.Sealed(c.body(b), len(b))
+}
+
 // formatOf is the first format of entries that can have a command.
 func formatOf(c Command) byte {
 	switch c := c.(type) {
@@ -114,14 +125,19 @@ func formatOf(c Command) byte {
 			return formatV3
 		}
 	case Decision:
-		switch {
-		case len(c.Checks) > 0 || slices.ContainsFunc(c.Writes, func(w Write) bool { return w.Patch }):
-			return formatV5
-		case !c.Call.IsZero():
-			return formatV3
-		case c.Late:
-			return formatV2
-		}
+		return c.format()
+	}
+	return formatV1
+}
+
+func (d Decision) format() byte {
+	switch {
+	case len(d.Checks) > 0 || slices.ContainsFunc(d.Writes, func(w Write) bool { return w.Patch }):
+		return formatV5
+	case !d.Call.IsZero():
+		return formatV3
+	case d.Late:
+		return formatV2
 	}
 	return formatV1
 }

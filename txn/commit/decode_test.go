@@ -57,3 +57,17 @@ func TestALogHasTheResultsAndTheSnapshotOfEarlierBuilds(t *testing.T) {
 	require.NoError(t, capture.Write(&snapshot))
 	require.Equal(t, "4274 f982b8aaf6af97f3 62a73cfc2a9b2c6", fmt.Sprintf("%d %x %x", committed, l.Hash(), xxh3.Hash(snapshot.Bytes())))
 }
+
+func TestEncodeDecisionIsEncodeEntry(t *testing.T) {
+	t.Parallel()
+	key, a := StateKey{Grain: wire.NewID("k", "x"), State: 1}, Attempt{ID: ID{Client: 1, Seq: 2}, N: 3}
+	for _, size := range []int{0, 100, 20_000} { // lengths of one, two and three bytes
+		plain := write(a, key, Attempt{}, string(make([]byte, size)))
+		late, part, checked := plain, plain, plain
+		late.Late, part.Call, checked.Checks = true, a, []Check{{Variable: key.Grain, At: 4}}
+		for _, d := range []Decision{plain, late, part, checked} {
+			require.Equal(t, EncodeEntry(d), EncodeDecision(&d, Confirm{Client: 1}))
+			require.Equal(t, EncodeEntry(d, Confirm{Client: 1, UpTo: 1}), EncodeDecision(&d, Confirm{Client: 1, UpTo: 1}))
+		}
+	}
+}

@@ -2,7 +2,6 @@ package commit
 
 import (
 	"fmt"
-	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -65,23 +64,29 @@ type Result struct {
 
 // DecodeResults reads what [Ledger.Apply] returned: one result a command of the entry, in order. An
 // entry that could not be decoded has one result, Invalid.
-func DecodeResults(b []byte) ([]Result, error) {
+func DecodeResults(b []byte) ([]Result, error) { return AppendResults(nil, b) }
+
+// AppendResults is [DecodeResults] into the memory of rs.
+func AppendResults(rs []Result, b []byte) ([]Result, error) {
 	if len(b) == 0 || b[0] != formatV1 {
 		return nil, fmt.Errorf("commit: results: %w: unknown format", errMalformed)
 	}
-	n := 0
-	_ = eachField(b[1:], func(protowire.Number, field) error { n++; return nil }) // its error comes again below
-	rs := slices.Grow([]Result(nil), min(n, 16))
-	err := eachField(b[1:], func(n protowire.Number, f field) error {
-		if n != 1 {
-			return unknownField(n, f)
+	for b = b[1:]; len(b) > 0; {
+		var r Result
+		var err error
+		n, f, rest, ok := nextField(b)
+		switch b = rest; {
+		case !ok:
+			err = errMalformed
+		case n != 1:
+			err = unknownField(n, f)
+		default:
+			r, err = decodeResult(f.bytes)
 		}
-		r, err := decodeResult(f.bytes)
+		if err != nil {
+			return nil, fmt.Errorf("commit: results: %w", err)
+		}
 		rs = append(rs, r)
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("commit: results: %w", err)
 	}
 	return rs, nil
 }

@@ -175,9 +175,13 @@ func (x *execution) renew(ctx context.Context, why error) bool {
 
 // confirm lets the ledger forget the outcomes of this block's predecessors that everybody knows.
 func (x *execution) confirm() []commit.Command {
-	upTo := max(x.upTo, x.Answered(x.id.Client))
-	if upTo == 0 {
-		return nil
+	if c := x.confirmation(); c.UpTo > 0 {
+		return []commit.Command{c}
 	}
-	return []commit.Command{commit.Confirm{Client: x.id.Client, UpTo: upTo}}
+	return nil
+}
+
+// confirmation is that command; its UpTo is 0 if there is nothing to confirm.
+func (x *execution) confirmation() commit.Confirm {
+	return commit.Confirm{Client: x.id.Client, UpTo: max(x.upTo, x.Answered(x.id.Client))}
 }

@@ -52,9 +52,11 @@ type waiter[E any] struct {
 // isOrdered says whether an entry that begins with a command goes through Order.
 func isOrdered(c commit.Command) bool {
 	_, finishes := c.(commit.Finish)
-	d := commit.ShareOf(c)
-	return finishes || len(d.Reads) > 0 && !d.IsSave()
+	return finishes || readsOthers(commit.ShareOf(c))
 }
+
+// readsOthers says whether a decision may have read a version that is not decided.
+func readsOthers(d commit.Decision) bool { return len(d.Reads) > 0 && !d.IsSave() }
 
 // Submit queues entries, each after the decisions that it depends on, and returns at once. Entries[i] stands for
 // proposals[i]. All that can leave then, also those that have waited, are queued together.

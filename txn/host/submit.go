@@ -99,10 +99,12 @@ func (s *submission) send() {
 	if s.Check(s.decision) != nil {
 		return
 	}
-	commands := append(append(make([]commit.Command, 0, 2), s.decision), s.confirm()...)
-	s.sent, s.commands = s.Now(), len(commands)
+	confirm := s.confirmation()
+	if s.sent, s.commands = s.Now(), 1; confirm.UpTo > 0 {
+		s.commands++
+	}
 	s.proposal = s.Leader.Submit(&link.LeaderRequest{
-		Op: link.OpPropose, Entry: commit.EncodeEntry(commands...), Locked: isOrdered(commands[0]), Slack: s.slack(s.sent),
+		Op: link.OpPropose, Entry: commit.EncodeDecision(&s.decision, confirm), Locked: readsOthers(s.decision), Slack: s.slack(s.sent),
 	})
 }
 

@@ -171,7 +171,7 @@ func patiently(ctx context.Context, try func() error) error {
 	var late <-chan time.Time
 	for pause := patienceStep; ; pause = min(2*pause, patienceMost) {
 		err := try()
-		if fresh := (*NotCounted)(nil); !errors.As(err, &fresh) || !notExecuted(err) {
+		if _, fresh := errors.AsType[*NotCounted](err); !fresh || !notExecuted(err) {
 			return err
 		}
 		if late == nil {
