@@ -63,6 +63,9 @@ type Coordinator struct {
 	mu       sync.Mutex
 	attempts map[commit.Attempt]*running
 	ended    endings // for participants that ask
+	calm     int     // attempts that have committed in a row, up to calmFrom
+
+	news news
 
 	life   context.Context
 	cancel context.CancelFunc
@@ -127,6 +130,7 @@ func (c *Coordinator) Stop() {
 	c.cancel()
 	c.Leader.Stop()
 	c.settle.Wait()
+	c.tellNews()
 }
 
 // propose appends one command to the log and returns its result.
@@ -157,7 +161,8 @@ func (c *Coordinator) result(sent time.Time, reply *link.LeaderReply, commands i
 	if !c.faults.ownClock {
 		c.clock.observe(sent, reply.Now, c.Now())
 	}
-	rs, err := commit.DecodeResults(reply.Result)
+	var room [2]commit.Result
+	rs, err := commit.AppendResults(room[:0], reply.Result)
 	if err == nil && len(rs) != commands {
 		err = fmt.Errorf("%d results of %d commands", len(rs), commands)
 	}
@@ -454,12 +459,19 @@ func (x *execution) again(ctx context.Context, v commit.Verdict) error {
 }
 
 // tell sends a notice to every silo where the attempt was.
-func (c *Coordinator) tell(branch *link.Branch, n link.Notice) {
+func (c *Coordinator) tell(branch *link.Branch, n link.Notice) { c.tellAll(branch, n, false) }
+
+// tellAll is tell. If soon is set, the notice is of a commit, and other silos get it with the news.
+func (c *Coordinator) tellAll(branch *link.Branch, n link.Notice, soon bool) {
 	var room [4]string
 	nodes := append(room[:0], c.Addr) // the opener's silo may have been wounded without being a participant
 	branch.With(func(b *commit.Block) { nodes = b.AppendNodes(nodes, n.Kind == link.NoticeSubmitted) })
 	for _, node := range slices.Backward(nodes) {
-		c.Tell(node, n)
+		if soon && node != c.Addr {
+			c.tellSoon(node, n.Attempt)
+		} else {
+			c.Tell(node, n)
+		}
 	}
 }
 
@@ -472,6 +484,11 @@ func (c *Coordinator) end(branch *link.Branch, n link.Notice) {
 	c.mu.Lock()
 	delete(c.attempts, n.Attempt)
 	c.ended.put(n.Attempt, answer)
+	if c.calm = min(c.calm+1, calmFrom); n.Kind != link.NoticeCommitted {
+		c.calm = 0
+	}
+	// Attempts without a plan wait for the outcomes of those with one.
+	soon := c.Silo && c.calm == calmFrom && len(c.attempts) >= busyFrom && branch.Mode&link.ModePlanned == 0
 	c.mu.Unlock()
-	c.tell(branch, n)
+	c.tellAll(branch, n, soon)
 }
