@@ -28,7 +28,9 @@ func holdFloor(n *Node) {
 		floor.holders = map[*Node]int{}
 	}
 	floor.holders[n] = n.cfg.HeapFloor
-	settleFloor()
+	if settleFloor(); n.cfg.Silo {
+		askForHugePages() // afterwards: the floor needs none
+	}
 }
 
 func dropFloor(n *Node) {
