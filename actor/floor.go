@@ -23,12 +23,13 @@ func holdFloor(n *Node) {
 		return
 	}
 	floor.Lock()
-	defer floor.Unlock()
 	if floor.holders == nil {
 		floor.holders = map[*Node]int{}
 	}
 	floor.holders[n] = n.cfg.HeapFloor
-	if settleFloor(); n.cfg.Silo {
+	settleFloor()
+	floor.Unlock()
+	if n.cfg.Silo {
 		askForHugePages() // afterwards: the floor needs none
 	}
 }

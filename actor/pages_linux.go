@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"syscall"
@@ -16,15 +17,20 @@ const hugeBytes = 128 << 20
 const hugeModeFile = "/sys/kernel/mm/transparent_hugepage/enabled"
 
 // askForHugePages gives a part of the heap transparent huge pages, where Linux gives them only on request. Go never asks.
-// The advice belongs to the addresses, so it stays when the collector has freed them for other objects.
 var askForHugePages = sync.OnceFunc(func() {
 	mode, _ := os.ReadFile(hugeModeFile) // missing where there are none
-	if raceDetector || !mayAskForHugePages(mode, os.Getenv("GODEBUG")) {
-		return
+	if !raceDetector && mayAskForHugePages(mode, os.Getenv("GODEBUG")) {
+		adviseHeap()
 	}
-	_ = syscall.Madvise(make([]byte, hugeBytes), syscall.MADV_HUGEPAGE) // small pages do as well
-	runtime.GC()
 })
+
+// adviseHeap marks memory and frees it. The mark belongs to the addresses, so it holds for the objects that come there.
+func adviseHeap() {
+	debug.FreeOSMemory() // Go would clear free memory that it still holds, which makes all of it resident
+	// If the kernel refuses, the heap keeps its small pages.
+	_ = syscall.Madvise(make([]byte, hugeBytes), syscall.MADV_HUGEPAGE)
+	runtime.GC()
+}
 
 // mayAskForHugePages respects the kernel's mode and Go's own switch.
 func mayAskForHugePages(mode []byte, godebug string) bool {

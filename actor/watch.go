@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// watchTime is how long a watched request goes without a timer for its deadline. Nearly all are over by then.
+// watchTime is how long a watched request goes without a timer for its deadline, at most. Nearly all end without one.
 const watchTime = time.Second
 
 // Watcher tells of the end of a request. That costs less than the channel of its context, which requires a timer.
@@ -14,7 +14,7 @@ type Watcher served
 // Watch returns the watcher of a handler's context. It is nil for other contexts, and for one that has ended or ends soon.
 func Watch(ctx context.Context) *Watcher {
 	s, ok := ctx.(*served)
-	if !ok || time.Until(s.deadline) <= 2*watchTime {
+	if !ok || s.endsSoon() {
 		return nil
 	}
 	s.mu.Lock()
@@ -29,7 +29,7 @@ func Watch(ctx context.Context) *Watcher {
 func (w *Watcher) AfterFunc(f func()) (stop func() bool) {
 	s := (*served)(w)
 	s.mu.Lock()
-	if s.err != nil || s.watcher != nil || s.timed {
+	if s.err != nil || s.watcher != nil || s.timed || s.endsSoon() {
 		s.mu.Unlock()
 		return context.AfterFunc(s, f)
 	}
@@ -50,6 +50,9 @@ func (w *Watcher) AfterFunc(f func()) (stop func() bool) {
 		return true
 	}
 }
+
+// endsSoon says that giveTimers might come after the deadline.
+func (s *served) endsSoon() bool { return time.Until(s.deadline) <= 2*watchTime }
 
 // giveTimers sees to it that the watchers of all requests hear of their deadlines.
 func (t *servedTable) giveTimers() {

@@ -78,3 +78,15 @@ func TestOnlyRequestsWithTimeLeftHaveWatchers(t *testing.T) {
 		require.Nil(t, Watch(t.Context()))
 	})
 }
+
+func TestAWatcherThatWasKeptHearsOfTheDeadlineInTime(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, _, _ := held(t, unheardEnd)
+		w, began, heard := Watch(ctx), time.Now(), make(chan struct{})
+		time.Sleep(unheardEnd - time.Millisecond)
+		w.AfterFunc(func() { close(heard) })
+		<-heard
+		require.Equal(t, unheardEnd, time.Since(began))
+	})
+}

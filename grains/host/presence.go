@@ -27,7 +27,7 @@ type presence struct {
 	closed bool // the host has ended: no attempt is let in
 	kept   int  // what the attempts take of givenBytes
 
-	spare []*attempt // zero, for those that come next: they are in the caches
+	spare []*attempt // cleared, and used again while they are in the processor's caches
 }
 
 // maxSpareAttempts bounds presence.spare.
@@ -273,7 +273,8 @@ func (h *Host) Tell(n link.Notice) {
 	visited := make([]*activation, 0, 8)
 	var reads []commit.Read
 	for _, v := range t.visits {
-		if visited = append(visited, v.at); len(n.Stale) > 0 {
+		visited = append(visited, v.at)
+		if len(n.Stale) > 0 {
 			reads = append(reads, v.record.Reads...)
 		}
 	}

@@ -133,8 +133,8 @@ func (t *turn) Below(ctx context.Context) (context.Context, context.CancelCauseF
 		return context.WithCancelCause(ctx)
 	}
 	var above context.Context = uncancelled{t}
-	if actor.Watch(t.Context) != nil {
-		above = watched{uncancelled{t}}
+	if w := actor.Watch(t.Context); w != nil {
+		above = watched{uncancelled{t}, w}
 	}
 	inside, stop := context.WithCancelCause(above)
 	t.attempt.Store(&stop)
@@ -160,18 +160,14 @@ func (u uncancelled) Err() error            { return u.Context.Err() }
 func (u uncancelled) Value(key any) any     { return u.value(key, u.Context) }
 
 // watched is uncancelled for a call from another node. Only package context sees it, which learns of its end by AfterFunc.
-type watched struct{ uncancelled }
+type watched struct {
+	uncancelled
+	*actor.Watcher
+}
 
 var never = make(chan struct{})
 
 func (watched) Done() <-chan struct{} { return never }
-
-func (w watched) AfterFunc(f func()) (stop func() bool) {
-	if watcher := actor.Watch(w.Context); watcher != nil {
-		return watcher.AfterFunc(f)
-	}
-	return context.AfterFunc(w.Context, f)
-}
 
 type turnKey struct{}
 
