@@ -189,6 +189,17 @@ func (b *Block) AppendNodes(nodes []string, holding bool) []string {
 // Passed notes that the attempt has passed the lock of a grain on.
 func (b *Block) Passed(grain wire.ID) { b.records.Pass(grain) }
 
+// PassedReads says whether the attempt has passed on a grain of which it has only read a state. An attempt that changes
+// that state waits until the grain hears from this one.
+func (b *Block) PassedReads() bool {
+	for i := range b.records.All {
+		if r := &b.records.All[i]; r.Passed && len(r.Reads) > len(r.Writes) {
+			return true
+		}
+	}
+	return false
+}
+
 // Reads lists what the attempt's records have read so far, in no order; a state that two participants
 // read is there twice.
 func (b *Block) Reads() []Read {

@@ -75,7 +75,7 @@ func AppendResults(rs []Result, b []byte) ([]Result, error) {
 		var r Result
 		var err error
 		n, f, rest, ok := nextField(b)
-		switch b = rest; {
+		switch {
 		case !ok:
 			err = errMalformed
 		case n != 1:
@@ -86,7 +86,7 @@ func AppendResults(rs []Result, b []byte) ([]Result, error) {
 		if err != nil {
 			return nil, fmt.Errorf("commit: results: %w", err)
 		}
-		rs = append(rs, r)
+		rs, b = append(rs, r), rest
 	}
 	return rs, nil
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -65,7 +64,7 @@ type Coordinator struct {
 	ended    endings // for participants that ask
 	calm     int     // attempts that have committed in a row, up to calmFrom
 
-	news news
+	held heldNotices
 
 	life   context.Context
 	cancel context.CancelFunc
@@ -130,7 +129,7 @@ func (c *Coordinator) Stop() {
 	c.cancel()
 	c.Leader.Stop()
 	c.settle.Wait()
-	c.tellNews()
+	c.sendHeld()
 }
 
 // propose appends one command to the log and returns its result.
@@ -456,39 +455,4 @@ func (x *execution) again(ctx context.Context, v commit.Verdict) error {
 		return over(context.Cause(ctx))
 	}
 	return nil
-}
-
-// tell sends a notice to every silo where the attempt was.
-func (c *Coordinator) tell(branch *link.Branch, n link.Notice) { c.tellAll(branch, n, false) }
-
-// tellAll is tell. If soon is set, the notice is of a commit, and other silos get it with the news.
-func (c *Coordinator) tellAll(branch *link.Branch, n link.Notice, soon bool) {
-	var room [4]string
-	nodes := append(room[:0], c.Addr) // the opener's silo may have been wounded without being a participant
-	branch.With(func(b *commit.Block) { nodes = b.AppendNodes(nodes, n.Kind == link.NoticeSubmitted) })
-	for _, node := range slices.Backward(nodes) {
-		if soon && node != c.Addr {
-			c.tellSoon(node, n.Attempt)
-		} else {
-			c.Tell(node, n)
-		}
-	}
-}
-
-// end records an attempt's outcome and tells it.
-func (c *Coordinator) end(branch *link.Branch, n link.Notice) {
-	answer := n.Kind
-	if len(n.Stale) > 0 { // the list is not kept: a participant that has missed the notice loads all its states again
-		answer = link.NoticeLost
-	}
-	c.mu.Lock()
-	delete(c.attempts, n.Attempt)
-	c.ended.put(n.Attempt, answer)
-	if c.calm = min(c.calm+1, calmFrom); n.Kind != link.NoticeCommitted {
-		c.calm = 0
-	}
-	// Attempts without a plan wait for the outcomes of those with one.
-	soon := c.Silo && c.calm == calmFrom && len(c.attempts) >= busyFrom && branch.Mode&link.ModePlanned == 0
-	c.mu.Unlock()
-	c.tellAll(branch, n, soon)
 }

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -8,49 +9,92 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// Each write to a connection wakes the silo at its end. So a busy coordinator holds its notices of commits, and sends many
+// together. A notice may be late or lost: the next attempt at a grain goes on with the tentative version.
+
 const (
-	// newsTime is how long the notice of a commit may wait for others.
-	newsTime = 15 * time.Millisecond
-	// busyFrom is from how many running attempts it waits. Fewer would leave it alone.
+	// holdTime is how long a notice is held at most.
+	holdTime = 15 * time.Millisecond
+	// busyFrom is how many attempts must be running. With fewer, hardly any other notice would join it.
 	busyFrom = 16
 	// calmFrom is how many attempts in a row must have committed. After a failure, attempts wait for outcomes.
 	calmFrom = 256
 )
 
-// news has the notices of commits that wait to be sent together. Each write to a connection wakes the silo at its end.
-// A notice may be late, or lost: the locks were freed when the attempt was submitted. The zero value is ready.
-type news struct {
+// heldNotices are the notices of commits that wait for each other. The zero value is ready.
+type heldNotices struct {
 	mu    sync.Mutex
-	held  []addressed
+	all   []heldNotice
 	alarm *time.Timer
 }
 
-type addressed struct {
+type heldNotice struct {
 	to      string
 	attempt commit.Attempt
 }
 
-// tellSoon tells a silo within newsTime that an attempt has committed.
-func (c *Coordinator) tellSoon(addr string, a commit.Attempt) {
-	n := &c.news
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	switch n.held = append(n.held, addressed{addr, a}); {
-	case len(n.held) > 1:
-	case n.alarm == nil:
-		n.alarm = time.AfterFunc(newsTime, c.tellNews)
-	default:
-		n.alarm.Reset(newsTime)
+// tell sends a notice to every silo where the attempt was.
+func (c *Coordinator) tell(branch *link.Branch, n link.Notice) { c.tellOrHold(branch, n, false) }
+
+// tellOrHold is tell. If mayHold is set, the notice is of a commit, and is held for other silos unless a grain waits for it.
+func (c *Coordinator) tellOrHold(branch *link.Branch, n link.Notice, mayHold bool) {
+	var room [4]string
+	nodes := append(room[:0], c.Addr) // the opener's silo may have been wounded without being a participant
+	branch.With(func(b *commit.Block) {
+		nodes = b.AppendNodes(nodes, n.Kind == link.NoticeSubmitted)
+		mayHold = mayHold && !b.PassedReads()
+	})
+	for _, node := range slices.Backward(nodes) {
+		if mayHold && node != c.Addr {
+			c.hold(heldNotice{node, n.Attempt})
+		} else {
+			c.Tell(node, n)
+		}
 	}
 }
 
-// tellNews sends what waits.
-func (c *Coordinator) tellNews() {
-	n := &c.news
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, h := range n.held {
-		c.Tell(h.to, link.Notice{Kind: link.NoticeCommitted, Attempt: h.attempt})
+func (c *Coordinator) hold(n heldNotice) {
+	h := &c.held
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.all = append(h.all, n)
+	switch {
+	case len(h.all) > 1:
+	case h.alarm == nil:
+		h.alarm = time.AfterFunc(holdTime, c.sendHeld)
+	default:
+		h.alarm.Reset(holdTime)
 	}
-	n.held = n.held[:0]
+}
+
+func (c *Coordinator) sendHeld() {
+	h := &c.held
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, n := range h.all {
+		c.Tell(n.to, link.Notice{Kind: link.NoticeCommitted, Attempt: n.attempt})
+	}
+	h.all = h.all[:0]
+}
+
+// end records an attempt's outcome and tells it.
+func (c *Coordinator) end(branch *link.Branch, n link.Notice) {
+	answer, failed := n.Kind, n.Kind != link.NoticeCommitted
+	if len(n.Stale) > 0 { // the list is not kept: a participant that has missed the notice loads all its states again
+		answer = link.NoticeLost
+	}
+	c.mu.Lock()
+	delete(c.attempts, n.Attempt)
+	c.ended.put(n.Attempt, answer)
+	c.calm = min(c.calm+1, calmFrom)
+	if failed {
+		c.calm = 0
+	}
+	mayHold := c.Silo && c.calm == calmFrom && len(c.attempts) >= busyFrom
+	c.mu.Unlock()
+	if failed {
+		c.sendHeld()
+	}
+	// Attempts without a plan wait for the outcomes of those with one.
+	c.tellOrHold(branch, n, mayHold && branch.Mode&link.ModePlanned == 0)
 }

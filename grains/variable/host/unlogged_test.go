@@ -253,6 +253,12 @@ func TestBlocksOverlookFewUnjoinedAdditions(t *testing.T) {
 		require.Equal(t, 2, observes(remove("y")), "a removal overlooks nothing")
 		require.False(t, inBag(t.Context(), t, w.on(0), "y"))
 
+		require.Equal(t, 1, observes(add("new", "x")))
+		require.Equal(t, 1, observes(crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: []string{"u"}, Remove: []string{"x"}}, text)))
+		require.False(t, inBag(t.Context(), t, w.on(0), "x"))
+		forged := crdt.SetOp[string]{Add: []string{"v"}, Observed: []crdt.Dot{{Actor: 7, Counter: 1}}}
+		require.Zero(t, observes(crdt.AppendSetOp(nil, forged, text)), "only a replica says what was observed")
+
 		_, _, err := h.Prepare(t.Context(), theBag, append(add("z"), 0xff), b.pos)
 		require.ErrorAs(t, err, new(*crdt.DecodeError))
 	})
