@@ -455,16 +455,19 @@ func (h *Host) serve(ctx context.Context, s *service, admitted func()) (_ *link.
 	}
 	reply := &s.reply
 	reply.Status, reply.Result, reply.Anywhere = link.StatusOK, served.result, kind.Grain().Workers > 0
-	call, failed := errors.AsType[*wire.CallError](err)
+	var call *wire.CallError
+	if verdict == notRun { // a method's own error may wrap itself
+		call, _ = errors.AsType[*wire.CallError](err)
+	}
 	switch {
 	case verdict == unproven:
 		reply = refuse(link.StatusUnknown, err.(*wire.CallError).Detail)
 	case served.bad != nil:
 		reply = h.unreadable(req, kind.Grain(), served.bad)
 	case err == nil:
-	case verdict == notRun && failed && call.Cause == wire.ErrCycle:
+	case call != nil && call.Cause == wire.ErrCycle:
 		reply = refuse(link.StatusCycle, call.Detail)
-	case verdict == notRun && failed && call.Cause == wire.ErrOverloaded:
+	case call != nil && call.Cause == wire.ErrOverloaded:
 		reply = refuse(link.StatusOverloaded, call.Detail)
 	case verdict == notRun && !errors.Is(err, wire.ErrAborted) && !errors.Is(err, context.DeadlineExceeded):
 		reply = refuse(link.StatusRefused, err.Error())
