@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"regexp"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -33,7 +34,10 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// child prints its address, broadcasts the lines of its input, and prints those that begin with "show".
+// askMembers is the line of input that a child answers with the number of other nodes that it knows.
+const askMembers = "members?"
+
+// child prints its address, broadcasts the other lines of its input, and prints those that begin with "show".
 func child(settings []string) {
 	n, err := Start(Config{
 		Listen: "127.0.0.1:0", Join: strings.Fields(settings[0]), TLS: TLS{Cert: settings[1], Key: settings[2], CA: settings[3]},
@@ -48,7 +52,9 @@ func child(settings []string) {
 	}
 	fmt.Println(n.Self().Addr)
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		if err := n.Broadcast(overlay.Everybody, lines.Bytes()); err != nil {
+		if lines.Text() == askMembers {
+			fmt.Println(len(slices.DeleteFunc(n.Members(), func(p overlay.Peer) bool { return p.ID == n.Self().ID })))
+		} else if err := n.Broadcast(overlay.Everybody, lines.Bytes()); err != nil {
 			panic(err)
 		}
 	}
@@ -119,6 +125,20 @@ func TestProcesses(t *testing.T) {
 		}
 		t.Logf("the largest had %.1f MB resident at its peak", float64(most)/1e6)
 		require.LessOrEqual(t, most, 20_000_000)
+	}
+
+	// A node that has just joined may know only its contact, and would be alone for good. Of six nodes that each know four,
+	// any four are connected.
+	for _, p := range all {
+		for end := time.Now().Add(patience); ; <-time.After(20 * time.Millisecond) {
+			fmt.Fprintln(p.in, askMembers)
+			known, err := strconv.Atoi(p.line(t))
+			require.NoError(t, err)
+			if known >= min(len(all)-1, 4) {
+				break
+			}
+			require.True(t, time.Now().Before(end), "a node knows only %d others", known)
+		}
 	}
 
 	// A third is killed, with the contact of all.
