@@ -219,7 +219,7 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 	requests := link.Transport{Peers: cl.peers.With(link.ServiceVariables)}
 	cl.variables = variables.NewClient(cl.views, cl.kinds, requests, limit)
 	cl.blocks = blocks.New(blocks.Config{
-		Addr: cl.addr, Logger: c.Logger,
+		Addr: cl.addr, Views: cl.views, Logger: c.Logger,
 		Format: func() int { return cl.views.Current().Format() }, Committed: cl.variables.Committed,
 		Leader: &link.Leader{Peers: cl.peers.With(link.ServicePropose), Ledgers: cl.views.Current().Ledgers()},
 		Tell: func(addr string, n link.Notice) {

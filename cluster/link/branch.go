@@ -1,6 +1,7 @@
 package link
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -31,6 +32,7 @@ type Branch struct {
 	records commit.Records // elsewhere
 	own     sync.Mutex     // mu, elsewhere
 	doom    error
+	lost    bool // see Lost
 }
 
 // NewBranch returns the branch of a block that was begun elsewhere.
@@ -151,6 +153,14 @@ func (b *Branch) doomed(err error) {
 	if b.doom == nil {
 		b.doom = err
 	}
+	b.lost = b.lost || errors.Is(err, wire.ErrUnknown)
+}
+
+// Lost says that the reply to a call of the attempt did not arrive. Nobody here knows which grains that call has locked.
+func (b *Branch) Lost() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.lost
 }
 
 // Err says why the attempt cannot commit, as far as this node knows.

@@ -401,7 +401,7 @@ func (s *run) host(context.Context) (err error) {
 		HandOver: s.peers.With(link.ServiceHandover).Request, Authorize: s.authorize(), MayUse: s.mayUse,
 	})
 	s.blocks = blocks.New(blocks.Config{
-		Addr: s.addr, Silo: true, Tell: s.tell, Ask: s.ask, Logger: s.log,
+		Addr: s.addr, Silo: true, Tell: s.tell, Ask: s.ask, Views: s.views, Logger: s.log,
 		Format: s.membership.Format, Committed: s.variables.Committed, Check: s.checkDecision,
 		Replica: s.ledger,
 		Leader: &link.Leader{

@@ -496,3 +496,25 @@ func TestAnActivationThatIsReplacedInABlock(t *testing.T) {
 	require.EqualValues(t, 2, w.value(b))
 	require.Equal(t, 2, tries)
 }
+
+// The coordinator never learns which grains a cancelled call has called. Their locks are freed at once all the same.
+func TestACancelledCallLeavesNoLockBehind(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := start(t, 2)
+		client, a, b := w.client(), w.key(0, 0), w.key(1, 0)
+		ctx, cancel := context.WithCancel(within(t, time.Minute))
+		require.Error(t, txn.Atomic(ctx, client, func(ctx context.Context) error {
+			return w.call(ctx, client, a, func(ctx context.Context, g *grain) error {
+				assert.NoError(t, g.call(ctx, b, adds(1)))
+				cancel()
+				<-ctx.Done()
+				return nil
+			})
+		}))
+		began := time.Now()
+		require.NoError(t, w.call(within(t, time.Minute), w.silos[1], b, adds(10)))
+		require.Zero(t, time.Since(began))
+		require.EqualValues(t, 10, w.value(b))
+	})
+}

@@ -230,7 +230,7 @@ func (w *world) host(n *node, faults []host.Fault) {
 		n.host.Tell(notice)
 	}
 	n.blocks = blocks.New(blocks.Config{
-		Addr: n.addr, Silo: w.order != nil, Forgoes: func() bool { return w.order != nil }, Logger: logger, Format: func() int { return max(w.format, 1) },
+		Addr: n.addr, Views: n.views, Silo: w.order != nil, Forgoes: func() bool { return w.order != nil }, Logger: logger, Format: func() int { return max(w.format, 1) },
 		Tell: func(addr string, notice link.Notice) {
 			if addr == n.addr {
 				told(addr, notice)

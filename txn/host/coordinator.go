@@ -12,6 +12,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -27,6 +28,8 @@ type Config struct {
 	Replica *commit.Ledger
 	// Tell sends a notice to the silo at an address, which may be this one.
 	Tell func(addr string, n link.Notice)
+	// Views names the silos that hear of an aborted attempt whose participants are not all known. It may be nil.
+	Views *view.Holder
 	// Ask asks the coordinator at an address how far an attempt is.
 	Ask func(ctx context.Context, addr string, a commit.Attempt) (link.Notice, error)
 	// Silo says that this is a silo's coordinator: the ids of its calls are its own. Whose a client's are the silo says

@@ -44,6 +44,9 @@ func (c *Coordinator) tellOrHold(branch *link.Branch, n link.Notice, mayHold boo
 		nodes = b.AppendNodes(nodes, n.Kind == link.NoticeSubmitted)
 		mayHold = mayHold && !b.PassedReads()
 	})
+	if n.Kind == link.NoticeAborted && branch.Lost() {
+		nodes = c.appendSilos(nodes)
+	}
 	for _, node := range slices.Backward(nodes) {
 		if mayHold && node != c.Addr {
 			c.hold(heldNotice{node, n.Attempt})
@@ -51,6 +54,31 @@ func (c *Coordinator) tellOrHold(branch *link.Branch, n link.Notice, mayHold boo
 			c.Tell(node, n)
 		}
 	}
+}
+
+// mostTold is the largest cluster whose silos all hear of an attempt that may have been at any. In a larger one, the silos
+// where it was find out by asking.
+const mostTold = 32
+
+// appendSilos appends the addresses of the silos that are not in nodes yet, unless there are too many.
+func (c *Coordinator) appendSilos(nodes []string) []string {
+	if c.Views == nil || c.Views.Current() == nil {
+		return nodes
+	}
+	members, known, alive := c.Views.Current().Members, len(nodes), 0
+	for i := range members {
+		m := &members[i]
+		if !m.Alive() {
+			continue
+		}
+		if alive++; alive > mostTold {
+			return nodes[:known]
+		}
+		if !slices.Contains(nodes[:known], m.Addr) {
+			nodes = append(nodes, m.Addr)
+		}
+	}
+	return nodes
 }
 
 func (c *Coordinator) hold(n heldNotice) {
