@@ -37,11 +37,15 @@ func TestOwnershipIsCheckedWhenATurnStarts(t *testing.T) {
 		var calls sync.WaitGroup
 		calls.Go(func() { _ = w.call(ctx, old, key, first) })
 		<-begun
-		calls.Go(func() { require.NoError(t, w.call(ctx, old, key, nothing)) })
+		var err error
+		calls.Go(func() { err = w.call(ctx, old, key, nothing) })
 		soon(t, "the second call waits", func() bool { return old.host.Waiting() == 1 })
 		w.up(2, now)
 		close(let)
 		calls.Wait()
+		if len(faults) == 0 { // a turn that begins at the old silo may be ended with its activation
+			require.NoError(t, err)
+		}
 		return w.ran(old) - 1
 	}
 	require.Zero(t, ranAtTheOld())
