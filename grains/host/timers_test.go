@@ -32,7 +32,7 @@ func TestATimerTicks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		var at []time.Duration
-		ticking(t, func(g *grain) (*grains.Timer, error) {
+		w, key := ticking(t, func(g *grain) (*grains.Timer, error) {
 			return grains.Every(g, time.Minute, func(ctx context.Context) error {
 				at = append(at, time.Since(began))
 				time.Sleep(5 * time.Second)
@@ -43,7 +43,9 @@ func TestATimerTicks(t *testing.T) {
 			})
 		})
 		time.Sleep(4 * time.Minute)
-		require.Equal(t, []time.Duration{time.Minute, 2*time.Minute + 5*time.Second, 3*time.Minute + 10*time.Second}, at)
+		var seen []time.Duration
+		require.NoError(t, w.call(t.Context(), w.silos[0], key, func(context.Context, *grain) error { seen = at; return nil }))
+		require.Equal(t, []time.Duration{time.Minute, 2*time.Minute + 5*time.Second, 3*time.Minute + 10*time.Second}, seen)
 	})
 }
 
@@ -75,14 +77,14 @@ func TestATickIsATurn(t *testing.T) {
 			busy = false
 			return nil
 		}
-		ticks := 0
+		var ticks atomic.Int64
 		w, key := ticking(t, func(g *grain) (*grains.Timer, error) {
-			return grains.Every(g, time.Second, func(ctx context.Context) error { ticks++; return alone(ctx) })
+			return grains.Every(g, time.Second, func(ctx context.Context) error { ticks.Add(1); return alone(ctx) })
 		})
 		for range 20 {
 			require.NoError(t, w.call(t.Context(), w.silos[0], key, func(ctx context.Context, _ *grain) error { return alone(ctx) }))
 		}
-		require.Greater(t, ticks, 5)
+		require.Greater(t, int(ticks.Load()), 5)
 	})
 }
 
