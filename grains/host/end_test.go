@@ -2,6 +2,7 @@ package host_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,7 +35,7 @@ func TestNoTurnWaitsForABlockWhenTheHostHasEnded(t *testing.T) {
 		}()
 		<-begun
 		time.Sleep(time.Second) // the other block is younger
-		ended := false
+		var ended atomic.Bool
 		go func() {
 			_ = w.call(context.Background(), silo, key, func(ctx context.Context, g *grain) error {
 				tries := 0
@@ -47,17 +48,17 @@ func TestNoTurnWaitsForABlockWhenTheHostHasEnded(t *testing.T) {
 					return err
 				})
 			})
-			ended = true
+			ended.Store(true)
 		}()
 		time.Sleep(time.Second)
-		require.False(t, ended)
+		require.False(t, ended.Load())
 
 		dead, cancel := context.WithCancel(t.Context())
 		cancel()
 		_ = silo.node.Stop(dead)
 		_ = silo.host.Stop(dead)
 		time.Sleep(time.Minute)
-		require.True(t, ended)
+		require.True(t, ended.Load())
 		close(over)
 	})
 }
