@@ -26,7 +26,7 @@ var askForHugePages = sync.OnceFunc(func() {
 
 // adviseHeap marks memory and frees it. The mark belongs to the addresses, so it holds for the objects that come there.
 func adviseHeap() {
-	debug.FreeOSMemory() // Go would clear free memory that it still holds, which makes all of it resident
+	debug.FreeOSMemory() // otherwise Go may zero the allocation, which makes all of it resident
 	// If the kernel refuses, the heap keeps its small pages.
 	_ = syscall.Madvise(make([]byte, hugeBytes), syscall.MADV_HUGEPAGE)
 	runtime.GC()

@@ -189,8 +189,8 @@ func (b *Block) AppendNodes(nodes []string, holding bool) []string {
 // Passed notes that the attempt has passed the lock of a grain on.
 func (b *Block) Passed(grain wire.ID) { b.records.Pass(grain) }
 
-// PassedReads says whether the attempt has passed on a grain of which it has only read a state. An attempt that changes
-// that state waits until the grain hears from this one.
+// PassedReads says whether the attempt has passed a grain's lock on, and has read a state there without changing it. The
+// next writer of that state waits for this attempt's outcome.
 func (b *Block) PassedReads() bool {
 	for i := range b.records.All {
 		if r := &b.records.All[i]; r.Passed && len(r.Reads) > len(r.Writes) {

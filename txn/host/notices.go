@@ -56,8 +56,8 @@ func (c *Coordinator) tellOrHold(branch *link.Branch, n link.Notice, mayHold boo
 	}
 }
 
-// mostTold is the largest cluster whose silos all hear of an attempt that may have been at any. In a larger one, the silos
-// where it was find out by asking.
+// mostTold bounds how many silos are told of an abort whose participants are not all known. In a larger cluster, those
+// participants learn of it when they ask.
 const mostTold = 32
 
 // appendSilos appends the addresses of the silos that are not in nodes yet, unless there are too many.
