@@ -68,9 +68,17 @@ type Config struct {
 	// remove). An older copy, or a second one, is refused (*consensus.OldCopy). Default: everything is in memory, and
 	// nothing survives.
 	DataDir string
-	// Labels are facts about this silo: {"gpu": "a100", "zone": "b"}. Grains with //grain:place label=gpu are only on
+	// Labels are facts about this silo: {"gpu": "a100", "disk": "ssd"}. Grains with //grain:place label=gpu are only on
 	// silos that have that label. siloctl members shows them.
 	Labels map[string]string
+	// Zone names the silos that may fail together with this one: an availability zone, a rack or a region. Voters and
+	// replicas are spread over the zones, so that a cluster in three zones or more goes on without any one. It has at
+	// most 63 letters, digits, hyphens, underscores and dots. Set it on all silos. Default: no zone.
+	Zone string
+	// LeaderZone is the zone in which the leaders of the membership and of all ledgers are, while a silo there can lead.
+	// Choose the zone that is nearest to the callers. It requires Zone, and counts while all silos name the same.
+	// Default: leaders are in any zone.
+	LeaderZone string
 
 	// TLS names the files of certificates by which silos and clients authenticate each other, at both ports. They
 	// are read again when they change; open connections stay open. A node whose certificate has the DNS name
@@ -254,7 +262,7 @@ func (c Config) check() error {
 			}
 		}
 	}
-	if err := cmp.Or(checkServices(c.Services), c.checkLedgers()); err != nil {
+	if err := cmp.Or(checkServices(c.Services), c.checkLedgers(), c.checkZones()); err != nil {
 		return err
 	}
 	if err := c.TLS.Check(); err != nil {

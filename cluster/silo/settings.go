@@ -57,6 +57,7 @@ func (s *run) asMember() view.Member {
 			{Name: view.BuildVersion, Value: version()},
 			view.FormatVersion(),
 			history.Shown,
+			view.ZoneVersion(s.config.Zone, s.config.LeaderZone),
 		},
 	}
 	m.Versions = append(m.Versions, s.shelf.Versions()...)
