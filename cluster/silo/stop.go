@@ -11,6 +11,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
 // Here a run ends: it leaves the cluster, and then closes what it has opened.
@@ -31,6 +32,7 @@ func (s *run) part(ctx context.Context) {
 			linger(ctx, silenceTime)
 		}
 		s.handOverWrites(ctx, partingTime)
+		s.handOverVotes(ctx)
 		s.handOverLedgers(ctx) // their leaders have been at it meanwhile
 		s.awaitClients(ctx, heard)
 	case s.membership.wasRemoved():
@@ -53,6 +55,35 @@ func (s *run) handOverWrites(ctx context.Context, limit time.Duration) {
 		return
 	}
 	s.rest(ctx)
+}
+
+// handOverVotes keeps a silo that has left voting, until the silos that stay are a majority by themselves. Several may leave
+// at once, and the leader takes their votes one at a time.
+func (s *run) handOverVotes(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, partingTime)
+	defer cancel()
+	_ = atOnce([]*consensus.Group{s.council, s.group}, func(g *consensus.Group) error {
+		for ctx.Err() == nil && s.membership.somebodyElse() {
+			members, _ := g.Members()
+			staying := s.stayingVoters(members)
+			if members.Self != consensus.Voter || 2*len(staying) > members.Voters() {
+				break
+			}
+			for _, successor := range staying { // a leader does not take its own vote
+				_ = g.HandTo(successor.Server) // again until it is so
+			}
+			linger(ctx, governEvery/5)
+		}
+		return nil
+	})
+}
+
+func (s *run) stayingVoters(members consensus.Members) []consensus.Member {
+	table := s.views.Current()
+	return slices.DeleteFunc(slices.Clone(members.List), func(m consensus.Member) bool {
+		silo, known := table.Member(view.SiloID(m.ID))
+		return !m.Voter || !known || !silo.Alive() || silo.State == view.Leaving
+	})
 }
 
 // awaitClients keeps a silo that has left answering until its clients have turned to the others. What arrives while a

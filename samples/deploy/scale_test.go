@@ -195,6 +195,12 @@ func TestScaling(t *testing.T) {
 				s.stop(0, 1, 2, 3, 5)
 				s.start(map[int]byte{0: 2, 1: 3, 2: 6, 3: 7, 5: 1})
 				require.Equal(t, third, s.settle())
+
+				t.Log("up to seven and down to three at once, so that most voters stop")
+				s.start(map[int]byte{6: 8, 7: 9})
+				time.Sleep(5 * time.Second) // until the new pods have the logs
+				s.stop(0, 1, 2, 3)
+				s.settle()
 			})
 		})
 	}
