@@ -65,7 +65,12 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         fsGroup: 65532
-      topologySpreadConstraints: # one machine takes no more than one silo along, if there are enough
+      topologySpreadConstraints: # silos share a zone or a machine only if there are too few
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app: visits}
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: ScheduleAnyway
@@ -77,6 +82,8 @@ spec:
           env:
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            - name: ZONE # Kubernetes 1.35 copies this label from the node; without it the silo has no zone
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - {name: LISTEN, value: "$(POD_IP):7000"} # with IPv6, [$(POD_IP)]:7000
             - {name: JOIN, value: "dns:visits-silos:7000"}
             - {name: EXPECT, value: "3"} # the replicas of the first start, which found the cluster; leave it when you scale

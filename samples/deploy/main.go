@@ -10,6 +10,7 @@
 //	LISTEN   host:port at which the other silos reach this one
 //	JOIN     where the other silos are found
 //	EXPECT   how many silos found the cluster, if JOIN is no list
+//	ZONE     the zone that the silo runs in
 //	DATA     the data directory
 //	CERTS    a directory with tls.crt, tls.key and ca.crt
 package main
@@ -63,7 +64,7 @@ func main() {
 
 // config reads the silo's settings.
 func config(getenv func(string) string) (c silo.Config, err error) {
-	c = silo.Config{Grains: Grains(), Listen: getenv("LISTEN"), Join: getenv("JOIN"), DataDir: getenv("DATA"), Rejoin: true}
+	c = silo.Config{Grains: Grains(), Listen: getenv("LISTEN"), Join: getenv("JOIN"), Zone: getenv("ZONE"), DataDir: getenv("DATA"), Rejoin: true}
 	if dir := getenv("CERTS"); dir != "" {
 		c.TLS = silo.TLS{Cert: filepath.Join(dir, "tls.crt"), Key: filepath.Join(dir, "tls.key"), CA: filepath.Join(dir, "ca.crt")}
 		c.Operators = []string{"ops", "silo"} // by the common names of their certificates; siloctl in a pod has the silo's

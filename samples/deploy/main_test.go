@@ -102,7 +102,8 @@ func manifest(t *testing.T) map[string]string {
 func TestSettingsOfTheManifest(t *testing.T) {
 	t.Parallel()
 	set := manifest(t)
-	delete(set, "GOMEMLIMIT") // Go's own
+	delete(set, "GOMEMLIMIT")  // Go's own
+	set["ZONE"] = "eu-west-1a" // from the pod's label
 	c, err := config(func(name string) string {
 		value := set[name]
 		delete(set, name)
@@ -113,6 +114,7 @@ func TestSettingsOfTheManifest(t *testing.T) {
 	require.Equal(t, "10.0.0.1:7000", c.Listen)
 	require.Equal(t, "dns:visits-silos:7000", c.Join)
 	require.Equal(t, 3, c.Expect)
+	require.Equal(t, "eu-west-1a", c.Zone)
 	require.Equal(t, "/data/silo", c.DataDir)
 	require.Equal(t, "/certs/ca.crt", c.TLS.CA)
 

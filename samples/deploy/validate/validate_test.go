@@ -117,7 +117,13 @@ func TestManifest(t *testing.T) {
 	set, pod := m.silos.Spec, m.silos.Spec.Template.Spec
 	require.NotZero(t, m.budget.Spec.MaxUnavailable.IntValue())
 	chosen := labels.Set(set.Template.Labels)
-	for _, by := range []*meta.LabelSelector{set.Selector, m.budget.Spec.Selector, pod.TopologySpreadConstraints[0].LabelSelector} {
+	selectors := []*meta.LabelSelector{set.Selector, m.budget.Spec.Selector}
+	var spreadOver []string
+	for _, spread := range pod.TopologySpreadConstraints {
+		selectors, spreadOver = append(selectors, spread.LabelSelector), append(spreadOver, spread.TopologyKey)
+	}
+	require.Equal(t, []string{core.LabelTopologyZone, core.LabelHostname}, spreadOver)
+	for _, by := range selectors {
 		selector, err := meta.LabelSelectorAsSelector(by)
 		require.NoError(t, err)
 		require.True(t, selector.Matches(chosen))
@@ -159,8 +165,11 @@ func TestManifest(t *testing.T) {
 	}
 	env := map[string]string{}
 	for _, e := range server.Env {
-		env[e.Name] = e.Value
+		if env[e.Name] = e.Value; e.ValueFrom != nil {
+			env[e.Name] = e.ValueFrom.FieldRef.FieldPath
+		}
 	}
+	require.Equal(t, "metadata.labels['"+core.LabelTopologyZone+"']", env["ZONE"])
 	for _, mount := range server.VolumeMounts {
 		require.True(t, volumes[mount.Name])
 		require.True(t, strings.HasPrefix(env["DATA"], mount.MountPath+"/") || env["CERTS"] == mount.MountPath)
