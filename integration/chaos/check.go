@@ -239,7 +239,7 @@ type goodput struct {
 const (
 	// window is what goodput is measured in.
 	window = 5 * time.Second
-	// settling is how long after a fault's begin or end windows begin.
+	// settling is how long after a fault's end windows begin.
 	settling = 10 * time.Second
 	// warming is left out of the quiet time's begin.
 	warming = 2 * time.Second
@@ -273,14 +273,7 @@ func measureGoodput(ops []*operation, began int64, at []span, until time.Duratio
 	}
 	g.Quiet = rate(span{begin: warming, end: first})
 	free := func(w span) bool {
-		for _, f := range at {
-			for _, edge := range []time.Duration{f.begin, f.end} {
-				if edge < w.end && edge > w.begin-settling {
-					return false
-				}
-			}
-		}
-		return true
+		return !slices.ContainsFunc(at, func(f span) bool { return f.begin < w.end && f.end > w.begin-settling })
 	}
 	for begin := first; begin+window <= until; begin += time.Second {
 		w := span{begin: begin, end: begin + window}

@@ -215,6 +215,7 @@ func TestGoodputIsMeasuredAwayFromFaults(t *testing.T) {
 	require.InDelta(t, 100, g.Quiet, 1)
 	require.Equal(t, 6, g.Windows, "those that begin from 30 to 35 s")
 	require.InDelta(t, 0.8, g.Worst, 0.01)
+	require.Equal(t, 1, measureGoodput(ops, 0, []span{{9 * time.Second, 25 * time.Second, "a stalled disk"}}, 40*time.Second).Windows, "none lies within a fault")
 	at(40*time.Second, 45*time.Second, 10)
 	require.InDelta(t, 0.1, measureGoodput(ops, 0, faults, 45*time.Second).Worst, 0.01, "it does not recover")
 	for _, o := range ops {
