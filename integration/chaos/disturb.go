@@ -144,6 +144,9 @@ func (r *run) make(ctx context.Context, f fault) error {
 		}
 		return r.cutPower(ctx, f.For)
 	}
+	if f.Kind == lostZone {
+		return r.loseZone(ctx, f)
+	}
 	s := r.silos[f.Silo-1]
 	if f.Kind == restored {
 		return r.restore(ctx, s, f)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,7 @@ const random = "seeds"
 var phases = []phase{
 	{"kill", "SIGKILL of silos, the leader of the log among them: when do their grains answer elsewhere", 5 * time.Minute, true, killing},
 	{"stall", "the disk of a silo stalls, the leaders' too: when do calls succeed again, beside a killed silo", 5 * time.Minute, true, hanging},
+	{"zone", "each of three zones is lost in turn, with its two silos: when do calls succeed again, beside a killed silo", 5 * time.Minute, true, losingZones},
 	{"drain", "SIGTERM of silos: no call fails, and none is slow", 5 * time.Minute, true, draining},
 	{"rolling", "a restart of all, one after the other: no call fails that is made again where that is safe", 5 * time.Minute, true, rolling},
 	{"join", "a fourth silo comes to 100,000 active grains: when do those that move answer there", 6 * time.Minute, true, joining},
@@ -125,7 +127,7 @@ func (k *runs) run(ctx context.Context, e *experiment, r *run, script func(*run)
 	}
 	e.dirs = append(e.dirs, dir)
 	r.name, r.seed, r.mutate, r.dir, r.say = e.name, e.seed, e.mutate, dir, e.say
-	r.ledgers = e.ledgers
+	r.ledgers = cmp.Or(e.ledgers, r.ledgers)
 	k.result, err = r.perform(ctx, script(r))
 	return errors.Join(err, r.dropData())
 }

@@ -87,19 +87,21 @@ func (r *run) stallDisk(ctx context.Context, s *member, f fault) error {
 	return nil
 }
 
-// requireRecovery adds the bar.
-func requireRecovery(r *report.Report, name string, results ...*result) {
-	var killed, stalled []time.Duration
+func afterStall(r *result) []time.Duration { return r.AfterStall }
+
+// requireRecovery adds the bar for the recoveries from one kind of fault.
+func requireRecovery(r *report.Report, name string, after func(*result) []time.Duration, results ...*result) {
+	var killed, recovered []time.Duration
 	for _, res := range results {
 		if res != nil {
-			killed, stalled = append(killed, res.AfterKill...), append(stalled, res.AfterStall...)
+			killed, recovered = append(killed, res.AfterKill...), append(recovered, after(res)...)
 		}
 	}
 	slices.Sort(killed)
-	slices.Sort(stalled)
-	usual, longest := quantile(killed, 0.5), quantile(stalled, 1)
+	slices.Sort(recovered)
+	usual, longest := quantile(killed, 0.5), quantile(recovered, 1)
 	limit := 2*usual + diskTimeout
-	r.Require(name+": calls succeed again within, s", longest.Seconds(), fmt.Sprintf("<= %.1f", limit.Seconds()), len(killed) > 0 && len(stalled) > 0 && longest <= limit)
+	r.Require(name+": calls succeed again within, s", longest.Seconds(), fmt.Sprintf("<= %.1f", limit.Seconds()), len(killed) > 0 && len(recovered) > 0 && longest <= limit)
 	r.Figure(name+": after a killed silo they do within, p50, s", usual.Seconds())
 }
 
@@ -143,5 +145,5 @@ func hanging(ctx context.Context, e *experiment) error {
 
 func (h *hangs) sum(r *report.Report) {
 	h.runs.sum(r, "stalled disk")
-	requireRecovery(r, "stalled disk", h.result)
+	requireRecovery(r, "stalled disk", afterStall, h.result)
 }

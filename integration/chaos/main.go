@@ -1,6 +1,6 @@
 // Command chaos disturbs silo processes under load, and checks what they have done.
 //
-//	go run ./integration/chaos [--seed 1] [--seeds 1] [--duration 92s] [--only NAMES] [--short] [--ledgers N]
+//	go run ./integration/chaos [--seed 1] [--seeds 1] [--duration 98s] [--only NAMES] [--short] [--ledgers N]
 //		[--paced] [--together N] [--mutate NAME] [--json] [--keep]
 //
 // Its phases, which --only names, separated by commas:
@@ -8,9 +8,10 @@
 //	seeds      random faults: silos are killed, the leader of the log too, stopped and started, paused for a
 //	           moment, for longer than a lease, and for as long in the middle of a turn, cut off, delayed;
 //	           all lose power at once, with what was not synced; a byte of what one has stored is changed;
-//	           one comes back with an older copy of its directory; the disk of one stalls
+//	           one comes back with an older copy of its directory; the disk of one stalls; a zone is lost
 //	kill       how soon the grains of a killed silo answer elsewhere
 //	stall      how soon calls succeed again when the disk of a silo has stalled, beside a killed silo
+//	zone       how soon calls succeed again when two of six silos are lost with their zone, beside a killed silo
 //	drain      what calls notice of a silo that is told to end
 //	rolling    what calls notice of a restart of all silos, one after the other
 //	join       how soon 100,000 active grains answer where they belong when a fourth silo comes
@@ -32,7 +33,9 @@
 // successor; variables and accounts hold what was answered, once, and sets what blocks did to them, in the order
 // in which the blocks have committed; replicas are equal.
 //
-// With --ledgers the cluster has several ledgers, and transactions stay within one or span up to five. Seeds have a
+// Seeds of the whole duration have four silos in three zones, unless they are paced; others have three silos.
+//
+// With --ledgers the cluster has several ledgers, and transactions stay within one or span up to five. All seeds have a
 // fourth silo then, so that replicas of ledgers move when one is away.
 //
 // In seeds, transactions also come in rushes that all pass through one list: see shapes. With --paced further
@@ -109,7 +112,7 @@ const (
 	// shortestRun is the least duration that leaves time for a fault between the quiet and the calm.
 	shortestRun = 30 * time.Second
 	// wholeRun leaves time for every kind of fault.
-	wholeRun = 92 * time.Second
+	wholeRun = 98 * time.Second
 	// shortRun is the duration of a seed with --short.
 	shortRun = 35 * time.Second
 )
@@ -312,7 +315,10 @@ func one(ctx context.Context, o *options, seed uint64, results string, say func(
 		return nil, err
 	}
 	r := &run{name: fmt.Sprintf("seed %d", seed), seed: seed, duration: o.duration, ledgers: o.ledgers, mutate: o.mutate, paced: o.paced, power: true, dir: dir, say: say}
-	if o.ledgers > 0 { // so that no silo has all ledgers, and replicas move
+	if o.zoned() {
+		r.zones = fourSilos
+	}
+	if o.ledgers > 0 || o.zoned() { // so that no silo has all ledgers, and replicas move
 		r.spare, r.joined = 1, 1
 	}
 	res, err := runSeed(ctx, r)

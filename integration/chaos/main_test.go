@@ -29,9 +29,9 @@ func TestFlagsThatCannotBe(t *testing.T) {
 // good is a result that misses nothing.
 func good() *result {
 	res := &result{
-		Seed: 7, Operations: 40_000, Checked: 39_000, Walked: 4_000, Faults: map[kind]int{}, Goodput: goodput{Quiet: 500, Windows: 2, Worst: 0.9},
+		Seed: 7, Operations: 40_000, Checked: 39_000, Walked: 4_100, Faults: map[kind]int{}, Goodput: goodput{Quiet: 500, Windows: 2, Worst: 0.9},
 		Takeover:  map[string][]time.Duration{"silo": {time.Second}, "leader": {2 * time.Second}},
-		AfterKill: []time.Duration{3 * time.Second}, AfterStall: []time.Duration{21 * time.Second},
+		AfterKill: []time.Duration{3 * time.Second}, AfterStall: []time.Duration{21 * time.Second}, AfterZone: []time.Duration{21 * time.Second},
 	}
 	for _, k := range kinds {
 		res.Faults[k] = 1
@@ -52,8 +52,8 @@ func TestBarsThatAreMissedAreSaid(t *testing.T) {
 	}{
 		{"nothing", func(*result) {}, true},
 		{"a violation", func(r *result) { r.Violations = []violation{found(checkLinear, "by hand")} }, false},
-		{"everything is refused", func(r *result) { r.Checked = 30_665 }, false},
-		{"too few transactions", func(r *result) { r.Walked = 3_832 }, false},
+		{"everything is refused", func(r *result) { r.Checked = 32_665 }, false},
+		{"too few transactions", func(r *result) { r.Walked = 4_082 }, false},
 		{"too few at the hottest list", func(r *result) { r.Shapes[shapes[4].name] = 44 }, false},
 		{"no directory was restored", func(r *result) { r.Faults[restored] = 0 }, false},
 		{"no power cuts here", func(r *result) { r.Faults[powerCut], r.NoPower = 0, "no root" }, true},
@@ -63,6 +63,7 @@ func TestBarsThatAreMissedAreSaid(t *testing.T) {
 		{"goodput was not measured", func(r *result) { r.Goodput = goodput{} }, false},
 		{"grains are away for long", func(r *result) { r.Takeover["leader"] = []time.Duration{time.Second, 6 * time.Second} }, false},
 		{"a stalled disk stops calls for long", func(r *result) { r.AfterStall[0]++ }, false},
+		{"a lost zone stops calls for long", func(r *result) { r.AfterZone[0]++ }, false},
 		{"no recovery was measured", func(r *result) { r.AfterStall = nil }, false},
 		{"no takeover was measured", func(r *result) { r.Takeover = nil }, false},
 	} {

@@ -28,9 +28,16 @@ const (
 	damaged     kind = "flip-byte"     // a stop by request, one byte of the silo's files is changed, and a start
 	restored    kind = "restore"       // SIGKILL, and a start with an older copy of the directory, which must be refused
 	stalledDisk kind = "stall-disk"    // syncs do not return until the silo has ended by itself, and a start
+	lostZone    kind = "lose-zone"     // SIGKILL of all silos of the largest zone at once, and their start when calls succeed again
 )
 
-var kinds = []kind{killed, killedLead, restarted, paused, pausedLong, pausedTurn, cutBoth, cutOne, delayed, powerCut, damaged, restored, stalledDisk}
+var kinds = []kind{
+	killed, killedLead, restarted, paused, pausedLong, pausedTurn, cutBoth, cutOne, delayed, powerCut, damaged, restored, stalledDisk, lostZone,
+}
+
+// ofWholeRuns says that only seeds with time for all kinds have this one. A stalled disk takes as long as half of the others,
+// and a lost zone needs a fourth silo.
+func (k kind) ofWholeRuns() bool { return k == stalledDisk || k == lostZone }
 
 // spans are how long faults last.
 var spans = map[kind]struct{ least, most time.Duration }{
@@ -47,6 +54,7 @@ var spans = map[kind]struct{ least, most time.Duration }{
 	damaged:     {0, 500 * time.Millisecond},
 	restored:    {0, 500 * time.Millisecond},
 	stalledDisk: {0, 500 * time.Millisecond},
+	lostZone:    {3 * time.Second, 4 * time.Second},
 }
 
 // leastGap is the shortest time between two faults of a series.
@@ -77,6 +85,7 @@ type fault struct {
 	Turn   register.Kind `json:"turn,omitempty"`   // in whose middle a silo is paused
 	Random uint64        `json:"random,omitempty"` // chooses the byte that is changed
 	Hang   hang          `json:"hang,omitzero"`
+	Zone   string        `json:"zone,omitempty"`
 }
 
 func (f fault) String() string { return fmt.Sprintf("%6.2f s: %s", f.At.Seconds(), f.what()) }
@@ -86,6 +95,9 @@ func (f fault) what() string {
 	s := string(f.Kind)
 	if f.Silo != 0 {
 		s += fmt.Sprintf(" of silo %d", f.Silo)
+	}
+	if f.Zone != "" {
+		s += " " + f.Zone
 	}
 	s += fmt.Sprintf(" for %v", f.For.Round(time.Millisecond))
 	for _, w := range f.Ways {
@@ -118,9 +130,9 @@ type times struct {
 
 // The calm holds a window of goodput, which begins 10 s after the last fault has ended, whose silo needs a
 // while to be back; a series has every kind once.
-var usual = times{quiet: 8 * time.Second, calm: 17 * time.Second, cycle: 84 * time.Second}
+var usual = times{quiet: 8 * time.Second, calm: 17 * time.Second, cycle: 90 * time.Second}
 
-// brisk divides a paced run. It has no stalled disk, during which no pace can be kept up.
+// brisk divides a paced run. It has no stalled disk, during which no pace can be kept up, and no zones.
 var brisk = times{quiet: usual.quiet, calm: usual.calm, cycle: 62 * time.Second}
 
 // plan is the schedule of a run: the same for the same seed, duration and number of silos. Each series
@@ -144,7 +156,7 @@ func (t times) plan(seed uint64, d time.Duration, silos int) []fault {
 func (t times) series(r *rand.Rand, begin, end time.Duration, silos int) []fault {
 	order := slices.Clone(kinds)
 	if t == brisk || longest(order) > end-begin {
-		order = slices.DeleteFunc(order, func(k kind) bool { return k == stalledDisk }) // it takes as long as half of the others
+		order = slices.DeleteFunc(order, kind.ofWholeRuns)
 	}
 	r.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
 	if longest(order) > end-begin { // not all of them may fit
@@ -185,7 +197,7 @@ func (t times) series(r *rand.Rand, begin, end time.Duration, silos int) []fault
 // occupies is how long a fault keeps the next one off.
 func (f fault) occupies() time.Duration {
 	switch f.Kind {
-	case killed, killedLead, restarted, powerCut:
+	case killed, killedLead, restarted, powerCut, lostZone:
 		return f.For + comesBack
 	case damaged, restored: // it may refuse, and come back as an empty one
 		return f.For + comesBack + refusedWithin
@@ -212,6 +224,8 @@ func draw(r *rand.Rand, k kind, silos int) fault {
 	switch k {
 	case killedLead, powerCut:
 		f.Silo = 0
+	case lostZone:
+		f.Silo, f.Zone = 0, fourSilos[0]
 	case damaged:
 		f.Random = r.Uint64()
 	case stalledDisk:

@@ -19,7 +19,7 @@ func TestThePlanFollowsFromTheSeed(t *testing.T) {
 func TestEverySeriesHasEveryKindOfFaultAndACalm(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(500) {
-		for d, series := range map[time.Duration]int{wholeRun: 1, 10 * time.Minute: 7} {
+		for d, series := range map[time.Duration]int{wholeRun: 1, 10 * time.Minute: 6} {
 			all := plan(seed, d, silos)
 			had := map[kind]int{}
 			for _, f := range all {

@@ -30,6 +30,9 @@ func newReport(o *options) *report.Report {
 	if o.ledgers > 0 {
 		r.Environment += fmt.Sprintf("; %d ledgers, and a fourth silo in seeds", o.ledgers)
 	}
+	if o.zoned() {
+		r.Environment += "; four silos in three zones in seeds"
+	}
 	if o.paced {
 		r.Environment += fmt.Sprintf("; paced, %d seeds at once", min(o.together, o.seeds))
 	}
@@ -52,7 +55,8 @@ func sumSeeds(r *report.Report, o *options, results []*result) {
 	if o.paced {
 		sumPaced(r, o, results)
 	} else if o.whole() {
-		requireRecovery(r, "stalled disk, among other faults", results...)
+		requireRecovery(r, "stalled disk, among other faults", afterStall, results...)
+		requireRecovery(r, "lost zone, among other faults", afterZone, results...)
 	}
 }
 
@@ -164,6 +168,9 @@ func sumTransactions(r *report.Report, o *options, results []*result) {
 // whole: a seed is long enough for every kind of fault.
 func (o *options) whole() bool { return o.duration >= wholeRun }
 
+// zoned: the silos of a seed have zones, and one is lost.
+func (o *options) zoned() bool { return o.whole() && !o.paced }
+
 // sumFaults wants every kind of fault once for each seed, and in each a pause in the middle of a turn that is
 // longer than a lease.
 func sumFaults(r *report.Report, o *options, results []*result) {
@@ -180,7 +187,7 @@ func sumFaults(r *report.Report, o *options, results []*result) {
 				paused++
 			}
 		}
-		if !o.whole() || o.paced && k == stalledDisk {
+		if !o.whole() || o.paced && k.ofWholeRuns() {
 			r.Figure("faults: "+string(k), float64(n))
 			continue
 		}

@@ -45,6 +45,7 @@ type result struct {
 	Takeover   map[string][]time.Duration `json:"takeover"`            // by "silo" and "leader"
 	AfterKill  []time.Duration            `json:"afterKill,omitempty"` // recoveries
 	AfterStall []time.Duration            `json:"afterStall,omitempty"`
+	AfterZone  []time.Duration            `json:"afterZone,omitempty"`
 	Slowest    time.Duration              `json:"slowest"` // operation
 	Stalled    time.Duration              `json:"stalled"` // how long the clients' process stood still
 	Dir        string                     `json:"dir,omitempty"`
@@ -69,6 +70,7 @@ type run struct {
 	ledgers  int           // silo.Config.Ledgers; 0: one
 	spare    int           // silos that have a place and are started by the script
 	joined   int           // of those, the ones that run from the beginning
+	zones    []string      // of the silos, in their order; nil: they have none
 	places   int           // of clients beyond those
 	paced    bool          // see pace
 	power    bool          // all may lose it at once
@@ -206,9 +208,12 @@ func (r *run) start(ctx context.Context) error {
 			"--silo", strconv.Itoa(n), "--listen", net.JoinHostPort(direct.String(), strconv.Itoa(ports[i][0])),
 			"--advertise", r.addrs[i], "--join", r.join(), "--dir", s.dir, "--mutate", r.mutate, "--ledgers", strconv.Itoa(r.ledgers),
 		}
+		if r.zones != nil {
+			s.args = append(s.args, "--zone", r.zones[i])
+		}
 		r.silos = append(r.silos, s)
 	}
-	r.say("%s: start %d silos", r.name, silos)
+	r.say("%s: start %d silos", r.name, r.size())
 	errs := make([]error, silos)
 	each(silos, func(i int) { errs[i] = r.silos[i].start(ctx) })
 	if err := errors.Join(errs...); err != nil {

@@ -45,6 +45,7 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 	file := flags.String("journal", "", "where turns are noted")
 	fault := flags.String("mutate", "", "the safety check that is switched off")
 	ledgers := flags.Int("ledgers", 0, "among how many ledgers transactional state is divided")
+	zone := flags.String("zone", "", "where it runs")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -80,7 +81,7 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 	starting, started := context.WithTimeout(ctx, startWithin)
 	defer started()
 	s, err := silo.Start(starting, silo.Config{
-		Grains: hosted(journal), Listen: *listen, Advertise: *advertise, Join: *join, DataDir: *dir, Ledgers: *ledgers,
+		Grains: hosted(journal), Listen: *listen, Advertise: *advertise, Join: *join, DataDir: *dir, Ledgers: *ledgers, Zone: *zone,
 		Logger: slog.New(slog.NewTextHandler(stderr, nil)),
 	})
 	if err != nil {
