@@ -29,12 +29,14 @@ type row struct {
 }
 
 // rows happen to one cluster, in this order. The first two require that it has the first build.
+// The silos have zones from the row zones on.
 var rows = []row{
 	{"side-by-side", "old and new builds side by side, and the way back", false, (*trial).sideBySide},
 	{"next-build", "the next build, a wrong one, and an old device", false, (*trial).nextBuild},
 	{"limits", "input at and over the limits", true, (*trial).limits},
 	{"user-code", "user code is slow, hangs, panics or fails", false, (*trial).userCode},
 	{"broken", "something is broken right now", false, (*trial).broken},
+	{"zones", "the cluster grows into three zones, and loses one", false, (*trial).zones},
 	{"replace", "silos are added, drained and removed", false, (*trial).replace},
 	{"addresses", "all silos get new addresses", false, (*trial).addresses},
 	{"restore", "backup and restore", true, (*trial).restore},

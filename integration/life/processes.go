@@ -166,7 +166,12 @@ func (m *member) get(ctx context.Context, path string) (string, error) {
 }
 
 // settle waits until the silos that are up serve all slots. If all are up, the cluster must be healthy.
-func (p *processes) settle(ctx context.Context) (err error) {
+func (p *processes) settle(ctx context.Context) error {
+	return p.await(ctx, len(p.up()) == len(p.members))
+}
+
+// await waits until the silos that are up serve all slots, and perhaps until the cluster is healthy.
+func (p *processes) await(ctx context.Context, healthy bool) (err error) {
 	up := p.up()
 	if p.Operator != nil {
 		_ = p.Close() // its silos may be gone
@@ -195,7 +200,7 @@ func (p *processes) settle(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		return settled(r, len(up), len(up) == len(p.members))
+		return settled(r, len(up), healthy)
 	})
 }
 

@@ -13,12 +13,29 @@ import (
 )
 
 // join adds a silo to the running cluster.
-func (t *trial) join(ctx context.Context) error {
+func (t *trial) join(ctx context.Context, zone string) error {
+	return inOrder(func() error { return t.launchNew(ctx, zone) }, func() error { return t.silos.settle(ctx) })
+}
+
+func (t *trial) launchNew(ctx context.Context, zone string) error {
 	m, err := t.silos.add(t.build)
 	if err != nil {
 		return err
 	}
-	return inOrder(func() error { return t.silos.launch(ctx, m, t.silos.up()) }, func() error { return t.silos.settle(ctx) })
+	m.Zone = zone
+	return t.silos.launch(ctx, m, t.silos.up())
+}
+
+// retire drains a silo, and removes it.
+func (t *trial) retire(ctx context.Context, m *member) error {
+	return inOrder(
+		func() error {
+			return insist(ctx, "draining silo "+m.Addr, func(ctx context.Context) error { return t.silos.Drain(ctx, m.Addr, nil) })
+		},
+		func() error { return m.awaitEnd(ctx, "") },
+		func() error { return t.silos.settle(ctx) },
+		func() error { return t.remove(ctx, m) },
+		func() error { return t.silos.settle(ctx) })
 }
 
 // remove takes a silo that has ended out of the cluster for good.
@@ -35,20 +52,14 @@ func (t *trial) remove(ctx context.Context, m *member) error {
 func (t *trial) replace(ctx context.Context) error {
 	for i, m := range t.silos.members {
 		err := inOrder(
-			func() error { return t.join(ctx) },
+			func() error { return t.join(ctx, m.Zone) },
 			func() error {
 				if i > 0 {
 					return nil
 				}
 				return t.after(ctx, "a silo was added")
 			},
-			func() error {
-				return insist(ctx, "draining silo "+m.Addr, func(ctx context.Context) error { return t.silos.Drain(ctx, m.Addr, nil) })
-			},
-			func() error { return m.awaitEnd(ctx, "") },
-			func() error { return t.silos.settle(ctx) },
-			func() error { return t.remove(ctx, m) },
-			func() error { return t.silos.settle(ctx) })
+			func() error { return t.retire(ctx, m) })
 		if err != nil {
 			return err
 		}
@@ -127,6 +138,6 @@ func (t *trial) missingFile(ctx context.Context) error {
 		func() error { return m.awaitEnd(ctx, m.Dir) },
 		func() error { return t.silos.settle(ctx) },
 		func() error { return t.remove(ctx, m) },
-		func() error { delete(t.written, shop.OneReplica); return t.join(ctx) },
+		func() error { delete(t.written, shop.OneReplica); return t.join(ctx, m.Zone) },
 		func() error { return t.after(ctx, "a silo that lacked a file was replaced") })
 }
