@@ -1,5 +1,7 @@
 package wasm
 
+import "encoding/binary"
+
 // The instructions that this package looks for.
 const (
 	block    = 0x02
@@ -11,9 +13,13 @@ const (
 	brTable  = 0x0e
 	localGet = 0x20
 	localSet = 0x21
+	localTee = 0x22
 	i32Const = 0x41
+	i64Const = 0x42
+	i64Add   = 0x7c
 
 	noResult = 0x40 // the type of a block
+	i64      = 0x7e // the type of a local
 )
 
 // instruction is one instruction of a function.
@@ -24,6 +30,44 @@ type instruction struct {
 }
 
 func (i instruction) is(op byte, arg int) bool { return i.op == op && i.arg == arg }
+
+// body is one function of a code section.
+type body struct {
+	index  int    // in the section
+	groups int    // of locals
+	locals []byte // the groups, each with a count and a type
+	code   []instruction
+}
+
+// rewriteCode returns a code section with the functions that rewrite returns. The others stay as they are, and so do those with
+// unknown instructions.
+func rewriteCode(section []byte, rewrite func(body) ([]byte, bool)) ([]byte, error) {
+	r := reader{rest: section}
+	count := r.number()
+	out := binary.AppendUvarint(make([]byte, 0, len(section)), uint64(count))
+	for f := (body{}); f.index < count && !r.failed; f.index++ {
+		function := r.bytes()
+		in := reader{rest: function}
+		f.groups = in.number()
+		f.locals = in.rest
+		for n := f.groups; n > 0 && !in.failed; n-- {
+			in.number()
+			in.skip(1)
+		}
+		f.locals = f.locals[:len(f.locals)-len(in.rest)]
+		var ok bool
+		if f.code, ok = decodeCode(f.code[:0], in.rest); ok && !in.failed {
+			if other, ok := rewrite(f); ok {
+				function = other
+			}
+		}
+		out = appendBytes(out, function)
+	}
+	if r.failed || len(r.rest) > 0 {
+		return nil, errModule
+	}
+	return out, nil
+}
 
 // decodeCode appends the instructions of a function to code. It knows those that Go's compiler uses, and fails at others.
 func decodeCode(code []instruction, b []byte) (_ []instruction, ok bool) {
@@ -44,7 +88,7 @@ func decodeCode(code []instruction, b []byte) (_ []instruction, ok bool) {
 			}
 		case op == i32Const:
 			i.arg = int(uint32(r.wide()))
-		case op == 0x42: // i64.const
+		case op == i64Const:
 			r.wide()
 		case op == 0x43: // f32.const
 			r.skip(4)

@@ -64,11 +64,7 @@ func decodeData(section []byte) (segments []segment, _ error) {
 func encodeData(segments []segment) []byte {
 	b := binary.AppendUvarint(nil, uint64(len(segments)))
 	for _, s := range segments {
-		b = binary.AppendUvarint(append(b, 0, i32Const), uint64(s.address))
-		if last := &b[len(b)-1]; *last&0x40 != 0 { // that bit would be the sign
-			*last |= 0x80
-			b = append(b, 0)
-		}
+		b = appendSigned(append(b, 0, i32Const), uint64(s.address))
 		b = appendBytes(append(b, end), s.bytes)
 	}
 	return b

@@ -21,29 +21,9 @@ import (
 
 // shortenJumps returns a code section whose forward jumps are direct. A function of another form stays as it is.
 func shortenJumps(section []byte) ([]byte, error) {
-	r := reader{rest: section}
-	count := r.number()
-	out := binary.AppendUvarint(make([]byte, 0, len(section)), uint64(count))
-	var code []instruction
-	for ; count > 0 && !r.failed; count-- {
-		function := r.bytes()
-		body := reader{rest: function}
-		for locals := body.number(); locals > 0 && !body.failed; locals-- {
-			body.number()
-			body.skip(1)
-		}
-		var ok bool
-		if code, ok = decodeCode(code[:0], body.rest); ok && !body.failed {
-			if short, ok := shorten(slices.Clone(function[:len(function)-len(body.rest)]), code); ok {
-				function = short
-			}
-		}
-		out = appendBytes(out, function)
-	}
-	if r.failed || len(r.rest) > 0 {
-		return nil, errModule
-	}
-	return out, nil
+	return rewriteCode(section, func(f body) ([]byte, bool) {
+		return shorten(append(binary.AppendUvarint(nil, uint64(f.groups)), f.locals...), f.code)
+	})
 }
 
 // findSwitch returns where the loop and the br_table of a function are.

@@ -10,6 +10,8 @@ import (
 const (
 	header = "\x00asm\x01\x00\x00\x00"
 
+	typeSection      = 1
+	functionSection  = 3
 	codeSection      = 10
 	dataSection      = 11
 	dataCountSection = 12
@@ -23,14 +25,21 @@ func Optimize(module []byte) (_ []byte, err error) {
 		return nil, errModule
 	}
 	out, r := []byte(header), reader{rest: module[len(header):]}
+	var types, functions []byte
 	for len(r.rest) > 0 && !r.failed {
 		id := r.number()
 		section := r.bytes()
 		switch id {
 		case dataCountSection: // code would refer to segments by their numbers
 			return module, nil
+		case typeSection:
+			types = section
+		case functionSection:
+			functions = section
 		case codeSection:
-			section, err = shortenJumps(section)
+			if section, err = shortenJumps(section); err == nil {
+				section, err = relateReturns(section, goFunctions(types, functions))
+			}
 		case dataSection:
 			section, err = joinData(section)
 		}
@@ -47,6 +56,16 @@ func Optimize(module []byte) (_ []byte, err error) {
 
 func appendBytes(b, field []byte) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(field))), field...)
+}
+
+// appendSigned appends the immediate of a constant that is not negative.
+func appendSigned(b []byte, n uint64) []byte {
+	b = binary.AppendUvarint(b, n)
+	if last := &b[len(b)-1]; *last&0x40 != 0 { // that bit would be the sign
+		*last |= 0x80
+		b = append(b, 0)
+	}
+	return b
 }
 
 type reader struct {

@@ -1,0 +1,67 @@
+package wasm
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+)
+
+// Before each call, Go stores the return address: the number of the function, and below it that of the part. So no two
+// functions have the same bytes there, and calls compress badly. Here a function keeps its own address in local 1, and adds
+// the part to that. Browsers fold the sum into a constant again.
+
+const (
+	// firstFunction is the number that Go's linker gives the first function of the code section.
+	firstFunction = 0x1000
+	partBits      = 16
+
+	// goType is that of Go's functions: one parameter and one result, both i32. It is the first in the type section.
+	goType = "\x60\x01\x7f\x01\x7f"
+)
+
+// goFunctions says of each function whether it has goType. Local 1 is no parameter of those.
+func goFunctions(types, functions []byte) (is []bool) {
+	r := reader{rest: types}
+	if r.number(); !bytes.HasPrefix(r.rest, []byte(goType)) {
+		return nil
+	}
+	r = reader{rest: functions}
+	for n := r.number(); n > 0 && !r.failed; n-- {
+		is = append(is, r.number() == 0)
+	}
+	return is
+}
+
+// relateReturns returns a code section whose return addresses are relative. A constant that only looks like one keeps its value too.
+func relateReturns(section []byte, isGo []bool) ([]byte, error) {
+	return rewriteCode(section, func(f body) ([]byte, bool) {
+		own := uint64(firstFunction+f.index) << partBits
+		returns := func(i instruction) bool { return i.op == i64Const && i.natural()>>partBits == own>>partBits }
+		if f.index >= len(isGo) || !isGo[f.index] || !slices.ContainsFunc(f.code, returns) {
+			return nil, false
+		}
+		out := append(binary.AppendUvarint(nil, uint64(f.groups+1)), 1, i64)
+		out = append(out, f.locals...)
+		out = append(appendSigned(append(out, i64Const), own), localSet, 1)
+		for _, i := range f.code {
+			switch {
+			case returns(i):
+				out = append(appendSigned(append(out, localGet, 1, i64Const), i.natural()-own), i64Add)
+			case i.op >= localGet && i.op <= localTee && i.arg > 0:
+				out = binary.AppendUvarint(append(out, i.op), uint64(i.arg+1))
+			default:
+				out = append(out, i.bytes...)
+			}
+		}
+		return out, true
+	})
+}
+
+// natural returns the value of an i64.const, or 0 if that is negative.
+func (i instruction) natural() uint64 {
+	if i.bytes[len(i.bytes)-1]&0x40 != 0 {
+		return 0
+	}
+	r := reader{rest: i.bytes[1:]}
+	return r.wide()
+}
