@@ -54,6 +54,7 @@ type Report struct {
 type SiloReport struct {
 	ID   view.SiloID `json:"id"`
 	Addr string      `json:"addr"`
+	Zone string      `json:"zone,omitempty"` // silo.Config.Zone
 	// Incarnation names the last run of its process. It is text in JSON, which has no numbers of 64 bits.
 	Incarnation uint64 `json:"incarnation,string"`
 	// State is joining, active, leaving or dead in the newest membership, and absent for a store that it does not
@@ -359,7 +360,7 @@ func (in *inspection) report() *Report {
 	suspects, off := in.suspects(), trouble.CompareClocks(in.clocks)
 	for _, m := range newest.Members {
 		s := SiloReport{
-			ID: m.ID, Addr: m.Addr, Incarnation: m.Incarnation, State: cmp.Or(m.State, stateAbsent), Since: m.Since, Slots: m.Slots, Moving: m.Moving,
+			ID: m.ID, Addr: m.Addr, Zone: m.Zone, Incarnation: m.Incarnation, State: cmp.Or(m.State, stateAbsent), Since: m.Since, Slots: m.Slots, Moving: m.Moving,
 			Log: LogNone, Suspect: suspects[m.ID], Silent: in.silent[m.Addr],
 		}
 		switch m.Log {

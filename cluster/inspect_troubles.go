@@ -12,7 +12,7 @@ import (
 
 // Trouble is background work that has been failing for five seconds or longer. It ends when its cause does.
 type Trouble struct {
-	// Area is stream, provider, reminder, durable call, dead letter, saga, process, view, migration, timer, service or silo.
+	// Area is stream, provider, reminder, durable call, dead letter, saga, process, view, migration, timer, service, silo or zone.
 	// Name is the declared name of what fails.
 	Area string `json:"area"`
 	Name string `json:"name"`

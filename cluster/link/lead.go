@@ -205,20 +205,26 @@ func (l *Leader) guessOf(ledger, try int, turn *int) (LeaderAt, bool) {
 	return LeaderAt{ID: silos[(*turn-1)%len(silos)]}, true
 }
 
-// plan is where the ledgers should be among some silos.
+// plan is where the ledgers should be in a view.
 type plan struct {
-	among  []view.SiloID
+	view   *view.Table
 	placed [][]view.SiloID
 }
 
-// Placed is view.Ledgers.Place for a view. The answer must not be changed.
+// Placed is view.Ledgers.PlaceIn for a view. The answer must not be changed.
 func (l *Leader) Placed(v *view.Table) [][]view.SiloID {
-	p, among := l.plan.Load(), v.Staying()
-	if p == nil || !slices.Equal(p.among, among) {
-		p = &plan{among, l.Ledgers.Place(among)}
-		l.plan.Store(p)
+	p := l.plan.Load()
+	if p != nil && p.view == v {
+		return p.placed
 	}
-	return p.placed
+	next := &plan{view: v}
+	if p != nil && p.view.SameStaying(v) {
+		next.placed = p.placed
+	} else {
+		next.placed = l.Ledgers.PlaceIn(v)
+	}
+	l.plan.Store(next)
+	return next.placed
 }
 
 // detour names another silo in the place of one that could not be reached a moment ago, each in turn, which shall

@@ -74,6 +74,7 @@ type ReportMember struct {
 	Since       uint64
 	Labels      []view.Pair
 	Log         LogStanding
+	Zone        string
 }
 
 // LogStanding is what a silo's store is in the log, as far as the silo that tells has applied it.
@@ -153,7 +154,7 @@ func (r *Report) Append(b []byte) []byte {
 		for _, label := range m.Labels {
 			p = appendBytes(p, 9, appendText(appendText(nil, 1, label.Name), 2, label.Value))
 		}
-		b = appendBytes(b, 10, p)
+		b = appendBytes(b, 10, wire.AppendString(p, 10, m.Zone))
 	}
 	b = appendKindCounts(b, 11, r.Kinds)
 	for _, x := range r.Suspects {
@@ -288,6 +289,8 @@ func decodeReportMember(f wire.Field) (m ReportMember, err error) {
 			var label view.Pair
 			label, err = decodeLabel(f)
 			m.Labels = append(m.Labels, label)
+		case 10:
+			m.Zone, err = f.String()
 		}
 		return err
 	})

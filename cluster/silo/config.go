@@ -76,7 +76,7 @@ type Config struct {
 	// most 63 letters, digits, hyphens, underscores and dots. Set it on all silos. Default: no zone.
 	Zone string
 	// LeaderZone is the zone in which the leaders of the membership and of all ledgers are, while a silo there can lead.
-	// Choose the zone that is nearest to the callers. It requires Zone, and counts while all silos name the same.
+	// Choose the zone that is nearest to the callers. It requires Zone, and counts unless two silos name different ones.
 	// Default: leaders are in any zone.
 	LeaderZone string
 

@@ -146,7 +146,9 @@ func (m *membership) governOnce(ctx context.Context, group *consensus.Group, mem
 	}
 	if c, ok := e.Next(); ok {
 		m.change(ctx, group, c, members.Version)
+		return
 	}
+	m.leadFromZone(group, members, e)
 }
 
 // change changes a group's members as was decided from a version of them, and says whether that has worked.

@@ -103,6 +103,7 @@ func (s *run) watchHealth() {
 		s.health.Watch(log.Examine)
 	}
 	s.health.Watch(s.examineDisks)
+	s.health.Watch(s.examineZones)
 	if s.config.DataDir != "" {
 		s.loops.Go(s.probeStreams)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// Here the leader of each of several ledgers moves its replicas, and the lead, to where view.Ledgers.Place wants them.
+// Here the leader of each of several ledgers moves its replicas, and the lead, to where view.Ledgers.PlaceIn wants them.
 
 const (
 	// steadyTime is how long a leader waits after the placement has changed. Silos often come and go together.
@@ -27,7 +27,7 @@ func (s *run) governLedger(ctx context.Context, r *replica) {
 	tick := time.NewTicker(governEvery)
 	defer tick.Stop()
 	var wanted []view.SiloID
-	var since, failed time.Time
+	var since, failed, whole time.Time // whole: when no zone was awaited last
 	for {
 		s.views.Lull.Await(ctx.Done())
 		select {
@@ -37,7 +37,7 @@ func (s *run) governLedger(ctx context.Context, r *replica) {
 		}
 		if !r.group.IsLeader() {
 			r.feeds.close()
-			wanted = nil
+			wanted, whole = nil, time.Now()
 			continue
 		}
 		s.recallSilent(r)
@@ -47,10 +47,15 @@ func (s *run) governLedger(ctx context.Context, r *replica) {
 		if time.Since(since) < steadyTime {
 			continue
 		}
-		for s.changeReplicas(ctx, r, wanted) {
+		members, _ := r.group.Members()
+		awaits := s.roster(members, wanted).AwaitsZone()
+		if !awaits || whole.IsZero() {
+			whole = time.Now()
+		}
+		for (!awaits || time.Since(whole) > zoneTime(r.number)) && s.changeReplicas(ctx, r, wanted) {
 			s.recallSilent(r)
 		}
-		members, _ := r.group.Members()
+		members, _ = r.group.Members()
 		again := handOverAgain
 		if !slices.Contains(wanted, s.id) { // this silo may be stopping, and has only seconds for that
 			again /= 5

@@ -37,12 +37,13 @@ type fleet struct {
 	memory   map[int]*silo.Memory
 	up       map[int]*silo.Silo
 	operator *cluster.Operator
+	zones    []string // by silo
 }
 
 func fleetAddr(i int) string { return fmt.Sprintf("silo-%d:1", i) }
 
-func newFleet(t *testing.T, silos int, config silo.Config) *fleet {
-	f := &fleet{t: t, config: config, memory: map[int]*silo.Memory{}, up: map[int]*silo.Silo{}}
+func newFleet(t *testing.T, silos int, config silo.Config, zones ...string) *fleet {
+	f := &fleet{t: t, config: config, zones: zones, memory: map[int]*silo.Memory{}, up: map[int]*silo.Silo{}}
 	var addrs []string
 	var all []int
 	for i := range silos {
@@ -75,6 +76,9 @@ func (f *fleet) configOf(i int) silo.Config {
 	}
 	c := f.config
 	c.Advertise, c.Memory = fleetAddr(i), f.memory[i]
+	if i < len(f.zones) {
+		c.Zone = f.zones[i]
+	}
 	return c
 }
 

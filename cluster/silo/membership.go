@@ -60,7 +60,8 @@ type membership struct {
 
 	format format
 
-	absent map[string]time.Duration // of govern's goroutine: see goneFromData
+	absent map[string]time.Duration  // of govern's goroutine: see goneFromData
+	heirs  map[*consensus.Group]heir // likewise: see leadFromZone
 
 	serving chan struct{} // closed when the silo is active
 	left    chan struct{} // closed when the silo has left as it wanted to
@@ -77,7 +78,7 @@ func newMembership(m view.Member, times view.Times, detector view.DetectorConfig
 		self: m.Run, addr: m.Addr, now: now, views: views, node: node, log: log, times: times,
 		registry: view.NewRegistry(), keeper: keeper,
 		detector: view.NewDetector(detector, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))),
-		expelled: map[view.SiloID]bool{}, wake: make(chan struct{}, 1),
+		expelled: map[view.SiloID]bool{}, heirs: map[*consensus.Group]heir{}, wake: make(chan struct{}, 1),
 		serving: make(chan struct{}), left: make(chan struct{}), removed: make(chan struct{}),
 	}
 	ms.standing.Store(keeper.Standing())

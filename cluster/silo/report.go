@@ -50,7 +50,7 @@ func (s *run) serveReport(ctx context.Context, from actor.Peer, payload []byte) 
 		}
 		held, moving := v.Held(m.Run)
 		r.Members = append(r.Members, link.ReportMember{
-			ID: m.ID, Addr: m.Addr, Incarnation: m.Incarnation, State: m.State.String(), Slots: held, Moving: moving, Since: m.Since, Labels: m.Labels, Log: log,
+			ID: m.ID, Addr: m.Addr, Incarnation: m.Incarnation, State: m.State.String(), Slots: held, Moving: moving, Since: m.Since, Labels: m.Labels, Log: log, Zone: m.Zone(),
 		})
 	}
 	for _, store := range slices.Concat(stores.List, ledger.List) {

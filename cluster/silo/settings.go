@@ -65,6 +65,7 @@ func (s *run) asMember() view.Member {
 	m.Versions = append(m.Versions, variableVersions(s.kinds)...)
 	m.Versions = append(m.Versions, fieldVersions(s.kinds)...)
 	m.Versions = append(m.Versions, view.LackingVersions(lacking)...)
+	m.Versions = m.Versions[:min(len(m.Versions), view.MaxVersions)] // the last ones only make errors clearer
 	for name, value := range s.config.Labels {
 		m.Labels = append(m.Labels, view.Pair{Name: name, Value: value})
 	}

@@ -42,7 +42,7 @@ const (
 // offers remembers who has been offered everything.
 type offers struct {
 	mu      sync.Mutex // held during a pass
-	keepers []view.SiloID
+	keepers *view.Table
 	done    map[view.Run]bool // among those keepers
 	failing wire.Failing
 }
@@ -96,12 +96,8 @@ func (s *run) offerAll(ctx context.Context) (err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	t := s.views.Current()
-	var keepers []view.SiloID
-	for _, m := range t.Keepers() {
-		keepers = append(keepers, m.ID)
-	}
-	if !slices.Equal(keepers, o.keepers) {
-		o.keepers, o.done = keepers, map[view.Run]bool{}
+	if o.keepers == nil || !t.SameKeepers(o.keepers) {
+		o.keepers, o.done = t, map[view.Run]bool{}
 	}
 	for _, m := range t.Keepers() {
 		if m.ID == s.id || m.State != view.Active || o.done[m.Run] || !slices.Contains(m.Versions, history.Shown) {

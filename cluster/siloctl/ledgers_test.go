@@ -22,3 +22,12 @@ func TestStatusShowsEachLedger(t *testing.T) {
 	require.Regexp(t, `1\W+a:1\W+2\W+30\W+4\W+a:1, b:1 \(behind\), c:1 \(no vote\)`, out.String())
 	require.Regexp(t, `2\W+nobody\W+0\W+0\W+0\W+gone`, out.String())
 }
+
+func TestStatusShowsZones(t *testing.T) {
+	t.Parallel()
+	var out strings.Builder
+	printStatus(&out, &cluster.Report{Silos: []cluster.SiloReport{{Addr: "a:1", Zone: "west", State: "active"}, {Addr: "b:1", State: "dead", Silent: "refused"}}})
+	require.Regexp(t, `silo\W+zone\W+state`, out.String())
+	require.Regexp(t, `a:1\W+west\W+active`, out.String())
+	require.Regexp(t, `b:1\W+dead`, out.String())
+}

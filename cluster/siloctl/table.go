@@ -36,13 +36,20 @@ func printStatus(w io.Writer, r *cluster.Report) {
 		ledger = printable(r.LedgerLeader)
 	}
 	fmt.Fprintf(w, "cluster     %s\nhealth      %s\nmembership  %d\nleader      %s\nledger      %s\n%s\n", printable(r.Cluster), health, r.View, leader, ledger, undeclaredLine(r))
-	t := newTable("silo", "state", "answers", "membership", "applied", "slots", "disk", "version")
+	zoned := slices.ContainsFunc(r.Silos, func(s cluster.SiloReport) bool { return s.Zone != "" })
+	withZone := func(row table.Row, zone string) table.Row {
+		if zoned {
+			return slices.Insert(row, 1, any(zone))
+		}
+		return row
+	}
+	t := newTable(withZone(table.Row{"silo", "state", "answers", "membership", "applied", "slots", "disk", "version"}, "zone")...)
 	for _, s := range r.Silos {
 		row := table.Row{printable(s.Addr), printable(s.State), "yes", s.View, s.Applied, s.Slots, full(s.Disk), printable(s.Version)}
 		if s.Silent != "" {
 			row = table.Row{printable(s.Addr), printable(s.State), "no", none, none, s.Slots, none, none}
 		}
-		t.AppendRow(row)
+		t.AppendRow(withZone(row, printable(cmp.Or(s.Zone, none))))
 	}
 	render(w, t)
 	if len(r.Ledgers) > 0 {

@@ -174,7 +174,7 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 			l.runs[m.Run].over = true // its next run has the store: it asks again when this one is removed
 			return out
 		}
-		if err := l.table.AdmitsAt(l.cfg.Format(l.table), c.Member.ID, c.Member.Format()); err != nil {
+		if err := cmp.Or(l.table.AdmitsAt(l.cfg.Format(l.table), c.Member.ID, c.Member.Format()), l.table.admitsBuild(&c.Member)); err != nil {
 			return append(out, Reject{c.Member.Run, err})
 		}
 	}

@@ -70,6 +70,11 @@ func (t *Table) Staying() (silos []SiloID) {
 	return silos
 }
 
+// SameStaying says whether the same silos stay in two views, with the same zones. Then PlaceIn gives the same for both.
+func (t *Table) SameStaying(o *Table) bool {
+	return t.LeaderZone() == o.LeaderZone() && slices.EqualFunc(t.Staying(), o.Staying(), func(a, b SiloID) bool { return a == b && t.ZoneOf(a) == o.ZoneOf(b) })
+}
+
 // Place chooses the replicas of each ledger among silos. Element n-1 has those of ledger n, the leader first. The order
 // of silos does not matter.
 //
@@ -77,12 +82,23 @@ func (t *Table) Staying() (silos []SiloID) {
 // replicas, and most replicas stay where they are when a silo comes or goes.
 //
 // Founders compute the first replicas with it, each by itself: it must give the same answer in every build.
-func (l Ledgers) Place(silos []SiloID) [][]SiloID {
+// They do not know each other's zones: the replicas move to those afterwards.
+func (l Ledgers) Place(silos []SiloID) [][]SiloID { return l.place(&Table{}, silos) }
+
+// PlaceIn is Place among the silos that stay in a view. Each replica goes to a zone that has the fewest of that
+// ledger so far. The leaders are in the view's LeaderZone, if a silo stays there.
+func (l Ledgers) PlaceIn(t *Table) [][]SiloID { return l.place(t, t.Staying()) }
+
+func (l Ledgers) place(t *Table, silos []SiloID) [][]SiloID {
 	silos = slices.Sorted(slices.Values(silos))
 	p := placement{seats: make([][]int, l.Count), load: make([]int, len(silos))}
+	var zones []domain
+	leaders := t.LeaderZone()
 	for _, id := range silos {
-		p.seeds = append(p.seeds, seedOf(id))
+		zones = append(zones, t.domainOf(id))
+		p.seeds, p.zones = append(p.seeds, seedOf(id)), append(p.zones, slices.Index(zones, t.domainOf(id)))
 	}
+	p.leaders = slices.Index(zones, domain{zone: leaders})
 	if len(silos) > 0 {
 		p.fill(1)
 		p.even(0)
@@ -103,18 +119,36 @@ type placement struct {
 	seeds []uint64 // by silo
 	load  []int    // by silo
 	seats [][]int  // the silos of each ledger
+	zones []int    // by silo: the first silo of its zone
+
+	leaders int // their zone; -1: any
+}
+
+// crowd is how badly a silo fits a seat of a ledger: how many of the other seats are in its zone. The first seat
+// belongs into the leaders' zone.
+func (p *placement) crowd(seats []int, seat, silo int) (n int) {
+	if seat == 0 && p.leaders >= 0 && p.zones[silo] != p.leaders {
+		return 1
+	}
+	for i, other := range seats {
+		if i != seat && p.zones[other] == p.zones[silo] {
+			n++
+		}
+	}
+	return n
 }
 
 func (p *placement) weight(ledger, silo int) uint64 { return mix(p.seeds[silo], uint64(ledger)) }
 
-// fill gives each ledger its heaviest silos until it has n.
+// fill gives each ledger the heaviest of the silos that fit best, until it has n.
 func (p *placement) fill(n int) {
 	for ledger := range p.seats {
 		for len(p.seats[ledger]) < n {
-			best := -1
+			best, least, seats := -1, 0, p.seats[ledger]
 			for silo := range p.seeds {
-				if !slices.Contains(p.seats[ledger], silo) && (best < 0 || p.weight(ledger, silo) > p.weight(ledger, best)) {
-					best = silo
+				crowd := p.crowd(seats, len(seats), silo)
+				if !slices.Contains(seats, silo) && (best < 0 || crowd < least || crowd == least && p.weight(ledger, silo) > p.weight(ledger, best)) {
+					best, least = silo, crowd
 				}
 			}
 			p.seats[ledger] = append(p.seats[ledger], best)
@@ -123,7 +157,8 @@ func (p *placement) fill(n int) {
 	}
 }
 
-// even moves replicas to silos that have at least two fewer, while there are any. The first seats of a ledger stay.
+// even moves replicas to silos that have at least two fewer and fit as well, while there are any. The first seats of a
+// ledger stay.
 func (p *placement) even(fixed int) {
 	for {
 		var seat *int
@@ -132,7 +167,7 @@ func (p *placement) even(fixed int) {
 			for i := fixed; i < len(seats); i++ {
 				for silo := range p.seeds {
 					g := p.load[seats[i]] - p.load[silo]
-					if g < gap || slices.Contains(seats, silo) {
+					if g < gap || slices.Contains(seats, silo) || p.crowd(seats, i, silo) > p.crowd(seats, i, seats[i]) {
 						continue
 					}
 					if w := p.weight(ledger, silo); g > gap || w >= heaviest {

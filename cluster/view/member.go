@@ -93,6 +93,9 @@ const (
 	maxName    = 1 << 8  // bytes of an id, an address, a kind, a label
 )
 
+// MaxVersions is how many versions a member can show.
+const MaxVersions = maxPairs
+
 // normal returns m with sorted lists, its own, or says what is wrong with it.
 func (m Member) normal() (Member, error) {
 	m.Kinds = slices.Compact(slices.Sorted(slices.Values(m.Kinds)))

@@ -2,6 +2,7 @@ package view
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -25,14 +26,13 @@ func (t *Table) Keepers() []Member {
 // Replicas returns the n members on which a variable is kept, those with the highest weight first:
 // rendezvous hashing over Keepers, some of which may be down. wire.Everywhere, or more than there are,
 // stands for all of them. It costs one look at each keeper, and sorts n.
+//
+// With zones, the best keeper of each zone comes first, then the second best of each, and so on. The first
+// replica is the same as without zones. A keeper that comes makes no other one a replica.
 func (t *Table) Replicas(variable wire.ID, n int) []Member {
 	h, n := hash(variable), t.replicas(n)
-	type ranked struct {
-		weight uint64
-		at     int
-	}
-	before := func(a, b ranked) int {
-		return cmp.Or(cmp.Compare(b.weight, a.weight), cmp.Compare(a.at, b.at)) // members are sorted by ID
+	if t.zoned {
+		return t.spread(h, n)
 	}
 	best := make([]ranked, 0, n+1)
 	for _, k := range t.keep {
@@ -50,6 +50,50 @@ func (t *Table) Replicas(variable wire.ID, n int) []Member {
 		replicas[i] = t.Members[r.at]
 	}
 	return replicas
+}
+
+// ranked is a keeper with its weight for a variable.
+type ranked struct {
+	weight uint64
+	at     int
+}
+
+// before orders keepers, the best first. Members are sorted by ID.
+func before(a, b ranked) int { return cmp.Or(cmp.Compare(b.weight, a.weight), cmp.Compare(a.at, b.at)) }
+
+// spread is Replicas with zones, for the hash of a variable.
+func (t *Table) spread(h uint64, n int) []Member {
+	replicas := make([]Member, 0, n)
+	var few [8]ranked
+	taken := few[:0] // the last of each zone; in the first round, a weight before all
+	for range t.groups {
+		taken = append(taken, ranked{math.MaxUint64, -1})
+	}
+	for len(replicas) < n {
+		var some [8]ranked
+		round := some[:0]
+		for zone, keepers := range t.groups {
+			best := ranked{at: -1}
+			for _, k := range keepers {
+				if r := (ranked{mix(k.seed, h), k.at}); taken[zone].beats(r) && (best.at < 0 || r.beats(best)) {
+					best = r
+				}
+			}
+			if best.at >= 0 {
+				taken[zone], round = best, append(round, best)
+			}
+		}
+		slices.SortFunc(round, before)
+		for _, r := range round[:min(len(round), n-len(replicas))] {
+			replicas = append(replicas, t.Members[r.at])
+		}
+	}
+	return replicas
+}
+
+// beats says that r comes before o.
+func (r ranked) beats(o ranked) bool {
+	return r.weight > o.weight || r.weight == o.weight && r.at < o.at
 }
 
 // IsReplica says whether Replicas has a member. It allocates nothing.
@@ -71,13 +115,28 @@ func (t *Table) WouldBeReplica(variable wire.ID, n int, id SiloID) bool {
 // rank is how many keepers come before the member at an index, for a variable.
 func (t *Table) rank(variable wire.ID, at int) (better int) {
 	h := hash(variable)
-	own := mix(seedOf(t.Members[at].ID), h)
-	for _, k := range t.keep {
-		if w := mix(k.seed, h); w > own || w == own && k.at < at {
+	own := ranked{mix(seedOf(t.Members[at].ID), h), at}
+	if !t.zoned {
+		return own.beatenBy(t.keep, h)
+	}
+	round := own.beatenBy(t.groupOf[at], h)
+	for _, keepers := range t.groups {
+		better += min(len(keepers), round)
+		if own.beatenBy(keepers, h) > round { // the zone's keeper of that round is better
 			better++
 		}
 	}
 	return better
+}
+
+// beatenBy counts the keepers that come before r, for the hash of a variable.
+func (r ranked) beatenBy(keepers []keeper, h uint64) (n int) {
+	for _, k := range keepers {
+		if (ranked{mix(k.seed, h), k.at}).beats(r) {
+			n++
+		}
+	}
+	return n
 }
 
 // replicas is how many members a variable is kept on whose declaration says n.

@@ -7,7 +7,7 @@ type Roster struct {
 	Table   *Table
 	Servers []Server // the configuration of now
 	Leader  SiloID
-	// Wanted are the silos that [Ledgers.Place] has chosen; Replicas is how many it chooses where there are enough.
+	// Wanted are the silos that [Ledgers.PlaceIn] has chosen; Replicas is how many it chooses where there are enough.
 	Wanted   []SiloID
 	Replicas int
 	// Addr is the consensus listener of a member.
@@ -110,7 +110,7 @@ func (r Roster) demote() (VoterChange, bool) {
 	helps := r.voters(r.wants) == len(r.Wanted) && living/2 != all/2
 	for _, answers := range []bool{false, true} {
 		for _, s := range r.Servers {
-			if !s.Voting || s.ID == r.Leader || r.wants(s.ID) || r.answers(s.ID) != answers || answers && 2*(answering-1) <= all-1 {
+			if !s.Voting || s.ID == r.Leader || r.wants(s.ID) || r.answers(s.ID) != answers || answers && (2*(answering-1) <= all-1 || r.thins(s.ID)) {
 				continue
 			}
 			if all > r.Replicas || !r.lives(s.ID) && (helps || r.Gone(s.ID)) {
@@ -119,6 +119,29 @@ func (r Roster) demote() (VoterChange, bool) {
 		}
 	}
 	return VoterChange{}, false
+}
+
+// thins says that another voter should go first, because its zone has more voters. That may be the leader, which hands over.
+func (r Roster) thins(id SiloID) bool {
+	voters := slices.DeleteFunc(slices.Clone(r.Servers), func(s Server) bool { return !s.Voting })
+	return r.Table.Zoned() && slices.ContainsFunc(voters, func(s Server) bool {
+		return !r.wants(s.ID) && r.Table.beside(s.ID, voters) > r.Table.beside(id, voters)
+	})
+}
+
+// AwaitsZone says that a voter is in a lost zone, and that all other voters stay. Then the ledger can wait a while for the zone.
+func (r Roster) AwaitsZone() (lost bool) {
+	for _, s := range r.Servers {
+		m, _ := r.Table.Member(s.ID)
+		switch {
+		case !s.Voting, m.State == Active, m.State == Joining:
+		case r.Table.ZoneLost(s.ID) && !r.Gone(s.ID) && !r.answers(s.ID): // one that answers has left, and waits to be replaced
+			lost = true
+		default:
+			return false
+		}
+	}
+	return lost
 }
 
 func (r Roster) promote() (VoterChange, bool) {

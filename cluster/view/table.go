@@ -25,6 +25,10 @@ type Table struct {
 	kinds map[string]*pool
 	seats map[seat]int // of the living
 	keep  []keeper     // those that variables are kept on, by ID
+
+	zoned   bool
+	groups  [][]keeper // the keepers of each zone; nil unless zoned
+	groupOf [][]keeper // that of each member's zone
 }
 
 // pool is the slots of some kinds. It is immutable once its table is made.
@@ -233,6 +237,7 @@ func (t *Table) index() {
 			t.keep = append(t.keep, keeper{seedOf(m.ID), i})
 		}
 	}
+	t.indexZones()
 }
 
 // Diff is what differs between two views.

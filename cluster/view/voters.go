@@ -65,12 +65,14 @@ type Electorate struct {
 // has died is replaced; while there is nobody to replace it with, it keeps its vote if taking that away would
 // let no further failure pass, because it may come back and vote.
 //
+// Voters are spread over zones: see voters_zones.go.
+//
 // To be removed is for good, so a voter is demoted first, whatever became of it, and a store without a vote
 // stays a replica, at little cost, until it is Gone: when it comes back it has its log, catches up and may be
 // given a vote again.
 func (e Electorate) Next() (VoterChange, bool) {
 	s := e.survey()
-	for _, step := range []func(survey) (VoterChange, bool){e.add, e.drop, e.promote, e.bury, e.demote} {
+	for _, step := range []func(survey) (VoterChange, bool){e.add, e.drop, e.promote, e.bury, e.demote, e.exchange} {
 		if c, ok := step(s); ok {
 			return c, true
 		}
@@ -86,6 +88,7 @@ type survey struct {
 	dead    []Server // voters whose last run has ended, and those that are gone
 	ready   []Server // non-voters that may be promoted
 	want    int      // voters
+	held    SiloID   // among serving, although it is dead: see hold
 }
 
 func (e Electorate) survey() survey {
@@ -106,6 +109,7 @@ func (e Electorate) survey() survey {
 	if s.want > 2 && s.want%2 == 0 {
 		s.want--
 	}
+	s.want = e.spreadable(s.want)
 	for _, v := range slices.SortedFunc(slices.Values(e.Servers), func(a, b Server) int { return cmp.Compare(a.ID, b.ID) }) {
 		s.servers[v.ID] = v
 		m, known := e.Table.Member(v.ID)
@@ -120,6 +124,7 @@ func (e Electorate) survey() survey {
 			s.ready = append(s.ready, v)
 		}
 	}
+	e.hold(&s)
 	return s
 }
 
@@ -148,7 +153,8 @@ func (e Electorate) promote(s survey) (VoterChange, bool) {
 	if len(s.serving) >= s.want || len(s.ready) == 0 {
 		return VoterChange{}, false
 	}
-	return VoterChange{PromoteVoter, s.ready[0].ID, s.ready[0].Addr}, true
+	v := e.candidate(s)
+	return VoterChange{PromoteVoter, v.ID, v.Addr}, true
 }
 
 // gone says that a store that is no member any more will not come back.
@@ -177,10 +183,12 @@ func (e Electorate) demote(s survey) (VoterChange, bool) {
 	}
 	candidates := s.leaving
 	if len(s.serving) > s.want && len(s.dead) == 0 && s.allCame(e.Table) {
-		candidates = append(slices.Clone(s.serving), s.leaving...)
+		candidates = slices.Clone(s.serving)
+		slices.SortStableFunc(candidates, func(a, b Server) int { return cmp.Compare(e.crowd(s, a.ID, 0), e.crowd(s, b.ID, 0)) })
+		candidates = append(candidates, s.leaving...)
 	}
 	for _, v := range slices.Backward(candidates) {
-		if v.ID != e.Leader {
+		if v.ID != e.Leader && v.ID != s.held {
 			return VoterChange{Op: DemoteVoter, ID: v.ID}, true
 		}
 	}

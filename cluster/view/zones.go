@@ -1,6 +1,11 @@
 package view
 
-import "strings"
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
 
 // A member shows its zone in a version, which earlier builds pass on without reading it. A member without a zone shows
 // the version too, empty: that says that its build knows zones.
@@ -28,4 +33,149 @@ func (m *Member) zones() (zone, leaders string, known bool) {
 		}
 	}
 	return "", "", false
+}
+
+// KnowsZones says whether the member's build places by zones.
+func (m *Member) KnowsZones() bool {
+	_, _, known := m.zones()
+	return known
+}
+
+// Zoned says whether zones count in this view: of the members that live or vote, one names a zone, and all know zones.
+//
+// An earlier build ends that when it joins, before it keeps anything. So replicas of variables go back to where that
+// build expects them in a view of their own, and it hears of them as of any earlier change.
+func (t *Table) Zoned() bool { return t.zoned }
+
+// ZoneOf is the zone by which a silo is placed: "" if it names none, or while the view is not Zoned. Such a silo counts as
+// a zone of its own. So replicas move little by little while the silos get their zones.
+func (t *Table) ZoneOf(id SiloID) string {
+	if !t.zoned {
+		return ""
+	}
+	if at, ok := t.find(id); ok {
+		return t.Members[at].Zone()
+	}
+	return ""
+}
+
+// LeaderZone is the zone in which the silos want their leaders: "" if none names one, or while they disagree.
+func (t *Table) LeaderZone() string {
+	if all := t.LeaderZones(); t.zoned && len(all) == 1 {
+		return all[0]
+	}
+	return ""
+}
+
+// LeaderZones lists the zones in which living members want their leaders.
+func (t *Table) LeaderZones() (all []string) {
+	for i := range t.Members {
+		if _, zone, _ := t.Members[i].zones(); t.Members[i].Alive() && zone != "" && !slices.Contains(all, zone) {
+			all = append(all, zone)
+		}
+	}
+	return all
+}
+
+// ZoneLost says that a silo has a zone, and no member lives there.
+func (t *Table) ZoneLost(id SiloID) bool {
+	zone := t.ZoneOf(id)
+	return zone != "" && !slices.ContainsFunc(t.Members, func(m Member) bool { return m.Alive() && m.Zone() == zone })
+}
+
+// domain is what fails together: a zone, or a silo that has none.
+type domain struct {
+	zone string
+	silo SiloID
+}
+
+func (t *Table) domainOf(id SiloID) domain {
+	if zone := t.ZoneOf(id); zone != "" {
+		return domain{zone: zone}
+	}
+	return domain{silo: id}
+}
+
+// indexZones finds out whether zones count, and groups the keepers by them.
+func (t *Table) indexZones() {
+	t.zoned, t.groups, t.groupOf = false, nil, nil
+	named := false
+	for i := range t.Members {
+		if m := &t.Members[i]; m.Alive() || m.Voter {
+			if !m.KnowsZones() {
+				return
+			}
+			named = named || m.Zone() != ""
+		}
+	}
+	if t.zoned = named; !named {
+		return
+	}
+	var groups [][]keeper
+	numbers := map[domain]int{}
+	for _, k := range t.keep {
+		d := t.domainOf(t.Members[k.at].ID)
+		if _, has := numbers[d]; !has {
+			numbers[d], groups = len(groups), append(groups, nil)
+		}
+		groups[numbers[d]] = append(groups[numbers[d]], k)
+	}
+	t.groups = groups
+	for i := range t.Members {
+		var own []keeper
+		if n, has := numbers[t.domainOf(t.Members[i].ID)]; has {
+			own = groups[n]
+		}
+		t.groupOf = append(t.groupOf, own)
+	}
+}
+
+// SameKeepers says whether two views keep variables on the same silos in the same zones. Then each variable has the same
+// replicas in both.
+func (t *Table) SameKeepers(o *Table) bool {
+	return slices.EqualFunc(t.keep, o.keep, func(a, b keeper) bool {
+		id := t.Members[a.at].ID
+		return id == o.Members[b.at].ID && t.ZoneOf(id) == o.ZoneOf(id)
+	})
+}
+
+// MostReplicas is how many of its n replicas a variable has on some silos, at most. Those that are no keepers count as if
+// they were.
+func (t *Table) MostReplicas(n int, silos []SiloID) (most int) {
+	all, some := map[domain]int{}, map[domain]int{}
+	for _, k := range t.keep {
+		if id := t.Members[k.at].ID; !slices.Contains(silos, id) {
+			all[t.domainOf(id)]++
+		}
+	}
+	for _, id := range silos {
+		all[t.domainOf(id)]++
+		some[t.domainOf(id)]++
+	}
+	if n = cmp.Or(n, DefaultReplicas); n < 0 {
+		return len(silos)
+	}
+	for round := 0; n > 0 && round < len(silos); round++ { // in each, every zone gives one replica
+		seats, theirs := 0, 0
+		for d, size := range all {
+			if size > round {
+				seats++
+			}
+			if some[d] > round {
+				theirs++
+			}
+		}
+		most, n = most+min(theirs, n), n-seats
+	}
+	return most
+}
+
+// admitsBuild refuses a voter that comes back with a build without zones, while those decide where variables are. It is a keeper
+// already. So it would not notice that its variables are others now, and would serve them empty. It is let in once another silo
+// has its vote.
+func (t *Table) admitsBuild(m *Member) error {
+	if was, _ := t.Member(m.ID); !was.Voter || m.KnowsZones() || len(t.groups) <= 1 || len(t.groups) == len(t.keep) {
+		return nil
+	}
+	return fmt.Errorf("silo %s has a build without zones, and keeps variables that are placed by zones: start it with the build of the other silos. To go back to its build, first restart all silos without Config.Zone", m.Addr)
 }

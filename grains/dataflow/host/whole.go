@@ -56,13 +56,13 @@ func (h *Host) reachable(kind string, unheard int) bool {
 	if !k.Family {
 		replicas = v.Replicas(wire.NewID(kind, ""), k.Replicas)
 	}
-	down := 0
+	var down []view.SiloID
 	for _, m := range replicas {
 		if !m.Alive() {
-			down++
+			down = append(down, m.ID)
 		}
 	}
-	if down == len(replicas) {
+	if len(down) == len(replicas) {
 		return false
 	}
 	for _, m := range v.Members {
@@ -70,10 +70,10 @@ func (h *Host) reachable(kind string, unheard int) bool {
 		former := !m.Keeps() && (k.Family || v.WouldBeReplica(wire.NewID(kind, ""), k.Replicas, m.ID))
 		// One that has left has handed over, unless it was the only replica.
 		if former && (copies == 1 || h.losses.has(m.ID)) && h.mayReturn(m) {
-			down++
+			down = append(down, m.ID)
 		}
 	}
-	return copies < 0 || down+unheard < copies
+	return copies < 0 || v.MostReplicas(copies, down)+unheard < copies
 }
 
 func outOfReach(kind string) error {

@@ -1,13 +1,16 @@
 package host
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
+	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -38,4 +41,23 @@ func TestOnlyRunsThatDidNotLeaveAreLost(t *testing.T) {
 	}
 	require.True(t, l.has(killed.ID))
 	require.False(t, l.has(left.ID))
+}
+
+func TestAFamilyIsInReachWithoutOneZone(t *testing.T) {
+	t.Parallel()
+	kind := variable.CounterKindBy(variable.By[string](variable.Counter("counts")))
+	for dead, want := range map[string]bool{"aaa": true, "aaabbb": true, "abc": false} {
+		var members []view.Member
+		left := dead
+		for i, zone := range strings.Split("aaabbbccc", "") {
+			m := view.Member{Run: view.Run{ID: view.SiloID(fmt.Sprint(i))}, Voter: true, Versions: []view.Pair{view.ZoneVersion(zone, "")}}
+			if rest, dies := strings.CutPrefix(left, zone); dies {
+				m.State, left = view.Dead, rest
+			}
+			members = append(members, m)
+		}
+		h := &Host{Follower: &Follower{kinds: map[string]wire.Kind{kind.Name(): kind}}, config: Config{Views: &view.Holder{}}}
+		h.config.Views.Set(view.Frozen(1, nil, members...))
+		require.Equal(t, want, h.reachable(kind.Name(), 0), dead)
+	}
 }

@@ -214,7 +214,7 @@ func (c *Client) keys(ctx context.Context, family string, self view.SiloID, here
 		mu     sync.Mutex
 		keys   []string
 		errs   []error
-		silent int // silos that are down or do not answer
+		silent []view.SiloID // they are down, or do not answer
 	)
 	keepers := v.Keepers()
 	for _, s := range keepers {
@@ -226,7 +226,7 @@ func (c *Client) keys(ctx context.Context, family string, self view.SiloID, here
 			mu.Unlock()
 		case !s.Alive():
 			mu.Lock()
-			silent++
+			silent = append(silent, s.ID)
 			mu.Unlock()
 		default:
 			asking.Go(func() {
@@ -235,7 +235,7 @@ func (c *Client) keys(ctx context.Context, family string, self view.SiloID, here
 				mu.Lock()
 				defer mu.Unlock()
 				if err != nil {
-					silent++
+					silent = append(silent, s.ID)
 					errs = append(errs, err)
 				}
 				if !slices.IsSorted(theirs) {
@@ -253,10 +253,10 @@ func (c *Client) keys(ctx context.Context, family string, self view.SiloID, here
 	if replicas < 0 || replicas > len(keepers) {
 		replicas = len(keepers)
 	}
-	if len(errs) > 0 && silent >= replicas { // all replicas of some variable may be among them
+	if len(errs) > 0 && v.MostReplicas(replicas, silent) >= replicas { // all replicas of some variable may be among them
 		return nil, fmt.Errorf("keys of %s: %w", family, errors.Join(errs...))
 	}
-	if silent == len(keepers) {
+	if len(silent) == len(keepers) {
 		return nil, fmt.Errorf("keys of %s: no silo is up: %w", family, wire.ErrNotExecuted)
 	}
 	return keys, nil

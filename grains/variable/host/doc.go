@@ -20,7 +20,7 @@
 //
 // # Placement
 //
-// A variable is at the silos that the view ranks highest for it, down or not. Besides, a silo may follow
+// A variable is at the silos that the view ranks highest for it, down or not, zone by zone. Besides, a silo may follow
 // a kind or a share of it (follow.go): it then keeps copies that no write waits for. A silo that ceases to be a
 // replica hands over what it has and the others have not (former.go). A new replica
 // counts, for what it was none of before, once it has heard from a quorum of the replicas before it, or from

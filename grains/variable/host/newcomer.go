@@ -201,10 +201,12 @@ func (h *Host) arrive(old *placing, v *view.Table) []*arrival {
 }
 
 // brings says whether self may be a replica by a view of what it was none before: it kept nothing, or others that
-// did are gone. What it became a replica of it hears of even if it ceases to be one, for those that come after it.
+// did are gone, or in other zones. What it became a replica of it hears of even if it ceases to be one, for those that
+// come after it.
 func brings(before, v *view.Table, self view.SiloID) bool {
 	keeps := func(t *view.Table, id view.SiloID) bool { m, ok := t.Member(id); return ok && m.Keeps() }
-	return keeps(v, self) && (!keeps(before, self) || slices.ContainsFunc(before.Keepers(), func(m view.Member) bool { return !keeps(v, m.ID) }))
+	gone := func(m view.Member) bool { return !keeps(v, m.ID) || before.ZoneOf(m.ID) != v.ZoneOf(m.ID) }
+	return keeps(v, self) && (!keeps(before, self) || slices.ContainsFunc(before.Keepers(), gone))
 }
 
 // settle takes what this silo has yet to hear, and stores who keeps variables when that is nothing. The caller holds
@@ -219,7 +221,7 @@ func (h *Host) settle(next *placing) {
 		}
 		return
 	}
-	same := len(before.arrivals) == 0 && slices.EqualFunc(next.view.Keepers(), h.settled.Keepers(), func(a, b view.Member) bool { return a.ID == b.ID })
+	same := len(before.arrivals) == 0 && next.view.SameKeepers(h.settled)
 	if same || next.view.Number <= h.settled.Number {
 		return
 	}

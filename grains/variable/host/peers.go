@@ -225,7 +225,7 @@ func (h *Host) onView(v *view.Table) {
 			delete(next.theirs, s.ID) // a new run tells anew
 		}
 	}
-	moved := old.view == nil || !slices.EqualFunc(old.view.Keepers(), v.Keepers(), func(a, b view.Member) bool { return a.ID == b.ID })
+	moved := old.view == nil || !old.view.SameKeepers(v)
 	if moved {
 		next.former, next.since = old.replaced(time.Now()), v.Number
 	}

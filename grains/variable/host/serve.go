@@ -118,6 +118,9 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	case opBorrow:
 		return h.lend(ctx, from, t, r)
 	case opMutate, opPrepare, opRead, opTail:
+		if from == "" && h.standsIn(t) {
+			return h.standIn(ctx, t, r)
+		}
 		return h.serveUser(ctx, t, r)
 	}
 	return reply{}, fmt.Errorf("request %d to a host of variables: %w: this silo's release does not know it", r.op, wire.ErrUnsupported)
@@ -132,11 +135,16 @@ func (h *Host) serves(t target) error {
 }
 
 // serveUser answers what the handles of variables ask.
-func (h *Host) serveUser(ctx context.Context, t target, r request) (answer reply, err error) {
+func (h *Host) serveUser(ctx context.Context, t target, r request) (reply, error) {
 	repeated := r.op == opMutate && r.again && r.once != "" && t.at.view != nil // no other silo has its receipt
 	if err := h.serves(t); err != nil && !repeated {
 		return reply{}, err
 	}
+	return h.answerUser(ctx, t, r)
+}
+
+// answerUser is serveUser, whether this silo is a replica or not.
+func (h *Host) answerUser(ctx context.Context, t target, r request) (answer reply, err error) {
 	var position uint64
 	var stamps []wire.Stamp
 	switch r.op {

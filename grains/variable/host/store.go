@@ -192,11 +192,11 @@ func (s *store) claim(actor crdt.Actor) error {
 
 // appendKeepers encodes the number of a view and who keeps variables by it:
 //
-//	1 number  2 id, repeated
+//	1 number  2 id, repeated  3 the zone of the id before, if it is placed by one
 func appendKeepers(b []byte, t *view.Table) []byte {
 	b = appendUint(b, 1, t.Number)
 	for _, m := range t.Keepers() {
-		b = appendText(b, 2, string(m.ID))
+		b = appendText(appendText(b, 2, string(m.ID)), 3, t.ZoneOf(m.ID))
 	}
 	return b
 }
@@ -218,7 +218,12 @@ func (s *store) keepers() (*view.Table, error) {
 			case 2:
 				var id string
 				id, err = f.String()
-				members = append(members, view.Member{Run: view.Run{ID: view.SiloID(id)}})
+				members = append(members, view.Member{Run: view.Run{ID: view.SiloID(id)}, Versions: []view.Pair{view.ZoneVersion("", "")}})
+			case 3:
+				var zone string
+				if zone, err = f.String(); len(members) > 0 {
+					members[len(members)-1].Versions[0] = view.ZoneVersion(zone, "")
+				}
 			}
 			return err
 		})

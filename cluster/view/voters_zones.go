@@ -1,0 +1,101 @@
+package view
+
+import (
+	"cmp"
+	"slices"
+)
+
+// What the Electorate does for zones. Without them each silo is a zone of its own, and none of this changes a choice.
+
+// evenVoters is how many voters survive the loss of a zone only if no zone has more than two.
+const evenVoters = 5
+
+// spreadable lowers five voters to three where five would give one zone the majority, and three do not.
+func (e Electorate) spreadable(want int) int {
+	if !e.Table.Zoned() || want != evenVoters {
+		return want
+	}
+	sizes := map[domain]int{}
+	for _, m := range e.Table.Members {
+		votes := slices.ContainsFunc(e.Servers, func(v Server) bool { return v.ID == m.ID && v.Voting })
+		if m.State == Active || m.State == Joining || votes && !e.gone(m.ID) {
+			sizes[e.Table.domainOf(m.ID)]++
+		}
+	}
+	seats := 0
+	for _, size := range sizes {
+		seats += min(size, want/2)
+	}
+	if len(sizes) >= 3 && seats < want {
+		return 3
+	}
+	return want
+}
+
+// beside counts the servers in the zone of a silo.
+func (t *Table) beside(id SiloID, servers []Server) (n int) {
+	for _, v := range servers {
+		if t.domainOf(v.ID) == t.domainOf(id) {
+			n++
+		}
+	}
+	return n
+}
+
+// crowd is how many serving voters the zone of a silo has, with some more. The first of the leaders' zone counts as none, so
+// that zone always has one.
+func (e Electorate) crowd(s survey, id SiloID, more int) int {
+	n := e.Table.beside(id, s.serving) + more
+	if zone := e.Table.ZoneOf(id); n == 1 && zone != "" && zone == e.Table.LeaderZone() {
+		return 0
+	}
+	return n
+}
+
+// hold lets one dead voter of a zone count as serving, while no silo of a zone without voters can replace it. It stays a keeper.
+// So the variables of a lost zone are not all copied into the other zones. Four of five voters live, and one more may fail.
+func (e Electorate) hold(s *survey) {
+	alone := func(v Server) bool { return e.Table.beside(v.ID, s.serving) == 0 }
+	if !e.Table.Zoned() || s.want < evenVoters || len(e.Table.Staying()) < s.want-1 || slices.ContainsFunc(s.ready, alone) {
+		return
+	}
+	i := slices.IndexFunc(s.dead, func(v Server) bool { return e.Table.ZoneOf(v.ID) != "" && alone(v) && !e.gone(v.ID) })
+	if i >= 0 {
+		s.held, s.serving = s.dead[i].ID, append(s.serving, s.dead[i])
+		s.dead = slices.Delete(s.dead, i, i+1)
+	}
+}
+
+// candidate is the first ready server of the zone that has the fewest voters. There must be one.
+func (e Electorate) candidate(s survey) Server {
+	return slices.MinFunc(s.ready, func(a, b Server) int { return cmp.Compare(e.crowd(s, a.ID, 1), e.crowd(s, b.ID, 1)) })
+}
+
+// exchange gives one more server a vote if that spreads the voters better. Then they are too many, and demote takes the vote of
+// one in the most crowded zone. It waits until all voters answer.
+func (e Electorate) exchange(s survey) (VoterChange, bool) {
+	silent := func(v Server) bool { return v.ID != e.Leader && !e.CaughtUp(v.ID) }
+	if !e.Table.Zoned() || len(s.serving) != s.want || len(s.ready) == 0 || len(s.dead)+len(s.leaving) > 0 || !s.allCame(e.Table) || slices.ContainsFunc(s.serving, silent) {
+		return VoterChange{}, false
+	}
+	to := e.candidate(s)
+	crowded := func(v Server) bool { return v.ID != e.Leader && e.crowd(s, v.ID, 0) > e.crowd(s, to.ID, 1) }
+	if !slices.ContainsFunc(s.serving, crowded) {
+		return VoterChange{}, false
+	}
+	return VoterChange{PromoteVoter, to.ID, to.Addr}, true
+}
+
+// Successor names a voter in the leaders' zone that can take the lead, if the leader is elsewhere.
+func (e Electorate) Successor() (SiloID, bool) {
+	zone := e.Table.LeaderZone()
+	if zone == "" || e.Table.ZoneOf(e.Leader) == zone {
+		return "", false
+	}
+	for _, v := range e.Servers {
+		if m, _ := e.Table.Member(v.ID); v.Voting && m.State == Active && m.Zone() == zone && e.CaughtUp(v.ID) {
+			return v.ID, true
+		}
+	}
+	return "", false
+}

@@ -1,0 +1,91 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// inZones makes a view in which each node is in the zone of its letter.
+func (w *world) inZones(zones string) {
+	v := w.views.Current()
+	silos := slices.Clone(v.Members)
+	for i := range silos {
+		silos[i].Versions = []view.Pair{view.FormatVersion(), view.ZoneVersion(zones[i:i+1], "")}
+	}
+	w.views.Set(view.Frozen(v.Number+1, nil, silos...))
+}
+
+func (w *world) hostOf(m view.Member) *Host { return w.host(wires{w: w}.index(m.ID)) }
+
+// The keepers stay the same. Replicas tell each other nothing by themselves, so a new one must ask.
+func TestASiloThatZonesMakeAReplicaCatchesUp(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 6, 1)
+	w.startAll()
+	w.silent(true)
+	for _, zones := range []string{"aaabbb", "ababab"} {
+		var ids []wire.ID
+		for key := range 20 {
+			id := wire.NewID("test.Bags", fmt.Sprint(zones, key))
+			for _, m := range w.views.Current().Replicas(id, 2) {
+				require.NoError(t, w.hostOf(m).Mutate(t.Context(), id, add("a")))
+			}
+			ids = append(ids, id)
+		}
+		w.close(5) // it hears of the change from what it has stored
+		w.inZones(zones)
+		w.start(5)
+		for _, id := range ids {
+			for _, m := range w.views.Current().Replicas(id, 2) {
+				w.serves(w.hostOf(m), id, "a")
+			}
+		}
+		w.eventually("the zones are stored", func() bool {
+			stored, err := w.host(5).store.keepers()
+			return err == nil && stored.SameKeepers(w.views.Current())
+		})
+	}
+}
+
+// Of the three silos that the client knows for the variable, only the first is a replica, and that one is down.
+func TestClientsWithoutZonesAreServed(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 6, 1)
+	w.startAll()
+	plain := w.views.Current()
+	w.inZones("aaabbc")
+	var id wire.ID
+	for key := 0; id.IsZero(); key++ {
+		if one := wire.NewID("test.Count", fmt.Sprint(key)); !slices.ContainsFunc(plain.Replicas(one, 3), func(m view.Member) bool { return m.ID > "store-2" }) {
+			id = one
+		}
+	}
+	first := wires{w: w}.index(plain.Replicas(id, 3)[0].ID)
+	w.close(first)
+	w.tell(first, false)
+	views := &view.Holder{}
+	views.Set(plain)
+	client := NewClient(views, w.kinds, wires{w, -1, 0}, 0)
+
+	require.NoError(t, client.Mutate(t.Context(), id, plus(1)))
+	once := &wire.Once{ID: "once"}
+	for range 2 {
+		require.NoError(t, client.Mutate(wire.WithConsistency(t.Context(), func(c *wire.Consistency) { c.Once = once }), id, plus(10)))
+	}
+	majority := wire.WithConsistency(t.Context(), func(c *wire.Consistency) { c.Level = wire.Majority })
+	for _, ctx := range []context.Context{t.Context(), majority} {
+		require.NoError(t, client.Read(ctx, id, func(o wire.Object) {
+			counter, err := crdt.DecodeCounter(o.State())
+			require.NoError(t, err)
+			require.EqualValues(t, 11, counter.Value())
+		}))
+	}
+}
