@@ -71,6 +71,12 @@ func TestClientsWithoutZonesAreServed(t *testing.T) {
 	first := wires{w: w}.index(plain.Replicas(id, 3)[0].ID)
 	w.close(first)
 	w.tell(first, false)
+	w.eventually("all replicas serve, so all requests go to the same one", func() bool {
+		return !slices.ContainsFunc(w.views.Current().Living(), func(m view.Member) bool {
+			at := w.hostOf(m).placing.Load()
+			return at.view != w.views.Current() || len(at.arrivals) > 0
+		})
+	})
 	views := &view.Holder{}
 	views.Set(plain)
 	client := NewClient(views, w.kinds, wires{w, -1, 0}, 0)
