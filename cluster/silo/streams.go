@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 
@@ -57,7 +58,7 @@ func (s *run) openEvents() (err error) {
 	}
 	s.events, err = provider.Open(wire.EventSite{
 		Store: string(s.id), Addr: s.addr, Listen: s.config.Listen, Dir: s.dir("streams"), Members: s.addresses, Notes: notes{s}, Upgraded: s.upgraded, Logger: s.log,
-		Cluster: s.store.Cluster(), Restoring: s.restoring.Load(), Archive: s.archive(),
+		Zones: s.zonesOfStores, Cluster: s.store.Cluster(), Restoring: s.restoring.Load(), Archive: s.archive(),
 		Secret: s.config.Secret, Cert: s.config.TLS.Cert, Key: s.config.TLS.Key, CA: s.config.TLS.CA, SiloName: cmp.Or(s.config.TLS.SiloName, actor.DefaultSiloName),
 	})
 	if err != nil {
@@ -126,6 +127,20 @@ func (s *run) addresses() map[string]string {
 		}
 	}
 	return all
+}
+
+// zonesOfStores is wire.EventSite.Zones.
+func (s *run) zonesOfStores() (of map[string]string, leaders string) {
+	of = map[string]string{}
+	if t := s.views.Current(); t != nil {
+		for _, m := range t.Members {
+			of[string(m.ID)] = m.Zone()
+		}
+		leaders = t.LeaderZone()
+	}
+	of[string(s.id)] = s.config.Zone // the view may lack this run
+	maps.DeleteFunc(of, func(_, zone string) bool { return zone == "" })
+	return of, leaders
 }
 
 // upgraded is wire.EventSite.Upgraded. Before the silo serves, its view may be an old one.

@@ -116,6 +116,9 @@ type EventSite struct {
 	// too. There are none while the silo does not know them.
 	Members func() map[string]string
 	Notes   EventNotes
+	// Zones returns the zones of the silos that have one, by their stores, and the zone in which leaders are wanted, or "".
+	// Nil stands for none.
+	Zones func() (of map[string]string, leaders string)
 	// Upgraded says whether no silo of the cluster runs a release from before events had names for each key, and servers
 	// knew their cluster. That is not known while the silo starts. Nil stands for yes.
 	Upgraded func() (yes, known bool)

@@ -14,9 +14,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -33,6 +35,8 @@ type group struct {
 	Moved int `json:"moved,omitempty"`
 	// Joining is the one that has begun to join the others. Two that have nothing yet could elect each other.
 	Joining string `json:"joining,omitempty"`
+	// Leaving is the one that has become a spare, while the others still count its vote.
+	Leaving string `json:"leaving,omitempty"`
 	// Named says that the servers name their cluster to each other. Earlier releases cannot, and drop the field.
 	Named bool `json:"named,omitempty"`
 }
@@ -54,8 +58,8 @@ const (
 )
 
 // next returns what the group has to become before the silo self can serve, and whether that is something else. Gone are
-// those of its servers whose silos were removed.
-func (g group) next(self string, members map[string]string, gone []string) (group, bool) {
+// those of its servers whose silos were removed. A spare does not join.
+func (g group) next(self string, members map[string]string, gone []string, spare bool) (group, bool) {
 	all := slices.Sorted(maps.Keys(members))
 	to := g
 	switch {
@@ -69,7 +73,7 @@ func (g group) next(self string, members map[string]string, gone []string) (grou
 		return g, false
 	case len(g.Servers) == 1 && len(all) > 1:
 		to.Epoch, to.Servers, to.From = g.Epoch+1, all, g.Servers[0]
-	case !slices.Contains(g.Servers, self) && g.Joining == "":
+	case !slices.Contains(g.Servers, self) && !spare && g.Joining == "" && g.Leaving == "":
 		to.Servers, to.Joining = append(slices.Clone(g.Servers), self), self
 	default:
 		return g, false
@@ -136,6 +140,11 @@ type running struct {
 	company *server.Server // see accompany
 	checked time.Time
 	joining time.Time // since when this one has led while another joined
+	spare   bool      // it stores nothing, and passes requests on
+
+	watcher   *nats.Conn // see watch
+	elections atomic.Int64
+	handed    map[string]time.Time // when the lead of each stream was last handed over
 }
 
 func (r *running) lacks(route *url.URL) bool {
@@ -144,12 +153,14 @@ func (r *running) lacks(route *url.URL) bool {
 
 // led says whether the servers have a leader that answers. What is asked before gets no answer.
 func (s *node) led() bool {
-	all, err := s.mine.Jsz(&server.JSzOptions{})
-	if err != nil || all.Meta == nil || all.Meta.Leader == "" {
-		return false
-	}
-	if s.serving.Load() != nil {
-		return true
+	if !s.mine.spare { // which can only ask
+		all, err := s.mine.Jsz(&server.JSzOptions{})
+		if err != nil || all.Meta == nil || all.Meta.Leader == "" {
+			return false
+		}
+		if s.serving.Load() != nil {
+			return true
+		}
 	}
 	c, err := s.connect(s.mine.Server, siloUser)
 	if err != nil {
@@ -176,7 +187,8 @@ func (s *node) run() {
 		seen := ""
 		if s.mine != nil {
 			upgraded, known := s.upgraded()
-			seen = fmt.Sprint(members, upgraded, known, len(s.mine.ActivePeers()), s.mine.JetStreamIsLeader())
+			zones, leaders := s.zones(members)
+			seen = fmt.Sprint(members, zones, leaders, upgraded, known, len(s.mine.ActivePeers()), s.mine.JetStreamEnabled(), s.mine.JetStreamIsLeader(), s.mine.elections.Load())
 			if seen == s.mine.seen && time.Since(s.mine.checked) < sureEvery {
 				continue
 			}
@@ -213,7 +225,9 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	if restored || g.Joining == s.at.Store && len(gone) == len(g.Servers)-1 && s.hasNothing(g) { // no member has the events
 		gone = g.Servers
 	}
-	if next, other := g.next(s.at.Store, members, gone); other {
+	zones, _ := s.zones(members)
+	spare := g.isSpare(s.at.Store, zones)
+	if next, other := g.next(s.at.Store, members, gone, spare); other {
 		if err := replace(next); err != nil {
 			return false, err
 		}
@@ -226,11 +240,13 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 		g.Named = upgraded
 		return false, replace(g)
 	}
-	if !slices.Contains(g.Servers, s.at.Store) {
+	if !spare && !slices.Contains(g.Servers, s.at.Store) {
 		s.say("this silo's server joins the others when a change among them is done")
 		return false, nil
 	}
-	if s.mine != nil && s.mine.Epoch != g.Epoch {
+	s.servers.Store(&g.Servers)
+	// NATS turns JetStream off in a server that was a spare, if it meets its own removal in the log.
+	if s.mine != nil && (s.mine.Epoch != g.Epoch || s.mine.spare != spare || len(g.Servers) > 1 && s.mine.JetStreamEnabled() == spare) {
 		s.stop()
 	}
 	if s.mine != nil && s.mine.Named != g.Named {
@@ -243,7 +259,7 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	}
 	s.mine.group = g
 	if len(g.Servers) > 1 && !s.led() {
-		if len(gone) == len(g.Servers)-1 {
+		if len(gone) == len(g.Servers)-1 && !spare {
 			return false, s.lead()
 		}
 		if slices.ContainsFunc(s.routes(g.Servers), s.mine.lacks) { // silos have moved since it started
@@ -266,13 +282,17 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	if err := s.serve(s.mine.Server); err != nil {
 		return false, err
 	}
-	s.forget(g.Moved)
+	if spare && g.Leaving != s.at.Store {
+		s.forget(g.Epoch)
+	} else {
+		s.forget(g.Moved)
+	}
 	s.say("")
 	if len(g.Servers) == 1 {
 		return true, nil
 	}
 	if !s.mine.JetStreamIsLeader() {
-		return len(g.Servers) == len(members) && g.Joining == "", nil
+		return g.complete(members, zones), nil
 	}
 	return s.tend(g, replace, members, gone)
 }
@@ -333,7 +353,7 @@ func (s *node) start(g group) (err error) {
 	if err != nil {
 		return err
 	}
-	s.mine = &running{Server: up, routes: routes, cluster: cluster}
+	s.mine = &running{Server: up, group: g, routes: routes, cluster: cluster, spare: !o.JetStream, handed: map[string]time.Time{}}
 	return nil
 }
 
@@ -376,6 +396,9 @@ func (s *node) stop() {
 	s.pause()
 	if s.mine == nil {
 		return
+	}
+	if s.mine.watcher != nil {
+		s.mine.watcher.Close()
 	}
 	if len(s.mine.Servers) > 1 {
 		s.mine.LameDuckShutdown()

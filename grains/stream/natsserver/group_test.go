@@ -44,7 +44,7 @@ func TestNext(t *testing.T) {
 		for _, id := range list(c.members) {
 			members[id] = "127.0.0.1:7000"
 		}
-		got, other := c.is.next(c.self, members, list(c.gone))
+		got, other := c.is.next(c.self, members, list(c.gone), false)
 		require.Equal(t, c.want, got, name)
 		require.Equal(t, !reflect.DeepEqual(c.is, got), other, name)
 	}

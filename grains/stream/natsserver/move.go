@@ -31,7 +31,7 @@ func (s *node) move(g group) error {
 		from.Shutdown()
 		from.WaitForShutdown()
 	}()
-	on, err := s.copy(from, s.mine.Server, func() int { return copies(min(len(g.Servers), len(s.mine.ActivePeers()))) })
+	on, err := s.copy(from, s.mine.Server, func() int { return copies(s.active(s.mine.Server)) })
 	if err != nil {
 		return err
 	}

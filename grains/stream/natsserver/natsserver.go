@@ -19,6 +19,8 @@
 // When a second silo joins the first, the events move to a group of servers, and publishing waits meanwhile. A silo that
 // stops or dies keeps its events, and gets what it lacks when it is back. When a silo is removed for good, its server
 // leaves the group, and another one gets copies of what it had.
+//
+// If silos have zones, the copies of each stream move to different ones.
 package natsserver
 
 import (
@@ -114,6 +116,8 @@ type node struct {
 
 	adapting wire.Failing
 	emptied  atomic.Pointer[emptied]
+	servers  atomic.Pointer[[]string]       // of the group
+	exposed  atomic.Pointer[[]wire.Trouble] // what this silo has found when its server last led
 
 	why     atomic.Pointer[string] // nothing can be published; "" if it can
 	serving atomic.Pointer[server.Server]
@@ -243,6 +247,11 @@ func (s *node) Examine(f *wire.Findings) {
 			Next: "Repair what depends on them, or restore a backup that has them", Cause: e.cause.Error(), Since: e.at,
 		})
 	}
+	if up, all := s.serving.Load(), s.exposed.Load(); up != nil && all != nil && up.JetStreamIsLeader() {
+		for _, t := range *all {
+			f.Trouble(t)
+		}
+	}
 	if log, ok := s.opens().(interface{ Examine(*wire.Findings) }); ok {
 		log.Examine(f)
 	}
@@ -264,9 +273,34 @@ func (s *node) connection(to nats.InProcessConnProvider) []nats.Option {
 // copies is on how many servers a new stream is stored. Those that are away get it later.
 func (s *node) copies() int {
 	if up := s.serving.Load(); up != nil {
-		return copies(len(up.ActivePeers()))
+		return copies(s.active(up))
 	}
 	return 1
+}
+
+// active is how many servers of the group can take a stream now, as far as a server of this silo knows.
+func (s *node) active(up *server.Server) (n int) {
+	reached := reaches(up)
+	for _, id := range *s.servers.Load() {
+		if reached[id] {
+			n++
+		}
+	}
+	if all, err := up.Jsz(&server.JSzOptions{}); err == nil && all.Meta != nil { // it lacks those that are not let in yet
+		return min(n, all.Meta.Size)
+	}
+	return n
+}
+
+// reaches returns the names of a server, and of those that it has routes to.
+func reaches(up *server.Server) map[string]bool {
+	names := map[string]bool{up.Name(): true}
+	if all, err := up.Routez(nil); err == nil {
+		for _, r := range all.Routes {
+			names[r.RemoteName] = true
+		}
+	}
+	return names
 }
 
 // copies is on how many of so many servers events are.

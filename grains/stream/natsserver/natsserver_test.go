@@ -32,6 +32,8 @@ type cluster struct {
 	notes   map[wire.ID][]byte
 	changes map[wire.ID]int
 	members map[string]string
+	zones   map[string]string
+	leaders string // their zone
 }
 
 func newCluster() *cluster {
@@ -90,6 +92,7 @@ func (c *cluster) start(t *testing.T, silos ...*silo) {
 	for _, s := range silos {
 		at := c.site
 		at.Store, at.Addr, at.Listen, at.Dir, at.Members, at.Notes = s.name, s.addr, s.addr, s.dir, c.all, c
+		at.Zones = c.allZones
 		at.Logger = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug})).With("silo", s.name)
 		s.server = natsserver.New(s.config)
 		log, err := s.server.Open(at)

@@ -42,6 +42,7 @@ func (s *node) single(dir string) *server.Options {
 // grouped returns the options of a server that is one of several.
 func (s *node) grouped(dir string, g group) (*server.Options, error) {
 	o := s.single(dir)
+	o.JetStream, o.Tags = slices.Contains(g.Servers, s.at.Store), []string{tagOf(s.at.Store)}
 	host, port, err := routeAt(s.at.Listen)
 	if err != nil {
 		return nil, err

@@ -1,38 +1,70 @@
 package natsserver
 
 import (
-	"context"
 	"fmt"
 	"net"
 	"slices"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
-	"github.com/nats-io/nats.go/jetstream"
+	"github.com/nats-io/nats.go"
 )
 
-// tend removes servers whose silos were removed, and has events stored on as many as there should be. The leader does it.
+// tend removes servers whose silos were removed, and has events stored on as many as there should be, in different zones.
+// The leader does it.
 func (s *node) tend(g group, replace func(group) error, members map[string]string, gone []string) (settled bool, err error) {
 	to := g
-	to.Servers = slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(gone, id) })
-	if len(gone) > 0 {
+	to.Servers, to.Leaving = slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(gone, id) }), ""
+	if len(gone) > 0 || g.Leaving != "" {
 		if err := s.dismiss(to.Servers); err != nil {
 			return false, err
 		}
 	}
-	if err := s.spread(len(to.Servers), len(s.mine.ActivePeers())); err != nil {
+	zones, leaders := s.zones(members)
+	if len(zones) > 0 {
+		if err := s.watch(); err != nil {
+			return false, err
+		}
+	}
+	c, err := s.connect(s.mine.Server, siloUser)
+	if err != nil {
+		return false, err
+	}
+	defer c.Close()
+	streams, whole, err := s.list(c)
+	if err != nil {
+		return false, err
+	}
+	l, err := s.layout(g, zones, streams, whole)
+	if err != nil {
+		return false, err
+	}
+	s.exposed.Store(new(l.exposed()))
+	if scaled, err := s.scale(c, streams, len(to.Servers)); scaled || err != nil {
 		return false, err
 	}
 	if g.Joining != "" && s.joined(g.Joining, gone) {
 		to.Joining = ""
 	}
 	if len(to.Servers) == 1 { // which serves alone from now on
+		if !l.whole || l.moving() { // it could not open a stream that still counts on others
+			return false, nil
+		}
 		to.Epoch, to.From = g.Epoch+1, to.Servers[0]
 	}
-	if len(gone) > 0 || to.Joining != g.Joining {
+	if len(gone) > 0 || to.Joining != g.Joining || g.Leaving != "" {
 		return false, replace(to)
 	}
-	return len(g.Servers) == len(members) && g.Joining == "", nil
+	if l.mayLeave() {
+		to.Servers, to.Leaving = slices.DeleteFunc(to.Servers, func(id string) bool { return id == l.leaving }), l.leaving
+		return false, replace(to)
+	}
+	spread, err := s.spread(l)
+	if err != nil {
+		return false, err
+	}
+	led, err := s.preferLeaders(c, l, leaders)
+	return l.whole && spread && led && g.complete(members, zones), err
 }
 
 // joined says whether others need not wait for a server any more.
@@ -129,33 +161,35 @@ func (s *node) dismiss(silos []string) error {
 	return nil
 }
 
-// spread has each stream stored on as many servers as there should be, of which some may be away.
-func (s *node) spread(servers, active int) error {
-	c, err := s.connect(s.mine.Server, siloUser)
-	if err != nil {
-		return err
+// list returns what the leaders of streams say of them, and whether all have answered.
+func (s *node) list(c *nats.Conn) (all []*server.StreamInfo, whole bool, err error) {
+	var which server.JSApiStreamListRequest
+	for {
+		var said server.JSApiStreamListResponse
+		if err := s.ask(c, server.JSApiStreamList, which, &said, &said.ApiResponse); err != nil {
+			return nil, false, fmt.Errorf("list the streams: %w", err)
+		}
+		all = append(all, said.Streams...)
+		if which.Offset += said.Limit; said.Limit == 0 || which.Offset >= said.Total {
+			return all, len(all) >= said.Total && len(said.Missing) == 0, nil
+		}
 	}
-	defer c.Close()
-	js, err := jetstream.New(c)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(s.life, answerWithin)
-	defer cancel()
-	all := js.ListStreams(ctx)
-	for info := range all.Info() {
+}
+
+// scale has each stream stored on as many servers as there should be, of which some may be away. It says whether it has
+// changed one.
+func (s *node) scale(c *nats.Conn, streams []*server.StreamInfo, servers int) (scaled bool, _ error) {
+	most, now := copies(servers), copies(min(servers, s.active(s.mine.Server)))
+	for _, info := range streams {
 		config := info.Config
-		switch most, now := copies(servers), copies(min(servers, active)); {
-		case config.Replicas > most:
-			config.Replicas = most
-		case config.Replicas < now:
-			config.Replicas = now
-		default:
+		if config.Replicas = min(max(config.Replicas, now), most); config.Replicas == info.Config.Replicas {
 			continue
 		}
-		if _, err := js.UpdateStream(ctx, config); err != nil {
-			return fmt.Errorf("store stream %s on %d silos: %w", config.Name, config.Replicas, err)
+		var said server.JSApiStreamUpdateResponse
+		if err := s.ask(c, fmt.Sprintf(server.JSApiStreamUpdateT, config.Name), config, &said, &said.ApiResponse); err != nil {
+			return false, fmt.Errorf("store stream %s on %d silos: %w", config.Name, config.Replicas, err)
 		}
+		scaled = true
 	}
-	return all.Err()
+	return scaled, nil
 }

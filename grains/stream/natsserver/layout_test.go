@@ -1,0 +1,69 @@
+package natsserver
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// The streams of random clusters in three zones begin anywhere. The moves end, and then no zone has a majority of anything.
+func TestNoZoneKeepsAMajority(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(2000) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		z := zones{"a": "x", "b": "y", "c": "z"}
+		for i := range r.IntN(10) {
+			z[fmt.Sprint(i)] = []string{"x", "y", "z"}[r.IntN(3)]
+		}
+		g := group{Servers: slices.Sorted(maps.Keys(z))}
+		l := layout{zones: z, whole: true}
+		for range 3 {
+			var p peers
+			for _, i := range r.Perm(len(z))[:3] {
+				p.all = append(p.all, g.Servers[i])
+			}
+			p.ready = p.all
+			l.streams = append(l.streams, p)
+		}
+		for steps, changed := 0, true; changed; steps++ {
+			require.Less(t, steps, 100, "seed %d", seed)
+			l.servers, l.voters, l.leaving = g.Servers, peers{all: g.Servers, ready: g.Servers}, g.surplus(z)
+			if changed = l.mayLeave(); changed {
+				g.Servers = slices.DeleteFunc(g.Servers, func(id string) bool { return id == l.leaving })
+				continue
+			}
+			for _, p := range l.streams {
+				if from, to := l.better(p, g.Servers); from != "" {
+					p.all[slices.Index(p.all, from)], changed = to, true
+				}
+			}
+		}
+		require.True(t, g.complete(z, z), "seed %d", seed)
+		require.Empty(t, l.exposed(), "seed %d", seed)
+		for _, p := range l.streams {
+			require.Subset(t, g.Servers, p.all, "seed %d", seed)
+			require.ElementsMatch(t, []string{"x", "y", "z"}, []string{z[p.all[0]], z[p.all[1]], z[p.all[2]]}, "seed %d", seed)
+		}
+	}
+}
+
+func TestFewerThanThreeZones(t *testing.T) {
+	t.Parallel()
+	servers := []string{"a1", "a2", "a3", "b1", "none"}
+	l := layout{zones: zones{"a1": "a", "a2": "a", "a3": "a", "b1": "b"}, servers: servers, voters: peers{all: servers}}
+	require.Empty(t, group{Servers: servers}.surplus(l.zones))
+	moves := func(copies ...string) []string {
+		from, to := l.better(peers{all: copies}, servers)
+		return []string{from, to}
+	}
+	require.Equal(t, []string{"a1", "b1"}, moves("a1", "a2", "a3"))
+	require.Equal(t, []string{"", ""}, moves("a1", "a2", "b1"), "a silo without a zone may be in either")
+	require.Equal(t, []string{"", ""}, moves("none", "a2", "b1"))
+	all := l.exposed()
+	require.Len(t, all, 1)
+	require.Equal(t, "a: it has 3 of 5 servers", all[0].Name+": "+all[0].Cause)
+}
