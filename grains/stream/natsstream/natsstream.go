@@ -214,6 +214,16 @@ func (l *log) explain(err error) error {
 
 func (l *log) name(stream string) string { return l.Prefix + "_" + stream }
 
+// destination is how the server makes the subject under which it stores an event. Both spellings mean the same to it.
+// Earlier releases refuse a stream with the fenced one, as if another program had made it.
+func (l *log) destination(stream string, fenced bool) string {
+	function := "partition"
+	if fenced {
+		function = "Partition"
+	}
+	return fmt.Sprintf("%s.%s.{{%s(%d,1)}}.{{wildcard(1)}}", l.Prefix, stream, function, wire.EventParts)
+}
+
 var errForeign = errors.New("it was not made by natsstream, and its messages have other subjects. Set another Config.Prefix")
 
 // Codes of the server's errors that its client has no names for.
@@ -280,7 +290,7 @@ func (l *log) ask(ctx context.Context, stream string) (*jetstream.StreamInfo, er
 		// Positions grow also where a stream is made anew, after its server was lost: grains drop what they have had by them.
 		FirstSeq: uint64(time.Now().UnixMicro()),
 		SubjectTransform: &jetstream.SubjectTransformConfig{
-			Source: subject + "*", Destination: fmt.Sprintf("%s{{partition(%d,1)}}.{{wildcard(1)}}", subject, wire.EventParts),
+			Source: subject + "*", Destination: l.destination(stream, false),
 		},
 	}
 	ctx, cancel := context.WithTimeout(ctx, ackTimeout) // a server that has no leader yet does not answer
@@ -299,7 +309,8 @@ func (l *log) ask(ctx context.Context, stream string) (*jetstream.StreamInfo, er
 		return nil, fmt.Errorf("stream %s of NATS: %w", wanted.Name, l.explain(err))
 	}
 	info := s.CachedInfo()
-	if as := info.Config.SubjectTransform; as == nil || *as != *wanted.SubjectTransform {
+	if as := info.Config.SubjectTransform; as == nil || as.Source != wanted.SubjectTransform.Source ||
+		as.Destination != l.destination(stream, false) && as.Destination != l.destination(stream, true) {
 		return nil, fmt.Errorf("stream %s of NATS: %w", wanted.Name, errForeign)
 	}
 	if k := l.timelineOf(stream); k != nil {

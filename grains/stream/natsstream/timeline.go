@@ -240,6 +240,11 @@ func (l *log) reconcile(ctx context.Context, stream string, delivered uint64) (c
 				c.deferred, c.back, next = true, lacks.Seq != 0, c.timeline
 			}
 		}
+		if len(next.Shifts) > 0 { // before the ledger has them
+			if err := l.fence(ctx, stream, c.Config); err != nil {
+				return c, err
+			}
+		}
 		if next.Turn != c.Turn {
 			if err := c.replace(next); err != nil {
 				if refused++; refused < 3 { // another silo has been faster
@@ -255,6 +260,22 @@ func (l *log) reconcile(ctx context.Context, stream string, delivered uint64) (c
 		l.adopt(stream, next)
 		return c, nil
 	}
+}
+
+// fence keeps silos of earlier releases from a stream. They take positions for sequences, and would skip all events after a
+// shift. The mark is in the stream, so it holds if all silos go back to such a release.
+func (l *log) fence(ctx context.Context, stream string, config jetstream.StreamConfig) error {
+	as := *config.SubjectTransform
+	if as.Destination = l.destination(stream, true); as == *config.SubjectTransform {
+		return nil
+	}
+	config.SubjectTransform = &as
+	ctx, cancel := context.WithTimeout(ctx, ackTimeout)
+	defer cancel()
+	if _, err := l.js.UpdateStream(ctx, config); err != nil {
+		return fmt.Errorf("stream %s of NATS has to be updated, because its positions skip: %w", config.Name, l.explain(err))
+	}
+	return nil
 }
 
 // lacks returns the first of some sequences that a stream does not have, or has given to a later event. It is zero for none.
@@ -374,6 +395,14 @@ func (l *log) examineLosses(f *wire.Findings) {
 			})
 		}
 		t, _ := k.now()
+		if len(t.Shifts) > 0 && l.site.Upgraded != nil {
+			if yes, known := l.site.Upgraded(); known && !yes {
+				f.Trouble(wire.Trouble{
+					Area: wire.AreaStream, Name: stream, What: "silos of earlier releases cannot use the stream, and events wait for them",
+					Next: "Upgrade those silos. Keep the Prefix, although their errors advise another",
+				})
+			}
+		}
 		if time.Since(t.Shared) < showLoss {
 			f.Trouble(wire.Trouble{
 				Area: wire.AreaStream, Name: stream, What: "another cluster has made the stream, and its events are delivered here too", Cause: "cluster " + t.Maker,

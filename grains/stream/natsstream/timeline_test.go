@@ -266,3 +266,36 @@ func TestPositionsSkipOnlyAfterTheUpgrade(t *testing.T) {
 	require.Len(t, take(t, log, wire.EventQuery{Stream: "s", After: lost}, 1)[0].Data, 7)
 	require.NotContains(t, troubles(log), "its readers wait")
 }
+
+// earlierReleasesRead makes the check with which their silos begin to use a stream.
+func (p *past) earlierReleasesRead() bool {
+	conn, err := nats.Connect(p.server.ClientURL())
+	require.NoError(p.t, err)
+	defer conn.Close()
+	js, err := conn.JetStream()
+	require.NoError(p.t, err)
+	info, err := js.StreamInfo("streams_s")
+	require.NoError(p.t, err)
+	return *info.Config.SubjectTransform == nats.SubjectTransformConfig{Source: "streams.s.*", Destination: "streams.s.{{partition(16,1)}}.{{wildcard(1)}}"}
+}
+
+// A silo of an earlier release would skip all events after a shift. It finds a stream that it does not use.
+func TestEarlierReleasesRefuseAStreamWhosePositionsSkip(t *testing.T) {
+	p := newPast(t)
+	original := p.silo("original")
+	last := fill(t, original, 1, 1)
+	p.noted(last)
+	require.NoError(t, original.Close(t.Context()))
+	require.True(t, p.earlierReleasesRead())
+
+	restored := p.silo("restored")
+	next := fill(t, restored, 1, 1)
+	require.False(t, p.earlierReleasesRead())
+	require.Equal(t, next, take(t, p.silo("restored"), wire.EventQuery{Stream: "s", Part: stream.Part(""), After: last}, 1)[0].Position)
+	p.older.Store(true)
+	require.Contains(t, troubles(restored), "earlier releases cannot use the stream")
+
+	p.restart(func() { p.dir = t.TempDir() })
+	fill(t, p.silo("restored"), 1, 1)
+	require.False(t, p.earlierReleasesRead(), "the stream was made anew, and the shift stays")
+}
