@@ -113,19 +113,26 @@ func (a *appending) tryNamed(ctx context.Context, window time.Duration) (uint64,
 	recent := func(until time.Time) (uint64, error) {
 		return a.find(ctx, a.to, a.Event, time.Now().Add(-window), until, window)
 	}
-	keyed, known := a.keyedSince()
-	if !known {
+	own := a.spellNow()
+	if own == nil {
 		return 0, errStarting
 	}
-	if err := a.agree(ctx, keyed); err != nil {
+	if err := a.agree(ctx, own); err != nil {
 		return 0, err
 	}
+	publish := func(h nats.Header) (uint64, bool, error) {
+		if a.spellNow() != own { // it has looked for long, and the others have not waited
+			return 0, false, errNaming
+		}
+		return a.publish(ctx, h)
+	}
+	keyed := own.began.Add(switchWithin) // from then on no silo uses plain names
 	switch now := time.Now(); {
-	case keyed.IsZero():
+	case own.naming == plainNames:
 		if at, err := recent(now); at != 0 || err != nil {
 			return at, err
 		}
-		at, duplicate, err := a.publish(ctx, plainHeader(a.Event))
+		at, duplicate, err := publish(plainHeader(a.Event))
 		if err != nil || !duplicate {
 			return at, err
 		}
@@ -140,7 +147,7 @@ func (a *appending) tryNamed(ctx context.Context, window time.Duration) (uint64,
 			return at, err
 		}
 	}
-	at, _, err := a.publish(ctx, nats.Header{nats.MsgIdHdr: {keyedName(a.Event)}})
+	at, _, err := publish(nats.Header{nats.MsgIdHdr: {keyedName(a.Event)}})
 	return at, err
 }
 

@@ -159,8 +159,7 @@ type log struct {
 	timelines map[string]*course   // by stream
 	waiting   map[*reader]bool     // those that have failed, and try again
 	scans     map[string]*scan     // by subject
-	keyed     time.Time            // see keyedSince
-	naming    naming               // see agree
+	spell     *spell               // see spellNow
 	swept     time.Time            // when scans were last looked through
 }
 
@@ -186,7 +185,7 @@ func (l *log) Ping(ctx context.Context) error {
 		return fmt.Errorf("NATS JetStream does not answer: %w", l.explain(err))
 	}
 	l.payload.Store(l.conn.MaxPayload())
-	l.keyedSince() // so that the first named event need not begin the switch
+	l.spellNow() // so that a silo that publishes seldom sees each change
 	return nil
 }
 

@@ -60,39 +60,50 @@ func plainHeader(e wire.Event) nats.Header {
 // nameIn returns the most exact name that a stored event has.
 func nameIn(h nats.Header) string { return cmp.Or(h.Get(keyedHeader), h.Get(nats.MsgIdHdr)) }
 
-// keyedSince returns from when on all silos use keyed names, which may be in a moment. It is zero while they do not.
-func (l *log) keyedSince() (_ time.Time, known bool) {
-	yes, known := true, true
-	if l.site.Upgraded != nil {
-		yes, known = l.site.Upgraded()
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.sweep()
-	if !yes {
-		l.keyed = time.Time{}
-	} else if l.keyed.IsZero() {
-		l.keyed = time.Now().Add(switchWithin)
-	}
-	return l.keyed, known
-}
-
 // naming says which name of an event silos use. It is stored.
 type naming string
 
 const plainNames, keyedNames naming = "plain", "keyed"
 
+// spell is a time in which this silo uses one naming.
+type spell struct {
+	naming naming
+	began  time.Time
+
+	// The following are under the log's lock.
+	agreed   bool      // the ledger has had its naming
+	disputed time.Time // when it first found the other one there
+}
+
+// spellNow returns the present one, and nil while the silo does not know its cluster.
+func (l *log) spellNow() *spell {
+	yes, known := true, true
+	if l.site.Upgraded != nil {
+		yes, known = l.site.Upgraded()
+	}
+	own := plainNames
+	if yes {
+		own = keyedNames
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.sweep()
+	if !known {
+		l.spell = nil
+	} else if l.spell == nil || l.spell.naming != own {
+		l.spell = &spell{naming: own, began: time.Now()}
+	}
+	return l.spell
+}
+
 var errNaming = errors.New("the silos change how they name events. Try again")
 
 // agree notes in the ledger which names this silo is about to use. Two silos that use different ones at a time could both
-// store an event. So a silo that finds the other naming there waits until all have seen what it has. keyed is from keyedSince.
-func (l *log) agree(ctx context.Context, keyed time.Time) error {
-	own, patience := keyedNames, time.Until(keyed)
-	if keyed.IsZero() {
-		own, patience = plainNames, switchWithin
-	}
+// store an event. So a silo that finds the other naming there waits: either the others see what it has seen, or it sees what
+// they have. The wait is of the silo, so that it also ends if each caller gives up before.
+func (l *log) agree(ctx context.Context, own *spell) error {
 	l.mu.Lock()
-	agreed := l.naming == own
+	agreed := own.agreed
 	l.mu.Unlock()
 	if agreed || l.site.Notes == nil {
 		return nil
@@ -101,24 +112,25 @@ func (l *log) agree(ctx context.Context, keyed time.Time) error {
 	if err != nil {
 		return fmt.Errorf("the ledger does not say how the silos name events: %v", err)
 	}
-	if naming(noted) != own {
+	if naming(noted) != own.naming {
 		if len(noted) > 0 {
-			select {
-			case <-time.After(patience):
-			case <-ctx.Done():
-				return ctx.Err()
+			l.mu.Lock()
+			if own.disputed.IsZero() {
+				own.disputed = time.Now()
 			}
-			if now, _ := l.keyedSince(); !now.Equal(keyed) {
+			patience := switchWithin - time.Since(own.disputed)
+			l.mu.Unlock()
+			if pause(ctx, patience); ctx.Err() != nil || l.spellNow() != own {
 				return errNaming
 			}
 		}
-		if err := replace(ctx, []byte(own)); err != nil {
+		if err := replace(ctx, []byte(own.naming)); err != nil {
 			return fmt.Errorf("%w: %v", errNaming, err) // the fate of that write is not the event's
 		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.naming = own
+	own.agreed = true
 	return nil
 }
 

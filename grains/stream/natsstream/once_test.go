@@ -146,6 +146,62 @@ func TestANameCountsAtTheEndOfAnUpgrade(t *testing.T) {
 	}
 }
 
+// namer is a silo that shares a ledger with others, and sees for itself whether the upgrade is over.
+type namer struct {
+	wire.EventLog
+	upgraded atomic.Bool
+}
+
+func newNamer(t *testing.T, s *server.Server, notes wire.EventNotes, upgraded bool) *namer {
+	n := &namer{}
+	n.upgraded.Store(upgraded)
+	site := wire.EventSite{Logger: slog.New(slog.DiscardHandler), Notes: notes, Upgraded: func() (bool, bool) { return n.upgraded.Load(), true }}
+	var err error
+	n.EventLog, err = natsstream.New(natsstream.Config{URL: s.ClientURL()}).Open(site)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, n.Close(context.Background())) })
+	return n
+}
+
+// stores says whether the silo publishes a named event within half a second.
+func (n *namer) stores(id string) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
+	defer cancel()
+	_, err := n.Append(ctx, "s", wire.Event{Key: "k", ID: id})
+	return err == nil
+}
+
+// A silo of an earlier release joins an upgraded cluster, and goes again. One silo publishes nothing meanwhile.
+func TestSilosAgreeEachTimeTheNamingChanges(t *testing.T) {
+	t.Parallel()
+	s, notes := broker(t), &records{}
+	idle, busy := newNamer(t, s, notes, true), newNamer(t, s, notes, true)
+	_, err := idle.Append(t.Context(), "s", wire.Event{Key: "k", ID: "before"})
+	require.NoError(t, err)
+
+	idle.upgraded.Store(false)
+	require.NoError(t, idle.EventLog.(wire.Pinger).Ping(t.Context()))
+	busy.upgraded.Store(false)
+	require.Eventually(t, func() bool { return busy.stores("meanwhile") }, 30*time.Second, time.Millisecond, "no caller waits five seconds")
+
+	idle.upgraded.Store(true)
+	require.False(t, idle.stores("after"), "the other silo still uses plain names")
+}
+
+// A silo has run for long, and has not seen yet that one of an earlier release has joined. Another has.
+func TestASiloThatIsBehindDoesNotOverruleTheNaming(t *testing.T) {
+	t.Parallel()
+	s, notes := broker(t), &records{}
+	behind, ahead := newNamer(t, s, notes, true), newNamer(t, s, notes, false)
+	require.NoError(t, behind.EventLog.(wire.Pinger).Ping(t.Context()))
+	at, err := ahead.Append(t.Context(), "s", wire.Event{Key: "k", ID: "17"})
+	require.NoError(t, err)
+	record, _ := notes.byID.Load(wire.NewID("martinelli.streams", "timeline/streams_s"))
+	record.(*past).t = t
+	record.(*past).noted(at) // which takes five seconds
+	require.False(t, behind.stores("18"))
+}
+
 func TestANameCountsBetweenReleases(t *testing.T) {
 	t.Parallel()
 	s := broker(t)
