@@ -1,53 +1,224 @@
 package natsserver
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
+	"path"
 	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 )
 
-// NATS takes a file of messages that is missing for messages that were deleted. So a server that stops leaves a list of its
-// files beside its directory, and the next start looks for them.
+// NATS takes a file of messages that is missing for messages that were deleted. So the silo keeps a list of the files beside
+// the server's directory, and the next start looks for them.
+//
+// NATS removes files too, and a crash may come before the list says so. Therefore each listed file has a second name while
+// the server runs: a hard link. A file that has lost its first name is put back, and NATS drops again what it does not need.
+// A file that has lost both was not removed by NATS.
 
-func listOf(dir string) string { return dir + ".files" }
+const (
+	streamDirs = "jetstream/$G/streams/[^.]*" // a dot marks a stream that is being deleted
+	// listEvery is how often the list of a running server is renewed.
+	listEvery = 500 * time.Millisecond
+	// listLag is the most by which a file of a server that has crashed is younger than the list.
+	listLag = time.Minute
+)
 
-// listFiles writes the list of a server that has stopped.
-func listFiles(dir string) error {
-	var all []string
-	for _, pattern := range []string{"meta.*", "msgs/*.blk"} {
-		found, err := fs.Glob(os.DirFS(dir), "jetstream/$G/streams/[^.]*/"+pattern)
-		if err != nil {
-			return err
-		}
+func listOf(dir string) string  { return dir + ".files" }
+func linksOf(dir string) string { return dir + ".links" }
+
+// streamDir returns the directory of the stream that a listed file belongs to.
+func streamDir(name string) string { return strings.TrimSuffix(path.Dir(name), "/msgs") }
+
+func linkTo(dir, name string) string {
+	return filepath.Join(linksOf(dir), path.Base(streamDir(name))+"."+path.Base(name))
+}
+
+// matching returns the names below a server's directory that fit patterns for those of streams.
+func matching(dir string, patterns ...string) (all []string) {
+	for _, pattern := range patterns {
+		found, _ := fs.Glob(os.DirFS(dir), streamDirs+pattern) // the patterns are right
 		all = append(all, found...)
 	}
-	b, err := json.Marshal(all)
+	return all
+}
+
+func filesIn(dir string) []string { return matching(dir, "/meta.inf", "/meta.sum", "/msgs/*.blk") }
+
+func writeList(dir string, names []string) error {
+	b, err := json.Marshal(names)
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(listOf(dir), b, 0o600)
+	draft := listOf(dir) + ".new"
+	if err := os.WriteFile(draft, b, 0o600); err != nil {
+		return err
+	}
+	if err := syncPath(draft, false); err != nil {
+		return err
+	}
+	return os.Rename(draft, listOf(dir))
 }
 
-// checkFiles returns an error if a file of the list is missing. Otherwise it removes the list.
-func checkFiles(dir string) error {
-	list, err := os.Stat(listOf(dir))
-	if err != nil {
-		return nil // the server has never stopped in order
+// trackFiles keeps the list of a server's files. Call what it returns when the server has stopped.
+func (s *node) trackFiles(dir string) (stopped func()) {
+	warn := func(err error) {
+		s.at.Logger.Warn("the files of streams cannot be listed, so the next start may not notice one that is missing", slog.Any("error", err))
 	}
-	var all []string
-	if b, err := os.ReadFile(listOf(dir)); err == nil && !writtenAfter(dir, list.ModTime()) {
-		_ = json.Unmarshal(b, &all) // a power cut may have torn it
-	}
-	for _, name := range all {
-		path := filepath.Join(dir, name)
-		if _, err := os.Stat(path); err != nil {
-			return fmt.Errorf("a file of the streams is missing: %w. Put it back, restore a backup, or replace this silo if others have the events. To go on without what the file had, remove the list %s", err, listOf(dir))
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		var before [2]string // a change may share its time with the one before it
+		failed := false
+		for tick := time.Tick(listEvery); ctx.Err() == nil; {
+			if now := changesIn(dir); now != before[0] || now != before[1] {
+				before = [2]string{now, before[0]}
+				err := linkFiles(dir)
+				if err != nil && !failed {
+					warn(err)
+				}
+				failed = err != nil
+			}
+			_ = os.Chtimes(listOf(dir), time.Time{}, time.Now()) // see listLag
+			select {
+			case <-tick:
+			case <-ctx.Done():
+			}
+		}
+	}()
+	return func() {
+		cancel()
+		<-done
+		if err := errors.Join(writeList(dir, filesIn(dir)), os.RemoveAll(linksOf(dir))); err != nil {
+			warn(err)
 		}
 	}
-	return os.Remove(listOf(dir))
+}
+
+// changesIn returns a text that changes when a file of a stream is made, replaced or removed.
+func changesIn(dir string) string {
+	var all []byte
+	for _, name := range matching(dir, "", "/msgs") {
+		if info, err := os.Stat(filepath.Join(dir, name)); err == nil {
+			all = fmt.Appendln(all, name, info.ModTime().UnixNano())
+		}
+	}
+	return string(all)
+}
+
+// linkFiles links and lists the files of a running server. The list never has a file without a link.
+func linkFiles(dir string) (failed error) {
+	if err := os.MkdirAll(linksOf(dir), 0o700); err != nil {
+		return err
+	}
+	var names []string
+	links := map[string]bool{}
+	for _, name := range filesIn(dir) {
+		switch err := relink(filepath.Join(dir, name), linkTo(dir, name)); {
+		case err == nil:
+			names, links[linkTo(dir, name)] = append(names, name), true
+		case !errors.Is(err, fs.ErrNotExist):
+			failed = err
+		}
+	}
+	if err := writeList(dir, names); err != nil {
+		return err
+	}
+	all, err := os.ReadDir(linksOf(dir))
+	for _, e := range all {
+		if link := filepath.Join(linksOf(dir), e.Name()); !links[link] {
+			err = errors.Join(err, os.Remove(link))
+		}
+	}
+	return errors.Join(failed, err)
+}
+
+// relink has a link lead to a file, also if NATS has put a new one in the place of the old.
+func relink(file, link string) error {
+	is, err := os.Stat(file)
+	if err != nil {
+		return err
+	}
+	if was, err := os.Stat(link); err == nil && os.SameFile(is, was) {
+		return nil
+	}
+	if err := os.Link(file, link+".new"); err != nil {
+		return err
+	}
+	return os.Rename(link+".new", link)
+}
+
+// checkFiles returns an error if a file of the list is missing, and cannot be put back. Otherwise it removes the list. A
+// server that is not alone can fetch events from the others.
+func (s *node) checkFiles(dir string, alone bool) error {
+	var listed, missing []string
+	if list, err := os.Stat(listOf(dir)); err == nil {
+		written := list.ModTime()
+		if exists(linksOf(dir)) {
+			written = written.Add(listLag)
+		}
+		if b, err := os.ReadFile(listOf(dir)); err == nil && !writtenAfter(dir, written) {
+			_ = json.Unmarshal(b, &listed) // a list that is damaged names nothing
+		}
+	}
+	for _, name := range listed {
+		_, err := os.Stat(filepath.Join(dir, name))
+		if err == nil {
+			continue
+		}
+		if !exists(linkTo(dir, name)) || alone && !exists(filepath.Join(dir, path.Dir(name))) {
+			return fmt.Errorf("a file of the streams is missing: %w. Put it back, restore a backup, or replace this silo if others have the events. To go on without what the file had, remove the list %s", err, listOf(dir))
+		}
+		if belongs(dir, name, listed, alone) {
+			missing = append(missing, name)
+		}
+	}
+	for _, name := range missing {
+		file := filepath.Join(dir, name)
+		s.at.Logger.Warn("a file of the streams is missing after a crash, and is put back", slog.String("file", file))
+		index := filepath.Join(dir, streamDir(name), "msgs", "index.db") // NATS makes it anew from the files
+		if err := errors.Join(os.RemoveAll(index), os.Link(linkTo(dir, name), file), syncPath(filepath.Dir(file), true)); err != nil {
+			return fmt.Errorf("put back a file of the streams: %w", err)
+		}
+	}
+	return errors.Join(os.RemoveAll(listOf(dir)), os.RemoveAll(linksOf(dir)))
+}
+
+// belongs says whether a listed file fits the files that its stream has. It does not if the stream has just left this server,
+// was emptied, or is being fetched anew.
+func belongs(dir, name string, listed []string, alone bool) bool {
+	all, err := os.ReadDir(filepath.Join(dir, path.Dir(name)))
+	if err != nil {
+		return false
+	}
+	number, isBlock := blockNumber(path.Base(name))
+	blocks, old, later := false, false, false
+	for _, e := range all {
+		if n, ok := blockNumber(e.Name()); ok {
+			blocks, later = true, later || n > number
+			old = old || slices.Contains(listed, path.Join(path.Dir(name), e.Name()))
+		}
+	}
+	return !isBlock || !blocks || old && (later || alone)
+}
+
+func blockNumber(file string) (n int, ok bool) {
+	text, ok := strings.CutSuffix(file, ".blk")
+	n, err := strconv.Atoi(text)
+	return n, ok && err == nil
+}
+
+func exists(name string) bool {
+	_, err := os.Stat(name)
+	return err == nil
 }
 
 // writtenAfter says whether a server has used a directory after a time. One of an earlier release leaves the list as it is.

@@ -140,6 +140,7 @@ type running struct {
 	company *server.Server // see accompany
 	checked time.Time
 	joining time.Time // since when this one has led while another joined
+	stopped func()    // see trackFiles; nil for a spare
 	spare   bool      // it stores nothing, and passes requests on
 
 	watcher   *nats.Conn // see watch
@@ -325,7 +326,8 @@ func (s *node) dirOf(epoch int) string { return filepath.Join(s.dir, strconv.Ito
 func (s *node) forget(moved int) {
 	all, _ := os.ReadDir(s.dir)
 	for _, e := range all {
-		if n, err := strconv.Atoi(strings.TrimSuffix(e.Name(), listOf(""))); err == nil && n <= moved {
+		epoch, _, _ := strings.Cut(e.Name(), ".")
+		if n, err := strconv.Atoi(epoch); err == nil && n <= moved {
 			if err := os.RemoveAll(filepath.Join(s.dir, e.Name())); err != nil {
 				s.at.Logger.Warn("old files of streams cannot be removed", slog.Any("error", err))
 			}
@@ -354,12 +356,15 @@ func (s *node) start(g group) (err error) {
 		return err
 	}
 	s.mine = &running{Server: up, group: g, routes: routes, cluster: cluster, spare: !o.JetStream, handed: map[string]time.Time{}}
+	if !s.mine.spare {
+		s.mine.stopped = s.trackFiles(s.dirOf(g.Epoch))
+	}
 	return nil
 }
 
 func (s *node) launch(o *server.Options) (*server.Server, error) {
 	if o.JetStream {
-		if err := checkFiles(o.StoreDir); err != nil {
+		if err := s.checkFiles(o.StoreDir, len(o.Routes) == 0); err != nil {
 			return nil, s.awaitOperator(err)
 		}
 	}
@@ -405,8 +410,8 @@ func (s *node) stop() {
 	}
 	s.mine.Shutdown()
 	s.mine.WaitForShutdown()
-	if err := listFiles(s.dirOf(s.mine.Epoch)); err != nil {
-		s.at.Logger.Warn("the files of streams cannot be listed, so the next start will not notice one that is missing", slog.Any("error", err))
+	if !s.mine.spare {
+		s.mine.stopped()
 	}
 	if s.mine.company != nil {
 		s.mine.company.Shutdown()

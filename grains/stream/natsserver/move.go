@@ -20,16 +20,18 @@ const answerWithin = 10 * time.Second
 func (s *node) move(g group) error {
 	dir := s.dirOf(g.Epoch - 1)
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
-		return checkFiles(dir)
+		return s.checkFiles(dir, true)
 	}
 	s.say("events move to the servers of %d silos", len(g.Servers))
 	from, err := s.launch(s.single(dir))
 	if err != nil {
 		return err
 	}
+	stopped := s.trackFiles(dir)
 	defer func() {
 		from.Shutdown()
 		from.WaitForShutdown()
+		stopped()
 	}()
 	on, err := s.copy(from, s.mine.Server, func() int { return copies(s.active(s.mine.Server)) })
 	if err != nil {
