@@ -143,6 +143,7 @@ type running struct {
 	stopped func()    // see trackFiles; nil for a spare
 	spare   bool      // it stores nothing, and passes requests on
 
+	unfollow  func()     // see dialling.follow; nil if it names its cluster
 	watcher   *nats.Conn // see watch
 	elections atomic.Int64
 	handed    map[string]time.Time // when the lead of each stream was last handed over
@@ -351,11 +352,20 @@ func (s *node) start(g group) (err error) {
 	}
 	s.admit(o)
 	routes, cluster := slices.Clone(o.Routes), o.Cluster
+	var dialled *dialling
+	if len(routes) > 0 && !g.Named {
+		dialled = s.newDialling(routes, cluster.TLSConfig)
+		dialled.ask(s.life, nil)
+		dialled.restrict(o)
+	}
 	up, err := s.launch(o)
 	if err != nil {
 		return err
 	}
 	s.mine = &running{Server: up, group: g, routes: routes, cluster: cluster, spare: !o.JetStream, handed: map[string]time.Time{}}
+	if dialled != nil {
+		s.mine.unfollow = dialled.follow(up, g)
+	}
 	if !s.mine.spare {
 		s.mine.stopped = s.trackFiles(s.dirOf(g.Epoch))
 	}
@@ -372,6 +382,7 @@ func (s *node) launch(o *server.Options) (*server.Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.familiar.Store(up.ID(), true)
 	said := &logger{to: s.at.Logger}
 	up.SetLoggerV2(said, false, false, false)
 	up.Start()
@@ -401,6 +412,9 @@ func (s *node) stop() {
 	s.pause()
 	if s.mine == nil {
 		return
+	}
+	if s.mine.unfollow != nil {
+		s.mine.unfollow()
 	}
 	if s.mine.watcher != nil {
 		s.mine.watcher.Close()

@@ -114,6 +114,7 @@ type node struct {
 	gone    map[string]time.Time          // since when servers have been of no silo
 	archive func() (io.ReadCloser, error) // of a backup, until it is loaded
 
+	familiar sync.Map // the ids of servers that were found to be of this cluster
 	adapting wire.Failing
 	emptied  atomic.Pointer[emptied]
 	servers  atomic.Pointer[[]string]       // of the group

@@ -67,7 +67,7 @@ func (s *node) grouped(dir string, g group) (*server.Options, error) {
 	if o.Cluster.TLSConfig, err = s.routeTLS(g.Named); err != nil {
 		return nil, err
 	}
-	o.Cluster.TLSTimeout = 5
+	o.Cluster.TLSTimeout, o.CustomRouterAuthentication = 5, door{s}
 	o.Routes = s.routes(g.Servers)
 	return o, nil
 }

@@ -18,7 +18,7 @@ import (
 // servers name their cluster in a TLS handshake, as the protocol that they speak, and both ends compare it.
 //
 // The means of NATS do not serve. A server without a password accepts any, and streams cannot follow when their cluster of
-// NATS is renamed.
+// NATS is renamed. For the time of an upgrade see strangers.go.
 
 var errStranger = errors.New("the server there belongs to another cluster, or to an earlier release")
 
@@ -77,12 +77,23 @@ func (s *node) rename(g group) {
 	if len(g.Servers) == 1 || len(s.mine.routes) == 0 {
 		return
 	}
+	if s.mine.unfollow != nil {
+		s.mine.unfollow()
+		s.mine.unfollow = nil
+	}
 	o, err := s.grouped(s.dirOf(g.Epoch), g)
 	if err == nil {
 		s.admit(o)
 		o.Routes = slices.Clone(s.mine.routes)
 		s.mine.cluster = o.Cluster
 		err = s.mine.ReloadOptions(o)
+	}
+	if err == nil && !g.Named {
+		dialled := s.newDialling(s.mine.routes, o.Cluster.TLSConfig)
+		for i := range dialled.names {
+			dialled.names[i] = unasked
+		}
+		s.mine.unfollow = dialled.follow(s.mine.Server, g)
 	}
 	if err != nil {
 		s.at.Logger.Warn("the server of streams starts again, because it cannot change its routes", slog.Any("error", err))

@@ -7,10 +7,12 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"net/url"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/stretchr/testify/require"
 
@@ -75,6 +77,73 @@ func TestTheServersOfTwoClustersStayApart(t *testing.T) {
 			x.reads(t, "second 1")
 		})
 	}
+}
+
+// earlierServer starts a server as a silo of an earlier release has it, without a secret or certificates. It dials some silos.
+func earlierServer(t *testing.T, at *silo, dials ...*silo) *server.Server {
+	route := func(s *silo) netip.AddrPort {
+		addr := netip.MustParseAddrPort(s.addr)
+		return netip.AddrPortFrom(addr.Addr(), addr.Port()+2)
+	}
+	o := &server.Options{
+		ServerName: at.name, Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true, NoLog: true,
+		Cluster: server.ClusterOpts{Name: "martinelli", Host: "127.0.0.1", Port: int(route(at).Port()), PoolSize: -1},
+	}
+	for _, s := range dials {
+		o.Routes = append(o.Routes, &url.URL{Scheme: "nats-route", Host: route(s).String()})
+	}
+	up, err := server.NewServer(o)
+	require.NoError(t, err)
+	up.Start()
+	t.Cleanup(up.Shutdown)
+	require.True(t, up.ReadyForConnections(time.Minute))
+	return up
+}
+
+// hearing subscribes at a server, and says whether a message has come that a silo's server was given.
+func hearing(t *testing.T, at *server.Server, from *silo) (heard func() bool) {
+	listener, err := nats.Connect(at.ClientURL())
+	require.NoError(t, err)
+	t.Cleanup(listener.Close)
+	sub, err := listener.SubscribeSync("hello")
+	require.NoError(t, err)
+	speaker, err := nats.Connect(from.config.Listen)
+	require.NoError(t, err)
+	t.Cleanup(speaker.Close)
+	return func() bool {
+		_ = speaker.Publish("hello", nil) // then nothing is heard
+		n, _, _ := sub.Pending()
+		return n > 0
+	}
+}
+
+// A cluster is being upgraded. An earlier release's server of another cluster gets the address of a silo that has stopped,
+// and it dials the others too. That of a member is let in.
+func TestStrangersStayOutDuringAnUpgrade(t *testing.T) {
+	t.Parallel()
+	c := newCluster()
+	c.site.Upgraded = func() (bool, bool) { return false, true }
+	a, b, away := c.join(t, "a"), c.join(t, "b"), c.join(t, "away")
+	c.start(t, a, b, away)
+	a.publish(t, "one")
+	a.isOn(t, 3)
+	away.stop(t)
+	b.publish(t, "two")
+
+	stranger := earlierServer(t, &silo{name: "stranger", addr: away.addr}, a, b)
+	require.Never(t, hearing(t, stranger, a), 3*time.Second, 50*time.Millisecond)
+	stranger.Shutdown()
+	stranger.WaitForShutdown()
+
+	member := earlierServer(t, away) // it has to be dialled
+	require.Eventually(t, hearing(t, member, a), time.Minute, 50*time.Millisecond)
+	member.Shutdown()
+	member.WaitForShutdown()
+	newcomer := earlierServer(t, c.join(t, "newcomer"), a) // nobody dials it
+	require.Eventually(t, hearing(t, newcomer, a), time.Minute, 50*time.Millisecond)
+
+	c.start(t, away)
+	away.reads(t, "one", "two")
 }
 
 // names says whether the server of a silo speaks of its cluster on a new route.
