@@ -31,7 +31,7 @@ func TestNoZoneKeepsAMajority(t *testing.T) {
 		}
 		for steps, changed := 0, true; changed; steps++ {
 			require.Less(t, steps, 100, "seed %d", seed)
-			l.servers, l.voters, l.leaving = g.Servers, peers{all: g.Servers, ready: g.Servers}, g.surplus(z)
+			l.servers, l.voters, l.leaving = g.Servers, peers{all: g.Servers, ready: g.Servers}, g.surplus(z, z)
 			if changed = l.mayLeave(); changed {
 				g.Servers = slices.DeleteFunc(g.Servers, func(id string) bool { return id == l.leaving })
 				continue
@@ -55,7 +55,7 @@ func TestFewerThanThreeZones(t *testing.T) {
 	t.Parallel()
 	servers := []string{"a1", "a2", "a3", "b1", "none"}
 	l := layout{zones: zones{"a1": "a", "a2": "a", "a3": "a", "b1": "b"}, servers: servers, voters: peers{all: servers}}
-	require.Empty(t, group{Servers: servers}.surplus(l.zones))
+	require.Empty(t, group{Servers: servers}.surplus(l.zones, l.zones))
 	moves := func(copies ...string) []string {
 		from, to := l.better(peers{all: copies}, servers)
 		return []string{from, to}

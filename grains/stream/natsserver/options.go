@@ -167,6 +167,7 @@ var usual = []string{
 	"TLS certificate chain and hostname of solicited routes", // BetweenSilos verifies them
 	"Plaintext passwords detected",                           // made for this process
 	"Waiting for routing to be established",
+	"our server was removed from the cluster",                                // it has become a spare
 	"JetStream has not established contact with a meta leader",               // yet
 	"Metalayer blocking snapshot", "Did not receive all stream info results", // tried again
 	"Error trying to connect to route", "Error flushing: ", "TLS route handshake error: EOF", // a silo is away

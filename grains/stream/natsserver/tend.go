@@ -35,7 +35,7 @@ func (s *node) tend(g group, replace func(group) error, members map[string]strin
 	if err != nil {
 		return false, err
 	}
-	l, err := s.layout(g, zones, streams, whole)
+	l, err := s.layout(g, members, zones, streams, whole)
 	if err != nil {
 		return false, err
 	}

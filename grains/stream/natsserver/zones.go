@@ -63,10 +63,11 @@ func (g group) isSpare(id string, z zones) bool {
 	return !slices.Contains(g.Servers, id) && (id == g.Leaving || zone != "" && z[id] == zone && len(z.in(zone, g.Servers)) >= most)
 }
 
-// surplus returns a server that has to become a spare, or "".
-func (g group) surplus(z zones) string {
+// surplus returns a server that has to become a spare, or "". None does while silos are getting their zones, because NATS
+// would not take it back for five minutes.
+func (g group) surplus(members map[string]string, z zones) string {
 	zone, most := z.crowded()
-	if there := z.in(zone, g.Servers); len(there) > most {
+	if there := z.in(zone, g.Servers); len(there) > most && len(z) == len(members) {
 		return there[len(there)-1]
 	}
 	return ""
@@ -82,7 +83,7 @@ func (g group) complete(members map[string]string, z zones) bool {
 			return false
 		}
 	}
-	return len(g.Servers)+spares == len(members) && g.Joining == "" && g.Leaving == "" && g.surplus(z) == ""
+	return len(g.Servers)+spares == len(members) && g.Joining == "" && g.Leaving == "" && g.surplus(members, z) == ""
 }
 
 // peers are the servers that have one stream, or those that vote.
@@ -118,7 +119,7 @@ type layout struct {
 	whole   bool // no stream is missing
 }
 
-func (s *node) layout(g group, z zones, streams []*server.StreamInfo, whole bool) (layout, error) {
+func (s *node) layout(g group, members map[string]string, z zones, streams []*server.StreamInfo, whole bool) (layout, error) {
 	all, err := s.mine.Jsz(&server.JSzOptions{})
 	if err != nil {
 		return layout{}, err
@@ -128,7 +129,7 @@ func (s *node) layout(g group, z zones, streams []*server.StreamInfo, whole bool
 	}
 	l := layout{zones: z, servers: g.Servers, voters: peersOf(s.at.Store, all.Meta.Replicas), whole: whole}
 	if g.Named { // earlier releases drop Leaving
-		l.leaving = g.surplus(z)
+		l.leaving = g.surplus(members, z)
 	}
 	for _, info := range streams {
 		if info.Cluster == nil {
