@@ -417,3 +417,21 @@ func TestTheNewestSnapshotIsMissed(t *testing.T) {
 	require.ErrorAs(t, s.check(0, 0), new(*Damaged))
 	require.ErrorAs(t, s.check(21, 25), new(*Damaged))
 }
+
+func TestALogIsNotTakenForNewIfTheDiskDoesNotTell(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []errorfs.OpKind{errorfs.OpStat, errorfs.OpList} {
+		var fails bool
+		cfg := Config{Dir: "data", FS: errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if fails && op.Kind == kind {
+				return syscall.EMFILE
+			}
+			return nil
+		}))}
+		require.NoError(t, checkLogIsThere(cfg))
+		require.NoError(t, cfg.FS.MkdirAll(path.Join("data", snapshotDir, "one"), 0o700))
+		require.ErrorAs(t, checkLogIsThere(cfg), new(*Damaged))
+		fails = true
+		require.ErrorIs(t, checkLogIsThere(cfg), syscall.EMFILE)
+	}
+}

@@ -116,10 +116,15 @@ func (s *storage) open(cfg Config, logger hclog.Logger) error {
 
 // checkLogIsThere refuses snapshots without their log, which is made before them. What followed them would be forgotten.
 func checkLogIsThere(cfg Config) error {
-	if _, err := cfg.FS.Stat(cfg.FS.PathJoin(cfg.Dir, "raft", metaFile)); !errors.Is(err, fs.ErrNotExist) {
-		return nil
+	var names []string
+	_, err := cfg.FS.Stat(cfg.FS.PathJoin(cfg.Dir, "raft", metaFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		names, err = cfg.FS.List(cfg.FS.PathJoin(cfg.Dir, snapshotDir))
 	}
-	if names, _ := cfg.FS.List(cfg.FS.PathJoin(cfg.Dir, snapshotDir)); len(names) > 0 {
+	switch {
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("consensus: looking for the log and its snapshots: %w", diskError(cfg.Dir, err))
+	case len(names) > 0:
 		return &Damaged{Dir: cfg.Dir, Cause: fmt.Errorf("%s is missing, and snapshot %s is there", metaFile, names[0])}
 	}
 	return nil
