@@ -72,16 +72,23 @@ func (s *run) estate(of crdt.Actor) (estate, error) {
 	return decodeEstate(value)
 }
 
+// memberOf returns what the membership remembers of a store.
+func (s *run) memberOf(a crdt.Actor) (view.Member, bool) {
+	for _, m := range s.views.Current().Members {
+		if actorOf(m.ID) == a {
+			return m, true
+		}
+	}
+	return view.Member{}, false
+}
+
 // held says why the rights of a store that is no member must not return. It is nil if they may.
 func (s *run) held(of crdt.Actor) error {
 	e, err := s.estate(of)
 	if err != nil || e.Free {
 		return err
 	}
-	for _, m := range s.views.Current().Members {
-		if actorOf(m.ID) != of {
-			continue
-		}
+	if m, member := s.memberOf(of); member {
 		if e.Rested == m.Incarnation {
 			return nil
 		}
@@ -96,15 +103,53 @@ func (s *run) held(of crdt.Actor) error {
 	return hold{Store: strconv.FormatUint(uint64(of), 10)} // an earlier release has removed it
 }
 
-// anyHeld is held for a store, and for all others that the membership remembers as gone.
-func (s *run) anyHeld(of crdt.Actor) error {
-	gone, stores := []crdt.Actor{of}, s.ledger.Silos()
+// heldKey is where the ledger lists the stores that were held back when they went. The membership forgets them.
+var heldKey = commit.StateKey{Grain: wire.NewID("martinelli.rights", "held"), State: wire.PlaceState}
+
+// gone returns the stores of the list at heldKey, and those that the membership remembers as gone.
+func (s *run) gone(list []byte) (all []crdt.Actor, err error) {
+	if len(list) > 0 {
+		err = json.Unmarshal(list, &all)
+	}
+	stores := s.ledger.Silos()
 	for _, m := range s.views.Current().Members {
 		if !slices.Contains(stores, string(m.ID)) {
-			gone = append(gone, actorOf(m.ID))
+			all = append(all, actorOf(m.ID))
 		}
 	}
-	for _, one := range gone {
+	return all, err
+}
+
+// listHeld adds a store to the list at heldKey, with those that an earlier release has removed. It drops those that are free.
+func (s *run) listHeld(ctx context.Context, of crdt.Actor) error {
+	version, value, err := s.blocks.Load(ctx, heldKey)
+	if err != nil {
+		return err
+	}
+	all, err := s.gone(value)
+	if err != nil {
+		return err
+	}
+	all = slices.DeleteFunc(append(all, of), func(a crdt.Actor) bool {
+		e, _ := s.estate(a)
+		m, member := s.memberOf(a)
+		joins := member && m.Alive() && a != of // the ledger is yet to hear of it
+		return e.Free || joins
+	})
+	slices.Sort(all)
+	value, _ = json.Marshal(slices.Compact(all)) // numbers
+	_, err = s.blocks.Write(ctx, []commit.Read{{Key: heldKey, Version: version}}, []commit.Write{{Key: heldKey, Value: value}})
+	return err
+}
+
+// anyHeld is held for a store, and for all others that are gone.
+func (s *run) anyHeld(of crdt.Actor) error {
+	_, list, _ := s.ledger.Get(heldKey)
+	gone, err := s.gone(list)
+	if err != nil {
+		return err
+	}
+	for _, one := range append([]crdt.Actor{of}, slices.DeleteFunc(gone, s.keepsVariables)...) {
 		if err := s.held(one); err != nil {
 			s.estates.mu.Lock()
 			s.estates.missed[one] = struct{}{}
@@ -244,6 +289,9 @@ func (s *run) seeOff(store view.SiloID) {
 		_, err = s.changeEstate(ctx, actorOf(store), func(e *estate) {
 			e.Free, e.Hold = e.Free || known && e.Rested == last.Incarnation, hold{s.store.Cluster(), string(store), last.Addr}
 		})
+	}
+	if err == nil && s.lends() {
+		err = s.listHeld(ctx, actorOf(store))
 	}
 	s.estates.mu.Lock()
 	defer s.estates.mu.Unlock()

@@ -200,3 +200,20 @@ func TestRightsWaitForASiloThatMayKnowWhatWasTaken(t *testing.T) {
 		require.EqualValues(c, 7, c.sellOut(silos[:2]...))
 	})
 }
+
+func TestAHeldStoreThatTheMembershipHasForgottenHoldsBackAll(t *testing.T) {
+	onCampus(t, func(c *campus) {
+		silos := c.stocked()
+		for _, s := range silos {
+			if r := s.serving.Load(); r.group.IsLeader() {
+				r.seeOff("forgotten")
+			}
+		}
+		c.drain(silos[2])
+		c.remove("c:1", false)
+		require.Zero(c, c.sellOut(silos[:2]...))
+		require.ErrorContains(c, sessions.Stock.On(silos[0]).Take(c.Context(), 1), "siloctl return-rights forgotten")
+		require.NoError(c, c.release("forgotten"))
+		require.EqualValues(c, 10, c.sellOut(silos[:2]...))
+	})
+}
