@@ -1,0 +1,232 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Here is how a client finds its cluster, and follows its membership.
+
+// find asks the seeds for a view in which some silo is up.
+func (c *Client) find(ctx context.Context) error {
+	var reasons map[string]string
+	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
+		addrs, err := c.seeds.get(ctx)
+		if wrong := (*ConfigError)(nil); errors.As(err, &wrong) {
+			return wrong
+		}
+		refused := askAny(ctx, addrs, c.fetchServing)
+		if refused == nil {
+			return nil
+		}
+		foreign := foreigners(refused)
+		if err != nil {
+			refused[c.seeds.source.String()] = err
+		}
+		if reasons == nil || ctx.Err() == nil { // a round that ctx has cut short hides the real reasons
+			reasons = texts(refused)
+		}
+		if len(addrs) > 0 && len(foreign) == len(addrs) { // they do not change their minds
+			return &NoSilo{reasons, errors.Join(foreign...)}
+		}
+		t := time.NewTimer(pause)
+		select {
+		case <-t.C:
+		case <-ctx.Done():
+			t.Stop()
+			return &NoSilo{reasons, context.Cause(ctx)}
+		}
+	}
+}
+
+// fetchServing fetches the first view, from the silo at addr. One in which nobody is up is not kept: it is that
+// of a silo which starts, and has not read all of its log yet.
+func (c *Client) fetchServing(ctx context.Context, addr string) error {
+	err := c.fetch(ctx, addr, false, func(v *view.Table) error {
+		if len(v.Living()) == 0 {
+			return errFounding
+		}
+		return nil
+	})
+	if err == nil {
+		c.node.Belong(addr)
+	}
+	return err
+}
+
+var errFounding = errors.New("the cluster is still being founded, or its silos are starting")
+
+// fetchView fetches a newer view from the silo at addr, if that has one.
+func (c *Client) fetchView(ctx context.Context, addr string) error {
+	return c.fetchNewer(ctx, addr, false)
+}
+
+// fetchNewer is fetchView; with leased it fails where the silo may have been cut off from the others.
+func (c *Client) fetchNewer(ctx context.Context, addr string, leased bool) error {
+	return c.fetch(ctx, addr, leased, func(v *view.Table) error {
+		if had := c.views.Current(); had != nil && !related(had, v) {
+			return errUnrelated
+		}
+		return nil
+	})
+}
+
+// fetch fetches a view that is newer than the one that is known, and keeps it if check has nothing against it.
+func (c *Client) fetch(ctx context.Context, addr string, leased bool, check func(*view.Table) error) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	var known []byte
+	if had := c.views.Current(); had != nil {
+		known = protowire.AppendVarint(nil, had.Number)
+	}
+	if leased {
+		known = append(known, link.ViewIfLeased)
+	}
+	b, err := c.node.Request(ctx, addr, link.ServiceView, known)
+	if err != nil || known != nil && len(b) == 0 {
+		return err // or nothing is newer there
+	}
+	v, err := view.DecodeTable(b)
+	if err != nil {
+		return err
+	}
+	if err := check(v); err != nil {
+		return err
+	}
+	c.views.Set(v)
+	return nil
+}
+
+var errUnrelated = errors.New("it is a silo of another cluster")
+
+// related says whether two views may be of one cluster: addresses are given to others, store ids are not.
+func related(a, b *view.Table) bool {
+	return slices.ContainsFunc(a.Members, func(s view.Member) bool {
+		_, ok := b.Member(s.ID)
+		return ok
+	})
+}
+
+// watchViews keeps the copy of the view fresh. It asks one silo for as long as that one serves: each that is asked has
+// one more connection.
+func (c *Client) watchViews() {
+	defer c.loops.Done()
+	tick := time.NewTicker(viewEvery)
+	defer tick.Stop()
+	for asked := ""; ; {
+		c.views.Lull.Await(c.life.Done())
+		select {
+		case <-c.life.Done():
+			return
+		case <-tick.C:
+		}
+		if asked = c.askOne(asked); asked != "" || c.askSilos(c.life, c.views.Current().Number+1) {
+			c.noteReplaced(nil)
+			continue
+		}
+		// All whom the view names are gone, or have moved: whoever is found now knows more.
+		addrs, _ := c.seeds.get(c.life) // there will be another time
+		refused := askAny(c.life, addrs, c.fetchView)
+		if refused == nil {
+			c.noteReplaced(nil)
+		}
+		for addr, err := range refused {
+			if foreign, ok := errors.AsType[*actor.Foreign](err); ok && foreign.Cluster != "" || errors.Is(err, errUnrelated) {
+				c.noteReplaced(fmt.Errorf("silo %s: %w", addr, ErrOtherCluster))
+			}
+		}
+	}
+}
+
+// ErrOtherCluster says that a client has done nothing, because no silo of its cluster answers, and Config.Silos leads to another
+// cluster: one that was restored from a backup, for example. Close the client and connect anew. The client does not change over
+// by itself, because the other cluster may lack what it has been told. It is a grains.ErrNotExecuted too.
+var ErrOtherCluster = wire.ErrOtherCluster
+
+// Err returns an [ErrOtherCluster] while another cluster has taken the place of the client's, and else nil. It suits a health
+// check that has the process restarted.
+func (c *Client) Err() error {
+	if c.remote != nil {
+		return c.remote.Barred()
+	}
+	return c.door.Barred()
+}
+
+// noteReplaced has everything refused with err, or served again if that is nil.
+func (c *Client) noteReplaced(err error) {
+	if (err == nil) == (c.door.Barred() == nil) || c.life.Err() != nil {
+		return
+	}
+	if c.door.Bar(err); err != nil {
+		c.log.Error("this client refuses all calls", "why", err)
+	} else {
+		c.log.Info("this client has found its cluster again")
+	}
+}
+
+// askOne asks the silo at addr for a newer view, or another where that one is not up, and returns whom to ask next time:
+// "" if it has not answered as one that serves.
+func (c *Client) askOne(addr string) string {
+	up := c.views.Current().Living()
+	if len(up) == 0 {
+		return ""
+	}
+	if !slices.ContainsFunc(up, func(m view.Member) bool { return m.Addr == addr }) {
+		addr = up[rand.IntN(len(up))].Addr
+	}
+	if c.fetchNewer(c.life, addr, true) != nil {
+		return ""
+	}
+	return addr
+}
+
+// moved lets requests to silos that are dead fail at once, wherever the new view came from.
+func (c *Client) moved(t *view.Table) {
+	c.seenMu.Lock()
+	defer c.seenMu.Unlock()
+	if old := c.seen; old == nil || t.Number > old.Number {
+		if old == nil {
+			old = t
+		}
+		link.FailRemoved(c.node, c.views, old, t, "")
+		c.seen = t
+	}
+}
+
+// viewEvery is how old a client's view may be before it asks.
+const viewEvery = 500 * time.Millisecond
+
+func (c *Client) awaitView(ctx context.Context, number uint64) { c.askSilos(ctx, number) }
+
+// askSilos asks the silos once, each until one has a view of at least that number. Those that the client's
+// view has as down are asked where none of the others answers: it may be the view that is old. It is false
+// when nobody answers.
+func (c *Client) askSilos(ctx context.Context, number uint64) (answered bool) {
+	for _, up := range []bool{true, false} {
+		for _, s := range c.views.Current().Members {
+			if s.Alive() != up {
+				continue
+			}
+			err := c.fetchView(ctx, s.Addr)
+			answered = answered || err == nil
+			if ctx.Err() != nil || c.views.Current().Number >= number {
+				return true
+			}
+		}
+		if answered {
+			return true
+		}
+	}
+	return false
+}
