@@ -43,7 +43,7 @@ func (m *Machine) acknowledge(v *variable, left []*entry, receipts []Receipt) {
 		return
 	}
 	var changes []commit.Change
-	var dots []byte
+	var dots, ahead []byte
 	for _, e := range left {
 		c := e.Change
 		if !e.own && !e.void() || c.Refusal > commit.CauseTooOld { // the ledger has not counted those
@@ -52,13 +52,17 @@ func (m *Machine) acknowledge(v *variable, left []*entry, receipts []Receipt) {
 		if c.Refusal != 0 {
 			c.Op, c.Refusal, c.Reason = void, 0, ""
 		}
+		if e.ahead {
+			ahead = binary.AppendUvarint(ahead, uint64(len(changes)))
+		}
 		changes, dots = append(changes, c), binary.AppendUvarint(dots, e.firstDot(receipts))
 	}
 	if changes == nil {
 		return
 	}
 	m.kept.last++
-	b := batch{m.kept.last, v.id, wire.AppendInt(wire.AppendBytes(commit.AppendChanges(nil, 1, changes), 2, dots), 3, m.Now())}
+	value := wire.AppendInt(wire.AppendBytes(commit.AppendChanges(nil, 1, changes), 2, dots), 3, m.Now())
+	b := batch{m.kept.last, v.id, wire.AppendBytes(value, 4, ahead)}
 	m.store(placeKey(acknowledgedPrefix, b.number), b.value)
 	m.kept.add(b)
 	m.trimAcknowledged(m.config.MaxAcknowledged)
@@ -114,7 +118,7 @@ func (m *Machine) loadBatch(key string, value []byte) error {
 // decodeBatch returns entries that are done.
 func decodeBatch(value []byte) (all []*entry, err error) {
 	var changes []commit.Change
-	var dots []byte
+	var dots, ahead []byte
 	var at int64
 	err = wire.EachField(value, func(f wire.Field) (err error) {
 		var b []byte
@@ -127,12 +131,17 @@ func decodeBatch(value []byte) (all []*entry, err error) {
 			dots, err = f.Bytes()
 		case 3:
 			at, err = f.Int()
+		case 4:
+			ahead, err = f.Bytes()
 		}
 		return err
 	})
-	for _, c := range changes {
+	for i, c := range changes {
 		dot, n := binary.Uvarint(dots)
 		e := &entry{Change: c, done: true, became: dot, answeredAt: at}
+		if next, n := binary.Uvarint(ahead); n > 0 && next == uint64(i) {
+			e.ahead, ahead = true, ahead[n:]
+		}
 		e.own, dots, all = !e.void(), dots[max(n, 0):], append(all, e)
 	}
 	return all, err

@@ -59,6 +59,7 @@ func (m *Machine) draft(v *variable, op []byte) (_ *entry, err error) {
 		return nil, fmt.Errorf("%w: they take %d bytes, and Config.MaxPending is %d", ErrTooMany, m.bytes, m.config.MaxPending)
 	}
 	e.Number, e.After, e.Last, e.Previous = s.number+1, s.dots, max(s.dots, naming.Found.Last), s.sum
+	e.timely = !naming.Found.Stamps
 	e.Seal()
 	s.number, s.dots, s.sum = e.Number, e.Last, e.Sum
 	m.last++

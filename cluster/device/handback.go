@@ -120,7 +120,7 @@ func (m *Machine) review(v *variable) {
 		case !forgotten && e.Number != max(a.Before, next[name])+1: // the store has not kept all that the ledger lacks
 			m.lose(e)
 		default:
-			if op, ok := translate(e); ok && !m.wasAhead(v, e) {
+			if op, ok := translate(e); ok && !m.mayHaveBeenAhead(v, e) {
 				e.Op = op
 			} else {
 				m.lose(e)
@@ -153,17 +153,38 @@ func (m *Machine) lose(e *entry) {
 	m.refuse(&lost, earlier)
 }
 
-// wasAhead says that an acknowledged change has a timestamp that the ledger had moved back. Now it would get a later one, and
+// isAhead says whether a change has a timestamp that a ledger moves back, if it applies the change at a time.
+func (v *variable) isAhead(e *entry, at int64) (bool, error) {
+	naming := &crdt.Naming{After: e.After}
+	free, _, err := v.lattice.EffectAs(e.Opening.Name, nil, e.Op, naming)
+	if err != nil || !naming.Found.Stamps {
+		return false, err
+	}
+	bounded, _, err := v.lattice.EffectAs(e.Opening.Name, nil, e.Op, &crdt.Naming{After: e.After, Latest: at + int64(crdt.DefaultMaxDrift)})
+	return !bytes.Equal(free, bounded), err
+}
+
+// noteAhead stores that a change is ahead when it is first handed in. Its answer may come much later, or never.
+func (m *Machine) noteAhead(e *entry) {
+	v := m.variables[e.Variable]
+	if !e.own || e.timely || e.ahead || v.lattice == nil {
+		return
+	}
+	now := m.Now()
+	ahead, err := v.isAhead(e, now-m.clock.unsure) // the clock may have jumped
+	if e.timely, e.ahead = !ahead && err == nil, ahead || err != nil; e.ahead {
+		m.out.Records = append(m.out.Records, e.record())
+	}
+}
+
+// mayHaveBeenAhead says that the ledger may have moved a timestamp of a change back. Now the change would get a later one, and
 // win over the writes that have replaced it.
-func (m *Machine) wasAhead(v *variable, e *entry) bool {
-	if e.answeredAt == 0 {
-		return false
+func (m *Machine) mayHaveBeenAhead(v *variable, e *entry) bool {
+	if e.ahead || e.answeredAt == 0 {
+		return e.ahead
 	}
-	delta := func(latest int64) []byte {
-		b, _, _ := v.lattice.EffectAs(e.Opening.Name, nil, e.Op, &crdt.Naming{After: e.After, Latest: latest})
-		return b
-	}
-	return !bytes.Equal(delta(0), delta(min(e.answeredAt, m.Now())+int64(crdt.DefaultMaxDrift)))
+	ahead, err := v.isAhead(e, min(e.answeredAt, m.Now())) // a peer may have handed it in
+	return ahead || err != nil
 }
 
 // strange says whether the dots of an actor may mean other elements than before the store has started over. A restored cluster

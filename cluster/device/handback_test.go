@@ -223,6 +223,60 @@ func TestAWriteFromTheFutureIsNotHandedBack(t *testing.T) {
 	require.EqualValues(t, 0b1, refusedIDs(phone))
 }
 
+// The phone hears the answer when the date of its write has passed, or never.
+func TestAWriteFromTheFutureIsNotHandedBackIfItsAnswerWasLost(t *testing.T) {
+	t.Parallel()
+	for _, hearsLater := range []bool{false, true} {
+		w := newWorld(2, &plain()[6], mutation{})
+		phone, laptop, restore := w.devices[0], w.devices[1], w.backUp()
+		w.reliable, phone.skew = true, int64(time.Hour)
+		w.do(phone, action{id: 0})
+		w.sync(phone)
+		s := phone.session
+		for s.handing == nil {
+			w.hear(s)
+		}
+		w.handIn(s)
+		w.sync(phone)
+		w.restart(phone)
+		all := w.devices
+		w.devices = all[1:]
+		w.rest()
+		w.do(laptop, action{id: 1})
+		w.rest()
+		w.devices, w.now = all, w.now+int64(2*time.Hour)
+		if hearsLater {
+			w.rest()
+			w.restart(phone)
+		}
+		restore(false)
+		w.rest()
+		require.Equal(t, winner(1, true), w.atSilo().winners)
+		require.EqualValues(t, 0b1, refusedIDs(phone))
+	}
+}
+
+// undatable is a type that cannot say what timestamps a change has.
+type undatable struct{ wire.NamingLattice }
+
+func (l undatable) EffectAs(a crdt.Actor, own, op []byte, n *crdt.Naming) ([]byte, []byte, error) {
+	if n.Writer == 0 && n.Became == nil {
+		return nil, nil, errors.New("it cannot")
+	}
+	return l.NamingLattice.EffectAs(a, own, op, n)
+}
+
+func TestAChangeWhoseDateCannotBeCheckedIsNotHandedBack(t *testing.T) {
+	t.Parallel()
+	w, d, restore := afterBackup(&plain()[6], nil, []action{{id: 0}})
+	v := d.variables[w.id]
+	v.lattice = undatable{v.lattice}
+	restore(false)
+	w.rest()
+	require.Zero(t, w.applied)
+	require.EqualValues(t, 0b1, refusedIDs(d))
+}
+
 func TestWhatIsKeptForHandingBackIsBounded(t *testing.T) {
 	t.Parallel()
 	w, d, restore := afterBackup(&plain()[3], nil, nil)

@@ -13,11 +13,12 @@ import (
 
 // The keys of the store begin with one of these. Numbers in keys have 8 bytes, the most significant first.
 //
-//	a place        a change in a back: 1 change  2 own  3 acknowledged  4 owner  6 first dot  7 answered at
+//	a place        a change in a back: 1 change  2 own  3 acknowledged  4 owner  6 first dot  7 answered at  8 ahead
 //	b name         a variable that is barred: empty
-//	c place        a change: 1 change  2 own  3 answered
+//	c place        a change: 1 change  2 own  3 answered  8 ahead
 //	d place        a refused change that was made again: 1 that change and the new one, without their operations
 //	k number       changes that were acknowledged: 1 changes  2 their first dots, as varints  3 when
+//	               4 the indexes of those that were ahead, as varints
 //	l number       a leftover: the fields of a Share  16 since  17 principal
 //	m              1 format  2 device  3 born  4 cluster  5 principal  6 offset  7 max message  8 position  9 open
 //	               11 openings  12 contact  13 marks  14 former  15 went back  16 spare from  17 whole  18 ahead
@@ -99,7 +100,8 @@ func (e *entry) record() Record { return Record{placeKey(changePrefix, e.place),
 
 func (e *entry) encode(owner string) []byte {
 	b := wire.AppendBool(commit.AppendChanges(nil, 1, []commit.Change{e.Change}), 2, e.own)
-	return wire.AppendInt(wire.AppendUint(wire.AppendString(wire.AppendBool(b, 3, e.done), 4, owner), 6, e.became), 7, e.answeredAt)
+	b = wire.AppendInt(wire.AppendUint(wire.AppendString(wire.AppendBool(b, 3, e.done), 4, owner), 6, e.became), 7, e.answeredAt)
+	return wire.AppendBool(b, 8, e.ahead)
 }
 
 func (m *Machine) storeRefusal(r *refusal) {
@@ -182,7 +184,7 @@ var errKey = errors.New("its key has the wrong form")
 
 func (m *Machine) loadChange(key string, value []byte) error {
 	var one []commit.Change
-	var own, done bool
+	var own, done, ahead bool
 	var cluster string
 	var became uint64
 	var at int64
@@ -203,6 +205,8 @@ func (m *Machine) loadChange(key string, value []byte) error {
 			became, err = f.Uint()
 		case 7:
 			at, err = f.Int()
+		case 8:
+			ahead, err = f.Bool()
 		}
 		return err
 	})
@@ -216,13 +220,13 @@ func (m *Machine) loadChange(key string, value []byte) error {
 	switch m.last = max(m.last, place); key[0] {
 	case returningPrefix:
 		m.returnsTo = cluster
-		m.putBack(m.variable(one[0].Variable), &entry{Change: one[0], place: place, own: own, done: done, became: became, answeredAt: at})
+		m.putBack(m.variable(one[0].Variable), &entry{Change: one[0], place: place, own: own, done: done, ahead: ahead, became: became, answeredAt: at})
 	case refusedPrefix:
 		m.refused.add(&refusal{Refused: Refused{place, one[0]}, cluster: cluster})
 	case remadePrefix:
 		m.refused.noteRemade(place, one[0], one[len(one)-1])
 	default:
-		e := &entry{Change: one[0], place: place, own: own, exposed: true, done: done}
+		e := &entry{Change: one[0], place: place, own: own, exposed: true, done: done, ahead: ahead}
 		v := m.variable(e.Variable)
 		flushed := v.after(v.flushed) == len(v.log)
 		m.log(v, e)

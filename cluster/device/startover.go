@@ -102,7 +102,7 @@ func (m *Machine) giveUp(v *variable, acknowledged []*entry, handBack bool) *Sha
 		case e.done && e.Refusal != 0:
 			m.refuse(e, "")
 		case handBack && (e.own || e.void()):
-			v.back = append(v.back, &entry{Change: e.Change, own: e.own, done: e.done, became: e.became, answeredAt: e.answeredAt})
+			v.back = append(v.back, &entry{Change: e.Change, own: e.own, done: e.done, ahead: e.ahead, became: e.became, answeredAt: e.answeredAt})
 			if e.own && e.done && !inBase && e.Opening.Born < m.Now()-oldTime { // the ledger may forget it without having it
 				left.Changes = append(left.Changes, e.Change)
 			}

@@ -169,7 +169,7 @@ func (w *world) add(d *simDevice) {
 
 func (w *world) skew() int64 {
 	if w.mutated.restores {
-		return 0 // a write from the future whose answer was lost gets a later timestamp the second time
+		return 0 // a store cannot tell that a write was from the future when a peer or a copy handed it in
 	}
 	return int64(pick(w.r, []time.Duration{0, 0, time.Second, -time.Hour, time.Hour, -9000 * 24 * time.Hour, 9000 * 24 * time.Hour}))
 }
