@@ -42,6 +42,7 @@ func actions(s *shopper.Shopper) map[string]any {
 			s.DismissRefused()
 			return nil
 		}),
+		"handBack":  action(func(ctx context.Context, _ js.Value) error { return s.HandBack(ctx) }),
 		"startOver": action(func(ctx context.Context, _ js.Value) error { return s.StartOver(ctx) }),
 		"jpeg": js.FuncOf(func(_ js.Value, args []js.Value) any {
 			jpeg := s.JPEG(wine.PhotoID(args[0].String()))
@@ -85,8 +86,10 @@ func failure(err error) any {
 		return nil
 	}
 	f := map[string]any{"kind": "", "message": err.Error()}
-	if _, ok := errors.AsType[*edge.Mismatch](err); ok {
-		f["kind"] = "mismatch"
+	if mismatch, ok := errors.AsType[*edge.Mismatch](err); ok {
+		if f["kind"] = "mismatch"; mismatch.Earlier {
+			f["kind"] = "earlier"
+		}
 		return f
 	}
 	if _, ok := errors.AsType[*edge.SessionRefused](err); ok && errors.Is(err, grains.ErrDenied) {

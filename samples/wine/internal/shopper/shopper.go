@@ -215,5 +215,8 @@ func (s *Shopper) Buy(ctx context.Context, id wine.WineID) (order wine.Order, er
 // DismissRefused forgets the refused changes.
 func (s *Shopper) DismissRefused() { s.node.Dismiss(s.node.Refused()...) }
 
+// HandBack gives silos that have gone back in time the changes of this device that they have lost; see edge.Mismatch.Earlier.
+func (s *Shopper) HandBack(ctx context.Context) error { return s.node.HandBack(ctx) }
+
 // StartOver sets the device's copies aside. Call it if the silos are not those that it knew; see edge.Mismatch.
 func (s *Shopper) StartOver(ctx context.Context) error { return s.node.StartOver(ctx) }

@@ -61,7 +61,8 @@ function explain(failure, what) {
 		notHeld: "This device has not been online yet. Connect to the shop once.",
 		full: "This device has no room left. Free some space, then try again.",
 		inUse: "The shop is open in another tab. Close that one, then reload this.",
-		mismatch: "This device has the data of another shop or customer. Start over to delete its copies.",
+		earlier: "The shop has lost its latest data. Hand back the changes that you made here, or start over without them.",
+		mismatch: "This device has the data of another shop or customer. Start over to set its copies aside.",
 		denied: "The shop does not know who you are. Sign out, and sign in again.",
 		noMoney: "There is not enough money in your wallet.",
 		noBottle: "This wine is sold out.",
@@ -71,7 +72,8 @@ function explain(failure, what) {
 function drawProblem(failure) {
 	$("problem").hidden = !failure;
 	$("problem").firstChild.textContent = failure ? explain(failure, "This") : "";
-	$("start-over").hidden = failure?.kind != "mismatch";
+	$("hand-back").hidden = failure?.kind != "earlier";
+	$("start-over").hidden = !["earlier", "mismatch"].includes(failure?.kind);
 }
 
 function drawStatus(state) {
@@ -80,7 +82,7 @@ function drawStatus(state) {
 	pill("connection", offline ? "Offline" : state.complete ? "Online" : "Loading…", offline ? "warn" : "good");
 	pill("peers", count(peers, "other device", "other devices"), "");
 	pill("pending", count(pending, "change waits", "changes wait"), pending ? "warn" : "");
-	drawProblem(["mismatch", "denied"].includes(offline?.kind) ? offline : state.storage);
+	drawProblem(["earlier", "mismatch", "denied"].includes(offline?.kind) ? offline : state.storage);
 	$("recs-hint").textContent = offline ?
 		"Computed on this device. Buying needs a connection." : "From your favourites, and from what others like. Prices are invented.";
 	$("balance").textContent = state.balance == null ? "–" : euros(state.balance);

@@ -64,6 +64,7 @@ function listen() {
 	$("sign-out").onclick = () => signIn("");
 	$("reload").onclick = () => location.reload();
 	$("dismiss").onclick = event => act(event.target, "dismissRefused");
+	$("hand-back").onclick = event => act(event.target, "handBack");
 	$("start-over").onclick = event => act(event.target, "startOver");
 	$("search").oninput = () => drawFound(page.state);
 	document.querySelector("main").onclick = ({target}) => {
