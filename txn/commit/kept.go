@@ -76,7 +76,7 @@ func (l *Ledger) raise(n uint64, c *client, to uint64) {
 			l.kept.remove(id)
 		}
 	}
-	c.horizon = to
+	c.horizon, c.lowest = to, max(c.lowest, to+1) // the next record may be far ahead
 	c.highest = max(c.highest, to)
 }
 

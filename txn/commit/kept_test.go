@@ -153,3 +153,16 @@ func TestSurplusOfQuietClients(t *testing.T) {
 	}
 	require.Equal(t, 60*clientCost, r.Remembered())
 }
+
+// The ledger would step through all sequences in between, and never end.
+func TestSequencesThatAreFarApartCostNothing(t *testing.T) {
+	t.Parallel()
+	const far = 1 << 55
+	r := newRig(Config{})
+	r.do(Register{})
+	for _, seq := range []uint64{1, far} {
+		require.Equal(t, Committed, r.one(Decision{Attempt: attempt(1, seq, 1)}).Code)
+	}
+	r.do(Confirm{Client: 1, UpTo: far})
+	require.Equal(t, clientCost, r.Remembered())
+}
