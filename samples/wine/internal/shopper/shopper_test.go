@@ -40,12 +40,20 @@ type shop struct {
 
 func newShop(t *testing.T) *shop {
 	t.Parallel()
+	s := &shop{t: t, config: edge.Config{Dir: filepath.Join(t.TempDir(), "alice")}}
+	s.serve()
+	return s
+}
+
+// serve starts a silo without any data. The device connects to it from its next restart on.
+func (s *shop) serve() {
+	t := s.t
 	builtin := catalogue.Builtin(1)
 	photo, err := builtin.Photo(builtin.Photographed()[0])
 	require.NoError(t, err)
 	labels, err := label.New(map[string][]byte{"rioja": photo})
 	require.NoError(t, err)
-	s := &shop{t: t, rioja: photo}
+	s.rioja = photo
 	s.silo, err = silo.Start(t.Context(), silo.Config{
 		Grains: wine.Shop(labels), Network: silo.NewNetwork(), Logger: slog.New(slog.DiscardHandler), Secret: strings.Repeat("s", 32),
 		AuthorizeRead: wine.CustomerMayRead,
@@ -57,12 +65,12 @@ func newShop(t *testing.T) *shop {
 		},
 	})
 	require.NoError(t, err)
-	t.Cleanup(func() { _ = s.silo.Stop(context.Background()) })
+	started := s.silo
+	t.Cleanup(func() { _ = started.Stop(context.Background()) })
 	server := httptest.NewServer(s.silo.Edges(func(*http.Request) (string, error) { return "alice", nil }))
 	t.Cleanup(server.Close)
-	s.config = edge.Config{Dir: filepath.Join(t.TempDir(), "alice"), Sync: "ws" + strings.TrimPrefix(server.URL, "http")}
+	s.config.Sync = "ws" + strings.TrimPrefix(server.URL, "http")
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
-	return s
 }
 
 // restart opens the device's store anew, with a connection or without.
@@ -175,4 +183,20 @@ func TestRefusedFavouriteIsTakenBack(t *testing.T) {
 	require.Contains(t, state.Refusals[1].Reason, "the shop takes stock")
 	s.DismissRefused()
 	s.shows(func(state shopper.State) bool { return len(state.Refusals) == 0 })
+}
+
+func TestAFavouriteThatTheShopHasLostIsHandedBack(t *testing.T) {
+	s := newShop(t)
+	s.restart(true)
+	require.NoError(t, s.AddFavorite(t.Context(), "rueda"))
+	s.shows(func(state shopper.State) bool { return state.Pending == 0 })
+	require.NoError(t, s.Close())
+	s.serve()
+	var err error
+	s.Shopper, err = shopper.Open(t.Context(), "alice", s.config)
+	require.NoError(t, err)
+	require.NoError(t, s.HandBack(t.Context()))
+	state := s.shows(func(state shopper.State) bool { return state.Online() && state.Complete && state.Pending == 0 })
+	require.Len(t, state.Favorites, 1)
+	require.Empty(t, state.Refusals)
 }
