@@ -137,6 +137,7 @@ type Client struct {
 	log       *slog.Logger
 	peers     link.Peers
 	seeds     seeds
+	past      past
 	kinds     map[string]wire.Kind
 	views     *view.Holder
 	seenMu    sync.Mutex
@@ -343,6 +344,9 @@ func (c *Client) Close() error {
 
 // sayGoodbye has the silos forget what became of this client's blocks. If they do not hear it, they do so later.
 func (c *Client) sayGoodbye(ctx context.Context) {
+	if c.door.Barred() != nil { // its number may be another client's now
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, goodbyeTime)
 	defer cancel()
 	_ = c.blocks.End(ctx)

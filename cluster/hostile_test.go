@@ -28,7 +28,7 @@ import (
 var services = []actor.Service{
 	link.ServiceFounding, link.ServiceView, link.ServiceProbe, link.ServicePropose, link.ServiceCalls, link.ServiceBlocks,
 	link.ServiceStatus, link.ServiceVariables, link.ServiceReplicas, link.ServiceRepairs, link.ServiceDataflow, link.ServiceSnapshots,
-	link.ServiceReport, link.ServiceHandover, link.ServiceAsk, link.ServiceVote, link.ServiceAdmit, link.ServiceAdmin,
+	link.ServiceReport, link.ServiceHandover, link.ServiceAsk, link.ServiceVote, link.ServiceAdmit, link.ServiceAdmin, link.ServicePast,
 }
 
 // write is a request by which a client changes something.

@@ -131,15 +131,23 @@ func (c *Client) watchViews() {
 			return
 		case <-tick.C:
 		}
-		if asked = c.askOne(asked); asked != "" || c.askSilos(c.life, c.views.Current().Number+1) {
-			c.noteReplaced(nil)
+		if asked = c.askOne(asked); asked != "" {
+			c.noteReplaced(c.askPast(asked))
+			continue
+		}
+		if c.askSilos(c.life, c.views.Current().Number+1) {
+			var addrs []string
+			for _, m := range c.views.Current().Members {
+				addrs = append(addrs, m.Addr)
+			}
+			c.noteReplaced(c.askPast(addrs...))
 			continue
 		}
 		// All whom the view names are gone, or have moved: whoever is found now knows more.
 		addrs, _ := c.seeds.get(c.life) // there will be another time
 		refused := askAny(c.life, addrs, c.fetchView)
 		if refused == nil {
-			c.noteReplaced(nil)
+			c.noteReplaced(c.askPast(addrs...))
 		}
 		for addr, err := range refused {
 			if foreign, ok := errors.AsType[*actor.Foreign](err); ok && foreign.Cluster != "" || errors.Is(err, errUnrelated) {
@@ -150,8 +158,9 @@ func (c *Client) watchViews() {
 }
 
 // ErrOtherCluster says that a client has done nothing, because no silo of its cluster answers, and Config.Silos leads to another
-// cluster: one that was restored from a backup, for example. Close the client and connect anew. The client does not change over
-// by itself, because the other cluster may lack what it has been told. It is a grains.ErrNotExecuted too.
+// cluster: one that was restored from a backup, for example. Silos that have gone back in time, because they were started from
+// copies of their directories, count as another cluster. Close the client and connect anew. The client does not change over by
+// itself, because the other cluster may lack what it has been told. It is a grains.ErrNotExecuted too.
 var ErrOtherCluster = wire.ErrOtherCluster
 
 // Err returns an [ErrOtherCluster] while another cluster has taken the place of the client's, and else nil. It suits a health

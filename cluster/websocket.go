@@ -10,6 +10,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/lull"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/mirror"
 	"github.com/martinelli-go/martinelli/cluster/remote"
@@ -46,16 +47,25 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 		return nil, err
 	}
 	cl := &Client{kinds: kinds, views: &view.Holder{}, copies: mirror.New(mirror.Config{Kinds: kinds})}
+	lulls := lull.From(ctx)
 	var first string // the cluster; only the link's goroutine uses it
 	cl.remote, err = remote.Keep(remote.Config{
 		URLs: c.Silos, Token: c.Token, Dial: dial, TrustNetwork: c.TrustNetwork, Kinds: kinds, Logger: remote.OrDiscard(c.Logger),
 		Outgoing: c.Outgoing, Patience: link.DefaultTimeout, ObserversLost: c.ObserversLost, Follow: cl.copies.Follow,
+		Past: func() string { return string(cl.past.question(first)) },
 		Attach: func(s *session.Session, w session.Welcome) (func(), error) {
 			if first == "" {
 				first = w.Cluster
 			}
 			if w.Cluster != first {
 				return nil, ErrOtherCluster
+			}
+			cl.past.take([]byte(w.Past))
+			if err := cl.past.err(); err != nil {
+				return nil, err
+			}
+			if w.Past != "" {
+				cl.loops.Go(func() { cl.past.follow(s, lulls) })
 			}
 			return cl.copies.Attach(s), nil
 		},
@@ -81,6 +91,7 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 
 func (c *Client) closeRemote() {
 	_ = c.remote.Close() // It cannot fail.
+	c.loops.Wait()
 	c.copies.Close()
 }
 

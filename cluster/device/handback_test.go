@@ -42,7 +42,7 @@ func (w *world) backUp() (restore func(fromCopy bool)) {
 	}
 }
 
-func (w *world) mark() *Past { return &Past{Marks: []Mark{{w.era, w.ledger.Pos() + 1}}} }
+func (w *world) mark() *Past { return &Past{Marks: []Mark{{Era: w.era, Position: w.ledger.Pos() + 1}}} }
 
 func (w *world) judge(p *Past) Verdict {
 	switch {
@@ -391,4 +391,25 @@ func TestAFullDiskGivesUpAcknowledgedChanges(t *testing.T) {
 	}
 	batch, rest, _ := MakeRoom(d.Take().Records)
 	require.Equal(t, "3 0", fmt.Sprint(len(batch), len(rest)))
+}
+
+func TestTheMarksOfStoresDoNotDisplaceThoseOfTheLedger(t *testing.T) {
+	t.Parallel()
+	var p Past
+	ledger := Mark{Era: 1, Position: 1}
+	require.True(t, p.Note(ledger))
+	for store := range uint64(2 * maxStoreMarks) {
+		require.True(t, p.Note(Mark{Era: 1, Position: 100 - store, Store: 1 + store}))
+		require.True(t, p.Note(Mark{Era: 1, Position: 1 + store, Store: 100}))
+	}
+	require.False(t, p.Note(Mark{Era: 1, Position: 1, Store: 100}))
+	require.Len(t, p.Marks, 1+maxStoreMarks)
+	require.Contains(t, p.Marks, ledger)
+	require.Equal(t, p, must(DecodePast(p.Append(nil))))
+
+	restarted := Mark{Era: 2, Position: 1, Store: 100}
+	p.Note(restarted)
+	p.Confirm()
+	require.Len(t, p.Marks, maxStoreMarks-1)
+	require.Contains(t, p.Marks, restarted)
 }

@@ -334,15 +334,17 @@ func decodeReceipt(all []Receipt, f wire.Field) ([]Receipt, error) {
 //	1 era  2 position
 func appendMarks(b []byte, n protowire.Number, all []Mark) []byte {
 	for _, m := range all {
-		b = wire.AppendElement(b, n, m, func(b []byte, m Mark) []byte { return wire.AppendUint(wire.AppendUint(b, 1, m.Era), 2, m.Position) })
+		b = wire.AppendElement(b, n, m, func(b []byte, m Mark) []byte {
+			return wire.AppendUint(wire.AppendUint(wire.AppendUint(b, 1, m.Era), 2, m.Position), 3, m.Store)
+		})
 	}
 	return b
 }
 
-// decodeMark ignores marks beyond MaxMarks.
+// decodeMark ignores more marks than a device keeps.
 func decodeMark(all []Mark, f wire.Field) ([]Mark, error) {
 	b, err := f.Bytes()
-	if err != nil || len(all) == MaxMarks {
+	if err != nil || len(all) == MaxMarks+maxStoreMarks {
 		return all, err
 	}
 	var m Mark
@@ -352,6 +354,8 @@ func decodeMark(all []Mark, f wire.Field) ([]Mark, error) {
 			m.Era, err = f.Uint()
 		case 2:
 			m.Position, err = f.Uint()
+		case 3:
+			m.Store, err = f.Uint()
 		}
 		return err
 	})

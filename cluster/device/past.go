@@ -12,7 +12,12 @@ import (
 // it exchanges anything with the device.
 
 // Mark names one state of a cluster's ledger for good. A new era begins whenever the cluster may have gone back in time.
-type Mark struct{ Era, Position uint64 }
+//
+// Writes outside of blocks do not pass the ledger. So a mark with a Store names a state of that silo's variables, and its Era is
+// a run of the silo.
+type Mark struct{ Era, Position, Store uint64 }
+
+func (m Mark) ofLedger() bool { return m.Store == 0 }
 
 // Verdict is what a silo says of the marks of a device. The numbers travel. Silos of earlier releases say nothing.
 type Verdict uint8
@@ -28,8 +33,8 @@ const (
 	Stranger
 )
 
-// MaxMarks bounds the marks of a device.
-const MaxMarks = 8
+// MaxMarks bounds the marks of the ledger that a device keeps, and maxStoreMarks those of stores.
+const MaxMarks, maxStoreMarks = 8, 16
 
 // Past is what one side knows of the history of a cluster.
 type Past struct {
@@ -41,7 +46,7 @@ type Past struct {
 
 // Append appends the encoding:
 //
-//	1 marks, repeated: 1 era  2 position  2 cluster  3 verdict
+//	1 marks, repeated: 1 era  2 position  3 store  2 cluster  3 verdict
 func (p *Past) Append(b []byte) []byte {
 	return wire.AppendUint(wire.AppendString(appendMarks(b, 1, p.Marks), 2, p.Cluster), 3, p.Verdict)
 }
@@ -62,11 +67,55 @@ func DecodePast(b []byte) (p Past, err error) {
 	return p, err
 }
 
+// Note adds a mark, and says whether it is news. Without room, it replaces the ledger's earliest mark, or the mark of a store
+// that has not moved for longest.
+func (p *Past) Note(mark Mark) bool {
+	if mark.Era == 0 {
+		return false
+	}
+	at, oldest, room := -1, -1, maxStoreMarks
+	if mark.ofLedger() {
+		room = MaxMarks
+	}
+	for i, had := range p.Marks {
+		if had.ofLedger() != mark.ofLedger() {
+			continue
+		}
+		if room--; had.Era == mark.Era && had.Store == mark.Store {
+			at = i
+		}
+		if oldest < 0 || had.ofLedger() && had.Position < p.Marks[oldest].Position {
+			oldest = i
+		}
+	}
+	ordered := at >= 0 || mark.ofLedger()
+	if at < 0 && room <= 0 {
+		at = oldest
+	}
+	if at >= 0 {
+		if ordered && p.Marks[at].Position >= mark.Position {
+			return false
+		}
+		p.Marks = slices.Delete(p.Marks, at, at+1)
+	}
+	p.Marks = append(p.Marks, mark)
+	return true
+}
+
+// Confirm drops the marks that are needless when a silo has said Same, and has sent a mark of the ledger. The newest of each store
+// stays: the cluster may go back to before it later.
+func (p *Past) Confirm() {
+	all := slices.Clone(p.Marks)
+	p.Marks = slices.DeleteFunc(p.Marks, func(m Mark) bool {
+		return m.ofLedger() || slices.ContainsFunc(all, func(later Mark) bool { return later.Store == m.Store && later.Era > m.Era })
+	})
+}
+
 // Past returns what the device says in its hello: a Past that is never empty. The answer is in the next Welcome.
 func (m *Machine) Past() string {
 	m.presented, m.startedOver = m.marked, false
 	past := Past{Marks: m.meta.marks, Cluster: m.meta.cluster + m.meta.former}
-	if past.Marks == nil {
+	if len(past.Marks) == 0 {
 		past.Marks = []Mark{{}}
 	}
 	return string(past.Append(nil))
@@ -100,8 +149,12 @@ func (m *Machine) admit(w Welcome) (era uint64, err error) {
 	switch {
 	case m.mismatch != nil:
 		return 0, m.mismatch
-	case first || past.Verdict == Same && m.presented == m.marked:
+	case first:
 		m.meta.marks, m.meta.former = nil, ""
+	case past.Verdict == Same && m.presented == m.marked:
+		own := Past{Marks: m.meta.marks}
+		own.Confirm()
+		m.meta.marks, m.meta.former = own.Marks, ""
 	case past.Verdict == Same:
 		m.askVerdict() // a peer has brought more since the hello
 	}
@@ -119,27 +172,11 @@ func (m *Machine) askVerdict() {
 
 // note keeps a mark, and says whether it is news. It is stored in the same write as what it has come with, or earlier.
 func (m *Machine) note(mark Mark) bool {
-	marks, oldest := m.meta.marks, 0
-	at := len(marks)
-	for i, had := range marks {
-		if had.Era == mark.Era {
-			at = i
-		}
-		if had.Position < marks[oldest].Position {
-			oldest = i
-		}
-	}
-	if at == MaxMarks {
-		at = oldest
-	}
-	switch {
-	case mark.Era == 0 || at < len(marks) && marks[at].Position >= mark.Position || m.config.faults.noMarks:
+	own := Past{Marks: m.meta.marks}
+	if m.config.faults.noMarks || !own.Note(mark) {
 		return false
-	case at == len(marks):
-		m.meta.marks = append(marks, mark)
-	default:
-		marks[at] = mark
 	}
+	m.meta.marks = own.Marks
 	m.marked++
 	m.storeMeta()
 	return true
@@ -151,11 +188,14 @@ func (m *Machine) takeMarks(from PeerID, p *Past) {
 		return
 	}
 	l, doubt := m.silo, false
+	ofOtherEra := func(mark Mark) bool { return mark.ofLedger() && mark.Era != l.era }
 	for _, mark := range p.Marks {
 		if from == Silo && mark.Era == 0 {
 			mark.Era = l.era
 		}
-		doubt = m.note(mark) && from != Silo && l != nil && mark.Era != l.era || doubt
+		if m.note(mark) && from != Silo && l != nil {
+			doubt = doubt || ofOtherEra(mark) || !mark.ofLedger() && slices.ContainsFunc(p.Marks, ofOtherEra)
+		}
 	}
 	if doubt {
 		m.askVerdict()

@@ -120,7 +120,8 @@ func (c *client) ledger(ctx context.Context, r *protocol.Request) (reply protoco
 	principal, number := c.guest.Principal, r.ID.Client
 	switch r.Op {
 	case protocol.Register:
-		reply.Number, reply.Error = c.silo.Blocks.RegisterFor(ctx, commit.OwnerOf(principal))
+		before, err := c.silo.Blocks.NewSeries(ctx, commit.OwnerOf(principal))
+		reply.Number, reply.Trail, reply.Error = before.Client, before.Seq, err
 	case protocol.Outcome:
 		if err := c.silo.MayAsk(ctx, principal, number); err != nil {
 			return protocol.Reply{Error: fmt.Errorf("asking for the outcome of atomic block %v: %w", r.ID, err)}

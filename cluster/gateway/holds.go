@@ -42,10 +42,10 @@ type HoldsConfig struct {
 	Propose func(ctx context.Context, entry []byte) ([]byte, error)
 	// Tombstone returns that of a device, as of a position of the ledger or later.
 	Tombstone func(ctx context.Context, owner commit.Owner, device, pos uint64) (commit.Tombstone, error)
-	// Mark returns the mark of a position of the ledger, or of the silo's replica if pos is 0 or that is behind. Judge says how the
-	// cluster stands to a mark of a cluster. Without both, devices know a cluster only by its id.
+	// Mark returns the mark of the position of a hand-in, or of the silo's replica of the ledger if pos is 0. Judge says how the
+	// cluster stands to the marks of a cluster. Without both, devices know a cluster only by its id.
 	Mark  func(pos uint64) device.Mark
-	Judge func(ctx context.Context, cluster string, mark device.Mark) (device.Verdict, error)
+	Judge func(ctx context.Context, past *device.Past) (device.Verdict, error)
 	// Committed is told at which position of the ledger a variable was changed, before the device is.
 	Committed func(variable wire.ID, pos uint64)
 }
@@ -78,6 +78,7 @@ type holder struct {
 	backlog  device.Message
 	bytes    int
 	flushing bool
+	flushed  []device.Mark         // of stores, in the last flush that had any; only the flush under way uses it
 	records  map[wire.ID][]wire.ID // the variables that the records of processes name
 }
 
@@ -95,6 +96,7 @@ func (h *Holds) Close() { h.interests.Close() }
 func (h *Holds) Attach(g *Guest) (detach func()) {
 	d := &holder{holds: h, guest: g}
 	g.Session.HandleNotify(session.ServiceSync, d.hear)
+	g.Session.Handle(session.ServicePast, h.present)
 	return func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -210,8 +212,12 @@ func (h *Holds) dropUnheld(id wire.ID) {
 var encodings = sync.Pool{New: func() any { return new([]byte) }}
 
 func (d *holder) send(class session.Class, m *device.Message) {
-	s, b := d.guest.Session, encodings.Get().(*[]byte)
-	m.Past = d.mark(m)
+	s := d.guest.Session
+	if err := d.mark(class, m); err != nil {
+		s.Close(err)
+		return
+	}
+	b := encodings.Get().(*[]byte)
 	*b = m.Append((*b)[:0])
 	_ = s.Notify(s.Context(), session.ServiceSync, class, *b) // it fails only when the session has ended
 	if cap(*b) <= maxBacklog {

@@ -4,9 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // judgeTime is how long a verdict may take. It requires a majority if the silo's replica of the ledger is behind the device.
@@ -14,7 +18,7 @@ const judgeTime = 5 * time.Second
 
 var errWentBack = errors.New("a peer of this device has seen changes that the cluster has lost")
 
-// welcome answers what a device has said of its past in its hello. Clients and earlier releases say nothing.
+// welcome answers what a device has said of its past in its hello. Earlier releases say nothing.
 func (h *Holds) welcome(ctx context.Context, g *Guest, hello string) (string, error) {
 	if hello == "" || h.config.Judge == nil {
 		return "", nil
@@ -29,20 +33,29 @@ func (h *Holds) welcome(ctx context.Context, g *Guest, hello string) (string, er
 	return string((&device.Past{Marks: []device.Mark{mark}, Verdict: verdict}).Append(nil)), err
 }
 
-// judge returns the first verdict on a mark that is not device.Same. A store that has met no cluster gets none.
-func (h *Holds) judge(ctx context.Context, past *device.Past) (verdict device.Verdict, err error) {
-	if past.Cluster == "" || h.config.Judge == nil {
+// present tells a client how far the cluster has come. It shows these marks in its next hello.
+func (h *Holds) present(context.Context, []byte) ([]byte, error) {
+	if h.config.Mark == nil {
+		return nil, nil
+	}
+	return (&device.Past{Marks: []device.Mark{h.config.Mark(0), MarkOf(h.config.Variables.Progress())}, Verdict: device.Same}).Append(nil), nil
+}
+
+// MarkOf returns the mark of a state of a store.
+func MarkOf(p variables.Progress) device.Mark {
+	return device.Mark{Era: p.Run, Position: p.Position, Store: p.Store}
+}
+
+// judge returns the verdict on some marks. A store that has met no cluster gets none.
+func (h *Holds) judge(ctx context.Context, past *device.Past) (device.Verdict, error) {
+	if past.Cluster == "" || len(past.Marks) == 0 || h.config.Judge == nil {
 		return 0, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, judgeTime)
 	defer cancel()
-	for _, mark := range past.Marks {
-		if verdict, err = h.config.Judge(ctx, past.Cluster, mark); err != nil {
-			return 0, fmt.Errorf("the silo cannot tell yet whether it has all that this device has seen: %w", err)
-		}
-		if verdict != device.Same {
-			break
-		}
+	verdict, err := h.config.Judge(ctx, past)
+	if err != nil {
+		return 0, fmt.Errorf("the silo cannot tell yet whether it has all that this device has seen: %w", err)
 	}
 	return verdict, nil
 }
@@ -59,9 +72,10 @@ func (d *holder) judgeAgain(past *device.Past) error {
 	return err
 }
 
-// mark returns the mark of a message that was made just now; nil if it needs none.
-func (d *holder) mark(m *device.Message) *device.Past {
-	if !d.guest.marked || len(m.Deltas) == 0 && m.Handed == nil {
+// mark gives a message that was made just now its marks, if it needs any: that of the ledger, and those of the stores that its
+// deltas are from.
+func (d *holder) mark(class session.Class, m *device.Message) error {
+	if m.Past = nil; !d.guest.marked || len(m.Deltas) == 0 && m.Handed == nil {
 		return nil
 	}
 	var pos uint64
@@ -72,5 +86,24 @@ func (d *holder) mark(m *device.Message) *device.Past {
 	if mark.Era == d.guest.era {
 		mark.Era = 0
 	}
-	return &device.Past{Marks: []device.Mark{mark}}
+	m.Past = &device.Past{Marks: []device.Mark{mark}}
+	if len(m.Deltas) == 0 {
+		return nil
+	}
+	sources, err := d.holds.interests.Progress(d.guest.Session.Context(), func(yield func(wire.ID) bool) {
+		for _, one := range m.Deltas {
+			if !yield(one.Variable) {
+				return
+			}
+		}
+	})
+	for _, p := range sources {
+		if class != session.Changes || !slices.Contains(d.flushed, MarkOf(p)) { // flushes arrive in their order
+			m.Past.Marks = append(m.Past.Marks, MarkOf(p))
+		}
+	}
+	if class == session.Changes && len(m.Past.Marks) > 1 {
+		d.flushed = m.Past.Marks[1:]
+	}
+	return err
 }

@@ -140,6 +140,11 @@ type LeaderReply struct {
 	TakesAll bool
 	// Ticket, of OpProposeAll, is set if any outcome is LeaderHeld. It is good for one request.
 	Ticket uint64
+	// Era, of OpPropose with the changes of a device, is the era of the ledger at Applied; 0 from builds that did not say.
+	Era uint64
+	// After, of OpPropose with one commit.Register, is the sequence after which the ids of the new number begin. A cluster that
+	// has gone back in time gives the number out again, with a greater After.
+	After uint64
 }
 
 // Change is the value of a state of the grain with that key.
@@ -304,7 +309,7 @@ func (r *LeaderReply) Append(b []byte) []byte {
 	b = appendText(b, 8, r.Addr)
 	b = appendUint(appendUint(b, 9, r.Applied), 21, r.Ticket)
 	b = appendUint(appendUint(b, 16, r.Since.Pos), 24, uint64(r.Cut))
-	b = appendUint(b, 25, uint64(r.Left))
+	b = appendUint(appendUint(appendUint(b, 25, uint64(r.Left)), 26, r.Era), 27, r.After)
 	b = appendUint(b, 17, protowire.EncodeBool(r.Since.Changed))
 	b = appendUint(b, 18, protowire.EncodeBool(r.Since.Missed))
 	for _, d := range r.Since.Deltas {
@@ -377,6 +382,10 @@ func DecodeLeaderReply(b []byte) (*LeaderReply, error) {
 		case 25:
 			n, err = f.Uint()
 			r.Left = uint32(min(n, uint64(commit.CutLife.Milliseconds())))
+		case 26:
+			r.Era, err = f.Uint()
+		case 27:
+			r.After, err = f.Uint()
 		case 16:
 			r.Since.Pos, err = f.Uint()
 		case 17:

@@ -40,6 +40,7 @@ const (
 	ServiceSignals   = actor.OnCalls | 23         // what edge nodes tell each other to connect by WebRTC
 	ServiceRecall    = actor.OnControl | 26       // that a silo is to open its replica of one of several ledgers
 	ServicePlans     = actor.OnCalls | 28         // places for a block with a plan
+	ServicePast      = actor.OnControl | 37       // whether the cluster has all that a client has seen
 	ServiceEcho      = actor.OnCalls | 63         // has no handler: its refusal shows that a node runs
 )
 

@@ -69,8 +69,8 @@ func (s *ids) next(ctx context.Context, n *line) (wire.BlockID, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.of, s.number, s.last, s.upTo, s.beyond = n.identity(), reply.Number, 1, 0, map[uint64]struct{}{}
-	return wire.BlockID{Client: s.number, Seq: 1}, nil
+	s.of, s.number, s.last, s.upTo, s.beyond = n.identity(), reply.Number, reply.Trail+1, reply.Trail, map[uint64]struct{}{}
+	return wire.BlockID{Client: s.number, Seq: s.last}, nil
 }
 
 // ofCall returns the id of a new call, or zero if the ledger does not answer. Nobody can ask about such a call.

@@ -32,7 +32,7 @@ const maxDetail = 1 << 10
 type Hello struct {
 	// Token says who asks. It may be empty.
 	Token string
-	// Seen is what a device has seen of its cluster. It is empty for a client.
+	// Seen is what a device or a client has seen of its cluster.
 	Seen string
 }
 

@@ -5,14 +5,15 @@ type Service uint8
 
 // The services.
 const (
-	ServiceToken     Service = 1 // the silo asks for the client's present token
-	ServiceCalls     Service = 2 // calls of grains
-	ServiceVariables Service = 3 // operations and reads of variables
-	ServiceLedger    Service = 4 // ids of calls and blocks, and their outcomes
-	ServiceAtomic    Service = 5 // a client asks the silo to coordinate an atomic block
-	ServiceRun       Service = 6 // the silo asks the client to run the function of that block
-	ServiceObservers Service = 7 // calls of the client's observers
-	ServiceLeaving   Service = 8 // the silo stops, and asks the client to finish what it has begun
+	ServiceToken     Service = 1  // the silo asks for the client's present token
+	ServiceCalls     Service = 2  // calls of grains
+	ServiceVariables Service = 3  // operations and reads of variables
+	ServiceLedger    Service = 4  // ids of calls and blocks, and their outcomes
+	ServiceAtomic    Service = 5  // a client asks the silo to coordinate an atomic block
+	ServiceRun       Service = 6  // the silo asks the client to run the function of that block
+	ServiceObservers Service = 7  // calls of the client's observers
+	ServiceLeaving   Service = 8  // the silo stops, and asks the client to finish what it has begun
+	ServicePast      Service = 12 // a client asks how far the cluster has come
 
 	ServiceSync        Service = 16 // held variables and hand-ins
 	ServiceViews       Service = 17 // requests to follow views

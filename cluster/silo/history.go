@@ -1,21 +1,32 @@
 package silo
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/gateway"
 	"github.com/martinelli-go/martinelli/cluster/internal/history"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // past is what a run knows of the eras of ledger 0.
 type past struct {
 	read      atomic.Pointer[readHistory]
-	begun     atomic.Bool   // this run has begun an era
-	beginning chan struct{} // one: held while it does
+	begun     atomic.Bool                  // this run has begun an era
+	beginning chan struct{}                // one: held while it does
+	told      atomic.Pointer[history.Mark] // the latest that a leader has answered a hand-in with
+
+	// These are set before the run serves: the era in which it has entered the cluster, and when.
+	first uint64
+	since time.Time
 }
 
 // readHistory is one version of the record.
@@ -42,12 +53,49 @@ func (s *run) readHistory() *readHistory {
 }
 
 // mark names the state of this silo's replica of ledger 0.
-func (s *run) mark() history.Mark { return s.markAt(s.ledger.Pos()) }
-
-// markAt names the state at a position, or that of the replica here if it is behind.
-func (s *run) markAt(pos uint64) history.Mark {
-	pos = min(pos, s.ledger.Pos()) // before the history is read
+func (s *run) mark() history.Mark {
+	pos := s.ledger.Pos() // before the history is read
 	return s.history().Mark(pos)
+}
+
+// markAt names the state at the position of a hand-in, or a later one. A replica that is behind does not know its era.
+func (s *run) markAt(pos uint64) history.Mark {
+	if pos <= s.ledger.Pos() {
+		return s.history().Mark(pos)
+	}
+	if told := s.past.told.Load(); told != nil && told.Position >= pos {
+		return *told
+	}
+	return s.mark() // the leader is of an earlier release
+}
+
+// tellOfEra adds to the leader's answer what a proposer needs to know of the ledger's past.
+func (s *run) tellOfEra(entry []byte, reply *link.LeaderReply) {
+	const longestRegister = 32
+	if commit.Form(entry) == formatOfDevices {
+		reply.Era = s.history().Mark(reply.Applied).Era
+	} else if len(entry) <= longestRegister {
+		if all, _ := commit.DecodeEntry(entry); len(all) == 1 {
+			if _, registers := all[0].(commit.Register); registers {
+				reply.After = s.history().Sequence(time.Now())
+			}
+		}
+	}
+}
+
+// hearOfEra keeps the mark in the answer to a hand-in.
+func (s *run) hearOfEra(reply *link.LeaderReply) {
+	for told := s.past.told.Load(); reply.Era != 0 && (told == nil || told.Position < reply.Applied); told = s.past.told.Load() {
+		s.past.told.CompareAndSwap(told, &history.Mark{Era: reply.Era, Position: reply.Applied})
+	}
+}
+
+// crossingSuffix is empty while a silo of an earlier release may take a crossing over, and would repeat it without the suffix.
+func (s *run) crossingSuffix() string {
+	if upgraded, _ := s.upgraded(); !upgraded {
+		return ""
+	}
+	return s.history().Suffix()
 }
 
 // judgeMark says whether the ledger has what a mark of a cluster stands for. After an error, ask again later.
@@ -65,6 +113,68 @@ func (s *run) judgeMark(ctx context.Context, cluster string, m history.Mark) (hi
 		return history.Verdict{}, err
 	}
 	return judge(), nil
+}
+
+// stragglerTime is for how long a run that has just started waits for other stores to say whether they have gone back in time.
+const stragglerTime = 20 * time.Second
+
+// judgePast says whether the cluster has what all marks of a device or a client stand for. After an error, ask again later.
+func (s *run) judgePast(ctx context.Context, past *device.Past) (device.Verdict, error) {
+	var stores []variables.Progress
+	var oldest uint64 // of the eras
+	for _, m := range past.Marks {
+		if m.Store != 0 {
+			stores = append(stores, variables.Progress{Store: m.Store, Run: m.Era, Position: m.Position})
+			continue
+		}
+		v, err := s.judgeMark(ctx, past.Cluster, history.Mark{Era: m.Era, Position: m.Position})
+		if err != nil || v.Relation != history.Same {
+			return verdicts[v.Relation], err
+		}
+		oldest = min(cmp.Or(oldest, m.Era), m.Era)
+	}
+	if oldest >= s.past.first { // this run has lived ever since, so the cluster has not started from copies
+		return device.Same, nil
+	}
+	var lost atomic.Bool
+	err := atOnce(stores, func(p variables.Progress) error {
+		ctx, cancel := context.WithTimeout(ctx, seedTimeout)
+		defer cancel()
+		is, err := s.variables.Lost(ctx, p)
+		lost.CompareAndSwap(false, is)
+		return err
+	})
+	switch {
+	case lost.Load():
+		return device.WentBack, nil
+	case err != nil && time.Since(s.past.since) < stragglerTime:
+		return 0, err
+	}
+	return device.Same, nil
+}
+
+// markForDevices is markAt; 0 stands for the position of the replica here.
+func (s *run) markForDevices(pos uint64) device.Mark {
+	m := s.markAt(cmp.Or(pos, s.ledger.Pos()))
+	return device.Mark{Era: m.Era, Position: m.Position}
+}
+
+// servePast is the handler of link.ServicePast. The node has made sure that the client is of this cluster.
+func (s *run) servePast(ctx context.Context, _ actor.Peer, payload []byte) ([]byte, error) {
+	if !s.isServing() {
+		return nil, errStarting
+	}
+	past, err := device.DecodePast(payload)
+	if err != nil {
+		return nil, err
+	}
+	past.Cluster = s.store.Cluster()
+	verdict, err := s.judgePast(ctx, &past)
+	if err != nil {
+		return nil, err
+	}
+	marks := []device.Mark{s.markForDevices(0), gateway.MarkOf(s.variables.Progress())}
+	return (&device.Past{Marks: marks, Verdict: verdict}).Append(nil), nil
 }
 
 // beginEra comes before each entry that this run appends to ledger 0. After an error nothing may be appended.
@@ -86,6 +196,7 @@ func (s *run) beginEra(ctx context.Context) error {
 	}
 	after, known := s.ledger.Pos(), s.readHistory()
 	next := known.Begin(after, time.Now(), rand.Uint64())
+	next.Resumed = known.Resumed || s.before.Number != 0 || len(known.Eras) == 0 && after > 0
 	entry, err := s.group.Submit(next.Entry(known.version, s.ledger.NextClient()))
 	if err != nil {
 		return err

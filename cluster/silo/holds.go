@@ -1,10 +1,8 @@
 package silo
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"math"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/cluster/gateway"
@@ -40,11 +38,7 @@ func (s *run) holds(clients *gateway.Clients) *gateway.Holds {
 			err := s.group.WaitApplied(ctx, pos)
 			return s.ledger.Tombstone(owner, device), err
 		},
-		Mark: func(pos uint64) device.Mark { return device.Mark(s.markAt(cmp.Or(pos, math.MaxUint64))) },
-		Judge: func(ctx context.Context, cluster string, mark device.Mark) (device.Verdict, error) {
-			verdict, err := s.judgeMark(ctx, cluster, history.Mark(mark))
-			return verdicts[verdict.Relation], err
-		},
+		Mark: s.markForDevices, Judge: s.judgePast,
 		Committed: func(variable wire.ID, pos uint64) {
 			s.variables.Committed(variable, pos)
 			clients.Committed(variable, pos)
@@ -54,6 +48,7 @@ func (s *run) holds(clients *gateway.Clients) *gateway.Holds {
 			if err != nil {
 				return nil, err
 			}
+			s.hearOfEra(reply)
 			return reply.Result, nil
 		},
 	})

@@ -73,6 +73,9 @@ func (s *run) lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply
 			return elsewhere()
 		}
 		reply.Status, reply.Result, reply.Detail, reply.Outcomes, reply.TakesAll = o.Status, o.Result, o.Detail, nil, true
+		if group == s.group && o.Status == link.LeaderOK {
+			s.tellOfEra(r.Entry, reply)
+		}
 		return reply
 	case link.OpProposeAll:
 		if r.Ticket != 0 {

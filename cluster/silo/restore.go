@@ -178,6 +178,7 @@ func (s *run) restoredLedger() (*commit.Ledger, error) {
 	ledger.SkipClients(skippedClients + xxh3.HashString(s.store.Cluster())%spreadClients)
 	pos, now := max(m.Position, ledger.Pos()), time.Now()
 	h = h.Begin(pos, now, rand.Uint64())
+	h.Resumed = true
 	h.Origins = append(h.Origins, history.Restore{From: m.Cluster, Position: pos, At: now.UTC(), Cluster: s.store.Cluster(), View: s.views.Current().Number})
 	ledger.Apply(pos+1, h.Entry(version, ledger.NextClient()))
 	if written, _, _ := ledger.Get(history.Key); written == version {

@@ -488,8 +488,8 @@ func (s *run) host(context.Context) (err error) {
 	if s.flows, err = dataflow.New(dataflow.Config{
 		Self: s.id, Incarnation: s.incarnation, Views: s.views, Standing: s.membership.Standing, Now: s.membership.now,
 		Kinds: s.kinds, Variables: s.variables, Engine: &s.engine, Copies: s.copies, Mailbox: s.node.Mailbox, Lag: s.config.Network.lagOf(s.addr, s.addr),
-		RestoredAs: func() string { return s.history().Founding().Cluster },
-		Stores:     s.ledger.Silos, Indexes: s.indexes(), Records: &blocks.States{Blocks: s.blocks, Ledger: s.ledger, Applied: s.group.WaitApplied},
+		CrossingSuffix: s.crossingSuffix,
+		Stores:         s.ledger.Silos, Indexes: s.indexes(), Records: &blocks.States{Blocks: s.blocks, Ledger: s.ledger, Applied: s.group.WaitApplied},
 		Transport: link.Transport{Peers: s.peers.With(link.ServiceSnapshots), Notified: link.ServiceDataflow}, Limit: s.config.MaxMessage, Logger: s.log,
 	}); err != nil {
 		return fmt.Errorf("silo: %w", err)
@@ -514,6 +514,7 @@ func (s *run) host(context.Context) (err error) {
 	s.node.Handle(link.ServiceBackup, s.serveBackup)
 	s.node.Handle(link.ServicePropose, s.serveLeader)
 	s.node.Handle(link.ServiceView, s.serveView)
+	s.node.Handle(link.ServicePast, s.servePast)
 	s.node.Handle(link.ServiceReport, s.serveReport)
 	s.node.HandleNotify(link.ServiceProbe, s.membership.probed)
 	s.node.HandleNotify(link.ServiceAsk, s.membership.asked)
@@ -585,6 +586,7 @@ func (s *run) serve(ctx context.Context) error {
 	if err := s.enter(ctx); err != nil {
 		return err
 	}
+	s.past.first, s.past.since = s.mark().Era, time.Now()
 	s.loops.Go(s.tendSchemas)
 	s.loops.Go(s.confirmLogged)
 	s.membership.step(view.Started{})

@@ -19,7 +19,7 @@ type Limit[K comparable] interface {
 // Crossing is one occasion on which a variable has reached its threshold.
 type Crossing struct {
 	// ID is the idempotency key: it is the same each time that the action runs for this crossing, and no other crossing in the
-	// cluster has it. A cluster that is restored from a backup gives other IDs to its new crossings.
+	// cluster has it. A cluster that has gone back in time gives other IDs to its new crossings.
 	ID string
 	// Number counts the crossings of one key, from 1.
 	Number uint64
@@ -116,8 +116,8 @@ func enforce(ctx context.Context, f wire.Fenced, amount uint64, read func(contex
 			l = confirmed
 		}
 		if next := r.after(amount, l); next != r {
-			if restored, ok := f.(interface{ RestoredAs() string }); ok && next.pending && restored.RestoredAs() != "" {
-				next.suffix = "/" + restored.RestoredAs()
+			if cluster, ok := f.(interface{ CrossingSuffix() string }); ok && next.pending {
+				next.suffix = cluster.CrossingSuffix()
 			}
 			r, err = next, f.Save(ctx, next.encode())
 		}
@@ -134,7 +134,7 @@ type crossings struct {
 	written        int64 // see limit
 	pending        bool  // its action has not succeeded yet
 	reached        bool  // no threshold since was above the amount
-	// suffix ends the ID of the last crossing. The cluster of a backup may have given the same number to another.
+	// suffix ends the ID of the last crossing. A cluster that has gone back in time may have given the same number to another.
 	suffix string
 }
 

@@ -46,10 +46,10 @@ func (x *execution) check(ctx context.Context, d commit.Decision) error {
 	return x.guest.Check(ctx, d)
 }
 
-// RegisterFor gets a number for a client's ids.
+// RegisterFor gets a number for a client's ids. NewSeries also says where they begin.
 func (c *Coordinator) RegisterFor(ctx context.Context, owner commit.Owner) (uint64, error) {
-	r, err := c.propose(ctx, commit.Register{Owner: owner})
-	return r.Client, err
+	before, err := c.NewSeries(ctx, owner)
+	return before.Client, err
 }
 
 // EndFor has the ledger forget a client's ids.

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -99,11 +100,14 @@ func (c *Coordinator) number(ctx context.Context, of *numbered) (*series, error)
 				return s, nil
 			}
 		}
-		var ask commit.Register
+		var owner commit.Owner
 		if owned {
-			ask.Owner = of.owner
+			owner = of.owner
 		}
-		r, err := c.propose(ctx, ask)
+		before, err := c.NewSeries(ctx, owner)
+		if err == nil && of == &c.blocks && before.Seq > 0 { // others ask by these ids, and may not move the ledger's window
+			_, err = c.propose(ctx, commit.Confirm{Client: before.Client, UpTo: before.Seq})
+		}
 		switch {
 		case err != nil && s != nil:
 			s.leaves.Store(false)
@@ -111,10 +115,24 @@ func (c *Coordinator) number(ctx context.Context, of *numbered) (*series, error)
 		case err != nil:
 			return nil, fmt.Errorf("getting a number from the ledger: %w", err)
 		}
-		if next := (&series{client: r.Client, owned: owned}); of.CompareAndSwap(s, next) {
+		next := &series{client: before.Client, owned: owned}
+		next.last.Store(before.Seq)
+		next.known.upTo.Store(before.Seq)
+		if of.CompareAndSwap(s, next) {
 			return next, nil
 		}
 	}
+}
+
+// NewSeries gets a number from the ledger, and returns the id before its first.
+func (c *Coordinator) NewSeries(ctx context.Context, owner commit.Owner) (commit.ID, error) {
+	sent := c.Now()
+	reply, err := c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(commit.Register{Owner: owner})})
+	if err != nil {
+		return commit.ID{}, err
+	}
+	r, _, err := c.result(sent, reply, 1)
+	return commit.ID{Client: r.Client, Seq: reply.After}, err
 }
 
 // Gone makes the next block or call register anew: the ledger has ended the number n.

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -23,6 +24,8 @@ type History struct {
 	Eras    []Era     `json:"eras,omitempty"`    // oldest first
 	Dropped bool      `json:"dropped,omitempty"` // there were older eras
 	Origins []Restore `json:"restores,omitempty"`
+	// Resumed says that the ledger may have gone back in time: it was restored, or a store that had run before has begun an era.
+	Resumed bool `json:"resumed,omitempty"`
 }
 
 // Era is the entries after a position, up to the next era.
@@ -88,6 +91,23 @@ func (h History) Founding() Restore {
 		return Restore{}
 	}
 	return h.Origins[len(h.Origins)-1]
+}
+
+// Sequence returns the sequence after which the ids of a new client number begin. A ledger that has gone back gives its numbers
+// out again, so sequences begin with the time then, in steps that are shorter than anybody needs for a call.
+func (h History) Sequence(now time.Time) uint64 {
+	if !h.Resumed {
+		return 0
+	}
+	return max(uint64(max(now.UnixNano(), 0)), h.Eras[len(h.Eras)-1].ID) / 32
+}
+
+// Suffix returns what ends the ID of a new crossing: the name of the era, if the ledger may have gone back.
+func (h History) Suffix() string {
+	if !h.Resumed {
+		return ""
+	}
+	return "/" + strconv.FormatUint(h.Eras[len(h.Eras)-1].ID, 36)
 }
 
 // Begin returns the history with one more era, which begins after a position.

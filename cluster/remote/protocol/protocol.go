@@ -199,7 +199,8 @@ type Reply struct {
 	// Error is what the silo says went wrong. From a client it says why an attempt must not commit.
 	Error error
 	Body  []byte
-	// Number is a client's number, a wire.Outcome, or with Trail the position of a tail.
+	// Number is a client's number, a wire.Outcome, or with Trail the position of a tail. The sequences of a client's
+	// number begin after Trail.
 	Number, Trail uint64
 	Novelties     [][]byte
 	// Stamps are new to the session of a variable.

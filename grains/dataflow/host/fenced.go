@@ -53,10 +53,10 @@ func (t *turn) Finish(_ context.Context, record []byte) error {
 	return err
 }
 
-// RestoredAs returns the id of the cluster if it was founded from a backup, and else "".
-func (t *turn) RestoredAs() string {
-	if as := t.s.host.config.RestoredAs; as != nil {
-		return as()
+// CrossingSuffix returns what ends the ID of a crossing that is recorded now.
+func (t *turn) CrossingSuffix() string {
+	if suffix := t.s.host.config.CrossingSuffix; suffix != nil {
+		return suffix()
 	}
 	return ""
 }

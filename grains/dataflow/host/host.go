@@ -53,8 +53,8 @@ type Config struct {
 	Variables Variables
 	// Stores returns the stores that belong to the cluster: only these can come back. Nil stands for all.
 	Stores func() []string
-	// RestoredAs returns the id of the cluster if it was founded from a backup, and else "". It may be nil.
-	RestoredAs func() string
+	// CrossingSuffix returns what ends the ID of a crossing that is recorded now. It may be nil.
+	CrossingSuffix func() string
 	// Indexes feeds the sources that are states of grains, and Records keeps what invariants have done.
 	Indexes Indexes
 	Records state.Provider

@@ -191,6 +191,11 @@ func (h *Host) commits() {
 			// The batch may be on the disk or not: what becomes of it is seen when the store is opened.
 			err = fmt.Errorf("%w: %w", wire.ErrUnknown, err)
 		} else {
+			for _, e := range batch {
+				if e.ticket != 0 {
+					h.progress.received.Add(-1)
+				}
+			}
 			h.publish(batch)
 			if err := h.compact(batch); err != nil {
 				h.fail(err)
@@ -281,14 +286,11 @@ func (h *Host) write(batch []*entry, mustSync bool) error {
 		}
 		return h.store.commit(b, pebble.NoSync)
 	}
-	if b.Empty() && h.unsynced.Load() {
-		_ = b.LogData(nil, nil) // pebble does not sync an empty batch
-	}
-	if b.Empty() {
+	if b.Empty() && !h.unsynced.Load() {
 		return firstOf(h.store.err(), b.Close())
 	}
 	h.unsynced.Store(false)
-	return h.store.commit(b, pebble.Sync)
+	return h.progress.sync(h.store, b)
 }
 
 // publish joins what is durable now, and tells the machine and watchers, in the order of the batch.

@@ -42,6 +42,7 @@ type Host struct {
 	unlogged unlogged
 	lastKind lastKind
 	position position
+	progress progress
 	states   states
 	trails   trails
 	vouching vouching
@@ -115,7 +116,10 @@ func Open(ctx context.Context, cfg Config) (*Host, error) {
 		Open:  h.open, Shares: h.shares, Fetching: h.fetching, ByKind: h.byKind,
 		MaxDelta: cfg.RepairLimit - slack, MaxDeltaTo: h.wholeTo, MaxMessage: min(256<<10, delta), MaxPage: min(128<<10, delta),
 	})
-	if err := h.load(ctx); err != nil {
+	if err = h.load(ctx); err == nil {
+		err = h.progress.begin(s, cfg.Incarnation)
+	}
+	if err != nil {
 		return nil, errors.Join(err, s.close())
 	}
 	running, stop := context.WithCancel(context.Background())

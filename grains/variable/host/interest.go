@@ -29,10 +29,11 @@ type Interests struct {
 	end     func()
 	running sync.WaitGroup
 
-	mu      sync.Mutex
-	of      keymap.Map[wire.ID, *interest]
-	sources map[view.SiloID]*source
-	serial  uint64
+	mu       sync.Mutex
+	of       keymap.Map[wire.ID, *interest]
+	sources  map[view.SiloID]*source
+	serial   uint64
+	progress map[uint64]Progress // of the sources, by their stores
 }
 
 // interest is where the novelties of a variable come from. Its serial tells it from an earlier one that has ended.
@@ -64,7 +65,7 @@ var errLags = fmt.Errorf("its replica has not yet applied all that the device ha
 // Interests returns an empty set of interests. changed is called with each novelty, and lost when some may be missed from now
 // on: the interest has ended then. Both must be quick.
 func (h *Host) Interests(changed func(id wire.ID, novelty []byte), lost func(wire.ID)) *Interests {
-	in := &Interests{host: h, changed: changed, lost: lost, sources: map[view.SiloID]*source{}}
+	in := &Interests{host: h, changed: changed, lost: lost, sources: map[view.SiloID]*source{}, progress: map[uint64]Progress{}}
 	life, cancel := context.WithCancel(h.life)
 	unwatch := h.Watch(func(id wire.ID) bool {
 		in.mu.Lock()
@@ -201,6 +202,7 @@ func (in *Interests) ask(ctx context.Context, k *wire.VariableKind, i *interest,
 	if c.Summary != nil {
 		*c.Summary = answer.summary
 	}
+	in.heard(answer)
 	err = answer.items.each(func(i item) { pieces = append(pieces, i.delta) })
 	return pieces, err
 }
@@ -260,6 +262,7 @@ func (in *Interests) listen(s *source) {
 		in.mu.Unlock()
 		var answer reply
 		if answer, err = ask(request{resumed: true, body: ended}); err == nil {
+			in.heard(answer)
 			err = eachNews(answer.body, func(n news) {
 				if n.novelty != nil {
 					in.changed(n.id, n.novelty)

@@ -90,9 +90,9 @@ func (h *Host) gather(ctx context.Context, t target, level wire.Level) ([]view.S
 }
 
 // consult logs what another silo has more of a variable, unless its state has that hash. For a level above One the silo must
-// count as a replica.
-func (h *Host) consult(ctx context.Context, t target, silo view.SiloID, level wire.Level, hash uint64) (equal bool, err error) {
-	r := request{op: opConsult, kind: t.id.Kind(), key: t.id.Key(), hash: hash, demands: demands{level: level}}
+// count as a replica. It refuses if it has lost the state of a stamp.
+func (h *Host) consult(ctx context.Context, t target, silo view.SiloID, level wire.Level, hash uint64, stamps ...wire.Stamp) (equal bool, err error) {
+	r := request{op: opConsult, kind: t.id.Kind(), key: t.id.Key(), hash: hash, demands: demands{level: level, stamps: stamps}}
 	answer, err := h.remote.ask(ctx, silo, r.append(nil))
 	if err != nil || !answer.more {
 		return err == nil, err
@@ -111,6 +111,11 @@ func (h *Host) consult(ctx context.Context, t target, silo view.SiloID, level wi
 func (h *Host) consulted(t target, r request) (reply, error) {
 	if r.level != wire.One {
 		if err := h.serves(t); err != nil {
+			return reply{}, err
+		}
+	}
+	for _, s := range r.stamps {
+		if err := h.checkOwn(t, s); err != nil {
 			return reply{}, err
 		}
 	}

@@ -40,6 +40,8 @@ const (
 	opAudit    = 21 // which of some variables have other checksums: see audit.go
 	opAuditOne = 22 // likewise
 	opMend     = 23 // likewise
+
+	opLost = 24 // whether the store has lost the state of a stamp: see progress.go
 )
 
 // maxFollowed bounds the kinds that one silo follows.

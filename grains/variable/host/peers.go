@@ -105,6 +105,7 @@ func (h *Host) step(in replica.Input) {
 				}
 			}
 		case replica.Log:
+			h.progress.received.Add(1)
 			// When nothing is taken any more it is never acknowledged, and comes again in another run.
 			_ = h.queue.put(&entry{variable: h.table.get(e.Key), delta: e.Novelty, ticket: e.Ticket, bulk: true}, false)
 		case replica.Changed:

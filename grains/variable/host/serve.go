@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -53,7 +54,7 @@ func Refused(err error) []byte { return reply{err: err}.append(nil) }
 
 func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, error) {
 	switch r.op {
-	case opFollowing, opConsult, opDiffer, opVouch, opBorrow, opLacks, opNews, opAudit, opAuditOne, opMend:
+	case opFollowing, opConsult, opDiffer, opVouch, opBorrow, opLacks, opNews, opAudit, opAuditOne, opMend, opLost:
 		if from == "" {
 			return reply{}, fmt.Errorf("request %d to a host of variables: %w: only silos make it", r.op, wire.ErrUnsupported)
 		}
@@ -69,6 +70,8 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		return h.differing(ctx, r)
 	case opAudit, opAuditOne, opMend:
 		return h.serveAudit(ctx, r)
+	case opLost:
+		return reply{more: slices.ContainsFunc(r.stamps, h.lost)}, nil
 	case opNews:
 		return h.serveNews(ctx, r)
 	}

@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -57,22 +58,33 @@ func (h *Host) stamp(ctx context.Context, t target, d demands) ([]wire.Stamp, er
 	if v == nil || !v.large.Load() && v.Hash() == 0 {
 		return nil, h.table.err()
 	}
-	s := h.nextStamp(t, v)
+	if h.stampsRunOut() {
+		h.unsynced.Store(true) // the next position has new ones
+	}
 	// Whoever has joined something holds mu until it is queued. A closed queue drops it.
 	h.mu.Lock()
 	idle := h.unlogged.logged() && h.queue.idle() && h.queue.open() && !h.unsynced.Load()
 	h.mu.Unlock()
-	if idle {
-		return []wire.Stamp{s}, nil
+	var err error
+	if !idle {
+		err = h.Durable(ctx)
 	}
-	return []wire.Stamp{s}, h.Durable(ctx)
+	return []wire.Stamp{h.nextStamp(t, v)}, err // after that, so that its position has what the session has seen
+}
+
+// stampsRunOut says that half of the numbers of the store's position are used.
+func (h *Host) stampsRunOut() bool {
+	w := &h.vouching
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.number > h.Progress().stamp().Number+1<<(stampBits-1)
 }
 
 func (h *Host) nextStamp(t target, v *variable) wire.Stamp {
 	w := &h.vouching
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.number++
+	w.number = max(w.number+1, h.Progress().stamp().Number)
 	s := wire.Stamp{Silo: uint64(nodeOf(h.cfg.Self)), Run: h.cfg.Incarnation, Number: w.number, View: t.at.view.Number}
 	if !v.large.Load() { // some types hash all their elements
 		s.Hash = v.Hash() // under the lock, so that a later stamp has a later state
@@ -192,17 +204,31 @@ func (h *Host) cover(ctx context.Context, t target, s wire.Stamp) error {
 	if h.cfg.FirstView != nil && s.View < h.cfg.FirstView() {
 		return fmt.Errorf("variable %v: %w", t.id, wire.ErrSessionLost)
 	}
-	if s.Silo == uint64(nodeOf(h.cfg.Self)) || t.wasReplica(s.View) && h.vouching.covers(s) || s.Hash != 0 && h.has(t.id, s.Hash) {
+	if s.Silo == uint64(nodeOf(h.cfg.Self)) {
+		return h.checkOwn(t, s)
+	}
+	if t.wasReplica(s.View) && h.vouching.covers(s) || s.Hash != 0 && h.has(t.id, s.Hash) {
 		return nil
 	}
 	err := wire.ErrBehind
 	for _, m := range t.at.view.Members {
 		if uint64(nodeOf(m.ID)) == s.Silo && m.Alive() {
-			_, err = h.consult(ctx, t, m.ID, wire.One, h.table.hash(t.id))
+			_, err = h.consult(ctx, t, m.ID, wire.One, h.table.hash(t.id), s)
 		}
+	}
+	if errors.Is(err, wire.ErrSessionLost) {
+		return fmt.Errorf("variable %v: %w", t.id, wire.ErrSessionLost)
 	}
 	if err != nil {
 		return fmt.Errorf("variable %v: %w: %w", t.id, wire.ErrNotExecuted, wire.ErrBehind)
+	}
+	return nil
+}
+
+// checkOwn refuses a stamp that this store has made before it went back in time, unless the variable has lost nothing.
+func (h *Host) checkOwn(t target, s wire.Stamp) error {
+	if h.lost(s) && (s.Hash == 0 || !h.has(t.id, s.Hash)) {
+		return fmt.Errorf("variable %v: %w", t.id, wire.ErrSessionLost)
 	}
 	return nil
 }

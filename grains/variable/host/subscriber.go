@@ -156,7 +156,7 @@ func (h *Host) serveNews(ctx context.Context, r request) (reply, error) {
 	})
 	for late := time.After(tailTime); err == nil; {
 		if b := s.take(h.cfg.Limit - slack); b != nil {
-			return reply{body: b}, nil
+			return h.withShown(ctx, reply{body: b})
 		}
 		select {
 		case <-s.wake:
@@ -202,7 +202,10 @@ func (h *Host) serveLacks(ctx context.Context, k *wire.VariableKind, r request) 
 	if _, tooLarge := bounded(id, answer.items, h.cfg.RepairLimit); tooLarge != nil {
 		return reply{}, tooLarge
 	}
-	return answer, err
+	if err != nil {
+		return reply{}, err
+	}
+	return h.withShown(ctx, answer)
 }
 
 // lacks returns what a state lacks of the replica here.

@@ -1,0 +1,93 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/session"
+)
+
+// Silos that all start from copies of their directories go back in time under the old id of their cluster. So a client keeps
+// asking how far the cluster has come, and shows the last answer with each question, as a device does.
+
+var errWentBack = fmt.Errorf("the silos have gone back in time, and lack what this client has seen: %w", ErrOtherCluster)
+
+// past is the last answer. Its methods may be called from any goroutine.
+type past struct {
+	mu   sync.Mutex
+	seen device.Past
+	lost error // errWentBack, until a silo has all that was seen
+}
+
+// question is never empty.
+func (p *past) question(cluster string) []byte {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	marks := p.seen.Marks
+	if len(marks) == 0 {
+		marks = []device.Mark{{}}
+	}
+	return (&device.Past{Marks: marks, Cluster: cluster}).Append(nil)
+}
+
+// take takes an answer. Silos of earlier releases give none.
+func (p *past) take(b []byte) {
+	answer, err := device.DecodePast(b)
+	if err != nil || len(answer.Marks) == 0 {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if answer.Verdict > device.Same {
+		p.lost = errWentBack
+		return
+	}
+	p.lost = nil
+	p.seen.Confirm()
+	for _, mark := range answer.Marks {
+		p.seen.Note(mark)
+	}
+}
+
+func (p *past) err() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.lost
+}
+
+// follow asks the silo of a session until that ends.
+func (p *past) follow(s *session.Session, lulls *lull.Lull) {
+	ctx, tick := s.Context(), time.NewTicker(viewEvery)
+	defer tick.Stop()
+	for {
+		lulls.Await(ctx.Done())
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if b, err := s.Request(ctx, session.ServicePast, session.Control, nil); err == nil {
+			p.take(b)
+		}
+	}
+}
+
+// askPast asks one of some silos, and returns errWentBack if that is what a silo has said last.
+func (c *Client) askPast(addrs ...string) error {
+	ctx, cancel := context.WithTimeout(c.life, time.Second)
+	defer cancel()
+	question, first := c.past.question(""), new(sync.Once)
+	askAny(ctx, addrs, func(ctx context.Context, addr string) error { // there will be another time
+		b, err := c.node.Request(ctx, addr, link.ServicePast, question)
+		if err == nil {
+			first.Do(func() { c.past.take(b) })
+		}
+		return err
+	})
+	return c.past.err()
+}

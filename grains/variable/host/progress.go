@@ -1,0 +1,180 @@
+package host
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"iter"
+	"slices"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A store goes back in time if its silo starts from a copy of the directory. Writes outside of blocks leave no trace in the ledger
+// then. So a store counts its fsyncs, in the batches themselves, and keeps the last count of each run. A run with a count names
+// one state of the store for good. Sessions and devices carry such names, and the store says whether it has lost them.
+
+// Progress names a state of a store.
+type Progress struct{ Store, Run, Position uint64 }
+
+const (
+	// stampBits are the low bits of a stamp's number. The others are a position.
+	stampBits = 24
+	// firstPosition is that of a run that begins. The stamps of earlier releases have smaller numbers.
+	firstPosition = 1 << 24
+	// keptRuns is how many runs a store remembers.
+	keptRuns = 1024
+)
+
+// A key between these has a run, and its value is that run's position.
+var runsFrom, runsTo = []byte{0, 'p'}, []byte{0, 'q'}
+
+func runKey(run uint64) []byte { return binary.BigEndian.AppendUint64(slices.Clip(runsFrom), run) }
+
+// progress is how far the runs of this store have come.
+type progress struct {
+	earlier  []Progress // oldest first
+	key      []byte     // of this run
+	position atomic.Uint64
+	received atomic.Int64 // novelties of other replicas that are shown, and wait for the disk
+}
+
+// begin reads the earlier runs of a store, and adds one.
+func (p *progress) begin(s *store, run uint64) error {
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: runsFrom, UpperBound: runsTo})
+	if err == nil {
+		for ok := it.First(); ok; ok = it.Next() {
+			if key, value := it.Key()[len(runsFrom):], it.Value(); len(key) == 8 && len(value) == 8 {
+				p.earlier = append(p.earlier, Progress{Run: binary.BigEndian.Uint64(key), Position: binary.BigEndian.Uint64(value)})
+			}
+		}
+		err = it.Close()
+	}
+	if err != nil {
+		return &StoreError{Dir: s.dir, What: "cannot read how far it has come", Err: err}
+	}
+	b := s.db.NewBatch()
+	for ; len(p.earlier) > keptRuns; p.earlier = p.earlier[1:] {
+		_ = b.Delete(runKey(p.earlier[0].Run), nil)
+	}
+	p.key = runKey(run)
+	p.position.Store(firstPosition - 1)
+	return p.sync(s, b)
+}
+
+// sync makes a batch durable, with the next position. One goroutine calls it at a time.
+func (p *progress) sync(s *store, b *pebble.Batch) error {
+	var value [8]byte
+	binary.BigEndian.PutUint64(value[:], p.position.Load()+1)
+	_ = b.Set(p.key, value[:], nil)
+	err := s.commit(b, pebble.Sync)
+	if err == nil {
+		p.position.Add(1)
+	}
+	return err
+}
+
+// Progress names what is durable here.
+func (h *Host) Progress() Progress {
+	return Progress{uint64(nodeOf(h.cfg.Self)), h.cfg.Incarnation, h.progress.position.Load()}
+}
+
+// shown names all that this replica has shown so far, but for changes of the ledger. It waits until that is durable.
+func (h *Host) shown(ctx context.Context) (_ Progress, err error) {
+	if h.progress.received.Load() > 0 {
+		e := &entry{done: make(chan error, 1), bulk: true, replayed: true}
+		if err = h.queue.put(e, false); err == nil {
+			err = h.wait(ctx, e)
+		}
+	}
+	return h.Progress(), err
+}
+
+// withShown adds that to a reply which has a part of a state for devices.
+func (h *Host) withShown(ctx context.Context, r reply) (reply, error) {
+	p, err := h.shown(ctx)
+	r.stamps = []wire.Stamp{p.stamp()}
+	return r, err
+}
+
+func (p Progress) stamp() wire.Stamp {
+	return wire.Stamp{Silo: p.Store, Run: p.Run, Number: p.Position << stampBits}
+}
+
+func progressOf(s wire.Stamp) Progress { return Progress{s.Silo, s.Run, s.Number >> stampBits} }
+
+// lost says whether a stamp is of this store, and of a state that it has lost.
+func (h *Host) lost(s wire.Stamp) bool {
+	p, now, earlier := progressOf(s), h.Progress(), h.progress.earlier
+	switch at := slices.IndexFunc(earlier, func(run Progress) bool { return run.Run == p.Run }); {
+	case p.Store != now.Store || p.Position < firstPosition || p.Run == now.Run:
+		return false
+	case at >= 0:
+		return p.Position > earlier[at].Position
+	}
+	return len(earlier) < keptRuns || p.Run > earlier[0].Run
+}
+
+// Lost asks a store whether it has gone back to before a state. One that was removed has not, and one of an earlier release
+// cannot tell.
+func (h *Host) Lost(ctx context.Context, p Progress) (bool, error) {
+	if p.Store == uint64(nodeOf(h.cfg.Self)) {
+		return h.lost(p.stamp()), nil
+	}
+	for _, m := range h.cfg.Views.Current().Members {
+		if uint64(nodeOf(m.ID)) != p.Store || !m.Alive() && !m.Keeps() {
+			continue
+		}
+		answer, err := h.remote.ask(ctx, m.ID, request{op: opLost, demands: demands{stamps: []wire.Stamp{p.stamp()}}}.append(nil))
+		if err != nil && !answered(err) {
+			return false, fmt.Errorf("silo %s does not say how far it has come: %w", m.Addr, err)
+		}
+		return answer.more, nil
+	}
+	return false, nil
+}
+
+// heard notes how far a source had come when it made a reply.
+func (in *Interests) heard(r reply) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for _, s := range r.stamps {
+		if p, had := progressOf(s), in.progress[s.Silo]; p.Run > had.Run || p.Run == had.Run && p.Position > had.Position {
+			in.progress[s.Silo] = p
+		}
+	}
+}
+
+// Progress names states of the sources of some variables, which have all that was passed on of these so far. That leaves out
+// changes of the ledger, if the variable is on all silos.
+func (in *Interests) Progress(ctx context.Context, ids iter.Seq[wire.ID]) (all []Progress, err error) {
+	local := false
+	add := func(p Progress) {
+		if p.Store != 0 && !slices.Contains(all, p) {
+			all = append(all, p)
+		}
+	}
+	in.mu.Lock()
+	for id := range ids {
+		switch i := in.of.Get(id); {
+		case i == nil: // it has just ended, and any source may have had it
+			local = true
+			for _, p := range in.progress {
+				add(p)
+			}
+		case i.source.silo == in.host.cfg.Self:
+			local = true
+		default:
+			add(in.progress[uint64(nodeOf(i.source.silo))])
+		}
+	}
+	in.mu.Unlock()
+	if !local {
+		return all, nil
+	}
+	own, err := in.host.shown(ctx)
+	return append([]Progress{own}, all...), err
+}
