@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -56,14 +57,15 @@ func (c campaign) show(at variable.Place, n uint64, ads ...string) {
 	}
 }
 
-// ran waits for longer than the pause after a failure, and checks the IDs of the runs since its last call.
+// ran waits for longer than the pause after a failure, and checks the IDs of the runs since its last call. It leaves out the
+// era, which ends an ID after a restarted silo has led the ledger.
 func (c campaign) ran(want ...string) (all []dataflow.Crossing) {
 	c.t.Helper()
 	time.Sleep(5 * time.Second)
 	var got []string
 	for len(c.runs) > 0 {
 		run := <-c.runs
-		all, got = append(all, run), append(got, run.ID)
+		all, got = append(all, run), append(got, strings.Join(strings.Split(run.ID, "/")[:3], "/"))
 	}
 	require.ElementsMatch(c.t, want, got)
 	return all
@@ -174,7 +176,7 @@ func TestCrossingsSurviveARestartOfAllSilos(t *testing.T) {
 		}
 		all.Wait()
 		c.Settle()
-		c.ran("stop/pending/1")
+		require.Equal(t, "stop/pending/1", c.ran("stop/pending/1")[0].ID)
 		c.show(c, 1, "done", "pending", "later")
 		c.ran("stop/later/1")
 	})
