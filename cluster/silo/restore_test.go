@@ -213,8 +213,12 @@ func (c *campus) webClient(there *atomic.Pointer[Silo]) cluster.Config {
 	}()
 	dial := func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
-		l.conns <- far
-		return near, nil
+		select {
+		case l.conns <- far:
+			return near, nil
+		case <-l.over:
+			return nil, net.ErrClosed
+		}
 	}
 	return cluster.Config{
 		Silos: "ws://127.0.0.1/edge", Grains: sessions.Shared(), Logger: c.config.Logger,
