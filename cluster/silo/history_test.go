@@ -143,11 +143,11 @@ func TestAClusterFromCopiesNamesCrossingsAnew(t *testing.T) {
 }
 
 func TestClientsAndSessionsNoticeCopies(t *testing.T) {
-	for name, write := range map[string]func(ctx context.Context, at *cluster.Client) error{
-		"a block": func(ctx context.Context, at *cluster.Client) error {
+	for name, write := range map[string]func(ctx context.Context, at grains.Caller) error{
+		"a block": func(ctx context.Context, at grains.Caller) error {
 			return txn.Atomic(ctx, at, func(ctx context.Context) error { return sessions.Numbers.On(at).Add(ctx, 2) })
 		},
-		"a write outside of blocks": func(ctx context.Context, at *cluster.Client) error { return sessions.Numbers.On(at).Add(ctx, 2) },
+		"a write whose dot is given out again": func(ctx context.Context, at grains.Caller) error { return sessions.Numbers.On(at).Add(ctx, 2) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			onCampus(t, func(c *campus) {
@@ -165,7 +165,7 @@ func TestClientsAndSessionsNoticeCopies(t *testing.T) {
 				kept, err := read(silos[0], "")
 				require.NoError(c, err)
 				c.copyAll()
-				require.NoError(c, write(ctx, clients[0]))
+				require.NoError(c, write(ctx, silos[0]))
 				time.Sleep(2 * time.Second)
 				later, err := read(silos[0], "")
 				require.NoError(c, err)

@@ -185,6 +185,13 @@ func (w *vouching) covers(s wire.Stamp) bool {
 	})
 }
 
+// hasMet says that the run of a stamp has vouched to this one. So the two have run at the same time.
+func (w *vouching) hasMet(s wire.Stamp) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.ContainsFunc(w.by[machine.NodeID(s.Silo)], func(v vouched) bool { return v.run == s.Run })
+}
+
 // epoch is consecutive views with the same keepers.
 type epoch struct {
 	first uint64
@@ -207,8 +214,18 @@ func (h *Host) cover(ctx context.Context, t target, s wire.Stamp) error {
 	if s.Silo == uint64(nodeOf(h.cfg.Self)) {
 		return h.checkOwn(t, s)
 	}
-	if t.wasReplica(s.View) && h.vouching.covers(s) || s.Hash != 0 && h.has(t.id, s.Hash) {
+	if t.wasReplica(s.View) && h.vouching.covers(s) {
 		return nil
+	}
+	// A store that went back in time gives lost dots to other elements, and then equal hashes prove nothing.
+	equal := s.Hash != 0 && h.has(t.id, s.Hash)
+	if equal && (progressOf(s).Position < firstPosition || h.vouching.hasMet(s)) {
+		return nil
+	}
+	if equal {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, refreshTime)
+		defer cancel()
 	}
 	err := wire.ErrBehind
 	for _, m := range t.at.view.Members {
@@ -219,15 +236,15 @@ func (h *Host) cover(ctx context.Context, t target, s wire.Stamp) error {
 	if errors.Is(err, wire.ErrSessionLost) {
 		return fmt.Errorf("variable %v: %w", t.id, wire.ErrSessionLost)
 	}
-	if err != nil {
+	if err != nil && !equal {
 		return fmt.Errorf("variable %v: %w: %w", t.id, wire.ErrNotExecuted, wire.ErrBehind)
 	}
 	return nil
 }
 
-// checkOwn refuses a stamp that this store has made before it went back in time, unless the variable has lost nothing.
+// checkOwn refuses a stamp that this store has made before it went back in time.
 func (h *Host) checkOwn(t target, s wire.Stamp) error {
-	if h.lost(s) && (s.Hash == 0 || !h.has(t.id, s.Hash)) {
+	if h.lost(s) {
 		return fmt.Errorf("variable %v: %w", t.id, wire.ErrSessionLost)
 	}
 	return nil
