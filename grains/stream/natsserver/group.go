@@ -190,7 +190,7 @@ func (s *node) run() {
 		if s.mine != nil {
 			upgraded, known := s.upgraded()
 			zones, leaders := s.zones(members)
-			seen = fmt.Sprint(members, zones, leaders, upgraded, known, len(s.mine.ActivePeers()), s.mine.JetStreamEnabled(), s.mine.JetStreamIsLeader(), s.mine.elections.Load())
+			seen = fmt.Sprint(members, zones, leaders, upgraded, known, len(s.mine.ActivePeers()), s.active(s.mine.Server), s.mine.JetStreamEnabled(), s.mine.JetStreamIsLeader(), s.mine.elections.Load())
 			if seen == s.mine.seen && time.Since(s.mine.checked) < sureEvery {
 				continue
 			}

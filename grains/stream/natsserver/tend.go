@@ -21,10 +21,8 @@ func (s *node) tend(g group, replace func(group) error, members map[string]strin
 		}
 	}
 	zones, leaders := s.zones(members)
-	if len(zones) > 0 {
-		if err := s.watch(); err != nil {
-			return false, err
-		}
+	if err := s.watch(); err != nil { // a new stream may have too few copies, or have them in one zone
+		return false, err
 	}
 	c, err := s.connect(s.mine.Server, siloUser)
 	if err != nil {
