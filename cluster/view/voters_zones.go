@@ -52,11 +52,12 @@ func (e Electorate) crowd(s survey, id SiloID, more int) int {
 	return n
 }
 
-// hold lets one dead voter of a zone count as serving, while no silo of a zone without voters can replace it. It stays a keeper.
-// So the variables of a lost zone are not all copied into the other zones. Four of five voters live, and one more may fail.
+// hold lets one dead voter of a zone count as serving, while voters are lacking and no silo of a zone without voters can replace it.
+// It stays a keeper. So the variables of a lost zone are not all copied into the other zones. Four of five voters live, and one
+// more may fail.
 func (e Electorate) hold(s *survey) {
 	alone := func(v Server) bool { return e.Table.beside(v.ID, s.serving) == 0 }
-	if !e.Table.Zoned() || s.want < evenVoters || len(e.Table.Staying()) < s.want-1 || slices.ContainsFunc(s.ready, alone) {
+	if !e.Table.Zoned() || s.want < evenVoters || len(s.serving) >= s.want || len(e.Table.Staying()) < s.want-1 || slices.ContainsFunc(s.ready, alone) {
 		return
 	}
 	i := slices.IndexFunc(s.dead, func(v Server) bool { return e.Table.ZoneOf(v.ID) != "" && alone(v) && !e.gone(v.ID) })

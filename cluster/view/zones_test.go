@@ -338,3 +338,46 @@ func TestALedgerStaysSpreadWhileItMoves(t *testing.T) {
 	roster.Table = r.table()
 	require.False(t, roster.AwaitsZone(), "another replica must be replaced")
 }
+
+func TestVotersComeToRest(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(3000) {
+		rng := rand.New(rand.NewPCG(seed, 2))
+		letters, zones := "abcdefg"[:1+rng.IntN(7)], ""
+		for n := 1 + rng.IntN(12); len(zones) < n; {
+			if at := rng.IntN(len(letters)); seed%3 == 0 && rng.IntN(4) == 0 {
+				zones += "-"
+			} else {
+				zones += letters[at : at+1]
+			}
+		}
+		r := newRegion(t, seed, zones, []string{"", "a"}[seed%2])
+		livingVoters := func() []SiloID {
+			table := r.table()
+			return slices.DeleteFunc(r.voters(), func(id SiloID) bool { m, _ := table.Member(id); return !m.Alive() })
+		}
+		for range 6 {
+			living := livingVoters()
+			if 2*len(living) <= len(r.voters()) {
+				break // nobody leads
+			}
+			leader := living[rng.IntN(len(living))]
+			for changes := 0; ; changes++ {
+				e := r.electorate()
+				e.Leader = leader
+				c, ok := e.Next()
+				if !ok {
+					break
+				}
+				r.apply(c)
+				require.Less(t, changes, 50, "seed %d, zones %s: the voters go on changing", seed, zones)
+				require.Greater(t, 2*len(livingVoters()), len(r.voters()), "seed %d, zones %s: after %v", seed, zones, c)
+			}
+			m, state := &r.members[rng.IntN(len(zones))], []State{Dead, Dead, Dead, Leaving, Active, Joining}[rng.IntN(6)]
+			if m.State = state; rng.IntN(2) == 0 {
+				r.set(m.Zone(), state)
+			}
+			r.gone[m.ID] = state == Dead && rng.IntN(4) == 0
+		}
+	}
+}
