@@ -35,6 +35,21 @@ func (s *Store) Require(form int) error {
 	return s.change(func(state *storeState) { state.Format = max(state.Format, form) })
 }
 
+// formOfZones is a form that no build without zones knows.
+const formOfZones = 6
+
+// Zoned is what SetZoned was told last.
+func (s *Store) Zoned() bool { return s.now().Zoned }
+
+// SetZoned says whether builds without zones must refuse the store. It returns when that is durable. Unlike Require, it can be
+// taken back.
+func (s *Store) SetZoned(zoned bool) error {
+	if s.Zoned() == zoned {
+		return nil
+	}
+	return s.change(func(state *storeState) { state.Zoned = zoned })
+}
+
 // require notes the newest form of entries that are about to be stored.
 func (l *raftLog) require(entries []*raft.Log) error {
 	if l.form == nil || l.identity == nil || l.identity.now().Format >= newestForm {

@@ -58,6 +58,9 @@ type storeState struct {
 	// Settings are those of Settle, and Parts those of KeptPart.
 	Settings string   `json:"settings,omitempty"`
 	Parts    []string `json:"parts,omitempty"`
+	// Zoned is that of SetZoned. The file then has formOfZones as its Format, and the real one in Form.
+	Zoned bool `json:"zoned,omitempty"`
+	Form  int  `json:"form,omitempty"`
 }
 
 // cluster is the one that the store belongs to or has promised to join.
@@ -192,6 +195,9 @@ func readState(on disk.FS, dir string) (storeState, error) {
 	if err != nil {
 		return state, &Damaged{Dir: dir, Cause: fmt.Errorf("%s: %w", storeFile, err)}
 	}
+	if state.Zoned {
+		state.Format, state.Form = state.Form, 0
+	}
 	if state.Format > newestForm {
 		return state, &NewerBuild{Dir: dir, Form: state.Format, Knows: newestForm}
 	}
@@ -205,7 +211,11 @@ func readState(on disk.FS, dir string) (storeState, error) {
 // before the store is shared.
 func (s *Store) save(state storeState) error {
 	if s.dir != "" {
-		data, err := json.MarshalIndent(state, "", "\t")
+		file := state
+		if file.Zoned {
+			file.Format, file.Form = formOfZones, file.Format
+		}
+		data, err := json.MarshalIndent(file, "", "\t")
 		if err != nil {
 			return fmt.Errorf("consensus: %w", err)
 		}

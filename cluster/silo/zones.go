@@ -31,9 +31,19 @@ func (c Config) checkZones() error {
 	return nil
 }
 
+// markZoned keeps builds without zones from the data directory, or lets them have it again. They refuse it before they open a
+// log, so such a silo can neither join nor lead.
+func (s *run) markZoned(zoned bool) {
+	if err := s.store.SetZoned(zoned); err != nil {
+		s.fail(consensus.DiskError(s.config.DataDir, err))
+	}
+}
+
 // zoneTime is how long a ledger waits for a lost zone before it replaces its replicas there. The ledgers take turns, so that the
-// other zones do not have to copy all of them at once.
-func zoneTime(ledger int) time.Duration { return 30*time.Second + time.Duration(ledger)*5*time.Second }
+// other zones do not have to copy all of them at once. There are twelve turns: a ledger of three that waits survives no further crash.
+func zoneTime(ledger int) time.Duration {
+	return 30*time.Second + time.Duration(ledger%12)*5*time.Second
+}
 
 // heir is the voter that a leader wants to hand over to.
 type heir struct {

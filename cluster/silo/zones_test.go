@@ -2,7 +2,9 @@ package silo_test
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -145,10 +147,29 @@ func TestAClusterGetsItsZonesByARollingRestart(t *testing.T) {
 			voters, ledgers, _ := layout(r)
 			return voters + "/" + ledgers + zoneTroubles(r)
 		})
+		refused := func(*cluster.Report) (stores string) { // by builds without zones
+			for i := range 6 {
+				if f.memory[i].Zoned() {
+					stores += fmt.Sprint(i)
+				}
+			}
+			return stores
+		}
+		f.await("012345", refused)
 		f.kill(2, 3)
 		time.Sleep(10 * time.Second)
 		tally(t, client, 7)
 		requireCapital(t, client)
+
+		f.zones = nil // the way back
+		f.start(2, 3)
+		for _, i := range []int{0, 1, 4, 5} {
+			time.Sleep(2 * time.Second)
+			require.NoError(t, f.up[i].Stop(within(t, 15*time.Second)))
+			f.start(i)
+		}
+		f.await("", refused)
+		tally(t, client, 8)
 	})
 }
 
@@ -157,6 +178,23 @@ func TestStatusNamesTheZoneThatHasTheMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 3, silo.Config{Grains: zoneGrains(), Ledgers: 2}, "a", "a", "b")
 		f.await("a: ledgers of transactional state; a: reads and writes of variables with the level Majority; a: the ledger that all silos have; a: the membership, and with it all grains", zoneTroubles)
+		stops := map[string]int{}
+		for i, zone := range f.zones {
+			_, figures := ask(f.up[i].Handler(), "GET", "/metrics")
+			require.Contains(t, figures, fmt.Sprintf("\nmartinelli_zone_info{zone=%q} 1\n", zone))
+			for _, m := range regexp.MustCompile(`(?m)^martinelli_zone_loss_stops\{zone="(.)"\} (\d+)$`).FindAllStringSubmatch(figures, -1) {
+				n, err := strconv.Atoi(m[2])
+				require.NoError(t, err)
+				stops[m[1]] += n
+			}
+		}
+		variables := 0
+		for _, trouble := range f.report().Troubles {
+			if strings.Contains(trouble.What, "variables with the level Majority") {
+				variables = trouble.Count
+			}
+		}
+		require.Equal(t, map[string]int{"a": 4 + variables, "b": 0}, stops, "the membership and three ledgers")
 	})
 }
 

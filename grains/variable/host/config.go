@@ -74,6 +74,9 @@ type Config struct {
 	// Fatal, if set, is called once, from any goroutine, when the store cannot be written any more. The
 	// host refuses everything from then on; the silo should stop.
 	Fatal func(error)
+	// Zoned, if set, is told whether a build without zones must refuse the silo's directory: it would serve variables that were
+	// never here. It is called for each view, and must not call the host.
+	Zoned func(bool)
 
 	hooks hooks
 }

@@ -235,10 +235,10 @@ func (h *Host) take(ctx context.Context, from view.SiloID, k *wire.VariableKind,
 	if err != nil || !changes {
 		return err
 	}
-	now := h.placing.Load().view
-	sender, _ := memberOf(now, from)
-	e := &entry{variable: h.table.make(id, k.Lattice), delta: bytes.Clone(delta), done: make(chan error, 1),
-		repaired: len(delta) > relayBytes && sender.State == view.Active && isReplica(now, k, id, from)}
+	at := h.placing.Load()
+	sender, _ := memberOf(at.view, from)
+	e := &entry{variable: h.table.make(id, k.Lattice), delta: bytes.Clone(delta), done: make(chan error, 1), displaced: !at.holds(k, id),
+		repaired: len(delta) > relayBytes && sender.State == view.Active && isReplica(at.view, k, id, from)}
 	if err := h.queue.put(e, false); err != nil {
 		return err
 	}

@@ -213,6 +213,9 @@ func brings(before, v *view.Table, self view.SiloID) bool {
 // mu.
 func (h *Host) settle(next *placing) {
 	before := h.placing.Load()
+	if zoned := next.view.Spreads(); h.cfg.Zoned != nil && next.view.Number >= h.settled.Number && (zoned || len(next.arrivals) == 0) {
+		h.cfg.Zoned(zoned) // from the first view with zones, until all is heard after the last
+	}
 	h.placing.Store(next)
 	if len(next.arrivals) > 0 {
 		select {

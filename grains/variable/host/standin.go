@@ -2,9 +2,12 @@ package host
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // Clients of earlier releases compute replicas without zones. The first silo that they ask is a replica. If that is down, the
@@ -22,6 +25,9 @@ func (h *Host) standIn(ctx context.Context, t target, r request) (reply, error) 
 	if r.op != opMutate || r.once == "" {
 		return h.remote.atReplica(ctx, r, h.cfg.Self, r.op != opMutate)
 	}
+	if err := h.fetchFor(ctx, t, r); err != nil {
+		return reply{}, err
+	}
 	answer, err := h.answerUser(ctx, t, r)
 	replicas := t.replicas()
 	if i := slices.IndexFunc(replicas, func(m view.Member) bool { return m.Alive() }); err == nil && i >= 0 {
@@ -31,4 +37,37 @@ func (h *Host) standIn(ctx context.Context, t target, r request) (reply, error) 
 		_ = h.equalise(ctx, replicas[i].ID, r.kind, []string{r.key})
 	}
 	return answer, err
+}
+
+// fetchFor fetches the state on which a write must be made, from the first replica that serves. A write that was made needs none.
+func (h *Host) fetchFor(ctx context.Context, t target, r request) error {
+	if made, err := h.receipts.has(h.store, r.once); made && err == nil {
+		return nil
+	}
+	var fresh *NotCounted
+	for _, m := range t.replicas() {
+		if !m.Alive() {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(ctx, consultTime)
+		_, err := h.consult(ctx, t, m.ID, wire.Majority, h.table.hash(t.id))
+		if cancel(); err == nil {
+			return nil
+		}
+		errors.As(err, &fresh)
+	}
+	cause := wire.ErrNotExecuted
+	if r.again {
+		cause = wire.ErrUnknown // an earlier try may still arrive
+	} else if fresh != nil {
+		cause = fresh // the client tries again
+	}
+	return fmt.Errorf("variable %v: silo %s is no replica of it, and no replica serves: %w", t.id, h.cfg.Self, cause)
+}
+
+// misleads says whether a silo hands its variables to others than their replicas: zones began when it left, and its build does not
+// know them. What it hands over is taken here, and passed on.
+func (p *placing) misleads(silo view.SiloID) bool {
+	m, ok := memberOf(p.view, silo)
+	return ok && p.view.Zoned() && !m.KnowsZones()
 }

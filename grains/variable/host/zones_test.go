@@ -4,7 +4,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -94,4 +97,97 @@ func TestClientsWithoutZonesAreServed(t *testing.T) {
 			require.EqualValues(t, 11, counter.Value())
 		}))
 	}
+}
+
+// The silo that leaves has a view without zones. Its first receiver is down, and its second is no replica by zones.
+func TestTheLastSiloWithoutZonesHandsOver(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 6, 1)
+		for i := range 5 {
+			w.start(i)
+		}
+		w.old(5)
+		w.die(5)
+		plain, shared := w.views.Current(), w.views
+		w.inZones("aaabb-")
+		w.old(5)
+		var id wire.ID
+		for key := 0; id.IsZero(); key++ {
+			one := wire.NewID("test.Bags", fmt.Sprint(key))
+			if !w.views.Current().IsReplica(one, 2, plain.Replicas(one, 2)[1].ID) {
+				id = one
+			}
+		}
+		w.synced()
+		time.Sleep(time.Minute)
+
+		w.views = &view.Holder{}
+		w.views.Set(plain)
+		w.nodes[5].incarnation++
+		leaving, err := Open(t.Context(), w.config(5))
+		w.views = shared
+		require.NoError(t, err)
+		defer leaving.Close()
+		_, err = leaving.mutateHere(t.Context(), target{leaving.placing.Load(), w.kinds[id.Kind()].Variable(), id}, add("a"), "")
+		require.NoError(t, err)
+		w.mu.Lock()
+		w.cut[[2]int{5, w.index(plain.Replicas(id, 2)[0].ID)}] = true
+		w.mu.Unlock()
+		ctx, cancel := context.WithTimeout(t.Context(), 9*time.Second)
+		defer cancel()
+		require.NoError(t, leaving.HandOver(ctx))
+		time.Sleep(time.Minute)
+		for _, m := range w.views.Current().Replicas(id, 2) {
+			require.Equal(t, "a", of(t, w.hostOf(m), id))
+		}
+	})
+}
+
+func TestAStandInWritesOnTheStateOfAReplica(t *testing.T) {
+	t.Parallel()
+	simulate(t, 6, func(t *testing.T, w *world) {
+		w.inZones("aaabbc")
+		time.Sleep(time.Minute)
+		v := w.views.Current()
+		write := func(id wire.ID, op []byte, d demands) error {
+			k := w.kinds[id.Kind()].Variable()
+			other := v.Members[slices.IndexFunc(v.Members, func(m view.Member) bool { return !isReplica(v, k, id, m.ID) })]
+			_, err := w.hostOf(other).serve(t.Context(), "", request{op: opMutate, kind: id.Kind(), key: id.Key(), body: op, demands: d})
+			return err
+		}
+		set := wire.NewID("test.Bags", "k")
+		first := w.hostOf(v.Replicas(set, 2)[0])
+		require.NoError(t, first.Mutate(t.Context(), set, add("a", "b")))
+		require.NoError(t, write(set, remove("a"), demands{once: "1"}))
+		require.Equal(t, "b", of(t, first, set))
+
+		w.refuse(func(r request) bool { return r.op == opConsult })
+		require.NoError(t, write(set, remove("a"), demands{once: "1", again: true}), "it was made")
+		err := write(set, remove("b"), demands{once: "2"})
+		require.True(t, notExecuted(err), "%v", err)
+		require.ErrorIs(t, write(set, remove("b"), demands{once: "2", again: true}), wire.ErrUnknown)
+		require.Equal(t, "b", of(t, first, set))
+	})
+}
+
+func TestADirectoryIsZonedUntilItHasHeardAllWithoutZones(t *testing.T) {
+	t.Parallel()
+	simulate(t, 4, func(t *testing.T, w *world) {
+		var zoned atomic.Bool
+		h := w.host(0)
+		h.mu.Lock()
+		h.cfg.Zoned = zoned.Store
+		h.mu.Unlock()
+		after := func(change func()) bool {
+			change()
+			time.Sleep(time.Minute)
+			return zoned.Load()
+		}
+		require.False(t, after(func() { w.inZones("abcd") }), "zones change nothing")
+		require.True(t, after(func() { w.partition(0); w.inZones("aabb") }))
+		require.True(t, after(func() { w.partition() }))
+		require.True(t, after(func() { w.partition(0); w.old(3) }), "it has heard nothing yet")
+		require.False(t, after(func() { w.partition() }))
+	})
 }
