@@ -60,10 +60,13 @@ func (s *run) handOverWrites(ctx context.Context, limit time.Duration) {
 // handOverVotes keeps a silo that has left voting, until the silos that stay are a majority by themselves. Several may leave
 // at once, and the leader takes their votes one at a time.
 func (s *run) handOverVotes(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, partingTime)
+	ctx, cancel := withinHalf(ctx, partingTime)
 	defer cancel()
 	_ = atOnce([]*consensus.Group{s.council, s.group}, func(g *consensus.Group) error {
-		for ctx.Err() == nil && s.membership.somebodyElse() {
+		for led := time.Now(); ctx.Err() == nil && s.membership.somebodyElse() && time.Since(led) < leaderlessTime; {
+			if _, ok := g.Leader(); ok {
+				led = time.Now()
+			}
 			members, _ := g.Members()
 			staying := s.stayingVoters(members)
 			if members.Self != consensus.Voter || 2*len(staying) > members.Voters() {
@@ -90,11 +93,7 @@ func (s *run) stayingVoters(members consensus.Members) []consensus.Member {
 // connection ends is lost, and its caller cannot know whether it ran. Heard is what the clients had sent a moment ago.
 // It waits until each answers at once and none has sent more. That takes clientsTime at most, and half of what ctx has left.
 func (s *run) awaitClients(ctx context.Context, heard map[string]uint64) {
-	limit := clientsTime
-	if deadline, ok := ctx.Deadline(); ok {
-		limit = min(limit, time.Until(deadline)/2)
-	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := withinHalf(ctx, clientsTime)
 	defer cancel()
 	for ctx.Err() == nil {
 		began := time.Now()
@@ -112,6 +111,14 @@ func (s *run) awaitClients(ctx context.Context, heard map[string]uint64) {
 			return
 		}
 	}
+}
+
+// withinHalf bounds a step of a stop by a limit, and by half of the time that ctx has left.
+func withinHalf(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline)/2)
+	}
+	return context.WithTimeout(ctx, limit)
 }
 
 func sentMore(before, now map[string]uint64) bool {
