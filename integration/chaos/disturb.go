@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 )
 
@@ -38,19 +39,20 @@ func (r *run) disturb(ctx context.Context) error {
 			}
 		}
 		r.say("%s: load for %v, %d faults", r.name, r.duration, len(schedule))
+		var injecting sync.WaitGroup
 		for _, f := range schedule {
 			hold(ctx, time.Until(r.began.Add(f.At)))
 			if ctx.Err() != nil {
 				break
 			}
-			r.faulting.Go(func() { r.inject(ctx, f) })
+			injecting.Go(func() { r.inject(ctx, f) })
 		}
-		hold(ctx, time.Until(r.began.Add(r.duration)))
+		injecting.Wait()
 		if late := r.calmUntil() - r.duration; late > 0 && ctx.Err() == nil {
 			r.say("%s: %v longer, for the calm: the last fault ended late", r.name, late.Round(time.Millisecond))
 			r.overtime = late
-			hold(ctx, late)
 		}
+		hold(ctx, time.Until(r.began.Add(r.duration+r.overtime)))
 		return context.Cause(ctx)
 	})
 }

@@ -18,6 +18,9 @@ var (
 	sixSilos  = []string{"a", "a", "b", "b", "c", "c"}
 )
 
+// replacedWithin is longer than six ledgers wait for a lost zone before they replace their replicas.
+const replacedWithin = 70 * time.Second
+
 // loseZone kills the silos of a zone, measures the recovery, and starts them again.
 func (r *run) loseZone(ctx context.Context, f fault) error {
 	var lost []*member
@@ -55,7 +58,7 @@ func losingZones(ctx context.Context, e *experiment) error {
 	faults := []fault{
 		{Kind: killed, Silo: 3}, {Kind: lostZone, Zone: "a"},
 		{Kind: killed, Silo: 5}, {Kind: lostZone, Zone: "b"},
-		{Kind: killed, Silo: 1}, {Kind: lostZone, Zone: "c"},
+		{Kind: killed, Silo: 1}, {Kind: lostZone, Zone: "c", For: replacedWithin},
 	}
 	if e.short {
 		faults = faults[:2]
@@ -72,7 +75,8 @@ func losingZones(ctx context.Context, e *experiment) error {
 						return err
 					}
 				}
-				return nil
+				_, err := r.settled(ctx, bystanders) // replicas move back meanwhile
+				return err
 			})
 		}
 	})
