@@ -195,15 +195,35 @@ func memberOf(t *view.Table, id view.SiloID) (view.Member, bool) {
 
 // receiver is one of the replicas that are up. Choice 0 has been up for longest: it lacks the least. It is "" where none is up;
 // some says that there are others than this silo.
+//
+// A silo that has left stays a replica while it has a vote. If no other replica is up, it hands the variable to the silo that is
+// next in line. That one serves it once this store is removed, and hands it back if this silo returns.
 func receiver(at *placing, id wire.ID, replicas, choice int) (to view.SiloID, some bool) {
 	all := slices.DeleteFunc(at.view.Replicas(id, replicas), func(m view.Member) bool { return m.ID == at.self })
 	some = len(all) > 0
 	all = slices.DeleteFunc(all, func(m view.Member) bool { return !m.Alive() })
 	if len(all) == 0 {
-		return "", some
+		return nextInLine(at, id, replicas), some
 	}
 	slices.SortStableFunc(all, func(a, b view.Member) int { return cmp.Compare(a.Since, b.Since) })
 	return all[choice%len(all)].ID, true
+}
+
+// nextInLine is the first silo that would be a replica without those that are down; "" unless this silo is a replica. Builds without
+// zones would refuse what it is handed.
+func nextInLine(at *placing, id wire.ID, replicas int) view.SiloID {
+	all := at.view.Replicas(id, wire.Everywhere)
+	i := slices.IndexFunc(all, func(m view.Member) bool { return m.ID != at.self && m.State == view.Active && m.KnowsZones() })
+	if i < 0 || !at.view.IsReplica(id, replicas, at.self) {
+		return ""
+	}
+	return all[i].ID
+}
+
+// parts says whether a silo is a replica that leaves or has left. What it hands over is taken: see receiver.
+func (p *placing) parts(silo view.SiloID, k *wire.VariableKind, id wire.ID) bool {
+	m, ok := memberOf(p.view, silo)
+	return ok && m.State != view.Active && isReplica(p.view, k, id, silo)
 }
 
 // errNeverTaken is wrapped by what will not be otherwise the next time.

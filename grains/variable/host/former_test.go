@@ -124,6 +124,26 @@ func TestWhatABlockDidDuringAMoveIsNotLost(t *testing.T) {
 	w.eventually("the new replica has it", func() bool { return of(t, hosts[4], id) == "a" })
 }
 
+// A silo that has left keeps its vote while nobody can take it, and with that its place.
+func TestTheOnlyReplicaHandsOverBeforeItsStoreIsRemoved(t *testing.T) {
+	t.Parallel()
+	simulate(t, 3, func(t *testing.T, w *world) {
+		w.inZones("abc")
+		id := wire.NewID("test.Lone", "k")
+		leaves := w.index(w.views.Current().Replicas(id, 1)[0].ID)
+		require.NoError(t, w.host(leaves).Mutate(t.Context(), id, add("a")))
+		v := w.views.Current()
+		silos := slices.Clone(v.Members)
+		silos[leaves].State, silos[leaves].Voter = view.Dead, true
+		w.views.Set(view.Frozen(v.Number+1, nil, silos...))
+		require.NoError(t, w.host(leaves).HandOver(t.Context()))
+		w.close(leaves)
+		time.Sleep(time.Minute)
+		w.die(leaves)
+		w.serves(w.hostOf(w.views.Current().Replicas(id, 1)[0]), id, "a")
+	})
+}
+
 // What a silo that leaves has acknowledged is with others before it has gone.
 func TestALeavingSiloHandsOver(t *testing.T) {
 	t.Parallel()
