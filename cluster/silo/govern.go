@@ -48,6 +48,7 @@ func (m *membership) govern(ctx context.Context) {
 		case <-tick.C:
 		}
 		m.countFormat()
+		m.noteDeaths()
 		if m.group.IsLeader() {
 			members, _ := m.group.Members()
 			m.report(members)
@@ -131,7 +132,7 @@ func (m *membership) governOnce(ctx context.Context, group *consensus.Group, mem
 	}
 	caughtUp := map[view.SiloID]bool{}
 	e := view.Electorate{
-		Table: m.views.Current(), Leader: m.self.ID,
+		Table: m.views.Current(), Leader: m.self.ID, Awaited: m.awaited,
 		Gone:     func(id view.SiloID) bool { return gone[id] },
 		CaughtUp: func(id view.SiloID) bool { return caughtUp[id] },
 		Addr: func(member view.Member) string {

@@ -61,6 +61,7 @@ type membership struct {
 	format format
 
 	absent map[string]time.Duration  // of govern's goroutine: see goneFromData
+	died   map[view.SiloID]time.Time // likewise: see noteDeaths
 	heirs  map[*consensus.Group]heir // likewise: see leadFromZone
 
 	serving chan struct{} // closed when the silo is active

@@ -45,6 +45,26 @@ func zoneTime(ledger int) time.Duration {
 	return 30*time.Second + time.Duration(ledger%12)*5*time.Second
 }
 
+// noteDeaths remembers since when each member is dead, as far as this silo has seen.
+func (m *membership) noteDeaths() {
+	var died map[view.SiloID]time.Time
+	if t := m.views.Current(); t.Zoned() {
+		died = map[view.SiloID]time.Time{}
+		for _, o := range t.Members {
+			if !o.Alive() {
+				died[o.ID] = cmp.Or(m.died[o.ID], time.Now())
+			}
+		}
+	}
+	m.died = died
+}
+
+// awaited is view.Electorate.Awaited. The logs that all silos have take the first turn.
+func (m *membership) awaited(id view.SiloID) bool {
+	since, seen := m.died[id]
+	return !seen || time.Since(since) < zoneTime(0)
+}
+
 // heir is the voter that a leader wants to hand over to.
 type heir struct {
 	id          view.SiloID

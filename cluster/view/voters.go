@@ -53,6 +53,8 @@ type Electorate struct {
 	// time begins when the leader begins to lead and when the store is added, so that a store that was let
 	// in a moment ago, and whose Join is still under way, is not gone. Nil: no store ever is.
 	Gone func(SiloID) bool
+	// Awaited says that a silo has died a short while ago, and may be back soon. Nil: none is.
+	Awaited func(SiloID) bool
 	// Max is the most voters that there are to be. Default 5.
 	Max int
 }

@@ -53,14 +53,17 @@ func (e Electorate) crowd(s survey, id SiloID, more int) int {
 }
 
 // hold lets one dead voter of a zone count as serving, while voters are lacking and no silo of a zone without voters can replace it.
-// It stays a keeper. So the variables of a lost zone are not all copied into the other zones. Four of five voters live, and one
-// more may fail.
+// It stays a keeper. So the variables of a lost zone are not all copied into the other zones. Of five voters four live, and one
+// more may fail. Of three none may, so such a voter is held only while it is Awaited.
 func (e Electorate) hold(s *survey) {
 	alone := func(v Server) bool { return e.Table.beside(v.ID, s.serving) == 0 }
-	if !e.Table.Zoned() || s.want < evenVoters || len(s.serving) >= s.want || len(e.Table.Staying()) < s.want-1 || slices.ContainsFunc(s.ready, alone) {
+	if !e.Table.Zoned() || s.want < 3 || len(s.serving) >= s.want || len(e.Table.Staying()) < s.want-1 || slices.ContainsFunc(s.ready, alone) {
 		return
 	}
-	i := slices.IndexFunc(s.dead, func(v Server) bool { return e.Table.ZoneOf(v.ID) != "" && alone(v) && !e.gone(v.ID) })
+	i := slices.IndexFunc(s.dead, func(v Server) bool {
+		bearable := s.want >= evenVoters || e.Awaited != nil && e.Awaited(v.ID)
+		return bearable && e.Table.ZoneOf(v.ID) != "" && alone(v) && !e.gone(v.ID)
+	})
 	if i >= 0 {
 		s.held, s.serving = s.dead[i].ID, append(s.serving, s.dead[i])
 		s.dead = slices.Delete(s.dead, i, i+1)

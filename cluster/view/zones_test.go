@@ -308,6 +308,19 @@ func TestALostZoneKeepsItsVariables(t *testing.T) {
 	}
 }
 
+// Another zone would have the majority, also for a moment after the silo has returned.
+func TestOneOfThreeVotersIsAwaited(t *testing.T) {
+	t.Parallel()
+	r := newRegion(t, 1, "aabc", "")
+	require.Equal(t, "abc", r.elect())
+	r.set("b", Dead)
+	e := r.electorate()
+	e.Awaited = func(SiloID) bool { return true }
+	c, changes := e.Next()
+	require.False(t, changes, "%v", c)
+	require.Equal(t, "aac", r.elect(), "when the wait is over")
+}
+
 // All three replicas move, each within its zone.
 func TestALedgerStaysSpreadWhileItMoves(t *testing.T) {
 	t.Parallel()
@@ -364,7 +377,7 @@ func TestVotersComeToRest(t *testing.T) {
 			leader := living[rng.IntN(len(living))]
 			for changes := 0; ; changes++ {
 				e := r.electorate()
-				e.Leader = leader
+				e.Leader, e.Awaited = leader, func(SiloID) bool { return seed%4 < 2 }
 				c, ok := e.Next()
 				if !ok {
 					break
