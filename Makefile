@@ -162,7 +162,7 @@ life: ## take an application with all features through upgrades, restores, moves
 	$(GO) run ./integration/life $(ARGS)
 
 .PHONY: chaos
-chaos: ## inject faults into a cluster under load and check the results, with SEEDS seeds from SEED on (default 20 from 1; 25 minutes; ARGS=--short: two minutes; power cuts require root)
+chaos: ## inject faults into a cluster under load and check the results, with SEEDS seeds from SEED on (default 20 from 1; 50 minutes on two cores; ARGS=--short: two minutes; power cuts require root)
 	$(GO) run ./integration/chaos --seed $(or $(SEED),1) --seeds $(or $(SEEDS),20) $(ARGS)
 
 .PHONY: chaos-ledgers

@@ -232,8 +232,8 @@ func (o *options) resultsFile() string {
 	return "chaos.json"
 }
 
-// together is how many clusters run at once by default: each keeps two thirds of a processor busy.
-func together() int { return max(1, min(runtime.NumCPU(), 4)) }
+// together is how many clusters run at once by default: four silos and their callers keep more than one processor busy.
+func together() int { return max(1, min(runtime.NumCPU()/2, 4)) }
 
 // parse reads the flags; the options are nil where there is nothing to run.
 func parse(args []string, stderr io.Writer) (*options, int) {

@@ -5,12 +5,19 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"github.com/martinelli-go/martinelli/cluster"
 )
 
 // The method for lost zones.
 //
 // The fault: all silos of one zone are killed at the same moment. They stay down until calls succeed again, so a cluster
 // that needs them cannot pass. Measure and bar are those for stalled disks.
+//
+// Faults follow each other. A silo that the fault before has replaced gets its vote a moment after it serves, so the fault waits
+// until the votes are spread. It is a violation if they are not within spreadWithin.
+
+const spreadWithin = 10 * time.Second
 
 // In both clusters two of the three founders share a zone. Without a spreading by zones, that zone would have most votes.
 var (
@@ -31,6 +38,7 @@ func (r *run) loseZone(ctx context.Context, f fault) error {
 			lost = append(lost, s)
 		}
 	}
+	r.awaitSpread(ctx)
 	at := r.locate(ctx, bystanders)
 	errs, took := make([]error, len(lost)), make([]time.Duration, len(lost))
 	began := time.Now()
@@ -43,6 +51,38 @@ func (r *run) loseZone(ctx context.Context, f fault) error {
 	defer r.mu.Unlock()
 	r.result.AfterZone = append(r.result.AfterZone, slices.Max(took))
 	return errors.Join(errs...)
+}
+
+// awaitSpread waits until the votes are spread at two looks in a row: the logs change their voters one after the other.
+func (r *run) awaitSpread(ctx context.Context) {
+	bounded, cancel := context.WithTimeout(ctx, spreadWithin)
+	defer cancel()
+	for before := false; bounded.Err() == nil; hold(bounded, 400*time.Millisecond) {
+		report, err := r.load.clients[0].Inspect(bounded, cluster.Inspection{})
+		now := err == nil && survivesAZone(report.Silos)
+		if before && now {
+			return
+		}
+		before = now
+	}
+	if ctx.Err() == nil {
+		r.violate(found(checkSilosStand, "the votes are not spread over the zones %v after all silos are back", spreadWithin))
+	}
+}
+
+// survivesAZone says that the voters that are up have a majority without any one zone.
+func survivesAZone(silos []cluster.SiloReport) bool {
+	voters, up, most, of := 0, 0, 0, map[string]int{}
+	for _, s := range silos {
+		if s.Log != cluster.LogVoter {
+			continue
+		}
+		if voters++; s.State == "active" {
+			of[s.Zone]++
+			up, most = up+1, max(most, of[s.Zone])
+		}
+	}
+	return 2*(up-most) > voters
 }
 
 func afterZone(r *result) []time.Duration { return r.AfterZone }
