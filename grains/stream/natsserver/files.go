@@ -97,9 +97,10 @@ func (s *node) trackFiles(dir string) (stopped func()) {
 	return func() {
 		cancel()
 		<-done
-		if err := errors.Join(writeList(dir, filesIn(dir)), os.RemoveAll(linksOf(dir))); err != nil {
+		if err := renewList(dir, filesIn(dir), nil); err != nil {
 			warn(err)
 		}
+		_ = os.Remove(linksOf(dir)) // unless an old list still needs links
 	}
 }
 
@@ -129,10 +130,22 @@ func linkFiles(dir string) (failed error) {
 			failed = err
 		}
 	}
-	if err := writeList(dir, names); err != nil {
-		return err
+	return errors.Join(failed, renewList(dir, names, links))
+}
+
+// renewList replaces the list, and removes all links but some. A list that cannot be written is removed: the old one would name
+// files that have expired, and their links would keep a full disk full.
+func renewList(dir string, names []string, links map[string]bool) error {
+	failed := writeList(dir, names)
+	if failed != nil {
+		if err := os.RemoveAll(listOf(dir)); err != nil {
+			return errors.Join(failed, err)
+		}
 	}
 	all, err := os.ReadDir(linksOf(dir))
+	if errors.Is(err, fs.ErrNotExist) {
+		return failed
+	}
 	for _, e := range all {
 		if link := filepath.Join(linksOf(dir), e.Name()); !links[link] {
 			err = errors.Join(err, os.Remove(link))
@@ -159,7 +172,7 @@ func relink(file, link string) error {
 // checkFiles returns an error if a file of the list is missing, and cannot be put back. Otherwise it removes the list. A
 // server that is not alone can fetch events from the others.
 func (s *node) checkFiles(dir string, alone bool) error {
-	var listed, missing []string
+	var listed, missing, unfit []string
 	if list, err := os.Stat(listOf(dir)); err == nil {
 		written := list.ModTime()
 		if exists(linksOf(dir)) {
@@ -179,7 +192,12 @@ func (s *node) checkFiles(dir string, alone bool) error {
 		}
 		if belongs(dir, name, listed, alone) {
 			missing = append(missing, name)
+		} else {
+			unfit = append(unfit, name)
 		}
+	}
+	if err := s.setAside(dir, unfit); err != nil {
+		return fmt.Errorf("set aside files of the streams: %w", err)
 	}
 	for _, name := range missing {
 		file := filepath.Join(dir, name)
@@ -192,8 +210,28 @@ func (s *node) checkFiles(dir string, alone bool) error {
 	return errors.Join(os.RemoveAll(listOf(dir)), os.RemoveAll(linksOf(dir)))
 }
 
+// setAside keeps files that have only their links left, and that NATS may have removed on purpose.
+func (s *node) setAside(dir string, names []string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	aside, err := os.MkdirTemp(filepath.Dir(dir), filepath.Base(dir)+".aside-")
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		link := linkTo(dir, name)
+		if err := os.Link(link, filepath.Join(aside, filepath.Base(link))); err != nil {
+			return err
+		}
+	}
+	s.at.Logger.Warn("files of the streams are missing after a crash, and are set aside because they may not fit the others. Keep them until you know that no event is lost",
+		slog.Any("files", names), slog.String("directory", aside))
+	return errors.Join(syncPath(aside, true), syncPath(filepath.Dir(dir), true))
+}
+
 // belongs says whether a listed file fits the files that its stream has. It does not if the stream has just left this server,
-// was emptied, or is being fetched anew.
+// was emptied, or is being fetched anew. In a group the newest may not fit either: NATS cuts off the end of a copy that differs.
 func belongs(dir, name string, listed []string, alone bool) bool {
 	all, err := os.ReadDir(filepath.Join(dir, path.Dir(name)))
 	if err != nil {

@@ -58,14 +58,16 @@ const (
 )
 
 // next returns what the group has to become before the silo self can serve, and whether that is something else. Gone are
-// those of its servers whose silos were removed. A spare does not join.
+// those of its servers whose silos were removed. A spare does not join. Nobody joins servers of which half were removed,
+// because only a leader lets one in.
 func (g group) next(self string, members map[string]string, gone []string, spare bool) (group, bool) {
 	all := slices.Sorted(maps.Keys(members))
+	staying := len(slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return members[id] == "" }))
 	to := g
 	switch {
 	case len(gone) == len(g.Servers): // a new cluster, or one that was restored from a backup
 		to = group{Epoch: g.Epoch + 1, Servers: all, Moved: g.Moved, Named: true}
-	case !slices.ContainsFunc(g.Servers, func(id string) bool { return members[id] != "" }): // there is nobody to join
+	case staying == 0: // there is nobody to join
 		return g, false
 	case slices.Contains(gone, g.From): // what it had is gone with it
 		to.From = ""
@@ -73,7 +75,7 @@ func (g group) next(self string, members map[string]string, gone []string, spare
 		return g, false
 	case len(g.Servers) == 1 && len(all) > 1:
 		to.Epoch, to.Servers, to.From = g.Epoch+1, all, g.Servers[0]
-	case !slices.Contains(g.Servers, self) && !spare && g.Joining == "" && g.Leaving == "":
+	case !slices.Contains(g.Servers, self) && !spare && g.Joining == "" && g.Leaving == "" && 2*staying > len(g.Servers):
 		to.Servers, to.Joining = append(slices.Clone(g.Servers), self), self
 	default:
 		return g, false
@@ -135,7 +137,9 @@ type running struct {
 	group
 	seen    string     // what it was when all was as it should be
 	routes  []*url.URL // that it was started with
-	rescued time.Time  // when it was told last to go on alone
+	unled   time.Time  // since when the servers have had no leader
+	rescued time.Time  // when they were told last to go on without those that are gone
+	quorum  int        // and with how many votes
 	cluster server.ClusterOpts
 	company *server.Server // see accompany
 	checked time.Time
@@ -147,6 +151,7 @@ type running struct {
 	watcher   *nats.Conn // see watch
 	elections atomic.Int64
 	handed    map[string]time.Time // when the lead of each stream was last handed over
+	lagging   map[string]time.Time // since when each stream has had a copy that is not ready
 }
 
 func (r *running) lacks(route *url.URL) bool {
@@ -254,6 +259,9 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	if s.mine != nil && s.mine.Named != g.Named {
 		s.rename(g)
 	}
+	if s.mine != nil && spare {
+		s.redial(g)
+	}
 	if s.mine == nil {
 		if err := s.start(g); err != nil {
 			return false, err
@@ -261,15 +269,10 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	}
 	s.mine.group = g
 	if len(g.Servers) > 1 && !s.led() {
-		if len(gone) == len(g.Servers)-1 && !spare {
-			return false, s.lead()
-		}
-		if slices.ContainsFunc(s.routes(g.Servers), s.mine.lacks) { // silos have moved since it started
-			s.stop()
-		}
 		s.say("the servers of %d silos have no leader yet. If this lasts, start those that are away, or remove those that are gone for good", len(g.Servers))
-		return false, nil
+		return false, s.seekLeader(g, replace, gone)
 	}
+	s.mine.unled = time.Time{}
 	if g.From == s.at.Store {
 		if err := s.move(g); err != nil {
 			return false, fmt.Errorf("move the events to the servers of %d silos: %w", len(g.Servers), err)
@@ -297,6 +300,35 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 		return g.complete(members, zones), nil
 	}
 	return s.tend(g, replace, members, gone)
+}
+
+// seekLeader does what this silo can do for servers that have no leader.
+func (s *node) seekLeader(g group, replace func(group) error, gone []string) error {
+	if s.mine.unled.IsZero() {
+		s.mine.unled = time.Now()
+	}
+	self, waited, voters := s.at.Store, time.Since(s.mine.unled), len(g.Servers)
+	if g.Leaving != "" {
+		voters++
+	}
+	left := slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(gone, id) })
+	stranded := len(gone) > 0 && 2*len(left) <= voters
+	newest := len(left) > 1 && left[len(left)-1] == self
+	switch {
+	case newest && 2*len(gone) >= len(g.Servers)-1 && (g.Joining == self || waited > joinWithin) && s.hasNothing(g):
+		// NATS may never have let this one in, so the others wait for its vote in vain. It joins again when they have a leader.
+		s.stop()
+		g.Servers, g.Joining = slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return id == self }), ""
+		return replace(g)
+	case !s.mine.spare && slices.ContainsFunc(s.routes(g.Servers), s.mine.lacks): // silos have moved since it started
+		s.stop()
+	case stranded && !s.mine.spare:
+		return s.lead(len(left))
+	case !stranded && g.Leaving == self && waited > patience: // the others may need its vote
+		g.Servers, g.Leaving = append(slices.Clone(g.Servers), self), ""
+		return replace(g)
+	}
+	return nil
 }
 
 // hasNothing says that this silo's server has got no stream from the others.

@@ -38,6 +38,7 @@ func TestNext(t *testing.T) {
 		"not known to be gone yet": {group{Epoch: 2, Servers: list("ab")}, "c", "c", "a", group{Epoch: 2, Servers: list("ab")}},
 		"nobody has them to move":  {group{Epoch: 1, Servers: list("a")}, "c", "bc", "", group{Epoch: 1, Servers: list("a")}},
 		"the others are gone":      {group{Epoch: 2, Servers: list("ab")}, "a", "a", "b", group{Epoch: 2, Servers: list("ab")}},
+		"nobody could let it in":   {group{Epoch: 2, Servers: list("abc")}, "d", "ad", "", group{Epoch: 2, Servers: list("abc")}},
 		"one stays alone":          {group{Epoch: 1, Servers: list("a")}, "a", "a", "", group{Epoch: 1, Servers: list("a")}},
 	} {
 		members := map[string]string{}

@@ -67,3 +67,17 @@ func TestFewerThanThreeZones(t *testing.T) {
 	require.Len(t, all, 1)
 	require.Equal(t, "a: it has 3 of 5 servers", all[0].Name+": "+all[0].Cause)
 }
+
+// The target of a move has stalled, and NATS has dropped the old copy.
+func TestACopyThatLacksEventsDoesNotCount(t *testing.T) {
+	t.Parallel()
+	servers := []string{"a", "b", "c"}
+	l := layout{zones: zones{"a": "x", "b": "y", "c": "z"}, servers: servers, streams: []peers{{stream: "s", all: servers, ready: servers[:2]}}}
+	require.Empty(t, l.exposed(), "it may lag for a moment")
+	l.streams[0].lags = true
+	var said []string
+	for _, trouble := range l.exposed() {
+		said = append(said, trouble.Name+": "+trouble.Cause)
+	}
+	require.Equal(t, []string{"x: it has 1 of 2 complete copies of s", "y: it has 1 of 2 complete copies of s"}, said)
+}

@@ -72,7 +72,21 @@ func (s *node) upgraded() (yes, known bool) {
 	return s.at.Upgraded()
 }
 
-// rename has this silo's server begin or cease to name its cluster. Its routes stay, so nobody waits for an election.
+// redial has the server of a spare dial those that have joined or moved since it started. They do not dial spares.
+func (s *node) redial(g group) {
+	routes := s.routes(g.Servers)
+	switch {
+	case !slices.ContainsFunc(routes, s.mine.lacks):
+	case g.Named:
+		s.mine.routes = routes
+		s.rename(g)
+	default: // it has to ask who is there before it dials
+		s.stop()
+	}
+}
+
+// rename has this silo's server begin or cease to name its cluster, and dial s.mine.routes. It keeps running, so nobody waits
+// for an election.
 func (s *node) rename(g group) {
 	if len(g.Servers) == 1 || len(s.mine.routes) == 0 {
 		return

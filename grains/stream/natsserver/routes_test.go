@@ -186,7 +186,7 @@ func TestServersNameTheirClusterAfterAnUpgrade(t *testing.T) {
 func TestASiloThatJoinsNobodyBeginsAnew(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.notes[wire.NewID("martinelli.streams", "servers")] = []byte(`{"epoch":1,"servers":["x","y","z","a"],"joining":"a"}`)
+	c.notes[groupID] = []byte(`{"epoch":1,"servers":["x","y","z","a"],"joining":"a"}`)
 	a := c.join(t, "a")
 	c.start(t, a)
 	a.publish(t, "one")

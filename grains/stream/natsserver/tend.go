@@ -62,7 +62,8 @@ func (s *node) tend(g group, replace func(group) error, members map[string]strin
 		return false, err
 	}
 	led, err := s.preferLeaders(c, l, leaders)
-	return l.whole && spread && led && g.complete(members, zones), err
+	caughtUp := len(zones) == 0 || len(s.mine.lagging) == 0 // or else what is exposed will change
+	return l.whole && spread && led && caughtUp && g.complete(members, zones), err
 }
 
 // joined says whether others need not wait for a server any more.
@@ -80,13 +81,15 @@ func (s *node) joined(id string, gone []string) bool {
 	return there
 }
 
-// lead has this silo's server go on without the others of its group, which are gone for good.
-func (s *node) lead() error {
-	if time.Since(s.mine.rescued) < 2*answerWithin { // each request puts the election off
+// lead has so many servers go on without the others of their group, which are gone for good. All of them have to agree.
+func (s *node) lead(left int) error {
+	if left == s.mine.quorum && time.Since(s.mine.rescued) < 2*answerWithin { // each request puts the election off
 		return nil
 	}
-	if err := s.accompany(); err != nil {
-		return fmt.Errorf("go on without the other servers: %w", err)
+	if left == 1 {
+		if err := s.accompany(); err != nil {
+			return fmt.Errorf("go on without the other servers: %w", err)
+		}
 	}
 	c, err := s.connect(s.mine.Server, systemUser)
 	if err != nil {
@@ -94,10 +97,10 @@ func (s *node) lead() error {
 	}
 	defer c.Close()
 	var said server.JSApiMetaRescueResponse
-	if err := s.ask(c, server.JSApiMetaRescue, server.JSApiMetaRescueRequest{QuorumNeeded: 1}, &said, &said.ApiResponse); err != nil {
+	if err := s.ask(c, server.JSApiMetaRescue, server.JSApiMetaRescueRequest{QuorumNeeded: left}, &said, &said.ApiResponse); err != nil {
 		return fmt.Errorf("go on without the other servers: %w", err)
 	}
-	s.mine.rescued = time.Now()
+	s.mine.rescued, s.mine.quorum = time.Now(), left
 	return nil
 }
 

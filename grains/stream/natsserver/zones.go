@@ -92,6 +92,7 @@ type peers struct {
 	all    []string // the leader is the last
 	ready  []string // they answer, and do not lag
 	moving bool
+	lags   bool // some have not been ready for a while, so they may lack events
 }
 
 func peersOf(leader string, others []*server.PeerInfo) (p peers) {
@@ -108,6 +109,14 @@ func peersOf(leader string, others []*server.PeerInfo) (p peers) {
 
 // steady says that the group can afford a change.
 func (p peers) steady() bool { return !p.moving && len(p.ready) == len(p.all) && len(p.all) > 0 }
+
+// complete returns those that can be counted on. Any may lag for a moment.
+func (p peers) complete() []string {
+	if p.lags {
+		return p.ready
+	}
+	return p.all
+}
 
 // layout is where everything is, as the leader of the servers sees it.
 type layout struct {
@@ -131,6 +140,8 @@ func (s *node) layout(g group, members map[string]string, z zones, streams []*se
 	if g.Named { // earlier releases drop Leaving
 		l.leaving = g.surplus(members, z)
 	}
+	before := s.mine.lagging
+	s.mine.lagging = map[string]time.Time{}
 	for _, info := range streams {
 		if info.Cluster == nil {
 			l.whole = false
@@ -139,6 +150,10 @@ func (s *node) layout(g group, members map[string]string, z zones, streams []*se
 		p := peersOf(info.Cluster.Leader, info.Cluster.Replicas)
 		if p.stream, p.moving = info.Config.Name, info.Cluster.Desired != nil; info.Cluster.Leader == "" {
 			p.ready = nil
+		}
+		if len(p.ready) < len(p.all) {
+			s.mine.lagging[p.stream] = cmp.Or(before[p.stream], time.Now())
+			p.lags = time.Since(s.mine.lagging[p.stream]) > patience
 		}
 		l.streams = append(l.streams, p)
 	}
@@ -186,17 +201,21 @@ func (l layout) better(p peers, servers []string) (from, to string) {
 	return "", ""
 }
 
-// exposed returns a trouble for each zone that has half of the votes, or half of the copies of a stream.
+// exposed returns a trouble for each zone that has half of the votes, or without which no majority of the copies of a
+// stream is complete.
 func (l layout) exposed() (all []wire.Trouble) {
 	for _, zone := range slices.Compact(slices.Sorted(maps.Values(l.zones))) {
-		hangsOn := func(p peers) bool { return len(p.all) > 0 && 2*len(l.zones.in(zone, p.all)) >= len(p.all) }
+		hangsOn := func(p peers) bool {
+			there := len(l.zones.in(zone, p.complete()))
+			return there > 0 && 2*(len(p.complete())-there) <= len(p.all)
+		}
 		var causes []string
 		if hangsOn(l.voters) {
 			causes = append(causes, fmt.Sprintf("it has %d of %d servers", len(l.zones.in(zone, l.voters.all)), len(l.voters.all)))
 		}
 		if i := slices.IndexFunc(l.streams, hangsOn); i >= 0 {
 			p := l.streams[i]
-			causes = append(causes, fmt.Sprintf("it has %d of %d copies of %s", len(l.zones.in(zone, p.all)), len(p.all), p.stream))
+			causes = append(causes, fmt.Sprintf("it has %d of %d complete copies of %s", len(l.zones.in(zone, p.complete())), len(p.complete()), p.stream))
 		}
 		if causes != nil && len(l.zones.in(zone, l.servers)) < len(l.servers) { // a cluster in one zone knows that
 			all = append(all, wire.Trouble{
@@ -227,7 +246,7 @@ func (s *node) watch() error {
 }
 
 // spread begins to move one copy of a stream to a better zone, unless one moves. It says whether all are where they should be.
-// NATS drops the old copy when the new one is complete.
+// NATS drops the old copy when the new one is complete, and also if that stalls while the others are a majority.
 func (s *node) spread(l layout) (done bool, err error) {
 	if len(l.zones) == 0 {
 		return true, nil

@@ -4,9 +4,12 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -73,7 +76,7 @@ func (s *silo) awaitSpread(t *testing.T, streams int, leaders string) {
 func awaitExposed(t *testing.T, want bool, silos ...*silo) {
 	t.Helper()
 	require.Eventually(t, func() bool {
-		return want == slices.ContainsFunc(silos, func(s *silo) bool { return troubles(s) == "its loss would stop streams\n" })
+		return want == slices.ContainsFunc(silos, func(s *silo) bool { return strings.Contains(troubles(s), "its loss would stop streams") })
 	}, time.Minute, 50*time.Millisecond)
 }
 
@@ -197,4 +200,98 @@ func TestALargeZoneHasSpares(t *testing.T) {
 	a2.reads(t, "one", "two", "three", "four")
 	a2.stop(t) // first: it may still fetch events, and NATS would wait half a minute for the others
 	stopAll(t, silos...)
+}
+
+var groupID = wire.NewID("martinelli.streams", "servers")
+
+// withSpare returns the silos a1, a2, b and c. The second is a spare.
+func withSpare(t *testing.T) (*cluster, []*silo) {
+	c := newCluster()
+	c.notes[groupID] = []byte(`{"epoch":1,"servers":["a1","b","c"],"named":true}`)
+	silos := c.joinAll(t, "a1", "a2", "b", "c")
+	c.zone("")
+	return c, silos
+}
+
+// Two zones are lost for good. The spare begins to join when the first is removed, but nobody can let it in.
+func TestOneVoterAndASpareAreLeft(t *testing.T) {
+	t.Parallel()
+	c, silos := withSpare(t)
+	c.start(t, silos...)
+	a1, a2 := silos[0], silos[1]
+	a1.publish(t, "one")
+	a1.isOn(t, 3)
+	stopAll(t, silos...) // or a1 may lead for a while, and count the vote of a2
+	c.remove(silos[2])
+	c.start(t, a1, a2)
+	require.Eventually(t, func() bool {
+		note, _, _ := c.Open(t.Context(), groupID)
+		return strings.Contains(string(note), `"joining":"a2"`)
+	}, time.Minute, 50*time.Millisecond)
+	c.remove(silos[3])
+	a2.isOn(t, 2)
+	a2.publish(t, "two")
+	a1.reads(t, "one", "two")
+}
+
+func TestHalfOfTheVotersAreLeft(t *testing.T) {
+	t.Parallel()
+	c := newCluster()
+	silos := c.joinAll(t, "a", "b", "c", "d")
+	c.start(t, silos...)
+	silos[0].publish(t, "one")
+	silos[0].isOn(t, 3)
+	stopAll(t, silos[2:]...)
+	c.remove(silos[2])
+	c.remove(silos[3])
+	silos[0].isOn(t, 2)
+	silos[0].publish(t, "two")
+	silos[1].reads(t, "one", "two")
+}
+
+// A server has become a spare. Another is lost while NATS still counts the votes of all four.
+func TestALeavingServerComesBackForItsVote(t *testing.T) {
+	t.Parallel()
+	c := newCluster()
+	silos := c.joinAll(t, "a1", "a2", "b", "c")
+	c.start(t, silos...)
+	for _, s := range silos {
+		s.publish(t, "one")
+	}
+	silos[0].isOn(t, 3)
+	stopAll(t, silos...)
+	c.notes[groupID] = []byte(`{"epoch":1,"servers":["a1","b","c"],"leaving":"a2","named":true}`)
+	c.zone("")
+	c.start(t, silos[0], silos[1], silos[3])
+	silos[0].publish(t, "two")
+	silos[3].reads(t, "one", "two")
+	stopAll(t, silos...)
+}
+
+// A voter gets another address. The server of a spare dials it, and does not stop for that.
+func TestASpareDialsAllVoters(t *testing.T) {
+	t.Parallel()
+	c, silos := withSpare(t)
+	moved := c.join(t, "moved")
+	c.remove(moved)
+	c.start(t, silos[1])
+	var watcher *nats.Conn
+	require.Eventually(t, func() bool {
+		var err error
+		watcher, err = nats.Connect(silos[1].config.Listen, nats.NoReconnect())
+		return err == nil
+	}, time.Minute, 50*time.Millisecond)
+	defer watcher.Close()
+	at := netip.MustParseAddrPort(moved.addr)
+	l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(netip.AddrPortFrom(at.Addr(), at.Port()+2)))
+	require.NoError(t, err)
+	defer l.Close()
+	c.mu.Lock()
+	c.members["b"] = moved.addr
+	c.mu.Unlock()
+	require.NoError(t, l.SetDeadline(time.Now().Add(time.Minute)))
+	route, err := l.Accept()
+	require.NoError(t, err)
+	require.NoError(t, route.Close())
+	require.NoError(t, watcher.Flush())
 }
