@@ -41,6 +41,7 @@ const (
 	ServiceRecall    = actor.OnControl | 26       // that a silo is to open its replica of one of several ledgers
 	ServicePlans     = actor.OnCalls | 28         // places for a block with a plan
 	ServicePast      = actor.OnControl | 37       // whether the cluster has all that a client has seen
+	ServiceUptime    = actor.OnControl | 38       // for how long some silo of the cluster has always been up
 	ServiceEcho      = actor.OnCalls | 63         // has no handler: its refusal shows that a node runs
 )
 

@@ -3,7 +3,9 @@ package silo
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -11,8 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/cluster/gateway"
+	remembered "github.com/martinelli-go/martinelli/cluster/internal/builds"
 	"github.com/martinelli-go/martinelli/cluster/internal/history"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -27,7 +31,12 @@ type past struct {
 	// These are set before the run serves: the era in which it has entered the cluster, and when.
 	first uint64
 	since time.Time
+
+	head atomic.Int64 // for how long the cluster had been up at since, as far as other silos have said
 }
+
+// uptime is for how long some silo of the cluster has always been up.
+func (p *past) uptime() time.Duration { return time.Since(p.since) + time.Duration(p.head.Load()) }
 
 // readHistory is one version of the record.
 type readHistory struct {
@@ -77,10 +86,22 @@ func (s *run) tellOfEra(entry []byte, reply *link.LeaderReply) {
 	} else if len(entry) <= longestRegister {
 		if all, _ := commit.DecodeEntry(entry); len(all) == 1 {
 			if _, registers := all[0].(commit.Register); registers {
-				reply.After = s.history().Sequence(time.Now())
+				reply.After = s.firstSequence()
 			}
 		}
 	}
+}
+
+// firstSequence returns the sequence after which the ids of a new client number begin. It is 0 beside silos of earlier releases.
+// Their ledgers hang if a number has a small sequence and then a large one, as it may after a start from copies.
+func (s *run) firstSequence() uint64 {
+	earlier := func(m view.Member) bool {
+		return (m.Alive() || m.Voter) && !slices.Contains(m.Versions, remembered.Shown)
+	}
+	if t := s.views.Current(); t != nil && slices.ContainsFunc(t.Members, earlier) { // a leader need not serve yet
+		return 0
+	}
+	return s.history().Sequence(time.Now())
 }
 
 // hearOfEra keeps the mark in the answer to a hand-in.
@@ -115,8 +136,32 @@ func (s *run) judgeMark(ctx context.Context, cluster string, m history.Mark) (hi
 	return judge(), nil
 }
 
-// stragglerTime is for how long a run that has just started waits for other stores to say whether they have gone back in time.
+// stragglerTime is for how long a cluster that has just started waits for stores to say whether they have gone back in time.
 const stragglerTime = 20 * time.Second
+
+// askUptime asks other silos for how long the cluster has been up. A silo that restarts beside them waits for no stragglers.
+func (s *run) askUptime() {
+	ctx, cancel := context.WithTimeout(s.life, seedTimeout)
+	defer cancel()
+	others := slices.DeleteFunc(s.views.Current().Living(), func(m view.Member) bool { return m.ID == s.id })
+	_ = atOnce(others[:min(len(others), seedsAtOnce)], func(m view.Member) error { // without an answer, this run's own time counts
+		b, err := s.peers.With(link.ServiceUptime).Request(ctx, m.ID, nil)
+		uptime, _ := binary.Varint(b)
+		head := uptime - int64(time.Since(s.past.since))
+		for had := s.past.head.Load(); had < head; had = s.past.head.Load() {
+			s.past.head.CompareAndSwap(had, head)
+		}
+		return err
+	})
+}
+
+// serveUptime is the handler of link.ServiceUptime.
+func (s *run) serveUptime(context.Context, []byte) ([]byte, error) {
+	if !s.isServing() {
+		return nil, errStarting
+	}
+	return binary.AppendVarint(nil, int64(s.past.uptime())), nil
+}
 
 // judgePast says whether the cluster has what all marks of a device or a client stand for. After an error, ask again later.
 func (s *run) judgePast(ctx context.Context, past *device.Past) (device.Verdict, error) {
@@ -147,7 +192,7 @@ func (s *run) judgePast(ctx context.Context, past *device.Past) (device.Verdict,
 	switch {
 	case lost.Load():
 		return device.WentBack, nil
-	case err != nil && time.Since(s.past.since) < stragglerTime:
+	case err != nil && s.past.uptime() < stragglerTime:
 		return 0, err
 	}
 	return device.Same, nil

@@ -17,14 +17,18 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/edge"
+	remembered "github.com/martinelli-go/martinelli/cluster/internal/builds"
+	"github.com/martinelli-go/martinelli/cluster/internal/history"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/sessions"
 	"github.com/martinelli-go/martinelli/txn"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // startAll starts the first of the silos a, b and c, with their directories in one.
@@ -118,6 +122,23 @@ func TestAClusterFromCopiesGivesOutNewIDs(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestIDsStayShortBesideAnEarlierRelease(t *testing.T) {
+	s := &run{ledger: commit.NewLedger(commit.Config{}), views: &view.Holder{}}
+	s.ledger.Apply(1, history.History{Resumed: true}.Begin(0, time.Now(), 1).Entry(commit.Attempt{}, s.ledger.NextClient()))
+	after := func() uint64 {
+		var reply link.LeaderReply
+		s.tellOfEra(commit.EncodeEntry(commit.Register{}), &reply)
+		return reply.After
+	}
+	require.NotZero(t, after())
+	a, b := view.Member{Run: view.Run{ID: "a"}, Versions: []view.Pair{remembered.Shown}}, view.Member{Run: view.Run{ID: "b"}}
+	s.views.Set(view.Frozen(1, nil, a, b))
+	require.Zero(t, after())
+	b.Versions = a.Versions
+	s.views.Set(view.Frozen(2, nil, a, b))
+	require.NotZero(t, after())
 }
 
 func TestAClusterFromCopiesNamesCrossingsAnew(t *testing.T) {
@@ -270,6 +291,44 @@ func TestADeviceNoticesThatOnlyAWriteOutsideOfBlocksIsLost(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestADeviceWaitsForAStoreOnlyIfAllSilosHaveJustStarted(t *testing.T) {
+	onCampus(t, func(c *campus) {
+		clicks := variable.GCounter("clicks")
+		c.config.Grains = []grains.Kind{variable.GCounterKind(clicks)}
+		ctx, silos := c.Context(), c.startAll(3, "data")
+		require.NoError(c, clicks.On(silos[2]).Add(ctx, 1))
+		for _, name := range []string{"first", "second"} {
+			n := c.device(name, silos[2])
+			require.NoError(c, errors.Join(n.Hold(ctx, clicks.On(n)), n.CatchUp(ctx), n.Close()))
+		}
+		kill := func(i int) {
+			c.config.Network.Kill(silos[i].Addr())
+			ended, end := context.WithCancel(ctx)
+			end()
+			_ = silos[i].Stop(ended) // it was killed
+			time.Sleep(time.Second)
+		}
+		start := func(i int) {
+			silos[i] = c.start(silos[i].Addr(), "a:1,b:1,c:1", filepath.Join("data", silos[i].Addr()[:1]))
+		}
+
+		silos = c.restartAll(silos, "data")
+		kill(2)
+		first := c.device("first", silos[0])
+		require.ErrorContains(c, first.CatchUp(ctx), "does not say how far it has come")
+		require.NoError(c, first.Close())
+		time.Sleep(stragglerTime)
+		require.False(c, c.isAhead("first", silos[0]))
+
+		start(2)
+		time.Sleep(5 * time.Second)
+		kill(0)
+		start(0)
+		kill(2)
+		require.False(c, c.isAhead("second", silos[0]))
+	})
 }
 
 func TestADeviceAtALaggingSiloNoticesThatItsLastHandInIsLost(t *testing.T) {

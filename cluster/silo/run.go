@@ -522,6 +522,7 @@ func (s *run) host(context.Context) (err error) {
 	s.node.HandleNotify(link.ServiceRun, s.advanced)
 	s.node.HandleNotify(link.ServiceStalled, s.heardOfStall)
 	s.node.Handle(link.ServiceCalls, s.serveCall)
+	s.handleForSilos(link.ServiceUptime, s.serveUptime)
 	s.handleForSilos(link.ServiceHandover, s.grains.ServeHandover)
 	s.handleForSilos(link.ServiceUndeclared, s.serveUndeclared)
 	s.handleForSilos(link.ServiceTries, s.grains.ServeTry)
@@ -604,6 +605,7 @@ func (s *run) serve(ctx context.Context) error {
 	if err := s.flows.Start(ctx); err != nil {
 		return err
 	}
+	s.loops.Go(s.askUptime)
 	s.loops.Go(s.spreadUndeclared)
 	s.startBackfill()
 	s.watchHealth()
