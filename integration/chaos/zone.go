@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -57,16 +58,19 @@ func (r *run) loseZone(ctx context.Context, f fault) error {
 func (r *run) awaitSpread(ctx context.Context) {
 	bounded, cancel := context.WithTimeout(ctx, spreadWithin)
 	defer cancel()
+	var last error
 	for before := false; bounded.Err() == nil; hold(bounded, 400*time.Millisecond) {
 		report, err := r.load.clients[0].Inspect(bounded, cluster.Inspection{})
-		now := err == nil && survivesAZone(report.Silos)
-		if before && now {
+		if err == nil && !survivesAZone(report.Silos) {
+			err = fmt.Errorf("the silos are %+v", report.Silos)
+		}
+		if before && err == nil {
 			return
 		}
-		before = now
+		before, last = err == nil, err
 	}
 	if ctx.Err() == nil {
-		r.violate(found(checkSilosStand, "the votes are not spread over the zones %v after all silos are back", spreadWithin))
+		r.violate(found(checkSilosStand, "the votes are not spread over the zones %v after all silos are back: %v", spreadWithin, last))
 	}
 }
 
