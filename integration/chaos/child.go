@@ -52,6 +52,7 @@ type process struct {
 	stdin   io.WriteCloser
 	serving chan struct{} // closed when it serves
 	stops   chan struct{} // one for each time that it says to stop in the middle of a turn; one: nobody asks twice
+	needs   chan bool     // its answer about a zone
 	exited  chan struct{} // closed when err is set
 	err     error
 }
@@ -90,7 +91,7 @@ func spawn(log string, hear func(line []byte), args ...string) (*process, error)
 		return nil, err
 	}
 	defer file.Close()
-	p := &process{serving: make(chan struct{}), stops: make(chan struct{}, 1), exited: make(chan struct{})}
+	p := &process{serving: make(chan struct{}), stops: make(chan struct{}, 1), needs: make(chan bool, 1), exited: make(chan struct{})}
 	p.cmd = exec.Command(exe, args...)
 	p.cmd.Stderr = file
 	if p.stdin, err = p.cmd.StdinPipe(); err != nil {
@@ -143,6 +144,11 @@ func (p *process) watch(stdout io.Reader, hear func(line []byte)) {
 		case saysStopping:
 			select {
 			case p.stops <- struct{}{}:
+			default:
+			}
+		case saysNeeds, saysSpares:
+			select {
+			case p.needs <- lines.Text() == saysNeeds:
 			default:
 			}
 		default:

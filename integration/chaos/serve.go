@@ -29,6 +29,9 @@ const serveCommand = "serve"
 const (
 	saysServing  = "serving"
 	saysStopping = "stopping in a turn"
+	saysNeeds    = "the zone is needed"
+	saysSpares   = "the zone can be lost"
+	tellZone     = "say whether this zone is needed: "
 	tellStop     = "stop in a turn: " // and its kind
 	tellStall    = "stall the disk: " // which operations, and in which store
 )
@@ -65,11 +68,15 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	var serving atomic.Pointer[silo.Silo]
 	go func() { // ends with stdin, hence with the process at the latest
 		defer cancel()
 		for in := bufio.NewScanner(stdin); in.Scan(); {
 			if kind, ok := strings.CutPrefix(in.Text(), tellStop); ok {
 				stop.arm(register.Kind(kind))
+			}
+			if zone, ok := strings.CutPrefix(in.Text(), tellZone); ok && serving.Load() != nil {
+				fmt.Fprintln(stdout, answerZone(serving.Load(), zone))
 			}
 			if what, ok := strings.CutPrefix(in.Text(), tellStall); ok {
 				var h hang
@@ -87,6 +94,7 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 	if err != nil {
 		return err
 	}
+	serving.Store(s)
 	fmt.Fprintln(stdout, saysServing)
 	select {
 	case <-ctx.Done():

@@ -4,10 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/silo"
 )
 
 // The method for lost zones.
@@ -16,7 +21,7 @@ import (
 // that needs them cannot pass. Measure and bar are those for stalled disks.
 //
 // Faults follow each other. A silo that the fault before has replaced gets its vote a moment after it serves, so the fault waits
-// until the votes are spread. It is a violation if they are not within spreadWithin.
+// until the metrics say that the zone can be lost. It is a violation if they do not within spreadWithin.
 
 const spreadWithin = 10 * time.Second
 
@@ -39,7 +44,7 @@ func (r *run) loseZone(ctx context.Context, f fault) error {
 			lost = append(lost, s)
 		}
 	}
-	r.awaitSpread(ctx)
+	r.awaitSpread(ctx, f.Zone)
 	at := r.locate(ctx, bystanders)
 	errs, took := make([]error, len(lost)), make([]time.Duration, len(lost))
 	began := time.Now()
@@ -54,39 +59,47 @@ func (r *run) loseZone(ctx context.Context, f fault) error {
 	return errors.Join(errs...)
 }
 
-// awaitSpread waits until the votes are spread at two looks in a row: the logs change their voters one after the other.
-func (r *run) awaitSpread(ctx context.Context) {
+// awaitSpread waits until the silos' metrics say that the loss of a zone would stop nothing, and both logs have a leader who says so.
+func (r *run) awaitSpread(ctx context.Context, zone string) {
 	bounded, cancel := context.WithTimeout(ctx, spreadWithin)
 	defer cancel()
-	var last error
-	for before := false; bounded.Err() == nil; hold(bounded, 400*time.Millisecond) {
+	for ; bounded.Err() == nil; hold(bounded, 200*time.Millisecond) {
 		report, err := r.load.clients[0].Inspect(bounded, cluster.Inspection{})
-		if err == nil && !survivesAZone(report.Silos) {
-			err = fmt.Errorf("the silos are %+v", report.Silos)
-		}
-		if before && err == nil {
+		stops := func(s *member) bool { return s.needsZone(bounded, zone) }
+		if err == nil && report.Leader != "" && report.LedgerLeader != "" && !slices.ContainsFunc(r.silos, stops) {
 			return
 		}
-		before, last = err == nil, err
 	}
 	if ctx.Err() == nil {
-		r.violate(found(checkSilosStand, "the votes are not spread over the zones %v after all silos are back: %v", spreadWithin, last))
+		r.violate(found(checkSilosStand, "the loss of zone %s would still stop something, %v after all silos are back", zone, spreadWithin))
 	}
 }
 
-// survivesAZone says that the voters that are up have a majority without any one zone.
-func survivesAZone(silos []cluster.SiloReport) bool {
-	voters, up, most, of := 0, 0, 0, map[string]int{}
-	for _, s := range silos {
-		if s.Log != cluster.LogVoter {
-			continue
-		}
-		if voters++; s.State == "active" {
-			of[s.Zone]++
-			up, most = up+1, max(most, of[s.Zone])
-		}
+// needsZone asks a silo whether the loss of a zone would stop what it leads. It is true if the silo does not answer.
+func (s *member) needsZone(ctx context.Context, zone string) bool {
+	p := s.current()
+	if p == nil {
+		return true
 	}
-	return 2*(up-most) > voters
+	if _, err := io.WriteString(p.stdin, tellZone+zone+"\n"); err != nil {
+		return true
+	}
+	select {
+	case needs := <-p.needs:
+		return needs
+	case <-ctx.Done():
+		return true
+	}
+}
+
+// answerZone is the answer of a silo to needsZone.
+func answerZone(s *silo.Silo, zone string) string {
+	page := httptest.NewRecorder()
+	s.Handler().ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	if strings.Contains(page.Body.String(), fmt.Sprintf("\nmartinelli_zone_loss_stops{zone=%q} 0\n", zone)) {
+		return saysSpares
+	}
+	return saysNeeds
 }
 
 func afterZone(r *result) []time.Duration { return r.AfterZone }
