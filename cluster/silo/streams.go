@@ -169,7 +169,7 @@ func (s *run) keepsEvents(store view.SiloID) *link.AdminReply {
 	}
 	switch alone, err := keeper.KeepsAlone(string(store)); {
 	case err != nil:
-		return refused(link.AdminLater, "which silos have the events of streams is not known: %v", err)
+		return refused(link.AdminLater, "the events of streams may still need it: %v", err)
 	case alone:
 		return refused(link.AdminAlone, "it has the only copy of the events of streams, and of states that are kept with them. Keep it running until they have moved to the other silos. A forced removal gives them up")
 	}

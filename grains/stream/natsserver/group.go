@@ -116,12 +116,6 @@ func (s *node) open() (g group, replace func(group) error, err error) {
 	}, err
 }
 
-// KeepsAlone implements wire.EventKeeper.
-func (s *node) KeepsAlone(store string) (bool, error) {
-	g, _, err := s.open()
-	return g.From == store || slices.Equal(g.Servers, []string{store}), err
-}
-
 func (s *node) wait(d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()

@@ -1,0 +1,73 @@
+package natsserver
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/nats-io/nats-server/v2/server"
+)
+
+// An operator can replace silos faster than the servers adapt. So a silo is drained only when they have, and the last one with
+// events is not removed.
+
+// KeepsAlone implements wire.EventKeeper. About this silo itself, it fails while the other servers still need it.
+func (s *node) KeepsAlone(store string) (bool, error) {
+	g, _, err := s.open()
+	if err != nil {
+		return false, err
+	}
+	members := s.at.Members()
+	if alone := g.hangsOn(store, members); alone || store != s.at.Store || !slices.Contains(g.Servers, store) {
+		return alone, nil
+	}
+	if g.changes(members) {
+		return false, errors.New("the servers of streams are adapting to a silo that has come or gone")
+	}
+	return false, s.copied()
+}
+
+// hangsOn says that no other silo has the events. A server that is joining may have none yet.
+func (g group) hangsOn(store string, members map[string]string) bool {
+	has := func(id string) bool { return id != store && id != g.Joining && members[id] != "" }
+	return g.From == store || slices.Contains(g.Servers, store) && store != g.Joining && !slices.ContainsFunc(g.Servers, has)
+}
+
+// changes says that a server joins or leaves, or that one of a removed silo still has a vote.
+func (g group) changes(members map[string]string) bool {
+	return g.Joining != "" || g.Leaving != "" || slices.ContainsFunc(g.Servers, func(id string) bool { return members[id] == "" })
+}
+
+// copied fails if this silo may have the only complete copy of a stream.
+func (s *node) copied() error {
+	mine := s.serving.Load()
+	if mine == nil {
+		return errors.New("its server of streams does not serve")
+	}
+	c, err := s.connect(mine, siloUser)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	streams, whole, err := s.list(c)
+	if err != nil {
+		return err
+	}
+	if !whole {
+		return errors.New("some streams have no leader")
+	}
+	return copiedBeside(s.at.Store, streams)
+}
+
+func copiedBeside(store string, streams []*server.StreamInfo) error {
+	for _, info := range streams {
+		if info.Cluster == nil {
+			continue
+		}
+		p := peersOf(info.Cluster.Leader, info.Cluster.Replicas)
+		if slices.Contains(p.all, store) && !slices.ContainsFunc(p.ready, func(id string) bool { return id != store }) {
+			return fmt.Errorf("no other silo has a complete copy of %s yet", info.Config.Name)
+		}
+	}
+	return nil
+}

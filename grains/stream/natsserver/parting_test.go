@@ -1,0 +1,39 @@
+package natsserver
+
+import (
+	"testing"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/stretchr/testify/require"
+)
+
+func TestTheLastServerWithEventsIsKept(t *testing.T) {
+	t.Parallel()
+	members := map[string]string{"c": "c:1", "d": "d:1"}
+	replaced := group{Servers: []string{"a", "b", "c", "d"}, Joining: "d"}
+	require.True(t, replaced.hangsOn("c", members), "a and b are removed, and d may have nothing")
+	require.False(t, replaced.hangsOn("d", members))
+	require.True(t, replaced.changes(members))
+
+	replaced.Joining = ""
+	require.False(t, replaced.hangsOn("c", members))
+	require.True(t, replaced.changes(members), "a and b still vote")
+	require.False(t, group{Servers: []string{"c", "d"}}.changes(members))
+
+	require.True(t, group{Servers: []string{"c"}}.hangsOn("c", members))
+	require.False(t, group{Servers: []string{"c"}}.hangsOn("d", members))
+	require.True(t, group{Servers: []string{"c", "d"}, From: "c"}.hangsOn("c", members))
+}
+
+func TestASiloStaysUntilAnotherCopyIsComplete(t *testing.T) {
+	t.Parallel()
+	other := &server.PeerInfo{Name: "b"}
+	streams := []*server.StreamInfo{{
+		Config:  server.StreamConfig{Name: "sales"},
+		Cluster: &server.ClusterInfo{Leader: "a", Replicas: []*server.PeerInfo{other}},
+	}}
+	require.ErrorContains(t, copiedBeside("a", streams), "sales")
+	require.NoError(t, copiedBeside("b", streams))
+	other.Current = true
+	require.NoError(t, copiedBeside("a", streams))
+}
