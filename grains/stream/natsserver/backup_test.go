@@ -81,6 +81,7 @@ func TestABackupHasOneMoment(t *testing.T) {
 	require.NoError(t, err)
 	before := more()
 	a.publish(t, "two")
+	held := restoredFrom(c, nil) // a backup holds the ledger, so its notes know of no later event
 	write, err := capture(ctx)
 	require.NoError(t, err)
 	after := saves.Load() + 1
@@ -94,7 +95,7 @@ func TestABackupHasOneMoment(t *testing.T) {
 		return len(left) == 0
 	}, time.Minute, 10*time.Millisecond)
 
-	next := restoredFrom(c, backup.Bytes())
+	next := restoredFrom(held, backup.Bytes())
 	x := next.join(t, "x")
 	next.start(t, x)
 	require.NoError(t, x.log.(keeper).Restored(t.Context()))
