@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,6 +19,7 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // The rights to bounded counters that a store had go to an heir when the store is gone. Ledger 0 names one heir, for good.
@@ -211,8 +213,13 @@ func (s *run) heirOf(ctx context.Context, of crdt.Actor) (crdt.Actor, error) {
 		return 0, err
 	}
 	e, err := s.estate(of)
-	if err == nil && e.Heir == 0 {
+	for err == nil && e.Heir == 0 {
 		e, err = s.changeEstate(ctx, of, func(e *estate) { e.Free, e.Heir = true, cmp.Or(e.Heir, actorOf(s.id)) })
+		if errors.Is(err, blocks.ErrStale) { // another write has asked at the same time, and may have named the heir
+			if err = s.catchUp(ctx); err == nil {
+				e, err = s.estate(of)
+			}
+		}
 	}
 	if err != nil {
 		return 0, fmt.Errorf("naming their heir: %w", err)

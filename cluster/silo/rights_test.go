@@ -2,6 +2,7 @@ package silo
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -215,5 +216,31 @@ func TestAHeldStoreThatTheMembershipHasForgottenHoldsBackAll(t *testing.T) {
 		require.ErrorContains(c, sessions.Stock.On(silos[0]).Take(c.Context(), 1), "siloctl return-rights forgotten")
 		require.NoError(c, c.release("forgotten"))
 		require.EqualValues(c, 10, c.sellOut(silos[:2]...))
+	})
+}
+
+func TestWritesThatAskAtOnceLearnOneHeir(t *testing.T) {
+	onCampus(t, func(c *campus) {
+		silos := c.stocked()
+		gone := actorOf(silos[2].run.id)
+		c.backUp("new")
+		for _, s := range silos {
+			c.config.Network.Kill(s.Addr())
+			c.stop(s)
+		}
+		restored := []*Silo{c.start("a:1", "a:1", "new"), c.start("b:1", "a:1", "")}
+		time.Sleep(5 * time.Second)
+		heirs := make([]crdt.Actor, 8)
+		var all sync.WaitGroup
+		for i := range heirs {
+			all.Go(func() {
+				var err error
+				heirs[i], err = restored[i%2].run.heirOf(c.Context(), gone)
+				assert.NoError(c, err)
+			})
+		}
+		all.Wait()
+		require.NotZero(c, heirs[0])
+		require.Len(c, slices.Compact(heirs), 1)
 	})
 }
