@@ -138,6 +138,7 @@ type running struct {
 	company *server.Server // see accompany
 	checked time.Time
 	joining time.Time // since when this one has led while another joined
+	crowded time.Time // since when a zone has had a server too many
 	stopped func()    // see trackFiles; nil for a spare
 	spare   bool      // it stores nothing, and passes requests on
 
@@ -228,7 +229,9 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	}
 	zones, _ := s.zones(members)
 	spare := g.isSpare(s.at.Store, zones)
-	if next, other := g.next(s.at.Store, members, gone, spare); other {
+	upgraded, known := s.upgraded()
+	unsure := zones[s.at.Store] != "" && !known // it may not know the others' zones yet, and be a spare
+	if next, other := g.next(s.at.Store, members, gone, spare || unsure); other {
 		if err := replace(next); err != nil {
 			return false, err
 		}
@@ -237,7 +240,7 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 		}
 		return false, nil
 	}
-	if upgraded, known := s.upgraded(); known && upgraded != g.Named {
+	if known && upgraded != g.Named {
 		g.Named = upgraded
 		return false, replace(g)
 	}

@@ -2,10 +2,13 @@ package natsserver
 
 import (
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/stretchr/testify/require"
 )
+
+func init() { crowdedFor = time.Second }
 
 func TestTheLastServerWithEventsIsKept(t *testing.T) {
 	t.Parallel()

@@ -22,6 +22,10 @@ import (
 // All servers of JetStream vote for its leader, without which nobody can begin to read. So a zone must have less than half
 // of them. Its other silos are spares: their servers run without JetStream.
 
+// crowdedFor is how long a zone has too many servers before one becomes a spare. NATS does not take that one back for five minutes,
+// and an operator who takes silos away one by one may need it soon. Tests shorten it.
+var crowdedFor = time.Minute
+
 func tagOf(id string) string { return "silo:" + strings.ToLower(id) }
 
 // zones has the zones of silos by their stores. A silo that it lacks is a zone of its own.
@@ -137,8 +141,10 @@ func (s *node) layout(g group, members map[string]string, z zones, streams []*se
 		return layout{}, errors.New("the server does not know its group yet")
 	}
 	l := layout{zones: z, servers: g.Servers, voters: peersOf(s.at.Store, all.Meta.Replicas), whole: whole}
-	if g.Named { // earlier releases drop Leaving
-		l.leaving = g.surplus(members, z)
+	if surplus := g.surplus(members, z); surplus == "" || !g.Named { // earlier releases drop Leaving
+		s.mine.crowded = time.Time{}
+	} else if s.mine.crowded = cmp.Or(s.mine.crowded, time.Now()); time.Since(s.mine.crowded) > crowdedFor {
+		l.leaving = surplus
 	}
 	before := s.mine.lagging
 	s.mine.lagging = map[string]time.Time{}

@@ -213,6 +213,23 @@ func withSpare(t *testing.T) (*cluster, []*silo) {
 	return c, silos
 }
 
+// The other servers keep running, as when an operator replaces a silo.
+func TestASpareTakesThePlaceOfItsNeighbour(t *testing.T) {
+	t.Parallel()
+	c, silos := withSpare(t)
+	c.start(t, silos...)
+	a1, a2 := silos[0], silos[1]
+	a2.publish(t, "one")
+	a1.stop(t)
+	c.remove(a1)
+	require.Eventually(t, func() bool {
+		note, _, _ := c.Open(t.Context(), groupID)
+		return string(note) == `{"epoch":1,"servers":["b","c","a2"],"named":true}`
+	}, 40*time.Second, 50*time.Millisecond)
+	a2.reads(t, "one")
+	stopAll(t, silos[1:]...)
+}
+
 // Two zones are lost for good. The spare begins to join when the first is removed, but nobody can let it in.
 func TestOneVoterAndASpareAreLeft(t *testing.T) {
 	t.Parallel()
