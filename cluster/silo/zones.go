@@ -120,7 +120,7 @@ func (s *run) examineZones(f *wire.Findings) {
 			stops += max(count, 1)
 			f.Trouble(wire.Trouble{
 				Area: areaZone, Name: zone, What: "its loss would stop " + what, Count: count,
-				Next: "Start the silos that are down, or add silos to other zones. Three replicas require three zones; five require two silos in two of those, and four require four zones",
+				Next: "Start the silos that are down. If all are up, add a third zone, or silos to the smaller zones",
 			})
 		}
 		if hangsOn(t, s.council, silos) {
