@@ -13,7 +13,6 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/cluster/gateway"
-	remembered "github.com/martinelli-go/martinelli/cluster/internal/builds"
 	"github.com/martinelli-go/martinelli/cluster/internal/history"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -95,10 +94,7 @@ func (s *run) tellOfEra(entry []byte, reply *link.LeaderReply) {
 // firstSequence returns the sequence after which the ids of a new client number begin. It is 0 beside silos of earlier releases.
 // Their ledgers hang if a number has a small sequence and then a large one, as it may after a start from copies.
 func (s *run) firstSequence() uint64 {
-	earlier := func(m view.Member) bool {
-		return (m.Alive() || m.Voter) && !slices.Contains(m.Versions, remembered.Shown)
-	}
-	if t := s.views.Current(); t != nil && slices.ContainsFunc(t.Members, earlier) { // a leader need not serve yet
+	if t := s.views.Current(); t != nil && hasEarlierRelease(t) { // a leader need not serve yet
 		return 0
 	}
 	return s.history().Sequence(time.Now())

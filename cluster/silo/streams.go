@@ -148,9 +148,14 @@ func (s *run) upgraded() (yes, known bool) {
 	if !s.isServing() {
 		return false, false
 	}
-	return !slices.ContainsFunc(s.views.Current().Members, func(m view.Member) bool {
+	return !hasEarlierRelease(s.views.Current()), true
+}
+
+// hasEarlierRelease says that a silo of an earlier release lives or votes.
+func hasEarlierRelease(t *view.Table) bool {
+	return slices.ContainsFunc(t.Members, func(m view.Member) bool {
 		return (m.Alive() || m.Voter) && !slices.Contains(m.Versions, remembered.Shown)
-	}), true
+	})
 }
 
 // keepsEvents refuses an operator's order that would take away the only copy of the events; nil if it does not.
