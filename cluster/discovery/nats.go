@@ -214,7 +214,7 @@ func (n NATS) listen(ctx context.Context, more ...nats.Option) (*listener, error
 	for _, subject := range []string{n.subject("here"), l.inbox} {
 		if _, err := nc.ChanSubscribe(subject, l.heard); err != nil {
 			nc.Close()
-			return nil, l.failed(err)
+			return nil, l.source.failed(err)
 		}
 	}
 	if err := l.ask(); err != nil {
@@ -224,13 +224,13 @@ func (n NATS) listen(ctx context.Context, more ...nats.Option) (*listener, error
 	return l, nil
 }
 
-func (l *listener) failed(err error) error {
-	return &SourceError{l.source.String(), err, "check that the NATS server runs, and lets this client use " + l.source.subject(">") + " and inboxes"}
+func (n NATS) failed(err error) error {
+	return &SourceError{n.String(), err, "check that the NATS server runs, and lets this client use " + n.subject(">") + " and inboxes"}
 }
 
 func (l *listener) ask() error {
 	if err := l.nc.PublishRequest(l.source.subject("who"), l.inbox, nil); err != nil {
-		return l.failed(err)
+		return l.source.failed(err)
 	}
 	return nil
 }
@@ -322,11 +322,11 @@ func (n NATS) Seeds(ctx context.Context) ([]string, error) {
 	case err == nil:
 		return seeds, nil
 	case ctx.Err() != nil:
-		return nil, l.failed(context.Cause(ctx))
+		return nil, l.source.failed(context.Cause(ctx))
 	case !l.nc.IsConnected():
-		return nil, l.failed(errors.New("the connection was lost"))
+		return nil, l.source.failed(errors.New("the connection was lost"))
 	case l.refused() != nil: // what is not allowed is told late, and only so
-		return nil, l.failed(l.refused())
+		return nil, l.source.failed(l.refused())
 	}
 	return nil, err
 }
@@ -342,13 +342,17 @@ func (n NATS) Watch(ctx context.Context) iter.Seq2[[]string, error] {
 			default:
 			}
 		}
+		heard := map[string]known{} // outlasts a connection that closes for good
 		for {
 			l, err := n.listen(ctx, nats.DisconnectErrHandler(func(*nats.Conn, error) { nudge() }), nats.ReconnectHandler(func(*nats.Conn) { nudge() }))
 			if err == nil {
-				defer l.nc.Close()
+				l.known = heard
+				l.renew()
 				l.gather(ctx)
-				l.follow(ctx, &news, changed)
-				return
+				if closed := l.follow(ctx, &news, changed); !closed {
+					return
+				}
+				err = l.source.failed(errBroken)
 			}
 			if ctx.Err() != nil || !news.tell(nil, err) || !sleep(ctx, time.Second) {
 				return
@@ -357,21 +361,25 @@ func (n NATS) Watch(ctx context.Context) iter.Seq2[[]string, error] {
 	}
 }
 
-// follow tells what changes until ctx ends or nobody wants to know.
-func (l *listener) follow(ctx context.Context, n *news, changed <-chan struct{}) {
+var errBroken = errors.New("the connection is broken")
+
+// follow tells what changes until ctx ends, nobody wants to know, or the connection closes for good. The client of NATS gives
+// up after any error of the server that it does not know.
+func (l *listener) follow(ctx context.Context, n *news, changed <-chan struct{}) (closed bool) {
+	defer l.nc.Close()
 	tick := time.NewTicker(shortestTTL / 2)
 	defer tick.Stop()
-	for connected := true; ; {
+	for connected := true; !l.nc.IsClosed(); {
 		seeds, err := l.seeds()
 		if !connected {
-			seeds, err = nil, l.failed(errors.New("the connection is broken"))
+			seeds, err = nil, l.source.failed(errBroken)
 		}
 		if ctx.Err() != nil || !n.tell(seeds, err) {
-			return
+			return false
 		}
 		select {
 		case <-ctx.Done():
-			return
+			return false
 		case m := <-l.heard:
 			l.hear(m)
 		case <-tick.C:
@@ -385,6 +393,7 @@ func (l *listener) follow(ctx context.Context, n *news, changed <-chan struct{})
 			}
 		}
 	}
+	return true
 }
 
 // flush waits until the server has read what was sent, for as long as a connection may take at most: package nats
@@ -406,33 +415,18 @@ func (n NATS) Announce(ctx context.Context, addr string) (withdraw func(context.
 		return nil, &FormError{addr, err.Error()}
 	}
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
-	say := func(nc *nats.Conn) { _ = nc.Publish(n.subject("here"), here) } // what is not heard is said again
-	nc, err := n.connect(ctx, life, nats.ReconnectHandler(say))
-	if err != nil {
+	a := &announcer{source: n, life: life, here: here}
+	if err := a.connect(ctx); err != nil {
 		end()
 		return nil, err
-	}
-	l := &listener{source: n, nc: nc, before: nc.LastError()}
-	questions, err := nc.Subscribe(n.subject("who"), func(m *nats.Msg) {
-		if m.Reply != "" {
-			_ = nc.Publish(m.Reply, here) // who asked asks again
-		}
-	})
-	if err == nil {
-		say(nc)
-		if err = flush(ctx, nc); err == nil {
-			err = l.refused() // the server refuses a subject after it was asked for
-		}
-	}
-	if err != nil {
-		end()
-		nc.Close()
-		return nil, l.failed(err)
 	}
 	var repeats sync.WaitGroup
 	repeats.Go(func() {
 		for sleep(life, ttl/3) {
-			say(nc)
+			if a.nc.IsClosed() {
+				_ = a.connect(life) // the next turn tries again
+			}
+			a.say(a.nc)
 		}
 	})
 	var once sync.Once
@@ -440,16 +434,55 @@ func (n NATS) Announce(ctx context.Context, addr string) (withdraw func(context.
 		once.Do(func() {
 			end()
 			repeats.Wait()
-			defer nc.Close()
+			defer a.nc.Close()
 			gone, _ := json.Marshal(announcement{Addr: addr}) // an address encodes
-			err = errors.Join(questions.Unsubscribe(), nc.Publish(n.subject("here"), gone))
+			err = errors.Join(a.questions.Unsubscribe(), a.nc.Publish(n.subject("here"), gone))
 			if err == nil {
-				err = flush(ctx, nc)
+				err = flush(ctx, a.nc)
 			}
 			if err != nil {
-				err = l.failed(err)
+				err = n.failed(err)
 			}
 		})
 		return err
 	}, nil
+}
+
+// announcer says that a silo is there.
+type announcer struct {
+	source    NATS
+	life      context.Context
+	here      []byte
+	nc        *nats.Conn
+	questions *nats.Subscription
+}
+
+func (a *announcer) say(nc *nats.Conn) {
+	_ = nc.Publish(a.source.subject("here"), a.here) // what is not heard is said again
+}
+
+// connect gives the announcer a new connection, within ctx.
+func (a *announcer) connect(ctx context.Context) error {
+	nc, err := a.source.connect(ctx, a.life, nats.ReconnectHandler(a.say))
+	if err != nil {
+		return err
+	}
+	l := &listener{source: a.source, nc: nc, before: nc.LastError()}
+	questions, err := nc.Subscribe(a.source.subject("who"), func(m *nats.Msg) {
+		if m.Reply != "" {
+			_ = nc.Publish(m.Reply, a.here) // who asked asks again
+		}
+	})
+	if err == nil {
+		a.say(nc)
+		if err = flush(ctx, nc); err == nil {
+			err = l.refused() // the server refuses a subject after it was asked for
+		}
+	}
+	if err != nil {
+		nc.Close()
+		return l.source.failed(err)
+	}
+	a.nc, a.questions = nc, questions
+	return nil
 }

@@ -124,11 +124,17 @@ func TestNATSIsWatched(t *testing.T) {
 
 // A server that restarts is found again, by those who watch and by those who announce themselves; meanwhile
 // the watcher is told that, and nobody is taken as gone.
-func TestNATSComesBack(t *testing.T) {
+func TestNATSComesBack(t *testing.T) { comesBack(t) }
+
+// The same holds for connections that have closed for good.
+func TestNATSIsConnectedAnew(t *testing.T) { comesBack(t, nats.NoReconnect()) }
+
+func comesBack(t *testing.T, options ...nats.Option) {
 	t.Parallel()
 	s := broker(t, 0)
 	port := s.Addr().(*net.TCPAddr).Port
 	n := at(s, "wine")
+	n.Options = options
 	ctx := within(t, 60*time.Second)
 	withdraw, err := n.Announce(ctx, "a:1")
 	require.NoError(t, err)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
-	"fmt"
 	"iter"
 	"strconv"
 	"strings"
@@ -18,14 +17,7 @@ import (
 // listMark ends the key that a list of a kind writes. It is no record of a grain.
 const listMark = ".list"
 
-// List implements state.Lister.
-func (p provider) List(ctx context.Context, kind string) iter.Seq2[state.Entry, error] {
-	return func(yield func(state.Entry, error) bool) {
-		if err := p.list(ctx, kind, func(e state.Entry) bool { return yield(e, nil) }); err != nil {
-			yield(state.Entry{}, fmt.Errorf("natskv: %w", err))
-		}
-	}
-}
+var errListEnded = errors.New("the server has ended a list")
 
 // list reads the bucket in the order of its revisions. A record that is written meanwhile moves to the end, so the bucket's
 // own lists miss some. This one reads the kind up to a mark, and then all that follows. It writes further marks, until it has
@@ -77,13 +69,7 @@ func (p provider) watch(ctx context.Context, keys string, from uint64) iter.Seq2
 			yield(nil, err)
 			return
 		}
-		defer func() {
-			_ = w.Stop()
-			go func() { // it ends with the watcher, which may wait to hand over an entry
-				for range w.Updates() {
-				}
-			}()
-		}()
+		defer stop(w)
 		for {
 			select {
 			case <-ctx.Done():
@@ -91,7 +77,7 @@ func (p provider) watch(ctx context.Context, keys string, from uint64) iter.Seq2
 				return
 			case e, open := <-w.Updates():
 				if !open {
-					yield(nil, errors.New("the server has ended a list"))
+					yield(nil, errListEnded)
 					return
 				}
 				if e != nil && !yield(e, nil) {
@@ -100,6 +86,14 @@ func (p provider) watch(ctx context.Context, keys string, from uint64) iter.Seq2
 			}
 		}
 	}
+}
+
+func stop(w jetstream.KeyWatcher) {
+	_ = w.Stop()
+	go func() { // it ends with the watcher, which may wait to hand over an entry
+		for range w.Updates() {
+		}
+	}()
 }
 
 // entryOf reads what key has made.

@@ -1,8 +1,16 @@
 // Package natskv keeps the states of grains in a key-value bucket of NATS JetStream.
 //
-//	js, err := jetstream.New(conn)
-//	bucket, err := js.CreateOrUpdateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "grains", Replicas: 3})
-//	s, err := silo.Start(ctx, silo.Config{States: natskv.New(bucket), …})
+//	states := natskv.Open(natskv.Config{Bucket: func(ctx context.Context) (jetstream.KeyValue, error) {
+//		conn, err := nats.Connect("nats://10.0.0.5:4222")
+//		…
+//		js, err := jetstream.New(conn)
+//		…
+//		return js.CreateOrUpdateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "grains", Replicas: 3})
+//	}})
+//	s, err := silo.Start(ctx, silo.Config{States: states, …})
+//
+// The kind and the key of a grain may have about 2,800 bytes together; see [Config.MaxControlLine]. A grain with a longer name
+// fails with grains.ErrTooLarge, unless the bucket has it already.
 //
 // A save is as durable as the server makes it. By default NATS acknowledges before its disk has the message: set
 // sync_interval to always in the jetstream section of its configuration. Its max_payload must be larger than
@@ -23,10 +31,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/state"
 )
 
-// New returns a provider that keeps states in a bucket. Nothing else should write there. It is a [state.Lister]
-// and a [state.Pinger].
-func New(bucket jetstream.KeyValue) state.Provider { return provider{bucket} }
-
+// provider keeps states in a bucket, over one connection.
 type provider struct{ kv jetstream.KeyValue }
 
 // record is what is stored under a key: the token of the owner, and the value if there is one. A load writes the owner's
@@ -97,8 +102,8 @@ func (p provider) put(ctx context.Context, key string, r record, revision uint64
 	return next, err == nil, err
 }
 
-// Load implements state.Provider.
-func (p provider) Load(ctx context.Context, by state.Owner, fields []state.Field) ([]state.Record, error) {
+// load is state.Provider.Load.
+func (p provider) load(ctx context.Context, by state.Owner, fields []state.Field) ([]state.Record, error) {
 	all := make([]state.Record, len(fields))
 	for i, f := range fields {
 		at := key(by, f)
@@ -133,8 +138,8 @@ func (p provider) Load(ctx context.Context, by state.Owner, fields []state.Field
 // knows. A replica may be behind. But the key may also have been purged, or the bucket restored.
 const staleReads = 20
 
-// Save implements state.Provider.
-func (p provider) Save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
+// save is state.Provider.Save.
+func (p provider) save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
 	at, known := key(by, f), uint64(0)
 	if r.Version != "" {
 		var token uint64
@@ -172,14 +177,6 @@ func (p provider) Save(ctx context.Context, by state.Owner, f state.Field, r sta
 			return "", err
 		}
 	}
-}
-
-// Ping implements state.Pinger. It reads a key that no record has.
-func (p provider) Ping(ctx context.Context) error {
-	if _, err := p.kv.Get(ctx, "ping"); err != nil && !errors.Is(err, jetstream.ErrKeyNotFound) {
-		return fmt.Errorf("natskv: %w", err)
-	}
-	return nil
 }
 
 // version names a revision, and whose it is.

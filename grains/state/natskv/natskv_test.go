@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/state/natskv"
 	"github.com/martinelli-go/martinelli/grains/statetest"
@@ -29,14 +30,22 @@ func bucket(t *testing.T, js jetstream.JetStream) jetstream.KeyValue {
 	return kv
 }
 
-func connect(t *testing.T) jetstream.JetStream {
+func connect(t *testing.T) jetstream.JetStream { return dial(t, broker(t, 0)) }
+
+// broker starts a server whose max_control_line is line; 0 stands for the default.
+func broker(t *testing.T, line int32) *server.Server {
 	s, err := server.NewServer(&server.Options{
 		Host: "127.0.0.1", Port: server.RANDOM_PORT, NoLog: true, NoSigs: true, JetStream: true, StoreDir: t.TempDir(), MaxPayload: 2 << 20,
+		MaxControlLine: line,
 	})
 	require.NoError(t, err)
 	go s.Start()
 	t.Cleanup(func() { s.Shutdown(); s.WaitForShutdown() })
 	require.True(t, s.ReadyForConnections(10*time.Second))
+	return s
+}
+
+func dial(t *testing.T, s *server.Server) jetstream.JetStream {
 	conn, err := nats.Connect(s.ClientURL())
 	require.NoError(t, err)
 	t.Cleanup(conn.Close)
@@ -130,4 +139,64 @@ func TestKeysThatAnOperatorHasRemoved(t *testing.T) {
 			require.Equal(t, "new", string(all[0].Value))
 		})
 	}
+}
+
+func ownerOf(keyBytes int) state.Owner {
+	return state.Owner{Grain: statetest.ID(strings.Repeat("k", keyBytes)), Token: 1}
+}
+
+var field = state.Field{Number: 1, Name: "n"}
+
+func TestAKeyThatDoesNotFitDoesNoHarm(t *testing.T) {
+	t.Parallel()
+	js := connect(t)
+	p := natskv.New(bucket(t, js))
+	for size := 2700; size < 3100; size += 25 {
+		_, err := p.Load(t.Context(), ownerOf(size), []state.Field{field})
+		if size == 2700 || err == nil && size < 3000 {
+			require.NoError(t, err)
+			continue
+		}
+		require.ErrorIs(t, err, grains.ErrTooLarge, size)
+		require.ErrorContains(t, err, "Use a shorter key")
+	}
+	_, err := p.Save(t.Context(), ownerOf(40_000), field, state.Record{Value: []byte("v")})
+	require.ErrorIs(t, err, grains.ErrTooLarge)
+	require.True(t, js.Conn().IsConnected())
+}
+
+func TestLongKeysThatAreStoredStayReadable(t *testing.T) {
+	t.Parallel()
+	kv := bucket(t, dial(t, broker(t, 16<<10)))
+	told := natskv.Open(natskv.Config{MaxControlLine: 16 << 10, Bucket: func(context.Context) (jetstream.KeyValue, error) { return kv, nil }})
+	_, err := told.Save(t.Context(), ownerOf(8000), field, state.Record{Value: []byte("old")})
+	require.NoError(t, err)
+
+	p := natskv.New(kv)
+	all, err := p.Load(t.Context(), ownerOf(8000), []state.Field{field, {Number: 2}})
+	require.NoError(t, err)
+	require.Equal(t, "old", string(all[0].Value))
+	_, err = p.Save(t.Context(), ownerOf(8000), field, state.Record{Version: all[0].Version, Value: []byte("new")})
+	require.NoError(t, err)
+	_, err = p.Load(t.Context(), ownerOf(8001), []state.Field{field})
+	require.ErrorIs(t, err, grains.ErrTooLarge)
+}
+
+// The server takes shorter lines than the provider believes, and closes the connection that sends a long one.
+func TestAConnectionThatHasClosedIsOpenedAgain(t *testing.T) {
+	t.Parallel()
+	s := broker(t, 1024)
+	name, opened := bucket(t, dial(t, s)).Bucket(), 0
+	p := natskv.Open(natskv.Config{Bucket: func(ctx context.Context) (jetstream.KeyValue, error) {
+		opened++
+		return dial(t, s).KeyValue(ctx, name)
+	}})
+	_, err := p.Save(t.Context(), ownerOf(1), field, state.Record{Value: []byte("v")})
+	require.NoError(t, err)
+	_, err = p.Save(t.Context(), ownerOf(2000), field, state.Record{Value: []byte("v")})
+	require.Error(t, err)
+	all, err := p.Load(t.Context(), ownerOf(1), []state.Field{field})
+	require.NoError(t, err)
+	require.Equal(t, "v", string(all[0].Value))
+	require.Equal(t, 2, opened)
 }

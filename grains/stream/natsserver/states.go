@@ -75,7 +75,8 @@ func (p states) provider(ctx context.Context) (state.Lister, error) {
 	return kv, nil
 }
 
-// bucket is a silo's connection to the bucket. It is made at the first use, and follows the silo from server to server.
+// bucket is a silo's connection to the bucket. It is made at the first use, and again if it has closed for good. It follows
+// the silo from server to server.
 type bucket struct {
 	mu       sync.Mutex // is not held while a server is asked
 	conn     *nats.Conn
@@ -100,15 +101,18 @@ func (b *bucket) open(ctx context.Context, s *node) (state.Lister, error) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.provider = natskv.New(kv).(state.Lister)
-	return b.provider, nil
+	if provider = natskv.New(kv).(state.Lister); b.conn == conn {
+		b.provider = provider
+	}
+	return provider, nil
 }
 
 // connect returns the connection, and the provider if there is one already.
 func (b *bucket) connect(s *node) (_ state.Lister, _ *nats.Conn, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err = s.life.Err(); err == nil && b.conn == nil {
+	if err = s.life.Err(); err == nil && (b.conn == nil || b.conn.IsClosed()) {
+		b.provider = nil
 		b.conn, err = nats.Connect("", append(s.connection(s), nats.MaxReconnects(-1), nats.ReconnectWait(lookEvery))...)
 	}
 	return b.provider, b.conn, err

@@ -158,7 +158,7 @@ func (a *appending) publish(ctx context.Context, h nats.Header) (position uint64
 	}
 	m := &nats.Msg{Subject: a.Prefix + "." + a.to + "." + stream.KeyToken(a.Key), Data: a.Data, Header: h}
 	sent := time.Now()
-	ack, err := a.js.PublishMsgAsync(m)
+	ack, err := a.js().PublishMsgAsync(m)
 	if err != nil {
 		a.doubt(a.to) // another server may have another max_payload
 		return 0, false, a.explain(err)

@@ -110,7 +110,7 @@ func (p provider) Open(at wire.EventSite) (_ wire.EventLog, err error) {
 		known: map[string]*settings{}, waiting: map[*reader]bool{}, scans: map[string]*scan{},
 	}
 	options := append([]nats.Option{
-		nats.Name("martinelli " + at.Addr), nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1), nats.ReconnectWait(250 * time.Millisecond),
+		nats.Name("martinelli " + at.Addr), nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1), nats.ReconnectWait(reconnectWait),
 		nats.IgnoreAuthErrorAbort(), // who is let in again later goes on
 		nats.ReconnectBufSize(-1),   // what was not sent is tried again here
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) {
@@ -124,27 +124,24 @@ func (p provider) Open(at wire.EventSite) (_ wire.EventLog, err error) {
 		}),
 		nats.ReconnectErrHandler(func(_ *nats.Conn, err error) { l.complaint.NoteFor(err, 2*ackTimeout) }),
 	}, p.Options...)
-	if l.conn, err = nats.Connect(p.URL, options...); err != nil {
-		return nil, fmt.Errorf("connect to NATS: %w", err)
-	}
-	if l.js, err = jetstream.New(l.conn, jetstream.WithPublishAsyncMaxPending(2*pending), jetstream.WithPublishAsyncTimeout(ackTimeout)); err != nil {
-		l.conn.Close()
+	if err = l.connect(options); err != nil {
 		return nil, err
 	}
-	l.payload.Store(cmp.Or(l.conn.MaxPayload(), usualPayload))
-	var life context.Context
-	life, l.end = context.WithCancel(context.Background())
-	l.noting.Go(func() { l.keepNotes(life) })
+	l.payload.Store(cmp.Or(l.conn().MaxPayload(), usualPayload))
+	l.life, l.end = context.WithCancel(context.Background())
+	l.noting.Go(func() { l.keepNotes(l.life) })
+	l.noting.Go(func() { l.keepConnected(l.life, options) })
 	return l, nil
 }
 
 type log struct {
 	Config
-	conn   *nats.Conn
-	js     jetstream.JetStream
+	connection atomic.Pointer[connection]
+
 	room   chan struct{}
 	logger *slog.Logger
 	site   wire.EventSite
+	life   context.Context
 	end    context.CancelFunc
 	noting sync.WaitGroup
 	// payload is the max_payload of the last server that answered. The connection knows it too, under a lock that it holds
@@ -174,17 +171,16 @@ type settings struct {
 // Close implements wire.EventLog.
 func (l *log) Close(context.Context) error {
 	l.end()
-	l.conn.Close()
 	l.noting.Wait()
 	return nil
 }
 
 // Ping implements wire.Pinger.
 func (l *log) Ping(ctx context.Context) error {
-	if _, err := l.js.AccountInfo(ctx); err != nil {
+	if _, err := l.js().AccountInfo(ctx); err != nil {
 		return fmt.Errorf("NATS JetStream does not answer: %w", l.explain(err))
 	}
-	l.payload.Store(l.conn.MaxPayload())
+	l.payload.Store(l.conn().MaxPayload())
 	l.spellNow() // so that a silo that publishes seldom sees each change
 	return nil
 }
@@ -294,12 +290,12 @@ func (l *log) ask(ctx context.Context, stream string) (*jetstream.StreamInfo, er
 	}
 	ctx, cancel := context.WithTimeout(ctx, ackTimeout) // a server that has no leader yet does not answer
 	defer cancel()
-	s, err := l.js.Stream(ctx, wanted.Name)
+	s, err := l.js().Stream(ctx, wanted.Name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		wanted.Replicas, wanted.Metadata = l.Count(), map[string]string{makerKey: l.site.Cluster}
-		s, err = l.js.CreateStream(ctx, wanted)
+		s, err = l.js().CreateStream(ctx, wanted)
 		if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
-			s, err = l.js.Stream(ctx, wanted.Name)
+			s, err = l.js().Stream(ctx, wanted.Name)
 		} else if lasts(err) {
 			err = fmt.Errorf("it cannot be made: %w. Change Replicas, MaxAge or MaxBytes, or the limits of NATS", err)
 		}
@@ -321,7 +317,7 @@ func (l *log) ask(ctx context.Context, stream string) (*jetstream.StreamInfo, er
 	// Only once: silos with different settings, as in a rolling upgrade, do not change it to and fro.
 	if config := info.Config; l.MaxBytes != 0 && config.MaxBytes != wanted.MaxBytes && l.settingsOf(stream) == nil {
 		config.MaxBytes = wanted.MaxBytes
-		switch s, err = l.js.UpdateStream(ctx, config); {
+		switch s, err = l.js().UpdateStream(ctx, config); {
 		case err == nil:
 			info = s.CachedInfo()
 		case lasts(err): // the stream works as it did
@@ -330,7 +326,7 @@ func (l *log) ask(ctx context.Context, stream string) (*jetstream.StreamInfo, er
 			return nil, fmt.Errorf("stream %s of NATS: MaxBytes cannot be set: %w", wanted.Name, l.explain(err))
 		}
 	}
-	l.payload.Store(l.conn.MaxPayload())
+	l.payload.Store(l.conn().MaxPayload())
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.known[stream] = &settings{window: info.Config.Duplicates, maxBytes: info.Config.MaxBytes, largest: int64(info.Config.MaxMsgSize)}

@@ -275,7 +275,7 @@ func (l *log) get(ctx context.Context, to string, r request) (*stored, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, ackTimeout)
 	defer cancel()
-	reply, err := l.conn.RequestWithContext(ctx, jetstream.DefaultAPIPrefix+"STREAM.MSG.GET."+l.name(to), b)
+	reply, err := l.conn().RequestWithContext(ctx, jetstream.DefaultAPIPrefix+"STREAM.MSG.GET."+l.name(to), b)
 	if err != nil {
 		return nil, l.explain(err)
 	}

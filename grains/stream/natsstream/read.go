@@ -69,7 +69,7 @@ func (r *reader) run(ctx context.Context) error {
 	defer r.note(nil)
 	for {
 		err := r.follow(ctx)
-		if err == errStopped || ctx.Err() != nil || r.conn.IsClosed() || !r.begun {
+		if err == errStopped || ctx.Err() != nil || r.life.Err() != nil || !r.begun {
 			return err
 		}
 		r.note(r.explain(err))
@@ -165,7 +165,7 @@ func (r *reader) open(ctx context.Context) (string, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, ackTimeout)
 	defer cancel()
-	if _, err := r.js.CreateOrUpdateConsumer(ctx, r.name(r.Stream), config); err != nil {
+	if _, err := r.js().CreateOrUpdateConsumer(ctx, r.name(r.Stream), config); err != nil {
 		return "", fmt.Errorf("stream %s of NATS: %w", r.name(r.Stream), r.explain(err))
 	}
 	return config.Name, nil
@@ -175,7 +175,7 @@ func (r *reader) open(ctx context.Context) (string, error) {
 func (l *log) remove(stream, consumer string) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	_ = l.js.DeleteConsumer(ctx, l.name(stream), consumer)
+	_ = l.js().DeleteConsumer(ctx, l.name(stream), consumer)
 }
 
 // consumer is a reader while it uses one consumer of the server.
@@ -200,12 +200,12 @@ func (r *reader) follow(ctx context.Context) error {
 	r.begun = true
 	defer func() { go r.remove(r.Stream, name) }()
 	c := &consumer{
-		reader: r, next: jetstream.DefaultAPIPrefix + "CONSUMER.MSG.NEXT." + r.name(r.Stream) + "." + name, inbox: r.conn.NewInbox() + ".",
+		reader: r, next: jetstream.DefaultAPIPrefix + "CONSUMER.MSG.NEXT." + r.name(r.Stream) + "." + name, inbox: r.conn().NewInbox() + ".",
 		answers: make(chan *nats.Msg, pullEvents+16), // all of one pull, with its heartbeats and its end
 		silent:  time.NewTimer(silence), room: pullBytes,
 	}
 	defer c.silent.Stop()
-	sub, err := r.conn.ChanSubscribe(c.inbox+"*", c.answers)
+	sub, err := r.conn().ChanSubscribe(c.inbox+"*", c.answers)
 	if err != nil {
 		return err
 	}
@@ -222,7 +222,7 @@ func (c *consumer) pull(ctx context.Context) error {
 	c.pulls++
 	reply := c.inbox + strconv.Itoa(c.pulls)
 	request := fmt.Appendf(nil, `{"batch":%d,"max_bytes":%d,"expires":%d,"idle_heartbeat":%d}`, pullEvents, c.room, int64(pullFor), int64(heartbeat))
-	if err := c.conn.PublishRequest(c.next, reply, request); err != nil {
+	if err := c.conn().PublishRequest(c.next, reply, request); err != nil {
 		return err
 	}
 	check := c.behind

@@ -272,7 +272,7 @@ func (l *log) fence(ctx context.Context, stream string, config jetstream.StreamC
 	config.SubjectTransform = &as
 	ctx, cancel := context.WithTimeout(ctx, ackTimeout)
 	defer cancel()
-	if _, err := l.js.UpdateStream(ctx, config); err != nil {
+	if _, err := l.js().UpdateStream(ctx, config); err != nil {
 		return fmt.Errorf("stream %s of NATS has to be updated, because its positions skip: %w", config.Name, l.explain(err))
 	}
 	return nil

@@ -1,0 +1,64 @@
+package natsstream
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// reconnectWait is the pause before a connection is made again.
+const reconnectWait = 250 * time.Millisecond
+
+// connection is one to the servers. It reconnects by itself, until it closes for good.
+type connection struct {
+	conn *nats.Conn
+	js   jetstream.JetStream
+}
+
+func (l *log) conn() *nats.Conn        { return l.connection.Load().conn }
+func (l *log) js() jetstream.JetStream { return l.connection.Load().js }
+
+// connect gives the log a new connection.
+func (l *log) connect(options []nats.Option) error {
+	conn, err := nats.Connect(l.URL, options...)
+	if err != nil {
+		return fmt.Errorf("connect to NATS: %w", err)
+	}
+	js, err := jetstream.New(conn, jetstream.WithPublishAsyncMaxPending(2*pending), jetstream.WithPublishAsyncTimeout(ackTimeout))
+	if err != nil {
+		conn.Close()
+		return err
+	}
+	l.connection.Store(&connection{conn, js})
+	return nil
+}
+
+// keepConnected replaces each connection that closes for good, and closes the last when life ends. The client of NATS gives up
+// after any error of the server that it does not know.
+func (l *log) keepConnected(life context.Context, options []nats.Option) {
+	defer func() { l.conn().Close() }()
+	for life.Err() == nil {
+		conn := l.conn()
+		if closed := conn.StatusChanged(nats.CLOSED); !conn.IsClosed() {
+			select {
+			case <-closed:
+			case <-life.Done():
+			}
+		}
+		if life.Err() != nil {
+			return
+		}
+		l.logger.Warn("the connection to the server of streams has closed, and is opened again", slog.Any("error", conn.LastError()))
+		for pause(life, reconnectWait); life.Err() == nil; pause(life, reconnectWait) {
+			err := l.connect(options)
+			if err == nil {
+				break
+			}
+			l.complaint.NoteFor(err, 2*ackTimeout)
+		}
+	}
+}
