@@ -39,6 +39,7 @@ type head struct {
 	id      uint64 // of the request
 	timeout uint64 // of a request, in milliseconds; 0 for none
 	size    uint64
+	unkept  error // the Budget has refused the bytes of a message that arrives
 }
 
 func appendChunk(b []byte, h head, data []byte) []byte {
@@ -83,16 +84,44 @@ func cutChunk(b []byte) (h head, data, rest []byte, err error) {
 
 // assembler makes messages of chunks. It takes memory as bytes arrive, not as they are announced.
 type assembler struct {
-	limit uint64
-	open  [classes]struct {
-		head
-		data    []byte
-		missing uint64
-	}
+	limit  uint64
+	budget Budget // may be nil
+	open   [classes]unfinished
 }
 
-// take reads a frame, and calls deliver for each message that it completes. A message beyond the limit is delivered
-// without its bytes.
+// unfinished is a message of which chunks have come.
+type unfinished struct {
+	head
+	data    []byte
+	missing uint64
+	taken   int // of the budget
+}
+
+// keep adds a chunk. It makes a copy, so that a small message that is kept does not keep its frame.
+func (a *assembler) keep(m *unfinished, chunk []byte) {
+	if m.size > a.limit || m.unkept != nil {
+		return
+	}
+	if m.size > MaxFrame && a.budget != nil {
+		if m.unkept = a.budget.Take(len(chunk)); m.unkept != nil {
+			a.drop(m)
+			return
+		}
+		m.taken += len(chunk)
+	}
+	m.data = append(m.data, chunk...)
+}
+
+// drop lets go of the bytes of a message.
+func (a *assembler) drop(m *unfinished) {
+	if m.taken > 0 {
+		a.budget.Give(m.taken)
+	}
+	m.data, m.taken = nil, 0
+}
+
+// take reads a frame, and calls deliver for each message that it completes. A message beyond the limit or the
+// budget is delivered without its bytes.
 func (a *assembler) take(frame []byte, deliver func(h head, data []byte) error) error {
 	if len(frame) > MaxFrame {
 		return fmt.Errorf("%w: a frame of %d bytes", ErrProtocol, len(frame))
@@ -120,11 +149,9 @@ func (a *assembler) take(frame []byte, deliver func(h head, data []byte) error) 
 			return fmt.Errorf("%w: a message is longer than announced", ErrProtocol)
 		}
 		m.missing -= uint64(len(data))
-		if m.size <= a.limit { // A copy, so that a small message that is kept does not keep its frame.
-			m.data = append(m.data, data...)
-		}
-		if m.missing == 0 {
-			data, m.data = m.data, nil
+		if a.keep(m, data); m.missing == 0 {
+			data = m.data
+			a.drop(m)
 			if err := deliver(m.head, data); err != nil {
 				return err
 			}

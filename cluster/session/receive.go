@@ -18,7 +18,12 @@ const maxTimeout = 1 << 40
 
 // read reads frames until the connection ends.
 func (s *Session) read() {
-	a := assembler{limit: uint64(s.config.MaxMessage)}
+	a := assembler{limit: uint64(s.config.MaxMessage), budget: s.config.Budget}
+	defer func() {
+		for class := range a.open {
+			a.drop(&a.open[class])
+		}
+	}()
 	for {
 		frame, err := s.conn.Read(s.io)
 		if err != nil {
@@ -87,6 +92,9 @@ func (s *Session) notify(h head, data []byte) (err error) {
 	if err := s.tooLarge(h); err != nil {
 		return fmt.Errorf("a notification of %w", err)
 	}
+	if h.unkept != nil {
+		return h.unkept
+	}
 	s.mu.Lock()
 	handle := s.notified[h.service]
 	s.mu.Unlock()
@@ -118,6 +126,8 @@ func (s *Session) answered(h head, data []byte) {
 	switch err := s.tooLarge(h); {
 	case err != nil:
 		r.finish(nil, fmt.Errorf("an answer of %w: %w", err, wire.ErrUnknown))
+	case h.unkept != nil:
+		r.finish(nil, fmt.Errorf("there was no memory for the answer (%s): %w", wire.WithoutFate(h.unkept.Error()), wire.ErrUnknown))
 	case h.kind == kindFailure:
 		r.finish(nil, wire.DecodeError(data, nil))
 	default:
@@ -139,6 +149,10 @@ func (s *Session) admit(h head, data []byte) error {
 		refusal = fmt.Errorf("the other side lacks service %d. Upgrade it: %w: %w", h.service, wire.ErrUnsupported, wire.ErrNotExecuted)
 	case len(s.serving) >= s.config.MaxRequests || s.held+len(data) > 2*s.config.MaxMessage:
 		refusal = errBusy
+	case h.unkept != nil:
+		refusal = h.unkept
+	default:
+		refusal = s.take(len(data))
 	}
 	if refusal != nil {
 		if s.refusals++; s.refusals > maxRefusals {
@@ -150,7 +164,7 @@ func (s *Session) admit(h head, data []byte) error {
 	ctx, cancel := s.contextOf(h)
 	s.serving[h.id] = cancel
 	s.held += len(data)
-	go s.serve(ctx, cancel, handle, h, data)
+	go s.serve(&served{Context: ctx, session: s}, cancel, handle, h, data)
 	return nil
 }
 
@@ -162,7 +176,7 @@ func (s *Session) contextOf(h head) (context.Context, context.CancelFunc) {
 }
 
 // serve runs a handler and queues its answer.
-func (s *Session) serve(ctx context.Context, cancel func(), handle func(context.Context, []byte) ([]byte, error), h head, data []byte) {
+func (s *Session) serve(ctx *served, cancel func(), handle func(context.Context, []byte) ([]byte, error), h head, data []byte) {
 	answer := &message{head: head{kind: kindFailure, class: h.class, id: h.id}}
 	returned := false
 	defer func() {
@@ -172,8 +186,7 @@ func (s *Session) serve(ctx context.Context, cancel func(), handle func(context.
 		cancel()
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.held += len(answer.data) - int(h.size)
-		s.push(answer)
+		s.queueAnswer(ctx, int(h.size), answer)
 	}()
 	if b, err := handle(ctx, data); err != nil {
 		answer.data = wire.AppendError(nil, err, nil)

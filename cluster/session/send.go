@@ -166,6 +166,7 @@ func (s *Session) pop(q *queue) {
 	case m.kind == kindAnswer || m.kind == kindFailure:
 		delete(s.serving, m.id)
 		s.held -= int(m.size)
+		s.answersLeft(counted(int(m.size)))
 	}
 }
 

@@ -16,6 +16,8 @@ type Config struct {
 	// MaxRequests bounds the incoming requests whose answers have not left yet. So does twice MaxMessage, for their
 	// bytes and those of their answers. One more fails with wire.ErrOverloaded. Default 1,024.
 	MaxRequests int
+	// Budget bounds the memory of this session together with that of others. Default: only the bounds above.
+	Budget Budget
 	// Silence is the time within which a link that was cut without notice ends the session. Default 10 seconds.
 	Silence time.Duration
 	// Panicked is told when a handler has panicked. Default: only the other side is told.
@@ -61,6 +63,7 @@ type Session struct {
 	serving  map[uint64]context.CancelFunc // requests of the other side, until their answers have left
 	held     int                           // bytes of those, and of their answers
 	refusals int                           // in the queues
+	room     room
 	pulse    pulse
 }
 
@@ -148,6 +151,7 @@ func (s *Session) end(why error, last *message) {
 		}
 	}
 	s.waiting, s.queues, s.signal = nil, [classes]queue{}, last
+	s.answersLeft(s.room.unsent)
 	if s.started {
 		s.pulse.timer.Stop()
 	}
