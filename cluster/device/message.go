@@ -1,6 +1,8 @@
 package device
 
 import (
+	"cmp"
+
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/martinelli-go/martinelli/crdt"
@@ -162,27 +164,40 @@ func appendShare(b []byte, s *Share) []byte {
 	return commit.AppendChanges(appendReceipts(b, 6, s.Receipts), 7, s.Changes)
 }
 
-// DecodeMessage is the inverse of [Message.Append]. What it returns shares b's memory.
-func DecodeMessage(b []byte) (m Message, err error) {
+// DecodeMessage is the inverse of [Message.Append]. What it returns shares b's memory. It trusts the lists that only a silo
+// sends.
+func DecodeMessage(b []byte) (Message, error) { return decodeMessage(b, 0) }
+
+// DecodeOfDevice is DecodeMessage for what a device sends to a silo or a peer. It skips what only a silo sends, and takes
+// memory in proportion to b.
+func DecodeOfDevice(b []byte) (Message, error) { return decodeMessage(b, ofSilo) }
+
+func decodeMessage(b []byte, skipped uint64) (m Message, err error) {
+	if err = cmp.Or(roomFor(&m.Release, b, releases), roomFor(&m.Counts, b, peerCounts), roomFor(&m.Prunes, b, peerPrunes)); err != nil {
+		return Message{}, &wire.DecodeFailure{Err: err}
+	}
 	var last item
 	err = wire.EachField(b, func(f wire.Field) (err error) {
+		if skipped>>uint(f.Number)&1 != 0 {
+			return nil
+		}
 		switch f.Number {
 		case 1:
-			m.HandIn, err = nested(f, commit.DecodeHandIn)
+			err = nested(f, &m.HandIn, decodeHandIn)
 		case 2:
-			m.Fetch, err = nested(f, decodeFetch)
+			err = nested(f, &m.Fetch, decodeFetch)
 		case 3:
 			err = last.decode(f)
 			m.Release = append(m.Release, last.id)
 		case 4:
-			m.Handed, err = nested(f, commit.DecodeHanded)
+			err = nested(f, &m.Handed, commit.DecodeHanded)
 		case 5:
 			m.Failed, err = f.String()
 		case 6:
 			err = last.decode(f)
 			m.Deltas = append(m.Deltas, commit.Delta{Variable: last.id, Bytes: last.bytes})
 		case 7:
-			m.Fetched, err = nested(f, decodeFetched)
+			err = nested(f, &m.Fetched, decodeFetched)
 		case 8:
 			err = last.decode(f)
 			m.Stale = append(m.Stale, last.id)
@@ -197,7 +212,7 @@ func DecodeMessage(b []byte) (m Message, err error) {
 		case 12:
 			m.Greeted, err = f.Bool()
 		case 13:
-			m.Share, err = nested(f, decodeShare)
+			err = nested(f, &m.Share, decodeShare)
 		case 14:
 			m.Opening, err = wire.DecodeUint[crdt.Actor](f)
 		case 15:
@@ -212,9 +227,9 @@ func DecodeMessage(b []byte) (m Message, err error) {
 		case 19:
 			m.AskTombstone, err = f.Bool()
 		case 20:
-			m.Tombstone, err = nested(f, commit.DecodeTombstone)
+			err = nested(f, &m.Tombstone, commit.DecodeTombstone)
 		case 21:
-			m.Past, err = nested(f, DecodePast)
+			err = nested(f, &m.Past, DecodePast)
 		}
 		return err
 	})
@@ -224,16 +239,20 @@ func DecodeMessage(b []byte) (m Message, err error) {
 	return m, nil
 }
 
-func nested[T any](f wire.Field, decode func([]byte) (T, error)) (*T, error) {
-	b, err := f.Bytes()
-	if err != nil {
-		return nil, err
+// nested decodes a part that a message has once.
+func nested[T any](f wire.Field, to **T, decode func([]byte) (T, error)) error {
+	if *to != nil {
+		return f.Errorf("it comes twice")
 	}
-	v, err := decode(b)
-	return &v, err
+	v, err := wire.DecodeMessage(f, decode)
+	*to = &v
+	return err
 }
 
 func decodeFetch(b []byte) (r Fetch, err error) {
+	if err = roomFor(&r.Wants, b, fetchWants); err != nil {
+		return r, err
+	}
 	var last item
 	err = wire.EachField(b, func(f wire.Field) (err error) {
 		switch f.Number {
@@ -269,6 +288,10 @@ func decodeFetched(b []byte) (r Fetched, err error) {
 }
 
 func decodeShare(b []byte) (s Share, err error) {
+	err = cmp.Or(roomFor(&s.Deltas, b, shareDeltas), roomFor(&s.Receipts, b, shareReceipts), roomFor(&s.Changes, b, shareChanges))
+	if err != nil {
+		return s, err
+	}
 	err = wire.EachField(b, func(f wire.Field) (err error) {
 		var part []byte
 		switch f.Number {
@@ -421,6 +444,8 @@ func (i *item) decode(f wire.Field) error {
 		}
 		return err
 	})
-	i.id = wire.NewID(kind, key)
+	if i.id = wire.NewID(kind, key); err == nil && nameBytes(i.id) > maxName {
+		return f.Errorf("the name of a variable has more than %d bytes", maxName)
+	}
 	return err
 }

@@ -74,7 +74,11 @@ func (n *Node) connect(id device.PeerID, s *session.Session) (leave func()) {
 
 // receive gives the machine a message that has come over a line.
 func (n *Node) receive(id device.PeerID, l *line, b []byte) error {
-	message, err := device.DecodeMessage(b)
+	decode := device.DecodeOfDevice
+	if id == device.Silo {
+		decode = device.DecodeMessage
+	}
+	message, err := decode(b)
 	if err != nil {
 		return err
 	}

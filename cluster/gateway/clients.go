@@ -10,6 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/cluster/view"
+	grains "github.com/martinelli-go/martinelli/grains/host"
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -21,8 +22,9 @@ type Silo struct {
 	Self  view.SiloID
 	Views *view.Holder
 	Kinds map[string]wire.Kind
-	// MaxMessage is that of the silo's Config.
+	// MaxMessage and MaxKey are those of the silo's Config.
 	MaxMessage int
+	MaxKey     int
 	Router     *link.Router
 	Blocks     *blocks.Coordinator
 	Observers  wire.ObserverHost
@@ -43,6 +45,7 @@ type Clients struct {
 	variables *variables.Client
 	engine    engine.Engine // for variables, in blocks and outside
 	deputies  deputies
+	results   results
 }
 
 // NewClients returns the part.
@@ -71,8 +74,8 @@ type client struct {
 // Attach implements Part.
 func (c *Clients) Attach(g *Guest) (detach func()) {
 	one := &client{Clients: c, guest: g}
-	one.handle(session.ServiceCalls, (*client).call)
-	one.handle(session.ServiceVariables, (*client).variable)
+	one.handle(session.ServiceCalls, (*client).callInRoom)
+	one.handle(session.ServiceVariables, (*client).variableInRoom)
 	one.handle(session.ServiceLedger, (*client).ledger)
 	one.handle(session.ServiceAtomic, (*client).atomic)
 	one.handle(session.ServiceObservers, (*client).observer)
@@ -86,6 +89,9 @@ func (c *Clients) Close() { c.deputies.close() }
 func (c *client) handle(service session.Service, serve func(*client, context.Context, *protocol.Request) protocol.Reply) {
 	c.guest.Session.Handle(service, func(ctx context.Context, b []byte) ([]byte, error) {
 		r, err := protocol.DecodeRequest(b)
+		if err == nil {
+			err = grains.CheckKey(r.To, c.silo.MaxKey)
+		}
 		if err != nil {
 			return nil, err
 		}

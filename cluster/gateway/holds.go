@@ -114,7 +114,7 @@ var errEager = errors.New("the device asks for more at a time than the protocol 
 
 // hear takes a message of the device.
 func (d *holder) hear(b []byte) error {
-	m, err := device.DecodeMessage(b)
+	m, err := device.DecodeOfDevice(b)
 	if err == nil {
 		err = d.judgeAgain(m.Past) // the next message waits for it
 	}
@@ -130,8 +130,12 @@ func (d *holder) hear(b []byte) error {
 		d.release(id)
 	}
 	if f := m.Fetch; f != nil {
-		if d.fetches++; d.fetches > device.MaxFetches || len(f.Wants) > device.MaxWants {
+		if d.fetches++; d.fetches > device.MaxFetches {
 			return errEager
+		}
+		release, err := d.guest.Session.Hold(len(b))
+		if err != nil {
+			return err
 		}
 		for i := range f.Wants {
 			f.Wants[i].Variable = d.want(f.Wants[i].Variable, f.Number)
@@ -139,18 +143,22 @@ func (d *holder) hear(b []byte) error {
 		if d.timer == nil {
 			d.timer = time.AfterFunc(d.guest.Every, d.askAgain)
 		}
-		go d.guarded(func() { d.serve(f) })
+		go d.guarded(func() { defer release(); d.serve(f) })
 	}
 	if m.AskTime {
 		d.backlog.Now = time.Now().UnixNano()
 		d.flushSoon()
 	}
 	if h := m.HandIn; h != nil {
-		if d.handing || len(h.Changes) > device.MaxChanges {
+		if d.handing {
 			return errEager
 		}
+		release, err := d.guest.Session.Hold(len(b))
+		if err != nil {
+			return err
+		}
 		d.handing = true
-		go d.guarded(func() { d.handIn(h, m.AskTombstone) })
+		go d.guarded(func() { defer release(); d.handIn(h, m.AskTombstone) })
 	}
 	return nil
 }

@@ -25,14 +25,15 @@ func TestEagerDeviceIsRejected(t *testing.T) {
 	for name, c := range map[string]struct {
 		holder  *holder
 		message device.Message
+		err     error
 	}{
-		"too many fetches": {&holder{fetches: device.MaxFetches}, device.Message{Fetch: &device.Fetch{Number: 1, Wants: wants[:1]}}},
-		"too many wants":   {&holder{}, device.Message{Fetch: &device.Fetch{Number: 1, Wants: wants}}},
-		"a second hand-in": {&holder{handing: true}, device.Message{HandIn: &commit.HandIn{Device: 1, Changes: changes[:1]}}},
-		"too many changes": {&holder{}, device.Message{HandIn: &commit.HandIn{Device: 1, Changes: changes}}},
+		"too many fetches": {&holder{fetches: device.MaxFetches}, device.Message{Fetch: &device.Fetch{Number: 1, Wants: wants[:1]}}, errEager},
+		"too many wants":   {&holder{}, device.Message{Fetch: &device.Fetch{Number: 1, Wants: wants}}, wire.ErrDecode},
+		"a second hand-in": {&holder{handing: true}, device.Message{HandIn: &commit.HandIn{Device: 1, Changes: changes[:1]}}, errEager},
+		"too many changes": {&holder{}, device.Message{HandIn: &commit.HandIn{Device: 1, Changes: changes}}, wire.ErrDecode},
 	} {
 		c.holder.holds = &Holds{}
-		require.ErrorIs(t, c.holder.hear(c.message.Append(nil)), errEager, name)
+		require.ErrorIs(t, c.holder.hear(c.message.Append(nil)), c.err, name)
 	}
 }
 

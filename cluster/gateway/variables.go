@@ -111,8 +111,10 @@ func (t replicas) Request(ctx context.Context, to view.SiloID, payload []byte) (
 		c.others = append(c.others, string(to))
 		return nil, errNotChosen
 	}
-	if to == t.silo.Self {
-		return t.silo.ServeVariables(ctx, payload)
-	}
-	return t.Transport.Request(ctx, to, payload)
+	return inRoom(ctx, payload, t.silo.MaxMessage, func() ([]byte, error) {
+		if to == t.silo.Self {
+			return t.silo.ServeVariables(ctx, payload)
+		}
+		return t.Transport.Request(ctx, to, payload)
+	})
 }

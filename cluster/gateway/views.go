@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -154,6 +155,9 @@ func (p *Views) Attach(g *Guest) (detach func()) {
 	guest := &viewGuest{Guest: g, part: p, life: life, subscriptions: map[string]*viewSubscription{}}
 	g.Session.Handle(session.ServiceViews, func(ctx context.Context, b []byte) ([]byte, error) {
 		m, err := exchange.Decode(b)
+		if err == nil && m.Type.Carries() {
+			err = session.Reserve(ctx, math.MaxInt)
+		}
 		if err == nil {
 			m, err = guest.serve(ctx, m)
 		}

@@ -134,6 +134,9 @@ type Config struct {
 	// all encoded. It must be the same on all nodes. Each connection holds more memory if it is larger. Default 1
 	// MiB.
 	MaxMessage int
+	// MaxKey is the largest size in bytes of the key of a grain that a client or a device calls. Code that runs in a silo may
+	// use longer keys. Default 32 KiB.
+	MaxKey int
 	// Connections is how many connections others may have to this silo. More are refused, and an eighth is reserved
 	// for silos. Each silo has four. A client has one or two, and up to four while it follows views. Default 4,096.
 	Connections int
@@ -209,6 +212,9 @@ func (c Config) withDefaults() Config {
 	if c.MaxMessage <= 0 {
 		c.MaxMessage = 1 << 20
 	}
+	if c.MaxKey <= 0 {
+		c.MaxKey = 32 << 10
+	}
 	if c.IdleAfter <= 0 {
 		c.IdleAfter = 10 * time.Minute
 	}
@@ -250,7 +256,7 @@ func (c Config) inMemory() Config {
 
 // check refuses what cannot work, before anything is opened.
 func (c Config) check() error {
-	for field, negative := range map[string]bool{"MaxMessage": c.MaxMessage < 0, "Connections": c.Connections < 0, "PeerCalls": c.PeerCalls < 0, "Queue": c.Queue < 0, "Calls": c.Calls < 0, "CallBytes": c.CallBytes < 0, "IdleAfter": c.IdleAfter < 0, "ReaderPause": c.ReaderPause < 0, "Silence": c.Silence < 0, "Lease": c.Lease < 0, "DiskTimeout": c.DiskTimeout < 0, "Forget": c.Forget < 0, "Expect": c.Expect < 0} {
+	for field, negative := range map[string]bool{"MaxMessage": c.MaxMessage < 0, "MaxKey": c.MaxKey < 0, "Connections": c.Connections < 0, "PeerCalls": c.PeerCalls < 0, "Queue": c.Queue < 0, "Calls": c.Calls < 0, "CallBytes": c.CallBytes < 0, "IdleAfter": c.IdleAfter < 0, "ReaderPause": c.ReaderPause < 0, "Silence": c.Silence < 0, "Lease": c.Lease < 0, "DiskTimeout": c.DiskTimeout < 0, "Forget": c.Forget < 0, "Expect": c.Expect < 0} {
 		if negative {
 			return &ConfigError{field, "is negative. Leave it out for the default"}
 		}

@@ -55,7 +55,7 @@ func (s *run) edgeParts() []gateway.Part {
 // edgeClients returns the part that makes the calls and blocks of guests. It asks what is asked about other clients.
 func (s *run) edgeClients() *gateway.Clients {
 	return gateway.NewClients(gateway.Silo{
-		Self: s.id, Views: s.views, Kinds: s.kinds, MaxMessage: s.config.MaxMessage,
+		Self: s.id, Views: s.views, Kinds: s.kinds, MaxMessage: s.config.MaxMessage, MaxKey: s.config.MaxKey,
 		Router: s.grains.Router, Blocks: s.blocks, Observers: &s.observers,
 		Replicas:  link.Transport{Peers: s.peers.With(link.ServiceVariables)},
 		ServeCall: s.grains.Serve, MayUse: s.mayUse, MayAsk: s.mayAsk,

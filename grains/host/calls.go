@@ -289,6 +289,9 @@ func (h *Host) answer(ctx context.Context, payload []byte, client *Client) ([]by
 	if err := req.Decode(payload); err != nil {
 		return nil, fmt.Errorf("a call: %w", err)
 	}
+	if refusal := h.longKey(req, client); refusal != nil {
+		return refusal.Append(nil), nil
+	}
 	originate(req, client)
 	ctx = wire.WithValues(ctx, req.Values)
 	if req.Background != nil {

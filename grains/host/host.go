@@ -100,6 +100,8 @@ type Config struct {
 	Observers wire.ObserverHost
 	// Limit is the most that a reply may measure.
 	Limit int
+	// MaxKey bounds the keys that clients call, in bytes. Zero: no limit.
+	MaxKey int
 	// IdleAfter is how long an activation is kept without calls, where its kind says nothing. Default 10
 	// minutes.
 	IdleAfter time.Duration

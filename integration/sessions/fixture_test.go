@@ -56,6 +56,10 @@ func token(s string) func(context.Context) (string, error) {
 func shared() []grains.Kind { return slices.Concat(Shared(), bank.Shared()) }
 
 func start(t *testing.T, n int, config silo.Config) *fixture {
+	return startOn(t, silo.NewNetwork(), n, config)
+}
+
+func startOn(t *testing.T, network *silo.Network, n int, config silo.Config) *fixture {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	t.Cleanup(cancel)
 	f := &fixture{t: t, ctx: ctx, silos: make([]*silo.Silo, n)}
@@ -63,7 +67,7 @@ func start(t *testing.T, n int, config silo.Config) *fixture {
 	for i := range n {
 		addrs = append(addrs, fmt.Sprintf("silo-%d:7000", i))
 	}
-	config.Network, config.Join, config.Logger = silo.NewNetwork(), strings.Join(addrs, ","), quiet
+	config.Network, config.Join, config.Logger = network, strings.Join(addrs, ","), quiet
 	config.Grains = slices.Concat(bank.Grains(), Grains(func(ctx context.Context, method string) {
 		if probe := f.probe.Load(); probe != nil {
 			(*probe)(ctx, method)

@@ -232,6 +232,14 @@ func (r *Receipt) Append(b []byte) []byte {
 
 // DecodeReceipt is the inverse of [Receipt.Append].
 func DecodeReceipt(b []byte) (r Receipt, err error) {
+	refusals := 0
+	_ = eachField(b, func(n protowire.Number, f field) error { // Peers send receipts too: the lists get their room at once.
+		if n == 6 && len(f.bytes) > 0 {
+			refusals++
+		}
+		return nil
+	})
+	r.Refusals = slices.Grow(r.Refusals, refusals)
 	err = eachField(b, func(n protowire.Number, f field) (err error) {
 		switch n {
 		case 1:
@@ -255,6 +263,14 @@ func DecodeReceipt(b []byte) (r Receipt, err error) {
 }
 
 func (r *Receipt) decodeFolds(b []byte) error {
+	if r.Newest.Last > 0 {
+		return fmt.Errorf("%w: two lists of folds", errMalformed)
+	}
+	numbers := 0
+	for _, c := range b { // the last byte of each is less than 0x80
+		numbers += int(^c >> 7)
+	}
+	r.Folds = slices.Grow(r.Folds, max(0, numbers/3-1))
 	for len(b) > 0 {
 		var v [3]uint64
 		for i := range v {
@@ -293,6 +309,9 @@ func (r *Receipt) decodeRefusal(b []byte) error {
 		}
 		return err
 	})
+	if err == nil && one.First == 0 {
+		return fmt.Errorf("%w: a refusal of no change", errMalformed)
+	}
 	r.Refusals = append(r.Refusals, one)
 	return err
 }

@@ -18,6 +18,7 @@ package exchange
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -37,6 +38,9 @@ const (
 	Leave
 	Page
 )
+
+// Carries says whether the answer to a request may have elements of the view.
+func (t Type) Carries() bool { return t == Compare || t == Piece || t == Since || t == Page }
 
 // State describes the silo's copy of a view at one moment.
 type State struct {
@@ -125,10 +129,26 @@ func (m *Message) Encode() (b []byte) {
 // maxEntries bounds the entries of a page. It is dataflow.MaxPage.
 const maxEntries = 10_000
 
+// maxView bounds the name of a view, in bytes.
+const maxView = 8 << 10
+
 // Decode reads a message, which aliases b. The error is a wire.ErrDecode.
 func Decode(b []byte) (*Message, error) {
-	m := &Message{}
-	if err := wire.EachField(b, m.field); err != nil {
+	m, entries := &Message{}, 0
+	err := wire.EachField(b, func(f wire.Field) error {
+		if f.Number == fieldEntry {
+			entries++
+		}
+		if entries > maxEntries {
+			return f.Errorf("more than %d entries", maxEntries)
+		}
+		return nil
+	})
+	if err == nil {
+		m.Entries = slices.Grow(m.Entries, entries)
+		err = wire.EachField(b, m.field)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("a message about a view: %w", &wire.DecodeFailure{Err: err})
 	}
 	return m, nil
@@ -137,7 +157,9 @@ func Decode(b []byte) (*Message, error) {
 func (m *Message) field(f wire.Field) (err error) {
 	switch f.Number {
 	case fieldView:
-		m.View, err = f.String()
+		if m.View, err = f.String(); len(m.View) > maxView {
+			return f.Errorf("the name of the view has more than %d bytes", maxView)
+		}
 	case fieldBatch:
 		m.Batch, err = f.Bytes()
 	case fieldDrop:
@@ -147,9 +169,6 @@ func (m *Message) field(f wire.Field) (err error) {
 			return Cell{binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint32(b[8:])}
 		})
 	case fieldEntry:
-		if len(m.Entries) == maxEntries {
-			return f.Errorf("more than %d entries", maxEntries)
-		}
 		var entry []byte
 		entry, err = f.Bytes()
 		m.Entries = append(m.Entries, entry)
@@ -166,6 +185,9 @@ func (m *Message) field(f wire.Field) (err error) {
 	case fieldBuilds:
 		m.Builds, err = f.Bool()
 	case fieldFailure:
+		if m.Failure != nil {
+			return f.Errorf("two failures")
+		}
 		m.Failure, err = wire.DecodeOperatorError(f)
 	default:
 		if f.Number > 0 && f.Number < fieldView {

@@ -8,6 +8,9 @@ package protocol
 
 import (
 	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -118,7 +121,7 @@ func DecodeRequest(b []byte) (*Request, error) {
 		case 1:
 			r.Op, err = wire.DecodeUint[Op](f)
 		case 2:
-			kind, err = f.String()
+			kind, err = nameOf(f)
 		case 3:
 			key, err = f.String()
 		case 4:
@@ -136,7 +139,7 @@ func DecodeRequest(b []byte) (*Request, error) {
 		case 10:
 			r.Method.Number, err = wire.DecodeUint[uint32](f)
 		case 11:
-			r.Method.Name, err = f.String()
+			r.Method.Name, err = nameOf(f)
 		case 12:
 			r.Method.ReadOnly, err = f.Bool()
 		case 13:
@@ -144,9 +147,14 @@ func DecodeRequest(b []byte) (*Request, error) {
 		case 14:
 			r.Method.OneWay, err = f.Bool()
 		case 15:
-			r.Method.Of = new(wire.Interface)
+			if r.Method.Of == nil {
+				r.Method.Of = new(wire.Interface)
+			}
 			*r.Method.Of, err = wire.DecodeInterface(f)
 		case 16:
+			if r.Values != nil {
+				return f.Errorf("two lists of values")
+			}
 			r.Values, err = wire.DecodeValues(f)
 		case 17:
 			r.Level, err = wire.DecodeUint[wire.Level](f)
@@ -161,15 +169,15 @@ func DecodeRequest(b []byte) (*Request, error) {
 		case 22:
 			r.Number, err = f.Uint()
 		case 23:
-			r.Once, err = f.String()
+			r.Once, err = nameOf(f)
 		case 24:
-			r.Silo, err = f.String()
+			r.Silo, err = nameOf(f)
 		case 25:
-			r.Only, err = f.String()
+			r.Only, err = nameOf(f)
 		case 26:
 			r.Observer, err = f.Uint()
 		case 27:
-			r.Key, err = f.String()
+			r.Key, err = nameOf(f)
 		}
 		return err
 	})
@@ -178,6 +186,28 @@ func DecodeRequest(b []byte) (*Request, error) {
 	}
 	r.To = wire.NewID(kind, key)
 	return r, nil
+}
+
+// maxName bounds each name in a request but the key, in bytes. The silo has its own limit for keys.
+const maxName = 1 << 10
+
+func nameOf(f wire.Field) (string, error) {
+	b, err := f.Bytes()
+	if len(b) > maxName {
+		return "", f.Errorf("a name of %d bytes, of %d at most", len(b), maxName)
+	}
+	return string(b), err
+}
+
+// count returns how often a field comes in a message, so that its list gets its room at once.
+func count(b []byte, number protowire.Number) (n int) {
+	_ = wire.EachField(b, func(f wire.Field) error { // The decoder meets the same error.
+		if f.Number == number {
+			n++
+		}
+		return nil
+	})
+	return n
 }
 
 // Status says what a reply holds. The numbers travel.
@@ -239,12 +269,16 @@ func appendRaw[T string | []byte](b []byte, v T) []byte { return append(b, v...)
 // DecodeReply decodes a reply. The error is a wire.ErrDecode and a wire.ErrUnknown.
 func DecodeReply(b []byte) (*Reply, error) {
 	r := new(Reply)
+	r.Novelties, r.Texts = slices.Grow(r.Novelties, count(b, 6)), slices.Grow(r.Texts, count(b, 8))
 	err := wire.EachField(b, func(f wire.Field) (err error) {
 		var m []byte
 		switch f.Number {
 		case 1:
 			r.Status, err = wire.DecodeUint[Status](f)
 		case 2:
+			if r.Error != nil {
+				return f.Errorf("two errors")
+			}
 			m, err = f.Bytes()
 			r.Error = wire.DecodeError(m, refusals)
 		case 3:

@@ -1,6 +1,8 @@
 package protocol
 
 import (
+	"slices"
+
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -42,6 +44,7 @@ func appendNotEverywhere(b []byte, e *wire.NotEverywhere) []byte {
 
 func decodeNotEverywhere(b []byte) (*wire.NotEverywhere, error) {
 	e := new(wire.NotEverywhere)
+	e.Silos = slices.Grow(e.Silos, count(b, 2))
 	return e, wire.EachField(b, func(f wire.Field) (err error) {
 		switch f.Number {
 		case 1:

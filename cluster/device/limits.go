@@ -1,0 +1,81 @@
+package device
+
+import (
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Neither silos nor peers trust a device. Its lists are counted before they are decoded, so that a message takes memory in
+// proportion to its bytes. Each limit is what the machine sends at most.
+
+// ofSilo has a bit for each field of a Message that only a silo sends.
+const ofSilo uint64 = 1<<4 | 1<<5 | 1<<6 | 1<<7 | 1<<8 | 1<<9 | 1<<20
+
+// list is the limit of a repeated field.
+type list struct {
+	number protowire.Number
+	what   string
+	most   int // elements
+	least  int // bytes of each
+}
+
+var (
+	releases      = list{3, "variables to release", MaxWants, 0}
+	peerCounts    = list{11, "counts", MaxWants, 0}
+	peerPrunes    = list{15, "prunes", MaxWants, 0}
+	fetchWants    = list{3, "variables in a fetch", MaxWants, 0}
+	handInChanges = list{6, "changes in a hand-in", MaxChanges, 0}
+	shareDeltas   = list{2, "deltas in a share", MaxWants, 0}
+	shareChanges  = list{7, "changes in a share", batchBytes/new(commit.Change).Size() + 1, 0}
+	// A variable has a receipt for each opening that has written it. The name of an opening has ten bytes.
+	shareReceipts = list{6, "receipts", 1 << 20, 10}
+)
+
+// count returns how many elements a message has.
+func (l list) count(b []byte) (n int, err error) {
+	err = wire.EachField(b, func(f wire.Field) error {
+		if f.Number != l.number {
+			return nil
+		}
+		if n++; n > l.most {
+			return f.Errorf("more than %d %s", l.most, l.what)
+		}
+		element, err := f.Bytes()
+		if err == nil && len(element) < l.least {
+			return f.Errorf("one of the %s has only %d bytes", l.what, len(element))
+		}
+		return err
+	})
+	return n, err
+}
+
+// roomFor makes room for the elements that a message has.
+func roomFor[T any](all *[]T, b []byte, l list) error {
+	n, err := l.count(b)
+	if err == nil {
+		*all = slices.Grow(*all, n)
+	}
+	return err
+}
+
+func nameBytes(id wire.ID) int { return len(id.Kind()) + len(id.Key()) }
+
+// decodeHandIn bounds the names too. A name travels once for many changes, and the answer may repeat it for each.
+func decodeHandIn(b []byte) (h commit.HandIn, err error) {
+	if _, err = handInChanges.count(b); err == nil {
+		h, err = commit.DecodeHandIn(b)
+	}
+	names := 0
+	for i := 0; i < len(h.Changes) && err == nil; i++ {
+		n := nameBytes(h.Changes[i].Variable)
+		if names += n; n > maxName || names > batchBytes {
+			err = fmt.Errorf("the name of a variable has more than %d bytes, or those of a hand-in more than %d", maxName, batchBytes)
+		}
+	}
+	return h, err
+}

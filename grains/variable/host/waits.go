@@ -1,0 +1,7 @@
+package host
+
+// Waits says whether a request waits for the next change of a variable.
+func Waits(payload []byte) bool {
+	r, err := decodeRequest(payload)
+	return err == nil && r.op == opTail
+}
