@@ -282,6 +282,9 @@ func DecodeBoundedCounter(b []byte) (*BoundedCounter, error) {
 		last = in.actor(last)
 		row := in.boundedRow(last)
 		r.inner(&in)
+		if len(c.rows)+len(row) > max(cap(c.rows), shortList) {
+			c.rows = slices.Grow(c.rows, len(row)+r.ahead(func(row []byte) int { return varints(row)/2 - 1 }))
+		}
 		for _, a := range row {
 			c.rows = append(c.rows, a)
 			c.count(a.number, a.n)
@@ -325,7 +328,7 @@ func (r *reader) boundedRow(a Actor) (row tally) {
 			r.unknown()
 		}
 		if r.err == nil {
-			row = append(row, amount{k, n})
+			row = push(r, row, amount{k, n}, 4)
 		}
 	}
 	if len(row) == 0 {

@@ -224,7 +224,7 @@ func DecodeCounter(b []byte) (*Counter, error) {
 			in.fail("a row without counts")
 		}
 		if r.inner(&in); r.err == nil {
-			c.rows = append(c.rows, counterRow{last, row})
+			c.rows = push(&r, c.rows, counterRow{last, row}, 4)
 			c.sum += row.P - row.N
 		}
 	}

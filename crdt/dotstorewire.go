@@ -89,7 +89,7 @@ func readDotRow[V any](r *reader, last Actor, codec Codec[V], put func(Dot, V)) 
 	if len(packed.b) == 0 {
 		r.fail("no live dots")
 	}
-	var counters []uint64
+	counters := make([]uint64, 0, varints(packed.b))
 	var c uint64
 	for packed.err == nil && packed.off < len(packed.b) {
 		if c = packed.sum(packed.sum(c, packed.varint()), 1); packed.err == nil {

@@ -164,7 +164,7 @@ func DecodeGCounter(b []byte) (*GCounter, error) {
 			in.fail("a row without a count")
 		}
 		if r.inner(&in); r.err == nil {
-			c.rows = append(c.rows, amount{number{of: last}, n})
+			c.rows = push(&r, c.rows, amount{number{of: last}, n}, 4)
 			c.sum.add(n)
 		}
 	}

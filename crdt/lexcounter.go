@@ -215,7 +215,7 @@ func DecodeLexCounter(b []byte) (*LexCounter, error) {
 			in.fail("a row without counts")
 		}
 		if r.inner(&in); r.err == nil {
-			c.rows = append(c.rows, lexRow{last, row})
+			c.rows = push(&r, c.rows, lexRow{last, row}, 4)
 			c.sum += uint64(row.V)
 		}
 	}

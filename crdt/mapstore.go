@@ -216,6 +216,9 @@ func (s *MapStore[K, S]) readEntry(r *reader, last []byte, keys Codec[K], values
 		r.fail("a key without dots")
 		return raw, dots
 	}
+	if n := v.NumDots(); len(dots)+n > cap(dots) {
+		dots = slices.Grow(dots, max(n, len(dots)))
+	}
 	for d := range v.Dots() {
 		dots = append(dots, pair[K]{d, k.v})
 		s.keys.note(d, k.as)

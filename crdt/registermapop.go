@@ -115,9 +115,9 @@ func DecodeRegisterMapOp[K comparable, V any](b []byte, keys Codec[K], values Co
 		r.inner(&in)
 		switch r.num {
 		case 2:
-			op.Set = append(op.Set, e)
+			op.Set = push(&r, op.Set, e, 4)
 		case 3:
-			op.Remove = append(op.Remove, RegisterMapRemove[K]{e.Key, e.Timestamp})
+			op.Remove = push(&r, op.Remove, RegisterMapRemove[K]{e.Key, e.Timestamp}, 2)
 		default:
 			r.unknown()
 		}

@@ -195,6 +195,9 @@ func DecodeResetCounter(b []byte) (*ResetCounter, error) {
 				break
 			}
 			if n := in.uint(); in.err == nil {
+				if outgrown(len(c.rows), cap(c.rows)) {
+					c.rows = slices.Grow(c.rows, 1+varints(in.b[in.off:])/2+r.ahead(func(row []byte) int { return varints(row)/2 - 1 }))
+				}
 				c.rows = append(c.rows, amount{number{last, uint64(in.num) - 2}, n})
 			}
 		}
@@ -324,7 +327,7 @@ func DecodeResetCounterOp(b []byte) (ResetCounterOp, error) {
 			if r.inner(&in); !op.Reset {
 				r.fail("something observed and no reset")
 			}
-			op.Observed = append(op.Observed, ObservedRow{last, row})
+			op.Observed = push(&r, op.Observed, ObservedRow{last, row}, 4)
 		default:
 			r.unknown()
 		}

@@ -137,9 +137,9 @@ func DecodeSetOp[E comparable](b []byte, codec Codec[E]) (SetOp[E], error) {
 			if err != nil {
 				r.failWith(err, "element")
 			} else if r.num == 2 {
-				op.Add = append(op.Add, e)
+				op.Add = push(&r, op.Add, e, 0)
 			} else {
-				op.Remove = append(op.Remove, e)
+				op.Remove = push(&r, op.Remove, e, 0)
 			}
 		case 4:
 			op.Observed = r.dots(op.Observed)
@@ -206,6 +206,9 @@ func (r *reader) dots(dots []Dot) []Dot {
 	var c uint64
 	for packed.err == nil && packed.off < len(packed.b) {
 		if c = packed.sum(packed.sum(c, packed.varint()), 1); packed.err == nil {
+			if outgrown(len(dots), cap(dots)) {
+				dots = slices.Grow(dots, 1+varints(packed.b[packed.off:])+r.ahead(func(row []byte) int { return varints(row) - rowHead }))
+			}
 			dots = append(dots, Dot{a, c})
 		}
 	}

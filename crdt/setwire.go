@@ -148,6 +148,10 @@ func decodeSetRow[E comparable](s *Set[E], r *reader, last Actor, codec Codec[E]
 	if len(packed.b) == 0 {
 		r.fail("no live dots")
 	}
+	if varints(packed.b) > (len(r.b)-r.off)/2 { // an element takes two bytes at least
+		r.fail("fewer elements than dots")
+		return a
+	}
 	at := len(s.live.flat())
 	var c uint64
 	for packed.err == nil && packed.off < len(packed.b) {

@@ -2,6 +2,7 @@ package crdt
 
 import (
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 )
@@ -151,6 +152,41 @@ func (r *reader) fixed64() uint64 {
 	r.off += n
 	return v
 }
+
+// ahead adds up what count says of each field that follows the one just read and has its number.
+func (r *reader) ahead(count func(content []byte) int) (n int) {
+	for in := *r; in.next(r.num) && in.num == r.num; {
+		if content := in.bytes(); in.err == nil {
+			n += max(0, count(content))
+		}
+	}
+	return n
+}
+
+// shortList is the length up to which a list that is decoded grows as usual. A longer one gets all its room at once, because
+// growing by a quarter would allocate five times its size.
+const shortList = 8
+
+func outgrown(length, room int) bool { return length == room && length >= shortList }
+
+// push appends the element of the field just read. Each has so many bytes at least.
+func push[T any](r *reader, list []T, one T, least int) []T {
+	if outgrown(len(list), cap(list)) {
+		list = slices.Grow(list, 1+r.ahead(func(content []byte) int { return min(1, len(content)+1-least) }))
+	}
+	return append(list, one)
+}
+
+// varints counts those of b. The last byte of each is less than 0x80.
+func varints(b []byte) (n int) {
+	for _, c := range b {
+		n += int(^c >> 7)
+	}
+	return n
+}
+
+// rowHead is how many varints a row has before its packed numbers: two tags, the actor and a length.
+const rowHead = 4
 
 func (r *reader) unknown() { r.fail("unknown field %d", r.num) }
 

@@ -127,6 +127,9 @@ func decodeCallError(b []byte, t *ErrorTable, depth int) (e *CallError, own bool
 		case callDetail:
 			e.Detail, err = f.String()
 		case callCause:
+			if e.Cause != nil {
+				return f.Errorf("two causes")
+			}
 			var m []byte
 			if m, err = f.Bytes(); err == nil {
 				e.Cause = decodeError(m, t, depth+1)

@@ -417,10 +417,13 @@ func ReadError(r *Reader, t *ErrorTable) error {
 }
 
 // Room returns s with room for the element that the field at hand is. It makes room for those of the fields that
-// follow at once, within a small multiple of their bytes.
+// follow at once, within a small multiple of their bytes. A list that outgrows that gets room for all the rest.
 func Room[S ~[]T, T any](r *Reader, s S) S {
 	if len(s) < cap(s) {
 		return s
+	}
+	if len(s) >= 8 {
+		return slices.Grow(s, r.rest())
 	}
 	var none T
 	limit := max(4, 4*(len(r.b)-r.start)/max(1, int(unsafe.Sizeof(none))))
@@ -448,6 +451,20 @@ func (r *Reader) run(limit int) int {
 		b = next
 	}
 	return max(1, limit)
+}
+
+// rest counts the field at hand, which is not read yet, and all later ones of its tag.
+func (r *Reader) rest() (n int) {
+	for b := r.b[r.start:]; len(b) > 0; {
+		number, typ, size := protowire.ConsumeField(b)
+		if size < 0 {
+			break
+		}
+		if b = b[size:]; protowire.EncodeTag(number, typ) == r.tag {
+			n++
+		}
+	}
+	return max(1, n)
 }
 
 // ReadMap reads one entry into m, which it makes where it is nil; of entries with one key the last counts.
