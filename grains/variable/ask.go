@@ -48,7 +48,14 @@ func (t *typed[L, O]) Answer(state wire.Object, asked []byte) (answer []byte, ok
 	}
 	var q uint64
 	var mask string
-	var arguments [][]byte
+	count := 0
+	_ = wire.EachField(asked, func(f wire.Field) error { // The next pass meets the same error.
+		if f.Number == 2 {
+			count++
+		}
+		return nil
+	})
+	arguments := make([][]byte, 0, count)
 	err := wire.EachField(asked, func(f wire.Field) (err error) {
 		switch f.Number {
 		case 1:
@@ -126,6 +133,9 @@ type collection[E any] interface {
 	Len() int
 }
 
+// maxTranslated is how many elements of another build a set looks up for one question. For more, the state is sent.
+const maxTranslated = 4096
+
 // setAnswers are the answers of a set, whose method Encoded is encoded.
 func setAnswers[L collection[E], E comparable, T interface{ All() iter.Seq[string] }](sees *sight[E], encoded func(L, wire.Codec[E], ...string) T) answers[L] {
 	return func(set L, q question, arguments [][]byte, mask string) ([]byte, error) {
@@ -133,7 +143,7 @@ func setAnswers[L collection[E], E comparable, T interface{ All() iter.Seq[strin
 		switch {
 		case q == askLen && same: // another build counts by itself
 			return lengths.Append(nil, set.Len()), nil
-		case q != askHeld:
+		case q != askHeld || !same && len(arguments) > maxTranslated:
 			return nil, errUnasked
 		}
 		held := make([]byte, len(arguments))

@@ -201,7 +201,7 @@ func newMapLattice[K, V comparable](key wire.Codec[K], value wire.Codec[V]) *map
 				removed, mask := unmarked(removed)
 				part := m.Encoded(key, value, sees.among(mask, slices.Concat(set, removed))...)
 				if op.Remove = op.Remove[:len(removed)]; len(removed) > 0 {
-					meant := sees.meant(mask, liveKeys(part), removed)
+					meant := eachOnce(sees.meant(mask, liveKeys(part), removed))
 					for _, e := range op.Remove {
 						for _, other := range meant(e.Key) {
 							if other != e.Key {

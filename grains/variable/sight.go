@@ -22,6 +22,8 @@ const (
 	maskField = protowire.MaxValidNumber
 	// maskGap is after how many unused numbers the search for fields ends, and maskDepth how deep it goes.
 	maskGap, maskDepth = 128, 8
+	// maxMask bounds a mask, in bytes. That is thousands of fields. A longer one counts as none.
+	maxMask = 16 << 10
 )
 
 // sight is how this build reads the elements or keys of a variable.
@@ -77,44 +79,69 @@ func probe[E comparable](codec wire.Codec[E], path []protowire.Number) (mask []b
 	return mask
 }
 
+// masked is a mask that is decoded: its fields, each with the mask of its struct, or nil.
+type masked map[protowire.Number]masked
+
+func decodeMask(mask []byte, depth int) masked {
+	known := masked{}
+	_ = wire.EachField(mask, func(f wire.Field) error { // a broken mask ends early
+		known[f.Number] = nil
+		if inner, err := f.Bytes(); err == nil && depth < maskDepth {
+			known[f.Number] = decodeMask(inner, depth+1)
+		}
+		return nil
+	})
+	return known
+}
+
 // project returns the fields of an encoding that a mask has, by their numbers. Bytes that are no message stay as they are.
-func project(encoded, mask []byte, depth int) []byte {
-	known := map[protowire.Number]wire.Field{}
-	_ = wire.EachField(mask, func(f wire.Field) error { known[f.Number] = f; return nil }) // a broken mask ends early
-	type field struct {
-		number protowire.Number
-		bytes  []byte
-	}
-	var fields []field
+func project(encoded []byte, known masked) []byte {
+	out, last, ordered := make([]byte, 0, len(encoded)), protowire.Number(0), true
 	for rest := encoded; len(rest) > 0; {
 		number, typ, size := protowire.ConsumeField(rest)
 		if size < 0 {
 			return encoded
 		}
 		b := rest[:size]
-		rest = rest[size:]
-		if inner, err := known[number].Bytes(); err == nil && typ == protowire.BytesType && depth < maskDepth {
+		switch rest = rest[size:]; {
+		case known[number] != nil && typ == protowire.BytesType:
 			_, _, tag := protowire.ConsumeTag(b)
 			value, _ := protowire.ConsumeBytes(b[tag:])
-			b = wire.AppendBytes(nil, number, project(value, inner, depth+1))
+			out = wire.AppendBytes(out, number, project(value, known[number]))
+		case has(known, number) || has(known, maskField):
+			out = append(out, b...)
+		default:
+			continue
 		}
-		if has(known, number) || has(known, maskField) {
-			at := len(fields)
-			for at > 0 && fields[at-1].number > number {
-				at--
-			}
-			fields = slices.Insert(fields, at, field{number, b})
-		}
+		last, ordered = number, ordered && number >= last
 	}
-	var out []byte
-	for _, f := range fields {
-		out = append(out, f.bytes...)
+	if ordered {
+		return out
+	}
+	return sortedFields(out)
+}
+
+// sortedFields returns a message with its fields in the order of their numbers.
+func sortedFields(b []byte) []byte {
+	places := make([]uint64, 0, len(b)/2) // the number of each, and its offset
+	for at := 0; at < len(b); {
+		number, _, size := protowire.ConsumeField(b[at:])
+		places, at = append(places, uint64(number)<<32|uint64(at)), at+size
+	}
+	slices.Sort(places)
+	out := make([]byte, 0, len(b))
+	for _, place := range places {
+		field := b[uint32(place):]
+		_, _, size := protowire.ConsumeField(field)
+		out = append(out, field[:size]...)
 	}
 	return out
 }
 
 // differs says whether the caller with a mask tells other elements apart than this build. Earlier releases send no mask.
-func (s *sight[E]) differs(mask string) bool { return !s.scalar && mask != "" && mask != s.mask() }
+func (s *sight[E]) differs(mask string) bool {
+	return !s.scalar && mask != "" && len(mask) <= maxMask && mask != s.mask()
+}
 
 // among returns what to give to a state's Encoded, to find all that a caller means by some encodings. Nil asks for all.
 func (s *sight[E]) among(mask string, encodings []string) []string {
@@ -126,10 +153,13 @@ func (s *sight[E]) among(mask string, encodings []string) []string {
 
 // meant returns a function that says which of the held encodings a caller means by one of its own.
 func (s *sight[E]) meant(mask string, held iter.Seq[string], wanted []string) func(string) []string {
-	differs := s.differs(mask)
+	var theirs masked
+	if s.differs(mask) {
+		theirs = decodeMask([]byte(mask), 0)
+	}
 	name := func(encoded string) string {
-		if differs {
-			return string(project([]byte(encoded), []byte(mask), 0))
+		if theirs != nil {
+			return string(project([]byte(encoded), theirs))
 		}
 		if e, err := s.codec.Decode([]byte(encoded)); err == nil {
 			return string(s.codec.Append(nil, e))
@@ -148,6 +178,20 @@ func (s *sight[E]) meant(mask string, held iter.Seq[string], wanted []string) fu
 	return func(b string) []string { return found[name(b)] }
 }
 
+// eachOnce makes a function of meant answer only once with the same encodings. A caller may repeat an element many times, and
+// mean the whole state by it.
+func eachOnce(meant func(string) []string) func(string) []string {
+	told := map[string]bool{}
+	return func(b string) []string {
+		all := meant(b)
+		if len(all) == 0 || told[all[0]] {
+			return nil
+		}
+		told[all[0]] = true
+		return all
+	}
+}
+
 // widened returns the encodings to remove, and after them all others that the caller means by them.
 func (s *sight[E]) widened(mask string, held iter.Seq[string], removes []string) []string {
 	others := len(removes) > 8 // as a rule there are none, which a few comparisons show
@@ -159,7 +203,7 @@ func (s *sight[E]) widened(mask string, held iter.Seq[string], removes []string)
 	if !others || len(removes) == 0 {
 		return removes
 	}
-	all, meant := slices.Clone(removes), s.meant(mask, held, removes)
+	all, meant := slices.Clone(removes), eachOnce(s.meant(mask, held, removes))
 	for _, b := range removes {
 		for _, other := range meant(b) {
 			if other != b {
