@@ -25,6 +25,7 @@ var house = []struct {
 	// Applications import these.
 	{path: "crdt/internal/seeds"}, // for tests
 	{path: "crdt/internal/order", wasm: true},
+	{path: "crdt/decodetest"}, // for tests
 	{path: "crdt", wasm: true},
 	{path: "crdt/flow", wasm: true},
 	{path: "crdt/crdttest"}, // for tests: testify comes with it
@@ -152,6 +153,7 @@ var house = []struct {
 	{path: "integration/sagas"},
 	{path: "integration/flows"},
 	{path: "integration/sessions"},
+	{path: "integration/decoders"},
 	{path: "integration/edges"},
 	{path: "integration/streams"},
 	{path: "integration/internal/encoders/mixed"},

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/crdt/decodetest"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -341,5 +343,27 @@ func FuzzFrames(f *testing.F) {
 				require.LessOrEqual(t, uint64(len(m.data)), a.limit)
 			}
 		}
+	})
+}
+
+func FuzzMemoryOfFrames(f *testing.F) {
+	frames := func(b []byte) {
+		a := assembler{limit: 1 << 20}
+		for frame := range slices.Chunk(b, MaxFrame) {
+			if a.take(frame, func(head, []byte) error { return nil }) != nil {
+				return
+			}
+		}
+	}
+	long := appendChunk(nil, head{kind: kindRequest, size: 1 << 20}, []byte{1, 2})
+	long = append(long, bytes.Repeat(appendChunk(nil, head{}, []byte{1, 2}), 4000)...)
+	decodetest.Fuzz(f, []decodetest.Decoder{
+		{Name: "frames", Decode: frames, Seeds: [][]byte{
+			appendChunk(nil, head{kind: kindNotify, size: 1 << 20}, []byte{1}), long,
+			bytes.Repeat(appendChunk(nil, head{kind: kindNotify, size: 2}, []byte{1, 2}), 10_000),
+		}},
+		{Name: "a greeting", Decode: func(b []byte) { _, _ = decodeGreeting(append([]byte(magic), b...)) }, Seeds: [][]byte{
+			greeting{oldest: 1, newest: 1, Hello: Hello{Token: "t", Seen: "s"}}.encode()[len(magic):],
+		}},
 	})
 }
