@@ -69,6 +69,9 @@ func (t *typed[L, O]) Answer(state wire.Object, asked []byte) (answer []byte, ok
 		}
 		return err
 	})
+	if len(mask) > maxMask {
+		return nil, false
+	}
 	if err == nil {
 		answer, err = t.answers(o.state(), question(q), arguments, mask)
 	}

@@ -22,7 +22,7 @@ const (
 	maskField = protowire.MaxValidNumber
 	// maskGap is after how many unused numbers the search for fields ends, and maskDepth how deep it goes.
 	maskGap, maskDepth = 128, 8
-	// maxMask bounds a mask, in bytes. That is thousands of fields. A longer one counts as none.
+	// maxMask bounds the mask of a question, in bytes. That is thousands of fields.
 	maxMask = 16 << 10
 )
 
@@ -94,8 +94,11 @@ func decodeMask(mask []byte, depth int) masked {
 	return known
 }
 
-// project returns the fields of an encoding that a mask has, by their numbers. Bytes that are no message stay as they are.
-func project(encoded []byte, known masked) []byte {
+// project is masked.project for a mask that is used once.
+func project(encoded, mask []byte, depth int) []byte { return decodeMask(mask, depth).project(encoded) }
+
+// project returns the fields of an encoding that the mask has, by their numbers. Bytes that are no message stay as they are.
+func (known masked) project(encoded []byte) []byte {
 	out, last, ordered := make([]byte, 0, len(encoded)), protowire.Number(0), true
 	for rest := encoded; len(rest) > 0; {
 		number, typ, size := protowire.ConsumeField(rest)
@@ -107,7 +110,7 @@ func project(encoded []byte, known masked) []byte {
 		case known[number] != nil && typ == protowire.BytesType:
 			_, _, tag := protowire.ConsumeTag(b)
 			value, _ := protowire.ConsumeBytes(b[tag:])
-			out = wire.AppendBytes(out, number, project(value, known[number]))
+			out = wire.AppendBytes(out, number, known[number].project(value))
 		case has(known, number) || has(known, maskField):
 			out = append(out, b...)
 		default:
@@ -139,9 +142,7 @@ func sortedFields(b []byte) []byte {
 }
 
 // differs says whether the caller with a mask tells other elements apart than this build. Earlier releases send no mask.
-func (s *sight[E]) differs(mask string) bool {
-	return !s.scalar && mask != "" && len(mask) <= maxMask && mask != s.mask()
-}
+func (s *sight[E]) differs(mask string) bool { return !s.scalar && mask != "" && mask != s.mask() }
 
 // among returns what to give to a state's Encoded, to find all that a caller means by some encodings. Nil asks for all.
 func (s *sight[E]) among(mask string, encodings []string) []string {
@@ -159,7 +160,7 @@ func (s *sight[E]) meant(mask string, held iter.Seq[string], wanted []string) fu
 	}
 	name := func(encoded string) string {
 		if theirs != nil {
-			return string(project([]byte(encoded), theirs))
+			return string(theirs.project([]byte(encoded)))
 		}
 		if e, err := s.codec.Decode([]byte(encoded)); err == nil {
 			return string(s.codec.Append(nil, e))

@@ -20,12 +20,11 @@ func TestARemoveNamesEachElementOnce(t *testing.T) {
 	}
 	removes, blind := slices.Repeat(held[:1], 100), string(wire.AppendUint(nil, 9, uint64(1)))
 	require.Equal(t, slices.Concat(removes, held[1:]), sees.widened(blind, slices.Values(held), removes))
-	require.Equal(t, removes, sees.widened(strings.Repeat(blind, maxMask), slices.Values(held), removes), "a mask that is too long counts as none")
 }
 
 func TestProjectionsHaveTheirFieldsInOrder(t *testing.T) {
 	t.Parallel()
-	mask := decodeMask([]byte{1 << 3, 1, 2<<3 | 2, 2, 1 << 3, 1}, 0)
+	mask := []byte{1 << 3, 1, 2<<3 | 2, 2, 1 << 3, 1}
 	encoded := []byte{2<<3 | 2, 4, 2 << 3, 7, 1 << 3, 8, 3 << 3, 9, 1 << 3, 6, 1 << 3, 5}
-	require.Equal(t, []byte{1 << 3, 6, 1 << 3, 5, 2<<3 | 2, 2, 1 << 3, 8}, project(encoded, mask))
+	require.Equal(t, []byte{1 << 3, 6, 1 << 3, 5, 2<<3 | 2, 2, 1 << 3, 8}, project(encoded, mask, 0))
 }

@@ -128,7 +128,11 @@ func ofQuestions(t testing.TB) (all []decodetest.Decoder) {
 	for n := range protowire.Number(3000) {
 		wide = wire.AppendBytes(wide, n+1, narrow)
 	}
-	seeds := [][]byte{question(1, nil), question(1, narrow), question(4, narrow), question(1, wide), question(4, wide)}
+	var huge []byte
+	for n := range protowire.Number(50_000) {
+		huge = wire.AppendBytes(huge, n+1, narrow)
+	}
+	seeds := [][]byte{question(1, huge), question(1, nil), question(1, narrow), question(4, narrow), question(1, wide), question(4, wide)}
 	set, registers, m := crdt.NewSet[point](), crdt.NewRegisterMap(points, points), &crdt.Minter{Actor: 1}
 	for n := range uint64(50) {
 		set.Add(m, point{n, 1})
