@@ -2,7 +2,6 @@ package session
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"runtime/debug"
 	"time"
@@ -141,6 +140,8 @@ var errBusy = fmt.Errorf("the session has too many requests: %w", wire.ErrOverlo
 func (s *Session) admit(h head, data []byte) error {
 	handle, refusal := s.handlers[h.service], s.tooLarge(h)
 	switch {
+	case s.ended:
+		return nil
 	case s.serving[h.id] != nil:
 		return fmt.Errorf("%w: two requests have the number %d", ErrProtocol, h.id)
 	case refusal != nil:
@@ -152,11 +153,11 @@ func (s *Session) admit(h head, data []byte) error {
 	case h.unkept != nil:
 		refusal = h.unkept
 	default:
-		refusal = s.take(len(data))
+		refusal = s.take(len(data) + smallAnswer)
 	}
 	if refusal != nil {
-		if s.refusals++; s.refusals > maxRefusals {
-			return errors.New("requests keep coming, and their answers are not read")
+		if err := s.refusalWaits(); err != nil {
+			return err
 		}
 		s.push(&message{head: head{kind: kindFailure, class: h.class, id: h.id}, data: wire.AppendError(nil, refusal, nil), refusal: true})
 		return nil

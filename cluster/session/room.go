@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -21,8 +22,10 @@ type Budget interface {
 }
 
 const (
-	// smallAnswer is the size up to which an answer is never refused. Config.MaxRequests bounds these.
+	// smallAnswer is what a request takes of the Budget besides its bytes. So an answer of that size is never refused.
 	smallAnswer = 4 << 10
+	// Of the refusals that wait to leave, each beyond freeRefusals takes refusalBytes of the Budget.
+	freeRefusals, refusalBytes = 256, 512
 	// reservations is how many of the largest reservations fill the room.
 	reservations = 16
 	// reservationTime is how long a reservation lasts. A handler that takes longer waits for something, and must not hold
@@ -33,7 +36,7 @@ const (
 // room counts the bytes of answers. Session.mu guards it.
 type room struct {
 	making  int // reserved or kept by handlers
-	unsent  int // in the queues, but for small ones
+	unsent  int // in the queues
 	waiting []*reservation
 	// ahead may go on although the room is full, unless answers wait to leave. So an answer of any size gets made.
 	ahead *served
@@ -190,24 +193,17 @@ func (s *Session) unreserve(r *served) {
 	s.grantWaiting()
 }
 
-// counted is how much of an answer counts while it waits to leave.
-func counted(size int) int {
-	if size <= smallAnswer {
-		return 0
-	}
-	return size
-}
-
 // queueAnswer gives an answer the memory of its request, whose size is given. An answer that needs more than the Budget has
 // becomes a failure. The caller holds mu.
 func (s *Session) queueAnswer(r *served, size int, answer *message) {
-	has, needs := size+r.kept, counted(len(answer.data))
+	has, needs := size+smallAnswer+r.kept, len(answer.data)
 	if s.ended {
 		needs = 0
 	}
 	if err := s.take(needs - has); err != nil {
 		why := fmt.Errorf("there was no memory for the answer of %d bytes (%s): %w", needs, short(wire.WithoutFate(err.Error())), wire.ErrUnknown)
-		answer.kind, answer.data, needs = kindFailure, wire.AppendError(nil, why, nil), 0
+		answer.kind, answer.data = kindFailure, wire.AppendError(nil, why, nil)
+		needs = len(answer.data)
 	}
 	s.give(has - needs)
 	s.held += len(answer.data) - size
@@ -220,7 +216,22 @@ func (s *Session) queueAnswer(r *served, size int, answer *message) {
 	s.push(answer)
 }
 
-// answersLeft notes that so many counted bytes of answers are out of the queues. The caller holds mu.
+// refusalWaits counts a refusal that is queued, or says why the session must end. The caller holds mu.
+func (s *Session) refusalWaits() error {
+	if s.refusals >= maxRefusals || s.refusals >= freeRefusals && s.take(refusalBytes) != nil {
+		return errors.New("requests keep coming, and their answers are not read")
+	}
+	s.refusals++
+	return nil
+}
+
+// refusalsLeft notes that so many refusals are out of the queues. The caller holds mu.
+func (s *Session) refusalsLeft(n int) {
+	s.give(min(n, s.refusals-freeRefusals) * refusalBytes)
+	s.refusals -= n
+}
+
+// answersLeft notes that so many bytes of answers are out of the queues. The caller holds mu.
 func (s *Session) answersLeft(bytes int) {
 	s.room.unsent -= bytes
 	s.give(bytes)

@@ -100,7 +100,7 @@ func TestAnswersAreMadeOnlyAsFastAsTheyAreRead(t *testing.T) {
 				all.Wait()
 				taken, peak := p.look()
 				require.Zero(t, taken)
-				require.LessOrEqual(t, peak, testRoom+queueBytes+c.pages*testPage)
+				require.LessOrEqual(t, peak, testRoom+queueBytes+c.pages*testPage+c.requests*smallAnswer)
 				require.Zero(t, b.room.making+b.room.unsent+len(b.room.waiting))
 			})
 		})
@@ -146,7 +146,7 @@ func TestTheBudgetRefuses(t *testing.T) {
 		require.NotErrorIs(t, err, wire.ErrNotExecuted)
 		require.ErrorContains(t, err, "the purse is empty")
 
-		release, err := b.Hold(p.most - 1)
+		release, err := b.Hold(p.most - smallAnswer - 1)
 		require.NoError(t, err)
 		require.ErrorIs(t, ask(2), wire.ErrOverloaded, "a small request")
 		require.NoError(t, ask(1), "a small answer is never refused")
@@ -177,5 +177,22 @@ func TestASessionThatEndsGivesAllBack(t *testing.T) {
 		pass(2 * partingTime)
 		taken, _ = p.look()
 		require.Zero(t, taken)
+	})
+}
+
+func TestSmallAnswersAndRefusalsThatAreNotReadCount(t *testing.T) {
+	p := &purse{most: 1 << 20}
+	bubble(t, Config{Budget: p}, func(t *testing.T, a, b *Session) {
+		a.conn = plugged{a.conn, nil}
+		b.Handle(service, func(context.Context, []byte) ([]byte, error) { return make([]byte, smallAnswer), nil })
+		start(a, b)
+		for i := 0; i < 1000 && b.Context().Err() == nil; i++ {
+			go func() { _, _ = a.Request(t.Context(), service, Calls, nil) }()
+			synctest.Wait()
+		}
+		require.ErrorContains(t, context.Cause(b.Context()), "answers are not read")
+		taken, peak := p.look()
+		require.Zero(t, taken)
+		require.Greater(t, peak, p.most-refusalBytes)
 	})
 }

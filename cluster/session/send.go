@@ -162,11 +162,11 @@ func (s *Session) pop(q *queue) {
 	}
 	switch {
 	case m.refusal:
-		s.refusals--
+		s.refusalsLeft(1)
 	case m.kind == kindAnswer || m.kind == kindFailure:
 		delete(s.serving, m.id)
 		s.held -= int(m.size)
-		s.answersLeft(counted(int(m.size)))
+		s.answersLeft(int(m.size))
 	}
 }
 

@@ -152,6 +152,7 @@ func (s *Session) end(why error, last *message) {
 	}
 	s.waiting, s.queues, s.signal = nil, [classes]queue{}, last
 	s.answersLeft(s.room.unsent)
+	s.refusalsLeft(s.refusals)
 	if s.started {
 		s.pulse.timer.Stop()
 	}
