@@ -295,6 +295,16 @@ func (d *holder) serveOne(f *device.Fetch, w device.Want, verdict error, summary
 		c.Large = true
 		pieces, err = h.interests.Lacks(ctx, c)
 		defer d.demandProgress()()
+	} else if err == nil { // The tokens bound the large ones.
+		size := 0
+		for _, piece := range pieces {
+			size += len(piece)
+		}
+		release, err := d.guest.Session.Hold(size)
+		if err != nil {
+			return err // The device asks again.
+		}
+		defer release()
 	}
 	for _, piece := range pieces {
 		if err = d.maySee(ctx, id, piece); err != nil {

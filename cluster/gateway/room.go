@@ -49,21 +49,23 @@ func inRoom(ctx context.Context, payload []byte, most int, request func() ([]byt
 }
 
 // results remembers how large the results of methods have been lately. Nobody knows that before a call has run, and a
-// reservation of the limit for each call would let only a few run at a time. Methods share a place by their hash.
-type results [1024]atomic.Int64
+// reservation of the limit for each call would let only a few run at a time. Each principal has its own sizes, in places
+// that are shared by a hash.
+type results [4096]atomic.Int64
 
 // smallResult is the size up to which the results of all requests of a session fit its room.
 const smallResult = 16 << 10
 
 var resultSeed = maphash.MakeSeed()
 
-func (all *results) of(r *protocol.Request) *atomic.Int64 {
-	return &all[(maphash.String(resultSeed, r.To.Kind())+uint64(r.Method.Number))%uint64(len(all))]
+func (all *results) of(principal string, r *protocol.Request) *atomic.Int64 {
+	hash := 31*maphash.String(resultSeed, principal) + maphash.String(resultSeed, r.To.Kind()) + uint64(r.Method.Number)
+	return &all[hash%uint64(len(all))]
 }
 
 // callInRoom is call, with room for a result like the last ones.
 func (c *client) callInRoom(ctx context.Context, r *protocol.Request) protocol.Reply {
-	lately := c.results.of(r)
+	lately := c.results.of(c.guest.Principal, r)
 	expected := lately.Load()
 	if expected > smallResult {
 		if err := session.Reserve(ctx, int(expected)); err != nil {

@@ -337,6 +337,9 @@ func (r *CallRequest) Decode(b []byte) error {
 		case 18:
 			r.After, err = f.Uint()
 		case 19:
+			if len(r.Changes) == passedBytes { // each has a byte at least
+				return f.Errorf("more than %d changes", passedBytes)
+			}
 			var o commit.Operation
 			o, err = decodeOperation(f)
 			r.Changes = append(r.Changes, o)
