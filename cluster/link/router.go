@@ -71,6 +71,8 @@ type Calling struct {
 // the silo that runs it asks whether the client may.
 type Relay struct {
 	Principal string
+	// Written is what the client's session has changed lately.
+	Written wire.Written
 	// Serve is this silo's handler of calls from silos.
 	Serve func(ctx context.Context, request []byte) ([]byte, error)
 }
@@ -197,6 +199,7 @@ func encode(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling) []
 	}
 	if c.For != nil {
 		req.Forwarded, req.Origin, req.Principal = true, OriginClient, c.For.Principal
+		req.Values = req.Values.FromSession(wire.Origin{Principal: c.For.Principal, Client: true, Session: true, Direct: true}, c.For.Written)
 	}
 	if b, ok := inv.(*wire.BackgroundCall); ok {
 		req.Background, req.Try = &b.Background, c.try

@@ -52,6 +52,9 @@ func (s *eventService) Check(stream string, e wire.Event) error {
 
 // Append implements wire.EventLog.
 func (s *eventService) Append(ctx context.Context, stream string, e wire.Event) (position uint64, err error) {
+	// Only the stream's own grain publishes in a client's place.
+	e.Origin = wire.OriginOf(ctx)
+	e.Origin.Direct = e.Origin.Direct && wire.TurnOf(ctx).Kind() == stream
 	if err = s.Check(stream, e); err != nil {
 		err = fmt.Errorf("%w: %w", err, wire.ErrNotExecuted)
 	} else {

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/martinelli-go/martinelli/crdt/flow"
-	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -23,20 +22,8 @@ type Page[E any] struct {
 	Next string
 }
 
-// Group is one group of a flow.OrderBy. Its methods may be called from any goroutine.
-type Group[K, E comparable] struct {
-	engine wire.Engine
-	spec   *flow.Spec
-	key    K
-}
-
-// In returns the group of a key for use at p. n must be a flow.OrderBy. It makes no call.
-func In[K, E comparable](p variable.Place, n flow.Node[flow.Entry[K, E]], key K) *Group[K, E] {
-	return &Group[K, E]{wire.Of(p), n.Spec(), key}
-}
-
-// Page returns up to size items, fewer if they would not fit into a message. after is "" for the first page, and else the Next
-// of the page before. An item that stays in its place is on exactly one page, whatever else changes meanwhile.
+// Page returns up to size items of a flow.OrderBy, fewer if they would not fit into a message. after is "" for the first page,
+// and else the Next of the page before. An item that stays in its place is on exactly one page, whatever else changes meanwhile.
 //
 // Page costs one round trip to the operator, and this node keeps no copy. While the operator starts or moves, Page waits, until
 // ctx ends or for a minute. Its other errors are those of a [View]. A process cannot read pages, and sessions do not cover them.

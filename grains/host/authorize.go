@@ -20,17 +20,21 @@ func originate(req *link.CallRequest, client *Client) {
 	case client != nil:
 		req.By, req.Chain, req.Within, req.Background = view.Grant{}, nil, commit.Attempt{}, nil
 		req.Origin, req.Principal = link.OriginClient, client.Principal
+		req.Values = req.Values.From(wire.Origin{Principal: client.Principal, Client: true, Direct: true})
 		if !req.Block.IsPlain() {
 			req.Coordinator, req.Block.Timestamp = client.Addr, req.Block.Bounded(time.Now())
 		}
 	case !req.Forwarded:
 		req.Origin, req.Principal = link.OriginSilo, ""
+	case req.Origin == link.OriginClient && !req.Values.Origin().Direct:
+		// A silo of an earlier release does not say how the client is connected. A session is trusted less.
+		req.Values = req.Values.From(wire.Origin{Principal: req.Principal, Client: true, Session: true, Direct: true})
 	}
 }
 
 // authorize asks whether a client's call may run. The silo that has the grain asks: another one may be of a build that
 // does not know the method. Reply and refused are nil if the call may run here.
-func (h *Host) authorize(ctx context.Context, req *link.CallRequest, method string) (reply *link.CallReply, refused error) {
+func (h *Host) authorize(ctx context.Context, req *link.CallRequest, kind wire.Kind, called wire.Handler, method string) (reply *link.CallReply, refused error) {
 	if h.Authorize == nil || req.Origin == link.OriginSilo || h.faults.trustForwarded && req.Forwarded {
 		return nil, nil
 	}
@@ -46,10 +50,17 @@ func (h *Host) authorize(ctx context.Context, req *link.CallRequest, method stri
 		// A silo of the first release has sent it on, and does not say whose it is. Whoever made it shall come here.
 		return &link.CallReply{Status: link.StatusNotOwner, Number: h.newest().Number, Holder: h.Addr}, nil
 	}
-	if err := h.Authorize(ctx, wire.Access{Principal: req.Principal, Grain: req.To, Method: method}); err != nil {
+	asked := &wire.Asked{
+		Origin: req.Values.Origin(), Written: req.Values.Written(), InBlock: !req.Block.IsPlain(), Kind: kind, Method: called, Args: req.Args,
+	}
+	switch err := h.Authorize(wire.Asking(ctx, asked), wire.Access{Principal: req.Principal, Grain: req.To, Method: method}); {
+	case err == nil:
+		return nil, nil
+	case asked.Doubt.Load() && errors.Is(err, wire.ErrNotExecuted): // the hook could not read
+		return &link.CallReply{Status: link.StatusRefused, Detail: err.Error()}, nil
+	default:
 		return &link.CallReply{Status: link.StatusDenied, Detail: err.Error()}, nil
 	}
-	return nil, nil
 }
 
 // foreign refuses a call by which a client uses an id of another principal's, as its own or as that of its block; nil if

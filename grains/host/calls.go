@@ -447,7 +447,7 @@ func (h *Host) serve(ctx context.Context, s *service, admitted func()) (_ *link.
 	if err != nil {
 		return refuse(link.StatusNoMethod, err.Error()), nil
 	}
-	if reply, refused := h.authorize(ctx, req, subject); reply != nil || refused != nil {
+	if reply, refused := h.authorize(ctx, req, kind, method, subject); reply != nil || refused != nil {
 		return reply, refused
 	}
 	served := &s.served

@@ -62,6 +62,7 @@ const (
 	leaving  // it is no method's but OnDeactivate's, and has not the grain's turn
 	ticking  // it is a timer's: the grain is not used by that
 	passedOn // root is the call that another turn serves
+	unasked  // it activates the grain, for whoever calls: it has no origin
 )
 
 // state is how a turn has the turn of its grain.
@@ -133,7 +134,7 @@ func (t *turn) Below(ctx context.Context) (context.Context, context.CancelCauseF
 		return context.WithCancelCause(ctx)
 	}
 	var above context.Context = uncancelled{t}
-	if w := actor.Watch(t.Context); w != nil {
+	if w := actor.Watch(wire.BeforeValues(t.Context)); w != nil {
 		above = watched{uncancelled{t}, w}
 	}
 	inside, stop := context.WithCancelCause(above)
@@ -189,8 +190,20 @@ func (t *turn) value(key any, above context.Context) any {
 		return t.activation
 	case wire.StreamKey, wire.ConsistencyKey:
 		return nil
+	case wire.OriginKey:
+		return t.came(above)
+	case wire.ValuesKey:
+		return t.came(above).Onward()
 	}
 	return above.Value(key)
+}
+
+// came returns the values of the call that t serves.
+func (t *turn) came(above context.Context) *wire.Values {
+	if t.traits&unasked != 0 {
+		return wire.ValuesOf(above).From(wire.Origin{})
+	}
+	return wire.ValuesOf(above)
 }
 
 func turnOf(ctx context.Context) *turn {
@@ -286,7 +299,7 @@ func (t *turn) Open(b *link.Branch) {
 
 // without is the same turn for what is not the call that it serves.
 func (t *turn) without() *turn {
-	return &turn{Context: t, activation: t.activation, call: t.call, from: t.from, chain: t.chain, in: t.in}
+	return &turn{Context: t, activation: t.activation, call: t.call, from: t.from, chain: t.chain, in: t.in, traits: unasked}
 }
 
 // Close implements Opener.

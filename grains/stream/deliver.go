@@ -25,7 +25,8 @@ type brought struct {
 	Again  bool // it was a dead letter
 	// Large says that Data does not fit in a message, and that the grain's silo reads it from the log. Other programs can
 	// store such events.
-	Large bool
+	Large  bool
+	Origin wire.Origin
 }
 
 var broughtCodec = wire.Codec[brought]{
@@ -35,7 +36,7 @@ var broughtCodec = wire.Codec[brought]{
 		} else {
 			b = wire.AppendBytes(wire.AppendString(b, 1, e.Method), 2, e.Data)
 		}
-		return wire.AppendBool(wire.AppendUint(b, 3, e.At), 4, e.Again)
+		return wire.AppendBytes(wire.AppendBool(wire.AppendUint(b, 3, e.At), 4, e.Again), 6, e.Origin.Append(nil))
 	},
 	Decode: func(b []byte) (e brought, err error) {
 		return e, wire.EachField(b, func(f wire.Field) (err error) {
@@ -51,6 +52,8 @@ var broughtCodec = wire.Codec[brought]{
 				e.At, err = f.Uint()
 			case 4:
 				e.Again, err = f.Bool()
+			case 6:
+				e.Origin, err = wire.DecodeMessage(f, wire.DecodeOrigin)
 			}
 			return err
 		})
@@ -75,7 +78,7 @@ func bring(handlers []Handler) *wire.Method[brought, bool] {
 						return true, err
 					}
 				}
-				return true, h.do(ctx, impl, e.Data, Position(e.At))
+				return true, h.do(wire.WithOrigin(ctx, e.Origin), impl, e.Data, Position(e.At))
 			}
 			return false, nil
 		},

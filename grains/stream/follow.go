@@ -264,9 +264,9 @@ func (f *following) bring(ctx context.Context, l *lane, e wire.Event) (done bool
 
 func (f *following) argsOf(e wire.Event) brought {
 	if len(e.Data) > f.events.MaxMessage() {
-		return brought{Method: f.Handler.method, At: e.Position, Large: true}
+		return brought{Method: f.Handler.method, At: e.Position, Large: true, Origin: e.Origin}
 	}
-	return brought{Method: f.Handler.method, At: e.Position, Data: e.Data}
+	return brought{Method: f.Handler.method, At: e.Position, Data: e.Data, Origin: e.Origin}
 }
 
 // fail notes why the first event of a lane is still there.

@@ -27,7 +27,9 @@ const (
 )
 
 // cost is about how many bytes an event takes in memory.
-func cost(e wire.Event) int { return 128 + len(e.Key) + len(e.ID) + len(e.Data) }
+func cost(e wire.Event) int {
+	return 128 + len(e.Key) + len(e.ID) + len(e.Data) + len(e.Origin.Principal)
+}
 
 type memory struct {
 	kept    Retention

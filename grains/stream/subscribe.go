@@ -130,7 +130,7 @@ func (s *subscriber[E]) take(e wire.Event) bool {
 		if err != nil {
 			return s.giveUp(e, 0, err)
 		}
-		return s.bring(e, func(ctx context.Context) error { return s.on(ctx, value, at) })
+		return s.bring(e, func(ctx context.Context) error { return s.on(wire.WithOrigin(ctx, e.Origin), value, at) })
 	case e.Mark == wire.MarkPassed:
 	case s.expired != nil:
 		for try := 0; s.life.Err() == nil; try++ {
@@ -182,7 +182,7 @@ func (s *subscriber[E]) giveUp(e wire.Event, tries int, cause error) bool {
 		s.report(cause)
 		return true
 	}
-	again := wire.Redelivery{Topic: s.String(), Function: s.function, Data: e.Data, At: e.Position}
+	again := wire.Redelivery{Topic: s.String(), Function: s.function, Data: e.Data, At: e.Position, Origin: e.Origin}
 	if len(e.Data) > s.silo.MaxMessage() {
 		again.Data, again.Large = nil, true
 	}
@@ -203,7 +203,7 @@ func (s *subscriber[E]) again(ctx context.Context, r wire.Redelivery) (err error
 	if err != nil {
 		return err
 	}
-	return s.on(asRetry(ctx), value, Position(r.At))
+	return s.on(asRetry(wire.WithOrigin(ctx, r.Origin)), value, Position(r.At))
 }
 
 // report has the silo log an error, as that of a turn of the grain.

@@ -17,6 +17,8 @@ type Event struct {
 	ID   string
 	Data []byte // in the encoding of the stream's elements
 	Time time.Time
+	// Origin is who has published it. It stays on the silos.
+	Origin Origin
 	// Age is for Append: an earlier try may have stored the event up to so long ago. It is not stored again then.
 	Age time.Duration
 	// Unique is for Append: the framework has made the ID, and no other event has it.

@@ -56,6 +56,7 @@ func DecodeTold(b []byte) (t Told, err error) {
 			t.Args, err = f.Bytes()
 		case 3:
 			t.Values, err = DecodeValues(f)
+			t.Values = t.Values.From(Origin{})
 		}
 		return err
 	})
@@ -123,7 +124,7 @@ func Tell[A any](ctx context.Context, to ObserverRef, m *ObserverMethod[A], args
 	case to.IsZero():
 		err = ErrObserverGone
 	default:
-		err = host.Tell(ctx, to, Told{m.Number, m.Args.Append(nil, args), ValuesOf(ctx)})
+		err = host.Tell(ctx, to, Told{m.Number, m.Args.Append(nil, args), ValuesOf(ctx).From(Origin{})}) // it may be another principal's
 	}
 	if err != nil {
 		return fmt.Errorf("calling %s of %v: %w", m.Name, to, err)

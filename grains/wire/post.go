@@ -60,7 +60,7 @@ func (all Reminders) Admit(e Engine, grain ID, r Reminder, room int) error {
 func (r *Reminder) size() int {
 	n := 64 + len(r.Name) + len(r.Schedule.Cron) + len(r.Args) + len(r.To.Kind()) + len(r.To.Key())
 	if r.Values != nil {
-		n += r.Values.size + 9*len(r.Values.all)
+		n += r.Values.size + 9*len(r.Values.all) + 16 + len(r.Values.origin.Principal)
 	}
 	return n
 }

@@ -213,6 +213,11 @@ var reminderErrors = &ErrorTable{Package: "github.com/martinelli-go/martinelli/g
 var remind = Method[reminderChange, Reminders]{
 	Number: reservedMethods, Name: "SetReminder", Args: reminderChangeCodec, Result: ReminderCodec, Errors: reminderErrors,
 	Do: func(ctx context.Context, impl any, c reminderChange) (Reminders, error) {
+		if c.Post { // a client may have made up the origin
+			c.Values = c.Values.From(OriginOf(ctx))
+		} else {
+			c.Values = nil
+		}
 		g := impl.(Implementation).self()
 		return changeReminders(ctx, g.id, g.activation, c)
 	},

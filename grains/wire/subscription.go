@@ -21,6 +21,7 @@ type Redelivery struct {
 	Data            []byte
 	At              uint64
 	Large           bool // Data is only in the log
+	Origin          Origin
 }
 
 // Add has the redeliveries for a topic and a function of g passed to f, until remove is called.
@@ -50,7 +51,8 @@ var redeliver = Method[Redelivery, struct{}]{
 	Args: Codec[Redelivery]{
 		Append: func(b []byte, r Redelivery) []byte {
 			b = AppendString(AppendString(b, 1, r.Topic), 2, r.Function)
-			return AppendBool(AppendUint(AppendBytes(b, 3, r.Data), 4, r.At), 5, r.Large)
+			b = AppendBool(AppendUint(AppendBytes(b, 3, r.Data), 4, r.At), 5, r.Large)
+			return AppendBytes(b, 6, r.Origin.Append(nil))
 		},
 		Decode: func(b []byte) (r Redelivery, err error) {
 			return r, EachField(b, func(f Field) (err error) {
@@ -66,6 +68,8 @@ var redeliver = Method[Redelivery, struct{}]{
 					r.At, err = f.Uint()
 				case 5:
 					r.Large, err = f.Bool()
+				case 6:
+					r.Origin, err = DecodeMessage(f, DecodeOrigin)
 				}
 				return err
 			})

@@ -10,10 +10,15 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Values are what a request carries beside its arguments: texts by name. They do not change.
+// Values are what a request carries beside its arguments: texts by name, and its origin. They do not change.
 type Values struct {
 	all  []value // sorted by name
 	size int
+
+	// Earlier releases drop these, so a client cannot have an old silo pass on an origin that it has made up.
+	origin  Origin
+	written Written
+	onward  *Values // set if origin is Direct
 }
 
 type value struct{ name, text string }
@@ -37,11 +42,36 @@ func (e *ValuesError) Error() string {
 	return fmt.Sprintf("with %q a request has %d values of %d bytes, of %d and %d at most", e.Name, e.Count, e.Bytes, MaxValues, MaxValueBytes)
 }
 
-type valuesKey struct{}
+// ValuesKey is the key of the *Values that calls under a context carry.
+type ValuesKey struct{}
+
+// valued is a context with values.
+type valued struct {
+	context.Context
+	values, came *Values
+}
+
+func (c *valued) Value(key any) any {
+	switch key.(type) {
+	case ValuesKey:
+		return c.values
+	case OriginKey:
+		return c.came
+	}
+	return c.Context.Value(key)
+}
+
+// BeforeValues returns the context that WithValues has made ctx of, or else ctx.
+func BeforeValues(ctx context.Context) context.Context {
+	if c, ok := ctx.(*valued); ok {
+		return c.Context
+	}
+	return ctx
+}
 
 // ValuesOf returns the values of ctx, nil for none.
 func ValuesOf(ctx context.Context) *Values {
-	v, _ := ctx.Value(valuesKey{}).(*Values)
+	v, _ := ctx.Value(ValuesKey{}).(*Values)
 	return v
 }
 
@@ -50,15 +80,15 @@ func WithValues(ctx context.Context, v *Values) context.Context {
 	if v == nil {
 		return ctx
 	}
-	return context.WithValue(ctx, valuesKey{}, v)
+	return &valued{ctx, v, v}
 }
 
 // WithValue returns a context that has one more value, in the place of one of the same name. Where that is
 // more than may travel the context has ended, and calls under it fail with the *ValuesError.
 func WithValue(ctx context.Context, name, text string) context.Context {
-	next := &Values{}
-	if had := ValuesOf(ctx); had != nil {
-		*next = Values{slices.Clone(had.all), had.size}
+	next, had := &Values{}, ValuesOf(ctx)
+	if had != nil {
+		next.all, next.size = slices.Clone(had.all), had.size
 	}
 	i, found := next.find(name)
 	if found {
@@ -73,7 +103,7 @@ func WithValue(ctx context.Context, name, text string) context.Context {
 		cancel(&ValuesError{name, len(next.all), next.size})
 		return ctx
 	}
-	return WithValues(ctx, next)
+	return context.WithValue(ctx, ValuesKey{}, next.From(had.Origin()))
 }
 
 // ValueOf returns the value of that name.
@@ -106,17 +136,28 @@ func (v *Values) Append(b []byte, n protowire.Number) []byte {
 				return AppendString(AppendString(b, 1, v.name), 2, v.text)
 			})
 		}
-		return b
+		if v.origin.Client {
+			b = AppendElement(b, 2, v.origin, func(b []byte, o Origin) []byte { return o.Append(b) })
+		}
+		return AppendUint(b, 3, uint64(v.written))
 	})
 }
 
 // DecodeValues reads what Append wrote. More than may travel, and a name that comes twice, are errors.
 func DecodeValues(f Field) (*Values, error) {
 	return DecodeMessage(f, func(b []byte) (*Values, error) {
-		v := &Values{}
-		err := EachField(b, func(f Field) error {
+		var v Values
+		var origin Origin
+		var written uint64
+		err := EachField(b, func(f Field) (err error) {
+			switch f.Number {
+			case 2:
+				origin, err = DecodeMessage(f, DecodeOrigin)
+			case 3:
+				written, err = f.Uint()
+			}
 			if f.Number != 1 {
-				return nil
+				return err
 			}
 			one, err := DecodeMessage(f, decodeValue)
 			if err != nil {
@@ -135,7 +176,7 @@ func DecodeValues(f Field) (*Values, error) {
 		if err != nil {
 			return nil, err
 		}
-		return v, nil
+		return v.FromSession(origin, Written(written)), nil
 	})
 }
 

@@ -35,6 +35,14 @@ func (f *Follower) query(ctx context.Context, t target, q *wire.Query) error {
 	return ErrStopped
 }
 
+// AskedGroup returns the encoded key of the group that a request wants a page of, and nil for any other request.
+func AskedGroup(payload []byte) []byte {
+	if m, err := decodeMessage(payload); err == nil && m.Type == askQuery {
+		return wire.KeyOfEntry(m.Batch)
+	}
+	return nil
+}
+
 // askPlaced puts a query to the silo that runs the target.
 func (f *Follower) askPlaced(ctx context.Context, t target, ask message) (*message, error) {
 	ctx, cancel := context.WithTimeout(ctx, f.timing.request)

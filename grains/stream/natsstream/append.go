@@ -3,6 +3,7 @@ package natsstream
 import (
 	"cmp"
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"time"
@@ -17,6 +18,25 @@ import (
 // headerBytes is what headers take beside the name and the key.
 const headerBytes = 50
 
+// originHeader says who has published an event.
+const originHeader = "Martinelli-Origin"
+
+func originText(o wire.Origin) string { return base64.RawURLEncoding.EncodeToString(o.Append(nil)) }
+
+// originIn returns the origin of an event. A header that cannot be read is that of a client without a principal.
+func originIn(h nats.Header) wire.Origin {
+	text := h.Get(originHeader)
+	if text == "" {
+		return wire.Origin{}
+	}
+	if b, err := base64.RawURLEncoding.DecodeString(text); err == nil {
+		if o, err := wire.DecodeOrigin(b); err == nil {
+			return o
+		}
+	}
+	return wire.Origin{Client: true, Session: true, Direct: true}
+}
+
 // Check implements wire.EventChecker.
 func (l *log) Check(to string, e wire.Event) error {
 	largest, kept := l.payload.Load(), stream.Retention{MaxBytes: l.MaxBytes}
@@ -24,6 +44,9 @@ func (l *log) Check(to string, e wire.Event) error {
 		if kept.MaxBytes = s.maxBytes; s.largest > 0 {
 			largest = min(largest, s.largest)
 		}
+	}
+	if e.Origin.Client {
+		largest -= int64(len(originHeader) + len(": \r\n") + len(originText(e.Origin)))
 	}
 	if room := largest - int64(headerBytes+6*len(e.ID)+3*len(e.Key)); int64(len(e.Data)) > room {
 		if room = largest - int64(headerBytes+len(plainName(e))+len(keyedName(e))); int64(len(e.Data)) > room {
@@ -157,6 +180,12 @@ func (a *appending) publish(ctx context.Context, h nats.Header) (position uint64
 		return 0, false, err
 	}
 	m := &nats.Msg{Subject: a.Prefix + "." + a.to + "." + stream.KeyToken(a.Key), Data: a.Data, Header: h}
+	if a.Origin.Client {
+		if m.Header == nil {
+			m.Header = nats.Header{}
+		}
+		m.Header.Set(originHeader, originText(a.Origin))
+	}
 	sent := time.Now()
 	ack, err := a.js().PublishMsgAsync(m)
 	if err != nil {

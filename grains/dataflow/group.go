@@ -1,0 +1,96 @@
+package dataflow
+
+import (
+	"context"
+	"iter"
+	"slices"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Group is the entries of a view that have one key. Its methods may be called from any goroutine.
+//
+// A device, and a client with a session, follow only the group, so they need only the permission for that. A device stores its
+// copy, and reads it offline. Silos, and clients at their port, follow the whole view for All and Watch.
+type Group[K, E comparable] struct {
+	engine wire.Engine
+	spec   *flow.Spec
+	key    K
+}
+
+// In returns the group of a key for use at p. It makes no call.
+func In[K, E comparable](p variable.Place, n flow.Node[flow.Entry[K, E]], key K) *Group[K, E] {
+	return &Group[K, E]{wire.Of(p), n.Spec(), key}
+}
+
+// ID names the group, for a device that holds it.
+func (g *Group[K, E]) ID() wire.ID {
+	kind, _ := g.engine.Hosted(g.spec.Name)
+	codec, hosted := wire.NodeCodec[flow.Entry[K, E]](kind)
+	var key []byte
+	if hosted { // or else Follow says what is wrong
+		key = wire.KeyOfEntry(codec.Append(nil, flow.Entry[K, E]{Key: g.key}))
+	}
+	return wire.NewID(wire.GroupName(g.spec.Name, key), "")
+}
+
+// view returns a view that has the group, and perhaps others, and the context to read it in.
+func (g *Group[K, E]) view(ctx context.Context) (context.Context, *View[flow.Entry[K, E]]) {
+	_, whole := g.engine.(wholeReader)
+	return wire.WithGroup(ctx, g.ID().Kind()), &View[flow.Entry[K, E]]{g.engine, g.spec.Name, whole}
+}
+
+func (g *Group[K, E]) own(entries iter.Seq[flow.Entry[K, E]]) (values []E) {
+	for e := range entries {
+		if e.Key == g.key {
+			values = append(values, e.Value)
+		}
+	}
+	return values
+}
+
+// All returns the values of the group, in no particular order. It waits and fails as [View.All] does.
+func (g *Group[K, E]) All(ctx context.Context) (iter.Seq[E], error) {
+	var all []E
+	ctx, view := g.view(ctx)
+	err := view.use(ctx, func(m *flow.Materialized[flow.Entry[K, E]]) { all = g.own(m.All()) })
+	return slices.Values(all), err
+}
+
+// Watch is [View.Watch] for the values of the group.
+func (g *Group[K, E]) Watch(ctx context.Context) iter.Seq2[Change[E], error] {
+	return func(yield func(Change[E], error) bool) {
+		ctx, view := g.view(ctx)
+		first := true
+		for whole, err := range view.Watch(ctx) {
+			c := Change[E]{g.own(slices.Values(whole.Born)), g.own(slices.Values(whole.Died)), whole.Reset}
+			if (first || err != nil || c.Reset || len(c.Born)+len(c.Died) > 0) && !yield(c, err) {
+				return
+			}
+			first = false
+		}
+	}
+}
+
+// GroupOf returns the key of the group of n that Config.AuthorizeRead is asked about. Give it the hook's context. It returns
+// false if the whole view is read, or something else.
+func GroupOf[K, E comparable](ctx context.Context, n flow.Node[flow.Entry[K, E]]) (key K, ok bool) {
+	a := wire.AskedOf(ctx)
+	if a == nil || a.Group == nil || a.View != n.Spec().Name {
+		return key, false
+	}
+	kind, _ := a.Place.Hosted(a.View)
+	codec, hosted := wire.NodeCodec[flow.Entry[K, E]](kind)
+	if !hosted {
+		return key, false
+	}
+	// The codec is that of entries, so the key gets the zero value beside it.
+	zero := codec.Append(nil, flow.Entry[K, E]{})
+	value := zero[1+protowire.SizeBytes(len(wire.KeyOfEntry(zero))):]
+	e, err := codec.Decode(append(protowire.AppendBytes(zero[:1:1], a.Group), value...))
+	return e.Key, err == nil
+}

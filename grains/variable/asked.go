@@ -1,0 +1,226 @@
+package variable
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"math"
+	"reflect"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Here is what Config.Authorize and rules learn of a write. The operation comes from somebody who is not trusted, so these
+// functions tell what it would do, and not only what it says.
+
+// Declaration returns the variable's name and types, for package rules.
+func (v Var[H]) Declaration() (name string, key struct{}, handle H) { return v.Name, key, handle }
+
+// Declaration returns the family's name and types, for package rules.
+func (f Family[K, H]) Declaration() (name string, key K, handle H) { return f.Name, key, handle }
+
+// asked returns the write that the hook of ctx is asked about, and the lattice of its variable. Both may be nil.
+func asked(ctx context.Context) (*wire.Asked, wire.Lattice) {
+	a := wire.AskedOf(ctx)
+	if a == nil || a.Place == nil {
+		return nil, nil
+	}
+	a.Looked.Store(true)
+	if k, _ := a.Place.Hosted(a.Variable.Kind()); k.Variable() != nil {
+		return a, k.Variable().Lattice
+	}
+	return a, nil
+}
+
+func notAsked(function, what string, of ...reflect.Type) error {
+	return fmt.Errorf("variable.%s%v: the hook is not asked about a write of %s. Check the kind of Call.Variable first", function, of, what)
+}
+
+// Elements returns what the write of a [Set], an [RWSet] or a [GSet] adds and removes. Give it the context of Config.Authorize.
+// The hook should return its error: it also fails for an operation that would remove other elements than it names.
+func Elements[E comparable](ctx context.Context) (added, removed []E, err error) {
+	a, l := asked(ctx)
+	switch l := l.(type) {
+	case *setLattice[E]:
+		return elements(ctx, a, l.sees, func(s *crdt.Set[E]) iter.Seq[string] { return s.Encoded(l.sees.codec).All() })
+	case *rwSetLattice[E]:
+		return elements(ctx, a, l.sees, func(s *crdt.RWSet[E]) iter.Seq[string] { return s.Encoded(l.sees.codec).All() })
+	case *drafts[*crdt.GSet[E]]:
+		draft, err := l.ops.Decode(a.Op)
+		if err != nil {
+			return nil, nil, err
+		}
+		return slices.Collect(draft.All()), nil, nil
+	}
+	return nil, nil, notAsked("Elements", "such a set", reflect.TypeFor[E]())
+}
+
+var errOtherElements = errors.New("the operation removes additions that are not those of its elements")
+
+// elements is Elements of a set of type S, of which held yields the encoded elements.
+func elements[E comparable, S any](ctx context.Context, a *wire.Asked, sees *sight[E], held func(S) iter.Seq[string]) (added, removed []E, err error) {
+	op, err := crdt.DecodeSetOp(a.Op, verbatim)
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(op.Observed) > 0 {
+		if err := removesOnlyItsOwn(ctx, a, op); err != nil {
+			return nil, nil, err
+		}
+	}
+	if added, err = decoded(sees.codec, op.Add); err != nil {
+		return nil, nil, err
+	}
+	removed, err = removals(ctx, a, sees, op.Remove, held)
+	return added, removed, err
+}
+
+// removesOnlyItsOwn checks the dots that an operation has observed, because its effect ends them whatever elements it names. Each
+// must belong to one of these elements, or be removed already.
+func removesOnlyItsOwn(ctx context.Context, a *wire.Asked, op crdt.SetOp[string]) (err error) {
+	op.Rename(func(run crdt.Run, each func(crdt.Run)) {
+		if !run.Actor.OnDevice() || a.Names == nil {
+			each(run)
+		} else {
+			err = errors.Join(err, a.Names(run, each))
+		}
+	})
+	if err != nil {
+		return errOtherElements
+	}
+	unread := a.Place.Peek(ctx, a.Variable, func(state wire.Object) {
+		var prepared []byte
+		var honest crdt.SetOp[string]
+		if prepared, err = state.Prepare(0, crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: op.Add, Remove: op.Remove}, verbatim)); err != nil {
+			return
+		}
+		if honest, err = crdt.DecodeSetOp(prepared, verbatim); err != nil {
+			return
+		}
+		own := make(map[crdt.Dot]bool, len(honest.Observed))
+		for _, dot := range honest.Observed {
+			own[dot] = true
+		}
+		others := crdt.SetOp[string]{Observed: slices.DeleteFunc(op.Observed, func(dot crdt.Dot) bool { return own[dot] })}
+		if !others.IsZero() && !state.(wire.Copyable).Covers(crdt.SetCodec(verbatim).Append(nil, others.Effect(nil))) {
+			err = errOtherElements
+		}
+	})
+	return errors.Join(unread, err)
+}
+
+// removals returns the elements or keys that a removal means. With another mask than this build's, it means all that differ
+// only in the fields that the mask lacks. Then the result has those that the state holds, and one without these fields.
+func removals[E comparable, S any](ctx context.Context, a *wire.Asked, sees *sight[E], marked []string, held func(S) iter.Seq[string]) ([]E, error) {
+	named, mask := unmarked(marked)
+	all := named
+	if sees.differs(mask) {
+		err := a.Place.Peek(ctx, a.Variable, func(o wire.Object) {
+			all = sees.widened(mask, held(o.(interface{ state() S }).state()), named)
+		})
+		if err != nil {
+			return nil, err
+		}
+		all = slices.Clone(all)
+		for _, b := range named {
+			if bare := string(project([]byte(b), []byte(mask), 0)); bare != b {
+				all = append(all, bare)
+			}
+		}
+	}
+	return decoded(sees.codec, all)
+}
+
+func decoded[E any](codec wire.Codec[E], encodings []string) (all []E, err error) {
+	for _, b := range encodings {
+		e, err := codec.Decode([]byte(b))
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, e)
+	}
+	return all, nil
+}
+
+// Entries returns what the write of a [Map] sets and removes. Give it the context of Config.Authorize.
+func Entries[K, V comparable](ctx context.Context) (set []flow.Entry[K, V], removed []K, err error) {
+	a, some := asked(ctx)
+	l, ok := some.(*mapLattice[K, V])
+	if !ok {
+		return nil, nil, notAsked("Entries", "such a map", reflect.TypeFor[K](), reflect.TypeFor[V]())
+	}
+	op, err := l.ops.Decode(a.Op)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, e := range op.Set {
+		key, errKey := l.sees.codec.Decode([]byte(e.Key))
+		value, errValue := l.value.Decode([]byte(e.Value))
+		if err := errors.Join(errKey, errValue); err != nil {
+			return nil, nil, err
+		}
+		set = append(set, flow.Entry[K, V]{Key: key, Value: value})
+	}
+	_, keys := keysOf(op)
+	removed, err = removals(ctx, a, l.sees, keys, func(m *crdt.RegisterMap[K, V]) iter.Seq[string] {
+		return liveKeys(m.Encoded(l.sees.codec, l.value))
+	})
+	return set, removed, err
+}
+
+// Assigned returns the value that the write of a [Register] or an [MVRegister] sets. Give it the context of Config.Authorize.
+func Assigned[V comparable](ctx context.Context) (value V, err error) {
+	a, l := asked(ctx)
+	switch l := l.(type) {
+	case *registerLattice[V]:
+		op, err := l.ops.Decode(a.Op)
+		return op.Value, err
+	case *drafts[*crdt.MVRegister[V]]:
+		draft, err := l.ops.Decode(a.Op)
+		if err != nil {
+			return value, err
+		}
+		if all := draft.Values(); len(all) == 1 {
+			return all[0], nil
+		}
+		return value, errors.New("the operation does not set exactly one value")
+	}
+	return value, notAsked("Assigned", "such a register", reflect.TypeFor[V]())
+}
+
+// Amount returns what the write of a [Counter], a [GCounter] or a [BoundedCounter] adds. It is negative for Take. Give it the
+// context of Config.Authorize. It fails for Give, and beyond what an int64 holds.
+func Amount(ctx context.Context) (int64, error) {
+	var up, down uint64
+	a, l := asked(ctx)
+	switch l := l.(type) {
+	case *counterLattice:
+		op, err := l.ops.Decode(a.Op)
+		return op.N, err
+	case *gcounterLattice:
+		op, err := l.ops.Decode(a.Op)
+		if up = op.N; err != nil {
+			return 0, err
+		}
+	case boundedLattice:
+		draft, err := l.ops.Decode(a.Op)
+		if err != nil {
+			return 0, err
+		}
+		own := draft.Own(crdt.NewDraft().Actor) // a prepared operation also has the gifts that it has observed
+		up, down = own.Value(), own.Spent()
+		if plain, err := boundedDraft(crdt.BoundedCounterOp{Inc: up, Dec: down}); err != nil || up > 0 && down > 0 || !plain.Equal(own) {
+			return 0, errors.New("the operation is neither Add nor Take")
+		}
+	default:
+		return 0, notAsked("Amount", "a counter")
+	}
+	if max(up, down) > math.MaxInt64 {
+		return 0, errors.New("the amount is more than an int64 holds")
+	}
+	return int64(up) - int64(down), nil
+}

@@ -1,0 +1,50 @@
+package wire
+
+import (
+	"context"
+	"encoding/hex"
+	"strings"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// A group of a view is its entries with one key. Over a session it is followed like a view, under a name of its own. A silo of an
+// earlier release knows no view of that name.
+const groupMark = "#group="
+
+// GroupName names the group of a view that has an encoded key.
+func GroupName(view string, key []byte) string { return view + groupMark + hex.EncodeToString(key) }
+
+// SplitGroup reverses GroupName. For the name of a view the key is nil.
+func SplitGroup(name string) (view string, key []byte) {
+	view, text, ok := strings.Cut(name, groupMark)
+	key, err := hex.AppendDecode([]byte{}, []byte(text))
+	if !ok || err != nil {
+		return name, nil
+	}
+	return view, key
+}
+
+// KeyOfEntry returns the encoded key of an encoded flow.Entry, and nil for bytes that begin otherwise.
+func KeyOfEntry(entry []byte) []byte {
+	if len(entry) == 0 || entry[0] != 1<<3|byte(protowire.BytesType) {
+		return nil
+	}
+	key, _ := protowire.ConsumeBytes(entry[1:])
+	return key
+}
+
+type groupKey struct{}
+
+// WithGroup returns a context in which Engine.Follow need only return the group of that name. Nodes with a session do so.
+func WithGroup(ctx context.Context, name string) context.Context {
+	return context.WithValue(ctx, groupKey{}, name)
+}
+
+// Following returns the name of the group that ctx asks for, or else the view's.
+func Following(ctx context.Context, view string) string {
+	if name, ok := ctx.Value(groupKey{}).(string); ok {
+		return name
+	}
+	return view
+}

@@ -1,0 +1,95 @@
+package wire
+
+import "context"
+
+// Origin says who has begun a request; see grains.Origin.
+type Origin struct {
+	Principal               string
+	Client, Session, Direct bool
+}
+
+// Append appends the encoding, which is empty for the zero Origin.
+func (o Origin) Append(b []byte) []byte {
+	return AppendBool(AppendBool(AppendBool(AppendString(b, 1, o.Principal), 2, o.Client), 3, o.Session), 4, o.Direct)
+}
+
+// DecodeOrigin reads what Append wrote.
+func DecodeOrigin(b []byte) (o Origin, err error) {
+	err = EachField(b, func(f Field) (err error) {
+		switch f.Number {
+		case 1:
+			o.Principal, err = f.String()
+		case 2:
+			o.Client, err = f.Bool()
+		case 3:
+			o.Session, err = f.Bool()
+		case 4:
+			o.Direct, err = f.Bool()
+		}
+		return err
+	})
+	return o, err
+}
+
+// OriginKey is the key of the *Values that came with the call which a context serves. Those of ValuesKey go on with
+// further calls.
+type OriginKey struct{}
+
+// OriginOf returns who has begun the request that ctx serves.
+func OriginOf(ctx context.Context) Origin {
+	v, _ := ctx.Value(OriginKey{}).(*Values)
+	return v.Origin()
+}
+
+// WithOrigin returns the context of something that a turn does for o.
+func WithOrigin(ctx context.Context, o Origin) context.Context {
+	v := ValuesOf(ctx).From(o)
+	return &valued{ctx, v.Onward(), v}
+}
+
+// Origin returns who has begun the request. v may be nil.
+func (v *Values) Origin() (o Origin) {
+	if v != nil {
+		o = v.origin
+	}
+	return o
+}
+
+// Written returns what the session that makes the call has changed lately. v may be nil.
+func (v *Values) Written() Written {
+	if v == nil {
+		return 0
+	}
+	return v.written
+}
+
+// From returns the values with another origin. v may be nil. A silo calls it for all values that a client has sent.
+func (v *Values) From(o Origin) *Values { return v.FromSession(o, 0) }
+
+// FromSession is From for a session that has changed variables lately.
+func (v *Values) FromSession(o Origin, w Written) *Values {
+	if v.Origin() == o && v.Written() == w {
+		return v
+	}
+	both := new([2]Values) // one allocation
+	if v != nil {
+		both[0].all, both[0].size = v.all, v.size
+	}
+	if o == (Origin{}) && len(both[0].all) == 0 {
+		return nil
+	}
+	both[0].origin, both[1] = o, both[0]
+	if both[0].written = w; o.Direct {
+		o.Direct = false
+		both[0].onward, both[1].origin = &both[1], o
+	}
+	return &both[0]
+}
+
+// Onward returns the values of the calls that a grain makes while it serves a call with v. v may be nil.
+func (v *Values) Onward() *Values {
+	if v == nil || v.onward == nil {
+		return v
+	}
+	return v.onward
+}
