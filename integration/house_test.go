@@ -41,6 +41,7 @@ var house = []struct {
 	{path: "grains/dataflow/record", wasm: true},
 	{path: "grains/dataflow", wasm: true},
 	{path: "grains/dataflow/follow", wasm: true},
+	{path: "grains/rules", wasm: true},
 	// Machines: no I/O, no clock, no goroutine.
 	{path: "cluster/machine", wasm: true},
 	{path: "cluster/machine/sim"},    // for tests
@@ -96,6 +97,7 @@ var house = []struct {
 	{path: "grains/dataflow/host", not: []string{"actor", "cluster/link"}},
 	{path: "txn/host"},
 	{path: "cluster/internal/backfill"},
+	{path: "cluster/internal/guard"},
 	{path: "cluster/engine"},
 	{path: "cluster/gateway"},
 	{path: "cluster"},
@@ -155,6 +157,7 @@ var house = []struct {
 	{path: "integration/sessions"},
 	{path: "integration/decoders"},
 	{path: "integration/edges"},
+	{path: "integration/permissions"},
 	{path: "integration/streams"},
 	{path: "integration/internal/encoders/mixed"},
 	{path: "integration/internal/encoders/parcel"},

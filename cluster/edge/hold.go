@@ -12,7 +12,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Holdable is the handle of a variable, or a dataflow.View.
+// Holdable is the handle of a variable, a dataflow.View or a dataflow.Group.
 type Holdable interface{ ID() grains.ID }
 
 // Hold has the node keep variables and views up to date, and in its store, until Release. It returns when the node has a copy
@@ -88,7 +88,8 @@ func (n *Node) CatchUp(ctx context.Context) (lacking error) {
 
 func (n *Node) isView(id wire.ID) bool {
 	k := n.kinds[id.Kind()]
-	return k.Variable() == nil && k.Node() != nil
+	_, group := wire.SplitGroup(id.Kind())
+	return group != nil || k.Variable() == nil && k.Node() != nil
 }
 
 // Release deletes the node's copies of variables and views, and ends their watches. Changes that wait are still handed in.

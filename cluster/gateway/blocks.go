@@ -39,7 +39,7 @@ func (c *client) atomic(ctx context.Context, r *protocol.Request) protocol.Reply
 		return protocol.Reply{Error: fmt.Errorf("atomic block %v: %w: %w", r.ID, wire.ErrAborted, err)}
 	}
 	err = c.silo.Blocks.AtomicFor(ctx, blocks.Guest{
-		ID: r.ID, Answered: r.Answered, ReadOnly: r.Op.Reads(), Committed: c.variables.Committed,
+		ID: r.ID, Answered: r.Answered, ReadOnly: r.Op.Reads(), Committed: c.committed,
 		Run:   func(ctx context.Context) error { return c.run(ctx, r.ID) },
 		Check: func(ctx context.Context, d commit.Decision) error { return c.silo.MayDecide(ctx, principal, d) },
 	})

@@ -14,7 +14,7 @@ import (
 func (c *client) call(ctx context.Context, r *protocol.Request) protocol.Reply {
 	how := link.Calling{
 		In:  link.BranchOf(wire.BlockOf(ctx)),
-		For: &link.Relay{Principal: c.guest.Principal, Serve: c.silo.ServeCall},
+		For: &link.Relay{Principal: c.guest.Principal, Written: c.guest.written.all(), Serve: c.silo.ServeCall},
 	}
 	refuse := func(cause error, detail string) protocol.Reply {
 		return protocol.Reply{Error: &wire.CallError{To: r.To, Method: r.Method.Name, Cause: cause, Detail: detail}}

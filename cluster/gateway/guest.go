@@ -27,8 +27,9 @@ type Guest struct {
 	Authorize     func(context.Context, wire.Access) error
 	AuthorizeRead func(context.Context, wire.Reading) error
 
-	marked bool   // it is a device that keeps marks
-	era    uint64 // of its welcome
+	written written
+	marked  bool   // it is a device that keeps marks
+	era     uint64 // of its welcome
 }
 
 // MayWrite asks whether the guest may change a variable. A refusal is wire.ErrDenied, and wraps the hook's error.
@@ -37,7 +38,7 @@ func (g *Guest) MayWrite(ctx context.Context, variable wire.ID) error {
 		return nil
 	}
 	a := wire.Access{Principal: g.Principal, Variable: variable}
-	return denied(a, g.Authorize(ctx, a))
+	return denied(a, g.Authorize(g.asking(ctx), a))
 }
 
 // MayRead asks whether the guest may read something; it sets r.Principal. A refusal is wire.ErrDenied, and wraps the
@@ -47,7 +48,7 @@ func (g *Guest) MayRead(ctx context.Context, r wire.Reading) error {
 		return nil
 	}
 	r.Principal = g.Principal
-	return denied(r, g.AuthorizeRead(ctx, r))
+	return denied(r, g.AuthorizeRead(g.asking(ctx), r))
 }
 
 func denied(what fmt.Stringer, err error) error {

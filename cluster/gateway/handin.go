@@ -9,22 +9,11 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/cluster/session"
-	"github.com/martinelli-go/martinelli/grains/dataflow/record"
-	variables "github.com/martinelli-go/martinelli/grains/variable/host"
-	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-const (
-	// handInTime is how long one hand-in waits for the ledger. The device then sends it again.
-	handInTime = 5 * time.Second
-	// authorizeTime is for how long one hand-in begins calls of Authorize. The changes of the remaining variables have to wait.
-	authorizeTime = time.Second
-	// maxSlow is for how many variables of one device Authorize is asked beside its hand-ins.
-	maxSlow = 64
-)
-
-var errNotAsked = errors.New("the silo is still authorizing other changes of this device")
+// handInTime is how long one hand-in waits for the ledger. The device then sends it again.
+const handInTime = 5 * time.Second
 
 // handIn has the ledger apply the changes of a device, and answers it.
 func (d *holder) handIn(h *commit.HandIn, withTombstone bool) {
@@ -65,7 +54,8 @@ func (d *holder) tombstone(device, pos uint64) (*commit.Tombstone, error) {
 // propose replaces what is refused by its refusal, which the ledger counts. It leaves out what has to wait.
 func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Handed, err error) {
 	config := &d.holds.config
-	verdicts := d.authorize(ctx, h.Changes)
+	judged := d.authorize(ctx, h.Changes)
+	verdicts := judged.verdicts
 	abandoned := d.abandoned(h.Changes, verdicts)
 	for _, c := range h.Changes {
 		if verdicts[c.Variable] == nil && config.MayApply != nil {
@@ -75,8 +65,24 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 	var later []commit.Answered
 	all, bytes := h.Changes, 0
 	h.Changes = make([]commit.Change, 0, len(all))
-	for _, c := range all {
-		verdict := verdicts[c.Variable]
+	enter := func() error {
+		part, waiting, err := d.enter(ctx, h)
+		h.Changes, later = h.Changes[:0], append(later, waiting...)
+		join(&handed, part)
+		return err
+	}
+	for i, c := range all {
+		if judged.follows(ctx, &c) {
+			if err := enter(); err != nil {
+				return commit.Handed{}, err
+			}
+			judged.entered()
+		}
+		verdict := judged.of(ctx, &c)
+		if verdict == errNoTime {
+			d.postponeAll(all[i:])
+			break // the device sends the rest again
+		}
 		switch c.Refusal, c.Reason = 0, ""; {
 		case abandoned[c.Sequence()] || errors.Is(verdict, errDropped): // earlier releases cannot read a new cause
 			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, device.ErrDropped.Error()
@@ -92,114 +98,63 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 			c.Op = nil
 		}
 		c.Reason = c.Reason[:min(len(c.Reason), commit.MaxReason)]
-		if bytes += c.Size(); bytes > config.MaxMessage && len(h.Changes) > 0 {
-			break // the device sends the rest again
+		if bytes += c.Size(); bytes > config.MaxMessage && bytes > c.Size() {
+			d.postponeAll(all[i:])
+			break
 		}
 		h.Changes = append(h.Changes, c)
 	}
+	if err := enter(); err != nil {
+		return commit.Handed{}, err
+	}
+	answered := map[commit.Sequence]bool{} // the device sends the rest of these again
+	for _, a := range handed.Sequences {
+		answered[a.Sequence] = true
+	}
+	handed.Sequences = append(handed.Sequences, slices.DeleteFunc(later, func(a commit.Answered) bool { return answered[a.Sequence] })...)
+	return handed, nil
+}
+
+// enter appends changes to the ledger as one entry. It returns the answers for those that it has left out too.
+func (d *holder) enter(ctx context.Context, h commit.HandIn) (handed commit.Handed, later []commit.Answered, err error) {
+	config := &d.holds.config
+	h.Owner, h.Now = commit.OwnerOf(d.guest.Principal), time.Now().UnixNano()
 	if len(h.Changes) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, handInTime)
 		defer cancel()
-		h.Owner, h.Now = commit.OwnerOf(d.guest.Principal), time.Now().UnixNano()
 		if handed, err = decodeHanded(config.Propose(ctx, commit.EncodeEntry(h))); err != nil {
-			return commit.Handed{}, err
+			return commit.Handed{}, nil, err
 		}
 	}
 	for _, s := range handed.Sequences {
 		config.Committed(s.Variable, handed.Pos)
+		d.guest.written.add(s.Variable)
 	}
-	handed.Sequences = append(handed.Sequences, later...)
-	return handed, nil
+	return handed, later, nil
 }
 
-// authorize returns a verdict for the variable of each change. It begins where the last hand-in ran out of time, so that a
-// variable for which Authorize hangs does not keep the others waiting.
-func (d *holder) authorize(ctx context.Context, changes []commit.Change) map[wire.ID]error {
-	verdicts, began := map[wire.ID]error{}, time.Now()
-	first := max(0, slices.IndexFunc(changes, func(c commit.Change) bool { return c.Variable == d.notAsked }))
-	d.notAsked = wire.ID{}
-	for i := range changes {
-		id := changes[(first+i)%len(changes)].Variable
-		if _, seen := verdicts[id]; seen {
-			continue
-		}
-		if _, slow := d.slow[id]; slow {
-			verdicts[id] = d.askAside(ctx, id)
-			continue
-		}
-		if time.Since(began) > authorizeTime {
-			if verdicts[id] = errNotAsked; d.notAsked.IsZero() {
-				d.notAsked = id
+// join adds the answer to a later entry of the same hand-in.
+func join(all *commit.Handed, next commit.Handed) {
+	all.Pos, all.Newest, all.Deltas = max(all.Pos, next.Pos), max(all.Newest, next.Newest), append(all.Deltas, next.Deltas...)
+	earlier := len(all.Sequences)
+	for _, a := range next.Sequences {
+		i := slices.IndexFunc(all.Sequences[:earlier], func(o commit.Answered) bool { return o.Sequence == a.Sequence })
+		if i < 0 {
+			all.Sequences = append(all.Sequences, a)
+		} else if first := &all.Sequences[i]; first.Stop == 0 {
+			if a.Before > first.Receipt.Count { // a copy or a peer has handed changes in meanwhile, so Deltas lack them
+				first.Before = a.Before
 			}
-			continue
-		}
-		if verdicts[id] = d.ask(ctx, id); errors.Is(verdicts[id], context.DeadlineExceeded) && len(d.slow) < maxSlow {
-			if d.slow == nil {
-				d.slow = map[wire.ID]*aside{}
+			refusals := slices.Clone(first.Receipt.Refusals) // Merge keeps only the last, and an answer has all
+			for _, r := range a.Receipt.Refusals {
+				if r.First = max(r.First, first.Receipt.Count+1); r.First <= r.Last {
+					refusals = append(refusals, r)
+				}
 			}
-			d.slow[id] = nil
+			first.Receipt.Merge(a.Receipt)
+			first.Receipt.Refusals, first.Stop, first.Reason = refusals, a.Stop, a.Reason
 		}
 	}
-	return verdicts
-}
-
-// ask is mayChange within hookTime.
-func (d *holder) ask(ctx context.Context, id wire.ID) error {
-	ctx, cancel := context.WithTimeout(ctx, hookTime)
-	defer cancel()
-	return undecided(ctx, d.mayChange(ctx, id))
-}
-
-// aside is a call of Authorize that no hand-in waits for. The other fields are set when done is closed.
-type aside struct {
-	done    chan struct{}
-	verdict error
-	at      time.Time
-}
-
-var errAside = fmt.Errorf("authorization has not decided in time: %w", context.DeadlineExceeded)
-
-// askAside returns the verdict that Authorize has reached since the last hand-in. Without one it sees to it that a call is under
-// way. So a hook that keeps hanging for one variable delays the others only once.
-func (d *holder) askAside(ctx context.Context, id wire.ID) error {
-	if a := d.slow[id]; a != nil {
-		select {
-		case <-a.done:
-		default:
-			return errAside
-		}
-		if time.Since(a.at) < hookTime && !errors.Is(a.verdict, context.DeadlineExceeded) {
-			delete(d.slow, id)
-			return a.verdict
-		}
-	}
-	a := &aside{done: make(chan struct{}), verdict: errAside}
-	d.slow[id] = a
-	go d.guarded(func() {
-		defer close(a.done)
-		a.verdict = d.ask(ctx, id)
-		a.at = time.Now()
-	})
-	return errAside
-}
-
-// mayChange says why the changes of a variable are refused, or have to wait.
-func (d *holder) mayChange(ctx context.Context, id wire.ID) error {
-	config := &d.holds.config
-	k := config.Kinds[id.Kind()].Variable()
-	switch {
-	case variables.CheckID(id) != nil:
-		return variables.CheckID(id)
-	case k == nil:
-		return d.holds.lacking(id.Kind())
-	}
-	if err := config.MayHandIn(id.Kind()); err != nil {
-		return err
-	}
-	if id.Kind() == record.Name || !k.Family && id.Key() != "" {
-		return fmt.Errorf("no device writes %v: %w", id, wire.ErrDenied)
-	}
-	return d.guest.MayWrite(ctx, id)
 }
 
 func decodeHanded(result []byte, err error) (commit.Handed, error) {

@@ -11,6 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/cluster/keymap"
 	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/crdt"
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -38,6 +39,8 @@ type HoldsConfig struct {
 	// a sequence. Without them, the changes of such a variable wait.
 	Presence func(kind string) Presence
 	Counted  func(commit.Owner, commit.Sequence) bool
+	// Became is that of the silo's commit.Ledger. It may be nil.
+	Became func(commit.Owner, wire.ID, crdt.Run, func(crdt.Run)) error
 	// Propose appends an entry to the ledger, and returns its result.
 	Propose func(ctx context.Context, entry []byte) ([]byte, error)
 	// Tombstone returns that of a device, as of a position of the ledger or later.
@@ -69,17 +72,18 @@ type holder struct {
 	timer *time.Timer // asks for authorization again
 	large sync.Mutex  // held while it has a token
 
-	held     keymap.Map[wire.ID, *hold]
-	detached bool
-	fetches  int // under way
-	handing  bool
-	notAsked wire.ID            // the first variable that the last hand-in had no time for; only the hand-in under way uses it
-	slow     map[wire.ID]*aside // the variables for which Authorize has run out of time; likewise
-	backlog  device.Message
-	bytes    int
-	flushing bool
-	flushed  []device.Mark         // of stores, in the last flush that had any; only the flush under way uses it
-	records  map[wire.ID][]wire.ID // the variables that the records of processes name
+	held      keymap.Map[wire.ID, *hold]
+	detached  bool
+	fetches   int // under way
+	handing   bool
+	notAsked  wire.ID            // the first variable that the last hand-in had no time for; only the hand-in under way uses it
+	slow      map[wire.ID]*aside // the variables for which Authorize has run out of time; likewise
+	postponed map[wire.ID]bool   // those whose changes wait; likewise
+	backlog   device.Message
+	bytes     int
+	flushing  bool
+	flushed   []device.Mark         // of stores, in the last flush that had any; only the flush under way uses it
+	records   map[wire.ID][]wire.ID // the variables that the records of processes name
 }
 
 // NewHolds returns the part. Close ends it.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
@@ -46,9 +47,14 @@ func requiring(ctx context.Context, how wire.Consistency) context.Context {
 }
 
 func (c *client) mutate(ctx context.Context, r *protocol.Request, how wire.Consistency) (reply protocol.Reply) {
-	if err := c.guest.MayWrite(ctx, r.To); err != nil {
+	asked := &wire.Asked{Op: r.Body}
+	if in := link.BranchOf(wire.BlockOf(ctx)); in != nil {
+		asked.Before = in.Changes
+	}
+	if err := c.guest.MayWrite(wire.Asking(ctx, asked), r.To); err != nil {
 		return protocol.Reply{Error: err}
 	}
+	defer c.guest.written.add(r.To)
 	if r.Once == "" || r.Block != 0 {
 		return protocol.Reply{Error: c.engine.Mutate(requiring(ctx, how), r.To, r.Body)}
 	}

@@ -20,6 +20,9 @@ import (
 // make the silo encode the view all the time.
 const viewLinger = 5 * time.Second
 
+// maxFollowed bounds the views and groups that one guest follows.
+const maxFollowed = 1024
+
 // Views is the Part that serves the copies of package mirror. It keeps one encoded copy of each view that guests follow. For a
 // guest it keeps a position in that copy's changes, and at most 1 MiB while the two compare their elements.
 //
@@ -38,7 +41,7 @@ type Views struct {
 	shared map[viewKey]*sharedView
 }
 
-// viewKey names a view of one build.
+// viewKey names a view of one build, or a group of one.
 type viewKey struct {
 	name    string
 	foreign bool       // the silo's build lacks it: other silos compute it
@@ -100,7 +103,7 @@ func (p *Views) acquire(ctx context.Context, key viewKey) (*sharedView, error) {
 		v = newSharedView(key, kind, p.seed, drop)
 		p.shared[key] = v
 		p.work.Go(func() {
-			err := v.run(life, p.engine)
+			err := p.run(life, v)
 			p.mu.Lock()
 			p.remove(v)
 			p.mu.Unlock()
@@ -112,6 +115,38 @@ func (p *Views) acquire(ctx context.Context, key viewKey) (*sharedView, error) {
 	}
 	context.AfterFunc(ctx, func() { p.release(v) })
 	return v, nil
+}
+
+// run keeps a copy up to date. It returns why it has stopped.
+func (p *Views) run(ctx context.Context, v *sharedView) error {
+	view, group := wire.SplitGroup(v.name)
+	if group == nil {
+		return v.run(ctx, p.engine)
+	}
+	whole, err := p.acquire(ctx, viewKey{view, v.foreign, v.build})
+	if err != nil {
+		return err
+	}
+	return v.runGroup(ctx, whole, string(group))
+}
+
+// Recheck has the guests that follow a view, or a group, authorized again.
+func (p *Views) Recheck(id wire.ID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, v := range p.shared {
+		if view, _ := wire.SplitGroup(v.name); view == id.Kind() || v.name == id.Kind() {
+			close(v.recheck)
+			v.recheck = make(chan struct{})
+		}
+	}
+}
+
+// rechecked returns what the next Recheck of a copy closes.
+func (p *Views) rechecked(v *sharedView) <-chan struct{} {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return v.recheck
 }
 
 func (p *Views) release(v *sharedView) {
@@ -200,10 +235,10 @@ func (g *viewGuest) serve(ctx context.Context, m *exchange.Message) (*exchange.M
 	return &exchange.Message{}, nil
 }
 
-// mayFollow asks whether the guest may read a view. The error is a wire.ErrDenied, or a wire.ErrNotExecuted if the hook could not
-// decide.
-func (g *viewGuest) mayFollow(ctx context.Context, view string) error {
-	err := undecided(ctx, g.MayRead(ctx, wire.Reading{View: view}))
+// mayFollow asks whether the guest may read a view, or the group of an encoded key. The error is a wire.ErrDenied, or a
+// wire.ErrNotExecuted if the hook could not decide.
+func (g *viewGuest) mayFollow(ctx context.Context, view string, group []byte) error {
+	err := undecided(ctx, g.MayRead(wire.Asking(ctx, &wire.Asked{Group: group}), wire.Reading{View: view}))
 	if errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("the silo could not find out who may read the view. Try again later (%s): %w", err.Error(), wire.ErrNotExecuted)
 	}
@@ -212,21 +247,26 @@ func (g *viewGuest) mayFollow(ctx context.Context, view string) error {
 
 // admit checks a request that names a view for the first time. A guest that may not read a view does not learn whether it exists.
 func (g *viewGuest) admit(ctx context.Context, m *exchange.Message) (viewKey, error) {
-	if m.View == "" {
+	view, group := wire.SplitGroup(m.View)
+	if view == "" || group != nil && (m.Type == exchange.Page || m.View != wire.GroupName(view, group)) {
 		return viewKey{}, fmt.Errorf("the request names no view: %w", wire.ErrDecode)
 	}
-	if err := g.mayFollow(ctx, m.View); err != nil {
+	if m.Type == exchange.Page {
+		group = wire.KeyOfEntry(m.Batch)
+	}
+	if err := g.mayFollow(ctx, view, group); err != nil {
 		return viewKey{}, err
 	}
 	theirs := wire.Build{Fingerprint: m.Fingerprint, Code: m.Code}
-	if ours, known := g.part.builds[m.View]; known && ours.Serves(theirs) {
+	if ours, known := g.part.builds[view]; known && ours.Serves(theirs) {
 		return viewKey{name: m.View}, nil
 	}
 	return viewKey{m.View, true, theirs}, nil
 }
 
 // unserved returns the error for a guest whose view cannot be followed.
-func (p *Views) unserved(view string, err error) error {
+func (p *Views) unserved(name string, err error) error {
+	view, _ := wire.SplitGroup(name)
 	if _, known := p.builds[view]; !known && errors.As(err, new(*wire.BuildError)) {
 		return fmt.Errorf("%w: if the view is new, add the Shared() of its package to the silos' Config.Grains", wire.ErrNoSuchKind)
 	}
@@ -262,6 +302,8 @@ func (g *viewGuest) subscribe(view viewKey, id uint64) (_ *viewSubscription, err
 		return nil, nil
 	} else if old != nil {
 		old.end()
+	} else if len(g.subscriptions) >= maxFollowed {
+		return nil, fmt.Errorf("a session follows %d views and groups at most. Release some: %w", maxFollowed, wire.ErrTooLarge)
 	}
 	s := &viewSubscription{guest: g, id: id, allowed: make(chan struct{}, 1)}
 	s.life, s.end = context.WithCancel(g.life)

@@ -38,8 +38,11 @@ type sharedView struct {
 	drop context.CancelFunc
 
 	// Views.mu guards these.
-	users  int
-	linger *time.Timer
+	users   int
+	linger  *time.Timer
+	recheck chan struct{} // closed, and made anew, when guests are to be authorized again
+
+	over chan struct{} // closed when ended is set
 
 	mu       sync.RWMutex
 	news     chan struct{} // closed, and made anew, when something has changed
@@ -55,6 +58,7 @@ type sharedView struct {
 	logBytes int
 
 	snapshots []*viewSnapshot // the newest last
+	groups    *viewGroups     // nil until a guest follows one
 }
 
 // viewChange leads from one version to the next.
@@ -72,7 +76,7 @@ type viewSnapshot struct {
 
 func newSharedView(key viewKey, kind *wire.NodeKind, seed exchange.Seed, drop context.CancelFunc) *sharedView {
 	return &sharedView{
-		viewKey: key, kind: kind, seed: seed, drop: drop, news: make(chan struct{}),
+		viewKey: key, kind: kind, seed: seed, drop: drop, news: make(chan struct{}), recheck: make(chan struct{}), over: make(chan struct{}),
 		elements: map[uint64]string{}, twins: map[string]struct{}{},
 	}
 }
@@ -148,6 +152,7 @@ func (v *sharedView) end(why error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.ended = why
+	close(v.over)
 	v.announce()
 }
 
@@ -166,12 +171,21 @@ func (v *sharedView) take(changes []follow.Change, at wire.Frontier, err error) 
 
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	failed := failure != v.failure
+	if v.apply(items, batch, reset, at, failure); v.groups != nil {
+		v.share(items, reset, failed)
+	}
+	return nil
+}
+
+// apply makes one change, which batch encodes. The caller holds mu.
+func (v *sharedView) apply(items []flow.Weighted[string], batch []byte, reset bool, at wire.Frontier, failure *wire.OperatorError) {
 	v.snapshots = slices.DeleteFunc(v.snapshots, func(s *viewSnapshot) bool { return time.Since(s.used) > viewSnapshotTime })
 	for _, it := range items {
 		v.put(it.Elem, it.Weight)
 	}
 	if v.ready && len(batch) == 0 && at == v.state.Frontier && failure == v.failure {
-		return nil
+		return
 	}
 	v.ready, v.state.Frontier, v.failure = true, at, failure
 	if len(batch) > 0 {
@@ -179,7 +193,6 @@ func (v *sharedView) take(changes []follow.Change, at wire.Frontier, err error) 
 		v.remember(viewChange{batch, reset, v.state})
 	}
 	v.announce()
-	return nil
 }
 
 // put adds an element that the copy lacks, or removes one that it has.

@@ -59,14 +59,17 @@ func (s *viewSubscription) guard() {
 	}
 	timer := time.NewTimer(every)
 	defer timer.Stop()
-	for {
+	view, group := wire.SplitGroup(s.view.name)
+	for recheck := s.guest.part.rechecked(s.view); ; {
 		select {
 		case <-s.life.Done():
 			return
 		case <-timer.C:
+		case <-recheck:
+			recheck = s.guest.part.rechecked(s.view)
 		}
 		ctx, cancel := context.WithTimeout(s.life, every)
-		err := s.guest.mayFollow(ctx, s.view.name)
+		err := s.guest.mayFollow(ctx, view, group)
 		cancel()
 		switch {
 		case errors.Is(err, wire.ErrDenied):

@@ -129,11 +129,12 @@ func (c *Copies) announce() {
 }
 
 func (c *Copies) newView(node string) (*view, error) {
-	kind, err := follow.KindOf(c.config.Kinds, node)
+	whole, _ := wire.SplitGroup(node)
+	kind, err := follow.KindOf(c.config.Kinds, whole)
 	if err != nil {
 		return nil, err
 	}
-	return &view{name: node, kind: kind, build: follow.BuildOf(c.config.Kinds, node)}, nil
+	return &view{name: node, kind: kind, build: follow.BuildOf(c.config.Kinds, whole)}, nil
 }
 
 // Attach has all views that are held follow a silo over s, in place of any earlier session. That lasts until s ends or detach is
@@ -180,6 +181,7 @@ func (c *Copies) Follow(ctx context.Context, node string) (wire.Followed, error)
 	if q := wire.QueryOf(ctx); q != nil {
 		return nil, c.page(ctx, node, q)
 	}
+	node = wire.Following(ctx, node)
 	c.lock()
 	defer c.unlock()
 	v, err := c.hold(node)
@@ -210,7 +212,8 @@ func lasting(err error) bool {
 }
 
 // refused returns a silo's refusal of a view as readers get it.
-func refused(node string, err error) error {
+func refused(name string, err error) error {
+	node, _ := wire.SplitGroup(name)
 	switch {
 	case errors.Is(err, wire.ErrNoSuchKind):
 		return fmt.Errorf("%w: %w", &wire.BuildError{View: node}, err)

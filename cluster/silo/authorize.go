@@ -15,10 +15,17 @@ import (
 // entries of the log. Silos are not asked about: what they send was asked about where it came in, but for the calls that
 // they send on. About those the silo asks that runs them.
 
-// denied asks Config.Authorize about what from wants.
-func (s *run) denied(ctx context.Context, from actor.Peer, a wire.Access) error {
+// denied asks Config.Authorize about what from wants. The rest of the request is in more.
+func (s *run) denied(ctx context.Context, from actor.Peer, a wire.Access, more *wire.Asked) error {
 	a.Principal = from.Principal
-	return s.mayAccess(ctx, a)
+	return s.mayAccess(asking(ctx, from, more), a)
+}
+
+// asking returns the context of a hook. A peer without an address is a session. This silo has coordinated its block, and the
+// rules have allowed each call and each write of that when it was made.
+func asking(ctx context.Context, from actor.Peer, a *wire.Asked) context.Context {
+	a.Origin = wire.Origin{Principal: from.Principal, Client: true, Session: from.Addr == "", Direct: true}
+	return wire.Asking(ctx, a)
 }
 
 // mayAccess asks Config.Authorize. It returns nil, or an error that is wire.ErrDenied.
@@ -55,7 +62,7 @@ func (s *run) serveVariables(ctx context.Context, from actor.Peer, b []byte) ([]
 	}
 	if s.asked(from) {
 		if id := variables.Written(b); !id.IsZero() {
-			if err := s.denied(ctx, from, wire.Access{Variable: id}); err != nil {
+			if err := s.denied(ctx, from, wire.Access{Variable: id}, &wire.Asked{Op: variables.Operation(b)}); err != nil {
 				return variables.Refused(err), nil
 			}
 		}
@@ -124,17 +131,30 @@ func (s *run) decisionDenied(ctx context.Context, from actor.Peer, d commit.Deci
 	if err := s.checkDecision(d); err != nil || !s.asked(from) {
 		return err
 	}
-	for _, o := range d.Ops {
-		if err := s.denied(ctx, from, wire.Access{Variable: o.Variable}); err != nil {
+	for i, o := range d.Ops {
+		more := &wire.Asked{InBlock: true, Judged: from.Addr == "", Op: o.Op, Before: operationsOn(d.Ops[:i])}
+		if err := s.denied(ctx, from, wire.Access{Variable: o.Variable}, more); err != nil {
 			return err
 		}
 	}
 	for _, w := range d.Writes {
-		if err := s.denied(ctx, from, wire.Access{Grain: w.Key.Grain}); err != nil {
+		if err := s.denied(ctx, from, wire.Access{Grain: w.Key.Grain}, &wire.Asked{InBlock: true, Judged: from.Addr == ""}); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// operationsOn returns a function that picks the operations of a variable.
+func operationsOn(all []commit.Operation) func(wire.ID) [][]byte {
+	return func(id wire.ID) (ops [][]byte) {
+		for _, o := range all {
+			if o.Variable == id {
+				ops = append(ops, o.Op)
+			}
+		}
+		return ops
+	}
 }
 
 // checkDecision refuses, before it is in the log, what a silo could not apply.

@@ -19,6 +19,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/disk"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/rules"
 	states "github.com/martinelli-go/martinelli/grains/state"
 )
 
@@ -97,18 +98,25 @@ type Config struct {
 	// TrustNetwork lets a silo listen without TLS on an address that is not a loopback address. Everybody on that
 	// network can then read and write everything.
 	TrustNetwork bool
+	// Rules say what clients and devices may do; see package rules. Unless it is nil, all that no rule allows is denied. The
+	// hooks below are asked too, after the rules. Default: none, which allows everything.
+	Rules []rules.Rule
 	// Authorize is asked before a call of a grain, a write of a variable, or a change of a grain's state by an atomic
 	// block takes effect, if it comes from outside the silos; see grains.Call. If it returns an error, the caller
 	// gets grains.ErrDenied with the error's text. It runs during each call, on the silo that serves it, on any
 	// goroutine, so it must be fast. It is not asked about calls between grains, nor about reads: see
 	// AuthorizeRead. Setting the reminder of a method, or ending it, counts as a call of that method; grains.Reminders and
-	// grains.ClearReminder count as methods of these names. Default: everything is allowed.
+	// grains.ClearReminder count as methods of these names. Its context has the rest of the request: see grains.HookOf,
+	// grains.Arguments and variable.Elements. Default: everything is allowed.
 	Authorize func(ctx context.Context, c grains.Call) error
 	// AuthorizeRead is asked before a client reads a variable, lists the keys of a family of variables, or begins to
 	// follow a view; see grains.Reading. If it returns an error, the client gets grains.ErrDenied with the error's
 	// text. It runs during each read, like Authorize. Reads by grains are not asked about. Default: clients can read
 	// everything.
 	AuthorizeRead func(ctx context.Context, r grains.Reading) error
+	// AuthorizeEvents has AuthorizeRead asked about reading the events of a stream too. Reading.Variable is then the name of the
+	// stream with the key. Default: only Authorize is asked, about the method Events.
+	AuthorizeEvents bool
 
 	// Ledgers is among how many ledgers the transactional state of grains is divided, from 2 to 64. Each has its own leader
 	// and LedgerReplicas replicas, 3 or 5, so more silos commit more atomic blocks. A block over several ledgers costs more.
@@ -303,7 +311,7 @@ func (c Config) check() error {
 	if c.TLS.IsZero() && !c.TrustNetwork && !actor.Loopback(c.Listen) {
 		return &ConfigError{"TLS", fmt.Sprintf("is empty, and Listen %q is not a loopback address: anybody on the network could read and write everything. Set TLS, or listen on 127.0.0.1. If you trust everybody on the network, set TrustNetwork", c.Listen)}
 	}
-	for field, set := range map[string]bool{"Authorize": c.Authorize != nil, "AuthorizeRead": c.AuthorizeRead != nil} {
+	for field, set := range map[string]bool{"Authorize": c.Authorize != nil, "AuthorizeRead": c.AuthorizeRead != nil, "Rules": c.Rules != nil} {
 		if set && c.TLS.IsZero() && c.Secret == "" {
 			return &ConfigError{field, "is set without TLS or Secret: any client could claim to be a silo, and would not be checked. Set one of them on all silos"}
 		}

@@ -26,14 +26,14 @@ type EdgeConfig = gateway.Config
 // and the client's present token; an error or another principal then ends the session. If who is nil, every session
 // is refused. The request's context does not have the values that a router's middleware has put there.
 //
-// Set both hooks. Without Config.Authorize every device may change every variable and call every grain. Without
+// Set Config.Rules, or both hooks. Otherwise, without Config.Authorize every device may change every variable and call every grain. Without
 // Config.AuthorizeRead every device may read everything, whatever Authorize says. Edges logs a warning if one is missing.
 //
 // Only pages of the handler's own origin may connect. Pass one EdgeConfig to change that, or the limits.
 //
 // Sessions end when the silo stops or has to join again. Stopping the HTTP server does not end them.
 func (s *Silo) Edges(who func(*http.Request) (principal string, err error), options ...EdgeConfig) http.Handler {
-	if writes, reads := s.config.Authorize != nil, s.config.AuthorizeRead != nil; !writes || !reads {
+	if writes, reads := s.config.Authorize != nil, s.config.AuthorizeRead != nil; s.rules == nil && (!writes || !reads) {
 		s.log.Warn("edges: set both Config.Authorize and Config.AuthorizeRead; a missing hook allows every device everything",
 			"writes_checked", writes, "reads_checked", reads)
 	}

@@ -26,7 +26,7 @@ var verdicts = map[history.Relation]device.Verdict{
 func (s *run) holds(clients *gateway.Clients) *gateway.Holds {
 	return gateway.NewHolds(gateway.HoldsConfig{
 		Kinds: s.kinds, Variables: s.variables, MaxMessage: s.config.MaxMessage,
-		Presence: s.presence, Counted: s.ledger.Counted,
+		Presence: s.presence, Counted: s.ledger.Counted, Became: s.ledger.Became,
 		MayApply: s.mayApply,
 		MayHandIn: func(kind string) error {
 			if s.membership.Format() < formatOfDevices {

@@ -14,11 +14,16 @@ import (
 
 // unreadable asks Config.AuthorizeRead. It returns nil, or an error that is wire.ErrDenied.
 func (s *run) unreadable(ctx context.Context, from actor.Peer, r wire.Reading) error {
+	return s.groupUnreadable(ctx, from, r, nil)
+}
+
+// groupUnreadable is unreadable for the group of a view that has an encoded key, if that is not nil.
+func (s *run) groupUnreadable(ctx context.Context, from actor.Peer, r wire.Reading, group []byte) error {
 	if from.Silo || s.config.AuthorizeRead == nil {
 		return nil
 	}
 	r.Principal = from.Principal
-	if err := s.config.AuthorizeRead(ctx, r); err != nil {
+	if err := s.config.AuthorizeRead(asking(ctx, from, &wire.Asked{Group: group}), r); err != nil {
 		return fmt.Errorf("%v: %w: %w", r, err, wire.ErrDenied)
 	}
 	return nil
@@ -30,7 +35,10 @@ func (s *run) variableUnreadable(ctx context.Context, from actor.Peer, b []byte)
 		return nil
 	}
 	id, keys, prepares := variables.Read(b)
-	if id.IsZero() || prepares && (s.config.Authorize == nil || s.denied(ctx, from, wire.Access{Variable: id}) == nil) {
+	if id.IsZero() || prepares && s.config.Authorize == nil {
+		return nil
+	}
+	if prepares && s.denied(ctx, from, wire.Access{Variable: id}, &wire.Asked{InBlock: true, Op: variables.Operation(b)}) == nil {
 		return nil // who may write a variable may learn what a write observes
 	}
 	return s.unreadable(ctx, from, wire.Reading{Variable: id, Keys: keys})
@@ -38,8 +46,8 @@ func (s *run) variableUnreadable(ctx context.Context, from actor.Peer, b []byte)
 
 // serveSnapshots is the handler of link.ServiceSnapshots.
 func (s *run) serveSnapshots(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
-	if view := dataflow.Asked(b); view != "" {
-		if err := s.unreadable(ctx, from, wire.Reading{View: view}); err != nil {
+	if view := dataflow.Asked(b); view != "" && !from.Silo {
+		if err := s.groupUnreadable(ctx, from, wire.Reading{View: view}, dataflow.AskedGroup(b)); err != nil {
 			return dataflow.Denied(err), nil
 		}
 	}

@@ -40,6 +40,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/engine"
 	history "github.com/martinelli-go/martinelli/cluster/internal/builds"
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
+	"github.com/martinelli-go/martinelli/grains/rules"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -56,6 +57,7 @@ type Silo struct {
 	source discovery.Source // of Join
 	log    *slog.Logger
 	kinds  map[string]wire.Kind
+	rules  *rules.Book // nil without Config.Rules
 	build  history.Build
 	warned sync.Once // of how the build differs from earlier ones
 	door   engine.Door
@@ -116,11 +118,15 @@ func Start(ctx context.Context, c Config) (_ *Silo, err error) {
 	if err := cmp.Or(c.checkStreams(kinds), c.checkIndexes(kinds)); err != nil {
 		return nil, err
 	}
+	book, err := c.rulesOf(kinds)
+	if err != nil {
+		return nil, err
+	}
 	if c.DataDir == "" && c.Network == nil {
 		c.Logger.Warn("this silo has no DataDir: nothing that it keeps survives it", "silo", c.Advertise)
 	}
 	s := &Silo{
-		config: c.inMemory(), source: source, kinds: kinds, build: history.New(c.Grains), log: c.Logger.With("silo", c.Advertise),
+		config: c.inMemory(), source: source, kinds: kinds, rules: book, build: history.New(c.Grains), log: c.Logger.With("silo", c.Advertise),
 		kept: make(chan struct{}), failure: make(chan error, 1), ordered: make(chan struct{}), gone: make(chan struct{}),
 	}
 	s.services.failing = make([]wire.Failing, len(c.Services))

@@ -30,6 +30,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/rules"
 	"github.com/martinelli-go/martinelli/grains/state"
 )
 
@@ -90,6 +91,8 @@ type Config struct {
 	IdleAfter, ReaderPause, Forget      time.Duration
 	Authorize                           func(ctx context.Context, c grains.Call) error
 	AuthorizeRead                       func(ctx context.Context, r grains.Reading) error
+	AuthorizeEvents                     bool
+	Rules                               []rules.Rule
 	Streams                             grains.EventProvider
 	States                              state.Provider
 	Services                            []silo.Service
@@ -120,7 +123,8 @@ func StartWith(t testing.TB, config Config) *Cluster {
 			Incoming: config.Incoming, Outgoing: config.Outgoing,
 			MaxMessage: config.MaxMessage, Queue: config.Queue, Calls: config.Calls, CallBytes: config.CallBytes,
 			IdleAfter: config.IdleAfter, ReaderPause: config.ReaderPause, Authorize: config.Authorize, Streams: config.Streams,
-			AuthorizeRead: config.AuthorizeRead, States: config.States, Services: config.Services,
+			AuthorizeRead: config.AuthorizeRead, AuthorizeEvents: config.AuthorizeEvents, Rules: config.Rules,
+			States: config.States, Services: config.Services,
 			Ledgers: config.Ledgers, LedgerReplicas: config.LedgerReplicas, Forget: config.Forget,
 		}})
 	}

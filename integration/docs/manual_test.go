@@ -96,7 +96,7 @@ var imports = func() map[string]string {
 		go.opentelemetry.io/otel/metric go.opentelemetry.io/otel/trace`) {
 		all[path[strings.LastIndex(path, "/")+1:]] = path
 	}
-	for _, path := range strings.Fields(`crdt crdt/crdttest crdt/flow grains grains/stream grains/stream/natsstream grains/stream/natsserver grains/variable grains/dataflow grains/graintest
+	for _, path := range strings.Fields(`crdt crdt/crdttest crdt/flow grains grains/stream grains/stream/natsstream grains/stream/natsserver grains/variable grains/dataflow grains/rules grains/graintest
 		grains/telemetry txn cluster cluster/edge cluster/silo cluster/discovery`) {
 		all[path[strings.LastIndex(path, "/")+1:]] = own + path
 	}

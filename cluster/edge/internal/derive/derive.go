@@ -99,6 +99,9 @@ func (h *Host) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	if h.life.Err() != nil {
 		return nil, ErrClosed
 	}
+	if _, group := wire.SplitGroup(wire.Following(ctx, node)); group != nil { // the device may lack the others
+		return h.config.Follow(ctx, node)
+	}
 	v, err := h.viewOf(node)
 	if err != nil {
 		return nil, err
@@ -164,6 +167,10 @@ func (h *Host) VariableChanged(id wire.ID) {
 
 // ViewChanged says that the copy of a followed view has come, changed, failed or gone. It is quick, and does not call the node.
 func (h *Host) ViewChanged(node string) {
+	if view, group := wire.SplitGroup(node); group != nil {
+		h.scheduler.viewChanged(view)
+		return
+	}
 	h.mu.Lock()
 	v := h.views[node]
 	h.mu.Unlock()

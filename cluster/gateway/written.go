@@ -1,0 +1,64 @@
+package gateway
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// writtenTime is for how long at least hooks ask all replicas about a variable that the session has changed. By then a write has
+// spread. If it has not, a hook that refuses is still asked again.
+const writtenTime = 10 * time.Second
+
+// written is the variables that a guest has changed lately.
+type written struct {
+	mu          sync.Mutex
+	now, before wire.Written
+	since       time.Time // of now
+}
+
+// age forgets what is old. The caller holds mu.
+func (w *written) age() {
+	switch age := time.Since(w.since); {
+	case age > 2*writtenTime:
+		w.now, w.before, w.since = 0, 0, time.Now()
+	case age > writtenTime:
+		w.now, w.before, w.since = 0, w.now, time.Now()
+	}
+}
+
+func (w *written) add(id wire.ID) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.age()
+	w.now |= wire.WrittenOf(id)
+}
+
+func (w *written) all() wire.Written {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.now|w.before != 0 {
+		w.age()
+	}
+	return w.now | w.before
+}
+
+// asking returns the context of a hook that is asked about the guest. It completes the wire.Asked that ctx may have.
+func (g *Guest) asking(ctx context.Context) context.Context {
+	a := wire.AskedOf(ctx)
+	if a == nil {
+		a = new(wire.Asked)
+		ctx = wire.Asking(ctx, a)
+	}
+	a.Origin = wire.Origin{Principal: g.Principal, Client: true, Session: true, Direct: true}
+	a.Written, a.InBlock = g.written.all(), wire.BlockOf(ctx) != nil
+	return ctx
+}
+
+// committed notes that a block of the guest has changed a variable.
+func (c *client) committed(variable wire.ID, pos uint64) {
+	c.variables.Committed(variable, pos)
+	c.guest.written.add(variable)
+}

@@ -1,0 +1,203 @@
+// Package guard asks a silo's rules and hooks about what clients and devices want, and is the place that they read at.
+package guard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/rules"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Guard is the rules and hooks of one run of a silo. Its fields do not change.
+type Guard struct {
+	// Each of these may be nil.
+	Rules     *rules.Book
+	WriteHook func(context.Context, wire.Access) error
+	ReadHook  func(context.Context, wire.Reading) error
+	// Events says that ReadHook is asked about reading events.
+	Events bool
+
+	Engine wire.Engine
+	Kinds  map[string]wire.Kind
+	Views  *view.Holder
+	// ReadAt is that of the silo's host of variables.
+	ReadAt func(ctx context.Context, variable wire.ID, after uint64, use func(wire.Object)) (at uint64, err error)
+	// CatchUp returns a position of the ledger that is not before any commit so far, when the silo has applied it.
+	CatchUp func(context.Context) (uint64, error)
+}
+
+// Hooks returns what the silo asks in place of the application's hooks. One is nil if it would allow everything.
+func (g *Guard) Hooks() (write func(context.Context, wire.Access) error, read func(context.Context, wire.Reading) error) {
+	if g.Rules != nil || g.WriteHook != nil || g.Events {
+		write = g.mayAccess
+	}
+	if g.Rules != nil || g.ReadHook != nil {
+		read = g.mayRead
+	}
+	return write, read
+}
+
+func (g *Guard) mayAccess(ctx context.Context, access wire.Access) error {
+	return g.ask(ctx, access.Principal, func(ctx context.Context, a *wire.Asked) (err error) {
+		a.Variable = access.Variable
+		if g.Rules != nil && !a.Judged {
+			err = g.Rules.MayAccess(ctx, access)
+		}
+		if err == nil && g.WriteHook != nil {
+			err = g.WriteHook(ctx, access)
+		}
+		if err == nil && g.Events && a.Kind.Events() != nil && access.Method == "Events" {
+			err = g.ReadHook(ctx, wire.Reading{Principal: access.Principal, Variable: access.Grain})
+		}
+		return err
+	})
+}
+
+func (g *Guard) mayRead(ctx context.Context, r wire.Reading) error {
+	return g.ask(ctx, r.Principal, func(ctx context.Context, a *wire.Asked) (err error) {
+		a.View = r.View
+		if g.Rules != nil {
+			err = g.Rules.MayRead(ctx, r)
+		}
+		if err == nil && g.ReadHook != nil {
+			err = g.ReadHook(ctx, r)
+		}
+		return err
+	})
+}
+
+var errUnsure = fmt.Errorf("the silo cannot reach the ledger or a replica, so that may be out of date. Try again: %w", wire.ErrNotExecuted)
+
+// ask has decide read at the nearest replicas, which is cheap. A device gives a refused change up, so a refusal that rests on such
+// reads counts only if decide repeats it on all that was committed.
+func (g *Guard) ask(ctx context.Context, principal string, decide func(context.Context, *wire.Asked) error) error {
+	a := wire.AskedOf(ctx)
+	if a == nil {
+		a = &wire.Asked{Origin: wire.Origin{Principal: principal, Client: true, Direct: true}}
+		ctx = wire.Asking(ctx, a)
+	}
+	a.Place = &place{Engine: g.Engine, guard: g, asked: a}
+	err := decide(ctx, a)
+	if err == nil || !a.Doubt.Load() || rules.Undecided(err) || ctx.Err() != nil {
+		return err
+	}
+	fresh := &place{Engine: g.Engine, guard: g, asked: a, fresh: true}
+	fresh.catchUp(ctx)
+	a.Place = fresh
+	if err = decide(ctx, a); err != nil && fresh.unsure.Load() {
+		return fmt.Errorf("%w; %w", err, errUnsure)
+	}
+	return err
+}
+
+// catchUpTime bounds the wait for the ledger. Variables are written without it, so rules must not depend on it for long.
+const catchUpTime = time.Second
+
+// place is the engine of one decision.
+type place struct {
+	wire.Engine
+	guard *Guard
+	asked *wire.Asked
+	fresh bool // every read shows all that was committed
+
+	caughtUp sync.Once
+	pos      uint64
+	unsure   atomic.Bool // a fresh read has failed, and the nearest replica has answered in its place
+}
+
+func (p *place) catchUp(ctx context.Context) {
+	p.caughtUp.Do(func() {
+		ctx, cancel := context.WithTimeout(ctx, catchUpTime)
+		defer cancel()
+		if pos, err := p.guard.CatchUp(ctx); err == nil {
+			p.pos = pos
+		} else {
+			p.unsure.Store(true)
+		}
+	})
+}
+
+// Read implements wire.Engine.
+func (p *place) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
+	a := p.asked
+	if a.Reads != nil {
+		a.Reads(id)
+	}
+	fresh := p.fresh || a.Written.Has(id)
+	var before [][]byte
+	if a.Before != nil {
+		before = a.Before(id)
+	}
+	k, _ := p.Hosted(id.Kind())
+	if len(before) == 0 || k.Variable() == nil {
+		return p.read(ctx, id, fresh, use)
+	}
+	l, ok := k.Variable().Lattice.(wire.LateLattice)
+	if !ok {
+		return p.read(ctx, id, fresh, use)
+	}
+	var wrong error
+	err := p.read(wire.WithQuestion(ctx, nil), id, fresh, func(o wire.Object) { // a replica's answer would lack the changes
+		if o, wrong = l.With(o, before); wrong == nil {
+			use(o)
+		}
+	})
+	return errors.Join(err, wrong)
+}
+
+// Peek implements wire.HookPlace.
+func (p *place) Peek(ctx context.Context, id wire.ID, use func(wire.Object)) error {
+	return p.read(ctx, id, p.fresh, use)
+}
+
+func (p *place) read(ctx context.Context, id wire.ID, fresh bool, use func(wire.Object)) error {
+	p.asked.Doubt.Store(true)
+	if fresh {
+		p.catchUp(ctx)
+		all := wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Level = p.level(id) })
+		at, err := p.guard.ReadAt(all, id, p.pos, use)
+		if err != nil || at < p.pos {
+			p.unsure.Store(true)
+		}
+		if err == nil {
+			return nil
+		}
+	}
+	_, err := p.guard.ReadAt(ctx, id, 0, use)
+	if errors.Is(err, wire.ErrUnknown) { // a read has no effect
+		err = fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
+	}
+	return err
+}
+
+// level returns the highest that can succeed. A write that has reached only a replica which is down cannot be seen.
+func (p *place) level(id wire.ID) wire.Level {
+	if k, table := p.guard.Kinds[id.Kind()], p.guard.Views.Current(); k.Variable() != nil && table != nil {
+		for _, m := range table.Replicas(id, k.Variable().Replicas) {
+			if !m.Alive() {
+				return wire.Majority
+			}
+		}
+	}
+	return wire.All
+}
+
+// Hosted implements wire.Engine, also while the silo starts.
+func (p *place) Hosted(name string) (wire.Kind, bool) {
+	k, ok := p.guard.Kinds[name]
+	return k, ok
+}
+
+var errReadsOnly = errors.New("a rule or a hook changes nothing. Make the change in a grain's method")
+
+// Mutate implements wire.Engine.
+func (p *place) Mutate(context.Context, wire.ID, []byte) error { return errReadsOnly }
+
+// Atomic implements wire.Engine.
+func (p *place) Atomic(context.Context, wire.Closure) error { return errReadsOnly }

@@ -1,0 +1,62 @@
+package silo
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/guard"
+	"github.com/martinelli-go/martinelli/grains/rules"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// rulesOf checks the rules and the settings of hooks. The book is nil if there are no rules.
+func (c Config) rulesOf(kinds map[string]wire.Kind) (*rules.Book, error) {
+	if c.AuthorizeEvents && c.AuthorizeRead == nil {
+		return nil, &ConfigError{"AuthorizeEvents", "is set without AuthorizeRead, which it would ask. Set that too"}
+	}
+	if c.Rules != nil {
+		book, err := rules.NewBook(c.Rules, kinds)
+		if err != nil {
+			return nil, &ConfigError{"Rules", err.Error()}
+		}
+		return book, nil
+	}
+	var streams []string
+	for name, k := range kinds {
+		if k.Events() != nil {
+			streams = append(streams, name)
+		}
+	}
+	if slices.Sort(streams); len(streams) > 0 && !c.AuthorizeEvents && (c.Authorize != nil || c.AuthorizeRead != nil) {
+		c.Logger.Warn("Config.AuthorizeRead is not asked about events: a client may read all of them, unless Config.Authorize refuses the method Events. Set Config.AuthorizeEvents, or Config.Rules", "streams", streams)
+	}
+	return nil, nil
+}
+
+var errTooEarly = fmt.Errorf("this silo is starting. Try again: %w", wire.ErrNotExecuted)
+
+// guard replaces the hooks of the run's Config by ones that ask the rules too, and give them a place to read at.
+func (s *run) guard(book *rules.Book, door wire.Engine) {
+	g := &guard.Guard{
+		Rules: book, WriteHook: s.config.Authorize, ReadHook: s.config.AuthorizeRead, Events: s.config.AuthorizeEvents,
+		Engine: door, Kinds: s.kinds, Views: s.views,
+		ReadAt: func(ctx context.Context, id wire.ID, after uint64, use func(wire.Object)) (uint64, error) {
+			if !s.isServing() {
+				return 0, errTooEarly
+			}
+			return s.variables.ReadAt(ctx, id, after, use)
+		},
+		CatchUp: func(ctx context.Context) (uint64, error) {
+			if !s.isServing() {
+				return 0, errTooEarly
+			}
+			pos, err := s.blocks.Position(ctx, 0)
+			if err != nil {
+				return 0, err
+			}
+			return pos, s.group.WaitApplied(ctx, pos)
+		},
+	}
+	s.config.Authorize, s.config.AuthorizeRead = g.Hooks()
+}

@@ -1,0 +1,157 @@
+package rules
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Book is the rules of a silo. It is exported for silos, with no compatibility promise.
+type Book struct {
+	about map[subject][]*Rule
+	ruled map[string]bool // the kinds that a rule is about
+}
+
+type subject struct {
+	kind   string
+	action action
+}
+
+// NewBook checks rules against the kinds of a silo.
+func NewBook(all []Rule, kinds map[string]wire.Kind) (*Book, error) {
+	b := &Book{about: map[subject][]*Rule{}, ruled: map[string]bool{}}
+	for i, r := range all {
+		if r.actions == nil {
+			return nil, fmt.Errorf("has a zero Rule at index %d. Remove it", i)
+		}
+		k, hosted := kinds[r.kind]
+		if !hosted && r.kind != "" {
+			return nil, fmt.Errorf("has a rule %s about %s, which is not in Config.Grains. Add the Grains() of its package", r.name, r.kind)
+		}
+		actions, err := r.actions(k)
+		if err != nil {
+			return nil, fmt.Errorf("has a wrong rule %s at index %d, about %q: %w", r.name, i, r.kind, err)
+		}
+		b.ruled[r.kind] = true
+		for _, a := range actions {
+			b.about[subject{r.kind, a}] = append(b.about[subject{r.kind, a}], &r)
+		}
+	}
+	return b, nil
+}
+
+var errNoRule = errors.New("no rule allows it")
+
+// verdict collects why rules have not allowed a request.
+type verdict struct {
+	*Book
+	ctx context.Context
+	id  wire.ID
+	why error
+}
+
+// note keeps the first error, unless a later one says that a rule could not decide: that rule might have allowed the request.
+func (v *verdict) note(err error) {
+	if err != nil && (v.why == nil || Undecided(err) && !Undecided(v.why)) {
+		v.why = err
+	}
+}
+
+// Undecided says whether the error of a rule or a hook is no refusal.
+func Undecided(err error) bool {
+	return errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
+}
+
+// whole says whether one rule allows all of the request.
+func (v *verdict) whole(kind string, a action) bool {
+	for _, r := range v.about[subject{kind, a}] {
+		allows, err := r.admit(v.ctx, v.id.Key())
+		if v.note(err); allows == nil {
+			continue
+		}
+		if r.parts == nil {
+			return true
+		}
+		given, _, err := r.parts(v.ctx)
+		if v.note(err); err == nil && v.each(given, allows) {
+			return true
+		}
+	}
+	return false
+}
+
+// each says whether each part is allowed by one of some rules.
+func (v *verdict) each(parts []any, some ...allows) bool {
+	for _, part := range parts {
+		allowed := false
+		for i := 0; i < len(some) && !allowed; i++ {
+			var err error
+			allowed, err = some[i](part)
+			v.note(err)
+		}
+		if !allowed {
+			return false
+		}
+	}
+	return true
+}
+
+// partly says whether rules allow all that a write gives and takes. The operation is decoded only for somebody who may do
+// a part of that.
+func (v *verdict) partly() bool {
+	var admitted [2][]allows
+	var one *Rule
+	for i, a := range [...]action{gives, takes} {
+		for _, r := range v.about[subject{v.id.Kind(), a}] {
+			allows, err := r.admit(v.ctx, v.id.Key())
+			if v.note(err); allows != nil {
+				admitted[i], one = append(admitted[i], allows), r
+			}
+		}
+	}
+	if one == nil {
+		return false
+	}
+	given, taken, err := one.parts(v.ctx)
+	v.note(err)
+	return err == nil && v.each(given, admitted[0]...) && v.each(taken, admitted[1]...)
+}
+
+// end returns the error for a request, nil if it is allowed.
+func (v *verdict) end(allowed bool) error {
+	if allowed || v.whole("", everything) || !v.ruled[v.id.Kind()] && v.whole("", unruled) {
+		return nil
+	}
+	if v.why != nil {
+		return v.why
+	}
+	return errNoRule
+}
+
+// MayAccess says why a call or a write is not allowed. ctx has a wire.Asked.
+func (b *Book) MayAccess(ctx context.Context, a wire.Access) error {
+	if !a.Variable.IsZero() {
+		v := verdict{Book: b, ctx: ctx, id: a.Variable}
+		return v.end(v.whole(a.Variable.Kind(), writes) || v.partly())
+	}
+	v := verdict{Book: b, ctx: ctx, id: a.Grain}
+	if a.Method == "" {
+		return v.end(v.whole(a.Grain.Kind(), commits))
+	}
+	return v.end(v.whole(a.Grain.Kind(), action(a.Method)))
+}
+
+// MayRead says why a read is not allowed. ctx has a wire.Asked.
+func (b *Book) MayRead(ctx context.Context, r wire.Reading) error {
+	v := verdict{Book: b, ctx: ctx, id: r.Variable}
+	switch {
+	case r.View != "":
+		v.id = wire.NewID(r.View, "")
+		return v.end(v.whole(r.View, follows) || v.whole(r.View, groups))
+	case r.Keys:
+		return v.end(v.whole(r.Variable.Kind(), lists))
+	}
+	return v.end(v.whole(r.Variable.Kind(), reads))
+}

@@ -1,0 +1,181 @@
+// Package rules says what clients and devices may do. Write the rules beside the declarations that they are about:
+//
+//	func member(ctx context.Context, r rules.Request[BoardID]) (bool, error) {
+//		return Members.At(r, r.Key).Contains(ctx, r.Principal)
+//	}
+//
+//	func own(_ context.Context, r rules.Request[BoardID], c Comment) (bool, error) {
+//		return c.Author == r.Principal, nil
+//	}
+//
+//	func Rules() []rules.Rule {
+//		return []rules.Rule{rules.Read(Comments, member), rules.Add(Comments, member, own), rules.Remove(Comments, member, own)}
+//	}
+//
+// Give them to every silo, as Config.Rules. The silos then deny clients and devices all that no rule allows. One rule that
+// allows something is enough. Grains, processes and the silos' own code are never asked about.
+//
+// Return the rules from a function, and not from a variable: then a page for the browser does not contain them.
+package rules
+
+import (
+	"context"
+	"errors"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+type caller = wire.AtCaller
+
+// Request is what a rule decides about. It is a grains.Caller, and reads variables as a grains.Hook does.
+type Request[K comparable] struct {
+	caller
+	// Principal is who asks; "" for a client without a certificate or a login.
+	Principal string
+	// Key is that of the variable, the grain, the stream or the group.
+	Key K
+	// Session says that the request has come through Silo.Edges, and not to the silos' own port.
+	Session bool
+	// InBlock says that it is a part of an atomic block.
+	InBlock bool
+}
+
+// Single is the type of the key of what has none: a single variable or stream, or a whole view.
+type Single = struct{}
+
+// Who says whom a rule is for. It runs during each request, on any goroutine, and may run twice. An error refuses the request,
+// and its text goes to the client. The error of a read is no refusal: a device keeps its change, and tries again.
+type Who[K comparable] = func(ctx context.Context, r Request[K]) (bool, error)
+
+// Which says which elements, amounts or arguments a rule allows. All of a rule's must allow one. It runs only if the rule's
+// [Who] has said yes, and its errors mean the same.
+type Which[K comparable, E any] = func(ctx context.Context, r Request[K], e E) (bool, error)
+
+// Anybody is the [Who] of all clients and devices, also those without a principal.
+func Anybody[K comparable](context.Context, Request[K]) (bool, error) { return true, nil }
+
+// SignedIn is the [Who] of all that have a principal.
+func SignedIn[K comparable](_ context.Context, r Request[K]) (bool, error) {
+	return r.Principal != "", nil
+}
+
+// Owner is the [Who] of the principal whose name is the key.
+func Owner[K ~string](_ context.Context, r Request[K]) (bool, error) {
+	return r.Principal != "" && r.Principal == string(r.Key), nil
+}
+
+// ByPort is the [Who] of all clients at the silos' own port, such as your own servers and siloctl.
+func ByPort[K comparable](_ context.Context, r Request[K]) (bool, error) { return !r.Session, nil }
+
+// Declared is the declaration of a variable, a family, a stream or a saga. K is the type of its keys. T is that of a
+// variable's handle, a stream's events or a saga's data.
+type Declared[K comparable, T any] interface {
+	Declaration() (name string, key K, t T)
+}
+
+// Rule allows something. The functions of this package make one.
+type Rule struct {
+	name string // of the function that has made it
+	kind string
+	// actions returns what the rule allows of its kind, or what is wrong with the rule.
+	actions func(wire.Kind) ([]action, error)
+	// admit returns nil unless the rule is for the asker and the key.
+	admit func(ctx context.Context, key string) (allows, error)
+	// parts returns what the request gives and what it takes away. It is nil if the rule decides about whole requests.
+	parts func(ctx context.Context) (given, taken []any, err error)
+}
+
+// allows decides about one part of a request.
+type allows func(part any) (bool, error)
+
+// action is what a request does: the name of a method, or one of the constants.
+type action string
+
+const (
+	reads   action = " read"
+	lists   action = " list"
+	follows action = " follow"
+	groups  action = " group"
+	writes  action = " write"
+	gives   action = " give"
+	takes   action = " take"
+	commits action = " commit"
+
+	everything action = " everything"
+	unruled    action = " unruled"
+)
+
+func always(a ...action) func(wire.Kind) ([]action, error) {
+	return func(wire.Kind) ([]action, error) { return a, nil }
+}
+
+func request[K comparable](ctx context.Context, key K) Request[K] {
+	a := wire.AskedOf(ctx)
+	return Request[K]{wire.NewCaller(a.Place), a.Origin.Principal, key, a.Origin.Session, a.InBlock}
+}
+
+// keyed returns a rule about a kind whose keys are texts.
+func keyed[K comparable, E any](name, kind string, actions func(wire.Kind) ([]action, error), who Who[K], which ...Which[K, E]) Rule {
+	keys, err := wire.KeyCodecFor[K]()
+	var none K
+	_, single := any(none).(Single)
+	if err != nil && !single {
+		return Rule{name: name, kind: kind, actions: func(wire.Kind) ([]action, error) { return nil, err }}
+	}
+	return newRule(name, kind, actions, who, which, func(_ context.Context, text string) (K, bool) {
+		if single {
+			return none, text == ""
+		}
+		key, err := keys.Parse(text)
+		return key, err == nil && keys.Text(key) == text // another spelling names another grain or variable
+	})
+}
+
+func newRule[K comparable, E any](name, kind string, actions func(wire.Kind) ([]action, error), who Who[K], which []Which[K, E], keyOf func(context.Context, string) (K, bool)) Rule {
+	lacks := who == nil
+	for _, f := range which {
+		lacks = lacks || f == nil
+	}
+	if lacks {
+		actions = func(wire.Kind) ([]action, error) {
+			return nil, errors.New("it has a nil function. To allow all, pass rules.Anybody")
+		}
+	}
+	return Rule{name: name, kind: kind, actions: actions, admit: func(ctx context.Context, text string) (allows, error) {
+		key, ok := keyOf(ctx, text)
+		if !ok {
+			return nil, nil
+		}
+		r := request(ctx, key)
+		if ok, err := who(ctx, r); !ok || err != nil {
+			return nil, err
+		}
+		if len(which) == 0 {
+			return allowsAll, nil
+		}
+		return func(part any) (bool, error) {
+			e, _ := part.(E) // a nil reference is no E
+			for _, f := range which {
+				if ok, err := f(ctx, r, e); !ok || err != nil {
+					return false, err
+				}
+			}
+			return true, nil
+		}, nil
+	}}
+}
+
+func allowsAll(any) (bool, error) { return true, nil }
+
+func anyKey(context.Context, string) (Single, bool) { return Single{}, true }
+
+// Admin allows everything to some principals, such as your own servers and operators.
+func Admin(who Who[Single]) Rule {
+	return newRule[Single, any]("Admin", "", always(everything), who, nil, anyKey)
+}
+
+// Others allows everything with the variables, grains, streams, sagas and views that no rule is about. With Others(Anybody) these
+// are left to Config.Authorize and Config.AuthorizeRead, so an application can move to rules step by step.
+func Others(who Who[Single]) Rule {
+	return newRule[Single, any]("Others", "", always(unruled), who, nil, anyKey)
+}

@@ -1,0 +1,140 @@
+package rules
+
+import (
+	"context"
+	"errors"
+	"math"
+
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/dataflow"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Read allows reading, watching and holding a variable. For a stream it allows reading events. For a saga it allows Status,
+// Data and Wait of a run.
+func Read[K comparable, T any](v Declared[K, T], who Who[K]) Rule {
+	name, _, _ := v.Declaration()
+	return keyed[K, any]("Read", name, func(k wire.Kind) ([]action, error) {
+		switch {
+		case k.Events() != nil:
+			return []action{"Events"}, nil
+		case k.Grain() != nil:
+			return []action{"Status", "Data", "Wait"}, nil
+		case k.Variable() != nil && !k.Variable().Family: // as the source of a view it shows the same
+			return []action{reads, follows}, nil
+		}
+		return []action{reads}, nil
+	}, who)
+}
+
+// List allows listing the keys of a family of variables.
+func List[K comparable, H any](f variable.Family[K, H], who Who[Single]) Rule {
+	return keyed[Single, any]("List", f.Name, always(lists), who)
+}
+
+// Write allows every change of a variable, of any type.
+func Write[K comparable, H any](v Declared[K, H], who Who[K]) Rule {
+	name, _, _ := v.Declaration()
+	return keyed[K, any]("Write", name, func(k wire.Kind) ([]action, error) {
+		if k.Variable() == nil {
+			return nil, errors.New("that is no variable. Use Publish for a stream, and Start for a saga")
+		}
+		return []action{writes}, nil
+	}, who)
+}
+
+// partial returns a rule about what writes give or take.
+func partial[K comparable, H, E, G, T any](name string, v Declared[K, H], a action, who Who[K], which []Which[K, E], parts func(context.Context) ([]G, []T, error)) Rule {
+	kind, _, _ := v.Declaration()
+	r := keyed(name, kind, always(a), who, which...)
+	r.parts = func(ctx context.Context) (given, taken []any, err error) {
+		g, t, err := parts(ctx)
+		return boxed(g), boxed(t), err
+	}
+	return r
+}
+
+func boxed[E any](all []E) []any {
+	boxes := make([]any, len(all))
+	for i, e := range all {
+		boxes[i] = e
+	}
+	return boxes
+}
+
+// Set is the handle of a variable.Set, an RWSet or a GSet.
+type Set[E any] interface {
+	Add(context.Context, ...E) error
+}
+
+// Add allows adding elements to a set. A write of several elements is refused unless each is allowed.
+func Add[K, E comparable, H Set[E]](v Declared[K, H], who Who[K], which ...Which[K, E]) Rule {
+	return partial("Add", v, gives, who, which, variable.Elements[E])
+}
+
+// Remove allows removing elements from a set.
+func Remove[K, E comparable, H Set[E]](v Declared[K, H], who Who[K], which ...Which[K, E]) Rule {
+	return partial("Remove", v, takes, who, which, variable.Elements[E])
+}
+
+// Counter is the handle of a variable.Counter, a GCounter or a BoundedCounter.
+type Counter[N int64 | uint64] interface {
+	Add(context.Context, N) error
+}
+
+// Increment allows adding to a counter. The amount is never negative.
+func Increment[K comparable, N int64 | uint64, H Counter[N]](v Declared[K, H], who Who[K], which ...Which[K, int64]) Rule {
+	return partial("Increment", v, gives, who, which, amounts)
+}
+
+// Decrement allows subtracting from a counter. The amount is positive.
+func Decrement[K comparable, N int64 | uint64, H Counter[N]](v Declared[K, H], who Who[K], which ...Which[K, int64]) Rule {
+	return partial("Decrement", v, takes, who, which, amounts)
+}
+
+func amounts(ctx context.Context) (added, subtracted []int64, err error) {
+	switch n, err := variable.Amount(ctx); {
+	case n >= 0:
+		return []int64{n}, nil, err
+	case n == math.MinInt64:
+		return nil, nil, errors.New("the amount is more than an int64 holds")
+	default:
+		return nil, []int64{-n}, err
+	}
+}
+
+// Register is the handle of a variable.Register or an MVRegister.
+type Register[V any] interface {
+	Set(context.Context, V) error
+}
+
+// Assign allows setting a register.
+func Assign[K, V comparable, H Register[V]](v Declared[K, H], who Who[K], which ...Which[K, V]) Rule {
+	return partial("Assign", v, gives, who, which, func(ctx context.Context) (set, none []V, err error) {
+		value, err := variable.Assigned[V](ctx)
+		return []V{value}, nil, err
+	})
+}
+
+// Put allows setting entries of a variable.Map, whether or not their keys have a value.
+func Put[K, M, V comparable](v Declared[K, *variable.MapHandle[M, V]], who Who[K], which ...Which[K, flow.Entry[M, V]]) Rule {
+	return partial("Put", v, gives, who, which, variable.Entries[M, V])
+}
+
+// Delete allows removing keys from a variable.Map.
+func Delete[K, M, V comparable](v Declared[K, *variable.MapHandle[M, V]], who Who[K], which ...Which[K, M]) Rule {
+	return partial("Delete", v, takes, who, which, variable.Entries[M, V])
+}
+
+// Follow allows reading and holding a whole view, with all its groups and pages.
+func Follow[E any](view flow.Node[E], who Who[Single]) Rule {
+	return keyed[Single, any]("Follow", view.Spec().Name, always(follows), who)
+}
+
+// Group allows reading and holding one group of a view, and its pages: see dataflow.In. The request's key is the group's.
+func Group[K, E comparable](view flow.Node[flow.Entry[K, E]], who Who[K]) Rule {
+	return newRule[K, any]("Group", view.Spec().Name, always(groups), who, nil, func(ctx context.Context, _ string) (K, bool) {
+		return dataflow.GroupOf(ctx, view)
+	})
+}
