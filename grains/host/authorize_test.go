@@ -16,6 +16,21 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// A silo of an earlier release sends a client's call on with its principal alone. That client does not count as one at the port.
+func TestWhoAnOldSiloSpeaksFor(t *testing.T) {
+	t.Parallel()
+	w := start(t, 1)
+	var origin wire.Origin
+	w.silos[0].host.Authorize = func(ctx context.Context, _ wire.Access) error {
+		origin = wire.OriginOf(ctx)
+		return wire.ErrDenied
+	}
+	req := link.CallRequest{To: wire.NewID(kindName, w.key(0, 0)), Method: run.Number, Forwarded: true, Origin: link.OriginClient, Principal: "bob"}
+	_, err := w.silos[0].host.Serve(within(t, 20*time.Second), req.Append(nil))
+	require.NoError(t, err)
+	require.Equal(t, wire.Origin{Principal: "bob", Client: true, Session: true, Direct: true}, origin)
+}
+
 // The silo that has a grain asks whether a client's call may run there, whoever sent it on.
 func TestWhoRunsACallAsks(t *testing.T) {
 	t.Parallel()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -72,6 +73,14 @@ func TestLogs(t *testing.T) {
 			again, err := log.Append(ctx, "s", wire.Event{Key: keys[len(keys)-1], ID: fmt.Sprintf("%q 4", keys[len(keys)-1]), Data: []byte("other")})
 			require.NoError(t, err)
 			require.Equal(t, last, again)
+			origins := []wire.Origin{{}, {Client: true}, {Principal: "Åsa\r\n", Client: true, Session: true, Direct: true}}
+			for i, o := range origins {
+				_, err := log.Append(ctx, "origins", wire.Event{ID: strings.Repeat("x", i), Unique: true, Origin: o})
+				require.NoError(t, err)
+			}
+			for i, e := range take(t, log, wire.EventQuery{Stream: "origins"}, len(origins)) {
+				require.Equal(t, origins[i], e.Origin)
+			}
 			parts := map[int]int{}
 			for _, key := range keys {
 				all := take(t, log, wire.EventQuery{Stream: "s", Key: key}, 5)
