@@ -27,9 +27,9 @@ func OriginOf(ctx context.Context) Origin { return wire.OriginOf(ctx) }
 type hookCaller = wire.AtCaller
 
 // Hook is the [Caller] that Config.Authorize and Config.AuthorizeRead read variables at. It shows what the asking session has
-// written, and the earlier operations of its atomic block. If a hook refuses after it has read a variable there, the silo asks
-// it once more. It then shows all that anybody has committed. A hook should return the error of a read: then the silo knows
-// that it could not decide.
+// written. For a write in an atomic block it shows the block's earlier writes too. If a hook refuses after it has read a variable
+// there, the silo asks it once more. It then shows all that anybody has committed. A hook should return the error of a read:
+// then the silo knows that it could not decide.
 type Hook struct {
 	hookCaller
 	// InBlock says that the request is a part of an atomic block.

@@ -80,7 +80,7 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 		}
 		verdict := judged.of(ctx, &c)
 		if verdict == errNoTime {
-			d.postponeAll(all[i:])
+			d.postponed.noteAll(all[i:])
 			break // the device sends the rest again
 		}
 		switch c.Refusal, c.Reason = 0, ""; {
@@ -99,7 +99,7 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 		}
 		c.Reason = c.Reason[:min(len(c.Reason), commit.MaxReason)]
 		if bytes += c.Size(); bytes > config.MaxMessage && bytes > c.Size() {
-			d.postponeAll(all[i:])
+			d.postponed.noteAll(all[i:])
 			break
 		}
 		h.Changes = append(h.Changes, c)

@@ -23,8 +23,6 @@ const (
 	authorizeTime = time.Second
 	// maxSlow is for how many variables of one device Authorize is asked beside its hand-ins.
 	maxSlow = 64
-	// maxPostponed is of how many variables of one device the silo remembers that their changes wait.
-	maxPostponed = 1024
 )
 
 var (
@@ -134,34 +132,16 @@ func (j *judgement) entered() {
 // of says why the next change is refused, or has to wait.
 func (j *judgement) of(ctx context.Context, c *commit.Change) error {
 	d, id, f := j.holder, c.Variable, j.find(ctx, c)
-	if f.verdict != nil && slices.ContainsFunc(f.reads, func(read wire.ID) bool { return read != id && d.postponed[read] }) {
+	if f.verdict != nil && d.postponed.holdsUp(id, f.reads) {
 		f.verdict = errWaits
 	}
 	waits := f.verdict != nil && !refuses(f.verdict)
-	if d.postpone(id, waits && f.verdict != errWaits); waits { // two that wait for each other would never go
+	if d.postponed.note(id, waits); waits {
 		j.verdicts[id] = f.verdict
 	} else {
 		j.begun, j.changed[id] = true, j.changed[id] || f.verdict == nil
 	}
 	return f.verdict
-}
-
-// postponeAll notes that changes wait. The device may send them again in another order.
-func (d *holder) postponeAll(changes []commit.Change) {
-	for _, c := range changes {
-		d.postpone(c.Variable, true)
-	}
-}
-
-// postpone notes whether the changes of a variable wait.
-func (d *holder) postpone(id wire.ID, waits bool) {
-	if !waits {
-		delete(d.postponed, id)
-	} else if d.postponed == nil {
-		d.postponed = map[wire.ID]bool{id: true}
-	} else if len(d.postponed) < maxPostponed {
-		d.postponed[id] = true
-	}
 }
 
 // ask is mayChange within hookTime.

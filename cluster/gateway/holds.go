@@ -78,7 +78,7 @@ type holder struct {
 	handing   bool
 	notAsked  wire.ID            // the first variable that the last hand-in had no time for; only the hand-in under way uses it
 	slow      map[wire.ID]*aside // the variables for which Authorize has run out of time; likewise
-	postponed map[wire.ID]bool   // those whose changes wait; likewise
+	postponed postponed          // likewise
 	backlog   device.Message
 	bytes     int
 	flushing  bool

@@ -7,6 +7,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/mirror/exchange"
@@ -37,8 +38,9 @@ type Views struct {
 	end  context.CancelFunc
 	work sync.WaitGroup
 
-	mu     sync.Mutex
-	shared map[viewKey]*sharedView
+	mu       sync.Mutex
+	shared   map[viewKey]*sharedView
+	rechecks atomic.Uint64 // calls of Recheck
 }
 
 // viewKey names a view of one build, or a group of one.
@@ -130,8 +132,10 @@ func (p *Views) run(ctx context.Context, v *sharedView) error {
 	return v.runGroup(ctx, whole, string(group))
 }
 
-// Recheck has the guests that follow a view, or a group, authorized again.
+// Recheck ends the subscriptions to a view, or to a group. The guests open it again, and that asks the hook. So a slow hook
+// prolongs nobody's right.
 func (p *Views) Recheck(id wire.ID) {
+	p.rechecks.Add(1)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, v := range p.shared {
@@ -274,6 +278,7 @@ func (p *Views) unserved(name string, err error) error {
 }
 
 func (g *viewGuest) open(ctx context.Context, m *exchange.Message) (*exchange.Message, error) {
+	rechecks := g.part.rechecks.Load()
 	key, err := g.admit(ctx, m)
 	if err != nil {
 		return nil, err
@@ -281,6 +286,10 @@ func (g *viewGuest) open(ctx context.Context, m *exchange.Message) (*exchange.Me
 	s, err := g.subscribe(key, m.Subscription)
 	if s == nil {
 		return &exchange.Message{Behind: true}, err
+	}
+	if g.part.rechecks.Load() != rechecks { // the hook's answer may be from before it
+		g.leave(s)
+		return &exchange.Message{Behind: true}, nil
 	}
 	answer, err := s.view.opened(ctx)
 	if err != nil {
@@ -313,6 +322,7 @@ func (g *viewGuest) subscribe(view viewKey, id uint64) (_ *viewSubscription, err
 	}
 	g.subscriptions[view.name] = s
 	go s.guard()
+	go s.endAt(g.part.rechecked(s.view))
 	return s, nil
 }
 

@@ -60,13 +60,11 @@ func (s *viewSubscription) guard() {
 	timer := time.NewTimer(every)
 	defer timer.Stop()
 	view, group := wire.SplitGroup(s.view.name)
-	for recheck := s.guest.part.rechecked(s.view); ; {
+	for {
 		select {
 		case <-s.life.Done():
 			return
 		case <-timer.C:
-		case <-recheck:
-			recheck = s.guest.part.rechecked(s.view)
 		}
 		ctx, cancel := context.WithTimeout(s.life, every)
 		err := s.guest.mayFollow(ctx, view, group)
@@ -85,6 +83,16 @@ func (s *viewSubscription) guard() {
 			default:
 			}
 		}
+	}
+}
+
+// endAt has the guest open the view again after a recheck. It does not wait for guard, which may wait for the hook.
+func (s *viewSubscription) endAt(recheck <-chan struct{}) {
+	select {
+	case <-s.life.Done():
+	case <-recheck:
+		s.guest.leave(s)
+		_ = s.notify(s.guest.life, &exchange.Message{Behind: true}) // Without a session there is nobody to tell.
 	}
 }
 

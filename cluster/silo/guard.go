@@ -40,7 +40,7 @@ var errTooEarly = fmt.Errorf("this silo is starting. Try again: %w", wire.ErrNot
 func (s *run) guard(book *rules.Book, door wire.Engine) {
 	g := &guard.Guard{
 		Rules: book, WriteHook: s.config.Authorize, ReadHook: s.config.AuthorizeRead, Events: s.config.AuthorizeEvents,
-		Engine: door, Kinds: s.kinds, Views: s.views,
+		Engine: door, Kinds: s.kinds, Views: s.views, Life: s.life,
 		ReadAt: func(ctx context.Context, id wire.ID, after uint64, use func(wire.Object)) (uint64, error) {
 			if !s.isServing() {
 				return 0, errTooEarly

@@ -117,8 +117,8 @@ func (s *Silo) begin(ctx context.Context) (_ *run, err error) {
 		admits: map[byte]*atomic.Pointer[consensus.Group]{viewGroup: {}, dataGroup: {}},
 		order:  s.order, invited: make(chan []string, 1), dismissed: make(chan struct{}),
 	}
-	r.guard(s.rules, &s.door)
 	r.life, r.end = context.WithCancel(context.Background())
+	r.guard(s.rules, &s.door)
 	r.health.Watch(s.examineServices)
 	r.past.beginning, r.estates.settled, r.estates.missed = make(chan struct{}, 1), map[string]bool{}, map[crdt.Actor]struct{}{}
 	r.health.Watch(r.examineEstates)

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn"
 )
 
 // Book is the rules of a silo. It is exported for silos, with no compatibility promise.
@@ -42,7 +44,10 @@ func NewBook(all []Rule, kinds map[string]wire.Kind) (*Book, error) {
 	return b, nil
 }
 
-var errNoRule = errors.New("no rule allows it")
+var (
+	errNoRule  = errors.New("no rule allows it")
+	errInBlock = errors.New("no rule allows it inside the caller's own atomic block. Call it outside, or add rules.InBlock")
+)
 
 // verdict collects why rules have not allowed a request.
 type verdict struct {
@@ -140,7 +145,14 @@ func (b *Book) MayAccess(ctx context.Context, a wire.Access) error {
 	if a.Method == "" {
 		return v.end(v.whole(a.Grain.Kind(), commits))
 	}
-	return v.end(v.whole(a.Grain.Kind(), action(a.Method)))
+	allowed := v.whole(a.Grain.Kind(), action(a.Method))
+	asked := wire.AskedOf(ctx)
+	if allowed && asked.InBlock && asked.Kind.Events() == nil && !strings.HasPrefix(a.Grain.Kind(), txn.SagaPrefix) {
+		if allowed = v.whole(a.Grain.Kind(), locks); !allowed {
+			v.note(errInBlock)
+		}
+	}
+	return v.end(allowed)
 }
 
 // MayRead says why a read is not allowed. ctx has a wire.Asked.

@@ -96,10 +96,18 @@ func arguments[A any](ctx context.Context) (given, _ []any, err error) {
 	return []any{args}, nil, err
 }
 
-// Commit lets a client at the silos' port commit its own atomic blocks that change a grain. Such a client writes the state
-// itself, so it can store what no method would. The blocks of sessions and devices run on a silo, and need only [Call].
+// InBlock allows making the calls of a grain that other rules allow inside the client's own atomic block. The client then holds
+// the grain's lock while its block runs. It can also see a result and then abort, so the call leaves no trace. Blocks that a
+// method begins need no rule.
+func InBlock[K comparable, G Grain](get func(grains.Caller, K) G, who Who[K]) Rule {
+	return keyed[K, any]("InBlock", kindOf(get), always(locks), who)
+}
+
+// Commit is [InBlock] for a client at the silos' port, which commits its blocks itself. Such a client writes the grain's state
+// and its stored calls. So it can store what no method would, and durable calls of any grain under any origin. Allow it only
+// to your own programs.
 func Commit[K comparable, G Grain](get func(grains.Caller, K) G, who Who[K]) Rule {
-	return keyed[K, any]("Commit", kindOf(get), always(commits), who)
+	return keyed[K, any]("Commit", kindOf(get), always(locks, commits), who)
 }
 
 // carrying returns a rule about a method of the framework that carries a value of the application.

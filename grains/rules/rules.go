@@ -100,6 +100,7 @@ const (
 	gives   action = " give"
 	takes   action = " take"
 	commits action = " commit"
+	locks   action = " lock"
 
 	everything action = " everything"
 	unruled    action = " unruled"

@@ -2,6 +2,7 @@ package permissions
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,6 +76,11 @@ func TestHooksReadWhatTheDeviceHasHandedIn(t *testing.T) {
 		if c.Variable.Kind() == Members.Name && hangs.Load() {
 			return grains.ErrNotExecuted
 		}
+		if c.Variable.Kind() == Pins.Name { // of those who have commented
+			if n, err := Comments.At(grains.HookOf(ctx), c.Variable.Key()).Len(ctx); err != nil || n == 0 {
+				return cmp.Or(err, errStranger)
+			}
+		}
 		return onlyMembers(ctx, c)
 	}
 	simulate(t, graintest.Config{Silos: 5, Lag: 200 * time.Millisecond, Authorize: hook}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
@@ -105,15 +111,23 @@ func TestHooksReadWhatTheDeviceHasHandedIn(t *testing.T) {
 			require.Equal(t, []Comment{{"ann", "in"}}, all(t, Comments.At(c, fmt.Sprint(i)).All))
 		}
 
-		// The comment waits for as long as the membership does.
+		// The comment waits for as long as the membership does, and the pin for the comment. A stranger's comment is refused then.
+		require.NoError(t, ann.Hold(ctx, Pins.At(ann, "late")))
 		hangs.Store(true)
-		require.NoError(t, Members.At(ann, "late").Add(ctx, "ann"))
-		time.Sleep(time.Second)
+		for _, name := range []string{"bob", "cy", "ann"} {
+			require.NoError(t, Members.At(ann, "late").Add(ctx, name))
+			time.Sleep(time.Second)
+		}
 		require.NoError(t, Comments.At(ann, "late").Add(ctx, Comment{"ann", "first"}))
+		time.Sleep(time.Second)
+		require.NoError(t, Pins.At(ann, "late").Add(ctx, Comment{"ann", "first"}))
+		require.NoError(t, errors.Join(Members.At(ann, "bob's").Add(ctx, "bob"), Comments.At(ann, "bob's").Add(ctx, Comment{"ann", "first"})))
 		time.Sleep(10 * time.Second)
 		require.Empty(t, ann.Refused())
 		hangs.Store(false)
-		require.NoError(t, outcome(t, ann, nil))
+		require.NoError(t, ann.Flush(ctx))
+		require.Len(t, ann.Refused(), 1)
+		require.Equal(t, "bob's", ann.Refused()[0].Variable.Key())
 	})
 }
 

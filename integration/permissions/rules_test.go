@@ -183,6 +183,7 @@ func TestRulesOfGrainsStreamsAndSagas(t *testing.T) {
 		rules.CallWith(GetDesk, Desk.Pay, rules.Anybody, func(_ context.Context, _ rules.Request[string], p payment) (bool, error) { return p.Cents > 0, nil }),
 		rules.CallWith(GetDesk, Desk.Count, rules.Owner, func(_ context.Context, _ rules.Request[string], n int) (bool, error) { return n <= 50, nil }),
 		rules.Commit(GetDesk, func(_ context.Context, r rules.Request[string]) (bool, error) { return r.Key == "shop", nil }),
+		rules.InBlock(GetDesk, func(_ context.Context, r rules.Request[string]) (bool, error) { return r.Key == "ann", nil }),
 		rules.CallAll(GetDesk, func(_ context.Context, r rules.Request[string]) (bool, error) { return r.Key == "lobby", nil }),
 		rules.Publish(News, rules.SignedIn, short), rules.Read(News, rules.Owner),
 		rules.Start(Errand, rules.Owner, short), rules.Read(Errand, rules.Owner), rules.Signal(Errand, Done, rules.Owner, short),
@@ -217,7 +218,7 @@ func TestRulesOfGrainsStreamsAndSagas(t *testing.T) {
 		}
 		for i, err := range []error{
 			GetDesk(bob, "ann").Note(ctx, ""), GetDesk(nobody, "").Note(ctx, ""), GetDesk(ann, "ann").Pass(ctx, "bob"),
-			GetDesk(ann, "ann").Work(ctx, "long"), GetDesk(bob, "ann").Pay(ctx, "bob", -1), count(51), payInBlock(c, "ann"),
+			GetDesk(ann, "ann").Work(ctx, "long"), GetDesk(bob, "ann").Pay(ctx, "bob", -1), count(51), payInBlock(c, "ann"), payInBlock(bob, "cy"),
 			News.At(bob, "ann").Publish(ctx, "long"), News.At(nobody, "ann").Publish(ctx, "a"), firstEvent(ctx, bob, "ann"),
 			txn.Atomic(ctx, bob, func(ctx context.Context) error { return News.At(bob, "ann").Publish(ctx, "long") }),
 			Errand.At(bob, "bob").Start(ctx, "long"), status(bob), Errand.At(ann, "ann").Cancel(ctx),

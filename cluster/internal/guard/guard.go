@@ -14,7 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Guard is the rules and hooks of one run of a silo. Its fields do not change.
+// Guard is the rules and hooks of one run of a silo. Its exported fields do not change.
 type Guard struct {
 	// Each of these may be nil.
 	Rules     *rules.Book
@@ -30,6 +30,49 @@ type Guard struct {
 	ReadAt func(ctx context.Context, variable wire.ID, after uint64, use func(wire.Object)) (at uint64, err error)
 	// CatchUp returns a position of the ledger that is not before any commit so far, when the silo has applied it.
 	CatchUp func(context.Context) (uint64, error)
+	// Life ends with the run.
+	Life context.Context
+
+	mu     sync.Mutex
+	next   *round // has askers, and has not begun
+	asking bool   // a goroutine makes rounds
+}
+
+// round is one call of CatchUp, for all who have come before it began. So a flood of refusals costs the ledger's leader one
+// question at a time from each silo.
+type round struct {
+	done chan struct{}
+	pos  uint64
+	err  error
+}
+
+func (g *Guard) join() *round {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.next == nil {
+		g.next = &round{done: make(chan struct{})}
+	}
+	if !g.asking {
+		g.asking = true
+		go g.makeRounds()
+	}
+	return g.next
+}
+
+func (g *Guard) makeRounds() {
+	for {
+		g.mu.Lock()
+		r := g.next
+		g.next, g.asking = nil, r != nil
+		g.mu.Unlock()
+		if r == nil {
+			return
+		}
+		ctx, cancel := context.WithTimeout(g.Life, catchUpTime)
+		r.pos, r.err = g.CatchUp(ctx)
+		cancel()
+		close(r.done)
+	}
 }
 
 // Hooks returns what the silo asks in place of the application's hooks. One is nil if it would allow everything.
@@ -113,13 +156,16 @@ type place struct {
 
 func (p *place) catchUp(ctx context.Context) {
 	p.caughtUp.Do(func() {
-		ctx, cancel := context.WithTimeout(ctx, catchUpTime)
-		defer cancel()
-		if pos, err := p.guard.CatchUp(ctx); err == nil {
-			p.pos = pos
-		} else {
-			p.unsure.Store(true)
+		r := p.guard.join()
+		select {
+		case <-r.done:
+			if r.err == nil {
+				p.pos = r.pos
+				return
+			}
+		case <-ctx.Done():
 		}
+		p.unsure.Store(true)
 	})
 }
 
@@ -153,6 +199,9 @@ func (p *place) Read(ctx context.Context, id wire.ID, use func(wire.Object)) err
 
 // Peek implements wire.HookPlace.
 func (p *place) Peek(ctx context.Context, id wire.ID, use func(wire.Object)) error {
+	if p.fresh && p.level(id) != wire.All { // a device may have seen what only the silo has that is down
+		p.unsure.Store(true)
+	}
 	return p.read(ctx, id, p.fresh, use)
 }
 
