@@ -126,8 +126,9 @@ func removals[E comparable, S any](ctx context.Context, a *wire.Asked, sees *sig
 			return nil, err
 		}
 		all = slices.Clone(all)
+		theirs := decodeMask([]byte(mask), 0)
 		for _, b := range named {
-			if bare := string(project([]byte(b), []byte(mask), 0)); bare != b {
+			if bare := string(theirs.project([]byte(b))); bare != b {
 				all = append(all, bare)
 			}
 		}

@@ -94,9 +94,6 @@ func decodeMask(mask []byte, depth int) masked {
 	return known
 }
 
-// project is masked.project for a mask that is used once.
-func project(encoded, mask []byte, depth int) []byte { return decodeMask(mask, depth).project(encoded) }
-
 // project returns the fields of an encoding that the mask has, by their numbers. Bytes that are no message stay as they are.
 func (known masked) project(encoded []byte) []byte {
 	out, last, ordered := make([]byte, 0, len(encoded)), protowire.Number(0), true

@@ -26,5 +26,5 @@ func TestProjectionsHaveTheirFieldsInOrder(t *testing.T) {
 	t.Parallel()
 	mask := []byte{1 << 3, 1, 2<<3 | 2, 2, 1 << 3, 1}
 	encoded := []byte{2<<3 | 2, 4, 2 << 3, 7, 1 << 3, 8, 3 << 3, 9, 1 << 3, 6, 1 << 3, 5}
-	require.Equal(t, []byte{1 << 3, 6, 1 << 3, 5, 2<<3 | 2, 2, 1 << 3, 8}, project(encoded, mask, 0))
+	require.Equal(t, []byte{1 << 3, 6, 1 << 3, 5, 2<<3 | 2, 2, 1 << 3, 8}, decodeMask(mask, 0).project(encoded))
 }
