@@ -100,6 +100,7 @@ func (s *run) admitEntry(ctx context.Context, from actor.Peer, entry []byte) ([]
 			err = s.decisionDenied(ctx, from, c)
 		case commit.Inquire:
 			client, may = c.ID.Client, s.mayAsk
+			err = s.blocks.MayInquire(ctx, c.ID)
 		case commit.Confirm:
 			client = c.Client
 		case commit.End:

@@ -18,7 +18,7 @@ const (
 )
 
 // forgetClients has the ledger, where this silo leads it, forget what became of the blocks of clients that were quiet for
-// longest.
+// longest, and of the principals that take too much.
 func (s *run) forgetClients(ctx context.Context) {
 	tick := time.NewTicker(quietTime)
 	defer tick.Stop()
@@ -31,7 +31,8 @@ func (s *run) forgetClients(ctx context.Context) {
 		}
 		at := s.ledger.Pos()
 		if since > 0 && s.group.IsLeader() && s.beginEra(ctx) == nil {
-			for some := range slices.Chunk(s.ledger.Surplus(since, keptQuiet, keptForQuiet), 4096) {
+			forget := append(s.ledger.Surplus(since, keptQuiet, keptForQuiet), s.ledger.Excess(s.ledger, commit.KeptForOwner)...)
+			for some := range slices.Chunk(forget, 4096) {
 				_, _ = s.group.Submit(commit.EncodeEntry(some...)) // again the next time, if it is lost
 			}
 		}

@@ -36,6 +36,7 @@ type devices struct {
 	receipts *table[receiptKey, receipt]
 	times    deviceTimes
 	denied   map[Owner]int // see maxDenied; it follows from the receipts
+	usage    usages        // it follows from the devices and their receipts
 }
 
 // deviceTimes are in nanoseconds since 1970.
@@ -123,7 +124,7 @@ func (l *Ledger) handIn(c HandIn) Result {
 		}
 		l.meet(deviceKey{c.Owner, id}, d.horizon)
 		h.prune(id, d)
-		l.devices.all.put(deviceKey{c.Owner, id}, *d)
+		l.devices.put(deviceKey{c.Owner, id}, *d)
 	}
 	return Result{Code: Done, Reply: answer.Append(nil), HasReply: true}
 }
@@ -169,6 +170,7 @@ func (h *handing) take(c *Change) {
 		d := h.device(c.Opening.Device)
 		o := &d.openings[d.find(c.Opening.Name)]
 		o.variables = append(o.variables, c.Variable)
+		h.ledger.devices.usage.add(h.Owner, 0, ReceiptSize(c.Variable))
 	}
 	r.Count, r.Sum, r.Dots = c.Number, c.Sum, c.Last
 }
@@ -301,6 +303,7 @@ func (d *devices) forget(owner Owner, o opening) {
 			}
 		}
 		d.receipts.remove(k)
+		d.usage.add(owner, 0, -ReceiptSize(v))
 	}
 }
 
@@ -327,6 +330,7 @@ func (d *devices) sweep(now int64, bury func(deviceKey, device)) {
 			d.times.horizon = max(d.times.horizon, o.born)
 		}
 		d.all.remove(k)
+		d.usage.add(k.owner, -1, -DeviceSize)
 	}
 }
 

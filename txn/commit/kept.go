@@ -99,22 +99,18 @@ func (l *Ledger) Remembered() int {
 
 // Surplus returns what makes the ledger forget outcomes of clients that took part in no entry after a position: if it has
 // some of more than most such clients, or takes more than limit bytes for them. Those come first that were quiet for
-// longest. Their numbers stay good for more blocks, until these alone take too much.
+// longest, but an owner's last few come after those of owners with more. Their numbers stay good for more blocks, until these alone take too much.
 func (l *Ledger) Surplus(since uint64, most, limit int) (forget []Command) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	if l.remembered <= min(most*outcomeCost, limit) {
 		return nil
 	}
-	type one struct {
-		n uint64
-		client
-	}
-	var quiet []one
+	var quiet []numbered
 	full, bytes := 0, 0 // full: clients with outcomes
 	for n := range l.clients.numbers() {
 		if c, _ := l.clients.get(n); c.touched <= since {
-			quiet = append(quiet, one{n, c})
+			quiet = append(quiet, numbered{n, c})
 			full += min(c.records, 1)
 			bytes += c.cost()
 		}
@@ -128,8 +124,8 @@ func (l *Ledger) Surplus(since uint64, most, limit int) (forget []Command) {
 	if bytes > limit {
 		limit = limit * 3 / 4
 	}
-	slices.SortFunc(quiet, func(a, b one) int { return cmp.Or(cmp.Compare(a.touched, b.touched), cmp.Compare(a.n, b.n)) })
-	for _, c := range quiet {
+	slices.SortFunc(quiet, byQuiet)
+	for _, c := range crowdsFirst(quiet, max(most/16, 1)) {
 		if c.records > 0 && (full > most || bytes > limit) {
 			forget = append(forget, Confirm{Client: c.n, UpTo: c.highest})
 			full--

@@ -11,7 +11,7 @@ var (
 	Silos = ownerOf("silos", "")
 	// Blocks owns those by which silos begin blocks of their own, and of grains. A client may be told such an id, so
 	// each may ask by it. Replies are not kept for them, and a block that is asked about before it has ended goes on
-	// under another id.
+	// under another id. So silos keep such questions of clients from the log.
 	Blocks = ownerOf("blocks", "")
 )
 

@@ -101,7 +101,7 @@ func (d *devices) readDevice(b []byte) error {
 		}
 		return err
 	})
-	d.all.put(k, one)
+	d.put(k, one)
 	return err
 }
 
@@ -137,6 +137,7 @@ func (d *devices) readReceipt(b []byte) error {
 		return fmt.Errorf("%w: a receipt of %v without its opening", errMalformed, k.Variable)
 	}
 	one.openings[at].variables = append(one.openings[at].variables, k.Variable)
+	d.usage.add(k.owner, 0, ReceiptSize(k.Variable))
 	kept := keepReceipt(r, device)
 	if d.receipts.put(k, kept); kept.beganRefused() {
 		d.denied[k.owner] += deniedSize(k.Variable)

@@ -41,3 +41,11 @@ func (a *answered) take(seq uint64) bool {
 	*word &^= bit
 	return was
 }
+
+// has says whether an id is answered.
+func (a *answered) has(seq uint64) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	upTo := a.upTo.Load()
+	return seq <= upTo || seq-upTo <= remembered && a.bits[seq%remembered/64]&(1<<(seq%64)) != 0
+}

@@ -10,8 +10,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Status says how far an attempt of this coordinator's is, for a participant that asks.
+// Status says how far an attempt of this coordinator's is, for a participant that asks. All attempts of an id run until
+// its block has returned; see MayInquire.
 func (c *Coordinator) Status(a commit.Attempt) link.Notice {
+	if a.N == commit.AllAttempts && c.isOpen(a.ID) {
+		return link.Notice{Kind: link.NoticeRunning, Attempt: a}
+	}
 	c.mu.Lock()
 	r, runs := c.attempts[a]
 	var kind link.NoticeKind
@@ -108,6 +112,11 @@ func (c *Coordinator) outcome(ctx context.Context, id wire.BlockID, own bool) (w
 	}
 	if c.faults.guessOutcome {
 		return wire.Aborted, nil
+	}
+	if !own {
+		if err := c.MayInquire(ctx, commit.ID(id)); err != nil {
+			return 0, err
+		}
 	}
 	r, err := c.inquireAs(ctx, commit.Inquire{ID: commit.ID(id)}, own)
 	if err != nil {

@@ -194,7 +194,11 @@ func (c *Coordinator) Atomic(ctx context.Context, cl wire.Closure, opener host.O
 		return err
 	}
 	err = x.execute(ctx)
-	if !x.rooted && !wire.AsksAbout(err, wire.BlockID(x.id)) {
+	switch {
+	case x.rooted:
+	case wire.AsksAbout(err, wire.BlockID(x.id)):
+		c.doubt(x.id)
+	default:
 		c.Answer(wire.BlockID(x.id))
 	}
 	return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,6 +19,7 @@ type series struct {
 	owned  bool // the ledger knows whose it is
 	last   atomic.Uint64
 	known  answered
+	told   sync.Map    // the sequences of blocks that have returned in doubt
 	leaves atomic.Bool // somebody gets another number in its place, because it is crowded
 }
 

@@ -77,7 +77,8 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 		}
 		if leads() && quiet.pos > 0 {
 			// Numbers end in ledger 0 alone.
-			via.send(number, slices.DeleteFunc(replica.Surplus(quiet.pos, keptQuiet, keptForQuiet), func(c commit.Command) bool {
+			forget := append(replica.Surplus(quiet.pos, keptQuiet, keptForQuiet), replica.Excess(c.Replica, commit.KeptForOwner)...)
+			via.send(number, slices.DeleteFunc(forget, func(c commit.Command) bool {
 				_, ends := c.(commit.End)
 				return ends
 			}))

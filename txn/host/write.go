@@ -53,6 +53,7 @@ func (c *Coordinator) writeOnce(reads []commit.Read, writes []commit.Write) (non
 	s := submission{execution: x, branch: link.RootBranch(x.block, c.Addr, &x.using), decision: d}
 	v := s.decide(ctx)
 	if v.Action == commit.InDoubt {
+		c.doubt(x.id)
 		return none, &wire.InDoubt{ID: wire.BlockID(x.id)}
 	}
 	c.Answer(wire.BlockID(x.id))

@@ -1,0 +1,51 @@
+//go:build !martinelli_page
+
+package commit
+
+import "slices"
+
+// KeptForOwner is how many bytes a ledger keeps of the outcomes of one principal's blocks.
+const KeptForOwner = 128 << 20
+
+// Excess returns what makes the ledger forget the quietest clients of principals that take too much, so that those of others
+// need not give way. A principal's outcomes may take limit bytes. When three quarters of Config.Clients are taken, a principal
+// keeps a 64th of them. Zero is a replica of ledger 0, which knows the owners.
+func (l *Ledger) Excess(zero *Ledger, limit int) (forget []Command) {
+	l.mu.RLock()
+	crowd := l.clients.len() - l.config.Clients*3/4
+	if l.config.Number > 0 { // numbers end in ledger 0
+		crowd = 0
+	}
+	if crowd <= 0 && l.remembered <= limit {
+		l.mu.RUnlock()
+		return nil
+	}
+	clients := l.clients.clone()
+	l.mu.RUnlock()
+
+	var all []numbered
+	numbers, bytes := map[Owner]int{}, map[Owner]int{}
+	for n := range clients.numbers() {
+		c, _ := clients.get(n)
+		if c.owner, _ = zero.Owner(n); c.owner != (Owner{}) && c.owner != Silos && c.owner != Blocks {
+			all = append(all, numbered{n, c})
+			numbers[c.owner]++
+			bytes[c.owner] += c.cost() - clientCost
+		}
+	}
+	slices.SortFunc(all, byQuiet)
+	for _, c := range all {
+		switch {
+		case crowd > 0 && numbers[c.owner] > max(l.config.Clients/64, 1):
+			forget = append(forget, End{Client: c.n})
+			numbers[c.owner]--
+			crowd--
+		case c.records > 0 && bytes[c.owner] > limit:
+			forget = append(forget, Confirm{Client: c.n, UpTo: c.highest})
+		default:
+			continue
+		}
+		bytes[c.owner] -= c.cost() - clientCost
+	}
+	return forget
+}
