@@ -56,6 +56,7 @@ var house = []struct {
 	{path: "cluster/internal/lull", wasm: true}, // no machine: the holder of views names it
 	{path: "cluster/internal/cron"},
 	{path: "cluster/internal/trouble", not: []string{"grains/wire"}},
+	{path: "cluster/internal/quota"},
 	{path: "cluster/view", wasm: true},
 	{path: "cluster/replica", wasm: true},
 	{path: "txn/commit", wasm: true},

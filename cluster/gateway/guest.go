@@ -27,6 +27,7 @@ type Guest struct {
 	Authorize     func(context.Context, wire.Access) error
 	AuthorizeRead func(context.Context, wire.Reading) error
 
+	share   *share // nil: it has no quota
 	written written
 	marked  bool   // it is a device that keeps marks
 	era     uint64 // of its welcome

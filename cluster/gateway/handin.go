@@ -54,6 +54,11 @@ func (d *holder) tombstone(device, pos uint64) (*commit.Tombstone, error) {
 // propose replaces what is refused by its refusal, which the ledger counts. It leaves out what has to wait.
 func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Handed, err error) {
 	config := &d.holds.config
+	var later []commit.Answered
+	h.Changes, later = d.guest.share.handIn(h.Changes)
+	for _, a := range later {
+		d.postponed.note(a.Variable, true)
+	}
 	judged := d.authorize(ctx, h.Changes)
 	verdicts := judged.verdicts
 	abandoned := d.abandoned(h.Changes, verdicts)
@@ -62,7 +67,6 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 			verdicts[c.Variable] = config.MayApply(c.Variable, c.Op)
 		}
 	}
-	var later []commit.Answered
 	all, bytes := h.Changes, 0
 	h.Changes = make([]commit.Change, 0, len(all))
 	enter := func() error {
@@ -125,6 +129,7 @@ func (d *holder) enter(ctx context.Context, h commit.HandIn) (handed commit.Hand
 		if handed, err = decodeHanded(config.Propose(ctx, commit.EncodeEntry(h))); err != nil {
 			return commit.Handed{}, nil, err
 		}
+		d.guest.share.wrote(h.Changes)
 	}
 	for _, s := range handed.Sequences {
 		config.Committed(s.Variable, handed.Pos)

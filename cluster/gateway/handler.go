@@ -21,7 +21,8 @@ type Config struct {
 	// Origins are the origins whose pages may connect, besides the handler's own: "https://shop.example" or
 	// "https://*.example". Such a page acts with the user's cookies, so list only origins that you trust.
 	Origins []string
-	// MaxSessions bounds the sessions, with those that have not been admitted yet. Default 10,000.
+	// MaxSessions bounds the sessions. When there are that many, a principal with more than 64 gives way to others. As many
+	// connections again, and at least 256, may wait to be admitted. Default 10,000.
 	MaxSessions int
 	// Every is the interval at which the application is asked again who a node is, and what it may hold. A revocation
 	// takes up to that long. Default 5 minutes.
@@ -31,9 +32,6 @@ type Config struct {
 // greetingTime is how long a node may take to say hello, and the application to say who that is.
 const greetingTime = 10 * time.Second
 
-// maxRefusing bounds the connections that are kept only to tell them why they are refused.
-const maxRefusing = 256
-
 // Handler turns HTTP requests into sessions.
 type Handler struct {
 	config Config
@@ -42,7 +40,8 @@ type Handler struct {
 	logger *slog.Logger
 	broken error // what is wrong with the arguments of NewHandler
 
-	sessions, refusing atomic.Int64
+	lobby lobby
+	seats seats
 }
 
 // NewHandler returns a handler. Who is as for Silo.Edges. Host returns the host of the present run, or nil while the
@@ -55,6 +54,7 @@ func NewHandler(who func(*http.Request) (string, error), host func() *Host, logg
 	if h.config.MaxSessions <= 0 {
 		h.config.MaxSessions = 10_000
 	}
+	h.seats.limit, h.lobby.room = h.config.MaxSessions, max(h.config.MaxSessions, 256)
 	if h.broken = h.check(len(configs)); h.broken != nil {
 		logger.Error("all sessions will be refused", "error", h.broken)
 	}
@@ -79,28 +79,15 @@ func (h *Handler) check(configs int) error {
 
 // ServeHTTP returns as soon as the session has started, so that the HTTP server keeps nothing for it.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	counter, full := &h.sessions, false
-	if !take(counter, h.config.MaxSessions) {
-		if counter, full = &h.refusing, true; !take(counter, maxRefusing) {
-			http.Error(w, "the silo has too many sessions", http.StatusServiceUnavailable)
-			return
-		}
-	}
-	var g *Guest
-	defer func() {
-		if g == nil {
-			counter.Add(-1)
-			return
-		}
-		context.AfterFunc(g.Session.Context(), func() { counter.Add(-1) })
-	}()
 	c, err := session.Accept(w, r)
 	if err != nil {
 		return // It has answered.
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), greetingTime)
 	defer cancel()
-	if g, err = h.admit(ctx, c, r, full); err != nil {
+	v := h.lobby.enter(r.RemoteAddr, cancel)
+	defer h.lobby.leave(v)
+	if _, err := h.admit(ctx, c, r, v); err != nil {
 		h.logger.Debug("a session was not admitted", "from", r.RemoteAddr, "error", err)
 	}
 }
@@ -112,22 +99,13 @@ func (h *Handler) Pipe() session.Conn {
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), greetingTime)
 		defer cancel()
-		_, _ = h.admit(ctx, far, &http.Request{Header: http.Header{}}, false) // The near end learns of an error.
+		_, _ = h.admit(ctx, far, &http.Request{Header: http.Header{}}, nil) // The near end learns of an error.
 	}()
 	return near
 }
 
-// take takes one of so many places.
-func take(taken *atomic.Int64, places int) bool {
-	if taken.Add(1) > int64(places) {
-		taken.Add(-1)
-		return false
-	}
-	return true
-}
-
-// admit starts a session on c, or closes it.
-func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, full bool) (*Guest, error) {
+// admit starts a session on c, or closes it. V is nil for a connection that takes no seat.
+func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, v *visitor) (g *Guest, err error) {
 	refuse := func(why *session.Refused) (*Guest, error) {
 		session.Refuse(ctx, c, why)
 		return nil, why
@@ -143,12 +121,14 @@ func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, fu
 		return refuse(&session.Refused{Reason: session.Misconfigured, Detail: h.broken.Error()})
 	case !h.allows(r):
 		return refuse(&session.Refused{Reason: session.WrongOrigin, Detail: "the page is from " + r.Header.Get("Origin")})
-	case full:
-		return refuse(&session.Refused{Reason: session.Full, Detail: fmt.Sprintf("the silo allows %d sessions", h.config.MaxSessions)})
 	}
+	h.lobby.greeted(v)
 	l := &login{handler: h, request: r.Clone(context.Background()), byToken: hello.Token != ""}
 	l.request.Body, l.request.GetBody = http.NoBody, nil
 	principal, why := l.ask(ctx, hello.Token)
+	if errors.Is(ctx.Err(), context.Canceled) { // It has given way. That is no reason to log in again.
+		return nil, errors.Join(ctx.Err(), c.Close())
+	}
 	if why != nil {
 		return refuse(why)
 	}
@@ -156,7 +136,13 @@ func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, fu
 	if host == nil {
 		return refuse(errUnavailable)
 	}
-	g, err := host.serve(ctx, c, principal, h.config.Every, hello.Seen)
+	if v != nil {
+		if full := h.seats.take(principal); full != nil {
+			return refuse(full)
+		}
+		defer func() { h.seats.keep(g) }()
+	}
+	g, err = host.serve(ctx, c, principal, h.config.Every, hello.Seen)
 	if err == nil {
 		l.watch(g)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/internal/quota"
 	"github.com/martinelli-go/martinelli/cluster/keymap"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/crdt"
@@ -73,6 +74,7 @@ type holder struct {
 	large sync.Mutex  // held while it has a token
 
 	held      keymap.Map[wire.ID, *hold]
+	over      error // why the last variable that was asked for is not held; nil if it is
 	detached  bool
 	fetches   int // under way
 	handing   bool
@@ -175,6 +177,9 @@ func (d *holder) want(id wire.ID, fetch uint64) wire.ID {
 		if d.held.Len() >= maxHeld || variables.CheckID(id) != nil {
 			return id
 		}
+		if d.over = d.guest.share.take(quota.Held); d.over != nil {
+			return id
+		}
 		if other := d.holds.of.first.Get(id); other != nil {
 			id = other.id
 		} else if k := d.holds.config.Kinds[id.Kind()]; k.Name() == id.Kind() {
@@ -208,6 +213,9 @@ func (d *holder) release(id wire.ID) {
 	h := d.holds
 	if d.allowed(id) {
 		h.of.remove(d.held.Get(id))
+	}
+	if d.held.Get(id) != nil {
+		d.guest.share.give(quota.Held)
 	}
 	d.held.Delete(id)
 	delete(d.records, id)
@@ -290,6 +298,7 @@ func (d *holder) serveOne(f *device.Fetch, w device.Want, verdict error, summary
 	if errors.Is(err, variables.ErrLarge) {
 		d.large.Lock()
 		defer d.large.Unlock()
+		defer d.guest.share.large(ctx)()
 		select {
 		case h.large <- struct{}{}:
 			defer func() { <-h.large }()
@@ -325,6 +334,8 @@ func (d *holder) allow(id wire.ID, fetch uint64, verdict error) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch one := d.held.Get(id); {
+	case one == nil && d.over != nil:
+		return d.over
 	case one == nil || one.fetch != fetch:
 		return fmt.Errorf("a device may hold %d variables. Release some", maxHeld)
 	case verdict != nil:

@@ -39,7 +39,7 @@ func TestEagerDeviceIsRejected(t *testing.T) {
 
 func TestHoldsOfADeviceAreBounded(t *testing.T) {
 	t.Parallel()
-	d := &holder{holds: &Holds{}}
+	d := &holder{holds: &Holds{}, guest: &Guest{}}
 	hold := func(i int) error { return d.allow(d.want(wire.NewID("notes", strconv.Itoa(i)), 1), 1, nil) }
 	for i := range maxHeld {
 		require.NoError(t, hold(i))

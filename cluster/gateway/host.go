@@ -22,6 +22,8 @@ type Host struct {
 	Authorize     func(context.Context, wire.Access) error
 	AuthorizeRead func(context.Context, wire.Reading) error
 	Parts         []Part
+	// Quotas bounds what each principal takes. Default: nothing does.
+	Quotas *Quotas
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
 
@@ -48,8 +50,22 @@ func (h *Host) serve(ctx context.Context, c session.Conn, principal string, ever
 	if every <= 0 {
 		every = defaultEvery
 	}
-	s := session.New(c, session.Config{MaxMessage: max(16<<20, 2*h.MaxMessage), Panicked: h.panicked})
-	g := &Guest{Principal: principal, Session: s, Every: every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead}
+	config := session.Config{MaxMessage: max(16<<20, 2*h.MaxMessage), Panicked: h.panicked}
+	share, over := h.Quotas.open(ctx, principal)
+	if over != nil {
+		session.RefuseOverQuota(ctx, c, over)
+		return nil, over
+	} else if share != nil {
+		config.Meter, config.Budget = share, share
+	}
+	s := session.New(c, config)
+	context.AfterFunc(s.Context(), share.close)
+	defer func() {
+		if err != nil {
+			s.Close(err)
+		}
+	}()
+	g := &Guest{Principal: principal, Session: s, share: share, Every: every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead}
 	welcome := session.Welcome{Cluster: h.Cluster, Principal: principal, MaxMessage: h.MaxMessage}
 	for _, p := range h.Parts {
 		if holds, ok := p.(*Holds); ok {
@@ -66,7 +82,6 @@ func (h *Host) serve(ctx context.Context, c session.Conn, principal string, ever
 		return nil, errUnavailable
 	}
 	if err := session.Admit(ctx, c, welcome); err != nil {
-		s.Close(err)
 		h.remove(g, nil)
 		return nil, err
 	}

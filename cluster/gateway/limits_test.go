@@ -5,10 +5,14 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"slices"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/quota"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -29,13 +33,52 @@ func TestPlainPageIsNotOfASecureOrigin(t *testing.T) {
 	}
 }
 
-func TestConnectionsThatAreRefusedAreBounded(t *testing.T) {
+func TestTheConnectionThatHasWaitedLongestGivesWay(t *testing.T) {
 	t.Parallel()
-	h, w := handlerWithoutSilo(), httptest.NewRecorder()
-	h.sessions.Store(int64(h.config.MaxSessions))
-	h.refusing.Store(maxRefusing)
-	h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/edge", nil))
-	require.Equal(t, http.StatusServiceUnavailable, w.Code)
+	l, ended := lobby{room: 4}, ""
+	enter := func(name, addr string) *visitor { return l.enter(addr, func() { ended += name }) }
+	a := enter("a", "192.0.2.1:1")
+	enter("b", "192.0.2.2:1")
+	enter("c", "192.0.2.2:2")
+	e := enter("e", "192.0.2.3:1")
+	enter("d", "192.0.2.2:3")
+	require.Equal(t, "b", ended, "an address has half of the room")
+	l.greeted(a)
+	enter("f", "192.0.2.4:1")
+	require.Equal(t, "bc", ended)
+	l.leave(e)
+	enter("g", "192.0.2.5:1")
+	require.Equal(t, "bc", ended)
+	require.Equal(t, 4, l.all.Len())
+	require.Len(t, l.from, 4)
+}
+
+func TestRequestsCountAsWhatTheyAre(t *testing.T) {
+	t.Parallel()
+	for want, r := range map[quota.Resource]protocol.Request{
+		quota.Readers: {Op: protocol.Read, Tail: true}, quota.Calls: {Op: protocol.Mutate, Tail: true},
+	} {
+		kind, op := classify(session.ServiceVariables, r.Append(nil))
+		require.Equal(t, want, kind)
+		require.Equal(t, r.Op, op)
+	}
+}
+
+func TestLargeVariablesOfOnePrincipalLeaveTokens(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		q := NewQuotas(QuotasConfig{})
+		var got atomic.Int64
+		for _, principal := range append(slices.Repeat([]string{"bob"}, maxLarge), "ada") {
+			s, _ := q.open(t.Context(), principal)
+			go func() {
+				s.large(t.Context())
+				got.Add(1)
+			}()
+		}
+		synctest.Wait()
+		require.EqualValues(t, maxLarge*3/4+1, got.Load())
+	})
 }
 
 func TestOperationsOfAnAttemptAreBounded(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/quota"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -86,14 +87,23 @@ func (d *deputies) observe(host wire.ObserverHost, guest *Guest, who claim, numb
 	case len(g.stops) >= maxObservers:
 		return ref, fmt.Errorf("the client has %d observers. Stop some: %w", maxObservers, wire.ErrOverloaded)
 	}
+	if err := guest.share.take(quota.Readers); err != nil {
+		return ref, err
+	}
 	ref, stop, err := host.Observe(func(ctx context.Context, t wire.Told) error {
 		d.pass(ctx, g, &protocol.Request{Observer: number, Body: t.Append(nil)})
 		return nil
 	})
-	if err == nil {
-		g.stops[number] = stop
+	share := guest.share
+	if err != nil {
+		share.give(quota.Readers)
+		return ref, err
 	}
-	return ref, err
+	g.stops[number] = sync.OnceFunc(func() {
+		stop()
+		share.give(quota.Readers)
+	})
+	return ref, nil
 }
 
 // pass sends a call to the guest that has the group. While there is none, it waits, and further calls queue behind it.

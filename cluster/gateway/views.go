@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/quota"
 	"github.com/martinelli-go/martinelli/cluster/mirror/exchange"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
@@ -314,8 +315,12 @@ func (g *viewGuest) subscribe(view viewKey, id uint64) (_ *viewSubscription, err
 	} else if len(g.subscriptions) >= maxFollowed {
 		return nil, fmt.Errorf("a session follows %d views and groups at most. Release some: %w", maxFollowed, wire.ErrTooLarge)
 	}
+	if err := g.share.take(quota.Readers); err != nil {
+		return nil, err
+	}
 	s := &viewSubscription{guest: g, id: id, allowed: make(chan struct{}, 1)}
 	s.life, s.end = context.WithCancel(g.life)
+	context.AfterFunc(s.life, func() { g.share.give(quota.Readers) })
 	if s.view, err = g.part.acquire(s.life, view); err != nil {
 		s.end()
 		return nil, err

@@ -117,7 +117,7 @@ func (f *follower) leave() {
 }
 
 func request(ctx context.Context, l *link, class session.Class, m *exchange.Message) (*exchange.Message, error) {
-	b, err := l.session.Request(ctx, session.ServiceViews, class, m.Encode())
+	b, err := l.session.Insist(ctx, session.ServiceViews, class, m.Encode())
 	if err != nil {
 		return nil, err
 	}

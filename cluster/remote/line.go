@@ -63,7 +63,7 @@ func (n *line) ask(ctx context.Context, service session.Service, class session.C
 	if err := n.fits(len(r.Body)); err != nil {
 		return nil, err
 	}
-	b, err := n.Request(ctx, service, class, r.Append(make([]byte, 0, 128+len(r.Body))))
+	b, err := n.Insist(ctx, service, class, r.Append(make([]byte, 0, 128+len(r.Body))))
 	if err != nil {
 		return nil, err
 	}

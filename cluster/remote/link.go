@@ -220,6 +220,9 @@ func backoff(outage time.Duration, why error) time.Duration {
 	if isLasting(why) {
 		most = max(most, outage/2)
 	}
+	if over, ok := errors.AsType[*wire.OverQuota](why); ok {
+		most = max(most, 2*over.Wait)
+	}
 	most = min(most, longest)
 	return most/2 + rand.N(most/2)
 }
@@ -367,6 +370,9 @@ func (l *Link) panicked(service session.Service, value any, stack []byte) {
 
 // offline is the state of a link that has failed at something.
 func offline(what string, err error) error {
+	if errors.As(err, new(*wire.OverQuota)) { // It wraps its *Refused.
+		return err
+	}
 	if refused, ok := errors.AsType[*Refused](err); ok {
 		return refused
 	}

@@ -22,7 +22,7 @@ const (
 	fieldOldest, fieldNewest, fieldToken                    = 1, 2, 3
 	fieldCluster, fieldPrincipal, fieldNow, fieldMaxMessage = 4, 5, 6, 7
 	fieldSeen, fieldPast                                    = 10, 11
-	fieldReason, fieldDetail                                = 8, 9
+	fieldReason, fieldDetail, fieldQuota                    = 8, 9, 12
 )
 
 // maxDetail bounds the text of a refusal or of a session's end, in bytes.
@@ -53,6 +53,7 @@ type greeting struct {
 	Hello
 	Welcome
 	refused Refused
+	over    *wire.OverQuota // why it is refused as Full; may be nil
 }
 
 func (g greeting) encode() []byte {
@@ -65,6 +66,9 @@ func (g greeting) encode() []byte {
 	b = wire.AppendUint(b, fieldMaxMessage, uint64(g.MaxMessage))
 	b = wire.AppendString(wire.AppendString(b, fieldSeen, g.Seen), fieldPast, g.Past)
 	b = wire.AppendUint(b, fieldReason, uint64(g.refused.Reason))
+	if g.over != nil {
+		b = wire.AppendBytes(b, fieldQuota, g.over.Append(nil))
+	}
 	return wire.AppendString(b, fieldDetail, short(g.refused.Detail))
 }
 
@@ -101,6 +105,8 @@ func decodeGreeting(frame []byte) (g greeting, err error) {
 			g.refused.Reason = Reason(min(n, 255))
 		case fieldDetail:
 			g.refused.Detail, err = f.String()
+		case fieldQuota:
+			g.over, err = wire.DecodeOverQuota(f)
 		}
 		return err
 	})
@@ -146,6 +152,8 @@ func Greet(ctx context.Context, c Conn, h Hello) (Welcome, error) {
 	switch {
 	case err != nil:
 		return Welcome{}, err
+	case g.refused.Reason != 0 && g.over != nil:
+		return Welcome{}, &refusedOverQuota{&g.refused, g.over}
 	case g.refused.Reason != 0:
 		return Welcome{}, &g.refused
 	}
@@ -166,11 +174,26 @@ func Admit(ctx context.Context, c Conn, w Welcome) error { return greeting{Welco
 
 // Refuse answers a hello, and closes the connection. The reason goes in a frame, because browsers cannot see the HTTP
 // status of a WebSocket.
-func Refuse(ctx context.Context, c Conn, why *Refused) {
+func Refuse(ctx context.Context, c Conn, why *Refused) { greeting{refused: *why}.refuse(ctx, c) }
+
+// RefuseOverQuota is Refuse for a principal that has too many sessions. The error of Greet is a *Refused and a *wire.OverQuota.
+func RefuseOverQuota(ctx context.Context, c Conn, why *wire.OverQuota) {
+	greeting{refused: Refused{Full, "the principal has used up its quota (Sessions)"}, over: why}.refuse(ctx, c)
+}
+
+type refusedOverQuota struct {
+	refused *Refused
+	over    *wire.OverQuota
+}
+
+func (e *refusedOverQuota) Error() string   { return e.refused.Error() }
+func (e *refusedOverQuota) Unwrap() []error { return []error{e.refused, e.over} }
+
+func (g greeting) refuse(ctx context.Context, c Conn) {
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(ctx, partingTime)
 	defer cancel()
-	err := greeting{refused: *why}.send(ctx, c)
+	err := g.send(ctx, c)
 	for err == nil { // Closing first could reset the connection before the other side has read the reason.
 		_, err = c.Read(ctx)
 	}

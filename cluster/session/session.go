@@ -20,6 +20,8 @@ type Config struct {
 	Budget Budget
 	// Silence is the time within which a link that was cut without notice ends the session. Default 10 seconds.
 	Silence time.Duration
+	// Meter bounds what the other side takes of this one. Default: nothing does.
+	Meter Meter
 	// Panicked is told when a handler has panicked. Default: only the other side is told.
 	Panicked func(service Service, value any, stack []byte)
 }
@@ -76,6 +78,9 @@ func New(c Conn, config Config) *Session {
 	}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.io, s.endIO = context.WithCancel(context.Background())
+	if config.Meter != nil {
+		s.conn = metered{c, s}
+	}
 	return s
 }
 
@@ -86,7 +91,7 @@ func New(c Conn, config Config) *Session {
 func (s *Session) Handle(service Service, h func(ctx context.Context, b []byte) ([]byte, error)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.handlers[service] = h
+	s.handlers[service] = s.meterRequests(service, h)
 }
 
 // HandleNotify registers the handler of a service's notifications. It runs on the reader's goroutine, in order, so it
@@ -95,7 +100,7 @@ func (s *Session) Handle(service Service, h func(ctx context.Context, b []byte) 
 func (s *Session) HandleNotify(service Service, h func(b []byte) error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.notified[service] = h
+	s.notified[service] = s.meterNotifications(service, h)
 }
 
 // Start begins to read and to write. What was queued before goes out now.

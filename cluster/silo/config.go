@@ -179,6 +179,12 @@ type Config struct {
 	// have a separate limit of CallBytes, of which each uses 64 KiB and the size of its arguments. Defaults 16,384
 	// and 128 MiB.
 	Calls, CallBytes int
+	// Quota bounds what the devices and the clients by WebSocket of each principal take of this silo. Default: each
+	// principal has a share, and borrows what others do not need.
+	Quota Quota
+	// QuotaOf gives some principals more, or less. Its fields that are zero are those of Quota. It is asked when a session
+	// begins, on any goroutine. Default: all principals have Quota.
+	QuotaOf func(principal string) Quota
 	// Silence is how long a silo can go without answering before the others consider it dead. A pause of half that
 	// time does no harm. If it is shorter, grains move sooner, but also away from silos that were only slow. Default
 	// 2 seconds.

@@ -86,6 +86,7 @@ func (s *Silo) edgeHost() *gateway.Host {
 		r.edges.host = &gateway.Host{
 			Cluster: r.store.Cluster(), MaxMessage: r.config.MaxMessage, Logger: r.log,
 			Authorize: r.config.Authorize, AuthorizeRead: r.config.AuthorizeRead, Parts: r.edgeParts(),
+			Quotas: r.newQuotas(),
 		}
 	}
 	return r.edges.host

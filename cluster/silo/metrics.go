@@ -102,6 +102,7 @@ func (s *run) measure(out sheet) {
 		"address", s.addr, "store", string(s.id), "version", version())
 	s.measureCalls(out)
 	out.gauge("martinelli_sessions", "Edge nodes and clients that are connected to this silo by WebSocket.", float64(s.edges.sessions()))
+	s.measureQuotas(out)
 	s.measureMembership(out)
 	s.measureLedgers(out)
 	s.measureLinks(out)

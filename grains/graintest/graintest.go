@@ -96,6 +96,8 @@ type Config struct {
 	Streams                             grains.EventProvider
 	States                              state.Provider
 	Services                            []silo.Service
+	Quota                               silo.Quota
+	QuotaOf                             func(principal string) silo.Quota
 }
 
 // StartWith is Start for clusters that need more settings.
@@ -126,6 +128,7 @@ func StartWith(t testing.TB, config Config) *Cluster {
 			AuthorizeRead: config.AuthorizeRead, AuthorizeEvents: config.AuthorizeEvents, Rules: config.Rules,
 			States: config.States, Services: config.Services,
 			Ledgers: config.Ledgers, LedgerReplicas: config.LedgerReplicas, Forget: config.Forget,
+			Quota: config.Quota, QuotaOf: config.QuotaOf,
 		}})
 	}
 	t.Cleanup(c.stop)

@@ -184,6 +184,7 @@ func (e *received) Unwrap() []error { return e.causes }
 
 const (
 	errText, errFramework, errEntry, errDoubt, errCall, errCallError = 1, 2, 3, 4, 5, 6
+	errQuota                                                         = 7
 	maxCauses                                                        = 64
 )
 
@@ -308,6 +309,9 @@ func appendErrorAt(b []byte, err error, t *ErrorTable, f fate, depth int) []byte
 	if ce := (*CallError)(nil); errors.As(err, &ce) && !ce.Call.IsZero() {
 		b = appendMessage(b, errCall, appendBlockID(nil, ce.Call))
 	}
+	if over := (*OverQuota)(nil); f.says(ErrOverloaded) && errors.As(err, &over) {
+		b = appendMessage(b, errQuota, over.Append(nil))
+	}
 	if t == nil {
 		return b
 	}
@@ -369,6 +373,10 @@ func decodeError(b []byte, t *ErrorTable, depth int) error {
 			if err == nil {
 				e.causes = append(e.causes, call)
 			}
+			return err
+		case errQuota:
+			over, err := DecodeOverQuota(f)
+			e.causes = append(e.causes, over)
 			return err
 		case errEntry:
 			cause, err := decodeEntry(f, t)

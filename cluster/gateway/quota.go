@@ -1,0 +1,131 @@
+package gateway
+
+import (
+	"cmp"
+	"log/slog"
+	"runtime"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/quota"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Quota bounds what the sessions of one principal take of one silo. The zero value works.
+//
+// A positive field is a strict limit, and a negative one turns the limit off. With zero, the principal has the share that
+// the field names. Beyond that it borrows, from a spare that all principals have in common. A request that is too much gets
+// a *grains.OverQuota. Changes of a device wait on the device.
+type Quota struct {
+	// Sessions bounds its sessions. Share: 64. It borrows until the handler is full; then it gives way to others.
+	Sessions int
+	// Calls bounds its requests that wait or run, and apart from these its atomic blocks. Bytes bounds their size. Share: a
+	// 16th of Config.Calls, and of Config.CallBytes. Spare: half of these, divided by the number of silos.
+	Calls, Bytes int
+	// Memory bounds the bytes of its messages that arrive, are served, or wait to be read. Share: 64 MiB. Spare: 512 MiB.
+	Memory int
+	// Rate bounds its requests and hand-ins in a second. Default: no limit.
+	//
+	// While others make requests too, the principal is paced. It can then begin at least 400 requests a second for each
+	// processor, or Rate if that is more, and move 16 KiB for each of these. It gets more while its requests take no longer
+	// for that. A negative Rate turns that off too.
+	Rate int
+	// Readers bounds its observers, its watches of variables, and the views that it follows. Share: 1,024. Spare: 65,536.
+	Readers int
+	// Held bounds the variables that its devices hold. Share: 65,536. Spare: 2,097,152.
+	Held int
+	// Entries bounds how often in a minute it gets a number for its ids, or asks for an outcome. Each is an entry of the
+	// ledger. Share: 12,000. Spare: none.
+	Entries int
+	// Devices bounds its devices that the ledger remembers, and Stored the bytes that the ledger keeps for them. Both count in
+	// the whole cluster. Shares: 1,024 and 32 MiB. It borrows until the ledger keeps 256 MiB for it, or 1 GiB for all.
+	Devices, Stored int
+	// Written bounds the bytes of its changes of variables in a day. Share: 256 MiB. It borrows until the silo's disk is
+	// nearly full.
+	Written int64
+}
+
+// or returns the limits of q, and those of d where q has none.
+func (q Quota) or(d Quota) quota.Amounts {
+	or := func(a, b int) int64 { return int64(cmp.Or(a, b)) }
+	return quota.Amounts{
+		quota.Sessions: or(q.Sessions, d.Sessions), quota.Calls: or(q.Calls, d.Calls), quota.Blocks: or(q.Calls, d.Calls),
+		quota.Bytes: or(q.Bytes, d.Bytes), quota.Memory: or(q.Memory, d.Memory), quota.Rate: or(q.Rate, d.Rate),
+		quota.Readers: or(q.Readers, d.Readers), quota.Held: or(q.Held, d.Held), quota.Entries: or(q.Entries, d.Entries),
+		quota.Devices: or(q.Devices, d.Devices), quota.Stored: or(q.Stored, d.Stored), quota.Written: cmp.Or(q.Written, d.Written),
+	}
+}
+
+// QuotasConfig is what quotas require of a silo.
+type QuotasConfig struct {
+	// Each, Of, Calls and CallBytes are Quota, QuotaOf, Calls and CallBytes of the silo's Config. Of may be nil.
+	Each             Quota
+	Of               func(principal string) Quota
+	Calls, CallBytes int
+	// Silos returns how many silos are alive, and DiskFull whether the disk is nearly full. Neither may wait.
+	Silos    func() int
+	DiskFull func() bool
+	// Ledger is the silo's replica of ledger 0.
+	Ledger *commit.Ledger
+	Logger *slog.Logger
+}
+
+// Quotas has the accounts of the principals of a [Host].
+type Quotas struct {
+	config QuotasConfig
+	book   quota.Book
+	paced  atomic.Int64 // nanoseconds
+}
+
+// NewQuotas returns accounts in which nothing is taken.
+func NewQuotas(c QuotasConfig) *Quotas {
+	q := &Quotas{config: c}
+	calls := int64(max(c.Calls/16, 16))
+	q.book.Shares = quota.Amounts{
+		quota.Calls: calls, quota.Blocks: calls, quota.Bytes: int64(max(c.CallBytes/16, 1)), quota.Memory: 64 << 20,
+		quota.Readers: 1 << 10, quota.Held: 1 << 16, quota.Entries: 12_000,
+		quota.Devices: 1 << 10, quota.Stored: 32 << 20, quota.Written: 256 << 20,
+	}
+	q.book.Spare, q.book.Pace = q.spare, 400*int64(runtime.GOMAXPROCS(0))
+	return q
+}
+
+func (q *Quotas) spare(r quota.Resource) int64 {
+	switch c := &q.config; r {
+	case quota.Calls, quota.Blocks: // What is borrowed at all silos may go to the grains of one.
+		return int64(c.Calls / 2 / max(c.Silos(), 1))
+	case quota.Bytes:
+		return int64(c.CallBytes / 2 / max(c.Silos(), 1))
+	case quota.Memory:
+		return 512 << 20
+	case quota.Readers:
+		return 1 << 16
+	case quota.Held:
+		return 1 << 21
+	case quota.Stored:
+		return 1 << 30
+	case quota.Written:
+		if !c.DiskFull() {
+			return 1
+		}
+	}
+	return 0
+}
+
+// QuotaStats are the figures of [Quotas].
+type QuotaStats struct {
+	// Principals is how many have an account.
+	Principals int
+	// Refused counts refusals by the field of Quota.
+	Refused map[string]uint64
+	// Paced is the sum of the times that requests and sessions have waited, because others competed.
+	Paced time.Duration
+}
+
+// Stats returns the figures. Those of nil are zero.
+func (q *Quotas) Stats() QuotaStats {
+	if q == nil {
+		q = new(Quotas)
+	}
+	return QuotaStats{q.book.Len(), q.book.Refused(), time.Duration(q.paced.Load())}
+}

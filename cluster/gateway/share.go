@@ -1,0 +1,298 @@
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/quota"
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// What causes as much work as so many bytes that travel.
+const (
+	chunkWork   = 512
+	notifyWork  = quota.Unit / 2
+	changeWork  = quota.Unit / 4
+	sessionWork = 2 * quota.Unit
+	// A fetch or a hand-in names a variable in few bytes. So each of its first syncBytes bytes counts syncWeight times.
+	syncBytes, syncWeight = 32 << 10, 32
+)
+
+// maxPause bounds the pause before a welcome, or before a notification of the silo. The requests that follow wait for the rest.
+const maxPause = 2 * time.Second
+
+// A session needs one number for its ids. It gets another each numberTime, and may save up numberBurst.
+const numberTime, numberBurst = 100 * time.Millisecond, 64
+
+// share is one session's way to the account of its principal. All that the session receives passes it, as its session.Meter.
+// A nil share bounds nothing.
+type share struct {
+	quotas    *Quotas
+	account   *quota.Account
+	principal string
+
+	mu      sync.Mutex
+	numbers quota.Bucket
+}
+
+// open takes a session for a principal, until close.
+func (q *Quotas) open(ctx context.Context, principal string) (*share, *wire.OverQuota) {
+	if q == nil {
+		return nil, nil
+	}
+	var own Quota
+	if q.config.Of != nil {
+		own = q.config.Of(principal)
+	}
+	account, over := q.book.Open(principal, own.or(q.config.Each), time.Now())
+	s := &share{quotas: q, account: account, principal: principal}
+	if s.refusal(over) != nil {
+		return nil, over
+	}
+	sleep(ctx, min(s.work(sessionWork), maxPause))
+	return s, nil
+}
+
+func (s *share) close() { s.give(quota.Sessions) }
+
+// refusal makes an error of a refusal, which may be nil. Metrics do not say whose it is, so the log does.
+func (s *share) refusal(over *wire.OverQuota) error {
+	if over == nil {
+		return nil
+	}
+	if s.account.Report(time.Now()) {
+		// The caller may hold a lock that all sessions need.
+		go s.quotas.config.Logger.Warn("a principal has used up a quota. If it needs more, set Config.QuotaOf", "principal", s.principal, "quota", over.Quota)
+	}
+	return over
+}
+
+// take takes one of a resource, until give.
+func (s *share) take(r quota.Resource) error {
+	if s == nil {
+		return nil
+	}
+	return s.refusal(s.account.Take(r, 1))
+}
+
+func (s *share) give(r quota.Resource) {
+	if s != nil {
+		s.account.Give(r, 1)
+	}
+}
+
+// large waits, until ctx ends, for the principal's turn at the tokens of large variables. It leaves a quarter of them to others.
+func (s *share) large(ctx context.Context) (release func()) {
+	if s != nil {
+		tokens := s.account.Tokens(maxLarge * 3 / 4)
+		select {
+		case tokens <- struct{}{}:
+			return func() { <-tokens }
+		case <-ctx.Done():
+		}
+	}
+	return func() {}
+}
+
+// Take implements session.Budget.
+func (s *share) Take(bytes int) error { return s.refusal(s.account.Take(quota.Memory, int64(bytes))) }
+
+// Give implements session.Budget.
+func (s *share) Give(bytes int) { s.account.Give(quota.Memory, int64(bytes)) }
+
+// Received implements session.Meter.
+func (s *share) Received(bytes, chunks int) time.Duration {
+	return s.work(bytes + max(chunks, 1)*chunkWork)
+}
+
+// Sends implements session.Meter.
+func (s *share) Sends(bytes int) time.Duration { return min(s.work(bytes), maxPause) }
+
+// Notified implements session.Meter.
+func (s *share) Notified(_ session.Service, bytes int) time.Duration {
+	return s.paced(s.account.Notified(int64(notifyWork+syncWeight*min(bytes, syncBytes)), time.Now()))
+}
+
+func (s *share) work(bytes int) time.Duration {
+	return s.paced(s.account.Work(int64(bytes), time.Now()))
+}
+
+func (s *share) paced(d time.Duration) time.Duration {
+	if d > 0 {
+		s.quotas.paced.Add(int64(d))
+	}
+	return d
+}
+
+// Serve implements session.Meter.
+func (s *share) Serve(ctx context.Context, service session.Service, b []byte, handle func(context.Context, []byte) ([]byte, error)) ([]byte, error) {
+	kind, op := classify(service, b)
+	now := time.Now()
+	place, over := s.account.Begin(kind, int64(len(b)), now)
+	if over != nil {
+		return nil, s.refusal(over)
+	}
+	defer s.account.End(kind, int64(len(b)))
+	if err := s.refusal(s.spend(op, len(b), now)); err != nil {
+		if place != nil {
+			place.Leave()
+		}
+		return nil, err
+	}
+	if place != nil {
+		leave, err := s.enter(ctx, place, now)
+		if err != nil {
+			return nil, err
+		}
+		defer leave()
+	}
+	answer, err := handle(ctx, b)
+	if len(answer) > chunkWork {
+		s.account.Work(int64(len(answer)), time.Now()) // The next request waits for it.
+	}
+	return answer, err
+}
+
+// enter waits for a place, and there until the principal has made up for the work that it has caused.
+func (s *share) enter(ctx context.Context, place *quota.Place, since time.Time) (leave func(), err error) {
+	if place.Ready != nil {
+		select {
+		case <-place.Ready:
+			s.paced(time.Since(since))
+		case <-ctx.Done():
+		}
+	}
+	if sleep(ctx, s.work(0)); ctx.Err() != nil {
+		place.Leave()
+		return nil, fmt.Errorf("%w while the silo served other principals: %w", ctx.Err(), wire.ErrOverloaded)
+	}
+	began, timer := time.Now(), time.AfterFunc(place.Time, place.Leave)
+	return func() {
+		timer.Stop()
+		now := time.Now()
+		place.Served(now.Sub(began), now)
+	}, nil
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	if d <= 0 {
+		return
+	}
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+}
+
+// spend counts what a request leaves behind.
+func (s *share) spend(op protocol.Op, bytes int, now time.Time) *wire.OverQuota {
+	switch op {
+	case protocol.Mutate:
+		return s.account.Spend(quota.Written, int64(bytes), now)
+	case protocol.Register:
+		s.mu.Lock()
+		wait := s.numbers.Take(numberTime, numberBurst*numberTime, now)
+		s.mu.Unlock()
+		if wait > 0 {
+			return s.account.Refuse(quota.Entries, wait)
+		}
+		fallthrough
+	case protocol.Outcome:
+		return s.account.Spend(quota.Entries, 1, now)
+	}
+	return nil
+}
+
+// classify says what a request counts as. Of one about variables or the ledger it returns the Op that protocol.DecodeRequest finds, if
+// that succeeds. A read that waits for a change is a reader.
+func classify(service session.Service, b []byte) (kind quota.Resource, op protocol.Op) {
+	const opField, tailField = 1, 19
+	tail := false
+	switch service {
+	case session.ServiceAtomic:
+		return quota.Blocks, 0
+	case session.ServiceLedger, session.ServiceVariables:
+		_ = wire.EachField(b, func(f wire.Field) (err error) {
+			switch f.Number {
+			case opField:
+				op, err = wire.DecodeUint[protocol.Op](f)
+			case tailField:
+				tail, err = f.Bool()
+			}
+			return err
+		})
+	}
+	if tail && op == protocol.Read {
+		return quota.Readers, op
+	}
+	return quota.Calls, op
+}
+
+// handIn returns the changes that fit, and the answers of those that have to wait. All changes of a variable do the same.
+func (s *share) handIn(changes []commit.Change) (fit []commit.Change, later []commit.Answered) {
+	if s == nil {
+		return changes, nil
+	}
+	ledger, owner := s.quotas.config.Ledger, commit.OwnerOf(s.principal)
+	usage, all := ledger.Usage(owner)
+	devices, sequences := map[uint64]bool{}, map[commit.Sequence]bool{} // that are in usage now
+	admit := func(c *commit.Change) *wire.OverQuota {
+		if sequences[c.Sequence()] || ledger.Counted(owner, c.Sequence()) {
+			return nil
+		}
+		next := commit.Usage{Devices: usage.Devices, Bytes: usage.Bytes + commit.ReceiptSize(c.Variable)}
+		if !devices[c.Opening.Device] && !ledger.HasDevice(owner, c.Opening.Device) {
+			next.Devices, next.Bytes = next.Devices+1, next.Bytes+commit.DeviceSize
+			if over := s.account.Fits(quota.Devices, next.Devices, next.Bytes, all); over != nil {
+				return over
+			}
+		}
+		over := s.account.Fits(quota.Stored, next.Bytes, next.Bytes, all)
+		if over == nil {
+			usage, devices[c.Opening.Device], sequences[c.Sequence()] = next, true, true
+		}
+		return over
+	}
+	waits, bytes := map[wire.ID]error{}, map[wire.ID]int64{}
+	for i, c := range changes {
+		if bytes[c.Variable] += int64(c.Size()); waits[c.Variable] == nil {
+			waits[c.Variable] = s.refusal(admit(&changes[i]))
+		}
+	}
+	now, total := time.Now(), int64(0)
+	s.account.Work(int64(len(changes)*changeWork), now) // The next hand-in waits for it.
+	fit = slices.DeleteFunc(changes, func(c commit.Change) bool {
+		if n := bytes[c.Variable]; n > 0 && waits[c.Variable] == nil {
+			bytes[c.Variable], waits[c.Variable] = 0, s.refusal(s.account.Affords(quota.Written, total+n, now))
+			if waits[c.Variable] == nil {
+				total += n
+			}
+		}
+		why := waits[c.Variable]
+		if why != nil {
+			later = append(later, commit.Answered{Sequence: c.Sequence(), Stop: commit.CauseLater, Reason: why.Error()})
+		}
+		return why != nil
+	})
+	return fit, later
+}
+
+// wrote counts changes that have gone to the ledger. Those that wait cost nothing: they could use up what another waits for.
+func (s *share) wrote(changes []commit.Change) {
+	if s == nil {
+		return
+	}
+	var bytes int64
+	for i := range changes {
+		bytes += int64(changes[i].Size())
+	}
+	s.account.Spent(quota.Written, bytes, time.Now())
+}

@@ -1,0 +1,100 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Meter bounds what the other side of a session takes of this one.
+type Meter interface {
+	// Serve calls the handler of a request, or refuses it. It runs on the request's goroutine, and may wait.
+	Serve(ctx context.Context, service Service, b []byte, handle func(context.Context, []byte) ([]byte, error)) ([]byte, error)
+	// Received is told of each frame, and Notified of each notification that has a handler. The reader pauses for as long as
+	// they say.
+	Received(bytes, chunks int) time.Duration
+	Notified(service Service, bytes int) time.Duration
+	// Sends is told of each notification of this side. Its sender pauses for as long as that says.
+	Sends(bytes int) time.Duration
+}
+
+// metered is the connection of a session that has a meter.
+type metered struct {
+	Conn
+	session *Session
+}
+
+func (c metered) Read(ctx context.Context) ([]byte, error) {
+	frame, err := c.Conn.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	chunks := 0
+	for rest := frame; len(rest) > 0; chunks++ {
+		_, _, rest, _ = cutChunk(rest) // The assembler finds the error too.
+	}
+	c.session.handling.Store(true) // The other side is not silent meanwhile.
+	c.session.pause(ctx, c.session.config.Meter.Received(len(frame), chunks))
+	return frame, nil
+}
+
+func (s *Session) meterRequests(service Service, h func(context.Context, []byte) ([]byte, error)) func(context.Context, []byte) ([]byte, error) {
+	if s.config.Meter == nil || h == nil {
+		return h
+	}
+	return func(ctx context.Context, b []byte) ([]byte, error) { return s.config.Meter.Serve(ctx, service, b, h) }
+}
+
+func (s *Session) meterNotifications(service Service, h func([]byte) error) func([]byte) error {
+	if s.config.Meter == nil || h == nil {
+		return h
+	}
+	return func(b []byte) error {
+		if !s.pause(s.ctx, s.config.Meter.Notified(service, len(b))) {
+			return nil
+		}
+		return h(b)
+	}
+}
+
+// pause returns false if ctx or the session ends first.
+func (s *Session) pause(ctx context.Context, d time.Duration) bool {
+	if d <= 0 {
+		return true
+	}
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+	case <-s.ctx.Done():
+	}
+	return false
+}
+
+const (
+	// maxSpread bounds what Insist adds to a wait, so that those who were refused together do not come back together.
+	maxSpread = time.Second
+	// maxWait is the longest that it waits at a time.
+	maxWait = 30 * time.Second
+)
+
+// Insist is Request, but after a *wire.OverQuota it waits as long as that says, and asks again. It returns the refusal if ctx
+// would end first, or the wait is longer than 30 seconds.
+func (s *Session) Insist(ctx context.Context, service Service, class Class, b []byte) ([]byte, error) {
+	for spread := 10 * time.Millisecond; ; spread = min(2*spread, maxSpread) {
+		answer, err := s.Request(ctx, service, class, b)
+		over, ok := errors.AsType[*wire.OverQuota](err)
+		if !ok || errors.Is(err, wire.ErrUnknown) || over.Wait > maxWait {
+			return answer, err
+		}
+		wait := over.Wait + rand.N(spread)
+		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= wait || !s.pause(ctx, wait) {
+			return nil, err
+		}
+	}
+}
