@@ -231,6 +231,10 @@ bench-edge: ## measure devices, natively and in Chromium, and what they cost a s
 bench-change: ## measure sets beside the last release, and a backfill of a million states, against their bars (some minutes, 4 GB)
 	$(GO) run ./integration/internal/benchchange $(ARGS)
 
+.PHONY: bench-fair
+bench-fair: ## measure 20 users beside a principal who floods the silos, and what rules cost, against their bars (five minutes, 3 GB)
+	$(GO) run ./integration/internal/benchfair $(ARGS)
+
 .PHONY: bench-work
 bench-work: ## measure what simulated months cost a test, and how far a key that fails slows a stream, against their bars (some minutes)
 	$(GO) run ./integration/internal/benchwork $(ARGS)

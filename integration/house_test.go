@@ -190,6 +190,8 @@ var house = []struct {
 	{path: "integration/internal/twofields"},
 	{path: "integration/internal/purses"},
 	{path: "integration/internal/benchchange"},
+	{path: "integration/internal/benchfair/server"},
+	{path: "integration/internal/benchfair"},
 	{path: "integration/benchcrdt"},
 	{path: "integration/benchflow"},
 	{path: "integration/benchflowcluster/graphs"},
