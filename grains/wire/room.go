@@ -1,36 +1,65 @@
 package wire
 
-import "sync/atomic"
+import "sync"
 
 // StreamRoom is what the open streams of a silo may take together: each counts for a full batch and its arguments.
 // Its methods may be called from any goroutine; of a nil room there is always enough.
 type StreamRoom struct {
-	// Bytes is the most. It does not change once the room is used.
+	// Bytes is the most, but a quarter more is kept for principals that have less than a 64th. It does not change once the
+	// room is used.
 	Bytes int64
 
-	taken atomic.Int64
+	mu    sync.Mutex
+	taken int64
+	by    map[reader]int64
+}
+
+// reader is who has opened a stream: a principal, or the silos.
+type reader struct {
+	principal string
+	client    bool
 }
 
 // take says whether there was room for n bytes, which are taken until give.
-func (r *StreamRoom) take(n int64) bool {
+func (r *StreamRoom) take(who reader, n int64) bool {
 	if r == nil {
 		return true
 	}
-	if r.taken.Add(n) > r.Bytes {
-		r.taken.Add(-n)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	most := r.Bytes
+	if r.by[who]+n <= r.Bytes/64 {
+		most += r.Bytes / 4
+	}
+	if r.taken+n > most {
 		return false
 	}
+	if r.by == nil {
+		r.by = map[reader]int64{}
+	}
+	r.taken += n
+	r.by[who] += n
 	return true
 }
 
-func (r *StreamRoom) give(n int64) {
-	if r != nil {
-		r.taken.Add(-n)
+func (r *StreamRoom) give(who reader, n int64) {
+	if r == nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.taken -= n
+	if r.by[who] -= n; r.by[who] == 0 {
+		delete(r.by, who)
 	}
 }
 
 // plenty says whether half of the room is free.
-func (r *StreamRoom) plenty() bool { return r == nil || r.taken.Load() <= r.Bytes/2 }
+func (r *StreamRoom) plenty() bool { return r == nil || r.Taken() <= r.Bytes/2 }
 
 // Taken is how many bytes are taken.
-func (r *StreamRoom) Taken() int64 { return r.taken.Load() }
+func (r *StreamRoom) Taken() int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.taken
+}

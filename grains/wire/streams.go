@@ -25,8 +25,9 @@ type StreamHost interface {
 }
 
 const (
-	// mostStreams is how many streams of one activation may be open.
-	mostStreams = 64
+	// mostStreams is how many streams of one activation may be open. As many again are kept for principals that have
+	// fewer than fewStreams of them.
+	mostStreams, fewStreams = 64, 4
 	// mostEnded is how many are kept that have ended, for a reader that has not got the last batch.
 	mostEnded = 8
 )
@@ -54,6 +55,7 @@ type Streams struct {
 // stream is what does not depend on the type of the elements; Streams.mu guards it.
 type stream struct {
 	source anySource
+	reader reader
 	reads  int       // calls that ask for elements, or wait for them
 	used   time.Time // when the last of them ended
 	over   bool      // the method has returned
@@ -123,16 +125,27 @@ func (s *Streams) add(id uint64, n *stream) (*stream, bool) {
 		had.reads++
 		return had, true
 	}
-	if len(s.all)-len(s.ended) >= mostStreams {
-		return nil, false
-	}
-	if !s.Room.take(n.takes) {
+	if s.full(n.reader) || !s.Room.take(n.reader, n.takes) {
 		return nil, false
 	}
 	n.reads, n.used = 1, time.Now()
 	s.all[id] = n
 	s.watch()
 	return n, true
+}
+
+// full says whether a reader may open no more streams; s.mu is held.
+func (s *Streams) full(who reader) bool {
+	open, own := len(s.all)-len(s.ended), 0
+	if open < mostStreams {
+		return false
+	}
+	for _, n := range s.all {
+		if n.reader == who && !n.over {
+			own++
+		}
+	}
+	return own >= fewStreams || open >= 2*mostStreams
 }
 
 // leave ends a call at a stream, which is kept or not. One that is over, of which only the last batch is left, of
@@ -148,7 +161,7 @@ func (s *Streams) leave(id uint64, n *stream, over, keep bool, size int) {
 	if over && !n.over {
 		n.over = true
 		s.ended = append(s.ended, id)
-		s.Room.give(n.takes - int64(size))
+		s.Room.give(n.reader, n.takes-int64(size))
 		n.takes = int64(size)
 		keep = keep && s.Room.plenty()
 	}
@@ -162,7 +175,7 @@ func (s *Streams) leave(id uint64, n *stream, over, keep bool, size int) {
 
 // remove forgets a stream; s.mu is held.
 func (s *Streams) remove(id uint64) {
-	s.Room.give(s.all[id].takes)
+	s.Room.give(s.all[id].reader, s.all[id].takes)
 	delete(s.all, id)
 	for i, e := range s.ended {
 		if e == id {
@@ -255,7 +268,7 @@ func (s *Streams) Close() {
 	}
 	s.mu.Unlock()
 	for _, n := range all {
-		s.Room.give(n.takes)
+		s.Room.give(n.reader, n.takes)
 		n.source.end(context.Background(), errGone)
 	}
 }

@@ -3,6 +3,7 @@ package sessions
 import (
 	"context"
 	"errors"
+	"iter"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -285,6 +286,28 @@ func TestReadersOfAPrincipalAreBounded(t *testing.T) {
 		require.NoError(t, observer(first, protocol.Forget, "a"))
 		require.NoError(t, observer(second, protocol.Observe, "b"))
 	})
+}
+
+func TestAPrincipalLeavesRoomForTheStreamsOfOthers(t *testing.T) {
+	for name, one := range map[string]struct{ desks, most int64 }{"at a grain": {1, 64}, "at a silo": {10, 127}} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, graintest.Config{CallBytes: 8 << 20}, 0, func(t *testing.T, c *graintest.Cluster) {
+				open := func(by grains.Caller, desk int64) error {
+					next, stop := iter.Pull2(GetDesk(by, desk).Count(t.Context(), 1000))
+					t.Cleanup(stop)
+					_, err, _ := next()
+					return err
+				}
+				bob := online(t, c, "bob")
+				for i := range one.most {
+					require.NoError(t, open(bob, i%one.desks))
+				}
+				require.ErrorIs(t, open(bob, 0), grains.ErrOverloaded)
+				require.NoError(t, open(online(t, c, "ada"), 0))
+				require.NoError(t, open(c.Silo(0), 0))
+			})
+		})
+	}
 }
 
 func TestAFullHandlerAdmitsThoseWithFewSessions(t *testing.T) {
