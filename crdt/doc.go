@@ -74,7 +74,7 @@
 // Otherwise decoders are strict. They never panic, and use memory within a small multiple of the input's length. What they accept
 // is then trusted: invented dots, rows and timestamps converge like any others. A program that receives states must
 // check itself who may write under which identity, and how far a timestamp may be ahead of the clock. A draft is not
-// a state: Effect refuses changes under any identity but its own ([ForeignChange]).
+// a state: Effect refuses changes under any identity but its own ([ForeignChange]), and [Admit] checks the rest against a state.
 //
 // The design follows "Delta State Replicated Data Types" (Almeida, Shoker, Baquero, 2018) and "Efficient
 // Synchronization of State-based CRDTs" (Enes, Almeida, Baquero, Leitão, ICDE 2019), the latter for novelty

@@ -101,6 +101,8 @@ type draftRules struct {
 	walk *gapWalk
 	// naming is set where the draft is a device's.
 	naming *Naming
+	// admit is set where a draft is compared with a state, which is own then.
+	admit *admitting
 }
 
 // admits refuses a change by another actor than the draft's. known says that own has it.

@@ -8,7 +8,7 @@ import (
 
 // renamedDots returns the set with fresh dots of m in place of the draft's.
 func renamedDots[E comparable](s, own *Set[E], m *Minter) (*Set[E], error) {
-	if s.IsEmpty() {
+	if s.IsEmpty() || visited(s, own, m) {
 		return nil, nil
 	}
 	if w := m.rules.walk; w != nil {
@@ -119,7 +119,7 @@ func (g *Graph[V]) Effect(m *Minter, own *Graph[V]) (*Graph[V], error) {
 
 // Effect implements Operation, as Set.Effect.
 func (m *ORMap[K, S]) Effect(as *Minter, own *ORMap[K, S]) (*ORMap[K, S], error) {
-	if m.IsEmpty() {
+	if m.IsEmpty() || visited(m, own, as) {
 		return nil, nil
 	}
 	as.depends(observes(m.Context()))
@@ -158,6 +158,9 @@ func (m *ORMap[K, S]) Effect(as *Minter, own *ORMap[K, S]) (*ORMap[K, S], error)
 
 // Effect implements Operation. It adds the draft's additions to the replica's row in own.
 func (c *Counter) Effect(m *Minter, own *Counter) (*Counter, error) {
+	if visited(c, own, m) {
+		return nil, nil
+	}
 	m.addsToRow()
 	for _, r := range c.list() {
 		have := own.Row(r.actor)
@@ -189,6 +192,9 @@ func (c *Counter) Effect(m *Minter, own *Counter) (*Counter, error) {
 
 // Effect implements Operation, as Counter.Effect.
 func (c *GCounter) Effect(m *Minter, own *GCounter) (*GCounter, error) {
+	if visited(c, own, m) {
+		return nil, nil
+	}
 	m.addsToRow()
 	for _, r := range c.list() {
 		if err := m.admitsRow(r.of, r.n <= own.list().get(r.number)); err != nil {
@@ -212,6 +218,9 @@ func (c *GCounter) Effect(m *Minter, own *GCounter) (*GCounter, error) {
 
 // Effect implements Operation, as Counter.Effect.
 func (c *LexCounter) Effect(m *Minter, own *LexCounter) (*LexCounter, error) {
+	if visited(c, own, m) {
+		return nil, nil
+	}
 	m.addsToRow()
 	for _, r := range c.list() {
 		if err := m.admitsRow(r.actor, r.compare(own.Row(r.actor)) <= 0); err != nil {
@@ -237,6 +246,9 @@ func (c *LexCounter) Effect(m *Minter, own *LexCounter) (*LexCounter, error) {
 // Effect implements Operation. It adds the draft's additions that the draft did not reset to the replica's row in
 // own. It resets what the draft observed of others.
 func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, error) {
+	if visited(c, own, m) {
+		return nil, nil
+	}
 	resets := slices.ContainsFunc(c.list(), func(a amount) bool { return a.sub == observedP || a.sub == observedN })
 	m.depends(resets)
 	if m.addsToRow(); resets && m.online("amounts that a reset has observed cannot be told apart in the ledger's row") {
@@ -308,6 +320,9 @@ func (c *BoundedCounter) Observe(draft *BoundedCounter, _ int64) *BoundedCounter
 // these are too few, the error is *NoRights. A draft may decrement as much as its counter holds, whoever has the
 // rights; they are checked only here.
 func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter, error) {
+	if visited(c, own, m) {
+		return nil, nil
+	}
 	mustOwn(m.Actor)
 	spends := func(r amount) bool {
 		return r.of == draftActor && r.sub != uint64(draftActor) || m.meets(r.of) || m.meets(Actor(r.sub))
@@ -387,7 +402,7 @@ func (s stamp) observed(now int64) int64 {
 
 // Effect implements Operation. The write gets the id of the replica.
 func (r *Register[V]) Effect(m *Minter, own *Register[V]) (*Register[V], error) {
-	if r.IsEmpty() {
+	if r.IsEmpty() || visited(r, own, m) {
 		return nil, nil
 	}
 	s, err := r.stamp.of(m, m.rules.check && r.LessOrEqual(own))
@@ -427,6 +442,9 @@ func (m *RegisterMap[K, V]) Observe(draft *RegisterMap[K, V], now int64) *Regist
 
 // Effect implements Operation. The writes get the id of the replica.
 func (m *RegisterMap[K, V]) Effect(as *Minter, own *RegisterMap[K, V]) (_ *RegisterMap[K, V], err error) {
+	if visited(m, own, as) {
+		return nil, nil
+	}
 	out := m.like()
 	for k, e := range m.list().all {
 		held, ok := own.list().get(k)

@@ -33,7 +33,7 @@ func (p *LexPair[A, B]) Observe(draft *LexPair[A, B], now int64) *LexPair[A, B] 
 // written, and ends with it. Deltas carry the first part as it is. So Effect takes changes under other identities
 // there for observed; CheckDraft can tell them apart.
 func (p *LexPair[A, B]) Effect(m *Minter, own *LexPair[A, B]) (*LexPair[A, B], error) {
-	if m.online("a change of a LexPair carries its first part as it is") {
+	if visited(p, own, m) || m.online("a change of a LexPair carries its first part as it is") {
 		return nil, nil
 	}
 	mineA, mineB := own.a, own.b
@@ -127,6 +127,10 @@ func (l *Layout[S]) Observe(s, draft *S, now int64) *S {
 func (l *Layout[S]) Effect(draft *S, m *Minter, own *S) (*S, error) {
 	if m != nil && m.rules.walk != nil {
 		return l.closeGaps(draft, m.rules.walk), nil
+	}
+	if m != nil && m.rules.admit != nil {
+		l.admit(draft, own, m.rules.admit)
+		return nil, nil
 	}
 	if parts := l.annex.get(draft); len(parts) > 0 {
 		first := opaqueField // all silos must give the same reason

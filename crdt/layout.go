@@ -68,6 +68,7 @@ type StructField[S any] struct {
 	decode      func(r *reader, to *S)
 	observe     func(s, draft *S, now int64, to *S)
 	effect      func(draft *S, m *Minter, own, to *S) (keep func(), err error)
+	admit       func(draft, state *S, a *Admission)
 	closeGaps   func(s *S, w *gapWalk, to *S)
 	walkFields  func(s *S, w fieldWalk)
 	absorb      func(to *S, delta []byte) error
@@ -118,6 +119,7 @@ func Field[S any, L Lattice[L]](num int, name string, at func(*S) *L, codec Code
 			*at(to), err = effectPart(get(draft), m, &mine)
 			return func() { *at(own) = mine }, err
 		},
+		admit:      func(draft, state *S, a *Admission) { Admit(get(draft), get(state), a) },
 		closeGaps:  func(s *S, w *gapWalk, to *S) { *at(to) = closePart(get(s), w) },
 		walkFields: func(s *S, w fieldWalk) { walkFields(get(s), w) },
 		absorb: func(to *S, delta []byte) error {

@@ -18,6 +18,7 @@ const handInTime = 5 * time.Second
 // handIn has the ledger apply the changes of a device, and answers it.
 func (d *holder) handIn(h *commit.HandIn, withTombstone bool) {
 	var answer device.Message
+	d.leftOut = nil
 	handed, err := d.propose(d.guest.Session.Context(), *h)
 	if err == nil && withTombstone {
 		answer.Tombstone, err = d.tombstone(h.Device, handed.Pos)
@@ -123,7 +124,7 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 func (d *holder) enter(ctx context.Context, h commit.HandIn) (handed commit.Handed, later []commit.Answered, err error) {
 	config := &d.holds.config
 	h.Owner, h.Now = commit.OwnerOf(d.guest.Principal), time.Now().UnixNano()
-	if len(h.Changes) > 0 {
+	if later = d.admit(ctx, &h); len(h.Changes) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, handInTime)
 		defer cancel()
 		if handed, err = decodeHanded(config.Propose(ctx, commit.EncodeEntry(h))); err != nil {

@@ -86,6 +86,9 @@ type holder struct {
 	flushing  bool
 	flushed   []device.Mark         // of stores, in the last flush that had any; only the flush under way uses it
 	records   map[wire.ID][]wire.ID // the variables that the records of processes name
+
+	leftOut  map[wire.ID]error // why the hand-in under way takes no more changes of a variable; only it uses this
+	admitted uint              // counts the calls of admit; likewise
 }
 
 // NewHolds returns the part. Close ends it.

@@ -171,5 +171,5 @@ func (s *run) checkDecision(d commit.Decision) error {
 			return err
 		}
 	}
-	return nil
+	return variables.AdmitBlock(s.kinds, d.Ops)
 }

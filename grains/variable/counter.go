@@ -67,6 +67,7 @@ func newCounterLattice() *counterLattice {
 		operations: &operator[*crdt.Counter, *crdt.Counter, crdt.CounterOp]{
 			ops: ops, deltas: states,
 			prepare: unprepared[*crdt.Counter, crdt.CounterOp],
+			admit:   crdt.CounterOp.Admit,
 			effect:  counted(crdt.CounterOp.Effect),
 		},
 	}

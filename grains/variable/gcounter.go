@@ -67,6 +67,7 @@ func newGCounter() *gcounterLattice {
 		operations: &operator[*crdt.GCounter, *crdt.GCounter, crdt.GCounterOp]{
 			ops: ops, deltas: states,
 			prepare: unprepared[*crdt.GCounter, crdt.GCounterOp],
+			admit:   crdt.GCounterOp.Admit,
 			effect:  counted(crdt.GCounterOp.Effect),
 		},
 	}

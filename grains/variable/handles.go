@@ -207,6 +207,9 @@ func newRWSetLattice[E comparable](elem wire.Codec[E]) *rwSetLattice[E] {
 		shows: func(s *crdt.RWSet[E]) bool { return s.Len() > 0 },
 		operations: &operator[*crdt.RWSet[E], *crdt.RWSet[string], operation]{
 			ops: ops, deltas: crdt.RWSetCodec(verbatim), effect: minted(operation.Effect),
+			admit: func(op operation, s *crdt.RWSet[E], a *crdt.Admission) {
+				admitSet(crdt.SetOp[string](op), s, sees, true, a)
+			},
 			rename: func(op *operation, by crdt.Renaming) { (*crdt.SetOp[string])(op).Rename(by) },
 			prepare: func(s *crdt.RWSet[E], op operation, _ int64) operation {
 				removes, mask := unmarked(op.Remove)
@@ -296,6 +299,7 @@ func newORMapLattice[K comparable, S crdt.DotStore[S]](keys wire.Codec[K], value
 		operations: &operator[*crdt.ORMap[K, S], *crdt.ORMap[K, S], crdt.ORMapOp[K, S]]{
 			ops: ops, deltas: states,
 			prepare: unprepared[*crdt.ORMap[K, S], crdt.ORMapOp[K, S]],
+			admit:   crdt.ORMapOp[K, S].Admit,
 			effect:  minted(crdt.ORMapOp[K, S].Effect),
 			rename:  (*crdt.ORMapOp[K, S]).Rename,
 			late: func(op crdt.ORMapOp[K, S], past wire.Past) (crdt.ORMapOp[K, S], error) {

@@ -1,8 +1,6 @@
 package variable
 
 import (
-	"errors"
-
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -15,8 +13,8 @@ var (
 // EffectAs implements wire.NamingLattice. Operations come from devices, and one that panics must not end all silos.
 func (t *typed[L, O]) EffectAs(actor crdt.Actor, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error) {
 	defer func() {
-		if recover() != nil { // the ledger stores the text, so it must be the same on all silos
-			delta, newOwn, err = nil, nil, errors.New("the operation makes its type panic")
+		if recover() != nil {
+			delta, newOwn, err = nil, nil, errPanics
 		}
 	}()
 	if delta, newOwn, err = t.operations.applied(op, actor, own, origin{naming: n}); err != nil {

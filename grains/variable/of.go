@@ -148,7 +148,7 @@ type drafts[L crdt.Lattice[L]] = typed[L, L]
 
 func newDrafts[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
 	operations := &operator[L, L, L]{
-		ops: codec, deltas: codec, prepare: crdt.Observe[L],
+		ops: codec, deltas: codec, prepare: crdt.Observe[L], admit: crdt.Admit[L],
 		effect: func(draft L, actor crdt.Actor, own []byte, from origin) (delta L, newOwn []byte, err error) {
 			if !performs[L]() {
 				return draft, own, nil

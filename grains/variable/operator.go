@@ -8,6 +8,8 @@ import (
 // operations is what encoded operations do to states of type L.
 type operations[L any] interface {
 	prepared(state L, op []byte, now int64) ([]byte, error)
+	// admitted is prepared with an admission. It does not prepare what a device has prepared.
+	admitted(state L, op []byte, a *crdt.Admission) ([]byte, error)
 	// applied returns the encoded delta, nil for none.
 	applied(op []byte, actor crdt.Actor, own []byte, from origin) (delta, newOwn []byte, err error)
 	blind(op []byte) bool
@@ -21,6 +23,8 @@ type operator[L any, D crdt.Lattice[D], O any] struct {
 	deltas wire.Codec[D]
 	// prepare adds to an operation what it observes; now is in nanoseconds since 1970.
 	prepare func(state L, op O, now int64) O
+	// admit compares an operation with the state; see admit.go.
+	admit func(op O, state L, a *crdt.Admission)
 	// effect makes the delta of an operation. own is what the replica keeps for itself, nil at first.
 	effect func(op O, actor crdt.Actor, own []byte, from origin) (delta D, newOwn []byte, err error)
 	// observes says whether an operation means something else without the state; nil: none does.

@@ -74,6 +74,7 @@ func newRegisterLattice[V any](value wire.Codec[V]) *registerLattice[V] {
 		shows: func(r *crdt.Register[V]) bool { return !r.IsEmpty() },
 		operations: &operator[*crdt.Register[V], *crdt.Register[string], operation]{
 			ops: registerOps(crdt.EncodedCodec(value)), deltas: crdt.RegisterCodec(verbatim), effect: signed(operation.EffectAs),
+			admit: func(op operation, r *crdt.Register[V], a *crdt.Admission) { a.Writes(op.Timestamp, r.Timestamp()) },
 			prepare: func(r *crdt.Register[V], op operation, now int64) operation {
 				return prepareRegister(stamped(r), op, now)
 			},
@@ -196,6 +197,7 @@ func newMapLattice[K, V comparable](key wire.Codec[K], value wire.Codec[V]) *map
 		shows: func(m *crdt.RegisterMap[K, V]) bool { return m.Len() > 0 },
 		operations: &operator[*crdt.RegisterMap[K, V], *crdt.RegisterMap[string, string], mapOp]{
 			ops: ops, deltas: crdt.RegisterMapCodec(verbatim, verbatim), effect: signed(mapOp.EffectAs),
+			admit: func(op mapOp, m *crdt.RegisterMap[K, V], a *crdt.Admission) { admitMap(op, m, key, a) },
 			prepare: func(m *crdt.RegisterMap[K, V], op mapOp, now int64) mapOp {
 				set, removed := keysOf(op)
 				removed, mask := unmarked(removed)

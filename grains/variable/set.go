@@ -293,6 +293,7 @@ func newSetLattice[E comparable](elem wire.Codec[E]) *setLattice[E] {
 		operations: &operator[*crdt.Set[E], *crdt.Set[string], operation]{
 			ops: ops, deltas: crdt.SetCodec(verbatim), effect: minted(operation.Effect), observes: removes,
 			rename: (*operation).Rename,
+			admit:  func(op operation, s *crdt.Set[E], a *crdt.Admission) { admitSet(op, s, sees, len(op.Add) > 0, a) },
 			prepare: func(s *crdt.Set[E], op operation, _ int64) operation {
 				op.Observed = observed(s, op)
 				return op

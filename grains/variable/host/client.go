@@ -20,6 +20,7 @@ type Client struct {
 	requests Transport
 	limit    int
 	known    known
+	stranger bool // see ForSessions
 }
 
 // NewClient returns a client. limit is the most bytes of one message, 0 stands for 4 MiB.
@@ -104,6 +105,7 @@ func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, har
 	if v == nil {
 		return reply{}, &wire.CallError{To: id, Cause: wire.ErrNotExecuted, Detail: "this node does not know the membership yet"}
 	}
+	r.stranger = c.stranger && (r.op == opMutate || r.op == opPrepare)
 	payload := r.append(nil)
 	if len(payload) > c.limit {
 		return reply{}, &wire.CallError{To: id, Cause: wire.ErrTooLarge, Detail: fmt.Sprintf("an operation of %d bytes, a message takes %d", len(r.body), c.limit)}

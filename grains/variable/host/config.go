@@ -31,7 +31,9 @@ type Config struct {
 	Incarnation uint64
 	// Actor mints the dots of this store. It lives and ends with the store's directory.
 	Actor crdt.Actor
-	Views *view.Holder
+	// ActorOf returns the Actor of any store. Without it, this store does not know the actors of the other members.
+	ActorOf func(view.SiloID) crdt.Actor
+	Views   *view.Holder
 	// Kinds by name; those that are variables are kept here.
 	Kinds map[string]wire.Kind
 

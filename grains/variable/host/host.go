@@ -47,6 +47,7 @@ type Host struct {
 	trails   trails
 	vouching vouching
 	receipts receipts
+	promises promises
 	placing  placingPointer // for reading without mu; changed under mu
 	watchers watchers
 

@@ -41,7 +41,8 @@ const (
 	opAuditOne = 22 // likewise
 	opMend     = 23 // likewise
 
-	opLost = 24 // whether the store has lost the state of a stamp: see progress.go
+	opLost  = 24 // whether the store has lost the state of a stamp: see progress.go
+	opAdmit = 25 // changes of a device, as items; amount is the time: see admit.go
 )
 
 // maxFollowed bounds the kinds that one silo follows.
@@ -52,7 +53,7 @@ const maxFollowed = 1 << 12
 //	1 op  2 kind  3 key  4 body  5 incarnation  6 kinds, repeated  7 resumed: key is the last of a page
 //	8 before  9 after  10 applied  11 pages  12 version  13 from  14 question  15 items, repeated
 //	16 level  17 session  18 stamps, repeated  19 once  20 again  21 hash  22 actor  23 amount  24 shares, repeated
-//	25 summarise
+//	25 summarise  26 stranger
 type request struct {
 	op          uint64
 	kind, key   string
@@ -76,6 +77,7 @@ type request struct {
 	shares []view.Share // of opFollowing: of their kinds, no more is followed
 
 	summarise bool // of opLacks
+	stranger  bool // of opMutate and opPrepare: it has come through a session
 }
 
 func (r request) append(b []byte) []byte {
@@ -120,7 +122,7 @@ func (r request) append(b []byte) []byte {
 	for _, s := range r.shares {
 		b = wire.AppendElement(b, 24, s, appendShare)
 	}
-	return wire.AppendBool(b, 25, r.summarise)
+	return wire.AppendBool(wire.AppendBool(b, 25, r.summarise), 26, r.stranger)
 }
 
 func appendUint(b []byte, number protowire.Number, v uint64) []byte {
@@ -209,6 +211,8 @@ func decodeRequest(b []byte) (r request, err error) {
 			r.shares = append(r.shares, s)
 		case 25:
 			r.summarise, err = f.Bool()
+		case 26:
+			r.stranger, err = f.Bool()
 		}
 		return err
 	})

@@ -163,7 +163,7 @@ func (h *Host) logRefusal(ctx context.Context, id string) error {
 }
 
 // enqueueOnce is enqueue for a write whose id the caller serves. For one that was made before it queues an entry without a change.
-func (h *Host) enqueueOnce(v *variable, op []byte, at *placing, id string) (*entry, error) {
+func (h *Host) enqueueOnce(v *variable, op []byte, at *placing, id string, a *admission) (*entry, error) {
 	r := &h.receipts
 	made, err := r.has(h.store, id)
 	if err != nil {
@@ -174,7 +174,7 @@ func (h *Host) enqueueOnce(v *variable, op []byte, at *placing, id string) (*ent
 		return e, h.queue.put(e, false)
 	}
 	r.await(id)
-	e, err := h.enqueue(v, op, at, id)
+	e, err := h.enqueue(v, op, at, id, a)
 	if e == nil {
 		r.written(id)
 	}

@@ -161,7 +161,7 @@ func TestAWriteThatMeetsRest(t *testing.T) {
 		require.NoError(t, h.Mutate(t.Context(), id, remove("x")))
 		w.rested(id.Kind(), 1, 0)
 		if i%2 == 0 {
-			e, err := h.enqueue(held, add("y"), h.placing.Load(), "")
+			e, err := h.enqueue(held, add("y"), h.placing.Load(), "", &admission{})
 			require.NoError(t, err)
 			require.NoError(t, h.wait(t.Context(), e))
 		} else {

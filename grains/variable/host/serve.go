@@ -54,7 +54,7 @@ func Refused(err error) []byte { return reply{err: err}.append(nil) }
 
 func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, error) {
 	switch r.op {
-	case opFollowing, opConsult, opDiffer, opVouch, opBorrow, opLacks, opNews, opAudit, opAuditOne, opMend, opLost:
+	case opFollowing, opConsult, opDiffer, opVouch, opBorrow, opLacks, opNews, opAudit, opAuditOne, opMend, opLost, opAdmit:
 		if from == "" {
 			return reply{}, fmt.Errorf("request %d to a host of variables: %w: only silos make it", r.op, wire.ErrUnsupported)
 		}
@@ -120,7 +120,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		return h.consulted(t, r)
 	case opBorrow:
 		return h.lend(ctx, from, t, r)
-	case opMutate, opPrepare, opRead, opTail:
+	case opMutate, opPrepare, opRead, opTail, opAdmit:
 		if from == "" && h.standsIn(t) {
 			return h.standIn(ctx, t, r)
 		}
@@ -148,11 +148,16 @@ func (h *Host) serveUser(ctx context.Context, t target, r request) (reply, error
 
 // answerUser is serveUser, whether this silo is a replica or not.
 func (h *Host) answerUser(ctx context.Context, t target, r request) (answer reply, err error) {
+	if r.stranger {
+		ctx = context.WithValue(ctx, strangerKey{}, true)
+	}
 	var position uint64
 	var stamps []wire.Stamp
 	switch r.op {
 	case opTail:
 		return h.serveTail(ctx, t.id, r)
+	case opAdmit:
+		return h.admitHere(ctx, t, r)
 	case opMutate:
 		h.position.await(ctx, r.applied)
 		h.hideHashes(r.stamps)

@@ -55,7 +55,7 @@ func (h *Host) mutateHere(ctx context.Context, t target, op []byte, once string)
 	if once != "" {
 		enqueue = h.enqueueOnce
 	}
-	e, err := enqueue(h.table.make(t.id, t.kind.Lattice), op, t.at, once)
+	e, err := enqueue(h.table.make(t.id, t.kind.Lattice), op, t.at, once, h.admission(ctx, t, h.cfg.Actor))
 	if err != nil {
 		return nil, fmt.Errorf("variable %v: %w", t.id, err)
 	}
@@ -70,20 +70,24 @@ func (h *Host) mutateHere(ctx context.Context, t target, op []byte, once string)
 
 // enqueue turns an operation into a delta and queues it; nil if it changes nothing. The variable's lock
 // makes the order of what it keeps for itself that of the queue.
-func (h *Host) enqueue(v *variable, op []byte, at *placing, receipt string) (*entry, error) {
+func (h *Host) enqueue(v *variable, op []byte, at *placing, receipt string, a *admission) (*entry, error) {
 	v.lock()
 	defer v.mu.Unlock()
 	if v.rests.Load() { // since the caller got it
-		return h.enqueue(h.table.make(v.id, v.lattice), op, at, receipt)
+		return h.enqueue(h.table.make(v.id, v.lattice), op, at, receipt, a)
 	}
 	if err := h.table.err(); err != nil {
 		return nil, err
 	}
-	prepared, err := v.object().Prepare(h.cfg.Now().UnixNano(), op)
+	own := v.own
+	prepared, err := h.prepare(v.object(), op, a)
+	if l, ok := v.lattice.(admittingLattice); ok && err == nil && !h.cfg.hooks.skipOwn {
+		own, err = l.Skip(h.cfg.Actor, own, a.Last)
+	}
 	if err != nil {
 		return nil, err
 	}
-	delta, own, err := v.lattice.Effect(h.cfg.Actor, v.own, prepared)
+	delta, own, err := v.lattice.Effect(h.cfg.Actor, own, prepared)
 	if err != nil {
 		return nil, err
 	}
@@ -157,11 +161,11 @@ func (h *Host) prepareHere(ctx context.Context, k *wire.VariableKind, id wire.ID
 	if v != nil && v.isPlain(op) && h.table.err() == nil {
 		return bytes.Clone(op), at, nil
 	}
-	now := h.cfg.Now().UnixNano()
+	a := h.admission(ctx, target{h.placing.Load(), k, id}, ledger)
 	if v != nil {
-		v.use(func(o wire.Object) { prepared, err = o.Prepare(now, op) })
+		v.use(func(o wire.Object) { prepared, err = h.prepare(o, op, a) })
 	} else {
-		prepared, err = k.Lattice.New().Prepare(now, op)
+		prepared, err = h.prepare(k.Lattice.New(), op, a)
 	}
 	if err == nil {
 		err = firstOf(h.table.err(), try(k.Lattice, prepared))

@@ -1,0 +1,63 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// admitTime is how long one entry waits for replicas on other silos. Changes that need none go on after it.
+const admitTime = 2 * time.Second
+
+var errLeftOver = errors.New("the hand-in has no room for it")
+
+// admit replaces the changes that would spoil their variables by refusals. It takes out those that have to wait, and returns
+// their answers. A change that goes to the ledger behind one that was left out would be refused, so the rest of the hand-in
+// leaves these variables out too.
+func (d *holder) admit(ctx context.Context, h *commit.HandIn) (later []commit.Answered) {
+	var order []wire.ID
+	each := map[wire.ID][]*commit.Change{}
+	for i := range h.Changes {
+		if c := &h.Changes[i]; c.Refusal == 0 {
+			if each[c.Variable] == nil {
+				order = append(order, c.Variable)
+			}
+			each[c.Variable] = append(each[c.Variable], c)
+		}
+	}
+	if d.leftOut == nil {
+		d.leftOut = map[wire.ID]error{}
+	}
+	ctx, cancel := context.WithTimeout(ctx, admitTime)
+	defer cancel()
+	waits := d.leftOut
+	d.admitted++ // a variable whose replicas hang is not always the first
+	for i := range order {
+		if id := order[(d.admitted+uint(i))%uint(len(order))]; waits[id] == nil {
+			waits[id] = d.holds.config.Variables.AdmitChanges(ctx, id, h.Now, each[id])
+		}
+	}
+	h.Changes = slices.DeleteFunc(h.Changes, func(c commit.Change) bool {
+		why := waits[c.Variable]
+		if why != nil && (len(later) == 0 || later[len(later)-1].Sequence != c.Sequence()) {
+			reason := why.Error()
+			later = append(later, commit.Answered{Sequence: c.Sequence(), Stop: commit.CauseLater, Reason: reason[:min(len(reason), commit.MaxReason)]})
+		}
+		return why != nil
+	})
+	size := 0
+	for i := range h.Changes { // reasons may be longer than the operations that they replace
+		if size += h.Changes[i].Size(); size > d.holds.config.MaxMessage && i > 0 {
+			for _, c := range h.Changes[i:] {
+				waits[c.Variable] = errLeftOver
+			}
+			h.Changes = h.Changes[:i] // the device sends the rest again
+			break
+		}
+	}
+	return later
+}

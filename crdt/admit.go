@@ -1,0 +1,271 @@
+package crdt
+
+import (
+	"fmt"
+	"math"
+	"math/bits"
+	"time"
+)
+
+// Effect needs no state, so it believes what a draft says of the state. A replica therefore compares a draft with its state
+// first. That happens before the ledger has the draft, and so ledgers of all releases still make the same deltas.
+
+const (
+	// MaxAmount is the most that one write of a stranger adds to a counter, or subtracts.
+	MaxAmount = 1 << 56
+	// SmallAmount is the largest amount that only has to fit. A stranger's larger one must leave reserve free for each of its
+	// bits. So no few writes take the room of much smaller ones.
+	SmallAmount = 1 << 24
+	reserve     = 1 << 57
+
+	// maxLost is how many runs or rows one write may name of replicas that are gone, although the state lacks them. An honest
+	// writer may have seen the last writes of a lost store. Invented ones would stay in the state for good.
+	maxLost = 16
+	// farDot is beyond all that a replica has minted.
+	farDot = 1 << 61
+	// longestWait is how far ahead the time of a write may be for which a change of a device waits.
+	longestWait = time.Hour
+)
+
+// Admission compares one write with the state of a replica, before the write takes effect. It refuses a write that would
+// not count, or would keep later ones from counting. Silos use it; applications do not need it.
+type Admission struct {
+	// Maker is the replica in whose name the write will take effect.
+	Maker Actor
+	// Now is the time, in nanoseconds since 1970.
+	Now int64
+	// Stranger says that the writer is not trusted, and Handed that the write is a change which a device has prepared.
+	Stranger, Handed bool
+	// Member says whether a replica may still write. Only strangers require it.
+	Member func(Actor) bool
+	// Promised is what was admitted to counters before, and may be missing in the state.
+	Promised uint64
+
+	// The remaining fields are results. Refused is nil if the write is admitted.
+	Refused *Inadmissible
+	// Changed says that the draft was corrected in place.
+	Changed bool
+	// Depends says that another state may give another result, although no part of it is spoiled.
+	Depends bool
+	// Amount is a stranger's largest amount, if that is not small.
+	Amount uint64
+	// Last is Maker's last dot in the parts that get new dots. Only dots above it count.
+	Last uint64
+	// Block is what the write has observed under the name of BlockActor.
+	Block Context
+
+	carried bool // this is the first part of a LexPair, where Effect believes changes in other names
+	lost    int  // see maxLost
+	stamps  int  // counts the draft's own last-writer-wins writes
+}
+
+// Inadmissible is the error of a write that an [Admission] refuses.
+type Inadmissible struct {
+	Fault Fault
+	// Actor is the replica whose changes are Unseen.
+	Actor  Actor
+	Reason string
+}
+
+// Error says why, and what to do.
+func (e *Inadmissible) Error() string { return "crdt: " + e.Reason }
+
+// Fault is why a write is inadmissible.
+type Fault uint8
+
+const (
+	// Hopeless is the fault of a write that no replica admits.
+	Hopeless Fault = iota
+	// TooMuch says that an amount is above MaxAmount.
+	TooMuch
+	// Full says that the maker has no room for the write. Another replica may have.
+	Full
+	// Unseen says that the write has observed what this state lacks. Another replica may have it.
+	Unseen
+	// Early says that the write would lose now, and counts when the clock has moved on.
+	Early
+)
+
+// Refuse ends the admission with a fault, unless there is one already.
+func (a *Admission) Refuse(fault Fault, format string, args ...any) {
+	if a.Refused == nil {
+		a.Refused = &Inadmissible{Fault: fault, Reason: fmt.Sprintf(format, args...)}
+	}
+}
+
+func (a *Admission) unseen(of Actor) {
+	if a.Depends = true; a.Refused == nil {
+		a.Refuse(Unseen, "the write names changes of replica %d that are not known here: read the variable, and make the change again", of)
+		a.Refused.Actor = of
+	}
+}
+
+// Mints notes that the write makes new dots in a part with that context.
+func (a *Admission) Mints(held *Context) {
+	last := held.Max(a.Maker)
+	if last >= farDot {
+		last = 0
+		held.within(Run{a.Maker, 1, farDot}, func(r Run) { last = r.To })
+	}
+	if a.Last = max(a.Last, last); last >= farDot {
+		a.Refuse(Full, "a removal has named all additions that replica %d can still make: use another variable", a.Maker)
+	}
+}
+
+// lacks checks something of another replica that the write names and the state lacks. It says whether that one is gone.
+func (a *Admission) lacks(of Actor) (gone bool) {
+	if a.Depends = true; a.Refused != nil {
+		return false
+	}
+	if a.Member(of) {
+		a.unseen(of)
+		return false
+	}
+	if a.lost++; a.lost > maxLost {
+		a.Refuse(Hopeless, "the write names many changes that no replica has: read the variable at a silo, and make the change again")
+	}
+	return true
+}
+
+// observes refuses dots that may not be minted yet: they would be dead when they are.
+func (a *Admission) observes(observed, held *Context) {
+	ofDevices := false
+	for r := range observed.Runs() {
+		switch {
+		case r.Actor == BlockActor:
+			a.Block.AddRun(r)
+		case !a.Stranger, r.Actor == draftActor:
+		case r.Actor.OnDevice():
+			ofDevices = true
+		case a.Handed && r.Actor == a.Maker: // the ledger checks its own
+		case r.To > held.Max(r.Actor):
+			a.lacks(r.Actor)
+		}
+	}
+	if ofDevices && !a.Handed { // no replica has those, and only the ledger translates them
+		a.Changed = true
+		observed.rename(func(r Run, each func(Run)) {
+			if !r.Actor.OnDevice() {
+				each(r)
+			}
+		})
+	}
+}
+
+// adds refuses an amount for which a number has too little room.
+func (a *Admission) adds(n, room uint64) {
+	if a.Stranger && n > MaxAmount {
+		a.Refuse(TooMuch, "the amount is %d, and one write of a device or session adds or subtracts at most %d", n, uint64(MaxAmount))
+		return
+	}
+	if a.Stranger && n > SmallAmount {
+		a.Amount, a.Depends = max(a.Amount, n), true
+		room -= min(room, addSaturated(a.Promised, uint64(bits.Len64(n))*reserve))
+	}
+	if n > room {
+		a.Refuse(Full, "the counter has no room left for an amount of %d: use a smaller amount, or another variable", n)
+	}
+}
+
+// carries checks a number in another name, which the first part of a LexPair may hold.
+func (a *Admission) carries(of Actor, n, held, room uint64) {
+	if a.carried && a.Stranger && n > held && a.lacks(of) {
+		a.adds(n-held, room)
+	}
+}
+
+// latest is the greatest timestamp that a stranger chooses.
+func (a *Admission) latest() int64 { return a.Now + int64(DefaultMaxDrift) }
+
+// Writes checks a last-writer-wins write with the timestamp at, which replaces one with the timestamp held.
+func (a *Admission) Writes(at, held int64) {
+	// The ledger moves a device's time back to about latest, which may be below what the write has observed.
+	ahead := a.Handed && at > a.latest()
+	loses := ahead && at >= held && held > a.latest()+int64(time.Millisecond)
+	a.Depends = a.Depends || ahead
+	switch {
+	case held >= DraftTime-1:
+		a.Refuse(Hopeless, "the value has the last time that there is, so no write can replace it: use another variable or key")
+	case loses && held-a.latest() <= int64(longestWait):
+		a.Refuse(Early, "the value was written by a clock that is ahead, and the change waits until that time has come")
+	case loses:
+		a.Refuse(Hopeless, "the value has a time far ahead, so the change would lose: make it at a silo, with variable.WithLevel")
+	}
+}
+
+// stamped returns the stamp that a draft's write keeps.
+func (a *Admission) stamped(s stamp, held int64) stamp {
+	switch {
+	case s.actor == draftActor:
+		a.stamps++
+		if a.Writes(s.at, held); a.Stranger && !a.Handed && s.at != DraftTime && s.at > a.latest() {
+			s.at, a.Changed = a.latest(), true
+		}
+	case a.carried && a.Stranger && s.at > max(a.latest(), nextStamp(0, held)):
+		a.unseen(s.actor)
+	}
+	return s
+}
+
+// admitter is implemented by the types of this package whose drafts have identities. The state may be nil.
+type admitter[L any] interface{ admit(state L, a *Admission) }
+
+// Admit compares a draft with a state, which may be nil and is not changed. It costs a walk over the draft. A type of another
+// package is checked as far as its Effect hands parts on to types of this one. Unless it is a struct with a Layout, that
+// costs a copy of its state, and is done only for strangers.
+func Admit[L Lattice[L]](draft, state L, a *Admission) {
+	if draft.IsEmpty() {
+		return
+	}
+	if p, ok := any(draft).(admitter[L]); ok {
+		p.admit(state, a)
+		return
+	}
+	op, ok := any(draft).(Operation[L])
+	if !ok {
+		return
+	}
+	var none L
+	visit := &admitting{Admission: a, whole: state}
+	m := &Minter{Actor: draftActor, draft: true, rules: draftRules{check: true, admit: visit}}
+	_, _ = op.Effect(m, none.Clone()) // its errors come again when the draft takes effect
+	if visit.whole = nil; visit.parts && a.Stranger {
+		_, _ = op.Effect(m, state.Clone())
+	}
+}
+
+// admitting visits a type of another package by its Effect. That may change own, so the first visit does without the state.
+type admitting struct {
+	*Admission
+	whole any  // the state, during the first visit
+	parts bool // that has met a part whose state it lacks
+}
+
+// visited says whether m is on such a visit, and then admits a part.
+func visited[L admitter[L]](draft, own L, m *Minter) bool {
+	if m == nil || m.rules.admit == nil {
+		return false
+	}
+	if v := m.rules.admit; v.whole == nil {
+		draft.admit(own, v.Admission)
+	} else {
+		v.parts = true
+	}
+	return true
+}
+
+func (l *Layout[S]) admit(draft, own *S, v *admitting) {
+	if v.whole != nil {
+		var is bool
+		if own, is = v.whole.(*S); !is {
+			v.parts = true
+			return
+		}
+	}
+	for _, f := range l.fields {
+		f.admit(draft, own, v.Admission)
+	}
+}
+
+// noStamp is the timestamp of what was never written.
+const noStamp = math.MinInt64

@@ -1,0 +1,237 @@
+package crdt
+
+import (
+	"math"
+	"slices"
+)
+
+// What each type has to fear of a draft; see [Admission].
+
+func (s *Set[E]) admit(state *Set[E], a *Admission) {
+	if a.observes(s.Context(), state.Context()); s.Size() > 0 {
+		a.Mints(state.Context())
+	}
+}
+
+func (s *RWSet[E]) admit(state *RWSet[E], a *Admission) { s.marks().admit(state.marks(), a) }
+
+func (f *EWFlag) admit(state *EWFlag, a *Admission) { f.marks().admit(state.marks(), a) }
+
+func (f *DWFlag) admit(state *DWFlag, a *Admission) { f.marks().admit(state.marks(), a) }
+
+func (r *MVRegister[V]) admit(state *MVRegister[V], a *Admission) { r.inner().admit(state.inner(), a) }
+
+func (g *Graph[V]) admit(state *Graph[V], a *Admission) { g.items().admit(state.items(), a) }
+
+func (m *ORMap[K, S]) admit(state *ORMap[K, S], a *Admission) { m.keys().admit(state.keys(), a) }
+
+// Admit compares op with a state; see [Admission].
+func (op ORMapOp[K, S]) Admit(state *ORMap[K, S], a *Admission) { op.draft.admit(state, a) }
+
+// AdmitObserved checks the dots that a device's operation has observed; see [Admission]. It returns the encodings of the
+// elements that these support here. The caller checks that the operation names them.
+func (s *Set[E]) AdmitObserved(observed []Dot, codec Codec[E], a *Admission) (elements []string) {
+	dots := contextOf(slices.Clone(observed))
+	for r := range dots.Runs() {
+		if r.Actor.OnDevice() {
+			continue
+		}
+		seen := false // of a dot that is on its way, the element is not known yet
+		s.Context().within(r, func(held Run) { seen = held == r })
+		if a.Depends = true; !seen {
+			a.lacks(r.Actor)
+		}
+		if s.Size() > 0 {
+			s.live.within(r, func(d Dot, e E) { elements = append(elements, string(s.element(d, e).append(nil, codec))) })
+		}
+	}
+	return elements
+}
+
+// AdmitObserved is that of [Set].
+func (s *RWSet[E]) AdmitObserved(observed []Dot, codec Codec[E], a *Admission) []string {
+	elements, texts := s.marks().AdmitObserved(observed, markCodec(codec), a), markCodec(StringCodec[string]())
+	for i, b := range elements {
+		mark, _ := texts.Decode([]byte(b)) // markCodec has made or read it
+		elements[i] = mark.e
+	}
+	return elements
+}
+
+func (c *Counter) admit(state *Counter, a *Admission) {
+	for _, r := range c.list() {
+		if r.actor == draftActor {
+			a.addsRow(r.CounterRow, state.Row(a.Maker), state.Value())
+		} else {
+			a.carriesRow(r.actor, r.CounterRow, state.Row(r.actor))
+		}
+	}
+}
+
+func (a *Admission) addsRow(add, held CounterRow, value int64) {
+	a.addsSigned(add, CounterRow{math.MaxUint64 - held.P, math.MaxUint64 - held.N}, value)
+}
+
+// addsSigned also keeps a stranger from making the value wrap around.
+func (a *Admission) addsSigned(add, room CounterRow, value int64) {
+	if most := roomOf(value); a.Stranger {
+		room = CounterRow{min(room.P, most.P), min(room.N, most.N)}
+	}
+	a.adds(add.P, room.P)
+	a.adds(add.N, room.N)
+}
+
+// roomOf returns how far v is from the ends of int64.
+func roomOf(v int64) CounterRow { return CounterRow{math.MaxInt64 - uint64(v), uint64(v) + 1<<63} }
+
+func rowOf(n int64) CounterRow {
+	if n < 0 {
+		return CounterRow{N: -uint64(n)}
+	}
+	return CounterRow{P: uint64(n)}
+}
+
+func (a *Admission) carriesRow(of Actor, row, held CounterRow) {
+	a.carries(of, row.P, held.P, math.MaxUint64-held.P)
+	a.carries(of, row.N, held.N, math.MaxUint64-held.N)
+}
+
+// Admit compares op with a state; see [Admission].
+func (op CounterOp) Admit(state *Counter, a *Admission) {
+	a.addsRow(rowOf(op.N), state.Row(a.Maker), state.Value())
+}
+
+func (c *GCounter) admit(state *GCounter, a *Admission) {
+	for of, n := range c.All() {
+		if of == draftActor {
+			GCounterOp{N: n}.Admit(state, a)
+		} else {
+			a.carries(of, n, state.Row(of), math.MaxUint64-state.Value())
+		}
+	}
+}
+
+// Admit compares op with a state; see [Admission].
+func (op GCounterOp) Admit(state *GCounter, a *Admission) { a.adds(op.N, math.MaxUint64-state.Value()) }
+
+func (c *LexCounter) admit(state *LexCounter, a *Admission) {
+	for _, r := range c.list() {
+		switch {
+		case r.actor == draftActor:
+			a.addsSigned(rowOf(r.V), roomOf(state.Row(a.Maker).V), state.Value())
+		case a.carried && a.Stranger && r.actor != BlockActor && r.compare(state.Row(r.actor)) > 0:
+			a.unseen(r.actor)
+		}
+	}
+}
+
+func (c *ResetCounter) admit(state *ResetCounter, a *Admission) {
+	if c == nil {
+		return
+	}
+	c.rows.actors(func(of Actor, t tally) bool {
+		total, observed := rowsOf(t)
+		if of != draftActor {
+			a.carriesRow(of, total, state.Row(of))
+			return true
+		}
+		a.addsRow(CounterRow{total.P - min(total.P, observed.P), total.N - min(total.N, observed.N)}, state.Row(a.Maker), state.Value())
+		// Only a store knows its whole row: a reset of the ledger's may arrive before the additions.
+		if made, reset := rowsOf(state.list().of(a.Maker)); a.Maker >= 2*FirstOpening && (reset.P > made.P || reset.N > made.N) {
+			a.Refuse(Full, "a reset has named additions that replica %d has not made yet: use another variable", a.Maker)
+		}
+		return true
+	})
+	if !a.Stranger {
+		return
+	}
+	for i, r := range c.rows {
+		held := state.Row(r.of).P
+		if r.sub == observedN {
+			held = state.Row(r.of).N
+		}
+		switch {
+		case r.sub < observedP || r.of >= BlockActor || a.Handed && r.of.OnDevice() || r.n <= held:
+		case a.Member(r.of):
+			a.unseen(r.of)
+		default:
+			c.rows[i].n, a.Changed = held, true
+		}
+	}
+	c.rows = slices.DeleteFunc(c.rows, func(r amount) bool { return r.n == 0 })
+}
+
+// admit drops the gifts of others that the state lacks. Observe adds those that it has.
+func (c *BoundedCounter) admit(state *BoundedCounter, a *Admission) {
+	held := state.list()
+	for _, r := range c.list() {
+		switch to := Actor(r.sub); {
+		case r.of != draftActor || to == 0:
+		case to == draftActor:
+			a.adds(r.n, math.MaxUint64-max(state.Value(), held.get(number{a.Maker, uint64(a.Maker)})))
+		case a.Stranger && !a.Member(to):
+			a.Refuse(Hopeless, "rights that go to replica %d would be lost: give them to a silo of the cluster", to)
+		case a.Stranger:
+			a.adds(r.n, math.MaxUint64-held.get(number{a.Maker, r.sub}))
+		}
+	}
+	invented := func(r amount) bool {
+		gift := r.sub != 0 && r.sub != uint64(r.of)
+		return r.of != draftActor && (gift || a.carried) && r.n > held.get(r.number)
+	}
+	if a.Stranger && slices.ContainsFunc(c.list(), invented) {
+		rest := &BoundedCounter{}
+		rest.Join(boundedOf(slices.DeleteFunc(c.rows, invented)))
+		*c, a.Changed = *rest, true
+	}
+}
+
+func (r *Register[V]) admit(state *Register[V], a *Admission) {
+	held := int64(noStamp)
+	if !state.IsEmpty() {
+		held = state.stamp.at
+	}
+	if !r.IsEmpty() {
+		r.stamp = a.stamped(r.stamp, held)
+	}
+}
+
+func (m *RegisterMap[K, V]) admit(state *RegisterMap[K, V], a *Admission) {
+	var moved keyMap[K, mapEntry[V]]
+	for k, e := range m.list().all {
+		held := int64(noStamp)
+		if old, ok := state.list().get(k); ok {
+			held = old.stamp.at
+		}
+		if s := a.stamped(e.stamp, held); s != e.stamp {
+			e.stamp = s
+			moved.put(k, e)
+		}
+	}
+	for k, e := range moved.all {
+		m.put(k, e)
+	}
+}
+
+func (p *Pair[A, B]) admit(state *Pair[A, B], a *Admission) {
+	Admit(p.First(), state.First(), a)
+	Admit(p.Second(), state.Second(), a)
+}
+
+func (p *LexPair[A, B]) admit(state *LexPair[A, B], a *Admission) {
+	carried, stamps := a.carried, a.stamps
+	a.carried = true
+	Admit(p.First(), state.First(), a)
+	a.carried = carried
+	if a.stamps == stamps && p.First().LessOrEqual(state.First()) && !state.First().LessOrEqual(p.First()) {
+		return // a later first part has dropped what it has observed, and drops it too
+	}
+	Admit(p.Second(), state.Second(), a)
+}
+
+func (m *GMap[K, L]) admit(state *GMap[K, L], a *Admission) {
+	for k, v := range m.list().all {
+		held, _ := state.list().get(k)
+		Admit(v, held, a)
+	}
+}

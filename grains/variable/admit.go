@@ -1,0 +1,185 @@
+package variable
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A replica compares each operation with its state before the operation takes effect; see [crdt.Admission].
+
+// errPanics is the same on all silos, because the ledger stores it.
+var errPanics = errors.New("the operation makes its type panic")
+
+// Admit is Prepare with an admission, which has the verdict afterwards. The error is that of an operation that cannot be read.
+func (o *object[L, O]) Admit(op []byte, a *crdt.Admission) (prepared []byte, err error) {
+	if a.Stranger {
+		defer func() {
+			if recover() != nil {
+				prepared, err = nil, errPanics
+			}
+		}()
+	}
+	if set, ok := any(o.value).(interface{ Context() *crdt.Context }); ok && o.Plain(op) {
+		a.Mints(set.Context())
+		return bytes.Clone(op), nil
+	}
+	return o.of.operations.admitted(o.value, op, a)
+}
+
+func (r *operator[L, D, O]) admitted(state L, op []byte, a *crdt.Admission) ([]byte, error) {
+	o, err := r.ops.Decode(op)
+	if err != nil {
+		return nil, err
+	}
+	if r.admit(o, state, a); a.Refused != nil || a.Handed && !a.Changed {
+		return op, nil
+	}
+	if !a.Handed {
+		o = r.prepare(state, o, a.Now)
+	}
+	scratch := wire.NewScratch()
+	return scratch.Copy(r.ops.Append(scratch.Bytes(), o)), nil
+}
+
+// minter returns the minter out of what an actor keeps of a type with dots.
+func (t *typed[L, O]) minter(actor crdt.Actor, own []byte) (crdt.Minter, error) {
+	if t.closeGaps == nil {
+		return decodeMinter(actor, own)
+	}
+	var minter []byte
+	err := wire.EachField(own, func(f wire.Field) (err error) {
+		if f.Number == 1 {
+			minter, err = f.Bytes()
+		}
+		return err
+	})
+	if err != nil {
+		return crdt.Minter{}, err
+	}
+	return decodeMinter(actor, minter)
+}
+
+// Skip returns what an actor keeps, with a minter that goes on above last. A removal may have named dots before they were minted.
+func (t *typed[L, O]) Skip(actor crdt.Actor, own []byte, last uint64) ([]byte, error) {
+	if last == 0 {
+		return own, nil
+	}
+	m, err := t.minter(actor, own)
+	if err != nil || m.Next >= last {
+		return own, err
+	}
+	if m.Next = last; t.closeGaps == nil {
+		return m.Append(nil), nil
+	}
+	k, err := decodeKept(t.states, actor, own)
+	if err != nil {
+		return nil, err
+	}
+	k.minter = m
+	return k.append(t.states), nil
+}
+
+var errBeyondBlock = errors.New("a change removes what its atomic block has not added: make it from what the block reads")
+
+// AdmitBlock refuses the operations of one atomic block if one has observed dots that no earlier one has made. The ledger would
+// take those for dots that it makes later.
+func (t *typed[L, O]) AdmitBlock(ops [][]byte) (err error) {
+	defer func() {
+		if recover() != nil {
+			err = errPanics
+		}
+	}()
+	empty := t.New().(*object[L, O])
+	observed := make([]crdt.Context, len(ops))
+	for i, op := range ops {
+		a := &crdt.Admission{Handed: true}
+		_, _ = empty.Admit(op, a) // the ledger refuses what it cannot read
+		observed[i] = a.Block
+	}
+	if !slices.ContainsFunc(observed, func(c crdt.Context) bool { return !c.IsEmpty() }) {
+		return nil
+	}
+	var names wire.ChangeNames
+	var own []byte
+	last := map[uint64]uint64{} // the last dot of each change
+	for i, op := range ops {
+		for r := range observed[i].Runs() {
+			if to, made := last[(r.From-1)/crdt.BlockDots*crdt.BlockDots]; made && r.To > to {
+				return errBeyondBlock
+			}
+		}
+		name := names.Next(op)
+		last[name] = name
+		if _, newOwn, err := t.EffectAfter(crdt.BlockActor, own, op, inBlock{empty, name}); err == nil {
+			m, _ := t.minter(crdt.BlockActor, newOwn) // it was just encoded
+			own, last[name] = newOwn, max(name, m.Next)
+		}
+	}
+	return nil
+}
+
+// observable is a set whose operations observe dots.
+type observable[E comparable] interface {
+	Context() *crdt.Context
+	AdmitObserved([]crdt.Dot, wire.Codec[E], *crdt.Admission) []string
+}
+
+// maxCompared bounds the comparisons of fields for one operation.
+const maxCompared = 1 << 16
+
+// admitSet checks an operation on a set. One that a device has prepared may end only the elements that it names: those are what
+// hooks and rules see. Any other gets its observed dots from the replica.
+func admitSet[E comparable](op crdt.SetOp[string], s observable[E], sees *sight[E], mints bool, a *crdt.Admission) {
+	if mints {
+		a.Mints(s.Context())
+	}
+	if !a.Handed || !a.Stranger {
+		return
+	}
+	ended := s.AdmitObserved(op.Observed, sees.codec, a)
+	if len(ended) == 0 {
+		return
+	}
+	removes, _ := unmarked(op.Remove)
+	named := slices.Compact(slices.Sorted(slices.Values(slices.Concat(op.Add, removes))))
+	strike := func(mask string, names ...string) {
+		found, meant := map[string]bool{}, sees.meant(mask, slices.Values(ended), names)
+		for _, b := range names {
+			if same := meant(b); len(same) > 0 && !found[same[0]] {
+				for _, e := range same {
+					found[e] = true
+				}
+			}
+		}
+		ended = slices.DeleteFunc(ended, func(e string) bool { return found[e] })
+	}
+	strike("", named...)
+	// The device's build may know only some fields. As a mask, an element has those that are set in it.
+	for i, compared := 0, 0; !sees.scalar && i < len(named) && len(ended) > 0 && compared < maxCompared; i++ {
+		compared += len(ended)
+		strike(named[i], named[i])
+	}
+	if len(ended) > 0 {
+		a.Refuse(crdt.Hopeless, "the change removes an element that it does not name: read the variable, and make the change again")
+	}
+}
+
+func admitMap[K, V comparable](op mapOp, m *crdt.RegisterMap[K, V], key wire.Codec[K], a *crdt.Admission) {
+	writes := func(encoded string, at int64) {
+		var held int64
+		if k, err := key.Decode([]byte(encoded)); err == nil {
+			held, _ = m.Timestamp(k)
+		}
+		a.Writes(at, held)
+	}
+	for _, e := range op.Set {
+		writes(e.Key, e.Timestamp)
+	}
+	for _, e := range op.Remove {
+		writes(e.Key, e.Timestamp)
+	}
+}

@@ -1,0 +1,275 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"math/bits"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// A replica compares each write with its state (crdt.Admission): before it makes the write, when it prepares it for an atomic
+// block, or before a device's change goes to the ledger. A replica that lacks what the write has observed, or has no room for
+// it, leaves it to the next one. So the write reaches the store whose changes it names, which can tell for sure.
+
+// ledger is the name under which blocks and the changes of devices take effect.
+const ledger = commit.Actor
+
+// admittingObject and admittingLattice are implemented by the types of package variable.
+type (
+	admittingObject interface {
+		Admit(op []byte, a *crdt.Admission) (prepared []byte, err error)
+	}
+	admittingLattice interface {
+		Skip(actor crdt.Actor, own []byte, last uint64) ([]byte, error)
+		AdmitBlock(ops [][]byte) error
+	}
+)
+
+// ForSessions has replicas take the client's writes for those of users who are not trusted. Call it before the first use. It
+// returns c.
+func (c *Client) ForSessions() *Client {
+	c.stranger = true
+	return c
+}
+
+// strangerKey marks the context of such a write.
+type strangerKey struct{}
+
+// admission is that of one write to a variable.
+type admission struct {
+	crdt.Admission
+	target
+}
+
+func (h *Host) admission(ctx context.Context, t target, maker crdt.Actor) *admission {
+	a := &admission{crdt.Admission{Maker: maker}, t}
+	if ctx.Value(strangerKey{}) != nil {
+		a.Stranger, a.Member = true, h.isMember
+	}
+	return a
+}
+
+// isMember says whether an actor is the ledger, or the store of a silo. One that is down counts while it keeps variables.
+func (h *Host) isMember(actor crdt.Actor) bool {
+	if actor == ledger || actor == h.cfg.Actor {
+		return true
+	}
+	v := h.placing.Load().view
+	is := func(m view.Member) bool { return (m.Alive() || m.Keeps()) && h.cfg.ActorOf(m.ID) == actor }
+	return v != nil && h.cfg.ActorOf != nil && slices.ContainsFunc(v.Members, is)
+}
+
+// prepare prepares an operation, if it is admitted. The caller has locked the object.
+func (h *Host) prepare(o wire.Object, op []byte, a *admission) ([]byte, error) {
+	if !a.Handed {
+		a.Now = h.cfg.Now().UnixNano()
+	}
+	admitting, ok := o.(admittingObject)
+	switch {
+	case !ok && a.Handed:
+		return op, nil
+	case !ok:
+		return o.Prepare(a.Now, op)
+	case a.Stranger:
+		a.Promised = h.promises.of(a.id)
+	}
+	prepared, err := admitting.Admit(op, &a.Admission)
+	switch r := a.Refused; {
+	case err != nil:
+		return nil, err
+	case r == nil:
+		if a.Amount > 0 && a.at.view != nil { // each replica may promise as much at this moment
+			h.promises.add(a.id, a.Amount, len(a.replicas()))
+		}
+		return prepared, nil
+	case r.Fault == crdt.Unseen && r.Actor != h.cfg.Actor:
+		return nil, fmt.Errorf("%w: %w", r, wire.ErrNotExecuted)
+	case r.Fault == crdt.Full && a.Maker != ledger:
+		return nil, fmt.Errorf("%w: %w: %w", r, wire.ErrTooLarge, wire.ErrNotExecuted)
+	case r.Fault == crdt.Full, r.Fault == crdt.TooMuch:
+		return nil, fmt.Errorf("%w: %w", r, wire.ErrTooLarge)
+	}
+	return nil, a.Refused
+}
+
+// promises are the large amounts of strangers that this replica has admitted lately. Its state shows them only later, and many
+// at once must not get the same room. Its lock is a leaf.
+type promises struct {
+	mu           sync.Mutex
+	began        time.Time
+	last, before map[wire.ID]uint64
+}
+
+// promiseTime is how long an amount counts at least. That is longer than a block of a session takes.
+const promiseTime = time.Minute
+
+func (p *promises) of(id wire.ID) uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if age := time.Since(p.began); age > 2*promiseTime {
+		p.began, p.last, p.before = time.Now(), nil, nil
+	} else if age > promiseTime {
+		p.began, p.last, p.before = time.Now(), nil, p.last
+	}
+	return sum(p.last[id], p.before[id])
+}
+
+func (p *promises) add(id wire.ID, amount uint64, times int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.last == nil {
+		p.last = map[wire.ID]uint64{}
+	}
+	for range times {
+		p.last[id] = sum(p.last[id], amount)
+	}
+}
+
+func sum(a, b uint64) uint64 {
+	if n, carry := bits.Add64(a, b, 0); carry == 0 {
+		return n
+	}
+	return math.MaxUint64
+}
+
+// AdmitBlock says why the operations of a client's atomic block may not go to the ledger. It checks what no replica has seen: how
+// they refer to each other.
+func AdmitBlock(kinds map[string]wire.Kind, ops []commit.Operation) error {
+	if len(ops) < 2 {
+		return nil
+	}
+	each := map[wire.ID][][]byte{}
+	for _, o := range ops {
+		each[o.Variable] = append(each[o.Variable], o.Op)
+	}
+	for id, ops := range each {
+		k := kinds[id.Kind()].Variable()
+		if k == nil || len(ops) < 2 {
+			continue
+		}
+		if l, ok := k.Lattice.(admittingLattice); ok {
+			if err := l.AdmitBlock(ops); err != nil {
+				return fmt.Errorf("variable %v: %w: %w", id, err, wire.ErrDenied)
+			}
+		}
+	}
+	return nil
+}
+
+// AdmitChanges compares changes that a device has made to one variable with its state, before they go to the ledger with the time
+// now. It corrects them in place, or replaces them by their refusals. After an error all of them have to wait.
+//
+// A replica on another silo is asked only about those that depend on the state. One of an earlier release admits all.
+func (h *Host) AdmitChanges(ctx context.Context, id wire.ID, now int64, changes []*commit.Change) error {
+	k, err := kindOf(h.cfg.Kinds, id.Kind())
+	if err != nil {
+		return err
+	}
+	r := request{op: opAdmit, kind: id.Kind(), key: id.Key(), amount: uint64(now), applied: h.remote.known.of(id)}
+	here := func(t target) error {
+		answer, err := h.admitHere(ctx, t, r.with(changes))
+		return firstOf(err, answer.correct(changes))
+	}
+	at := h.placing.Load()
+	if replica := at.view != nil && h.serves(target{at, k, id}) == nil; !replica {
+		changes = h.dependent(k, now, changes)
+	}
+	if len(changes) == 0 {
+		return nil
+	}
+	return h.nearest(ctx, k, id, func(at *placing) error { return here(target{at, k, id}) }, func() error {
+		for rest := changes; len(rest) > 0; {
+			n, size := 1, len(rest[0].Op)
+			for ; n < len(rest) && size+len(rest[n].Op) < h.cfg.Limit/2; n++ {
+				size += len(rest[n].Op) + 16
+			}
+			answer, err := h.remote.atReplica(ctx, r.with(rest[:n]), h.cfg.Self, true)
+			if err != nil && !errors.Is(err, wire.ErrUnsupported) {
+				return err
+			}
+			if err := answer.correct(rest[:n]); err != nil {
+				return err
+			}
+			rest = rest[n:]
+		}
+		return nil
+	})
+}
+
+// dependent returns the changes that the empty state does not admit as they are, or that depend on the state.
+func (h *Host) dependent(k *wire.VariableKind, now int64, changes []*commit.Change) []*commit.Change {
+	empty, ok := k.Lattice.New().(admittingObject)
+	return slices.DeleteFunc(slices.Clone(changes), func(c *commit.Change) bool {
+		if !ok {
+			return true
+		}
+		a := crdt.Admission{Maker: ledger, Now: now, Stranger: true, Handed: true, Member: h.isMember}
+		_, err := empty.Admit(c.Op, &a)
+		return err == nil && a.Refused == nil && !a.Depends && !a.Changed
+	})
+}
+
+// with returns an opAdmit for some changes.
+func (r request) with(changes []*commit.Change) request {
+	r.items = make([]item, len(changes))
+	for i, c := range changes {
+		r.items[i].delta = c.Op
+	}
+	return r
+}
+
+// admitHere answers opAdmit. It has an item for each change that is not admitted as it is: hash is its place from 1 on, key the
+// reason of a refusal, and delta the corrected operation.
+func (h *Host) admitHere(ctx context.Context, t target, r request) (reply, error) {
+	lags := h.position.now() < r.applied
+	answer, err := h.admitNow(t, r)
+	if lags && notExecuted(err) && h.position.await(ctx, r.applied) { // the device may name what its last hand-in has made
+		return h.admitNow(t, r)
+	}
+	return answer, err
+}
+
+func (h *Host) admitNow(t target, r request) (answer reply, err error) {
+	unread := h.readHere(t.kind, t.id, func(o wire.Object) {
+		for i, change := range r.items {
+			a := &admission{crdt.Admission{Maker: ledger, Now: int64(r.amount), Stranger: true, Handed: true, Member: h.isMember}, t}
+			op, refusal := h.prepare(o, change.delta, a)
+			switch {
+			case notExecuted(refusal) || a.Refused != nil && a.Refused.Fault == crdt.Early:
+				err = refusal
+				return
+			case refusal != nil:
+				reason := refusal.Error()
+				answer.items = answer.items.with(item{hash: uint64(i + 1), key: reason[:min(len(reason), commit.MaxReason)]})
+			case a.Changed:
+				answer.items = answer.items.with(item{hash: uint64(i + 1), delta: op})
+			}
+		}
+	})
+	if err = firstOf(err, unread, h.table.err()); err != nil {
+		return reply{}, err
+	}
+	return answer, nil
+}
+
+// correct applies the answer to an opAdmit. A refusal that is there already stays.
+func (r reply) correct(changes []*commit.Change) error {
+	return r.items.each(func(i item) {
+		if i.hash == 0 || i.hash > uint64(len(changes)) || changes[i.hash-1].Refusal != 0 {
+			return
+		}
+		c := changes[i.hash-1]
+		if c.Op = i.delta; i.key != "" {
+			c.Refusal, c.Reason = commit.CauseInvalid, i.key
+		}
+	})
+}
