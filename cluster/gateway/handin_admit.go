@@ -59,5 +59,10 @@ func (d *holder) admit(ctx context.Context, h *commit.HandIn) (later []commit.An
 			break
 		}
 	}
+	for _, id := range order {
+		if waits[id] != nil { // a hook that reads it must not refuse the changes behind it
+			d.postponed.note(id, true)
+		}
+	}
 	return later
 }
