@@ -5,9 +5,13 @@
 package bank
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/txn"
@@ -20,6 +24,8 @@ var (
 	ErrAmount  = errors.New("an amount must be more than 0 and at most a billion")
 	ErrBalance = errors.New("there is not enough money in the account")
 	ErrSelf    = errors.New("an account cannot pay itself")
+	ErrName    = errors.New("a name has 1 to 100 characters on one line")
+	ErrNoPayer = errors.New("only an account that pays calls Receive: call Pay")
 )
 
 // Cents is an amount of money.
@@ -32,6 +38,16 @@ const most = 1_000_000_000_00
 func (c Cents) check() error {
 	if c <= 0 || c > most {
 		return ErrAmount
+	}
+	return nil
+}
+
+// checkNames refuses names of accounts, owners and orders that a statement could not show. Callers choose the keys of grains too.
+func checkNames(names ...string) error {
+	for _, name := range names {
+		if n := utf8.RuneCountInString(name); n == 0 || n > 100 || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) {
+			return ErrName
+		}
 	}
 	return nil
 }
@@ -58,7 +74,7 @@ type Account interface {
 	Deposit(ctx context.Context, amount Cents) error
 	// Pay moves money to another account.
 	Pay(ctx context.Context, to string, amount Cents) error
-	// Receive is Pay's other half. It is called in a block.
+	// Receive is Pay's other half. It is called in a block, and refuses clients.
 	Receive(ctx context.Context, from string, amount Cents) error
 	Statement(ctx context.Context) (Statement, error)
 }
@@ -104,6 +120,9 @@ type account struct {
 }
 
 func (a *account) Rename(ctx context.Context, owner string) error {
+	if err := checkNames(a.Key(), owner); err != nil {
+		return err
+	}
 	a.owner.Value = owner
 	return a.owner.Save(ctx)
 }
@@ -113,14 +132,14 @@ func (a *account) change(ctx context.Context, with string, amount Cents) error {
 }
 
 func (a *account) Deposit(ctx context.Context, amount Cents) error {
-	if err := amount.check(); err != nil {
+	if err := cmp.Or(amount.check(), checkNames(a.Key())); err != nil {
 		return err
 	}
 	return txn.Atomic(ctx, a, func(ctx context.Context) error { return a.change(ctx, "", amount) })
 }
 
 func (a *account) Pay(ctx context.Context, to string, amount Cents) error {
-	if err := amount.check(); err != nil {
+	if err := cmp.Or(amount.check(), checkNames(a.Key(), to)); err != nil {
 		return err
 	}
 	if to == a.Key() {
@@ -135,6 +154,9 @@ func (a *account) Pay(ctx context.Context, to string, amount Cents) error {
 }
 
 func (a *account) Receive(ctx context.Context, from string, amount Cents) error {
+	if grains.OriginOf(ctx).Direct { // it would make money, even if rules let that client do everything
+		return ErrNoPayer
+	}
 	if err := amount.check(); err != nil {
 		return err
 	}
@@ -153,7 +175,7 @@ type standingOrder struct {
 }
 
 func (s *standingOrder) Set(ctx context.Context, o Order) error {
-	if err := o.Amount.check(); err != nil {
+	if err := cmp.Or(o.Amount.check(), checkNames(s.Key(), o.From, o.To)); err != nil {
 		return err
 	}
 	if o.From == o.To {

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -112,6 +113,10 @@ func TestWhatTheBankRefuses(t *testing.T) {
 		require.ErrorIs(t, ada.Deposit(t.Context(), amount), bank.ErrAmount)
 		require.ErrorIs(t, ada.Pay(t.Context(), "bob", amount), bank.ErrAmount)
 		require.ErrorIs(t, bank.GetStandingOrder(c, "x").Set(t.Context(), bank.Order{From: "ada", To: "bob", Amount: amount}), bank.ErrAmount)
+	}
+	for _, name := range []string{"", "two\nlines", strings.Repeat("x", 101)} {
+		require.ErrorIs(t, ada.Rename(t.Context(), name), bank.ErrName)
+		require.ErrorIs(t, ada.Pay(t.Context(), name, 1), bank.ErrName)
 	}
 	require.ErrorIs(t, ada.Pay(t.Context(), "ada", 1), bank.ErrSelf)
 	require.ErrorIs(t, ada.Pay(t.Context(), "bob", 1), bank.ErrBalance)

@@ -367,6 +367,8 @@ var errorTable = &wire.ErrorTable{Package: "github.com/martinelli-go/martinelli/
 	wire.Sentinel(1, ErrAmount),
 	wire.Sentinel(2, ErrBalance),
 	wire.Sentinel(3, ErrSelf),
+	wire.Sentinel(4, ErrName),
+	wire.Sentinel(5, ErrNoPayer),
 }}
 
 func _(v *Statement) { type runGoGenerate Statement; _ = runGoGenerate{v.Owner, v.Balance, v.Last} } // fails if there is a new field

@@ -120,6 +120,9 @@ func (r *room) Enter(ctx context.Context, g GuestRef) (Past, error) {
 }
 
 func (r *room) Leave(ctx context.Context, g GuestRef) error {
+	if err := r.Key().Check(); err != nil {
+		return err
+	}
 	r.guests.Value.Remove(g)
 	return r.guests.Save(ctx)
 }

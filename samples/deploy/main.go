@@ -23,10 +23,12 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/rules"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -74,12 +76,24 @@ func config(getenv func(string) string) (c silo.Config, err error) {
 			return c, fmt.Errorf("EXPECT: %w", err)
 		}
 	}
+	// Visitors come by HTTP, and the silo calls the pages itself. Other certificates of the same authority may do nothing.
+	c.Rules = []rules.Rule{rules.Admin(func(_ context.Context, r rules.Request[rules.Single]) (bool, error) {
+		return !r.Session && (r.Principal == "" || r.Principal == "ops"), nil // without certificates, clients have no name
+	})}
 	return c, nil
 }
 
+// pageName bounds what visitors choose as keys: each is stored for good.
+var pageName = regexp.MustCompile(`^[\w.-]{1,64}$`)
+
 func routes(s *silo.Silo, mux *http.ServeMux) {
 	mux.HandleFunc("POST /visits/{page}", func(w http.ResponseWriter, r *http.Request) {
-		n, err := GetPage(s, r.PathValue("page")).Visit(r.Context())
+		name := r.PathValue("page")
+		if !pageName.MatchString(name) {
+			http.Error(w, "the name of a page has 1 to 64 letters, digits, dots, hyphens and underscores", http.StatusBadRequest)
+			return
+		}
+		n, err := GetPage(s, name).Visit(r.Context())
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return

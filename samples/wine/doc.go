@@ -2,7 +2,7 @@
 // they like, what is recommended to them and what they have bought, a dataflow for which wines are liked
 // together, a process that classifies photographs, and one that recommends. A silo hosts [Shop]. The command
 // cmd/wine runs it on three silos, kills one, and checks every figure against a recomputation.
-// A customer's device hosts [Device], as the page of cmd/page does; [CustomerMay] and [CustomerMayRead] say what it may do.
+// A customer's device hosts [Device], as the page of cmd/page does; [CustomerMay], [OnlyWines] and [CustomerMayRead] say what it may do.
 //
 // The three classes of state, and who keeps what:
 //

@@ -2,6 +2,7 @@ package wine
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/martinelli-go/martinelli/grains/variable"
@@ -51,6 +52,12 @@ func RemoveFavorite(ctx context.Context, p variable.Place, u UserID, wine WineID
 func (u *user) Rate(ctx context.Context, ratings []Rating) error {
 	var liked []WineID
 	for _, r := range ratings {
+		if err := r.Wine.check(); err != nil {
+			return err
+		}
+		if !(1 <= r.Stars && r.Stars <= 5) { // NaN too
+			return fmt.Errorf("wine %s has %v stars: give 1 to 5", r.Wine, r.Stars)
+		}
 		if r.Stars >= FavoriteStars {
 			liked = append(liked, r.Wine)
 		}
@@ -69,6 +76,9 @@ func (u *user) Rate(ctx context.Context, ratings []Rating) error {
 }
 
 func (u *user) RemoveFavorite(ctx context.Context, wine WineID) error {
+	if err := wine.check(); err != nil {
+		return err
+	}
 	return txn.Atomic(ctx, u, func(ctx context.Context) error { return RemoveFavorite(ctx, u, u.Key(), wine) })
 }
 

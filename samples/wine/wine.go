@@ -23,6 +23,14 @@ type (
 	Money int64
 )
 
+// check refuses what cannot be the name of a wine.
+func (w WineID) check() error {
+	if w == "" || len(w) > 200 {
+		return fmt.Errorf("the name of a wine has 1 to 200 bytes, and this one has %d", len(w))
+	}
+	return nil
+}
+
 // Rating is a customer's opinion of a wine.
 type Rating struct {
 	Wine  WineID
@@ -130,6 +138,9 @@ func (u *user) Balance(ctx context.Context) (Wallet, error) {
 }
 
 func (u *user) Purchase(ctx context.Context, wine WineID) (Order, error) {
+	if err := wine.check(); err != nil {
+		return Order{}, err
+	}
 	return txn.AtomicValue(ctx, u, func(ctx context.Context) (Order, error) {
 		if err := Recs.At(u, u.Key()).Remove(ctx, wine); err != nil {
 			return Order{}, err

@@ -23,8 +23,9 @@ type Cluster struct {
 	Silos []*silo.Silo
 }
 
-// withCluster calls use with three silos, and stops them afterwards. Their network and disks are in memory.
-func withCluster(ctx context.Context, use func(Cluster) error) error {
+// withCluster calls use with three silos, and stops them afterwards. Their network and disks are in memory. No phone
+// takes more than allowance at once.
+func withCluster(ctx context.Context, allowance int, use func(Cluster) error) error {
 	addrs := []string{"silo-0:7000", "silo-1:7010", "silo-2:7020"}
 	join, network := strings.Join(addrs, ","), silo.NewNetwork()
 	logger := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
@@ -33,7 +34,10 @@ func withCluster(ctx context.Context, use func(Cluster) error) error {
 	founders, founding := errgroup.WithContext(ctx)
 	for i, addr := range addrs {
 		founders.Go(func() (err error) {
-			silos[i], err = silo.Start(founding, silo.Config{Grains: adcounter.Grains(), Advertise: addr, Join: join, Network: network, Memory: silo.NewMemory(), Logger: logger})
+			silos[i], err = silo.Start(founding, silo.Config{
+				Grains: adcounter.Grains(), Rules: adcounter.Rules(uint64(allowance)),
+				Advertise: addr, Join: join, Network: network, Memory: silo.NewMemory(), Logger: logger,
+			})
 			return err
 		})
 	}

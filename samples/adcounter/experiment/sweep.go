@@ -55,7 +55,11 @@ func (s Sweep) Results() (all []*Result) {
 
 // Measure makes the runs on a new cluster of three silos in memory. It calls progress after each.
 func (s Sweep) Measure(ctx context.Context, progress func(done int)) error {
-	return withCluster(ctx, func(cluster Cluster) (err error) {
+	allowance := 0
+	for _, r := range s.Results() {
+		allowance = max(allowance, r.Setting.Allowance)
+	}
+	return withCluster(ctx, allowance, func(cluster Cluster) (err error) {
 		for i, r := range s.Results() {
 			if *r, err = Run(ctx, cluster, r.Setting); err != nil {
 				return err

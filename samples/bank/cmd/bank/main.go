@@ -95,7 +95,7 @@ func run(ctx context.Context, addr string, args []string, out io.Writer) error {
 }
 
 func serve(ctx context.Context, addr, dir string, out io.Writer) error {
-	s, err := silo.Start(ctx, silo.Config{Grains: bank.Grains(), Listen: addr, DataDir: dir})
+	s, err := silo.Start(ctx, silo.Config{Grains: bank.Grains(), Rules: bank.Rules(), Listen: addr, DataDir: dir})
 	if err != nil {
 		return err
 	}

@@ -46,7 +46,7 @@ func runSilo(ctx context.Context, o siloOptions, stdin io.Reader, stdout, stderr
 		config.Grains = append(config.Grains, checkout.Grains(payments)...)
 	}
 	if o.web != "" {
-		if err := admitCustomers(&config, o); err != nil {
+		if err := admitCustomers(&config, o, c); err != nil {
 			return err
 		}
 	}

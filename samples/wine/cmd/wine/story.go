@@ -242,6 +242,7 @@ func (s *story) reloadInBurst(ctx context.Context) string {
 	// The wines that were removed stay so.
 	wines = without(wines, slices.Concat(s.favorites, s.removed, []string{s.photoShows})...)
 	s.check(len(wines) > 0, "the catalogue has too few wines: give other --data")
+	wines = wines[:min(len(wines), wine.MaxFavorites-len(s.favorites)-1)] // the photograph adds one
 	s.laptop.eval(ctx, fmt.Sprintf(burst, quoted(wines)), nil)
 	s.laptop.await(ctx, "sessionStorage.acknowledged >= %d", reloadAfter)
 	s.laptop.reload(ctx)

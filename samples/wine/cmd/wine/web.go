@@ -13,18 +13,21 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/samples/wine"
+	"github.com/martinelli-go/martinelli/samples/wine/internal/catalogue"
 	"github.com/martinelli-go/martinelli/samples/wine/internal/site"
 )
 
 const (
 	// secretVariable names the silos' Config.Secret in the environment.
 	secretVariable = "WINE_SECRET"
+	// shopName is the common name of the shop's own certificates, if the silos get any.
+	shopName = "shop"
 	// uploadLogged is the message that a silo logs for each upload by a customer.
 	uploadLogged = "a customer uploads a photograph"
 )
 
-// admitCustomers restricts what browsers may do. A client of the silos' own port has no principal: it is the shop itself.
-func admitCustomers(c *silo.Config, o siloOptions) error {
+// admitCustomers restricts what browsers may do.
+func admitCustomers(c *silo.Config, o siloOptions, wines *catalogue.Catalogue) error {
 	c.Secret = os.Getenv(secretVariable)
 	switch {
 	case !actor.Loopback(o.web):
@@ -32,23 +35,31 @@ func admitCustomers(c *silo.Config, o siloOptions) error {
 	case o.site == "" || c.Secret == "":
 		return errors.New("--web requires --site, and " + secretVariable + " in the environment; wine edge --serve sets all three")
 	}
+	sold := wine.OnlyWines(func(id wine.WineID) bool { _, ok := wines.Wine(string(id)); return ok })
 	c.Authorize = func(ctx context.Context, call grains.Call) error {
-		if call.Principal == "" {
+		if isShop(ctx, call.Principal) {
 			return nil
 		}
-		err := wine.CustomerMay(ctx, call)
-		if err == nil && call.Method == "Upload" {
+		if err := wine.CustomerMay(ctx, call); err != nil {
+			return err
+		}
+		if call.Method == "Upload" {
 			c.Logger.Info(uploadLogged, "customer", call.Principal)
 		}
-		return err
+		return sold(ctx, call)
 	}
 	c.AuthorizeRead = func(ctx context.Context, r grains.Reading) error {
-		if r.Principal == "" {
+		if isShop(ctx, r.Principal) {
 			return nil
 		}
 		return wine.CustomerMayRead(ctx, r)
 	}
 	return nil
+}
+
+// isShop says whether a request is the shop's own: it has come to the silos' port, without a certificate or with the shop's.
+func isShop(ctx context.Context, principal string) bool {
+	return !grains.OriginOf(ctx).Session && (principal == "" || principal == shopName)
 }
 
 // serveWeb serves the page and its edge nodes until stop is called.

@@ -1,0 +1,41 @@
+package bank
+
+import (
+	"context"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/grains/rules"
+)
+
+// Teller is the common name in the certificates of the bank's own programs.
+const Teller = "teller"
+
+// Rules says what clients and devices may do. A customer's principal is the number of their account. Customers do not call
+// Deposit: a teller does, who has got the money.
+func Rules() []rules.Rule {
+	return []rules.Rule{
+		rules.Admin(teller),
+		rules.Call(GetAccount, Account.Statement, rules.Owner),
+		rules.Call(GetAccount, Account.Rename, rules.Owner),
+		rules.Call(GetAccount, Account.Pay, rules.Owner),
+		rules.CallWith(GetStandingOrder, StandingOrder.Set, ownOrder, fromOwnAccount),
+		rules.Call(GetStandingOrder, StandingOrder.Pay, ownOrder), // and its reminder
+	}
+}
+
+// teller never is a session, whatever name that has signed in with. Silos without certificates have only local clients, which
+// have no name.
+func teller(_ context.Context, r rules.Request[rules.Single]) (bool, error) {
+	return !r.Session && (r.Principal == Teller || r.Principal == ""), nil
+}
+
+// ownOrder lets ada have orders such as "ada/rent".
+func ownOrder(_ context.Context, r rules.Request[string]) (bool, error) {
+	owner, _, named := strings.Cut(r.Key, "/")
+	return named && owner != "" && owner == r.Principal, nil
+}
+
+// fromOwnAccount is needed because no rule is asked when the order pays: that call is the grain's own.
+func fromOwnAccount(_ context.Context, r rules.Request[string], o Order) (bool, error) {
+	return o.From == r.Principal, nil
+}

@@ -1,0 +1,117 @@
+package wine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
+)
+
+// What one customer may keep. Each pair of favourites is an entry of [Together], which every device holds.
+const (
+	MaxFavorites = 150
+	MaxPhotos    = 100
+)
+
+// What customers may reach. The principal of a customer is their UserID.
+var (
+	readableKinds = []string{Favorites.Name, rated.Name, dismissed.Name, Recs.Name, Orders.Name, Photos.Name, Verdicts.Name}
+	writableKinds = []string{Favorites.Name, rated.Name, dismissed.Name}
+	// Customers do not call Deposit: the shop does, when it has been paid.
+	callable = []string{"Rate", "RemoveFavorite", "Upload", "Photo", "RemovePhoto", "Balance", "Purchase"}
+)
+
+// CustomerMay is a silo's Config.Authorize for customers. They write their own favourites, and call their own [User], within
+// [MaxFavorites] and [MaxPhotos]. Requests that are under way at once can pass these bounds, so ask [OnlyWines] too.
+func CustomerMay(ctx context.Context, c grains.Call) error {
+	if !own(c.Principal, c.Variable, writableKinds...) && (!own(c.Principal, c.Grain, "wine.User") || !slices.Contains(callable, c.Method)) {
+		return errors.New("customers may only change their own favourites, and use their own account")
+	}
+	wines, err := added(ctx, c)
+	if err != nil {
+		return err
+	}
+	for _, wine := range wines {
+		if err := wine.check(); err != nil {
+			return err
+		}
+	}
+	at, u := grains.HookOf(ctx), UserID(c.Principal)
+	switch {
+	case c.Method == "Rate", c.Variable.Kind() == Favorites.Name:
+		return roomFor(ctx, Favorites.At(at, u), wines)
+	case c.Variable.Kind() == rated.Name:
+		return roomFor(ctx, rated.At(at, u), wines)
+	case c.Method == "Upload":
+		if n, err := Photos.At(at, u).Len(ctx); err != nil || n < MaxPhotos {
+			return err
+		}
+		return fmt.Errorf("a customer keeps up to %d photographs: remove one first", MaxPhotos)
+	}
+	return nil
+}
+
+// OnlyWines returns a hook for what [CustomerMay] has allowed. It refuses wines that are not in the catalogue.
+func OnlyWines(listed func(WineID) bool) func(context.Context, grains.Call) error {
+	return func(ctx context.Context, c grains.Call) error {
+		wines, err := added(ctx, c)
+		if i := slices.IndexFunc(wines, func(wine WineID) bool { return !listed(wine) }); i >= 0 {
+			return fmt.Errorf("the catalogue has no wine %.64q", wines[i])
+		}
+		return err
+	}
+}
+
+// added returns the wines that a request adds to one of the customer's sets.
+func added(ctx context.Context, c grains.Call) (wines []WineID, err error) {
+	switch {
+	case !c.Variable.IsZero():
+		wines, _, err = variable.Elements[WineID](ctx)
+	case c.Method == "Rate":
+		var ratings []Rating
+		ratings, err = grains.Arguments[[]Rating](ctx)
+		for _, r := range ratings {
+			if r.Stars >= FavoriteStars {
+				wines = append(wines, r.Wine)
+			}
+		}
+	case c.Method == "RemoveFavorite": // it becomes dismissed
+		wines = make([]WineID, 1)
+		wines[0], err = grains.Arguments[WineID](ctx)
+	}
+	return wines, err
+}
+
+// roomFor refuses wines that would make a set of favourites too large.
+func roomFor(ctx context.Context, set *variable.SetHandle[WineID], wines []WineID) error {
+	if len(wines) == 0 {
+		return nil
+	}
+	held, err := set.All(ctx)
+	if err != nil {
+		return err
+	}
+	before := slices.Collect(held)
+	after := slices.Concat(before, wines)
+	slices.Sort(after)
+	if len(slices.Compact(after)) > max(len(before), MaxFavorites) {
+		return fmt.Errorf("a customer has up to %d favourites: remove some first", MaxFavorites)
+	}
+	return nil
+}
+
+// CustomerMayRead is a silo's Config.AuthorizeRead for customers. They read what [Visible] lists.
+func CustomerMayRead(_ context.Context, r grains.Reading) error {
+	shared := r.View == Likes.Spec().Name || r.View == Together.Spec().Name
+	if r.Principal != "" && shared || !r.Keys && own(r.Principal, r.Variable, readableKinds...) {
+		return nil
+	}
+	return errors.New("customers may only read their own data, and how many like which wines")
+}
+
+func own(principal string, id grains.ID, kinds ...string) bool {
+	return principal != "" && id.Key() == principal && slices.Contains(kinds, id.Kind())
+}
