@@ -159,6 +159,7 @@ var house = []struct {
 	{path: "integration/decoders"},
 	{path: "integration/edges"},
 	{path: "integration/permissions"},
+	{path: "integration/doors"},
 	{path: "integration/streams"},
 	{path: "integration/internal/encoders/mixed"},
 	{path: "integration/internal/encoders/parcel"},

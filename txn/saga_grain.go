@@ -54,7 +54,7 @@ func (p *sagaProgram) grain() grains.Kind {
 	for op := opStatus; op <= opAbandon; op++ {
 		methods = append(methods, op.method())
 	}
-	return wire.NewKind(SagaPrefix+p.name, wire.KindOptions{IdleAfter: time.Minute}, func(at *wire.Grain) *sagaGrain {
+	return wire.NewKind(SagaPrefix+p.name, wire.KindOptions{IdleAfter: time.Minute, Sealed: true}, func(at *wire.Grain) *sagaGrain {
 		g := &sagaGrain{program: p, driver: make(chan struct{}, 1), ended: make(chan struct{})}
 		g.driver <- struct{}{}
 		wire.Bind(at, sagaState, "run", &g.run, sagaRecordCodec())
@@ -95,6 +95,9 @@ func (op sagaOp) method() *wire.Method[sagaRequest, sagaReply] {
 func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaReply, error) {
 	switch op {
 	case opList:
+		if g.GrainID().Key() != "" { // hooks know a list by its empty key
+			return sagaReply{}, fmt.Errorf("only the grain with the empty key lists runs. Use List of the saga: %w", wire.ErrDenied)
+		}
 		return g.list(ctx, q)
 	case opWait:
 		return g.wait(ctx)

@@ -134,6 +134,15 @@ func (n *Node) attach(s *session.Session, w session.Welcome) (detach func(), err
 	}, nil
 }
 
+// linkChanged takes the news of the link. A node whose login is refused has no peers until a silo admits it again.
+func (n *Node) linkChanged() {
+	_, why := n.link.State()
+	if refused, ok := errors.AsType[*session.Refused](why); ok && refused.Reason == session.Denied {
+		n.peers.Forget()
+	}
+	n.wake()
+}
+
 // servePeer synchronises with a peer until its connection ends.
 func (n *Node) servePeer(ctx context.Context, c session.Conn) {
 	s := session.New(c, session.Config{})

@@ -152,10 +152,15 @@ func (n *Node) start(ticket []byte) (err error) {
 		return fmt.Errorf("edge: Config.Listen: %w", err)
 	}
 	if c.Sync != "" {
+		made := make(chan struct{})
 		n.link, err = remote.Keep(remote.Config{
 			URLs: c.Sync, Token: c.Token, Dial: c.Dial, TrustNetwork: c.TrustNetwork, Kinds: n.kinds, Outgoing: c.Outgoing,
-			Patience: contactTime, Past: n.past, Attach: n.attach, Changed: n.wake,
+			Patience: contactTime, Past: n.past, Attach: n.attach, Changed: func() {
+				<-made
+				n.linkChanged()
+			},
 		})
+		close(made)
 	}
 	if wrong, ok := errors.AsType[*remote.ConfigError](err); ok {
 		return &ConfigError{strings.Replace(wrong.Field, "URLs", "Sync", 1), wrong.Reason}

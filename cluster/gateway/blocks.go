@@ -1,9 +1,12 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"sync"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
@@ -18,12 +21,23 @@ type attempt struct {
 	ctx     context.Context // inside the block
 	changes int             // calls and operations that are on their way; client.mu guards it
 	bytes   int             // of its operations; likewise
+
+	end     context.CancelCauseFunc // with a *cutShort
+	asking  sync.Mutex              // held while the hook is asked
+	allowed map[wire.ID]allowance   // by grain; asking guards it
 }
+
+// cutShort says why the silo has ended an attempt while its function ran.
+type cutShort struct{ error }
+
+// defaultBlockTime is that of Config.BlockTime. A call that waits for the block's locks has three times as long.
+const defaultBlockTime = link.DefaultTimeout / 3
 
 // maxOperations bounds what one attempt records for variables, in bytes. The ledger takes no larger entry.
 const maxOperations = 64 << 20
 
 var (
+	errNoBlocks    = fmt.Errorf("sessions may not begin one (EdgeConfig.NoBlocks). Call a grain that begins it: %w", wire.ErrDenied)
 	errFailed      = errors.New("the function of the block has returned an error")
 	errAttemptOver = fmt.Errorf("the block's attempt is over: %w: %w", wire.ErrAborted, wire.ErrNotExecuted)
 )
@@ -32,15 +46,18 @@ var (
 func (c *client) atomic(ctx context.Context, r *protocol.Request) protocol.Reply {
 	principal := c.guest.Principal
 	err := errors.New("it has no id, or is inside another")
-	if r.ID.Client != 0 && r.Block == 0 {
+	if c.guest.noBlocks {
+		err = errNoBlocks
+	} else if r.ID.Client != 0 && r.Block == 0 {
 		err = c.silo.MayUse(ctx, principal, r.ID.Client)
 	}
 	if err != nil {
 		return protocol.Reply{Error: fmt.Errorf("atomic block %v: %w: %w", r.ID, wire.ErrAborted, err)}
 	}
+	began := time.Now()
 	err = c.silo.Blocks.AtomicFor(ctx, blocks.Guest{
 		ID: r.ID, Answered: r.Answered, ReadOnly: r.Op.Reads(), Committed: c.committed,
-		Run:   func(ctx context.Context) error { return c.run(ctx, r.ID) },
+		Run:   func(ctx context.Context) error { return c.run(ctx, r.ID, began) },
 		Check: func(ctx context.Context, d commit.Decision) error { return c.silo.MayDecide(ctx, principal, d) },
 	})
 	if errors.Is(err, errFailed) {
@@ -49,9 +66,20 @@ func (c *client) atomic(ctx context.Context, r *protocol.Request) protocol.Reply
 	return protocol.Reply{Error: err}
 }
 
-// run has the guest run the function once.
-func (c *client) run(ctx context.Context, id wire.BlockID) error {
-	a := &attempt{ctx: ctx}
+// run has the guest run the function once. All runs share the block's time, because a block keeps its age and wins its
+// locks back. The commit is not bounded by it, so no block is left in doubt.
+func (c *client) run(ctx context.Context, id wire.BlockID, began time.Time) error {
+	most := cmp.Or(c.guest.blockTime, defaultBlockTime)
+	late := func() error {
+		return fmt.Errorf("its function has not ended within %v (EdgeConfig.BlockTime). Do slow work before the block: %w", most, context.DeadlineExceeded)
+	}
+	left := most - time.Since(began)
+	if left <= 0 {
+		return fmt.Errorf("atomic block %v: %w: %w", id, wire.ErrAborted, late())
+	}
+	a := &attempt{allowed: map[wire.ID]allowance{}}
+	a.ctx, a.end = context.WithCancelCause(ctx) // It ends with the attempt.
+	defer time.AfterFunc(left, func() { a.end(&cutShort{late()}) }).Stop()
 	c.mu.Lock()
 	if c.attempts == nil {
 		c.attempts = map[uint64]*attempt{}
@@ -61,12 +89,15 @@ func (c *client) run(ctx context.Context, id wire.BlockID) error {
 	c.attempts[r.Block] = a
 	c.mu.Unlock()
 
-	b, err := c.guest.Session.Request(ctx, session.ServiceRun, session.Calls, r.Append(nil))
+	b, err := c.guest.Session.Request(a.ctx, session.ServiceRun, session.Calls, r.Append(nil))
 
 	c.mu.Lock()
 	delete(c.attempts, r.Block)
 	unfinished := a.changes > 0
 	c.mu.Unlock()
+	if why, ok := context.Cause(a.ctx).(*cutShort); ok {
+		return fmt.Errorf("atomic block %v: %w: %w", id, wire.ErrAborted, why.error)
+	}
 	var reply *protocol.Reply
 	if err == nil {
 		reply, err = protocol.DecodeReply(b)

@@ -45,6 +45,7 @@ type Clients struct {
 	variables *variables.Client
 	engine    engine.Engine // for variables, in blocks and outside
 	deputies  deputies
+	tries     tries
 	results   results
 }
 
@@ -74,7 +75,7 @@ type client struct {
 // Attach implements Part.
 func (c *Clients) Attach(g *Guest) (detach func()) {
 	one := &client{Clients: c, guest: g}
-	one.handle(session.ServiceCalls, (*client).callInRoom)
+	one.handle(session.ServiceCalls, (*client).guardedCall)
 	one.handle(session.ServiceVariables, (*client).variableInRoom)
 	one.handle(session.ServiceLedger, (*client).ledger)
 	one.handle(session.ServiceAtomic, (*client).atomic)

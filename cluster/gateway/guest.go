@@ -10,6 +10,7 @@ package gateway
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/session"
@@ -26,6 +27,10 @@ type Guest struct {
 	// Authorize and AuthorizeRead are those of the silo's Config; nil allows everything. Use MayWrite and MayRead.
 	Authorize     func(context.Context, wire.Access) error
 	AuthorizeRead func(context.Context, wire.Reading) error
+
+	noBlocks  bool          // as in Config
+	blockTime time.Duration // likewise
+	refused   atomic.Bool   // the session has ended because the application has refused its login
 
 	share   *share // nil: it has no quota
 	written written

@@ -9,11 +9,13 @@ import (
 	"net/url"
 	"path"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // Config says which sessions a handler admits. The zero value works.
@@ -25,8 +27,21 @@ type Config struct {
 	// connections again, and at least 256, may wait to be admitted. Default 10,000.
 	MaxSessions int
 	// Every is the interval at which the application is asked again who a node is, and what it may hold. A revocation
-	// takes up to that long. Default 5 minutes.
+	// takes up to that long without Silo.Revoke or Silo.Recheck. Default 5 minutes.
 	Every time.Duration
+
+	// RefuseAnonymous refuses a session whose principal is empty. Hooks cannot tell it from a client without a certificate.
+	RefuseAnonymous bool
+	// Prefix, such as "user:", is put before each principal, so that no session has the name of a certificate. It refuses
+	// the empty principal too. A device that has connected before the prefix was set belongs to another principal then.
+	Prefix string
+	// Reserved are principals that no session may have: the names of certificates, if a Prefix comes too late.
+	Reserved []string
+
+	// NoBlocks refuses the atomic blocks that sessions begin. Grains that they call still begin their own.
+	NoBlocks bool
+	// BlockTime is how long the function of such a block may run and hold locks, all its runs together. Default 10 seconds.
+	BlockTime time.Duration
 }
 
 // greetingTime is how long a node may take to say hello, and the application to say who that is.
@@ -67,6 +82,9 @@ func (h *Handler) check(configs int) error {
 	}
 	if configs > 1 {
 		return fmt.Errorf("%d configurations were passed to Silo.Edges. Pass one", configs)
+	}
+	if h.config.BlockTime < 0 {
+		return errors.New("the BlockTime of Silo.Edges is negative. Leave it zero for the default, or set NoBlocks")
 	}
 	for _, origin := range h.config.Origins {
 		_, host, ok := strings.Cut(origin, "://")
@@ -125,6 +143,8 @@ func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, v 
 	h.lobby.greeted(v)
 	l := &login{handler: h, request: r.Clone(context.Background()), byToken: hello.Token != ""}
 	l.request.Body, l.request.GetBody = http.NoBody, nil
+	host := h.host()
+	revocations := host.revocationCount()
 	principal, why := l.ask(ctx, hello.Token)
 	if errors.Is(ctx.Err(), context.Canceled) { // It has given way. That is no reason to log in again.
 		return nil, errors.Join(ctx.Err(), c.Close())
@@ -132,7 +152,6 @@ func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, v 
 	if why != nil {
 		return refuse(why)
 	}
-	host := h.host()
 	if host == nil {
 		return refuse(errUnavailable)
 	}
@@ -142,7 +161,7 @@ func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, v 
 		}
 		defer func() { h.seats.keep(g) }()
 	}
-	g, err = host.serve(ctx, c, principal, h.config.Every, hello.Seen)
+	g, err = host.serve(ctx, c, principal, h.config, hello.Seen, revocations)
 	if err == nil {
 		l.watch(g)
 	}
@@ -187,10 +206,24 @@ func (l *login) ask(ctx context.Context, token string) (principal string, why *s
 		r.Header.Set("Authorization", "Bearer "+token)
 	}
 	principal, err := l.handler.who(r)
-	if err != nil {
-		return "", &session.Refused{Reason: session.Denied, Detail: err.Error()}
+	switch config := &l.handler.config; {
+	case err != nil && (ctx.Err() != nil || unanswered(err)):
+		return "", &session.Refused{Reason: session.Unavailable, Detail: "the login could not be checked: " + wire.WithoutFate(err.Error())}
+	case err != nil:
+	case principal == "" && (config.RefuseAnonymous || config.Prefix != ""):
+		err = errors.New("the login names nobody")
+	case slices.Contains(config.Reserved, config.Prefix+principal):
+		err = errors.New("the name of the login is reserved")
+	default:
+		return config.Prefix + principal, nil
 	}
-	return principal, nil
+	return "", &session.Refused{Reason: session.Denied, Detail: err.Error()}
+}
+
+// unanswered says whether an error of the function who leaves open if the login is valid. No ticket ends because of that.
+func unanswered(err error) bool {
+	return !errors.Is(err, wire.ErrDenied) &&
+		(errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, wire.ErrUnknown) || errors.Is(err, context.DeadlineExceeded))
 }
 
 // watch asks again at each interval, until the session ends.
@@ -202,6 +235,8 @@ func (l *login) watch(g *Guest) {
 			(*stop)()
 		}
 		if err := l.confirm(g); err != nil {
+			why, _ := err.(*session.Refused)
+			g.refused.Store(why != nil && why.Reason == session.Denied)
 			g.Session.Close(err)
 		} else if life.Err() == nil {
 			l.watch(g)

@@ -62,8 +62,9 @@ type Holds struct {
 	large     chan struct{} // a token for each large variable that is being sent
 	presences presences
 
-	mu sync.Mutex // guards the holders too; taken before the lock of interests
-	of holdsByVariable
+	mu      sync.Mutex // guards the holders too; taken before the lock of interests
+	of      holdsByVariable
+	holders map[*holder]struct{}
 }
 
 // holder is one device.
@@ -93,7 +94,7 @@ type holder struct {
 
 // NewHolds returns the part. Close ends it.
 func NewHolds(c HoldsConfig) *Holds {
-	h := &Holds{config: c, large: make(chan struct{}, maxLarge)}
+	h := &Holds{config: c, large: make(chan struct{}, maxLarge), holders: map[*holder]struct{}{}}
 	h.interests = c.Variables.Interests(h.changed, func(id wire.ID) { h.changed(id, nil) })
 	return h
 }
@@ -106,9 +107,13 @@ func (h *Holds) Attach(g *Guest) (detach func()) {
 	d := &holder{holds: h, guest: g}
 	g.Session.HandleNotify(session.ServiceSync, d.hear)
 	g.Session.Handle(session.ServicePast, h.present)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.holders[d] = struct{}{}
 	return func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
+		delete(h.holders, d)
 		if d.timer != nil {
 			d.timer.Stop()
 		}
@@ -285,7 +290,11 @@ func (d *holder) serve(f *device.Fetch) {
 
 func (d *holder) serveOne(f *device.Fetch, w device.Want, verdict error, summary *variables.Summary, send func(piece []byte)) error {
 	ctx, h, id := d.guest.Session.Context(), d.holds, w.Variable
-	if err := d.allow(id, f.Number, verdict); err != nil {
+	err := d.allow(id, f.Number, verdict)
+	for err == errDoubted {
+		err = d.allow(id, f.Number, d.mayHold(ctx, id))
+	}
+	if err != nil {
 		return err
 	}
 	defer func() { // it may have been released meanwhile
@@ -343,6 +352,9 @@ func (d *holder) allow(id wire.ID, fetch uint64, verdict error) error {
 		return fmt.Errorf("a device may hold %d variables. Release some", maxHeld)
 	case verdict != nil:
 		d.release(id)
+	case one.doubted:
+		one.doubted = false
+		return errDoubted
 	case !one.allowed:
 		one.allowed = true
 		h.of.add(one)

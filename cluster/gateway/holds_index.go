@@ -12,6 +12,7 @@ type hold struct {
 	fetch   uint64 // that has asked last
 	allowed bool   // it is in Holds.of
 	stale   bool   // the device is told that it has missed something
+	doubted bool   // there was a recheck since the hook was last asked
 
 	previous, next *hold // of the same variable
 }

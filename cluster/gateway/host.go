@@ -30,6 +30,7 @@ type Host struct {
 	mu       sync.Mutex
 	closed   bool
 	guests   map[*Guest]struct{}
+	revoked  revocations
 	attached sync.WaitGroup
 	closing  sync.Once
 }
@@ -42,23 +43,24 @@ const defaultEvery = 5 * time.Minute
 // Serve welcomes a node that has said hello on c, and starts its session. It closes c if it fails. Every is
 // Guest.Every; zero means five minutes.
 func (h *Host) Serve(ctx context.Context, c session.Conn, principal string, every time.Duration) (*Guest, error) {
-	return h.serve(ctx, c, principal, every, "")
+	return h.serve(ctx, c, principal, Config{Every: every}, "", h.revocationCount())
 }
 
-// serve is Serve for a node whose hello had that Seen.
-func (h *Host) serve(ctx context.Context, c session.Conn, principal string, every time.Duration, seen string) (_ *Guest, err error) {
+// serve is Serve for a node whose hello had that Seen, and whose login was checked after so many revocations.
+func (h *Host) serve(ctx context.Context, c session.Conn, principal string, config Config, seen string, revocations uint64) (_ *Guest, err error) {
+	every := config.Every
 	if every <= 0 {
 		every = defaultEvery
 	}
-	config := session.Config{MaxMessage: max(16<<20, 2*h.MaxMessage), Panicked: h.panicked}
+	limits := session.Config{MaxMessage: max(16<<20, 2*h.MaxMessage), Panicked: h.panicked}
 	share, over := h.Quotas.open(ctx, principal)
 	if over != nil {
 		session.RefuseOverQuota(ctx, c, over)
 		return nil, over
 	} else if share != nil {
-		config.Meter, config.Budget = share, share
+		limits.Meter, limits.Budget = share, share
 	}
-	s := session.New(c, config)
+	s := session.New(c, limits)
 	context.AfterFunc(s.Context(), share.close)
 	defer func() {
 		if err != nil {
@@ -66,6 +68,7 @@ func (h *Host) serve(ctx context.Context, c session.Conn, principal string, ever
 		}
 	}()
 	g := &Guest{Principal: principal, Session: s, share: share, Every: every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead}
+	g.noBlocks, g.blockTime = config.NoBlocks, config.BlockTime
 	welcome := session.Welcome{Cluster: h.Cluster, Principal: principal, MaxMessage: h.MaxMessage}
 	for _, p := range h.Parts {
 		if holds, ok := p.(*Holds); ok {
@@ -77,7 +80,7 @@ func (h *Host) serve(ctx context.Context, c session.Conn, principal string, ever
 		session.Refuse(ctx, c, why)
 		return nil, why
 	}
-	if !h.add(g) { // Before the welcome, so that a silo which stops tells all who have one why.
+	if !h.add(g, revocations) { // Before the welcome, so that a silo which stops tells all who have one why.
 		session.Refuse(ctx, c, errUnavailable)
 		return nil, errUnavailable
 	}
@@ -103,10 +106,10 @@ func (h *Host) serve(ctx context.Context, c session.Conn, principal string, ever
 	return g, nil
 }
 
-func (h *Host) add(g *Guest) bool {
+func (h *Host) add(g *Guest, revocations uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.closed {
+	if h.closed || h.revoked.last[g.Principal] > revocations { // The node tries again.
 		return false
 	}
 	if h.guests == nil {

@@ -5,7 +5,9 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,22 +23,33 @@ type Peers struct {
 	Cluster string
 	// Key returns the cluster's secret key, which is the same on all silos.
 	Key func(context.Context) ([]byte, error)
+	// Epoch returns what changes whenever the tickets of a principal end; nothing if they never have. It may be nil.
+	Epoch func(ctx context.Context, principal string) ([]byte, error)
+	// Refused ends the tickets of a principal, because a login that has one was refused. It runs on a goroutine of its
+	// own, and returns when ctx ends. It may be nil.
+	Refused func(ctx context.Context, principal string)
 	// Relay passes a message to [Peers.Relayed] of all other silos, at most once and in order. It must not wait.
 	Relay func([]byte)
 
 	mu      sync.Mutex
 	seekers map[string][]*seeker // by principal
+	// bearers are the guests that have asked for a ticket, by principal, and whether each can be told to ask again.
+	bearers map[string]map[*Guest]bool
+	life    context.Context // of the calls of Refused; nil before the first
+	end     context.CancelFunc
+	ending  sync.WaitGroup
 }
 
 var errAnonymous = fmt.Errorf("a session without a principal has no peers. Log in: %w", wire.ErrDenied)
 
 // Attach implements [Part].
 func (p *Peers) Attach(g *Guest) (detach func()) {
-	g.Session.Handle(session.ServiceTicket, func(ctx context.Context, _ []byte) ([]byte, error) {
+	g.Session.Handle(session.ServiceTicket, func(ctx context.Context, listens []byte) ([]byte, error) {
 		if g.Principal == "" {
 			return nil, errAnonymous
 		}
-		key, err := p.Key(ctx)
+		p.addBearer(g, len(listens) > 0) // Before the epoch is read, so that it hears of the next.
+		key, err := p.keyOf(ctx, g.Principal)
 		if err != nil {
 			return nil, fmt.Errorf("the cluster's key for peers: %w", err)
 		}
@@ -47,7 +60,79 @@ func (p *Peers) Attach(g *Guest) (detach func()) {
 	}
 	s := &seeker{guest: g}
 	g.Session.HandleNotify(session.ServiceSignal, func(b []byte) error { return p.signalled(s, b) })
-	return func() { p.leave(s) }
+	return func() {
+		p.leave(s)
+		p.dropBearer(g)
+	}
+}
+
+// keyOf returns what the present tickets of a principal are derived from.
+func (p *Peers) keyOf(ctx context.Context, principal string) ([]byte, error) {
+	key, err := p.Key(ctx)
+	if err != nil || p.Epoch == nil {
+		return key, err
+	}
+	epoch, err := p.Epoch(ctx, principal)
+	return slices.Concat(key, epoch), err
+}
+
+func (p *Peers) addBearer(g *Guest, listens bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if g.Session.Context().Err() != nil { // It may have been detached already.
+		return
+	}
+	if p.bearers == nil {
+		p.bearers = map[string]map[*Guest]bool{}
+	}
+	if p.bearers[g.Principal] == nil {
+		p.bearers[g.Principal] = map[*Guest]bool{}
+	}
+	p.bearers[g.Principal][g] = listens
+}
+
+// dropBearer notes that a session has ended. If its login was refused, its ticket ends too.
+func (p *Peers) dropBearer(g *Guest) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	all := p.bearers[g.Principal]
+	_, bears := all[g]
+	if delete(all, g); len(all) == 0 {
+		delete(p.bearers, g.Principal)
+	}
+	if !bears || !g.refused.Load() || p.Refused == nil {
+		return
+	}
+	if p.life == nil {
+		p.life, p.end = context.WithCancel(context.Background())
+	}
+	life := p.life
+	p.ending.Go(func() { p.Refused(life, g.Principal) })
+}
+
+var errNewTicket = errors.New("the ticket for peers has ended, and the next session brings another")
+
+// renew has the devices of a principal ask for a ticket. One of an earlier release does that only in a new session.
+func (p *Peers) renew(principal string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for g, listens := range p.bearers[principal] {
+		if s := g.Session; listens {
+			go func() { _ = s.Notify(s.Context(), session.ServiceTicket, session.Control, []byte{1}) }() // It ends with the session.
+		} else {
+			s.Close(errNewTicket)
+		}
+	}
+}
+
+// Close ends the calls of Refused, and waits for them.
+func (p *Peers) Close() {
+	p.mu.Lock()
+	if p.end != nil {
+		p.end()
+	}
+	p.mu.Unlock()
+	p.ending.Wait()
 }
 
 // issueTicket derives a ticket, so that silos keep nothing for it.

@@ -3,6 +3,8 @@ package link
 import (
 	"container/list"
 	"context"
+	"crypto/rand"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -24,12 +26,14 @@ type Observers struct {
 	// Limit is the most that the arguments of one call may measure.
 	Limit  int
 	Logger *slog.Logger
+	// Known says whether a node of the cluster is at an address. Anybody can write a reference, so no other address is
+	// dialled. Nil allows all.
+	Known func(ctx context.Context, addr string) bool
 
 	mu      sync.Mutex
 	own     map[uint64]*observer
 	lines   map[wire.ObserverRef]*line // to others, while there is something to send, or news of their end
 	marks   list.List                  // of wire.ObserverRef: the lines without a sender, the oldest first
-	last    uint64
 	life    context.Context
 	end     context.CancelFunc
 	closed  bool
@@ -47,6 +51,8 @@ const (
 	observerGoneAfter = 10 * time.Second
 	// observerTimeout bounds one try.
 	observerTimeout = 3 * time.Second
+	// strangerPause is the pause before the silos are asked again about an address that none of them knows.
+	strangerPause = 500 * time.Millisecond
 	// observerNews is how long a single silence counts as the end of an observer: its client may be back later.
 	observerNews = time.Minute
 	// observerMarks is how many observers are remembered as gone or silent, for the next call.
@@ -122,8 +128,12 @@ func (o *Observers) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), 
 	if err := o.begin(); err != nil {
 		return ref, nil, err
 	}
-	o.last++
-	number := o.last
+	var number uint64
+	for number == 0 || o.own[number] != nil {
+		var b [8]byte
+		_, _ = rand.Read(b[:]) // it never fails
+		number = binary.BigEndian.Uint64(b[:])
+	}
 	one := &observer{hear: hear}
 	one.ctx, one.end = context.WithCancel(o.life)
 	o.own[number] = one
@@ -218,6 +228,9 @@ func (o *Observers) send(to wire.ObserverRef, l *line) {
 				o.count(0, len(batch))
 				break
 			}
+			if err == errStranger { // a client may be on its way to another silo
+				pause = strangerPause
+			}
 			select {
 			case <-time.After(pause):
 			case <-o.life.Done():
@@ -226,10 +239,15 @@ func (o *Observers) send(to wire.ObserverRef, l *line) {
 	}
 }
 
+var errStranger = fmt.Errorf("no silo knows a node at the address of the observer: %w", actor.ErrNotExecuted)
+
 // request sends calls once. An observer is gone if its node says so, or does not know what that is.
 func (o *Observers) request(to wire.ObserverRef, payload []byte) (dropped int, gone bool, err error) {
 	ctx, cancel := context.WithTimeout(o.life, observerTimeout)
 	defer cancel()
+	if o.Known != nil && !o.Known(ctx, to.Node) {
+		return 0, false, errStranger
+	}
 	b, err := o.Node.RequestPeer(ctx, actor.Peer{Addr: to.Node, Incarnation: to.Run}, ServiceObservers, payload)
 	if err != nil {
 		return 0, errors.As(err, new(*actor.RemoteFailure)), err

@@ -18,7 +18,7 @@ const (
 	ServiceSync        Service = 16 // held variables and hand-ins
 	ServiceViews       Service = 17 // requests to follow views
 	ServiceViewChanges Service = 18 // changes of followed views
-	ServiceTicket      Service = 19 // tickets that nodes show to their peers
+	ServiceTicket      Service = 19 // tickets that nodes show to their peers, and that they have ended
 	ServiceSignal      Service = 20 // offers and answers between peers
 )
 

@@ -24,7 +24,11 @@ type EdgeConfig = gateway.Config
 // Config.AuthorizeRead see that principal. A client's token is in the header "Authorization: Bearer …". An error
 // refuses the session, and its text goes to the client. Who is asked again every five minutes, with the same request
 // and the client's present token; an error or another principal then ends the session. If who is nil, every session
-// is refused. The request's context does not have the values that a router's middleware has put there.
+// is refused. [Silo.Revoke] has it asked at once. The request's context does not have the values that a router's
+// middleware has put there.
+//
+// A refused login loses its ticket for peers. If who cannot find out whether a login is valid, have its error wrap
+// grains.ErrNotExecuted. The session ends then too, but the node tries again soon, and keeps its peers.
 //
 // Set Config.Rules, or both hooks. Otherwise, without Config.Authorize every device may change every variable and call every grain. Without
 // Config.AuthorizeRead every device may read everything, whatever Authorize says. Edges logs a warning if one is missing.
@@ -104,12 +108,17 @@ func (e *edges) close(ctx context.Context) {
 	}
 }
 
-// sessions returns how many there are.
-func (e *edges) sessions() int {
+// present returns the host; nil if no guest has come.
+func (e *edges) present() *gateway.Host {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.host == nil {
-		return 0
+	return e.host
+}
+
+// sessions returns how many there are.
+func (e *edges) sessions() int {
+	if host := e.present(); host != nil {
+		return host.Sessions()
 	}
-	return e.host.Sessions()
+	return 0
 }

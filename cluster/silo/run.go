@@ -454,7 +454,7 @@ func (s *run) host(context.Context) (err error) {
 		Peers: s.peers.With(link.ServiceCalls), Refresh: s.awaitView, PeerCalls: s.config.PeerCalls,
 		Leased: func() bool { return s.membership.Standing().Leased(s.membership.now()) },
 	}
-	s.observers = link.Observers{Node: s.node, Limit: s.config.MaxMessage, Logger: s.log}
+	s.observers = link.Observers{Node: s.node, Limit: s.config.MaxMessage, Logger: s.log, Known: s.isKnown}
 	s.opened(s.observers.Close)
 	s.grains = grains.New(grains.Config{
 		Observers: &s.observers,
@@ -529,6 +529,8 @@ func (s *run) host(context.Context) (err error) {
 	s.handleForSilos(link.ServiceTries, s.grains.ServeTry)
 	s.handleForSilos(link.ServiceLoad, s.grains.ServeLoad)
 	s.handleForSilos(link.ServiceObservers, s.observers.Serve)
+	s.handleForSilos(link.ServiceKnown, s.serveKnown)
+	s.handleForSilos(link.ServiceRevoke, s.serveRevoke)
 	s.node.HandleNotifyAtOnce(link.ServiceBlocks, s.notice)
 	s.node.Handle(link.ServiceStatus, s.serveStatus)
 	s.node.Handle(link.ServicePlans, s.servePlan)

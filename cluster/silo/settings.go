@@ -13,6 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/disk"
 	history "github.com/martinelli-go/martinelli/cluster/internal/builds"
+	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/reminder"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
@@ -61,7 +62,7 @@ func (s *run) asMember() view.Member {
 		},
 	}
 	m.Versions = append(m.Versions, s.shelf.Versions()...)
-	m.Versions = append(m.Versions, reminder.CronVersion)
+	m.Versions = append(m.Versions, reminder.CronVersion, link.GuestsVersion)
 	m.Versions = append(m.Versions, variableVersions(s.kinds)...)
 	m.Versions = append(m.Versions, fieldVersions(s.kinds)...)
 	m.Versions = append(m.Versions, view.LackingVersions(lacking)...)

@@ -440,8 +440,10 @@ func (h *Host) serve(ctx context.Context, s *service, admitted func()) (_ *link.
 		return reply, nil
 	}
 	info := method.Info()
-	if req.Origin == link.OriginClient && wire.BringsEvents(info.Number) {
-		return refuse(link.StatusDenied, "only silos bring events to grains: publish the event"), nil
+	if req.Origin == link.OriginClient {
+		if err := kind.Grain().Closed(info.Number, req.Args); err != nil {
+			return refuse(link.StatusDenied, err.Error()), nil
+		}
 	}
 	subject, err := kind.Grain().Subject(method, req.Args)
 	if err != nil {

@@ -25,8 +25,21 @@ func kindOf[E any](name string, codec wire.Codec[E], problem error) wire.Kind {
 	if problem == nil {
 		problem = checkName(name)
 	}
-	publisher := wire.NewKind(name, wire.KindOptions{}, func(*wire.Grain) *publisher { return new(publisher) }, &publish, &publishLater, &read)
-	return wire.NewEventKind(publisher, wire.EventKind{Codec: codec, Memory: NewMemory, Problem: problem})
+	publisher := wire.NewKind(name, wire.KindOptions{Sealed: true}, func(*wire.Grain) *publisher { return new(publisher) }, &publish, &publishLater, &read)
+	return wire.NewEventKind(publisher, wire.EventKind{Codec: codec, Memory: NewMemory, Renamed: renamed, Problem: problem})
+}
+
+// renamed gives the event of a call another name. A name that is too long stays, and is refused.
+func renamed(method uint32, args []byte, rename func(string) string) []byte {
+	if method != publish.Number && method != publishLater.Number {
+		return args
+	}
+	e, err := eventCodec.Decode(args)
+	if err != nil || e.ID == "" || checkID(e.ID) != nil {
+		return args
+	}
+	e.ID = rename(e.ID)
+	return eventCodec.Append(nil, e)
 }
 
 // TextCodec is the codec of events that are texts. They stand for themselves, so that programs without protobuf can read

@@ -93,7 +93,8 @@ type Event[E any] struct {
 func (t Topic[E]) Publish(ctx context.Context, e E) error { return t.PublishOnce(ctx, "", e) }
 
 // PublishOnce is Publish for an event that the caller has a name for, such as the number of an order. If two events of a
-// key with one name are published within two minutes, the first is stored. The name has up to 128 bytes.
+// key with one name are published within two minutes, the first is stored. The name has up to 128 bytes. A name that a
+// device or another session gives counts for its principal alone.
 func (t Topic[E]) PublishOnce(ctx context.Context, id string, e E) error {
 	if err := checkID(id); err != nil {
 		return err

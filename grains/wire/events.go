@@ -153,6 +153,8 @@ type EventKind struct {
 	Codec any
 	// Memory makes a log for silos that are all in one process.
 	Memory func() EventProvider
+	// Renamed is [Kind.Renamed] for a method of the grains that publish.
+	Renamed func(method uint32, args []byte, rename func(string) string) []byte
 	// Problem is what is wrong with the declaration, for the node that is given the kind to refuse.
 	Problem error
 }

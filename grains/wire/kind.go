@@ -100,6 +100,9 @@ type KindOptions struct {
 	PreferLocal bool
 	// LeastLoadedOf puts a grain on the silo with the fewest activations, of so many that its first call picks at random.
 	LeastLoadedOf int
+	// Sealed is for the framework's own grains. Clients can store durable calls there, but neither call a durable or reminder
+	// method, nor list, set or clear reminders.
+	Sealed bool
 }
 
 // ChoosesSlot says whether the first call of a grain chooses its slot. Otherwise a hash of its name does.

@@ -13,7 +13,7 @@ import (
 type ObserverRef struct {
 	Node   string // the address of the node where the observer is
 	Run    uint64 // of that node: another one may answer at the address later
-	Number uint64 // among the observers of that run
+	Number uint64 // among the observers of that run; random, because whoever has it can call the observer
 }
 
 // IsZero says whether r names nothing.
@@ -23,7 +23,7 @@ func (r ObserverRef) String() string {
 	if r.IsZero() {
 		return "no observer"
 	}
-	return fmt.Sprintf("observer %d of %s", r.Number, r.Node)
+	return fmt.Sprintf("observer %d of %s", r.Number%1000, r.Node) // texts get to others, and the whole number is a secret
 }
 
 // Told is a call of an observer on its way.

@@ -89,9 +89,9 @@ func testCutInTheMiddleOfABlock(t *testing.T, ledgers int) {
 		// The block cannot run again without its link. So it must not build on a version of the last one, which may still fail.
 		require.Equal(t, sum, must(d.Add(ctx, 0)))
 		submit := make(chan struct{})
-		atDecision.Store(new(func() { r.cut(); <-submit }))
 		err = txn.Atomic(ctx, r, func(ctx context.Context) error {
-			_, err := d.Add(ctx, 1)
+			_, err := d.Add(ctx, 1) // The hook is asked after this call too.
+			atDecision.Store(new(func() { r.cut(); <-submit }))
 			return err
 		})
 		doubt, ok := errors.AsType[*txn.InDoubt](err)

@@ -186,6 +186,9 @@ func (b *Block) AppendNodes(nodes []string, holding bool) []string {
 	return nodes
 }
 
+// Records returns what the participants of the attempt have done. The caller must not change it.
+func (b *Block) Records() []Record { return b.records.All }
+
 // Passed notes that the attempt has passed the lock of a grain on.
 func (b *Block) Passed(grain wire.ID) { b.records.Pass(grain) }
 

@@ -1,7 +1,8 @@
 // Package peer connects an edge node to the other devices of its principal. The connections are authenticated and
 // encrypted, and need no silo once they are made. What is said over them is up to [Config.Serve].
 //
-// A silo gives the node a ticket for seven days. Without a valid one the node has no peers.
+// A silo gives the node a ticket for seven days. Without a valid one the node has no peers. When a login of the principal
+// has ended, silos give out tickets of another group, and a node that gets one ends its connections.
 //
 // Natively, nodes dial addresses that are given by hand. They speak TLS 1.3, and both sides prove that they have the key
 // of one day of the ticket. In browsers, nodes speak WebRTC. Silos pass the offers and answers, which hold the
@@ -143,7 +144,15 @@ func (p *Peers) Attach(s *session.Session) (detach func()) {
 	p.detach = cancel
 	ticketed := make(chan struct{})
 	p.attach(ctx, s, ticketed)
-	p.workers.Go(func() { p.renew(ctx, s, sync.OnceFunc(func() { close(ticketed) })) })
+	ended := make(chan struct{}, 1) // one: the next ticket is the newest
+	s.HandleNotify(session.ServiceTicket, func([]byte) error {
+		select {
+		case ended <- struct{}{}:
+		default:
+		}
+		return nil
+	})
+	p.workers.Go(func() { p.renew(ctx, s, ended, sync.OnceFunc(func() { close(ticketed) })) })
 	return cancel
 }
 

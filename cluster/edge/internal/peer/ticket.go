@@ -17,8 +17,9 @@ const (
 	ticketWithin = 10 * time.Second
 )
 
-// renew gets tickets over a session, until ctx ends. It calls got after each.
-func (p *Peers) renew(ctx context.Context, s *session.Session, got func()) {
+// renew gets tickets over a session, until ctx ends, and at once when the silo says that the last has ended. It calls got
+// after each try that leaves the node with a ticket.
+func (p *Peers) renew(ctx context.Context, s *session.Session, ended <-chan struct{}, got func()) {
 	const first = 250 * time.Millisecond
 	for retry := first; ; {
 		err := p.fetch(ctx, s)
@@ -35,8 +36,14 @@ func (p *Peers) renew(ctx context.Context, s *session.Session, got func()) {
 			return
 		default:
 			wait, retry = retry, min(2*retry, 30*time.Second)
+			if t, _ := p.validTicket(); t != nil { // a silo without a majority gives none, but still passes signals on
+				got()
+			}
 		}
-		if !pause(ctx, wait) {
+		select {
+		case <-time.After(wait):
+		case <-ended:
+		case <-ctx.Done():
 			return
 		}
 	}
@@ -46,7 +53,7 @@ func (p *Peers) fetch(ctx context.Context, s *session.Session) error {
 	bounded, cancel := context.WithTimeout(ctx, ticketWithin)
 	defer cancel()
 	var ticket *peering.Ticket
-	b, err := s.Request(bounded, session.ServiceTicket, session.Control, nil)
+	b, err := s.Request(bounded, session.ServiceTicket, session.Control, []byte{1}) // the node listens for its end
 	if err == nil {
 		ticket, err = peering.DecodeTicket(b)
 	}

@@ -1,0 +1,133 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// A guest decides whether its block commits after it has seen the results. So the hook is asked about all that a call has
+// changed before the guest gets the result. A refusal ends the attempt.
+//
+// A call that changes nothing is allowed as a call, and nobody knows that before it runs. But a refusal tells the guest something
+// too: a safe changes only at a wrong code. So once a principal has tried to change a grain by a method, the hook is asked
+// about the grain before each such call.
+
+// tried is a method by which a principal's block has tried a change that it could not commit.
+type tried struct {
+	principal, kind string
+	method          uint32
+}
+
+// maxTries bounds what a silo remembers of them.
+const maxTries = 1 << 16
+
+// tries is a set of them. The zero value is empty.
+type tries struct {
+	mu  sync.Mutex
+	all map[tried]struct{}
+}
+
+func (t *tries) has(one tried) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	_, has := t.all[one]
+	return has
+}
+
+// add makes room by forgetting any other.
+func (t *tries) add(one tried) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.all == nil {
+		t.all = map[tried]struct{}{}
+	}
+	if len(t.all) >= maxTries {
+		for other := range t.all {
+			delete(t.all, other)
+			break
+		}
+	}
+	t.all[one] = struct{}{}
+}
+
+// allowance is what the hook has allowed an attempt of one grain.
+type allowance struct {
+	state bool
+	ops   int // so many of its operations on variables
+}
+
+// callInBlock is call inside an attempt.
+func (c *client) callInBlock(ctx context.Context, r *protocol.Request) protocol.Reply {
+	c.mu.Lock()
+	a := c.attempts[r.Block]
+	c.mu.Unlock()
+	if a == nil {
+		return protocol.Reply{Error: errAttemptOver}
+	}
+	method := tried{c.guest.Principal, r.To.Kind(), r.Method.Number}
+	ifTried := func() error {
+		if !c.tries.has(method) {
+			return nil
+		}
+		return c.mayChange(ctx, a, commit.Record{Participant: commit.Participant{Grain: r.To}, Writes: []commit.Write{{Key: commit.StateKey{Grain: r.To}}}})
+	}
+	if err := ifTried(); err != nil {
+		return protocol.Reply{Error: err}
+	}
+	reply := c.callInRoom(ctx, r)
+	var records []commit.Record
+	whole := false // or else the block has dropped what the call has recorded
+	branch := link.BranchOf(wire.BlockOf(ctx))
+	branch.With(func(b *commit.Block) {
+		whole = b.Attempt() == branch.Holder.Attempt && b.Phase() == commit.Running && !errors.Is(b.Err(), commit.ErrContradiction)
+		records = slices.Clone(b.Records())
+	})
+	if !whole {
+		return protocol.Reply{Error: errAttemptOver}
+	}
+	if err := ifTried(); err != nil { // in another block, meanwhile
+		return protocol.Reply{Error: err}
+	}
+	if err := c.mayChange(ctx, a, records...); err != nil {
+		if slices.ContainsFunc(records, func(o commit.Record) bool { return o.Participant.Grain == r.To && len(o.Writes)+len(o.Ops) > 0 }) {
+			c.tries.add(method)
+		}
+		return protocol.Reply{Error: err}
+	}
+	if branch.Refused() || reply.Status == protocol.MethodError && errors.Is(wire.DecodeError(reply.Body, nil), wire.ErrReadOnly) {
+		c.tries.add(method) // in a block that only reads
+	}
+	return reply
+}
+
+// mayChange asks about those changes of some records that the attempt has not been allowed yet.
+func (c *client) mayChange(ctx context.Context, a *attempt, records ...commit.Record) error {
+	a.asking.Lock()
+	defer a.asking.Unlock()
+	for _, r := range records {
+		grain := r.Participant.Grain
+		had := a.allowed[grain]
+		d := commit.Decision{Ops: r.Ops[min(had.ops, len(r.Ops)):]}
+		if !had.state {
+			d.Writes = r.Writes
+		}
+		if len(d.Writes)+len(d.Ops) == 0 {
+			continue
+		}
+		// The calls that the hook makes are no part of the block.
+		if err := c.silo.MayDecide(wire.WithBlock(ctx, nil), c.guest.Principal, d); err != nil {
+			a.end(&cutShort{err})
+			return fmt.Errorf("%w: %w", wire.ErrAborted, err)
+		}
+		a.allowed[grain] = allowance{had.state || len(d.Writes) > 0, had.ops + len(d.Ops)}
+	}
+	return nil
+}

@@ -1,0 +1,118 @@
+package gateway
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+var errRevoked = errors.New("the application has revoked the sessions of this principal")
+
+// revocations are those that may have overtaken a login which is being checked. Host.mu guards them.
+type revocations struct {
+	count uint64
+	last  map[string]uint64 // by principal, the count at its last one
+}
+
+// revocationCount is what a login notes before it is checked. The host may be nil.
+func (h *Host) revocationCount() uint64 {
+	if h == nil {
+		return 0
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.revoked.count
+}
+
+// EndSessions ends the sessions of a principal, also those that are about to begin.
+func (h *Host) EndSessions(principal string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	r := &h.revoked
+	if r.last == nil {
+		r.last = map[string]uint64{}
+	}
+	r.count++
+	count := r.count
+	r.last[principal] = count
+	time.AfterFunc(2*greetingTime, func() { // A login that takes so long gets no welcome.
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if r.last[principal] == count {
+			delete(r.last, principal)
+		}
+	})
+	for g := range h.guests {
+		if g.Principal == principal {
+			g.Session.Close(errRevoked)
+		}
+	}
+}
+
+// RenewTickets has the devices of a principal get another ticket.
+func (h *Host) RenewTickets(principal string) {
+	for _, p := range h.Parts {
+		if peers, ok := p.(*Peers); ok {
+			peers.renew(principal)
+		}
+	}
+}
+
+// Recheck calls that method of each part that has it, for a variable and the views over it, or for a view. The part sends no
+// later change to a guest before the hook was asked again.
+func (h *Host) Recheck(id wire.ID) {
+	for _, p := range h.Parts {
+		part, ok := p.(interface{ Recheck(wire.ID) })
+		if !ok {
+			continue
+		}
+		part.Recheck(id)
+		if views, ok := p.(*Views); ok {
+			for name, k := range views.kinds {
+				if n := k.Node(); n != nil && name != id.Kind() && derives(n.Bound.Spec(), id.Kind()) {
+					part.Recheck(wire.NewID(name, ""))
+				}
+			}
+		}
+	}
+}
+
+// derives says whether an operator is computed from a variable or a family.
+func derives(s *flow.Spec, variable string) bool {
+	return s != nil && (s.Source == variable || slices.ContainsFunc(s.Inputs, func(in *flow.Spec) bool { return derives(in, variable) }))
+}
+
+// errDoubted says that the verdict on a hold may be older than a recheck.
+var errDoubted = errors.New("the variable is to be authorized again")
+
+// Recheck stops sending a variable, and the records of the processes that run for it. The devices fetch them again, and each
+// fetch asks the hook. So a slow hook prolongs nobody's right.
+func (h *Holds) Recheck(variable wire.ID) {
+	ids := []wire.ID{variable}
+	for name, k := range h.config.Kinds {
+		if p := k.Process(); p != nil && p.Of == variable.Kind() {
+			ids = append(ids, wire.NewID(record.Name, record.Key(name, variable.Key())))
+		}
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, id := range ids {
+		for d := range h.holders {
+			one := d.held.Get(id)
+			if one == nil {
+				continue
+			}
+			if one.doubted = true; one.allowed {
+				h.of.remove(one)
+				one.allowed = false
+				d.backlog.Stale = append(d.backlog.Stale, id)
+				d.flushSoon()
+			}
+		}
+		h.dropUnheld(id)
+	}
+}

@@ -1,0 +1,15 @@
+package link
+
+import (
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// The services by which silos ask each other about clients and devices.
+const (
+	ServiceKnown  = actor.OnControl | 60 // whether a silo has a connection with the client at an address
+	ServiceRevoke = actor.OnControl | 61 // that a principal or a variable is to be authorized again
+)
+
+// GuestsVersion is the version by which a member shows that it has these services.
+var GuestsVersion = view.Pair{Name: "guests", Value: "1"}
