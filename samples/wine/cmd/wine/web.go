@@ -62,13 +62,17 @@ func isShop(ctx context.Context, principal string) bool {
 	return !grains.OriginOf(ctx).Session && (principal == "" || principal == shopName)
 }
 
+// customers are the sessions of the page. A customer's principal is the key of their data, so it gets no Prefix. They begin no
+// atomic blocks: User does.
+var customers = silo.EdgeConfig{RefuseAnonymous: true, Reserved: []string{shopName}, NoBlocks: true}
+
 // serveWeb serves the page and its edge nodes until stop is called.
 func serveWeb(s *silo.Silo, o siloOptions) (stop func() error, err error) {
 	l, err := net.Listen("tcp", o.web)
 	if err != nil {
 		return nil, fmt.Errorf("--web %s: %w", o.web, err)
 	}
-	server := &http.Server{Handler: site.Handler(o.site, s.Edges(site.Who)), ReadHeaderTimeout: 10 * time.Second}
+	server := &http.Server{Handler: site.Handler(o.site, s.Edges(site.Who, customers)), ReadHeaderTimeout: 10 * time.Second}
 	go server.Serve(l) // until Close
 	return server.Close, nil
 }
