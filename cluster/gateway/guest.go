@@ -32,10 +32,11 @@ type Guest struct {
 	blockTime time.Duration // likewise
 	refused   atomic.Bool   // the session has ended because the application has refused its login
 
-	share   *share // nil: it has no quota
-	written written
-	marked  bool   // it is a device that keeps marks
-	era     uint64 // of its welcome
+	share     *share // nil: it has no quota
+	written   written
+	rechecked *written // the host's; it may be nil
+	marked    bool     // it is a device that keeps marks
+	era       uint64   // of its welcome
 }
 
 // MayWrite asks whether the guest may change a variable. A refusal is wire.ErrDenied, and wraps the hook's error.
@@ -44,7 +45,7 @@ func (g *Guest) MayWrite(ctx context.Context, variable wire.ID) error {
 		return nil
 	}
 	a := wire.Access{Principal: g.Principal, Variable: variable}
-	return denied(a, g.Authorize(g.asking(ctx), a))
+	return denied(a, g.Authorize(g.asking(ctx, variable), a))
 }
 
 // MayRead asks whether the guest may read something; it sets r.Principal. A refusal is wire.ErrDenied, and wraps the
@@ -54,7 +55,11 @@ func (g *Guest) MayRead(ctx context.Context, r wire.Reading) error {
 		return nil
 	}
 	r.Principal = g.Principal
-	return denied(r, g.AuthorizeRead(g.asking(ctx), r))
+	about := r.Variable
+	if r.View != "" {
+		about = wire.NewID(r.View, "")
+	}
+	return denied(r, g.AuthorizeRead(g.asking(ctx, about), r))
 }
 
 func denied(what fmt.Stringer, err error) error {

@@ -27,12 +27,13 @@ type Host struct {
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
 
-	mu       sync.Mutex
-	closed   bool
-	guests   map[*Guest]struct{}
-	revoked  revocations
-	attached sync.WaitGroup
-	closing  sync.Once
+	mu        sync.Mutex
+	closed    bool
+	guests    map[*Guest]struct{}
+	revoked   revocations
+	rechecked written // the variables and views of recent rechecks
+	attached  sync.WaitGroup
+	closing   sync.Once
 }
 
 var errUnavailable = &session.Refused{Reason: session.Unavailable, Detail: "the silo is starting, stopping, or waiting for older silos to be upgraded"}
@@ -111,6 +112,9 @@ func (h *Host) add(g *Guest, revocations uint64) bool {
 	defer h.mu.Unlock()
 	if h.closed || h.revoked.last[g.Principal] > revocations { // The node tries again.
 		return false
+	}
+	if g.rechecked = &h.rechecked; h.revoked.last[g.Principal] != 0 { // Its hooks must see why it was revoked.
+		g.written.addAll(allVariables)
 	}
 	if h.guests == nil {
 		h.guests = map[*Guest]struct{}{}

@@ -65,6 +65,8 @@ func (h *Host) RenewTickets(principal string) {
 // Recheck calls that method of each part that has it, for a variable and the views over it, or for a view. The part sends no
 // later change to a guest before the hook was asked again.
 func (h *Host) Recheck(id wire.ID) {
+	view, _ := wire.SplitGroup(id.Kind())
+	h.rechecked.addAll(wire.WrittenOf(id) | wire.WrittenOf(wire.NewID(view, "")))
 	for _, p := range h.Parts {
 		part, ok := p.(interface{ Recheck(wire.ID) })
 		if !ok {
@@ -74,6 +76,7 @@ func (h *Host) Recheck(id wire.ID) {
 		if views, ok := p.(*Views); ok {
 			for name, k := range views.kinds {
 				if n := k.Node(); n != nil && name != id.Kind() && derives(n.Bound.Spec(), id.Kind()) {
+					h.rechecked.add(wire.NewID(name, ""))
 					part.Recheck(wire.NewID(name, ""))
 				}
 			}

@@ -29,11 +29,13 @@ func (w *written) age() {
 	}
 }
 
-func (w *written) add(id wire.ID) {
+func (w *written) add(id wire.ID) { w.addAll(wire.WrittenOf(id)) }
+
+func (w *written) addAll(some wire.Written) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.age()
-	w.now |= wire.WrittenOf(id)
+	w.now |= some
 }
 
 func (w *written) all() wire.Written {
@@ -45,8 +47,12 @@ func (w *written) all() wire.Written {
 	return w.now | w.before
 }
 
-// asking returns the context of a hook that is asked about the guest. It completes the wire.Asked that ctx may have.
-func (g *Guest) asking(ctx context.Context) context.Context {
+// allVariables makes a hook ask all replicas about whatever it reads.
+const allVariables = ^wire.Written(0)
+
+// asking returns the context of a hook that is asked about the guest and a variable or a view. It completes the wire.Asked that
+// ctx may have. After a recheck the hook must see the change that has ended a right, wherever that was made.
+func (g *Guest) asking(ctx context.Context, about wire.ID) context.Context {
 	a := wire.AskedOf(ctx)
 	if a == nil {
 		a = new(wire.Asked)
@@ -54,6 +60,9 @@ func (g *Guest) asking(ctx context.Context) context.Context {
 	}
 	a.Origin = wire.Origin{Principal: g.Principal, Client: true, Session: true, Direct: true}
 	a.Written, a.InBlock = g.written.all(), wire.BlockOf(ctx) != nil
+	if g.rechecked != nil && g.rechecked.all().Has(about) {
+		a.Written = allVariables
+	}
 	return ctx
 }
 

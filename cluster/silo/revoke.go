@@ -35,10 +35,12 @@ func (s *Silo) Revoke(ctx context.Context, principal string) error {
 
 // Recheck has all silos ask Config.AuthorizeRead again about each device that holds a variable. A device gets no later
 // change until the hook allows it, and deletes its copy if the hook refuses. Call it when somebody has lost the right to
-// read the variable, with the ID of its handle. The ID may also be that of a view. It waits and fails as [Silo.Revoke] does.
+// read the variable, with the ID of its handle. The ID may also be that of a view, or of a group.
+// It waits and fails as [Silo.Revoke] does.
 func (s *Silo) Recheck(ctx context.Context, variable grains.ID) error {
 	return s.withdrawing(ctx, fmt.Sprintf("recheck %v", variable), func(ctx context.Context, r *run) error {
-		if k := r.kinds[variable.Kind()]; k.Variable() == nil && k.Node() == nil {
+		name, _ := wire.SplitGroup(variable.Kind())
+		if k := r.kinds[name]; k.Variable() == nil && k.Node() == nil {
 			return fmt.Errorf("%w: pass the ID of a variable or a view", wire.ErrNoSuchKind)
 		}
 		return r.orderAll(ctx, orderRecheck, variable)

@@ -300,6 +300,25 @@ func TestAGroupIsReadAndHeldByItsOwnerAlone(t *testing.T) {
 	})
 }
 
+// The rules of the other silos must not go by replicas that still have the member.
+func TestARecheckSeesWhoHasLeft(t *testing.T) {
+	book := append(boardRules(), rules.Group(OpenCards, member))
+	simulate(t, graintest.Config{Rules: book, Lag: time.Second}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
+		s := c.Silo(0)
+		require.NoError(t, Members.At(s, "b").Add(variable.WithLevel(ctx, variable.All), "ann"))
+		c.Device("other")
+		ann := c.Device("ann") // at another silo
+		require.NoError(t, ann.Hold(ctx, Comments.At(ann, "b"), dataflow.In(ann, OpenCards, "b")))
+		require.NoError(t, Members.At(s, "b").Remove(ctx, "ann"))
+		require.NoError(t, errors.Join(s.Recheck(ctx, Comments.At(s, "b").ID()), s.Recheck(ctx, dataflow.In(s, OpenCards, "b").ID())))
+		time.Sleep(10 * time.Second)
+		_, err := Comments.At(ann, "b").All(ctx)
+		require.ErrorIs(t, err, grains.ErrDenied)
+		_, err = dataflow.In(ann, OpenCards, "b").All(ctx)
+		require.ErrorIs(t, err, grains.ErrDenied)
+	})
+}
+
 func TestWrongRulesKeepASiloFromStarting(t *testing.T) {
 	t.Parallel()
 	for text, rule := range map[string]rules.Rule{
