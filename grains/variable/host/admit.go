@@ -86,6 +86,8 @@ func (h *Host) prepare(o wire.Object, op []byte, a *admission) ([]byte, error) {
 	switch r := a.Refused; {
 	case err != nil:
 		return nil, err
+	case r == nil && a.Amount > 0 && a.Promised > mostPromised(a.Amount):
+		return nil, fmt.Errorf("the counter has taken too many amounts of this size in the last minutes: use a smaller one than %d: %w", a.Amount, wire.ErrTooLarge)
 	case r == nil:
 		if a.Amount > 0 && a.at.view != nil { // each replica may promise as much at this moment
 			h.promises.add(a.id, a.Amount, len(a.replicas()))
@@ -111,6 +113,10 @@ type promises struct {
 
 // promiseTime is how long an amount counts at least. That is longer than a block of a session takes.
 const promiseTime = time.Minute
+
+// mostPromised is how much may be promised when an amount is admitted. A promise still counts when the state shows its amount, so
+// those of huge amounts must not cover the room of smaller ones.
+func mostPromised(amount uint64) uint64 { return uint64(bits.LeadingZeros64(amount)) * 2 * crdt.MaxAmount }
 
 func (p *promises) of(id wire.ID) uint64 {
 	p.mu.Lock()
