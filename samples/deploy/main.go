@@ -70,17 +70,19 @@ func config(getenv func(string) string) (c silo.Config, err error) {
 	if dir := getenv("CERTS"); dir != "" {
 		c.TLS = silo.TLS{Cert: filepath.Join(dir, "tls.crt"), Key: filepath.Join(dir, "tls.key"), CA: filepath.Join(dir, "ca.crt")}
 		c.Operators = []string{"ops", "silo"} // by the common names of their certificates; siloctl in a pod has the silo's
+		c.Rules = []rules.Rule{rules.Admin(ops)}
 	}
 	if expect := getenv("EXPECT"); expect != "" {
 		if c.Expect, err = strconv.Atoi(expect); err != nil {
 			return c, fmt.Errorf("EXPECT: %w", err)
 		}
 	}
-	// Visitors come by HTTP, and the silo calls the pages itself. Other certificates of the same authority may do nothing.
-	c.Rules = []rules.Rule{rules.Admin(func(_ context.Context, r rules.Request[rules.Single]) (bool, error) {
-		return !r.Session && (r.Principal == "" || r.Principal == "ops"), nil // without certificates, clients have no name
-	})}
 	return c, nil
+}
+
+// ops is the only client that may do anything. Visitors come by HTTP, and the silo calls the pages itself.
+func ops(_ context.Context, r rules.Request[rules.Single]) (bool, error) {
+	return !r.Session && r.Principal == "ops", nil
 }
 
 // pageName bounds what visitors choose as keys: each is stored for good.

@@ -95,7 +95,11 @@ func run(ctx context.Context, addr string, args []string, out io.Writer) error {
 }
 
 func serve(ctx context.Context, addr, dir string, out io.Writer) error {
-	s, err := silo.Start(ctx, silo.Config{Grains: bank.Grains(), Rules: bank.Rules(), Listen: addr, DataDir: dir})
+	c := silo.Config{Grains: bank.Grains(), Listen: addr, DataDir: dir, Secret: os.Getenv("BANK_SECRET")}
+	if c.Secret != "" { // without one, every program on this machine can claim to be a silo
+		c.Rules = bank.Rules()
+	}
+	s, err := silo.Start(ctx, c)
 	if err != nil {
 		return err
 	}

@@ -206,7 +206,7 @@ func TestThePage(t *testing.T) {
 
 // The commands of the README do what it says.
 func TestTheReadme(t *testing.T) {
-	t.Parallel()
+	t.Setenv("CHAT_SECRET", "for the rules")
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("there is no curl")
 	}

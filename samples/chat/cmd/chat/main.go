@@ -59,7 +59,10 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	const ownSilo = "127.0.0.1:7420"
 	switch args[0] {
 	case "serve":
-		c := silo.Config{Grains: chat.Grains(), Rules: chat.Rules(), Streams: natsserver.New(natsserver.Config{})}
+		c := silo.Config{Grains: chat.Grains(), Streams: natsserver.New(natsserver.Config{}), Secret: os.Getenv("CHAT_SECRET")}
+		if c.Secret != "" { // without one, every program on this machine can claim to be a silo
+			c.Rules = chat.Rules()
+		}
 		flags.StringVar(&c.Listen, "silo", ownSilo, "the `address` of the silo, which also uses the next two ports")
 		flags.StringVar(&c.Join, "join", "", "the `addresses` of all silos of the cluster, with a comma between them")
 		flags.StringVar(&c.DataDir, "data", "", "the `directory` that keeps everything; without one nothing survives")
