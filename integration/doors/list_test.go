@@ -50,6 +50,7 @@ var requests = map[string]string{
 	"session.ServiceObservers":   byOperation,
 	"session.ServiceViews":       byOperation,
 	"session.ServiceSync":        byOperation,
+	"session.ServicePast":        own,
 	"session.ServiceTicket":      own,
 	"session.ServiceSignal":      own,
 	"session.ServiceToken":       unheard,
@@ -277,7 +278,7 @@ func TestEachRequestIsGuarded(t *testing.T) {
 		}
 		assert.Equal(t, []session.Service{
 			session.ServiceCalls, session.ServiceVariables, session.ServiceLedger, session.ServiceAtomic, session.ServiceObservers,
-			session.ServiceViews, session.ServiceTicket,
+			session.ServicePast, session.ServiceViews, session.ServiceTicket,
 		}, served)
 	})
 }
