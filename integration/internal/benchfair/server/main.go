@@ -36,6 +36,7 @@ func main() {
 	c := silo.Config{
 		Grains: slices.Concat(sessions.Grains(func(context.Context, string) {}), edges.Grains()),
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Secret: "hooks and rules require one",
 	}
 	err := errors.New("the command benchfair starts this one")
 	switch args := os.Args[1:]; {
