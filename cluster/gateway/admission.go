@@ -90,14 +90,18 @@ type seats struct {
 	of    map[string][]*Guest // those that may have to give way, the oldest first
 }
 
-// take takes a seat for keep. If there is none, the newest session of the principal with the most gives way.
-func (s *seats) take(principal string) *session.Refused {
+// take gives a guest a seat, until its session ends. If there is none, the newest session of the principal with the most gives
+// way. A principal with a limit of its own never does. Nil has a seat for everybody.
+func (s *seats) take(g *Guest) *session.Refused {
+	if s == nil {
+		return nil
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.taken >= s.limit {
 		full := &session.Refused{Reason: session.Full, Detail: fmt.Sprintf("the silo allows %d sessions", s.limit)}
 		var newest *Guest
-		most := max(min(sessionShare, s.limit/8), len(s.of[principal])+1)
+		most := max(min(sessionShare, s.limit/8), len(s.of[g.Principal])+1)
 		for _, guests := range s.of {
 			if len(guests) > most {
 				most, newest = len(guests), guests[len(guests)-1]
@@ -111,17 +115,6 @@ func (s *seats) take(principal string) *session.Refused {
 		go newest.Session.Close(full)
 	}
 	s.taken++
-	return nil
-}
-
-// keep keeps a seat until the session of a guest ends, or frees it if g is nil. A principal with a limit of its own never gives way.
-func (s *seats) keep(g *Guest) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if g == nil {
-		s.taken--
-		return
-	}
 	if g.share != nil && !g.share.account.Limited(quota.Sessions) {
 		if s.of == nil {
 			s.of = map[string][]*Guest{}
@@ -134,6 +127,7 @@ func (s *seats) keep(g *Guest) {
 		s.taken--
 		s.unlist(g)
 	})
+	return nil
 }
 
 func (s *seats) unlist(g *Guest) {

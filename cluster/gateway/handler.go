@@ -123,7 +123,7 @@ func (h *Handler) Pipe() session.Conn {
 }
 
 // admit starts a session on c, or closes it. V is nil for a connection that takes no seat.
-func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, v *visitor) (g *Guest, err error) {
+func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, v *visitor) (*Guest, error) {
 	refuse := func(why *session.Refused) (*Guest, error) {
 		session.Refuse(ctx, c, why)
 		return nil, why
@@ -155,13 +155,11 @@ func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, v 
 	if host == nil {
 		return refuse(errUnavailable)
 	}
+	a := arrival{principal: principal, config: h.config, seen: hello.Seen, revocations: revocations}
 	if v != nil {
-		if full := h.seats.take(principal); full != nil {
-			return refuse(full)
-		}
-		defer func() { h.seats.keep(g) }()
+		a.seats = &h.seats
 	}
-	g, err = host.serve(ctx, c, principal, h.config, hello.Seen, revocations)
+	g, err := host.serve(ctx, c, a)
 	if err == nil {
 		l.watch(g)
 	}

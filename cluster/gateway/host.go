@@ -44,12 +44,20 @@ const defaultEvery = 5 * time.Minute
 // Serve welcomes a node that has said hello on c, and starts its session. It closes c if it fails. Every is
 // Guest.Every; zero means five minutes.
 func (h *Host) Serve(ctx context.Context, c session.Conn, principal string, every time.Duration) (*Guest, error) {
-	return h.serve(ctx, c, principal, Config{Every: every}, "", h.revocationCount())
+	return h.serve(ctx, c, arrival{principal: principal, config: Config{Every: every}, revocations: h.revocationCount()})
 }
 
-// serve is Serve for a node whose hello had that Seen, and whose login was checked after so many revocations.
-func (h *Host) serve(ctx context.Context, c session.Conn, principal string, config Config, seen string, revocations uint64) (_ *Guest, err error) {
-	every := config.Every
+// arrival is a node whose login is checked.
+type arrival struct {
+	principal   string
+	config      Config
+	seen        string // of its hello
+	revocations uint64 // how many there were before the check
+	seats       *seats
+}
+
+func (h *Host) serve(ctx context.Context, c session.Conn, a arrival) (_ *Guest, err error) {
+	principal, every := a.principal, a.config.Every
 	if every <= 0 {
 		every = defaultEvery
 	}
@@ -69,11 +77,15 @@ func (h *Host) serve(ctx context.Context, c session.Conn, principal string, conf
 		}
 	}()
 	g := &Guest{Principal: principal, Session: s, share: share, Every: every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead}
-	g.noBlocks, g.blockTime = config.NoBlocks, config.BlockTime
+	g.noBlocks, g.blockTime = a.config.NoBlocks, a.config.BlockTime
+	if full := a.seats.take(g); full != nil { // After its quota, so that what is refused or paced takes no seat.
+		session.Refuse(ctx, c, full)
+		return nil, full
+	}
 	welcome := session.Welcome{Cluster: h.Cluster, Principal: principal, MaxMessage: h.MaxMessage}
 	for _, p := range h.Parts {
 		if holds, ok := p.(*Holds); ok {
-			welcome.Past, err = holds.welcome(ctx, g, seen)
+			welcome.Past, err = holds.welcome(ctx, g, a.seen)
 		}
 	}
 	if welcome.Now = time.Now().UnixNano(); err != nil {
@@ -81,7 +93,7 @@ func (h *Host) serve(ctx context.Context, c session.Conn, principal string, conf
 		session.Refuse(ctx, c, why)
 		return nil, why
 	}
-	if !h.add(g, revocations) { // Before the welcome, so that a silo which stops tells all who have one why.
+	if !h.add(g, a.revocations) { // Before the welcome, so that a silo which stops tells all who have one why.
 		session.Refuse(ctx, c, errUnavailable)
 		return nil, errUnavailable
 	}

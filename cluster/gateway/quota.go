@@ -26,9 +26,9 @@ type Quota struct {
 	Memory int
 	// Rate bounds its requests and hand-ins in a second. Default: no limit.
 	//
-	// While others make requests too, the principal is paced. It can then begin at least 400 requests a second for each
-	// processor, or Rate if that is more, and move 16 KiB for each of these. It gets more while its requests take no longer
-	// for that. A negative Rate turns that off too.
+	// While others make requests too, the principal is paced, as far as the silo's processors do not keep up. It can still
+	// begin 100 requests a second for each processor, or Rate if that is more. Each 16 KiB that it moves count as a request.
+	// A negative Rate turns that off too.
 	Rate int
 	// Readers bounds its observers, its watches of variables, and the views that it follows. Share: 1,024. Spare: 65,536.
 	Readers int
@@ -68,6 +68,8 @@ type QuotasConfig struct {
 	// Ledger is the silo's replica of ledger 0.
 	Ledger *commit.Ledger
 	Logger *slog.Logger
+	// Simulated says that time may be simulated. The silo then never counts as busy.
+	Simulated bool
 }
 
 // Quotas has the accounts of the principals of a [Host].
@@ -86,7 +88,11 @@ func NewQuotas(c QuotasConfig) *Quotas {
 		quota.Readers: 1 << 10, quota.Held: 1 << 16, quota.Entries: 12_000,
 		quota.Devices: 1 << 10, quota.Stored: 32 << 20, quota.Written: 256 << 20,
 	}
-	q.book.Spare, q.book.Pace = q.spare, 400*int64(runtime.GOMAXPROCS(0))
+	processors := int64(runtime.GOMAXPROCS(0))
+	q.book.Spare, q.book.Pace, q.book.Places = q.spare, 100*processors, 4*processors
+	if !c.Simulated {
+		q.book.Busy = new(scheduler).busy
+	}
 	return q
 }
 

@@ -18,12 +18,16 @@ const (
 	notifyWork  = quota.Unit / 2
 	changeWork  = quota.Unit / 4
 	sessionWork = 2 * quota.Unit
+	keyWork     = 512 // of a list of keys
 	// A fetch or a hand-in names a variable in few bytes. So each of its first syncBytes bytes counts syncWeight times.
 	syncBytes, syncWeight = 32 << 10, 32
 )
 
-// maxPause bounds the pause before a welcome, or before a notification of the silo. The requests that follow wait for the rest.
+// maxPause bounds the pause before a welcome. The requests that follow wait for the rest.
 const maxPause = 2 * time.Second
+
+// A pause is looked at again after lookAgain, or a quarter of the time that it has lasted.
+const lookAgain = 100 * time.Millisecond
 
 // A session needs one number for its ids. It gets another each numberTime, and may save up numberBurst.
 const numberTime, numberBurst = 100 * time.Millisecond, 64
@@ -53,7 +57,9 @@ func (q *Quotas) open(ctx context.Context, principal string) (*share, *wire.Over
 	if s.refusal(over) != nil {
 		return nil, over
 	}
-	sleep(ctx, min(s.work(sessionWork), maxPause))
+	ctx, cancel := context.WithTimeout(ctx, maxPause)
+	defer cancel()
+	s.await(ctx, account.Work(sessionWork, time.Now()))
 	return s, nil
 }
 
@@ -105,27 +111,53 @@ func (s *share) Take(bytes int) error { return s.refusal(s.account.Take(quota.Me
 func (s *share) Give(bytes int) { s.account.Give(quota.Memory, int64(bytes)) }
 
 // Received implements session.Meter.
-func (s *share) Received(bytes, chunks int) time.Duration {
-	return s.work(bytes + max(chunks, 1)*chunkWork)
+func (s *share) Received(bytes, chunks int) session.Pause {
+	return s.until(s.account.Work(int64(bytes+max(chunks, 1)*chunkWork), time.Now()))
 }
 
 // Sends implements session.Meter.
-func (s *share) Sends(bytes int) time.Duration { return min(s.work(bytes), maxPause) }
+func (s *share) Sends(bytes int) session.Pause {
+	return s.until(s.account.Sends(int64(bytes), time.Now()))
+}
 
 // Notified implements session.Meter.
-func (s *share) Notified(_ session.Service, bytes int) time.Duration {
-	return s.paced(s.account.Notified(int64(notifyWork+syncWeight*min(bytes, syncBytes)), time.Now()))
+func (s *share) Notified(_ session.Service, bytes int) session.Pause {
+	return s.until(s.account.Notified(int64(notifyWork+syncWeight*min(bytes, syncBytes)), time.Now()))
 }
 
-func (s *share) work(bytes int) time.Duration {
-	return s.paced(s.account.Work(int64(bytes), time.Now()))
-}
-
-func (s *share) paced(d time.Duration) time.Duration {
-	if d > 0 {
-		s.quotas.paced.Add(int64(d))
+// worked counts work that is done. The principal's next request waits for it.
+func (s *share) worked(work int) {
+	if s != nil {
+		s.account.Work(int64(work), time.Now())
 	}
-	return d
+}
+
+// until returns the pause before a turn.
+func (s *share) until(turn quota.Turn) session.Pause {
+	if !turn.Waits() {
+		return nil
+	}
+	began := time.Now()
+	return func() time.Duration {
+		now := time.Now()
+		d := min(turn.Wait(now), max(lookAgain, now.Sub(began)/4))
+		s.quotas.paced.Add(int64(d))
+		return d
+	}
+}
+
+// await waits for a turn, or until ctx ends.
+func (s *share) await(ctx context.Context, turn quota.Turn) {
+	for pause := s.until(turn); pause != nil && ctx.Err() == nil; {
+		d := pause()
+		if d <= 0 {
+			return
+		}
+		select {
+		case <-time.After(d):
+		case <-ctx.Done():
+		}
+	}
 }
 
 // Serve implements session.Meter.
@@ -152,7 +184,7 @@ func (s *share) Serve(ctx context.Context, service session.Service, b []byte, ha
 	}
 	answer, err := handle(ctx, b)
 	if len(answer) > chunkWork {
-		s.account.Work(int64(len(answer)), time.Now()) // The next request waits for it.
+		s.worked(len(answer))
 	}
 	return answer, err
 }
@@ -162,11 +194,15 @@ func (s *share) enter(ctx context.Context, place *quota.Place, since time.Time) 
 	if place.Ready != nil {
 		select {
 		case <-place.Ready:
-			s.paced(time.Since(since))
+			s.quotas.paced.Add(int64(time.Since(since)))
 		case <-ctx.Done():
 		}
 	}
-	if sleep(ctx, s.work(0)); ctx.Err() != nil {
+	var turn quota.Turn
+	if ctx.Err() == nil {
+		turn = s.account.Work(quota.Unit, time.Now())
+	}
+	if s.await(ctx, turn); ctx.Err() != nil {
 		place.Leave()
 		return nil, fmt.Errorf("%w while the silo served other principals: %w", ctx.Err(), wire.ErrOverloaded)
 	}
@@ -174,20 +210,8 @@ func (s *share) enter(ctx context.Context, place *quota.Place, since time.Time) 
 	return func() {
 		timer.Stop()
 		now := time.Now()
-		place.Served(now.Sub(began), now)
+		place.Served(now.Sub(began), turn.Waits(), now)
 	}, nil
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	if d <= 0 {
-		return
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
 }
 
 // spend counts what a request leaves behind.
@@ -203,7 +227,7 @@ func (s *share) spend(op protocol.Op, bytes int, now time.Time) *wire.OverQuota 
 			return s.account.Refuse(quota.Entries, wait)
 		}
 		fallthrough
-	case protocol.Outcome:
+	case protocol.Outcome, protocol.End:
 		return s.account.Spend(quota.Entries, 1, now)
 	}
 	return nil

@@ -13,13 +13,15 @@ import (
 type Meter interface {
 	// Serve calls the handler of a request, or refuses it. It runs on the request's goroutine, and may wait.
 	Serve(ctx context.Context, service Service, b []byte, handle func(context.Context, []byte) ([]byte, error)) ([]byte, error)
-	// Received is told of each frame, and Notified of each notification that has a handler. The reader pauses for as long as
-	// they say.
-	Received(bytes, chunks int) time.Duration
-	Notified(service Service, bytes int) time.Duration
-	// Sends is told of each notification of this side. Its sender pauses for as long as that says.
-	Sends(bytes int) time.Duration
+	// Received is told of each frame, and Notified of each notification that has a handler. The reader makes the pause.
+	Received(bytes, chunks int) Pause
+	Notified(service Service, bytes int) Pause
+	// Sends is told of each notification of this side. Its sender makes the pause.
+	Sends(bytes int) Pause
 }
+
+// Pause returns how long to wait before it is asked again, or zero at its end. Nil is no pause.
+type Pause func() time.Duration
 
 // metered is the connection of a session that has a meter.
 type metered struct {
@@ -37,7 +39,7 @@ func (c metered) Read(ctx context.Context) ([]byte, error) {
 		_, _, rest, _ = cutChunk(rest) // The assembler finds the error too.
 	}
 	c.session.handling.Store(true) // The other side is not silent meanwhile.
-	c.session.pause(ctx, c.session.config.Meter.Received(len(frame), chunks))
+	c.session.await(ctx, c.session.config.Meter.Received(len(frame), chunks))
 	return frame, nil
 }
 
@@ -53,11 +55,23 @@ func (s *Session) meterNotifications(service Service, h func([]byte) error) func
 		return h
 	}
 	return func(b []byte) error {
-		if !s.pause(s.ctx, s.config.Meter.Notified(service, len(b))) {
+		if !s.await(s.ctx, s.config.Meter.Notified(service, len(b))) {
 			return nil
 		}
 		return h(b)
 	}
+}
+
+// await makes a pause. It returns false if ctx or the session ends first.
+func (s *Session) await(ctx context.Context, p Pause) bool {
+	for p != nil {
+		if d := p(); d <= 0 {
+			break
+		} else if !s.pause(ctx, d) {
+			return false
+		}
+	}
+	return true
 }
 
 // pause returns false if ctx or the session ends first.

@@ -95,7 +95,7 @@ func (s *Session) giveUp(r *request, why error) {
 // keep b. Nothing says whether a notification arrived before the session ended.
 func (s *Session) Notify(ctx context.Context, service Service, class Class, b []byte) error {
 	if meter := s.config.Meter; meter != nil {
-		s.pause(ctx, meter.Sends(len(b)))
+		s.await(ctx, meter.Sends(len(b)))
 	}
 	m := &message{head: head{kind: kindNotify, class: class, service: service}, data: bytes.Clone(b)}
 	if err := s.lockWithRoom(ctx, class); err != nil {

@@ -15,7 +15,7 @@ func (s *run) newQuotas() *gateway.Quotas {
 	c := &s.config
 	return gateway.NewQuotas(gateway.QuotasConfig{
 		Each: c.Quota, Of: c.QuotaOf, Calls: s.grains.Calls, CallBytes: s.grains.CallBytes, Ledger: s.ledger, Logger: s.log,
-		Silos: func() int { return len(s.views.Current().Living()) }, DiskFull: (&diskGauge{config: c}).full,
+		Silos: func() int { return len(s.views.Current().Living()) }, DiskFull: (&diskGauge{config: c}).full, Simulated: c.Network != nil,
 	})
 }
 

@@ -80,11 +80,12 @@ func (p *Place) leave() {
 	p.lane.admit()
 }
 
-// Served is Leave for a request that has run for some time.
-func (p *Place) Served(took time.Duration, now time.Time) {
+// Served is Leave for a request that has run for some time. If it has waited for its Turn before, more places would not help.
+func (p *Place) Served(took time.Duration, waited bool, now time.Time) {
 	logarithm := math.Log(float64(max(took, time.Microsecond)))
 	p.book.mu.Lock()
 	defer p.book.mu.Unlock()
+	p.lane.needed = p.lane.needed && !waited
 	p.lane.note(logarithm, now)
 	p.leave()
 }

@@ -13,12 +13,8 @@ const (
 	// placeTime is the longest that a request keeps a place. So slow requests get the rate, and quick ones get more. Readers
 	// come back together after each change, and then wait: they keep one for readerTime.
 	placeTime, readerTime = 10 * time.Millisecond, time.Millisecond
-	// sessionDebt is how much a principal can owe for each of its sessions. Each session that pauses has a turn of its own.
+	// sessionDebt is how much of a Rate a principal can owe for each of its sessions.
 	sessionDebt = 2 * time.Second
-	// Unit is the work that a principal may cause for each request of its rate, in bytes that travel.
-	Unit = 16 << 10
-	// workBurst is for how long a principal may save up work.
-	workBurst = 250 * time.Millisecond
 	// Each request of another principal means competition for rivalTime, up to maxRivalTime ahead. So 50 a second
 	// compete all the time, and a pause of theirs lets no flood in.
 	rivalTime, maxRivalTime = 20 * time.Millisecond, time.Second
@@ -29,12 +25,14 @@ type pace struct {
 	seen      uint64    // Book.requests, when it last looked
 	looked    time.Time // when that was
 	contested time.Time // until when others compete
-	work      Bucket
-	lanes     [3]*lane // of Calls, Blocks and Readers: a block waits for its calls
+	lanes     [3]*lane  // of Calls, Blocks and Readers: a block waits for its calls
+	speed     speed
+	// What the silo sends on its own has a queue apart: other principals cause much of it.
+	asked, sent queue
 }
 
-// paced returns the principal's rate while others compete, and else zero.
-func (a *Account) paced(now time.Time) int64 {
+// competes says whether the principal is paced now.
+func (a *Account) competes(now time.Time) bool {
 	if others := a.book.requests - a.seen; others > 0 {
 		if a.contested.Before(a.looked) {
 			a.contested = a.looked
@@ -45,10 +43,7 @@ func (a *Account) paced(now time.Time) int64 {
 		}
 	}
 	a.seen, a.looked = a.book.requests, now
-	if a.limits[Rate] < 0 || !now.Before(a.contested) {
-		return 0
-	}
-	return max(a.book.Pace, a.limits[Rate])
+	return a.book.Pace > 0 && a.limits[Rate] >= 0 && now.Before(a.contested)
 }
 
 // count notes a request, with which the others compete.
@@ -57,7 +52,8 @@ func (a *Account) count() {
 	a.seen++
 }
 
-// Begin admits a request of Calls, Blocks or Readers, until End. If it returns a place, the request waits for that, and then leaves it.
+// Begin admits a request of Calls, Blocks or Readers, until End. If it returns a place, the request waits for that, does a
+// Unit of Work, and then leaves the place.
 func (a *Account) Begin(r Resource, bytes int64, now time.Time) (*Place, *wire.OverQuota) {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
@@ -75,8 +71,8 @@ func (a *Account) Begin(r Resource, bytes int64, now time.Time) (*Place, *wire.O
 		return nil, over
 	}
 	a.count()
-	rate := a.paced(now)
-	if rate == 0 {
+	if !a.competes(now) {
+		a.charge(&a.asked, Unit, now)
 		return nil, nil
 	}
 	if a.lanes[r-Calls] == nil {
@@ -86,7 +82,7 @@ func (a *Account) Begin(r Resource, bytes int64, now time.Time) (*Place, *wire.O
 	if r == Readers {
 		p.Time = readerTime
 	}
-	p.lane.places = int(max(min(rate/int64(time.Second/placeTime), 1<<20), 1))
+	p.lane.places = int(max(min(a.limits[Rate]/int64(time.Second/placeTime), 1<<20), a.book.Places, 1))
 	p.lane.enter(p)
 	return p, nil
 }
@@ -99,33 +95,31 @@ func (a *Account) End(r Resource, bytes int64) {
 	a.use(Bytes, a.used[Bytes]-bytes)
 }
 
-// Notified counts a request that cannot be refused, because it has no answer. It returns how long its session is to pause.
-func (a *Account) Notified(work int64, now time.Time) (pause time.Duration) {
+// Notified is Work for a request that cannot be refused, because it has no answer. Its turn waits for the Rate too.
+func (a *Account) Notified(work int64, now time.Time) Turn {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
 	a.count()
+	turn := a.charge(&a.asked, work, now)
 	if limit, period := a.limits[Rate], rules[Rate].wait; limit > 0 {
-		pause = a.spent[0].overdraw(timeOf(1, limit, period), period, a.mostDebt(), now)
+		mostDebt := time.Duration(max(a.used[Sessions], 1)) * sessionDebt
+		if pause := a.spent[0].overdraw(timeOf(1, limit, period), period, mostDebt, now); pause > 0 {
+			turn.account, turn.earliest = a, now.Add(pause)
+		}
 	}
-	return max(pause, a.charge(work, now))
+	return turn
 }
 
-// Work counts work that the principal causes, in bytes that travel. It returns how long to pause before more is done for it.
-func (a *Account) Work(work int64, now time.Time) (pause time.Duration) {
+// Work counts work that the principal asks for, in bytes that travel. The work waits for the turn that it gets.
+func (a *Account) Work(work int64, now time.Time) Turn {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
-	return a.charge(work, now)
+	return a.charge(&a.asked, work, now)
 }
 
-func (a *Account) charge(work int64, now time.Time) time.Duration {
-	rate := a.paced(now)
-	if rate == 0 {
-		a.work = Bucket{}
-		return 0
-	}
-	return a.work.overdraw(timeOf(work, rate, time.Second/Unit), workBurst, a.mostDebt(), now)
-}
-
-func (a *Account) mostDebt() time.Duration {
-	return time.Duration(max(a.used[Sessions], 1)) * sessionDebt
+// Sends is Work for what the silo sends to the principal without a request.
+func (a *Account) Sends(work int64, now time.Time) Turn {
+	a.book.mu.Lock()
+	defer a.book.mu.Unlock()
+	return a.charge(&a.sent, work, now)
 }

@@ -76,8 +76,11 @@ type Book struct {
 	// Spare returns how much all principals together may borrow. Of what is spent they may borrow any amount while it is
 	// positive. It is called under the book's lock.
 	Spare func(Resource) int64
-	// Pace is how many requests a second a principal may begin at least, while others compete. Zero: any number.
-	Pace int64
+	// While others compete, a principal may cause at least Pace Units of work a second, and run Places requests at a time.
+	// Without a Pace nobody is paced.
+	Pace, Places int64
+	// Busy says whether the processors have not kept up since it was last called. It is called under the lock, and may be nil.
+	Busy func() bool
 
 	mu       sync.Mutex
 	accounts map[key]*Account
@@ -85,6 +88,7 @@ type Book struct {
 	borrowed [Devices]int64
 	refused  [Resources]uint64
 	requests uint64
+	load     load
 }
 
 // key stands for a principal, whose name may be long.
@@ -157,7 +161,7 @@ func (a *Account) owes(now time.Time) bool {
 			return true
 		}
 	}
-	return a.work.owed(now) > 0
+	return a.owesWork(now)
 }
 
 // Take takes an amount until Give. A principal that holds nothing gets any amount.

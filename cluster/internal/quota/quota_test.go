@@ -14,7 +14,7 @@ import (
 var noon = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 
 func book(shares, spare Amounts) *Book {
-	return &Book{Shares: shares, Spare: func(r Resource) int64 { return spare[r] }, Pace: 1000}
+	return &Book{Shares: shares, Spare: func(r Resource) int64 { return spare[r] }, Pace: 1000, Places: 10}
 }
 
 func open(t *testing.T, b *Book, principal string, limits Amounts) *Account {
@@ -106,7 +106,7 @@ func TestARefusedRequestTakesNothing(t *testing.T) {
 	a.End(Calls, 6)
 	a.End(Calls, 1)
 	require.Equal(t, [Devices]int64{Sessions: 1}, a.used)
-	require.Equal(t, 500*time.Millisecond, a.Notified(0, noon))
+	require.Equal(t, 500*time.Millisecond, a.Notified(0, noon).Wait(noon))
 }
 
 func TestPacingLastsWhileOthersCompete(t *testing.T) {
@@ -132,14 +132,49 @@ func TestPacingLastsWhileOthersCompete(t *testing.T) {
 		places(ada, time.Second)
 	}
 	now := noon.Add(time.Second)
-	require.Zero(t, bob.Work(250*Unit, now), "it has saved up")
-	require.InDelta(t, 100*time.Millisecond, bob.Work(100*Unit, now), float64(time.Millisecond))
-	require.Equal(t, sessionDebt, bob.Work(1<<40, now))
-	bob.Take(Sessions, 99)
-	require.Equal(t, 100*sessionDebt, bob.Work(1<<40, now), "more sessions get no more through")
-	require.Zero(t, bob.Work(1<<40, now.Add(maxRivalTime)))
+	require.False(t, bob.Work(1000*Unit, now).Waits(), "it has saved up")
+	turn := bob.Work(1<<40, now)
+	require.Greater(t, turn.Wait(now), time.Minute)
+	require.False(t, bob.Sends(Unit, now).Waits(), "what the silo sends has its own queue")
+	require.Zero(t, turn.Wait(now.Add(maxRivalTime)), "the others have stopped")
 	require.Equal(t, 50, places(more, time.Second))
 	require.Zero(t, places(free, time.Second))
+}
+
+// flood has bob ask for all that he gets for five seconds, beside rivals that each ask for so many units a second. It returns his
+// units in the last second. The silo is busy in each round in which all together have done more than its capacity.
+func flood(t *testing.T, capacity, rivals, each int) (units int) {
+	b, done := book(Amounts{}, Amounts{}), 0
+	b.Busy = func() bool {
+		defer func() { done = 0 }()
+		return done > capacity/10
+	}
+	bob, turn := open(t, b, "bob", Amounts{}), Turn{}
+	var others []*Account
+	for i := range rivals {
+		others = append(others, open(t, b, strconv.Itoa(i), Amounts{}))
+	}
+	for ms := range 5000 {
+		now := noon.Add(time.Duration(ms) * time.Millisecond)
+		for _, other := range others {
+			if waits := other.Notified(int64(each*Unit/1000), now).Waits(); ms > 1000 {
+				require.False(t, waits, "at %d ms", ms)
+			}
+		}
+		for done += rivals * each / 1000; turn.Wait(now) == 0; done++ {
+			if turn = bob.Work(Unit, now); ms >= 4000 {
+				units++
+			}
+		}
+	}
+	return units
+}
+
+func TestTheSpeedOfAPrincipalFollowsTheSilo(t *testing.T) {
+	t.Parallel()
+	require.InDelta(t, 35_000, flood(t, 50_000, 1, 1000), 14_000, "it gets most of what is left")
+	require.InDelta(t, 2000, flood(t, 5000, 10, 1000), 50, "twice as much as the others, although the silo is busy")
+	require.InDelta(t, 1000, flood(t, 100, 1, 100), 50, "its Pace")
 }
 
 func TestALaneWidensOnlyForRequestsThatDoNotQueue(t *testing.T) {
@@ -153,7 +188,7 @@ func TestALaneWidensOnlyForRequestsThatDoNotQueue(t *testing.T) {
 				l.enter(line[len(line)-1])
 			}
 			most = max(most, l.taken)
-			line[0].Served(took(l.taken), now)
+			line[0].Served(took(l.taken), false, now)
 			line = line[1:]
 		}
 		for _, p := range slices.Backward(line) {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 
@@ -18,7 +19,8 @@ import (
 	"github.com/martinelli-go/martinelli/integration/edges"
 )
 
-// greedy is the principal of the flood, unless it is banned: the silos refuse all calls and writes of that one.
+// Each flood has a principal whose name begins with greedy, so that it owes nothing from the round before. The silos refuse all
+// calls and writes of banned.
 const greedy, banned = "greedy", "banned"
 
 // beside does work on one core until the parent is gone. It answers each line with what say returns.
@@ -41,11 +43,11 @@ func burn() {
 
 // flood sends one kind of request to all silos. It opens a new session whenever one ends, and waits for no refusal's time.
 func flood(name string, urls []string) {
-	i := slices.IndexFunc(kinds, func(k kind) bool { return k.name == name })
-	if i < 0 {
+	which := slices.IndexFunc(kinds, func(k kind) bool { return k.name == name })
+	if which < 0 {
 		log.Fatal("there is no kind ", name)
 	}
-	k := kinds[i]
+	k := kinds[which]
 	var sent, served atomic.Int64
 	count := func(send func() error) {
 		if sent.Add(1); send() == nil {
@@ -58,7 +60,7 @@ func flood(name string, urls []string) {
 				for url := urls[i%len(urls)]; ; {
 					if k.connect != nil {
 						count(func() error { return k.connect(url) })
-					} else if c, err := greet(url, cmp.Or(k.principal, greedy)); err == nil {
+					} else if c, err := greet(url, cmp.Or(k.principal, greedy+strconv.Itoa(which))); err == nil {
 						k.session(c, count)
 					}
 				}

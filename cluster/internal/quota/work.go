@@ -1,0 +1,141 @@
+package quota
+
+import "time"
+
+// Nobody knows what a request will cost, or how much the machine has to spare. So a principal's speed follows the silo: it
+// grows while the processors keep up, and is halved while they do not. It never falls below twice the mean of the other
+// principals, so that an honest crowd is not slowed.
+
+const (
+	// Unit is the work of one request, in bytes that travel.
+	Unit = 16 << 10
+	// workBurst is for how long a principal may save up work.
+	workBurst = 250 * time.Millisecond
+	// A silo that has not been busy for calmTime gives each principal at least calmPace times its Pace.
+	calmTime, calmPace = time.Second, 8
+)
+
+// load is a part of a Book: what all principals have done, in rounds of at least windowTime.
+type load struct {
+	round      uint64
+	began      time.Time
+	now, last  tally
+	busy       bool // in the last round
+	busyAt     time.Time
+	lastLasted time.Duration
+}
+
+type tally struct {
+	work       float64
+	principals int
+}
+
+// speed is how much work a principal may cause in a second.
+type speed struct {
+	limit  float64
+	round  uint64  // in which it has last looked
+	work   float64 // in that round
+	waited bool    // likewise
+}
+
+// queue has work that is done in its order.
+type queue struct {
+	given, done float64 // sums of all time. Done is ahead by what is saved up
+	at          time.Time
+}
+
+// Turn is the turn of some work. The zero value has come.
+type Turn struct {
+	account  *Account
+	queue    *queue
+	after    float64 // so much is done
+	earliest time.Time
+}
+
+// Wait returns how long the turn is likely to take yet; zero if it has come. Ask again in between: speeds change.
+func (t Turn) Wait(now time.Time) time.Duration {
+	a := t.account
+	if a == nil {
+		return 0
+	}
+	wait := max(t.earliest.Sub(now), 0)
+	a.book.mu.Lock()
+	defer a.book.mu.Unlock()
+	if q := t.queue; q != nil && a.advance(q, now) && q.done < t.after {
+		a.speed.waited = true
+		wait = max(wait, time.Duration((t.after-q.done)/a.speed.limit*float64(time.Second))+time.Microsecond)
+	}
+	return wait
+}
+
+// Waits says whether the turn had not come when it was given.
+func (t Turn) Waits() bool { return t.account != nil }
+
+func (a *Account) charge(q *queue, work int64, now time.Time) Turn {
+	paced := a.advance(q, now)
+	a.speed.work += float64(work)
+	a.book.load.now.work += float64(work)
+	if q.given += float64(work); !paced || q.given <= q.done {
+		return Turn{}
+	}
+	a.speed.waited = true
+	return Turn{account: a, queue: q, after: q.given}
+}
+
+// advance does the work for which there has been time. It says whether the principal is paced.
+func (a *Account) advance(q *queue, now time.Time) (paced bool) {
+	paced = a.competes(now)
+	if l := a.book.roll(now); a.speed.round != l.round {
+		a.speed = speed{limit: a.nextSpeed(l, paced, now), round: l.round}
+		l.now.principals++
+	}
+	most := q.given + a.speed.limit*workBurst.Seconds()
+	if elapsed := now.Sub(q.at); !paced {
+		q.done, q.at = most, now
+	} else if elapsed >= 0 {
+		q.done, q.at = min(q.done+a.speed.limit*elapsed.Seconds(), most), now
+	}
+	return paced
+}
+
+// roll begins a new round if it is time.
+func (b *Book) roll(now time.Time) *load {
+	l := &b.load
+	if lasted := now.Sub(l.began); lasted >= windowTime {
+		l.round, l.began, l.lastLasted, l.last, l.now = l.round+1, now, lasted, l.now, tally{}
+		if l.busy = b.Busy != nil && b.Busy(); l.busy {
+			l.busyAt = now
+		}
+	}
+	return l
+}
+
+// nextSpeed returns the principal's limit for the round that has begun.
+func (a *Account) nextSpeed(l *load, paced bool, now time.Time) float64 {
+	s, others, least := a.speed, l.last, float64(max(a.book.Pace, a.limits[Rate])*Unit)
+	var used float64
+	if s.round == l.round-1 {
+		used, others = s.work/l.lastLasted.Seconds(), tally{others.work - s.work, others.principals - 1}
+	}
+	if others.principals > 0 {
+		least = max(least, 2*others.work/float64(others.principals)/l.lastLasted.Seconds())
+	}
+	growth := 1.25
+	if now.Sub(l.busyAt) >= calmTime {
+		growth, least = 2, max(least, calmPace*float64(a.book.Pace*Unit))
+	}
+	switch {
+	case !paced:
+		s.limit = used
+	case l.busy:
+		s.limit = min(s.limit, used) / 2
+	case s.waited:
+		s.limit *= growth
+	}
+	return max(s.limit, least)
+}
+
+// owesWork says whether the principal has caused work for which there has been no time yet.
+func (a *Account) owesWork(now time.Time) bool {
+	return a.asked.given-a.asked.done > a.speed.limit*now.Sub(a.asked.at).Seconds()
+}
