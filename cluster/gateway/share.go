@@ -18,7 +18,8 @@ const (
 	notifyWork  = quota.Unit / 2
 	changeWork  = quota.Unit / 4
 	sessionWork = 2 * quota.Unit
-	keyWork     = 512 // of a list of keys
+	// A list of keys is collected from all silos. Each of its bytes counts keyWeight times.
+	keyWeight = 32
 	// A fetch or a hand-in names a variable in few bytes. So each of its first syncBytes bytes counts syncWeight times.
 	syncBytes, syncWeight = 32 << 10, 32
 )
@@ -125,13 +126,6 @@ func (s *share) Notified(_ session.Service, bytes int) session.Pause {
 	return s.until(s.account.Notified(int64(notifyWork+syncWeight*min(bytes, syncBytes)), time.Now()))
 }
 
-// worked counts work that is done. The principal's next request waits for it.
-func (s *share) worked(work int) {
-	if s != nil {
-		s.account.Work(int64(work), time.Now())
-	}
-}
-
 // until returns the pause before a turn.
 func (s *share) until(turn quota.Turn) session.Pause {
 	if !turn.Waits() {
@@ -161,7 +155,7 @@ func (s *share) await(ctx context.Context, turn quota.Turn) {
 }
 
 // Serve implements session.Meter.
-func (s *share) Serve(ctx context.Context, service session.Service, b []byte, handle func(context.Context, []byte) ([]byte, error)) ([]byte, error) {
+func (s *share) Serve(ctx context.Context, service session.Service, b []byte, handle func(context.Context, []byte) ([]byte, error)) (answer []byte, err error) {
 	kind, op := classify(service, b)
 	now := time.Now()
 	place, over := s.account.Begin(kind, int64(len(b)), now)
@@ -175,22 +169,28 @@ func (s *share) Serve(ctx context.Context, service session.Service, b []byte, ha
 		}
 		return nil, err
 	}
+	var ahead int64
 	if place != nil {
-		leave, err := s.enter(ctx, place, now)
+		var leave func()
+		ahead, leave, err = s.enter(ctx, place, now)
 		if err != nil {
 			return nil, err
 		}
 		defer leave()
 	}
-	answer, err := handle(ctx, b)
-	if len(answer) > chunkWork {
-		s.worked(len(answer))
+	answer, err = handle(ctx, b)
+	work := int64(len(answer))
+	if op == protocol.Keys {
+		work *= keyWeight
+	}
+	if work > chunkWork || ahead > 0 {
+		s.account.Answered(work, ahead, time.Now())
 	}
 	return answer, err
 }
 
-// enter waits for a place, and there until the principal has made up for the work that it has caused.
-func (s *share) enter(ctx context.Context, place *quota.Place, since time.Time) (leave func(), err error) {
+// enter waits for a place, and there for the request's turn. It returns what it has counted for the answer.
+func (s *share) enter(ctx context.Context, place *quota.Place, since time.Time) (ahead int64, leave func(), err error) {
 	if place.Ready != nil {
 		select {
 		case <-place.Ready:
@@ -200,14 +200,14 @@ func (s *share) enter(ctx context.Context, place *quota.Place, since time.Time) 
 	}
 	var turn quota.Turn
 	if ctx.Err() == nil {
-		turn = s.account.Work(quota.Unit, time.Now())
+		turn, ahead = s.account.Request(time.Now())
 	}
 	if s.await(ctx, turn); ctx.Err() != nil {
 		place.Leave()
-		return nil, fmt.Errorf("%w while the silo served other principals: %w", ctx.Err(), wire.ErrOverloaded)
+		return 0, nil, fmt.Errorf("%w while the silo served other principals: %w", ctx.Err(), wire.ErrOverloaded)
 	}
 	began, timer := time.Now(), time.AfterFunc(place.Time, place.Leave)
-	return func() {
+	return ahead, func() {
 		timer.Stop()
 		now := time.Now()
 		place.Served(now.Sub(began), turn.Waits(), now)

@@ -31,7 +31,6 @@ func (c *client) variable(ctx context.Context, r *protocol.Request) (reply proto
 		family := r.To.Kind()
 		if reply.Error = c.guest.MayRead(ctx, wire.Reading{Variable: wire.NewID(family, ""), Keys: true}); reply.Error == nil {
 			reply.Texts, reply.Error = c.engine.Keys(ctx, family)
-			c.guest.share.worked(len(reply.Texts) * keyWork)
 		}
 	default:
 		return unsupported(r)

@@ -27,6 +27,7 @@ type pace struct {
 	contested time.Time // until when others compete
 	lanes     [3]*lane  // of Calls, Blocks and Readers: a block waits for its calls
 	speed     speed
+	answers   int64 // the work of a large one of its recent answers
 	// What the silo sends on its own has a queue apart: other principals cause much of it.
 	asked, sent queue
 }
@@ -52,8 +53,8 @@ func (a *Account) count() {
 	a.seen++
 }
 
-// Begin admits a request of Calls, Blocks or Readers, until End. If it returns a place, the request waits for that, does a
-// Unit of Work, and then leaves the place.
+// Begin admits a request of Calls, Blocks or Readers, until End. If it returns a place, the request waits for that and for
+// the turn of Request, and then leaves the place.
 func (a *Account) Begin(r Resource, bytes int64, now time.Time) (*Place, *wire.OverQuota) {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
@@ -115,6 +116,23 @@ func (a *Account) Work(work int64, now time.Time) Turn {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
 	return a.charge(&a.asked, work, now)
+}
+
+// Request is Work for a request that has a place. Many may begin before the first has its answer. So it counts ahead for an
+// answer like the recent ones.
+func (a *Account) Request(now time.Time) (turn Turn, ahead int64) {
+	a.book.mu.Lock()
+	defer a.book.mu.Unlock()
+	return a.charge(&a.asked, Unit+a.answers, now), a.answers
+}
+
+// Answered counts the work of an answer, in place of what was counted ahead. The next request waits for it.
+func (a *Account) Answered(work, ahead int64, now time.Time) {
+	a.book.mu.Lock()
+	defer a.book.mu.Unlock()
+	a.answers = max(work, a.answers*7/8)
+	a.charge(&a.asked, max(work-ahead, 0), now)
+	a.asked.done += float64(max(ahead-work, 0))
 }
 
 // Sends is Work for what the silo sends to the principal without a request.

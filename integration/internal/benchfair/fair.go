@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -101,6 +102,7 @@ func (r *run) fair(ctx context.Context) (err error) {
 	}
 	base := report.Median(calm)
 	section.Rows = append(section.Rows, report.Row{"a process that burns one core", "", "", report.Nanos(base)})
+	section.Notes = append(section.Notes, fmt.Sprintf("The rounds beside the burner had a p99 from %s to %s.", report.Nanos(slices.Min(calm)), report.Nanos(slices.Max(calm))))
 	for i, kind := range kinds {
 		r.AtMost("p99 beside "+kind.name+" / beside a burner", flooded[i]/base, fairBar)
 	}
