@@ -35,20 +35,21 @@ type pace struct {
 // competes says whether the principal is paced now.
 func (a *Account) competes(now time.Time) bool {
 	if others := a.book.requests - a.seen; others > 0 {
-		if a.contested.Before(a.looked) {
-			a.contested = a.looked
-		}
-		more := time.Duration(min(others, 1<<32)) * rivalTime
-		if a.contested = a.contested.Add(more); a.contested.Sub(now) > maxRivalTime {
-			a.contested = now.Add(maxRivalTime)
-		}
+		a.contested = prolonged(a.contested, a.looked, others, now)
 	}
 	a.seen, a.looked = a.book.requests, now
 	return a.book.Pace > 0 && a.limits[Rate] >= 0 && now.Before(a.contested)
 }
 
+// prolonged returns until when competition lasts, after more requests since some time.
+func prolonged(until, since time.Time, requests uint64, now time.Time) time.Time {
+	left := max(until.Sub(now), since.Sub(now)) + time.Duration(min(requests, 1<<32))*rivalTime
+	return now.Add(min(left, maxRivalTime))
+}
+
 // count notes a request, with which the others compete.
-func (a *Account) count() {
+func (a *Account) count(now time.Time) {
+	a.book.contested = prolonged(a.book.contested, now, 1, now)
 	a.book.requests++
 	a.seen++
 }
@@ -71,7 +72,7 @@ func (a *Account) Begin(r Resource, bytes int64, now time.Time) (*Place, *wire.O
 		a.use(r, a.used[r]-1)
 		return nil, over
 	}
-	a.count()
+	a.count(now)
 	if !a.competes(now) {
 		a.charge(&a.asked, Unit, now)
 		return nil, nil
@@ -100,7 +101,7 @@ func (a *Account) End(r Resource, bytes int64) {
 func (a *Account) Notified(work int64, now time.Time) Turn {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
-	a.count()
+	a.count(now)
 	turn := a.charge(&a.asked, work, now)
 	if limit, period := a.limits[Rate], rules[Rate].wait; limit > 0 {
 		mostDebt := time.Duration(max(a.used[Sessions], 1)) * sessionDebt

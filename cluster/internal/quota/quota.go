@@ -82,13 +82,14 @@ type Book struct {
 	// Busy says whether the processors have not kept up since it was last called. It is called under the lock, and may be nil.
 	Busy func() bool
 
-	mu       sync.Mutex
-	accounts map[key]*Account
-	idle     list.List // of accounts, the longest first
-	borrowed [Devices]int64
-	refused  [Resources]uint64
-	requests uint64
-	load     load
+	mu        sync.Mutex
+	accounts  map[key]*Account
+	idle      list.List // of accounts, the longest first
+	borrowed  [Devices]int64
+	refused   [Resources]uint64
+	requests  uint64
+	contested time.Time // for a new account
+	load      load
 }
 
 // key stands for a principal, whose name may be long.
@@ -119,7 +120,7 @@ func (b *Book) Open(principal string, limits Amounts, now time.Time) (*Account, 
 		if b.accounts == nil {
 			b.accounts = map[key]*Account{}
 		}
-		a = &Account{book: b, key: k, pace: pace{seen: b.requests, looked: now}}
+		a = &Account{book: b, key: k, pace: pace{seen: b.requests, looked: now, contested: b.contested}}
 		b.accounts[k] = a
 	}
 	a.limits = limits

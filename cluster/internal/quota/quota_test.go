@@ -132,6 +132,7 @@ func TestPacingLastsWhileOthersCompete(t *testing.T) {
 		places(ada, time.Second)
 	}
 	now := noon.Add(time.Second)
+	require.Equal(t, 10, places(open(t, b, "new", Amounts{}), time.Second), "from its first request on")
 	require.False(t, bob.Work(1000*Unit, now).Waits(), "it has saved up")
 	turn := bob.Work(1<<40, now)
 	require.Greater(t, turn.Wait(now), time.Minute)
