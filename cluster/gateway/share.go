@@ -27,6 +27,9 @@ const (
 // maxPause bounds the pause before a welcome. The requests that follow wait for the rest.
 const maxPause = 2 * time.Second
 
+// readTime is how long a read may keep its place. A slow read is seldom one that only waits: its answer is large.
+const readTime = 250 * time.Millisecond
+
 // A pause is looked at again after lookAgain, or a quarter of the time that it has lasted.
 const lookAgain = 100 * time.Millisecond
 
@@ -171,6 +174,9 @@ func (s *share) Serve(ctx context.Context, service session.Service, b []byte, ha
 	}
 	var ahead int64
 	if place != nil {
+		if service == session.ServiceViews || kind == quota.Calls && service == session.ServiceVariables && op != protocol.Mutate {
+			place.Time = readTime
+		}
 		var leave func()
 		ahead, leave, err = s.enter(ctx, place, now)
 		if err != nil {

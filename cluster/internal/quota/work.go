@@ -11,8 +11,8 @@ const (
 	Unit = 16 << 10
 	// workBurst is for how long a principal may save up work.
 	workBurst = 250 * time.Millisecond
-	// A silo that has not been busy for calmTime gives each principal at least calmPace times its Pace.
-	calmTime, calmPace = time.Second, 8
+	// A principal that has not been slowed for calmTime begins with calmPace times the Pace, and gains speed faster.
+	calmTime, calmPace = 10 * time.Second, 8
 )
 
 // load is a part of a Book: what all principals have done, in rounds of at least windowTime.
@@ -21,7 +21,6 @@ type load struct {
 	began      time.Time
 	now, last  tally
 	busy       bool // in the last round
-	busyAt     time.Time
 	lastLasted time.Duration
 }
 
@@ -36,6 +35,7 @@ type speed struct {
 	round  uint64  // in which it has last looked
 	work   float64 // in that round
 	waited bool    // likewise
+	slowed time.Time
 }
 
 // queue has work that is done in its order.
@@ -86,7 +86,7 @@ func (a *Account) charge(q *queue, work int64, now time.Time) Turn {
 func (a *Account) advance(q *queue, now time.Time) (paced bool) {
 	paced = a.competes(now)
 	if l := a.book.roll(now); a.speed.round != l.round {
-		a.speed = speed{limit: a.nextSpeed(l, paced, now), round: l.round}
+		a.speed.adapt(l, a, paced, now)
 		l.now.principals++
 	}
 	most := q.given + a.speed.limit*workBurst.Seconds()
@@ -103,16 +103,14 @@ func (b *Book) roll(now time.Time) *load {
 	l := &b.load
 	if lasted := now.Sub(l.began); lasted >= windowTime {
 		l.round, l.began, l.lastLasted, l.last, l.now = l.round+1, now, lasted, l.now, tally{}
-		if l.busy = b.Busy != nil && b.Busy(); l.busy {
-			l.busyAt = now
-		}
+		l.busy = b.Busy != nil && b.Busy()
 	}
 	return l
 }
 
-// nextSpeed returns the principal's limit for the round that has begun.
-func (a *Account) nextSpeed(l *load, paced bool, now time.Time) float64 {
-	s, others, least := a.speed, l.last, float64(max(a.book.Pace, a.limits[Rate])*Unit)
+// adapt sets the limit for the round that has begun.
+func (s *speed) adapt(l *load, a *Account, paced bool, now time.Time) {
+	others, least := l.last, float64(max(a.book.Pace, a.limits[Rate])*Unit)
 	var used float64
 	if s.round == l.round-1 {
 		used, others = s.work/l.lastLasted.Seconds(), tally{others.work - s.work, others.principals - 1}
@@ -120,22 +118,24 @@ func (a *Account) nextSpeed(l *load, paced bool, now time.Time) float64 {
 	if others.principals > 0 {
 		least = max(least, 2*others.work/float64(others.principals)/l.lastLasted.Seconds())
 	}
-	growth := 1.25
-	if now.Sub(l.busyAt) >= calmTime {
-		growth, least = 2, max(least, calmPace*float64(a.book.Pace*Unit))
-	}
+	calm := now.Sub(s.slowed) >= calmTime
 	switch {
 	case !paced:
 		s.limit = used
-	case l.busy:
-		s.limit = min(s.limit, used) / 2
+	case l.busy && (used > least || s.waited):
+		s.limit, s.slowed, calm = min(s.limit, used)/2, now, false
+	case s.waited && calm:
+		s.limit *= 2
 	case s.waited:
-		s.limit *= growth
+		s.limit *= 1.25
 	}
-	return max(s.limit, least)
+	if calm {
+		least = max(least, calmPace*float64(a.book.Pace*Unit))
+	}
+	*s = speed{limit: max(s.limit, least), round: l.round, slowed: s.slowed}
 }
 
-// owesWork says whether the principal has caused work for which there has been no time yet.
+// owesWork says whether a new account would get work done sooner.
 func (a *Account) owesWork(now time.Time) bool {
-	return a.asked.given-a.asked.done > a.speed.limit*now.Sub(a.asked.at).Seconds()
+	return now.Sub(a.speed.slowed) < calmTime || a.asked.given-a.asked.done > a.speed.limit*now.Sub(a.asked.at).Seconds()
 }
