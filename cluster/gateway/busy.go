@@ -7,7 +7,7 @@ import (
 )
 
 // busyDelay is how long goroutines wait for a processor, on average, when the silo counts as busy.
-const busyDelay = time.Millisecond
+const busyDelay = 500 * time.Microsecond
 
 // scheduler tells from the runtime's figures whether the processors keep up. It is for one goroutine at a time.
 type scheduler struct {

@@ -127,7 +127,7 @@ func (s *speed) adapt(l *load, a *Account, paced bool, now time.Time) {
 	case s.waited && calm:
 		s.limit *= 2
 	case s.waited:
-		s.limit *= 1.25
+		s.limit *= 1.125
 	}
 	if calm {
 		least = max(least, calmPace*float64(a.book.Pace*Unit))
