@@ -65,3 +65,13 @@ func (r *relayed) DecodeError(b []byte) error {
 	r.result, r.failure = b, wire.DecodeError(b, nil)
 	return r.failure
 }
+
+// growStack gives a new goroutine the 16 KiB of stack that a call needs, while there is little to copy. Otherwise the stack
+// doubles three times deep inside the call, which takes a third of the silo's time.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [10 << 10]byte
+	frame[i] = 1
+	return frame[i/2]
+}

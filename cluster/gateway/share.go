@@ -159,6 +159,9 @@ func (s *share) await(ctx context.Context, turn quota.Turn) {
 
 // Serve implements session.Meter.
 func (s *share) Serve(ctx context.Context, service session.Service, b []byte, handle func(context.Context, []byte) ([]byte, error)) (answer []byte, err error) {
+	if service == session.ServiceCalls {
+		growStack(0)
+	}
 	kind, op := classify(service, b)
 	now := time.Now()
 	place, over := s.account.Begin(kind, int64(len(b)), now)
