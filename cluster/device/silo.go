@@ -84,6 +84,7 @@ func (m *Machine) Connect(w Welcome) error {
 		fetches: map[uint64][]*variable{}, awake: w.Now, retry: true, pace: pace{turns: m.turns, hurried: m.turns},
 		timing: timing{asked: now}, era: era, ageing: ageing{horizons: map[uint64]int64{}},
 	}, true
+	m.requeue()
 	m.prepareOld()
 	for _, v := range m.sorted() {
 		for _, e := range v.log {
@@ -398,6 +399,7 @@ func (m *Machine) handed(h *commit.Handed, t *commit.Tombstone) {
 			m.setWaits(v, "")
 		}
 		switch {
+		case a == nil && len(answers) > 0: // the hand-in had no room or time for it, and it keeps its place
 		case a == nil:
 			m.postpone(v, "")
 		case a.Stop == commit.CauseLater:

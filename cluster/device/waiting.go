@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"sort"
 	"strings"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -50,6 +51,24 @@ func (m *Machine) unpark() {
 		v.parked = v.paused || len(v.back) > 0 || v.unanswered() != nil
 		return !v.parked
 	})
+}
+
+// requeue lets a new session offer the parked changes in their order among the others. A hook may allow a change because of an
+// earlier one, and the silo knows only of those which wait that it has postponed in this session.
+func (m *Machine) requeue() {
+	if len(m.parked) == 0 {
+		return
+	}
+	m.parked, m.queue = slices.DeleteFunc(m.parked, func(v *variable) bool {
+		v.parked = len(v.back) > 0
+		return !v.parked
+	}), nil
+	for _, v := range m.variables {
+		if !v.parked {
+			m.queue = append(m.queue, v.unanswered()...)
+		}
+	}
+	sort.Slice(m.queue, func(i, j int) bool { return m.queue[i].turn < m.queue[j].turn })
 }
 
 // fromQueue offers the oldest changes that are not parked, until take has enough.

@@ -60,7 +60,7 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 	for _, a := range later {
 		d.postponed.note(a.Variable, true)
 	}
-	judged := d.authorize(ctx, h.Changes)
+	judged := d.authorize(ctx, h.Device, h.Changes)
 	verdicts := judged.verdicts
 	abandoned := d.abandoned(h.Changes, verdicts)
 	for _, c := range h.Changes {

@@ -44,6 +44,7 @@ type finding struct {
 // So if the hook of a change reads what earlier ones change, these go to the ledger first, as an entry of their own.
 type judgement struct {
 	holder   *holder
+	device   uint64            // that hands in
 	verdicts map[wire.ID]error // of whole variables; nil if each change has its own
 	found    map[wire.ID]finding
 	until    time.Time
@@ -54,8 +55,8 @@ type judgement struct {
 
 // authorize asks about the first change of each variable. It begins where the last hand-in ran out of time, so that a
 // variable for which Authorize hangs does not keep the others waiting.
-func (d *holder) authorize(ctx context.Context, changes []commit.Change) *judgement {
-	j := &judgement{holder: d, verdicts: map[wire.ID]error{}, found: map[wire.ID]finding{}, changed: map[wire.ID]bool{}}
+func (d *holder) authorize(ctx context.Context, from uint64, changes []commit.Change) *judgement {
+	j := &judgement{holder: d, device: from, verdicts: map[wire.ID]error{}, found: map[wire.ID]finding{}, changed: map[wire.ID]bool{}}
 	ops := map[wire.ID][]byte{}
 	for i := len(changes) - 1; i >= 0; i-- {
 		if c := &changes[i]; ops[c.Variable] == nil || !device.Void(c) {
@@ -95,6 +96,8 @@ func (d *holder) authorize(ctx context.Context, changes []commit.Change) *judgem
 func (j *judgement) find(ctx context.Context, c *commit.Change) finding {
 	f := j.found[c.Variable]
 	switch {
+	case j.verdicts[c.Variable] == errNotAsked && j.begun: // later changes must not overtake it
+		return finding{verdict: errNoTime}
 	case j.verdicts[c.Variable] != nil:
 		return finding{verdict: j.verdicts[c.Variable]}
 	case f.particular && device.Void(c): // it has no effect
@@ -132,12 +135,18 @@ func (j *judgement) entered() {
 // of says why the next change is refused, or has to wait.
 func (j *judgement) of(ctx context.Context, c *commit.Change) error {
 	d, id, f := j.holder, c.Variable, j.find(ctx, c)
-	if f.verdict != nil && d.postponed.holdsUp(id, f.reads) {
+	carried := c.Opening.Device != j.device && !device.Void(c)
+	switch {
+	case f.verdict == nil && carried:
+		d.postponed.carried = time.Now()
+	case f.verdict != nil && d.postponed.holdsUp(id, f.reads), carried && refuses(f.verdict) && d.postponed.expects(id, f.reads):
 		f.verdict = errWaits
 	}
 	waits := f.verdict != nil && !refuses(f.verdict)
 	if d.postponed.note(id, waits); waits {
-		j.verdicts[id] = f.verdict
+		if j.verdicts[id] = f.verdict; f.verdict == errWaits {
+			d.postponed.follows(id)
+		}
 	} else {
 		j.begun, j.changed[id] = true, j.changed[id] || f.verdict == nil
 	}

@@ -131,6 +131,62 @@ func TestHooksReadWhatTheDeviceHasHandedIn(t *testing.T) {
 	})
 }
 
+// The silo postpones a membership, and the device makes the comment before it has a new session.
+func TestAChangeWaitsForAnEarlierOneOfAnotherSession(t *testing.T) {
+	var postponed sync.Map
+	hook := func(ctx context.Context, c grains.Call) error {
+		if _, waits := postponed.Load(c.Variable.Kind()); waits {
+			return grains.ErrNotExecuted
+		}
+		if c.Variable.Kind() == Pins.Name { // Anybody makes the first, and members the others.
+			if pins, _, err := variable.Elements[Comment](ctx); err != nil || pins[0].Text == "first" {
+				return err
+			}
+			c.Variable = Comments.At(grains.HookOf(ctx), c.Variable.Key()).ID()
+		}
+		return onlyMembers(ctx, c)
+	}
+	simulate(t, graintest.Config{Authorize: hook}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
+		ann := c.Device("ann")
+		for i := range 8 {
+			board, stillPostponed, behindOthers := fmt.Sprint(i), i&1 != 0, i&2 != 0
+			postponed.Store(Members.Name, nil)
+			if behindOthers {
+				require.NoError(t, Members.At(ann, board).Add(ctx, "bob"))
+			}
+			require.NoError(t, Members.At(ann, board).Add(ctx, "ann"))
+			if i&4 != 0 { // The comment waits already.
+				require.NoError(t, Comments.At(ann, board).Add(ctx, Comment{"ann", "online"}))
+			}
+			time.Sleep(2 * time.Second)
+			ann.Disconnect()
+			require.NoError(t, Comments.At(ann, board).Add(ctx, Comment{"ann", "offline"}))
+			if !stillPostponed {
+				postponed.Clear()
+			}
+			ann.Connect()
+			time.Sleep(10 * time.Second)
+			postponed.Clear()
+			require.NoError(t, outcome(t, ann, nil), "board %s", board)
+			time.Sleep(time.Second)
+			require.Contains(t, all(t, Comments.At(c, board).All), Comment{"ann", "offline"})
+		}
+
+		// The pins have begun to wait before the members, because of a change that requires no membership.
+		require.NoError(t, ann.Hold(ctx, Pins.At(ann, "pinned")))
+		postponed.Store(Pins.Name, nil)
+		postponed.Store(Members.Name, nil)
+		require.NoError(t, Pins.At(ann, "pinned").Add(ctx, Comment{"ann", "first"}))
+		require.NoError(t, Members.At(ann, "pinned").Add(ctx, "ann"))
+		require.NoError(t, Pins.At(ann, "pinned").Add(ctx, Comment{"ann", "second"}))
+		time.Sleep(2 * time.Second)
+		postponed.Delete(Pins.Name)
+		time.Sleep(10 * time.Second)
+		postponed.Clear()
+		require.NoError(t, outcome(t, ann, nil))
+	})
+}
+
 func TestHooksSeeTheOperation(t *testing.T) {
 	var mu sync.Mutex
 	var seen []string
