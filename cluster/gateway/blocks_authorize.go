@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -77,18 +78,19 @@ func (c *client) callInBlock(ctx context.Context, r *protocol.Request) protocol.
 		if !c.tries.has(method) {
 			return nil
 		}
-		return c.mayChange(ctx, a, commit.Record{Participant: commit.Participant{Grain: r.To}, Writes: []commit.Write{{Key: commit.StateKey{Grain: r.To}}}})
+		return c.mayChange(ctx, a, nil, commit.Record{Participant: commit.Participant{Grain: r.To}, Writes: []commit.Write{{Key: commit.StateKey{Grain: r.To}}}})
 	}
 	if err := ifTried(); err != nil {
 		return protocol.Reply{Error: err}
 	}
 	reply := c.callInRoom(ctx, r)
 	var records []commit.Record
+	var ops []commit.Operation
 	whole := false // or else the block has dropped what the call has recorded
 	branch := link.BranchOf(wire.BlockOf(ctx))
 	branch.With(func(b *commit.Block) {
 		whole = b.Attempt() == branch.Holder.Attempt && b.Phase() == commit.Running && !errors.Is(b.Err(), commit.ErrContradiction)
-		records = slices.Clone(b.Records())
+		records, ops = slices.Clone(b.Records()), b.Operations()
 	})
 	if !whole {
 		return protocol.Reply{Error: errAttemptOver}
@@ -96,7 +98,7 @@ func (c *client) callInBlock(ctx context.Context, r *protocol.Request) protocol.
 	if err := ifTried(); err != nil { // in another block, meanwhile
 		return protocol.Reply{Error: err}
 	}
-	if err := c.mayChange(ctx, a, records...); err != nil {
+	if err := c.mayChange(ctx, a, ops, records...); err != nil {
 		if slices.ContainsFunc(records, func(o commit.Record) bool { return o.Participant.Grain == r.To && len(o.Writes)+len(o.Ops) > 0 }) {
 			c.tries.add(method)
 		}
@@ -108,26 +110,44 @@ func (c *client) callInBlock(ctx context.Context, r *protocol.Request) protocol.
 	return reply
 }
 
-// mayChange asks about those changes of some records that the attempt has not been allowed yet.
-func (c *client) mayChange(ctx context.Context, a *attempt, records ...commit.Record) error {
+// mayChange asks about those changes of some records that the attempt has not been allowed yet. Ops are all its operations.
+func (c *client) mayChange(ctx context.Context, a *attempt, ops []commit.Operation, records ...commit.Record) (err error) {
 	a.asking.Lock()
 	defer a.asking.Unlock()
+	ctx = wire.WithBlock(ctx, nil) // The calls that the hook makes are no part of the block.
 	for _, r := range records {
 		grain := r.Participant.Grain
 		had := a.allowed[grain]
-		d := commit.Decision{Ops: r.Ops[min(had.ops, len(r.Ops)):]}
-		if !had.state {
-			d.Writes = r.Writes
+		for ; had.ops < len(r.Ops) && err == nil; had.ops++ {
+			err = c.mayOperate(ctx, r.Ops[had.ops], ops)
 		}
-		if len(d.Writes)+len(d.Ops) == 0 {
-			continue
+		if err == nil && !had.state && len(r.Writes) > 0 {
+			had.state, err = true, c.silo.MayDecide(ctx, c.guest.Principal, commit.Decision{Writes: r.Writes})
 		}
-		// The calls that the hook makes are no part of the block.
-		if err := c.silo.MayDecide(wire.WithBlock(ctx, nil), c.guest.Principal, d); err != nil {
+		if err != nil {
 			a.end(&cutShort{err})
 			return fmt.Errorf("%w: %w", wire.ErrAborted, err)
 		}
-		a.allowed[grain] = allowance{had.state || len(d.Writes) > 0, had.ops + len(d.Ops)}
+		a.allowed[grain] = had
 	}
 	return nil
+}
+
+// mayOperate asks about one of all operations of an attempt. The hook reads the earlier ones, as it will at the commit.
+func (c *client) mayOperate(ctx context.Context, o commit.Operation, all []commit.Operation) error {
+	asked := &wire.Asked{Judged: true, Op: o.Op, Before: func(id wire.ID) (ops [][]byte) {
+		for _, other := range all {
+			if other.Order == o.Order && other.Variable == o.Variable && bytes.Equal(other.Op, o.Op) {
+				break
+			}
+			if other.Variable == id {
+				ops = append(ops, other.Op)
+			}
+		}
+		return ops
+	}}
+	ctx = c.guest.asking(wire.Asking(ctx, asked), o.Variable)
+	asked.InBlock = true
+	access := wire.Access{Principal: c.guest.Principal, Variable: o.Variable}
+	return denied(access, c.guest.Authorize(ctx, access))
 }

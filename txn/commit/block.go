@@ -230,7 +230,6 @@ func (b *Block) Submit(reply []byte, hasReply bool) (Decision, error) {
 	for i := range all {
 		d.Reads = gather(d.Reads, all[i].Reads, len(all))
 		d.Writes = gather(d.Writes, all[i].Writes, len(all))
-		d.Ops = append(d.Ops, all[i].Ops...)
 	}
 	slices.SortFunc(d.Reads, func(x, y Read) int { return x.Key.Compare(y.Key) })
 	slices.SortFunc(d.Writes, func(x, y Write) int { return x.Key.Compare(y.Key) })
@@ -248,12 +247,20 @@ func (b *Block) Submit(reply []byte, hasReply bool) (Decision, error) {
 	if b.doom != nil {
 		return Decision{}, b.doom
 	}
-	d.Ops = append(d.Ops, b.own...)
-	if !slices.ContainsFunc(d.Ops, func(o Operation) bool { return o.Order == 0 }) {
-		slices.SortStableFunc(d.Ops, func(x, y Operation) int { return cmp.Compare(x.Order, y.Order) })
-	}
-	b.phase = Submitted
+	d.Ops, b.phase = b.Operations(), Submitted
 	return d, nil
+}
+
+// Operations returns those of the attempt and of its participants so far, in the order in which they will be applied.
+func (b *Block) Operations() (ops []Operation) {
+	for i := range b.records.All {
+		ops = append(ops, b.records.All[i].Ops...)
+	}
+	ops = append(ops, b.own...)
+	if !slices.ContainsFunc(ops, func(o Operation) bool { return o.Order == 0 }) {
+		slices.SortStableFunc(ops, func(x, y Operation) int { return cmp.Compare(x.Order, y.Order) })
+	}
+	return ops
 }
 
 // gather is append. It makes room for so many elements at first.
