@@ -1,12 +1,10 @@
 package gateway
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
-	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
@@ -18,9 +16,11 @@ import (
 
 // attempt is one run of a block's function at the guest. Its number means nothing in other sessions.
 type attempt struct {
-	ctx     context.Context // inside the block
-	changes int             // calls and operations that are on their way; client.mu guards it
-	bytes   int             // of its operations; likewise
+	ctx      context.Context // inside the block
+	changes  int             // calls and operations that are on their way; client.mu guards it
+	bytes    int             // of its operations; likewise
+	requests int             // of any kind that are on their way; likewise
+	answered bool            // one of them has returned, so it may hold locks; likewise
 
 	end     context.CancelCauseFunc // with a *cutShort
 	asking  sync.Mutex              // held while the hook is asked
@@ -29,9 +29,6 @@ type attempt struct {
 
 // cutShort says why the silo has ended an attempt while its function ran.
 type cutShort struct{ error }
-
-// defaultBlockTime is that of Config.BlockTime. A call that waits for the block's locks has three times as long.
-const defaultBlockTime = link.DefaultTimeout / 3
 
 // maxOperations bounds what one attempt records for variables, in bytes. The ledger takes no larger entry.
 const maxOperations = 64 << 20
@@ -54,10 +51,11 @@ func (c *client) atomic(ctx context.Context, r *protocol.Request) protocol.Reply
 	if err != nil {
 		return protocol.Reply{Error: fmt.Errorf("atomic block %v: %w: %w", r.ID, wire.ErrAborted, err)}
 	}
-	began := time.Now()
+	w := c.startWatch()
+	defer w.stop()
 	err = c.silo.Blocks.AtomicFor(ctx, blocks.Guest{
-		ID: r.ID, Answered: r.Answered, ReadOnly: r.Op.Reads(), Committed: c.committed,
-		Run:   func(ctx context.Context) error { return c.run(ctx, r.ID, began) },
+		ID: r.ID, Answered: r.Answered, ReadOnly: r.Op.Reads(), Committed: c.committed, Younger: c.debts.of(principal),
+		Run:   func(ctx context.Context) error { return c.run(ctx, r.ID, w) },
 		Check: func(ctx context.Context, d commit.Decision) error { return c.silo.MayDecide(ctx, principal, d) },
 	})
 	if errors.Is(err, errFailed) {
@@ -68,31 +66,27 @@ func (c *client) atomic(ctx context.Context, r *protocol.Request) protocol.Reply
 
 // run has the guest run the function once. All runs share the block's time, because a block keeps its age and wins its
 // locks back. The commit is not bounded by it, so no block is left in doubt.
-func (c *client) run(ctx context.Context, id wire.BlockID, began time.Time) error {
-	most := cmp.Or(c.guest.blockTime, defaultBlockTime)
-	late := func() error {
-		return fmt.Errorf("its function has not ended within %v (EdgeConfig.BlockTime). Do slow work before the block: %w", most, context.DeadlineExceeded)
-	}
-	left := most - time.Since(began)
-	if left <= 0 {
-		return fmt.Errorf("atomic block %v: %w: %w", id, wire.ErrAborted, late())
-	}
+func (c *client) run(ctx context.Context, id wire.BlockID, w *watch) error {
 	a := &attempt{allowed: map[wire.ID]allowance{}}
 	a.ctx, a.end = context.WithCancelCause(ctx) // It ends with the attempt.
-	defer time.AfterFunc(left, func() { a.end(&cutShort{late()}) }).Stop()
 	c.mu.Lock()
+	if w.over {
+		c.mu.Unlock()
+		return fmt.Errorf("atomic block %v: %w: %w", id, wire.ErrAborted, w.late())
+	}
 	if c.attempts == nil {
 		c.attempts = map[uint64]*attempt{}
 	}
 	c.last++
 	r := protocol.Request{ID: id, Block: c.last}
-	c.attempts[r.Block] = a
+	c.attempts[r.Block], w.running = a, a
 	c.mu.Unlock()
 
 	b, err := c.guest.Session.Request(a.ctx, session.ServiceRun, session.Calls, r.Append(nil))
 
 	c.mu.Lock()
 	delete(c.attempts, r.Block)
+	w.running = nil
 	unfinished := a.changes > 0
 	c.mu.Unlock()
 	if why, ok := context.Cause(a.ctx).(*cutShort); ok {
@@ -132,7 +126,7 @@ func (c *client) enter(ctx context.Context, r *protocol.Request) (inside context
 			return nil, nil, fmt.Errorf("the block changes too much. Split it: %w: %w", wire.ErrTooLarge, wire.ErrNotExecuted)
 		}
 	}
-	a.changes += changes
+	a.changes, a.requests = a.changes+changes, a.requests+1
 	inside, cancel := context.WithCancel(wire.WithBlock(ctx, wire.BlockOf(a.ctx)))
 	stop := context.AfterFunc(a.ctx, cancel)
 	return inside, func() {
@@ -140,7 +134,7 @@ func (c *client) enter(ctx context.Context, r *protocol.Request) (inside context
 		cancel()
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		a.changes -= changes
+		a.changes, a.requests, a.answered = a.changes-changes, a.requests-1, true
 	}, nil
 }
 

@@ -46,6 +46,7 @@ type Clients struct {
 	engine    engine.Engine // for variables, in blocks and outside
 	deputies  deputies
 	tries     tries
+	debts     debts
 	results   results
 }
 

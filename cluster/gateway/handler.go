@@ -40,7 +40,8 @@ type Config struct {
 
 	// NoBlocks refuses the atomic blocks that sessions begin. Grains that they call still begin their own.
 	NoBlocks bool
-	// BlockTime is how long the function of such a block may run and hold locks, all its runs together. Default 10 seconds.
+	// BlockTime is how long the function of such a block may run and hold locks, all its runs together. One that has
+	// only waited for others gets up to twice as long. Default 10 seconds.
 	BlockTime time.Duration
 }
 

@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -20,6 +21,8 @@ type Guest struct {
 	Answered uint64
 	// ReadOnly is that of wire.Closure.
 	ReadOnly bool
+	// Younger is by how much the block counts as younger than it is. It gives way to the blocks that begin within that time.
+	Younger time.Duration
 	// Run runs the function once.
 	Run func(ctx context.Context) error
 	// Check says why the client may not have a decision submitted.
@@ -34,7 +37,7 @@ func (c *Coordinator) AtomicFor(ctx context.Context, g Guest) error {
 	defer cancel()
 	x := &execution{Coordinator: c, cl: wire.Closure{Run: g.Run, ReadOnly: g.ReadOnly}, id: commit.ID(g.ID), upTo: g.Answered, guest: &g}
 	x.light = g.ReadOnly
-	x.block = commit.NewBlock(x.id, commit.Timestamp{Time: c.clock.at(c.Now()), Client: x.id.Client, Seq: x.id.Seq})
+	x.block = commit.NewBlock(x.id, commit.Timestamp{Time: c.clock.at(c.Now().Add(g.Younger)), Client: x.id.Client, Seq: x.id.Seq})
 	return x.execute(ctx)
 }
 
