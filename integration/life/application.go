@@ -15,6 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/cluster/session/peering"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	v1 "github.com/martinelli-go/martinelli/integration/life/internal/club/v1"
@@ -55,8 +56,10 @@ type world interface {
 	whole() bool
 	// store sets where a device keeps its data.
 	store(name string, c *edge.Config) error
-	// dial connects a device to a silo that is up.
-	dial(ctx context.Context, _ string) (session.Conn, error)
+	// dial connects a principal to a silo that is up.
+	dial(ctx context.Context, principal string) (session.Conn, error)
+	// Revoke calls that method of a silo that is up.
+	Revoke(ctx context.Context, principal string) error
 }
 
 // history has the rounds that each feature has written at each key.
@@ -262,12 +265,50 @@ func (a *application) checkClaims() error {
 // openDevice opens the store of a device.
 func (a *application) openDevice(ctx context.Context, name string, online bool, c edge.Config) (*edge.Node, error) {
 	if c.Keep = 10 * months; online {
-		c.Sync, c.Dial = "wss://silos/edge", a.dial
+		a.signIn(shop.Customer, &c)
 	}
 	if err := a.store(name, &c); err != nil {
 		return nil, err
 	}
 	return edge.Open(context.WithoutCancel(ctx), c)
+}
+
+// signIn has a device connect as a principal.
+func (a *application) signIn(principal string, c *edge.Config) {
+	c.Sync, c.Dial = "wss://silos/edge", func(ctx context.Context, _ string) (session.Conn, error) { return a.dial(ctx, principal) }
+}
+
+// greet returns a session of a principal that no device uses.
+func (a *application) greet(ctx context.Context, principal string) (*session.Session, error) {
+	c, err := a.dial(ctx, principal)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := session.Greet(ctx, c, session.Hello{}); err != nil {
+		_ = c.Close() // it has failed already
+		return nil, err
+	}
+	s := session.New(c, session.Config{})
+	s.Start()
+	return s, nil
+}
+
+// Ticket implements probe.Site.
+func (a *application) Ticket(ctx context.Context, principal string) (string, error) {
+	s, err := a.greet(ctx, principal)
+	if err != nil {
+		return "", err
+	}
+	defer s.Close(nil)
+	b, err := s.Request(ctx, session.ServiceTicket, session.Control, nil)
+	if err != nil {
+		return "", err
+	}
+	ticket, err := peering.DecodeTicket(b)
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%x", ticket.Group), nil
 }
 
 // months is how long an old device was away.

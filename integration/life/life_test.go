@@ -59,7 +59,7 @@ type simulation struct {
 }
 
 func simulate(t *testing.T, b build, c graintest.Config) (*simulation, *application) {
-	if c.Grains, c.States = b.grains(), b.states(&state.Memory{}); c.Authorize == nil {
+	if c.Grains, c.States, c.Rules = b.grains(), b.states(&state.Memory{}), shop.Rules(); c.Authorize == nil {
 		c.Authorize = shop.Authorize
 	}
 	for range c.Silos {
@@ -92,8 +92,12 @@ func (s *simulation) store(name string, c *edge.Config) error {
 	return nil
 }
 
-func (s *simulation) dial(context.Context, string) (session.Conn, error) {
-	return s.Silo(0).EdgePipe("ada"), nil
+func (s *simulation) dial(_ context.Context, principal string) (session.Conn, error) {
+	return s.Silo(0).EdgePipe(principal), nil
+}
+
+func (s *simulation) Revoke(ctx context.Context, principal string) error {
+	return s.Silo(0).Revoke(ctx, principal)
 }
 
 // The checks are those of real silos, so a feature that does not declare its lag fails here.

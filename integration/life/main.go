@@ -33,6 +33,7 @@ type row struct {
 var rows = []row{
 	{"side-by-side", "old and new builds side by side, and the way back", false, (*trial).sideBySide},
 	{"next-build", "the next build, a wrong one, and an old device", false, (*trial).nextBuild},
+	{"untrusted", "a caller who is not trusted", true, (*trial).untrusted},
 	{"limits", "input at and over the limits", true, (*trial).limits},
 	{"user-code", "user code is slow, hangs, panics or fails", false, (*trial).userCode},
 	{"broken", "something is broken right now", false, (*trial).broken},

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -149,7 +150,11 @@ func (m *member) awaitEnd(ctx context.Context, naming string) error {
 
 // get returns a page of the silo's monitor. Any status but 200 is an error.
 func (m *member) get(ctx context.Context, path string) (string, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.Monitor+path, nil)
+	return fetch(ctx, http.MethodGet, m.Monitor+path)
+}
+
+func fetch(ctx context.Context, method, address string) (string, error) {
+	request, err := http.NewRequestWithContext(ctx, method, "http://"+address, nil)
 	if err != nil {
 		return "", err
 	}
@@ -160,7 +165,7 @@ func (m *member) get(ctx context.Context, path string) (string, error) {
 	defer response.Body.Close()
 	page, err := io.ReadAll(response.Body)
 	if response.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s of silo %s: %s: %s", path, m.Addr, response.Status, page)
+		err = fmt.Errorf("%s: %s: %s", address, response.Status, page)
 	}
 	return string(page), err
 }
@@ -255,11 +260,20 @@ func (p *processes) store(name string, c *edge.Config) error {
 	return nil
 }
 
-func (p *processes) dial(ctx context.Context, _ string) (session.Conn, error) {
+// about returns the address of a path at any silo, for a request about a principal.
+func (p *processes) about(path, principal string) string {
 	p.mu.Lock()
-	web := p.web[rand.IntN(len(p.web))]
-	p.mu.Unlock()
-	return session.Dial(ctx, "ws://"+web+"/edge")
+	defer p.mu.Unlock()
+	return p.web[rand.IntN(len(p.web))] + path + "?principal=" + url.QueryEscape(principal)
+}
+
+func (p *processes) dial(ctx context.Context, principal string) (session.Conn, error) {
+	return session.Dial(ctx, "ws://"+p.about("/edge", principal))
+}
+
+func (p *processes) Revoke(ctx context.Context, principal string) error {
+	_, err := fetch(ctx, http.MethodPost, p.about("/revoke", principal))
+	return err
 }
 
 // saveLogs writes the log of each process that there was into a directory.

@@ -80,10 +80,16 @@ func (s settings) serve() error {
 	events := natsserver.New(natsserver.Config{})
 	return silo.Serve(ctx, silo.Config{
 		Grains: s.Build.grains(), Listen: s.Addr, Join: s.Join, DataDir: s.Dir, Ledgers: s.Ledgers, Zone: s.Zone, Labels: shop.Labels,
-		Streams: events, States: s.Build.states(events.States()), Secret: secret, Authorize: shop.Authorize,
+		Streams: events, States: s.Build.states(events.States()), Secret: secret,
+		Authorize: shop.Authorize, Rules: shop.Rules(), QuotaOf: quotaOf,
 		Live: silo.Live{Loopback: true}, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 		Silence: 4 * time.Second, Lease: 5 * time.Second, // the machine may be busy
 	}, silo.HTTP{Monitor: s.Monitor, Addr: s.Web, Routes: func(running *silo.Silo, paths *http.ServeMux) {
-		paths.Handle("/edge", running.Edges(func(*http.Request) (string, error) { return "ada", nil }))
+		paths.Handle("/edge", running.Edges(func(r *http.Request) (string, error) { return r.URL.Query().Get("principal"), nil }))
+		paths.HandleFunc("POST /revoke", func(w http.ResponseWriter, r *http.Request) {
+			if err := running.Revoke(r.Context(), r.URL.Query().Get("principal")); err != nil {
+				http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			}
+		})
 	}})
 }

@@ -57,6 +57,10 @@ type Site interface {
 	Phone(ctx context.Context) (*edge.Node, error)
 	// OnDevice opens the store of a device for the time of f.
 	OnDevice(ctx context.Context, name string, online bool, f func(*edge.Node) error) error
+	// Ticket returns what tells a principal's present ticket for peers from all its others.
+	Ticket(ctx context.Context, principal string) (string, error)
+	// Revoke calls that method of a silo.
+	Revoke(ctx context.Context, principal string) error
 	// Claim notes that an idempotency key was given to some work. No other work may ever get it.
 	Claim(key, work string)
 }

@@ -26,6 +26,7 @@ var (
 	_ Order    = orderRef{}
 	_ Report   = reportRef{}
 	_ Auditor  = auditorRef{}
+	_ Usher    = usherRef{}
 	_ Worker   = workerRef{}
 	_ Notebook = notebookRef{}
 	_ Profile  = profileRef{}
@@ -41,6 +42,7 @@ var (
 	_ Order    = (*order)(nil)
 	_ Report   = (*report)(nil)
 	_ Auditor  = (*auditor)(nil)
+	_ Usher    = (*usher)(nil)
 	_ Worker   = (*worker)(nil)
 	_ Notebook = (*notebook)(nil)
 	_ Profile  = (*profile)(nil)
@@ -345,6 +347,58 @@ var methodAuditorRounds = wire.Method[struct{}, []int64]{
 // AuditorMethods is for the generated code of packages that implement Auditor.
 func AuditorMethods() []wire.Handler {
 	return []wire.Handler{&methodAuditorRounds}
+}
+
+// GetUsher returns the Usher of that key; it makes no call.
+func GetUsher(c grains.Caller, key string) Usher {
+	return usherRef{wire.NewRef(c, "shop.Usher", key)}
+}
+
+type usherRef struct{ wire.Ref }
+
+var interfaceUsher = wire.Interface{Kind: "shop.Usher", Fingerprint: 0x987bee19bcb9aad8, Lineage: 0x987bee19bcb9aad8}
+
+var refUsher = wire.RefType[Usher]{
+	Kind: "shop.Usher",
+	Make: func(r wire.Ref) Usher { return usherRef{r} },
+}
+
+// ParseUsher is the opposite of what a reference prints as: "shop.Usher/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseUsher(c grains.Caller, text string) (Usher, error) { return refUsher.Parse(c, text) }
+
+// UsherRefType is for the generated code of packages that pass references to Usher on.
+func UsherRefType() *wire.RefType[Usher] { return &refUsher }
+
+func (r usherRef) Caller(ctx context.Context) (string, error) {
+	return wire.Call(ctx, r.Ref, &methodUsherCaller, struct{}{})
+}
+
+func (r usherRef) Rounds(ctx context.Context) ([]int64, error) {
+	return wire.Call(ctx, r.Ref, &methodUsherRounds, struct{}{})
+}
+
+var methodUsherCaller = wire.Method[struct{}, string]{
+	Number: 1, Name: "Caller", Of: &interfaceUsher,
+	Args: wire.EmptyCodec, Result: codecString,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) (string, error) {
+		return impl.(Usher).Caller(ctx)
+	},
+}
+
+var methodUsherRounds = wire.Method[struct{}, []int64]{
+	Number: 2, Name: "Rounds", Of: &interfaceUsher,
+	Args: wire.EmptyCodec, Result: codecSliceOfInt64,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) ([]int64, error) {
+		return impl.(Usher).Rounds(ctx)
+	},
+}
+
+// UsherMethods is for the generated code of packages that implement Usher.
+func UsherMethods() []wire.Handler {
+	return []wire.Handler{&methodUsherCaller, &methodUsherRounds}
 }
 
 // GetWorker returns the Worker of that key; it makes no call.
@@ -1302,6 +1356,11 @@ func (g *auditor) Key() string {
 }
 
 // Key is the key of the grain.
+func (g *usher) Key() string {
+	return g.GrainID().Key()
+}
+
+// Key is the key of the grain.
 func (g *worker) Key() string {
 	return g.GrainID().Key()
 }
@@ -1466,6 +1525,10 @@ func Grains() []grains.Kind {
 			wire.Keep(at, 1, "heard", &impl.heard, &impl.heard.Value, codecHeard)
 			return impl
 		}, &methodAuditorRounds),
+		wire.NewKind("shop.Usher", wire.KindOptions{}, func(at *wire.Grain) *usher {
+			impl := new(usher)
+			return impl
+		}, &methodUsherCaller, &methodUsherRounds),
 		stream.Subscribed(
 			wire.NewKind("shop.Worker", wire.KindOptions{}, func(at *wire.Grain) *worker {
 				impl := new(worker)
@@ -1541,6 +1604,8 @@ func Shared() []grains.Kind {
 			variable.SetKindBy(List, codecInt64).WithCode(0xa68d7e8893ca16b5),
 			variable.CounterKindBy(Steps).WithCode(0x83044882ff353315),
 			variable.SetKindBy(Secrets, codecInt64).WithCode(0xa68d7e8893ca16b5),
+			variable.SetKindBy(Visits, codecInt64).WithCode(0xa68d7e8893ca16b5),
+			variable.SetKindBy(Reviews, codecInt64).WithCode(0xa68d7e8893ca16b5),
 			variable.OfKindBy(Cards, crdt.CodecOf(DecodeCard)).WithCode(0x8e524b0609fd5828),
 			variable.OfKindBy(Launched, crdt.CodecOf(crdt.DecodeGFlag)).WithCode(0x6b3a98e9548e93ea),
 			variable.OfKindBy(Laps, crdt.CodecOf(crdt.DecodeLexCounter)).WithCode(0x9c29aaebdaeba84a),
@@ -1613,6 +1678,10 @@ func grainSchema() *wire.Schema {
 				{Is: "grains.State", Number: 1, Name: "heard", Types: []string{"Heard"}},
 				{Is: "method", Number: 1, Name: "Rounds"},
 			}},
+			{Name: "shop.Usher", Is: "grain", Key: "string", Parts: []wire.PartSchema{
+				{Is: "method", Number: 1, Name: "Caller"},
+				{Is: "method", Number: 2, Name: "Rounds"},
+			}},
 			{Name: "shop.Worker", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "grains.State", Number: 1, Name: "job", Types: []string{"Job"}},
 				{Is: "method", Number: 1, Name: "Plan"},
@@ -1677,6 +1746,8 @@ func grainSchema() *wire.Schema {
 			{Name: "list", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
 			{Name: "steps", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}},
 			{Name: "secrets", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
+			{Name: "own-visits", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
+			{Name: "own-reviews", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
 			{Name: "cards", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[*Card]"}}}},
 			{Name: "launched", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[crdt.GFlag]"}}}},
 			{Name: "laps", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[crdt.LexCounter]"}}}},

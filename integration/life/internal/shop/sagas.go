@@ -34,7 +34,7 @@ func reserve(ctx context.Context, c grains.Caller, p *Purchase) error {
 }
 
 func release(ctx context.Context, c grains.Caller, p *Purchase) error {
-	return book(c, "end", p.Key).Note(ctx, -p.Round, "")
+	return book(c, "end", p.Key).Note(ctx, ofClient(ctx, -p.Round), "")
 }
 
 func pay(ctx context.Context, c grains.Caller, p *Purchase) error {
@@ -52,7 +52,7 @@ func approve(_ context.Context, _ grains.Caller, _ *Purchase, yes bool) error {
 }
 
 func ship(ctx context.Context, c grains.Caller, p *Purchase) error {
-	return book(c, "end", p.Key).Note(ctx, p.Round, "")
+	return book(c, "end", p.Key).Note(ctx, ofClient(ctx, p.Round), "")
 }
 
 // buy starts a run, which then waits, and lets that of the round before end. Every other run is compensated.

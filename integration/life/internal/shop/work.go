@@ -30,7 +30,7 @@ type till struct {
 }
 
 func (t *till) Charge(ctx context.Context, work string, round int64, _ []byte) error {
-	return book(t, work, t.Key()).Note(ctx, ofTenant(ctx, round), grains.CallKey(ctx))
+	return book(t, work, t.Key()).Note(ctx, ofClient(ctx, ofTenant(ctx, round)), grains.CallKey(ctx))
 }
 
 func (t *till) Order(ctx context.Context, round int64) error {
@@ -52,7 +52,7 @@ func (t *till) Deliver(ctx context.Context, round int64) error {
 	if last == round {
 		return ErrShut
 	}
-	return book(t, "delivery", t.Key()).Note(ctx, round, grains.CallKey(ctx))
+	return book(t, "delivery", t.Key()).Note(ctx, ofClient(ctx, round), grains.CallKey(ctx))
 }
 
 func calls() []probe.Feature {
@@ -77,6 +77,7 @@ func calls() []probe.Feature {
 			}
 			u.Key += " later"
 			made, err := noted("delivery")(ctx, u)
+			made = slices.DeleteFunc(made, func(round int64) bool { return round == 0 })
 			return probe.One(len(made)+len(calls), err)
 		},
 		Stop: func(ctx context.Context, u probe.Use) error {
