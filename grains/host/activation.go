@@ -36,7 +36,8 @@ type activation struct {
 	used      time.Duration // when a turn ended last, by the host's clock
 	keep      time.Duration // until when it is not collected, as well
 	phase     phase
-	outwaited bool // since it refuses calls, a block has waited until younger ones here are gone
+	moving    bool // it refuses calls only because the grain leaves this silo
+	outwaited bool // it ends for another reason, and a block has waited until younger ones here are gone
 	dropped   bool // it is not this silo's any more, and not told of its end
 
 	tag uint32 // guarded by its shard; here it takes no room
@@ -46,13 +47,14 @@ type activation struct {
 type work struct {
 	turnstile commit.Turnstile
 	waiting   map[commit.CallID]*waiter
-	inside    []commit.CallID // have the turn; what came back inside of a call comes after it
-	turns     []*turn         // all that have begun and are not over, those that were given up for a while too
-	changed   chan struct{}   // closed at the next change of inside, or of a turn's waits; nil while nobody waits for one
-	yielded   int             // turns that were given up for a while
-	streams   *wire.Streams   // nil while there are none
-	deputy    *deputy         // nil unless it may know more of the reminders
-	barred    []commit.ID     // the last blocks that must not use a deputy
+	inside    []commit.CallID  // have the turn; what came back inside of a call comes after it
+	turns     []*turn          // all that have begun and are not over, those that were given up for a while too
+	changed   chan struct{}    // closed at the next change of inside, or of a turn's waits; nil while nobody waits for one
+	yielded   int              // turns that were given up for a while
+	streams   *wire.Streams    // nil while there are none
+	deputy    *deputy          // nil unless it may know more of the reminders
+	barred    []commit.ID      // the last blocks that must not use a deputy
+	youngest  commit.Timestamp // of the blocks that turns have opened here
 }
 
 // spare is work that nobody has, as good as new.
@@ -76,7 +78,7 @@ func (a *activation) wake() {
 // rest unlocks mu.
 func (a *activation) rest() {
 	if w := a.work; len(w.turns) == 0 && w.turnstile.Blank() && len(w.waiting) == 0 && w.changed == nil && w.yielded == 0 && w.deputy == nil && (w.streams == nil || w.streams.Empty()) {
-		a.work, w.streams, w.barred = nil, nil, nil
+		a.work, w.streams, w.barred, w.youngest = nil, nil, nil, commit.Timestamp{}
 		_ = w.turnstile.Warm() // another activation may have its first turn behind it
 		spare.Put(w)
 	} else if len(w.waiting) == 0 && w.turnstile.Shrink() { // a grain that blocks have visited keeps its work
@@ -293,8 +295,8 @@ func (a *activation) perform(t *turn, r *running, inside bool) (verdict, error) 
 	return ran, err
 }
 
-// enter waits until the call has the turn, and says whether it is a part of another one. A call that would
-// wait where no turn may start is refused at once.
+// enter waits until the call has the turn, and says whether it is a part of another one, or may run like one. A call that
+// would wait where no turn may start is refused at once.
 func (a *activation) enter(ctx context.Context, t *turn, back back, r *running) (inside bool, err error) {
 	var by commit.Holder
 	if t.in != nil {
@@ -329,11 +331,12 @@ func (a *activation) enter(ctx context.Context, t *turn, back back, r *running) 
 			return false, a.tooMany(r)
 		}
 	}
-	if a.phase != serving && !inside {
+	ahead := !inside && a.goesAhead(by)
+	if a.phase != serving && !inside && !ahead {
 		var wounds []commit.Attempt
 		if !a.host.faults.endInPeace {
 			younger, out := a.turnstile.Outwait(by)
-			a.outwaited = a.outwaited || younger
+			a.outwaited = a.outwaited || younger && !a.moving
 			wounds = a.signal(out)
 		}
 		a.rest()
@@ -346,6 +349,10 @@ func (a *activation) enter(ctx context.Context, t *turn, back back, r *running) 
 		a.has(t, share, inside && back.within != 0)
 	} else {
 		w.back = inside
+		if ahead {
+			a.yielded++ // the activation does not end before the call has had its turn
+			defer a.waited()
+		}
 	}
 	a.rest()
 	a.act(wounds)
@@ -353,7 +360,7 @@ func (a *activation) enter(ctx context.Context, t *turn, back back, r *running) 
 		r.admitted()
 	}
 	if granted {
-		return inside, nil
+		return inside || ahead, nil
 	}
 	if r.hurried {
 		var stop context.CancelCauseFunc
@@ -368,7 +375,7 @@ func (a *activation) enter(ctx context.Context, t *turn, back back, r *running) 
 		a.turns = append(a.turns, t)
 		a.has(t, share, inside && back.within != 0)
 		a.rest()
-		return inside, nil
+		return inside || ahead, nil
 	}
 	if err == context.Canceled && context.Cause(ctx) == errOccupied {
 		return false, errOccupied
@@ -383,6 +390,21 @@ func (a *activation) enter(ctx context.Context, t *turn, back back, r *running) 
 		return false, errEnded
 	}
 	return false, a.tooLate(t, r)
+}
+
+// goesAhead says whether a block's call is let in although the grain moves; a.mu is held. A younger block that was opened
+// here keeps the activation from ending, and may need what the older one holds. It cannot run again elsewhere, because its
+// method has begun. So both end here, the older first. New blocks are younger, and do not delay the move.
+func (a *activation) goesAhead(by commit.Holder) bool {
+	return a.moving && a.phase.hasTurns() && !by.IsPlain() && by.Timestamp.Older(a.youngest) && !a.host.faults.endInPeace
+}
+
+// waited says that a call that goes ahead waits no longer.
+func (a *activation) waited() {
+	a.wake()
+	defer a.rest()
+	a.yielded--
+	a.settle()
 }
 
 // tooLate refuses a call whose attempt is over, as was heard here before it: no other try of the call may run.

@@ -348,8 +348,7 @@ func TestABlockIsWoundedAsItOpens(t *testing.T) {
 	require.Error(t, meet(time.Second, true), "nothing notices that a wound found nobody")
 }
 
-// A block waits for an activation that ends, in which a younger one waits for what it holds: that one is
-// wounded.
+// A block calls a grain that moves, in which a younger one waits for what it holds. That one is wounded, and tries again.
 func TestABlockThatKeepsAnActivationFromEnding(t *testing.T) {
 	t.Parallel()
 	meet := func(bound time.Duration, remote bool, faults ...host.Fault) (older, younger error) {
@@ -390,9 +389,7 @@ func TestABlockThatKeepsAnActivationFromEnding(t *testing.T) {
 	for _, remote := range []bool{false, true} {
 		older, younger := meet(20*time.Second, remote)
 		require.NoError(t, older)
-		if younger != nil {
-			require.ErrorIs(t, younger, txn.ErrAborted)
-		}
+		require.NoError(t, younger)
 		older, _ = meet(time.Second, remote, host.EndInPeace)
 		require.Error(t, older, "nothing notices that the two wait for each other")
 	}
@@ -443,9 +440,7 @@ func TestAYieldedTurnThatKeepsAnActivationFromEnding(t *testing.T) {
 	})
 	calls.Wait()
 	require.NoError(t, older)
-	if younger != nil {
-		require.ErrorIs(t, younger, txn.ErrAborted)
-	}
+	require.NoError(t, younger)
 }
 
 // A call of an attempt that is over where it arrives is answered as aborted, and not made again.

@@ -116,6 +116,7 @@ func (a *activation) bind(grain *wire.Grain) []wire.Saved {
 // end refuses all calls that wait and all that come; the turns that run, or were given up for a while, go
 // on. a.mu is held; the wounds are to be acted on without it.
 func (a *activation) end() (wounds []commit.Attempt) {
+	a.moving = false
 	if a.phase == serving {
 		a.phase.to(refusing)
 		if a.parting != nil {
@@ -153,9 +154,10 @@ func (a *activation) settle() {
 
 // ending is how an activation ends.
 type ending struct {
-	why string
-	to  view.SiloID     // takes over what the grain remembers; "": nobody
-	in  context.Context // bounds that
+	why   string
+	moves bool            // the grain leaves this silo, and nothing is wrong with its activation
+	to    view.SiloID     // takes over what the grain remembers; "": nobody
+	in    context.Context // bounds that
 }
 
 // stop ends the activation: what waits is refused, so that its callers go elsewhere; what runs ends; the
@@ -163,7 +165,9 @@ type ending struct {
 // first, or is OnDeactivate's. One call stops it; others only wait.
 func (a *activation) stop(ctx context.Context, e ending) error {
 	a.wake()
+	moving := e.moves && (a.phase == serving || a.moving)
 	wounds := a.end()
+	a.moving = moving
 	first, streams := a.claim(), a.streams
 	var over <-chan struct{} // nil for an idle activation, of which millions may end
 	if !first {

@@ -288,6 +288,9 @@ func (t *turn) Open(b *link.Branch) {
 		a.host.presence.expect(b.Holder.Attempt, b.Coordinator)
 	}
 	a.wake()
+	if a.youngest.Older(b.Holder.Timestamp) {
+		a.youngest = b.Holder.Timestamp
+	}
 	signals := a.signal(a.turnstile.OpenBlock(t.call, holder(b, true)))
 	a.rest()
 	if late != nil {
