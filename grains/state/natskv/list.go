@@ -27,7 +27,7 @@ func (p provider) list(ctx context.Context, kind string, each func(state.Entry) 
 		entry, ok := entryOf(kind, e.Key())
 		return !ok || each(entry)
 	}
-	mark, err := p.kv.Put(ctx, part(kind)+listMark, nil)
+	mark, err := p.mark(ctx, kind)
 	if err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func (p provider) list(ctx context.Context, kind string, each func(state.Entry) 
 		}
 	}
 	last, gap := mark, false
-	if mark, err = p.kv.Put(ctx, part(kind)+listMark, nil); err != nil {
+	if mark, err = p.mark(ctx, kind); err != nil {
 		return err
 	}
 	for e, err := range p.watch(ctx, ">", last+1) {
@@ -53,12 +53,23 @@ func (p provider) list(ctx context.Context, kind string, each func(state.Entry) 
 		if !gap {
 			break
 		}
-		if mark, err = p.kv.Put(ctx, part(kind)+listMark, nil); err != nil {
+		if mark, err = p.mark(ctx, kind); err != nil {
 			return err
 		}
 		gap = false
 	}
 	return nil
+}
+
+// mark writes a mark of a list, and returns its revision. One that is written twice only leaves a gap.
+func (p provider) mark(ctx context.Context, kind string) (revision uint64, err error) {
+	q, end := newRequests(ctx)
+	defer end()
+	err = q.send(func(ctx context.Context) (err error) {
+		revision, err = p.kv.Put(ctx, part(kind)+listMark, nil)
+		return err
+	})
+	return revision, err
 }
 
 // watch yields the entries of some keys from a revision on, without their values. It ends only with an error.

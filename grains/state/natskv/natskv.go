@@ -12,12 +12,16 @@
 // The kind and the key of a grain may have about 2,800 bytes together; see [Config.MaxControlLine]. A grain with a longer name
 // fails with grains.ErrTooLarge, unless the bucket has it already.
 //
+// Loads and saves wait while the bucket has no leader, and send again what gets no answer: until their context ends, or for 30
+// seconds if it has no deadline.
+//
 // A save is as durable as the server makes it. By default NATS acknowledges before its disk has the message: set
 // sync_interval to always in the jetstream section of its configuration. Its max_payload must be larger than
 // silo.Config.MaxMessage; its default is a mebibyte, as that of MaxMessage is.
 package natskv
 
 import (
+	"bytes"
 	"context"
 	"encoding/base64"
 	"encoding/binary"
@@ -76,8 +80,12 @@ func key(by state.Owner, f state.Field) string {
 func part(name string) string { return "k" + base64.RawURLEncoding.EncodeToString([]byte(name)) }
 
 // get returns a record and its revision, 0 where there is none.
-func (p provider) get(ctx context.Context, key string) (r record, revision uint64, err error) {
-	e, err := p.kv.Get(ctx, key)
+func (p provider) get(q *requests, key string) (r record, revision uint64, err error) {
+	var e jetstream.KeyValueEntry
+	err = q.send(func(ctx context.Context) (err error) {
+		e, err = p.kv.Get(ctx, key)
+		return err
+	})
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
 		return r, 0, nil
 	}
@@ -88,13 +96,18 @@ func (p provider) get(ctx context.Context, key string) (r record, revision uint6
 	return r, e.Revision(), err
 }
 
-// put writes a record if it has that revision. It returns false where it has another.
-func (p provider) put(ctx context.Context, key string, r record, revision uint64) (next uint64, ok bool, err error) {
-	if revision == 0 { // an operator may have deleted the key, which leaves a marker with a revision
-		next, err = p.kv.Create(ctx, key, r.encode())
-	} else {
-		next, err = p.kv.Update(ctx, key, r.encode(), revision)
-	}
+// put writes a record if it has that revision. It returns false where it has another. Of all requests that name one revision,
+// at most one has an effect.
+func (p provider) put(q *requests, key string, r record, revision uint64) (next uint64, ok bool, err error) {
+	err = q.send(func(ctx context.Context) (err error) {
+		if revision == 0 { // an operator may have deleted the key, which leaves a marker with a revision
+			next, err = p.kv.Create(ctx, key, r.encode())
+		} else {
+			next, err = p.kv.Update(ctx, key, r.encode(), revision)
+		}
+		q.unsure = q.unsure || passes(err) && !unheard(err)
+		return err
+	})
 	if api, ok := errors.AsType[*jetstream.APIError](err); ok &&
 		(api.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequence || api.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequenceConstant) {
 		return 0, false, nil
@@ -104,11 +117,13 @@ func (p provider) put(ctx context.Context, key string, r record, revision uint64
 
 // load is state.Provider.Load.
 func (p provider) load(ctx context.Context, by state.Owner, fields []state.Field) ([]state.Record, error) {
+	q, end := newRequests(ctx)
+	defer end()
 	all := make([]state.Record, len(fields))
 	for i, f := range fields {
 		at := key(by, f)
 		for tries := 0; ; tries++ {
-			r, revision, err := p.get(ctx, at)
+			r, revision, err := p.get(q, at)
 			if err != nil {
 				return nil, fmt.Errorf("natskv: %w", err)
 			}
@@ -116,7 +131,7 @@ func (p provider) load(ctx context.Context, by state.Owner, fields []state.Field
 				return nil, fenced(r, by)
 			}
 			r.token = by.Token
-			next, ok, err := p.put(ctx, at, r, revision)
+			next, ok, err := p.put(q, at, r, revision)
 			if err != nil {
 				return nil, fmt.Errorf("natskv: %w", err)
 			}
@@ -126,7 +141,7 @@ func (p provider) load(ctx context.Context, by state.Owner, fields []state.Field
 				}
 				break
 			}
-			if err := pause(ctx, tries); err != nil {
+			if err := pause(q.ctx, tries); err != nil {
 				return nil, err
 			}
 		}
@@ -137,6 +152,8 @@ func (p provider) load(ctx context.Context, by state.Owner, fields []state.Field
 // staleReads is how often a save that was refused asks again, within 0.2 seconds, while it reads no later revision than it
 // knows. A replica may be behind. But the key may also have been purged, or the bucket restored.
 const staleReads = 20
+
+var errOverwritten = errors.New("natskv: a save got no answer, and somebody else has changed the record since")
 
 // save is state.Provider.Save.
 func (p provider) save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
@@ -150,30 +167,41 @@ func (p provider) save(ctx context.Context, by state.Owner, f state.Field, r sta
 			return "", fenced(record{token: token}, by)
 		}
 	}
+	q, end := newRequests(ctx)
+	defer end()
+	saved := func(revision uint64) (string, error) {
+		if r.Value == nil {
+			return "", nil
+		}
+		return version(revision, by), nil
+	}
 	for tries := 0; ; tries++ {
 		if known == 0 || tries > 0 {
-			now, revision, err := p.get(ctx, at)
+			now, revision, err := p.get(q, at)
 			switch {
 			case err != nil:
 				return "", fmt.Errorf("natskv: %w", err)
 			case now.token > by.Token:
 				return "", fenced(now, by)
+			case q.unsure && revision > known && bytes.Equal(now.encode(), record{by.Token, r.Value}.encode()):
+				return saved(revision) // only the answer was lost
 			case r.Version == "" && now.value == nil:
 				known = revision
+			case q.unsure && revision > known:
+				return "", errOverwritten
+			case q.unsure: // the replica is behind, or the first request is still on its way
 			case r.Version == "" || revision > known || tries > staleReads:
 				return "", state.ErrChanged
 			}
 		}
-		next, ok, err := p.put(ctx, at, record{by.Token, r.Value}, known)
+		next, ok, err := p.put(q, at, record{by.Token, r.Value}, known)
 		switch {
 		case err != nil:
 			return "", fmt.Errorf("natskv: %w", err)
-		case ok && r.Value == nil:
-			return "", nil
 		case ok:
-			return version(next, by), nil
+			return saved(next)
 		}
-		if err := pause(ctx, tries); err != nil { // and look again: what was read may have been old
+		if err := pause(q.ctx, tries); err != nil { // and look again: what was read may have been old
 			return "", err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"sync"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -57,23 +58,45 @@ func (p states) List(ctx context.Context, kind string) iter.Seq2[state.Entry, er
 	}
 }
 
-// provider waits until the silo's server serves.
+// provider waits until the silo's server serves, and the servers have the bucket.
 func (p states) provider(ctx context.Context) (state.Lister, error) {
 	s := p.newest.Load()
 	if s == nil {
 		return nil, errNoServer
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*answerWithin)
-	defer cancel()
-	if _, err := s.log(ctx); err != nil {
-		return nil, err
+	if _, bounded := ctx.Deadline(); !bounded {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, 3*answerWithin)
+		defer cancel()
 	}
-	kv, err := s.bucket.open(ctx, s)
-	if err != nil {
-		return nil, s.explain(fmt.Errorf("natsserver: open the bucket %q: %w", bucketName, err))
+	var cause error
+	for wait := openWithin; ; {
+		if _, err := s.log(ctx); err != nil {
+			return nil, err
+		}
+		try, cancel := context.WithTimeout(ctx, wait)
+		kv, err := s.bucket.open(try, s)
+		if try.Err() != nil {
+			wait += openWithin / 2
+		}
+		if cancel(); err == nil {
+			return kv, nil
+		}
+		if cause == nil || ctx.Err() == nil { // that the time is over says less than the error before
+			cause = err
+		}
+		select {
+		case <-time.After(2 * lookEvery):
+		case <-s.life.Done():
+			return nil, fmt.Errorf("natsserver: open the bucket %q: the silo stops: %w", bucketName, cause)
+		case <-ctx.Done():
+			return nil, s.explain(fmt.Errorf("natsserver: open the bucket %q (%w): %w", bucketName, cause, ctx.Err()))
+		}
 	}
-	return kv, nil
 }
+
+// openWithin is how long the first try to open the bucket takes at most. Servers without a leader do not answer.
+const openWithin = time.Second
 
 // bucket is a silo's connection to the bucket. It is made at the first use, and again if it has closed for good. It follows
 // the silo from server to server.

@@ -3,8 +3,12 @@ package natsserver_test
 import (
 	"context"
 	"log/slog"
+	"slices"
+	"sync"
 	"testing"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/grains/state"
@@ -35,6 +39,38 @@ func TestStatesOutliveTheirConnection(t *testing.T) {
 	server.CloseBucket()
 	_, err = server.States().Save(t.Context(), by, f, state.Record{Version: version, Value: []byte("second")})
 	require.NoError(t, err)
+}
+
+// Grains load and save while the servers elect their first leaders, and while they replace one.
+func TestStatesWaitForALeader(t *testing.T) {
+	t.Parallel()
+	c := newCluster()
+	all := []*silo{c.join(t, "a"), c.join(t, "b"), c.join(t, "d")}
+	c.start(t, all...)
+	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
+	defer cancel()
+	count := func(silos []*silo, has string) {
+		var calls sync.WaitGroup
+		for _, s := range silos {
+			calls.Go(func() {
+				by, f := state.Owner{Grain: statetest.ID(s.name), Token: 1}, state.Field{Number: 1}
+				found, err := s.server.States().Load(ctx, by, []state.Field{f})
+				if assert.NoError(t, err) && assert.Equal(t, has, string(found[0].Value)) {
+					_, err = s.server.States().Save(ctx, by, f, state.Record{Version: found[0].Version, Value: []byte(has + "i")})
+					assert.NoError(t, err)
+				}
+			})
+		}
+		calls.Wait()
+	}
+	count(all, "")
+	leader := -1
+	require.Eventually(t, func() bool {
+		leader = slices.IndexFunc(all, func(s *silo) bool { return s.server.LeadsWholeBucket(3) })
+		return leader >= 0
+	}, time.Minute, 50*time.Millisecond)
+	all[leader].stop(t)
+	count(slices.Delete(all, leader, leader+1), "i")
 }
 
 func TestStatesWithoutAServer(t *testing.T) {
