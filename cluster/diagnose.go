@@ -72,7 +72,7 @@ func (r *Report) wrongWith(s *SiloReport) string {
 	}
 	unreached := s.Suspect != nil && others > 0 && s.Suspect.Votes >= others
 	switch {
-	case !s.missed():
+	case !s.missed() && !s.spared():
 		return ""
 	case s.State != stateUp && s.Silent == "":
 		return fmt.Sprintf("silo %s answers, but it is %s in version %d of the membership. If this lasts, see its log, and whether the other silos reach both of its ports", s.Addr, s.State, r.View)

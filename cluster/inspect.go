@@ -38,8 +38,8 @@ type Report struct {
 	// Problems says what keeps the cluster from being healthy, one sentence each. It is empty if the cluster is
 	// healthy.
 	Problems []string `json:"problems"`
-	// Warnings says what will become a problem if nobody does anything: a disk that fills. It also says what the report lacks,
-	// and has a sentence for each of the Troubles.
+	// Warnings says what will become a problem if nobody does anything: a disk that fills, or a dead silo whose vote is not
+	// missed. It also says what the report lacks, and has a sentence for each of the Troubles.
 	Warnings []string `json:"warnings,omitempty"`
 	// Troubles is the background work that fails, the oldest first. Silos of older releases report none.
 	Troubles []Trouble `json:"troubles,omitempty"`
@@ -431,16 +431,20 @@ func (in *inspection) suspects() map[view.SiloID]*Suspicion {
 // The states of silos that serve and of those that have ended.
 var stateUp, stateDead = view.Active.String(), view.Dead.String()
 
-// missed says that a silo is one that should be there: who has ended and has no vote is not expected back.
+// missed says that a silo is one that should be there: who has ended and has no vote may have been scaled away.
 func (s *SiloReport) missed() bool {
 	return s.Log == LogVoter || s.State != stateDead && s.State != stateAbsent
 }
+
+// spared says that a silo is down and has no vote, and that its store is still a member.
+func (s *SiloReport) spared() bool { return !s.missed() && s.Log != LogNone && s.Silent != "" }
 
 // judge finds the leader, and what is wrong.
 func (r *Report) judge() {
 	wrong := func(format string, args ...any) { r.Problems = append(r.Problems, fmt.Sprintf(format, args...)) }
 	up, voters, leaders := 0, 0, 0
 	var ledgerTerm uint64
+	lacksVoter := slices.ContainsFunc(r.Silos, func(s SiloReport) bool { return s.Log == LogVoter && s.Silent != "" })
 	for _, s := range r.Silos {
 		if s.Log == LogVoter {
 			voters++
@@ -457,8 +461,12 @@ func (r *Report) judge() {
 		if s.LeadsLedger && s.LedgerTerm >= ledgerTerm {
 			r.LedgerLeader, ledgerTerm = s.Addr, s.LedgerTerm
 		}
-		if problem := r.wrongWith(&s); problem != "" {
-			r.Problems = append(r.Problems, problem)
+		switch says := r.wrongWith(&s); {
+		case says == "":
+		case s.spared() && !lacksVoter: // the others have all votes, as after scaling down
+			r.Warnings = append(r.Warnings, says)
+		default:
+			r.Problems = append(r.Problems, says)
 		}
 	}
 	if 2*up <= voters {
@@ -471,7 +479,7 @@ func (r *Report) judge() {
 		wrong("%d silos claim to lead the membership log: all except %s are cut off, or have not heard yet that they were replaced", leaders, r.Leader)
 	}
 	problems, warnings := r.wrongMachines()
-	r.Problems, r.Warnings = append(r.Problems, problems...), warnings
+	r.Problems, r.Warnings = append(r.Problems, problems...), append(r.Warnings, warnings...)
 	for _, s := range r.Silos {
 		if s.OlderBuild {
 			r.Warnings = append(r.Warnings, fmt.Sprintf("silo %s has an older build (%s), which does not report its variables and operators", s.Addr, s.Version))

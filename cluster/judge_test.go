@@ -44,6 +44,8 @@ func TestProblems(t *testing.T) {
 			[]string{"silo b is dead: refused. Start it, or remove it for good: siloctl remove b", "1 of 2 voting silos answer. Nothing can be decided without a majority: start the others"}},
 		"ended, and without a vote": {[]SiloReport{with("a", leads), with("b", func(s *SiloReport) { down(s); s.Log = LogNonVoter }),
 			with("c", func(s *SiloReport) { down(s); s.State, s.Log = stateAbsent, LogNonVoter })}, nil},
+		"two are down, and one of them votes": {[]SiloReport{with("a", leads), fine("b"), with("c", down), with("d", func(s *SiloReport) { down(s); s.Log = LogNonVoter })},
+			[]string{"silo c is dead: refused. Start it, or remove it for good: siloctl remove c", "silo d is dead: refused. Start it, or remove it for good: siloctl remove d"}},
 		"never came, and votes": {[]SiloReport{with("a", leads), fine("b"), with("c", func(s *SiloReport) { down(s); s.State = stateAbsent })},
 			[]string{"silo c is absent: refused. Start it, or remove it for good: siloctl remove c"}},
 		"no leader, and one is down": {[]SiloReport{fine("a"), fine("b"), with("c", down)},
@@ -57,6 +59,15 @@ func TestProblems(t *testing.T) {
 		require.Equal(t, c.want, r.Problems, name)
 		require.Equal(t, len(c.want) == 0, r.Healthy(), name)
 	}
+}
+
+func TestADeadSiloWithoutAVoteIsNamed(t *testing.T) {
+	t.Parallel()
+	r := &Report{View: 5, Silos: []SiloReport{fine("a"), {ID: "b", Addr: "b", State: stateDead, Log: LogNonVoter, Silent: "refused"}}}
+	r.Silos[0].Leads = true
+	r.judge()
+	require.True(t, r.Healthy())
+	require.Equal(t, []string{"silo b is dead: refused. Start it, or remove it for good: siloctl remove b"}, r.Warnings)
 }
 
 // Silos of another cluster, and others than a view says, are not taken for members, and rubbish is no report.
