@@ -68,6 +68,18 @@ func (m *Machine) acknowledge(v *variable, left []*entry, receipts []Receipt) {
 	m.trimAcknowledged(m.config.MaxAcknowledged)
 }
 
+// predate has the batches that were acknowledged after a time count as acknowledged then.
+func (m *Machine) predate(at int64) {
+	for i := range m.kept.batches {
+		b := &m.kept.batches[i]
+		if all, _ := decodeBatch(b.value); all[0].answeredAt > at { // it was checked when it was loaded
+			value := wire.AppendInt(slices.Clip(b.value), 3, at) // the last field of a number counts
+			m.kept.bytes, b.value = m.kept.bytes+len(value)-len(b.value), value
+			m.store(placeKey(acknowledgedPrefix, b.number), value)
+		}
+	}
+}
+
 // firstDot returns the ledger's dot that the first of a change has become; 0 if it has none, or the receipts do not tell.
 func (e *entry) firstDot(receipts []Receipt) (dot uint64) {
 	if r := find(receipts, e.Opening.Name); r != nil && e.Last > e.After {

@@ -1,6 +1,10 @@
 package device
 
-import "time"
+import (
+	"time"
+
+	"github.com/martinelli-go/martinelli/crdt"
+)
 
 // The machine adds an offset to the device's clock. It measures the offset when a session begins, and checks it when the clock
 // has jumped, and every few minutes. Without a silo it goes by Config.Steady.
@@ -18,6 +22,8 @@ type clock struct {
 	lead   int64 // of that over Config.Steady
 	jumped int64 // the last jump forward that was taken for sleep
 	unsure int64 // all the time since the last contact that Config.Steady has not counted
+
+	wasAhead bool // a jump forward was taken back since the last contact
 }
 
 // timing is a part of a link.
@@ -56,6 +62,7 @@ func (m *Machine) readClock() int64 {
 // jump follows a jump of the clock. One forward may be sleep, which Config.Steady does not count. So only a silo can tell,
 // unless the jump just makes up for the offset.
 func (m *Machine) jump(by int64) {
+	offset := m.meta.offset
 	switch {
 	case abs(by+m.clock.jumped) < sameJump:
 		m.clock.jumped, m.clock.unsure = 0, max(0, m.clock.unsure+by)
@@ -68,6 +75,7 @@ func (m *Machine) jump(by int64) {
 	default:
 		m.clock.jumped, m.clock.unsure = by, m.clock.unsure+by
 	}
+	m.clock.wasAhead = m.clock.wasAhead || offset-m.meta.offset-by > int64(crdt.DefaultMaxDrift)
 	if m.silo != nil {
 		m.silo.timing.jumped = true
 	}
@@ -107,8 +115,16 @@ func (m *Machine) checkClock() {
 func (m *Machine) told(silo int64) {
 	now, t := m.readClock(), &m.silo.timing
 	if t.asking && !t.jumped {
-		m.meta.contact, m.clock.jumped, m.clock.unsure = silo, 0, 0
-		m.setOffset(max(silo-now, min(m.meta.offset, silo-t.asked)))
+		m.setClock(silo, max(silo-now, min(m.meta.offset, silo-t.asked)))
 	}
 	t.asking = false
+}
+
+// setClock takes the offset that was measured at a contact with a silo.
+func (m *Machine) setClock(contact, offset int64) {
+	if m.clock.wasAhead || m.meta.offset-offset > int64(crdt.DefaultMaxDrift) {
+		m.doubtDates(m.meta.contact)
+	}
+	m.meta.contact, m.clock.jumped, m.clock.unsure, m.clock.wasAhead = contact, 0, 0, false
+	m.setOffset(offset)
 }

@@ -177,6 +177,34 @@ func (m *Machine) noteAhead(e *entry) {
 	}
 }
 
+// doubtDates stores that the clock has been ahead, at some time after a contact. A peer may have handed in what was dated by it.
+func (m *Machine) doubtDates(contact int64) {
+	if !m.config.Peers {
+		return
+	}
+	doubts := func(v *variable, e *entry) bool {
+		if !e.own || e.ahead || e.void() || v.lattice == nil {
+			return false
+		}
+		ahead, err := v.isAhead(e, contact)
+		e.ahead = ahead || err != nil
+		return e.ahead
+	}
+	for _, v := range m.sorted() {
+		for _, e := range v.log {
+			if e.exposed && doubts(v, e) {
+				m.out.Records = append(m.out.Records, e.record())
+			}
+		}
+		for _, e := range v.back {
+			if doubts(v, e) {
+				m.store(placeKey(returningPrefix, e.place), e.encode(m.owner()))
+			}
+		}
+	}
+	m.predate(contact)
+}
+
 // mayHaveBeenAhead says that the ledger may have moved a timestamp of a change back. Now the change would get a later one, and
 // win over the writes that have replaced it.
 func (m *Machine) mayHaveBeenAhead(v *variable, e *entry) bool {

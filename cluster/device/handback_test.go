@@ -256,6 +256,53 @@ func TestAWriteFromTheFutureIsNotHandedBackIfItsAnswerWasLost(t *testing.T) {
 	}
 }
 
+// The phone has no contact until the date of its write has passed. It may hear the answer from its peer, or from a silo.
+func TestAWriteFromTheFutureIsNotHandedBackIfAPeerHandedItIn(t *testing.T) {
+	t.Parallel()
+	for _, hears := range []string{"never", "from the peer", "from a silo"} {
+		t.Run(hears, func(t *testing.T) {
+			w := newWorld(2, &plain()[6], mutation{})
+			phone, laptop, restore := w.devices[0], w.devices[1], w.backUp()
+			all := w.devices
+			exchange := func() {
+				w.devices = all
+				w.meet(phone, laptop)
+				for range 2 * lazyTicks {
+					for due := w.due(); len(due) > 0; due = w.due() {
+						due[0]()
+					}
+					w.tickAll()
+				}
+				w.part(phone, laptop)
+				w.devices = all[1:]
+			}
+			w.disconnect(phone)
+			w.disconnect(laptop)
+			w.reliable, w.peers, phone.config.Peers, phone.skew = true, true, true, int64(time.Hour)
+			w.do(phone, action{id: 0})
+			exchange()
+			w.rest()
+			require.Equal(t, winner(0, true), w.atSilo().winners)
+			w.now += int64(time.Minute)
+			w.do(laptop, action{id: 1})
+			w.rest()
+			if hears == "from the peer" {
+				exchange()
+				require.Zero(t, phone.Count())
+			}
+			w.devices, w.now = all, w.now+int64(2*time.Hour)
+			if hears == "from a silo" {
+				w.rest()
+				w.restart(phone)
+			}
+			restore(false)
+			w.rest()
+			require.Equal(t, winner(1, true), w.atSilo().winners)
+			require.EqualValues(t, 0b1, refusedIDs(phone))
+		})
+	}
+}
+
 // undatable is a type that cannot say what timestamps a change has.
 type undatable struct{ wire.NamingLattice }
 

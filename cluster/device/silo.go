@@ -78,7 +78,7 @@ func (m *Machine) Connect(w Welcome) error {
 	m.Discard(func(l *Leftover) bool { return w.Now-l.Since > int64(m.config.Keep) })
 	m.meta.cluster, m.meta.principal, m.meta.maxMessage = w.Cluster, w.Principal, w.MaxMessage
 	now := m.readClock()
-	m.meta.offset, m.meta.contact, m.clock.jumped, m.clock.unsure = w.Now-now, w.Now, 0, 0
+	m.setClock(w.Now, w.Now-now)
 	m.storeMeta()
 	m.silo, m.out.Moved = &link{
 		fetches: map[uint64][]*variable{}, awake: w.Now, retry: true, pace: pace{turns: m.turns, hurried: m.turns},
