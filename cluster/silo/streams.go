@@ -75,6 +75,7 @@ func (s *run) serveEvents() wire.EventLog {
 	}
 	service := s.newEventService()
 	s.health.Watch(service.examine)
+	s.loops.Go(func() { service.watch(s.life) })
 	return service
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,19 +19,25 @@ type eventService struct {
 	silo          *run
 	streams       map[string]*publishing // it does not change
 	subscriptions wire.Subscriptions
+	failure       chan struct{} // one: that a publish has failed is enough
 }
 
 // publishing is what became of the events of one stream.
 type publishing struct {
 	stored, failed atomic.Int64
 	failing        wire.Failing
+	away           bool // the stream has not answered since it began to fail; of watch alone
 }
 
-// failedLately is for how long a stream counts as failing when nobody publishes again.
-const failedLately = 2 * time.Minute
+const (
+	// failedLately is for how long a stream counts as failing when nobody publishes again, although it answers.
+	failedLately = 2 * time.Minute
+	// askFailingEvery is how often a stream that fails is asked, and how long it may take to answer.
+	askFailingEvery = 2 * time.Second
+)
 
 func (s *run) newEventService() *eventService {
-	e := &eventService{EventLog: s.events, silo: s, streams: map[string]*publishing{}}
+	e := &eventService{EventLog: s.events, silo: s, streams: map[string]*publishing{}, failure: make(chan struct{}, 1)}
 	for name, k := range s.kinds {
 		if k.Events() != nil {
 			e.streams[name] = &publishing{}
@@ -68,9 +75,56 @@ func (s *eventService) Append(ctx context.Context, stream string, e wire.Event) 
 	default:
 		if p.failed.Add(1); !errors.Is(err, wire.ErrTooLarge) && !errors.Is(err, context.Canceled) { // these are the caller's
 			p.failing.NoteFor(err, failedLately)
+			select {
+			case s.failure <- struct{}{}:
+			default:
+			}
 		}
 	}
 	return position, err
+}
+
+// watch ends the failure of a stream that was away and answers again, until ctx ends. One that has always answered may
+// still refuse events.
+func (s *eventService) watch(ctx context.Context) {
+	for failing := false; ; {
+		failure, again := s.failure, (<-chan time.Time)(nil)
+		if failing {
+			failure, again = nil, time.After(askFailingEvery)
+		}
+		select {
+		case <-failure:
+		case <-again:
+		case <-ctx.Done():
+			return
+		}
+		var asks sync.WaitGroup
+		failing = false
+		for name, p := range s.streams {
+			if p.failing.Err() == nil {
+				p.away = false
+				continue
+			}
+			failing = true
+			asks.Go(func() {
+				was := p.away
+				if p.away = !s.answers(ctx, name); was && !p.away {
+					p.failing.Note(nil)
+				}
+			})
+		}
+		asks.Wait()
+	}
+}
+
+// answers says whether a stream tells its last position in time.
+func (s *eventService) answers(ctx context.Context, stream string) bool {
+	ctx, cancel := context.WithTimeout(ctx, askFailingEvery)
+	defer cancel()
+	for _, err := range s.Read(ctx, wire.EventQuery{Stream: stream, After: wire.NoEvent, Marks: true}) {
+		return err == nil
+	}
+	return false
 }
 
 // Read implements wire.EventLog.

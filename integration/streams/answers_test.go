@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -95,6 +96,57 @@ func TestAnEventIsStoredOnceAfterAnOutage(t *testing.T) {
 		require.NoError(t, topic.Publish(patient, "19"))
 		time.Sleep(time.Second)
 		require.Equal(t, []string{"17", "18", "19"}, d.got(d.Key("ghent")))
+	})
+}
+
+// ailing is a provider that can refuse events, and readers too.
+type ailing struct {
+	wire.EventLog
+	full, away atomic.Bool
+}
+
+var errAiling = fmt.Errorf("not now: %w", wire.ErrNotExecuted)
+
+func (a *ailing) Open(wire.EventSite) (wire.EventLog, error) { return a, nil }
+
+func (a *ailing) Check(string, wire.Event) error { return nil }
+
+func (a *ailing) Append(ctx context.Context, stream string, e wire.Event) (uint64, error) {
+	if a.full.Load() || a.away.Load() {
+		return 0, errAiling
+	}
+	return a.EventLog.Append(ctx, stream, e)
+}
+
+func (a *ailing) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Event, error] {
+	if a.away.Load() {
+		return func(yield func(wire.Event, error) bool) { yield(wire.Event{}, errAiling) }
+	}
+	return a.EventLog.Read(ctx, q)
+}
+
+func TestTheTroubleOfPublishingEndsWithTheOutage(t *testing.T) {
+	log, err := stream.NewMemory().Open(wire.EventSite{})
+	require.NoError(t, err)
+	events := &ailing{EventLog: log}
+	atDesk(t, graintest.Config{Silos: 1, Streams: events}, nil, func(t *testing.T, d *desk) {
+		const trouble = "events cannot be published"
+		failDuring := func(fault *atomic.Bool) {
+			fault.Store(true)
+			for range 2 {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				require.Error(t, inbox.News.On(d.Silo(0)).Publish(ctx, "lost"))
+				cancel()
+			}
+			time.Sleep(20 * time.Second)
+			require.Contains(t, d.warnings(), trouble)
+			fault.Store(false)
+			time.Sleep(5 * time.Second)
+		}
+		failDuring(&events.away)
+		require.NotContains(t, d.warnings(), trouble)
+		failDuring(&events.full)
+		require.Contains(t, d.warnings(), trouble, "a stream that can be read may still refuse events")
 	})
 }
 
