@@ -246,6 +246,7 @@ type stream struct {
 
 	accepted chan net.Conn // unbuffered: raft takes them one by one
 	shaking  strangers
+	refusals repeats
 	closed   chan struct{}
 	once     sync.Once
 	tasks    sync.WaitGroup // listen, the handshakes and transport.receive
@@ -352,11 +353,13 @@ func (s *stream) receive(c *tracked) {
 	}
 	s.shaking.leave(stranger)
 	if err != nil {
-		level := slog.LevelWarn
+		level, remote := slog.LevelWarn, c.RemoteAddr().String()
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) {
 			level = slog.LevelDebug // the other end went away first
+		} else if !s.refusals.due(strings.ReplaceAll(err.Error(), remote, "")) { // each connection has another port
+			level = slog.LevelDebug
 		}
-		s.log.Log(context.Background(), level, "raft connection refused", "remote", c.RemoteAddr().String(), "reason", err.Error())
+		s.log.Log(context.Background(), level, "raft connection refused", "remote", remote, "reason", err.Error())
 		_ = c.Close()
 		return
 	}

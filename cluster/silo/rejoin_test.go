@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -50,6 +52,35 @@ func TestARemovedStoreIsToldSoByStrangers(t *testing.T) {
 		stopAll(t, []*silo.Silo{s})
 		require.FileExists(t, filepath.Join(volume, "silo.removed-"+(*removed).StoreID, "store.json"))
 		require.FileExists(t, filepath.Join(volume, "silo", "store.json"), "the new directory is on the same volume")
+	})
+}
+
+// lineCount counts the lines of a log.
+type lineCount struct{ atomic.Int64 }
+
+func (n *lineCount) Write(line []byte) (int, error) {
+	n.Add(1)
+	return len(line), nil
+}
+
+// The leaders go on calling the old store, at the address of the new one, until it is removed.
+func TestASiloThatWasReplacedFillsNoLog(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f, lines := newFleet(t, 3, silo.Config{Rejoin: true}), &lineCount{}
+		f.config.Logger = slog.New(slog.NewTextHandler(lines, nil))
+		f.kill(0, 1, 2)
+		f.start(0, 1, 2)
+		time.Sleep(10 * time.Second) // until all three vote again
+		f.kill(2)
+		f.memory[2], f.config.Join = nil, fleetAddr(0)
+		time.Sleep(10 * time.Second)
+		f.start(2)
+		time.Sleep(70 * time.Second)
+		require.Positive(t, lines.Swap(0))
+		time.Sleep(time.Minute)
+		require.LessOrEqual(t, lines.Load(), int64(3))
+		require.Contains(t, strings.Join(f.report().Warnings, "\n"), "silo silo-2:1 is dead: another silo is there")
 	})
 }
 
