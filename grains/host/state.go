@@ -94,6 +94,9 @@ func (a *activation) doom(in *link.Branch, field wire.Cell, why error) error {
 	return err
 }
 
+// errNoLock dooms an attempt, so that the block tries again and does not take it for an error of its function.
+var errNoLock = fmt.Errorf("the attempt is over, or the activation ends: %w", wire.ErrAborted)
+
 // lock waits for the lock of the grain's state.
 func (a *activation) lock(ctx context.Context, t *turn, in *link.Branch) error {
 	if err := a.host.presence.join(in.Holder.Attempt, in.Coordinator, a); err != nil {
@@ -102,7 +105,8 @@ func (a *activation) lock(ctx context.Context, t *turn, in *link.Branch) error {
 	a.wake()
 	if a.outwaited { // an older block waits until the turns that are left have gone
 		a.rest()
-		return fmt.Errorf("the activation ends: %w", wire.ErrAborted)
+		in.Doom(errNoLock)
+		return errNoLock
 	}
 	if a.turnstile.Passed(in.Holder.Attempt) {
 		a.rest()
@@ -121,7 +125,8 @@ func (a *activation) lock(ctx context.Context, t *turn, in *link.Branch) error {
 		switch err := a.await(ctx, t.call, w, 0); err {
 		case nil:
 		case errRefused:
-			return fmt.Errorf("the attempt is over: %w", wire.ErrAborted)
+			in.Doom(errNoLock)
+			return errNoLock
 		default:
 			return err
 		}
