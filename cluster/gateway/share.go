@@ -213,6 +213,7 @@ func (s *share) enter(ctx context.Context, place *quota.Place, since time.Time) 
 	}
 	if s.await(ctx, turn); ctx.Err() != nil {
 		place.Leave()
+		s.account.Answered(0, ahead, time.Now())
 		return 0, nil, fmt.Errorf("%w while the silo served other principals: %w", ctx.Err(), wire.ErrOverloaded)
 	}
 	began, timer := time.Now(), time.AfterFunc(place.Time, place.Leave)

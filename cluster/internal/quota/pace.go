@@ -120,11 +120,13 @@ func (a *Account) Work(work int64, now time.Time) Turn {
 }
 
 // Request is Work for a request that has a place. Many may begin before the first has its answer. So it counts ahead for an
-// answer like the recent ones.
+// answer like the recent ones. Only later requests wait for that, and not once Answered has taken it back.
 func (a *Account) Request(now time.Time) (turn Turn, ahead int64) {
 	a.book.mu.Lock()
 	defer a.book.mu.Unlock()
-	return a.charge(&a.asked, Unit+a.answers, now), a.answers
+	turn = a.charge(&a.asked, Unit, now)
+	a.queueUp(&a.asked, a.answers)
+	return turn, a.answers
 }
 
 // Answered counts the work of an answer, in place of what was counted ahead. The next request waits for it.

@@ -178,6 +178,29 @@ func TestTheSpeedOfAPrincipalFollowsTheSilo(t *testing.T) {
 	require.InDelta(t, 1000, flood(t, 100, 1, 100), 50, "its Pace")
 }
 
+func TestAnAnswerCountsAheadOnlyWhileItsRequestRuns(t *testing.T) {
+	t.Parallel()
+	b := book(Amounts{}, Amounts{})
+	bob, ada := open(t, b, "bob", Amounts{}), open(t, b, "ada", Amounts{})
+	now := noon
+	pass := func(d time.Duration) {
+		for end := now.Add(d); now.Before(end); now = now.Add(10 * time.Millisecond) {
+			ada.Notified(0, now)
+		}
+	}
+	pass(time.Second)
+	bob.Answered(10_000*Unit, 0, now)
+	pass(2 * time.Second)
+	for range 3 {
+		first, ahead := bob.Request(now)
+		require.Zero(t, first.Wait(now))
+		second := bob.Work(Unit, now)
+		require.Positive(t, second.Wait(now))
+		bob.Answered(0, ahead, now)
+		require.Zero(t, second.Wait(now))
+	}
+}
+
 func TestALaneWidensOnlyForRequestsThatDoNotQueue(t *testing.T) {
 	t.Parallel()
 	widest := func(took func(running int) time.Duration) (most int) {

@@ -73,13 +73,17 @@ func (t Turn) Waits() bool { return t.account != nil }
 
 func (a *Account) charge(q *queue, work int64, now time.Time) Turn {
 	paced := a.advance(q, now)
-	a.speed.work += float64(work)
-	a.book.load.now.work += float64(work)
-	if q.given += float64(work); !paced || q.given <= q.done {
+	if a.queueUp(q, work); !paced || q.given <= q.done {
 		return Turn{}
 	}
 	a.speed.waited = true
 	return Turn{account: a, queue: q, after: q.given}
+}
+
+func (a *Account) queueUp(q *queue, work int64) {
+	q.given += float64(work)
+	a.speed.work += float64(work)
+	a.book.load.now.work += float64(work)
 }
 
 // advance does the work for which there has been time. It says whether the principal is paced.
@@ -110,7 +114,7 @@ func (b *Book) roll(now time.Time) *load {
 
 // adapt sets the limit for the round that has begun.
 func (s *speed) adapt(l *load, a *Account, paced bool, now time.Time) {
-	others, least := l.last, float64(max(a.book.Pace, a.limits[Rate])*Unit)
+	others, least := l.last, float64(max(a.book.Pace, a.limits[Rate]))*Unit
 	var used float64
 	if s.round == l.round-1 {
 		used, others = s.work/l.lastLasted.Seconds(), tally{others.work - s.work, others.principals - 1}
