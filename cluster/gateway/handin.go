@@ -56,7 +56,7 @@ func (d *holder) tombstone(device, pos uint64) (*commit.Tombstone, error) {
 func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Handed, err error) {
 	config := &d.holds.config
 	var later []commit.Answered
-	h.Changes, later = d.guest.share.handIn(h.Changes)
+	h.Changes, later = d.guest.share.handIn(h)
 	for _, a := range later {
 		d.postponed.note(a.Variable, true)
 	}

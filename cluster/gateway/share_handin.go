@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/quota"
@@ -10,13 +11,17 @@ import (
 )
 
 // handIn returns the changes that fit, and the answers of those that have to wait. All changes of a variable do the same.
-func (s *share) handIn(changes []commit.Change) (fit []commit.Change, later []commit.Answered) {
+func (s *share) handIn(h commit.HandIn) (fit []commit.Change, later []commit.Answered) {
+	changes := h.Changes
 	if s == nil {
 		return changes, nil
 	}
 	ledger, owner := s.quotas.config.Ledger, commit.OwnerOf(s.principal)
 	usage, all := ledger.Usage(owner)
 	devices, sequences := map[uint64]bool{}, map[commit.Sequence]bool{} // that are in usage now
+	// A principal at its limit must be able to make the hand-in that frees room.
+	h.Owner, h.Now = owner, time.Now().UnixNano()
+	frees, before := sync.OnceValues(func() (commit.Opening, int64) { return ledger.Frees(h) }), usage.Bytes
 	admit := func(c *commit.Change) *wire.OverQuota {
 		if sequences[c.Sequence()] || ledger.Counted(owner, c.Sequence()) {
 			return nil
@@ -28,7 +33,12 @@ func (s *share) handIn(changes []commit.Change) (fit []commit.Change, later []co
 				return over
 			}
 		}
-		over := s.account.Fits(quota.Stored, next.Bytes, next.Bytes, all)
+		var over *wire.OverQuota
+		if newest, freed := frees(); c.Opening != newest || freed == 0 {
+			over = s.account.Fits(quota.Stored, next.Bytes, next.Bytes, all)
+		} else if left := next.Bytes - freed; left > before {
+			over = s.account.Fits(quota.Stored, left, left, all)
+		}
 		if over == nil {
 			usage, devices[c.Opening.Device], sequences[c.Sequence()] = next, true, true
 		}
@@ -56,6 +66,14 @@ func (s *share) handIn(changes []commit.Change) (fit []commit.Change, later []co
 		return why != nil
 	})
 	return fit, later
+}
+
+// compared counts the crdt.Admission.Work of a hand-in. The next one waits for it.
+func (s *share) compared(work int) {
+	const bytes = 32 // that cause as much work
+	if s != nil && work > 0 {
+		s.account.Work(int64(work)*bytes, time.Now())
+	}
 }
 
 // wrote counts changes that have gone to the ledger. Those that wait cost nothing: they could use up what another waits for.

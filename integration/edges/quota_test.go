@@ -71,6 +71,21 @@ func TestVariablesWithReceiptsGoOnWhenTheQuotaIsFull(t *testing.T) {
 	})
 }
 
+// The ledger keeps the receipts of eight starts, and those fill the quota.
+func TestADeviceAtItsQuotaFreesItsOldReceipts(t *testing.T) {
+	withQuota(t, 1, silo.Quota{Stored: 2000}, func(t *testing.T, c *graintest.Cluster, _ *silo.Quota) {
+		bob := c.Device("bob")
+		for range 12 {
+			bob.Restart()
+			require.NoError(t, bob.Flush(t.Context())) // the power cut has taken the last answer
+			click(t, bob, "a")
+		}
+		requireClicks(t, c, "a", 12)
+		click(t, bob, "b")
+		require.Contains(t, bob.Status().Waits, "quota (Stored)")
+	})
+}
+
 func TestChangesWaitForTheirBytes(t *testing.T) {
 	const day = 10 * 24 * 3600 // ten bytes a second
 	withQuota(t, 1, silo.Quota{Written: day}, func(t *testing.T, c *graintest.Cluster, _ *silo.Quota) {

@@ -283,15 +283,17 @@ func (h *handing) joined() (deltas []Delta) {
 
 // prune forgets the oldest openings of a device, if it has their answers.
 func (h *handing) prune(id uint64, d *device) {
-	for len(d.openings) > keptOpenings {
+	for len(d.openings) > 0 && h.prunes(id, d.openings[0], len(d.openings)) {
 		o := d.openings[0]
-		needed := id != h.Device || o.born >= h.Open || o.shared && h.Now-h.ledger.devices.times.skipped-o.touched < sharedTime
-		if needed && len(d.openings) <= maxOpenings {
-			return
-		}
 		h.ledger.devices.forget(h.Owner, o)
 		d.horizon, d.openings = max(d.horizon, o.born), d.openings[1:]
 	}
+}
+
+// prunes says whether the oldest of so many openings of a device is forgotten.
+func (h *handing) prunes(id uint64, o opening, of int) bool {
+	needed := id != h.Device || o.born >= h.Open || o.shared && h.Now-h.ledger.devices.times.skipped-o.touched < sharedTime
+	return of > keptOpenings && (!needed || of > maxOpenings)
 }
 
 func (d *devices) forget(owner Owner, o opening) {

@@ -3,6 +3,7 @@ package commit
 import (
 	"cmp"
 
+	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -55,6 +56,47 @@ func (l *Ledger) HasDevice(o Owner, id uint64) bool {
 	defer l.mu.RUnlock()
 	_, known := l.devices.all.get(deviceKey{o, id})
 	return known
+}
+
+// Frees returns the newest opening by which the device of a hand-in has made changes. If one of these gets a receipt, the ledger
+// forgets older receipts of at least so many bytes.
+func (l *Ledger) Frees(in HandIn) (newest Opening, bytes int64) {
+	named, oldest := map[crdt.Actor]bool{}, int64(0)
+	for _, c := range in.Changes {
+		if c.Opening.Device != in.Device {
+			continue
+		}
+		if len(named) == 0 {
+			newest, oldest = c.Opening, c.Opening.Born
+		} else if c.Opening.Born > newest.Born {
+			newest = c.Opening
+		}
+		named[c.Opening.Name], oldest = true, min(oldest, c.Opening.Born)
+	}
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	d, _ := l.devices.all.get(deviceKey{in.Owner, in.Device})
+	h, count := handing{HandIn: in, ledger: l}, len(d.openings)
+	if d.find(newest.Name) < 0 {
+		count++
+	}
+	for i, o := range d.openings {
+		if named[o.name] || o.born >= oldest || !h.prunes(in.Device, o, count-i) { // the hand-in itself may make one needed
+			break
+		}
+		for _, v := range o.variables {
+			bytes += ReceiptSize(v)
+		}
+	}
+	return newest, bytes
+}
+
+// Keeps returns what the ledger keeps to make the next delta of a variable, and its position. The bytes must not be changed.
+func (l *Ledger) Keeps(variable wire.ID) (own []byte, pos uint64) {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	own, _ = l.own.get(variable)
+	return own, l.pos
 }
 
 // Displaces says whether a question about an id would make the ledger forget earlier ids of its number.
