@@ -105,7 +105,7 @@ func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, har
 	if v == nil {
 		return reply{}, &wire.CallError{To: id, Cause: wire.ErrNotExecuted, Detail: "this node does not know the membership yet"}
 	}
-	r.stranger = c.stranger && (r.op == opMutate || r.op == opPrepare)
+	r.stranger = c.stranger && (r.op == opMutate || r.op == opPrepare || r.op == opTail)
 	payload := r.append(nil)
 	if len(payload) > c.limit {
 		return reply{}, &wire.CallError{To: id, Cause: wire.ErrTooLarge, Detail: fmt.Sprintf("an operation of %d bytes, a message takes %d", len(r.body), c.limit)}

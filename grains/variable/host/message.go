@@ -77,7 +77,7 @@ type request struct {
 	shares []view.Share // of opFollowing: of their kinds, no more is followed
 
 	summarise bool // of opLacks
-	stranger  bool // of opMutate and opPrepare: it has come through a session
+	stranger  bool // of opMutate, opPrepare and opTail: it has come through a session
 }
 
 func (r request) append(b []byte) []byte {

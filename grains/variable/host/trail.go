@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,6 +26,9 @@ const (
 	// maxWaiting bounds the requests of other nodes that wait: they count against the limit that calls of grains have too.
 	// Further watchers are answered at once, and poll.
 	maxWaiting = 1 << 12
+	// smallTail bounds the novelties in the answer that a session has waited for. One write ends thousands of waits, and those
+	// have reserved no memory. A larger answer says only that there is news. The session's silo reserves room, and asks again.
+	smallTail = 4 << 10
 )
 
 // trails has a lock that is a leaf, except in keepUnlogged.
@@ -90,7 +94,9 @@ func (ts *trails) expire(now time.Time) {
 
 // after returns the novelties after a position, up to limit bytes, and the next position as version and at. More says that
 // the state must be read. If there is nothing new, grown is closed when there is.
-func (ts *trails) after(id wire.ID, of, number uint64, limit int) (answer reply, grown <-chan struct{}) {
+//
+// If small is set and the novelties have more than smallTail bytes, it returns none of them, and sets answered.
+func (ts *trails) after(id wire.ID, of, number uint64, limit int, small bool) (answer reply, novelties [][]byte, grown <-chan struct{}) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	t := ts.of[id]
@@ -112,25 +118,27 @@ func (ts *trails) after(id wire.ID, of, number uint64, limit int) (answer reply,
 		if t.grown == nil {
 			t.grown = make(chan struct{})
 		}
-		return answer, t.grown
+		return answer, nil, t.grown
 	}
-	for ; of == t.id && t.first <= answer.at && answer.at < end; answer.at++ {
-		i := item{delta: t.novelties[answer.at-t.first]}
-		if len(answer.items)+i.size() > limit {
+	for size := 0; of == t.id && t.first <= answer.at && answer.at < end; answer.at++ {
+		if size += (item{delta: t.novelties[answer.at-t.first]}).size(); size > limit {
 			break
 		}
-		answer.items = answer.items.with(i)
+		if small && size > smallTail {
+			return reply{version: t.id, at: number, answered: true}, nil, nil
+		}
 	}
-	if len(answer.items) == 0 {
+	if answer.at == number {
 		answer.at, answer.more = end, true
+		return answer, nil, nil
 	}
-	return answer, nil
+	return answer, slices.Clone(t.novelties[number-t.first : answer.at-t.first]), nil
 }
 
 // serveTail answers opTail.
 func (h *Host) serveTail(ctx context.Context, id wire.ID, r request) (reply, error) {
 	defer h.trails.waiting.Add(-1)
-	if h.trails.waiting.Add(1) > maxWaiting {
+	if h.trails.waiting.Add(1) > maxWaiting || r.pages {
 		return h.tail(ctx, id, r, 0)
 	}
 	return h.tail(ctx, id, r, tailTime)
@@ -141,24 +149,32 @@ func (h *Host) tail(ctx context.Context, id wire.ID, r request, wait time.Durati
 	if err := CheckID(id); err != nil {
 		return reply{}, err
 	}
-	answer, grown := h.trails.after(id, r.version, r.from, h.cfg.Limit-slack)
-	if grown == nil {
-		return answer, nil
+	limit, small := h.cfg.Limit-slack, r.stranger && !r.pages
+	answer, novelties, grown := h.trails.after(id, r.version, r.from, limit, small)
+	if grown != nil {
+		select {
+		case <-grown:
+			answer, novelties, _ = h.trails.after(id, r.version, r.from, limit, small)
+		case <-time.After(wait):
+		case <-ctx.Done():
+		case <-h.ended:
+			return reply{}, errClosed
+		}
 	}
-	select {
-	case <-grown:
-		answer, _ = h.trails.after(id, r.version, r.from, h.cfg.Limit-slack)
-	case <-time.After(wait):
-	case <-ctx.Done():
-	case <-h.ended:
-		return reply{}, errClosed
+	for _, n := range novelties { // not under the lock, which all writers need
+		answer.items = answer.items.with(item{delta: n})
 	}
 	return answer, nil
 }
 
 // advance moves a tail on by asking one replica. read reads the state at the same replica.
 func advance(t *wire.Tail, id wire.ID, ask func(request) (reply, error), read func() error) error {
-	answer, err := ask(request{op: opTail, kind: id.Kind(), key: id.Key(), version: t.Trail, from: t.Number})
+	r := request{op: opTail, kind: id.Kind(), key: id.Key(), version: t.Trail, from: t.Number}
+	answer, err := ask(r)
+	if err == nil && answer.answered { // see smallTail
+		r.pages = true
+		answer, err = ask(r)
+	}
 	if err == nil && answer.more {
 		err = read()
 	}

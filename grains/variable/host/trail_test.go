@@ -1,6 +1,7 @@
 package host
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"iter"
@@ -12,7 +13,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/view"
 	declare "github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // pull returns the function that waits for the next value of a watch.
@@ -87,5 +90,37 @@ func TestWatchersBeyondTheLimitPoll(t *testing.T) {
 		})
 		require.Equal(t, []int64{1, 2}, []int64{next(), next()})
 		require.Equal(t, 5, w.asked[opTail])
+	})
+}
+
+// unreserved notes the largest answer for which a session reserves no room.
+type unreserved struct {
+	Transport
+	largest int
+}
+
+func (u *unreserved) Request(ctx context.Context, to view.SiloID, payload []byte) ([]byte, error) {
+	b, err := u.Transport.Request(ctx, to, payload)
+	if Waits(payload) {
+		u.largest = max(u.largest, len(b))
+	}
+	return b, err
+}
+
+func TestASessionWaitsOnlyForSmallAnswers(t *testing.T) {
+	t.Parallel()
+	simulate(t, 1, func(t *testing.T, w *world) {
+		u := &unreserved{Transport: wires{w, -1, 0}}
+		session := wire.NewPlace(user{kinds: w.kinds, at: NewClient(w.views, w.kinds, u, 0).ForSessions()})
+		next := pull(t, bag.On(session).Watch(t.Context(), nil))
+		require.Zero(t, next())
+		for _, size := range []int{10, 10_000, trailBytes / 2, 20} {
+			e := strings.Repeat("x", size)
+			time.AfterFunc(time.Second, func() { assert.NoError(t, bag.On(w.on(0)).Add(t.Context(), e)) })
+			require.True(t, next().Added[0] == e)
+		}
+		require.Less(t, u.largest, smallTail)
+		require.Equal(t, 1, w.served(opRead), "the whole set is read once")
+		require.Equal(t, 1+4+2, w.served(opTail))
 	})
 }

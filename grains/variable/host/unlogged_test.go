@@ -140,10 +140,10 @@ func TestTheLedgerDoesNotWaitForAReaderAndWatchersHearAll(t *testing.T) {
 	require.NoError(t, h.Durable(t.Context()))
 	require.True(t, inBag(t.Context(), t, w.on(0), "2"))
 
-	trail, _ := h.trails.after(theBag, 0, 0, 1<<10)
+	trail, _, _ := h.trails.after(theBag, 0, 0, 1<<10, false)
 	b.add(theBag, h)
 	require.NoError(t, h.Durable(t.Context()))
-	later, _ := h.trails.after(theBag, trail.version, trail.at, 1<<10)
+	later, _, _ := h.trails.after(theBag, trail.version, trail.at, 1<<10, false)
 	require.Equal(t, trail.at+1, later.at)
 
 	heard, other := 0, wire.NewID("test.Bags", "a")
