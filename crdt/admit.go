@@ -18,8 +18,9 @@ const (
 	SmallAmount = 1 << 24
 	reserve     = 1 << 57
 
-	// maxLost is how many runs or rows one write may name of replicas that are gone, although the state lacks them. An honest
-	// writer may have seen the last writes of a lost store. Invented ones would stay in the state for good.
+	// maxLost is how many runs, and how many rows, one write may name of replicas that are gone, although the state lacks them.
+	// An honest writer may have seen the last writes of a lost store. Invented ones would stay in the state for good. So
+	// further runs are dropped, and further rows refused.
 	maxLost = 16
 	// farDot is beyond all that a replica has minted.
 	farDot = 1 << 61
@@ -40,6 +41,8 @@ type Admission struct {
 	Member func(Actor) bool
 	// Promised is what was admitted to counters before, and may be missing in the state.
 	Promised uint64
+	// Minted says that those dots of Maker up to it are lost which the state lacks.
+	Minted uint64
 
 	// The remaining fields are results. Refused is nil if the write is admitted.
 	Refused *Inadmissible
@@ -53,10 +56,12 @@ type Admission struct {
 	Last uint64
 	// Block is what the write has observed under the name of BlockActor.
 	Block Context
+	// Work counts what the comparison has cost beyond a walk over the write. A unit is about a small element.
+	Work int
 
-	carried bool // this is the first part of a LexPair, where Effect believes changes in other names
-	lost    int  // see maxLost
-	stamps  int  // counts the draft's own last-writer-wins writes
+	carried            bool // this is the first part of a LexPair, where Effect believes changes in other names
+	lostRuns, lostRows int  // see maxLost
+	stamps             int  // counts the draft's own last-writer-wins writes
 }
 
 // Inadmissible is the error of a write that an [Admission] refuses.
@@ -121,34 +126,37 @@ func (a *Admission) lacks(of Actor) (gone bool) {
 		a.unseen(of)
 		return false
 	}
-	if a.lost++; a.lost > maxLost {
-		a.Refuse(Hopeless, "the write names many changes that no replica has: read the variable at a silo, and make the change again")
-	}
 	return true
+}
+
+// drops checks a run of which the state lacks dots. It says whether the write has to do without those.
+func (a *Admission) drops(r Run) bool {
+	if r.Actor == a.Maker && r.To <= a.Minted || !a.lacks(r.Actor) {
+		return false
+	}
+	a.lostRuns++
+	return a.lostRuns > maxLost
 }
 
 // observes refuses dots that may not be minted yet: they would be dead when they are.
 func (a *Admission) observes(observed, held *Context) {
-	ofDevices := false
+	var dropped Context
 	for r := range observed.Runs() {
 		switch {
 		case r.Actor == BlockActor:
 			a.Block.AddRun(r)
 		case !a.Stranger, r.Actor == draftActor:
 		case r.Actor.OnDevice():
-			ofDevices = true
+			if !a.Handed { // no replica has those, and only the ledger translates them
+				dropped.push(r)
+			}
 		case a.Handed && r.Actor == a.Maker: // the ledger checks its own
-		case r.To > held.Max(r.Actor):
-			a.lacks(r.Actor)
+		case r.To > held.Max(r.Actor) && a.drops(r):
+			dropped.push(Run{r.Actor, max(r.From, held.Max(r.Actor)+1), r.To})
 		}
 	}
-	if ofDevices && !a.Handed { // no replica has those, and only the ledger translates them
-		a.Changed = true
-		observed.rename(func(r Run, each func(Run)) {
-			if !r.Actor.OnDevice() {
-				each(r)
-			}
-		})
+	if !dropped.IsEmpty() {
+		*observed, a.Changed = observed.minus(&dropped), true
 	}
 }
 
@@ -169,9 +177,13 @@ func (a *Admission) adds(n, room uint64) {
 
 // carries checks a number in another name, which the first part of a LexPair may hold.
 func (a *Admission) carries(of Actor, n, held, room uint64) {
-	if a.carried && a.Stranger && n > held && a.lacks(of) {
-		a.adds(n-held, room)
+	if !a.carried || !a.Stranger || n <= held || !a.lacks(of) {
+		return
 	}
+	if a.lostRows++; a.lostRows > maxLost {
+		a.Refuse(Hopeless, "the write names many changes that no replica has: read the variable at a silo, and make the change again")
+	}
+	a.adds(n-held, room)
 }
 
 // latest is the greatest timestamp that a stranger chooses.

@@ -2,6 +2,7 @@ package crdt
 
 import (
 	"math"
+	"slices"
 	"testing"
 	"time"
 
@@ -46,7 +47,11 @@ func admitsDots[L Lattice[L]](t *testing.T, empty func() L, write func(L, *Minte
 				write(other, &Minter{Actor: 100 + i})
 				invented.Join(other)
 			}
-			requireFault(t, Hopeless, judged(write(invented, NewDraft()), state, ofStranger()))
+			draft = write(invented, NewDraft())
+			a = judged(draft, state, ofStranger())
+			require.True(t, a.Refused == nil && a.Changed, "one run is too many")
+			a = judged(draft, state, ofStranger())
+			require.True(t, a.Refused == nil && !a.Changed, "it was dropped")
 			continue
 		}
 		requireFault(t, Unseen, a)
@@ -138,6 +143,25 @@ func TestObservedDotsOfASetMustHaveArrived(t *testing.T) {
 		elements := s.AdmitObserved([]Dot{{1, counter}, {FirstOpening, 1}}, StringCodec[string](), a)
 		require.Equal(t, arrived, a.Refused == nil)
 		require.Equal(t, arrived, len(elements) == 1)
+	}
+}
+
+func TestARemovalLosesOnlyLostDotsThatAreTooMany(t *testing.T) {
+	state, seen, m := NewSet[uint64](), NewSet[uint64](), &Minter{Actor: admitGone}
+	for n := range uint64(3 * maxLost) {
+		seen.Add(&Minter{Actor: 100, Next: 2 * n}, n)
+	}
+	state.Join(seen.Add(m, 1000))
+	seen.Add(m, 1001)
+	op, draft := seen.Prepare(SetOp[uint64]{Remove: slices.Collect(seen.All())}), seen.Clone().Clear()
+
+	a := ofStranger()
+	require.Len(t, state.AdmitObserved(op.Observed, UintCodec[uint64](), a), 1)
+	require.True(t, a.Refused == nil && a.Changed)
+	require.Nil(t, judged(draft, state, ofStranger()).Refused)
+	for _, delta := range []*Set[uint64]{op.Effect(nil), draft} {
+		require.Equal(t, maxLost+1, delta.Context().NumRuns())
+		require.EqualValues(t, 1, delta.Context().Max(admitGone))
 	}
 }
 
@@ -264,6 +288,12 @@ func TestTheFirstPartOfALexPairIsNotBelieved(t *testing.T) {
 	}
 	requireFault(t, Unseen, judged(counted(admitOther, 9), counted(admitOther, 3), ofStranger()))
 	requireFault(t, TooMuch, judged(counted(admitGone, math.MaxUint64), counted(admitOther, 3), ofStranger()))
+
+	many := NewGCounter()
+	for i := range Actor(maxLost + 1) {
+		many.Add(100+i, 1)
+	}
+	requireFault(t, Hopeless, judged(NewLexPair(many, NewSet[string]()), counted(admitOther, 3), ofStranger()))
 
 	late := counted(admitOther, 2)
 	late.Second().Add(&Minter{Actor: admitOther}, "x")

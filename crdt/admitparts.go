@@ -29,18 +29,30 @@ func (m *ORMap[K, S]) admit(state *ORMap[K, S], a *Admission) { m.keys().admit(s
 func (op ORMapOp[K, S]) Admit(state *ORMap[K, S], a *Admission) { op.draft.admit(state, a) }
 
 // AdmitObserved checks the dots that a device's operation has observed; see [Admission]. It returns the encodings of the
-// elements that these support here. The caller checks that the operation names them.
+// elements that these support here. The caller checks that the operation names them. In the place of a dot that is dropped it
+// repeats one that stays, and an operation is encoded without repetitions.
 func (s *Set[E]) AdmitObserved(observed []Dot, codec Codec[E], a *Admission) (elements []string) {
-	dots := contextOf(slices.Clone(observed))
+	dots, held := contextOf(slices.Clone(observed)), s.Context()
+	var dropped Context
 	for r := range dots.Runs() {
 		if r.Actor.OnDevice() {
 			continue
 		}
 		seen := false // of a dot that is on its way, the element is not known yet
-		s.Context().within(r, func(held Run) { seen = held == r })
-		if a.Depends = true; !seen {
-			a.lacks(r.Actor)
+		held.within(r, func(part Run) { seen = part == r })
+		if a.Depends = true; !seen && a.drops(r) {
+			dropped.push(r)
 		}
+	}
+	if a.Refused != nil {
+		return nil
+	}
+	for i, d := range observed {
+		if dropped.Contains(d) && !held.Contains(d) {
+			observed[i], a.Changed = Dot{dots.runs[0].Actor, dots.runs[0].From}, true
+		}
+	}
+	for r := range dots.Runs() {
 		if s.Size() > 0 {
 			s.live.within(r, func(d Dot, e E) { elements = append(elements, string(s.element(d, e).append(nil, codec))) })
 		}

@@ -3,9 +3,11 @@ package gateway
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
+	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -36,12 +38,23 @@ func (d *holder) admit(ctx context.Context, h *commit.HandIn) (later []commit.An
 	defer cancel()
 	waits := d.leftOut
 	d.admitted++ // a variable whose replicas hang is not always the first
+	work := 0
 	for i := range order {
-		if id := order[(d.admitted+uint(i))%uint(len(order))]; waits[id] == nil {
-			waits[id] = d.holds.config.Variables.AdmitChanges(ctx, id, h.Now, each[id])
+		switch id := order[(d.admitted+uint(i))%uint(len(order))]; {
+		case waits[id] != nil:
+		case work >= variables.MaxWork:
+			waits[id] = errLeftOver
+		default:
+			var more int
+			more, waits[id] = d.holds.config.Variables.AdmitChanges(ctx, id, h.Now, each[id])
+			work += more
 		}
 	}
+	d.guest.share.compared(work)
 	h.Changes = slices.DeleteFunc(h.Changes, func(c commit.Change) bool {
+		if c.Refusal == commit.CauseLater && waits[c.Variable] == nil {
+			waits[c.Variable] = errLeftOver
+		}
 		why := waits[c.Variable]
 		if why != nil && (len(later) == 0 || later[len(later)-1].Sequence != c.Sequence()) {
 			reason := why.Error()
@@ -65,4 +78,19 @@ func (d *holder) admit(ctx context.Context, h *commit.HandIn) (later []commit.An
 		}
 	}
 	return later
+}
+
+// admits is wire.Asked.Admits.
+func (d *holder) admits(ctx context.Context, id wire.ID, op []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, admitTime)
+	defer cancel()
+	c := &commit.Change{Variable: id, Op: op}
+	work, err := d.holds.config.Variables.AdmitChanges(ctx, id, time.Now().UnixNano(), []*commit.Change{c})
+	switch d.guest.share.compared(work); {
+	case err != nil:
+		return fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
+	case c.Refusal != 0:
+		return errors.New(c.Reason)
+	}
+	return nil
 }

@@ -172,8 +172,9 @@ func (d *holder) ask(ctx context.Context, id wire.ID, op []byte) finding {
 		}
 		return err
 	}
+	a.Admits = func(ctx context.Context, op []byte) error { return d.admits(ctx, id, op) }
 	if d.holds.config.Became == nil {
-		a.Names = nil
+		a.Names, a.Admits = nil, nil
 	}
 	f := finding{verdict: undecided(ctx, d.mayChange(wire.Asking(ctx, a), id)), op: op}
 	mu.Lock()

@@ -288,7 +288,7 @@ func (s *run) found(ctx context.Context) error {
 		Repairs: link.Transport{Peers: s.peers.With(link.ServiceRepairs)}, RepairLimit: repairLimit,
 		Dir: s.dir("variables"), FS: s.files(), Limit: s.config.MaxMessage + overhead/2, Now: time.Now, Logger: s.log, Fatal: s.fail,
 		Zoned: s.markZoned, Heir: s.heirOf, Stores: s.ledger.Silos, FirstView: func() uint64 { return s.history().Founding().View },
-		MayChange: s.mayChange, MayApply: s.mayApply, BlindWriters: s.config.AuthorizeRead != nil,
+		MayChange: s.mayChange, MayApply: s.mayApply, LedgerKeeps: s.ledger.Keeps, BlindWriters: s.config.AuthorizeRead != nil,
 		IdleAfter: s.config.IdleAfter, Short: func() bool { return grains.MemoryShort(s.config.MemoryLimit) },
 	}); err != nil {
 		return fmt.Errorf("silo: %w", err)

@@ -23,7 +23,7 @@ func (o *object[L, O]) Admit(op []byte, a *crdt.Admission) (prepared []byte, err
 			}
 		}()
 	}
-	if set, ok := any(o.value).(interface{ Context() *crdt.Context }); ok && o.Plain(op) {
+	if set, ok := any(o.value).(dotted); ok && o.Plain(op) {
 		a.Mints(set.Context())
 		return bytes.Clone(op), nil
 	}
@@ -61,6 +61,15 @@ func (t *typed[L, O]) minter(actor crdt.Actor, own []byte) (crdt.Minter, error) 
 		return crdt.Minter{}, err
 	}
 	return decodeMinter(actor, minter)
+}
+
+// Minted returns an actor's last dot, out of what it keeps. For a type without dots the result means nothing.
+func (t *typed[L, O]) Minted(actor crdt.Actor, own []byte) uint64 {
+	m, err := t.minter(actor, own)
+	if err != nil {
+		return 0
+	}
+	return m.Next
 }
 
 // Skip returns what an actor keeps, with a minter that goes on above last. A removal may have named dots before they were minted.
@@ -124,12 +133,20 @@ func (t *typed[L, O]) AdmitBlock(ops [][]byte) (err error) {
 
 // observable is a set whose operations observe dots.
 type observable[E comparable] interface {
-	Context() *crdt.Context
+	dotted
 	AdmitObserved([]crdt.Dot, wire.Codec[E], *crdt.Admission) []string
 }
 
-// maxCompared bounds the comparisons of fields for one operation.
+// maxCompared bounds the work of comparing fields for one operation.
 const maxCompared = 1 << 16
+
+// workOf is what it costs to compare each of some encoded elements once.
+func workOf(elements []string) (n int) {
+	for _, e := range elements {
+		n += 1 + len(e)/512
+	}
+	return n
+}
 
 // admitSet checks an operation on a set. One that a device has prepared may end only the elements that it names: those are what
 // hooks and rules see. Any other gets its observed dots from the replica.
@@ -144,9 +161,11 @@ func admitSet[E comparable](op crdt.SetOp[string], s observable[E], sees *sight[
 	if len(ended) == 0 {
 		return
 	}
-	removes, _ := unmarked(op.Remove)
+	a.Work += workOf(ended) // they were encoded
+	removes, mask := unmarked(op.Remove)
 	named := slices.Compact(slices.Sorted(slices.Values(slices.Concat(op.Add, removes))))
 	strike := func(mask string, names ...string) {
+		a.Work += workOf(ended)
 		found, meant := map[string]bool{}, sees.meant(mask, slices.Values(ended), names)
 		for _, b := range names {
 			if same := meant(b); len(same) > 0 && !found[same[0]] {
@@ -157,10 +176,11 @@ func admitSet[E comparable](op crdt.SetOp[string], s observable[E], sees *sight[
 		}
 		ended = slices.DeleteFunc(ended, func(e string) bool { return found[e] })
 	}
-	strike("", named...)
-	// The device's build may know only some fields. As a mask, an element has those that are set in it.
-	for i, compared := 0, 0; !sees.scalar && i < len(named) && len(ended) > 0 && compared < maxCompared; i++ {
-		compared += len(ended)
+	if strike("", named...); sees.differs(mask) { // the device's build knows other fields
+		strike(mask, removes...)
+	}
+	// Earlier releases send no mask. As a mask, an element has the fields that are set in it.
+	for i, most := 0, a.Work+maxCompared; !sees.scalar && i < len(named) && len(ended) > 0 && a.Work < most; i++ {
 		strike(named[i], named[i])
 	}
 	if len(ended) > 0 {

@@ -61,14 +61,17 @@ func Elements[E comparable](ctx context.Context) (added, removed []E, err error)
 
 var errOtherElements = errors.New("the operation removes additions that are not those of its elements")
 
+// dotted is a state with dots.
+type dotted interface{ Context() *crdt.Context }
+
 // elements is Elements of a set of type S, of which held yields the encoded elements.
-func elements[E comparable, S any](ctx context.Context, a *wire.Asked, sees *sight[E], held func(S) iter.Seq[string]) (added, removed []E, err error) {
+func elements[E comparable, S dotted](ctx context.Context, a *wire.Asked, sees *sight[E], held func(S) iter.Seq[string]) (added, removed []E, err error) {
 	op, err := crdt.DecodeSetOp(a.Op, verbatim)
 	if err != nil {
 		return nil, nil, err
 	}
 	if len(op.Observed) > 0 {
-		if err := removesOnlyItsOwn(ctx, a, op); err != nil {
+		if err := removesOnlyItsOwn[S](ctx, a, op); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -80,8 +83,8 @@ func elements[E comparable, S any](ctx context.Context, a *wire.Asked, sees *sig
 }
 
 // removesOnlyItsOwn checks the dots that an operation has observed, because its effect ends them whatever elements it names. Each
-// must belong to one of these elements, or be removed already.
-func removesOnlyItsOwn(ctx context.Context, a *wire.Asked, op crdt.SetOp[string]) (err error) {
+// must belong to one of these elements, or be removed already. A device may also have seen dots that are lost.
+func removesOnlyItsOwn[S dotted](ctx context.Context, a *wire.Asked, op crdt.SetOp[string]) (err error) {
 	op.Rename(func(run crdt.Run, each func(crdt.Run)) {
 		if !run.Actor.OnDevice() || a.Names == nil {
 			each(run)
@@ -92,6 +95,7 @@ func removesOnlyItsOwn(ctx context.Context, a *wire.Asked, op crdt.SetOp[string]
 	if err != nil {
 		return errOtherElements
 	}
+	var others, unseen crdt.SetOp[string]
 	unread := a.Place.Peek(ctx, a.Variable, func(state wire.Object) {
 		var prepared []byte
 		var honest crdt.SetOp[string]
@@ -105,12 +109,23 @@ func removesOnlyItsOwn(ctx context.Context, a *wire.Asked, op crdt.SetOp[string]
 		for _, dot := range honest.Observed {
 			own[dot] = true
 		}
-		others := crdt.SetOp[string]{Observed: slices.DeleteFunc(op.Observed, func(dot crdt.Dot) bool { return own[dot] })}
+		seen := state.(interface{ state() S }).state().Context()
+		for _, dot := range op.Observed {
+			if a.Admits != nil && !seen.Contains(dot) {
+				unseen.Observed = append(unseen.Observed, dot)
+			} else if !own[dot] {
+				others.Observed = append(others.Observed, dot)
+			}
+		}
 		if !others.IsZero() && !state.(wire.Copyable).Covers(crdt.SetCodec(verbatim).Append(nil, others.Effect(nil))) {
 			err = errOtherElements
 		}
 	})
-	return errors.Join(unread, err)
+	if err = errors.Join(unread, err); err != nil || unseen.IsZero() {
+		return err
+	}
+	// This operation names no element. So it is admitted only if none has one of these dots, and none can get one.
+	return a.Admits(ctx, crdt.AppendSetOp(nil, unseen, verbatim))
 }
 
 // removals returns the elements or keys that a removal means. With another mask than this build's, it means all that differ

@@ -25,6 +25,8 @@ type Asked struct {
 	Before func(ID) [][]byte
 	// Names translates the dots of a device. It may be nil.
 	Names func(crdt.Run, func(crdt.Run)) error
+	// Admits says why replicas would refuse an operation of the device, or have it wait. It is nil unless Op is handed in.
+	Admits func(ctx context.Context, op []byte) error
 	// Reads is told of each variable that is read at Place, from any goroutine. It may be nil.
 	Reads func(ID)
 

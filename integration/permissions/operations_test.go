@@ -54,8 +54,9 @@ func TestHooksSeeWhatAnOperationWouldRemove(t *testing.T) {
 			r.apply(t, crdt.SetOp[string]{Add: []string{e}})
 		}
 		r.apply(t, crdt.SetOp[string]{Remove: []string{gone}})
+		var admits func(context.Context, []byte) error
 		removed := func(op crdt.SetOp[string]) ([]Comment, error) {
-			a := &wire.Asked{Place: r, Op: crdt.AppendSetOp(nil, op, texts), Names: func(run crdt.Run, each func(crdt.Run)) error {
+			a := &wire.Asked{Place: r, Admits: admits, Op: crdt.AppendSetOp(nil, op, texts), Names: func(run crdt.Run, each func(crdt.Run)) error {
 				each(crdt.Run{Actor: 7, From: run.From, To: run.To})
 				return nil
 			}}
@@ -70,6 +71,16 @@ func TestHooksSeeWhatAnOperationWouldRemove(t *testing.T) {
 				_, err = removed(crdt.SetOp[string]{Add: []string{anns}, Observed: observed})
 				require.Equal(t, honest, err == nil, "%s: an addition with dot %d: %v", name, dot, err)
 			}
+		}
+
+		// Of a hand-in, replicas say whether the dots that are not known here are lost.
+		admits = func(_ context.Context, op []byte) error {
+			require.Equal(t, crdt.AppendSetOp(nil, crdt.SetOp[string]{Observed: []crdt.Dot{{Actor: 7, Counter: 9}}}, texts), op)
+			return wire.ErrNotExecuted
+		}
+		for dot, want := range map[uint64]string{2: "not those of its elements", 9: wire.ErrNotExecuted.Error()} {
+			_, err := removed(crdt.SetOp[string]{Remove: []string{anns}, Observed: []crdt.Dot{{Actor: 7, Counter: 1}, {Actor: 7, Counter: dot}}})
+			require.ErrorContains(t, err, want, name)
 		}
 
 		onlyText := string(wire.AppendUint(nil, 2, uint64(1)))

@@ -30,6 +30,7 @@ type (
 	}
 	admittingLattice interface {
 		Skip(actor crdt.Actor, own []byte, last uint64) ([]byte, error)
+		Minted(actor crdt.Actor, own []byte) uint64
 		AdmitBlock(ops [][]byte) error
 	}
 )
@@ -116,7 +117,9 @@ const promiseTime = time.Minute
 
 // mostPromised is how much may be promised when an amount is admitted. A promise still counts when the state shows its amount, so
 // those of huge amounts must not cover the room of smaller ones.
-func mostPromised(amount uint64) uint64 { return uint64(bits.LeadingZeros64(amount)) * 2 * crdt.MaxAmount }
+func mostPromised(amount uint64) uint64 {
+	return uint64(bits.LeadingZeros64(amount)) * 2 * crdt.MaxAmount
+}
 
 func (p *promises) of(id wire.ID) uint64 {
 	p.mu.Lock()
@@ -171,28 +174,34 @@ func AdmitBlock(kinds map[string]wire.Kind, ops []commit.Operation) error {
 	return nil
 }
 
+// MaxWork is after how much crdt.Admission.Work a hand-in leaves its remaining changes for the next one. That is some tens of
+// milliseconds.
+const MaxWork = 1 << 17
+
 // AdmitChanges compares changes that a device has made to one variable with its state, before they go to the ledger with the time
-// now. It corrects them in place, or replaces them by their refusals. After an error all of them have to wait.
+// now. It corrects them in place, or replaces them by their refusals. If it gives one the Refusal commit.CauseLater, that one
+// and all behind it are not checked. After an error all of them have to wait.
 //
 // A replica on another silo is asked only about those that depend on the state. One of an earlier release admits all.
-func (h *Host) AdmitChanges(ctx context.Context, id wire.ID, now int64, changes []*commit.Change) error {
+func (h *Host) AdmitChanges(ctx context.Context, id wire.ID, now int64, changes []*commit.Change) (work int, _ error) {
 	k, err := kindOf(h.cfg.Kinds, id.Kind())
 	if err != nil {
-		return err
-	}
-	r := request{op: opAdmit, kind: id.Kind(), key: id.Key(), amount: uint64(now), applied: h.remote.known.of(id)}
-	here := func(t target) error {
-		answer, err := h.admitHere(ctx, t, r.with(changes))
-		return firstOf(err, answer.correct(changes))
+		return 0, err
 	}
 	at := h.placing.Load()
 	if replica := at.view != nil && h.serves(target{at, k, id}) == nil; !replica {
 		changes = h.dependent(k, now, changes)
 	}
 	if len(changes) == 0 {
-		return nil
+		return 0, nil
 	}
-	return h.nearest(ctx, k, id, func(at *placing) error { return here(target{at, k, id}) }, func() error {
+	r := request{op: opAdmit, kind: id.Kind(), key: id.Key(), amount: uint64(now), applied: h.remote.known.of(id)}
+	here := func(at *placing) error {
+		answer, err := h.admitHere(ctx, target{at, k, id}, r.with(changes))
+		work += int(answer.version)
+		return firstOf(err, answer.correct(changes))
+	}
+	elsewhere := func() error {
 		for rest := changes; len(rest) > 0; {
 			n, size := 1, len(rest[0].Op)
 			for ; n < len(rest) && size+len(rest[n].Op) < h.cfg.Limit/2; n++ {
@@ -202,13 +211,20 @@ func (h *Host) AdmitChanges(ctx context.Context, id wire.ID, now int64, changes 
 			if err != nil && !errors.Is(err, wire.ErrUnsupported) {
 				return err
 			}
-			if err := answer.correct(rest[:n]); err != nil {
+			work += int(answer.version)
+			if err := answer.correct(rest[:n]); err != nil || answer.more {
 				return err
 			}
 			rest = rest[n:]
 		}
 		return nil
-	})
+	}
+	err = h.nearest(ctx, k, id, here, elsewhere)
+	if notExecuted(err) && ctx.Err() == nil { // no replica has what they name, so it may be lost
+		r.resumed = true
+		err = h.nearest(ctx, k, id, here, elsewhere)
+	}
+	return work, err
 }
 
 // dependent returns the changes that the empty state does not admit as they are, or that depend on the state.
@@ -234,34 +250,53 @@ func (r request) with(changes []*commit.Change) request {
 }
 
 // admitHere answers opAdmit. It has an item for each change that is not admitted as it is: hash is its place from 1 on, key the
-// reason of a refusal, and delta the corrected operation.
+// reason of a refusal, and delta the corrected operation. Version is the work. With more, only the first at changes were checked.
+//
+// A request that is resumed has found no replica with all that it names. Then a dot that the ledger has made counts as lost, if
+// this replica lacks it although it has applied that part of the log. One that is not made yet may go to another's element.
 func (h *Host) admitHere(ctx context.Context, t target, r request) (reply, error) {
+	var minted uint64
+	if l, ok := t.kind.Lattice.(admittingLattice); ok && r.resumed && h.cfg.LedgerKeeps != nil {
+		if own, pos := h.cfg.LedgerKeeps(t.id); h.position.await(ctx, pos) {
+			minted = l.Minted(ledger, own)
+		}
+	}
 	lags := h.position.now() < r.applied
-	answer, err := h.admitNow(t, r)
+	answer, err := h.admitNow(t, r, minted)
 	if lags && notExecuted(err) && h.position.await(ctx, r.applied) { // the device may name what its last hand-in has made
-		return h.admitNow(t, r)
+		return h.admitNow(t, r, minted)
 	}
 	return answer, err
 }
 
-func (h *Host) admitNow(t target, r request) (answer reply, err error) {
-	unread := h.readHere(t.kind, t.id, func(o wire.Object) {
-		for i, change := range r.items {
-			a := &admission{crdt.Admission{Maker: ledger, Now: int64(r.amount), Stranger: true, Handed: true, Member: h.isMember}, t}
-			op, refusal := h.prepare(o, change.delta, a)
-			switch {
-			case notExecuted(refusal) || a.Refused != nil && a.Refused.Fault == crdt.Early:
-				err = refusal
-				return
-			case refusal != nil:
-				reason := refusal.Error()
-				answer.items = answer.items.with(item{hash: uint64(i + 1), key: reason[:min(len(reason), commit.MaxReason)]})
-			case a.Changed:
-				answer.items = answer.items.with(item{hash: uint64(i + 1), delta: op})
-			}
+// admitNow locks the variable for each change, so that other writers get their turns.
+func (h *Host) admitNow(t target, r request, minted uint64) (answer reply, _ error) {
+	for i, change := range r.items {
+		if answer.version >= MaxWork {
+			answer.more, answer.at = true, uint64(i)
+			break
 		}
-	})
-	if err = firstOf(err, unread, h.table.err()); err != nil {
+		a := &admission{crdt.Admission{Maker: ledger, Now: int64(r.amount), Stranger: true, Handed: true, Member: h.isMember, Minted: minted}, t}
+		var op []byte
+		var refusal error
+		if err := h.readHere(t.kind, t.id, func(o wire.Object) { op, refusal = h.prepare(o, change.delta, a) }); err != nil {
+			return reply{}, err
+		}
+		if notExecuted(refusal) || a.Refused != nil && a.Refused.Fault == crdt.Early {
+			if answer.version < MaxWork/64 { // else the next replica would repeat much work, and nobody would count it
+				return reply{}, refusal
+			}
+			answer.more, answer.at = true, uint64(i)
+			break
+		}
+		if answer.version += uint64(a.Work); refusal != nil {
+			reason := refusal.Error()
+			answer.items = answer.items.with(item{hash: uint64(i + 1), key: reason[:min(len(reason), commit.MaxReason)]})
+		} else if a.Changed {
+			answer.items = answer.items.with(item{hash: uint64(i + 1), delta: op})
+		}
+	}
+	if err := h.table.err(); err != nil {
 		return reply{}, err
 	}
 	return answer, nil
@@ -269,6 +304,9 @@ func (h *Host) admitNow(t target, r request) (answer reply, err error) {
 
 // correct applies the answer to an opAdmit. A refusal that is there already stays.
 func (r reply) correct(changes []*commit.Change) error {
+	if r.more && r.at < uint64(len(changes)) {
+		changes[r.at].Refusal = commit.CauseLater
+	}
 	return r.items.each(func(i item) {
 		if i.hash == 0 || i.hash > uint64(len(changes)) || changes[i.hash-1].Refusal != 0 {
 			return
