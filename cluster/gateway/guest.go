@@ -13,7 +13,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/guard"
 	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -41,6 +43,9 @@ type Guest struct {
 
 // MayWrite asks whether the guest may change a variable. A refusal is wire.ErrDenied, and wraps the hook's error.
 func (g *Guest) MayWrite(ctx context.Context, variable wire.ID) error {
+	if variable.Kind() == record.Name {
+		return fmt.Errorf("no session writes %v: %w", variable, wire.ErrDenied)
+	}
 	if g.Authorize == nil {
 		return nil
 	}
@@ -51,6 +56,9 @@ func (g *Guest) MayWrite(ctx context.Context, variable wire.ID) error {
 // MayRead asks whether the guest may read something; it sets r.Principal. A refusal is wire.ErrDenied, and wraps the
 // hook's error.
 func (g *Guest) MayRead(ctx context.Context, r wire.Reading) error {
+	if err := guard.Closed(r.View); err != nil {
+		return err
+	}
 	if g.AuthorizeRead == nil {
 		return nil
 	}

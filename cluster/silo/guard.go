@@ -11,27 +11,25 @@ import (
 )
 
 // rulesOf checks the rules and the settings of hooks. The book is nil if there are no rules.
-func (c Config) rulesOf(kinds map[string]wire.Kind) (*rules.Book, error) {
+func (c Config) rulesOf(kinds map[string]wire.Kind) (book *rules.Book, err error) {
 	if c.AuthorizeEvents && c.AuthorizeRead == nil {
 		return nil, &ConfigError{"AuthorizeEvents", "is set without AuthorizeRead, which it would ask. Set that too"}
 	}
 	if c.Rules != nil {
-		book, err := rules.NewBook(c.Rules, kinds)
-		if err != nil {
+		if book, err = rules.NewBook(c.Rules, kinds); err != nil {
 			return nil, &ConfigError{"Rules", err.Error()}
 		}
-		return book, nil
 	}
 	var streams []string
 	for name, k := range kinds {
-		if k.Events() != nil {
+		if k.Events() != nil && (book == nil || book.Leaves(name)) {
 			streams = append(streams, name)
 		}
 	}
 	if slices.Sort(streams); len(streams) > 0 && !c.AuthorizeEvents && (c.Authorize != nil || c.AuthorizeRead != nil) {
-		c.Logger.Warn("Config.AuthorizeRead is not asked about events: a client may read all of them, unless Config.Authorize refuses the method Events. Set Config.AuthorizeEvents, or Config.Rules", "streams", streams)
+		c.Logger.Warn("Config.AuthorizeRead is not asked about events: a client may read all of them, unless Config.Authorize refuses the method Events. Set Config.AuthorizeEvents, or give each stream a rule in Config.Rules", "streams", streams)
 	}
-	return nil, nil
+	return book, nil
 }
 
 var errTooEarly = fmt.Errorf("this silo is starting. Try again: %w", wire.ErrNotExecuted)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/internal/guard"
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -19,8 +20,11 @@ func (s *run) unreadable(ctx context.Context, from actor.Peer, r wire.Reading) e
 
 // groupUnreadable is unreadable for the group of a view that has an encoded key, if that is not nil.
 func (s *run) groupUnreadable(ctx context.Context, from actor.Peer, r wire.Reading, group []byte) error {
-	if from.Silo || s.config.AuthorizeRead == nil {
+	if from.Silo {
 		return nil
+	}
+	if err := guard.Closed(r.View); err != nil || s.config.AuthorizeRead == nil {
+		return err
 	}
 	r.Principal = from.Principal
 	if err := s.config.AuthorizeRead(asking(ctx, from, &wire.Asked{Group: group}), r); err != nil {

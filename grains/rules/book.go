@@ -4,10 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	"github.com/martinelli-go/martinelli/grains/wire"
-	"github.com/martinelli-go/martinelli/txn"
 )
 
 // Book is the rules of a silo. It is exported for silos, with no compatibility promise.
@@ -23,7 +22,8 @@ type subject struct {
 
 // NewBook checks rules against the kinds of a silo.
 func NewBook(all []Rule, kinds map[string]wire.Kind) (*Book, error) {
-	b := &Book{about: map[subject][]*Rule{}, ruled: map[string]bool{}}
+	// The records of processes repeat the elements of other variables, so Others is not about them.
+	b := &Book{about: map[subject][]*Rule{}, ruled: map[string]bool{record.Name: true}}
 	for i, r := range all {
 		if r.actions == nil {
 			return nil, fmt.Errorf("has a zero Rule at index %d. Remove it", i)
@@ -44,9 +44,14 @@ func NewBook(all []Rule, kinds map[string]wire.Kind) (*Book, error) {
 	return b, nil
 }
 
+// Leaves says whether a kind is left to a rule [Others].
+func (b *Book) Leaves(kind string) bool {
+	return !b.ruled[kind] && len(b.about[subject{"", unruled}]) > 0
+}
+
 var (
 	errNoRule  = errors.New("no rule allows it")
-	errInBlock = errors.New("no rule allows it inside the caller's own atomic block. Call it outside, or add rules.InBlock")
+	errInBlock = errors.New("no rule allows it inside the caller's own atomic block. Call it outside, or add rules.InBlock, or rules.InBlockOf for a saga or a stream")
 )
 
 // verdict collects why rules have not allowed a request.
@@ -146,8 +151,7 @@ func (b *Book) MayAccess(ctx context.Context, a wire.Access) error {
 		return v.end(v.whole(a.Grain.Kind(), commits))
 	}
 	allowed := v.whole(a.Grain.Kind(), action(a.Method))
-	asked := wire.AskedOf(ctx)
-	if allowed && asked.InBlock && asked.Kind.Events() == nil && !strings.HasPrefix(a.Grain.Kind(), txn.SagaPrefix) {
+	if allowed && wire.AskedOf(ctx).InBlock {
 		if allowed = v.whole(a.Grain.Kind(), locks); !allowed {
 			v.note(errInBlock)
 		}

@@ -103,6 +103,18 @@ func InBlock[K comparable, G Grain](get func(grains.Caller, K) G, who Who[K]) Ru
 	return keyed[K, any]("InBlock", kindOf(get), always(locks), who)
 }
 
+// InBlockOf is [InBlock] for the runs of a saga, or for publishing to a stream. The client holds the lock of that run, or of that
+// key of the stream.
+func InBlockOf[K comparable, T any](v Declared[K, T], who Who[K]) Rule {
+	name, _, _ := v.Declaration()
+	return keyed[K, any]("InBlockOf", name, func(k wire.Kind) ([]action, error) {
+		if k.Grain() == nil {
+			return nil, errors.New("that is no saga and no stream. A variable needs no rule for blocks")
+		}
+		return []action{locks}, nil
+	}, who)
+}
+
 // Commit is [InBlock] for a client at the silos' port, which commits its blocks itself. Such a client writes the grain's state
 // and its stored calls. So it can store what no method would, and durable calls of any grain under any origin. Allow it only
 // to your own programs.

@@ -26,7 +26,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/mirror/exchange"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
 	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -280,5 +282,38 @@ func TestEachRequestIsGuarded(t *testing.T) {
 			session.ServiceCalls, session.ServiceVariables, session.ServiceLedger, session.ServiceAtomic, session.ServiceObservers,
 			session.ServicePast, session.ServiceViews, session.ServiceTicket,
 		}, served)
+	})
+}
+
+// The framework has views and a variable of its own. This cluster has no hooks.
+func TestTheFrameworksOwnDataIsClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := graintest.Start(t, 1, Grains()), t.Context()
+		s := bare(t, c.Silo(0).EdgePipe("bob"), "")
+		require.NoError(t, Buy.At(c, "alice/1").Start(ctx, Order{}))
+		var views []string
+		for _, k := range Grains() {
+			if k.Node() == nil || k.Variable() != nil {
+				continue
+			}
+			views = append(views, k.Name())
+			for _, m := range []exchange.Message{
+				{Type: exchange.Open, View: k.Name()}, {Type: exchange.Open, View: wire.GroupName(k.Name(), []byte{1})}, {Type: exchange.Page, View: k.Name(), Want: 10},
+			} {
+				m.Subscription = 1
+				_, err := s.Request(ctx, session.ServiceViews, session.Calls, m.Encode())
+				assert.ErrorIs(t, err, grains.ErrDenied, m.View)
+			}
+			_, err := wire.Of(c).Follow(ctx, k.Name())
+			assert.ErrorIs(t, err, grains.ErrDenied, "%s, for a client with a port", k.Name())
+		}
+		assert.ElementsMatch(t, []string{"saga:buy.states", "saga:buy.listed", "saga:buy.runs"}, views)
+
+		forged := protocol.Request{
+			Op: protocol.Mutate, To: wire.NewID(record.Name, record.Key("process", "alice")),
+			Body: crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: []string{"forged"}}, wire.StringCodec[string]()),
+		}
+		reply := must(protocol.DecodeReply(must(s.Request(ctx, session.ServiceVariables, session.Calls, forged.Append(nil)))))
+		assert.ErrorIs(t, reply.Error, grains.ErrDenied)
 	})
 }

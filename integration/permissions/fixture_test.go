@@ -14,6 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/remote"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/rules"
 	"github.com/martinelli-go/martinelli/grains/stream"
@@ -23,7 +24,7 @@ import (
 func kinds() []grains.Kind { return Grains(func(string, grains.Origin) {}) }
 
 func hosted() map[string]wire.Kind {
-	all := map[string]wire.Kind{}
+	all := map[string]wire.Kind{record.Name: record.Kind()}
 	for _, k := range kinds() {
 		all[k.Name()] = k
 	}

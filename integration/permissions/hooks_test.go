@@ -18,6 +18,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
+	"github.com/martinelli-go/martinelli/grains/rules"
 	"github.com/martinelli-go/martinelli/grains/stream"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/txn"
@@ -288,6 +289,8 @@ func TestUnguardedStreamsAreLogged(t *testing.T) {
 			{silo.Config{AuthorizeRead: allow}, true},
 			{silo.Config{AuthorizeRead: allow, AuthorizeEvents: true}, false},
 			{silo.Config{AuthorizeRead: allow, Rules: boardRules()}, false},
+			{silo.Config{AuthorizeRead: allow, Rules: []rules.Rule{rules.Others(rules.Anybody)}}, true},
+			{silo.Config{AuthorizeRead: allow, Rules: []rules.Rule{rules.Others(rules.Anybody), rules.Read(News, rules.Owner)}}, false},
 		} {
 			var log bytes.Buffer
 			config := one.config

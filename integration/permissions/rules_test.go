@@ -13,6 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/rules"
 	"github.com/martinelli-go/martinelli/grains/stream"
@@ -186,6 +187,8 @@ func TestRulesOfGrainsStreamsAndSagas(t *testing.T) {
 		rules.InBlock(GetDesk, func(_ context.Context, r rules.Request[string]) (bool, error) { return r.Key == "ann", nil }),
 		rules.CallAll(GetDesk, func(_ context.Context, r rules.Request[string]) (bool, error) { return r.Key == "lobby", nil }),
 		rules.Publish(News, rules.SignedIn, short), rules.Read(News, rules.Owner),
+		rules.InBlockOf(News, func(_ context.Context, r rules.Request[string]) (bool, error) { return r.Key == "ann", nil }),
+		rules.InBlockOf(Errand, func(_ context.Context, r rules.Request[string]) (bool, error) { return r.Key == "ann", nil }),
 		rules.Start(Errand, rules.Owner, short), rules.Read(Errand, rules.Owner), rules.Signal(Errand, Done, rules.Owner, short),
 		rules.Admin(func(_ context.Context, r rules.Request[rules.Single]) (bool, error) {
 			return r.Principal == "root", nil
@@ -202,6 +205,9 @@ func TestRulesOfGrainsStreamsAndSagas(t *testing.T) {
 		payInBlock := func(from grains.Caller, desk string) error {
 			return txn.Atomic(ctx, from, func(ctx context.Context) error { return GetDesk(from, desk).Pay(ctx, "bob", 1) })
 		}
+		startInBlock := func(from grains.Caller, run string) error {
+			return txn.Atomic(ctx, from, func(ctx context.Context) error { return Errand.At(from, run).Start(ctx, "a") })
+		}
 		status := func(from grains.Caller) error {
 			_, err := Errand.At(from, "ann").Status(ctx)
 			return err
@@ -211,7 +217,7 @@ func TestRulesOfGrainsStreamsAndSagas(t *testing.T) {
 			GetDesk(nobody, "lobby").Pass(ctx, "ann"), payInBlock(bob, "ann"), payInBlock(c, "shop"),
 			News.At(bob, "ann").Publish(ctx, "a"), firstEvent(ctx, ann, "ann"),
 			txn.Atomic(ctx, bob, func(ctx context.Context) error { return News.At(bob, "ann").Publish(ctx, "a") }),
-			Errand.At(ann, "ann").Start(ctx, "a"), status(ann), Done.Send(ctx, Errand.At(ann, "ann"), "a"),
+			startInBlock(ann, "ann"), Errand.At(ann, "ann").Start(ctx, "a"), status(ann), Done.Send(ctx, Errand.At(ann, "ann"), "a"),
 			GetDesk(root, "ann").Note(ctx, ""), Title.On(root).Set(ctx, "a"), Likes.On(c).Add(ctx, 1),
 		} {
 			require.NoError(t, err, "row %d", i)
@@ -221,6 +227,7 @@ func TestRulesOfGrainsStreamsAndSagas(t *testing.T) {
 			GetDesk(ann, "ann").Work(ctx, "long"), GetDesk(bob, "ann").Pay(ctx, "bob", -1), count(51), payInBlock(c, "ann"), payInBlock(bob, "cy"),
 			News.At(bob, "ann").Publish(ctx, "long"), News.At(nobody, "ann").Publish(ctx, "a"), firstEvent(ctx, bob, "ann"),
 			txn.Atomic(ctx, bob, func(ctx context.Context) error { return News.At(bob, "ann").Publish(ctx, "long") }),
+			txn.Atomic(ctx, bob, func(ctx context.Context) error { return News.At(bob, "cy").Publish(ctx, "a") }), startInBlock(bob, "bob"),
 			Errand.At(bob, "bob").Start(ctx, "long"), status(bob), Errand.At(ann, "ann").Cancel(ctx),
 			Done.Send(ctx, Errand.At(ann, "ann"), "long"), Stop.Send(ctx, Errand.At(ann, "ann"), "a"),
 			Title.On(c).Set(ctx, "a"), Likes.On(nobody).Add(ctx, 1),
@@ -319,6 +326,15 @@ func TestARecheckSeesWhoHasLeft(t *testing.T) {
 	})
 }
 
+// A record has the elements that a process has written to other variables.
+func TestOthersIsNotAboutTheRecordsOfProcesses(t *testing.T) {
+	simulate(t, graintest.Config{Rules: []rules.Rule{rules.Others(rules.Anybody)}}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
+		for _, from := range []grains.Caller{c, dial(t, c, 0, "ann")} {
+			require.ErrorIs(t, wire.Of(from).Read(ctx, wire.NewID(record.Name, record.Key("process", "bob")), func(wire.Object) {}), grains.ErrDenied)
+		}
+	})
+}
+
 func TestWrongRulesKeepASiloFromStarting(t *testing.T) {
 	t.Parallel()
 	for text, rule := range map[string]rules.Rule{
@@ -328,6 +344,7 @@ func TestWrongRulesKeepASiloFromStarting(t *testing.T) {
 		"is no method":         rules.Call(GetDesk, func(Desk, context.Context) error { return nil }, rules.Owner),
 		"are no int64":         rules.CallWith(GetDesk, Desk.Pay, rules.Owner, below[string](1)),
 		"no stream":            rules.Publish(Likes, rules.Anybody),
+		"no saga":              rules.InBlockOf(Likes, rules.Anybody),
 		"no variable":          rules.Write(News, rules.Anybody),
 	} {
 		_, err := silo.Start(t.Context(), silo.Config{Grains: kinds(), Streams: stream.NewMemory(), Rules: []rules.Rule{rule}})
