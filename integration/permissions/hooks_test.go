@@ -174,17 +174,23 @@ func TestAChangeWaitsForAnEarlierOneOfAnotherSession(t *testing.T) {
 		}
 
 		// The pins have begun to wait before the members, because of a change that requires no membership.
-		require.NoError(t, ann.Hold(ctx, Pins.At(ann, "pinned")))
-		postponed.Store(Pins.Name, nil)
-		postponed.Store(Members.Name, nil)
-		require.NoError(t, Pins.At(ann, "pinned").Add(ctx, Comment{"ann", "first"}))
-		require.NoError(t, Members.At(ann, "pinned").Add(ctx, "ann"))
-		require.NoError(t, Pins.At(ann, "pinned").Add(ctx, Comment{"ann", "second"}))
-		time.Sleep(2 * time.Second)
-		postponed.Delete(Pins.Name)
-		time.Sleep(10 * time.Second)
-		postponed.Clear()
-		require.NoError(t, outcome(t, ann, nil))
+		for _, board := range []string{"same session", "new session"} {
+			require.NoError(t, ann.Hold(ctx, Pins.At(ann, board)))
+			postponed.Store(Pins.Name, nil)
+			postponed.Store(Members.Name, nil)
+			require.NoError(t, Pins.At(ann, board).Add(ctx, Comment{"ann", "first"}))
+			require.NoError(t, Members.At(ann, board).Add(ctx, "ann"))
+			require.NoError(t, Pins.At(ann, board).Add(ctx, Comment{"ann", "second"}))
+			time.Sleep(2 * time.Second)
+			postponed.Delete(Pins.Name)
+			if board == "new session" {
+				ann.Disconnect()
+				ann.Connect()
+			}
+			time.Sleep(10 * time.Second)
+			postponed.Clear()
+			require.NoError(t, outcome(t, ann, nil), board)
+		}
 	})
 }
 
