@@ -2,7 +2,6 @@ package crdt
 
 import (
 	"math"
-	"slices"
 )
 
 // Append appends the canonical encoding of c, message Context of crdt.proto: a few bytes for each run.
@@ -66,9 +65,9 @@ func decodeContext(room []Run, b []byte) (Context, error) {
 			}
 			to := packed.sum(from, packed.varint())
 			if packed.err == nil {
-				if outgrown(len(c.runs), cap(c.runs)) {
-					c.runs = slices.Grow(c.runs, 1+(varints(packed.b[packed.off:])+r.ahead(func(row []byte) int { return varints(row) - rowHead }))/2)
-				}
+				c.runs = roomy(&r, c.runs, func() int {
+					return (varints(packed.b[packed.off:]) + r.ahead(func(row []byte) int { return varints(row) - rowHead })) / 2
+				})
 				c.runs = append(c.runs, Run{actor, from, to})
 			}
 			seen = to

@@ -1,30 +1,29 @@
 package crdt
 
 import (
+	"errors"
 	"maps"
 	"os"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/crdt/decodetest"
+	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// allowance is what a decoder may allocate for each byte. Collections, and what may contain them, do not keep to
-// decodetest.PerByte: a state has an entry in an index, or a store of its own, for what takes a few bytes on the wire.
-func allowance(name string) int {
-	switch name {
-	case "ORMap flags": // a dot of one byte is in the flag, and in the map's index
-		return 3 * perByte
-	case "Set", "RWSet", "GSet", "TwoPhaseSet", "MVRegister", "EWFlag", "DWFlag", "RegisterMap", "GMap", "Graph", "TwoPhaseGraph", "PartialOrder",
-		"ORMap", "ORMap values", "ORMap counters", "ORMapOp", "Pair", "struct":
-		return perByte
-	}
-	return decodetest.PerByte
-}
+// weighed are the types that have an entry in a hash table, or a store of its own, for what may take a few bytes on the wire.
+// They keep to the bound because a stranger's bytes are weighed first, so that is how they are fuzzed.
+var weighed = regexp.MustCompile(`^(GSet|TwoPhase.*|[ED]WFlag|RegisterMap|GMap|Graph|PartialOrder|ORMap.*|Pair|struct)$`)
+
+// narrow leaves the fuzzer so little to spare that it finds what is allocated and not counted.
+var narrow = meter.Scale{Spare: 16 << 10}
 
 // densest are inputs in which one actor has made all dots, and the values are empty.
 func densest(n int) [][]byte {
@@ -78,7 +77,10 @@ func forFuzzing(f *testing.F, states bool) (all []decodetest.Decoder) {
 		if notState.MatchString(name) == states {
 			continue
 		}
-		d := decodetest.Decoder{Name: name, Decode: func(b []byte) { _, _ = byName[name](b) }, PerByte: allowance(name)}
+		d := decodetest.Decoder{Name: name, Decode: func(b []byte) { _, _ = byName[name](b) }}
+		if decode := d.Decode; weighed.MatchString(name) {
+			d.Decode = func(b []byte) { _ = narrow.Weigh(b, decode) }
+		}
 		for _, b := range inputs {
 			if _, err := byName[name](b); err == nil && !slices.ContainsFunc(d.Seeds, func(had []byte) bool { return string(had) == string(b) }) {
 				d.Seeds = append(d.Seeds, b)
@@ -94,6 +96,89 @@ func FuzzOperationsAndDigests(f *testing.F) { decodetest.Fuzz(f, forFuzzing(f, f
 
 // Peers send deltas. So do sessions, as the drafts of types without operations.
 func FuzzStates(f *testing.F) { decodetest.Fuzz(f, forFuzzing(f, true)) }
+
+// Not parallel: the runtime counts what all tests allocate.
+func TestWeighingCountsWhatStatesAllocate(t *testing.T) {
+	all := decoders(t)
+	for _, b := range slices.AppendSeq(densest(2500), maps.Values(dense(t, 2500))) {
+		for name, decode := range all {
+			if _, err := decode(b); err != nil || !weighed.MatchString(name) {
+				continue
+			}
+			counted, scale := 0, meter.For(0)
+			scale.Reserve = func(total int) error { counted = total; return nil }
+			require.NoError(t, scale.Weigh(b, func(b []byte) { _, _ = decode(b) }), name)
+			used := int(allocated(func() { _, _ = decode(b) }))
+			t.Logf("%s: %d bytes take %d, counted as %d", name, len(b), used, counted)
+			require.LessOrEqual(t, used, counted+3*len(b)+2*meter.Free, "%s of %x", name, b[:min(len(b), 48)])
+		}
+	}
+}
+
+// The largest drafts that a silo takes by default, of the shortest elements that there are so many of.
+func TestLargeDraftsAreNotTooHeavy(t *testing.T) {
+	t.Parallel()
+	str, m := stringCodec(), NewDraft()
+	keys, nested := tagMapsCodec()
+	var tags []string
+	for i := range 140_000 {
+		tags = append(tags, strconv.FormatInt(int64(i), 36))
+	}
+	grown, oneKey, manyKeys := NewGSet(str), &tagMaps{}, NewORMap[string, *CounterStore]()
+	grown.Add(tags...)
+	oneKey.Update("k", in("x", addTags(m, tags...)))
+	for _, key := range tags[:34_000] {
+		manyKeys.Update(key, count(m, 1))
+	}
+	for name, c := range map[string]struct {
+		b      []byte
+		decode func([]byte) error
+	}{
+		"GSet":      {grown.Append(nil, str), func(b []byte) error { _, err := DecodeGSet(b, str); return err }},
+		"one key":   {oneKey.Append(nil, keys, nested), func(b []byte) error { _, err := DecodeORMap(b, keys, nested); return err }},
+		"many keys": {manyKeys.Append(nil, keys, CounterStoreCodec()), func(b []byte) error { _, err := DecodeORMap(b, keys, CounterStoreCodec()); return err }},
+	} {
+		require.InDelta(t, 1<<20, len(c.b), 1<<18, name)
+		failed := errors.New("it was not decoded")
+		require.NoError(t, meter.For(1<<20).Weigh(c.b, func(b []byte) { failed = c.decode(b) }), name)
+		require.NoError(t, failed, name)
+	}
+}
+
+func TestReadersOfADecodedSetShareOneIndex(t *testing.T) {
+	t.Parallel()
+	made, m := NewSet[uint64](), &Minter{Actor: 1}
+	for i := range uint64(1000) {
+		made.Add(m, i)
+	}
+	s, err := DecodeSet(made.Append(nil, uintCodec()), uintCodec())
+	require.NoError(t, err)
+	require.Nil(t, s.live.more.beside.Load())
+	var readers sync.WaitGroup
+	for range 4 {
+		readers.Go(func() { assert.True(t, s.Contains(999) && !s.Contains(1000) && s.Len() == 1000) })
+	}
+	readers.Wait()
+	index := s.live.more.beside.Load()
+	s.Remove(999)
+	require.Same(t, index, s.live.big())
+	require.False(t, s.Contains(999))
+}
+
+// Replicas of the ledger store these texts, whichever release they run.
+func TestErrorsOfShortRowsStayTheSame(t *testing.T) {
+	t.Parallel()
+	row := appendBytes(appendUint(nil, 1, 1), 2, []byte{0, 0, 0})
+	set := func(seen uint64) error {
+		b := appendNested(appendVersion(nil), 2, (&Context{runs: []Run{{1, 1, seen}}}).Append)
+		_, err := DecodeSet(appendBytes(b, 3, appendBytes(row, 3, nil)), stringCodec())
+		return err
+	}
+	require.ErrorContains(t, set(3), "Set.Row at byte 9: fewer elements than dots")
+	require.ErrorContains(t, set(2), "Set.Row.counters at byte 3: live dot 1.3 is not in the context")
+	_, err := CounterStoreCodec().Decode(appendBytes(nil, 1, appendBytes(row, 3, []byte{2})))
+	require.ErrorContains(t, err, "CounterStore.Row at byte 10: fewer values than dots")
+}
 
 func TestEachDecoderIsFuzzed(t *testing.T) {
 	t.Parallel()

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"iter"
 	"strings"
+
+	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
 // DotStore is a causal value without its context: live dots, and what each of them supports. The values of an [ORMap]
@@ -144,15 +146,18 @@ func (s *SetStore[E]) MarshalJSON() ([]byte, error) { return marshalItems(s.All(
 
 // SetStoreCodec encodes set stores, message SetStore of crdt.proto.
 func SetStoreCodec[E comparable](elements Codec[E]) Codec[*SetStore[E]] {
-	return storeCodec("SetStore", keptCodec(elements), (*SetStore[E]).allKept, func(s *SetStore[E], d Dot, k kept[E]) {
-		s.set.live.insert(d, k.v)
-		s.set.note(d, k.as)
-	}, (*SetStore[E]).settled)
-}
-
-func (s *SetStore[E]) settled() error {
-	s.set.live.settle()
-	return nil
+	return storeCodec("SetStore", keptCodec(elements), (*SetStore[E]).allKept, func(s *SetStore[E], r reader, row dotRow[kept[E]]) {
+		flat, n := s.set.live.flat(), len(row.counters)
+		if len(flat)+n > max(1, cap(flat)) {
+			s.set.live.more = &more[E]{flat: meter.Grow(r.b, flat, max(n, len(flat)))}
+			s.set.live.one[0] = pair[E]{}
+		}
+		for i, k := range row.values {
+			d := Dot{row.actor, row.counters[i]}
+			s.set.live.insert(d, k.v)
+			s.set.note(d, k.as)
+		}
+	})
 }
 
 func firsts[A, B any](seq iter.Seq2[A, B]) iter.Seq[A] {

@@ -1,17 +1,23 @@
 package crdt
 
-import "iter"
+import (
+	"iter"
+	"unsafe"
+
+	"github.com/martinelli-go/martinelli/crdt/meter"
+)
 
 // storeCodec is the codec of a store whose dots support one value each, written as rows like those of Set.
-// A values codec without functions stands for dots that support nothing. done, which may be nil, is called
-// with what was decoded.
+// A values codec without functions stands for dots that support nothing. add gives a store the row that r has
+// just read, whose actor is above those that it has.
 func storeCodec[S DotStore[S], V any](
-	message string, values Codec[V], all func(S) iter.Seq2[Dot, V], put func(S, Dot, V), done func(S) error,
+	message string, values Codec[V], all func(S) iter.Seq2[Dot, V], add func(s S, r reader, row dotRow[V]),
 ) Codec[S] {
 	return Codec[S]{
 		Append: func(b []byte, s S) []byte { return appendDotRows(b, all(s), values) },
 		Decode: func(b []byte) (S, error) {
 			var none S
+			meter.Take(b, 1, unsafe.Sizeof(kept[V]{}))
 			s := none.New()
 			r := reader{message: message, b: b}
 			var last Actor
@@ -21,17 +27,13 @@ func storeCodec[S DotStore[S], V any](
 					break
 				}
 				in := reader{message: message + ".Row", b: r.bytes()}
-				last = readDotRow(&in, last, values, func(d Dot, v V) { put(s, d, v) })
-				r.inner(&in)
+				row := readDotRow(&in, last, values)
+				if r.inner(&in); r.err == nil {
+					add(s, r, row)
+				}
+				last = row.actor
 			}
-			err := r.finish()
-			if err == nil && done != nil {
-				err = done(s)
-			}
-			if err != nil {
-				return none, err
-			}
-			return s, nil
+			return finished(&r, s)
 		},
 		Clone: func(s S) S { return cloneStore(s) },
 	}
@@ -83,47 +85,47 @@ func appendDotRows[V any](b []byte, all iter.Seq2[Dot, V], codec Codec[V]) []byt
 	return b
 }
 
-func readDotRow[V any](r *reader, last Actor, codec Codec[V], put func(Dot, V)) Actor {
-	a := r.actor(last)
+func readDotRow[V any](r *reader, last Actor, codec Codec[V]) (row dotRow[V]) {
+	row.actor = r.actor(last)
 	packed := r.packed(2, r.message+".counters")
 	if len(packed.b) == 0 {
 		r.fail("no live dots")
 	}
-	counters := make([]uint64, 0, varints(packed.b))
+	n := varints(packed.b)
+	room := n
+	if codec.Decode != nil {
+		room = min(n, (len(r.b)-r.off)/2) // a value takes two bytes at least
+	}
+	row.counters, row.values = meter.Grow(r.b, row.counters, n), meter.Grow(r.b, row.values, room)
 	var c uint64
 	for packed.err == nil && packed.off < len(packed.b) {
 		if c = packed.sum(packed.sum(c, packed.varint()), 1); packed.err == nil {
-			counters = append(counters, c)
+			row.counters = append(row.counters, c)
 		}
 	}
 	r.inner(&packed)
-	var v V
 	if codec.Decode == nil {
-		for _, c := range counters {
-			put(Dot{a, c}, v)
-		}
-		if r.next() {
+		if row.values = row.values[:n]; r.next() {
 			r.unknown()
 		}
-		return a
+		return row
 	}
 	for r.next(3) {
 		if r.num != 3 {
 			r.unknown()
 			break
 		}
-		v = decodeValue(r, codec)
-		if r.err == nil && len(counters) == 0 {
+		v := decodeValue(r, codec)
+		if r.err == nil && len(row.values) == n {
 			r.fail("more values than dots")
 		}
 		if r.err != nil {
 			break
 		}
-		put(Dot{a, counters[0]}, v)
-		counters = counters[1:]
+		row.values = append(row.values, v)
 	}
-	if r.err == nil && len(counters) > 0 {
+	if r.err == nil && len(row.values) < n {
 		r.fail("fewer values than dots")
 	}
-	return a
+	return row
 }

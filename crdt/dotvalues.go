@@ -55,6 +55,12 @@ func (s *dotRows[V]) put(d Dot, v V) {
 	s.n++
 }
 
+// add takes the row that r has just read; see storeCodec.
+func (s *dotRows[V]) add(r reader, row dotRow[V]) {
+	s.rows = push(&r, s.rows, row, rowHead+1)
+	s.n += len(row.counters)
+}
+
 func (s *dotRows[V]) drop(d Dot) (v V, ok bool) {
 	i, ok := s.row(d.Actor)
 	if !ok {
@@ -177,7 +183,7 @@ func (s *ValueStore[V]) MarshalJSON() ([]byte, error) { return marshalItems(s.Al
 // ValueStoreCodec encodes value stores, message ValueStore of crdt.proto.
 func ValueStoreCodec[V any](values Codec[V]) Codec[*ValueStore[V]] {
 	return storeCodec("ValueStore", keptCodec(values), (*ValueStore[V]).allKept,
-		func(s *ValueStore[V], d Dot, v kept[V]) { s.dots.put(d, v) }, nil)
+		func(s *ValueStore[V], r reader, row dotRow[kept[V]]) { s.dots.add(r, row) })
 }
 
 // CounterStore is a counter as a value of an [ORMap]. Each addition is a dot with its amount, so a reset removes
@@ -276,7 +282,12 @@ func CounterStoreCodec() Codec[*CounterStore] {
 			return finished(&r, n)
 		},
 	}
-	return storeCodec("CounterStore", amounts, (*CounterStore).AllDots, (*CounterStore).put, nil)
+	return storeCodec("CounterStore", amounts, (*CounterStore).AllDots, func(s *CounterStore, r reader, row dotRow[int64]) {
+		s.dots.add(r, row)
+		for _, n := range row.values {
+			s.sum += uint64(n)
+		}
+	})
 }
 
 // FlagStore is an enable-wins flag as a value of an [ORMap]. A disable removes only the enables that it has seen. nil
@@ -340,5 +351,5 @@ func (s *FlagStore) MarshalJSON() ([]byte, error) { return fmt.Append(nil, s.Ena
 // FlagStoreCodec encodes flag stores, message FlagStore of crdt.proto.
 func FlagStoreCodec() Codec[*FlagStore] {
 	return storeCodec("FlagStore", Codec[struct{}]{}, (*FlagStore).allDots,
-		func(s *FlagStore, d Dot, _ struct{}) { s.dots.put(d, struct{}{}) }, nil)
+		func(s *FlagStore, r reader, row dotRow[struct{}]) { s.dots.add(r, row) })
 }

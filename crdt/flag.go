@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
+	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
 // GFlag is a boolean that stays on once it is on. See GSet for the paper. The zero GFlag is off, and nil can be read
@@ -151,7 +152,7 @@ func decodeFlag(b []byte, message string, disables bool) (*Set[bool], error) {
 	r.requireSeen(&s.ctx, on)
 	r.requireSeen(&s.ctx, off)
 	if r.err == nil {
-		var marks []pair[bool]
+		marks := meter.Grow(b, []pair[bool](nil), len(on)+len(off))
 		for _, d := range on {
 			marks = append(marks, pair[bool]{d, true})
 		}
@@ -169,7 +170,6 @@ func decodeFlag(b []byte, message string, disables bool) (*Set[bool], error) {
 	if err := r.finish(); err != nil {
 		return nil, err
 	}
-	s.live.settle()
 	return s, nil
 }
 

@@ -280,6 +280,7 @@ func DecodeGMap[K comparable, L Lattice[L]](b []byte, keys Codec[K], values Code
 		if _, ok := m.entries.get(k); ok {
 			r.fail("a key comes twice")
 		}
+		m.entries.count(b, k)
 		m.put(k, v)
 		last = raw
 	}

@@ -6,8 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"unsafe"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
 // Two builds of a program may have different fields in the type of an element, key or value. A state keeps the bytes that the
@@ -44,13 +47,18 @@ func (k kept[V]) field(b []byte, num protowire.Number, codec Codec[V]) []byte {
 	return appendNested(b, num, func(b []byte) []byte { return k.append(b, codec) })
 }
 
+// What the note of a dot's bytes is counted as, and the error of a value that is hidden.
+const noteBytes, errorBytes = 160, 256
+
 var scratch = sync.Pool{New: func() any { return new([]byte) }}
 
 // keep decodes a value. It fails only for bytes that no build of the program can have written.
 func keep[V any](codec Codec[V], raw []byte) (kept[V], error) {
+	meter.Pointers[V](raw)
 	v, err := codec.Decode(raw)
 	switch {
 	case err != nil && ofAnotherBuild(raw, err):
+		meter.Take(raw, 1, 2*noteBytes+errorBytes)
 		return kept[V]{as: &written{string(raw), true}}, nil
 	case err != nil:
 		return kept[V]{}, err
@@ -67,6 +75,7 @@ func keep[V any](codec Codec[V], raw []byte) (kept[V], error) {
 	if same {
 		return plain(v), nil
 	}
+	meter.Take(raw, 1, 2*noteBytes)
 	return kept[V]{v, &written{bytes: string(raw)}}, nil
 }
 
@@ -93,6 +102,7 @@ func readKept[V any](r *reader, codec Codec[V]) (k kept[V]) {
 	if r.err != nil {
 		return k
 	}
+	meter.Take(raw, 1, unsafe.Sizeof(k))
 	k, err := keep(codec, raw)
 	if err != nil {
 		r.failWith(err, fmt.Sprintf("field %d", r.num))
@@ -123,11 +133,14 @@ func EncodedCodec[V any](codec Codec[V]) Codec[string] {
 
 func appendString(b []byte, s string) []byte { return append(b, s...) }
 
-// acceptable returns the error of keep.
+// acceptable returns the error of keep. The value counts, because a state is going to hold it.
 func acceptable[V any](codec Codec[V], raw []byte) error {
-	if _, err := codec.Decode(raw); err != nil && !ofAnotherBuild(raw, err) {
+	meter.Pointers[V](raw)
+	v, err := codec.Decode(raw)
+	if err != nil && !ofAnotherBuild(raw, err) {
 		return err
 	}
+	meter.Take(raw, 1, unsafe.Sizeof(v)+errorBytes*uintptr(boolInt(err != nil)))
 	return nil
 }
 

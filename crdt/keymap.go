@@ -5,8 +5,10 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"unsafe"
 
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
+	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
 // keyMap is a map whose keys are told apart by their bytes. Keys that this build decodes to the same K are the variants of
@@ -45,6 +47,18 @@ func (m keyMap[K, V]) get(k kept[K]) (v V, ok bool) {
 		v = e.value
 	}
 	return v, ok
+}
+
+// count counts the entry that the decoder of b is about to put.
+func (m keyMap[K, V]) count(b []byte, k kept[K]) {
+	var v V
+	if k.as == nil {
+		meter.Entry(b, len(m.plain), unsafe.Sizeof(k.v), unsafe.Sizeof(v))
+		return
+	}
+	others := m.size() - len(m.plain)
+	meter.Entry(b, others, unsafe.Sizeof(""), unsafe.Sizeof(foreignEntry[K, V]{}))
+	meter.Entry(b, others, unsafe.Sizeof(k.v), unsafe.Sizeof([]string{}))
 }
 
 func (m *keyMap[K, V]) put(k kept[K], v V) {

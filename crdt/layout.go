@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
 // Layout makes a lattice of a struct whose fields are lattices. The struct is their product: each field is joined by
@@ -267,6 +269,7 @@ func (l *Layout[S]) Since(s *S, digest []byte) (*S, error) {
 		if r.num != opaqueField {
 			digests[r.num] = r.bytes()
 		} else if p := r.opaque(); r.err == nil {
+			p.state = slices.Clone(p.state)
 			theirs = theirs.with(p.id(), p)
 		}
 	}
@@ -363,6 +366,7 @@ func (l *Layout[S]) EncodedSize(s *S) int { return len(l.Append(nil, s)) }
 
 // Decode reads a state that fills b. Other bytes give a *DecodeError.
 func (l *Layout[S]) Decode(b []byte) (*S, error) {
+	meter.Take(b, len(l.fields), valueBytes)
 	s := l.New()
 	r := reader{message: l.name, b: b}
 	r.version()
@@ -387,6 +391,7 @@ func (l *Layout[S]) Decode(b []byte) (*S, error) {
 
 // readOpaque reads a field that is not in the layout. It returns the part to keep, or nil if it could join that into s.
 func (l *Layout[S]) readOpaque(r *reader, s *S) *opaque {
+	meter.Take(r.b, 3, valueBytes)
 	if r.num != opaqueField {
 		p := &opaque{field: r.num, state: slices.Clone(r.bytes())}
 		if len(p.state) == 0 || r.num > opaqueField {
@@ -397,6 +402,7 @@ func (l *Layout[S]) readOpaque(r *reader, s *S) *opaque {
 	p := r.opaque()
 	f := l.field(p.field)
 	if f == nil || r.err != nil {
+		p.state = slices.Clone(p.state)
 		return p
 	}
 	if err := f.absorb(s, p.state); err != nil {

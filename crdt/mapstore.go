@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"unsafe"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
+	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
 // MapStore is a map of dot stores, and is itself a dot store. An [ORMap] consists of a MapStore and a context, and
@@ -23,27 +25,33 @@ type MapStore[K comparable, S DotStore[S]] struct {
 
 // putDot adds a dot that is not live to a store without index by element.
 func putDot[K comparable](s *store[K], d Dot, k K) {
+	if !s.indexed() && len(s.flat()) < flatMax {
+		s.insert(d, k)
+		return
+	}
+	x := byDot(s)
+	x.insertDot(x.blockFor(d), d, k)
+}
+
+// dropDot takes a dot out of a store without index by element.
+func dropDot[K comparable](s *store[K], d Dot) {
+	if !s.indexed() && len(s.flat()) <= flatMax {
+		s.remove(d)
+		return
+	}
+	byDot(s).removeDot(d)
+}
+
+// byDot gives a store its indexed form, without index by element.
+func byDot[K comparable](s *store[K]) *indexed[K] {
 	if !s.indexed() {
-		if len(s.flat()) < flatMax {
-			s.insert(d, k)
-			return
-		}
 		old := *s
 		s.clearIndexed()
 		for _, p := range old.flat() {
 			s.big().insertDot(s.big().blockFor(p.dot), p.dot, p.e)
 		}
 	}
-	s.big().insertDot(s.big().blockFor(d), d, k)
-}
-
-// dropDot takes a dot out of a store without index by element.
-func dropDot[K comparable](s *store[K], d Dot) {
-	if !s.indexed() {
-		s.remove(d)
-		return
-	}
-	s.big().removeDot(d)
+	return s.big()
 }
 
 // Get returns the value of k, and whether k is in the map. If it is not, the value is nil. Do not change the value.
@@ -217,18 +225,21 @@ func (s *MapStore[K, S]) readEntry(r *reader, last []byte, keys Codec[K], values
 		return raw, dots
 	}
 	if n := v.NumDots(); len(dots)+n > cap(dots) {
-		dots = slices.Grow(dots, max(n, len(dots)))
+		dots = meter.Grow(r.b, dots, max(n, len(dots)))
+	}
+	if k.as != nil {
+		meter.Take(r.b, v.NumDots(), noteBytes)
 	}
 	for d := range v.Dots() {
 		dots = append(dots, pair[K]{d, k.v})
 		s.keys.note(d, k.as)
 	}
+	s.values.count(r.b, k)
 	s.values.put(k, v)
 	return raw, dots
 }
 
-// index takes the dots of all entries, in any order. Keys are in the order of their bytes: put one by one,
-// dots that run against it would each move all others.
+// index takes the dots of all entries, in any order. The store stays flat until it is changed.
 func (s *MapStore[K, S]) index(r *reader, dots []pair[K]) {
 	if r.err != nil {
 		return
@@ -240,9 +251,9 @@ func (s *MapStore[K, S]) index(r *reader, dots []pair[K]) {
 			r.fail("dot %v has two places, or none", p.dot)
 			return
 		}
-		putDot(&s.keys.live, p.dot, p.e)
 		last = p.dot
 	}
+	s.keys.live.setFlat(dots)
 }
 
 // MapStoreCodec encodes map stores, message MapStore of crdt.proto.
@@ -291,6 +302,7 @@ func readEntry[K comparable, V any](r *reader, last []byte, keys Codec[K], value
 		r.fail("the value is missing")
 	}
 	if r.err == nil {
+		meter.Take(r.b, 1, valueBytes+unsafe.Sizeof(k))
 		v = decodeValue(r, values)
 	}
 	return k, v, raw

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"iter"
 	"strings"
+
+	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
 // MVRegister is a multi-value register. A write replaces the values that it has seen. Values that were written
@@ -236,6 +238,7 @@ func DecodeMVRegisterOp[V any](b []byte, codec Codec[V]) (MVRegisterOp[V], error
 	for r.next(3) {
 		switch r.num {
 		case 2:
+			meter.Pointers[V](b)
 			op.Clear, op.Value = false, decodeValue(&r, codec)
 		case 3:
 			op.Observed = r.dots(op.Observed)

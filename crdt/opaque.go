@@ -155,7 +155,7 @@ func (all opaques) append(b []byte, room int) []byte {
 	return b
 }
 
-// opaque reads one part.
+// opaque reads one part. Its state aliases the input.
 func (r *reader) opaque() *opaque {
 	p, in := &opaque{}, reader{message: "OpaquePart", b: r.bytes()}
 	for in.next() {
@@ -163,7 +163,7 @@ func (r *reader) opaque() *opaque {
 		case 1:
 			p.field = protowire.Number(min(in.uint(), uint64(opaqueField)))
 		case 2:
-			p.state = slices.Clone(in.bytes())
+			p.state = in.bytes()
 		case 3:
 			p.summary, p.hash = true, in.fixed64()
 		case 4:

@@ -3,6 +3,8 @@ package crdt
 import (
 	"encoding/json"
 	"fmt"
+
+	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
 // Pair is the product of two lattices: each part is joined by itself. See Almeida, Shoker, Baquero, "Delta State
@@ -143,6 +145,7 @@ func DecodePair[A Lattice[A], B Lattice[B]](b []byte, first Codec[A], second Cod
 }
 
 func decodeParts[A Lattice[A], B Lattice[B]](r *reader, first Codec[A], second Codec[B]) (A, B) {
+	meter.Take(r.b, 2, valueBytes)
 	a, b := emptyPart(first), emptyPart(second)
 	r.version()
 	for r.next() {

@@ -1,5 +1,11 @@
 package crdt
 
+import (
+	"unsafe"
+
+	"github.com/martinelli-go/martinelli/crdt/meter"
+)
+
 // orderFactCodec encodes facts, message PartialOrderFact of crdt.proto.
 func orderFactCodec[E comparable](elements Codec[E]) Codec[orderFact[E]] {
 	return Codec[orderFact[E]]{
@@ -56,5 +62,24 @@ func (o *PartialOrder[E]) EncodedSize(elements Codec[E]) int { return len(o.Appe
 // DecodePartialOrder reads an order that fills b. Other bytes give a *DecodeError.
 func DecodePartialOrder[E comparable](b []byte, elements Codec[E]) (*PartialOrder[E], error) {
 	facts, err := decodePhases(b, "PartialOrder", orderFactCodec(elements), false)
+	if err == nil && meter.Counts(b) {
+		countIndexes(b, facts)
+	}
 	return orderOf(facts), err
+}
+
+// countIndexes counts what orderOf allocates.
+func countIndexes[E comparable](b []byte, facts *phases[orderFact[E]]) {
+	var e E
+	elements, edges := 0, 0
+	meter.Take(b, 3, valueBytes)
+	for f := range facts.entries.all {
+		meter.Entry(b, elements, unsafe.Sizeof(e), 0)
+		elements++
+		for range boolInt(f.v.after.kind == 1) + boolInt(f.v.before.kind == 1) {
+			meter.Entry(b, edges, unsafe.Sizeof(e), unsafe.Sizeof([]E{}))
+			meter.Take(b, 1, unsafe.Sizeof(e))
+			edges++
+		}
+	}
 }

@@ -225,6 +225,7 @@ func decodePhases[E comparable](b []byte, message string, codec Codec[E], remove
 			r.fail("an element comes twice")
 			break
 		}
+		p.entries.count(b, e)
 		p.raise(e, r.num == 3)
 	}
 	if err := r.finish(); err != nil {

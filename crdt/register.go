@@ -6,6 +6,8 @@ import (
 	"math"
 
 	"github.com/zeebo/xxh3"
+
+	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
 // stamp orders writes of last-writer-wins registers; equal stamps are ordered by the values' bytes.
@@ -314,6 +316,7 @@ func DecodeRegisterOp[V any](b []byte, codec Codec[V]) (RegisterOp[V], error) {
 		case 2:
 			op.Timestamp = unzigzag(r.uint())
 		case 3:
+			meter.Pointers[V](b)
 			op.Value, found = decodeValue(&r, codec), true
 		default:
 			r.unknown()

@@ -319,6 +319,7 @@ func DecodeRegisterMap[K comparable, V any](b []byte, keys Codec[K], values Code
 		if _, ok := m.entries.get(k); ok {
 			r.fail("a key comes twice")
 		}
+		m.entries.count(b, k)
 		m.put(k, e)
 	}
 	if err := r.finish(); err != nil {

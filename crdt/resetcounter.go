@@ -195,9 +195,9 @@ func DecodeResetCounter(b []byte) (*ResetCounter, error) {
 				break
 			}
 			if n := in.uint(); in.err == nil {
-				if outgrown(len(c.rows), cap(c.rows)) {
-					c.rows = slices.Grow(c.rows, 1+varints(in.b[in.off:])/2+r.ahead(func(row []byte) int { return varints(row)/2 - 1 }))
-				}
+				c.rows = roomy(&r, c.rows, func() int {
+					return varints(in.b[in.off:])/2 + r.ahead(func(row []byte) int { return varints(row)/2 - 1 })
+				})
 				c.rows = append(c.rows, amount{number{last, uint64(in.num) - 2}, n})
 			}
 		}

@@ -21,9 +21,9 @@ type rwMark[E comparable] struct {
 // can overrule a concurrent add. If that is too much, use Set.
 //
 // Each add and each remove gets a dot, and replaces the adds and removes of the element that it has seen. An element
-// keeps one dot for each change that no other change has replaced. Finding an element costs O(1) in a state that was
-// changed, cloned or decoded, and a scan in a delta. The zero RWSet is empty and ready for use, and nil can be read
-// as empty. An RWSet is not safe for concurrent use while it is changed.
+// keeps one dot for each change that no other change has replaced. Finding an element costs O(1), as in a Set. The
+// zero RWSet is empty and ready for use, and nil can be read as empty.
+// An RWSet is not safe for concurrent use while it is changed.
 //
 // The meaning is that of the remove-wins set of "Pure Operation-Based Replicated Data Types" (Baquero, Almeida,
 // Shoker, 2017). The deltas are those of "Delta State Replicated Data Types" (Almeida, Shoker, Baquero, 2018), on
@@ -34,15 +34,6 @@ type RWSet[E comparable] Set[rwMark[E]]
 func NewRWSet[E comparable]() *RWSet[E] { return &RWSet[E]{} }
 
 func (s *RWSet[E]) marks() *Set[rwMark[E]] { return (*Set[rwMark[E]])(s) }
-
-// readable returns marks that are found in O(1), or few.
-func (s *RWSet[E]) readable() *Set[rwMark[E]] {
-	m := s.marks()
-	if m != nil && !m.live.indexed() && len(m.live.flat()) > flatMax {
-		return m.Clone()
-	}
-	return m
-}
 
 // Contains says whether e is in the set.
 func (s *RWSet[E]) Contains(e E) bool { return holds(s.marks(), e) }
@@ -78,7 +69,7 @@ func (s *RWSet[E]) Len() int {
 // set meanwhile.
 func (s *RWSet[E]) All() iter.Seq[E] {
 	return func(yield func(E) bool) {
-		m := s.readable()
+		m := s.marks()
 		for mark := range m.All() {
 			if !mark.removed && (!m.Contains(rwMark[E]{mark.e, true}) || holds(m, mark.e)) && !yield(mark.e) {
 				return

@@ -17,7 +17,8 @@ import (
 //
 // The zero Set is empty and ready for use, and nil can be read as empty. A Set is not safe for concurrent use while
 // it is changed. Memory is 16 to 32 bytes for each element, besides the element itself, and shrinks when elements
-// are removed. Finding an element costs O(1) in a state that was changed, cloned or decoded, and a scan in a delta.
+// are removed. Finding an element costs O(1). A delta or a decoded set makes the index for that when it is first
+// needed.
 //
 // An element that is not equal to itself, such as NaN, is a new element each time that it is added. It can only be
 // found by its dot, and only Clear removes it.
@@ -82,8 +83,8 @@ func (s *Set[E]) All() iter.Seq[E] {
 			}
 			return
 		}
-		if s.live.indexed() {
-			multi := s.live.big().multi
+		if x := s.live.byElement(); x != nil {
+			multi := x.multi
 			s.live.each(func(d Dot, e E) bool {
 				if len(multi) > 0 {
 					if dots, ok := multi[e]; ok && dots[0] != d {
@@ -94,21 +95,8 @@ func (s *Set[E]) All() iter.Seq[E] {
 			})
 			return
 		}
-		var seen map[E]struct{}
-		if len(s.live.flat()) > flatMax {
-			seen = make(map[E]struct{}, len(s.live.flat()))
-		}
 		for i, p := range s.live.flat() {
-			if seen == nil && !s.live.first(i) {
-				continue
-			}
-			if seen != nil {
-				if _, ok := seen[p.e]; ok {
-					continue
-				}
-				seen[p.e] = struct{}{}
-			}
-			if !yield(p.e) {
+			if s.live.first(i) && !yield(p.e) {
 				return
 			}
 		}
@@ -279,7 +267,7 @@ func (s *Set[E]) LessOrEqual(o *Set[E]) bool {
 }
 
 // Hash is equal for equal sets. It covers dots, which identify their elements. The set updates it with each change,
-// so it costs O(runs of the context), and O(dots) in a delta.
+// so it costs O(runs of the context), and O(dots) in a delta or a decoded set that has not changed since.
 func (s *Set[E]) Hash() uint64 {
 	if s == nil {
 		return 0

@@ -177,9 +177,7 @@ func (r *reader) blocks() []liveBlock {
 		}
 		blk.state = r.b[r.off : r.off+int(size)]
 		r.off += int(size)
-		if outgrown(len(out), cap(out)) {
-			out = slices.Grow(out, 1+(len(r.b)-r.off)/5) // a block takes five bytes at least
-		}
+		out = roomy(r, out, func() int { return (len(r.b) - r.off) / 5 }) // a block takes five bytes at least
 		out = append(out, blk)
 		prev = blk
 	}

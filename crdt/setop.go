@@ -31,9 +31,6 @@ func (s *Set[E]) Prepare(op SetOp[E]) SetOp[E] {
 	if s == nil || s.live.size() == 0 {
 		return op
 	}
-	if !s.live.indexed() && len(s.live.flat()) > flatMax && len(op.Add)+len(op.Remove) > 4 {
-		s = s.Clone() // a large delta: index it once rather than scan it for each element
-	}
 	for _, e := range op.Add {
 		op.Observed = s.appendPlainDots(op.Observed, e)
 	}
@@ -206,9 +203,9 @@ func (r *reader) dots(dots []Dot) []Dot {
 	var c uint64
 	for packed.err == nil && packed.off < len(packed.b) {
 		if c = packed.sum(packed.sum(c, packed.varint()), 1); packed.err == nil {
-			if outgrown(len(dots), cap(dots)) {
-				dots = slices.Grow(dots, 1+varints(packed.b[packed.off:])+r.ahead(func(row []byte) int { return varints(row) - rowHead }))
-			}
+			dots = roomy(r, dots, func() int {
+				return varints(packed.b[packed.off:]) + r.ahead(func(row []byte) int { return varints(row) - rowHead })
+			})
 			dots = append(dots, Dot{a, c})
 		}
 	}

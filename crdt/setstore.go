@@ -3,6 +3,7 @@ package crdt
 import (
 	"math/bits"
 	"slices"
+	"sync/atomic"
 )
 
 // A set's live dots are kept in one of two forms.
@@ -10,7 +11,9 @@ import (
 // Flat: a slice sorted by dot. Deltas have this form whatever their size, for a delta is made, encoded,
 // joined somewhere and dropped. A set that is changed while it has no more than flatMax dots stays flat. What
 // stands in the slice is not written over: a change appends behind it or makes another slice, so that a
-// novelty may have the slice of a delta that was new as a whole.
+// novelty may have the slice of a delta that was new as a whole. A decoded set is flat too, because most are
+// only joined. A flat set of more than flatMax dots gets an index beside its slice when an element is first
+// looked up, and keeps only that index once it is changed.
 //
 // Indexed: the elements by actor and blocks of 256 counters, and a hash table that says where among them an
 // element stands. A block is a bitmap and the elements of its set bits in order, so that the index by dot
@@ -110,12 +113,36 @@ type store[E comparable] struct {
 type more[E comparable] struct {
 	flat []pair[E]   // sorted by dot; unused once indexed
 	big  *indexed[E] // nil while flat
+	// beside is the index of flat, or nil. Readers make it, and nobody changes it.
+	beside atomic.Pointer[indexed[E]]
 }
 
 func (s *store[E]) indexed() bool { return s.more != nil && s.more.big != nil }
 
 // big returns the indexed form; the store must have it.
 func (s *store[E]) big() *indexed[E] { return s.more.big }
+
+// byElement returns what finds elements, only to be read; nil for a store that is small enough to scan.
+func (s *store[E]) byElement() *indexed[E] {
+	if s.more == nil {
+		return nil
+	}
+	if s.more.big != nil || len(s.more.flat) <= flatMax {
+		return s.more.big
+	}
+	return s.more.index()
+}
+
+// index returns the index of flat. Several readers may call it at once.
+func (m *more[E]) index() *indexed[E] {
+	if m.beside.Load() == nil {
+		x := newIndexed[E]()
+		x.insertAll(m.flat)
+		x.steps = 0
+		m.beside.CompareAndSwap(nil, x)
+	}
+	return m.beside.Load()
+}
 
 // flat returns the live dots of a store that is flat, in order; who makes the store may set elements in it.
 func (s *store[E]) flat() []pair[E] {
@@ -133,7 +160,9 @@ func (s *store[E]) flat() []pair[E] {
 func (s *store[E]) setFlat(flat []pair[E]) {
 	switch {
 	case s.more != nil:
-		s.more.flat = flat
+		if s.more.flat = flat; s.more.beside.Load() != nil {
+			s.more.beside.Store(nil)
+		}
 	case len(flat) == 0:
 		s.one[0] = pair[E]{}
 	case len(flat) == 1:
@@ -199,6 +228,10 @@ func (s *store[E]) settle() {
 }
 
 func (s *store[E]) buildIndex() {
+	if len(s.flat()) > flatMax {
+		*s = store[E]{more: &more[E]{big: s.more.index()}}
+		return
+	}
 	old := *s
 	s.clearIndexed()
 	s.big().insertAll(old.flat())
@@ -272,16 +305,16 @@ func (s *store[E]) remove(d Dot) {
 }
 
 func (s *store[E]) contains(e E) bool {
-	if s.indexed() {
-		return s.big().slotOf(e) != nil
+	if x := s.byElement(); x != nil {
+		return x.slotOf(e) != nil
 	}
 	return slices.ContainsFunc(s.flat(), func(p pair[E]) bool { return p.e == e })
 }
 
 // appendDots appends the live dots of e in order.
 func (s *store[E]) appendDots(dots []Dot, e E) []Dot {
-	if s.indexed() {
-		return s.big().appendDots(dots, e)
+	if x := s.byElement(); x != nil {
+		return x.appendDots(dots, e)
 	}
 	for _, p := range s.flat() {
 		if p.e == e {
@@ -293,23 +326,14 @@ func (s *store[E]) appendDots(dots []Dot, e E) []Dot {
 
 // len counts distinct elements.
 func (s *store[E]) len() int {
-	if s.indexed() {
-		return s.big().elements.n
+	if x := s.byElement(); x != nil {
+		return x.elements.n
 	}
-	if len(s.flat()) <= flatMax {
-		n := 0
-		for i := range s.flat() {
-			if s.first(i) {
-				n++
-			}
-		}
-		return n
+	n := 0
+	for i := range s.flat() {
+		n += boolInt(s.first(i))
 	}
-	seen := make(map[E]struct{}, len(s.flat()))
-	for _, p := range s.flat() {
-		seen[p.e] = struct{}{}
-	}
-	return len(seen)
+	return n
 }
 
 func (s *store[E]) first(i int) bool {

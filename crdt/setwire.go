@@ -1,6 +1,10 @@
 package crdt
 
-import "slices"
+import (
+	"unsafe"
+
+	"github.com/martinelli-go/martinelli/crdt/meter"
+)
 
 // Append appends the canonical encoding of s, message Set of crdt.proto. It has the context as runs, and the elements
 // in dot order. Equal sets give equal bytes.
@@ -77,6 +81,7 @@ func (s *Set[E]) appendRow(b []byte, a Actor, codec Codec[E], each func(func(uin
 // DecodeSet reads a set that fills b. Other bytes give a *DecodeError. So do a live dot outside the context, and
 // different numbers of dots and elements.
 func DecodeSet[E comparable](b []byte, codec Codec[E]) (*Set[E], error) {
+	meter.Take(b, 1, unsafe.Sizeof(addDelta[E]{}))
 	d := &addDelta[E]{}
 	if err := d.decode(b, codec); err != nil {
 		return nil, err
@@ -129,48 +134,43 @@ func (d *addDelta[E]) decode(b []byte, codec Codec[E]) error {
 			s.ctx = r.contextIn(d.run[:0])
 		case 3:
 			row := reader{message: "Set.Row", b: r.bytes()}
-			last = decodeSetRow(s, &row, last, codec)
+			last = decodeSetRow(s, &r, &row, last, codec)
 			r.inner(&row)
 		default:
 			r.unknown()
 		}
 	}
-	if err := r.finish(); err != nil {
-		return err
-	}
-	s.live.settle()
-	return nil
+	return r.finish()
 }
 
-func decodeSetRow[E comparable](s *Set[E], r *reader, last Actor, codec Codec[E]) Actor {
+// dotsIn counts the dots of a row, as far as the row has bytes for their elements.
+func dotsIn(row []byte) int {
+	r := reader{b: row}
+	r.actor(0)
+	return min(varints(r.packed(2, "").b), len(row)/3)
+}
+
+// decodeSetRow reads the row that set has just read. The first makes room for all.
+func decodeSetRow[E comparable](s *Set[E], set, r *reader, last Actor, codec Codec[E]) Actor {
 	a := r.actor(last)
 	packed := r.packed(2, "Set.Row.counters")
 	if len(packed.b) == 0 {
 		r.fail("no live dots")
 	}
-	if varints(packed.b) > (len(r.b)-r.off)/2 { // an element takes two bytes at least
-		r.fail("fewer elements than dots")
-		return a
-	}
-	at := len(s.live.flat())
+	counters := packed // They are checked first, and read again with their elements.
 	var c uint64
 	for packed.err == nil && packed.off < len(packed.b) {
 		c = packed.sum(packed.sum(c, packed.varint()), 1)
-		d := Dot{a, c}
-		if packed.err == nil && !s.ctx.Contains(d) {
+		if d := (Dot{a, c}); packed.err == nil && !s.ctx.Contains(d) {
 			packed.fail("live dot %v is not in the context", d)
 		}
-		if packed.err == nil {
-			if flat := s.live.flat(); len(flat) == cap(flat) && len(flat) > flatMax {
-				// Append would grow a long list by a quarter each time. A counter takes at least one byte.
-				s.live.setFlat(slices.Grow(flat, min(3*len(flat), len(packed.b)-packed.off+1)))
-			}
-			var none E
-			s.live.insert(d, none)
+	}
+	if r.inner(&packed); last == 0 && r.err == nil {
+		if n := min(varints(packed.b), len(r.b)/3) + set.ahead(dotsIn); n > 1 {
+			s.live.more = &more[E]{flat: meter.Grow(r.b, []pair[E](nil), n)}
 		}
 	}
-	r.inner(&packed)
-	for r.next(3) {
+	for c = 0; r.next(3); {
 		if r.num != 3 {
 			r.unknown()
 			break
@@ -179,7 +179,7 @@ func decodeSetRow[E comparable](s *Set[E], r *reader, last Actor, codec Codec[E]
 		if r.err != nil {
 			break
 		}
-		if at == len(s.live.flat()) {
+		if counters.off == len(counters.b) {
 			r.fail("more elements than dots")
 			break
 		}
@@ -188,11 +188,11 @@ func decodeSetRow[E comparable](s *Set[E], r *reader, last Actor, codec Codec[E]
 			r.failWith(err, "element")
 			break
 		}
-		s.live.flat()[at].e = k.v
-		s.note(s.live.flat()[at].dot, k.as)
-		at++
+		c += counters.varint() + 1
+		s.live.insert(Dot{a, c}, k.v)
+		s.note(Dot{a, c}, k.as)
 	}
-	if r.err == nil && at != len(s.live.flat()) {
+	if r.err == nil && counters.off != len(counters.b) {
 		r.fail("fewer elements than dots")
 	}
 	return a

@@ -2,9 +2,10 @@ package crdt
 
 import (
 	"fmt"
-	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
 // encodingVersion stands first in every encoded state and digest.
@@ -35,6 +36,8 @@ func (e *DecodeError) Unwrap() error { return e.Err }
 
 // reader reads one message strictly: ascending field numbers, minimal varints, no unknown fields. So each
 // state has one encoding, and bytes that pass are that one.
+//
+// The ledger stores the text of an error in a receipt. So for the same bytes it must be the same in all releases, with its offset.
 type reader struct {
 	message string
 	b       []byte
@@ -167,15 +170,26 @@ func (r *reader) ahead(count func(content []byte) int) (n int) {
 // growing by a quarter would allocate five times its size.
 const shortList = 8
 
-func outgrown(length, room int) bool { return length == room && length >= shortList }
+// roomy returns a list with room for one more element. Rest counts those that follow it.
+func roomy[T any](r *reader, list []T, rest func() int) []T {
+	switch {
+	case len(list) < cap(list):
+		return list
+	case len(list) < shortList:
+		return meter.Grow(r.b, list, 1)
+	}
+	return meter.Grow(r.b, list, 1+rest())
+}
 
 // push appends the element of the field just read. Each has so many bytes at least.
 func push[T any](r *reader, list []T, one T, least int) []T {
-	if outgrown(len(list), cap(list)) {
-		list = slices.Grow(list, 1+r.ahead(func(content []byte) int { return min(1, len(content)+1-least) }))
-	}
-	return append(list, one)
+	return append(roomy(r, list, func() int {
+		return r.ahead(func(content []byte) int { return min(1, len(content)+1-least) })
+	}), one)
 }
+
+// valueBytes is what a value of a map, or a part of a pair or a struct, is counted as besides its lists.
+const valueBytes = 192
 
 // varints counts those of b. The last byte of each is less than 0x80.
 func varints(b []byte) (n int) {

@@ -25,6 +25,7 @@ var house = []struct {
 	// Applications import these.
 	{path: "crdt/internal/seeds"}, // for tests
 	{path: "crdt/internal/order", wasm: true},
+	{path: "crdt/meter", wasm: true},
 	{path: "crdt/decodetest"}, // for tests
 	{path: "crdt", wasm: true},
 	{path: "crdt/flow", wasm: true},

@@ -143,6 +143,8 @@ func (g *sagaGrain) remind(ctx context.Context, at time.Time) error {
 // apply makes the change that a caller asks for. It returns false if that was made before.
 func (g *sagaGrain) apply(ctx context.Context, op sagaOp, q sagaRequest, r *sagaRecord, now time.Time) (changed bool, err error) {
 	switch {
+	case op == opStart && q.Name != "": // rules would take the data for that signal
+		return false, fmt.Errorf("a start names no signal. Use Start of the saga: %w", wire.ErrDenied)
 	case op == opStart && r.Phase != 0:
 		return false, nil
 	case op == opStart:

@@ -35,6 +35,9 @@ var void = []byte{0xff}
 // of the store then hear.
 func Void(c *commit.Change) bool { return bytes.Equal(c.Op, void) }
 
+// MakeVoid gives a change the operation that has no effect.
+func MakeVoid(c *commit.Change) { c.Op = void }
+
 func (e *entry) void() bool { return Void(&e.Change) }
 
 // acknowledge keeps the entries of a variable that have left its log. receipts say which dots they have become.

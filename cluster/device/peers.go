@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/meter"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -256,11 +257,31 @@ func (m *Machine) takeShare(p *peer, s *Share) error {
 		return nil
 	}
 	v := m.variable(s.Variable)
+	if err := weighShare(v.lattice, s); err != nil {
+		m.tidy(v)
+		return err
+	}
 	v.inbox = append(v.inbox, shared{s, p, a != nil && a.served && s.Confirmed != 0})
 	if !m.calm(v) || len(v.log) == 0 {
 		m.turnToPeers(v)
 	}
 	m.tidy(v)
+	return nil
+}
+
+// weighShare says why what a peer has sent takes too much memory. Its scale is wide, because a piece has many changes.
+func weighShare(l wire.Lattice, s *Share) error {
+	scale := meter.Scale{Spare: 256 * batchBytes}
+	for _, delta := range s.Deltas {
+		if err := wire.WeighDelta(l, delta, scale); err != nil {
+			return err
+		}
+	}
+	for _, c := range s.Changes {
+		if err := wire.WeighOperation(l, c.Op, scale); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -60,6 +61,17 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 	for _, a := range later {
 		d.postponed.note(a.Variable, true)
 	}
+	w := &weight{session: d.guest.Session, most: config.MaxMessage} // Changes are decoded one after the other.
+	defer w.release()
+	heavy := map[int]error{}
+	for i, c := range h.Changes {
+		if err := w.operation(config.Kinds[c.Variable.Kind()], c.Op); errors.Is(err, wire.ErrTooLarge) {
+			heavy[i] = err
+			device.MakeVoid(&h.Changes[i]) // so no hook decodes it
+		} else if err != nil {
+			return commit.Handed{}, err
+		}
+	}
 	judged := d.authorize(ctx, h.Device, h.Changes)
 	verdicts := judged.verdicts
 	abandoned := d.abandoned(h.Changes, verdicts)
@@ -91,6 +103,8 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 		switch c.Refusal, c.Reason = 0, ""; {
 		case abandoned[c.Sequence()] || errors.Is(verdict, errDropped): // earlier releases cannot read a new cause
 			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, device.ErrDropped.Error()
+		case heavy[i] != nil && (verdict == nil || refuses(verdict)):
+			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, wire.WithoutFate(heavy[i].Error())
 		case verdict == nil && device.Void(&c):
 			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, device.ErrLost.Error()
 		case refuses(verdict):

@@ -47,6 +47,11 @@ func requiring(ctx context.Context, how wire.Consistency) context.Context {
 }
 
 func (c *client) mutate(ctx context.Context, r *protocol.Request, how wire.Consistency) (reply protocol.Reply) {
+	w := &weight{session: c.guest.Session, most: c.silo.MaxMessage}
+	defer w.release()
+	if err := w.operation(c.silo.Kinds[r.To.Kind()], r.Body); err != nil {
+		return protocol.Reply{Error: err}
+	}
 	asked := &wire.Asked{Op: r.Body}
 	if in := link.BranchOf(wire.BlockOf(ctx)); in != nil {
 		asked.Before = in.Changes

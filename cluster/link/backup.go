@@ -93,6 +93,9 @@ func DecodeBackupRequest(b []byte) (*BackupRequest, error) {
 		case 5:
 			r.Seq, err = f.Uint()
 		case 6:
+			if r.Leaders, err = wire.Roomy(r.Leaders, b, f); err != nil {
+				return err
+			}
 			var addr string
 			addr, err = f.String()
 			r.Leaders = append(r.Leaders, addr)

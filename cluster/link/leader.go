@@ -240,6 +240,9 @@ func DecodeLeaderRequest(b []byte) (*LeaderRequest, error) {
 		case 3:
 			r.Key, err = decodeKey(f)
 		case 4:
+			if r.Reads, err = wire.Roomy(r.Reads, b, f); err != nil {
+				return err
+			}
 			var read commit.Read
 			read, err = decodeRead(f)
 			r.Reads = append(r.Reads, read)
@@ -269,8 +272,14 @@ func DecodeLeaderRequest(b []byte) (*LeaderRequest, error) {
 		case 12:
 			r.Forgone, err = decodeAttempt(f)
 		case 16:
+			if r.Checks, err = wire.Roomy(r.Checks, b, f); err != nil {
+				return err
+			}
 			r.Checks, err = decodeCheck(f, r.Checks)
 		case 17:
+			if r.Copies, err = wire.Roomy(r.Copies, b, f); err != nil {
+				return err
+			}
 			r.Copies, err = decodeCheck(f, r.Copies)
 		case 18:
 			r.Locked, err = f.Bool()

@@ -329,6 +329,9 @@ func (r *CallRequest) Decode(b []byte) error {
 		case 14:
 			r.Forwarded, err = f.Bool()
 		case 15:
+			if r.Values != nil {
+				return f.Errorf("two lists of values")
+			}
 			r.Values, err = wire.DecodeValues(f)
 		case 16:
 			r.Of, err = wire.DecodeInterface(f)
@@ -339,6 +342,9 @@ func (r *CallRequest) Decode(b []byte) error {
 		case 19:
 			if len(r.Changes) == passedBytes { // each has a byte at least
 				return f.Errorf("more than %d changes", passedBytes)
+			}
+			if r.Changes, err = wire.Roomy(r.Changes, b, f); err != nil {
+				return err
 			}
 			var o commit.Operation
 			o, err = decodeOperation(f)
@@ -353,6 +359,9 @@ func (r *CallRequest) Decode(b []byte) error {
 		case 23:
 			r.Answered, err = f.Uint()
 		case 26:
+			if r.Background != nil {
+				return f.Errorf("two kinds of background work")
+			}
 			r.Background, err = decodeBackground(f)
 		case 27:
 			r.Try, err = f.Uint()

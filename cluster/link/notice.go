@@ -49,6 +49,9 @@ func DecodeNotice(b []byte) (n Notice, err error) {
 		case 2:
 			n.Attempt, err = decodeAttempt(f)
 		case 3:
+			if n.Stale, err = wire.Roomy(n.Stale, b, f); err != nil {
+				return err
+			}
 			var r commit.Read
 			r, err = decodeRead(f)
 			n.Stale = append(n.Stale, r)

@@ -364,6 +364,8 @@ func FuzzMemoryOfFrames(f *testing.F) {
 		}},
 		{Name: "a greeting", Decode: func(b []byte) { _, _ = decodeGreeting(append([]byte(magic), b...)) }, Seeds: [][]byte{
 			greeting{oldest: 1, newest: 1, Hello: Hello{Token: "t", Seen: "s"}}.encode()[len(magic):],
+			greeting{Welcome: Welcome{Cluster: "c", Principal: "p", Now: 1, MaxMessage: 1, Past: "p"}}.encode()[len(magic):],
+			greeting{refused: Refused{Full, "d"}, over: &wire.OverQuota{Quota: "q", Wait: 1}}.encode()[len(magic):],
 		}},
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/crdt/meter"
 	grains "github.com/martinelli-go/martinelli/grains/host"
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -78,6 +79,9 @@ const formatOfChecks = 5
 
 // admitEntry returns the entry that is appended for a client, or why none may be.
 func (s *run) admitEntry(ctx context.Context, from actor.Peer, entry []byte) ([]byte, error) {
+	if err := meter.For(s.config.MaxMessage).Weigh(entry, func(b []byte) { _, _ = commit.DecodeEntry(b) }); err != nil {
+		return nil, fmt.Errorf("the entry is refused, because %v. Split the block: %w: %w", err, wire.ErrTooLarge, wire.ErrNotExecuted)
+	}
 	commands, err := commit.DecodeEntry(entry)
 	if err != nil {
 		return nil, err

@@ -25,8 +25,6 @@ type Decoder struct {
 	Seeds [][]byte
 	// Constant is what it may allocate besides, for lists of a bounded length. Default 32 KiB.
 	Constant int
-	// PerByte is set for a decoder that is known to need more than the constant of that name.
-	PerByte int
 }
 
 // Fuzz makes one target of several decoders. The first value of an input chooses the decoder. The second may blow up one field
@@ -56,15 +54,15 @@ func Fuzz(f *testing.F, all []Decoder) {
 }
 
 func (d Decoder) check(t *testing.T, b []byte) {
-	perByte, constant := cmp.Or(d.PerByte, PerByte), cmp.Or(d.Constant, 32<<10)
+	constant := cmp.Or(d.Constant, 32<<10)
 	used := 0
 	for range 3 { // The first call fills pools, and the fuzzer has goroutines of its own.
-		if used = allocated(func() { d.Decode(b) }); used <= perByte*len(b)+constant {
+		if used = allocated(func() { d.Decode(b) }); used <= PerByte*len(b)+constant {
 			return
 		}
 	}
 	t.Fatalf("%s allocates %d bytes for %d, which is %d for each and the constant; %d are allowed. The input begins with %x",
-		d.Name, used, len(b), (used-constant)/max(len(b), 1)+1, perByte, b[:min(len(b), 48)])
+		d.Name, used, len(b), (used-constant)/max(len(b), 1)+1, PerByte, b[:min(len(b), 48)])
 }
 
 func allocated(f func()) int {

@@ -10,6 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/crdt/meter"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -443,6 +444,9 @@ func (h *Host) serve(ctx context.Context, s *service, admitted func()) (_ *link.
 	if req.Origin == link.OriginClient {
 		if err := kind.Grain().Closed(info.Number, req.Args); err != nil {
 			return refuse(link.StatusDenied, err.Error()), nil
+		}
+		if err := wire.WeighCall(kind, info.Number, req.Args, meter.For(h.Limit)); err != nil {
+			return &link.CallReply{Status: link.StatusError, Error: wire.AppendError(nil, err, nil)}, nil
 		}
 	}
 	subject, err := kind.Grain().Subject(method, req.Args)

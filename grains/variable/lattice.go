@@ -49,6 +49,7 @@ type origin struct {
 
 var (
 	_ wire.LateLattice      = (*typed[*crdt.Counter, crdt.CounterOp])(nil)
+	_ wire.TrialLattice     = (*typed[*crdt.Counter, crdt.CounterOp])(nil)
 	_ wire.BuildLattice     = (*typed[*crdt.Counter, crdt.CounterOp])(nil)
 	_ wire.AnsweringLattice = (*typed[*crdt.Counter, crdt.CounterOp])(nil)
 )
@@ -73,6 +74,12 @@ func (t *typed[L, O]) EffectAfter(actor crdt.Actor, own, op []byte, past wire.Pa
 	}
 	return t.operations.applied(op, actor, own, origin{past: past})
 }
+
+// TryOperation implements wire.TrialLattice.
+func (t *typed[L, O]) TryOperation(op []byte) { _, _ = t.ops.Decode(op) }
+
+// TryDelta implements wire.TrialLattice.
+func (t *typed[L, O]) TryDelta(delta []byte) { _, _ = t.states.Decode(delta) }
 
 // NeedsChecksum implements wire.BuildLattice.
 func (t *typed[L, O]) NeedsChecksum() bool { return t.dotsOnly }

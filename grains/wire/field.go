@@ -3,7 +3,9 @@ package wire
 import (
 	"fmt"
 	"math"
+	"slices"
 	"time"
+	"unsafe"
 
 	"google.golang.org/protobuf/encoding/protowire"
 )
@@ -70,6 +72,32 @@ func EachField(b []byte, do func(Field) error) error {
 		}
 	}
 	return nil
+}
+
+// Roomy returns a list with room for the element that f, a field of the message b, is. A long list gets room for all the rest
+// at once. It is refused if its elements are too short to name anything, because they would take memory out of proportion.
+func Roomy[T any](list []T, b []byte, f Field) ([]T, error) {
+	if len(list) < 8 || len(list) < cap(list) {
+		return list, nil
+	}
+	n, err := f.rest(b, int64(unsafe.Sizeof(list[0])))
+	return slices.Grow(list, n), err
+}
+
+// rest counts f and the later fields of its number, which are elements of a size.
+func (f Field) rest(b []byte, size int64) (n int, _ error) {
+	const perByte, spare = 14, 16 << 10
+	var bytes int64
+	_ = EachField(b[f.Offset:], func(later Field) error { // the caller meets the error
+		if later.Number == f.Number {
+			n, bytes = n+1, bytes+2+int64(len(later.bytes))
+		}
+		return nil
+	})
+	if int64(n)*size > perByte*bytes+spare {
+		return 0, f.Errorf("%d elements in %d bytes", n, bytes)
+	}
+	return n, nil
 }
 
 // Uint is the value of a varint field.

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
 // A message may hold one field several times: protobuf merges the parts of a submessage, and of a number or a text the
@@ -101,6 +103,7 @@ func (h *half) add(r *Reader) {
 		r.Refuse("the parts of a key or a value are too large to be joined")
 		return
 	case h.parts == 2: // what there is belongs to the message
+		meter.Refuse(m)
 		h.b = append(make([]byte, 0, 2*(len(h.b)+len(m))), h.b...)
 	}
 	h.b = append(h.b, m...)

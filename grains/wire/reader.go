@@ -4,12 +4,13 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 	"time"
 	"unsafe"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
 // Fields are the fields that a decoder knows: the tag of each, which is its number and wire type, and the path
@@ -290,6 +291,9 @@ func moment(b []byte, v time.Time) (time.Time, error) {
 
 // ReadInt reads a signed integer; it refuses what T cannot hold.
 func ReadInt[T Signed](r *Reader) T {
+	if meter.Counts(r.b) {
+		r.countNumber()
+	}
 	v := protowire.DecodeZigZag(r.Uvarint())
 	if int64(T(v)) != v {
 		r.Refuse(fmt.Sprintf("%d does not fit into %T", v, T(0)))
@@ -300,12 +304,25 @@ func ReadInt[T Signed](r *Reader) T {
 
 // ReadUint reads an unsigned integer; it refuses what T cannot hold.
 func ReadUint[T Unsigned](r *Reader) T {
+	if meter.Counts(r.b) {
+		r.countNumber()
+	}
 	v := r.Uvarint()
 	if uint64(T(v)) != v {
 		r.Refuse(fmt.Sprintf("%d does not fit into %T", v, T(0)))
 		return 0
 	}
 	return T(v)
+}
+
+// countNumber counts the integer at hand if it belongs to a list that is not packed. Generated code appends those one by one.
+func (r *Reader) countNumber() {
+	const outgrown = 6 // a list that grows by a quarter allocates so many times its size
+	for _, f := range r.fields {
+		if f.Tag == r.tag|uint64(protowire.BytesType) {
+			meter.Take(r.b, outgrown, 8)
+		}
+	}
 }
 
 // ReadBools reads packed booleans and appends them to s.
@@ -380,7 +397,7 @@ func unpack[S ~[]T, T any](r *Reader, s S, size int) (Reader, S) {
 			n += int(^c >> 7)
 		}
 	}
-	return Reader{b: m, start: r.start, tag: r.tag}, slices.Grow(s, n)
+	return Reader{b: m, start: r.start, tag: r.tag}, meter.Grow(m, s, n)
 }
 
 // unpacked ends the message if the packed number after n others could not be read.
@@ -423,15 +440,19 @@ func Room[S ~[]T, T any](r *Reader, s S) S {
 		return s
 	}
 	if len(s) >= 8 {
-		return slices.Grow(s, r.rest())
+		return meter.Grow(r.b, s, r.rest())
 	}
 	var none T
 	limit := max(4, 4*(len(r.b)-r.start)/max(1, int(unsafe.Sizeof(none))))
-	return slices.Grow(s, r.run(limit))
+	return meter.Grow(r.b, s, r.run(limit))
 }
 
 // More returns s with one element more, which is zero.
 func More[S ~[]T, T any](r *Reader, s S) S {
+	if meter.Counts(r.b) {
+		element, _ := protowire.ConsumeBytes(r.b[r.off:])
+		meter.Pointers[T](element)
+	}
 	var none T
 	return append(Room(r, s), none)
 }
@@ -494,11 +515,13 @@ func ReadMap[M ~map[K]V, K comparable, V any](r *Reader, m M, key func([]byte) (
 		r.fail(At("[key]", err))
 		return m
 	}
+	meter.Pointers[V](v.b)
 	dv, err := value(v.b)
 	if err != nil {
 		r.fail(At("[value]", err))
 		return m
 	}
+	meter.Entry(entry, len(m), unsafe.Sizeof(dk), unsafe.Sizeof(dv))
 	if m == nil {
 		m = make(M)
 	}

@@ -147,6 +147,9 @@ func decodeReminder(b []byte) (r Reminder, err error) {
 			r.Args, err = f.Bytes()
 			r.Args = slices.Clone(r.Args)
 		case 13:
+			if r.Values != nil {
+				return f.Errorf("two lists of values")
+			}
 			r.Values, err = DecodeValues(f)
 		case 14:
 			kind, err = f.String()

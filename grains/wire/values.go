@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -176,7 +177,7 @@ func DecodeValues(f Field) (*Values, error) {
 		if err != nil {
 			return nil, err
 		}
-		return v.FromSession(origin, Written(written)), nil
+		return cmp.Or(v.FromSession(origin, Written(written)), &v), nil // never nil, so a second list can be refused
 	})
 }
 

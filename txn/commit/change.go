@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/meter"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -122,7 +123,7 @@ func DecodeChange(changes []Change, b []byte) ([]Change, error) {
 		err = fmt.Errorf("%w: a change without a name", errMalformed)
 	}
 	c.Last = c.After + dots
-	return append(changes, c), err
+	return append(meter.Grow(b, changes, 1), c), err
 }
 
 // HandIn applies the changes of devices that were not applied before, in their order. It is answered Done, with a [Handed] as

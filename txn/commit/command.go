@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/martinelli-go/martinelli/crdt/meter"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -162,6 +163,9 @@ func Known(entry []byte) error {
 // it returns shares b's memory.
 func DecodeEntry(b []byte) ([]Command, error) { return decodeEntry(b, nil) }
 
+// commandBytes is what a command of a client's entry is counted as, besides its lists.
+const commandBytes = 512
+
 // decodeEntry decodes into the memory of a scratch, if there is one.
 func decodeEntry(b []byte, into *scratch) ([]Command, error) {
 	if len(b) == 0 || b[0] == 0 {
@@ -179,6 +183,7 @@ func decodeEntry(b []byte, into *scratch) ([]Command, error) {
 		if err != nil {
 			return err
 		}
+		meter.Take(b, 1, commandBytes)
 		cmds = append(cmds, c)
 		return nil
 	})

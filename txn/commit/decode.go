@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/martinelli-go/martinelli/crdt/meter"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -104,7 +105,7 @@ func decodeDecision(b []byte, format byte) (Decision, error) {
 		}
 		return nil
 	})
-	d := Decision{Reads: slices.Grow([]Read(nil), parts[2]), Writes: slices.Grow([]Write(nil), parts[3])}
+	d := Decision{Reads: meter.Grow(b, []Read(nil), parts[2]), Writes: meter.Grow(b, []Write(nil), parts[3])}
 	err := d.decode(b, format, nil)
 	return d, err
 }
@@ -133,7 +134,7 @@ func (d *Decision) decode(b []byte, format byte, names *kinds) error {
 			var o Operation
 			id, err = o.decode(f.bytes, format)
 			o.Variable = names.own(id)
-			d.Ops = append(d.Ops, o)
+			d.Ops = append(meter.Grow(b, d.Ops, 1), o)
 		case 5:
 			d.Reply, d.HasReply = f.bytes, true
 		case 6:
@@ -145,7 +146,7 @@ func (d *Decision) decode(b []byte, format byte, names *kinds) error {
 		case 8:
 			var c Check
 			c, err = decodeCheck(f.bytes)
-			d.Checks = append(d.Checks, c)
+			d.Checks = append(meter.Grow(b, d.Checks, 1), c)
 		default:
 			err = unknownField(n, f)
 		}

@@ -82,6 +82,9 @@ func (m *message) append(b []byte) []byte {
 	return wire.AppendUint(b, 3, m.Subscription)
 }
 
+// A frontier may have fewSources, and one more for each sourceBytes of its message. Real ones take more bytes than that.
+const fewSources, sourceBytes = 4096, 24
+
 // decodeMessage reads a message, whose batch aliases b.
 func decodeMessage(b []byte) (*message, error) {
 	m := &message{}
@@ -100,6 +103,9 @@ func decodeMessage(b []byte) (*message, error) {
 		case 6:
 			m.To, err = f.Uint()
 		case 7:
+			if len(m.Frontier) > fewSources+len(b)/sourceBytes {
+				return f.Errorf("%d sources in %d bytes", len(m.Frontier), len(b))
+			}
 			m.Frontier, err = decodeFrontier(f, m.Frontier)
 		case 8:
 			m.Batch, err = f.Bytes()
@@ -116,12 +122,18 @@ func decodeMessage(b []byte) (*message, error) {
 		case 14:
 			m.Sender, err = f.Uint()
 		case 15:
+			if m.Failure != nil {
+				return f.Errorf("two failures")
+			}
 			m.Failure, err = wire.DecodeOperatorError(f)
 		case 16:
 			m.Denied, err = f.Bool()
 		case 17:
 			m.Cut, err = f.Bool()
 		case 18:
+			if m.Entries, err = wire.Roomy(m.Entries, b, f); err != nil {
+				return err
+			}
 			var e []byte
 			e, err = f.Bytes()
 			m.Entries = append(m.Entries, e)

@@ -164,6 +164,9 @@ func decodeRequest(b []byte) (r request, err error) {
 			if len(r.kinds) == maxFollowed {
 				return f.Errorf("more than %d kinds", maxFollowed)
 			}
+			if r.kinds, err = wire.Roomy(r.kinds, b, f); err != nil {
+				return err
+			}
 			var kind string
 			kind, err = f.String()
 			r.kinds = append(r.kinds, kind)
@@ -184,6 +187,9 @@ func decodeRequest(b []byte) (r request, err error) {
 		case 14:
 			r.question, err = f.Bytes()
 		case 15:
+			if r.items, err = wire.Roomy(r.items, b, f); err != nil {
+				return err
+			}
 			var i item
 			i, err = decodeItem(f)
 			r.items = append(r.items, i)

@@ -1,0 +1,122 @@
+package meter
+
+import (
+	"reflect"
+	"sync"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// Pointers counts what the pointers of a T that b encodes may point to. Generated code allocates that without saying so. Lists
+// and maps in the value count for themselves, and for the pointers of their elements.
+func Pointers[T any](b []byte) {
+	if running.Load() != nil {
+		pointers(b, reflect.TypeFor[T]())
+	}
+}
+
+// pointers knows no field numbers. It takes each nested message for the largest target, until all targets are counted.
+func pointers(b []byte, of reflect.Type) {
+	if t := trialOf(b); t != nil {
+		s := shapeOf(of)
+		t.messages(b, s.largest, s.targets, 0)
+	}
+}
+
+// maxDepth is above the depth to which decoders go.
+const maxDepth = 4096
+
+// messages counts size for each message in b, until left is used up, and returns what is left. Each field counts a byte, which
+// bounds the time.
+func (t *trial) messages(b []byte, size, left int64, depth int) int64 {
+	for len(b) > 0 && left > 0 && depth < maxDepth {
+		number, typ, tag := protowire.ConsumeTag(b)
+		if tag < 0 || typ == protowire.StartGroupType {
+			break
+		}
+		n := protowire.ConsumeFieldValue(number, typ, b[tag:])
+		if n < 0 {
+			break
+		}
+		if t.take(1); typ == protowire.BytesType {
+			t.take(min(size, left))
+			inner, _ := protowire.ConsumeBytes(b[tag:])
+			left = t.messages(inner, size, left-size, depth+1)
+		}
+		b = b[tag+n:]
+	}
+	return left
+}
+
+// shape is what the values of a type may allocate.
+type shape struct {
+	targets, largest int64 // the sum of the sizes behind its pointers, and the largest of them
+	densest          int64 // at least what is counted for one byte
+}
+
+// endless stands for a size without a bound.
+const endless = 1 << 31
+
+var shapes sync.Map // a *shape by its reflect.Type
+
+func shapeOf(t reflect.Type) *shape {
+	if s, ok := shapes.Load(t); ok {
+		return s.(*shape)
+	}
+	s := new(shape)
+	s.targets = s.behind(t, map[reflect.Type]int64{})
+	s.measure(t, map[reflect.Type]bool{})
+	shapes.Store(t, s)
+	return s
+}
+
+// behind returns the size of all that the pointers in t lead to. Only exported fields travel.
+func (s *shape) behind(t reflect.Type, known map[reflect.Type]int64) (sum int64) {
+	if sum, ok := known[t]; ok {
+		return sum
+	}
+	known[t] = endless // if it leads to itself
+	switch t.Kind() {
+	case reflect.Pointer:
+		size := int64(t.Elem().Size()+t.Elem().Size()/8) + 8 // the allocator rounds up
+		s.largest, sum = max(s.largest, size), size+s.behind(t.Elem(), known)
+	case reflect.Struct: // the elements of an array are read as those of a list
+		for i := range t.NumField() {
+			if f := t.Field(i); f.IsExported() {
+				sum += s.behind(f.Type, known)
+			}
+		}
+	}
+	known[t] = min(sum, endless)
+	return known[t]
+}
+
+// measure raises densest to what t and its parts need.
+func (s *shape) measure(t reflect.Type, seen map[reflect.Type]bool) {
+	if seen[t] {
+		return
+	}
+	seen[t] = true
+	holds := func(size uintptr) {
+		s.measure(t.Elem(), seen)
+		s.densest = min(endless, max(s.densest, 8*int64(size+16)))
+	}
+	switch t.Kind() {
+	case reflect.Interface:
+		s.densest = endless
+	case reflect.Struct:
+		for i := range t.NumField() {
+			if f := t.Field(i); f.IsExported() {
+				s.measure(f.Type, seen)
+			}
+		}
+	case reflect.Map:
+		holds(t.Key().Size() + t.Elem().Size())
+	case reflect.Pointer:
+		holds(t.Elem().Size())
+	case reflect.Slice, reflect.Array:
+		if t.Elem().Kind() != reflect.Uint8 {
+			holds(t.Elem().Size())
+		}
+	}
+}
