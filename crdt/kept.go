@@ -58,6 +58,7 @@ func keep[V any](codec Codec[V], raw []byte) (kept[V], error) {
 	v, err := codec.Decode(raw)
 	switch {
 	case err != nil && ofAnotherBuild(raw, err):
+		meter.Failed[V](raw)
 		meter.Take(raw, 1, 2*noteBytes+errorBytes)
 		return kept[V]{as: &written{string(raw), true}}, nil
 	case err != nil:
@@ -137,10 +138,14 @@ func appendString(b []byte, s string) []byte { return append(b, s...) }
 func acceptable[V any](codec Codec[V], raw []byte) error {
 	meter.Pointers[V](raw)
 	v, err := codec.Decode(raw)
-	if err != nil && !ofAnotherBuild(raw, err) {
-		return err
+	if err != nil {
+		if !ofAnotherBuild(raw, err) {
+			return err
+		}
+		meter.Failed[V](raw)
+		meter.Take(raw, 1, errorBytes)
 	}
-	meter.Take(raw, 1, unsafe.Sizeof(v)+errorBytes*uintptr(boolInt(err != nil)))
+	meter.Take(raw, 1, unsafe.Sizeof(v))
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/meter"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -57,6 +58,9 @@ func (m *Machine) draft(v *variable, op []byte) (_ *entry, err error) {
 		return nil, fmt.Errorf("%w: the change has %d bytes, and the limit is %d: make it in several", wire.ErrTooLarge, len(e.Op), m.meta.maxMessage)
 	case m.bytes-m.appliedBytes+e.Size() > m.config.MaxPending:
 		return nil, fmt.Errorf("%w: they take %d bytes, and Config.MaxPending is %d", ErrTooMany, m.bytes, m.config.MaxPending)
+	}
+	if err := wire.WeighOperation(v.lattice, e.Op, meter.For(m.meta.maxMessage)); err != nil { // as the silo will
+		return nil, err
 	}
 	e.Number, e.After, e.Last, e.Previous = s.number+1, s.dots, max(s.dots, naming.Found.Last), s.sum
 	e.timely = !naming.Found.Stamps

@@ -21,6 +21,7 @@ type peer struct {
 	asked   map[wire.ID]*asked         // what it was asked for
 	crowded bool                       // a change of it has found no room
 	marked  uint64                     // that of the machine, when the peer was last sent the marks
+	heavy   map[wire.ID]bool           // of which it has sent what takes too much memory
 	partial *Share                     // whose rest is to come
 	branch
 }
@@ -51,7 +52,7 @@ const maxPeerWants = 1 << 16
 // Meet begins a connection to a peer, whose id is new and not Silo.
 func (m *Machine) Meet(id PeerID) {
 	p := &peer{id: id, marked: m.marked - 1, wants: map[wire.ID]*want{}, has: map[commit.Sequence]uint64{}, looked: map[wire.ID]uint64{}, asked: map[wire.ID]*asked{}}
-	p.pruned, p.weighed = map[crdt.Actor]bool{}, map[wire.ID]uint64{}
+	p.pruned, p.weighed, p.heavy = map[crdt.Actor]bool{}, map[wire.ID]uint64{}, map[wire.ID]bool{}
 	m.peers, m.out.Moved = append(m.peers, p), true
 	all := m.sorted()
 	m.want(p, slices.Clone(all))
@@ -257,9 +258,10 @@ func (m *Machine) takeShare(p *peer, s *Share) error {
 		return nil
 	}
 	v := m.variable(s.Variable)
-	if err := weighShare(v.lattice, s); err != nil {
+	if p.heavy[v.id] || weighShare(v.lattice, s) != nil {
+		p.heavy[v.id] = true // what follows may depend on it; the silo brings all
 		m.tidy(v)
-		return err
+		return nil
 	}
 	v.inbox = append(v.inbox, shared{s, p, a != nil && a.served && s.Confirmed != 0})
 	if !m.calm(v) || len(v.log) == 0 {

@@ -18,9 +18,9 @@ func (c *client) guardedCall(ctx context.Context, r *protocol.Request) protocol.
 		if err := k.Closed(r.Method.Number, r.Body); err != nil {
 			return protocol.Reply{Error: &wire.CallError{To: r.To, Method: r.Method.Name, Cause: wire.ErrDenied, Detail: err.Error()}}
 		}
-		w := &weight{session: c.guest.Session, most: c.silo.MaxMessage}
+		w := &weight{guest: c.guest, body: len(r.Body)}
 		defer w.release()
-		if err := wire.WeighCall(kind, r.Method.Number, r.Body, w.scale()); err != nil {
+		if err := wire.WeighCall(kind, r.Method.Number, r.Body, w.scale(c.silo.MaxMessage)); err != nil {
 			return protocol.Reply{Error: err}
 		}
 	}

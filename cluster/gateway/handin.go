@@ -9,6 +9,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/crdt/meter"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -61,15 +62,11 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 	for _, a := range later {
 		d.postponed.note(a.Variable, true)
 	}
-	w := &weight{session: d.guest.Session, most: config.MaxMessage} // Changes are decoded one after the other.
-	defer w.release()
 	heavy := map[int]error{}
-	for i, c := range h.Changes {
-		if err := w.operation(config.Kinds[c.Variable.Kind()], c.Op); errors.Is(err, wire.ErrTooLarge) {
+	for i, c := range h.Changes { // Nothing is reserved: a device that is told to wait would send the same again for ever.
+		if err := weighOperation(config.Kinds[c.Variable.Kind()], c.Op, meter.For(config.MaxMessage)); err != nil {
 			heavy[i] = err
 			device.MakeVoid(&h.Changes[i]) // so no hook decodes it
-		} else if err != nil {
-			return commit.Handed{}, err
 		}
 	}
 	judged := d.authorize(ctx, h.Device, h.Changes)

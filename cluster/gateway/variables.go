@@ -47,9 +47,9 @@ func requiring(ctx context.Context, how wire.Consistency) context.Context {
 }
 
 func (c *client) mutate(ctx context.Context, r *protocol.Request, how wire.Consistency) (reply protocol.Reply) {
-	w := &weight{session: c.guest.Session, most: c.silo.MaxMessage}
+	w := &weight{guest: c.guest, body: len(r.Body)}
 	defer w.release()
-	if err := w.operation(c.silo.Kinds[r.To.Kind()], r.Body); err != nil {
+	if err := weighOperation(c.silo.Kinds[r.To.Kind()], r.Body, w.scale(c.silo.MaxMessage)); err != nil {
 		return protocol.Reply{Error: err}
 	}
 	asked := &wire.Asked{Op: r.Body}

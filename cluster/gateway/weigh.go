@@ -1,34 +1,47 @@
 package gateway
 
 import (
-	"github.com/martinelli-go/martinelli/cluster/session"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/quota"
 	"github.com/martinelli-go/martinelli/crdt/meter"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // weight is the memory that one request decodes to. It counts against the Budget of the session until release.
 type weight struct {
-	session *session.Session
-	most    int // the silo's MaxMessage
-	bytes   int
-	held    []func()
+	guest *Guest
+	body  int // the bytes of the request, which count already
+	bytes int
+	held  []func()
 }
 
-func (w *weight) scale() meter.Scale {
-	s := meter.For(w.most)
+var errHeavy = fmt.Errorf("the request takes more memory than the principal may have. Send fewer elements at a time, or raise Quota.Memory: %w: %w",
+	wire.ErrTooLarge, wire.ErrNotExecuted)
+
+func (w *weight) scale(maxMessage int) meter.Scale {
+	s := meter.For(maxMessage)
 	s.Reserve = w.reserve
 	return s
 }
 
-// reserve holds at least a total. It takes an eighth more, so that it is seldom called for.
+// reserve holds at least a total. It takes an eighth more, so that it is seldom called for. What can never fit is too large,
+// so that nobody tries it again.
 func (w *weight) reserve(total int) error {
 	if total <= w.bytes {
 		return nil
 	}
-	total += total / 8
-	release, err := w.session.Hold(total - w.bytes)
+	want := total + total/8
+	if s := w.guest.share; s != nil {
+		if limit := s.account.Limit(quota.Memory); limit > 0 {
+			if want = int(min(int64(want), limit-int64(w.body+meter.Free))); want < total {
+				return errHeavy
+			}
+		}
+	}
+	release, err := w.guest.Session.Hold(want - w.bytes)
 	if err == nil {
-		w.bytes, w.held = total, append(w.held, release)
+		w.bytes, w.held = want, append(w.held, release)
 	}
 	return err
 }
@@ -39,10 +52,10 @@ func (w *weight) release() {
 	}
 }
 
-// operation weighs an operation on a variable of a kind. Others refuse a kind that is no variable.
-func (w *weight) operation(k wire.Kind, op []byte) error {
+// weighOperation weighs an operation on a variable of a kind. Others refuse a kind that is no variable.
+func weighOperation(k wire.Kind, op []byte, s meter.Scale) error {
 	if v := k.Variable(); v != nil {
-		return wire.WeighOperation(v.Lattice, op, w.scale())
+		return wire.WeighOperation(v.Lattice, op, s)
 	}
 	return nil
 }

@@ -55,6 +55,9 @@ func TestPointersCountForMessagesAndNotForBytes(t *testing.T) {
 	weigh := func(b []byte, of reflect.Type) error { return Scale{Spare: 10_000}.WeighValue(b, of, func([]byte) {}) }
 	empties := bytes.Repeat([]byte{1<<3 | 2, 0}, 100)
 	require.ErrorIs(t, weigh(empties, reflect.TypeFor[node]()), ErrTooMuch)
+	require.NoError(t, weigh(bytes.Repeat([]byte("\x0a\x05crate"), 100), reflect.TypeFor[node]()), "texts are no messages")
+	broken := append(append([]byte{1<<3 | 2, 101}, empties[:100]...), 0xff)
+	require.ErrorIs(t, weigh(broken, reflect.TypeFor[node]()), ErrTooMuch, "a decoder allocates before it meets the fault")
 	require.NoError(t, weigh(empties, reflect.TypeFor[box]()), "it has one pointer")
 	require.NoError(t, weigh(append([]byte{2<<3 | 2, 100}, make([]byte, 100)...), reflect.TypeFor[node]()))
 }

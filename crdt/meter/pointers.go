@@ -15,6 +15,14 @@ func Pointers[T any](b []byte) {
 	}
 }
 
+// Failed counts the target that the decoder of a T may have allocated for bytes that were no message. It is for callers that go
+// on after an error.
+func Failed[T any](b []byte) {
+	if t := trialOf(b); t != nil {
+		t.take(shapeOf(reflect.TypeFor[T]()).largest)
+	}
+}
+
 // pointers knows no field numbers. It takes each nested message for the largest target, until all targets are counted.
 func pointers(b []byte, of reflect.Type) {
 	if t := trialOf(b); t != nil {
@@ -27,8 +35,8 @@ func pointers(b []byte, of reflect.Type) {
 const maxDepth = 4096
 
 // messages counts size for each message in b, until left is used up, and returns what is left. Each field counts a byte, which
-// bounds the time.
-func (t *trial) messages(b []byte, size, left int64, depth int) int64 {
+// bounds the time. Texts and other bytes seldom are messages: b is one if it has nothing but fields, or leads further.
+func (t *trial) messages(b []byte, size, left int64, depth int) (_ int64, is bool) {
 	for len(b) > 0 && left > 0 && depth < maxDepth {
 		number, typ, tag := protowire.ConsumeTag(b)
 		if tag < 0 || typ == protowire.StartGroupType {
@@ -39,13 +47,17 @@ func (t *trial) messages(b []byte, size, left int64, depth int) int64 {
 			break
 		}
 		if t.take(1); typ == protowire.BytesType {
-			t.take(min(size, left))
 			inner, _ := protowire.ConsumeBytes(b[tag:])
-			left = t.messages(inner, size, left-size, depth+1)
+			var nested bool
+			if left, nested = t.messages(inner, size, left, depth+1); nested && left > 0 {
+				t.take(min(size, left))
+				left -= size
+			}
+			is = true
 		}
 		b = b[tag+n:]
 	}
-	return left
+	return left, is || len(b) == 0
 }
 
 // shape is what the values of a type may allocate.

@@ -22,6 +22,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // A silo allows a stranger 16 MiB, so it takes moderate crates, and refuses heavy.
@@ -162,9 +163,16 @@ func TestTheWeightCountsAsMemoryOfThePrincipal(t *testing.T) {
 		for range 10 {
 			require.NoError(t, calls(t.Context(), guest, 1000)["a list"](), "the memory is given back")
 		}
-		var over *wire.OverQuota
-		require.ErrorAs(t, calls(t.Context(), guest, moderate)["a list"](), &over)
-		require.Equal(t, "Memory", over.Quota)
+		err := calls(t.Context(), guest, moderate)["a list"]()
+		require.ErrorIs(t, err, grains.ErrTooLarge, "it can never fit")
+		require.ErrorContains(t, err, "Quota.Memory")
+
+		phone, err := edge.Open(t.Context(), edge.Config{Sync: "wss://silo/edge", Dial: pipeTo(s), Grains: Shared(), Logger: quiet})
+		require.NoError(t, err)
+		defer phone.Close()
+		require.NoError(t, phone.Hold(t.Context(), Yard.On(phone)))
+		require.NoError(t, Yard.On(phone).Add(t.Context(), numbered(moderate)...))
+		require.NoError(t, phone.Flush(t.Context()), "a hand-in does not wait for memory that never comes")
 	})
 }
 
@@ -173,15 +181,27 @@ func TestADeviceWeighsWhatAPeerSends(t *testing.T) {
 	for _, k := range Shared() {
 		kinds[k.Name()] = k
 	}
-	m := device.New(device.Config{Kinds: kinds, Now: func() int64 { return 1 }, Random: rand.Uint64, MaxPending: 1 << 20})
+	m := device.New(device.Config{Kinds: kinds, Now: func() int64 { return 1 }, Random: rand.Uint64, MaxPending: 8 << 20})
 	m.Start()
 	m.Meet(1)
-	receive := func(crates int) error {
-		set := crdt.NewSet[string]().Add(&crdt.Minter{Actor: 1}, texts(crates)...)
-		return m.Receive(1, device.Message{Share: &device.Share{Variable: wire.NewID(Yard.Name, ""), Deltas: [][]byte{set.Append(nil, crdt.StringCodec[string]())}}})
+	id := wire.NewID(Yard.Name, "")
+	require.NoError(t, m.Hold(id))
+	sent := uint64(0)
+	// takes says whether the device keeps a change of a peer.
+	takes := func(from device.PeerID, crates int) bool {
+		m.Take()
+		sent++
+		op := crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: texts(crates)}, crdt.StringCodec[string]())
+		c := commit.Change{Opening: commit.Opening{Name: crdt.FirstOpening + crdt.Actor(sent), Device: sent, Born: 1}, Variable: id, Number: 1, Last: uint64(crates), Op: op}
+		c.Seal()
+		require.NoError(t, m.Receive(from, device.Message{Share: &device.Share{Variable: id, Changes: []commit.Change{c}}}), "the connection stays")
+		return len(m.Take().Records) > 0
 	}
-	require.NoError(t, receive(heavy))
-	require.ErrorIs(t, receive(5*heavy), grains.ErrTooLarge)
+	m.Meet(2)
+	require.True(t, takes(1, 10))
+	require.False(t, takes(1, 5*heavy))
+	require.False(t, takes(1, 10), "it may depend on what was dropped")
+	require.True(t, takes(2, 10))
 }
 
 // texts are the encodings of numbered crates.
@@ -214,8 +234,16 @@ func TestAHeavyChangeOfADeviceIsRefusedAlone(t *testing.T) {
 		require.NoError(t, err)
 		defer phone.Close()
 		require.NoError(t, phone.Hold(ctx, Yard.On(phone)))
-		require.NoError(t, Yard.On(phone).Add(ctx, numbered(heavy)...))
-		require.NoError(t, Yard.On(phone).Add(ctx, Crate{Number: -1}))
+		require.ErrorIs(t, Yard.On(phone).Add(ctx, numbered(heavy)...), grains.ErrTooLarge, "the writer is told at once")
+
+		// This device takes the crates for texts, so only the silo can tell.
+		texted := variable.Set[string](Yard.Name)
+		phone, err = edge.Open(ctx, edge.Config{Sync: "wss://silo/edge", Dial: pipeTo(s), Logger: quiet, Grains: []grains.Kind{variable.SetKind(texted, crdt.StringCodec[string]())}})
+		require.NoError(t, err)
+		defer phone.Close()
+		require.NoError(t, phone.Hold(ctx, texted.On(phone)))
+		require.NoError(t, texted.On(phone).Add(ctx, texts(heavy)...))
+		require.NoError(t, texted.On(phone).Add(ctx, string(wire.AppendInt(nil, 1, -1))))
 		_ = phone.Flush(ctx) // it may tell of the refusal
 		require.Len(t, phone.Refused(), 1)
 		require.ErrorContains(t, phone.Refused()[0], "Send fewer elements")

@@ -304,6 +304,13 @@ func (a *Account) Limited(r Resource) bool {
 	return a.limits[r] != 0
 }
 
+// Limit returns the principal's own limit of a resource, or zero.
+func (a *Account) Limit(r Resource) int64 {
+	a.book.mu.Lock()
+	defer a.book.mu.Unlock()
+	return max(a.limits[r], 0)
+}
+
 // Tokens returns a channel with room for n, which all sessions of the principal share. N is the same in each call.
 func (a *Account) Tokens(n int) chan struct{} {
 	a.book.mu.Lock()
