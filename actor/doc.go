@@ -1,6 +1,7 @@
 // Package actor carries requests and notifications between nodes (silos and
 // clients), and offers the turn lock on which grains run one call at a time.
 // It knows nothing of grains: a payload is bytes.
+// It is an engine, and not for applications: see docs/stability.md.
 //
 // A [Node] has an address and an incarnation, the number of one run of its
 // process. [Node.Request] sends a payload to a [Service] of another node and

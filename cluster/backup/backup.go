@@ -1,5 +1,6 @@
 // Package backup is the form of a cluster's backup on disk: a directory with the ledger's state, the states of all
 // variables, and a manifest, which is written last and says what the others measure and hash to.
+// It is an engine, and not for applications: see docs/stability.md.
 //
 //	backup.json  the Manifest
 //	ledger       what grains keep in atomic blocks, as a snapshot of the ledger

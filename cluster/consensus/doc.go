@@ -1,5 +1,6 @@
 // Package consensus hosts one replicated log, a hashicorp/raft group, on each
 // silo of a cluster and applies its entries to a state machine.
+// It is an engine, and not for applications: see docs/stability.md.
 //
 // A [Group] is one replica. The replica that leads takes entries by
 // [Group.Propose] (or [Group.Submit], which keeps the order of its calls),

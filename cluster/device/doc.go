@@ -1,6 +1,7 @@
 // Package device is the state machine of an edge node: what it holds, the changes that it has made, and how both travel to
 // silos and peers. It has no I/O, clock or goroutine. Package edge drives it over a store and sessions, and a seeded
-// simulator drives it in tests. It is exported for those, with no compatibility promise.
+// simulator drives it in tests.
+// It is an engine, and not for applications: see docs/stability.md.
 //
 // # Bases and logs
 //

@@ -1,8 +1,7 @@
 // Package engine serves the code of a silo or a client that runs outside any grain: its calls, its variables, what it
 // follows and the atomic blocks that it begins. Silos and clients have one [Engine] each, behind a [Door] that closes
 // when they stop.
-//
-// It is exported for silos, with no compatibility promise.
+// It is an engine, and not for applications: see docs/stability.md.
 package engine
 
 import (

@@ -1,10 +1,9 @@
 // Package keymap finds millions of values by the keys that they hold.
+// It is an engine, and not for applications: see docs/stability.md.
 //
 // A Go map with string keys reads a thousand strings whenever a part of it grows. In a large heap each is a cache miss,
 // and the caller holds its lock for half a millisecond. A Map stores the hashes of the keys, and grows without reading
 // any key.
-//
-// It is exported for the engines, with no compatibility promise.
 package keymap
 
 import (

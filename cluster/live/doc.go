@@ -1,5 +1,6 @@
-// Package live is the page on which a silo shows its cluster. Applications do not import it: they set
+// Package live is the page on which a silo shows its cluster. Applications set
 // silo.Config.Live, and serve the silo's Handler.
+// It is an engine, and not for applications: see docs/stability.md.
 //
 // Each silo describes itself with [Figures]. A [Watcher] on the silo that serves the page asks all members for theirs,
 // once a second while somebody looks. It makes a [Snapshot] of them: rates, links, and the problems in plain sentences.

@@ -1,5 +1,6 @@
 // Package mirror keeps copies of views over a session, for clients without a listening port and for devices. It builds for the
-// browser. There is no promise of compatibility, except for what is stored.
+// browser.
+// It is an engine, and not for applications: see docs/stability.md.
 //
 // A copy that meets a silo first compares a hash of the whole. If that differs, set reconciliation finds the elements that
 // differ, at a cost in bytes that does not depend on the size of the view; see package exchange. If much differs, the copy

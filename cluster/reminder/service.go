@@ -1,11 +1,10 @@
 // Package reminder calls the methods of grains by their schedules, and makes the durable calls that grains keep.
+// It is an engine, and not for applications: see docs/stability.md.
 //
 // The reminders of a grain are a part of its transactional state, so every silo has all of them in its replica of the
 // ledger. The silo that holds the slot of a grain calls its methods. Twice a second it notes in the ledger, for each slot
 // that had ticks, up to when all were delivered; its successor goes on from there. Work that has failed too often
 // becomes a dead letter.
-//
-// It is exported for silos, with no compatibility promise.
 package reminder
 
 import (

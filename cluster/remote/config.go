@@ -1,8 +1,7 @@
 // Package remote keeps a session (package session) with a silo, and makes calls, atomic blocks and operations on
 // variables through it. It is what clients without a listening port and edge nodes are made of. It builds for the
 // browser.
-//
-// It is exported for them, with no compatibility promise.
+// It is an engine, and not for applications: see docs/stability.md.
 package remote
 
 import (

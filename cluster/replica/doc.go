@@ -1,5 +1,6 @@
 // Package replica keeps the variables of a node equal to those of its neighbours: it sends what is new,
 // and finds and repairs what differs. One Machine serves all variables that the node replicates.
+// It is an engine, and not for applications: see docs/stability.md.
 //
 // A variable is an Object: opaque state of which the machine knows how to join a delta, which returns the
 // novelty, how to hash it and how to say what it lacks. Only what was new travels on, and never back to where

@@ -1,5 +1,6 @@
 // Package session carries requests, answers and notifications both ways over one message connection. Clients without a
 // listening port and edge nodes speak it with a silo, and edge nodes with each other. It builds for the browser.
+// It is an engine, and not for applications: see docs/stability.md.
 //
 // The side that has dialled calls [Greet]. The other calls [AwaitHello], then [Admit] or [Refuse]. Then each side makes
 // a [Session] with [New], registers its handlers and starts it. Nothing of a session is resumed by the next one.
@@ -8,6 +9,4 @@
 // chunks, so a message of a higher class overtakes them.
 //
 // An idle session has one goroutine and one timer, and keeps no buffer.
-//
-// It is exported for silos and edge nodes, with no compatibility promise.
 package session

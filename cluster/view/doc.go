@@ -1,5 +1,6 @@
 // Package view is who the silos are, which of them may serve what, and how they agree on it: pure
 // functions and plain state machines. Nothing here does I/O, reads a clock or starts a goroutine.
+// It is an engine, and not for applications: see docs/stability.md.
 //
 // # Views, leases and slots
 //

@@ -1,7 +1,6 @@
 // Package decodetest fuzzes decoders of protobuf that read bytes of strangers. A decoder must not panic, and must allocate
 // in proportion to its input. All that it allocates counts, garbage too.
-//
-// It is exported for this module's tests, with no compatibility promise.
+// It is an engine, and not for applications: see docs/stability.md.
 package decodetest
 
 import (

@@ -1,11 +1,10 @@
 // Package meter bounds the memory that the bytes of a stranger decode to. An element of a list takes the size of its type,
 // however few bytes it has on the wire. Stored values must always open, so no decoder has a limit of its own. Instead the
 // place where a stranger's bytes arrive decodes a copy of them on trial, with [Scale.Weigh].
+// It is an engine, and not for applications: see docs/stability.md.
 //
 // A decoder says what it is about to allocate, and for which bytes. If these are a part of such a copy, that counts. So the
 // count reaches through nested codecs, and through generated code of any age. While no trial runs, it costs one atomic load.
-//
-// It is exported for this module's packages, with no compatibility promise.
 package meter
 
 import (

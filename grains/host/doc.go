@@ -1,7 +1,6 @@
 // Package host runs grains: it makes their activations, admits calls to them one turn at a time, and
 // keeps their transactional state on behalf of atomic blocks.
-//
-// It is exported for silos, with no compatibility promise.
+// It is an engine, and not for applications: see docs/stability.md.
 //
 // # A call
 //

@@ -1,7 +1,8 @@
 // Package wire is what generated code and hosts share: identities, codecs, the sealed interfaces Place
 // and Caller, and the tables ([]Kind) by which a package tells a silo what it can host.
+// It is an engine, and not for applications: see docs/stability.md.
 //
-// It is exported for generated code and for silos, with no compatibility promise; applications use
+// It is exported for generated code and for silos. Applications use
 // packages grains, variable, dataflow and txn instead.
 //
 // The way of a call: a stub makes a [call] out of its arguments and hands it to the Engine of the place

@@ -6,6 +6,7 @@ import (
 	"go/token"
 	"go/types"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,10 +17,11 @@ import (
 const module = "github.com/martinelli-go/martinelli/"
 
 // promised are the packages for applications, by the folder of their module. All that they export is promised.
+// docs/stability.md has the same list.
 var promised = map[string][]string{
 	".": {
 		"crdt", "crdt/crdttest", "crdt/flow", "txn",
-		"grains", "grains/variable", "grains/dataflow", "grains/graintest", "grains/telemetry",
+		"grains", "grains/variable", "grains/dataflow", "grains/rules", "grains/graintest", "grains/telemetry",
 		"grains/state", "grains/state/local", "grains/state/natskv", "grains/statetest",
 		"grains/stream", "grains/stream/natsserver", "grains/stream/natsstream",
 		"cluster", "cluster/silo", "cluster/discovery", "cluster/edge", "cluster/edge/store",
@@ -42,6 +44,10 @@ var promised = map[string][]string{
 func API(dir string, named []string) ([]string, error) {
 	l := lister{seen: map[types.Object]bool{}, lines: map[string]bool{}}
 	for folder, whole := range promised {
+		whole = slices.DeleteFunc(slices.Clone(whole), func(path string) bool { // a release lacks the packages of later ones
+			_, err := os.Stat(filepath.Join(dir, path))
+			return os.IsNotExist(err)
+		})
 		some := map[string][]string{}
 		if folder == "." {
 			for _, symbol := range named {

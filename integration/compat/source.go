@@ -33,7 +33,7 @@ func eachFile(dir string, wanted func(file string) bool, visit func(folder strin
 		case path.Ext(file) != ".go" || strings.HasSuffix(file, "_test.go") || !wanted(file):
 			return nil
 		}
-		f, err := parser.ParseFile(token.NewFileSet(), filepath.Join(dir, file), nil, parser.SkipObjectResolution)
+		f, err := parser.ParseFile(token.NewFileSet(), filepath.Join(dir, file), nil, parser.SkipObjectResolution|parser.ParseComments)
 		if err == nil {
 			visit(path.Dir(file), f)
 		}
@@ -233,7 +233,7 @@ func inManual(dir string, declared map[string]map[string]bool) (map[string]bool,
 	}
 	symbol := regexp.MustCompile("`\\*?([a-z]+)\\.([A-Z]\\w*)")
 	for _, page := range append(pages, filepath.Join(dir, "README.md")) {
-		if name := filepath.Base(page); name == "internals.md" || name == "decisions.md" {
+		if slices.Contains([]string{"internals.md", "tuning.md", "decisions.md", "tested.md"}, filepath.Base(page)) {
 			continue
 		}
 		b, err := os.ReadFile(page)

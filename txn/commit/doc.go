@@ -1,5 +1,6 @@
 // Package commit holds the machines of atomic blocks: locks, decisions, recovery. They are plain state
 // machines without I/O, clocks or goroutines; hosts drive them over a log and a network.
+// It is an engine, and not for applications: see docs/stability.md.
 //
 // # The way of a block
 //

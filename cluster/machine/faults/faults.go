@@ -3,6 +3,7 @@
 // only the program chaos starts in this way. Engines ask it, and nothing else in this module may import it: a
 // test of the house sees to that. It is not for other programs, and Set refuses them: it asks for Variable in
 // the environment.
+// It is an engine, and not for applications: see docs/stability.md.
 package faults
 
 import (

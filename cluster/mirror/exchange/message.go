@@ -1,4 +1,5 @@
 // Package exchange is what a copy of a view and its silo say to each other; see package mirror. It has no I/O.
+// It is an engine, and not for applications: see docs/stability.md.
 //
 // A guest asks on session.ServiceViews:
 //

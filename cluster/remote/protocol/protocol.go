@@ -1,9 +1,8 @@
 // Package protocol holds the messages between the engine of package remote and package gateway: protobuf, encoded by
 // hand. Decoded bytes alias their message. It builds for the browser.
+// It is an engine, and not for applications: see docs/stability.md.
 //
 // No message can name a principal, a calling grain or a block of another session. The silo adds what it knows of those.
-//
-// It is exported for silos, with no compatibility promise.
 package protocol
 
 import (

@@ -1,7 +1,6 @@
 // Package peering holds what silos and edge nodes exchange so that the devices of one principal can connect to each
 // other: a [Ticket] to trust each other by, and [Signal]s to find each other. It builds for the browser.
-//
-// It is exported for silos and edge nodes, with no compatibility promise.
+// It is an engine, and not for applications: see docs/stability.md.
 package peering
 
 import (

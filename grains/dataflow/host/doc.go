@@ -1,6 +1,7 @@
 // Package host is what a silo runs for dataflow: the ingresses of sources, operators, the copies of
-// outputs that readers follow, and processes. It is meant for silos and clients; there is no promise of
-// compatibility. It has no network of its own (Transport) and keeps no variables (Variables).
+// outputs that readers follow, and processes.
+// It has no network of its own (Transport) and keeps no variables (Variables).
+// It is an engine, and not for applications: see docs/stability.md.
 //
 // # Stations
 //

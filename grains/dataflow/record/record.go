@@ -1,6 +1,6 @@
 // Package record is the format of the hidden family in which silos note what each process has written for each of its keys. A
-// process that has moved, has started again or runs on a device goes on by difference to that. The package is meant for silos and
-// devices; there is no promise of compatibility, except for the stored bytes.
+// process that has moved, has started again or runs on a device goes on by difference to that. Silos and devices share it.
+// It is an engine, and not for applications: see docs/stability.md.
 //
 // A record is a set of entries. An entry is a mark, the run that made it, a variable, and an element that was written there. It
 // is a set, and not one value, so that the records of two silos that ran the process one after the other are merged, whichever

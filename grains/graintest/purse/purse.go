@@ -1,4 +1,5 @@
 // Package purse has grains that pay each other, rightly and wrongly, for the tests of graintest.
+// It is an engine, and not for applications: see docs/stability.md.
 package purse
 
 import (

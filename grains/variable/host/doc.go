@@ -1,7 +1,6 @@
 // Package host keeps the replicas of variables that a silo holds: it stores them, lets places on the silo
 // write and read them, and keeps them equal to the other replicas.
-//
-// It is exported for silos and edge nodes, with no compatibility promise.
+// It is an engine, and not for applications: see docs/stability.md.
 //
 // # A write
 //
