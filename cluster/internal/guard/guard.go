@@ -126,8 +126,10 @@ func (g *Guard) ask(ctx context.Context, principal string, decide func(context.C
 		ctx = wire.Asking(ctx, a)
 	}
 	a.Place = &place{Engine: g.Engine, guard: g, asked: a}
+	admits := a.Admits
+	a.Admits = nil // What the nearest replica lacks is not lost: another may have it.
 	err := decide(ctx, a)
-	if err == nil || !a.Doubt.Load() || rules.Undecided(err) || ctx.Err() != nil {
+	if a.Admits = admits; err == nil || !a.Doubt.Load() || rules.Undecided(err) || ctx.Err() != nil {
 		return err
 	}
 	fresh := &place{Engine: g.Engine, guard: g, asked: a, fresh: true}
