@@ -89,14 +89,14 @@ func (w *watch) look() {
 		return
 	}
 	step, a := w.most/100, w.running
-	var more time.Duration
+	var more, limit time.Duration
 	switch {
 	case a != nil && a.requests == 0:
-		more = step
-	case a != nil && a.answered: // It may wait for another's lock, or only pretend to.
-		more = step / 2
+		more, limit = step, 2*w.most
+	case a != nil && a.answered: // It may wait for another's lock, or only pretend to. Those who wait owe less than the holder.
+		more, limit = step/2, w.most/2
 	}
-	debt, age := c.debts.add(c.guest.Principal, more, 2*w.most), time.Since(w.began)
+	debt, age := c.debts.add(c.guest.Principal, more, limit), time.Since(w.began)
 	if w.over = age >= 2*w.most || age >= w.most && debt > w.most/5; !w.over {
 		w.timer.Reset(step)
 	} else if a != nil {

@@ -153,6 +153,40 @@ func TestADebtPasses(t *testing.T) {
 	})
 }
 
+func TestManyBlocksThatWaitOweLessThanTheirHolder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := graintest.Start(t, 1, Grains()), t.Context()
+		bob, shop := must(c.Device("bob").Online(ctx)), must(c.Device("shop").Online(ctx))
+		var all sync.WaitGroup
+		hold := func(length time.Duration) {
+			all.Go(func() {
+				assert.NoError(t, txn.Atomic(ctx, bob, func(ctx context.Context) error {
+					defer time.Sleep(length)
+					return guessInBlock(ctx, bob, "gate")
+				}))
+			})
+			time.Sleep(time.Second / 2)
+		}
+		hold(9 * time.Second)
+		for i := range 10 {
+			all.Go(func() {
+				assert.NoError(t, txn.Atomic(ctx, shop, func(ctx context.Context) error {
+					if err := guessInBlock(ctx, shop, fmt.Sprint("door ", i)); err != nil {
+						return err
+					}
+					return guessInBlock(ctx, shop, "gate")
+				}))
+			})
+		}
+		all.Wait()
+		hold(3 * time.Second)
+		began := time.Now()
+		require.NoError(t, guessInBlock(ctx, shop, "gate"))
+		assert.Less(t, time.Since(began), time.Second)
+		all.Wait()
+	})
+}
+
 func TestABlockIsRefusedBeforeTheCall(t *testing.T) {
 	for name, config := range map[string]graintest.Config{
 		"by rules": {Rules: []rules.Rule{rules.CallAll(GetLock, rules.Anybody), rules.InBlock(GetLock, rules.Owner)}},
