@@ -18,10 +18,11 @@ const (
 	notifyWork  = quota.Unit / 2
 	changeWork  = quota.Unit / 4
 	sessionWork = 2 * quota.Unit
+	ticketWork  = 3 * quota.Unit // the leader is asked
 	// A list of keys is collected from all silos. Each of its bytes counts keyWeight times.
 	keyWeight = 32
 	// A fetch or a hand-in names a variable in few bytes. So each of its first syncBytes bytes counts syncWeight times.
-	syncBytes, syncWeight = 32 << 10, 32
+	syncBytes, syncWeight = 32 << 10, 96
 )
 
 // maxPause bounds the pause before a welcome. The requests that follow wait for the rest.
@@ -191,6 +192,8 @@ func (s *share) Serve(ctx context.Context, service session.Service, b []byte, ha
 	work := int64(len(answer))
 	if op == protocol.Keys {
 		work *= keyWeight
+	} else if service == session.ServiceTicket {
+		work += ticketWork
 	}
 	if work > chunkWork || ahead > 0 {
 		s.account.Answered(work, ahead, time.Now())
