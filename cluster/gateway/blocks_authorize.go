@@ -80,8 +80,12 @@ func (c *client) callInBlock(ctx context.Context, r *protocol.Request) protocol.
 		}
 		return c.mayChange(ctx, a, nil, commit.Record{Participant: commit.Participant{Grain: r.To}, Writes: []commit.Write{{Key: commit.StateKey{Grain: r.To}}}})
 	}
+	refuse := func(err error) protocol.Reply { // The guest learns of it at once, so what is to be remembered comes first.
+		a.end(&cutShort{err})
+		return protocol.Reply{Error: fmt.Errorf("%w: %w", wire.ErrAborted, err)}
+	}
 	if err := ifTried(); err != nil {
-		return protocol.Reply{Error: err}
+		return refuse(err)
 	}
 	reply := c.callInRoom(ctx, r)
 	var records []commit.Record
@@ -96,13 +100,13 @@ func (c *client) callInBlock(ctx context.Context, r *protocol.Request) protocol.
 		return protocol.Reply{Error: errAttemptOver}
 	}
 	if err := ifTried(); err != nil { // in another block, meanwhile
-		return protocol.Reply{Error: err}
+		return refuse(err)
 	}
 	if err := c.mayChange(ctx, a, ops, records...); err != nil {
 		if slices.ContainsFunc(records, func(o commit.Record) bool { return o.Participant.Grain == r.To && len(o.Writes)+len(o.Ops) > 0 }) {
 			c.tries.add(method)
 		}
-		return protocol.Reply{Error: err}
+		return refuse(err)
 	}
 	if branch.Refused() || reply.Status == protocol.MethodError && errors.Is(wire.DecodeError(reply.Body, nil), wire.ErrReadOnly) {
 		c.tries.add(method) // in a block that only reads
@@ -125,8 +129,7 @@ func (c *client) mayChange(ctx context.Context, a *attempt, ops []commit.Operati
 			had.state, err = true, c.silo.MayDecide(ctx, c.guest.Principal, commit.Decision{Writes: r.Writes})
 		}
 		if err != nil {
-			a.end(&cutShort{err})
-			return fmt.Errorf("%w: %w", wire.ErrAborted, err)
+			return err
 		}
 		a.allowed[grain] = had
 	}
