@@ -194,7 +194,7 @@ func fetch(f *flooder, n uint64) *device.Message {
 func handIn(f *flooder, n uint64) *device.Message {
 	opening := commit.Opening{Name: crdt.FirstOpening + crdt.Actor(rand.Uint32()), Device: rand.Uint64(), Born: time.Now().UnixNano()}
 	h := &commit.HandIn{Device: opening.Device, Open: opening.Born}
-	op := crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: []string{greedy}}, crdt.StringCodec[string]())
+	op := crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: []string{greedy}}, wire.StringCodec[string]())
 	for i := range uint64(64) {
 		c := commit.Change{Opening: opening, Variable: edges.Lonely.At(f, keyOf(n*64+i)).ID(), Number: 1, Last: 1, Op: op}
 		c.Seal()
