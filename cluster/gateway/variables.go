@@ -82,8 +82,9 @@ func (c *client) read(ctx context.Context, r *protocol.Request, how wire.Consist
 	if r.Tail {
 		how.Tail = &wire.Tail{Trail: r.Trail, Number: r.Number}
 	}
+	reading := requiring(ctx, how)
 	if len(r.Body) > 0 {
-		ctx = wire.WithQuestion(ctx, &wire.Question{
+		reading = wire.WithQuestion(reading, &wire.Question{
 			Encode: func() []byte { return r.Body },
 			Answered: func(answer []byte) error {
 				reply.Status, reply.Body = protocol.Answer, answer
@@ -91,7 +92,10 @@ func (c *client) read(ctx context.Context, r *protocol.Request, how wire.Consist
 			},
 		})
 	}
-	err := c.engine.Read(requiring(ctx, how), r.To, func(o wire.Object) { reply.Status, reply.Body = protocol.State, o.State() })
+	err := c.engine.Read(reading, r.To, func(o wire.Object) { reply.Status, reply.Body = protocol.State, o.State() })
+	if err == nil && c.guest.wasRechecked(r.To) { // perhaps while the read waited
+		err = c.guest.MayRead(ctx, wire.Reading{Variable: r.To})
+	}
 	if err != nil {
 		return protocol.Reply{Error: err}
 	}

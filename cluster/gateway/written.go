@@ -60,11 +60,14 @@ func (g *Guest) asking(ctx context.Context, about wire.ID) context.Context {
 	}
 	a.Origin = wire.Origin{Principal: g.Principal, Client: true, Session: true, Direct: true}
 	a.Written, a.InBlock = g.written.all(), wire.BlockOf(ctx) != nil
-	if g.rechecked != nil && g.rechecked.all().Has(about) {
+	if g.wasRechecked(about) {
 		a.Written = allVariables
 	}
 	return ctx
 }
+
+// wasRechecked says whether a variable or a view may have been rechecked lately.
+func (g *Guest) wasRechecked(id wire.ID) bool { return g.rechecked != nil && g.rechecked.all().Has(id) }
 
 // committed notes that a block of the guest has changed a variable.
 func (c *client) committed(variable wire.ID, pos uint64) {

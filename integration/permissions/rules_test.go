@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
@@ -323,6 +324,27 @@ func TestARecheckSeesWhoHasLeft(t *testing.T) {
 		require.ErrorIs(t, err, grains.ErrDenied)
 		_, err = dataflow.In(ann, OpenCards, "b").All(ctx)
 		require.ErrorIs(t, err, grains.ErrDenied)
+	})
+}
+
+func TestAWatchGetsNothingAfterARecheck(t *testing.T) {
+	simulate(t, graintest.Config{Rules: boardRules()}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
+		s := c.Silo(0)
+		require.NoError(t, Members.At(s, "b").Add(variable.WithLevel(ctx, variable.All), "ann"))
+		require.NoError(t, Comments.At(s, "b").Add(variable.WithLevel(ctx, variable.All), Comment{"bob", "before"}))
+		var ended error
+		for change, err := range Comments.At(dial(t, c, 1, "ann"), "b").Watch(ctx, nil) {
+			if ended = err; err != nil {
+				break
+			}
+			require.Equal(t, []Comment{{"bob", "before"}}, change.Added)
+			time.AfterFunc(time.Second, func() { // the watch waits by then
+				assert.NoError(t, errors.Join(Members.At(s, "b").Remove(ctx, "ann"), s.Recheck(ctx, Comments.At(s, "b").ID())))
+				assert.NoError(t, Comments.At(s, "b").Add(ctx, Comment{"bob", "after"}))
+			})
+		}
+		require.ErrorIs(t, ended, grains.ErrDenied)
+		time.Sleep(time.Second)
 	})
 }
 
