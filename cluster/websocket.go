@@ -86,6 +86,9 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 	if why == nil {
 		why = err
 	}
+	if _, over := errors.AsType[*wire.OverQuota](why); over {
+		return nil, fmt.Errorf("cluster: %w: %w", why, context.Cause(ctx))
+	}
 	return nil, &NoSilo{map[string]string{"WebSocket": strings.TrimSuffix(why.Error(), ": "+ErrOffline.Error())}, context.Cause(ctx)}
 }
 

@@ -3,6 +3,7 @@ package sessions
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"net/http"
 	"net/http/httptest"
@@ -16,6 +17,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/cluster/silo"
@@ -172,6 +174,29 @@ func TestClientsWaitForTheirRate(t *testing.T) {
 		}
 		require.LessOrEqual(t, requireOver(t, err, "Rate").Wait, 100*time.Millisecond)
 	})
+}
+
+func TestAClientThatOnlyListensTakesNoRate(t *testing.T) {
+	simulate(t, graintest.Config{Quota: silo.Quota{Rate: 1}}, 0, func(t *testing.T, c *graintest.Cluster) {
+		bob := must(hasty(t, c, "bob"))
+		for range 3 {
+			must(bob.Request(t.Context(), session.ServicePast, session.Control, nil))
+		}
+	})
+}
+
+func TestConnectNamesTheQuotaOfSessions(t *testing.T) {
+	t.Parallel()
+	f := start(t, 1, silo.Config{Quota: silo.Quota{Sessions: 1}})
+	f.bare("alice", f.urls[0])
+	for patience := 100 * time.Millisecond; ; patience *= 2 {
+		ctx, cancel := context.WithTimeout(f.ctx, patience)
+		_, err := cluster.Connect(ctx, cluster.Config{Silos: f.urls[0], Token: token("alice")})
+		if cancel(); f.ctx.Err() != nil || strings.Contains(fmt.Sprint(err), "quota") { // or else no answer has come yet
+			require.ErrorAs(t, err, new(*grains.OverQuota))
+			return
+		}
+	}
 }
 
 func TestWritesOfAPrincipalAreBounded(t *testing.T) {
