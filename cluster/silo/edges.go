@@ -41,6 +41,11 @@ func (s *Silo) Edges(who func(*http.Request) (principal string, err error), opti
 		s.log.Warn("edges: set both Config.Authorize and Config.AuthorizeRead; a missing hook allows every device everything",
 			"writes_checked", writes, "reads_checked", reads)
 	}
+	prefix := ""
+	if len(options) > 0 {
+		prefix = options[0].Prefix
+	}
+	s.prefixes.Store(prefix, nil)
 	return gateway.NewHandler(who, s.edgeHost, s.log, options...)
 }
 

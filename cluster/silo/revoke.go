@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -24,6 +25,7 @@ import (
 // some may not have, and it can be repeated. The error is a grains.ErrUnsupported if a silo runs an earlier release; the
 // others have obeyed then.
 func (s *Silo) Revoke(ctx context.Context, principal string) error {
+	s.warnOfPrefix(principal)
 	return s.withdrawing(ctx, fmt.Sprintf("revoke %q", principal), func(ctx context.Context, r *run) error {
 		// A session that went on would get the new ticket. One that is not reached must not save the old ones.
 		end, _ := ctx.Deadline()
@@ -33,8 +35,22 @@ func (s *Silo) Revoke(ctx context.Context, principal string) error {
 	})
 }
 
-// Recheck has all silos ask Config.AuthorizeRead again about each device that holds a variable. A device gets no later
-// change until the hook allows it, and deletes its copy if the hook refuses. Call it when somebody has lost the right to
+// warnOfPrefix warns of a name that no handler of this silo gives. That is no error: another silo may have other handlers.
+func (s *Silo) warnOfPrefix(principal string) {
+	var lacks []string
+	for prefix := range s.prefixes.Range {
+		if strings.HasPrefix(principal, prefix.(string)) {
+			return
+		}
+		lacks = append(lacks, prefix.(string))
+	}
+	if lacks != nil {
+		s.log.Warn("Revoke was called with a name that no session of this silo has. Put EdgeConfig.Prefix before it", "principal", principal, "prefixes", lacks)
+	}
+}
+
+// Recheck has all silos ask rules and hooks again about each session that holds or watches a variable. A session gets no
+// later change until they allow it, and a device deletes its copy if they refuse. Call it when somebody has lost the right to
 // read the variable, with the ID of its handle. The ID may also be that of a view, or of a group.
 // It waits and fails as [Silo.Revoke] does.
 func (s *Silo) Recheck(ctx context.Context, variable grains.ID) error {

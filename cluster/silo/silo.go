@@ -53,15 +53,16 @@ type caller = wire.AtCaller
 // Calls that it makes before it has joined again do not run.
 type Silo struct {
 	caller
-	config Config
-	source discovery.Source // of Join
-	log    *slog.Logger
-	kinds  map[string]wire.Kind
-	rules  *rules.Book // nil without Config.Rules
-	build  history.Build
-	warned sync.Once // of how the build differs from earlier ones
-	door   engine.Door
-	copies *dataflow.Copies
+	config   Config
+	source   discovery.Source // of Join
+	log      *slog.Logger
+	kinds    map[string]wire.Kind
+	rules    *rules.Book // nil without Config.Rules
+	build    history.Build
+	warned   sync.Once // of how the build differs from earlier ones
+	prefixes sync.Map  // of its handlers for edges, as keys
+	door     engine.Door
+	copies   *dataflow.Copies
 
 	life    context.Context // until Stop
 	end     context.CancelFunc
