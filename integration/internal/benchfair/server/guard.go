@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/sessions"
 )
 
-const guarded = true
+var guarded = true
 
 // guard lets the owner call one method of its desks, and nothing else.
 func guard(c *silo.Config) {

@@ -5,6 +5,6 @@ package main
 import "github.com/martinelli-go/martinelli/cluster/silo"
 
 // The last release has no rules.
-const guarded = false
+var guarded = false
 
 func guard(*silo.Config) {}

@@ -98,7 +98,8 @@ func call(url string) error {
 		return err
 	}
 	defer c.Close()
-	if _, err := sessions.GetDesk(c, callers).Echo(ctx, nil); (err != nil) != guarded {
+	_, err = sessions.GetDesk(c, callers).Echo(ctx, nil)
+	if refused := err != nil; refused != guarded {
 		return fmt.Errorf("the call of another's desk has ended with %v", err)
 	}
 	fmt.Println("ready")
