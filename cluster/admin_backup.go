@@ -196,17 +196,26 @@ func (b *backingUp) capture(ctx context.Context) error {
 	return err
 }
 
-// prepareRounds is how often each silo is asked for the events. One that cannot get them takes half a minute to say so.
+// prepareRounds is how often each silo is asked for the events, at least. One that cannot get them may take half a minute to say so.
 const prepareRounds = 2
 
 // prepare has the first silo that can get the events of streams ready, once.
 func (b *backingUp) prepare(ctx context.Context) error {
+	began := time.Now()
 	for round := 1; !b.prepared; round++ {
+		if round > 1 {
+			select {
+			case <-time.After(orderEvery):
+			case <-ctx.Done(): // the next step says so
+			}
+		}
 		err := b.prepareAny(ctx)
 		if err != nil && !errors.Is(err, ErrNotNow) {
 			return err
 		}
-		if b.prepared = err == nil || round == prepareRounds; b.prepared && !b.options.Partial { // their servers may have no majority
+		// A round may fail at once: a stream that has just got a new replica has no leader for a moment.
+		enough := round >= prepareRounds && time.Since(began) >= notNow
+		if b.prepared = err == nil || enough; b.prepared && !b.options.Partial { // their servers may have no majority
 			b.unprepared = err
 		}
 	}
