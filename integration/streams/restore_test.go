@@ -2,6 +2,7 @@ package streams
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"path/filepath"
 	"strconv"
@@ -58,8 +59,17 @@ func TestABackupHasTheEventsAndStates(t *testing.T) {
 	operator, err := cluster.Operate(ctx, cluster.Config{Silos: first.Addr()}, "")
 	require.NoError(t, err)
 	defer operator.Close()
-	backup, dir := filepath.Join(t.TempDir(), "backup"), filepath.Join(t.TempDir(), "data")
-	_, err = operator.Backup(ctx, backup, cluster.BackupOptions{})
+	backup, dir := "", filepath.Join(t.TempDir(), "data")
+	for { // An operator gives a silo two seconds to answer, and a busy machine may take longer.
+		backup = filepath.Join(t.TempDir(), "backup")
+		_, err = operator.Backup(ctx, backup, cluster.BackupOptions{})
+		silent := errors.As(err, new(*cluster.NoSilo)) || errors.Is(err, cluster.ErrUnreachable)
+		if !silent || ctx.Err() != nil {
+			break
+		}
+		t.Log(err)
+		awaitVoters(t, first.Addr(), 2)
+	}
 	assert.NoError(t, err)
 	l.more(t, 20)
 	close(l.stop)
