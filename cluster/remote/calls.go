@@ -25,6 +25,8 @@ type call struct {
 	inv wire.Invocation
 	// unsure says that the call was sent before, and may have run.
 	unsure bool
+	// repeated says that this node has sent a call again that changes something. The application knows of no earlier try.
+	repeated bool
 }
 
 func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) error {
@@ -33,10 +35,16 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 	if wire.ConsistencyOf(ctx).Validated {
 		c.Op = protocol.ValidatedCall
 	}
+	if !c.Method.Stream && !c.Method.OneWay && wire.BlockOf(ctx) == nil {
+		c.ID, c.Retry = wire.RetryOf(ctx)
+		c.unsure = c.Retry
+	}
 	in, err := e.attemptOf(ctx)
 	switch {
 	case c.Method.OneWay && wire.BlockOf(ctx) != nil:
 		return c.fail(ctx, wire.ErrOneWayInBlock)
+	case ctx.Err() != nil && c.unsure:
+		return c.fail(ctx, fmt.Errorf("the context had ended: %w", wire.ErrNotExecuted))
 	case ctx.Err() != nil:
 		return wire.Ended(ctx, to, c.Method.Name)
 	case err != nil:
@@ -54,10 +62,6 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 			return c.fail(ctx, err)
 		}
 		return c.result(ctx, reply)
-	}
-	if !c.Method.Stream {
-		c.ID, c.Retry = wire.RetryOf(ctx)
-		c.unsure = c.Retry
 	}
 	root, err := e.deliver(ctx, c)
 	switch {
@@ -106,7 +110,7 @@ func (e *engine) deliver(ctx context.Context, c *call) (root wire.BlockID, _ err
 		case c.Method.ReadOnly: // What changes nothing needs no id.
 			c.unsure, c.ID, c.Retry = true, wire.BlockID{}, false
 		case c.Method.Idempotent:
-			c.unsure, c.Retry = true, !c.ID.IsZero()
+			c.unsure, c.repeated, c.Retry = true, true, !c.ID.IsZero()
 		default:
 			return root, c.fail(ctx, err)
 		}
@@ -123,6 +127,9 @@ func (c *call) result(ctx context.Context, reply *protocol.Reply) error {
 		if c.unsure && errors.Is(own, wire.ErrNotExecuted) && !errors.Is(own, wire.ErrAborted) {
 			return c.fail(ctx, fmt.Errorf("%s: %w", own.Detail, own.Cause))
 		}
+		if c.repeated && refused(own) {
+			return c.fail(ctx, fmt.Errorf("it may have run before, and was refused when it was repeated: %s: %w", own.Detail, own.Cause))
+		}
 	}
 	if err != nil || c.Method.OneWay {
 		return err
@@ -131,6 +138,11 @@ func (c *call) result(ctx context.Context, reply *protocol.Reply) error {
 		return c.fail(ctx, fmt.Errorf("it ran, and its result cannot be decoded here: %v", err))
 	}
 	return nil
+}
+
+// refused says whether err tells the caller that a try was not let in.
+func refused(err error) bool {
+	return errors.Is(err, wire.ErrDenied) || errors.Is(err, wire.ErrNoSuchKind) || errors.Is(err, wire.ErrIncompatible) || errors.Is(err, wire.ErrCycle)
 }
 
 // fail is the error of a call that got no answer of its method. Unless err says that it did not run, it may have.

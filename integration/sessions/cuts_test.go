@@ -58,6 +58,38 @@ func TestCutInTheMiddleOfACall(t *testing.T) {
 	require.EqualValues(t, 500, count)
 }
 
+// A caller who is told that a call did not run will make it anew.
+func TestALaterTryDoesNotHideAnEarlierOne(t *testing.T) {
+	t.Parallel()
+	var expelled atomic.Bool
+	f := start(t, 3, silo.Config{Authorize: func(context.Context, grains.Call) error {
+		if expelled.Load() {
+			return errors.New("not any more")
+		}
+		return nil
+	}})
+	r := f.roam("alice", f.urls...)
+	d := GetDesk(r, 1)
+
+	f.once("Add", r.cut)
+	_, err := d.Add(f.ctx, 5)
+	id, ok := txn.IDOf(err)
+	require.True(t, ok)
+	ended, cancel := context.WithCancel(f.ctx)
+	cancel()
+	_, err = d.Add(txn.Retry(ended, id), 5)
+	assert.ErrorIs(t, err, grains.ErrUnknown)
+	assert.NotErrorIs(t, err, grains.ErrNotExecuted)
+	require.EqualValues(t, 5, must(d.Add(txn.Retry(f.ctx, id), 5)))
+
+	f.once("Add", func() { expelled.Store(true); r.cut() })
+	_, err = d.AddAgain(f.ctx, 1)
+	assert.ErrorIs(t, err, grains.ErrUnknown)
+	assert.NotErrorIs(t, err, grains.ErrDenied)
+	expelled.Store(false)
+	require.EqualValues(t, 6, must(d.Sum(f.ctx)))
+}
+
 func TestCutInTheMiddleOfABlock(t *testing.T) { withLedgers(t, testCutInTheMiddleOfABlock) }
 
 func testCutInTheMiddleOfABlock(t *testing.T, ledgers int) {
