@@ -22,6 +22,7 @@ var house = []struct {
 	not  []string // packages before it that it must not reach, directly or otherwise
 	wasm bool     // applications import it: it must build for the browser
 }{
+	{path: "cluster/machine/faults", wasm: true}, // switches for tests
 	// Applications import these.
 	{path: "crdt/internal/seeds"}, // for tests
 	{path: "crdt/internal/order", wasm: true},
@@ -45,9 +46,8 @@ var house = []struct {
 	{path: "grains/rules", wasm: true},
 	// Machines: no I/O, no clock, no goroutine.
 	{path: "cluster/machine", wasm: true},
-	{path: "cluster/machine/sim"},    // for tests
-	{path: "cluster/machine/faults"}, // switches, for the program chaos
-	{path: "cluster/machine/omit"},   // for tests
+	{path: "cluster/machine/sim"},  // for tests
+	{path: "cluster/machine/omit"}, // for tests
 	{path: "cluster/overlay/tree", wasm: true},
 	{path: "cluster/overlay", wasm: true},
 	{path: "cluster/overlay/overlaytest"}, // for tests
@@ -223,7 +223,6 @@ var soleImporters = map[string][]string{
 	"github.com/hashicorp/raft":         {"cluster/consensus", "integration/benchgrains"},
 	"github.com/hashicorp/raft-wal":     {"cluster/consensus", "integration/benchgrains"},
 	"github.com/cockroachdb/pebble/v2":  {"cluster/disk", "grains/internal/pebblefs", "grains/variable/host", "cluster/silo", "grains/state/local", "integration/benchgrains", "integration/life"},
-	module + "cluster/machine/faults":   {"cluster/view", "txn/commit", "grains/host", "txn/host", "integration/chaos"},
 	"github.com/nats-io":                {"cluster/discovery", "grains/state/natskv", "grains/stream/natsstream", "grains/stream/natsserver", "integration/benchgrains", "integration/internal/benchwork"},
 	"github.com/prometheus":             {"cluster/silo"},
 	"go.opentelemetry.io":               {"grains/telemetry"},

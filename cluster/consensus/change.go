@@ -102,7 +102,7 @@ func (g *Group) Promote(ctx context.Context, id string, decided uint64) error {
 			return nil, &BadChange{id, "it is not a member: add it first"}
 		case m.Voter:
 			return nil, nil
-		case !m.CaughtUp && !g.cfg.off.promotions:
+		case !m.CaughtUp && !g.cfg.off.promotions.On():
 			return nil, &NotCaughtUp{ID: id, Behind: m.Behind, LastContact: m.LastContact}
 		}
 		return func(prev uint64, patience time.Duration) raft.IndexFuture {
@@ -175,14 +175,14 @@ func (g *Group) alter(ctx context.Context, decided uint64, plan func(Members) (r
 		return err
 	}
 	now, _ := g.Members()
-	if decided != now.Version && !g.cfg.off.versions {
+	if decided != now.Version && !g.cfg.off.versions.On() {
 		return &MembersChanged{Decided: decided, Now: now.Version}
 	}
 	submit, err := plan(now)
 	if err != nil || submit == nil {
 		return err
 	}
-	if g.cfg.off.versions {
+	if g.cfg.off.versions.On() {
 		decided = 0
 	}
 	return g.request(ctx, decided, submit)

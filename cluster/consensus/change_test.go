@@ -10,12 +10,15 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
 // Two who decide from the same members: one takes a voter's vote, because there
 // are enough, and the other does the same with another. Only one gets through.
 func TestDecisionsFromTheSameVersion(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	for name, off := range map[string]switches{"guarded": {}, "unguarded": {versions: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -60,6 +63,7 @@ func TestDecisionsFromTheSameVersion(t *testing.T) {
 // A voter that cannot confirm would stop a small group.
 func TestOnlyWhoHasCaughtUpIsGivenAVote(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	for name, off := range map[string]switches{"guarded": {}, "unguarded": {promotions: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

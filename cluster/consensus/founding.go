@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
 // Founding takes two steps on every store, each made durable before it shows:
@@ -262,7 +264,7 @@ type step struct {
 
 // unguarded switches single rules of decide off, for the test that shows that
 // each of them is needed.
-type unguarded struct{ promises, silence bool }
+type unguarded struct{ promises, silence faults.Switch }
 
 // decide says what the store at self may do, given what the stores of the list
 // answered, itself included. It is pure. What keeps it waiting is told by
@@ -284,7 +286,7 @@ func (off unguarded) decide(self string, list []string, answers map[string]Answe
 	for _, addr := range list {
 		a, ok := answers[addr]
 		if !ok {
-			if !off.silence {
+			if !off.silence.On() {
 				reasons[addr] = "did not answer"
 			}
 			continue
@@ -309,7 +311,7 @@ func (off unguarded) decide(self string, list []string, answers map[string]Answe
 		return step{}, reasons, nil
 	}
 	founders = sorted(founders)
-	if off.promises {
+	if off.promises.On() {
 		return step{kind: stepFound, founders: founders}, reasons, nil
 	}
 	for _, addr := range list {

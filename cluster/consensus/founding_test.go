@@ -14,6 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
 // simulated founding: stores that answer one another late, crash and are lost.
@@ -157,6 +159,7 @@ func TestPromisesThatCross(t *testing.T) {
 // proves nothing.
 func TestFoundingWithoutARuleSplits(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	for name, rules := range map[string]unguarded{
 		"promises": {promises: true},
 		"silence":  {silence: true, promises: true},

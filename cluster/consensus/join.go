@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
 // Joining takes two steps on the store that joins, each made durable before it
@@ -205,7 +207,7 @@ const (
 
 // rashJoins switches single rules of accept off, for the test that shows that
 // each of them is needed.
-type rashJoins struct{ promises, copies bool }
+type rashJoins struct{ promises, copies faults.Switch }
 
 // accept says what a store that is no member yet may do with a leader's answer.
 // It is pure.
@@ -219,14 +221,14 @@ func (off rashJoins) accept(own storeState, seed string, a Admission) (joinKind,
 	switch {
 	case own.Promise != nil:
 		foreign.Reason = "it has promised to found another"
-	case own.Joining != "" && own.Joining != a.ClusterID && !off.promises:
+	case own.Joining != "" && own.Joining != a.ClusterID && !off.promises.On():
 		foreign.Reason = "it has promised to join cluster " + own.Joining
 	case a.Settings != own.Settings:
 		return joinWait, &OtherSettings{Addr: seed, Given: own.Settings, Theirs: a.Settings}
 	case a.Standing == Removed:
 		return joinWait, &StoreRemoved{StoreID: own.StoreID, ClusterID: a.ClusterID}
-	case own.Joining == "" && a.Standing != Waiting && !off.copies,
-		a.Standing == Voter && !own.Begun && !off.copies:
+	case own.Joining == "" && a.Standing != Waiting && !off.copies.On(),
+		a.Standing == Voter && !own.Begun && !off.copies.On():
 		foreign.Reason = forgotten
 	case own.Joining == "", own.Joining != a.ClusterID: // the latter without the rule
 		return joinPromise, nil

@@ -16,6 +16,8 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
 // joining is a simulation of stores that join two clusters: they crash, are
@@ -128,6 +130,7 @@ func TestNeverInTwoClusters(t *testing.T) {
 
 func TestJoiningWithoutARuleGoesWrong(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	for name, rules := range map[string]joinRules{
 		"promises":   {rashJoins: rashJoins{promises: true}},
 		"copies":     {rashJoins: rashJoins{copies: true}},

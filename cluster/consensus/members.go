@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
 // Standing is what a store is in its group.
@@ -357,11 +359,11 @@ func (r *roster) dismissed(id string, version uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	_, member := r.committed.Find(id)
-	return !member && (version < r.committed.Version || r.off.dismissals)
+	return !member && (version < r.committed.Version || r.off.dismissals.On())
 }
 
 // switches turn single rules off, for the tests that show that each is needed.
-type switches struct{ dismissals, versions, promotions, votes bool }
+type switches struct{ dismissals, versions, promotions, votes faults.Switch }
 
 func membersOf(conf raft.Configuration) []Member {
 	out := make([]Member, 0, len(conf.Servers))

@@ -13,6 +13,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
 // spare adds a store that is no member of anything yet, and returns its number.
@@ -312,6 +314,7 @@ func TestStoreRemovedWhileItWasAwayIsToldSo(t *testing.T) {
 // them for removed.
 func TestMemberThatLagsDismissesNobody(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	for name, off := range map[string]switches{"guarded": {}, "unguarded": {dismissals: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -415,6 +418,7 @@ func TestMembersAreKnownEverywhere(t *testing.T) {
 // If it began anew, it would elect a leader that has not got it either.
 func TestStoreWhoseLogIsLostDoesNotVote(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	for name, off := range map[string]switches{"guarded": {}, "unguarded": {votes: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -137,7 +137,7 @@ func (s *storage) begin(cfg Config) error {
 	if err != nil || end.index > 0 {
 		return err
 	}
-	if cfg.Identity != nil && cfg.Identity.now().Begun && !cfg.off.votes {
+	if cfg.Identity != nil && cfg.Identity.now().Begun && !cfg.off.votes.On() {
 		return &Damaged{Dir: cfg.Dir, Cause: errors.New("the log of this store is lost: what it acknowledged and whom it voted for is not known")}
 	}
 	if len(cfg.Founders) == 0 {

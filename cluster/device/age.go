@@ -86,7 +86,7 @@ func (m *Machine) renew() {
 	if l.tombstone != nil {
 		r.Tombstone, r.count = *l.tombstone, l.tombstone.Counts()
 	}
-	if m.config.faults.uncounted {
+	if m.config.faults.uncounted.On() {
 		r.count = func(commit.Sequence) uint64 { return 0 }
 	}
 	for _, v := range m.sorted() {

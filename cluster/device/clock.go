@@ -53,7 +53,7 @@ func (m *Machine) readClock() int64 {
 	steady := m.config.Steady() // first: a pause between the two then looks like a jump forward, which the next reading takes back
 	now := m.config.Now()
 	by := now - steady - m.clock.lead
-	if m.clock.last, m.clock.lead = now, now-steady; abs(by) >= leastJump && !m.config.faults.fixedOffset {
+	if m.clock.last, m.clock.lead = now, now-steady; abs(by) >= leastJump && !m.config.faults.fixedOffset.On() {
 		m.jump(by)
 	}
 	return now

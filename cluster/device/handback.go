@@ -218,7 +218,7 @@ func (m *Machine) mayHaveBeenAhead(v *variable, e *entry) bool {
 // strange says whether the dots of an actor may mean other elements than before the store has started over. A restored cluster
 // has new replicas, and one that went back has the same.
 func (m *Machine) strange(a crdt.Actor, otherCluster bool) bool {
-	return !m.config.faults.sameDots && (otherCluster && a == commit.Actor || m.meta.wentBack && !a.OnDevice())
+	return !m.config.faults.sameDots.On() && (otherCluster && a == commit.Actor || m.meta.wentBack && !a.OnDevice())
 }
 
 // translation returns a function that makes an operation observe the same in this ledger; false if it cannot. The dots of the

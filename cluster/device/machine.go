@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/overlay/tree"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -42,18 +43,18 @@ type Config struct {
 
 // faults switch safety checks off, for the tests that prove that the simulator notices.
 type faults struct {
-	noStaging    bool // a base is taken without its counts
-	sameOpening  bool // an opening is kept over a restart
-	noPeerBases  bool // peers exchange logs without bases
-	untranslated bool // pending changes do not observe what earlier ones have become
-	overtaking   bool // an urgent change leaves those behind that are held back
+	noStaging    mutations.Switch // a base is taken without its counts
+	sameOpening  mutations.Switch // an opening is kept over a restart
+	noPeerBases  mutations.Switch // peers exchange logs without bases
+	untranslated mutations.Switch // pending changes do not observe what earlier ones have become
+	overtaking   mutations.Switch // an urgent change leaves those behind that are held back
 
-	lateDeltas     bool // a base takes what has come during a hand-in, although later changes have no answer
-	forgetsAnswers bool // answers are not stored while their changes stay in the log
-	uncounted      bool // the counts of a tombstone are ignored
-	noMarks        bool // marks are not kept
-	sameDots       bool // dots are taken to mean the same after the cluster has gone back
-	fixedOffset    bool // jumps of the clock are ignored
+	lateDeltas     mutations.Switch // a base takes what has come during a hand-in, although later changes have no answer
+	forgetsAnswers mutations.Switch // answers are not stored while their changes stay in the log
+	uncounted      mutations.Switch // the counts of a tombstone are ignored
+	noMarks        mutations.Switch // marks are not kept
+	sameDots       mutations.Switch // dots are taken to mean the same after the cluster has gone back
+	fixedOffset    mutations.Switch // jumps of the clock are ignored
 }
 
 // TickTime is how often a Machine is to be told of the passing of time.
@@ -196,7 +197,7 @@ func (m *Machine) reopen(asAnother bool) {
 	}
 	m.meta.born = max(m.Now(), m.meta.born+1)
 	m.opening = commit.Opening{Name: crdt.FirstOpening | crdt.Actor(m.config.Random()>>2), Device: m.meta.device, Born: m.meta.born}
-	if m.config.faults.sameOpening {
+	if m.config.faults.sameOpening.On() {
 		m.opening.Name = crdt.FirstOpening | crdt.Actor(m.meta.device>>2)
 	}
 	m.storeMeta()

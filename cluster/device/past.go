@@ -173,7 +173,7 @@ func (m *Machine) askVerdict() {
 // note keeps a mark, and says whether it is news. It is stored in the same write as what it has come with, or earlier.
 func (m *Machine) note(mark Mark) bool {
 	own := Past{Marks: m.meta.marks}
-	if m.config.faults.noMarks || !own.Note(mark) {
+	if m.config.faults.noMarks.On() || !own.Note(mark) {
 		return false
 	}
 	m.meta.marks = own.Marks

@@ -150,7 +150,7 @@ func (m *Machine) Receive(from PeerID, message Message) error {
 // serve sends a peer what it lacks of a base, once both are ready for that.
 func (m *Machine) serve(p *peer, v *variable) {
 	w := p.wants[v.id]
-	if w == nil || w.served || !p.greeted || m.unreadable(v) != nil || m.config.faults.noPeerBases {
+	if w == nil || w.served || !p.greeted || m.unreadable(v) != nil || m.config.faults.noPeerBases.On() {
 		return
 	}
 	pieces, err := v.baseState().Pieces(w.digest, batchBytes)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -115,9 +116,10 @@ func TestAnswersOutlastARestart(t *testing.T) {
 // A hand-in of an earlier session reaches the ledger late, and its delta overtakes the answer to a smaller one.
 func TestWhatComesDuringAHandInStaysStaged(t *testing.T) {
 	t.Parallel()
+	mutations.Need(t)
 	for _, broken := range []bool{false, true} {
 		w, d := alone(&plain()[3])
-		d.config.faults.lateDeltas = broken
+		d.config.faults.lateDeltas = mutations.Switch(broken)
 		w.doSome(d, 0, 10)
 		want, v := w.shown(d), d.variables[w.id]
 		late := commit.HandIn{Owner: commit.OwnerOf("p"), Now: w.now}

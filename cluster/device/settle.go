@@ -35,7 +35,7 @@ func (m *Machine) forsake(e *entry) {
 // does nothing while the first may contain changes that are not among the second.
 func (m *Machine) settle(v *variable) {
 	defer m.tidy(v)
-	if v.asked && !m.config.faults.noStaging && (v.stale || v.fetch != 0 || !v.complete && !v.arrived || v.inDoubt(true)) {
+	if v.asked && !m.config.faults.noStaging.On() && (v.stale || v.fetch != 0 || !v.complete && !v.arrived || v.inDoubt(true)) {
 		return
 	}
 	v.early, v.staged = append(v.early, v.staged...), nil
@@ -50,7 +50,7 @@ func (m *Machine) settlePart(v *variable) {
 	if !v.sure || !m.current(v) || v.inDoubt(false) {
 		return
 	}
-	if m.config.faults.lateDeltas {
+	if m.config.faults.lateDeltas.On() {
 		v.early, v.staged = append(v.early, v.staged...), nil
 	}
 	m.settleEarly(v)
@@ -78,7 +78,7 @@ func (v *variable) inDoubt(own bool) bool {
 
 // storeAnswer stores the answer to a change that stays in its log, so that no later opening hands it in again.
 func (m *Machine) storeAnswer(e *entry) {
-	if !e.done || e.left || m.config.faults.forgetsAnswers {
+	if !e.done || e.left || m.config.faults.forgetsAnswers.On() {
 		return
 	}
 	m.out.Records, m.out.Moved = append(m.out.Records, e.record()), true

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -321,6 +322,7 @@ func TestHistories(t *testing.T) {
 
 func TestMutationsAreCaught(t *testing.T) {
 	t.Parallel()
+	mutations.Need(t)
 	for name, c := range map[string]struct {
 		mutation
 		says string

@@ -62,7 +62,7 @@ func (m *Machine) offered(p *peer, v *variable) []*entry {
 	if end > first {
 		p.looked[v.id] = v.log[end-1].turn
 	}
-	if m.config.faults.overtaking {
+	if m.config.faults.overtaking.On() {
 		return slices.DeleteFunc(slices.Clone(v.log[first:end]), func(e *entry) bool { return !m.urgent(p, e) })
 	}
 	return v.log[first:end]

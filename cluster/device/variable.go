@@ -148,7 +148,7 @@ func (m *Machine) nextEffect(v *variable, e *entry) []byte {
 func (m *Machine) effect(v *variable, e *entry, own []byte, withdraw bool) (delta, newOwn []byte) {
 	naming := &crdt.Naming{After: e.After, Writer: commit.Actor, Withdraw: withdraw, Became: func(r crdt.Run, each func(crdt.Run)) error {
 		each(r)
-		if receipt := find(v.receipts, r.Actor); receipt != nil && !m.config.faults.untranslated {
+		if receipt := find(v.receipts, r.Actor); receipt != nil && !m.config.faults.untranslated.On() {
 			_ = receipt.Became(r, commit.Actor, each) // the rest is still in the log
 		}
 		return nil

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -39,8 +40,8 @@ type Router struct {
 	workers workers // the kinds that each silo serves
 	tries   tries   // of background work, that are under way
 
-	retryUnknown bool // a fault for tests: what may have run is made again
-	everPatient  bool // another: calls are made again until their contexts end
+	retryUnknown faults.Switch // a fault for tests: what may have run is made again
+	everPatient  bool          // another: calls are made again until their contexts end
 }
 
 // Calling is what a call takes along of the turn or block that it is made in.
@@ -410,7 +411,7 @@ func (j *journey) attempt(ctx context.Context, addr string) refusal {
 			return j.failed(errTooLarge, fmt.Sprintf(advice, large.Size, large.Limit-Overhead))
 		case fate == wire.ErrNotExecuted && errors.As(err, new(*actor.LimitReached)): // there is too much already
 			return j.failed(wire.ErrOverloaded, err.Error())
-		case (fate == wire.ErrNotExecuted || j.retryUnknown) && ctx.Err() == nil:
+		case (fate == wire.ErrNotExecuted || j.retryUnknown.On()) && ctx.Err() == nil:
 			alone := j.Leased != nil && !j.Leased()
 			return refusal{why: err, view: j.Peers.Views.Current().Number + 1, hopeless: alone}
 		case fate == nil:

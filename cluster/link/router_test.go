@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -63,6 +64,7 @@ var target = wire.NewID("test.Grain", "a")
 // made again.
 func TestWhatMayHaveRunIsNotMadeAgain(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	ran := func(again bool) (int32, error) {
 		var n atomic.Int32
 		began := make(chan struct{}, 8)
@@ -75,7 +77,7 @@ func TestWhatMayHaveRunIsNotMadeAgain(t *testing.T) {
 			}
 			return &CallReply{Status: StatusOK}
 		})
-		r.retryUnknown = again
+		r.retryUnknown = faults.Switch(again)
 		go func() {
 			<-began
 			r.Peers.Node.Fail("silo")

@@ -69,7 +69,7 @@ func (m *Machine) await(p *peer, id uint64) bool {
 	if p.awaited.len() >= maxAwaited || !m.missing.Announced(m.now, id, p.id) {
 		return false
 	}
-	if !m.hooks.ackAnnounced {
+	if !m.hooks.ackAnnounced.On() {
 		p.awaited.push(awaited{p.expected, id})
 	}
 	return true

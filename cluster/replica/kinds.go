@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -92,7 +93,7 @@ func summand(position, hash uint64) uint64 {
 // hash returns the hash of a variable's state.
 func (m *Machine) hash(e *entry) uint64 {
 	if !e.hashed { // then it is in no sum
-		if e.hashed = true; m.hooks.hash != nil {
+		if e.hashed = true; faults.Compiled && m.hooks.hash != nil {
 			e.hash = m.hooks.hash(e.object)
 		} else {
 			e.hash = e.object.Hash()

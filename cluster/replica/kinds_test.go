@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/machine/sim"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -18,6 +19,7 @@ type counted struct {
 }
 
 func countedPair(t *testing.T, c *counted, cfg Config) *pair {
+	faults.Need(t)
 	shares := cfg.Shares
 	cfg.Shares = func(k wire.ID, p machine.NodeID) bool {
 		c.shares++

@@ -11,6 +11,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/keymap"
 	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/overlay/tree"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -63,17 +64,17 @@ type logging struct {
 
 // hooks switch safety off, so that tests can show that it is what keeps them green.
 type hooks struct {
-	trustOld   bool                // no passes for new incarnations, old acknowledgements hold for them
-	noopsStall bool                // what brings nothing new does not advance the stream
-	noCollapse bool                // the window grows without end
-	forget     bool                // what overflows the window is dropped and not repaired
-	ackEarly   bool                // acknowledge before Logged
-	restEarly  bool                // variables rest whatever of them is under way
+	trustOld   faults.Switch       // no passes for new incarnations, old acknowledgements hold for them
+	noopsStall faults.Switch       // what brings nothing new does not advance the stream
+	noCollapse faults.Switch       // the window grows without end
+	forget     faults.Switch       // what overflows the window is dropped and not repaired
+	ackEarly   faults.Switch       // acknowledge before Logged
+	restEarly  faults.Switch       // variables rest whatever of them is under way
 	hash       func(Object) uint64 // instead of Object.Hash
 
-	ackAnnounced bool // an announcement is acknowledged before its payload has come
-	settleEarly  bool // a root settles news at the first acknowledgement
-	trustCircles bool // a root is taken to reach all of this node's sharers
+	ackAnnounced faults.Switch // an announcement is acknowledged before its payload has come
+	settleEarly  faults.Switch // a root settles news at the first acknowledgement
+	trustCircles faults.Switch // a root is taken to reach all of this node's sharers
 }
 
 // New returns a machine without variables and neighbours. It panics if Self, Incarnation or Open of the

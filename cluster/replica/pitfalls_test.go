@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/machine/sim"
 	"github.com/stretchr/testify/require"
 )
@@ -14,6 +15,7 @@ import (
 func broken(t *testing.T, name string, off hooks, scenario func(h hooks) (problem string)) {
 	t.Helper()
 	require.Empty(t, scenario(hooks{}))
+	faults.Need(t)
 	problem := scenario(off)
 	require.NotEmpty(t, problem, "no check notices that %s", name)
 	t.Logf("%s: %s", name, problem)
@@ -146,10 +148,11 @@ func TestAntiEntropy(t *testing.T) {
 // Nothing is acknowledged, forwarded or shown before it is logged.
 func TestNothingLeavesBeforeTheLog(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	for _, early := range []bool{false, true} {
 		p := newPair(t)
 		p.exchange()
-		p.b.m.hooks.ackEarly = early
+		p.b.m.hooks.ackEarly = faults.Switch(early)
 		p.b.step(PeerUp{3, 1})
 		p.b.take()
 		p.a.step(Local{Key: key(1), Novelty: newSet().add(dot{1, 1}, "x")})

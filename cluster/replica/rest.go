@@ -81,7 +81,7 @@ func (m *Machine) Rest(key wire.ID) bool {
 	if e == nil {
 		return true
 	}
-	if !m.quiet(e) && !m.hooks.restEarly {
+	if !m.quiet(e) && !m.hooks.restEarly.On() {
 		return false
 	}
 	if m.hash(e) == 0 { // it counts as absent

@@ -87,7 +87,7 @@ func (m *Machine) spread(l logging, spare bool) {
 	if f.news != nil {
 		e.busy = m.beat() + 2
 	}
-	h := held{frame: f, since: m.now, covered: t != nil && (f.news.circle == m.circle(sharers) || m.hooks.trustCircles)}
+	h := held{frame: f, since: m.now, covered: t != nil && (f.news.circle == m.circle(sharers) || m.hooks.trustCircles.On())}
 	for _, p := range sharers {
 		switch {
 		case p.id == l.from || slices.Contains(l.also, p.id) || f.news != nil && p.tag == f.news.root:
@@ -135,7 +135,7 @@ func (m *Machine) acknowledged(n *news) {
 	if n.owed == 0 {
 		return
 	}
-	if n.owed--; n.owed > 0 && !m.hooks.settleEarly {
+	if n.owed--; n.owed > 0 && !m.hooks.settleEarly.On() {
 		return
 	}
 	for _, p := range n.sharers {

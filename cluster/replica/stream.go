@@ -81,7 +81,7 @@ type ackWait struct{ next, ticket uint64 }
 
 // begin starts a session with a new incarnation: nothing of what was agreed with the one before holds.
 func (m *Machine) begin(p *peer, incarnation machine.Incarnation) {
-	if m.hooks.trustOld && p.incarnation != 0 {
+	if m.hooks.trustOld.On() && p.incarnation != 0 {
 		p.incarnation, p.up = incarnation, true
 		return
 	}
@@ -97,7 +97,7 @@ func (m *Machine) begin(p *peer, incarnation machine.Incarnation) {
 	if m.cfg.Self > p.id { // the other one begins; this one goes first only if nothing comes
 		p.pass.at = m.now + passGrace*m.cfg.Retry
 	}
-	if m.hooks.trustOld {
+	if m.hooks.trustOld.On() {
 		p.pass = pass{complete: true}
 	}
 }
@@ -125,9 +125,9 @@ func (m *Machine) push(p *peer, e *entry, f frame, spare bool) {
 	if !m.fits(p, e.key, len(f.delta)) {
 		return
 	}
-	if p.bytes+f.size() > m.cfg.Window && !m.hooks.noCollapse {
+	if p.bytes+f.size() > m.cfg.Window && !m.hooks.noCollapse.On() {
 		m.collapse(p)
-		if !m.hooks.forget {
+		if !m.hooks.forget.On() {
 			m.mark(p, e)
 		}
 		return
@@ -168,7 +168,7 @@ func (m *Machine) append(p *peer, f frame) {
 func (m *Machine) collapse(p *peer) {
 	for p.window.len() > 0 {
 		f := p.window.pop()
-		if e := m.known(f.key, p.id); e != nil && !m.hooks.forget {
+		if e := m.known(f.key, p.id); e != nil && !m.hooks.forget.On() {
 			m.mark(p, e)
 		}
 	}
@@ -338,7 +338,7 @@ func (m *Machine) queueAck(p *peer) {
 	if p.awaited.len() > 0 {
 		a.next = p.awaited.first().number
 	}
-	if m.hooks.ackEarly {
+	if m.hooks.ackEarly.On() {
 		a.ticket = 0
 	}
 	p.acks.push(a)
@@ -367,7 +367,7 @@ func (m *Machine) take(p *peer, b *batch) bool {
 			novelty := m.join(p, e, f, false)
 			p.taken.add(arrived{frame{key: e.key, delta: novelty}, point{p.inStream, p.expected}, m.now, xxh3.Hash(f.delta)})
 		}
-		if m.hooks.noopsStall && m.ticket == before {
+		if m.hooks.noopsStall.On() && m.ticket == before {
 			return true
 		}
 		p.expected++ // also for what brought nothing, or did not decode: the sender must not wait for it

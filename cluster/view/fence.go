@@ -37,7 +37,7 @@ func (f *Fence) Apply(t *Table) {
 // Admit lets a grant pass and remembers its token, or returns *StaleToken.
 func (f *Fence) Admit(g Grant) error {
 	newest := f.Newest(g.Kind, g.Slot)
-	if g.Token < newest && !f.hooks.noTokens && !faults.Is(faults.Epoch) {
+	if g.Token < newest && !f.hooks.noTokens.On() && !faults.Is(faults.Epoch) {
 		return &StaleToken{g, newest}
 	}
 	if g.Token > newest {

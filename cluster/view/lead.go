@@ -107,7 +107,7 @@ func NewLead(cfg LeadConfig, now time.Duration, a Applied) *Lead {
 // Step implements machine.Machine.
 func (l *Lead) Step(now time.Duration, in Input, out []Effect) []Effect {
 	passed := now - l.last
-	if !l.hooks.stallsCount {
+	if !l.hooks.stallsCount.On() {
 		passed = min(passed, l.cfg.Times.Stall)
 	}
 	l.now += passed
@@ -282,10 +282,10 @@ func (l *Lead) remove(out []Effect) []Effect {
 		if k.removal >= 0 && l.now-k.removal < t.Retry {
 			continue
 		}
-		if !l.hooks.noWait && l.now-k.renewed < t.Wait() || l.now-k.renewed < 2*t.Renew {
+		if !l.hooks.noWait.On() && l.now-k.renewed < t.Wait() || l.now-k.renewed < 2*t.Renew {
 			continue
 		}
-		if l.now-k.renewed < 2*t.Lease && !l.condemned(r) && !l.unseen(r) && !l.hooks.noWait {
+		if l.now-k.renewed < 2*t.Lease && !l.condemned(r) && !l.unseen(r) && !l.hooks.noWait.On() {
 			continue
 		}
 		k.removal = l.now

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/machine/sim"
 )
 
@@ -153,6 +154,7 @@ func TestRemovalWhereVotesLack(t *testing.T) {
 // A leader that stood still, or whose clock jumped, has not seen the others silent for so long.
 func TestStallsOfTheLeaderDoNotCount(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	stalls := func(h hooks) bool {
 		r := newRig(t, 3, h)
 		r.pass(time.Second, r.runs...)

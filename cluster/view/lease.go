@@ -80,7 +80,7 @@ func (l *Lease) Granted(now time.Duration, mark uint64) {
 		return // not a mark of this run's clock
 	}
 	from := time.Duration(mark)
-	if l.hooks.fromReceipt {
+	if l.hooks.fromReceipt.On() {
 		from = now
 	}
 	l.until = max(l.until, from+l.times.Lease)
@@ -99,21 +99,21 @@ func (l *Lease) String() string { return fmt.Sprintf("lease until %v", l.until) 
 
 // hooks switch safety checks off, each, so that tests see that a checker notices.
 type hooks struct {
-	anyoneBegins  bool // a turn starts without a lease
-	anyoneResumes bool // a turn goes on after a wait without a lease
-	anyoneReplies bool // a reply leaves without a lease
-	anyoneOwns    bool // an activation begins where the slot is not held
-	fromReceipt   bool // a lease runs from when its entry arrived
-	noWait        bool // a member is removed at once when it is thought dead
-	noTokens      bool // a fence lets every token pass
-	stallsCount   bool // a leader that stood still takes the others for silent
+	anyoneBegins  faults.Switch // a turn starts without a lease
+	anyoneResumes faults.Switch // a turn goes on after a wait without a lease
+	anyoneReplies faults.Switch // a reply leaves without a lease
+	anyoneOwns    faults.Switch // an activation begins where the slot is not held
+	fromReceipt   faults.Switch // a lease runs from when its entry arrived
+	noWait        faults.Switch // a member is removed at once when it is thought dead
+	noTokens      faults.Switch // a fence lets every token pass
+	stallsCount   faults.Switch // a leader that stood still takes the others for silent
 }
 
 // switched are the hooks that are off in the whole program, for a checker of whole programs to notice.
 func switched() hooks {
-	lease := faults.Is(faults.Lease)
+	lease := faults.Lease.Switch()
 	return hooks{
 		anyoneBegins: lease, anyoneResumes: lease, anyoneReplies: lease,
-		anyoneOwns: faults.Is(faults.Ownership), noWait: faults.Is(faults.Wait),
+		anyoneOwns: faults.Ownership.Switch(), noWait: faults.Wait.Switch(),
 	}
 }

@@ -3,12 +3,14 @@ package view
 import (
 	"testing"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/machine/sim"
 )
 
 // A checker that never failed is not believed: with each safety check switched off, some seed shows it.
 func TestSlotsWithoutTheirChecks(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	for name, off := range map[string]hooks{
 		"the lease is not checked before a turn":       {anyoneBegins: true},
 		"the lease is not checked after a wait":        {anyoneResumes: true},

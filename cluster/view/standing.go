@@ -85,7 +85,7 @@ func (s *Standing) HoldsSlot(kind string, slot int) (Grant, bool) {
 // Begin says whether a turn may start. After a refusal the activation is of no use any more: the next
 // call activates again, here or elsewhere. Errors are *Refusal; nothing was executed.
 func (s *Standing) Begin(now time.Duration, g Grant) error {
-	if !s.Leased(now) && !s.hooks.anyoneBegins {
+	if !s.Leased(now) && !s.hooks.anyoneBegins.On() {
 		if s.until == 0 {
 			return s.refuse(Starting, g)
 		}
@@ -107,13 +107,13 @@ func (s *Standing) Begin(now time.Duration, g Grant) error {
 // Resume says whether a turn may go on after it has waited for anything. A slot that is sealed lets its
 // turns finish. Errors are *Refusal; the turn must end without further effects.
 func (s *Standing) Resume(now time.Duration, g Grant) error {
-	return s.goOn(now, g, s.hooks.anyoneResumes)
+	return s.goOn(now, g, s.hooks.anyoneResumes.On())
 }
 
 // Reply says whether a reply may leave. Errors are *Refusal; the caller is to be told that the outcome is
 // unknown.
 func (s *Standing) Reply(now time.Duration, g Grant) error {
-	return s.goOn(now, g, s.hooks.anyoneReplies)
+	return s.goOn(now, g, s.hooks.anyoneReplies.On())
 }
 
 func (s *Standing) goOn(now time.Duration, g Grant, without bool) error {
@@ -134,7 +134,7 @@ func (s *Standing) holds(g Grant) (Place, Reason) {
 	}
 	r := &p.rows[g.Slot]
 	switch {
-	case s.hooks.anyoneOwns:
+	case s.hooks.anyoneOwns.On():
 	case r.holder == 0:
 		return Place{}, Nowhere
 	case r.holder != s.seat:

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
 // Gate makes one operator fire only at common frontiers. If two paths from one source meet again, one of them may be
@@ -19,7 +21,7 @@ type Gate struct {
 	repeated int64
 	broken   bool // a change was applied in part
 
-	eager bool // in tests: fire without waiting
+	eager faults.Switch // in tests: fire without waiting
 }
 
 type port struct {
@@ -190,7 +192,7 @@ func (g *Gate) common() []int {
 	for i := range take {
 		take[i] = len(g.ports[i].waiting)
 	}
-	if g.eager {
+	if g.eager.On() {
 		return take
 	}
 	for again := true; again; {

@@ -1,6 +1,10 @@
 package flow
 
-import "iter"
+import (
+	"iter"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
+)
 
 // Join returns the collection of all pairs of an element of a and an element of b with the same key. A pair is in
 // the output exactly while both of its parts are in the inputs, whichever came first and however many supports they
@@ -39,7 +43,7 @@ type join[K, A, B comparable] struct {
 	pairs int
 	held  bool // quiet
 
-	needBoth bool // in tests: an element that meets nobody is forgotten
+	needBoth faults.Switch // in tests: an element that meets nobody is forgotten
 }
 
 func (j *join[K, A, B]) left(in []Weighted[A], steps *int64) (out []Weighted[Pair[A, B]], err error) {
@@ -53,7 +57,7 @@ func (j *join[K, A, B]) left(in []Weighted[A], steps *int64) (out []Weighted[Pai
 		}
 		*steps++
 		others := j.b.groups[k]
-		if j.needBoth && d > 0 && len(others) == 0 {
+		if j.needBoth.On() && d > 0 && len(others) == 0 {
 			j.a.cross(Weighted[A]{it.Elem, -it.Weight}, steps)
 			continue
 		}
@@ -80,7 +84,7 @@ func (j *join[K, A, B]) right(in []Weighted[B], steps *int64) (out []Weighted[Pa
 		}
 		*steps++
 		others := j.a.groups[k]
-		if j.needBoth && d > 0 && len(others) == 0 {
+		if j.needBoth.On() && d > 0 && len(others) == 0 {
 			j.b.cross(Weighted[B]{it.Elem, -it.Weight}, steps)
 			continue
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/crdt/flow"
 )
@@ -168,6 +169,7 @@ func firstOnOneSide(t *testing.T, op *flow.Operator, first int) bool {
 
 func TestElementAddedWhileTheOtherInputIsEmptyMeetsItLater(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	for _, m := range []meets{joinMeets, productMeets} {
 		for port := range 2 {
 			require.True(t, firstOnOneSide(t, m.new(t), port))

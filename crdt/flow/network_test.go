@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/crdt/flow"
 )
@@ -182,6 +183,7 @@ func TestNetworkAtFrontierFEqualsTheBatchOperatorsAtF(t *testing.T) {
 // glitches runs one like through the diamond in every schedule of arrivals, and says in how many of them
 // a difference of a collection with itself was ever seen.
 func glitches(t *testing.T, eager bool) (seen int) {
+	faults.Need(t)
 	var try func(path []int)
 	try = func(path []int) {
 		n := newNet(t)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/crdt/flow"
 )
@@ -147,6 +148,7 @@ func TestReaddedElementCountsOnce(t *testing.T) {
 // The check above must see it when distinct is missing.
 func TestFoldWithoutDistinctIsFoundOut(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	for name, fold := range folds(t) {
 		op := fold()
 		flow.CountEverySupport(op)

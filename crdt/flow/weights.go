@@ -3,6 +3,8 @@ package flow
 import (
 	"cmp"
 	"iter"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
 // weights is a collection: the weight of every element whose weight is not zero.
@@ -11,7 +13,7 @@ type weights[E comparable] struct {
 	positive int // elements that are in the collection
 	changed  changes
 
-	everySupport bool // in tests: cross tells of every change, as if there were no distinct
+	everySupport faults.Switch // in tests: cross tells of every change, as if there were no distinct
 }
 
 // admit is whether changes of weight may be made; after an error, a *WeightError, they must not be.
@@ -45,7 +47,7 @@ func (s *weights[E]) add(e E, change int64) (was, is int64) {
 func (s *weights[E]) cross(e E, change int64) int {
 	was, is := s.add(e, change)
 	switch {
-	case s.everySupport:
+	case s.everySupport.On():
 		return cmp.Compare(change, 0)
 	case was <= 0 && is > 0:
 		return +1

@@ -334,7 +334,7 @@ func (a *activation) enter(ctx context.Context, t *turn, back back, r *running) 
 	ahead := !inside && a.goesAhead(by)
 	if a.phase != serving && !inside && !ahead {
 		var wounds []commit.Attempt
-		if !a.host.faults.endInPeace {
+		if !a.host.faults.endInPeace.On() {
 			younger, out := a.turnstile.Outwait(by)
 			a.outwaited = a.outwaited || younger && !a.moving
 			wounds = a.signal(out)
@@ -396,7 +396,7 @@ func (a *activation) enter(ctx context.Context, t *turn, back back, r *running) 
 // here keeps the activation from ending, and may need what the older one holds. It cannot run again elsewhere, because its
 // method has begun. So both end here, the older first. New blocks are younger, and do not delay the move.
 func (a *activation) goesAhead(by commit.Holder) bool {
-	return a.moving && a.phase.hasTurns() && !by.IsPlain() && by.Timestamp.Older(a.youngest) && !a.host.faults.endInPeace
+	return a.moving && a.phase.hasTurns() && !by.IsPlain() && by.Timestamp.Older(a.youngest) && !a.host.faults.endInPeace.On()
 }
 
 // waited says that a call that goes ahead waits no longer.
@@ -421,7 +421,7 @@ func (a *activation) arrive(t *turn, by commit.Holder, within commit.CallID, sha
 	}
 	var out []commit.Signal
 	switch {
-	case share && a.host.faults.readBeside:
+	case share && a.host.faults.readBeside.On():
 		granted = true
 	case share:
 		granted, out = a.turnstile.Share(t.call, within)

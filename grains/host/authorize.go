@@ -35,7 +35,7 @@ func originate(req *link.CallRequest, client *Client) {
 // authorize asks whether a client's call may run. The silo that has the grain asks: another one may be of a build that
 // does not know the method. Reply and refused are nil if the call may run here.
 func (h *Host) authorize(ctx context.Context, req *link.CallRequest, kind wire.Kind, called wire.Handler, method string) (reply *link.CallReply, refused error) {
-	if h.Authorize == nil || req.Origin == link.OriginSilo || h.faults.trustForwarded && req.Forwarded {
+	if h.Authorize == nil || req.Origin == link.OriginSilo || h.faults.trustForwarded.On() && req.Forwarded {
 		return nil, nil
 	}
 	byGrain := req.By.Kind != "" || len(req.Chain) > 0 // clients cannot say so

@@ -346,7 +346,7 @@ func (h *Host) forwards(refused error, req *link.CallRequest) (view.Member, bool
 	if req.Background != nil { // its caller has to know whom to ask about it
 		return view.Member{}, false
 	}
-	return h.Standing().Forward(refused, req.Forwarded && !h.faults.forwardAgain)
+	return h.Standing().Forward(refused, req.Forwarded && !h.faults.forwardAgain.On())
 }
 
 // forward sends a call on to the silo that holds the grain. It is not ok where it surely did not get there:

@@ -75,7 +75,7 @@ func (a *activation) readCut(ctx context.Context, t *turn, in *link.Branch, fiel
 	if err := p.read(attempt, a, commit.Read{Key: c.key, Version: v.Version}); err != nil {
 		return a.doom(in, field, err)
 	}
-	if !a.host.faults.forgetReads {
+	if !a.host.faults.forgetReads.On() {
 		a.reportOwn(t, in)
 	}
 	// The read is recorded, so the next cut has the state. The branch is asked too, because a coordinator can make the silo

@@ -2,8 +2,10 @@ package host
 
 import (
 	"strings"
+	"testing"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -44,7 +46,10 @@ var (
 func ExpectLate(f func()) Fault { return func(to *faults) { to.expectLate = f } }
 
 // Break switches a check off.
-func (h *Host) Break(with Fault) { with(&h.faults) }
+func (h *Host) Break(t testing.TB, with Fault) {
+	mutations.Need(t)
+	with(&h.faults)
+}
 
 // Present is how many attempts of blocks are known here.
 func (h *Host) Present() int {

@@ -170,7 +170,7 @@ func (s *memories) observe(h *Host, t *view.Table) {
 	}
 	next := s.seen + 1
 	s.seen = t.Number
-	if h.faults.applyOldMemory {
+	if h.faults.applyOldMemory.On() {
 		return
 	}
 	for id, m := range s.all {
@@ -197,7 +197,7 @@ func (s *memories) take(h *Host, id wire.ID, token uint64) ([]byte, bool) {
 		return nil, false
 	}
 	s.drop(id)
-	return m.b, m.under == token || h.faults.applyOldMemory
+	return m.b, m.under == token || h.faults.applyOldMemory.On()
 }
 
 // drop forgets one; s.mu is held.

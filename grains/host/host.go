@@ -189,35 +189,35 @@ type Host struct {
 
 // faults switch safety checks off, for the tests that prove that somebody notices.
 type faults struct {
-	serveAnything    bool // turns start, go on and reply though the grain has moved
-	activateAnything bool // activations begin where the grain is not held
-	outliveLeases    bool // leases are not checked
-	admitStale       bool // calls of grains that have successors are let in
-	compareHolders   bool // an activation ends only if the newest view gives its slot to another silo
-	forwardAgain     bool // calls are sent on that were sent on before
-	trustForwarded   bool // what silos send on counts as theirs
-	drainAtOnce      bool // rows that are sealed are released while turns run
-	applyOldMemory   bool // memory is taken over whoever has served the grain since
-	mixLineages      bool // calls of interfaces are served whose numbers mean other things here
+	serveAnything    mutations.Switch // turns start, go on and reply though the grain has moved
+	activateAnything mutations.Switch // activations begin where the grain is not held
+	outliveLeases    mutations.Switch // leases are not checked
+	admitStale       mutations.Switch // calls of grains that have successors are let in
+	compareHolders   mutations.Switch // an activation ends only if the newest view gives its slot to another silo
+	forwardAgain     mutations.Switch // calls are sent on that were sent on before
+	trustForwarded   mutations.Switch // what silos send on counts as theirs
+	drainAtOnce      mutations.Switch // rows that are sealed are released while turns run
+	applyOldMemory   mutations.Switch // memory is taken over whoever has served the grain since
+	mixLineages      mutations.Switch // calls of interfaces are served whose numbers mean other things here
 
-	readBeside     bool // calls that only read run beside others
-	unbounded      bool // no call is refused because too many wait
-	comeBackBeside bool // a turn that was given up for a call goes on while another has the turn
+	readBeside     mutations.Switch // calls that only read run beside others
+	unbounded      mutations.Switch // no call is refused because too many wait
+	comeBackBeside mutations.Switch // a turn that was given up for a call goes on while another has the turn
 
-	keepWaiters  bool   // an activation that ends does not refuse what waits
-	waitInCycles bool   // a call that comes back to a grain that waits for it waits too
-	forgetWounds bool   // a wound is sent once
-	forgetReads  bool   // what a block has only read in its opener's turn is not validated
-	readTwice    bool   // of a state that an attempt has seen in two versions the first is validated
-	loadTwice    bool   // a state is loaded again when an attempt comes back to it, which else takes a rare failure
-	oneStay      bool   // what an attempt does where it was taken for lost before is added to what it did then
-	passFields   bool   // a planned block goes on without the turn of a grain that has plain fields
-	admitLate    bool   // calls are let in that arrive after their attempt was aborted
-	readersWrite bool   // a method that only reads may update state
-	breakSilent  bool   // an attempt that nothing was heard of counts as lost
-	breakUnheard bool   // an attempt whose coordinator could not be asked counts as lost
-	endInPeace   bool   // a younger block that keeps an activation from ending is not wounded for an older one
-	expectLate   func() // a block holds its opener's turn before it can be wounded; called in between
+	keepWaiters  mutations.Switch // an activation that ends does not refuse what waits
+	waitInCycles mutations.Switch // a call that comes back to a grain that waits for it waits too
+	forgetWounds mutations.Switch // a wound is sent once
+	forgetReads  mutations.Switch // what a block has only read in its opener's turn is not validated
+	readTwice    mutations.Switch // of a state that an attempt has seen in two versions the first is validated
+	loadTwice    mutations.Switch // a state is loaded again when an attempt comes back to it, which else takes a rare failure
+	oneStay      mutations.Switch // what an attempt does where it was taken for lost before is added to what it did then
+	passFields   mutations.Switch // a planned block goes on without the turn of a grain that has plain fields
+	admitLate    mutations.Switch // calls are let in that arrive after their attempt was aborted
+	readersWrite mutations.Switch // a method that only reads may update state
+	breakSilent  mutations.Switch // an attempt that nothing was heard of counts as lost
+	breakUnheard mutations.Switch // an attempt whose coordinator could not be asked counts as lost
+	endInPeace   mutations.Switch // a younger block that keeps an activation from ending is not wounded for an older one
+	expectLate   func()           // a block holds its opener's turn before it can be wounded; called in between
 }
 
 // New returns a host that runs until Stop.
@@ -257,8 +257,8 @@ func New(c Config) *Host {
 	h.streams.Bytes = int64(c.CallBytes)
 	h.heat.since = time.Now()
 	h.first = commit.CallID(rand.Uint64N(1<<48) &^ (shards - 1)) // what names a turn here names none elsewhere
-	h.faults.serveAnything, h.faults.forgetReads = mutations.Is(mutations.Ownership), mutations.Is(mutations.Reads)
-	h.faults.readTwice = mutations.Is(mutations.Versions)
+	h.faults.serveAnything, h.faults.forgetReads = mutations.Ownership.Switch(), mutations.Reads.Switch()
+	h.faults.readTwice = mutations.Versions.Switch()
 	h.faults.loadTwice = h.faults.readTwice
 	h.life, h.end = context.WithCancel(context.Background())
 	h.presence.attempts = map[commit.Attempt]*attempt{}
@@ -454,5 +454,5 @@ func (h *Host) held(t *view.Table, a *activation) bool {
 		return true
 	}
 	row, ok := t.OfSlot(a.id().Kind(), int(a.slot))
-	return ok && row.Holder.ID == h.Self && (row.Token == a.token || h.faults.compareHolders)
+	return ok && row.Holder.ID == h.Self && (row.Token == a.token || h.faults.compareHolders.On())
 }

@@ -123,7 +123,7 @@ func (a *activation) end() (wounds []commit.Attempt) {
 			close(a.parting.leaving)
 		}
 	}
-	if !a.host.faults.keepWaiters {
+	if !a.host.faults.keepWaiters.On() {
 		for call, w := range a.waiting {
 			if !w.back {
 				delete(a.waiting, call)

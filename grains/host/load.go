@@ -63,7 +63,7 @@ func (r *running) room() int64 {
 
 // crowded refuses a call that admit would refuse, before there is an activation for it.
 func (h *Host) crowded(to wire.ID, r *running) error {
-	if calls := h.load.calls.Load(); calls < int64(h.Calls) || calls < r.room()*int64(h.Calls) || r.own || r.background != nil || h.faults.unbounded {
+	if calls := h.load.calls.Load(); calls < int64(h.Calls) || calls < r.room()*int64(h.Calls) || r.own || r.background != nil || h.faults.unbounded.On() {
 		return nil
 	}
 	if s, _ := h.shard(to); s.room.Load() > 0 {
@@ -87,7 +87,7 @@ func (a *activation) admit(r *running) error {
 		return h.crowdedOut(a.id(), r)
 	}
 	l := &h.load
-	if r.size > 0 && l.bytes.Add(int64(r.size)) > r.room()*int64(h.CallBytes) && !h.faults.unbounded {
+	if r.size > 0 && l.bytes.Add(int64(r.size)) > r.room()*int64(h.CallBytes) && !h.faults.unbounded.On() {
 		l.bytes.Add(-int64(r.size))
 		h.shards[a.at].leave(h)
 		l.tooBig.Add(1)
@@ -122,7 +122,7 @@ func (s *shard) enter(h *Host, r *running) bool {
 		}
 		l.calls.Add(-batch)
 	}
-	if l.calls.Add(1) > most && !r.own && !h.faults.unbounded {
+	if l.calls.Add(1) > most && !r.own && !h.faults.unbounded.On() {
 		l.calls.Add(-1)
 		return false
 	}
@@ -144,7 +144,7 @@ func (h *Host) batch() int64 { return int64(h.Calls) / (8 * shards) }
 
 // full says that as many calls wait at the activation as may; a.mu is held.
 func (a *activation) full() bool {
-	return a.turnstile.Queued() >= a.host.Queue && !a.host.faults.unbounded
+	return a.turnstile.Queued() >= a.host.Queue && !a.host.faults.unbounded.On()
 }
 
 // tooMany refuses a call that would be one more.

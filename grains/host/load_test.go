@@ -29,7 +29,7 @@ func single(t *testing.T, c host.Config, kind wire.KindOptions, faults ...host.F
 	c.Logger = slog.New(slog.DiscardHandler)
 	n.host = host.New(c)
 	for _, f := range faults {
-		n.host.Break(f)
+		n.host.Break(w.t, f)
 	}
 	n.AtCaller = wire.NewCaller(plain{call: n.host.Call})
 	w.silos = []*node{n}

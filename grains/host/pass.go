@@ -65,7 +65,7 @@ func (a *activation) passOwn(t *turn, in *link.Branch) (passed bool) {
 	var wounds []commit.Attempt
 	by, _ := a.turnstile.Held()
 	alone := len(a.inside) == 1 && t.state&nested == 0 && t.opened.Load() == in
-	if by == in.Holder && alone && a.drafted() && in.Err() == nil && (onlyStates(a.impl) || a.host.faults.passFields) {
+	if by == in.Holder && alone && a.drafted() && in.Err() == nil && (onlyStates(a.impl) || a.host.faults.passFields.On()) {
 		a.turnstile.CloseBlock(t.call)
 		if passed, wounds = a.pass(in); passed {
 			a.host.lines.returned(commit.Place{Attempt: in.Holder.Attempt, Grain: a.id()})

@@ -96,7 +96,7 @@ func (p *presence) get(a commit.Attempt, coordinator string) *attempt {
 func (p *presence) join(a commit.Attempt, coordinator string, at *activation) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.isOver(a, coordinator) && !at.host.faults.admitLate || p.closed {
+	if p.isOver(a, coordinator) && !at.host.faults.admitLate.On() || p.closed {
 		return errOver
 	}
 	t := p.attempts[a]
@@ -142,7 +142,7 @@ func (p *presence) visit(t *attempt, at *activation) *visit {
 	// Of an attempt that was taken for lost and comes back, what it did before is forgotten: its coordinator sees
 	// that by the number.
 	number := at.host.epoch
-	if !at.host.faults.oneStay {
+	if !at.host.faults.oneStay.On() {
 		number += uint64(at.host.number(at.at))
 		at.host.shards[at.at].visits.Add(1)
 	}
@@ -181,7 +181,7 @@ func (p *presence) read(a commit.Attempt, at *activation, r commit.Read) error {
 		for _, had := range rec.Reads {
 			switch {
 			case had.Key != r.Key:
-			case had.Version == r.Version || at.host.faults.readTwice:
+			case had.Version == r.Version || at.host.faults.readTwice.On():
 				return nil
 			default:
 				return errTwoVersions
@@ -318,7 +318,7 @@ func (h *Host) ask() {
 		h.lines.tick()
 		silent, missed, wounded := h.presence.overdue(time.Now().Add(-h.AskAfter))
 		for a, coordinator := range wounded {
-			if !h.faults.forgetWounds {
+			if !h.faults.forgetWounds.On() {
 				h.Blocks.Wound(coordinator, a)
 			}
 		}
@@ -374,7 +374,7 @@ func (h *Host) askAbout(a commit.Attempt, coordinator string) {
 	n, err := h.Blocks.Ask(ctx, coordinator, a)
 	h.presence.answered(a, err == nil)
 	switch {
-	case h.faults.breakSilent:
+	case h.faults.breakSilent.On():
 		h.Tell(link.Notice{Kind: link.NoticeLost, Attempt: a})
 	case err == nil:
 		h.Tell(n)
@@ -420,7 +420,7 @@ func (h *Host) loseIfGone(a commit.Attempt, coordinator string) {
 			gone = !m.Alive()
 		}
 	}
-	if gone || h.faults.breakUnheard {
+	if gone || h.faults.breakUnheard.On() {
 		h.lose(a, coordinator)
 	}
 }

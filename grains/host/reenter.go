@@ -40,7 +40,7 @@ func (a *activation) turnOf(call commit.CallID) *turn {
 // Otherwise each must either have given the turn up for what it waits for, or read only, as the call does:
 // else the call would wait for ever.
 func (a *activation) back(t *turn, r *running) (b back, err error) {
-	if t.from == nil && len(t.chain) == 0 || a.host.faults.waitInCycles || a.anywhere() {
+	if t.from == nil && len(t.chain) == 0 || a.host.faults.waitInCycles.On() || a.anywhere() {
 		return b, nil // a worker has another activation for the call: see hire
 	}
 	blocked := false
@@ -194,7 +194,7 @@ func (a *activation) comeBack(t *turn, by commit.Holder) {
 // fetch waits for the turn for t, whose method runs, whatever happens meanwhile. It is false where the method
 // has returned. a.mu is held before and after, not in between.
 func (a *activation) fetch(t *turn, by commit.Holder) bool {
-	if a.host.faults.comeBackBeside {
+	if a.host.faults.comeBackBeside.On() {
 		return true
 	}
 	granted, w, wounds := a.arriveAgain(t, by)

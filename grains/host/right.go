@@ -18,7 +18,7 @@ import (
 
 // clock is the present time of leases.
 func (h *Host) clock() time.Duration {
-	if h.faults.outliveLeases {
+	if h.faults.outliveLeases.On() {
 		return math.MinInt64
 	}
 	return h.Now()
@@ -38,7 +38,7 @@ func (h *Host) newest() *view.Table {
 // *view.Refusal.
 func (h *Host) activate(id wire.ID) (view.Grant, error) {
 	g, err := h.Standing().ActivateIn(h.clock(), id.Kind(), h.Slot(id))
-	if h.faults.activateAnything && lost(err) {
+	if h.faults.activateAnything.On() && lost(err) {
 		return g, nil
 	}
 	return g, err
@@ -68,7 +68,7 @@ func (a *activation) begin(by view.Grant, inside bool) (at time.Duration, err er
 	} else {
 		err = standing.Begin(at, a.grant())
 	}
-	if err != nil && !(h.faults.serveAnything && lost(err)) {
+	if err != nil && !(h.faults.serveAnything.On() && lost(err)) {
 		return at, err
 	}
 	return at, h.admits(by)
@@ -76,7 +76,7 @@ func (a *activation) begin(by view.Grant, inside bool) (at time.Duration, err er
 
 // admits lets a call in unless the grain that makes it has a successor.
 func (h *Host) admits(by view.Grant) error {
-	if by.Kind != "" && !h.faults.admitStale {
+	if by.Kind != "" && !h.faults.admitStale.On() {
 		return h.fence.admit(by)
 	}
 	return nil
@@ -88,7 +88,7 @@ func (a *activation) resume() error {
 		return nil
 	}
 	err := a.host.Standing().Resume(a.host.clock(), a.grant())
-	if a.host.faults.serveAnything && lost(err) {
+	if a.host.faults.serveAnything.On() && lost(err) {
 		return nil
 	}
 	return err
@@ -141,7 +141,7 @@ func (a *activation) reply(t *turn) error {
 		return nil
 	}
 	err := a.host.Standing().Reply(now, a.grant())
-	if err == nil || a.host.faults.serveAnything && lost(err) {
+	if err == nil || a.host.faults.serveAnything.On() && lost(err) {
 		return nil
 	}
 	return t.lose(err)

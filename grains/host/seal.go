@@ -74,7 +74,7 @@ func (h *Host) seal(rows []view.Row, drained func([]view.Row)) {
 		if !ok || a.anywhere() {
 			continue
 		}
-		if h.faults.drainAtOnce {
+		if h.faults.drainAtOnce.On() {
 			h.leave(a, "its slot moves to another silo")
 			continue
 		}

@@ -27,7 +27,7 @@ func (a *activation) branchIn(ctx context.Context, missing error) (*turn, *link.
 // Touch implements wire.Activation: the block of ctx gets the lock, and what c holds is current.
 func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) error {
 	t, in, err := a.branchIn(ctx, wire.ErrNoBlock)
-	if err == nil && update && t.traits&readOnly != 0 && !a.host.faults.readersWrite {
+	if err == nil && update && t.traits&readOnly != 0 && !a.host.faults.readersWrite.On() {
 		err = wire.ErrReadOnly
 	}
 	if err == nil && update && in.Mode&link.ModeReadOnly != 0 {
@@ -47,7 +47,7 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) er
 	}
 	a.wake()
 	c := a.cell(field)
-	if a.host.faults.loadTwice && c.owner == in.Holder.Attempt && !c.dirty {
+	if a.host.faults.loadTwice.On() && c.owner == in.Holder.Attempt && !c.dirty {
 		c.versions.Unknown()
 	}
 	if err := a.readable(ctx, c, in, update); err != nil {
@@ -81,7 +81,7 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) er
 	if err := a.host.presence.read(in.Holder.Attempt, a, commit.Read{Key: c.key, Version: version}); err != nil {
 		return a.doom(in, field, err)
 	}
-	if !a.host.faults.forgetReads {
+	if !a.host.faults.forgetReads.On() {
 		a.reportOwn(t, in)
 	}
 	return nil

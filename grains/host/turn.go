@@ -8,6 +8,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -283,8 +284,8 @@ func (t *turn) Open(b *link.Branch) {
 	if t.isLost() != nil { // it was lost while the block began
 		b.Doom(t.isLost())
 	}
-	late := a.host.faults.expectLate
-	if late == nil { // before it holds the turn: from then on it may be wounded, by a call on another goroutine
+	late := mutations.Compiled && a.host.faults.expectLate != nil
+	if !late { // before it holds the turn: from then on it may be wounded, by a call on another goroutine
 		a.host.presence.expect(b.Holder.Attempt, b.Coordinator)
 	}
 	a.wake()
@@ -293,8 +294,8 @@ func (t *turn) Open(b *link.Branch) {
 	}
 	signals := a.signal(a.turnstile.OpenBlock(t.call, holder(b, true)))
 	a.rest()
-	if late != nil {
-		late()
+	if late {
+		a.host.faults.expectLate()
 		a.host.presence.expect(b.Holder.Attempt, b.Coordinator)
 	}
 	a.act(signals)

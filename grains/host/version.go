@@ -15,7 +15,7 @@ func (h *Host) stranger(req *link.CallRequest, kind *wire.GrainKind, method wire
 		own = *kind.Of
 	}
 	switch {
-	case !own.Related(req.Of) && !h.faults.mixLineages:
+	case !own.Related(req.Of) && !h.faults.mixLineages.On():
 		return &link.CallReply{Status: link.StatusIncompatible, Detail: fmt.Sprintf(
 			"%s, and numbers of methods and fields mean other things in the two (lineage %016x there, %016x here): build both from one history of the file grain_gen.lock",
 			h.versions(req, own), req.Of.Lineage, own.Lineage)}

@@ -84,7 +84,7 @@ func (h *Host) hire(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *ru
 		return h.assign(s, c, to, kind), nil
 	}
 	desk := c.busy[0] // counts what waits, as it counts what runs
-	if len(c.queue) >= h.Queue && !h.faults.unbounded {
+	if len(c.queue) >= h.Queue && !h.faults.unbounded.On() {
 		s.mu.Unlock()
 		return nil, desk.tooMany(r)
 	}

@@ -217,7 +217,7 @@ func (w *world) host(n *node, faults []host.Fault) {
 		AskAfter: askAfter, Silence: silence, IdleAfter: time.Hour, Logger: logger,
 	})
 	for _, f := range faults {
-		n.host.Break(f)
+		n.host.Break(w.t, f)
 	}
 	told := func(from string, notice link.Notice) {
 		if notice.Kind == link.NoticeWound {

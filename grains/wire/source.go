@@ -126,7 +126,7 @@ func (m *StreamMethod[A, R]) pull(ctx context.Context, impl any, p pull, encoded
 		streams.leave(p.id, n, true, false, 0)
 		return &batch[R]{end: true}, nil
 	}
-	b, lost, err := s.answer(ctx, p, streams.forget)
+	b, lost, err := s.answer(ctx, p, streams.forget.On())
 	// What has ended with its first batch is not asked for again, or may be run again.
 	streams.leave(p.id, n, b.end, !lost && !(b.end && (p.seq == 0 || !encoded)), len(b.encoded))
 	return b, err

@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/encoding/protowire"
 	"pgregory.net/rapid"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
 func FuzzStream(f *testing.F) {
@@ -158,6 +160,7 @@ func (s *streamer) pulled(t *testing.T, p pull) batch[int64] {
 // A batch that is asked for again is the same; what comes neither next nor again is refused.
 func TestABatchIsKeptForItsReader(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	s := newStreamer()
 	t.Cleanup(s.streams.Close)
 	require.Equal(t, batchLost, s.pulled(t, pull{id: 1, seq: 1, want: 5}).status, "nobody has opened it")

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
 // StreamHost is what an activation does for the streams of its grain.
@@ -49,7 +51,7 @@ type Streams struct {
 	ended []uint64 // of all, those that have ended, the oldest first
 	timer *time.Timer
 
-	forget bool // a fault for tests: a batch is not kept
+	forget faults.Switch // a fault for tests: a batch is not kept
 }
 
 // stream is what does not depend on the type of the elements; Streams.mu guards it.

@@ -23,6 +23,7 @@ func TestEachCheckIsNeeded(t *testing.T) {
 // is needed. With the check on, the same scenario shows nothing.
 func TestMutations(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	if testing.Short() || raceDetector {
 		t.Skip("a minute of real silos, whose processes under the race detector are too slow for their leases")
 	}

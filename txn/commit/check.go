@@ -42,7 +42,7 @@ func (l *Ledger) since(checks []Check, room int) Since {
 	s, collect := Since{Pos: l.pos}, room > 0
 	missed := Since{Pos: l.pos, Changed: true, Missed: true}
 	for _, c := range checks {
-		if l.faults.skipChecks || c.At >= l.pos && len(l.past.eras) == 0 {
+		if l.faults.skipChecks.On() || c.At >= l.pos && len(l.past.eras) == 0 {
 			continue
 		}
 		if len(l.past.eras) == 0 || l.past.eras[0].after > c.At {

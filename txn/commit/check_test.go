@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -23,6 +24,7 @@ func checkAfterChange(t *testing.T, r *rig) Code {
 
 func TestAChangedVariableFailsItsCheck(t *testing.T) {
 	t.Parallel()
+	mutations.Need(t)
 	r := newRig(Config{Effect: countEffect})
 	require.Equal(t, Conflict, checkAfterChange(t, r))
 	v := wire.NewID("v", "")

@@ -106,7 +106,7 @@ func (l *Ledger) Cut(reads []Read, copies []Check, room int) (_ []Value, _ Since
 		return nil, Since{}, false
 	}
 	for i, r := range reads {
-		if l.spans.holds[r.Key].writer != nil && !l.faults.cutPastPrepares {
+		if l.spans.holds[r.Key].writer != nil && !l.faults.cutPastPrepares.On() {
 			return nil, Since{}, false
 		}
 		s, _ := l.states.get(r.Key)

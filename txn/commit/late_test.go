@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/zeebo/xxh3"
 
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -111,6 +112,7 @@ func registerOp(v string) []byte {
 // What a block does to a variable wins over all blocks before it, also where the replica that prepared it lacked them.
 func TestLaterBlocksWin(t *testing.T) {
 	t.Parallel()
+	mutations.Need(t)
 	add, remove := crdt.SetOp[string]{Add: []string{"x"}}, crdt.SetOp[string]{Remove: []string{"x"}}
 	mapOp := func(op crdt.RegisterMapOp[string, string]) []byte {
 		return crdt.AppendRegisterMapOp(nil, op, textCodec, textCodec)
@@ -130,7 +132,7 @@ func TestLaterBlocksWin(t *testing.T) {
 	} {
 		run := func(blind bool) string {
 			d := newDesk(t, 0)
-			d.faults.blindOps = blind
+			d.faults.blindOps = mutations.Switch(blind)
 			d.catchUp()
 			require.Equal(t, Committed, d.block(d.prepare("counter", crdt.CounterOp{N: 1}.Append(nil))).Code)
 			one, two := d.prepare(c.kind, c.first), d.prepare(c.kind, c.then)

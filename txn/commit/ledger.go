@@ -102,18 +102,18 @@ type Ledger struct {
 
 // faults switch safety checks off, for the tests that prove that the checkers notice.
 type faults struct {
-	skipVersions   bool
-	skipChecks     bool
+	skipVersions   mutations.Switch
+	skipChecks     mutations.Switch
 	sameVersion    func(key StateKey, current, read Attempt) bool // in place of comparing names
-	answerUnlogged bool                                           // Inquire answers without recording
-	firstToLog     bool                                           // the outbox waits for one silo, not for all
-	blindOps       bool                                           // operations observe what their replica had, and no more
+	answerUnlogged mutations.Switch                               // Inquire answers without recording
+	firstToLog     mutations.Switch                               // the outbox waits for one silo, not for all
+	blindOps       mutations.Switch                               // operations observe what their replica had, and no more
 
-	commitTwice     bool // an attempt may commit after another of its block has
-	freeReads       bool // a block within the ledger overwrites what a prepare has only read
-	seePastPrepares bool // Validate does not look at prepares
-	cutPastPrepares bool // nor does Cut
-	forgetDecisions bool // a home keeps a commit no longer than other outcomes
+	commitTwice     mutations.Switch // an attempt may commit after another of its block has
+	freeReads       mutations.Switch // a block within the ledger overwrites what a prepare has only read
+	seePastPrepares mutations.Switch // Validate does not look at prepares
+	cutPastPrepares mutations.Switch // nor does Cut
+	forgetDecisions mutations.Switch // a home keeps a commit no longer than other outcomes
 }
 
 // maxSeq keeps sums of sequences from overflowing.
@@ -146,7 +146,7 @@ type state struct {
 // NewLedger returns an empty ledger.
 func NewLedger(c Config) *Ledger {
 	l := &Ledger{config: c.withDefaults()}
-	l.faults.blindOps = mutations.Is(mutations.Order)
+	l.faults.blindOps = mutations.Order.Switch()
 	l.reset()
 	return l
 }
@@ -324,14 +324,14 @@ func (l *Ledger) putOwn(v wire.ID, own []byte) {
 }
 
 func (l *Ledger) stale(reads []Read) []Read {
-	if l.faults.skipVersions {
+	if l.faults.skipVersions.On() {
 		return nil
 	}
 	var stale []Read
 	for _, r := range reads {
 		current, _ := l.states.get(r.Key)
 		same := current.version == r.Version
-		if l.faults.sameVersion != nil {
+		if mutations.Compiled && l.faults.sameVersion != nil {
 			same = l.faults.sameVersion(r.Key, current.version, r.Version)
 		}
 		if !same {
@@ -355,7 +355,7 @@ func (l *Ledger) examine(d Decision, alone bool) (refusal Result, ok bool) {
 	if !known || id.Seq <= c.horizon {
 		return Result{Code: Forgotten, Attempt: d.Attempt}, false
 	}
-	if k, ok := l.kept.get(id); ok && !l.faults.commitTwice {
+	if k, ok := l.kept.get(id); ok && !l.faults.commitTwice.On() {
 		if k.committed {
 			return Result{Code: AlreadyCommitted, Attempt: Attempt{ID: id, N: k.n}, Reply: k.answer(), HasReply: k.hasReply}, false
 		}
@@ -512,7 +512,7 @@ func (l *Ledger) inquire(q Inquire) Result {
 		return invalid("the sequence is too far ahead of its client's") // its record would push out live ones
 	}
 	n := q.through(k.n)
-	if !l.faults.answerUnlogged {
+	if !l.faults.answerUnlogged.On() {
 		l.keep(q.ID, kept{n: n})
 	}
 	return Result{Code: Aborted, Attempt: Attempt{ID: q.ID, N: n}}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -190,6 +191,7 @@ func lateCommit(r *rig) bool {
 // "No record of it" is not "aborted": the abort is recorded before it is said.
 func TestAbortIsRecordedBeforeItIsSaid(t *testing.T) {
 	t.Parallel()
+	mutations.Need(t)
 	require.False(t, lateCommit(newRig(Config{})))
 	broken := newRig(Config{})
 	broken.faults.answerUnlogged = true

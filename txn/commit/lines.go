@@ -4,6 +4,7 @@ import (
 	"hash/fnv"
 	"slices"
 
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -19,7 +20,7 @@ type Lines struct {
 	begun []Timestamp // the youngest that has gone, by a hash of the grain
 	out   []Place
 
-	blind bool // a fault for tests: an attempt gets a place before one that has gone
+	blind mutations.Switch // a fault for tests: an attempt gets a place before one that has gone
 }
 
 // Step is a grain in a plan.
@@ -60,7 +61,7 @@ func (l *Lines) Enter(by Holder, steps []Step) (ok bool, after int64, out []Plac
 	l.Leave(by.Attempt)
 	ok = true
 	for _, s := range steps {
-		if begun := *l.begunAt(s.Grain); !begun.Older(by.Timestamp) && !l.blind {
+		if begun := *l.begunAt(s.Grain); !begun.Older(by.Timestamp) && !l.blind.On() {
 			ok, after = false, max(after, begun.Time)
 		}
 	}

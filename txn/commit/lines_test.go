@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -29,7 +30,7 @@ func walk(seed uint64, blind bool) error {
 	r := rand.New(rand.NewPCG(seed, 0))
 	lines := make([]Lines, silos)
 	for i := range lines {
-		lines[i].blind = blind
+		lines[i].blind = mutations.Switch(blind)
 	}
 	var all []*walker
 	wake := func(places []Place) {
@@ -92,6 +93,7 @@ func walk(seed uint64, blind bool) error {
 
 func TestPlannedAttemptsPassAllGrainsInOneOrder(t *testing.T) {
 	t.Parallel()
+	mutations.Need(t)
 	caught := false
 	for seed := range uint64(300) {
 		require.NoError(t, walk(seed, false), "seed %d", seed)

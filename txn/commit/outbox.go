@@ -125,7 +125,7 @@ func (l *Ledger) logged(c Logged) Result {
 		o.enter(c.Silo, c.Pos)
 	case c.Pos > before:
 		o.logged[c.Silo] = c.Pos
-		if before == o.floor || l.faults.firstToLog {
+		if before == o.floor || l.faults.firstToLog.On() {
 			l.letGo()
 		}
 	}
@@ -152,7 +152,7 @@ func (l *Ledger) letGo() {
 	for _, pos := range o.logged {
 		o.floor = min(o.floor, pos)
 	}
-	if l.faults.firstToLog && len(o.logged) > 0 {
+	if l.faults.firstToLog.On() && len(o.logged) > 0 {
 		o.floor = slices.Max(slices.Collect(maps.Values(o.logged)))
 	}
 	n := o.upTo(o.floor)

@@ -229,7 +229,7 @@ func (m missed) reaches() bool {
 // States implements wire.Past. All that is kept of the variable is in them, whatever the operation had observed: a
 // replica that is new may not know what it lacks, and observing twice does no harm.
 func (m missed) States() (states []wire.Object, err error) {
-	if m.ledger.faults.blindOps {
+	if m.ledger.faults.blindOps.On() {
 		return nil, nil
 	}
 	if !m.reaches() {
@@ -268,7 +268,7 @@ func (m missed) Before(change uint64) (own []byte, made bool) {
 
 // Changed implements wire.Past.
 func (m missed) Changed() (bool, error) {
-	if m.ledger.faults.blindOps {
+	if m.ledger.faults.blindOps.On() {
 		return false, nil
 	}
 	if !m.reaches() {

@@ -42,7 +42,7 @@ func (c *Recovery) Overdue() map[int][]Command {
 	rounds := make(map[Attempt]int, len(now.prepared))
 	overdue := map[int][]Command{}
 	for _, a := range sortedAttempts(now.prepared) {
-		if rounds[a] = c.rounds[a] + 1; rounds[a] > overdueRounds && !c.Router.faults.noRecovery {
+		if rounds[a] = c.rounds[a] + 1; rounds[a] > overdueRounds && !c.Router.faults.noRecovery.On() {
 			home := now.prepared[a].Home
 			overdue[home] = append(overdue[home], Abort{Attempt: a, Sum: now.prepared[a].Sum, Bare: true})
 		}
@@ -68,7 +68,7 @@ func (c *Recovery) Recover(logs Logs, overdue map[int][]Command) {
 	for i, reply := range logs.Ask(questions...) {
 		for j, r := range reply.Results {
 			q := questions[i].Commands[j].(Abort)
-			finish = append(finish, Finish{Attempt: q.Attempt, Sum: q.Sum, Commit: r.Decided && !c.Router.faults.presumeAbort})
+			finish = append(finish, Finish{Attempt: q.Attempt, Sum: q.Sum, Commit: r.Decided && !c.Router.faults.presumeAbort.On()})
 		}
 	}
 	logs.Ask(batches(map[int][]Command{c.Replica.config.Number: finish})...)

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -54,12 +55,12 @@ type Router struct {
 
 // routeFaults switch safety checks off, for the tests that prove that the checkers notice.
 type routeFaults struct {
-	validateOnce bool // reads in several ledgers are validated in one round
-	cutOnce      bool // a cut of several ledgers is taken in one round
-	askHomeOnly  bool // an inquiry records its abort in ledger 0 alone
-	presumeAbort bool // an overdue prepare is aborted without asking its home
-	noRecovery   bool
-	noSums       bool // an attempt's name alone says what a prepare belongs to
+	validateOnce mutations.Switch // reads in several ledgers are validated in one round
+	cutOnce      mutations.Switch // a cut of several ledgers is taken in one round
+	askHomeOnly  mutations.Switch // an inquiry records its abort in ledger 0 alone
+	presumeAbort mutations.Switch // an overdue prepare is aborted without asking its home
+	noRecovery   mutations.Switch
+	noSums       mutations.Switch // an attempt's name alone says what a prepare belongs to
 }
 
 // maxHeld is how often a decision that prepares are in the way of is sent, before it gives up.
@@ -148,7 +149,7 @@ func (r Router) Decide(logs Logs, d Decision, beside ...Command) (_ Result, fini
 		return Result{Code: Forgotten, Attempt: d.Attempt}, nil, nil
 	}
 	x := deciding{logs: logs, attempt: d.Attempt, home: r.home(d)}
-	if r.spans(d, x.home) && !r.faults.noSums {
+	if r.spans(d, x.home) && !r.faults.noSums.On() {
 		x.sum = sha256.Sum256(d.body(nil))
 	}
 	if !d.Call.IsZero() {
@@ -331,7 +332,7 @@ func (x *deciding) failure(cause error) error {
 func (r Router) Validate(logs Logs, reads []Read, checks []Check) (stale []Read, since Since, err error) {
 	requests := r.questions(reads, checks)
 	rounds := min(len(requests), 2)
-	if r.faults.validateOnce {
+	if r.faults.validateOnce.On() {
 		rounds = 1
 	}
 	for ; rounds > 0 && len(stale) == 0 && !since.Changed; rounds-- {

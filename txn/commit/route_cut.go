@@ -26,7 +26,7 @@ func (r Router) Cut(logs Logs, reads []Read, checks []Check) Reply {
 	if len(all) == 1 && x.requests[0].Ledger == 0 {
 		reply.Cut = CutAt
 	}
-	for tries, done := 0, len(all) == 1 || r.faults.cutOnce; !done; tries++ {
+	for tries, done := 0, len(all) == 1 || r.faults.cutOnce.On(); !done; tries++ {
 		if tries == cutTries {
 			return Reply{}
 		}

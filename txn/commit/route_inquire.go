@@ -67,7 +67,7 @@ func (r Router) toAll(c Command) []Request {
 // abortAll has every ledger record an abort.
 func (r Router) abortAll(logs Logs, c Abort) (Result, error) {
 	requests := r.toAll(c)
-	if r.faults.askHomeOnly {
+	if r.faults.askHomeOnly.On() {
 		requests = requests[:1]
 	}
 	replies := insist(logs, requests...)

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
 // outboxWorld is silos that follow one log, keep a variable each, crash, come and go: what blocks did to
@@ -266,6 +268,7 @@ func TestDeltasReachAllWhoStay(t *testing.T) {
 
 func TestDeltasAreLostWithoutTheRules(t *testing.T) {
 	t.Parallel()
+	mutations.Need(t)
 	for name, break_ := range map[string]func(*outboxWorld){
 		"a silo that has not logged is not waited for": func(w *outboxWorld) { w.faults.firstToLog = true },
 		"who joins compares replicas before it is in":  func(w *outboxWorld) { w.comparesFast = true },

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/machine"
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/machine/sim"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -32,8 +33,8 @@ type simWorld struct {
 	ledger      *Ledger // of the log's present life
 	faults      faults
 	numbers     map[StateKey]map[Attempt]int
-	sharedNames bool // a fault: who takes a block over names its attempts as the other does
-	relock      bool // another: an attempt gets a lock back that it has passed on
+	sharedNames bool             // a fault: who takes a block over names its attempts as the other does
+	relock      mutations.Switch // another: an attempt gets a lock back that it has passed on
 	passes      int
 	activations uint64
 	stopped     bool
@@ -218,6 +219,7 @@ func TestCommitProtocolUnderFaults(t *testing.T) {
 // A checker that never failed is not believed: with each safety check switched off, some seed shows it.
 func TestCommitProtocolSeesBrokenLedgers(t *testing.T) {
 	t.Parallel()
+	mutations.Need(t)
 	for name, break_ := range map[string]func(*simWorld){
 		"versions are not checked":                 func(w *simWorld) { w.faults.skipVersions = true },
 		"aborted is said without recording it":     func(w *simWorld) { w.faults.answerUnlogged = true },

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -289,6 +290,7 @@ func TestVariablesChangeInTheOrderOfTheLog(t *testing.T) {
 
 func TestChangesAreLostWithoutThePast(t *testing.T) {
 	t.Parallel()
+	mutations.Need(t)
 	for seed := range uint64(100) {
 		if err := newVariablesWorld(seed, func(w *variablesWorld) { w.faults.blindOps = true }).run(); err != nil {
 			t.Logf("seed %d: %v", seed, err)

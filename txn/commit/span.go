@@ -86,7 +86,7 @@ func (l *Ledger) obstacles(d Decision, alone bool) (wait bool, lost []Read) {
 		}
 		wait = true
 	}
-	return wait || !(alone && l.faults.freeReads) && slices.ContainsFunc(d.Writes, func(w Write) bool { return l.spans.holds[w.Key].reads > 0 }), lost
+	return wait || !(alone && l.faults.freeReads.On()) && slices.ContainsFunc(d.Writes, func(w Write) bool { return l.spans.holds[w.Key].reads > 0 }), lost
 }
 
 // applySpan applies the commands that only clusters with several ledgers have.
@@ -133,7 +133,7 @@ func (l *Ledger) conclude(c Conclude) Result {
 		return r
 	}
 	r := l.decide(c.Share, false)
-	if r.Decided = r.Code == Committed; r.Decided && !l.faults.forgetDecisions {
+	if r.Decided = r.Code == Committed; r.Decided && !l.faults.forgetDecisions.On() {
 		l.spans.decide(c)
 		l.format = formatV5
 	}
@@ -169,7 +169,7 @@ func (l *Ledger) abort(c Abort) Result {
 	}
 	k, _ := l.kept.get(id)
 	n := max(k.n, c.Attempt.N)
-	if !l.faults.answerUnlogged {
+	if !l.faults.answerUnlogged.On() {
 		l.keep(id, kept{n: n})
 	}
 	return Result{Code: Aborted, Attempt: Attempt{ID: id, N: n}}
@@ -223,7 +223,7 @@ func (l *Ledger) AwaitReads(ctx context.Context, reads []Read) error {
 
 // doubted adds to stale those of reads that a prepare writes.
 func (l *Ledger) doubted(stale, reads []Read) []Read {
-	if len(l.spans.holds) == 0 || l.faults.seePastPrepares {
+	if len(l.spans.holds) == 0 || l.faults.seePastPrepares.On() {
 		return stale
 	}
 	for _, r := range reads {

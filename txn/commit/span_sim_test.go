@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/martinelli-go/martinelli/cluster/machine"
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/machine/sim"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -539,6 +540,7 @@ func TestTheSimulationOfSeveralLedgersReachesEveryAnswer(t *testing.T) {
 
 func TestSeveralLedgersSeeBrokenRules(t *testing.T) {
 	t.Parallel()
+	mutations.Need(t)
 	inLedgers := func(set func(*faults)) func(*spanWorld) {
 		return func(w *spanWorld) {
 			for _, l := range w.ledgers {

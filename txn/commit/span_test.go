@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -81,9 +82,10 @@ func (s *shelf) change(seq uint64, ledgers ...int) Decision {
 // former, and then block 2 commits the latter.
 func TestReadsInSeveralLedgersAreValidatedTwice(t *testing.T) {
 	t.Parallel()
+	mutations.Need(t)
 	for _, once := range []bool{false, true} {
 		s := newShelf(t)
-		s.faults.validateOnce = once
+		s.faults.validateOnce = mutations.Switch(once)
 		s.before = func(r Request) {
 			if r.Ledger == 2 {
 				s.before = func(Request) {}

@@ -1,6 +1,10 @@
 package commit
 
-import "slices"
+import (
+	"slices"
+
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
+)
 
 // CallID names one call at one activation; the host gives them out, from 1.
 type CallID uint64
@@ -106,8 +110,8 @@ type Turnstile struct {
 	cold    bool // calls of Share have the turn alone
 	lockHit bool // lock's attempt was wounded
 
-	blindToTurns   bool // a fault for tests: turns do not count as held
-	blindToReaders bool // another: who shares the turn keeps nobody from it
+	blindToTurns   mutations.Switch // a fault for tests: turns do not count as held
+	blindToReaders bool             // another: who shares the turn keeps nobody from it
 }
 
 // turn is who runs: a call, and the calls of its own chain that came back to the grain.

@@ -1,6 +1,10 @@
 package commit
 
-import "slices"
+import (
+	"slices"
+
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
+)
 
 // An attempt that has changed a hot grain may pass its lock on when its call returns, before it is submitted. The next
 // attempt reads the version that it would make, and fails if it fails (the retiring of locks in Bamboo; Guo et al., SIGMOD
@@ -26,7 +30,7 @@ type passing struct {
 	streak   uint32
 	extra    uint8 // doublings of shortestStreak
 
-	relock bool // a fault for tests: an attempt gets a lock back
+	relock mutations.Switch // a fault for tests: an attempt gets a lock back
 }
 
 func (p *passing) required() uint32 { return shortestStreak << p.extra }
@@ -92,7 +96,7 @@ func (t *Turnstile) Pass(a Attempt) (ok bool, out []Signal) {
 
 // Passed says whether an attempt has passed the lock on, and is not released. Lock refuses it.
 func (t *Turnstile) Passed(a Attempt) bool {
-	return t.passing.find(a) >= 0 && !t.passing.relock
+	return t.passing.find(a) >= 0 && !t.passing.relock.On()
 }
 
 // WoundPassed wounds the attempts that have passed the lock on and are younger than one that waits for their outcomes.

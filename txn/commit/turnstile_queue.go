@@ -142,7 +142,7 @@ func (t *Turnstile) woundFor(by Holder, needsTurn bool) {
 		return
 	}
 	hitLock := by.Need == NeedsLock && !t.lock.IsPlain() && by.before(t.lock)
-	hitTurn := needsTurn && !t.blindToTurns && !t.turn.free() && !t.turn.holder.IsPlain() && by.before(t.turn.holder)
+	hitTurn := needsTurn && !t.blindToTurns.On() && !t.turn.free() && !t.turn.holder.IsPlain() && by.before(t.turn.holder)
 	hitTurn = hitTurn && (t.turn.holder.Need == NeedsLock || t.fits(by)) // else it is not the reader that by waits for
 	same := t.lock.Attempt == t.turn.holder.Attempt
 	if hitLock && !t.lockHit {

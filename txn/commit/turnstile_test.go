@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
 // block is the holder of a block whose age is its number: 1 is the oldest.
@@ -116,10 +118,11 @@ func TestAYoungerBlockWaits(t *testing.T) {
 // turn counts as held, and the young one gives it up.
 func TestATurnCountsAsALock(t *testing.T) {
 	t.Parallel()
+	mutations.Need(t)
 	young, old := block(9, 1), block(1, 1)
 	var a, b Turnstile
 	meet := func(blind bool) (wounded bool) {
-		a, b = Turnstile{blindToTurns: blind}, Turnstile{blindToTurns: blind}
+		a, b = Turnstile{blindToTurns: mutations.Switch(blind)}, Turnstile{blindToTurns: mutations.Switch(blind)}
 		granted, _ := a.Arrive(1, Holder{}, 0)
 		require.True(t, granted)
 		require.Empty(t, a.OpenBlock(1, young))

@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
 // world runs blocks and plain calls over a few turnstiles, one small step of one of them at a time, in
@@ -438,6 +440,7 @@ func TestRandomSchedulesOfTurnsAndLocks(t *testing.T) {
 // Where turns do not count as held, some schedule never ends: the test above would see it.
 func TestRandomSchedulesSeeTurnsThatDoNotCount(t *testing.T) {
 	t.Parallel()
+	mutations.Need(t)
 	deadlocks := 0
 	for seed := range uint64(300) {
 		if err := newWorld(rand.New(rand.NewPCG(seed, 3)).IntN, func(t *Turnstile) { t.blindToTurns = true }).run(); err != nil {

@@ -63,7 +63,7 @@ func (c *Coordinator) Wounded(from string, a commit.Attempt) {
 		r.stop(commit.ErrWounded)
 		return
 	}
-	if n := c.Status(a); n.Kind != link.NoticeRunning && !c.faults.ignoreLateWounds {
+	if n := c.Status(a); n.Kind != link.NoticeRunning && !c.faults.ignoreLateWounds.On() {
 		c.Tell(from, n)
 	}
 }
@@ -110,7 +110,7 @@ func (c *Coordinator) outcome(ctx context.Context, id wire.BlockID, own bool) (w
 	if id.IsZero() {
 		return 0, errors.New("txn: the zero ID names no atomic block")
 	}
-	if c.faults.guessOutcome {
+	if c.faults.guessOutcome.On() {
 		return wire.Aborted, nil
 	}
 	if !own {

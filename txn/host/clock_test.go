@@ -9,12 +9,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // The age of a block is by the clock of the ledger's leader, whatever this node's says.
 func TestBlocksAreAsOldAsTheLeaderSays(t *testing.T) {
 	t.Parallel()
+	mutations.Need(t)
 	for _, wrong := range []time.Duration{0, -time.Hour, 3 * time.Hour} {
 		off := func(f faults) (off time.Duration) {
 			synctest.Test(t, func(t *testing.T) {

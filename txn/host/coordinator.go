@@ -79,13 +79,13 @@ type Coordinator struct {
 
 // faults switch safety checks off, for the tests that prove that somebody notices.
 type faults struct {
-	leavePanics      bool // a block whose function panics is not abandoned
-	doubtAll         bool // what was surely not submitted is in doubt too
-	loseIsAborted    bool // a submission whose answer is lost counts as aborted
-	ignoreLateWounds bool // who wounds an attempt that is over is not told so
-	ownClock         bool // blocks are as old as this node's clock says
-	keepIDs          bool // a block whose id is of no use any more fails
-	guessOutcome     bool // a block that is not committed is called aborted, without logging that
+	leavePanics      mutations.Switch // a block whose function panics is not abandoned
+	doubtAll         mutations.Switch // what was surely not submitted is in doubt too
+	loseIsAborted    mutations.Switch // a submission whose answer is lost counts as aborted
+	ignoreLateWounds mutations.Switch // who wounds an attempt that is over is not told so
+	ownClock         mutations.Switch // blocks are as old as this node's clock says
+	keepIDs          mutations.Switch // a block whose id is of no use any more fails
+	guessOutcome     mutations.Switch // a block that is not committed is called aborted, without logging that
 }
 
 // running is an attempt whose outcome is not known.
@@ -122,7 +122,7 @@ func New(c Config) *Coordinator {
 	if c.Silo {
 		co.calls.owner, co.blocks.owner = commit.Silos, commit.Blocks
 	}
-	co.faults.guessOutcome = mutations.Is(mutations.Outcome)
+	co.faults.guessOutcome = mutations.Outcome.Switch()
 	co.life, co.cancel = context.WithCancel(context.Background())
 	return co
 }
@@ -160,7 +160,7 @@ func (c *Coordinator) append(ctx context.Context, cmd commit.Command, beside ...
 
 // result returns that of the first of so many commands, and the position that the leader had applied.
 func (c *Coordinator) result(sent time.Time, reply *link.LeaderReply, commands int) (commit.Result, uint64, error) {
-	if !c.faults.ownClock {
+	if !c.faults.ownClock.On() {
 		c.clock.observe(sent, reply.Now, c.Now())
 	}
 	var room [2]commit.Result
@@ -356,7 +356,7 @@ func (x *execution) below(ctx context.Context) (context.Context, context.CancelC
 func (x *execution) run(ctx context.Context, branch *link.Branch) error {
 	returned := false
 	defer func() {
-		if !returned && !x.faults.leavePanics {
+		if !returned && !x.faults.leavePanics.On() {
 			x.abandon(branch, errPanicked)
 		}
 	}()

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -103,6 +104,7 @@ func (o *turn) Yield(commit.Holder) error { return nil }
 // no failure.
 func TestALostAnswerIsNoFailure(t *testing.T) {
 	t.Parallel()
+	mutations.Need(t)
 	run := func(f faults) (ran int, err error) {
 		c, d := coordinator(t, f)
 		d.answer = func(cmd commit.Command, apply func() *link.LeaderReply) *link.LeaderReply {
@@ -150,6 +152,7 @@ func TestARefusedQuestionIsNoOutcome(t *testing.T) {
 // recorded first: the entry that comes late is refused.
 func TestAskingForWhatIsStillOnItsWay(t *testing.T) {
 	t.Parallel()
+	mutations.Need(t)
 	run := func(f faults) (said wire.Outcome, committed bool) {
 		c, d := coordinator(t, f)
 		arrived, let := make(chan struct{}), make(chan struct{})
@@ -185,6 +188,7 @@ func TestAskingForWhatIsStillOnItsWay(t *testing.T) {
 // What no log has ever taken is aborted, and not in doubt.
 func TestWhatWasNeverTakenIsAborted(t *testing.T) {
 	t.Parallel()
+	mutations.Need(t)
 	run := func(f faults) error {
 		c, d := coordinator(t, f)
 		require.NoError(t, c.Register(t.Context()))
@@ -276,6 +280,7 @@ func TestRetries(t *testing.T) {
 // A function that panics, or ends its goroutine, ends its block.
 func TestABlockWhoseFunctionPanics(t *testing.T) {
 	t.Parallel()
+	mutations.Need(t)
 	runs := func(f faults) bool {
 		c, _ := coordinator(t, f)
 		var name commit.Attempt
@@ -374,6 +379,7 @@ func TestQuestionsThatAreRepeatedPause(t *testing.T) {
 // Who wounds an attempt that is over is told its outcome: a late call may have taken something there.
 func TestAWoundOfWhatIsOver(t *testing.T) {
 	t.Parallel()
+	mutations.Need(t)
 	told := func(f faults) (all []link.Notice) {
 		c, _ := coordinator(t, f)
 		var name commit.Attempt

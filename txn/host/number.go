@@ -170,7 +170,7 @@ const registerTime = 2 * time.Second
 // is, or somebody has guessed it and asked for the outcome. Nothing that was done under that id has taken effect, nor will
 // it. That is not known of a call's: its caller may have made the call again, and have the answer.
 func (x *execution) renew(ctx context.Context, why error) bool {
-	if x.rooted || x.guest != nil || x.faults.keepIDs {
+	if x.rooted || x.guest != nil || x.faults.keepIDs.On() {
 		return false
 	}
 	switch {

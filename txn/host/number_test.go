@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -17,6 +18,7 @@ import (
 // id. So does one whose number the ledger has forgotten.
 func TestABlockWhoseIDIsOfNoUse(t *testing.T) {
 	t.Parallel()
+	mutations.Need(t)
 	for name, spoil := range map[string]func(id wire.BlockID) commit.Command{
 		"asked about": func(id wire.BlockID) commit.Command { return commit.Inquire{ID: commit.ID(id)} },
 		"forgotten":   func(id wire.BlockID) commit.Command { return commit.End{Client: id.Client} },

@@ -167,13 +167,13 @@ func (s *submission) decide(ctx context.Context) (v commit.Verdict) {
 				// The log never takes it. That is final for the block, and not lost. A question that is refused says nothing.
 				v = b.Resolved(commit.Result{Code: commit.Invalid, Attempt: d.Attempt})
 				v.Err = err
-			case errors.Is(err, wire.ErrNotExecuted) && b.Phase() == commit.Submitted && !s.faults.doubtAll:
+			case errors.Is(err, wire.ErrNotExecuted) && b.Phase() == commit.Submitted && !s.faults.doubtAll.On():
 				// No log has taken it, at no time: that is an abort, and no doubt.
 				b.NotSubmitted()
 				v = b.Abandon(err)
 			case ctx.Err() != nil:
 				v = b.GiveUp(err)
-			case s.faults.loseIsAborted:
+			case s.faults.loseIsAborted.On():
 				v = b.Resolved(commit.Result{Code: commit.Refused, Attempt: d.Attempt})
 			default:
 				v = b.Lost()

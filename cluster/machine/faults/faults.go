@@ -1,9 +1,8 @@
-// Package faults switches safety checks off, in whole programs, to prove that somebody notices. The tests
-// of a package have switches of their own; these are for silos that run as processes of their own, which
-// only the program chaos starts in this way. Engines ask it, and nothing else in this module may import it: a
-// test of the house sees to that. It is not for other programs, and Set refuses them: it asks for Variable in
-// the environment.
+// Package faults switches safety checks off, to prove that tests notice.
 // It is an engine, and not for applications: see docs/stability.md.
+//
+// The switches work only in a build with the tag faults. The tests of a package set a [Switch] of one machine or host.
+// The program chaos calls [Set] for a whole process.
 package faults
 
 import (
@@ -43,6 +42,9 @@ const (
 // Set switches a check off for the rest of the process's life, None none. Silos and clients that have been
 // started before may go on with it.
 func Set(f Fault) error {
+	if f != None && !Compiled {
+		return fmt.Errorf("fault %q: this build cannot switch safety checks off: build it with -tags faults", f)
+	}
 	if f != None && os.Getenv(Variable) != Consent {
 		return fmt.Errorf("fault %q: it makes a silo lose data: set %s to %q in the environment of a program that looks for that", f, Variable, Consent)
 	}
@@ -54,4 +56,7 @@ func Set(f Fault) error {
 }
 
 // Is reports whether a check is switched off.
-func Is(f Fault) bool { return f != None && on.Load() == any(f) }
+func Is(f Fault) bool { return Compiled && f != None && on.Load() == any(f) }
+
+// Switch is on if Set has switched this check off.
+func (f Fault) Switch() Switch { return Switch(Is(f)) }

@@ -9,6 +9,7 @@ import (
 )
 
 func TestOneCheckIsOff(t *testing.T) {
+	faults.Need(t)
 	require.False(t, faults.Is(faults.Reads), "nothing is off by itself")
 	require.ErrorContains(t, faults.Set(faults.Reads), faults.Variable, "nor without consent")
 	require.False(t, faults.Is(faults.Reads))
@@ -25,4 +26,13 @@ func TestOneCheckIsOff(t *testing.T) {
 	for _, f := range faults.All {
 		require.False(t, faults.Is(f))
 	}
+}
+
+// make test runs this with the tag and without it.
+func TestOnlyABuildWithTheTagHasSwitches(t *testing.T) {
+	t.Setenv(faults.Variable, faults.Consent)
+	require.Equal(t, faults.Compiled, faults.Switch(true).On())
+	require.Equal(t, faults.Compiled, faults.Set(faults.Lease) == nil)
+	require.Equal(t, faults.Compiled, faults.Lease.Switch().On())
+	require.NoError(t, faults.Set(faults.None))
 }

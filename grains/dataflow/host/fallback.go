@@ -53,7 +53,7 @@ func (b *fallback) cut() bool { return b.placed.reach.cut.Load() || !b.leased() 
 func (b *fallback) look(ctx context.Context, f *Follower) {
 	b.copy.switching.Lock()
 	defer b.copy.switching.Unlock()
-	if b.settle(); b.drop == nil && (b.copy.local || b.cut()) && !f.hooks.neverLocal {
+	if b.settle(); b.drop == nil && (b.copy.local || b.cut()) && !f.hooks.neverLocal.On() {
 		life, drop := context.WithCancel(ctx)
 		b.drop = drop
 		f.open(life, f.target(site{node: b.copy.node, local: true}.name()), side{b, life, true})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
 	"github.com/martinelli-go/martinelli/grains/dataflow/host"
@@ -20,6 +21,7 @@ import (
 // An action stands still while its silo is cut off, and another silo takes the key. Then the first goes on.
 func TestActionOnASiloThatHasLostItsKeyWritesNothing(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	for name, want := range map[string]uint64{"fenced": 1, "unfenced": 2} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

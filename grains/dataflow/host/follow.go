@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
@@ -56,8 +57,8 @@ type Follower struct {
 
 // hooks switch safety off, so that tests can show that it is what keeps them green.
 type hooks struct {
-	neverLocal bool // no copy falls back to a local station
-	unfenced   bool // processes act whether their silo holds their key or not
+	neverLocal faults.Switch // no copy falls back to a local station
+	unfenced   faults.Switch // processes act whether their silo holds their key or not
 }
 
 // NewFollower returns what a client follows views with, until Stop.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
@@ -115,6 +116,7 @@ func TestViewsFollowTheirSideOfAPartition(t *testing.T) {
 
 func TestViewStandsStillWithoutLocalComputation(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startBoard(t)
 		owner, _ := c.View().Owner(wire.NewID(host.NodeKind, "board"))

@@ -45,7 +45,7 @@ func (t *turn) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
 // may says whether the run may still write.
 func (t *turn) may() error {
 	c := &t.s.host.config
-	if t.s.host.hooks.unfenced {
+	if t.s.host.hooks.unfenced.On() {
 		return nil
 	}
 	return c.Standing().Resume(c.Now(), t.job.grant)

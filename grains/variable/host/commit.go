@@ -274,7 +274,7 @@ func (h *Host) write(batch []*entry, mustSync bool) error {
 			own[v] = e.own // the last is the newest
 		}
 	}
-	if !h.cfg.hooks.skipOwn {
+	if !h.cfg.hooks.skipOwn.On() {
 		for v, record := range own {
 			_ = b.Set(part(v.id, partOwn), record, nil)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -87,16 +88,16 @@ type Config struct {
 
 // hooks switch safety off, so that tests can show that it is what keeps them green.
 type hooks struct {
-	skipOwn bool // do not store what this store keeps about a variable
-	ackNow  bool // answer writers before the disk has
+	skipOwn faults.Switch // do not store what this store keeps about a variable
+	ackNow  faults.Switch // answer writers before the disk has
 
-	countAtOnce   bool // a new replica serves before it has heard from those before it
-	trustOldViews bool // what blocks did is left out by views of a log that is being replayed
+	countAtOnce   faults.Switch // a new replica serves before it has heard from those before it
+	trustOldViews faults.Switch // what blocks did is left out by views of a log that is being replayed
 
-	ignoreDemands bool // levels, sessions and the ids of writes have no effect
+	ignoreDemands faults.Switch // levels, sessions and the ids of writes have no effect
 
-	restAtOnce   bool // variables are put to rest as soon as they hold nothing
-	forgetAtRest bool // what is at rest is gone
+	restAtOnce   faults.Switch // variables are put to rest as soon as they hold nothing
+	forgetAtRest faults.Switch // what is at rest is gone
 }
 
 // both sends requests by one transport and notifications by another.

@@ -112,7 +112,7 @@ var errSilent = errors.New("other replicas do not answer")
 
 // meet brings the state here up to a session and a level. It returns the replicas whose states were equal to this one.
 func (h *Host) meet(ctx context.Context, t target, d demands) (equal []view.SiloID, err error) {
-	if !d.any() && len(d.stamps) == 0 || h.cfg.hooks.ignoreDemands {
+	if !d.any() && len(d.stamps) == 0 || h.cfg.hooks.ignoreDemands.On() {
 		return nil, nil
 	}
 	if err := CheckID(t.id); err != nil {

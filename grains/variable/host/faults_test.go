@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -24,7 +25,7 @@ func TestFaults(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			t.Logf("VARIABLE_HOST_SEED=%d repeats this", seed)
-			faults(t, seed)
+			underFaults(t, seed)
 		})
 	}
 }
@@ -41,9 +42,9 @@ func seeds(t *testing.T, n int) (all []uint64) {
 	return all
 }
 
-func faults(t *testing.T, seed uint64) {
+func underFaults(t *testing.T, seed uint64) {
 	w := newWorld(t, 3, seed)
-	w.hooks.restAtOnce = seed%2 == 0
+	w.hooks.restAtOnce = faults.Switch(seed%2 == 0)
 	w.limit = 64 << 10
 	w.startAll()
 	rng := rand.New(rand.NewPCG(seed, 1))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -97,6 +98,7 @@ func TestRestartCatchesUp(t *testing.T) {
 // and the second element that has it is lost.
 func TestDotsAreNotReused(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	run := func(h hooks) (elements string, counted int64) {
 		w := newWorld(t, 1, 1)
 		w.hooks = h
@@ -282,10 +284,11 @@ func TestApplyIsIdempotent(t *testing.T) {
 // of that moment may not have this silo yet.
 func TestWhatIsReplayedIsKeptWhateverOldViewsSay(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	n := wire.NewID("test.Count", "n")
 	for _, trust := range []bool{false, true} {
 		w := newWorld(t, 3, 1)
-		w.hooks.trustOldViews = trust
+		w.hooks.trustOldViews = faults.Switch(trust)
 		members := w.views.Current().Members
 		w.views.Set(view.Frozen(2, nil))
 		node := w.nodes[0]

@@ -124,7 +124,7 @@ func (h *Host) consulted(t target, r request) (reply, error) {
 
 // spread returns when the replicas of a level have logged the state here. The delta suffices for those that were equal before it.
 func (h *Host) spread(ctx context.Context, t target, level wire.Level, delta []byte, equal []view.SiloID) error {
-	if level == wire.One || h.cfg.hooks.ignoreDemands {
+	if level == wire.One || h.cfg.hooks.ignoreDemands.On() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, spreadTime)

@@ -131,7 +131,7 @@ func (h *Host) refusal(at *placing, k *wire.VariableKind, id wire.ID) error {
 	if h.queue.parting.Load() { // a reader here would miss its own writes, which go elsewhere
 		return errParting
 	}
-	if h.cfg.hooks.countAtOnce || at.counts(k, id, math.MaxUint64) {
+	if h.cfg.hooks.countAtOnce.On() || at.counts(k, id, math.MaxUint64) {
 		return nil
 	}
 	select {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -80,6 +81,7 @@ func (w *world) serves(h *Host, id wire.ID, want string) {
 // replicas; it is served by them meanwhile. Without that it knows of no element, and removes none.
 func TestANewReplicaDoesNotCountAtOnce(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	run := func(t *testing.T, h hooks) (*world, []*Host, wire.ID, int) {
 		w := newWorld(t, 5, 1)
 		w.hooks = h

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -58,6 +59,7 @@ func TestAFetchedDeltaMustDecode(t *testing.T) {
 
 func TestFetchedVariablesRestRiseAndSurviveACrash(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	w := newWorld(t, 2, 1)
 	w.hooks.restAtOnce = true
 	hosts := w.startAll()

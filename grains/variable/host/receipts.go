@@ -129,7 +129,7 @@ func (h *Host) borrowingAs(ctx context.Context, t target, op []byte, d demands) 
 	if len(d.once) > maxReceipt {
 		return nil, fmt.Errorf("variable %v: %w: the id of a write has more than %d bytes", t.id, wire.ErrTooLarge, maxReceipt)
 	}
-	if _, lends := t.kind.Lattice.(wire.LendingLattice); !lends || !strings.HasPrefix(d.once, renewable) || h.cfg.hooks.ignoreDemands {
+	if _, lends := t.kind.Lattice.(wire.LendingLattice); !lends || !strings.HasPrefix(d.once, renewable) || h.cfg.hooks.ignoreDemands.On() {
 		return h.borrowing(ctx, t, op, d.once)
 	}
 	refused, err := h.receipts.has(h.store, refusalOf(d.once))
@@ -169,7 +169,7 @@ func (h *Host) enqueueOnce(v *variable, op []byte, at *placing, id string, a *ad
 	if err != nil {
 		return nil, err
 	}
-	if made && !h.cfg.hooks.ignoreDemands {
+	if made && !h.cfg.hooks.ignoreDemands.On() {
 		e := &entry{done: make(chan error, 1)}
 		return e, h.queue.put(e, false)
 	}

@@ -82,7 +82,7 @@ func (l *line) rested(n int) {
 // patience returns how long the variables of a line are left alone.
 func (h *Host) patience(l *line) time.Duration {
 	switch {
-	case l == &h.table.emptied && h.cfg.hooks.restAtOnce:
+	case l == &h.table.emptied && h.cfg.hooks.restAtOnce.On():
 		return 0
 	case l == &h.table.emptied || h.short.Load():
 		return min(restAfter, h.cfg.IdleAfter)
@@ -153,7 +153,7 @@ func (h *Host) shrink(b *pebble.Batch, v *variable) {
 		return
 	}
 	state := v.State()
-	if h.cfg.hooks.forgetAtRest {
+	if h.cfg.hooks.forgetAtRest.On() {
 		state = v.lattice.New().State()
 	} else if !same(v.lattice, state, v.Hash()) {
 		return

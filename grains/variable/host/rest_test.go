@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	onDisk "github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -114,9 +115,10 @@ func TestWhatHoldsNothingIsPutToRest(t *testing.T) {
 // applied again. If silos forgot what rests, both would.
 func TestWhatIsAtRestStaysRemoved(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	run := func(forget bool) string {
 		w := newWorld(t, 3, 1)
-		w.hooks.restAtOnce, w.hooks.forgetAtRest = true, forget
+		w.hooks.restAtOnce, w.hooks.forgetAtRest = true, faults.Switch(forget)
 		hosts := w.startAll()
 		var id wire.ID
 		for i := 0; ; i++ { // one of nodes 0 and 2
@@ -151,6 +153,7 @@ func TestWhatIsAtRestStaysRemoved(t *testing.T) {
 // Whoever has got hold of a variable that is put to rest before he writes it writes the one that takes its place.
 func TestAWriteThatMeetsRest(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	w := newWorld(t, 1, 1)
 	w.hooks.restAtOnce = true
 	h := w.startAll()[0]

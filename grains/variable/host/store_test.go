@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -42,6 +43,7 @@ func (d *slowDisk) hold() chan<- error {
 // stops.
 func TestDiskFails(t *testing.T) {
 	t.Parallel()
+	faults.Need(t)
 	run := func(h hooks) error {
 		w := newWorld(t, 3, 1)
 		w.hooks = h

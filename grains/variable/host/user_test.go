@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -25,10 +26,11 @@ func simulate(t *testing.T, n int, test func(*testing.T, *world), setup ...func(
 
 // demanded requires that a property holds, and that it does not if hosts ignore demands.
 func demanded(t *testing.T, n int, holds func(*testing.T, *world) bool) {
+	faults.Need(t)
 	for _, ignore := range []bool{false, true} {
 		simulate(t, n, func(t *testing.T, w *world) {
 			require.Equal(t, !ignore, holds(t, w), "ignoreDemands: %v", ignore)
-		}, func(w *world) { w.hooks.ignoreDemands = ignore })
+		}, func(w *world) { w.hooks.ignoreDemands = faults.Switch(ignore) })
 	}
 }
 

@@ -59,7 +59,7 @@ func (h *Host) mutateHere(ctx context.Context, t target, op []byte, once string)
 	if err != nil {
 		return nil, fmt.Errorf("variable %v: %w", t.id, err)
 	}
-	if e == nil || h.cfg.hooks.ackNow {
+	if e == nil || h.cfg.hooks.ackNow.On() {
 		return nil, nil
 	}
 	if err := h.wait(ctx, e); err != nil {
@@ -81,7 +81,7 @@ func (h *Host) enqueue(v *variable, op []byte, at *placing, receipt string, a *a
 	}
 	own := v.own
 	prepared, err := h.prepare(v.object(), op, a)
-	if l, ok := v.lattice.(admittingLattice); ok && err == nil && !h.cfg.hooks.skipOwn {
+	if l, ok := v.lattice.(admittingLattice); ok && err == nil && !h.cfg.hooks.skipOwn.On() {
 		own, err = l.Skip(h.cfg.Actor, own, a.Last)
 	}
 	if err != nil {
@@ -325,5 +325,5 @@ func (h *Host) leftOut(id wire.ID, err error) {
 // from all replicas. What turns out to belong elsewhere goes there by [Host.HandOver]'s rules.
 func (h *Host) replays(at *placing) bool {
 	own, _ := memberOf(at.view, h.cfg.Self)
-	return own.Incarnation < h.cfg.Incarnation && !h.cfg.hooks.trustOldViews
+	return own.Incarnation < h.cfg.Incarnation && !h.cfg.hooks.trustOldViews.On()
 }

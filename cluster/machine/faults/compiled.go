@@ -1,0 +1,6 @@
+//go:build faults
+
+package faults
+
+// Compiled says whether this build has the switches.
+const Compiled = true
