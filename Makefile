@@ -20,7 +20,7 @@ demo-edge: ## run the wine shop in two headless browsers while its silos stop an
 # Many tests wait for leases and elections. So more packages run at once than there are processors, the longest first.
 # make lint runs vet.
 AT_ONCE ?= $$(($$(getconf _NPROCESSORS_ONLN) + 2))
-LONG := ./integration/life ./integration/streams ./integration/chaos ./grains/stream/natsserver ./cluster/view ./samples/wine/cmd/wine ./integration/upgrade ./integration/changing
+LONG := ./integration/life ./integration/streams ./integration/chaos ./grains/stream/natsserver ./cluster/view ./samples/wine/cmd/wine ./integration/internal/upgrade ./integration/changing
 
 # Fewer collections of garbage save a quarter of the time, in the linker too.
 .PHONY: test
@@ -75,7 +75,7 @@ test-overlay: ## simulate overlays of 1,024 nodes, and an hour of churn among 20
 .PHONY: test-devices
 test-devices: ## simulate HISTORIES histories of devices (default 100,000; make test: 1,000; some twenty minutes)
 	$(GO) test -count=1 -timeout 0 -run 'TestHistories|TestMutationsAreCaught' -v ./cluster/device -histories $(or $(HISTORIES),100000)
-	$(GO) test -count=1 -run HasForgotten ./integration/edges -year
+	$(GO) test -count=1 -run HasForgotten ./integration/internal/edges -year
 
 .PHONY: test-seeds
 test-seeds: ## run the tests of crdt/... RUNS times (default 20), each with its own seed, which is printed
@@ -100,7 +100,7 @@ race: ## run all tests under the race detector (requires a C compiler)
 	CGO_ENABLED=1 $(GO) test -race -timeout 30m -parallel $$(getconf _NPROCESSORS_ONLN) ./...
 
 # These have files for browsers only.
-PAGES := ./cluster/edge/... ./cluster/session ./grains/wire ./crdt/internal/order ./samples/wine/cmd/page ./integration/benchedge/page
+PAGES := ./cluster/edge/... ./cluster/session ./grains/wire ./crdt/internal/order ./samples/wine/cmd/page ./integration/bench/edge/page
 
 .PHONY: lint
 lint: export GOGC ?= 300
@@ -129,7 +129,7 @@ test-zones: ## compare five years of daily, weekly and monthly jobs in all time 
 
 .PHONY: test-sync
 test-sync: ## compare the exact counts of bench-sync with the recorded ones (requires ../shared/data/overlays.json)
-	$(GO) test -run TestExactCounts ./integration/benchsync -exact
+	$(GO) test -run TestExactCounts ./integration/bench/sync -exact
 
 .PHONY: test-protoc
 test-protoc: ## check that protoc accepts the output of grainc -proto; apt-get installs protoc if it is missing
@@ -175,35 +175,35 @@ soak: ## inject random faults for 10 minutes, with one seed, SEED (default 1)
 
 .PHONY: soak-clients
 soak-clients: ## measure what silos keep of 1,000 clients that come and go, half of them killed, against its bars (13 minutes, 4 GB)
-	$(GO) run ./integration/soakclients $(ARGS)
+	$(GO) run ./integration/bench/clients $(ARGS)
 
 .PHONY: bench-channels
 bench-channels: ## measure small calls during 64 MiB transfers, on channels and on shared connections (some minutes, 2 GB)
-	$(GO) run ./integration/benchchannels $(ARGS)
+	$(GO) run ./integration/bench/channels $(ARGS)
 
 .PHONY: bench-crdt
 bench-crdt: ## compare an add-wins set of 10³ to 10⁷ elements with a bare map and a naive join, against its bars (some minutes, 5 GB)
-	$(GO) run ./integration/benchcrdt $(ARGS)
+	$(GO) run ./integration/bench/crdt $(ARGS)
 
 .PHONY: bench-flow
 bench-flow: ## compare operators of 10³ to 10⁶ elements with a bare map and a recomputation, against their bars (some minutes)
-	$(GO) run ./integration/benchflow $(ARGS)
+	$(GO) run ./integration/bench/flow $(ARGS)
 
 .PHONY: bench-flow-cluster
 bench-flow-cluster: ## measure five operators on three silos, a million idle variables and a query over a million grains (five minutes, 6 GB)
-	$(GO) run ./integration/benchflowcluster $(ARGS)
+	$(GO) run ./integration/bench/flowcluster $(ARGS)
 
 .PHONY: bench-grains
 bench-grains: ## measure reminders, streams and saves, against their bars (five minutes)
-	PATH="$$PATH:$$(.ci/postgres)" $(GO) run ./integration/benchgrains $(ARGS)
+	PATH="$$PATH:$$(.ci/postgres)" $(GO) run ./integration/bench/grains $(ARGS)
 
 .PHONY: bench-sync
 bench-sync: ## count what replicas send each other, beside five published algorithms (one minute; requires ../shared/data/overlays.json)
-	$(GO) run ./integration/benchsync $(ARGS)
+	$(GO) run ./integration/bench/sync $(ARGS)
 
 .PHONY: bench-scale
 bench-scale: ## measure overlays and synchronisation at up to 10,000 nodes, against their bars (ten minutes, 7 GB; ARGS="--only lasp": one part)
-	$(GO) run ./integration/benchscale $(ARGS)
+	$(GO) run ./integration/bench/scale $(ARGS)
 
 .PHONY: experiments
 experiments: ## run scenarios on many nodes, and draw them (ARGS=-h lists the flags)
@@ -220,28 +220,28 @@ graphs-release: ## record the standard experiments as those of the release (requ
 
 .PHONY: counts
 counts: ## record the exact counts of the standard experiments, which make test compares (requires ../shared/data/xwines)
-	$(GO) test -count=1 -vet=off ./integration/experiments/trial -run TestStandardCounts -rewrite
+	$(GO) test -count=1 -vet=off ./integration/internal/trial -run TestStandardCounts -rewrite
 
 .PHONY: bench-edge
 bench-edge: ## measure devices, natively and in Chromium, and what they cost a silo, against their bars (ten minutes, 4 GB)
 	@.ci/chromium
-	$(GO) run ./integration/benchedge $(ARGS)
+	$(GO) run ./integration/bench/edge $(ARGS)
 
 .PHONY: bench-change
 bench-change: ## measure sets beside the last release, and a backfill of a million states, against their bars (some minutes, 4 GB)
-	$(GO) run ./integration/internal/benchchange $(ARGS)
+	$(GO) run ./integration/bench/change $(ARGS)
 
 .PHONY: bench-fair
 bench-fair: ## measure 20 users beside a principal who floods the silos, and what rules cost, against their bars (five minutes, 3 GB)
-	$(GO) run ./integration/internal/benchfair $(ARGS)
+	$(GO) run ./integration/bench/fair $(ARGS)
 
 .PHONY: bench-work
 bench-work: ## measure what simulated months cost a test, and how far a key that fails slows a stream, against their bars (some minutes)
-	$(GO) run ./integration/internal/benchwork $(ARGS)
+	$(GO) run ./integration/bench/work $(ARGS)
 
 .PHONY: bench-growth
 bench-growth: ## measure what operations cost with 10⁴, 10⁵ and 10⁶ keys, against their bars (some ten minutes, 8 GB)
-	$(GO) run ./integration/benchgrowth $(ARGS)
+	$(GO) run ./integration/bench/growth $(ARGS)
 
 # Minimising is kept short: which code an input reaches depends on the order of maps here and there, and by
 # default Go spends a minute on each input whose coverage it cannot reproduce, in which it tries no other.

@@ -149,30 +149,30 @@ var house = []struct {
 	{path: "integration/internal/child"},
 	{path: "integration/internal/synccount"},
 	{path: "integration/internal/capacity"},
-	{path: "integration/experiments/trial"},
+	{path: "integration/internal/trial"},
 	{path: "integration/experiments"},
-	{path: "integration/benchscale/member"},
-	{path: "integration/benchscale"},
+	{path: "integration/bench/scale/member"},
+	{path: "integration/bench/scale"},
 	{path: "integration/omissions"},
-	{path: "integration/sagas"},
-	{path: "integration/flows"},
+	{path: "integration/internal/sagas"},
+	{path: "integration/internal/flows"},
 	{path: "integration/sessions"},
-	{path: "integration/decoders"},
-	{path: "integration/edges"},
-	{path: "integration/permissions"},
-	{path: "integration/doors"},
+	{path: "integration/internal/decoders"},
+	{path: "integration/internal/edges"},
+	{path: "integration/internal/permissions"},
+	{path: "integration/internal/doors"},
 	{path: "integration/streams"},
 	{path: "integration/internal/encoders/mixed"},
 	{path: "integration/internal/encoders/parcel"},
 	{path: "integration/internal/encoders"},
-	{path: "integration/compat"},
+	{path: "integration/internal/releases"},
 	{path: "integration/internal/diary"},
 	{path: "integration/internal/mishaps"},
 	{path: "integration/internal/inbox"},
-	{path: "integration/internal/benchwork"},
-	{path: "integration/upgrade/v1"},
-	{path: "integration/upgrade/v2"},
-	{path: "integration/upgrade"},
+	{path: "integration/bench/work"},
+	{path: "integration/internal/upgrade/v1"},
+	{path: "integration/internal/upgrade/v2"},
+	{path: "integration/internal/upgrade"},
 	{path: "integration/internal/board"},
 	{path: "integration/internal/board/v1"},
 	{path: "integration/internal/board/v2"},
@@ -191,28 +191,28 @@ var house = []struct {
 	{path: "integration/internal/twofields/after"},
 	{path: "integration/internal/twofields"},
 	{path: "integration/internal/purses"},
-	{path: "integration/internal/benchchange"},
-	{path: "integration/internal/benchfair/server"},
-	{path: "integration/internal/benchfair"},
-	{path: "integration/benchcrdt"},
-	{path: "integration/benchflow"},
-	{path: "integration/benchflowcluster/graphs"},
-	{path: "integration/benchflowcluster"},
-	{path: "integration/benchgrains/clocks"},
-	{path: "integration/benchgrains"},
-	{path: "integration/benchgrowth/things"},
-	{path: "integration/benchgrowth"},
-	{path: "integration/benchsync"},
-	{path: "integration/benchedge/things"},
-	{path: "integration/benchedge/page", wasm: true},
-	{path: "integration/benchedge"},
-	{path: "integration/soakclients"},
-	{path: "integration/bench/shop"},
+	{path: "integration/bench/change"},
+	{path: "integration/bench/fair/server"},
+	{path: "integration/bench/fair"},
+	{path: "integration/bench/crdt"},
+	{path: "integration/bench/flow"},
+	{path: "integration/bench/flowcluster/internal/graphs"},
+	{path: "integration/bench/flowcluster"},
+	{path: "integration/bench/grains/internal/clocks"},
+	{path: "integration/bench/grains"},
+	{path: "integration/bench/growth/internal/things"},
+	{path: "integration/bench/growth"},
+	{path: "integration/bench/sync"},
+	{path: "integration/bench/edge/internal/things"},
+	{path: "integration/bench/edge/page", wasm: true},
+	{path: "integration/bench/edge"},
+	{path: "integration/bench/clients"},
+	{path: "integration/internal/shop"},
 	{path: "integration/bench"},
-	{path: "integration/benchchannels"},
-	{path: "integration/chaos/listappend"},
-	{path: "integration/chaos/lists"},
-	{path: "integration/chaos/register"},
+	{path: "integration/bench/channels"},
+	{path: "integration/chaos/internal/listappend"},
+	{path: "integration/chaos/internal/lists"},
+	{path: "integration/chaos/internal/register"},
 	{path: "integration/chaos"},
 }
 
@@ -220,10 +220,10 @@ var house = []struct {
 var soleImporters = map[string][]string{
 	"github.com/asynkron/protoactor-go": {"actor", "integration/bench"},
 	"google.golang.org/grpc":            {"integration/bench"},
-	"github.com/hashicorp/raft":         {"cluster/consensus", "integration/benchgrains"},
-	"github.com/hashicorp/raft-wal":     {"cluster/consensus", "integration/benchgrains"},
-	"github.com/cockroachdb/pebble/v2":  {"cluster/disk", "grains/internal/pebblefs", "grains/variable/host", "cluster/silo", "grains/state/local", "integration/benchgrains", "integration/life"},
-	"github.com/nats-io":                {"cluster/discovery", "grains/state/natskv", "grains/stream/natsstream", "grains/stream/natsserver", "integration/benchgrains", "integration/internal/benchwork"},
+	"github.com/hashicorp/raft":         {"cluster/consensus", "integration/bench/grains"},
+	"github.com/hashicorp/raft-wal":     {"cluster/consensus", "integration/bench/grains"},
+	"github.com/cockroachdb/pebble/v2":  {"cluster/disk", "grains/internal/pebblefs", "grains/variable/host", "cluster/silo", "grains/state/local", "integration/bench/grains", "integration/life"},
+	"github.com/nats-io":                {"cluster/discovery", "grains/state/natskv", "grains/stream/natsstream", "grains/stream/natsserver", "integration/bench/grains", "integration/bench/work"},
 	"github.com/prometheus":             {"cluster/silo"},
 	"go.opentelemetry.io":               {"grains/telemetry"},
 	"gonum.org/v1/plot":                 {"samples/adcounter/cmd/adcounter", "integration/experiments"},
@@ -237,13 +237,15 @@ var soleImporters = map[string][]string{
 
 type listed struct {
 	ImportPath string
+	Name       string
+	GoFiles    []string
 	Imports    []string
 	Deps       []string
 }
 
 func list(t *testing.T, env ...string) map[string]listed {
 	t.Helper()
-	cmd := exec.Command("go", "list", "-e", "-deps=false", "-json=ImportPath,Imports,Deps", "../...")
+	cmd := exec.Command("go", "list", "-e", "-deps=false", "-json=ImportPath,Name,GoFiles,Imports,Deps", "../...")
 	cmd.Env = append(os.Environ(), env...)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
@@ -312,6 +314,19 @@ func TestWhatTheBrowserMayHave(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestFixturesAreInternal(t *testing.T) {
+	t.Parallel()
+	var importable []string
+	for path, l := range list(t) {
+		folders := strings.Split(path, "/")
+		if folders[0] == "integration" && !slices.Contains(folders, "internal") && l.Name != "main" && len(l.GoFiles) > 0 {
+			importable = append(importable, path)
+		}
+	}
+	// Tests and examples in cluster, grains and txn use these two, and Go would not let them into integration/internal.
+	require.ElementsMatch(t, []string{"integration/bank", "integration/sessions"}, importable, "move a fixture to integration/internal")
 }
 
 // The top level is what docs/internals.md says, and no more.

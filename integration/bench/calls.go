@@ -6,7 +6,7 @@ import (
 	"io"
 
 	"github.com/martinelli-go/martinelli/integration/internal/report"
-	"github.com/martinelli-go/martinelli/integration/upgrade"
+	"github.com/martinelli-go/martinelli/integration/internal/upgrade"
 )
 
 // callsCommand, as the first argument, measures calls alone, with the bars that they are held against.

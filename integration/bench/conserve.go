@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/martinelli-go/martinelli/integration/bench/shop"
+	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
 // books is everything that purchases leave behind.

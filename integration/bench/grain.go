@@ -7,8 +7,8 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/silo"
-	"github.com/martinelli-go/martinelli/integration/bench/shop"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
+	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
 // Typed calls of grains: on the silo of the caller, which is the silo itself or a grain, and from a

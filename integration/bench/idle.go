@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
-	"github.com/martinelli-go/martinelli/integration/bench/shop"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
 // Many idle grains: what one costs in memory, how long its activation takes, and what others notice while all

@@ -34,7 +34,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/integration/internal/report"
-	"github.com/martinelli-go/martinelli/integration/upgrade"
+	"github.com/martinelli-go/martinelli/integration/internal/upgrade"
 )
 
 func main() {

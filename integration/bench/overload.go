@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/integration/bench/shop"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
 // Overload: more calls than grains have turns for. Turns wait 1 ms and use no processor, so that what runs

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster"
-	"github.com/martinelli-go/martinelli/integration/bench/shop"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
 const (

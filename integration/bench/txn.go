@@ -8,9 +8,9 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/martinelli-go/martinelli/integration/bench/shop"
 	"github.com/martinelli-go/martinelli/integration/internal/capacity"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
 // As the first argument, these measure atomic blocks: against their bars, and beside other systems.

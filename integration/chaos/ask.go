@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster"
-	"github.com/martinelli-go/martinelli/integration/chaos/register"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 	"github.com/martinelli-go/martinelli/txn"
 )
 

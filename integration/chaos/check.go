@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/martinelli-go/martinelli/integration/chaos/register"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 )
 
 // violation is something that must never be.

@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/martinelli-go/martinelli/integration/chaos/register"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/integration/bank"
-	"github.com/martinelli-go/martinelli/integration/chaos/lists"
-	"github.com/martinelli-go/martinelli/integration/chaos/register"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/lists"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 )
 
 // remains is what is there when all is over.

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/martinelli-go/martinelli/integration/chaos/lists"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/lists"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 

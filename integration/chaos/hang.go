@@ -9,7 +9,7 @@ import (
 	"time"
 
 	files "github.com/martinelli-go/martinelli/cluster/disk"
-	"github.com/martinelli-go/martinelli/integration/chaos/register"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 

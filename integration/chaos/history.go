@@ -13,8 +13,8 @@ import (
 
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/bank"
-	"github.com/martinelli-go/martinelli/integration/chaos/lists"
-	"github.com/martinelli-go/martinelli/integration/chaos/register"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/lists"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 	"github.com/martinelli-go/martinelli/txn"
 )
 

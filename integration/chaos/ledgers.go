@@ -6,7 +6,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
-	"github.com/martinelli-go/martinelli/integration/chaos/lists"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/lists"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 

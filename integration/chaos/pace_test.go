@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/martinelli-go/martinelli/integration/chaos/lists"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/lists"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 

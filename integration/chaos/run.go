@@ -18,7 +18,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor/porttest"
 	"github.com/martinelli-go/martinelli/cluster"
-	"github.com/martinelli-go/martinelli/integration/chaos/register"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 )
 
 // silos is how many found the cluster.

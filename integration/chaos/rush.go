@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/martinelli-go/martinelli/integration/chaos/lists"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/lists"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 

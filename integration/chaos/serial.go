@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/martinelli-go/martinelli/integration/chaos/listappend"
-	"github.com/martinelli-go/martinelli/integration/chaos/lists"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/listappend"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/lists"
 )
 
 // mostAnomalies is how many of a run are kept: a broken store has one in nearly every transaction.

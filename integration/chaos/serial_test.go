@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/martinelli-go/martinelli/integration/chaos/lists"
-	"github.com/martinelli-go/martinelli/integration/chaos/register"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/lists"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 )
 
 // answeredWalk is a transaction of the load that was answered.

@@ -18,8 +18,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/bank"
-	"github.com/martinelli-go/martinelli/integration/chaos/lists"
-	"github.com/martinelli-go/martinelli/integration/chaos/register"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/lists"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 )
 
 // serveCommand, as the first argument, makes the program one of the silos; it is not for people.

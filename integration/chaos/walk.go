@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 
 	"github.com/martinelli-go/martinelli/cluster"
-	"github.com/martinelli-go/martinelli/integration/chaos/lists"
-	"github.com/martinelli-go/martinelli/integration/chaos/register"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/lists"
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 	"github.com/martinelli-go/martinelli/txn"
 )
 

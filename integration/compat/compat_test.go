@@ -27,6 +27,7 @@ import (
 	third "github.com/martinelli-go/martinelli/integration/compat/testdata/format3/theatre"
 	fourth "github.com/martinelli-go/martinelli/integration/compat/testdata/format4/theatre"
 	fifth "github.com/martinelli-go/martinelli/integration/compat/testdata/format5/theatre"
+	"github.com/martinelli-go/martinelli/integration/internal/releases"
 )
 
 // programs are those of all formats, by format: what each does with the silo that has opened its directory.
@@ -131,7 +132,7 @@ func TestNothingOfTheAPIIsGone(t *testing.T) {
 
 var (
 	makeFormat = flag.Int("make", 0, "make what a format's folder holds besides its program")
-	makeCommit = flag.String("commit", Release, "the release that writes that format")
+	makeCommit = flag.String("commit", releases.Release, "the release that writes that format")
 )
 
 func TestMake(t *testing.T) {
@@ -139,10 +140,10 @@ func TestMake(t *testing.T) {
 		t.Skip("nothing is to be made: see the package comment")
 	}
 	ctx, dir := t.Context(), t.TempDir()
-	root, err := Root()
+	root, err := releases.Root()
 	require.NoError(t, err)
-	require.NoError(t, Checkout(ctx, *makeCommit, *makeFormat, dir))
-	program := Program(*makeFormat)
+	require.NoError(t, releases.Checkout(ctx, *makeCommit, *makeFormat, dir))
+	program := releases.Program(*makeFormat)
 	named, err := Named(dir)
 	require.NoError(t, err)
 	lines, err := API(dir, named)
@@ -154,14 +155,14 @@ func TestMake(t *testing.T) {
 		t.Log(archive, "is there and stays, with the code that wrote it: remove it to have both made")
 		return
 	}
-	require.NoError(t, run(ctx, dir, "go", "tool", "grainc", "./"+program+"/theatre"))
+	require.NoError(t, releases.Run(ctx, dir, "go", "tool", "grainc", "./"+program+"/theatre"))
 	for _, name := range []string{"grain_gen.go", "grain_gen.lock"} {
 		b, err := os.ReadFile(filepath.Join(dir, program, "theatre", name))
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(filepath.Join(root, program, "theatre", name), b, 0o644))
 	}
 	stored := t.TempDir()
-	require.NoError(t, run(ctx, dir, "go", "build", "-buildvcs=false", "-o", "theatre", "./"+program+"/cmd"))
-	require.NoError(t, run(ctx, dir, "./theatre", "store", stored))
-	require.NoError(t, run(ctx, stored, "tar", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--format=gnu", "-cSzf", archive, "."))
+	require.NoError(t, releases.Run(ctx, dir, "go", "build", "-buildvcs=false", "-o", "theatre", "./"+program+"/cmd"))
+	require.NoError(t, releases.Run(ctx, dir, "./theatre", "store", stored))
+	require.NoError(t, releases.Run(ctx, stored, "tar", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--format=gnu", "-cSzf", archive, "."))
 }

@@ -9,7 +9,7 @@ import (
 
 	"gonum.org/v1/plot/plotter"
 
-	"github.com/martinelli-go/martinelli/integration/experiments/trial"
+	"github.com/martinelli-go/martinelli/integration/internal/trial"
 )
 
 // chapter is what the report shows of one scenario.

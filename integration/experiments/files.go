@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"github.com/martinelli-go/martinelli/integration/experiments/trial"
+	"github.com/martinelli-go/martinelli/integration/internal/trial"
 )
 
 // write writes the results in all their forms.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/martinelli-go/martinelli/integration/experiments/trial"
+	"github.com/martinelli-go/martinelli/integration/internal/trial"
 )
 
 // plan is what the flags ask for.

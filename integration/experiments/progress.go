@@ -11,7 +11,7 @@ import (
 	"github.com/vbauerster/mpb/v8/decor"
 	"golang.org/x/term"
 
-	"github.com/martinelli-go/martinelli/integration/experiments/trial"
+	"github.com/martinelli-go/martinelli/integration/internal/trial"
 )
 
 // progress shows how far the runs are: a bar on a terminal, lines elsewhere.

@@ -9,7 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/martinelli-go/martinelli/integration/experiments/trial"
+	"github.com/martinelli-go/martinelli/integration/internal/trial"
 )
 
 // saved is a finished run on disk. It counts only for the program and the data that made it.

@@ -10,8 +10,8 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/jedib0t/go-pretty/v6/text"
 
-	"github.com/martinelli-go/martinelli/integration/experiments/trial"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/trial"
 )
 
 // traits are the parts of a setting, other than scenario and nodes, in words.

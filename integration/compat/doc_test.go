@@ -1,0 +1,20 @@
+// Package compat holds the project to what it has promised: programs that were written against a release keep
+// compiling and working, what a release stored opens whole, and silos of a release are replaced one by one by this
+// build.
+//
+// Each format version that was ever written has a folder testdata/formatN. In it are
+//
+//	theatre/          a program of that time, with the code that was generated then; it is never changed
+//	cmd/              its command
+//	directory.tar.gz  what it stored, by "theatre store", with snapshots of the logs
+//	api.txt           what the last release of that format promised: see [API]. Its first line is that of [Named]
+//
+// To add the folder of a release that writes a new format, copy the newest one without its directory.tar.gz, let the
+// program use what is new, and run
+//
+//	go test ./integration/compat -run TestMake -make N -commit COMMIT
+//
+// which generates its code, stores the directory and writes api.txt, all by the release itself. Then add the program to
+// the tests of this package, let Release and Format of package releases name the release, and add it to Releases. A release that writes no new
+// format gets its api.txt by the same command, in the folder that there is.
+package compat

@@ -1,0 +1,191 @@
+// Package releases checks earlier releases out and builds them, with the programs in integration/compat/testdata.
+package releases
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+)
+
+// Release is the commit of the last release, and Format what it writes.
+const (
+	Release = "2d1121a"
+	Format  = 5
+)
+
+// Releases are the commits whose silos this build replaces, with the formats that they write.
+var Releases = map[string]int{"ea1da76": 1, Release: Format}
+
+// rolling is the format whose program runs in rolling upgrades. Every release compiles it.
+const rolling = 1
+
+// ErrNoHistory says that the checkout lacks the release's commit.
+var ErrNoHistory = errors.New("the release's commit is not in this checkout's history: fetch it, by git fetch --unshallow")
+
+// Root is the module's directory.
+func Root() (string, error) {
+	b, err := exec.Command("go", "env", "GOMOD").Output()
+	if err != nil {
+		return "", fmt.Errorf("go env GOMOD: %w", err)
+	}
+	return filepath.Dir(strings.TrimSpace(string(b))), nil
+}
+
+// Program returns the path of a format's folder below the module's root.
+func Program(format int) string { return fmt.Sprintf("integration/compat/testdata/format%d", format) }
+
+// Checkout puts a commit's files into dir, with the program of a format as this checkout has it.
+func Checkout(ctx context.Context, commit string, format int, dir string) error {
+	root, err := Root()
+	if err != nil {
+		return err
+	}
+	if exec.CommandContext(ctx, "git", "-C", root, "cat-file", "-e", commit+"^{commit}").Run() != nil {
+		return fmt.Errorf("%s: %w", commit, ErrNoHistory)
+	}
+	archive := exec.CommandContext(ctx, "git", "-C", root, "archive", "--format=tar", commit)
+	unpack := exec.CommandContext(ctx, "tar", "-C", dir, "-x")
+	if unpack.Stdin, err = archive.StdoutPipe(); err != nil {
+		return err
+	}
+	if err := errors.Join(unpack.Start(), archive.Run(), unpack.Wait()); err != nil {
+		return fmt.Errorf("unpack commit %s: %w", commit, err)
+	}
+	program := filepath.Join(dir, Program(format))
+	if err := os.RemoveAll(program); err != nil {
+		return err
+	}
+	for _, part := range []string{"theatre", "cmd"} {
+		if err := copyGo(filepath.Join(root, Program(format), part), filepath.Join(program, part)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func copyGo(from, to string) error {
+	if err := os.MkdirAll(to, 0o755); err != nil {
+		return err
+	}
+	return filepath.WalkDir(from, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() {
+			return err
+		}
+		b, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(filepath.Join(to, e.Name()), b, 0o644)
+	})
+}
+
+// Build returns the path of a release's theatre command. It is built once for all checkouts, into the folder martinelli of
+// the user's cache, or into the checkout's folder bin if the user has no cache.
+func Build(ctx context.Context, commit string) (string, error) {
+	root, err := Root()
+	if err != nil {
+		return "", err
+	}
+	program, err := hash(filepath.Join(root, Program(rolling)))
+	if err != nil {
+		return "", err
+	}
+	folder := filepath.Join(root, "bin")
+	if cache, err := os.UserCacheDir(); err == nil {
+		folder = filepath.Join(cache, "martinelli")
+	}
+	exe := filepath.Join(folder, fmt.Sprintf("theatre-%s-%s-%s-%x", commit, runtime.GOOS, runtime.GOARCH, program[:6]))
+	if _, err := os.Stat(exe); err == nil {
+		return exe, nil
+	}
+	if err := os.MkdirAll(folder, 0o755); err != nil {
+		return "", err
+	}
+	source, err := os.MkdirTemp(folder, "release")
+	if err != nil {
+		return "", err
+	}
+	err = Checkout(ctx, commit, rolling, source)
+	if err == nil {
+		err = Run(ctx, source, "go", "build", "-buildvcs=false", "-o", "theatre", "./"+Program(rolling)+"/cmd")
+	}
+	if err == nil {
+		err = os.Rename(filepath.Join(source, "theatre"), exe) // whole at once, for who builds at the same time
+	}
+	return exe, errors.Join(err, os.RemoveAll(source))
+}
+
+// Regenerated builds this checkout's theatre command into dir, with the code that today's grainc generates from the
+// program and its lock file. That is what most applications deploy. It returns the command's path.
+func Regenerated(ctx context.Context, dir string) (exe string, err error) {
+	root, err := Root()
+	if err != nil {
+		return "", err
+	}
+	// grainc needs a package of the module. The compiler then sees that one in the place of the program.
+	scratch, err := os.MkdirTemp(filepath.Join(root, filepath.Dir(Program(rolling))), "scratch-")
+	if err != nil {
+		return "", err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
+	program := filepath.Join(root, Program(rolling), "theatre")
+	if err := errors.Join(copyGo(program, scratch), Run(ctx, scratch, "go", "tool", "grainc", ".")); err != nil {
+		return "", err
+	}
+	files, err := filepath.Glob(filepath.Join(scratch, "grain_gen*.go"))
+	if err != nil {
+		return "", err
+	}
+	replace := map[string]string{}
+	for _, file := range files {
+		b, err := os.ReadFile(file)
+		if err != nil {
+			return "", err
+		}
+		// Errors travel with the path of their package.
+		b = bytes.ReplaceAll(b, []byte(filepath.Base(scratch)), fmt.Appendf(nil, "format%d/theatre", rolling))
+		if err := os.WriteFile(file, b, 0o644); err != nil {
+			return "", err
+		}
+		replace[filepath.Join(program, filepath.Base(file))] = file
+	}
+	overlay, exe := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "theatre")
+	b, err := json.Marshal(map[string]any{"Replace": replace})
+	if err := errors.Join(err, os.WriteFile(overlay, b, 0o644)); err != nil {
+		return "", err
+	}
+	return exe, Run(ctx, root, "go", "build", "-buildvcs=false", "-overlay", overlay, "-o", exe, "./"+Program(rolling)+"/cmd")
+}
+
+// hash is that of a folder's Go files.
+func hash(dir string) (sum [sha256.Size]byte, err error) {
+	all := sha256.New()
+	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || filepath.Ext(path) != ".go" {
+			return err
+		}
+		b, err := os.ReadFile(path)
+		fmt.Fprintf(all, "%s %d\n%s", e.Name(), len(b), b)
+		return err
+	})
+	return [sha256.Size]byte(all.Sum(nil)), err
+}
+
+// Run runs a command in dir. Its error has what the command has printed.
+func Run(ctx context.Context, dir, name string, args ...string) error {
+	c := exec.CommandContext(ctx, name, args...)
+	c.Dir = dir
+	if said, err := c.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, said)
+	}
+	return nil
+}

@@ -1,0 +1,75 @@
+package upgrade
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/integration/internal/releases"
+)
+
+// theatreCommand, as the first argument, makes this test the command of package theatre.
+const theatreCommand = "theatre"
+
+func TestUpgradeFromTheLastRelease(t *testing.T) { upgradeFrom(t, releases.Release) }
+
+func TestUpgradeFromEarlierReleases(t *testing.T) {
+	t.Parallel()
+	for commit := range releases.Releases {
+		if commit != releases.Release {
+			t.Run(commit, func(t *testing.T) { upgradeFrom(t, commit) })
+		}
+	}
+}
+
+// Silos of a release are replaced by this build while an old and a new client call. One goes back in between:
+// until all are new, nothing is written that the release does not know. Then a silo of this build opens what this build
+// has written since all know its format. After the last release, the application's code is generated anew too.
+func upgradeFrom(t *testing.T, commit string) {
+	t.Parallel()
+	release, err := releases.Build(t.Context(), commit)
+	if errors.Is(err, releases.ErrNoHistory) && os.Getenv("CI") == "" {
+		t.Skip(err)
+	}
+	require.NoError(t, err)
+	this, err := os.Executable()
+	require.NoError(t, err)
+	oldCode := []string{this, theatreCommand}
+	newCode := oldCode
+	if commit == releases.Release {
+		exe, err := releases.Regenerated(t.Context(), t.TempDir())
+		require.NoError(t, err)
+		newCode = []string{exe}
+	}
+	began := time.Now()
+	require.NoError(t, RunRelease(t.Context(), ReleasePlan{
+		Release: []string{release}, This: newCode, OldCode: oldCode, OlderFormat: releases.Releases[commit] < view.Format,
+		Steps:   []Step{{Silo: 0}, {Silo: 0, Back: true}, {Silo: 1, OldCode: true}, {Silo: 2}, {Silo: 0}, {Silo: 1}},
+		Between: 100,
+	}, t.Output()))
+	t.Log("the upgrade took", time.Since(began))
+}
+
+func TestOnlyCallsThatAReleaseCutsOffAreExcused(t *testing.T) {
+	t.Parallel()
+	const (
+		lost      = "theatre: old1-0, round 2, after 2s: filling: silo 127.0.0.1:7000: the peer is gone\n"
+		miscounts = "old1-0, round 10, after 1ms: a purse: 1 coins after 2 were put in\n"
+	)
+	for log, excused := range map[string]bool{
+		lost:                                     true,
+		lost + miscounts:                         true,
+		miscounts:                                false,
+		"panic: oh":                              false,
+		strings.Replace(lost, "7000", "7010", 1): false,
+		lost + strings.Replace(miscounts, "old1-0", "old1-1", 1):        false,
+		lost + "old1-0, round 3, after 20s: a payment: not executed \n": false,
+	} {
+		require.Equal(t, excused, onlyCutOff(log, "127.0.0.1:7000"), log)
+	}
+}
