@@ -148,7 +148,7 @@ func (m *Machine) deleteBase(v *variable) {
 type NewerStore struct{ Format uint64 }
 
 func (e *NewerStore) Error() string {
-	return fmt.Sprintf("the store has format %d, and this build knows formats up to %d: run the build that wrote it, or a later one", e.Format, Format)
+	return fmt.Sprintf("the database has format %d, and this build knows formats up to %d: run the build that wrote it, or a later one", e.Format, Format)
 }
 
 // Load takes a stored record. Records come in the order of their keys; those of others are ignored. It keeps value.

@@ -35,7 +35,7 @@ func (r *Refusal) Error() string {
 	why := r.change.Reason
 	switch r.change.Refusal {
 	case commit.CauseForgotten:
-		why = "they do not remember whether this store, or a copy of it, has handed it in. Look at the variable before you make it again"
+		why = "they do not remember whether this database, or a copy of it, has handed it in. Look at the variable before you make it again"
 	case commit.CauseForked:
 		why = "this device was cloned while it ran, and its clone has used the change's name. Look at the variable before you make it again"
 	case commit.CauseWithdrawn:

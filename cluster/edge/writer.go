@@ -207,7 +207,7 @@ func (w *writer) write(records []store.Record, changes []change, durable bool) e
 		changes, w.changes = append(changes, w.changes...), nil
 	})
 	if ofChanges != nil && !errors.Is(ofChanges, store.ErrFull) {
-		ofChanges = fmt.Errorf("the store has failed, and may have kept the change: %w: %w", ofChanges, wire.ErrUnknown)
+		ofChanges = fmt.Errorf("the database has failed, and may have kept the change: %w: %w", ofChanges, wire.ErrUnknown)
 	}
 	for _, c := range changes {
 		c.done <- ofChanges

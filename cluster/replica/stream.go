@@ -254,7 +254,7 @@ func (m *Machine) onAck(p *peer, a *ack) {
 		return
 	}
 	if a.next > p.next { // one of the two has lost count: neither can be believed
-		m.failed(wire.ID{}, p.id, &MessageError{From: p.id, Why: "it acknowledges what was never sent; the session begins anew"})
+		m.failed(wire.ID{}, p.id, &MessageError{From: p.id, Why: "it acknowledges what was never sent; the exchange begins anew"})
 		m.begin(p, p.incarnation)
 		m.touch(p)
 		return

@@ -16,7 +16,7 @@ func (s *run) serveView(_ context.Context, _ actor.Peer, payload []byte) ([]byte
 	t := s.views.Current()
 	known, n := protowire.ConsumeVarint(payload)
 	if n > 0 && len(payload) > n && payload[n] == link.ViewIfLeased && !s.membership.Standing().Leased(s.membership.now()) {
-		return nil, actor.Refuse("this silo has no lease: others may have a newer view")
+		return nil, actor.Refuse("this silo has no lease: others may have a newer membership")
 	}
 	if n > 0 && known >= t.Number {
 		return nil, nil

@@ -64,7 +64,7 @@ func ResumeSession(token string) (*Session, error) {
 		err = s.seen.Merge(b)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("variable: this is not the token of a session; start a new one: %w", err)
+		return nil, fmt.Errorf("variable: this is not a session token; start a new one: %w", err)
 	}
 	return s, nil
 }

@@ -66,6 +66,6 @@ func TestABadTokenIsRefused(t *testing.T) {
 	}
 	for _, token := range []string{"?", "abcd", base64.RawURLEncoding.EncodeToString(crowded)} {
 		_, err := variable.ResumeSession(token)
-		require.ErrorContains(t, err, "not the token of a session")
+		require.ErrorContains(t, err, "not a session token")
 	}
 }

@@ -66,11 +66,11 @@ var (
 	// ErrIncompatible: the call did not run, because caller and silo were built from interfaces that cannot
 	// talk.
 	ErrIncompatible = errors.New("caller and silo were built from incompatible versions of the interface")
-	// ErrStreamLost: a stream's grain has moved, or ended, in the middle of it, or its reader paused for too
+	// ErrStreamLost: an iterator's grain has moved, or ended, in the middle of it, or its reader paused for too
 	// long. What was read is good; nothing says whether there was more. Range over a new one.
-	ErrStreamLost = errors.New("the stream was lost before its end. Range over a new one")
-	// ErrYieldInBlock: a method that returns a stream has yielded from inside an atomic block that it began,
-	// which would stay open for as long as the reader likes. The block had no effect, and the stream is over.
+	ErrStreamLost = errors.New("the iterator was lost before its end. Range over a new one")
+	// ErrYieldInBlock: a method that returns an iterator has yielded from inside an atomic block that it began,
+	// which would stay open for as long as the reader likes. The block had no effect, and the iterator is over.
 	ErrYieldInBlock = errors.New("the method yielded inside an atomic block. Collect there, and yield after the block")
 	// ErrOneWayInBlock: a one-way call was made inside an atomic block, which it would leave before that is
 	// decided. It is an ErrNotExecuted too.

@@ -11,11 +11,11 @@ import (
 )
 
 // ErrBehind is variable.ErrBehind.
-var ErrBehind = errors.New("no replica within reach is known to hold what the session has seen; try again, or start a new session")
+var ErrBehind = errors.New("no replica within reach is known to hold what the session token has seen; try again, or start with a new token")
 
 // ErrSessionLost is variable.ErrSessionLost.
 var ErrSessionLost error = &marked{
-	errors.New("the session is of the cluster before a restore, and what it has seen may be lost; start a new session"),
+	errors.New("the session token is of the cluster before a restore, and what it has seen may be lost; start with a new token"),
 	errors.Join(ErrBehind, ErrNotExecuted),
 }
 
@@ -26,7 +26,7 @@ var ErrOtherCluster error = &marked{
 }
 
 // ErrReset is dataflow.ErrReset.
-var ErrReset = errors.New("it has started again since the session read it, and may lack changes that the session saw; read again to accept that")
+var ErrReset = errors.New("it has started again since it was read with this session token, and may lack changes that were seen then; read again to accept that")
 
 // SessionLimit is how many variables a session may use.
 const SessionLimit = 10_000
@@ -101,7 +101,7 @@ func (s *Session) Stamps(id ID) ([]Stamp, error) {
 	defer s.mu.Unlock()
 	all, known := s.variables[id]
 	if !known && len(s.variables) >= SessionLimit {
-		return nil, fmt.Errorf("variable %v: %w: the session has used %d variables; start a new one", id, ErrTooLarge, SessionLimit)
+		return nil, fmt.Errorf("variable %v: %w: the session token has used %d variables; start a new one", id, ErrTooLarge, SessionLimit)
 	}
 	return all, nil
 }

@@ -110,7 +110,7 @@ func (m *StreamMethod[A, R]) pull(ctx context.Context, impl any, p pull, encoded
 		from := OriginOf(ctx)
 		n = &stream{source: m.open(host, impl, a, encoded), reader: reader{from.Principal, from.Client}, takes: int64(batchBytes + len(p.args))}
 		if n, ok = streams.add(p.id, n); !ok {
-			return &batch[R]{status: batchOverloaded, detail: "too many streams are open, of the grain or at its silo"}, nil
+			return &batch[R]{status: batchOverloaded, detail: "too many iterators are open, of the grain or at its silo"}, nil
 		}
 	}
 	if n == nil {

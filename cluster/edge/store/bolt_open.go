@@ -141,7 +141,7 @@ func explain(doing, dir string, err error) error {
 	case full(err):
 		err = fmt.Errorf("%w (%v)", ErrFull, err)
 	}
-	return fmt.Errorf("%s the store %q: %w", doing, dir, err)
+	return fmt.Errorf("%s the database %q: %w", doing, dir, err)
 }
 
 // full goes by texts, because bbolt keeps only those when it fails to grow the file.

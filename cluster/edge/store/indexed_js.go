@@ -268,5 +268,5 @@ func (s *indexed) explain(doing string, err error) error {
 			return &DamagedError{s.name, err}
 		}
 	}
-	return fmt.Errorf("%s the store %q: %w", doing, s.name, err)
+	return fmt.Errorf("%s the database %q: %w", doing, s.name, err)
 }

@@ -37,7 +37,7 @@ func (s *indexed) recoverJournal(ctx context.Context) error {
 	}
 	file, err := loadJournalFile(ctx, s.name)
 	if err != nil {
-		return s.explain("read the journal of", err)
+		return s.explain("read the write-ahead file of", err)
 	}
 	if s.journal, err = readJournal(file, binary.BigEndian.Uint64(marks[0].Value[len(markPrefix):])); err != nil {
 		return &DamagedError{s.name, err}

@@ -24,7 +24,7 @@ const (
 	checkpointAt = journalSize / 2
 )
 
-var errJournal = errors.New("its journal lacks a part of what was written to it")
+var errJournal = errors.New("its write-ahead file lacks a part of what was written to it")
 
 // journal is what the file has of one epoch. The zero value takes nothing.
 type journal struct {

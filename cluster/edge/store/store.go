@@ -45,15 +45,15 @@ var (
 	// A browser may go on counting what was deleted or refused, until it compacts its files.
 	ErrFull = errors.New("there is no room in the device's storage: free some space, then try again")
 	// ErrInUse says that the store is open already, in this or another process or tab.
-	ErrInUse = errors.New("the store is open already: close the program or tab that has it, or use another directory")
+	ErrInUse = errors.New("the database is open already: close the program or tab that has it, or use another directory")
 	// ErrClosed says that the store was closed.
-	ErrClosed = errors.New("the store is closed: open it again")
+	ErrClosed = errors.New("the database is closed: open it again")
 	// ErrTooLarge says that a record exceeds [MaxKey] or [MaxValue].
 	ErrTooLarge = errors.New("the record is too large: use a shorter key or a smaller value")
 	// ErrUnavailable says that the browser gives this page no storage.
 	ErrUnavailable = errors.New("this page has no IndexedDB or no Web Locks: serve it by HTTPS or from localhost, and allow it to store data")
 
-	errNoName = errors.New("the store has no name: give a directory, or in a browser the name of a database")
+	errNoName = errors.New("the database has no name: give a directory, or in a browser a name for IndexedDB")
 )
 
 // DamagedError says that a store does not hold what was written to it.
@@ -63,7 +63,7 @@ type DamagedError struct {
 }
 
 func (e *DamagedError) Error() string {
-	return fmt.Sprintf("the store %q is damaged (%v): keep it, because it may have changes that no silo or peer has yet. Restore a copy, or go on with another Dir", e.Dir, e.Cause)
+	return fmt.Sprintf("the database %q is damaged (%v): keep it, because it may have changes that no silo or peer has yet. Restore a copy, or go on with another Dir", e.Dir, e.Cause)
 }
 
 func (e *DamagedError) Unwrap() error { return e.Cause }

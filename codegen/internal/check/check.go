@@ -262,7 +262,7 @@ func (c *checker) method(i *Interface, f *types.Func) *Method {
 		m.Params = append(m.Params, Param{v.Name(), c.typeOf(pos, fmt.Sprintf("argument %s of %s", argName(v, n), full), v.Type())})
 	}
 	if element != nil {
-		m.Result = c.typeOf(pos, "an element of the stream of "+full, element)
+		m.Result = c.typeOf(pos, "an element of the iterator of "+full, element)
 	} else if results.Len() == 2 {
 		m.Result = c.typeOf(pos, "the result of "+full, results.At(0).Type())
 	}

@@ -96,7 +96,7 @@ func (c *checker) conflicts(pos token.Pos, full string, m *Method) {
 	case m.Durable && (m.Result != nil || m.Stream || m.OneWay || m.ReadOnly || m.Reminder):
 		c.report(pos, "method %s is //grain:durable, so it runs when its caller has gone on: it returns an error alone, and is neither //grain:oneway nor //grain:readonly nor //grain:reminder", full)
 	case m.OneWay && m.Stream:
-		c.report(pos, "method %s is //grain:oneway and returns a stream: nobody waits for it, so nobody could read it; remove the directive", full)
+		c.report(pos, "method %s is //grain:oneway and returns an iterator: nobody waits for it, so nobody could read it; remove the directive", full)
 	case m.OneWay && m.Result != nil:
 		c.report(pos, "method %s is //grain:oneway and returns a result (%s): nobody waits for it, so nobody would get it; return an error alone, or remove the directive", full, c.show(m.Result.Go))
 	}
@@ -115,7 +115,7 @@ func (c *checker) stream(pos token.Pos, full string, results *types.Tuple) types
 		return nil
 	}
 	if form := hiddenSequence(results.At(0).Type()); len(form) == 2 {
-		c.report(pos, "method %s returns %s, which is a stream by another name: write iter.Seq2[%s, %s] itself", full, c.show(results.At(0).Type()), c.show(form[0]), c.show(form[1]))
+		c.report(pos, "method %s returns %s, which is an iterator by another name: write iter.Seq2[%s, %s] itself", full, c.show(results.At(0).Type()), c.show(form[0]), c.show(form[1]))
 		return nil
 	}
 	args, pairs := load.Is(results.At(0).Type(), "iter", "Seq2")
@@ -124,9 +124,9 @@ func (c *checker) stream(pos token.Pos, full string, results *types.Tuple) types
 		one, _ := load.Is(results.At(0).Type(), "iter", "Seq")
 		c.report(pos, "method %s returns an iter.Seq, which has no place for an error, and every call can fail: return an iter.Seq2[%s, error]", full, c.show(one[0]))
 	case !isError(args[1]):
-		c.report(pos, "method %s returns a stream whose second values are no errors: return an iter.Seq2[T, error], where T is a struct of the two, say", full)
+		c.report(pos, "method %s returns an iterator whose second values are no errors: return an iter.Seq2[T, error], where T is a struct of the two, say", full)
 	case results.Len() > 1:
-		c.report(pos, "method %s returns more than a stream: return the %s alone, whose elements have errors", full, c.show(results.At(0).Type()))
+		c.report(pos, "method %s returns more than an iterator: return the %s alone, whose elements have errors", full, c.show(results.At(0).Type()))
 	default:
 		return args[0]
 	}

@@ -37,7 +37,7 @@ func (c *checker) stateless(t *types.TypeName, m *Impl, of *types.Named) {
 	for _, f := range c.methods(of) {
 		switch full := c.show(of) + "." + f.Name(); {
 		case hasStream(f.Signature().Results()):
-			c.report(t.Pos(), "method %s returns a stream, and %s is a //grain:worker: a stream is read by several calls, which would reach different activations: %s", full, m.Name, fix)
+			c.report(t.Pos(), "method %s returns an iterator, and %s is a //grain:worker: an iterator is read by several calls, which would reach different activations: %s", full, m.Name, fix)
 		case c.notes.find(f.Pos(), "//grain:", "reminder") != nil, c.notes.find(f.Pos(), "//grain:", "durable") != nil:
 			c.report(t.Pos(), "method %s is called by what the grain has stored, and %s is a //grain:worker, which stores nothing: %s", full, m.Name, fix)
 		}

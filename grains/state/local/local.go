@@ -114,7 +114,7 @@ func (s *Store) Close() error {
 	return s.close()
 }
 
-var errClosed = errors.New("local: the store has been closed")
+var errClosed = errors.New("local: the provider has been closed")
 
 // use keeps the store open until users.Done is called. A silo that has stopped may have left work behind.
 func (s *Store) use() error {
