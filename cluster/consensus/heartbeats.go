@@ -17,6 +17,10 @@ func (t *transport) receive() {
 	for {
 		select {
 		case rpc := <-t.serving.Consumer():
+			if err := t.stream.roster.store.refusesVote(rpc.Command); err != nil {
+				rpc.Respond(nil, err)
+				continue
+			}
 			t.hand(rpc)
 		case <-t.quit:
 			return

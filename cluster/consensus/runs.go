@@ -38,6 +38,8 @@ type Run struct {
 	ServedBefore uint64 `json:"servedBefore,omitempty"`
 	// Addr is where the run is reached.
 	Addr string `json:"addr,omitempty"`
+	// KnowsZones says that the run's build places by zones.
+	KnowsZones bool `json:"knowsZones,omitempty"`
 }
 
 // follows says whether r may speak for its store to those who know the run known of it.
@@ -167,7 +169,7 @@ func (s *Store) Begin(number, after uint64, addr string) (Run, error) {
 		}
 		served = max(served, 1) // from now on it is noted
 	}
-	err := r.save(Run{Store: s.id, Number: number, After: after, Mark: number, Served: served, ServedBefore: served, Addr: addr})
+	err := r.save(Run{Store: s.id, Number: number, After: after, Mark: number, Served: served, ServedBefore: served, Addr: addr, KnowsZones: true})
 	return r.self, DiskError(r.dir, err)
 }
 

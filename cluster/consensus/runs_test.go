@@ -40,7 +40,7 @@ func TestRunsFollowEachOther(t *testing.T) {
 
 	s = open(dir)
 	require.NoError(t, meet(s, 5, "c:1"), "the clock was set back")
-	require.Equal(t, Run{Store: s.ID(), Number: 11, After: 10, Mark: 11, Served: 1, ServedBefore: 1, Addr: "c:1"}, s.Run())
+	require.Equal(t, Run{Store: s.ID(), Number: 11, After: 10, Mark: 11, Served: 1, ServedBefore: 1, Addr: "c:1", KnowsZones: true}, s.Run())
 	require.NoError(t, peer.Meet(s.Run()), "another connection of the same run")
 	second := open(copied)
 	err := meet(second, 20, "d:1")
