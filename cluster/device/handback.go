@@ -164,7 +164,7 @@ func (v *variable) isAhead(e *entry, at int64) (bool, error) {
 	return !bytes.Equal(free, bounded), err
 }
 
-// noteAhead stores that a change is ahead when it is first handed in. Its answer may come much later, or never.
+// noteAhead stores that a change may be ahead when it first leaves, for a silo or a peer. Its answer may come much later, or never.
 func (m *Machine) noteAhead(e *entry) {
 	v := m.variables[e.Variable]
 	if !e.own || e.timely || e.ahead || v.lattice == nil {

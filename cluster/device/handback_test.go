@@ -259,7 +259,8 @@ func TestAWriteFromTheFutureIsNotHandedBackIfItsAnswerWasLost(t *testing.T) {
 // The phone has no contact until the date of its write has passed. It may hear the answer from its peer, or from a silo.
 func TestAWriteFromTheFutureIsNotHandedBackIfAPeerHandedItIn(t *testing.T) {
 	t.Parallel()
-	for _, hears := range []string{"never", "from the peer", "from a silo"} {
+	const unnoticed = "never, and its clock is changed only while it is closed"
+	for _, hears := range []string{"never", "from the peer", "from a silo", unnoticed} {
 		t.Run(hears, func(t *testing.T) {
 			w := newWorld(2, &plain()[6], mutation{})
 			phone, laptop, restore := w.devices[0], w.devices[1], w.backUp()
@@ -279,6 +280,10 @@ func TestAWriteFromTheFutureIsNotHandedBackIfAPeerHandedItIn(t *testing.T) {
 			w.disconnect(phone)
 			w.disconnect(laptop)
 			w.reliable, w.peers, phone.config.Peers, phone.skew = true, true, true, int64(time.Hour)
+			if hears == unnoticed {
+				w.sync(phone)
+				w.restart(phone)
+			}
 			w.do(phone, action{id: 0})
 			exchange()
 			w.rest()
@@ -291,6 +296,11 @@ func TestAWriteFromTheFutureIsNotHandedBackIfAPeerHandedItIn(t *testing.T) {
 				require.Zero(t, phone.Count())
 			}
 			w.devices, w.now = all, w.now+int64(2*time.Hour)
+			if hears == unnoticed {
+				w.sync(phone)
+				phone.skew = 0
+				w.restart(phone)
+			}
 			if hears == "from a silo" {
 				w.rest()
 				w.restart(phone)

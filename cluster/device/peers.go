@@ -216,6 +216,7 @@ func (m *Machine) offer(p *peer, v *variable) {
 			c := e.Change
 			c.Refusal, c.Reason = 0, ""
 			p.has[e.Sequence()], changes, size = e.Number, append(changes, c), size+c.Size()
+			m.noteAhead(e)
 			e.exposed = true
 		}
 		if len(changes) > 0 && (size > batchBytes || i == len(entries)-1) {
