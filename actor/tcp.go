@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
 // tcp is a node's end of the network between processes: for each address that
@@ -83,7 +85,7 @@ func (t *tcp) accept() {
 		case t.closed.Load() || errors.Is(err, net.ErrClosed):
 			return
 		default: // out of file descriptors, say
-			pause = min(max(2*pause, time.Millisecond), time.Second)
+			pause = max(time.Millisecond, backoff.Next(pause, time.Second))
 			t.node.warn("connections cannot be accepted", err)
 			time.Sleep(pause)
 		}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
@@ -298,9 +299,7 @@ func (w *watch) give(ctx context.Context, to func() []string, r *link.AdminReque
 			}
 			later = last
 		}
-		select {
-		case <-time.After(orderEvery):
-		case <-patient.Done():
+		if !backoff.Sleep(patient, orderEvery) {
 			return last
 		}
 	}
@@ -340,9 +339,7 @@ func (w *watch) until(ctx context.Context, missing func(SiloReport) string, agai
 		} else {
 			unfinished.Waiting = err.Error()
 		}
-		select {
-		case <-time.After(orderEvery):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, orderEvery) {
 			unfinished.Cause = context.Cause(ctx)
 			return unfinished
 		}
@@ -371,10 +368,7 @@ func (o *Operator) Init(ctx context.Context, addrs []string) (cluster string, er
 		if err == nil || !errors.Is(err, ErrNotNow) || patient.Err() != nil {
 			break
 		}
-		select {
-		case <-time.After(orderEvery):
-		case <-patient.Done():
-		}
+		backoff.Sleep(patient, orderEvery)
 	}
 	if err != nil {
 		return "", err
@@ -396,9 +390,7 @@ func (o *Operator) Init(ctx context.Context, addrs []string) (cluster string, er
 		if waiting == "" {
 			return one(replies)
 		}
-		select {
-		case <-time.After(orderEvery):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, orderEvery) {
 			return "", &Unfinished{Order: "init", Silo: strings.Join(addrs, ","), Waiting: waiting, Cause: context.Cause(ctx)}
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/backup"
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
@@ -69,10 +70,7 @@ func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions
 		if !errors.Is(err, ErrNotNow) || try == backupTries || ctx.Err() != nil {
 			return nil, err
 		}
-		select {
-		case <-time.After(orderEvery):
-		case <-ctx.Done():
-		}
+		backoff.Sleep(ctx, orderEvery)
 	}
 	defer b.keep(ctx)()
 	if err := w.Write(backup.Ledger, func(to io.Writer) error {
@@ -102,13 +100,8 @@ func (b *backingUp) keep(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var keeps sync.WaitGroup
 	keeps.Go(func() {
-		for {
-			select {
-			case <-time.After(keepEvery):
-				_, _ = b.all(ctx, link.BackupRequest{Op: link.BackupPull, Part: link.BackupOwed}) // pull 0 is refused, and counts as a use
-			case <-ctx.Done():
-				return
-			}
+		for backoff.Sleep(ctx, keepEvery) {
+			_, _ = b.all(ctx, link.BackupRequest{Op: link.BackupPull, Part: link.BackupOwed}) // pull 0 is refused, and counts as a use
 		}
 	})
 	return func() { cancel(); keeps.Wait() }
@@ -204,10 +197,7 @@ func (b *backingUp) prepare(ctx context.Context) error {
 	began := time.Now()
 	for round := 1; !b.prepared; round++ {
 		if round > 1 {
-			select {
-			case <-time.After(orderEvery):
-			case <-ctx.Done(): // the next step says so
-			}
+			backoff.Sleep(ctx, orderEvery) // the next step says so
 		}
 		err := b.prepareAny(ctx)
 		if err != nil && !errors.Is(err, ErrNotNow) {

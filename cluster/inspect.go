@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/discovery"
 	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
 	"github.com/martinelli-go/martinelli/cluster/link"
@@ -278,10 +279,8 @@ func (in *inspection) catchUp(ctx context.Context) {
 		if len(behind) == 0 {
 			return
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, catchUpTime/40) {
 			return
-		case <-time.After(catchUpTime / 40):
 		}
 		var asks errgroup.Group
 		asks.SetLimit(asksAtOnce)

@@ -6,21 +6,19 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
 // sampleFlow takes the second sample, and reports the graph. If ctx ends before that, the graph has no rates.
 func (in *inspection) sampleFlow(ctx context.Context) (*Report, error) {
 	second := newInspection(in.node, in.what)
-	select {
-	case <-ctx.Done():
+	if !backoff.Sleep(ctx, in.what.Flow) {
 		r := in.report()
 		r.addFlow(second, in) // compared with an empty sample
 		r.Warnings = append(r.Warnings, "the edges have no rates: the time ran out before the second sample")
 		return r, nil
-	case <-time.After(in.what.Flow):
 	}
 	second.cluster, second.silent = in.cluster, in.silent // silent silos are not waited for twice
 	if err := second.collect(ctx, slices.Sorted(maps.Keys(in.told))); err != nil {

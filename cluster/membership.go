@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -21,7 +22,7 @@ import (
 // find asks the seeds for a view in which some silo is up.
 func (c *Client) find(ctx context.Context) error {
 	var reasons map[string]string
-	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
+	for pause := 10 * time.Millisecond; ; pause = backoff.Next(pause, 200*time.Millisecond) {
 		addrs, err := c.seeds.get(ctx)
 		if wrong := (*ConfigError)(nil); errors.As(err, &wrong) {
 			return wrong
@@ -40,11 +41,7 @@ func (c *Client) find(ctx context.Context) error {
 		if len(addrs) > 0 && len(foreign) == len(addrs) { // they do not change their minds
 			return &NoSilo{reasons, errors.Join(foreign...)}
 		}
-		t := time.NewTimer(pause)
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			t.Stop()
+		if !backoff.Sleep(ctx, pause) {
 			return &NoSilo{reasons, context.Cause(ctx)}
 		}
 	}

@@ -27,6 +27,7 @@ var house = []struct {
 	{path: "crdt/internal/seeds"}, // for tests
 	{path: "crdt/internal/order", wasm: true},
 	{path: "crdt/meter", wasm: true},
+	{path: "actor/backoff", wasm: true},
 	{path: "crdt/decodetest"}, // for tests
 	{path: "crdt", wasm: true},
 	{path: "crdt/flow", wasm: true},

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -156,10 +157,7 @@ func (r *sagaRecord) succeed(p *sagaPlan, s *sagaStep, data []byte, now time.Tim
 
 // retry notes a failed try, and the pause before the next.
 func (r *sagaRecord) retry(err error, first time.Duration, now time.Time) {
-	pause := first
-	for i := 0; i < r.Tries && pause < longestSagaPause; i++ {
-		pause = min(2*pause, longestSagaPause)
-	}
+	pause := backoff.Doubled(first, max(r.Tries, 0), max(first, longestSagaPause))
 	r.Change++
 	r.Tries++
 	r.Error, r.Again = briefly(err), now.Add(pause)

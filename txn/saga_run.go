@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -268,10 +269,7 @@ func (r runRef) finished(ctx context.Context, patience time.Duration) (sagaRecor
 		case !unreached(err) || time.Since(answered) > patience:
 			return sagaRecord{}, err
 		}
-		select {
-		case <-time.After(100 * time.Millisecond): // the grain may be moving
-		case <-ctx.Done():
-		}
+		backoff.Sleep(ctx, 100*time.Millisecond) // the grain may be moving
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
@@ -169,9 +170,7 @@ func Found(ctx context.Context, store *Store, self string, addrs []string, ask f
 			}
 			return f.Founders, f.ClusterID, nil
 		}
-		select {
-		case <-time.After(askPause):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, askPause) {
 			return nil, "", &NotFounded{Reasons: last, Cause: ctx.Err()}
 		}
 	}

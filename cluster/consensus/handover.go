@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/internal/lull"
 )
 
@@ -84,7 +85,7 @@ func (g *Group) leadsIn(term uint64) bool {
 func (g *Group) drain(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, g.cfg.Election/2)
 	defer cancel()
-	for g.queue.sending() && pause(ctx) {
+	for g.queue.sending() && backoff.Sleep(ctx, callPause) {
 	}
 }
 
@@ -95,7 +96,7 @@ func (g *Group) catchesUp(ctx context.Context, s raft.Server, term uint64) bool 
 		if err == nil && answer.LastLog == g.raft.LastIndex() && g.has(s, entryID{answer.LastLog, term}) {
 			return true
 		}
-		if !pause(ctx) {
+		if !backoff.Sleep(ctx, callPause) {
 			break
 		}
 	}
@@ -138,16 +139,6 @@ func (g *Group) yield(to raft.Server, term uint64) error {
 func (g *Group) callToStand(id raft.ServerID, at raft.ServerAddress) error {
 	call := raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
 	return g.net.TimeoutNow(id, at, &call, &raft.TimeoutNowResponse{})
-}
-
-// pause waits for callPause. It is false if ctx ends first.
-func pause(ctx context.Context) bool {
-	select {
-	case <-time.After(callPause):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // hold keeps entries waiting until release is called. One caller holds at a time.

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
@@ -142,9 +143,7 @@ func Join(ctx context.Context, store *Store, addr string, seeds []string, apply 
 				reasons[seed] = reason
 			}
 		}
-		select {
-		case <-time.After(askPause):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, askPause) {
 			return "", &NotJoined{Reasons: reasons, Cause: ctx.Err()}
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
 // Port is one listener that several groups share. A connection begins with one byte, before anything else,
@@ -62,10 +64,8 @@ func (p *Port) serve() {
 			if errors.Is(err, net.ErrClosed) {
 				return
 			}
-			select {
-			case <-p.life.Done():
+			if !backoff.Sleep(p.life, 20*time.Millisecond) { // out of descriptors, mostly
 				return
-			case <-time.After(20 * time.Millisecond): // out of descriptors, mostly
 			}
 			continue
 		}

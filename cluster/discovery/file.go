@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/charset"
 )
 
@@ -150,7 +151,7 @@ func (f File) edit(ctx context.Context, change func(string) string) error {
 		if !errors.Is(err, errSaved) {
 			return f.failed(err)
 		}
-		if !sleep(ctx, lockPause) {
+		if !backoff.Sleep(ctx, lockPause) {
 			return &SourceError{f.String(), fmt.Errorf("%w: %w", err, context.Cause(ctx)), "try again when nobody else saves it"}
 		}
 	}
@@ -206,7 +207,7 @@ func (f File) lock(ctx context.Context) (unlock func(), err error) {
 		if !errors.Is(err, errLocked) {
 			return nil, f.failed(err)
 		}
-		if !sleep(ctx, lockPause) {
+		if !backoff.Sleep(ctx, lockPause) {
 			return nil, &SourceError{f.String(), fmt.Errorf("somebody else has been changing it: %w", context.Cause(ctx)), stuckLock(f.Path + ".lock")}
 		}
 	}

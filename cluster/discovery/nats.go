@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
 // NATS yields the silos that announce themselves on a subject of a NATS server, under the name of their cluster. The
@@ -354,7 +356,7 @@ func (n NATS) Watch(ctx context.Context) iter.Seq2[[]string, error] {
 				}
 				err = l.source.failed(errBroken)
 			}
-			if ctx.Err() != nil || !news.tell(nil, err) || !sleep(ctx, time.Second) {
+			if ctx.Err() != nil || !news.tell(nil, err) || !backoff.Sleep(ctx, time.Second) {
 				return
 			}
 		}
@@ -422,7 +424,7 @@ func (n NATS) Announce(ctx context.Context, addr string) (withdraw func(context.
 	}
 	var repeats sync.WaitGroup
 	repeats.Go(func() {
-		for sleep(life, ttl/3) {
+		for backoff.Sleep(life, ttl/3) {
 			if a.nc.IsClosed() {
 				_ = a.connect(life) // the next turn tries again
 			}

@@ -7,6 +7,8 @@ import (
 	"iter"
 	"slices"
 	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
 // Seeder returns seeds.
@@ -101,21 +103,9 @@ func poll(ctx context.Context, every time.Duration, s Seeder) iter.Seq2[[]string
 		n := news{yield: yield}
 		for {
 			seeds, err := s.Seeds(ctx)
-			if ctx.Err() != nil || !n.tell(seeds, err) || !sleep(ctx, every) {
+			if ctx.Err() != nil || !n.tell(seeds, err) || !backoff.Sleep(ctx, every) {
 				return
 			}
 		}
-	}
-}
-
-// sleep waits; false when ctx ends.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

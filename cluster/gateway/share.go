@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/internal/quota"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
 	"github.com/martinelli-go/martinelli/cluster/session"
@@ -151,10 +152,7 @@ func (s *share) await(ctx context.Context, turn quota.Turn) {
 		if d <= 0 {
 			return
 		}
-		select {
-		case <-time.After(d):
-		case <-ctx.Done():
-		}
+		backoff.Sleep(ctx, d)
 	}
 }
 

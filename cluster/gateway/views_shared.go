@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/mirror/exchange"
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
@@ -100,7 +101,7 @@ func (v *sharedView) run(ctx context.Context, engine wire.Engine) error {
 		if err := v.take(source.Drain(w)); err != nil {
 			return err
 		}
-		if !viewPause(ctx, viewCombine) {
+		if !backoff.Sleep(ctx, viewCombine) {
 			return ctx.Err()
 		}
 		select {
@@ -109,15 +110,6 @@ func (v *sharedView) run(ctx context.Context, engine wire.Engine) error {
 		case <-w.Woken():
 		case <-look.C:
 		}
-	}
-}
-
-func viewPause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 
@@ -137,7 +129,7 @@ func (v *sharedView) source(ctx context.Context, engine wire.Engine) (follow.Tap
 		v.failure = failure
 		v.announce()
 		v.mu.Unlock()
-		if !viewPause(ctx, viewLook) {
+		if !backoff.Sleep(ctx, viewLook) {
 			return nil, ctx.Err()
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -107,13 +108,7 @@ func (l *Leader) do(ctx context.Context, r *LeaderRequest, until time.Time) (_ *
 			}
 		}
 		pause := min(time.Duration(try/2)*5*time.Millisecond, 50*time.Millisecond)
-		t := time.NewTimer(pause)
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			t.Stop()
-		}
-		if ctx.Err() != nil {
+		if !backoff.Sleep(ctx, pause) {
 			return nil, nil, fmt.Errorf("no leader of %s took the request before the context ended (%v; the last refusal: %s): %w", l.name(r.Ledger), context.Cause(ctx), refusal, wire.ErrNotExecuted)
 		}
 		if !until.IsZero() && time.Now().After(until) {

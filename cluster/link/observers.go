@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -210,7 +211,7 @@ func (o *Observers) send(to wire.ObserverRef, l *line) {
 			payload = protowire.AppendTag(payload, 2, protowire.BytesType)
 			payload = protowire.AppendBytes(payload, t.Append(nil))
 		}
-		for pause := firstPause; ; pause = min(2*pause, lastPause) {
+		for pause := firstPause; ; pause = backoff.Next(pause, lastPause) {
 			dropped, gone, err := o.request(to, payload)
 			if err == nil && !gone {
 				l.since, l.gone = time.Time{}, time.Time{}
@@ -231,10 +232,7 @@ func (o *Observers) send(to wire.ObserverRef, l *line) {
 			if err == errStranger { // a client may be on its way to another silo
 				pause = strangerPause
 			}
-			select {
-			case <-time.After(pause):
-			case <-o.life.Done():
-			}
+			backoff.Sleep(o.life, pause)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -178,7 +179,7 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 		if !r.wait(searching, pause, answer.view) {
 			return j.fail(wire.ErrNotExecuted, fmt.Sprintf("gave up when the context ended (%v); the last refusal: %s", context.Cause(searching), refused))
 		}
-		pause = min(2*pause, lastPause)
+		pause = backoff.Next(pause, lastPause)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/mirror/exchange"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/crdt/flow"
@@ -58,7 +59,7 @@ func (c *Copies) restart(v *view) {
 
 func (f *follower) run() {
 	defer f.leave()
-	for wait := firstPause; ; wait = min(2*wait, longestPause) {
+	for wait := firstPause; ; wait = backoff.Next(wait, longestPause) {
 		began := time.Now()
 		err := f.follow()
 		if f.locked(func() error { f.failed(err); return nil }) != nil {
@@ -69,20 +70,9 @@ func (f *follower) run() {
 		} else if errors.As(err, new(*wire.OperatorError)) {
 			wait = min(wait, failurePause)
 		}
-		if !pause(f.ctx, wait/2+rand.N(wait/2)) {
+		if !backoff.Sleep(f.ctx, wait/2+rand.N(wait/2)) {
 			return
 		}
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
 )
@@ -199,9 +200,7 @@ func (s *Service) takeBack(e *entry, tick wire.Tick) {
 			return
 		}
 		s.sweeping.NoteFor(err, time.Minute)
-		select {
-		case <-time.After(firstPause):
-		case <-s.life.Done():
+		if !backoff.Sleep(s.life, firstPause) {
 			return
 		}
 	}
@@ -283,7 +282,7 @@ func (s *Service) settle(e *entry, tick wire.Tick, v verdict, err error) {
 		if !wire.Busy(err) && err != errLeft { // a call that waits behind a slow one does not fail
 			e.fails(what, err)
 		}
-		s.plan(e, now.Add(min(soonest<<min(e.failed, 20), longest)))
+		s.plan(e, now.Add(backoff.Doubled(soonest, e.failed, longest)))
 		e.failed++
 		return
 	case again:
@@ -314,8 +313,5 @@ func (e *entry) pause(before int64) time.Duration {
 	if own := int64(e.Schedule.Tries); before+1 >= own || own >= endless {
 		longest = max(first, longestPause)
 	}
-	if pause := first << min(before, 20); pause > 0 {
-		return min(pause, longest)
-	}
-	return longest
+	return backoff.Doubled(first, int(min(before, 20)), longest)
 }

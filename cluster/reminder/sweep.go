@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 	"github.com/martinelli-go/martinelli/txn/host"
@@ -90,12 +91,10 @@ func (s *Service) sweep(grain wire.ID) {
 		if over { // Stop tries once more
 			return
 		}
-		select {
-		case <-time.After(min(soonest<<min(failed, 10), latest)):
-			swept, failed = nil, failed+1
-		case <-s.life.Done():
+		if !backoff.Sleep(s.life, backoff.Doubled(soonest, failed, latest)) {
 			return
 		}
+		swept, failed = nil, failed+1
 	}
 }
 

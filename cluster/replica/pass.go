@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -66,7 +67,7 @@ func (m *Machine) pumpPass(p *peer) {
 		if m.now-ps.sentAt < ps.wait {
 			return
 		}
-		ps.wait = min(max(m.cfg.Retry, 2*ps.wait), maxBackoff*m.cfg.Retry)
+		ps.wait = max(m.cfg.Retry, backoff.Next(ps.wait, maxBackoff*m.cfg.Retry))
 	case m.now < ps.at || p.dirty.len() > passPause:
 		return
 	default:

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -83,7 +84,7 @@ func (m *Machine) pumpRepair(p *peer) {
 	}
 	p.asked = slices.DeleteFunc(p.asked, func(q *question) bool {
 		if m.now-q.sentAt >= q.wait {
-			q.sentAt, q.wait = m.now, min(2*q.wait, maxBackoff*m.cfg.Retry)
+			q.sentAt, q.wait = m.now, backoff.Next(q.wait, maxBackoff*m.cfg.Retry)
 			m.ask(p, q)
 		}
 		return len(q.about) == 0

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/zeebo/xxh3"
@@ -209,7 +210,7 @@ func (m *Machine) pump(p *peer) {
 			p.sent = p.base
 			p.flight.clear()
 		}
-		p.wait = min(2*p.wait, maxBackoff*m.cfg.Retry)
+		p.wait = backoff.Next(p.wait, maxBackoff*m.cfg.Retry)
 	}
 	if m.now >= p.gathers || p.bytes >= m.cfg.MaxMessage {
 		p.urgent = p.next

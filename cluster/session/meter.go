@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -100,7 +101,7 @@ const (
 // Insist is Request, but after a *wire.OverQuota it waits as long as that says, and asks again. It returns the refusal if ctx
 // would end first, or the wait is longer than 30 seconds.
 func (s *Session) Insist(ctx context.Context, service Service, class Class, b []byte) ([]byte, error) {
-	for spread := 10 * time.Millisecond; ; spread = min(2*spread, maxSpread) {
+	for spread := 10 * time.Millisecond; ; spread = backoff.Next(spread, maxSpread) {
 		answer, err := s.Request(ctx, service, class, b)
 		over, ok := errors.AsType[*wire.OverQuota](err)
 		if !ok || errors.Is(err, wire.ErrUnknown) || over.Wait > maxWait {

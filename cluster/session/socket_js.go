@@ -8,6 +8,8 @@ import (
 	"sync"
 	"syscall/js"
 	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
 const (
@@ -122,7 +124,7 @@ func (s *socket) next() (frame []byte, ok bool) {
 
 func (s *socket) Write(ctx context.Context, frame []byte) error {
 	// No event says that the buffer has drained.
-	for pause := time.Millisecond; s.ws.Get("bufferedAmount").Int() > maxBuffered; pause = min(2*pause, 50*time.Millisecond) {
+	for pause := time.Millisecond; s.ws.Get("bufferedAmount").Int() > maxBuffered; pause = backoff.Next(pause, 50*time.Millisecond) {
 		select {
 		case <-time.After(pause):
 		case <-s.closed:

@@ -14,6 +14,7 @@ import (
 
 	"github.com/jedib0t/go-pretty/v6/table"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
@@ -101,9 +102,7 @@ func (p program) followMigrations(ctx context.Context, of migrator, wait bool) (
 				fmt.Fprintf(p.stderr, "%s: %s\n", printable(name), printable(strings.TrimSuffix(line, ". ")))
 			}
 		}
-		select {
-		case <-time.After(migrationsEvery):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, migrationsEvery) {
 			return m, nil
 		}
 		if next, err := ask(); err == nil && ctx.Err() == nil {

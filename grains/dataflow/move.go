@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	"github.com/martinelli-go/martinelli/grains/variable"
@@ -95,9 +96,7 @@ func (m *move) follow(ctx context.Context, t *Turn) error {
 			if err == nil && lacking != nil {
 				err = p.carry(ctx, lacking)
 			} else if err == nil {
-				select {
-				case <-time.After(movePoll - time.Since(asked)):
-				case <-ctx.Done():
+				if !backoff.Sleep(ctx, movePoll-time.Since(asked)) {
 					err = ctx.Err()
 				}
 			}

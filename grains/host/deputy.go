@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -91,9 +92,7 @@ func (a *activation) untilOccupied(ctx context.Context) (context.Context, contex
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
 		for !a.occupied() {
-			select {
-			case <-time.After(slowTurn / 4):
-			case <-ctx.Done():
+			if !backoff.Sleep(ctx, slowTurn/4) {
 				return
 			}
 		}

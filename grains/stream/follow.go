@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -90,7 +91,7 @@ func (f *following) persist(ctx context.Context, failing *wire.Failing, try func
 		if n&(n+1) == 0 && n > 0 {
 			f.Logger.Warn("the events of a stream cannot be read, which is tried again", slog.String("stream", f.stream), slog.Int("part", f.number), slog.Any("error", err))
 		}
-		pause(ctx, pauseAfter(n))
+		backoff.Sleep(ctx, pauseAfter(n))
 	}
 	return false
 }
@@ -245,7 +246,7 @@ func (f *following) bring(ctx context.Context, l *lane, e wire.Event) (done bool
 			if untaken++; untaken == 8 && f.mayWarn() {
 				f.Logger.Warn("an event waits for a silo that takes it", slog.String("grain", to.String()), slog.String("method", f.Handler.method), slog.Any("error", err))
 			}
-			pause(ctx, pauseAfter(untaken-1))
+			backoff.Sleep(ctx, pauseAfter(untaken-1))
 		default: // it has run, or may have
 			tries++
 			f.failed.Add(1)
@@ -256,7 +257,7 @@ func (f *following) bring(ctx context.Context, l *lane, e wire.Event) (done bool
 			if tries == 1 {
 				f.Logger.Warn("a method that receives events has failed, and is called again", slog.String("grain", to.String()), slog.String("method", f.Handler.method), slog.Any("error", err))
 			}
-			pause(ctx, pauseAfter(tries-1))
+			backoff.Sleep(ctx, pauseAfter(tries-1))
 		}
 	}
 	return false
@@ -304,7 +305,7 @@ func keep(ctx context.Context, events wire.EventService, l wire.Letter, stream s
 			return err == nil
 		}
 		failed(err)
-		pause(ctx, pauseAfter(n))
+		backoff.Sleep(ctx, pauseAfter(n))
 	}
 }
 

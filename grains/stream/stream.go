@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -139,7 +140,7 @@ func (t Topic[E]) send(ctx context.Context, e event) error {
 			}
 			return err
 		}
-		pause(ctx, firstPause)
+		backoff.Sleep(ctx, firstPause)
 	}
 }
 
@@ -254,7 +255,7 @@ func (t Topic[E]) Last(ctx context.Context) (Position, error) {
 				cause = err
 			}
 		}
-		pause(ctx, min(pauseAfter(try), time.Second))
+		backoff.Sleep(ctx, min(pauseAfter(try), time.Second))
 	}
 	if cause != nil {
 		return 0, fmt.Errorf("stream %s: its last position is not known: %w: %w", t, cause, ctx.Err())

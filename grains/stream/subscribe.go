@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -117,7 +118,7 @@ func (s *subscriber[E]) run(after Position) {
 			}
 			after, tries = Position(e.Position), 0
 		}
-		pause(s.life, pauseAfter(tries))
+		backoff.Sleep(s.life, pauseAfter(tries))
 	}
 }
 
@@ -137,7 +138,7 @@ func (s *subscriber[E]) take(e wire.Event) bool {
 			if _, err := s.inTurn(func(ctx context.Context) error { return (*s.expired)(ctx, at) }); err == nil {
 				return true
 			}
-			pause(s.life, pauseAfter(try))
+			backoff.Sleep(s.life, pauseAfter(try))
 		}
 		return false
 	case s.loses(e.Mark) && s.silo != nil:
@@ -152,7 +153,7 @@ func (s *subscriber[E]) bring(e wire.Event, f func(context.Context) error) bool 
 	for at := e.Position; !s.tries.skips(at); {
 		before := s.tries.of(at)
 		if rest := before.rest(); rest > 0 && before.count < mostTries {
-			pause(s.life, rest)
+			backoff.Sleep(s.life, rest)
 		}
 		if s.life.Err() != nil {
 			return false
@@ -163,7 +164,7 @@ func (s *subscriber[E]) bring(e wire.Event, f func(context.Context) error) bool 
 			s.tries.pass(at)
 			return true
 		case !counts:
-			pause(s.life, firstPause)
+			backoff.Sleep(s.life, firstPause)
 		case count < mostTries:
 			s.tries.fail(at, count)
 		case s.giveUp(e, count, err):
@@ -264,16 +265,7 @@ const (
 )
 
 // pauseAfter is how long to wait when a try has failed; they count from 0.
-func pauseAfter(try int) time.Duration { return min(firstPause<<min(try, 20), longestPause) }
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
-}
+func pauseAfter(try int) time.Duration { return backoff.Doubled(firstPause, try, longestPause) }
 
 // Handler is a method with the directive //grain:subscribe.
 type Handler struct {

@@ -9,6 +9,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -173,7 +174,7 @@ func nextDelta[L crdt.Lattice[L]](ctx context.Context, h base, l watchable[L], c
 			ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Tail = &tail })
 			err := read(ctx, h, func(state L) { delta, whole = state.Clone(), true })
 			if err == nil && !whole && len(tail.Novelties) == 0 {
-				sleep(ctx, watchPoll-time.Since(asked))
+				backoff.Sleep(ctx, watchPoll-time.Since(asked))
 			}
 			return err
 		})
@@ -186,17 +187,10 @@ func nextDelta[L crdt.Lattice[L]](ctx context.Context, h base, l watchable[L], c
 		case time.Since(answered) > watchPatience || !errors.Is(err, wire.ErrNotExecuted) && !errors.Is(err, wire.ErrUnknown):
 			return delta, err
 		default:
-			sleep(ctx, watchPause)
+			backoff.Sleep(ctx, watchPause)
 		}
 	}
 	return delta, ctx.Err()
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }
 
 // withoutTurn calls wait. In the method of a stream other calls of the grain run meanwhile, and wait's context ends when the

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -409,12 +410,7 @@ func pause(ctx context.Context, tries int) {
 	if tries < 2 {
 		return
 	}
-	t := time.NewTimer(min(time.Duration(tries)*5*time.Millisecond, 100*time.Millisecond))
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
+	backoff.Sleep(ctx, min(time.Duration(tries)*5*time.Millisecond, 100*time.Millisecond))
 }
 
 // answered gives the reply of an earlier attempt that has turned out to be committed.
@@ -435,11 +431,7 @@ func (x *execution) again(ctx context.Context, v commit.Verdict) error {
 	}
 	if x.tries > 1 {
 		// A block that loses keeps its age and will win; the pause only lets the others finish.
-		t := time.NewTimer(time.Duration(rand.Int64N(int64(min(x.tries, 16)) * int64(250*time.Microsecond))))
-		defer t.Stop()
-		select {
-		case <-t.C:
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, time.Duration(rand.Int64N(int64(min(x.tries, 16))*int64(250*time.Microsecond)))) {
 			return over(context.Cause(ctx))
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -239,11 +240,5 @@ func (l *logs) ask(ctx context.Context, r commit.Request) commit.Reply {
 }
 
 func (l *logs) Pause(tries int) bool {
-	t := time.NewTimer(time.Millisecond << min(tries-1, 8))
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-l.ctx.Done():
-	}
-	return l.ctx.Err() == nil
+	return backoff.Sleep(l.ctx, backoff.Doubled(time.Millisecond, tries-1, 256*time.Millisecond))
 }

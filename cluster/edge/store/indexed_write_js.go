@@ -8,8 +8,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"syscall/js"
-	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
 )
 
@@ -55,10 +55,7 @@ func (s *indexed) startJournal(ctx context.Context) {
 		return
 	}
 	if !s.recovered && age < journalAge {
-		select {
-		case <-time.After(journalAge - max(age, 0)):
-		case <-ctx.Done():
-		}
+		backoff.Sleep(ctx, journalAge-max(age, 0))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

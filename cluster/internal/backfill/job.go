@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/state"
@@ -256,7 +257,7 @@ func (j *job) work(ctx context.Context) {
 	if count(j.progress().finished()) > count(finished) {
 		j.pause = 0
 	}
-	j.pause = min(max(firstPause, 2*j.pause), lastPause)
+	j.pause = max(firstPause, backoff.Next(j.pause, lastPause))
 	j.again = time.Now().Add(j.pause)
 	if problem != nil {
 		j.Logger.Warn("a backfill was interrupted, and goes on after a pause", "kind", j.title.Kind, "part", j.title.Part, "error", problem, "pause", j.pause)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -166,9 +167,7 @@ func (p *pass) do(ctx context.Context, batch []state.Entry, of []*tally) error {
 	for i, o := range outcomes {
 		p.note(of[i], batch[i], o)
 	}
-	select {
-	case <-time.After(min(time.Since(began), longestRest)):
-	case <-ctx.Done():
+	if !backoff.Sleep(ctx, min(time.Since(began), longestRest)) {
 		return ctx.Err()
 	}
 	if time.Since(p.recorded) < recordEvery {

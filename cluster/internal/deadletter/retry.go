@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -62,7 +63,7 @@ func (s *Store) begin() {
 func (s *Store) retry(l *letter) {
 	failure := s.deliver(l)
 	if failure == errElsewhere || failure != nil && s.life.Err() != nil || wire.Untaken(failure) && !wire.Unactivated(failure) {
-		s.rest()
+		backoff.Sleep(s.life, pause)
 		return
 	}
 	if failure != nil {
@@ -79,7 +80,7 @@ func (s *Store) retry(l *letter) {
 			now.retry, now.Tries, now.Error = 0, now.Tries+1, failure.Error()
 			return now.encode()
 		})
-		if s.noting.Note(err); err == nil || !s.rest() {
+		if s.noting.Note(err); err == nil || !backoff.Sleep(s.life, pause) {
 			return
 		}
 	}
@@ -100,14 +101,4 @@ func (s *Store) deliver(l *letter) error {
 		}
 		return nil
 	}), h)
-}
-
-// rest pauses, and returns false if the store stops.
-func (s *Store) rest() bool {
-	select {
-	case <-time.After(pause):
-		return true
-	case <-s.life.Done():
-		return false
-	}
 }

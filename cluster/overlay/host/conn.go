@@ -11,6 +11,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
@@ -88,7 +89,7 @@ func (n *Node) connect(c *conn) {
 	}
 	if err != nil {
 		n.cfg.Logger.Debug("a node of the overlay cannot be reached", slog.String("addr", c.peer.Addr), slog.Any("error", err))
-		pause(n.ctx, n.cfg.Overlay.Heartbeat/4) // so that not each packet dials
+		backoff.Sleep(n.ctx, n.cfg.Overlay.Heartbeat/4) // so that not each packet dials
 		n.ended(c)
 		return
 	}
@@ -105,7 +106,7 @@ func (n *Node) accept() {
 		}
 		if err != nil {
 			n.cfg.Logger.Warn("the overlay cannot accept a connection", slog.Any("error", err))
-			pause(n.ctx, time.Second)
+			backoff.Sleep(n.ctx, time.Second)
 			continue
 		}
 		host, _, _ := net.SplitHostPort(raw.RemoteAddr().String())

@@ -7,8 +7,8 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
 
@@ -31,7 +31,7 @@ func (n *Node) joinAddr(addr string) {
 		for {
 			n.resolve(ctx, addr, &c.err, func(p overlay.Peer) overlay.Input { return overlay.Join{Contact: p} })
 			for alone := false; !alone; alone = len(n.Neighbours(overlay.Everybody)) == 0 {
-				if !pause(ctx, 2*n.cfg.Overlay.Timeout) {
+				if !backoff.Sleep(ctx, 2*n.cfg.Overlay.Timeout) {
 					return
 				}
 			}
@@ -55,7 +55,7 @@ func (n *Node) forgetContacts() {
 // resolve dials until a node answers or ctx ends, and gives the machine an input about that node.
 // It keeps the last error in last, and logs the first of each sort.
 func (n *Node) resolve(ctx context.Context, addr string, last *error, input func(overlay.Peer) overlay.Input) {
-	for wait := n.cfg.Overlay.Heartbeat / 8; ; wait = min(2*wait, 2*n.cfg.Overlay.Heartbeat) {
+	for wait := n.cfg.Overlay.Heartbeat / 8; ; wait = backoff.Next(wait, 2*n.cfg.Overlay.Heartbeat) {
 		socket, other, err := n.dial(ctx, addr)
 		n.mu.Lock()
 		if err == nil {
@@ -78,7 +78,7 @@ func (n *Node) resolve(ctx context.Context, addr string, last *error, input func
 		if news {
 			n.cfg.Logger.Warn("a node of the overlay cannot be reached, and is tried again", slog.String("addr", addr), slog.Any("error", err))
 		}
-		if !pause(ctx, wait) {
+		if !backoff.Sleep(ctx, wait) {
 			return
 		}
 	}
@@ -87,18 +87,6 @@ func (n *Node) resolve(ctx context.Context, addr string, last *error, input func
 func isForeign(err error) bool {
 	_, is := errors.AsType[*Foreign](err)
 	return is
-}
-
-// pause waits, and says whether ctx goes on.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
 }
 
 // Joined waits until the node has a neighbour. If all contacts refuse it, it returns at once with a

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -38,7 +39,7 @@ func (f *Follower) feed(ctx context.Context, c *follower) {
 		return
 	}
 	f.spawn(func() {
-		for b.look(ctx, f); pause(ctx, f.timing.beat); {
+		for b.look(ctx, f); backoff.Sleep(ctx, f.timing.beat); {
 			f.peers.views.Lull.Await(ctx.Done())
 			b.look(ctx, f)
 		}

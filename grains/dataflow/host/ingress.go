@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
@@ -87,7 +88,7 @@ func (q *intake) takeDue(ctx context.Context) (items []novelty, missed bool) {
 		q.mu.Unlock()
 		q.rouse()
 	}
-	pause(ctx, time.Until(first.Add(q.lag)))
+	backoff.Sleep(ctx, time.Until(first.Add(q.lag)))
 	return items, missed
 }
 
@@ -210,7 +211,7 @@ func (s *station) ingress(ctx context.Context, from origin) error {
 		}
 		awaited := len(late)
 		if err = learn(items, missed || again); len(items) >= busyBatch {
-			pause(ctx, s.host.timing.coalesce)
+			backoff.Sleep(ctx, s.host.timing.coalesce)
 		}
 		if len(late) < awaited { // the copies are still coming
 			patience.Reset(s.host.timing.silence)

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -158,7 +159,7 @@ func (l *link) run(ctx context.Context) {
 				l.log.Warn("the output of an operator cannot be followed yet", "node", siteOf(l.node).node, "error", err)
 			}
 			l.sleep(ctx, pause)
-			pause = min(2*pause, l.timing.backoff)
+			pause = backoff.Next(pause, l.timing.backoff)
 			continue
 		}
 		pause, failing = 5*time.Millisecond, false

@@ -11,6 +11,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -232,7 +233,7 @@ func (h *Host) placedHere(name string) role {
 // reader, so nobody else would find out that this silo has to stand in.
 func (h *Host) findOrdered() {
 	found := map[string]view.Run{}
-	for pause(h.life, h.timing.beat) {
+	for backoff.Sleep(h.life, h.timing.beat) {
 		h.config.Views.Lull.Await(h.life.Done())
 		for _, node := range h.plan.ordered {
 			at, err := h.peers.place(h.target(node))

@@ -6,6 +6,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -135,7 +136,7 @@ func (s *scheduler) stay(j *job) {
 			began := time.Now()
 			err := s.run(ctx, j)
 			j.failure.NoteRun(err, time.Since(began), s.host.timing.backoff)
-			if !pause(ctx, s.host.timing.backoff) {
+			if !backoff.Sleep(ctx, s.host.timing.backoff) {
 				break
 			}
 			if text := fmt.Sprint(err); text != logged {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -16,7 +17,7 @@ func (f *Follower) query(ctx context.Context, t target, q *wire.Query) error {
 	ctx, cancel := context.WithTimeout(ctx, f.timing.run)
 	defer cancel()
 	node, ask := t.name, message{Type: askQuery, Batch: q.From, Last: q.After, Part: uint64(q.Size)}
-	for wait := 5 * time.Millisecond; f.life.Err() == nil; wait = min(2*wait, f.timing.beat) {
+	for wait := 5 * time.Millisecond; f.life.Err() == nil; wait = backoff.Next(wait, f.timing.beat) {
 		answer, err := f.askPlaced(ctx, t, ask)
 		switch {
 		case err == nil && answer.Text != "":
@@ -28,7 +29,7 @@ func (f *Follower) query(ctx context.Context, t target, q *wire.Query) error {
 			return err
 		case errors.As(err, new(*wire.OperatorError)), errors.Is(err, wire.ErrDenied), errors.Is(err, wire.ErrTooLarge):
 			return fmt.Errorf("view %s: %w", node, err)
-		case !pause(ctx, wait):
+		case !backoff.Sleep(ctx, wait):
 			return fmt.Errorf("view %s: waiting for a page: %w; at last: %w", node, context.Cause(ctx), err)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
@@ -91,7 +92,7 @@ func newHistory(t *testing.T, seed uint64) *history {
 func slowMailbox(ctx context.Context) func(func()) {
 	queue := make(chan func(), 256) // what is more is lost
 	go func() {
-		for pause(ctx, time.Millisecond/2) {
+		for backoff.Sleep(ctx, time.Millisecond/2) {
 			select {
 			case f := <-queue:
 				f()

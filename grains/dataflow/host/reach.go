@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
 // reach is whether the stations behind a link can be reached. It has no lock, because a link's is held while an operator works.
@@ -34,7 +36,7 @@ func (l *link) upstream() (spot, error) {
 // probe asks the silo of a silent station, until ctx ends. A station that is merely busy is within reach.
 func (l *link) probe(ctx context.Context) {
 	l.reach.hear(&message{}, l.peers.now())
-	for pause(ctx, l.timing.beat) {
+	for backoff.Sleep(ctx, l.timing.beat) {
 		l.peers.views.Lull.Await(ctx.Done())
 		if l.reach.silence(l.peers.now()) < l.timing.silence {
 			continue
@@ -50,16 +52,6 @@ func (l *link) probe(ctx context.Context) {
 			l.reach.choice.Add(1)
 			l.moved()
 		}
-	}
-}
-
-// pause waits for a while; false if ctx has ended.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }
 

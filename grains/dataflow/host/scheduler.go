@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -343,7 +344,7 @@ func (s *scheduler) failed(j *job, err error) {
 		j.p.failingSince = time.Now()
 	}
 	j.p.failing[j] = struct{}{}
-	pause := min(10*time.Millisecond<<min(j.failures, 20), s.host.timing.backoff)
+	pause := backoff.Doubled(10*time.Millisecond, j.failures, s.host.timing.backoff)
 	j.failures++
 	j.retry = time.AfterFunc(pause, func() {
 		s.mu.Lock()

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -43,7 +44,7 @@ func (f *follower) advance(to frontiers) {
 // UseIn implements wire.Stamped.
 func (f *follower) UseIn(ctx context.Context, s *wire.Session, use func(materialized any)) error {
 	err := f.useIn(s, use)
-	for wait := time.Millisecond / 4; errors.Is(err, wire.ErrBehind) && wait < sessionPatience && pause(ctx, wait); wait *= 2 {
+	for wait := time.Millisecond / 4; errors.Is(err, wire.ErrBehind) && wait < sessionPatience && backoff.Sleep(ctx, wait); wait = backoff.Next(wait, sessionPatience) {
 		err = f.useIn(s, use)
 	}
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -94,14 +95,14 @@ func (r replicas) awaitWhole(ctx context.Context) bool {
 		r.host.variables.Names(r.node.Source, func(id wire.ID) { delete(late, id.Key()) })
 		return len(late) == 0 && r.gathered(ctx)
 	}
-	for pause(ctx, r.host.timing.beat) {
+	for backoff.Sleep(ctx, r.host.timing.beat) {
 		r.host.config.Views.Lull.Await(ctx.Done())
 		if !r.host.reachable(r.node.Source, 0) {
 			continue
 		}
 		// A second look at the same list: in a family that grows, a new one always has keys that are on their way.
 		late, all := r.awaited(ctx)
-		if all && arrived(late) || pause(ctx, r.host.timing.silence) && all && arrived(late) {
+		if all && arrived(late) || backoff.Sleep(ctx, r.host.timing.silence) && all && arrived(late) {
 			return true
 		}
 	}

@@ -32,6 +32,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/state"
 )
 
@@ -214,12 +215,8 @@ func version(revision uint64, by state.Owner) string {
 
 // pause waits a little longer after each try.
 func pause(ctx context.Context, tries int) error {
-	t := time.NewTimer(min(time.Duration(tries)*time.Millisecond, 50*time.Millisecond))
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
+	if !backoff.Sleep(ctx, min(time.Duration(tries)*time.Millisecond, 50*time.Millisecond)) {
 		return ctx.Err()
 	}
+	return nil
 }

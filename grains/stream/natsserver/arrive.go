@@ -12,6 +12,8 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
 // stalledAfter is how long copies between servers may make no progress before they begin anew.
@@ -62,7 +64,7 @@ func (s *node) arrive(from *server.Server, on map[string]int) error {
 		defer c.Close()
 	}
 	var most uint64
-	for progress := time.Now(); s.life.Err() == nil; s.wait(lookEvery) {
+	for progress := time.Now(); s.life.Err() == nil; backoff.Sleep(s.life, lookEvery) {
 		there, err := s.look(c)
 		if err != nil {
 			return err

@@ -20,6 +20,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -116,15 +117,6 @@ func (s *node) open() (g group, replace func(group) error, err error) {
 	}, err
 }
 
-func (s *node) wait(d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-s.life.Done():
-	}
-}
-
 // running is a server of this silo.
 type running struct {
 	*server.Server
@@ -178,7 +170,7 @@ func (s *node) run() {
 	var failing time.Time // since when
 	warned := ""
 	every := lookEvery
-	for ; s.life.Err() == nil; s.wait(every) {
+	for ; s.life.Err() == nil; backoff.Sleep(s.life, every) {
 		if every = lookEvery; s.serving.Load() != nil {
 			every = tendEvery
 		}
@@ -432,7 +424,7 @@ func (s *node) launch(o *server.Options) (*server.Server, error) {
 // awaitOperator returns an error after a while. Trying again at once would not help.
 func (s *node) awaitOperator(err error) error {
 	s.say("%v", err)
-	s.wait(patience)
+	backoff.Sleep(s.life, patience)
 	return err
 }
 

@@ -10,6 +10,8 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
 // tap copies the messages of a stream into a backup, while the stream is used.
@@ -35,10 +37,7 @@ func (t *tap) copy(ctx context.Context, upTo uint64) (gap bool, _ error) {
 			if t.stop(); ctx.Err() != nil || time.Since(progress) > stalledAfter {
 				return gap, errors.Join(err, ctx.Err())
 			}
-			select {
-			case <-time.After(lookEvery):
-			case <-ctx.Done():
-			}
+			backoff.Sleep(ctx, lookEvery)
 		case e == nil || e.seq > upTo:
 			t.skip(upTo)
 			t.ahead, gap = e, true

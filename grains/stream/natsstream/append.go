@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/stream"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -90,7 +91,7 @@ func (l *log) Append(ctx context.Context, to string, e wire.Event) (uint64, erro
 		case ctx.Err() != nil:
 			return 0, fmt.Errorf("NATS has not acknowledged the event: %w: %w: %w", cause, ctx.Err(), fate)
 		}
-		pause(ctx, min(10*time.Millisecond<<min(try, 6), 500*time.Millisecond))
+		backoff.Sleep(ctx, backoff.Doubled(10*time.Millisecond, try, 500*time.Millisecond))
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
 // reconnectWait is the pause before a connection is made again.
@@ -53,7 +55,7 @@ func (l *log) keepConnected(life context.Context, options []nats.Option) {
 			return
 		}
 		l.logger.Warn("the connection to the server of streams has closed, and is opened again", slog.Any("error", conn.LastError()))
-		for pause(life, reconnectWait); life.Err() == nil; pause(life, reconnectWait) {
+		for backoff.Sleep(life, reconnectWait) {
 			err := l.connect(options)
 			if err == nil {
 				break

@@ -344,12 +344,3 @@ func (l *log) doubt(stream string) {
 		l.known[stream] = &again
 	}
 }
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
-}

@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/stream"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -120,7 +121,7 @@ func (l *log) agree(ctx context.Context, own *spell) error {
 			}
 			patience := switchWithin - time.Since(own.disputed)
 			l.mu.Unlock()
-			if pause(ctx, patience); ctx.Err() != nil || l.spellNow() != own {
+			if !backoff.Sleep(ctx, patience) || l.spellNow() != own {
 				return errNaming
 			}
 		}

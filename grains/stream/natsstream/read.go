@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/stream"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -76,7 +77,7 @@ func (r *reader) run(ctx context.Context) error {
 		if r.fails >= 8 && r.fails&(r.fails-1) == 0 {
 			r.logger.Warn("a reader waits for the server of streams", slog.String("stream", r.Stream), slog.Any("error", err))
 		}
-		pause(ctx, min(5*time.Millisecond<<min(r.fails, 8), time.Second))
+		backoff.Sleep(ctx, backoff.Doubled(5*time.Millisecond, r.fails, time.Second))
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -222,7 +223,7 @@ func (l *log) reconcile(ctx context.Context, stream string, delivered uint64) (c
 				doubted = time.Now()
 			}
 			if time.Since(doubted) < deposedFor {
-				pause(ctx, min(5*time.Millisecond<<min(try, 8), time.Second))
+				backoff.Sleep(ctx, backoff.Doubled(5*time.Millisecond, try, time.Second))
 				continue
 			}
 		}
@@ -233,7 +234,7 @@ func (l *log) reconcile(ctx context.Context, stream string, delivered uint64) (c
 		if !slices.Equal(next.Shifts, c.Shifts) && l.site.Upgraded != nil {
 			yes, known := l.site.Upgraded()
 			if !known {
-				pause(ctx, 50*time.Millisecond)
+				backoff.Sleep(ctx, 50*time.Millisecond)
 				continue
 			}
 			if !yes {
@@ -354,7 +355,7 @@ func (l *log) firstAfter(ctx context.Context, stream string, has jetstream.Strea
 
 // keepNotes notes how far the streams have come that this silo uses, until the log is closed.
 func (l *log) keepNotes(life context.Context) {
-	for pause(life, noteEvery); life.Err() == nil; pause(life, noteEvery) {
+	for backoff.Sleep(life, noteEvery) {
 		for _, stream := range l.used() {
 			_ = l.keepNote(life, stream) // another silo was faster, or readers and pings tell of the cause
 		}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -46,7 +47,7 @@ func (h *Host) audits(ctx context.Context) {
 		}
 	}
 	others, again := map[view.SiloID]auditee{}, true
-	for len(kinds) > 0 && pause(ctx, auditEvery) {
+	for len(kinds) > 0 && backoff.Sleep(ctx, auditEvery) {
 		h.cfg.Views.Lull.Await(ctx.Done())
 		v := h.placing.Load().view
 		if v == nil {
@@ -71,16 +72,6 @@ func (h *Host) audits(ctx context.Context) {
 	}
 }
 
-// pause is false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}
-
 func (h *Host) auditIfDue(ctx context.Context, m view.Member, a auditee, kinds []string) auditee {
 	if a.run != m.Incarnation {
 		_, err := h.bulk.ask(ctx, m.ID, request{op: opAudit}.append(nil))
@@ -96,7 +87,7 @@ func (h *Host) auditIfDue(ctx context.Context, m view.Member, a auditee, kinds [
 		if err := h.audit(ctx, m.ID, kind); err != nil && !errors.Is(err, wire.ErrNoSuchKind) {
 			h.logger.Debug("variable: comparing checksums", "with", string(m.ID), "kind", kind, "error", err)
 			if !answered(err) || notExecuted(err) {
-				pause(ctx, 10*auditEvery)
+				backoff.Sleep(ctx, 10*auditEvery)
 				return a
 			}
 		}
@@ -128,7 +119,7 @@ func (h *Host) audit(ctx context.Context, silo view.SiloID, kind string) error {
 			if err := h.auditSome(ctx, silo, kind, some); err != nil {
 				return err
 			}
-			if !pause(ctx, auditRest*time.Since(began)) {
+			if !backoff.Sleep(ctx, auditRest*time.Since(began)) {
 				return ctx.Err()
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/cluster/replica"
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -86,13 +87,11 @@ func (h *Host) bringAll(p *peer) {
 			h.logger.Error("variable: it is too large for a message, and its pieces were refused", "variable", v.id.String(), "by", string(p.silo), "error", err)
 		case err != nil:
 			h.logger.Debug("variable: bringing it in pieces", "variable", v.id.String(), "to", string(p.silo), "error", err)
-			select {
-			case <-time.After(handOverPause):
-				v = next(nil, nil)
-				continue
-			case <-h.life.Done():
+			if !backoff.Sleep(h.life, handOverPause) {
 				return
 			}
+			v = next(nil, nil)
+			continue
 		}
 		v = next(v, err)
 	}

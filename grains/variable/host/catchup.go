@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -96,10 +97,7 @@ func (h *Host) listen(ctx context.Context, a *arrival, silo view.SiloID) {
 	}
 	a.listened(silo)
 	h.forgetHeard()
-	select {
-	case <-time.After(pause):
-	case <-ctx.Done():
-	}
+	backoff.Sleep(ctx, pause)
 }
 
 // listened notes that a silo was asked. One that has not said what it has is asked again, for a while as if it were the

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -75,7 +76,7 @@ func (h *Host) HandOver(ctx context.Context) error {
 	var tries sync.WaitGroup
 	for choice := range receivers {
 		tries.Go(func() {
-			if sleep(ctx, time.Duration(choice)*patience) && h.handOverTo(ctx, choice) {
+			if backoff.Sleep(ctx, time.Duration(choice)*patience) && h.handOverTo(ctx, choice) {
 				done.Store(true)
 				cancel()
 			}
@@ -99,19 +100,9 @@ func (h *Host) handOverTo(ctx context.Context, choice int) bool {
 		if handed, left = h.handOverAll(ctx, h.placing.Load(), choice, handed, all); left == nil {
 			return ctx.Err() == nil
 		}
-		if !sleep(ctx, handOverPause) {
+		if !backoff.Sleep(ctx, handOverPause) {
 			return false
 		}
-	}
-}
-
-// sleep is false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

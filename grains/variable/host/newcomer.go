@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -169,7 +170,7 @@ func notExecuted(err error) bool {
 // patiently calls try again, for a while, as long as all that keeps it from being served is that replicas are new.
 func patiently(ctx context.Context, try func() error) error {
 	var late <-chan time.Time
-	for pause := patienceStep; ; pause = min(2*pause, patienceMost) {
+	for pause := patienceStep; ; pause = backoff.Next(pause, patienceMost) {
 		err := try()
 		if _, fresh := errors.AsType[*NotCounted](err); !fresh || !notExecuted(err) {
 			return err

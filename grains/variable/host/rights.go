@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -59,11 +60,9 @@ func (h *Host) borrowing(ctx context.Context, t target, op []byte, once string) 
 		if stuck || all < lack.Want {
 			return nil, &shortage{lack, all, left}
 		}
-		select {
-		case <-time.After(rand.N(pause + 1)):
+		if backoff.Sleep(ctx, rand.N(pause+1)) {
 			asked = h.table.hash(t.id)
 			h.borrow(ctx, t, l, lack)
-		case <-ctx.Done():
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -113,9 +114,7 @@ func (h *Host) nextStamp(t target, v *variable) wire.Stamp {
 func (h *Host) vouchTo(silo view.SiloID, u *unvouched) {
 	w := &h.vouching
 	for pause, failed := vouchPause, 0; ; {
-		select {
-		case <-time.After(pause):
-		case <-h.life.Done():
+		if !backoff.Sleep(h.life, pause) {
 			return
 		}
 		w.mu.Lock()

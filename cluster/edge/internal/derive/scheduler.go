@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -363,7 +364,7 @@ func (s *scheduler) ended(t *turn, err error) error {
 	if err == nil || j.lacking && !denied {
 		j.failures, j.resting = 0, time.Time{}
 	} else {
-		j.resting = now.Add(min(firstPause<<min(j.failures, 20), longestPause))
+		j.resting = now.Add(backoff.Doubled(firstPause, j.failures, longestPause))
 		j.failures++
 	}
 	if j.lacking {

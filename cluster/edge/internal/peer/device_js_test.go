@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
@@ -60,7 +61,7 @@ func TestRoleDevice(t *testing.T) {
 			add("links", 1)
 			defer add("links", -1)
 			for n := 0; ; n++ {
-				for device.Get("paused").Truthy() && pause(ctx, time.Millisecond) {
+				for device.Get("paused").Truthy() && backoff.Sleep(ctx, time.Millisecond) {
 				}
 				b, err := c.Read(ctx)
 				if err != nil {
@@ -99,5 +100,5 @@ func TestRoleDevice(t *testing.T) {
 	command("hangUp", func(js.Value) { check(latest.Close()) })
 	command("forget", func(js.Value) { p.Forget() })
 	js.Global().Set("device", device)
-	pause(t.Context(), time.Hour)
+	backoff.Sleep(t.Context(), time.Hour)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -67,7 +68,7 @@ func (p *Peers) serve(l *link, c session.Conn) {
 	defer l.end()
 	p.workers.Go(func() {
 		// It looks at the clock again and again: that may jump, and timers stand still while a device sleeps.
-		for p.today() <= l.last && pause(l.ctx, time.Second) {
+		for p.today() <= l.last && backoff.Sleep(l.ctx, time.Second) {
 		}
 		l.end()
 		_ = c.Close()

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 )
@@ -77,7 +78,7 @@ func (p *Peers) accept() {
 		raw, err := p.listener.Accept()
 		p.report("listener", err)
 		if err != nil {
-			if !pause(p.life, lastRedial) {
+			if !backoff.Sleep(p.life, lastRedial) {
 				return
 			}
 			continue
@@ -118,13 +119,13 @@ func (p *Peers) keepDialling(addr string) {
 		if l := p.linkTo(there); l != nil {
 			<-l.ctx.Done()
 		} else if there = p.dial(addr); there == p.id {
-			pause(p.life, selfRedial)
+			backoff.Sleep(p.life, selfRedial)
 		}
 		if time.Since(began) > lastRedial {
 			wait = firstRedial
 		}
-		pause(p.life, wait/2+rand.N(wait/2))
-		wait = min(2*wait, lastRedial)
+		backoff.Sleep(p.life, wait/2+rand.N(wait/2))
+		wait = backoff.Next(wait, lastRedial)
 	}
 }
 

@@ -193,12 +193,3 @@ func (p *Peers) report(subject string, err error) {
 		p.config.Failed(err)
 	}
 }
-
-// pause waits, and says whether ctx has lasted.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
-}

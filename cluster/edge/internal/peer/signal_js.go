@@ -7,6 +7,7 @@ import (
 	"syscall/js"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
@@ -109,7 +110,7 @@ func (s *signaller) run(heard <-chan peering.Signal) {
 		case <-hello.C:
 			s.send(peering.Signal{Kind: peering.Hello})
 			hello.Reset(wait)
-			wait = min(2*wait, lastHello)
+			wait = backoff.Next(wait, lastHello)
 		}
 	}
 }

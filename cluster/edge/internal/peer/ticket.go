@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -35,7 +36,7 @@ func (p *Peers) renew(ctx context.Context, s *session.Session, ended <-chan stru
 		case errors.Is(err, wire.ErrDenied), errors.Is(err, wire.ErrUnsupported):
 			return
 		default:
-			wait, retry = retry, min(2*retry, 30*time.Second)
+			wait, retry = retry, backoff.Next(retry, 30*time.Second)
 			if t, _ := p.validTicket(); t != nil { // a silo without a majority gives none, but still passes signals on
 				got()
 			}

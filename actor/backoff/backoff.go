@@ -1,0 +1,30 @@
+// Package backoff has the pauses between tries: a sleep that a context ends, and a length that doubles.
+// It is an engine, and not for applications: see docs/stability.md.
+package backoff
+
+import (
+	"context"
+	"time"
+)
+
+// Sleep waits until d has passed or ctx ends. It returns whether ctx goes on.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+// Next returns the pause that follows another: twice as long, and at most longest.
+func Next(pause, longest time.Duration) time.Duration { return Doubled(pause, 1, longest) }
+
+// Doubled returns the first pause after n doublings, and at most longest. It does not overflow. N must not be negative.
+func Doubled(first time.Duration, n int, longest time.Duration) time.Duration {
+	if first > longest>>n {
+		return longest
+	}
+	return first << n
+}
