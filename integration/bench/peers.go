@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"time"
 
@@ -25,9 +24,8 @@ func (b *bench) peers(ctx context.Context, r *report.Report, s *store, p txnPlan
 	}
 	b.progress("building the program for PostgreSQL and etcd")
 	program := filepath.Join(root, "bin", "peers")
-	build := exec.CommandContext(ctx, "go", "build", "-C", filepath.Join(root, "integration", "bench", "peers"), "-o", program)
-	if said, err := build.CombinedOutput(); err != nil {
-		return fmt.Errorf("%w: %s", err, said)
+	if err := child.Build(ctx, filepath.Join(root, "integration", "bench", "peers"), ".", program); err != nil {
+		return err
 	}
 	others := map[string]*child.Process{}
 	for _, name := range []string{"postgres", "etcd"} {

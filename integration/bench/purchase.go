@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -31,14 +30,14 @@ var purchaseClients = []int{1, 64}
 // store is a running cluster with the shop in it.
 type store struct {
 	dir    string
-	silos  []*child.Process
+	silos  child.Silos
 	client *cluster.Client
 	bought int64 // purchases that are known to have committed, since it was opened
 }
 
 // openStore starts three silos with directories of their own, connects, and fills wallets and shelves.
 func openStore(ctx context.Context, results string) (_ *store, err error) {
-	s := &store{silos: make([]*child.Process, silos)}
+	s := &store{}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.close())
@@ -48,14 +47,9 @@ func openStore(ctx context.Context, results string) (_ *store, err error) {
 	if s.dir, err = os.MkdirTemp(results, "data-"); err != nil {
 		return nil, err
 	}
-	addrs, err := child.SiloAddrs(silos)
-	if err != nil {
-		return nil, err
-	}
-	join := strings.Join(addrs, ",")
-	err = each(silos, func(i int) (err error) {
-		s.silos[i], err = child.Spawn(ctx, serveCommand, roleSilo, addrs[i], join, filepath.Join(s.dir, fmt.Sprintf("silo-%d", i+1)), "")
-		return err
+	var join string
+	s.silos, join, err = child.SpawnSilos(silos, func(i int, addr, join string) (*child.Process, error) {
+		return child.Spawn(ctx, serveCommand, roleSilo, addr, join, filepath.Join(s.dir, fmt.Sprintf("silo-%d", i+1)), "")
 	})
 	if err != nil {
 		return nil, err
@@ -79,13 +73,7 @@ func (s *store) close() error {
 	if s.client != nil {
 		errs = append(errs, s.client.Close())
 	}
-	// All at once: those that are left have no majority to wait for.
-	errs = append(errs, each(len(s.silos), func(i int) error {
-		if s.silos[i] == nil {
-			return nil
-		}
-		return s.silos[i].Stop()
-	}))
+	errs = append(errs, s.silos.Stop())
 	if s.dir != "" {
 		errs = append(errs, os.RemoveAll(s.dir))
 	}

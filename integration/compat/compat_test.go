@@ -27,6 +27,7 @@ import (
 	third "github.com/martinelli-go/martinelli/integration/compat/testdata/format3/theatre"
 	fourth "github.com/martinelli-go/martinelli/integration/compat/testdata/format4/theatre"
 	fifth "github.com/martinelli-go/martinelli/integration/compat/testdata/format5/theatre"
+	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/releases"
 )
 
@@ -155,14 +156,18 @@ func TestMake(t *testing.T) {
 		t.Log(archive, "is there and stays, with the code that wrote it: remove it to have both made")
 		return
 	}
-	require.NoError(t, releases.Run(ctx, dir, "go", "tool", "grainc", "./"+program+"/theatre"))
+	_, err = child.Run(ctx, dir, "go", "tool", "grainc", "./"+program+"/theatre")
+	require.NoError(t, err)
 	for _, name := range []string{"grain_gen.go", "grain_gen.lock"} {
 		b, err := os.ReadFile(filepath.Join(dir, program, "theatre", name))
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(filepath.Join(root, program, "theatre", name), b, 0o644))
 	}
 	stored := t.TempDir()
-	require.NoError(t, releases.Run(ctx, dir, "go", "build", "-buildvcs=false", "-o", "theatre", "./"+program+"/cmd"))
-	require.NoError(t, releases.Run(ctx, dir, "./theatre", "store", stored))
-	require.NoError(t, releases.Run(ctx, stored, "tar", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--format=gnu", "-cSzf", archive, "."))
+	_, err = child.Run(ctx, dir, "go", "build", "-buildvcs=false", "-o", "theatre", "./"+program+"/cmd")
+	require.NoError(t, err)
+	_, err = child.Run(ctx, dir, "./theatre", "store", stored)
+	require.NoError(t, err)
+	_, err = child.Run(ctx, stored, "tar", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--format=gnu", "-cSzf", archive, ".")
+	require.NoError(t, err)
 }

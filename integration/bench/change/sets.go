@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 
+	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/releases"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
@@ -49,13 +49,13 @@ func sets(ctx context.Context, r *report.Report, short bool, stderr io.Writer) (
 		var figures [2][2][]float64 // time and memory, of each program
 		for turn := range 2 * turns {
 			which := (turn + turn/2) % 2 // each goes first in every other pair
-			said, err := exec.CommandContext(ctx, programs[which], typ, strconv.Itoa(elements)).CombinedOutput()
+			said, err := child.Run(ctx, "", programs[which], typ, strconv.Itoa(elements))
 			var nanos, bytes float64
 			if err == nil {
-				_, err = fmt.Sscan(string(said), &nanos, &bytes)
+				_, err = fmt.Sscan(said.Output, &nanos, &bytes)
 			}
 			if err != nil {
-				return fmt.Errorf("%s: %w\n%s", programs[which], err, said)
+				return fmt.Errorf("%s: %w\n%s", programs[which], err, said.Output)
 			}
 			figures[0][which], figures[1][which] = append(figures[0][which], nanos), append(figures[1][which], bytes)
 		}
@@ -89,10 +89,8 @@ func buildSets(ctx context.Context, dir string) (programs [2]string, err error) 
 	}
 	for i, checkout := range []string{release, root} {
 		programs[i] = filepath.Join(dir, "sets"+strconv.Itoa(i))
-		build := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-o", programs[i], "./"+setsProgram)
-		build.Dir = checkout
-		if said, err := build.CombinedOutput(); err != nil {
-			return programs, fmt.Errorf("go build in %s: %w\n%s", checkout, err, said)
+		if err := child.Build(ctx, checkout, "./"+setsProgram, programs[i]); err != nil {
+			return programs, err
 		}
 	}
 	return programs, nil

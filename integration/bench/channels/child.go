@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,16 +8,16 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"os/exec"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/integration/internal/child"
 )
 
-// childEnv makes this program one of the processes.
-const childEnv = "MARTINELLI_BENCHCHANNELS_CHILD"
+// serveCommand, as the only argument, makes this program one of the processes.
+const serveCommand = "serve"
 
 const (
 	echo       = actor.OnCalls | 1
@@ -38,15 +37,14 @@ type order struct {
 }
 
 type done struct {
-	Addr  string
 	Times []float64 // of calls, nanoseconds
 	Bytes int64     // sent in transfers, each of which has arrived
 	Took  time.Duration
 	Error string
 }
 
-// child is one of the processes: it says where it is, and does what it is told until its input ends.
-func child(in io.Reader, out io.Writer) int {
+// serve is one of the processes: it says where it is, and does what it is told until its input ends.
+func serve(in io.Reader, out io.Writer) int {
 	n, err := actor.Start(actor.Config{Addr: "127.0.0.1:0", Limit: transferBytes, PeerQueueBytes: 4 * transferBytes, Silo: true, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -57,9 +55,7 @@ func child(in io.Reader, out io.Writer) int {
 		n.Handle(s, func(context.Context, actor.Peer, []byte) ([]byte, error) { return nil, nil })
 	}
 	answers := json.NewEncoder(out)
-	if err := answers.Encode(done{Addr: n.Addr()}); err != nil {
-		return 1
-	}
+	fmt.Fprintln(out, n.Addr())
 	payload := make([]byte, transferBytes)
 	for orders := json.NewDecoder(in); ; {
 		var o order
@@ -129,63 +125,21 @@ func (o order) do(n *actor.Node, payload []byte) (d done, err error) {
 	return d, err
 }
 
-// process is a child as its parent sees it.
-type process struct {
-	cmd  *exec.Cmd
-	in   *json.Encoder
-	out  *json.Decoder
-	addr string
-}
-
-func spawn(ctx context.Context, stderr io.Writer) (*process, error) {
-	self, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
-	cmd := exec.CommandContext(ctx, self)
-	cmd.Env = append(os.Environ(), childEnv+"=1")
-	cmd.Stderr = stderr
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		return nil, err
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	if err := cmd.Start(); err != nil {
-		return nil, err
-	}
-	p := &process{cmd: cmd, in: json.NewEncoder(in), out: json.NewDecoder(bufio.NewReader(out))}
-	var d done
-	if err := p.out.Decode(&d); err != nil {
-		p.end()
-		return nil, fmt.Errorf("a process did not start: %w", err)
-	}
-	p.addr = d.Addr
-	return p, nil
-}
-
-func (p *process) end() {
-	_ = p.cmd.Process.Kill()
-	_ = p.cmd.Wait()
-}
-
 // run makes the rounds.
 func run(ctx context.Context, p plan, stderr io.Writer, rounds map[string][]figures) error {
-	var all []*process
+	var all []*child.Process
 	for range p.processes {
-		one, err := spawn(ctx, stderr)
+		one, err := child.Spawn(ctx, serveCommand)
 		if err != nil {
 			return err
 		}
-		defer one.end()
+		defer one.Kill()
 		all = append(all, one)
 	}
 	for round := range p.rounds + 1 { // the first warms up
 		for _, phase := range phases {
 			fmt.Fprintf(stderr, "round %d of %d: %s\n", round, p.rounds, phase)
-			f, err := together(all, phase, p.phase)
+			f, err := together(ctx, all, phase, p.phase)
 			if err != nil {
 				return fmt.Errorf("%s: %w", phase, err)
 			}
@@ -198,7 +152,7 @@ func run(ctx context.Context, p plan, stderr io.Writer, rounds map[string][]figu
 }
 
 // together has all processes do a phase at the same time.
-func together(all []*process, phase string, d time.Duration) (f figures, err error) {
+func together(ctx context.Context, all []*child.Process, phase string, d time.Duration) (f figures, err error) {
 	answers := make([]done, len(all))
 	errs := make([]error, len(all))
 	var wg sync.WaitGroup
@@ -206,13 +160,11 @@ func together(all []*process, phase string, d time.Duration) (f figures, err err
 		var peers []string
 		for _, other := range all {
 			if other != one {
-				peers = append(peers, other.addr)
+				peers = append(peers, other.Ready)
 			}
 		}
 		wg.Go(func() {
-			if errs[i] = one.in.Encode(order{phase, d, peers}); errs[i] == nil {
-				errs[i] = one.out.Decode(&answers[i])
-			}
+			errs[i] = one.AskJSON(ctx, order{phase, d, peers}, &answers[i], d+time.Minute)
 		})
 	}
 	wg.Wait()

@@ -28,8 +28,8 @@ import (
 )
 
 func main() {
-	if _, ok := os.LookupEnv(childEnv); ok {
-		os.Exit(child(os.Stdin, os.Stdout))
+	if len(os.Args) == 2 && os.Args[1] == serveCommand {
+		os.Exit(serve(os.Stdin, os.Stdout))
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	code := command.Run(ctx, os.Args[1:], os.Stdout, os.Stderr)

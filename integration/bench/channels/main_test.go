@@ -10,8 +10,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if _, ok := os.LookupEnv(childEnv); ok {
-		os.Exit(child(os.Stdin, os.Stdout))
+	if len(os.Args) == 2 && os.Args[1] == serveCommand {
+		os.Exit(serve(os.Stdin, os.Stdout))
 	}
 	os.Exit(m.Run())
 }

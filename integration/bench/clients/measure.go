@@ -23,7 +23,7 @@ type memory struct{ process, heap float64 }
 // fleet is the silos that are measured.
 type fleet struct {
 	addrs   []string
-	silos   []*child.Process
+	silos   child.Silos
 	results string
 }
 
@@ -34,7 +34,7 @@ func (p plan) measure(ctx context.Context, r *report.Report, results string, std
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	c := fleet{results: results}
-	defer func() { err = errors.Join(err, c.stop()) }()
+	defer func() { err = errors.Join(err, c.silos.Stop()) }()
 	if err := c.start(ctx, dir); err != nil {
 		return err
 	}
@@ -85,40 +85,19 @@ func wait(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// start starts all silos at once: each waits for the others.
-func (c *fleet) start(ctx context.Context, dir string) (err error) {
-	if c.addrs, err = child.SiloAddrs(silos); err != nil {
-		return err
-	}
-	c.silos = make([]*child.Process, silos)
-	var all errgroup.Group
-	for i, addr := range c.addrs {
-		all.Go(func() (err error) {
-			c.silos[i], err = child.Spawn(ctx, serveCommand, roleSilo, addr, strings.Join(c.addrs, ","), filepath.Join(dir, fmt.Sprint("silo-", i+1)))
-			return err
-		})
-	}
-	return all.Wait()
-}
-
-func (c *fleet) stop() error {
-	var all errgroup.Group
-	for _, s := range c.silos {
-		if s != nil {
-			all.Go(s.Stop)
-		}
-	}
-	return all.Wait()
+func (c *fleet) start(ctx context.Context, dir string) error {
+	all, join, err := child.SpawnSilos(silos, func(i int, addr, join string) (*child.Process, error) {
+		return child.Spawn(ctx, serveCommand, roleSilo, addr, join, filepath.Join(dir, fmt.Sprint("silo-", i+1)))
+	})
+	c.silos, c.addrs = all, strings.Split(join, ",")
+	return err
 }
 
 // look has the silos collect their garbage, leave heap profiles, and say what they use.
 func (c *fleet) look(ctx context.Context, when string) (found []memory, err error) {
 	for i, s := range c.silos {
 		profile := filepath.Join(c.results, fmt.Sprintf("soak-clients-silo-%d-%s.prof", i+1, when))
-		if err := s.Tell(profile); err != nil {
-			return nil, fmt.Errorf("silo %d: %w", i+1, err)
-		}
-		line, err := s.Hear(ctx, child.StartWithin)
+		line, err := s.Ask(ctx, profile, child.StartWithin)
 		if err != nil {
 			return nil, err
 		}
@@ -183,10 +162,7 @@ func (p plan) one(ctx context.Context, addrs []string, until time.Time, kill boo
 		t.killed = p.clients
 		return t, err
 	}
-	if err := c.Tell("leave"); err != nil {
-		return t, errors.Join(err, c.Stop())
-	}
-	line, err := c.Hear(ctx, child.StopWithin)
+	line, err := c.Ask(ctx, "leave", child.StopWithin)
 	if err == nil {
 		var last string
 		if _, err = fmt.Sscanf(line, "%d %d %q", &t.calls, &t.failed, &last); t.failed > 0 {

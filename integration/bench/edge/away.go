@@ -37,7 +37,7 @@ func (b *bench) away(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			b.silos.kill()
+			b.silos.all.Kill()
 			b.silos = fresh
 		}
 		first, second, err := b.leaveAndReturn(ctx, c.name, c.filling)

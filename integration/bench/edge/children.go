@@ -67,19 +67,8 @@ func answerAll[R any](ctx context.Context, stdin io.Reader, stdout io.Writer, do
 
 // ask sends a request to a child, and waits for the answer.
 func ask(ctx context.Context, p *child.Process, request any) (int64, error) {
-	b, err := json.Marshal(request)
-	if err != nil {
-		return 0, err
-	}
-	if err := p.Tell(string(b)); err != nil {
-		return 0, err
-	}
-	line, err := p.Hear(ctx, partTime)
-	if err != nil {
-		return 0, err
-	}
 	var a answer
-	if err := json.Unmarshal([]byte(line), &a); err != nil {
+	if err := p.AskJSON(ctx, request, &a, partTime); err != nil {
 		return 0, err
 	}
 	if a.Error != "" {

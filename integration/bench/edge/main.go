@@ -188,6 +188,6 @@ func (b *bench) run(ctx context.Context, p part) (err error) {
 	if b.silos, err = startSilos(ctx, b.dir); err != nil {
 		return err
 	}
-	defer func() { b.silos.kill() }()
+	defer func() { b.silos.all.Kill() }()
 	return p.measure(b, ctx)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"golang.org/x/sync/errgroup"
 
@@ -22,7 +21,7 @@ const (
 
 // silos are three processes. The Ready of each is the address of its HTTPS server.
 type silos struct {
-	all   []*child.Process
+	all   child.Silos
 	join  string
 	dir   string
 	roots string // the file of the authority's certificate
@@ -41,32 +40,13 @@ func startSilos(ctx context.Context, parent string) (*silos, error) {
 	if _, _, err := authority.Issue(serverName, serverName); err != nil {
 		return nil, err
 	}
-	addrs, err := child.SiloAddrs(3)
+	all, join, err := child.SpawnSilos(3, func(_ int, addr, join string) (*child.Process, error) {
+		return child.Spawn(ctx, serveCommand, roleSilo, addr, join, dir)
+	})
 	if err != nil {
 		return nil, err
 	}
-	s := &silos{all: make([]*child.Process, len(addrs)), join: strings.Join(addrs, ","), dir: dir, roots: authority.File}
-	var g errgroup.Group
-	for i, addr := range addrs {
-		g.Go(func() (err error) {
-			s.all[i], err = child.Spawn(ctx, serveCommand, roleSilo, addr, s.join, dir)
-			return err
-		})
-	}
-	if err := g.Wait(); err != nil {
-		s.kill()
-		return nil, err
-	}
-	return s, nil
-}
-
-// kill ends the silos. Nobody needs their data, so they need not stop in order.
-func (s *silos) kill() {
-	for _, p := range s.all {
-		if p != nil {
-			p.Kill()
-		}
-	}
+	return &silos{all: all, join: join, dir: dir, roots: authority.File}, nil
 }
 
 // url is where devices reach a silo. The numbers wrap around.

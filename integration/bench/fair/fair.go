@@ -8,8 +8,6 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
-	"strings"
-	"sync"
 	"time"
 
 	"github.com/martinelli-go/martinelli/integration/internal/child"
@@ -114,25 +112,14 @@ func (r *run) fair(ctx context.Context) (err error) {
 	return nil
 }
 
-// startSilos returns the silos that have started, also with an error.
-func (r *run) startSilos(ctx context.Context) (servers []*child.Process, urls []string, err error) {
-	addrs, err := child.SiloAddrs(silos)
-	if err != nil {
-		return nil, nil, err
+func (r *run) startSilos(ctx context.Context) (servers child.Silos, urls []string, err error) {
+	servers, _, err = child.SpawnSilos(silos, func(i int, addr, join string) (*child.Process, error) {
+		return child.SpawnProgram(ctx, r.server, "silo", addr, join, filepath.Join(r.dir, "silo"+strconv.Itoa(i)))
+	})
+	for _, s := range servers {
+		urls = append(urls, s.Ready)
 	}
-	servers, urls = make([]*child.Process, silos), make([]string, silos)
-	errs := make([]error, silos)
-	var started sync.WaitGroup
-	for i, addr := range addrs {
-		started.Go(func() {
-			dir := filepath.Join(r.dir, "silo"+strconv.Itoa(i))
-			if servers[i], errs[i] = child.SpawnProgram(ctx, r.server, "silo", addr, strings.Join(addrs, ","), dir); errs[i] == nil {
-				urls[i] = servers[i].Ready
-			}
-		})
-	}
-	started.Wait()
-	return servers, urls, errors.Join(errs...)
+	return servers, urls, err
 }
 
 // limitMemory gives each silo its cap, and returns the caps in MiB.

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/releases"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
@@ -76,7 +76,7 @@ func (r *run) measure(ctx context.Context, names []string) (err error) {
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(r.dir)) }()
 	r.server = filepath.Join(r.dir, "server")
-	if err := build(ctx, r.root, r.server); err != nil {
+	if err := child.Build(ctx, r.root, "./"+serverProgram, r.server); err != nil {
 		return err
 	}
 	for _, p := range parts {
@@ -86,16 +86,6 @@ func (r *run) measure(ctx context.Context, names []string) (err error) {
 		if err := p.measure(r, ctx); err != nil {
 			r.Failures = append(r.Failures, fmt.Errorf("%s: %w", p.name, err))
 		}
-	}
-	return nil
-}
-
-// build builds serverProgram in a checkout.
-func build(ctx context.Context, checkout, to string, flags ...string) error {
-	c := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-buildvcs=false", "-o", to}, flags, []string{"./" + serverProgram})...)
-	c.Dir = checkout
-	if said, err := c.CombinedOutput(); err != nil {
-		return fmt.Errorf("go build in %s: %w\n%s", checkout, err, said)
 	}
 	return nil
 }

@@ -88,13 +88,10 @@ func (r *run) buildRelease(ctx context.Context) (program string, err error) {
 	if err := os.Rename(filepath.Join(checkout, "integration/edges"), filepath.Join(checkout, "integration/internal/edges")); err != nil {
 		return "", err
 	}
-	return program, build(ctx, checkout, program, "-tags=last_release")
+	return program, child.Build(ctx, checkout, "./"+serverProgram, program, "-tags=last_release")
 }
 
 // ask tells a child a line, and returns its answer.
 func ask(ctx context.Context, p *child.Process, line string) (string, error) {
-	if err := p.Tell(line); err != nil {
-		return "", err
-	}
-	return p.Hear(ctx, child.StopWithin)
+	return p.Ask(ctx, line, child.StopWithin)
 }

@@ -1,16 +1,15 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
 
+	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
@@ -21,18 +20,16 @@ func goTest(ctx context.Context, dir string, args ...string) (map[string]float64
 	if err != nil {
 		return nil, err
 	}
-	cmd := exec.CommandContext(ctx, "go", append([]string{"test", "-json", "-count=1", "-vet=off", "."}, args...)...)
-	cmd.Dir = filepath.Join(root, dir)
-	out, failed := cmd.CombinedOutput()
+	ran, failed := child.Run(ctx, filepath.Join(root, dir), "go", append([]string{"test", "-json", "-count=1", "-vet=off", "."}, args...)...)
 	figures := map[string]float64{}
 	var said strings.Builder
-	for line := range bytes.Lines(out) {
+	for line := range strings.Lines(ran.Output) {
 		var e struct {
 			Action, Test, Key, Value, Output string
 			Elapsed                          float64
 		}
-		if json.Unmarshal(line, &e) != nil {
-			e.Output = string(line)
+		if json.Unmarshal([]byte(line), &e) != nil {
+			e.Output = line
 		}
 		said.WriteString(e.Output)
 		switch {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"time"
@@ -29,8 +28,7 @@ type status struct {
 func (m members) ask(ctx context.Context, order string) ([]status, error) {
 	all := make([]status, len(m))
 	for i, p := range m {
-		_ = p.Tell(order) // Hear says why a process has ended
-		line, err := p.Hear(ctx, 30*time.Second)
+		line, err := p.Ask(ctx, order, 30*time.Second)
 		if err == nil {
 			err = json.Unmarshal([]byte(line), &all[i])
 		}
@@ -71,8 +69,8 @@ func (b *bench) processes(ctx context.Context) (err error) {
 	}
 	defer os.RemoveAll(dir)
 	exe := filepath.Join(dir, "member.exe")
-	if out, err := exec.CommandContext(ctx, "go", "build", "-o", exe, "github.com/martinelli-go/martinelli/integration/bench/scale/member").CombinedOutput(); err != nil {
-		return fmt.Errorf("building the member: %w\n%s", err, out)
+	if err := child.Build(ctx, "", "github.com/martinelli-go/martinelli/integration/bench/scale/member", exe); err != nil {
+		return err
 	}
 
 	var m members

@@ -1,18 +1,18 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	_ "embed"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 
+	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/releases"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
@@ -91,20 +91,15 @@ func buildIdle(ctx context.Context, root string) (string, error) {
 }
 
 func compileTest(ctx context.Context, module, pkg, exe string) error {
-	c := exec.CommandContext(ctx, "go", "test", "-c", "-vet=off", "-buildvcs=false", "-o", exe, pkg)
-	c.Dir = module
-	if said, err := c.CombinedOutput(); err != nil {
-		return fmt.Errorf("compiling %s: %w\n%s", pkg, err, said)
-	}
-	return nil
+	_, err := child.Run(ctx, module, "go", "test", "-c", "-vet=off", "-buildvcs=false", "-o", exe, pkg)
+	return err
 }
 
 // processorTime runs one test, and returns its user and system time in seconds.
 func processorTime(ctx context.Context, exe, test string) (float64, error) {
-	c := exec.CommandContext(ctx, exe, "-test.v", "-test.run", "^"+test+"$")
-	said, err := c.CombinedOutput()
-	if err != nil || !bytes.Contains(said, []byte("--- PASS: "+test)) {
-		return 0, errors.Join(fmt.Errorf("%s has not passed:\n%s", test, said), err)
+	ran, err := child.Run(ctx, "", exe, "-test.v", "-test.run", "^"+test+"$")
+	if err == nil && !strings.Contains(ran.Output, "--- PASS: "+test) {
+		err = fmt.Errorf("%s has not passed:\n%s", test, ran.Output)
 	}
-	return (c.ProcessState.UserTime() + c.ProcessState.SystemTime()).Seconds(), nil
+	return ran.CPU.Seconds(), err
 }

@@ -1,22 +1,20 @@
-// Package child runs further processes of a program that measures or tests: the program itself, in another role.
+// Package child launches the processes of benchmarks and tests: the program itself in another role, the silos of a
+// cluster, and tools that run to their end.
 package child
 
 import (
 	"bufio"
 	"bytes"
 	"context"
-	"errors"
+	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/martinelli-go/martinelli/actor/porttest"
 )
 
 const (
@@ -24,6 +22,8 @@ const (
 	StartWithin = 30 * time.Second
 	// StopWithin is how long it may take to stop.
 	StopWithin = 15 * time.Second
+	// longestLine leaves room for the times of all calls of a round, in bytes.
+	longestLine = 64 << 20
 )
 
 // Process is a second process: this program again, with other arguments. It ends when its standard input does,
@@ -34,7 +34,7 @@ type Process struct {
 	cmd    *exec.Cmd
 	stdin  io.WriteCloser
 	log    *tail
-	lines  chan string   // what it prints after that
+	lines  chan string   // what it prints
 	exited chan struct{} // closed when err is set
 	err    error
 }
@@ -64,12 +64,9 @@ func SpawnProgram(ctx context.Context, exe string, args ...string) (_ *Process, 
 	if err := c.cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start a process (%s): %w", role, err)
 	}
-	line := make(chan string, 1) // one: the only one that is sent
 	go func() {
 		lines := bufio.NewScanner(stdout)
-		if lines.Scan() {
-			line <- lines.Text()
-		}
+		lines.Buffer(nil, longestLine)
 		for lines.Scan() {
 			c.lines <- lines.Text()
 		}
@@ -77,19 +74,11 @@ func SpawnProgram(ctx context.Context, exe string, args ...string) (_ *Process, 
 		c.err = c.cmd.Wait()
 		close(c.exited)
 	}()
-	limit := time.NewTimer(StartWithin)
-	defer limit.Stop()
-	select {
-	case c.Ready = <-line:
-		return c, nil
-	case <-c.exited:
-		return nil, fmt.Errorf("process %s ended before it served: %v\n%s", role, c.err, c.log)
-	case <-limit.C:
-		err = fmt.Errorf("process %s did not serve within %v\n%s", role, StartWithin, c.log)
-	case <-ctx.Done():
-		err = context.Cause(ctx)
+	if c.Ready, err = c.Hear(ctx, StartWithin); err != nil {
+		c.Kill()
+		return nil, fmt.Errorf("before it served: %w", err)
 	}
-	return nil, errors.Join(err, c.Stop())
+	return c, nil
 }
 
 // Tell writes a line to the child's standard input.
@@ -106,12 +95,36 @@ func (c *Process) Hear(ctx context.Context, within time.Duration) (string, error
 	case line := <-c.lines:
 		return line, nil
 	case <-c.exited:
+		select {
+		case line := <-c.lines: // its last words
+			return line, nil
+		default:
+		}
 		return "", fmt.Errorf("process %s ended: %v\n%s", c.role, c.err, c.log)
 	case <-limit.C:
 		return "", fmt.Errorf("process %s said nothing for %v\n%s", c.role, within, c.log)
 	case <-ctx.Done():
 		return "", context.Cause(ctx)
 	}
+}
+
+// Ask tells the child a line, and waits for its answer.
+func (c *Process) Ask(ctx context.Context, line string, within time.Duration) (string, error) {
+	_ = c.Tell(line) // it fails if the child has ended, and Hear says why
+	return c.Hear(ctx, within)
+}
+
+// AskJSON is [Process.Ask] with a line of JSON each way.
+func (c *Process) AskJSON(ctx context.Context, request, answer any, within time.Duration) error {
+	b, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
+	line, err := c.Ask(ctx, string(b), within)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal([]byte(line), answer)
 }
 
 // Stop ends the child, by force if it takes too long.
@@ -206,17 +219,4 @@ func (t *tail) last(size int) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return string(t.end[max(0, len(t.end)-size):])
-}
-
-// SiloAddrs returns addresses on loopback whose ports, and the ports after them, are this process's own until it ends.
-func SiloAddrs(n int) ([]string, error) {
-	var addrs []string
-	for range n {
-		port, _, err := porttest.Reserve(2)
-		if err != nil {
-			return nil, err
-		}
-		addrs = append(addrs, net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
-	}
-	return addrs, nil
 }

@@ -14,6 +14,8 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+
+	"github.com/martinelli-go/martinelli/integration/internal/child"
 )
 
 // Release is the commit of the last release, and Format what it writes.
@@ -116,7 +118,7 @@ func Build(ctx context.Context, commit string) (string, error) {
 	}
 	err = Checkout(ctx, commit, rolling, source)
 	if err == nil {
-		err = Run(ctx, source, "go", "build", "-buildvcs=false", "-o", "theatre", "./"+Program(rolling)+"/cmd")
+		err = child.Build(ctx, source, "./"+Program(rolling)+"/cmd", "theatre")
 	}
 	if err == nil {
 		err = os.Rename(filepath.Join(source, "theatre"), exe) // whole at once, for who builds at the same time
@@ -138,7 +140,10 @@ func Regenerated(ctx context.Context, dir string) (exe string, err error) {
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
 	program := filepath.Join(root, Program(rolling), "theatre")
-	if err := errors.Join(copyGo(program, scratch), Run(ctx, scratch, "go", "tool", "grainc", ".")); err != nil {
+	if err := copyGo(program, scratch); err != nil {
+		return "", err
+	}
+	if _, err := child.Run(ctx, scratch, "go", "tool", "grainc", "."); err != nil {
 		return "", err
 	}
 	files, err := filepath.Glob(filepath.Join(scratch, "grain_gen*.go"))
@@ -163,7 +168,7 @@ func Regenerated(ctx context.Context, dir string) (exe string, err error) {
 	if err := errors.Join(err, os.WriteFile(overlay, b, 0o644)); err != nil {
 		return "", err
 	}
-	return exe, Run(ctx, root, "go", "build", "-buildvcs=false", "-overlay", overlay, "-o", exe, "./"+Program(rolling)+"/cmd")
+	return exe, child.Build(ctx, root, "./"+Program(rolling)+"/cmd", exe, "-overlay", overlay)
 }
 
 // hash is that of a folder's Go files.
@@ -178,14 +183,4 @@ func hash(dir string) (sum [sha256.Size]byte, err error) {
 		return err
 	})
 	return [sha256.Size]byte(all.Sum(nil)), err
-}
-
-// Run runs a command in dir. Its error has what the command has printed.
-func Run(ctx context.Context, dir, name string, args ...string) error {
-	c := exec.CommandContext(ctx, name, args...)
-	c.Dir = dir
-	if said, err := c.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, said)
-	}
-	return nil
 }

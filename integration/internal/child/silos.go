@@ -1,0 +1,69 @@
+package child
+
+import (
+	"errors"
+	"net"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/actor/porttest"
+)
+
+// Silos are the processes of a cluster.
+type Silos []*Process
+
+// SpawnSilos starts n silos at once, because each waits for the others. Spawn starts silo i at addr. Join has the
+// addresses of all, separated by commas. If one silo fails to start, the others are killed.
+func SpawnSilos(n int, spawn func(i int, addr, join string) (*Process, error)) (_ Silos, join string, _ error) {
+	addrs, err := SiloAddrs(n)
+	if err != nil {
+		return nil, "", err
+	}
+	s, join := make(Silos, n), strings.Join(addrs, ",")
+	if err := s.atOnce(func(i int) (err error) {
+		s[i], err = spawn(i, addrs[i], join)
+		return err
+	}); err != nil {
+		s.Kill()
+		return nil, "", err
+	}
+	return s, join, nil
+}
+
+// Stop stops all silos at once: the last ones would have no majority to wait for.
+func (s Silos) Stop() error {
+	return s.atOnce(func(i int) error { return s[i].Stop() })
+}
+
+// Kill ends silos whose data nobody needs.
+func (s Silos) Kill() {
+	for _, p := range s {
+		if p != nil {
+			p.Kill()
+		}
+	}
+}
+
+func (s Silos) atOnce(do func(i int) error) error {
+	errs := make([]error, len(s))
+	var all sync.WaitGroup
+	for i := range s {
+		all.Go(func() { errs[i] = do(i) })
+	}
+	all.Wait()
+	return errors.Join(errs...)
+}
+
+// SiloAddrs returns addresses on loopback whose ports, and the ports after them, are this process's own until it ends.
+func SiloAddrs(n int) ([]string, error) {
+	var addrs []string
+	for range n {
+		port, _, err := porttest.Reserve(2)
+		if err != nil {
+			return nil, err
+		}
+		addrs = append(addrs, net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
+	}
+	return addrs, nil
+}
