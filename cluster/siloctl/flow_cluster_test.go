@@ -153,9 +153,6 @@ func TestVariablesAndOperatorsAreCounted(t *testing.T) {
 }
 
 func TestFlowShowsElementsOnlyToOperators(t *testing.T) {
-	if underRace {
-		t.Skip("the silo and who asks it each set gRPC's global logger, which is a race in one process")
-	}
 	ctx := t.Context()
 	ca, err := certtest.New(t.TempDir())
 	require.NoError(t, err)

@@ -167,9 +167,6 @@ func TestExitCodes(t *testing.T) {
 
 // The command as it is, over a network, with silos found by a file.
 func TestRealSilo(t *testing.T) {
-	if underRace {
-		t.Skip("the silo and who asks it each set gRPC's global logger, which is a race in one process")
-	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	s, err := silo.Start(ctx, silo.Config{Grains: bank.Grains(), Listen: porttest.Addr(t), DataDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)})

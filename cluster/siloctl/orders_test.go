@@ -194,9 +194,6 @@ func TestEachRefusalHasItsLine(t *testing.T) {
 
 // The command as it is, over a network: by the name in a certificate it is seen who is an operator.
 func TestOperatorsByCertificate(t *testing.T) {
-	if underRace {
-		t.Skip("the silo and who asks it each set gRPC's global logger, which is a race in one process")
-	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	ours, err := certtest.New(t.TempDir())

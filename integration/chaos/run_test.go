@@ -32,9 +32,6 @@ func TestMain(m *testing.M) {
 // Every fault of a process, made by hand: what is found out about it is what was done.
 func TestSilosAreKilledPausedAndStarted(t *testing.T) {
 	t.Parallel()
-	if raceDetector {
-		t.Skip("each node over TCP sets gRPC's global logger when it starts, which the race detector reports, and this test has four")
-	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	r := &run{name: "test", seed: 1, dir: t.TempDir(), say: t.Logf, history: newHistory()}
