@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 const (
@@ -49,7 +51,7 @@ type row struct {
 
 // run has s served, and returns.
 func (c *crew) run(n *Node, s *served) {
-	if c.most == 0 {
+	if c.most == 0 || !tuning.Get().KeepWorkers {
 		go func() {
 			DeepStack()
 			n.do(s)

@@ -5,6 +5,8 @@ import (
 	"os"
 	"runtime/debug"
 	"sync"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 // Go collects garbage whenever the heap has doubled. A process that holds little and answers much does so tens
@@ -29,7 +31,7 @@ func holdFloor(n *Node) {
 	floor.holders[n] = n.cfg.HeapFloor
 	settleFloor()
 	floor.Unlock()
-	if n.cfg.Silo {
+	if n.cfg.Silo && tuning.Get().HugePages {
 		askForHugePages() // afterwards: the floor needs none
 	}
 }

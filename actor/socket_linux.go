@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"time"
 	"unsafe"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 // socket is a TCP connection that does not tell Go's scheduler of its system calls while the process is busy. They never
@@ -29,9 +31,6 @@ type transfers struct {
 	errno syscall.Errno
 	once  bool // do not wait for room
 }
-
-// untoldBytes is the most that is copied without telling the scheduler: the collector waits for that.
-const untoldBytes = 128 << 10
 
 // newSocket returns what is not a TCP connection as it is.
 func newSocket(conn net.Conn) net.Conn {
@@ -125,7 +124,7 @@ func (t *transfers) write(fd uintptr) (done bool) {
 
 // systemCall reads or writes b, which is not empty: by its number, or by told, which tells the scheduler.
 func systemCall(number uintptr, told func(int, []byte) (int, error), fd uintptr, b []byte) (int, syscall.Errno) {
-	if raceDetector || len(b) > untoldBytes || !busy() {
+	if raceDetector || len(b) > tuning.Get().UntoldBytes || !busy() {
 		n, err := told(int(fd), b)
 		errno, _ := err.(syscall.Errno)
 		return n, errno

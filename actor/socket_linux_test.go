@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 // sockets returns both ends of a connection.
@@ -133,7 +135,7 @@ func TestWhatIsSentAfterAResetTakesTheNextConnection(t *testing.T) {
 		}
 	}
 	for range 5 {
-		for range aloneAfter + 2 { // then senders write for themselves
+		for range tuning.Get().AloneAfter + 2 { // then senders write for themselves
 			send()
 			time.Sleep(time.Millisecond) // the link's goroutine falls asleep
 		}

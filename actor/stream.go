@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"runtime"
 	"sync/atomic"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 const (
@@ -14,9 +16,6 @@ const (
 	keptBytes = 2 * batchBytes
 	// keptQueue is the same for a queue, in envelopes.
 	keptQueue = 2048
-	// aloneAfter is how many envelopes in a row must have been written alone before senders write their own. From
-	// then on one in so many waits for the link's goroutine, to see whether others join it.
-	aloneAfter = 8
 )
 
 // streamWriter writes to one connection of a channel other than Bulk: all that
@@ -61,7 +60,8 @@ func (w *streamWriter) write() (more bool, err error) {
 // mayTry says whether the next envelope is likely to travel alone, over a connection that can be written without waiting.
 func (w *streamWriter) mayTry() bool {
 	_, plain := w.conn.Conn.(eager)
-	return plain && !w.conn.ended() && w.alone > aloneAfter && w.alone%aloneAfter != 0
+	after := tuning.Get().AloneAfter // one in so many still waits for the link's goroutine, to see whether others join it
+	return plain && !w.conn.ended() && after > 0 && w.alone > after && w.alone%after != 0
 }
 
 // try writes what waits on the sender's goroutine, as far as the kernel takes it at once. That spares a lone envelope

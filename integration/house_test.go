@@ -23,6 +23,7 @@ var house = []struct {
 	wasm bool     // applications import it: it must build for the browser
 }{
 	{path: "cluster/machine/faults", wasm: true}, // switches for tests
+	{path: "cluster/machine/tuning", wasm: true},
 	// Applications import these.
 	{path: "crdt/internal/seeds"}, // for tests
 	{path: "crdt/internal/order", wasm: true},

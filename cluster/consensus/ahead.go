@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 // aheadLog lets a leader send entries while it writes them, so that a commit takes the time of one sync and not of two
@@ -71,7 +73,8 @@ func (l *aheadLog) StoreLogs(entries []*raft.Log) error {
 	if err := l.settle(); err != nil {
 		return err
 	}
-	if len(entries) == 0 || !l.leads() || l.net.pipelines.Load() == 0 || slices.ContainsFunc(entries, func(e *raft.Log) bool { return e.Type != raft.LogCommand }) {
+	early := tuning.Get().SendAhead && l.leads() && l.net.pipelines.Load() > 0
+	if len(entries) == 0 || !early || slices.ContainsFunc(entries, func(e *raft.Log) bool { return e.Type != raft.LogCommand }) {
 		return l.LogStore.StoreLogs(entries)
 	}
 	w := &write{entries: entries, done: make(chan struct{})}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/disk"
 	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 // Server names one replica.
@@ -130,7 +131,7 @@ func (c Config) withDefaults() Config {
 		c.Election = c.Heartbeat
 	}
 	if c.CommitLag == 0 {
-		c.CommitLag = 20 * time.Millisecond
+		c.CommitLag = tuning.Get().CommitLag
 	}
 	if c.MaxEntry == 0 {
 		c.MaxEntry = 4 << 20

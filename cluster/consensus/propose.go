@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 const (
-	// batchFull is how many waiting bytes justify a second batch in flight.
-	batchFull = 256 << 10
 	// batchLimit ends a batch; one entry alone may be larger.
 	batchLimit = 1 << 20
 	// inFlightLimit is how many batches may be on their way at once: one that
@@ -132,9 +132,15 @@ func (q *queue) push(p *Pending) {
 
 // offer wakes run if what waits may leave. Otherwise the end of a batch in flight does. Called under mu.
 func (q *queue) offer() {
-	if len(q.waiting) > 0 && (len(q.inFlight) == 0 || q.bytes >= batchFull) {
+	if len(q.waiting) > 0 && (len(q.inFlight) == 0 || q.full()) {
 		q.poke()
 	}
+}
+
+// full says that what waits justifies a second batch in flight. Called under mu.
+func (q *queue) full() bool {
+	from := tuning.Get().SecondBatch
+	return from > 0 && q.bytes >= from
 }
 
 func (q *queue) poke() {
@@ -187,7 +193,7 @@ func (q *queue) step() bool {
 		return false
 	case err != nil, q.held,
 		len(q.inFlight) >= inFlightLimit,
-		len(q.inFlight) > 0 && q.bytes < batchFull:
+		len(q.inFlight) > 0 && !q.full():
 		q.mu.Unlock()
 		return false
 	}

@@ -6,10 +6,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-)
 
-// questionTime is how long a round waits for a majority. Then an entry confirms the leader instead.
-const questionTime = 100 * time.Millisecond
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
+)
 
 // questions confirms an idle leader without an entry: a majority answers a heartbeat of its term (Ongaro's dissertation,
 // section 6.4). The heartbeats are sent for that purpose, after the call. Raft's VerifyLeader also counts answers to
@@ -30,7 +29,7 @@ type round struct {
 func (g *Group) confirmIdle(ctx context.Context) (position uint64, ok bool) {
 	// In this order: if this term's leader has nothing in flight now, it has applied all that was committed.
 	term := g.confirmed.Load()
-	if g.isClosed() || g.proposable() != nil || !g.queue.empty() {
+	if tuning.Get().QuestionTime == 0 || g.isClosed() || g.proposable() != nil || !g.queue.empty() {
 		return 0, false
 	}
 	q := &g.questions
@@ -85,7 +84,7 @@ func (g *Group) majorityFollows(term uint64) bool {
 			go func() { answers <- g.follows(s, term) }() // ends with the transport's timeout
 		}
 	}
-	late := time.NewTimer(questionTime)
+	late := time.NewTimer(tuning.Get().QuestionTime)
 	defer late.Stop()
 	for yes, heard := 0, 0; heard < voters; heard++ {
 		select {

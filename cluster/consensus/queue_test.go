@@ -11,6 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 // fakeRaft takes batches and answers when it is told to.
@@ -137,7 +139,7 @@ func TestFullQueueSendsASecondBatchAndNoThird(t *testing.T) {
 	q := newTestQueue(t)
 	q.put(t, "first")
 	q.waitTaken(t)
-	big := string(make([]byte, batchFull/4))
+	big := string(make([]byte, tuning.Get().SecondBatch/4))
 	for range 4 {
 		q.put(t, big)
 	}

@@ -5,6 +5,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 const (
@@ -44,6 +46,7 @@ func (r *recent) put(entries []*raft.Log) {
 		place, large := &r.entries[e.Index%recentEntries], &r.large[e.Index%largeEntries]
 		*place, *large = raft.Log{}, raft.Log{}
 		switch size := len(e.Data) + len(e.Extensions); {
+		case !tuning.Get().RecentEntries:
 		case size <= recentBytes:
 			*place = *e
 			place.Data = r.packed(e.Data)

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 // The log's files are raft-wal's. It writes a checksum after each append and looks at it for the last append only,
@@ -377,9 +378,6 @@ func (l *logFiles) writing(f disk.File, name string) *logFile {
 // its sync also commits their journal. This way only one sync of many does.
 var zeros [256 << 10]byte
 
-// smallAppend is up to which size the journal costs more than writing everything twice.
-const smallAppend = 16 << 10
-
 // clearAhead writes zeros after the end, where the file reads as zeros already.
 func (f *logFile) clearAhead() error {
 	if f.end <= f.cleared || f.end >= f.size {
@@ -393,7 +391,7 @@ func (f *logFile) clearAhead() error {
 // WriteAt implements io.WriterAt.
 func (f *logFile) WriteAt(b []byte, offset int64) (int, error) {
 	n, err := f.File.WriteAt(b, offset)
-	if f.end = offset + int64(n); err == nil && n <= smallAppend {
+	if f.end = offset + int64(n); err == nil && n <= tuning.Get().ClearAhead {
 		err = f.clearAhead()
 	}
 	return n, f.of.note(err)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -17,9 +18,6 @@ const (
 	MaxProposals = 256
 	// proposalBytes bounds those entries. They fit a message between silos whatever their MaxMessage is.
 	proposalBytes = 48 << 10
-	// gatherTime is how long entries wait for the answer to an earlier request before they leave without it. The leader
-	// may hold that request back until they have arrived.
-	gatherTime = 2 * time.Millisecond
 )
 
 // Proposal is an entry on its way to the leader. Its outcome arrives once.
@@ -120,13 +118,13 @@ func (l *Leader) submit(r *LeaderRequest, offered bool) *Proposal {
 	}
 	q.waiting, q.bytes = append(q.waiting, p), q.bytes+len(p.Entry)
 	switch {
-	case q.sent == 0:
+	case q.sent == 0, tuning.Get().GatherTime == 0:
 		l.flush(ledger)
 	case len(q.waiting) > 1:
 	case q.alarm == nil:
-		q.alarm = time.AfterFunc(gatherTime, func() { l.sendLate(ledger) })
+		q.alarm = time.AfterFunc(tuning.Get().GatherTime, func() { l.sendLate(ledger) })
 	default:
-		q.alarm.Reset(gatherTime)
+		q.alarm.Reset(tuning.Get().GatherTime)
 	}
 	return p
 }
@@ -166,7 +164,7 @@ func (l *Leader) flush(ledger int) {
 	go l.send(ledger, l.lanes[ledger].take())
 }
 
-// sendLate sends what has waited for gatherTime.
+// sendLate sends what has waited for the tuning GatherTime.
 func (l *Leader) sendLate(ledger int) {
 	l.senders.mu.Lock()
 	all := l.lanes[ledger].take()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -142,7 +143,7 @@ func TestARequestThatIsHeldDoesNotHoldTheNext(t *testing.T) {
 	inChair(t, false, func(t *testing.T, c *chair) {
 		began, held := time.Now(), c.submit("held")[0]
 		require.Equal(t, []string{"held", "a b"}, c.served(t, "a", "b"))
-		require.Equal(t, gatherTime+time.Millisecond, time.Since(began))
+		require.Equal(t, tuning.Get().GatherTime+time.Millisecond, time.Since(began))
 		_, err := held.Result()
 		require.ErrorIs(t, err, wire.ErrUnknown)
 		require.Equal(t, c.answerTime(), time.Since(began))

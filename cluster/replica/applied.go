@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -65,7 +66,7 @@ func (m *Machine) onApplied(deltas []Delta) {
 	}
 	m.reach.pos = max(m.reach.pos, deltas[len(deltas)-1].Pos)
 	m.applied.push(a)
-	for m.applied.bytes += a.bytes; m.applied.bytes > m.cfg.Window; {
+	for m.applied.bytes += a.bytes; m.applied.bytes > m.cfg.Window || m.applied.len() > 0 && !tuning.Get().SendLate; {
 		m.releaseApplied()
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/cluster/machine/sim"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/stretchr/testify/require"
 )
@@ -386,7 +387,7 @@ func TestSpareNoveltiesGatherOnABusyStream(t *testing.T) {
 	require.Zero(t, write(true))
 	require.Equal(t, 2, write(false), "any other novelty takes it along")
 	require.Zero(t, write(true))
-	p.now += gatherTime
+	p.now += tuning.Get().SpareTime
 	p.a.step(Tick{})
 	require.Equal(t, 1, sent())
 

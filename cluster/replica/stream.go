@@ -6,6 +6,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/zeebo/xxh3"
 )
@@ -13,9 +14,6 @@ import (
 // maxFlight is the number of messages of a stream, and of questions, that may be without an answer. While
 // a stream has so many, novelties gather and go out together: this is what makes batches under load.
 const maxFlight = 4
-
-// gatherTime is how long spare novelties wait after a message of their stream, unless they fill a message.
-const gatherTime = 25 * time.Millisecond
 
 // reorderPart is the part of Config.Retry after which a message that was overtaken counts as lost.
 const reorderPart = 20
@@ -216,7 +214,7 @@ func (m *Machine) pump(p *peer) {
 		p.urgent = p.next
 	}
 	for p.sent < p.urgent && p.flight.len() < maxFlight {
-		p.gathers = m.now + gatherTime
+		p.gathers = m.now + tuning.Get().SpareTime
 		if p.flight.len() == 0 {
 			p.waitingSince = m.now
 		}

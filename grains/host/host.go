@@ -12,6 +12,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	states "github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -229,7 +230,7 @@ func New(c Config) *Host {
 		c.FinishWithin = 30 * time.Second
 	}
 	if c.AskAfter <= 0 {
-		c.AskAfter = time.Second
+		c.AskAfter = tuning.Get().AskAfter
 	}
 	if c.Silence <= 0 {
 		c.Silence = 4 * time.Second

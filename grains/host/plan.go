@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -176,9 +176,6 @@ func (p *planner) Await(ctx context.Context, a commit.Attempt) {
 	p.activation.host.lines.await(ctx, commit.Place{Attempt: a, Grain: p.activation.id()})
 }
 
-// enterTime is how long a silo may take to give places. The block then runs without its plan.
-const enterTime = time.Second
-
 // share is the steps of a plan that are at one silo.
 type share struct {
 	at    view.Member
@@ -194,7 +191,7 @@ func (p *planner) Enter(ctx context.Context, by commit.Holder) (told []commit.Pa
 		return nil, reply, nil // the coordinator's silo hears of every end
 	}
 	others := shares[1:]
-	ctx, cancel := context.WithTimeout(ctx, enterTime)
+	ctx, cancel := context.WithTimeout(ctx, tuning.Get().EnterTime)
 	defer cancel()
 	ask := func(s *share) {
 		var b []byte

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -118,10 +119,6 @@ func (h *Host) Over(coordinator string, a commit.Attempt) {
 		p.over.Put(a, coordinator)
 	}
 }
-
-// overFor is how long an aborted attempt is remembered at least, unless thousands follow it. A call that comes later
-// holds its grain until the coordinator is asked, or until another block wounds it.
-const overFor = 5 * time.Second
 
 func (p *presence) age() {
 	p.mu.Lock()
@@ -302,7 +299,7 @@ func (h *Host) Tell(n link.Notice) {
 func (h *Host) ask() {
 	tick := time.NewTicker(h.AskAfter / 2)
 	defer tick.Stop()
-	age := time.NewTicker(overFor)
+	age := time.NewTicker(tuning.Get().OverFor)
 	defer age.Stop()
 	for {
 		h.Views.Lull.Await(h.life.Done())

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -165,7 +166,7 @@ func (c *cell) stored(version commit.Attempt, value []byte) []byte {
 
 // large returns an encoding if it is worth keeping for a patch.
 func large(value []byte) []byte {
-	if len(value) < commit.PatchFrom {
+	if len(value) < commit.PatchFrom || !tuning.Get().Patches {
 		return nil
 	}
 	return value

@@ -6,21 +6,12 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // Here is when an attempt waits for outcomes instead of reading a tentative version. Safety depends on none of it.
-
-const (
-	// outcomeTime is how long an attempt waits after a version has failed. A notice may be lost.
-	outcomeTime = 400 * time.Millisecond
-	// woundAfter is how long an attempt without a place waits for planned ones before it wounds the younger.
-	woundAfter = 5 * time.Millisecond
-	// giveWayAfter is how long it waits before it gives up its locks, for which they may wait. That doubles with each
-	// attempt, up to outcomeTime.
-	giveWayAfter = 25 * time.Millisecond
-)
 
 var errGivesWay = fmt.Errorf("the atomic block gives way to blocks with a plan: %w", wire.ErrAborted)
 
@@ -35,7 +26,7 @@ func (a *activation) readable(ctx context.Context, c *cell, in *link.Branch, upd
 	}
 	waited := update && a.turnstile.Passed(c.reader)
 	if waited { // nothing would keep this attempt's decision from overtaking the reader's, and all behind that would fail
-		a.waitWhile(ctx, giveWayAfter, func() bool { return a.turnstile.Passed(c.reader) })
+		a.waitWhile(ctx, tuning.Get().GiveWayAfter, func() bool { return a.turnstile.Passed(c.reader) })
 	}
 	if c.owner != attempt && c.versions.Undecided(c.planned) && !a.host.lines.has(commit.Place{Attempt: attempt, Grain: a.id()}) {
 		if !a.outwaitPlanned(ctx, c, in) {
@@ -44,7 +35,7 @@ func (a *activation) readable(ctx context.Context, c *cell, in *link.Branch, upd
 	} else if !waited && !c.versions.Unsettled() {
 		return nil
 	}
-	if !a.waitWhile(ctx, outcomeTime, c.versions.Unsettled) && ctx.Err() == nil {
+	if !a.waitWhile(ctx, tuning.Get().OutcomeTime, c.versions.Unsettled) && ctx.Err() == nil {
 		c.versions.Trust()
 	}
 	if by, _ := a.turnstile.Held(); by.Attempt != attempt || ctx.Err() != nil {
@@ -58,16 +49,16 @@ func (a *activation) readable(ctx context.Context, c *cell, in *link.Branch, upd
 // depend on each other.
 func (a *activation) outwaitPlanned(ctx context.Context, c *cell, in *link.Branch) bool {
 	undecided := func() bool { return c.versions.Undecided(c.planned) }
-	if a.waitWhile(ctx, woundAfter, undecided) {
+	if a.waitWhile(ctx, tuning.Get().WoundAfter, undecided) {
 		return true
 	}
 	wounds := a.signal(a.turnstile.WoundPassed(in.Holder))
 	a.rest()
 	a.act(wounds)
 	a.wake()
-	patience := giveWayAfter
+	patience := tuning.Get().GiveWayAfter
 	if in.Mode&link.ModePlanned == 0 { // else others may wait for the attempt itself
-		patience = min(patience<<min(in.Holder.Attempt.N-1, 8), outcomeTime)
+		patience = min(patience<<min(in.Holder.Attempt.N-1, 8), tuning.Get().OutcomeTime)
 	}
 	return a.waitWhile(ctx, patience, undecided)
 }

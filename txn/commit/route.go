@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -62,9 +63,6 @@ type routeFaults struct {
 	noRecovery   mutations.Switch
 	noSums       mutations.Switch // an attempt's name alone says what a prepare belongs to
 }
-
-// maxHeld is how often a decision that prepares are in the way of is sent, before it gives up.
-const maxHeld = 12
 
 // LedgerOf is the ledger of a state that blocks read and write. What silos keep under reserved numbers is in ledger 0.
 func (r Router) LedgerOf(k StateKey) int {
@@ -262,7 +260,7 @@ func (x *deciding) vote(prepares []Request) (against *Result, err error) {
 		if err != nil && !passes(err) {
 			return nil, err
 		}
-		if err != nil || len(again) > 0 && (tries == maxHeld || !x.logs.Pause(tries)) {
+		if err != nil || len(again) > 0 && (tries >= tuning.Get().MaxHeld || !x.logs.Pause(tries)) {
 			return &Result{Code: Conflict, Attempt: x.attempt}, nil
 		}
 		prepares = again
@@ -279,7 +277,7 @@ func (x *deciding) conclude(cmds []Command) (Result, error) {
 		case reply.Err == nil && reply.Results[0].Code != Held:
 			x.decided = true
 			return reply.Results[0], nil
-		case reply.Err == nil && (tries >= maxHeld || !x.logs.Pause(tries)):
+		case reply.Err == nil && (tries >= tuning.Get().MaxHeld || !x.logs.Pause(tries)):
 			return x.abort(&Result{Code: Conflict, Attempt: x.attempt}, nil)
 		case reply.Err == nil:
 		case !passes(reply.Err):

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 // An attempt that has changed a hot grain may pass its lock on when its call returns, before it is submitted. The next
@@ -13,33 +14,26 @@ import (
 // A failure then costs all successors. So a turnstile advises passing only after a streak of attempts for which it would
 // have worked, and requires a longer streak after each failure.
 
-const (
-	// shortestStreak and longestStreak bound how many attempts in a row must have gone well.
-	shortestStreak = 32
-	longestStreak  = 1 << 16
-	// worthStreak is how many passes make up for a failure.
-	worthStreak = 4096
-	// maxPassed bounds the attempts that have passed the lock on and are not submitted.
-	maxPassed = 1024
-)
+// longestStreak bounds how many attempts in a row must have gone well.
+const longestStreak = 1 << 16
 
 // passing is what a turnstile knows about that.
 type passing struct {
 	passed   []Holder // and not released
 	returned Attempt  // whose call has returned last with the lock
 	streak   uint32
-	extra    uint8 // doublings of shortestStreak
+	extra    uint8 // doublings of the tuning PassStreak
 
 	relock mutations.Switch // a fault for tests: an attempt gets a lock back
 }
 
-func (p *passing) required() uint32 { return shortestStreak << p.extra }
+func (p *passing) required() uint32 { return tuning.Get().PassStreak << p.extra }
 
 func (p *passing) spoil() {
 	switch required := p.required(); {
-	case p.streak >= required+worthStreak && p.extra > 0:
+	case p.streak >= required+tuning.Get().WorthStreak && p.extra > 0:
 		p.extra--
-	case p.streak >= required && p.streak < required+worthStreak && required < longestStreak:
+	case p.streak >= required && p.streak < required+tuning.Get().WorthStreak && required < longestStreak:
 		p.extra++
 	}
 	p.streak = 0
@@ -63,9 +57,9 @@ func (t *Turnstile) Returned(a Attempt) (pass bool) {
 	}
 	p.returned = a
 	if len(t.queue) > 0 || p.streak >= p.required() {
-		p.streak = min(p.streak+1, longestStreak+worthStreak)
+		p.streak = min(p.streak+1, longestStreak+tuning.Get().WorthStreak)
 	}
-	return p.streak > p.required()
+	return p.required() > 0 && p.streak > p.required()
 }
 
 // Failed notes that an attempt which was here is aborted. It comes before Release. A wound at this grain does not count:
@@ -86,7 +80,7 @@ func (t *Turnstile) Pass(a Attempt) (ok bool, out []Signal) {
 	if t.passing == nil {
 		t.passing = &passing{}
 	}
-	if len(t.passing.passed) == maxPassed {
+	if len(t.passing.passed) >= tuning.Get().MaxPassed {
 		return false, nil
 	}
 	t.passing.passed = append(t.passing.passed, t.lock)

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 // hot is a grain at which a younger block always waits.
@@ -46,28 +48,28 @@ func (h *hot) untilAdvised() (n int) {
 func TestPassingIsAdvisedAfterAStreak(t *testing.T) {
 	t.Parallel()
 	h := newHot()
-	require.Equal(t, shortestStreak, h.untilAdvised())
+	require.EqualValues(t, tuning.Get().PassStreak, h.untilAdvised())
 	for range 3 { // one failure takes others with it
 		h.Failed(aged(h.seq).Attempt)
 	}
 	h.end()
-	require.Equal(t, 2*shortestStreak, h.untilAdvised())
+	require.EqualValues(t, 2*tuning.Get().PassStreak, h.untilAdvised())
 	require.False(t, h.Returned(aged(h.seq).Attempt), "a second call")
 	h.end()
-	require.Equal(t, 4*shortestStreak, h.untilAdvised())
-	for range worthStreak {
+	require.EqualValues(t, 4*tuning.Get().PassStreak, h.untilAdvised())
+	for range tuning.Get().WorthStreak {
 		h.end()
 		require.True(t, h.call())
 	}
 	h.Failed(aged(h.seq).Attempt)
 	h.end()
-	require.Equal(t, 2*shortestStreak, h.untilAdvised(), "it has paid off")
+	require.EqualValues(t, 2*tuning.Get().PassStreak, h.untilAdvised(), "it has paid off")
 }
 
 func TestPassingIsNotAdvisedWhereNobodyWaits(t *testing.T) {
 	t.Parallel()
 	var ts Turnstile
-	for seq := uint64(1); seq < 10*shortestStreak; seq++ {
+	for seq := uint64(1); seq < 10*uint64(tuning.Get().PassStreak); seq++ {
 		ts.Arrive(CallID(seq), aged(seq), 0)
 		ts.Lock(CallID(seq), aged(seq))
 		ts.Leave(CallID(seq))

@@ -1,6 +1,10 @@
 package commit
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
+)
 
 // Versions is what one activation knows of one state's current version, with locks released when an
 // attempt is submitted and not only when it is decided: a successor names the version that its
@@ -8,7 +12,7 @@ import "slices"
 // use. The host keeps one value beside it: that of Current.
 type Versions struct {
 	known   bool
-	wary    uint8 // counts down from waryVersions
+	wary    uint8 // counts down from the tuning WaryVersions
 	current Attempt
 	decided Attempt   // the last that is known to be committed
 	open    []Attempt // submitted and undecided, each built upon the one before; the last is current
@@ -23,10 +27,6 @@ func (v *Versions) Tentative() bool { return len(v.open) > 0 }
 
 // Undecided says whether the current version is built upon that of an attempt, or is that, and its outcome is not known.
 func (v *Versions) Undecided(a Attempt) bool { return slices.Contains(v.open, a) }
-
-// waryVersions is which version after a failure is the first that is read before it is decided. Blocks carry a failure from
-// grain to grain. If each grain went on at once, they would carry it back for ever.
-const waryVersions = 4
 
 // Unsettled says that a block should wait for outcomes before it reads or loads the state, because a version has failed
 // lately. A load would miss what is about to commit. Safety does not depend on that wait.
@@ -79,7 +79,7 @@ func (v *Versions) Finished(a Attempt, committed, stale bool) (keep bool) {
 		v.open = v.open[:at]
 		fallthrough
 	case !committed && stale && v.known:
-		v.known, v.current, v.wary = false, Attempt{}, waryVersions
+		v.known, v.current, v.wary = false, Attempt{}, tuning.Get().WaryVersions
 	}
 	return v.known
 }

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 func requireCurrent(t *testing.T, v *Versions, want Attempt, tentative bool) {
@@ -81,12 +83,12 @@ func TestAfterAFailureVersionsAreReadWhenTheyAreDecided(t *testing.T) {
 	require.True(t, v.Has(a))
 	require.False(t, v.Has(b), "that c has read a stale b says nothing any more")
 	waits := 0
-	for seq := range uint64(2 * waryVersions) {
+	for seq := range uint64(2 * tuning.Get().WaryVersions) {
 		v.Submitted(attempt(4, seq, 1))
 		if v.Unsettled() {
 			waits++
 		}
 		v.Finished(attempt(4, seq, 1), true, false)
 	}
-	require.Equal(t, waryVersions-1, waits)
+	require.Equal(t, int(tuning.Get().WaryVersions)-1, waits)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -76,13 +77,13 @@ func (c *Coordinator) Ask(ctx context.Context, addr string, a commit.Attempt) (l
 	return c.Config.Ask(ctx, addr, a)
 }
 
-// Forgo implements host.Coordinator. If the leader does not hear it, those who wait for the attempt give up after orderTime.
+// Forgo implements host.Coordinator. If the leader does not hear it, those who wait for the attempt give up after the tuning OrderTime.
 func (c *Coordinator) Forgo(a commit.Attempt) {
 	if !c.Forgoes() {
 		return
 	}
-	go func() { // ends after orderTime
-		ctx, cancel := context.WithTimeout(c.life, orderTime)
+	go func() { // ends after the tuning OrderTime
+		ctx, cancel := context.WithTimeout(c.life, tuning.Get().OrderTime)
 		defer cancel()
 		_, _ = c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpForgo, Forgone: a})
 	}()

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -16,8 +17,6 @@ const (
 	batchBytes = 48 << 10
 	// saveOverhead is the most that a save adds to a decision beside its names and its value.
 	saveOverhead = 96
-	// deafFor is how long a save waits without a look at its context. Watching the context of a turn costs a fifth of a save.
-	deafFor = 10 * time.Millisecond
 )
 
 // save writes one record, if the record and the claim of its slot have the versions that were read.
@@ -40,7 +39,7 @@ type batch struct {
 	bytes  int
 	savers sync.WaitGroup // that have not returned from wait
 
-	// awake is closed with done, or after deafFor.
+	// awake is closed with done, or after the tuning DeafFor.
 	awake   chan struct{}
 	alarm   *time.Timer
 	done    chan struct{} // closed when the following are set
@@ -72,7 +71,9 @@ func (b *batch) add(s save) bool {
 // wait returns false if ctx ends before the batch is done.
 func (b *batch) wait(ctx context.Context) bool {
 	defer b.savers.Done()
-	<-b.awake
+	if tuning.Get().DeafFor > 0 {
+		<-b.awake
+	}
 	select {
 	case <-b.done:
 		return true
@@ -97,7 +98,7 @@ type batcher struct {
 
 // write is [Coordinator.Write] for a save. One stale save makes its batch fail, so each is then tried alone.
 func (q *batcher) write(ctx context.Context, c *Coordinator, s save) (commit.Attempt, error) {
-	if s.size() <= batchBytes/4 && ctx.Err() == nil {
+	if tuning.Get().BatchSaves && s.size() <= batchBytes/4 && ctx.Err() == nil {
 		b := q.join(c, s)
 		if !b.wait(ctx) {
 			return commit.Attempt{}, errors.Join(errUnanswered, context.Cause(ctx))
@@ -126,7 +127,7 @@ func (q *batcher) join(c *Coordinator, s save) *batch {
 	q.made++
 	b := &batch{number: q.made, reads: make([]commit.Read, 0, 2*q.usual), writes: make([]commit.Write, 0, q.usual)}
 	b.awake, b.done = make(chan struct{}), make(chan struct{})
-	b.alarm = time.AfterFunc(deafFor, func() { close(b.awake) })
+	b.alarm = time.AfterFunc(tuning.Get().DeafFor, func() { close(b.awake) })
 	b.add(s)
 	q.waiting = append(q.waiting, b)
 	if q.senders == 0 || len(q.waiting) > 1 { // a full batch gains nothing by waiting

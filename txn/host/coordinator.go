@@ -13,6 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -66,7 +67,7 @@ type Coordinator struct {
 	mu       sync.Mutex
 	attempts map[commit.Attempt]*running
 	ended    endings // for participants that ask
-	calm     int     // attempts that have committed in a row, up to calmFrom
+	calm     int     // attempts that have committed in a row, up to the tuning CalmFrom
 
 	held heldNotices
 
@@ -269,6 +270,7 @@ func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Op
 		x.planner = opener.Planner(cl.Plan)
 	}
 	x.light = cl.ReadOnly || root.ReadOnly
+	x.logs = !tuning.Get().AskReads
 	var before uint32
 	switch {
 	case root.Own:
@@ -431,7 +433,7 @@ func (x *execution) again(ctx context.Context, v commit.Verdict) error {
 	}
 	if x.tries > 1 {
 		// A block that loses keeps its age and will win; the pause only lets the others finish.
-		if !backoff.Sleep(ctx, time.Duration(rand.Int64N(int64(min(x.tries, 16))*int64(250*time.Microsecond)))) {
+		if !backoff.Sleep(ctx, time.Duration(rand.Int64N(int64(min(x.tries, 16))*int64(tuning.Get().RetryPause)))) {
 			return over(context.Cause(ctx))
 		}
 	}

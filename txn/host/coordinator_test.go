@@ -15,6 +15,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -353,9 +354,9 @@ func TestCallsDoNotWaitForTheLog(t *testing.T) {
 		start := time.Now()
 		require.True(t, c.NextCall(ctx).IsZero())
 		require.True(t, c.NextCall(ctx).IsZero())
-		require.LessOrEqual(t, time.Since(start), registerTime)
+		require.LessOrEqual(t, time.Since(start), tuning.Get().RegisterTime)
 		lost = false
-		time.Sleep(registerTime)
+		time.Sleep(tuning.Get().RegisterTime)
 		require.False(t, c.NextCall(ctx).IsZero())
 	})
 }

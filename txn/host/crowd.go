@@ -8,11 +8,9 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
-
-// crowded is from how many blocks at once their entries travel together. Fewer would wait for each other in vain.
-const crowded = 4
 
 // crowd is the blocks that a silo has decided by several ledgers. When there are many, their entries share requests and
 // batches. Each batch costs all replicas of a ledger a write to their disks.
@@ -23,7 +21,8 @@ type crowd struct {
 
 // do is link.Leader.Do. C may be nil.
 func (c *crowd) do(ctx context.Context, leader *link.Leader, r *link.LeaderRequest) (*link.LeaderReply, error) {
-	if c == nil || r.Op != link.OpPropose || c.deciding.Load() < crowded || !outlastsOffer(ctx) {
+	from := tuning.Get().CrowdFrom
+	if c == nil || r.Op != link.OpPropose || from == 0 || c.deciding.Load() < from || !outlastsOffer(ctx) {
 		return leader.Do(ctx, r)
 	}
 	r.Slack = c.slack()
@@ -45,12 +44,12 @@ func (c *crowd) do(ctx context.Context, leader *link.Leader, r *link.LeaderReque
 // withdrawn, so it is in doubt if ctx ends first.
 func outlastsOffer(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
-	return ctx.Err() == nil && (!ok || time.Until(deadline) > askTime*5/6)
+	return ctx.Err() == nil && (!ok || time.Until(deadline) > tuning.Get().AskTime*5/6)
 }
 
 // slack is how long an entry may wait at its leader for others: a quarter of what entries take.
 func (c *crowd) slack() time.Duration {
-	if slack := time.Duration(c.usual.Load()) / 4; slack >= time.Millisecond {
+	if slack := time.Duration(c.usual.Load()) / 4; slack >= time.Millisecond && tuning.Get().CrowdSlack {
 		return min(slack, link.MaxSlack)
 	}
 	return 0

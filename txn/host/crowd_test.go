@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -93,12 +94,12 @@ func TestACrowdIsNotInDoubtWithoutALeader(t *testing.T) {
 		o := newOffice(t)
 		c := &counter{absent: true}
 		c.serve(o)
-		o.crowd.deciding.Store(crowded)
+		o.crowd.deciding.Store(tuning.Get().CrowdFrom)
 		for _, within := range []time.Duration{time.Second, time.Minute} {
 			via, began := &logs{leader: o.Leader, ctx: bounded(t, within), crowd: &o.crowd}, time.Now()
 			reply := via.Ask(commit.Request{Ledger: 1, Commands: []commit.Command{commit.Confirm{Client: 1}}})[0]
 			require.ErrorIs(t, reply.Err, wire.ErrNotExecuted)
-			require.InDelta(t, min(within, askTime), time.Since(began), float64(10*time.Millisecond))
+			require.InDelta(t, min(within, tuning.Get().AskTime), time.Since(began), float64(10*time.Millisecond))
 		}
 
 		present := func(is bool) (entries int) {
@@ -117,7 +118,7 @@ func TestACrowdIsNotInDoubtWithoutALeader(t *testing.T) {
 			time.AfterFunc(100*time.Millisecond, cancel)
 			require.ErrorIs(t, ask(ctx), wire.ErrNotExecuted, "cancelled, and the leader %s", leader)
 			present(true)
-			time.Sleep(askTime)
+			time.Sleep(tuning.Get().AskTime)
 			require.Equal(t, before, present(true), "the entry is not sent later")
 			require.NoError(t, ask(t.Context()))
 		}

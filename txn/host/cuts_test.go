@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -95,7 +96,7 @@ func TestASlowReaderOfACutIsNotStarvedByAVariable(t *testing.T) {
 					in.Check(commit.Check{Variable: wire.NewID("v", "x"), At: pos()})
 					return nil
 				}}, nil))
-				require.LessOrEqual(t, tries, maxVain+1)
+				require.LessOrEqual(t, tries, int(tuning.Get().CutTries)+1)
 			})
 		})
 	}

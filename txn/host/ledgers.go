@@ -10,21 +10,13 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // With several ledgers, a silo's coordinator hands its requests to a commit.Router, and those of clients too. So clients
 // never prepare or finish anything, and need not know where a ledger is.
-
-const (
-	// askTime is how long the leader of one ledger may take, an election included.
-	askTime = 3 * time.Second
-	// peekTime is how long a first look at all ledgers may take. One may have the commit, and a client waits 2 seconds.
-	peekTime = time.Second
-	// keepLocksTime is how long a block that spans ledgers keeps its locks at most after it is submitted.
-	keepLocksTime = time.Second
-)
 
 func (c *Coordinator) router() commit.Router {
 	return commit.Router{Ledgers: c.Leader.Ledgers.Count, Of: c.Leader.Ledgers.Of, Zero: c.Replica}
@@ -97,7 +89,7 @@ func (c *Coordinator) finish(requests []commit.Request) {
 				lost = append(lost, requests[i])
 			}
 		}
-		if requests = lost; len(lost) == 0 || time.Since(began) > askTime || !via.Pause(tries) {
+		if requests = lost; len(lost) == 0 || time.Since(began) > tuning.Get().AskTime || !via.Pause(tries) {
 			return
 		}
 	}
@@ -123,7 +115,7 @@ func (c *Coordinator) Serve(ctx context.Context, r *link.LeaderRequest) *link.Le
 	if r.Op == link.OpPropose { // a block that is left half way holds states until it is recovered
 		ctx = c.life
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*askTime)
+	ctx, cancel := context.WithTimeout(ctx, 2*tuning.Get().AskTime)
 	defer cancel()
 	reply, err := c.do(ctx, r)
 	status := link.LeaderRefused
@@ -145,7 +137,7 @@ func (c *Coordinator) Serve(ctx context.Context, r *link.LeaderRequest) *link.Le
 // caller calls what it returns before it tells the outcome.
 func (x *execution) release(branch *link.Branch, d commit.Decision) (now func()) {
 	notice := link.Notice{Kind: link.NoticeSubmitted, Attempt: d.Attempt}
-	if !x.spans(d) {
+	if !x.spans(d) || tuning.Get().KeepLocksTime == 0 {
 		x.tell(branch, notice)
 		return nil
 	}
@@ -160,7 +152,7 @@ func (x *execution) release(branch *link.Branch, d commit.Decision) (now func())
 		r.keeps.Store(false)
 		x.tell(branch, notice)
 	})
-	late := time.AfterFunc(keepLocksTime, tell)
+	late := time.AfterFunc(tuning.Get().KeepLocksTime, tell)
 	return func() {
 		late.Stop()
 		tell()
@@ -188,10 +180,10 @@ func (l *logs) Ask(requests ...commit.Request) []commit.Reply {
 	if len(requests) == 0 {
 		return nil
 	}
-	within := askTime
+	within := tuning.Get().AskTime
 	if len(requests) > 1 && len(requests[0].Commands) > 0 {
 		if _, peeks := requests[0].Commands[0].(commit.Peek); peeks {
-			within = peekTime
+			within = tuning.Get().PeekTime
 		}
 	}
 	ctx, cancel := context.WithTimeout(l.ctx, within)

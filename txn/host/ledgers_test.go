@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -117,20 +118,20 @@ func TestABlockThatSpansLedgersKeepsItsLocksForAWhile(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o := newOffice(t)
-		o.desks[1].slow = 2 * keepLocksTime
+		o.desks[1].slow = 2 * tuning.Get().KeepLocksTime
 		done := make(chan error)
 		go func() {
 			_, err := o.change(t.Context(), 1, 2)
 			done <- err
 		}()
-		time.Sleep(keepLocksTime / 2)
+		time.Sleep(tuning.Get().KeepLocksTime / 2)
 		require.Empty(t, o.notices())
 		require.Equal(t, link.NoticeRunning, o.Status(commit.Attempt{ID: commit.ID{Client: 1, Seq: 1}, N: 1}).Kind)
-		time.Sleep(keepLocksTime)
+		time.Sleep(tuning.Get().KeepLocksTime)
 		require.Equal(t, []link.NoticeKind{link.NoticeSubmitted}, o.notices())
 		require.NoError(t, <-done)
 		require.Equal(t, []link.NoticeKind{link.NoticeSubmitted, link.NoticeCommitted}, o.notices())
-		time.Sleep(askTime)
+		time.Sleep(tuning.Get().AskTime)
 	})
 }
 
@@ -149,13 +150,13 @@ func TestLeadersRecoverWhatARouterHasLeft(t *testing.T) {
 		}}})
 		began := time.Now()
 		require.NoError(t, o.desks[2].ledger.Await(ctx, o.keyIn(2)))
-		require.Equal(t, 3*tendTime, time.Since(began))
+		require.Equal(t, 3*tuning.Get().TendTime, time.Since(began))
 		late := via.Ask(commit.Request{Ledger: 1, Commands: []commit.Command{commit.Conclude{Share: commit.Decision{Attempt: a}, Participants: []int{2}}}})
 		require.Equal(t, commit.Refused, late[0].Results[0].Code)
 		require.Zero(t, o.version(2))
 
 		require.NoError(t, o.EndFor(ctx, 1))
-		time.Sleep(followTime)
+		time.Sleep(tuning.Get().FollowTime)
 		require.Zero(t, o.desks[1].ledger.Remembered()+o.desks[2].ledger.Remembered())
 	})
 }
@@ -184,11 +185,11 @@ func TestRecoveryWaitsNeitherForOtherLedgersNorForANewLeader(t *testing.T) {
 			return &link.LeaderReply{Status: link.LeaderElsewhere}
 		}
 		stuck, free := o.prepare(ctx, 0), o.prepare(ctx, 1)
-		go o.Tend(ctx, 2, o.desks[2].ledger, func() bool { return time.Since(began) > 2*tendTime })
+		go o.Tend(ctx, 2, o.desks[2].ledger, func() bool { return time.Since(began) > 2*tuning.Get().TendTime })
 		require.NoError(t, o.desks[2].ledger.Await(ctx, free))
-		require.Equal(t, 3*tendTime, time.Since(began))
+		require.Equal(t, 3*tuning.Get().TendTime, time.Since(began))
 
-		time.Sleep(followTime)
+		time.Sleep(tuning.Get().FollowTime)
 		held, _ := o.desks[2].ledger.Pending()
 		require.Equal(t, 1, held, "only its home can decide it")
 		led.Store(true)

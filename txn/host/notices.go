@@ -6,20 +6,12 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // Each write to a connection wakes the silo at its end. So a busy coordinator holds its notices of commits, and sends many
 // together. A notice may be late or lost: the next attempt at a grain goes on with the tentative version.
-
-const (
-	// holdTime is how long a notice is held at most.
-	holdTime = 15 * time.Millisecond
-	// busyFrom is how many attempts must be running. With fewer, hardly any other notice would join it.
-	busyFrom = 16
-	// calmFrom is how many attempts in a row must have committed. After a failure, attempts wait for outcomes.
-	calmFrom = 256
-)
 
 // heldNotices are the notices of commits that wait for each other. The zero value is ready.
 type heldNotices struct {
@@ -56,10 +48,6 @@ func (c *Coordinator) tellOrHold(branch *link.Branch, n link.Notice, mayHold boo
 	}
 }
 
-// mostTold bounds how many silos are told of an abort whose participants are not all known. In a larger cluster, those
-// participants learn of it when they ask.
-const mostTold = 32
-
 // appendSilos appends the addresses of the silos that are not in nodes yet, unless there are too many.
 func (c *Coordinator) appendSilos(nodes []string) []string {
 	if c.Views == nil || c.Views.Current() == nil {
@@ -71,7 +59,7 @@ func (c *Coordinator) appendSilos(nodes []string) []string {
 		if !m.Alive() {
 			continue
 		}
-		if alive++; alive > mostTold {
+		if alive++; alive > tuning.Get().MostTold {
 			return nodes[:known]
 		}
 		if !slices.Contains(nodes[:known], m.Addr) {
@@ -89,9 +77,9 @@ func (c *Coordinator) hold(n heldNotice) {
 	switch {
 	case len(h.all) > 1:
 	case h.alarm == nil:
-		h.alarm = time.AfterFunc(holdTime, c.sendHeld)
+		h.alarm = time.AfterFunc(tuning.Get().HoldTime, c.sendHeld)
 	default:
-		h.alarm.Reset(holdTime)
+		h.alarm.Reset(tuning.Get().HoldTime)
 	}
 }
 
@@ -114,11 +102,11 @@ func (c *Coordinator) end(branch *link.Branch, n link.Notice) {
 	c.mu.Lock()
 	delete(c.attempts, n.Attempt)
 	c.ended.put(n.Attempt, answer)
-	c.calm = min(c.calm+1, calmFrom)
+	c.calm = min(c.calm+1, tuning.Get().CalmFrom)
 	if failed {
 		c.calm = 0
 	}
-	mayHold := c.Silo && c.calm == calmFrom && len(c.attempts) >= busyFrom
+	mayHold := c.Silo && tuning.Get().HoldTime > 0 && c.calm == tuning.Get().CalmFrom && len(c.attempts) >= tuning.Get().BusyFrom
 	c.mu.Unlock()
 	if failed {
 		c.sendHeld()

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -58,15 +59,15 @@ func TestNoticesOfCommitsWaitOnlyAtABusyAndCalmSilo(t *testing.T) {
 			}
 		}
 
-		commits(calmFrom)
+		commits(tuning.Get().CalmFrom)
 		require.Zero(t, untold(), "each was alone")
-		for range busyFrom {
+		for range tuning.Get().BusyFrom {
 			go func() { _ = atomic(func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }) }() // they end with the test
 		}
 		synctest.Wait()
 		for range 2 {
 			commits(3)
-			time.Sleep(holdTime - time.Nanosecond)
+			time.Sleep(tuning.Get().HoldTime - time.Nanosecond)
 			commits(2)
 			require.Equal(t, 5, untold())
 			time.Sleep(time.Nanosecond)
@@ -90,7 +91,7 @@ func TestNoticesOfCommitsWaitOnlyAtABusyAndCalmSilo(t *testing.T) {
 
 		require.Error(t, atomic(func(context.Context) error { return errors.New("no") }))
 		require.Zero(t, untold(), "attempts wait for outcomes now")
-		commits(calmFrom - 1)
+		commits(tuning.Get().CalmFrom - 1)
 		require.Zero(t, untold(), "one has failed lately")
 		commits(1)
 		require.Equal(t, 1, untold())
@@ -118,7 +119,7 @@ func TestOnlyInSmallClustersAllSilosHearOfALostCall(t *testing.T) {
 		}}, nil))
 		return n
 	}
-	require.Equal(t, mostTold, told(mostTold, wire.ErrUnknown))
-	require.Equal(t, 1, told(mostTold+1, wire.ErrUnknown))
-	require.Equal(t, 1, told(mostTold, commit.ErrWounded))
+	require.Equal(t, tuning.Get().MostTold, told(tuning.Get().MostTold, wire.ErrUnknown))
+	require.Equal(t, 1, told(tuning.Get().MostTold+1, wire.ErrUnknown))
+	require.Equal(t, 1, told(tuning.Get().MostTold, commit.ErrWounded))
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -144,16 +145,16 @@ func (c *Coordinator) Gone(n uint64) {
 	}
 }
 
-// NextCall returns the id of a new call from outside, zero where the log cannot be reached in registerTime: most
+// NextCall returns the id of a new call from outside, zero where the log cannot be reached in the tuning RegisterTime: most
 // grains need no log, and their calls must not wait for it. A call without an id cannot be asked about.
 func (c *Coordinator) NextCall(ctx context.Context) wire.BlockID {
 	s := c.calls.Load()
 	if c.outlived(s) && time.Now().UnixNano() >= c.without.Load() {
-		ctx, cancel := context.WithTimeout(ctx, registerTime)
+		ctx, cancel := context.WithTimeout(ctx, tuning.Get().RegisterTime)
 		defer cancel()
 		var err error
 		if s, err = c.number(ctx, &c.calls); err != nil || c.outlived(s) {
-			c.without.Store(time.Now().Add(registerTime).UnixNano())
+			c.without.Store(time.Now().Add(tuning.Get().RegisterTime).UnixNano())
 		}
 	}
 	if s == nil {
@@ -161,10 +162,6 @@ func (c *Coordinator) NextCall(ctx context.Context) wire.BlockID {
 	}
 	return wire.BlockID(s.next())
 }
-
-// registerTime is how long the first call of a node waits for a number from the log, longer than an election
-// takes, and how long those after it go without where there was none.
-const registerTime = 2 * time.Second
 
 // renew gives a block another id, if it failed because its own is of no use any more: the ledger has forgotten whose it
 // is, or somebody has guessed it and asked for the outcome. Nothing that was done under that id has taken effect, nor will

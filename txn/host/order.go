@@ -6,18 +6,12 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-const (
-	// orderTime is how long a decision waits for one whose version it has read. That may still wait at a grain, or never
-	// come.
-	orderTime = 200 * time.Millisecond
-	// chainTime is how long it waits for one that has come, and waits itself.
-	chainTime = 3 * orderTime
-	// ringTime is how long decisions wait for each other in a ring.
-	ringTime = 10 * time.Millisecond
-)
+// chainFactor is how many times longer a decision waits for one that has come, and waits itself.
+const chainFactor = 3
 
 // Log takes entries in the order in which they are to be applied. Queue returns at once, and does not keep the slice.
 type Log[E any] interface{ Queue([]E) }
@@ -70,7 +64,7 @@ func (o *Order[E]) Submit(log Log[E], ledger *commit.Ledger, proposals []link.Pr
 		slack = min(slack, p.Slack)
 		var makes commit.Attempt
 		missing := room[:0]
-		if p.Locked {
+		if p.Locked && tuning.Get().OrderTime > 0 {
 			makes, missing = ledger.Dependencies(p.Entry, missing)
 		}
 		if missing = o.unqueued(missing); len(missing) == 0 {
@@ -202,9 +196,9 @@ func (o *Order[E]) watch() {
 		return
 	}
 	if o.armed = true; o.alarm == nil {
-		o.alarm = time.AfterFunc(ringTime, o.expire)
+		o.alarm = time.AfterFunc(tuning.Get().RingTime, o.expire)
 	} else {
-		o.alarm.Reset(ringTime)
+		o.alarm.Reset(tuning.Get().RingTime)
 	}
 }
 
@@ -213,11 +207,11 @@ func (o *Order[E]) expire() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.armed = false
-	if len(o.held) > 0 && time.Since(o.held[0].since) >= ringTime {
+	if len(o.held) > 0 && time.Since(o.held[0].since) >= tuning.Get().RingTime {
 		here := o.waiting()
 		for _, h := range o.held {
 			waited := time.Since(h.since)
-			if h.missing != nil && waited >= orderTime && (here[h.missing[0]] == nil || waited >= chainTime) {
+			if h.missing != nil && waited >= tuning.Get().OrderTime && (here[h.missing[0]] == nil || waited >= chainFactor*tuning.Get().OrderTime) {
 				o.giveUp(h)
 			}
 		}

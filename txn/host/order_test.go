@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -48,7 +49,7 @@ func inLineup(t *testing.T, f func(t *testing.T, l *lineup)) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &lineup{ledger: commit.NewLedger(commit.Config{})}
 		f(t, l)
-		require.Empty(t, l.after(2*chainTime))
+		require.Empty(t, l.after(2*chainFactor*tuning.Get().OrderTime))
 		require.Empty(t, l.order.awaited)
 		require.Empty(t, l.order.held)
 	})
@@ -63,7 +64,7 @@ func TestADecisionWaitsForThoseThatItHasRead(t *testing.T) {
 		require.Equal(t, [][]uint64{{1, 2, 3}, {4}}, l.after(0))
 		l.submit(6, 5) // 5 never comes
 		l.submit(7, 5)
-		require.Empty(t, l.after(orderTime-1))
+		require.Empty(t, l.after(tuning.Get().OrderTime-1))
 		require.Equal(t, [][]uint64{{6, 7}}, l.after(1))
 	})
 }
@@ -75,7 +76,7 @@ func TestAChainInAnyOrderIsQueuedAtOnce(t *testing.T) {
 			l.submit(uint64(i+2), uint64(i+1))
 			chain = append(chain, uint64(len(chain)+1))
 		}
-		require.Empty(t, l.after(orderTime/2))
+		require.Empty(t, l.after(tuning.Get().OrderTime/2))
 		l.submit(1)
 		require.Equal(t, [][]uint64{chain}, l.after(0))
 	})
@@ -84,9 +85,9 @@ func TestAChainInAnyOrderIsQueuedAtOnce(t *testing.T) {
 func TestADecisionDoesNotOvertakeOneThatIsHeld(t *testing.T) {
 	inLineup(t, func(t *testing.T, l *lineup) {
 		l.submit(3, 2)
-		require.Empty(t, l.after(orderTime*3/4))
+		require.Empty(t, l.after(tuning.Get().OrderTime*3/4))
 		l.submit(2, 1)
-		require.Empty(t, l.after(orderTime*3/4))
+		require.Empty(t, l.after(tuning.Get().OrderTime*3/4))
 		l.submit(1)
 		require.Equal(t, [][]uint64{{1, 2, 3}}, l.after(0))
 	})
@@ -97,7 +98,7 @@ func TestDecisionsThatWaitForEachOtherAreQueued(t *testing.T) {
 		l.submit(1, 2)
 		l.submit(2, 1)
 		l.submit(3, 3)
-		require.Equal(t, [][]uint64{{1, 2, 3}}, l.after(ringTime))
+		require.Equal(t, [][]uint64{{1, 2, 3}}, l.after(tuning.Get().RingTime))
 	})
 }
 

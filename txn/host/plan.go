@@ -5,16 +5,9 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/txn/commit"
-)
-
-const (
-	// plannedTries is how many attempts of a block follow its plan. Each is younger than the last. Those after them keep
-	// their age and their locks, so that the block cannot starve.
-	plannedTries = 3
-	// enterTries is how often an attempt asks for places before it runs without.
-	enterTries = 4
 )
 
 // planning is what an execution keeps for a block with a plan.
@@ -35,12 +28,12 @@ func (x *execution) passes() bool {
 // turn is given up and await follows.
 func (x *execution) enter(ctx context.Context) (told []commit.Participant, away bool) {
 	x.planned = false
-	if x.planner == nil || x.tries >= plannedTries {
+	if x.planner == nil || x.tries >= tuning.Get().PlannedTries {
 		return nil, false
 	}
 	x.planner.Away()
 	var after int64
-	for range enterTries {
+	for range tuning.Get().EnterTries {
 		x.using.Lock()
 		x.block.SetTime(max(x.clock.at(x.Now()), after+1))
 		by := x.block.Holder()
@@ -73,7 +66,7 @@ func (x *execution) await(ctx context.Context, branch *link.Branch, told []commi
 // outcome.
 func (x *execution) slack(now time.Time) time.Duration {
 	slack := now.Sub(x.entered) / 4
-	if !x.planned || slack < time.Millisecond {
+	if !x.planned || slack < time.Millisecond || !tuning.Get().PlanSlack {
 		return 0
 	}
 	return min(slack, link.MaxSlack)

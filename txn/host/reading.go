@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -18,9 +19,6 @@ import (
 // checksFormat is the first form of entries with checks of variables and patches of states.
 const checksFormat = 5
 
-// maxVain is after how many attempts that locks might have saved a block gives up on cuts.
-const maxVain = 5
-
 // reading is what an execution keeps for attempts that only read.
 type reading struct {
 	// logs says that attempts which read states have entries.
@@ -30,7 +28,7 @@ type reading struct {
 	missed bool
 	// light says that the block is expected to change nothing.
 	light bool
-	// vain counts the attempts for maxVain.
+	// vain counts the attempts for the tuning CutTries.
 	vain uint8
 	// cut is nil unless attempts read without locks.
 	cut *cut
@@ -60,7 +58,7 @@ func (x *execution) mode() (m link.Mode) {
 	if x.cl.ReadOnly {
 		m |= link.ModeReadOnly
 	}
-	if x.light && !x.logs && !x.planned {
+	if x.light && !x.logs && !x.planned && (x.cut != nil || tuning.Get().LightReads) {
 		m |= link.ModeLight
 	}
 	if x.cut != nil {
@@ -214,7 +212,7 @@ func (x *execution) wantCut(reads []commit.Read, checks []commit.Check, vain boo
 	if vain {
 		x.vain++
 	}
-	if x.vain >= maxVain {
+	if x.vain >= tuning.Get().CutTries {
 		x.lock()
 		return
 	}

@@ -7,17 +7,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 const (
-	// tendTime is the time between rounds of recovery. A prepare is overdue after two to three of them.
-	tendTime = time.Second
-	// followTime is how often a ledger compares its clients with those of ledger 0, and quietTime how long a client is
-	// quiet at least before its outcomes may be forgotten.
-	followTime = 10 * time.Second
-	quietTime  = 30 * time.Second
 	// A ledger keeps the outcomes of keptQuiet quiet clients, in keptForQuiet bytes, as ledger 0 does.
 	keptQuiet    = 2048
 	keptForQuiet = 8 << 20
@@ -46,7 +41,7 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 	}
 	var settling atomic.Bool
 	var asking [1 + view.MaxLedgers]atomic.Bool
-	tick := time.NewTicker(tendTime)
+	tick := time.NewTicker(tuning.Get().TendTime)
 	defer tick.Stop()
 	for {
 		if c.Views != nil {
@@ -63,7 +58,7 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 			}
 			start(&settling, func() { recovery.Settle(via) })
 		}
-		if number == 0 || time.Since(followed.at) < followTime {
+		if number == 0 || time.Since(followed.at) < tuning.Get().FollowTime {
 			continue
 		}
 		now := mark{time.Now(), replica.Pos()}
@@ -72,7 +67,7 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 			via.send(number, here)
 			via.send(0, there)
 		}
-		if followed = now; now.at.Sub(quiet.at) < quietTime {
+		if followed = now; now.at.Sub(quiet.at) < tuning.Get().QuietTime {
 			continue
 		}
 		if leads() && quiet.pos > 0 {

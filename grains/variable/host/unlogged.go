@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/replica"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -15,19 +16,8 @@ import (
 //
 // If nobody watches, an unlogged delta is not even joined until somebody takes its variable's lock, or until it is written.
 
-const (
-	// unloggedTime is how long deltas stay unlogged while more keep coming. Silos report sooner, once a second.
-	unloggedTime = 2 * time.Second
-	// unloggedBytes is how much stays unlogged. A writer may have to wait until it is written. A delta counts
-	// unloggedCost more than its length.
-	unloggedBytes, unloggedCost = 2 << 20, 64
-	// besideWriters is how many variables stay unlogged for writersTime after a write that waited for them. Each takes
-	// about 10 µs of the next one's time.
-	besideWriters, writersTime = 64, time.Minute
-	// mostOverlooked is how many unjoined deltas an operation of a block may overlook. Each can leave one more dot of an
-	// element that is added again and again, until the next addition removes it.
-	mostOverlooked = 32
-)
+// unloggedCost is how many bytes an unlogged delta counts more than its length.
+const unloggedCost = 64
 
 // unloggedDelta is a link of a variable's list, which begins with the newest.
 type unloggedDelta struct {
@@ -61,7 +51,7 @@ func (u *unlogged) add(d *unloggedDelta) {
 
 // crowded says that a writer may come, and would wait too long for what is unlogged. The caller holds mu.
 func (u *unlogged) crowded() bool {
-	return len(u.variables) >= besideWriters && !u.written.IsZero() && time.Since(u.written) < writersTime
+	return len(u.variables) >= tuning.Get().BesideWriters && !u.written.IsZero() && time.Since(u.written) < tuning.Get().WritersTime
 }
 
 // addJoined adds a delta that the variable's object has. It belongs to the goroutine that commits.
@@ -121,7 +111,7 @@ func (h *Host) commonKind(at *placing, id wire.ID) *wire.VariableKind {
 // keepUnlogged gives the first deltas to their variables without joining them, and returns how many. It leaves to the
 // queue what somebody watches or would have to wait for, and all that follows that.
 func (h *Host) keepUnlogged(at *placing, deltas []Delta) (n int) {
-	if h.position.joined.Load() < h.position.handed.Load() || h.watchers.any() || !h.queue.open() {
+	if !tuning.Get().JoinLate || h.position.joined.Load() < h.position.handed.Load() || h.watchers.any() || !h.queue.open() {
 		return 0
 	}
 	all := h.variablesOf(at, deltas)
@@ -133,7 +123,7 @@ func (h *Host) keepUnlogged(at *placing, deltas []Delta) (n int) {
 	defer h.trails.mu.Unlock()
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for ; n < len(all) && len(h.watchers.all) == 0 && u.bytes < 2*unloggedBytes && !u.crowded(); n++ {
+	for ; n < len(all) && len(h.watchers.all) == 0 && u.bytes < 2*tuning.Get().UnloggedBytes && !u.crowded(); n++ {
 		d := &all[n]
 		if h.trails.of[d.variable.id] != nil || !d.variable.tryKeep(d) {
 			break
@@ -193,7 +183,7 @@ func (h *Host) tendUnlogged() {
 	u.mu.Lock()
 	applied, omitted := u.applied, u.omitted
 	u.applied, u.omitted = make([]replica.Delta, 0, len(applied)+len(applied)/4), nil
-	due := !u.asked && u.bytes > 0 && (len(applied) == 0 || u.bytes >= unloggedBytes || time.Since(u.since) >= unloggedTime)
+	due := !u.asked && u.bytes > 0 && (len(applied) == 0 || u.bytes >= tuning.Get().UnloggedBytes || time.Since(u.since) >= tuning.Get().UnloggedTime)
 	u.asked = u.asked || due
 	u.mu.Unlock()
 	for kind, pos := range omitted {
@@ -215,7 +205,7 @@ func (h *Host) withUnlogged(batch []*entry, sync bool) []*entry {
 	if sync && slices.ContainsFunc(batch, func(e *entry) bool { return e.variable != nil && !e.replayed && !e.bulk }) {
 		u.written = time.Now()
 	}
-	if !sync && u.bytes < unloggedBytes && !u.crowded() && !slices.ContainsFunc(batch, func(e *entry) bool { return e.logs }) {
+	if !sync && u.bytes < tuning.Get().UnloggedBytes && !u.crowded() && !slices.ContainsFunc(batch, func(e *entry) bool { return e.logs }) {
 		u.mu.Unlock()
 		for _, e := range batch {
 			e.later = true
@@ -258,7 +248,7 @@ func (v *variable) isPlain(op []byte) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	o, ok := v.decoded.(interface{ Plain(op []byte) bool })
-	return ok && v.unjoined <= mostOverlooked && o.Plain(op)
+	return ok && int(v.unjoined) <= tuning.Get().MostOverlooked && o.Plain(op)
 }
 
 // takeUnlogged returns the records to write for the unlogged deltas, which the object has from then on. The error is about

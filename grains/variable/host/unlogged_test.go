@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -213,7 +214,7 @@ func TestLittleStaysUnloggedBesideWriters(t *testing.T) {
 	t.Parallel()
 	watchedOrNot(t, func(t *testing.T, _ *world, h *Host, b *blocks) {
 		most := func() (n int) {
-			for i := range 4 * besideWriters {
+			for i := range 4 * tuning.Get().BesideWriters {
 				b.add(wire.NewID("test.Bags", fmt.Sprint(i)), h)
 				synctest.Wait()
 				h.unlogged.mu.Lock()
@@ -222,9 +223,9 @@ func TestLittleStaysUnloggedBesideWriters(t *testing.T) {
 			}
 			return n
 		}
-		require.Greater(t, most(), 2*besideWriters)
+		require.Greater(t, most(), 2*tuning.Get().BesideWriters)
 		require.NoError(t, h.Mutate(t.Context(), wire.NewID("test.Count", "a"), plus(1)))
-		require.LessOrEqual(t, most(), besideWriters)
+		require.LessOrEqual(t, most(), tuning.Get().BesideWriters)
 	})
 }
 
@@ -242,10 +243,10 @@ func TestBlocksOverlookFewUnjoinedAdditions(t *testing.T) {
 		}
 		b.add(theBag, h)
 		require.True(t, inBag(t.Context(), t, w.on(0), "1"))
-		for range mostOverlooked + 1 {
+		for range tuning.Get().MostOverlooked + 1 {
 			require.Zero(t, observes(add("x")))
 		}
-		require.Equal(t, mostOverlooked+1, observes(add("x")))
+		require.Equal(t, tuning.Get().MostOverlooked+1, observes(add("x")))
 		require.Equal(t, 1, observes(add("x")), "the set is known to hold it")
 
 		require.Zero(t, observes(add("y")))

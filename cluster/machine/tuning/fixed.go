@@ -1,0 +1,16 @@
+//go:build !faults
+
+package tuning
+
+import "errors"
+
+// Get returns the values of this process. The caller must not change them.
+func Get() *Values { return &usual }
+
+// Set takes only "" in this build.
+func Set(choice string) error {
+	if choice != "" {
+		return errors.New("this build cannot change tunings: build it with -tags faults")
+	}
+	return nil
+}

@@ -1,0 +1,175 @@
+// Package tuning has the durations, thresholds and switches of the commit path.
+// It is an engine, and not for applications: see docs/stability.md.
+//
+// No result depends on them, and nodes need not agree on them. What the replicas of a ledger must agree on is format, and
+// stays constant in package commit. So do the sizes of messages, and commit.CutLife and link.MaxSlack, which bound fields of them.
+//
+// Only a build with the tag faults can change the values: by [Set], or by [Variable] in the environment.
+package tuning
+
+import "time"
+
+// Variable is the environment variable whose value is given to [Set] when a process starts.
+const Variable = "MARTINELLI_TUNINGS"
+
+// Values are the tunings. Each comment says what one buys, and then why it is safe.
+//
+// The tag try lists the extremes that tests use. A bool, or a field whose first extreme is 0, is a mechanism that exists for
+// speed: its zero value turns it off. The others are timeouts and limits.
+type Values struct {
+	// Locks, plans and reads.
+
+	// PassStreak is after how many smooth attempts a busy grain passes its lock on early. Successors fail with a failed version.
+	PassStreak uint32 `try:"0 1 1000"`
+	// WorthStreak is how many passes make up for a failure, and shorten that streak again. It only picks when to pass.
+	WorthStreak uint32 `try:"1 100000"`
+	// MaxPassed bounds the attempts that have passed one lock on and are not submitted. Further ones keep the lock.
+	MaxPassed int `try:"1 100000"`
+	// WaryVersions is which version after a failure is the first that is read undecided, so that blocks do not carry a failure
+	// around for ever. The ledger validates either read.
+	WaryVersions uint8 `try:"2 200"`
+	// OutcomeTime bounds that wait for outcomes, since a notice may be lost. What is read afterwards is validated.
+	OutcomeTime time.Duration `try:"1ms 2s"`
+	// PlannedTries is how many attempts follow a block's plan, which saves aborts. Later ones keep their age, and cannot starve.
+	PlannedTries int `try:"0 1 20"`
+	// EnterTries is how often an attempt asks for places in lines. It then runs without, under the same locks.
+	EnterTries int `try:"1 20"`
+	// EnterTime is how long a silo may take to give places. The attempt then runs without, too.
+	EnterTime time.Duration `try:"100us 3s"`
+	// WoundAfter is how long an attempt without a place spares younger planned ones. A wound only aborts an attempt.
+	WoundAfter time.Duration `try:"1us 500ms"`
+	// GiveWayAfter is how long it then keeps locks for which they may wait; each attempt doubles that. It then aborts.
+	GiveWayAfter time.Duration `try:"100us 500ms"`
+	// RetryPause is by how much the random pause between attempts grows, to let others finish. The block keeps its age.
+	RetryPause time.Duration `try:"20us 10ms"`
+	// AskReads spares a block that only reads its entry. A confirmed leader validates the reads as the ledger would.
+	AskReads bool
+	// LightReads lets such a block unlock each grain when the call returns, so writers go on. Its reads are still validated.
+	LightReads bool
+	// CutTries is after how many vain attempts a reader of busy states gives up on cuts, and locks. Both show one moment.
+	CutTries uint8 `try:"0 2 50"`
+	// Patches makes large states travel as differences. The ledger applies one only to the version that was read.
+	Patches bool
+
+	// The way of a decision to the leader, and of its outcome back.
+
+	// RegisterTime is how long a call waits for an id, and later ones go without. A call without one is not repeated in doubt.
+	RegisterTime time.Duration `try:"500ms 5s"`
+	// GatherTime is how long entries wait for an unanswered request, to share the next. Each has its own outcome.
+	GatherTime time.Duration `try:"0 1us 50ms"`
+	// OrderTime is how long the leader holds a decision for one whose version it has read. If it overtakes, it is refused.
+	OrderTime time.Duration `try:"0 100us 600ms"`
+	// RingTime is how often the leader frees decisions that wait for each other. The ledger refuses those too.
+	RingTime time.Duration `try:"500us 300ms"`
+	// TicketTime is how long the leader keeps outcomes of held decisions. A coordinator that comes later asks the ledger.
+	TicketTime time.Duration `try:"1ms 20s"`
+	// PlanSlack lets a planned decision wait at the leader to share a batch. That only delays it.
+	PlanSlack bool
+	// BatchSaves lets saves share a decision. It checks the version of each, and after a conflict each is tried alone.
+	BatchSaves bool
+	// DeafFor is how long a save spares itself the cost of watching its context. It only hears of a cancellation later.
+	DeafFor time.Duration `try:"0 1us 200ms"`
+	// HoldTime is how long notices of commits wait to travel together. Any notice may be late or lost.
+	HoldTime time.Duration `try:"0 1us 300ms"`
+	// BusyFrom attempts must run, and CalmFrom must have committed in a row, for holding to pay. They only pick when to hold.
+	BusyFrom, CalmFrom int `try:"1 2"`
+	// MostTold bounds how many silos hear of an abort with unknown participants, and free locks at once. The others ask.
+	MostTold int `try:"1 1000"`
+	// AskAfter is how long a participant waits for news before it asks. It never decides an outcome itself.
+	AskAfter time.Duration `try:"50ms 2s"`
+	// OverFor is how long a silo refuses the late calls of an aborted attempt. A later one holds a lock until the silo asks.
+	OverFor time.Duration `try:"50ms 1m"`
+
+	// Several ledgers.
+
+	// CrowdFrom is from how many blocks at once a silo's entries share requests. Each has its own outcome.
+	CrowdFrom int64 `try:"0 1 100"`
+	// CrowdSlack lets those entries wait at the leader to share a batch. That only delays them.
+	CrowdSlack bool
+	// AskTime is how long the leader of one ledger may take, an election included. Silence counts as doubt, never as an abort.
+	AskTime time.Duration `try:"300ms 6s"`
+	// PeekTime bounds a first look for a block's outcome in all ledgers. Silence decides nothing here either.
+	PeekTime time.Duration `try:"10ms 2s"`
+	// KeepLocksTime is how long a submitted block that spans ledgers keeps its locks, which saves aborts. Prepares guard its states.
+	KeepLocksTime time.Duration `try:"0 1us 3s"`
+	// MaxHeld is how often a decision is sent while prepares are in its way. Then the attempt aborts.
+	MaxHeld int `try:"1 20"`
+	// TendTime is the time between rounds of recovery, which frees the states of abandoned prepares. The home ledger decides.
+	TendTime time.Duration `try:"10ms 2s"`
+	// FollowTime is how often a ledger compares its clients with those of ledger 0, to free memory. Entries make the changes.
+	FollowTime time.Duration `try:"100ms 1m"`
+	// QuietTime is how long a client is quiet before surplus outcomes may go. Whoever asks hears that they are forgotten.
+	QuietTime time.Duration `try:"1s 5m"`
+	// FollowPause is the time between an index's questions to a ledger, so that answers are full. Each goes on from a position.
+	FollowPause time.Duration `try:"100us 200ms"`
+
+	// The log.
+
+	// SecondBatch is how many waiting bytes start a second batch beside one in flight. Raft keeps their order.
+	SecondBatch int `try:"0 1"`
+	// SendAhead lets a leader send entries while it syncs them. Nothing follows from an entry before that sync has ended.
+	SendAhead bool
+	// ClearAhead is up to which size an append writes zeros ahead, so that later syncs are cheap. The file reads as zeros there anyway.
+	ClearAhead int `try:"0 1000000"`
+	// RecentEntries reads the end of the log from memory. The copies are dropped before the log is cut.
+	RecentEntries bool
+	// QuestionTime is how long an idle leader tries to confirm itself by heartbeats, without a sync. Then an entry confirms it.
+	QuestionTime time.Duration `try:"0 1us 1s"`
+	// CommitLag is how late a follower may learn of a commit, which saves messages. Current reads go to the leader.
+	CommitLag time.Duration `try:"5ms 200ms"`
+
+	// What blocks do to variables.
+
+	// ConfirmTime is how often a silo syncs these deltas and reports that, so that the ledger can drop them. It keeps them until then.
+	ConfirmTime time.Duration `try:"20ms 5s"`
+	// UnloggedBytes is how much of them a replica leaves unwritten, to merge them. It writes them before every sync.
+	UnloggedBytes int `try:"0 200 100000000"`
+	// UnloggedTime bounds their age, and with it the work after a crash. The ledger still has them.
+	UnloggedTime time.Duration `try:"1us 1m"`
+	// BesideWriters is how many variables stay unwritten where other writes would wait for them. It only writes them sooner.
+	BesideWriters int `try:"1 100000"`
+	// WritersTime is how long that holds after such a write. It too only picks when to write.
+	WritersTime time.Duration `try:"1us 1h"`
+	// JoinLate joins a variable's unwatched deltas all at once. Whoever looks at the variable joins them first.
+	JoinLate bool
+	// MostOverlooked is how many unjoined deltas an addition to a set may overlook. Each can only leave a spare dot.
+	MostOverlooked int `try:"1 100000"`
+	// SendLate sends deltas only to a replica that has not got them from the ledger in time. Joining twice changes nothing.
+	SendLate bool
+	// SpareTime is how long deltas that a replica probably has wait to share a message. They stay queued until acknowledged.
+	SpareTime time.Duration `try:"0 1us 1s"`
+
+	// Messages and memory.
+
+	// KeepWorkers serves requests on goroutines whose stacks have grown. No request waits for another's handler.
+	KeepWorkers bool
+	// DeepStacks grows the stack of a short task once, at its start. Go would grow it later.
+	DeepStacks bool
+	// AloneAfter is after how many lone envelopes senders write their own, and wake no thread. One lock keeps the order.
+	AloneAfter uint `try:"0 2 1000"`
+	// UntoldBytes is the most that a busy process copies to or from a socket without waking Go's monitor. Such calls never block.
+	UntoldBytes int `try:"0 100 10000000"`
+	// HugePages asks Linux for huge pages for a part of the heap. They hold the same bytes.
+	HugePages bool
+}
+
+var usual = Values{
+	PassStreak: 32, WorthStreak: 4096, MaxPassed: 1024, WaryVersions: 4, OutcomeTime: 400 * time.Millisecond,
+	PlannedTries: 3, EnterTries: 4, EnterTime: time.Second, WoundAfter: 5 * time.Millisecond, GiveWayAfter: 25 * time.Millisecond,
+	RetryPause: 250 * time.Microsecond, AskReads: true, LightReads: true, CutTries: 5, Patches: true,
+
+	RegisterTime: 2 * time.Second, GatherTime: 2 * time.Millisecond, OrderTime: 200 * time.Millisecond, RingTime: 10 * time.Millisecond,
+	TicketTime: 2 * time.Second, PlanSlack: true, BatchSaves: true, DeafFor: 10 * time.Millisecond,
+	HoldTime: 15 * time.Millisecond, BusyFrom: 16, CalmFrom: 256, MostTold: 32, AskAfter: time.Second, OverFor: 5 * time.Second,
+
+	CrowdFrom: 4, CrowdSlack: true, AskTime: 3 * time.Second, PeekTime: time.Second, KeepLocksTime: time.Second, MaxHeld: 12,
+	TendTime: time.Second, FollowTime: 10 * time.Second, QuietTime: 30 * time.Second, FollowPause: 5 * time.Millisecond,
+
+	SecondBatch: 256 << 10, SendAhead: true, ClearAhead: 16 << 10, RecentEntries: true,
+	QuestionTime: 100 * time.Millisecond, CommitLag: 20 * time.Millisecond,
+
+	ConfirmTime: time.Second, UnloggedBytes: 2 << 20, UnloggedTime: 2 * time.Second, BesideWriters: 64, WritersTime: time.Minute,
+	JoinLate: true, MostOverlooked: 32, SendLate: true, SpareTime: 25 * time.Millisecond,
+
+	KeepWorkers: true, DeepStacks: true, AloneAfter: 8, UntoldBytes: 128 << 10, HugePages: true,
+}
