@@ -113,6 +113,7 @@ lint: ## check formatting, vet, staticcheck, browser builds of what applications
 	GOOS=js GOARCH=wasm $(GO) vet $(PAGES)
 	GOOS=windows $(GO) vet ./cluster/internal/osfile
 	@check=$$($(GO) tool -n staticcheck) && GOOS=js GOARCH=wasm "$$check" -tests=false $(PAGES) ./samples/wine/internal/shopper
+	$(GO) run ./codegen/internal/formatc -check
 	$(GO) tool grainc -check ./samples/... ./integration/...
 
 .PHONY: test-random
@@ -139,6 +140,7 @@ test-protoc: ## check that protoc accepts the output of grainc -proto; apt-get i
 # What other generators write, by protoc say, changes with their versions alone, and is made by hand.
 .PHONY: generate
 generate: ## write all generated code anew
+	$(GO) run ./codegen/internal/formatc
 	$(GO) generate -run grainc ./samples/... ./integration/... ./codegen/grainc/testdata/ok/...
 
 .PHONY: bench

@@ -100,6 +100,9 @@ func (f Field) rest(b []byte, size int64) (n int, _ error) {
 	return n, nil
 }
 
+// Raw is the value whatever the wire type is: a number and no bytes, or bytes and 0.
+func (f Field) Raw() (uint64, []byte) { return f.varint, f.bytes }
+
 // Uint is the value of a varint field.
 func (f Field) Uint() (uint64, error) {
 	if f.Type != protowire.VarintType {

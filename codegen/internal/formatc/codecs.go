@@ -1,0 +1,299 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"go/format"
+	"go/types"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// scalars says for each kind how a value is written behind its tag, how it is written with its tag unless it is zero, and
+// which method of wire.Field reads it.
+var scalars = map[string]struct {
+	typ                protowire.Type
+	value, field, read string
+}{
+	"bool":    {protowire.VarintType, "protowire.AppendVarint(%s, protowire.EncodeBool(bool(%s)))", "wire.AppendBool(b, %d, %s)", "Bool"},
+	"uint64":  {protowire.VarintType, "protowire.AppendVarint(%s, uint64(%s))", "wire.AppendUint(b, %d, uint64(%s))", "Uint"},
+	"int64":   {protowire.VarintType, "protowire.AppendVarint(%s, uint64(%s))", "wire.AppendUint(b, %d, uint64(%s))", "Uint"},
+	"sint64":  {protowire.VarintType, "protowire.AppendVarint(%s, protowire.EncodeZigZag(int64(%s)))", "wire.AppendInt(b, %d, int64(%s))", "Int"},
+	"fixed64": {protowire.Fixed64Type, "protowire.AppendFixed64(%s, uint64(%s))", "", "Fixed64"},
+	"double":  {protowire.Fixed64Type, "protowire.AppendFixed64(%s, math.Float64bits(float64(%s)))", "wire.AppendFloat64(b, %d, %s)", "Float64"},
+	"string":  {protowire.BytesType, "protowire.AppendString(%s, string(%s))", "wire.AppendString(b, %d, string(%s))", "Bytes"},
+	"bytes":   {protowire.BytesType, "protowire.AppendBytes(%s, %s)", "wire.AppendBytes(b, %d, %s)", "Bytes"},
+	"array":   {protowire.BytesType, "protowire.AppendBytes(%s, %s[:])", "", "Bytes"},
+	"time":    {protowire.BytesType, "wire.AppendMoment(%s, %s)", "wire.AppendTime(b, %d, %s)", "Time"},
+	"message": {read: "Bytes"},
+}
+
+// codecs returns the Go file, or nil if all codecs are handwritten.
+func (s *schema) codecs() []byte {
+	for _, m := range s.messages {
+		if m.typ != nil && !m.has("hand") {
+			s.wrappers(m)
+			s.encoder(m)
+			s.decoder(m)
+		}
+	}
+	body := s.flush()
+	if body == "" {
+		return nil
+	}
+	if s.pkg.Path() == module+"grains/wire" {
+		body = regexp.MustCompile(`\bwire\.`).ReplaceAllString(body, "")
+	}
+	paths := map[string]string{"math": "math", "slices": "slices", "wire": module + "grains/wire", "meter": module + "crdt/meter",
+		"protowire": "google.golang.org/protobuf/encoding/protowire"}
+	for name, p := range s.imports {
+		paths[name] = p.Path()
+	}
+	s.line("%spackage %s\n\nimport (", header, s.pkg.Name())
+	for _, name := range slices.Sorted(maps.Keys(paths)) {
+		if regexp.MustCompile(`[^.\w]` + name + `\.[A-Z]`).MatchString(body) {
+			s.line("%q", paths[name])
+		}
+	}
+	text, err := format.Source([]byte(s.flush() + ")\n" + body))
+	if err != nil {
+		s.err = cmp.Or(s.err, fmt.Errorf("%s: an option is no Go expression: %w", s.pkg.Path(), err))
+	}
+	return text
+}
+
+func (s *schema) goType(t types.Type) string {
+	return types.TypeString(t, func(p *types.Package) string {
+		if p == s.pkg {
+			return ""
+		}
+		s.imports[p.Name()] = p
+		return p.Name()
+	})
+}
+
+// call writes a call of a function, or of the method ".M" of the argument at self.
+func call(function string, self int, args ...string) string {
+	if function[0] == '.' {
+		function = args[self] + function
+		args = slices.Delete(args, self, self+1)
+	}
+	return function + "(" + strings.Join(args, ", ") + ")"
+}
+
+// given is the type of the decoder's third parameter, if it has one.
+func (m *message) given() string { return cmp.Or(m.options["given"], m.options["with"]) }
+
+// third writes a third parameter or argument, if there is a type for it.
+func third(typ, text string) string {
+	if typ == "" {
+		return ""
+	}
+	return ", " + cmp.Or(text, "c")
+}
+
+func (s *schema) wrappers(m *message) {
+	t := s.goType(m.typ)
+	if name, ptr := strings.CutPrefix(m.options["append"], "*"); name != "" {
+		receiver, v := t, "&v"
+		if ptr {
+			receiver, v = "*"+t, "v"
+		}
+		s.line("\n// %s appends the encoding to b.\nfunc (v %s) %[1]s(b []byte) []byte { return put%[3]s(b, %s) }", name, receiver, m.name, v)
+	}
+	if name, ptr := strings.CutPrefix(m.options["decode"], "*"); name != "" {
+		result, v, err := t, "v", "err"
+		if ptr {
+			result, v = "*"+t, "&v"
+		}
+		if m.has("wrap") {
+			err = call(m.options["wrap"], 0, err)
+		}
+		s.line("\n// %s decodes the message %s. Bytes alias b, unless their field is copied.", name, m.name)
+		s.line("func %s(b []byte) (none %s, _ error) {\nvar v %s", name, result, t)
+		s.line("if err := take%s(b, &v); err != nil {\nreturn none, %s\n}\nreturn %s, nil\n}", m.name, err, v)
+	}
+}
+
+func (s *schema) encoder(m *message) {
+	s.line("\nfunc put%s(b []byte, v *%s%s) []byte {", m.name, s.goType(m.typ), third(m.options["with"], "c "+m.options["with"]))
+	if m.has("grow") {
+		s.line("b = slices.Grow(b, %s)", m.options["grow"])
+	}
+	for _, f := range m.fields {
+		if f.options["write"] != "-" {
+			s.put(f)
+		}
+	}
+	s.line("return b\n}")
+}
+
+func (s *schema) put(f *field) {
+	x, number, scalar := "v."+f.path, fmt.Sprint(f.number), scalars[f.kind()]
+	if f.id != "" {
+		x += "()"
+	}
+	depth := 0
+	within := func(needed bool, statement string) {
+		if needed {
+			s.line("%s {", statement)
+			depth++
+		}
+	}
+	tag := func(t protowire.Type) string {
+		return strings.ReplaceAll(fmt.Sprintf("% #x", protowire.AppendTag(nil, protowire.Number(f.number), t)), " ", ", ")
+	}
+	within(f.has("if"), "if "+f.options["if"])
+	within(f.has("has"), "if v."+f.options["has"])
+	within(f.has("omitzero"), "if "+x+" != ("+s.goType(f.typ)+"{})")
+	whole := f.has("write") || f.has("put")
+	if f.list && !whole {
+		within(true, "for i := range "+x)
+		x += "[i]"
+	}
+	within(f.ptr && !whole, "if "+x+" != nil")
+	value, address := x, "&"+x
+	if f.ptr {
+		value, address = "(*"+x+")", x
+	}
+	nested := "b = append(b, %s, 0)\nb = wire.Sealed(%s, len(b))"
+	if head := protowire.SizeTag(protowire.Number(f.number)) + 1; f.has("omitempty") {
+		nested = fmt.Sprintf("b = append(b, %%s, 0)\nb = wire.SealedUnlessEmpty(%%s, len(b)-%d, %[1]d)", head)
+	}
+	switch always := f.has("always") || f.has("has") || f.list || f.ptr; {
+	case f.has("write"):
+		s.line("b = %s", call(f.options["write"], 2, "b", number, "v"))
+	case f.has("put"):
+		s.line("b = %s", call(f.options["put"], 2, "b", number, x))
+	case f.has("enc"):
+		s.line(nested, tag(protowire.BytesType), call(f.options["enc"], 1, "b", value))
+	case f.kind() == "message":
+		m := s.messageOf(f)
+		s.line(nested, tag(protowire.BytesType), call("put"+m.name, 0, "b", address+third(m.options["with"], f.options["pass"])))
+	case always || scalar.field == "":
+		within(!always && f.has("fixed"), "if "+x+" != 0")
+		s.line("b = "+scalar.value, "append(b, "+tag(scalar.typ)+")", value)
+	default:
+		s.line("b = "+scalar.field, f.number, x)
+	}
+	s.out.WriteString(strings.Repeat("}\n", depth))
+}
+
+func (s *schema) decoder(m *message) {
+	s.line("\nfunc take%s(b []byte, v *%s%s) error {", m.name, s.goType(m.typ), third(m.given(), "c "+m.given()))
+	if m.has("before") {
+		s.line("if err := %s; err != nil {\nreturn err\n}", call(m.options["before"], 0, "v", "b"))
+	}
+	s.line("err := %s(b, func(f wire.Field) (err error) {\nswitch f.Number {", cmp.Or(m.options["each"], "wire.EachField"))
+	for _, f := range m.fields {
+		if s.line("case %d:", f.number); f.options["read"] != "-" {
+			s.take(f)
+		}
+	}
+	if m.has("unknown") {
+		s.line("default:\nerr = %s(f)", m.options["unknown"])
+	}
+	s.line("}\nreturn err\n})")
+	if m.has("check") {
+		s.line("if err == nil {\nerr = %s\n}", call(m.options["check"], 0, "v"))
+	}
+	s.line("return err\n}")
+}
+
+func (s *schema) refuse(needed bool, condition, text string, args ...string) {
+	if needed {
+		s.line("if %s {\nreturn f.Errorf(%q, %s)\n}", condition, text, strings.Join(args, ", "))
+	}
+}
+
+func (s *schema) take(f *field) {
+	x := "v." + f.path
+	if f.has("known") {
+		s.line("if !(%s) {\nreturn %s(f)\n}", f.options["known"], f.of.options["unknown"])
+	}
+	s.refuse(f.has("once"), x+" != nil", "it comes twice")
+	s.refuse(f.has("limit"), "len("+x+") >= "+f.options["limit"], "more than %d "+strings.ReplaceAll(f.name(), "_", " "), f.options["limit"])
+	if f.has("roomy") {
+		s.line("if %s, err = wire.Roomy(%[1]s, b, f); err != nil {\nreturn err\n}", x)
+	}
+	if f.has("meter") {
+		s.line("%s = meter.Grow(b, %[1]s, 1)", x)
+	}
+	if f.has("has") {
+		s.line("v.%s = true", f.options["has"])
+	}
+	switch {
+	case f.has("read"):
+		s.line("err = %s", call(f.options["read"], 0, "v", "f"))
+	case f.has("add"):
+		s.line("%s, err = %s", x, call(f.options["add"], 0, x, "f"))
+	case f.id != "":
+		kind, key := s.value(f), f.id+".Key()"
+		if strings.HasSuffix(f.path, "Key") {
+			kind, key = f.id+".Kind()", kind
+		}
+		if x = f.id; x == "v" {
+			x = "*v"
+		}
+		s.line("%s = wire.NewID(%s, %s)", x, kind, key)
+	case f.list:
+		s.line("%s = append(%[1]s, %s)", x, s.value(f))
+	default:
+		s.line("%s = %s", x, s.value(f))
+	}
+}
+
+// value writes the statements that read one value and set err. It returns the expression of the value.
+func (s *schema) value(f *field) string {
+	t, kind := s.goType(f.typ), f.kind()
+	if f.has("get") {
+		if f.ptr {
+			t = "*" + t
+		}
+		s.line("var x %s\nx, err = %s(f)", t, f.options["get"])
+		return "x"
+	}
+	read, value := scalars[kind].read, t+"(raw)"
+	if f.has("dec") {
+		read = "Bytes"
+	} else if kind == "bool" && f.has("cast") {
+		read, value = "Uint", "raw != 0"
+	}
+	switch {
+	case f.has("loose") && read == "Bytes":
+		s.line("_, raw := f.Raw()")
+	case f.has("loose") && (read == "Uint" || read == "Fixed64"):
+		s.line("raw, _ := f.Raw()")
+	default:
+		s.line("raw, bad := f.%s()\nif bad != nil {\nreturn bad\n}", read)
+	}
+	if most := f.options["max"]; read == "Bytes" {
+		s.refuse(most != "", "len(raw) > "+most, "%d bytes, of %d at most", "len(raw)", most)
+	} else {
+		s.refuse(most != "", "uint64(raw) > uint64("+most+")", "%d, of %d at most", "raw", "uint64("+most+")")
+	}
+	switch {
+	case f.has("dec"):
+		s.line("var x %s\nx, err = %s(raw)", t, f.options["dec"])
+		value = "x"
+	case kind == "message":
+		m := s.messageOf(f)
+		s.line("var x %s\nerr = take%s(raw, &x%s)", t, m.name, third(m.given(), f.options["pass"]))
+		value = "x"
+	case kind == "array":
+		s.refuse(true, "len(raw) != len("+t+"{})", "%d bytes where %d are expected", "len(raw)", "len("+t+"{})")
+	case kind == "bytes" && f.has("copy"):
+		value = "append(" + t + "{}, raw...)"
+	case strings.HasSuffix(kind, "int64") && !f.has("cast") && !f.has("max"):
+		narrow := !strings.HasSuffix(f.typ.Underlying().String(), "64")
+		s.refuse(narrow, "uint64("+value+") != uint64(raw)", "%d does not fit into its type", "raw")
+	}
+	if f.ptr {
+		return "new(" + value + ")"
+	}
+	return value
+}

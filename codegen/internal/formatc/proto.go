@@ -1,0 +1,89 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"go/types"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// description returns the .proto file. It is proto2, where a zero may be written and a string may hold any bytes.
+func (s *schema) description() []byte {
+	imports := map[string]bool{}
+	for _, m := range s.messages {
+		s.line("\n%smessage %s {", comment("", m.doc), m.name)
+		said := ""
+		for _, f := range m.fields {
+			if f.doc != said { // the parts of one Go field share its comment
+				s.out.WriteString(comment("  ", f.doc))
+			}
+			said = f.doc
+			s.line("%s  %s %s = %d;", comment("  ", constants(f.typ)), s.protoType(f, imports), f.name(), f.number)
+		}
+		s.line("}")
+	}
+	body := s.flush()
+	s.line("%ssyntax = \"proto2\";\n\npackage %s;", header, protoPackage(s.pkg))
+	for _, path := range slices.Sorted(maps.Keys(imports)) {
+		s.line("import %q;", strings.TrimPrefix(path, module)+"/"+protoFile)
+	}
+	if strings.Contains(body, " UnixTime ") {
+		s.line("\nmessage UnixTime {\n  optional sint64 seconds = 1;\n  optional sint64 nanoseconds = 2;\n}")
+	}
+	return []byte(s.flush() + body)
+}
+
+func protoPackage(p *types.Package) string {
+	return "martinelli." + strings.ReplaceAll(strings.TrimPrefix(p.Path(), module), "/", ".")
+}
+
+func (s *schema) protoType(f *field, imports map[string]bool) string {
+	t, list := strings.CutPrefix(cmp.Or(f.options["type"], f.kind()), "[]")
+	switch pkg, name, foreign := strings.Cut(t, "."); {
+	case foreign && s.imports[pkg] != nil:
+		t, imports[s.imports[pkg].Path()] = protoPackage(s.imports[pkg])+"."+name, true
+	case t == "message":
+		t = s.messageOf(f).name
+	case t == "array":
+		t = "bytes"
+	case t == "time":
+		t = "UnixTime"
+	}
+	if list || f.list {
+		return "repeated " + t
+	}
+	return "optional " + t
+}
+
+var wordEnd = regexp.MustCompile(`([a-z0-9])([A-Z])|\.`)
+
+func (f *field) name() string {
+	return cmp.Or(f.options["name"], strings.ToLower(wordEnd.ReplaceAllString(f.path, "${1}_$2")))
+}
+
+// constants lists the named values of one of the module's types.
+func constants(t types.Type) string {
+	named, ok := t.(*types.Named)
+	if !ok || !strings.HasPrefix(named.String(), module) {
+		return ""
+	}
+	var lines []string
+	scope := named.Obj().Pkg().Scope()
+	for _, name := range scope.Names() {
+		if c, ok := scope.Lookup(name).(*types.Const); ok && c.Type() == t {
+			lines = append(lines, fmt.Sprintf("%4s %s\n", c.Val(), name))
+		}
+	}
+	slices.Sort(lines)
+	return strings.Join(lines, "")
+}
+
+func comment(indent, text string) (lines string) {
+	for line := range strings.Lines(text) {
+		lines += indent + strings.TrimSpace("// "+line) + "\n"
+	}
+	return lines
+}

@@ -1,0 +1,273 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"go/ast"
+	"go/token"
+	"go/types"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+const (
+	inherited      = "always copy cast loose"
+	messageOptions = inherited + " hand append decode wrap order grow before check unknown each with given"
+	fieldOptions   = inherited + " zigzag fixed omitzero omitempty known pass if has max limit once roomy meter as type name enc dec get put add write read"
+)
+
+type options map[string]string
+
+func (o options) has(name string) bool { return o[name] != "" }
+
+// schema is the messages of one package.
+type schema struct {
+	*source
+	messages []*message
+	docs     map[token.Pos]string      // of the fields of structs
+	imports  map[string]*types.Package // by name
+	out      strings.Builder
+	err      error
+}
+
+type message struct {
+	options
+	name, doc string
+	pos       token.Pos
+	typ       types.Type // nil if it is only described
+	words     []string   // of its directives
+	fields    []*field   // in the order of writing
+}
+
+type field struct {
+	options
+	of        *message
+	number    int
+	path, doc string
+	id        string     // the wire.ID whose kind or key it is
+	typ       types.Type // without the list and the pointer
+	list, ptr bool
+}
+
+func (s *schema) fail(m *message, format string, args ...any) {
+	s.err = errors.Join(s.err, fmt.Errorf("%s: %s: %s", s.fset.Position(m.pos), m.name, fmt.Sprintf(format, args...)))
+}
+
+func newSchema(src *source) *schema {
+	s := &schema{source: src, docs: map[token.Pos]string{}, imports: map[string]*types.Package{}}
+	for _, p := range s.pkg.Imports() {
+		s.imports[p.Name()] = p
+	}
+	structs := s.structs()
+	var shared message
+	for _, file := range s.files {
+		for _, group := range file.Comments {
+			m, doc := structs[group], group.Text()
+			for _, c := range group.List {
+				switch words := strings.Fields(c.Text); {
+				case words[0] == "//pb:package":
+					shared.words = append(shared.words, words[1:]...)
+				case words[0] == "//pb:message" && len(words) > 2:
+					m = &message{name: words[1], doc: doc, pos: c.Pos(), words: words[3:]}
+					m.typ, doc = s.lookup(m, words[2]), ""
+					s.messages = append(s.messages, m)
+				case (words[0] == "//pb:options" || words[0] == "//pb:fields") && m != nil:
+					m.words = append(m.words, words[1:]...)
+				case strings.HasPrefix(words[0], "//pb:"):
+					s.fail(&message{name: words[0], pos: c.Pos()}, "this directive is unknown or out of place")
+				}
+			}
+		}
+	}
+	s.messages = slices.DeleteFunc(s.messages, func(m *message) bool { return len(m.words) == 0 })
+	for _, m := range s.messages {
+		s.parse(m, slices.Concat(shared.words, m.words))
+	}
+	return s
+}
+
+// structs makes a message of each declared type, and returns them by their comments.
+func (s *schema) structs() map[*ast.CommentGroup]*message {
+	byDoc := map[*ast.CommentGroup]*message{}
+	for _, file := range s.files {
+		var outer *ast.CommentGroup
+		ast.Inspect(file, func(n ast.Node) bool {
+			switch n := n.(type) {
+			case *ast.FuncDecl:
+				return false
+			case *ast.GenDecl:
+				outer = n.Doc
+			case *ast.Field:
+				s.docs[n.Pos()] = n.Doc.Text() + n.Comment.Text()
+			case *ast.TypeSpec:
+				doc, name := cmp.Or(n.Doc, outer), n.Name.Name
+				if _, ok := n.Type.(*ast.StructType); ok {
+					m := &message{name: strings.ToUpper(name[:1]) + name[1:], doc: doc.Text(), pos: n.Pos()}
+					m.typ = s.lookup(m, name)
+					m.words = tags(m.typ, "")
+					s.messages, byDoc[doc] = append(s.messages, m), m
+				}
+			}
+			return true
+		})
+	}
+	return byDoc
+}
+
+// tags returns the fields of a struct as a directive would have them.
+func tags(t types.Type, prefix string) (words []string) {
+	st := t.Underlying().(*types.Struct)
+	for i := range st.NumFields() {
+		path := prefix + st.Field(i).Name()
+		for _, word := range strings.Fields(reflect.StructTag(st.Tag(i)).Get("pb")) {
+			if word == "inline" {
+				words = append(words, tags(st.Field(i).Type(), path+".")...)
+				continue
+			}
+			head, rest, _ := strings.Cut(word, ",")
+			number, inner, _ := strings.Cut(head, "=")
+			words = append(words, number+"="+strings.TrimSuffix(path+"."+inner, ".")+","+rest)
+		}
+	}
+	return words
+}
+
+func (s *schema) lookup(m *message, name string) types.Type {
+	scope := s.pkg.Scope()
+	if pkg, rest, _ := strings.Cut(name, "."); rest != "" && s.imports[pkg] != nil {
+		scope, name = s.imports[pkg].Scope(), rest
+	}
+	if found := scope.Lookup(name); found != nil {
+		return found.Type()
+	}
+	if name != "-" {
+		s.fail(m, "the type %s is unknown", name)
+	}
+	return nil
+}
+
+func (s *schema) set(m *message, o options, known, word string) {
+	name, value, _ := strings.Cut(word, "=")
+	if !slices.Contains(strings.Fields(known), name) {
+		s.fail(m, "the option %q is unknown", name)
+	}
+	if o[name] = cmp.Or(value, "on"); value == "off" {
+		delete(o, name)
+	}
+}
+
+func (s *schema) parse(m *message, words []string) {
+	m.options = options{}
+	var fields []string
+	for _, word := range words {
+		if word[0] >= '0' && word[0] <= '9' {
+			fields = append(fields, word)
+		} else {
+			s.set(m, m.options, messageOptions, word)
+		}
+	}
+	for _, word := range fields {
+		parts := strings.Split(strings.TrimSuffix(word, ","), ",")
+		number, path, _ := strings.Cut(parts[0], "=")
+		f := &field{options: options{}, of: m, path: path}
+		f.number, _ = strconv.Atoi(number)
+		if f.number == 0 || slices.ContainsFunc(m.fields, func(g *field) bool { return g.number == f.number }) {
+			s.fail(m, "the number %s is invalid or taken", number)
+		}
+		for _, name := range strings.Fields(inherited) {
+			f.options[name] = m.options[name]
+		}
+		for _, option := range parts[1:] {
+			s.set(m, f.options, fieldOptions, option)
+		}
+		s.resolve(f)
+		m.fields = append(m.fields, f)
+	}
+	slices.SortFunc(m.fields, func(f, g *field) int { return cmp.Or(f.rank()-g.rank(), f.number-g.number) })
+}
+
+// rank is the place of the field in the option order.
+func (f *field) rank() int {
+	spans := strings.Split(f.of.options["order"], ",")
+	for i, span := range spans {
+		var from, to int
+		_, _ = fmt.Sscanf(span, "%d-%d", &from, &to) // the second is optional
+		if from <= f.number && f.number <= max(from, to) {
+			return i
+		}
+	}
+	return len(spans)
+}
+
+// resolve follows the path of a field to its type.
+func (s *schema) resolve(f *field) {
+	t := cmp.Or[types.Type](f.of.typ, types.Typ[types.Invalid])
+	for step := range strings.SplitSeq(f.path, ".") {
+		found, _, _ := types.LookupFieldOrMethod(t, true, s.pkg, step)
+		if v, ok := found.(*types.Var); ok {
+			t, f.doc = v.Type(), cmp.Or(f.doc, s.docs[v.Pos()])
+		} else if types.Unalias(t).String() == module+"grains/wire.ID" && (step == "Kind" || step == "Key") {
+			t, f.id = types.Typ[types.String], strings.TrimSuffix("v."+f.path, "."+step)
+		} else if t = types.Typ[types.Invalid]; !f.has("type") {
+			s.fail(f.of, "there is no field %s", f.path)
+		}
+	}
+	if list, ok := t.Underlying().(*types.Slice); ok && !types.Identical(list.Elem(), types.Typ[types.Byte]) {
+		t, f.list = list.Elem(), true
+	}
+	if ptr, ok := t.(*types.Pointer); ok {
+		t, f.ptr = ptr.Elem(), true
+	}
+	f.typ = t
+}
+
+// kind is the field's scalar type in protobuf, or "array", "time" or "message".
+func (f *field) kind() string {
+	switch t := f.typ.Underlying().(type) {
+	case *types.Slice:
+		return "bytes"
+	case *types.Array:
+		return "array"
+	case *types.Basic:
+		switch {
+		case f.has("fixed"):
+			return "fixed64"
+		case f.has("zigzag"):
+			return "sint64"
+		case t.Kind() == types.Float64:
+			return "double"
+		case t.Info()&types.IsUnsigned != 0:
+			return "uint64"
+		case t.Info()&types.IsInteger != 0:
+			return "int64"
+		case t.Kind() == types.Bool, t.Kind() == types.String:
+			return t.Name()
+		}
+	}
+	if f.typ.String() == "time.Time" {
+		return "time"
+	}
+	return "message"
+}
+
+// messageOf returns the message that a field holds.
+func (s *schema) messageOf(f *field) *message {
+	for _, m := range s.messages {
+		if m.name == f.options["as"] || !f.has("as") && m.typ != nil && types.Identical(m.typ, f.typ) {
+			return m
+		}
+	}
+	s.fail(f.of, "%s: no message has the type %s: declare one, or give the field a type and functions", f.path, f.typ)
+	return f.of
+}
+
+// line adds a line to the output, and flush takes all lines.
+func (s *schema) line(format string, args ...any) { fmt.Fprintf(&s.out, format+"\n", args...) }
+
+func (s *schema) flush() string {
+	defer s.out.Reset()
+	return s.out.String()
+}
