@@ -164,7 +164,7 @@ func (s *schema) put(f *field) {
 	if head := protowire.SizeTag(protowire.Number(f.number)) + 1; f.has("omitempty") {
 		nested = fmt.Sprintf("b = append(b, %%s, 0)\nb = wire.SealedUnlessEmpty(%%s, len(b)-%d, %[1]d)", head)
 	}
-	switch always := f.has("always") || f.has("has") || f.list || f.ptr; {
+	switch always := (f.has("always") || f.has("has") || f.list || f.ptr) && !f.has("omitempty"); {
 	case f.has("write"):
 		s.line("b = %s", call(f.options["write"], 2, "b", number, "v"))
 	case f.has("put"):
@@ -216,7 +216,14 @@ func (s *schema) take(f *field) {
 		s.line("if !(%s) {\nreturn %s(f)\n}", f.options["known"], f.of.options["unknown"])
 	}
 	s.refuse(f.has("once"), x+" != nil", "it comes twice")
-	s.refuse(f.has("limit"), "len("+x+") >= "+f.options["limit"], "more than %d "+strings.ReplaceAll(f.name(), "_", " "), f.options["limit"])
+	limit, tooMany := f.options["limit"], "more than %d "+strings.ReplaceAll(f.name(), "_", " ")
+	if f.has("counted") {
+		s.line("if %s == nil {\nn := 0\n_ = wire.EachField(b, func(f wire.Field) error {\nif f.Number == %d {\nn++\n}\nreturn nil\n})", x, f.number)
+		s.refuse(limit != "", "n > "+limit, tooMany, limit)
+		s.line("%s = slices.Grow(%[1]s, n)\n}", x)
+	} else {
+		s.refuse(limit != "", "len("+x+") >= "+limit, tooMany, limit)
+	}
 	if f.has("roomy") {
 		s.line("if %s, err = wire.Roomy(%[1]s, b, f); err != nil {\nreturn err\n}", x)
 	}

@@ -45,7 +45,7 @@
 // message. A function ".M" is a method of the value, or of the message where the function takes v.
 //
 //	zigzag, fixed  sint64, fixed64
-//	always         write a zero too; omitzero leaves out a zero struct, and omitempty one without bytes
+//	always         write a zero too; omitzero leaves out a zero struct, and omitempty a struct or an element without bytes
 //	if=EXPR        write it only then; has=PATH names a boolean that says whether the field is there
 //	copy           copy the bytes; empty ones are not nil
 //	cast           cut a number to its type, where it would be refused; any number but 0 is true
@@ -54,6 +54,7 @@
 //	known=EXPR     read it only then, and else call the function of unknown
 //	pass=EXPR      the third parameter for its message, if not c
 //	once           refuse a second value for a pointer
+//	counted        count the elements first, and make room for all
 //	roomy, meter   make room for each element with wire.Roomy, or with meter.Grow
 //	as=Name        the message of a struct, if not the first of its type
 //	type=T         the type in the description, such as bytes, []uint64 or commit.HandIn; name=N is the name there

@@ -16,7 +16,7 @@ import (
 const (
 	inherited      = "always copy cast loose"
 	messageOptions = inherited + " hand append decode wrap order grow before check unknown each with given"
-	fieldOptions   = inherited + " zigzag fixed omitzero omitempty known pass if has max limit once roomy meter as type name enc dec get put add write read"
+	fieldOptions   = inherited + " zigzag fixed omitzero omitempty known pass if has max limit once counted roomy meter as type name enc dec get put add write read"
 )
 
 type options map[string]string
