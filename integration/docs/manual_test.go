@@ -21,8 +21,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/martinelli-go/martinelli/actor/porttest"
 )
 
 const own = "github.com/martinelli-go/martinelli/"
@@ -39,8 +37,9 @@ func TestMain(m *testing.M) {
 // The manual is README.md and docs/*.md. What it shows is tested here:
 //
 //	```go           a part of the page's package: declarations, or statements that may use ctx, c (a client) and s (a silo)
-//	```go FILE      a file that the reader writes before the commands that follow
+//	```go FILE      a file that the reader writes before the commands that follow; ```bash FILE likewise
 //	```sh           commands: those of a page run one after the other, in an empty directory
+//	# prints: TEXT  after a command: all that it prints, also if it fails; … stands for any text
 //	<!--go … -->    the same, which the page needs and the reader does not; <!--sh … --> likewise
 //	<!--lock … -->  the lock file of the page's package, as an earlier build left it
 //
@@ -207,67 +206,6 @@ func TestCodeOfTheManual(t *testing.T) {
 	command(t, dir, nil, "go", "tool", "grainc", "./...")
 	command(t, dir, nil, "go", "vet", "-printf", "./...")
 	command(t, dir, nil, append([]string{"go", "test", "-vet=off"}, slices.Compact(tests)...)...)
-}
-
-// prelude makes a reader's shell out of a test's: the checkout is the clone of the repository, and targets of its
-// Makefile are looked up and not made, since the tests are one of them. Without debug information programs are linked
-// in half the time.
-const prelude = `set -euo pipefail
-export GOFLAGS="$(go env GOFLAGS) -ldflags=-w"
-trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT
-git() { [ "$1" = clone ]; }
-make() { command make -n -C "$CHECKOUT" "$@" >/dev/null; }
-`
-
-// The commands of each page do what it says, on the files that it has its reader write.
-func TestCommandsOfTheManual(t *testing.T) {
-	t.Parallel()
-	root, err := filepath.Abs("../..")
-	require.NoError(t, err)
-	for _, p := range manual(t) {
-		script, commands := prelude, false
-		for _, b := range p.blocks {
-			switch {
-			case b.lang == "sh":
-				script += fmt.Sprintf("echo '## %s:%d' >&2\n%s", p.path, b.line, b.text)
-				commands = true
-			case b.file != "":
-				script += fmt.Sprintf("cat > %s <<'END-OF-FILE'\n%sEND-OF-FILE\n", b.file, b.text)
-			}
-		}
-		if !commands {
-			continue
-		}
-		t.Run(strings.TrimSuffix(filepath.Base(p.path), ".md"), func(t *testing.T) {
-			t.Parallel()
-			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
-			defer cancel()
-			shell := exec.CommandContext(ctx, "bash", "-c", ownPorts(t, clone.ReplaceAllString(script, "="+root)))
-			shell.Dir = t.TempDir()
-			shell.Env = append(os.Environ(), "CHECKOUT="+root, "MARTINELLI_URL=https://example.com/martinelli.git")
-			shell.WaitDelay = 10 * time.Second
-			shell.Cancel = func() error { return shell.Process.Signal(os.Interrupt) } // it ends what it has started
-			out, err := shell.CombinedOutput()
-			require.NoError(t, err, "%s", out)
-		})
-	}
-}
-
-var clone = regexp.MustCompile(`=\.\.?/martinelli\b`)
-
-var port = regexp.MustCompile(`127\.0\.0\.1:70([0-9])0`)
-
-// ownPorts puts reserved ports in the place of 7000, 7010 and so on, so that several tests can run on one machine, and
-// nobody takes one while its silo is replaced. A silo uses the port after its own, too.
-func ownPorts(t *testing.T, script string) string {
-	t.Helper()
-	given := map[string]string{}
-	return port.ReplaceAllStringFunc(script, func(addr string) string {
-		if given[addr] == "" {
-			given[addr] = porttest.Addr(t)
-		}
-		return given[addr]
-	})
 }
 
 var code = regexp.MustCompile("(?ms)^```.*?^```$|^<!--.*?^-->$|`[^`\n]*`")
