@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -49,7 +50,7 @@ func TestCommandsOfTheManual(t *testing.T) {
 			shell.Dir = t.TempDir()
 			shell.Env = append(os.Environ(), "CHECKOUT="+root, "MARTINELLI_URL=https://example.com/martinelli.git")
 			shell.WaitDelay = 10 * time.Second
-			shell.Cancel = func() error { return shell.Process.Signal(os.Interrupt) } // it ends what it has started
+			shell.Cancel = func() error { return shell.Process.Signal(syscall.SIGTERM) } // it ends what it has started
 			out, err := shell.CombinedOutput()
 			require.NoError(t, err, "%s", out)
 		})
