@@ -3,9 +3,11 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 
 	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
@@ -52,11 +54,23 @@ func newGrainLocalRivals(ctx context.Context, callers int) (fromSilo, fromGrain 
 
 // serveSilo is one silo; args are Listen, Join, DataDir, and the directory of certificates, "" for none.
 func serveSilo(ctx context.Context, p parent, args []string) error {
-	if len(args) != 4 {
-		return errors.New("the role takes Listen, Join, DataDir and the directory of certificates")
+	var ledgers int
+	if len(args) == 6 {
+		_, err := fmt.Sscan(args[4], &ledgers)
+		if err := errors.Join(err, tuning.Set(args[5])); err != nil {
+			return err
+		}
+		go func() { // each line is another choice; a wrong one gets no answer
+			for choice, err := p.hear(ctx); err == nil && tuning.Set(choice) == nil; choice, err = p.hear(ctx) {
+				p.tell("tuned")
+			}
+		}()
+	} else if len(args) != 4 {
+		return errors.New("the role takes Listen, Join, DataDir, the directory of certificates, and perhaps Ledgers and tunings")
 	}
 	s, err := silo.Start(ctx, silo.Config{
 		Grains: shop.Grains(), Listen: args[0], Join: args[1], DataDir: args[2], TLS: certificates(args[3]).files(siloCert), Logger: p.log,
+		Ledgers: ledgers,
 	})
 	if err != nil {
 		return err

@@ -5,8 +5,10 @@
 //	go run ./integration/bench calls [--short] [--json]
 //	go run ./integration/bench txn [--short] [--json]
 //	go run ./integration/bench txn-peers [--short] [--json]
+//	go run -tags faults ./integration/bench tunings [--only NAMES] [--short] [--json]
 //
-// The last two measure atomic blocks against their bars, and beside PostgreSQL and etcd. The second measures calls and what belongs to them against the bars for it: local and remote calls, with
+// The last measures what each tuning gains.
+// The two before it measure atomic blocks against their bars, and beside PostgreSQL and etcd. The second measures calls and what belongs to them against the bars for it: local and remote calls, with
 // TLS too, many idle grains, encoders, overload, the generator, a rolling upgrade. The first has three
 // sections, each in several rounds in which the rivals take turns, so that whatever else happens on the
 // machine happens to all of them; every figure is the median of the rounds, every ratio the median of the
@@ -21,7 +23,7 @@
 //
 // It exits 0 when it could measure, even if a bar is missed, and says so plainly; 1 when it could not; 2
 // for flags that it does not know. The bars are written to
-// integration/results too, to bench.json, calls.json, txn.json or txn-peers.json.
+// integration/results too, to bench.json, calls.json, txn.json, txn-peers.json or tunings.json.
 package main
 
 import (
@@ -65,6 +67,9 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	}
 	if len(args) > 0 && (args[0] == txnCommand || args[0] == peersCommand) {
 		return runTxn(ctx, args[0], args[1:], stdout, stderr)
+	}
+	if len(args) > 0 && args[0] == tuningsCommand {
+		return runTunings(ctx, args[1:], stdout, stderr)
 	}
 	command := report.Command{
 		Name:    "bench",

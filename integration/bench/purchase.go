@@ -36,7 +36,12 @@ type store struct {
 }
 
 // openStore starts three silos with directories of their own, connects, and fills wallets and shelves.
-func openStore(ctx context.Context, results string) (_ *store, err error) {
+func openStore(ctx context.Context, results string) (*store, error) {
+	return openStoreOf(ctx, results, child.Spawn)
+}
+
+// openStoreOf is openStore with another way to start a silo.
+func openStoreOf(ctx context.Context, results string, spawn func(context.Context, ...string) (*child.Process, error)) (_ *store, err error) {
 	s := &store{}
 	defer func() {
 		if err != nil {
@@ -49,7 +54,7 @@ func openStore(ctx context.Context, results string) (_ *store, err error) {
 	}
 	var join string
 	s.silos, join, err = child.SpawnSilos(silos, func(i int, addr, join string) (*child.Process, error) {
-		return child.Spawn(ctx, serveCommand, roleSilo, addr, join, filepath.Join(s.dir, fmt.Sprintf("silo-%d", i+1)), "")
+		return spawn(ctx, serveCommand, roleSilo, addr, join, filepath.Join(s.dir, fmt.Sprintf("silo-%d", i+1)), "")
 	})
 	if err != nil {
 		return nil, err

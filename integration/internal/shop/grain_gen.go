@@ -14,6 +14,7 @@ import (
 const _ = wire.GeneratedCodeAndModuleDisagree_RunGoGenerate_4
 
 var (
+	_ Sheet   = sheetRef{}
 	_ Counter = counterRef{}
 	_ List    = listRef{}
 	_ Sleeper = sleeperRef{}
@@ -22,6 +23,7 @@ var (
 	_ Wallet  = walletRef{}
 	_ Item    = itemRef{}
 	_ Account = accountRef{}
+	_ Sheet   = (*sheet)(nil)
 	_ Counter = (*counter)(nil)
 	_ List    = (*list)(nil)
 	_ Sleeper = (*sleeper)(nil)
@@ -31,6 +33,78 @@ var (
 	_ Item    = (*item)(nil)
 	_ Account = (*account)(nil)
 )
+
+// GetSheet returns the Sheet of that key; it makes no call.
+func GetSheet(c grains.Caller, key int64) Sheet {
+	return sheetRef{wire.NewRef(c, "shop.Sheet", strconv.FormatInt(key, 10))}
+}
+
+type sheetRef struct{ wire.Ref }
+
+var interfaceSheet = wire.Interface{Kind: "shop.Sheet", Fingerprint: 0x8670dbba7c0374ac, Lineage: 0x8670dbba7c0374ac}
+
+var refSheet = wire.RefType[Sheet]{
+	Kind: "shop.Sheet",
+	Make: func(r wire.Ref) Sheet { return sheetRef{r} },
+	Check: func(key string) error {
+		_, err := wire.ParseInt64Key(key)
+		return err
+	},
+}
+
+// ParseSheet is the opposite of what a reference prints as: "shop.Sheet/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseSheet(c grains.Caller, text string) (Sheet, error) { return refSheet.Parse(c, text) }
+
+// SheetRefType is for the generated code of packages that pass references to Sheet on.
+func SheetRefType() *wire.RefType[Sheet] { return &refSheet }
+
+func (r sheetRef) Write(ctx context.Context, a1 []byte) error {
+	_, err := wire.Call(ctx, r.Ref, &methodSheetWrite, a1)
+	return err
+}
+
+func (r sheetRef) Save(ctx context.Context, a1 int64) error {
+	_, err := wire.Call(ctx, r.Ref, &methodSheetSave, a1)
+	return err
+}
+
+func (r sheetRef) Tally(ctx context.Context) error {
+	_, err := wire.Call(ctx, r.Ref, &methodSheetTally, struct{}{})
+	return err
+}
+
+var methodSheetWrite = wire.Method[[]byte, struct{}]{
+	Number: 1, Name: "Write", Of: &interfaceSheet,
+	Args: codecBytes, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args []byte) (struct{}, error) {
+		return struct{}{}, impl.(Sheet).Write(ctx, args)
+	},
+}
+
+var methodSheetSave = wire.Method[int64, struct{}]{
+	Number: 2, Name: "Save", Of: &interfaceSheet,
+	Args: codecInt64, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args int64) (struct{}, error) {
+		return struct{}{}, impl.(Sheet).Save(ctx, args)
+	},
+}
+
+var methodSheetTally = wire.Method[struct{}, struct{}]{
+	Number: 3, Name: "Tally", Of: &interfaceSheet,
+	Args: wire.EmptyCodec, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) (struct{}, error) {
+		return struct{}{}, impl.(Sheet).Tally(ctx)
+	},
+}
+
+// SheetMethods is for the generated code of packages that implement Sheet.
+func SheetMethods() []wire.Handler {
+	return []wire.Handler{&methodSheetWrite, &methodSheetSave, &methodSheetTally}
+}
 
 // GetCounter returns the Counter of that key; it makes no call.
 func GetCounter(c grains.Caller, key string) Counter {
@@ -714,6 +788,11 @@ func AccountMethods() []wire.Handler {
 }
 
 // Key is the key of the grain.
+func (g *sheet) Key() int64 {
+	return wire.MustKey(wire.ParseInt64Key(g.GrainID().Key()))
+}
+
+// Key is the key of the grain.
 func (g *counter) Key() string {
 	return g.GrainID().Key()
 }
@@ -756,6 +835,12 @@ func (g *account) Key() AccountID {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(grainSchema(), append(Shared(),
+		wire.NewKind("shop.Sheet", wire.KindOptions{}, func(at *wire.Grain) *sheet {
+			impl := new(sheet)
+			wire.Bind(at, 1, "text", &impl.text, codecBytes)
+			wire.Keep(at, 2, "saves", &impl.saves, &impl.saves.Value, codecInt64)
+			return impl
+		}, &methodSheetWrite, &methodSheetSave, &methodSheetTally),
 		wire.NewKind("shop.Counter", wire.KindOptions{}, func(at *wire.Grain) *counter {
 			impl := new(counter)
 			return impl
@@ -798,6 +883,7 @@ func Grains() []grains.Kind {
 // Shared returns its variables and operators: what clients need of it.
 func Shared() []grains.Kind {
 	return []grains.Kind{
+		variable.CounterKindBy(Tallies).WithCode(0x71591b26f1d4954c),
 		variable.SetKindBy(Orders, codecOrder).WithCode(0xbdc04aada2169637),
 	}
 }
@@ -806,6 +892,13 @@ func Shared() []grains.Kind {
 func grainSchema() *wire.Schema {
 	return &wire.Schema{
 		Kinds: []wire.KindSchema{
+			{Name: "shop.Sheet", Is: "grain", Key: "int64", Parts: []wire.PartSchema{
+				{Is: "txn.State", Number: 1, Name: "text", Types: []string{"bytes"}},
+				{Is: "grains.State", Number: 2, Name: "saves", Types: []string{"int64"}},
+				{Is: "method", Number: 1, Name: "Write"},
+				{Is: "method", Number: 2, Name: "Save"},
+				{Is: "method", Number: 3, Name: "Tally"},
+			}},
 			{Name: "shop.Counter", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "method", Number: 1, Name: "Add"},
 				{Is: "method", Number: 2, Name: "Echo"},
@@ -837,6 +930,7 @@ func grainSchema() *wire.Schema {
 				{Is: "method", Number: 2, Name: "Credit"},
 				{Is: "method", Number: 3, Name: "Balance"},
 			}},
+			{Name: "tallies", Is: "variable", Key: "int64", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}},
 			{Name: "orders", Is: "variable", Key: "int64", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[Order]"}}}},
 		},
 		Types: map[string]wire.TypeSchema{
@@ -856,6 +950,7 @@ func grainSchema() *wire.Schema {
 				{Number: 3, Name: "Price", Type: "int64"},
 			}},
 			"[]int64":         {Class: "slice", Of: []string{"int64"}},
+			"crdt.Counter":    {Class: "Counter"},
 			"crdt.Set[Order]": {Class: "Set", Of: []string{"Order"}},
 		},
 	}

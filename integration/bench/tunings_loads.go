@@ -1,0 +1,140 @@
+package main
+
+import (
+	"context"
+	crand "crypto/rand"
+	"math/rand/v2"
+	"time"
+
+	"github.com/martinelli-go/martinelli/integration/internal/shop"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+// mechanism is a field of tuning.Values whose zero turns something off, with the loads that it should help most.
+type mechanism struct {
+	name  string
+	loads []work
+	turn  time.Duration // 0: usualTurn. Work that is put off needs longer turns, and a part of it still falls outside of them
+	apart bool          // its effect outlasts a turn, so each side has a cluster of its own
+}
+
+// release stands among the mechanisms for all of this build: off is the silos of tuningsRelease.
+const release = "release"
+
+func mechanisms() []mechanism {
+	var (
+		purchases  = work{"purchases", manyClients, 0, buy(items)}
+		hot        = work{"purchases of one item", manyClients, 0, buy(1)}
+		lone       = work{"purchases", 1, 0, buy(items)}
+		spread     = work{"purchases, 6 ledgers", bankClients, 6, buy(items)}
+		hotSpread  = work{"purchases of one item, 6 ledgers", 16, 6, buy(1)}
+		uniform    = work{"SmallBank", manyClients, 0, transfer(0, shop.Account.Transfer)}
+		planned    = work{"SmallBank, Zipf 1.5, planned", bankClients, 0, transfer(1.5, shop.Account.TransferPlanned)}
+		audited    = work{"purchases and reads of 4 items", bankClients, 0, buyOrAudit}
+		edits      = work{"small changes of large states", bankClients, 0, write(8)}
+		rewrites   = work{"new large states", bankClients, 0, write(32 << 10)}
+		saves      = work{"saves", bankClients, 0, save}
+		tallies    = work{"a variable on two silos", bankClients, 0, tally}
+		loneReader = work{"reads", 1, 0, readWallet}
+		calls      = work{"calls", manyClients, 0, touch}
+		loneCaller = work{"calls", 1, 0, touch}
+	)
+	return []mechanism{
+		{name: release, loads: []work{purchases}, turn: time.Second / 2, apart: true},
+		{name: "HugePages", loads: []work{purchases}, turn: time.Second / 2, apart: true},
+		{name: "ClearAhead", loads: []work{lone}, apart: true},
+		{name: "UnloggedBytes", loads: []work{purchases}, turn: time.Second},
+		{name: "JoinLate", loads: []work{purchases}, turn: time.Second},
+		{name: "SendLate", loads: []work{purchases}, turn: time.Second / 2},
+		{name: "SpareTime", loads: []work{tallies}},
+		{name: "PassStreak", loads: []work{hot}},
+		{name: "PlannedTries", loads: []work{planned}},
+		{name: "PlanSlack", loads: []work{planned}},
+		{name: "AskReads", loads: []work{loneReader}},
+		{name: "LightReads", loads: []work{audited}},
+		{name: "CutTries", loads: []work{audited}},
+		{name: "GatherTime", loads: []work{purchases, hot}},
+		{name: "HoldTime", loads: []work{purchases, uniform}},
+		{name: "BatchSaves", loads: []work{saves}},
+		{name: "DeafFor", loads: []work{saves}},
+		{name: "SendAhead", loads: []work{lone}},
+		{name: "RecentEntries", loads: []work{lone, purchases}},
+		{name: "QuestionTime", loads: []work{loneReader}},
+		{name: "KeepWorkers", loads: []work{calls}},
+		{name: "DeepStacks", loads: []work{lone, planned}},
+		{name: "AloneAfter", loads: []work{loneCaller, lone}},
+		{name: "UntoldBytes", loads: []work{loneCaller, lone}},
+		// These come last in their cluster: they leave wary grains and large states behind.
+		{name: "OrderTime", loads: []work{planned}},
+		{name: "Patches", loads: []work{edits}},
+		{name: "SecondBatch", loads: []work{rewrites}},
+		{name: "CrowdFrom", loads: []work{spread}},
+		{name: "CrowdSlack", loads: []work{spread}},
+		{name: "KeepLocksTime", loads: []work{hotSpread}},
+	}
+}
+
+// work is what some clients do over and over.
+type work struct {
+	name             string
+	clients, ledgers int
+	do               deed
+}
+
+type deed func(context.Context, *store, *rand.Rand) error
+
+func buy(among int) deed {
+	return func(ctx context.Context, s *store, r *rand.Rand) error {
+		_, err := shop.GetWallet(s.client, shop.WalletID(r.IntN(wallets))).Buy(ctx, shop.ItemID(r.IntN(among)))
+		return err
+	}
+}
+
+func buyOrAudit(ctx context.Context, s *store, r *rand.Rand) error {
+	const among = 4
+	if r.IntN(10) > 0 {
+		return buy(among)(ctx, s, r)
+	}
+	_, err := txn.ReadAtomic(ctx, s.client, func(ctx context.Context) (last shop.Stock, err error) {
+		for i := 0; i < among && err == nil; i++ {
+			last, err = shop.GetItem(s.client, shop.ItemID(i)).Stock(ctx)
+		}
+		return last, err
+	})
+	return err
+}
+
+// transfer moves no money, so the accounts need none. It writes them all the same.
+func transfer(skew float64, form func(shop.Account, context.Context, int64, []shop.AccountID) (int64, error)) deed {
+	z := newZipf(fullTxn.accounts, skew)
+	return func(ctx context.Context, s *store, r *rand.Rand) error {
+		ids := z.draw(r, transferSize)
+		_, err := form(shop.GetAccount(s.client, ids[0]), ctx, 0, ids[1:])
+		return err
+	}
+}
+
+func write(bytes int) deed {
+	return func(ctx context.Context, s *store, r *rand.Rand) error {
+		text := make([]byte, bytes)
+		crand.Read(text)
+		return shop.GetSheet(s.client, r.Int64N(items)).Write(ctx, text)
+	}
+}
+
+func save(ctx context.Context, s *store, r *rand.Rand) error {
+	return shop.GetSheet(s.client, r.Int64N(wallets)).Save(ctx, 8)
+}
+
+func tally(ctx context.Context, s *store, r *rand.Rand) error {
+	return shop.GetSheet(s.client, r.Int64N(wallets)).Tally(ctx)
+}
+
+func readWallet(ctx context.Context, s *store, r *rand.Rand) error {
+	_, err := shop.GetWallet(s.client, shop.WalletID(r.IntN(wallets))).Purse(ctx)
+	return err
+}
+
+func touch(ctx context.Context, s *store, r *rand.Rand) error {
+	return shop.GetIdler(s.client, r.Int64N(wallets)).Touch(ctx)
+}
