@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 	"github.com/martinelli-go/martinelli/txn"
 )
@@ -44,6 +45,7 @@ func ask(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	place := flags.Int("place", 0, "in the fabric")
 	silos := flags.String("silos", "", "what all advertise")
 	fault := flags.String("mutate", "", "the safety check that is switched off")
+	flags.Func("tunings", "a choice for tuning.Set", tuning.Set)
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -103,7 +105,7 @@ func (r *run) outside(ctx context.Context, place int) (*outsider, error) {
 	o := &outsider{place: place, history: r.history, waiting: map[int64]chan reply{}}
 	log := filepath.Join(r.dir, fmt.Sprintf("client-%d.log", place))
 	var err error
-	if o.proc, err = spawn(log, o.hear, askCommand, "--place", fmt.Sprint(place), "--silos", r.join(), "--mutate", r.mutate); err != nil {
+	if o.proc, err = spawn(log, o.hear, askCommand, "--place", fmt.Sprint(place), "--silos", r.join(), "--mutate", r.mutate, "--tunings", r.tunings); err != nil {
 		return nil, fmt.Errorf("start client %d: %w", place, err)
 	}
 	r.outsiders = append(r.outsiders, o)

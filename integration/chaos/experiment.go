@@ -73,6 +73,7 @@ type experiment struct {
 	seed    uint64
 	short   bool
 	mutate  string
+	tunings string
 	ledgers int
 	results string // the directory under which runs have theirs
 	report  *report.Report
@@ -96,7 +97,7 @@ func (e *experiment) perform(ctx context.Context, keep bool) error {
 		if len(e.dirs) > 0 {
 			e.report.Sections = append(e.report.Sections, &report.Section{
 				Title: e.name + ": histories, journals and logs", Columns: report.Row{"kept in"}, Rows: rowsOf(e.dirs),
-				Notes: []string{"once more: go run ./integration/chaos --only " + e.name + ledgersFlag(e.ledgers)},
+				Notes: []string{"once more: go run -tags faults ./integration/chaos --only " + e.name + ledgersFlag(e.ledgers) + tuningsFlag(e.tunings)},
 			})
 		}
 		return err
@@ -127,7 +128,7 @@ func (k *runs) run(ctx context.Context, e *experiment, r *run, script func(*run)
 	}
 	e.dirs = append(e.dirs, dir)
 	r.name, r.seed, r.mutate, r.dir, r.say = e.name, e.seed, e.mutate, dir, e.say
-	r.ledgers = cmp.Or(e.ledgers, r.ledgers)
+	r.ledgers, r.tunings = cmp.Or(e.ledgers, r.ledgers), e.tunings
 	k.result, err = r.perform(ctx, script(r))
 	return errors.Join(err, r.dropData())
 }

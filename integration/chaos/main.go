@@ -1,7 +1,7 @@
 // Command chaos disturbs silo processes under load, and checks what they have done.
 //
-//	go run ./integration/chaos [--seed 1] [--seeds 1] [--duration 98s] [--only NAMES] [--short] [--ledgers N]
-//		[--paced] [--together N] [--mutate NAME] [--json] [--keep]
+//	go run -tags faults ./integration/chaos [--seed 1] [--seeds 1] [--duration 98s] [--only NAMES] [--short] [--ledgers N]
+//		[--paced] [--together N] [--tunings off|random] [--mutate NAME] [--json] [--keep]
 //
 // Its phases, which --only names, separated by commas:
 //
@@ -41,6 +41,9 @@
 // In seeds, transactions also come in rushes that all pass through one list: see shapes. With --paced further
 // transactions go over many lists, at a rate that commits 50,000 in three minutes with a margin, and the other callers
 // slow down to leave them the processor. No disk stalls then: that rate cannot be kept up.
+//
+// With --tunings the commit path runs without all that exists for speed, or with extreme values that each seed draws. Only
+// the checkers decide then. Like --mutate, it requires the build tag faults.
 //
 // A safety check can be switched off with --mutate, to see that found. Then a scenario that needs the check is
 // played, with it and without, in place of all phases that are not named by --only:
@@ -82,6 +85,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
@@ -104,6 +108,7 @@ type options struct {
 	paced    bool
 	together int // clusters at once
 	mutate   string
+	tunings  string
 	json     bool
 	keep     bool
 }
@@ -134,6 +139,12 @@ func execute(ctx context.Context, args []string, stdin io.Reader, stdout, stderr
 	if err := switchOff(o.mutate); err != nil {
 		fmt.Fprintln(stderr, "chaos: --mutate:", err)
 		return report.ExitUsage
+	}
+	if o.tunings != "" {
+		if err := tuning.Set(choiceOf(o.tunings, o.seed)); err != nil {
+			fmt.Fprintln(stderr, "chaos: --tunings:", err)
+			return report.ExitUsage
+		}
 	}
 	root, err := report.ModuleRoot()
 	if err != nil {
@@ -180,7 +191,7 @@ func measure(ctx context.Context, o *options, results string, stderr io.Writer) 
 		if ctx.Err() != nil {
 			return
 		}
-		e := &experiment{phase: p, seed: o.seed, short: o.short, ledgers: o.ledgers, mutate: o.mutate, results: results, report: into, say: say}
+		e := &experiment{phase: p, seed: o.seed, short: o.short, ledgers: o.ledgers, mutate: o.mutate, tunings: choiceOf(o.tunings, o.seed), results: results, report: into, say: say}
 		if err := e.perform(ctx, o.keep); err != nil {
 			into.Failures = append(into.Failures, fmt.Errorf("%s: %w", p.name, err))
 		}
@@ -212,7 +223,8 @@ func measure(ctx context.Context, o *options, results string, stderr io.Writer) 
 	})
 	if o.only[random] {
 		r.Failures = append(r.Failures, slices.DeleteFunc(failures, func(err error) bool { return err == nil })...)
-		sumSeeds(r, o, slices.DeleteFunc(seeds, func(res *result) bool { return res == nil }))
+		seeds = slices.DeleteFunc(seeds, func(res *result) bool { return res == nil })
+		sumSeeds(r, o, seeds)
 	}
 	for i, p := range all {
 		if p.alone {
@@ -221,6 +233,11 @@ func measure(ctx context.Context, o *options, results string, stderr io.Writer) 
 		r.Sections = append(r.Sections, apart[i].Sections...)
 		r.Bars = append(r.Bars, apart[i].Bars...)
 		r.Failures = append(r.Failures, apart[i].Failures...)
+	}
+	if o.tunings != "" {
+		if onlyCheckers(r); o.only[random] {
+			requireOfEach(r, "transactions over lists", seeds, leastTuned, func(res *result) int { return res.Walked })
+		}
 	}
 	return r
 }
@@ -241,7 +258,7 @@ func parse(args []string, stderr io.Writer) (*options, int) {
 	flags := flag.NewFlagSet("chaos", flag.ContinueOnError)
 	flags.SetOutput(stderr)
 	flags.Usage = func() {
-		fmt.Fprintln(stderr, "usage: go run ./integration/chaos [flags]\n\nDisturbs silo processes under load, and checks what they have done.")
+		fmt.Fprintln(stderr, "usage: go run -tags faults ./integration/chaos [flags]\n\nDisturbs silo processes under load, and checks what they have done.")
 		for _, p := range phases {
 			fmt.Fprintf(stderr, "  %-10s %s\n", p.name, p.about)
 		}
@@ -259,6 +276,7 @@ func parse(args []string, stderr io.Writer) (*options, int) {
 	flags.DurationVar(&o.duration, "duration", wholeRun, "of the load of each seed, at least "+shortestRun.String())
 	flags.IntVar(&o.ledgers, "ledgers", 1, fmt.Sprintf("among how many ledgers transactional state is divided; transactions then span up to %d", mostLedgers))
 	flags.StringVar(&o.mutate, "mutate", "", fmt.Sprintf("switch a safety check off, for a checker to notice: one of %v", faults.All))
+	flags.StringVar(&o.tunings, "tunings", "", "off: without all that exists for speed; random: extreme values from each seed. Only the checkers decide then")
 	flags.BoolVar(&o.json, "json", false, "print the rows as JSON instead of tables")
 	flags.BoolVar(&o.keep, "keep", false, "keep histories, journals and logs of runs without violations too")
 	only := flags.String("only", "", "phases to run, separated by commas; there are "+strings.Join(names(), ", ")+" (default all)")
@@ -315,6 +333,7 @@ func one(ctx context.Context, o *options, seed uint64, results string, say func(
 		return nil, err
 	}
 	r := &run{name: fmt.Sprintf("seed %d", seed), seed: seed, duration: o.duration, ledgers: o.ledgers, mutate: o.mutate, paced: o.paced, power: true, dir: dir, say: say}
+	r.tunings = choiceOf(o.tunings, seed)
 	if o.zoned() {
 		r.zones = fourSilos
 	}

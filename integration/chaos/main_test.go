@@ -18,7 +18,7 @@ import (
 
 func TestFlagsThatCannotBe(t *testing.T) {
 	t.Parallel()
-	for _, args := range [][]string{{"--bogus"}, {"now"}, {"--seeds", "0"}, {"--together", "0"}, {"--only", "seeds,nothing"}, {"--duration", "1s"}, {"--mutate", "everything"}} {
+	for _, args := range [][]string{{"--bogus"}, {"now"}, {"--seeds", "0"}, {"--together", "0"}, {"--only", "seeds,nothing"}, {"--duration", "1s"}, {"--mutate", "everything"}, {"--tunings", "fast"}} {
 		var stdout, stderr bytes.Buffer
 		require.Equal(t, report.ExitUsage, execute(context.Background(), args, nil, &stdout, &stderr), "%v", args)
 		require.Empty(t, stdout.String())

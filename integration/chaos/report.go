@@ -36,6 +36,9 @@ func newReport(o *options) *report.Report {
 	if o.paced {
 		r.Environment += fmt.Sprintf("; paced, %d seeds at once", min(o.together, o.seeds))
 	}
+	if o.tunings != "" {
+		r.Environment += "; tunings: " + o.tunings
+	}
 	if o.mutate != "" {
 		r.Environment += "; WITHOUT A SAFETY CHECK: " + o.mutate
 	}
@@ -116,14 +119,14 @@ func seedsOf(o *options, results []*result) *report.Section {
 
 // again is the command that runs a seed again.
 func again(o *options, seed uint64) string {
-	parts := []string{"go run ./integration/chaos", "--only", random, "--seed", strconv.FormatUint(seed, 10), "--duration", o.duration.String()}
+	parts := []string{"go run -tags faults ./integration/chaos", "--only", random, "--seed", strconv.FormatUint(seed, 10), "--duration", o.duration.String()}
 	if o.mutate != "" {
 		parts = append(parts, "--mutate", o.mutate)
 	}
 	if o.paced {
 		parts = append(parts, "--paced")
 	}
-	return strings.Join(parts, " ") + ledgersFlag(o.ledgers)
+	return strings.Join(parts, " ") + ledgersFlag(o.ledgers) + tuningsFlag(o.tunings)
 }
 
 func sumViolations(r *report.Report, results []*result) {

@@ -67,6 +67,7 @@ type run struct {
 	seed     uint64
 	duration time.Duration // of the load, where the script does not say
 	mutate   string        // the safety check that the silos run without
+	tunings  string        // for tuning.Set
 	ledgers  int           // silo.Config.Ledgers; 0: one
 	spare    int           // silos that have a place and are started by the script
 	joined   int           // of those, the ones that run from the beginning
@@ -100,6 +101,9 @@ type run struct {
 
 // perform starts silos, does what the script says, and checks. The error is that it could not.
 func (r *run) perform(ctx context.Context, script func(context.Context) error) (*result, error) {
+	if err := r.tune(); err != nil {
+		return nil, err
+	}
 	r.history = newHistory()
 	r.result = result{Seed: r.seed, Spans: map[int]int{}, Shapes: map[shape]int{}, Faults: map[kind]int{}, Outcomes: map[outcome]int{}, Takeover: map[string][]time.Duration{}}
 	// The clock on the wall orders what processes note; the other one tells whether it was set meanwhile.
@@ -207,6 +211,9 @@ func (r *run) start(ctx context.Context) error {
 		s.args = []string{
 			"--silo", strconv.Itoa(n), "--listen", net.JoinHostPort(direct.String(), strconv.Itoa(ports[i][0])),
 			"--advertise", r.addrs[i], "--join", r.join(), "--dir", s.dir, "--mutate", r.mutate, "--ledgers", strconv.Itoa(r.ledgers),
+		}
+		if r.tunings != "" {
+			s.args = append(s.args, "--tunings", r.tunings)
 		}
 		if r.zones != nil {
 			s.args = append(s.args, "--zone", r.zones[i])

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	files "github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/bank"
@@ -49,6 +50,7 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 	fault := flags.String("mutate", "", "the safety check that is switched off")
 	ledgers := flags.Int("ledgers", 0, "among how many ledgers transactional state is divided")
 	zone := flags.String("zone", "", "where it runs")
+	flags.Func("tunings", "a choice for tuning.Set", tuning.Set)
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
