@@ -188,7 +188,7 @@ func TestHostileEnvelopes(t *testing.T) {
 	require.Eventually(t, func() bool {
 		_, err := a.Request(t.Context(), "b", echo, nil)
 		return err == nil
-	}, time.Second, time.Millisecond)
+	}, patience, time.Millisecond)
 }
 
 func TestClientsShareInboxes(t *testing.T) {

@@ -108,7 +108,7 @@ func TestClientsEndNothingOfSilos(t *testing.T) {
 				client = hello()
 			}
 			_ = client.Close()
-			require.Eventually(t, func() bool { return left(b) == 1 }, 5*time.Second, time.Millisecond)
+			require.Eventually(t, func() bool { return left(b) == 1 }, patience, time.Millisecond)
 			for _, ctx := range contextsOf {
 				require.NoError(t, ctx.Err(), "reached %v, first %v", reached, first)
 			}
@@ -151,7 +151,7 @@ func TestAnswersToWhatWasNotSentAreGuesses(t *testing.T) {
 	b := overTCP(t, Config{Silo: true, DialTimeout: time.Minute})
 	result := make(chan error, 1)
 	go func() { _, err := b.Request(t.Context(), l.Addr().String(), 1, nil); result <- err }()
-	require.Eventually(t, func() bool { return b.ids.Load() == 1 }, 5*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return b.ids.Load() == 1 }, patience, time.Millisecond)
 	client := stranger(t, b.Addr(), Calls)
 	for range 20 {
 		says(t, client, &Envelope{Kind: Kind_KIND_REPLY, Id: 1, Service: 1, Sender: "client"})
@@ -188,7 +188,7 @@ func TestALaterConnectionDoesNotHideALoss(t *testing.T) {
 			defer s.Unlock()
 			c = s.get(id, id)
 			return c != nil && c.begun.Load()
-		}, 5*time.Second, time.Millisecond)
+		}, patience, time.Millisecond)
 		return c, result
 	}
 	first, early := speak(1)

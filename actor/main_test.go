@@ -139,12 +139,21 @@ func eachTransport(t *testing.T, body func(t *testing.T, n *Node, peer string)) 
 	})
 }
 
+// requireCutOff requires that the loss of its peer has ended a request, which has not waited for its deadline.
+func requireCutOff(t *testing.T, err error) {
+	t.Helper()
+	require.ErrorIs(t, err, ErrUnknown)
+	require.NotErrorIs(t, err, context.DeadlineExceeded)
+}
+
 var discard = slog.New(slog.DiscardHandler)
 
 const (
 	testLimit = 256 << 10
 	// testDial is for tests in which all are there: on a busy machine to shake hands may take a second.
 	testDial = 20 * time.Second
+	// patience ends a test that hangs. It is less than the deadline of a request.
+	patience = 20 * time.Second
 )
 
 const (

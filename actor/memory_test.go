@@ -40,35 +40,37 @@ func TestMemoryAddressTaken(t *testing.T) {
 
 func TestMemoryKillIsUnknownAtOnce(t *testing.T) {
 	t.Parallel()
-	w, a, b := pair(t, Config{}, Config{})
-	serving, cancelled := make(chan struct{}), make(chan struct{})
-	b.Handle(1, func(ctx context.Context, _ Peer, _ []byte) ([]byte, error) {
-		close(serving)
-		<-ctx.Done()
-		close(cancelled)
-		return nil, nil
+	synctest.Test(t, func(t *testing.T) {
+		w, a, b := pair(t, Config{}, Config{})
+		serving, cancelled := make(chan struct{}), make(chan struct{})
+		b.Handle(1, func(ctx context.Context, _ Peer, _ []byte) ([]byte, error) {
+			close(serving)
+			<-ctx.Done()
+			close(cancelled)
+			return nil, nil
+		})
+		gone := make(chan string, 1)
+		a.OnPeerGone(func(addr string) { gone <- addr })
+		go func() {
+			<-serving
+			w.Kill("b")
+		}()
+		began := time.Now()
+		_, err := a.Request(t.Context(), "b", 1, nil)
+		require.ErrorIs(t, err, ErrUnknown)
+		require.Less(t, time.Since(began), time.Second)
+		require.Equal(t, "b", <-gone)
+		<-cancelled
+
+		_, err = a.Request(t.Context(), "b", 1, nil)
+		require.ErrorIs(t, err, ErrNotExecuted)
+
+		again := start(t, Config{Network: w, Addr: "b"})
+		again.Handle(1, func(context.Context, Peer, []byte) ([]byte, error) { return []byte("again"), nil })
+		re, err := a.Request(t.Context(), "b", 1, nil)
+		require.NoError(t, err)
+		require.Equal(t, "again", string(re))
 	})
-	gone := make(chan string, 1)
-	a.OnPeerGone(func(addr string) { gone <- addr })
-	go func() {
-		<-serving
-		w.Kill("b")
-	}()
-	began := time.Now()
-	_, err := a.Request(t.Context(), "b", 1, nil)
-	require.ErrorIs(t, err, ErrUnknown)
-	require.Less(t, time.Since(began), time.Second)
-	require.Equal(t, "b", <-gone)
-	<-cancelled
-
-	_, err = a.Request(t.Context(), "b", 1, nil)
-	require.ErrorIs(t, err, ErrNotExecuted)
-
-	again := start(t, Config{Network: w, Addr: "b"})
-	again.Handle(1, func(context.Context, Peer, []byte) ([]byte, error) { return []byte("again"), nil })
-	re, err := a.Request(t.Context(), "b", 1, nil)
-	require.NoError(t, err)
-	require.Equal(t, "again", string(re))
 }
 
 func TestMemoryCutAndHeal(t *testing.T) {

@@ -49,7 +49,7 @@ func TestClientsUseNoAddressOfOthers(t *testing.T) {
 	require.Eventually(t, func() bool {
 		p, ok := silo.peers.Load(l.Addr().String())
 		return ok && p.(*peer).owner.Load() != nil
-	}, 5*time.Second, time.Millisecond)
+	}, patience, time.Millisecond)
 	b := overTCP(t, Config{TLS: bob, Listener: l})
 	require.Eventually(t, func() bool {
 		short, cancel := context.WithTimeout(t.Context(), time.Second)

@@ -34,25 +34,20 @@ func TestKilledPeerIsUnknownAndItsSuccessorAnswers(t *testing.T) {
 	_, err = n.Request(t.Context(), peer.addr, echo, nil)
 	require.NoError(t, err)
 	require.NoError(t, peer.Process.Kill())
-	began := time.Now()
-	require.ErrorIs(t, <-done, ErrUnknown)
-	require.Less(t, time.Since(began), time.Second)
+	requireCutOff(t, <-done)
 
 	// The two connections end one after the other: what is asked between is
 	// unknown.
 	require.Eventually(t, func() bool {
-		began := time.Now()
 		_, err := n.Request(t.Context(), peer.addr, echo, nil)
-		require.Less(t, time.Since(began), 250*time.Millisecond)
+		require.NotErrorIs(t, err, context.DeadlineExceeded)
 		return errors.Is(err, ErrNotExecuted)
-	}, time.Second, time.Millisecond)
+	}, patience, time.Millisecond)
 
 	_ = peer.Wait()
 	spawn(t, peer.addr)
-	began = time.Now()
 	after, err := n.Request(t.Context(), peer.addr, pid, nil)
 	require.NoError(t, err)
-	require.Less(t, time.Since(began), time.Second)
 	require.NotEqual(t, before, after)
 }
 
@@ -61,10 +56,10 @@ func TestUnreachableAddressFailsFast(t *testing.T) {
 	n := local(t)
 	nobody := porttest.Addr(t)
 	for range 3 {
-		began := time.Now()
 		_, err := n.Request(t.Context(), nobody, echo, nil)
 		require.ErrorIs(t, err, ErrNotExecuted)
-		require.Less(t, time.Since(began), 250*time.Millisecond)
+		require.ErrorContains(t, err, "refused")
+		require.NotErrorIs(t, err, context.DeadlineExceeded)
 	}
 }
 
@@ -90,7 +85,7 @@ func TestStoppingPeerAnswersFirst(t *testing.T) {
 	require.Eventually(t, func() bool { // it refuses by saying so, not by being gone
 		_, err := n.Request(t.Context(), peer.addr, echo, nil)
 		return errors.Is(err, ErrNotExecuted) && strings.Contains(err.Error(), "stopping")
-	}, 2*time.Second, time.Millisecond)
+	}, patience, time.Millisecond)
 	require.NoError(t, n.Notify(peer.addr, ordered, number(0)))
 	require.Equal(t, result{re: number(0)}, <-inFlight)
 	require.NoError(t, peer.Wait(), "Stop ran into its time-out")
@@ -135,10 +130,9 @@ func TestSilentListenerIsUnreachable(t *testing.T) {
 	_, err = n.Request(ctx, l.Addr().String(), echo, nil)
 	require.ErrorIs(t, err, ErrNotExecuted)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
-	began := time.Now()
 	_, err = n.Request(t.Context(), l.Addr().String(), echo, nil)
 	require.ErrorIs(t, err, ErrNotExecuted)
-	require.Less(t, time.Since(began), 2*time.Second)
+	require.NotContains(t, err.Error(), "gave up", "the dial ends it, and not the deadline of the request")
 }
 
 func TestKillUnderLoad(t *testing.T) {
@@ -169,7 +163,7 @@ func TestKillUnderLoad(t *testing.T) {
 		require.Eventually(t, func() bool {
 			_, err := n.Request(t.Context(), addr, echo, nil)
 			return err == nil
-		}, 5*time.Second, time.Millisecond)
+		}, patience, time.Millisecond)
 		require.NoError(t, peer.Process.Kill())
 		_ = peer.Wait()
 		peer = spawn(t, addr)

@@ -116,7 +116,7 @@ func TestEveryRequestHasItsGoroutine(t *testing.T) {
 		b.crew.mu.Lock()
 		defer b.crew.mu.Unlock()
 		return b.crew.idle == nil && b.crew.stopped
-	}, time.Second, time.Millisecond)
+	}, patience, time.Millisecond)
 }
 
 // Connections take turns, whatever waits on each.

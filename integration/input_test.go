@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -173,20 +174,22 @@ func TestConfigsThatCannotWork(t *testing.T) {
 // What has been stopped says so at once.
 func TestAfterTheEnd(t *testing.T) {
 	t.Parallel()
-	c := graintest.Start(t, 1, bank.Grains())
-	ctx := within(t, 30*time.Second)
-	s := c.Silo(0)
-	require.NoError(t, c.Close())
-	require.NoError(t, s.Stop(ctx))
-	for _, at := range []grains.Caller{c, s} {
-		began := time.Now()
-		_, err := bank.GetAccount(at, "a").Deposit(ctx, 1)
-		require.ErrorIs(t, err, grains.ErrNotExecuted)
-		require.ErrorContains(t, err, "has been stopped")
-		require.ErrorIs(t, bank.Journal.At(at, "a").Add(ctx, "x"), grains.ErrNotExecuted)
-		require.ErrorIs(t, txn.Atomic(ctx, at, func(context.Context) error { return nil }), txn.ErrAborted)
-		require.Less(t, time.Since(began), time.Second)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := graintest.Start(t, 1, bank.Grains())
+		ctx := within(t, 30*time.Second)
+		s := c.Silo(0)
+		require.NoError(t, c.Close())
+		require.NoError(t, s.Stop(ctx))
+		for _, at := range []grains.Caller{c, s} {
+			began := time.Now()
+			_, err := bank.GetAccount(at, "a").Deposit(ctx, 1)
+			require.ErrorIs(t, err, grains.ErrNotExecuted)
+			require.ErrorContains(t, err, "has been stopped")
+			require.ErrorIs(t, bank.Journal.At(at, "a").Add(ctx, "x"), grains.ErrNotExecuted)
+			require.ErrorIs(t, txn.Atomic(ctx, at, func(context.Context) error { return nil }), txn.ErrAborted)
+			require.Less(t, time.Since(began), time.Second)
+		}
+	})
 }
 
 func TestKindsOfOneNameShowBothPackages(t *testing.T) {

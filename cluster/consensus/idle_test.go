@@ -58,7 +58,7 @@ func TestAPortClosesBesideASilentConnection(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	p := NewPort(l)
+	p := NewPort(patientListener{l})
 	c, err := net.Dial("tcp", l.Addr().String())
 	require.NoError(t, err)
 	defer c.Close()
@@ -67,7 +67,17 @@ func TestAPortClosesBesideASilentConnection(t *testing.T) {
 		defer p.nameless.mu.Unlock()
 		return p.nameless.all == 1
 	}, patienceOfTests, time.Millisecond)
-	began := time.Now()
 	require.NoError(t, p.Close())
-	require.Less(t, time.Since(began), handshakeTimeout*3/4)
 }
+
+// patientListener accepts connections that no deadline ends.
+type patientListener struct{ net.Listener }
+
+func (l patientListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	return patientConn{c}, err
+}
+
+type patientConn struct{ net.Conn }
+
+func (patientConn) SetDeadline(time.Time) error { return nil }

@@ -179,10 +179,9 @@ func TestNATSThatIsAway(t *testing.T) {
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer silent.Close()
-	began := time.Now()
-	_, err = NATS{Servers: []string{"nats://" + silent.Addr().String()}, Name: "wine"}.Seeds(within(t, 100*time.Millisecond))
+	n = NATS{Servers: []string{"nats://" + silent.Addr().String()}, Name: "wine", Options: []nats.Option{nats.Timeout(24 * time.Hour)}}
+	_, err = n.Seeds(within(t, 100*time.Millisecond))
 	require.ErrorIs(t, err, context.DeadlineExceeded)
-	require.Less(t, time.Since(began), connectTimeout)
 }
 
 // Who may not use the subjects is told so.

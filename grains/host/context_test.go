@@ -72,7 +72,7 @@ func TestTooManyValues(t *testing.T) {
 // The end of the caller's context, and its deadline, are the method's.
 func TestTheCallersContextReachesTheMethod(t *testing.T) {
 	t.Parallel()
-	eachPlace(t, func(t *testing.T, w *world, key string) {
+	eachPlaceInABubble(t, func(t *testing.T, w *world, key string) {
 		ended := make(chan error, 1) // one: it runs once
 		method := func(begun func()) script {
 			return func(ctx context.Context, _ *grain) error {
@@ -96,7 +96,7 @@ func TestTheCallersContextReachesTheMethod(t *testing.T) {
 		}))
 		// From elsewhere the word that the caller has given up may come first.
 		require.Contains(t, []error{context.DeadlineExceeded, context.Canceled}, <-ended)
-		require.WithinDuration(t, deadline, seen, 5*time.Second)
+		require.WithinDuration(t, deadline, seen, 0)
 	})
 }
 

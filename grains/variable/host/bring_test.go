@@ -60,16 +60,25 @@ func TestALargeStateReachesANewReplica(t *testing.T) {
 			n := swell(t, hosts[0], theBag, "")
 			w.eventually("both replicas have it", func() bool { return holds(hosts[1], theBag) == n })
 
+			// The network loses all pieces but the first ones. Two replicas bring them, and may bring the same.
+			room := w.limit * repairRoom * 3 / 4
+			w.mu.Lock()
+			w.refused = func(r request) bool {
+				if r.op != opTake {
+					return false
+				}
+				room -= len(r.body)
+				return room < 0
+			}
+			w.mu.Unlock()
 			w.keep(0, 1, 2)
 			w.eventually("some of it is there", func() bool { return holds(hosts[2], theBag) > n/4 })
 			w.partition(2)
 			had := holds(hosts[2], theBag)
-			if had == n {
-				t.Skip("it was faster than the cut")
-			}
+			require.Less(t, had, n)
 			refused(t, hosts[2], theBag)
 			w.mu.Lock()
-			w.requests[2] = 0
+			w.requests[2], w.refused = 0, nil
 			w.mu.Unlock()
 			w.partition()
 			w.eventually("the new replica serves", func() bool {
