@@ -17,41 +17,70 @@ demo-edge: ## run the wine shop in two headless browsers while its silos stop an
 	@case " $(ARGS) " in *" --serve "*|*" -h "*) ;; *) .ci/chromium ;; esac
 	@bin/wine edge $(ARGS)
 
+# All checks compile with the same flags, and so do the programs that tests build: then nothing is compiled twice.
+# The tag compiles the switches that turn safety checks off.
+# Debug information costs an eighth of the compiler's time, and half of the linker's.
+# Fewer collections of garbage save a quarter of the time.
+CHECKS := test test-all test-quick test-rest test-deploy test-routers test-postgres test-wasm test-browser test-ledgers test-omissions \
+	test-overlay test-devices test-seeds test-random test-edits test-zones test-sync test-protoc cover race race-short lint
+$(CHECKS): export GOFLAGS := $(shell $(GO) env GOFLAGS) -tags=faults -gcflags=all=-dwarf=false -ldflags=-w
+$(CHECKS): export GOGC ?= 400
+
 # Many tests wait for leases and elections. So more packages run at once than there are processors, the longest first.
 # make lint runs vet.
 AT_ONCE ?= $$(($$(getconf _NPROCESSORS_ONLN) + 2))
-LONG := ./integration/life ./integration/streams ./integration/chaos ./grains/stream/natsserver ./cluster/view ./samples/wine/cmd/wine ./integration/internal/upgrade ./integration/changing
+LONG := ./integration/docs ./integration/life ./integration/internal/upgrade ./integration/streams ./integration/chaos ./integration/changing \
+	./integration/sessions ./integration ./samples/wine/cmd/wine ./codegen/grainc
+TESTED = $(patsubst $(shell $(GO) list -m)/%,./%,$(shell $(GO) list -e -tags faults -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...))
 
-# Fewer collections of garbage save a quarter of the time, in the linker too.
+# The tests of the packages for applications, which docs/stability.md lists. Those of grains/rules are in permissions.
+QUICK := ./grains/stream/natsserver ./cluster/silo ./crdt ./crdt/crdttest ./crdt/flow ./cluster ./grains ./grains/variable ./grains/dataflow \
+	./txn ./grains/graintest ./integration/internal/permissions ./grains/telemetry ./grains/wire ./grains/stream ./grains/stream/natsstream \
+	./grains/state ./grains/state/local ./grains/state/natskv ./cluster/discovery ./cluster/edge ./cluster/edge/store ./codegen/wasm \
+	./cluster/overlay ./cluster/overlay/host ./cluster/overlay/deltasync ./cluster/machine/sim ./cluster/machine/omit
+
 .PHONY: test
-test: export GOGC ?= 400
-test: ## run all tests, and those that need Node.js or PostgreSQL if these are there or can be installed (some minutes once compiled)
-	$(GO) test -vet=off -p $(AT_ONCE) $(LONG) ./...
-	@more="test-deploy test-routers"; \
-	if .ci/postgres >/dev/null; then more="$$more test-postgres"; else echo "test-postgres is skipped."; fi; \
-	if .ci/node; then more="$$more test-wasm"; else echo "test-wasm is skipped."; fi; \
-	$(MAKE) --no-print-directory -j $$more
+test: ## before each commit: test the packages for applications, and the rules for imports and comments
+	@if .ci/postgres >/dev/null; then more=test-postgres; else more=; echo "test-postgres is skipped."; fi; \
+	$(MAKE) --no-print-directory -j test-quick $$more
+
+# The rules are named by their files, because the other tests of their package need whole clusters.
+.PHONY: test-quick
+test-quick:
+	$(GO) test -vet=off -p $(AT_ONCE) $(QUICK)
+	$(GO) test -vet=off -count=1 integration/house_test.go integration/docs_test.go integration/makefile_test.go
+	$(GO) test -vet=off -tags= ./cluster/machine/faults
+
+.PHONY: test-all
+test-all: test-rest ## run all tests that make test leaves out: engines, generator, samples, manual, whole clusters, WebAssembly
+	@if .ci/node; then more=test-wasm; else more=; echo "test-wasm is skipped."; fi; \
+	$(MAKE) --no-print-directory -j test-deploy test-routers $$more
+
+# Go's cache of results does not know what the programs that these tests build are made of.
+.PHONY: test-rest
+test-rest: ## test the packages PKG (default: those of this module that make test leaves out)
+	$(GO) test -vet=off -count=1 -timeout 20m -p $(AT_ONCE) $(or $(PKG),$(LONG) $(filter-out $(QUICK) $(LONG),$(TESTED)))
 
 # It is a module of its own: nobody who uses Martinelli gets the modules of Kubernetes.
 .PHONY: test-deploy
 test-deploy: ## check the manifest for Kubernetes against the published schema, and the queries of the dashboard
-	cd samples/deploy/validate && $(GO) test ./...
+	cd samples/deploy/validate && $(GO) test -vet=off ./...
 
 # A module of its own, too. Without msgpack Gin compiles in a few seconds.
 .PHONY: test-routers
 test-routers: ## test the handlers of silos behind Gin, Echo, chi and a reverse proxy
-	cd integration/routers && $(GO) test -vet=off -tags nomsgpack ./...
+	cd integration/routers && $(GO) test -vet=off -tags faults,nomsgpack ./...
 
 # A module of its own, too.
 .PHONY: test-postgres
 test-postgres: ## test package grains/state/postgres with a server of its own, which micromamba installs if it is missing
-	cd grains/state/postgres && PATH="$$(../../../.ci/postgres):$$PATH" $(GO) test ./...
+	cd grains/state/postgres && PATH="$$(../../../.ci/postgres):$$PATH" $(GO) test -vet=off ./...
 
 # The environment is cut down because Go's loader for Node.js refuses more than 12 kB of it.
 .PHONY: test-wasm
 test-wasm: ## run the tests of crdt/... in WebAssembly, under Node.js, which apt-get installs if it is missing
 	@.ci/node
-	GOOS=js GOARCH=wasm $(GO) test -exec 'env -i PATH="$(PATH)" HOME="$(HOME)" GOGC="$(GOGC)" RAPID_CHECKS=20 $(shell $(GO) env GOROOT)/lib/wasm/go_js_wasm_exec' ./crdt/...
+	GOOS=js GOARCH=wasm $(GO) test -vet=off -exec 'env -i PATH="$(PATH)" HOME="$(HOME)" GOGC="$(GOGC)" RAPID_CHECKS=20 $(shell $(GO) env GOROOT)/lib/wasm/go_js_wasm_exec' ./crdt/...
 
 .PHONY: test-browser
 test-browser: ## run the tests of the edge and of the live page in Chromium, which apt-get installs if it is missing
@@ -65,7 +94,7 @@ test-ledgers: ## simulate two-phase commit with 20,000 seeds, and silos with sev
 	SIM_SEEDS=20 $(GO) test -count=1 -vet=off -timeout 1h ./cluster/silo -run RandomFaults
 
 .PHONY: test-omissions
-test-omissions: ## search more deeply than make test for lost messages that break a protocol
+test-omissions: ## search more deeply than make test-all for lost messages that break a protocol
 	$(GO) test -count=1 -vet=off -v -timeout 1h ./integration/omissions -long
 
 .PHONY: test-overlay
@@ -73,7 +102,7 @@ test-overlay: ## simulate overlays of 1,024 nodes, and an hour of churn among 20
 	$(GO) test -count=1 -vet=off -timeout 1h ./cluster/overlay -run 'Of1024|NodesAreSmall|Churn' -long -churn 200
 
 .PHONY: test-devices
-test-devices: ## simulate HISTORIES histories of devices (default 100,000; make test: 1,000; some twenty minutes)
+test-devices: ## simulate HISTORIES histories of devices (default 100,000; make test-all: 1,000; some twenty minutes)
 	$(GO) test -count=1 -timeout 0 -run 'TestHistories|TestMutationsAreCaught' -v ./cluster/device -histories $(or $(HISTORIES),100000)
 	$(GO) test -count=1 -run HasForgotten ./integration/internal/edges -year
 
@@ -95,37 +124,47 @@ cover: ## measure the test coverage of crdt and crdt/flow; it fails below 90 %
 			enough = $$3 + 0 >= 90; print of ": " $$3 " of statements, 90 % asked for" (enough ? "" : ": too few"); exit !enough }' || exit 1; \
 	done
 
+# The race detector would find nothing in these. They simulate on one goroutine, or wait for the go command.
+SEQUENTIAL := ./crdt/crdttest ./crdt/flow ./cluster/machine/sim ./cluster/machine/omit ./cluster/overlay ./cluster/overlay/deltasync \
+	./cluster/replica ./cluster/device ./codegen/% ./integration/docs ./integration/omissions ./integration/internal/capacity \
+	./integration/internal/encoders ./integration/internal/synccount ./integration/bench/crdt ./integration/bench/flow ./integration/bench/sync
+# With -short, simulations take fewer seeds. Without GORACE each process would sleep for a second when it ends.
+RACE = CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 $$GORACE" $(GO) test -vet=off -race -short -count=1 -timeout 30m
+
 .PHONY: race
-race: ## run all tests under the race detector (requires a C compiler)
-	CGO_ENABLED=1 $(GO) test -race -timeout 30m -parallel $$(getconf _NPROCESSORS_ONLN) ./...
+race: ## test the packages PKG under the race detector (default: all that have goroutines; requires a C compiler)
+	$(RACE) $(or $(PKG),$(filter-out $(SEQUENTIAL),$(TESTED)))
+
+.PHONY: race-short
+race-short: ## test the transport, the silo, the edge and the hosts under the race detector, as CI does
+	$(RACE) ./cluster/silo/... ./actor ./cluster/edge/... $(filter %/host,$(TESTED))
 
 # These have files for browsers only.
 PAGES := ./cluster/edge/... ./cluster/session ./grains/wire ./crdt/internal/order ./samples/wine/cmd/page ./integration/bench/edge/page
 
 .PHONY: lint
-lint: export GOGC ?= 300
 lint: ## check formatting, vet, staticcheck, browser builds of what applications import, and that generated code is fresh
 	@fmt=$$(gofmt -l $$(git ls-files '*.go' | grep -v '^codegen/.*testdata/')) && if [ -n "$$fmt" ]; then echo "not formatted (run gofmt -w):"; echo "$$fmt"; exit 1; fi
 	$(GO) vet ./...
-	$(GO) tool staticcheck ./...
-	@check=$$($(GO) tool -n staticcheck) && for module in grains/state/postgres samples/deploy/validate integration/bench/peers integration/routers; do (cd $$module && $(GO) vet -tags nomsgpack ./... && "$$check" -tags nomsgpack ./...) || exit 1; done
+	$(GO) tool staticcheck -tags faults ./...
+	@check=$$($(GO) tool -n staticcheck) && for module in grains/state/postgres samples/deploy/validate integration/bench/peers integration/routers; do (cd $$module && $(GO) vet -tags faults,nomsgpack ./... && "$$check" -tags faults,nomsgpack ./...) || exit 1; done
 	GOOS=js GOARCH=wasm $(GO) build ./crdt/... ./grains ./grains/wire ./grains/variable ./grains/dataflow ./txn
 	GOOS=js GOARCH=wasm $(GO) vet $(PAGES)
 	GOOS=windows $(GO) vet ./cluster/internal/osfile
-	@check=$$($(GO) tool -n staticcheck) && GOOS=js GOARCH=wasm "$$check" -tests=false $(PAGES) ./samples/wine/internal/shopper
+	@check=$$($(GO) tool -n staticcheck) && GOOS=js GOARCH=wasm "$$check" -tags faults -tests=false $(PAGES) ./samples/wine/internal/shopper
 	$(GO) run ./codegen/internal/formatc -check
 	$(GO) tool grainc -check ./samples/... ./integration/...
 
 .PHONY: test-random
-test-random: ## run grainc on 100 random interfaces (make test: on 24); each run makes others
+test-random: ## run grainc on 100 random interfaces (make test-all: on 24); each run makes others
 	$(GO) test -count=1 -run TestRandomInterfaces ./codegen/grainc -random.long -v
 
 .PHONY: test-edits
-test-edits: ## run grainc on 2,000 random changes of stored data (make test: on 200); each run makes others (some minutes)
+test-edits: ## run grainc on 2,000 random changes of stored data (make test-all: on 200); each run makes others (some minutes)
 	$(GO) test -count=1 -vet=off -run TestRandomEdits ./codegen/grainc -edits 2000 -v
 
 .PHONY: test-zones
-test-zones: ## compare five years of daily, weekly and monthly jobs in all time zones with an oracle (make test: in some; four minutes)
+test-zones: ## compare five years of daily, weekly and monthly jobs in all time zones with an oracle (make test-all: in some; four minutes)
 	$(GO) test -count=1 -vet=off -timeout 30m -v -run TestAJobTicksOnceForEachDate ./cluster/internal/cron -all-zones
 
 .PHONY: test-sync
@@ -159,21 +198,25 @@ bench-txn: ## measure purchases, reads, SmallBank and the capacity of several le
 bench-txn-peers: ## compare purchases with PostgreSQL and etcd, side by side in one run (three minutes)
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench txn-peers $(ARGS)
 
+.PHONY: bench-tunings
+bench-tunings: ## measure each mechanism that exists for speed, on and off, and purchases beside 2d1121a (ten minutes; ARGS="--only HoldTime": one)
+	$(GO) run -tags faults ./integration/bench tunings $(ARGS)
+
 .PHONY: life
 life: ## take an application with all features through upgrades, restores, moves and sick disks (some ten minutes; ARGS="--only restore": one row)
 	$(GO) run ./integration/life $(ARGS)
 
 .PHONY: chaos
 chaos: ## inject faults into a cluster under load and check the results, with SEEDS seeds from SEED on (default 20 from 1; 50 minutes on two cores; ARGS=--short: two minutes; power cuts require root)
-	$(GO) run ./integration/chaos --seed $(or $(SEED),1) --seeds $(or $(SEEDS),20) $(ARGS)
+	$(GO) run -tags faults ./integration/chaos --seed $(or $(SEED),1) --seeds $(or $(SEEDS),20) $(ARGS)
 
 .PHONY: chaos-ledgers
 chaos-ledgers: ## inject faults into 20 clusters with six ledgers for three minutes each, TOGETHER at once (default 1), and count their blocks (70 minutes of two idle cores; requires root)
-	$(GO) run ./integration/chaos --only seeds --ledgers 6 --paced --duration 3m --seed $(or $(SEED),1) --seeds $(or $(SEEDS),20) --together $(or $(TOGETHER),1) $(ARGS)
+	$(GO) run -tags faults ./integration/chaos --only seeds --ledgers 6 --paced --duration 3m --seed $(or $(SEED),1) --seeds $(or $(SEEDS),20) --together $(or $(TOGETHER),1) $(ARGS)
 
 .PHONY: soak
 soak: ## inject random faults for 10 minutes, with one seed, SEED (default 1)
-	$(GO) run ./integration/chaos --only seeds --seed $(or $(SEED),1) --duration 10m $(ARGS)
+	$(GO) run -tags faults ./integration/chaos --only seeds --seed $(or $(SEED),1) --duration 10m $(ARGS)
 
 .PHONY: soak-clients
 soak-clients: ## measure what silos keep of 1,000 clients that come and go, half of them killed, against its bars (13 minutes, 4 GB)
@@ -221,7 +264,7 @@ graphs-release: ## record the standard experiments as those of the release (requ
 	cp integration/results/graphs/results.json integration/experiments/release.json
 
 .PHONY: counts
-counts: ## record the exact counts of the standard experiments, which make test compares (requires ../shared/data/xwines)
+counts: ## record the exact counts of the standard experiments, which make test-all compares (requires ../shared/data/xwines)
 	$(GO) test -count=1 -vet=off ./integration/internal/trial -run TestStandardCounts -rewrite
 
 .PHONY: bench-edge

@@ -243,11 +243,13 @@ type listed struct {
 	GoFiles    []string
 	Imports    []string
 	Deps       []string
+
+	TestImports, XTestImports []string
 }
 
 func list(t *testing.T, env ...string) map[string]listed {
 	t.Helper()
-	cmd := exec.Command("go", "list", "-e", "-deps=false", "-json=ImportPath,Name,GoFiles,Imports,Deps", "../...")
+	cmd := exec.Command("go", "list", "-e", "-deps=false", "-json=ImportPath,Name,GoFiles,Imports,Deps,TestImports,XTestImports", "../...")
 	cmd.Env = append(os.Environ(), env...)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()

@@ -1,0 +1,69 @@
+package integration
+
+import (
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// testedBy returns the packages of this module that a target of the Makefile gives to go test first.
+func testedBy(t *testing.T, target string) []string {
+	t.Helper()
+	dry := exec.Command("make", "--dry-run", "-C", "..", target, "PKG=")
+	dry.Env = append(os.Environ(), "MAKEFLAGS=") // those of the make that runs this test
+	out, err := dry.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	var packages []string
+	for word := range strings.FieldsSeq(regexp.MustCompile(`(?m)^.* test -vet=off .*$`).FindString(string(out))) {
+		if path, ok := strings.CutPrefix(word, "./"); ok {
+			packages = append(packages, path)
+		}
+	}
+	slices.Sort(packages)
+	return slices.Compact(packages)
+}
+
+func TestMakeTestCoversThePackagesForApplications(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../docs/stability.md")
+	require.NoError(t, err)
+	_, section, _ := strings.Cut(string(page), "\n## Packages for applications\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	rows := regexp.MustCompile("(?m)^\\| (`[^|]*`) \\|").FindAllStringSubmatch(section, -1)
+	require.NotEmpty(t, rows)
+
+	// A package without tests of its own is covered by the tests that import it.
+	packages, covered := list(t), []string{"grains/state/postgres"} // a module of its own, with a target of its own
+	for _, path := range testedBy(t, "test-quick") {
+		p := packages[path]
+		for _, imported := range slices.Concat(p.TestImports, p.XTestImports) {
+			covered = append(covered, path)
+			if other := strings.TrimPrefix(imported, module); !packages[other].hasTests() {
+				covered = append(covered, other)
+			}
+		}
+	}
+	for _, row := range rows {
+		for path := range strings.SplitSeq(strings.ReplaceAll(row[1], "`", ""), ", ") {
+			require.True(t, slices.Contains(covered, path), "add the tests of %s to QUICK in the Makefile", path)
+		}
+	}
+}
+
+func TestEachPackageIsInMakeTestOrInMakeTestAll(t *testing.T) {
+	t.Parallel()
+	var all []string
+	for path, p := range list(t) {
+		if p.hasTests() {
+			all = append(all, path)
+		}
+	}
+	require.ElementsMatch(t, all, slices.Concat(testedBy(t, "test-quick"), testedBy(t, "test-rest")))
+}
+
+func (l listed) hasTests() bool { return len(l.TestImports)+len(l.XTestImports) > 0 }
