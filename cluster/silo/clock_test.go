@@ -19,10 +19,11 @@ func TestLeaseClock(t *testing.T) {
 	t.Parallel()
 	before := time.Now()
 	c := newClock(time.Now, bootTime)
-	if _, ok := bootTime(); ok {
+	if earlier, ok := bootTime(); ok {
 		first := c.read()
-		boot, _ := bootTime()
-		require.InDelta(t, float64(boot), float64(first), float64(time.Second))
+		later, _ := bootTime()
+		require.Greater(t, first, earlier-time.Second)
+		require.Less(t, first, later+time.Second)
 	}
 	last := c.read()
 	for range 1000 {

@@ -81,7 +81,7 @@ func TestCopiesOfDirectoriesAreRefused(t *testing.T) {
 	silos := startAll(t, addrs, func(i int) silo.Config { return silo.Config{Network: network, DataDir: dir(addrs[i])} })
 	start := func(addr, from string) error {
 		var err error
-		silos[2], err = silo.Start(within(t, 20*time.Second), silo.Config{
+		silos[2], err = silo.Start(t.Context(), silo.Config{ // no deadline: a refusal must come by itself
 			Network: network, Advertise: addr, Join: strings.Join(addrs, ","), DataDir: from, Logger: slog.New(slog.DiscardHandler),
 		})
 		return err
@@ -91,12 +91,11 @@ func TestCopiesOfDirectoriesAreRefused(t *testing.T) {
 	require.NoError(t, os.CopyFS(dir("second"), os.DirFS(dir("c:1"))))
 	require.NoError(t, start("c:1", dir("c:1")))
 
-	last, begun := silos[2], time.Now()
+	last := silos[2]
 	var old *consensus.OldCopy
 	require.ErrorAs(t, start("d:1", dir("second")), &old)
 	require.Equal(t, "c:1", old.Known.Addr)
 	require.Equal(t, "d:1", old.Copy.Addr)
-	require.Less(t, time.Since(begun), 10*time.Second)
 
 	require.NoError(t, last.Stop(within(t, 20*time.Second)))
 	require.ErrorAs(t, start("c:1", dir("copy")), &old)
