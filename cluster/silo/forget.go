@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -13,14 +14,12 @@ const (
 	// It knows that of keptQuiet clients at most: those that are gone without a goodbye leave some hundred bytes each.
 	keptForQuiet = 8 << 20
 	keptQuiet    = 2048
-	// quietTime is how long one is at least. It may live all the same, and go on.
-	quietTime = 30 * time.Second
 )
 
 // forgetClients has the ledger, where this silo leads it, forget what became of the blocks of clients that were quiet for
 // longest, and of the principals that take too much.
 func (s *run) forgetClients(ctx context.Context) {
-	tick := time.NewTicker(quietTime)
+	tick := time.NewTicker(tuning.Get().QuietTime)
 	defer tick.Stop()
 	for since := uint64(0); ; {
 		s.views.Lull.Await(ctx.Done())

@@ -15,6 +15,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/integration/bank"
 	"github.com/martinelli-go/martinelli/txn"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -121,7 +122,7 @@ func TestBlocksOfFewQuietClientsAreKept(t *testing.T) {
 			_, err := s.run.group.Propose(ctx, commit.EncodeEntry(entry...))
 			require.NoError(t, err)
 		}
-		time.Sleep(3 * quietTime)
+		time.Sleep(3 * tuning.Get().QuietTime)
 		synctest.Wait()
 		known := 0
 		for n := range uint64(gone) {
@@ -157,7 +158,7 @@ func TestWhatIsKeptForQuietClientsIsBounded(t *testing.T) {
 			require.NoError(t, err)
 		}
 		require.Greater(t, s.run.ledger.Remembered(), keptForQuiet*3/2)
-		time.Sleep(3 * quietTime)
+		time.Sleep(3 * tuning.Get().QuietTime)
 		synctest.Wait()
 		require.Less(t, s.run.ledger.Remembered(), keptForQuiet)
 		require.Greater(t, s.run.ledger.Remembered(), keptForQuiet/2, "the others are still remembered")

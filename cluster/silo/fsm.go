@@ -15,6 +15,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -162,7 +163,7 @@ func (f *fsm) Restore(r io.Reader) error {
 // confirmLogged tells the log up to where the variables here are durable, so that it need not keep what
 // blocks did to them.
 func (s *run) confirmLogged() {
-	tick := time.NewTicker(time.Second)
+	tick := time.NewTicker(tuning.Get().ConfirmTime)
 	defer tick.Stop()
 	failing := s.health.chore("ledger", "the silo cannot confirm what it has stored, so the ledger keeps all changes of variables and grows",
 		"See whether the ledger has a leader, and whether this silo's disk works")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/internal/lull"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -145,9 +146,6 @@ func (g *gathered) examine(f *wire.Findings) {
 	}
 }
 
-// followPause is the time between two questions to a ledger, so that a busy one answers with many blocks at once.
-const followPause = 5 * time.Millisecond
-
 // follow brings the changes of one ledger into a copy until ctx ends. It shows them only when it has all up to some moment, so a
 // block within one ledger shows whole.
 func (g *gathered) follow(ctx context.Context, x *wire.Index, ledger int, c *copied) {
@@ -155,7 +153,7 @@ func (g *gathered) follow(ctx context.Context, x *wire.Index, ledger int, c *cop
 	var at link.Cursor
 	news := map[string][]byte{}
 	for first := true; ctx.Err() == nil; {
-		pause := followPause
+		pause := tuning.Get().FollowPause
 		reply, err := g.ask(ctx, ledger, &link.LeaderRequest{Op: link.OpFollow, Key: key, Follow: at})
 		if c.failing[ledger-1].Note(err); err != nil {
 			pause = time.Second

@@ -10,6 +10,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 	blocks "github.com/martinelli-go/martinelli/txn/host"
@@ -104,13 +105,9 @@ func (s *run) answerHeld(ctx context.Context, ticket uint64) *link.LeaderReply {
 	return s.answerProposals(ctx, p)
 }
 
-const (
-	// mostTickets bounds the tickets that are out, but for requests that are answered at the same moment. While there are
-	// as many, a reply waits for all its entries.
-	mostTickets = 256
-	// ticketTime is how long a ticket is good.
-	ticketTime = 2 * time.Second
-)
+// mostTickets bounds the tickets that are out, but for requests that are answered at the same moment. While there are
+// as many, a reply waits for all its entries.
+const mostTickets = 256
 
 // tickets has the requests that were answered in part. The zero value is ready.
 type tickets struct {
@@ -132,7 +129,7 @@ func (t *tickets) give(p *proposals) uint64 {
 		t.out = map[uint64]*proposals{}
 	}
 	ticket := rand.Uint64() | 1
-	t.out[ticket], p.expiry = p, time.AfterFunc(ticketTime, func() { t.take(ticket) })
+	t.out[ticket], p.expiry = p, time.AfterFunc(tuning.Get().TicketTime, func() { t.take(ticket) })
 	return ticket
 }
 
