@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/discovery"
 )
 
@@ -17,7 +18,7 @@ func (s *run) announce() {
 	s.announced = true
 	failing := s.health.chore("discovery", "the silo cannot announce itself, so others find it only if somebody else names it", "See whether it may write to the source of Config.Join")
 	s.loops.Go(func() {
-		for said, pause := "", time.Second; ; pause = min(2*pause, announceAgain) {
+		for said, pause := "", time.Second; ; pause = backoff.Next(pause, announceAgain) {
 			withdraw, err := to.Announce(s.life, s.addr)
 			if failing.Note(err); err == nil {
 				<-s.life.Done()
@@ -31,9 +32,7 @@ func (s *run) announce() {
 				said = text
 				s.log.Warn("this silo cannot announce itself: others find it only if somebody else names it", "error", err)
 			}
-			select {
-			case <-time.After(pause):
-			case <-s.life.Done():
+			if !backoff.Sleep(s.life, pause) {
 				return
 			}
 		}

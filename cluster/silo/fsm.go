@@ -13,6 +13,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
@@ -212,10 +213,7 @@ func (s *run) confirmFirst(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return fmt.Errorf("silo: registering with the ledger: %w", err)
 		}
-		select {
-		case <-time.After(joinPause):
-		case <-ctx.Done():
-		}
+		backoff.Sleep(ctx, joinPause)
 	}
 	return nil
 }

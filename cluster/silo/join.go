@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/discovery"
 	"github.com/martinelli-go/martinelli/cluster/link"
@@ -209,10 +210,7 @@ func (s *run) foundOrJoin(ctx context.Context, give context.CancelCauseFunc) ([]
 			s.course.awaited.Store(&what)
 			s.log.Info("waiting " + what)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(resolvePause):
-		}
+		backoff.Sleep(ctx, resolvePause)
 	}
 	return nil, "", &NotResolved{s.source.String(), s.config.Expect, last, context.Cause(ctx)}
 }
@@ -287,10 +285,8 @@ func (s *run) join(ctx context.Context, give context.CancelCauseFunc, store *con
 				return cluster, err
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, joinPause) {
 			return "", fmt.Errorf("%w (%w)", err, context.Cause(ctx))
-		case <-time.After(joinPause):
 		}
 	}
 }
@@ -345,10 +341,8 @@ func (s *run) readmit(ctx context.Context) {
 	}
 	for ; ; pause = readmitEvery {
 		s.views.Lull.Await(ctx.Done())
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, pause) {
 			return
-		case <-time.After(pause):
 		}
 		for number, group := range map[byte]*consensus.Group{viewGroup: s.council, dataGroup: s.group} {
 			if _, known := group.Leader(); !known {

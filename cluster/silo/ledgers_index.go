@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/internal/lull"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
@@ -167,10 +168,7 @@ func (g *gathered) follow(ctx context.Context, x *wire.Index, ledger int, c *cop
 			c.take(news, first)
 			news, first = map[string][]byte{}, false
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
+		backoff.Sleep(ctx, pause)
 		g.lull.Await(ctx.Done())
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -72,16 +73,14 @@ func (s *run) ownerOf(ctx context.Context, client uint64) (commit.Owner, error) 
 	ctx, cancel := context.WithTimeout(ctx, ownerTime)
 	defer cancel()
 	unknown := fmt.Errorf("silo %s does not know yet whose the ids are that begin with %d: %w", s.addr, client, wire.ErrNotExecuted)
-	for pause := time.Millisecond; ; pause *= 2 {
+	for pause := time.Millisecond; ; pause = backoff.Next(pause, ownerTime) {
 		switch by, next := s.ledger.Owner(client); {
 		case client < next:
 			return by, nil
 		case client-next > ownersBehind:
 			return commit.Owner{}, unknown
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, pause) {
 			return commit.Owner{}, unknown
 		}
 	}

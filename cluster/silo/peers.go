@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/gateway"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -108,7 +109,7 @@ func (s *run) loginRefused(ctx context.Context, principal string) {
 	if slices.ContainsFunc(s.views.Current().Living(), predatesGuests) {
 		return
 	}
-	for pause := time.Second; ; pause = min(2*pause, time.Minute) {
+	for pause := time.Second; ; pause = backoff.Next(pause, time.Minute) {
 		try, cancel := link.Bounded(ctx)
 		err := s.endTickets(try, principal)
 		cancel()
@@ -116,9 +117,7 @@ func (s *run) loginRefused(ctx context.Context, principal string) {
 			return
 		}
 		s.log.Warn("a login was refused, and its ticket for peers has not ended yet", "principal", principal, "error", err)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, pause) {
 			return
 		}
 	}

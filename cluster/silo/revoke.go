@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
@@ -114,9 +115,7 @@ func (s *run) orderOne(ctx context.Context, m view.Member, b []byte) error {
 		if now, ok := s.views.Current().Member(m.ID); err == nil || !ok || !now.Alive() {
 			return nil
 		}
-		select {
-		case <-time.After(orderAgain):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, orderAgain) {
 			return fmt.Errorf("silo %s has not answered (%s). Try again: %w: %w", m.Addr, wire.WithoutFate(err.Error()), ctx.Err(), wire.ErrUnknown)
 		}
 	}

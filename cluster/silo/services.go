@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -81,7 +82,7 @@ func (s *Silo) startServices() {
 func (s *Silo) keepRunning(ctx context.Context, one Service, failing *wire.Failing) {
 	defer failing.Note(nil)
 	log := s.log.With(slog.String("service", one.Name))
-	for pause := firstServicePause; ; pause = min(2*pause, lastServicePause) {
+	for pause := firstServicePause; ; pause = backoff.Next(pause, lastServicePause) {
 		began := time.Now()
 		err := s.runOnce(ctx, one)
 		if err == nil {
@@ -98,11 +99,7 @@ func (s *Silo) keepRunning(ctx context.Context, one Service, failing *wire.Faili
 		}
 		log.Error("a service failed, and is run again after a pause", "error", err, "pause", pause)
 		failing.NoteRun(err, time.Since(began), pause)
-		t := time.NewTimer(pause)
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			t.Stop()
+		if !backoff.Sleep(ctx, pause) {
 			return
 		}
 	}

@@ -35,6 +35,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/discovery"
 	"github.com/martinelli-go/martinelli/cluster/engine"
@@ -203,10 +204,7 @@ func (s *Silo) again() error {
 		if !passing {
 			return err
 		}
-		select {
-		case <-time.After(againPause):
-		case <-s.life.Done():
-		}
+		backoff.Sleep(s.life, againPause)
 	}
 }
 

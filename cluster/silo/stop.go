@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -27,9 +28,9 @@ func (s *run) part(ctx context.Context) {
 	switch {
 	case s.membership.hasLeft():
 		if s.config.Network == nil {
-			linger(ctx, lingerTime-silenceTime)
+			backoff.Sleep(ctx, lingerTime-silenceTime)
 			heard = s.node.Clients()
-			linger(ctx, silenceTime)
+			backoff.Sleep(ctx, silenceTime)
 		}
 		s.handOverWrites(ctx, partingTime)
 		s.handOverVotes(ctx)
@@ -75,7 +76,7 @@ func (s *run) handOverVotes(ctx context.Context) {
 			for _, successor := range staying { // a leader does not take its own vote
 				_ = g.HandTo(successor.Server) // again until it is so
 			}
-			linger(ctx, governEvery/5)
+			backoff.Sleep(ctx, governEvery/5)
 		}
 		return nil
 	})
@@ -104,9 +105,9 @@ func (s *run) awaitClients(ctx context.Context, heard map[string]uint64) {
 		before := heard
 		switch heard = s.node.Clients(); {
 		case time.Since(began) > silenceTime: // a client stood still, and has yet to ask for the view
-			linger(ctx, lingerTime)
+			backoff.Sleep(ctx, lingerTime)
 		case sentMore(before, heard):
-			linger(ctx, silenceTime)
+			backoff.Sleep(ctx, silenceTime)
 		default:
 			return
 		}
@@ -128,16 +129,6 @@ func sentMore(before, now map[string]uint64) bool {
 		}
 	}
 	return false
-}
-
-// linger goes on refusing what is still sent here, for some time.
-func linger(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }
 
 const (

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/backup"
 	history "github.com/martinelli-go/martinelli/cluster/internal/builds"
 	"github.com/martinelli-go/martinelli/cluster/link"
@@ -77,14 +78,12 @@ func signal(c chan struct{}) {
 
 // offerUntilDone returns when the living replicas of all undeclared variables have what is here, or when ctx ends.
 func (s *run) offerUntilDone(ctx context.Context) {
-	for pause := firstOfferPause; ; pause = min(2*pause, lastOfferPause) {
+	for pause := firstOfferPause; ; pause = backoff.Next(pause, lastOfferPause) {
 		err := s.offerAll(ctx)
 		if s.offers.failing.Note(err); err == nil || ctx.Err() != nil {
 			return
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, pause) {
 			return
 		}
 	}
