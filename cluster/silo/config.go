@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"slices"
-	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -17,10 +17,13 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/discovery"
 	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/sparse"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/rules"
 	states "github.com/martinelli-go/martinelli/grains/state"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // Config says what a silo hosts, and where. With Grains alone it is a cluster of one silo, in memory, that only its own
@@ -247,7 +250,7 @@ func (c Config) withDefaults() Config {
 	if c.Logger == nil {
 		c.Logger = slog.Default()
 	}
-	c.Logger = slog.New(newSparse(c.Logger.Handler()))
+	c.Logger = slog.New(sparse.New(c.Logger.Handler()))
 	if c.Advertise == "" {
 		c.Advertise = c.Listen
 	}
@@ -333,7 +336,7 @@ func (c Config) checkPorts(addrs []string) error {
 	}
 	ports := map[string]string{} // by the address of a log
 	for _, addr := range append(slices.Clone(addrs), c.Listen) {
-		at, err := logAddr(addr)
+		at, err := address.OfLog(addr)
 		if err != nil {
 			return &ConfigError{"Join", err.Error()}
 		}
@@ -373,42 +376,11 @@ func (c Config) spell(addrs []string) []string {
 	if c.Network != nil {
 		return addrs
 	}
-	return allCanonical(addrs)
+	return address.AllCanonical(addrs)
 }
 
 // TLS names the files of a node's certificates.
 type TLS = actor.TLS
-
-// ConfigError says which field of a Config is wrong, and how to mend it.
-type ConfigError struct{ Field, Reason string }
-
-func (e *ConfigError) Error() string { return "silo: Config." + e.Field + ": " + e.Reason }
-
-// logAddr is where the log of the silo at addr is reached: at the next port.
-func logAddr(addr string) (string, error) {
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		return "", err
-	}
-	n, err := strconv.Atoi(port)
-	if err != nil || n < 1 || n > 65534 {
-		return "", fmt.Errorf("port %q of %s: a number from 1 to 65534 is needed, and the port after it must be free too", port, addr)
-	}
-	return net.JoinHostPort(host, strconv.Itoa(n+1)), nil
-}
-
-// siloAddr is the address of the silo whose log is reached at addr.
-func siloAddr(addr string) (string, error) {
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		return "", err
-	}
-	n, err := strconv.Atoi(port)
-	if err != nil {
-		return "", fmt.Errorf("port %q of %s: %w", port, addr, err)
-	}
-	return net.JoinHostPort(host, strconv.Itoa(n-1)), nil
-}
 
 // times are those of leases and failure detection.
 func (c Config) times() (view.Times, view.DetectorConfig) {
@@ -442,4 +414,29 @@ func (c Config) heapFloor() int {
 		return -1
 	}
 	return c.HeapFloor
+}
+
+// keepsInLedger says whether States has all durable state of a kind there.
+func (c Config) keepsInLedger(kind string) bool {
+	from, to := blocks.Ends(c.States, kind)
+	return from == states.Ledger && (to == nil || to == states.Ledger)
+}
+
+// maxZone is the length of a label's value in Kubernetes.
+const maxZone = 63
+
+// checkZones refuses names that tables and metrics could not show.
+func (c Config) checkZones() error {
+	odd := func(r rune) bool {
+		return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("-_.", r))
+	}
+	for _, f := range []struct{ field, name string }{{"Zone", c.Zone}, {"LeaderZone", c.LeaderZone}} {
+		if len(f.name) > maxZone || strings.ContainsFunc(f.name, odd) {
+			return &ConfigError{f.field, fmt.Sprintf("is %q. Use at most %d letters, digits, hyphens, underscores and dots, as in eu-west-1a", f.name, maxZone)}
+		}
+	}
+	if c.LeaderZone != "" && c.Zone == "" {
+		return &ConfigError{"LeaderZone", "is set, and Zone is empty. Set Zone to the zone of this silo"}
+	}
+	return nil
 }

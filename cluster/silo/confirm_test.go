@@ -23,5 +23,5 @@ func TestWhoJoinsIsWaitedFor(t *testing.T) {
 	}
 	a := start("a:1")
 	b := start("b:1")
-	require.Contains(t, a.run.ledger.Silos(), string(b.run.id))
+	require.Contains(t, a.run.shelf.Ledger.Silos(), string(b.run.self.ID))
 }

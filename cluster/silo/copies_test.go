@@ -13,6 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/integration/bank"
 )
@@ -42,29 +44,29 @@ func TestTheBuildOfACopyCounts(t *testing.T) {
 		}
 		all.Wait()
 	}()
-	id := late.run.id
+	id := late.run.self.ID
 	require.NoError(t, late.Stop(ctx))
 
 	a := silos[0].run
 	written := func() int { // if the build of late was of the first release
 		t := &view.Table{}
-		for _, m := range a.views.Current().Members {
+		for _, m := range a.self.Views.Current().Members {
 			if m.ID == id {
 				m.Versions = nil
 			}
 			t.Members = append(t.Members, m)
 		}
-		return t.FormatOf(a.membership.hasCopy)
+		return t.FormatOf(a.membership.HasCopy)
 	}
 	require.Eventually(t, func() bool {
-		m, ok := a.views.Current().Member(id)
+		m, ok := a.self.Views.Current().Member(id)
 		return ok && !m.Alive()
 	}, time.Minute, 10*time.Millisecond)
-	m, _ := a.views.Current().Member(id)
+	m, _ := a.self.Views.Current().Member(id)
 	require.False(t, m.Voter)
 	require.Equal(t, 1, written())
 	require.Eventually(t, func() bool {
-		return slices.ContainsFunc(silos, func(s *Silo) bool { return s.run.membership.expel(id) })
+		return slices.ContainsFunc(silos, func(s *Silo) bool { return s.run.membership.Expel(id) })
 	}, time.Minute, 10*time.Millisecond)
 	require.Eventually(t, func() bool { return written() == view.Format }, time.Minute, 10*time.Millisecond)
 }
@@ -85,13 +87,13 @@ func TestADirectorySaysWhichBuildsKnowIt(t *testing.T) {
 
 	store, err := consensus.OpenStore(dir)
 	require.NoError(t, err)
-	ledger, err := store.Part(ledgerPart)
+	ledger, err := store.Part(ledgers.LedgerPart)
 	require.NoError(t, err)
-	require.Equal(t, formatOfDevices, ledger.Form())
+	require.Equal(t, versions.FormatOfDevices, ledger.Form())
 	require.NoError(t, ledger.Require(view.Format+1))
 	require.NoError(t, store.Close())
 	_, err = Start(ctx, config)
 	var newer *consensus.NewerBuild
 	require.ErrorAs(t, err, &newer)
-	require.Equal(t, filepath.Join(dir, ledgerPart), newer.Dir)
+	require.Equal(t, filepath.Join(dir, ledgers.LedgerPart), newer.Dir)
 }

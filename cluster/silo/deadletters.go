@@ -2,13 +2,11 @@ package silo
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 
-	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster"
-	"github.com/martinelli-go/martinelli/cluster/internal/deadletter"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/operations"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -21,18 +19,13 @@ type (
 	DeadLetterPage = cluster.DeadLetterPage
 )
 
-type (
-	letterRequest = link.DeadLetterRequest[DeadLetterQuery]
-	letterReply   = link.DeadLetterReply[DeadLetterPage]
-)
-
 // ErrNoDeadLetter says that no dead letter has an ID.
 var ErrNoDeadLetter = link.ErrNoDeadLetter
 
 // DeadLetters lists the dead letters of the whole cluster. It requires a majority of the silos, as the other methods for
 // dead letters do.
 func (s *Silo) DeadLetters(ctx context.Context, q DeadLetterQuery) (DeadLetterPage, error) {
-	reply, err := s.askLetters(ctx, letterRequest{List: &q})
+	reply, err := s.askLetters(ctx, operations.LetterRequest{List: &q})
 	return reply.Page, err
 }
 
@@ -41,7 +34,7 @@ func (s *Silo) DeadLetters(ctx context.Context, q DeadLetterQuery) (DeadLetterPa
 //
 // The error is [ErrNoDeadLetter] if some ids are unknown. The others were retried.
 func (s *Silo) RetryDeadLetters(ctx context.Context, ids ...string) error {
-	_, err := s.askLetters(ctx, letterRequest{Retry: ids})
+	_, err := s.askLetters(ctx, operations.LetterRequest{Retry: ids})
 	return err
 }
 
@@ -49,64 +42,18 @@ func (s *Silo) RetryDeadLetters(ctx context.Context, ids ...string) error {
 //
 // The error is [ErrNoDeadLetter] if some ids are unknown. The others were dropped.
 func (s *Silo) DropDeadLetters(ctx context.Context, ids ...string) error {
-	_, err := s.askLetters(ctx, letterRequest{Drop: ids})
+	_, err := s.askLetters(ctx, operations.LetterRequest{Drop: ids})
 	return err
 }
 
-func (s *Silo) askLetters(ctx context.Context, r letterRequest) (letterReply, error) {
+func (s *Silo) askLetters(ctx context.Context, r operations.LetterRequest) (operations.LetterReply, error) {
 	run := s.serving.Load()
 	if run == nil || s.stop.Load() {
-		return letterReply{}, fmt.Errorf("%s does not serve: ask another silo: %w", s.door.Node, wire.ErrNotExecuted)
+		return operations.LetterReply{}, fmt.Errorf("%s does not serve: ask another silo: %w", s.door.Node, wire.ErrNotExecuted)
 	}
-	reply, err := run.answerLetters(ctx, r)
+	reply, err := run.admin.Load().AnswerLetters(ctx, r)
 	if err == nil {
 		err = link.NoDeadLetters(reply.Missing)
 	}
 	return reply, err
-}
-
-func (s *run) answerLetters(ctx context.Context, r letterRequest) (reply letterReply, err error) {
-	reply.Status = link.AdminOK
-	switch {
-	case r.List != nil:
-		reply.Page, err = s.letters.List(ctx, *r.List)
-	case len(r.Retry) > 0:
-		s.log.Info("dead letters are retried", "letters", len(r.Retry), "first", r.Retry[0])
-		reply.Missing, err = s.letters.Retry(ctx, r.Retry)
-	case len(r.Drop) > 0:
-		s.log.Info("dead letters are dropped", "letters", len(r.Drop), "first", r.Drop[0])
-		reply.Missing, err = s.letters.Drop(ctx, r.Drop)
-	}
-	return reply, err
-}
-
-// serveLetters is the handler of link.ServiceDeadLetters.
-func (s *run) serveLetters(ctx context.Context, from actor.Peer, payload []byte) ([]byte, error) {
-	if !s.operates(from) {
-		s.log.Warn("refused: dead letters for somebody who has not shown to be an operator", "from", from.Addr, "principal", from.Principal)
-		return json.Marshal(letterReply{Status: link.AdminDenied, Detail: s.denial(from)})
-	}
-	var r letterRequest
-	if err := json.Unmarshal(payload, &r); err != nil {
-		return nil, err
-	}
-	reply, err := s.answerLetters(ctx, r)
-	if err != nil {
-		reply = letterReply{Status: link.AdminLater, Detail: err.Error()}
-	}
-	return json.Marshal(reply)
-}
-
-// openLetters starts the store of dead letters.
-func (s *run) openLetters() {
-	s.letters = deadletter.Open(deadletter.Config{
-		Ledger: s.ledger, Blocks: s.blocks, Views: s.views, Kinds: s.kinds, Engine: reminding{&s.engine}, CatchUp: s.catchUp,
-		Reports: s.group.IsLeader, Logger: s.log,
-		Holds: func(id wire.ID) bool {
-			_, ok := s.grantOf(id)
-			return ok
-		},
-	})
-	s.opened(s.letters.Stop)
-	s.node.Handle(link.ServiceDeadLetters, s.serveLetters)
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/backup"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/disks"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 )
 
 // Disk is a disk in memory whose power can be cut. Silos of one process that share a Disk, each with a DataDir of its
@@ -94,17 +96,17 @@ func (s *run) reachDisk(context.Context) error {
 }
 
 // checkWhole refuses a DataDir that has lost a whole store, which would begin anew. Each store misses its single files itself.
-func (s *run) checkWhole() error {
+func (s *run) checkWhole(store *consensus.Store) error {
 	c := s.config
-	if !s.store.Begun() {
+	if !store.Begun() {
 		pending := backup.Pending(c.DataDir)
-		if names, _ := c.on().List(pending); len(names) > 0 && !s.restores() {
+		if names, _ := c.on().List(pending); len(names) > 0 && !s.restore.Pending() {
 			return fmt.Errorf("%s holds a part of a backup, so the cluster would begin empty: keep it, and restore the backup into a new directory", pending)
 		}
 		return nil
 	}
-	for _, name := range []string{"variables", ledgerPart} { // every release makes them before the membership log
-		names, err := c.on().List(s.dir(name))
+	for _, name := range []string{"variables", ledgers.LedgerPart} { // every release makes them before the membership log
+		names, err := c.on().List(s.config.dataDir().Below(name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return consensus.DiskError(c.DataDir, err)
 		}
@@ -122,3 +124,5 @@ func (s *run) files() disk.FS {
 	}
 	return s.config.on()
 }
+
+func (c Config) dataDir() disks.Dir { return disks.Dir{Path: c.DataDir, FS: c.on()} }

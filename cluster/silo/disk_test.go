@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,7 +19,6 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/backup"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/disk"
-	"github.com/martinelli-go/martinelli/cluster/view"
 	grainstate "github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/state/local"
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
@@ -79,7 +79,7 @@ func TestAnyFileIsMissing(t *testing.T) {
 			if round == rounds-1 {
 				whole = whole.CutPower(0, 1)
 			} else {
-				for _, log := range s.run.logs() {
+				for _, log := range s.run.shelf.Logs() {
 					require.NoError(t, log.Snapshot())
 				}
 			}
@@ -136,32 +136,6 @@ func TestAPartOfABackupFoundsNoCluster(t *testing.T) {
 	require.ErrorContains(t, err, "holds a part of a backup")
 }
 
-// pausing is a disk whose look takes as long as a pause of the process.
-type pausing struct {
-	waited time.Duration
-	looks  int
-}
-
-func (p *pausing) CheckDisk(passed, limit time.Duration) (string, error) {
-	if p.looks++; p.looks == 2 {
-		time.Sleep(time.Hour)
-	}
-	if p.waited += passed; p.waited >= limit {
-		return "data", &disk.Stalled{For: p.waited}
-	}
-	return "data", nil
-}
-
-// A process that was paused in the middle of a sync gives the disk the rest of its time.
-func TestAPauseIsNoStall(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		r, began := &run{config: Config{}.withDefaults(), views: &view.Holder{}}, time.Now()
-		require.ErrorAs(t, r.awaitStall(t.Context(), []ownDisk{&pausing{}}), new(*disk.Stalled))
-		require.InDelta(t, 15, (time.Since(began) - time.Hour).Seconds(), 1)
-	})
-}
-
 // The server of streams writes past the silo, and its directory may be on a disk of its own.
 func TestTheDiskOfStreamsStalls(t *testing.T) {
 	t.Parallel()
@@ -181,7 +155,7 @@ func TestStopDoesNotWaitForADrainThatHasStalled(t *testing.T) {
 	c.DiskTimeout = time.Second
 	s, err := Start(t.Context(), c)
 	require.NoError(t, err)
-	offers := &s.run.offers.mu
+	offers := inside[sync.Mutex](s.run.offers, "mu")
 	offers.Lock()
 	defer offers.Unlock()
 	s.order()

@@ -1,15 +1,11 @@
 package silo
 
 import (
-	"context"
 	"net/http"
-	"sync"
 
-	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/gateway"
-	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/session"
-	"github.com/martinelli-go/martinelli/txn/commit"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 )
 
 // EdgeConfig says which sessions the handler of [Silo.Edges] admits. The zero value works.
@@ -55,75 +51,15 @@ func (s *Silo) EdgePipe(principal string) session.Conn {
 	return gateway.NewHandler(func(*http.Request) (string, error) { return principal, nil }, s.edgeHost, s.log).Pipe()
 }
 
-// edgeParts returns what serves the guests of this run. It is called once, for the first of them.
-func (s *run) edgeParts() []gateway.Part {
-	clients := s.edgeClients()
-	return []gateway.Part{s.holds(clients), gateway.NewViews(&s.engine, s.kinds), s.peerPart(), clients}
-}
-
-// edgeClients returns the part that makes the calls and blocks of guests. It asks what is asked about other clients.
-func (s *run) edgeClients() *gateway.Clients {
-	return gateway.NewClients(gateway.Silo{
-		Self: s.id, Views: s.views, Kinds: s.kinds, MaxMessage: s.config.MaxMessage, MaxKey: s.config.MaxKey,
-		Router: s.grains.Router, Blocks: s.blocks, Observers: &s.observers,
-		Replicas:  link.Transport{Peers: s.peers.With(link.ServiceVariables)},
-		ServeCall: s.grains.Serve, MayUse: s.mayUse, MayAsk: s.mayAsk,
-		ServeVariables: func(ctx context.Context, b []byte) ([]byte, error) { return s.variables.ServeRequest(ctx, "", b) },
-		MayDecide: func(ctx context.Context, principal string, d commit.Decision) error {
-			return s.decisionDenied(ctx, actor.Peer{Principal: principal}, d)
-		},
-	})
-}
-
-// edges holds the sessions of a run.
-type edges struct {
-	mu     sync.Mutex
-	host   *gateway.Host // nil until the first guest comes
-	closed bool
-}
-
 // edgeHost returns the host of the present run; nil while the silo takes no sessions. Older silos would not know whose
 // a call or an id is.
 func (s *Silo) edgeHost() *gateway.Host {
 	r := s.serving.Load()
-	if r == nil || s.stop.Load() || r.membership.Format() < formatOfOwners {
+	if r == nil || s.stop.Load() || r.membership.Format() < versions.FormatOfOwners {
 		return nil
 	}
-	r.edges.mu.Lock()
-	defer r.edges.mu.Unlock()
-	if r.edges.host == nil && !r.edges.closed {
-		r.edges.host = &gateway.Host{
-			Cluster: r.store.Cluster(), MaxMessage: r.config.MaxMessage, Logger: r.log,
-			Authorize: r.config.Authorize, AuthorizeRead: r.config.AuthorizeRead, Parts: r.edgeParts(),
-			Quotas: r.newQuotas(),
-		}
-	}
-	return r.edges.host
+	return r.edges.Host()
 }
 
-// close ends the sessions. What guests have begun may finish until ctx ends.
-func (e *edges) close(ctx context.Context) {
-	e.mu.Lock()
-	host := e.host
-	e.closed = true
-	e.mu.Unlock()
-	if host != nil {
-		host.Drain(ctx)
-		host.Close()
-	}
-}
-
-// present returns the host; nil if no guest has come.
-func (e *edges) present() *gateway.Host {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.host
-}
-
-// sessions returns how many there are.
-func (e *edges) sessions() int {
-	if host := e.present(); host != nil {
-		return host.Sessions()
-	}
-	return 0
-}
+// Quota bounds what the devices and the clients by WebSocket of one principal take of a silo. The zero value works.
+type Quota = gateway.Quota

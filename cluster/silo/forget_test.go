@@ -16,6 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/integration/bank"
 	"github.com/martinelli-go/martinelli/txn"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -59,7 +60,7 @@ func TestClientsThatAreGoneLeaveLittle(t *testing.T) { // not in parallel: it lo
 			}
 			time.Sleep(time.Minute) // what a silo keeps for those that may come back
 			synctest.Wait()
-			for _, log := range []*consensus.Group{s.run.council, s.run.group} { // else some have just been cut, and some not
+			for _, log := range []*consensus.Group{s.run.shelf.Council, s.run.shelf.Group} { // else some have just been cut, and some not
 				require.NoError(t, log.Snapshot())
 			}
 			for range 3 { // pools keep what they have over one collection, and finalizers over another
@@ -67,7 +68,7 @@ func TestClientsThatAreGoneLeaveLittle(t *testing.T) { // not in parallel: it lo
 			}
 			var m runtime.MemStats
 			runtime.ReadMemStats(&m)
-			return s.run.ledger.Remembered(), int(m.HeapAlloc)
+			return s.run.shelf.Ledger.Remembered(), int(m.HeapAlloc)
 		}
 		ledger, heap := visits(0, 100)
 		moreLedger, moreHeap := visits(100, 500)
@@ -93,9 +94,9 @@ func TestAClientWhoseNumberIsGone(t *testing.T) {
 			return err
 		}
 		require.NoError(t, deposit())
-		_, next := s.run.ledger.Owner(0)
+		_, next := s.run.shelf.Ledger.Owner(0)
 		for n := range next {
-			_, err := s.run.group.Propose(ctx, commit.EncodeEntry(commit.End{Client: n}))
+			_, err := s.run.shelf.Group.Propose(ctx, commit.EncodeEntry(commit.End{Client: n}))
 			require.NoError(t, err)
 		}
 		require.ErrorIs(t, deposit(), txn.ErrAborted)
@@ -111,22 +112,22 @@ func TestBlocksOfFewQuietClientsAreKept(t *testing.T) {
 		s, err := Start(ctx, Config{Grains: bank.Grains(), Advertise: "a:1", Network: NewNetwork(), Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Stop(ctx)) }()
-		_, first := s.run.ledger.Owner(0)
-		const gone = 4 * keptQuiet
+		_, first := s.run.shelf.Ledger.Owner(0)
+		const gone = 4 * ledgers.KeptQuiet
 		var came, made []commit.Command
 		for n := range uint64(gone) {
 			came = append(came, commit.Register{})
 			made = append(made, commit.Decision{Attempt: commit.Attempt{ID: commit.ID{Client: first + n, Seq: 1}, N: 1}})
 		}
 		for _, entry := range [][]commit.Command{came, made} {
-			_, err := s.run.group.Propose(ctx, commit.EncodeEntry(entry...))
+			_, err := s.run.shelf.Group.Propose(ctx, commit.EncodeEntry(entry...))
 			require.NoError(t, err)
 		}
 		time.Sleep(3 * tuning.Get().QuietTime)
 		synctest.Wait()
 		known := 0
 		for n := range uint64(gone) {
-			b, err := s.run.group.Propose(ctx, commit.EncodeEntry(commit.Inquire{ID: commit.ID{Client: first + n, Seq: 1}}))
+			b, err := s.run.shelf.Group.Propose(ctx, commit.EncodeEntry(commit.Inquire{ID: commit.ID{Client: first + n, Seq: 1}}))
 			require.NoError(t, err)
 			rs, err := commit.DecodeResults(b)
 			require.NoError(t, err)
@@ -134,8 +135,8 @@ func TestBlocksOfFewQuietClientsAreKept(t *testing.T) {
 				known++
 			}
 		}
-		require.LessOrEqual(t, known, keptQuiet)
-		require.Greater(t, known, keptQuiet/2)
+		require.LessOrEqual(t, known, ledgers.KeptQuiet)
+		require.Greater(t, known, ledgers.KeptQuiet/2)
 	})
 }
 
@@ -148,19 +149,19 @@ func TestWhatIsKeptForQuietClientsIsBounded(t *testing.T) {
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Stop(ctx)) }()
 		reply := make([]byte, 100_000)
-		for range 2 * keptForQuiet / len(reply) {
-			b, err := s.run.group.Propose(ctx, commit.EncodeEntry(commit.Register{}))
+		for range 2 * ledgers.KeptForQuiet / len(reply) {
+			b, err := s.run.shelf.Group.Propose(ctx, commit.EncodeEntry(commit.Register{}))
 			require.NoError(t, err)
 			rs, err := commit.DecodeResults(b)
 			require.NoError(t, err)
 			id := commit.ID{Client: rs[0].Client, Seq: 1}
-			_, err = s.run.group.Propose(ctx, commit.EncodeEntry(commit.Decision{Attempt: commit.Attempt{ID: id, N: 1}, Reply: reply, HasReply: true}))
+			_, err = s.run.shelf.Group.Propose(ctx, commit.EncodeEntry(commit.Decision{Attempt: commit.Attempt{ID: id, N: 1}, Reply: reply, HasReply: true}))
 			require.NoError(t, err)
 		}
-		require.Greater(t, s.run.ledger.Remembered(), keptForQuiet*3/2)
+		require.Greater(t, s.run.shelf.Ledger.Remembered(), ledgers.KeptForQuiet*3/2)
 		time.Sleep(3 * tuning.Get().QuietTime)
 		synctest.Wait()
-		require.Less(t, s.run.ledger.Remembered(), keptForQuiet)
-		require.Greater(t, s.run.ledger.Remembered(), keptForQuiet/2, "the others are still remembered")
+		require.Less(t, s.run.shelf.Ledger.Remembered(), ledgers.KeptForQuiet)
+		require.Greater(t, s.run.shelf.Ledger.Remembered(), ledgers.KeptForQuiet/2, "the others are still remembered")
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/guard"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/rules"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -35,25 +36,25 @@ func (c Config) rulesOf(kinds map[string]wire.Kind) (book *rules.Book, err error
 var errTooEarly = fmt.Errorf("this silo is starting. Try again: %w", wire.ErrNotExecuted)
 
 // guard replaces the hooks of the run's Config by ones that ask the rules too, and give them a place to read at.
-func (s *run) guard(book *rules.Book, door wire.Engine) {
+func (s *run) guard(views *view.Holder) {
 	g := &guard.Guard{
-		Rules: book, WriteHook: s.config.Authorize, ReadHook: s.config.AuthorizeRead, Events: s.config.AuthorizeEvents,
-		Engine: door, Kinds: s.kinds, Views: s.views, Life: s.life,
+		Rules: s.silo.rules, WriteHook: s.config.Authorize, ReadHook: s.config.AuthorizeRead, Events: s.config.AuthorizeEvents,
+		Engine: &s.silo.door, Kinds: s.silo.kinds, Views: views, Life: s.life.Context(),
 		ReadAt: func(ctx context.Context, id wire.ID, after uint64, use func(wire.Object)) (uint64, error) {
-			if !s.isServing() {
+			if !s.membership.IsServing() {
 				return 0, errTooEarly
 			}
 			return s.variables.ReadAt(ctx, id, after, use)
 		},
 		CatchUp: func(ctx context.Context) (uint64, error) {
-			if !s.isServing() {
+			if !s.membership.IsServing() {
 				return 0, errTooEarly
 			}
-			pos, err := s.blocks.Position(ctx, 0)
+			pos, err := s.hosts.Blocks.Position(ctx, 0)
 			if err != nil {
 				return 0, err
 			}
-			return pos, s.group.WaitApplied(ctx, pos)
+			return pos, s.shelf.Group.WaitApplied(ctx, pos)
 		},
 	}
 	s.config.Authorize, s.config.AuthorizeRead = g.Hooks()

@@ -2,10 +2,8 @@ package silo
 
 import (
 	"bytes"
-	"fmt"
 	"log/slog"
 	"net/http/httptest"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,7 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster"
-	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/reports"
 )
 
 // transcript is a log that a test reads.
@@ -55,7 +54,7 @@ func TestAClockThatIsOff(t *testing.T) {
 		}
 		after := func(ahead time.Duration) *cluster.Report {
 			off.Store(int64(ahead))
-			time.Sleep(clocksEvery + examineEvery + troubleAfter + time.Second)
+			time.Sleep(reports.ClocksEvery + health.ExamineEvery + health.TroubleAfter + time.Second)
 			r, err := cluster.Inspect(ctx, cluster.Config{Silos: "a:1", Network: network.Messages, Logger: slog.New(slog.DiscardHandler)}, cluster.Inspection{})
 			require.NoError(t, err)
 			return r
@@ -75,26 +74,5 @@ func TestAClockThatIsOff(t *testing.T) {
 		r = after(0)
 		require.True(t, r.Healthy() && !r.Degraded(), "%v %v", r.Problems, r.Troubles)
 		require.Contains(t, log.String(), `"a trouble has ended on this silo" silo=c:1 area=silo name=clock`)
-	})
-}
-
-// A silo logs few lines of one message at a time.
-func TestEachOfManyTroublesIsLogged(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		var out transcript
-		log := troubleLog{Logger: slog.New(newSparse(slog.NewTextHandler(&out, nil)))}
-		var all []trouble.Trouble
-		for i := range 50 {
-			all = append(all, trouble.Trouble{Name: fmt.Sprint(i)})
-		}
-		for _, now := range [][]trouble.Trouble{all, nil} {
-			for range 12 {
-				log.tell(now)
-				time.Sleep(examineEvery)
-			}
-		}
-		require.Equal(t, len(all), strings.Count(out.String(), `msg="a trouble lasts"`))
-		require.Equal(t, len(all), strings.Count(out.String(), `msg="a trouble has ended`))
 	})
 }

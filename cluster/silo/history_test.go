@@ -17,18 +17,15 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/edge"
-	remembered "github.com/martinelli-go/martinelli/cluster/internal/builds"
-	"github.com/martinelli-go/martinelli/cluster/internal/history"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/session"
-	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/sessions"
 	"github.com/martinelli-go/martinelli/txn"
-	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // startAll starts the first of the silos a, b and c, with their directories in one.
@@ -122,23 +119,6 @@ func TestAClusterFromCopiesGivesOutNewIDs(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestIDsStayShortBesideAnEarlierRelease(t *testing.T) {
-	s := &run{ledger: commit.NewLedger(commit.Config{}), views: &view.Holder{}}
-	s.ledger.Apply(1, history.History{Resumed: true}.Begin(0, time.Now(), 1).Entry(commit.Attempt{}, s.ledger.NextClient()))
-	after := func() uint64 {
-		var reply link.LeaderReply
-		s.tellOfEra(commit.EncodeEntry(commit.Register{}), &reply)
-		return reply.After
-	}
-	require.NotZero(t, after())
-	a, b := view.Member{Run: view.Run{ID: "a"}, Versions: []view.Pair{remembered.Shown}}, view.Member{Run: view.Run{ID: "b"}}
-	s.views.Set(view.Frozen(1, nil, a, b))
-	require.Zero(t, after())
-	b.Versions = a.Versions
-	s.views.Set(view.Frozen(2, nil, a, b))
-	require.NotZero(t, after())
 }
 
 func TestAClusterFromCopiesNamesCrossingsAnew(t *testing.T) {
@@ -271,7 +251,7 @@ func TestADeviceNoticesThatOnlyAWriteOutsideOfBlocksIsLost(t *testing.T) {
 					devices = append(devices, hold("follows "+s.Addr()[:1], s))
 				}
 				c.copyAll()
-				before := silos[0].serving.Load().mark()
+				before := silos[0].serving.Load().shelf.Eras.Mark()
 				require.NoError(c, clicks.On(silos[0]).Add(ctx, 1))
 				time.Sleep(time.Second)
 				for _, s := range silos {
@@ -280,7 +260,7 @@ func TestADeviceNoticesThatOnlyAWriteOutsideOfBlocksIsLost(t *testing.T) {
 				for _, n := range devices {
 					require.NoError(c, n.Close())
 				}
-				require.Equal(c, before, silos[0].serving.Load().mark())
+				require.Equal(c, before, silos[0].serving.Load().shelf.Eras.Mark())
 
 				silos = c.restartAll(silos, "copy")
 				require.NoError(c, clicks.On(silos[0]).Add(ctx, 5))
@@ -319,7 +299,7 @@ func TestADeviceWaitsForAStoreOnlyIfAllSilosHaveJustStarted(t *testing.T) {
 		first := c.device("first", silos[0])
 		require.ErrorContains(c, first.CatchUp(ctx), "does not say how far it has come")
 		require.NoError(c, first.Close())
-		time.Sleep(stragglerTime)
+		time.Sleep(eras.StragglerTime)
 		require.False(c, c.isAhead("first", silos[0]))
 
 		start(2)
@@ -337,18 +317,18 @@ func TestADeviceAtALaggingSiloNoticesThatItsLastHandInIsLost(t *testing.T) {
 		c.config.Grains = []grains.Kind{variable.GCounterKind(clicks)}
 		ctx, silos := c.Context(), c.startAll(3, "data")
 		follower, network := silos[0], c.config.Network
-		if follower.serving.Load().group.IsLeader() {
+		if follower.serving.Load().shelf.Group.IsLeader() {
 			follower = silos[1]
 		}
 		n := c.device("phone", follower)
 		require.NoError(c, n.CatchUp(ctx))
 		c.copyAll()
-		before := follower.serving.Load().mark()
+		before := follower.serving.Load().shelf.Eras.Mark()
 		for _, s := range silos {
 			network.logs(follower.Addr(), s.Addr(), network.log.Cut)
 		}
 		require.NoError(c, errors.Join(clicks.On(n).Add(ctx, 1), n.Flush(ctx), n.Close()))
-		require.Equal(c, before, follower.serving.Load().mark())
+		require.Equal(c, before, follower.serving.Load().shelf.Eras.Mark())
 		for _, s := range silos {
 			network.logs(follower.Addr(), s.Addr(), network.log.Mend)
 		}

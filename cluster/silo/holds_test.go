@@ -3,6 +3,8 @@ package silo
 import (
 	"context"
 	"log/slog"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -10,6 +12,8 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/edges"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/integration/bank"
 )
 
@@ -33,14 +37,14 @@ func TestChangesOfDevicesWaitForTheLastUpgrade(t *testing.T) {
 	defer s.Stop(ctx)
 	n := deviceOf(t, s)
 	func() {
-		f := &s.run.membership.format
-		f.mu.Lock() // so that it is not counted again
-		defer f.mu.Unlock()
-		defer f.newest.Store(f.newest.Swap(formatOfDevices - 1))
+		mu, newest := inside[sync.Mutex](s.run.membership, "format", "mu"), inside[atomic.Int64](s.run.membership, "format", "newest")
+		mu.Lock() // so that it is not counted again
+		defer mu.Unlock()
+		defer newest.Store(newest.Swap(versions.FormatOfDevices - 1))
 		require.NoError(t, bank.Sent.At(n, "a").Add(ctx, 1))
 		require.Eventually(t, func() bool {
 			pending := n.Pending()
-			return len(pending) == 1 && pending[0].Waits == errOldSilos.Error()
+			return len(pending) == 1 && pending[0].Waits == edges.ErrOldSilos.Error()
 		}, time.Minute, time.Millisecond)
 	}()
 	require.NoError(t, n.Flush(ctx))

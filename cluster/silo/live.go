@@ -10,9 +10,12 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/live"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/reports"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
@@ -42,10 +45,9 @@ func (c Config) checkLive() error {
 
 // watching is what a silo keeps for live pages: its own, and those of other silos.
 type watching struct {
-	making   sync.Once
-	page     http.Handler
-	probes   probes
-	received received
+	making  sync.Once
+	page    http.Handler
+	figures reports.Watching
 }
 
 // serveLive is the handler of /live/.
@@ -121,16 +123,16 @@ func (w watched) Members() (all []live.Member, err error) {
 	if err != nil {
 		return nil, err
 	}
-	v := s.views.Current()
-	stores, ledger := s.members()
+	v := s.self.Views.Current()
+	stores, ledger := s.shelf.Members()
 	for _, m := range v.Members {
-		log := max(standing(stores, m.ID), standing(ledger, m.ID))
+		log := max(ledgers.Standing(stores, m.ID), ledgers.Standing(ledger, m.ID))
 		if !m.Alive() && !m.Keeps() && log == link.NotInLog {
 			continue // it is gone for good
 		}
 		one := live.Member{
-			ID: string(m.ID), Addr: m.Addr, State: m.State.String(), Self: m.ID == s.id, Voter: log == link.Voter,
-			Version: setting(m, view.BuildVersion), Labels: map[string]string{},
+			ID: string(m.ID), Addr: m.Addr, State: m.State.String(), Self: m.ID == s.self.ID, Voter: log == link.Voter,
+			Version: versions.Setting(m, view.BuildVersion), Labels: map[string]string{},
 		}
 		one.Slots, one.Moving = v.Held(m.Run)
 		for _, label := range m.Labels {
@@ -140,7 +142,7 @@ func (w watched) Members() (all []live.Member, err error) {
 	}
 	for _, store := range stores.List { // these count for a majority too
 		if _, known := v.Member(view.SiloID(store.ID)); !known {
-			addr, _ := siloAddr(store.Addr) // checked when it was let in
+			addr, _ := address.OfSilo(store.Addr) // checked when it was let in
 			all = append(all, live.Member{ID: store.ID, Addr: addr, State: live.StateAbsent, Voter: store.Voter})
 		}
 	}
@@ -154,13 +156,13 @@ func (w watched) Ask(ctx context.Context, id, via string) (*live.Figures, error)
 		return nil, err
 	}
 	q := link.ReportRequest{Live: true, Keys: s.config.Live.Keys}
-	if view.SiloID(id) == s.id {
-		return s.liveFigures(q.Keys), nil
+	if view.SiloID(id) == s.self.ID {
+		return s.reporter.LiveFigures(q.Keys), nil
 	}
 	if via != "" {
 		q.Of = view.SiloID(id)
 	}
-	b, err := s.peers.With(link.ServiceReport).Request(ctx, view.SiloID(cmp.Or(via, id)), q.Append(nil))
+	b, err := s.self.Peers.With(link.ServiceReport).Request(ctx, view.SiloID(cmp.Or(via, id)), q.Append(nil))
 	if err != nil {
 		return nil, err
 	}
@@ -174,22 +176,4 @@ func (w watched) Ask(ctx context.Context, id, via string) (*live.Figures, error)
 		return nil, nil // an older build
 	}
 	return live.DecodeFigures(r.Live)
-}
-
-// reportLive answers the live page of another silo: with its own figures, or with those of a silo which that one does
-// not reach.
-func (s *run) reportLive(ctx context.Context, from actor.Peer, q link.ReportRequest) ([]byte, error) {
-	if !from.Silo {
-		return nil, errSilosOnly
-	}
-	q.Keys = q.Keys && s.operates(from)
-	if of := q.Of; of != "" && of != s.id {
-		q.Of = "" // it is passed on once
-		return s.peers.With(link.ServiceReport).Request(ctx, of, q.Append(nil))
-	}
-	figures, err := s.liveFigures(q.Keys).Encode(s.config.MaxMessage + overhead/2)
-	if err != nil {
-		return nil, err
-	}
-	return (&link.Report{Silo: s.id, Live: figures}).Append(nil), nil
 }

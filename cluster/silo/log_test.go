@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/bank"
@@ -27,7 +29,7 @@ func atTheLeader(t *testing.T, config Config, f func(t *testing.T, s *run, clien
 		config.Grains, config.Ledgers = bank.Grains(), ledgers
 		t.Run(name, func(t *testing.T) {
 			withSilosOf(t, config, func(t *testing.T, runs []*run, client *actor.Node) {
-				f(t, runs[slices.IndexFunc(runs, func(s *run) bool { return s.group.IsLeader() })], client)
+				f(t, runs[slices.IndexFunc(runs, func(s *run) bool { return s.shelf.Group.IsLeader() })], client)
 			})
 		})
 	}
@@ -35,7 +37,7 @@ func atTheLeader(t *testing.T, config Config, f func(t *testing.T, s *run, clien
 
 func askAs(t *testing.T, client *actor.Node, s *run, r *link.LeaderRequest) *link.LeaderReply {
 	t.Helper()
-	b, err := client.Request(t.Context(), s.addr, link.ServicePropose, r.Append(nil))
+	b, err := client.Request(t.Context(), s.self.Addr, link.ServicePropose, r.Append(nil))
 	require.NoError(t, err)
 	reply, err := link.DecodeLeaderReply(b)
 	require.NoError(t, err)
@@ -55,18 +57,18 @@ func TestAClientsEntryNeedsAFormatThatAllSilosKnow(t *testing.T) {
 			Checks:  []commit.Check{{Variable: wire.NewID(bank.Sent.Name, "x")}},
 		}
 		synctest.Wait() // the silo counts the format again only when time passes
-		s.membership.format.newest.Store(formatOfChecks - 1)
+		inside[atomic.Int64](s.membership, "format", "newest").Store(versions.FormatOfChecks - 1)
 		reply := propose(checked)
 		require.Equal(t, link.LeaderRefused, reply.Status, "the client may try again")
 		require.Contains(t, reply.Detail, "does not know entries of form 5. Upgrade or remove it")
-		if s.shelf.Count == 0 {
+		if s.shelf.Layout.Count == 0 {
 			reply = askAs(t, client, s, &link.LeaderRequest{Op: link.OpProposeAll, Proposals: []link.Proposed{
 				{Entry: commit.EncodeEntry(checked)}, {Entry: commit.EncodeEntry(commit.Register{})},
 			}})
 			require.Equal(t, link.LeaderRefused, reply.Outcomes[0].Status)
 			require.Equal(t, link.LeaderOK, reply.Outcomes[1].Status)
 		}
-		s.membership.countFormat()
+		s.membership.CountFormat(s.shelf.Group)
 		require.Equal(t, link.LeaderOK, propose(checked).Status)
 	})
 }
@@ -79,7 +81,7 @@ func TestAValidationGivesNoDeltasOfWhatAClientMayNotRead(t *testing.T) {
 		return nil
 	}}
 	atTheLeader(t, config, func(t *testing.T, s *run, client *actor.Node) {
-		at := wire.NewCaller(&s.engine)
+		at := wire.NewCaller(&s.hosts.Engine)
 		change := func() { // its check makes the ledger keep deltas
 			require.NoError(t, txn.Atomic(t.Context(), at, func(ctx context.Context) error {
 				_, err := bank.Sent.At(at, "open").Value(txn.Validate(ctx))
@@ -105,31 +107,31 @@ func TestAValidationGivesNoDeltasOfWhatAClientMayNotRead(t *testing.T) {
 // Another leader may have committed more by now.
 func TestALeaderThatIsCutOffGivesNoCut(t *testing.T) {
 	withSilosOf(t, Config{}, func(t *testing.T, runs []*run, _ *actor.Node) {
-		s := runs[slices.IndexFunc(runs, func(s *run) bool { return s.group.IsLeader() })]
+		s := runs[slices.IndexFunc(runs, func(s *run) bool { return s.shelf.Group.IsLeader() })]
 		take := func() commit.Moment {
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			defer cancel()
-			return s.lead(ctx, &link.LeaderRequest{Op: link.OpValidate, Cut: commit.ID{Client: 1, Seq: 1}, Reads: []commit.Read{{}}}).Cut
+			return s.hosts.Leaders.Lead(ctx, &link.LeaderRequest{Op: link.OpValidate, Cut: commit.ID{Client: 1, Seq: 1}, Reads: []commit.Read{{}}}).Cut
 		}
 		require.Equal(t, commit.CutAt, take())
 		for _, other := range runs {
 			if other != s {
-				s.config.Network.Cut(s.addr, other.addr)
-				defer s.config.Network.Heal(s.addr, other.addr)
+				s.config.Network.Cut(s.self.Addr, other.self.Addr)
+				defer s.config.Network.Heal(s.self.Addr, other.self.Addr)
 			}
 		}
 		require.Equal(t, commit.NoCut, take())
-		require.True(t, s.group.IsLeader(), "it does not know yet")
+		require.True(t, s.shelf.Group.IsLeader(), "it does not know yet")
 	})
 }
 
 func TestAClientTakesCutsForItsOwnBlocksAndSeesNoValue(t *testing.T) {
 	atTheLeader(t, Config{}, func(t *testing.T, s *run, client *actor.Node) {
-		_, err := bank.GetAccount(wire.NewCaller(&s.engine), "a").Deposit(t.Context(), 1)
+		_, err := bank.GetAccount(wire.NewCaller(&s.hosts.Engine), "a").Deposit(t.Context(), 1)
 		require.NoError(t, err)
 		key := commit.StateKey{Grain: wire.NewID("bank.Account", "a"), State: 1}
 		take := func(principal string) *link.LeaderReply {
-			number, err := s.blocks.RegisterFor(t.Context(), commit.OwnerOf(principal))
+			number, err := s.hosts.Blocks.RegisterFor(t.Context(), commit.OwnerOf(principal))
 			require.NoError(t, err)
 			return askAs(t, client, s, &link.LeaderRequest{Op: link.OpValidate, Cut: commit.ID{Client: number, Seq: 1}, Reads: []commit.Read{{Key: key}}})
 		}
@@ -150,9 +152,9 @@ func TestOnlySilosPlanAndForgo(t *testing.T) {
 			link.ServicePropose: (&link.LeaderRequest{Op: link.OpForgo, Forgone: attempt}).Append(nil),
 		} {
 			for i, s := range runs {
-				_, err := client.Request(t.Context(), s.addr, service, request)
+				_, err := client.Request(t.Context(), s.self.Addr, service, request)
 				require.ErrorContains(t, err, "only silos may ask this")
-				_, err = runs[(i+1)%len(runs)].node.Request(t.Context(), s.addr, service, request)
+				_, err = runs[(i+1)%len(runs)].self.Node.Request(t.Context(), s.self.Addr, service, request)
 				require.NoError(t, err)
 			}
 		}

@@ -7,8 +7,6 @@ import (
 	"net/http"
 	"sync"
 	"sync/atomic"
-
-	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
 // Monitor tells an HTTP server's clients how a silo is. It is the handler of these paths, for GET and HEAD:
@@ -101,26 +99,12 @@ func (m *Monitor) unready() error {
 		return errors.New("the silo is being stopped: it gives what it holds to the other silos")
 	}
 	if r := s.serving.Load(); r != nil {
-		return r.unready()
+		return r.reporter.Unready()
 	}
 	if what := s.course.awaited.Load(); what != nil {
 		return fmt.Errorf("the silo is not a member of its cluster yet: it waits %s", *what)
 	}
 	return errors.New("the silo is not a member of its cluster yet: it is joining")
-}
-
-// unready says why the run does not serve grains.
-func (s *run) unready() error {
-	own, member := s.views.Current().Has(s.membership.self)
-	switch {
-	case !member || own.State == view.Dead:
-		return errors.New("the other silos have removed this one, because they had not heard from it for too long: it joins again")
-	case own.State != view.Active:
-		return fmt.Errorf("the silo is %s", own.State)
-	case !s.membership.Standing().Leased(s.membership.now()):
-		return errors.New("the silo has lost its lease, and serves no grains: it has not heard from a majority of the silos for too long")
-	}
-	return nil
 }
 
 // course is what became of a silo, for its monitors.

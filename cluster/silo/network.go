@@ -6,6 +6,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 )
 
 // Network connects silos and clients of one process in memory.
@@ -30,7 +31,7 @@ func NewNetwork() *Network {
 func (n *Network) Kill(addr string) {
 	n.Wake()
 	n.Messages.Kill(addr)
-	if at, err := logAddr(addr); err == nil {
+	if at, err := address.OfLog(addr); err == nil {
 		n.log.Kill(at)
 	}
 }
@@ -50,8 +51,8 @@ func (n *Network) Heal(a, b string) {
 }
 
 func (n *Network) logs(a, b string, do func(a, b string)) {
-	at, err := logAddr(a)
-	to, err2 := logAddr(b)
+	at, err := address.OfLog(a)
+	to, err2 := address.OfLog(b)
 	if err == nil && err2 == nil {
 		do(at, to)
 	}
@@ -62,7 +63,7 @@ func (n *Network) logs(a, b string, do func(a, b string)) {
 func (n *Network) Pause(addr string) {
 	n.Wake()
 	n.Messages.Pause(addr)
-	if at, err := logAddr(addr); err == nil {
+	if at, err := address.OfLog(addr); err == nil {
 		n.log.Pause(at)
 	}
 }
@@ -71,7 +72,7 @@ func (n *Network) Pause(addr string) {
 func (n *Network) Resume(addr string) {
 	n.Wake()
 	n.Messages.Resume(addr)
-	if at, err := logAddr(addr); err == nil {
+	if at, err := address.OfLog(addr); err == nil {
 		n.log.Resume(at)
 	}
 }

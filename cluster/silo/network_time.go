@@ -54,3 +54,11 @@ func (n *Network) lulls() *lull.Lull {
 	}
 	return &n.lull
 }
+
+// clocks is ahead, and nil for silos over TCP.
+func (n *Network) clocks() func(addr string) time.Duration {
+	if n == nil {
+		return nil
+	}
+	return n.ahead
+}

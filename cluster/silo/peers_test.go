@@ -16,6 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -61,7 +62,7 @@ func TestAllSilosHaveOnePeerKey(t *testing.T) {
 		for i := range keys {
 			all.Go(func() {
 				var err error
-				keys[i], err = runs[i%3].peerKey(t.Context())
+				keys[i], err = runs[i%3].edges.PeerKey(t.Context())
 				assert.NoError(t, err)
 			})
 		}
@@ -76,11 +77,11 @@ func TestAllSilosHaveOnePeerKey(t *testing.T) {
 
 func TestClientsNeitherReadNorWriteThePeerKey(t *testing.T) {
 	withPeerSilos(t, func(t *testing.T, runs []*run, client *actor.Node) {
-		_, err := client.Request(t.Context(), runs[0].addr, link.ServicePropose, (&link.LeaderRequest{Op: link.OpLoad, Key: peerKeyRecord}).Append(nil))
+		_, err := client.Request(t.Context(), runs[0].self.Addr, link.ServicePropose, (&link.LeaderRequest{Op: link.OpLoad, Key: ledgers.PeerKeyRecord}).Append(nil))
 		require.ErrorContains(t, err, "only silos")
 
-		entry := commit.EncodeEntry(commit.Decision{Writes: []commit.Write{{Key: peerKeyRecord, Value: []byte("known")}}})
-		b, err := client.Request(t.Context(), runs[0].addr, link.ServicePropose, (&link.LeaderRequest{Op: link.OpPropose, Entry: entry}).Append(nil))
+		entry := commit.EncodeEntry(commit.Decision{Writes: []commit.Write{{Key: ledgers.PeerKeyRecord, Value: []byte("known")}}})
+		b, err := client.Request(t.Context(), runs[0].self.Addr, link.ServicePropose, (&link.LeaderRequest{Op: link.OpPropose, Entry: entry}).Append(nil))
 		require.NoError(t, err)
 		reply, err := link.DecodeLeaderReply(b)
 		require.NoError(t, err)
@@ -94,7 +95,7 @@ func TestOnlySilosRelayPeerSignals(t *testing.T) {
 		here, there := session.Pipe()
 		device, silo := session.New(here, session.Config{}), session.New(there, session.Config{})
 		defer device.Close(nil)
-		defer runs[0].peerPart().Attach(&gateway.Guest{Principal: "alice", Session: silo})()
+		defer runs[0].edges.PeerPart().Attach(&gateway.Guest{Principal: "alice", Session: silo})()
 		heard := make(chan string, 2) // all that is sent
 		device.HandleNotify(session.ServiceSignal, func(b []byte) error {
 			signal, err := peering.DecodeSignal(b)
@@ -109,11 +110,11 @@ func TestOnlySilosRelayPeerSignals(t *testing.T) {
 		// The other silos have no handler for this, like older ones.
 		require.NoError(t, device.Notify(t.Context(), session.ServiceSignal, session.Calls, signal(1, "")))
 		synctest.Wait()
-		require.NoError(t, client.Notify(runs[0].addr, link.ServiceSignals, append([]byte("\x05alice"), signal(2, "from a client")...)))
-		_, err := client.Request(t.Context(), runs[0].addr, link.ServiceView, []byte{0})
+		require.NoError(t, client.Notify(runs[0].self.Addr, link.ServiceSignals, append([]byte("\x05alice"), signal(2, "from a client")...)))
+		_, err := client.Request(t.Context(), runs[0].self.Addr, link.ServiceView, []byte{0})
 		require.NoError(t, err)
 		synctest.Wait()
-		runs[1].relaySignal(append([]byte("\x05alice"), signal(3, "from a silo")...))
+		runs[1].edges.RelaySignal(append([]byte("\x05alice"), signal(3, "from a silo")...))
 		require.Equal(t, "from a silo", <-heard)
 	})
 }

@@ -25,12 +25,12 @@ func TestADecisionThatIsHeldKeepsNoOtherWaiting(t *testing.T) {
 	withPeerSilos(t, func(t *testing.T, runs []*run, _ *actor.Node) {
 		for _, s := range runs {
 			submit := func(c commit.Command) *link.Proposal {
-				return s.blocks.Leader.Submit(&link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(c), Locked: true})
+				return s.hosts.Blocks.Leader.Submit(&link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(c), Locked: true})
 			}
 			client := firstResult(t, submit(commit.Register{})).Client
 			attempt := func(seq uint64) commit.Attempt { return commit.Attempt{ID: commit.ID{Client: client, Seq: seq}, N: 1} }
 			decide := func(seq uint64, state uint32, read commit.Attempt) *link.Proposal {
-				key := commit.StateKey{Grain: wire.NewID("k", s.addr), State: state}
+				key := commit.StateKey{Grain: wire.NewID("k", s.self.Addr), State: state}
 				return submit(commit.Decision{Attempt: attempt(seq), Reads: []commit.Read{{Key: key, Version: read}}, Writes: []commit.Write{{Key: key}}})
 			}
 			var none commit.Attempt
@@ -42,7 +42,7 @@ func TestADecisionThatIsHeldKeepsNoOtherWaiting(t *testing.T) {
 		}
 		synctest.Wait()
 		for _, s := range runs {
-			require.Empty(t, s.tickets.out)
+			require.Zero(t, fieldOf(s.hosts.Leaders, "tickets", "out").Len())
 		}
 	})
 }
@@ -53,23 +53,15 @@ func TestEachEntryOfAClientsRequestIsAdmittedByItself(t *testing.T) {
 			{Entry: commit.EncodeEntry(commit.Left{Silo: "nobody"})}, {Entry: commit.EncodeEntry(commit.Register{})},
 		}}
 		for _, s := range runs {
-			b, err := client.Request(t.Context(), s.addr, link.ServicePropose, request.Append(nil))
+			b, err := client.Request(t.Context(), s.self.Addr, link.ServicePropose, request.Append(nil))
 			require.NoError(t, err)
 			reply, err := link.DecodeLeaderReply(b)
 			require.NoError(t, err)
 			second := link.LeaderElsewhere
-			if s.group.IsLeader() {
+			if s.shelf.Group.IsLeader() {
 				second = link.LeaderOK
 			}
 			require.Equal(t, []link.LeaderStatus{link.LeaderDenied, second}, []link.LeaderStatus{reply.Outcomes[0].Status, reply.Outcomes[1].Status})
 		}
 	})
-}
-
-func TestAResultWithoutRoomIsInDoubt(t *testing.T) {
-	t.Parallel()
-	large, small := link.Outcome{Status: link.LeaderOK, Result: make([]byte, 600)}, link.Outcome{Status: link.LeaderOK, Result: []byte{1}}
-	outcomes := []link.Outcome{large, large, {Status: link.LeaderDenied, Detail: string(large.Result)}, small}
-	fit(outcomes, 1000)
-	require.Equal(t, []link.Outcome{large, {Status: link.LeaderInDoubt}, {Status: link.LeaderDenied}, small}, outcomes)
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/disk"
-	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
 // An orchestrator keeps the volumes of silos that it has taken away, and gives their addresses to others.
@@ -70,7 +69,7 @@ func (c Config) realDir() string {
 	return dir
 }
 
-// wasRemoved says whether Rejoin has set a directory aside. Then a cluster exists, and one that this silo founded would
+// WasRemoved says whether Rejoin has set a directory aside. Then a cluster exists, and one that this silo founded would
 // serve none of its data.
 func (c Config) wasRemoved() bool {
 	if !c.Rejoin || c.DataDir == "" {
@@ -79,44 +78,4 @@ func (c Config) wasRemoved() bool {
 	dir := c.realDir()
 	names, _ := c.on().List(filepath.Dir(dir)) // what cannot be read was not written
 	return slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, filepath.Base(dir)+removedSuffix) })
-}
-
-// vacateForMembers frees one address of a log that a living member has got, and says whether it has done so.
-func (m *membership) vacateForMembers(ctx context.Context, group *consensus.Group, members consensus.Members) bool {
-	holders := make(map[string]string, len(members.List))
-	for _, s := range members.List {
-		holders[s.Addr] = s.ID
-	}
-	for _, member := range m.views.Current().Members {
-		at, _ := logAddr(member.Addr) // checked when it joined
-		if holder := holders[at]; member.Alive() && holder != "" && holder != string(member.ID) && m.vacate(ctx, group, consensus.Server{ID: string(member.ID), Addr: at}) {
-			return true
-		}
-	}
-	return false
-}
-
-// vacate frees a store's address in a log, if another one has it there that is dead or has moved. It says whether it has
-// done so. Raft requires that addresses differ, so the other one's port gets a leading zero. It keeps its vote, and is
-// found when it comes back: connections name the store that they are for.
-func (m *membership) vacate(ctx context.Context, group *consensus.Group, to consensus.Server) bool {
-	members, _ := group.Members()
-	holder := func(addr string) int {
-		return slices.IndexFunc(members.List, func(s consensus.Member) bool { return s.Addr == addr })
-	}
-	i := holder(to.Addr)
-	if i < 0 || members.List[i].ID == to.ID {
-		return false
-	}
-	other := view.SiloID(members.List[i].ID)
-	if known, ok := m.views.Current().Member(other); ok && known.Alive() {
-		if at, _ := logAddr(known.Addr); at == to.Addr {
-			return false
-		}
-	}
-	spelled, port := to.Addr, strings.LastIndex(to.Addr, ":")+1
-	for holder(spelled) >= 0 {
-		spelled = spelled[:port] + "0" + spelled[port:]
-	}
-	return m.change(ctx, group, view.VoterChange{Op: view.AddServer, ID: other, Addr: spelled}, members.Version)
 }

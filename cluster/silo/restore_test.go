@@ -25,6 +25,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/internal/history"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/backups"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/founding"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/restore"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
 	"github.com/martinelli-go/martinelli/grains/variable"
@@ -90,7 +94,7 @@ func (c *campus) operate(do func(*cluster.Operator) error) error {
 }
 
 func (c *campus) troubles() (names []string) {
-	time.Sleep(3 * examineEvery)
+	time.Sleep(3 * health.ExamineEvery)
 	require.NoError(c, c.operate(func(o *cluster.Operator) error {
 		r, err := o.Inspect(c.Context(), cluster.Inspection{})
 		for i := 0; err == nil && i < len(r.Troubles); i++ {
@@ -137,7 +141,7 @@ func TestARestoredClusterGivesOutNewIDs(t *testing.T) {
 				for _, dir := range []string{"one", "two"} {
 					restored := c.start(dir+":1", dir+":1", dir)
 					id := c.blockAt(restored)
-					require.Greater(c, id.Client, uint64(skippedClients))
+					require.Greater(c, id.Client, uint64(restore.SkippedClients))
 					require.NotContains(c, given, id.Client)
 					given = append(given, id.Client)
 					outcome, err := txn.Outcome(c.Context(), restored, before)
@@ -333,7 +337,7 @@ func TestOneBackupFoundsOneCluster(t *testing.T) {
 		require.Empty(c, c.troubles())
 		c.start("c:1", all, "c") // it is cut off
 		c.config.Network.Heal("a:1", "c:1")
-		time.Sleep(rivalsEvery)
+		time.Sleep(founding.RivalsEvery)
 		require.Equal(c, []string{"restore"}, c.troubles())
 
 		c.backUp("late")
@@ -353,16 +357,16 @@ func TestALedgerKnowsThatItWentBack(t *testing.T) {
 			for range blocks {
 				c.blockAt(s)
 			}
-			return s.serving.Load().mark()
+			return s.serving.Load().shelf.Eras.Mark()
 		}
 		judge := func(s *Silo, cluster string, m history.Mark) history.Relation {
 			r := s.serving.Load()
-			v, err := r.judgeMark(c.Context(), cmp.Or(cluster, r.store.Cluster()), m)
+			v, err := r.past.JudgeMark(c.Context(), cmp.Or(cluster, r.self.Store.Cluster()), m)
 			require.NoError(c, err)
 			return v.Relation
 		}
 		s := c.start("a:1", "a:1", "data")
-		id, kept := s.serving.Load().store.Cluster(), write(s, 1)
+		id, kept := s.serving.Load().self.Store.Cluster(), write(s, 1)
 		synctest.Wait()
 		require.NoError(c, os.CopyFS(filepath.Join(c.root, "copy"), os.DirFS(filepath.Join(c.root, "data")))) // while it runs
 		next := write(s, 1)
@@ -381,7 +385,7 @@ func TestALedgerKnowsThatItWentBack(t *testing.T) {
 		require.Equal(c, history.WentBack, judge(s, "", later))
 		ended, end := context.WithCancel(c.Context())
 		end()
-		_, err := s.serving.Load().judgeMark(ended, id, next)
+		_, err := s.serving.Load().past.JudgeMark(ended, id, next)
 		require.NoError(c, err, "a mark of an era that is over needs no entry in the ledger")
 		c.backUp("new")
 		c.stop(s)
@@ -405,7 +409,7 @@ func (l *slowLog) Restored(context.Context) error             { return errors.Ne
 
 func (l *slowLog) Prepare(ctx context.Context) (func(context.Context) (func(io.Writer) error, error), error) {
 	l.prepared = ctx
-	time.Sleep(3 * backupIdle)
+	time.Sleep(3 * backups.BackupIdle)
 	return func(context.Context) (func(io.Writer) error, error) {
 		return func(w io.Writer) error {
 			for half := range slices.Chunk(l.holds, len(l.holds)/2) {
@@ -421,7 +425,7 @@ func (l *slowLog) Prepare(ctx context.Context) (func(context.Context) (func(io.W
 
 func TestTheEventsOfABackupAreKeptUntilTheyAreRestored(t *testing.T) {
 	onCampus(t, func(c *campus) {
-		log := &slowLog{holds: []byte(strings.Repeat("event ", backupChunk/2))}
+		log := &slowLog{holds: []byte(strings.Repeat("event ", backups.BackupChunk/2))}
 		c.config.Streams = log
 		s := c.start("a:1", "a:1", "")
 		require.True(c, c.backUp("new").HasStreams())

@@ -6,12 +6,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
-	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
-	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/edges"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -32,7 +31,7 @@ func (s *Silo) Revoke(ctx context.Context, principal string) error {
 		end, _ := ctx.Deadline()
 		half, cancel := context.WithTimeout(ctx, time.Until(end)/2)
 		defer cancel()
-		return errors.Join(r.orderAll(half, orderEndSessions, wire.NewID("", principal)), r.endTickets(ctx, principal))
+		return errors.Join(r.edges.OrderAll(half, edges.OrderEndSessions, wire.NewID("", principal)), r.edges.EndTickets(ctx, principal))
 	})
 }
 
@@ -57,10 +56,10 @@ func (s *Silo) warnOfPrefix(principal string) {
 func (s *Silo) Recheck(ctx context.Context, variable grains.ID) error {
 	return s.withdrawing(ctx, fmt.Sprintf("recheck %v", variable), func(ctx context.Context, r *run) error {
 		name, _ := wire.SplitGroup(variable.Kind())
-		if k := r.kinds[name]; k.Variable() == nil && k.Node() == nil {
+		if k := s.kinds[name]; k.Variable() == nil && k.Node() == nil {
 			return fmt.Errorf("%w: pass the ID of a variable or a view", wire.ErrNoSuchKind)
 		}
-		return r.orderAll(ctx, orderRecheck, variable)
+		return r.edges.OrderAll(ctx, edges.OrderRecheck, variable)
 	})
 }
 
@@ -75,80 +74,9 @@ func (s *Silo) withdrawing(ctx context.Context, what string, do func(context.Con
 	if err := do(ctx, r); err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}
-	living := r.views.Current().Living()
-	if i := slices.IndexFunc(living, predatesGuests); i >= 0 {
+	living := r.self.Views.Current().Living()
+	if i := slices.IndexFunc(living, versions.PredatesGuests); i >= 0 {
 		return fmt.Errorf("%s: silo %s runs an earlier release, and asks again only after EdgeConfig.Every. Upgrade it: %w", what, living[i].Addr, wire.ErrUnsupported)
 	}
 	return nil
-}
-
-// What a request of link.ServiceRevoke orders. The numbers travel. A principal travels as the key of an ID.
-const (
-	orderEndSessions byte = iota + 1
-	orderRenewTickets
-	orderRecheck
-)
-
-// orderAgain is the pause before an order is sent again.
-const orderAgain = 100 * time.Millisecond
-
-// orderAll has each living silo obey that knows how. One that has died meanwhile has lost its sessions, or will before it
-// joins again.
-func (s *run) orderAll(ctx context.Context, order byte, about wire.ID) error {
-	b := wire.AppendString(wire.AppendString(wire.AppendUint(nil, 1, order), 2, about.Kind()), 3, about.Key())
-	members := slices.DeleteFunc(s.views.Current().Living(), func(m view.Member) bool { return m.ID == s.id || predatesGuests(m) })
-	failures := make([]error, len(members))
-	var sent sync.WaitGroup
-	for i, m := range members {
-		sent.Go(func() { failures[i] = s.orderOne(ctx, m, b) })
-	}
-	_, err := s.serveRevoke(ctx, b)
-	sent.Wait()
-	return errors.Join(err, errors.Join(failures...))
-}
-
-func (s *run) orderOne(ctx context.Context, m view.Member, b []byte) error {
-	for {
-		try, cancel := context.WithTimeout(ctx, time.Second)
-		_, err := s.peers.With(link.ServiceRevoke).Request(try, m.ID, b)
-		cancel()
-		if now, ok := s.views.Current().Member(m.ID); err == nil || !ok || !now.Alive() {
-			return nil
-		}
-		if !backoff.Sleep(ctx, orderAgain) {
-			return fmt.Errorf("silo %s has not answered (%s). Try again: %w: %w", m.Addr, wire.WithoutFate(err.Error()), ctx.Err(), wire.ErrUnknown)
-		}
-	}
-}
-
-// serveRevoke is the handler of link.ServiceRevoke.
-func (s *run) serveRevoke(_ context.Context, b []byte) ([]byte, error) {
-	var order byte
-	var kind, key string
-	err := wire.EachField(b, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			order, err = wire.DecodeUint[byte](f)
-		case 2:
-			kind, err = f.String()
-		case 3:
-			key, err = f.String()
-		}
-		return err
-	})
-	host := s.edges.present()
-	if err != nil || host == nil {
-		return nil, err
-	}
-	switch order {
-	case orderEndSessions:
-		host.EndSessions(key)
-	case orderRenewTickets:
-		host.RenewTickets(key)
-	case orderRecheck:
-		host.Recheck(wire.NewID(kind, key))
-	default:
-		return nil, fmt.Errorf("order %d about sessions: %w: upgrade this silo", order, wire.ErrUnsupported)
-	}
-	return nil, nil
 }

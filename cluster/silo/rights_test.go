@@ -14,6 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/rights"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/integration/sessions"
@@ -99,7 +100,7 @@ func TestTheRightsOfASiloThatLooksDeadWaitForAnOperator(t *testing.T) {
 			onCampus(t, func(c *campus) {
 				c.config.Forget = time.Minute
 				silos := c.stocked()
-				store := string(silos[2].serving.Load().id)
+				store := string(silos[2].serving.Load().self.ID)
 				c.config.Network.Kill("c:1")
 				time.Sleep(10 * time.Second)
 				goes(c, store)
@@ -114,7 +115,7 @@ func TestTheRightsOfASiloThatLooksDeadWaitForAnOperator(t *testing.T) {
 func TestAStoreThatIsHeldBackHoldsBackAll(t *testing.T) {
 	onCampus(t, func(c *campus) {
 		silos := c.stocked()
-		other := string(c.start("d:1", "a:1", "").serving.Load().id)
+		other := string(c.start("d:1", "a:1", "").serving.Load().self.ID)
 		c.config.Network.Kill("d:1")
 		time.Sleep(10 * time.Second)
 		c.remove(other, false)
@@ -131,7 +132,7 @@ func TestTheRightsOfAnUnknownStoreAreHeldBack(t *testing.T) {
 	onCampus(t, func(c *campus) {
 		s := c.start("a:1", "a:1", "")
 		stock := sessions.Stock.On(s)
-		require.NoError(c, errors.Join(stock.Add(c.Context(), 10), stock.Give(c.Context(), storeActors|5, 10)))
+		require.NoError(c, errors.Join(stock.Add(c.Context(), 10), stock.Give(c.Context(), rights.StoreActors|5, 10)))
 		require.ErrorContains(c, stock.Take(c.Context(), 1), "siloctl return-rights 9223372036854775813")
 		require.NoError(c, c.release("9223372036854775813"))
 		require.EqualValues(c, 10, c.sellOut(s))
@@ -157,7 +158,7 @@ func TestRightsReturnAfterEachRestore(t *testing.T) {
 func TestTheRightsOfASiloThatIsCutOffAreHeldBack(t *testing.T) {
 	onCampus(t, func(c *campus) {
 		silos := c.stocked()
-		store := string(silos[2].serving.Load().id)
+		store := string(silos[2].serving.Load().self.ID)
 		release := c.release
 		c.cutOff("c:1")
 		c.config.Network.Cut("operator:1", "c:1")
@@ -180,7 +181,7 @@ func TestTheRightsOfASiloThatIsCutOffAreHeldBack(t *testing.T) {
 func TestRightsWaitForASiloThatMayKnowWhatWasTaken(t *testing.T) {
 	onCampus(t, func(c *campus) {
 		silos := c.stocked()
-		store := string(silos[2].serving.Load().id)
+		store := string(silos[2].serving.Load().self.ID)
 		var lost atomic.Bool
 		c.config.Network.Messages.Tamper(func(_, to string, service actor.Service) (drop bool, _ time.Duration) {
 			return lost.Load() && to == "a:1" && (service == link.ServiceReplicas || service == link.ServiceRepairs || service == link.ServiceVariables), 0
@@ -206,8 +207,8 @@ func TestAHeldStoreThatTheMembershipHasForgottenHoldsBackAll(t *testing.T) {
 	onCampus(t, func(c *campus) {
 		silos := c.stocked()
 		for _, s := range silos {
-			if r := s.serving.Load(); r.group.IsLeader() {
-				r.seeOff("forgotten")
+			if r := s.serving.Load(); r.shelf.Group.IsLeader() {
+				r.rights.SeeOff("forgotten")
 			}
 		}
 		c.drain(silos[2])
@@ -222,7 +223,7 @@ func TestAHeldStoreThatTheMembershipHasForgottenHoldsBackAll(t *testing.T) {
 func TestWritesThatAskAtOnceLearnOneHeir(t *testing.T) {
 	onCampus(t, func(c *campus) {
 		silos := c.stocked()
-		gone := actorOf(silos[2].run.id)
+		gone := rights.ActorOf(silos[2].run.self.ID)
 		c.backUp("new")
 		for _, s := range silos {
 			c.config.Network.Kill(s.Addr())
@@ -235,7 +236,7 @@ func TestWritesThatAskAtOnceLearnOneHeir(t *testing.T) {
 		for i := range heirs {
 			all.Go(func() {
 				var err error
-				heirs[i], err = restored[i%2].run.heirOf(c.Context(), gone)
+				heirs[i], err = restored[i%2].run.rights.HeirOf(c.Context(), gone)
 				assert.NoError(c, err)
 			})
 		}

@@ -12,24 +12,19 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/disk"
-	history "github.com/martinelli-go/martinelli/cluster/internal/builds"
+	"github.com/martinelli-go/martinelli/cluster/internal/builds"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/reminder"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
-)
-
-// What must be the same on all silos is in the versions that a member shows.
-const (
-	settingKinds   = "kinds"
-	settingMessage = "max-message"
 )
 
 // hosted lists the kinds that have slots here: grains, processes and operators. Grains that are placed by a label which
 // this silo does not have are in lacking, by that label.
 func (s *run) hosted() (names []string, lacking map[string][]string) {
 	names, lacking = []string{dataflow.NodeKind}, map[string][]string{}
-	for name, k := range s.kinds {
+	for name, k := range s.silo.kinds {
 		switch g := k.Grain(); {
 		case g != nil && g.Label != "" && !s.config.hasLabel(g.Label):
 			lacking[g.Label] = append(lacking[g.Label], name)
@@ -51,57 +46,26 @@ func (c Config) hasLabel(label string) bool {
 func (s *run) asMember() view.Member {
 	kinds, lacking := s.hosted()
 	m := view.Member{
-		Run: view.Run{ID: s.id, Incarnation: s.incarnation}, Addr: s.addr, Kinds: kinds,
+		Run: view.Run{ID: s.self.ID, Incarnation: s.self.Incarnation}, Addr: s.self.Addr, Kinds: kinds,
 		Versions: []view.Pair{
-			{Name: settingKinds, Value: kindsHash(slices.Collect(maps.Keys(s.kinds)))},
-			{Name: settingMessage, Value: strconv.Itoa(s.config.MaxMessage)},
-			{Name: view.BuildVersion, Value: version()},
+			{Name: versions.SettingKinds, Value: versions.KindsHash(slices.Collect(maps.Keys(s.silo.kinds)))},
+			{Name: versions.SettingMessage, Value: strconv.Itoa(s.config.MaxMessage)},
+			{Name: view.BuildVersion, Value: versions.Module()},
 			view.FormatVersion(),
-			history.Shown,
+			builds.Shown,
 			view.ZoneVersion(s.config.Zone, s.config.LeaderZone),
 		},
 	}
-	m.Versions = append(m.Versions, s.shelf.Versions()...)
+	m.Versions = append(m.Versions, s.config.ledgers().Versions()...)
 	m.Versions = append(m.Versions, reminder.CronVersion, link.GuestsVersion)
-	m.Versions = append(m.Versions, variableVersions(s.kinds)...)
-	m.Versions = append(m.Versions, fieldVersions(s.kinds)...)
+	m.Versions = append(m.Versions, versions.OfVariables(s.silo.kinds)...)
+	m.Versions = append(m.Versions, versions.OfFields(s.silo.kinds)...)
 	m.Versions = append(m.Versions, view.LackingVersions(lacking)...)
 	m.Versions = m.Versions[:min(len(m.Versions), view.MaxVersions)] // the last ones only make errors clearer
 	for name, value := range s.config.Labels {
 		m.Labels = append(m.Labels, view.Pair{Name: name, Value: value})
 	}
 	return m
-}
-
-// compareSettings logs, once for each run of another silo, what it was started with that this one was not.
-func (s *run) compareSettings(t *view.Table) {
-	own, ok := t.Member(s.id)
-	if !ok {
-		return
-	}
-	for _, m := range t.Members {
-		if m.ID == s.id || !m.Alive() {
-			continue
-		}
-		if _, said := s.compared.LoadOrStore(m.Run, true); said {
-			continue
-		}
-		if setting(m, settingKinds) != setting(own, settingKinds) {
-			s.log.Warn("another silo hosts other kinds than this one: blocks cannot change variables that one of them lacks", "other", m.Addr)
-		}
-		if its := setting(m, settingMessage); its != setting(own, settingMessage) {
-			s.log.Error("another silo has another Config.MaxMessage: what is larger than the lesser breaks connections; give all silos the same", "other", m.Addr, "its", its, "own", s.config.MaxMessage)
-		}
-	}
-}
-
-func setting(m view.Member, name string) string {
-	for _, p := range m.Versions {
-		if p.Name == name {
-			return p.Value
-		}
-	}
-	return ""
 }
 
 // mintIncarnation returns a number for this run that is greater than that of every run before it in the

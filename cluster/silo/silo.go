@@ -39,7 +39,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/discovery"
 	"github.com/martinelli-go/martinelli/cluster/engine"
-	history "github.com/martinelli-go/martinelli/cluster/internal/builds"
+	"github.com/martinelli-go/martinelli/cluster/internal/builds"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
 	"github.com/martinelli-go/martinelli/grains/rules"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -59,7 +60,7 @@ type Silo struct {
 	log      *slog.Logger
 	kinds    map[string]wire.Kind
 	rules    *rules.Book // nil without Config.Rules
-	build    history.Build
+	build    builds.Build
 	warned   sync.Once // of how the build differs from earlier ones
 	prefixes sync.Map  // of its handlers for edges, as keys
 	door     engine.Door
@@ -109,7 +110,7 @@ func Start(ctx context.Context, c Config) (_ *Silo, err error) {
 	}
 	if list, ok := source.(discovery.Static); ok && c.Network == nil {
 		var other string
-		if c.Advertise, other = spelled(canonical(c.Advertise), list); other != "" {
+		if c.Advertise, other = address.Spelled(address.Canonical(c.Advertise), list); other != "" {
 			c.Logger.Warn("Config.Join may name this silo in another way than its own address: write both in the same way if it is to be one of the founders", "join", other, "own", c.Advertise)
 		}
 	}
@@ -128,7 +129,7 @@ func Start(ctx context.Context, c Config) (_ *Silo, err error) {
 		c.Logger.Warn("this silo has no DataDir: nothing that it keeps survives it", "silo", c.Advertise)
 	}
 	s := &Silo{
-		config: c.inMemory(), source: source, kinds: kinds, rules: book, build: history.New(c.Grains), log: c.Logger.With("silo", c.Advertise),
+		config: c.inMemory(), source: source, kinds: kinds, rules: book, build: builds.New(c.Grains), log: c.Logger.With("silo", c.Advertise),
 		kept: make(chan struct{}), failure: make(chan error, 1), ordered: make(chan struct{}), gone: make(chan struct{}),
 	}
 	s.services.failing = make([]wire.Failing, len(c.Services))
@@ -143,7 +144,7 @@ func Start(ctx context.Context, c Config) (_ *Silo, err error) {
 		return nil, err
 	}
 	s.serving.Store(s.run)
-	s.door.Open(&s.run.engine)
+	s.door.Open(&s.run.hosts.Engine)
 	go s.keep()
 	s.startServices()
 	return s, nil
@@ -159,10 +160,10 @@ func (s *Silo) keep() {
 		case <-s.ordered:
 			s.leaveAsOrdered()
 			return
-		case <-s.run.dismissed:
-			s.fail(fmt.Errorf("silo: %w", s.run.dismissal()))
+		case <-s.run.self.Dismissed():
+			s.fail(fmt.Errorf("silo: %w", s.run.self.Dismissal()))
 			return
-		case <-s.run.membership.removed:
+		case <-s.run.membership.Removed():
 		}
 		s.log.Warn("the other silos have removed this one, which they did not hear for longer than its lease: it joins again")
 		if err := s.again(); err != nil {
@@ -177,8 +178,8 @@ func (s *Silo) keep() {
 // again replaces a run that was removed by a new one.
 func (s *Silo) again() error {
 	old := s.run
-	old.disks.try(func() {
-		old.grains.Drop()
+	old.disks.Try(func() {
+		old.hosts.Grains.Drop()
 		old.handOverWrites(s.patient, removedPartingTime) // Stop may come before the next run serves
 	})
 	over, cancel := context.WithCancel(s.life)
@@ -189,14 +190,14 @@ func (s *Silo) again() error {
 	s.run = nil
 	s.serving.Store(nil)
 	for {
-		if err := cmp.Or(old.disks.stall(), s.life.Err()); err != nil {
+		if err := cmp.Or(old.disks.Stall(), s.life.Err()); err != nil {
 			return err
 		}
 		r, err := s.begin(s.life)
 		if err == nil {
 			s.run = r
 			s.serving.Store(r)
-			s.door.Open(&r.engine)
+			s.door.Open(&r.hosts.Engine)
 			return nil
 		}
 		// What was closed may be held for a moment, and a silo that stands still as it joins is removed again.
@@ -268,7 +269,7 @@ func (s *Silo) fail(err error) {
 // cannot wait for it: there, and in a [Service], Stop returns [grains.ErrCycle] and does nothing.
 func (s *Silo) Stop(ctx context.Context) error {
 	if r := s.serving.Load(); r != nil {
-		if grain, within := r.grains.Within(ctx); within {
+		if grain, within := r.hosts.Grains.Within(ctx); within {
 			return fmt.Errorf("silo %s: Stop would wait for the turn of %s that calls it: call it on another goroutine, with a context that is not the turn's: %w", s.Addr(), grain, wire.ErrCycle)
 		}
 	}

@@ -6,40 +6,42 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
 // Here a run ends: it leaves the cluster, and then closes what it has opened.
 
 // leave gives what the silo holds to the others, and leadership too.
-func (s *run) leave(ctx context.Context) { s.disks.try(func() { s.part(ctx) }) }
+func (s *run) leave(ctx context.Context) { s.disks.Try(func() { s.part(ctx) }) }
 
 func (s *run) part(ctx context.Context) {
-	heard := s.node.Clients()
-	s.membership.leave(ctx)
+	heard := s.self.Node.Clients()
+	s.membership.Leave(ctx)
 	// A leader that cannot step down is replaced a moment later.
-	_ = atOnce([]*consensus.Group{s.council, s.group}, (*consensus.Group).StepDown)
+	_ = lifetime.AtOnce([]*consensus.Group{s.shelf.Council, s.shelf.Group}, (*consensus.Group).StepDown)
 	switch {
-	case s.membership.hasLeft():
+	case s.membership.HasLeft():
 		if s.config.Network == nil {
 			backoff.Sleep(ctx, lingerTime-silenceTime)
-			heard = s.node.Clients()
+			heard = s.self.Node.Clients()
 			backoff.Sleep(ctx, silenceTime)
 		}
 		s.handOverWrites(ctx, partingTime)
 		s.handOverVotes(ctx)
-		s.handOverLedgers(ctx) // their leaders have been at it meanwhile
+		s.keeper.HandOver(ctx) // their leaders have been at it meanwhile
 		s.awaitClients(ctx, heard)
-	case s.membership.wasRemoved():
+	case s.membership.WasRemoved():
 		s.handOverWrites(ctx, removedPartingTime)
-	case s.membership.somebodyElse() && !s.variables.Synced():
-		s.log.Warn(unspreadWrites, "error", cmp.Or(context.Cause(ctx), errCutOff))
+	case s.membership.SomebodyElse() && !s.variables.Synced():
+		s.self.Log.Warn(unspreadWrites, "error", cmp.Or(context.Cause(ctx), errCutOff))
 	}
 }
 
@@ -52,10 +54,10 @@ func (s *run) handOverWrites(ctx context.Context, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if err := s.variables.HandOver(ctx); err != nil {
-		s.log.Warn(unspreadWrites, "error", err)
+		s.self.Log.Warn(unspreadWrites, "error", err)
 		return
 	}
-	s.rest(ctx)
+	s.rights.Rest(ctx)
 }
 
 // handOverVotes keeps a silo that has left voting, until the silos that stay are a majority by themselves. Several may leave
@@ -63,8 +65,8 @@ func (s *run) handOverWrites(ctx context.Context, limit time.Duration) {
 func (s *run) handOverVotes(ctx context.Context) {
 	ctx, cancel := withinHalf(ctx, partingTime)
 	defer cancel()
-	_ = atOnce([]*consensus.Group{s.council, s.group}, func(g *consensus.Group) error {
-		for led := time.Now(); ctx.Err() == nil && s.membership.somebodyElse() && time.Since(led) < leaderlessTime; {
+	_ = lifetime.AtOnce([]*consensus.Group{s.shelf.Council, s.shelf.Group}, func(g *consensus.Group) error {
+		for led := time.Now(); ctx.Err() == nil && s.membership.SomebodyElse() && time.Since(led) < ledgers.LeaderlessTime; {
 			if _, ok := g.Leader(); ok {
 				led = time.Now()
 			}
@@ -76,14 +78,14 @@ func (s *run) handOverVotes(ctx context.Context) {
 			for _, successor := range staying { // a leader does not take its own vote
 				_ = g.HandTo(successor.Server) // again until it is so
 			}
-			backoff.Sleep(ctx, governEvery/5)
+			backoff.Sleep(ctx, membership.GovernEvery/5)
 		}
 		return nil
 	})
 }
 
 func (s *run) stayingVoters(members consensus.Members) []consensus.Member {
-	table := s.views.Current()
+	table := s.self.Views.Current()
 	return slices.DeleteFunc(slices.Clone(members.List), func(m consensus.Member) bool {
 		silo, known := table.Member(view.SiloID(m.ID))
 		return !m.Voter || !known || !silo.Alive() || silo.State == view.Leaving
@@ -98,12 +100,12 @@ func (s *run) awaitClients(ctx context.Context, heard map[string]uint64) {
 	defer cancel()
 	for ctx.Err() == nil {
 		began := time.Now()
-		_ = atOnce(slices.Collect(maps.Keys(heard)), func(client string) error {
-			_, err := s.node.Request(ctx, client, link.ServiceEcho, nil)
+		_ = lifetime.AtOnce(slices.Collect(maps.Keys(heard)), func(client string) error {
+			_, err := s.self.Node.Request(ctx, client, link.ServiceEcho, nil)
 			return err // any answer will do, and so will the news that it has gone
 		})
 		before := heard
-		switch heard = s.node.Clients(); {
+		switch heard = s.self.Node.Clients(); {
 		case time.Since(began) > silenceTime: // a client stood still, and has yet to ask for the view
 			backoff.Sleep(ctx, lingerTime)
 		case sentMore(before, heard):
@@ -148,75 +150,54 @@ const removedPartingTime = 1500 * time.Millisecond
 
 // close ends everything that the run has opened. Turns may end until ctx does.
 func (s *run) close(ctx context.Context) error {
-	if s.disks.unwatch != nil {
-		defer s.disks.unwatch()
-	}
-	return s.disks.unlessStalled(func() error { return s.closeAll(ctx) })
+	defer s.disks.Close()
+	return s.disks.UnlessStalled(func() error {
+		if s.edges != nil { // a start may fail before
+			s.edges.Close(ctx)
+		}
+		return s.life.Close(ctx, s.hasLeft)
+	})
 }
 
-func (s *run) closeAll(ctx context.Context) error {
-	s.edges.close(ctx)
-	s.end()
-	close(s.done)
-	s.loops.Wait()
-	var errs []error
-	grace := graceInAll
-	for i := len(s.closers) - 1; i >= 0; i-- {
-		used, err := s.closePart(ctx, s.closers[i], min(grace, graceTime))
-		grace, errs = grace-used, append(errs, err)
-	}
-	return errors.Join(errs...)
-}
+// HasLeft says that the silo has left in order.
+func (s *run) hasLeft() bool { return s.membership != nil && s.membership.HasLeft() }
 
-const (
-	// graceTime is longer than a part takes to close if it has no work.
-	graceTime = 500 * time.Millisecond
-	// graceInAll is how long all parts together are waited for after the deadline.
-	graceInAll = time.Second
-)
-
-// closePart closes one part, and says how much of its grace it has used after the deadline. A silo that has left may have
-// spent all its time on handing over. Its parts still close in order then: without any time they would report work that they
-// do not have.
-func (s *run) closePart(ctx context.Context, part func(context.Context) error, grace time.Duration) (time.Duration, error) {
-	deadline, ok := ctx.Deadline()
-	if !ok || time.Until(deadline) > grace || errors.Is(ctx.Err(), context.Canceled) || !s.hasLeft() {
-		return 0, part(ctx)
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
+// loseVote waits, for a moment, until the log does without this store where that lets more failures pass:
+// of two voters, one that is gone for good stops the other.
+func (s *run) loseVote(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, loseVoteTime)
 	defer cancel()
-	began := time.Now()
-	err := part(ctx)
-	return max(0, min(time.Since(began), time.Since(deadline), grace)), err
+	for _, group := range s.shelf.Logs() {
+		for {
+			members, changed := group.Members()
+			if members.Self != consensus.Voter || members.Voters()%2 == 1 {
+				break
+			}
+			select {
+			case <-changed:
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
 }
 
-// hasLeft says that the silo has left in order.
-func (s *run) hasLeft() bool { return s.membership != nil && s.membership.hasLeft() }
+const loseVoteTime = 5 * time.Second
 
-// answeringTime is how long a silo that has closed all else goes on answering. Others wait no longer for one that has left.
-const answeringTime = 2 * time.Second
-
-// stopNode closes the connections. Turns have ended by now, and the logs are closed. So a request that is still served may
-// wait for what never comes, for as long as its caller likes. To end it is no failure of the stop, unless ctx has ended on a
-// silo that has not left.
-func (s *run) stopNode(ctx context.Context) error {
-	answering, cancel := context.WithTimeout(ctx, answeringTime)
-	defer cancel()
-	err := s.node.Stop(answering)
-	if err == nil || ctx.Err() != nil && !s.hasLeft() {
-		return err
+// closeLedger takes a snapshot if this run has applied changes of variables. Only a build that declares a variable can
+// apply such an entry again, and the next build may have dropped it.
+func (s *run) closeLedger(ctx context.Context, group *consensus.Group) error {
+	if !s.lattices.Used() || ctx.Err() != nil {
+		return nil
 	}
-	s.log.Warn("this silo stops, and may leave requests without an answer: their callers learn that from the end of the connection")
+	taken := make(chan error, 1) // one: nobody may wait for it
+	go func() { taken <- group.Snapshot() }()
+	select {
+	case err := <-taken:
+		if err != nil { // the log has everything, and a build that cannot apply it says so
+			s.self.Log.Debug("no snapshot of the ledger was taken at the stop", "error", err)
+		}
+	case <-ctx.Done():
+	}
 	return nil
-}
-
-// atOnce does something with each of some things, all at the same time, and waits for that.
-func atOnce[T any](all []T, do func(T) error) error {
-	errs := make([]error, len(all))
-	var doing sync.WaitGroup
-	for i, one := range all {
-		doing.Go(func() { errs[i] = do(one) })
-	}
-	doing.Wait()
-	return errors.Join(errs...)
 }

@@ -1,0 +1,137 @@
+// Package access says what clients, devices and operators may do.
+package access
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
+	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// The Policy is asked about all by which a client can change something: calls of grains, operations on variables,
+// entries of the log. Silos are not asked about: what they send was asked about where it came in, but for the calls that
+// they send on. About those the silo asks that runs them.
+
+// Config is what [Policy] depends on.
+type Config struct {
+	Self   *identity.Self
+	Kinds  map[string]wire.Kind
+	Ledger *commit.Ledger // ledger 0
+	Builds *versions.Builds
+
+	// As in silo.Config.
+	Authorize     func(context.Context, wire.Access) error
+	AuthorizeRead func(context.Context, wire.Reading) error
+}
+
+// Policy asks the hooks and the ledger about what a client wants.
+type Policy struct {
+	Config
+	owners owners
+}
+
+// New returns the Policy of a run. It starts nothing.
+func New(c Config) *Policy {
+	return &Policy{Config: c}
+}
+
+// Denied asks Config.Authorize about what from wants. The rest of the request is in more.
+func (s *Policy) Denied(ctx context.Context, from actor.Peer, a wire.Access, more *wire.Asked) error {
+	a.Principal = from.Principal
+	return s.mayAccess(asking(ctx, from, more), a)
+}
+
+// asking returns the context of a hook. A peer without an address is a session. This silo has coordinated its block, and the
+// rules have allowed each call and each write of that when it was made.
+func asking(ctx context.Context, from actor.Peer, a *wire.Asked) context.Context {
+	a.Origin = wire.Origin{Principal: from.Principal, Client: true, Session: from.Addr == "", Direct: true}
+	return wire.Asking(ctx, a)
+}
+
+// mayAccess asks Config.Authorize. It returns nil, or an error that is wire.ErrDenied.
+func (s *Policy) mayAccess(ctx context.Context, a wire.Access) error {
+	if err := s.Authorize(ctx, a); err != nil {
+		return fmt.Errorf("%v: %w: %w", a, err, wire.ErrDenied)
+	}
+	return nil
+}
+
+// Asked says whether what from sends is asked about.
+func (s *Policy) Asked(from actor.Peer) bool { return !from.Silo && s.Authorize != nil }
+
+// ForGrains is what the host of grains asks; nil if there is nobody to ask.
+func (s *Policy) ForGrains() func(context.Context, wire.Access) error {
+	if s.Authorize == nil {
+		return nil
+	}
+	return s.mayAccess
+}
+
+// DecisionDenied says why a client may not have a decision appended.
+func (s *Policy) DecisionDenied(ctx context.Context, from actor.Peer, d commit.Decision) error {
+	if !d.Call.IsZero() {
+		return fmt.Errorf("only silos say whose part a block is: %w", wire.ErrDenied)
+	}
+	if err := ownRecordsDenied(d); err != nil {
+		return err
+	}
+	if err := s.CheckDecision(d); err != nil || !s.Asked(from) {
+		return err
+	}
+	for i, o := range d.Ops {
+		more := &wire.Asked{InBlock: true, Judged: from.Addr == "", Op: o.Op, Before: operationsOn(d.Ops[:i])}
+		if err := s.Denied(ctx, from, wire.Access{Variable: o.Variable}, more); err != nil {
+			return err
+		}
+	}
+	for _, w := range d.Writes {
+		if err := s.Denied(ctx, from, wire.Access{Grain: w.Key.Grain}, &wire.Asked{InBlock: true, Judged: from.Addr == ""}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// operationsOn returns a function that picks the operations of a variable.
+func operationsOn(all []commit.Operation) func(wire.ID) [][]byte {
+	return func(id wire.ID) (ops [][]byte) {
+		for _, o := range all {
+			if o.Variable == id {
+				ops = append(ops, o.Op)
+			}
+		}
+		return ops
+	}
+}
+
+// CheckDecision refuses, before it is in the log, what a silo could not apply.
+func (s *Policy) CheckDecision(d commit.Decision) error {
+	for _, o := range d.Ops {
+		if err := variables.CheckID(o.Variable); err != nil {
+			return err
+		}
+		if err := s.Builds.MayChange(o.Variable.Kind()); err != nil {
+			return err
+		}
+		if err := s.Builds.MayApply(o.Variable, o.Op); err != nil {
+			return err
+		}
+	}
+	return variables.AdmitBlock(s.Kinds, d.Ops)
+}
+
+// ownRecordsDenied refuses a client's decision that writes the key or another record of the silos, whatever Config.Authorize allows.
+func ownRecordsDenied(d commit.Decision) error {
+	for _, w := range d.Writes {
+		if w.Key.Grain.Kind() == ledgers.PeerKeyRecord.Grain.Kind() || ledgers.IsOwnRecord(w.Key) {
+			return fmt.Errorf("only silos write %v: %w", w.Key.Grain, wire.ErrDenied)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,48 @@
+package access
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/internal/guard"
+	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Here is everything that a client can read but for what grains return: variables, their keys, and views.
+
+// Unreadable asks Config.AuthorizeRead. It returns nil, or an error that is wire.ErrDenied.
+func (s *Policy) Unreadable(ctx context.Context, from actor.Peer, r wire.Reading) error {
+	return s.GroupUnreadable(ctx, from, r, nil)
+}
+
+// GroupUnreadable is unreadable for the group of a view that has an encoded key, if that is not nil.
+func (s *Policy) GroupUnreadable(ctx context.Context, from actor.Peer, r wire.Reading, group []byte) error {
+	if from.Silo {
+		return nil
+	}
+	if err := guard.Closed(r.View); err != nil || s.AuthorizeRead == nil {
+		return err
+	}
+	r.Principal = from.Principal
+	if err := s.AuthorizeRead(asking(ctx, from, &wire.Asked{Group: group}), r); err != nil {
+		return fmt.Errorf("%v: %w: %w", r, err, wire.ErrDenied)
+	}
+	return nil
+}
+
+// VariableUnreadable says why a client may not have the answer to a request for variables.
+func (s *Policy) VariableUnreadable(ctx context.Context, from actor.Peer, b []byte) error {
+	if from.Silo || s.AuthorizeRead == nil {
+		return nil
+	}
+	id, keys, prepares := variables.Read(b)
+	if id.IsZero() || prepares && s.Authorize == nil {
+		return nil
+	}
+	if prepares && s.Denied(ctx, from, wire.Access{Variable: id}, &wire.Asked{InBlock: true, Op: variables.Operation(b)}) == nil {
+		return nil // who may write a variable may learn what a write observes
+	}
+	return s.Unreadable(ctx, from, wire.Reading{Variable: id, Keys: keys})
+}

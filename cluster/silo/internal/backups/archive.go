@@ -1,0 +1,116 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+)
+
+// archiver is a log of events that silos keep themselves. One silo writes it into a backup.
+type archiver interface {
+	// Prepare may take minutes. Its context lasts as long as the backup. Capture is called while the ledgers are held, once
+	// for each try. Write is called afterwards, for the last capture.
+	Prepare(ctx context.Context) (capture func(context.Context) (write func(io.Writer) error, err error), err error)
+}
+
+// archive is the preparation of the events for one backup.
+type archive struct {
+	id     uint64
+	cancel func()
+	idle   *time.Timer
+	done   chan struct{} // the next two are set
+
+	capture func(context.Context) (func(io.Writer) error, error)
+	err     error
+}
+
+// prepareArchive answers link.BackupPrepare.
+func (s *Backups) prepareArchive(ctx context.Context, id uint64, reply *link.BackupReply) error {
+	log, ok := s.Events.(archiver)
+	if reply.Archives = ok; !ok {
+		return nil
+	}
+	a := s.captures.prepare(s.Life.Context(), id, log)
+	select {
+	case <-a.done:
+		if reply.End = true; a.err != nil {
+			s.captures.forgetArchive(a)
+		}
+		return a.err
+	case <-time.After(answerTime):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// prepare begins the archive of a backup, unless it has begun. It ends that of another.
+func (b *captures) prepare(ctx context.Context, id uint64, log archiver) *archive {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if a := b.useArchive(id); a != nil {
+		return a
+	}
+	b.endArchive()
+	a := &archive{id: id, done: make(chan struct{}), idle: time.AfterFunc(BackupIdle, func() { b.end(id) })}
+	ctx, a.cancel = context.WithCancel(ctx)
+	b.archive = a
+	go func() { // ends with ctx
+		defer close(a.done)
+		a.capture, a.err = log.Prepare(ctx)
+	}()
+	return a
+}
+
+// forgetArchive ends an archive that has failed, so that the next request tries again.
+func (b *captures) forgetArchive(a *archive) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.archive == a {
+		b.endArchive()
+	}
+}
+
+// useArchive returns the archive of a backup or nil, and keeps it for longer; mu is held.
+func (b *captures) useArchive(id uint64) *archive {
+	if b.archive == nil || b.archive.id != id {
+		return nil
+	}
+	b.archive.idle.Reset(BackupIdle)
+	return b.archive
+}
+
+// endArchive frees what was prepared; mu is held.
+func (b *captures) endArchive() {
+	if a := b.archive; a != nil {
+		a.cancel()
+		a.idle.Stop()
+		b.archive = nil
+	}
+}
+
+// captureArchive adds the events to a capture, if this silo has prepared them.
+func (b *captures) captureArchive(ctx context.Context, c *captured) error {
+	b.mu.Lock()
+	a := b.useArchive(c.id)
+	b.mu.Unlock()
+	if a == nil {
+		return nil
+	}
+	select {
+	case <-a.done:
+	default:
+		return errors.New("the events of streams are not prepared yet")
+	}
+	if a.err != nil {
+		return nil // the backup is partial, and goes on without them
+	}
+	write, err := a.capture(ctx)
+	if err == nil {
+		c.parts[link.BackupStreams] = c.slowly(write)
+	}
+	return err
+}

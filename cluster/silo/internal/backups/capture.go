@@ -1,0 +1,205 @@
+package backups
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+)
+
+const (
+	// backupHold is how long blocks may wait for a backup's capture.
+	backupHold = 2 * time.Second
+	// BackupIdle is how long a capture is kept for who pulls nothing of it.
+	BackupIdle = 2 * time.Minute
+	// BackupChunk is how many bytes are pulled at a time.
+	BackupChunk = 256 << 10
+	// answerTime is how long a request waits for slow work. It is then answered without a result, and comes again.
+	answerTime = time.Second
+)
+
+// captured is what this silo has for one backup.
+type captured struct {
+	id      uint64
+	pos     uint64 // of the ledger
+	stayed  bool   // the ledger stayed there until all silos had captured theirs; nothing is pulled before
+	release func() error
+	idle    *time.Timer
+	parts   map[link.BackupPart]*part
+	writes  sync.WaitGroup  // of the parts
+	life    context.Context // ends when the capture is dropped
+	cancel  func()
+}
+
+// part is pulled from a goroutine that writes it.
+type part struct {
+	mu   sync.Mutex
+	from *io.PipeReader
+	seq  uint64
+	last []byte
+	end  bool
+	// next returns the next bytes. It may return none, and is then asked again.
+	next func() (data []byte, end bool, err error)
+}
+
+// captures has the newest capture.
+type captures struct {
+	mu      sync.Mutex
+	now     *captured
+	archive *archive
+	ended   bool
+}
+
+func (b *captures) put(c *captured) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	err := b.drop()
+	if b.ended {
+		err = errors.New("the silo stops")
+	}
+	if err != nil {
+		return errors.Join(err, c.drop())
+	}
+	c.idle = time.AfterFunc(BackupIdle, func() { b.end(c.id) })
+	b.now = c
+	return nil
+}
+
+// drop gives the newest capture back; mu is held.
+func (b *captures) drop() error {
+	c := b.now
+	if c == nil {
+		return nil
+	}
+	b.now = nil
+	c.idle.Stop()
+	return c.drop()
+}
+
+// drop gives the capture back, once nobody writes of it.
+func (c *captured) drop() error {
+	c.cancel()
+	for _, p := range c.parts {
+		p.from.CloseWithError(errors.New("the backup is over"))
+	}
+	c.writes.Wait()
+	return c.release()
+}
+
+func (b *captures) end(id uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.useArchive(id) != nil {
+		b.endArchive()
+	}
+	if b.now != nil && b.now.id == id {
+		_ = b.drop() // of a snapshot in memory
+	}
+}
+
+func (b *captures) close() error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.ended = true
+	b.endArchive()
+	return b.drop()
+}
+
+// goOn notes up to where the ledger was held when all silos had captured what they have. A capture whose gate had
+// opened before is worth nothing: what was applied here may be in what another silo captured later.
+func (b *captures) goOn(id, upTo uint64, held bool) (stayed bool, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.now == nil || b.now.id != id {
+		return false, nil // it is told of the failure to capture already
+	}
+	if b.now.stayed = held && upTo == b.now.pos; !b.now.stayed {
+		return false, errors.Join(errLate, b.drop())
+	}
+	return true, nil
+}
+
+func (b *captures) part(id uint64, what link.BackupPart) *part {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.now == nil || b.now.id != id || !b.now.stayed {
+		return nil
+	}
+	b.now.idle.Reset(BackupIdle)
+	b.useArchive(id)
+	return b.now.parts[what]
+}
+
+// writing has a part written by a goroutine, which ends with it, or when the capture is dropped.
+func (c *captured) writing(write func(io.Writer) error) *part {
+	from, to := io.Pipe()
+	c.writes.Go(func() { to.CloseWithError(write(to)) })
+	return &part{from: from, next: func() ([]byte, bool, error) {
+		var b bytes.Buffer
+		_, err := io.CopyN(&b, from, BackupChunk)
+		if errors.Is(err, io.EOF) {
+			return b.Bytes(), true, nil
+		}
+		return b.Bytes(), false, err
+	}}
+}
+
+// slowly is writing for a part that costs much, and may stall. The work begins with the first pull, and a pull that has waited
+// for a moment is empty.
+func (c *captured) slowly(write func(io.Writer) error) *part {
+	type chunk struct {
+		data []byte
+		end  bool
+		err  error
+	}
+	begin := make(chan struct{})
+	p := c.writing(func(w io.Writer) error {
+		select {
+		case <-begin:
+			return write(w)
+		case <-c.life.Done():
+			return context.Cause(c.life)
+		}
+	})
+	read, want := p.next, sync.OnceFunc(func() { close(begin) })
+	var coming chan chunk // one, so that the reader ends with the pipe; nil while nobody reads
+	p.next = func() ([]byte, bool, error) {
+		if want(); coming == nil {
+			coming = make(chan chunk, 1)
+			go func(to chan<- chunk) {
+				data, end, err := read()
+				to <- chunk{data, end, err}
+			}(coming)
+		}
+		select {
+		case got := <-coming:
+			coming = nil
+			return got.data, got.end, got.err
+		case <-time.After(answerTime):
+			return nil, false, nil
+		}
+	}
+	return p
+}
+
+// pull returns the next bytes of a part, or again the last ones.
+func (p *part) pull(seq uint64) (data []byte, end bool, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case seq == p.seq && seq > 0:
+		return p.last, p.end, nil
+	case seq != p.seq+1 || p.end:
+		return nil, false, fmt.Errorf("pull %d does not follow on %d", seq, p.seq)
+	}
+	if data, end, err = p.next(); err != nil {
+		return nil, false, err
+	}
+	p.seq, p.last, p.end = seq, data, end
+	return p.last, p.end, nil
+}

@@ -1,0 +1,202 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// A backup of several ledgers is a consistent cut. Only its leader answers for a ledger, so the leaders stop applying, all
+// capture what they have, and then all go on. Each proves afterwards that nobody else has led meanwhile. Whatever a capture
+// holds was therefore caused by what the others hold. One silo merges the captures into a single ledger, so a backup does not
+// depend on the number of ledgers; a restore divides it again.
+
+// heldLedger is a ledger that this silo led when a backup began.
+type heldLedger struct {
+	*ledgers.Replica
+	term, pos uint64
+}
+
+// cut is what this silo holds for the newest backup.
+type cut struct {
+	mu     sync.Mutex
+	backup uint64
+	held   []heldLedger
+}
+
+func (c *cut) of(backup uint64) []heldLedger {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.backup != backup {
+		return nil
+	}
+	return c.held
+}
+
+// holdLedgers holds the ledgers that this silo leads, and returns their numbers. Ledger 0 is held already.
+func (s *Backups) holdLedgers(backup uint64) (numbers []int) {
+	if s.Shelf.Layout.Count == 0 {
+		return nil
+	}
+	var held []heldLedger
+	for _, r := range s.Shelf.All() {
+		// The term comes first: a leader that is confirmed in it has applied all that earlier leaders have answered.
+		if lead, _ := r.Group.Leadership(); lead.Self {
+			if pos, ok := r.FSM.Gate.Hold(backup, backupHold); ok {
+				held, numbers = append(held, heldLedger{r, lead.Term, pos}), append(numbers, r.Number)
+			}
+		}
+	}
+	s.cut.mu.Lock()
+	defer s.cut.mu.Unlock()
+	s.cut.backup, s.cut.held = backup, held
+	return numbers
+}
+
+// captureLedgers adds the held ledgers to a capture, and has its ledger 0 merged with those of all leaders when it is pulled.
+// Leaders are the addresses of the silos that hold ledgers 1 and up.
+func (s *Backups) captureLedgers(ctx context.Context, c *captured, leaders []string) error {
+	if s.Shelf.Layout.Count == 0 {
+		return nil
+	}
+	if len(leaders) != s.Shelf.Layout.Count {
+		return fmt.Errorf("the cluster has %v: back it up with a siloctl of the silos' build", s.Shelf.Layout)
+	}
+	for _, h := range s.cut.of(c.id) {
+		if h.Number == 0 {
+			continue
+		}
+		if err := reach(ctx, h.FSM, c.id, h.pos); err != nil {
+			return err
+		}
+		snapshot := h.Ledger.Snapshot()
+		c.parts[link.BackupLedgerPart(h.Number)] = c.writing(func(w io.Writer) error {
+			defer snapshot.Release()
+			return snapshot.Write(w)
+		})
+	}
+	s.mergeInto(c, leaders)
+	return nil
+}
+
+// releaseLedgers lets the held ledgers go on. It is nil if each was held until now, and has had no other leader.
+func (s *Backups) releaseLedgers(ctx context.Context, backup uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, backupHold)
+	defer cancel()
+	var checks errgroup.Group
+	for _, h := range s.cut.of(backup) {
+		_, held := h.FSM.Gate.Open(backup)
+		checks.Go(func() error {
+			if !held && h.Number != 0 { // the caller has opened that
+				return errLate
+			}
+			err := h.Group.Barrier(ctx)
+			if lead, _ := h.Group.Leadership(); err != nil || !lead.Self || lead.Term != h.term {
+				return fmt.Errorf("ledger %d has changed its leader during the backup", h.Number)
+			}
+			return nil
+		})
+	}
+	return checks.Wait()
+}
+
+// endCut lets go whatever is held for a backup.
+func (s *Backups) endCut(backup uint64) {
+	c := &s.cut
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.backup == backup {
+		for _, h := range c.held {
+			h.FSM.Gate.Open(backup)
+		}
+		c.held = nil
+	}
+}
+
+// mergeInto replaces the ledger of a capture by all ledgers in one.
+func (s *Backups) mergeInto(c *captured, leaders []string) {
+	c.parts[link.BackupLedgerPart(0)] = c.parts[link.BackupLedger]
+	c.parts[link.BackupLedger] = c.slowly(func(w io.Writer) error {
+		all, err := s.merge(c.life, c, leaders)
+		if err != nil {
+			return err
+		}
+		snapshot := all.Snapshot()
+		defer snapshot.Release()
+		snapshot.Detach()
+		return snapshot.Write(w)
+	})
+}
+
+// merge fetches all ledgers, and makes one of them.
+func (s *Backups) merge(ctx context.Context, c *captured, leaders []string) (*commit.Ledger, error) {
+	all := []*commit.Ledger{commit.NewLedger(s.Lattices.LedgerConfig(nil))}
+	for i := range leaders {
+		all = append(all, commit.NewLedger(commit.Config{Number: i + 1}))
+	}
+	for number, ledger := range all {
+		part, at := link.BackupLedgerPart(number), s.Self.Addr
+		if number > 0 {
+			at = leaders[number-1]
+		}
+		pull := func(seq uint64) ([]byte, bool, error) { return s.pullFrom(ctx, at, c.id, part, seq) }
+		if own := c.parts[part]; own != nil && at == s.Self.Addr {
+			pull = own.pull
+		}
+		if err := ledger.Restore(&pulled{pull: pull}); err != nil {
+			return nil, fmt.Errorf("fetching ledger %d from silo %s: %w", number, at, err)
+		}
+	}
+	return all[0], all[0].Absorb(all[1:])
+}
+
+// pullFrom pulls from another silo of the cluster.
+func (s *Backups) pullFrom(ctx context.Context, addr string, backup uint64, part link.BackupPart, seq uint64) (data []byte, end bool, err error) {
+	m, ok := s.Self.Views.Current().At(addr)
+	if !ok {
+		return nil, false, errors.New("it is no member")
+	}
+	ctx, cancel := link.Bounded(ctx)
+	defer cancel()
+	r := link.BackupRequest{Op: link.BackupPull, Backup: backup, Part: part, Seq: seq}
+	b, err := s.Self.Peers.With(link.ServiceBackup).Request(ctx, m.ID, r.Append(nil))
+	if err != nil {
+		return nil, false, err
+	}
+	reply, err := link.DecodeBackupReply(b)
+	if err == nil && reply.Status != link.AdminOK {
+		err = errors.New(reply.Detail)
+	}
+	return reply.Data, reply.End, err
+}
+
+// pulled reads a part of a capture.
+type pulled struct {
+	pull func(seq uint64) (data []byte, end bool, err error)
+	seq  uint64
+	rest []byte
+	end  bool
+}
+
+func (p *pulled) Read(into []byte) (n int, err error) {
+	for len(p.rest) == 0 {
+		if p.end {
+			return 0, io.EOF
+		}
+		p.seq++
+		if p.rest, p.end, err = p.pull(p.seq); err != nil {
+			return 0, err
+		}
+	}
+	n = copy(into, p.rest)
+	p.rest = p.rest[n:]
+	return n, nil
+}

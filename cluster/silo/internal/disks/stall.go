@@ -1,0 +1,171 @@
+// Package disks watches the disks of a run, and keeps the run from waiting for one that has stalled.
+package disks
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A silo whose disk does not answer still answers heartbeats and probes, so nobody replaces it (hashicorp/raft issue 503). It has
+// to notice by itself. Nothing can interrupt the operation that waits, and any lock may be held by somebody who waits for it.
+// So the silo cuts itself off, as if it had been killed, and leaves the closing of its files to a goroutine that nobody waits
+// for. The directory stays locked until that has ended: no late write meets another run.
+
+const (
+	// looksPerTimeout is how often a silo looks at its disks within Config.DiskTimeout.
+	looksPerTimeout = 30
+	// LastWordsTime is how long a silo whose disk has stalled takes to tell the others, and to close its connections.
+	LastWordsTime = 500 * time.Millisecond
+)
+
+// Disks is what a run knows of its disks.
+type Disks struct {
+	stalled context.Context // ends with a *consensus.DiskFailed; nil for a run without disks
+	givenUp chan struct{}   // closed LastWordsTime later
+	unwatch func()
+	busy    sync.Mutex // held by UnlessStalled, also when nobody waits for it any more
+	longest atomic.Pointer[disk.Stalled]
+}
+
+// OwnDisk is a provider of states with a directory on this machine: see package local.
+type OwnDisk interface {
+	CheckDisk(passed, limit time.Duration) (dir string, err error)
+}
+
+// dataDisk is the disk of Config.DataDir.
+type dataDisk struct {
+	path    string
+	watched *disk.Watched
+	longest *atomic.Pointer[disk.Stalled]
+}
+
+// CheckDisk implements OwnDisk.
+func (d dataDisk) CheckDisk(passed, limit time.Duration) (string, error) {
+	longest := d.watched.Pass(passed)
+	if d.longest.Store(&longest); longest.For >= limit {
+		return d.path, &longest
+	}
+	return d.path, nil
+}
+
+// Config says which disks a run has.
+type Config struct {
+	Path      string        // of the data directory
+	Watched   *disk.Watched // what that is on; nil if there is none
+	Providers []OwnDisk
+	Timeout   time.Duration // silo.Config.DiskTimeout
+	Lull      *lull.Lull
+	CutOff    func(error) // is called once, when a disk has stalled
+}
+
+// Watch watches the disks until Close. Call it before the run opens anything.
+func Watch(c Config) *Disks {
+	if c.Watched == nil && len(c.Providers) == 0 {
+		return &Disks{unwatch: func() {}}
+	}
+	stalled, stall := context.WithCancelCause(context.Background())
+	watching, unwatch := context.WithCancel(context.Background())
+	d, all := &Disks{stalled: stalled, givenUp: make(chan struct{}), unwatch: unwatch}, c.Providers
+	if c.Watched != nil {
+		all = append([]OwnDisk{dataDisk{c.Path, c.Watched, &d.longest}}, all...)
+	}
+	go func() {
+		if err := c.awaitStall(watching, all); err != nil {
+			stall(err) // the replicas of the logs make way
+			time.AfterFunc(LastWordsTime, func() { close(d.givenUp) })
+			c.CutOff(err)
+		}
+	}()
+	return d
+}
+
+// Close ends the watch.
+func (d *Disks) Close() { d.unwatch() }
+
+// Context ends when a disk has stalled. It is nil for a run without disks.
+func (d *Disks) Context() context.Context { return d.stalled }
+
+// awaitStall returns nil when ctx ends. It counts ticks, and not the time between them, so a process that was paused has not
+// waited meanwhile.
+func (c Config) awaitStall(ctx context.Context, all []OwnDisk) error {
+	limit := c.Timeout
+	every := max(limit/looksPerTimeout, time.Millisecond)
+	tick := time.NewTicker(every)
+	defer tick.Stop()
+	for {
+		select {
+		case <-c.Lull.Tick(tick):
+		case <-ctx.Done():
+			return nil
+		}
+		for _, d := range all {
+			if dir, err := d.CheckDisk(every, limit); err != nil {
+				return &consensus.DiskFailed{Dir: dir, Cause: err}
+			}
+		}
+	}
+}
+
+// Stall is why the run does not wait for its disk any more, or nil.
+func (d *Disks) Stall() error {
+	if d.stalled == nil {
+		return nil
+	}
+	return context.Cause(d.stalled)
+}
+
+// UnlessStalled calls f after those that it was given before, and waits for that unless a disk stalls.
+func (d *Disks) UnlessStalled(f func() error) error {
+	if d.stalled == nil {
+		return f()
+	}
+	done := make(chan error, 1) // one: nobody may wait for it
+	go func() {
+		d.busy.Lock()
+		defer d.busy.Unlock()
+		done <- f()
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-d.givenUp:
+		return unclosed{d.Stall()}
+	}
+}
+
+// Try is UnlessStalled for work that is left out after a stall. All that Stop waits for must go through one of the two.
+func (d *Disks) Try(f func()) {
+	if d.Stall() == nil {
+		_ = d.UnlessStalled(func() error { f(); return nil }) // close tells of a stall
+	}
+}
+
+// unclosed is the error of a run that has not waited for its disk.
+type unclosed struct{ cause error }
+
+func (unclosed) Error() string {
+	return "silo: it has not waited for its stalled disk: the directory stays locked until the disk answers or the process ends"
+}
+
+func (u unclosed) Unwrap() error { return u.cause }
+
+// Examine tells of the disk of the data directory while that keeps the silo waiting.
+func (d *Disks) Examine(f *wire.Findings) {
+	if longest := d.longest.Load(); longest != nil {
+		f.Figure("martinelli_disk_wait_seconds", "How long the oldest operation on the data directory has been waiting for the disk.", longest.For.Seconds())
+		if longest.For >= health.TroubleAfter {
+			f.Trouble(wire.Trouble{
+				Area: wire.AreaSilo, Name: "disk", What: "the disk of the data directory does not answer",
+				Next: "See to the disk: the silo ends after Config.DiskTimeout", Cause: longest.Error(), Since: time.Now().Add(-longest.For),
+			})
+		}
+	}
+}

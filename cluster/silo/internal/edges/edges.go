@@ -1,0 +1,123 @@
+// Package edges serves the devices and the clients that reach a run by WebSocket. It connects package gateway with the run,
+// and ends sessions and tickets on all silos.
+package edges
+
+import (
+	"context"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/gateway"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/disks"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/hosts"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
+	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Config is what [Edges] depends on.
+type Config struct {
+	Self       *identity.Self
+	Kinds      map[string]wire.Kind
+	Dir        disks.Dir
+	Membership *membership.Membership
+	Group      *consensus.Group // the log of ledger 0
+	Ledger     *commit.Ledger   // ledger 0
+	Eras       *eras.Eras
+	Builds     *versions.Builds
+	Variables  *variables.Host
+	Policy     *access.Policy
+	Hosts      *hosts.Hosts
+	Past       *eras.Past
+	Simulated  bool // the network is in memory
+
+	// As in silo.Config.
+	MaxMessage    int
+	MaxKey        int
+	Authorize     func(context.Context, wire.Access) error
+	AuthorizeRead func(context.Context, wire.Reading) error
+	Quota         gateway.Quota
+	QuotaOf       func(principal string) gateway.Quota
+}
+
+// Edges holds the sessions of a run.
+type Edges struct {
+	Config
+
+	mu     sync.Mutex
+	host   *gateway.Host // nil until the first guest comes
+	closed bool
+}
+
+// New returns the Edges of a run. It starts nothing.
+func New(c Config) *Edges {
+	return &Edges{Config: c}
+}
+
+// Host returns the host of the sessions. The first call makes it, unless Close was called before.
+func (s *Edges) Host() *gateway.Host {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.host == nil && !s.closed {
+		s.host = &gateway.Host{
+			Cluster: s.Self.Store.Cluster(), MaxMessage: s.MaxMessage, Logger: s.Self.Log,
+			Authorize: s.Authorize, AuthorizeRead: s.AuthorizeRead, Parts: s.edgeParts(),
+			Quotas: s.newQuotas(),
+		}
+	}
+	return s.host
+}
+
+// edgeParts returns what serves the guests of this run. It is called once, for the first of them.
+func (s *Edges) edgeParts() []gateway.Part {
+	clients := s.edgeClients()
+	return []gateway.Part{s.holds(clients), gateway.NewViews(&s.Hosts.Engine, s.Kinds), s.PeerPart(), clients}
+}
+
+// edgeClients returns the part that makes the calls and blocks of guests. It asks what is asked about other clients.
+func (s *Edges) edgeClients() *gateway.Clients {
+	return gateway.NewClients(gateway.Silo{
+		Self: s.Self.ID, Views: s.Self.Views, Kinds: s.Kinds, MaxMessage: s.MaxMessage, MaxKey: s.MaxKey,
+		Router: s.Hosts.Grains.Router, Blocks: s.Hosts.Blocks, Observers: &s.Hosts.Observers,
+		Replicas:  link.Transport{Peers: s.Self.Peers.With(link.ServiceVariables)},
+		ServeCall: s.Hosts.Grains.Serve, MayUse: s.Policy.MayUse, MayAsk: s.Policy.MayAsk,
+		ServeVariables: func(ctx context.Context, b []byte) ([]byte, error) { return s.Variables.ServeRequest(ctx, "", b) },
+		MayDecide: func(ctx context.Context, principal string, d commit.Decision) error {
+			return s.Policy.DecisionDenied(ctx, actor.Peer{Principal: principal}, d)
+		},
+	})
+}
+
+// Close ends the sessions. What guests have begun may finish until ctx ends.
+func (s *Edges) Close(ctx context.Context) {
+	s.mu.Lock()
+	host := s.host
+	s.closed = true
+	s.mu.Unlock()
+	if host != nil {
+		host.Drain(ctx)
+		host.Close()
+	}
+}
+
+// Present returns the host; nil if no guest has come.
+func (s *Edges) Present() *gateway.Host {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.host
+}
+
+// Sessions returns how many there are.
+func (s *Edges) Sessions() int {
+	if host := s.Present(); host != nil {
+		return host.Sessions()
+	}
+	return 0
+}

@@ -1,0 +1,47 @@
+package edges
+
+import (
+	"context"
+	"errors"
+
+	"github.com/martinelli-go/martinelli/cluster/gateway"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// ErrOldSilos is why a change of a device waits during an upgrade.
+var ErrOldSilos = errors.New("the ledger takes changes of devices when all silos have been upgraded")
+
+// holds returns what sends devices their variables, and hands their changes in.
+func (s *Edges) holds(clients *gateway.Clients) *gateway.Holds {
+	return gateway.NewHolds(gateway.HoldsConfig{
+		Kinds: s.Kinds, Variables: s.Variables, MaxMessage: s.MaxMessage,
+		Presence: s.presence, Counted: s.Ledger.Counted, Became: s.Ledger.Became,
+		MayApply: s.Builds.MayApply,
+		MayHandIn: func(kind string) error {
+			if s.Membership.Format() < versions.FormatOfDevices {
+				return ErrOldSilos
+			}
+			return s.Builds.MayChange(kind)
+		},
+		Tombstone: func(ctx context.Context, owner commit.Owner, device, pos uint64) (commit.Tombstone, error) {
+			err := s.Group.WaitApplied(ctx, pos)
+			return s.Ledger.Tombstone(owner, device), err
+		},
+		Mark: s.Eras.MarkForDevices, Judge: s.Past.Judge,
+		Committed: func(variable wire.ID, pos uint64) {
+			s.Variables.Committed(variable, pos)
+			clients.Committed(variable, pos)
+		},
+		Propose: func(ctx context.Context, entry []byte) ([]byte, error) {
+			reply, err := s.Hosts.Blocks.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: entry})
+			if err != nil {
+				return nil, err
+			}
+			s.Eras.HearOfEra(reply)
+			return reply.Result, nil
+		},
+	})
+}

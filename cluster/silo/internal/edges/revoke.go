@@ -1,0 +1,87 @@
+package edges
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// What a request of link.ServiceRevoke orders. The numbers travel. A principal travels as the key of an ID.
+const (
+	OrderEndSessions byte = iota + 1
+	orderRenewTickets
+	OrderRecheck
+)
+
+// orderAgain is the pause before an order is sent again.
+const orderAgain = 100 * time.Millisecond
+
+// OrderAll has each living silo obey that knows how. One that has died meanwhile has lost its sessions, or will before it
+// joins again.
+func (s *Edges) OrderAll(ctx context.Context, order byte, about wire.ID) error {
+	b := wire.AppendString(wire.AppendString(wire.AppendUint(nil, 1, order), 2, about.Kind()), 3, about.Key())
+	members := slices.DeleteFunc(s.Self.Views.Current().Living(), func(m view.Member) bool { return m.ID == s.Self.ID || versions.PredatesGuests(m) })
+	failures := make([]error, len(members))
+	var sent sync.WaitGroup
+	for i, m := range members {
+		sent.Go(func() { failures[i] = s.orderOne(ctx, m, b) })
+	}
+	_, err := s.ServeRevoke(ctx, b)
+	sent.Wait()
+	return errors.Join(err, errors.Join(failures...))
+}
+
+func (s *Edges) orderOne(ctx context.Context, m view.Member, b []byte) error {
+	for {
+		try, cancel := context.WithTimeout(ctx, time.Second)
+		_, err := s.Self.Peers.With(link.ServiceRevoke).Request(try, m.ID, b)
+		cancel()
+		if now, ok := s.Self.Views.Current().Member(m.ID); err == nil || !ok || !now.Alive() {
+			return nil
+		}
+		if !backoff.Sleep(ctx, orderAgain) {
+			return fmt.Errorf("silo %s has not answered (%s). Try again: %w: %w", m.Addr, wire.WithoutFate(err.Error()), ctx.Err(), wire.ErrUnknown)
+		}
+	}
+}
+
+// ServeRevoke is the handler of link.ServiceRevoke.
+func (s *Edges) ServeRevoke(_ context.Context, b []byte) ([]byte, error) {
+	var order byte
+	var kind, key string
+	err := wire.EachField(b, func(f wire.Field) (err error) {
+		switch f.Number {
+		case 1:
+			order, err = wire.DecodeUint[byte](f)
+		case 2:
+			kind, err = f.String()
+		case 3:
+			key, err = f.String()
+		}
+		return err
+	})
+	host := s.Present()
+	if err != nil || host == nil {
+		return nil, err
+	}
+	switch order {
+	case OrderEndSessions:
+		host.EndSessions(key)
+	case orderRenewTickets:
+		host.RenewTickets(key)
+	case OrderRecheck:
+		host.Recheck(wire.NewID(kind, key))
+	default:
+		return nil, fmt.Errorf("order %d about sessions: %w: upgrade this silo", order, wire.ErrUnsupported)
+	}
+	return nil, nil
+}

@@ -1,0 +1,160 @@
+// Package eras tells whether a cluster has gone back in time. Eras keeps the record of that in ledger 0. Past judges the
+// marks of clients and devices by it.
+package eras
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/internal/history"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Config is what [Eras] depends on.
+type Config struct {
+	Self       *identity.Self
+	Membership *membership.Membership
+	Ledger     *commit.Ledger // ledger 0
+}
+
+// Eras is what a run knows of the eras of ledger 0.
+type Eras struct {
+	Config
+	read      atomic.Pointer[readHistory]
+	begun     atomic.Bool
+	beginning chan struct{}                // one: held while this run begins an era
+	told      atomic.Pointer[history.Mark] // the latest that a leader has answered a hand-in with
+}
+
+// New returns the Eras of a run. It starts nothing.
+func New(c Config) *Eras {
+	return &Eras{Config: c, beginning: make(chan struct{}, 1)}
+}
+
+// readHistory is one version of the record.
+type readHistory struct {
+	history.History
+	version commit.Attempt
+}
+
+// History returns what this silo's replica of ledger 0 says of its past.
+func (s *Eras) History() history.History { return s.readHistory().History }
+
+func (s *Eras) readHistory() *readHistory {
+	version, value, _ := s.Ledger.Get(history.Key)
+	if known := s.read.Load(); known != nil && known.version == version {
+		return known
+	}
+	h, err := history.Decode(value)
+	if err != nil {
+		s.Self.Log.Warn("this silo takes the cluster for one that was never restored", "error", err)
+	}
+	known := &readHistory{h, version}
+	s.read.Store(known)
+	return known
+}
+
+// Mark names the state of this silo's replica of ledger 0.
+func (s *Eras) Mark() history.Mark {
+	pos := s.Ledger.Pos() // before the history is read
+	return s.History().Mark(pos)
+}
+
+// markAt names the state at the position of a hand-in, or a later one. A replica that is behind does not know its era.
+func (s *Eras) markAt(pos uint64) history.Mark {
+	if pos <= s.Ledger.Pos() {
+		return s.History().Mark(pos)
+	}
+	if told := s.told.Load(); told != nil && told.Position >= pos {
+		return *told
+	}
+	return s.Mark() // the leader is of an earlier release
+}
+
+// MarkForDevices is markAt; 0 stands for the position of the replica here.
+func (s *Eras) MarkForDevices(pos uint64) device.Mark {
+	m := s.markAt(cmp.Or(pos, s.Ledger.Pos()))
+	return device.Mark{Era: m.Era, Position: m.Position}
+}
+
+// TellOfEra adds to the leader's answer what a proposer needs to know of the ledger's past.
+func (s *Eras) TellOfEra(entry []byte, reply *link.LeaderReply) {
+	const longestRegister = 32
+	if commit.Form(entry) == versions.FormatOfDevices {
+		reply.Era = s.History().Mark(reply.Applied).Era
+	} else if len(entry) <= longestRegister {
+		if all, _ := commit.DecodeEntry(entry); len(all) == 1 {
+			if _, registers := all[0].(commit.Register); registers {
+				reply.After = s.firstSequence()
+			}
+		}
+	}
+}
+
+// firstSequence returns the sequence after which the ids of a new client number begin. It is 0 beside silos of earlier releases.
+// Their ledgers hang if a number has a small sequence and then a large one, as it may after a start from copies.
+func (s *Eras) firstSequence() uint64 {
+	if t := s.Self.Views.Current(); t != nil && versions.HasEarlierRelease(t) { // a leader need not serve yet
+		return 0
+	}
+	return s.History().Sequence(time.Now())
+}
+
+// HearOfEra keeps the mark in the answer to a hand-in.
+func (s *Eras) HearOfEra(reply *link.LeaderReply) {
+	for told := s.told.Load(); reply.Era != 0 && (told == nil || told.Position < reply.Applied); told = s.told.Load() {
+		s.told.CompareAndSwap(told, &history.Mark{Era: reply.Era, Position: reply.Applied})
+	}
+}
+
+// CrossingSuffix is empty while a silo of an earlier release may take a crossing over, and would repeat it without the suffix.
+func (s *Eras) CrossingSuffix() string {
+	if upgraded, _ := s.Membership.Upgraded(); !upgraded {
+		return ""
+	}
+	return s.History().Suffix()
+}
+
+// Begin comes before each entry that this run appends to ledger 0. After an error nothing may be appended.
+func (s *Eras) Begin(ctx context.Context, group *consensus.Group) error {
+	if s.begun.Load() {
+		return nil
+	}
+	if _, err := group.ReadIndex(ctx); err != nil { // only the leader has all entries
+		return err
+	}
+	select {
+	case s.beginning <- struct{}{}:
+		defer func() { <-s.beginning }()
+	case <-ctx.Done():
+		return &consensus.NotSubmitted{Cause: ctx.Err()}
+	}
+	if s.begun.Load() {
+		return nil
+	}
+	after, known := s.Ledger.Pos(), s.readHistory()
+	next := known.Begin(after, time.Now(), rand.Uint64())
+	next.Resumed = known.Resumed || s.Self.Before.Number != 0 || len(known.Eras) == 0 && after > 0
+	entry, err := group.Submit(next.Entry(known.version, s.Ledger.NextClient()))
+	if err != nil {
+		return err
+	}
+	// The entry may be in doubt, but that of the caller is not.
+	if _, err := entry.Wait(ctx); err != nil || s.History().Mark(after+1) != next.Mark(after+1) {
+		return &consensus.NotLeader{}
+	}
+	s.begun.Store(true)
+	return nil
+}
+
+// Begun says whether this run has begun an era.
+func (s *Eras) Begun() bool { return s.begun.Load() }

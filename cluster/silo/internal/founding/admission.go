@@ -1,0 +1,159 @@
+package founding
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/restore"
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// AdmissionConfig is what [Admission] depends on.
+type AdmissionConfig struct {
+	Self       *identity.Self
+	Restore    *restore.Restore
+	Joiner     *Joiner
+	Membership *membership.Membership
+	Council    *consensus.Group // the log of the membership
+	Group      *consensus.Group // the log of ledger 0
+
+	// As in silo.Config.
+	Rejoin bool
+}
+
+// Admission lets stores into the two logs that all silos have.
+type Admission struct {
+	AdmissionConfig
+	admits map[byte]*consensus.Group // by number
+}
+
+// NewAdmission returns the Admission of a run. It starts nothing.
+func NewAdmission(c AdmissionConfig) *Admission {
+	return &Admission{AdmissionConfig: c, admits: map[byte]*consensus.Group{ledgers.ViewGroup: c.Council, ledgers.DataGroup: c.Group}}
+}
+
+var errFounding = actor.Refuse("the cluster is still being founded")
+
+// Admitting returns the handler of link.ServiceAdmit. Admission returns nil until the logs are open.
+func Admitting(admission func() *Admission) actor.Handler {
+	return func(ctx context.Context, from actor.Peer, payload []byte) ([]byte, error) {
+		if !from.Silo {
+			return nil, identity.ErrSilosOnly
+		}
+		if s := admission(); s != nil {
+			return s.serve(ctx, from, payload)
+		}
+		return nil, errFounding
+	}
+}
+
+// serve answers a silo that wants to be a member of the log. Whoever does not
+// lead passes the question on.
+func (s *Admission) serve(ctx context.Context, from actor.Peer, payload []byte) ([]byte, error) {
+	if len(payload) == 0 || s.admits[payload[0]] == nil {
+		return nil, actor.Refuse("there is no such group here")
+	}
+	a, err := consensus.DecodeApplication(payload[1:])
+	if err != nil {
+		return nil, err
+	}
+	group := s.admits[payload[0]]
+	if s.Restore.Active() {
+		return nil, errFounding
+	}
+	t := s.Self.Views.Current()
+	if err := t.AdmitsAt(t.FormatOf(s.Membership.HasCopy), view.SiloID(a.ID), max(a.Format, 1)); err != nil {
+		return nil, actor.Refuse(err.Error())
+	}
+	admission, err := group.Admit(ctx, a)
+	if errors.As(err, new(*consensus.AddressTaken)) && (a.Joined || s.Rejoin) && s.Membership.Vacate(ctx, group, a.Server) {
+		admission, err = group.Admit(ctx, a)
+	}
+	if elsewhere := (*consensus.NotLeader)(nil); errors.As(err, &elsewhere) && elsewhere.Leader.Addr != "" {
+		addr, wrong := address.OfSilo(elsewhere.Leader.Addr)
+		if wrong != nil || addr == from.Addr {
+			return nil, err
+		}
+		return s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, link.ServiceAdmit, payload)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return consensus.EncodeAdmission(admission)
+}
+
+// Readmit tells the leaders of the groups where this silo is now, when it hears of none: it may have moved, and
+// nobody knows the way to it. Whoever can be reached passes that on.
+func (s *Admission) Readmit(ctx context.Context) {
+	pause := readmitEvery
+	if s.Self.Before.Addr != s.Self.Addr {
+		pause = readmitMoved // and the others may have moved, too
+	}
+	for ; ; pause = readmitEvery {
+		s.Self.Views.Lull.Await(ctx.Done())
+		if !backoff.Sleep(ctx, pause) {
+			return
+		}
+		for number, group := range s.admits {
+			if _, known := group.Leader(); !known {
+				s.readmitTo(ctx, number, group)
+			}
+		}
+	}
+}
+
+// readmitEvery is longer than an election takes; readmitMoved is how long a silo that has moved waits first.
+const readmitEvery, readmitMoved = 2 * time.Second, 100 * time.Millisecond
+
+func (s *Admission) readmitTo(ctx context.Context, number byte, group *consensus.Group) {
+	ctx, cancel := context.WithTimeout(ctx, readmitEvery)
+	defer cancel()
+	own, err := address.OfLog(s.Self.Addr)
+	if err != nil {
+		return // it was checked at the start
+	}
+	store := s.Self.Store
+	if number == ledgers.DataGroup {
+		if store, err = s.Self.Store.Part(ledgers.LedgerPart); err != nil {
+			return
+		}
+	}
+	a := store.Application(own)
+	a.Format = view.Format
+	b, err := consensus.EncodeApplication(a)
+	if err != nil {
+		return
+	}
+	addrs, _ := s.Joiner.yielded(ctx) // those that the log knows may do
+	members, _ := group.Members()
+	for _, m := range members.List {
+		if addr, err := address.OfSilo(m.Addr); err == nil {
+			addrs = append(addrs, addr)
+		}
+	}
+	slices.Sort(addrs)
+	addrs, _, _ = s.Joiner.reached(ctx, s.Joiner.others(slices.Compact(addrs)), s.Self.Cluster())
+	for _, addr := range addrs {
+		answer, err := s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, link.ServiceAdmit, append([]byte{number}, b...))
+		if err != nil {
+			continue
+		}
+		// A store that was removed while it was away hears that from the members that it knows. They may be gone too.
+		told, err := consensus.DecodeAdmission(answer)
+		removed := err == nil && told.Standing == consensus.Removed && told.ClusterID == s.Self.Cluster()
+		if removed && members.Self != consensus.Removed && !s.Membership.IsServing() {
+			s.Self.Dismiss()
+		}
+		return
+	}
+}

@@ -1,0 +1,120 @@
+package founding
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+)
+
+// seedGrace is how long others may still answer after the first one that is of a cluster: that one may be cut
+// off, and be the quickest all the same.
+const seedGrace = 200 * time.Millisecond
+
+// reached asks which seeds are there, in any order, until some that are of a cluster have answered, or all have
+// been asked: who is gone takes its time, and it must not be everybody's. Those of a cluster come first; where of
+// is not empty, it is that one, and those of others are returned only where nobody else is there. Where nobody
+// answered the error is a *consensus.NotJoined, or an *actor.Foreign if one took this silo for a stranger. Founded says
+// that the first is of that cluster.
+func (s *Joiner) reached(ctx context.Context, seeds []string, of string) (_ []string, founded bool, _ error) {
+	type heard struct {
+		addr   string
+		answer consensus.Answer
+		err    error
+	}
+	asking, enough := context.WithCancel(ctx)
+	defer enough()
+	all := make(chan heard, len(seeds)) // none waits
+	go func() {
+		defer close(all)
+		var asks errgroup.Group
+		asks.SetLimit(identity.AskedAtOnce)
+		for _, i := range rand.Perm(len(seeds)) {
+			asks.Go(func() error {
+				limited, cancel := context.WithTimeout(asking, identity.AskTimeout)
+				defer cancel()
+				h := heard{addr: seeds[i], err: asking.Err()}
+				if h.err == nil {
+					h.answer, h.err = s.askSeed(limited, seeds[i])
+				}
+				all <- h
+				return nil
+			})
+		}
+		_ = asks.Wait() // what they say is heard
+	}()
+	var members, others, strangers []string
+	var foreign *actor.Foreign
+	reasons := map[string]string{}
+	for h := range all {
+		switch {
+		case h.err != nil:
+			reasons[h.addr] = "does not answer (" + h.err.Error() + ")"
+			_ = errors.As(h.err, &foreign)
+		case h.answer.ClusterID != "" && of != "" && h.answer.ClusterID != of:
+			strangers = append(strangers, h.addr)
+		case h.answer.ClusterID != "":
+			if members = append(members, h.addr); len(members) == 1 {
+				time.AfterFunc(seedGrace, enough) // if it has not ended by itself
+			}
+		default:
+			others = append(others, h.addr)
+		}
+	}
+	rand.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
+	switch {
+	case len(members)+len(others) > 0:
+		return append(members, others...), len(members) > 0, nil
+	case len(strangers) > 0:
+		return strangers, false, nil // what they say is why it cannot join
+	case foreign != nil && ctx.Err() == nil:
+		return nil, false, foreign
+	}
+	return nil, false, &consensus.NotJoined{Reasons: reasons, Cause: errNoSeed}
+}
+
+var errNoSeed = errors.New("none of them answers")
+
+// askSeed asks what a seed says of its store.
+func (s *Joiner) askSeed(ctx context.Context, addr string) (consensus.Answer, error) {
+	b, err := s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, link.ServiceFounding, nil)
+	if err != nil {
+		return consensus.Answer{}, err
+	}
+	answer, err := consensus.DecodeAnswer(b)
+	if err == nil {
+		s.Self.Store.Seen(answer.StoreID, addr)
+	}
+	return answer, err
+}
+
+// LookBehind asks whether the directory is an old or second copy, before any log is opened. Such a copy lacks entries that it
+// has acknowledged. One silo that has missed its last marks would take its vote, and could be elected without those entries.
+//
+// It asks the silos that it knows, and the address of its last run: it may have been copied from there a moment ago.
+// They also say whether the schemas have changed meanwhile.
+func (s *Joiner) LookBehind(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, identity.AskTimeout)
+	defer cancel()
+	addrs := slices.DeleteFunc(append(s.Self.Store.Places(identity.AskedAtOnce), s.Self.Before.Addr), func(addr string) bool { return addr == "" || addr == s.Self.Addr })
+	var asks sync.WaitGroup
+	for _, addr := range addrs {
+		asks.Go(func() { _, _ = s.askSeed(ctx, addr) }) // a silo that knows better refuses, and then there is an OldCopy
+	}
+	wrong := s.Exchange.JudgeByOthers(ctx, addrs)
+	asks.Wait()
+	if err := s.Self.Store.OldCopy(); err != nil {
+		return fmt.Errorf("silo: Config.DataDir: %w", err)
+	}
+	return wrong
+}

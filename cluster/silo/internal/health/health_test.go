@@ -1,0 +1,38 @@
+package health
+
+import (
+	"bytes"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/sparse"
+)
+
+// A silo logs few lines of one message at a time.
+func TestEachOfManyTroublesIsLogged(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var out bytes.Buffer
+		log := troubleLog{Logger: slog.New(sparse.New(slog.NewTextHandler(&out, nil)))}
+		var all []trouble.Trouble
+		for i := range 50 {
+			all = append(all, trouble.Trouble{Name: fmt.Sprint(i)})
+		}
+		for _, now := range [][]trouble.Trouble{all, nil} {
+			for range 12 {
+				log.tell(now)
+				time.Sleep(ExamineEvery)
+			}
+		}
+		synctest.Wait()
+		require.Equal(t, len(all), strings.Count(out.String(), `msg="a trouble lasts"`))
+		require.Equal(t, len(all), strings.Count(out.String(), `msg="a trouble has ended`))
+	})
+}

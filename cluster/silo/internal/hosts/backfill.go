@@ -1,0 +1,105 @@
+package hosts
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/backfill"
+	"github.com/martinelli-go/martinelli/cluster/internal/builds"
+	"github.com/martinelli-go/martinelli/cluster/internal/schema"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// openBackfill makes the service that converts and moves stored values.
+func (s *Hosts) openBackfill() {
+	s.Backfill = backfill.New(backfill.Config{
+		States: s.Grains.States.(*blocks.Providers), Builds: (&olderBuilds{ledger: s.Shelf.Ledger, views: s.Self.Views, kinds: s.Kinds}).of, Limit: s.MaxMessage, Logger: s.Self.Log,
+		Ledgers: s.Shelf.Layout,
+		Replica: func(number int) (backfill.Replica, bool) {
+			r := s.Shelf.Replica(number)
+			if r == nil {
+				return backfill.Replica{}, false
+			}
+			leader, _ := s.Self.LeaderIn(r.Group)
+			return backfill.Replica{Ledger: r.Ledger, Applied: r.Group.WaitApplied, Leader: leader.ID}, true
+		},
+	})
+}
+
+// StartBackfill runs the backfill until the run is closed.
+func (s *Hosts) StartBackfill() {
+	ctx, cancel := context.WithCancel(s.Life.Context())
+	var running sync.WaitGroup
+	running.Go(func() { s.Backfill.Run(ctx) })
+	s.Life.Opened(func(context.Context) error {
+		cancel()
+		running.Wait()
+		return nil
+	})
+}
+
+// olderBuilds tells the backfill which silos it waits for.
+type olderBuilds struct {
+	ledger *commit.Ledger
+	views  *view.Holder
+	kinds  map[string]wire.Kind
+
+	version commit.Attempt // of the record that known is made of
+	known   builds.Known
+}
+
+// of is backfill.Config.Builds.
+func (b *olderBuilds) of(kind string, part wire.PartSchema) (round uint64, older []string, err error) {
+	if version, _, _ := b.ledger.Get(builds.Key); version != b.version {
+		if b.known, err = builds.Read(b.ledger.Get); err != nil {
+			return 0, nil, err
+		}
+		b.version = version
+	}
+	own, _ := schema.Of(b.kinds[kind])
+	table, stores := b.views.Current(), b.ledger.Silos()
+	for _, m := range table.Living() {
+		stores = append(stores, string(m.ID))
+	}
+	slices.Sort(stores)
+	for _, store := range slices.Compact(stores) {
+		if b.known.Lowest(own, part, []string{store}, table) >= part.Version() {
+			continue
+		}
+		if m, ok := table.Member(view.SiloID(store)); ok {
+			store = m.Addr
+		}
+		older = append(older, store)
+	}
+	return b.known.Kinds[kind].Setbacks, older, nil
+}
+
+// checkStatesTime is how long a start waits for providers to show which they are. Some serve only when the silos do. Each
+// kind is checked again at its first load.
+const checkStatesTime = 2 * time.Second
+
+// CheckStates refuses a Config.States that lacks states which move, or have moved.
+func (s *Hosts) CheckStates(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, checkStatesTime)
+	defer cancel()
+	for _, kind := range slices.Sorted(maps.Keys(s.Kinds)) {
+		var misplaced *blocks.Misplaced
+		err := s.Backfill.States.Check(ctx, kind)
+		if errors.As(err, &misplaced) { // this silo's replica may be behind
+			if err = s.Leaders.CatchUp(ctx); err == nil {
+				err = s.Backfill.States.Check(ctx, kind)
+			}
+		}
+		if errors.As(err, &misplaced) && len(s.Backfill.States.DurableFields(kind)) > 0 {
+			return s.Invalid("States", "does not fit: "+misplaced.Error())
+		}
+	}
+	return nil
+}

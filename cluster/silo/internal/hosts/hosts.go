@@ -1,0 +1,152 @@
+// Package hosts starts the engines that run an application's code, and connects them with each other: grains, atomic blocks,
+// dataflow, streams, reminders, dead letters and the backfill.
+package hosts
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/engine"
+	"github.com/martinelli-go/martinelli/cluster/internal/backfill"
+	"github.com/martinelli-go/martinelli/cluster/internal/deadletter"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/reminder"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/restore"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/streams"
+	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
+	states "github.com/martinelli-go/martinelli/grains/state"
+	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// Config is what [Hosts] depends on.
+type Config struct {
+	Self       *identity.Self
+	Life       *lifetime.Life
+	Health     *health.Health
+	Kinds      map[string]wire.Kind
+	Restore    *restore.Restore
+	Membership *membership.Membership
+	Shelf      *ledgers.Shelf
+	Leaders    *ledgers.Leaders
+	Variables  *variables.Host
+	Policy     *access.Policy
+	Invalid    func(field, reason string) error // makes a *silo.ConfigError
+	Streams    streams.Config
+	Limits     grainhost.Config // the limits and interceptors of grains; Open adds the rest
+	Copies     *dataflow.Copies // shared by the runs of a silo
+	Lag        time.Duration    // see silo.Network.Lag
+
+	// As in silo.Config.
+	MaxMessage int
+	PeerCalls  int
+	States     states.Provider
+}
+
+// Hosts are the engines of a run. The fields do not change after Open.
+type Hosts struct {
+	Config
+	Engine    engine.Engine // by which the code of this silo reaches the others
+	Grains    *grainhost.Host
+	Blocks    *blocks.Coordinator
+	Flows     *dataflow.Host
+	Observers link.Observers
+	Events    wire.EventLog // of streams; nil if there are none
+	Letters   *deadletter.Store
+	Reminders *reminder.Service
+	Backfill  *backfill.Service
+
+	settler *settler
+}
+
+// Open starts the engines. They serve nothing until the membership gives the run slots, and are closed with Life.
+func Open(c Config) (*Hosts, error) {
+	s := &Hosts{Config: c}
+	s.openGrains()
+	if err := s.openFlows(); err != nil {
+		return nil, err
+	}
+	events, err := streams.Open(s.Streams, streams.Notes{Blocks: s.Blocks}) // which grains publish to until they have stopped
+	if err != nil {
+		return nil, err
+	}
+	s.Events = events.Events
+	s.Life.Opened(s.Grains.Stop)
+	if err := s.Restore.CheckArchive(s.Events); err != nil {
+		return nil, err
+	}
+	s.Engine = engine.Engine{
+		Route: s.Grains.Call, Variables: s.Variables, Flows: s.Flows, Blocks: s.Blocks, Kinds: s.Kinds, Outgoing: s.Limits.Outgoing, Observers: &s.Observers,
+		Log: events.Serve(func(ctx context.Context, l wire.Letter) error { return s.Letters.Keep(ctx, l) }),
+	}
+	s.openLetters()
+	events.Deliver(s.Engine.Log, reminding{&s.Engine})
+	s.startReminders()
+	s.settler = newSettler(s.Reminders)
+	s.Life.Opened(s.Reminders.Stop)
+	s.openBackfill()
+	return s, nil
+}
+
+// openGrains starts the host of grains and the coordinator of blocks, which call each other.
+func (s *Hosts) openGrains() {
+	router := &link.Router{
+		Peers: s.Self.Peers.With(link.ServiceCalls), Refresh: s.Self.AwaitView, PeerCalls: s.PeerCalls,
+		Leased: func() bool { return s.Membership.Standing().Leased(s.Membership.Now()) },
+	}
+	s.Observers = link.Observers{Node: s.Self.Node, Limit: s.MaxMessage, Logger: s.Self.Log, Known: s.isKnown}
+	s.Life.Opened(s.Observers.Close)
+	c := s.Limits
+	c.Self, c.Addr, c.Views, c.Logger = s.Self.ID, s.Self.Addr, s.Self.Views, s.Self.Log
+	c.Standing, c.Now = s.Membership.Standing, s.Membership.Now
+	c.Kinds, c.Engine, c.Prepare, c.Observers = s.Kinds, &s.Engine, s.Engine.Prepare, &s.Observers
+	c.Router, c.HandOver = router, s.Self.Peers.With(link.ServiceHandover).Request
+	c.Authorize, c.MayUse = s.Policy.ForGrains(), s.Policy.MayUse
+	s.Grains = grainhost.New(c)
+	s.Blocks = blocks.New(blocks.Config{
+		Addr: s.Self.Addr, Silo: true, Tell: s.tell, Ask: s.ask, Views: s.Self.Views, Logger: s.Self.Log,
+		Format: s.Membership.Format, Committed: s.Variables.Committed, Check: s.Policy.CheckDecision,
+		Replica: s.Shelf.Ledger, Leader: s.Leaders.Link,
+	})
+	s.Grains.Blocks, s.Grains.Schedulable = s.Blocks, func(when wire.Schedule) error { return reminder.CheckIn(s.Self.Views.Current(), when) }
+	directory := blocks.Directory{Blocks: s.Blocks, Ledger: s.Shelf.Ledger, Applied: s.Shelf.Group.WaitApplied, Self: s.Self.Run(), Host: s.Grains}
+	s.Grains.Directory, router.Slot = directory, s.Grains.Slot
+	s.Grains.States = blocks.NewProviders(directory, s.States)
+	s.Life.Opened(func(context.Context) error { s.Blocks.Stop(); return nil })
+}
+
+func (s *Hosts) openFlows() (err error) {
+	if s.Flows, err = dataflow.New(dataflow.Config{
+		Self: s.Self.ID, Incarnation: s.Self.Incarnation, Views: s.Self.Views, Standing: s.Membership.Standing, Now: s.Membership.Now,
+		Kinds: s.Kinds, Variables: s.Variables, Engine: &s.Engine, Copies: s.Copies, Mailbox: s.Self.Node.Mailbox, Lag: s.Lag,
+		CrossingSuffix: s.Shelf.Eras.CrossingSuffix,
+		Stores:         s.Shelf.Ledger.Silos, Indexes: s.Leaders.Indexes(), Records: &blocks.States{Blocks: s.Blocks, Ledger: s.Shelf.Ledger, Applied: s.Shelf.Group.WaitApplied},
+		Transport: link.Transport{Peers: s.Self.Peers.With(link.ServiceSnapshots), Notified: link.ServiceDataflow}, Limit: s.MaxMessage, Logger: s.Self.Log,
+	}); err != nil {
+		return fmt.Errorf("silo: %w", err)
+	}
+	s.Life.Opened(func(ctx context.Context) error { return s.Flows.Stop(ctx) })
+	return nil
+}
+
+// openLetters starts the store of dead letters.
+func (s *Hosts) openLetters() {
+	s.Letters = deadletter.Open(deadletter.Config{
+		Ledger: s.Shelf.Ledger, Blocks: s.Blocks, Views: s.Self.Views, Kinds: s.Kinds, Engine: reminding{&s.Engine}, CatchUp: s.Leaders.CatchUp,
+		Reports: s.Shelf.Group.IsLeader, Logger: s.Self.Log,
+		Holds: func(id wire.ID) bool {
+			_, ok := s.grantOf(id)
+			return ok
+		},
+	})
+	s.Life.Opened(s.Letters.Stop)
+}

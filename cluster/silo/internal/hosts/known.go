@@ -1,0 +1,46 @@
+package hosts
+
+import (
+	"context"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// isKnown says whether a member or a client is at an address. A client keeps a connection with some silo, which it asks for
+// the membership. A silo of an earlier release does not say which clients it has, so beside one each address counts.
+func (s *Hosts) isKnown(ctx context.Context, addr string) bool {
+	t := s.Self.Views.Current()
+	if _, member := t.At(addr); member || s.Self.Node.Knows(addr) {
+		return true
+	}
+	others := slices.DeleteFunc(t.Living(), func(m view.Member) bool { return m.ID == s.Self.ID })
+	if slices.ContainsFunc(others, versions.PredatesGuests) {
+		return true
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	answers := make(chan bool, len(others)) // nobody waits to send
+	for _, m := range others {
+		go func() {
+			b, err := s.Self.Peers.With(link.ServiceKnown).Request(ctx, m.ID, []byte(addr))
+			answers <- err == nil && len(b) > 0
+		}()
+	}
+	for range others {
+		if <-answers {
+			return true
+		}
+	}
+	return false
+}
+
+// ServeKnown is the handler of link.ServiceKnown. An empty answer means no.
+func (s *Hosts) ServeKnown(_ context.Context, addr []byte) ([]byte, error) {
+	if s.Self.Node.Knows(string(addr)) {
+		return []byte{1}, nil
+	}
+	return nil, nil
+}

@@ -1,0 +1,35 @@
+package hosts
+
+import (
+	"context"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// tell sends a notice about an attempt to the silo, or the coordinator, at addr.
+func (s *Hosts) tell(addr string, n link.Notice) {
+	if addr == s.Self.Addr {
+		s.Told(addr, n)
+		return
+	}
+	// One that is lost is asked for.
+	_ = s.Self.Node.Notify(addr, link.ServiceBlocks, n.Append(nil))
+}
+
+// Told takes a notice from the node at an address.
+func (s *Hosts) Told(from string, n link.Notice) {
+	if n.Kind == link.NoticeWound {
+		s.Blocks.Wounded(from, n.Attempt)
+		return
+	}
+	if n.Kind == link.NoticeAborted {
+		s.Grains.Over(from, n.Attempt)
+	}
+	s.Grains.Tell(n)
+}
+
+// ask asks the coordinator at addr how far an attempt is.
+func (s *Hosts) ask(ctx context.Context, addr string, a commit.Attempt) (link.Notice, error) {
+	return link.AskStatus(ctx, s.Self.Node, addr, a)
+}

@@ -1,0 +1,133 @@
+package hosts
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/streams"
+	states "github.com/martinelli-go/martinelli/grains/state"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// A store of states has backups of its own, so it can be older than the ledger. To notice that, one silo writes a stamp into
+// the store now and then, and afterwards into the ledger.
+
+const (
+	stampEvery = 15 * time.Second
+	// showOlder is for how long a store that went back is a trouble. The log keeps it.
+	showOlder = time.Hour
+)
+
+// stamp is a record of a store, and the ledger's copy of it.
+type stamp struct {
+	Store string    `json:"store"` // a random name
+	Time  time.Time `json:"time"`
+	// The ledger's copy also says when the store was last found to be older, and by how much.
+	Found time.Time `json:"found,omitzero"`
+	Cause string    `json:"cause,omitempty"`
+}
+
+// stamper stamps the store of a kind, for all kinds that share it.
+type stamper struct {
+	notes wire.EventNotes
+	store states.Pinger
+	id    wire.ID
+	noted stamp     // when the ledger was last asked
+	next  time.Time // by the clock of lulls
+}
+
+// PollStores looks for stores that are older than the ledger. A store that a kind moves to only gets its first stamp, by
+// which it will be told from one that has lost everything.
+func (s *Hosts) PollStores() {
+	var watched []states.Pinger
+	for _, kind := range slices.Sorted(maps.Keys(s.Kinds)) {
+		at, to := blocks.Ends(s.States, kind)
+		if to != nil {
+			at = to
+		}
+		store, ok := at.(states.Pinger)
+		if !ok || len(s.Backfill.States.DurableFields(kind)) == 0 {
+			continue
+		}
+		if to == nil {
+			if slices.ContainsFunc(watched, func(other states.Pinger) bool { return samePinger(store, other) }) {
+				continue
+			}
+			watched = append(watched, store)
+		}
+		p := &stamper{notes: streams.Notes{Blocks: s.Blocks}, store: store, id: wire.NewID("martinelli.stamps", kind)}
+		hangs := wire.Trouble{Area: wire.AreaProvider, Name: kind, What: "the storage of states cannot be stamped", Next: "Mend Load and Save of its provider"}
+		s.Health.Poll(health.ExamineEvery, hangs, func(ctx context.Context, f *wire.Findings) error {
+			if _, holds := s.Membership.Standing().Holds(wire.NewID(kind, "")); !holds && to == nil {
+				return nil
+			}
+			// Errors are left to the pings, and to the next try.
+			if now := s.Self.Views.Lull.Now(); now.After(p.next) && p.stamp(ctx, to != nil) == nil {
+				p.next = now.Add(stampEvery - time.Second)
+			}
+			if time.Since(p.noted.Found) < showOlder {
+				f.Trouble(wire.Trouble{
+					Area: wire.AreaProvider, Name: "states", What: "the storage of states is older than the cluster expects", Cause: p.noted.Cause, Since: p.noted.Found,
+					Next: "Stop the silos and restore a later backup of that storage, or repair what depends on the saves that it lacks",
+				})
+			}
+			return nil
+		})
+	}
+}
+
+// stamp compares the store's stamp with the ledger's, and renews both. With onlyFirst it stamps a store that has none.
+func (p *stamper) stamp(ctx context.Context, onlyFirst bool) error {
+	b, replace, err := p.notes.Open(ctx, p.id) // first: the store's stamp is never behind it
+	var noted, stored stamp
+	if err == nil && b != nil {
+		err = json.Unmarshal(b, &noted)
+	}
+	if err != nil {
+		return err
+	}
+	by, field := states.Owner{Grain: p.id, Token: 1}, states.Field{Number: 1, Name: "stamp"} // all silos share it
+	found, err := p.store.Load(ctx, by, []states.Field{field})
+	if err != nil || len(found) != 1 || onlyFirst && found[0].Value != nil {
+		return err
+	}
+	_ = json.Unmarshal(found[0].Value, &stored) // there may be none
+	cause := ""
+	switch expected := noted.Time.Format(time.RFC3339); {
+	case onlyFirst || noted.Store == "":
+	case stored.Store == "":
+		cause = fmt.Sprintf("the storage of %s is empty or another one: it lacks what was saved until %s", p.id.Key(), expected)
+	case stored.Store == noted.Store && stored.Time.Before(noted.Time):
+		cause = fmt.Sprintf("the storage of %s is as it was about %s: it lacks what was saved until %s", p.id.Key(), stored.Time.Format(time.RFC3339), expected)
+	}
+	note := func() error {
+		b, _ := json.Marshal(noted) // texts and times
+		return replace(ctx, b)
+	}
+	if cause != "" { // before the new stamp hides it
+		noted.Found, noted.Cause = time.Now(), cause
+		if err := note(); err != nil {
+			return err
+		}
+	}
+	if stored.Store == "" {
+		stored.Store = rand.Text()
+	}
+	stored.Time = slices.MaxFunc([]time.Time{time.Now().UTC(), stored.Time.Add(1), noted.Time.Add(1)}, time.Time.Compare)
+	if !onlyFirst {
+		p.noted = noted
+	}
+	b, _ = json.Marshal(stored)
+	if _, err := p.store.Save(ctx, by, field, states.Record{Version: found[0].Version, Value: b}); err != nil || onlyFirst {
+		return err
+	}
+	noted.Store, noted.Time = stored.Store, stored.Time
+	return note()
+}

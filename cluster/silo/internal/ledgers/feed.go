@@ -1,0 +1,182 @@
+package ledgers
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Here the leader of a ledger answers link.OpFollow: it tells the silos that run an index what has changed.
+
+// field names one txn.State of all grains of a kind.
+type field struct {
+	kind   string
+	number uint32
+}
+
+// feeds are those of one replica. Each is made when somebody first asks for it.
+type feeds struct {
+	mu  sync.Mutex
+	all map[field]*feed
+}
+
+// feed has the newest value of a field for each grain, in the order of their last changes. So one cursor reads first all
+// that there is, and then what changes.
+type feed struct {
+	id     uint64
+	cancel func()
+	fill   sync.Once
+
+	mu      sync.Mutex
+	log     []fed             // by seq; those that are not their key's newest are dropped now and then
+	newest  map[string]uint64 // by key
+	seq     uint64
+	stale   bool          // the ledger was restored, or is not watched any more
+	changed chan struct{} // closed by the next change; nil while nobody waits
+}
+
+type fed struct {
+	seq uint64
+	link.Change
+}
+
+// of returns the feed of a field, filled.
+func (fs *feeds) of(ledger *commit.Ledger, of field) *feed {
+	has := func(w commit.Write) bool { return w.Key.State == of.number && w.Key.Grain.Kind() == of.kind }
+	fs.mu.Lock()
+	f := fs.all[of]
+	if f == nil || f.isStale() {
+		if f != nil {
+			f.cancel()
+		}
+		made := &feed{id: rand.Uint64() | 1, newest: map[string]uint64{}}
+		made.cancel = ledger.WatchWrites(func(writes []commit.Write) { made.written(writes, has) })
+		if f = made; fs.all == nil {
+			fs.all = map[field]*feed{}
+		}
+		fs.all[of] = f
+	}
+	fs.mu.Unlock()
+	f.fill.Do(func() {
+		ledger.States(func(w commit.Write) {
+			if has(w) {
+				f.mu.Lock()
+				defer f.mu.Unlock()
+				if f.newest[w.Key.Grain.Key()] == 0 { // else it was written since
+					f.put(w.Key.Grain.Key(), w.Value)
+				}
+			}
+		})
+	})
+	return f
+}
+
+// close drops all feeds.
+func (fs *feeds) close() {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	for _, f := range fs.all {
+		f.cancel()
+		f.written(nil, nil)
+	}
+	fs.all = nil
+}
+
+func (f *feed) isStale() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.stale
+}
+
+// written takes the writes of one block; nil ends the feed.
+func (f *feed) written(writes []commit.Write, has func(commit.Write) bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	before := f.seq
+	f.stale = f.stale || writes == nil
+	for _, w := range writes {
+		if has(w) {
+			f.put(w.Key.Grain.Key(), bytes.Clone(w.Value))
+		}
+	}
+	if f.changed != nil && (f.stale || f.seq > before) {
+		close(f.changed)
+		f.changed = nil
+	}
+}
+
+// put is called under mu.
+func (f *feed) put(key string, value []byte) {
+	f.seq++
+	f.log, f.newest[key] = append(f.log, fed{f.seq, link.Change{Key: key, Value: value}}), f.seq
+	if len(f.log) > 2*len(f.newest) {
+		f.log = slices.DeleteFunc(f.log, func(e fed) bool { return f.newest[e.Key] != e.seq })
+	}
+}
+
+// page returns the changes after a cursor, about room bytes of them and at least one. If there are none, the channel is closed
+// when that changes.
+func (f *feed) page(after link.Cursor, room int) (*link.LeaderReply, <-chan struct{}) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.stale {
+		return &link.LeaderReply{Status: link.LeaderRefused, Detail: "the replica begins anew"}, nil
+	}
+	if after.Feed != f.id {
+		after = link.Cursor{Feed: f.id}
+	}
+	reply := &link.LeaderReply{Status: link.LeaderOK, Next: after}
+	from, _ := slices.BinarySearchFunc(f.log, after.Seq+1, func(e fed, seq uint64) int { return cmp.Compare(e.seq, seq) })
+	for _, e := range f.log[from:] {
+		if f.newest[e.Key] != e.seq {
+			continue
+		}
+		if room -= len(e.Key) + len(e.Value) + changeOverhead; room < 0 && len(reply.Changes) > 0 {
+			reply.More = true
+			break
+		}
+		reply.Changes, reply.Next.Seq = append(reply.Changes, e.Change), e.seq
+	}
+	if len(reply.Changes) > 0 {
+		return reply, nil
+	}
+	if f.changed == nil {
+		f.changed = make(chan struct{})
+	}
+	return reply, f.changed
+}
+
+const (
+	// changeOverhead is the most that a change takes in a reply beside its key and value.
+	changeOverhead = 16
+	// followWait is how long a request waits for a change: less than link.Leader waits for an answer.
+	followWait = time.Second
+)
+
+// follow answers link.OpFollow on the leader.
+func (s *Leaders) follow(ctx context.Context, r *Replica, q *link.LeaderRequest) *link.LeaderReply {
+	if r.Ledger.Pos() < q.Follow.Position {
+		return &link.LeaderReply{Status: link.LeaderRefused, Detail: "silo " + s.Self.Addr + " is behind another replica"}
+	}
+	f, room := r.feeds.of(r.Ledger, field{q.Key.Grain.Kind(), q.Key.State}), min(s.MaxMessage, 256<<10)
+	reply, changed := f.page(q.Follow, room)
+	if changed != nil && q.Follow.Feed == f.id { // who begins learns at once that there is nothing
+		t := time.NewTimer(followWait)
+		defer t.Stop()
+		select {
+		case <-changed:
+			reply, _ = f.page(q.Follow, room)
+		case <-t.C:
+		case <-ctx.Done():
+		}
+	}
+	reply.Next.Position = r.Ledger.Pos()
+	return reply
+}

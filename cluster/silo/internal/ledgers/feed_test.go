@@ -1,0 +1,93 @@
+package ledgers
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"maps"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// A follower reads small pages while two states change together. Whenever nothing more follows, it has what the feed has.
+func TestAFeedOfALedgerIsReadInPages(t *testing.T) {
+	t.Parallel()
+	f, want, got := &feed{id: 1, newest: map[string]uint64{}}, map[string]string{}, map[string]string{}
+	write := func(n int) {
+		var writes []commit.Write
+		for _, key := range []string{fmt.Sprint(n % 20), fmt.Sprint((n + 7) % 20)} {
+			want[key] = fmt.Sprint(n)
+			writes = append(writes, commit.Write{Key: commit.StateKey{Grain: wire.NewID("k", key)}, Value: []byte(want[key])})
+		}
+		f.written(writes, func(commit.Write) bool { return true })
+	}
+	for n := range 100 {
+		write(n)
+	}
+	require.LessOrEqual(t, len(f.log), 40, "old values are dropped")
+	at, ends := link.Cursor{Feed: 2, Seq: 1000}, 0 // of another leader
+	for n := 100; n < 150; n++ {
+		write(n)
+		page, _ := f.page(at, 3*(changeOverhead+5))
+		reply, err := link.DecodeLeaderReply(page.Append(nil))
+		require.NoError(t, err)
+		require.LessOrEqual(t, len(reply.Changes), 3)
+		for _, c := range reply.Changes {
+			got[c.Key] = string(c.Value)
+		}
+		if at = reply.Next; !reply.More {
+			require.Equal(t, want, got)
+			ends++
+		}
+	}
+	require.True(t, 0 < ends && ends < 50, "%d of 50 pages were the last", ends)
+	_, changed := f.page(at, 100)
+	f.written(nil, nil)
+	<-changed
+	page, _ := f.page(at, 100)
+	require.Equal(t, link.LeaderRefused, page.Status, "the ledger was restored")
+}
+
+// An index begins when all ledgers have answered, and is shown pages only together with those that complete them.
+func TestAnIndexWaitsForAllLedgers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		pages, x := [3]chan *link.LeaderReply{1: make(chan *link.LeaderReply), 2: make(chan *link.LeaderReply)}, &wire.Index{Grain: "k"}
+		g := &gathered{ledgers: 2, copies: map[*wire.Index]*copied{}, ask: func(ctx context.Context, ledger int, _ *link.LeaderRequest) (*link.LeaderReply, error) {
+			select {
+			case page := <-pages[ledger]:
+				return page, nil
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}}
+		send := func(ledger int, key, value string, more bool) {
+			pages[ledger] <- &link.LeaderReply{Changes: []link.Change{{Key: key, Value: []byte(value)}}, More: more}
+			synctest.Wait()
+		}
+		var shown []string
+		defer g.Watch(x, func(all iter.Seq2[string, []byte]) { shown = append(shown, fmt.Sprintf("%s", maps.Collect(all))) })()
+		send(1, "a", "1", false)
+		short, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		require.Error(t, g.Await(short, x))
+		send(2, "b", "1", false)
+		require.NoError(t, g.Await(t.Context(), x))
+		first := map[string]string{}
+		g.Snapshot(x, func(key string, state []byte) { first[key] = string(state) })
+		require.Equal(t, map[string]string{"a": "1", "b": "1"}, first)
+
+		send(1, "a", "2", true)
+		send(2, "b", "1", false) // a new leader repeats it
+		require.Empty(t, shown)
+		send(1, "c", "2", false)
+		require.Equal(t, []string{"map[a:2 c:2]"}, shown)
+	})
+}

@@ -1,0 +1,134 @@
+package ledgers
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"sync/atomic"
+
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
+	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// FSM is what the group of the ledger replicates.
+type FSM struct {
+	ledger  *commit.Ledger
+	apply   func(pos uint64, deltas []variables.Delta) error // what blocks did to variables at a position
+	applied func(pos uint64)                                 // all up to there was given to apply
+	failed  func(error)
+	// Only ledger 0 has these three.
+	fits     func() error // says why this build must not apply what follows
+	halt     func(error)  // is told that
+	restored func() error // runs after a snapshot was restored
+
+	halted error // what follows requires another build
+	// stopped says the same to other goroutines. The position goes on, and the ledger does not.
+	stopped atomic.Bool
+	Gate    Gate
+	deltas  []variables.Delta // memory for drain; apply does not keep the list
+
+	drained atomic.Uint64 // up to here, what blocks did to variables is with the replicas here
+}
+
+// FSMConfig is what the [FSM] of ledger 0 depends on.
+type FSMConfig struct {
+	Life      *lifetime.Life
+	Ledger    *commit.Ledger
+	Variables *variables.Host // gets what blocks did to variables
+	Fits      func() error    // says why this build must not apply what follows
+	Restored  func() error    // runs after a snapshot was restored
+}
+
+// NewFSM returns the FSM of ledger 0.
+func NewFSM(c FSMConfig) *FSM {
+	return &FSM{
+		ledger: c.Ledger, apply: c.Variables.ApplyAt, applied: c.Variables.Applied, failed: c.Life.Fail,
+		fits: c.Fits, halt: c.Life.Halt, restored: c.Restored,
+	}
+}
+
+// Drained is the position up to which the replicas here have what blocks did to variables.
+func (f *FSM) Drained() uint64 { return f.drained.Load() }
+
+// Apply implements consensus.FSM.
+func (f *FSM) Apply(pos uint64, entry []byte) []byte {
+	f.Gate.pass(pos)
+	defer f.Gate.passed()
+	if f.halted != nil {
+		return nil
+	}
+	result := f.ledger.Apply(pos, entry)
+	if f.halts() {
+		return nil
+	}
+	f.drain()
+	return result
+}
+
+// halts says whether what the ledger has just applied requires another build, and ends the silo then.
+func (f *FSM) halts() bool {
+	if err := f.ledger.Halted(); err != nil {
+		f.halted = fmt.Errorf("the silo cannot go on with this build: %w", err)
+		if unknown, _ := errors.AsType[*commit.Unknown](err); unknown != nil && unknown.Variable != "" {
+			f.halted = fmt.Errorf("%w. To drop the variable, stop that silo with SIGTERM when nothing changes the variable any more, and then start this build", f.halted)
+		}
+	} else if f.fits != nil {
+		f.halted = f.fits()
+	}
+	switch f.stopped.Store(f.halted != nil); {
+	case f.halted == nil:
+		return false
+	case f.halt != nil:
+		f.halt(f.halted)
+	default:
+		f.failed(f.halted)
+	}
+	return true
+}
+
+// drain hands what blocks did to variables to the replicas here.
+func (f *FSM) drain() {
+	deltas := f.deltas[:0]
+	f.ledger.Drain(func(d commit.Delta) {
+		deltas = append(deltas, variables.Delta{Variable: d.Variable, Bytes: d.Bytes})
+	})
+	pos := f.ledger.Pos()
+	if len(deltas) > 0 {
+		if err := f.apply(pos, deltas); err != nil {
+			f.failed(fmt.Errorf("applying what an atomic block did to variables: %w", err))
+			return
+		}
+	}
+	if clear(deltas); cap(deltas) <= 1<<12 {
+		f.deltas = deltas
+	}
+	f.drained.Store(pos)
+	f.applied(pos)
+}
+
+// Snapshot implements consensus.FSM.
+func (f *FSM) Snapshot() (consensus.Capture, error) {
+	if f.halted != nil {
+		return nil, f.halted
+	}
+	return f.ledger.Snapshot(), nil
+}
+
+// Restore implements consensus.FSM.
+func (f *FSM) Restore(r io.Reader) error {
+	if err := f.ledger.Restore(r); err != nil {
+		return fmt.Errorf("snapshot: %w", err)
+	}
+	if f.halted != nil || f.halts() {
+		return nil
+	}
+	if f.restored != nil {
+		if err := f.restored(); err != nil {
+			return fmt.Errorf("snapshot: %w", err)
+		}
+	}
+	f.drain()
+	return nil
+}

@@ -1,0 +1,183 @@
+package ledgers
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// Here the leader of each of several ledgers moves its replicas, and the lead, to where view.Ledgers.PlaceIn wants them.
+
+// steadyTime is how long a leader waits after the placement has changed. Silos often come and go together.
+const steadyTime = 400 * time.Millisecond
+
+// governLedger governs whenever the replica leads, until ctx ends.
+func (s *Keeper) governLedger(ctx context.Context, r *Replica) {
+	tick := time.NewTicker(membership.GovernEvery)
+	defer tick.Stop()
+	var wanted []view.SiloID
+	var since, failed, whole time.Time // whole: when no zone was awaited last
+	for {
+		s.Self.Views.Lull.Await(ctx.Done())
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		if !r.Group.IsLeader() {
+			r.feeds.close()
+			wanted, whole = nil, time.Now()
+			continue
+		}
+		s.recallSilent(r)
+		if now := s.wanted(r.Number); !s.knowsMembers() || !slices.Equal(now, wanted) {
+			wanted, since = now, time.Now()
+		}
+		if time.Since(since) < steadyTime {
+			continue
+		}
+		members, _ := r.Group.Members()
+		awaits := s.roster(members, wanted).AwaitsZone()
+		if !awaits || whole.IsZero() {
+			whole = time.Now()
+		}
+		for (!awaits || time.Since(whole) > membership.ZoneTime(r.Number)) && s.changeReplicas(ctx, r, wanted) {
+			s.recallSilent(r)
+		}
+		members, _ = r.Group.Members()
+		again := membership.HandOverAgain
+		if !slices.Contains(wanted, s.Self.ID) { // this silo may be stopping, and has only seconds for that
+			again /= 5
+		}
+		if id, ok := s.roster(members, wanted).Successor(); ok && time.Since(failed) > again {
+			to, _ := members.Find(string(id))
+			if err := r.Group.HandTo(to.Server); err != nil {
+				failed = time.Now()
+				s.Self.Log.Info("the lead of a ledger could not be handed over", "ledger", r.Number, "to", to.ID, "error", err)
+			}
+		}
+	}
+}
+
+// wanted are the silos that should have a ledger, the leader first.
+func (s *Keeper) wanted(number int) []view.SiloID {
+	return s.Blocks.Leader.Placed(s.Self.Views.Current())[number-1]
+}
+
+// knowsMembers is false while the view here may be far behind.
+func (s *Keeper) knowsMembers() bool {
+	select {
+	case <-s.Shelf.Council.Ready():
+		_, led := s.Shelf.Council.Leader()
+		return led
+	default:
+		return false
+	}
+}
+
+// recallSilent has the silos open their replicas that have not answered lately.
+func (s *Keeper) recallSilent(r *Replica) {
+	members, _ := r.Group.Members()
+	for _, m := range members.List {
+		if known, ok := s.Self.Views.Current().Member(view.SiloID(m.ID)); ok && known.Alive() && known.ID != s.Self.ID && time.Since(m.LastContact) > membership.GovernEvery {
+			s.recall(known.ID, r.Number, members.Version)
+		}
+	}
+}
+
+func (s *Keeper) roster(members consensus.Members, wanted []view.SiloID) view.Roster {
+	stores, _ := s.Shelf.Council.Members()
+	r := view.Roster{
+		Table: s.Self.Views.Current(), Leader: s.Self.ID, Wanted: wanted, Replicas: s.Shelf.Layout.Replicas,
+		Addr: func(member view.Member) string {
+			at, _ := address.OfLog(member.Addr) // checked when it joined
+			return at
+		},
+		CaughtUp: func(id view.SiloID) bool {
+			m, _ := members.Find(string(id))
+			return m.CaughtUp
+		},
+		Gone: func(id view.SiloID) bool {
+			_, there := stores.Find(string(id))
+			return !there
+		},
+	}
+	for _, m := range members.List {
+		r.Servers = append(r.Servers, view.Server{ID: view.SiloID(m.ID), Addr: m.Addr, Voting: m.Voter})
+	}
+	return r
+}
+
+// changeReplicas makes the next change, and says whether it has made one.
+func (s *Keeper) changeReplicas(ctx context.Context, r *Replica, wanted []view.SiloID) bool {
+	members, _ := r.Group.Members()
+	if s.Membership.VacateForMembers(ctx, r.Group, members) {
+		return true
+	}
+	c, ok := s.roster(members, wanted).Next()
+	return ok && s.Membership.Change(ctx, r.Group, c, members.Version)
+}
+
+const (
+	// handOverTime is how long a silo that leaves waits at most until others have its ledgers.
+	handOverTime = time.Minute
+	// closingTime is what it leaves of its time, to close its files and connections in order.
+	closingTime = time.Second
+	// LeaderlessTime is longer than an election takes.
+	LeaderlessTime = 2 * time.Second
+)
+
+// HandOver waits until other silos have replaced this one in its ledgers, as far as there are any.
+func (s *Keeper) HandOver(ctx context.Context) {
+	within := handOverTime
+	if deadline, ok := ctx.Deadline(); ok {
+		within = min(within, time.Until(deadline)-closingTime)
+	}
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	_ = lifetime.AtOnce(s.Shelf.Replicas(), func(r *Replica) error {
+		if err := s.awaitReplacement(ctx, r); err != nil {
+			s.Self.Log.Warn("this silo leaves, and still has a vote in a ledger: keep its directory until siloctl status shows another replica", "ledger", r.Number, "error", err)
+		}
+		return nil
+	})
+}
+
+func (s *Keeper) awaitReplacement(ctx context.Context, r *Replica) error {
+	tick := time.NewTicker(membership.GovernEvery / 5)
+	defer tick.Stop()
+	for led := time.Now(); !s.replaced(r); {
+		if _, ok := r.Group.Leader(); ok && s.knowsMembers() {
+			led = time.Now()
+		}
+		if time.Since(led) > LeaderlessTime {
+			return errors.New("the ledger or the membership has no leader")
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// replaced says that a ledger gains nothing if this silo, which has left, stays.
+func (s *Keeper) replaced(r *Replica) bool {
+	members, _ := r.Group.Members()
+	wanted := s.wanted(r.Number)
+	if members.Self != consensus.Voter || len(wanted) == 0 {
+		return true
+	}
+	lacks := slices.ContainsFunc(wanted, func(id view.SiloID) bool { return Standing(members, id) != link.Voter })
+	// An even number of voters is better off without this one: see view.Roster.
+	return !lacks && !r.Group.IsLeader() && members.Voters() <= s.Shelf.Layout.Replicas && members.Voters()%2 == 1
+}

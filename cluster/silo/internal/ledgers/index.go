@@ -1,0 +1,195 @@
+package ledgers
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
+	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// Indexes is what feeds the indexes of this silo.
+func (s *Leaders) Indexes() dataflow.Indexes {
+	local := blocks.Indexes{Ledger: s.Shelf.Ledger}
+	if s.Shelf.Layout.Count == 0 {
+		return local
+	}
+	g := &gathered{local: local, ledgers: s.Shelf.Layout.Count, ask: s.askLedger, lull: s.Self.Views.Lull, copies: map[*wire.Index]*copied{}}
+	s.Health.Watch(g.examine)
+	return g
+}
+
+// gathered feeds indexes where no silo has all of txn.State. While an index runs on this silo, it keeps a copy of the indexed
+// states, which follows the leaders of all ledgers.
+type gathered struct {
+	local   blocks.Indexes // of grains.State, which is in ledger 0
+	ledgers int
+	ask     func(ctx context.Context, ledger int, r *link.LeaderRequest) (*link.LeaderReply, error)
+	lull    *lull.Lull
+
+	mu     sync.Mutex // before that of a copy
+	copies map[*wire.Index]*copied
+}
+
+type watcher = func(iter.Seq2[string, []byte])
+
+// copied is the states of one index.
+type copied struct {
+	stop    func()
+	follows sync.WaitGroup
+	failing []wire.Failing // by ledger, from 0
+	whole   chan struct{}  // closed when every ledger has told all that it had
+
+	mu       sync.Mutex
+	states   map[string][]byte
+	lacking  int // ledgers that have not
+	watchers []*watcher
+}
+
+// Watch implements dataflow.Indexes.
+func (g *gathered) Watch(x *wire.Index, changed watcher) (cancel func()) {
+	if x.Durable {
+		return g.local.Watch(x, changed)
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	c := g.copies[x]
+	if c == nil {
+		ctx, stop := context.WithCancel(context.Background())
+		c = &copied{stop: stop, whole: make(chan struct{}), states: map[string][]byte{}, lacking: g.ledgers, failing: make([]wire.Failing, g.ledgers)}
+		for ledger := 1; ledger <= g.ledgers; ledger++ {
+			c.follows.Go(func() { g.follow(ctx, x, ledger, c) })
+		}
+		g.copies[x] = c
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.watchers = append(c.watchers, &changed)
+	return func() {
+		if g.unwatch(x, c, &changed) {
+			c.stop()
+			c.follows.Wait()
+		}
+	}
+}
+
+// unwatch says whether the watcher was the last.
+func (g *gathered) unwatch(x *wire.Index, c *copied, w *watcher) (last bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.watchers = slices.DeleteFunc(c.watchers, func(o *watcher) bool { return o == w }); len(c.watchers) > 0 {
+		return false
+	}
+	delete(g.copies, x)
+	return true
+}
+
+// copyOf is nil unless the index is watched and of a txn.State.
+func (g *gathered) copyOf(x *wire.Index) *copied {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.copies[x]
+}
+
+// Await implements dataflow.RemoteIndexes.
+func (g *gathered) Await(ctx context.Context, x *wire.Index) error {
+	c := g.copyOf(x)
+	if c == nil {
+		return nil
+	}
+	select {
+	case <-c.whole:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// Snapshot implements dataflow.Indexes.
+func (g *gathered) Snapshot(x *wire.Index, each func(key string, state []byte)) {
+	c := g.copyOf(x)
+	if c == nil {
+		g.local.Snapshot(x, each)
+		return
+	}
+	c.mu.Lock()
+	states := maps.Clone(c.states)
+	c.mu.Unlock()
+	for key, state := range states {
+		each(key, state)
+	}
+}
+
+func (g *gathered) examine(f *wire.Findings) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for x, c := range g.copies {
+		for i := range c.failing {
+			c.failing[i].Report(f, wire.Trouble{
+				Area: wire.AreaView, Name: "index of " + x.Grain, What: "it cannot follow a ledger, so its queries show an old state",
+				Next: "See with siloctl status whether each ledger has a leader", Cause: fmt.Sprint("ledger ", i+1),
+			})
+		}
+	}
+}
+
+// follow brings the changes of one ledger into a copy until ctx ends. It shows them only when it has all up to some moment, so a
+// block within one ledger shows whole.
+func (g *gathered) follow(ctx context.Context, x *wire.Index, ledger int, c *copied) {
+	key := commit.StateKey{Grain: wire.NewID(x.Grain, ""), State: x.State}
+	var at link.Cursor
+	news := map[string][]byte{}
+	for first := true; ctx.Err() == nil; {
+		pause := tuning.Get().FollowPause
+		reply, err := g.ask(ctx, ledger, &link.LeaderRequest{Op: link.OpFollow, Key: key, Follow: at})
+		if c.failing[ledger-1].Note(err); err != nil {
+			pause = time.Second
+		} else {
+			for _, change := range reply.Changes {
+				news[change.Key] = append([]byte{}, change.Value...) // nil would be a state that was cleared
+			}
+			if at = reply.Next; reply.More {
+				continue
+			}
+			c.take(news, first)
+			news, first = map[string][]byte{}, false
+		}
+		backoff.Sleep(ctx, pause)
+		g.lull.Await(ctx.Done())
+	}
+}
+
+// take passes on what differs from the copy: a new leader tells everything again.
+func (c *copied) take(news map[string][]byte, first bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(news, func(key string, state []byte) bool {
+		old, had := c.states[key]
+		return had && bytes.Equal(old, state)
+	})
+	maps.Copy(c.states, news)
+	switch {
+	case first:
+		if c.lacking--; c.lacking == 0 {
+			close(c.whole)
+		}
+	case c.lacking == 0 && len(news) > 0: // watchers begin with a Snapshot after Await
+		for _, changed := range c.watchers {
+			(*changed)(maps.All(news))
+		}
+	}
+}

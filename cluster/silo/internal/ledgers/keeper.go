@@ -1,0 +1,140 @@
+package ledgers
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// KeeperConfig is what [Keeper] depends on.
+type KeeperConfig struct {
+	Self       *identity.Self
+	Life       *lifetime.Life
+	Health     *health.Health
+	Membership *membership.Membership
+	Shelf      *Shelf
+	Variables  *variables.Host
+	Blocks     *blocks.Coordinator
+}
+
+// Keeper does the background work of the ledgers on a shelf.
+type Keeper struct {
+	KeeperConfig
+}
+
+// NewKeeper returns the Keeper of a run. It starts nothing.
+func NewKeeper(c KeeperConfig) *Keeper {
+	return &Keeper{KeeperConfig: c}
+}
+
+// Start looks after the ledgers until the run ends.
+func (s *Keeper) Start() {
+	s.Life.Go(func() { s.followElections(s.Life.Context(), 0, s.Shelf.Group) })
+	if s.Shelf.Layout.Count == 0 {
+		return
+	}
+	s.Self.Node.HandleNotify(link.ServiceRecall, s.recalled)
+	s.Life.Go(func() { s.Blocks.Tend(s.Life.Context(), 0, s.Shelf.Ledger, s.Shelf.Group.IsLeader) })
+	for number := 1; number <= s.Shelf.Layout.Count; number++ {
+		s.Life.Go(func() {
+			if err := s.hostLedger(s.Life.Context(), number); err != nil && s.Life.Err() == nil {
+				s.Life.Fail(fmt.Errorf("silo: ledger %d: %w", number, err))
+			}
+		})
+	}
+}
+
+// hostLedger opens and closes the replica of a ledger, as its leader decides, until ctx ends.
+func (s *Keeper) hostLedger(ctx context.Context, number int) error {
+	at := &s.Shelf.places[number]
+	for {
+		if r := at.open.Load(); r != nil {
+			if s.tend(ctx, r); ctx.Err() != nil {
+				return nil
+			}
+			at.open.Store(nil)
+			if err := r.Group.Close(); err != nil {
+				return err
+			}
+			select {
+			case <-at.recalled: // from before the removal
+			default:
+			}
+		}
+		select {
+		case version := <-at.recalled:
+			part, err := s.Self.Store.KeptPart(PartOf(number))
+			if err == nil {
+				err = part.Recall(consensus.PartOf(s.Shelf.Cluster, PartOf(number)), version)
+			}
+			if err == nil {
+				err = s.Shelf.openReplica(ctx, number, part, nil)
+			}
+			if err != nil {
+				return err
+			}
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// tend does the work of a replica until it has been removed, or ctx ends.
+func (s *Keeper) tend(ctx context.Context, r *Replica) {
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	tasks.Go(func() { s.Blocks.Tend(ctx, r.Number, r.Ledger, r.Group.IsLeader) })
+	tasks.Go(func() { s.governLedger(ctx, r) })
+	tasks.Go(func() { s.followElections(ctx, r.Number, r.Group) })
+	identity.AwaitRemoval(ctx, r.Group)
+}
+
+// followElections sends this silo's requests to each new leader of a ledger, as soon as the replica here has heard of it.
+func (s *Keeper) followElections(ctx context.Context, number int, group *consensus.Group) {
+	for {
+		_, changed := group.Leadership()
+		if leader, ok := s.Self.LeaderIn(group); ok {
+			s.Blocks.Leader.Elected(number, leader)
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// recall tells a silo that a version of a ledger's members has it.
+func (s *Keeper) recall(id view.SiloID, number int, version uint64) {
+	b := protowire.AppendVarint(protowire.AppendVarint(nil, uint64(number)), version)
+	_ = s.Self.Peers.With(link.ServiceRecall).Notify(id, b) // again until its replica answers
+}
+
+// recalled is the handler of link.ServiceRecall.
+func (s *Keeper) recalled(from actor.Peer, b []byte) {
+	number, n := protowire.ConsumeVarint(b)
+	if n < 0 || number < 1 || number > uint64(s.Shelf.Layout.Count) || s.Self.SiloAt(from) == "" {
+		return
+	}
+	if version, n := protowire.ConsumeVarint(b[n:]); n > 0 {
+		select {
+		case s.Shelf.places[number].recalled <- version:
+		default:
+		}
+	}
+}

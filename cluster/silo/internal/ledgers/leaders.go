@@ -1,0 +1,168 @@
+package ledgers
+
+import (
+	"context"
+	"errors"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// LeadersConfig is what [Leaders] depends on.
+type LeadersConfig struct {
+	Self   *identity.Self
+	Health *health.Health
+	Shelf  *Shelf
+
+	// As in silo.Config.
+	MaxMessage int
+}
+
+// Leaders answers requests for the ledgers that this silo leads, and takes requests to the leaders of all.
+type Leaders struct {
+	LeadersConfig
+	// Link takes requests to the leaders. The coordinator of blocks stops it.
+	Link *link.Leader
+
+	cuts      blocks.Cuts
+	tickets   tickets
+	decisions decisionOrder // of ledger 0
+}
+
+// NewLeaders returns the Leaders of a run. It starts nothing.
+func NewLeaders(c LeadersConfig) *Leaders {
+	s := &Leaders{LeadersConfig: c}
+	s.Link = &link.Leader{
+		Peers: c.Self.Peers.With(link.ServicePropose), Self: c.Self.ID, Local: s.Lead, Hint: c.Shelf.ledgerLeader, Ledgers: c.Shelf.Layout, HintOf: c.Shelf.leaderOf,
+	}
+	return s
+}
+
+// Lead does what is asked of the leader of a ledger, if that is this silo.
+func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
+	group, ledger, order, one := s.Shelf.Group, s.Shelf.Ledger, &s.decisions, s.Shelf.Replica(r.Ledger)
+	if one != nil {
+		group, ledger, order = one.Group, one.Ledger, &one.decisions
+	} else if r.Ledger != 0 {
+		return &link.LeaderReply{Status: link.LeaderElsewhere, Detail: "silo " + s.Self.Addr + " has no replica of the ledger"}
+	}
+	elsewhere := func() *link.LeaderReply {
+		leader, _ := s.Self.LeaderIn(group)
+		return &link.LeaderReply{Status: link.LeaderElsewhere, Leader: leader.ID, Addr: leader.Addr, Detail: "silo " + s.Self.Addr + " does not lead the ledger"}
+	}
+	switch r.Op {
+	case link.OpPropose:
+		reply := s.proposeAll(ctx, group, ledger, order, []link.Proposed{{Entry: r.Entry, Locked: r.Locked}}, nil)
+		o := reply.Outcomes[0]
+		if o.Status == link.LeaderElsewhere {
+			return elsewhere()
+		}
+		reply.Status, reply.Result, reply.Detail, reply.Outcomes, reply.TakesAll = o.Status, o.Result, o.Detail, nil, true
+		if group == s.Shelf.Group && o.Status == link.LeaderOK {
+			s.Shelf.Eras.TellOfEra(r.Entry, reply)
+		}
+		return reply
+	case link.OpProposeAll:
+		if r.Ticket != 0 {
+			return s.answerHeld(ctx, r.Ticket)
+		}
+		return s.proposeAll(ctx, group, ledger, order, r.Proposals, nil)
+	case link.OpForgo:
+		if !group.IsLeader() {
+			return elsewhere()
+		}
+		order.Forgo(r.Forgone)
+		return &link.LeaderReply{Status: link.LeaderOK}
+	case link.OpLoad:
+		// No leadership is confirmed: a stale answer makes a block fail that is tried again, no more.
+		if !group.IsLeader() {
+			return elsewhere()
+		}
+		if reply := s.cuts.Load(ledger, r); reply != nil {
+			return reply
+		}
+		if err := ledger.Await(ctx, r.Key); err != nil {
+			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
+		}
+		version, value, _ := ledger.Get(r.Key)
+		return &link.LeaderReply{Status: link.LeaderOK, Version: version, Value: value}
+	case link.OpValidate:
+		at, err := group.ReadIndex(ctx)
+		if errors.Is(err, consensus.ErrNotLeader) {
+			return elsewhere()
+		}
+		if err == nil {
+			err = group.WaitApplied(ctx, at)
+		}
+		if err == nil {
+			err = ledger.AwaitReads(ctx, r.Reads)
+		}
+		if err != nil {
+			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
+		}
+		if s.Shelf.FSM.stopped.Load() {
+			return elsewhere()
+		}
+		if r.Cut != (commit.ID{}) {
+			return s.cuts.Take(ledger, r, s.MaxMessage/2)
+		}
+		// Checks that hold now also held when the reads were validated.
+		reply := &link.LeaderReply{Status: link.LeaderOK, Stale: ledger.Validate(r.Reads)}
+		if len(r.Checks) > 0 {
+			reply.Since = ledger.Since(r.Checks, 0)
+		}
+		if reply.Since.Changed && !reply.Since.Missed && len(r.Copies) > 0 {
+			reply.Since = ledger.Since(r.Copies, s.MaxMessage/2)
+			reply.Since.Changed = true
+		}
+		return reply
+	case link.OpFollow:
+		if one == nil || !group.IsLeader() {
+			return elsewhere()
+		}
+		return s.follow(ctx, one, r)
+	}
+	return &link.LeaderReply{Status: link.LeaderRefused, Detail: "an unknown operation: this silo is older than who asks"}
+}
+
+// askLedger asks the leader of a ledger.
+func (s *Leaders) askLedger(ctx context.Context, number int, r *link.LeaderRequest) (*link.LeaderReply, error) {
+	r.Ledger = number
+	return s.Link.Do(ctx, r)
+}
+
+// CatchUp waits until this silo has the ledger as it is now.
+func (s *Leaders) CatchUp(ctx context.Context) error {
+	reply, err := s.Link.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(commit.Logged{Silo: string(s.Self.ID)})})
+	if err != nil {
+		return err
+	}
+	return s.Shelf.Group.WaitApplied(ctx, reply.Applied)
+}
+
+// CatchUpWithMembers waits until this silo has the membership as it is now.
+func (s *Leaders) CatchUpWithMembers(ctx context.Context) error {
+	leader, ok := s.Self.LeaderIn(s.Shelf.Council)
+	switch {
+	case !ok:
+		return errors.New("the membership log has no leader")
+	case leader.ID == s.Self.ID:
+		return s.Shelf.Council.Barrier(ctx)
+	}
+	b, err := s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: leader.Addr, Silo: true}, link.ServiceView, nil)
+	if err != nil {
+		return err
+	}
+	t, err := view.DecodeTable(b)
+	if err != nil {
+		return err
+	}
+	s.Self.AwaitView(ctx, t.Number)
+	return ctx.Err()
+}

@@ -1,0 +1,204 @@
+// Package ledgers hosts a silo's replicas of the ledgers. The Shelf has them. Leaders answers for those that this silo
+// leads, and reaches the leaders of the others. The Keeper does their background work, and moves them between silos.
+package ledgers
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/disks"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Here a silo hosts its replicas of ledgers 1 and up. It opens one when it founds the ledger, or when the
+// ledger's leader has added it, and closes it when it has been removed. The files stay: see consensus.Store.Recall.
+
+// The groups, by the number that names them on the connections of the log: that of the views and leases, and that
+// of the ledger. What one has to do does not keep the other waiting. Several ledgers have the numbers after them.
+const (
+	ViewGroup byte = 1
+	DataGroup byte = 2
+)
+
+// LedgerPart names the ledger's group in what the store remembers, and its directory.
+const LedgerPart = "log"
+
+// Config is what [Shelf] depends on.
+type Config struct {
+	Self     *identity.Self
+	Life     *lifetime.Life
+	Dir      disks.Dir
+	Layout   view.Ledgers     // how many ledgers there are beside ledger 0
+	Council  *consensus.Group // the log of the membership
+	Group    *consensus.Group // the log of ledger 0
+	Ledger   *commit.Ledger   // ledger 0
+	FSM      *FSM             // of ledger 0
+	Eras     *eras.Eras
+	Cluster  string                                  // its id
+	Common   consensus.Config                        // what is the same for all groups
+	Port     *consensus.Port                         // nil in memory
+	InMemory func(number int) *consensus.MemoryStore // stores a ledger if there is no directory
+}
+
+// Shelf has the replicas of a run.
+type Shelf struct {
+	Config
+	places []place // by number, from 1
+}
+
+// Open puts ledger 0 on a shelf, and opens this silo's replicas of the others. They are closed with Life.
+func Open(ctx context.Context, c Config, founders []consensus.Server, seeds map[int]*consensus.Seed) (*Shelf, error) {
+	s := &Shelf{Config: c, places: make([]place, 1+c.Layout.Count)}
+	return s, s.openLedgers(ctx, founders, seeds)
+}
+
+// place is where the replica of one ledger is, if this silo has one.
+type place struct {
+	open     atomic.Pointer[Replica]
+	recalled chan uint64 // one: a version of the ledger's members that has this silo. The leader repeats it
+}
+
+// Replica is this silo's replica of one of several ledgers.
+type Replica struct {
+	Number    int
+	Group     *consensus.Group
+	Ledger    *commit.Ledger
+	feeds     feeds
+	decisions decisionOrder
+	FSM       *FSM
+}
+
+// Replica returns nil if this silo has none of that ledger.
+func (s *Shelf) Replica(number int) *Replica {
+	if number < 1 || number >= len(s.places) {
+		return nil
+	}
+	return s.places[number].open.Load()
+}
+
+// Replicas returns those that this silo has of ledgers 1 and up.
+func (s *Shelf) Replicas() (all []*Replica) {
+	for number := range s.places {
+		if r := s.Replica(number); r != nil {
+			all = append(all, r)
+		}
+	}
+	return all
+}
+
+// All returns Replicas, and ledger 0 after them.
+func (s *Shelf) All() []*Replica {
+	return append(s.Replicas(), &Replica{Group: s.Group, Ledger: s.Ledger, FSM: s.FSM})
+}
+
+// PartOf names a ledger in what the store remembers, in metrics, and its directory.
+func PartOf(number int) string { return fmt.Sprint("ledger-", number) }
+
+// Logs are the groups that this silo has a replica of, by their names in metrics.
+func (s *Shelf) Logs() map[string]*consensus.Group {
+	all := map[string]*consensus.Group{"membership": s.Council, "ledger": s.Group}
+	for _, r := range s.Replicas() {
+		all[PartOf(r.Number)] = r.Group
+	}
+	return all
+}
+
+// Members are those of the views' log, and those of the ledger.
+func (s *Shelf) Members() (views, ledger consensus.Members) {
+	views, _ = s.Council.Members()
+	ledger, _ = s.Group.Members()
+	return views, ledger
+}
+
+// Standing is what a store is in a log.
+func Standing(stores consensus.Members, id view.SiloID) link.LogStanding {
+	m, member := stores.Find(string(id))
+	switch {
+	case m.Voter:
+		return link.Voter
+	case member:
+		return link.NonVoter
+	}
+	return link.NotInLog
+}
+
+// openLedgers opens the replicas that this silo had, and founds those that are placed on it among the founders. Seeds are
+// by number.
+func (s *Shelf) openLedgers(ctx context.Context, founders []consensus.Server, seeds map[int]*consensus.Seed) error {
+	if s.Layout.Count == 0 {
+		return nil
+	}
+	s.Life.Opened(func(context.Context) error {
+		return lifetime.AtOnce(s.Replicas(), func(r *Replica) error { return r.Group.Close() })
+	})
+	var ids []view.SiloID
+	for _, f := range founders {
+		ids = append(ids, view.SiloID(f.ID))
+	}
+	for i, placed := range s.Layout.Place(ids) {
+		number, founds := i+1, slices.Contains(placed, s.Self.ID)
+		s.places[number].recalled = make(chan uint64, 1)
+		if !founds && !s.Self.Store.Keeps(PartOf(number)) {
+			continue
+		}
+		part, err := s.Self.Store.KeptPart(PartOf(number))
+		if err == nil && founds {
+			first := slices.DeleteFunc(slices.Clone(founders), func(f consensus.Server) bool { return !slices.Contains(placed, view.SiloID(f.ID)) })
+			_, _, err = s.Self.Store.FoundPart(PartOf(number), first)
+		}
+		if err == nil && part.Cluster() != "" && !part.Removed() {
+			err = s.openReplica(ctx, number, part, seeds[number])
+		}
+		if err != nil {
+			return fmt.Errorf("silo: ledger %d: %w", number, err)
+		}
+	}
+	return nil
+}
+
+func (s *Shelf) openReplica(ctx context.Context, number int, part *consensus.Store, seed *consensus.Seed) (err error) {
+	r := &Replica{Number: number, Ledger: commit.NewLedger(commit.Config{Number: number})}
+	r.FSM = &FSM{ledger: r.Ledger, applied: func(uint64) {}, failed: s.Life.Fail}
+	c := s.Common
+	c.ClusterID, c.Identity, c.Returns, c.Seed, c.Founders = part.Cluster(), part, true, seed, nil
+	c.Dir, c.Store, c.Segment = s.Dir.Below(PartOf(number)), s.InMemory(number), 4<<20
+	c.FSM, c.Form = r.FSM, commit.Form
+	c.CommitLag = 200 * time.Millisecond // nobody reads from a follower
+	c.Beat = 100 * time.Millisecond
+	c.Group, c.Logger = DataGroup+byte(number), s.Self.Log.With("ledger", number)
+	founding, _ := part.Founded()
+	for _, f := range founding.Founders {
+		at, _ := address.OfLog(f.Addr) // checked when the cluster was founded
+		c.Founders = append(c.Founders, consensus.Server{ID: f.ID, Addr: at})
+	}
+	if s.Port != nil {
+		c.Listener = s.Port.Group(c.Group)
+	}
+	if r.Group, err = consensus.Open(ctx, c); err != nil {
+		return err
+	}
+	s.places[number].open.Store(r)
+	return nil
+}
+
+// ledgerLeader is who leads the log of the ledger, as far as this silo knows.
+func (s *Shelf) ledgerLeader() (link.LeaderAt, bool) { return s.Self.LeaderIn(s.Group) }
+
+// leaderOf is who leads one of several ledgers, if this silo has a replica that knows.
+func (s *Shelf) leaderOf(number int) (link.LeaderAt, bool) {
+	r := s.Replica(number)
+	if r == nil {
+		return link.LeaderAt{}, false
+	}
+	return s.Self.LeaderIn(r.Group)
+}

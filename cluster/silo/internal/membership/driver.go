@@ -1,0 +1,140 @@
+package membership
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// DriverConfig is what [Driver] depends on.
+type DriverConfig struct {
+	Membership *Membership
+	Council    *consensus.Group // the log of the membership
+	Group      *consensus.Group // the log of ledger 0
+	// Seal stops the work in rows, and calls drained for those in which it has ended.
+	Seal func(rows []view.Row, drained func([]view.Row))
+	// Departed returns the stores that the ledger still keeps changes for, and may let go.
+	Departed func() []string
+	// Needed says why one of several ledgers cannot do without a store.
+	Needed func(context.Context, view.SiloID) error
+}
+
+// Driver gives the machines their ticks, and carries out their effects.
+type Driver struct {
+	DriverConfig
+	rejected view.Run                  // the last, of the goroutine that carries effects out
+	died     map[view.SiloID]time.Time // of govern's goroutine: see noteDeaths
+	heirs    map[*consensus.Group]heir // likewise: see leadFromZone
+}
+
+// NewDriver returns the Driver of a run. It starts nothing.
+func NewDriver(c DriverConfig) *Driver {
+	return &Driver{DriverConfig: c, heirs: map[*consensus.Group]heir{}}
+}
+
+// Run drives the machines until ctx ends.
+func (d *Driver) Run(ctx context.Context) {
+	m := d.Membership
+	var loops sync.WaitGroup
+	defer loops.Wait()
+	loops.Go(func() { d.leading(ctx) })
+	loops.Go(func() { d.govern(ctx) })
+	tick := time.NewTicker(m.tickEvery())
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-m.views.Lull.Tick(tick):
+			m.step(view.Tick{})
+		case <-m.wake:
+		}
+		m.mu.Lock()
+		out := m.pending
+		m.pending = nil
+		m.mu.Unlock()
+		for _, e := range out {
+			d.carryOut(e)
+		}
+	}
+}
+
+func (d *Driver) carryOut(e view.Effect) {
+	m := d.Membership
+	switch e := e.(type) {
+	case view.Ask:
+		d.toLeader(link.ServiceAsk, view.EncodeCommands(e.Command), view.Asked(e))
+	case view.Verdict:
+		d.toLeader(link.ServiceVote, e.Vote.Append(nil), e.Vote)
+	case view.SendProbe:
+		b := protowire.AppendVarint(nil, m.views.Current().Number)
+		_ = m.node.Notify(e.Addr, link.ServiceProbe, e.Probe.Append(b)) // a probe may be lost
+	case view.Propose:
+		// What becomes of it is seen in what is applied.
+		_, _ = d.Council.Submit(view.EncodeCommands(e.Commands...))
+	case view.Seal:
+		d.Seal(e.Rows, func(rows []view.Row) { m.step(view.Drained{Rows: rows}) })
+	case view.Reject:
+		if e.Run != d.rejected { // it asks again and again
+			d.rejected = e.Run
+			m.log.Warn("a silo is not let in", "error", e.Err)
+		}
+	case view.Serving:
+		close(m.serving)
+	case view.Ended:
+		if e.Removed {
+			close(m.removed)
+		} else {
+			close(m.left)
+		}
+	}
+}
+
+// toLeader sends what is for the leader of the log, or steps with it where this silo leads. What is lost is
+// sent again by who wants it.
+func (d *Driver) toLeader(s actor.Service, payload []byte, in view.Input) {
+	m := d.Membership
+	leader, ok := d.Council.Leader()
+	if !ok {
+		return
+	}
+	addr, err := address.OfSilo(leader.Addr)
+	switch {
+	case err != nil:
+		m.log.Error("the address of the log's leader", "error", err)
+	case leader.ID == string(m.self.ID):
+		m.step(in)
+	default:
+		_ = m.node.Notify(addr, s, payload)
+	}
+}
+
+// leading makes a lead when this silo gains leadership, and drops it when it loses that.
+func (d *Driver) leading(ctx context.Context) {
+	m := d.Membership
+	for {
+		state, changed := d.Council.Leadership()
+		m.mu.Lock()
+		switch {
+		case !state.Self:
+			m.lead = nil
+		case m.lead == nil || m.term != state.Term:
+			m.lead, m.term, m.added = view.NewLead(m.leadConfig(), m.now(), m.registry.Current()), state.Term, nil
+			m.leads = time.Now()
+		}
+		m.mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}

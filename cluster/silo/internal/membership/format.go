@@ -1,0 +1,39 @@
+package membership
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// format is the newest form that this silo may write now; see [view.Table.FormatOf]. It is read for each call, and counted
+// when the views change, and now and then for the copies of the ledger.
+type format struct {
+	mu     sync.Mutex
+	copies atomic.Pointer[map[view.SiloID]bool] // of the ledger
+	newest atomic.Int64
+}
+
+// Format is the newest form that the cluster may write.
+func (m *Membership) Format() int { return max(int(m.format.newest.Load()), 1) }
+
+// CountFormat brings Format up to date.
+func (m *Membership) CountFormat(ledger *consensus.Group) {
+	m.format.mu.Lock()
+	defer m.format.mu.Unlock()
+	members, _ := ledger.Members()
+	copies := make(map[view.SiloID]bool, len(members.List))
+	for _, s := range members.List {
+		copies[view.SiloID(s.ID)] = true
+	}
+	m.format.copies.Store(&copies)
+	m.format.newest.Store(int64(m.views.Current().FormatOf(m.HasCopy)))
+}
+
+// HasCopy says whether a store has a copy of the ledger.
+func (m *Membership) HasCopy(id view.SiloID) bool {
+	copies := m.format.copies.Load()
+	return copies == nil || (*copies)[id]
+}

@@ -1,0 +1,54 @@
+package membership
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"io"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+)
+
+// FSM is what the membership log applies its entries to.
+func (m *Membership) FSM() consensus.FSM { return viewFSM{m} }
+
+// viewFSM is what the group of views replicates: who is a member, who holds what, and who has a lease.
+type viewFSM struct{ membership *Membership }
+
+// Apply implements consensus.FSM.
+func (f viewFSM) Apply(_ uint64, entry []byte) []byte {
+	result, err := f.membership.apply(entry)
+	if err != nil {
+		return []byte(err.Error())
+	}
+	return result
+}
+
+// Snapshot implements consensus.FSM.
+func (f viewFSM) Snapshot() (consensus.Capture, error) {
+	return consensus.Bytes(WithHash(f.membership.snapshot())), nil
+}
+
+// Restore implements consensus.FSM.
+func (f viewFSM) Restore(r io.Reader) error {
+	b, err := io.ReadAll(io.LimitReader(r, maxViews))
+	if err != nil {
+		return fmt.Errorf("snapshot: %w", err)
+	}
+	end := len(b) - 8
+	if end < 0 || binary.BigEndian.Uint64(b[end:]) != xxh3.Hash(b[:end]) {
+		return fmt.Errorf("snapshot of the membership: its %d bytes are not what was written, or more than %d", len(b), maxViews)
+	}
+	if err := f.membership.restore(bytes.NewReader(b[:end])); err != nil {
+		return fmt.Errorf("snapshot: %w", err)
+	}
+	return nil
+}
+
+// WithHash is a snapshot of the views as it is kept: a part of one may look like another.
+func WithHash(b []byte) []byte { return binary.BigEndian.AppendUint64(b, xxh3.Hash(b)) }
+
+// maxViews bounds a snapshot of the views.
+const maxViews = 64 << 20

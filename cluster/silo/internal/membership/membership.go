@@ -1,0 +1,318 @@
+// Package membership keeps a run a member of its cluster. Membership holds the machines of package view, which the
+// membership log feeds. A Driver carries out what they ask for, and governs who votes. News follows the views.
+package membership
+
+import (
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// Config is what [Membership] depends on.
+type Config struct {
+	Member   view.Member // this run, as it asks to be let in
+	Times    view.Times
+	Detector view.DetectorConfig
+	Founders int                  // how many; 0 if this silo is none of them
+	Forget   time.Duration        // how long nothing is heard of a store before it is taken for gone
+	Now      func() time.Duration // see LeaseClock
+	Views    *view.Holder
+	Node     *actor.Node
+	Log      *slog.Logger
+}
+
+// Membership holds the machines of package view for one run of a silo: the registry, which the log feeds,
+// the keeper and the detector of every silo, and the lead of the one that leads. Its methods may be called
+// from any goroutine; the machines are stepped under mu, and what they ask for is done by the Driver,
+// outside of it.
+type Membership struct {
+	self     view.Run
+	addr     string
+	now      func() time.Duration
+	views    *view.Holder
+	node     *actor.Node
+	log      *slog.Logger
+	times    view.Times
+	founders int // how many; 0 if this silo is none of them
+	forget   time.Duration
+
+	standing atomic.Pointer[view.Standing]
+
+	mu       sync.Mutex
+	registry *view.Registry
+	keeper   *view.Keeper
+	detector *view.Detector
+	lead     *view.Lead           // nil while this silo does not lead
+	term     uint64               // of lead
+	leads    time.Time            // since when
+	added    map[string]time.Time // when this leader saw each store in the log first
+	expelled map[view.SiloID]bool // by somebody in charge, as far as this leader was told
+	effects  []view.Effect
+	pending  []view.Effect
+	wake     chan struct{} // one: there is something pending
+
+	format format
+
+	absent map[string]time.Duration // of govern's goroutine: see goneFromData
+
+	serving chan struct{} // closed when the silo is active
+	left    chan struct{} // closed when the silo has left as it wanted to
+	removed chan struct{} // closed when it was removed
+}
+
+// New makes the machines, and gives Views an empty table. It fails if no view can hold the member.
+func New(c Config) (*Membership, error) {
+	keeper, err := view.NewKeeper(view.KeeperConfig{Member: c.Member, Times: c.Times})
+	if err != nil {
+		return nil, err
+	}
+	c.Detector.Self = c.Member.Run
+	ms := &Membership{
+		self: c.Member.Run, addr: c.Member.Addr, now: c.Now, views: c.Views, node: c.Node, log: c.Log,
+		times: c.Times, founders: c.Founders, forget: c.Forget,
+		registry: view.NewRegistry(), keeper: keeper,
+		detector: view.NewDetector(c.Detector, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))),
+		expelled: map[view.SiloID]bool{}, wake: make(chan struct{}, 1),
+		serving: make(chan struct{}), left: make(chan struct{}), removed: make(chan struct{}),
+	}
+	ms.standing.Store(keeper.Standing())
+	c.Views.Set(ms.registry.Table())
+	return ms, nil
+}
+
+// Now reads the clock of leases.
+func (m *Membership) Now() time.Duration { return m.now() }
+
+// Join asks the others to let this run in.
+func (m *Membership) Join() { m.step(view.Started{}) }
+
+// Serving is closed when the silo is active.
+func (m *Membership) Serving() <-chan struct{} { return m.serving }
+
+// Removed is closed when the others have removed this run.
+func (m *Membership) Removed() <-chan struct{} { return m.removed }
+
+// IsServing says that the others have let this run in: they would have refused an old copy, whose numbers for
+// changes of variables have been given out before.
+func (m *Membership) IsServing() bool { return lifetime.IsClosed(m.serving) }
+
+// Upgraded is wire.EventSite.Upgraded. Before the silo serves, its view may be an old one.
+func (m *Membership) Upgraded() (yes, known bool) {
+	if !m.IsServing() {
+		return false, false
+	}
+	return !versions.HasEarlierRelease(m.views.Current()), true
+}
+
+// Standing is what the silo may serve.
+func (m *Membership) Standing() *view.Standing { return m.standing.Load() }
+
+// apply applies an entry of the log; the result goes to whoever proposed it.
+func (m *Membership) apply(entry []byte) ([]byte, error) {
+	m.mu.Lock()
+	a, err := m.registry.Apply(entry)
+	if err == nil {
+		m.stepAll(a)
+	}
+	m.mu.Unlock()
+	if err != nil {
+		return nil, err
+	}
+	// Hosts look at the standing when they are told of a view: it is there before.
+	m.views.Set(a.Table)
+	return a.Result(), nil
+}
+
+func (m *Membership) snapshot() []byte {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.registry.Snapshot()
+}
+
+func (m *Membership) restore(r io.Reader) error {
+	m.mu.Lock()
+	err := m.registry.Restore(r)
+	a := m.registry.Current()
+	if err == nil {
+		m.stepAll(a)
+	}
+	m.mu.Unlock()
+	if err == nil {
+		m.views.Set(a.Table)
+	}
+	return err
+}
+
+// stepAll steps all machines; mu is held.
+func (m *Membership) stepAll(in view.Input) {
+	now := m.now()
+	out := m.keeper.Step(now, in, m.effects[:0])
+	m.standing.Store(m.keeper.Standing())
+	out = m.detector.Step(now, in, out)
+	if m.lead != nil {
+		out = m.lead.Step(now, in, out)
+	}
+	m.hand(out)
+}
+
+// step steps all machines with an input; those that do not take it ignore it.
+func (m *Membership) step(in view.Input) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.stepAll(in)
+}
+
+// hand passes effects to the goroutine that carries them out; mu is held.
+func (m *Membership) hand(out []view.Effect) {
+	if len(out) == 0 {
+		return
+	}
+	m.pending = append(m.pending, out...)
+	clear(out)
+	m.effects = out
+	select {
+	case m.wake <- struct{}{}:
+	default:
+	}
+}
+
+// tickEvery is a third of the time for which a leader may stand still.
+func (m *Membership) tickEvery() time.Duration {
+	if m.times.Stall > 0 {
+		return m.times.Stall / 3
+	}
+	return 50 * time.Millisecond
+}
+
+func (m *Membership) leadConfig() view.LeadConfig {
+	return view.LeadConfig{Times: m.times, Founders: m.founders, Format: func(t *view.Table) int { return t.FormatOf(m.HasCopy) }}
+}
+
+// Asked is the handler of link.ServiceAsk.
+func (m *Membership) Asked(from actor.Peer, payload []byte) {
+	commands, err := view.DecodeCommands(payload)
+	if err != nil || len(commands) != 1 || !from.Silo {
+		m.refuse("a request for the membership", from, err)
+		return
+	}
+	if j, ok := commands[0].(view.Join); ok && m.isExpelled(j.Member.ID) {
+		return // for good
+	}
+	run, addr, ok := m.author(commands[0])
+	if !ok || addr != from.Addr || run.Incarnation != from.Incarnation || from.Store != "" && from.Store != string(run.ID) {
+		m.refuse("a request for the membership in another's name", from, nil)
+		return
+	}
+	m.step(view.Asked{Command: commands[0]})
+}
+
+// author is the run that a command is of, and where it is.
+func (m *Membership) author(c view.Command) (run view.Run, addr string, ok bool) {
+	switch c := c.(type) {
+	case view.Join:
+		return c.Member.Run, c.Member.Addr, true
+	case view.Ready:
+		run = c.Run
+	case view.Leave:
+		run = c.Run
+	case view.Left:
+		run = c.Run
+	case view.Release:
+		run = c.Run
+	case view.Renew:
+		if len(c.Renewals) != 1 {
+			return run, "", false
+		}
+		run = c.Renewals[0].Run
+	default:
+		return run, "", false
+	}
+	member, ok := m.views.Current().Has(run)
+	return run, member.Addr, ok
+}
+
+// Voted is the handler of link.ServiceVote.
+func (m *Membership) Voted(from actor.Peer, payload []byte) {
+	v, err := view.DecodeVote(payload)
+	if err != nil || !m.is(from, v.By) {
+		m.refuse("a vote", from, err)
+		return
+	}
+	m.step(v)
+}
+
+// Probed is the handler of link.ServiceProbe.
+func (m *Membership) Probed(from actor.Peer, payload []byte) {
+	number, n := protowire.ConsumeVarint(payload)
+	if n < 0 {
+		return
+	}
+	p, err := view.DecodeProbe(payload[n:])
+	if err != nil || !m.is(from, p.From) {
+		return // of a run that is new, or over: it comes again
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if number > m.views.Current().Number {
+		m.stepAll(view.Heard{Number: number})
+	}
+	m.stepAll(view.Probed{Probe: p})
+}
+
+// is says whether a message came from that run.
+func (m *Membership) is(from actor.Peer, run view.Run) bool {
+	member, ok := m.views.Current().Has(run)
+	return ok && from.Silo && member.Addr == from.Addr && run.Incarnation == from.Incarnation && (from.Store == "" || from.Store == string(run.ID))
+}
+
+func (m *Membership) refuse(what string, from actor.Peer, err error) {
+	m.log.Debug("refused: "+what, "from", from.Addr, "error", err)
+}
+
+// LedAt says whether this silo leads, and has since before then.
+func (m *Membership) LedAt(then time.Time) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.lead != nil && m.leads.Before(then)
+}
+
+// Expel has the leader remove a store for good: its run, if one lives, when its lease has run out, then its
+// replica of the log. It says whether this silo leads.
+func (m *Membership) Expel(id view.SiloID) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.lead == nil {
+		return false
+	}
+	m.expelled[id] = true
+	if member, ok := m.registry.Table().Member(id); ok && member.Alive() {
+		m.stepAll(view.Expel{Run: member.Run})
+	}
+	return true
+}
+
+func (m *Membership) isExpelled(id view.SiloID) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.expelled[id]
+}
+
+// Suspects are those of whom this silo, if it leads the log, hears too little.
+func (m *Membership) Suspects() []view.Suspect {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.lead == nil {
+		return nil
+	}
+	return m.lead.Suspects()
+}

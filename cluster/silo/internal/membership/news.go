@@ -1,0 +1,102 @@
+package membership
+
+import (
+	"sync"
+
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/internal/lull"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// NewsConfig is what [News] depends on.
+type NewsConfig struct {
+	Self       *identity.Self
+	Membership *Membership
+	Group      *consensus.Group // the log of ledger 0
+
+	// As in silo.Config.
+	MaxMessage int
+}
+
+// News takes each new view: it fails the requests to silos that were removed, and logs what has changed.
+type News struct {
+	NewsConfig
+	seen     *view.Table // the view before
+	compared sync.Map    // runs of others whose settings have been compared
+}
+
+// NewNews returns the News of a run. It starts nothing.
+func NewNews(c NewsConfig) *News {
+	return &News{NewsConfig: c, seen: c.Self.Views.Current()}
+}
+
+// Moved takes a new view, on one goroutine.
+func (s *News) Moved(t *view.Table) {
+	s.Self.Views.Lull.Stir(lull.AfterChange)
+	link.FailRemoved(s.Self.Node, s.Self.Views, s.seen, t, s.Self.ID)
+	s.tellOfMembers(s.seen, t)
+	s.seen = t
+	s.Membership.CountFormat(s.Group)
+	if s.Membership.Format() >= versions.FormatOfNames {
+		s.Self.Node.Guard().AllNewer()
+	}
+	s.compareSettings(t)
+}
+
+// tellOfMembers logs what people want to know of who is there: that another silo serves, leaves, or was
+// removed, and what this one is.
+func (s *News) tellOfMembers(before, now *view.Table) {
+	then := map[view.Run]view.State{}
+	if before != nil {
+		for i := range before.Members {
+			then[before.Members[i].Run] = before.Members[i].State
+		}
+	}
+	for i := range now.Members {
+		m := &now.Members[i]
+		was, known := then[m.Run]
+		earlier := m.ID == s.Self.ID && m.Run != s.Self.Run()
+		if known && was == m.State || before == nil && m.Run != s.Self.Run() || earlier {
+			continue
+		}
+		says := map[view.State]string{view.Active: "serves", view.Leaving: "leaves: it gives its grains to the others"}[m.State]
+		if m.State == view.Dead && known {
+			says = "is gone: the others serve its grains"
+			if was != view.Leaving {
+				says = "was not heard for longer than its lease, and is removed: the others serve its grains"
+			}
+		}
+		switch {
+		case says == "":
+		case m.Run == s.Self.Run():
+			s.Self.Log.Info("this silo "+says, "view", now.Number)
+		default:
+			s.Self.Log.Info("another silo "+says, "other", m.Addr, "view", now.Number)
+		}
+	}
+}
+
+// compareSettings logs, once for each run of another silo, what it was started with that this one was not.
+func (s *News) compareSettings(t *view.Table) {
+	own, ok := t.Member(s.Self.ID)
+	if !ok {
+		return
+	}
+	for _, m := range t.Members {
+		if m.ID == s.Self.ID || !m.Alive() {
+			continue
+		}
+		if _, said := s.compared.LoadOrStore(m.Run, true); said {
+			continue
+		}
+		if versions.Setting(m, versions.SettingKinds) != versions.Setting(own, versions.SettingKinds) {
+			s.Self.Log.Warn("another silo hosts other kinds than this one: blocks cannot change variables that one of them lacks", "other", m.Addr)
+		}
+		if its := versions.Setting(m, versions.SettingMessage); its != versions.Setting(own, versions.SettingMessage) {
+			s.Self.Log.Error("another silo has another Config.MaxMessage: what is larger than the lesser breaks connections; give all silos the same", "other", m.Addr, "its", its, "own", s.MaxMessage)
+		}
+	}
+}

@@ -1,0 +1,67 @@
+// Package operations carries out what operators order with siloctl: to found a cluster, to drain or remove a silo, and to
+// retry or drop dead letters.
+package operations
+
+import (
+	"context"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/founding"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+)
+
+// OrdersConfig is what [Orders] depends on.
+type OrdersConfig struct {
+	Self      *identity.Self
+	Joiner    *founding.Joiner
+	Operators access.Operators
+	Admin     func() *Admin // returns nil until the silo is a member of a cluster
+}
+
+// Orders takes the orders of operators. It passes those that found a cluster to the Joiner, and the others to the Admin.
+type Orders struct {
+	OrdersConfig
+}
+
+// NewOrders returns the Orders of a run. It starts nothing.
+func NewOrders(c OrdersConfig) *Orders {
+	return &Orders{OrdersConfig: c}
+}
+
+// Serve is the handler of link.ServiceAdmin.
+func (s *Orders) Serve(ctx context.Context, from actor.Peer, payload []byte) ([]byte, error) {
+	r, err := link.DecodeAdminRequest(payload)
+	if err != nil {
+		return nil, err
+	}
+	if !s.Operators.Operates(from) {
+		s.Self.Log.Warn("refused: an order by somebody who has not shown to be an operator", "from", from.Addr, "principal", from.Principal)
+		return (&link.AdminReply{Status: link.AdminDenied, Detail: s.Operators.Denial(from)}).Append(nil), nil
+	}
+	return s.administer(ctx, from, r).Append(nil), nil
+}
+
+func (s *Orders) administer(ctx context.Context, from actor.Peer, r *link.AdminRequest) *link.AdminReply {
+	switch r.Op {
+	case link.AdminInit:
+		return s.Joiner.Invite(from, r.Addrs)
+	case link.AdminAsk:
+		if len(r.Addrs) == 0 {
+			return s.Joiner.Belongs()
+		}
+		return s.Joiner.Invitable(r.Addrs)
+	}
+	admin := s.Admin()
+	if admin == nil {
+		return access.Refused(link.AdminLater, "silo %s is no member of a cluster yet", s.Self.Addr)
+	}
+	if r.Op == link.AdminDrain {
+		return admin.sendAway(from, r)
+	}
+	if r.Op == link.AdminReturnRights {
+		return admin.Rights.Return(ctx, from, r.Silo)
+	}
+	return admin.removeStore(ctx, from, r)
+}

@@ -1,0 +1,80 @@
+package reports
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// ClocksEvery is how often a silo compares its clock, and clocksAsked with how many others.
+const ClocksEvery, clocksAsked = 15 * time.Second, 6
+
+// pollClocks compares the silo's clock with those of some others.
+func (s *Reporter) pollClocks() {
+	if s.Simulated && s.Ahead == nil {
+		return // the silos of one process have one clock
+	}
+	t := wire.Trouble{Area: wire.AreaSilo, Name: trouble.ClockName, What: "the clocks cannot be compared", Next: "See whether the silos reach each other"}
+	s.Health.Poll(ClocksEvery, t, func(ctx context.Context, f *wire.Findings) error {
+		own, compared := trouble.CompareClocks(s.readClocks(ctx))[s.Self.Addr]
+		if !compared {
+			return nil
+		}
+		f.Figure("martinelli_clock_ahead_seconds", "How far the silo's clock is ahead of the middle one of the silos around it.", own.Ahead.Seconds())
+		if own.Wrong() {
+			way := "ahead"
+			if own.Ahead < 0 {
+				way = "behind"
+			}
+			f.Trouble(wire.Trouble{
+				Area: wire.AreaSilo, Name: trouble.ClockName, What: "the clock is more than a second off the other silos' clocks",
+				Next:  "Set it, and keep it right with NTP: reminders tick by it, and of two values of a register the one with the later time counts",
+				Cause: fmt.Sprintf("the clock of %s is %.1f s %s", s.Self.Addr, math.Abs(own.Ahead.Seconds()), way),
+			})
+		}
+		return nil
+	})
+}
+
+// readClocks returns the clocks of this silo and of those that answer. That one does not is told elsewhere.
+func (s *Reporter) readClocks(ctx context.Context) map[string]trouble.Clock {
+	var mu sync.Mutex
+	var asks sync.WaitGroup
+	all := map[string]trouble.Clock{s.Self.Addr: {}}
+	others := neighbours(s.Self.Views.Current(), s.Self.ID)
+	for _, m := range others[:min(len(others), clocksAsked)] {
+		asks.Go(func() {
+			asked := s.timeOfDay()
+			b, err := s.Self.Peers.With(link.ServiceReport).Request(ctx, m.ID, link.ReportRequest{Clock: true}.Append(nil))
+			answered := s.timeOfDay()
+			if err != nil {
+				return
+			}
+			r, err := link.DecodeReport(b)
+			if err != nil {
+				return
+			}
+			if clock, told := trouble.ReadClock(r.Now, asked, answered); told {
+				mu.Lock()
+				defer mu.Unlock()
+				all[m.Addr] = clock
+			}
+		})
+	}
+	asks.Wait()
+	return all
+}
+
+// timeOfDay is the clock that silos compare.
+func (s *Reporter) timeOfDay() time.Time {
+	if s.Ahead != nil {
+		return time.Now().Add(s.Ahead(s.Self.Addr))
+	}
+	return time.Now()
+}

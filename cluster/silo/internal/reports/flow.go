@@ -1,0 +1,26 @@
+package reports
+
+import "github.com/martinelli-go/martinelli/cluster/link"
+
+// reportGraph adds the stations and links of this silo to r. Only operators of the cluster learn why a station has failed:
+// the text may quote an element, which may be personal data.
+func (s *Reporter) reportGraph(r *link.ReportFlow, operator bool) {
+	survey := s.Hosts.Flows.Survey()
+	r.Declared = survey.Declared
+	for _, x := range survey.Stations {
+		one := link.ReportStation{
+			Site: link.ReportSite(x.Site), Kind: x.Kind, Code: x.Code,
+			Ready: x.Ready, Counted: x.Counted, Elements: uint64(x.Elements), Failed: x.Failure != nil,
+		}
+		if one.Failed && operator {
+			one.Failure = x.Failure.Error()
+		}
+		r.Stations = append(r.Stations, one)
+	}
+	for _, l := range survey.Links {
+		r.Links = append(r.Links, link.ReportLink{
+			ID: l.ID, From: link.ReportSite(l.From), To: link.ReportSite(l.To), Silo: l.Silo,
+			Elements: uint64(l.Elements), Delay: l.Delay, Queued: l.Queued, Behind: l.Behind, Cut: l.Cut,
+		})
+	}
+}

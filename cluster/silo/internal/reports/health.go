@@ -1,0 +1,72 @@
+package reports
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// WatchHealth looks for troubles among the silos: stalled disks, zones that must not fail, and clocks that differ.
+func (s *Reporter) WatchHealth() {
+	s.Health.Watch(s.examineDisks)
+	s.Health.Watch(s.examineZones)
+	s.pollClocks()
+}
+
+// Unready says why the run does not serve grains.
+func (s *Reporter) Unready() error {
+	own, member := s.Self.Views.Current().Has(s.Self.Run())
+	switch {
+	case !member || own.State == view.Dead:
+		return errors.New("the other silos have removed this one, because they had not heard from it for too long: it joins again")
+	case own.State != view.Active:
+		return fmt.Errorf("the silo is %s", own.State)
+	case !s.Membership.Standing().Leased(s.Membership.Now()):
+		return errors.New("the silo has lost its lease, and serves no grains: it has not heard from a majority of the silos for too long")
+	}
+	return nil
+}
+
+// troublesToSend are those that fit into a message beside the rest of a report.
+func (s *Reporter) troublesToSend() []trouble.Trouble {
+	all, _ := s.Health.Examine()
+	return trouble.Fit(all, s.MaxMessage/4+link.Overhead/16)
+}
+
+// lastWords are those of another silo that has ended because of its disk.
+type lastWords struct {
+	from  actor.Peer
+	cause string
+	at    time.Time
+}
+
+// HeardOfStall is the handler of link.ServiceStalled.
+func (s *Reporter) HeardOfStall(from actor.Peer, cause []byte) {
+	if id := s.Self.SiloAt(from); id != "" {
+		s.stalled.Store(id, &lastWords{from, string(cause), time.Now()})
+	}
+}
+
+// examineDisks tells of another silo's stalled disk until that silo runs again, or has been removed.
+func (s *Reporter) examineDisks(f *wire.Findings) {
+	for id, value := range s.stalled.Range {
+		id, words := id.(view.SiloID), value.(*lastWords)
+		stores, _ := s.Shelf.Council.Members()
+		now, _ := s.Self.Views.Current().Member(id)
+		if _, member := stores.Find(string(id)); !member || now.Incarnation > words.from.Incarnation {
+			s.stalled.CompareAndDelete(id, words)
+			continue
+		}
+		f.Trouble(wire.Trouble{
+			Area: wire.AreaSilo, Name: "disk", What: fmt.Sprintf("silo %s has ended because its disk stalled", words.from.Addr),
+			Next: "Mend the disk, and start that silo again with the same DataDir", Cause: words.cause, Since: words.at.Add(-health.TroubleAfter),
+		})
+	}
+}

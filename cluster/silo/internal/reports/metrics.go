@@ -1,0 +1,245 @@
+package reports
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/gateway"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Sheet takes figures one by one. Labels are names, each followed by its value.
+type Sheet interface {
+	Gauge(name, help string, value float64, labels ...string)
+	Counter(name, help string, value uint64, labels ...string)
+}
+
+// Truth is the value of a gauge that says yes or no.
+func Truth(is bool) float64 {
+	if is {
+		return 1
+	}
+	return 0
+}
+
+// Measure tells the figures of a run that serves.
+func (s *Reporter) Measure(out Sheet) {
+	out.Gauge("martinelli_info", "The silo's address, its store and the version of Martinelli in its build, with the value 1.", 1,
+		"address", s.Self.Addr, "store", string(s.Self.ID), "version", versions.Module())
+	s.measureCalls(out)
+	out.Gauge("martinelli_sessions", "Edge nodes and clients that are connected to this silo by WebSocket.", float64(s.Edges.Sessions()))
+	s.measureQuotas(out)
+	s.measureMembership(out)
+	s.measureLedgers(out)
+	s.measureLinks(out)
+	s.measureVariables(out)
+	s.measureMigrations(out)
+	due := s.Hosts.Reminders.Backlog()
+	out.Gauge("martinelli_reminders", "Reminders that this silo delivers.", float64(due.Reminders))
+	out.Gauge("martinelli_durable_calls_pending", "Durable calls that this silo makes and that have not succeeded yet.", float64(due.Calls))
+	out.Gauge("martinelli_background_overdue_seconds", "For how long the oldest tick or durable call here has been due.", due.Overdue.Seconds())
+	b := s.Record.BlockCounts()
+	const blocks = "Atomic blocks that were begun here and have ended, by outcome. Unknown: they may have committed."
+	out.Counter("martinelli_blocks_total", blocks, b.Committed, "outcome", "committed")
+	out.Counter("martinelli_blocks_total", blocks, b.Aborted, "outcome", "aborted")
+	out.Counter("martinelli_blocks_total", blocks, b.Unknown, "outcome", "unknown")
+	out.Counter("martinelli_block_retries_total", "Further attempts of atomic blocks, because others were in their way.", b.Again)
+	s.measureFlows(out)
+	s.measureHealth(out)
+}
+
+func (s *Reporter) measureFlows(out Sheet) {
+	operators := 0
+	for kind, n := range s.Hosts.Flows.Operators() {
+		operators += n
+		out.Gauge("martinelli_operators_active", "Dataflow operators that run here, by kind: the declared name.", float64(n), "kind", kind)
+	}
+	out.Gauge("martinelli_operators", "Dataflow operators that run here.", float64(operators))
+	for node, lag := range s.Hosts.Flows.Lags() {
+		out.Gauge("martinelli_flow_lag_seconds", "How long ago the operators and views here were known to have all of this output. Up to half a second is normal.",
+			lag.Seconds(), "output", node)
+	}
+	for _, o := range s.outputs() {
+		out.Counter("martinelli_flow_elements_total", "Elements of this output that the operators and views here have received.", o.Elements, "output", o.Name)
+		out.Gauge("martinelli_flow_delay_seconds", "How long changes of this output wait for the operators and views here. 0 if none waits.", o.Delay, "output", o.Name)
+		out.Gauge("martinelli_flow_failed", "Whether the operator of this output has failed here: 1 or 0.", Truth(o.Failed), "output", o.Name)
+	}
+}
+
+func (s *Reporter) measureCalls(out Sheet) {
+	load, survey := s.Hosts.Grains.Stats(), s.Hosts.Grains.Survey(1)
+	out.Counter("martinelli_calls_total", "Calls that have reached grains here, those too that were refused or gave up waiting.", s.Hosts.Grains.Arrived())
+	out.Gauge("martinelli_calls_active", "Calls that run or wait here.", float64(load.Calls))
+	out.Gauge("martinelli_calls_waiting", "Calls that wait here for their turn.", float64(load.Waiting))
+	out.Gauge("martinelli_queue_longest", "Calls that wait at the grain here at which the most wait.", float64(survey.Queue))
+	longest := time.Duration(0)
+	if len(survey.Turns) > 0 {
+		longest = survey.Turns[0].For
+	}
+	out.Gauge("martinelli_turn_longest_seconds", "How long the longest call that runs here has been running. The command siloctl grains names it.", longest.Seconds())
+	out.Gauge("martinelli_call_arguments_bytes", "Size of the arguments of calls from other nodes that run or wait here.", float64(load.Bytes))
+	const refused = "Calls that were not executed, by reason: the queue of the grain was full, too many calls or bytes were at the silo, too many requests came over one connection, or the deadline had passed."
+	for reason, n := range map[string]uint64{
+		"grain": load.Refused.Grain, "silo": load.Refused.Calls, "bytes": load.Refused.Bytes, "connection": s.Self.Node.Refused(), "expired": load.Refused.Expired,
+	} {
+		out.Counter("martinelli_calls_refused_total", refused, n, "reason", reason)
+	}
+	for kind, n := range survey.Kinds {
+		out.Gauge("martinelli_activations", "Grains that are in memory here, by kind.", float64(n), "kind", kind)
+	}
+	hottest := map[string]float64{}
+	for _, g := range s.Hosts.Grains.Hot() {
+		hottest[g.ID.Kind()] = max(hottest[g.ID.Kind()], g.Calls)
+	}
+	for kind, calls := range hottest {
+		out.Gauge("martinelli_hottest_grain_calls_per_second", "Calls that the busiest grain of this kind here gets, estimated from a sample. The live page can name it.", calls, "kind", kind)
+	}
+	for reason, n := range map[string]uint64{"idle": load.Collected.Idle, "memory": load.Collected.Memory, "requested": load.Collected.Requested} {
+		out.Counter("martinelli_deactivations_total", "Grains that have left memory though they did not move, by reason.", n, "reason", reason)
+	}
+	one := s.Hosts.Grains.OneWay()
+	out.Gauge("martinelli_oneway_pending", "One-way calls that are on their way, or wait for their turn here.", float64(one.Pending))
+	s.measureOneWay(out, one)
+	out.Counter("martinelli_messages_dropped_total", "Messages from other nodes that were lost, because there was no room for them or no receiver. They are repaired or sent again.", s.Self.Node.Dropped())
+}
+
+func (s *Reporter) measureOneWay(out Sheet, one grains.OneWayCounts) {
+	for became, n := range map[string]uint64{
+		"delivered": one.Delivered, "failed": one.Failed, "undelivered": one.Undelivered, "unknown": one.Unknown, "refused": one.Refused,
+	} {
+		out.Counter("martinelli_oneway_calls_total", "One-way calls, by what became of them.", n, "became", became)
+	}
+}
+
+func (s *Reporter) measureMembership(out Sheet) {
+	v := s.Self.Views.Current()
+	held, moving := v.Held(s.Self.Run())
+	out.Gauge("martinelli_membership_version", "Version of the membership that the silo knows.", float64(v.Number))
+	out.Gauge("martinelli_slots", "Slots of the key space that the silo holds.", float64(held))
+	out.Gauge("martinelli_slots_moving", "Slots that are moving from this silo to others.", float64(moving))
+	left := s.Membership.Standing().Left(s.Membership.Now())
+	out.Gauge("martinelli_lease_seconds", "Time left of the silo's lease, without which it serves no grains.", left.Seconds())
+	for name, log := range s.Shelf.Logs() {
+		stats := log.Stats()
+		out.Gauge("martinelli_log_position", "Position up to which the silo has applied the log.", float64(stats.Applied), "log", name)
+		out.Gauge("martinelli_log_leads", "Whether this silo leads the log: 1 or 0.", Truth(stats.Leadership.Self), "log", name)
+		out.Gauge("martinelli_log_leader_known", "Whether the silo knows a leader of the log: 1 or 0. Without one nothing is decided.", Truth(stats.Leadership.Leader.ID != ""), "log", name)
+		out.Gauge("martinelli_log_waiting", "Entries that wait here to be appended to the log.", float64(stats.Waiting), "log", name)
+		out.Gauge("martinelli_log_snapshot_bytes", "Size of the newest snapshot of the log that the silo has taken or read since it started.", float64(log.SnapshotSize()), "log", name)
+	}
+}
+
+// measureLedgers tells what the figures of the logs lack.
+func (s *Reporter) measureLedgers(out Sheet) {
+	if s.Shelf.Layout.Count == 0 {
+		return
+	}
+	out.Gauge("martinelli_ledgers", "Ledgers among which the cluster divides transactional state (Config.Ledgers).", float64(s.Shelf.Layout.Count))
+	for _, l := range s.Shelf.Report() {
+		log, current := ledgers.PartOf(l.Number), 0
+		out.Gauge("martinelli_ledger_prepares", "Atomic blocks over several ledgers that are prepared in this one and not decided yet.", float64(l.Prepares), "log", log)
+		for _, r := range l.Replicas {
+			out.Gauge("martinelli_ledger_replica_votes", "The replicas of a ledger, by store, and whether each votes: 1 or 0.", Truth(r.Voter), "log", log, "store", string(r.ID))
+			if r.Voter && r.Current {
+				current++
+			}
+		}
+		if l.Leads {
+			out.Gauge("martinelli_ledger_replicas_current", "Voting replicas of a ledger that answer and are up to date. Only its leader tells.", float64(current), "log", log)
+		}
+	}
+}
+
+func (s *Reporter) measureLinks(out Sheet) {
+	told := map[string]bool{s.Self.Addr: true} // a store that has died and its successor may have one address
+	for _, m := range s.Self.Views.Current().Members {
+		if !m.Alive() || told[m.Addr] {
+			continue
+		}
+		told[m.Addr] = true
+		t := s.Self.Node.Received(m.Addr)
+		out.Counter("martinelli_received_messages_total", "Messages that have arrived from another silo, apart from those of the Raft logs.", t.Messages, "from", m.Addr)
+		out.Counter("martinelli_received_bytes_total", "Size of the payloads that have arrived from another silo, apart from those of the Raft logs.", t.Bytes, "from", m.Addr)
+	}
+}
+
+func (s *Reporter) measureVariables(out Sheet) {
+	kept, synced := s.Variables.Kept()
+	out.Gauge("martinelli_variables", "Variables that the silo keeps.", float64(kept))
+	for kind, n := range s.Variables.Active() {
+		out.Gauge("martinelli_variables_active", "Variables that are in memory here, by kind.", float64(n), "kind", kind)
+	}
+	out.Gauge("martinelli_variables_synced", "Whether the variables here are the same as on all silos that are up and keep them too: 1 or 0.", Truth(synced))
+	v := s.Self.Views.Current()
+	for id, lag := range s.Variables.Lags() {
+		to := string(id)
+		if m, ok := v.Member(id); ok {
+			to = m.Addr
+		}
+		out.Gauge("martinelli_replication_pending_changes", "Changes of variables that another silo has not acknowledged yet.", float64(lag.Changes), "to", to)
+		out.Gauge("martinelli_replication_pending_bytes", "Size of the changes of variables that another silo has not acknowledged yet.", float64(lag.Bytes), "to", to)
+		out.Gauge("martinelli_replication_differing_variables", "Variables that are known to differ from those of another silo, or may, and are being compared.", float64(lag.Variables), "to", to)
+		out.Gauge("martinelli_replication_lag_seconds", "For how long another silo has not acknowledged any of the changes that wait for it.", lag.Silent.Seconds(), "to", to)
+	}
+}
+
+func (s *Reporter) measureMigrations(out Sheet) {
+	for _, m := range s.Hosts.Backfill.Report() {
+		labels := []string{"kind", m.Kind, "part", m.Part, "version", strconv.Itoa(int(m.Version))}
+		out.Gauge("martinelli_migration_done", "Whether no old value is left in the cluster: 1 or 0. Version 0 is a move to another provider.",
+			Truth(m.Phase == link.MigrationDone), labels...)
+		out.Gauge("martinelli_migration_progress_ratio", "The share of the cluster's slots that the backfill has finished.", float64(m.Percent)/100, labels...)
+		out.Gauge("martinelli_migration_failed_values", "Values in the cluster that failed at their last try. The command siloctl migrations names them.",
+			float64(m.Failed), labels...)
+	}
+}
+
+func (s *Reporter) measureQuotas(out Sheet) {
+	var quotas *gateway.Quotas
+	if host := s.Edges.Present(); host != nil {
+		quotas = host.Quotas
+	}
+	stats := quotas.Stats()
+	out.Gauge("martinelli_principals", "Principals that have a session with this silo, or had one lately.", float64(stats.Principals))
+	out.Counter("martinelli_quota_paced_seconds_total", "How long requests and sessions have waited here, because other principals competed.", uint64(stats.Paced/time.Second))
+	for name, n := range stats.Refused {
+		out.Counter("martinelli_quota_refusals_total", "Sessions, requests and changes that were refused or postponed, by the field of Config.Quota.", n, "quota", name)
+	}
+}
+
+// measureHealth tells the troubles, and the figures of background work.
+func (s *Reporter) measureHealth(out Sheet) {
+	all, figures := s.Health.Examine()
+	out.Gauge("martinelli_troubles", "Troubles here: background work that has been failing for five seconds or longer. The command siloctl status describes them.", float64(len(all)))
+	told := map[[2]string]bool{}
+	for _, t := range all {
+		if of := [2]string{t.Area, t.Name}; !told[of] {
+			told[of] = true
+			out.Gauge("martinelli_trouble_seconds", "How long the oldest trouble of this area and name has lasted here.", t.Seconds, "area", t.Area, "name", t.Name)
+		}
+	}
+	order := func(a, b wire.Figure) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), slices.Compare(a.Labels, b.Labels))
+	}
+	slices.SortFunc(figures, order)
+	for i, f := range figures {
+		switch {
+		case i+1 < len(figures) && order(f, figures[i+1]) == 0:
+			figures[i+1].Value += f.Value
+		case strings.HasSuffix(f.Name, "_total"):
+			out.Counter(f.Name, f.Help, uint64(f.Value), f.Labels...)
+		default:
+			out.Gauge(f.Name, f.Help, f.Value, f.Labels...)
+		}
+		if i+1 < len(figures) && figures[i+1].Name == f.Name {
+			figures[i+1].Help = f.Help // Prometheus takes one help text for a name
+		}
+	}
+}

@@ -1,0 +1,102 @@
+package requests
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
+	"github.com/martinelli-go/martinelli/crdt/meter"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// serveLeader is the handler of link.ServicePropose.
+func (s *Server) serveLeader(ctx context.Context, from actor.Peer, payload []byte) ([]byte, error) {
+	r, err := link.DecodeLeaderRequest(payload)
+	if err != nil {
+		return nil, err
+	}
+	if !from.Silo {
+		if r.Op == link.OpLoad || r.Op == link.OpFollow || r.Op == link.OpForgo {
+			return nil, identity.ErrSilosOnly
+		}
+		for _, c := range r.Copies {
+			if err := s.Policy.Unreadable(ctx, from, wire.Reading{Variable: c.Variable}); err != nil {
+				return (&link.LeaderReply{Status: link.LeaderDenied, Detail: err.Error()}).Append(nil), nil
+			}
+		}
+		if r.Cut != (commit.ID{}) { // it replaces the cut of that block
+			if err := s.Policy.MayUse(ctx, from.Principal, r.Cut.Client); err != nil {
+				return ledgers.NotAdmitted(err).Append(nil), nil
+			}
+		}
+		if r.Op == link.OpPropose {
+			if r.Entry, err = s.admitEntry(ctx, from, r.Entry); err != nil {
+				return ledgers.NotAdmitted(err).Append(nil), nil
+			}
+		}
+		if r.Ledger = 0; s.Shelf.Layout.Count > 0 { // this silo finds the ledgers that it concerns
+			reply := s.Hosts.Blocks.Serve(ctx, r)
+			reply.TakesAll = false
+			return reply.Append(nil), nil
+		}
+		if r.Op == link.OpProposeAll && r.Ticket == 0 {
+			admit := func(entry []byte) ([]byte, error) { return s.admitEntry(ctx, from, entry) }
+			return s.Leaders.ProposeForClient(ctx, r.Proposals, admit).Append(nil), nil
+		}
+	}
+	r.Pass = r.Pass && r.Op != link.OpProposeAll // the leader may not know it
+	return s.Self.Peers.With(link.ServicePropose).PassOn(ctx, r, s.Leaders.Lead(ctx, r)).Append(nil), nil
+}
+
+// admitEntry returns the entry that is appended for a client, or why none may be.
+func (s *Server) admitEntry(ctx context.Context, from actor.Peer, entry []byte) ([]byte, error) {
+	if err := meter.For(s.MaxMessage).Weigh(entry, func(b []byte) { _, _ = commit.DecodeEntry(b) }); err != nil {
+		return nil, fmt.Errorf("the entry is refused, because %v. Split the block: %w: %w", err, wire.ErrTooLarge, wire.ErrNotExecuted)
+	}
+	commands, err := commit.DecodeEntry(entry)
+	if err != nil {
+		return nil, err
+	}
+	if form := commit.Form(entry); form >= versions.FormatOfChecks && form > s.Membership.Format() {
+		return nil, fmt.Errorf("a silo with a copy of the ledger does not know entries of form %d. Upgrade or remove it: %w", form, wire.ErrNotExecuted)
+	}
+	registers := false
+	for i, c := range commands {
+		var client uint64
+		may := s.Policy.MayUse
+		switch c := c.(type) {
+		case commit.Register:
+			if c.Owner = (commit.Owner{}); s.Membership.Format() >= versions.FormatOfOwners {
+				c.Owner = commit.OwnerOf(from.Principal)
+			}
+			commands[i], registers = c, true
+		case commit.Decision:
+			client = c.Attempt.ID.Client
+			err = s.Policy.DecisionDenied(ctx, from, c)
+		case commit.Inquire:
+			client, may = c.ID.Client, s.Policy.MayAsk
+			err = s.Hosts.Blocks.MayInquire(ctx, c.ID)
+		case commit.Confirm:
+			client = c.Client
+		case commit.End:
+			client = c.Client
+		default:
+			return nil, fmt.Errorf("only silos say what they have logged, and who has left: %w", wire.ErrDenied)
+		}
+		if err == nil && client != 0 {
+			err = may(ctx, from.Principal, client)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	if registers {
+		entry = commit.EncodeEntry(commands...)
+	}
+	return entry, nil
+}

@@ -1,0 +1,175 @@
+// Package requests takes what other nodes send to the hosts and the ledgers of a run. It asks package access about all that
+// comes from a client.
+package requests
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/hosts"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
+	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
+	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Config is what [Server] depends on.
+type Config struct {
+	Self       *identity.Self
+	Membership *membership.Membership
+	Shelf      *ledgers.Shelf
+	Leaders    *ledgers.Leaders
+	Variables  *variables.Host
+	Policy     *access.Policy
+	Hosts      *hosts.Hosts
+
+	// As in silo.Config.
+	MaxMessage int
+}
+
+// Server has the handlers.
+type Server struct {
+	Config
+}
+
+// New returns the Server of a run. It starts nothing.
+func New(c Config) *Server {
+	return &Server{Config: c}
+}
+
+// Handle gives the handlers to the node.
+func (s *Server) Handle() {
+	s.Self.Node.Handle(link.ServicePropose, s.serveLeader)
+	s.Self.Node.Handle(link.ServiceView, s.serveView)
+	s.Self.Node.Handle(link.ServiceCalls, s.serveCall)
+	s.Self.HandleForSilos(link.ServiceHandover, s.Hosts.Grains.ServeHandover)
+	s.Self.HandleForSilos(link.ServiceTries, s.Hosts.Grains.ServeTry)
+	s.Self.HandleForSilos(link.ServiceLoad, s.Hosts.Grains.ServeLoad)
+	s.Self.HandleForSilos(link.ServiceObservers, s.Hosts.Observers.Serve)
+	s.Self.HandleForSilos(link.ServiceKnown, s.Hosts.ServeKnown)
+	s.Self.Node.HandleNotifyAtOnce(link.ServiceBlocks, s.notice)
+	s.Self.Node.Handle(link.ServiceStatus, s.serveStatus)
+	s.Self.Node.Handle(link.ServicePlans, s.servePlan)
+	s.Self.Node.Handle(link.ServiceVariables, s.serveVariables)
+	s.Self.Node.Handle(link.ServiceRepairs, func(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
+		if !from.Silo {
+			return nil, identity.ErrSilosOnly
+		}
+		return s.Variables.ServeRequest(ctx, s.Self.SiloAt(from), b)
+	})
+	for _, service := range []actor.Service{link.ServiceReplicas, link.ServiceRepairs} {
+		s.Self.Node.HandleNotify(service, func(from actor.Peer, b []byte) {
+			if id := s.Self.SiloAt(from); id != "" {
+				s.Variables.ServeNotify(id, from.Incarnation, b)
+			}
+		})
+	}
+	s.Self.Node.Handle(link.ServiceSnapshots, s.serveSnapshots)
+	s.Self.Node.HandleNotify(link.ServiceDataflow, func(from actor.Peer, b []byte) {
+		if from.Silo {
+			s.Hosts.Flows.ServeNotify(from.Addr, b)
+		} else {
+			s.Hosts.Flows.ServeClientNotify(from.Addr, b)
+		}
+	})
+}
+
+// serveCall is the handler of link.ServiceCalls.
+func (s *Server) serveCall(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
+	if from.Silo {
+		return s.Hosts.Grains.Serve(ctx, b)
+	}
+	return s.Hosts.Grains.ServeClient(ctx, grainhost.Client{Addr: from.Addr, Principal: from.Principal}, b)
+}
+
+// serveVariables is the handler of link.ServiceVariables.
+func (s *Server) serveVariables(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
+	if !s.Membership.IsServing() && !variables.Written(b).IsZero() {
+		return nil, identity.ErrStarting
+	}
+	if s.Policy.Asked(from) {
+		if id := variables.Written(b); !id.IsZero() {
+			if err := s.Policy.Denied(ctx, from, wire.Access{Variable: id}, &wire.Asked{Op: variables.Operation(b)}); err != nil {
+				return variables.Refused(err), nil
+			}
+		}
+	}
+	if err := s.Policy.VariableUnreadable(ctx, from, b); err != nil {
+		return variables.Refused(err), nil
+	}
+	return s.Variables.ServeRequest(ctx, s.Self.SiloAt(from), b)
+}
+
+// serveSnapshots is the handler of link.ServiceSnapshots.
+func (s *Server) serveSnapshots(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
+	if view := dataflow.Asked(b); view != "" && !from.Silo {
+		if err := s.Policy.GroupUnreadable(ctx, from, wire.Reading{View: view}, dataflow.AskedGroup(b)); err != nil {
+			return dataflow.Denied(err), nil
+		}
+	}
+	return s.Hosts.Flows.ServeRequest(ctx, from.Addr, b)
+}
+
+// serveView is the handler of link.ServiceView: the newest view, or nothing where who asks says that it has
+// that one.
+func (s *Server) serveView(_ context.Context, _ actor.Peer, payload []byte) ([]byte, error) {
+	t := s.Self.Views.Current()
+	known, n := protowire.ConsumeVarint(payload)
+	if n > 0 && len(payload) > n && payload[n] == link.ViewIfLeased && !s.Membership.Standing().Leased(s.Membership.Now()) {
+		return nil, actor.Refuse("this silo has no lease: others may have a newer membership")
+	}
+	if n > 0 && known >= t.Number {
+		return nil, nil
+	}
+	return t.ForClients(s.Membership.HasCopy).Append(nil), nil
+}
+
+// notice is the handler of link.ServiceBlocks. It must not wait: the reader of a connection calls it.
+func (s *Server) notice(from actor.Peer, payload []byte) {
+	n, err := link.DecodeNotice(payload)
+	if err != nil {
+		s.Self.Log.Warn("a notice about an atomic block", "error", err)
+		return
+	}
+	// Ids of attempts are no secrets: a client tells of those that it coordinates, and wounds none.
+	if !from.Silo && s.Policy.IsOthers(from.Principal, n.Attempt.ID.Client) {
+		s.Self.Log.Debug("refused: a notice about another principal's atomic block", "from", from.Addr)
+		return
+	}
+	if !from.Silo && (n.Kind == link.NoticeWound || !s.Hosts.Grains.Coordinates(from.Addr, n.Attempt)) {
+		if n.Kind == link.NoticeAborted { // its call may still be on its way here
+			s.Hosts.Grains.Over(from.Addr, n.Attempt)
+			return
+		}
+		s.Self.Log.Debug("refused: a notice about somebody else's atomic block", "from", from.Addr)
+		return
+	}
+	s.Hosts.Told(from.Addr, n)
+}
+
+// serveStatus is the handler of link.ServiceStatus.
+func (s *Server) serveStatus(_ context.Context, from actor.Peer, payload []byte) ([]byte, error) {
+	if !from.Silo {
+		return nil, identity.ErrSilosOnly
+	}
+	n, err := link.DecodeNotice(payload)
+	if err != nil {
+		return nil, err
+	}
+	return s.Hosts.Blocks.Status(n.Attempt).Append(nil), nil
+}
+
+// servePlan is the handler of link.ServicePlans.
+func (s *Server) servePlan(_ context.Context, from actor.Peer, payload []byte) ([]byte, error) {
+	if !from.Silo {
+		return nil, identity.ErrSilosOnly
+	}
+	return s.Hosts.Grains.ServePlan(from.Addr, payload)
+}

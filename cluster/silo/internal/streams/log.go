@@ -1,0 +1,169 @@
+package streams
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// eventService is the provider's log as grains use it. It checks the silo's limit and counts, on every path.
+type eventService struct {
+	wire.EventLog
+	of            *Streams
+	giveUp        func(context.Context, wire.Letter) error
+	streams       map[string]*publishing // it does not change
+	subscriptions wire.Subscriptions
+	failure       chan struct{} // one: that a publish has failed is enough
+}
+
+// publishing is what became of the events of one stream.
+type publishing struct {
+	stored, failed atomic.Int64
+	failing        wire.Failing
+	away           bool // the stream has not answered since it began to fail; of watch alone
+}
+
+const (
+	// failedLately is for how long a stream counts as failing when nobody publishes again, although it answers.
+	failedLately = 2 * time.Minute
+	// askFailingEvery is how often a stream that fails is asked, and how long it may take to answer.
+	askFailingEvery = 2 * time.Second
+)
+
+func (s *Streams) newEventService(giveUp func(context.Context, wire.Letter) error) *eventService {
+	e := &eventService{EventLog: s.Events, of: s, giveUp: giveUp, streams: map[string]*publishing{}, failure: make(chan struct{}, 1)}
+	for name, k := range s.Kinds {
+		if k.Events() != nil {
+			e.streams[name] = &publishing{}
+		}
+	}
+	return e
+}
+
+// Check implements wire.EventChecker.
+func (s *eventService) Check(stream string, e wire.Event) error {
+	if most := s.MaxMessage(); len(e.Data) > most {
+		return fmt.Errorf("the event has %d bytes, and the limit is %d. Publish less at a time, or raise Config.MaxMessage: %w", len(e.Data), most, wire.ErrTooLarge)
+	}
+	if log, ok := s.EventLog.(wire.EventChecker); ok {
+		return log.Check(stream, e)
+	}
+	return nil
+}
+
+// Append implements wire.EventLog.
+func (s *eventService) Append(ctx context.Context, stream string, e wire.Event) (position uint64, err error) {
+	// Only the stream's own grain publishes in a client's place.
+	e.Origin = wire.OriginOf(ctx)
+	e.Origin.Direct = e.Origin.Direct && wire.TurnOf(ctx).Kind() == stream
+	if err = s.Check(stream, e); err != nil {
+		err = fmt.Errorf("%w: %w", err, wire.ErrNotExecuted)
+	} else {
+		position, err = s.EventLog.Append(ctx, stream, e)
+	}
+	switch p := s.streams[stream]; {
+	case p == nil:
+	case err == nil:
+		p.stored.Add(1)
+		p.failing.Note(nil)
+	default:
+		if p.failed.Add(1); !errors.Is(err, wire.ErrTooLarge) && !errors.Is(err, context.Canceled) { // these are the caller's
+			p.failing.NoteFor(err, failedLately)
+			select {
+			case s.failure <- struct{}{}:
+			default:
+			}
+		}
+	}
+	return position, err
+}
+
+// watch ends the failure of a stream that was away and answers again, until ctx ends. One that has always answered may
+// still refuse events.
+func (s *eventService) watch(ctx context.Context) {
+	for failing := false; ; {
+		failure, again := s.failure, (<-chan time.Time)(nil)
+		if failing {
+			failure, again = nil, time.After(askFailingEvery)
+		}
+		select {
+		case <-failure:
+		case <-again:
+		case <-ctx.Done():
+			return
+		}
+		var asks sync.WaitGroup
+		failing = false
+		for name, p := range s.streams {
+			if p.failing.Err() == nil {
+				p.away = false
+				continue
+			}
+			failing = true
+			asks.Go(func() {
+				was := p.away
+				if p.away = !s.answers(ctx, name); was && !p.away {
+					p.failing.Note(nil)
+				}
+			})
+		}
+		asks.Wait()
+	}
+}
+
+// answers says whether a stream tells its last position in time.
+func (s *eventService) answers(ctx context.Context, stream string) bool {
+	ctx, cancel := context.WithTimeout(ctx, askFailingEvery)
+	defer cancel()
+	for _, err := range s.Read(ctx, wire.EventQuery{Stream: stream, After: wire.NoEvent, Marks: true}) {
+		return err == nil
+	}
+	return false
+}
+
+// Read implements wire.EventLog.
+func (s *eventService) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Event, error] {
+	if _, marks := s.EventLog.(wire.EventChecker); marks || !q.Marks || q.After != wire.NoEvent {
+		return s.EventLog.Read(ctx, q)
+	}
+	return func(yield func(wire.Event, error) bool) { // an application's own provider may not tell its last position
+		if q.Marks = false; yield(wire.Event{Position: wire.NoEvent, Mark: wire.MarkPassed}, nil) {
+			s.EventLog.Read(ctx, q)(yield)
+		}
+	}
+}
+
+// MaxMessage implements wire.EventService.
+func (s *eventService) MaxMessage() int { return s.of.MaxMessage }
+
+// GiveUp implements wire.EventService.
+func (s *eventService) GiveUp(ctx context.Context, l wire.Letter) error {
+	return s.giveUp(ctx, l)
+}
+
+// Subscriptions implements wire.EventService.
+func (s *eventService) Subscriptions() *wire.Subscriptions { return &s.subscriptions }
+
+// Notes implements wire.EventService.
+func (s *eventService) Notes() wire.EventNotes { return s.of.notes }
+
+// Life implements wire.EventService.
+func (s *eventService) Life() context.Context { return s.of.Life.Context() }
+
+// Logger implements wire.EventService.
+func (s *eventService) Logger() *slog.Logger { return s.of.Self.Log }
+
+func (s *eventService) examine(f *wire.Findings) {
+	for name, p := range s.streams {
+		f.Figure("martinelli_stream_published_total", "Events that this silo has stored.", float64(p.stored.Load()), "stream", name)
+		f.Figure("martinelli_stream_publish_failures_total", "Events that this silo has refused, or failed to store.", float64(p.failed.Load()), "stream", name)
+		p.failing.Report(f, wire.Trouble{Area: wire.AreaStream, Name: name, What: "events cannot be published", Next: "Check Config.Streams, and the servers that it names"})
+	}
+}

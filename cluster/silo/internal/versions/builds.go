@@ -1,0 +1,177 @@
+// Package versions reads what members show of their builds, and says what the ledger may take while the builds differ.
+package versions
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// A block is decided by every silo, by itself, from the entry of the log. So blocks may change a variable only once
+// all silos are of builds that have it. Members show which they have by their versions.
+
+const (
+	// settingVariables is the name of the versions that list variables, before a number.
+	settingVariables = "variables-"
+	// hashesInPair is how many hashes of names fit one.
+	hashesInPair = 32
+	// maxVariablePairs leaves room for other versions. Members with more variables show none of them, and are held
+	// against each other by the hash of all kinds, as those of the first release.
+	maxVariablePairs = 48
+)
+
+// OfVariables lists the variables among kinds.
+func OfVariables(kinds map[string]wire.Kind) []view.Pair {
+	hashes := []string{}
+	for name, k := range kinds {
+		if k.Variable() != nil {
+			hashes = append(hashes, view.ShortHash(name))
+		}
+	}
+	slices.Sort(hashes)
+	var pairs []view.Pair
+	for part := range slices.Chunk(hashes, hashesInPair) {
+		pairs = append(pairs, view.Pair{Name: fmt.Sprintf("%s%02d", settingVariables, len(pairs)), Value: strings.Join(part, "")})
+	}
+	if len(pairs) > maxVariablePairs {
+		return nil
+	}
+	return pairs
+}
+
+// Config is what [Builds] depends on.
+type Config struct {
+	Self   *identity.Self
+	Kinds  map[string]wire.Kind
+	Ledger *commit.Ledger // ledger 0
+}
+
+// Builds says which variables and fields all members have.
+type Builds struct {
+	Config
+
+	mu      sync.Mutex
+	number  uint64              // of the view that lacking is about
+	lacking map[string][]string // by kind, the addresses of silos; nil for a kind that all have
+}
+
+// New returns the Builds of a run. It starts nothing.
+func New(c Config) *Builds {
+	return &Builds{Config: c}
+}
+
+// check says who lacks a variable that a block would change. The error is a *wire.NotEverywhere.
+func (s *Builds) check(t *view.Table, kind string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.lacking == nil || s.number != t.Number {
+		s.number, s.lacking = t.Number, map[string][]string{}
+	}
+	silos, ok := s.lacking[kind]
+	if !ok {
+		for i := range t.Members {
+			if m := &t.Members[i]; (m.Alive() || m.Voter) && !s.has(m, kind) {
+				silos = append(silos, m.Addr)
+			}
+		}
+		s.lacking[kind] = silos
+	}
+	if len(silos) == 0 {
+		return nil
+	}
+	return &wire.NotEverywhere{Variable: kind, Silos: silos}
+}
+
+// has says whether a member is surely given a variable.
+func (s *Builds) has(m *view.Member, kind string) bool {
+	hash, listed := view.ShortHash(kind), false
+	for _, p := range m.Versions {
+		if !strings.HasPrefix(p.Name, settingVariables) {
+			continue
+		}
+		listed = true
+		for i := 0; i+view.HashText <= len(p.Value); i += view.HashText {
+			if p.Value[i:i+view.HashText] == hash {
+				return true
+			}
+		}
+	}
+	if listed {
+		return false
+	}
+	if has, known := s.guess(m, kind); known {
+		return has
+	}
+	return s.Ledger.Changed(kind) // by blocks that this member has decided too
+}
+
+// guess tells from the hash of all kinds, which is what members of the first release show, whether a member has a
+// variable: it names its grains and processes, and if it lacks a few others at most of what this build has, they are
+// found by trying.
+func (s *Builds) guess(m *view.Member, kind string) (has, known bool) {
+	want := Setting(*m, SettingKinds)
+	names := slices.DeleteFunc(slices.Clone(m.Kinds), func(k string) bool { return k == dataflow.NodeKind })
+	var others []string
+	for name, k := range s.Kinds {
+		if k.Grain() == nil && k.Process() == nil {
+			others = append(others, name)
+		}
+	}
+	slices.Sort(others)
+	matches := func(without ...string) bool {
+		all := slices.Clone(names)
+		for _, name := range others {
+			if !slices.Contains(without, name) {
+				all = append(all, name)
+			}
+		}
+		return KindsHash(all) == want
+	}
+	if matches() {
+		return true, true
+	}
+	for i, one := range others {
+		if matches(one) {
+			return one != kind, true
+		}
+		if len(others) > guessPairs {
+			continue
+		}
+		for _, two := range others[:i] {
+			if matches(one, two) {
+				return one != kind && two != kind, true
+			}
+		}
+	}
+	return false, false
+}
+
+// guessPairs is up to how many variables and views it is tried whether two are missing.
+const guessPairs = 100
+
+// KindsHash is the same for the same names.
+func KindsHash(names []string) string {
+	slices.Sort(names)
+	return strconv.FormatUint(xxh3.HashString(strings.Join(names, "\n")), 16)
+}
+
+// MayChange says whether blocks may change a variable now.
+func (s *Builds) MayChange(kind string) error { return s.check(s.Self.Views.Current(), kind) }
+
+// MayHave says whether a member may have a variable that this build lacks. own is the hash of this build's kinds.
+func (s *Builds) MayHave(m *view.Member, own, kind string) bool {
+	if Setting(*m, settingVariables+"00") == "" { // it does not list its variables
+		return Setting(*m, SettingKinds) != own
+	}
+	return s.has(m, kind)
+}

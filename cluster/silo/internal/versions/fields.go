@@ -1,0 +1,165 @@
+package versions
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/schema"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Only a build that has a field of a struct of lattices can apply a change of it. So the ledger takes such a change when all
+// silos have the field. Members list their fields in their versions. Nothing is known of those that list none.
+
+const (
+	// settingFields is the name of the versions that list fields, before a number.
+	settingFields = "fields-"
+	// settingAllFields has one hash of all fields, if they take more than maxFieldPairs.
+	settingAllFields = settingFields + "all"
+	maxFieldPairs    = 3
+)
+
+func fieldHash(kind, path string) string { return view.ShortHash(kind + "\n" + path) }
+
+// OfFields lists the fields of the variables among kinds.
+func OfFields(kinds map[string]wire.Kind) (pairs []view.Pair) {
+	var hashes []string
+	for name, k := range kinds {
+		if l, ok := buildLattice(k); ok {
+			for _, path := range l.Fields() {
+				hashes = append(hashes, fieldHash(name, path))
+			}
+		}
+	}
+	if slices.Sort(hashes); len(hashes) > maxFieldPairs*hashesInPair {
+		return []view.Pair{{Name: settingAllFields, Value: KindsHash(hashes)}}
+	}
+	for part := range slices.Chunk(hashes, hashesInPair) {
+		pairs = append(pairs, view.Pair{Name: fmt.Sprint(settingFields, len(pairs)), Value: strings.Join(part, "")})
+	}
+	return pairs
+}
+
+// buildLattice returns the lattice of a variable that has a struct of lattices.
+func buildLattice(k wire.Kind) (wire.BuildLattice, bool) {
+	if k.Variable() == nil {
+		return nil, false
+	}
+	l, ok := k.Variable().Lattice.(wire.BuildLattice)
+	return l, ok && len(l.Fields()) > 0
+}
+
+// fieldList is the fields that a member shows.
+type fieldList struct{ hashes, all string }
+
+func fieldsOf(m *view.Member) (l fieldList) {
+	for _, p := range m.Versions {
+		if p.Name == settingAllFields {
+			l.all = p.Value
+		} else if strings.HasPrefix(p.Name, settingFields) {
+			l.hashes += p.Value
+		}
+	}
+	return l
+}
+
+func (l fieldList) has(hash string) bool {
+	for i := 0; i+view.HashText <= len(l.hashes); i += view.HashText {
+		if l.hashes[i:i+view.HashText] == hash {
+			return true
+		}
+	}
+	return false
+}
+
+// fieldsDiffer says whether members show different fields.
+func fieldsDiffer(t *view.Table) bool {
+	var first fieldList
+	for i := range t.Members {
+		switch l := fieldsOf(&t.Members[i]); {
+		case l == fieldList{} || !t.Members[i].Alive() && !t.Members[i].Voter:
+		case first == fieldList{}:
+			first = l
+		case l != first:
+			return true
+		}
+	}
+	return false
+}
+
+// withField returns whether a member surely has a field, and the members that may lack it.
+func withField(t *view.Table, kind, path string) (had bool, lacking []string) {
+	for i := range t.Members {
+		m := &t.Members[i]
+		switch l := fieldsOf(m); {
+		case l == fieldList{} || !m.Alive() && !m.Voter:
+		case l.has(fieldHash(kind, path)):
+			had = true
+		default:
+			lacking = append(lacking, m.Addr)
+		}
+	}
+	return had, lacking
+}
+
+// MayApply says whether the ledger may take an operation now. The error is a *wire.NotEverywhere.
+func (s *Builds) MayApply(variable wire.ID, op []byte) error {
+	l, ok := buildLattice(s.Kinds[variable.Kind()])
+	if !ok {
+		return nil
+	}
+	changed := l.Changes(op)
+	for _, path := range changed {
+		// The ledger would refuse it now, and a silo that replays the entry after its upgrade would apply it.
+		if !slices.Contains(l.Fields(), path) {
+			return &wire.NotEverywhere{Variable: fieldName(variable, path), Silos: []string{s.Self.Addr}}
+		}
+	}
+	t := s.Self.Views.Current()
+	if t == nil || !fieldsDiffer(t) {
+		return nil
+	}
+	folded := slices.ContainsFunc(t.Members, func(m view.Member) bool { return fieldsOf(&m).all != "" })
+	for _, path := range changed {
+		if had, lacking := withField(t, variable.Kind(), path); (had || folded) && len(lacking) > 0 {
+			return &wire.NotEverywhere{Variable: fieldName(variable, path), Silos: lacking}
+		}
+	}
+	return nil
+}
+
+func fieldName(variable wire.ID, path string) string {
+	return fmt.Sprintf("%s (field %s)", variable.Kind(), path[1:])
+}
+
+// hasField says whether a struct of lattices in a schema has the number that a path ends with.
+func hasField(k schema.Kind, path string) bool {
+	for _, t := range k.Types {
+		ends := func(f wire.FieldSchema) bool { return strings.HasSuffix(path, fmt.Sprint("/", f.Number)) }
+		if t.Class == "lattice" && slices.ContainsFunc(t.Fields, ends) {
+			return true
+		}
+	}
+	return false
+}
+
+// lackedField stops the ledger at a change of a field that this build lacks and another has had, because that build has
+// applied it. What no build has had, all refuse. t is nil until the first view has arrived.
+func lackedField(t *view.Table, ran func(kind string) []schema.Kind, variable wire.ID, own, changed []string) error {
+	for _, path := range changed {
+		if slices.Contains(own, path) {
+			continue
+		}
+		had := slices.ContainsFunc(ran(variable.Kind()), func(k schema.Kind) bool { return hasField(k, path) })
+		if !had && t != nil {
+			had, _ = withField(t, variable.Kind(), path)
+		}
+		if had {
+			return &commit.Unknown{Variable: fieldName(variable, path)}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,98 @@
+package versions
+
+import (
+	"errors"
+	"sync/atomic"
+
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/internal/schema"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// LatticesConfig is what [Lattices] depends on.
+type LatticesConfig struct {
+	Views *view.Holder
+	Kinds map[string]wire.Kind
+	Ran   func(kind string) []schema.Kind // the schemas of a kind that have run in the cluster
+}
+
+// Lattices applies operations on variables for ledger 0. It stops the ledger at one that requires another build.
+type Lattices struct {
+	LatticesConfig
+	changedVariables atomic.Bool
+}
+
+// NewLattices returns the Lattices of a run. It starts nothing.
+func NewLattices(c LatticesConfig) *Lattices {
+	return &Lattices{LatticesConfig: c}
+}
+
+// Used says that the ledger has applied an operation on a variable in this run.
+func (s *Lattices) Used() bool { return s.changedVariables.Load() }
+
+// ledgerActor mints the dots of what atomic blocks do to variables.
+const ledgerActor = commit.Actor
+
+// lattice is how a variable is kept. One that this build lacks others may have: the ledger cannot go on without it.
+func (s *Lattices) lattice(variable wire.ID) (wire.Lattice, error) {
+	k := s.Kinds[variable.Kind()].Variable()
+	if k == nil || k.Lattice == nil {
+		return nil, &commit.Unknown{Variable: variable.Kind()}
+	}
+	if !s.changedVariables.Load() {
+		s.changedVariables.Store(true)
+	}
+	return k.Lattice, nil
+}
+
+// latticeFor is lattice for an operation of the ledger.
+func (s *Lattices) latticeFor(variable wire.ID, op []byte) (wire.Lattice, error) {
+	if l, ok := buildLattice(s.Kinds[variable.Kind()]); ok {
+		if err := lackedField(s.Views.Current(), s.Ran, variable, l.Fields(), l.Changes(op)); err != nil {
+			return nil, err
+		}
+	}
+	return s.lattice(variable)
+}
+
+// LedgerConfig is the same on every silo that is given the same kinds, but for the founders, which those that
+// joined need not know: who is waited for is in the snapshot that they begin with.
+func (s *Lattices) LedgerConfig(founders []consensus.Server) commit.Config {
+	config := commit.Config{
+		Effect: func(variable wire.ID, own, op []byte) (delta, newOwn []byte, err error) {
+			l, err := s.latticeFor(variable, op)
+			if err != nil {
+				return nil, nil, err
+			}
+			return l.Effect(ledgerActor, own, op)
+		},
+		EffectAfter: func(variable wire.ID, own, op []byte, past wire.Past) (delta, newOwn []byte, err error) {
+			l, err := s.latticeFor(variable, op)
+			if err != nil {
+				return nil, nil, err
+			}
+			if l, ok := l.(wire.LateLattice); ok {
+				return l.EffectAfter(ledgerActor, own, op, past)
+			}
+			return l.Effect(ledgerActor, own, op)
+		},
+		EffectAs: func(variable wire.ID, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error) {
+			l, err := s.latticeFor(variable, op)
+			if err != nil {
+				return nil, nil, err
+			}
+			if l, ok := l.(wire.NamingLattice); ok {
+				return l.EffectAs(ledgerActor, own, op, n)
+			}
+			return nil, nil, errors.New("its type takes no changes of devices")
+		},
+		Object: func(variable wire.ID) wire.Object { return s.Kinds[variable.Kind()].Variable().Lattice.New() },
+	}
+	for _, f := range founders {
+		config.Silos = append(config.Silos, f.ID)
+	}
+	return config
+}

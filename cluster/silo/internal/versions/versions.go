@@ -1,0 +1,70 @@
+package versions
+
+import (
+	"cmp"
+	"reflect"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/builds"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// What must be the same on all silos is in the versions that a member shows.
+const (
+	SettingKinds   = "kinds"
+	SettingMessage = "max-message"
+)
+
+// Setting is the value of a version that a member shows, or empty.
+func Setting(m view.Member, name string) string {
+	for _, p := range m.Versions {
+		if p.Name == name {
+			return p.Value
+		}
+	}
+	return ""
+}
+
+// FormatOfNames is the view.Format from which on silos say who they are when connections begin.
+const FormatOfNames = 2
+
+// FormatOfOwners is the view.Format from which on the ledger knows whose ids are.
+const FormatOfOwners = 3
+
+// FormatOfDevices is the format from which the ledger takes changes of devices.
+const FormatOfDevices = 4
+
+// FormatOfChecks is the first form of entries with checks and patches.
+const FormatOfChecks = 5
+
+// HasEarlierRelease says that a silo of an earlier release lives or votes.
+func HasEarlierRelease(t *view.Table) bool {
+	return slices.ContainsFunc(t.Members, func(m view.Member) bool {
+		return (m.Alive() || m.Voter) && !slices.Contains(m.Versions, builds.Shown)
+	})
+}
+
+// PredatesGuests says that a member's build answers no questions about its clients and sessions.
+func PredatesGuests(m view.Member) bool { return !slices.Contains(m.Versions, link.GuestsVersion) }
+
+// Module is that of this module in the running program, with the commit where it is the program's own.
+var Module = sync.OnceValue(func() string {
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return "unknown"
+	}
+	of := func(m *debug.Module) bool {
+		return m.Path != "" && strings.HasPrefix(reflect.TypeFor[Builds]().PkgPath(), m.Path+"/")
+	}
+	if i := slices.IndexFunc(info.Deps, of); i >= 0 {
+		return cmp.Or(info.Deps[i].Version, "unknown")
+	}
+	if of(&info.Main) {
+		return cmp.Or(info.Main.Version, "(devel)")
+	}
+	return "unknown"
+})

@@ -1,0 +1,265 @@
+package silo
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/founding"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/operations"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/rights"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/schemas"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/undeclared"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/crdt"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
+	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// open takes the directory and the ports.
+func (s *run) open(views *view.Holder) (err error) {
+	c := s.config
+	var store *consensus.Store
+	if c.DataDir == "" {
+		if c.Memory.store == nil {
+			if c.Memory.store, err = consensus.OpenStore(""); err != nil {
+				return err
+			}
+		}
+		store = c.Memory.store
+	} else {
+		if store, err = consensus.OpenStoreOn(c.on(), c.DataDir); err != nil {
+			return fmt.Errorf("silo: Config.DataDir: %w", err)
+		}
+		s.life.Opened(func(context.Context) error { return store.Close() })
+		if err := s.checkWhole(store); err != nil {
+			return fmt.Errorf("silo: Config.DataDir: %w", err)
+		}
+		if c.Disk == nil {
+			if err := disk.Protect(c.DataDir); err != nil {
+				s.silo.log.Warn("other accounts of this machine may be able to read the data directory", "directory", c.DataDir, "error", err)
+			}
+		}
+	}
+	if err = store.Settle(c.ledgers().Setting()); err != nil {
+		return cmp.Or(otherLedgers(err), fmt.Errorf("silo: Config.DataDir: %w", err))
+	}
+	// The run gets its number before anybody is spoken to.
+	last, next, err := c.mintIncarnation(time.Now())
+	if err != nil {
+		return fmt.Errorf("silo: Config.DataDir: %w", err)
+	}
+	who := identity.Config{Store: store, Before: store.Run(), Incarnation: next, Addr: c.Advertise, Views: views, Log: s.silo.log}
+	if _, err := store.Begin(next, last, c.Advertise); err != nil {
+		return fmt.Errorf("silo: Config.DataDir: %w", err)
+	}
+	config := actor.Config{
+		Limit: c.MaxMessage + link.Overhead, TLS: c.TLS, Secret: c.Secret,
+		Connections: c.Connections, PeerServing: c.PeerCalls, BulkRate: c.BulkRate, HeapFloor: c.heapFloor(),
+	}
+	if c.Network != nil {
+		config.Network, config.Addr = c.Network.Messages, c.Advertise
+	} else {
+		config.Addr = c.Listen
+	}
+	if s.self, err = identity.Start(s.life, who, config); err != nil {
+		return fmt.Errorf("silo: Config.Listen: %w", err)
+	}
+	s.life.Opened(func(ctx context.Context) error { return s.self.Stop(ctx, s.hasLeft()) })
+	exchange := schemas.NewExchange(schemas.ExchangeConfig{
+		Self: s.self, Judge: s.judge, Serving: func() bool { return s.membership.IsServing() },
+	})
+	s.joiner = founding.New(founding.Config{
+		Self: s.self, Life: s.life, Health: s.health, Dir: s.config.dataDir(), Restore: s.restore, Exchange: exchange,
+		Source: s.silo.source, Awaited: &s.silo.course.awaited, Spell: s.config.spell, CheckPorts: s.config.checkPorts,
+		WasRemoved: s.config.wasRemoved, Unresolved: s.silo.unresolved, Invalid: invalid, Expect: s.config.Expect,
+	})
+	s.self.HandleForSilos(link.ServiceFounding, s.joiner.ServeFounding)
+	s.self.HandleForSilos(link.ServiceSchemas, exchange.Serve)
+	return nil
+}
+
+// repairLimit is the largest message between replicas; what is larger travels in pieces.
+const repairLimit = 128 << 20
+
+// found founds or joins the cluster, and opens what is replicated in it.
+func (s *run) found(ctx context.Context) error {
+	if err := s.joiner.LookBehind(ctx); err != nil {
+		return err
+	}
+	s.self.Node.Handle(link.ServiceAdmit, founding.Admitting(s.admission.Load))
+	orders := operations.NewOrders(operations.OrdersConfig{
+		Self: s.self, Joiner: s.joiner, Operators: s.config.operators(), Admin: s.admin.Load,
+	})
+	s.self.Node.Handle(link.ServiceAdmin, orders.Serve)
+	if s.config.Expect > 0 {
+		s.joiner.Announce() // the others wait for it
+	}
+	if err := s.joiner.RestoreAlone(ctx); err != nil {
+		return err
+	}
+	said := s.joiner.SayWaiting("for the cluster to be founded or joined: by " + s.silo.source.String())
+	founders, id, err := s.joiner.Belong(ctx)
+	said()
+	if wrong, is := errors.AsType[*schemas.Misfit](err); is {
+		return wrong
+	}
+	if err != nil {
+		return cmp.Or(otherLedgers(err), fmt.Errorf("silo: Config.Join: %w", err))
+	}
+	at, err := address.OfLog(s.self.Addr)
+	if err != nil {
+		return &ConfigError{"Advertise", err.Error()}
+	}
+	self := consensus.Server{ID: s.self.Store.ID(), Addr: at}
+	var servers []consensus.Server
+	for _, f := range founders {
+		at, err := address.OfLog(f.Addr)
+		if err != nil {
+			return &ConfigError{"Join", err.Error()}
+		}
+		servers = append(servers, consensus.Server{ID: f.ID, Addr: at})
+	}
+	times, detector := s.config.times()
+	if s.membership, err = membership.New(membership.Config{
+		Member: s.asMember(), Times: times, Detector: detector, Founders: len(founders), Forget: s.config.Forget,
+		Now: membership.LeaseClock(s.self.Views.Lull), Views: s.self.Views, Node: s.self.Node, Log: s.self.Log,
+	}); err != nil {
+		return &ConfigError{"Grains", err.Error()}
+	}
+	ledger := commit.NewLedger(s.lattices.LedgerConfig(founders))
+	history := eras.New(eras.Config{Self: s.self, Membership: s.membership, Ledger: ledger})
+	s.builds = versions.New(versions.Config{Self: s.self, Kinds: s.silo.kinds, Ledger: ledger})
+	// Rights need the hosts, which need the variables. Only a write asks for an heir, and none comes before the run serves.
+	heir := func(ctx context.Context, of crdt.Actor) (crdt.Actor, error) { return s.rights.HeirOf(ctx, of) }
+
+	if s.variables, err = variables.Open(ctx, variables.Config{
+		Self: s.self.ID, Incarnation: s.self.Incarnation, Actor: rights.ActorOf(s.self.ID), ActorOf: rights.ActorOf,
+		Views: s.self.Views, Kinds: s.silo.kinds,
+		Requests: link.Transport{Peers: s.self.Peers.With(link.ServiceVariables)},
+		Replicas: link.Transport{Peers: s.self.Peers.With(link.ServiceReplicas)},
+		Repairs:  link.Transport{Peers: s.self.Peers.With(link.ServiceRepairs)}, RepairLimit: repairLimit,
+		Dir: s.config.dataDir().Below("variables"), FS: s.files(), Limit: s.config.MaxMessage + link.Overhead/2,
+		Now: time.Now, Logger: s.self.Log, Fatal: s.life.Fail,
+		Zoned: s.markZoned, Heir: heir, Stores: ledger.Silos, FirstView: func() uint64 { return history.History().Founding().View },
+		MayChange: s.builds.MayChange, MayApply: s.builds.MayApply, LedgerKeeps: ledger.Keeps, BlindWriters: s.config.AuthorizeRead != nil,
+		IdleAfter: s.config.IdleAfter, Short: func() bool { return grainhost.MemoryShort(s.config.MemoryLimit) },
+	}); err != nil {
+		return fmt.Errorf("silo: %w", err)
+	}
+	s.life.Opened(func(context.Context) error { return s.variables.Close() })
+
+	s.offers = undeclared.New(undeclared.Config{
+		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Ledger: ledger, Variables: s.variables,
+	})
+	ledger.WatchWrites(s.judge.NoteWrites)
+	config := consensus.Config{
+		Self: self, Founders: servers, FS: s.config.on(), Lull: s.self.Views.Lull,
+		Fatal: s.life.Fail, Halt: s.disks.Context(), Logger: s.self.Log,
+	}
+	if err := s.openGroups(ctx, config, id, founders, ledger, history); err != nil {
+		return err
+	}
+	return s.restore.LoadVariables(ctx, s.variables)
+}
+
+// markZoned keeps builds without zones from the data directory, or lets them have it again. They refuse it before they open a
+// log, so such a silo can neither join nor lead.
+func (s *run) markZoned(zoned bool) {
+	if err := s.self.Store.SetZoned(zoned); err != nil {
+		s.life.Fail(consensus.DiskError(s.config.DataDir, err))
+	}
+}
+
+// openGroups opens both groups, over one port. Config is what is the same for them, cluster the id of the first.
+func (s *run) openGroups(ctx context.Context, config consensus.Config, cluster string, founders []consensus.Server, ledger *commit.Ledger, history *eras.Eras) error {
+	part, id, err := s.joiner.BelongToLedger(ctx, cluster, founders)
+	if err != nil {
+		return fmt.Errorf("silo: the ledger: %w", err)
+	}
+	var port *consensus.Port
+	config.Guard = s.self.Node.Guard()
+	config.Locate = func(store string) string {
+		at, err := address.OfLog(s.self.Store.Where(store))
+		if err != nil {
+			return "" // it was not heard of
+		}
+		return at
+	}
+	if s.config.Network != nil {
+		config.Network = s.config.Network.log
+	} else {
+		listen, err := address.OfLog(s.config.Listen)
+		if err != nil {
+			return &ConfigError{"Listen", err.Error()}
+		}
+		l, err := net.Listen("tcp", listen)
+		if err != nil {
+			return fmt.Errorf("silo: the cluster's logs use the port after Config.Listen: %w", &actor.PortInUse{Addr: listen, Cause: err})
+		}
+		port = consensus.NewPort(l)
+		s.life.Opened(func(context.Context) error { return port.Close() })
+	}
+	open := func(number byte, config consensus.Config) (*consensus.Group, error) {
+		config.Group = number
+		if port != nil {
+			config.Listener = port.Group(number)
+		}
+		group, err := consensus.Open(ctx, config)
+		if err != nil {
+			return nil, fmt.Errorf("silo: %w", err)
+		}
+		s.life.Opened(func(context.Context) error { return group.Close() })
+		return group, nil
+	}
+	views := config
+	views.ClusterID, views.Identity, views.FSM = cluster, s.self.Store, s.membership.FSM()
+	views.Dir, views.Store = s.config.dataDir().Below("views"), s.config.Memory.views
+	views.Segment = 2 << 20 // its entries are small, and few
+	views.Routine = true    // nearly all are renewals
+	views.Seed = s.restore.SeedViews()
+	council, err := open(ledgers.ViewGroup, views)
+	if err != nil {
+		return err
+	}
+	machine := ledgers.NewFSM(ledgers.FSMConfig{
+		Life: s.life, Ledger: ledger, Variables: s.variables, Fits: func() error { return s.judge.ByLedger(ledger) }, Restored: s.offers.KeepOwed,
+	})
+	data := config
+	data.ClusterID, data.Identity, data.FSM, data.Form = id, part, machine, commit.Form
+	data.Dir, data.Store = s.config.dataDir().Below(ledgers.LedgerPart), s.config.Memory.log
+	seeds, err := s.restore.Seeds(s.self.Store.Cluster())
+	if err != nil {
+		return err
+	}
+	data.Seed = seeds[0]
+	group, err := open(ledgers.DataGroup, data)
+	if err != nil {
+		return err
+	}
+	s.life.Opened(func(ctx context.Context) error { return s.closeLedger(ctx, group) })
+	s.membership.CountFormat(group)
+	s.admission.Store(founding.NewAdmission(founding.AdmissionConfig{
+		Self: s.self, Restore: s.restore, Joiner: s.joiner, Membership: s.membership, Council: council, Group: group,
+		Rejoin: s.config.Rejoin,
+	}))
+	s.shelf, err = ledgers.Open(ctx, ledgers.Config{
+		Self: s.self, Life: s.life, Dir: s.config.dataDir(), Layout: s.config.ledgers(), Council: council, Group: group,
+		Ledger: ledger, FSM: machine, Eras: history, Cluster: cluster, Common: config, Port: port, InMemory: s.config.Memory.ledger,
+	}, founders, seeds)
+	return err
+}

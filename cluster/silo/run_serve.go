@@ -1,0 +1,200 @@
+package silo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/backups"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/edges"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/hosts"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/operations"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/reports"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/requests"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/rights"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/schemas"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/streams"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
+)
+
+// host starts what serves calls, variables, views and blocks, and makes the parts that rely on that.
+func (s *run) host(context.Context) (err error) {
+	leaders := ledgers.NewLeaders(ledgers.LeadersConfig{Self: s.self, Health: s.health, Shelf: s.shelf, MaxMessage: s.config.MaxMessage})
+	policy := access.New(access.Config{
+		Self: s.self, Kinds: s.silo.kinds, Ledger: s.shelf.Ledger, Builds: s.builds, Authorize: s.config.Authorize,
+		AuthorizeRead: s.config.AuthorizeRead,
+	})
+	events := streams.Config{
+		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Restore: s.restore,
+		Membership: s.membership, Group: s.shelf.Group, Invalid: invalid, Provider: s.eventProvider(),
+		MaxMessage: s.config.MaxMessage, Lease: s.config.Lease, Zone: s.config.Zone, Listen: s.config.Listen,
+		Secret: s.config.Secret, TLS: s.config.TLS,
+	}
+	limits := grainhost.Config{
+		Limit: s.config.MaxMessage + link.Overhead/2, IdleAfter: s.config.IdleAfter, ReaderPause: s.config.ReaderPause,
+		MaxKey: s.config.MaxKey, MemoryLimit: s.config.MemoryLimit, Queue: s.config.Queue, Calls: s.config.Calls, CallBytes: s.config.CallBytes,
+		Incoming: s.config.Incoming, Outgoing: s.config.Outgoing,
+	}
+	if s.hosts, err = hosts.Open(hosts.Config{
+		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Restore: s.restore, Membership: s.membership,
+		Shelf: s.shelf, Leaders: leaders, Variables: s.variables, Policy: policy, Invalid: invalid, Streams: events, Limits: limits,
+		Copies: s.silo.copies, Lag: s.config.Network.lagOf(s.self.Addr, s.self.Addr), MaxMessage: s.config.MaxMessage,
+		PeerCalls: s.config.PeerCalls, States: s.config.States,
+	}); err != nil {
+		return err
+	}
+
+	s.keeper = ledgers.NewKeeper(ledgers.KeeperConfig{
+		Self: s.self, Life: s.life, Health: s.health, Membership: s.membership, Shelf: s.shelf, Variables: s.variables,
+		Blocks: s.hosts.Blocks,
+	})
+	s.record = schemas.NewRecord(schemas.RecordConfig{
+		Self: s.self, Life: s.life, Health: s.health, Judge: s.judge, Ledger: s.shelf.Ledger, Leaders: leaders,
+		Variables: s.variables, Blocks: s.hosts.Blocks, Warned: &s.silo.warned, Lease: s.config.Lease, Silence: s.config.Silence,
+	})
+	s.past = eras.NewPast(eras.PastConfig{
+		Self: s.self, Life: s.life, Membership: s.membership, Ledger: s.shelf.Ledger, Eras: s.shelf.Eras, Variables: s.variables,
+		CatchUp: leaders.CatchUp,
+	})
+	s.rights = rights.New(rights.Config{
+		Self: s.self, Life: s.life, Kinds: s.silo.kinds, Membership: s.membership, Group: s.shelf.Group, Ledger: s.shelf.Ledger,
+		Eras: s.shelf.Eras, Leaders: leaders, Blocks: s.hosts.Blocks,
+	})
+	s.health.Watch(s.rights.Examine)
+	s.edges = edges.New(edges.Config{
+		Self: s.self, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Membership: s.membership, Group: s.shelf.Group,
+		Ledger: s.shelf.Ledger, Eras: s.shelf.Eras, Builds: s.builds, Variables: s.variables, Policy: policy, Hosts: s.hosts,
+		Past: s.past, Simulated: s.config.Network != nil, MaxMessage: s.config.MaxMessage, MaxKey: s.config.MaxKey,
+		Authorize: s.config.Authorize, AuthorizeRead: s.config.AuthorizeRead, Quota: s.config.Quota, QuotaOf: s.config.QuotaOf,
+	})
+	s.admin.Store(operations.New(operations.Config{
+		Self: s.self, Membership: s.membership, Shelf: s.shelf, Operators: s.config.operators(), Letters: s.hosts.Letters,
+		Backfill: s.hosts.Backfill, Events: s.hosts.Events, Rights: s.rights, HasStreams: s.config.Streams != nil,
+		Drain: s.silo.order, Lease: s.config.Lease,
+	}))
+	s.reporter = reports.New(reports.Config{
+		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Judge: s.judge,
+		Membership: s.membership, Shelf: s.shelf, Variables: s.variables, Operators: s.config.operators(), Hosts: s.hosts,
+		Record: s.record, Edges: s.edges, Simulated: s.config.Network != nil, Ahead: s.config.Network.clocks(),
+		Watching: &s.silo.course.watching.figures, MaxMessage: s.config.MaxMessage, Zone: s.config.Zone,
+	})
+	s.handle()
+	return nil
+}
+
+// handle lets other nodes reach the parts.
+func (s *run) handle() {
+	backup := backups.New(backups.Config{
+		Self: s.self, Life: s.life, Lattices: s.lattices, Shelf: s.shelf, Variables: s.variables, Operators: s.config.operators(),
+		Events: s.hosts.Events,
+	})
+	s.life.Opened(backup.Close)
+	s.self.Node.Handle(link.ServiceDeadLetters, s.admin.Load().ServeLetters)
+	s.self.Node.Handle(link.ServiceMigrations, s.admin.Load().ServeMigrations)
+	s.self.Node.Handle(link.ServiceBackup, backup.Serve)
+	s.self.Node.Handle(link.ServicePast, s.past.Serve)
+	s.self.Node.Handle(link.ServiceReport, s.reporter.Serve)
+	s.self.Node.HandleNotify(link.ServiceProbe, s.membership.Probed)
+	s.self.Node.HandleNotify(link.ServiceAsk, s.membership.Asked)
+	s.self.Node.HandleNotify(link.ServiceVote, s.membership.Voted)
+	s.self.Node.HandleNotify(link.ServiceRun, s.self.Advanced)
+	s.self.Node.HandleNotify(link.ServiceStalled, s.reporter.HeardOfStall)
+	s.self.HandleForSilos(link.ServiceUptime, s.past.ServeUptime)
+	s.self.HandleForSilos(link.ServiceUndeclared, s.offers.Serve)
+	s.self.HandleForSilos(link.ServiceRevoke, s.edges.ServeRevoke)
+	server := requests.New(requests.Config{
+		Self: s.self, Membership: s.membership, Shelf: s.shelf, Leaders: s.hosts.Leaders, Variables: s.variables,
+		Policy: s.hosts.Policy, Hosts: s.hosts, MaxMessage: s.config.MaxMessage,
+	})
+	server.Handle()
+}
+
+// serve waits until the silo is active.
+func (s *run) serve(ctx context.Context) error {
+	s.membership.CountFormat(s.shelf.Group)
+	news := membership.NewNews(membership.NewsConfig{
+		Self: s.self, Membership: s.membership, Group: s.shelf.Group, MaxMessage: s.config.MaxMessage,
+	})
+	s.self.Views.Subscribe(news.Moved)
+	driver := membership.NewDriver(membership.DriverConfig{
+		Membership: s.membership, Council: s.shelf.Council, Group: s.shelf.Group,
+		Seal: s.hosts.Seal, Departed: s.rights.Departed, Needed: s.shelf.Needs,
+	})
+	s.life.Go(func() { driver.Run(s.life.Context()) })
+	s.life.Go(func() { s.admission.Load().Readmit(s.life.Context()) })
+	s.life.Go(func() { s.self.WatchDismissal(s.shelf.Council, s.shelf.Group) })
+	s.life.Go(func() { s.self.Advance(s.life.Context(), s.health, s.membership.Serving()) })
+	s.life.Go(func() { s.keeper.ForgetClients(s.life.Context()) })
+	s.keeper.Start()
+	said := s.joiner.SayWaiting("for a majority of the silos of " + s.silo.source.String())
+	defer said()
+	for _, group := range []*consensus.Group{s.shelf.Council, s.shelf.Group} {
+		select {
+		case <-group.Ready():
+		case <-s.self.Dismissed():
+			return fmt.Errorf("silo: %w", s.self.Dismissal())
+		case <-ctx.Done():
+			return fmt.Errorf("silo: replaying the cluster's logs: %w", context.Cause(ctx))
+		}
+	}
+	if err := s.keeper.ConfirmFirst(ctx); err != nil {
+		return err
+	}
+	if err := s.hosts.CheckStates(ctx); err != nil {
+		return err
+	}
+	if err := s.record.Enter(ctx); err != nil {
+		return err
+	}
+	s.past.Entered()
+	s.life.Go(s.record.Tend)
+	s.life.Go(s.keeper.ConfirmLogged)
+	s.membership.Join()
+	select {
+	case <-s.membership.Serving():
+	case <-s.self.Dismissed():
+		return fmt.Errorf("silo: %w", s.self.Dismissal())
+	case <-s.membership.Removed():
+		return errRemoved
+	case <-ctx.Done():
+		return fmt.Errorf("silo: waiting for a majority of the silos to admit this one (%s): %w", s.self.Views.Current(), context.Cause(ctx))
+	}
+	// The holder of views is given each a moment after what this silo may serve is known from it.
+	s.self.AwaitView(ctx, s.membership.Standing().Table().Number)
+	if err := s.hosts.Flows.Start(ctx); err != nil {
+		return err
+	}
+	s.life.Go(s.past.AskUptime)
+	s.life.Go(s.offers.Spread)
+	s.hosts.StartBackfill()
+	s.watchHealth()
+	s.hosts.PollStores()
+	s.joiner.Announce()
+	return nil
+}
+
+// errRemoved ends a run before it has served. Another one may fare better.
+var errRemoved = errors.New("silo: the others have removed this run while it joined: it was not heard of for longer than a lease")
+
+// watchHealth starts the polls, and logs troubles until the run ends.
+func (s *run) watchHealth() {
+	s.hosts.WatchHealth()
+	s.health.Watch(s.disks.Examine)
+	s.reporter.WatchHealth()
+	if s.config.DataDir != "" {
+		s.life.Go(func() { s.config.dataDir().ProbeStreams(s.life) })
+	}
+	s.health.LogTo(s.self.Log)
+}
+
+// finish is the last step of a start. It completes a restore.
+func (s *run) finish(ctx context.Context) error {
+	s.joiner.WatchRivals(s.shelf.Eras.History().Founding().From)
+	return s.restore.Finish(ctx, s.hosts.Events)
+}
