@@ -72,9 +72,9 @@ func (s *News) tellOfMembers(before, now *view.Table) {
 		switch {
 		case says == "":
 		case m.Run == s.Self.Run():
-			s.Self.Log.Info("this silo "+says, "view", now.Number)
+			s.Self.Log.Info("this silo "+says, "membership", now.Number)
 		default:
-			s.Self.Log.Info("another silo "+says, "other", m.Addr, "view", now.Number)
+			s.Self.Log.Info("another silo "+says, "other", m.Addr, "membership", now.Number)
 		}
 	}
 }
