@@ -12,6 +12,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/discovery"
 	"github.com/martinelli-go/martinelli/cluster/engine"
+	"github.com/martinelli-go/martinelli/cluster/internal/calling"
 	"github.com/martinelli-go/martinelli/cluster/internal/lull"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/mirror"
@@ -325,11 +326,10 @@ func (c *Client) Close() error {
 			return
 		}
 		c.door.Close()
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), calling.CloseTime)
 		defer cancel()
 		_ = c.observers.Close(ctx)
-		c.outbox.Wait(ctx)
-		c.outbox.Close(ctx)
+		c.outbox.Drain(ctx)
 		c.end()
 		c.loops.Wait()
 		c.flows.Stop()

@@ -71,6 +71,7 @@ var house = []struct {
 	{path: "cluster/session", wasm: true},
 	{path: "cluster/session/peering", wasm: true},
 	{path: "cluster/remote/protocol", wasm: true},
+	{path: "cluster/internal/calling", wasm: true},
 	{path: "cluster/remote", wasm: true},
 	{path: "cluster/mirror/exchange", wasm: true},
 	{path: "cluster/mirror", wasm: true},

@@ -6,11 +6,10 @@ package engine
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync/atomic"
-	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/calling"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -66,41 +65,17 @@ func (e *Engine) Call(ctx context.Context, to wire.ID, c wire.Invocation) error 
 }
 
 func (e *Engine) call(ctx context.Context, to wire.ID, c wire.Invocation) error {
-	if t := c.Traits(); wire.BlockOf(ctx) != nil || t.Stream || t.OneWay { // it has no id of its own
+	if !calling.HasID(ctx, c.Traits()) {
 		return e.Route(ctx, to, c, wire.BlockID{}, false)
 	}
 	root, retry := wire.RetryOf(ctx)
+	earlier := calling.Known
 	if !retry {
-		root = e.Blocks.NextCall(ctx)
+		root, earlier = e.Blocks.NextCall(ctx), calling.None
 	}
-	err := e.Route(ctx, to, c, root, retry)
-	if retry {
-		err = stillUnknown(err, to, root)
-	}
-	switch {
-	case wire.AsksAbout(err, root):
-	case retry: // until the earlier execution has surely ended, the ledger has to know that it may not commit
-		time.AfterFunc(link.DefaultTimeout, func() { e.Blocks.Answer(root) })
-	default:
-		e.Blocks.Answer(root)
-	}
-	if err != nil && errors.Is(err, wire.ErrClientGone) { // it was quiet for long, and many others came
-		e.Blocks.Gone(root.Client)
-	}
+	err := earlier.Judge(e.Route(ctx, to, c, root, retry), to, c, root)
+	earlier.Settle(e.Blocks, root, err)
 	return err
-}
-
-// stillUnknown is the error of a call that was repeated under its id. That the repetition was not executed says nothing
-// of the call: it may have been before.
-func stillUnknown(err error, to wire.ID, id wire.BlockID) error {
-	call, ok := err.(*wire.CallError)
-	if !ok || call.To != to || call.PassedOn || !errors.Is(call, wire.ErrNotExecuted) || errors.Is(call, wire.ErrAborted) {
-		return err
-	}
-	again := *call
-	again.Cause, again.Call = wire.ErrUnknown, id
-	again.Detail = fmt.Sprintf("it may have run before, and was not repeated: %s (%v)", call.Detail, call.Cause)
-	return &again
 }
 
 // Mutate implements wire.Engine: inside a block the operation is the block's.

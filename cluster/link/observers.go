@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"runtime/debug"
 	"sync"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/internal/calling"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -32,7 +32,7 @@ type Observers struct {
 	Known func(ctx context.Context, addr string) bool
 
 	mu      sync.Mutex
-	own     map[uint64]*observer
+	own     map[uint64]*calling.Observer
 	lines   map[wire.ObserverRef]*line // to others, while there is something to send, or news of their end
 	marks   list.List                  // of wire.ObserverRef: the lines without a sender, the oldest first
 	life    context.Context
@@ -43,9 +43,6 @@ type Observers struct {
 }
 
 const (
-	// observerQueue and observerBytes are how much may wait for one observer, where it is and at each node that calls it.
-	observerQueue = 1024
-	observerBytes = 4 << 20
 	// observerBatch is after how many bytes a message to an observer's node is full.
 	observerBatch = 64 << 10
 	// observerGoneAfter is for how long a node may not answer before its observers count as gone.
@@ -60,64 +57,24 @@ const (
 	observerMarks = 16 << 10
 )
 
-// backlog is what waits for one observer.
-type backlog struct {
-	waiting []wire.Told
-	bytes   int
-	busy    bool // somebody works it off
-}
-
-// put is false if there is no room.
-func (q *backlog) put(t wire.Told) bool {
-	if len(q.waiting) >= observerQueue || len(q.waiting) > 0 && q.bytes+t.Size() > observerBytes {
-		return false
-	}
-	q.waiting, q.bytes = append(q.waiting, t), q.bytes+t.Size()
-	return true
-}
-
-// take returns the first calls, of about that many bytes in all; at least one if there is any.
-func (q *backlog) take(bytes int) (all []wire.Told) {
-	n, size := 0, 0
-	for n < len(q.waiting) && (n == 0 || size+q.waiting[n].Size() <= bytes) {
-		size += q.waiting[n].Size() + 64
-		q.bytes -= q.waiting[n].Size()
-		n++
-	}
-	all, q.waiting = q.waiting[:n:n], q.waiting[n:]
-	if len(q.waiting) == 0 {
-		q.waiting = nil
-	}
-	return all
-}
-
-// observer is one of this node.
-type observer struct {
-	backlog
-	hear wire.Hear
-	ctx  context.Context
-	end  context.CancelFunc
-}
-
 // line is what this node has for an observer of another.
 type line struct {
-	backlog
+	calling.Backlog
+	busy  bool          // somebody works it off
 	since time.Time     // since when nothing has got there; of the sender
 	gone  time.Time     // when it was given up last; zero while it answers
 	sure  bool          // its node says that it is gone, or it was given up twice
 	mark  *list.Element // in Observers.marks, while nobody sends
 }
 
-var errClosed = fmt.Errorf("this node has stopped: %w", wire.ErrNotExecuted)
-
 // begin makes what is needed first; mu is held.
 func (o *Observers) begin() error {
 	if o.closed {
-		return errClosed
+		return calling.ErrStopped
 	}
 	if o.life == nil {
 		o.life, o.end = context.WithCancel(context.Background())
-		o.own, o.lines = map[uint64]*observer{}, map[wire.ObserverRef]*line{}
+		o.own, o.lines = map[uint64]*calling.Observer{}, map[wire.ObserverRef]*line{}
 	}
 	return nil
 }
@@ -135,11 +92,10 @@ func (o *Observers) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), 
 		_, _ = rand.Read(b[:]) // it never fails
 		number = binary.BigEndian.Uint64(b[:])
 	}
-	one := &observer{hear: hear}
-	one.ctx, one.end = context.WithCancel(o.life)
+	one := calling.NewObserver(o.life, hear, o.Logger)
 	o.own[number] = one
 	return wire.ObserverRef{Node: o.Node.Addr(), Run: o.Node.Incarnation(), Number: number}, func() {
-		one.end()
+		one.End()
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		delete(o.own, number)
@@ -182,7 +138,7 @@ func (o *Observers) Tell(_ context.Context, to wire.ObserverRef, t wire.Told) er
 		delete(o.lines, to)
 		return wire.ErrObserverGone
 	}
-	if !l.put(t) {
+	if !l.Put(t) {
 		o.counts.Dropped++
 		return wire.ErrOverloaded
 	}
@@ -197,7 +153,7 @@ func (o *Observers) Tell(_ context.Context, to wire.ObserverRef, t wire.Told) er
 func (o *Observers) send(to wire.ObserverRef, l *line) {
 	for {
 		o.mu.Lock()
-		batch := l.take(observerBatch)
+		batch := l.Take(observerBatch)
 		if len(batch) == 0 {
 			o.rest(to, l)
 		}
@@ -266,8 +222,8 @@ func (o *Observers) lost(to wire.ObserverRef, l *line, with int, sure bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.counts.Gone++
-	o.counts.Dropped += uint64(with + len(l.waiting))
-	l.backlog, l.gone, l.sure = backlog{}, time.Now(), sure || !l.gone.IsZero()
+	o.counts.Dropped += uint64(with + l.Len())
+	l.Backlog, l.gone, l.sure = calling.Backlog{}, time.Now(), sure || !l.gone.IsZero()
 	o.rest(to, l)
 }
 
@@ -316,46 +272,11 @@ func (o *Observers) take(number uint64, all []wire.Told) (dropped int, gone bool
 		return 0, true
 	}
 	for _, t := range all {
-		if !one.put(t) {
+		if !one.Tell(t) {
 			dropped++
 		}
 	}
-	if !one.busy && len(one.waiting) > 0 {
-		one.busy = true
-		go o.hear(one)
-	}
 	return dropped, false
-}
-
-// hear works off what waits for an observer of this node. Nobody waits for it: it may hang.
-func (o *Observers) hear(one *observer) {
-	over := false
-	defer func() {
-		if !over { // it has ended the goroutine
-			go o.hear(one)
-		}
-	}()
-	for {
-		o.mu.Lock()
-		next := one.take(0)
-		one.busy = len(next) > 0
-		o.mu.Unlock()
-		if over = len(next) == 0 || one.ctx.Err() != nil; over {
-			return
-		}
-		if err := o.guard(one, next[0]); err != nil && one.ctx.Err() == nil {
-			o.Logger.Warn("an observer has failed", slog.Uint64("method", uint64(next[0].Method)), slog.Any("error", err))
-		}
-	}
-}
-
-func (o *Observers) guard(one *observer, t wire.Told) (err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("it panicked: %v\n%s", p, debug.Stack())
-		}
-	}()
-	return one.hear(wire.WithValues(one.ctx, t.Values), t)
 }
 
 // Counts says what became of the calls that this node has made to observers.

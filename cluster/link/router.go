@@ -13,6 +13,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/internal/calling"
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -89,17 +90,10 @@ func (e *Stale) Error() string { return e.CallError.Error() }
 func (e *Stale) Unwrap() error { return &e.CallError }
 
 // DefaultTimeout bounds a call whose context has no deadline.
-const DefaultTimeout = 30 * time.Second
-
-var errDefault = fmt.Errorf("%v have passed, which is the limit for a context without a deadline", DefaultTimeout)
+const DefaultTimeout = calling.DefaultTimeout
 
 // Bounded returns ctx, with the default limit where it has no deadline.
-func Bounded(ctx context.Context) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); ok {
-		return ctx, func() {}
-	}
-	return context.WithTimeoutCause(ctx, DefaultTimeout, errDefault)
-}
+func Bounded(ctx context.Context) (context.Context, context.CancelFunc) { return calling.Bounded(ctx) }
 
 // Call makes the call at the silo that owns the grain. Self is this node, where c.Here makes it; "" for a
 // client. A call that surely did not execute is made again until ctx ends, with the silos that newer views
@@ -119,7 +113,9 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 		ctx = searching
 	}
 	j := &journey{Router: r, ctx: ctx, to: to, inv: inv, c: c}
-	j.again()
+	if c.Unsure {
+		j.again()
+	}
 	j.payload = encode(ctx, to, inv, &j.c)
 	var refused error
 	var newest uint64      // of the views that refusals named
@@ -155,8 +151,7 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 		if answer.done {
 			return answer.why
 		}
-		if answer.unsure && !j.c.Unsure {
-			j.c.Unsure = true
+		if answer.unsure && j.earlier == calling.None {
 			j.again()
 			j.payload = encode(ctx, to, inv, &j.c)
 		}
@@ -266,19 +261,13 @@ func (r *Router) patience() time.Duration {
 
 // wait waits for a view of at least that number, or for the pause; false when ctx ends.
 func (r *Router) wait(ctx context.Context, pause time.Duration, number uint64) bool {
-	t := time.NewTimer(pause)
-	defer t.Stop()
+	began := time.Now()
 	if number > 0 {
 		bounded, cancel := context.WithTimeout(ctx, 4*pause)
 		r.Refresh(bounded, number)
 		cancel()
 	}
-	select {
-	case <-t.C:
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
+	return backoff.Sleep(ctx, pause-time.Since(began))
 }
 
 // Unproven says that err is not a method's own: it may have run, and nobody knows.
@@ -295,6 +284,7 @@ type journey struct {
 	inv     wire.Invocation
 	c       Calling
 	payload []byte
+	earlier calling.Earlier
 }
 
 // refusal is what became of one try. Where done is false it was not executed, and another silo, or the same
@@ -311,22 +301,11 @@ type refusal struct {
 // Repeats says whether a call that may have run is made again: outside of blocks, where the method says that
 // it does no harm.
 func Repeats(ctx context.Context, inv wire.Invocation) bool {
-	t := inv.Traits()
-	return (t.Idempotent || t.ReadOnly) && wire.BlockOf(ctx) == nil
+	return calling.Repeats(ctx, inv.Traits())
 }
 
-// again prepares a try of a call that may have run. A block that it begins, or began, keeps the call's name,
-// by which it commits once; what changes nothing needs none.
-func (j *journey) again() {
-	if !j.c.Unsure || j.c.Root.IsZero() {
-		return
-	}
-	if j.inv.Traits().ReadOnly {
-		j.c.Root, j.c.Retry = wire.BlockID{}, false
-		return
-	}
-	j.c.Retry = true
-}
+// again prepares a try of a call that may have run.
+func (j *journey) again() { j.earlier, j.c.Root, j.c.Retry = calling.Again(j.inv.Traits(), j.c.Root) }
 
 // unsure is what became of a try of which nobody knows whether it ran. It ends the call, or does not; err says
 // the same to the caller.
@@ -338,14 +317,6 @@ func (j *journey) unsure(ctx context.Context, err refusal) refusal {
 }
 
 func (j *journey) fail(cause error, detail string) error {
-	if j.c.Unsure && !errors.Is(cause, wire.ErrTooLarge) && cause != wire.ErrReplyLost && cause != wire.ErrUnknown {
-		why := wire.WithoutFate(detail)
-		if reason := wire.WithoutFate(cause.Error()); reason != "" {
-			why += " (" + reason + ")"
-		}
-		detail = "it may have run at an earlier try, and the last one failed: " + why
-		cause = wire.ErrUnknown
-	}
 	e := &wire.CallError{To: j.to, Method: j.inv.Method().Info().Name, Cause: cause, Detail: detail}
 	if cause == wire.ErrUnknown {
 		e.Call = j.c.Root
@@ -353,7 +324,7 @@ func (j *journey) fail(cause error, detail string) error {
 	if cause == wire.ErrUnknown || cause == wire.ErrNotExecuted {
 		e.Ended = j.ctx.Err()
 	}
-	return e
+	return j.judge(e)
 }
 
 // lost says that it may have run, and that what it did in the block did not arrive.
@@ -369,13 +340,8 @@ func (j *journey) failed(cause error, detail string) refusal {
 	return refusal{done: true, why: j.fail(cause, detail)}
 }
 
-// own is an error that came of a try: where that did not run, an earlier one may have.
-func (j *journey) own(err error) error {
-	if call, ok := err.(*wire.CallError); ok && j.c.Unsure && errors.Is(call.Cause, wire.ErrNotExecuted) {
-		return j.fail(wire.ErrNotExecuted, call.Detail)
-	}
-	return err
-}
+// judge turns the error of a try into that of the call.
+func (j *journey) judge(err error) error { return j.earlier.Judge(err, j.to, j.inv, j.c.Root) }
 
 // here makes the call at this silo.
 func (j *journey) here(ctx context.Context) refusal {
@@ -384,7 +350,7 @@ func (j *journey) here(ctx context.Context) refusal {
 		return j.unsure(ctx, refusal{done: true, why: err})
 	}
 	if done {
-		return refusal{done: true, why: j.own(err)}
+		return refusal{done: true, why: j.judge(err)}
 	}
 	r := refusal{why: refused}
 	if v := (*view.Refusal)(nil); errors.As(refused, &v) {
@@ -471,7 +437,7 @@ func (j *journey) answered(ctx context.Context, addr string, reply *CallReply) r
 		}
 		return refusal{done: true}
 	case StatusError:
-		return refusal{done: true, why: j.own(j.inv.DecodeError(reply.Error))}
+		return refusal{done: true, why: j.judge(j.inv.DecodeError(reply.Error))}
 	case StatusNotOwner:
 		return refusal{why: fmt.Errorf("silo %s: the grain is elsewhere in version %d of the membership", addr, reply.Number), view: reply.Number, holder: reply.Holder}
 	case StatusMoving:

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/calling"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -67,17 +68,19 @@ func (e *engine) Atomic(ctx context.Context, c wire.Closure) error {
 	} else if in != nil {
 		return c.Run(ctx)
 	}
-	ctx, cancel := bounded(ctx)
+	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()
+	ctx, abandon := context.WithCancel(ctx) // The request must end if the function panics.
+	defer abandon()
 	for renewed := false; ; renewed = true {
 		id, err := e.atomic(ctx, c)
 		if !wire.AsksAbout(err, id) {
-			e.ids.answer(id)
+			e.ids.Answer(id)
 		}
 		if renewed || !errors.Is(err, wire.ErrClientGone) || !errors.Is(err, wire.ErrAborted) {
 			return err
 		}
-		e.ids.gone(id.Client) // This node was quiet for long. Nothing under that id has taken effect.
+		e.ids.Gone(id.Client) // This node was quiet for long. Nothing under that id has taken effect.
 	}
 }
 

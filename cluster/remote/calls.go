@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/calling"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -22,11 +22,8 @@ func (e *engine) Call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 // call is a call on its way.
 type call struct {
 	protocol.Request
-	inv wire.Invocation
-	// unsure says that the call was sent before, and may have run.
-	unsure bool
-	// repeated says that this node has sent a call again that changes something. The application knows of no earlier try.
-	repeated bool
+	inv     wire.Invocation
+	earlier calling.Earlier
 }
 
 func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) error {
@@ -35,18 +32,15 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 	if wire.ConsistencyOf(ctx).Validated {
 		c.Op = protocol.ValidatedCall
 	}
-	if !c.Method.Stream && !c.Method.OneWay && wire.BlockOf(ctx) == nil {
-		c.ID, c.Retry = wire.RetryOf(ctx)
-		c.unsure = c.Retry
+	if id, retry := wire.RetryOf(ctx); retry && calling.HasID(ctx, c.Method.Traits) {
+		c.ID, c.Retry, c.earlier = id, true, calling.Known
 	}
 	in, err := e.attemptOf(ctx)
 	switch {
 	case c.Method.OneWay && wire.BlockOf(ctx) != nil:
 		return c.fail(ctx, wire.ErrOneWayInBlock)
-	case ctx.Err() != nil && c.unsure:
-		return c.fail(ctx, fmt.Errorf("the context had ended: %w", wire.ErrNotExecuted))
 	case ctx.Err() != nil:
-		return wire.Ended(ctx, to, c.Method.Name)
+		return c.earlier.Judge(wire.Ended(ctx, to, c.Method.Name), to, inv, c.ID)
 	case err != nil:
 		return c.fail(ctx, err)
 	}
@@ -54,7 +48,7 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 	if c.Method.OneWay {
 		return e.send(ctx, c)
 	}
-	ctx, cancel := bounded(ctx)
+	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()
 	if in != nil {
 		reply, err := in.ask(ctx, session.ServiceCalls, session.Calls, &c.Request)
@@ -64,21 +58,13 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 		return c.result(ctx, reply)
 	}
 	root, err := e.deliver(ctx, c)
-	switch {
-	case root.IsZero() || wire.AsksAbout(err, root):
-	case c.unsure: // Until the earlier execution has surely ended, the ledger has to know that it may not commit.
-		time.AfterFunc(defaultTimeout, func() { e.ids.answer(root) })
-	default:
-		e.ids.answer(root)
-	}
-	if errors.Is(err, wire.ErrClientGone) {
-		e.ids.gone(root.Client)
-	}
+	err = c.earlier.Judge(err, to, inv, c.ID)
+	c.earlier.Settle(&e.ids, root, err)
 	return err
 }
 
 // deliver makes a call outside of blocks, and returns the id that it had. If the session ends, the call goes on in the
-// next one where it surely was not sent, or where running twice does no harm.
+// next one where it surely was not sent, or where running twice does no harm. The error is that of the last try.
 func (e *engine) deliver(ctx context.Context, c *call) (root wire.BlockID, _ error) {
 	root = c.ID
 	var first *line
@@ -94,7 +80,7 @@ func (e *engine) deliver(ctx context.Context, c *call) (root wire.BlockID, _ err
 			n.exit()
 			return root, c.fail(ctx, fmt.Errorf("the next session is with another cluster or principal: %w", wire.ErrNotExecuted))
 		}
-		if root.IsZero() && !c.unsure && !c.Method.Stream && !c.Method.OneWay {
+		if root.IsZero() && c.earlier == calling.None && calling.HasID(ctx, c.Method.Traits) {
 			root = e.ids.ofCall(ctx, n)
 			c.ID = root
 		}
@@ -107,10 +93,8 @@ func (e *engine) deliver(ctx context.Context, c *call) (root wire.BlockID, _ err
 		case ctx.Err() != nil || n.isUp():
 			return root, c.fail(ctx, err)
 		case errors.Is(err, wire.ErrNotExecuted):
-		case c.Method.ReadOnly: // What changes nothing needs no id.
-			c.unsure, c.ID, c.Retry = true, wire.BlockID{}, false
-		case c.Method.Idempotent:
-			c.unsure, c.repeated, c.Retry = true, true, !c.ID.IsZero()
+		case calling.Repeats(ctx, c.Method.Traits):
+			c.earlier, c.ID, c.Retry = calling.Again(c.Method.Traits, c.ID)
 		default:
 			return root, c.fail(ctx, err)
 		}
@@ -123,14 +107,6 @@ func (c *call) result(ctx context.Context, reply *protocol.Reply) error {
 	if reply.Status == protocol.MethodError {
 		err = c.inv.DecodeError(reply.Body)
 	}
-	if own, ok := err.(*wire.CallError); ok && own.To == c.To && !own.PassedOn {
-		if c.unsure && errors.Is(own, wire.ErrNotExecuted) && !errors.Is(own, wire.ErrAborted) {
-			return c.fail(ctx, fmt.Errorf("%s: %w", own.Detail, own.Cause))
-		}
-		if c.repeated && refused(own) {
-			return c.fail(ctx, fmt.Errorf("it may have run before, and was refused when it was repeated: %s: %w", own.Detail, own.Cause))
-		}
-	}
 	if err != nil || c.Method.OneWay {
 		return err
 	}
@@ -140,19 +116,11 @@ func (c *call) result(ctx context.Context, reply *protocol.Reply) error {
 	return nil
 }
 
-// refused says whether err tells the caller that a try was not let in.
-func refused(err error) bool {
-	return errors.Is(err, wire.ErrDenied) || errors.Is(err, wire.ErrNoSuchKind) || errors.Is(err, wire.ErrIncompatible) || errors.Is(err, wire.ErrCycle)
-}
-
-// fail is the error of a call that got no answer of its method. Unless err says that it did not run, it may have.
+// fail is the error of a try that got no answer of its method. Unless err says that it did not run, it may have.
 func (c *call) fail(ctx context.Context, err error) error {
 	e := &wire.CallError{To: c.To, Method: c.Method.Name, Cause: err, Ended: ctx.Err()}
-	switch notRun := errors.Is(err, wire.ErrNotExecuted); {
-	case !notRun:
+	if !errors.Is(err, wire.ErrNotExecuted) {
 		e.Cause, e.Call, e.Detail = wire.ErrUnknown, c.ID, err.Error()
-	case c.unsure:
-		e.Cause, e.Call, e.Detail = wire.ErrUnknown, c.ID, "it may have run before, and was not repeated: "+err.Error()
 	}
 	return e
 }

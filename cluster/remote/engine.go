@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/calling"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -17,7 +17,8 @@ type engine struct {
 	wire.Barrier // closed while the silos are of another cluster
 	link         *Link
 	ids          ids
-	outbox       outbox
+	outbox       calling.Outbox
+	sending      chan struct{} // maxSending
 	observers    observers
 	blocks       sync.Map // *execution by wire.BlockID
 }
@@ -25,7 +26,7 @@ type engine struct {
 func newEngine(l *Link) *engine {
 	e := &engine{link: l}
 	e.ids.getting = make(chan struct{}, 1)
-	e.outbox.sending = make(chan struct{}, maxSending)
+	e.sending = make(chan struct{}, maxSending)
 	return e
 }
 
@@ -39,7 +40,9 @@ func (e *engine) attach(n *line) {
 
 // close lets one-way calls end, and says goodbye.
 func (e *engine) close() {
-	e.outbox.close()
+	ctx, cancel := context.WithTimeout(context.Background(), calling.CloseTime)
+	defer cancel()
+	e.outbox.Drain(ctx)
 	e.observers.clear()
 	e.link.mu.Lock()
 	n, _ := e.link.state()
@@ -47,18 +50,6 @@ func (e *engine) close() {
 	if n != nil {
 		e.ids.end(n)
 	}
-}
-
-// defaultTimeout bounds a call or a block whose context has no deadline, as on every node.
-const defaultTimeout = 30 * time.Second
-
-var errDefault = fmt.Errorf("%v have passed, which is the limit for a context without a deadline", defaultTimeout)
-
-func bounded(ctx context.Context) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); ok {
-		return context.WithCancel(ctx)
-	}
-	return context.WithTimeoutCause(ctx, defaultTimeout, errDefault)
 }
 
 // enter returns the line for a request, which the caller must exit. It waits for one for Config.Patience, unless the

@@ -106,8 +106,8 @@ func (s *ids) answered(id wire.BlockID) uint64 {
 	return s.upTo
 }
 
-// answer notes that nobody will ask about an id.
-func (s *ids) answer(id wire.BlockID) {
+// Answer implements calling.IDs.
+func (s *ids) Answer(id wire.BlockID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if id.IsZero() || id.Client != s.number || id.Seq <= s.upTo || id.Seq > s.last {
@@ -123,8 +123,8 @@ func (s *ids) answer(id wire.BlockID) {
 	}
 }
 
-// gone drops a number that the ledger has forgotten.
-func (s *ids) gone(number uint64) {
+// Gone implements calling.IDs.
+func (s *ids) Gone(number uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.number == number {

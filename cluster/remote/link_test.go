@@ -170,9 +170,9 @@ func TestIDsAreAnsweredInOrder(t *testing.T) {
 	n := &line{Welcome: session.Welcome{Cluster: "c", Principal: "alice"}}
 	s := ids{of: n.identity(), number: 7, beyond: map[uint64]struct{}{}}
 	first, second := s.take(n), s.take(n)
-	s.answer(second)
+	s.Answer(second)
 	require.Zero(t, s.answered(first), "the ledger would forget an id that may be asked about")
-	s.answer(first)
+	s.Answer(first)
 	require.EqualValues(t, 2, s.answered(first))
 	require.Zero(t, s.take(&line{Welcome: session.Welcome{Cluster: "c", Principal: "bob"}}))
 	require.Zero(t, s.take(&line{Welcome: session.Welcome{Cluster: "d", Principal: "alice"}}))
@@ -196,13 +196,49 @@ func TestURLs(t *testing.T) {
 	require.NoError(t, err)
 }
 
+// poke is a call with arguments of a size.
+type poke struct {
+	wire.Invocation
+	size   int
+	oneWay bool
+}
+
+var desk = wire.NewID("test.Desk", "a")
+
+func (poke) Method() wire.Handler         { return &wire.Method[int, int]{Number: 1, Name: "Poke"} }
+func (p poke) Traits() wire.Traits        { return wire.Traits{OneWay: p.oneWay} }
+func (p poke) AppendArgs(b []byte) []byte { return append(b, make([]byte, p.size)...) }
+
 func TestOneWayCallsAreBounded(t *testing.T) {
 	t.Parallel()
-	var many, large outbox
-	for range maxPending {
-		require.NoError(t, many.begin(0))
+	for size, room := range map[int]uint64{0: 10_000, 32 << 20: 2} {
+		synctest.Test(t, func(t *testing.T) {
+			var s server
+			s.down.Store(true)
+			l := keep(t, &s, Config{})
+			send := func() error { return l.Engine().Call(t.Context(), desk, poke{size: size, oneWay: true}) }
+			for range room {
+				require.NoError(t, send())
+			}
+			require.ErrorIs(t, send(), wire.ErrOverloaded)
+			require.NoError(t, l.Close())
+			require.ErrorIs(t, send(), ErrOffline)
+			synctest.Wait()
+			require.Equal(t, wire.OneWayCounts{Undelivered: room, Refused: 1}, l.OneWay())
+		})
 	}
-	require.ErrorIs(t, many.begin(0), wire.ErrOverloaded)
-	require.NoError(t, large.begin(maxPendingBytes))
-	require.ErrorIs(t, large.begin(1), wire.ErrOverloaded)
+}
+
+// A silo without memory for a call refuses it with an error that is no *wire.CallError.
+func TestARetryThatFindsNoRoomStaysUnknown(t *testing.T) {
+	t.Parallel()
+	l := keep(t, &server{prepare: func(s *session.Session) {
+		s.Handle(session.ServiceCalls, func(context.Context, []byte) ([]byte, error) {
+			return (&protocol.Reply{Error: wire.ErrOverloaded}).Append(nil), nil
+		})
+	}}, Config{Patience: time.Minute})
+	id := wire.BlockID{Client: 3, Seq: 7}
+	err := l.Engine().Call(wire.WithRetry(t.Context(), id), desk, poke{})
+	require.NotErrorIs(t, err, wire.ErrNotExecuted)
+	require.True(t, wire.AsksAbout(err, id))
 }

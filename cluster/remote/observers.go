@@ -4,17 +4,14 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"runtime/debug"
 	"strconv"
 	"sync"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/calling"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
-
-// observerQueue and observerBytes bound what waits for one observer. What does not fit is dropped, as on every node.
-const observerQueue, observerBytes = 1024, 4 << 20
 
 // observers are those of this node. Each has a deputy at the silo, which is what grains call. The silo keeps the
 // deputies for some seconds after a session has ended, for the next session that shows their key.
@@ -26,21 +23,12 @@ type observers struct {
 
 	mu   sync.Mutex
 	last uint64
-	all  map[uint64]*observer
-}
-
-type observer struct {
-	hear    wire.Hear
-	ctx     context.Context
-	end     context.CancelFunc
-	waiting []wire.Told
-	bytes   int
-	busy    bool
+	all  map[uint64]*calling.Observer
 }
 
 // Observe implements wire.ObserverHost. It takes a round trip.
 func (e *engine) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
-	ctx, cancel := bounded(e.link.life)
+	ctx, cancel := calling.Bounded(e.link.life)
 	defer cancel()
 	n, err := e.enter(ctx)
 	if err != nil {
@@ -53,9 +41,7 @@ func (e *engine) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), err
 	if err := e.claim(ctx, n); err != nil {
 		return ref, nil, fmt.Errorf("observing: %w", err)
 	}
-	one := &observer{hear: hear}
-	one.ctx, one.end = context.WithCancel(e.link.life)
-	number := o.add(one)
+	number := o.add(calling.NewObserver(e.link.life, hear, OrDiscard(e.link.config.Logger)))
 	stop = sync.OnceFunc(func() {
 		o.remove(number)
 		go e.forget(number)
@@ -76,11 +62,11 @@ func (e *engine) Tell(context.Context, wire.ObserverRef, wire.Told) error {
 	return fmt.Errorf("only grains and services call observers: %w", wire.ErrUnsupported)
 }
 
-func (o *observers) add(one *observer) uint64 {
+func (o *observers) add(one *calling.Observer) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.all == nil {
-		o.all = map[uint64]*observer{}
+		o.all = map[uint64]*calling.Observer{}
 	}
 	o.last++
 	o.all[o.last] = one
@@ -91,7 +77,7 @@ func (o *observers) remove(number uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if one := o.all[number]; one != nil {
-		one.end()
+		one.End()
 		delete(o.all, number)
 	}
 }
@@ -101,7 +87,7 @@ func (o *observers) clear() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, one := range o.all {
-		one.end()
+		one.End()
 	}
 	some := len(o.all) > 0
 	o.all = nil
@@ -110,7 +96,7 @@ func (o *observers) clear() bool {
 
 // forget ends a deputy. If the silo does not hear this, the deputy's next call makes this node say it again.
 func (e *engine) forget(number uint64) {
-	ctx, cancel := bounded(e.link.life)
+	ctx, cancel := calling.Bounded(e.link.life)
 	defer cancel()
 	_, _ = e.ask(ctx, session.ServiceObservers, session.Calls, &protocol.Request{Op: protocol.Forget, Observer: number}, true)
 }
@@ -124,7 +110,7 @@ func (e *engine) resume(n *line) {
 		return
 	}
 	go func() {
-		ctx, cancel := bounded(n.Context())
+		ctx, cancel := calling.Bounded(n.Context())
 		defer cancel()
 		o.claiming.Lock()
 		defer o.claiming.Unlock()
@@ -175,56 +161,10 @@ func (e *engine) told(b []byte) error {
 	o := &e.observers
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	one := o.all[r.Observer]
-	if one == nil {
+	if one := o.all[r.Observer]; one != nil {
+		one.Tell(t)
+	} else {
 		go e.forget(r.Observer)
-		return nil
-	}
-	if len(one.waiting) >= observerQueue || len(one.waiting) > 0 && one.bytes+t.Size() > observerBytes {
-		return nil
-	}
-	one.waiting, one.bytes = append(one.waiting, t), one.bytes+t.Size()
-	if !one.busy {
-		one.busy = true
-		go e.work(one)
 	}
 	return nil
-}
-
-// work calls an observer with what waits for it, one call at a time.
-func (e *engine) work(one *observer) {
-	over := false
-	defer func() {
-		if over {
-			return
-		}
-		e.observerFailed(fmt.Errorf("it panicked: %v\n%s", recover(), debug.Stack()))
-		go e.work(one)
-	}()
-	for !over {
-		t, ok := e.observers.next(one)
-		if over = !ok; ok {
-			if err := one.hear(wire.WithValues(one.ctx, t.Values), t); err != nil && one.ctx.Err() == nil {
-				e.observerFailed(err)
-			}
-		}
-	}
-}
-
-func (o *observers) next(one *observer) (t wire.Told, ok bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if len(one.waiting) == 0 || one.ctx.Err() != nil {
-		one.waiting, one.bytes, one.busy = nil, 0, false
-		return t, false
-	}
-	t, one.waiting[0] = one.waiting[0], wire.Told{}
-	one.waiting, one.bytes = one.waiting[1:], one.bytes-t.Size()
-	return t, true
-}
-
-func (e *engine) observerFailed(err error) {
-	if log := e.link.config.Logger; log != nil {
-		log.Warn("an observer has failed", "error", err)
-	}
 }

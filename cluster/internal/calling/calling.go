@@ -1,0 +1,113 @@
+// Package calling has the rules that every caller follows, be it a silo, a client by port or a client by WebSocket:
+// which calls are sent again, how one-way calls wait, and how observers are called. It knows no transport.
+//
+// A call runs at most once. A try that surely did not run is sent again. A try that may have run ends the call with
+// wire.ErrUnknown, unless [Repeats] allows another. No later try hides it: see [Earlier.Judge].
+package calling
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// DefaultTimeout bounds a call or a block whose context has no deadline.
+const DefaultTimeout = 30 * time.Second
+
+var errDefault = fmt.Errorf("%v have passed, which is the limit for a context without a deadline", DefaultTimeout)
+
+// Bounded returns ctx, with the default limit if it has no deadline. Otherwise the function that it returns does nothing.
+func Bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return ctx, func() {}
+	}
+	return context.WithTimeoutCause(ctx, DefaultTimeout, errDefault)
+}
+
+// HasID says whether a call gets an id of its own, by which its outcome can be asked for.
+func HasID(ctx context.Context, t wire.Traits) bool {
+	return !t.Stream && !t.OneWay && wire.BlockOf(ctx) == nil
+}
+
+// Repeats says whether a call that may have run is sent again: outside of blocks, if that does no harm.
+func Repeats(ctx context.Context, t wire.Traits) bool {
+	return (t.Idempotent || t.ReadOnly) && wire.BlockOf(ctx) == nil
+}
+
+// Earlier says whether an earlier try of a call may have run.
+type Earlier uint8
+
+const (
+	// None says that no earlier try has run.
+	None Earlier = iota
+	// Known says that one may have, and cannot surprise the application: that uses txn.Retry, or the call changes nothing.
+	Known
+	// Hidden says that one may have changed something, and that the application was not told.
+	Hidden
+)
+
+// Again prepares the repetition of a call. It keeps its id, so that its block commits once. A read needs no id.
+func Again(t wire.Traits, id wire.BlockID) (_ Earlier, _ wire.BlockID, retry bool) {
+	if t.ReadOnly {
+		return Known, wire.BlockID{}, false
+	}
+	return Hidden, id, !id.IsZero()
+}
+
+// Judge turns the error of the last try into that of the call. A caller who is told that a call did not run makes it
+// anew, and may pay twice. So that becomes wire.ErrUnknown if an earlier try may have run.
+func (e Earlier) Judge(err error, to wire.ID, inv wire.Invocation, id wire.BlockID) error {
+	if e == None || err == nil {
+		return err
+	}
+	last, ok := err.(*wire.CallError)
+	refused := ok && last.To == to && !last.PassedOn && isRefusal(err)
+	if !errors.Is(err, wire.ErrNotExecuted) && !(e == Hidden && refused) {
+		return err
+	}
+	if !ok {
+		last = &wire.CallError{Method: inv.Method().Info().Name, Cause: err}
+	}
+	detail := "it may have run at an earlier try, and the last one failed"
+	for _, why := range []string{last.Detail, last.Cause.Error()} {
+		if why = wire.WithoutFate(why); why != "" {
+			detail += ": " + why
+		}
+	}
+	return &wire.CallError{To: to, Method: last.Method, Cause: wire.ErrUnknown, Call: id, Detail: detail, Ended: last.Ended}
+}
+
+// isRefusal says whether a try was not let in, for a reason that another try would meet too.
+func isRefusal(err error) bool {
+	return errors.Is(err, wire.ErrDenied) || errors.Is(err, wire.ErrNoSuchKind) || errors.Is(err, wire.ErrIncompatible) || errors.Is(err, wire.ErrCycle)
+}
+
+// IDs is what gives a node's calls their ids.
+type IDs interface {
+	// Answer notes that nobody will ask about an id, so that the ledger may forget it.
+	Answer(wire.BlockID)
+	// Gone drops a number that the ledger has forgotten.
+	Gone(number uint64)
+}
+
+// Settle gives up the id of a call that has ended with err, unless err tells the application to ask by it.
+func (e Earlier) Settle(ids IDs, id wire.BlockID, err error) {
+	switch {
+	case id.IsZero() || wire.AsksAbout(err, id):
+	case e != None: // Until the earlier execution has surely ended, the ledger has to know that it may not commit.
+		time.AfterFunc(DefaultTimeout, func() { ids.Answer(id) })
+	default:
+		ids.Answer(id)
+	}
+	if errors.Is(err, wire.ErrClientGone) { // The node was quiet for long, and many others came.
+		ids.Gone(id.Client)
+	}
+}
+
+// Logger is a part of *slog.Logger. Package slog would make a program for browsers larger.
+type Logger interface {
+	Warn(message string, attributes ...any)
+}
