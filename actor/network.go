@@ -102,6 +102,14 @@ func (w *Network) setCut(a, b string, cut bool) {
 	w.cut[direction{a, b}], w.cut[direction{b, a}] = cut, cut
 }
 
+// Reset breaks the connection from one address to another, and the caller notices: its requests in flight are unknown.
+// The next one connects anew.
+func (w *Network) Reset(from, to string) {
+	if n := w.node(from); n != nil {
+		n.Fail(to)
+	}
+}
+
 // Drop loses everything from one address to another, or stops doing so.
 func (w *Network) Drop(from, to string, drop bool) {
 	w.setRule(from, to, func(r *rule) { r.drop = drop })

@@ -25,50 +25,6 @@ func within(t *testing.T, d time.Duration) context.Context {
 	return ctx
 }
 
-func TestCallsAndTheirErrors(t *testing.T) {
-	t.Parallel()
-	c := graintest.Start(t, 3, bank.Grains())
-	ctx := within(t, 60*time.Second)
-
-	// From a client, from each silo, and to grains on each silo: nothing tells them apart.
-	for _, at := range []grains.Caller{c, c.Silo(0), c.Silo(1), c.Silo(2)} {
-		for i := range 8 {
-			id := bank.AccountID(fmt.Sprintf("calls-%d", i))
-			a := bank.GetAccount(at, id)
-			require.Equal(t, a, bank.GetAccount(at, id), "references compare")
-			require.Equal(t, "bank.Account/"+string(id), fmt.Sprint(a))
-
-			_, err := a.Deposit(ctx, -1)
-			require.ErrorIs(t, err, bank.ErrNoMoney)
-			require.ErrorContains(t, err, "account "+string(id)+": not enough money")
-			_, err = a.Deposit(ctx, 0)
-			var refused *bank.Refused
-			require.ErrorAs(t, err, &refused)
-			require.Zero(t, refused.Amount)
-			_, err = a.Transfer(ctx, id, 1, "")
-			require.Equal(t, bank.ErrSelf, err, "an error without more text is the error itself")
-
-			err = a.Panic(ctx)
-			require.ErrorIs(t, err, grains.ErrPanic)
-			require.ErrorContains(t, err, "as asked")
-
-			b, err := a.Big(ctx, 100_000)
-			require.NoError(t, err)
-			require.Len(t, b, 100_000)
-
-			short, cancel := context.WithTimeout(ctx, 30*time.Millisecond)
-			err = a.Wait(short)
-			cancel()
-			require.Error(t, err)
-			_, ended := a.Deposit(short, 1)
-			require.ErrorIs(t, ended, grains.ErrNotExecuted, "a context that has ended begins nothing")
-			require.True(t, errors.Is(err, grains.ErrUnknown) || errors.Is(err, context.DeadlineExceeded), "%v", err)
-		}
-	}
-	_, err := bank.GetAccount(c, "x").Big(ctx, 3<<20)
-	require.ErrorIs(t, err, grains.ErrTooLarge)
-}
-
 // A turn that waits for a call which comes back to it would wait for ever.
 func TestCyclesAreRefusedByName(t *testing.T) {
 	t.Parallel()

@@ -22,15 +22,11 @@ import (
 
 // listener writes down what it hears.
 type listener struct {
-	mu     sync.Mutex
-	all    []string
-	during func(text string)
+	mu  sync.Mutex
+	all []string
 }
 
 func (l *listener) Said(_ context.Context, who, text string) {
-	if l.during != nil {
-		l.during(text)
-	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.all = append(l.all, who+": "+text)
@@ -132,43 +128,6 @@ func TestObserversThatAreGoneAreDropped(t *testing.T) {
 	})
 }
 
-func TestASlowObserverHoldsNobodyUp(t *testing.T) {
-	t.Parallel()
-	c := graintest.Start(t, 1, crowd.Grains(nil))
-	ctx := within(t, time.Minute)
-	let := make(chan struct{})
-	slow, quick := listener{during: func(string) { <-let }}, listener{}
-	joins(t, ctx, c, &slow, "lobby", 0)
-	joins(t, ctx, c, &quick, "lobby", 0)
-	const said = 3000
-	for i := range said {
-		_, err := crowd.GetRoom(c.Silo(0), "lobby").Say(ctx, "ann", fmt.Sprint(i))
-		require.NoError(t, err)
-		if i%100 == 99 {
-			require.Eventually(t, func() bool { return len(quick.heard()) == i+1 }, 10*time.Second, time.Millisecond)
-		}
-	}
-	require.Eventually(t, func() bool { return c.Silo(0).Stats().Observers.Dropped > said/2 }, 10*time.Second, time.Millisecond)
-	close(let)
-}
-
-func TestAnObserverThatPanicsIsToldMore(t *testing.T) {
-	t.Parallel()
-	c := graintest.Start(t, 1, crowd.Grains(nil))
-	ctx := within(t, time.Minute)
-	l := listener{during: func(text string) {
-		if text == "boo" {
-			panic(text)
-		}
-	}}
-	joins(t, ctx, c, &l, "lobby", 0)
-	for _, text := range []string{"boo", "hello"} {
-		_, err := crowd.GetRoom(c, "lobby").Say(ctx, "ann", text)
-		require.NoError(t, err)
-	}
-	require.Eventually(t, func() bool { return len(l.heard()) == 1 }, 10*time.Second, time.Millisecond)
-}
-
 func TestAGrainObservesInItsTurns(t *testing.T) {
 	t.Parallel()
 	c := graintest.Start(t, 2, crowd.Grains(nil))
@@ -221,20 +180,6 @@ func TestServicesCallObservers(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Stop(within(t, time.Minute))) }()
 	require.Eventually(t, func() bool { return slices.Equal(l.heard(), []string{"silo: hello"}) }, 10*time.Second, time.Millisecond)
-}
-
-func TestObserversCannotBeCalledJustAnywhere(t *testing.T) {
-	t.Parallel()
-	c := graintest.Start(t, 1, crowd.Grains(nil))
-	ctx := within(t, time.Minute)
-	ref, stop, err := crowd.ObserveListener(c, &listener{})
-	require.NoError(t, err)
-	defer stop()
-	require.ErrorContains(t, ref.Said(ctx, "ann", "hello"), "observers are called by grains and services")
-	_, _, err = crowd.ObserveListener(c, nil)
-	var invalid *grains.Invalid
-	require.ErrorAs(t, err, &invalid)
-	require.Equal(t, "nil", invalid.Value)
 }
 
 func TestAGrainThatRarelyNotifiesDropsObserversToo(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -30,9 +31,41 @@ const spread = 12
 
 func account(i int) bank.AccountID { return bank.AccountID(strconv.Itoa(i)) }
 
-func TestCalls(t *testing.T) {
-	t.Parallel()
-	f := start(t, 3, silo.Config{})
+// checkErrors calls an empty account. Nothing tells apart where the caller is, and where the grain.
+func checkErrors(t *testing.T, ctx context.Context, at grains.Caller, id bank.AccountID) {
+	a := bank.GetAccount(at, id)
+	require.Equal(t, a, bank.GetAccount(at, id), "references compare")
+	require.Equal(t, "bank.Account/"+string(id), fmt.Sprint(a))
+
+	_, err := a.Deposit(ctx, -1)
+	require.ErrorIs(t, err, bank.ErrNoMoney)
+	require.ErrorContains(t, err, "account "+string(id)+": not enough money")
+	_, err = a.Deposit(ctx, 0)
+	var refused *bank.Refused
+	require.ErrorAs(t, err, &refused)
+	require.Zero(t, refused.Amount)
+	_, err = a.Transfer(ctx, id, 1, "")
+	require.Equal(t, bank.ErrSelf, err, "an error without more text is the error itself")
+
+	err = a.Panic(ctx)
+	require.ErrorIs(t, err, grains.ErrPanic)
+	require.ErrorContains(t, err, "as asked")
+
+	require.Len(t, must(a.Big(ctx, 900_000)), 900_000)
+
+	short, cancel := context.WithTimeout(ctx, 30*time.Millisecond)
+	err = a.Wait(short)
+	cancel()
+	require.Error(t, err)
+	_, ended := a.Deposit(short, 1)
+	require.ErrorIs(t, ended, grains.ErrNotExecuted, "a context that has ended begins nothing")
+	require.True(t, errors.Is(err, grains.ErrUnknown) || errors.Is(err, context.DeadlineExceeded), "%v", err)
+}
+
+func TestCalls(t *testing.T) { t.Parallel(); bothWays(t, testCalls) }
+
+func testCalls(t *testing.T, w way) {
+	f := w.start(t, 3, silo.Config{})
 	ctx, c := f.ctx, f.connect("alice", f.urls[0])
 	tenant := grains.NewValue[string]("tenant")
 	var pokes atomic.Int32
@@ -42,15 +75,12 @@ func TestCalls(t *testing.T) {
 		}
 	})))
 	for i := range spread {
+		for _, at := range []grains.Caller{c, f.silos[0], f.silos[1], f.silos[2]} {
+			checkErrors(t, ctx, at, account(i))
+		}
 		a, d := bank.GetAccount(c, account(i)), GetDesk(c, int64(i))
 		require.EqualValues(t, 5, must(a.Deposit(ctx, 5)))
-		_, err := a.Deposit(ctx, -6)
-		require.ErrorIs(t, err, bank.ErrNoMoney)
-		_, err = a.Deposit(ctx, 0)
-		require.ErrorAs(t, err, new(*bank.Refused))
-		require.ErrorIs(t, a.Panic(ctx), grains.ErrPanic)
-		require.Len(t, must(a.Big(ctx, 900_000)), 900_000)
-		_, err = a.Big(ctx, 2<<20)
+		_, err := a.Big(ctx, 2<<20)
 		require.ErrorIs(t, err, grains.ErrTooLarge)
 		_, err = d.Echo(ctx, make([]byte, 2<<20))
 		require.ErrorIs(t, err, grains.ErrTooLarge)
@@ -70,6 +100,17 @@ func TestCalls(t *testing.T) {
 	require.Eventually(t, func() bool { return pokes.Load() == 200*spread && c.OneWay().Pending == 0 }, patience, tick)
 	require.Equal(t, grains.OneWayCounts{Delivered: 200 * spread}, c.OneWay())
 
+	last := GetDesk(c, 0)
+	require.NoError(t, last.Poke(ctx))
+	require.NoError(t, c.Close())
+	require.ErrorIs(t, last.Poke(ctx), grains.ErrNotExecuted)
+	require.Equal(t, grains.OneWayCounts{Delivered: 200*spread + 1}, c.OneWay(), "Close waits for what is on its way, and takes no more")
+}
+
+func TestWhatAClientByWebSocketLacks(t *testing.T) {
+	t.Parallel()
+	f := start(t, 1, silo.Config{})
+	ctx, c := f.ctx, f.connect("alice", f.urls[0])
 	require.Empty(t, c.Membership().Living())
 	_, err := c.Audit(ctx)
 	require.ErrorIs(t, err, wire.ErrUnsupported)
@@ -80,9 +121,10 @@ func TestCalls(t *testing.T) {
 	require.ErrorIs(t, err, cluster.ErrOffline)
 }
 
-func TestVariablesAndViews(t *testing.T) {
-	t.Parallel()
-	f := start(t, 3, silo.Config{MaxMessage: 64 << 10})
+func TestVariablesAndViews(t *testing.T) { t.Parallel(); bothWays(t, testVariablesAndViews) }
+
+func testVariablesAndViews(t *testing.T, w way) {
+	f := w.start(t, 3, silo.Config{MaxMessage: 64 << 10})
 	ctx, c := f.ctx, f.connect("alice", f.urls[1])
 	var seen variable.Session
 	strict := variable.WithLevel(variable.WithSession(ctx, &seen), variable.Majority)
@@ -119,10 +161,13 @@ func TestVariablesAndViews(t *testing.T) {
 	require.Eventually(t, func() bool { return must(dataflow.On(c, Even).Contains(ctx, 2)) }, patience, tick)
 }
 
-func TestBlocks(t *testing.T) { withLedgers(t, testBlocks) }
+func TestBlocks(t *testing.T) {
+	withLedgers(t, func(t *testing.T, ledgers int) {
+		bothWays(t, func(t *testing.T, w way) { testBlocks(t, w.start(t, 3, silo.Config{Ledgers: ledgers})) })
+	})
+}
 
-func testBlocks(t *testing.T, ledgers int) {
-	f := start(t, 3, silo.Config{Ledgers: ledgers})
+func testBlocks(t *testing.T, f *fixture) {
 	ctx, c := f.ctx, f.connect("alice", f.urls[0])
 	clients := []grains.Caller{c, f.connect("bob", f.urls[1]), f.silos[2], c}
 	var all sync.WaitGroup
@@ -163,15 +208,21 @@ func testBlocks(t *testing.T, ledgers int) {
 			require.NoError(t, bank.Journal.At(c, "x").Add(ctx, "note"))
 			require.True(t, must(bank.Journal.At(c, "x").Contains(ctx, "note")), "a block sees its own changes")
 			require.ErrorIs(t, GetDesk(c, 0).Poke(ctx), wire.ErrOneWayInBlock)
-			require.ErrorIs(t, bank.Journal.At(clients[1], "x").Add(ctx, "foreign"), txn.ErrOutsideBlock)
+			if err := bank.Journal.At(clients[1], "x").Add(ctx, "foreign"); f.way == byPort {
+				require.NoError(t, err, "the block is in this process, so another client joins it")
+			} else {
+				require.ErrorIs(t, err, txn.ErrOutsideBlock)
+			}
 			return end()
 		})
 	}
 	require.Equal(t, own, undone(func() error { return own }))
 	require.PanicsWithValue(t, own, func() { _ = undone(func() error { panic(own) }) })
 	require.EqualValues(t, 100, sum())
-	_, err := GetDesk(c, 0).Add(over, 1)
-	require.ErrorIs(t, err, grains.ErrNotExecuted)
+	if _, err := GetDesk(c, 0).Add(over, 1); f.way == byWebSocket { // By port the call reaches the grain's silo.
+		require.ErrorIs(t, err, grains.ErrNotExecuted)
+	}
+	require.EqualValues(t, 100, sum(), "a call in a block that is over has no effect")
 	require.Zero(t, must(bank.Journal.At(c, "x").Len(ctx)))
 
 	for i := range spread {
@@ -183,7 +234,11 @@ func testBlocks(t *testing.T, ledgers int) {
 // A call that the function gives up may have run or not. The attempt must not commit.
 func TestBlockRunsAgainAfterCallOfUnknownFate(t *testing.T) {
 	t.Parallel()
-	f := start(t, 1, silo.Config{})
+	bothWays(t, testBlockRunsAgainAfterCallOfUnknownFate)
+}
+
+func testBlockRunsAgainAfterCallOfUnknownFate(t *testing.T, w way) {
+	f := w.start(t, 1, silo.Config{})
 	c, attempts := f.connect("alice", f.urls[0]), 0
 	require.NoError(t, txn.Atomic(f.ctx, c, func(ctx context.Context) error {
 		if attempts++; attempts > 1 {

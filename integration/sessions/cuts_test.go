@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -19,9 +20,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-func TestCutInTheMiddleOfACall(t *testing.T) {
-	t.Parallel()
-	f := start(t, 3, silo.Config{})
+func TestCutInTheMiddleOfACall(t *testing.T) { t.Parallel(); bothWays(t, testCutInTheMiddleOfACall) }
+
+func testCutInTheMiddleOfACall(t *testing.T, w way) {
+	f := w.start(t, 3, silo.Config{})
 	ctx, r, bob := f.ctx, f.roam("alice", f.urls...), f.connect("bob", f.urls[0])
 	for key := range int64(4) {
 		d := GetDesk(r, key)
@@ -61,8 +63,12 @@ func TestCutInTheMiddleOfACall(t *testing.T) {
 // A caller who is told that a call did not run will make it anew.
 func TestALaterTryDoesNotHideAnEarlierOne(t *testing.T) {
 	t.Parallel()
+	bothWays(t, testALaterTryDoesNotHideAnEarlierOne)
+}
+
+func testALaterTryDoesNotHideAnEarlierOne(t *testing.T, w way) {
 	var expelled atomic.Bool
-	f := start(t, 3, silo.Config{Authorize: func(context.Context, grains.Call) error {
+	f := w.start(t, 3, silo.Config{Authorize: func(context.Context, grains.Call) error {
 		if expelled.Load() {
 			return errors.New("not any more")
 		}
@@ -88,6 +94,10 @@ func TestALaterTryDoesNotHideAnEarlierOne(t *testing.T) {
 	assert.NotErrorIs(t, err, grains.ErrDenied)
 	expelled.Store(false)
 	require.EqualValues(t, 6, must(d.Sum(f.ctx)))
+
+	f.once("Sum", func() { expelled.Store(true); r.cut() })
+	_, err = d.Sum(f.ctx)
+	require.ErrorIs(t, err, grains.ErrDenied, "a read leaves nothing in doubt")
 }
 
 func TestCutInTheMiddleOfABlock(t *testing.T) { withLedgers(t, testCutInTheMiddleOfABlock) }
@@ -166,6 +176,56 @@ type bell chan int64
 
 func (b bell) Rung(_ context.Context, n int64) { b <- n }
 
+type bellFunc func(n int64)
+
+func (b bellFunc) Rung(_ context.Context, n int64) { b(n) }
+
+func TestObserversThatHangOrFail(t *testing.T) {
+	t.Parallel()
+	bothWays(t, testObserversThatHangOrFail)
+}
+
+// One observer hangs, and holds nobody up. The other panics or ends its goroutine now and then, and hears all in order.
+func testObserversThatHangOrFail(t *testing.T, w way) {
+	const said, room = 3000, 1024
+	f := w.start(t, 1, silo.Config{})
+	c, d, late, heard := f.connect("alice", f.urls...), GetDesk(f.silos[0], 1), make(bell), make(bell)
+	slow, stop, err := ObserveBell(c, late)
+	require.NoError(t, err)
+	failing, _, err := ObserveBell(c, bellFunc(func(n int64) {
+		switch heard <- n; n % 100 {
+		case 1:
+			panic("boo")
+		case 2:
+			runtime.Goexit()
+		}
+	}))
+	require.NoError(t, err)
+	require.ErrorContains(t, slow.Rung(f.ctx, 0), "observers are called by grains and services")
+	for n := range int64(said) {
+		require.NoError(t, d.Ring(f.ctx, slow, n))
+		require.NoError(t, d.Ring(f.ctx, failing, n))
+		require.Equal(t, n, <-heard)
+	}
+	if w == byPort { // A session does not tell the silo what it drops.
+		require.Eventually(t, func() bool { return f.silos[0].Stats().Observers.Dropped > said/2 }, patience, tick)
+	}
+	for n := range int64(room) {
+		require.Equal(t, n, <-late)
+	}
+	require.NoError(t, d.Ring(f.ctx, slow, said))
+	for n := <-late; n < said/2; n = <-late {
+		require.EqualValues(t, room, n, "one call ran, and what found no room is dropped")
+	}
+	stop()
+	require.Eventually(t, func() bool { return errors.Is(d.Ring(f.ctx, slow, 0), grains.ErrObserverGone) }, patience, tick)
+
+	_, _, err = ObserveBell(c, nil)
+	var invalid *grains.Invalid
+	require.ErrorAs(t, err, &invalid)
+	require.Equal(t, "nil", invalid.Value)
+}
+
 func TestObservers(t *testing.T) {
 	t.Parallel()
 	f := start(t, 3, silo.Config{})
@@ -199,7 +259,11 @@ func TestObservers(t *testing.T) {
 
 func TestSiloThatStopsLeavesNothingInDoubt(t *testing.T) {
 	t.Parallel()
-	f := start(t, 3, silo.Config{})
+	bothWays(t, testSiloThatStopsLeavesNothingInDoubt)
+}
+
+func testSiloThatStopsLeavesNothingInDoubt(t *testing.T, w way) {
+	f := w.start(t, 3, silo.Config{})
 	c := f.connect("alice", f.urls...)
 	var made atomic.Int64
 	var stopped atomic.Bool

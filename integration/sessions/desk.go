@@ -1,4 +1,5 @@
-// Package sessions tests clients that connect by WebSocket against real silos. It has a grain with every kind of method.
+// Package sessions tests clients against real silos: those by WebSocket, and the rules that they share with clients by port.
+// It has a grain with every kind of method.
 package sessions
 
 import (

@@ -38,6 +38,10 @@ type fixture struct {
 	silos []*silo.Silo
 	urls  []string
 	probe atomic.Pointer[Probe]
+
+	way     way // of its clients
+	network *silo.Network
+	ports   int // that clients have taken
 }
 
 // byToken takes the token for the principal.
@@ -62,7 +66,7 @@ func start(t *testing.T, n int, config silo.Config) *fixture {
 func startOn(t *testing.T, network *silo.Network, n int, config silo.Config) *fixture {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	t.Cleanup(cancel)
-	f := &fixture{t: t, ctx: ctx, silos: make([]*silo.Silo, n)}
+	f := &fixture{t: t, ctx: ctx, network: network, silos: make([]*silo.Silo, n)}
 	var addrs []string
 	for i := range n {
 		addrs = append(addrs, fmt.Sprintf("silo-%d:7000", i))
@@ -96,6 +100,30 @@ func startOn(t *testing.T, network *silo.Network, n int, config silo.Config) *fi
 	return f
 }
 
+// way is how a client connects.
+type way int
+
+const (
+	byWebSocket way = iota
+	byPort
+)
+
+// bothWays runs a test with clients by WebSocket, and with clients by port.
+func bothWays(t *testing.T, test func(*testing.T, way)) {
+	for w, name := range []string{byWebSocket: "WebSocket", byPort: "port"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, way(w))
+		})
+	}
+}
+
+func (w way) start(t *testing.T, n int, config silo.Config) *fixture {
+	f := start(t, n, config)
+	f.way = w
+	return f
+}
+
 // withLedgers runs a test with one ledger, and with several.
 func withLedgers(t *testing.T, test func(t *testing.T, ledgers int)) {
 	t.Parallel()
@@ -124,16 +152,29 @@ func (f *fixture) once(method string, do func()) {
 	})))
 }
 
+// connect returns a client. One by port ignores the URLs: it reaches all silos.
 func (f *fixture) connect(principal string, urls ...string) *cluster.Client {
-	c, err := cluster.Connect(f.ctx, cluster.Config{Silos: strings.Join(urls, ","), Token: token(principal), Grains: shared(), Logger: quiet})
+	config := cluster.Config{Silos: strings.Join(urls, ","), Token: token(principal)}
+	if f.way == byPort {
+		f.ports++
+		config = cluster.Config{Silos: f.silos[0].Addr(), Listen: f.lastPort(), Network: f.network.Messages}
+		config.Network.Certify(config.Listen, principal)
+	}
+	config.Grains, config.Logger = shared(), quiet
+	c, err := cluster.Connect(f.ctx, config)
 	require.NoError(f.t, err)
 	f.t.Cleanup(func() { assert.NoError(f.t, c.Close()) })
 	return c
 }
 
+func (f *fixture) lastPort() string { return fmt.Sprint("client:", f.ports) }
+
 // roamer is a client whose link can be cut. Each session is with the next of its silos.
 type roamer struct {
 	wire.AtCaller
+	cut func()
+
+	// The rest is for a client by WebSocket.
 	link *remote.Link
 	conn atomic.Pointer[session.Conn]
 	lost chan struct{}
@@ -163,7 +204,16 @@ func (w watched) Read(ctx context.Context) ([]byte, error) {
 }
 
 func (f *fixture) roam(principal string, urls ...string) *roamer {
+	if f.way == byPort {
+		c, addr := f.connect(principal), f.lastPort()
+		return &roamer{AtCaller: wire.NewCaller(wire.Of(c)), cut: func() {
+			for _, s := range f.silos {
+				f.network.Messages.Reset(addr, s.Addr())
+			}
+		}}
+	}
 	r := &roamer{lost: make(chan struct{}, 1)}
+	r.cut = func() { _ = (*r.conn.Load()).Close() }
 	kinds := map[string]wire.Kind{}
 	for _, k := range shared() {
 		kinds[k.Name()] = k
@@ -185,8 +235,6 @@ func (f *fixture) roam(principal string, urls ...string) *roamer {
 	r.AtCaller = wire.NewCaller(r.link.Engine())
 	return r
 }
-
-func (r *roamer) cut() { _ = (*r.conn.Load()).Close() }
 
 // bare is a session without an engine, for requests that no engine makes.
 type bare struct {
