@@ -1,0 +1,12 @@
+package deadletter
+
+import (
+	"testing"
+
+	"github.com/martinelli-go/martinelli/crdt/decodetest"
+)
+
+func TestGoldenBytes(t *testing.T) {
+	t.Parallel()
+	decodetest.Golden(t, "Letter", (*letter).encode, decode)
+}

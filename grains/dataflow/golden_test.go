@@ -1,0 +1,12 @@
+package dataflow
+
+import (
+	"testing"
+
+	"github.com/martinelli-go/martinelli/crdt/decodetest"
+)
+
+func TestGoldenBytes(t *testing.T) {
+	t.Parallel()
+	decodetest.Golden(t, "Crossings", crossings.encode, decodeCrossings)
+}

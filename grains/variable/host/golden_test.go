@@ -1,0 +1,32 @@
+package host
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/decodetest"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+func TestGoldenBytes(t *testing.T) {
+	t.Parallel()
+	member := func(id view.SiloID, zone string) view.Member {
+		return view.Member{Run: view.Run{ID: id}, Versions: []view.Pair{view.ZoneVersion(zone, "")}}
+	}
+	decodetest.Golden(t, "Keepers", func() []byte {
+		return appendKeepers(nil, view.Frozen(9, nil, member("a", "x"), member("b", "y"), member("c", "z")))
+	}, func([]byte) int { return 0 })
+	decodetest.Golden(t, "Request", request.append, decodeRequest)
+	decodetest.Golden(t, "Reply", func(r reply, i item) []byte { r.err, r.items = nil, page{}.with(i); return r.append(nil) }, decodeReply)
+	decodetest.Golden(t, "Reply/NoRights", func(e *crdt.NoRights) []byte { return reply{err: e}.append(nil) }, decodeRefusal[*crdt.NoRights])
+	decodetest.Golden(t, "Reply/NotCounted", func(e *NotCounted) []byte { return reply{err: e}.append(nil) }, decodeRefusal[*NotCounted])
+	decodetest.Golden(t, "Reply/NotEverywhere", func(e *wire.NotEverywhere) []byte { return reply{err: e}.append(nil) }, decodeRefusal[*wire.NotEverywhere])
+	decodetest.Golden(t, "NewsList", news.append, func(b []byte, to *news) error { return eachNews(b, func(n news) { *to = n }) })
+}
+
+func decodeRefusal[E error](b []byte) (E, bool) {
+	_, err := decodeReply(b)
+	return errors.AsType[E](err)
+}
