@@ -76,11 +76,13 @@ func (p *sagaProgram) summary(id string, r sagaRecord) sagaRecord {
 }
 
 // sagaRow is a run in the index.
+//
+//pb:options decode=decodeSagaRow
 type sagaRow struct {
-	In      Selection // 0: the run is forgotten
-	Order   int64
-	ID      string
-	Summary string // encoded
+	In      Selection `pb:"1"` // 0: the run is forgotten
+	Order   int64     `pb:"2,zigzag"`
+	ID      string    `pb:"3"`
+	Summary string    `pb:"4"` // encoded
 }
 
 func (p *sagaProgram) row(id string, r sagaRecord) sagaRow {

@@ -13,42 +13,46 @@ import (
 
 // sagaRecord is the transactional state of a run. Its methods are the rules of sagas: they do no I/O and read no clock. The
 // zero record is no run.
+//
+//pb:options copy decode=decodeSagaRecord
 type sagaRecord struct {
-	Phase   Phase
-	Nonce   string // tells the run from others with its id, and begins its idempotency keys
-	Change  uint64 // counts changes of the position
-	Version uint32
-	Plan    uint64 // the hash of that version's steps
+	Phase   Phase  `pb:"1"`
+	Nonce   string `pb:"2"` // tells the run from others with its id, and begins its idempotency keys
+	Change  uint64 `pb:"3"` // counts changes of the position
+	Version uint32 `pb:"4"`
+	Plan    uint64 `pb:"5"` // the hash of that version's steps
 
-	Step  string   // the label of what is made or compensated next
-	Begun bool     // the sleep before it is over
-	Done  []string // steps that were made or left out
-	Undo  []string // steps to compensate, the last one first
-	Firm  bool     // a pivot may have been made: no cancelling
-	Past  bool     // a pivot was made: no failing
+	Step  string   `pb:"6"`           // the label of what is made or compensated next
+	Begun bool     `pb:"7"`           // the sleep before it is over
+	Done  []string `pb:"8,omitempty"` // steps that were made or left out
+	Undo  []string `pb:"9,omitempty"` // steps to compensate, the last one first
+	Firm  bool     `pb:"10"`          // a pivot may have been made: no cancelling
+	Past  bool     `pb:"11"`          // a pivot was made: no failing
 
-	Data    []byte
-	Signals map[string][]byte
-	Values  *wire.Values // of the call that started it
+	Data    []byte            `pb:"12"`
+	Signals map[string][]byte `pb:"13,put=appendSignals,read=.readSignal,type=[]SagaRequest"`
+	Values  *wire.Values      `pb:"14,put=.Append,get=wire.DecodeValues,type=wire.Values"` // of the call that started it
 
-	Tries, Spent int    // that failed at this position; those of them that count towards the step's limit
-	Error        string // of the last one
+	Tries int    `pb:"15,max=math.MaxUint32"` // that failed at this position
+	Spent int    `pb:"16,max=math.MaxUint32"` // those of them that count towards the step's limit
+	Error string `pb:"17"`                    // of the last one
 
-	Started, Ended time.Time
-	Due            time.Time // the end of the sleep before the step; of a finished run, when it is forgotten
-	Again          time.Time // the end of the pause after a failed try
-	Until          time.Time // the end of the wait for a signal
-	Deadline       time.Time // of the run
-	Keep           time.Duration
+	Started  time.Time     `pb:"18"`
+	Ended    time.Time     `pb:"19"`
+	Due      time.Time     `pb:"20"` // the end of the sleep before the step; of a finished run, when it is forgotten
+	Again    time.Time     `pb:"21"` // the end of the pause after a failed try
+	Until    time.Time     `pb:"22"` // the end of the wait for a signal
+	Deadline time.Time     `pb:"23"` // of the run
+	Keep     time.Duration `pb:"24,zigzag"`
 
-	Reason failureReason
-	Failed string // the step at which the run failed
-	Why    string // the text of the cause, shortened
-	Cause  []byte // the step's error, encoded
+	Reason failureReason `pb:"25"`
+	Failed string        `pb:"26"` // the step at which the run failed
+	Why    string        `pb:"27"` // the text of the cause, shortened
+	Cause  []byte        `pb:"28"` // the step's error, encoded
 
 	// Only replies have these.
-	ID      string
-	Problem string // why the build cannot go on
+	ID      string `pb:"29"`
+	Problem string `pb:"30"` // why the build cannot go on
 }
 
 // failureReason is why a run did not complete. It is stored.

@@ -64,8 +64,7 @@ func (m *Machine) acknowledge(v *variable, left []*entry, receipts []Receipt) {
 		return
 	}
 	m.kept.last++
-	value := wire.AppendInt(wire.AppendBytes(commit.AppendChanges(nil, 1, changes), 2, dots), 3, m.Now())
-	b := batch{m.kept.last, v.id, wire.AppendBytes(value, 4, ahead)}
+	b := batch{m.kept.last, v.id, putStoredBatch(nil, &storedBatch{changes, dots, m.Now(), ahead})}
 	m.store(placeKey(acknowledgedPrefix, b.number), b.value)
 	m.kept.add(b)
 	m.trimAcknowledged(m.config.MaxAcknowledged)
@@ -130,30 +129,22 @@ func (m *Machine) loadBatch(key string, value []byte) error {
 	return err
 }
 
+// storedBatch is the value of a batch.
+type storedBatch struct {
+	changes []commit.Change `pb:"1,put=commit.AppendChanges,add=addChange,type=commit.Change"`
+	dots    []byte          `pb:"2"`        // the first of each change, as varints
+	at      int64           `pb:"3,zigzag"` // when they were acknowledged
+	ahead   []byte          `pb:"4"`        // the indexes of those that were ahead, as varints
+}
+
 // decodeBatch returns entries that are done.
 func decodeBatch(value []byte) (all []*entry, err error) {
-	var changes []commit.Change
-	var dots, ahead []byte
-	var at int64
-	err = wire.EachField(value, func(f wire.Field) (err error) {
-		var b []byte
-		switch f.Number {
-		case 1:
-			if b, err = f.Bytes(); err == nil {
-				changes, err = commit.DecodeChange(changes, b)
-			}
-		case 2:
-			dots, err = f.Bytes()
-		case 3:
-			at, err = f.Int()
-		case 4:
-			ahead, err = f.Bytes()
-		}
-		return err
-	})
-	for i, c := range changes {
+	var s storedBatch
+	err = takeStoredBatch(value, &s)
+	dots, ahead := s.dots, s.ahead
+	for i, c := range s.changes {
 		dot, n := binary.Uvarint(dots)
-		e := &entry{Change: c, done: true, became: dot, answeredAt: at}
+		e := &entry{Change: c, done: true, became: dot, answeredAt: s.at}
 		if next, n := binary.Uvarint(ahead); n > 0 && next == uint64(i) {
 			e.ahead, ahead = true, ahead[n:]
 		}

@@ -20,7 +20,7 @@ func TestGoldenBytes(t *testing.T) {
 		m.acknowledge(&variable{}, []*entry{{Change: c, own: true, ahead: ahead}}, nil)
 		return last()
 	}, decodeBatch)
-	decodetest.Golden(t, "StoredLeftover", func(id wire.ID, principal string) []byte {
+	decodetest.Golden(t, "Share+LeftoverEnd", func(id wire.ID, principal string) []byte {
 		m.keepLeftover(&Share{Variable: id, Deltas: [][]byte{{1}}}, principal)
 		return last()
 	}, func(b []byte, to *Machine) error { return to.loadLeftover(placeKey(leftoverPrefix, 1), b) })

@@ -43,11 +43,14 @@ func (m *Machine) keepLeftover(s *Share, principal string) {
 	if len(s.Deltas) == 0 {
 		s.Confirmed = since
 	}
-	value := wire.AppendString(wire.AppendInt(appendShare(nil, s), 16, since), 17, principal)
+	value := putLeftoverEnd(putShare(nil, s), &Leftover{Since: since, principal: principal})
 	m.leftovers = append(m.leftovers, &Leftover{s.Variable, since, m.lastLeftover, principal, s.Confirmed, value})
 	m.store(placeKey(leftoverPrefix, m.lastLeftover), value)
 }
 
+// A stored leftover has these fields after those of a Share.
+//
+//pb:message LeftoverEnd Leftover 16=Since,zigzag 17=principal
 func (m *Machine) loadLeftover(key string, value []byte) error {
 	s, err := decodeShare(value)
 	if err != nil || len(key) != 9 {
@@ -56,15 +59,7 @@ func (m *Machine) loadLeftover(key string, value []byte) error {
 	m.lastLeftover = binary.BigEndian.Uint64([]byte(key[1:]))
 	l := &Leftover{Variable: s.Variable, number: m.lastLeftover, confirmed: s.Confirmed, value: value}
 	m.leftovers = append(m.leftovers, l)
-	return wire.EachField(value, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 16:
-			l.Since, err = f.Int()
-		case 17:
-			l.principal, err = f.String()
-		}
-		return err
-	})
+	return takeLeftoverEnd(value, l)
 }
 
 func (l *Leftover) share() Share {

@@ -1,6 +1,7 @@
 package device
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -12,9 +13,6 @@ import (
 
 // Neither silos nor peers trust a device. Its lists are counted before they are decoded, so that a message takes memory in
 // proportion to its bytes. Each limit is what the machine sends at most.
-
-// ofSilo has a bit for each field of a Message that only a silo sends.
-const ofSilo uint64 = 1<<4 | 1<<5 | 1<<6 | 1<<7 | 1<<8 | 1<<9 | 1<<20
 
 // list is the limit of a repeated field.
 type list struct {
@@ -61,6 +59,16 @@ func roomFor[T any](all *[]T, b []byte, l list) error {
 		*all = slices.Grow(*all, n)
 	}
 	return err
+}
+
+func (m *Message) makeRoom(b []byte) error {
+	return cmp.Or(roomFor(&m.Release, b, releases), roomFor(&m.Counts, b, peerCounts), roomFor(&m.Prunes, b, peerPrunes))
+}
+
+func (r *Fetch) makeRoom(b []byte) error { return roomFor(&r.Wants, b, fetchWants) }
+
+func (s *Share) makeRoom(b []byte) error {
+	return cmp.Or(roomFor(&s.Deltas, b, shareDeltas), roomFor(&s.Receipts, b, shareReceipts), roomFor(&s.Changes, b, shareChanges))
 }
 
 func nameBytes(id wire.ID) int { return len(id.Kind()) + len(id.Key()) }

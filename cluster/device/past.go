@@ -3,8 +3,6 @@ package device
 import (
 	"errors"
 	"slices"
-
-	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // A cluster that is started from a copy of its directories keeps its id, and gives the dots that it has lost to other elements.
@@ -15,7 +13,11 @@ import (
 //
 // Writes outside of blocks do not pass the ledger. So a mark with a Store names a state of that silo's variables, and its Era is
 // a run of the silo.
-type Mark struct{ Era, Position, Store uint64 }
+type Mark struct {
+	Era      uint64 `pb:"1"`
+	Position uint64 `pb:"2"`
+	Store    uint64 `pb:"3"`
+}
 
 func (m Mark) ofLedger() bool { return m.Store == 0 }
 
@@ -37,33 +39,18 @@ const (
 const MaxMarks, maxStoreMarks = 8, 16
 
 // Past is what one side knows of the history of a cluster.
+//
+//pb:options append=*Append
 type Past struct {
 	// Marks has one for each era. Within a session, a silo leaves out the era of its Welcome.
-	Marks   []Mark
-	Cluster string  // to a silo
-	Verdict Verdict // in a Welcome
+	Marks   []Mark  `pb:"1,add=decodeMark"`
+	Cluster string  `pb:"2"` // to a silo
+	Verdict Verdict `pb:"3"` // in a Welcome
 }
 
-// Append appends the encoding:
-//
-//	1 marks, repeated: 1 era  2 position  3 store  2 cluster  3 verdict
-func (p *Past) Append(b []byte) []byte {
-	return wire.AppendUint(wire.AppendString(appendMarks(b, 1, p.Marks), 2, p.Cluster), 3, p.Verdict)
-}
-
-// DecodePast is the inverse of [Past.Append].
+// DecodePast is the inverse of [Past.Append]. With an error it returns what it has read before.
 func DecodePast(b []byte) (p Past, err error) {
-	err = wire.EachField(b, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			p.Marks, err = decodeMark(p.Marks, f)
-		case 2:
-			p.Cluster, err = f.String()
-		case 3:
-			p.Verdict, err = wire.DecodeUint[Verdict](f)
-		}
-		return err
-	})
+	err = takePast(b, &p)
 	return p, err
 }
 

@@ -13,22 +13,19 @@ import (
 
 // The keys of the store begin with one of these. Numbers in keys have 8 bytes, the most significant first.
 //
-//	a place        a change in a back: 1 change  2 own  3 acknowledged  4 owner  6 first dot  7 answered at  8 ahead
+//	a place        a change in a back: StoredChange
 //	b name         a variable that is barred: empty
-//	c place        a change: 1 change  2 own  3 answered  8 ahead
-//	d place        a refused change that was made again: 1 that change and the new one, without their operations
-//	k number       changes that were acknowledged: 1 changes  2 their first dots, as varints  3 when
-//	               4 the indexes of those that were ahead, as varints
-//	l number       a leftover: the fields of a Share  16 since  17 principal
-//	m              1 format  2 device  3 born  4 cluster  5 principal  6 offset  7 max message  8 position  9 open
-//	               11 openings  12 contact  13 marks  14 former  15 went back  16 spare from  17 whole  18 ahead
-//	r place        a change that was refused: 1 change  2 own  4 cluster
+//	c place        a change: StoredChange
+//	d place        a refused change that was made again: StoredChange with that and the new one, without their operations
+//	k number       changes that were acknowledged: StoredBatch
+//	l number       a leftover: Share and LeftoverEnd
+//	m              Meta
+//	r place        a change that was refused: StoredChange
 //	s name number  a piece of a fetch that the base of the variable lacks
-//	v name         a variable that is asked for: 1 complete  2 confirmed  3 receipts, repeated  4 receipts of answered changes,
-//	               repeated  5 reason  6 used  7 it has pieces  8 its audit has found a difference
+//	v name         a variable that is asked for: Header
 //	v name number  a delta of its base
 //
-// A name is the kind and the key, each after its length as a varint.
+// A name is the kind and the key, each after its length as a varint. The messages are in format_gen.proto.
 const (
 	returningPrefix    = 'a'
 	barredPrefix       = 'b'
@@ -46,26 +43,29 @@ const (
 const Format = 1
 
 // meta is what the store remembers of the device and its silos.
+//
+//pb:options 1=format,write=-,read=checkFormat,type=uint64
 type meta struct {
 	// open is the birth of the last opening in which nothing has waited. Changes that wait may have observed those made since.
-	open int64
+	open int64 `pb:"9,zigzag"`
 
-	device             uint64
-	born               int64 // of the last opening
-	cluster, principal string
-	offset             int64 // the silo's clock less the device's
-	maxMessage         int
-	pos                uint64 // of the ledger, at the last hand-in
+	device     uint64 `pb:"2"`
+	born       int64  `pb:"3,zigzag"` // of the last opening
+	cluster    string `pb:"4"`
+	principal  string `pb:"5"`
+	offset     int64  `pb:"6,zigzag"` // the silo's clock less the device's
+	maxMessage int    `pb:"7,zigzag,cast"`
+	pos        uint64 `pb:"8"` // of the ledger, at the last hand-in
 
 	// Earlier releases drop these when they open the store.
-	openings  uint64 // since open
-	contact   int64  // the silo's clock at the last contact
-	marks     []Mark
-	former    string // the cluster of the marks, from StartOver to the next contact
-	wentBack  bool   // a cluster of this store has gone back in time under its id
-	ahead     bool   // the store has seen more than its cluster has, and has not started over yet
-	spareFrom uint64 // the first leftover of the last StartOver
-	whole     bool   // as loaded: no earlier release has opened the store since the acknowledged changes were stored
+	openings  uint64 `pb:"11"`        // since open
+	contact   int64  `pb:"12,zigzag"` // the silo's clock at the last contact
+	marks     []Mark `pb:"13,add=decodeMark"`
+	former    string `pb:"14"` // the cluster of the marks, from StartOver to the next contact
+	wentBack  bool   `pb:"15"` // a cluster of this store has gone back in time under its id
+	ahead     bool   `pb:"18"` // the store has seen more than its cluster has, and has not started over yet
+	spareFrom uint64 `pb:"16"` // the first leftover of the last StartOver
+	whole     bool   `pb:"17"` // as loaded: no earlier release has opened the store since the acknowledged changes were stored
 }
 
 // storedBase is which records a base has.
@@ -84,12 +84,9 @@ func (m *Machine) store(key string, value []byte) {
 }
 
 func (m *Machine) storeMeta() {
-	b := wire.AppendInt(wire.AppendUint(wire.AppendUint(nil, 1, uint(Format)), 2, m.meta.device), 3, m.meta.born)
-	b = wire.AppendInt(wire.AppendString(wire.AppendString(b, 4, m.meta.cluster), 5, m.meta.principal), 6, m.meta.offset)
-	b = wire.AppendInt(wire.AppendUint(wire.AppendInt(b, 7, m.meta.maxMessage), 8, m.meta.pos), 9, m.meta.open)
-	b = appendMarks(wire.AppendInt(wire.AppendUint(b, 11, m.meta.openings), 12, m.meta.contact), 13, m.meta.marks)
-	b = wire.AppendUint(wire.AppendBool(wire.AppendString(b, 14, m.meta.former), 15, m.meta.wentBack), 16, m.meta.spareFrom)
-	m.store(string(metaPrefix), wire.AppendBool(wire.AppendBool(b, 17, true), 18, m.meta.ahead))
+	stored := m.meta
+	stored.whole = true
+	m.store(string(metaPrefix), putMeta(wire.AppendUint(nil, 1, uint64(Format)), &stored))
 }
 
 func placeKey(prefix byte, place uint64) string {
@@ -98,15 +95,23 @@ func placeKey(prefix byte, place uint64) string {
 
 func (e *entry) record() Record { return Record{placeKey(changePrefix, e.place), e.encode("")} }
 
+// storedChange is an entry or a refusal in the store.
+type storedChange struct {
+	changes    []commit.Change `pb:"1,put=commit.AppendChanges,add=addChange,type=commit.Change"`
+	own        bool            `pb:"2"`
+	done       bool            `pb:"3"`
+	cluster    string          `pb:"4"` // in a back, the owner
+	became     uint64          `pb:"6"`
+	answeredAt int64           `pb:"7,zigzag"`
+	ahead      bool            `pb:"8"`
+}
+
 func (e *entry) encode(owner string) []byte {
-	b := wire.AppendBool(commit.AppendChanges(nil, 1, []commit.Change{e.Change}), 2, e.own)
-	b = wire.AppendInt(wire.AppendUint(wire.AppendString(wire.AppendBool(b, 3, e.done), 4, owner), 6, e.became), 7, e.answeredAt)
-	return wire.AppendBool(b, 8, e.ahead)
+	return putStoredChange(nil, &storedChange{[]commit.Change{e.Change}, e.own, e.done, owner, e.became, e.answeredAt, e.ahead})
 }
 
 func (m *Machine) storeRefusal(r *refusal) {
-	b := wire.AppendBool(commit.AppendChanges(nil, 1, []commit.Change{r.Change}), 2, true)
-	m.store(placeKey(refusedPrefix, r.Place), wire.AppendString(b, 4, r.cluster))
+	m.store(placeKey(refusedPrefix, r.Place), (&entry{Change: r.Change, own: true}).encode(r.cluster))
 }
 
 func headerKey(id wire.ID) string {
@@ -117,11 +122,15 @@ func deltaKey(id wire.ID, number uint64) string {
 	return string(binary.BigEndian.AppendUint64([]byte(headerKey(id)), number))
 }
 
+//pb:message Header variable 1=complete 2=confirmed,zigzag 3=receipts 4=answered 5=reason 6=used
+//pb:fields 7=resumes,write=.appendHasPieces,name=has_pieces 8=audit.differs
 func (m *Machine) storeHeader(v *variable) {
 	v.stored.confirmed, v.stored.used = v.confirmed, v.used
-	b := appendReceipts(wire.AppendInt(wire.AppendBool([]byte{}, 1, v.complete), 2, v.confirmed), 3, v.receipts)
-	b = wire.AppendUint(wire.AppendUint(appendReceipts(b, 4, v.answered), 5, v.reason), 6, v.used)
-	m.store(headerKey(v.id), wire.AppendBool(wire.AppendBool(b, 7, !v.pieces.none()), 8, v.audit.differs))
+	m.store(headerKey(v.id), putHeader([]byte{}, v))
+}
+
+func (v *variable) appendHasPieces(b []byte, n protowire.Number) []byte {
+	return wire.AppendBool(b, n, !v.pieces.none())
 }
 
 // storeBase stores a novelty of the base. That costs its size, averaged over many.
@@ -183,33 +192,9 @@ func (m *Machine) Load(key string, value []byte) (err error) {
 var errKey = errors.New("its key has the wrong form")
 
 func (m *Machine) loadChange(key string, value []byte) error {
-	var one []commit.Change
-	var own, done, ahead bool
-	var cluster string
-	var became uint64
-	var at int64
-	err := wire.EachField(value, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			var b []byte
-			if b, err = f.Bytes(); err == nil {
-				one, err = commit.DecodeChange(one, b)
-			}
-		case 2:
-			own, err = f.Bool()
-		case 3:
-			done, err = f.Bool()
-		case 4:
-			cluster, err = f.String()
-		case 6:
-			became, err = f.Uint()
-		case 7:
-			at, err = f.Int()
-		case 8:
-			ahead, err = f.Bool()
-		}
-		return err
-	})
+	var s storedChange
+	err := takeStoredChange(value, &s)
+	one := s.changes
 	switch {
 	case err != nil:
 		return err
@@ -219,14 +204,14 @@ func (m *Machine) loadChange(key string, value []byte) error {
 	place := binary.BigEndian.Uint64([]byte(key[1:]))
 	switch m.last = max(m.last, place); key[0] {
 	case returningPrefix:
-		m.returnsTo = cluster
-		m.putBack(m.variable(one[0].Variable), &entry{Change: one[0], place: place, own: own, done: done, ahead: ahead, became: became, answeredAt: at})
+		m.returnsTo = s.cluster
+		m.putBack(m.variable(one[0].Variable), &entry{Change: one[0], place: place, own: s.own, done: s.done, ahead: s.ahead, became: s.became, answeredAt: s.answeredAt})
 	case refusedPrefix:
-		m.refused.add(&refusal{Refused: Refused{place, one[0]}, cluster: cluster})
+		m.refused.add(&refusal{Refused: Refused{place, one[0]}, cluster: s.cluster})
 	case remadePrefix:
 		m.refused.noteRemade(place, one[0], one[len(one)-1])
 	default:
-		e := &entry{Change: one[0], place: place, own: own, exposed: true, done: done, ahead: ahead}
+		e := &entry{Change: one[0], place: place, own: s.own, exposed: true, done: s.done, ahead: s.ahead}
 		v := m.variable(e.Variable)
 		flushed := v.after(v.flushed) == len(v.log)
 		m.log(v, e)
@@ -238,51 +223,14 @@ func (m *Machine) loadChange(key string, value []byte) error {
 	return nil
 }
 
-func (m *Machine) loadMeta(value []byte) error {
-	return wire.EachField(value, func(f wire.Field) (err error) {
-		var n int64
-		switch f.Number {
-		case 1:
-			var format uint64
-			if format, err = f.Uint(); format > Format {
-				return &NewerStore{format}
-			}
-		case 2:
-			m.meta.device, err = f.Uint()
-		case 3:
-			m.meta.born, err = f.Int()
-		case 4:
-			m.meta.cluster, err = f.String()
-		case 5:
-			m.meta.principal, err = f.String()
-		case 6:
-			m.meta.offset, err = f.Int()
-		case 7:
-			n, err = f.Int()
-			m.meta.maxMessage = int(n)
-		case 8:
-			m.meta.pos, err = f.Uint()
-		case 9:
-			m.meta.open, err = f.Int()
-		case 11:
-			m.meta.openings, err = f.Uint()
-		case 12:
-			m.meta.contact, err = f.Int()
-		case 13:
-			m.meta.marks, err = decodeMark(m.meta.marks, f)
-		case 14:
-			m.meta.former, err = f.String()
-		case 15:
-			m.meta.wentBack, err = f.Bool()
-		case 16:
-			m.meta.spareFrom, err = f.Uint()
-		case 17:
-			m.meta.whole, err = f.Bool()
-		case 18:
-			m.meta.ahead, err = f.Bool()
-		}
-		return err
-	})
+func (m *Machine) loadMeta(value []byte) error { return takeMeta(value, &m.meta) }
+
+func checkFormat(_ *meta, f wire.Field) error {
+	format, err := f.Uint()
+	if format > Format {
+		return &NewerStore{format}
+	}
+	return err
 }
 
 // loadVariable takes the header of a variable, or a delta of its base. A base that is not of its type is deleted: silos have it.
@@ -325,27 +273,7 @@ func (s *storedBase) loaded(number uint64, value []byte) {
 
 func (v *variable) loadHeader(value []byte) error {
 	v.asked, v.stale = true, true
-	return wire.EachField(value, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			v.complete, err = f.Bool()
-		case 2:
-			v.confirmed, err = f.Int()
-			v.stored.confirmed = v.confirmed
-		case 3:
-			v.receipts, err = decodeReceipt(v.receipts, f)
-		case 4:
-			v.answered, err = decodeReceipt(v.answered, f)
-		case 5:
-			v.reason, err = wire.DecodeUint[reason](f)
-		case 6:
-			v.used, err = f.Uint()
-			v.stored.used = v.used
-		case 7:
-			v.resumes, err = f.Bool()
-		case 8:
-			v.audit.differs, err = f.Bool()
-		}
-		return err
-	})
+	err := takeHeader(value, v)
+	v.stored.confirmed, v.stored.used = v.confirmed, v.used
+	return err
 }

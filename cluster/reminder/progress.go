@@ -3,8 +3,6 @@ package reminder
 import (
 	"time"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -44,63 +42,33 @@ type name struct {
 	id     uint64
 }
 
-func (p progress) append(b []byte) []byte {
-	b = wire.AppendTime(b, 1, p.upTo)
-	for n, after := range p.after {
-		m := wire.AppendString(nil, 1, n.key)
-		m = wire.AppendUint(m, 2, n.method)
-		m = wire.AppendUint(m, 3, n.id)
-		m = wire.AppendTime(m, 4, after)
-		t := p.tries[n]
-		m = wire.AppendInt(m, 5, t.count)
-		if !t.due.IsZero() {
-			m = wire.AppendTime(m, 6, t.due)
-			m = wire.AppendInt(m, 7, t.missed)
-		}
-		b = protowire.AppendBytes(protowire.AppendTag(b, 2, protowire.BytesType), m)
-	}
-	return b
+// progressRecord is a progress as it is stored.
+type progressRecord struct {
+	upTo       time.Time   `pb:"1"`
+	exceptions []exception `pb:"2"`
 }
 
-func decodeProgress(b []byte) (p progress, err error) {
-	p.after = map[name]time.Time{}
-	err = wire.EachField(b, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			p.upTo, err = f.Time()
-		case 2:
-			var m []byte
-			if m, err = f.Bytes(); err != nil {
-				return err
-			}
-			var n name
-			var after time.Time
-			var t tries
-			err = wire.EachField(m, func(f wire.Field) (err error) {
-				var v uint64
-				switch f.Number {
-				case 1:
-					n.key, err = f.String()
-				case 2:
-					v, err = f.Uint()
-					n.method = uint32(v)
-				case 3:
-					n.id, err = f.Uint()
-				case 4:
-					after, err = f.Time()
-				case 5:
-					t.count, err = f.Int()
-				case 6:
-					t.due, err = f.Time()
-				case 7:
-					t.missed, err = f.Int()
-				}
-				return err
-			})
-			p.after[n] = after
-			p.tried(n, t)
-		}
-		return err
-	})
+type exception struct {
+	name  `pb:"1=key 2=method,cast 3=id"`
+	after time.Time `pb:"4"`
+	tries `pb:"5=count,zigzag 6=due 7=missed,zigzag,if=!v.due.IsZero()"`
+}
+
+func (p progress) append(b []byte) []byte {
+	r := progressRecord{p.upTo, make([]exception, 0, len(p.after))}
+	for n, after := range p.after {
+		r.exceptions = append(r.exceptions, exception{n, after, p.tries[n]})
+	}
+	return putProgressRecord(b, &r)
+}
+
+func decodeProgress(b []byte) (progress, error) {
+	var r progressRecord
+	err := takeProgressRecord(b, &r)
+	p := progress{upTo: r.upTo, after: map[name]time.Time{}}
+	for _, e := range r.exceptions {
+		p.after[e.name] = e.after
+		p.tried(e.name, e.tries)
+	}
 	return p, err
 }

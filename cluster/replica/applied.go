@@ -22,9 +22,10 @@ type reach struct {
 	omitted []omission // one for each kind at most
 }
 
+//pb:options before=c.first
 type omission struct {
-	kind string
-	pos  uint64
+	kind string `pb:"1,put=c.put,get=c.get,type=uint64"`
+	pos  uint64 `pb:"3"`
 }
 
 func (r *reach) omit(in Omitted) {

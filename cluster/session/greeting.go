@@ -17,14 +17,6 @@ const magic = "martinelli\n"
 // The versions of the protocol that this build speaks.
 const oldestVersion, newestVersion uint64 = 1, 1
 
-// The fields of both greetings.
-const (
-	fieldOldest, fieldNewest, fieldToken                    = 1, 2, 3
-	fieldCluster, fieldPrincipal, fieldNow, fieldMaxMessage = 4, 5, 6, 7
-	fieldSeen, fieldPast                                    = 10, 11
-	fieldReason, fieldDetail, fieldQuota                    = 8, 9, 12
-)
-
 // maxDetail bounds the text of a refusal or of a session's end, in bytes.
 const maxDetail = 1 << 10
 
@@ -48,28 +40,29 @@ type Welcome struct {
 	Past string
 }
 
+//pb:options order=1-7,10-11,8,12
 type greeting struct {
-	oldest, newest uint64
-	Hello
-	Welcome
-	refused Refused
-	over    *wire.OverQuota // why it is refused as Full; may be nil
+	oldest  uint64 `pb:"1"`
+	newest  uint64 `pb:"2"`
+	Hello   `pb:"3=Token 10=Seen"`
+	Welcome `pb:"4=Cluster 5=Principal 6=Now 7=MaxMessage,get=sizeOf 11=Past"`
+	refused Refused         `pb:"8=Reason,get=reasonOf 9=Detail"`
+	over    *wire.OverQuota `pb:"12,omitempty,enc=.Append,get=wire.DecodeOverQuota,type=wire.OverQuota"` // why it is refused as Full; may be nil
 }
 
 func (g greeting) encode() []byte {
-	b := wire.AppendUint([]byte(magic), fieldOldest, g.oldest)
-	b = wire.AppendUint(b, fieldNewest, g.newest)
-	b = wire.AppendString(b, fieldToken, g.Token)
-	b = wire.AppendString(b, fieldCluster, g.Cluster)
-	b = wire.AppendString(b, fieldPrincipal, g.Principal)
-	b = wire.AppendUint(b, fieldNow, uint64(g.Now))
-	b = wire.AppendUint(b, fieldMaxMessage, uint64(g.MaxMessage))
-	b = wire.AppendString(wire.AppendString(b, fieldSeen, g.Seen), fieldPast, g.Past)
-	b = wire.AppendUint(b, fieldReason, uint64(g.refused.Reason))
-	if g.over != nil {
-		b = wire.AppendBytes(b, fieldQuota, g.over.Append(nil))
-	}
-	return wire.AppendString(b, fieldDetail, short(g.refused.Detail))
+	g.refused.Detail = short(g.refused.Detail)
+	return putGreeting([]byte(magic), &g)
+}
+
+func sizeOf(f wire.Field) (int, error) {
+	n, err := f.Uint()
+	return int(min(n, 1<<30)), err
+}
+
+func reasonOf(f wire.Field) (Reason, error) {
+	n, err := f.Uint()
+	return Reason(min(n, 255)), err
 }
 
 func decodeGreeting(frame []byte) (g greeting, err error) {
@@ -77,40 +70,7 @@ func decodeGreeting(frame []byte) (g greeting, err error) {
 	if !ok {
 		return g, fmt.Errorf("%w. Check that the URL is that of Silo.Edges", ErrProtocol)
 	}
-	err = wire.EachField(b, func(f wire.Field) (err error) {
-		var n uint64
-		switch f.Number {
-		case fieldOldest:
-			g.oldest, err = f.Uint()
-		case fieldNewest:
-			g.newest, err = f.Uint()
-		case fieldToken:
-			g.Token, err = f.String()
-		case fieldCluster:
-			g.Cluster, err = f.String()
-		case fieldPrincipal:
-			g.Principal, err = f.String()
-		case fieldNow:
-			n, err = f.Uint()
-			g.Now = int64(n)
-		case fieldMaxMessage:
-			n, err = f.Uint()
-			g.MaxMessage = int(min(n, 1<<30))
-		case fieldSeen:
-			g.Seen, err = f.String()
-		case fieldPast:
-			g.Past, err = f.String()
-		case fieldReason:
-			n, err = f.Uint()
-			g.refused.Reason = Reason(min(n, 255))
-		case fieldDetail:
-			g.refused.Detail, err = f.String()
-		case fieldQuota:
-			g.over, err = wire.DecodeOverQuota(f)
-		}
-		return err
-	})
-	if err != nil {
+	if err := takeGreeting(b, &g); err != nil {
 		return g, fmt.Errorf("%w: its greeting: %v", ErrProtocol, err)
 	}
 	return g, nil

@@ -19,13 +19,11 @@ type Weighted[E any] struct {
 	Weight int64
 }
 
-// On the wire a batch is
-//
-//	message Batch { repeated Item item = 1; }
-//	message Item  { bytes elem = 1; sint64 weight = 2; }
-//
-// with both fields of an item always present, in this order, lengths and numbers in their shortest form,
+// On the wire a batch has both fields of an item always present, in this order, lengths and numbers in their shortest form,
 // items strictly ascending by elem and no weight zero. So equal changes have equal bytes.
+//
+//pb:message Batch - 1=item,type=[]Item
+//pb:message Item - 1=elem,type=bytes 2=weight,type=sint64
 const (
 	tagItem   = 1<<3 | byte(protowire.BytesType)
 	tagElem   = 1<<3 | byte(protowire.BytesType)

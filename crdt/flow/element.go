@@ -55,6 +55,8 @@ func EntryCodec[K, V any](k crdt.Codec[K], v crdt.Codec[V]) crdt.Codec[Entry[K, 
 }
 
 // appendTwo writes two fields of bytes, both always present.
+//
+//pb:message Pair - 1=first,type=bytes 2=second,type=bytes
 func appendTwo[A, B any](buf []byte, x A, y B, a crdt.Codec[A], b crdt.Codec[B]) []byte {
 	at := len(buf)
 	buf = insertHeader(a.Append(buf, x), at, 1)

@@ -182,12 +182,10 @@ func (n *Network) handOut() []Fired {
 	return fired
 }
 
-// On the wire the state of a network is
+// On the wire the state of a network has the nodes in the order of Graph.Nodes; number is a source's, and 0 for the others.
 //
-//	message Network { uint32 version = 1; repeated Node node = 2; }
-//	message Node    { uint64 number = 1; bytes state = 2; }
-//
-// with the nodes in the order of Graph.Nodes; number is a source's, and 0 for the others.
+//pb:message Network - 1=version,type=uint32 2=node,type=[]Node
+//pb:message Node - 1=number,type=uint64 2=state,type=State
 
 // AppendState appends the state of every node to b. Equal states give equal bytes. Errors: ErrUnsettled while changes
 // are on their way, and ErrBroken, wrapped, after a change was lost.

@@ -6,13 +6,11 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// On the wire the state of an operator is
-//
-//	message State { uint32 version = 1; fixed64 fingerprint = 2; repeated bytes batch = 3; }
-//
-// in canonical form: version is 1, fields in this order and all present. The batches hold the inputs, by
-// port, of an operator that keeps its inputs, and the view of one that does not (map, flat-map, filter,
+// On the wire the state of an operator is in canonical form: version is 1, fields in this order and all present.
+// The batches hold the inputs, by port, of an operator that keeps its inputs, and the view of one that does not (map, flat-map, filter,
 // union, sources).
+//
+//pb:message State - 1=version,type=uint32 2=fingerprint,type=fixed64 3=batch,type=[]Batch
 const stateVersion = 1
 
 // StateError says why bytes are not a state of an operator or a network that can be restored here.

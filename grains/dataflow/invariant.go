@@ -125,17 +125,18 @@ func enforce(ctx context.Context, f wire.Fenced, amount uint64, read func(contex
 	return err
 }
 
-// crossings is the record of an invariant for one key. It is stored:
+// crossings is the record of an invariant for one key. It is stored.
 //
-//	1 number  2 amount  3 threshold  4 written  5 pending  6 reached  7 suffix
+//pb:options decode=decodeCrossings
 type crossings struct {
-	number, amount uint64 // of the last crossing
-	threshold      uint64
-	written        int64 // see limit
-	pending        bool  // its action has not succeeded yet
-	reached        bool  // no threshold since was above the amount
+	number    uint64 `pb:"1"` // of the last crossing
+	amount    uint64 `pb:"2"`
+	threshold uint64 `pb:"3"`
+	written   int64  `pb:"4,zigzag"` // see limit
+	pending   bool   `pb:"5"`        // its action has not succeeded yet
+	reached   bool   `pb:"6"`        // no threshold since was above the amount
 	// suffix ends the ID of the last crossing. A cluster that has gone back in time may have given the same number to another.
-	suffix string
+	suffix string `pb:"7"`
 }
 
 // after returns the record after an amount and a threshold were read. Either may be older than what another silo recorded.
@@ -150,31 +151,4 @@ func (r crossings) after(amount uint64, l limit) crossings {
 	return r
 }
 
-func (r crossings) encode() []byte {
-	b := wire.AppendUint(wire.AppendUint(wire.AppendUint(nil, 1, r.number), 2, r.amount), 3, r.threshold)
-	b = wire.AppendBool(wire.AppendBool(wire.AppendInt(b, 4, r.written), 5, r.pending), 6, r.reached)
-	return wire.AppendString(b, 7, r.suffix)
-}
-
-func decodeCrossings(b []byte) (r crossings, err error) {
-	err = wire.EachField(b, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			r.number, err = f.Uint()
-		case 2:
-			r.amount, err = f.Uint()
-		case 3:
-			r.threshold, err = f.Uint()
-		case 4:
-			r.written, err = f.Int()
-		case 5:
-			r.pending, err = f.Bool()
-		case 6:
-			r.reached, err = f.Bool()
-		case 7:
-			r.suffix, err = f.String()
-		}
-		return err
-	})
-	return r, err
-}
+func (r crossings) encode() []byte { return putCrossings(nil, &r) }

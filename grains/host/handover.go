@@ -8,9 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
-	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -51,40 +48,20 @@ func (a *activation) handOver(e ending) {
 }
 
 // handover is one grain's memory on its way.
+//
+//pb:options always
 type handover struct {
-	id     wire.ID
-	grant  view.Grant // under which the grain was active
-	memory []byte
+	id     wire.ID    `pb:"1=Key"`
+	grant  view.Grant `pb:"2,enc=link.AppendGrant,dec=link.DecodeGrant,type=link.Grant"` // under which the grain was active
+	memory []byte     `pb:"3,copy"`
 }
 
-func appendHandover(b []byte, m handover) []byte {
-	b = protowire.AppendTag(b, 1, protowire.BytesType)
-	b = protowire.AppendString(b, m.id.Key())
-	b = protowire.AppendTag(b, 2, protowire.BytesType)
-	b = protowire.AppendBytes(b, link.AppendGrant(nil, m.grant))
-	b = protowire.AppendTag(b, 3, protowire.BytesType)
-	return protowire.AppendBytes(b, m.memory)
-}
+func appendHandover(b []byte, m handover) []byte { return putHandover(b, &m) }
 
 // decodeHandover decodes a handover; its memory is a copy.
 func decodeHandover(b []byte) (m handover, err error) {
-	var key string
-	err = wire.EachField(b, func(f wire.Field) (err error) {
-		var grant, memory []byte
-		switch f.Number {
-		case 1:
-			key, err = f.String()
-		case 2:
-			if grant, err = f.Bytes(); err == nil {
-				m.grant, err = link.DecodeGrant(grant)
-			}
-		case 3:
-			memory, err = f.Bytes()
-			m.memory = append([]byte{}, memory...)
-		}
-		return err
-	})
-	m.id = wire.NewID(m.grant.Kind, key)
+	err = takeHandover(b, &m)
+	m.id = wire.NewID(m.grant.Kind, m.id.Key())
 	if err == nil && (m.memory == nil || m.grant.Kind == "") {
 		err = errors.New("no grant, or no memory")
 	}

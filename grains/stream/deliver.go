@@ -18,47 +18,20 @@ func Subscribed(k wire.Kind, handlers ...Handler) wire.Kind {
 }
 
 // brought is an event on its way to a grain.
+//
+//pb:options decode=decodeBrought order=5
 type brought struct {
-	Method string
-	Data   []byte
-	At     uint64
-	Again  bool // it was a dead letter
+	Method string `pb:"1,if=!v.Large 5,has=Large,omitempty,name=large_method"`
+	Data   []byte `pb:"2,copy,if=!v.Large"`
+	At     uint64 `pb:"3"`
+	Again  bool   `pb:"4"` // it was a dead letter
 	// Large says that Data does not fit in a message, and that the grain's silo reads it from the log. Other programs can
-	// store such events.
+	// store such events. Method then has another number: silos of earlier releases find none, and the event waits for another.
 	Large  bool
-	Origin wire.Origin
+	Origin wire.Origin `pb:"6,omitempty,enc=.Append,dec=wire.DecodeOrigin,type=wire.Origin"`
 }
 
-var broughtCodec = wire.Codec[brought]{
-	Append: func(b []byte, e brought) []byte {
-		if e.Large { // silos of earlier releases find no method, and the event waits for another
-			b = wire.AppendString(b, 5, e.Method)
-		} else {
-			b = wire.AppendBytes(wire.AppendString(b, 1, e.Method), 2, e.Data)
-		}
-		return wire.AppendBytes(wire.AppendBool(wire.AppendUint(b, 3, e.At), 4, e.Again), 6, e.Origin.Append(nil))
-	},
-	Decode: func(b []byte) (e brought, err error) {
-		return e, wire.EachField(b, func(f wire.Field) (err error) {
-			switch f.Number {
-			case 1, 5:
-				e.Method, err = f.String()
-				e.Large = f.Number == 5
-			case 2:
-				var data []byte
-				data, err = f.Bytes()
-				e.Data = append([]byte(nil), data...)
-			case 3:
-				e.At, err = f.Uint()
-			case 4:
-				e.Again, err = f.Bool()
-			case 6:
-				e.Origin, err = wire.DecodeMessage(f, wire.DecodeOrigin)
-			}
-			return err
-		})
-	},
-}
+var broughtCodec = wire.Codec[brought]{Append: func(b []byte, v brought) []byte { return putBrought(b, &v) }, Decode: decodeBrought}
 
 // bring makes the method that finds an event's own. The result is false where this build has none of that name.
 func bring(handlers []Handler) *wire.Method[brought, bool] {

@@ -64,39 +64,18 @@ func BytesCodec[E ~[]byte]() wire.Codec[E] {
 type publisher struct{ wire.Grain }
 
 // event is an event that a client publishes.
+//
+//pb:options decode=decodeEvent
 type event struct {
-	ID   string
-	Data []byte
+	ID   string `pb:"1"`
+	Data []byte `pb:"2,copy"`
 	// Age is how long ago an earlier try may have stored it. Silos set it for the events of blocks.
-	Age time.Duration
+	Age time.Duration `pb:"3,zigzag"`
 	// Unique says that the framework has made the ID.
-	Unique bool
+	Unique bool `pb:"4"`
 }
 
-var eventCodec = wire.Codec[event]{
-	Append: func(b []byte, e event) []byte {
-		return wire.AppendBool(wire.AppendInt(wire.AppendBytes(wire.AppendString(b, 1, e.ID), 2, e.Data), 3, e.Age), 4, e.Unique)
-	},
-	Decode: func(b []byte) (e event, err error) {
-		return e, wire.EachField(b, func(f wire.Field) (err error) {
-			switch f.Number {
-			case 1:
-				e.ID, err = f.String()
-			case 2:
-				var data []byte
-				data, err = f.Bytes()
-				e.Data = append([]byte(nil), data...)
-			case 3:
-				var age int64
-				age, err = f.Int()
-				e.Age = time.Duration(age)
-			case 4:
-				e.Unique, err = f.Bool()
-			}
-			return err
-		})
-	},
-}
+var eventCodec = wire.Codec[event]{Append: func(b []byte, v event) []byte { return putEvent(b, &v) }, Decode: decodeEvent}
 
 // Publishing changes nothing of the grain, and an event with the same id is stored once: so it is ReadOnly, and runs beside
 // others and again.
@@ -159,22 +138,9 @@ var read = wire.StreamMethod[wire.EventQuery, wire.Event]{
 }
 
 // queryCodec is what a client says of its query: the grain knows the rest. Clients of earlier releases ask for no marks.
-var queryCodec = wire.Codec[wire.EventQuery]{
-	Append: func(b []byte, q wire.EventQuery) []byte {
-		return wire.AppendBool(wire.AppendUint(b, 1, q.After), 2, q.Marks)
-	},
-	Decode: func(b []byte) (q wire.EventQuery, err error) {
-		return q, wire.EachField(b, func(f wire.Field) (err error) {
-			switch f.Number {
-			case 1:
-				q.After, err = f.Uint()
-			case 2:
-				q.Marks, err = f.Bool()
-			}
-			return err
-		})
-	},
-}
+//
+//pb:message Query wire.EventQuery decode=decodeQuery 1=After 2=Marks
+var queryCodec = wire.Codec[wire.EventQuery]{Append: func(b []byte, v wire.EventQuery) []byte { return putQuery(b, &v) }, Decode: decodeQuery}
 
 func (p *publisher) log() (wire.EventService, error) {
 	if err := checkKey(p.GrainID().Key()); err != nil {
@@ -260,27 +226,6 @@ func (p *publisher) read(ctx context.Context, after uint64, marks bool) iter.Seq
 }
 
 // storedCodec is how events travel to clients: the key is known there.
-var storedCodec = wire.Codec[wire.Event]{
-	Append: func(b []byte, e wire.Event) []byte {
-		return wire.AppendUint(wire.AppendTime(wire.AppendBytes(wire.AppendUint(b, 1, e.Position), 2, e.Data), 3, e.Time), 4, e.Mark)
-	},
-	Decode: func(b []byte) (e wire.Event, err error) {
-		return e, wire.EachField(b, func(f wire.Field) (err error) {
-			switch f.Number {
-			case 1:
-				e.Position, err = f.Uint()
-			case 2:
-				var data []byte
-				data, err = f.Bytes()
-				e.Data = append([]byte(nil), data...)
-			case 3:
-				e.Time, err = f.Time()
-			case 4:
-				var mark uint64
-				mark, err = f.Uint()
-				e.Mark = wire.EventMark(mark)
-			}
-			return err
-		})
-	},
-}
+//
+//pb:message StoredEvent wire.Event decode=decodeStoredEvent 1=Position 2=Data,copy 3=Time 4=Mark,cast
+var storedCodec = wire.Codec[wire.Event]{Append: func(b []byte, v wire.Event) []byte { return putStoredEvent(b, &v) }, Decode: decodeStoredEvent}

@@ -3,8 +3,6 @@ package stream
 import (
 	"maps"
 	"slices"
-
-	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // progress says which events of a part were delivered: all up to a position and some after it, except for the keys that
@@ -23,30 +21,34 @@ type progress struct {
 // span is the positions of a key's events that were not delivered.
 type span struct{ after, last uint64 }
 
-const fieldUpTo, fieldHad, fieldBehind, fieldTries = 1, 2, 3, 4
+// progressRecord is either of the two records.
+type progressRecord struct {
+	upTo   uint64   `pb:"1"`
+	had    []uint64 `pb:"2,omitempty"` // less upTo
+	behind []row    `pb:"3,omitempty"` // key, after, last
+	tries  []row    `pb:"4,omitempty"` // position, count
+}
 
 // encode returns the two records.
 func (p progress) encode() (plain, full []byte) {
-	plain = wire.AppendUint(nil, fieldUpTo, p.upTo)
+	r, least := progressRecord{upTo: p.upTo}, p.upTo
 	for _, at := range slices.Sorted(maps.Keys(p.had)) {
-		plain = wire.AppendUint(plain, fieldHad, at-p.upTo)
+		r.had = append(r.had, at-p.upTo)
 	}
-	if len(p.behind)+len(p.tries) == 0 {
+	if plain = putProgressRecord(nil, &r); len(p.behind)+len(p.tries) == 0 {
 		return plain, nil
 	}
-	full, least := slices.Clone(plain), p.upTo
 	for _, key := range slices.Sorted(maps.Keys(p.behind)) {
 		s := p.behind[key]
-		least = min(least, s.after)
-		full = wire.AppendBytes(full, fieldBehind, wire.AppendUint(wire.AppendUint(wire.AppendBytes(nil, 1, []byte(key)), 2, s.after), 3, s.last))
+		least, r.behind = min(least, s.after), append(r.behind, row{[]byte(key), s.after, s.last})
 	}
 	for _, at := range slices.Sorted(maps.Keys(p.tries)) {
-		full = wire.AppendBytes(full, fieldTries, wire.AppendUint(wire.AppendUint(nil, 2, at), 3, uint(p.tries[at])))
+		r.tries = append(r.tries, row{nil, at, uint64(p.tries[at])})
 	}
 	if least < p.upTo {
-		plain = wire.AppendUint(nil, fieldUpTo, least)
+		plain = putProgressRecord(nil, &progressRecord{upTo: least})
 	}
-	return plain, full
+	return plain, putProgressRecord(nil, &r)
 }
 
 // decodeProgress returns all that two records say was delivered. Either may be the newer one.
@@ -69,44 +71,23 @@ func decodeProgress(plain, full []byte) (progress, error) {
 
 // add takes in a record, and returns its upTo.
 func (p progress) add(record []byte) (upTo uint64, _ error) {
-	err := wire.EachField(record, func(f wire.Field) (err error) {
-		var n uint64
-		var r row
-		switch f.Number {
-		case fieldUpTo: // it comes first
-			upTo, err = f.Uint()
-		case fieldHad:
-			n, err = f.Uint()
-			p.had[upTo+n] = true
-		case fieldBehind:
-			r, err = wire.DecodeMessage(f, decodeRow)
-			p.behind[string(r.key)] = span{r.first, r.second}
-		case fieldTries:
-			r, err = wire.DecodeMessage(f, decodeRow)
-			p.tries[r.first] = int(r.second)
-		}
-		return err
-	})
-	return upTo, err
+	var r progressRecord
+	err := takeProgressRecord(record, &r)
+	for _, n := range r.had {
+		p.had[r.upTo+n] = true
+	}
+	for _, row := range r.behind {
+		p.behind[string(row.key)] = span{row.first, row.second}
+	}
+	for _, row := range r.tries {
+		p.tries[row.first] = int(row.second)
+	}
+	return r.upTo, err
 }
 
 // row is an element of behind or of tries.
 type row struct {
-	key           []byte
-	first, second uint64
-}
-
-func decodeRow(b []byte) (r row, err error) {
-	err = wire.EachField(b, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			r.key, err = f.Bytes()
-		case 2:
-			r.first, err = f.Uint()
-		case 3:
-			r.second, err = f.Uint()
-		}
-		return err
-	})
-	return r, err
+	key    []byte `pb:"1"`
+	first  uint64 `pb:"2"`
+	second uint64 `pb:"3"`
 }

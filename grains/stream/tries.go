@@ -141,8 +141,7 @@ func (t *tries) write(ctx context.Context) error {
 	}
 	var value []byte
 	for _, at := range slices.Sorted(maps.Keys(t.failed)) {
-		f := t.failed[at]
-		value = wire.AppendBytes(value, 1, wire.AppendTime(wire.AppendUint(wire.AppendUint(nil, 1, at), 2, uint(f.count)), 3, f.last))
+		value = wire.AppendBytes(value, 1, putFailedAt(nil, &failedAt{at, t.failed[at]}))
 	}
 	if !bytes.Equal(value, t.value) {
 		if err := t.replace(ctx, value); err != nil {
@@ -155,24 +154,10 @@ func (t *tries) write(ctx context.Context) error {
 }
 
 // failedAt is an element of the record.
+//
+//pb:options decode=decodeFailed
+//pb:message TriesRecord - 1=failed,type=[]FailedAt
 type failedAt struct {
-	at uint64
-	failures
-}
-
-func decodeFailed(b []byte) (r failedAt, err error) {
-	err = wire.EachField(b, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			r.at, err = f.Uint()
-		case 2:
-			var n uint64
-			n, err = f.Uint()
-			r.count = int(n)
-		case 3:
-			r.last, err = f.Time()
-		}
-		return err
-	})
-	return r, err
+	at       uint64 `pb:"1"`
+	failures `pb:"2=count,cast 3=last"`
 }

@@ -50,17 +50,11 @@ func (t *typed[L, O]) minter(actor crdt.Actor, own []byte) (crdt.Minter, error) 
 	if t.closeGaps == nil {
 		return decodeMinter(actor, own)
 	}
-	var minter []byte
-	err := wire.EachField(own, func(f wire.Field) (err error) {
-		if f.Number == 1 {
-			minter, err = f.Bytes()
-		}
-		return err
-	})
-	if err != nil {
+	var r keptRecord
+	if err := takeKeptRecord(own, &r); err != nil {
 		return crdt.Minter{}, err
 	}
-	return decodeMinter(actor, minter)
+	return decodeMinter(actor, r.minter)
 }
 
 // Minted returns an actor's last dot, out of what it keeps. For a type without dots the result means nothing.

@@ -23,15 +23,15 @@ const (
 	askSum   question = 7 // of a grow-only counter
 )
 
-// encode returns the question:
-//
-//	1 number  2 arguments, repeated  3 the mask of who asks: see sight.go
+// inquiry is a question on its way.
+type inquiry struct {
+	question  question `pb:"1"`
+	arguments [][]byte `pb:"2,counted"`
+	mask      string   `pb:"3,max=maxMask"` // of who asks: see sight.go
+}
+
 func (q question) encode(arguments [][]byte, mask string) []byte {
-	b := wire.AppendUint(nil, 1, uint64(q))
-	for _, a := range arguments {
-		b = wire.AppendText(append(b, 2<<3|2), a)
-	}
-	return wire.AppendString(b, 3, mask)
+	return putInquiry(nil, &inquiry{q, arguments, mask})
 }
 
 // answers is what a type answers to a question about a state.
@@ -46,34 +46,10 @@ func (t *typed[L, O]) Answer(state wire.Object, asked []byte) (answer []byte, ok
 	if !ok || t.answers == nil {
 		return nil, false
 	}
-	var q uint64
-	var mask string
-	count := 0
-	_ = wire.EachField(asked, func(f wire.Field) error { // The next pass meets the same error.
-		if f.Number == 2 {
-			count++
-		}
-		return nil
-	})
-	arguments := make([][]byte, 0, count)
-	err := wire.EachField(asked, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			q, err = f.Uint()
-		case 2:
-			var a []byte
-			a, err = f.Bytes()
-			arguments = append(arguments, a)
-		case 3:
-			mask, err = f.String()
-		}
-		return err
-	})
-	if len(mask) > maxMask {
-		return nil, false
-	}
+	var q inquiry
+	err := takeInquiry(asked, &q)
 	if err == nil {
-		answer, err = t.answers(o.state(), question(q), arguments, mask)
+		answer, err = t.answers(o.state(), q.question, q.arguments, q.mask)
 	}
 	return answer, err == nil
 }

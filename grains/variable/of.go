@@ -282,22 +282,19 @@ type kept[L crdt.Lattice[L]] struct {
 	part   L
 }
 
+// keptRecord has the encodings of both.
+type keptRecord struct {
+	minter []byte `pb:"1"`
+	part   []byte `pb:"2"`
+}
+
 func decodeKept[L crdt.Lattice[L]](codec wire.Codec[L], actor crdt.Actor, b []byte) (k kept[L], err error) {
-	var minter, part []byte
-	err = wire.EachField(b, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			minter, err = f.Bytes()
-		case 2:
-			part, err = f.Bytes()
-		}
-		return err
-	})
-	if err == nil {
-		k.minter, err = decodeMinter(actor, minter)
+	var r keptRecord
+	if err = takeKeptRecord(b, &r); err == nil {
+		k.minter, err = decodeMinter(actor, r.minter)
 	}
-	if err == nil && part != nil {
-		k.part, err = codec.Decode(part)
+	if err == nil && r.part != nil {
+		k.part, err = codec.Decode(r.part)
 	} else if err == nil {
 		k.part = crdt.EmptyState(codec)
 	}
@@ -305,12 +302,13 @@ func decodeKept[L crdt.Lattice[L]](codec wire.Codec[L], actor crdt.Actor, b []by
 }
 
 // append returns nil for one who keeps nothing.
-func (k kept[L]) append(codec wire.Codec[L]) (b []byte) {
+func (k kept[L]) append(codec wire.Codec[L]) []byte {
+	var r keptRecord
 	if k.minter.Next > 0 {
-		b = wire.AppendBytes(b, 1, k.minter.Append(nil))
+		r.minter = k.minter.Append(nil)
 	}
 	if !k.part.IsEmpty() {
-		b = wire.AppendBytes(b, 2, codec.Append(nil, k.part))
+		r.part = codec.Append(nil, k.part)
 	}
-	return b
+	return putKeptRecord(nil, &r)
 }

@@ -1,7 +1,6 @@
 package variable
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -35,38 +34,23 @@ type Cursor struct {
 }
 
 // MarshalBinary encodes the cursor for another process. It contains the variable's state.
+//
+//pb:message Cursor Cursor 1=variable.Kind 2=variable.Key 3=tail.Trail 4=tail.Number 5=encoded,copy
 func (c *Cursor) MarshalBinary() ([]byte, error) {
-	b := wire.AppendString(wire.AppendString(nil, 1, c.variable.Kind()), 2, c.variable.Key())
-	b = wire.AppendUint(wire.AppendUint(b, 3, c.tail.Trail), 4, c.tail.Number-uint64(len(c.tail.Novelties)))
-	if c.copy == nil {
-		return wire.AppendBytes(b, 5, c.encoded), nil
+	stored := *c
+	stored.tail.Number -= uint64(len(c.tail.Novelties))
+	if c.copy != nil {
+		stored.encoded = c.copy.State()
 	}
-	return wire.AppendBytes(b, 5, c.copy.State()), nil
+	return putCursor(nil, &stored), nil
 }
 
 // UnmarshalBinary decodes what MarshalBinary has returned.
 func (c *Cursor) UnmarshalBinary(b []byte) error {
 	var next Cursor
-	var kind, key string
-	err := wire.EachField(bytes.Clone(b), func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			kind, err = f.String()
-		case 2:
-			key, err = f.String()
-		case 3:
-			next.tail.Trail, err = f.Uint()
-		case 4:
-			next.tail.Number, err = f.Uint()
-		case 5:
-			next.encoded, err = f.Bytes()
-		}
-		return err
-	})
-	if err != nil {
+	if err := takeCursor(b, &next); err != nil {
 		return fmt.Errorf("variable: this is not a cursor: %w", err)
 	}
-	next.variable = wire.NewID(kind, key)
 	*c = next
 	return nil
 }

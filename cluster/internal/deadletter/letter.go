@@ -28,11 +28,15 @@ const vacant = "\x00"
 const maxError = 1 << 10
 
 // letter is what a record holds. It does not change, and shares the ledger's memory.
+//
+//pb:options cast
+//pb:fields 2=Source 3=Grain.Kind 4=Grain.Key 5=Method 6=Number 7=Args 8=Values,put=.Append,get=wire.DecodeValues,type=wire.Values
+//pb:fields 9=Timeout,zigzag 10=Stream 11=Position 12=Due 13=Tries,zigzag 14=Error
 type letter struct {
 	wire.Letter
-	id      string
-	givenUp time.Time
-	retry   uint64 // names the try that an operator has ordered; 0 for none
+	id      string    `pb:"1"`
+	givenUp time.Time `pb:"15"`
+	retry   uint64    `pb:"16"` // names the try that an operator has ordered; 0 for none
 
 	record, size int
 }
@@ -50,22 +54,9 @@ func shortened(text string) string {
 }
 
 func (l *letter) encode() []byte {
-	b := wire.AppendString(nil, 1, l.id)
-	b = wire.AppendString(b, 2, l.Source)
-	b = wire.AppendString(b, 3, l.Grain.Kind())
-	b = wire.AppendString(b, 4, l.Grain.Key())
-	b = wire.AppendString(b, 5, l.Method)
-	b = wire.AppendUint(b, 6, l.Number)
-	b = wire.AppendBytes(b, 7, l.Args)
-	b = l.Values.Append(b, 8)
-	b = wire.AppendInt(b, 9, l.Timeout)
-	b = wire.AppendString(b, 10, l.Stream)
-	b = wire.AppendUint(b, 11, l.Position)
-	b = wire.AppendTime(b, 12, l.Due)
-	b = wire.AppendInt(b, 13, l.Tries)
-	b = wire.AppendString(b, 14, shortened(l.Error))
-	b = wire.AppendTime(b, 15, l.givenUp)
-	return wire.AppendUint(b, 16, l.retry)
+	stored := *l
+	stored.Error = shortened(l.Error)
+	return putLetter(nil, &stored)
 }
 
 // decode returns nil for a record without a letter.
@@ -74,48 +65,7 @@ func decode(b []byte) (*letter, error) {
 		return nil, nil
 	}
 	l := &letter{size: len(b)}
-	var kind, key string
-	var number uint64
-	var timeout, tries int64
-	err := wire.EachField(b, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			l.id, err = f.String()
-		case 2:
-			l.Source, err = f.String()
-		case 3:
-			kind, err = f.String()
-		case 4:
-			key, err = f.String()
-		case 5:
-			l.Method, err = f.String()
-		case 6:
-			number, err = f.Uint()
-		case 7:
-			l.Args, err = f.Bytes()
-		case 8:
-			l.Values, err = wire.DecodeValues(f)
-		case 9:
-			timeout, err = f.Int()
-		case 10:
-			l.Stream, err = f.String()
-		case 11:
-			l.Position, err = f.Uint()
-		case 12:
-			l.Due, err = f.Time()
-		case 13:
-			tries, err = f.Int()
-		case 14:
-			l.Error, err = f.String()
-		case 15:
-			l.givenUp, err = f.Time()
-		case 16:
-			l.retry, err = f.Uint()
-		}
-		return err
-	})
-	l.Grain, l.Number, l.Timeout, l.Tries = wire.NewID(kind, key), uint32(number), time.Duration(timeout), int(tries)
-	return l, err
+	return l, takeLetter(b, l)
 }
 
 // compare orders letters, oldest first.

@@ -83,7 +83,7 @@ func TestMessageSurvives(t *testing.T) {
 	m, err := Decode(full.Encode())
 	require.NoError(t, err)
 	require.Equal(t, full, m)
-	for _, bad := range [][]byte{wire.AppendBytes(nil, fieldCells, []byte{1}), (&Message{Entries: make([][]byte, maxEntries+1)}).Encode()} {
+	for _, bad := range [][]byte{wire.AppendBytes(nil, 15, []byte{1}), (&Message{Entries: make([][]byte, maxEntries+1)}).Encode()} {
 		_, err = Decode(bad)
 		require.ErrorIs(t, err, wire.ErrDecode)
 	}

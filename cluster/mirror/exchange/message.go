@@ -19,7 +19,6 @@ package exchange
 import (
 	"encoding/binary"
 	"fmt"
-	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -52,80 +51,40 @@ type State struct {
 }
 
 // Message is a request, an answer or a notification. Fields that one does not need are zero.
+//
+//pb:options order=1-19,22-23
 type Message struct {
-	Type Type
-	View string
+	Type Type   `pb:"1"`
+	View string `pb:"12,max=maxView"`
 	// Subscription is chosen by the guest. It grows with each Open.
-	Subscription uint64
+	Subscription uint64 `pb:"2"`
 	// Fingerprint and Code are the guest's wire.Build.
-	Fingerprint, Code uint64
+	Fingerprint uint64 `pb:"3"`
+	Code        uint64 `pb:"22"`
 	// Builds says that the guest takes notice of a wire.ErrIncompatible while it has a copy. Older releases do not.
-	Builds bool
-	Seed   Seed
+	Builds bool `pb:"23"`
+	Seed   Seed `pb:"4"`
 
-	State          // after Batch
-	Batch   []byte // a change or a piece, with weights of ±1; of Page, the Query's From
-	Drop    []uint64
-	Cells   []Cell
-	Entries [][]byte // of a page
-	Want    uint64   // how many cells in all; of Page, its size, and in the answer the total
-	Part    uint64   // of a snapshot, from 0
+	State   `pb:"5=Version 6=Whole.Count 7=Whole.Sum 8=Frontier.Ingress 9=Frontier.Number"` // after Batch
+	Batch   []byte                                                                          `pb:"13"`                                              // a change or a piece, with weights of ±1; of Page, the Query's From
+	Drop    []uint64                                                                        `pb:"14,put=appendNames,add=decodeNames,type=fixed64"` // packed
+	Cells   []Cell                                                                          `pb:"15,put=appendCells,add=decodeCells,type=bytes"`   // in one field: 8 bytes of names and 4 of checks each
+	Entries [][]byte                                                                        `pb:"16,counted,limit=maxEntries"`                     // of a page
+	Want    uint64                                                                          `pb:"10"`                                              // how many cells in all; of Page, its size, and in the answer the total
+	Part    uint64                                                                          `pb:"11"`                                              // of a snapshot, from 0
 
-	More    bool // of a request for a Page, the Query's After
-	Reset   bool // the operator has started again
-	Behind  bool
-	Denied  string // why the guest may not follow the view any more
-	Failure *wire.OperatorError
+	More    bool                `pb:"17"` // of a request for a Page, the Query's After
+	Reset   bool                `pb:"18"` // the operator has started again
+	Behind  bool                `pb:"19"`
+	Denied  string              `pb:"20"` // why the guest may not follow the view any more
+	Failure *wire.OperatorError `pb:"21,once,put=.Append,get=wire.DecodeOperatorError,type=wire.OperatorError"`
 }
 
 // cellSize is the size of an encoded Cell.
 const cellSize = 12
 
-// The numbers of the fields that are not among Message.numbers.
-const (
-	fieldView protowire.Number = iota + 12
-	fieldBatch
-	fieldDrop
-	fieldCells
-	fieldEntry
-	fieldMore
-	fieldReset
-	fieldBehind
-	fieldDenied
-	fieldFailure
-	fieldCode
-	fieldBuilds
-)
-
-// numbers are the fields 1 to 11.
-func (m *Message) numbers() [fieldView - 1]*uint64 {
-	return [...]*uint64{
-		(*uint64)(&m.Type), &m.Subscription, &m.Fingerprint, (*uint64)(&m.Seed), &m.Version, &m.Whole.Count, &m.Whole.Sum,
-		&m.Frontier.Ingress, &m.Frontier.Number, &m.Want, &m.Part,
-	}
-}
-
 // Encode returns the message's bytes.
-func (m *Message) Encode() (b []byte) {
-	for i, n := range m.numbers() {
-		b = wire.AppendUint(b, protowire.Number(i+1), *n)
-	}
-	var drop, cells []byte
-	for _, name := range m.Drop {
-		drop = wire.Append64(drop, name)
-	}
-	for _, c := range m.Cells {
-		cells = wire.Append32(wire.Append64(cells, c.names), c.checks)
-	}
-	b = wire.AppendBytes(wire.AppendString(b, fieldView, m.View), fieldBatch, m.Batch)
-	b = wire.AppendBytes(wire.AppendBytes(b, fieldDrop, drop), fieldCells, cells)
-	for _, entry := range m.Entries { // also empty ones
-		b = protowire.AppendBytes(protowire.AppendTag(b, fieldEntry, protowire.BytesType), entry)
-	}
-	b = wire.AppendBool(wire.AppendBool(wire.AppendBool(b, fieldMore, m.More), fieldReset, m.Reset), fieldBehind, m.Behind)
-	b = wire.AppendBool(wire.AppendUint(b, fieldCode, m.Code), fieldBuilds, m.Builds)
-	return m.Failure.Append(wire.AppendString(b, fieldDenied, m.Denied), fieldFailure)
-}
+func (m *Message) Encode() []byte { return putMessage(nil, m) }
 
 // maxEntries bounds the entries of a page. It is dataflow.MaxPage.
 const maxEntries = 10_000
@@ -135,67 +94,35 @@ const maxView = 8 << 10
 
 // Decode reads a message, which aliases b. The error is a wire.ErrDecode.
 func Decode(b []byte) (*Message, error) {
-	m, entries := &Message{}, 0
-	err := wire.EachField(b, func(f wire.Field) error {
-		if f.Number == fieldEntry {
-			entries++
-		}
-		if entries > maxEntries {
-			return f.Errorf("more than %d entries", maxEntries)
-		}
-		return nil
-	})
-	if err == nil {
-		m.Entries = slices.Grow(m.Entries, entries)
-		err = wire.EachField(b, m.field)
-	}
-	if err != nil {
+	m := new(Message)
+	if err := takeMessage(b, m); err != nil {
 		return nil, fmt.Errorf("a message about a view: %w", &wire.DecodeFailure{Err: err})
 	}
 	return m, nil
 }
 
-func (m *Message) field(f wire.Field) (err error) {
-	switch f.Number {
-	case fieldView:
-		if m.View, err = f.String(); len(m.View) > maxView {
-			return f.Errorf("the name of the view has more than %d bytes", maxView)
-		}
-	case fieldBatch:
-		m.Batch, err = f.Bytes()
-	case fieldDrop:
-		m.Drop, err = packed(f, 8, binary.LittleEndian.Uint64)
-	case fieldCells:
-		m.Cells, err = packed(f, cellSize, func(b []byte) Cell {
-			return Cell{binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint32(b[8:])}
-		})
-	case fieldEntry:
-		var entry []byte
-		entry, err = f.Bytes()
-		m.Entries = append(m.Entries, entry)
-	case fieldMore:
-		m.More, err = f.Bool()
-	case fieldReset:
-		m.Reset, err = f.Bool()
-	case fieldBehind:
-		m.Behind, err = f.Bool()
-	case fieldDenied:
-		m.Denied, err = f.String()
-	case fieldCode:
-		m.Code, err = f.Uint()
-	case fieldBuilds:
-		m.Builds, err = f.Bool()
-	case fieldFailure:
-		if m.Failure != nil {
-			return f.Errorf("two failures")
-		}
-		m.Failure, err = wire.DecodeOperatorError(f)
-	default:
-		if f.Number > 0 && f.Number < fieldView {
-			*m.numbers()[f.Number-1], err = f.Uint()
-		}
+func appendNames(b []byte, n protowire.Number, names []uint64) []byte {
+	var all []byte
+	for _, name := range names {
+		all = wire.Append64(all, name)
 	}
-	return err
+	return wire.AppendBytes(b, n, all)
+}
+
+func decodeNames(_ []uint64, f wire.Field) ([]uint64, error) {
+	return packed(f, 8, binary.LittleEndian.Uint64)
+}
+
+func appendCells(b []byte, n protowire.Number, cells []Cell) []byte {
+	var all []byte
+	for _, c := range cells {
+		all = wire.Append32(wire.Append64(all, c.names), c.checks)
+	}
+	return wire.AppendBytes(b, n, all)
+}
+
+func decodeCells(_ []Cell, f wire.Field) ([]Cell, error) {
+	return packed(f, cellSize, func(b []byte) Cell { return Cell{binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint32(b[8:])} })
 }
 
 // packed reads a field of values that have one size.

@@ -10,6 +10,6 @@ func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
 	decodetest.Golden(t, "Request", (*Request).Append, DecodeRequest)
 	decodetest.Golden(t, "Reply", (*Reply).Append, DecodeReply)
-	decodetest.Golden(t, "NoRights", appendNoRights, decodeNoRights)
-	decodetest.Golden(t, "NotEverywhere", appendNotEverywhere, decodeNotEverywhere)
+	decodetest.Golden(t, "NoRights", putNoRights, decodeNoRights)
+	decodetest.Golden(t, "NotEverywhere", putNotEverywhere, decodeNotEverywhere)
 }

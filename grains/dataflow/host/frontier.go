@@ -103,17 +103,17 @@ func (f frontiers) whole() wire.Frontier {
 	return all
 }
 
-// On the wire: repeated Frontier { string source = 1; uint64 ingress = 2; uint64 number = 3; uint64 hash = 4; bool exact = 5;
-// bool partial = 6; }
+// sourceFrontier is one of frontiers on the wire.
+//
+//pb:options decode=decodeSourceFrontier
+type sourceFrontier struct {
+	source   string `pb:"1"`
+	frontier `pb:"2=Ingress 3=Number 4=Hash 5=Exact 6=Partial"`
+}
+
 func (f frontiers) append(b []byte, n protowire.Number) []byte {
 	for _, source := range slices.Sorted(maps.Keys(f)) {
-		b = wire.AppendElement(b, n, f[source], func(b []byte, f frontier) []byte {
-			b = wire.AppendString(b, 1, source)
-			b = wire.AppendUint(b, 2, f.Ingress)
-			b = wire.AppendUint(b, 3, f.Number)
-			b = wire.AppendBool(wire.AppendUint(b, 4, f.Hash), 5, f.Exact)
-			return wire.AppendBool(b, 6, f.Partial)
-		})
+		b = wire.AppendElement(b, n, f[source], func(b []byte, f frontier) []byte { return putSourceFrontier(b, &sourceFrontier{source, f}) })
 	}
 	return b
 }
@@ -121,30 +121,8 @@ func (f frontiers) append(b []byte, n protowire.Number) []byte {
 // maxSources bounds what a hostile message makes of a frontier.
 const maxSources = 1024
 
-func decodeFrontier(f wire.Field, to frontiers) (frontiers, error) {
-	b, err := f.Bytes()
-	if err != nil {
-		return to, err
-	}
-	var source string
-	var one frontier
-	err = wire.EachField(b, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			source, err = f.String()
-		case 2:
-			one.Ingress, err = f.Uint()
-		case 3:
-			one.Number, err = f.Uint()
-		case 4:
-			one.Hash, err = f.Uint()
-		case 5:
-			one.Exact, err = f.Bool()
-		case 6:
-			one.Partial, err = f.Bool()
-		}
-		return err
-	})
+func decodeFrontier(to frontiers, f wire.Field) (frontiers, error) {
+	one, err := wire.DecodeMessage(f, decodeSourceFrontier)
 	if err != nil {
 		return to, err
 	}
@@ -154,6 +132,6 @@ func decodeFrontier(f wire.Field, to frontiers) (frontiers, error) {
 	if to == nil {
 		to = frontiers{}
 	}
-	to[source] = one
+	to[one.source] = one.frontier
 	return to, nil
 }

@@ -89,29 +89,23 @@ func (f following) beyond(g following, kinds map[string]bool) {
 	}
 }
 
-// appendShare encodes a share:
+// decodeShare demands the slots, so that a share takes memory in proportion to its bytes.
 //
-//	1 kind  2 prefix  3 by  4 slots
-func appendShare(b []byte, s view.Share) []byte {
-	return wire.AppendBytes(appendText(appendText(appendText(b, 1, s.Kind), 2, s.Prefix), 3, s.By), 4, s.Slots[:])
+//pb:message Share view.Share given=*slotsRead 1=Kind 2=Prefix 3=By 4=Slots,dec=c.decode
+func decodeShare(b []byte) (s view.Share, err error) {
+	var whole slotsRead
+	if err = takeShare(b, &s, &whole); err == nil && !whole {
+		err = errors.New("a share without its slots")
+	}
+	return s, err
 }
 
-func decodeShare(f wire.Field) (s view.Share, err error) {
-	b, err := f.Bytes()
-	if err != nil {
-		return s, err
-	}
-	var parts [4][]byte
-	err = wire.EachField(b, func(f wire.Field) (err error) {
-		if f.Number >= 1 && int(f.Number) <= len(parts) {
-			parts[f.Number-1], err = f.Bytes()
-		}
-		return err
-	})
-	if err != nil || len(parts[3]) != len(s.Slots) {
-		return s, firstOf(err, f.Errorf("a share without its slots"))
-	}
-	return view.Share{Kind: string(parts[0]), Prefix: string(parts[1]), By: string(parts[2]), Slots: view.SlotSet(parts[3])}, nil
+type slotsRead bool
+
+func (whole *slotsRead) decode(b []byte) (slots view.SlotSet, _ error) {
+	*whole = len(b) == len(slots)
+	copy(slots[:], b)
+	return slots, nil
 }
 
 // Follow keeps all variables of a kind on this silo from now on, until the host is closed, whether the

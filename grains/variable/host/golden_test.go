@@ -17,7 +17,10 @@ func TestGoldenBytes(t *testing.T) {
 	}
 	decodetest.Golden(t, "Keepers", func() []byte {
 		return appendKeepers(nil, view.Frozen(9, nil, member("a", "x"), member("b", "y"), member("c", "z")))
-	}, func([]byte) int { return 0 })
+	}, decodeKeepers)
+	decodetest.Golden(t, "NoRights", putNoRights, decodeNoRights)
+	decodetest.Golden(t, "NotCounted", putNotCounted, decodeNotCounted)
+	decodetest.Golden(t, "NotEverywhere", putNotEverywhere, decodeNotEverywhere)
 	decodetest.Golden(t, "Request", request.append, decodeRequest)
 	decodetest.Golden(t, "Reply", func(r reply, i item) []byte { r.err, r.items = nil, page{}.with(i); return r.append(nil) }, decodeReply)
 	decodetest.Golden(t, "Reply/NoRights", func(e *crdt.NoRights) []byte { return reply{err: e}.append(nil) }, decodeRefusal[*crdt.NoRights])

@@ -35,9 +35,11 @@ const patience, patienceStep, patienceMost = 5 * time.Second, 10 * time.Millisec
 
 // NotCounted says that a silo became a replica of a variable a moment ago and has not heard yet what the replicas
 // before it have. It did nothing: it is a wire.ErrNotExecuted. Another replica may serve, or this one soon.
+//
+//pb:options decode=*decodeNotCounted
 type NotCounted struct {
-	Variable wire.ID
-	Silo     view.SiloID
+	Variable wire.ID     `pb:"1=Kind 2=Key"`
+	Silo     view.SiloID `pb:"3"`
 }
 
 func (e *NotCounted) Error() string {

@@ -190,15 +190,35 @@ func (s *store) claim(actor crdt.Actor) error {
 	return nil
 }
 
-// appendKeepers encodes the number of a view and who keeps variables by it:
+// appendKeepers encodes the number of a view and who keeps variables by it. A zone follows the id of a silo that is placed by it.
 //
-//	1 number  2 id, repeated  3 the zone of the id before, if it is placed by one
+//pb:message Keepers - 1=number,type=uint64 2=id,type=[]string 3=zone,type=[]string
 func appendKeepers(b []byte, t *view.Table) []byte {
-	b = appendUint(b, 1, t.Number)
+	b = wire.AppendUint(b, 1, t.Number)
 	for _, m := range t.Keepers() {
-		b = appendText(appendText(b, 2, string(m.ID)), 3, t.ZoneOf(m.ID))
+		b = wire.AppendString(wire.AppendString(b, 2, string(m.ID)), 3, t.ZoneOf(m.ID))
 	}
 	return b
+}
+
+func decodeKeepers(b []byte) (number uint64, members []view.Member, err error) {
+	err = wire.EachField(b, func(f wire.Field) (err error) {
+		switch f.Number {
+		case 1:
+			number, err = f.Uint()
+		case 2:
+			var id string
+			id, err = f.String()
+			members = append(members, view.Member{Run: view.Run{ID: view.SiloID(id)}, Versions: []view.Pair{view.ZoneVersion("", "")}})
+		case 3:
+			var zone string
+			if zone, err = f.String(); len(members) > 0 {
+				members[len(members)-1].Versions[0] = view.ZoneVersion(zone, "")
+			}
+		}
+		return err
+	})
+	return number, members, err
 }
 
 // keepers returns what appendKeepers encoded, a view without members if nothing is stored.
@@ -211,22 +231,7 @@ func (s *store) keepers() (*view.Table, error) {
 	var members []view.Member
 	if err == nil {
 		defer closer.Close()
-		err = wire.EachField(b, func(f wire.Field) (err error) {
-			switch f.Number {
-			case 1:
-				number, err = f.Uint()
-			case 2:
-				var id string
-				id, err = f.String()
-				members = append(members, view.Member{Run: view.Run{ID: view.SiloID(id)}, Versions: []view.Pair{view.ZoneVersion("", "")}})
-			case 3:
-				var zone string
-				if zone, err = f.String(); len(members) > 0 {
-					members[len(members)-1].Versions[0] = view.ZoneVersion(zone, "")
-				}
-			}
-			return err
-		})
+		number, members, err = decodeKeepers(b)
 	}
 	if err != nil {
 		return nil, &StoreError{Dir: s.dir, What: "cannot read who kept variables", Err: err}

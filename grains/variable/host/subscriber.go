@@ -35,45 +35,26 @@ type subscriber struct {
 	bytes int
 }
 
-// news is a novelty. Without one, it says that an interest has ended:
+// news is a novelty. Without one, it says that an interest has ended.
 //
-//	1 repeated: 1 kind  2 key  3 novelty  4 serial
+//pb:options decode=decodeNews
 type news struct {
-	id      wire.ID
-	novelty []byte
-	serial  uint64
+	id      wire.ID `pb:"1=Kind 2=Key"`
+	novelty []byte  `pb:"3"`
+	serial  uint64  `pb:"4"`
 }
 
 func (n news) size() int { return len(n.id.Kind()) + len(n.id.Key()) + len(n.novelty) + 32 }
 
+//pb:message NewsList - 1=news,type=[]News
 func (n news) append(b []byte) []byte {
-	return wire.AppendElement(b, 1, n, func(b []byte, n news) []byte {
-		return appendUint(wire.AppendBytes(appendText(appendText(b, 1, n.id.Kind()), 2, n.id.Key()), 3, n.novelty), 4, n.serial)
-	})
+	return wire.AppendElement(b, 1, n, func(b []byte, n news) []byte { return putNews(b, &n) })
 }
 
 func eachNews(b []byte, each func(news)) error {
 	return wire.EachField(b, func(f wire.Field) error {
-		b, err := f.Bytes()
-		if err != nil {
-			return err
-		}
-		var n news
-		var kind, key string
-		err = wire.EachField(b, func(f wire.Field) (err error) {
-			switch f.Number {
-			case 1:
-				kind, err = f.String()
-			case 2:
-				key, err = f.String()
-			case 3:
-				n.novelty, err = f.Bytes()
-			case 4:
-				n.serial, err = f.Uint()
-			}
-			return err
-		})
-		if n.id = wire.NewID(kind, key); err == nil {
+		n, err := wire.DecodeMessage(f, decodeNews)
+		if err == nil {
 			each(n)
 		}
 		return err

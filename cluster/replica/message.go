@@ -1,0 +1,191 @@
+package replica
+
+import (
+	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+//pb:package with=*kinds loose cast
+
+// batch carries novelties of a stream: frames with the numbers first, first+1, …. The sender has nothing
+// below base any more: it was acknowledged or left to repair.
+//
+//pb:options check=.check
+type batch struct {
+	stream uint64  `pb:"1"`
+	base   uint64  `pb:"2"`
+	first  uint64  `pb:"3"`
+	frames []frame `pb:"4,put=c.appendFrames,add=c.addFrame,type=Payload 5,write=-,add=c.addFrame,type=fixed64,name=lazy_frames"`
+}
+
+// frame is one novelty. One without key is empty and marks the end of the sender's pass.
+type frame struct {
+	key   wire.ID
+	delta []byte
+	news  *news // nil: it travels along no tree
+	lazy  bool  // only the id of its news is sent
+}
+
+// payload is a frame on the wire, unless it is lazy. A mark has no bytes.
+//
+//pb:options before=c.first
+type payload struct {
+	key    wire.ID `pb:"1=Kind,put=c.put,get=c.get,type=uint64 2=Key"`
+	delta  []byte  `pb:"3"`
+	root   uint64  `pb:"4,fixed"`
+	circle uint64  `pb:"5,fixed"`
+}
+
+// note is what changes trees. It belongs to no stream, and is not acknowledged.
+type note struct {
+	grafts   []uint64 `pb:"1,fixed"`                                            // ids of announced news that the sender lacks
+	prunes   []uint64 `pb:"2,fixed"`                                            // roots whose news the sender gets from another neighbour
+	settled  []uint64 `pb:"3,fixed"`                                            // ids of the sender's own news that all its sharers have logged
+	supplies []frame  `pb:"4,enc=c.appendFrame,dec=c.decodeFrame,type=Payload"` // the answers to grafts
+}
+
+// sentSize is what a frame takes of a message, and size what it takes of a window.
+func (f frame) sentSize() int {
+	if f.lazy {
+		return 9
+	}
+	return f.size()
+}
+
+func (f frame) mark() bool { return f.key.IsZero() && len(f.delta) == 0 && !f.lazy }
+
+func (f frame) size() int {
+	size := len(f.key.Kind()) + len(f.key.Key()) + len(f.delta) + 16
+	if f.news != nil {
+		size += 18
+	}
+	return size
+}
+
+// ack says that everything below next is durable at the receiver of the stream. If missing is not zero it
+// has received something from until on and waits for what is before.
+type ack struct {
+	stream  uint64                 `pb:"1"`
+	next    uint64                 `pb:"2"`
+	missing uint64                 `pb:"3"`
+	until   uint64                 `pb:"4"`
+	reach   `pb:"5=pos 6=omitted"` // older builds skip it
+}
+
+// totals asks which kinds differ: those whose sums are others, and, unless it is about only these, those that the other
+// side shares and that are not among them.
+type totals struct {
+	id    uint64    `pb:"1"`
+	only  bool      `pb:"2"`
+	kinds []kindSum `pb:"3"`
+}
+
+//pb:options before=c.first
+type kindSum struct {
+	kind string `pb:"1,put=c.put,get=c.get,type=uint64"`
+	sum  uint64 `pb:"3,fixed"`
+}
+
+// unequal answers totals.
+type unequal struct {
+	id    uint64   `pb:"1"`
+	kinds []string `pb:"2,enc=c.appendKind,dec=c.decodeKind,type=KindSum"`
+}
+
+// sums asks to compare ranges of positions, of one kind or, for "", of all. Range i holds the positions p with p>>shift == lo>>shift + i,
+// the first one only from lo on.
+//
+//pb:options check=.check
+type sums struct {
+	id    uint64   `pb:"1"`
+	kind  string   `pb:"5,put=c.putFromOne,get=c.getFromOne,type=uint64"` // its position counts from 1
+	lo    uint64   `pb:"2,fixed"`
+	shift uint8    `pb:"3,max=64"`
+	sums  []uint64 `pb:"4,put=appendSums,add=addSums,type=fixed64"` // packed
+}
+
+// last is the last position that the request speaks of; the decoder has checked that there is one.
+func (s *sums) last() uint64 { return s.rangeEnd(len(s.sums) - 1) }
+
+func (s *sums) rangeEnd(i int) uint64 {
+	return (s.lo>>s.shift+uint64(i))<<s.shift | (1<<s.shift - 1)
+}
+
+// pages answers sums: all positions from the asked lo to last were compared, and differ at most within
+// the listed segments.
+//
+//pb:options order=1-2,4
+type pages struct {
+	id       uint64    `pb:"1"`
+	last     uint64    `pb:"2,fixed"`
+	segments []segment `pb:"3"`
+	stalled  bool      `pb:"4"` // the sender's stream is; older builds do not say it
+}
+
+// segment lists all that the sender holds of the positions lo to last.
+type segment struct {
+	lo      uint64    `pb:"1,fixed"`
+	last    uint64    `pb:"2,fixed"`
+	entries []keyHash `pb:"3"`
+}
+
+//pb:options before=c.first
+type keyHash struct {
+	key  wire.ID `pb:"1=Kind,put=c.put,get=c.get,type=uint64 2=Key"`
+	hash uint64  `pb:"3,fixed"`
+}
+
+// digests asks what is new beyond each digest.
+//
+//pb:options order=1,3-6
+type digests struct {
+	id    uint64      `pb:"1"`
+	at    standing    `pb:"3=takes.stream 4=takes.number 5=gives.stream 6=gives.number"`
+	items []keyDigest `pb:"2"`
+}
+
+//pb:options before=c.first
+type keyDigest struct {
+	key    wire.ID `pb:"1=Kind,put=c.put,get=c.get,type=uint64 2=Key"`
+	digest []byte  `pb:"3"`
+}
+
+// answers answers digests, in part where not everything fits.
+//
+//pb:options order=1,3-7
+type answers struct {
+	id    uint64   `pb:"1"`
+	at    standing `pb:"3=takes.stream 4=takes.number 5=gives.stream 6=gives.number"`
+	owes  bool     `pb:"7"` // the answers leave out what is under way
+	items []answer `pb:"2"`
+}
+
+// answer is what the asker lacks, and the answerer's own digest. refused says that there will be none, coming that the
+// answerer's host brings what the asker lacks, and tooLarge, by nodes that cannot do that, that it takes so many bytes.
+//
+//pb:options before=c.first
+type answer struct {
+	key      wire.ID `pb:"1=Kind,put=c.put,get=c.get,type=uint64 2=Key"`
+	digest   []byte  `pb:"3"`
+	delta    []byte  `pb:"4"`
+	refused  bool    `pb:"5"`
+	tooLarge uint64  `pb:"6"`
+	coming   bool    `pb:"7"`
+}
+
+// message has the incarnation that it is meant for, and exactly one body. Before the body stand the kinds that it names by position.
+//
+//pb:options before=oneBody 2=kinds,write=-,read=c.add,type=[]string
+type message struct {
+	to      machine.Incarnation `pb:"1"`
+	trees   bool                `pb:"11"` // older builds skip it. Only who has sent it is sent notes and announcements
+	note    *note               `pb:"12"`
+	batch   *batch              `pb:"3"`
+	ack     *ack                `pb:"4"`
+	sums    *sums               `pb:"5"`
+	pages   *pages              `pb:"6"`
+	digests *digests            `pb:"7"`
+	answers *answers            `pb:"8"`
+	totals  *totals             `pb:"9"` // neighbours whose builds do not compare by kind are sent neither this nor unequal
+	unequal *unequal            `pb:"10"`
+}
