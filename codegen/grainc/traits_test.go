@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -106,6 +107,19 @@ func TestDirectivesOfOtherPackages(t *testing.T) {
 	require.Contains(t, read(t, dir, "x", "grain_gen.go"), "ReadOnly: true")
 	require.Contains(t, read(t, dir, "x", "grain_gen.lock"), "\t2 New int // was Old\n")
 	require.Contains(t, out, "base.Part: 2 Old is now called New\n")
+}
+
+func TestDirectivesOfOtherModulesCountWithTrimpath(t *testing.T) {
+	t.Setenv("GOFLAGS", os.Getenv("GOFLAGS")+" -trimpath")
+	dir, _ := scratch(t)
+	write(t, read(t, dir, "go.mod")+"require example.com/base v0.0.0\nreplace example.com/base => ./base\n", dir, "go.mod")
+	write(t, "module example.com/base\n\ngo 1.24\n", dir, "base", "go.mod")
+	write(t, "package base\n\nimport \"context\"\n\ntype Base interface {\n\t//grain:readonly\n\tPing(ctx context.Context) error\n}\n", dir, "base", "base.go")
+	write(t, "package x\n\nimport (\n\t\"example.com/base\"\n\t\"github.com/martinelli-go/martinelli/grains\"\n)\n\n"+
+		"type X interface {\n\tgrains.Keyed[string]\n\tbase.Base\n}\n", dir, "x.go")
+	code, _, errs := command(t, dir)
+	require.Zero(t, code, errs)
+	require.Contains(t, read(t, dir, "grain_gen.go"), "ReadOnly: true")
 }
 
 // print generates and returns the fingerprint and the lineage of the first interface.

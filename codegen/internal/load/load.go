@@ -167,6 +167,8 @@ func (l *loader) exportFiles(asked map[string]bool) error {
 
 func (l *loader) listExports(paths []string) error {
 	cfg := &packages.Config{Context: l.ctx, Dir: l.dir, Mode: packages.NeedName | packages.NeedExportFile}
+	// Directives are read from the files that the export data names. GOFLAGS must not shorten their paths.
+	cfg.BuildFlags = []string{"-trimpath=false"}
 	found, err := packages.Load(cfg, paths...)
 	if err != nil {
 		return fmt.Errorf("export data of imported packages: %w", err)
