@@ -69,7 +69,7 @@ func (c Config) realDir() string {
 	return dir
 }
 
-// WasRemoved says whether Rejoin has set a directory aside. Then a cluster exists, and one that this silo founded would
+// wasRemoved says whether Rejoin has set a directory aside. Then a cluster exists, and one that this silo founded would
 // serve none of its data.
 func (c Config) wasRemoved() bool {
 	if !c.Rejoin || c.DataDir == "" {

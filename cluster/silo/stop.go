@@ -159,7 +159,7 @@ func (s *run) close(ctx context.Context) error {
 	})
 }
 
-// HasLeft says that the silo has left in order.
+// hasLeft says that the silo has left in order.
 func (s *run) hasLeft() bool { return s.membership != nil && s.membership.HasLeft() }
 
 // loseVote waits, for a moment, until the log does without this store where that lets more failures pass:
