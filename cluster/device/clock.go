@@ -126,5 +126,8 @@ func (m *Machine) setClock(contact, offset int64) {
 		m.doubtDates(m.meta.contact)
 	}
 	m.meta.contact, m.clock.jumped, m.clock.unsure, m.clock.wasAhead = contact, 0, 0, false
+	for _, p := range m.peers {
+		p.vouches = 0
+	}
 	m.setOffset(offset)
 }

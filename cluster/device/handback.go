@@ -165,14 +165,15 @@ func (v *variable) isAhead(e *entry, at int64) (bool, error) {
 }
 
 // noteAhead stores that a change may be ahead when it first leaves, for a silo or a peer. Its answer may come much later, or never.
-func (m *Machine) noteAhead(e *entry) {
+// vouched is that of the peer.
+func (m *Machine) noteAhead(e *entry, vouched int64) {
 	v := m.variables[e.Variable]
 	if !e.own || e.timely || e.ahead || v.lattice == nil {
 		return
 	}
 	now := m.Now()
-	ahead, err := v.isAhead(e, now-m.clock.unsure) // the clock may have jumped
-	if e.timely, e.ahead = !ahead && err == nil, ahead || err != nil; e.ahead {
+	ahead, err := v.isAhead(e, now-max(0, m.clock.unsure-vouched)) // the clock may have jumped
+	if e.timely, e.ahead = !ahead && err == nil && vouched == 0, ahead || err != nil; e.ahead {
 		m.out.Records = append(m.out.Records, e.record())
 	}
 }

@@ -313,6 +313,31 @@ func TestAWriteFromTheFutureIsNotHandedBackIfAPeerHandedItIn(t *testing.T) {
 	}
 }
 
+// Neither device can check its clock, but the two agree.
+func TestAWriteThatWentToAPeerDuringAnOutageIsHandedBack(t *testing.T) {
+	t.Parallel()
+	w := newWorld(2, &plain()[6], mutation{})
+	phone, laptop, restore := w.devices[0], w.devices[1], w.backUp()
+	w.reliable, w.peers, w.now = true, true, w.now+int64(time.Hour)
+	for _, d := range []*simDevice{phone, laptop} {
+		w.sync(d)
+		w.restart(d)
+	}
+	w.do(phone, action{id: 0})
+	w.meet(phone, laptop)
+	for range 2 * lazyTicks {
+		for due := w.due(); len(due) > 0; due = w.due() {
+			due[0]()
+		}
+		w.tickAll()
+	}
+	require.Len(t, laptop.variables[w.id].log, 1)
+	restore(false)
+	w.rest()
+	require.Equal(t, winner(0, true), w.atSilo().winners)
+	require.Zero(t, refusedIDs(phone))
+}
+
 // undatable is a type that cannot say what timestamps a change has.
 type undatable struct{ wire.NamingLattice }
 

@@ -22,6 +22,7 @@ type peer struct {
 	crowded bool                       // a change of it has found no room
 	marked  uint64                     // that of the machine, when the peer was last sent the marks
 	heavy   map[wire.ID]bool           // of which it has sent what takes too much memory
+	vouches int64                      // for how much of clock.unsure: its own clock has counted that time too
 	partial *Share                     // whose rest is to come
 	branch
 }
@@ -67,7 +68,7 @@ func (m *Machine) Meet(id PeerID) {
 		}
 	}
 	m.sendCounts(p, counts)
-	greeting := Message{Greeted: true}
+	greeting := Message{Greeted: true, Now: m.Now()}
 	if m.config.Trees {
 		greeting.Opening = m.opening.Name
 	}
@@ -135,7 +136,8 @@ func (m *Machine) Receive(from PeerID, message Message) error {
 		return fmt.Errorf("a peer asks for more than %d variables", maxPeerWants)
 	}
 	if message.Greeted {
-		p.greeted = true
+		now := m.Now()
+		p.greeted, p.vouches = true, max(0, min(message.Now, now)-(now-m.clock.unsure))
 		for _, v := range m.sorted() {
 			m.serve(p, v)
 			m.offer(p, v)
@@ -216,7 +218,7 @@ func (m *Machine) offer(p *peer, v *variable) {
 			c := e.Change
 			c.Refusal, c.Reason = 0, ""
 			p.has[e.Sequence()], changes, size = e.Number, append(changes, c), size+c.Size()
-			m.noteAhead(e)
+			m.noteAhead(e, p.vouches)
 			e.exposed = true
 		}
 		if len(changes) > 0 && (size > batchBytes || i == len(entries)-1) {

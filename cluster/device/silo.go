@@ -197,7 +197,7 @@ func (m *Machine) gather() {
 		if n := len(l.handing); n > 0 && (n == MaxChanges || l.window.last+e.Size() > limit || l.probing || l.doubts(e)) {
 			return false
 		}
-		m.noteAhead(e)
+		m.noteAhead(e, 0)
 		l.probing, e.exposed = l.doubts(e), true
 		l.handing, l.window.last = append(l.handing, e), l.window.last+e.Size()
 		return true
