@@ -104,7 +104,7 @@ func (g *Group) Queue(entries []*Pending) {
 		default:
 			p.queued = true
 			p.bundle.queued.Add(1)
-			q.push(p)
+			q.waiting = append(q.waiting, p)
 		}
 	}
 	q.offer()

@@ -333,12 +333,11 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 	trans.raft.Store(g.raft)
 	g.machine.startFrom(end, restored)
 	g.queue = &queue{
-		apply:    g.apply,
-		ready:    g.proposable,
-		leader:   g.knownLeader,
-		wake:     make(chan struct{}, 1),
-		stopped:  make(chan struct{}),
-		inFlight: map[*batch]struct{}{},
+		apply:   g.apply,
+		ready:   g.proposable,
+		leader:  g.knownLeader,
+		wake:    make(chan struct{}, 1),
+		stopped: make(chan struct{}),
 	}
 	g.queue.idle.Add(1)
 	go g.queue.run()

@@ -444,7 +444,7 @@ func TestSubmitKeepsTheOrder(t *testing.T) {
 		l := c.leader()
 		var all []*Pending
 		var want []string
-		big := string(make([]byte, 3000)) // so that more than one batch is in flight
+		big := string(make([]byte, 3000)) // so that they take several batches
 		for k := range 1000 {
 			e := fmt.Sprintf("%04d%s", k, big)
 			p, err := c.groups[l].Submit([]byte(e))

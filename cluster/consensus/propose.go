@@ -9,19 +9,13 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 const (
 	// batchLimit ends a batch; one entry alone may be larger.
 	batchLimit = 1 << 20
-	// inFlightLimit is how many batches may be on their way at once: one that
-	// is being written, one that is being packed behind it.
-	inFlightLimit = 2
-	// enqueueTimeout bounds how long raft may take to accept a batch. Raft's
-	// queue is far longer than inFlightLimit, so it expires only on a raft that
-	// does not run.
+	// enqueueTimeout bounds how long raft may take to accept a batch. Only one is in flight,
+	// so it expires only on a raft that does not run.
 	enqueueTimeout = 2 * time.Second
 )
 
@@ -83,7 +77,6 @@ func (p *Pending) resolve(result []byte, position uint64, err error) {
 type batch struct {
 	data    []byte
 	members []*Pending
-	settled bool // guarded by queue.mu
 }
 
 // queue packs entries that wait into batches and hands them to raft.
@@ -101,8 +94,7 @@ type queue struct {
 
 	mu       sync.Mutex
 	waiting  []*Pending
-	bytes    int
-	inFlight map[*batch]struct{}
+	inFlight *batch // nil: none
 	closed   bool
 	held     bool           // see hold
 	idle     sync.WaitGroup // run
@@ -119,28 +111,16 @@ func (q *queue) add(p *Pending) error {
 	if q.closed {
 		return ErrClosed
 	}
-	q.push(p)
+	q.waiting = append(q.waiting, p)
 	q.offer()
 	return nil
 }
 
-// push makes p wait. Called under mu.
-func (q *queue) push(p *Pending) {
-	q.waiting = append(q.waiting, p)
-	q.bytes += batchSize(p.entry)
-}
-
 // offer wakes run if what waits may leave. Otherwise the end of a batch in flight does. Called under mu.
 func (q *queue) offer() {
-	if len(q.waiting) > 0 && (len(q.inFlight) == 0 || q.full()) {
+	if len(q.waiting) > 0 && q.inFlight == nil {
 		q.poke()
 	}
-}
-
-// full says that what waits justifies a second batch in flight. Called under mu.
-func (q *queue) full() bool {
-	from := tuning.Get().SecondBatch
-	return from > 0 && q.bytes >= from
 }
 
 func (q *queue) poke() {
@@ -159,7 +139,6 @@ func (q *queue) withdraw(p *Pending, cause error) bool {
 	}
 	if i := slices.Index(q.waiting, p); i >= 0 { // else it is of a bundle, and not queued yet
 		q.waiting = slices.Delete(q.waiting, i, i+1)
-		q.bytes -= batchSize(p.entry)
 	}
 	p.resolve(nil, 0, &NotSubmitted{Cause: cause})
 	return true
@@ -191,9 +170,7 @@ func (q *queue) step() bool {
 		q.failWaiting(err)
 		q.mu.Unlock()
 		return false
-	case err != nil, q.held,
-		len(q.inFlight) >= inFlightLimit,
-		len(q.inFlight) > 0 && !q.full():
+	case err != nil, q.held, q.inFlight != nil:
 		q.mu.Unlock()
 		return false
 	}
@@ -215,7 +192,6 @@ func (q *queue) pack() *batch {
 	b.data[0] = batchVersion
 	for _, p := range b.members {
 		p.sent = true
-		q.bytes -= batchSize(p.entry)
 		if !p.read {
 			b.data = appendEntry(b.data, p.entry)
 		}
@@ -225,7 +201,7 @@ func (q *queue) pack() *batch {
 	if len(q.waiting) == 0 {
 		q.waiting = nil
 	}
-	q.inFlight[b] = struct{}{}
+	q.inFlight = b
 	q.batches++
 	q.packed += uint64(n)
 	return b
@@ -249,12 +225,11 @@ func (q *queue) finish(b *batch, future raft.ApplyFuture) {
 
 func (q *queue) settle(b *batch, out outcome, err error) {
 	q.mu.Lock()
-	if b.settled {
+	if q.inFlight != b { // it is settled already
 		q.mu.Unlock()
 		return
 	}
-	b.settled = true
-	delete(q.inFlight, b)
+	q.inFlight = nil
 	q.mu.Unlock()
 	next := 0
 	for _, p := range b.members {
@@ -297,10 +272,10 @@ func (q *queue) failWaiting(err error) {
 	for _, p := range q.waiting {
 		p.resolve(nil, 0, err)
 	}
-	q.waiting, q.bytes = nil, 0
+	q.waiting = nil
 }
 
-// stop refuses what waits and what comes; batches in flight go on.
+// stop refuses what waits and what comes; a batch in flight goes on.
 func (q *queue) stop() {
 	q.mu.Lock()
 	if q.closed {
@@ -317,12 +292,9 @@ func (q *queue) stop() {
 // abandon settles what is still in flight, when raft has ended or answers no more.
 func (q *queue) abandon(cause error) {
 	q.mu.Lock()
-	var left []*batch
-	for b := range q.inFlight {
-		left = append(left, b)
-	}
+	b := q.inFlight
 	q.mu.Unlock()
-	for _, b := range left {
+	if b != nil {
 		q.settle(b, outcome{}, &InDoubt{Cause: cause})
 	}
 }

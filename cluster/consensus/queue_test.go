@@ -11,8 +11,6 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
-
-	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 // fakeRaft takes batches and answers when it is told to.
@@ -81,10 +79,9 @@ func newTestQueue(t *testing.T) *testQueue {
 			defer q.mu.Unlock()
 			return q.hold
 		},
-		leader:   func() Server { return Server{ID: "other", Addr: "o:1"} },
-		wake:     make(chan struct{}, 1),
-		stopped:  make(chan struct{}),
-		inFlight: map[*batch]struct{}{},
+		leader:  func() Server { return Server{ID: "other", Addr: "o:1"} },
+		wake:    make(chan struct{}, 1),
+		stopped: make(chan struct{}),
 	}
 	q.idle.Add(1)
 	go q.run()
@@ -132,25 +129,6 @@ func TestWhatWaitsTogetherGoesTogether(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.Equal(t, []int{1, 10}, q.raft.sizes())
-}
-
-func TestFullQueueSendsASecondBatchAndNoThird(t *testing.T) {
-	t.Parallel()
-	q := newTestQueue(t)
-	q.put(t, "first")
-	q.waitTaken(t)
-	big := string(make([]byte, tuning.Get().SecondBatch/4))
-	for range 4 {
-		q.put(t, big)
-	}
-	q.waitTaken(t) // the second
-	for range 8 {
-		q.put(t, big)
-	}
-	require.Len(t, q.raft.sizes(), 2)
-	q.raft.answer(0, nil)
-	q.waitTaken(t)
-	require.Len(t, q.raft.sizes(), 3)
 }
 
 func TestBatchesAreBounded(t *testing.T) {

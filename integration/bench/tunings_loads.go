@@ -2,7 +2,7 @@ package main
 
 import (
 	"context"
-	crand "crypto/rand"
+	"encoding/binary"
 	"math/rand/v2"
 	"time"
 
@@ -31,8 +31,7 @@ func mechanisms() []mechanism {
 		uniform    = work{"SmallBank", manyClients, 0, transfer(0, shop.Account.Transfer)}
 		planned    = work{"SmallBank, Zipf 1.5, planned", bankClients, 0, transfer(1.5, shop.Account.TransferPlanned)}
 		audited    = work{"purchases and reads of 4 items", bankClients, 0, buyOrAudit}
-		edits      = work{"small changes of large states", bankClients, 0, write(8)}
-		rewrites   = work{"new large states", bankClients, 0, write(32 << 10)}
+		edits      = work{"small changes of large states", bankClients, 0, edit}
 		saves      = work{"saves", bankClients, 0, save}
 		tallies    = work{"a variable on two silos", bankClients, 0, tally}
 		loneReader = work{"reads", 1, 0, readWallet}
@@ -67,7 +66,6 @@ func mechanisms() []mechanism {
 		// These come last in their cluster: they leave wary grains and large states behind.
 		{name: "OrderTime", loads: []work{planned}},
 		{name: "Patches", loads: []work{edits}},
-		{name: "SecondBatch", loads: []work{rewrites}},
 		{name: "CrowdFrom", loads: []work{spread}},
 		{name: "CrowdSlack", loads: []work{spread}},
 		{name: "KeepLocksTime", loads: []work{hotSpread}},
@@ -114,12 +112,8 @@ func transfer(skew float64, form func(shop.Account, context.Context, int64, []sh
 	}
 }
 
-func write(bytes int) deed {
-	return func(ctx context.Context, s *store, r *rand.Rand) error {
-		text := make([]byte, bytes)
-		crand.Read(text)
-		return shop.GetSheet(s.client, r.Int64N(items)).Write(ctx, text)
-	}
+func edit(ctx context.Context, s *store, r *rand.Rand) error {
+	return shop.GetSheet(s.client, r.Int64N(items)).Write(ctx, binary.BigEndian.AppendUint64(nil, r.Uint64()))
 }
 
 func save(ctx context.Context, s *store, r *rand.Rand) error {

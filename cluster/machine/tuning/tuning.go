@@ -105,8 +105,6 @@ type Values struct {
 
 	// The log.
 
-	// SecondBatch is how many waiting bytes start a second batch beside one in flight. Raft keeps their order.
-	SecondBatch int `try:"0 1"`
 	// SendAhead lets a leader send entries while it syncs them. Nothing follows from an entry before that sync has ended.
 	SendAhead bool
 	// ClearAhead is up to which size an append writes zeros ahead, so that later syncs are cheap. The file reads as zeros there anyway.
@@ -165,7 +163,7 @@ var usual = Values{
 	CrowdFrom: 4, CrowdSlack: true, AskTime: 3 * time.Second, PeekTime: time.Second, KeepLocksTime: time.Second, MaxHeld: 12,
 	TendTime: time.Second, FollowTime: 10 * time.Second, QuietTime: 30 * time.Second, FollowPause: 5 * time.Millisecond,
 
-	SecondBatch: 256 << 10, SendAhead: true, ClearAhead: 16 << 10, RecentEntries: true,
+	SendAhead: true, ClearAhead: 16 << 10, RecentEntries: true,
 	QuestionTime: 100 * time.Millisecond, CommitLag: 20 * time.Millisecond,
 
 	ConfirmTime: time.Second, UnloggedBytes: 2 << 20, UnloggedTime: 2 * time.Second, BesideWriters: 64, WritersTime: time.Minute,
