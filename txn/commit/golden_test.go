@@ -1,0 +1,95 @@
+package commit
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/zeebo/xxh3"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/decodetest"
+)
+
+func TestGoldenBytes(t *testing.T) {
+	var entries [][]byte
+	entry := func(c ...Command) []byte {
+		entries = append(entries, EncodeEntry(c...))
+		return EncodeEntry(c...)[1:]
+	}
+	for _, encode := range []any{
+		func(a Register, b Inquire, c Confirm, d End, e Logged, f Left) []byte { return entry(a, b, c, d, e, f) },
+		func(a Finish, b Abort, c Peek, d Settled) []byte { return entry(a, b, c, d) },
+		func(d Decision) []byte { return entry(d) },
+		func(p Prepare) []byte { return entry(p) },
+		func(c Conclude) []byte { slices.Sort(c.Participants); return entry(c) },
+		func(h HandIn) []byte {
+			for i := range h.Changes {
+				h.Changes[i].Opening.Name += crdt.FirstOpening
+				h.Changes[i].Last += h.Changes[i].After
+			}
+			h.Changes = append(h.Changes, h.Changes[len(h.Changes)/2:]...)
+			return entry(h)
+		},
+	} {
+		decodetest.Golden(t, "Entry", encode, func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV5}, b...)) })
+	}
+	decodetest.Golden(t, "Results", func(rs []Result) []byte { return EncodeResults(rs)[1:] },
+		func(b []byte) ([]Result, error) { return DecodeResults(append([]byte{formatV1}, b...)) })
+	decodetest.Golden(t, "Tombstone", (*Tombstone).Append, DecodeTombstone)
+	decodetest.Golden(t, "Handed", func(h Handed) []byte {
+		for i := range h.Sequences {
+			if r := &h.Sequences[i].Receipt; r.Count > 0 {
+				r.Folds, r.Newest = []Fold{{1, 3, 7}}, Fold{4, 9, 20}
+			}
+		}
+		return h.Append(nil)
+	}, DecodeHanded)
+
+	// What a decoder says of a damaged entry is a result, and so a part of the ledger's hash.
+	var said xxh3.Hasher
+	for _, b := range entries {
+		for i := range b {
+			for _, flip := range []byte{1, 2, 3, 4, 6, 7, 8, 16, 24, 64, 128} {
+				b[i] ^= flip
+				commands, err := DecodeEntry(b)
+				fmt.Fprintf(&said, "%x %v", EncodeEntry(commands...), err)
+				b[i] ^= flip
+			}
+		}
+	}
+	require.Equal(t, "4b8b34077975bc12", fmt.Sprintf("%x", said.Sum64()))
+}
+
+// The golden bytes have the records of a snapshot as fields, so that protobuf can read them. Each must be written
+// again as it was restored. The second also has a prepare, and a receipt of a variable with a key.
+func TestGoldenBytesOfASnapshot(t *testing.T) {
+	c := newDepot(t)
+	d := write(attempt(1, 2, 1), key("a"), Attempt{}, "v")
+	d.Reply, d.HasReply, d.Late, d.Call = []byte("reply"), true, true, attempt(1, 3, 1)
+	c.Apply(1, EncodeEntry(Register{c.owner}, Logged{Silo: "a"}))
+	c.Apply(2, EncodeEntry(d, Confirm{1, 1}, Logged{"a", 1}, Prepare{write(attempt(1, 4, 1), key("b"), Attempt{}, "w"), 2, Sum{1}},
+		Conclude{Decision{Attempt: attempt(1, 5, 1)}, []int{1, 2}, Sum{2}}))
+	c.devices.times.horizon, c.devices.times.skipped = 5, 6
+	c.handIn(HandIn{Device: 7, Shared: true, Changes: []Change{c.open(7).add("x")}})
+	retag := func(b []byte, to func(uint64) uint64) (out []byte) {
+		for len(b) > 0 {
+			tag, n := binary.Uvarint(b)
+			body, size := protowire.ConsumeBytes(b[n:])
+			out, b = protowire.AppendBytes(binary.AppendUvarint(out, to(tag)), body), b[n+size:]
+		}
+		return out
+	}
+	decodetest.Golden(t, "Snapshot", func() []byte {
+		return retag(snapshotBytes(t, c.Ledger)[len(snapshotMagicSpans):], func(tag uint64) uint64 { return tag<<3 | 2 })
+	}, func(b []byte) (same bool, _ error) {
+		b = append([]byte(snapshotMagicSpans), retag(b, func(tag uint64) uint64 { return tag >> 3 })...)
+		l := deviceLedger()
+		err := l.Restore(bytes.NewReader(b))
+		return bytes.Equal(b, snapshotBytes(t, l)), err
+	})
+}
