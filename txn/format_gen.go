@@ -25,8 +25,13 @@ func putSagaRequest(b []byte, v *sagaRequest) []byte {
 	return b
 }
 
-func takeSagaRequest(b []byte, v *sagaRequest) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeSagaRequest(b []byte, v *sagaRequest) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Bytes()
@@ -59,8 +64,7 @@ func takeSagaRequest(b []byte, v *sagaRequest) error {
 			}
 			v.Size = int(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -85,8 +89,13 @@ func putSagaReply(b []byte, v *sagaReply) []byte {
 	return b
 }
 
-func takeSagaReply(b []byte, v *sagaReply) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeSagaReply(b []byte, v *sagaReply) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Bytes()
@@ -120,8 +129,7 @@ func takeSagaReply(b []byte, v *sagaReply) error {
 			}
 			v.Next = string(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -142,8 +150,13 @@ func putSagaRow(b []byte, v *sagaRow) []byte {
 	return b
 }
 
-func takeSagaRow(b []byte, v *sagaRow) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeSagaRow(b []byte, v *sagaRow) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Uint()
@@ -173,8 +186,7 @@ func takeSagaRow(b []byte, v *sagaRow) error {
 			}
 			v.Summary = string(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -225,8 +237,13 @@ func putSagaRecord(b []byte, v *sagaRecord) []byte {
 	return b
 }
 
-func takeSagaRecord(b []byte, v *sagaRecord) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeSagaRecord(b []byte, v *sagaRecord) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Uint()
@@ -418,7 +435,6 @@ func takeSagaRecord(b []byte, v *sagaRecord) error {
 			}
 			v.Problem = string(raw)
 		}
-		return err
-	})
+	}
 	return err
 }

@@ -16,8 +16,13 @@ func putStoredBatch(b []byte, v *storedBatch) []byte {
 	return b
 }
 
-func takeStoredBatch(b []byte, v *storedBatch) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeStoredBatch(b []byte, v *storedBatch) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			v.changes, err = addChange(v.changes, f)
@@ -40,8 +45,7 @@ func takeStoredBatch(b []byte, v *storedBatch) error {
 			}
 			v.ahead = []byte(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -94,11 +98,16 @@ func putMessage(b []byte, v *Message) []byte {
 	return b
 }
 
-func takeMessage(b []byte, v *Message, c *decoder) error {
+func takeMessage(b []byte, v *Message, c *decoder) (err error) {
 	if err := v.makeRoom(b); err != nil {
 		return err
 	}
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			if v.HandIn != nil {
@@ -126,7 +135,8 @@ func takeMessage(b []byte, v *Message, c *decoder) error {
 			err = c.inMessage(v, f)
 		case 4:
 			if !(c.ofSilo) {
-				return skip(f)
+				err = skip(f)
+				continue
 			}
 			if v.Handed != nil {
 				return f.Errorf("it comes twice")
@@ -140,7 +150,8 @@ func takeMessage(b []byte, v *Message, c *decoder) error {
 			v.Handed = new(x)
 		case 5:
 			if !(c.ofSilo) {
-				return skip(f)
+				err = skip(f)
+				continue
 			}
 			raw, bad := f.Bytes()
 			if bad != nil {
@@ -149,12 +160,14 @@ func takeMessage(b []byte, v *Message, c *decoder) error {
 			v.Failed = string(raw)
 		case 6:
 			if !(c.ofSilo) {
-				return skip(f)
+				err = skip(f)
+				continue
 			}
 			err = c.inMessage(v, f)
 		case 7:
 			if !(c.ofSilo) {
-				return skip(f)
+				err = skip(f)
+				continue
 			}
 			if v.Fetched != nil {
 				return f.Errorf("it comes twice")
@@ -168,12 +181,14 @@ func takeMessage(b []byte, v *Message, c *decoder) error {
 			v.Fetched = new(x)
 		case 8:
 			if !(c.ofSilo) {
-				return skip(f)
+				err = skip(f)
+				continue
 			}
 			err = c.inMessage(v, f)
 		case 9:
 			if !(c.ofSilo) {
-				return skip(f)
+				err = skip(f)
+				continue
 			}
 			err = c.inMessage(v, f)
 		case 10:
@@ -240,7 +255,8 @@ func takeMessage(b []byte, v *Message, c *decoder) error {
 			v.Past = new(x)
 		case 20:
 			if !(c.ofSilo) {
-				return skip(f)
+				err = skip(f)
+				continue
 			}
 			if v.Tombstone != nil {
 				return f.Errorf("it comes twice")
@@ -261,8 +277,7 @@ func takeMessage(b []byte, v *Message, c *decoder) error {
 		default:
 			err = skip(f)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -273,11 +288,16 @@ func putFetch(b []byte, v *Fetch) []byte {
 	return b
 }
 
-func takeFetch(b []byte, v *Fetch, c *item) error {
+func takeFetch(b []byte, v *Fetch, c *item) (err error) {
 	if err := v.makeRoom(b); err != nil {
 		return err
 	}
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Uint()
@@ -294,8 +314,7 @@ func takeFetch(b []byte, v *Fetch, c *item) error {
 		case 3:
 			err = c.inFetch(v, f)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -306,8 +325,13 @@ func putFetched(b []byte, v *Fetched) []byte {
 	return b
 }
 
-func takeFetched(b []byte, v *Fetched, c *item) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeFetched(b []byte, v *Fetched, c *item) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Uint()
@@ -320,8 +344,7 @@ func takeFetched(b []byte, v *Fetched, c *item) error {
 		case 3:
 			err = c.inFetched(v, f)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -351,11 +374,16 @@ func putShare(b []byte, v *Share) []byte {
 	return b
 }
 
-func takeShare(b []byte, v *Share) error {
+func takeShare(b []byte, v *Share) (err error) {
 	if err := v.makeRoom(b); err != nil {
 		return err
 	}
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			var x wire.ID
@@ -396,8 +424,7 @@ func takeShare(b []byte, v *Share) error {
 		case 7:
 			v.Changes, err = addChange(v.Changes, f)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -408,8 +435,13 @@ func putReceipt(b []byte, v *Receipt) []byte {
 	return b
 }
 
-func takeReceipt(b []byte, v *Receipt) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeReceipt(b []byte, v *Receipt) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Uint()
@@ -426,8 +458,7 @@ func takeReceipt(b []byte, v *Receipt) error {
 			x, err = commit.DecodeReceipt(raw)
 			v.Receipt = x
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -441,8 +472,13 @@ func putItem(b []byte, v *item) []byte {
 	return b
 }
 
-func takeItem(b []byte, v *item) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeItem(b []byte, v *item) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Bytes()
@@ -481,8 +517,7 @@ func takeItem(b []byte, v *item) error {
 			}
 			v.checksum = uint64(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -493,8 +528,13 @@ func putMark(b []byte, v *Mark) []byte {
 	return b
 }
 
-func takeMark(b []byte, v *Mark) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeMark(b []byte, v *Mark) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Uint()
@@ -515,8 +555,7 @@ func takeMark(b []byte, v *Mark) error {
 			}
 			v.Store = uint64(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -533,8 +572,13 @@ func putPast(b []byte, v *Past) []byte {
 	return b
 }
 
-func takePast(b []byte, v *Past) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takePast(b []byte, v *Past) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			v.Marks, err = decodeMark(v.Marks, f)
@@ -554,8 +598,7 @@ func takePast(b []byte, v *Past) error {
 			}
 			v.Verdict = Verdict(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -582,8 +625,13 @@ func putMeta(b []byte, v *meta) []byte {
 	return b
 }
 
-func takeMeta(b []byte, v *meta) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeMeta(b []byte, v *meta) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			err = checkFormat(v, f)
@@ -680,8 +728,7 @@ func takeMeta(b []byte, v *meta) error {
 			}
 			v.ahead = bool(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -696,8 +743,13 @@ func putStoredChange(b []byte, v *storedChange) []byte {
 	return b
 }
 
-func takeStoredChange(b []byte, v *storedChange) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeStoredChange(b []byte, v *storedChange) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			v.changes, err = addChange(v.changes, f)
@@ -738,8 +790,7 @@ func takeStoredChange(b []byte, v *storedChange) error {
 			}
 			v.ahead = bool(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -749,8 +800,13 @@ func putLeftoverEnd(b []byte, v *Leftover) []byte {
 	return b
 }
 
-func takeLeftoverEnd(b []byte, v *Leftover) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeLeftoverEnd(b []byte, v *Leftover) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 16:
 			raw, bad := f.Int()
@@ -765,8 +821,7 @@ func takeLeftoverEnd(b []byte, v *Leftover) error {
 			}
 			v.principal = string(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -788,8 +843,13 @@ func putHeader(b []byte, v *variable) []byte {
 	return b
 }
 
-func takeHeader(b []byte, v *variable) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeHeader(b []byte, v *variable) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Bool()
@@ -847,7 +907,6 @@ func takeHeader(b []byte, v *variable) error {
 			}
 			v.audit.differs = bool(raw)
 		}
-		return err
-	})
+	}
 	return err
 }

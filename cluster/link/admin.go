@@ -2,25 +2,25 @@ package link
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"github.com/martinelli-go/martinelli/cluster/view"
-	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // AdminRequest is what an operator wants of a silo, through ServiceAdmin.
+//
+//pb:options append=*Append
 type AdminRequest struct {
-	Op AdminOp
+	Op AdminOp `pb:"1,max=AdminReturnRights"`
 	// Silo is the store that is to leave, of AdminDrain, or that AdminRemove or AdminReturnRights concerns.
-	Silo view.SiloID
+	Silo view.SiloID `pb:"2,max=maxAdminText"`
 	// Force removes a silo although it lives.
-	Force bool
+	Force bool `pb:"3"`
 	// Passed says that a silo has passed this on, which is done once.
-	Passed bool
+	Passed bool `pb:"4"`
 	// Addrs are the silos that are to found a cluster, of AdminInit and, if any, of AdminAsk.
-	Addrs []string
+	Addrs []string `pb:"5,limit=maxFounders,max=maxAdminText"`
 }
 
 // AdminOp is what an AdminRequest asks for.
@@ -36,16 +36,18 @@ const (
 )
 
 // AdminReply answers an AdminRequest.
+//
+//pb:options append=*Append
 type AdminReply struct {
-	Status AdminStatus
-	Detail string // of what is not AdminOK: what is wrong, and what to do
+	Status AdminStatus `pb:"1,max=AdminList"`
+	Detail string      `pb:"2"` // of what is not AdminOK: what is wrong, and what to do
 
 	// How the silo is, of AdminAsk and AdminInit: its store, the address by which others know it, the cluster
 	// that it founded or joined, if any, and whether it waits for one to join.
-	Silo    view.SiloID
-	Addr    string
-	Cluster string
-	Waiting bool
+	Silo    view.SiloID `pb:"3,max=maxAdminText"`
+	Addr    string      `pb:"4,max=maxAdminText"`
+	Cluster string      `pb:"5,max=maxAdminText"`
+	Waiting bool        `pb:"6"`
 }
 
 // AdminStatus says what became of an AdminRequest. Nothing was done of what is not AdminOK.
@@ -70,109 +72,22 @@ const (
 	maxAdminText = 1 << 8 // bytes of an address or an id
 )
 
-// Append appends the request's encoding to b.
-func (r *AdminRequest) Append(b []byte) []byte {
-	b = appendUint(b, 1, uint64(r.Op))
-	b = appendText(b, 2, string(r.Silo))
-	b = appendUint(b, 3, protowire.EncodeBool(r.Force))
-	b = appendUint(b, 4, protowire.EncodeBool(r.Passed))
-	for _, addr := range r.Addrs {
-		b = appendBytes(b, 5, []byte(addr))
-	}
-	return b
-}
-
 // DecodeAdminRequest decodes a request, from anybody. It takes exactly what Append makes.
 func DecodeAdminRequest(b []byte) (*AdminRequest, error) {
 	r := &AdminRequest{}
-	err := wire.EachField(b, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			var op uint64
-			op, err = f.Uint()
-			if err == nil && (op < uint64(AdminAsk) || op > uint64(AdminReturnRights)) {
-				err = f.Errorf("%d is no operation that this version knows", op)
-			}
-			r.Op = AdminOp(op)
-		case 2:
-			r.Silo, err = boundedText[view.SiloID](f)
-		case 3:
-			r.Force, err = f.Bool()
-		case 4:
-			r.Passed, err = f.Bool()
-		case 5:
-			if len(r.Addrs) == maxFounders {
-				return f.Errorf("more than %d addresses", maxFounders)
-			}
-			var addr string
-			addr, err = boundedText[string](f)
-			r.Addrs = append(r.Addrs, addr)
-		default:
-			err = f.Errorf("a field that this version does not know")
-		}
-		return err
-	})
-	if err == nil && (r.Op == 0 || !bytes.Equal(b, r.Append(nil))) {
-		err = errNotCanonical
-	}
-	if err != nil {
-		return nil, err
+	if err := takeAdminRequest(b, r); err != nil || r.Op == 0 || !bytes.Equal(b, r.Append(nil)) {
+		return nil, cmp.Or(err, errNotCanonical)
 	}
 	return r, nil
-}
-
-// Append appends the reply's encoding to b.
-func (r *AdminReply) Append(b []byte) []byte {
-	b = appendUint(b, 1, uint64(r.Status))
-	b = appendText(b, 2, r.Detail)
-	b = appendText(b, 3, string(r.Silo))
-	b = appendText(b, 4, r.Addr)
-	b = appendText(b, 5, r.Cluster)
-	return appendUint(b, 6, protowire.EncodeBool(r.Waiting))
 }
 
 // DecodeAdminReply decodes a reply, from anybody. It takes exactly what Append makes.
 func DecodeAdminReply(b []byte) (*AdminReply, error) {
 	r := &AdminReply{}
-	err := wire.EachField(b, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			var status uint64
-			status, err = f.Uint()
-			if err == nil && (status < uint64(AdminOK) || status > uint64(AdminList)) {
-				err = f.Errorf("%d is no status that this version knows", status)
-			}
-			r.Status = AdminStatus(status)
-		case 2:
-			r.Detail, err = f.String()
-		case 3:
-			r.Silo, err = boundedText[view.SiloID](f)
-		case 4:
-			r.Addr, err = boundedText[string](f)
-		case 5:
-			r.Cluster, err = boundedText[string](f)
-		case 6:
-			r.Waiting, err = f.Bool()
-		default:
-			err = f.Errorf("a field that this version does not know")
-		}
-		return err
-	})
-	if err == nil && (r.Status == 0 || !bytes.Equal(b, r.Append(nil))) {
-		err = errNotCanonical
-	}
-	if err != nil {
-		return nil, err
+	if err := takeAdminReply(b, r); err != nil || r.Status == 0 || !bytes.Equal(b, r.Append(nil)) {
+		return nil, cmp.Or(err, errNotCanonical)
 	}
 	return r, nil
 }
 
-func boundedText[T ~string](f wire.Field) (T, error) {
-	s, err := f.String()
-	if err == nil && len(s) > maxAdminText {
-		err = f.Errorf("a text of %d bytes, of at most %d", len(s), maxAdminText)
-	}
-	return T(s), err
-}
-
-var errNotCanonical = errors.New("not in its canonical form: a field is missing, there twice or out of order")
+var errNotCanonical = errors.New("not in its canonical form: a field is missing, unknown to this version, there twice or out of order")

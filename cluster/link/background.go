@@ -9,10 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"github.com/martinelli-go/martinelli/actor"
-	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // ServiceTries answers the 8 bytes of a CallRequest.Try with one byte while the silo serves that request, and else with none.
@@ -115,34 +112,4 @@ func (j *journey) follow(ctx context.Context, addr string) ([]byte, error) {
 		err = fmt.Errorf("%w: %w", errTryLost, actor.ErrUnknown)
 	}
 	return b, err
-}
-
-func appendBackground(b []byte, n protowire.Number, of *wire.Background) []byte {
-	b, at := beginField(b, n)
-	b = appendUint(appendUint(b, 1, uint64(of.Timeout)), 2, of.ID)
-	if !of.Keeper.IsZero() {
-		b = appendID(b, 3, of.Keeper)
-	}
-	return endField(b, at)
-}
-
-func decodeBackground(f wire.Field) (*wire.Background, error) {
-	m, err := f.Bytes()
-	if err != nil {
-		return nil, err
-	}
-	b := &wire.Background{}
-	return b, wire.EachField(m, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			var n uint64
-			n, err = f.Uint()
-			b.Timeout = time.Duration(n)
-		case 2:
-			b.ID, err = f.Uint()
-		case 3:
-			b.Keeper, err = decodeID(f)
-		}
-		return err
-	})
 }

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"sync"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -198,16 +196,4 @@ func (c *Copies) Advance(asked []commit.Check, s commit.Since) error {
 		one.at, one.settled = s.Pos, true
 	}
 	return nil
-}
-
-func appendChecks(b []byte, n protowire.Number, checks []commit.Check) []byte {
-	for _, c := range checks {
-		b = appendOperation(b, n, commit.Operation{Variable: c.Variable, At: c.At})
-	}
-	return b
-}
-
-func decodeCheck(f wire.Field, checks []commit.Check) ([]commit.Check, error) {
-	o, err := decodeOperation(f)
-	return append(checks, commit.Check{Variable: o.Variable, At: o.At}), err
 }

@@ -7,23 +7,52 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// beginField begins a field that holds a message, which is appended in place. Pass at to endField after that.
-func beginField(b []byte, n protowire.Number) (_ []byte, at int) {
-	b = append(protowire.AppendTag(b, n, protowire.BytesType), 0)
-	return b, len(b)
+// Here is how the types of other packages travel.
+
+//pb:message ID wire.ID given=likely 1=Kind,get=nameOf 2=Key,get=c.key
+//pb:message Background wire.Background 1=Timeout 2=ID 3=Keeper,if=!v.Keeper.IsZero()
+//pb:message Label view.Pair 1=Name 2=Value
+//pb:message Attempt commit.Attempt 1=ID.Client 2=ID.Seq 3=N
+//pb:message Step commit.Step decode=decodeStep 1=Grain 2=Calls,get=countOf
+//pb:message StateKey commit.StateKey given=likely 1=Grain 2=State
+//pb:message Read commit.Read given=likely 1=Key 2=Version
+//pb:message Write commit.Write given=likely 1=Key 2=Value,always,copy 3=Patch
+//pb:message Operation commit.Operation 1=Variable 2=Op,always,copy 3=At 4=Order
+//pb:message Delta commit.Delta 1=Variable 2=Bytes,always,copy 3=Pos
+//pb:message Check commit.Check 1=Variable 2=empty,type=bytes,write=appendEmpty,read=skipEmpty 3=At
+//pb:message Record commit.Record 1=Participant.Node,get=nameOf 2=Participant.Grain 3=Participant.Activation 4=Revision
+//pb:fields 5=Reads,pass=likely(v.Participant.Grain.Key()) 6=Writes,pass=likely(v.Participant.Grain.Key()) 7=Ops 8=Passed
+
+// observerCalls are sent to the node of an observer. The answer is a varint, how many were dropped, or empty if it is gone.
+type observerCalls struct {
+	number uint64      `pb:"1,always"`
+	calls  []wire.Told `pb:"2,enc=.Append,dec=wire.DecodeTold,type=wire.Told"`
 }
 
-// endField writes the length of the message that begins at at. One of 128 bytes or more is moved to make room for it.
-func endField(b []byte, at int) []byte {
-	size := len(b) - at
-	if more := protowire.SizeVarint(uint64(size)) - 1; more > 0 {
-		b = append(b, make([]byte, more)...)
-		copy(b[at+more:], b[at:])
+// appendEmpty makes a check an operation without bytes.
+func appendEmpty(b []byte, n protowire.Number, _ *commit.Check) []byte { return appendBytes(b, n, nil) }
+
+func skipEmpty(_ *commit.Check, f wire.Field) error {
+	_, err := f.Bytes()
+	return err
+}
+
+func appendBytes(b []byte, n protowire.Number, m []byte) []byte {
+	return protowire.AppendBytes(protowire.AppendTag(b, n, protowire.BytesType), m)
+}
+
+// likely is a key that a decoder expects, and needs no memory for.
+type likely string
+
+func (l likely) key(f wire.Field) (string, error) {
+	b, err := f.Bytes()
+	if string(b) == string(l) {
+		return string(l), err
 	}
-	protowire.AppendVarint(b[:at-1], uint64(size))
-	return b
+	return string(b), err
 }
 
 // maxName is the longest text that names keeps.

@@ -12,12 +12,14 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+var appendUint, appendText = wire.AppendUint[uint64], wire.AppendString[string]
+
 func TestMessagesInPlaceHaveTheSameBytes(t *testing.T) {
 	t.Parallel()
-	for _, size := range []int{0, 1, 127, 128, 129, 16383, 16384, 1 << 21} {
+	for _, size := range []int{0, 1, 125, 126, 127, 128, 129, 16380, 16381, 16383, 16384, 1 << 21} {
 		inner := bytes.Repeat([]byte{1, 2, 3}, size)[:size]
-		b, at := beginField([]byte("before"), 19)
-		require.Equal(t, appendBytes([]byte("before"), 19, inner), endField(append(b, inner...), at), size)
+		want := appendBytes(appendBytes([]byte("before"), 3, nil), 11, appendBytes(nil, 2, inner))
+		require.Equal(t, want, (&LeaderReply{Changes: []Change{{Value: inner}}}).Append([]byte("before")), size)
 	}
 }
 
@@ -28,12 +30,8 @@ func TestNamesAreNotMixedUp(t *testing.T) {
 	var got, want []wire.ID
 	for i := range 4 * len(names) {
 		want = append(want, wire.NewID(fmt.Sprint("kind", i%(2*len(names))), "key"))
-		b = appendID(b[:0], 1, want[i])
-		require.NoError(t, wire.EachField(b, func(f wire.Field) error {
-			id, err := decodeID(f)
-			got = append(got, id)
-			return err
-		}))
+		b, got = putID(b[:0], &want[i]), append(got, wire.ID{})
+		require.NoError(t, takeID(b, &got[i], ""))
 	}
 	require.Equal(t, want, got)
 }

@@ -1,59 +1,58 @@
 package link
 
 import (
-	"slices"
-
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // CallRequest is a call of a grain as it travels.
+//
+//pb:options append=*Append grow=v.room() order=1-12,18-20,25 8=Block.Attempt,if=v.inBlock() 9=Block.Timestamp.Time,if=v.inBlock()
+//pb:fields 10=Block.Timestamp.Client,if=v.inBlock() 11=Block.Timestamp.Seq,if=v.inBlock()
 type CallRequest struct {
-	To     wire.ID
-	Method uint32
-	Args   []byte
+	To     wire.ID `pb:"1"`
+	Method uint32  `pb:"2"`
+	Args   []byte  `pb:"3,always"`
 	// Root names the call from outside that this call is, if it is one; Retry says that it was made
 	// before.
-	Root  wire.BlockID
-	Retry bool
+	Root  wire.BlockID `pb:"4=Client 5=Seq"`
+	Retry bool         `pb:"6"`
 	// Answered is up to which of the ids that begin as Root does the caller has all answers. The ledger may forget those.
-	Answered uint64
+	Answered uint64 `pb:"23"`
 	// Within names the call from outside in whose course this one is made, outside of any block. N is the last attempt
 	// that was made before it was retried. The blocks that this call begins are parts of that one.
-	Within commit.Attempt
+	Within commit.Attempt `pb:"24,omitzero"`
 	// Chain is who waits for this call, outermost first.
-	Chain []Link
+	Chain []Link `pb:"7,limit=maxChain"`
 	// Block is the atomic block that the call is made in, if any, and Coordinator the address of the
 	// node that it began on.
 	Block       commit.Holder
-	Coordinator string
+	Coordinator string `pb:"12,if=v.inBlock(),get=nameOf"`
 	// After and Mode are those of the block's [Branch].
-	After uint64
-	Mode  Mode
+	After uint64 `pb:"18,if=v.inBlock()"`
+	Mode  Mode   `pb:"25,if=v.inBlock(),cast"`
 	// Changes is what the block did to variables before the call, as far as it is passed on, and Changed the number of
 	// the last of all.
-	Changes []commit.Operation
-	Changed uint64
+	Changes []commit.Operation `pb:"19,if=v.inBlock(),limit=passedBytes,roomy"`
+	Changed uint64             `pb:"20,if=v.inBlock()"`
 	// By is the grant of the grain that calls, under which it was activated; its Kind is "" where no grain
 	// calls. Only silos are believed.
-	By view.Grant
+	By view.Grant `pb:"13,if=len(v.By.Kind)>0"`
 	// Forwarded says that a silo has sent the call on: it is not sent on again.
-	Forwarded bool
+	Forwarded bool `pb:"14"`
 	// Origin says who has made a call that was sent on, and Principal which client. Only silos are believed.
-	Origin    Origin
-	Principal string
+	Origin    Origin `pb:"21,cast"`
+	Principal string `pb:"22"`
 	// Values are the request's, nil for none.
-	Values *wire.Values
+	Values *wire.Values `pb:"15,once,put=.Append,get=wire.DecodeValues,type=wire.Values"`
 	// OneWay says that the caller wants to know that the call was taken in, and no more.
-	OneWay bool
+	OneWay bool `pb:"17"`
 	// Of is the interface as the caller knows it, but for its Kind; zero where that is not known.
-	Of wire.Interface
+	Of wire.Interface `pb:"16,if=v.Of.Fingerprint!=0,enc=wire.AppendInterface,get=wire.DecodeInterface,type=bytes"`
 	// Background is set for a try of background work, and Try then names the request for ServiceTries. Only silos are believed.
-	Background *wire.Background
-	Try        uint64
+	Background *wire.Background `pb:"26,once"`
+	Try        uint64           `pb:"27,if=v.Background!=nil"`
 }
 
 // Origin is what made a call that a silo sends on.
@@ -68,27 +67,29 @@ const (
 
 // Link is a turn that waits for a call.
 type Link struct {
-	Grain wire.ID
-	Call  commit.CallID
+	Grain wire.ID       `pb:"1"`
+	Call  commit.CallID `pb:"2"`
 	// InBlock says that the turn is one of the call's block, or that the block was begun in it.
-	InBlock bool
+	InBlock bool `pb:"3"`
 }
 
 // CallReply answers a CallRequest.
+//
+//pb:options append=*Append decode=DecodeCallReply grow=v.room() order=1-5,8,6-9,11
 type CallReply struct {
-	Status Status
-	Result []byte          // of StatusOK
-	Error  []byte          // of StatusError, by wire.AppendError
-	Detail string          // of the others
-	Number uint64          // the view of a silo that does not serve the grain
-	Holder string          // of StatusNotOwner: where the grain is, in that view
-	Record []commit.Record // what was done in the call's block
-	Checks []commit.Check  // what it has read of variables, and requires to hold
-	Doomed []byte          // why the block cannot commit, by wire.AppendError
+	Status Status          `pb:"1,cast"`
+	Result []byte          `pb:"2"`  // of StatusOK
+	Error  []byte          `pb:"3"`  // of StatusError, by wire.AppendError
+	Detail string          `pb:"4"`  // of the others
+	Number uint64          `pb:"5"`  // the view of a silo that does not serve the grain
+	Holder string          `pb:"8"`  // of StatusNotOwner: where the grain is, in that view
+	Record []commit.Record `pb:"6"`  // what was done in the call's block
+	Checks []commit.Check  `pb:"10"` // what it has read of variables, and requires to hold
+	Doomed []byte          `pb:"7"`  // why the block cannot commit, by wire.AppendError
 	// Anywhere says that each silo serves grains of the kind, of the silo's own choice.
-	Anywhere bool
+	Anywhere bool `pb:"9,cast"`
 	// Refused is [Branch.Refused].
-	Refused bool
+	Refused bool `pb:"11"`
 }
 
 // Status says how a call ended.
@@ -114,104 +115,12 @@ const (
 	StatusIncompatible        // not executed: the interfaces cannot talk
 )
 
-func appendID(b []byte, n protowire.Number, id wire.ID) []byte {
-	b = protowire.AppendTag(b, n, protowire.BytesType)
-	b = protowire.AppendVarint(b, uint64(sizeText(1, id.Kind())+sizeText(2, id.Key())))
-	return appendText(appendText(b, 1, id.Kind()), 2, id.Key())
-}
-
-// sizeText is what appendText appends.
-func sizeText(n protowire.Number, s string) int {
-	if s == "" {
-		return 0
-	}
-	return protowire.SizeTag(n) + protowire.SizeBytes(len(s))
-}
-
-func appendText(b []byte, n protowire.Number, s string) []byte {
-	if s == "" {
-		return b
-	}
-	b = protowire.AppendTag(b, n, protowire.BytesType)
-	return protowire.AppendString(b, s)
-}
-
-func appendBytes(b []byte, n protowire.Number, m []byte) []byte {
-	b = protowire.AppendTag(b, n, protowire.BytesType)
-	return protowire.AppendBytes(b, m)
-}
-
-func appendUint(b []byte, n protowire.Number, v uint64) []byte {
-	if v == 0 {
-		return b
-	}
-	b = protowire.AppendTag(b, n, protowire.VarintType)
-	return protowire.AppendVarint(b, v)
-}
-
-func decodeID(f wire.Field) (wire.ID, error) { return decodeIDLike(f, wire.ID{}) }
-
-// decodeIDLike needs no memory for a key that is the one of like.
-func decodeIDLike(f wire.Field, like wire.ID) (wire.ID, error) {
-	m, err := f.Bytes()
-	if err != nil {
-		return wire.ID{}, err
-	}
-	var kind, key string
-	err = wire.EachField(m, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			kind, err = nameOf(f)
-		case 2:
-			var b []byte
-			if b, err = f.Bytes(); string(b) == like.Key() {
-				key = like.Key()
-			} else {
-				key = string(b)
-			}
-		}
-		return err
-	})
-	return wire.NewID(kind, key), err
-}
-
-func appendAttempt(b []byte, n protowire.Number, a commit.Attempt) []byte {
-	b, at := beginField(b, n)
-	b = appendUint(b, 1, a.ID.Client)
-	b = appendUint(b, 2, a.ID.Seq)
-	return endField(appendUint(b, 3, uint64(a.N)), at)
-}
-
-func decodeAttempt(f wire.Field) (a commit.Attempt, err error) {
-	m, err := f.Bytes()
-	if err != nil {
-		return a, err
-	}
-	return a, wire.EachField(m, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			a.ID.Client, err = f.Uint()
-		case 2:
-			a.ID.Seq, err = f.Uint()
-		case 3:
-			a.N, err = uint32Of(f)
-		}
-		return err
-	})
-}
-
-func uint32Of(f wire.Field) (uint32, error) {
-	v, err := f.Uint()
-	if err == nil && v > 1<<32-1 {
-		return 0, f.Errorf("%d does not fit 32 bits", v)
-	}
-	return uint32(v), err
-}
+func (r *CallRequest) inBlock() bool { return !r.Block.IsPlain() }
 
 // room is about what the encoding takes: a usual call fits.
 func (r *CallRequest) room() int {
 	room := 64 + sizeID(r.To) + len(r.Args) + len(r.Coordinator) + len(r.By.Kind)
-	if !r.Block.IsPlain() {
+	if r.inBlock() {
 		room += 48
 	}
 	for i := range r.Chain {
@@ -220,62 +129,8 @@ func (r *CallRequest) room() int {
 	return room
 }
 
-// sizeID is about what appendID appends.
+// sizeID is about what the encoding of an id takes.
 func sizeID(id wire.ID) int { return 6 + len(id.Kind()) + len(id.Key()) }
-
-// Append appends the request's encoding to b.
-func (r *CallRequest) Append(b []byte) []byte {
-	b = slices.Grow(b, r.room())
-	b = appendID(b, 1, r.To)
-	b = appendUint(b, 2, uint64(r.Method))
-	b = appendBytes(b, 3, r.Args)
-	b = appendUint(b, 4, r.Root.Client)
-	b = appendUint(b, 5, r.Root.Seq)
-	b = appendUint(b, 6, protowire.EncodeBool(r.Retry))
-	for _, l := range r.Chain {
-		m, at := beginField(b, 7)
-		m = appendUint(appendID(m, 1, l.Grain), 2, uint64(l.Call))
-		b = endField(appendUint(m, 3, protowire.EncodeBool(l.InBlock)), at)
-	}
-	if !r.Block.IsPlain() {
-		b = appendAttempt(b, 8, r.Block.Attempt)
-		b = appendUint(b, 9, uint64(r.Block.Timestamp.Time))
-		b = appendUint(b, 10, r.Block.Timestamp.Client)
-		b = appendUint(b, 11, r.Block.Timestamp.Seq)
-		b = appendText(b, 12, r.Coordinator)
-		b = appendUint(b, 18, r.After)
-		for _, o := range r.Changes {
-			b = appendOperation(b, 19, o)
-		}
-		b = appendUint(b, 20, r.Changed)
-		b = appendUint(b, 25, uint64(r.Mode))
-	}
-	if r.By.Kind != "" {
-		m, at := beginField(b, 13)
-		b = endField(AppendGrant(m, r.By), at)
-	}
-	b = appendUint(b, 14, protowire.EncodeBool(r.Forwarded))
-	b = r.Values.Append(b, 15)
-	if r.Of.Fingerprint != 0 {
-		b = appendInterface(b, 16, r.Of)
-	}
-	b = appendUint(b, 17, protowire.EncodeBool(r.OneWay))
-	b = appendUint(b, 21, uint64(r.Origin))
-	b = appendText(b, 22, r.Principal)
-	b = appendUint(b, 23, r.Answered)
-	if !r.Within.IsZero() {
-		b = appendAttempt(b, 24, r.Within)
-	}
-	if r.Background != nil {
-		b = appendUint(appendBackground(b, 26, r.Background), 27, r.Try)
-	}
-	return b
-}
-
-func appendInterface(b []byte, n protowire.Number, i wire.Interface) []byte {
-	var m [32]byte
-	return appendBytes(b, n, wire.AppendInterface(m[:0], i))
-}
 
 // maxChain bounds how many turns may wait for each other in a row.
 const maxChain = 256
@@ -287,113 +142,7 @@ func DecodeCallRequest(b []byte) (*CallRequest, error) {
 }
 
 // Decode makes r, which is zero, the request that b encodes; Args aliases b.
-func (r *CallRequest) Decode(b []byte) error {
-	return wire.EachField(b, func(f wire.Field) (err error) {
-		var n uint64
-		switch f.Number {
-		case 1:
-			r.To, err = decodeID(f)
-		case 2:
-			r.Method, err = uint32Of(f)
-		case 3:
-			r.Args, err = f.Bytes()
-		case 4:
-			r.Root.Client, err = f.Uint()
-		case 5:
-			r.Root.Seq, err = f.Uint()
-		case 6:
-			r.Retry, err = f.Bool()
-		case 7:
-			if len(r.Chain) == maxChain {
-				return f.Errorf("more than %d calls wait for each other", maxChain)
-			}
-			var l Link
-			l, err = decodeLink(f)
-			r.Chain = append(r.Chain, l)
-		case 8:
-			r.Block.Attempt, err = decodeAttempt(f)
-		case 9:
-			n, err = f.Uint()
-			r.Block.Timestamp.Time = int64(n)
-		case 10:
-			r.Block.Timestamp.Client, err = f.Uint()
-		case 11:
-			r.Block.Timestamp.Seq, err = f.Uint()
-		case 12:
-			r.Coordinator, err = nameOf(f)
-		case 13:
-			var m []byte
-			if m, err = f.Bytes(); err == nil {
-				r.By, err = DecodeGrant(m)
-			}
-		case 14:
-			r.Forwarded, err = f.Bool()
-		case 15:
-			if r.Values != nil {
-				return f.Errorf("two lists of values")
-			}
-			r.Values, err = wire.DecodeValues(f)
-		case 16:
-			r.Of, err = wire.DecodeInterface(f)
-		case 17:
-			r.OneWay, err = f.Bool()
-		case 18:
-			r.After, err = f.Uint()
-		case 19:
-			if len(r.Changes) == passedBytes { // each has a byte at least
-				return f.Errorf("more than %d changes", passedBytes)
-			}
-			if r.Changes, err = wire.Roomy(r.Changes, b, f); err != nil {
-				return err
-			}
-			var o commit.Operation
-			o, err = decodeOperation(f)
-			r.Changes = append(r.Changes, o)
-		case 20:
-			r.Changed, err = f.Uint()
-		case 21:
-			n, err = f.Uint()
-			r.Origin = Origin(n)
-		case 22:
-			r.Principal, err = f.String()
-		case 23:
-			r.Answered, err = f.Uint()
-		case 26:
-			if r.Background != nil {
-				return f.Errorf("two kinds of background work")
-			}
-			r.Background, err = decodeBackground(f)
-		case 27:
-			r.Try, err = f.Uint()
-		case 24:
-			r.Within, err = decodeAttempt(f)
-		case 25:
-			n, err = f.Uint()
-			r.Mode = Mode(n)
-		}
-		return err
-	})
-}
-
-func decodeLink(f wire.Field) (l Link, err error) {
-	m, err := f.Bytes()
-	if err != nil {
-		return l, err
-	}
-	return l, wire.EachField(m, func(f wire.Field) (err error) {
-		var n uint64
-		switch f.Number {
-		case 1:
-			l.Grain, err = decodeID(f)
-		case 2:
-			n, err = f.Uint()
-			l.Call = commit.CallID(n)
-		case 3:
-			l.InBlock, err = f.Bool()
-		}
-		return err
-	})
-}
+func (r *CallRequest) Decode(b []byte) error { return takeCallRequest(b, r) }
 
 // room is about what the encoding takes: a usual reply fits.
 func (r *CallReply) room() int {
@@ -410,73 +159,4 @@ func (r *CallReply) room() int {
 		}
 	}
 	return room
-}
-
-// Append appends the reply's encoding to b.
-func (r *CallReply) Append(b []byte) []byte {
-	b = slices.Grow(b, r.room())
-	b = appendUint(b, 1, uint64(r.Status))
-	if len(r.Result) > 0 {
-		b = appendBytes(b, 2, r.Result)
-	}
-	if len(r.Error) > 0 {
-		b = appendBytes(b, 3, r.Error)
-	}
-	b = appendText(b, 4, r.Detail)
-	b = appendUint(b, 5, r.Number)
-	b = appendText(b, 8, r.Holder)
-	for i := range r.Record {
-		m, at := beginField(b, 6)
-		b = endField(appendRecord(m, &r.Record[i]), at)
-	}
-	if len(r.Doomed) > 0 {
-		b = appendBytes(b, 7, r.Doomed)
-	}
-	if r.Anywhere {
-		b = appendUint(b, 9, 1)
-	}
-	if r.Refused {
-		b = appendUint(b, 11, 1)
-	}
-	return appendChecks(b, 10, r.Checks)
-}
-
-// DecodeCallReply decodes a reply; Result, Error and Doomed alias b.
-func DecodeCallReply(b []byte) (r CallReply, err error) {
-	err = wire.EachField(b, func(f wire.Field) (err error) {
-		var n uint64
-		switch f.Number {
-		case 1:
-			n, err = f.Uint()
-			r.Status = Status(n)
-		case 2:
-			r.Result, err = f.Bytes()
-		case 3:
-			r.Error, err = f.Bytes()
-		case 4:
-			r.Detail, err = f.String()
-		case 5:
-			r.Number, err = f.Uint()
-		case 6:
-			var m []byte
-			if m, err = f.Bytes(); err == nil {
-				var rec commit.Record
-				rec, err = decodeRecord(m)
-				r.Record = append(r.Record, rec)
-			}
-		case 7:
-			r.Doomed, err = f.Bytes()
-		case 8:
-			r.Holder, err = f.String()
-		case 9:
-			n, err = f.Uint()
-			r.Anywhere = n > 0
-		case 10:
-			r.Checks, err = decodeCheck(f, r.Checks)
-		case 11:
-			r.Refused, err = f.Bool()
-		}
-		return err
-	})
-	return r, err
 }

@@ -161,12 +161,7 @@ func (o *Observers) send(to wire.ObserverRef, l *line) {
 		if len(batch) == 0 {
 			return
 		}
-		payload := protowire.AppendTag(nil, 1, protowire.VarintType)
-		payload = protowire.AppendVarint(payload, to.Number)
-		for _, t := range batch {
-			payload = protowire.AppendTag(payload, 2, protowire.BytesType)
-			payload = protowire.AppendBytes(payload, t.Append(nil))
-		}
+		payload := putObserverCalls(nil, &observerCalls{to.Number, batch})
 		for pause := firstPause; ; pause = backoff.Next(pause, lastPause) {
 			dropped, gone, err := o.request(to, payload)
 			if err == nil && !gone {
@@ -240,25 +235,13 @@ func (o *Observers) rest(to wire.ObserverRef, l *line) {
 
 // Serve takes calls of an observer of this node. It is the handler of ServiceObservers; only silos are to be let in.
 func (o *Observers) Serve(_ context.Context, payload []byte) ([]byte, error) {
-	var number uint64
-	var all []wire.Told
-	err := wire.EachField(payload, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			number, err = f.Uint()
-		case 2:
-			var t wire.Told
-			t, err = wire.DecodeMessage(f, wire.DecodeTold)
-			all = append(all, t)
-		}
-		return err
-	})
-	if err != nil {
+	var m observerCalls
+	if err := takeObserverCalls(payload, &m); err != nil {
 		return nil, fmt.Errorf("calls of an observer: %w", err)
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	dropped, gone := o.take(number, all)
+	dropped, gone := o.take(m.number, m.calls)
 	if gone {
 		return nil, nil
 	}

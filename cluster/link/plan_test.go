@@ -41,10 +41,10 @@ func TestBadPlansAreRefused(t *testing.T) {
 	twice, whole := planOf(3), planOf(2).Append(nil)
 	twice.Steps[2].Grain = twice.Steps[0].Grain
 	for text, b := range map[string][]byte{
-		"a plan has more than": planOf(wire.MaxPlan + 2).Append(nil),
-		"twice":                twice.Append(nil),
-		"is no count":          PlanRequest{Steps: []commit.Step{{Grain: target, Calls: -1}}}.Append(nil),
-		"does not fit 32 bits": appendBytes(nil, 1, appendUint(nil, 3, 1<<32)),
+		"a plan has more than":       planOf(wire.MaxPlan + 2).Append(nil),
+		"twice":                      twice.Append(nil),
+		"is no count":                PlanRequest{Steps: []commit.Step{{Grain: target, Calls: -1}}}.Append(nil),
+		"does not fit into its type": appendBytes(nil, 1, appendUint(nil, 3, 1<<32)),
 	} {
 		_, err := DecodePlanRequest(b)
 		require.ErrorContains(t, err, text)

@@ -16,8 +16,13 @@ func putProgressRecord(b []byte, v *progressRecord) []byte {
 	return b
 }
 
-func takeProgressRecord(b []byte, v *progressRecord) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeProgressRecord(b []byte, v *progressRecord) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Time()
@@ -34,8 +39,7 @@ func takeProgressRecord(b []byte, v *progressRecord) error {
 			err = takeException(raw, &x)
 			v.exceptions = append(v.exceptions, x)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -52,8 +56,13 @@ func putException(b []byte, v *exception) []byte {
 	return b
 }
 
-func takeException(b []byte, v *exception) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeException(b []byte, v *exception) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Bytes()
@@ -98,7 +107,6 @@ func takeException(b []byte, v *exception) error {
 			}
 			v.tries.missed = int64(raw)
 		}
-		return err
-	})
+	}
 	return err
 }

@@ -14,11 +14,16 @@ func putOmission(b []byte, v *omission, c *kinds) []byte {
 	return b
 }
 
-func takeOmission(b []byte, v *omission, c *kinds) error {
+func takeOmission(b []byte, v *omission, c *kinds) (err error) {
 	if err := c.first(v, b); err != nil {
 		return err
 	}
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			var x string
@@ -28,8 +33,7 @@ func takeOmission(b []byte, v *omission, c *kinds) error {
 			raw, _ := f.Raw()
 			v.pos = uint64(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -41,8 +45,13 @@ func putBatch(b []byte, v *batch, c *kinds) []byte {
 	return b
 }
 
-func takeBatch(b []byte, v *batch, c *kinds) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeBatch(b []byte, v *batch, c *kinds) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, _ := f.Raw()
@@ -58,8 +67,7 @@ func takeBatch(b []byte, v *batch, c *kinds) error {
 		case 5:
 			v.frames, err = c.addFrame(v.frames, f)
 		}
-		return err
-	})
+	}
 	if err == nil {
 		err = v.check()
 	}
@@ -79,11 +87,16 @@ func putPayload(b []byte, v *payload, c *kinds) []byte {
 	return b
 }
 
-func takePayload(b []byte, v *payload, c *kinds) error {
+func takePayload(b []byte, v *payload, c *kinds) (err error) {
 	if err := c.first(v, b); err != nil {
 		return err
 	}
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			var x string
@@ -102,8 +115,7 @@ func takePayload(b []byte, v *payload, c *kinds) error {
 			raw, _ := f.Raw()
 			v.circle = uint64(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -124,8 +136,13 @@ func putNote(b []byte, v *note, c *kinds) []byte {
 	return b
 }
 
-func takeNote(b []byte, v *note, c *kinds) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeNote(b []byte, v *note, c *kinds) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, _ := f.Raw()
@@ -142,8 +159,7 @@ func takeNote(b []byte, v *note, c *kinds) error {
 			x, err = c.decodeFrame(raw)
 			v.supplies = append(v.supplies, x)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -160,8 +176,13 @@ func putAck(b []byte, v *ack, c *kinds) []byte {
 	return b
 }
 
-func takeAck(b []byte, v *ack, c *kinds) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeAck(b []byte, v *ack, c *kinds) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, _ := f.Raw()
@@ -184,8 +205,7 @@ func takeAck(b []byte, v *ack, c *kinds) error {
 			err = takeOmission(raw, &x, c)
 			v.reach.omitted = append(v.reach.omitted, x)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -199,8 +219,13 @@ func putTotals(b []byte, v *totals, c *kinds) []byte {
 	return b
 }
 
-func takeTotals(b []byte, v *totals, c *kinds) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeTotals(b []byte, v *totals, c *kinds) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, _ := f.Raw()
@@ -214,8 +239,7 @@ func takeTotals(b []byte, v *totals, c *kinds) error {
 			err = takeKindSum(raw, &x, c)
 			v.kinds = append(v.kinds, x)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -227,11 +251,16 @@ func putKindSum(b []byte, v *kindSum, c *kinds) []byte {
 	return b
 }
 
-func takeKindSum(b []byte, v *kindSum, c *kinds) error {
+func takeKindSum(b []byte, v *kindSum, c *kinds) (err error) {
 	if err := c.first(v, b); err != nil {
 		return err
 	}
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			var x string
@@ -241,8 +270,7 @@ func takeKindSum(b []byte, v *kindSum, c *kinds) error {
 			raw, _ := f.Raw()
 			v.sum = uint64(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -255,8 +283,13 @@ func putUnequal(b []byte, v *unequal, c *kinds) []byte {
 	return b
 }
 
-func takeUnequal(b []byte, v *unequal, c *kinds) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeUnequal(b []byte, v *unequal, c *kinds) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, _ := f.Raw()
@@ -267,8 +300,7 @@ func takeUnequal(b []byte, v *unequal, c *kinds) error {
 			x, err = c.decodeKind(raw)
 			v.kinds = append(v.kinds, x)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -283,8 +315,13 @@ func putSums(b []byte, v *sums, c *kinds) []byte {
 	return b
 }
 
-func takeSums(b []byte, v *sums, c *kinds) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeSums(b []byte, v *sums, c *kinds) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, _ := f.Raw()
@@ -305,8 +342,7 @@ func takeSums(b []byte, v *sums, c *kinds) error {
 			x, err = c.getFromOne(f)
 			v.kind = x
 		}
-		return err
-	})
+	}
 	if err == nil {
 		err = v.check()
 	}
@@ -326,8 +362,13 @@ func putPages(b []byte, v *pages, c *kinds) []byte {
 	return b
 }
 
-func takePages(b []byte, v *pages, c *kinds) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takePages(b []byte, v *pages, c *kinds) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, _ := f.Raw()
@@ -344,8 +385,7 @@ func takePages(b []byte, v *pages, c *kinds) error {
 			err = takeSegment(raw, &x, c)
 			v.segments = append(v.segments, x)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -363,8 +403,13 @@ func putSegment(b []byte, v *segment, c *kinds) []byte {
 	return b
 }
 
-func takeSegment(b []byte, v *segment, c *kinds) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeSegment(b []byte, v *segment, c *kinds) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, _ := f.Raw()
@@ -378,8 +423,7 @@ func takeSegment(b []byte, v *segment, c *kinds) error {
 			err = takeKeyHash(raw, &x, c)
 			v.entries = append(v.entries, x)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -392,11 +436,16 @@ func putKeyHash(b []byte, v *keyHash, c *kinds) []byte {
 	return b
 }
 
-func takeKeyHash(b []byte, v *keyHash, c *kinds) error {
+func takeKeyHash(b []byte, v *keyHash, c *kinds) (err error) {
 	if err := c.first(v, b); err != nil {
 		return err
 	}
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			var x string
@@ -409,8 +458,7 @@ func takeKeyHash(b []byte, v *keyHash, c *kinds) error {
 			raw, _ := f.Raw()
 			v.hash = uint64(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -427,8 +475,13 @@ func putDigests(b []byte, v *digests, c *kinds) []byte {
 	return b
 }
 
-func takeDigests(b []byte, v *digests, c *kinds) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeDigests(b []byte, v *digests, c *kinds) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, _ := f.Raw()
@@ -451,8 +504,7 @@ func takeDigests(b []byte, v *digests, c *kinds) error {
 			err = takeKeyDigest(raw, &x, c)
 			v.items = append(v.items, x)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -463,11 +515,16 @@ func putKeyDigest(b []byte, v *keyDigest, c *kinds) []byte {
 	return b
 }
 
-func takeKeyDigest(b []byte, v *keyDigest, c *kinds) error {
+func takeKeyDigest(b []byte, v *keyDigest, c *kinds) (err error) {
 	if err := c.first(v, b); err != nil {
 		return err
 	}
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			var x string
@@ -480,8 +537,7 @@ func takeKeyDigest(b []byte, v *keyDigest, c *kinds) error {
 			_, raw := f.Raw()
 			v.digest = []byte(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -499,8 +555,13 @@ func putAnswers(b []byte, v *answers, c *kinds) []byte {
 	return b
 }
 
-func takeAnswers(b []byte, v *answers, c *kinds) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeAnswers(b []byte, v *answers, c *kinds) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, _ := f.Raw()
@@ -526,8 +587,7 @@ func takeAnswers(b []byte, v *answers, c *kinds) error {
 			err = takeAnswer(raw, &x, c)
 			v.items = append(v.items, x)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -542,11 +602,16 @@ func putAnswer(b []byte, v *answer, c *kinds) []byte {
 	return b
 }
 
-func takeAnswer(b []byte, v *answer, c *kinds) error {
+func takeAnswer(b []byte, v *answer, c *kinds) (err error) {
 	if err := c.first(v, b); err != nil {
 		return err
 	}
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			var x string
@@ -571,8 +636,7 @@ func takeAnswer(b []byte, v *answer, c *kinds) error {
 			raw, _ := f.Raw()
 			v.coming = raw != 0
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -618,11 +682,16 @@ func putMessage(b []byte, v *message, c *kinds) []byte {
 	return b
 }
 
-func takeMessage(b []byte, v *message, c *kinds) error {
+func takeMessage(b []byte, v *message, c *kinds) (err error) {
 	if err := oneBody(v, b); err != nil {
 		return err
 	}
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, _ := f.Raw()
@@ -678,7 +747,6 @@ func takeMessage(b []byte, v *message, c *kinds) error {
 			err = takeNote(raw, &x, c)
 			v.note = new(x)
 		}
-		return err
-	})
+	}
 	return err
 }

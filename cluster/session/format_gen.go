@@ -25,8 +25,13 @@ func putGreeting(b []byte, v *greeting) []byte {
 	return b
 }
 
-func takeGreeting(b []byte, v *greeting) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeGreeting(b []byte, v *greeting) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Uint()
@@ -95,7 +100,6 @@ func takeGreeting(b []byte, v *greeting) error {
 			}
 			v.refused.Detail = string(raw)
 		}
-		return err
-	})
+	}
 	return err
 }

@@ -21,34 +21,60 @@ type (
 	// Join lets a run in: it becomes Joining. [NewJoin] makes one. State, Voter and Since of the member do not count.
 	// Outdated, if the store had this run or a later one; Occupied while an earlier run of it is alive as
 	// far as the log knows, which must first be removed; Full.
+	//
+	//pb:options append=append decode=decodeJoin check=.Member.check 1=Member.ID,max=maxName 2=Member.Incarnation
+	//pb:fields 3=Member.Addr 4=Member.Kinds 5=Member.Labels 6=Member.Versions
 	Join struct{ Member Member }
 	// Ready says that a run serves from now on: Joining becomes Active.
+	//
+	//pb:options append=append decode=decodeReady 1=Run.ID,max=maxName 2=Run.Incarnation
 	Ready struct{ Run Run }
 	// Leave says that a run wants to stop: it becomes Leaving and gets no more slots.
+	//
+	//pb:options append=append decode=decodeLeave 1=Run.ID,max=maxName 2=Run.Incarnation
 	Leave struct{ Run Run }
 	// Left says that a run has stopped serving: it becomes Dead. Holding, while it holds a slot.
+	//
+	//pb:options append=append decode=decodeLeft 1=Run.ID,max=maxName 2=Run.Incarnation
 	Left struct{ Run Run }
 	// Renew renews leases. A renewal counts if its run is a living member and its mark greater than the
 	// last one. It makes no new view.
+	//
+	//pb:options append=append decode=decodeRenew 1=Renewals,limit=maxMembers
 	Renew struct{ Renewals []Renewal }
 	// Release gives slots up. Those count that the run holds with that token; the others are passed over.
 	// Outdated, if none counts.
+	//
+	//pb:options append=append decode=decodeRelease
 	Release struct {
-		Run  Run
-		Pool uint64
-		Held []Held // by slot
+		Run  Run    `pb:"inline"`
+		Pool uint64 `pb:"3"`
+		Held []Held `pb:"4,type=bytes,put=appendHeld,add=addHeld"` // by slot; encoded as two varints each: the step from the slot before, or from -1, and the token
 	}
 	// Remove ends a run that no longer renews: it becomes Dead and what it held goes to the targets.
 	// Renewed, if its last mark is another one than Mark: it has renewed since this was decided.
+	//
+	//pb:options append=append decode=decodeRemove
 	Remove struct {
-		Run  Run
-		Mark uint64
+		Run  Run    `pb:"inline"`
+		Mark uint64 `pb:"3"`
 	}
 	// Promote reports that a store has become a voter of the view group.
+	//
+	//pb:options append=append decode=decodePromote 1=ID,max=maxName
 	Promote struct{ ID SiloID }
 	// Demote reports that it is none any more.
+	//
+	//pb:options append=append decode=decodeDemote 1=ID,max=maxName
 	Demote struct{ ID SiloID }
 )
+
+// An entry of the log is the byte 1, and then this message. Its commands are applied in the order of their bytes. A snapshot, a table,
+// a probe and a vote begin with that byte too. All fields are written, even zeros, and decoders take no other form.
+//
+//pb:message Entry - 1=join,type=[]Join 2=ready,type=[]Ready 3=leave,type=[]Leave 4=left,type=[]Left 5=renew,type=[]Renew
+//pb:fields 6=release,type=[]Release 7=remove,type=[]Remove 8=promote,type=[]Promote 9=demote,type=[]Demote
+//pb:package always unknown=unknownField
 
 // NewJoin returns the Join of a member, with its lists in order, or says what is wrong with it.
 func NewJoin(m Member) (Join, error) {
@@ -59,8 +85,8 @@ func NewJoin(m Member) (Join, error) {
 // Renewal is what one silo says when it asks for its lease: the reading of its own clock at that moment,
 // in nanoseconds, at least 1, which the logged entry brings back to it.
 type Renewal struct {
-	Run  Run
-	Mark uint64
+	Run  Run    `pb:"inline"`
+	Mark uint64 `pb:"3"`
 }
 
 // Held is a slot with the token under which it is held.
@@ -178,30 +204,23 @@ func decodeCommands(b []byte) ([]Command, error) {
 func decodeCommand(f wire.Field, b []byte) (Command, error) {
 	switch f.Number {
 	case tagJoin:
-		m, err := decodeMember(b, false)
-		return Join{m}, err
+		return decodeJoin(b)
 	case tagReady:
-		r, err := decodeRun(b)
-		return Ready{r}, err
+		return decodeReady(b)
 	case tagLeave:
-		r, err := decodeRun(b)
-		return Leave{r}, err
+		return decodeLeave(b)
 	case tagLeft:
-		r, err := decodeRun(b)
-		return Left{r}, err
+		return decodeLeft(b)
 	case tagRenew:
 		return decodeRenew(b)
 	case tagRelease:
 		return decodeRelease(b)
 	case tagRemove:
-		r, err := decodeRenewal(b)
-		return Remove(r), err
+		return decodeRemove(b)
 	case tagPromote:
-		id, err := decodeID(b)
-		return Promote{id}, err
+		return decodePromote(b)
 	case tagDemote:
-		id, err := decodeID(b)
-		return Demote{id}, err
+		return decodeDemote(b)
 	}
 	return nil, f.Errorf("a command that this version does not know")
 }
@@ -216,220 +235,37 @@ func (Remove) tag() protowire.Number  { return tagRemove }
 func (Promote) tag() protowire.Number { return tagPromote }
 func (Demote) tag() protowire.Number  { return tagDemote }
 
-func (c Join) append(b []byte) []byte    { return c.Member.append(b, false) }
-func (c Ready) append(b []byte) []byte   { return c.Run.append(b) }
-func (c Leave) append(b []byte) []byte   { return c.Run.append(b) }
-func (c Left) append(b []byte) []byte    { return c.Run.append(b) }
-func (c Remove) append(b []byte) []byte  { return Renewal(c).append(b) }
-func (c Promote) append(b []byte) []byte { return appendString(b, 1, string(c.ID)) }
-func (c Demote) append(b []byte) []byte  { return appendString(b, 1, string(c.ID)) }
-
-func (c Renew) append(b []byte) []byte {
-	for _, r := range c.Renewals {
-		b = appendMessage(b, 1, r.append(nil))
-	}
-	return b
-}
-
-func (c Release) append(b []byte) []byte {
-	b = c.Run.append(b)
-	b = appendUint(b, 3, c.Pool)
+func appendHeld(b []byte, n protowire.Number, held []Held) []byte {
 	var packed []byte
 	last := -1
-	for _, h := range c.Held {
+	for _, h := range held {
 		packed = protowire.AppendVarint(packed, uint64(h.Slot-last))
 		packed = protowire.AppendVarint(packed, h.Token)
 		last = h.Slot
 	}
-	return appendMessage(b, 4, packed)
+	return appendMessage(b, n, packed)
 }
 
-func decodeRelease(b []byte) (c Release, err error) {
-	err = wire.EachField(b, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 3:
-			c.Pool, err = f.Uint()
-		case 4:
-			var packed []byte
-			if packed, err = f.Bytes(); err != nil {
-				return err
-			}
-			for last := -1; len(packed) > 0; {
-				delta, n := protowire.ConsumeVarint(packed)
-				if n < 0 || delta == 0 || delta > Slots || last+int(delta) >= Slots {
-					return f.Errorf("slots do not rise, or go beyond %d", Slots-1)
-				}
-				token, m := protowire.ConsumeVarint(packed[n:])
-				if m < 0 {
-					return f.Errorf("a slot without its token")
-				}
-				last += int(delta)
-				c.Held = append(c.Held, Held{last, token})
-				packed = packed[n+m:]
-			}
-		default:
-			return c.Run.field(f)
+func addHeld(held []Held, f wire.Field) ([]Held, error) {
+	packed, err := f.Bytes()
+	for last := -1; len(packed) > 0; {
+		delta, n := protowire.ConsumeVarint(packed)
+		if n < 0 || delta == 0 || delta > Slots || last+int(delta) >= Slots {
+			return nil, f.Errorf("slots do not rise, or go beyond %d", Slots-1)
 		}
-		return err
-	})
-	return c, err
-}
-
-func decodeRenew(b []byte) (c Renew, err error) {
-	err = wire.EachField(b, func(f wire.Field) error {
-		body, err := f.Bytes()
-		if err != nil {
-			return err
+		token, m := protowire.ConsumeVarint(packed[n:])
+		if m < 0 {
+			return nil, f.Errorf("a slot without its token")
 		}
-		if len(c.Renewals) == maxMembers {
-			return f.Errorf("more than %d renewals", maxMembers)
-		}
-		r, err := decodeRenewal(body)
-		c.Renewals = append(c.Renewals, r)
-		return err
-	})
-	return c, err
-}
-
-func (r Renewal) append(b []byte) []byte { return appendUint(r.Run.append(b), 3, r.Mark) }
-
-func decodeRenewal(b []byte) (r Renewal, err error) {
-	err = wire.EachField(b, func(f wire.Field) (err error) {
-		if f.Number == 3 {
-			r.Mark, err = f.Uint()
-			return err
-		}
-		return r.Run.field(f)
-	})
-	return r, err
-}
-
-func (r Run) append(b []byte) []byte {
-	return appendUint(appendString(b, 1, string(r.ID)), 2, r.Incarnation)
-}
-
-func (r *Run) field(f wire.Field) (err error) {
-	switch f.Number {
-	case 1:
-		r.ID, err = fieldID(f)
-	case 2:
-		r.Incarnation, err = f.Uint()
-	default:
-		err = f.Errorf("a field that this version does not know")
+		last += int(delta)
+		held = append(held, Held{last, token})
+		packed = packed[n+m:]
 	}
-	return err
-}
-
-func decodeRun(b []byte) (r Run, err error) {
-	return r, wire.EachField(b, r.field)
-}
-
-func decodeID(b []byte) (id SiloID, err error) {
-	return id, wire.EachField(b, func(f wire.Field) (err error) {
-		id, err = fieldID(f)
-		return err
-	})
-}
-
-func fieldID(f wire.Field) (SiloID, error) {
-	s, err := f.String()
-	if err == nil && len(s) > maxName {
-		err = f.Errorf("a store id of %d bytes", len(s))
-	}
-	return SiloID(s), err
-}
-
-func (m Member) append(b []byte, whole bool) []byte {
-	b = m.Run.append(b)
-	b = appendString(b, 3, m.Addr)
-	for _, k := range m.Kinds {
-		b = appendString(b, 4, k)
-	}
-	for _, p := range m.Labels {
-		b = appendMessage(b, 5, p.append(nil))
-	}
-	for _, p := range m.Versions {
-		b = appendMessage(b, 6, p.append(nil))
-	}
-	if !whole {
-		return b
-	}
-	b = appendUint(b, 7, uint64(m.State))
-	b = appendUint(b, 8, protowire.EncodeBool(m.Voter))
-	b = appendUint(b, 9, m.Since)
-	return appendUint(b, 10, uint64(m.seat))
-}
-
-// decodeMember decodes a member, as a Join has it or, whole, as a table does.
-func decodeMember(b []byte, whole bool) (m Member, err error) {
-	err = wire.EachField(b, func(f wire.Field) (err error) {
-		var n uint64
-		switch {
-		case f.Number == 3:
-			m.Addr, err = f.String()
-		case f.Number == 4:
-			var kind string
-			kind, err = f.String()
-			m.Kinds = append(m.Kinds, kind)
-		case f.Number == 5:
-			m.Labels, err = appendPair(m.Labels, f)
-		case f.Number == 6:
-			m.Versions, err = appendPair(m.Versions, f)
-		case f.Number == 7 && whole:
-			if n, err = f.Uint(); err == nil && (n < uint64(Joining) || n > uint64(Dead)) {
-				err = f.Errorf("no state has the number %d", n)
-			}
-			m.State = State(n)
-		case f.Number == 8 && whole:
-			m.Voter, err = f.Bool()
-		case f.Number == 9 && whole:
-			m.Since, err = f.Uint()
-		case f.Number == 10 && whole:
-			if n, err = f.Uint(); err == nil && n != uint64(seat(n)) {
-				err = f.Errorf("no member has the seat %d", n)
-			}
-			m.seat = seat(n)
-		default:
-			err = m.Run.field(f)
-		}
-		return err
-	})
-	if err == nil {
-		err = m.check()
-	}
-	return m, err
-}
-
-func (p Pair) append(b []byte) []byte { return appendString(appendString(b, 1, p.Name), 2, p.Value) }
-
-func appendPair(to []Pair, f wire.Field) ([]Pair, error) {
-	b, err := f.Bytes()
-	if err != nil {
-		return nil, err
-	}
-	var p Pair
-	err = wire.EachField(b, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			p.Name, err = f.String()
-		case 2:
-			p.Value, err = f.String()
-		default:
-			err = f.Errorf("a field that this version does not know")
-		}
-		return err
-	})
-	return append(to, p), err
-}
-
-func appendString(b []byte, n protowire.Number, s string) []byte {
-	return protowire.AppendString(protowire.AppendTag(b, n, protowire.BytesType), s)
+	return held, err
 }
 
 func appendMessage(b []byte, n protowire.Number, m []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(b, n, protowire.BytesType), m)
 }
 
-func appendUint(b []byte, n protowire.Number, v uint64) []byte {
-	return protowire.AppendVarint(protowire.AppendTag(b, n, protowire.VarintType), v)
-}
+func unknownField(f wire.Field) error { return f.Errorf("a field that this version does not know") }

@@ -67,6 +67,8 @@ func (k ProbeKind) String() string {
 }
 
 // Probe is a message between two detectors. It may be lost, doubled and delayed.
+//
+//pb:options check=.check 1=Kind 2=Seq 3=From 4=To 5=About
 type Probe struct {
 	Kind     ProbeKind
 	Seq      uint64 // of the Ping or Help that it is or answers

@@ -6,6 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // grown returns a message as a later build may write it: with another field in it, and in each message inside.
@@ -28,7 +30,7 @@ func grown(b []byte, s shape) []byte {
 	if _, all := s[nothingElse]; all {
 		return out
 	}
-	return appendMessage(appendUint(out, 100, 7), 101, []byte("of a later build"))
+	return appendMessage(wire.AppendUint(out, 100, uint(7)), 101, []byte("of a later build"))
 }
 
 func TestFieldsOfLaterBuildsArePassedOver(t *testing.T) {

@@ -12,6 +12,8 @@ type (
 	// the run in it is who sent it. What only a leader decides is not taken from anybody.
 	Asked struct{ Command Command }
 	// Vote is what one member thinks of another: a Verdict of its Detector.
+	//
+	//pb:options 1=By 2=About 3=Dead
 	Vote struct {
 		By, About Run
 		Dead      bool

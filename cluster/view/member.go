@@ -9,8 +9,8 @@ import (
 // Run names one run of one silo's process: the store, which outlives it, and the incarnation, which does
 // not. A later run of a store has the greater incarnation.
 type Run struct {
-	ID          SiloID
-	Incarnation uint64
+	ID          SiloID `pb:"1,max=maxName"`
+	Incarnation uint64 `pb:"2"`
 }
 
 // IsZero says whether r names nothing.
@@ -52,24 +52,28 @@ func (s State) String() string {
 }
 
 // Pair is a name with a value, a label or a version.
+//
+//pb:options 1=Name 2=Value
 type Pair struct{ Name, Value string }
 
 // Member is one silo as a view sees it: its newest run.
+//
+//pb:options check=.check 5=Labels 6=Versions
 type Member struct {
-	Run
-	State State
-	Addr  string
+	Run   `pb:"inline"`
+	State State  `pb:"7,max=Dead"`
+	Addr  string `pb:"3"`
 	// Kinds are the kinds that it hosts, sorted: grains, operators, processes.
-	Kinds []string
+	Kinds []string `pb:"4"`
 	// Labels and Versions say what people want to know of it, sorted by name.
 	Labels, Versions []Pair
 	// Voter says that its store votes in the view group. It is a report for people and tools: the group's
 	// own configuration decides.
-	Voter bool
+	Voter bool `pb:"8"`
 	// Since is the number of the view in which it came to its State.
-	Since uint64
+	Since uint64 `pb:"9"`
 
-	seat seat
+	seat seat `pb:"10"`
 }
 
 // seat numbers the runs that were ever let in, from 1. No two runs have the same one.

@@ -1,7 +1,6 @@
 package view
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"slices"
@@ -14,32 +13,21 @@ import (
 // maxSnapshot bounds what is read as a snapshot, in bytes.
 const maxSnapshot = 64 << 20
 
+// maxListed bounds the members of a table, with the dead.
+const maxListed = maxMembers + maxDead + maxVoters
+
 // Append appends the table's encoding to b, for clients and tools: about 16 KiB for each pool. Equal
 // tables give equal bytes.
-func (t *Table) Append(b []byte) []byte {
-	b = append(b, formatV1)
-	b = appendUint(b, 1, t.Number)
-	for _, m := range t.Members {
-		b = appendMessage(b, 2, m.append(nil, true))
-	}
-	for _, p := range t.pools {
-		b = appendMessage(b, 3, p.append(nil))
-	}
-	return b
-}
+func (t *Table) Append(b []byte) []byte { return putTable(append(b, formatV1), t) }
 
-func (p *pool) append(b []byte) []byte {
-	b = appendUint(b, 1, p.id)
-	for _, k := range p.kinds {
-		b = appendString(b, 2, k)
-	}
+func appendRows(b []byte, n protowire.Number, rows *[Slots]row) []byte {
 	packed := make([]byte, 0, 4*Slots)
-	for _, r := range p.rows {
+	for _, r := range rows {
 		packed = protowire.AppendVarint(packed, uint64(r.holder))
 		packed = protowire.AppendVarint(packed, uint64(r.target))
 		packed = protowire.AppendVarint(packed, r.token)
 	}
-	return appendMessage(b, 3, packed)
+	return appendMessage(b, n, packed)
 }
 
 // DecodeTable is the inverse of [Table.Append]. It takes what that makes, here or in a later build, whose new fields
@@ -47,73 +35,16 @@ func (p *pool) append(b []byte) []byte {
 func DecodeTable(b []byte) (*Table, error) { return passing(b, tableShape, decodeTable) }
 
 func decodeTable(b []byte) (*Table, error) {
-	if len(b) == 0 || b[0] != formatV1 {
-		return nil, fmt.Errorf("view: table: %w: not of a format that this version knows", ErrMalformed)
-	}
 	t := &Table{}
-	err := wire.EachField(b[1:], t.field)
-	if err != nil {
-		return nil, fmt.Errorf("view: table: %w: %w", ErrMalformed, err)
-	}
-	if err := t.check(); err != nil {
-		return nil, fmt.Errorf("view: table: %w: %w", ErrMalformed, err)
-	}
-	if !bytes.Equal(t.Append(nil), b) {
-		return nil, fmt.Errorf("view: table: %w: not in its canonical form", ErrMalformed)
+	if err := decodeMessage("table", b, func(b []byte) error { return takeTable(b, t) }, func() []byte { return t.Append(nil) }); err != nil {
+		return nil, err
 	}
 	t.index()
 	return t, nil
 }
 
-func (t *Table) field(f wire.Field) (err error) {
-	if f.Number == 1 {
-		t.Number, err = f.Uint()
-		return err
-	}
-	body, err := f.Bytes()
-	if err != nil {
-		return err
-	}
-	switch f.Number {
-	case 2:
-		if len(t.Members) == maxMembers+maxDead+maxVoters {
-			return f.Errorf("more than %d members", maxMembers+maxDead+maxVoters)
-		}
-		m, err := decodeMember(body, true)
-		t.Members = append(t.Members, m)
-		return err
-	case 3:
-		p, err := decodePool(body)
-		t.pools = append(t.pools, p)
-		return err
-	}
-	return f.Errorf("a field that this version does not know")
-}
-
-func decodePool(b []byte) (*pool, error) {
-	p := &pool{}
-	err := wire.EachField(b, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			p.id, err = f.Uint()
-		case 2:
-			var kind string
-			kind, err = f.String()
-			p.kinds = append(p.kinds, kind)
-		case 3:
-			var packed []byte
-			if packed, err = f.Bytes(); err == nil {
-				p.rows, err = decodeRows(f, packed)
-			}
-		default:
-			err = f.Errorf("a field that this version does not know")
-		}
-		return err
-	})
-	return p, err
-}
-
-func decodeRows(f wire.Field, b []byte) (*[Slots]row, error) {
+func decodeRows(f wire.Field) (*[Slots]row, error) {
+	_, b := f.Raw()
 	if len(b) < 3*Slots {
 		return nil, f.Errorf("%d bytes are too few for %d slots", len(b), Slots)
 	}
@@ -171,16 +102,17 @@ func (t *Table) check() error {
 	return nil
 }
 
+// snapshot is the state of a registry.
+type snapshot struct {
+	table   []byte    `pb:"1"` // the byte 1, and a Table
+	seats   seat      `pb:"2"` // given so far
+	pools   uint64    `pb:"3"` // made so far
+	renewed []Renewal `pb:"4,limit=maxListed"`
+}
+
 // Snapshot returns what [Registry.Restore] takes. Equal states give equal bytes.
 func (g *Registry) Snapshot() []byte {
-	b := []byte{formatV1}
-	b = appendMessage(b, 1, g.table.Append(nil))
-	b = appendUint(b, 2, uint64(g.seats))
-	b = appendUint(b, 3, g.pools)
-	for _, r := range g.Current().Renewed {
-		b = appendMessage(b, 4, r.append(nil))
-	}
-	return b
+	return putSnapshot([]byte{formatV1}, &snapshot{g.table.Append(nil), g.seats, g.pools, g.Current().Renewed})
 }
 
 // Restore replaces the whole state by one that Snapshot returned; with an error it leaves it as it was.
@@ -203,65 +135,37 @@ func (g *Registry) Restore(r io.Reader) error {
 
 func decodeSnapshot(b []byte) (*Registry, error) {
 	next := NewRegistry()
-	if err := wire.EachField(b[1:], next.field); err != nil {
-		return nil, fmt.Errorf("view: snapshot: %w: %w", ErrMalformed, err)
-	}
-	for _, m := range next.table.Members {
-		if m.seat > next.seats {
-			return nil, fmt.Errorf("view: snapshot: %w: member %s has a seat that nobody was given", ErrMalformed, m.ID)
-		}
-	}
-	for _, p := range next.table.pools {
-		if p.id > next.pools {
-			return nil, fmt.Errorf("view: snapshot: %w: pool %d was never made", ErrMalformed, p.id)
-		}
-	}
-	if !bytes.Equal(next.Snapshot(), b) {
-		return nil, fmt.Errorf("view: snapshot: %w: not in its canonical form", ErrMalformed)
-	}
-	return next, nil
+	return next, decodeMessage("snapshot", b, next.take, next.Snapshot)
 }
 
-func (g *Registry) field(f wire.Field) error {
-	switch f.Number {
-	case 1:
-		b, err := f.Bytes()
-		if err != nil {
-			return err
+// take fills a new registry.
+func (g *Registry) take(b []byte) (err error) {
+	var s snapshot
+	if err := takeSnapshot(b, &s); err != nil {
+		return err
+	}
+	g.seats, g.pools = s.seats, s.pools
+	if g.table, err = DecodeTable(s.table); err != nil {
+		return err
+	}
+	for _, m := range g.table.Members {
+		if m.seat > g.seats {
+			return fmt.Errorf("member %s has a seat that nobody was given", m.ID)
 		}
-		if g.table, err = DecodeTable(b); err != nil {
-			return err
+		if m.Alive() {
+			g.marks[m.ID] = 0
 		}
-		for _, m := range g.table.Members {
-			if m.Alive() {
-				g.marks[m.ID] = 0
-			}
+	}
+	for _, p := range g.table.pools {
+		if p.id > g.pools {
+			return fmt.Errorf("pool %d was never made", p.id)
 		}
-	case 2:
-		n, err := f.Uint()
-		if g.seats = seat(n); err != nil {
-			return err
-		}
-	case 3:
-		n, err := f.Uint()
-		if g.pools = n; err != nil {
-			return err
-		}
-	case 4:
-		b, err := f.Bytes()
-		if err != nil {
-			return err
-		}
-		r, err := decodeRenewal(b)
-		if err != nil {
-			return err
-		}
+	}
+	for _, r := range s.renewed {
 		if _, ok := g.table.Has(r.Run); !ok {
-			return f.Errorf("%v is no member", r.Run)
+			return fmt.Errorf("%v is no member", r.Run)
 		}
 		g.marks[r.Run.ID] = r.Mark
-	default:
-		return f.Errorf("a field that this version does not know")
 	}
 	return nil
 }

@@ -17,11 +17,13 @@ import (
 // kind is exclusive by the same rule: its slot of its pool has one holder, who changes by the log only.
 // (To walk from a slot's holder on to the next member that hosts the kind would need no rows of its own,
 // but the end of such a walk changes with the members, without anybody's release.)
+//
+//pb:options check=.check
 type Table struct {
-	Number  uint64
-	Members []Member // by ID, with the dead that are remembered
+	Number  uint64   `pb:"1"`
+	Members []Member `pb:"2,limit=maxListed"` // by ID, with the dead that are remembered
 
-	pools []*pool // by id
+	pools []*pool `pb:"3"` // by id
 	kinds map[string]*pool
 	seats map[seat]int // of the living
 	keep  []keeper     // those that variables are kept on, by ID
@@ -33,9 +35,9 @@ type Table struct {
 
 // pool is the slots of some kinds. It is immutable once its table is made.
 type pool struct {
-	id    uint64
-	kinds []string // sorted
-	rows  *[Slots]row
+	id    uint64      `pb:"1"`
+	kinds []string    `pb:"2"`                               // sorted
+	rows  *[Slots]row `pb:"3,put=appendRows,get=decodeRows"` // encoded as three varints each: the seats of holder and target, and the token
 }
 
 // row is one slot of a pool.

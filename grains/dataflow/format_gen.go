@@ -26,8 +26,13 @@ func putCrossings(b []byte, v *crossings) []byte {
 	return b
 }
 
-func takeCrossings(b []byte, v *crossings) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeCrossings(b []byte, v *crossings) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Uint()
@@ -72,7 +77,6 @@ func takeCrossings(b []byte, v *crossings) error {
 			}
 			v.suffix = string(raw)
 		}
-		return err
-	})
+	}
 	return err
 }

@@ -17,8 +17,13 @@ func putHandover(b []byte, v *handover) []byte {
 	return b
 }
 
-func takeHandover(b []byte, v *handover) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeHandover(b []byte, v *handover) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Bytes()
@@ -41,7 +46,6 @@ func takeHandover(b []byte, v *handover) error {
 			}
 			v.memory = append([]byte{}, raw...)
 		}
-		return err
-	})
+	}
 	return err
 }

@@ -33,8 +33,13 @@ func putBrought(b []byte, v *brought) []byte {
 	return b
 }
 
-func takeBrought(b []byte, v *brought) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeBrought(b []byte, v *brought) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 5:
 			v.Large = true
@@ -76,8 +81,7 @@ func takeBrought(b []byte, v *brought) error {
 			x, err = wire.DecodeOrigin(raw)
 			v.Origin = x
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -98,8 +102,13 @@ func putEvent(b []byte, v *event) []byte {
 	return b
 }
 
-func takeEvent(b []byte, v *event) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeEvent(b []byte, v *event) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Bytes()
@@ -126,8 +135,7 @@ func takeEvent(b []byte, v *event) error {
 			}
 			v.Unique = bool(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -147,8 +155,13 @@ func putProgressRecord(b []byte, v *progressRecord) []byte {
 	return b
 }
 
-func takeProgressRecord(b []byte, v *progressRecord) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeProgressRecord(b []byte, v *progressRecord) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Uint()
@@ -179,8 +192,7 @@ func takeProgressRecord(b []byte, v *progressRecord) error {
 			err = takeRow(raw, &x)
 			v.tries = append(v.tries, x)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -191,8 +203,13 @@ func putRow(b []byte, v *row) []byte {
 	return b
 }
 
-func takeRow(b []byte, v *row) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeRow(b []byte, v *row) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Bytes()
@@ -213,8 +230,7 @@ func takeRow(b []byte, v *row) error {
 			}
 			v.second = uint64(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -234,8 +250,13 @@ func putFailedAt(b []byte, v *failedAt) []byte {
 	return b
 }
 
-func takeFailedAt(b []byte, v *failedAt) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeFailedAt(b []byte, v *failedAt) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Uint()
@@ -256,8 +277,7 @@ func takeFailedAt(b []byte, v *failedAt) error {
 			}
 			v.failures.last = time.Time(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -276,8 +296,13 @@ func putQuery(b []byte, v *wire.EventQuery) []byte {
 	return b
 }
 
-func takeQuery(b []byte, v *wire.EventQuery) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeQuery(b []byte, v *wire.EventQuery) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Uint()
@@ -292,8 +317,7 @@ func takeQuery(b []byte, v *wire.EventQuery) error {
 			}
 			v.Marks = bool(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -314,8 +338,13 @@ func putStoredEvent(b []byte, v *wire.Event) []byte {
 	return b
 }
 
-func takeStoredEvent(b []byte, v *wire.Event) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeStoredEvent(b []byte, v *wire.Event) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Uint()
@@ -342,7 +371,6 @@ func takeStoredEvent(b []byte, v *wire.Event) error {
 			}
 			v.Mark = wire.EventMark(raw)
 		}
-		return err
-	})
+	}
 	return err
 }

@@ -17,8 +17,13 @@ func putInquiry(b []byte, v *inquiry) []byte {
 	return b
 }
 
-func takeInquiry(b []byte, v *inquiry) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeInquiry(b []byte, v *inquiry) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Uint()
@@ -52,8 +57,7 @@ func takeInquiry(b []byte, v *inquiry) error {
 			}
 			v.mask = string(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -63,8 +67,13 @@ func putKeptRecord(b []byte, v *keptRecord) []byte {
 	return b
 }
 
-func takeKeptRecord(b []byte, v *keptRecord) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeKeptRecord(b []byte, v *keptRecord) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Bytes()
@@ -79,8 +88,7 @@ func takeKeptRecord(b []byte, v *keptRecord) error {
 			}
 			v.part = []byte(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -93,8 +101,13 @@ func putCursor(b []byte, v *Cursor) []byte {
 	return b
 }
 
-func takeCursor(b []byte, v *Cursor) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeCursor(b []byte, v *Cursor) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Bytes()
@@ -127,7 +140,6 @@ func takeCursor(b []byte, v *Cursor) error {
 			}
 			v.encoded = append([]byte{}, raw...)
 		}
-		return err
-	})
+	}
 	return err
 }

@@ -109,7 +109,7 @@ func (e *CallError) append(b []byte, own bool, t *ErrorTable, f fate, depth int)
 		b = AppendUint(b, callEnded, uint(endedDeadline))
 	}
 	if !e.Call.IsZero() {
-		b = appendMessage(b, callID, appendBlockID(nil, e.Call))
+		b = appendMessage(b, callID, putBlockID(nil, &e.Call))
 	}
 	return AppendBool(b, callOwn, own)
 }
@@ -142,7 +142,7 @@ func decodeCallError(b []byte, t *ErrorTable, depth int) (e *CallError, own bool
 				e.Ended = context.Canceled
 			}
 		case callID:
-			e.Call, err = decodeBlockID(f)
+			e.Call, err = DecodeMessage(f, decodeBlockID)
 		case callOwn:
 			own, err = f.Bool()
 		}

@@ -304,10 +304,10 @@ func appendErrorAt(b []byte, err error, t *ErrorTable, f fate, depth int) []byte
 		}
 	}
 	if doubt := (*InDoubt)(nil); f != notRun && errors.As(err, &doubt) {
-		b = appendMessage(b, errDoubt, appendBlockID(nil, doubt.ID))
+		b = appendMessage(b, errDoubt, putBlockID(nil, &doubt.ID))
 	}
 	if ce := (*CallError)(nil); errors.As(err, &ce) && !ce.Call.IsZero() {
-		b = appendMessage(b, errCall, appendBlockID(nil, ce.Call))
+		b = appendMessage(b, errCall, putBlockID(nil, &ce.Call))
 	}
 	if over := (*OverQuota)(nil); f.says(ErrOverloaded) && errors.As(err, &over) {
 		b = appendMessage(b, errQuota, over.Append(nil))
@@ -317,10 +317,7 @@ func appendErrorAt(b []byte, err error, t *ErrorTable, f fate, depth int) []byte
 	}
 	for _, e := range t.Errors {
 		if payload, ok := e.find(err); ok && len(payload) <= maxErrorStruct {
-			m := protowire.AppendTag(nil, 1, protowire.VarintType)
-			m = protowire.AppendVarint(m, uint64(e.Number))
-			m = appendMessage(m, 2, payload)
-			b = appendMessage(b, errEntry, m)
+			b = appendMessage(b, errEntry, putNumberedError(nil, &numberedError{uint64(e.Number), payload}))
 		}
 	}
 	return b
@@ -353,11 +350,11 @@ func decodeError(b []byte, t *ErrorTable, depth int) error {
 				return nil
 			})
 		case errDoubt:
-			id, err := decodeBlockID(f)
+			id, err := DecodeMessage(f, decodeBlockID)
 			e.causes = append(e.causes, &InDoubt{id})
 			return err
 		case errCall:
-			id, err := decodeBlockID(f)
+			id, err := DecodeMessage(f, decodeBlockID)
 			if call == nil {
 				e.causes = append(e.causes, &CallError{Call: id, Cause: ErrUnknown})
 			}
@@ -425,22 +422,17 @@ func hasText(err error, text string) (has bool) {
 	return err.Error() == text
 }
 
+// numberedError is an error of an ErrorTable.
+//
+//pb:options always decode=decodeNumbered
+type numberedError struct {
+	number  uint64 `pb:"1"`
+	payload []byte `pb:"2"`
+}
+
 func decodeEntry(f Field, t *ErrorTable) (cause, err error) {
-	m, err := f.Bytes()
-	if err != nil {
-		return nil, err
-	}
-	var number uint64
-	var payload []byte
-	err = EachField(m, func(f Field) (err error) {
-		switch f.Number {
-		case 1:
-			number, err = f.Uint()
-		case 2:
-			payload, err = f.Bytes()
-		}
-		return err
-	})
+	m, err := DecodeMessage(f, decodeNumbered)
+	number, payload := m.number, m.payload
 	if err != nil || t == nil {
 		return nil, err
 	}
@@ -458,27 +450,4 @@ func decodeEntry(f Field, t *ErrorTable) (cause, err error) {
 func appendMessage(b []byte, number protowire.Number, m []byte) []byte {
 	b = protowire.AppendTag(b, number, protowire.BytesType)
 	return protowire.AppendBytes(b, m)
-}
-
-func appendBlockID(b []byte, id BlockID) []byte {
-	b = protowire.AppendTag(b, 1, protowire.VarintType)
-	b = protowire.AppendVarint(b, id.Client)
-	b = protowire.AppendTag(b, 2, protowire.VarintType)
-	return protowire.AppendVarint(b, id.Seq)
-}
-
-func decodeBlockID(f Field) (id BlockID, err error) {
-	m, err := f.Bytes()
-	if err != nil {
-		return id, err
-	}
-	return id, EachField(m, func(f Field) (err error) {
-		switch f.Number {
-		case 1:
-			id.Client, err = f.Uint()
-		case 2:
-			id.Seq, err = f.Uint()
-		}
-		return err
-	})
 }

@@ -38,40 +38,56 @@ func (f Field) Errorf(format string, args ...any) error {
 
 // EachField calls do with each field of the message b, in the order of the bytes, and stops at the first
 // error. Groups are refused. It allocates nothing.
-func EachField(b []byte, do func(Field) error) error {
-	for off := 0; off < len(b); {
-		f := Field{Offset: off}
-		num, typ, n := protowire.Number(b[off]>>3), protowire.Type(b[off]&7), 1
-		if num == 0 || num > 15 { // most tags have one byte
-			if num, typ, n = protowire.ConsumeTag(b[off:]); n < 0 {
-				return f.Errorf("bad tag: %v", protowire.ParseError(n))
-			}
-		}
-		f.Number, f.Type = num, typ
-		off += n
-		switch typ {
-		case protowire.VarintType:
-			f.varint, n = protowire.ConsumeVarint(b[off:])
-		case protowire.Fixed32Type:
-			var v uint32
-			v, n = protowire.ConsumeFixed32(b[off:])
-			f.varint = uint64(v)
-		case protowire.Fixed64Type:
-			f.varint, n = protowire.ConsumeFixed64(b[off:])
-		case protowire.BytesType:
-			f.bytes, n = protowire.ConsumeBytes(b[off:])
-		default:
-			return f.Errorf("wire type %d is not used here", typ)
-		}
-		if n < 0 {
-			return f.Errorf("bad value: %v", protowire.ParseError(n))
-		}
-		off += n
-		if err := do(f); err != nil {
-			return err
+func EachField(b []byte, do func(Field) error) (err error) {
+	var f Field
+	for off := 0; off < len(b) && err == nil; {
+		if off, err = f.Read(b, off); err == nil {
+			err = do(f)
 		}
 	}
-	return nil
+	return err
+}
+
+// Read makes f the field that begins at b[off], and returns where it ends.
+func (f *Field) Read(b []byte, off int) (end int, _ error) {
+	*f = Field{Offset: off}
+	if rest := b[off:]; len(rest) >= 2 && rest[0]|rest[1] < 0x80 && rest[0] >= 8 { // most have a tag and a number or a length of one byte
+		f.Number, f.Type = protowire.Number(rest[0]>>3), protowire.Type(rest[0]&7)
+		switch n := int(rest[1]); {
+		case f.Type == protowire.VarintType:
+			f.varint = uint64(n)
+			return off + 2, nil
+		case f.Type == protowire.BytesType && n <= len(rest)-2:
+			f.bytes = rest[2 : 2+n]
+			return off + 2 + n, nil
+		}
+	}
+	num, typ, n := protowire.Number(b[off]>>3), protowire.Type(b[off]&7), 1
+	if num == 0 || num > 15 { // most tags have one byte
+		if num, typ, n = protowire.ConsumeTag(b[off:]); n < 0 {
+			return 0, f.Errorf("bad tag: %v", protowire.ParseError(n))
+		}
+	}
+	f.Number, f.Type = num, typ
+	off += n
+	switch typ {
+	case protowire.VarintType:
+		f.varint, n = protowire.ConsumeVarint(b[off:])
+	case protowire.Fixed32Type:
+		var v uint32
+		v, n = protowire.ConsumeFixed32(b[off:])
+		f.varint = uint64(v)
+	case protowire.Fixed64Type:
+		f.varint, n = protowire.ConsumeFixed64(b[off:])
+	case protowire.BytesType:
+		f.bytes, n = protowire.ConsumeBytes(b[off:])
+	default:
+		return 0, f.Errorf("wire type %d is not used here", typ)
+	}
+	if n < 0 {
+		return 0, f.Errorf("bad value: %v", protowire.ParseError(n))
+	}
+	return off + n, nil
 }
 
 // Roomy returns a list with room for the element that f, a field of the message b, is. A long list gets room for all the rest
@@ -101,7 +117,7 @@ func (f Field) rest(b []byte, size int64) (n int, _ error) {
 }
 
 // Raw is the value whatever the wire type is: a number and no bytes, or bytes and 0.
-func (f Field) Raw() (uint64, []byte) { return f.varint, f.bytes }
+func (f *Field) Raw() (uint64, []byte) { return f.varint, f.bytes }
 
 // Uint is the value of a varint field.
 func (f Field) Uint() (uint64, error) {

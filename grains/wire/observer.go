@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-
-	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // ObserverRef names an observer: something that a client or a grain has, and that grains call without waiting. The types
@@ -27,40 +25,18 @@ func (r ObserverRef) String() string {
 }
 
 // Told is a call of an observer on its way.
+//
+//pb:options append=Append decode=DecodeTold
 type Told struct {
-	Method uint32 // its number
-	Args   []byte
-	Values *Values // those of the caller's context, nil for none
+	Method uint32  `pb:"1,always,cast"` // its number
+	Args   []byte  `pb:"2"`
+	Values *Values `pb:"3,get=valuesWithoutOrigin"` // those of the caller's context, nil for none
 }
 
-// Append appends the encoding of t to b.
-func (t Told) Append(b []byte) []byte {
-	b = protowire.AppendTag(b, 1, protowire.VarintType)
-	b = protowire.AppendVarint(b, uint64(t.Method))
-	if len(t.Args) > 0 {
-		b = protowire.AppendTag(b, 2, protowire.BytesType)
-		b = protowire.AppendBytes(b, t.Args)
-	}
-	return t.Values.Append(b, 3)
-}
-
-// DecodeTold reads what Append wrote. The arguments alias b.
-func DecodeTold(b []byte) (t Told, err error) {
-	err = EachField(b, func(f Field) (err error) {
-		switch f.Number {
-		case 1:
-			var n uint64
-			n, err = f.Uint()
-			t.Method = uint32(n)
-		case 2:
-			t.Args, err = f.Bytes()
-		case 3:
-			t.Values, err = DecodeValues(f)
-			t.Values = t.Values.From(Origin{})
-		}
-		return err
-	})
-	return t, err
+// valuesWithoutOrigin drops the origin that the sender names.
+func valuesWithoutOrigin(f Field) (*Values, error) {
+	v, err := DecodeValues(f)
+	return v.From(Origin{}), err
 }
 
 // Hear calls an observer.

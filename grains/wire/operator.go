@@ -30,27 +30,10 @@ func (e *OperatorError) Append(b []byte, n protowire.Number) []byte {
 	if e == nil {
 		return b
 	}
-	return appendMessage(b, n, AppendString(AppendString(AppendString(AppendString(nil, 1, e.Operator), 2, e.Place), 3, e.Element), 4, e.Panic))
+	return AppendElement(b, n, e, putOperatorError)
 }
 
 // DecodeOperatorError reads what Append has written.
 func DecodeOperatorError(f Field) (*OperatorError, error) {
-	b, err := f.Bytes()
-	if err != nil {
-		return nil, err
-	}
-	e := &OperatorError{}
-	return e, EachField(b, func(f Field) (err error) {
-		switch f.Number {
-		case 1:
-			e.Operator, err = f.String()
-		case 2:
-			e.Place, err = f.String()
-		case 3:
-			e.Element, err = f.String()
-		case 4:
-			e.Panic, err = f.String()
-		}
-		return err
-	})
+	return DecodeMessage(f, decodeOperatorError)
 }

@@ -8,29 +8,6 @@ type Origin struct {
 	Client, Session, Direct bool
 }
 
-// Append appends the encoding, which is empty for the zero Origin.
-func (o Origin) Append(b []byte) []byte {
-	return AppendBool(AppendBool(AppendBool(AppendString(b, 1, o.Principal), 2, o.Client), 3, o.Session), 4, o.Direct)
-}
-
-// DecodeOrigin reads what Append wrote.
-func DecodeOrigin(b []byte) (o Origin, err error) {
-	err = EachField(b, func(f Field) (err error) {
-		switch f.Number {
-		case 1:
-			o.Principal, err = f.String()
-		case 2:
-			o.Client, err = f.Bool()
-		case 3:
-			o.Session, err = f.Bool()
-		case 4:
-			o.Direct, err = f.Bool()
-		}
-		return err
-	})
-	return o, err
-}
-
 // OriginKey is the key of the *Values that came with the call which a context serves. Those of ValuesKey go on with
 // further calls.
 type OriginKey struct{}

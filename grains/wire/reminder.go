@@ -6,8 +6,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
-
-	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // Schedule says when a reminder's method is called. One of Cron, Period, At and In is set.
@@ -39,18 +37,20 @@ type Tick struct {
 }
 
 // Reminder is what a grain is reminded of.
+//
+//pb:options check=.dropBareKey
 type Reminder struct {
-	Method   uint32 // the number of the method that is called
-	Name     string // of the method, when the reminder was set
-	Schedule Schedule
-	Set      time.Time // when it was set: periods begin then
-	ID       uint64    // differs from that of every earlier one of the method
+	Method   uint32    `pb:"1,cast"` // the number of the method that is called
+	Name     string    `pb:"2"`      // of the method, when the reminder was set
+	Schedule Schedule  `pb:"5=Cron 6=Period,zigzag 7=At 8=In,zigzag 9=Tries,zigzag 10=Pause,zigzag"`
+	Set      time.Time `pb:"3"` // when it was set: periods begin then
+	ID       uint64    `pb:"4"` // differs from that of every earlier one of the method
 	// Post is the call of a durable method: it is made until it succeeds, with those arguments. To is whose method that
 	// is, the zero ID for the grain that has the reminder.
-	Post   bool
-	Args   []byte
-	Values *Values
-	To     ID
+	Post   bool    `pb:"11"`
+	Args   []byte  `pb:"12,copy"`
+	Values *Values `pb:"13,once,get=DecodeValues"`
+	To     ID      `pb:"14=Kind 16=Key,if=!v.To.IsZero()"`
 }
 
 // Reminders are all of a grain: one for each method with a schedule, and the calls that wait.
@@ -65,149 +65,42 @@ const (
 
 // ReminderCodec is the encoding of a grain's reminders.
 var ReminderCodec = Codec[Reminders]{
-	Append: func(b []byte, all Reminders) []byte {
-		for _, r := range all {
-			b = protowire.AppendBytes(protowire.AppendTag(b, 1, protowire.BytesType), r.append(nil))
-		}
-		return b
-	},
-	Decode: func(b []byte) (all Reminders, err error) {
-		return all, EachField(b, func(f Field) error {
-			if f.Number != 1 {
-				return nil
-			}
-			m, err := f.Bytes()
-			if err != nil {
-				return err
-			}
-			r, err := decodeReminder(m)
-			all = append(all, r)
-			return err
-		})
+	Append: func(b []byte, all Reminders) []byte { return putReminders(b, &reminderList{all}) },
+	Decode: func(b []byte) (Reminders, error) {
+		var list reminderList
+		err := takeReminders(b, &list)
+		return list.all, err // those before a bad one still count
 	},
 	Clone: func(all Reminders) Reminders { return slices.Clone(all) },
 }
 
-func (r Reminder) append(b []byte) []byte {
-	b = AppendUint(b, 1, r.Method)
-	b = AppendString(b, 2, r.Name)
-	b = AppendTime(b, 3, r.Set)
-	b = AppendUint(b, 4, r.ID)
-	b = AppendString(b, 5, r.Schedule.Cron)
-	b = AppendInt(b, 6, r.Schedule.Period)
-	b = AppendTime(b, 7, r.Schedule.At)
-	b = AppendInt(b, 8, r.Schedule.In)
-	b = AppendInt(b, 9, r.Schedule.Tries)
-	b = AppendInt(b, 10, r.Schedule.Pause)
-	b = AppendBool(b, 11, r.Post)
-	b = AppendBytes(b, 12, r.Args)
-	b = r.Values.Append(b, 13)
-	if !r.To.IsZero() {
-		b = AppendString(AppendString(b, 14, r.To.Kind()), 16, r.To.Key())
-	}
-	return b
-}
+//pb:message Reminders reminderList 1=all
+type reminderList struct{ all Reminders }
 
-func decodeReminder(b []byte) (r Reminder, err error) {
-	var kind, key string
-	err = EachField(b, func(f Field) error {
-		var n uint64
-		var i int64
-		var err error
-		switch f.Number {
-		case 1, 4:
-			n, err = f.Uint()
-		case 6, 8, 9, 10:
-			i, err = f.Int()
-		}
-		switch f.Number {
-		case 1:
-			r.Method = uint32(n)
-		case 2:
-			r.Name, err = f.String()
-		case 3:
-			r.Set, err = f.Time()
-		case 4:
-			r.ID = n
-		case 5:
-			r.Schedule.Cron, err = f.String()
-		case 6:
-			r.Schedule.Period = time.Duration(i)
-		case 7:
-			r.Schedule.At, err = f.Time()
-		case 8:
-			r.Schedule.In = time.Duration(i)
-		case 9:
-			r.Schedule.Tries = int(i)
-		case 10:
-			r.Schedule.Pause = time.Duration(i)
-		case 11:
-			r.Post, err = f.Bool()
-		case 12:
-			r.Args, err = f.Bytes()
-			r.Args = slices.Clone(r.Args)
-		case 13:
-			if r.Values != nil {
-				return f.Errorf("two lists of values")
-			}
-			r.Values, err = DecodeValues(f)
-		case 14:
-			kind, err = f.String()
-		case 16:
-			key, err = f.String()
-		}
-		return err
-	})
-	if kind != "" {
-		r.To = NewID(kind, key)
+// dropBareKey makes a receiver without a kind the grain itself.
+func (r *Reminder) dropBareKey() error {
+	if r.To.kind == "" {
+		r.To = ID{}
 	}
-	return r, err
+	return nil
 }
 
 // reminderChange sets a reminder, or clears one: that of a method, or that of an ID. The zero method stands for none: then
 // nothing is changed, and the grain's reminders are returned, without arguments.
+//
+//pb:options decode=decodeReminderChange check=.dropBareKey order=1-14,16
 type reminderChange struct {
-	Reminder
-	clear bool
+	Reminder `pb:"inline"`
+	clear    bool `pb:"15"`
 }
 
 var reminderChangeCodec = Codec[reminderChange]{
-	Append: func(b []byte, c reminderChange) []byte { return AppendBool(c.Reminder.append(b), 15, c.clear) },
-	Decode: func(b []byte) (c reminderChange, err error) {
-		if c.Reminder, err = decodeReminder(b); err != nil {
-			return c, err
-		}
-		return c, EachField(b, func(f Field) (err error) {
-			if f.Number == 15 {
-				c.clear, err = f.Bool()
-			}
-			return err
-		})
-	},
+	Append: func(b []byte, c reminderChange) []byte { return putReminderChange(b, &c) },
+	Decode: decodeReminderChange,
 }
 
 var reminderErrors = &ErrorTable{Package: "github.com/martinelli-go/martinelli/grains", Errors: []ErrorEntry{
-	ErrorStruct(1, Codec[*Invalid]{
-		Append: func(b []byte, e *Invalid) []byte {
-			return AppendString(AppendString(AppendString(AppendString(b, 1, e.What), 2, e.Value), 3, e.Reason), 4, e.Example)
-		},
-		Decode: func(b []byte) (*Invalid, error) {
-			e := &Invalid{}
-			return e, EachField(b, func(f Field) (err error) {
-				switch f.Number {
-				case 1:
-					e.What, err = f.String()
-				case 2:
-					e.Value, err = f.String()
-				case 3:
-					e.Reason, err = f.String()
-				case 4:
-					e.Example, err = f.String()
-				}
-				return err
-			})
-		},
-	}),
+	ErrorStruct(1, Codec[*Invalid]{Append: putInvalid, Decode: decodeInvalid}),
 	Sentinel(2, errPosts),
 	Sentinel(3, errPostSize),
 }}

@@ -145,9 +145,7 @@ func (s *Session) SawView(name string, now ViewStamp) {
 	}
 }
 
-// Append appends the session:
-//
-//	1 entries, repeated: 1 kind or view  2 key  3 stamps, repeated  4 stamp of a view
+// Append appends the encoding.
 func (s *Session) Append(b []byte) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -212,44 +212,22 @@ func (c *streamCall[A, R]) Run(ctx context.Context, impl any) error {
 }
 
 // pull is what a reader asks for, as it travels in place of the arguments.
+//
+//pb:options append=append
 type pull struct {
-	id   uint64 // of the stream, chosen by the reader, so that nobody else can guess it
-	seq  uint64 // of the batch; 0 opens the stream
-	want int    // elements at most
-	over bool   // nobody reads any more
-	args []byte // of seq 0: the method's
+	id   uint64 `pb:"1"`                 // of the stream, chosen by the reader, so that nobody else can guess it
+	seq  uint64 `pb:"2"`                 // of the batch; 0 opens the stream
+	want int    `pb:"3,clamp=mostBatch"` // elements at most
+	over bool   `pb:"4"`                 // nobody reads any more
+	args []byte `pb:"5,write=-"`         // of seq 0: the method's
 }
 
-const pullID, pullSeq, pullWant, pullOver, pullArgs = 1, 2, 3, 4, 5
+const pullArgs = 5 // the call appends them itself
 
 func (p pull) first() bool { return p.seq == 0 && !p.over }
 
-// append appends all but the arguments.
-func (p pull) append(b []byte) []byte {
-	b = AppendUint(b, pullID, p.id)
-	b = AppendUint(b, pullSeq, p.seq)
-	b = AppendUint(b, pullWant, uint(p.want))
-	return AppendBool(b, pullOver, p.over)
-}
-
 func decodePull(b []byte) (p pull, err error) {
-	err = EachField(b, func(f Field) (err error) {
-		switch f.Number {
-		case pullID:
-			p.id, err = f.Uint()
-		case pullSeq:
-			p.seq, err = f.Uint()
-		case pullWant:
-			var n uint64
-			n, err = f.Uint()
-			p.want = int(min(n, mostBatch))
-		case pullOver:
-			p.over, err = f.Bool()
-		case pullArgs:
-			p.args, err = f.Bytes()
-		}
-		return err
-	})
+	err = takePull(b, &p)
 	p.want = max(p.want, 1)
 	return p, err
 }

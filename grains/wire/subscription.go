@@ -16,6 +16,8 @@ type subscription struct {
 }
 
 // Redelivery is an event that a function of a grain gets again.
+//
+//pb:options decode=decodeRedelivery 1=Topic 2=Function 3=Data,copy 4=At 5=Large 6=Origin,omitzero
 type Redelivery struct {
 	Topic, Function string
 	Data            []byte
@@ -49,31 +51,8 @@ func BringsEvents(method uint32) bool { return method == DeliverNumber || method
 var redeliver = Method[Redelivery, struct{}]{
 	Number: reservedMethods + 16, Name: "ReceiveEvent", Result: EmptyCodec,
 	Args: Codec[Redelivery]{
-		Append: func(b []byte, r Redelivery) []byte {
-			b = AppendString(AppendString(b, 1, r.Topic), 2, r.Function)
-			b = AppendBool(AppendUint(AppendBytes(b, 3, r.Data), 4, r.At), 5, r.Large)
-			return AppendBytes(b, 6, r.Origin.Append(nil))
-		},
-		Decode: func(b []byte) (r Redelivery, err error) {
-			return r, EachField(b, func(f Field) (err error) {
-				switch f.Number {
-				case 1:
-					r.Topic, err = f.String()
-				case 2:
-					r.Function, err = f.String()
-				case 3:
-					r.Data, err = f.Bytes()
-					r.Data = CloneBytes(r.Data)
-				case 4:
-					r.At, err = f.Uint()
-				case 5:
-					r.Large, err = f.Bool()
-				case 6:
-					r.Origin, err = DecodeMessage(f, DecodeOrigin)
-				}
-				return err
-			})
-		},
+		Append: func(b []byte, r Redelivery) []byte { return putRedelivery(b, &r) },
+		Decode: decodeRedelivery,
 	},
 	Do: func(ctx context.Context, impl any, r Redelivery) (struct{}, error) {
 		g := impl.(Implementation)

@@ -13,15 +13,16 @@ import (
 
 // Values are what a request carries beside its arguments: texts by name, and its origin. They do not change.
 type Values struct {
-	all  []value // sorted by name
+	all  []value `pb:"1,read=.add"` // sorted by name
 	size int
 
 	// Earlier releases drop these, so a client cannot have an old silo pass on an origin that it has made up.
-	origin  Origin
-	written Written
+	origin  Origin  `pb:"2,if=v.origin.Client"`
+	written Written `pb:"3,cast"`
 	onward  *Values // set if origin is Direct
 }
 
+//pb:options decode=decodeValue 1=name 2=text
 type value struct{ name, text string }
 
 const (
@@ -131,66 +132,35 @@ func (v *Values) Append(b []byte, n protowire.Number) []byte {
 	if v == nil {
 		return b
 	}
-	return AppendElement(b, n, v, func(b []byte, v *Values) []byte {
-		for _, one := range v.all {
-			b = AppendElement(b, 1, one, func(b []byte, v value) []byte {
-				return AppendString(AppendString(b, 1, v.name), 2, v.text)
-			})
-		}
-		if v.origin.Client {
-			b = AppendElement(b, 2, v.origin, func(b []byte, o Origin) []byte { return o.Append(b) })
-		}
-		return AppendUint(b, 3, uint64(v.written))
-	})
+	return AppendElement(b, n, v, putValues)
 }
 
 // DecodeValues reads what Append wrote. More than may travel, and a name that comes twice, are errors.
 func DecodeValues(f Field) (*Values, error) {
 	return DecodeMessage(f, func(b []byte) (*Values, error) {
-		var v Values
-		var origin Origin
-		var written uint64
-		err := EachField(b, func(f Field) (err error) {
-			switch f.Number {
-			case 2:
-				origin, err = DecodeMessage(f, DecodeOrigin)
-			case 3:
-				written, err = f.Uint()
-			}
-			if f.Number != 1 {
-				return err
-			}
-			one, err := DecodeMessage(f, decodeValue)
-			if err != nil {
-				return err
-			}
-			i, twice := v.find(one.name)
-			if twice {
-				return f.Errorf("two values of one name, %q", one.name)
-			}
-			v.all = slices.Insert(v.all, i, one)
-			if v.size += len(one.name) + len(one.text); v.over() {
-				return f.Errorf("more than %d values, or %d bytes of them", MaxValues, MaxValueBytes)
-			}
-			return nil
-		})
-		if err != nil {
+		var sent Values
+		if err := takeValues(b, &sent); err != nil {
 			return nil, err
 		}
-		return cmp.Or(v.FromSession(origin, Written(written)), &v), nil // never nil, so a second list can be refused
+		v := &Values{all: sent.all, size: sent.size}
+		return cmp.Or(v.FromSession(sent.origin, sent.written), v), nil // never nil, so a second list can be refused
 	})
 }
 
-func decodeValue(b []byte) (v value, err error) {
-	return v, EachField(b, func(f Field) (err error) {
-		switch f.Number {
-		case 1:
-			v.name, err = f.String()
-		case 2:
-			v.text, err = f.String()
-		}
+func (v *Values) add(f Field) error {
+	one, err := DecodeMessage(f, decodeValue)
+	if err != nil {
 		return err
-	})
+	}
+	i, twice := v.find(one.name)
+	if twice {
+		return f.Errorf("two values of one name, %q", one.name)
+	}
+	v.all = slices.Insert(v.all, i, one)
+	if v.size += len(one.name) + len(one.text); v.over() {
+		return f.Errorf("more than %d values, or %d bytes of them", MaxValues, MaxValueBytes)
+	}
+	return nil
 }
 
 // Ended is the error of a call that was not made because its context had ended.

@@ -25,7 +25,13 @@ type Sequence struct {
 	Variable wire.ID
 }
 
-// Change is a prepared operation that a device has made. It never changes.
+// Change is a prepared operation that a device has made. It never changes. In a list, its encoding leaves out an opening and a
+// variable that are those of the change before it.
+//
+//pb:options with=*Change 1=Opening.Name,if=v.Opening!=c.Opening,read=.readOpening 2=Opening.Device,if=v.Opening!=c.Opening
+//pb:fields 3=Opening.Born,if=v.Opening!=c.Opening 4=Variable.Kind,if=v.Variable!=c.Variable,read=.readKind
+//pb:fields 5=Variable.Key,if=v.Variable!=c.Variable 6=Number 7=After 8=Last,name=dots,write=.appendDots
+//pb:fields 9=Previous,get=uint32Of 10=Sum,get=uint32Of 11=Op 12=Refusal,get=causeOf 13=Reason
 type Change struct {
 	Opening  Opening
 	Variable wire.ID
@@ -53,27 +59,31 @@ func (c *Change) Size() int {
 	return 96 + len(c.Variable.Kind()) + len(c.Variable.Key()) + len(c.Op) + len(c.Reason)
 }
 
-// AppendChanges appends changes as fields with that number. Each leaves out an opening and a variable that are those of the
-// one before it:
-//
-//	1 opening  2 device  3 born  4 kind  5 key  6 number  7 after  8 dots  9 previous  10 sum  11 op  12 refusal  13 reason
+// AppendChanges appends changes as fields with that number.
 func AppendChanges(b []byte, n protowire.Number, changes []Change) []byte {
-	var last Change
-	for _, c := range changes {
-		b = wire.AppendElement(b, n, c, func(b []byte, c Change) []byte {
-			if c.Opening != last.Opening {
-				b = appendNum(appendNum(appendNum(b, 1, uint64(c.Opening.Name)), 2, c.Opening.Device), 3, uint64(c.Opening.Born))
-			}
-			if c.Variable != last.Variable {
-				b = appendBytes(appendBytes(b, 4, []byte(c.Variable.Kind())), 5, []byte(c.Variable.Key()))
-			}
-			b = appendNum(appendNum(appendNum(b, 6, c.Number), 7, c.After), 8, c.Last-c.After)
-			b = appendBytes(appendNum(appendNum(b, 9, uint64(c.Previous)), 10, uint64(c.Sum)), 11, c.Op)
-			return appendBytes(appendNum(b, 12, uint64(c.Refusal)), 13, []byte(c.Reason))
-		})
-		last = c
+	last := &Change{}
+	for i := range changes {
+		b = append(protowire.AppendTag(b, n, protowire.BytesType), 0)
+		b, last = wire.Sealed(putChange(b, &changes[i], last), len(b)), &changes[i]
 	}
 	return b
+}
+
+func (c *Change) appendDots(b []byte, n protowire.Number) []byte {
+	return wire.AppendUint(b, n, c.Last-c.After)
+}
+
+// readOpening drops the rest of the opening before it, as readKind drops the key.
+func (c *Change) readOpening(f wire.Field) error {
+	name, _ := f.Raw()
+	c.Opening = Opening{Name: crdt.Actor(name)}
+	return nil
+}
+
+func (c *Change) readKind(f wire.Field) error {
+	_, kind := f.Raw()
+	c.Variable = wire.NewID(string(kind), "")
+	return nil
 }
 
 // maxDots keeps sums of counters from overflowing.
@@ -85,40 +95,8 @@ func DecodeChange(changes []Change, b []byte) ([]Change, error) {
 	if n := len(changes); n > 0 {
 		c.Opening, c.Variable = changes[n-1].Opening, changes[n-1].Variable
 	}
-	var dots uint64
-	err := eachField(b, func(n protowire.Number, f field) (err error) {
-		switch n {
-		case 1:
-			c.Opening = Opening{Name: crdt.Actor(f.num)}
-		case 2:
-			c.Opening.Device = f.num
-		case 3:
-			c.Opening.Born = int64(f.num)
-		case 4:
-			c.Variable = wire.NewID(string(f.bytes), "")
-		case 5:
-			c.Variable = wire.NewID(c.Variable.Kind(), string(f.bytes))
-		case 6:
-			c.Number = f.num
-		case 7:
-			c.After = f.num
-		case 8:
-			dots = f.num
-		case 9:
-			c.Previous, err = f.uint32()
-		case 10:
-			c.Sum, err = f.uint32()
-		case 11:
-			c.Op = f.bytes
-		case 12:
-			c.Refusal, err = f.cause()
-		case 13:
-			c.Reason = string(f.bytes)
-		default:
-			err = unknownField(n, f)
-		}
-		return err
-	})
+	err := takeChange(b, &c, nil)
+	dots := c.Last
 	if err == nil && (!c.Opening.Name.IsOpening() || c.Opening.Born <= 0 || c.Variable.Kind() == "" || c.Number == 0 || max(c.Number, c.After, dots) > maxDots) {
 		err = fmt.Errorf("%w: a change without a name", errMalformed)
 	}
@@ -128,51 +106,26 @@ func DecodeChange(changes []Change, b []byte) ([]Change, error) {
 
 // HandIn applies the changes of devices that were not applied before, in their order. It is answered Done, with a [Handed] as
 // the reply. It is a form that builds know whose [view.Format] is 4.
+//
+//pb:options append=Append decode=DecodeHandIn
 type HandIn struct {
 	// Owner is the principal of the devices. One principal cannot affect the sequences of another.
-	Owner Owner
+	Owner Owner `pb:"1,omitzero,get=decodeOwner"`
 	// Now is the silo's clock, in nanoseconds since 1970.
-	Now int64
+	Now int64 `pb:"2"`
 	// Device is who hands in. It has the answers to all changes of its openings that were born before Open.
-	Device uint64
-	Open   int64
+	Device uint64 `pb:"3"`
+	Open   int64  `pb:"4"`
 	// Shared says that peers may have seen these changes, and made others that refer to them.
-	Shared  bool
-	Changes []Change
+	Shared  bool     `pb:"5"`
+	Changes []Change `pb:"6,put=AppendChanges,add=addChange"`
 }
 
 func (HandIn) tag() protowire.Number { return tagHandIn }
 
-// Append appends the encoding:
-//
-//	1 owner  2 now  3 device  4 open  5 shared  6 changes, repeated
-func (h HandIn) Append(b []byte) []byte {
-	b = appendNum(appendNum(appendNum(h.Owner.append(b, 1), 2, uint64(h.Now)), 3, h.Device), 4, uint64(h.Open))
-	return AppendChanges(appendNum(b, 5, protowire.EncodeBool(h.Shared)), 6, h.Changes)
-}
-
 func (h HandIn) body(b []byte) []byte { return h.Append(b) }
 
-// DecodeHandIn is the inverse of [HandIn.Append]. What it returns shares b's memory.
-func DecodeHandIn(b []byte) (h HandIn, err error) {
-	err = eachField(b, func(n protowire.Number, f field) (err error) {
-		switch n {
-		case 1:
-			err = h.Owner.decode(f)
-		case 2:
-			h.Now = int64(f.num)
-		case 3:
-			h.Device = f.num
-		case 4:
-			h.Open = int64(f.num)
-		case 5:
-			h.Shared = f.num != 0
-		case 6:
-			h.Changes, err = DecodeChange(h.Changes, f.bytes)
-		default:
-			err = unknownField(n, f)
-		}
-		return err
-	})
-	return h, err
+func addChange(changes []Change, f wire.Field) ([]Change, error) {
+	_, b := f.Raw()
+	return DecodeChange(changes, b)
 }

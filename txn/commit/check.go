@@ -3,16 +3,14 @@ package commit
 import (
 	"slices"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // Check says that an attempt has read a variable at a replica that had applied the log up to At. It holds while no entry
 // after At has changed the variable. Writes outside of blocks are not in the log, and do not count.
 type Check struct {
-	Variable wire.ID
-	At       uint64
+	Variable wire.ID `pb:"1=Kind 2=Key"`
+	At       uint64  `pb:"3"`
 }
 
 // Since is what the ledger knows of variables after the positions of some checks.
@@ -69,28 +67,4 @@ func (l *Ledger) since(checks []Check, room int) Since {
 		}
 	}
 	return s
-}
-
-func appendCheck(b []byte, c Check) []byte {
-	b = appendBytes(appendBytes(b, 1, []byte(c.Variable.Kind())), 2, []byte(c.Variable.Key()))
-	return appendNum(b, 3, c.At)
-}
-
-func decodeCheck(b []byte) (c Check, err error) {
-	var kind, key string
-	err = eachField(b, func(n protowire.Number, f field) error {
-		switch n {
-		case 1:
-			kind = string(f.bytes)
-		case 2:
-			key = string(f.bytes)
-		case 3:
-			c.At = f.num
-		default:
-			return unknownField(n, f)
-		}
-		return nil
-	})
-	c.Variable = wire.NewID(kind, key)
-	return c, err
 }

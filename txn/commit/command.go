@@ -3,7 +3,6 @@ package commit
 import (
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -19,47 +18,67 @@ type Command interface {
 	body(b []byte) []byte
 }
 
+// An entry of a ledger's log is one byte, its format from 1 to 5, and then this message. The commands are applied in the order of
+// their bytes. Format 2 adds late decisions, 3 owners and calls, 4 hand-ins, and 5 checks, patches and the commands from 10 on.
+// An entry with a field that its format lacks is Invalid.
+//
+//pb:message Entry - 1=register,type=[]Register 2=decision,type=[]Decision 3=inquire,type=[]Inquire 4=confirm,type=[]Confirm
+//pb:fields 5=end,type=[]End 6=logged,type=[]Logged 7=left,type=[]Left 8=handIn,type=[]HandIn 10=prepare,type=[]Prepare
+//pb:fields 11=conclude,type=[]Conclude 12=finish,type=[]Finish 13=abort,type=[]Abort 14=peek,type=[]Peek 15=settled,type=[]Settled
+
 // Register asks for a new client number. Answered Done, with the number. Asking twice wastes a number
 // and does no other harm.
+//
+//pb:options append=body given=decoding
 type Register struct {
 	// Owner is who may use the number. It is a form that builds know whose [view.Format] is 3: until all members do, leave
 	// it out.
-	Owner Owner
+	Owner Owner `pb:"1,omitzero,get=decodeOwner,known=c.format>=formatV3"`
 }
 
 // Inquire asks for a block's outcome. Where the ledger knows none, it first records the abort, so that
 // a decision that is still on its way is refused, and then answers Aborted.
+//
+//pb:options append=body decode=decodeInquire
 type Inquire struct {
-	ID ID
-	N  uint32 // attempts up to N are aborted, later ones may commit; 0: all that will ever be
+	ID ID     `pb:"inline"`
+	N  uint32 `pb:"3,get=uint32Of"` // attempts up to N are aborted, later ones may commit; 0: all that will ever be
 	// Past, if not 0, is for a coordinator that takes an ID over from another, which may still run: N
 	// does not count, and the next Past attempts after the last that is known to be aborted are aborted.
 	// The answer's Attempt.N is given to nobody else: the attempts after it, see [NewBlockAfter], have
 	// names of their own as long as no coordinator makes more than Past of them.
-	Past uint32
+	Past uint32 `pb:"4,get=uint32Of"`
 }
 
 // Confirm says that the client needs no results of its sequences up to UpTo any more: they are
 // Forgotten from here on.
+//
+//pb:options append=body decode=decodeConfirm
 type Confirm struct {
-	Client uint64
-	UpTo   uint64
+	Client uint64 `pb:"1"`
+	UpTo   uint64 `pb:"2"`
 }
 
 // End says that a client is gone for good: all its ids are Forgotten, and refused as new.
+//
+//pb:options append=body decode=decodeEnd 1=Client
 type End struct{ Client uint64 }
 
 // Logged says that all replicas of variables on a silo have durably logged every delta that the silo has
 // drained of the entries up to Pos. From its first Logged on, deltas are kept for the silo. A silo sends one
 // before variables are kept on it, and whenever it begins anew, even with nothing to report. Positions only
 // grow; one that is not yet applied is refused as Invalid.
+//
+//pb:options append=body decode=decodeLogged
 type Logged struct {
-	Silo string
-	Pos  uint64
+	Silo string `pb:"1,get=siloNameOf"`
+	Pos  uint64 `pb:"2"`
 }
 
 // Left takes a silo out of those that deltas are kept for, whatever it has not logged: no variable is kept on
 // it any more. Taking out who is not in changes nothing.
+//
+//pb:options append=body decode=decodeLeft 1=Silo,get=siloNameOf
 type Left struct{ Silo string }
 
 const (
@@ -107,7 +126,7 @@ func EncodeEntry(cmds ...Command) []byte {
 // entry.
 func EncodeDecision(d *Decision, c Confirm) []byte {
 	b := append(make([]byte, 0, 32+d.room()), d.format(), tagDecision<<3|byte(protowire.BytesType), 0)
-	if b = wire.Sealed(d.body(b), len(b)); c.UpTo == 0 {
+	if b = wire.Sealed(putDecision(b, d), len(b)); c.UpTo == 0 {
 		return b
 	}
 	b = append(b, tagConfirm<<3|byte(protowire.BytesType), 0)
@@ -178,8 +197,9 @@ func decodeEntry(b []byte, into *scratch) ([]Command, error) {
 	if into != nil {
 		cmds = into.commands[:0]
 	}
-	err := eachField(b[1:], func(n protowire.Number, f field) error {
-		c, err := into.decodeCommand(n, f.bytes, b[0], len(cmds))
+	err := eachField(b[1:], func(f wire.Field) error {
+		_, body := f.Raw()
+		c, err := into.decodeCommand(f.Number, body, b[0], len(cmds))
 		if err != nil {
 			return err
 		}
@@ -199,75 +219,20 @@ func decodeCommand(n protowire.Number, b []byte, format byte) (Command, error) {
 	switch n {
 	case tagRegister:
 		var c Register
-		err := eachField(b, func(n protowire.Number, f field) error {
-			if n != 1 || format < formatV3 {
-				return unknownField(n, f)
-			}
-			return c.Owner.decode(f)
-		})
+		err := takeRegister(b, &c, decoding{format: format})
 		return c, err
 	case tagDecision:
-		return decodeDecision(b, format)
+		return decoding{format: format}.decision(b)
 	case tagInquire:
-		var c Inquire
-		err := eachField(b, func(n protowire.Number, f field) (err error) {
-			switch n {
-			case 1:
-				c.ID.Client = f.num
-			case 2:
-				c.ID.Seq = f.num
-			case 3:
-				c.N, err = f.uint32()
-			case 4:
-				c.Past, err = f.uint32()
-			default:
-				err = unknownField(n, f)
-			}
-			return err
-		})
-		return c, err
+		return decodeInquire(b)
 	case tagConfirm:
 		return decodeConfirm(b)
 	case tagEnd:
-		var c End
-		err := eachField(b, func(n protowire.Number, f field) error {
-			if n != 1 {
-				return unknownField(n, f)
-			}
-			c.Client = f.num
-			return nil
-		})
-		return c, err
+		return decodeEnd(b)
 	case tagLogged:
-		var c Logged
-		err := eachField(b, func(n protowire.Number, f field) error {
-			switch n {
-			case 1:
-				if len(f.bytes) > maxSiloName {
-					return errMalformed
-				}
-				c.Silo = string(f.bytes)
-			case 2:
-				c.Pos = f.num
-			default:
-				return unknownField(n, f)
-			}
-			return nil
-		})
-		return c, err
+		return decodeLogged(b)
 	case tagLeft:
-		var c Left
-		err := eachField(b, func(n protowire.Number, f field) error {
-			if n != 1 {
-				return unknownField(n, f)
-			}
-			if len(f.bytes) > maxSiloName {
-				return errMalformed
-			}
-			c.Silo = string(f.bytes)
-			return nil
-		})
-		return c, err
+		return decodeLeft(b)
 	case tagHandIn:
 		if format >= formatV4 {
 			return DecodeHandIn(b)
@@ -288,29 +253,6 @@ func (End) tag() protowire.Number      { return tagEnd }
 func (Logged) tag() protowire.Number   { return tagLogged }
 func (Left) tag() protowire.Number     { return tagLeft }
 
-func (c Register) body(b []byte) []byte { return c.Owner.append(b, 1) }
-
-func (c Inquire) body(b []byte) []byte {
-	b = appendNum(b, 1, c.ID.Client)
-	b = appendNum(b, 2, c.ID.Seq)
-	b = appendNum(b, 3, uint64(c.N))
-	return appendNum(b, 4, uint64(c.Past))
-}
-
-func (c Confirm) body(b []byte) []byte {
-	b = appendNum(b, 1, c.Client)
-	return appendNum(b, 2, c.UpTo)
-}
-
-func (c End) body(b []byte) []byte { return appendNum(b, 1, c.Client) }
-
-func (c Logged) body(b []byte) []byte {
-	b = appendBytes(b, 1, []byte(c.Silo))
-	return appendNum(b, 2, c.Pos)
-}
-
-func (c Left) body(b []byte) []byte { return appendBytes(b, 1, []byte(c.Silo)) }
-
 // room is about how many bytes a decision takes.
 func (d Decision) room() int {
 	const beside = 24 // tags, lengths and numbers of one part
@@ -327,158 +269,10 @@ func (d Decision) room() int {
 	return n
 }
 
-func (d Decision) body(b []byte) []byte {
-	b = appendAttempt(slices.Grow(b, d.room()), 1, d.Attempt)
-	for _, r := range d.Reads {
-		b = wire.AppendElement(b, 2, r, appendRead)
+// appendOperation leaves out the position, unless the decision is late.
+func (d *Decision) appendOperation(b []byte, o Operation) []byte {
+	if !d.Late {
+		o.At = 0
 	}
-	for _, w := range d.Writes {
-		b = wire.AppendElement(b, 3, w, appendWrite)
-	}
-	for _, o := range d.Ops {
-		if !d.Late {
-			o.At = 0
-		}
-		b = wire.AppendElement(b, 4, o, appendOperation)
-	}
-	if d.HasReply {
-		b = protowire.AppendTag(b, 5, protowire.BytesType)
-		b = protowire.AppendBytes(b, d.Reply)
-	}
-	if d.Late {
-		b = appendNum(b, 6, 1)
-	}
-	for _, c := range d.Checks {
-		b = wire.AppendElement(b, 8, c, appendCheck)
-	}
-	return appendAttempt(b, 7, d.Call)
-}
-
-func appendOperation(b []byte, o Operation) []byte {
-	return appendNum(appendBytes(appendID(b, o.Variable), 3, o.Op), 4, o.At)
-}
-
-func appendWrite(b []byte, w Write) []byte {
-	if w.Patch {
-		return appendNum(appendBytes(appendKey(b, w.Key), 4, w.Value), 5, 1)
-	}
-	return appendBytes(appendKey(b, w.Key), 4, w.Value)
-}
-
-func appendRead(b []byte, r Read) []byte {
-	b = appendKey(b, r.Key)
-	return appendAttempt(b, 4, r.Version)
-}
-
-func appendKey(b []byte, k StateKey) []byte {
-	return appendNum(appendID(b, k.Grain), 3, uint64(k.State))
-}
-
-func appendID(b []byte, id wire.ID) []byte {
-	if kind := id.Kind(); kind != "" {
-		b = protowire.AppendString(append(b, 1<<3|byte(protowire.BytesType)), kind)
-	}
-	if key := id.Key(); key != "" {
-		b = protowire.AppendString(append(b, 2<<3|byte(protowire.BytesType)), key)
-	}
-	return b
-}
-
-func decodeKeyField(n protowire.Number, f field, kind, key *string, state *uint32) (err error) {
-	switch n {
-	case 1:
-		*kind = string(f.bytes)
-	case 2:
-		*key = string(f.bytes)
-	case 3:
-		*state, err = f.uint32()
-	default:
-		err = unknownField(n, f)
-	}
-	return err
-}
-
-func appendAttempt(b []byte, n protowire.Number, a Attempt) []byte {
-	if a.IsZero() {
-		return b
-	}
-	b = append(protowire.AppendTag(b, n, protowire.BytesType), 0)
-	at := len(b)
-	return wire.Sealed(appendNum(appendNum(appendNum(b, 1, a.ID.Client), 2, a.ID.Seq), 3, uint64(a.N)), at)
-}
-
-// field is one decoded protobuf field: num for a varint, bytes for a length-prefixed one.
-type field struct {
-	num   uint64
-	bytes []byte
-}
-
-func (f field) uint32() (uint32, error) {
-	if f.num > math.MaxUint32 {
-		return 0, fmt.Errorf("%w: %d is over 32 bits", errMalformed, f.num)
-	}
-	return uint32(f.num), nil
-}
-
-func unknownField(n protowire.Number, _ field) error {
-	return fmt.Errorf("%w: unknown field %d", errMalformed, n)
-}
-
-func eachField(b []byte, f func(protowire.Number, field) error) error {
-	for len(b) > 0 {
-		num, v, rest, ok := nextField(b)
-		if !ok {
-			return errMalformed
-		}
-		if err := f(num, v); err != nil {
-			return err
-		}
-		b = rest
-	}
-	return nil
-}
-
-// nextField reads the field that b begins with.
-func nextField(b []byte) (num protowire.Number, v field, rest []byte, ok bool) {
-	if len(b) >= 2 && b[0]|b[1] < 0x80 && b[0] >= 8 { // most have a tag and a number or a length of one byte
-		switch n := int(b[1]); {
-		case protowire.Type(b[0]&7) == protowire.VarintType:
-			return protowire.Number(b[0] >> 3), field{num: uint64(n)}, b[2:], true
-		case protowire.Type(b[0]&7) == protowire.BytesType && n <= len(b)-2:
-			return protowire.Number(b[0] >> 3), field{bytes: b[2 : 2+n]}, b[2+n:], true
-		}
-	}
-	num, typ, n := protowire.ConsumeTag(b)
-	if n < 0 {
-		return 0, v, nil, false
-	}
-	b = b[n:]
-	switch typ {
-	case protowire.VarintType:
-		v.num, n = protowire.ConsumeVarint(b)
-	case protowire.BytesType:
-		v.bytes, n = protowire.ConsumeBytes(b)
-	default:
-		n = -1
-	}
-	if n < 0 {
-		return 0, v, nil, false
-	}
-	return num, v, b[n:], true
-}
-
-func appendNum(b []byte, n protowire.Number, v uint64) []byte {
-	if v == 0 {
-		return b
-	}
-	b = protowire.AppendTag(b, n, protowire.VarintType)
-	return protowire.AppendVarint(b, v)
-}
-
-func appendBytes(b []byte, n protowire.Number, v []byte) []byte {
-	if len(v) == 0 {
-		return b
-	}
-	b = protowire.AppendTag(b, n, protowire.BytesType)
-	return protowire.AppendBytes(b, v)
+	return putOperation(b, &o)
 }

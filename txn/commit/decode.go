@@ -2,6 +2,7 @@ package commit
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"unsafe"
 
@@ -10,6 +11,63 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
+
+// What a decoder takes, and what it says of the rest, is a part of the ledger's hash. So neither may ever change.
+//
+//pb:package loose cast vet=vetField unknown=unknownField
+
+// vetField takes varints and length-delimited fields alone, and has one error for all else.
+func vetField(f *wire.Field, err error) error {
+	if err != nil || f.Type != protowire.VarintType && f.Type != protowire.BytesType {
+		return errMalformed
+	}
+	return nil
+}
+
+// eachField is wire.EachField with vetField.
+func eachField(b []byte, do func(wire.Field) error) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err = vetField(&f, err); err == nil {
+			err = do(f)
+		}
+	}
+	return err
+}
+
+func siloNameOf(f wire.Field) (string, error) {
+	_, b := f.Raw()
+	if len(b) > maxSiloName {
+		return "", errMalformed
+	}
+	return string(b), nil
+}
+
+func unknownField(f wire.Field) error {
+	return fmt.Errorf("%w: unknown field %d", errMalformed, f.Number)
+}
+
+func uint32Of(f wire.Field) (uint32, error) {
+	n, _ := f.Raw()
+	if n > math.MaxUint32 {
+		return 0, fmt.Errorf("%w: %d is over 32 bits", errMalformed, n)
+	}
+	return uint32(n), nil
+}
+
+func isOne(f wire.Field) bool {
+	n, _ := f.Raw()
+	return n == 1
+}
+
+// flagOf reads a boolean that is never written as false.
+func flagOf(f wire.Field) (bool, error) {
+	if !isOne(f) {
+		return false, errMalformed
+	}
+	return true, nil
+}
 
 // scratch is memory that a ledger decodes each entry into. Most entries are a decision and a confirmation, which become a
 // *Decision and a *Confirm here. They are good until the next entry; the names in them may be kept.
@@ -28,7 +86,7 @@ const scratchParts = 1 << 10
 func (s *scratch) decodeCommand(n protowire.Number, b []byte, format byte, place int) (_ Command, err error) {
 	switch {
 	case s != nil && place == 0 && n == tagDecision:
-		return &s.decision, s.decision.decode(b, format, &s.kinds)
+		return &s.decision, takeDecision(b, &s.decision, decoding{format: format, names: &s.kinds})
 	case s != nil && place == 1 && n == tagConfirm:
 		s.confirm, err = decodeConfirm(b)
 		return &s.confirm, err
@@ -71,191 +129,64 @@ func (k *kinds) of(name []byte) string {
 	return *known
 }
 
-// own gives the names of a borrowed id memory of their own.
-func (k *kinds) own(id borrowedID) wire.ID { return wire.NewID(k.of(id.kind), string(id.key)) }
-
-// borrowedID is an id in the memory of an entry.
-type borrowedID struct{ kind, key []byte }
-
-// peek is the id without a copy. It must not be kept.
-func (id borrowedID) peek() wire.ID {
-	return wire.NewID(unsafe.String(unsafe.SliceData(id.kind), len(id.kind)), unsafe.String(unsafe.SliceData(id.key), len(id.key)))
+// decoding is what the decoders of an entry's parts know.
+type decoding struct {
+	format byte
+	borrow bool   // names alias the entry, and must not be kept
+	names  *kinds // may be nil
+	near   []Read // whose names a write may share
 }
 
-func decodeConfirm(b []byte) (c Confirm, _ error) {
-	err := eachField(b, func(n protowire.Number, f field) error {
-		switch n {
-		case 1:
-			c.Client = f.num
-		case 2:
-			c.UpTo = f.num
-		default:
-			return unknownField(n, f)
+// nextWrite lets the next write of a decision share the names of its read, if that is near.
+func (c decoding) nextWrite(d *Decision) decoding {
+	near := d.Reads[min(len(d.Writes), len(d.Reads)):]
+	c.near = near[:min(len(near), fewParts)]
+	return c
+}
+
+func (c *decoding) kind(f wire.Field) (string, error) {
+	_, b := f.Raw()
+	if c.borrow {
+		return unsafe.String(unsafe.SliceData(b), len(b)), nil
+	}
+	for i := range c.near {
+		if kind := c.near[i].Key.Grain.Kind(); kind == string(b) {
+			return kind, nil
 		}
-		return nil
-	})
-	return c, err
+	}
+	return c.names.of(b), nil
 }
 
-func decodeDecision(b []byte, format byte) (Decision, error) {
+func (c *decoding) key(f wire.Field) (string, error) {
+	_, b := f.Raw()
+	if c.borrow {
+		return unsafe.String(unsafe.SliceData(b), len(b)), nil
+	}
+	for i := range c.near {
+		if key := c.near[i].Key.Grain.Key(); key == string(b) {
+			return key, nil
+		}
+	}
+	return string(b), nil
+}
+
+// decision decodes one into memory of its own.
+func (c decoding) decision(b []byte) (Decision, error) {
 	var parts [4]int
-	_ = eachField(b, func(n protowire.Number, _ field) error { // its error comes again below
-		if int(n) < len(parts) {
-			parts[n]++
+	_ = eachField(b, func(f wire.Field) error { // its error comes again below
+		if int(f.Number) < len(parts) {
+			parts[f.Number]++
 		}
 		return nil
 	})
 	d := Decision{Reads: meter.Grow(b, []Read(nil), parts[2]), Writes: meter.Grow(b, []Write(nil), parts[3])}
-	err := d.decode(b, format, nil)
+	err := takeDecision(b, &d, c)
 	return d, err
 }
 
-// decode fills an empty decision.
-func (d *Decision) decode(b []byte, format byte, names *kinds) error {
-	err := eachField(b, func(n protowire.Number, f field) (err error) {
-		if n > 5 && format < formatV2 || n > 6 && format < formatV3 || n > 7 && format < formatV5 {
-			return unknownField(n, f)
-		}
-		var id borrowedID
-		switch n {
-		case 1:
-			d.Attempt, err = decodeAttempt(f.bytes)
-		case 2:
-			var r Read
-			id, err = r.decode(f.bytes)
-			r.Key.Grain = names.own(id)
-			d.Reads = append(d.Reads, r)
-		case 3:
-			var w Write
-			id, err = w.decode(f.bytes, format)
-			w.Key.Grain = d.written(id, names)
-			d.Writes = append(d.Writes, w)
-		case 4:
-			var o Operation
-			id, err = o.decode(f.bytes, format)
-			o.Variable = names.own(id)
-			d.Ops = append(meter.Grow(b, d.Ops, 1), o)
-		case 5:
-			d.Reply, d.HasReply = f.bytes, true
-		case 6:
-			if d.Late = f.num == 1; !d.Late {
-				err = errMalformed
-			}
-		case 7:
-			d.Call, err = decodeAttempt(f.bytes)
-		case 8:
-			var c Check
-			c, err = decodeCheck(f.bytes)
-			d.Checks = append(meter.Grow(b, d.Checks, 1), c)
-		default:
-			err = unknownField(n, f)
-		}
-		return err
-	})
-	if err == nil && !d.Late && slices.ContainsFunc(d.Ops, func(o Operation) bool { return o.At != 0 }) {
-		err = fmt.Errorf("%w: a position in a decision that is not late", errMalformed)
+func (d *Decision) checkPositions() error {
+	if !d.Late && slices.ContainsFunc(d.Ops, func(o Operation) bool { return o.At != 0 }) {
+		return fmt.Errorf("%w: a position in a decision that is not late", errMalformed)
 	}
-	return err
-}
-
-// written is the id of the next write. It shares the names of its read, if that is near.
-func (d *Decision) written(id borrowedID, names *kinds) wire.ID {
-	near := d.Reads[min(len(d.Writes), len(d.Reads)):]
-	for _, r := range near[:min(len(near), fewParts)] {
-		if r.Key.Grain == id.peek() {
-			return r.Key.Grain
-		}
-	}
-	return names.own(id)
-}
-
-func decodeRead(b []byte) (r Read, _ error) {
-	id, err := r.decode(b)
-	r.Key.Grain = (*kinds)(nil).own(id)
-	return r, err
-}
-
-// decode fills all of a read but its grain, which it returns. So do those of writes and operations.
-func (r *Read) decode(b []byte) (id borrowedID, err error) {
-	for len(b) > 0 && err == nil {
-		n, f, rest, ok := nextField(b)
-		switch b = rest; {
-		case !ok:
-			err = errMalformed
-		case n == 1:
-			id.kind = f.bytes
-		case n == 2:
-			id.key = f.bytes
-		case n == 3:
-			r.Key.State, err = f.uint32()
-		case n == 4:
-			r.Version, err = decodeAttempt(f.bytes)
-		default:
-			err = unknownField(n, f)
-		}
-	}
-	return id, err
-}
-
-func (w *Write) decode(b []byte, format byte) (id borrowedID, err error) {
-	for len(b) > 0 && err == nil {
-		n, f, rest, ok := nextField(b)
-		switch b = rest; {
-		case !ok:
-			err = errMalformed
-		case n == 1:
-			id.kind = f.bytes
-		case n == 2:
-			id.key = f.bytes
-		case n == 3:
-			w.Key.State, err = f.uint32()
-		case n == 4:
-			w.Value = f.bytes
-		case n == 5 && f.num == 1 && format >= formatV5:
-			w.Patch = true
-		default:
-			err = unknownField(n, f)
-		}
-	}
-	return id, err
-}
-
-func (o *Operation) decode(b []byte, format byte) (id borrowedID, err error) {
-	for len(b) > 0 && err == nil {
-		n, f, rest, ok := nextField(b)
-		switch b = rest; {
-		case !ok:
-			err = errMalformed
-		case n == 1:
-			id.kind = f.bytes
-		case n == 2:
-			id.key = f.bytes
-		case n == 3:
-			o.Op = f.bytes
-		case n == 4 && format >= formatV2:
-			o.At = f.num
-		default:
-			err = unknownField(n, f)
-		}
-	}
-	return id, err
-}
-
-func decodeAttempt(b []byte) (a Attempt, err error) {
-	for len(b) > 0 && err == nil {
-		n, f, rest, ok := nextField(b)
-		switch b = rest; {
-		case !ok:
-			err = errMalformed
-		case n == 1:
-			a.ID.Client = f.num
-		case n == 2:
-			a.ID.Seq = f.num
-		case n == 3:
-			a.N, err = f.uint32()
-		default:
-			err = unknownField(n, f)
-		}
-	}
-	return a, err
+	return nil
 }

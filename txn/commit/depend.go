@@ -1,41 +1,41 @@
 package commit
 
+import "github.com/martinelli-go/martinelli/grains/wire"
+
 // Dependencies says how an entry that is not in the log yet relates to others. Makes is the attempt whose versions it
 // installs, if any. The versions that it has read and that are not current are appended to missing. Only the first command
 // counts, and one that cannot be read has none: Apply says what is wrong with it.
 func (l *Ledger) Dependencies(entry []byte, missing []Attempt) (makes Attempt, _ []Attempt) {
-	if len(entry) == 0 || Known(entry) != nil {
+	if len(entry) < 2 || Known(entry) != nil {
 		return makes, missing
 	}
-	n, first, _, ok := nextField(entry[1:])
-	if !ok {
+	var first wire.Field
+	if _, err := first.Read(entry, 1); vetField(&first, err) != nil {
 		return makes, missing
 	}
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if n != tagDecision {
+	if first.Number != tagDecision {
 		return l.spanDependencies(entry, missing)
 	}
 	var attempt Attempt
 	var writes bool
-	for b := first.bytes; len(b) > 0; {
-		var f field
-		if n, f, b, ok = nextField(b); !ok {
-			break
-		}
-		switch n {
+	_, decision := first.Raw()
+	_ = eachField(decision, func(f wire.Field) error {
+		switch _, b := f.Raw(); f.Number {
 		case 1:
-			attempt, _ = decodeAttempt(f.bytes)
+			attempt = Attempt{}
+			_ = takeAttempt(b, &attempt)
 		case 2:
 			var r Read
-			if id, err := r.decode(f.bytes); err == nil {
-				r.Key.Grain = id.peek()
+			if takeRead(b, &r, decoding{borrow: true}) == nil {
 				missing = l.missing(missing, r)
 			}
 		case 3:
 			writes = true
 		}
-	}
+		return nil
+	})
 	if writes {
 		makes = attempt
 	}

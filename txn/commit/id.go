@@ -11,8 +11,8 @@ import (
 
 // ID names one atomic block over all its attempts. At most one attempt of an ID commits.
 type ID struct {
-	Client uint64 // the coordinator, a number that the log gave out (see [Register]); from 1
-	Seq    uint64 // the coordinator's own sequence; from 1
+	Client uint64 `pb:"1"` // the coordinator, a number that the log gave out (see [Register]); from 1
+	Seq    uint64 `pb:"2"` // the coordinator's own sequence; from 1
 }
 
 // IsZero says whether id names nothing.
@@ -29,8 +29,8 @@ func (id ID) String() string { return fmt.Sprintf("%d.%d", id.Client, id.Seq) }
 // named by a number: an attempt that failed and one that did not may both make "version 6", and who
 // read the first would commit upon the second. The zero Attempt as a version means "never written".
 type Attempt struct {
-	ID ID
-	N  uint32 // from 1; a retry keeps the ID and has the next N
+	ID ID     `pb:"inline"`
+	N  uint32 `pb:"3,get=uint32Of"` // from 1; a retry keeps the ID and has the next N
 }
 
 // IsZero says whether a names no attempt; as a version: the state was never written.
@@ -87,8 +87,8 @@ func (t Timestamp) Compare(o Timestamp) int {
 
 // StateKey names one transactional state: a grain and the locked number of its field.
 type StateKey struct {
-	Grain wire.ID
-	State uint32
+	Grain wire.ID `pb:"1=Kind,get=c.kind 2=Key,get=c.key"`
+	State uint32  `pb:"3,get=uint32Of"`
 }
 
 // Compare orders keys by kind, key and state.
@@ -103,49 +103,57 @@ func compareID(a, b wire.ID) int {
 }
 
 // Read says which version of a state an attempt saw. In a [Result] it says which one is current.
+//
+//pb:options given=decoding
 type Read struct {
-	Key     StateKey
-	Version Attempt // zero: never written
+	Key     StateKey `pb:"inline"`
+	Version Attempt  `pb:"4,omitzero"` // zero: never written
 }
 
 // Write is a state's new value. The version that it replaces must be among the decision's reads. The
 // value belongs to the machine from here on: nobody changes its bytes.
+//
+//pb:options given=decoding
 type Write struct {
-	Key   StateKey
-	Value []byte
+	Key   StateKey `pb:"inline"`
+	Value []byte   `pb:"4"`
 	// Patch says that Value is from [Diff], of the version that was read. It is a form of [view.Format] 5.
-	Patch bool
+	Patch bool `pb:"5,known=c.format>=formatV5&&isOne(f)"`
 }
 
 // Operation is what a block does to a variable: the operation and what it had observed, in the
 // encoding of the variable's kind, and never the delta: the delta is made when the entry is applied,
 // under the ledger's own actor.
+//
+//pb:options given=decoding
 type Operation struct {
-	Variable wire.ID
-	Op       []byte
+	Variable wire.ID `pb:"1=Kind,get=c.kind 2=Key"`
+	Op       []byte  `pb:"3"`
 	// At is up to which position of the log the replica that prepared the operation had applied what blocks did to
 	// variables.
-	At uint64
+	At uint64 `pb:"4,known=c.format>=formatV2"`
 	// Order grows within a block; operations that were made at once may share it. 0: by a build that did not say. It
 	// is no part of the log.
 	Order uint64
 }
 
 // Decision is a block's one entry: what it read, what it writes, and the answer kept for its retries.
+//
+//pb:options append=body grow=v.room() order=1-6,8 given=decoding check=.checkPositions
 type Decision struct {
-	Attempt  Attempt
-	Reads    []Read
-	Writes   []Write
-	Ops      []Operation // in the block's order
-	Reply    []byte      // the encoded reply of the call that began the block
+	Attempt  Attempt     `pb:"1,omitzero"`
+	Reads    []Read      `pb:"2"`
+	Writes   []Write     `pb:"3,pass=c.nextWrite(v)"`
+	Ops      []Operation `pb:"4,meter,enc=v.appendOperation"` // in the block's order
+	Reply    []byte      `pb:"5,has=HasReply"`                // the encoded reply of the call that began the block
 	HasReply bool
 	// Late has each operation observe what the blocks before this one did, also where the replica that prepared it
 	// lacked that. It is a form that builds know whose [view.Format] is 2: until all members do, leave it out.
-	Late bool
+	Late bool `pb:"6,get=flagOf,known=c.format>=formatV2"`
 	// Call is a call from outside whose part the block is, under an id of its own: if the block commits, the call has had
 	// an effect. If the call was called aborted, or was retried with attempts after this one, the block is refused. It is
 	// of the same form as Late.
-	Call Attempt
+	Call Attempt `pb:"7,omitzero,known=c.format>=formatV3"`
 	// Checks are reads of variables that must hold. They require Late, and are a form of [view.Format] 5.
-	Checks []Check
+	Checks []Check `pb:"8,meter,known=c.format>=formatV5"`
 }

@@ -11,10 +11,12 @@ import (
 
 // Delta is what a committed block did to one variable. Deltas of one entry have one Pos; their order is
 // the order of the log.
+//
+//pb:options decode=decodeDelta
 type Delta struct {
-	Pos      uint64
-	Variable wire.ID
-	Bytes    []byte
+	Pos      uint64  `pb:"4"`
+	Variable wire.ID `pb:"1=Kind 2=Key"`
+	Bytes    []byte  `pb:"3"`
 }
 
 // Drain gives f every delta made since the last call, in log order, and after a [Ledger.Restore] all

@@ -3,26 +3,19 @@ package commit
 import (
 	"fmt"
 
-	"google.golang.org/protobuf/encoding/protowire"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // Owner is who may use the ids of a client number: to make blocks by them, to have them forgotten, and to ask what
 // became of them. The zero Owner is everybody.
 type Owner [16]byte
 
-func (o Owner) append(b []byte, n protowire.Number) []byte {
-	if o == (Owner{}) {
-		return b
+func decodeOwner(f wire.Field) (none Owner, _ error) {
+	_, b := f.Raw()
+	if len(b) != len(none) || Owner(b) == none {
+		return none, fmt.Errorf("%w: an owner of %d bytes", errMalformed, len(b))
 	}
-	return appendBytes(b, n, o[:])
-}
-
-func (o *Owner) decode(f field) error {
-	if len(f.bytes) != len(o) || Owner(f.bytes) == (Owner{}) {
-		return fmt.Errorf("%w: an owner of %d bytes", errMalformed, len(f.bytes))
-	}
-	*o = Owner(f.bytes)
-	return nil
+	return Owner(b), nil
 }
 
 // isOver says whether nothing that is a part of that execution of a call may commit any more: the call was called aborted,

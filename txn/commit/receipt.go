@@ -33,36 +33,42 @@ const (
 	CauseWithdrawn
 )
 
-func (f field) cause() (Cause, error) {
-	if f.num > uint64(CauseWithdrawn) {
-		return 0, fmt.Errorf("%w: unknown cause %d", errMalformed, f.num)
+func causeOf(f wire.Field) (Cause, error) {
+	n, _ := f.Raw()
+	if n > uint64(CauseWithdrawn) {
+		return 0, fmt.Errorf("%w: unknown cause %d", errMalformed, n)
 	}
-	return Cause(f.num), nil
+	return Cause(n), nil
 }
 
 // Fold says which dots of the ledger those of a sequence have become: those after After, up to Last, are the ledger's after To.
 type Fold struct{ After, Last, To uint64 }
 
 // Refusal says that the changes of a sequence from First to Last were counted, and had no effect.
+//
+//pb:options check=.check 1=First 2=Last 3=Cause,get=causeOf 4=Reason
 type Refusal struct {
 	First, Last uint64
 	Cause       Cause
 	Reason      string
 }
 
-// Receipt is what the ledger remembers of a sequence. Its slices are shared, and only appended to.
+// Receipt is what the ledger remembers of a sequence. Its slices are shared, and only appended to. Its encoding has three
+// varints for each fold: the gap before it, its length and To.
+//
+//pb:options append=*Append decode=DecodeReceipt before=.makeRoom 5=folds,type=bytes,write=.appendFolds,read=.decodeFolds
 type Receipt struct {
-	Count uint64 // of changes that were applied or refused
-	Sum   uint32 // of the last of them
-	Dots  uint64 // the last dot of these
+	Count uint64 `pb:"1"`              // of changes that were applied or refused
+	Sum   uint32 `pb:"2,get=uint32Of"` // of the last of them
+	Dots  uint64 `pb:"3"`              // the last dot of these
 
 	// Folds are in order, and Newest comes after them. A dot that is in none belongs to a refused change, unless it is Lost or
 	// before that.
 	Folds  []Fold
 	Newest Fold
-	Lost   uint64
+	Lost   uint64 `pb:"4"`
 
-	Refusals []Refusal // in order
+	Refusals []Refusal `pb:"6"` // in order
 }
 
 // receipt is a Receipt in the ledger's table. There is one for each variable that a device has written, so what few of
@@ -207,12 +213,7 @@ func (r *Receipt) Merge(other Receipt) {
 	r.Count, r.Sum, r.Dots, r.Lost = other.Count, other.Sum, other.Dots, max(r.Lost, other.Lost)
 }
 
-// Append appends the encoding:
-//
-//	1 count  2 sum  3 dots  4 lost  5 folds: for each the gap before it, its length and To, as varints
-//	6 refusals, repeated: 1 first  2 last  3 cause  4 reason
-func (r *Receipt) Append(b []byte) []byte {
-	b = appendNum(appendNum(appendNum(appendNum(b, 1, r.Count), 2, uint64(r.Sum)), 3, r.Dots), 4, r.Lost)
+func (r *Receipt) appendFolds(b []byte, n protowire.Number) []byte {
 	var folds []byte
 	var last uint64
 	for _, f := range append(slices.Clip(r.Folds), r.Newest) {
@@ -221,48 +222,24 @@ func (r *Receipt) Append(b []byte) []byte {
 			last = f.Last
 		}
 	}
-	b = appendBytes(b, 5, folds)
-	for _, f := range r.Refusals {
-		b = wire.AppendElement(b, 6, f, func(b []byte, f Refusal) []byte {
-			return appendBytes(appendNum(appendNum(appendNum(b, 1, f.First), 2, f.Last), 3, uint64(f.Cause)), 4, []byte(f.Reason))
-		})
-	}
-	return b
+	return wire.AppendBytes(b, n, folds)
 }
 
-// DecodeReceipt is the inverse of [Receipt.Append].
-func DecodeReceipt(b []byte) (r Receipt, err error) {
+// makeRoom gives the refusals their room at once, because peers send receipts too.
+func (r *Receipt) makeRoom(b []byte) error {
 	refusals := 0
-	_ = eachField(b, func(n protowire.Number, f field) error { // Peers send receipts too: the lists get their room at once.
-		if n == 6 && len(f.bytes) > 0 {
+	err := eachField(b, func(f wire.Field) error {
+		if _, body := f.Raw(); f.Number == 6 && len(body) > 0 {
 			refusals++
 		}
 		return nil
 	})
 	r.Refusals = slices.Grow(r.Refusals, refusals)
-	err = eachField(b, func(n protowire.Number, f field) (err error) {
-		switch n {
-		case 1:
-			r.Count = f.num
-		case 2:
-			r.Sum, err = f.uint32()
-		case 3:
-			r.Dots = f.num
-		case 4:
-			r.Lost = f.num
-		case 5:
-			err = r.decodeFolds(f.bytes)
-		case 6:
-			err = r.decodeRefusal(f.bytes)
-		default:
-			err = unknownField(n, f)
-		}
-		return err
-	})
-	return r, err
+	return err
 }
 
-func (r *Receipt) decodeFolds(b []byte) error {
+func (r *Receipt) decodeFolds(f wire.Field) error {
+	_, b := f.Raw()
 	if r.Newest.Last > 0 {
 		return fmt.Errorf("%w: two lists of folds", errMalformed)
 	}
@@ -292,112 +269,46 @@ func (r *Receipt) decodeFolds(b []byte) error {
 	return nil
 }
 
-func (r *Receipt) decodeRefusal(b []byte) error {
-	var one Refusal
-	err := eachField(b, func(n protowire.Number, f field) (err error) {
-		switch n {
-		case 1:
-			one.First = f.num
-		case 2:
-			one.Last = f.num
-		case 3:
-			one.Cause, err = f.cause()
-		case 4:
-			one.Reason = string(f.bytes)
-		default:
-			err = unknownField(n, f)
-		}
-		return err
-	})
-	if err == nil && one.First == 0 {
+func (r *Refusal) check() error {
+	if r.First == 0 {
 		return fmt.Errorf("%w: a refusal of no change", errMalformed)
 	}
-	r.Refusals = append(r.Refusals, one)
-	return err
+	return nil
 }
 
-// Handed is what became of a [HandIn].
+// Handed is what became of a [HandIn]. Unknown fields are skipped, because devices may be older than silos.
+//
+//pb:options append=*Append decode=DecodeHanded unknown=off
 type Handed struct {
 	// Pos is the position of its entry. A replica that has applied the ledger up to there shows all that the receipts count.
-	Pos       uint64
-	Sequences []Answered
+	Pos       uint64     `pb:"1"`
+	Sequences []Answered `pb:"2"`
 	// Deltas are what the changes have made that were applied now, one for each variable.
-	Deltas []Delta
+	Deltas []Delta `pb:"3,enc=appendWithoutPos,dec=decodeWithoutPos"`
 	// Newest is when the newest opening was born that the ledger knows of the device. If that is none of its own, it is a copy.
-	Newest int64
+	Newest int64 `pb:"4"`
 }
 
 // Answered is what became of the changes of one sequence.
+//
+//pb:options unknown=off 1=Variable.Kind 2=Variable.Key 3=Opening
 type Answered struct {
 	Sequence
 	// Receipt has the folds and refusals from the first of these changes on.
-	Receipt Receipt
+	Receipt Receipt `pb:"4,omitempty"`
 	// Before is its Count before. What was applied then is not among the deltas.
-	Before uint64
+	Before uint64 `pb:"5"`
 	// Stop is why changes after Count were not applied; 0 if there were none.
-	Stop   Cause
-	Reason string
+	Stop   Cause  `pb:"6,get=causeOf"`
+	Reason string `pb:"7"`
 }
 
-// Append appends the encoding:
-//
-//	1 position  2 sequences, repeated: 1 kind  2 key  3 opening  4 receipt  5 before  6 stop  7 reason
-//	3 deltas, repeated  4 newest
-func (a *Handed) Append(b []byte) []byte {
-	b = appendNum(b, 1, a.Pos)
-	for _, s := range a.Sequences {
-		b = wire.AppendElement(b, 2, s, func(b []byte, s Answered) []byte {
-			b = appendBytes(appendNum(appendVariable(b, s.Variable), 3, uint64(s.Opening)), 4, s.Receipt.Append(nil))
-			return appendBytes(appendNum(appendNum(b, 5, s.Before), 6, uint64(s.Stop)), 7, []byte(s.Reason))
-		})
-	}
-	for _, d := range a.Deltas {
-		b = wire.AppendElement(b, 3, Delta{Variable: d.Variable, Bytes: d.Bytes}, appendDelta)
-	}
-	return appendNum(b, 4, uint64(a.Newest))
+func appendWithoutPos(b []byte, d Delta) []byte {
+	return putDelta(b, &Delta{Variable: d.Variable, Bytes: d.Bytes})
 }
 
-// DecodeHanded is the inverse of [Handed.Append]. What it returns shares b's memory.
-func DecodeHanded(b []byte) (a Handed, err error) {
-	err = eachField(b, func(n protowire.Number, f field) error {
-		switch n {
-		case 1:
-			a.Pos = f.num
-		case 2:
-			s, err := decodeAnswered(f.bytes)
-			a.Sequences = append(a.Sequences, s)
-			return err
-		case 3:
-			o, _, err := readVariable(f.bytes)
-			a.Deltas = append(a.Deltas, Delta{Variable: o.Variable, Bytes: o.Op})
-			return err
-		case 4:
-			a.Newest = int64(f.num)
-		}
-		return nil // devices may be older than silos
-	})
-	return a, err
-}
-
-func decodeAnswered(b []byte) (s Answered, err error) {
-	err = eachField(b, func(n protowire.Number, f field) (err error) {
-		switch n {
-		case 1:
-			s.Variable = wire.NewID(string(f.bytes), "")
-		case 2:
-			s.Variable = wire.NewID(s.Variable.Kind(), string(f.bytes))
-		case 3:
-			s.Opening = crdt.Actor(f.num)
-		case 4:
-			s.Receipt, err = DecodeReceipt(f.bytes)
-		case 5:
-			s.Before = f.num
-		case 6:
-			s.Stop, err = f.cause()
-		case 7:
-			s.Reason = string(f.bytes)
-		}
-		return err
-	})
-	return s, err
+func decodeWithoutPos(b []byte) (Delta, error) {
+	d, err := decodeDelta(b)
+	d.Pos = 0
+	return d, err
 }

@@ -47,20 +47,24 @@ const AllAttempts = ^uint32(0)
 
 // Result is the ledger's answer to one command.
 type Result struct {
-	Code     Code
-	Attempt  Attempt // the one that committed; for Aborted and Refused: the last that is aborted
-	Client   uint64  // the number that a Register gave out
-	Stale    []Read  // for Conflict: the keys that had changed, with their current version, in key order
-	Reply    []byte  // for Committed and AlreadyCommitted: the kept reply
+	Code     Code    `pb:"1,get=codeOf"`
+	Attempt  Attempt `pb:"2,omitzero"`     // the one that committed; for Aborted and Refused: the last that is aborted
+	Client   uint64  `pb:"3"`              // the number that a Register gave out
+	Stale    []Read  `pb:"4"`              // for Conflict: the keys that had changed, with their current version, in key order
+	Reply    []byte  `pb:"5,has=HasReply"` // for Committed and AlreadyCommitted: the kept reply
 	HasReply bool
-	Reason   string // for Invalid
+	Reason   string `pb:"6"` // for Invalid
 	// After, for Conflict, is the position that a replica must have applied before it prepares the decision's
 	// operations again; 0 where that is not what was wrong.
-	After uint64
+	After uint64 `pb:"7"`
 	// Decided, to a Conclude or an Abort, says that the home has committed the attempt with that Sum, and has not settled
 	// it. Nothing else commits a prepare.
-	Decided bool
+	Decided bool `pb:"8"`
 }
+
+// The answer to an entry is the byte 1, and then this message.
+//
+//pb:message Results - 1=results,type=[]Result
 
 // DecodeResults reads what [Ledger.Apply] returned: one result a command of the entry, in order. An
 // entry that could not be decoded has one result, Invalid.
@@ -71,22 +75,16 @@ func AppendResults(rs []Result, b []byte) ([]Result, error) {
 	if len(b) == 0 || b[0] != formatV1 {
 		return nil, fmt.Errorf("commit: results: %w: unknown format", errMalformed)
 	}
-	for b = b[1:]; len(b) > 0; {
-		var r Result
-		var err error
-		n, f, rest, ok := nextField(b)
-		switch {
-		case !ok:
-			err = errMalformed
-		case n != 1:
-			err = unknownField(n, f)
-		default:
-			r, err = decodeResult(f.bytes)
+	err := eachField(b[1:], func(f wire.Field) error {
+		if f.Number != 1 {
+			return unknownField(f)
 		}
-		if err != nil {
-			return nil, fmt.Errorf("commit: results: %w", err)
-		}
-		rs, b = append(rs, r), rest
+		_, body := f.Raw()
+		rs = append(rs, Result{})
+		return takeResult(body, &rs[len(rs)-1])
+	})
+	if err != nil {
+		return nil, fmt.Errorf("commit: results: %w", err)
 	}
 	return rs, nil
 }
@@ -96,55 +94,15 @@ func EncodeResults(rs []Result) []byte {
 	b := append(make([]byte, 0, 16+8*len(rs)), formatV1)
 	for i := range rs {
 		b = append(protowire.AppendTag(b, 1, protowire.BytesType), 0)
-		b = wire.Sealed(rs[i].append(b), len(b))
+		b = wire.Sealed(putResult(b, &rs[i]), len(b))
 	}
 	return b
 }
 
-func (r *Result) append(b []byte) []byte {
-	b = appendNum(b, 1, uint64(r.Code))
-	b = appendAttempt(b, 2, r.Attempt)
-	b = appendNum(b, 3, r.Client)
-	for _, s := range r.Stale {
-		b = wire.AppendElement(b, 4, s, appendRead)
+func codeOf(f wire.Field) (Code, error) {
+	n, _ := f.Raw()
+	if n == 0 || n > uint64(Held) {
+		return 0, fmt.Errorf("%w: unknown code %d", errMalformed, n)
 	}
-	if r.HasReply {
-		b = protowire.AppendTag(b, 5, protowire.BytesType)
-		b = protowire.AppendBytes(b, r.Reply)
-	}
-	b = appendBytes(b, 6, []byte(r.Reason))
-	return appendNum(appendNum(b, 7, r.After), 8, protowire.EncodeBool(r.Decided))
-}
-
-func decodeResult(b []byte) (Result, error) {
-	var r Result
-	err := eachField(b, func(n protowire.Number, f field) (err error) {
-		switch n {
-		case 1:
-			if f.num == 0 || f.num > uint64(Held) {
-				return fmt.Errorf("%w: unknown code %d", errMalformed, f.num)
-			}
-			r.Code = Code(f.num)
-		case 2:
-			r.Attempt, err = decodeAttempt(f.bytes)
-		case 3:
-			r.Client = f.num
-		case 4:
-			var s Read
-			s, err = decodeRead(f.bytes)
-			r.Stale = append(r.Stale, s)
-		case 5:
-			r.Reply, r.HasReply = f.bytes, true
-		case 6:
-			r.Reason = string(f.bytes)
-		case 7:
-			r.After = f.num
-		case 8:
-			r.Decided = f.num != 0
-		default:
-			err = unknownField(n, f)
-		}
-		return err
-	})
-	return r, err
+	return Code(n), nil
 }

@@ -79,12 +79,20 @@ func (s *Snapshot) Release() {
 	l.devices.release()
 }
 
-// A snapshot is its magic, then records (tag, length, body) in a fixed order, then the hash of all
-// that stands before it.
+// A snapshot is its magic, such as "martinelli ledger 6\n", and then records in the order of their numbers. A record is like a field,
+// but its tag is the bare number: two varints, number and length, and the body. The last record has the XXH3 of all that stands
+// before it, in 8 bytes, little-endian. Its number is 8 in format 1, 11 in formats 2 and 3, 15 in format 4, and 18 in format 5.
 //
 // From the first entry of format 2 on, the magic is another one, and the ledger's past stands before the end. From the
 // first of format 3 on, it is another one again, and clients have owners. Format 4 adds devices, and format 5 spans. Builds that know no
 // such entries are never given such a snapshot.
+//
+//pb:message Snapshot - 1=head,type=Head 2=clients,type=[]ClientRecord 3=kept,type=[]KeptRecord 4=states,type=[]StateRecord
+//pb:fields 5=own,type=[]Delta 6=logged,type=[]Logged 7=owed,type=[]Delta 9=eras,type=[]Era 10=past,type=[]Delta 12=times,type=Times
+//pb:fields 13=devices,type=[]DeviceRecord 14=receipts,type=[]ReceiptRecord 16=prepared,type=[]Prepare 17=decided,type=[]Conclude
+//pb:fields 18=end,type=bytes
+//pb:message Head Snapshot append=*head 1=pos 2=hash 3=nextClient
+//pb:message Era era append=*body 1=after
 const (
 	snapshotMagic       = "martinelli ledger 2\n"
 	snapshotMagicPast   = "martinelli ledger 3\n"
@@ -117,6 +125,27 @@ const (
 	maxRecord = 1 << 30 // bytes
 )
 
+//pb:options append=body decode=decodeClient 1=number 2=horizon 3=highest 4=touched 5=owner,omitzero,get=decodeOwner
+type clientRecord struct {
+	number uint64
+	client
+}
+
+// keptRecord is the outcome of a block.
+//
+//pb:options decode=decodeKept 1=attempt,omitzero 2=committed,get=flagOf 3=bytes,name=reply,has=hasReply 4=part,get=flagOf
+type keptRecord struct {
+	attempt Attempt // the one that committed, or the last that is aborted
+	bytes   []byte
+	kept
+}
+
+//pb:options 1=Grain.Kind 2=Grain.Key 3=State,get=uint32Of 4=version,omitzero 5=value
+type stateRecord struct {
+	StateKey
+	state
+}
+
 // magics are those of snapshots, by the newest format of the entries that were applied.
 var magics = map[byte]string{formatV1: snapshotMagic, formatV2: snapshotMagicPast, formatV3: snapshotMagicOwners, formatV4: snapshotMagicEdge, formatV5: snapshotMagicSpans}
 
@@ -129,34 +158,13 @@ func (s *Snapshot) Write(w io.Writer) error {
 		end = recPastEnd
 	}
 	e.raw([]byte(magics[s.format]))
-	e.record(recHead, func(b []byte) []byte {
-		b = appendNum(b, 1, s.pos)
-		b = appendNum(b, 2, s.hash)
-		return appendNum(b, 3, s.nextClient)
-	})
+	e.record(recHead, s.head)
 	for n := range s.clients.numbers() {
 		c, _ := s.clients.get(n)
-		e.record(recClient, func(b []byte) []byte {
-			b = appendNum(b, 1, n)
-			b = appendNum(b, 2, c.horizon)
-			b = appendNum(b, 3, c.highest)
-			b = appendNum(b, 4, c.touched)
-			return c.owner.append(b, 5)
-		})
+		e.record(recClient, clientRecord{n, c}.body)
 	}
 	writeAll(&e, recKept, sortedByID(s.kept), func(b []byte, id ID, k kept) []byte {
-		b = appendAttempt(b, 1, Attempt{ID: id, N: k.n})
-		if k.committed {
-			b = appendNum(b, 2, 1)
-		}
-		if k.hasReply {
-			b = protowire.AppendTag(b, 3, protowire.BytesType)
-			b = protowire.AppendBytes(b, k.reply.bytes())
-		}
-		if k.part {
-			b = appendNum(b, 4, 1)
-		}
-		return b
+		return putKeptRecord(b, &keptRecord{Attempt{ID: id, N: k.n}, k.reply.bytes(), k})
 	})
 	states := s.states.all
 	if s.detached {
@@ -165,11 +173,10 @@ func (s *Snapshot) Write(w io.Writer) error {
 		}
 	}
 	writeAll(&e, recState, sortedByName(states, func(k StateKey) wire.ID { return k.Grain }, StateKey.Compare), func(b []byte, k StateKey, st state) []byte {
-		b = appendRead(b, Read{Key: k, Version: st.version})
-		return appendBytes(b, 5, st.value)
+		return putStateRecord(b, &stateRecord{k, st})
 	})
 	writeAll(&e, recOwn, sortedByName(s.own.all, func(v wire.ID) wire.ID { return v }, compareID), func(b []byte, v wire.ID, own []byte) []byte {
-		return appendBytes(appendVariable(b, v), 3, own)
+		return appendDelta(b, Delta{Variable: v, Bytes: own})
 	})
 	for _, silo := range slices.Sorted(maps.Keys(s.logged)) {
 		e.record(recLogged, Logged{Silo: silo, Pos: s.logged[silo]}.body)
@@ -178,7 +185,7 @@ func (s *Snapshot) Write(w io.Writer) error {
 		e.record(recOwed, func(b []byte) []byte { return appendDelta(b, d) })
 	}
 	for _, p := range s.past {
-		e.record(recEra, func(b []byte) []byte { return appendNum(b, 1, p.after) })
+		e.record(recEra, (&era{after: p.after}).body)
 	}
 	for _, p := range s.past {
 		for _, d := range p.log.from(mark{}) {
@@ -203,15 +210,7 @@ func (s *Snapshot) Write(w io.Writer) error {
 	return nil
 }
 
-func appendDelta(b []byte, d Delta) []byte {
-	b = appendBytes(appendVariable(b, d.Variable), 3, d.Bytes)
-	return appendNum(b, 4, d.Pos)
-}
-
-func appendVariable(b []byte, v wire.ID) []byte {
-	b = appendBytes(b, 1, []byte(v.Kind()))
-	return appendBytes(b, 2, []byte(v.Key()))
-}
+func appendDelta(b []byte, d Delta) []byte { return putDelta(b, &d) }
 
 func writeAll[K, V any](e *recordWriter, tag uint64, all iter.Seq2[K, V], body func([]byte, K, V) []byte) {
 	for k, v := range all {

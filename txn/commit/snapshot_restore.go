@@ -3,6 +3,7 @@ package commit
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -86,19 +87,10 @@ func (l *Ledger) read(r io.Reader) error {
 func (l *Ledger) readRecord(tag uint64, b []byte) error {
 	switch tag {
 	case recHead:
-		return eachField(b, func(n protowire.Number, f field) error {
-			switch n {
-			case 1:
-				l.pos = f.num
-			case 2:
-				l.hash = f.num
-			case 3:
-				l.nextClient = f.num
-			default:
-				return unknownField(n, f)
-			}
-			return nil
-		})
+		head := Snapshot{nextClient: l.nextClient}
+		err := takeHead(b, &head)
+		l.pos, l.hash, l.nextClient = head.pos, head.hash, head.nextClient
+		return err
 	case recClient:
 		return l.readClient(b)
 	case recKept:
@@ -106,11 +98,11 @@ func (l *Ledger) readRecord(tag uint64, b []byte) error {
 	case recState:
 		return l.readState(b)
 	case recOwn:
-		o, _, err := readVariable(b)
+		d, err := decodeDelta(b)
 		if err != nil {
 			return err
 		}
-		l.putOwn(o.Variable, o.Op)
+		l.putOwn(d.Variable, d.Bytes)
 		return nil
 	case recOwed:
 		return l.readOwed(b)
@@ -119,7 +111,7 @@ func (l *Ledger) readRecord(tag uint64, b []byte) error {
 	case recPast:
 		return l.readPast(b)
 	case recTimes:
-		return l.devices.readTimes(b)
+		return takeTimes(b, &l.devices.times)
 	case recDevice:
 		return l.devices.readDevice(b)
 	case recReceipt:
@@ -134,11 +126,10 @@ func (l *Ledger) readRecord(tag uint64, b []byte) error {
 
 // readLogged reads a silo that is waited for, which comes after another by name, and returns its own.
 func (l *Ledger) readLogged(b []byte, after string) (silo string, err error) {
-	c, err := decodeCommand(tagLogged, b, formatV1)
+	s, err := decodeLogged(b)
 	if err != nil {
 		return "", err
 	}
-	s := c.(Logged)
 	switch {
 	case s.Silo <= after, len(l.outbox.logged) >= maxSilos, s.Pos > 0 && s.Pos >= l.pos, !bytes.Equal(s.body(nil), b):
 		return "", fmt.Errorf("%w: silo %q", errMalformed, s.Silo)
@@ -149,15 +140,14 @@ func (l *Ledger) readLogged(b []byte, after string) (silo string, err error) {
 
 // readOwed reads a delta that some silo waits for.
 func (l *Ledger) readOwed(b []byte) error {
-	o, pos, err := readVariable(b)
+	d, err := decodeDelta(b)
 	if err != nil {
 		return err
 	}
-	d := Delta{Pos: pos, Variable: o.Variable, Bytes: o.Op}
 	kept := l.outbox.kept
 	switch {
-	case pos <= l.outbox.floor, pos > l.pos, len(kept) > 0 && kept[len(kept)-1].Pos > pos, !bytes.Equal(appendDelta(nil, d), b):
-		return fmt.Errorf("%w: a delta of %v at %d", errMalformed, d.Variable, pos)
+	case d.Pos <= l.outbox.floor, d.Pos > l.pos, len(kept) > 0 && kept[len(kept)-1].Pos > d.Pos, !bytes.Equal(appendDelta(nil, d), b):
+		return fmt.Errorf("%w: a delta of %v at %d", errMalformed, d.Variable, d.Pos)
 	}
 	l.outbox.add(d)
 	l.fresh = append(l.fresh, d)
@@ -166,13 +156,7 @@ func (l *Ledger) readOwed(b []byte) error {
 
 func (l *Ledger) readEra(b []byte) error {
 	e := &era{}
-	err := eachField(b, func(n protowire.Number, f field) error {
-		if n != 1 {
-			return unknownField(n, f)
-		}
-		e.after = f.num
-		return nil
-	})
+	err := takeEra(b, e)
 	if n := len(l.past.eras); err == nil && (n == eras || e.after >= l.pos || n > 0 && l.past.eras[n-1].after >= e.after) {
 		err = fmt.Errorf("%w: an era after %d", errMalformed, e.after)
 	}
@@ -182,45 +166,28 @@ func (l *Ledger) readEra(b []byte) error {
 
 // readPast reads a delta of the era whose positions have its own.
 func (l *Ledger) readPast(b []byte) error {
-	o, pos, err := readVariable(b)
+	d, err := decodeDelta(b)
 	if err != nil {
 		return err
 	}
 	i := len(l.past.eras) - 1
-	for i >= 0 && l.past.eras[i].after >= pos {
+	for i >= 0 && l.past.eras[i].after >= d.Pos {
 		i--
 	}
-	if i < 0 || pos > l.pos || i+1 < len(l.past.eras) && len(l.past.eras[i+1].log) > 0 {
-		return fmt.Errorf("%w: a past delta of %v at %d", errMalformed, o.Variable, pos)
+	if i < 0 || d.Pos > l.pos || i+1 < len(l.past.eras) && len(l.past.eras[i+1].log) > 0 {
+		return fmt.Errorf("%w: a past delta of %v at %d", errMalformed, d.Variable, d.Pos)
 	}
 	e := l.past.eras[i]
-	if e.last > pos {
-		return fmt.Errorf("%w: a past delta of %v at %d", errMalformed, o.Variable, pos)
+	if e.last > d.Pos {
+		return fmt.Errorf("%w: a past delta of %v at %d", errMalformed, d.Variable, d.Pos)
 	}
-	e.add(Delta{Pos: pos, Variable: o.Variable, Bytes: o.Op})
+	e.add(d)
 	return nil
 }
 
 func (l *Ledger) readClient(b []byte) error {
-	var c client
-	var num uint64
-	err := eachField(b, func(n protowire.Number, f field) error {
-		switch n {
-		case 1:
-			num = f.num
-		case 2:
-			c.horizon = f.num
-		case 3:
-			c.highest = f.num
-		case 4:
-			c.touched = f.num
-		case 5:
-			return c.owner.decode(f)
-		default:
-			return unknownField(n, f)
-		}
-		return nil
-	})
+	r, err := decodeClient(b)
+	num, c := r.number, r.client
 	if err != nil {
 		return err
 	}
@@ -233,27 +200,13 @@ func (l *Ledger) readClient(b []byte) error {
 }
 
 func (l *Ledger) readKept(b []byte) error {
-	var a Attempt
-	var k kept
-	err := eachField(b, func(n protowire.Number, f field) (err error) {
-		switch n {
-		case 1:
-			a, err = decodeAttempt(f.bytes)
-		case 2:
-			k.committed = f.num == 1
-		case 3:
-			k.reply, k.hasReply = keepReply(f.bytes), true
-		case 4:
-			if k.part = f.num == 1; !k.part || l.format < formatV3 {
-				err = errMalformed
-			}
-		default:
-			err = unknownField(n, f)
-		}
-		return err
-	})
-	if err != nil {
-		return err
+	r, err := decodeKept(b)
+	if err != nil || r.part && l.format < formatV3 {
+		return cmp.Or(err, errMalformed)
+	}
+	a, k := r.attempt, r.kept
+	if k.hasReply {
+		k.reply = keepReply(r.bytes)
 	}
 	c, ok := l.clients.get(a.ID.Client)
 	if !ok || a.ID.Seq <= c.horizon || a.ID.Seq > c.highest {
@@ -276,44 +229,10 @@ func (l *Ledger) readKept(b []byte) error {
 }
 
 func (l *Ledger) readState(b []byte) error {
-	var r Read
-	var value []byte
-	var kind, key string
-	err := eachField(b, func(n protowire.Number, f field) (err error) {
-		switch n {
-		case 4:
-			r.Version, err = decodeAttempt(f.bytes)
-		case 5:
-			value = f.bytes
-		default:
-			err = decodeKeyField(n, f, &kind, &key, &r.Key.State)
-		}
-		return err
-	})
-	r.Key.Grain = wire.NewID(kind, key)
-	l.states.put(r.Key, state{version: r.Version, value: value})
+	var r stateRecord
+	err := takeStateRecord(b, &r)
+	l.states.put(r.StateKey, r.state)
 	return err
-}
-
-func readVariable(b []byte) (o Operation, pos uint64, err error) {
-	var kind, key string
-	err = eachField(b, func(n protowire.Number, f field) error {
-		switch n {
-		case 1:
-			kind = string(f.bytes)
-		case 2:
-			key = string(f.bytes)
-		case 3:
-			o.Op = f.bytes
-		case 4:
-			pos = f.num
-		default:
-			return unknownField(n, f)
-		}
-		return nil
-	})
-	o.Variable = wire.NewID(kind, key)
-	return o, pos, err
 }
 
 type recordReader struct {

@@ -18,6 +18,8 @@ import (
 // along, and no result of an entry depends on them. Each replica notices by itself where it may lack some.
 
 // Tombstone is what a replica of the ledger knows of the forgotten openings of one device. What it says of one stays true.
+//
+//pb:options append=*Append decode=DecodeTombstone unknown=off 1=Horizon 2=Unsure 3=counts
 type Tombstone struct {
 	// The openings that were born up to Horizon are forgotten. Nothing is known of those that were born up to Unsure.
 	Horizon, Unsure int64
@@ -43,29 +45,6 @@ func (t *Tombstone) Counts() func(Sequence) uint64 {
 		all[hash], b = max(all[hash], count), b[8+n:]
 	}
 	return func(s Sequence) uint64 { return all[s.hash()] }
-}
-
-// Append appends the encoding:
-//
-//	1 horizon  2 unsure  3 counts
-func (t *Tombstone) Append(b []byte) []byte {
-	return appendBytes(appendNum(appendNum(b, 1, uint64(t.Horizon)), 2, uint64(t.Unsure)), 3, t.counts)
-}
-
-// DecodeTombstone is the inverse of [Tombstone.Append]. What it returns shares b's memory.
-func DecodeTombstone(b []byte) (t Tombstone, err error) {
-	err = eachField(b, func(n protowire.Number, f field) error {
-		switch n {
-		case 1:
-			t.Horizon = int64(f.num)
-		case 2:
-			t.Unsure = int64(f.num)
-		case 3:
-			t.counts = f.bytes
-		}
-		return nil
-	})
-	return t, err
 }
 
 // Tombstone returns that of a device. The ledger need not have forgotten the device, or have heard of it.

@@ -27,8 +27,13 @@ func putLetter(b []byte, v *letter) []byte {
 	return b
 }
 
-func takeLetter(b []byte, v *letter) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeLetter(b []byte, v *letter) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Bytes()
@@ -125,7 +130,6 @@ func takeLetter(b []byte, v *letter) error {
 			}
 			v.retry = uint64(raw)
 		}
-		return err
-	})
+	}
 	return err
 }

@@ -37,8 +37,13 @@ func putMessage(b []byte, v *Message) []byte {
 	return b
 }
 
-func takeMessage(b []byte, v *Message) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeMessage(b []byte, v *Message) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Uint()
@@ -188,7 +193,6 @@ func takeMessage(b []byte, v *Message) error {
 			x, err = wire.DecodeOperatorError(f)
 			v.Failure = x
 		}
-		return err
-	})
+	}
 	return err
 }

@@ -48,8 +48,13 @@ func putRequest(b []byte, v *Request) []byte {
 	return b
 }
 
-func takeRequest(b []byte, v *Request) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeRequest(b []byte, v *Request) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Uint()
@@ -204,8 +209,7 @@ func takeRequest(b []byte, v *Request) error {
 			}
 			v.Body = []byte(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -232,8 +236,13 @@ func putReply(b []byte, v *Reply) []byte {
 	return b
 }
 
-func takeReply(b []byte, v *Reply) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeReply(b []byte, v *Reply) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Uint()
@@ -332,8 +341,7 @@ func takeReply(b []byte, v *Reply) error {
 			}
 			v.Body = []byte(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -353,8 +361,13 @@ func putNoRights(b []byte, v *crdt.NoRights) []byte {
 	return b
 }
 
-func takeNoRights(b []byte, v *crdt.NoRights) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeNoRights(b []byte, v *crdt.NoRights) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Uint()
@@ -375,8 +388,7 @@ func takeNoRights(b []byte, v *crdt.NoRights) error {
 			}
 			v.Want = uint64(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -397,8 +409,13 @@ func putNotEverywhere(b []byte, v *wire.NotEverywhere) []byte {
 	return b
 }
 
-func takeNotEverywhere(b []byte, v *wire.NotEverywhere) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeNotEverywhere(b []byte, v *wire.NotEverywhere) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Bytes()
@@ -423,7 +440,6 @@ func takeNotEverywhere(b []byte, v *wire.NotEverywhere) error {
 			}
 			v.Silos = append(v.Silos, string(raw))
 		}
-		return err
-	})
+	}
 	return err
 }

@@ -184,11 +184,15 @@ func (s *schema) put(f *field) {
 }
 
 func (s *schema) decoder(m *message) {
-	s.line("\nfunc take%s(b []byte, v *%s%s) error {", m.name, s.goType(m.typ), third(m.given(), "c "+m.given()))
+	s.line("\nfunc take%s(b []byte, v *%s%s) (err error) {", m.name, s.goType(m.typ), third(m.given(), "c "+m.given()))
 	if m.has("before") {
 		s.line("if err := %s; err != nil {\nreturn err\n}", call(m.options["before"], 0, "v", "b"))
 	}
-	s.line("err := %s(b, func(f wire.Field) (err error) {\nswitch f.Number {", cmp.Or(m.options["each"], "wire.EachField"))
+	s.line("var f wire.Field\nfor off := 0; off < len(b) && err == nil; {\noff, err = f.Read(b, off)")
+	if m.has("vet") {
+		s.line("err = %s(&f, err)", m.options["vet"])
+	}
+	s.line("if err != nil {\nreturn err\n}\nswitch f.Number {")
 	for _, f := range m.fields {
 		if s.line("case %d:", f.number); f.options["read"] != "-" {
 			s.take(f)
@@ -197,7 +201,7 @@ func (s *schema) decoder(m *message) {
 	if m.has("unknown") {
 		s.line("default:\nerr = %s(f)", m.options["unknown"])
 	}
-	s.line("}\nreturn err\n})")
+	s.line("}\n}")
 	if m.has("check") {
 		s.line("if err == nil {\nerr = %s\n}", call(m.options["check"], 0, "v"))
 	}
@@ -213,7 +217,7 @@ func (s *schema) refuse(needed bool, condition, text string, args ...string) {
 func (s *schema) take(f *field) {
 	x := "v." + f.path
 	if f.has("known") {
-		s.line("if !(%s) {\nreturn %s(f)\n}", f.options["known"], f.of.options["unknown"])
+		s.line("if !(%s) {\nerr = %s(f)\ncontinue\n}", f.options["known"], f.of.options["unknown"])
 	}
 	s.refuse(f.has("once"), x+" != nil", "it comes twice")
 	limit, tooMany := f.options["limit"], "more than %d "+strings.ReplaceAll(f.name(), "_", " ")
@@ -289,8 +293,13 @@ func (s *schema) value(f *field) string {
 		value = "x"
 	case kind == "message":
 		m := s.messageOf(f)
+		if f.of.given() == "" && !f.has("pass") {
+			f.options["pass"] = "*new(" + m.given() + ")"
+		}
 		s.line("var x %s\nerr = take%s(raw, &x%s)", t, m.name, third(m.given(), f.options["pass"]))
 		value = "x"
+	case f.has("clamp"):
+		value = t + "(min(raw, uint64(" + f.options["clamp"] + ")))"
 	case kind == "array":
 		s.refuse(true, "len(raw) != len("+t+"{})", "%d bytes where %d are expected", "len(raw)", "len("+t+"{})")
 	case kind == "bytes" && f.has("copy"):

@@ -3,7 +3,7 @@
 //
 //	go run ./codegen/internal/formatc [-check] [directory ...]
 //
-// For a message Name of the Go type T it writes these. The decoder fills a zero value, and reads with wire.EachField.
+// For a message Name of the Go type T it writes these. The decoder fills a zero value, and reads with wire.Field.
 //
 //	func putName(b []byte, v *T) []byte
 //	func takeName(b []byte, v *T) error
@@ -11,7 +11,8 @@
 // # Messages
 //
 // A struct with tags is a message. A field is NUMBER[=PATH][,OPTION...]. A path leads into a struct, and a wire.ID has
-// the paths Kind and Key. The tag "inline" takes over the tags of the field's own struct.
+// the paths Kind and Key. The tag "inline" takes over the tags of the field's own struct; that is then a message only
+// if a field holds it, or with the option append or decode.
 //
 //	//pb:options append=*Append decode=DecodeCall
 //	type Call struct {
@@ -35,7 +36,7 @@
 //	grow=EXPR     make room for so many bytes first
 //	before=F      call F(v, b) error before decoding, and check=F calls F(v) error after it
 //	unknown=F     call F(f) error for unknown fields, which are skipped otherwise
-//	each=F        call F in place of wire.EachField
+//	vet=F         call F(&f, err) error after reading each field, also if that failed
 //	with=TYPE     both functions take a third parameter c, for options such as get=c.kind; given=TYPE: only the decoder
 //
 // # Fields
@@ -51,8 +52,10 @@
 //	cast           cut a number to its type, where it would be refused; any number but 0 is true
 //	loose          take any wire type, as wire.Field.Raw does
 //	max=EXPR       refuse a greater number, or more bytes; limit=EXPR refuses a longer list
+//	clamp=EXPR     read a greater number as that one
+//	positive       leave out a negative number, and refuse one
 //	known=EXPR     read it only then, and else call the function of unknown
-//	pass=EXPR      the third parameter for its message, if not c
+//	pass=EXPR      the third parameter for its message, if not c, or zero in a decoder without c
 //	once           refuse a second value for a pointer
 //	counted        count the elements first, and make room for all
 //	roomy, meter   make room for each element with wire.Roomy, or with meter.Grow

@@ -64,10 +64,10 @@ func (f *field) name() string {
 	return cmp.Or(f.options["name"], strings.ToLower(wordEnd.ReplaceAllString(f.path, "${1}_$2")))
 }
 
-// constants lists the named values of one of the module's types.
+// constants lists the named values of an enumeration.
 func constants(t types.Type) string {
 	named, ok := t.(*types.Named)
-	if !ok || !strings.HasPrefix(named.String(), module) {
+	if !ok || !types.Identical(t.Underlying(), types.Typ[types.Uint8]) {
 		return ""
 	}
 	var lines []string

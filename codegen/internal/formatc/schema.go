@@ -15,8 +15,8 @@ import (
 
 const (
 	inherited      = "always copy cast loose"
-	messageOptions = inherited + " hand append decode wrap order grow before check unknown each with given"
-	fieldOptions   = inherited + " zigzag fixed omitzero omitempty known pass if has max limit once counted roomy meter as type name enc dec get put add write read"
+	messageOptions = inherited + " hand append decode wrap order grow before check unknown vet with given"
+	fieldOptions   = inherited + " zigzag fixed clamp positive omitzero omitempty known pass if has max limit once counted roomy meter as type name enc dec get put add write read"
 )
 
 type options map[string]string
@@ -29,6 +29,7 @@ type schema struct {
 	messages []*message
 	docs     map[token.Pos]string      // of the fields of structs
 	imports  map[string]*types.Package // by name
+	inlined  map[types.Type]bool       // and held by no field
 	out      strings.Builder
 	err      error
 }
@@ -57,7 +58,7 @@ func (s *schema) fail(m *message, format string, args ...any) {
 }
 
 func newSchema(src *source) *schema {
-	s := &schema{source: src, docs: map[token.Pos]string{}, imports: map[string]*types.Package{}}
+	s := &schema{source: src, inlined: map[types.Type]bool{}, docs: map[token.Pos]string{}, imports: map[string]*types.Package{}}
 	for _, p := range s.pkg.Imports() {
 		s.imports[p.Name()] = p
 	}
@@ -86,6 +87,7 @@ func newSchema(src *source) *schema {
 	for _, m := range s.messages {
 		s.parse(m, slices.Concat(shared.words, m.words))
 	}
+	s.messages = slices.DeleteFunc(s.messages, func(m *message) bool { return s.inlined[m.typ] && !m.has("append") && !m.has("decode") })
 	return s
 }
 
@@ -107,7 +109,7 @@ func (s *schema) structs() map[*ast.CommentGroup]*message {
 				if _, ok := n.Type.(*ast.StructType); ok {
 					m := &message{name: strings.ToUpper(name[:1]) + name[1:], doc: doc.Text(), pos: n.Pos()}
 					m.typ = s.lookup(m, name)
-					m.words = tags(m.typ, "")
+					m.words = s.tags(m.typ, "")
 					s.messages, byDoc[doc] = append(s.messages, m), m
 				}
 			}
@@ -118,13 +120,14 @@ func (s *schema) structs() map[*ast.CommentGroup]*message {
 }
 
 // tags returns the fields of a struct as a directive would have them.
-func tags(t types.Type, prefix string) (words []string) {
+func (s *schema) tags(t types.Type, prefix string) (words []string) {
 	st := t.Underlying().(*types.Struct)
 	for i := range st.NumFields() {
 		path := prefix + st.Field(i).Name()
 		for _, word := range strings.Fields(reflect.StructTag(st.Tag(i)).Get("pb")) {
 			if word == "inline" {
-				words = append(words, tags(st.Field(i).Type(), path+".")...)
+				s.inlined[st.Field(i).Type()] = true
+				words = append(words, s.tags(st.Field(i).Type(), path+".")...)
 				continue
 			}
 			head, rest, _ := strings.Cut(word, ",")
@@ -183,6 +186,9 @@ func (s *schema) parse(m *message, words []string) {
 		for _, option := range parts[1:] {
 			s.set(m, f.options, fieldOptions, option)
 		}
+		if f.has("positive") {
+			f.options["if"], f.options["max"] = "v."+path+">0", "math.MaxInt64"
+		}
 		s.resolve(f)
 		m.fields = append(m.fields, f)
 	}
@@ -221,7 +227,7 @@ func (s *schema) resolve(f *field) {
 	if ptr, ok := t.(*types.Pointer); ok {
 		t, f.ptr = ptr.Elem(), true
 	}
-	f.typ = t
+	f.typ, s.inlined[t] = t, false
 }
 
 // kind is the field's scalar type in protobuf, or "array", "time" or "message".

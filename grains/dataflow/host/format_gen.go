@@ -26,8 +26,13 @@ func putSourceFrontier(b []byte, v *sourceFrontier) []byte {
 	return b
 }
 
-func takeSourceFrontier(b []byte, v *sourceFrontier) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeSourceFrontier(b []byte, v *sourceFrontier) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Bytes()
@@ -66,8 +71,7 @@ func takeSourceFrontier(b []byte, v *sourceFrontier) error {
 			}
 			v.frontier.Partial = bool(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -101,8 +105,13 @@ func putMessage(b []byte, v *message) []byte {
 	return b
 }
 
-func takeMessage(b []byte, v *message) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeMessage(b []byte, v *message) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Uint()
@@ -234,7 +243,6 @@ func takeMessage(b []byte, v *message) error {
 			}
 			v.Subscription = uint64(raw)
 		}
-		return err
-	})
+	}
 	return err
 }

@@ -56,8 +56,13 @@ func putRequest(b []byte, v *request) []byte {
 	return b
 }
 
-func takeRequest(b []byte, v *request) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeRequest(b []byte, v *request) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			var x uint64
@@ -229,8 +234,7 @@ func takeRequest(b []byte, v *request) error {
 			}
 			v.stranger = bool(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -254,8 +258,13 @@ func putItem(b []byte, v *item) []byte {
 	return b
 }
 
-func takeItem(b []byte, v *item) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeItem(b []byte, v *item) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Bytes()
@@ -288,8 +297,7 @@ func takeItem(b []byte, v *item) error {
 			}
 			v.coming = bool(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -306,8 +314,13 @@ func putReply(b []byte, v *reply) []byte {
 	return b
 }
 
-func takeReply(b []byte, v *reply) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeReply(b []byte, v *reply) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Bytes()
@@ -366,8 +379,7 @@ func takeReply(b []byte, v *reply) error {
 			}
 			v.summary.Checksum = uint64(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -387,8 +399,13 @@ func putNotCounted(b []byte, v *NotCounted) []byte {
 	return b
 }
 
-func takeNotCounted(b []byte, v *NotCounted) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeNotCounted(b []byte, v *NotCounted) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Bytes()
@@ -409,8 +426,7 @@ func takeNotCounted(b []byte, v *NotCounted) error {
 			}
 			v.Silo = view.SiloID(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -431,8 +447,13 @@ func putNews(b []byte, v *news) []byte {
 	return b
 }
 
-func takeNews(b []byte, v *news) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeNews(b []byte, v *news) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Bytes()
@@ -459,8 +480,7 @@ func takeNews(b []byte, v *news) error {
 			}
 			v.serial = uint64(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -472,8 +492,13 @@ func putShare(b []byte, v *view.Share) []byte {
 	return b
 }
 
-func takeShare(b []byte, v *view.Share, c *slotsRead) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeShare(b []byte, v *view.Share, c *slotsRead) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Bytes()
@@ -502,8 +527,7 @@ func takeShare(b []byte, v *view.Share, c *slotsRead) error {
 			x, err = c.decode(raw)
 			v.Slots = x
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -523,8 +547,13 @@ func putNoRights(b []byte, v *crdt.NoRights) []byte {
 	return b
 }
 
-func takeNoRights(b []byte, v *crdt.NoRights) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeNoRights(b []byte, v *crdt.NoRights) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Uint()
@@ -545,8 +574,7 @@ func takeNoRights(b []byte, v *crdt.NoRights) error {
 			}
 			v.Want = uint64(raw)
 		}
-		return err
-	})
+	}
 	return err
 }
 
@@ -567,8 +595,13 @@ func putNotEverywhere(b []byte, v *wire.NotEverywhere) []byte {
 	return b
 }
 
-func takeNotEverywhere(b []byte, v *wire.NotEverywhere) error {
-	err := wire.EachField(b, func(f wire.Field) (err error) {
+func takeNotEverywhere(b []byte, v *wire.NotEverywhere) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
 		switch f.Number {
 		case 1:
 			raw, bad := f.Bytes()
@@ -583,7 +616,6 @@ func takeNotEverywhere(b []byte, v *wire.NotEverywhere) error {
 			}
 			v.Silos = append(v.Silos, string(raw))
 		}
-		return err
-	})
+	}
 	return err
 }

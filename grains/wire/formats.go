@@ -1,0 +1,33 @@
+package wire
+
+// Applications see these types, so they have no tags.
+
+//pb:message BlockID BlockID decode=decodeBlockID always 1=Client 2=Seq
+//pb:message Origin Origin append=Append decode=DecodeOrigin 1=Principal 2=Client 3=Session 4=Direct
+//pb:message OverQuota OverQuota append=*Append decode=*decodeOverQuota 1=Quota 2=Wait,clamp=1<<60
+//pb:message OperatorError OperatorError decode=*decodeOperatorError 1=Operator 2=Place 3=Element 4=Panic
+//pb:message Invalid Invalid decode=*decodeInvalid 1=What 2=Value 3=Reason 4=Example
+
+// An error is its text, and what it is made of. Framework has indexes of frameworkErrors, and entries are the application's.
+//
+//pb:message Error - 1=text,type=string 2=framework,type=[]uint64 3=entries,type=[]NumberedError 4=inDoubt,type=BlockID
+//pb:fields 5=call,type=BlockID 6=callError,type=CallError 7=quota,type=OverQuota
+
+// Ended is 1 if the call was canceled, and 2 after its deadline. Own says that it is not of a call that the method has made.
+//
+//pb:message CallError CallError hand 1=To.Kind 2=To.Key 3=Method 4=Detail 5=Cause,type=Error 6=Ended,type=uint64 7=Call 8=own,type=bool
+
+// A batch answers a Pull. Elements and errors count in the order of their bytes.
+//
+//pb:message Batch batch hand 1=status 2=elements,type=[]bytes 3=errors,type=[]Error 4=end 5=detail
+
+// A journal stores segments and a snapshot. A fold with a fingerprint puts its own snapshot behind the plain one.
+//
+//pb:message JournalSnapshot journal hand 1=count 2=next 3=state,type=bytes 4=own,type=JournalSnapshot 5=fingerprint
+//pb:message Segment segment hand 1=from 2=events,type=bytes
+
+// An entry is of a variable or of a view. A stamp is five varints: silo, run, number, view and hash. That of a view is three: ingress,
+// number and hash.
+//
+//pb:message SessionEntry - 1=name,type=string 2=key,type=string 3=stamps,type=[]bytes 4=viewStamp,type=bytes
+//pb:message Session - 1=entries,type=[]SessionEntry
