@@ -3,6 +3,7 @@ package device
 import (
 	"testing"
 
+	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/crdt/decodetest"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -10,13 +11,27 @@ import (
 
 func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
-	decodetest.Golden(t, "Message", func(m Message) []byte { m.Share = nil; return m.Append(nil) }, DecodeMessage)
-	decodetest.Golden(t, "Message/device", func(m Message) []byte { m.Share = nil; return m.Append(nil) }, DecodeOfDevice)
-	decodetest.Golden(t, "Message/share", func(s *Share) []byte { return (&Message{Share: s}).Append(nil) }, DecodeMessage)
+	// Made-up changes and receipts are invalid, and package commit has their samples.
+	c := commit.Change{Opening: commit.Opening{Name: crdt.FirstOpening + 1, Born: 1}, Variable: wire.NewID("k", "v"), Number: 1, Op: []byte("op")}
+	receipts := []Receipt{{c.Opening.Name, commit.Receipt{Count: 3}}, {Opening: c.Opening.Name + 1}}
+	message := func(m Message) []byte {
+		if m.HandIn != nil {
+			m.HandIn.Changes = []commit.Change{c}
+		}
+		if m.Handed != nil {
+			m.Handed.Sequences = nil
+		}
+		if m.Share != nil {
+			m.Share.Changes, m.Share.Receipts = []commit.Change{c, c}, receipts
+		}
+		return m.Append(nil)
+	}
+	decodetest.Golden(t, "Message", message, DecodeMessage)
+	decodetest.Golden(t, "Message/device", message, DecodeOfDevice)
 
 	m := New(Config{MaxAcknowledged: 1 << 20, Now: func() int64 { return 77 }})
 	last := func() []byte { return m.out.Records[len(m.out.Records)-1].Value }
-	decodetest.Golden(t, "StoredBatch", func(c commit.Change, ahead bool) []byte {
+	decodetest.Golden(t, "StoredBatch", func(ahead bool) []byte {
 		m.acknowledge(&variable{}, []*entry{{Change: c, own: true, ahead: ahead}}, nil)
 		return last()
 	}, decodeBatch)
@@ -25,8 +40,12 @@ func TestGoldenBytes(t *testing.T) {
 		return last()
 	}, func(b []byte, to *Machine) error { return to.loadLeftover(placeKey(leftoverPrefix, 1), b) })
 	decodetest.Golden(t, "Meta", func(v meta) []byte { m.meta = v; m.storeMeta(); return last() }, (*Machine).loadMeta)
-	decodetest.Golden(t, "Header", func(v *variable) []byte { m.storeHeader(v); return last() }, (*variable).loadHeader)
-	decodetest.Golden(t, "StoredChange", (*entry).encode, func(b []byte) (string, []*entry, error) {
+	decodetest.Golden(t, "Header", func(v *variable) []byte {
+		v.receipts, v.answered = receipts, receipts[:1]
+		m.storeHeader(v)
+		return last()
+	}, (*variable).loadHeader)
+	decodetest.Golden(t, "StoredChange", func(e *entry, owner string) []byte { e.Change = c; return e.encode(owner) }, func(b []byte) (string, []*entry, error) {
 		to := New(Config{})
 		err := to.loadChange(placeKey(returningPrefix, 1), b)
 		for _, v := range to.variables {
