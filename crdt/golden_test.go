@@ -5,6 +5,7 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -179,4 +180,36 @@ func TestGoldenEncodings(t *testing.T) {
 	requireGolden(t, "RWSetOp", AppendRWSetOp(nil, rw.Prepare(RWSetOp[string]{Add: []string{"c"}, Remove: []string{"a"}}), codec))
 
 	requireGolden(t, "HLC", (&HLC{Last: 1_700_000_000_000_000_001}).Append(nil))
+}
+
+// The samples above have these messages only as bytes, or lack these fields.
+func TestGoldenParts(t *testing.T) {
+	t.Parallel()
+	text, m := stringCodec(), &Minter{Actor: 2}
+	_, inner := tagMapsCodec()
+	tags, _ := seedTagMaps()[1].Get("a")
+	requireGolden(t, "MapStore", inner.Append(nil, tags))
+	requireGolden(t, "SetStore", storeBytes(SetStoreCodec(text), addTags(m, "t")))
+	requireGolden(t, "CounterStore", storeBytes(CounterStoreCodec(), count(m, -3)))
+	requireGolden(t, "FlagStore", storeBytes(FlagStoreCodec(), func(s *FlagStore) Change[*FlagStore] { return s.Enable(m) }))
+	requireGolden(t, "ValueStore", storeBytes(ValueStoreCodec(text), func(s *ValueStore[string]) Change[*ValueStore[string]] { return s.Set(m, "v") }))
+	requireGolden(t, "PartialOrderFact", orderFactCodec(text).Append(nil, orderFact[string]{e: "b", after: At("a"), before: At("c")}))
+	requireGolden(t, "PartialOrderFact-gone", orderFactCodec(text).Append(nil, orderFact[string]{e: "b", gone: true}))
+	const head = 6 // the tag of opaqueField, and a length
+	requireGolden(t, "OpaquePart", opaques{1: {2, []byte("s"), true, 3, []uint64{4}}}.append(nil, -1)[head:])
+
+	set, counters := NewGSet(text), newCounters()
+	for i := range 2000 {
+		set.Add(strconv.Itoa(i))
+		counters.Update(strconv.Itoa(i), add(1))
+	}
+	requireGolden(t, "SetHashes-fine", FineDigest(set))
+	requireGolden(t, "KeyDigest-fine", FineDigest(counters))
+}
+
+func storeBytes[S DotStore[S]](codec Codec[S], change func(S) Change[S]) []byte {
+	var m ORMap[string, S]
+	m.Update("k", change)
+	s, _ := m.Get("k")
+	return codec.Append(nil, s)
 }
