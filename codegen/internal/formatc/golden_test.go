@@ -35,9 +35,9 @@ func TestDescriptionsFitTheGoldenBytes(t *testing.T) {
 	const root = "../../.."
 	var protos []string
 	goldens := map[string]string{}
-	require.NoError(t, fs.WalkDir(os.DirFS(root), ".", func(name string, _ fs.DirEntry, err error) error {
+	require.NoError(t, fs.WalkDir(os.DirFS(root), ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
-		case slices.Contains([]string{".git", "codegen", "integration", "samples"}, name):
+		case slices.Contains([]string{".git", "codegen", "integration", "samples"}, name) && entry.IsDir():
 			return fs.SkipDir
 		case path.Ext(name) == ".proto":
 			protos = append(protos, name)
@@ -48,6 +48,7 @@ func TestDescriptionsFitTheGoldenBytes(t *testing.T) {
 		}
 		return err
 	}))
+	require.Contains(t, protos, "txn/commit/"+protoFile)
 	files, err := (&protocompile.Compiler{Resolver: &protocompile.SourceResolver{ImportPaths: []string{root}}}).Compile(t.Context(), protos...)
 	require.NoError(t, err)
 	d := described{t, map[string]protoreflect.MessageDescriptor{}, map[protoreflect.FullName]bool{}}
