@@ -50,7 +50,12 @@ func TestMemoryKillIsUnknownAtOnce(t *testing.T) {
 			return nil, nil
 		})
 		gone := make(chan string, 1)
-		a.OnPeerGone(func(addr string) { gone <- addr })
+		a.OnPeerGone(func(addr string) {
+			select {
+			case gone <- addr:
+			default: // it is told more than once
+			}
+		})
 		go func() {
 			<-serving
 			w.Kill("b")
