@@ -15,7 +15,6 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/martinelli-go/martinelli/cluster/disk"
-	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 // The log's files are raft-wal's. It writes a checksum after each append and looks at it for the last append only,
@@ -187,6 +186,9 @@ func (l *logFiles) check(info types.SegmentInfo) (held content, err error) {
 	return held, nil
 }
 
+// zeros is what settle compares and writes at a time.
+var zeros [256 << 10]byte
+
 // settle makes a file read as zeros from an offset on, and says whether anything else was there. It syncs the whole file: a
 // process that was killed may have left entries unsynced, and the replica is about to say that it has them. No mark moves.
 func (l *logFiles) settle(name string, at int64) (erased bool, err error) {
@@ -313,7 +315,7 @@ func (l *logFiles) create(dir, name string, size uint64) (*logFile, error) {
 			return nil, errors.Join(fmt.Errorf("reserving %d bytes for the log: %w", size, err), f.Close(), l.on.Remove(path))
 		}
 	}
-	return l.writing(f, name), nil
+	return &logFile{File: f, of: l, name: name}, nil
 }
 
 // reserve takes the room for a file before it is written, so that an append changes no more than its bytes, and a
@@ -350,7 +352,7 @@ func (l *logFiles) OpenWriter(dir, name string) (types.WritableFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	return l.writing(f, name), nil
+	return &logFile{File: f, of: l, name: name}, nil
 }
 
 // logFile is a file of the log that is written. One goroutine writes and syncs it.
@@ -360,40 +362,12 @@ type logFile struct {
 	name  string
 	end   int64 // of what was written
 	named bool  // the file's name is durable, too
-	// From cleared to size the file is reserved, and may never have been written.
-	cleared, size int64
-}
-
-func (l *logFiles) writing(f disk.File, name string) *logFile {
-	w := &logFile{File: f, of: l, name: name}
-	if disk.OnOS(f) {
-		if info, err := f.Stat(); err == nil {
-			w.size = info.Size()
-		}
-	}
-	return w
-}
-
-// zeros are written ahead of small appends. The first write to a reserved block changes the file system's own records, so
-// its sync also commits their journal. This way only one sync of many does.
-var zeros [256 << 10]byte
-
-// clearAhead writes zeros after the end, where the file reads as zeros already.
-func (f *logFile) clearAhead() error {
-	if f.end <= f.cleared || f.end >= f.size {
-		return nil
-	}
-	f.cleared = min(f.end+int64(len(zeros)), f.size)
-	_, err := f.File.WriteAt(zeros[:f.cleared-f.end], f.end)
-	return err
 }
 
 // WriteAt implements io.WriterAt.
 func (f *logFile) WriteAt(b []byte, offset int64) (int, error) {
 	n, err := f.File.WriteAt(b, offset)
-	if f.end = offset + int64(n); err == nil && n <= tuning.Get().ClearAhead {
-		err = f.clearAhead()
-	}
+	f.end = offset + int64(n)
 	return n, f.of.note(err)
 }
 

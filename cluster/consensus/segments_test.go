@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -129,50 +127,6 @@ func TestATornSealingAppend(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-// Zeros go ahead of small appends. They never reach an entry, and never make the file longer.
-func TestZerosAheadOfAppends(t *testing.T) {
-	t.Parallel()
-	const size = 600 << 10
-	dir := t.TempDir()
-	var all []*raft.Log
-	for _, sizes := range [][]int{{100, 100}, {100, len(zeros) + 1000, 100, 100}, {len(zeros) + 1000, 100}, {100}, nil} {
-		l, err := openLog(disk.OS, dir, size, hclog.NewNullLogger())
-		require.NoError(t, err)
-		for _, want := range all {
-			var e raft.Log
-			require.NoError(t, l.GetLog(want.Index, &e))
-			require.True(t, bytes.Equal(want.Data, e.Data), "entry %d", want.Index)
-		}
-		for _, n := range sizes {
-			all = append(all, entryAt(uint64(len(all)+1), n))
-			require.NoError(t, l.StoreLog(all[len(all)-1]))
-		}
-		require.NoError(t, l.Close())
-		names, err := filepath.Glob(filepath.Join(dir, "*"+segmentSuffix))
-		require.NoError(t, err)
-		require.Len(t, names, 1)
-		info, err := os.Stat(names[0])
-		require.NoError(t, err)
-		require.EqualValues(t, size, info.Size())
-	}
-
-	// Ones show where zeros are written.
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "ones"), bytes.Repeat([]byte{1}, size), 0o600))
-	f, err := (&logFiles{on: disk.OS}).OpenWriter(dir, "ones")
-	require.NoError(t, err)
-	defer f.Close()
-	at := 5000
-	for _, c := range []struct{ size, zeros int }{{100, len(zeros)}, {100, len(zeros) - 100}, {400 << 10, 0}, {100, size - 400<<10 - 5300}} {
-		_, err := f.WriteAt(bytes.Repeat([]byte{1}, c.size), int64(at))
-		require.NoError(t, err)
-		at += c.size
-		b, err := os.ReadFile(filepath.Join(dir, "ones"))
-		require.NoError(t, err)
-		require.Equal(t, c.zeros, bytes.Count(b, []byte{0}), "at %d", at)
-		require.NotContains(t, string(b[:at]), "\x00")
 	}
 }
 

@@ -41,7 +41,6 @@ func mechanisms() []mechanism {
 	return []mechanism{
 		{name: release, loads: []work{purchases}, turn: time.Second / 2, apart: true},
 		{name: "HugePages", loads: []work{purchases}, turn: time.Second / 2, apart: true},
-		{name: "ClearAhead", loads: []work{lone}, apart: true},
 		{name: "UnloggedBytes", loads: []work{purchases}, turn: time.Second},
 		{name: "JoinLate", loads: []work{purchases}, turn: time.Second},
 		{name: "SendLate", loads: []work{purchases}, turn: time.Second / 2},

@@ -107,8 +107,6 @@ type Values struct {
 
 	// SendAhead lets a leader send entries while it syncs them. Nothing follows from an entry before that sync has ended.
 	SendAhead bool
-	// ClearAhead is up to which size an append writes zeros ahead, so that later syncs are cheap. The file reads as zeros there anyway.
-	ClearAhead int `try:"0 1000000"`
 	// RecentEntries reads the end of the log from memory. The copies are dropped before the log is cut.
 	RecentEntries bool
 	// QuestionTime is how long an idle leader tries to confirm itself by heartbeats, without a sync. Then an entry confirms it.
@@ -163,7 +161,7 @@ var usual = Values{
 	CrowdFrom: 4, CrowdSlack: true, AskTime: 3 * time.Second, PeekTime: time.Second, KeepLocksTime: time.Second, MaxHeld: 12,
 	TendTime: time.Second, FollowTime: 10 * time.Second, QuietTime: 30 * time.Second, FollowPause: 5 * time.Millisecond,
 
-	SendAhead: true, ClearAhead: 16 << 10, RecentEntries: true,
+	SendAhead: true, RecentEntries: true,
 	QuestionTime: 100 * time.Millisecond, CommitLag: 20 * time.Millisecond,
 
 	ConfirmTime: time.Second, UnloggedBytes: 2 << 20, UnloggedTime: 2 * time.Second, BesideWriters: 64, WritersTime: time.Minute,
