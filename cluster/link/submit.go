@@ -27,8 +27,6 @@ type Proposal struct {
 	result []byte
 	reply  *LeaderReply // to the request that it was a part of
 	err    error
-
-	offered bool // no leader is looked for
 }
 
 // Done is closed when the outcome is known.
@@ -82,15 +80,8 @@ type senders struct {
 //
 // A leader is looked for during Patience, and then waited for as long. The proposal ends with wire.ErrNotExecuted if none
 // has taken it. It may be submitted again then.
-func (l *Leader) Submit(r *LeaderRequest) *Proposal { return l.submit(r, false) }
-
-// Offer is Submit, but looks for no leader. The proposal ends with wire.ErrNotExecuted at once if none is known, if the known
-// one refuses it, or if the entry must travel alone. Do is the next step then: it can be cancelled, and with several ledgers
-// it makes the leader known.
-func (l *Leader) Offer(r *LeaderRequest) *Proposal { return l.submit(r, true) }
-
-func (l *Leader) submit(r *LeaderRequest, offered bool) *Proposal {
-	p := &Proposal{Proposed: Proposed{Entry: r.Entry, Locked: r.Locked, Slack: r.Slack}, done: make(chan struct{}), offered: offered}
+func (l *Leader) Submit(r *LeaderRequest) *Proposal {
+	p := &Proposal{Proposed: Proposed{Entry: r.Entry, Locked: r.Locked, Slack: r.Slack}, done: make(chan struct{})}
 	ledger, s := r.Ledger, &l.senders
 	if r.Op != OpPropose || ledger < 0 || ledger > l.Ledgers.Count {
 		p.fail(fmt.Errorf("operation %d cannot be submitted to ledger %d of a cluster with %v: %w", r.Op, ledger, l.Ledgers, wire.ErrDenied))
@@ -273,14 +264,8 @@ func (l *Leader) askAll(ledger int, to *LeaderAt, all []*Proposal) (*LeaderReply
 	return nil, wire.ErrNotExecuted // also from a silo that has come back with an older build
 }
 
-var errNoLane = fmt.Errorf("no known leader has taken the entry together with others: %w", wire.ErrNotExecuted)
-
 // sendAlone looks for a leader that takes one proposal. The caller is a sender, or holds senders.mu.
 func (l *Leader) sendAlone(ledger int, p *Proposal, began time.Time) {
-	if p.offered {
-		p.fail(errNoLane)
-		return
-	}
 	l.senders.running.Go(func() {
 		actor.DeepStack()
 		r := &LeaderRequest{Op: OpPropose, Entry: p.Entry, Locked: p.Locked, Ledger: ledger}

@@ -26,7 +26,6 @@ func mechanisms() []mechanism {
 		purchases  = work{"purchases", manyClients, 0, buy(items)}
 		hot        = work{"purchases of one item", manyClients, 0, buy(1)}
 		lone       = work{"purchases", 1, 0, buy(items)}
-		spread     = work{"purchases, 6 ledgers", bankClients, 6, buy(items)}
 		hotSpread  = work{"purchases of one item, 6 ledgers", 16, 6, buy(1)}
 		uniform    = work{"SmallBank", manyClients, 0, transfer(0, shop.Account.Transfer)}
 		planned    = work{"SmallBank, Zipf 1.5, planned", bankClients, 0, transfer(1.5, shop.Account.TransferPlanned)}
@@ -65,8 +64,6 @@ func mechanisms() []mechanism {
 		// These come last in their cluster: they leave wary grains and large states behind.
 		{name: "OrderTime", loads: []work{planned}},
 		{name: "Patches", loads: []work{edits}},
-		{name: "CrowdFrom", loads: []work{spread}},
-		{name: "CrowdSlack", loads: []work{spread}},
 		{name: "KeepLocksTime", loads: []work{hotSpread}},
 	}
 }

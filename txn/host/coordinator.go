@@ -62,7 +62,6 @@ type Coordinator struct {
 	clock         clock
 	changed       atomic.Uint64 // the latest position at which a block of this coordinator's has changed a variable
 	decided       atomic.Uint64 // the leader had applied the log up to here when it last answered
-	crowd         crowd
 
 	mu       sync.Mutex
 	attempts map[commit.Attempt]*running

@@ -60,10 +60,8 @@ func (c *Coordinator) route(ctx context.Context, commands []commit.Command) (*li
 	case commit.Decision:
 		if confirmsOnly(commands[1:], first.Attempt.ID.Client) {
 			var finish []commit.Request
-			via.crowd = &c.crowd
-			c.crowd.deciding.Add(1)
 			results[0], finish, err = c.router().Decide(via, first, commands[1:]...)
-			if c.crowd.deciding.Add(-1); len(finish) > 0 {
+			if len(finish) > 0 {
 				go c.finish(finish)
 			}
 		}
@@ -81,7 +79,7 @@ func (c *Coordinator) route(ctx context.Context, commands []commit.Command) (*li
 // finish tells the participants of a block what its home has decided. They hold its states until they hear that. So it is
 // sent again if a leader has failed, until recovery is due or the coordinator stops.
 func (c *Coordinator) finish(requests []commit.Request) {
-	via, began := &logs{leader: c.Leader, ctx: c.life, crowd: &c.crowd}, time.Now()
+	via, began := &logs{leader: c.Leader, ctx: c.life}, time.Now()
 	for tries := 1; ; tries++ {
 		var lost []commit.Request
 		for i, reply := range via.Ask(requests...) {
@@ -169,7 +167,6 @@ type logs struct {
 	cut    commit.ID // the block that cuts are taken for
 	ctx    context.Context
 	copies []commit.Check // go with the checks
-	crowd  *crowd         // nil if the entries are not those of a block
 
 	mu      sync.Mutex
 	applied uint64 // as the leader of ledger 0 said last
@@ -209,7 +206,7 @@ func (l *logs) ask(ctx context.Context, r commit.Request) commit.Reply {
 	if len(r.Commands) > 0 {
 		request.Op, request.Entry, request.Locked = link.OpPropose, commit.EncodeEntry(r.Commands...), isOrdered(r.Commands[0])
 	}
-	reply, err := l.crowd.do(ctx, l.leader, request)
+	reply, err := l.leader.Do(ctx, request)
 	if err != nil {
 		return commit.Reply{Err: err}
 	}

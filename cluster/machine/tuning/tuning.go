@@ -82,10 +82,6 @@ type Values struct {
 
 	// Several ledgers.
 
-	// CrowdFrom is from how many blocks at once a silo's entries share requests. Each has its own outcome.
-	CrowdFrom int64 `try:"0 1 100"`
-	// CrowdSlack lets those entries wait at the leader to share a batch. That only delays them.
-	CrowdSlack bool
 	// AskTime is how long the leader of one ledger may take, an election included. Silence counts as doubt, never as an abort.
 	AskTime time.Duration `try:"300ms 6s"`
 	// PeekTime bounds a first look for a block's outcome in all ledgers. Silence decides nothing here either.
@@ -158,7 +154,7 @@ var usual = Values{
 	TicketTime: 2 * time.Second, PlanSlack: true, BatchSaves: true, DeafFor: 10 * time.Millisecond,
 	HoldTime: 15 * time.Millisecond, BusyFrom: 16, CalmFrom: 256, MostTold: 32, AskAfter: time.Second, OverFor: 5 * time.Second,
 
-	CrowdFrom: 4, CrowdSlack: true, AskTime: 3 * time.Second, PeekTime: time.Second, KeepLocksTime: time.Second, MaxHeld: 12,
+	AskTime: 3 * time.Second, PeekTime: time.Second, KeepLocksTime: time.Second, MaxHeld: 12,
 	TendTime: time.Second, FollowTime: 10 * time.Second, QuietTime: 30 * time.Second, FollowPause: 5 * time.Millisecond,
 
 	SendAhead: true, RecentEntries: true,
