@@ -53,7 +53,6 @@ func mechanisms() []mechanism {
 		{name: "GatherTime", loads: []work{purchases, hot}},
 		{name: "HoldTime", loads: []work{purchases, uniform}},
 		{name: "BatchSaves", loads: []work{saves}},
-		{name: "DeafFor", loads: []work{saves}},
 		{name: "SendAhead", loads: []work{lone}},
 		{name: "RecentEntries", loads: []work{lone, purchases}},
 		{name: "QuestionTime", loads: []work{loneReader}},
