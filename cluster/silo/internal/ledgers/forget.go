@@ -11,9 +11,9 @@ import (
 
 const (
 	// KeptForQuiet is how many bytes the ledger may take for clients that are quiet, and for what became of their blocks.
-	// It knows that of KeptQuiet clients at most: those that are gone without a goodbye leave some hundred bytes each.
 	KeptForQuiet = 8 << 20
-	KeptQuiet    = 2048
+	// KeptQuiet bounds the number of those clients. One that is gone without a goodbye leaves some hundred bytes.
+	KeptQuiet = 2048
 )
 
 // ForgetClients has the ledger, where this silo leads it, forget what became of the blocks of clients that were quiet for

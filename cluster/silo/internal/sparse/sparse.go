@@ -16,6 +16,7 @@ type Handler struct {
 }
 
 const (
+	// Lines is how often one message is logged within sparseTime.
 	Lines      = 20
 	sparseTime = 10 * time.Second
 	// sparseTexts is how many messages are told apart.
