@@ -113,9 +113,21 @@ func (o *oracle) judgeUnlocked(t *testing.T, tr *trial) (misread int) {
 			continue
 		}
 		misread++
-		assert.True(t, slices.ContainsFunc(found, func(d schemaDifference) bool { return d.Kind == v.kind && d.Class != "lacks" }), "a silo would start, though %s\n%s", v.text, tr)
+		back := o.goesBack(tr, v.thing)
+		assert.True(t, slices.ContainsFunc(found, func(d schemaDifference) bool { return d.Kind == v.kind && (d.Class != "lacks" || back) }), "a silo would start, though %s\n%s", v.text, tr)
 	}
 	return misread
+}
+
+// goesBack says that a build keeps a thing where an earlier one kept its dropped namesake. No schema tells that from a rollback.
+// A silo must allow it, and say what the build lacks.
+func (o *oracle) goesBack(tr *trial, stored *thing) bool {
+	now := tr.build.thing(stored.id)
+	return now != nil && slices.ContainsFunc(tr.before, func(b *build) bool {
+		return slices.ContainsFunc(b.things, func(dropped *thing) bool {
+			return dropped.id != now.id && dropped.now == now.now && o.address(b, dropped) == o.address(tr.build, now)
+		})
+	})
 }
 
 // edit takes all packages through their edits: random ones, and three packages for each check.
