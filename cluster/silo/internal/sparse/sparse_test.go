@@ -1,10 +1,10 @@
 package sparse
 
 import (
-	"bytes"
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,28 +12,51 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// transcript is a log that the test reads while a timer may write.
+type transcript struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *transcript) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(b)
+}
+
+// take returns what was written since the last call.
+func (l *transcript) take() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	defer l.text.Reset()
+	return l.text.String()
+}
+
 // What strangers cause again and again does not fill the log, and hides nothing else.
 func TestTheLogIsBounded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var out bytes.Buffer
+		var out transcript
 		log := slog.New(New(slog.NewTextHandler(&out, nil)))
-		count := func(text string) int { return strings.Count(out.String(), text) }
+		var logged string
+		count := func(text string) int {
+			logged += out.take()
+			return strings.Count(logged, text)
+		}
 		for range 3 {
-			out.Reset()
+			logged = ""
 			for i := range 1000 {
 				log.With("from", i).Warn("refused")
 			}
 			log.Info("this silo serves")
 			require.Equal(t, Lines, count("refused"))
 			require.Equal(t, 1, count("this silo serves"))
-			synctest.Wait() // the timer writes after these reads
 			time.Sleep(sparseTime + time.Second)
 			synctest.Wait()
 			require.Equal(t, 1, count("like=refused count=980"))
 			require.Equal(t, 1, count("left out"))
 		}
-		out.Reset()
+		logged = ""
 		for i := range 100 * sparseTexts {
 			log.Warn(fmt.Sprint("refused ", i))
 		}
