@@ -40,8 +40,8 @@ func TestAllSilosStopAtOnce(t *testing.T) {
 }
 
 // They stop without an error over TCP too, and need no deadline for that.
+// It runs alone: tests in simulated time never wait, and would starve these silos, whose leases are in real time.
 func TestAllSilosStopAtOnceOverTCP(t *testing.T) {
-	t.Parallel()
 	rounds := 6
 	if testing.Short() {
 		rounds = 1
