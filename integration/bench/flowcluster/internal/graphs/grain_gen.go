@@ -153,7 +153,7 @@ func Shared() []grains.Kind {
 			}).WithCode(0xf9c45d2b3f85792c),
 		wire.NewNode(values, codecInt64, 0x66e39bf20f944c76).WithCode(0x7b71aead8c23faf3),
 		wire.NewNode(positive, codecInt64, 0x28921bc2d63139c6).WithCode(0xa10f0d2ef28c6054),
-		wire.NewNode(joined, codecElementFlowPairOfInt64AndInt64, 0xc7eec10cbc2286fd).WithCode(0x92a902b876d4b71b),
+		wire.NewNode(joined, codecElementFlowPairOfInt64AndInt64, 0x951c91b34e8a2989).WithCode(0x92a902b876d4b71b),
 		wire.NewNode(firsts, codecInt64, 0xe8f63303d9fc8554).WithCode(0xd135d3a79e100e8b),
 		wire.NewNode(Result, codecInt64, 0xf3f64312ae6c7771).WithCode(0x98caed736e0d5afb),
 		wire.NewNode(open, codecOrderDetailsRow, 0x9eabcf2a1d15e072).WithCode(0x8b79766c7775885a),
