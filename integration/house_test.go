@@ -78,7 +78,7 @@ var house = []struct {
 	{path: "cluster/edge/internal/script", wasm: true},
 	{path: "cluster/edge/store", wasm: true},
 	{path: "cluster/edge/internal/peer", wasm: true},
-	{path: "cluster/edge/internal/derive", wasm: true},
+	{path: "cluster/internal/derive", wasm: true},
 	{path: "cluster/edge", wasm: true},
 	// Engines.
 	{path: "actor/certtest"}, // for tests
