@@ -22,7 +22,7 @@ func TestExportedNamesAreDocumented(t *testing.T) {
 		if err != nil || !d.IsDir() {
 			return err
 		}
-		if name := d.Name(); name == "testdata" || name == "results" || name == "bin" || strings.HasPrefix(name, ".") && name != ".." {
+		if name := d.Name(); name == "testdata" || name == "results" || name == "bin" || name == "node_modules" || strings.HasPrefix(name, ".") && name != ".." {
 			return filepath.SkipDir
 		}
 		missing = append(missing, undocumented(t, dir)...)
