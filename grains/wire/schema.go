@@ -1,9 +1,17 @@
 package wire
 
-// Schema describes what the kinds of one package store. grainc writes it into a function that only Grains calls, so a
-// page that calls Shared does not link it.
+// Schema describes what one package stores and sends. grainc writes it into the function GrainSchema. Grains calls that
+// and Shared does not, so a page does not link it.
 type Schema struct {
-	Kinds []KindSchema
+	// Package is the import path. It is "" in generated code that describes only what is stored.
+	Package string
+	Kinds   []KindSchema
+	// Interfaces are those that the package declares, of grains and of observers.
+	Interfaces []InterfaceSchema
+	// Errors are those that keep their identity. A sentinel has no type.
+	Errors []FieldSchema
+	// Imports describe the other packages whose interfaces this one implements or names.
+	Imports []*Schema
 	// Types describes each type that a part or another type names. Types without an entry are bool, int8 to int64,
 	// uint8 to uint64, float32, float64, string, bytes, time and error.
 	Types map[string]TypeSchema
@@ -20,6 +28,7 @@ const (
 	IsView     Sort = "view"
 	IsProcess  Sort = "process"
 	IsSaga     Sort = "saga"
+	IsObserver Sort = "observer" // only an interface is one
 )
 
 // The sorts of parts.
@@ -44,6 +53,31 @@ type KindSchema struct {
 	// KeyFields are the names of the fields of a struct key, in order.
 	KeyFields []string     `json:"keyFields,omitempty"`
 	Parts     []PartSchema `json:"parts,omitempty"`
+	// Paged says that a view is ordered, and is read in pages.
+	Paged bool `json:"-"`
+}
+
+// InterfaceSchema describes the calls of a grain or an observer.
+type InterfaceSchema struct {
+	Name string // as Kind.Name
+	Is   Sort
+	// Ref is the name of the type of its references, in its package.
+	Ref string
+	// Key and KeyFields are as in a KindSchema.
+	Key       string
+	KeyFields []string
+	Methods   []MethodSchema
+}
+
+// MethodSchema describes a method.
+type MethodSchema struct {
+	Number uint32
+	Name   string
+	Was    []string // its earlier names
+	Traits Traits
+	Args   []FieldSchema
+	// Result is the type of the result, or of an iterator's elements. It is "" for none.
+	Result string
 }
 
 // PartSchema describes one place where a kind stores values.
@@ -96,6 +130,8 @@ type FieldSchema struct {
 	Was    []string `json:"was,omitempty"` // its earlier names
 	// Retired are the numbers of dropped fields that had this name.
 	Retired []uint32 `json:"retired,omitempty"`
+	// JSON is its name in JSON, unless that is its first name in lower camel case. It is "-" if JSON leaves it out.
+	JSON string `json:"json,omitempty"`
 }
 
 // WithSchema gives each of the kinds what a schema says of it, and returns them.
@@ -122,3 +158,6 @@ func (k Kind) Schema() (*KindSchema, map[string]TypeSchema) {
 // Described says whether the kind comes from generated code that has a schema. The lists of a saga come with it, and
 // have no schema of their own.
 func (k Kind) Described() bool { return k.table != nil }
+
+// Table returns the schema of the kind's package, which is only read. It is nil unless the kind is Described.
+func (k Kind) Table() *Schema { return k.table }
