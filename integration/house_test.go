@@ -79,6 +79,7 @@ var house = []struct {
 	{path: "cluster/edge/store", wasm: true},
 	{path: "cluster/edge/internal/peer", wasm: true},
 	{path: "cluster/internal/derive", wasm: true},
+	{path: "cluster/edge/internal/embedded", wasm: true},
 	{path: "cluster/edge", wasm: true},
 	// Engines.
 	{path: "actor/certtest"}, // for tests

@@ -129,7 +129,7 @@ func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	err := n.whenHeld(ctx, id, func() error {
 		record, err := n.machine.Make(id, op)
 		if n.act(); record.Key != "" {
-			stored = n.writer.commit(record)
+			stored = n.writer.commit(withRider(ctx, record)...)
 		}
 		return err
 	})
@@ -172,6 +172,9 @@ func (e *engine) mutateAtSilo(ctx context.Context, id wire.ID, op []byte, needs 
 		return named(id, err)
 	case needs != nil && needs.Stale:
 		return named(id, wire.ErrStale)
+	}
+	if err := beforeSilo(ctx); err != nil {
+		return named(id, err)
 	}
 	err = silo.Mutate(ctx, id, op)
 	if wire.BlockOf(ctx) != nil {

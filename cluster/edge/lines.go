@@ -111,6 +111,9 @@ func (n *Node) past() string {
 
 // attach takes a new session with a silo.
 func (n *Node) attach(s *session.Session, w session.Welcome) (detach func(), err error) {
+	if n.principal != "" && w.Principal != n.principal {
+		return nil, &Mismatch{What: "principal", Stored: n.principal, Found: w.Principal}
+	}
 	var leave func()
 	n.step(func(m *device.Machine) {
 		if err = ErrClosed; n.closed {

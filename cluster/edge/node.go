@@ -14,6 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/peer"
 	"github.com/martinelli-go/martinelli/cluster/edge/store"
 	"github.com/martinelli-go/martinelli/cluster/internal/derive"
+	"github.com/martinelli-go/martinelli/cluster/edge/internal/embedded"
 	"github.com/martinelli-go/martinelli/cluster/mirror"
 	"github.com/martinelli-go/martinelli/cluster/remote"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -30,6 +31,8 @@ type Node struct {
 	copies *mirror.Copies
 	peers  *peer.Peers
 	link   *remote.Link // nil without Config.Sync
+	// principal is the only one that silos may name; "" for any.
+	principal string
 	// derived is nil while the node opens.
 	derived atomic.Pointer[derive.Host]
 	offset  atomic.Int64 // the machine's, for those who must not wait for mu
@@ -68,6 +71,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	if n.kinds, err = c.kinds(); err != nil {
 		return nil, err
 	}
+	n.principal, _ = ctx.Value(embedded.PrincipalKey{}).(string)
 	s := c.Store
 	if c.Dir != "" {
 		if s, err = store.Open(ctx, c.Dir); err != nil {

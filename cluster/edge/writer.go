@@ -39,6 +39,7 @@ type writer struct {
 	syncs   []chan error
 	timer   *time.Timer // runs while records wait
 	failure error       // of the last try to write them
+	writing bool        // records have been taken, and are not written yet
 	due     bool
 	closed  bool
 }
@@ -146,7 +147,7 @@ func (w *writer) run() {
 		if last = w.closed; last || w.due || w.failure == nil || len(syncs) > 0 {
 			records, w.records = w.records, nil
 		}
-		w.changes, w.syncs, w.due = nil, nil, false
+		w.changes, w.syncs, w.due, w.writing = nil, nil, false, len(records) > 0
 		w.mu.Unlock()
 		err := w.write(records, changes, last || len(syncs) > 0)
 		for _, done := range syncs {
@@ -300,6 +301,7 @@ func (w *writer) wrote(records []store.Record, err error) {
 		err = nil
 	}
 	w.mu.Lock()
+	w.writing = false
 	news := (w.failure == nil) != (err == nil)
 	if w.failure = err; err != nil {
 		w.records = append(slices.Clip(records), w.records...)

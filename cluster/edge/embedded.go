@@ -1,0 +1,88 @@
+package edge
+
+import (
+	"context"
+	"errors"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/edge/internal/embedded"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+var _ embedded.Node = (*engine)(nil)
+
+// withRider returns the records of a change, and that of the context's rider.
+func withRider(ctx context.Context, records ...device.Record) []device.Record {
+	if rider, ok := ctx.Value(embedded.RiderKey{}).(embedded.Rider); ok {
+		return append(records, rider.Record)
+	}
+	return records
+}
+
+// beforeSilo tells the context's rider that its change leaves without being stored.
+func beforeSilo(ctx context.Context) error {
+	if rider, ok := ctx.Value(embedded.RiderKey{}).(embedded.Rider); ok {
+		return rider.BeforeSilo()
+	}
+	return nil
+}
+
+// Persist implements embedded.Node.
+func (e *engine) Persist(ctx context.Context) error {
+	w := e.writer
+	w.mu.Lock()
+	behind, failure := w.writing || len(w.records) > 0, w.failure
+	w.mu.Unlock()
+	if !behind || failure != nil {
+		return failure
+	}
+	return w.sync(ctx)
+}
+
+// Overtake implements embedded.Node.
+func (e *engine) Overtake(ctx context.Context, id wire.ID) error {
+	lacking, err := e.readWidely(ctx, id)
+	if err != nil {
+		return named(id, err)
+	}
+	var at wire.Tail
+	for len(lacking) > 0 {
+		if err := (*Node)(e).tail(ctx, id, &at, func(wire.Object) {}); err != nil {
+			return named(id, err)
+		}
+		if lacking, err = e.lacks(ctx, id, lacking); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// lacks returns the part of a delta that the node does not show.
+func (e *engine) lacks(ctx context.Context, id wire.ID, delta []byte) ([]byte, error) {
+	var shown []byte
+	if err := e.Read(ctx, id, func(o wire.Object) { shown = o.State() }); err != nil {
+		return nil, err
+	}
+	trial := e.kinds[id.Kind()].Variable().Lattice.New()
+	if len(shown) > 0 {
+		if _, err := trial.Join(shown); err != nil {
+			return nil, err
+		}
+	}
+	return trial.Join(delta)
+}
+
+// readWidely returns the state of a variable at as many replicas as answer.
+func (e *engine) readWidely(ctx context.Context, id wire.ID) (state []byte, err error) {
+	silo, err := e.silo(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, level := range []wire.Level{wire.All, wire.Majority, wire.One} {
+		err = silo.Read(wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Level = level }), id, func(o wire.Object) { state = o.State() })
+		if tooFew := errors.Is(err, wire.ErrNotExecuted) && !errors.Is(err, ErrOffline); !tooFew {
+			break
+		}
+	}
+	return state, err
+}
