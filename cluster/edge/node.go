@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/edge/internal/embedded"
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/peer"
 	"github.com/martinelli-go/martinelli/cluster/edge/store"
 	"github.com/martinelli-go/martinelli/cluster/internal/derive"
-	"github.com/martinelli-go/martinelli/cluster/edge/internal/embedded"
 	"github.com/martinelli-go/martinelli/cluster/mirror"
 	"github.com/martinelli-go/martinelli/cluster/remote"
 	"github.com/martinelli-go/martinelli/grains/wire"
