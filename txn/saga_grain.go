@@ -49,6 +49,9 @@ type startMethod struct {
 	program *sagaProgram
 }
 
+// Causes returns the errors that keep their identity as the cause of a Failure.
+func (m startMethod) Causes() *wire.ErrorTable { return m.program.errors }
+
 func (p *sagaProgram) grain() grains.Kind {
 	methods := []wire.Handler{advanceMethod(), startMethod{opStart.method(), p}}
 	for op := opStatus; op <= opAbandon; op++ {

@@ -202,11 +202,20 @@ func (r Run[T]) codec() (*sagaProgram, wire.Codec[T], error) {
 	if err != nil {
 		return nil, wire.Codec[T]{}, err
 	}
-	codec, ok := p.codec.(wire.Codec[T])
+	codec, ok := codecAs[T](p.codec, p.recode)
 	if !ok {
 		err = fmt.Errorf("saga %s has data of another type at this node: %w", r.saga, wire.ErrIncompatible)
 	}
 	return p, codec, err
+}
+
+// codecAs returns a codec as one of T, which is its own type or wire.Encoded.
+func codecAs[T any](codec any, recode func([]byte) ([]byte, error)) (wire.Codec[T], bool) {
+	if _, encoded := any((*T)(nil)).(*wire.Encoded); encoded {
+		codec = wire.EncodedCodec(recode)
+	}
+	typed, ok := codec.(wire.Codec[T])
+	return typed, ok
 }
 
 // Start stores a new run, which the silos then finish. If a run has that id already, Start returns nil and ignores data.
@@ -320,7 +329,7 @@ func (s SignalOf[V]) Send(ctx context.Context, to AnyRun, value V) error {
 	if err != nil {
 		return err
 	}
-	codec, ok := p.signals[s.name].codec.(wire.Codec[V])
+	codec, ok := codecAs[V](p.signals[s.name].codec, nil)
 	if !ok {
 		return p.noSignal(s.name)
 	}

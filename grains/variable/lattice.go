@@ -184,6 +184,9 @@ type object[L crdt.Lattice[L], O any] struct {
 
 func (o *object[L, O]) state() L { return o.value }
 
+// Typed returns the state, for a front that shows it as JSON.
+func (o *object[L, O]) Typed() any { return o.value }
+
 func (o *object[L, O]) stateType() string { return o.of.stateType() }
 
 func (o *object[L, O]) Prepare(now int64, op []byte) ([]byte, error) {

@@ -1,0 +1,19 @@
+package wire
+
+// Encoded stands for a value of any type, in the encoding of its own codec. Fronts that know types only by their schema use
+// it as the type of arguments, results, events, and the data of sagas.
+type Encoded []byte
+
+// EncodedCodec passes encodings on. Recode brings one that was read to the present version of its type; it may be nil.
+func EncodedCodec(recode func([]byte) ([]byte, error)) Codec[Encoded] {
+	return Codec[Encoded]{
+		Append: func(b []byte, e Encoded) []byte { return append(b, e...) },
+		Decode: func(b []byte) (Encoded, error) {
+			if recode != nil {
+				return recode(b)
+			}
+			return append(Encoded(nil), b...), nil
+		},
+		Clone: CloneBytes[Encoded],
+	}
+}
