@@ -1,0 +1,28 @@
+package web
+
+import (
+	"context"
+
+	"github.com/martinelli-go/martinelli/grains/rules"
+)
+
+// Rules keep Notes and the groups of ByOwner to their owners, unless these are in Banned. Nobody adds the note "forbidden",
+// and nobody calls the room "vault". All else is allowed.
+func Rules() []rules.Rule {
+	owner := func(ctx context.Context, r rules.Request[string]) (bool, error) {
+		banned, err := Banned.On(r).Contains(ctx, r.Principal)
+		return r.Key == r.Principal && !banned, err
+	}
+	decent := func(_ context.Context, _ rules.Request[string], note string) (bool, error) {
+		return note != "forbidden", nil
+	}
+	unlocked := func(_ context.Context, r rules.Request[string]) (bool, error) { return r.Key != "vault", nil }
+	return []rules.Rule{
+		rules.Read(Notes, owner),
+		rules.Add(Notes, owner, decent),
+		rules.Remove(Notes, owner),
+		rules.Group(ByOwner, owner),
+		rules.CallAll(GetRoom, unlocked),
+		rules.Others(rules.Anybody),
+	}
+}

@@ -1,0 +1,46 @@
+// Command server runs a silo with the application of package web. It prints its URL, and then the address that others join.
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"os"
+
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains/stream"
+	"github.com/martinelli-go/martinelli/integration/internal/web"
+	"github.com/martinelli-go/martinelli/integration/internal/web/site"
+)
+
+func main() {
+	config := silo.Config{Grains: web.Grains(), Rules: web.Rules(), Secret: "known to all who run these tests"}
+	config.Streams = stream.NewMemory() // The events of a key are lost when its grain moves.
+	addr := flag.String("http", "127.0.0.1:0", "the address of the HTTP server")
+	static := flag.String("static", "", "a directory of files to serve")
+	stdin := flag.Bool("stdin", false, "end when the standard input closes")
+	flag.StringVar(&config.DataDir, "data", "", "the data directory")
+	flag.StringVar(&config.Listen, "listen", "127.0.0.1:0", "the address of the silo")
+	flag.StringVar(&config.Join, "join", "", "the addresses of other silos")
+	flag.Parse()
+	if *stdin {
+		go func() {
+			_, _ = io.Copy(io.Discard, os.Stdin) // An error is an end too.
+			os.Exit(0)
+		}()
+	}
+	s, err := silo.Start(context.Background(), config)
+	if err != nil {
+		log.Fatal(err)
+	}
+	listener, err := net.Listen("tcp", *addr)
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Printf("http://%s\n%s\n", listener.Addr(), s.Addr())
+	log.Fatal(http.Serve(listener, site.Handler(s, *static)))
+}
