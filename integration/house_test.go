@@ -66,6 +66,8 @@ var house = []struct {
 	{path: "cluster/internal/schema"},
 	{path: "cluster/internal/builds"},
 	{path: "cluster/internal/history", wasm: true},
+	{path: "cluster/internal/grant", wasm: true},
+	{path: "cluster/internal/grant/signing", wasm: true},
 	{path: "cluster/device", wasm: true},
 	// Sessions and the edge. They build for the browser, and reach nothing of a silo.
 	{path: "cluster/session", wasm: true},

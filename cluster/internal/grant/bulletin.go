@@ -1,0 +1,85 @@
+package grant
+
+import (
+	"slices"
+	"sort"
+	"time"
+)
+
+// MaxRevocations bounds the revocations that a bulletin lists.
+const MaxRevocations = 2048
+
+// Bulletin lists the revocations of a cluster. The ledger keeps it, without Lineage.
+//
+//pb:options append=Append decode=DecodeBulletin
+type Bulletin struct {
+	// Serial grows with each revocation, and is about its time.
+	Serial int64 `pb:"1"`
+	// Floor ends all that has a lesser serial. It rises when the list has no room.
+	Floor       int64        `pb:"2"`
+	Revocations []Revocation `pb:"3"` // sorted by subject
+	Lineage     []Point      `pb:"4"`
+}
+
+// Revocation ends the certificates and grants of a subject that have a lesser serial.
+type Revocation struct {
+	Subject Subject `pb:"1,fixed"`
+	Serial  int64   `pb:"2"`
+}
+
+func (b Bulletin) find(s Subject) int {
+	return sort.Search(len(b.Revocations), func(i int) bool { return b.Revocations[i].Subject >= s })
+}
+
+// Revokes says whether what was given at a serial has ended for a subject.
+func (b Bulletin) Revokes(s Subject, serial int64) bool {
+	if i := b.find(s); i < len(b.Revocations) && b.Revocations[i].Subject == s {
+		return serial < b.Revocations[i].Serial
+	}
+	return serial < b.Floor
+}
+
+// Revoke returns the next bulletin. It leaves out the revocations of what has expired anyway.
+func (b Bulletin) Revoke(s Subject, now int64) Bulletin {
+	const kept = int64(MaxTime + 24*time.Hour) // the clocks of devices may be behind
+	b.Serial = max(b.Serial+1, now)
+	b.Revocations = slices.DeleteFunc(slices.Clone(b.Revocations), func(r Revocation) bool { return r.Subject == s || r.Serial < now-kept })
+	if len(b.Revocations) >= MaxRevocations {
+		b.Floor = b.Serial
+		for _, r := range b.Revocations {
+			b.Floor = min(b.Floor, r.Serial)
+		}
+		b.Revocations = slices.DeleteFunc(b.Revocations, func(r Revocation) bool { return r.Serial == b.Floor })
+	}
+	b.Revocations = slices.Insert(b.Revocations, b.find(s), Revocation{s, b.Serial})
+	return b
+}
+
+// Point names a state of a ledger for good; see package history.
+type Point struct {
+	Era      uint64 `pb:"1,fixed"`
+	Position uint64 `pb:"2"`
+}
+
+// MaxLineage bounds the points of a Lineage.
+const MaxLineage = 32
+
+// Lineage is a state of a ledger, followed by the ends of the eras before it. With it, a device can tell without a silo whether a
+// cluster has gone back in time between two states.
+type Lineage []Point
+
+// Head returns that state. It is zero for an empty lineage.
+func (l Lineage) Head() Point {
+	if len(l) == 0 {
+		return Point{}
+	}
+	return l[0]
+}
+
+// Has says whether a point is known to be the head, or to have led to it. The zero point has led to all.
+func (l Lineage) Has(p Point) bool {
+	return p == Point{} || slices.ContainsFunc(l, func(end Point) bool { return end.Era == p.Era && end.Position >= p.Position })
+}
+
+// Agrees says whether one of two lineages has led to the other.
+func (l Lineage) Agrees(other Lineage) bool { return l.Has(other.Head()) || other.Has(l.Head()) }
