@@ -74,6 +74,8 @@ type load struct {
 	// impatient callers are every second one, where it is set.
 	impatient bool
 	numbered  int // callers so far
+	// loose is shared by writes to variables outside of blocks. While a fault holds it, callers leave these out.
+	loose sync.RWMutex
 }
 
 // connect connects the clients.
@@ -305,10 +307,21 @@ func (c *caller) transfer() {
 	c.do(&operation{Kind: transfer, Key: string(accountKey(from)), To: string(accountKey(to)), Amount: 1 + c.random.Int64N(50)})
 }
 
+// writeLoose makes a write that one replica acknowledges, and says whether it did.
+func (c *caller) writeLoose(o *operation) bool {
+	if !c.load.loose.TryRLock() {
+		return false
+	}
+	defer c.load.loose.RUnlock()
+	c.do(o)
+	return true
+}
+
 func (c *caller) add() {
 	o := &operation{Kind: addToSet, Key: string(variableKey(c.random.IntN(variables)))}
-	c.do(o)
-	c.mine = append(c.mine, o)
+	if c.writeLoose(o) {
+		c.mine = append(c.mine, o)
+	}
 }
 
 func (c *caller) remove() {
@@ -318,11 +331,11 @@ func (c *caller) remove() {
 	i := c.random.IntN(len(c.mine))
 	added := c.mine[i]
 	c.mine = append(c.mine[:i], c.mine[i+1:]...)
-	c.do(&operation{Kind: removeOfSet, Key: added.Key, Item: added.Item})
+	c.writeLoose(&operation{Kind: removeOfSet, Key: added.Key, Item: added.Item})
 }
 
 func (c *caller) count() {
-	c.do(&operation{Kind: count, Key: string(variableKey(c.random.IntN(variables))), Amount: 1})
+	c.writeLoose(&operation{Kind: count, Key: string(variableKey(c.random.IntN(variables))), Amount: 1})
 }
 
 // locate touches n bystanders, and returns which silo has answered for each.

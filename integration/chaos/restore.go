@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 )
 
 // copyAge is how old a copy is at least when it is restored. Silos tell each other every two seconds how far they are, but
@@ -60,7 +63,11 @@ func (r *run) restore(ctx context.Context, s *member, f fault) error {
 	hold(ctx, time.Until(c.at.Add(copyAge)))
 	s.fault.Lock()
 	defer s.fault.Unlock()
-	if err := s.kill(); err != nil {
+	kill := s.kill
+	if f.Lose {
+		kill = func() error { return r.onceReplicated(ctx, s.kill) }
+	}
+	if err := kill(); err != nil {
 		r.revive(ctx, s)
 		return err
 	}
@@ -89,6 +96,30 @@ func (r *run) restore(ctx context.Context, s *member, f fault) error {
 		r.violate(found(checkSilosStand, "%v", failed))
 	}
 	return err
+}
+
+// onceReplicated ends a silo when all replicas have the writes at the level One. Those promise one disk, and this silo
+// will lose its disk. Blocks and saves go on meanwhile, because they promise more.
+func (r *run) onceReplicated(ctx context.Context, end func() error) error {
+	r.load.loose.Lock()
+	defer r.load.loose.Unlock()
+	bounded, cancel := context.WithTimeout(ctx, convergeWithin)
+	defer cancel()
+	for {
+		all, err := r.load.clients[0].Audit(bounded)
+		for _, kinds := range all {
+			maps.DeleteFunc(kinds, func(kind string, _ map[string]uint64) bool {
+				return kind != register.Added.Name && kind != register.Counted.Name
+			})
+		}
+		differ := apart(all)
+		if err == nil && len(all) == r.running() && len(differ) == 0 {
+			return end()
+		}
+		if hold(bounded, 100*time.Millisecond); bounded.Err() != nil {
+			return errors.Join(fmt.Errorf("%d silos answer, and these replicas still differ: %v", len(all), differ), err, end())
+		}
+	}
 }
 
 // expectRefusal starts a silo that must end before it serves, and say why.
