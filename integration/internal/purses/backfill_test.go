@@ -243,7 +243,8 @@ func TestAValueThatFailsIsShownAndTriedAgain(t *testing.T) {
 			require.NoError(t, err)
 			return r.Troubles
 		}
-		troubles() // a silo dates these from when it finds them
+		time.Sleep(time.Second) // the slot has reached its last holder, whose replica knows the failures
+		troubles()              // a silo dates these from when it finds them
 		time.Sleep(5 * time.Second)
 		require.Len(t, troubles(), 3, "one for each field")
 		for _, found := range troubles() {
