@@ -1,6 +1,7 @@
 package view
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
@@ -22,15 +23,18 @@ func (e *StaleToken) Error() string {
 // replies or writes from grains has one. It takes 32 KiB for each kind that it has met; it is not safe
 // for concurrent use. The zero Fence has seen nothing.
 type Fence struct {
-	table *Table
-	seen  map[string]*[Slots]uint64
-	hooks hooks
+	table  *Table
+	raised raised
+	seen   map[string]*[Slots]uint64
+	hooks  hooks
 }
 
-// Apply takes a newer view: the tokens in it count as seen.
+// Apply takes a newer view: the tokens in it count as seen, but for those that only a merge of pools has raised.
 func (f *Fence) Apply(t *Table) {
-	if f.table == nil || t.Number > f.table.Number {
+	if f.table == nil {
 		f.table = t
+	} else if t.Number > f.table.Number {
+		f.table, f.raised = t, f.raised.after(f.table, t)
 	}
 }
 
@@ -53,7 +57,7 @@ func (f *Fence) Newest(kind string, slot int) (token uint64) {
 	}
 	if f.table != nil {
 		if p := f.table.kinds[kind]; p != nil {
-			token = max(token, p.rows[slot].token)
+			token = max(token, cmp.Or(f.raised.former(kind, slot), p.rows[slot].token))
 		}
 	}
 	return token

@@ -127,7 +127,7 @@ func (g *Registry) repool(old []*pool, hosts map[string]string) (pools []*pool) 
 }
 
 // merge makes one pool of those that the same members host, once nothing of them is on its way. The
-// greater of two tokens counts: no fence has seen a greater one.
+// greater of two tokens counts: no fence has seen a greater one. See [raised] for the activations under the lesser.
 func (g *Registry) merge(pools []*pool, hosts map[string]string) []*pool {
 	bySet := map[string]*pool{}
 	merged := pools[:0:0]

@@ -90,6 +90,7 @@ type Keeper struct {
 	asked     time.Duration // last Join, Ready, Leave or Left
 	asking    Command
 	sealed    map[Place]*sealing
+	raised    raised
 	unscanned bool // the table may have rows to seal
 	standing  *Standing
 }
@@ -163,7 +164,7 @@ func (k *Keeper) applied(now time.Duration, a Applied, out []Effect) (_ []Effect
 		return out, false
 	}
 	old := k.table
-	k.table = a.Table
+	k.table, k.raised = a.Table, k.raised.after(old, a.Table)
 	m, is := a.Table.Has(k.join.Member.Run)
 	if !is {
 		if m, known := a.Table.Member(k.join.Member.ID); k.member.seat != 0 || known && m.Incarnation >= k.join.Member.Incarnation {
@@ -185,7 +186,29 @@ func (k *Keeper) applied(now time.Duration, a Applied, out []Effect) (_ []Effect
 	if gained := k.gained(old); len(gained) > 0 {
 		out = append(out, Gained{gained})
 	}
+	if rows := k.sealRaised(); len(rows) > 0 {
+		return append(out, Seal{rows}), true
+	}
 	return out, resealed
+}
+
+// sealRaised seals all rows of this run whose tokens a merge has raised. No bound applies: nothing may begin in them.
+func (k *Keeper) sealRaised() (rows []Row) {
+	for _, kind := range slices.Sorted(maps.Keys(k.raised)) {
+		p := k.table.kinds[kind]
+		for slot, former := range k.raised[kind] {
+			if former != 0 && p.rows[slot].holder == k.member.seat && k.sealed[Place{p.id, slot}] == nil {
+				rows = append(rows, k.sealRow(p, slot))
+			}
+		}
+	}
+	return rows
+}
+
+func (k *Keeper) sealRow(p *pool, slot int) Row {
+	row := k.table.row(p, slot)
+	k.sealed[row.Place] = &sealing{row: row, asked: -1}
+	return row
 }
 
 // end ends the run, old being the last view that had it as a member, if one had.
@@ -230,13 +253,10 @@ func (k *Keeper) seal(out []Effect) (_ []Effect, sealed bool) {
 			if r.holder != k.member.seat || r.target == r.holder || r.target == 0 && k.member.State != Leaving {
 				continue
 			}
-			place := Place{p.id, slot}
-			if k.sealed[place] != nil {
+			if k.sealed[Place{p.id, slot}] != nil {
 				continue
 			}
-			row := k.table.row(p, slot)
-			k.sealed[place] = &sealing{row: row, asked: -1}
-			rows = append(rows, row)
+			rows = append(rows, k.sealRow(p, slot))
 			if len(k.sealed) >= k.cfg.MaxSealed {
 				return append(out, Seal{rows}), true
 			}
@@ -313,7 +333,7 @@ func (k *Keeper) publish(resealed bool) {
 	if s != nil && !resealed && s.table == k.table && s.until == k.lease.until && s.heard == k.heard && s.seat == k.member.seat {
 		return
 	}
-	next := &Standing{self: k.join.Member.Run, seat: k.member.seat, table: k.table, until: k.lease.until, heard: k.heard, hooks: k.hooks}
+	next := &Standing{self: k.join.Member.Run, seat: k.member.seat, table: k.table, raised: k.raised, until: k.lease.until, heard: k.heard, hooks: k.hooks}
 	if s != nil && !resealed {
 		next.sealed = s.sealed
 	} else {

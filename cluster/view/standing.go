@@ -37,6 +37,7 @@ type Standing struct {
 	until  time.Duration // 0: it had no lease yet
 	heard  uint64
 	sealed map[Place]uint64 // and the tokens that they are sealed under
+	raised raised
 	hooks  hooks
 }
 
@@ -120,10 +121,16 @@ func (s *Standing) goOn(now time.Duration, g Grant, without bool) error {
 	if !s.Leased(now) && !without {
 		return s.refuse(NoLease, g)
 	}
-	if _, reason := s.holds(g); reason != 0 && !without {
+	if _, reason := s.holds(g); reason != 0 && !s.Finishes(g) && !without {
 		return s.refuse(reason, g)
 	}
 	return nil
+}
+
+// Finishes says that a merge of pools has raised the token of a grant. Its slot is sealed, and its turns may finish.
+func (s *Standing) Finishes(g Grant) bool {
+	_, reason := s.holds(g)
+	return reason == Moving && g.Token != 0 && g.Token == s.raised.former(g.Kind, g.Slot)
 }
 
 // holds says where the slot of a grant is, and why it is not held under its token, if it is not.

@@ -21,7 +21,7 @@ import (
 func (a *activation) handOver(e ending) {
 	h := a.host
 	from, ok := a.impl.(grains.HandsOver)
-	if !ok || h.HandOver == nil || e.to == h.Self || e.in.Err() != nil {
+	if !ok || h.HandOver == nil || e.in.Err() != nil {
 		return
 	}
 	var memory []byte
@@ -38,8 +38,12 @@ func (a *activation) handOver(e ending) {
 	if err == nil && len(memory) > h.Limit {
 		err = fmt.Errorf("%d bytes, of %d at most (Config.MaxMessage): %w", len(memory), h.Limit, wire.ErrTooLarge)
 	}
-	if err == nil {
-		_, err = h.HandOver(e.in, e.to, appendHandover(nil, handover{a.id(), a.grant(), memory}))
+	m := handover{a.id(), a.grant(), memory}
+	m.grant.Token = e.token // a merge of pools may have raised it
+	if err == nil && e.to == h.Self {
+		err = h.memories.put(h, m)
+	} else if err == nil {
+		_, err = h.HandOver(e.in, e.to, appendHandover(nil, m))
 	}
 	if err != nil {
 		h.Logger.Warn("a grain's memory was not handed over: it starts without at its next silo",

@@ -455,5 +455,5 @@ func (h *Host) held(t *view.Table, a *activation) bool {
 		return true
 	}
 	row, ok := t.OfSlot(a.id().Kind(), int(a.slot))
-	return ok && row.Holder.ID == h.Self && (row.Token == a.token || h.faults.compareHolders.On())
+	return ok && row.Holder.ID == h.Self && (row.Token == a.token || h.Standing().Finishes(a.grant()) || h.faults.compareHolders.On())
 }

@@ -157,6 +157,7 @@ type ending struct {
 	why   string
 	moves bool            // the grain leaves this silo, and nothing is wrong with its activation
 	to    view.SiloID     // takes over what the grain remembers; "": nobody
+	token uint64          // that the slot is sealed under
 	in    context.Context // bounds that
 }
 

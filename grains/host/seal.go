@@ -81,7 +81,7 @@ func (h *Host) seal(rows []view.Row, drained func([]view.Row)) {
 		left[i]++
 		ends++
 		h.sealing.running.Go(func() {
-			h.finishOrDrop(a, ending{why: "its slot moves to another silo", moves: true, to: rows[i].Target.ID, in: in})
+			h.finishOrDrop(a, ending{why: "its slot moves to another silo", moves: true, to: rows[i].Target.ID, token: rows[i].Token, in: in})
 			ended <- i
 		})
 	}
