@@ -21,10 +21,12 @@ demo-edge: ## run the wine shop in two headless browsers while its silos stop an
 # The tag compiles the switches that turn safety checks off.
 # Debug information costs an eighth of the compiler's time, and half of the linker's.
 # Fewer collections of garbage save a quarter of the time.
+# Without cgo no C is compiled, and no second linker runs. The race detector turns it on again.
 CHECKS := test test-all test-quick test-rest test-deploy test-routers test-postgres test-wasm test-browser test-ledgers test-omissions \
 	test-overlay test-devices test-seeds test-random test-edits test-zones test-sync test-protoc cover race race-short lint
 $(CHECKS): export GOFLAGS := $(shell $(GO) env GOFLAGS) -tags=faults -gcflags=all=-dwarf=false -ldflags=-w
 $(CHECKS): export GOGC ?= 400
+$(CHECKS): export CGO_ENABLED ?= 0
 
 # Many tests wait for leases and elections. So more packages run at once than there are processors, the longest first.
 # make lint runs vet.
