@@ -223,6 +223,11 @@ func (s *sight[E]) mark(first string) (string, bool) {
 	return string(wire.AppendString([]byte(first), maskField, s.mask())), true
 }
 
+// Mark is mark, for a front that encodes operations itself.
+func (l *setLattice[E]) Mark(first string) (string, bool)    { return l.sees.mark(first) }
+func (l *rwSetLattice[E]) Mark(first string) (string, bool)  { return l.sees.mark(first) }
+func (l *mapLattice[K, V]) Mark(first string) (string, bool) { return l.sees.mark(first) }
+
 // marked returns encoded elements that are removed, with their mark.
 func (s *sight[E]) marked(removes []E) []string {
 	all := s.encoded(removes)
