@@ -1,0 +1,155 @@
+import type { Json } from "./codec.js";
+import { MartinelliError, typed } from "./errors.js";
+import { httpLink, type HttpOptions } from "./http.js";
+import { type Link, type Request, requestFor } from "./protocol.js";
+import { type CallOptions, iterate, perform, type Policy } from "./retry.js";
+import type { GrainRef, Method, SagaRef, StreamRef } from "./schema.js";
+import { type Store, writePolicy } from "./store.js";
+import type { LiveRef, VariableRef } from "./variables.js";
+
+/** Where a run of a saga is. Times are in RFC 3339. */
+export type SagaStatus = {
+  id: string;
+  version: number;
+  phase: "running" | "compensating" | "completed" | "compensated" | "abandoned";
+  /** The step that is made or compensated next. */
+  step?: string;
+  /** The step waits for its signal. */
+  awaits?: boolean;
+  /** How often the step has failed, and its last error. */
+  tries?: number;
+  problem?: string;
+  /** Five tries or more have failed, or the silo's build cannot go on with the run. */
+  stuck: boolean;
+  /** The run can no longer be cancelled. */
+  reached_pivot?: boolean;
+  /** Why the run does not complete. */
+  cause?: string;
+  /** The steps of an abandoned run whose compensations were left out. */
+  uncompensated?: string[];
+  started: string;
+  ended?: string;
+  wakes?: string;
+};
+
+/** One run of a saga. All its methods are safe to repeat. */
+export interface SagaRun<D, S> {
+  /** Stores the run. If the id is taken, it succeeds and ignores the data. */
+  start(data: D): Promise<void>;
+  /** Returns the data when the run has completed. If it has failed, the error has a `step`. There is no default timeout. */
+  wait(): Promise<D>;
+  status(): Promise<SagaStatus>;
+  /** Returns the data after the last step. */
+  data(): Promise<D>;
+  signal<N extends keyof S & string>(name: N, value: S[N]): Promise<void>;
+  /** Fails the run, so that it is compensated. */
+  cancel(): Promise<void>;
+  /** Tries a failed step again now. */
+  resume(): Promise<void>;
+  /** Finishes the run at once, without its compensations. */
+  abandon(): Promise<void>;
+}
+
+/** What became of an atomic block. */
+export type Outcome = "committed" | "aborted" | "forgotten";
+
+/** A client without live data. Its promises reject with a {@link MartinelliError}. */
+export interface HttpClient {
+  /** Returns the methods of a grain. */
+  grain<I>(ref: GrainRef<I>, options?: CallOptions): I;
+  /** Reads a variable, a view or a page once. */
+  get<T>(ref: LiveRef<T>, options?: Omit<CallOptions, "idempotencyKey">): Promise<T>;
+  /** Returns the methods that change a variable. */
+  variable<W>(ref: VariableRef<unknown, W>, options?: CallOptions): W;
+  /** Returns the methods of a saga's run. */
+  saga<D, S>(ref: SagaRef<D, S>, options?: Omit<CallOptions, "idempotencyKey">): SagaRun<D, S>;
+  /** Appends an event to a stream. */
+  publish<E>(ref: StreamRef<E>, event: NoInfer<E>, options?: CallOptions): Promise<void>;
+  /** Settles the fate of an error that has an `id`. */
+  outcome(id: string, options?: Omit<CallOptions, "idempotencyKey">): Promise<Outcome>;
+}
+
+function encoded<T>(encode: () => T): T {
+  try {
+    return encode();
+  } catch (cause) {
+    throw new MartinelliError({ code: "NotSent", message: `The request was not sent: ${String(cause)}`, fate: "not-run", cause });
+  }
+}
+
+async function decoded<T>(answer: Promise<Json>, decode: (json: Json) => T): Promise<T> {
+  try {
+    return decode(await answer);
+  } catch (error) {
+    throw typed(error);
+  }
+}
+
+/** Makes the requests of both clients. Reads and writes go to `store`, or else over HTTP. */
+export function callsOver(settings: HttpOptions, socket?: Link, store?: Store): HttpClient {
+  const http = httpLink(settings);
+  // Silos keep the keys of HTTP for a day, and those of sockets for minutes. A caller's own key may come again much later.
+  const hasOwnKey = (options?: CallOptions) => typeof options?.idempotencyKey === "string";
+  const timed = (policy?: Policy): Policy => ({ ...policy, timeout: policy?.timeout ?? settings.timeout });
+  const send = (request: Request, policy: Policy) => perform(socket && !hasOwnKey(policy) ? socket : http, request, timed(policy));
+
+  function bind(target: Partial<Request>, method: Method, options?: CallOptions): (...args: unknown[]) => unknown {
+    const policy = { ...options, repeatable: method.repeatable };
+    const decode = (json: Json) => method.result?.decode(json);
+    const requestOf = (args: unknown[]): Request => {
+      const fields = encoded(() => Object.entries(method.params).map(([name, codec], i) => [name, codec.encode(args[i])] as const));
+      return { ...target, op: "call", method: method.name, body: Object.fromEntries(fields) };
+    };
+    if (!method.iterator) return async (...args) => decoded(send(requestOf(args), policy), decode);
+    return (...args) => ({ [Symbol.asyncIterator]: () => iterate(socket ?? http, requestOf(args), policy, decode) });
+  }
+
+  return {
+    grain<I>({ kind, target }: GrainRef<I>, options?: CallOptions) {
+      return Object.fromEntries(Object.entries<Method>(kind.methods()).map(([name, method]) => [name, bind(target, method, options)])) as I;
+    },
+
+    get(ref, options) {
+      const whole = store?.read(ref, timed(options)) ?? send(requestFor("read", ref.target), { ...options, repeatable: true });
+      return decoded(whole, ref.decode);
+    },
+
+    variable: (ref, options) =>
+      ref.writer(async (encode) => {
+        const body = encoded(encode);
+        if (store && !hasOwnKey(options)) await store.write(ref, body, timed(options));
+        else await send({ ...requestFor("write", ref.target), body }, writePolicy(body, options));
+      }),
+
+    saga({ target, data, signals }, options) {
+      const policy = { ...options, repeatable: true };
+      const ask = (method: string, timeout = policy.timeout) => send({ ...target, op: "saga", method }, { ...policy, timeout });
+      const tell = async (method: string, encode?: () => Json, signal?: string) => {
+        await send({ ...target, op: "saga", method, signal, body: encode && encoded(encode) }, policy);
+      };
+      const decode = (json: Json) => data.decode(json);
+      return {
+        start: (value) => tell("start", () => data.encode(value)),
+        wait: () => decoded(ask("result", policy.timeout ?? Infinity), decode),
+        status: () => ask("status") as Promise<SagaStatus>,
+        data: () => decoded(ask("data"), decode),
+        signal: (name, value) => tell("signal", () => signals[name].encode(value), name),
+        cancel: () => tell("cancel"),
+        resume: () => tell("resume"),
+        abandon: () => tell("abandon"),
+      };
+    },
+
+    async publish(ref, event, options) {
+      const body = encoded(() => ref.event.encode(event));
+      await send({ ...ref.target, op: "publish", body }, { ...options, idempotencyKey: options?.idempotencyKey || true });
+    },
+
+    outcome: (key, options) => send({ op: "outcome", key }, { ...options, repeatable: true }) as Promise<Outcome>,
+  };
+}
+
+/** Creates a client that makes one HTTP request for each call. It holds no connection, so it suits scripts and server rendering. */
+export function createHttpClient(options: HttpOptions): HttpClient {
+  return callsOver(options);
+}

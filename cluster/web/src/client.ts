@@ -1,0 +1,71 @@
+import { callsOver, type HttpClient } from "./calls.js";
+import type { Observer, StreamRef } from "./schema.js";
+import { type Connection, Socket, type SocketOptions } from "./socket.js";
+import type { Store } from "./store.js";
+import {
+  logError,
+  observe,
+  type ObserveOptions,
+  type OnError,
+  type StreamEvent,
+  subscribe,
+  type SubscribeOptions,
+} from "./subscriptions.js";
+import { ThinStore } from "./thin.js";
+import type { LiveRef } from "./variables.js";
+import { Watches } from "./watches.js";
+
+/** Settings of a client with live data. */
+export type ClientOptions = SocketOptions;
+
+/** Puts another store in the place of the thin one. The entry `@martinelli/client/offline` has one. */
+export type Offline<S> = (thin: Store, options: ClientOptions) => S;
+
+/** A client with one WebSocket. Each subscription returns a function that stops it, and goes on by itself after a lost connection. */
+export interface Client<S = Store | undefined> extends HttpClient {
+  /** Reports the value of a variable, a view or a page, and each later one. This client's writes of the variable show at once. */
+  watch<T>(ref: LiveRef<T>, onValue: (value: T) => void, onError?: OnError): () => void;
+  /** Returns the value that the watchers of a reference have now, if there is one. */
+  peek<T>(ref: LiveRef<T>): T | undefined;
+  /** Reports the events of a stream, in order and once each. */
+  subscribe<E>(ref: StreamRef<E>, onEvent: (event: StreamEvent<E>) => void, options?: SubscribeOptions): () => void;
+  /** Lets grains call `handlers`. Calls are lost while there is no connection. */
+  observe<I>(kind: Observer<I>, handlers: NoInfer<I>, options: ObserveOptions<I>): () => void;
+  readonly connection: Connection;
+  /** Reports each change of `connection`. */
+  onConnection(listener: (connection: Connection) => void): () => void;
+  /** Connects anew with the present token. Call it when the user has signed in or out. */
+  reconnect(): void;
+  /** Ends all subscriptions, and fails the requests that wait. */
+  close(): void;
+  /** The store that the option `offline` has made. */
+  readonly offline: S;
+}
+
+/** Creates a client with live data. It connects at its first use. */
+export function createClient<S extends Store | undefined = undefined>(
+  options: ClientOptions & { offline?: Offline<S> | undefined },
+): Client<S> {
+  const socket = new Socket(options);
+  const thin = new ThinStore(socket);
+  const offline = options.offline?.(thin, options);
+  const store = offline ?? thin;
+  const watches = new Watches(store);
+  return {
+    ...callsOver(options, socket, store),
+    watch: (ref, onValue, onError = logError) => watches.add(ref, { onValue, onError }),
+    peek: (ref) => watches.peek(ref),
+    subscribe: (ref, onEvent, settings) => subscribe(socket, ref, onEvent, settings),
+    observe: (kind, handlers, settings) => observe(socket, kind, handlers, settings),
+    get connection() {
+      return socket.connection;
+    },
+    onConnection: (listener) => socket.listen(() => listener(socket.connection)),
+    reconnect: () => socket.reconnect(),
+    close() {
+      offline?.close();
+      thin.close();
+    },
+    offline: offline as S,
+  };
+}

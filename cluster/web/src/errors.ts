@@ -1,0 +1,85 @@
+import type { Json } from "./codec.js";
+
+/**
+ * What became of a request that failed.
+ *
+ * - `"not-run"`: it had no effect. Repeating it is safe.
+ * - `"run"`: the application ran it, and returned the error.
+ * - `"unknown"`: it may have taken effect.
+ */
+export type Fate = "not-run" | "run" | "unknown";
+
+/** What a {@link MartinelliError} is made of. */
+export type ErrorFields = Pick<
+  MartinelliError,
+  "code" | "message" | "fate" | "status" | "id" | "field" | "data" | "step" | "at" | "retry" | "retryAfter" | "cause"
+>;
+
+/** The error of a request or a subscription. */
+export class MartinelliError extends Error {
+  /** The name of the application's error, such as "shop.ErrSoldOut", or of the framework's, such as "Denied". */
+  declare readonly code: string;
+  /** Whether the request took effect. It covers all tries. */
+  declare readonly fate: Fate;
+  /** The HTTP status, if a server has answered. */
+  declare readonly status?: number | undefined;
+  /** The atomic block whose fate is unknown. Pass it to `client.outcome`. */
+  declare readonly id?: string | undefined;
+  /** The field of the request that was refused. */
+  declare readonly field?: string | undefined;
+  /** The fields of the application's error. The generated error's `from` decodes them. */
+  declare readonly data?: Json | undefined;
+  /** The step at which a saga failed. */
+  declare readonly step?: string | undefined;
+  /** The position of an event that cannot be read. Subscribe after `BigInt(at)` to skip it. */
+  declare readonly at?: string | undefined;
+  /** Whether another try is safe, and may succeed. */
+  declare readonly retry?: boolean | undefined;
+  /** The seconds to wait before that try. */
+  declare readonly retryAfter?: number | undefined;
+
+  constructor(fields: ErrorFields) {
+    super(fields.message);
+    Object.assign(this, fields, { name: "MartinelliError" });
+  }
+}
+
+/** An error as a silo sends it. */
+export type Problem = Omit<ErrorFields, "code" | "message"> & { name: string; detail: string };
+
+export function fromProblem({ name, detail, ...rest }: Problem): MartinelliError {
+  return new MartinelliError({ ...rest, code: name, message: detail });
+}
+
+/** Reports a connection that failed before the request was sent, or after. */
+export function disconnected(fate: "not-run" | "unknown", cause?: unknown): MartinelliError {
+  const message = fate === "unknown" ? "The connection to the server was lost" : "The server cannot be reached";
+  return new MartinelliError({ code: "Disconnected", message, fate, retry: fate === "not-run", cause });
+}
+
+export function badResponse(fate: Fate, cause: unknown): MartinelliError {
+  const message = `The server's answer cannot be read. Check the url, and generate the types again: ${String(cause)}`;
+  return new MartinelliError({ code: "BadResponse", message, fate, cause });
+}
+
+/** Wraps what a codec has thrown. All other errors are typed already. */
+export function typed(error: unknown): MartinelliError {
+  return error instanceof MartinelliError ? error : badResponse("run", error);
+}
+
+/** Says whether a request that is safe to repeat may succeed after this error. */
+export function isTransient(error: MartinelliError): boolean {
+  const isDefect = error.status === 500 || error.code === "BadResponse";
+  return error.retry === true || (error.fate === "unknown" && !isDefect);
+}
+
+/** Calls a listener of the application. Its exception is reported as uncaught, and does not stop other listeners. */
+export function notify(call: () => void): void {
+  try {
+    call();
+  } catch (error) {
+    queueMicrotask(() => {
+      throw error;
+    });
+  }
+}

@@ -1,0 +1,163 @@
+import type { Json } from "./codec.js";
+import { badResponse, disconnected, fromProblem, MartinelliError, type Problem } from "./errors.js";
+import type { Link, Request, Update } from "./protocol.js";
+import { either } from "./retry.js";
+
+/** Settings that both clients have. */
+export interface HttpOptions {
+  /** Where `Silo.API` is served. In a browser it may be a path. Of several, the client takes the next when one fails. */
+  url: string | readonly string[];
+  /** The bearer token. A function is asked for each HTTP request and each connection, and when a silo wants a fresh token. */
+  token?: string | (() => string | null | undefined | Promise<string | null | undefined>) | undefined;
+  /** The milliseconds for a request with all its tries: 30,000 by default. */
+  timeout?: number | undefined;
+  /** Replaces the global `fetch`, for example to add headers or `credentials`. */
+  fetch?: ((url: string, init: RequestInit) => Promise<Response>) | undefined;
+}
+
+/** Returns the addresses in full, without a slash at the end. */
+export function addressesOf({ url }: HttpOptions): string[] {
+  const base = typeof location === "undefined" ? undefined : location.href;
+  const all = [url].flat().map((one) => (one ? new URL(one, base).href.replace(/\/$/, "") : ""));
+  if (all.length === 0 || !all.every((one) => /^https?:/.test(one))) {
+    throw new TypeError("Set url to the http:// or https:// address of Silo.API");
+  }
+  return all;
+}
+
+export async function tokenOf({ token }: HttpOptions): Promise<string | undefined> {
+  return (typeof token === "function" ? await token() : token) ?? undefined;
+}
+
+function route(request: Request): { method: string; path: string } {
+  const { op, name, key, method = "", group, size, after } = request;
+  // URLs lose these segments, so such a key goes into the query.
+  const isLostInPath = key === "" || key === "." || key === "..";
+  const roots: Partial<Record<Request["op"], string>> = { call: "grains", publish: "streams", saga: "sagas", outcome: "outcomes" };
+  const segments = [roots[op] ?? (request.isView ? "views" : "variables"), name, isLostInPath ? "-" : key];
+  if (size) segments.push("page");
+  else if (request.signal) segments.push("signals", request.signal);
+  else if (!["", "start", "status"].includes(method)) segments.push(method);
+
+  const query = new URLSearchParams();
+  for (const [field, value] of Object.entries({ key: isLostInPath ? key : undefined, group, size, after })) {
+    if (value !== undefined) query.set(field, typeof value === "string" ? value : JSON.stringify(value));
+  }
+  const path = segments
+    .filter((segment) => segment !== undefined)
+    .map(encodeURIComponent)
+    .join("/");
+  const reads = op === "read" || ["status", "data", "result"].includes(method);
+  return { method: reads ? "GET" : "POST", path: `/${path}?${query.toString()}`.replace(/\?$/, "") };
+}
+
+function parse(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch (cause) {
+    throw badResponse("unknown", cause);
+  }
+}
+
+async function errorOf(response: Response): Promise<MartinelliError> {
+  const { status, headers } = response;
+  const text = await response.text();
+  if (headers.get("Content-Type")?.startsWith("application/problem+json")) {
+    const problem = parse(text) as Partial<Problem>;
+    if (problem.fate) return fromProblem(problem as Problem);
+  }
+  // A proxy has answered. After a status from 500 on, it may have passed the request on.
+  return new MartinelliError({
+    code: "BadStatus",
+    message: `${response.url} has answered with status ${status}. Check the url and the proxy`,
+    fate: status < 500 ? "not-run" : "unknown",
+    status,
+    retry: status === 429,
+    retryAfter: Number(headers.get("Retry-After")) || undefined,
+  });
+}
+
+/** Carries each request by `fetch`. */
+export function httpLink(options: HttpOptions): Link {
+  const addresses = addressesOf(options);
+  let current = 0;
+
+  async function open(request: Request, signal: AbortSignal, address: number): Promise<Response> {
+    const headers = new Headers();
+    let url: string, init: RequestInit;
+    try {
+      const token = tokenOf(options);
+      await either(token, signal);
+      signal.throwIfAborted();
+      const bearer = await token;
+      if (bearer) headers.set("Authorization", `Bearer ${bearer}`);
+      if (request.once) headers.set("Idempotency-Key", request.once);
+      const { method, path } = route(request);
+      if (method === "POST") headers.set("Content-Type", "application/json");
+      url = `${addresses[address] ?? ""}${path}`;
+      init = { method, headers, signal, body: request.body === undefined ? null : JSON.stringify(request.body) };
+    } catch (cause) {
+      throw new MartinelliError({ code: "NotSent", message: `The request was not sent: ${String(cause)}`, fate: "not-run", cause });
+    }
+    const response = await (options.fetch ?? fetch)(url, init);
+    if (!response.ok) throw await errorOf(response);
+    return response;
+  }
+
+  function failed(thrown: unknown, address: number): MartinelliError {
+    // Node.js tells that there never was a connection. Browsers do not.
+    const wasRefused = (thrown as { cause?: { code?: string } } | null)?.cause?.code === "ECONNREFUSED";
+    const error = thrown instanceof MartinelliError ? thrown : disconnected(wasRefused ? "not-run" : "unknown", thrown);
+    if (!error.status || error.status > 500) current = (address + 1) % addresses.length;
+    return error;
+  }
+
+  return {
+    async send(request, signal) {
+      const address = current;
+      try {
+        const text = await (await open(request, signal, address)).text();
+        return text ? (parse(text) as Json) : null;
+      } catch (error) {
+        throw failed(error, address);
+      }
+    },
+
+    async *iterate(request, signal) {
+      const address = current;
+      try {
+        for await (const { event, data } of serverSentEvents(await open(request, signal, address))) {
+          signal.throwIfAborted();
+          if (event === "end") return;
+          if (event === "problem") throw fromProblem(parse(data) as Problem);
+          if (!event && data) yield (parse(data) as Update).value ?? null;
+        }
+        throw disconnected("unknown");
+      } catch (error) {
+        throw failed(error, address);
+      }
+    },
+  };
+}
+
+/** Reads events as silos write them, with one line of data each. */
+async function* serverSentEvents(response: Response): AsyncGenerator<{ event: string; data: string }> {
+  const reader = response.body?.getReader();
+  const decoder = new TextDecoder();
+  let rest = "";
+  for (;;) {
+    const chunk = await reader?.read();
+    if (!chunk?.value) return;
+    const blocks = (rest + decoder.decode(chunk.value, { stream: true })).split("\n\n");
+    rest = blocks.pop() ?? "";
+    for (const block of blocks) {
+      const lines = block.split("\n");
+      const field = (name: string) =>
+        lines
+          .find((line) => line.startsWith(name))
+          ?.slice(name.length)
+          .trim() ?? "";
+      yield { event: field("event:"), data: field("data:") };
+    }
+  }
+}

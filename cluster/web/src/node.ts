@@ -1,0 +1,16 @@
+// The package's entry in Node.js, which has no WebSocket of its own before version 22.
+import WebSocket from "ws";
+
+import { createClient as create } from "./client.js";
+
+export * from "./index.js";
+
+/** Delivers each message in a task of its own, as browsers do. The client relies on promises settling between two messages. */
+class NodeWebSocket extends WebSocket {
+  constructor(url: string) {
+    super(url, { allowSynchronousEvents: false });
+  }
+}
+
+/** Creates a client with live data. It connects at its first use, and keeps the process alive until `close`. */
+export const createClient: typeof create = (options) => create({ ...options, WebSocket: options.WebSocket ?? NodeWebSocket });

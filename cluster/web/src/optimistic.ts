@@ -1,0 +1,115 @@
+import type { Json } from "./codec.js";
+import type { Change, Update } from "./protocol.js";
+import { counts, type Source } from "./store.js";
+
+/** A value, or the elements of a collection by their identities. It is never changed in place. */
+type State = Json | Map<string, Json>;
+
+/** The elements that a write adds, by their identities. Those that it removes are undefined. */
+export type Patch = ReadonlyMap<string, Json | undefined>;
+
+/** A write that is shown before the silo confirms it. */
+export interface Layer {
+  change: Change;
+  patch: Patch;
+  /** A try was lost. Until the write ends, nobody knows whether the silo's values contain it. */
+  inDoubt: boolean;
+}
+
+export function patchOf({ identify }: Source, change: Change): Patch {
+  const patch = new Map<string, Json | undefined>();
+  if (!identify) return patch;
+  for (const element of change.remove ?? change.delete?.map((key) => ({ key })) ?? []) patch.set(identify(element), undefined);
+  for (const element of change.add ?? change.put ?? []) patch.set(identify(element), element);
+  return patch;
+}
+
+function patched(elements: Map<string, Json>, patches: Patch[]): Map<string, Json> {
+  const result = new Map(elements);
+  for (const patch of patches) {
+    for (const [identity, element] of patch) {
+      if (element === undefined) result.delete(identity);
+      else result.set(identity, element);
+    }
+  }
+  return result;
+}
+
+/** Predicts a value. A take is left out: only the silos know whether there are rights for it. */
+function predicted(value: Json, { set, increment }: Change): Json {
+  if (set !== undefined) return set;
+  if (increment === undefined) return value;
+  const sum = BigInt(value as number | string) + BigInt(increment as number | string);
+  return Number.isSafeInteger(Number(sum)) ? Number(sum) : String(sum);
+}
+
+/**
+ * The value of one watch: what the silo has sent, with this client's writes on top. It does no I/O.
+ *
+ * A layer leaves in the same step in which the silo's value begins to contain it. So a write neither shows twice nor flickers.
+ */
+export class OptimisticValue {
+  readonly #source: Source;
+  /** "applied": the write has succeeded while the watch was down. "contained": `#latest` has it. */
+  readonly #layers = new Map<Layer, "pending" | "applied" | "contained">();
+  #latest: State | undefined;
+  /** What the layers lie on. It stays behind `#latest` while an increment is in doubt. */
+  #base: State | undefined;
+  #isCurrent = false;
+
+  constructor(source: Source) {
+    this.#source = source;
+  }
+
+  add(layer: Layer): void {
+    this.#layers.set(layer, "pending");
+  }
+
+  /** Notes that a write has ended. */
+  settle(layer: Layer, succeeded: boolean): void {
+    if (this.#layers.get(layer) !== "pending") return;
+    if (succeeded) this.#layers.set(layer, this.#isCurrent ? "contained" : "applied");
+    else this.#layers.delete(layer);
+  }
+
+  /** Notes that the watch is down. Its next update is a whole value. */
+  interrupt(): void {
+    this.#isCurrent = false;
+  }
+
+  receive({ value, added = [], removed = [] }: Update, acknowledged?: Layer): void {
+    const { identify } = this.#source;
+    if (value !== undefined) {
+      this.#latest = identify ? new Map((value as Json[]).map((element) => [identify(element), element])) : value;
+    } else if (this.#latest instanceof Map) {
+      this.#latest = patched(this.#latest, [patchOf(this.#source, { add: added, remove: removed })]);
+    }
+    this.#isCurrent = true;
+    for (const [layer, state] of this.#layers) {
+      if (layer === acknowledged || state === "applied") this.#layers.set(layer, "contained");
+    }
+  }
+
+  /** Returns what to show, or undefined before the first value. */
+  show(): Json | undefined {
+    const isUncertain = [...this.#layers].some(([layer, state]) => state !== "contained" && layer.inDoubt && counts(layer.change));
+    if (!isUncertain) {
+      this.#base = this.#latest;
+      for (const [layer, state] of this.#layers) if (state === "contained") this.#layers.delete(layer);
+    }
+    if (this.#base === undefined) return undefined;
+    const layers = [...this.#layers.keys()];
+    if (!(this.#base instanceof Map)) return layers.reduce((value, { change }) => predicted(value, change), this.#base);
+
+    // A write of a multi-value register replaces all its values.
+    const assigned = layers.at(-1)?.change.set;
+    return assigned === undefined
+      ? [
+          ...patched(
+            this.#base,
+            layers.map(({ patch }) => patch),
+          ).values(),
+        ]
+      : [assigned];
+  }
+}

@@ -1,0 +1,83 @@
+import type { Json } from "./codec.js";
+
+/** A request as the WebSocket carries it. Over HTTP its fields become the path, the query and the body. */
+export interface Request {
+  op: "call" | "read" | "watch" | "write" | "publish" | "events" | "saga" | "outcome" | "observe";
+  name?: string;
+  key?: string | undefined;
+  method?: string;
+  body?: Json | undefined;
+  /** The idempotency key. */
+  once?: string | undefined;
+  /** The group of a view. */
+  group?: Json | undefined;
+  size?: number | undefined;
+  after?: string | undefined;
+  /** The name of a saga's signal. */
+  signal?: string | undefined;
+  /** How many results of an iterator the silo may send ahead. */
+  window?: number;
+  /** Chooses the route of a read over HTTP. It is never sent. */
+  isView?: boolean;
+}
+
+/** One message of a subscription. */
+export interface Update {
+  /** The whole value of a watch, a result of an iterator, or an event. */
+  value?: Json;
+  added?: Json[];
+  removed?: Json[];
+  /** The position and the time of an event. */
+  at?: string;
+  time?: string;
+  /** The reference of an observer, and later its calls. */
+  ref?: Json;
+  method?: string;
+  args?: Record<string, Json>;
+}
+
+/** An entry of a map. */
+export type Entry = { key: Json; value: Json };
+
+/** A write of a variable. */
+export type Change = {
+  add?: Json[];
+  remove?: Json[];
+  put?: Entry[];
+  delete?: Json[];
+  increment?: Json;
+  take?: Json;
+  set?: Json;
+};
+
+/** Names a variable, a view or a page of a query. */
+export interface Target {
+  kind: "variable" | "view" | "query";
+  name: string;
+  /** The text of a variable's key, or the group of a view. */
+  key?: Json;
+  page?: { limit: number; after?: string | undefined };
+}
+
+export function requestFor(op: "read" | "watch" | "write", { kind, name, key, page }: Target): Request {
+  if (kind === "variable") return { op, name, key: key as string | undefined };
+  return { op, name, group: key, size: page?.limit, after: page?.after, isView: true };
+}
+
+/** Whom a connection speaks for, and to which cluster. */
+export interface Session {
+  principal: string;
+  cluster: string;
+}
+
+/** Carries requests to the silos. It never repeats one. */
+export interface Link {
+  /** The session of the last connection, if the link has connections. */
+  readonly session?: Session | undefined;
+  /** Waits for a connection. */
+  ready?(signal: AbortSignal): Promise<void>;
+  /** Makes one try. It rejects with a MartinelliError, also when the signal aborts. */
+  send(request: Request, signal: AbortSignal): Promise<Json>;
+  /** Makes one try of an iterator, which runs until the signal aborts. */
+  iterate(request: Request, signal: AbortSignal): AsyncIterable<Json>;
+}

@@ -1,0 +1,187 @@
+"use client";
+
+import { type DependencyList, useCallback, useEffect, useMemo, useRef, useState, useSyncExternalStore } from "react";
+
+import { useClient } from "./context.js";
+import type { MartinelliError } from "./errors.js";
+import type { CallOptions } from "./retry.js";
+import type { GrainRef, Observer, StreamRef } from "./schema.js";
+import type { Connection } from "./socket.js";
+import type { ObserveOptions, StreamEvent, SubscribeOptions } from "./subscriptions.js";
+import type { LiveRef, Page, QueryRef, VariableRef } from "./variables.js";
+
+export { MartinelliProvider, useClient } from "./context.js";
+
+/** A live value. Both fields are undefined while it loads. */
+export interface LiveResult<T> {
+  readonly value?: T | undefined;
+  readonly error?: MartinelliError;
+}
+
+const loading: LiveResult<never> = {};
+const connecting: Connection = { status: "connecting" };
+const largestPage = 10_000;
+
+/** Keeps one reference while renders make new ones that name the same thing. */
+function useStable<R extends { target: object } | null>(ref: R): R {
+  // eslint-disable-next-line react-hooks/exhaustive-deps -- the target is the reference's identity
+  return useMemo(() => ref, [JSON.stringify(ref?.target)]);
+}
+
+/** Holds the last result of a subscription for React. */
+function resultStore<T>(first: T | undefined, begin: (report: (result: LiveResult<T>) => void) => (() => void) | null) {
+  let result: LiveResult<T> = first === undefined ? loading : { value: first };
+  return {
+    get: () => result,
+    subscribe: (changed: () => void) => {
+      const stop = begin((next) => {
+        if (next.value === result.value && next.error === result.error) return;
+        result = next;
+        changed();
+      });
+      return () => stop?.();
+    },
+  };
+}
+
+function valueOf<T>({ value, error }: LiveResult<T>): T | undefined {
+  if (error) throw error;
+  return value;
+}
+
+/** Like {@link useLive}, but returns the error. */
+export function useLiveResult<T>(ref: LiveRef<T> | null): LiveResult<T> {
+  const client = useClient();
+  const stable = useStable(ref);
+  const store = useMemo(
+    () =>
+      resultStore<T>(
+        stable ? client.peek(stable) : undefined,
+        (report) =>
+          stable &&
+          client.watch(
+            stable,
+            (value) => report({ value }),
+            (error) => report({ error }),
+          ),
+      ),
+    [client, stable],
+  );
+  return useSyncExternalStore(store.subscribe, store.get, () => loading);
+}
+
+/**
+ * Returns the value of a variable, a view or a page, and renders again when it changes.
+ * It is undefined while it loads, and for a null reference. An error goes to the nearest error boundary.
+ */
+export function useLive<T>(ref: LiveRef<T> | null): T | undefined {
+  return valueOf(useLiveResult(ref));
+}
+
+/** Returns the value of a variable, and the methods that change it. A write shows at once, and is taken back if it fails. */
+export function useVariable<T, W>(ref: VariableRef<T, W>): [value: T | undefined, writer: W] {
+  const client = useClient();
+  const stable = useStable(ref);
+  return [useLive(stable), useMemo(() => client.variable(stable), [client, stable])];
+}
+
+/** Returns the methods of a grain. They stay the same between renders. */
+export function useGrain<I>(ref: GrainRef<I>, { signal, timeout, idempotencyKey }: CallOptions = {}): I {
+  const client = useClient();
+  const stable = useStable(ref);
+  return useMemo(() => client.grain(stable, { signal, timeout, idempotencyKey }), [client, stable, signal, timeout, idempotencyKey]);
+}
+
+/** The first rows of a query. */
+export interface Pages<R> {
+  readonly items: readonly R[];
+  /** How many rows there are, or undefined before the first arrive. */
+  readonly total: number | undefined;
+  readonly isLoading: boolean;
+  readonly hasMore: boolean;
+  readonly loadMore: () => void;
+}
+
+/**
+ * Returns the first rows of a query, live. `loadMore` adds `size` rows, up to 10,000 in all.
+ * They are watched as one page, so a row that moves never shows twice or goes missing.
+ */
+export function usePages<R>(query: QueryRef<R> | null, size = 50): Pages<R> {
+  const client = useClient();
+  const stable = useStable(query);
+  const [grown, setGrown] = useState<{ client: object; query: object | null; limit: number; before: Page<R> }>();
+  const current = grown?.client === client && grown.query === stable ? grown : undefined;
+  const limit = current?.limit ?? size;
+  const page = useLive(stable?.page({ limit }) ?? null);
+  const shown = page ?? current?.before;
+  const hasMore = shown?.next !== undefined && limit < largestPage;
+  const loadMore = useCallback(() => {
+    if (page && hasMore) setGrown({ client, query: stable, limit: Math.min(limit + size, largestPage), before: page });
+  }, [client, stable, page, hasMore, limit, size]);
+  return { items: shown?.items ?? none, total: shown?.total, isLoading: stable !== null && !page, hasMore, loadMore };
+}
+
+const none: readonly never[] = [];
+
+/** Returns the last `keep` events of a stream, oldest first. An error goes to the nearest error boundary. */
+export function useEvents<E>(
+  ref: StreamRef<E> | null,
+  { after, keep = 1000 }: Pick<SubscribeOptions, "after"> & { keep?: number } = {},
+): readonly StreamEvent<E>[] {
+  const client = useClient();
+  const stable = useStable(ref);
+  const store = useMemo(() => {
+    let events: readonly StreamEvent<E>[] = none;
+    return resultStore<typeof events>(undefined, (report) => {
+      const append = (event: StreamEvent<E>) => {
+        events = [...events, event].slice(-Math.max(keep, 1));
+        report({ value: events });
+      };
+      // React may subscribe again, as when it shows a hidden tree.
+      return stable && client.subscribe(stable, append, { after: events.at(-1)?.position ?? after, onError: (error) => report({ error }) });
+    });
+  }, [client, stable, after, keep]);
+  return valueOf(useSyncExternalStore(store.subscribe, store.get, () => loading)) ?? none;
+}
+
+/**
+ * Lets grains call `handlers` while the component is mounted. Calls go to the handlers of the last render.
+ * A new observer is registered when one of `deps` changes. Without `onError`, an error goes to the nearest error boundary.
+ */
+export function useObserver<I>(kind: Observer<I>, handlers: NoInfer<I>, options: ObserveOptions<I>, deps: DependencyList): void {
+  type Handlers = Record<string, (...args: unknown[]) => void>;
+  const client = useClient();
+  const [failure, setFailure] = useState<{ error: unknown }>();
+  const latest = useRef({ handlers, options });
+  useEffect(() => {
+    latest.current = { handlers, options };
+  });
+  useEffect(() => {
+    const forwards: Handlers = {};
+    for (const name of Object.keys(kind.methods())) {
+      forwards[name] = (...args) => (latest.current.handlers as Handlers)[name]?.(...args);
+    }
+    return client.observe(kind, forwards as I, {
+      register: (ref) => latest.current.options.register(ref),
+      renew: options.renew,
+      onError(error) {
+        const { onError } = latest.current.options;
+        if (onError) onError(error);
+        else setFailure({ error });
+      },
+    });
+    // eslint-disable-next-line react-hooks/exhaustive-deps -- the caller names what the registration depends on
+  }, [client, kind, options.renew, ...deps]);
+  if (failure) throw failure.error;
+}
+
+/** Returns the state of the connection. */
+export function useConnection(): Connection {
+  const client = useClient();
+  const subscribe = useCallback((changed: () => void) => client.onConnection(changed), [client]);
+  return useSyncExternalStore(
+    subscribe,
+    () => client.connection,
+    () => connecting,
+  );
+}

@@ -1,0 +1,182 @@
+import type { Json } from "./codec.js";
+import { type ErrorFields, isTransient, MartinelliError, typed } from "./errors.js";
+import type { Link, Request, Session } from "./protocol.js";
+
+/** Settings of one request. */
+export interface CallOptions {
+  /** Ends the wait. The error's fate says whether the request may have taken effect. */
+  signal?: AbortSignal | undefined;
+  /** The milliseconds for all tries together, or `Infinity`. The default is the client's. */
+  timeout?: number | undefined;
+  /**
+   * Lets the client repeat a call whose answer was lost. A method that is one atomic block then takes effect once.
+   * `true` makes a new key for each call. A string of your own also covers a reload or another process.
+   */
+  idempotencyKey?: string | true | undefined;
+}
+
+export interface Policy extends CallOptions {
+  /** The request may run twice, so it needs no key. */
+  repeatable?: boolean | undefined;
+  /** The first try waits for this. */
+  turn?: Promise<unknown>;
+  /** Is called when a try has ended with an unknown fate. */
+  onDoubt?: () => void;
+}
+
+export const defaultTimeout = 30_000;
+
+/** Timers fire at once if their delay is longer. */
+const longestTimer = 2 ** 31 - 1;
+
+/** Half the shortest time for which silos keep a key. A later repetition, as after a laptop's sleep, might count twice. */
+const keyLifetime = 5 * 60_000;
+
+/** Returns the pause after some failures in a row. It is random, so that clients do not all return together. */
+export function backoff(failures: number, error?: MartinelliError): number {
+  const pause = Math.min(100 * 2 ** failures, 5000);
+  return (error?.retryAfter ?? 0) * 1000 + (pause * (1 + Math.random())) / 2;
+}
+
+/** Calls `act` when the signal aborts, or now if it has. The result undoes that. */
+export function onAbort(signal: AbortSignal | undefined, act: () => void): () => void {
+  if (signal?.aborted) act();
+  signal?.addEventListener("abort", act);
+  return () => signal?.removeEventListener("abort", act);
+}
+
+/** Waits until the promise settles or the signal aborts. */
+export async function either(promise: Promise<unknown>, signal: AbortSignal): Promise<void> {
+  let forget: (() => void) | undefined;
+  await new Promise<void>((resolve, reject) => {
+    forget = onAbort(signal, resolve);
+    promise.then(() => resolve(), reject);
+  }).finally(forget);
+}
+
+/** Waits for some milliseconds, or until the signal aborts. */
+export async function sleep(time: number, signal: AbortSignal): Promise<void> {
+  let timer: ReturnType<typeof setTimeout> | undefined;
+  await either(new Promise((resolve) => (timer = setTimeout(resolve, Math.min(time, longestTimer)))), signal);
+  clearTimeout(timer);
+}
+
+/** crypto.randomUUID is missing on pages that come without TLS. */
+function newKey(): string {
+  return crypto.getRandomValues(new Uint32Array(4)).join("-");
+}
+
+export function sessionChanged(): MartinelliError {
+  const message = "The client has connected as another user or to another cluster. Make the request anew";
+  return new MartinelliError({ code: "SessionChanged", message, fate: "not-run" });
+}
+
+/** Decides whether one request is tried again, and keeps its fate over all tries. */
+class Tries {
+  readonly #link: Link;
+  readonly #policy: Policy;
+  readonly #abort = new AbortController();
+  readonly #forget: () => void;
+  readonly #timer: ReturnType<typeof setTimeout> | undefined;
+  readonly signal = this.#abort.signal;
+  #session: Session | undefined;
+  #failures = 0;
+  #began = 0;
+  #last: MartinelliError | undefined;
+  /** The first try that may have taken effect. */
+  #doubt: { began: number; error: MartinelliError } | undefined;
+
+  constructor(link: Link, policy: Policy) {
+    this.#link = link;
+    this.#policy = policy;
+    this.#session = link.session;
+    const abort = () => this.#abort.abort();
+    this.#forget = onAbort(policy.signal, abort);
+    const timeout = policy.timeout ?? defaultTimeout;
+    if (timeout <= longestTimer) this.#timer = setTimeout(abort, timeout);
+  }
+
+  /** Waits until a try may be sent. It throws if none may. */
+  async begin(): Promise<void> {
+    if (this.#policy.turn) await either(this.#policy.turn, this.signal);
+    await this.#link.ready?.(this.signal);
+    this.#began = Date.now();
+    const mayBeForgotten = !this.#policy.repeatable && this.#doubt && this.#began - this.#doubt.began > keyLifetime;
+    if (mayBeForgotten) this.#abort.abort();
+    if (this.signal.aborted) throw this.#last ?? this.#aborted();
+    this.#session ??= this.#link.session;
+    if (this.#session !== this.#link.session) throw sessionChanged();
+  }
+
+  /** Pauses after a failed try. It throws if that was the last. */
+  async failed(thrown: unknown, hasResults = false): Promise<void> {
+    const error = typed(thrown);
+    this.#last = error;
+    if (error.fate === "unknown") {
+      this.#doubt ??= { began: this.#began, error };
+      this.#policy.onDoubt?.();
+    }
+    const isSafe = this.#policy.repeatable || this.#policy.idempotencyKey;
+    const again = !hasResults && (isSafe ? isTransient(error) : error.retry);
+    if (again) await sleep(backoff(this.#failures++, error), this.signal);
+    if (again && !this.signal.aborted) return;
+
+    const final: ErrorFields = this.signal.aborted ? this.#aborted() : error;
+    // That the last try did not run says nothing about an earlier one.
+    const fate = this.#doubt && final.fate === "not-run" ? "unknown" : final.fate;
+    throw new MartinelliError({ ...final, message: final.message, fate, id: error.id ?? this.#doubt?.error.id });
+  }
+
+  end(): void {
+    clearTimeout(this.#timer);
+    this.#forget();
+    this.#abort.abort();
+  }
+
+  #aborted(): MartinelliError {
+    const [code, message] = this.#policy.signal?.aborted
+      ? ["Cancelled", "The request was cancelled"]
+      : ["Timeout", "The request did not succeed in time. Check its fate before you repeat it"];
+    return new MartinelliError({ code, message, fate: "not-run", cause: this.#last });
+  }
+}
+
+/** Sends a request, and repeats it while that is safe. It sets the request's idempotency key. */
+export async function perform(link: Link, request: Request, policy: Policy): Promise<Json> {
+  request.once = policy.idempotencyKey === true ? newKey() : policy.idempotencyKey;
+  const tries = new Tries(link, policy);
+  try {
+    for (;;) {
+      try {
+        await tries.begin();
+        return await link.send(request, tries.signal);
+      } catch (error) {
+        await tries.failed(error);
+      }
+    }
+  } finally {
+    tries.end();
+  }
+}
+
+/** Runs an iterator. It is not repeated after its first result, because results would come twice. */
+export async function* iterate<T>(link: Link, request: Request, policy: Policy, decode: (json: Json) => T): AsyncGenerator<T> {
+  const tries = new Tries(link, { ...policy, idempotencyKey: undefined, timeout: policy.timeout ?? Infinity });
+  let hasResults = false;
+  try {
+    for (;;) {
+      try {
+        await tries.begin();
+        for await (const result of link.iterate(request, tries.signal)) {
+          hasResults = true;
+          yield decode(result);
+        }
+        return;
+      } catch (error) {
+        await tries.failed(error, hasResults);
+      }
+    }
+  } finally {
+    tries.end();
+  }
+}

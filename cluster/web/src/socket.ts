@@ -1,0 +1,319 @@
+import type { Json } from "./codec.js";
+import { badResponse, disconnected, fromProblem, isTransient, MartinelliError, notify, type Problem, typed } from "./errors.js";
+import { addressesOf, type HttpOptions, tokenOf } from "./http.js";
+import type { Link, Request, Session, Update } from "./protocol.js";
+import { backoff, either, onAbort, sleep } from "./retry.js";
+
+/** What the client needs of a WebSocket. */
+export interface WebSocketLike {
+  addEventListener(type: "open" | "close" | "error", listener: () => void): void;
+  addEventListener(type: "message", listener: (event: { data: unknown }) => void): void;
+  send(text: string): void;
+  close(): void;
+}
+
+export interface SocketOptions extends HttpOptions {
+  /** Replaces the platform's WebSocket. */
+  WebSocket?: (new (url: string) => WebSocketLike) | undefined;
+}
+
+/** The state of the client's WebSocket. */
+export interface Connection {
+  /** "connecting" lasts until the first try has ended. While "offline", the client goes on trying. */
+  readonly status: "connecting" | "online" | "offline" | "closed";
+  /** Whom the silo takes the client for, while it is online. */
+  readonly principal?: string;
+  /** Why the client is offline. The code "Unauthenticated" asks for a new login. */
+  readonly error?: MartinelliError;
+}
+
+/** Receives a message of a subscription, and the write that this message is the first to contain. */
+export type OnUpdate = (update: Update, acknowledged?: Request) => void;
+
+/** A subscription that outlasts connections. */
+export interface Subscription {
+  /** Is called for each try. Its signal aborts when that try has ended. */
+  begin(during: AbortSignal): Request;
+  update: OnUpdate;
+  fail(error: MartinelliError): void;
+}
+
+type Message =
+  | ({ op: "welcome" } & Session)
+  | { op: "bye"; error: Problem }
+  | { op: "token" | "pong" }
+  | { op?: undefined; id: number; result?: Json; error?: Problem; update?: Update; ack?: number };
+
+interface Open {
+  request: Request;
+  onUpdate: OnUpdate | undefined;
+  resolve(result: Json): void;
+  reject(error: MartinelliError): void;
+}
+
+/** The client pings after this much silence, and gives up the connection after as much again. */
+const shortestPatience = 10_000;
+const longestPatience = 80_000;
+
+/** How many results of an iterator may wait for a slow reader. */
+const resultsAhead = 256;
+
+function closed(): MartinelliError {
+  return new MartinelliError({ code: "Closed", message: "The client is closed. Create a new one", fate: "not-run" });
+}
+
+/** Keeps one WebSocket open from its first use until `close`, and matches answers with requests. */
+export class Socket implements Link {
+  /** It stays the same object while principal and cluster stay the same. */
+  session: Session | undefined;
+  connection: Connection = { status: "connecting" };
+
+  readonly #options: SocketOptions;
+  readonly #addresses: string[];
+  readonly #open = new Map<number, Open>();
+  readonly #listeners = new Set<() => void>();
+  #wire: WebSocketLike | undefined;
+  #lastSession: Session | undefined;
+  /** The heartbeat while there is a wire, and the pause while there is none. */
+  #timer: ReturnType<typeof setTimeout> | undefined;
+  #patience = shortestPatience;
+  #address = 0;
+  #failures = 0;
+  #lastId = 0;
+
+  constructor(options: SocketOptions) {
+    this.#options = options;
+    this.#addresses = addressesOf(options);
+  }
+
+  /** Calls the listener after each change of `connection`. */
+  listen(listener: () => void): () => void {
+    this.#listeners.add(listener);
+    if (this.connection.status === "connecting") this.#connect();
+    return () => this.#listeners.delete(listener);
+  }
+
+  async ready(signal: AbortSignal): Promise<void> {
+    if (this.#refusal()) this.#connect(); // the user may have signed in since
+    while (this.connection.status !== "online") {
+      await this.#nextChange(signal);
+      if (signal.aborted) throw this.connection.error ?? disconnected("not-run");
+      const refusal = this.#refusal();
+      if (refusal) throw refusal;
+    }
+  }
+
+  async send(request: Request, signal: AbortSignal, onUpdate?: OnUpdate, id = ++this.#lastId): Promise<Json> {
+    if (this.connection.status !== "online" || signal.aborted) throw disconnected("not-run");
+    const forget = onAbort(signal, () => this.#stop(id, disconnected("unknown")));
+    return new Promise<Json>((resolve, reject) => {
+      this.#open.set(id, { request, onUpdate, resolve, reject });
+      this.#post({ ...request, id, isView: undefined });
+    }).finally(forget);
+  }
+
+  async *iterate(request: Request, signal: AbortSignal): AsyncGenerator<Json> {
+    const id = ++this.#lastId;
+    const results: Json[] = [];
+    let wake: (() => void) | undefined;
+    const receive = ({ value = null }: Update) => {
+      results.push(value);
+      wake?.();
+    };
+    const ended = this.send({ ...request, window: resultsAhead }, signal, receive, id);
+    void Promise.allSettled([ended]).then(() => wake?.());
+    for (let taken = 1; ; taken++) {
+      if (results.length === 0 && this.#open.has(id)) await new Promise<void>((resolve) => (wake = resolve));
+      const result = results.shift();
+      if (result === undefined) break;
+      if (signal.aborted) throw disconnected("unknown");
+      yield result;
+      const half = resultsAhead / 2;
+      if (taken % half === 0 && this.#open.has(id)) this.#post({ op: "more", id, window: half });
+    }
+    await ended;
+  }
+
+  /** Keeps a subscription up until it is stopped, or fails for good. */
+  follow(subscription: Subscription): () => void {
+    if (this.connection.status === "closed") throw closed();
+    const stopped = new AbortController();
+    this.#follow(subscription, stopped.signal).catch((error: unknown) => {
+      const isWanted = !stopped.signal.aborted && this.connection.status !== "closed";
+      if (isWanted) notify(() => subscription.fail(typed(error)));
+    });
+    return () => stopped.abort();
+  }
+
+  /** Connects anew, with the present token. Later requests are made for whomever it names. */
+  reconnect(): void {
+    if (this.connection.status === "closed") return;
+    this.session = undefined;
+    this.#hangUp();
+    this.#connect();
+    this.#announce({ status: "connecting" });
+  }
+
+  close(): void {
+    if (typeof removeEventListener === "function") removeEventListener("online", this.#connect);
+    this.#hangUp();
+    this.#announce({ status: "closed" });
+  }
+
+  async #follow(subscription: Subscription, signal: AbortSignal): Promise<void> {
+    let failures = 0;
+    while (!signal.aborted) {
+      if (this.connection.status !== "online") {
+        await this.#nextChange(signal);
+        continue;
+      }
+      const during = new AbortController();
+      const began = Date.now();
+      const error = await this.send(subscription.begin(during.signal), signal, subscription.update).then(() => undefined, typed);
+      during.abort();
+      if (error && !isTransient(error)) throw error;
+      if (Date.now() - began > shortestPatience) failures = 0;
+      // The connection has pauses of its own.
+      if (error?.code !== "Disconnected") await sleep(backoff(failures++, error), signal);
+    }
+  }
+
+  async #nextChange(signal: AbortSignal): Promise<void> {
+    if (this.connection.status === "closed") throw closed();
+    let forget: (() => void) | undefined;
+    await either(new Promise<void>((resolve) => (forget = this.listen(resolve))), signal).finally(forget);
+  }
+
+  /** Returns why the client is offline, if waiting will not help. */
+  #refusal(): MartinelliError | undefined {
+    const { error } = this.connection;
+    return error && !isTransient(error) ? error : undefined;
+  }
+
+  readonly #connect = (): void => {
+    if (this.#wire) return;
+    if (typeof addEventListener === "function") addEventListener("online", this.#connect);
+    let wire: WebSocketLike;
+    try {
+      const address = this.#addresses[this.#address] ?? "";
+      wire = new (this.#options.WebSocket ?? WebSocket)(`${address.replace("http", "ws")}/socket`);
+    } catch (cause) {
+      this.#lose(disconnected("not-run", cause));
+      return;
+    }
+    this.#wire = wire;
+    this.#expectMessage();
+    const lose = () => {
+      if (this.#wire === wire) this.#lose(disconnected("not-run"));
+    };
+    wire.addEventListener("open", () => void this.#sendToken(wire, { op: "hello", version: 1 }));
+    wire.addEventListener("close", lose);
+    wire.addEventListener("error", lose);
+    wire.addEventListener("message", ({ data }) => {
+      if (this.#wire !== wire) return;
+      this.#expectMessage();
+      try {
+        this.#receive(wire, JSON.parse(data as string) as Message);
+      } catch (cause) {
+        this.#lose(badResponse("not-run", cause));
+      }
+    });
+  };
+
+  async #sendToken(wire: WebSocketLike, message: object): Promise<void> {
+    try {
+      const token = await tokenOf(this.#options);
+      if (this.#wire === wire) this.#post({ ...message, token });
+    } catch (cause) {
+      if (this.#wire === wire) this.#lose(disconnected("not-run", cause));
+    }
+  }
+
+  #receive(wire: WebSocketLike, message: Message): void {
+    switch (message.op) {
+      case "welcome": {
+        const { principal, cluster } = message;
+        const last = this.#lastSession;
+        if (last?.principal !== principal || last.cluster !== cluster) this.#lastSession = { principal, cluster };
+        this.session = this.#lastSession;
+        this.#announce({ status: "online", principal });
+        break;
+      }
+      case "bye":
+        this.#lose(fromProblem({ ...message.error, fate: "not-run", retry: isTransient(fromProblem(message.error)) }));
+        break;
+      case "token":
+        void this.#sendToken(wire, { op: "token" });
+        break;
+      case "pong":
+        this.#patience = shortestPatience;
+        this.#failures = 0;
+        break;
+      case undefined:
+        this.#answer(message);
+    }
+  }
+
+  #answer({ id, update, ack = 0, error, result = null }: Extract<Message, { id: number }>): void {
+    const open = this.#open.get(id);
+    if (!open) return;
+    if (!error) this.#failures = 0;
+    if (update) {
+      try {
+        open.onUpdate?.(update, this.#open.get(ack)?.request);
+      } catch (thrown) {
+        this.#stop(id, typed(thrown));
+      }
+      return;
+    }
+    this.#open.delete(id);
+    if (error) open.reject(fromProblem(error));
+    else open.resolve(result);
+  }
+
+  #stop(id: number, error: MartinelliError): void {
+    this.#open.get(id)?.reject(error);
+    if (this.#open.delete(id)) this.#post({ op: "stop", id });
+  }
+
+  #expectMessage(): void {
+    this.#schedule(this.#patience, () => {
+      if (this.connection.status === "online") this.#post({ op: "ping" });
+      this.#schedule(this.#patience, () => {
+        // A large value on a slow link looks like silence. It gets more time on the next connection.
+        if (this.connection.status === "online") this.#patience = Math.min(2 * this.#patience, longestPatience);
+        this.#lose(disconnected("not-run"));
+      });
+    });
+  }
+
+  #lose(error: MartinelliError): void {
+    this.#hangUp();
+    this.#address = (this.#address + 1) % this.#addresses.length;
+    this.#schedule(backoff(isTransient(error) ? this.#failures++ : Infinity, error), this.#connect);
+    this.#announce({ status: "offline", error });
+  }
+
+  #hangUp(): void {
+    const wire = this.#wire;
+    this.#wire = undefined;
+    clearTimeout(this.#timer);
+    wire?.close();
+    for (const open of this.#open.values()) open.reject(disconnected("unknown"));
+    this.#open.clear();
+  }
+
+  #schedule(delay: number, act: () => void): void {
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(act, delay);
+  }
+
+  #post(message: object): void {
+    this.#wire?.send(JSON.stringify(message));
+  }
+
+  #announce(connection: Connection): void {
+    this.connection = connection;
+    for (const listener of [...this.#listeners]) notify(listener);
+  }
+}

@@ -1,0 +1,32 @@
+import type { Json } from "./codec.js";
+import type { MartinelliError } from "./errors.js";
+import type { Change, Target } from "./protocol.js";
+import type { CallOptions, Policy } from "./retry.js";
+
+export type { Change, Target };
+
+/** A variable, a view or a page, without its type. */
+export interface Source {
+  readonly target: Target;
+  /** Returns a text that is the same for equal elements, or for entries with equal keys. Only collections have it. */
+  readonly identify?: (element: Json) => string;
+}
+
+/** Reads, watches and writes variables and views, as JSON. */
+export interface Store {
+  read(source: Source, options?: CallOptions): Promise<Json>;
+  /** Reports the whole value, at first and after each change. An error ends the watch, and so does a call of the result. */
+  watch(source: Source, onValue: (whole: Json) => void, onError: (error: MartinelliError) => void): () => void;
+  write(source: Source, change: Change, options?: CallOptions): Promise<void>;
+  close(): void;
+}
+
+/** Says whether a change would count twice if it were made twice. */
+export function counts(change: Change): boolean {
+  return change.increment !== undefined || change.take !== undefined;
+}
+
+/** Makes a write safe to repeat. */
+export function writePolicy(change: Change, options?: CallOptions): Policy {
+  return counts(change) ? { ...options, idempotencyKey: options?.idempotencyKey || true } : { ...options, repeatable: true };
+}

@@ -1,0 +1,155 @@
+import type { Json } from "./codec.js";
+import type { MartinelliError } from "./errors.js";
+import { type Layer, OptimisticValue, patchOf } from "./optimistic.js";
+import { type Change, type Request, requestFor, type Session } from "./protocol.js";
+import { type CallOptions, onAbort, perform } from "./retry.js";
+import type { Socket } from "./socket.js";
+import { type Source, type Store, writePolicy } from "./store.js";
+
+interface Write extends Layer {
+  request: Request;
+  session: Session | undefined;
+  /** It still waits for an earlier write, and has no signal or key of its own. */
+  isReplaceable: boolean;
+  done: Promise<void>;
+}
+
+interface Watch {
+  value: OptimisticValue;
+  show(): void;
+}
+
+/** What is under way for one variable or view. */
+interface Activity {
+  writes: Write[];
+  watches: Set<Watch>;
+}
+
+/** Says whether the order of two writes of one variable matters. A retry of the earlier must not overtake the later then. */
+function mustFollow(later: Layer, earlier: Layer): boolean {
+  if (later.change.set !== undefined) return true;
+  if (later.change.take !== undefined) return earlier.change.increment !== undefined;
+  return [...later.patch.keys()].some((identity) => earlier.patch.has(identity));
+}
+
+/** Says whether the later write assigns all that the earlier one does, and no more. */
+function overwrites(later: Layer, earlier: Layer): boolean {
+  if (later.change.set !== undefined) return true;
+  const putsOneKey = ({ change }: Layer) => change.put?.length === 1;
+  return putsOneKey(later) && putsOneKey(earlier) && mustFollow(later, earlier);
+}
+
+function same(a: Json, b: Json | undefined): boolean {
+  if (!Array.isArray(a) || !Array.isArray(b)) return a === b;
+  return a.length === b.length && a.every((element, i) => element === b[i]);
+}
+
+/** The store without a replica: silos send values and changes, and writes show at once. */
+export class ThinStore implements Store {
+  readonly #socket: Socket;
+  readonly #activities = new Map<string, Activity>();
+
+  constructor(socket: Socket) {
+    this.#socket = socket;
+  }
+
+  read({ target }: Source, options?: CallOptions): Promise<Json> {
+    return perform(this.#socket, requestFor("read", target), { ...options, repeatable: true });
+  }
+
+  watch(source: Source, onValue: (whole: Json) => void, onError: (error: MartinelliError) => void): () => void {
+    const activity = this.#activityOf(source);
+    const value = new OptimisticValue(source);
+    let shown: Json | undefined;
+    const show = () => {
+      const whole = value.show();
+      if (whole === undefined || same(whole, shown)) return;
+      shown = whole;
+      onValue(whole);
+    };
+    const watch = { value, show };
+    const unfollow = this.#socket.follow({
+      begin(during) {
+        onAbort(during, () => value.interrupt());
+        return requestFor("watch", source.target);
+      },
+      update(update, acknowledged) {
+        value.receive(
+          update,
+          activity.writes.find(({ request }) => request === acknowledged),
+        );
+        show();
+      },
+      fail(error) {
+        stop();
+        onError(error);
+      },
+    });
+    const stop = () => {
+      unfollow();
+      if (activity.watches.delete(watch)) this.#release(source, activity);
+    };
+    for (const write of activity.writes) value.add(write);
+    activity.watches.add(watch);
+    return stop;
+  }
+
+  write(source: Source, change: Change, options: CallOptions = {}): Promise<void> {
+    const layer = { change, patch: patchOf(source, change), inDoubt: false };
+    const activity = this.#activityOf(source);
+    const isPlain = !options.signal && !options.idempotencyKey;
+    let write = activity.writes.at(-1);
+    if (isPlain && write?.isReplaceable && write.session === this.#socket.session && overwrites(layer, write)) {
+      // Otherwise a slider would queue a round trip for each of its positions.
+      Object.assign(write, layer).request.body = change;
+    } else {
+      write = this.#begin(source, activity, layer, options);
+      write.isReplaceable &&= isPlain;
+    }
+    for (const watch of activity.watches) watch.show();
+    return write.done;
+  }
+
+  close(): void {
+    this.#socket.close();
+  }
+
+  #begin(source: Source, activity: Activity, layer: Layer, options: CallOptions): Write {
+    const request = { ...requestFor("write", source.target), body: layer.change };
+    const before = activity.writes.filter((earlier) => mustFollow(layer, earlier));
+    const turn = Promise.allSettled(before.map(({ done }) => done)).then(() => {
+      write.isReplaceable = false;
+    });
+    const onDoubt = () => {
+      write.inDoubt = true;
+    };
+    const settle = (succeeded: boolean) => {
+      activity.writes = activity.writes.filter((other) => other !== write);
+      this.#release(source, activity);
+      for (const watch of activity.watches) watch.value.settle(write, succeeded);
+      for (const watch of activity.watches) watch.show();
+    };
+    const done = perform(this.#socket, request, { ...writePolicy(layer.change, options), turn, onDoubt }).then(
+      () => settle(true),
+      (error: unknown) => {
+        settle(false);
+        throw error;
+      },
+    );
+    const write: Write = { ...layer, request, session: this.#socket.session, isReplaceable: before.length > 0, done };
+    activity.writes.push(write);
+    for (const watch of activity.watches) watch.value.add(write);
+    return write;
+  }
+
+  #activityOf({ target }: Source): Activity {
+    const id = JSON.stringify(target);
+    const activity = this.#activities.get(id) ?? { writes: [], watches: new Set() };
+    this.#activities.set(id, activity);
+    return activity;
+  }
+
+  #release({ target }: Source, { writes, watches }: Activity): void {
+    if (writes.length === 0 && watches.size === 0) this.#activities.delete(JSON.stringify(target));
+  }
+}

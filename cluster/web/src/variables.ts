@@ -1,0 +1,176 @@
+import type { Codec, Json } from "./codec.js";
+import type { Change, Entry, Target } from "./protocol.js";
+import type { Source } from "./store.js";
+
+/** Names what can be read and watched: a variable, a view or a page. `T` is its value. */
+export interface LiveRef<T> extends Source {
+  readonly decode: (whole: Json) => T;
+}
+
+/** Sends a change. It takes a function, so that a value that cannot be encoded rejects the promise. */
+export type Write = (change: () => Change) => Promise<void>;
+
+/** Names a variable. `W` has the methods that change it. */
+export interface VariableRef<T, W> extends LiveRef<T> {
+  readonly writer: (write: Write) => W;
+}
+
+export interface GrowingSetWriter<E> {
+  add: (...elements: E[]) => Promise<void>;
+}
+
+export interface SetWriter<E> extends GrowingSetWriter<E> {
+  remove: (...elements: E[]) => Promise<void>;
+}
+
+export interface MapWriter<K, V> {
+  set: (key: K, value: V) => Promise<void>;
+  remove: (...keys: K[]) => Promise<void>;
+}
+
+export interface CounterWriter {
+  /** Adds an integer. */
+  add: (amount: number | bigint) => Promise<void>;
+}
+
+export interface BoundedCounterWriter extends CounterWriter {
+  /** Subtracts an integer, or fails with the code "NoRights". It shows only when a silo has agreed. */
+  take: (amount: number | bigint) => Promise<void>;
+}
+
+export interface RegisterWriter<V> {
+  set: (value: V) => Promise<void>;
+}
+
+/** Some rows of a query, in its order. */
+export interface Page<R> {
+  readonly items: readonly R[];
+  /** How many rows the group has. */
+  readonly total: number;
+  /** The `after` of the next page. The last page has none. */
+  readonly next: string | undefined;
+}
+
+export interface PageOptions {
+  /** The most rows, from 1 to 10,000. The default is 50. */
+  limit?: number | undefined;
+  after?: string | undefined;
+}
+
+/** Names one group of an ordered view. */
+export interface QueryRef<R> {
+  readonly target: Target;
+  page(options?: PageOptions): LiveRef<Page<R>>;
+}
+
+/** Decodes each object once. Elements that have not changed then stay the same objects, and React can skip their rows. */
+function remembering<T>(codec: Codec<T>): (json: Json) => T {
+  const known = new WeakMap<object, T>();
+  return (json) => {
+    if (typeof json !== "object" || json === null) return codec.decode(json);
+    if (!known.has(json)) known.set(json, codec.decode(json));
+    return known.get(json) as T;
+  };
+}
+
+function collection<E>(kind: Target["kind"], name: string, element: Codec<E>): LiveRef<readonly E[]> {
+  const decode = remembering(element);
+  return {
+    target: { kind, name },
+    identify: (json) => JSON.stringify(element.encode(decode(json))),
+    decode: (whole) => (whole as Json[]).map(decode),
+  };
+}
+
+function encodeAll<T>(codec: Codec<T>, values: T[]): Json[] {
+  return values.map((value) => codec.encode(value));
+}
+
+/** BigInt refuses fractions. */
+function integer(amount: number | bigint): string {
+  return String(BigInt(amount));
+}
+
+function assigning<V>(codec: Codec<V>): (write: Write) => RegisterWriter<V> {
+  return (write) => ({ set: (value) => write(() => ({ set: codec.encode(value) })) });
+}
+
+/** Declares a variable that only grains change. */
+export function readOnly<T>(name: string, value: Codec<T>): LiveRef<T> {
+  return { target: { kind: "variable", name }, decode: (whole) => value.decode(whole) };
+}
+
+export function set<E>(name: string, element: Codec<E>): VariableRef<readonly E[], SetWriter<E>> {
+  return {
+    ...collection("variable", name, element),
+    writer: (write) => ({
+      add: (...elements) => write(() => ({ add: encodeAll(element, elements) })),
+      remove: (...elements) => write(() => ({ remove: encodeAll(element, elements) })),
+    }),
+  };
+}
+
+export const growingSet: <E>(name: string, element: Codec<E>) => VariableRef<readonly E[], GrowingSetWriter<E>> = set;
+
+export function mapVariable<K, V>(name: string, keys: Codec<K>, values: Codec<V>): VariableRef<ReadonlyMap<K, V>, MapWriter<K, V>> {
+  const decodeKey = remembering(keys);
+  const decodeValue = remembering(values);
+  return {
+    target: { kind: "variable", name },
+    identify: (entry) => JSON.stringify(keys.encode(decodeKey((entry as Entry).key))),
+    decode: (whole) => new Map((whole as Entry[]).map(({ key, value }) => [decodeKey(key), decodeValue(value)])),
+    writer: (write) => ({
+      set: (key, value) => write(() => ({ put: [{ key: keys.encode(key), value: values.encode(value) }] })),
+      remove: (...removed) => write(() => ({ delete: encodeAll(keys, removed) })),
+    }),
+  };
+}
+
+export function boundedCounter<N>(name: string, value: Codec<N>): VariableRef<N, BoundedCounterWriter> {
+  return {
+    ...readOnly(name, value),
+    writer: (write) => ({
+      add: (amount) => write(() => ({ increment: integer(amount) })),
+      take: (amount) => write(() => ({ take: integer(amount) })),
+    }),
+  };
+}
+
+export const counter: <N>(name: string, value: Codec<N>) => VariableRef<N, CounterWriter> = boundedCounter;
+
+/** Declares a register. It is null until its first write. */
+export function register<V>(name: string, value: Codec<V>): VariableRef<V | null, RegisterWriter<V>> {
+  return {
+    target: { kind: "variable", name },
+    decode: (whole) => (whole === null ? null : value.decode(whole)),
+    writer: assigning(value),
+  };
+}
+
+export function multiRegister<V>(name: string, value: Codec<V>): VariableRef<readonly V[], RegisterWriter<V>> {
+  return { ...collection("variable", name, value), writer: assigning(value) };
+}
+
+export function flag(name: string): VariableRef<boolean, RegisterWriter<boolean>> {
+  const codec: Codec<boolean> = { encode: (on) => on, decode: (json) => json === true };
+  return { ...readOnly(name, codec), writer: assigning(codec) };
+}
+
+export function view<R>(name: string, row: Codec<R>): LiveRef<readonly R[]> {
+  // Nobody writes a view, so the silo's text is the identity. It keeps rows apart that differ in a field of a later build.
+  return { ...collection("view", name, row), identify: (json) => JSON.stringify(json) };
+}
+
+export function query<R>(name: string, row: Codec<R>): QueryRef<R> {
+  const decode = (whole: Json): Page<R> => {
+    const { items, total, next } = whole as { items: Json[]; total: number; next: string };
+    return { items: items.map((item) => row.decode(item)), total, next: next || undefined };
+  };
+  return {
+    target: { kind: "query", name },
+    page({ limit = 50, after } = {}) {
+      if (!Number.isInteger(limit) || limit < 1) throw new RangeError(`The limit of a page is an integer from 1 on, not ${limit}`);
+      return { target: { ...this.target, page: { limit, after } }, decode };
+    },
+  };
+}
