@@ -34,6 +34,7 @@ var house = []struct {
 	{path: "crdt/flow", wasm: true},
 	{path: "crdt/crdttest"}, // for tests: testify comes with it
 	{path: "grains/wire", wasm: true},
+	{path: "grains/wire/transcode", wasm: true},
 	{path: "grains", wasm: true},
 	{path: "grains/state", wasm: true},
 	{path: "grains/statetest"}, // for tests: testify comes with it

@@ -114,7 +114,7 @@ func (r *codeReader) read() {
 		case strings.HasPrefix(f.Name.Name, "Get"):
 			ref := calls(f, "wire.NewRef")[0]
 			r.keys[unquoted(ref.Args[1])] = r.export(fmt.Sprintf("func(key %s) string { return %s }", cut(r.text, f.Type.Params.List[1].Type), cut(r.text, ref.Args[2])))
-		case f.Name.Name == "grainSchema":
+		case f.Name.Name == "GrainSchema":
 			r.schema = literalValue(f.Body.List[0].(*ast.ReturnStmt).Results[0].(*ast.UnaryExpr).X)
 		case f.Name.Name == "Grains" || f.Name.Name == "Shared":
 			lists = append(lists, f)

@@ -295,7 +295,7 @@ func (s *Card) Effect(m *crdt.Minter, own *Card) (*Card, error) { return layoutC
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("bank.Account", wire.KindOptions{}, func(at *wire.Grain) *account {
 			impl := new(account)
 			wire.Bind(at, 1, "balance", &impl.balance, codecInt64)
@@ -313,9 +313,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/bank",
 		Kinds: []wire.KindSchema{
 			{Name: "bank.Account", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "balance", Types: []string{"int64"}},
@@ -333,12 +334,35 @@ func grainSchema() *wire.Schema {
 			{Name: "bank.sent", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}},
 			{Name: "bank.cards", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[*Card]"}}}},
 		},
+		Interfaces: []wire.InterfaceSchema{{Name: "bank.Account", Is: "grain", Ref: "Account", Key: "string", Methods: []wire.MethodSchema{
+			{Number: 1, Name: "Deposit", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "amount", Type: "int64"}}},
+			{Number: 2, Name: "Transfer", Result: "int64", Args: []wire.FieldSchema{
+				{Number: 1, Name: "to", Type: "string"},
+				{Number: 2, Name: "amount", Type: "int64"},
+				{Number: 3, Name: "note", Type: "string"},
+			}},
+			{Number: 3, Name: "Balance", Traits: wire.Traits{ReadOnly: true}, Result: "int64"},
+			{Number: 4, Name: "Outside", Result: "[]string"},
+			{Number: 5, Name: "Call", Args: []wire.FieldSchema{{Number: 1, Name: "path", Type: "[]string"}}},
+			{Number: 6, Name: "Panic"},
+			{Number: 7, Name: "Big", Result: "bytes", Args: []wire.FieldSchema{{Number: 1, Name: "n", Type: "int64"}}},
+			{Number: 8, Name: "Wait"},
+			{Number: 9, Name: "Notes", Result: "int64"},
+		}}},
+		Errors: []wire.FieldSchema{
+			{Number: 1, Name: "bank.ErrNoMoney"},
+			{Number: 2, Name: "bank.ErrSelf"},
+			{Number: 3, Name: "bank.Refused", Type: "*Refused"},
+		},
 		Types: map[string]wire.TypeSchema{
 			"*Card": {Class: "lattice", Fields: []wire.FieldSchema{
 				{Number: 2, Name: "Name", Type: "crdt.Register[string]"},
 				{Number: 3, Name: "Phones", Type: "crdt.Set[string]"},
 				{Number: 4, Name: "Visits", Type: "crdt.Counter"},
 			}},
+			"*Refused":              {Class: "pointer", Of: []string{"Refused"}},
+			"Refused":               {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Amount", Type: "int64"}}},
+			"[]string":              {Class: "slice", Of: []string{"string"}},
 			"crdt.Counter":          {Class: "Counter"},
 			"crdt.Of[*Card]":        {Class: "Of", Of: []string{"*Card"}},
 			"crdt.Register[string]": {Class: "Register", Of: []string{"string"}},

@@ -213,7 +213,7 @@ func (g *desk) Key() int64 {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains(probe Probe) []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("sessions.Desk", wire.KindOptions{}, func(at *wire.Grain) *desk {
 			impl := newDesk(probe)
 			wire.Bind(at, 1, "sum", &impl.sum, codecInt64)
@@ -231,9 +231,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/sessions",
 		Kinds: []wire.KindSchema{
 			{Name: "sessions.Desk", Is: "grain", Key: "int64", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "sum", Types: []string{"int64"}},
@@ -249,9 +250,30 @@ func grainSchema() *wire.Schema {
 			{Name: "sessions.numbers", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
 			{Name: "sessions.even", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"int64"}}}},
 		},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "sessions.Desk", Is: "grain", Ref: "Desk", Key: "int64", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Add", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "n", Type: "int64"}}},
+				{Number: 2, Name: "AddAgain", Traits: wire.Traits{Idempotent: true}, Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "n", Type: "int64"}}},
+				{Number: 3, Name: "Sum", Traits: wire.Traits{ReadOnly: true}, Result: "int64"},
+				{Number: 4, Name: "Poke", Traits: wire.Traits{OneWay: true}},
+				{Number: 5, Name: "Count", Traits: wire.Traits{Stream: true}, Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "n", Type: "int64"}}},
+				{Number: 6, Name: "Ring", Args: []wire.FieldSchema{
+					{Number: 1, Name: "b", Type: "BellRef"},
+					{Number: 2, Name: "n", Type: "int64"},
+				}},
+				{Number: 7, Name: "Echo", Result: "bytes", Args: []wire.FieldSchema{{Number: 1, Name: "b", Type: "bytes"}}},
+			}},
+			{Name: "sessions.Bell", Is: "observer", Ref: "BellRef", Methods: []wire.MethodSchema{{Number: 1, Name: "Rung", Args: []wire.FieldSchema{{Number: 1, Name: "n", Type: "int64"}}}}},
+		},
 		Types: map[string]wire.TypeSchema{
+			"BellRef":             {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "ObserverRef", Type: "github.com/martinelli-go/martinelli/grains/wire.ObserverRef"}}},
 			"crdt.BoundedCounter": {Class: "BoundedCounter"},
 			"crdt.Set[int64]":     {Class: "Set", Of: []string{"int64"}},
+			"github.com/martinelli-go/martinelli/grains/wire.ObserverRef": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Node", Type: "string"},
+				{Number: 2, Name: "Run", Type: "uint64"},
+				{Number: 3, Name: "Number", Type: "uint64"},
+			}},
 		},
 	}
 }

@@ -13,7 +13,7 @@ const _ = wire.GeneratedCodeAndModuleDisagree_RunGoGenerate_4
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		Withdraw.Kind(),
 	))
 }
@@ -32,9 +32,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/samples/adcounter",
 		Kinds: []wire.KindSchema{
 			{Name: "ads", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,string]"}}}},
 			{Name: "contracts", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[Contract]"}}}},

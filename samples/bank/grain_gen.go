@@ -296,7 +296,7 @@ func (g *standingOrder) Key() string {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("bank.Account", wire.KindOptions{}, func(at *wire.Grain) *account {
 			impl := new(account)
 			wire.Keep(at, 1, "owner", &impl.owner, &impl.owner.Value, codecString)
@@ -317,9 +317,10 @@ func Shared() []grains.Kind {
 	return nil
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/samples/bank",
 		Kinds: []wire.KindSchema{
 			{Name: "bank.Account", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "grains.State", Number: 1, Name: "owner", Types: []string{"string"}},
@@ -337,6 +338,32 @@ func grainSchema() *wire.Schema {
 				{Is: "stored call", Number: 2, Name: "Pay", Types: []string{"(github.com/martinelli-go/martinelli/grains/wire.Tick)"}},
 			}},
 		},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "bank.Account", Is: "grain", Ref: "Account", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Rename", Args: []wire.FieldSchema{{Number: 1, Name: "owner", Type: "string"}}},
+				{Number: 2, Name: "Deposit", Args: []wire.FieldSchema{{Number: 1, Name: "amount", Type: "int64"}}},
+				{Number: 3, Name: "Pay", Args: []wire.FieldSchema{
+					{Number: 1, Name: "to", Type: "string"},
+					{Number: 2, Name: "amount", Type: "int64"},
+				}},
+				{Number: 4, Name: "Receive", Args: []wire.FieldSchema{
+					{Number: 1, Name: "from", Type: "string"},
+					{Number: 2, Name: "amount", Type: "int64"},
+				}},
+				{Number: 5, Name: "Statement", Result: "Statement"},
+			}},
+			{Name: "bank.StandingOrder", Is: "grain", Ref: "StandingOrder", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Set", Args: []wire.FieldSchema{{Number: 1, Name: "o", Type: "Order"}}},
+				{Number: 2, Name: "Pay", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
+			}},
+		},
+		Errors: []wire.FieldSchema{
+			{Number: 1, Name: "bank.ErrAmount"},
+			{Number: 2, Name: "bank.ErrBalance"},
+			{Number: 3, Name: "bank.ErrSelf"},
+			{Number: 4, Name: "bank.ErrName"},
+			{Number: 5, Name: "bank.ErrNoPayer"},
+		},
 		Types: map[string]wire.TypeSchema{
 			"(github.com/martinelli-go/martinelli/grains/wire.Tick)": {Class: "arguments", Of: []string{"github.com/martinelli-go/martinelli/grains/wire.Tick"}},
 			"Entry": {Class: "struct", Fields: []wire.FieldSchema{
@@ -348,6 +375,11 @@ func grainSchema() *wire.Schema {
 				{Number: 1, Name: "From", Type: "string"},
 				{Number: 2, Name: "To", Type: "string"},
 				{Number: 3, Name: "Amount", Type: "int64"},
+			}},
+			"Statement": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Owner", Type: "string"},
+				{Number: 2, Name: "Balance", Type: "int64"},
+				{Number: 3, Name: "Last", Type: "[]Entry"},
 			}},
 			"[]Entry": {Class: "slice", Of: []string{"Entry"}},
 			"book": {Class: "struct", Fields: []wire.FieldSchema{

@@ -168,7 +168,7 @@ func (g *room) Key() RoomName {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		stream.Subscribed(
 			wire.NewKind("chat.Room", wire.KindOptions{}, func(at *wire.Grain) *room {
 				impl := new(room)
@@ -188,9 +188,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/samples/chat",
 		Kinds: []wire.KindSchema{
 			{Name: "chat.Room", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "grains.State", Number: 1, Name: "guests", Types: []string{"github.com/martinelli-go/martinelli/grains.Observers[GuestRef]"}},
@@ -201,12 +202,33 @@ func grainSchema() *wire.Schema {
 			}},
 			{Name: "chat", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"Message"}}}},
 		},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "chat.Room", Is: "grain", Ref: "Room", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Enter", Result: "Past", Args: []wire.FieldSchema{{Number: 1, Name: "g", Type: "GuestRef"}}},
+				{Number: 2, Name: "Leave", Args: []wire.FieldSchema{{Number: 1, Name: "g", Type: "GuestRef"}}},
+				{Number: 3, Name: "Say", Args: []wire.FieldSchema{{Number: 1, Name: "m", Type: "Message"}}},
+			}},
+			{Name: "chat.Guest", Is: "observer", Ref: "GuestRef", Methods: []wire.MethodSchema{{Number: 1, Name: "Said", Args: []wire.FieldSchema{
+				{Number: 1, Name: "m", Type: "Message"},
+				{Number: 2, Name: "at", Type: "uint64"},
+				{Number: 3, Name: "after", Type: "uint64"},
+			}}}},
+		},
+		Errors: []wire.FieldSchema{
+			{Number: 1, Name: "chat.ErrRoom"},
+			{Number: 2, Name: "chat.ErrName"},
+			{Number: 3, Name: "chat.ErrText"},
+		},
 		Types: map[string]wire.TypeSchema{
 			"GuestRef": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "ObserverRef", Type: "github.com/martinelli-go/martinelli/grains/wire.ObserverRef"}}},
 			"Message": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Who", Type: "string"},
 				{Number: 2, Name: "Text", Type: "string"},
 				{Number: 3, Name: "Sent", Type: "time"},
+			}},
+			"Past": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Recent", Type: "uint64"},
+				{Number: 2, Name: "Last", Type: "uint64"},
 			}},
 			"[]github.com/martinelli-go/martinelli/grains.Subscription[GuestRef]": {Class: "slice", Of: []string{"github.com/martinelli-go/martinelli/grains.Subscription[GuestRef]"}},
 			"[]uint64": {Class: "slice", Of: []string{"uint64"}},

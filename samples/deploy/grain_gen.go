@@ -61,7 +61,7 @@ func (g *page) Key() string {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("deploy.Page", wire.KindOptions{}, func(at *wire.Grain) *page {
 			impl := new(page)
 			wire.Bind(at, 1, "visits", &impl.visits, codecInt64)
@@ -75,16 +75,16 @@ func Shared() []grains.Kind {
 	return nil
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
-		Kinds: []wire.KindSchema{
-			{Name: "deploy.Page", Is: "grain", Key: "string", Parts: []wire.PartSchema{
-				{Is: "txn.State", Number: 1, Name: "visits", Types: []string{"int64"}},
-				{Is: "method", Number: 1, Name: "Visit"},
-			}},
-		},
-		Types: map[string]wire.TypeSchema{},
+		Package: "github.com/martinelli-go/martinelli/samples/deploy",
+		Kinds: []wire.KindSchema{{Name: "deploy.Page", Is: "grain", Key: "string", Parts: []wire.PartSchema{
+			{Is: "txn.State", Number: 1, Name: "visits", Types: []string{"int64"}},
+			{Is: "method", Number: 1, Name: "Visit"},
+		}}},
+		Interfaces: []wire.InterfaceSchema{{Name: "deploy.Page", Is: "grain", Ref: "Page", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Visit", Result: "int64"}}}},
+		Types:      map[string]wire.TypeSchema{},
 	}
 }
 

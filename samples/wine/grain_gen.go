@@ -433,7 +433,7 @@ func (g *cellar) Key() WineID {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains(labels Labels) []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("wine.Picture", wire.KindOptions{}, func(at *wire.Grain) *picture {
 			impl := newPicture(labels)
 			wire.Bind(at, 1, "owners", &impl.owners, codecSliceOfUserID)
@@ -472,9 +472,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/samples/wine",
 		Kinds: []wire.KindSchema{
 			{Name: "wine.Picture", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "owners", Types: []string{"[]string"}},
@@ -515,11 +516,62 @@ func grainSchema() *wire.Schema {
 			{Name: "together", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[pair[string,string],int64]"}}}},
 			{Name: "recommend", Is: "process"},
 		},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "wine.Picture", Is: "grain", Ref: "Picture", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Keep", Args: []wire.FieldSchema{
+					{Number: 1, Name: "owner", Type: "string"},
+					{Number: 2, Name: "jpeg", Type: "bytes"},
+				}},
+				{Number: 2, Name: "Fetch", Traits: wire.Traits{ReadOnly: true}, Result: "bytes", Args: []wire.FieldSchema{{Number: 1, Name: "owner", Type: "string"}}},
+				{Number: 3, Name: "Release", Args: []wire.FieldSchema{{Number: 1, Name: "owner", Type: "string"}}},
+			}},
+			{Name: "wine.User", Is: "grain", Ref: "User", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Rate", Args: []wire.FieldSchema{{Number: 1, Name: "ratings", Type: "[]Rating"}}},
+				{Number: 6, Name: "RemoveFavorite", Args: []wire.FieldSchema{{Number: 1, Name: "wine", Type: "string"}}},
+				{Number: 2, Name: "Upload", Result: "Match", Args: []wire.FieldSchema{{Number: 1, Name: "jpeg", Type: "bytes"}}},
+				{Number: 7, Name: "Photo", Traits: wire.Traits{ReadOnly: true}, Result: "bytes", Args: []wire.FieldSchema{{Number: 1, Name: "id", Type: "string"}}},
+				{Number: 8, Name: "RemovePhoto", Args: []wire.FieldSchema{{Number: 1, Name: "id", Type: "string"}}},
+				{Number: 3, Name: "Deposit", Args: []wire.FieldSchema{{Number: 1, Name: "amount", Type: "int64"}}},
+				{Number: 4, Name: "Balance", Traits: wire.Traits{ReadOnly: true}, Result: "Wallet"},
+				{Number: 5, Name: "Purchase", Result: "Order", Args: []wire.FieldSchema{{Number: 1, Name: "wine", Type: "string"}}},
+			}},
+			{Name: "wine.Cellar", Is: "grain", Ref: "Cellar", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Put", Args: []wire.FieldSchema{
+					{Number: 1, Name: "bottles", Type: "int64"},
+					{Number: 2, Name: "price", Type: "int64"},
+				}},
+				{Number: 2, Name: "Take", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "bottles", Type: "int64"}}},
+				{Number: 3, Name: "Shelf", Traits: wire.Traits{ReadOnly: true}, Result: "Shelf"},
+				{Number: 4, Name: "Return", Args: []wire.FieldSchema{{Number: 1, Name: "bottles", Type: "int64"}}},
+			}},
+		},
+		Errors: []wire.FieldSchema{
+			{Number: 3, Name: "wine.ErrPhotoSize"},
+			{Number: 4, Name: "wine.ErrNoLabels"},
+			{Number: 7, Name: "wine.ErrNoPhoto"},
+			{Number: 5, Name: "wine.NotJPEG", Type: "*NotJPEG"},
+			{Number: 1, Name: "wine.ErrNoMoney"},
+			{Number: 2, Name: "wine.ErrNoBottle"},
+			{Number: 6, Name: "wine.ErrAmount"},
+		},
 		Types: map[string]wire.TypeSchema{
+			"*NotJPEG": {Class: "pointer", Of: []string{"NotJPEG"}},
+			"Match": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Wine", Type: "string"},
+				{Number: 2, Name: "Score", Type: "float64"},
+				{Number: 3, Name: "Known", Type: "bool"},
+				{Number: 4, Name: "Photo", Type: "string"},
+				{Number: 5, Name: "Pending", Type: "bool"},
+			}},
+			"NotJPEG": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Format", Type: "string"}}},
 			"Order": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "ID", Type: "string"},
 				{Number: 2, Name: "Wine", Type: "string"},
 				{Number: 3, Name: "Price", Type: "int64"},
+			}},
+			"Rating": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Wine", Type: "string"},
+				{Number: 2, Name: "Stars", Type: "float64"},
 			}},
 			"Shelf": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Bottles", Type: "int64"},
@@ -536,6 +588,7 @@ func grainSchema() *wire.Schema {
 				{Number: 2, Name: "Spent", Type: "int64"},
 				{Number: 3, Name: "Orders", Type: "int64"},
 			}},
+			"[]Rating":                         {Class: "slice", Of: []string{"Rating"}},
 			"[]string":                         {Class: "slice", Of: []string{"string"}},
 			"crdt.EWFlag":                      {Class: "EWFlag"},
 			"crdt.Map[string,Verdict]":         {Class: "Map", Of: []string{"string", "Verdict"}},

@@ -43,6 +43,7 @@ type LatticeField struct {
 	Var       *types.Var
 	Lattice   *Lattice
 	Number    uint32
+	JSON      string // as that of a Field
 }
 
 // What the arguments of a type of package crdt are: e an element or key, v a value, o a value that has an
@@ -111,7 +112,7 @@ func (c *checker) latticeFields(m *LatticeStruct, s *types.Struct) {
 			c.report(f.Pos(), "the tag crdt:%q of field %s of the lattice %s means nothing: remove it; fields have their numbers from the lock file, and keep them over a rename by //grain:was", tag, f.Name(), m.Name)
 		}
 		if l := c.part(f.Pos(), fmt.Sprintf("field %s of the lattice %s", f.Name(), m.Name), f.Type()); l != nil {
-			m.Fields = append(m.Fields, &LatticeField{Name: f.Name(), Was: c.notes.was(f.Pos()), Var: f, Lattice: l})
+			m.Fields = append(m.Fields, &LatticeField{Name: f.Name(), Was: c.notes.was(f.Pos()), Var: f, Lattice: l, JSON: jsonTag(s.Tag(i))})
 		}
 	}
 }

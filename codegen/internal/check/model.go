@@ -47,6 +47,9 @@ func (m *Model) Lists() bool {
 	return len(m.Impls) > 0 || len(m.Variables) > 0 || len(m.Streams) > 0 || len(m.Nodes) > 0 || len(m.Rules) > 0 || len(m.Sagas) > 0
 }
 
+// Described says whether the package has the function GrainSchema.
+func (m *Model) Described() bool { return m.Lists() || len(m.Interfaces) > 0 || len(m.Observers) > 0 }
+
 // Interface is a grain interface.
 type Interface struct {
 	Name    string
@@ -78,6 +81,7 @@ type Method struct {
 	Params []Param // without the context
 	Result *Type   // nil for an error alone; of a stream its elements
 	Number uint32
+	JSON   []string // the names of the parameters there
 	// wasStored says that the method was durable or a reminder once, so that calls of it may still wait.
 	wasStored bool
 }
@@ -128,6 +132,7 @@ type ErrorDef struct {
 	Pos    token.Pos
 	Type   *Type // nil for a package-level variable
 	Number uint32
+	JSON   string // its name there
 }
 
 // Variable is a package-level variable.Var or variable.Family.
@@ -149,6 +154,7 @@ type Node struct {
 	Pos         token.Pos
 	Elem        *Type
 	Index       *Index // nil for a node that people have declared
+	Paged       bool   // it is made by OrderBy
 	Fingerprint uint64
 	functions   []string // normal form of the source of its functions and of what they call
 }
@@ -219,6 +225,7 @@ type Field struct {
 	Pos       token.Pos
 	Type      *Type
 	Number    uint32
+	JSON      string // its name there; until it has a number, what its tag says
 }
 
 // InModule says whether a package belongs to the module that code is generated for.

@@ -14,7 +14,7 @@ import (
 // Number gives everything its number from the lock file, which it brings up to date. Previous is the code that was
 // generated last, if there is any. Where there is a problem that is no warning, numbers and file are not to be used.
 func (m *Model) Number(f *lock.File, previous string) []load.Problem {
-	n := numberer{m: m, f: f}
+	n := numberer{m: m, f: f, servedJSON: strings.Contains(previous, "func "+load.SchemaFunc+"(")}
 	if f.Format < lock.Format {
 		n.upgrade(previous)
 	}
@@ -75,6 +75,8 @@ type numberer struct {
 	words map[string]string
 	// lost are the kinds whose loss has been reported.
 	lost []string
+	// servedJSON says that the previous code had names in JSON, so clients may depend on them.
+	servedJSON bool
 }
 
 // numbered is something that has a number in a section.
@@ -143,6 +145,7 @@ func (n *numberer) iface(i *Interface) {
 			e.Traits = strings.Join(method.directives(), " ")
 		}
 	}
+	jsonParams(s, i.Methods)
 	n.gone(i.Pos, s, "method", i.Name+".", isStoredCall)
 }
 
@@ -189,15 +192,19 @@ func (n *numberer) named(t *Type) {
 		return
 	}
 	var all []numbered
+	var fields []jsonField
 	for _, f := range t.Fields {
+		fields = append(fields, jsonField{f.Pos, f.Name, &f.JSON})
 		all = append(all, numbered{
 			pos: f.Pos, name: f.Name, was: f.Was, shape: n.m.Types.Shape(f.Type), bits: bitsOf(f.Type), number: &f.Number, derived: derived,
 			fix: another("field", f.Name), ways: n.ways(t),
 		})
 	}
-	if s := n.f.Section("struct " + title); n.take(s, "field "+title+".", all) && n.stored[t] {
+	s := n.f.Section("struct " + title)
+	if n.take(s, "field "+title+".", all) && n.stored[t] {
 		n.gone(t.Pos, s, "field", title+".", nil)
 	}
+	n.jsonNames(s, fields)
 }
 
 // ways says how what holds a type can get another one.
@@ -223,7 +230,9 @@ func (n *numberer) errors() {
 		}
 		all = append(all, numbered{pos: e.Pos, name: e.Name, was: e.Was, shape: shape, fix: "give the new error another name", number: &e.Number})
 	}
-	n.take(n.f.Section("errors"), "error ", all)
+	s := n.f.Section("errors")
+	n.take(s, "error ", all)
+	n.jsonErrors(s)
 }
 
 // lattice numbers the fields of a struct of lattices. None may go: replicas refuse states with fields that
@@ -232,7 +241,9 @@ func (n *numberer) lattice(l *LatticeStruct) {
 	s := n.f.Section("lattice " + l.Name)
 	s.First = 2 // 1 is the version
 	var all []numbered
+	var fields []jsonField
 	for _, field := range l.Fields {
+		fields = append(fields, jsonField{field.Var.Pos(), field.Name, &field.JSON})
 		all = append(all, numbered{
 			pos: field.Var.Pos(), name: field.Name, was: field.Was, shape: n.m.Types.LatticeShape(field.Lattice, nil), bits: bitsOf(field.Lattice.types()...),
 			ordered: field.Lattice.ordered(),
@@ -242,6 +253,7 @@ func (n *numberer) lattice(l *LatticeStruct) {
 	if !n.take(s, "field "+l.Name+".", all) {
 		return
 	}
+	n.jsonNames(s, fields)
 	for _, gone := range s.Missing() {
 		n.report(l.Type.Pos(),
 			"field %s of the lattice %s is gone, so states that hold it could not be read: keep it, or write //grain:was %s above what it is called now (or, if nothing was ever stored or sent, delete its line in %s)",

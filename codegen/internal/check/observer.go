@@ -3,6 +3,7 @@ package check
 import (
 	"fmt"
 	"go/types"
+	"strings"
 
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
@@ -74,5 +75,20 @@ func (n *numberer) observer(o *Interface) {
 	for _, method := range o.Methods {
 		all = append(all, n.method(method))
 	}
-	n.take(n.f.Section("observer "+o.Name), "method "+o.Name+".", all)
+	s := n.f.Section("observer " + o.Name)
+	n.take(s, "method "+o.Name+".", all)
+	jsonParams(s, o.Methods)
+}
+
+// Observer returns the observer interface that t is the generated reference to, or nil.
+func (t *Type) Observer() *types.TypeName {
+	ref, ok := t.Go.(*types.Named)
+	if !ok || t.Class != Struct {
+		return nil
+	}
+	name, isRef := strings.CutSuffix(ref.Obj().Name(), "Ref")
+	if o, ok := ref.Obj().Pkg().Scope().Lookup(name).(*types.TypeName); isRef && ok && load.IsObserver(o.Type()) {
+		return o
+	}
+	return nil
 }

@@ -3,15 +3,18 @@ package check
 import (
 	"fmt"
 	"go/types"
+	"slices"
 	"strings"
 
+	"github.com/martinelli-go/martinelli/codegen/internal/load"
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// Schema returns the table of what the package's kinds store. The model has its numbers from that file.
+// Schema returns the table of what the package stores and sends, without its Imports. The model has its numbers from that file.
 func (m *Model) Schema(f *lock.File) *wire.Schema {
-	d := describer{m, f, &wire.Schema{Types: map[string]wire.TypeSchema{}}}
+	d := describer{m, f, &wire.Schema{Package: m.Package.Path, Types: map[string]wire.TypeSchema{}}}
 	for _, i := range m.Impls {
 		d.grain(i)
 	}
@@ -23,6 +26,7 @@ func (m *Model) Schema(f *lock.File) *wire.Schema {
 	}
 	for _, n := range m.Nodes {
 		d.kind(n.Called, wire.IsView, nil, wire.PartSchema{Is: wire.IsValue, Types: []string{d.typ(n.Elem)}})
+		d.table.Kinds[len(d.table.Kinds)-1].Paged = n.Paged
 	}
 	for _, r := range m.Rules {
 		d.kind(r.Called, wire.IsProcess, nil)
@@ -34,7 +38,36 @@ func (m *Model) Schema(f *lock.File) *wire.Schema {
 		}
 		d.kind("saga:"+s.Called, wire.IsSaga, types.Typ[types.String], parts...)
 	}
+	for _, i := range m.Interfaces {
+		d.iface("interface ", i, wire.InterfaceSchema{Name: i.Kind, Is: wire.IsGrain, Ref: i.Name, Key: keyForm(i.Key), KeyFields: keyFields(i.Key)})
+	}
+	for _, o := range m.Observers {
+		d.iface("observer ", o, wire.InterfaceSchema{Name: m.Prefix + "." + o.Name, Is: wire.IsObserver, Ref: o.Name + "Ref"})
+	}
+	for _, e := range m.Errors {
+		d.table.Errors = append(d.table.Errors, wire.FieldSchema{Number: e.Number, Name: e.JSON, Type: d.typ(e.Type)})
+	}
 	return d.table
+}
+
+// Imports returns the other packages whose interfaces this one implements or sends references to, if they have a schema table.
+func (m *Model) Imports() (all []*types.Package) {
+	add := func(t types.Type) {
+		p := types.Unalias(t).(*types.Named).Obj().Pkg()
+		if _, described := p.Scope().Lookup(load.SchemaFunc).(*types.Func); described && p != m.Package.Types && !slices.Contains(all, p) {
+			all = append(all, p)
+		}
+	}
+	for _, i := range m.Impls {
+		add(i.Iface)
+	}
+	for t := range reach(m.sentTypes()) {
+		if t.Class == Ref || t.Observer() != nil {
+			add(t.Go)
+		}
+	}
+	slices.SortFunc(all, func(a, b *types.Package) int { return strings.Compare(a.Path(), b.Path()) })
+	return all
 }
 
 type describer struct {
@@ -56,6 +89,29 @@ func (d describer) field(title, name, typ string) wire.FieldSchema {
 	s := d.f.Peek(title)
 	e := s.Entry(name)
 	return wire.FieldSchema{Number: e.Number, Name: name, Type: typ, Was: e.Was, Retired: s.RetiredAs(name)}
+}
+
+// named gives a field its name in JSON.
+func named(f wire.FieldSchema, json string) wire.FieldSchema {
+	if json != transcode.DefaultName(f.Name, f.Was) {
+		f.JSON = json
+	}
+	return f
+}
+
+func (d describer) iface(section string, i *Interface, s wire.InterfaceSchema) {
+	for _, m := range i.Methods {
+		method := wire.MethodSchema{Number: m.Number, Name: m.Name, Was: d.f.Peek(section + i.Name).Entry(m.Name).Was, Result: d.typ(m.Result)}
+		method.Traits = wire.Traits(m.Traits)
+		for at, p := range m.Params {
+			if p.Name == "" || p.Name == "_" {
+				p.Name = m.JSON[at]
+			}
+			method.Args = append(method.Args, named(wire.FieldSchema{Number: uint32(at + 1), Name: p.Name, Type: d.typ(p.Type)}, m.JSON[at]))
+		}
+		s.Methods = append(s.Methods, method)
+	}
+	d.table.Interfaces = append(d.table.Interfaces, s)
 }
 
 func (d describer) part(is wire.Sort, title, name string) wire.PartSchema {
@@ -97,8 +153,11 @@ func (d describer) versions(p wire.PartSchema, t *Type, h History) wire.PartSche
 	return p
 }
 
-// typ returns the name of a type in the table, which it adds the type to.
+// typ returns the name of a type in the table, which it adds the type to. No type has the name "".
 func (d describer) typ(t *Type) string {
+	if t == nil {
+		return ""
+	}
 	if !t.isNamedInLock() {
 		return d.unfolded(t)
 	}
@@ -112,7 +171,7 @@ func (d describer) typ(t *Type) string {
 		s = d.table.Types[d.unfolded(t)]
 	}
 	for _, f := range t.Fields {
-		s.Fields = append(s.Fields, d.field("struct "+name, f.Name, d.typ(f.Type)))
+		s.Fields = append(s.Fields, named(d.field("struct "+name, f.Name, d.typ(f.Type)), f.JSON))
 	}
 	d.table.Types[name] = s
 	return name
@@ -163,7 +222,7 @@ func (d describer) lattice(l *Lattice) string {
 	case l.Struct != nil:
 		name, s.Class = "*"+l.name, "lattice"
 		for _, f := range l.Struct.Fields {
-			s.Fields = append(s.Fields, d.field("lattice "+l.name, f.Name, d.lattice(f.Lattice)))
+			s.Fields = append(s.Fields, named(d.field("lattice "+l.name, f.Name, d.lattice(f.Lattice)), f.JSON))
 		}
 	case l.isOwn():
 		name, s.Class = "*"+l.name, "own"

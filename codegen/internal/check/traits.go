@@ -14,7 +14,7 @@ import (
 const maxIdle = 365 * 24 * time.Hour
 
 // Traits are what the directives of a method, and its form, say of it.
-type Traits struct{ ReadOnly, Reentrant, OneWay, Idempotent, Stream, Reminder, Durable bool }
+type Traits struct{ ReadOnly, Reentrant, OneWay, Idempotent, Reminder, Durable, Stream bool }
 
 // Names lists the traits by the names of their fields in package wire.
 func (t Traits) Names() []string {

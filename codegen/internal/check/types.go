@@ -208,7 +208,8 @@ func (ts *Types) fillStruct(k *Type, u *types.Struct, shown string) *refusal {
 	if n, ok := k.Go.(*types.Named); ok {
 		k.Was = ts.was(n.Obj().Pos())
 	}
-	for f := range u.Fields() {
+	for n := range u.NumFields() {
+		f := u.Field(n)
 		if f.Name() == "_" {
 			continue
 		}
@@ -226,7 +227,7 @@ func (ts *Types) fillStruct(k *Type, u *types.Struct, shown string) *refusal {
 		if r != nil {
 			return r.in(f.Name())
 		}
-		k.Fields = append(k.Fields, &Field{Name: f.Name(), Was: ts.was(f.Pos()), Pos: f.Pos(), Type: t})
+		k.Fields = append(k.Fields, &Field{Name: f.Name(), Was: ts.was(f.Pos()), Pos: f.Pos(), Type: t, JSON: jsonTag(u.Tag(n))})
 	}
 	return nil
 }

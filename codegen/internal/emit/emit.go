@@ -83,6 +83,8 @@ func File(v check.Variant, schema *wire.Schema) (text []byte, names []string, er
 	e.indexes()
 	if m.Lists() {
 		e.lists()
+	}
+	if m.Described() {
 		e.schema(schema)
 	}
 	e.errors()
@@ -335,8 +337,8 @@ func (e *emitter) method(i *check.Interface, m *check.Method) {
 	}
 	e.p("var %s = %s.%s[%s, %s]{", name, e.wire(), form, typ, resultType(e, m))
 	e.p("Number: %d, Name: %q, Of: &%s,", m.Number, m.Name, interfaceName(i))
-	if traits := m.Traits.Names(); len(traits) > 0 {
-		e.p("Traits: %s.Traits{%s: true},", e.wire(), strings.Join(traits, ": true, "))
+	if traits := e.traits(m.Traits); traits != "" {
+		e.p("%s,", traits)
 	}
 	if m.Limits != (check.Limits{}) {
 		e.p("Limits: %s,", e.limits(m.Limits))

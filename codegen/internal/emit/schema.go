@@ -7,33 +7,70 @@ import (
 	"strings"
 
 	"github.com/martinelli-go/martinelli/codegen/internal/check"
+	"github.com/martinelli-go/martinelli/codegen/internal/load"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
-
-const schemaFunc = "grainSchema"
 
 // schema writes the function that returns the package's schema table.
 func (e *emitter) schema(s *wire.Schema) {
 	w := e.wire()
-	e.p("// %s describes what the package stores. Only Grains calls it, so pages do not link it.", e.declare(schemaFunc))
-	e.p("func %s() *%s.Schema {\nreturn &%[2]s.Schema{\nKinds: []%[2]s.KindSchema{", schemaFunc, w)
-	for _, k := range s.Kinds {
+	e.p("// %s describes what the package stores and sends. Shared does not call it, so pages do not link it.", e.declare(load.SchemaFunc))
+	e.p("func %s() *%s.Schema {\nreturn &%[2]s.Schema{\nPackage: %q,", load.SchemaFunc, w, s.Package)
+	var imports []string
+	for _, p := range e.m.Imports() {
+		imports = append(imports, e.use(p.Path(), p.Name())+"."+load.SchemaFunc+"()")
+	}
+	for _, field := range []string{list("Imports", "*"+w+".Schema", imports), e.kindSchemas(s.Kinds), e.interfaceSchemas(s.Interfaces), e.fieldSchemas("Errors", s.Errors)} {
+		if field != "" {
+			e.p("%s,", field)
+		}
+	}
+	e.p("Types: map[string]%s.TypeSchema{", w)
+	for _, name := range slices.Sorted(maps.Keys(s.Types)) {
+		t := s.Types[name]
+		e.p("%q: %s,", name, literal(keyed("Class", t.Class), keyed("Len", t.Len), values("Of", t.Of), e.fieldSchemas("Fields", t.Fields)))
+	}
+	e.p("},\n}\n}\n")
+}
+
+func (e *emitter) kindSchemas(kinds []wire.KindSchema) string {
+	var all []string
+	for _, k := range kinds {
 		var parts []string
 		for _, p := range k.Parts {
 			parts = append(parts, literal(keyed("Is", p.Is), keyed("Number", p.Number), keyed("Name", p.Name), values("Was", p.Was), values("Retired", p.Retired), values("Types", p.Types), keyed("Back", p.Back)))
 		}
-		e.p("%s,", literal(keyed("Name", k.Name), keyed("Is", k.Is), keyed("Key", k.Key), values("KeyFields", k.KeyFields), list("Parts", w+".PartSchema", parts)))
+		all = append(all, literal(keyed("Name", k.Name), keyed("Is", k.Is), keyed("Paged", k.Paged), keyed("Key", k.Key), values("KeyFields", k.KeyFields), list("Parts", e.wire()+".PartSchema", parts)))
 	}
-	e.p("},\nTypes: map[string]%s.TypeSchema{", w)
-	for _, name := range slices.Sorted(maps.Keys(s.Types)) {
-		t := s.Types[name]
-		var fields []string
-		for _, f := range t.Fields {
-			fields = append(fields, literal(keyed("Number", f.Number), keyed("Name", f.Name), keyed("Type", f.Type), values("Was", f.Was), values("Retired", f.Retired)))
+	return list("Kinds", e.wire()+".KindSchema", all)
+}
+
+func (e *emitter) interfaceSchemas(interfaces []wire.InterfaceSchema) string {
+	var all []string
+	for _, i := range interfaces {
+		var methods []string
+		for _, m := range i.Methods {
+			methods = append(methods, literal(keyed("Number", m.Number), keyed("Name", m.Name), values("Was", m.Was), e.traits(check.Traits(m.Traits)), keyed("Result", m.Result), e.fieldSchemas("Args", m.Args)))
 		}
-		e.p("%q: %s,", name, literal(keyed("Class", t.Class), keyed("Len", t.Len), values("Of", t.Of), list("Fields", w+".FieldSchema", fields)))
+		all = append(all, literal(keyed("Name", i.Name), keyed("Is", i.Is), keyed("Ref", i.Ref), keyed("Key", i.Key), values("KeyFields", i.KeyFields), list("Methods", e.wire()+".MethodSchema", methods)))
 	}
-	e.p("},\n}\n}\n")
+	return list("Interfaces", e.wire()+".InterfaceSchema", all)
+}
+
+func (e *emitter) fieldSchemas(name string, fields []wire.FieldSchema) string {
+	var all []string
+	for _, f := range fields {
+		all = append(all, literal(keyed("Number", f.Number), keyed("Name", f.Name), keyed("Type", f.Type), values("Was", f.Was), values("Retired", f.Retired), keyed("JSON", f.JSON)))
+	}
+	return list(name, e.wire()+".FieldSchema", all)
+}
+
+// traits writes the field Traits of a literal; "" for none.
+func (e *emitter) traits(t check.Traits) string {
+	if t == (check.Traits{}) {
+		return ""
+	}
+	return fmt.Sprintf("Traits: %s.Traits{%s: true}", e.wire(), strings.Join(t.Names(), ": true, "))
 }
 
 // literal writes a composite literal of the fields that are not "".
@@ -42,7 +79,7 @@ func literal(fields ...string) string {
 }
 
 // keyed writes a field of a literal; "" for the zero value.
-func keyed[T ~string | ~uint32 | ~int64](name string, v T) string {
+func keyed[T ~string | ~uint32 | ~int64 | ~bool](name string, v T) string {
 	if v == *new(T) {
 		return ""
 	}

@@ -29,6 +29,8 @@ import (
 const (
 	// GeneratedFile is the name of what grainc writes into a package.
 	GeneratedFile = "grain_gen.go"
+	// SchemaFunc is the generated function that returns a package's schema table.
+	SchemaFunc = "GrainSchema"
 	// Module is the path of the module that generated code is written against.
 	Module = "github.com/martinelli-go/martinelli"
 

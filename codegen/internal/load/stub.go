@@ -35,8 +35,10 @@ func (l *loader) stub(p *Package, sketch *types.Package) (*ast.File, error) {
 			fmt.Fprintf(&b, "func %s%s\n", name, rest)
 		}
 	}
+	hasInterface := false
 	for _, t := range TypeNames(l.fset, sketch) {
 		if k, ok := KeyOf(t.Type()); ok && types.IsInterface(t.Type()) && !generic(t) {
+			hasInterface = true
 			declare("Get"+Upper(t.Name()), fmt.Sprintf("(grains_.Caller, %s) %s { panic(0) }", types.TypeString(k, qualify), t.Name()))
 			declare("Parse"+Upper(t.Name()), fmt.Sprintf("(grains_.Caller, string) (%s, error) { panic(0) }", t.Name()))
 			for m := range t.Type().Underlying().(*types.Interface).Methods() {
@@ -69,6 +71,9 @@ func (l *loader) stub(p *Package, sketch *types.Package) (*ast.File, error) {
 		}
 		declare("Grains", fmt.Sprintf("(%s) []grains_.Kind { panic(0) }", strings.Join(params, ", ")))
 		declare("Shared", "() []grains_.Kind { panic(0) }")
+	}
+	if hasInterface || observers != "" || HasLists(sketch) {
+		declare(SchemaFunc, fmt.Sprintf("() *%s.Schema { panic(0) }", qualify(types.NewPackage(Module+"/grains/wire", ""))))
 	}
 	if b.Len() == 0 {
 		return nil, nil

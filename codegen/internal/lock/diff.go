@@ -79,6 +79,9 @@ func (s *Section) diff() []string {
 			if e.was.Shape != e.Shape {
 				say("%s is now written %s", e.was.text(), e.Shape)
 			}
+			if len(e.was.JSON) > 1 && !slices.Equal(e.was.JSON, e.JSON) {
+				say("%d %s now takes (%s) in JSON", e.Number, e.Name, strings.Join(e.JSON, ", "))
+			}
 			if was.Key != "" && e.taken {
 				s.traits(e, say)
 			}

@@ -12,7 +12,8 @@
 //		2 Purchase (string) Order // retired
 //
 // Notes stand behind a shape: the directives of a method, whether its calls were stored once, the arguments of a stored
-// call, the widths of integers unless all have 64 bits, and earlier names. A file of format 1 has only the directives, and
+// call, the widths of integers unless all have 64 bits, earlier names, and names in JSON.
+// A file of format 1 has only the directives, and
 // no kinds, variables, streams, views, processes or subscriptions. The oldest files have no keys and no directives either.
 //
 // The lineage of an interface is the fingerprint that it had when its first numbers were given: interfaces of
@@ -49,6 +50,8 @@ type Entry struct {
 	Arguments []string
 	// Bits are the widths of the integers in Shape, in order; nil if all have 64.
 	Bits []int
+	// JSON are names in JSON: of an error, of the parameters of a method, or of a field unless its first name gives it.
+	JSON []string
 	// Was are the earlier names, the first one first.
 	Was   []string
 	taken bool
@@ -278,6 +281,9 @@ func (s *Section) Missing() (missing []*Entry) {
 	}
 	return missing
 }
+
+// IsNew says that the text that was read did not have the number.
+func (e *Entry) IsNew() bool { return e.was == nil }
 
 func (e *Entry) text() string {
 	return strings.TrimSpace(fmt.Sprintf("%d %s %s", e.Number, e.Name, e.Shape))

@@ -2,6 +2,7 @@ package lock
 
 import (
 	"fmt"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -135,6 +136,14 @@ func (e *Entry) parseNotes(notes string) error {
 			e.Arguments = strings.Fields(rest)
 		case "was":
 			e.Was = strings.Fields(rest)
+		case "json":
+			for text := range strings.FieldsSeq(rest) {
+				name, err := url.PathUnescape(text)
+				if err != nil {
+					return fmt.Errorf("%q is no name in JSON: restore the line from version control", text)
+				}
+				e.JSON = append(e.JSON, name)
+			}
 		case "bits":
 			for text := range strings.FieldsSeq(rest) {
 				bits, err := strconv.Atoi(text)
@@ -184,8 +193,16 @@ func (s *Section) write(b *strings.Builder) {
 		if e.Stored {
 			once = "once stored"
 		}
-		line(true, "%s", withNotes(e.text(), e.Traits, once, note("takes", e.Arguments), note("bits", e.Bits), note("was", e.Was)))
+		line(true, "%s", withNotes(e.text(), e.Traits, once, note("takes", e.Arguments), note("bits", e.Bits), note("was", e.Was), note("json", escaped(e.JSON))))
 	}
+}
+
+// escaped returns names without what would end them in a note. A tag may hold anything.
+func escaped(names []string) (all []string) {
+	for _, name := range names {
+		all = append(all, url.PathEscape(name))
+	}
+	return all
 }
 
 func note[T any](word string, values []T) string {

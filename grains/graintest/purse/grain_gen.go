@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-const _ = wire.GeneratedCodeAndModuleDisagree_RunGoGenerate_3
+const _ = wire.GeneratedCodeAndModuleDisagree_RunGoGenerate_4
 
 var (
 	_ Purse = purseRef{}
@@ -213,18 +213,46 @@ func (g *purse) Key() int64 {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("purse.Purse", wire.KindOptions{}, func(at *wire.Grain) *purse {
 			impl := new(purse)
 			wire.Bind(at, 1, "money", &impl.money, codecInt64)
 			return impl
 		}, &methodPurseChange, &methodPursePay, &methodPursePayApart, &methodPurseHolds),
-	)
+	))
 }
 
 // Shared returns its variables and operators: what clients need of it.
 func Shared() []grains.Kind {
 	return nil
+}
+
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
+	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/grains/graintest/purse",
+		Kinds: []wire.KindSchema{{Name: "purse.Purse", Is: "grain", Key: "int64", Parts: []wire.PartSchema{
+			{Is: "txn.State", Number: 1, Name: "money", Types: []string{"int64"}},
+			{Is: "method", Number: 1, Name: "Change"},
+			{Is: "method", Number: 2, Name: "Pay"},
+			{Is: "method", Number: 3, Name: "PayApart"},
+			{Is: "method", Number: 4, Name: "Holds"},
+		}}},
+		Interfaces: []wire.InterfaceSchema{{Name: "purse.Purse", Is: "grain", Ref: "Purse", Key: "int64", Methods: []wire.MethodSchema{
+			{Number: 1, Name: "Change", Args: []wire.FieldSchema{{Number: 1, Name: "amount", Type: "int64"}}},
+			{Number: 2, Name: "Pay", Args: []wire.FieldSchema{
+				{Number: 1, Name: "to", Type: "int64"},
+				{Number: 2, Name: "amount", Type: "int64"},
+			}},
+			{Number: 3, Name: "PayApart", Args: []wire.FieldSchema{
+				{Number: 1, Name: "to", Type: "int64"},
+				{Number: 2, Name: "amount", Type: "int64"},
+			}},
+			{Number: 4, Name: "Holds", Result: "int64"},
+		}}},
+		Errors: []wire.FieldSchema{{Number: 1, Name: "purse.ErrEmpty"}},
+		Types:  map[string]wire.TypeSchema{},
+	}
 }
 
 var errorTable = &wire.ErrorTable{Package: "github.com/martinelli-go/martinelli/grains/graintest/purse", Errors: []wire.ErrorEntry{

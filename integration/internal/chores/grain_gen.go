@@ -138,7 +138,7 @@ func (g *hand) Key() string {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains(script Script) []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("chores.Hand", wire.KindOptions{}, func(at *wire.Grain) *hand {
 			impl := newHand(script)
 			return impl
@@ -151,18 +151,24 @@ func Shared() []grains.Kind {
 	return nil
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
-		Kinds: []wire.KindSchema{
-			{Name: "chores.Hand", Is: "grain", Key: "string", Parts: []wire.PartSchema{
-				{Is: "method", Number: 1, Name: "Do"},
-				{Is: "stored call", Number: 2, Name: "Work", Types: []string{"(string)"}},
-				{Is: "stored call", Number: 3, Name: "Hurry", Types: []string{"(string)"}},
-				{Is: "stored call", Number: 4, Name: "Ring", Types: []string{"(github.com/martinelli-go/martinelli/grains/wire.Tick)"}},
-				{Is: "stored call", Number: 5, Name: "Chime", Types: []string{"(github.com/martinelli-go/martinelli/grains/wire.Tick)"}},
-			}},
-		},
+		Package: "github.com/martinelli-go/martinelli/integration/internal/chores",
+		Kinds: []wire.KindSchema{{Name: "chores.Hand", Is: "grain", Key: "string", Parts: []wire.PartSchema{
+			{Is: "method", Number: 1, Name: "Do"},
+			{Is: "stored call", Number: 2, Name: "Work", Types: []string{"(string)"}},
+			{Is: "stored call", Number: 3, Name: "Hurry", Types: []string{"(string)"}},
+			{Is: "stored call", Number: 4, Name: "Ring", Types: []string{"(github.com/martinelli-go/martinelli/grains/wire.Tick)"}},
+			{Is: "stored call", Number: 5, Name: "Chime", Types: []string{"(github.com/martinelli-go/martinelli/grains/wire.Tick)"}},
+		}}},
+		Interfaces: []wire.InterfaceSchema{{Name: "chores.Hand", Is: "grain", Ref: "Hand", Key: "string", Methods: []wire.MethodSchema{
+			{Number: 1, Name: "Do", Args: []wire.FieldSchema{{Number: 1, Name: "what", Type: "string"}}},
+			{Number: 2, Name: "Work", Traits: wire.Traits{Durable: true}, Args: []wire.FieldSchema{{Number: 1, Name: "what", Type: "string"}}},
+			{Number: 3, Name: "Hurry", Traits: wire.Traits{Durable: true}, Args: []wire.FieldSchema{{Number: 1, Name: "what", Type: "string"}}},
+			{Number: 4, Name: "Ring", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
+			{Number: 5, Name: "Chime", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
+		}}},
 		Types: map[string]wire.TypeSchema{
 			"(github.com/martinelli-go/martinelli/grains/wire.Tick)": {Class: "arguments", Of: []string{"github.com/martinelli-go/martinelli/grains/wire.Tick"}},
 			"(string)": {Class: "arguments", Of: []string{"string"}},

@@ -155,7 +155,7 @@ func (g *dock) Key() string {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("decoders.Dock", wire.KindOptions{}, func(at *wire.Grain) *dock {
 			impl := new(dock)
 			return impl
@@ -175,9 +175,10 @@ func Shared() []grains.Kind {
 	)
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/internal/decoders",
 		Kinds: []wire.KindSchema{
 			{Name: "decoders.Dock", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "method", Number: 1, Name: "List"},
@@ -194,18 +195,48 @@ func grainSchema() *wire.Schema {
 			{Name: "arrivals", Is: "stream", Parts: []wire.PartSchema{{Is: "event", Types: []string{"Load"}}}},
 			{Name: "saga:shipping", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Load"}}}},
 		},
+		Interfaces: []wire.InterfaceSchema{{Name: "decoders.Dock", Is: "grain", Ref: "Dock", Key: "string", Methods: []wire.MethodSchema{
+			{Number: 1, Name: "List", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "crates", Type: "[]Crate"}}},
+			{Number: 2, Name: "Pointers", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "crates", Type: "[]*Crate"}}},
+			{Number: 3, Name: "Map", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "crates", Type: "map[int64]Crate"}}},
+			{Number: 4, Name: "Loads", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "loads", Type: "[]Load"}}},
+			{Number: 5, Name: "Stack", Args: []wire.FieldSchema{{Number: 1, Name: "s", Type: "*Stack"}}},
+			{Number: 6, Name: "Label", Args: []wire.FieldSchema{{Number: 1, Name: "l", Type: "Labels"}}},
+			{Number: 7, Name: "Each", Traits: wire.Traits{Stream: true}, Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "crates", Type: "[]Crate"}}},
+			{Number: 8, Name: "Later", Traits: wire.Traits{Durable: true}, Args: []wire.FieldSchema{{Number: 1, Name: "crates", Type: "[]Crate"}}},
+		}}},
 		Types: map[string]wire.TypeSchema{
 			"([]Crate)": {Class: "arguments", Of: []string{"[]Crate"}},
+			"*Crate":    {Class: "pointer", Of: []string{"Crate"}},
+			"*Stack":    {Class: "pointer", Of: []string{"Stack"}},
 			"Crate": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Number", Type: "int64"},
 				{Number: 2, Name: "Goods", Type: "[1016]byte"},
 			}},
-			"Load":       {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Crates", Type: "[]Crate"}}},
+			"Labels": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Texts", Type: "[]string"},
+				{Number: 2, Name: "Blobs", Type: "[]bytes"},
+				{Number: 3, Name: "Numbers", Type: "[]int64"},
+				{Number: 4, Name: "ByText", Type: "map[string]string"},
+			}},
+			"Load": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Crates", Type: "[]Crate"}}},
+			"Stack": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Left", Type: "*Stack"},
+				{Number: 2, Name: "Right", Type: "*Stack"},
+				{Number: 3, Name: "Crate", Type: "Crate"},
+			}},
 			"[1016]byte": {Class: "bytes", Len: 1016},
+			"[]*Crate":   {Class: "slice", Of: []string{"*Crate"}},
 			"[]Crate":    {Class: "slice", Of: []string{"Crate"}},
+			"[]Load":     {Class: "slice", Of: []string{"Load"}},
+			"[]bytes":    {Class: "slice", Of: []string{"bytes"}},
+			"[]int64":    {Class: "slice", Of: []string{"int64"}},
+			"[]string":   {Class: "slice", Of: []string{"string"}},
 			"crdt.ORMap[string,crdt.ValueStore[Load]]": {Class: "ORMap", Of: []string{"string", "crdt.ValueStore[Load]"}},
 			"crdt.Set[Crate]":                          {Class: "Set", Of: []string{"Crate"}},
 			"crdt.ValueStore[Load]":                    {Class: "ValueStore", Of: []string{"Load"}},
+			"map[int64]Crate":                          {Class: "map", Of: []string{"int64", "Crate"}},
+			"map[string]string":                        {Class: "map", Of: []string{"string", "string"}},
 		},
 	}
 }

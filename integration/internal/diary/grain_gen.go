@@ -196,7 +196,7 @@ var DiaryLengthIndex = flow.Input[DiaryLengthRow]("diary.Diary.length")
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("diary.Diary", wire.KindOptions{}, func(at *wire.Grain) *diary {
 			impl := new(diary)
 			wire.Bind(at, 1, "entries", &impl.entries, codecSliceOfEntry)
@@ -230,9 +230,10 @@ func Shared() []grains.Kind {
 	)
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/internal/diary",
 		Kinds: []wire.KindSchema{
 			{Name: "diary.Diary", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "entries", Types: []string{"[]Entry"}},
@@ -261,6 +262,17 @@ func grainSchema() *wire.Schema {
 				{Is: "data", Types: []string{"Customer"}},
 				{Is: "signal", Name: "approved", Types: []string{"string"}},
 			}},
+		},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "diary.Diary", Is: "grain", Ref: "Diary", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Note", Args: []wire.FieldSchema{{Number: 1, Name: "what", Type: "string"}}},
+				{Number: 2, Name: "Entries", Result: "[]Entry"},
+				{Number: 3, Name: "Remind", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
+				{Number: 4, Name: "Deliver", Traits: wire.Traits{Durable: true}, Args: []wire.FieldSchema{{Number: 1, Name: "from", Type: "time"}}},
+				{Number: 5, Name: "Stay", Args: []wire.FieldSchema{{Number: 1, Name: "d", Type: "int64"}}},
+				{Number: 6, Name: "Ticks", Result: "int64"},
+			}},
+			{Name: "diary.Reader", Is: "grain", Ref: "Reader", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Heard", Result: "[]Entry"}}},
 		},
 		Types: map[string]wire.TypeSchema{
 			"(github.com/martinelli-go/martinelli/grains/wire.Tick)": {Class: "arguments", Of: []string{"github.com/martinelli-go/martinelli/grains/wire.Tick"}},

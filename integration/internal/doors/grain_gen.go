@@ -276,7 +276,7 @@ func (g *bell) Key() string {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		stream.Subscribed(
 			wire.NewKind("doors.Till", wire.KindOptions{}, func(at *wire.Grain) *till {
 				impl := new(till)
@@ -307,9 +307,10 @@ func Shared() []grains.Kind {
 	)
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/internal/doors",
 		Kinds: []wire.KindSchema{
 			{Name: "doors.Till", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "method", Number: 1, Name: "Total"},
@@ -327,12 +328,35 @@ func grainSchema() *wire.Schema {
 			{Name: "sales", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"int64"}}}},
 			{Name: "saga:buy", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Order"}}}},
 		},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "doors.Till", Is: "grain", Ref: "Till", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Total", Result: "int64"},
+				{Number: 2, Name: "Receipt", Result: "string"},
+			}},
+			{Name: "doors.Lock", Is: "grain", Ref: "Lock", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Guess", Result: "bool", Args: []wire.FieldSchema{{Number: 1, Name: "code", Type: "int64"}}},
+				{Number: 2, Name: "GuessAt", Result: "bool", Args: []wire.FieldSchema{
+					{Number: 1, Name: "other", Type: "string"},
+					{Number: 2, Name: "code", Type: "int64"},
+				}},
+				{Number: 3, Name: "Note", Args: []wire.FieldSchema{{Number: 1, Name: "text", Type: "string"}}},
+				{Number: 4, Name: "Wrong", Traits: wire.Traits{ReadOnly: true}, Result: "int64"},
+			}},
+			{Name: "doors.Bell", Is: "grain", Ref: "Bell", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Ring", Args: []wire.FieldSchema{{Number: 1, Name: "ear", Type: "EarRef"}}}}},
+			{Name: "doors.Ear", Is: "observer", Ref: "EarRef", Methods: []wire.MethodSchema{{Number: 1, Name: "Hear"}}},
+		},
 		Types: map[string]wire.TypeSchema{
+			"EarRef": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "ObserverRef", Type: "github.com/martinelli-go/martinelli/grains/wire.ObserverRef"}}},
 			"Order": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Sent", Type: "bool"},
 				{Number: 2, Name: "Paid", Type: "bool"},
 			}},
 			"crdt.Set[string]": {Class: "Set", Of: []string{"string"}},
+			"github.com/martinelli-go/martinelli/grains/wire.ObserverRef": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Node", Type: "string"},
+				{Number: 2, Name: "Run", Type: "uint64"},
+				{Number: 3, Name: "Number", Type: "uint64"},
+			}},
 		},
 	}
 }

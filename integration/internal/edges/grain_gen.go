@@ -65,7 +65,7 @@ func (g *clerk) Key() string {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("edges.Clerk", wire.KindOptions{}, func(at *wire.Grain) *clerk {
 			impl := new(clerk)
 			return impl
@@ -91,9 +91,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/internal/edges",
 		Kinds: []wire.KindSchema{
 			{Name: "edges.Clerk", Is: "grain", Key: "string", Parts: []wire.PartSchema{{Is: "method", Number: 1, Name: "Note"}}},
 			{Name: "notes", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
@@ -109,6 +110,7 @@ func grainSchema() *wire.Schema {
 			{Name: "popular", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},
 			{Name: "shout", Is: "process"},
 		},
+		Interfaces: []wire.InterfaceSchema{{Name: "edges.Clerk", Is: "grain", Ref: "Clerk", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Note", Args: []wire.FieldSchema{{Number: 1, Name: "text", Type: "string"}}}}}},
 		Types: map[string]wire.TypeSchema{
 			"crdt.BoundedCounter":        {Class: "BoundedCounter"},
 			"crdt.Counter":               {Class: "Counter"},

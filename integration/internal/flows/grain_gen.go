@@ -169,7 +169,7 @@ var TillSumIndex = flow.Input[TillSumRow]("shop.Till.sum")
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("flows.Order", wire.KindOptions{}, func(at *wire.Grain) *order {
 			impl := new(order)
 			wire.Keep(at, 1, "details", &impl.details, &impl.details.Value, codecDetails)
@@ -225,9 +225,11 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/internal/flows",
+		Imports: []*wire.Schema{shop.GrainSchema()},
 		Kinds: []wire.KindSchema{
 			{Name: "flows.Order", Is: "grain", Key: "int64", Parts: []wire.PartSchema{
 				{Is: "grains.State", Number: 1, Name: "details", Types: []string{"Details"}},
@@ -249,7 +251,7 @@ func grainSchema() *wire.Schema {
 			{Name: "flows.Order.details", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"OrderDetailsRow"}}}},
 			{Name: "shop.Till.sum", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"TillSumRow"}}}},
 			{Name: "open", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"OrderDetailsRow"}}}},
-			{Name: "newest", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,OrderDetailsRow]"}}}},
+			{Name: "newest", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,OrderDetailsRow]"}}}},
 			{Name: "halves", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"int64"}}}},
 			{Name: "neighbours", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"int64"}}}},
 			{Name: "odd", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"int64"}}}},
@@ -267,8 +269,18 @@ func grainSchema() *wire.Schema {
 			{Name: "greatest", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[int64,int64]"}}}},
 			{Name: "top", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[int64,int64]"}}}},
 			{Name: "bits", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[int64,int64]"}}}},
-			{Name: "sorted", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[int64,int64]"}}}},
+			{Name: "sorted", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[int64,int64]"}}}},
 			{Name: "binding", Is: "process"},
+		},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "flows.Order", Is: "grain", Ref: "Order", Key: "int64", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Set", Args: []wire.FieldSchema{{Number: 1, Name: "d", Type: "Details"}}},
+				{Number: 2, Name: "Clear"},
+			}},
+			{Name: "flows.Poll", Is: "grain", Ref: "Poll", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Vote"},
+				{Number: 2, Name: "Results", Traits: wire.Traits{Stream: true}, Result: "uint64"},
+			}},
 		},
 		Types: map[string]wire.TypeSchema{
 			"Details": {Class: "struct", Fields: []wire.FieldSchema{

@@ -188,7 +188,7 @@ func (g *bystander) Key() int64 {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains(probe Probe) []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		stream.Subscribed(
 			wire.NewKind("hooks.Subject", wire.KindOptions{}, func(at *wire.Grain) *subject {
 				impl := newSubject(probe)
@@ -210,9 +210,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/internal/hooks",
 		Kinds: []wire.KindSchema{
 			{Name: "hooks.Subject", Is: "grain", Key: "int64", Parts: []wire.PartSchema{
 				{Is: "method", Number: 1, Name: "Arm"},
@@ -222,6 +223,16 @@ func grainSchema() *wire.Schema {
 			}},
 			{Name: "hooks.Bystander", Is: "grain", Key: "int64", Parts: []wire.PartSchema{{Is: "method", Number: 1, Name: "Ping"}}},
 			{Name: "pings", Is: "stream", Key: "int64", Parts: []wire.PartSchema{{Is: "event", Types: []string{"int64"}}}},
+		},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "hooks.Subject", Is: "grain", Ref: "Subject", Key: "int64", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Arm"},
+				{Number: 2, Name: "Leave"},
+				{Number: 3, Name: "Remind", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
+				{Number: 4, Name: "Post", Traits: wire.Traits{Durable: true}},
+			}},
+			{Name: "hooks.Bystander", Is: "grain", Ref: "Bystander", Key: "int64", Methods: []wire.MethodSchema{{Number: 1, Name: "Ping"}}},
+			{Name: "hooks.Watcher", Is: "observer", Ref: "WatcherRef", Methods: []wire.MethodSchema{{Number: 1, Name: "Seen"}}},
 		},
 		Types: map[string]wire.TypeSchema{
 			"()": {Class: "arguments"},

@@ -226,7 +226,7 @@ func (g *worker) Key() string {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		stream.Subscribed(
 			wire.NewKind("inbox.Inbox", wire.KindOptions{}, func(at *wire.Grain) *inbox {
 				impl := new(inbox)
@@ -254,9 +254,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/internal/inbox",
 		Kinds: []wire.KindSchema{
 			{Name: "inbox.Inbox", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "method", Number: 1, Name: "Send"},
@@ -267,6 +268,19 @@ func grainSchema() *wire.Schema {
 			{Name: "jobs", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"string"}}}},
 			{Name: "tips", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"string"}}}},
 			{Name: "news", Is: "stream", Parts: []wire.PartSchema{{Is: "event", Types: []string{"string"}}}},
+		},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "inbox.Inbox", Is: "grain", Ref: "Inbox", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Send", Args: []wire.FieldSchema{
+					{Number: 1, Name: "bytes", Type: "int64"},
+					{Number: 2, Name: "inBlock", Type: "bool"},
+				}},
+				{Number: 2, Name: "Follow", Args: []wire.FieldSchema{
+					{Number: 1, Name: "after", Type: "uint64"},
+					{Number: 2, Name: "tip", Type: "string"},
+				}},
+			}},
+			{Name: "inbox.Worker", Is: "grain", Ref: "Worker", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Wake"}}},
 		},
 		Types: map[string]wire.TypeSchema{},
 	}

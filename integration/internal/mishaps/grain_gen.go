@@ -149,7 +149,7 @@ func (g *till) Key() string {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		stream.Subscribed(
 			wire.NewKind("mishaps.Shop", wire.KindOptions{}, func(at *wire.Grain) *shop {
 				impl := new(shop)
@@ -184,9 +184,10 @@ func Shared() []grains.Kind {
 	)
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/internal/mishaps",
 		Kinds: []wire.KindSchema{
 			{Name: "mishaps.Shop", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "method", Number: 1, Name: "Open"},
@@ -208,6 +209,14 @@ func grainSchema() *wire.Schema {
 			{Name: "bill", Is: "process"},
 			{Name: "wait", Is: "process"},
 			{Name: "saga:buy", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Order"}}}},
+		},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "mishaps.Shop", Is: "grain", Ref: "Shop", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Open"},
+				{Number: 2, Name: "Count", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
+				{Number: 3, Name: "Mail", Traits: wire.Traits{Durable: true}},
+			}},
+			{Name: "mishaps.Till", Is: "grain", Ref: "Till", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Ring"}}},
 		},
 		Types: map[string]wire.TypeSchema{
 			"()": {Class: "arguments"},

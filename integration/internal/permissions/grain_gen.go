@@ -250,7 +250,7 @@ func (g *desk) Key() string {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains(witness Witness) []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		stream.Subscribed(
 			wire.NewKind("permissions.Desk", wire.KindOptions{}, func(at *wire.Grain) *desk {
 				impl := newDesk(witness)
@@ -285,9 +285,10 @@ func Shared() []grains.Kind {
 	)
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/internal/permissions",
 		Kinds: []wire.KindSchema{
 			{Name: "permissions.Desk", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "paid", Types: []string{"int64"}},
@@ -312,13 +313,28 @@ func grainSchema() *wire.Schema {
 			{Name: "cards", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[Card]"}}}},
 			{Name: "news", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"string"}}}},
 			{Name: "open", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"Card"}}}},
-			{Name: "open-cards", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,Card]"}}}},
+			{Name: "open-cards", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,Card]"}}}},
 			{Name: "saga:errand", Is: "saga", Key: "string", Parts: []wire.PartSchema{
 				{Is: "data", Types: []string{"string"}},
 				{Is: "signal", Name: "done", Types: []string{"string"}},
 				{Is: "signal", Name: "stop", Types: []string{"string"}},
 			}},
 		},
+		Interfaces: []wire.InterfaceSchema{{Name: "permissions.Desk", Is: "grain", Ref: "Desk", Key: "string", Methods: []wire.MethodSchema{
+			{Number: 1, Name: "Note", Args: []wire.FieldSchema{{Number: 1, Name: "what", Type: "string"}}},
+			{Number: 2, Name: "Pass", Args: []wire.FieldSchema{{Number: 1, Name: "to", Type: "string"}}},
+			{Number: 3, Name: "Poke", Traits: wire.Traits{OneWay: true}, Args: []wire.FieldSchema{{Number: 1, Name: "what", Type: "string"}}},
+			{Number: 4, Name: "Work", Traits: wire.Traits{Durable: true}, Args: []wire.FieldSchema{{Number: 1, Name: "what", Type: "string"}}},
+			{Number: 5, Name: "Found", Args: []wire.FieldSchema{
+				{Number: 1, Name: "board", Type: "string"},
+				{Number: 2, Name: "inBlock", Type: "bool"},
+			}},
+			{Number: 6, Name: "Pay", Args: []wire.FieldSchema{
+				{Number: 1, Name: "to", Type: "string"},
+				{Number: 2, Name: "cents", Type: "int64"},
+			}},
+			{Number: 7, Name: "Count", Traits: wire.Traits{Stream: true}, Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "n", Type: "int64"}}},
+		}}},
 		Types: map[string]wire.TypeSchema{
 			"(string)": {Class: "arguments", Of: []string{"string"}},
 			"Card": {Class: "struct", Fields: []wire.FieldSchema{

@@ -310,7 +310,7 @@ func (g *diary) Key() string {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains(world World) []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("sagas.Cell", wire.KindOptions{}, func(at *wire.Grain) *cell {
 			impl := new(cell)
 			wire.Bind(at, 1, "a", &impl.a, codecInt64)
@@ -338,9 +338,10 @@ func Shared() []grains.Kind {
 	)
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/internal/sagas",
 		Kinds: []wire.KindSchema{
 			{Name: "sagas.Cell", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "a", Types: []string{"int64"}},
@@ -365,13 +366,45 @@ func grainSchema() *wire.Schema {
 				{Is: "signal", Name: "approved", Types: []string{"string"}},
 			}},
 		},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "sagas.Cell", Is: "grain", Ref: "Cell", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Add", Args: []wire.FieldSchema{
+					{Number: 1, Name: "n", Type: "int64"},
+					{Number: 2, Name: "then", Type: "string"},
+				}},
+				{Number: 2, Name: "Get", Traits: wire.Traits{ReadOnly: true}, Result: "[]int64"},
+				{Number: 3, Name: "AddAll", Args: []wire.FieldSchema{
+					{Number: 1, Name: "cells", Type: "[]string"},
+					{Number: 2, Name: "n", Type: "int64"},
+				}},
+			}},
+			{Name: "sagas.Gate", Is: "grain", Ref: "Gate", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Ask", Args: []wire.FieldSchema{{Number: 1, Name: "r", Type: "Request"}}}}},
+			{Name: "sagas.Diary", Is: "grain", Ref: "Diary", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Note", Args: []wire.FieldSchema{{Number: 1, Name: "what", Type: "string"}}},
+				{Number: 2, Name: "Notes", Traits: wire.Traits{ReadOnly: true}, Result: "[]string"},
+			}},
+		},
+		Errors: []wire.FieldSchema{
+			{Number: 1, Name: "sagas.Refusal", Type: "*Refusal"},
+			{Number: 2, Name: "sagas.ErrSoldOut"},
+			{Number: 3, Name: "sagas.ErrDeclined"},
+		},
 		Types: map[string]wire.TypeSchema{
+			"*Refusal": {Class: "pointer", Of: []string{"Refusal"}},
+			"Refusal":  {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Cell", Type: "string"}}},
+			"Request": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Run", Type: "string"},
+				{Number: 2, Name: "What", Type: "string"},
+				{Number: 3, Name: "Key", Type: "string"},
+				{Number: 4, Name: "StepKey", Type: "string"},
+			}},
 			"Trip": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Fails", Type: "string"},
 				{Number: 2, Name: "Made", Type: "[]string"},
 				{Number: 3, Name: "Note", Type: "string"},
 				{Number: 4, Name: "Insured", Type: "bool"},
 			}},
+			"[]int64":  {Class: "slice", Of: []string{"int64"}},
 			"[]string": {Class: "slice", Of: []string{"string"}},
 		},
 	}

@@ -834,7 +834,7 @@ func (g *account) Key() AccountID {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("shop.Sheet", wire.KindOptions{}, func(at *wire.Grain) *sheet {
 			impl := new(sheet)
 			wire.Bind(at, 1, "text", &impl.text, codecBytes)
@@ -888,9 +888,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/internal/shop",
 		Kinds: []wire.KindSchema{
 			{Name: "shop.Sheet", Is: "grain", Key: "int64", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "text", Types: []string{"bytes"}},
@@ -933,7 +934,56 @@ func grainSchema() *wire.Schema {
 			{Name: "tallies", Is: "variable", Key: "int64", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}},
 			{Name: "orders", Is: "variable", Key: "int64", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[Order]"}}}},
 		},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "shop.Sheet", Is: "grain", Ref: "Sheet", Key: "int64", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Write", Args: []wire.FieldSchema{{Number: 1, Name: "text", Type: "bytes"}}},
+				{Number: 2, Name: "Save", Args: []wire.FieldSchema{{Number: 1, Name: "times", Type: "int64"}}},
+				{Number: 3, Name: "Tally"},
+			}},
+			{Name: "shop.Counter", Is: "grain", Ref: "Counter", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Add", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "n", Type: "int64"}}},
+				{Number: 2, Name: "Echo", Result: "bytes", Args: []wire.FieldSchema{{Number: 1, Name: "payload", Type: "bytes"}}},
+			}},
+			{Name: "shop.List", Is: "grain", Ref: "List", Key: "int64", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Read", Result: "int64"},
+				{Number: 2, Name: "Append", Args: []wire.FieldSchema{{Number: 1, Name: "n", Type: "int64"}}},
+			}},
+			{Name: "shop.Sleeper", Is: "grain", Ref: "Sleeper", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Sleep"}}},
+			{Name: "shop.Idler", Is: "grain", Ref: "Idler", Key: "int64", Methods: []wire.MethodSchema{{Number: 1, Name: "Touch"}}},
+			{Name: "shop.Driver", Is: "grain", Ref: "Driver", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Run", Args: []wire.FieldSchema{
+				{Number: 1, Name: "target", Type: "string"},
+				{Number: 2, Name: "calls", Type: "int64"},
+			}}}},
+			{Name: "shop.Wallet", Is: "grain", Ref: "Wallet", Key: "int64", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Deposit", Args: []wire.FieldSchema{{Number: 1, Name: "amount", Type: "int64"}}},
+				{Number: 2, Name: "Purse", Traits: wire.Traits{ReadOnly: true}, Result: "Purse"},
+				{Number: 3, Name: "Buy", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "item", Type: "int64"}}},
+			}},
+			{Name: "shop.Item", Is: "grain", Ref: "Item", Key: "int64", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Put", Args: []wire.FieldSchema{
+					{Number: 1, Name: "pieces", Type: "int64"},
+					{Number: 2, Name: "price", Type: "int64"},
+				}},
+				{Number: 2, Name: "Stock", Traits: wire.Traits{ReadOnly: true}, Result: "Stock"},
+				{Number: 3, Name: "Take", Result: "int64"},
+			}},
+			{Name: "shop.Account", Is: "grain", Ref: "Account", Key: "int64", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Transfer", Result: "int64", Args: []wire.FieldSchema{
+					{Number: 1, Name: "amount", Type: "int64"},
+					{Number: 2, Name: "to", Type: "[]int64"},
+				}},
+				{Number: 4, Name: "TransferPlanned", Result: "int64", Args: []wire.FieldSchema{
+					{Number: 1, Name: "amount", Type: "int64"},
+					{Number: 2, Name: "to", Type: "[]int64"},
+				}},
+				{Number: 2, Name: "Credit", Args: []wire.FieldSchema{{Number: 1, Name: "amount", Type: "int64"}}},
+				{Number: 3, Name: "Balance", Traits: wire.Traits{ReadOnly: true}, Result: "int64"},
+			}},
+		},
+		Errors: []wire.FieldSchema{{Number: 1, Name: "shop.Missing", Type: "*Missing"}},
 		Types: map[string]wire.TypeSchema{
+			"*Missing": {Class: "pointer", Of: []string{"Missing"}},
+			"Missing":  {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "What", Type: "string"}}},
 			"Order": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Number", Type: "int64"},
 				{Number: 2, Name: "Item", Type: "int64"},

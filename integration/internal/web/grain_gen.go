@@ -430,7 +430,7 @@ func (g *account) Key() string {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("web.Room", wire.KindOptions{}, func(at *wire.Grain) *room {
 			impl := new(room)
 			return impl
@@ -470,9 +470,10 @@ func Shared() []grains.Kind {
 	)
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/internal/web",
 		Kinds: []wire.KindSchema{
 			{Name: "web.Room", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "method", Number: 1, Name: "Echo"},
@@ -508,29 +509,77 @@ func grainSchema() *wire.Schema {
 			{Name: "banned", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "sales", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"Sale"}}}},
 			{Name: "open", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"Card"}}}},
-			{Name: "by-owner", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,Card]"}}}},
+			{Name: "by-owner", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,Card]"}}}},
 			{Name: "saga:checkout", Is: "saga", Key: "string", Parts: []wire.PartSchema{
 				{Is: "data", Types: []string{"Order"}},
 				{Is: "signal", Name: "approved", Types: []string{"string"}},
 			}},
 		},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "web.Room", Is: "grain", Ref: "Room", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Echo", Traits: wire.Traits{ReadOnly: true}, Result: "Parcel", Args: []wire.FieldSchema{{Number: 1, Name: "parcel", Type: "Parcel"}}},
+				{Number: 2, Name: "Who", Traits: wire.Traits{ReadOnly: true}, Result: "[]string"},
+				{Number: 3, Name: "Knock", Result: "int32", Args: []wire.FieldSchema{{Number: 1, Name: "millis", Type: "int32"}}},
+				{Number: 4, Name: "Poke", Traits: wire.Traits{OneWay: true}},
+				{Number: 5, Name: "Mail", Traits: wire.Traits{Durable: true}},
+				{Number: 6, Name: "Fail", Args: []wire.FieldSchema{{Number: 1, Name: "how", Type: "string"}}},
+				{Number: 7, Name: "Count", Traits: wire.Traits{Stream: true}, Result: "int32", Args: []wire.FieldSchema{
+					{Number: 1, Name: "n", Type: "int32"},
+					{Number: 2, Name: "millis", Type: "int32"},
+				}},
+				{Number: 8, Name: "Join", Args: []wire.FieldSchema{{Number: 1, Name: "listener", Type: "ListenerRef"}}},
+				{Number: 9, Name: "Say", Args: []wire.FieldSchema{{Number: 1, Name: "text", Type: "string"}}},
+			}},
+			{Name: "web.Account", Is: "grain", Ref: "Account", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Deposit", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "amount", Type: "int64"}}},
+				{Number: 2, Name: "Purchase", Result: "int64", Args: []wire.FieldSchema{
+					{Number: 1, Name: "item", Type: "string"},
+					{Number: 2, Name: "price", Type: "int64"},
+				}},
+				{Number: 3, Name: "Balance", Traits: wire.Traits{ReadOnly: true}, Result: "int64"},
+			}},
+			{Name: "web.Listener", Is: "observer", Ref: "ListenerRef", Methods: []wire.MethodSchema{{Number: 1, Name: "Said", Args: []wire.FieldSchema{
+				{Number: 1, Name: "who", Type: "string"},
+				{Number: 2, Name: "text", Type: "string"},
+			}}}},
+		},
+		Errors: []wire.FieldSchema{
+			{Number: 1, Name: "web.ErrSoldOut"},
+			{Number: 2, Name: "web.TooPoor", Type: "*TooPoor"},
+		},
 		Types: map[string]wire.TypeSchema{
-			"()": {Class: "arguments"},
+			"()":       {Class: "arguments"},
+			"*TooPoor": {Class: "pointer", Of: []string{"TooPoor"}},
+			"*string":  {Class: "pointer", Of: []string{"string"}},
 			"Card": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Owner", Type: "string"},
 				{Number: 2, Name: "Title", Type: "string"},
 				{Number: 3, Name: "Open", Type: "bool"},
 			}},
+			"ListenerRef": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "ObserverRef", Type: "github.com/martinelli-go/martinelli/grains/wire.ObserverRef"}}},
 			"Order": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Account", Type: "string"},
 				{Number: 2, Name: "Item", Type: "string"},
 				{Number: 3, Name: "Price", Type: "int64"},
 				{Number: 4, Name: "ApprovedBy", Type: "string"},
 			}},
+			"Parcel": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Name", Type: "string"},
+				{Number: 2, Name: "Big", Type: "int64"},
+				{Number: 3, Name: "Ratio", Type: "float64"},
+				{Number: 4, Name: "Sent", Type: "time"},
+				{Number: 5, Name: "Data", Type: "bytes"},
+				{Number: 6, Name: "Cards", Type: "[]Card"},
+				{Number: 7, Name: "Counts", Type: "map[string]int32"},
+				{Number: 8, Name: "Note", Type: "*string"},
+			}},
 			"Sale": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Item", Type: "string"},
 				{Number: 2, Name: "Count", Type: "int64"},
 			}},
+			"TooPoor":                              {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Lacks", Type: "int64"}}},
+			"[]Card":                               {Class: "slice", Of: []string{"Card"}},
+			"[]string":                             {Class: "slice", Of: []string{"string"}},
 			"crdt.BoundedCounter":                  {Class: "BoundedCounter"},
 			"crdt.Counter":                         {Class: "Counter"},
 			"crdt.CounterStore":                    {Class: "CounterStore"},
@@ -546,6 +595,12 @@ func grainSchema() *wire.Schema {
 			"crdt.Set[Card]":                       {Class: "Set", Of: []string{"Card"}},
 			"crdt.Set[string]":                     {Class: "Set", Of: []string{"string"}},
 			"entry[string,Card]":                   {Class: "entry", Of: []string{"string", "Card"}},
+			"github.com/martinelli-go/martinelli/grains/wire.ObserverRef": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Node", Type: "string"},
+				{Number: 2, Name: "Run", Type: "uint64"},
+				{Number: 3, Name: "Number", Type: "uint64"},
+			}},
+			"map[string]int32": {Class: "map", Of: []string{"string", "int32"}},
 		},
 	}
 }

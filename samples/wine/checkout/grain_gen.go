@@ -148,7 +148,7 @@ func (g *till) Key() string {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains(payments *payment.Client) []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("checkout.Till", wire.KindOptions{Workers: 64}, func(at *wire.Grain) *till {
 			impl := newTill(payments)
 			return impl
@@ -166,9 +166,10 @@ func Shared() []grains.Kind {
 	)
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/samples/wine/checkout",
 		Kinds: []wire.KindSchema{
 			{Name: "checkout.Till", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "method", Number: 1, Name: "Charge"},
@@ -176,6 +177,20 @@ func grainSchema() *wire.Schema {
 			}},
 			{Name: "parcels", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[Parcel]"}}}},
 			{Name: "saga:buy", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Order"}}}},
+		},
+		Interfaces: []wire.InterfaceSchema{{Name: "checkout.Till", Is: "grain", Ref: "Till", Key: "string", Methods: []wire.MethodSchema{
+			{Number: 1, Name: "Charge", Args: []wire.FieldSchema{
+				{Number: 1, Name: "key", Type: "string"},
+				{Number: 2, Name: "order", Type: "string"},
+				{Number: 3, Name: "card", Type: "string"},
+				{Number: 4, Name: "amount", Type: "int64"},
+			}},
+			{Number: 2, Name: "Refund", Args: []wire.FieldSchema{{Number: 1, Name: "key", Type: "string"}}},
+		}}},
+		Errors: []wire.FieldSchema{
+			{Number: 1, Name: "checkout.ErrNoBottle"},
+			{Number: 2, Name: "checkout.ErrDeclined"},
+			{Number: 3, Name: "checkout.ErrNoAddress"},
 		},
 		Types: map[string]wire.TypeSchema{
 			"Order": {Class: "struct", Fields: []wire.FieldSchema{

@@ -104,7 +104,7 @@ func (g *list) Key() Key {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("lists.List", wire.KindOptions{}, func(at *wire.Grain) *list {
 			impl := new(list)
 			wire.Bind(at, 1, "elements", &impl.elements, codecSliceOfInt64)
@@ -120,9 +120,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/chaos/internal/lists",
 		Kinds: []wire.KindSchema{
 			{Name: "lists.List", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "elements", Types: []string{"[]int64"}},
@@ -133,7 +134,21 @@ func grainSchema() *wire.Schema {
 			}},
 			{Name: "chaos.marked", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
 		},
+		Interfaces: []wire.InterfaceSchema{{Name: "lists.List", Is: "grain", Ref: "List", Key: "string", Methods: []wire.MethodSchema{
+			{Number: 1, Name: "Read", Traits: wire.Traits{ReadOnly: true}, Result: "[]int64"},
+			{Number: 2, Name: "Append", Args: []wire.FieldSchema{{Number: 1, Name: "element", Type: "int64"}}},
+			{Number: 3, Name: "Walk", Result: "[]Step", Args: []wire.FieldSchema{{Number: 1, Name: "steps", Type: "[]Step"}}},
+			{Number: 4, Name: "WalkPlanned", Result: "[]Step", Args: []wire.FieldSchema{{Number: 1, Name: "steps", Type: "[]Step"}}},
+		}}},
+		Errors: []wire.FieldSchema{{Number: 1, Name: "lists.ErrDeclined"}},
 		Types: map[string]wire.TypeSchema{
+			"Step": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Key", Type: "string"},
+				{Number: 2, Name: "Append", Type: "int64"},
+				{Number: 3, Name: "Read", Type: "[]int64"},
+				{Number: 4, Name: "Decline", Type: "bool"},
+			}},
+			"[]Step":          {Class: "slice", Of: []string{"Step"}},
 			"[]int64":         {Class: "slice", Of: []string{"int64"}},
 			"crdt.Set[int64]": {Class: "Set", Of: []string{"int64"}},
 		},

@@ -284,7 +284,7 @@ func (g *register) Key() Key {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains(j *Journal) []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("register.Register", wire.KindOptions{}, func(at *wire.Grain) *register {
 			impl := newRegister(j)
 			wire.Bind(at, 1, "cell", &impl.cell, codecCell)
@@ -301,9 +301,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/chaos/internal/register",
 		Kinds: []wire.KindSchema{
 			{Name: "register.Register", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "cell", Types: []string{"Cell"}},
@@ -317,6 +318,24 @@ func grainSchema() *wire.Schema {
 			{Name: "chaos.added", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
 			{Name: "chaos.counted", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}},
 		},
+		Interfaces: []wire.InterfaceSchema{{Name: "register.Register", Is: "grain", Ref: "Register", Key: "string", Methods: []wire.MethodSchema{
+			{Number: 1, Name: "Read", Traits: wire.Traits{ReadOnly: true}, Result: "Seen", Args: []wire.FieldSchema{{Number: 1, Name: "op", Type: "int64"}}},
+			{Number: 2, Name: "Write", Result: "Seen", Args: []wire.FieldSchema{{Number: 1, Name: "op", Type: "int64"}}},
+			{Number: 3, Name: "CompareAndSet", Result: "Seen", Args: []wire.FieldSchema{
+				{Number: 1, Name: "op", Type: "int64"},
+				{Number: 2, Name: "old", Type: "int64"},
+			}},
+			{Number: 4, Name: "Touch", Result: "Seen", Args: []wire.FieldSchema{{Number: 1, Name: "op", Type: "int64"}}},
+			{Number: 5, Name: "Relay", Result: "Seen", Args: []wire.FieldSchema{
+				{Number: 1, Name: "op", Type: "int64"},
+				{Number: 2, Name: "to", Type: "string"},
+			}},
+			{Number: 6, Name: "Take", Result: "Seen", Args: []wire.FieldSchema{
+				{Number: 1, Name: "op", Type: "int64"},
+				{Number: 2, Name: "from", Type: "string"},
+				{Number: 3, Name: "by", Type: "Life"},
+			}},
+		}}},
 		Types: map[string]wire.TypeSchema{
 			"Cell": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Value", Type: "int64"},
@@ -327,6 +346,12 @@ func grainSchema() *wire.Schema {
 				{Number: 1, Name: "Silo", Type: "int64"},
 				{Number: 2, Name: "Run", Type: "int64"},
 				{Number: 3, Name: "Activation", Type: "int64"},
+			}},
+			"Seen": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "By", Type: "Life"},
+				{Number: 2, Name: "Value", Type: "int64"},
+				{Number: 3, Name: "Seq", Type: "int64"},
+				{Number: 4, Name: "Swapped", Type: "bool"},
 			}},
 			"crdt.Counter":    {Class: "Counter"},
 			"crdt.Set[int64]": {Class: "Set", Of: []string{"int64"}},

@@ -158,7 +158,7 @@ var TaskDetailsIndex = flow.Input[TaskDetailsRow]("board.Task.details")
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("board.Task", wire.KindOptions{}, func(at *wire.Grain) *task {
 			impl := new(task)
 			wire.Bind(at, 1, "details", &impl.details, codecDetails)
@@ -184,9 +184,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/internal/board/v1",
 		Kinds: []wire.KindSchema{
 			{Name: "board.Task", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "details", Types: []string{"Details"}},
@@ -202,8 +203,17 @@ func grainSchema() *wire.Schema {
 			{Name: "board.Task.details", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"TaskDetailsRow"}}}},
 			{Name: "load", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[Seat,int64]"}}}},
 			{Name: "open", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"TaskDetailsRow"}}}},
-			{Name: "queue", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,TaskDetailsRow]"}}}},
+			{Name: "queue", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,TaskDetailsRow]"}}}},
 		},
+		Interfaces: []wire.InterfaceSchema{{Name: "board.Task", Is: "grain", Ref: "Task", Key: "string", Methods: []wire.MethodSchema{
+			{Number: 1, Name: "Plan", Args: []wire.FieldSchema{
+				{Number: 1, Name: "board", Type: "string"},
+				{Number: 2, Name: "rank", Type: "int64"},
+				{Number: 3, Name: "assignee", Type: "string"},
+			}},
+			{Number: 2, Name: "Log", Args: []wire.FieldSchema{{Number: 1, Name: "minutes", Type: "[]int64"}}},
+			{Number: 3, Name: "Status", Result: "Status"},
+		}}},
 		Types: map[string]wire.TypeSchema{
 			"Card": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Title", Type: "string"},
@@ -220,12 +230,18 @@ func grainSchema() *wire.Schema {
 				{Number: 1, Name: "Board", Type: "string"},
 				{Number: 2, Name: "Owner", Type: "string"},
 			}},
+			"Status": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Assignee", Type: "string"},
+				{Number: 2, Name: "Minutes", Type: "int64"},
+				{Number: 3, Name: "Rounded", Type: "bool"},
+			}},
 			"TaskDetailsRow": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Key", Type: "string"},
 				{Number: 2, Name: "Board", Type: "string"},
 				{Number: 3, Name: "Rank", Type: "int64"},
 			}},
 			"Work":                         {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Minutes", Type: "int64"}}},
+			"[]int64":                      {Class: "slice", Of: []string{"int64"}},
 			"crdt.GSet[string]":            {Class: "GSet", Of: []string{"string"}},
 			"crdt.Map[string,Note]":        {Class: "Map", Of: []string{"string", "Note"}},
 			"crdt.Set[Card]":               {Class: "Set", Of: []string{"Card"}},

@@ -158,7 +158,7 @@ var TicketDetailsIndex = flow.Input[TicketDetailsRow]("board.Task.details")
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("board.Task", wire.KindOptions{}, func(at *wire.Grain) *task {
 			impl := new(task)
 			wire.Bind(at, 1, "details", &impl.details, migratedCodec1)
@@ -188,9 +188,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/internal/board/v2",
 		Kinds: []wire.KindSchema{
 			{Name: "board.Task", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "details", Types: []string{"DetailsV1", "Details"}, Back: 1},
@@ -207,9 +208,18 @@ func grainSchema() *wire.Schema {
 			{Name: "board.Task.details", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"TicketDetailsRow"}}}},
 			{Name: "load", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[Seat,int64]"}}}},
 			{Name: "open", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"TicketDetailsRow"}}}},
-			{Name: "queue", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,TicketDetailsRow]"}}}},
+			{Name: "queue", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,TicketDetailsRow]"}}}},
 			{Name: "labels-to-tags", Is: "process"},
 		},
+		Interfaces: []wire.InterfaceSchema{{Name: "board.Task", Is: "grain", Ref: "Ticket", Key: "string", Methods: []wire.MethodSchema{
+			{Number: 1, Name: "Plan", Args: []wire.FieldSchema{
+				{Number: 1, Name: "board", Type: "string"},
+				{Number: 2, Name: "rank", Type: "int64"},
+				{Number: 3, Name: "assignee", Type: "string"},
+			}},
+			{Number: 2, Name: "Log", Args: []wire.FieldSchema{{Number: 1, Name: "minutes", Type: "[]int64"}}},
+			{Number: 3, Name: "Status", Result: "Status"},
+		}}},
 		Types: map[string]wire.TypeSchema{
 			"Card": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Title", Type: "string"},
@@ -239,6 +249,11 @@ func grainSchema() *wire.Schema {
 				{Number: 1, Name: "Board", Type: "string"},
 				{Number: 2, Name: "Owner", Type: "string"},
 			}},
+			"Status": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Assignee", Type: "string"},
+				{Number: 2, Name: "Minutes", Type: "int64"},
+				{Number: 3, Name: "Rounded", Type: "bool"},
+			}},
 			"Tag": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Name", Type: "string"}}},
 			"TicketDetailsRow": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Key", Type: "string"},
@@ -246,6 +261,7 @@ func grainSchema() *wire.Schema {
 				{Number: 3, Name: "Rank", Type: "int64"},
 			}},
 			"Work":                           {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Minutes", Type: "int64"}}},
+			"[]int64":                        {Class: "slice", Of: []string{"int64"}},
 			"crdt.GSet[string]":              {Class: "GSet", Of: []string{"string"}},
 			"crdt.Map[string,Note]":          {Class: "Map", Of: []string{"string", "Note"}},
 			"crdt.Set[Card]":                 {Class: "Set", Of: []string{"Card"}},

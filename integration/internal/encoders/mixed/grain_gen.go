@@ -53,6 +53,40 @@ func EchoMethods() []wire.Handler {
 	return []wire.Handler{&methodEchoOrder}
 }
 
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
+	return &wire.Schema{
+		Package:    "github.com/martinelli-go/martinelli/integration/internal/encoders/mixed",
+		Interfaces: []wire.InterfaceSchema{{Name: "mixed.Echo", Is: "grain", Ref: "Echo", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Order", Result: "Order", Args: []wire.FieldSchema{{Number: 1, Name: "o", Type: "Order"}}}}}},
+		Types: map[string]wire.TypeSchema{
+			"Line": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Name", Type: "string"},
+				{Number: 2, Name: "Amount", Type: "int32"},
+				{Number: 3, Name: "Price", Type: "float64"},
+			}},
+			"Order": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "ID", Type: "string"},
+				{Number: 2, Name: "Comment", Type: "string"},
+				{Number: 3, Name: "Count", Type: "int64"},
+				{Number: 4, Name: "Paid", Type: "bool"},
+				{Number: 5, Name: "Price", Type: "float64"},
+				{Number: 6, Name: "Photo", Type: "bytes"},
+				{Number: 7, Name: "At", Type: "time"},
+				{Number: 8, Name: "Place", Type: "Place"},
+				{Number: 9, Name: "Scores", Type: "[]int64"},
+				{Number: 10, Name: "Lines", Type: "[]Line"},
+			}},
+			"Place": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Country", Type: "string"},
+				{Number: 2, Name: "Lat", Type: "float64"},
+				{Number: 3, Name: "Long", Type: "float64"},
+			}},
+			"[]Line":  {Class: "slice", Of: []string{"Line"}},
+			"[]int64": {Class: "slice", Of: []string{"int64"}},
+		},
+	}
+}
+
 func _(v *Order) {
 	type runGoGenerate Order
 	_ = runGoGenerate{v.ID, v.Comment, v.Count, v.Paid, v.Price, v.Photo, v.At, v.Place, v.Scores, v.Lines}

@@ -58,6 +58,55 @@ func PostMethods() []wire.Handler {
 	return []wire.Handler{&methodPostSend}
 }
 
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
+	return &wire.Schema{
+		Package:    "github.com/martinelli-go/martinelli/integration/internal/encoders/parcel",
+		Interfaces: []wire.InterfaceSchema{{Name: "parcel.Post", Is: "grain", Ref: "Post", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Send", Result: "Parcel", Args: []wire.FieldSchema{{Number: 1, Name: "p", Type: "Parcel"}}}}}},
+		Types: map[string]wire.TypeSchema{
+			"&Post":  {Class: "reference"},
+			"*Box":   {Class: "pointer", Of: []string{"Box"}},
+			"*int64": {Class: "pointer", Of: []string{"int64"}},
+			"*time":  {Class: "pointer", Of: []string{"time"}},
+			"Box": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Name", Type: "string"},
+				{Number: 2, Name: "Sizes", Type: "[]int64"},
+				{Number: 3, Name: "Inner", Type: "*Box"},
+			}},
+			"Parcel": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "ID", Type: "string"},
+				{Number: 2, Name: "Ints", Type: "[]int64"},
+				{Number: 3, Name: "Uints", Type: "[]uint32"},
+				{Number: 4, Name: "Doubles", Type: "[]float64"},
+				{Number: 5, Name: "Floats", Type: "[]float32"},
+				{Number: 6, Name: "Flags", Type: "[]bool"},
+				{Number: 7, Name: "Names", Type: "[]string"},
+				{Number: 8, Name: "At", Type: "time"},
+				{Number: 9, Name: "Later", Type: "*time"},
+				{Number: 10, Name: "Weight", Type: "*int64"},
+				{Number: 11, Name: "Box", Type: "Box"},
+				{Number: 12, Name: "Spare", Type: "*Box"},
+				{Number: 13, Name: "Boxes", Type: "[]Box"},
+				{Number: 14, Name: "ByName", Type: "map[string]Box"},
+				{Number: 15, Name: "Corners", Type: "[3]int64"},
+				{Number: 16, Name: "Via", Type: "&Post"},
+				{Number: 17, Name: "Takes", Type: "proto:google.golang.org/protobuf/types/known/durationpb.Duration"},
+				{Number: 18, Name: "Price", Type: "float64"},
+			}},
+			"[3]int64":       {Class: "array", Len: 3, Of: []string{"int64"}},
+			"[]Box":          {Class: "slice", Of: []string{"Box"}},
+			"[]bool":         {Class: "slice", Of: []string{"bool"}},
+			"[]float32":      {Class: "slice", Of: []string{"float32"}},
+			"[]float64":      {Class: "slice", Of: []string{"float64"}},
+			"[]int64":        {Class: "slice", Of: []string{"int64"}},
+			"[]string":       {Class: "slice", Of: []string{"string"}},
+			"[]uint32":       {Class: "slice", Of: []string{"uint32"}},
+			"map[string]Box": {Class: "map", Of: []string{"string", "Box"}},
+			"proto:google.golang.org/protobuf/types/known/durationpb.Duration": {Class: "proto"},
+		},
+	}
+}
+
 func _(v *Parcel) {
 	type runGoGenerate Parcel
 	_ = runGoGenerate{v.ID, v.Ints, v.Uints, v.Doubles, v.Floats, v.Flags, v.Names, v.At, v.Later, v.Weight, v.Box, v.Spare, v.Boxes, v.ByName, v.Corners, v.Via, v.Takes, v.Price}

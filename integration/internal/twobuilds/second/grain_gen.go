@@ -126,7 +126,7 @@ var TaskDetailsIndex = flow.Input[TaskDetailsRow]("app.Task.details")
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("app.Task", wire.KindOptions{}, func(at *wire.Grain) *task {
 			impl := new(task)
 			wire.Keep(at, 1, "details", &impl.details, &impl.details.Value, codecDetails)
@@ -153,9 +153,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/internal/twobuilds/second",
 		Kinds: []wire.KindSchema{
 			{Name: "app.Task", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "grains.State", Number: 1, Name: "details", Types: []string{"Details"}},
@@ -166,13 +167,17 @@ func grainSchema() *wire.Schema {
 			{Name: "pinned", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[entry[string,string]]"}}}},
 			{Name: "app.Task.details", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"TaskDetailsRow"}}}},
 			{Name: "open", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"Card"}}}},
-			{Name: "by-due", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,Card]"}}}},
+			{Name: "by-due", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,Card]"}}}},
 			{Name: "long", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,string]"}}}},
 			{Name: "texts", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"string"}}}},
 			{Name: "urgent", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"Card"}}}},
-			{Name: "rows", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,TaskDetailsRow]"}}}},
+			{Name: "rows", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,TaskDetailsRow]"}}}},
 			{Name: "pin", Is: "process"},
 		},
+		Interfaces: []wire.InterfaceSchema{{Name: "app.Task", Is: "grain", Ref: "Task", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Put", Args: []wire.FieldSchema{
+			{Number: 1, Name: "board", Type: "string"},
+			{Number: 2, Name: "size", Type: "int64"},
+		}}}}},
 		Types: map[string]wire.TypeSchema{
 			"Card": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Assignee", Type: "string"},

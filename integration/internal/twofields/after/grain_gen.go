@@ -77,7 +77,7 @@ func (s *Card) Effect(m *crdt.Minter, own *Card) (*Card, error) { return layoutC
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), Shared())
+	return wire.WithSchema(GrainSchema(), Shared())
 }
 
 // Shared returns its variables and operators: what clients need of it.
@@ -96,9 +96,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/internal/twofields/after",
 		Kinds: []wire.KindSchema{
 			{Name: "set", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[Task]"}}}},
 			{Name: "rwset", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.RWSet[Task]"}}}},

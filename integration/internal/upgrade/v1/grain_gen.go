@@ -135,7 +135,7 @@ func (g *tab) Key() string {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("tab.Tab", wire.KindOptions{}, func(at *wire.Grain) *tab {
 			impl := new(tab)
 			wire.Bind(at, 1, "bill", &impl.bill, codecBill)
@@ -150,22 +150,33 @@ func Shared() []grains.Kind {
 	return nil
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
-		Kinds: []wire.KindSchema{
-			{Name: "tab.Tab", Is: "grain", Key: "string", Parts: []wire.PartSchema{
-				{Is: "txn.State", Number: 1, Name: "bill", Types: []string{"Bill"}},
-				{Is: "txn.State", Number: 2, Name: "note", Types: []string{"Note"}},
-				{Is: "method", Number: 1, Name: "Order"},
-				{Is: "method", Number: 2, Name: "Treat"},
-				{Is: "method", Number: 3, Name: "Sum"},
+		Package: "github.com/martinelli-go/martinelli/integration/internal/upgrade/v1",
+		Kinds: []wire.KindSchema{{Name: "tab.Tab", Is: "grain", Key: "string", Parts: []wire.PartSchema{
+			{Is: "txn.State", Number: 1, Name: "bill", Types: []string{"Bill"}},
+			{Is: "txn.State", Number: 2, Name: "note", Types: []string{"Note"}},
+			{Is: "method", Number: 1, Name: "Order"},
+			{Is: "method", Number: 2, Name: "Treat"},
+			{Is: "method", Number: 3, Name: "Sum"},
+		}}},
+		Interfaces: []wire.InterfaceSchema{{Name: "tab.Tab", Is: "grain", Ref: "Tab", Key: "string", Methods: []wire.MethodSchema{
+			{Number: 1, Name: "Order", Result: "Bill", Args: []wire.FieldSchema{{Number: 1, Name: "item", Type: "Item"}}},
+			{Number: 2, Name: "Treat", Result: "Bill", Args: []wire.FieldSchema{
+				{Number: 1, Name: "guest", Type: "string"},
+				{Number: 2, Name: "item", Type: "Item"},
 			}},
-		},
+			{Number: 3, Name: "Sum", Result: "Bill"},
+		}}},
 		Types: map[string]wire.TypeSchema{
 			"Bill": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Items", Type: "int64"},
 				{Number: 2, Name: "Sum", Type: "int64"},
+			}},
+			"Item": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Name", Type: "string"},
+				{Number: 2, Name: "Price", Type: "int64"},
 			}},
 			"Note": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Item", Type: "string"}}},
 		},

@@ -159,7 +159,7 @@ func (g *tab) Key() string {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("tab.Tab", wire.KindOptions{}, func(at *wire.Grain) *tab {
 			impl := new(tab)
 			wire.Bind(at, 1, "bill", &impl.bill, codecBill)
@@ -174,25 +174,39 @@ func Shared() []grains.Kind {
 	return nil
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
-		Kinds: []wire.KindSchema{
-			{Name: "tab.Tab", Is: "grain", Key: "string", Parts: []wire.PartSchema{
-				{Is: "txn.State", Number: 1, Name: "bill", Types: []string{"Bill"}},
-				{Is: "txn.State", Number: 2, Name: "note", Types: []string{"Note"}},
-				{Is: "method", Number: 1, Name: "Order"},
-				{Is: "method", Number: 2, Name: "Treat"},
-				{Is: "method", Number: 3, Name: "Total", Was: []string{"Sum"}},
-				{Is: "method", Number: 4, Name: "Tip"},
-				{Is: "method", Number: 5, Name: "Last"},
+		Package: "github.com/martinelli-go/martinelli/integration/internal/upgrade/v2",
+		Kinds: []wire.KindSchema{{Name: "tab.Tab", Is: "grain", Key: "string", Parts: []wire.PartSchema{
+			{Is: "txn.State", Number: 1, Name: "bill", Types: []string{"Bill"}},
+			{Is: "txn.State", Number: 2, Name: "note", Types: []string{"Note"}},
+			{Is: "method", Number: 1, Name: "Order"},
+			{Is: "method", Number: 2, Name: "Treat"},
+			{Is: "method", Number: 3, Name: "Total", Was: []string{"Sum"}},
+			{Is: "method", Number: 4, Name: "Tip"},
+			{Is: "method", Number: 5, Name: "Last"},
+		}}},
+		Interfaces: []wire.InterfaceSchema{{Name: "tab.Tab", Is: "grain", Ref: "Tab", Key: "string", Methods: []wire.MethodSchema{
+			{Number: 1, Name: "Order", Result: "Bill", Args: []wire.FieldSchema{{Number: 1, Name: "item", Type: "Item"}}},
+			{Number: 2, Name: "Treat", Result: "Bill", Args: []wire.FieldSchema{
+				{Number: 1, Name: "guest", Type: "string"},
+				{Number: 2, Name: "item", Type: "Item"},
 			}},
-		},
+			{Number: 3, Name: "Total", Was: []string{"Sum"}, Result: "Bill"},
+			{Number: 4, Name: "Tip", Result: "Bill", Args: []wire.FieldSchema{{Number: 1, Name: "amount", Type: "int64"}}},
+			{Number: 5, Name: "Last", Result: "Note"},
+		}}},
 		Types: map[string]wire.TypeSchema{
 			"Bill": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Items", Type: "int64"},
 				{Number: 2, Name: "Sum", Type: "int64"},
 				{Number: 3, Name: "Tip", Type: "int64"},
+			}},
+			"Item": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Name", Type: "string"},
+				{Number: 2, Name: "Price", Type: "int64"},
+				{Number: 3, Name: "Table", Type: "string"},
 			}},
 			"Note": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Item", Type: "string"},

@@ -1495,7 +1495,7 @@ var OrderSavedIndex = flow.Input[OrderSavedRow]("shop.Order.saved")
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("shop.Account", wire.KindOptions{}, func(at *wire.Grain) *account {
 			impl := new(account)
 			wire.Bind(at, 1, "rounds", &impl.rounds, codecSliceOfInt64)
@@ -1650,9 +1650,10 @@ func Shared() []grains.Kind {
 	)
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/life/internal/shop",
 		Kinds: []wire.KindSchema{
 			{Name: "shop.Account", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "rounds", Types: []string{"[]int64"}},
@@ -1783,8 +1784,8 @@ func grainSchema() *wire.Schema {
 			{Name: "positive", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},
 			{Name: "sums", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},
 			{Name: "tasted", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"string"}}}},
-			{Name: "booked", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,OrderBookedRow]"}}}},
-			{Name: "saved", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,OrderSavedRow]"}}}},
+			{Name: "booked", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,OrderBookedRow]"}}}},
+			{Name: "saved", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,OrderSavedRow]"}}}},
 			{Name: "charting", Is: "process"},
 			{Name: "copying", Is: "process"},
 			{Name: "enough", Is: "process"},
@@ -1794,6 +1795,86 @@ func grainSchema() *wire.Schema {
 				{Is: "signal", Name: "approved", Types: []string{"bool"}},
 			}},
 		},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "shop.Account", Is: "grain", Ref: "Account", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Enter", Result: "bool", Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
+				{Number: 2, Name: "Book", Args: []wire.FieldSchema{
+					{Number: 1, Name: "round", Type: "int64"},
+					{Number: 2, Name: "before", Type: "int64"},
+				}},
+				{Number: 3, Name: "Rounds", Traits: wire.Traits{ReadOnly: true}, Result: "[]int64"},
+			}},
+			{Name: "shop.Archive", Is: "grain", Ref: "Archive", Key: "bytes", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Mark", Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
+				{Number: 2, Name: "Marked", Result: "[]int64"},
+			}},
+			{Name: "shop.Order", Is: "grain", Ref: "Order", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Place", Args: []wire.FieldSchema{{Number: 1, Name: "p", Type: "Placed"}}}}},
+			{Name: "shop.Report", Is: "grain", Ref: "Report", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Rounds", Result: "[]int64"}}},
+			{Name: "shop.Auditor", Is: "grain", Ref: "Auditor", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Rounds", Result: "[]int64"}}},
+			{Name: "shop.Usher", Is: "grain", Ref: "Usher", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Caller", Result: "string"},
+				{Number: 2, Name: "Rounds", Result: "[]int64"},
+			}},
+			{Name: "shop.Worker", Is: "grain", Ref: "Worker", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Plan", Args: []wire.FieldSchema{{Number: 1, Name: "j", Type: "Job"}}},
+				{Number: 2, Name: "Call", Traits: wire.Traits{Durable: true}, Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
+				{Number: 3, Name: "Tick", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
+			}},
+			{Name: "shop.Notebook", Is: "grain", Ref: "Notebook", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Note", Args: []wire.FieldSchema{
+					{Number: 1, Name: "round", Type: "int64"},
+					{Number: 2, Name: "key", Type: "string"},
+				}},
+				{Number: 2, Name: "Lines", Traits: wire.Traits{ReadOnly: true}, Result: "[]Line"},
+			}},
+			{Name: "shop.Profile", Is: "grain", Ref: "Profile", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Put", Traits: wire.Traits{Idempotent: true}, Args: []wire.FieldSchema{
+					{Number: 1, Name: "round", Type: "int64"},
+					{Number: 2, Name: "padding", Type: "bytes"},
+				}},
+				{Number: 2, Name: "Rounds", Traits: wire.Traits{Stream: true}, Result: "int64"},
+			}},
+			{Name: "shop.Porter", Is: "grain", Ref: "Porter", Key: "int64", Methods: []wire.MethodSchema{{Number: 1, Name: "Carry", Args: []wire.FieldSchema{
+				{Number: 1, Name: "to", Type: "string"},
+				{Number: 2, Name: "round", Type: "int64"},
+			}}}},
+			{Name: "shop.Diary", Is: "grain", Ref: "Diary", Key: "(string int64)", KeyFields: []string{"Title", "Year"}, Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Enter", Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
+				{Number: 2, Name: "Rounds", Result: "[]int64"},
+			}},
+			{Name: "shop.Locker", Is: "grain", Ref: "Locker", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Put", Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
+				{Number: 2, Name: "Rounds", Result: "[]int64"},
+			}},
+			{Name: "shop.Trunk", Is: "grain", Ref: "Trunk", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Put", Traits: wire.Traits{Reentrant: true}, Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
+				{Number: 2, Name: "Rounds", Result: "[]int64"},
+			}},
+			{Name: "shop.Room", Is: "grain", Ref: "Room", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Take", Args: []wire.FieldSchema{{Number: 1, Name: "l", Type: "ListenerRef"}}},
+				{Number: 2, Name: "Size", Result: "int64"},
+				{Number: 3, Name: "Say", Traits: wire.Traits{OneWay: true}, Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
+			}},
+			{Name: "shop.Till", Is: "grain", Ref: "Till", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Charge", Traits: wire.Traits{Durable: true}, Args: []wire.FieldSchema{
+					{Number: 1, Name: "work", Type: "string"},
+					{Number: 2, Name: "round", Type: "int64"},
+					{Number: 3, Name: "padding", Type: "bytes"},
+				}},
+				{Number: 2, Name: "Order", Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
+				{Number: 3, Name: "Deliver", Traits: wire.Traits{Durable: true}, Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
+			}},
+			{Name: "shop.Alarm", Is: "grain", Ref: "Alarm", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Wind", Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
+				{Number: 2, Name: "Ring", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
+				{Number: 3, Name: "Beat", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
+				{Number: 4, Name: "Beaten", Result: "time"},
+				{Number: 5, Name: "Rent", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
+				{Number: 6, Name: "Jubilee", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
+			}},
+			{Name: "shop.Listener", Is: "observer", Ref: "ListenerRef", Methods: []wire.MethodSchema{{Number: 1, Name: "Said", Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}}}},
+		},
+		Errors: []wire.FieldSchema{{Number: 1, Name: "shop.ErrShut"}},
 		Types: map[string]wire.TypeSchema{
 			"(github.com/martinelli-go/martinelli/grains/wire.Tick)": {Class: "arguments", Of: []string{"github.com/martinelli-go/martinelli/grains/wire.Tick"}},
 			"(int64)":                {Class: "arguments", Of: []string{"int64"}},

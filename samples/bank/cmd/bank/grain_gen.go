@@ -13,7 +13,7 @@ const _ = wire.GeneratedCodeAndModuleDisagree_RunGoGenerate_4
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), Shared())
+	return wire.WithSchema(GrainSchema(), Shared())
 }
 
 // Shared returns its variables and operators: what clients need of it.
@@ -25,9 +25,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/samples/bank/cmd/bank",
 		Kinds: []wire.KindSchema{
 			{Name: "regulars", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "custom", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},

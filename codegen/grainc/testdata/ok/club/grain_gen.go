@@ -219,7 +219,7 @@ func (s *diary) Effect(m *crdt.Minter, own *diary) (*diary, error) {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), Shared())
+	return wire.WithSchema(GrainSchema(), Shared())
 }
 
 // Shared returns its variables and operators: what clients need of it.
@@ -240,9 +240,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/club",
 		Kinds: []wire.KindSchema{
 			{Name: "club.members", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[*Member]"}}}},
 			{Name: "club.diary", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[*diary]"}}}},

@@ -490,7 +490,7 @@ func (g *room) Key() string {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains(gate Gate) []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("crowd.Press", wire.KindOptions{Workers: 2}, func(at *wire.Grain) *press {
 			impl := newPress(gate)
 			return impl
@@ -513,9 +513,10 @@ func Shared() []grains.Kind {
 	return nil
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/crowd",
 		Kinds: []wire.KindSchema{
 			{Name: "crowd.Press", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "method", Number: 1, Name: "Squeeze"},
@@ -537,6 +538,41 @@ func grainSchema() *wire.Schema {
 				{Is: "method", Number: 6, Name: "Heard"},
 			}},
 		},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "crowd.Press", Is: "grain", Ref: "Press", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Squeeze", Result: "int64"},
+				{Number: 2, Name: "Nest", Args: []wire.FieldSchema{{Number: 1, Name: "depth", Type: "int64"}}},
+				{Number: 3, Name: "Fill", Args: []wire.FieldSchema{
+					{Number: 1, Name: "jar", Type: "string"},
+					{Number: 2, Name: "n", Type: "int64"},
+				}},
+			}},
+			{Name: "crowd.Jar", Is: "grain", Ref: "Jar", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Add", Args: []wire.FieldSchema{{Number: 1, Name: "n", Type: "int64"}}},
+				{Number: 2, Name: "Level", Result: "int64"},
+			}},
+			{Name: "crowd.Room", Is: "grain", Ref: "Room", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Join", Args: []wire.FieldSchema{
+					{Number: 1, Name: "l", Type: "ListenerRef"},
+					{Number: 2, Name: "keep", Type: "int64"},
+				}},
+				{Number: 2, Name: "Leave", Args: []wire.FieldSchema{{Number: 1, Name: "l", Type: "ListenerRef"}}},
+				{Number: 3, Name: "Say", Result: "int64", Args: []wire.FieldSchema{
+					{Number: 1, Name: "who", Type: "string"},
+					{Number: 2, Name: "text", Type: "string"},
+				}},
+				{Number: 4, Name: "Close"},
+				{Number: 5, Name: "Follow", Args: []wire.FieldSchema{{Number: 1, Name: "other", Type: "string"}}},
+				{Number: 6, Name: "Heard", Result: "int64"},
+			}},
+			{Name: "crowd.Listener", Is: "observer", Ref: "ListenerRef", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Said", Args: []wire.FieldSchema{
+					{Number: 1, Name: "who", Type: "string"},
+					{Number: 2, Name: "text", Type: "string"},
+				}},
+				{Number: 2, Name: "Closed"},
+			}},
+		},
 		Types: map[string]wire.TypeSchema{
 			"ListenerRef": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "ObserverRef", Type: "github.com/martinelli-go/martinelli/grains/wire.ObserverRef"}}},
 			"[]github.com/martinelli-go/martinelli/grains.Subscription[ListenerRef]": {Class: "slice", Of: []string{"github.com/martinelli-go/martinelli/grains.Subscription[ListenerRef]"}},
@@ -553,6 +589,8 @@ func grainSchema() *wire.Schema {
 		},
 	}
 }
+
+func _(v *ListenerRef) { type runGoGenerate ListenerRef; _ = runGoGenerate{v.ObserverRef} } // fails if there is a new field
 
 func appendListenerRef(b []byte, v *ListenerRef) []byte {
 	b = wire.SealedUnlessEmpty(appendWireObserverRef(append(b, 0x0a, 0), &v.ObserverRef), len(b), 2)
@@ -576,6 +614,11 @@ func readListenerRef(b []byte, v *ListenerRef) error {
 		}
 	}
 }
+
+func _(v *grains.Observers[ListenerRef]) {
+	type runGoGenerate grains.Observers[ListenerRef]
+	_ = runGoGenerate{v.All}
+} // fails if there is a new field
 
 func appendGrainsObserversOfListenerRef(b []byte, v *grains.Observers[ListenerRef]) []byte {
 	for i := range v.All {
@@ -607,6 +650,11 @@ func cloneGrainsObserversOfListenerRef(v grains.Observers[ListenerRef]) grains.O
 	v.All = wire.CloneSlice(v.All, nil)
 	return v
 }
+
+func _(v *wire.ObserverRef) {
+	type runGoGenerate wire.ObserverRef
+	_ = runGoGenerate{v.Node, v.Run, v.Number}
+} // fails if there is a new field
 
 func appendWireObserverRef(b []byte, v *wire.ObserverRef) []byte {
 	if len(v.Node) > 0 {
@@ -644,6 +692,11 @@ func readWireObserverRef(b []byte, v *wire.ObserverRef) error {
 		}
 	}
 }
+
+func _(v *grains.Subscription[ListenerRef]) {
+	type runGoGenerate grains.Subscription[ListenerRef]
+	_ = runGoGenerate{v.Ref, v.Until}
+} // fails if there is a new field
 
 func appendGrainsSubscriptionOfListenerRef(b []byte, v *grains.Subscription[ListenerRef]) []byte {
 	b = wire.SealedUnlessEmpty(appendListenerRef(append(b, 0x0a, 0), &v.Ref), len(b), 2)

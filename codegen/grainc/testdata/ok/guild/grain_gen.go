@@ -591,7 +591,7 @@ func (g *member) Key() int64 {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("guild.Master", wire.KindOptions{IdleAfter: 90000000000 /* 1m30s */}, func(at *wire.Grain) *master {
 			impl := new(master)
 			return impl
@@ -608,9 +608,10 @@ func Shared() []grains.Kind {
 	return nil
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild",
 		Kinds: []wire.KindSchema{
 			{Name: "guild.Master", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "method", Number: 1, Name: "Members"},
@@ -628,7 +629,87 @@ func grainSchema() *wire.Schema {
 				{Is: "method", Number: 2, Name: "Follow"},
 			}},
 		},
-		Types: map[string]wire.TypeSchema{},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "guild.Master", Is: "grain", Ref: "Master", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Members", Traits: wire.Traits{ReadOnly: true, Reentrant: true}, Result: "[]&Member"},
+				{Number: 2, Name: "Admit", Traits: wire.Traits{Idempotent: true}, Result: "&Master", Args: []wire.FieldSchema{
+					{Number: 1, Name: "m", Type: "&Member"},
+					{Number: 2, Name: "rank", Type: "int64"},
+				}},
+				{Number: 3, Name: "Tell", Traits: wire.Traits{OneWay: true}, Args: []wire.FieldSchema{{Number: 1, Name: "text", Type: "string"}}},
+				{Number: 4, Name: "Warn", Traits: wire.Traits{OneWay: true}, Args: []wire.FieldSchema{
+					{Number: 1, Name: "m", Type: "&Member"},
+					{Number: 2, Name: "text", Type: "string"},
+				}},
+				{Number: 5, Name: "Found", Result: "Charter", Args: []wire.FieldSchema{{Number: 1, Name: "c", Type: "Charter"}}},
+				{Number: 6, Name: "Twin", Result: "*&Master"},
+				{Number: 7, Name: "Roll", Traits: wire.Traits{ReadOnly: true, Stream: true}, Result: "&Member"},
+				{Number: 8, Name: "Count", Traits: wire.Traits{Stream: true}, Result: "Tally", Args: []wire.FieldSchema{
+					{Number: 1, Name: "from", Type: "int64"},
+					{Number: 2, Name: "to", Type: "int64"},
+				}},
+				{Number: 9, Name: "Name", Traits: wire.Traits{ReadOnly: true}, Result: "string"},
+			}},
+			{Name: "guild.Member", Is: "grain", Ref: "Member", Key: "int64", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Work", Traits: wire.Traits{Reentrant: true}, Result: "string", Args: []wire.FieldSchema{{Number: 1, Name: "at", Type: "&Master"}}},
+				{Number: 2, Name: "Follow", Traits: wire.Traits{Reentrant: true}, Result: "map[string]&Master", Args: []wire.FieldSchema{{Number: 1, Name: "leaders", Type: "map[string]&Master"}}},
+			}},
+			{Name: "guild.Record", Is: "grain", Ref: "Record", Key: "(string int64)", KeyFields: []string{"Of", "Year"}, Methods: []wire.MethodSchema{{Number: 1, Name: "Owners", Result: "map[string][]&Record", Args: []wire.FieldSchema{
+				{Number: 1, Name: "of", Type: "[]&Vault"},
+				{Number: 2, Name: "as", Type: "[2]&Vault"},
+			}}}},
+			{Name: "guild.Vault", Is: "grain", Ref: "Vault", Key: "bytes", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Holds", Traits: wire.Traits{ReadOnly: true}, Result: "[]&Record"},
+				{Number: 2, Name: "Store", Result: "Wide", Args: []wire.FieldSchema{{Number: 1, Name: "old", Type: "Kept"}}},
+			}},
+		},
+		Errors: []wire.FieldSchema{{Number: 1, Name: "guild.ErrNobody"}},
+		Types: map[string]wire.TypeSchema{
+			"&Master":  {Class: "reference"},
+			"&Member":  {Class: "reference"},
+			"&Record":  {Class: "reference"},
+			"&Vault":   {Class: "reference"},
+			"*&Master": {Class: "pointer", Of: []string{"&Master"}},
+			"*Charter": {Class: "pointer", Of: []string{"Charter"}},
+			"Charter": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Master", Type: "&Master"},
+				{Number: 2, Name: "Members", Type: "[]&Member"},
+				{Number: 3, Name: "Ranks", Type: "map[string]&Member"},
+				{Number: 4, Name: "Parts", Type: "[]*Charter"},
+				{Number: 5, Name: "Title", Type: "string"},
+			}},
+			"Kept": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "N", Type: "int64"},
+				{Number: 2, Name: "Part", Type: "KeptPart"},
+			}},
+			"KeptPart": {Class: "struct"},
+			"Tally": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "N", Type: "int64"},
+				{Number: 2, Name: "Marks", Type: "bytes"},
+			}},
+			"Wide": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "N", Type: "int64"},
+				{Number: 2, Name: "Part", Type: "WidePart"},
+				{Number: 3, Name: "Text", Type: "string"},
+				{Number: 4, Name: "Float", Type: "float32"},
+				{Number: 5, Name: "Exact", Type: "float64"},
+				{Number: 6, Name: "Some", Type: "[]int64"},
+			}},
+			"WidePart": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Flag", Type: "bool"},
+				{Number: 2, Name: "More", Type: "[]WidePart"},
+			}},
+			"[2]&Vault":            {Class: "array", Len: 2, Of: []string{"&Vault"}},
+			"[]&Member":            {Class: "slice", Of: []string{"&Member"}},
+			"[]&Record":            {Class: "slice", Of: []string{"&Record"}},
+			"[]&Vault":             {Class: "slice", Of: []string{"&Vault"}},
+			"[]*Charter":           {Class: "slice", Of: []string{"*Charter"}},
+			"[]WidePart":           {Class: "slice", Of: []string{"WidePart"}},
+			"[]int64":              {Class: "slice", Of: []string{"int64"}},
+			"map[string]&Master":   {Class: "map", Of: []string{"string", "&Master"}},
+			"map[string]&Member":   {Class: "map", Of: []string{"string", "&Member"}},
+			"map[string][]&Record": {Class: "map", Of: []string{"string", "[]&Record"}},
+		},
 	}
 }
 

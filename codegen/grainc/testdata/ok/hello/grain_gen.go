@@ -61,7 +61,7 @@ func (g *greeter) Key() string {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("hello.Greeter", wire.KindOptions{}, func(at *wire.Grain) *greeter {
 			impl := new(greeter)
 			return impl
@@ -74,13 +74,13 @@ func Shared() []grains.Kind {
 	return nil
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
-		Kinds: []wire.KindSchema{
-			{Name: "hello.Greeter", Is: "grain", Key: "string", Parts: []wire.PartSchema{{Is: "method", Number: 1, Name: "Hello"}}},
-		},
-		Types: map[string]wire.TypeSchema{},
+		Package:    "github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/hello",
+		Kinds:      []wire.KindSchema{{Name: "hello.Greeter", Is: "grain", Key: "string", Parts: []wire.PartSchema{{Is: "method", Number: 1, Name: "Hello"}}}},
+		Interfaces: []wire.InterfaceSchema{{Name: "hello.Greeter", Is: "grain", Ref: "Greeter", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Hello", Result: "string"}}}},
+		Types:      map[string]wire.TypeSchema{},
 	}
 }
 

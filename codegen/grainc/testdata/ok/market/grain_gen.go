@@ -276,7 +276,7 @@ func (g *auditor) Key() string {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("market.Shop", wire.KindOptions{}, func(at *wire.Grain) *shop {
 			impl := new(shop)
 			wire.Bind(at, 1, "sold", &impl.sold, codecInt64)
@@ -315,9 +315,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/market",
 		Kinds: []wire.KindSchema{
 			{Name: "market.Shop", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "sold", Types: []string{"int64"}},
@@ -341,6 +342,21 @@ func grainSchema() *wire.Schema {
 			{Name: "sales", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"Sale"}}}},
 			{Name: "notes", Is: "stream", Parts: []wire.PartSchema{{Is: "event", Types: []string{"string"}}}},
 		},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "market.Shop", Is: "grain", Ref: "Shop", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Sell", Args: []wire.FieldSchema{{Number: 1, Name: "s", Type: "Sale"}}},
+				{Number: 2, Name: "SellAll", Args: []wire.FieldSchema{{Number: 1, Name: "all", Type: "[]Sale"}}},
+			}},
+			{Name: "market.Report", Is: "grain", Ref: "Report", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Seen", Result: "Seen"}}},
+			{Name: "market.Diary", Is: "grain", Ref: "Diary", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Seen", Result: "Seen"}}},
+			{Name: "market.Auditor", Is: "grain", Ref: "Auditor", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Follow", Args: []wire.FieldSchema{
+					{Number: 1, Name: "shop", Type: "string"},
+					{Number: 2, Name: "after", Type: "uint64"},
+				}},
+				{Number: 2, Name: "Seen", Result: "Seen"},
+			}},
+		},
 		Types: map[string]wire.TypeSchema{
 			"Sale": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Item", Type: "string"},
@@ -351,6 +367,7 @@ func grainSchema() *wire.Schema {
 				{Number: 2, Name: "Last", Type: "uint64"},
 				{Number: 3, Name: "Again", Type: "int64"},
 			}},
+			"[]Sale":   {Class: "slice", Of: []string{"Sale"}},
 			"[]string": {Class: "slice", Of: []string{"string"}},
 		},
 	}

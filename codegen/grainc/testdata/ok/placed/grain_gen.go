@@ -242,7 +242,7 @@ func (g *job) Key() int64 {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("placed.Model", wire.KindOptions{Label: "gpu"}, func(at *wire.Grain) *model {
 			impl := new(model)
 			wire.Bind(at, 1, "steps", &impl.steps, codecInt64)
@@ -270,9 +270,10 @@ func Shared() []grains.Kind {
 	return nil
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/placed",
 		Kinds: []wire.KindSchema{
 			{Name: "placed.Model", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "steps", Types: []string{"int64"}},
@@ -288,8 +289,22 @@ func grainSchema() *wire.Schema {
 			}},
 			{Name: "placed.Job", Is: "grain", Key: "int64", Parts: []wire.PartSchema{{Is: "method", Number: 1, Name: "Run"}}},
 		},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "placed.Model", Is: "grain", Ref: "Model", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Train", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "n", Type: "int64"}}}}},
+			{Name: "placed.Citizen", Is: "grain", Ref: "Citizen", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Greet", Result: "string"}}},
+			{Name: "placed.Session", Is: "grain", Ref: "Session", Key: "int64", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Count", Result: "Counts"},
+				{Number: 2, Name: "Spend", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "n", Type: "int64"}}},
+				{Number: 3, Name: "Expire", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
+			}},
+			{Name: "placed.Job", Is: "grain", Ref: "Job", Key: "int64", Methods: []wire.MethodSchema{{Number: 1, Name: "Run"}}},
+		},
 		Types: map[string]wire.TypeSchema{
 			"(github.com/martinelli-go/martinelli/grains/wire.Tick)": {Class: "arguments", Of: []string{"github.com/martinelli-go/martinelli/grains/wire.Tick"}},
+			"Counts": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Saved", Type: "int64"},
+				{Number: 2, Name: "InMemory", Type: "int64"},
+			}},
 			"github.com/martinelli-go/martinelli/grains/wire.Tick": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Due", Type: "time"},
 				{Number: 2, Name: "Missed", Type: "int64"},

@@ -456,7 +456,7 @@ func (g *shop) Key() string {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("saved.Profile", wire.KindOptions{}, func(at *wire.Grain) *profile {
 			impl := new(profile)
 			wire.Keep(at, 1, "address", &impl.address, &impl.address.Value, codecAddress)
@@ -493,9 +493,10 @@ func Shared() []grains.Kind {
 	return nil
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/saved",
 		Kinds: []wire.KindSchema{
 			{Name: "saved.Profile", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "grains.State", Number: 1, Name: "address", Types: []string{"Address"}},
@@ -527,6 +528,36 @@ func grainSchema() *wire.Schema {
 				{Is: "method", Number: 3, Name: "Sold"},
 			}},
 		},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "saved.Profile", Is: "grain", Ref: "Profile", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Move", Result: "Address", Args: []wire.FieldSchema{{Number: 1, Name: "to", Type: "Address"}}},
+				{Number: 2, Name: "Pay", Args: []wire.FieldSchema{{Number: 1, Name: "amount", Type: "int64"}}},
+			}},
+			{Name: "saved.Tenant", Is: "grain", Ref: "Tenant", Key: "int64", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "PayRent", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
+				{Number: 2, Name: "Paid", Traits: wire.Traits{ReadOnly: true}, Result: "[]github.com/martinelli-go/martinelli/grains/wire.Tick"},
+			}},
+			{Name: "saved.Till", Is: "grain", Ref: "Till", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Charge", Traits: wire.Traits{Durable: true}, Args: []wire.FieldSchema{
+					{Number: 1, Name: "order", Type: "string"},
+					{Number: 2, Name: "amount", Type: "int64"},
+				}},
+				{Number: 2, Name: "Charged", Traits: wire.Traits{ReadOnly: true}, Result: "map[string]int64"},
+			}},
+			{Name: "saved.Book", Is: "grain", Ref: "Book", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Enter", Result: "Balance", Args: []wire.FieldSchema{{Number: 1, Name: "entries", Type: "[]Entry"}}},
+				{Number: 2, Name: "Since", Traits: wire.Traits{ReadOnly: true}, Result: "[]Entry", Args: []wire.FieldSchema{{Number: 1, Name: "from", Type: "uint64"}}},
+				{Number: 3, Name: "Balance", Traits: wire.Traits{ReadOnly: true}, Result: "Balance"},
+			}},
+			{Name: "saved.Shop", Is: "grain", Ref: "Shop", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Sell", Args: []wire.FieldSchema{
+					{Number: 1, Name: "till", Type: "string"},
+					{Number: 2, Name: "pause", Type: "int64"},
+				}},
+				{Number: 2, Name: "Paid"},
+				{Number: 3, Name: "Sold", Traits: wire.Traits{ReadOnly: true}, Result: "int64"},
+			}},
+		},
 		Types: map[string]wire.TypeSchema{
 			"(github.com/martinelli-go/martinelli/grains/wire.Tick)": {Class: "arguments", Of: []string{"github.com/martinelli-go/martinelli/grains/wire.Tick"}},
 			"(string, int64)": {Class: "arguments", Of: []string{"string", "int64"}},
@@ -534,10 +565,15 @@ func grainSchema() *wire.Schema {
 				{Number: 1, Name: "Street", Type: "string"},
 				{Number: 2, Name: "City", Type: "string"},
 			}},
+			"Balance": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Cents", Type: "int64"},
+				{Number: 2, Name: "Entries", Type: "int64"},
+			}},
 			"Entry": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Text", Type: "string"},
 				{Number: 2, Name: "Cents", Type: "int64"},
 			}},
+			"[]Entry": {Class: "slice", Of: []string{"Entry"}},
 			"[]github.com/martinelli-go/martinelli/grains/wire.Tick": {Class: "slice", Of: []string{"github.com/martinelli-go/martinelli/grains/wire.Tick"}},
 			"github.com/martinelli-go/martinelli/grains/wire.Tick": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Due", Type: "time"},

@@ -125,6 +125,41 @@ func TillMethods() []wire.Handler {
 	return []wire.Handler{&methodTillPay, &methodTillReceipt}
 }
 
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
+	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/shop",
+		Interfaces: []wire.InterfaceSchema{{Name: "store.Till", Is: "grain", Ref: "Till", Key: "int64", Methods: []wire.MethodSchema{
+			{Number: 1, Name: "Pay", Args: []wire.FieldSchema{
+				{Number: 1, Name: "cents", Type: "int64"},
+				{Number: 2, Name: "text", Type: "string"},
+			}},
+			{Number: 2, Name: "Receipt", Result: "Receipt"},
+		}}},
+		Errors: []wire.FieldSchema{
+			{Number: 1, Name: "shop.ErrClosed"},
+			{Number: 2, Name: "shop.Short", Type: "*Short"},
+			{Number: 3, Name: "shop.Unfit", Type: "Unfit"},
+			{Number: 4, Name: "shop.Unfit", Type: "*Unfit"},
+		},
+		Types: map[string]wire.TypeSchema{
+			"*Short": {Class: "pointer", Of: []string{"Short"}},
+			"*Unfit": {Class: "pointer", Of: []string{"Unfit"}},
+			"Line": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Text", Type: "string"},
+				{Number: 2, Name: "Cents", Type: "int64"},
+			}},
+			"Receipt": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Lines", Type: "[]Line"},
+				{Number: 2, Name: "Sum", Type: "int64"},
+			}},
+			"Short":  {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Cents", Type: "int64"}}},
+			"Unfit":  {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Why", Type: "error"}}},
+			"[]Line": {Class: "slice", Of: []string{"Line"}},
+		},
+	}
+}
+
 var errorTable = &wire.ErrorTable{Package: "github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/shop", Errors: []wire.ErrorEntry{
 	wire.Sentinel(1, ErrClosed),
 	wire.ErrorStruct(2, codecPointerToShort),

@@ -212,7 +212,7 @@ func (g *cellar) Key() Bottle {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains(mail Mailer, cellar_ Auditor) []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("wine.User", wire.KindOptions{}, func(at *wire.Grain) *user {
 			impl := newUser(mail, cellar_)
 			wire.Bind(at, 1, "wallet", &impl.wallet, codecWallet)
@@ -242,9 +242,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/wine",
 		Kinds: []wire.KindSchema{
 			{Name: "wine.User", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "wallet", Types: []string{"Wallet"}},
@@ -268,19 +269,35 @@ func grainSchema() *wire.Schema {
 			{Name: "popular", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},
 			{Name: "recommend", Is: "process"},
 		},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "wine.User", Is: "grain", Ref: "User", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Upload", Result: "Match", Args: []wire.FieldSchema{{Number: 1, Name: "photo", Type: "bytes"}}},
+				{Number: 2, Name: "Balance", Traits: wire.Traits{ReadOnly: true}, Result: "int64"},
+				{Number: 3, Name: "Purchase", Result: "Order", Args: []wire.FieldSchema{{Number: 1, Name: "wine", Type: "string"}}},
+				{Number: 4, Name: "Rate", Args: []wire.FieldSchema{
+					{Number: 1, Name: "wines", Type: "[]string"},
+					{Number: 2, Name: "stars", Type: "map[string]int64"},
+				}},
+			}},
+			{Name: "wine.Cellar", Is: "grain", Ref: "Cellar", Key: "(string int64)", KeyFields: []string{"Wine", "Year"}, Methods: []wire.MethodSchema{{Number: 1, Name: "Take", Args: []wire.FieldSchema{{Number: 1, Name: "bottles", Type: "int64"}}}}},
+		},
+		Errors: []wire.FieldSchema{{Number: 1, Name: "wine.ErrNoMoney"}},
 		Types: map[string]wire.TypeSchema{
 			"Bottle": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Wine", Type: "string"},
 				{Number: 2, Name: "Year", Type: "int64"},
 			}},
+			"Match":                            {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Wine", Type: "string"}}},
 			"Order":                            {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Wine", Type: "string"}}},
 			"Wallet":                           {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Balance", Type: "int64"}}},
+			"[]string":                         {Class: "slice", Of: []string{"string"}},
 			"crdt.Counter":                     {Class: "Counter"},
 			"crdt.Register[Bottle]":            {Class: "Register", Of: []string{"Bottle"}},
 			"crdt.Set[Order]":                  {Class: "Set", Of: []string{"Order"}},
 			"crdt.Set[string]":                 {Class: "Set", Of: []string{"string"}},
 			"entry[pair[string,string],int64]": {Class: "entry", Of: []string{"pair[string,string]", "int64"}},
 			"entry[string,int64]":              {Class: "entry", Of: []string{"string", "int64"}},
+			"map[string]int64":                 {Class: "map", Of: []string{"string", "int64"}},
 			"pair[string,string]":              {Class: "pair", Of: []string{"string", "string"}},
 		},
 	}

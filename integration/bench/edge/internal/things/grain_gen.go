@@ -81,7 +81,7 @@ func (g *till) Key() int64 {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("things.Till", wire.KindOptions{Label: "tills"}, func(at *wire.Grain) *till {
 			impl := new(till)
 			wire.Bind(at, 1, "takings", &impl.takings, codecInt64)
@@ -105,9 +105,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/bench/edge/internal/things",
 		Kinds: []wire.KindSchema{
 			{Name: "things.Till", Is: "grain", Key: "int64", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "takings", Types: []string{"int64"}},
@@ -124,6 +125,10 @@ func grainSchema() *wire.Schema {
 			{Name: "likes", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},
 			{Name: "suggest", Is: "process"},
 		},
+		Interfaces: []wire.InterfaceSchema{{Name: "things.Till", Is: "grain", Ref: "Till", Key: "int64", Methods: []wire.MethodSchema{
+			{Number: 1, Name: "Echo", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "n", Type: "int64"}}},
+			{Number: 2, Name: "Pay", Args: []wire.FieldSchema{{Number: 1, Name: "amount", Type: "int64"}}},
+		}}},
 		Types: map[string]wire.TypeSchema{
 			"crdt.Counter":            {Class: "Counter"},
 			"crdt.Map[string,string]": {Class: "Map", Of: []string{"string", "string"}},

@@ -132,7 +132,7 @@ var OrderDetailsIndex = flow.Input[OrderDetailsRow]("graphs.Order.details")
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("graphs.Order", wire.KindOptions{}, func(at *wire.Grain) *order {
 			impl := new(order)
 			wire.Keep(at, 1, "details", &impl.details, &impl.details.Value, codecDetails)
@@ -161,9 +161,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/bench/flowcluster/internal/graphs",
 		Kinds: []wire.KindSchema{
 			{Name: "graphs.Order", Is: "grain", Key: "int64", Parts: []wire.PartSchema{
 				{Is: "grains.State", Number: 1, Name: "details", Types: []string{"Details"}},
@@ -179,8 +180,12 @@ func grainSchema() *wire.Schema {
 			{Name: "firsts", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"int64"}}}},
 			{Name: "result", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"int64"}}}},
 			{Name: "open", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"OrderDetailsRow"}}}},
-			{Name: "newest", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[int64,OrderDetailsRow]"}}}},
+			{Name: "newest", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[int64,OrderDetailsRow]"}}}},
 		},
+		Interfaces: []wire.InterfaceSchema{{Name: "graphs.Order", Is: "grain", Ref: "Order", Key: "int64", Methods: []wire.MethodSchema{{Number: 1, Name: "Set", Args: []wire.FieldSchema{
+			{Number: 1, Name: "open", Type: "bool"},
+			{Number: 2, Name: "placed", Type: "int64"},
+		}}}}},
 		Types: map[string]wire.TypeSchema{
 			"Details": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Shop", Type: "int64"},

@@ -179,7 +179,7 @@ func (g *safe) Key() int64 {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		stream.Subscribed(
 			wire.NewKind("clocks.Listener", wire.KindOptions{}, func(at *wire.Grain) *listener {
 				impl := new(listener)
@@ -207,9 +207,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/bench/grains/internal/clocks",
 		Kinds: []wire.KindSchema{
 			{Name: "clocks.Listener", Is: "grain", Key: "int64", Parts: []wire.PartSchema{{Is: "method", Number: 1, Name: "Listen"}}},
 			{Name: "clocks.Clock", Is: "grain", Key: "int64", Parts: []wire.PartSchema{{Is: "stored call", Number: 1, Name: "Strike", Types: []string{"(github.com/martinelli-go/martinelli/grains/wire.Tick)"}}}},
@@ -219,6 +220,11 @@ func grainSchema() *wire.Schema {
 			}},
 			{Name: "beats", Is: "stream", Key: "int64", Parts: []wire.PartSchema{{Is: "event", Types: []string{"int64"}}}},
 			{Name: "unheard", Is: "stream", Key: "int64", Parts: []wire.PartSchema{{Is: "event", Types: []string{"int64"}}}},
+		},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "clocks.Listener", Is: "grain", Ref: "Listener", Key: "int64", Methods: []wire.MethodSchema{{Number: 1, Name: "Listen"}}},
+			{Name: "clocks.Clock", Is: "grain", Ref: "Clock", Key: "int64", Methods: []wire.MethodSchema{{Number: 1, Name: "Strike", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}}}},
+			{Name: "clocks.Safe", Is: "grain", Ref: "Safe", Key: "int64", Methods: []wire.MethodSchema{{Number: 1, Name: "Keep", Args: []wire.FieldSchema{{Number: 1, Name: "value", Type: "bytes"}}}}},
 		},
 		Types: map[string]wire.TypeSchema{
 			"(github.com/martinelli-go/martinelli/grains/wire.Tick)": {Class: "arguments", Of: []string{"github.com/martinelli-go/martinelli/grains/wire.Tick"}},

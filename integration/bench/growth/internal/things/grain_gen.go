@@ -81,7 +81,7 @@ func (g *cell) Key() Key {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("things.Cell", wire.KindOptions{}, func(at *wire.Grain) *cell {
 			impl := new(cell)
 			wire.Bind(at, 1, "number", &impl.number, codecInt64)
@@ -101,9 +101,10 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/bench/growth/internal/things",
 		Kinds: []wire.KindSchema{
 			{Name: "things.Cell", Is: "grain", Key: "int64", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "number", Types: []string{"int64"}},
@@ -116,6 +117,10 @@ func grainSchema() *wire.Schema {
 			{Name: "growth.copied", Is: "variable", Key: "int64", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[int64]"}}}},
 			{Name: "growth.copying", Is: "process"},
 		},
+		Interfaces: []wire.InterfaceSchema{{Name: "things.Cell", Is: "grain", Ref: "Cell", Key: "int64", Methods: []wire.MethodSchema{
+			{Number: 1, Name: "Set", Args: []wire.FieldSchema{{Number: 1, Name: "n", Type: "int64"}}},
+			{Number: 2, Name: "Fill", Args: []wire.FieldSchema{{Number: 1, Name: "cells", Type: "int64"}}},
+		}}},
 		Types: map[string]wire.TypeSchema{
 			"crdt.Counter":         {Class: "Counter"},
 			"crdt.Register[int64]": {Class: "Register", Of: []string{"int64"}},

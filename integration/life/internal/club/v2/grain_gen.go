@@ -115,7 +115,7 @@ func (g *patron) Key() string {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		stream.Subscribed(
 			wire.NewKind("club.Member", wire.KindOptions{}, func(at *wire.Grain) *patron {
 				impl := new(patron)
@@ -146,9 +146,10 @@ func Shared() []grains.Kind {
 	)
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/integration/life/internal/club/v2",
 		Kinds: []wire.KindSchema{
 			{Name: "club.Member", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "record", Types: []string{"RecordV1", "Record"}, Back: 1},
@@ -172,6 +173,12 @@ func grainSchema() *wire.Schema {
 				{Is: "signal", Name: "admitted", Types: []string{"bool"}},
 			}},
 		},
+		Interfaces: []wire.InterfaceSchema{{Name: "club.Member", Is: "grain", Ref: "Patron", Key: "string", Methods: []wire.MethodSchema{
+			{Number: 1, Name: "Enter", Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
+			{Number: 2, Name: "Rounds", Result: "[]int64"},
+			{Number: 3, Name: "Visited", Result: "[]int64"},
+			{Number: 4, Name: "Prolong", Was: []string{"Renew"}, Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
+		}}},
 		Types: map[string]wire.TypeSchema{
 			"(github.com/martinelli-go/martinelli/grains/wire.Tick)": {Class: "arguments", Of: []string{"github.com/martinelli-go/martinelli/grains/wire.Tick"}},
 			"Application": {Class: "struct", Fields: []wire.FieldSchema{

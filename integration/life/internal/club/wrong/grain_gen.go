@@ -12,7 +12,7 @@ const _ = wire.GeneratedCodeAndModuleDisagree_RunGoGenerate_4
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), Shared())
+	return wire.WithSchema(GrainSchema(), Shared())
 }
 
 // Shared returns its variables and operators: what clients need of it.
@@ -22,12 +22,11 @@ func Shared() []grains.Kind {
 	}
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
-		Kinds: []wire.KindSchema{
-			{Name: "members", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}},
-		},
+		Package: "github.com/martinelli-go/martinelli/integration/life/internal/club/wrong",
+		Kinds:   []wire.KindSchema{{Name: "members", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}}},
 		Types: map[string]wire.TypeSchema{
 			"crdt.Counter": {Class: "Counter"},
 		},

@@ -146,6 +146,37 @@ func HallMethods() []wire.Handler {
 	return []wire.Handler{&methodHallEnter, &methodHallSeat, &methodHallName}
 }
 
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
+	return &wire.Schema{
+		Package: "github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild/hall",
+		Imports: []*wire.Schema{guild.GrainSchema()},
+		Interfaces: []wire.InterfaceSchema{{Name: "hall.Hall", Is: "grain", Ref: "Hall", Key: "string", Methods: []wire.MethodSchema{
+			{Number: 1, Name: "Enter", Result: "&github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild.Master", Args: []wire.FieldSchema{{Number: 1, Name: "m", Type: "&github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild.Member"}}},
+			{Number: 2, Name: "Seat", Args: []wire.FieldSchema{
+				{Number: 1, Name: "who", Type: "[]&github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild.Member"},
+				{Number: 2, Name: "c", Type: "github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild.Charter"},
+			}},
+			{Number: 3, Name: "Name", Traits: wire.Traits{ReadOnly: true}, Result: "string"},
+		}}},
+		Types: map[string]wire.TypeSchema{
+			"&github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild.Master":    {Class: "reference"},
+			"&github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild.Member":    {Class: "reference"},
+			"*github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild.Charter":   {Class: "pointer", Of: []string{"github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild.Charter"}},
+			"[]&github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild.Member":  {Class: "slice", Of: []string{"&github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild.Member"}},
+			"[]*github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild.Charter": {Class: "slice", Of: []string{"*github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild.Charter"}},
+			"github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild.Charter": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Master", Type: "&github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild.Master"},
+				{Number: 2, Name: "Members", Type: "[]&github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild.Member"},
+				{Number: 3, Name: "Ranks", Type: "map[string]&github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild.Member"},
+				{Number: 4, Name: "Parts", Type: "[]*github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild.Charter"},
+				{Number: 5, Name: "Title", Type: "string"},
+			}},
+			"map[string]&github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild.Member": {Class: "map", Of: []string{"string", "&github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/guild.Member"}},
+		},
+	}
+}
+
 func _(v *guild.Charter) {
 	type runGoGenerate guild.Charter
 	_ = runGoGenerate{v.Master, v.Members, v.Ranks, v.Parts, v.Title}

@@ -21,7 +21,7 @@ func (g *till) Key() int64 {
 
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
-	return wire.WithSchema(grainSchema(), append(Shared(),
+	return wire.WithSchema(GrainSchema(), append(Shared(),
 		wire.NewKind("shop.Till", wire.KindOptions{}, func(at *wire.Grain) *till {
 			impl := new(till)
 			wire.Bind(at, 1, "sum", &impl.sum, codecInt64)
@@ -35,13 +35,13 @@ func Shared() []grains.Kind {
 	return nil
 }
 
-// grainSchema describes what the package stores. Only Grains calls it, so pages do not link it.
-func grainSchema() *wire.Schema {
+// GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
+func GrainSchema() *wire.Schema {
 	return &wire.Schema{
-		Kinds: []wire.KindSchema{
-			{Name: "store.Till", Is: "grain", Key: "int64", Parts: []wire.PartSchema{{Is: "txn.State", Number: 1, Name: "sum", Types: []string{"int64"}}}},
-		},
-		Types: map[string]wire.TypeSchema{},
+		Package: "github.com/martinelli-go/martinelli/codegen/grainc/testdata/ok/shop/server",
+		Imports: []*wire.Schema{shop.GrainSchema()},
+		Kinds:   []wire.KindSchema{{Name: "store.Till", Is: "grain", Key: "int64", Parts: []wire.PartSchema{{Is: "txn.State", Number: 1, Name: "sum", Types: []string{"int64"}}}}},
+		Types:   map[string]wire.TypeSchema{},
 	}
 }
 

@@ -1,0 +1,108 @@
+package check
+
+import (
+	"fmt"
+	"go/token"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/codegen/internal/lock"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// This file gives fields, parameters and errors their names in JSON. Clients depend on them, so a rename in Go keeps them.
+
+// jsonTag returns the name in a field's tag, "" for none.
+func jsonTag(tag string) string {
+	name, _, _ := strings.Cut(reflect.StructTag(tag).Get("json"), ",")
+	return name
+}
+
+// jsonField is a field of a struct or of a lattice.
+type jsonField struct {
+	pos  token.Pos
+	name string
+	json *string // what its tag says, and then its name
+}
+
+// jsonNames names the fields of a section, which have their numbers. Of two that want one name, the older has it.
+func (n *numberer) jsonNames(s *lock.Section, fields []jsonField) {
+	fields = slices.DeleteFunc(fields, func(f jsonField) bool { return s.Entry(f.name) == nil })
+	slices.SortFunc(fields, func(a, b jsonField) int { return int(s.Entry(a.name).Number) - int(s.Entry(b.name).Number) })
+	var taken []string
+	for _, f := range fields {
+		e := s.Entry(f.name)
+		usual := transcode.DefaultName(e.Name, e.Was)
+		locked := usual
+		if len(e.JSON) > 0 {
+			locked = e.JSON[0]
+		}
+		name, tag := locked, *f.json
+		if tag != "" && tag != transcode.Hidden {
+			name = tag
+		}
+		name = unused(name, taken)
+		if name != locked && n.servedJSON && !e.IsNew() {
+			n.warn(f.pos, "field %s of %s was %q in JSON and is now %q, so clients that read the old name will miss it: keep the name, unless there are none", f.name, s.Title, locked, name)
+		}
+		taken = append(taken, name)
+		if e.JSON = nil; name != usual {
+			e.JSON = []string{name}
+		}
+		if tag != transcode.Hidden {
+			*f.json = name
+		}
+	}
+}
+
+// jsonParams names the parameters of the methods of a section. A name stays in its place, unless the parameters change places.
+func jsonParams(s *lock.Section, methods []*Method) {
+	for _, m := range methods {
+		e := s.Entry(m.Name)
+		if e == nil {
+			continue
+		}
+		var names []string
+		for at, p := range m.Params {
+			if p.Name == "" || p.Name == "_" {
+				p.Name = fmt.Sprint("arg", at+1)
+			}
+			names = append(names, unused(transcode.LowerCamel(p.Name), names))
+		}
+		if len(e.JSON) != len(names) || reordered(e.JSON, names) {
+			e.JSON = names
+		}
+		m.JSON = e.JSON
+	}
+}
+
+// unused returns a name, with a number behind it if it is taken.
+func unused(name string, taken []string) string {
+	free := name
+	for n := 2; slices.Contains(taken, free); n++ {
+		free = fmt.Sprint(name, n)
+	}
+	return free
+}
+
+// jsonErrors names each error by its package and its first name. A struct and the pointer to it share a name.
+func (n *numberer) jsonErrors(s *lock.Section) {
+	var taken []string
+	names := map[token.Pos]string{}
+	for _, d := range slices.SortedFunc(slices.Values(n.m.Errors), func(a, b *ErrorDef) int { return int(a.Number) - int(b.Number) }) {
+		e := s.Entry(d.Name)
+		if e == nil {
+			continue
+		}
+		switch {
+		case len(e.JSON) > 0:
+			d.JSON = e.JSON[0]
+		case names[d.Pos] != "":
+			d.JSON = names[d.Pos]
+		default:
+			d.JSON = unused(n.m.Prefix+"."+strings.TrimPrefix(d.Name, "*"), taken)
+		}
+		e.JSON, names[d.Pos], taken = []string{d.JSON}, d.JSON, append(taken, d.JSON)
+	}
+}

@@ -1,0 +1,321 @@
+package transcode
+
+import (
+	"bytes"
+	"strconv"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// Error says what is wrong with JSON or with an encoding, and where.
+type Error struct {
+	Field  string // "order.lines[2].price"; "" for the whole value
+	Offset int    // in the JSON, in bytes
+	Reason string
+	Cause  error // nil, wire.ErrTooLarge, wire.ErrDecode for an encoding, or the error of a callback
+}
+
+func (e *Error) Error() string {
+	if e.Field == "" {
+		return e.Reason
+	}
+	return e.Field + ": " + e.Reason
+}
+
+func (e *Error) Unwrap() error { return e.Cause }
+
+// in puts a step before the path. It keeps nil.
+func (e *Error) in(step string) *Error {
+	if e == nil || step == "" {
+		return e
+	}
+	if e.Field != "" && e.Field[0] != '[' {
+		step += "."
+	}
+	e.Field = step + e.Field
+	return e
+}
+
+// at is in for an element of an array.
+func (e *Error) at(index int) *Error {
+	if e == nil {
+		return nil
+	}
+	return e.in("[" + strconv.Itoa(index) + "]")
+}
+
+func (e *Error) orNil() error {
+	if e == nil {
+		return nil
+	}
+	return e
+}
+
+// shown is input as an error repeats it.
+func shown(input []byte) string {
+	const most = 64
+	if len(input) > most {
+		return string([]rune(string(input[:most]))) + "…"
+	}
+	return string(input)
+}
+
+// scanner reads the syntax of RFC 8259.
+type scanner struct {
+	json            []byte
+	at              int
+	depth, maxDepth int
+}
+
+func scan(json []byte, maxDepth int) scanner {
+	return scanner{json: json, at: len(json) - len(bytes.TrimPrefix(json, []byte("\ufeff"))), maxDepth: maxDepth}
+}
+
+func (s *scanner) fail(reason string) *Error { return &Error{Offset: s.at, Reason: reason} }
+
+// wrap returns the error of a callback.
+func (s *scanner) wrap(err error) *Error {
+	if err == nil {
+		return nil
+	}
+	return &Error{Offset: s.at, Reason: err.Error(), Cause: err}
+}
+
+func (s *scanner) expected(what string) *Error {
+	var found string
+	switch c := s.peek(); {
+	case s.at == len(s.json):
+		found = "the end"
+	case c == '{':
+		found = "an object"
+	case c == '[':
+		found = "an array"
+	case c == '"':
+		found = "a string"
+	default:
+		found = strconv.Quote(shown(s.json[s.at:max(s.at+1, s.endOfWord())]))
+	}
+	return s.fail("expected " + what + ", found " + found)
+}
+
+// peek skips white space, and returns the next byte, or 0 at the end.
+func (s *scanner) peek() byte {
+	for ; s.at < len(s.json); s.at++ {
+		if c := s.json[s.at]; c != ' ' && c != '\n' && c != '\t' && c != '\r' {
+			return c
+		}
+	}
+	return 0
+}
+
+func (s *scanner) take(c byte) bool {
+	if s.peek() != c {
+		return false
+	}
+	s.at++
+	return true
+}
+
+func (s *scanner) atEnd() bool { return s.peek() == 0 && s.at == len(s.json) }
+
+// finish returns the error of a value that must be all of the input.
+func (s *scanner) finish(err *Error) *Error {
+	if err == nil && !s.atEnd() {
+		return s.expected("the end")
+	}
+	return err
+}
+
+// endOfWord returns where the number or the literal at hand ends.
+func (s *scanner) endOfWord() int {
+	for i, c := range s.json[s.at:] {
+		isLetter := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
+		if !isDigit(c) && !isLetter && c != '-' && c != '+' && c != '.' {
+			return s.at + i
+		}
+	}
+	return len(s.json)
+}
+
+func isDigit(c byte) bool { return '0' <= c && c <= '9' }
+
+// literal reads true, false or null, if it is next.
+func (s *scanner) literal(word string) bool {
+	if s.peek() != word[0] || string(s.json[s.at:s.endOfWord()]) != word {
+		return false
+	}
+	s.at += len(word)
+	return true
+}
+
+// sequence reads an object or an array. each reads one member or element.
+func (s *scanner) sequence(what string, opening, closing byte, each func(index int) *Error) *Error {
+	if !s.take(opening) {
+		return s.expected(what)
+	}
+	if s.depth++; s.depth > s.maxDepth {
+		return s.fail("the value is nested more than " + strconv.Itoa(s.maxDepth) + " levels deep")
+	}
+	for n := 0; !s.take(closing); n++ {
+		if n > 0 && !s.take(',') {
+			return s.expected("a comma or " + string(rune(closing)))
+		}
+		if err := each(n); err != nil {
+			return err
+		}
+	}
+	s.depth--
+	return nil
+}
+
+func (s *scanner) array(each func(index int) *Error) *Error {
+	return s.sequence("an array", '[', ']', each)
+}
+
+// object reads an object. each reads the value of one member.
+func (s *scanner) object(each func(name []byte) *Error) *Error {
+	return s.sequence("an object", '{', '}', func(int) *Error {
+		name, err := s.text("a name in double quotes")
+		if err != nil {
+			return err
+		}
+		if !s.take(':') {
+			return s.expected("a colon").in(shown(name))
+		}
+		if err := each(name); err != nil {
+			return err.in(shown(name))
+		}
+		return nil
+	})
+}
+
+// skip reads any value, and returns its text.
+func (s *scanner) skip() (value []byte, err *Error) {
+	inner := func() *Error {
+		_, err := s.skip()
+		return err
+	}
+	first := s.peek()
+	from := s.at
+	switch {
+	case first == '{':
+		err = s.object(func([]byte) *Error { return inner() })
+	case first == '[':
+		err = s.array(func(n int) *Error { return inner().at(n) })
+	case !s.literal("null") && !s.literal("true") && !s.literal("false"):
+		_, err = s.numeral("a value")
+	}
+	return s.json[from:s.at], err
+}
+
+// numeral reads a number, or a string that may hold one.
+func (s *scanner) numeral(what string) ([]byte, *Error) {
+	if s.peek() == '"' {
+		return s.text(what)
+	}
+	word := s.json[s.at:s.endOfWord()]
+	if _, ok := parseDecimal(word); !ok {
+		return nil, s.expected(what)
+	}
+	s.at += len(word)
+	return word, nil
+}
+
+// text reads a string. The result is part of the input unless it has escapes.
+func (s *scanner) text(what string) ([]byte, *Error) {
+	if !s.take('"') {
+		return nil, s.expected(what)
+	}
+	var unescaped []byte
+	for from := s.at; s.at < len(s.json); {
+		switch c := s.json[s.at]; {
+		case c == '"':
+			rest := s.json[from:s.at]
+			if s.at++; unescaped == nil {
+				return rest, nil
+			}
+			return append(unescaped, rest...), nil
+		case c == '\\':
+			if unescaped = s.escape(append(unescaped, s.json[from:s.at]...)); unescaped == nil {
+				return nil, s.fail(`the string has a bad escape. Write a backslash as \\`)
+			}
+			from = s.at
+		case c < ' ':
+			return nil, s.fail(`the string has a control character. Write a line break as \n`)
+		case c < utf8.RuneSelf:
+			s.at++
+		default:
+			_, size := utf8.DecodeRune(s.json[s.at:])
+			if size == 1 {
+				return nil, s.fail("the string is not UTF-8")
+			}
+			s.at += size
+		}
+	}
+	return nil, s.fail("the string has no end")
+}
+
+// The short escapes, and what they stand for.
+const escapes, escaped = `"\/bfnrt`, "\"\\/\b\f\n\r\t"
+
+// strayBytes is added to a byte of a Go string that is not UTF-8, which makes it a lone surrogate (Python's PEP 383).
+const strayBytes = 0xdc00
+
+// escape appends what the escape at hand stands for. It returns nil for a bad one.
+func (s *scanner) escape(dst []byte) []byte {
+	if s.at+1 < len(s.json) {
+		if n := bytes.IndexByte([]byte(escapes), s.json[s.at+1]); n >= 0 {
+			s.at += 2
+			return append(dst, escaped[n])
+		}
+	}
+	r := s.codeUnit()
+	if r < 0 {
+		return nil
+	}
+	s.at += len(`\u0000`)
+	if strayBytes+0x80 <= r && r <= strayBytes+0xff {
+		return append(dst, byte(r))
+	}
+	if pair := utf16.DecodeRune(r, s.codeUnit()); pair != utf8.RuneError {
+		r, s.at = pair, s.at+len(`\u0000`)
+	}
+	return utf8.AppendRune(dst, r)
+}
+
+// codeUnit returns the value of the \u escape at hand, or -1.
+func (s *scanner) codeUnit() rune {
+	if digits, ok := bytes.CutPrefix(s.json[s.at:], []byte(`\u`)); ok && len(digits) >= 4 {
+		if n, err := strconv.ParseUint(string(digits[:4]), 16, 16); err == nil {
+			return rune(n)
+		}
+	}
+	return -1
+}
+
+func appendString(dst, text []byte) []byte {
+	const hex = "0123456789abcdef"
+	dst = append(dst, '"')
+	from := 0
+	for i := 0; i < len(text); i++ {
+		c := text[i]
+		if c >= utf8.RuneSelf {
+			if _, size := utf8.DecodeRune(text[i:]); size > 1 {
+				i += size - 1
+				continue
+			}
+		} else if c >= ' ' && c != '"' && c != '\\' {
+			continue
+		}
+		dst, from = append(dst, text[from:i]...), i+1
+		switch n := bytes.IndexByte([]byte(escaped), c); {
+		case n >= 0:
+			dst = append(dst, '\\', escapes[n])
+		case c < ' ':
+			dst = append(append(dst, `\u00`...), hex[c>>4], hex[c&15])
+		default:
+			dst = append(append(dst, `\udc`...), hex[c>>4], hex[c&15])
+		}
+	}
+	return append(append(dst, text[from:]...), '"')
+}

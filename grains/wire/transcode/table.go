@@ -1,0 +1,194 @@
+// Package transcode turns JSON into the encoding of generated code, and back. It needs only the schema tables that grainc
+// writes, and none of the application's types. docs/json.md has the JSON form of each Go type.
+//
+// Pages link this package, so it uses neither reflection nor encoding/json. A Table and all its parts are only read, by any
+// number of goroutines.
+package transcode
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Table has the kinds and observer interfaces of some packages.
+type Table struct {
+	Kinds []*Kind
+
+	byName map[string]*Kind
+	byRef  map[string]*Kind // by the import path and name of the type of its references
+	added  []string         // import paths
+}
+
+// Kind is a grain, an observer interface, a variable, a view, a stream or a saga.
+type Kind struct {
+	Name string
+	Is   wire.Sort
+	// Key and KeyFields are as in a wire.KindSchema.
+	Key       string
+	KeyFields []string
+	Methods   []*Method
+	// Value is a variable's lattice, a view's element, a stream's event or a saga's data.
+	Value *Type
+	// Paged says that a view is ordered. Its elements are entries of a group and a row.
+	Paged   bool
+	Signals []Field
+	// Errors are those of its package. A sentinel has no type.
+	Errors []Field
+}
+
+// Method is a method of a grain or an observer.
+type Method struct {
+	Number uint32
+	Name   string
+	wire.Traits
+	// Args and Result are never nil. The Result of an iterator is its element.
+	Args, Result *Type
+
+	was []string
+}
+
+// New returns the table of some packages, and of those that they import.
+func New(schemas ...*wire.Schema) *Table {
+	t := &Table{byName: map[string]*Kind{}, byRef: map[string]*Kind{}}
+	for _, s := range schemas {
+		t.add(s)
+	}
+	return t
+}
+
+// Of returns the table of the packages of some kinds. It leaves out generated code that has no JSON names.
+func Of(kinds []wire.Kind) *Table {
+	t := New()
+	for _, k := range kinds {
+		if s := k.Table(); s != nil && s.Package != "" {
+			t.add(s)
+		}
+	}
+	return t
+}
+
+// Kind returns the kind of that name, or nil.
+func (t *Table) Kind(name string) *Kind { return t.byName[name] }
+
+func (t *Table) add(s *wire.Schema) {
+	if s.Package != "" && slices.Contains(t.added, s.Package) {
+		return
+	}
+	t.added = append(t.added, s.Package)
+	for _, imported := range s.Imports {
+		t.add(imported)
+	}
+	r := resolver{t, s, map[string]*Type{}, make([]Field, len(s.Errors))}
+	declare := func(k *Kind) *Kind {
+		k.Errors, t.byName[k.Name], t.Kinds = r.errors, k, append(t.Kinds, k)
+		return k
+	}
+	for _, i := range s.Interfaces { // first, because types refer to them
+		t.byRef[s.Package+"."+i.Ref] = declare(&Kind{Name: i.Name, Is: i.Is, Key: i.Key, KeyFields: i.KeyFields})
+	}
+	for n, e := range s.Errors {
+		if r.errors[n] = (Field{Number: e.Number, Name: e.Name}); e.Type != "" {
+			r.errors[n].Type = r.typ(e.Type)
+		}
+	}
+	for _, i := range s.Interfaces {
+		k := r.referred(i.Ref)
+		for _, m := range i.Methods {
+			args := &Type{Class: Arguments, Fields: r.fields(m.Args)}
+			k.Methods = append(k.Methods, &Method{m.Number, m.Name, m.Traits, args, r.typ(m.Result), m.Was})
+		}
+	}
+	for _, of := range s.Kinds {
+		if of.Is == wire.IsGrain || of.Is == wire.IsProcess {
+			continue
+		}
+		k := declare(&Kind{Name: of.Name, Is: of.Is, Key: of.Key, KeyFields: of.KeyFields, Paged: of.Paged})
+		for _, p := range of.Parts {
+			if p.Is == wire.IsSignal {
+				k.Signals = append(k.Signals, Field{Name: p.Name, Type: r.part(p)})
+			} else {
+				k.Value = r.part(p)
+			}
+		}
+	}
+}
+
+// Method returns the method that has or had that name, in any case. It returns nil if there is none.
+func (k *Kind) Method(name string) *Method {
+	for _, m := range k.Methods {
+		if m.Name == name {
+			return m
+		}
+	}
+	var renamed *Method
+	for _, m := range k.Methods {
+		if resembles(name, m.Name) {
+			return m
+		}
+		if resembles(name, m.was...) {
+			renamed = m
+		}
+	}
+	return renamed
+}
+
+// Signal returns the type of a saga's signal, or nil.
+func (k *Kind) Signal(name string) *Type {
+	for _, s := range k.Signals {
+		if s.Name == name {
+			return s.Type
+		}
+	}
+	return nil
+}
+
+// CheckKey returns a *wire.KeyError unless text is the text of a key. A single variable or stream has the empty key.
+func (k *Kind) CheckKey(text string) error {
+	switch {
+	case k.Key == "" && text != "":
+		return &wire.KeyError{Type: k.Name, Text: text, Reason: "it has no keys"}
+	case !strings.HasPrefix(k.Key, "("):
+		return checkKeyPart(k.Key, text)
+	}
+	forms, rest := strings.Split(k.Key, " "), text
+	for n, form := range forms {
+		end := endOfKeyPart(rest)
+		if last := n == len(forms)-1; end < 0 || last != (end == len(rest)) {
+			reason := "it must have " + strconv.Itoa(len(forms)) + ` parts, joined by commas. Write \ before a comma or a \ inside a part`
+			return &wire.KeyError{Type: k.Key, Text: text, Reason: reason}
+		}
+		if err := checkKeyPart(strings.Trim(form, "()"), rest[:end]); err != nil {
+			return err
+		}
+		rest = strings.TrimPrefix(rest[end:], ",")
+	}
+	return nil
+}
+
+func checkKeyPart(form, text string) (err error) {
+	switch form {
+	case "int64":
+		_, err = wire.ParseInt64Key(text)
+	case "bytes":
+		_, err = wire.ParseBytesKey(text)
+	}
+	return err
+}
+
+// endOfKeyPart returns the length of the first part of a struct key, or -1 if it has a bad escape.
+func endOfKeyPart(text string) int {
+	for i := 0; i < len(text); i++ {
+		switch text[i] {
+		case ',':
+			return i
+		case '\\':
+			if i++; i == len(text) || text[i] != ',' && text[i] != '\\' {
+				return -1
+			}
+		}
+	}
+	return len(text)
+}

@@ -1,0 +1,324 @@
+package transcode
+
+import (
+	"math"
+	"slices"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// ToJSON appends the JSON of an encoded value, on one line. It leaves out fields that the type does not have. The error is an
+// *Error.
+func (t *Type) ToJSON(dst, encoded []byte) ([]byte, error) {
+	return t.ToJSONUpTo(dst, encoded, math.MaxInt)
+}
+
+// ToJSONUpTo is ToJSON for bytes that are not trusted: two of them can stand for a large struct of zeros. It fails with a
+// wire.ErrTooLarge soon after the result has more than maxSize bytes.
+func (t *Type) ToJSONUpTo(dst, encoded []byte, maxSize int) (_ []byte, err error) {
+	switch {
+	case t.bare:
+		encoded = wire.PutBytes(nil, encoded)
+	case t.version > 1:
+		if encoded, err = t.layer().Decode(encoded); err != nil {
+			return dst, damaged(err.Error())
+		}
+	}
+	d := decoder{out: dst, maxSize: maxSize, joinable: len(encoded) + 64<<10}
+	if err := d.alone(t, encoded); err != nil {
+		return dst, err
+	}
+	return d.out, nil
+}
+
+// decoder reads an encoding and appends its JSON.
+type decoder struct {
+	out            []byte
+	depth, maxSize int
+	// joinable is how many more bytes may be copied to join messages that come in parts.
+	joinable int
+}
+
+func damaged(reason string) *Error {
+	return &Error{Reason: "cannot decode: " + reason, Cause: wire.ErrDecode}
+}
+
+func wrongWireType() *Error { return damaged("the field has another wire type") }
+
+func (d *decoder) write(text string) { d.out = append(d.out, text...) }
+
+// comma comes before each member or element, and writes nothing before the first.
+func (d *decoder) comma() {
+	if last := d.out[len(d.out)-1]; last != '{' && last != '[' {
+		d.write(",")
+	}
+}
+
+// each calls do with the fields of a message that have a number.
+func each(message []byte, number uint32, do func(typ protowire.Type, bits uint64, b []byte) *Error) *Error {
+	var f wire.Field
+	for at := 0; at < len(message); {
+		var err error
+		if at, err = f.Read(message, at); err != nil {
+			return damaged(err.Error())
+		}
+		if uint32(f.Number) == number {
+			bits, b := f.Raw()
+			if err := do(f.Type, bits, b); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// last returns a number, a string or bytes. If the field is repeated, the last counts. The bytes are nil if it is absent.
+func last(message []byte, number uint32, want protowire.Type) (bits uint64, b []byte, err *Error) {
+	err = each(message, number, func(typ protowire.Type, n uint64, content []byte) *Error {
+		if bits, b = n, content; typ != want {
+			return wrongWireType()
+		}
+		return nil
+	})
+	return bits, b, err
+}
+
+// inner returns a message in a field, or nil if it is absent. If the field is repeated, the parts are merged, as in protobuf.
+func (d *decoder) inner(message []byte, number uint32) (joined []byte, err *Error) {
+	parts := 0
+	err = each(message, number, func(typ protowire.Type, _ uint64, b []byte) *Error {
+		switch parts++; {
+		case typ != protowire.BytesType:
+			return wrongWireType()
+		case parts == 1:
+			joined = slices.Clip(b)
+		default:
+			joined = append(joined, b...)
+		}
+		return nil
+	})
+	if parts > 1 {
+		if d.joinable -= len(joined); d.joinable < 0 {
+			return nil, damaged("too many messages come in parts")
+		}
+	}
+	return joined, err
+}
+
+// alone decodes a value that fills a message.
+func (d *decoder) alone(t *Type, message []byte) (err *Error) {
+	if d.depth++; d.depth > deepest {
+		return damaged("the value is nested too deeply")
+	}
+	switch t.Class {
+	case Nothing, Observer:
+		d.write("null")
+	case Struct, Entry, Arguments:
+		err = d.fields(t, message)
+	case Reference:
+		var key []byte
+		if _, key, err = last(message, 1, protowire.BytesType); key == nil {
+			d.write("null")
+		} else {
+			d.out = appendString(d.out, key)
+		}
+	default:
+		err = d.field(1, t, message)
+	}
+	if d.depth--; err == nil && len(d.out) > d.maxSize {
+		return tooLarge("value in JSON", d.maxSize)
+	}
+	return err
+}
+
+// wrapped decodes a value that is a message in a field.
+func (d *decoder) wrapped(number uint32, t *Type, message []byte) *Error {
+	b, err := d.inner(message, number)
+	if err != nil {
+		return err
+	}
+	return d.alone(t, b)
+}
+
+func (d *decoder) fields(t *Type, message []byte) *Error {
+	spans := append(make([]span, 0, 8), make([]span, len(t.Fields))...)
+	if err := t.locate(message, spans); err != nil {
+		return err
+	}
+	d.write("{")
+	for n := range t.Fields {
+		f, part := &t.Fields[n], message[spans[n].from:spans[n].to]
+		if f.Name == Hidden {
+			continue
+		}
+		d.comma()
+		d.out = append(AppendText(d.out, f.Name), ':')
+		var err *Error
+		switch {
+		case t.Class == Entry:
+			err = d.wrapped(f.Number, f.Type, part)
+		case t.isOneArgument():
+			err = d.alone(f.Type, message)
+		default:
+			err = d.field(f.Number, f.Type, part)
+		}
+		if err != nil {
+			return err.in(f.Name)
+		}
+	}
+	d.write("}")
+	return nil
+}
+
+// locate finds each field in a message, from its first occurrence to its last.
+func (t *Type) locate(message []byte, spans []span) *Error {
+	var f wire.Field
+	for at, n := 0, 0; at < len(message); {
+		var err error
+		if at, err = f.Read(message, at); err != nil {
+			return damaged(err.Error())
+		}
+		for range t.Fields { // from the previous one on, because most writers keep the order
+			if t.Fields[n].Number == uint32(f.Number) {
+				if !spans[n].present {
+					spans[n] = span{from: f.Offset, present: true}
+				}
+				spans[n].to = at
+				break
+			}
+			n = (n + 1) % len(t.Fields)
+		}
+	}
+	return nil
+}
+
+// field decodes a field of a message. One that is absent is zero.
+func (d *decoder) field(number uint32, t *Type, message []byte) *Error {
+	switch t.Class {
+	case Bool, Int, Uint, Float, String, Bytes, ByteArray:
+		bits, b, err := last(message, number, t.wireType())
+		if err != nil {
+			return err
+		}
+		return d.scalar(t, bits, b)
+	case Struct, Reference, Observer:
+		return d.wrapped(number, t, message)
+	case Time, ErrorValue, Proto, Pointer:
+		b, err := d.inner(message, number)
+		if err != nil {
+			return err
+		}
+		return d.optional(t, b)
+	case Slice, Array:
+		return d.list(number, t, message)
+	case Map:
+		if t.Of[0].NamesMembers() {
+			return d.members(number, t, message)
+		}
+		return d.list(number, &Type{Class: Slice, Of: []*Type{t.entry}}, message)
+	}
+	return damaged(t.Name + " has no JSON form")
+}
+
+func (d *decoder) scalar(t *Type, bits uint64, b []byte) *Error {
+	switch {
+	case t.isPacked():
+		d.out = appendNumber(d.out, t, bits)
+	case t.Class == String:
+		d.out = appendString(d.out, b)
+	case t.Class == Bytes || len(b) == t.Len:
+		d.out = appendBlob(d.out, b)
+	case b == nil:
+		d.out = appendBlob(d.out, make([]byte, t.Len))
+	default:
+		return damaged(wrongLength(t.Len, "bytes", len(b)))
+	}
+	return nil
+}
+
+// optional decodes a value for which an empty message differs from none.
+func (d *decoder) optional(t *Type, b []byte) *Error {
+	switch {
+	case t.Class == Time:
+		if b != nil {
+			b = protowire.AppendBytes(protowire.AppendTag(make([]byte, 0, 24), 1, protowire.BytesType), b)
+		}
+		moment, err := wire.TakeTime(b)
+		if err != nil {
+			return damaged(err.Error())
+		}
+		d.out = appendTime(d.out, moment)
+	case b == nil:
+		d.write("null")
+	case t.Class == Proto:
+		d.out = appendBlob(d.out, b)
+	case t.Class == ErrorValue:
+		return d.errorValue(t.Fields, b)
+	default:
+		if t.Of[0].Nullable() {
+			d.write("[")
+			defer d.write("]")
+		}
+		return d.alone(t.Of[0], b)
+	}
+	return nil
+}
+
+func (d *decoder) list(number uint32, t *Type, message []byte) *Error {
+	elem, count := t.Of[0], 0
+	one := func(bits uint64, b []byte) *Error {
+		d.comma()
+		if count++; elem.isPacked() || elem.Class == String {
+			return d.scalar(elem, bits, b)
+		}
+		return d.alone(elem, b).at(count - 1)
+	}
+	d.write("[")
+	err := each(message, number, func(typ protowire.Type, bits uint64, b []byte) (err *Error) {
+		if typ == elem.wireType() {
+			return one(bits, b)
+		}
+		if typ != protowire.BytesType {
+			return wrongWireType()
+		}
+		for len(b) > 0 && err == nil {
+			bits, size := consumeBits(b, elem)
+			if size < 0 {
+				return damaged("a packed number is cut off")
+			}
+			b, err = b[size:], one(bits, nil)
+		}
+		return err
+	})
+	if err == nil && t.Class == Array && count != 0 && count != t.Len {
+		return damaged(wrongLength(t.Len, "elements", count))
+	}
+	for err == nil && count < t.Len { // its writer did not have the array
+		err = one(0, nil)
+	}
+	d.write("]")
+	return err
+}
+
+// members decodes a map as an object.
+func (d *decoder) members(number uint32, t *Type, message []byte) *Error {
+	d.write("{")
+	defer d.write("}")
+	return each(message, number, func(typ protowire.Type, _ uint64, entry []byte) *Error {
+		if typ != protowire.BytesType {
+			return wrongWireType()
+		}
+		d.comma()
+		key := len(d.out)
+		if err := d.wrapped(1, t.Of[0], entry); err != nil {
+			return err
+		}
+		if d.out[key] != '"' {
+			d.out = append(slices.Insert(d.out, key, '"'), '"')
+		}
+		d.write(":")
+		return d.wrapped(2, t.Of[1], entry)
+	})
+}

@@ -1,0 +1,271 @@
+package transcode
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Class says how a type is encoded.
+type Class uint8
+
+// The classes.
+const (
+	Nothing Class = iota // the result of a method that has none
+	Bool
+	Int
+	Uint
+	Float
+	String
+	Bytes
+	ByteArray
+	Time
+	ErrorValue
+	Proto
+	Reference
+	Observer
+	Pointer
+	Slice
+	Array
+	Map
+	Struct
+	Entry // of a view or a map, or a pair
+	Arguments
+	Lattice // only its elements can be transcoded
+)
+
+// Type is a type that is stored or sent.
+type Type struct {
+	Name  string // in the schema of its package
+	Class Class
+	// Lattice is the class that the schema gives a lattice: "Set", "lattice", "own".
+	Lattice string
+	// Len is the length of an array, or the bits of a number.
+	Len int
+	// Of are the types that it is made of: of a map the key, then the value.
+	Of []*Type
+	// Fields are in the order of their encoding. Those of an ErrorValue are the errors of its package.
+	Fields []Field
+	// To is what a Reference or an Observer refers to, if the table has it.
+	To *Kind
+
+	entry *Type // of a map
+	// version and bare say how a kind stores the value: in the layer of a migration, or as its bytes without a message.
+	version uint32
+	bare    bool
+}
+
+// Field is a field of a struct, a parameter, a signal or an error.
+type Field struct {
+	Number uint32
+	Name   string // in JSON, or Hidden
+	Type   *Type
+
+	aliases []string // its names in Go
+}
+
+// Hidden is the name of a field that JSON leaves out.
+const Hidden = "-"
+
+// Nullable says whether null is one of the type's values.
+func (t *Type) Nullable() bool {
+	switch t.Class {
+	case Nothing, ErrorValue, Proto, Reference, Observer, Pointer:
+		return true
+	}
+	return false
+}
+
+// NamesMembers says whether a map with such keys is an object. Any other is an array of entries.
+func (t *Type) NamesMembers() bool { return t.Class == String || t.Class == Int || t.Class == Uint }
+
+// isPacked says whether lists hold such values in one field.
+func (t *Type) isPacked() bool { return t.wireType() != protowire.BytesType }
+
+func (t *Type) wireType() protowire.Type {
+	switch {
+	case t.Class == Bool || t.Class == Int || t.Class == Uint:
+		return protowire.VarintType
+	case t.Class == Float && t.Len == 32:
+		return protowire.Fixed32Type
+	case t.Class == Float:
+		return protowire.Fixed64Type
+	}
+	return protowire.BytesType
+}
+
+// isOneArgument says whether the encoding is that of the only field.
+func (t *Type) isOneArgument() bool { return t.Class == Arguments && len(t.Fields) == 1 }
+
+// field returns the index of the field with that name, or -1. Most writers keep the order, so it tries likely first.
+func (t *Type) field(name []byte, likely int) int {
+	if string(name) == Hidden {
+		return -1
+	}
+	for n := range t.Fields {
+		if at := (likely + n) % len(t.Fields); t.Fields[at].Name == string(name) {
+			return at
+		}
+	}
+	alias, text := -1, string(name)
+	for at, f := range t.Fields {
+		switch {
+		case f.Name == Hidden:
+		case resembles(text, f.Name):
+			return at
+		case resembles(text, f.aliases...):
+			alias = at
+		}
+	}
+	return alias
+}
+
+// resembles says whether name is one of some others, apart from case and underscores.
+func resembles(name string, others ...string) bool {
+	name = strings.ReplaceAll(name, "_", "")
+	return slices.ContainsFunc(others, func(other string) bool { return strings.EqualFold(name, strings.ReplaceAll(other, "_", "")) })
+}
+
+// LowerCamel returns a name of Go in lower camel case: ID is id, IDs is ids, HTTPPort is httpPort, and UserID is userID.
+// JSON names depend on it, so it never changes.
+func LowerCamel(name string) string {
+	runes, capitals := []rune(name), 0
+	for capitals < len(runes) && unicode.IsUpper(runes[capitals]) {
+		capitals++
+	}
+	isLower := func(at int) bool { return at < len(runes) && unicode.IsLower(runes[at]) }
+	if capitals > 1 && isLower(capitals) {
+		if plural := runes[capitals] == 's' && !isLower(capitals+1); !plural {
+			capitals-- // the last one begins the next word
+		}
+	}
+	return strings.ToLower(string(runes[:capitals])) + string(runes[capitals:])
+}
+
+// DefaultName returns the JSON name of a field without a tag. It comes from the first name, so a rename keeps it.
+func DefaultName(name string, was []string) string {
+	if len(was) > 0 {
+		name = was[0]
+	}
+	return LowerCamel(name)
+}
+
+// resolver links the types of one package.
+type resolver struct {
+	table  *Table
+	schema *wire.Schema
+	types  map[string]*Type
+	errors []Field
+}
+
+const observerRef = "github.com/martinelli-go/martinelli/grains/wire.ObserverRef"
+
+func (r resolver) typ(name string) *Type {
+	if t := r.types[name]; t != nil {
+		return t
+	}
+	t := &Type{Name: name}
+	r.types[name] = t
+	s, composed := r.schema.Types[name]
+	if !composed {
+		r.basic(t)
+		return t
+	}
+	for _, part := range s.Of {
+		t.Of = append(t.Of, r.typ(part))
+	}
+	t.Len, t.Fields = int(s.Len), r.fields(s.Fields)
+	switch s.Class {
+	case "struct":
+		t.Class = Struct
+		if to := r.referred(name); to != nil || name == observerRef {
+			t.Class, t.To = Observer, to
+		}
+	case "reference":
+		t.Class, t.To = Reference, r.referred(strings.TrimPrefix(name, "&"))
+	case "proto":
+		t.Class = Proto
+	case "pointer":
+		t.Class = Pointer
+	case "slice":
+		t.Class = Slice
+	case "array":
+		t.Class = Array
+	case "bytes":
+		t.Class = ByteArray
+	case "map":
+		t.Class, t.entry = Map, &Type{Class: Entry, Fields: halves("key", "value", t.Of)}
+	case "entry":
+		t.Class, t.Fields = Entry, halves("key", "value", t.Of)
+	case "pair":
+		t.Class, t.Fields = Entry, halves("a", "b", t.Of)
+	default:
+		t.Class, t.Lattice = Lattice, s.Class
+	}
+	return t
+}
+
+func (r resolver) basic(t *Type) {
+	word := strings.TrimRight(t.Name, "0123456789")
+	t.Len, _ = strconv.Atoi(t.Name[len(word):])
+	switch word {
+	case "bool":
+		t.Class = Bool
+	case "int":
+		t.Class = Int
+	case "uint":
+		t.Class = Uint
+	case "float":
+		t.Class = Float
+	case "string":
+		t.Class = String
+	case "bytes":
+		t.Class = Bytes
+	case "time":
+		t.Class = Time
+	case "error":
+		t.Class, t.Fields = ErrorValue, r.errors
+	}
+}
+
+func halves(first, second string, of []*Type) []Field {
+	return []Field{{Number: 1, Name: first, Type: of[0]}, {Number: 2, Name: second, Type: of[1]}}
+}
+
+func (r resolver) fields(all []wire.FieldSchema) (fields []Field) {
+	for _, f := range all {
+		if f.JSON == "" {
+			f.JSON = DefaultName(f.Name, f.Was)
+		}
+		fields = append(fields, Field{f.Number, f.JSON, r.typ(f.Type), append([]string{f.Name}, f.Was...)})
+	}
+	return fields
+}
+
+// referred returns the interface whose references have a type, or nil.
+func (r resolver) referred(name string) *Kind {
+	if !strings.Contains(name, ".") {
+		name = r.schema.Package + "." + name
+	}
+	return r.table.byRef[name]
+}
+
+// part returns the present type of what a kind stores.
+func (r resolver) part(p wire.PartSchema) *Type {
+	t := *r.typ(p.Types[len(p.Types)-1])
+	t.version, t.bare = p.Version(), p.Is == wire.IsEvent && (t.Class == String || t.Class == Bytes)
+	return &t
+}
+
+// layer returns the codec that puts an encoding into the layer of the type's version.
+func (t *Type) layer() wire.Codec[[]byte] {
+	return wire.Since(t.version, wire.Codec[[]byte]{
+		Append: func(b, v []byte) []byte { return append(b, v...) },
+		Decode: func(b []byte) ([]byte, error) { return b, nil },
+	})
+}
