@@ -21,5 +21,5 @@
 //
 // A process is a function that reads variables and views, and writes variables. It runs on one silo at a time, and
 // again whenever something that it has read changes: at once for a variable, in rounds for a view. What it assigns
-// is written as the difference to what it wrote last. [Invariant], [Bind] and [Move] declare processes, too.
+// is written as the difference to what it wrote last. [Invariant], [Trigger], [Bind] and [Move] declare processes, too.
 package dataflow

@@ -80,3 +80,36 @@ func takeCrossings(b []byte, v *crossings) (err error) {
 	}
 	return err
 }
+
+// decodeHandled decodes the message Handled. Bytes alias b, unless their field is copied.
+func decodeHandled(b []byte) (none handled, _ error) {
+	var v handled
+	if err := takeHandled(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putHandled(b []byte, v *handled) []byte {
+	b = wire.AppendUint(b, 15, uint64(v.hash))
+	return b
+}
+
+func takeHandled(b []byte, v *handled) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 15:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.hash = uint64(raw)
+		}
+	}
+	return err
+}

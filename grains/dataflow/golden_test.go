@@ -9,4 +9,5 @@ import (
 func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
 	decodetest.Golden(t, "Crossings", crossings.encode, decodeCrossings)
+	decodetest.Golden(t, "Handled", handled.encode, decodeHandled)
 }

@@ -61,6 +61,11 @@ func (t *turn) CrossingSuffix() string {
 	return ""
 }
 
+// Align is that of [Variables], for triggers.
+func (t *turn) Align(ctx context.Context, variable wire.ID) (hash uint64, err error) {
+	return t.s.host.variables.Align(ctx, variable)
+}
+
 // Caller implements wire.Fenced.
 func (t *turn) Caller() wire.Engine {
 	if t.job.p.kind.Acts {

@@ -1587,6 +1587,8 @@ func Grains() []grains.Kind {
 		copying.Kind(),
 		enough.Kind(),
 		tasting.Kind(),
+		onDue.Kind(),
+		onClosing.Kind(),
 	))
 }
 
@@ -1620,6 +1622,8 @@ func Shared() []grains.Kind {
 			variable.OfKindBy(Roads, crdt.GraphCodec(codecInt64)).WithCode(0x91aa1a35a3a28d5d),
 			variable.OfKindBy(Rails, crdt.TwoPhaseGraphCodec(codecInt64)).WithCode(0xff3cd774c0e23c2b),
 			variable.OfKindBy(Agenda, crdt.PartialOrderCodec(codecInt64)).WithCode(0x0d3f22b0a69b896c),
+			variable.RegisterKindBy(Due, codecInt64).WithCode(0xd954c58742238b8b),
+			variable.RegisterKind(Closing, codecInt64).WithCode(0x6834b35371e58ce9),
 			variable.SetKindBy(Tags, codecInt64).WithCode(0xa68d7e8893ca16b5),
 			variable.RWSetKindBy(Barred, codecInt64).WithCode(0xb3deecb043444aa4),
 			variable.GSetKindBy(Ever, codecInt64).WithCode(0x88c05fc06623b4ac),
@@ -1763,6 +1767,8 @@ func GrainSchema() *wire.Schema {
 			{Name: "roads", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[crdt.Graph[int64]]"}}}},
 			{Name: "rails", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[crdt.TwoPhaseGraph[int64]]"}}}},
 			{Name: "agenda", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[crdt.PartialOrder[int64]]"}}}},
+			{Name: "due", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[int64]"}}}},
+			{Name: "closing", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[int64]"}}}},
 			{Name: "tags", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
 			{Name: "barred", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.RWSet[int64]"}}}},
 			{Name: "ever", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.GSet[int64]"}}}},
@@ -1790,6 +1796,8 @@ func GrainSchema() *wire.Schema {
 			{Name: "copying", Is: "process"},
 			{Name: "enough", Is: "process"},
 			{Name: "tasting", Is: "process"},
+			{Name: "on-due", Is: "process"},
+			{Name: "on-closing", Is: "process"},
 			{Name: "saga:buy", Is: "saga", Key: "string", Parts: []wire.PartSchema{
 				{Is: "data", Types: []string{"Purchase"}},
 				{Is: "signal", Name: "approved", Types: []string{"bool"}},

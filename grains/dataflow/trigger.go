@@ -1,0 +1,87 @@
+package dataflow
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// TriggerEach declares a process that runs action at least once after each change of a variable of a family, whoever has made
+// the change and whichever silos die. The action may call grains and begin atomic blocks.
+//
+//	var arm = dataflow.TriggerEach("arm", Due, func(ctx context.Context, c grains.Caller, card CardID) error {
+//		return GetCard(c, card).Rearm(ctx)
+//	})
+//
+// One run may stand for several changes, and a run may be repeated. So the action, or the grain that it calls, reads the
+// variable and acts on what it finds. All replicas that are up have the change before the action runs. A new trigger runs once
+// for each variable that was ever written.
+//
+// An action that fails is repeated until it succeeds. Its context ends after a minute, so leave long work to a durable method.
+// Actions wait while the silos have no majority. Calls and writes through c fail on a silo that has lost the key.
+func TriggerEach[K comparable, H any](name string, of variable.Family[K, H], action func(ctx context.Context, c grains.Caller, k K) error) Rule {
+	r := ForEach(name, of, func(ctx context.Context, t *Turn, k K) error {
+		return trigger(ctx, t, wire.NewID(of.Name, t.key), func(c grains.Caller) error { return action(ctx, c, k) })
+	})
+	r.kind.Acts = true
+	return r
+}
+
+// Trigger is [TriggerEach] for a single variable.
+func Trigger[H any](name string, of variable.Var[H], action func(ctx context.Context, c grains.Caller) error) Rule {
+	r := Process(name, func(ctx context.Context, t *Turn) error {
+		return trigger(ctx, t, wire.NewID(of.Name, ""), func(c grains.Caller) error { return action(ctx, c) })
+	})
+	r.kind.Acts = true
+	return r
+}
+
+// siloTurn is the engine of a turn on a silo.
+type siloTurn interface {
+	wire.Fenced
+	// Align returns the hash of a state of the variable that all replicas that are up have. It includes this silo's copy.
+	Align(ctx context.Context, variable wire.ID) (hash uint64, err error)
+}
+
+// trigger acts unless the record says that the variable's state was handled. No queue is needed: the variable and the record
+// are both durable, and whichever silo gets the key compares them.
+func trigger(ctx context.Context, t *Turn, id wire.ID, act func(grains.Caller) error) error {
+	silo, ok := t.engine.(siloTurn)
+	if !ok {
+		return fmt.Errorf("the trigger of %s: %w: triggers run on silos only, so leave it out here", id, wire.ErrUnsupported)
+	}
+	var now handled
+	if err := t.engine.Read(ctx, id, func(o wire.Object) { now.hash = o.Hash() }); err != nil || now.hash == 0 {
+		return err
+	}
+	record, err := silo.Load(ctx)
+	if err != nil {
+		return err
+	}
+	last, err := decodeHandled(record)
+	if err != nil || last == now {
+		return err
+	}
+	caller := wire.NewCaller(silo.Caller()) // from here on, waiting takes no worker from other keys
+	// The copy here may be behind the record. And a grain that read a replica without the change would never hear of it again.
+	if now.hash, err = silo.Align(ctx, id); err != nil || last == now {
+		return err
+	}
+	if err := act(caller); err != nil {
+		return err
+	}
+	return silo.Finish(ctx, now.encode())
+}
+
+// handled is the record of a trigger for one key. It is stored. Its field has a number that crossings lacks, so an invariant
+// and a trigger that follow each other under one name do not misread each other.
+//
+//pb:options decode=decodeHandled
+type handled struct {
+	hash uint64 `pb:"15"` // of the last state for which the action has succeeded
+}
+
+func (r handled) encode() []byte { return putHandled(nil, &r) }
