@@ -119,5 +119,5 @@ func (c *call) describe(ctx context.Context, kind, description string) error {
 }
 
 func (c *call) send(kind peering.Kind, body string) {
-	c.via.send(peering.Signal{Kind: kind, To: c.peer, Attempt: c.attempt, Body: body})
+	c.via.send(peering.Signal{Kind: kind, To: c.name, Attempt: c.attempt, Body: body})
 }

@@ -22,8 +22,17 @@ import (
 
 var errSelf = errors.New("the node has dialled itself")
 
-// greet turns a new connection into a link, or closes it. It returns the other node's id if it has learnt that.
-func (p *Peers) greet(raw net.Conn, dialled bool) (l *link, c session.Conn, peer peering.NodeID, err error) {
+// role is how a node takes part in a handshake.
+type role int
+
+const (
+	listens role = iota
+	dialsSibling
+	dialsFriend
+)
+
+// greet turns a new connection into a link, or closes it. It returns the other node's name if it has learnt that.
+func (p *Peers) greet(raw net.Conn, as role) (l *link, c session.Conn, peer peering.NodeID, err error) {
 	ctx, cancel := context.WithTimeout(p.life, handshakeWithin)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
@@ -33,11 +42,25 @@ func (p *Peers) greet(raw net.Conn, dialled bool) (l *link, c session.Conn, peer
 		}
 	}()
 	ticket, _ := p.validTicket()
-	if ticket == nil {
+	own := p.credentials()
+	if ticket == nil && own == nil || as == dialsFriend && own == nil {
 		return nil, nil, peer, ErrNoTicket
 	}
-	keys := &dayKeys{ticket: ticket, today: p.today()}
-	secured := keys.secure(raw, dialled)
+	keys, friend := &dayKeys{ticket: ticket, today: p.today()}, as == dialsFriend
+	var secured *tls.Conn
+	switch as {
+	case dialsSibling:
+		secured = tls.Client(raw, keys.config())
+	case dialsFriend:
+		secured = tls.Client(raw, friendTLS())
+	case listens:
+		secured = tls.Server(raw, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			if friend = own != nil && slices.Contains(hello.SupportedProtos, friendProtocol); friend {
+				return friendTLS(), nil
+			}
+			return keys.config(), nil
+		}})
+	}
 	// The first write makes the handshake. Who has dialled learns by the first read whether it was accepted.
 	if _, err = secured.Write(p.id[:]); err == nil {
 		_, err = io.ReadFull(secured, peer[:])
@@ -48,10 +71,15 @@ func (p *Peers) greet(raw net.Conn, dialled bool) (l *link, c session.Conn, peer
 	if peer == p.id {
 		return nil, nil, peer, errSelf
 	}
-	if l, err = p.agree(secured, peer, ticket, keys.day); err != nil {
-		return nil, nil, peer, err
+	c = &stream{raw: raw, secured: secured}
+	who := p.sibling(peer, ticket, keys.day)
+	if friend {
+		if who, err = p.proveFriends(ctx, c, secured.ConnectionState(), own, peer, as == dialsFriend); err != nil {
+			return nil, nil, peering.NodeID{}, err
+		}
 	}
-	return l, &stream{raw: raw, secured: secured}, peer, nil
+	l, err = p.agree(secured, who)
+	return l, c, who.name, err
 }
 
 func handshakeError(err error) error {
@@ -64,14 +92,11 @@ func handshakeError(err error) error {
 	return fmt.Errorf("%w (%w). Check that a node listens there, and has a valid ticket", ErrUnreachable, err)
 }
 
-// verdicts are what a node may say of a connection. Their positions travel.
-var verdicts = []error{nil, errLinked, ErrTooMany, ErrNoTicket}
-
 // agree has both nodes admit the connection, the leader first. So two nodes that dial each other keep the same one.
-func (p *Peers) agree(c io.ReadWriter, peer peering.NodeID, by *peering.Ticket, last peering.Day) (l *link, err error) {
+func (p *Peers) agree(c io.ReadWriter, who identity) (l *link, err error) {
 	say := func() error {
 		var refusal error
-		l, refusal = p.admit(peer, by, last)
+		l, refusal = p.admit(who)
 		if _, err := c.Write([]byte{byte(slices.Index(verdicts, refusal))}); err != nil && refusal == nil {
 			return handshakeError(err)
 		}
@@ -88,7 +113,7 @@ func (p *Peers) agree(c io.ReadWriter, peer peering.NodeID, by *peering.Ticket, 
 		return verdicts[verdict[0]]
 	}
 	first, second := hear, say
-	if p.leads(peer) {
+	if who.yields {
 		first, second = say, hear
 	}
 	if err = first(); err == nil {
@@ -115,6 +140,9 @@ func protocol(day peering.Day) string { return fmt.Sprintf("martinelli-peer/1/%d
 
 // days returns those that this node accepts, the last first.
 func (k *dayKeys) days() (days []peering.Day) {
+	if k.ticket == nil {
+		return nil
+	}
 	for day := max(k.ticket.First, k.today); day <= k.ticket.Last(); day++ {
 		days = append(days, day)
 	}
@@ -132,26 +160,23 @@ func (k *dayKeys) choose(offered ...string) error {
 	return ErrStranger
 }
 
-func (k *dayKeys) secure(raw net.Conn, dialled bool) *tls.Conn {
+func (k *dayKeys) config() *tls.Config {
 	config := &tls.Config{
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true,
 		// There is no authority and no name. TLS proves that the other side has its key, and verify looks at the key.
 		InsecureSkipVerify: true, ClientAuth: tls.RequireAnyClientCert, VerifyConnection: k.verify,
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return k.certificate() },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificateOf(k.key) },
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 			if err := k.choose(hello.SupportedProtos...); err != nil {
 				return nil, err
 			}
-			return k.certificate()
+			return certificateOf(k.key)
 		},
 	}
 	for _, day := range k.days() {
 		config.NextProtos = append(config.NextProtos, protocol(day))
 	}
-	if dialled {
-		return tls.Client(raw, config)
-	}
-	return tls.Server(raw, config)
+	return config
 }
 
 // verify runs on the dialling side before that shows its own certificate.
@@ -163,9 +188,9 @@ func (k *dayKeys) verify(state tls.ConnectionState) error {
 	return nil
 }
 
-// certificate wraps the day's key. Nobody reads the rest of it.
-func (k *dayKeys) certificate() (*tls.Certificate, error) {
+// certificateOf wraps a key. Nobody reads the rest of it.
+func certificateOf(key ed25519.PrivateKey) (*tls.Certificate, error) {
 	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: time.Unix(0, 0), NotAfter: time.Unix(0, 0)}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, k.key.Public(), k.key)
-	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: k.key}, err
+	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, err
 }

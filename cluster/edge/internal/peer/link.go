@@ -15,10 +15,9 @@ import (
 
 // A link is the place of one peer among the node's connections. Whoever gets it from admit releases it.
 type link struct {
-	peer peering.NodeID
-	last peering.Day // the peer has shown its right until the end of this day
-	ctx  context.Context
-	end  context.CancelFunc
+	identity
+	ctx context.Context
+	end context.CancelFunc
 }
 
 var errLinked = errors.New("the two nodes are connected already")
@@ -26,24 +25,30 @@ var errLinked = errors.New("the two nodes are connected already")
 // leads says whether this node decides which connection to a peer counts. Exactly one of two nodes does.
 func (p *Peers) leads(peer peering.NodeID) bool { return bytes.Compare(p.id[:], peer[:]) < 0 }
 
-// admit makes the link to a peer that was checked against a ticket. The node that leads keeps a link that it has.
+// sibling is the identity of a peer that was checked against a ticket. The node that leads keeps a link that it has.
 // The other replaces it: the leader would not have chosen a new connection if the old one worked.
-func (p *Peers) admit(peer peering.NodeID, by *peering.Ticket, last peering.Day) (*link, error) {
+func (p *Peers) sibling(peer peering.NodeID, by *peering.Ticket, last peering.Day) identity {
+	return identity{name: peer, yields: p.leads(peer), ticket: by, last: last}
+}
+
+// admit makes the link to a node. Its errors are among the verdicts.
+func (p *Peers) admit(who identity) (*link, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	switch old := p.links[peer]; {
-	case by == nil || p.ticket == nil || p.ticket.Group != by.Group: // it was forgotten or replaced meanwhile
+	ticketHolds := who.ticket != nil && p.ticket != nil && p.ticket.Group == who.ticket.Group
+	switch old := p.links[who.name]; {
+	case who.friend == nil && !ticketHolds: // it was forgotten or replaced meanwhile
 		return nil, ErrNoTicket
-	case old != nil && p.leads(peer):
+	case old != nil && who.yields:
 		return nil, errLinked
 	case old != nil:
 		old.end()
-	case len(p.links) >= MaxPeers:
+	case !p.hasRoom(who):
 		return nil, ErrTooMany
 	}
-	l := &link{peer: peer, last: last}
+	l := &link{identity: who}
 	l.ctx, l.end = context.WithCancel(p.life)
-	p.links[peer] = l
+	p.links[who.name] = l
 	return l, nil
 }
 
@@ -51,8 +56,8 @@ func (p *Peers) release(l *link) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l.end()
-	if p.links[l.peer] == l {
-		delete(p.links, l.peer)
+	if p.links[l.name] == l {
+		delete(p.links, l.name)
 	}
 }
 
@@ -63,17 +68,21 @@ func (p *Peers) linkTo(peer peering.NodeID) *link {
 	return p.links[peer]
 }
 
-// serve runs Config.Serve, and closes the connection when the link ends or its last day is over.
+// serve runs Config.Serve or ServeFriend, and closes the connection when the link ends or its right is over.
 func (p *Peers) serve(l *link, c session.Conn) {
 	defer l.end()
 	p.workers.Go(func() {
 		// It looks at the clock again and again: that may jump, and timers stand still while a device sleeps.
-		for p.today() <= l.last && backoff.Sleep(l.ctx, time.Second) {
+		for p.lasts(l) && backoff.Sleep(l.ctx, time.Second) {
 		}
 		l.end()
 		_ = c.Close()
 	})
-	p.config.Serve(l.ctx, c)
+	if l.friend != nil {
+		p.config.ServeFriend(l.ctx, c, *l.friend)
+	} else {
+		p.config.Serve(l.ctx, c)
+	}
 }
 
 func tooLarge(size int) error {

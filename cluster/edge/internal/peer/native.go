@@ -38,11 +38,16 @@ func checkPlatform(c Config) error {
 		return &ConfigError{"WebRTC", "and ICEServers work only in browsers. Use Listen and Addrs here"}
 	}
 	for _, addr := range c.Addrs {
-		if host, port, err := net.SplitHostPort(addr); err != nil || host == "" || port == "" {
+		if !isAddress(addr) {
 			return &ConfigError{"Addrs", fmt.Sprintf("has %q. Write host:port", addr)}
 		}
 	}
 	return nil
+}
+
+func isAddress(addr string) bool {
+	host, port, err := net.SplitHostPort(addr)
+	return err == nil && host != "" && port != ""
 }
 
 func (p *Peers) start() (err error) {
@@ -57,7 +62,7 @@ func (p *Peers) start() (err error) {
 		})
 	}
 	for _, addr := range slices.Compact(slices.Sorted(slices.Values(p.config.Addrs))) {
-		p.workers.Go(func() { p.keepDialling(addr) })
+		p.workers.Go(func() { p.keepDialling(p.life, addr) })
 	}
 	return nil
 }
@@ -85,7 +90,7 @@ func (p *Peers) accept() {
 		}
 		greeted := p.beginHandshake(raw)
 		p.workers.Go(func() {
-			l, c, _, err := p.greet(raw, false)
+			l, c, _, err := p.greet(raw, listens)
 			greeted()
 			if err == nil { // Who has dialled tells of a failure. Here anybody could fill the log.
 				defer p.release(l)
@@ -111,29 +116,45 @@ func (p *Peers) beginHandshake(raw net.Conn) (done func()) {
 	}
 }
 
+// Dial treats an address like one of Config.Addrs, until stop is called. That ends the connection that it has made.
+func (p *Peers) Dial(addr string) (stop func(), err error) {
+	if !isAddress(addr) {
+		return nil, fmt.Errorf("%q is no address of a device. Write host:port", addr)
+	}
+	return p.spawn(func(ctx context.Context) {
+		p.keepDialling(ctx, addr)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		delete(p.reported, addr)
+	})
+}
+
 // keepDialling keeps a connection to the node at an address, whichever of the two has made it.
-func (p *Peers) keepDialling(addr string) {
+func (p *Peers) keepDialling(ctx context.Context, addr string) {
 	var there peering.NodeID
-	for wait := firstRedial; p.awaitTicket(); {
+	for wait := firstRedial; p.awaitTicket(ctx); {
 		began := time.Now()
 		if l := p.linkTo(there); l != nil {
-			<-l.ctx.Done()
-		} else if there = p.dial(addr); there == p.id {
-			backoff.Sleep(p.life, selfRedial)
+			select {
+			case <-l.ctx.Done():
+			case <-ctx.Done():
+			}
+		} else if there = p.dial(ctx, addr); there == p.id {
+			backoff.Sleep(ctx, selfRedial)
 		}
 		if time.Since(began) > lastRedial {
 			wait = firstRedial
 		}
-		backoff.Sleep(p.life, wait/2+rand.N(wait/2))
+		backoff.Sleep(ctx, wait/2+rand.N(wait/2))
 		wait = backoff.Next(wait, lastRedial)
 	}
 }
 
-// awaitTicket returns true when there is a valid ticket, and false after Close.
-func (p *Peers) awaitTicket() bool {
-	for p.life.Err() == nil {
+// awaitTicket returns true when there is a valid ticket or a certificate for friends, and false when ctx has ended.
+func (p *Peers) awaitTicket(ctx context.Context) bool {
+	for ctx.Err() == nil {
 		t, renewed := p.validTicket()
-		if t != nil {
+		if t != nil || p.credentials() != nil {
 			return true
 		}
 		p.mu.Lock()
@@ -146,29 +167,38 @@ func (p *Peers) awaitTicket() bool {
 		case <-renewed:
 			p.report("expiry", nil)
 		case <-time.After(lastRedial): // the clock may be set right
-		case <-p.life.Done():
+		case <-ctx.Done():
 		}
 	}
 	return false
 }
 
 // dial makes one connection and serves it. It returns who is at the address, if it has learnt that.
-func (p *Peers) dial(addr string) peering.NodeID {
-	raw, err := (&net.Dialer{Timeout: handshakeWithin}).DialContext(p.life, "tcp", addr)
-	if err != nil {
-		p.report(addr, fmt.Errorf("%w (%w). Check that it runs, and listens at %s", ErrUnreachable, err, addr))
-		return peering.NodeID{}
+func (p *Peers) dial(ctx context.Context, addr string) peering.NodeID {
+	l, c, there, err := p.connect(ctx, addr, dialsSibling)
+	if errors.Is(err, ErrStranger) && p.credentials() != nil {
+		if l, c, there, err = p.connect(ctx, addr, dialsFriend); errors.Is(err, ErrStranger) {
+			err = fmt.Errorf("%w. Or %w", ErrNoFriend, err)
+		}
 	}
-	l, c, there, err := p.greet(raw, true)
 	switch {
 	case err == nil:
 		defer p.release(l)
+		defer context.AfterFunc(ctx, l.end)()
 		p.report(addr, nil)
 		p.serve(l, c)
-	case errors.Is(err, errLinked), errors.Is(err, errSelf):
+	case errors.Is(err, errLinked), errors.Is(err, errSelf), ctx.Err() != nil:
 		p.report(addr, nil)
 	default:
 		p.report(addr, fmt.Errorf("the peer at %s: %w", addr, err))
 	}
 	return there
+}
+
+func (p *Peers) connect(ctx context.Context, addr string, as role) (*link, session.Conn, peering.NodeID, error) {
+	raw, err := (&net.Dialer{Timeout: handshakeWithin}).DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return nil, nil, peering.NodeID{}, fmt.Errorf("%w (%w). Check that it runs, and listens there", ErrUnreachable, err)
+	}
+	return p.greet(raw, as)
 }

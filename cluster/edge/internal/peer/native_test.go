@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/grant"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -31,8 +32,9 @@ func ticketOf(group byte, first peering.Day) *peering.Ticket {
 
 type served struct {
 	session.Conn
-	ctx context.Context
-	end func()
+	ctx    context.Context
+	end    func()
+	friend string
 }
 
 // node is Peers with a clock that tests set, and channels for all that it tells. They are larger than any test needs.
@@ -52,9 +54,10 @@ func start(t *testing.T, ticket *peering.Ticket, day peering.Day, config Config)
 	}
 	config.Now = func() time.Time { return time.Unix(n.day.Load()*24*60*60, 0) }
 	config.Failed, config.Save = func(err error) { n.failed <- err }, func(b []byte) { n.saved <- b }
-	config.Serve = func(ctx context.Context, c session.Conn) {
+	config.Serve = func(ctx context.Context, c session.Conn) { config.ServeFriend(ctx, c, grant.Certificate{}) }
+	config.ServeFriend = func(ctx context.Context, c session.Conn, who grant.Certificate) {
 		ctx, end := context.WithCancel(ctx)
-		n.served <- served{c, ctx, end}
+		n.served <- served{c, ctx, end, who.Principal}
 		<-ctx.Done()
 	}
 	var err error
@@ -150,7 +153,7 @@ func TestEachSideChecksTheKey(t *testing.T) {
 	config := func(group byte) *tls.Config {
 		keys := &dayKeys{ticket: ticketOf(group, today), today: today}
 		require.NoError(t, keys.choose(protocol(today+6)))
-		certificate, err := keys.certificate()
+		certificate, err := certificateOf(keys.key)
 		require.NoError(t, err)
 		return &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{*certificate}, NextProtos: []string{protocol(today + 6)}}
 	}
@@ -185,12 +188,12 @@ func TestNodesThatDialEachOtherKeepOneConnection(t *testing.T) {
 	t.Parallel()
 	for range 20 {
 		a, b := start(t, ticketOf(1, today), today, listening), start(t, ticketOf(1, today), today, listening)
-		require.Equal(t, a.id, a.dial(a.Addr()), "a node knows itself")
+		require.Equal(t, a.id, a.dial(t.Context(), a.Addr()), "a node knows itself")
 		require.Empty(t, a.served)
 
 		ended := make(chan peering.NodeID, 2)
-		go func() { ended <- a.dial(b.Addr()) }()
-		go func() { ended <- b.dial(a.Addr()) }()
+		go func() { ended <- a.dial(t.Context(), b.Addr()) }()
+		go func() { ended <- b.dial(t.Context(), a.Addr()) }()
 		next(t, ended)
 		passes(t, next(t, a.served), next(t, b.served), []byte("hello"))
 		require.Zero(t, len(a.served)+len(b.served)+len(ended)+len(a.failed)+len(b.failed))
@@ -255,7 +258,7 @@ func TestConnectionsEndWithThePrincipal(t *testing.T) {
 		c.do(b)
 		require.Equal(t, c.saved, next(t, b.saved), name)
 		require.Error(t, atB.ctx.Err(), name)
-		_, err := b.admit(peering.NodeID{1}, ticketOf(1, today), today)
+		_, err := b.admit(b.sibling(peering.NodeID{1}, ticketOf(1, today), today))
 		require.ErrorIs(t, err, ErrNoTicket, "%s: a handshake that began before", name)
 	}
 }

@@ -1,5 +1,5 @@
-// Package peer connects an edge node to the other devices of its principal. The connections are authenticated and
-// encrypted, and need no silo once they are made. What is said over them is up to [Config.Serve].
+// Package peer connects an edge node to the other devices of its principal, and to friends. The connections are
+// authenticated and encrypted, and need no silo once they are made. What is said over them is up to [Config.Serve].
 //
 // A silo gives the node a ticket for seven days. Without a valid one the node has no peers. When a login of the principal
 // has ended, silos give out tickets of another group, and a node that gets one ends its connections.
@@ -7,6 +7,9 @@
 // Natively, nodes dial addresses that are given by hand. They speak TLS 1.3, and both sides prove that they have the key
 // of one day of the ticket. In browsers, nodes speak WebRTC. Silos pass the offers and answers, which hold the
 // fingerprints of both certificates, and only between sessions of one principal.
+//
+// Friends are devices of other principals. Each signs what is unique to the connection, with a key that a silo has certified.
+// Browsers that have no silo, and friends' browsers, meet by an invitation: people carry the offer and the answer.
 //
 // A native node and a browser cannot be peers.
 package peer
@@ -20,11 +23,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/grant"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 )
 
-// Config says how a node finds peers. Without Listen, Addrs and WebRTC it has none, and asks for no ticket.
+// Config says how a node finds peers. Without Listen, Addrs, WebRTC and Credentials it has none, and asks for no ticket.
 // Its functions are called on goroutines of this package. They may call Forget, but not Close.
 type Config struct {
 	// Listen is the host:port at which peers may connect. Addrs are those of peers to dial; the node's own may be among
@@ -45,6 +49,10 @@ type Config struct {
 	// Serve is called on both sides of each connection. It must return when ctx ends, or the connection fails.
 	// The connection is closed when it returns, and then made again.
 	Serve func(ctx context.Context, c session.Conn)
+	// Credentials returns what the node shows to friends, or nil while it has none. It must not wait. Without it there are no friends.
+	Credentials func() *grant.Credentials
+	// ServeFriend is Serve for a device of another principal. It must also return when the certificate expires or is revoked.
+	ServeFriend func(ctx context.Context, c session.Conn, who grant.Certificate)
 	// Failed is told why there is no ticket, or no connection to a peer. A failure that repeats is told once.
 	Failed func(error)
 }
@@ -60,7 +68,7 @@ type ConfigError struct{ Option, Problem string }
 
 func (e *ConfigError) Error() string { return fmt.Sprintf("peers: %s %s", e.Option, e.Problem) }
 
-// MaxPeers bounds the connections of a node.
+// MaxPeers bounds the connections of a node to the devices of its principal. It may have as many again to friends.
 const MaxPeers = 16
 
 var (
@@ -103,7 +111,7 @@ func Start(config Config) (*Peers, error) {
 		return nil, err
 	}
 	p := &Peers{
-		config: config, idle: config.Listen == "" && len(config.Addrs) == 0 && !config.WebRTC,
+		config: config, idle: config.Listen == "" && len(config.Addrs) == 0 && !config.WebRTC && config.Credentials == nil,
 		unsaved: make(chan struct{}, 1), renewed: make(chan struct{}), detach: func() {},
 		links: map[peering.NodeID]*link{}, reported: map[string]string{},
 	}
@@ -156,7 +164,7 @@ func (p *Peers) Attach(s *session.Session) (detach func()) {
 	return cancel
 }
 
-// Forget drops the ticket and all connections, and does not wait. The next Attach gets another ticket.
+// Forget drops the ticket and the connections that rest on it, and does not wait. The next Attach gets another ticket.
 func (p *Peers) Forget() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -179,7 +187,7 @@ func (p *Peers) report(subject string, err error) {
 	text := ""
 	if err != nil {
 		text = err.Error()
-		for _, kind := range []error{ErrStranger, ErrUnreachable} { // their details differ from try to try
+		for _, kind := range []error{ErrStranger, ErrNoFriend, ErrUnreachable} { // their details differ from try to try
 			if errors.Is(err, kind) {
 				text = kind.Error()
 			}
@@ -192,4 +200,19 @@ func (p *Peers) report(subject string, err error) {
 	if news && err != nil && p.config.Failed != nil && p.life.Err() == nil {
 		p.config.Failed(err)
 	}
+}
+
+// spawn runs f on a goroutine that Close waits for. Its context ends with stop, or with the node.
+func (p *Peers) spawn(f func(context.Context)) (stop context.CancelFunc, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := p.life.Err(); err != nil {
+		return nil, err
+	}
+	ctx, stop := context.WithCancel(p.life)
+	p.workers.Go(func() {
+		defer stop()
+		f(ctx)
+	})
+	return stop, nil
 }

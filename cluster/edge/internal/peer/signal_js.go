@@ -11,6 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // A node says hello to all when it has a session, and when it has lost a peer. It repeats that at growing intervals,
@@ -61,6 +62,11 @@ func (p *Peers) start() error {
 // Addr returns the address at which the node listens. It is empty if it does not.
 func (p *Peers) Addr() string { return "" }
 
+// Dial fails: browsers have no addresses.
+func (p *Peers) Dial(string) (stop func(), err error) {
+	return nil, fmt.Errorf("a browser cannot dial an address, so use an invitation: %w", wire.ErrUnsupported)
+}
+
 // signaller finds peers through one session.
 type signaller struct {
 	*Peers
@@ -71,6 +77,9 @@ type signaller struct {
 
 // attach begins to look for peers once the session has given a ticket.
 func (p *Peers) attach(ctx context.Context, s *session.Session, ticketed <-chan struct{}) {
+	if !p.config.WebRTC {
+		return
+	}
 	heard := make(chan peering.Signal, maxSignals)
 	s.HandleNotify(session.ServiceSignal, func(b []byte) error {
 		signal, err := peering.DecodeSignal(b)
@@ -153,7 +162,7 @@ func (s *signaller) begin(peer peering.NodeID, attempt uint32, offered string) {
 	if ticket == nil || s.ctx.Err() != nil { // after ctx, the ticket may be that of another principal's session
 		return
 	}
-	l, err := s.admit(peer, ticket, ticket.Last())
+	l, err := s.admit(s.sibling(peer, ticket, ticket.Last()))
 	if err != nil {
 		s.report("WebRTC", err)
 		return

@@ -73,10 +73,12 @@ func (p *Peers) fetch(ctx context.Context, s *session.Session) error {
 // setTicket replaces the ticket. Connections end unless it is for the same principal and cluster. The caller holds mu.
 func (p *Peers) setTicket(t *peering.Ticket) {
 	if old := p.ticket; t == nil || old == nil || t.Group != old.Group {
-		for _, l := range p.links {
-			l.end()
+		for name, l := range p.links {
+			if l.friend == nil {
+				l.end()
+				delete(p.links, name)
+			}
 		}
-		clear(p.links)
 	} else if *t == *old {
 		return
 	}

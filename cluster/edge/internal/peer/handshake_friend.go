@@ -1,0 +1,57 @@
+//go:build !js
+
+package peer
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/tls"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/grant"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/cluster/session/peering"
+)
+
+// friendProtocol is the name (ALPN) of a connection between friends. Earlier releases refuse it.
+const friendProtocol = "martinelli-friend/1"
+
+// friendTLS encrypts, with a key that means nothing. proveFriends says afterwards who is at the ends.
+func friendTLS() *tls.Config {
+	return &tls.Config{
+		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, InsecureSkipVerify: true, NextProtos: []string{friendProtocol},
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+			_, key, err := ed25519.GenerateKey(nil)
+			if err != nil {
+				return nil, err
+			}
+			return certificateOf(key)
+		},
+	}
+}
+
+// proveFriends has each side sign a secret of this connection (RFC 9266) and its own id, so a proof is of no use on another
+// connection or from the other side. The dialler begins: a node that listens tells its principal only to devices of its cluster.
+func (p *Peers) proveFriends(ctx context.Context, c session.Conn, state tls.ConnectionState, own *grant.Credentials, node peering.NodeID, dialled bool) (identity, error) {
+	secret, err := state.ExportKeyingMaterial("EXPORTER-Channel-Binding", nil, 32)
+	if err != nil {
+		return identity{}, err
+	}
+	binding := func(of peering.NodeID) []byte { return append(of[:], secret...) }
+	prove := func() error { return c.Write(ctx, own.Prove(binding(p.id))) }
+	if dialled {
+		if err := prove(); err != nil {
+			return identity{}, handshakeError(err)
+		}
+	}
+	proof, err := c.Read(ctx)
+	if err != nil {
+		return identity{}, fmt.Errorf("%w (the other has ended the connection)", ErrNoFriend)
+	}
+	who, err := p.checkFriend(own, node, proof, binding(node))
+	if err == nil && !dialled {
+		err = prove()
+	}
+	who.yields = p.leads(node)
+	return who, err
+}
