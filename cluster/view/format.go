@@ -15,7 +15,8 @@ import (
 //	3: the ledger knows whose the ids of calls and blocks are
 //	4: devices hand changes in to the ledger
 //	5: blocks validate reads of variables, and write large states by difference
-const Format = 5
+//	6: devices hand in groups of changes
+const Format = 6
 
 // FormatVersion is the version by which a member shows its Format.
 func FormatVersion() Pair { return Pair{formatName, strconv.Itoa(Format)} }

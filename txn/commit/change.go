@@ -32,6 +32,7 @@ type Sequence struct {
 //pb:fields 3=Opening.Born,if=v.Opening!=c.Opening 4=Variable.Kind,if=v.Variable!=c.Variable,read=.readKind
 //pb:fields 5=Variable.Key,if=v.Variable!=c.Variable 6=Number 7=After 8=Last,name=dots,write=.appendDots
 //pb:fields 9=Previous,get=uint32Of 10=Sum,get=uint32Of 11=Op 12=Refusal,get=causeOf 13=Reason
+//pb:fields 14=Group.ID,known=c!=ungrouped 15=Group.Index,get=uint32Of,known=c!=ungrouped 16=Group.Size,get=uint32Of,known=c!=ungrouped
 type Change struct {
 	Opening  Opening
 	Variable wire.ID
@@ -42,6 +43,7 @@ type Change struct {
 	// a machine makes that was cloned while it ran.
 	Previous, Sum uint32
 	Op            []byte
+	Group         Group
 
 	// Refusal is set by the silo, in place of Op, if the change may not take effect.
 	Refusal Cause
@@ -56,7 +58,11 @@ func (c *Change) Seal() { c.Sum = uint32(xxh3.HashSeed(c.Op, uint64(c.Previous))
 
 // Size is the most bytes that the change's encoding takes.
 func (c *Change) Size() int {
-	return 96 + len(c.Variable.Kind()) + len(c.Variable.Key()) + len(c.Op) + len(c.Reason)
+	numbers := 96
+	if c.Grouped() {
+		numbers += 24
+	}
+	return numbers + len(c.Variable.Kind()) + len(c.Variable.Key()) + len(c.Op) + len(c.Reason)
 }
 
 // AppendChanges appends changes as fields with that number.
@@ -90,12 +96,17 @@ func (c *Change) readKind(f wire.Field) error {
 const maxDots = 1 << 60
 
 // DecodeChange reads one field of [AppendChanges], and appends it to those before it. Op shares b's memory.
-func DecodeChange(changes []Change, b []byte) ([]Change, error) {
+func DecodeChange(changes []Change, b []byte) ([]Change, error) { return decodeChange(changes, b, nil) }
+
+// ungrouped has takeChange refuse the fields of a group, as builds do that lack them.
+var ungrouped = new(Change)
+
+func decodeChange(changes []Change, b []byte, like *Change) ([]Change, error) {
 	var c Change
 	if n := len(changes); n > 0 {
 		c.Opening, c.Variable = changes[n-1].Opening, changes[n-1].Variable
 	}
-	err := takeChange(b, &c, nil)
+	err := takeChange(b, &c, like)
 	dots := c.Last
 	if err == nil && (!c.Opening.Name.IsOpening() || c.Opening.Born <= 0 || c.Variable.Kind() == "" || c.Number == 0 || max(c.Number, c.After, dots) > maxDots) {
 		err = fmt.Errorf("%w: a change without a name", errMalformed)
@@ -107,7 +118,7 @@ func DecodeChange(changes []Change, b []byte) ([]Change, error) {
 // HandIn applies the changes of devices that were not applied before, in their order. It is answered Done, with a [Handed] as
 // the reply. It is a form that builds know whose [view.Format] is 4.
 //
-//pb:options append=Append decode=DecodeHandIn
+//pb:options append=Append given=decoding
 type HandIn struct {
 	// Owner is the principal of the devices. One principal cannot affect the sequences of another.
 	Owner Owner `pb:"1,omitzero,get=decodeOwner"`
@@ -118,14 +129,27 @@ type HandIn struct {
 	Open   int64  `pb:"4"`
 	// Shared says that peers may have seen these changes, and made others that refer to them.
 	Shared  bool     `pb:"5"`
-	Changes []Change `pb:"6,put=AppendChanges,add=addChange"`
+	Changes []Change `pb:"6,put=AppendChanges,add=c.addChange"`
 }
 
 func (HandIn) tag() protowire.Number { return tagHandIn }
 
 func (h HandIn) body(b []byte) []byte { return h.Append(b) }
 
-func addChange(changes []Change, f wire.Field) ([]Change, error) {
+// DecodeHandIn is the inverse of [HandIn.Append]. What it returns shares b's memory.
+func DecodeHandIn(b []byte) (HandIn, error) { return decoding{format: newestFormat}.handIn(b) }
+
+func (d decoding) handIn(b []byte) (h HandIn, _ error) {
+	if err := takeHandIn(b, &h, d); err != nil {
+		return HandIn{}, err
+	}
+	return h, nil
+}
+
+func (d decoding) addChange(changes []Change, f wire.Field) ([]Change, error) {
 	_, b := f.Raw()
+	if d.format < formatV6 {
+		return decodeChange(changes, b, ungrouped)
+	}
 	return DecodeChange(changes, b)
 }

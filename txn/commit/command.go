@@ -88,8 +88,9 @@ const (
 	formatV3 = 3 // numbers have owners, and decisions the call that they are a part of
 	formatV4 = 4 // devices hand in changes
 	formatV5 = 5 // decisions have checks and patches, and span ledgers
+	formatV6 = 6 // changes of devices have groups
 
-	newestFormat = formatV5
+	newestFormat = formatV6
 
 	tagRegister = 1
 	tagDecision = 2
@@ -139,6 +140,9 @@ func formatOf(c Command) byte {
 	case Prepare, Conclude, Finish, Abort, Peek, Settled:
 		return formatV5
 	case HandIn:
+		if c.HasGroup() {
+			return formatV6
+		}
 		return formatV4
 	case Register:
 		if c.Owner != (Owner{}) {
@@ -235,7 +239,7 @@ func decodeCommand(n protowire.Number, b []byte, format byte) (Command, error) {
 		return decodeLeft(b)
 	case tagHandIn:
 		if format >= formatV4 {
-			return DecodeHandIn(b)
+			return decoding{format: format}.handIn(b)
 		}
 	case tagPrepare, tagConclude, tagFinish, tagAbort, tagPeek, tagSettled:
 		if format >= formatV5 {

@@ -54,5 +54,5 @@
 // A device that is offline keeps its changes, and names each by its [Sequence] and a number. Any device of the same
 // principal may [HandIn] a change, any number of times. The ledger applies it once, under its own actor, and keeps a
 // [Receipt]: how many changes of the sequence it has applied, and what their dots have become. So no state on a silo
-// contains the name of a device.
+// contains the name of a device. The changes of a [Group] are applied in one entry, or all are refused.
 package commit

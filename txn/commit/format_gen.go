@@ -34,6 +34,9 @@ func putChange(b []byte, v *Change, c *Change) []byte {
 	b = wire.AppendBytes(b, 11, v.Op)
 	b = wire.AppendUint(b, 12, uint64(v.Refusal))
 	b = wire.AppendString(b, 13, string(v.Reason))
+	b = wire.AppendUint(b, 14, uint64(v.Group.ID))
+	b = wire.AppendUint(b, 15, uint64(v.Group.Index))
+	b = wire.AppendUint(b, 16, uint64(v.Group.Size))
 	return b
 }
 
@@ -86,6 +89,29 @@ func takeChange(b []byte, v *Change, c *Change) (err error) {
 		case 13:
 			_, raw := f.Raw()
 			v.Reason = string(raw)
+		case 14:
+			if !(c != ungrouped) {
+				err = unknownField(f)
+				continue
+			}
+			raw, _ := f.Raw()
+			v.Group.ID = uint64(raw)
+		case 15:
+			if !(c != ungrouped) {
+				err = unknownField(f)
+				continue
+			}
+			var x uint32
+			x, err = uint32Of(f)
+			v.Group.Index = x
+		case 16:
+			if !(c != ungrouped) {
+				err = unknownField(f)
+				continue
+			}
+			var x uint32
+			x, err = uint32Of(f)
+			v.Group.Size = x
 		default:
 			err = unknownField(f)
 		}
@@ -95,15 +121,6 @@ func takeChange(b []byte, v *Change, c *Change) (err error) {
 
 // Append appends the encoding to b.
 func (v HandIn) Append(b []byte) []byte { return putHandIn(b, &v) }
-
-// DecodeHandIn decodes the message HandIn. Bytes alias b, unless their field is copied.
-func DecodeHandIn(b []byte) (none HandIn, _ error) {
-	var v HandIn
-	if err := takeHandIn(b, &v); err != nil {
-		return none, err
-	}
-	return v, nil
-}
 
 func putHandIn(b []byte, v *HandIn) []byte {
 	if v.Owner != (Owner{}) {
@@ -117,7 +134,7 @@ func putHandIn(b []byte, v *HandIn) []byte {
 	return b
 }
 
-func takeHandIn(b []byte, v *HandIn) (err error) {
+func takeHandIn(b []byte, v *HandIn, c decoding) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -143,7 +160,7 @@ func takeHandIn(b []byte, v *HandIn) (err error) {
 			raw, _ := f.Raw()
 			v.Shared = raw != 0
 		case 6:
-			v.Changes, err = addChange(v.Changes, f)
+			v.Changes, err = c.addChange(v.Changes, f)
 		default:
 			err = unknownField(f)
 		}

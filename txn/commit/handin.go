@@ -101,8 +101,13 @@ func (l *Ledger) handIn(c HandIn) Result {
 	}
 	l.sweep(c.Now)
 	h := &handing{HandIn: c, ledger: l, devices: map[uint64]*device{}, answers: map[Sequence]*answering{}, deltas: map[wire.ID][][]byte{}}
-	for i := range c.Changes {
-		if h.take(&c.Changes[i]); l.halted != nil {
+	for unit := range Units(c.Changes) {
+		if unit[0].Grouped() {
+			h.takeGroup(unit)
+		} else {
+			h.take(&unit[0])
+		}
+		if l.halted != nil {
 			return Result{}
 		}
 	}
@@ -139,23 +144,21 @@ func (l *Ledger) Counted(owner Owner, s Sequence) bool {
 
 // take applies one change if it is the next of its sequence.
 func (h *handing) take(c *Change) {
-	a := h.answerOf(c)
-	r := &a.Receipt
-	switch {
-	case a.Stop != 0:
-		return
-	case c.Number < r.Count:
-		return
-	case c.Number == r.Count && c.Sum == r.Sum:
-		return
-	case c.Number != r.Count+1 || c.Previous != r.Sum || c.After != r.Dots:
+	switch a := h.answerOf(c); {
+	case a.Stop != 0, a.Receipt.has(c):
+	case !a.Receipt.precedes(c):
 		a.Stop = CauseForked
-		return
+	case c.Refusal != 0:
+		h.count(c, a, effect{cause: c.Refusal, reason: c.Reason})
+	default:
+		own, _ := h.ledger.own.get(c.Variable)
+		h.count(c, a, h.effectOf(c, own))
 	}
-	cause, reason := c.Refusal, c.Reason
-	if cause == 0 {
-		cause, reason = h.apply(c, r)
-	}
+}
+
+// count applies the next change of a sequence, or notes its refusal.
+func (h *handing) count(c *Change, a *answering, e effect) {
+	r, cause, reason := &a.Receipt, e.cause, e.reason
 	if cause != 0 && r.Count == 0 {
 		if h.ledger.devices.denied[h.Owner] >= maxDenied {
 			a.Stop, a.Reason = cause, reason
@@ -165,6 +168,8 @@ func (h *handing) take(c *Change) {
 	}
 	if cause != 0 {
 		r.refuse(cause, reason)
+	} else {
+		h.apply(c, r, e)
 	}
 	if r.Count == 0 {
 		d := h.device(c.Opening.Device)
@@ -172,7 +177,7 @@ func (h *handing) take(c *Change) {
 		o.variables = append(o.variables, c.Variable)
 		h.ledger.devices.usage.add(h.Owner, 0, ReceiptSize(c.Variable))
 	}
-	r.Count, r.Sum, r.Dots = c.Number, c.Sum, c.Last
+	r.advance(c)
 }
 
 // deniedSize is about what a receipt with a refusal takes.
@@ -219,10 +224,17 @@ func (h *handing) device(id uint64) *device {
 	return h.devices[id]
 }
 
-// apply puts a change into effect under the ledger's name, or says why it has none.
-func (h *handing) apply(c *Change, r *Receipt) (Cause, string) {
+// effect is what a change does under the ledger's name, or why it does nothing.
+type effect struct {
+	delta, own []byte
+	fold       Fold
+	cause      Cause
+	reason     string
+}
+
+// effectOf computes an effect. own is what the ledger keeps of the variable.
+func (h *handing) effectOf(c *Change, own []byte) effect {
 	l := h.ledger
-	own, _ := l.own.get(c.Variable)
 	naming := &crdt.Naming{Latest: l.devices.times.next(h.Now), Became: func(run crdt.Run, each func(crdt.Run)) error {
 		return h.became(c.Variable, run, each)
 	}}
@@ -230,25 +242,28 @@ func (h *handing) apply(c *Change, r *Receipt) (Cause, string) {
 	found := naming.Found
 	switch {
 	case errors.As(err, &l.halted):
-		return CauseLater, ""
+		return effect{cause: CauseLater}
 	case errors.Is(err, ErrNameLost):
-		return CauseTooOld, err.Error()
+		return effect{cause: CauseTooOld, reason: err.Error()}
 	case err != nil:
-		return CauseInvalid, err.Error()
+		return effect{cause: CauseInvalid, reason: err.Error()}
 	case found.Online != "":
-		return CauseInvalid, found.Online
+		return effect{cause: CauseInvalid, reason: found.Online}
 	case found.Last-found.First != c.Last-c.After:
-		return CauseInvalid, "it has another number of dots than on its device"
+		return effect{cause: CauseInvalid, reason: "it has another number of dots than on its device"}
 	}
-	l.putOwn(c.Variable, newOwn)
-	r.fold(Fold{c.After, c.Last, found.First})
-	if len(delta) > 0 {
+	return effect{delta: delta, own: newOwn, fold: Fold{c.After, c.Last, found.First}}
+}
+
+func (h *handing) apply(c *Change, r *Receipt, e effect) {
+	h.ledger.putOwn(c.Variable, e.own)
+	r.fold(e.fold)
+	if len(e.delta) > 0 {
 		if h.deltas[c.Variable] == nil {
 			h.changed = append(h.changed, c.Variable)
 		}
-		h.deltas[c.Variable] = append(h.deltas[c.Variable], delta)
+		h.deltas[c.Variable] = append(h.deltas[c.Variable], e.delta)
 	}
-	return 0, ""
 }
 
 // became translates observed dots of a device. Those of an overlay are no part of any state here.

@@ -151,6 +151,19 @@ func (r *Receipt) Refused(number uint64) (Refusal, bool) {
 	return r.Refusals[i], true
 }
 
+// has says whether a change is counted.
+func (r *Receipt) has(c *Change) bool {
+	return c.Number < r.Count || c.Number == r.Count && c.Sum == r.Sum
+}
+
+// precedes says whether a change is the next of the sequence.
+func (r *Receipt) precedes(c *Change) bool {
+	return c.Number == r.Count+1 && c.Previous == r.Sum && c.After == r.Dots
+}
+
+// advance counts the next change.
+func (r *Receipt) advance(c *Change) { r.Count, r.Sum, r.Dots = c.Number, c.Sum, c.Last }
+
 // fold adds a fold that ends after all others.
 func (r *Receipt) fold(f Fold) {
 	switch n := r.Newest; {

@@ -207,7 +207,31 @@ func (p *place) Peek(ctx context.Context, id wire.ID, use func(wire.Object)) err
 	return p.read(ctx, id, p.fresh, use)
 }
 
+type earlierKey struct{}
+
+// WithEarlier returns a context in which hooks see variables joined with some deltas: those of the earlier changes of a group.
+// The map must not change.
+func WithEarlier(ctx context.Context, deltas map[wire.ID][][]byte) context.Context {
+	return context.WithValue(ctx, earlierKey{}, deltas)
+}
+
 func (p *place) read(ctx context.Context, id wire.ID, fresh bool, use func(wire.Object)) error {
+	earlier, _ := p.asked.Value(earlierKey{}).(map[wire.ID][][]byte)
+	if len(earlier[id]) == 0 {
+		return p.readReplica(ctx, id, fresh, use)
+	}
+	var state wire.Object
+	err := p.readReplica(wire.WithQuestion(ctx, nil), id, fresh, func(o wire.Object) { state = o.(wire.Copyable).Clone() })
+	for i := 0; err == nil && i < len(earlier[id]); i++ {
+		_, err = state.Join(earlier[id][i])
+	}
+	if err == nil {
+		use(state)
+	}
+	return err
+}
+
+func (p *place) readReplica(ctx context.Context, id wire.ID, fresh bool, use func(wire.Object)) error {
 	p.asked.Doubt.Store(true)
 	if fresh {
 		p.catchUp(ctx)

@@ -22,7 +22,7 @@ type ReleasePlan struct {
 	Release, This []string
 	// OldCode is this build's command with the code that the release has generated.
 	OldCode []string
-	// OlderFormat says that the release lacks a format that this build writes.
+	// OlderFormat says that the release lacks a format that this build writes for the program.
 	OlderFormat bool
 	// Steps are the silos that are replaced, one after the other, and by what.
 	Steps []Step

@@ -89,7 +89,7 @@ func (s *Eras) MarkForDevices(pos uint64) device.Mark {
 // TellOfEra adds to the leader's answer what a proposer needs to know of the ledger's past.
 func (s *Eras) TellOfEra(entry []byte, reply *link.LeaderReply) {
 	const longestRegister = 32
-	if commit.Form(entry) == versions.FormatOfDevices {
+	if form := commit.Form(entry); form == versions.FormatOfDevices || form == versions.FormatOfGroups {
 		reply.Era = s.History().Mark(reply.Applied).Era
 	} else if len(entry) <= longestRegister {
 		if all, _ := commit.DecodeEntry(entry); len(all) == 1 {

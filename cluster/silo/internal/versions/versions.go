@@ -41,6 +41,9 @@ const FormatOfDevices = 4
 // FormatOfChecks is the first form of entries with checks and patches.
 const FormatOfChecks = 5
 
+// FormatOfGroups is the form of hand-ins that have a group of changes.
+const FormatOfGroups = 6
+
 // HasEarlierRelease says that a silo of an earlier release lives or votes.
 func HasEarlierRelease(t *view.Table) bool {
 	return slices.ContainsFunc(t.Members, func(m view.Member) bool {

@@ -1,0 +1,126 @@
+package commit
+
+import (
+	"iter"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Group is the place of a change among those that take effect all or none. It is zero for a change that stands alone. The changes
+// of a group are adjacent in a list. An entry with a group is a form that builds know whose [view.Format] is 6.
+type Group struct {
+	ID          uint64 // random, and not 0
+	Index, Size uint32
+}
+
+// Follows says whether g is later in the same group as another.
+func (g Group) Follows(other Group) bool {
+	return g.ID != 0 && g.ID == other.ID && g.Size == other.Size && g.Index > other.Index
+}
+
+// Grouped says whether the change is in a group.
+func (c *Change) Grouped() bool { return c.Group.ID != 0 }
+
+// HasGroup says whether a change of the hand-in is in a group.
+func (h HandIn) HasGroup() bool {
+	return slices.ContainsFunc(h.Changes, func(c Change) bool { return c.Group != Group{} })
+}
+
+// Units yields the changes of each group together, and each other change alone.
+func Units(changes []Change) iter.Seq[[]Change] {
+	return func(yield func([]Change) bool) {
+		for rest := changes; len(rest) > 0; {
+			n := 1
+			for n < len(rest) && rest[n].Group.Follows(rest[n-1].Group) {
+				n++
+			}
+			if !yield(rest[:n:n]) {
+				return
+			}
+			rest = rest[n:]
+		}
+	}
+}
+
+// Whole says that a unit lacks no change of its group.
+func Whole(unit []Change) bool { return !unit[0].Grouped() || len(unit) == int(unit[0].Group.Size) }
+
+// takeGroup applies all changes of a group, or counts them all as refused.
+//
+// A device hands in a part of a group if it has the receipts of the rest. If the ledger lacks that part, or a change before
+// the group, it counts nothing: another device may still bring all.
+func (h *handing) takeGroup(group []Change) {
+	next, forked := h.uncounted(group)
+	if forked || !Whole(group) {
+		for _, c := range next {
+			if a := h.answerOf(c); a.Stop == 0 {
+				a.Stop = CauseForked
+			}
+		}
+		return
+	}
+	var effects []effect
+	refusal := effect{cause: CauseInvalid, reason: "another change of its group was refused"}
+	if len(next) == len(group) {
+		effects, refusal = h.try(group)
+	}
+	if h.ledger.halted != nil {
+		return
+	}
+	for i, c := range next {
+		switch a := h.answerOf(c); {
+		case effects != nil:
+			h.count(c, a, effects[i])
+		case a.Stop == 0:
+			h.count(c, a, refusal)
+		}
+	}
+}
+
+// uncounted returns the changes of a group that the ledger lacks. forked says that one of them does not continue its sequence.
+func (h *handing) uncounted(group []Change) (next []*Change, forked bool) {
+	ends := map[Sequence]Receipt{}
+	for i := range group {
+		c := &group[i]
+		a := h.answerOf(c)
+		end, moved := ends[c.Sequence()]
+		if !moved {
+			end = a.Receipt
+		}
+		if forked = forked || a.Stop != 0; a.Receipt.has(c) {
+			continue
+		}
+		forked = forked || !end.precedes(c)
+		end.advance(c)
+		next, ends[c.Sequence()] = append(next, c), end
+	}
+	return next, forked
+}
+
+// try returns the effects of all changes of a group, or the first refusal. It leaves variables and receipts as they were.
+func (h *handing) try(group []Change) (effects []effect, refusal effect) {
+	for i := range group {
+		if c := &group[i]; c.Refusal != 0 { // the others have no operations then
+			return nil, effect{cause: c.Refusal, reason: c.Reason}
+		}
+	}
+	owns := map[wire.ID][]byte{}
+	for i := range group {
+		c := &group[i]
+		own, changed := owns[c.Variable]
+		if !changed {
+			own, _ = h.ledger.own.get(c.Variable)
+		}
+		e := h.effectOf(c, own)
+		if e.cause != 0 {
+			return nil, e
+		}
+		r := &h.answerOf(c).Receipt // later changes may have observed this one
+		defer func(before Receipt) { *r = before }(*r)
+		r.fold(e.fold)
+		r.advance(c)
+		effects, owns[c.Variable] = append(effects, e), e.own
+	}
+	return effects, effect{}
+}
