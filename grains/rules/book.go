@@ -167,6 +167,10 @@ func (b *Book) MayRead(ctx context.Context, r wire.Reading) error {
 		v.id = wire.NewID(r.View, "")
 		return v.end(v.whole(r.View, follows) || v.whole(r.View, groups))
 	case r.Keys:
+		if r.Variable.Key() != "" && v.whole(r.Variable.Kind(), ranges) {
+			return nil
+		}
+		v.id = wire.NewID(r.Variable.Kind(), "")
 		return v.end(v.whole(r.Variable.Kind(), lists))
 	}
 	return v.end(v.whole(r.Variable.Kind(), reads))

@@ -94,6 +94,7 @@ type action string
 const (
 	reads   action = " read"
 	lists   action = " list"
+	ranges  action = " range"
 	follows action = " follow"
 	groups  action = " group"
 	writes  action = " write"

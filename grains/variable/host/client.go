@@ -248,18 +248,23 @@ func (c *Client) keys(ctx context.Context, family string, self view.SiloID, here
 		}
 	}
 	asking.Wait()
-	replicas := k.Replicas
-	if replicas == 0 {
-		replicas = view.DefaultReplicas
-	}
-	if replicas < 0 || replicas > len(keepers) {
-		replicas = len(keepers)
-	}
-	if len(errs) > 0 && v.MostReplicas(replicas, silent) >= replicas { // all replicas of some variable may be among them
+	if len(errs) > 0 && mayKeepAlone(v, k, silent) {
 		return nil, fmt.Errorf("keys of %s: %w", family, errors.Join(errs...))
 	}
 	if len(silent) == len(keepers) {
 		return nil, fmt.Errorf("keys of %s: no silo is up: %w", family, wire.ErrNotExecuted)
 	}
 	return keys, nil
+}
+
+// mayKeepAlone says whether all replicas of some variable of a kind may be among some silos.
+func mayKeepAlone(v *view.Table, k *wire.VariableKind, silos []view.SiloID) bool {
+	replicas := k.Replicas
+	if replicas == 0 {
+		replicas = view.DefaultReplicas
+	}
+	if keepers := len(v.Keepers()); replicas < 0 || replicas > keepers {
+		replicas = keepers
+	}
+	return v.MostReplicas(replicas, silos) >= replicas
 }

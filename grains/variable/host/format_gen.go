@@ -444,6 +444,8 @@ func putNews(b []byte, v *news) []byte {
 	b = wire.AppendString(b, 2, string(v.id.Key()))
 	b = wire.AppendBytes(b, 3, v.novelty)
 	b = wire.AppendUint(b, 4, uint64(v.serial))
+	b = wire.AppendBool(b, 5, v.ofPrefix)
+	b = wire.AppendUint(b, 6, uint64(v.prefixSerial))
 	return b
 }
 
@@ -479,6 +481,18 @@ func takeNews(b []byte, v *news) (err error) {
 				return bad
 			}
 			v.serial = uint64(raw)
+		case 5:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.ofPrefix = bool(raw)
+		case 6:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.prefixSerial = uint64(raw)
 		}
 	}
 	return err

@@ -34,6 +34,11 @@ type Interests struct {
 	sources  map[view.SiloID]*source
 	serial   uint64
 	progress map[uint64]Progress // of the sources, by their stores
+
+	// See prefix.go.
+	prefixes Prefixes[uint64] // their serials
+	named    func(wire.ID)
+	missed   func()
 }
 
 // interest is where the novelties of a variable come from. Its serial tells it from an earlier one that has ended.
@@ -148,6 +153,14 @@ func (in *Interests) begin(id wire.ID, silo view.SiloID) *interest {
 	if i := in.of.Get(id); i != nil {
 		return i
 	}
+	in.serial++
+	i := &interest{id: id, source: in.sourceAt(silo), serial: in.serial}
+	in.of.Put(i)
+	return i
+}
+
+// sourceAt returns the source at a silo, and begins one if there is none. The caller holds mu.
+func (in *Interests) sourceAt(silo view.SiloID) *source {
 	s := in.sources[silo]
 	if s == nil {
 		s = &source{silo: silo, id: rand.Uint64() | 1, opened: make(chan struct{}), err: in.life.Err()}
@@ -157,22 +170,24 @@ func (in *Interests) begin(id wire.ID, silo view.SiloID) *interest {
 			in.running.Go(func() { in.listen(s) })
 		}
 	}
-	in.serial++
-	i := &interest{id: id, source: s, serial: in.serial}
-	in.of.Put(i)
-	return i
+	return s
+}
+
+// await waits until the source is open, or says why it is not.
+func (s *source) await(ctx context.Context) error {
+	select {
+	case <-s.opened:
+		return s.err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 func (in *Interests) ask(ctx context.Context, k *wire.VariableKind, i *interest, c Comparison) (pieces [][]byte, err error) {
 	h, s := in.host, i.source
-	select {
-	case <-s.opened:
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	switch {
-	case s.err != nil:
-		return nil, s.err
+	switch err := s.await(ctx); {
+	case err != nil:
+		return nil, err
 	case s.silo == h.cfg.Self:
 		return h.lacks(ctx, k, c)
 	}
@@ -264,9 +279,14 @@ func (in *Interests) listen(s *source) {
 		if answer, err = ask(request{resumed: true, body: ended}); err == nil {
 			in.heard(answer)
 			err = eachNews(answer.body, func(n news) {
-				if n.novelty != nil {
+				switch {
+				case n.ofPrefix && n.id.IsZero():
+					in.miss()
+				case n.ofPrefix:
+					in.named(n.id)
+				case n.novelty != nil:
 					in.changed(n.id, n.novelty)
-				} else {
+				default:
 					in.lose(func(i *interest) bool { return i.source == s }, n.id)
 				}
 			})
@@ -275,7 +295,9 @@ func (in *Interests) listen(s *source) {
 	in.mu.Lock()
 	delete(in.sources, s.silo)
 	in.mu.Unlock()
-	in.lose(func(i *interest) bool { return i.source == s })
+	if in.lose(func(i *interest) bool { return i.source == s }); s.err == nil {
+		in.miss()
+	}
 }
 
 // watchReplicas ends the interests whose sources are no replicas any more.
@@ -291,6 +313,7 @@ func (in *Interests) watchReplicas() {
 		}
 		if at := in.host.placing.Load(); at.since != since {
 			since = at.since
+			in.miss()
 			in.lose(func(i *interest) bool {
 				return !isReplica(at.view, in.host.cfg.Kinds[i.id.Kind()].Variable(), i.id, i.source.silo)
 			})

@@ -54,7 +54,7 @@ func Refused(err error) []byte { return reply{err: err}.append(nil) }
 
 func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, error) {
 	switch r.op {
-	case opFollowing, opConsult, opDiffer, opVouch, opBorrow, opLacks, opNews, opAudit, opAuditOne, opMend, opLost, opAdmit:
+	case opFollowing, opConsult, opDiffer, opVouch, opBorrow, opLacks, opNews, opAudit, opAuditOne, opMend, opLost, opAdmit, opPrefix:
 		if from == "" {
 			return reply{}, fmt.Errorf("request %d to a host of variables: %w: only silos make it", r.op, wire.ErrUnsupported)
 		}
@@ -78,6 +78,9 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	k, err := kindOf(h.cfg.Kinds, r.kind)
 	if err != nil {
 		return reply{}, fmt.Errorf("silo %s: %w", h.cfg.Self, err)
+	}
+	if r.op == opPrefix {
+		return h.servePrefix(k, r)
 	}
 	if r.op == opLacks {
 		return h.serveLacks(ctx, k, r)

@@ -33,6 +33,8 @@ type subscriber struct {
 	of    map[wire.ID]uint64 // the serials of its interests
 	news  []news
 	bytes int
+
+	prefixes Prefixes[uint64] // the serials of its interests in prefixes
 }
 
 // news is a novelty. Without one, it says that an interest has ended.
@@ -42,6 +44,10 @@ type news struct {
 	id      wire.ID `pb:"1=Kind 2=Key"`
 	novelty []byte  `pb:"3"`
 	serial  uint64  `pb:"4"`
+	// ofPrefix says that id has changed under a prefix; without an id, that the interests in all prefixes have ended.
+	ofPrefix bool `pb:"5"`
+	// prefixSerial is serial for a prefix. Earlier releases would take that for a variable's.
+	prefixSerial uint64 `pb:"6"`
 }
 
 func (n news) size() int { return len(n.id.Kind()) + len(n.id.Key()) + len(n.novelty) + 32 }
@@ -92,6 +98,13 @@ func (h *Host) subscriber(id uint64) (*subscriber, error) {
 func (s *subscriber) tell(n news, limit int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.prefixes.covers(n.id) {
+		named := news{id: n.id, ofPrefix: true}
+		if s.bytes > newsBytes {
+			named.id, s.prefixes = wire.ID{}, Prefixes[uint64]{}
+		}
+		s.add(named)
+	}
 	if s.of[n.id] == 0 {
 		return
 	}
@@ -99,6 +112,11 @@ func (s *subscriber) tell(n news, limit int) {
 		n.novelty = nil
 		delete(s.of, n.id)
 	}
+	s.add(n)
+}
+
+// add queues news. The caller holds mu.
+func (s *subscriber) add(n news) {
 	s.news, s.bytes = append(s.news, n), s.bytes+n.size()
 	select {
 	case s.wake <- struct{}{}:
@@ -131,6 +149,9 @@ func (h *Host) serveNews(ctx context.Context, r request) (reply, error) {
 	err = eachNews(r.body, func(n news) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+		if s.prefixes.Get(n.id) <= n.prefixSerial {
+			s.prefixes.Delete(n.id)
+		}
 		if s.of[n.id] <= n.serial {
 			delete(s.of, n.id)
 		}

@@ -1,0 +1,255 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"sort"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// The keys with one prefix are spread over all silos. So an interest in a prefix has a source at each. The source lists its keys,
+// and then names each that changes. A prefix is a wire.ID whose key is the beginning of others.
+
+// Prefixes has a value for each of some prefixes. Finding those of a variable takes one lookup for each length that a prefix of
+// its kind has. The zero value is empty.
+type Prefixes[T any] struct {
+	values  map[wire.ID]T
+	lengths map[string]map[int]int // by kind, how many have each length
+}
+
+// Get returns the value of a prefix, or zero.
+func (p *Prefixes[T]) Get(prefix wire.ID) T { return p.values[prefix] }
+
+// Put sets the value of a prefix.
+func (p *Prefixes[T]) Put(prefix wire.ID, value T) {
+	if p.values == nil {
+		p.values, p.lengths = map[wire.ID]T{}, map[string]map[int]int{}
+	}
+	if p.Delete(prefix); p.lengths[prefix.Kind()] == nil {
+		p.lengths[prefix.Kind()] = map[int]int{}
+	}
+	p.values[prefix] = value
+	p.lengths[prefix.Kind()][len(prefix.Key())]++
+}
+
+// Delete removes a prefix.
+func (p *Prefixes[T]) Delete(prefix wire.ID) {
+	if _, has := p.values[prefix]; !has {
+		return
+	}
+	delete(p.values, prefix)
+	lengths, n := p.lengths[prefix.Kind()], len(prefix.Key())
+	if lengths[n]--; lengths[n] == 0 {
+		delete(lengths, n)
+	}
+	if len(lengths) == 0 {
+		delete(p.lengths, prefix.Kind())
+	}
+}
+
+// Of yields the values of the prefixes of a variable, in any order.
+func (p *Prefixes[T]) Of(id wire.ID) iter.Seq[T] {
+	return func(yield func(T) bool) {
+		for n := range p.lengths[id.Kind()] {
+			if n > len(id.Key()) {
+				continue
+			}
+			if value, has := p.values[wire.NewID(id.Kind(), id.Key()[:n])]; has && !yield(value) {
+				return
+			}
+		}
+	}
+}
+
+func (p *Prefixes[T]) covers(id wire.ID) bool {
+	for range p.Of(id) {
+		return true
+	}
+	return false
+}
+
+// OnPrefixes has named called with each variable that changes under a prefix of KeysUnder, and missed when some may not be named
+// until KeysUnder is called again. Both must be quick. Call it before the first use.
+func (in *Interests) OnPrefixes(named func(wire.ID), missed func()) {
+	unwatch := in.host.Watch(func(id wire.ID) bool {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		return in.prefixes.covers(id)
+	}, func(id wire.ID, _ []byte) { named(id) })
+	context.AfterFunc(in.life, unwatch)
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.named, in.missed = named, missed
+}
+
+// miss says that changes under prefixes may not have been named.
+func (in *Interests) miss() {
+	in.mu.Lock()
+	some := len(in.prefixes.values) > 0
+	in.mu.Unlock()
+	if some {
+		in.missed()
+	}
+}
+
+// KeysUnder returns the sorted keys with a prefix whose variables hold something, and begins an interest in the prefix. The error is
+// a wire.ErrTooLarge if they are more than most. It fails too if no replica of some key may have answered.
+func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, most int) (keys []string, _ error) {
+	k, err := kindOf(in.host.cfg.Kinds, prefix.Kind())
+	if err != nil {
+		return nil, err
+	}
+	v := in.host.placing.Load().view
+	if v == nil {
+		return nil, fmt.Errorf("the silo does not know the membership yet: %w", wire.ErrNotExecuted)
+	}
+	in.mu.Lock()
+	in.serial++
+	r := request{op: opPrefix, kind: prefix.Kind(), key: prefix.Key(), from: in.serial, amount: uint64(most) + 1}
+	in.prefixes.Put(prefix, in.serial)
+	in.mu.Unlock()
+
+	type answer struct {
+		silo view.SiloID
+		keys []string
+		err  error
+	}
+	keepers := v.Keepers()
+	answers := make(chan answer)
+	for _, m := range keepers {
+		go func() {
+			keys, err := in.keysAt(ctx, m, k, r)
+			answers <- answer{m.ID, keys, err}
+		}()
+	}
+	var silent []view.SiloID
+	for range keepers {
+		a := <-answers
+		if keys = merged(keys, a.keys, strings.Compare); a.err != nil {
+			silent, err = append(silent, a.silo), a.err
+		}
+	}
+	switch {
+	case len(keys) > most:
+		return nil, fmt.Errorf("%w: more than %d keys have the prefix. Use a longer one", wire.ErrTooLarge, most)
+	case err != nil && mayKeepAlone(v, k, silent):
+		return nil, fmt.Errorf("no replica of some keys answers: %s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
+	}
+	return keys, nil
+}
+
+// keysAt has one silo answer an opPrefix.
+func (in *Interests) keysAt(ctx context.Context, m view.Member, k *wire.VariableKind, r request) (keys []string, _ error) {
+	h := in.host
+	switch {
+	case m.ID == h.cfg.Self:
+		return h.keysUnder(k, r), h.table.err()
+	case !m.Alive():
+		return nil, fmt.Errorf("silo %s is down", m.Addr)
+	}
+	ctx, cancel := context.WithTimeout(ctx, tailTime)
+	defer cancel()
+	in.mu.Lock()
+	s := in.sourceAt(m.ID)
+	in.mu.Unlock()
+	if err := s.await(ctx); err != nil {
+		return nil, err
+	}
+	for r.version = s.id; ; r.body = append([]byte(keys[len(keys)-1]), 0) {
+		page, err := h.remote.ask(ctx, m.ID, r.append(nil))
+		if errors.Is(err, wire.ErrUnsupported) {
+			return nil, fmt.Errorf("silo %s lists no prefixes. Upgrade it", m.Addr)
+		}
+		err = firstOf(err, page.items.each(func(i item) { keys = append(keys, i.key) }))
+		if err != nil || !page.more || len(page.items) == 0 || uint64(len(keys)) >= r.amount {
+			return keys, err
+		}
+	}
+}
+
+// DropPrefix ends the interest in a prefix.
+func (in *Interests) DropPrefix(prefix wire.ID) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	serial := in.prefixes.Get(prefix)
+	in.prefixes.Delete(prefix)
+	for silo, s := range in.sources {
+		if serial != 0 && silo != in.host.cfg.Self {
+			s.ended = append(s.ended, news{id: prefix, prefixSerial: serial})
+		}
+	}
+}
+
+// servePrefix answers opPrefix. The interest begins before the keys are read, so none is missed in between.
+func (h *Host) servePrefix(k *wire.VariableKind, r request) (answer reply, _ error) {
+	s, err := h.subscriber(r.version)
+	if err != nil {
+		return reply{}, err
+	}
+	prefix := wire.NewID(r.kind, r.key)
+	s.mu.Lock()
+	s.prefixes.Put(prefix, max(s.prefixes.Get(prefix), r.from))
+	s.mu.Unlock()
+	for _, key := range h.keysUnder(k, r) {
+		i := item{key: key}
+		if answer.more = len(answer.items) > 0 && len(answer.items)+i.size() > h.cfg.Limit-slack; answer.more {
+			break
+		}
+		answer.items = answer.items.with(i)
+	}
+	return answer, nil
+}
+
+// keysUnder returns the first keys that an opPrefix asks for, sorted.
+func (h *Host) keysUnder(k *wire.VariableKind, r request) (keys []string) {
+	l := h.own(keysOf, k, r.kind, true)
+	for i := range l.items(l.under(&h.table, r)) {
+		if keys = append(keys, i.key); uint64(len(keys)) >= r.amount {
+			break
+		}
+	}
+	return keys
+}
+
+// maxUnsorted is how many new variables of a kind a search looks through. Sorting them in copies the list of all.
+const maxUnsorted = 4096
+
+// under is find for an opPrefix. Its cost grows with the keys that have the prefix, and not with the family.
+func (l list) under(t *table, r request) (found []*variable, rest []item) {
+	t.mu.RLock()
+	f := t.kinds[r.kind]
+	crowded := f != nil && len(f.fresh) > maxUnsorted
+	t.mu.RUnlock()
+	if f == nil {
+		return nil, nil
+	} else if crowded {
+		t.of(r.kind)
+	}
+	from := max(r.key, string(r.body))
+	inside := func(key string) bool { return key >= from && strings.HasPrefix(key, r.key) }
+
+	t.mu.RLock() // so that no variable goes to rest or rises in between
+	defer t.mu.RUnlock()
+	sorted := f.sorted[sort.Search(len(f.sorted), func(i int) bool { return f.sorted[i].Key() >= from }):]
+	sorted = sorted[:sort.Search(len(sorted), func(i int) bool { return !inside(sorted[i].Key()) })]
+	for _, v := range f.fresh {
+		if inside(v.Key()) {
+			found = append(found, v)
+		}
+	}
+	slices.SortFunc(found, byKey)
+	f.resting.each(from, func(b, value []byte) bool {
+		key := string(b)
+		if inside(key) && decodeResting(value).filled && (l.keeps == nil || l.keeps(wire.NewID(r.kind, key))) {
+			rest = append(rest, item{key: key})
+		}
+		return inside(key) && uint64(len(rest)) < r.amount
+	})
+	return merged(awake(sorted), awake(found), byKey), rest
+}
