@@ -146,6 +146,7 @@ var house = []struct {
 	{path: "codegen/internal/lock", not: []string{"actor", "cluster"}},
 	{path: "codegen/internal/check", not: []string{"actor", "cluster"}},
 	{path: "codegen/internal/emit", not: []string{"actor", "cluster"}},
+	{path: "codegen/internal/client", not: []string{"actor", "cluster"}},
 	{path: "codegen/internal/roundtrip"}, // for tests
 	{path: "codegen/grainc", not: []string{"actor", "cluster"}},
 	{path: "codegen/wasm", not: []string{"actor", "cluster", "grains"}},

@@ -240,6 +240,9 @@ func literalValue(e ast.Expr) any {
 		}
 		return unquoted(e)
 	}
+	if name, ok := e.(*ast.Ident); ok {
+		return name.Name == "true"
+	}
 	var list []any
 	fields := map[string]any{}
 	for _, element := range e.(*ast.CompositeLit).Elts {

@@ -45,6 +45,7 @@
 //	func (u *user) Key() K                     the typed key of an implementation
 //	func Grains(mail Mailer) []grains.Kind     all that a silo hosts: Shared, grains, processes
 //	func Shared() []grains.Kind                variables, operators and sagas, for clients
+//	func GrainSchema() *wire.Schema            the table of what is stored and sent; Grains calls it
 //	func XMethods() []wire.Handler             for implementations in other packages
 //	func XRefType() *wire.RefType[X]           for packages that pass references to X on
 //	func NewS() *S                             an empty struct of lattices, whose fields are not nil
@@ -57,11 +58,11 @@
 //
 // and, unexported: the stub xRef; a wire.Interface for each interface, a wire.Method or a wire.StreamMethod for each
 // method; encoders append…, decode…, clone… and codec… for each type that travels or is stored; layoutS, which makes
-// each method of a lattice one line; errorTable; grainSchema, the table of what is stored. Compile-time assertions tie the file to the package (stub and
+// each method of a lattice one line; errorTable. Compile-time assertions tie the file to the package (stub and
 // implementation fit the interface) and to the module (a constant of package wire, whose name says what to do when it
 // is missing).
 //
-// The package may use GetX, ParseX, SetXF, ClearXF, Key, Grains, Shared, NewS, DecodeS and the methods of S even before the first run
+// The package may use GetX, ParseX, SetXF, ClearXF, Key, Grains, Shared, GrainSchema, NewS, DecodeS and the methods of S even before the first run
 // has written them. It must not use any other name of the generated file. A mutator of a struct of lattices changes a
 // field, and puts the field's delta into an otherwise empty struct, as Tag does here. An empty delta has the same
 // effect as nil.
@@ -159,13 +160,16 @@
 //
 // # Other languages
 //
+// With -ts FILE it also writes types and references in TypeScript, and with -openapi FILE an OpenAPI document. Both describe
+// what Silo.API serves of all packages that are named. -serve LIST limits them. docs/json.md has the form of each type.
+//
 // With -proto FILE it also writes FILE, a description of a package's interfaces that protoc takes: a service for
 // each interface, whose methods have requests, responses and streams of responses, and the messages that the
 // encoders read and write, with the same numbers. Numbers that are retired are reserved.
 //
 //	//go:generate go tool grainc -proto wine.proto .
 //
-// A program in another language calls a grain as follows:
+// Package cluster/grpcapi serves that file by gRPC and Connect. Without it, a program in another language calls a grain as follows:
 //
 //   - It opens a TCP connection to a silo, with TLS where the silos have it, and shakes hands as a client
 //     (actor/handshake.go): it sends "martinelli", the bytes 2 (the version), 0 (calls) and 0 (a client), and 16
@@ -319,6 +323,7 @@
 //	an exported constructor of an implementation     write the one that is called, newX
 //	  that has no other
 //	another kind for grains that store nothing       //grain:kind, if builds that run are to find them
+//	another name in JSON for a field                 the old name in its tag
 //	a lock file that is gone, beside a grain_gen.go  restore it
 //	  with numbers
 package main

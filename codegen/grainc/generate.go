@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/martinelli-go/martinelli/codegen/internal/check"
+	"github.com/martinelli-go/martinelli/codegen/internal/client"
 	"github.com/martinelli-go/martinelli/codegen/internal/emit"
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
@@ -29,6 +30,9 @@ type file struct {
 func (f file) write() error {
 	if f.text == nil {
 		return os.Remove(f.name)
+	}
+	if err := os.MkdirAll(filepath.Dir(f.name), 0o755); err != nil {
+		return fmt.Errorf("write %s: %w", f.name, err)
 	}
 	part, err := os.CreateTemp(filepath.Dir(f.name), ".grainc-*")
 	if err != nil {
@@ -52,6 +56,8 @@ type result struct {
 	warnings []string
 	// proto is where the description for other languages goes, "" for nowhere.
 	proto string
+	// described are the packages that have anything for clients.
+	described []*check.Model
 	// changes say what is different on the wire, or stored, from what the lock files have.
 	changes []string
 	// overlooks says which problems do not count. Tests set it, to switch a check off.
@@ -73,9 +79,7 @@ func (r *result) stale() []file {
 }
 
 // generate reads the packages and makes their files, without writing any.
-//
-// With proto, the name of a file, it also makes that: the description of the interfaces of the one package.
-func generate(ctx context.Context, dir string, patterns []string, proto string) (*result, error) {
+func generate(ctx context.Context, dir string, patterns []string, also outputs) (*result, error) {
 	program, err := load.Load(ctx, dir, patterns)
 	if err != nil {
 		return nil, err
@@ -84,21 +88,56 @@ func generate(ctx context.Context, dir string, patterns []string, proto string) 
 		return nil, fmt.Errorf("no packages match %s", strings.Join(patterns, " "))
 	}
 	r := &result{}
-	if proto != "" {
+	if also.proto != "" {
 		if len(program.Targets) != 1 {
 			return nil, fmt.Errorf("-proto describes one package, and %s are %d: name one", strings.Join(patterns, " "), len(program.Targets))
 		}
-		if !filepath.IsAbs(proto) {
-			proto = filepath.Join(dir, proto)
-		}
-		r.proto = proto
+		r.proto = seenFrom(dir, also.proto)
 	}
 	for _, p := range program.Targets {
 		if err := r.add(program, p, dir); err != nil {
 			return nil, err
 		}
 	}
-	return r, nil
+	if len(r.problems) > 0 || !also.forClients() {
+		return r, nil
+	}
+	return r, r.addClients(program, dir, also)
+}
+
+// outputs are the files for other languages that the flags ask for; "" for none.
+type outputs struct {
+	proto, ts, openAPI string
+	serve              []string
+}
+
+func (o outputs) forClients() bool { return o.ts != "" || o.openAPI != "" }
+
+// addClients makes the files that describe all packages to clients of the API.
+func (r *result) addClients(program *load.Program, dir string, also outputs) error {
+	if len(r.described) == 0 {
+		return errors.New("the packages have nothing for -ts or -openapi: name those with grains or variables")
+	}
+	app, err := client.New(program, r.described, also.serve)
+	if err != nil {
+		return err
+	}
+	if also.ts != "" {
+		r.files = append(r.files, file{seenFrom(dir, also.ts), app.TypeScript()})
+	}
+	if also.openAPI == "" {
+		return nil
+	}
+	text, err := app.OpenAPI()
+	r.files = append(r.files, file{seenFrom(dir, also.openAPI), text})
+	return err
+}
+
+func seenFrom(dir, name string) string {
+	if filepath.IsAbs(name) {
+		return name
+	}
+	return filepath.Join(dir, name)
 }
 
 // add makes the files of one package, or notes what is wrong with it.
@@ -146,6 +185,9 @@ func (r *result) add(program *load.Program, p *load.Package, dir string) error {
 		}
 	}
 	r.files = append(r.files, files...)
+	if m.Described() {
+		r.described = append(r.described, m)
+	}
 	if r.proto != "" && !m.Empty() {
 		if len(m.Interfaces) == 0 {
 			return fmt.Errorf("-proto: package %s has no grain interface to describe", p.Path)

@@ -28,6 +28,9 @@ as file:line:col, with the fix.
 flags:
   -check        write nothing; list stale files, and fail if there are any
   -proto FILE   also describe the interfaces of one package in a .proto file, for other languages
+  -ts FILE      also write the types and references of the packages in TypeScript
+  -openapi FILE also describe their HTTP API in OpenAPI 3.1, as JSON
+  -serve LIST   limit these two to what the API serves: patterns as in silo.APIConfig, with commas between
   -strict       treat warnings as errors
 
 Changes of an existing lock file (added, removed, renamed, refused) are printed, one a line.
@@ -61,7 +64,14 @@ func run(ctx context.Context, dir string, args []string, stdout, stderr io.Write
 	flags := flag.NewFlagSet("grainc", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	check := flags.Bool("check", false, "")
-	proto := flags.String("proto", "", "")
+	var also outputs
+	flags.StringVar(&also.proto, "proto", "", "")
+	flags.StringVar(&also.ts, "ts", "", "")
+	flags.StringVar(&also.openAPI, "openapi", "", "")
+	flags.Func("serve", "", func(list string) error {
+		also.serve = append(also.serve, strings.Split(list, ",")...)
+		return nil
+	})
 	strict := flags.Bool("strict", false, "")
 	switch err := flags.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
@@ -69,6 +79,10 @@ func run(ctx context.Context, dir string, args []string, stdout, stderr io.Write
 		return 0
 	case err != nil:
 		fmt.Fprintf(stderr, "grainc: %s\n\n%s", err, usage)
+		return 2
+	}
+	if len(also.serve) > 0 && !also.forClients() {
+		fmt.Fprintln(stderr, "grainc: -serve limits what -ts and -openapi write: add one of them")
 		return 2
 	}
 	patterns := flags.Args()
@@ -81,7 +95,7 @@ func run(ctx context.Context, dir string, args []string, stdout, stderr io.Write
 	if len(patterns) == 0 {
 		patterns = []string{"."}
 	}
-	result, err := generate(ctx, dir, patterns, *proto)
+	result, err := generate(ctx, dir, patterns, also)
 	if err != nil {
 		fmt.Fprintln(stderr, "grainc:", err)
 		return 1

@@ -2,6 +2,7 @@ package main
 
 import (
 	"flag"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -16,6 +17,7 @@ import (
 var (
 	randomSeed = flag.Uint64("random.seed", 0, "the seed of the random interfaces; 0 takes one that was not there before")
 	randomLong = flag.Bool("random.long", false, "a hundred random interfaces in six packages, in place of 24 in three")
+	randomTS   = flag.Bool("random.ts", false, "fail if the values cannot pass through TypeScript, because cluster/web has no node_modules")
 	randomKeep = flag.Bool("random.keep", false, "keep the random packages, in testdata/random-…")
 )
 
@@ -52,21 +54,22 @@ func TestRandomInterfaces(t *testing.T) {
 	for _, p := range w.pkgs {
 		p.write(t, dir, p.inOrder())
 	}
-	generate := func() {
+	generate := func(flags ...string) {
 		t.Helper()
-		code, _, errs := command(t, dir, "./...")
+		code, _, errs := command(t, dir, append(flags, "./...")...)
 		require.Empty(t, errs)
 		require.Zero(t, code)
 	}
-	generate()
+	generate("-ts", "api.ts", "-openapi", "api.json")
 	code, lock := w.generated(t, dir, "grain_gen.go"), w.generated(t, dir, "grain_gen.lock")
-	write(t, w.driver(seed, 40), dir, "random_test.go")
-	test := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-count=1", ".")
+	write(t, w.driver(seed, 40, detour(t, dir)), dir, "random_test.go")
+	test := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-count=1", "-v", ".")
 	test.Dir = dir
 	out, err := test.CombinedOutput()
 	require.NoError(t, err, string(out))
+	t.Log(string(out))
 
-	status, _, errs := command(t, dir, "-check", "./...")
+	status, _, errs := command(t, dir, "-check", "-ts", "api.ts", "-openapi", "api.json", "./...")
 	require.Empty(t, errs)
 	require.Zero(t, status)
 	for _, p := range w.pkgs {
@@ -94,6 +97,29 @@ func TestRandomInterfaces(t *testing.T) {
 		require.NotEqual(t, lock[p.name], grown[p.name])
 		require.Equal(t, lock[p.name], newerField.ReplaceAllString(grown[p.name], ""))
 	}
+}
+
+// detour checks the generated TypeScript by tsc, and returns a script that passes values through it. It returns "" if the
+// tools of cluster/web are not installed.
+func detour(t *testing.T, dir string) string {
+	web, err := filepath.Abs("../../cluster/web")
+	require.NoError(t, err)
+	tools := filepath.Join(web, "node_modules", ".bin")
+	if _, err := os.Stat(tools); err != nil && !*randomTS {
+		t.Log("The values do not pass through TypeScript: make test-web installs what that needs.")
+		return ""
+	}
+	const config = `{"extends": %q, "include": ["api.ts"], "compilerOptions": {"types": [], "noUnusedLocals": true, "declaration": true}}`
+	write(t, fmt.Sprintf(config, filepath.Join(web, "tsconfig.json")), dir, "tsconfig.json")
+	const main = `import * as api from "./api"; import { detour } from %q; void detour(api, "api.json");`
+	write(t, fmt.Sprintf(main, filepath.Join(web, "test", "detour.ts")), dir, "main.ts")
+	for _, args := range [][]string{{"tsc"}, {"esbuild", "--bundle", "--platform=node", "--outfile=detour.cjs", "main.ts"}} {
+		tool := exec.CommandContext(t.Context(), filepath.Join(tools, args[0]), args[1:]...)
+		tool.Dir = dir
+		out, err := tool.CombinedOutput()
+		require.NoError(t, err, string(out))
+	}
+	return "detour.cjs"
 }
 
 // described writes the description of a package for other languages, which has to be one.

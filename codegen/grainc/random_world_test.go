@@ -57,8 +57,8 @@ func (p *randomPackage) source(order []int) string {
 	return b.String()
 }
 
-// driver is a test of all packages: it gives what was generated to package roundtrip.
-func (w *world) driver(seed uint64, values int) string {
+// driver is a test of all packages: it gives what was generated to package roundtrip. Detour is a script for Node.js, or "".
+func (w *world) driver(seed uint64, values int, detour string) string {
 	var b, refs strings.Builder
 	fmt.Fprintf(&b, "package random\n\nimport (\n\t\"slices\"\n\t\"testing\"\n\n\t%q\n\t%q\n", modulePath+"codegen/internal/roundtrip", modulePath+"grains/wire")
 	for _, p := range w.pkgs {
@@ -89,14 +89,30 @@ func (w *world) driver(seed uint64, values int) string {
 		if p.impls {
 			kinds = p.name + ".Grains()"
 		}
-		fmt.Fprintf(&b, "var try_%s = roundtrip.Package{\n\tName: %q,\n\tHandlers: slices.Concat([]wire.Handler(nil), %s),\n\tKinds: %s,\n\tRefs: []roundtrip.Ref{%s},\n\tSentinels: []error{%s},\n\tStructs: []error{%s},\n}\n\n",
+		fmt.Fprintf(&b, "var try_%s = roundtrip.Package{\n\tName: %q,\n\tHandlers: slices.Concat([]wire.Handler(nil), %s),\n\tKinds: %s,\n\tRefs: []roundtrip.Ref{%s},\n\tSentinels: []error{%s},\n\tStructs: []error{%s},\n\tSchema: %[1]s.GrainSchema(),\n}\n\n",
 			p.name, p.name, strings.Join(handlers, ", "), kinds, strings.Join(own, ", "), qualify(p.sentinels), qualify(p.structs))
 		fmt.Fprintf(&refs, "try_%s.Refs, ", p.name)
 	}
 	fmt.Fprintf(&b, "func TestRandom(t *testing.T) {\n\trefs := slices.Concat(%s)\n", strings.TrimSuffix(refs.String(), ", "))
+	fmt.Fprintf(&b, startDetour, detour)
 	for _, p := range w.pkgs {
-		fmt.Fprintf(&b, "\tif err := try_%s.Run(%d, %d, refs); err != nil {\n\t\tt.Error(err)\n\t}\n", p.name, seed, values)
+		fmt.Fprintf(&b, "\ttry_%s.Detour = detour\n\tif err := try_%[1]s.Run(%d, %d, refs); err != nil {\n\t\tt.Error(err)\n\t}\n", p.name, seed, values)
 	}
 	b.WriteString("}\n")
 	return b.String()
 }
+
+const startDetour = `	var detour *roundtrip.Detour
+	if script := %q; script != "" {
+		var err error
+		if detour, err = roundtrip.StartDetour("node", script); err != nil {
+			t.Fatal(err)
+		}
+		defer func() {
+			if err := detour.Close(); err != nil {
+				t.Error(err)
+			}
+			t.Log(detour.Passed, "values have passed through TypeScript")
+		}()
+	}
+`

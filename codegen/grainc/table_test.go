@@ -66,6 +66,7 @@ var rows = map[string][]string{
 	"what the compiler refuses":    {"typeerror", "syntax"},
 	"a context from outside":       {"contexts"},
 	"a readonly method":            {"readonlywrites"},
+	"another name in JSON":         {"jsonname"},
 	"an exported constructor":      {"exportedconstructor"},
 	"a lock file that is gone":     nil, // TestLockFileThatIsGone
 	"a changed type of a variable": nil, // TestTableOfChanges

@@ -174,6 +174,9 @@ var ErrOld = errors.New("old")`,
 			"field S.D: //grain:was B, as above C, and a number has one name: remove the comment from one of them",
 			"error ErrA: //grain:was ErrOld, but ErrOld is still there",
 		}},
+	{name: "jsonname", source: `type X interface { grains.Keyed[string]; F(ctx context.Context, s S) error }
+type S struct { A int "json:\"b\""; C int "json:\"d\"" }`,
+		want: []string{`warning: field A of struct S was "a" in JSON and is now "b"`}},
 	{name: "keys", source: `type X interface { grains.Keyed[int64]; F(ctx context.Context) error }`,
 		want: []string{"the key of X was string and is now int64, so neither callers nor what is stored would find its grains: keep the key, and declare another interface for grains with the new one (or, if there never were any, delete the section of X in grain_gen.lock)"}},
 	{name: "placement", source: `type X interface { grains.Keyed[string]; F(ctx context.Context) error }
@@ -198,6 +201,7 @@ type X interface { grains.Keyed[string]; F(ctx context.Context, x X) error }`,
 // lockFiles are those of some of the packages.
 var lockFiles = map[string]string{
 	"renames":          "errors\n\t1 ErrOld variable\n\ninterface X\n\t1 A ()\n\t2 B ()\n\ninterface Y\n\t1 A ()\n\ninterface V\n\t1 A ()\n\t2 B ()\n\nstruct S\n\t1 B int\n",
+	"jsonname":         "struct S\n\t1 A int\n",
 	"placement":        "interface X\n\tkey string\n\t1 F ()\n",
 	"sagasteps":        "saga a\n\t1 data string\n\t2 version1 (call pay)\n\nsaga b\n\t1 data string\n\t2 version1 (call pay)\n\nsaga c\n\t1 data string\n\t2 version1 (call pay)\n\nsaga d\n\t1 data int\n\t2 version1 (call pay)\n\nsignal g\n\t1 value string\n",
 	"keys":             "interface X\n\tkey string\n\t1 F ()\n",

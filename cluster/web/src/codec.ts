@@ -6,3 +6,174 @@ export interface Codec<T> {
   encode(value: T): Json;
   decode(json: Json): T;
 }
+
+// Each decode takes null as Go's zero value: a silo of an earlier build leaves out the fields that it does not have.
+
+type JsonObject = Record<string, Json>;
+
+function mapValues<A, B>(object: Record<string, A>, convert: (value: A, name: string) => B): Record<string, B> {
+  return Object.fromEntries(Object.entries(object).map(([name, value]) => [name, convert(value, name)]));
+}
+
+export const json: Codec<Json> = { encode: (value) => value, decode: (value) => value };
+
+export const boolean: Codec<boolean> = { encode: (value) => value, decode: (value) => value === true };
+
+export const string: Codec<string> = { encode: (value) => value, decode: (value) => (value ?? "") as string };
+
+function encodeInteger(value: number | bigint): Json {
+  if (typeof value !== "bigint" && !Number.isSafeInteger(value)) throw new RangeError(`${value} is not a safe integer`);
+  return Number.isSafeInteger(Number(value)) ? Number(value) : String(value);
+}
+
+export const bigint: Codec<bigint> = { encode: encodeInteger, decode: (value) => BigInt((value ?? 0) as string) };
+
+/** A Go `int` beyond ±2⁵³ arrives as a bigint. It is never rounded, and arithmetic that mixes it with numbers throws. */
+export const int: Codec<number> = {
+  encode: encodeInteger,
+  decode: (value) => (Number.isSafeInteger(Number(value)) ? Number(value) : BigInt(value as string)) as number,
+};
+
+export const float: Codec<number> = {
+  encode(value) {
+    if (Object.is(value, -0)) return "-0"; // JSON.stringify drops the sign
+    return Number.isFinite(value) ? value : String(value);
+  },
+  decode: Number,
+};
+
+export const bytes: Codec<Uint8Array> = {
+  encode: (value) => btoa(Array.from(value, (byte) => String.fromCharCode(byte)).join("")),
+  decode: (value) => Uint8Array.from(atob(string.decode(value)), (character) => character.charCodeAt(0)),
+};
+
+/** A Date has only milliseconds. One that came from Go goes back as the same text, unless it was changed. */
+const exactTimes = /* @__PURE__ */ new WeakMap<Date, string>();
+
+export const time: Codec<Date> = {
+  encode(date) {
+    const exact = exactTimes.get(date);
+    return exact && Object.is(Date.parse(exact), date.getTime()) ? exact : date.toISOString();
+  },
+  decode(value) {
+    const text = string.decode(value) || "0001-01-01T00:00:00Z";
+    const date = new Date(text);
+    exactTimes.set(date, text);
+    return date;
+  },
+};
+
+/** A Go error inside a value. An error that the application declares has a name, and a struct has a value too. */
+export type ErrorValue = { message: string; name?: string; value?: Json; encoded?: string };
+
+export const errorValue = json as Codec<ErrorValue | null>;
+
+export function nullable<T>(codec: Codec<T>): Codec<T | null> {
+  return {
+    encode: (value) => (value == null ? null : codec.encode(value)),
+    decode: (value) => (value === null ? null : codec.decode(value)),
+  };
+}
+
+export function array<T>(element: Codec<T>): Codec<T[]> {
+  return {
+    encode: (all) => all.map((value) => element.encode(value)),
+    decode: (all) => ((all ?? []) as Json[]).map((value) => element.decode(value)),
+  };
+}
+
+/** A pointer to what can be null itself. */
+export function boxed<T>(codec: Codec<T>): Codec<[T] | null> {
+  return nullable(array(codec) as Codec<[T]>);
+}
+
+export function record<T>(values: Codec<T>): Codec<Record<string, T>> {
+  return {
+    encode: (all) => mapValues(all, (value) => values.encode(value)),
+    decode: (all) => mapValues((all ?? {}) as JsonObject, (value) => values.decode(value)),
+  };
+}
+
+/** A map with integers as keys, which is an object in JSON. */
+export function integerMap<K, V>(keys: Codec<K>, values: Codec<V>): Codec<Map<K, V>> {
+  return {
+    encode: (all) => Object.fromEntries(Array.from(all, ([key, value]) => [keys.encode(key) as string, values.encode(value)])),
+    decode: (all) => new Map(Object.entries(record(values).decode(all)).map(([key, value]) => [keys.decode(key), value])),
+  };
+}
+
+/** A map that is an array of entries in JSON. */
+export function entryMap<K, V>(keys: Codec<K>, values: Codec<V>): Codec<Map<K, V>> {
+  const entries = array(struct<{ key: K; value: V }>(() => ({ key: keys, value: values })));
+  return {
+    encode: (all) => entries.encode(Array.from(all, ([key, value]) => ({ key, value }))),
+    decode: (all) => new Map(entries.decode(all).map(({ key, value }) => [key, value])),
+  };
+}
+
+/** Holds the fields of a later build. They go back with the value: without them it would be another element of a set. */
+const newer = /* @__PURE__ */ Symbol("newer fields");
+
+type Struct = Record<string, unknown> & { [newer]?: JsonObject };
+
+/** The fields come from a function, so that structs can contain each other. */
+export function struct<T>(declare: () => { [N in keyof T]: Codec<T[N]> }): Codec<T> {
+  return lazy(() => {
+    const fields: Record<string, Codec<unknown>> = declare();
+    return {
+      encode(value) {
+        const given = value as Struct;
+        return { ...mapValues(fields, (codec, name) => (given[name] === undefined ? null : codec.encode(given[name]))), ...given[newer] };
+      },
+      decode(value) {
+        const given = (value ?? {}) as JsonObject;
+        const decoded: Struct = mapValues(fields, (codec, name) => codec.decode(Object.hasOwn(given, name) ? (given[name] as Json) : null));
+        const unknown = Object.entries(given).filter(([name]) => !Object.hasOwn(fields, name));
+        if (unknown.length > 0) decoded[newer] = Object.fromEntries(unknown);
+        return decoded as T;
+      },
+    };
+  });
+}
+
+export function lazy<T>(make: () => Codec<T>): Codec<T> {
+  let codec: Codec<T> | undefined;
+  return { encode: (value) => (codec ??= make()).encode(value), decode: (value) => (codec ??= make()).decode(value) };
+}
+
+// A key of a grain or a family travels as its text. That of a string is the string.
+
+export const integerKey: Codec<bigint | number> = {
+  encode: (key) => (encodeInteger(key) as number | string).toString(),
+  decode: (text) => bigint.decode(text),
+};
+
+export const bytesKey: Codec<Uint8Array> = {
+  encode: (key) => Array.from(key, (byte) => byte.toString(16).padStart(2, "0")).join(""),
+  decode: (text) => Uint8Array.from(string.decode(text).match(/../g) ?? [], (digits) => parseInt(digits, 16)),
+};
+
+/** The fields of a key in their order, each with its codec, or with its own fields. */
+type KeyFields = [name: string, of: Codec<unknown> | KeyFields][];
+
+function flatten(fields: KeyFields, key: unknown): string[] {
+  return fields.flatMap(([name, of]) => {
+    const value = (key as Struct)[name];
+    return Array.isArray(of) ? flatten(of, value) : (of.encode(value) as string).replace(/[,\\]/g, "\\$&");
+  });
+}
+
+function assemble(fields: KeyFields, parts: string[]): unknown {
+  return Object.fromEntries(fields.map(([name, of]) => [name, Array.isArray(of) ? assemble(of, parts) : of.decode(parts.shift() ?? null)]));
+}
+
+export function structKey<K>(fields: KeyFields): Codec<K> {
+  return {
+    encode: (key) => flatten(fields, key).join(","),
+    decode(text) {
+      const escaped = `${string.decode(text)},`.match(/(\\.|[^,\\])*,/g) ?? [];
+      const parts = escaped.map((part) => part.slice(0, -1).replace(/\\(.)/g, "$1"));
+      return assemble(fields, parts) as K;
+    },
+  };
+}

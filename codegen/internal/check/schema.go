@@ -180,9 +180,9 @@ func (d describer) typ(t *Type) string {
 func (d describer) unfolded(t *Type) string {
 	switch t.Class {
 	case Int:
-		return fmt.Sprint("int", t.bits())
+		return fmt.Sprint("int", t.Bits())
 	case Uint:
-		return fmt.Sprint("uint", t.bits())
+		return fmt.Sprint("uint", t.Bits())
 	case ByteArray:
 		return d.made(fmt.Sprintf("[%d]byte", t.Len), "", "", wire.TypeSchema{Class: "bytes", Len: t.Len})
 	case Proto:

@@ -66,7 +66,7 @@ func bitsOf(all ...*Type) (bits []int) {
 		switch {
 		case t == nil, t.isNamedInLock():
 		case t.Class == Int || t.Class == Uint:
-			bits = append(bits, t.bits())
+			bits = append(bits, t.Bits())
 		default:
 			bits = append(bits, bitsOf(t.Key, t.Elem)...)
 		}
@@ -80,8 +80,8 @@ func (t *Type) isNamedInLock() bool {
 	return t.Class == Struct || t.Recursive && named
 }
 
-// bits is the width of an integer. An int counts as 64 bits on all machines.
-func (t *Type) bits() int { return 8 * int(types.SizesFor("gc", "amd64").Sizeof(t.Go)) }
+// Bits is the width of an integer. An int counts as 64 bits on all machines.
+func (t *Type) Bits() int { return 8 * int(types.SizesFor("gc", "amd64").Sizeof(t.Go)) }
 
 // Title names a struct in the lock file.
 func (ts *Types) Title(t *Type) string {

@@ -102,9 +102,14 @@ func isStoredCall(e *lock.Entry) bool {
 	return e.Stored || slices.Contains(traits, "durable") || slices.Contains(traits, "reminder")
 }
 
-// value returns the variable's type as a lattice that has the name of its declaration: Set, Map, Of.
+// Class is the function that declares the variable: Set, Map, Of.
+func (v *Variable) Class() string {
+	return strings.TrimSuffix(strings.TrimSuffix(v.Func, "By"), "Kind")
+}
+
+// value returns the variable's type as a lattice that has the name of its class.
 func (v *Variable) value() *Lattice {
-	l := &Lattice{name: strings.TrimSuffix(strings.TrimSuffix(v.Func, "By"), "Kind")}
+	l := &Lattice{name: v.Class()}
 	for _, t := range v.Codecs {
 		l.Args = append(l.Args, t)
 	}

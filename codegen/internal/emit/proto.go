@@ -64,15 +64,15 @@ type protoEmitter struct {
 // from the lock file.
 func Proto(m *check.Model, numbers *lock.File) []byte {
 	e := &protoEmitter{
-		m: m, lock: numbers, pkg: ascii(m.Prefix), imports: map[string]bool{}, taken: map[string]bool{},
+		m: m, lock: numbers, pkg: ASCII(m.Prefix), imports: map[string]bool{}, taken: map[string]bool{},
 		named: map[*check.Type]string{}, helpers: map[string]string{}, texts: map[string]*bytes.Buffer{},
 	}
 	for _, i := range m.Interfaces {
-		e.taken[ascii(i.Name)] = true
+		e.taken[ASCII(i.Name)] = true
 	}
 	for _, t := range m.Types.All {
 		// Declared structs come first, so that they have the names that people know.
-		if t.Class == check.Struct && !e.taken[ascii(t.Name)] {
+		if t.Class == check.Struct && !e.taken[ASCII(t.Name)] {
 			e.named[t] = e.claim(t.Name)
 		}
 	}
@@ -100,9 +100,9 @@ func Proto(m *check.Model, numbers *lock.File) []byte {
 }
 
 func (e *protoEmitter) service(b *bytes.Buffer, i *check.Interface) {
-	fmt.Fprintf(b, "\n// %s is the kind %q, with keys that are %s.\n", ascii(i.Name), i.Kind, keyText(i.Key))
+	fmt.Fprintf(b, "\n// %s is the kind %q, with keys that are %s.\n", ASCII(i.Name), i.Kind, KeyText(i.Key))
 	fmt.Fprintf(b, "// It has fingerprint %#016x, lineage %#016x, version %d.\n", i.Fingerprint, i.Lineage, i.Version)
-	fmt.Fprintf(b, "service %s {\n", ascii(i.Name))
+	fmt.Fprintf(b, "service %s {\n", ASCII(i.Name))
 	methods := slices.Clone(i.Methods)
 	slices.SortFunc(methods, func(a, b *check.Method) int { return int(a.Number) - int(b.Number) })
 	for _, m := range methods {
@@ -110,7 +110,7 @@ func (e *protoEmitter) service(b *bytes.Buffer, i *check.Interface) {
 		for _, trait := range m.Traits.Names() {
 			b.WriteString(", " + strings.ToLower(trait))
 		}
-		fmt.Fprintf(b, ".\n  rpc %s(.%s.%s) returns (", ascii(m.Name), e.pkg, e.request(i, m))
+		fmt.Fprintf(b, ".\n  rpc %s(.%s.%s) returns (", ASCII(m.Name), e.pkg, e.request(i, m))
 		if m.Stream {
 			b.WriteString("stream ")
 		}
@@ -119,8 +119,8 @@ func (e *protoEmitter) service(b *bytes.Buffer, i *check.Interface) {
 	b.WriteString("}\n")
 }
 
-// keyText says how the text of a key is made.
-func keyText(k types.Type) string {
+// KeyText says how the text of a key is made.
+func KeyText(k types.Type) string {
 	switch u := k.Underlying().(type) {
 	case *types.Basic:
 		if u.Kind() == types.String {
@@ -182,7 +182,7 @@ func (e *protoEmitter) alone(t *check.Type, name, field string) string {
 
 // claim returns a name that no other message has.
 func (e *protoEmitter) claim(name string) string {
-	name = ascii(name)
+	name = ASCII(name)
 	claimed := name
 	for n := 2; e.taken[claimed]; n++ {
 		claimed = fmt.Sprintf("%s%d", name, n)
@@ -357,7 +357,7 @@ func (e *protoEmitter) errors() string {
 // snake is a name of Go in the manner of protobuf: WineID becomes wine_id.
 func snake(name string) string {
 	var b strings.Builder
-	s := ascii(name)
+	s := ASCII(name)
 	upper := func(i int) bool { return 'A' <= s[i] && s[i] <= 'Z' }
 	for i := range len(s) {
 		if upper(i) && i > 0 && s[i-1] != '_' && (!upper(i-1) || i+1 < len(s) && !upper(i+1) && s[i+1] != '_' && !('0' <= s[i+1] && s[i+1] <= '9')) {
@@ -368,8 +368,8 @@ func snake(name string) string {
 	return strings.ToLower(b.String())
 }
 
-// ascii is a name with what protobuf does not know in names written out.
-func ascii(name string) string {
+// ASCII is a name with what protobuf does not know in names written out.
+func ASCII(name string) string {
 	var b strings.Builder
 	for i, r := range name {
 		switch {

@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -23,6 +24,9 @@ type Package struct {
 	Refs     []Ref
 	// Sentinels are the variables Err…, Structs one value of each form of error struct.
 	Sentinels, Structs []error
+	Schema             *wire.Schema
+	// Detour gets each value in JSON, unless it is nil.
+	Detour *Detour
 }
 
 // Ref is the generated functions GetX and ParseX of an interface X.
@@ -34,6 +38,7 @@ type tryer struct {
 	p      Package
 	caller wire.AtCaller
 	engine *engine
+	table  *transcode.Table
 	// refs are the functions by the type of the interface.
 	refs map[reflect.Type]Ref
 	left int // values that fill may still make
@@ -48,7 +53,7 @@ func (t *tryer) fail(format string, args ...any) { panic(failure{fmt.Sprintf(for
 // Run tries that many values for each encoder of p, and calls for each method of Kinds. The refs are those of all
 // interfaces, of imported packages too. The error says what is wrong where; equal seeds try equal values.
 func (p Package) Run(seed uint64, values int, refs []Ref) (err error) {
-	t := &tryer{r: rand.New(rand.NewPCG(seed, 1)), p: p, engine: newEngine(p.Kinds), refs: map[reflect.Type]Ref{}}
+	t := &tryer{r: rand.New(rand.NewPCG(seed, 1)), p: p, engine: newEngine(p.Kinds), table: transcode.New(p.Schema), refs: map[reflect.Type]Ref{}}
 	t.caller = wire.NewCaller(t.engine)
 	at := ""
 	defer func() {
@@ -77,7 +82,7 @@ func (p Package) Run(seed uint64, values int, refs []Ref) (err error) {
 		for _, part := range [][2]string{{"Args", "BindArgs"}, {"Result", "BindResult"}, {"Element", "BindElement"}} {
 			if codec := m.FieldByName(part[0]); codec.IsValid() {
 				at = fmt.Sprintf("%s of %s.%s", part[0], info.Of.Kind, info.Name)
-				t.codec(codec, m.FieldByName(part[1]), values)
+				t.codec(place{info.Of.Kind, info.Name, part[0]}, codec, m.FieldByName(part[1]), values)
 			}
 		}
 	}
@@ -98,6 +103,8 @@ func (p Package) Run(seed uint64, values int, refs []Ref) (err error) {
 // coder calls one codec, whose type is not known.
 type coder struct {
 	*tryer
+	place                    place
+	json                     *transcode.Type
 	typ                      reflect.Type
 	append, dec, clone, bind reflect.Value
 }
@@ -128,9 +135,10 @@ func (c *coder) bound(v reflect.Value) reflect.Value {
 	return c.bind.Call([]reflect.Value{reflect.ValueOf(c.engine), v})[0]
 }
 
-func (t *tryer) codec(codec, bind reflect.Value, values int) {
+func (t *tryer) codec(at place, codec, bind reflect.Value, values int) {
 	c := &coder{
 		tryer: t, append: codec.FieldByName("Append"), dec: codec.FieldByName("Decode"), clone: codec.FieldByName("Clone"), bind: bind,
+		place: at, json: at.typeIn(t.table),
 	}
 	c.typ = c.dec.Type().Out(0)
 	if mutable(c.typ, nil) == c.clone.IsNil() {
@@ -182,6 +190,7 @@ func (c *coder) value(v reflect.Value) {
 		c.fail("%x has an unknown field, and once decoded is encoded as %x", unknown, again)
 	}
 	c.clones(v, b)
+	c.inJSON(b)
 	for n := range 4 {
 		c.hostile(b[:len(b)*n/4])
 	}
@@ -228,6 +237,7 @@ func (c *coder) hostile(b []byte) {
 			c.fail("decoding %x panics: %v", b, e)
 		}
 	}()
+	c.hostileInJSON(b)
 	v, err := c.decode(b)
 	if err != nil {
 		if !v.IsZero() {

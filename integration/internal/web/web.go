@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
-//go:generate go tool grainc .
+//go:generate go tool grainc -ts grain_gen.ts -proto web.proto .
 
 // Card is a task.
 type Card struct {

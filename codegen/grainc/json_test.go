@@ -1,0 +1,54 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestNamesInJSONOutliveRenames(t *testing.T) {
+	t.Parallel()
+	dir, _ := scratch(t)
+	source := counter + "\nvar ErrFull = context.Canceled\n"
+	edit := func(pairs ...string) (ts, changes string) {
+		t.Helper()
+		source = strings.NewReplacer(pairs...).Replace(source)
+		write(t, source, dir, "counter.go")
+		code, out, errs := command(t, dir, "-strict", "-ts", "web/api.ts")
+		require.Zero(t, code, errs)
+		return read(t, dir, "web", "api.ts"), out
+	}
+	const tag = " `json:\"the unit; or none,omitempty\"`"
+	ts, _ := edit("n int", "from, in int", "Unit string", "Unit string"+tag+"\nHash []byte `json:\"-\"`")
+	const value = "export interface Value {\n  n: number;\n  \"the unit; or none\": string;\n}"
+	require.Contains(t, ts, value)
+	require.Contains(t, ts, "add(from: number, in$: number)")
+
+	ts, _ = edit("N    int", "//grain:was N\nCount int", tag, "", "from,", "source,", "package counter", "package tally",
+		"type Counter", "//grain:kind counter.Counter\ntype Counter", "var ErrFull", "//grain:was ErrFull\nvar ErrOver")
+	require.Contains(t, ts, value)
+	require.Contains(t, ts, "params: { from: $.int, in: $.int }")
+	require.Contains(t, ts, `ErrOver = /* @__PURE__ */ $.error("counter.ErrFull")`)
+
+	// A new field does not take the name of an old one. Parameters that change places take their names along.
+	ts, changes := edit("//grain:was N\n", "N bool\n", "source, in", "in, from")
+	require.Contains(t, ts, "  n2: boolean;\n  n: number;\n")
+	require.Contains(t, ts, "params: { in: $.int, from: $.int }")
+	require.Contains(t, changes, "1 Add now takes (in, from) in JSON")
+}
+
+func TestClientsSeeWhatIsServed(t *testing.T) {
+	t.Parallel()
+	dir, _ := scratch(t)
+	write(t, counter, dir, "counter.go")
+	code, _, errs := command(t, dir, "-serve", "*.Add", "-ts", "api.ts", "-openapi", "api.json")
+	require.Zero(t, code, errs)
+	for _, file := range []string{"api.ts", "api.json"} {
+		require.Contains(t, read(t, dir, file), `Add"`)
+		require.NotContains(t, read(t, dir, file), "unit")
+	}
+	code, _, errs = command(t, dir, "-serve", "counter.*,Counter", "-ts", "api.ts")
+	require.Equal(t, 1, code)
+	require.Contains(t, errs, `"Counter" matches nothing`)
+}

@@ -1,0 +1,171 @@
+// Package client writes what clients of Silo.API are made from: TypeScript, and an OpenAPI document. Both describe the JSON
+// of package transcode. They are written from the model, because the schema table has no comments and no names of Go variables.
+package client
+
+import (
+	"fmt"
+	"go/token"
+	"go/types"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/codegen/internal/check"
+	"github.com/martinelli-go/martinelli/codegen/internal/load"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// App is what clients see of some packages.
+type App struct {
+	packages []*check.Model
+	docs     map[token.Pos]string
+}
+
+// New describes packages whose models have their numbers. Serve has patterns as silo.APIConfig.Serve; none stands for all.
+func New(program *load.Program, models []*check.Model, serve []string) (*App, error) {
+	a, f := &App{docs: comments(program)}, newFilter(serve)
+	for _, m := range models {
+		for _, i := range m.Impls {
+			of := types.Unalias(i.Iface).(*types.Named).Obj().Pkg()
+			named := slices.ContainsFunc(models, func(m *check.Model) bool { return m.Package.Types == of })
+			if !named && f.serves(i.Hosted) {
+				return nil, fmt.Errorf("%s implements an interface of %s: name that package too", m.Package.Path, of.Path())
+			}
+		}
+		a.packages = append(a.packages, f.apply(*m))
+	}
+	if at := slices.Index(f.used, false); at >= 0 {
+		return nil, fmt.Errorf("-serve: %q matches nothing: write the name of a kind, such as wine.User, wine.User.Purchase or saga:checkout", serve[at])
+	}
+	return a, nil
+}
+
+// filter leaves out what an API does not serve.
+type filter struct {
+	patterns []*regexp.Regexp
+	used     []bool
+}
+
+func newFilter(serve []string) filter {
+	f := filter{used: make([]bool, len(serve))}
+	for _, p := range serve {
+		f.patterns = append(f.patterns, regexp.MustCompile("^"+strings.ReplaceAll(regexp.QuoteMeta(strings.ToValidUTF8(p, "")), `\*`, ".*")+"$"))
+	}
+	return f
+}
+
+func (f filter) serves(names ...string) bool {
+	served := len(f.patterns) == 0
+	for n, p := range f.patterns {
+		if slices.ContainsFunc(names, p.MatchString) {
+			served, f.used[n] = true, true
+		}
+	}
+	return served
+}
+
+func (f filter) apply(m check.Model) *check.Model {
+	var interfaces []*check.Interface
+	for _, i := range m.Interfaces {
+		served := *i
+		served.Methods = keep(i.Methods, func(m *check.Method) bool { return !m.Reminder && f.serves(i.Kind, i.Kind+"."+m.Name) })
+		if f.serves(i.Kind) || len(served.Methods) > 0 {
+			interfaces = append(interfaces, &served)
+		}
+	}
+	m.Interfaces = interfaces
+	m.Variables = keep(m.Variables, func(v *check.Variable) bool { return f.serves(v.Called) })
+	m.Nodes = keep(m.Nodes, func(n *check.Node) bool { return f.serves(n.Called) })
+	m.Streams = keep(m.Streams, func(s *check.Stream) bool { return f.serves(s.Called) })
+	m.Sagas = keep(m.Sagas, func(s *check.Saga) bool { return f.serves("saga:" + s.Called) })
+	// A struct and the pointer to it are one error.
+	m.Errors = slices.CompactFunc(slices.Clone(m.Errors), func(a, b *check.ErrorDef) bool { return a.JSON == b.JSON })
+	return &m
+}
+
+func keep[T any](all []T, wanted func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(all), func(v T) bool { return !wanted(v) })
+}
+
+// names gives out the names of one scope.
+type names map[string]bool
+
+// claim returns the first candidate that is free, or else the last with a number.
+func (taken names) claim(candidates ...string) string {
+	name := candidates[0]
+	for n := 1; taken[name]; n++ {
+		if n < len(candidates) {
+			name = candidates[n]
+		} else {
+			name = fmt.Sprint(candidates[len(candidates)-1], n-len(candidates)+2)
+		}
+	}
+	taken[name] = true
+	return name
+}
+
+var notInName = regexp.MustCompile(`[^\pL\p{Nd}_]`)
+
+// claimIn is claim for a declaration of a package, whose name helps out.
+func (taken names) claimIn(pkg, name string) string {
+	return taken.claim(load.Upper(name), load.Upper(notInName.ReplaceAllString(pkg, ""))+load.Upper(name))
+}
+
+// declared returns the Go type of what clients declare under a name: a struct, or a type that contains itself.
+func declared(t *check.Type) (*types.Named, bool) {
+	n, isNamed := t.Go.(*types.Named)
+	return n, isNamed && !isObserverRef(t) && (t.Class == check.Struct || t.Recursive)
+}
+
+// claimType is claim for a declared type.
+func (taken names) claimType(t *check.Type) string {
+	n, _ := declared(t)
+	if n.TypeArgs().Len() > 0 {
+		return taken.claim(t.Name)
+	}
+	return taken.claimIn(n.Obj().Pkg().Name(), n.Obj().Name())
+}
+
+// identity is equal for the types of several packages that are the same in JSON. Each lock file has its own names for a struct.
+func identity(t *check.Type) string {
+	id, seen := []string{types.TypeString(t.Go, nil)}, map[*check.Type]bool{nil: true}
+	for queue := []*check.Type{t}; len(queue) > 0; queue = queue[1:] {
+		if t := queue[0]; !seen[t] {
+			seen[t], queue = true, append(queue, t.Key, t.Elem)
+			for _, f := range t.Fields {
+				id, queue = append(id, f.JSON), append(queue, f.Type)
+			}
+		}
+	}
+	return strings.Join(id, ",")
+}
+
+func isObserverRef(t *check.Type) bool {
+	_, bare := load.Is(t.Go, load.Module+"/grains/wire", "ObserverRef")
+	return bare || t.Observer() != nil
+}
+
+func isNullable(t *check.Type) bool {
+	return t.Class == check.Pointer || t.Class == check.Error || t.Class == check.Proto || t.Class == check.Ref || isObserverRef(t)
+}
+
+func isInteger(t *check.Type) bool { return t.Class == check.Int || t.Class == check.Uint }
+
+// members returns the members of a type that is an object, or of a map's entries.
+func members(t *check.Type) []*check.Field {
+	switch t.Class {
+	case check.Entry, check.Map:
+		return []*check.Field{{JSON: "key", Type: t.Key}, {JSON: "value", Type: t.Elem}}
+	case check.Pair:
+		return []*check.Field{{JSON: "a", Type: t.Key}, {JSON: "b", Type: t.Elem}}
+	}
+	return keep(t.Fields, func(f *check.Field) bool { return f.JSON != transcode.Hidden })
+}
+
+// errorStruct returns the struct of an error, or nil for a sentinel.
+func errorStruct(e *check.ErrorDef) *check.Type {
+	if e.Type != nil && e.Type.Class == check.Pointer {
+		return e.Type.Elem
+	}
+	return e.Type
+}

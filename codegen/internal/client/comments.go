@@ -1,0 +1,47 @@
+package client
+
+import (
+	"cmp"
+	"go/ast"
+	"go/token"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/codegen/internal/load"
+)
+
+// comments returns the doc comments of the module's types, variables, methods and fields, by the positions of their names.
+func comments(program *load.Program) map[token.Pos]string {
+	docs := map[token.Pos]string{}
+	note := func(names []*ast.Ident, groups ...*ast.CommentGroup) {
+		for _, name := range names {
+			for _, g := range groups {
+				docs[name.Pos()] = cmp.Or(docs[name.Pos()], strings.TrimSpace(g.Text()))
+			}
+		}
+	}
+	var above *ast.CommentGroup // a declaration of one thing
+	visit := func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.FuncDecl:
+			return false
+		case *ast.GenDecl:
+			if above = n.Doc; len(n.Specs) > 1 {
+				above = nil
+			}
+		case *ast.TypeSpec:
+			note([]*ast.Ident{n.Name}, n.Doc, above, n.Comment)
+		case *ast.ValueSpec:
+			note(n.Names, n.Doc, above, n.Comment)
+			return false
+		case *ast.Field:
+			note(n.Names, n.Doc, n.Comment)
+		}
+		return true
+	}
+	for _, p := range program.Source {
+		for _, f := range p.Files {
+			ast.Inspect(f, visit)
+		}
+	}
+	return docs
+}

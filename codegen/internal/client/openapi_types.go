@@ -1,0 +1,147 @@
+package client
+
+import (
+	"github.com/martinelli-go/martinelli/codegen/internal/check"
+	"github.com/martinelli-go/martinelli/codegen/internal/emit"
+	"github.com/martinelli-go/martinelli/codegen/internal/load"
+)
+
+// schema returns a new JSON Schema of a type.
+func (d *document) schema(t *check.Type) object {
+	if _, ok := declared(t); ok {
+		return component("schemas", d.declare(t))
+	}
+	return d.unfolded(t)
+}
+
+// declare makes a type a component, and returns its name.
+func (d *document) declare(t *check.Type) string {
+	id := identity(t)
+	if d.declared[id] == "" {
+		d.declared[id] = emit.ASCII(d.schemas.claimType(t))
+		d.Components["schemas"][d.declared[id]] = described(d.unfolded(t), d.app.docs[t.Pos])
+	}
+	return d.declared[id]
+}
+
+func (d *document) unfolded(t *check.Type) object {
+	switch t.Class {
+	case check.Bool:
+		return typed("boolean")
+	case check.Int, check.Uint:
+		return integer(t)
+	case check.Float32, check.Float64:
+		return component("schemas", "Float")
+	case check.String:
+		return typed("string")
+	case check.Bytes, check.ByteArray:
+		return base64()
+	case check.Proto:
+		return described(orNull(base64()), "An encoded protobuf message.")
+	case check.Time:
+		return moment()
+	case check.Error:
+		return orNull(component("schemas", "ErrorValue"))
+	case check.Ref:
+		return described(orNull(typed("string")), "The key of a "+t.Name+".")
+	case check.Pointer:
+		if isNullable(t.Elem) {
+			return orNull(fixedArray(d.schema(t.Elem), 1))
+		}
+		return orNull(d.schema(t.Elem))
+	case check.Slice:
+		return array(d.schema(t.Elem))
+	case check.Array:
+		return fixedArray(d.schema(t.Elem), t.Len)
+	case check.Map:
+		if t.Key.Class == check.String || isInteger(t.Key) {
+			return object{"type": "object", "additionalProperties": d.schema(t.Elem)}
+		}
+		return array(d.members(t))
+	}
+	if isObserverRef(t) {
+		return described(typed("null"), "An observer can be passed only over the WebSocket.")
+	}
+	return d.members(t)
+}
+
+// members requires all members, because answers have them all.
+func (d *document) members(t *check.Type) object {
+	properties, required := object{}, []string(nil)
+	for _, f := range members(t) {
+		properties[f.JSON], required = described(d.schema(f.Type), d.app.docs[f.Pos]), append(required, f.JSON)
+	}
+	return record(properties, required...)
+}
+
+func integer(t *check.Type) object {
+	_, isDuration := load.Is(t.Go, "time", "Duration")
+	switch bits := t.Bits(); {
+	case isDuration:
+		return described(component("schemas", "Int64"), "Nanoseconds.")
+	case bits == 64 && t.Class == check.Int:
+		return component("schemas", "Int64")
+	case bits == 64:
+		return component("schemas", "Uint64")
+	case t.Class == check.Int:
+		return object{"type": "integer", "format": "int32", "minimum": int64(-1) << (bits - 1), "maximum": int64(1)<<(bits-1) - 1}
+	default:
+		return object{"type": "integer", "format": "int64", "minimum": 0, "maximum": int64(1)<<bits - 1}
+	}
+}
+
+// variableSchemas returns the schema of a variable's value, and the members of a write. These are nil if only grains change it.
+func (d *document) variableSchemas(v *check.Variable) (value, change object) {
+	first := func() object { return d.schema(v.Codecs[0]) }
+	signed, unsigned := component("schemas", "Int64"), component("schemas", "Uint64")
+	switch v.Class() {
+	case "Set", "RWSet":
+		return array(first()), object{"add": array(first()), "remove": array(first())}
+	case "GSet":
+		return array(first()), object{"add": array(first())}
+	case "Map":
+		entries := array(d.members(&check.Type{Class: check.Entry, Key: v.Codecs[0], Elem: v.Codecs[1]}))
+		return entries, object{"put": entries, "delete": array(first())}
+	case "Counter":
+		return signed, object{"increment": signed}
+	case "GCounter":
+		return unsigned, object{"increment": unsigned}
+	case "BoundedCounter":
+		return unsigned, object{"increment": unsigned, "take": unsigned}
+	case "Register":
+		return orNull(first()), object{"set": first()}
+	case "MVRegister":
+		return array(first()), object{"set": first()}
+	case "EWFlag", "DWFlag":
+		return typed("boolean"), object{"set": typed("boolean")}
+	}
+	return object{}, nil
+}
+
+func typed(name string) object   { return object{"type": name} }
+func moment() object             { return object{"type": "string", "format": "date-time"} }
+func base64() object             { return object{"type": "string", "contentEncoding": "base64"} }
+func array(items object) object  { return object{"type": "array", "items": items} }
+func anyOf(all ...object) object { return object{"anyOf": all} }
+func orNull(s object) object     { return anyOf(s, typed("null")) }
+
+func fixedArray(items object, length int64) object {
+	return object{"type": "array", "items": items, "minItems": length, "maxItems": length}
+}
+
+func component(sort, name string) object { return object{"$ref": "#/components/" + sort + "/" + name} }
+
+func record(properties object, required ...string) object {
+	s := object{"type": "object", "properties": properties}
+	if len(required) > 0 {
+		s["required"] = required
+	}
+	return s
+}
+
+func described(o object, doc string) object {
+	if doc != "" {
+		o["description"] = doc
+	}
+	return o
+}

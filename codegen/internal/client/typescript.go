@@ -1,0 +1,205 @@
+package client
+
+import (
+	"encoding/json"
+	"fmt"
+	"go/token"
+	"go/types"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/codegen/internal/check"
+	"github.com/martinelli-go/martinelli/codegen/internal/emit"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// pure lets bundlers drop a declaration that a page does not use.
+const pure = "/* @__PURE__ */ "
+
+// keywords cannot name a parameter, though Go allows them.
+var keywords = strings.Fields(`arguments await catch class debugger delete do enum eval export extends false finally function implements in
+	instanceof let new null private protected public static super this throw true try typeof void while with yield`)
+
+// script is a TypeScript file that is being written.
+type script struct {
+	*App
+	taken      names
+	interfaces map[types.Type]string // the names of grain and observer interfaces
+	declared   map[string]string     // the names of types, by their identity
+	// The types come first in the file, because references use their codecs at once.
+	types, references strings.Builder
+}
+
+// TypeScript returns a module with the types and references of the packages, for the runtime @martinelli/client.
+func (a *App) TypeScript() []byte {
+	s := &script{App: a, taken: names{}, interfaces: map[types.Type]string{}, declared: map[string]string{}}
+	for _, global := range []string{"AsyncIterable", "Date", "Map", "Promise", "Record", "Uint8Array"} {
+		s.taken[global] = true
+	}
+	for _, m := range a.packages {
+		for _, i := range slices.Concat(m.Interfaces, m.Observers) {
+			s.interfaces[i.Type] = s.taken.claimIn(m.Prefix, i.Name)
+		}
+	}
+	for _, m := range a.packages {
+		s.calls(m)
+		s.data(m)
+		s.errors(m)
+	}
+	return []byte(emit.Header + "/* eslint-disable */\n\nimport * as $ from \"@martinelli/client/schema\";\n" + s.types.String() + s.references.String())
+}
+
+func (s *script) calls(m *check.Model) {
+	for _, i := range m.Interfaces {
+		name, key, methods := s.interfaces[i.Type], keyForm(i.Key), s.methods(i)
+		fmt.Fprintf(&s.references, "export const %s: $.Grain<%s, %[1]s> = %[3]s$.grain(%s, %s, %s);\n", name, key.typ, pure, quote(i.Kind), key.codec, methods)
+	}
+	for _, o := range m.Observers {
+		name, methods := s.interfaces[o.Type], s.methods(o)
+		fmt.Fprintf(&s.references, "export const %s: $.Observer<%[1]s> = %s$.observer(%s, %s);\n", name, pure, quote(m.Prefix+"."+o.Name), methods)
+	}
+}
+
+// methods declares an interface, and returns the function that describes its methods.
+func (s *script) methods(i *check.Interface) string {
+	var signatures, table strings.Builder
+	taken := names{"then": true} // await would call it
+	for _, m := range i.Methods {
+		name := property(taken.claim(transcode.LowerCamel(m.Name)))
+		var params, codecs []string
+		for n, p := range m.Params {
+			f, param := s.form(p.Type), m.JSON[n]
+			if slices.Contains(keywords, param) || !token.IsIdentifier(param) {
+				param = notInName.ReplaceAllString(param, "_") + "$"
+			}
+			params, codecs = append(params, param+": "+f.typ), append(codecs, property(m.JSON[n])+": "+f.codec)
+		}
+		about, result := []string{"name: " + quote(m.Name), "params: " + braced(codecs, ", ")}, form{typ: "void"}
+		if m.Result != nil {
+			result = s.form(m.Result)
+			about = append(about, "result: "+result.codec)
+		}
+		switch {
+		case m.Stream:
+			about, result.typ = append(about, "iterator: true"), "AsyncIterable<"+result.typ+">"
+		case i.Key != nil: // an observer returns nothing
+			result.typ = "Promise<" + result.typ + ">"
+		}
+		if m.ReadOnly || m.Idempotent {
+			about = append(about, "repeatable: true")
+		}
+		fmt.Fprintf(&signatures, "%s  %s(%s): %s;\n", s.comment("  ", m.Pos), name, strings.Join(params, ", "), result.typ)
+		fmt.Fprintf(&table, "  %s: %s,\n", name, braced(about, ", "))
+	}
+	fmt.Fprintf(&s.references, "\n%sexport interface %s {\n%s}\n", s.comment("", i.Pos), s.interfaces[i.Type], &signatures)
+	return "() => ({\n" + table.String() + "})"
+}
+
+// data declares variables, views, streams and sagas.
+func (s *script) data(m *check.Model) {
+	export := func(pos token.Pos, name string, key types.Type, value string) {
+		if key != nil {
+			value = call("by", keyForm(key).codec, value)
+		}
+		fmt.Fprintf(&s.references, "\n%sexport const %s = %s(() => %s)();\n", s.comment("", pos), s.taken.claimIn(m.Prefix, name), pure, value)
+	}
+	for _, v := range m.Variables {
+		export(v.Pos, v.Name, v.Key, s.variable(v))
+	}
+	for _, n := range m.Nodes {
+		export(n.Pos, n.Name, nil, s.view(n))
+	}
+	for _, e := range m.Streams {
+		export(e.Pos, e.Name, e.Key, call("stream", quote(e.Called), s.form(e.Elem).codec))
+	}
+	for _, saga := range m.Sagas {
+		var signals []string
+		for _, signal := range m.Signals {
+			signals = append(signals, property(signal.Called)+": "+s.form(signal.Value).codec)
+		}
+		export(saga.Pos, saga.Name, nil, call("saga", quote(saga.Called), s.form(saga.Data).codec, braced(signals, ", ")))
+	}
+}
+
+// makers are the runtime's functions for the variables that clients can write.
+var makers = map[string]string{
+	"Set": "set", "RWSet": "set", "GSet": "growingSet", "Map": "mapVariable", "Register": "register", "MVRegister": "multiRegister",
+	"Counter": "counter", "GCounter": "counter", "BoundedCounter": "boundedCounter", "EWFlag": "flag", "DWFlag": "flag",
+}
+
+func (s *script) variable(v *check.Variable) string {
+	maker, args := makers[v.Class()], []string{quote(v.Called)}
+	switch {
+	case maker == "":
+		return call("readOnly", args[0], "$.json")
+	case strings.HasSuffix(v.Class(), "Counter"):
+		return call(maker, args[0], "$.int")
+	}
+	for _, t := range v.Codecs {
+		args = append(args, s.form(t).codec)
+	}
+	return call(maker, args...)
+}
+
+func (s *script) view(n *check.Node) string {
+	byGroup := func(maker string) string {
+		return call("by", s.form(n.Elem.Key).codec, call(maker, quote(n.Called), s.form(n.Elem.Elem).codec))
+	}
+	switch whole := call("view", quote(n.Called), s.form(n.Elem).codec); {
+	case n.Paged:
+		return byGroup("query")
+	case n.Elem.Class == check.Entry:
+		return "({\n  ..." + whole + ",\n  group: " + byGroup("view") + ",\n})"
+	default:
+		return whole
+	}
+}
+
+// errors declares errors. That of a struct has the name of its type.
+func (s *script) errors(m *check.Model) {
+	for _, e := range m.Errors {
+		var name, value string
+		if t := errorStruct(e); t != nil {
+			f := s.form(t)
+			name, value = f.typ, call("error", quote(e.JSON), f.codec)
+		} else {
+			name, value = s.taken.claimIn(m.Prefix, e.Name), call("error", quote(e.JSON))
+		}
+		fmt.Fprintf(&s.references, "\n%sexport const %s = %s%s;\n", s.comment("", e.Pos), name, pure, value)
+	}
+}
+
+func (s *script) comment(indent string, pos token.Pos) string {
+	switch text := strings.ReplaceAll(s.docs[pos], "*/", `*\/`); {
+	case text == "":
+		return ""
+	case strings.Contains(text, "\n"):
+		return indent + strings.ReplaceAll("/**\n"+text, "\n", "\n"+indent+" * ") + "\n" + indent + " */\n"
+	default:
+		return indent + "/** " + text + " */\n"
+	}
+}
+
+func call(function string, args ...string) string {
+	return "$." + function + "(" + strings.Join(args, ", ") + ")"
+}
+
+func braced(all []string, between string) string {
+	if len(all) == 0 {
+		return "{}"
+	}
+	return "{ " + strings.Join(all, between) + " }"
+}
+
+func quote(text string) string {
+	b, _ := json.Marshal(text) // a string cannot fail
+	return string(b)
+}
+
+// property writes the name of a member. In an interface, new would begin a constructor.
+func property(name string) string {
+	if name != "new" && (token.IsIdentifier(name) || token.IsKeyword(name)) {
+		return name
+	}
+	return quote(name)
+}
