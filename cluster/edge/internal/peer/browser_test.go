@@ -4,6 +4,7 @@ package peer
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -20,10 +21,12 @@ import (
 	"github.com/martinelli-go/martinelli/samples/browser"
 )
 
+var replyAfter = flag.Duration("reply-after", 0, "how long people take to carry a reply over, in TestInBrowsers")
+
 func TestInBrowsers(t *testing.T) {
 	ctx, dir, mux := browser.Need(t), t.TempDir(), http.NewServeMux()
 	require.NoError(t, browser.BuildTests(ctx, ".", dir))
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute+*replyAfter)
 	defer cancel()
 	mux.Handle("/", browser.Handler(dir))
 	server := httptest.NewServer(mux)
@@ -122,6 +125,57 @@ func TestInBrowsers(t *testing.T) {
 	until(b, "device.links == 0")
 
 	is(stranger, "offers", 0)
+
+	// The silos are still down. Browsers meet by invitations.
+	const invite = "device.text = device.met = ''; device.invite()"
+	accept := func(text string) string { return fmt.Sprintf("device.text = device.met = ''; device.accept(%q)", text) }
+	shows := func(p *browser.Page, command string) (text string) {
+		t.Helper()
+		do(p, command)
+		until(p, "device.text || device.met")
+		require.NoError(t, p.Eval(ctx, "device.text || device.met", &text))
+		return text
+	}
+	ends := func(p *browser.Page, want string) {
+		t.Helper()
+		require.Contains(t, shows(p, "device.text = ''"), want)
+	}
+	meet := func(inviter, invited *browser.Page, atInviter, atInvited string) {
+		t.Helper()
+		do(inviter, accept(shows(invited, accept(shows(inviter, invite)))))
+		ends(inviter, atInviter)
+		ends(invited, atInvited)
+	}
+	require.Contains(t, shows(a, invite), ErrNoTicket.Error())
+	do(a, "device.days = 0")
+	text := shows(a, invite)
+	require.Contains(t, shows(a, accept(text)), "this device has made it")
+	reply := shows(b, accept(text))
+	require.Equal(t, reply, shows(b, accept(text)))
+	require.Contains(t, shows(d, accept(reply)), "is of another page")
+	second := shows(d, accept(text))
+	do(d, "device.end()")
+	ends(d, "withdrawn")
+	time.Sleep(*replyAfter)
+	do(a, accept("You wrote:\n> "+text+"\n\n"+reply))
+	ends(a, `"" <nil>`)
+	ends(b, `"" <nil>`)
+	require.Contains(t, shows(a, accept(second)), "another device has taken it")
+	do(a, "device.write(3)")
+	until(b, "device.read == 7")
+	do(a, "device.end()")
+	until(b, "device.links == 0")
+
+	meet(a, stranger, ErrStranger.Error(), ErrStranger.Error())
+	do(a, "device.certify('ours')")
+	do(stranger, "device.certify('another')")
+	meet(a, stranger, ErrNoFriend.Error(), ErrNoFriend.Error())
+	is(stranger, "device.made", 0)
+	do(stranger, "device.certify('ours')")
+	meet(a, stranger, `"bob" <nil>`, `"alice" <nil>`)
+	do(a, "device.write(3)")
+	until(stranger, "device.read == 3")
+
 	for _, p := range []*browser.Page{a, b, stranger, c, d} {
 		require.Empty(t, p.Errors())
 	}

@@ -3,56 +3,28 @@ package peer
 import (
 	"context"
 	"fmt"
-	"syscall/js"
-	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 )
 
-const (
-	connectWithin = 15 * time.Second
-	flushWithin   = time.Second // for what was written just before the end
-)
-
-// A call is one RTCPeerConnection, from its offer to its end.
+// A call is one connection that a silo introduces, from its offer to its end.
 type call struct {
 	*link
+	*rtc
 	via     *signaller
 	attempt uint32
 	heard   chan peering.Signal
-
-	connection js.Value
-	channel    *channel
-	found      chan string // candidates of this side; they must follow its description
 }
 
 func (c *call) run(offered string) {
 	p := c.via.Peers
-	var data js.Value
-	err := script.Try(func() {
-		c.connection = js.Global().Get("RTCPeerConnection").New(p.options)
-		// Both sides make the same channel. It is ordered and reliable by default.
-		data = c.connection.Call("createDataChannel", "martinelli-peer/1", map[string]any{"negotiated": true, "id": 0})
-	})
-	if err != nil {
-		p.report("WebRTC", fmt.Errorf("%w (%w). Reload the page", ErrUnreachable, err))
+	var err error
+	if c.rtc, err = p.newRTC(false); err != nil {
+		p.report("WebRTC", err)
 		return
 	}
-	defer c.connection.Call("close")
-	c.channel, c.found = newChannel(data), make(chan string, maxSignals)
-	defer c.channel.release()
-	defer script.Listen(c.connection, "icecandidate", func(event js.Value) {
-		if found := event.Get("candidate"); found.Truthy() && found.Get("candidate").Truthy() {
-			offer(c.found, found.Get("candidate").String())
-		}
-	})()
-	defer script.Listen(c.connection, "connectionstatechange", func(js.Value) {
-		if state := c.connection.Get("connectionState").String(); state == "failed" || state == "closed" {
-			c.channel.fail()
-		}
-	})()
-
+	defer c.close()
 	if err := c.connect(offered); err != nil {
 		if c.ctx.Err() == nil && c.via.ctx.Err() == nil {
 			p.report("WebRTC", fmt.Errorf("%w (%w). Browsers in different networks need ICEServers", ErrUnreachable, err))
@@ -64,11 +36,6 @@ func (c *call) run(offered string) {
 	p.serve(c.link, c.channel)
 	p.release(c.link)
 	offer(p.lost, struct{}{})
-	_ = c.channel.Close()
-	select {
-	case <-c.channel.ended:
-	case <-time.After(flushWithin):
-	}
 }
 
 // connect returns when the channel is open.
@@ -111,11 +78,6 @@ func (c *call) exchange(ctx context.Context, done <-chan struct{}) error {
 			}
 		}
 	}
-}
-
-func (c *call) describe(ctx context.Context, kind, description string) error {
-	_, err := script.Await(ctx, c.connection, "setRemoteDescription", map[string]any{"type": kind, "sdp": description})
-	return err
 }
 
 func (c *call) send(kind peering.Kind, body string) {

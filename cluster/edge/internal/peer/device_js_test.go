@@ -6,11 +6,14 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"math"
 	"syscall/js"
 	"testing"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/internal/grant"
+	"github.com/martinelli-go/martinelli/cluster/internal/grant/signing"
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
@@ -50,11 +53,13 @@ func TestRoleDevice(t *testing.T) {
 	}
 	var latest session.Conn
 	var sent int
-	p, err := Start(Config{
-		WebRTC: true,
-		Now:    func() time.Time { return time.Now().AddDate(0, 0, device.Get("days").Int()) },
-		Save:   func(ticket []byte) { device.Set("ticket", len(ticket) > 0) },
-		Failed: func(err error) { fmt.Println(err) },
+	var credentials *grant.Credentials
+	config := Config{
+		WebRTC:      true,
+		Credentials: func() *grant.Credentials { return credentials },
+		Now:         func() time.Time { return time.Now().AddDate(0, 0, device.Get("days").Int()) },
+		Save:        func(ticket []byte) { device.Set("ticket", len(ticket) > 0) },
+		Failed:      func(err error) { fmt.Println(err) },
 		Serve: func(ctx context.Context, c session.Conn) {
 			latest, sent = c, 0
 			add("made", 1)
@@ -73,10 +78,26 @@ func TestRoleDevice(t *testing.T) {
 				add("read", 1)
 			}
 		},
-	})
+	}
+	config.ServeFriend = func(ctx context.Context, c session.Conn, _ grant.Certificate) { config.Serve(ctx, c) }
+	p, err := Start(config)
 	if err != nil {
 		t.Fatal(err)
 	}
+	command("certify", func(cluster js.Value) {
+		credentials = signing.Credentials(signing.NewAuthority(nil, cluster.String()), *token, math.MaxInt64)
+	})
+	meet := func(m Meeting, err error) {
+		friend := ""
+		if err == nil {
+			device.Set("text", m.Text)
+			command("end", func(js.Value) { m.End() })
+			friend, err = m.Wait(t.Context())
+		}
+		device.Set("met", fmt.Sprintf("%q %v", friend, err))
+	}
+	command("invite", func(js.Value) { meet(p.Invite(t.Context())) })
+	command("accept", func(text js.Value) { meet(p.Accept(t.Context(), text.String())) })
 	command("connect", func(url js.Value) {
 		c, err := session.Dial(t.Context(), url.String())
 		if err == nil {

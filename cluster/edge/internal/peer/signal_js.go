@@ -25,6 +25,7 @@ type transport struct {
 	options  map[string]any // of RTCPeerConnection
 	attempts atomic.Uint32
 	lost     chan struct{} // one: a single hello finds all peers again
+	meetings []*meeting    // the oldest first; under mu
 }
 
 func checkPlatform(c Config) error {

@@ -1,0 +1,169 @@
+package peer
+
+import (
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+)
+
+// ErrInvitation says that a text cannot be taken. The error says why, and what to do.
+var ErrInvitation = errors.New("the invitation cannot be used")
+
+func unusable(why string) error { return fmt.Errorf("%w: %s", ErrInvitation, why) }
+
+// Invitation is what differs between two session descriptions of WebRTC. A whole one would make a QR code too dense for a camera.
+// It says nothing of who has made it: a [Greeting] does.
+//
+//pb:options append=Append decode=DecodeInvitation
+type Invitation struct {
+	// ID is random. A reply has that of its invitation.
+	ID    uint64 `pb:"1,fixed"`
+	Reply bool   `pb:"2"`
+	// User and Password are those of ICE.
+	User     string `pb:"3,max=256"`
+	Password string `pb:"4,max=256"`
+	// Fingerprint is the SHA-256 of the certificate for DTLS.
+	Fingerprint []byte `pb:"5"`
+	// Addresses are those of UDP, the best first. Each is a host, a space and a port.
+	Addresses []string `pb:"6,limit=maxAddresses"`
+}
+
+// Greeting is the first frame of each side after an invitation.
+//
+//pb:options append=Append decode=DecodeGreeting
+type Greeting struct {
+	Node []byte `pb:"1"`
+	// Days has a MAC of the connection under each valid seed of the ticket, for a device of the same principal.
+	Days [][]byte `pb:"2,limit=32"`
+	// Proof is for a friend.
+	Proof []byte `pb:"3"`
+}
+
+// The text of an invitation is the mark, and then these in hexadecimal: the form, the size in two bytes, the message, and four
+// bytes of a hash of all that. It has only digits and capitals. QR codes pack those best, and no messenger takes them for markup.
+const (
+	mark               = "MEET"
+	textForm           = 1
+	headSize, hashSize = 3, 4
+
+	maxAddresses = 10
+	maxPasted    = 64 << 10
+)
+
+// Text returns the invitation as people pass it on.
+func (i Invitation) Text() string {
+	message := i.Append(nil)
+	b := append(binary.BigEndian.AppendUint16([]byte{textForm}, uint16(len(message))), message...)
+	b = binary.BigEndian.AppendUint32(b, uint32(xxh3.Hash(b)))
+	return mark + strings.ToUpper(hex.EncodeToString(b))
+}
+
+// FindInvitations returns those in a pasted text; a mail with a reply may quote the invitation. It passes over words around
+// them, and over what is neither a letter nor a digit within them. Case does not matter. The error is an ErrInvitation.
+func FindInvitations(pasted string) (all []Invitation, _ error) {
+	if len(pasted) > maxPasted {
+		return nil, unusable("the text is too long. Copy only the part that begins with " + mark)
+	}
+	plain := strings.Map(func(r rune) rune {
+		if '0' <= r && r <= '9' || 'A' <= r && r <= 'Z' {
+			return r
+		}
+		return -1
+	}, strings.ToUpper(pasted))
+	failure := unusable("the text has none. Copy what the other device shows, from " + mark + " on")
+	for _, digits := range strings.Split(plain, mark)[1:] {
+		if !strings.HasPrefix(digits, "0") { // it is just the word
+			continue
+		}
+		if one, err := parseInvitation(digits); err == nil {
+			all = append(all, one)
+		} else {
+			failure = err
+		}
+	}
+	if len(all) == 0 {
+		return nil, failure
+	}
+	return all, nil
+}
+
+func parseInvitation(digits string) (Invitation, error) {
+	damaged := unusable("the text is cut short or was changed. Copy all of it again")
+	b, _ := hex.DecodeString(digits) // as far as it goes: words may follow
+	if len(b) < headSize {
+		return Invitation{}, damaged
+	}
+	end := headSize + int(binary.BigEndian.Uint16(b[1:]))
+	if len(b) < end+hashSize || binary.BigEndian.Uint32(b[end:]) != uint32(xxh3.Hash(b[:end])) {
+		return Invitation{}, damaged
+	}
+	if b[0] != textForm {
+		return Invitation{}, unusable("a newer release has made it. Update this application")
+	}
+	i, err := DecodeInvitation(b[headSize:end])
+	if err != nil || !i.wellFormed() {
+		return Invitation{}, damaged
+	}
+	return i, nil
+}
+
+// wellFormed says that no field can add a line to the description. A second fingerprint there would undo the greeting's proof.
+func (i Invitation) wellFormed() bool {
+	unprintable := func(r rune) bool { return r < ' ' || r > '~' }
+	return len(i.Fingerprint) == 32 && i.User != "" && i.Password != "" &&
+		!strings.ContainsFunc(i.User+i.Password+strings.Join(i.Addresses, ""), unprintable)
+}
+
+// Condense makes an invitation of a browser's session description and candidates.
+func Condense(description string, candidates []string) (i Invitation, _ error) {
+	attribute := func(name string) string {
+		_, rest, _ := strings.Cut(description, "\na="+name)
+		value, _, _ := strings.Cut(rest, "\n")
+		return strings.TrimSpace(value)
+	}
+	i.User, i.Password = attribute("ice-ufrag:"), attribute("ice-pwd:")
+	i.Fingerprint, _ = hex.DecodeString(strings.ReplaceAll(attribute("fingerprint:sha-256"), ":", "")) // its size tells
+	for _, candidate := range candidates {
+		f := strings.Fields(candidate) // foundation, component, transport, priority, host, port, "typ", type (RFC 8839, 5.1)
+		if len(f) < 8 || !strings.EqualFold(f[2], "udp") {
+			continue
+		}
+		room := maxAddresses
+		if f[7] == "host" { // these come first, and must leave room for those of STUN and TURN
+			room -= 4
+		}
+		if len(i.Addresses) < room {
+			i.Addresses = append(i.Addresses, f[4]+" "+f[5])
+		}
+	}
+	switch {
+	case !i.wellFormed():
+		return i, errors.New("this browser describes its connections in an unknown way: use another")
+	case len(i.Addresses) == 0:
+		return i, fmt.Errorf("%w: this device has no network. Join the Wi-Fi or the hotspot of the other", ErrUnreachable)
+	}
+	return i, nil
+}
+
+// Description returns the session description that the other browser is given.
+func (i Invitation) Description() string {
+	// The inviter begins the handshake of DTLS, when it has the reply. The other side would give up while people carry that over.
+	setup := "active"
+	if i.Reply {
+		setup = "passive"
+	}
+	lines := []string{
+		"v=0", "o=- 1 1 IN IP4 127.0.0.1", "s=-", "t=0 0", "a=group:BUNDLE 0",
+		"m=application 9 UDP/DTLS/SCTP webrtc-datachannel", "c=IN IP4 0.0.0.0", "a=mid:0", "a=sctp-port:5000",
+		"a=setup:" + setup, "a=ice-options:trickle", "a=ice-ufrag:" + i.User, "a=ice-pwd:" + i.Password,
+		"a=fingerprint:sha-256 " + strings.ReplaceAll(fmt.Sprintf("% X", i.Fingerprint), " ", ":"),
+	}
+	for n, address := range i.Addresses {
+		lines = append(lines, fmt.Sprintf("a=candidate:%d 1 udp %d %s typ host", n, (maxAddresses-n)<<24, address))
+	}
+	return strings.Join(lines, "\r\n") + "\r\n"
+}

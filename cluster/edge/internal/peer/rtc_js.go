@@ -1,0 +1,65 @@
+package peer
+
+import (
+	"context"
+	"fmt"
+	"syscall/js"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/edge/internal/script"
+)
+
+const (
+	connectWithin = 15 * time.Second
+	flushWithin   = time.Second // for what was written just before the end
+)
+
+// rtc is one RTCPeerConnection with its data channel.
+type rtc struct {
+	connection js.Value
+	channel    *channel
+	found      chan string // candidates of this side; they must follow its description
+}
+
+// newRTC makes a connection. A patient one does not fail before it has opened: the other side may begin minutes later.
+func (p *Peers) newRTC(patient bool) (*rtc, error) {
+	c := &rtc{found: make(chan string, maxSignals)}
+	err := script.Try(func() {
+		c.connection = js.Global().Get("RTCPeerConnection").New(p.options)
+		// Both sides make the same channel. It is ordered and reliable by default.
+		c.channel = newChannel(c.connection.Call("createDataChannel", "martinelli-peer/1", map[string]any{"negotiated": true, "id": 0}))
+	})
+	if err != nil {
+		return nil, fmt.Errorf("%w (%w). Reload the page", ErrUnreachable, err)
+	}
+	c.channel.stops = append(c.channel.stops,
+		script.Listen(c.connection, "icecandidate", func(event js.Value) {
+			if found := event.Get("candidate"); found.Truthy() && found.Get("candidate").Truthy() {
+				offer(c.found, found.Get("candidate").String())
+			}
+		}),
+		script.Listen(c.connection, "connectionstatechange", func(js.Value) {
+			waits := patient && !over(c.channel.opened)
+			if state := c.connection.Get("connectionState").String(); state == "closed" || state == "failed" && !waits {
+				c.channel.fail()
+			}
+		}))
+	return c, nil
+}
+
+func (c *rtc) describe(ctx context.Context, kind, description string) error {
+	_, err := script.Await(ctx, c.connection, "setRemoteDescription", map[string]any{"type": kind, "sdp": description})
+	return err
+}
+
+func (c *rtc) close() {
+	if over(c.channel.opened) {
+		_ = c.channel.Close()
+		select {
+		case <-c.channel.ended:
+		case <-time.After(flushWithin):
+		}
+	}
+	c.channel.release()
+	c.connection.Call("close")
+}
