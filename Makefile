@@ -1,4 +1,4 @@
-# Everything here needs Go and make, test-wasm Node.js too; `make help` lists it.
+# Everything here needs Go and make, test-wasm and the web targets Node.js too; `make help` lists it.
 .DEFAULT_GOAL := help
 GO ?= go
 
@@ -22,7 +22,7 @@ demo-edge: ## run the wine shop in two headless browsers while its silos stop an
 # Debug information costs an eighth of the compiler's time, and half of the linker's.
 # Fewer collections of garbage save a quarter of the time.
 # Without cgo no C is compiled, and no second linker runs. The race detector turns it on again.
-CHECKS := test test-all test-quick test-rest test-deploy test-routers test-postgres test-wasm test-browser test-ledgers test-omissions \
+CHECKS := test test-all test-quick test-rest test-deploy test-routers test-postgres test-wasm test-web test-browser test-ledgers test-omissions \
 	test-overlay test-devices test-seeds test-random test-edits test-zones test-sync test-protoc cover race race-short lint
 $(CHECKS): export GOFLAGS := $(shell $(GO) env GOFLAGS) -tags=faults -gcflags=all=-dwarf=false -ldflags=-w
 $(CHECKS): export GOGC ?= 400
@@ -83,6 +83,29 @@ test-postgres: ## test package grains/state/postgres with a server of its own, w
 test-wasm: ## run the tests of crdt/... in WebAssembly, under Node.js, which apt-get installs if it is missing
 	@.ci/node
 	GOOS=js GOARCH=wasm $(GO) test -vet=off -exec 'env -i PATH="$(PATH)" HOME="$(HOME)" GOGC="$(GOGC)" RAPID_CHECKS=20 $(shell $(GO) env GOROOT)/lib/wasm/go_js_wasm_exec' ./crdt/...
+
+NPM_BIN := cluster/web/node_modules/.bin
+TYPESCRIPT := cluster/web/src cluster/web/test
+
+.PHONY: web-tools
+web-tools: cluster/web/node_modules ## install the tools of the npm package in cluster/web
+
+cluster/web/node_modules: cluster/web/package-lock.json
+	@.ci/npm
+	cd cluster/web && npm install --no-save --ignore-scripts
+	@touch $@
+
+.PHONY: lint-web
+lint-web: web-tools ## check the TypeScript with tsc, ESLint and Prettier
+	$(NPM_BIN)/tsc -p cluster/web
+	$(NPM_BIN)/eslint -c cluster/web/eslint.config.js --max-warnings 0 $(TYPESCRIPT)
+	$(NPM_BIN)/prettier --config cluster/web/package.json --check $(TYPESCRIPT)
+
+.PHONY: test-web
+test-web: web-tools ## test the npm package under Node.js, against silos of which one is killed
+	$(GO) build -o bin/web-server ./integration/internal/web/server
+	rm -f cluster/web/build/*.test.js
+	cd cluster/web && npm test
 
 .PHONY: test-browser
 test-browser: ## run the tests of the edge and of the live page in Chromium, which apt-get installs if it is missing

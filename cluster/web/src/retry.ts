@@ -112,7 +112,7 @@ class Tries {
   async failed(thrown: unknown, hasResults = false): Promise<void> {
     const error = typed(thrown);
     this.#last = error;
-    if (error.fate === "unknown") {
+    if (error.fate === "unknown" || hasResults) {
       this.#doubt ??= { began: this.#began, error };
       this.#policy.onDoubt?.();
     }

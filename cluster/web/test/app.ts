@@ -1,0 +1,1 @@
+export * from "../../../integration/internal/web/grain_gen.js";

@@ -1,0 +1,55 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { createHttpClient } from "../src/index.js";
+import { Account, Room } from "./app.js";
+import { simulateTime } from "./scripted.js";
+
+/** Returns a client that gets these answers, and takes them out of the array. */
+function answering(answers: Response[]) {
+  return createHttpClient({ url: "http://127.0.0.1/api", fetch: () => Promise.resolve(answers.shift() ?? assert.fail("a try too many")) });
+}
+
+for (const [status, code, fate] of [
+  [200, "BadResponse", "unknown"],
+  [404, "BadStatus", "not-run"],
+  [503, "BadStatus", "unknown"],
+] as const) {
+  test(`a proxy's page with status ${status} has the fate ${fate}`, async () => {
+    await assert.rejects(
+      answering([new Response("<html>", { status })])
+        .grain(Account("a"))
+        .deposit(1n),
+      { code, fate },
+    );
+  });
+}
+
+test("a retry waits as long as the server asks", async (t) => {
+  const pass = simulateTime(t);
+  const answers = [new Response("", { status: 429, headers: { "Retry-After": "3" } }), new Response("1")];
+  const call = answering(answers).grain(Account("a")).deposit(1n);
+  await pass(3000);
+  assert.equal(answers.length, 1);
+  await pass(250);
+  assert.equal(await call, 1n);
+});
+
+test("an iterator whose response breaks off does not look complete", async () => {
+  const body = new ReadableStream<Uint8Array>({
+    start(controller) {
+      for (const byte of Buffer.from(': hello\n\ndata: {"value":1}\n\ndata: {"val')) controller.enqueue(Uint8Array.of(byte));
+      controller.close();
+    },
+  });
+  const results = answering([new Response(body)])
+    .grain(Room("a"))
+    .count(2, 0)
+    [Symbol.asyncIterator]();
+  assert.equal((await results.next()).value, 1);
+  await assert.rejects(results.next(), { code: "Disconnected", fate: "unknown" });
+});
+
+test("a wrong url is refused at once", () => {
+  for (const url of ["", [], "/api", "localhost:7000"]) assert.throws(() => createHttpClient({ url }), TypeError);
+});

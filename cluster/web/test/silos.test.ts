@@ -1,0 +1,216 @@
+import assert from "node:assert/strict";
+import { after, test, type TestContext } from "node:test";
+
+import { type Client, type ClientOptions, createClient, createHttpClient, type LiveRef } from "../src/node.js";
+import * as app from "./app.js";
+import { eventually, startSilo } from "./cluster.js";
+
+const first = await startSilo();
+const second = await startSilo("-join", first.address);
+const third = await startSilo("-join", first.address);
+const silos = [first, second, third];
+after(() => Promise.all(silos.map((silo) => silo.kill())));
+
+function connect(t: TestContext, options: Partial<ClientOptions> = {}): Client {
+  const client = createClient({ url: first.url, token: "ada", timeout: 60_000, ...options });
+  t.after(() => client.close());
+  return client;
+}
+
+/** Waits for the first value, and returns an array that gets all of them. */
+async function history<T>(client: Client, ref: LiveRef<T>): Promise<T[]> {
+  const values: T[] = [];
+  await new Promise((resolve, reject) => client.watch(ref, (value) => resolve(values.push(value)), reject));
+  return values;
+}
+
+const upTo = (last: number) => Array.from({ length: last }, (_, i) => i + 1);
+
+for (const by of ["http", "socket"]) {
+  const open = (t: TestContext) => (by === "http" ? createHttpClient({ url: first.url, token: by }) : connect(t, { token: by }));
+
+  test(`${by}: calls carry values, keys and the principal`, async (t) => {
+    const client = open(t);
+    const parcel: app.Parcel = {
+      name: "é\u2028😀",
+      big: -(2n ** 63n),
+      ratio: NaN,
+      sent: new Date(1e12),
+      data: Uint8Array.of(0, 255),
+      cards: [{ owner: "", title: "t", open: true }],
+      counts: { a: 1 },
+      note: null,
+    };
+    const room = client.grain(app.Room(by));
+    assert.deepEqual(await room.echo(parcel), parcel);
+    for (const key of ["", ".", "..", "-", "/", "a/b?c#d %+é"]) assert.deepEqual(await client.grain(app.Room(key)).who(), [by, key]);
+    await Promise.all([room.poke(), room.mail()]);
+    await assert.rejects(room.echo({ ...parcel, name: "x".repeat(3 << 20) }), { code: "TooLarge" });
+  });
+
+  test(`${by}: errors have their types and fates`, async (t) => {
+    const client = open(t);
+    const account = client.grain(app.Account(`poor ${by}`));
+    await assert.rejects(account.purchase("unicorn", 1n), (error) => app.ErrSoldOut.is(error) && error.fate === "run");
+    await assert.rejects(account.purchase("tea", 5n), (error) => app.TooPoor.from(error)?.lacks === 5n && !app.ErrSoldOut.is(error));
+    await assert.rejects(client.grain(app.Room("vault")).who(), { code: "Denied", fate: "not-run", status: 403 });
+    await assert.rejects(client.grain(app.Room("a")).fail("panic"), { code: "Panic" });
+    await assert.rejects(client.variable(app.Likes("a")).add(0.5), { code: "NotSent", fate: "not-run" });
+    await assert.rejects(client.outcome("no id"), { code: "BadRequest" });
+  });
+
+  test(`${by}: a key of the caller's holds over two clients`, async (t) => {
+    for (const client of [open(t), open(t)])
+      assert.equal(await client.grain(app.Account(`key ${by}`), { idempotencyKey: "k" }).deposit(5n), 5n);
+  });
+
+  test(`${by}: iterators run to their end, or until the reader leaves`, async (t) => {
+    const room = open(t).grain(app.Room(by));
+    for (const last of [0, 700, 2 ** 30]) {
+      const numbers = [];
+      for await (const n of room.count(last, 0)) if (numbers.push(n) === 800) break;
+      assert.deepEqual(numbers, upTo(Math.min(last, 800)));
+    }
+  });
+
+  test(`${by}: sagas complete, fail and are cancelled`, async (t) => {
+    const client = open(t);
+    const order = { account: `saga ${by}`, item: "tea", price: 0n, approvedBy: "" };
+    const run = (id: string) => client.saga(app.Checkout(`${id}/${by}`));
+    await assert.rejects(run("good").status(), { code: "NoRun" });
+    await run("good").start(order);
+    assert.equal((await run("good").status()).phase, "running");
+    assert.deepEqual(await run("good").data(), order);
+    await run("good").resume();
+    await run("good").signal("approved", "bob");
+    assert.deepEqual(await run("good").wait(), { ...order, approvedBy: "bob" });
+    await run("bad").start({ ...order, item: "unicorn" });
+    await assert.rejects(run("bad").wait(), { code: app.ErrSoldOut.code, step: "pay" });
+    for (const end of ["cancel", "abandon"] as const) {
+      await run(end).start(order);
+      await run(end)[end]();
+      await assert.rejects(run(end).wait(), { code: "SagaFailed" });
+    }
+  });
+
+  test(`${by}: each type of variable is written, read, and watched at another silo`, async (t) => {
+    const [client, other] = [open(t), connect(t, { url: second.url })];
+    async function check<T>(ref: LiveRef<T>, write: () => Promise<void>, expected: NoInfer<T>) {
+      await history(other, ref);
+      await write();
+      assert.deepEqual(await client.get(ref), expected);
+      await eventually(() => assert.deepEqual(other.peek(ref), expected));
+    }
+    const [pins, prices, seats, visits] = [app.Pins(by), app.Prices(by), app.Seats(by), app.Visits(BigInt(by.length))];
+    const card = { title: "t", open: false, owner: by };
+    await check(pins, () => client.variable(pins).add(card), [card]);
+    await check(pins, () => client.variable(pins).remove({ ...card }), []);
+    for (const price of [1n, 2n ** 60n]) await check(prices, () => client.variable(prices).set("tea", price), new Map([["tea", price]]));
+    await check(prices, () => client.variable(prices).remove("tea"), new Map());
+    await check(app.Likes(by), () => client.variable(app.Likes(by)).add(-3), -3);
+    await check(visits, () => client.variable(visits).add(2n), 2);
+    await check(seats, () => client.variable(seats).add(5), 5);
+    await check(seats, () => client.variable(seats).take(2), 3);
+    await assert.rejects(client.variable(seats).take(4), { code: "NoRights" });
+    assert.equal(await client.get(app.Title(by)), null);
+    await check(app.Title(by), () => client.variable(app.Title(by)).set(""), "");
+    await check(app.Motto(by), () => client.variable(app.Motto(by)).set("m"), ["m"]);
+    for (const on of [true, false]) await check(app.Lit(by), () => client.variable(app.Lit(by)).set(on), on);
+  });
+
+  test(`${by}: views and pages follow their variable`, async (t) => {
+    const client = open(t);
+    const cards = ["a", "b", "c"].map((title) => ({ owner: by, title, open: true }));
+    const view = await history(connect(t, { url: third.url }), app.Open);
+    await client.variable(app.Cards).add(...cards);
+    await eventually(async () => {
+      const page = await client.get(app.ByOwner(by).page({ limit: 2 }));
+      assert.deepEqual(page.items, cards.slice(0, 2));
+      assert.deepEqual(await client.get(app.ByOwner(by).page({ after: page.next })), { items: cards.slice(2), total: 3, next: undefined });
+      assert.deepEqual(new Set(await client.get(app.Open)), new Set(cards));
+      assert.deepEqual(new Set(view.at(-1)), new Set(cards));
+    });
+    await client.variable(app.Cards).remove(...cards);
+    await eventually(() => assert.deepEqual(view.at(-1), []));
+  });
+}
+
+test("writes show at once and once, and a refused one is taken back", async (t) => {
+  const client = connect(t);
+  const notes = await history(client, app.Notes("ada"));
+  const { add } = client.variable(app.Notes("ada"));
+  await Promise.all([assert.rejects(add("forbidden"), { code: "Denied" }), add("fine")]);
+  assert.deepEqual(notes, [[], ["forbidden"], ["forbidden", "fine"], ["fine"]]);
+
+  const likes = await history(client, app.Likes("fast"));
+  await Promise.all(upTo(50).map(() => client.variable(app.Likes("fast")).add(1)));
+  assert.deepEqual(likes, [0, ...upTo(50)]);
+});
+
+test("a refused login fails calls, and the next user does not keep the watches of the last", async (t) => {
+  let token = "bad";
+  const client = connect(t, { token: () => token });
+  const room = client.grain(app.Room("a"));
+  await assert.rejects(room.who(), { code: "Unauthenticated", fate: "not-run" });
+  token = "ada";
+  assert.deepEqual(await room.who(), ["ada", "a"]);
+  await history(client, app.Notes("ada"));
+  const ended = assert.rejects(new Promise((_, reject) => client.watch(app.Notes("ada"), () => undefined, reject)), { code: "Denied" });
+  token = "bob";
+  client.reconnect();
+  assert.deepEqual(await room.who(), ["bob", "a"]);
+  await ended;
+  assert.equal(client.peek(app.Notes("ada")), undefined);
+});
+
+test("events come once and in order over many connections", async (t) => {
+  const alone = await startSilo(); // these silos keep events in their own memory
+  t.after(() => alone.kill());
+  const [client, http] = [connect(t, { url: alone.url }), createHttpClient({ url: alone.url })];
+  const counts: number[] = [];
+  client.subscribe(
+    app.Sales("a"),
+    ({ value }) => {
+      if (counts.push(Number(value.count)) % 5 === 0) client.reconnect();
+    },
+    { after: "start" },
+  );
+  for (const n of upTo(30)) await (n % 2 ? client : http).publish(app.Sales("a"), { item: "tea", count: BigInt(n) });
+  await eventually(() => assert.deepEqual(counts, upTo(30)));
+});
+
+test("the client's silo is killed: all counts once, and watches, sagas and observers go on", async (t) => {
+  const url = silos.map((silo) => silo.url);
+  const [client, http] = [connect(t, { url }), createHttpClient({ url, token: "ada", timeout: 60_000 })];
+  const likes = await history(client, app.Likes("kill"));
+  const items = await history(client, app.Items("kill"));
+  const room = client.grain(app.Room("kill"));
+  const heard = new Set<string>();
+  client.observe(app.Listener, { said: (who, text) => heard.add(`${who}: ${text}`) }, { register: (ref) => room.join(ref), renew: 500 });
+  const hears = (text: string) =>
+    eventually(async () => {
+      await room.say(text);
+      assert.ok(heard.has(`ada: ${text}`));
+    });
+  await hears("before");
+  const run = client.saga(app.Checkout("kill"));
+  await run.start({ account: "kill", item: "tea", price: 0n, approvedBy: "" });
+  const finished = run.wait();
+
+  const rounds = 30;
+  const repeat = async (act: (round: number) => Promise<unknown>) => {
+    for (const round of upTo(rounds)) await act(round);
+  };
+  await Promise.all([
+    ...[client, http].map((caller) => repeat(() => caller.grain(app.Account("kill"), { idempotencyKey: true }).deposit(1n))),
+    repeat((round) => Promise.all([client.variable(app.Likes("kill")).add(1), round === 10 && first.kill()])),
+  ]);
+  assert.equal(await http.grain(app.Account("kill")).balance(), BigInt(2 * rounds));
+  await eventually(async () => assert.equal(await http.get(app.Likes("kill")), rounds));
+  assert.deepEqual(likes, [0, ...upTo(rounds)]);
+  await http.variable(app.Items("kill")).add("after");
+  await eventually(() => assert.deepEqual(items.at(-1), ["after"]));
+  await hears("after");
+  await run.signal("approved", "bob");
+  assert.equal((await finished).approvedBy, "bob");
+});
