@@ -2,11 +2,8 @@ import type { Json } from "./codec.js";
 import type { Change, Update } from "./protocol.js";
 import { counts, type Source } from "./store.js";
 
-/** A collection, by identity. Elements that differ only in a later build's field share one, and show once. */
-type Elements = Map<string, Json[]>;
-
-/** What a silo has sent. It is never changed in place. */
-type State = Json | Elements;
+/** A value, or the elements of a collection by their identities. It is never changed in place. */
+type State = Json | Map<string, Json>;
 
 /** The elements that a write adds, by their identities. Those that it removes are undefined. */
 export type Patch = ReadonlyMap<string, Json | undefined>;
@@ -25,6 +22,17 @@ export function patchOf({ identify }: Source, change: Change): Patch {
   for (const element of change.remove ?? change.delete?.map((key) => ({ key })) ?? []) patch.set(identify(element), undefined);
   for (const element of change.add ?? change.put ?? []) patch.set(identify(element), element);
   return patch;
+}
+
+function patched(elements: Map<string, Json>, patches: Patch[]): Map<string, Json> {
+  const result = new Map(elements);
+  for (const patch of patches) {
+    for (const [identity, element] of patch) {
+      if (element === undefined) result.delete(identity);
+      else result.set(identity, element);
+    }
+  }
+  return result;
 }
 
 /** Predicts a value. A take is left out: only the silos know whether there are rights for it. */
@@ -71,22 +79,10 @@ export class OptimisticValue {
 
   receive({ value, added = [], removed = [] }: Update, acknowledged?: Layer): void {
     const { identify } = this.#source;
-    if (identify) {
-      const elements: Elements = new Map(value === undefined ? (this.#latest as Elements | undefined) : undefined);
-      for (const element of removed) {
-        const identity = identify(element);
-        const text = JSON.stringify(element);
-        elements.set(identity, elements.get(identity)?.filter((other) => JSON.stringify(other) !== text) ?? []);
-      }
-      for (const element of (value ?? added) as Json[]) {
-        const identity = identify(element);
-        elements.set(identity, [element, ...(elements.get(identity) ?? [])]);
-      }
-      // Identities leave last, so that an entry with a new value keeps its place.
-      for (const identity of removed.map(identify)) if (elements.get(identity)?.length === 0) elements.delete(identity);
-      this.#latest = elements;
-    } else if (value !== undefined) {
-      this.#latest = value;
+    if (value !== undefined) {
+      this.#latest = identify ? new Map((value as Json[]).map((element) => [identify(element), element])) : value;
+    } else if (this.#latest instanceof Map) {
+      this.#latest = patched(this.#latest, [patchOf(this.#source, { add: added, remove: removed })]);
     }
     this.#isCurrent = true;
     for (const [layer, state] of this.#layers) {
@@ -107,14 +103,13 @@ export class OptimisticValue {
 
     // A write of a multi-value register replaces all its values.
     const assigned = layers.at(-1)?.change.set;
-    if (assigned !== undefined) return [assigned];
-    const shown = new Map(this.#base);
-    for (const { patch } of layers) {
-      for (const [identity, element] of patch) {
-        if (element === undefined) shown.delete(identity);
-        else shown.set(identity, [element]);
-      }
-    }
-    return Array.from(shown.values(), ([first = null]) => first);
+    return assigned === undefined
+      ? [
+          ...patched(
+            this.#base,
+            layers.map(({ patch }) => patch),
+          ).values(),
+        ]
+      : [assigned];
   }
 }

@@ -157,8 +157,7 @@ export function flag(name: string): VariableRef<boolean, RegisterWriter<boolean>
 }
 
 export function view<R>(name: string, row: Codec<R>): LiveRef<readonly R[]> {
-  // Nobody writes a view, so the silo's text is the identity. It keeps rows apart that differ in a field of a later build.
-  return { ...collection("view", name, row), identify: (json) => JSON.stringify(json) };
+  return collection("view", name, row);
 }
 
 export function query<R>(name: string, row: Codec<R>): QueryRef<R> {

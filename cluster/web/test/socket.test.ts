@@ -153,7 +153,7 @@ test("of many fast writes of a register, the first and the last are sent", async
   await Promise.all(all);
 });
 
-test("an element leaves only when all are gone that differ in a later build's field", async (t) => {
+test("elements that differ in a later build's field stay apart, and are removed with that field", async (t) => {
   const { client, silo } = scripted(t);
   const card = { owner: "ada", title: "t", open: true };
   const [red, blue] = [
@@ -164,11 +164,13 @@ test("an element leaves only when all are gone that differ in a later build's fi
   await silo.welcome();
   const { id } = await silo.take("watch");
   await silo.say({ id, update: { value: [red, blue] } });
-  assert.deepEqual(client.peek(Cards), [card]);
   await silo.say({ id, update: { removed: [red] } });
-  assert.deepEqual(client.peek(Cards), [card]);
-  await silo.say({ id, update: { removed: [blue] } });
+  const removed = client.variable(Cards).remove(...(client.peek(Cards) ?? []));
   assert.deepEqual(client.peek(Cards), []);
+  const write = await silo.take("write");
+  assert.deepEqual(write.body, { remove: [blue] });
+  await silo.say({ id: write.id, result: null });
+  await removed;
 });
 
 test("a watch outlasts an overload, and ends with a value that it cannot read", async (t) => {
