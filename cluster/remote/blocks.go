@@ -91,7 +91,7 @@ func (e *engine) atomic(ctx context.Context, c wire.Closure) (id wire.BlockID, e
 		return id, fmt.Errorf("beginning an atomic block: %w: %w", wire.ErrAborted, err)
 	}
 	defer n.exit()
-	if id, err = e.ids.next(ctx, n); err != nil {
+	if id, err = e.ids.Next(ctx, n); err != nil {
 		return id, aborted(ctx, "beginning an atomic block", err)
 	}
 	x := &execution{runs: make(chan *attempt), over: make(chan struct{})}
@@ -104,7 +104,7 @@ func (e *engine) atomic(ctx context.Context, c wire.Closure) (id wire.BlockID, e
 	decided := make(chan struct{})
 	go func() { // It ends with ctx, also if the function panics.
 		defer close(decided)
-		r := &protocol.Request{ID: id, Answered: e.ids.answered(id)}
+		r := &protocol.Request{ID: id, Answered: e.ids.Answered(id)}
 		if c.ReadOnly {
 			r.Op = protocol.Read
 		}

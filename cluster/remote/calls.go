@@ -59,7 +59,7 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 	}
 	root, err := e.deliver(ctx, c)
 	err = c.earlier.Judge(err, to, inv, c.ID)
-	c.earlier.Settle(&e.ids, root, err)
+	c.earlier.Settle(e.ids, root, err)
 	return err
 }
 
@@ -76,15 +76,15 @@ func (e *engine) deliver(ctx context.Context, c *call) (root wire.BlockID, _ err
 		if first == nil {
 			first = n
 		}
-		if n.identity() != first.identity() {
+		if n.Identity() != first.Identity() {
 			n.exit()
 			return root, c.fail(ctx, fmt.Errorf("the next session is with another cluster or principal: %w", wire.ErrNotExecuted))
 		}
 		if root.IsZero() && c.earlier == calling.None && calling.HasID(ctx, c.Method.Traits) {
-			root = e.ids.ofCall(ctx, n)
+			root = e.ids.OfCall(ctx, n)
 			c.ID = root
 		}
-		c.Answered = e.ids.answered(c.ID)
+		c.Answered = e.ids.Answered(c.ID)
 		reply, err := n.ask(ctx, session.ServiceCalls, session.Calls, &c.Request)
 		n.exit()
 		switch {

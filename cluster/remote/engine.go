@@ -16,7 +16,7 @@ import (
 type engine struct {
 	wire.Barrier // closed while the silos are of another cluster
 	link         *Link
-	ids          ids
+	ids          *calling.Series
 	outbox       calling.Outbox
 	sending      chan struct{} // maxSending
 	observers    observers
@@ -25,7 +25,7 @@ type engine struct {
 
 func newEngine(l *Link) *engine {
 	e := &engine{link: l}
-	e.ids.getting = make(chan struct{}, 1)
+	e.ids = calling.NewSeries()
 	e.sending = make(chan struct{}, maxSending)
 	return e
 }
@@ -48,7 +48,7 @@ func (e *engine) close() {
 	n, _ := e.link.state()
 	e.link.mu.Unlock()
 	if n != nil {
-		e.ids.end(n)
+		e.endIDs(n)
 	}
 }
 

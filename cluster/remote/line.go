@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/calling"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -23,10 +24,10 @@ type line struct {
 
 func (n *line) isUp() bool { return n != nil && n.Context().Err() == nil }
 
-// identity says whose ids a session may use.
-type identity struct{ cluster, principal string }
-
-func (n *line) identity() identity { return identity{n.Cluster, n.Principal} }
+// Identity implements calling.Registrar.
+func (n *line) Identity() calling.Identity {
+	return calling.Identity{Cluster: n.Cluster, Principal: n.Principal}
+}
 
 // enter counts one more user, unless the silo stops.
 func (n *line) enter() bool {

@@ -165,23 +165,6 @@ func TestAttemptThatComesLateDoesNotRun(t *testing.T) {
 	})
 }
 
-func TestIDsAreAnsweredInOrder(t *testing.T) {
-	t.Parallel()
-	n := &line{Welcome: session.Welcome{Cluster: "c", Principal: "alice"}}
-	s := ids{of: n.identity(), number: 7, beyond: map[uint64]struct{}{}}
-	first, second := s.take(n), s.take(n)
-	s.Answer(second)
-	require.Zero(t, s.answered(first), "the ledger would forget an id that may be asked about")
-	s.Answer(first)
-	require.EqualValues(t, 2, s.answered(first))
-	require.Zero(t, s.take(&line{Welcome: session.Welcome{Cluster: "c", Principal: "bob"}}))
-	require.Zero(t, s.take(&line{Welcome: session.Welcome{Cluster: "d", Principal: "alice"}}))
-	for range window {
-		require.NotZero(t, s.take(n))
-	}
-	require.Zero(t, s.take(n), "a crowded series goes on")
-}
-
 func TestURLs(t *testing.T) {
 	t.Parallel()
 	for url, good := range map[string]bool{

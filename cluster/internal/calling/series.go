@@ -1,0 +1,153 @@
+package calling
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+const (
+	// window is how far back in its own sequence a client may ask the ledger for outcomes. A series that has an
+	// unanswered id so far back is replaced.
+	window = 1 << 15
+	// registerTime is how long a call waits for a number, and for how long calls go without ids if there was none.
+	// Most grains need no ledger.
+	registerTime = 2 * time.Second
+)
+
+// Registrar is a session through which a [Series] gets its numbers.
+type Registrar interface {
+	Identity() Identity
+	// Register gets a number from the ledger, and returns the id before its first.
+	Register(context.Context) (wire.BlockID, error)
+	// Context ends with the session.
+	Context() context.Context
+}
+
+// Identity says whose ids a session may use.
+type Identity struct{ Cluster, Principal string }
+
+// Series names calls and blocks. The ledger gives a number to a principal, so an id holds in every session of that
+// principal, at any silo.
+type Series struct {
+	getting chan struct{} // one: held while a number is asked for
+
+	mu      sync.Mutex
+	of      Identity
+	number  uint64 // 0 for none
+	last    uint64
+	upTo    uint64              // all up to here are answered
+	beyond  map[uint64]struct{} // answered, after upTo
+	without time.Time           // until when calls do not wait for a number
+}
+
+// NewSeries returns a series that has no number yet.
+func NewSeries() *Series { return &Series{getting: make(chan struct{}, 1)} }
+
+// take returns the next id, or zero if a number is needed first.
+func (s *Series) take(n Registrar) wire.BlockID {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.number == 0 || s.of != n.Identity() || s.last >= s.upTo+window {
+		return wire.BlockID{}
+	}
+	s.last++
+	return wire.BlockID{Client: s.number, Seq: s.last}
+}
+
+// Next returns a new id.
+func (s *Series) Next(ctx context.Context, n Registrar) (wire.BlockID, error) {
+	if id := s.take(n); !id.IsZero() {
+		return id, nil
+	}
+	select {
+	case s.getting <- struct{}{}:
+		defer func() { <-s.getting }()
+	case <-ctx.Done():
+		return wire.BlockID{}, fmt.Errorf("getting a number from the ledger: %w", ctx.Err())
+	}
+	if id := s.take(n); !id.IsZero() {
+		return id, nil
+	}
+	before, err := n.Register(ctx)
+	if err != nil {
+		return wire.BlockID{}, fmt.Errorf("getting a number from the ledger: %w", err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.of, s.number, s.last, s.upTo, s.beyond = n.Identity(), before.Client, before.Seq+1, before.Seq, map[uint64]struct{}{}
+	return wire.BlockID{Client: s.number, Seq: s.last}, nil
+}
+
+// OfCall returns the id of a new call, or zero if the ledger does not answer. Nobody can ask about such a call.
+func (s *Series) OfCall(ctx context.Context, n Registrar) wire.BlockID {
+	id := s.take(n)
+	if !id.IsZero() {
+		return id
+	}
+	s.mu.Lock()
+	without := time.Now().Before(s.without)
+	s.mu.Unlock()
+	if without {
+		return id
+	}
+	short, cancel := context.WithTimeout(ctx, registerTime)
+	defer cancel()
+	id, err := s.Next(short, n)
+	if err != nil && ctx.Err() == nil && n.Context().Err() == nil && !errors.Is(err, wire.ErrOverloaded) {
+		s.mu.Lock()
+		s.without = time.Now().Add(registerTime)
+		s.mu.Unlock()
+	}
+	return id
+}
+
+// Answered returns up to where the ledger may forget the ids that begin as id does.
+func (s *Series) Answered(id wire.BlockID) uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if id.Client != s.number {
+		return 0
+	}
+	return s.upTo
+}
+
+// Answer implements IDs.
+func (s *Series) Answer(id wire.BlockID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if id.IsZero() || id.Client != s.number || id.Seq <= s.upTo || id.Seq > s.last {
+		return
+	}
+	s.beyond[id.Seq] = struct{}{}
+	for {
+		if _, ok := s.beyond[s.upTo+1]; !ok {
+			return
+		}
+		s.upTo++
+		delete(s.beyond, s.upTo)
+	}
+}
+
+// Gone implements IDs.
+func (s *Series) Gone(number uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.number == number {
+		s.number = 0
+	}
+}
+
+// End gives the number up if all its ids are answered, and returns it: the ledger may forget it. Otherwise it returns 0.
+func (s *Series) End(of Identity) (number uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.upTo == s.last && s.of == of {
+		number, s.number = s.number, 0
+	}
+	return number
+}
