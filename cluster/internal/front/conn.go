@@ -1,0 +1,262 @@
+package front
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// maxOpen bounds the requests and subscriptions of a connection.
+const maxOpen = 1024
+
+// requestBytes is about what an open request takes in memory, besides its message.
+const requestBytes = 8 << 10
+
+// ConnConfig is what a connection requires. Data and Send must be set.
+type ConnConfig struct {
+	Data *Data
+	// Send sends a message. One goroutine at a time calls it. It may wait, and an error ends the connection.
+	Send func(message []byte) error
+	// Other serves all operations but those on variables and views, each on a goroutine of its own.
+	Other func(context.Context, *Request, Emit) ([]byte, error)
+	// Explain comes before the function of that name, unless it returns nil.
+	Explain func(error) *Problem
+	// Token gets the messages of that name. It must not wait.
+	Token func(token string)
+	// Ended is told of each request that has ended, and of its problem if it has one.
+	Ended func(*Request, *Problem)
+}
+
+// Conn serves the messages of one client, after its hello. Its methods may be called from any goroutine.
+type Conn struct {
+	config  ConnConfig
+	life    context.Context
+	end     context.CancelCauseFunc
+	sending chan struct{} // one: a lock that is held during Send
+
+	mu      sync.Mutex
+	open    map[int64]*task
+	lanes   map[wire.ID]*lane
+	written chan struct{} // closed when the last write has ended
+}
+
+// task is a request that has not ended.
+type task struct {
+	*Request
+	ctx     context.Context
+	stop    context.CancelFunc
+	release func()
+	credit  int64         // how many updates it may send, if it has a window; Conn.mu guards it
+	granted chan struct{} // one: there is more credit
+}
+
+// NewConn returns a connection that lasts until ctx ends, or until Close.
+func NewConn(ctx context.Context, config ConnConfig) *Conn {
+	c := &Conn{config: config, open: map[int64]*task{}, lanes: map[wire.ID]*lane{}, written: make(chan struct{})}
+	c.life, c.end = context.WithCancelCause(ctx)
+	c.sending = make(chan struct{}, 1)
+	close(c.written)
+	return c
+}
+
+// Close ends all requests, and does not wait for them.
+func (c *Conn) Close() { c.end(nil) }
+
+// Context ends with the connection. context.Cause says why.
+func (c *Conn) Context() context.Context { return c.life }
+
+// Receive takes a message, and keeps it. It waits for nothing but Send.
+func (c *Conn) Receive(message []byte) {
+	defer c.survive()
+	r, err := ParseRequest(message)
+	switch {
+	case err != nil:
+	case r.Op == "ping":
+		_ = c.send(Object{}.Text("op", "pong")) // An error ends the connection.
+	case r.Op == "token" && c.config.Token != nil:
+		c.config.Token(r.Token)
+	case r.Op == "stop" || r.Op == "more":
+		c.steer(r)
+	default:
+		err = c.begin(r, len(message))
+	}
+	if err != nil {
+		c.Refuse(r, err)
+	}
+}
+
+// Refuse answers a request that has not begun. If no answer could be told from others, it ends the connection.
+func (c *Conn) Refuse(r *Request, err error) {
+	c.mu.Lock()
+	taken := c.open[r.ID] != nil
+	c.mu.Unlock()
+	if r.ID <= 0 || taken {
+		c.end(err)
+		return
+	}
+	c.answer(r, nil, err)
+}
+
+// survive keeps a panic to its connection.
+func (c *Conn) survive() {
+	if v := recover(); v != nil {
+		c.end(fmt.Errorf("a request panicked: %v", v))
+	}
+}
+
+func (c *Conn) steer(r *Request) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch t := c.open[r.ID]; {
+	case t == nil:
+	case r.Op == "stop":
+		t.stop()
+	default:
+		t.credit += r.Window
+		signal(t.granted)
+	}
+}
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+func (c *Conn) begin(r *Request, size int) (err error) {
+	data := c.config.Data
+	var v *variable
+	if k := data.Table.Kind(r.Name); r.Op == "write" || r.Op == "watch" && k != nil && k.Is == wire.IsVariable {
+		if v, err = data.variable(r); err != nil {
+			return err
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case r.ID <= 0 || c.open[r.ID] != nil:
+		return Wrong("id", "a request requires a positive id that is not in use")
+	case len(c.open) >= maxOpen:
+		return fmt.Errorf("the connection has %d open requests: %w", maxOpen, wire.ErrOverloaded)
+	}
+	t := &task{Request: r, credit: r.Window, granted: make(chan struct{}, 1)}
+	if t.release, err = data.hold(requestBytes + size); err != nil {
+		return err
+	}
+	t.ctx, t.stop = context.WithCancel(c.life)
+	switch c.open[r.ID] = t; {
+	case v == nil:
+		go c.serve(t)
+	case r.Op == "watch":
+		c.enqueue(v, func(l *lane) { l.watch(t) })
+	default:
+		before, done := c.written, make(chan struct{})
+		c.written = done
+		c.enqueue(v, func(l *lane) {
+			defer close(done)
+			<-before
+			l.write(t)
+		})
+	}
+	return nil
+}
+
+func (c *Conn) serve(t *task) {
+	defer c.survive()
+	var result []byte
+	var err error
+	defer func() { c.finish(t, result, err) }()
+	err = wire.ErrPanic // unless the operation returns
+	emit := func(u Update) error {
+		if err := c.awaitCredit(t); err != nil {
+			return err
+		}
+		return c.send(t.update(u))
+	}
+	switch data := c.config.Data; {
+	case t.Op == "read":
+		result, err = data.Read(t.ctx, t.Request)
+	case t.Op == "keys":
+		result, err = data.Keys(t.ctx, t.Request)
+	case t.Op == "watch":
+		err = data.Watch(t.ctx, t.Request, emit)
+	case c.config.Other != nil:
+		result, err = c.config.Other(t.ctx, t.Request, emit)
+	default:
+		err = Wrong("op", "there is no operation %.40q here", t.Op)
+	}
+}
+
+func (t *task) update(u Update) Object { return Object{}.Int("id", t.ID).Raw("update", u.JSON) }
+
+// awaitCredit holds an update back until the client wants it. The sockets of browsers take all that comes.
+func (c *Conn) awaitCredit(t *task) error {
+	for t.Window > 0 && t.ctx.Err() == nil {
+		c.mu.Lock()
+		had := t.credit
+		t.credit = max(had-1, 0)
+		c.mu.Unlock()
+		if had > 0 {
+			break
+		}
+		select {
+		case <-t.granted:
+		case <-t.ctx.Done():
+		}
+	}
+	return t.ctx.Err()
+}
+
+func (c *Conn) finish(t *task, result []byte, err error) {
+	if subscribes := t.Op == "watch" || t.Op == "events" || t.Op == "observe"; subscribes && t.ctx.Err() != nil {
+		err = nil // The client has stopped it.
+	}
+	t.stop()
+	c.mu.Lock()
+	delete(c.open, t.ID)
+	c.mu.Unlock()
+	defer t.release() // It bounds the answers that wait to leave.
+	c.answer(t.Request, result, err)
+}
+
+func (c *Conn) answer(r *Request, result []byte, err error) {
+	var p *Problem
+	if err != nil && c.config.Explain != nil {
+		p = c.config.Explain(err)
+	}
+	if err != nil && p == nil {
+		p = Explain(err)
+	}
+	if c.config.Ended != nil {
+		c.config.Ended(r, p)
+	}
+	o := Object{}.Int("id", r.ID)
+	switch {
+	case p != nil:
+		o = o.Raw("error", p.Append(nil))
+	case result == nil:
+		o = o.Raw("result", []byte(null))
+	default:
+		o = o.Raw("result", result)
+	}
+	_ = c.send(o) // An error ends the connection.
+}
+
+func (c *Conn) send(o Object) error {
+	release, err := c.config.Data.hold(len(o) - requestBytes)
+	if err == nil {
+		defer release()
+		c.sending <- struct{}{}
+		defer func() { <-c.sending }()
+		if err = c.life.Err(); err == nil {
+			err = c.config.Send(o.End())
+		}
+	}
+	if err != nil {
+		c.end(err)
+	}
+	return err
+}

@@ -1,0 +1,142 @@
+// Package front serves variables and views as JSON, over any engine and without a transport. Silos put it behind HTTP and
+// WebSockets (package api), and a browser's worker runs it over an edge node. So it imports neither net/http nor encoding/json.
+//
+// [Data] has the operations. A [Conn] speaks the protocol of the socket, which docs/http.md describes.
+package front
+
+import (
+	"context"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// Data reads, watches and writes through an engine. Its methods may be called from any goroutine.
+type Data struct {
+	Engine wire.Engine
+	Table  *transcode.Table
+	Shapes Shapes
+
+	// The rest is optional.
+
+	// Serves says whether a kind is served. Default: all of the table are.
+	Serves func(kind string) bool
+	// MaxSize bounds a value, in bytes. Default: that of the transcoder.
+	MaxSize int
+	// Follow follows a view or a group, until changed returns false. Default: through Engine.
+	Follow func(ctx context.Context, name string, changed func(Change) bool) error
+	// Hold counts memory until release, or refuses it.
+	Hold func(bytes int) (release func(), err error)
+}
+
+// Update is one message of a subscription.
+type Update struct {
+	JSON []byte
+	// Position says how far the subscription has come. That of a watch is a hash of the whole value.
+	Position string
+}
+
+// Emit sends an update. It waits while the reader is slow. An error ends the subscription.
+type Emit = func(Update) error
+
+// Kind returns a kind that is served, if it is of one of the sorts.
+func (d *Data) Kind(name string, sorts ...wire.Sort) (*transcode.Kind, error) {
+	if k := d.Table.Kind(name); k != nil && (d.Serves == nil || d.Serves(name)) {
+		for _, sort := range sorts {
+			if k.Is == sort {
+				return k, nil
+			}
+		}
+	}
+	return nil, Refuse(NotFound, "no %s %.100q is served here. Check the name, and APIConfig.Serve", sorts[0], name)
+}
+
+// CheckKey says why a text is no key of a kind.
+func CheckKey(k *transcode.Kind, key string) error {
+	if k.Key == "" && key != "" {
+		return Wrong("key", "%s has no keys. Leave the key out", k.Name)
+	}
+	if err := k.CheckKey(key); err != nil {
+		return Wrong("key", "%.300v", err)
+	}
+	return nil
+}
+
+// source is a variable, a view, a group or a page.
+type source interface {
+	target() wire.ID
+	read(context.Context) ([]byte, error)
+	watch(context.Context, Emit) error
+}
+
+func (d *Data) source(r *Request) (source, error) {
+	k, err := d.Kind(r.Name, wire.IsVariable, wire.IsView)
+	switch {
+	case err != nil:
+		return nil, err
+	case k.Is == wire.IsVariable:
+		return d.variable(r)
+	case r.Size != 0:
+		return d.page(k, r)
+	}
+	return d.view(k, r)
+}
+
+// Target names the variable, the view or the group that a request is about.
+func (d *Data) Target(r *Request) (wire.ID, error) {
+	s, err := d.source(r)
+	if err != nil {
+		return wire.ID{}, err
+	}
+	return s.target(), nil
+}
+
+// Read returns the value of a variable, a view, a group or a page.
+func (d *Data) Read(ctx context.Context, r *Request) ([]byte, error) {
+	s, err := d.source(r)
+	if err != nil {
+		return nil, err
+	}
+	return s.read(ctx)
+}
+
+// Watch emits what Read returns, and then its changes, until there is an error. A slow reader gets several changes as one.
+func (d *Data) Watch(ctx context.Context, r *Request, emit Emit) error {
+	s, err := d.source(r)
+	if err != nil {
+		return err
+	}
+	return s.watch(ctx, emit)
+}
+
+// Write changes a variable, by one call of the engine's Mutate at most.
+func (d *Data) Write(ctx context.Context, r *Request) error {
+	v, err := d.variable(r)
+	if err == nil {
+		_, err = v.write(ctx, r)
+	}
+	return err
+}
+
+// Keys returns the keys of a family that hold anything.
+func (d *Data) Keys(ctx context.Context, r *Request) ([]byte, error) {
+	if _, err := d.Kind(r.Name, wire.IsVariable); err != nil {
+		return nil, err
+	}
+	keys, err := d.Engine.Keys(ctx, r.Name)
+	if err != nil {
+		return nil, err
+	}
+	texts := make([]string, len(keys))
+	for i, key := range keys {
+		texts[i] = string(transcode.AppendText(nil, key))
+	}
+	return array(texts), nil
+}
+
+func (d *Data) hold(bytes int) (release func(), err error) {
+	if d.Hold == nil {
+		return func() {}, nil
+	}
+	return d.Hold(bytes)
+}

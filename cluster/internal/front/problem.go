@@ -1,0 +1,163 @@
+package front
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+// Problem is an error as a client gets it: see RFC 9457.
+type Problem struct {
+	Status       int
+	Name, Detail string
+	// Fate is "not-run", "run" or "unknown". ID names a call or a block whose outcome can be asked for.
+	Fate, ID string
+	// Field is the path of what is wrong in the request, Step is where a saga has failed, and At is the position after
+	// which a reader of events goes on.
+	Field, Step, At string
+	// Data is an error struct of the application, as JSON.
+	Data []byte
+	// Retry says that sending the same request again is safe, and may help. RetryAfter is how long to wait first.
+	Retry      bool
+	RetryAfter time.Duration
+}
+
+// The fates.
+const (
+	NotRun  = "not-run"
+	Run     = "run"
+	Unknown = "unknown"
+)
+
+// Class is a name of problems, with its HTTP status.
+type Class struct {
+	Name   string
+	Status int
+}
+
+// The classes that several packages use.
+var (
+	BadRequest  = Class{"BadRequest", 400}
+	NotFound    = Class{"NotFound", 404}
+	TooLarge    = Class{"TooLarge", 413}
+	Failed      = Class{"Failed", 422}
+	Internal    = Class{"Internal", 500}
+	Unsupported = Class{"Unsupported", 501}
+)
+
+// Refuse returns the problem of a request that has not run.
+func Refuse(c Class, format string, args ...any) *Problem {
+	return &Problem{Status: c.Status, Name: c.Name, Fate: NotRun, Detail: fmt.Sprintf(format, args...)}
+}
+
+// Wrong returns the problem of a request with a wrong field.
+func Wrong(field, format string, args ...any) *Problem {
+	field = fmt.Sprintf("%.100s", field)
+	p := Refuse(BadRequest, "%s: %s", field, fmt.Sprintf(format, args...))
+	p.Field = field
+	return p
+}
+
+func (p *Problem) Error() string { return p.Detail }
+
+// Append appends the problem as JSON.
+func (p *Problem) Append(b []byte) []byte {
+	o := Object{}.Text("type", "urn:martinelli:problem:"+p.Name).Text("title", p.Name).Int("status", int64(p.Status))
+	o = o.Text("detail", p.Detail).Text("name", p.Name).Text("fate", p.Fate).Raw("data", p.Data)
+	for _, m := range []struct{ name, text string }{{"id", p.ID}, {"field", p.Field}, {"step", p.Step}, {"at", p.At}} {
+		if m.text != "" {
+			o = o.Text(m.name, m.text)
+		}
+	}
+	if p.Retry {
+		o = o.Raw("retry", []byte("true"))
+	}
+	if p.RetryAfter > 0 {
+		o = o.Int("retryAfter", int64(p.RetryAfter/time.Second))
+	}
+	return append(b, o.End()...)
+}
+
+// Ran marks the error of a method that has run. What it wraps may speak of other calls.
+type Ran struct{ Err error }
+
+func (e Ran) Error() string { return e.Err.Error() }
+func (e Ran) Unwrap() error { return e.Err }
+
+// causes explain errors. The first that fits counts.
+var causes = []struct {
+	err   error
+	class Class
+	fate  string
+	retry bool
+}{
+	{wire.ErrUnknown, Class{"Unknown", 504}, Unknown, false},
+	{wire.ErrPanic, Class{"Panic", 500}, Run, false},
+	{wire.ErrReplyLost, Class{"ReplyLost", 409}, Run, false},
+	{wire.ErrStreamLost, Class{"StreamLost", 410}, Run, false},
+	{wire.ErrTooLarge, TooLarge, NotRun, false},
+	{wire.ErrNoSuchKind, NotFound, NotRun, false},
+	{wire.ErrNoSuchMethod, NotFound, NotRun, false},
+	{wire.ErrIncompatible, Unsupported, NotRun, false},
+	{wire.ErrUnsupported, Unsupported, NotRun, false},
+	{wire.ErrOverloaded, Class{"Overloaded", 503}, NotRun, true},
+	{wire.ErrNotExecuted, Class{"Unavailable", 503}, NotRun, true}, // before ErrDenied: a rule that could not read has not refused
+	{wire.ErrDenied, Class{"Denied", 403}, NotRun, false},
+	{wire.ErrAborted, Class{"Aborted", 503}, NotRun, true},
+	{context.DeadlineExceeded, Class{"Unknown", 504}, Unknown, false},
+	{context.Canceled, Class{"Unknown", 504}, Unknown, false},
+}
+
+// Explain returns a new problem that says what an error means.
+func Explain(err error) *Problem {
+	if p, ok := errors.AsType[*Problem](err); ok {
+		return new(*p)
+	}
+	p := classify(err)
+	if id, ok := txn.IDOf(err); ok {
+		p.ID = id.String()
+	}
+	if errors.As(err, new(Ran)) && !errors.Is(err, wire.ErrUnknown) {
+		if p.Fate, p.Retry = Run, false; p.Name == Internal.Name || p.Name == "Unknown" {
+			p.Name, p.Status = Failed.Name, Failed.Status
+		}
+	}
+	return p
+}
+
+func classify(err error) *Problem {
+	as := func(c Class) *Problem { return Refuse(c, "%v", err) }
+	wrong, malformed := errors.AsType[*transcode.Error](err)
+	over, overQuota := errors.AsType[*wire.OverQuota](err)
+	switch {
+	case errors.Is(err, wire.ErrUnknown), errors.Is(err, wire.ErrTooLarge):
+	case malformed:
+		p := as(BadRequest)
+		p.Field = wrong.Field
+		return p
+	case overQuota:
+		p := as(Class{"OverQuota", 429})
+		p.Retry, p.RetryAfter = true, over.Wait.Truncate(time.Second)+time.Second
+		return p
+	case errors.As(err, new(*crdt.NoRights)):
+		return as(Class{"NoRights", 409})
+	case errors.As(err, new(*wire.Invalid)):
+		return as(BadRequest)
+	}
+	for _, c := range causes {
+		if errors.Is(err, c.err) {
+			p := as(c.class)
+			p.Fate, p.Retry = c.fate, c.retry
+			return p
+		}
+	}
+	p := as(Internal)
+	p.Fate = Unknown
+	return p
+}

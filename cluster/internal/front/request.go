@@ -1,0 +1,107 @@
+package front
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// Request is an operation, whichever transport has brought it. docs/http.md says which fields each has.
+type Request struct {
+	ID                                          int64
+	Op, Name, Key, Method, Signal, After, Token string
+	// Once is the idempotency key.
+	Once string
+	// Body and Group are JSON, or nil.
+	Body, Group           []byte
+	Size, Window, Version int64
+}
+
+// ParseRequest reads a message of a socket, and shares its memory. With an error it returns the fields that it could read.
+func ParseRequest(message []byte) (*Request, error) {
+	r := new(Request)
+	var first error
+	err := transcode.Members(message, func(name string, value []byte) error {
+		first = cmp.Or(first, r.set(name, value))
+		return nil // The id may follow.
+	})
+	return r, cmp.Or(err, first)
+}
+
+func (r *Request) set(name string, value []byte) (err error) {
+	if string(value) == null && name != "body" {
+		return nil
+	}
+	switch name {
+	case "id":
+		r.ID, err = transcode.Integer(value)
+	case "size":
+		r.Size, err = transcode.Integer(value)
+	case "window":
+		r.Window, err = transcode.Integer(value)
+	case "version":
+		r.Version, err = transcode.Integer(value)
+	case "op":
+		r.Op, err = transcode.Text(value)
+	case "name":
+		r.Name, err = transcode.Text(value)
+	case "key":
+		r.Key, err = transcode.Text(value)
+	case "method":
+		r.Method, err = transcode.Text(value)
+	case "signal":
+		r.Signal, err = transcode.Text(value)
+	case "after":
+		r.After, err = transcode.Text(value)
+	case "token":
+		r.Token, err = transcode.Text(value)
+	case "once":
+		r.Once, err = transcode.Text(value)
+	case "body":
+		r.Body = value
+	case "group":
+		r.Group = value
+	default:
+		return Wrong(name, "a message has no such field")
+	}
+	if err != nil {
+		return Wrong(name, "%v", err)
+	}
+	return nil
+}
+
+// Once tells an engine that a call or a write has an idempotency key.
+type Once struct {
+	Key string
+	// Content is equal for equal requests to one target.
+	Content []byte
+	// Effect says what a repetition of the write would do.
+	Effect Effect
+}
+
+// Effect says what it does to make a write twice.
+type Effect uint8
+
+// The effects.
+const (
+	Settles Effect = iota // the value is the same as after one
+	Counts                // it counts twice, and an atomic block can make it
+	Spends                // it counts twice, and uses the rights of one replica
+)
+
+type onceKey struct{}
+
+// WithOnce returns the context of a request with a key, or ctx if it has none.
+func WithOnce(ctx context.Context, o Once) context.Context {
+	if o.Key == "" {
+		return ctx
+	}
+	return context.WithValue(ctx, onceKey{}, o)
+}
+
+// OnceOf returns what WithOnce was given, or zero.
+func OnceOf(ctx context.Context) Once {
+	o, _ := ctx.Value(onceKey{}).(Once)
+	return o
+}

@@ -1,0 +1,298 @@
+package front
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// Shape is how the variables of one type look as JSON. It works on states whose elements stay encoded, so that a page has
+// the code once for all types of elements.
+type Shape interface {
+	// open returns what joins deltas into a new state, and keeps the contents equal to that.
+	open(v *variable, c *contents) joiner
+	// operation returns the encoded operation of a write; nil if it changes nothing.
+	operation(w *write) []byte
+}
+
+type joiner = func(delta []byte) error
+
+// Shapes are the shapes by the names of their types. A page links only those that it names. The shape "" is that of all others.
+type Shapes map[string]Shape
+
+// The shapes.
+var (
+	Set            set
+	RWSet          rwSet
+	GSet           gSet
+	Map            registerMap
+	Counter        counter
+	GCounter       gCounter
+	BoundedCounter boundedCounter
+	Register       register
+	MVRegister     mvRegister
+	EWFlag         ewFlag
+	DWFlag         dwFlag
+)
+
+// AllShapes returns a shape for every type.
+func AllShapes() Shapes {
+	return Shapes{
+		"Set": Set, "RWSet": RWSet, "GSet": GSet, "Map": Map, "Counter": Counter, "GCounter": GCounter, "BoundedCounter": BoundedCounter,
+		"Register": Register, "MVRegister": MVRegister, "EWFlag": EWFlag, "DWFlag": DWFlag, "": marshaled{},
+	}
+}
+
+var verbatim = crdt.StringCodec[string]()
+
+// joining returns a joiner that has a state of its own.
+func joining[L crdt.Lattice[L]](codec crdt.Codec[L], join func(state, delta L)) joiner {
+	state := crdt.EmptyState(codec)
+	join(state, crdt.EmptyState(codec))
+	return func(b []byte) error {
+		delta, err := codec.Decode(b)
+		if err == nil {
+			join(state, delta)
+		}
+		return err
+	}
+}
+
+// valued is joining for a type that shows one value.
+func valued[L crdt.Lattice[L]](c *contents, codec crdt.Codec[L], value func(L) []byte) joiner {
+	return joining(codec, func(state, delta L) {
+		state.Join(delta)
+		c.value = string(value(state))
+	})
+}
+
+// drafted returns the operation of a change that observes the state.
+func drafted[L crdt.Lattice[L]](w *write, codec crdt.Codec[L], change func(L, *crdt.Minter) L) []byte {
+	if w.check() != nil {
+		return nil
+	}
+	var b []byte
+	if b, w.err = w.state(w.ctx); w.err != nil {
+		return nil
+	}
+	state, err := codec.Decode(b)
+	if w.err = err; err != nil {
+		return nil
+	}
+	return codec.Append([]byte{}, change(state, crdt.NewDraft()))
+}
+
+type set struct{}
+
+func (set) open(v *variable, c *contents) joiner {
+	return joining(crdt.SetCodec(verbatim), func(state, delta *crdt.Set[string]) {
+		state.JoinTrace(delta,
+			func(e string, _ crdt.Dot) { c.add(v.element(e), +1) },
+			func(e string, _ crdt.Dot) { c.add(v.element(e), -1) })
+	})
+}
+
+func (set) operation(w *write) []byte {
+	if op, some := w.setOp(); some {
+		return crdt.AppendSetOp(nil, op, verbatim)
+	}
+	return nil
+}
+
+func (w *write) setOp() (op crdt.SetOp[string], some bool) {
+	op.Remove = w.marked(w.elements("remove", false))
+	op.Add = w.elements("add", true)
+	return op, len(op.Add)+len(op.Remove) > 0
+}
+
+type rwSet struct{}
+
+func (rwSet) open(v *variable, c *contents) joiner {
+	return joining(crdt.RWSetCodec(verbatim), func(state, delta *crdt.RWSet[string]) {
+		state.JoinTrace(delta, func(e string) { c.add(v.element(e), +1) }, func(e string) { c.add(v.element(e), -1) })
+	})
+}
+
+func (rwSet) operation(w *write) []byte {
+	if op, some := w.setOp(); some {
+		return crdt.AppendRWSetOp(nil, crdt.RWSetOp[string](op), verbatim)
+	}
+	return nil
+}
+
+type gSet struct{}
+
+func (gSet) open(v *variable, c *contents) joiner {
+	return joining(crdt.GSetCodec(verbatim), func(state, delta *crdt.GSet[string]) {
+		state.JoinTrace(delta, func(e string) { c.add(v.element(e), +1) })
+	})
+}
+
+func (gSet) operation(w *write) []byte {
+	if added := w.elements("add", true); len(added) > 0 {
+		return crdt.NewGSet(verbatim).Add(added...).Append(nil, verbatim)
+	}
+	return nil
+}
+
+type registerMap struct{}
+
+func (registerMap) open(v *variable, c *contents) joiner {
+	return joining(crdt.RegisterMapCodec(verbatim, verbatim), func(state, delta *crdt.RegisterMap[string, string]) {
+		state.JoinTrace(delta,
+			func(key, value string) { c.add(v.entry(key, value), +1) },
+			func(key, value string) { c.add(v.entry(key, value), -1) })
+	})
+}
+
+func (registerMap) operation(w *write) []byte {
+	var op crdt.RegisterMapOp[string, string]
+	deleted := w.elements("delete", false)
+	for _, key := range w.marked(deleted) {
+		op.Remove = append(op.Remove, crdt.RegisterMapRemove[string]{Key: key})
+	}
+	w.each("put", func(path string, json []byte) {
+		key, value := w.pair(path, json)
+		op.Set = append(op.Set, crdt.RegisterMapSet[string, string]{Key: key, Value: value})
+		w.leaves[w.entry(key, value)] = true
+	})
+	if len(deleted) > 0 { // The contents have entries, and cannot be asked for a key.
+		clear(w.leaves)
+	} else if len(op.Set) == 0 {
+		return nil
+	}
+	return crdt.AppendRegisterMapOp(nil, op, verbatim, verbatim)
+}
+
+type counter struct{}
+
+func (counter) open(_ *variable, c *contents) joiner {
+	return valued(c, crdt.CodecOf(crdt.DecodeCounter), func(n *crdt.Counter) []byte { return transcode.AppendInteger(nil, n.Value()) })
+}
+
+func (counter) operation(w *write) []byte {
+	w.effect = Counts
+	return crdt.CounterOp{N: w.integer("increment")}.Append(nil)
+}
+
+type gCounter struct{}
+
+func (gCounter) open(_ *variable, c *contents) joiner {
+	return valued(c, crdt.CodecOf(crdt.DecodeGCounter), func(n *crdt.GCounter) []byte { return unsigned(n.Value()) })
+}
+
+func (gCounter) operation(w *write) []byte {
+	w.effect = Counts
+	return crdt.GCounterOp{N: w.amount("increment")}.Append(nil)
+}
+
+type boundedCounter struct{}
+
+func (boundedCounter) open(_ *variable, c *contents) joiner {
+	return valued(c, crdt.CodecOf(crdt.DecodeBoundedCounter), func(n *crdt.BoundedCounter) []byte { return unsigned(n.Value()) })
+}
+
+func (boundedCounter) operation(w *write) []byte {
+	w.effect = Spends
+	op := crdt.BoundedCounterOp{Inc: w.amount("increment"), Dec: w.amount("take")}
+	rights := crdt.NewBoundedCounter()
+	rights.Inc(1, op.Dec) // The draft has what it takes: the rights of the replica are what counts.
+	draft, err := op.Effect(crdt.NewDraft().Actor, rights)
+	if w.fail(err); err != nil || draft.IsEmpty() {
+		return nil
+	}
+	return draft.Append(nil)
+}
+
+type register struct{}
+
+func (register) open(v *variable, c *contents) joiner {
+	return valued(c, crdt.RegisterCodec(verbatim), func(r *crdt.Register[string]) []byte {
+		if value, set := r.Get(); set {
+			return []byte(cmp.Or(v.element(value), null))
+		}
+		return []byte(null)
+	})
+}
+
+func (register) operation(w *write) []byte {
+	return crdt.AppendRegisterOp([]byte{}, crdt.RegisterOp[string]{Value: w.encode(0, "set", w.assigned())}, verbatim)
+}
+
+type mvRegister struct{}
+
+func (mvRegister) open(v *variable, c *contents) joiner {
+	return valued(c, crdt.MVRegisterCodec(verbatim), func(r *crdt.MVRegister[string]) []byte {
+		var values []string
+		for value := range r.All() {
+			if json := v.element(value); json != "" {
+				values = append(values, json)
+			}
+		}
+		slices.Sort(values)
+		return array(slices.Compact(values))
+	})
+}
+
+func (mvRegister) operation(w *write) []byte {
+	value := w.encode(0, "set", w.assigned())
+	return drafted(w, crdt.MVRegisterCodec(verbatim), func(r *crdt.MVRegister[string], as *crdt.Minter) *crdt.MVRegister[string] {
+		return r.Set(as, value)
+	})
+}
+
+type ewFlag struct{}
+
+func (ewFlag) open(_ *variable, c *contents) joiner {
+	return valued(c, crdt.CodecOf(crdt.DecodeEWFlag), func(f *crdt.EWFlag) []byte { return strconv.AppendBool(nil, f.On()) })
+}
+
+func (ewFlag) operation(w *write) []byte {
+	change := func(f *crdt.EWFlag, _ *crdt.Minter) *crdt.EWFlag { return f.Disable() }
+	if w.enables() {
+		change = (*crdt.EWFlag).Enable
+	}
+	return drafted(w, crdt.CodecOf(crdt.DecodeEWFlag), change)
+}
+
+type dwFlag struct{}
+
+func (dwFlag) open(_ *variable, c *contents) joiner {
+	return valued(c, crdt.CodecOf(crdt.DecodeDWFlag), func(f *crdt.DWFlag) []byte { return strconv.AppendBool(nil, f.On()) })
+}
+
+func (dwFlag) operation(w *write) []byte {
+	change := (*crdt.DWFlag).Disable
+	if w.enables() {
+		change = (*crdt.DWFlag).Enable
+	}
+	return drafted(w, crdt.CodecOf(crdt.DecodeDWFlag), change)
+}
+
+// marshaled shows a state as its own MarshalJSON does.
+type marshaled struct{}
+
+func (marshaled) open(v *variable, c *contents) joiner {
+	object := v.lattice.New()
+	return func(delta []byte) error {
+		if _, err := object.Join(delta); err != nil {
+			return err
+		}
+		state, ok := object.(interface{ Typed() any }).Typed().(interface{ MarshalJSON() ([]byte, error) })
+		if !ok {
+			return Refuse(Unsupported, "variable %s has no JSON form. Give its type a method MarshalJSON", v.id.Kind())
+		}
+		json, err := state.MarshalJSON()
+		isBreak := func(b byte) bool { return b == '\n' || b == '\r' } // It would end a server-sent event.
+		c.value = string(slices.DeleteFunc(json, isBreak))
+		return err
+	}
+}
+
+func (marshaled) operation(w *write) []byte {
+	w.fail(Refuse(Unsupported, "only Go code can change variable %s. Call a grain that changes it", w.id.Kind()))
+	return nil
+}

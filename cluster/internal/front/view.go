@@ -1,0 +1,221 @@
+package front
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/base64"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/dataflow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// Change is a change of a view, with encoded elements. If Whole is set, Born replaces all. It is set in the first.
+type Change struct {
+	Born, Died []string
+	Whole      bool
+}
+
+// view is a view, or a group of one.
+type view struct {
+	*Data
+	kind  *transcode.Kind
+	first []byte // an entry of the group, with the zero value; nil for a whole view
+}
+
+func (d *Data) view(k *transcode.Kind, r *Request) (*view, error) {
+	v := &view{Data: d, kind: k}
+	if r.Group == nil {
+		return v, nil
+	}
+	if k.Value.Class != transcode.Entry {
+		return nil, Wrong("group", "view %s has no groups, because its elements are no entries", k.Name)
+	}
+	options := transcode.Options{Path: "group", MaxSize: maxGroup}
+	if _, err := k.Value.Of[0].FromJSON(nil, r.Group, options); err != nil {
+		return nil, err
+	}
+	var err error
+	v.first, err = k.Value.FromJSON(nil, Object{}.Raw("key", r.Group).End(), transcode.Options{})
+	return v, err
+}
+
+// maxGroup bounds the key of a group, in bytes.
+const maxGroup = 4 << 10
+
+func (v *view) target() wire.ID {
+	if v.first == nil {
+		return wire.NewID(v.kind.Name, "")
+	}
+	return wire.NewID(wire.GroupName(v.kind.Name, wire.KeyOfEntry(v.first)), "")
+}
+
+func (v *view) has(element []byte) bool {
+	return v.first == nil || bytes.Equal(wire.KeyOfEntry(element), wire.KeyOfEntry(v.first))
+}
+
+// follow calls changed until that returns false.
+func (v *view) follow(ctx context.Context, changed func(Change) bool) error {
+	name := v.target().Kind()
+	if v.Follow != nil {
+		return v.Follow(ctx, name, changed)
+	}
+	if v.first != nil {
+		ctx = wire.WithGroup(ctx, name)
+	}
+	followed, err := v.Engine.Follow(ctx, v.kind.Name)
+	if err != nil {
+		return err
+	}
+	hosted, _ := v.Engine.Hosted(v.kind.Name)
+	encode := func(elements any) (all []string) {
+		for e := range hosted.Node().Encode(elements) {
+			if v.has(e) {
+				all = append(all, string(e))
+			}
+		}
+		return all
+	}
+	whole, more := true, true
+	err = followed.Watch(ctx, func(born, died any, _ bool) bool {
+		more = changed(Change{encode(born), encode(died), whole})
+		whole = false
+		return more
+	})
+	if !more {
+		return nil
+	}
+	return err
+}
+
+// show returns elements as JSON. A group shows the values of its entries.
+func (v *view) show(elements []string) ([]string, error) {
+	texts, entries := make([]string, len(elements)), flow.EntryCodec(verbatim, verbatim)
+	for i, e := range elements {
+		of := v.kind.Value
+		if v.first != nil {
+			entry, err := entries.Decode([]byte(e))
+			if err != nil {
+				return nil, err
+			}
+			of, e = of.Of[1], entry.Value
+		}
+		json, err := of.ToJSON(nil, []byte(e))
+		if err != nil {
+			return nil, fmt.Errorf("an element of view %s: %v", v.kind.Name, err) // The request is not at fault.
+		}
+		texts[i] = string(json)
+	}
+	return texts, nil
+}
+
+func (v *view) read(ctx context.Context) ([]byte, error) {
+	var all []string
+	err := v.follow(ctx, func(c Change) bool {
+		all = c.Born
+		return false
+	})
+	if err == nil {
+		all, err = v.show(all)
+	}
+	slices.Sort(all)
+	return array(all), err
+}
+
+// each is follow for a function that ends it with an error.
+func (v *view) each(ctx context.Context, changed func(Change) error) error {
+	var failed error
+	err := v.follow(ctx, func(c Change) bool {
+		if c.Whole || len(c.Born)+len(c.Died) > 0 {
+			failed = changed(c)
+		}
+		return failed == nil
+	})
+	return cmp.Or(failed, err)
+}
+
+func (v *view) watch(ctx context.Context, emit Emit) error {
+	var sum digest
+	return v.each(ctx, func(c Change) error {
+		added, err := v.show(c.Born)
+		if err != nil {
+			return err
+		}
+		if slices.Sort(added); c.Whole {
+			sum = digestOf(added...)
+			return emit(sum.whole(array(added)))
+		}
+		removed, err := v.show(c.Died)
+		if err != nil {
+			return err
+		}
+		sum += digestOf(added...) - digestOf(removed...)
+		return emit(sum.change(added, removed))
+	})
+}
+
+// page is a page of a group. Its next is that of a dataflow.Page.
+type page struct {
+	*view
+	query wire.Query
+}
+
+const nextPrefix = "a"
+
+func (d *Data) page(k *transcode.Kind, r *Request) (*page, error) {
+	v, err := d.view(k, r)
+	switch {
+	case err != nil:
+		return nil, err
+	case !k.Paged:
+		return nil, Refuse(NotFound, "view %s has no pages. Put a flow.OrderBy behind it", k.Name)
+	case r.Group == nil:
+		return nil, Wrong("group", "a page requires the key of its group")
+	case r.Size < 1 || r.Size > dataflow.MaxPage:
+		return nil, Wrong("size", "ask for 1 to %d items", dataflow.MaxPage)
+	case r.After == "":
+		return &page{v, wire.Query{From: v.first, Size: int(r.Size)}}, nil
+	}
+	last, err := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(r.After, nextPrefix))
+	if err == nil {
+		_, err = v.show([]string{string(last)})
+	}
+	if err != nil || !v.has(last) {
+		return nil, Wrong("after", "this is not the next of a page of this group. Start again with the first page")
+	}
+	return &page{v, wire.Query{From: last, After: true, Size: int(r.Size)}}, nil
+}
+
+func (p *page) read(ctx context.Context) ([]byte, error) {
+	q := p.query
+	if _, err := p.Engine.Follow(wire.WithQuery(ctx, &q), p.kind.Name); err != nil {
+		return nil, err
+	}
+	entries, next := make([]string, len(q.Entries)), ""
+	for i, e := range q.Entries {
+		if entries[i] = string(e); q.More && i == len(entries)-1 {
+			next = nextPrefix + base64.RawURLEncoding.EncodeToString(e)
+		}
+	}
+	items, err := p.show(entries)
+	return Object{}.Raw("items", array(items)).Int("total", int64(q.Total)).Text("next", next).End(), err
+}
+
+// watch reads the page again whenever its group has changed.
+func (p *page) watch(ctx context.Context, emit Emit) error {
+	var shown digest
+	return p.each(ctx, func(Change) error {
+		json, err := p.read(ctx)
+		now := digestOf(string(json))
+		if err != nil || now == shown {
+			return err
+		}
+		shown = now
+		return emit(now.whole(json))
+	})
+}

@@ -1,0 +1,163 @@
+package front
+
+import (
+	"cmp"
+	"context"
+	"strconv"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// write reads the body of a write for a shape. It keeps the first error.
+type write struct {
+	*variable
+	ctx     context.Context
+	members map[string][]byte // that the shape has not taken
+	taken   []string          // the names that it has asked for
+	err     error
+
+	content []byte // as in Once
+	effect  Effect
+	leaves  map[string]bool // the elements that are there afterwards, or not; empty if that does not tell the write
+}
+
+// write makes a write, and returns its leaves.
+func (v *variable) write(ctx context.Context, r *Request) (map[string]bool, error) {
+	w := &write{variable: v, ctx: ctx, leaves: map[string]bool{}}
+	w.members = w.object("", r.Body)
+	op := v.shape.operation(w)
+	if err := w.check(); err != nil || op == nil {
+		return nil, err
+	}
+	return w.leaves, v.Engine.Mutate(WithOnce(ctx, Once{r.Once, w.content, w.effect}), v.id, op)
+}
+
+func (w *write) fail(err error) { w.err = cmp.Or(w.err, err) }
+
+// check returns what is wrong with the body, once the shape has taken its members.
+func (w *write) check() error {
+	for name := range w.members {
+		w.fail(Wrong(name, "a write of %s has no such field. Use %s", w.id.Kind(), strings.Join(w.taken, " or ")))
+	}
+	return w.err
+}
+
+// object returns the members of an object at a path, which is "" for the body.
+func (w *write) object(path string, json []byte) map[string][]byte {
+	members := map[string][]byte{}
+	err := transcode.Members(json, func(name string, value []byte) error {
+		if members[name] != nil {
+			w.fail(Wrong(strings.TrimPrefix(path+"."+name, "."), "the field comes twice"))
+		}
+		members[name] = value
+		return nil
+	})
+	if err != nil {
+		w.fail(Wrong(cmp.Or(path, "body"), "%v", err))
+	}
+	return members
+}
+
+func (w *write) take(name string) []byte {
+	json := w.members[name]
+	delete(w.members, name)
+	w.taken, w.content = append(w.taken, name), wire.AppendString(w.content, 1, name)
+	return json
+}
+
+func (w *write) note(value string) { w.content = wire.AppendString(w.content, 2, "="+value) }
+
+// encode returns the encoding of an element or a key (of 0), or of a map's value (of 1).
+func (w *write) encode(of int, path string, json []byte) string {
+	b, err := w.types[of].FromJSON(nil, json, transcode.Options{Path: path, MaxSize: w.MaxSize})
+	w.fail(err)
+	w.note(string(b))
+	return string(b)
+}
+
+// each visits the elements of a member, which may be missing.
+func (w *write) each(name string, visit func(path string, json []byte)) {
+	list, i := w.take(name), 0
+	if list == nil || string(list) == null {
+		return
+	}
+	err := transcode.Elements(list, func(json []byte) error {
+		visit(name+"["+strconv.Itoa(i)+"]", json)
+		if i++; w.MaxSize > 0 && len(w.content) > 2*w.MaxSize { // A short text may stand for a large element.
+			w.fail(Refuse(TooLarge, "the write is too large. Send fewer elements at a time"))
+		}
+		return w.err
+	})
+	if err != nil {
+		w.fail(Wrong(name, "%v", err))
+	}
+}
+
+func (w *write) elements(name string, present bool) (all []string) {
+	w.each(name, func(path string, json []byte) {
+		e := w.encode(0, path, json)
+		all, w.leaves[w.element(e)] = append(all, e), present
+	})
+	return all
+}
+
+// marked adds to removed elements what tells a replica of another build which fields this one knows.
+func (w *write) marked(removed []string) []string {
+	if l, ok := w.lattice.(interface{ Mark(string) (string, bool) }); ok && len(removed) > 0 {
+		if mark, needed := l.Mark(removed[0]); needed {
+			return append(removed, mark)
+		}
+	}
+	return removed
+}
+
+func (w *write) pair(path string, json []byte) (key, value string) {
+	members := w.object(path, json)
+	for name := range members {
+		if name != "key" && name != "value" {
+			w.fail(Wrong(path+"."+name, "an entry has no such field. Use key and value"))
+		}
+	}
+	if len(members) < 2 {
+		w.fail(Wrong(path, "an entry requires a key and a value"))
+	}
+	return w.encode(0, path+".key", members["key"]), w.encode(1, path+".value", members["value"])
+}
+
+func (w *write) integer(name string) (n int64) {
+	if json := w.take(name); json != nil && string(json) != null {
+		var err error
+		if n, err = transcode.Integer(json); err != nil {
+			w.fail(Wrong(name, "%v", err))
+		}
+	}
+	w.note(strconv.FormatInt(n, 10))
+	return n
+}
+
+func (w *write) amount(name string) uint64 {
+	n := w.integer(name)
+	if n < 0 {
+		w.fail(Wrong(name, "the amount must not be negative"))
+	}
+	return uint64(max(n, 0))
+}
+
+// assigned returns the only member of a write that sets a value.
+func (w *write) assigned() []byte {
+	json := w.take("set")
+	if w.check() == nil && json == nil {
+		w.fail(Wrong("set", "the field is missing"))
+	}
+	return json
+}
+
+func (w *write) enables() bool {
+	json := string(w.assigned())
+	if w.note(json); json != "true" && json != "false" {
+		w.fail(Wrong("set", "write true or false"))
+	}
+	return json == "true"
+}
