@@ -1,0 +1,192 @@
+// Package idempotency keeps the idempotency keys of HTTP requests in ledger 0, so every silo has them, and so has a backup.
+//
+// A request first claims its key, by compare-and-swap. The entry has the id under which the call then runs, and later its
+// answer. A repetition gets that answer, or waits for it. If the first try has ended without one, or its silo is dead, the
+// repetition takes the claim over and runs under the same id. The ledger commits one atomic block for an id, so that block takes
+// effect once even if both tries run.
+package idempotency
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// ErrReused says that the principal has used the key for another request.
+var ErrReused = errors.New("the idempotency key belongs to another request. Use a new key for each request")
+
+var (
+	errCrowded   = fmt.Errorf("too many idempotency keys share a record with this one. Use another key: %w", wire.ErrOverloaded)
+	errOvertaken = errors.New("a repetition of the request has taken over")
+)
+
+const (
+	// maxAnswer bounds an answer that is kept, in bytes.
+	maxAnswer = 64 << 10
+	// settleTime is how long a try may take to store its answer.
+	settleTime = 5 * time.Second
+)
+
+// Request is a request with a key.
+type Request struct {
+	Principal, Key string
+	// Content is equal for equal requests.
+	Content []string
+	// Keep is how long the key counts, from its first use.
+	Keep time.Duration
+	// ID is that of the call if this is the first try. It may be zero.
+	ID wire.BlockID
+	// Admit may refuse a new key. It gets the bytes of the principal's entries with it, and those of all.
+	Admit func(own, all int64) error
+	// Gone is closed when nobody waits for the answer any more.
+	Gone <-chan struct{}
+}
+
+// Answer is a result, or an encoded error.
+type Answer struct {
+	Failed bool
+	Body   []byte
+}
+
+// Claim is the right to make a try, unless it has an Answer. One of its methods ends it.
+type Claim struct {
+	Answer *Answer
+	ID     wire.BlockID
+	// Again says that an earlier try may have run.
+	Again bool
+
+	store *Store
+	name  string
+	try   uint64
+}
+
+// Claim claims a key until the deadline of ctx. It waits while another try runs. A refusal says that no try has run. After
+// an err that is not known.
+func (s *Store) Claim(ctx context.Context, r Request) (c *Claim, refusal, err error) {
+	name, try := hash(r.Principal, r.Key), rand.Uint64()|1
+	for pause, current := 2*time.Millisecond, false; ; pause = backoff.Next(pause, 200*time.Millisecond) {
+		err = s.change(ctx, name, func(b *bucket) bool {
+			c, refusal = s.claim(ctx, b, &r, name, try)
+			return c != nil && c.Answer == nil
+		})
+		switch {
+		case err != nil:
+			return nil, nil, err
+		case c != nil, refusal != nil && current:
+			return c, refusal, nil
+		case refusal != nil: // This silo's replica may be behind.
+			if current, err = true, s.ledger.CatchUp(ctx); err != nil {
+				return nil, nil, err
+			}
+			continue
+		}
+		select {
+		case <-time.After(pause):
+			continue
+		case <-ctx.Done():
+		case <-r.Gone:
+		}
+		return nil, nil, errors.New("an earlier try is still running")
+	}
+}
+
+// claim makes a claim in a bucket. It returns neither that nor a refusal while another try runs.
+func (s *Store) claim(ctx context.Context, b *bucket, r *Request, name string, try uint64) (*Claim, error) {
+	owner, request := hash(r.Principal), hash(r.Content...)
+	e := b.find(name)
+	again := e != nil
+	switch {
+	case e == nil:
+		own, all := s.usage(owner)
+		if err := r.Admit(own+entryBytes, all); err != nil {
+			return nil, err
+		}
+		if !b.fits(owner, entryBytes) {
+			return nil, errCrowded
+		}
+		b.entries = append(b.entries, entry{
+			name: []byte(name), owner: []byte(owner), request: []byte(request), expires: time.Now().Add(r.Keep).UnixMilli(),
+			client: r.ID.Client, seq: r.ID.Seq,
+		})
+		e = b.find(name)
+	case string(e.request) != request:
+		return nil, ErrReused
+	case e.answered:
+		return &Claim{Answer: &Answer{e.failed, e.body}}, nil
+	case s.runs(e):
+		return nil, nil
+	}
+	deadline, _ := ctx.Deadline()
+	e.try, e.until = try, deadline.Add(settleTime).UnixMilli()
+	e.silo, e.incarnation = string(s.ledger.Self.ID), s.ledger.Self.Incarnation
+	return &Claim{ID: wire.BlockID{Client: e.client, Seq: e.seq}, Again: again, store: s, name: name, try: try}, nil
+}
+
+// runs says whether the last try may still bring an answer.
+func (s *Store) runs(e *entry) bool {
+	m, known := s.views.Current().Member(view.SiloID(e.silo))
+	dead := known && (m.Incarnation > e.incarnation || m.Incarnation == e.incarnation && !m.Alive())
+	return !dead && time.Now().UnixMilli() < e.until
+}
+
+// change has f change the bucket of a name, and writes it if f returns true. It calls f again if the bucket was old.
+func (s *Store) change(ctx context.Context, name string, f func(*bucket) bool) error {
+	return s.ledger.Change(ctx, []commit.StateKey{keyOf(recordOf(name))}, func(values [][]byte) error {
+		b, err := decodeBucket(values[0])
+		if err != nil {
+			return err
+		}
+		if b.expire(); f(&b) {
+			b.expire()
+			values[0] = b.append(nil)
+		}
+		return nil
+	})
+}
+
+// Settle stores the answer. In place of one that is too large it stores a wire.ErrReplyLost.
+func (c *Claim) Settle(a Answer) error {
+	return c.end(func(b *bucket, e *entry) {
+		if len(a.Body) > maxAnswer || !b.fits(string(e.owner), int64(len(a.Body))) {
+			a = Answer{true, wire.AppendError(nil, answerLost{}, nil)}
+		}
+		*e = entry{name: e.name, owner: e.owner, request: e.request, expires: e.expires, answered: true, failed: a.Failed, body: a.Body}
+	})
+}
+
+type answerLost struct{}
+
+func (answerLost) Error() string { return "the request has run, but its answer was too large to keep" }
+func (answerLost) Unwrap() error { return wire.ErrReplyLost }
+
+// Release frees the key. No try may have had an effect, or ever have one.
+func (c *Claim) Release() error { return c.end(func(_ *bucket, e *entry) { *e = entry{} }) }
+
+// Leave lets the next try take over at once.
+func (c *Claim) Leave() {
+	_ = c.end(func(_ *bucket, e *entry) { e.until = 0 }) // Otherwise it waits until the claim is over.
+}
+
+func (c *Claim) end(change func(*bucket, *entry)) error {
+	ctx, cancel := context.WithTimeout(c.store.life, settleTime)
+	defer cancel()
+	held := false
+	err := c.store.change(ctx, c.name, func(b *bucket) bool {
+		e := b.find(c.name)
+		if held = e != nil && e.try == c.try; held {
+			change(b, e)
+		}
+		return held
+	})
+	if err == nil && !held {
+		return errOvertaken
+	}
+	return err
+}
