@@ -33,7 +33,8 @@ type Guest struct {
 	blockTime time.Duration // likewise
 	refused   atomic.Bool   // the session has ended because the application has refused its login
 
-	share     *share // nil: it has no quota
+	visitor   *Visitor // nil unless it is one
+	share     *share   // nil: it has no quota
 	written   written
 	rechecked *written // the host's; it may be nil
 	marked    bool     // it is a device that keeps marks

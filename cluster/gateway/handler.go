@@ -50,6 +50,7 @@ const greetingTime = 10 * time.Second
 
 // Handler turns HTTP requests into sessions.
 type Handler struct {
+	name   string // of the method that has made it
 	config Config
 	who    func(*http.Request) (string, error)
 	host   func() *Host
@@ -63,7 +64,11 @@ type Handler struct {
 // NewHandler returns a handler. Who is as for Silo.Edges. Host returns the host of the present run, or nil while the
 // silo does not serve. If an argument is wrong, the handler logs that and refuses every session.
 func NewHandler(who func(*http.Request) (string, error), host func() *Host, logger *slog.Logger, configs ...Config) *Handler {
-	h := &Handler{who: who, host: host, logger: logger}
+	return newHandler("Silo.Edges", who, host, logger, configs...)
+}
+
+func newHandler(name string, who func(*http.Request) (string, error), host func() *Host, logger *slog.Logger, configs ...Config) *Handler {
+	h := &Handler{name: name, who: who, host: host, logger: logger}
 	if len(configs) > 0 {
 		h.config = configs[0]
 	}
@@ -79,7 +84,7 @@ func NewHandler(who func(*http.Request) (string, error), host func() *Host, logg
 
 func (h *Handler) check(configs int) error {
 	if h.who == nil {
-		return errors.New("the function who of Silo.Edges is nil. Pass one that returns the principal of a request")
+		return fmt.Errorf("the function who of %s is nil. Pass one that returns the principal of a request", h.name)
 	}
 	if configs > 1 {
 		return fmt.Errorf("%d configurations were passed to Silo.Edges. Pass one", configs)
@@ -90,7 +95,7 @@ func (h *Handler) check(configs int) error {
 	for _, origin := range h.config.Origins {
 		_, host, ok := strings.Cut(origin, "://")
 		if _, err := path.Match(origin, ""); err != nil || !ok || strings.Contains(host, "/") {
-			return fmt.Errorf("%q among the Origins of Silo.Edges is no origin. Write it like https://shop.example", origin)
+			return fmt.Errorf("%q among the Origins of %s is no origin. Write it like https://shop.example", origin, h.name)
 		}
 	}
 	return nil
@@ -194,19 +199,24 @@ type login struct {
 
 // ask asks the application.
 func (l *login) ask(ctx context.Context, token string) (principal string, why *session.Refused) {
-	defer func() {
-		if v := recover(); v != nil {
-			l.handler.logger.Error("the function who of Silo.Edges panicked", "panic", v, "stack", string(debug.Stack()))
-			why = &session.Refused{Reason: session.Misconfigured, Detail: "the function who of Silo.Edges panicked"}
-		}
-	}()
 	r := l.request.Clone(ctx)
 	if token != "" {
 		r.Header.Set("Authorization", "Bearer "+token)
 	}
-	principal, err := l.handler.who(r)
-	switch config := &l.handler.config; {
-	case err != nil && (ctx.Err() != nil || unanswered(err)):
+	return l.handler.identify(r)
+}
+
+// identify asks the application who makes a request.
+func (h *Handler) identify(r *http.Request) (principal string, why *session.Refused) {
+	defer func() {
+		if v := recover(); v != nil {
+			h.logger.Error("the function who of "+h.name+" panicked", "panic", v, "stack", string(debug.Stack()))
+			why = &session.Refused{Reason: session.Misconfigured, Detail: "the function who of " + h.name + " panicked"}
+		}
+	}()
+	principal, err := h.who(r)
+	switch config := &h.config; {
+	case err != nil && (r.Context().Err() != nil || unanswered(err)):
 		return "", &session.Refused{Reason: session.Unavailable, Detail: "the login could not be checked: " + wire.WithoutFate(err.Error())}
 	case err != nil:
 	case principal == "" && (config.RefuseAnonymous || config.Prefix != ""):
@@ -259,10 +269,15 @@ func (l *login) confirm(g *Guest) error {
 			return &session.Refused{Reason: session.Denied, Detail: "the token is too long"}
 		}
 	}
-	switch principal, why := l.ask(ctx, string(token)); {
+	return l.still(ctx, g.Principal, string(token))
+}
+
+// still says why the login is no longer that of a principal.
+func (l *login) still(ctx context.Context, was, token string) error {
+	switch principal, why := l.ask(ctx, token); {
 	case why != nil:
 		return why
-	case principal != g.Principal:
+	case principal != was:
 		return &session.Refused{Reason: session.Denied, Detail: "the login is now that of another principal"}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -24,6 +25,8 @@ type Host struct {
 	Parts         []Part
 	// Quotas bounds what each principal takes. Default: nothing does.
 	Quotas *Quotas
+	// Keys has the idempotency keys of visitors. The host closes it. A host with visitors requires it, and Quotas.
+	Keys *idempotency.Store
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
 
@@ -177,7 +180,11 @@ func (h *Host) Drain(ctx context.Context) {
 	h.closed = true
 	for g := range h.guests {
 		asked.Go(func() {
-			_, _ = g.Session.Request(ctx, session.ServiceLeaving, session.Control, nil) // It ends whatever it says.
+			if g.visitor != nil {
+				g.visitor.drain(ctx)
+			} else {
+				_, _ = g.Session.Request(ctx, session.ServiceLeaving, session.Control, nil) // It ends whatever it says.
+			}
 			g.Session.Close(errUnavailable)
 		})
 	}
@@ -196,6 +203,9 @@ func (h *Host) close() {
 	}
 	h.mu.Unlock()
 	h.attached.Wait()
+	if h.Keys != nil {
+		h.Keys.Close()
+	}
 	for _, p := range slices.Backward(h.Parts) {
 		switch p := p.(type) {
 		case interface{ Close() }:

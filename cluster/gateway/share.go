@@ -165,6 +165,12 @@ func (s *share) Serve(ctx context.Context, service session.Service, b []byte, ha
 		growStack(0)
 	}
 	kind, op := classify(service, b)
+	return s.serve(ctx, service, kind, op, b, handle)
+}
+
+// serve is Serve for a request that is classified.
+func (s *share) serve(ctx context.Context, service session.Service, kind quota.Resource, op protocol.Op, b []byte,
+	handle func(context.Context, []byte) ([]byte, error)) (answer []byte, err error) {
 	now := time.Now()
 	place, over := s.account.Begin(kind, int64(len(b)), now)
 	if over != nil {

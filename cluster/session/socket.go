@@ -50,11 +50,16 @@ func DialWith(client *http.Client) DialFunc {
 // Accept takes requests from any origin, so that [Refuse] can tell a browser why. The caller must check the Origin
 // header before it believes a cookie or a certificate.
 func Accept(w http.ResponseWriter, r *http.Request) (Conn, error) {
-	c, err := websocket.Accept(upgrade{w}, r, &websocket.AcceptOptions{InsecureSkipVerify: true})
+	c, err := Upgrade(w, r)
 	if err != nil {
 		return nil, err
 	}
 	return newSocket(c), nil
+}
+
+// Upgrade is Accept for another protocol.
+func Upgrade(w http.ResponseWriter, r *http.Request) (*websocket.Conn, error) {
+	return websocket.Accept(upgrade{w}, r, &websocket.AcceptOptions{InsecureSkipVerify: true})
 }
 
 // upgrade writes the answer 101 to the hijacked connection itself. Routers and their middleware hold a status back until

@@ -33,16 +33,20 @@ type EdgeConfig = gateway.Config
 //
 // Sessions end when the silo stops or has to join again. Stopping the HTTP server does not end them.
 func (s *Silo) Edges(who func(*http.Request) (principal string, err error), options ...EdgeConfig) http.Handler {
-	if writes, reads := s.config.Authorize != nil, s.config.AuthorizeRead != nil; s.rules == nil && (!writes || !reads) {
-		s.log.Warn("edges: set both Config.Authorize and Config.AuthorizeRead; a missing hook allows every device everything",
-			"writes_checked", writes, "reads_checked", reads)
-	}
+	s.warnUnguarded("edges", "device")
 	prefix := ""
 	if len(options) > 0 {
 		prefix = options[0].Prefix
 	}
 	s.prefixes.Store(prefix, nil)
 	return gateway.NewHandler(who, s.edgeHost, s.log, options...)
+}
+
+func (s *Silo) warnUnguarded(handler, guest string) {
+	if writes, reads := s.config.Authorize != nil, s.config.AuthorizeRead != nil; s.rules == nil && (!writes || !reads) {
+		s.log.Warn(handler+": set both Config.Authorize and Config.AuthorizeRead; a missing hook allows every "+guest+" everything",
+			"writes_checked", writes, "reads_checked", reads)
+	}
 }
 
 // EdgePipe returns a connection in memory that the silo serves as [Silo.Edges] would, for a principal that it does not check.

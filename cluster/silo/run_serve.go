@@ -73,6 +73,8 @@ func (s *run) host(context.Context) (err error) {
 		Past: s.past, Simulated: s.config.Network != nil, MaxMessage: s.config.MaxMessage, MaxKey: s.config.MaxKey,
 		Authorize: s.config.Authorize, AuthorizeRead: s.config.AuthorizeRead, Quota: s.config.Quota, QuotaOf: s.config.QuotaOf,
 	})
+	s.health.Watch(s.edges.Examine)
+	s.health.Watch(s.silo.api.Examine)
 	s.admin.Store(operations.New(operations.Config{
 		Self: s.self, Membership: s.membership, Shelf: s.shelf, Operators: s.config.operators(), Letters: s.hosts.Letters,
 		Backfill: s.hosts.Backfill, Events: s.hosts.Events, Rights: s.rights, HasStreams: s.config.Streams != nil,

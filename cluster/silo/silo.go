@@ -39,6 +39,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/discovery"
 	"github.com/martinelli-go/martinelli/cluster/engine"
+	"github.com/martinelli-go/martinelli/cluster/internal/api"
 	"github.com/martinelli-go/martinelli/cluster/internal/builds"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
@@ -63,6 +64,7 @@ type Silo struct {
 	build    builds.Build
 	warned   sync.Once // of how the build differs from earlier ones
 	prefixes sync.Map  // of its handlers for edges, as keys
+	api      api.Metrics
 	door     engine.Door
 	copies   *dataflow.Copies
 

@@ -9,6 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/gateway"
+	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/disks"
@@ -20,6 +21,7 @@ import (
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // Config is what [Edges] depends on.
@@ -70,6 +72,7 @@ func (s *Edges) Host() *gateway.Host {
 			Cluster: s.Self.Store.Cluster(), MaxMessage: s.MaxMessage, Logger: s.Self.Log,
 			Authorize: s.Authorize, AuthorizeRead: s.AuthorizeRead, Parts: s.edgeParts(),
 			Quotas: s.newQuotas(),
+			Keys:   idempotency.New(blocks.Directory{Blocks: s.Hosts.Blocks, Ledger: s.Ledger, Applied: s.Group.WaitApplied, Self: s.Self.Run()}, s.Self.Views),
 		}
 	}
 	return s.host
@@ -120,4 +123,11 @@ func (s *Edges) Sessions() int {
 		return host.Sessions()
 	}
 	return 0
+}
+
+// Examine reports the idempotency keys.
+func (s *Edges) Examine(f *wire.Findings) {
+	if host := s.Present(); host != nil {
+		host.Keys.Examine(f)
+	}
 }

@@ -25,6 +25,7 @@ func Who(r *http.Request) (string, error) {
 func Handler(s *silo.Silo, static string) http.Handler {
 	origins := []string{"http://127.0.0.1:*", "http://localhost:*"}
 	mux := http.NewServeMux()
+	mux.Handle("/api/", http.StripPrefix("/api", s.API(Who, silo.APIConfig{Serve: []string{"*"}, Origins: origins})))
 	mux.Handle("/edge", s.Edges(Who, silo.EdgeConfig{Origins: origins}))
 	if static != "" {
 		mux.Handle("/", http.FileServer(http.Dir(static)))

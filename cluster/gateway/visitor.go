@@ -1,0 +1,289 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/internal/calling"
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/cluster/internal/quota"
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	grains "github.com/martinelli-go/martinelli/grains/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Visitor is a guest for which a handler in this process speaks. It is a wire.Engine that passes the checks and quotas of a
+// session, without its frames and goroutines. The error of a method that has run is a front.Ran.
+type Visitor struct {
+	client
+	host  *Host
+	views *Views
+	ids   *calling.Series
+
+	leaving  atomic.Bool  // the silo stops
+	changing atomic.Int64 // requests whose fate would be unknown if it stopped now
+}
+
+func (h *Host) visit(ctx context.Context, a arrival) (*Visitor, error) {
+	share, over := h.Quotas.open(ctx, a.principal)
+	if over != nil {
+		return nil, over
+	}
+	unused, _ := session.Pipe()
+	s := session.New(unused, session.Config{Budget: share}) // It is never started. It has the guest's lifetime and memory.
+	context.AfterFunc(s.Context(), share.close)
+	v := &Visitor{host: h, ids: calling.NewSeries()}
+	v.guest = &Guest{
+		Principal: a.principal, Session: s, Every: a.config.Every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead, share: share, visitor: v,
+	}
+	for _, p := range h.Parts {
+		switch p := p.(type) {
+		case *Clients:
+			v.Clients = p
+		case *Views:
+			v.views = p
+		}
+	}
+	why := a.seats.take(v.guest)
+	if why == nil && !h.add(v.guest, a.revocations) {
+		why = errUnavailable
+	}
+	if why != nil {
+		s.Close(why)
+		return nil, why
+	}
+	context.AfterFunc(s.Context(), func() { h.remove(v.guest, nil) })
+	h.Keys.Start()
+	return v, nil
+}
+
+// Context ends when the visitor is closed or revoked, or the silo stops.
+func (v *Visitor) Context() context.Context { return v.guest.Session.Context() }
+
+// Identity implements calling.Registrar.
+func (v *Visitor) Identity() calling.Identity {
+	return calling.Identity{Cluster: v.host.Cluster, Principal: v.guest.Principal}
+}
+
+// Close ends the visitor. It may wait a second for the ledger.
+func (v *Visitor) Close() {
+	v.guest.Session.Close(nil)
+	if number := v.ids.End(v.Identity()); number != 0 && !v.leaving.Load() {
+		ctx, cancel := context.WithTimeout(v.host.Keys.Context(), time.Second)
+		defer cancel()
+		_ = v.silo.Blocks.EndFor(ctx, number) // If the ledger does not hear this, it forgets the number later.
+	}
+}
+
+// drain refuses further changes, and waits for those that have begun.
+func (v *Visitor) drain(ctx context.Context) {
+	v.leaving.Store(true)
+	for busy := v.changing.Load() > 0; busy && ctx.Err() == nil; {
+		busy = v.changing.Load() > 0 // So the last answers have one more pause to leave.
+		backoff.Sleep(ctx, 20*time.Millisecond)
+	}
+}
+
+// Hold counts memory against the principal's quota, until release.
+func (v *Visitor) Hold(bytes int) (release func(), err error) { return v.guest.Session.Hold(bytes) }
+
+// Pace counts a message that the handler moves. It waits if others need the silo.
+func (v *Visitor) Pace(ctx context.Context, bytes int) {
+	s := v.guest.share
+	s.await(ctx, s.account.Work(int64(bytes+chunkWork), time.Now()))
+}
+
+type handling = func(context.Context, *protocol.Request) protocol.Reply
+
+// ask serves a request within the limits and quotas of a session.
+func (v *Visitor) ask(ctx context.Context, service session.Service, r *protocol.Request, handle handling) (reply protocol.Reply) {
+	defer v.survive(service, &reply.Error)
+	changes := r.Op == protocol.Mutate || service == session.ServiceCalls && !r.Method.ReadOnly && !r.Method.Stream
+	if changes {
+		v.changing.Add(1)
+		defer v.changing.Add(-1)
+	}
+	err := grains.CheckKey(r.To, v.silo.MaxKey)
+	closesIterator := r.Method.Stream && r.Method.OneWay
+	switch most := v.silo.MaxMessage; {
+	case v.Context().Err() != nil && !closesIterator, changes && v.leaving.Load():
+		err = errUnavailable
+	case len(r.Body) > most+protocol.Slack:
+		err = fmt.Errorf("%d bytes, of %d at most: %w: %w", len(r.Body), most, wire.ErrTooLarge, wire.ErrNotExecuted)
+	case err == nil:
+		kind := quota.Calls
+		if r.Tail {
+			kind = quota.Readers
+		}
+		_, err = v.guest.share.serve(ctx, service, kind, r.Op, r.Body, func(ctx context.Context, _ []byte) ([]byte, error) {
+			reply = handle(ctx, r)
+			return reply.Body, reply.Error
+		})
+	}
+	reply.Error = err
+	return reply
+}
+
+// survive keeps the panic of a hook to its request.
+func (v *Visitor) survive(service session.Service, err *error) {
+	if value := recover(); value != nil {
+		v.host.panicked(service, value, debug.Stack())
+		*err = errors.New("the silo panicked while it served the request. Its log has the stack")
+	}
+}
+
+// Register implements calling.Registrar. It is a part of the request that needs an id.
+func (v *Visitor) Register(ctx context.Context) (wire.BlockID, error) {
+	s := v.guest.share
+	if err := s.refusal(s.spend(protocol.Register, 0, time.Now())); err != nil {
+		return wire.BlockID{}, err
+	}
+	reply := v.ledger(ctx, &protocol.Request{Op: protocol.Register})
+	return wire.BlockID{Client: reply.Number, Seq: reply.Trail}, reply.Error
+}
+
+// Call implements wire.Engine.
+func (v *Visitor) Call(ctx context.Context, to wire.ID, inv wire.Invocation) error {
+	r := &protocol.Request{To: to, Method: inv.Method().Info(), Body: inv.AppendArgs(nil)}
+	r.Method.Traits = inv.Traits()
+	reply := v.ask(ctx, session.ServiceCalls, r, v.callWithID)
+	for r.Method.Stream && insist(ctx, reply.Error) { // A refused pull would end the iterator.
+		reply = v.ask(ctx, session.ServiceCalls, r, v.callWithID)
+	}
+	err := reply.Error
+	if reply.Status == protocol.MethodError {
+		err = inv.DecodeError(reply.Body)
+	}
+	switch {
+	case err == nil && !r.Method.OneWay:
+		return inv.DecodeResult(reply.Body)
+	case err != nil && hasRun(reply):
+		return front.Ran{Err: err}
+	}
+	return err
+}
+
+// insist waits, and returns true, if err only says that requests come too fast.
+func insist(ctx context.Context, err error) bool {
+	over, ok := errors.AsType[*wire.OverQuota](err)
+	return ok && over.Quota == quota.Rate.String() && backoff.Sleep(ctx, over.Wait)
+}
+
+// errorOf returns the error of a call, or that of its method.
+func errorOf(reply protocol.Reply) error {
+	if reply.Status == protocol.MethodError {
+		return wire.DecodeError(reply.Body, nil)
+	}
+	return reply.Error
+}
+
+// hasRun says whether the method of a call that has failed is known to have run.
+func hasRun(reply protocol.Reply) bool {
+	err := errorOf(reply)
+	answerLost := errors.Is(err, wire.ErrTooLarge) || errors.Is(err, wire.ErrReplyLost)
+	return (reply.Status == protocol.MethodError || answerLost) && !errors.Is(err, wire.ErrNotExecuted)
+}
+
+func (v *Visitor) callWithID(ctx context.Context, r *protocol.Request) protocol.Reply {
+	hasID := calling.HasID(ctx, r.Method.Traits) && !r.Method.ReadOnly
+	if front.OnceOf(ctx).Key != "" {
+		return v.once(ctx, r, hasID, v.tryCall)
+	}
+	if hasID {
+		r.ID = v.ids.OfCall(ctx, v)
+		r.Answered = v.ids.Answered(r.ID)
+	}
+	reply := v.guardedCall(ctx, r)
+	calling.None.Settle(v.ids, r.ID, errorOf(reply))
+	return reply
+}
+
+// Mutate implements wire.Engine.
+func (v *Visitor) Mutate(ctx context.Context, id wire.ID, op []byte) error {
+	ctx, cancel := calling.Bounded(ctx)
+	defer cancel()
+	handle := v.variable
+	if front.OnceOf(ctx).Key != "" {
+		handle = v.mutateOnce
+	}
+	return v.ask(ctx, session.ServiceVariables, &protocol.Request{Op: protocol.Mutate, To: id, Body: op}, handle).Error
+}
+
+// Read implements wire.Engine. Of the object that use gets, only State may be called.
+func (v *Visitor) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
+	ctx, cancel := calling.Bounded(ctx)
+	defer cancel()
+	r, tail := &protocol.Request{Op: protocol.Read, To: id}, wire.ConsistencyOf(ctx).Tail
+	if tail != nil {
+		r.Tail, r.Trail, r.Number = true, tail.Trail, tail.Number
+		ctx = requiring(ctx, wire.Consistency{}) // Rules read under it.
+	}
+	reply := v.ask(ctx, session.ServiceVariables, r, v.variable)
+	if reply.Error != nil {
+		return reply.Error
+	}
+	if reply.Status == protocol.State {
+		use(encodedState{state: reply.Body})
+	}
+	if tail != nil {
+		*tail = wire.Tail{Trail: reply.Trail, Number: reply.Number, Novelties: reply.Novelties}
+	}
+	return nil
+}
+
+type encodedState struct {
+	wire.Object
+	state []byte
+}
+
+func (s encodedState) State() []byte { return s.state }
+
+// Keys implements wire.Engine.
+func (v *Visitor) Keys(ctx context.Context, family string) ([]string, error) {
+	reply := v.ask(ctx, session.ServiceVariables, &protocol.Request{Op: protocol.Keys, To: wire.NewID(family, "")}, v.variable)
+	size := 0
+	for _, key := range reply.Texts {
+		size += len(key)
+	}
+	v.Pace(ctx, keyWeight*size)
+	return reply.Texts, reply.Error
+}
+
+// Atomic implements wire.Engine.
+func (v *Visitor) Atomic(context.Context, wire.Closure) error { return errNoBlocks }
+
+// Outcome implements wire.Engine.
+func (v *Visitor) Outcome(ctx context.Context, id wire.BlockID) (wire.Outcome, error) {
+	reply := v.ask(ctx, session.ServiceLedger, &protocol.Request{Op: protocol.Outcome, ID: id}, v.ledger)
+	return wire.Outcome(reply.Number), reply.Error
+}
+
+// Hosted implements wire.Engine.
+func (v *Visitor) Hosted(name string) (wire.Kind, bool) {
+	k, ok := v.silo.Kinds[name]
+	return k, ok
+}
+
+// Observe is that of a wire.ObserverHost.
+func (v *Visitor) Observe(hear wire.Hear) (wire.ObserverRef, func(), error) {
+	share := v.guest.share
+	if err := share.take(quota.Readers); err != nil {
+		return wire.ObserverRef{}, nil, err
+	}
+	ref, stop, err := v.silo.Observers.Observe(hear)
+	if err != nil {
+		share.give(quota.Readers)
+		return ref, nil, err
+	}
+	return ref, sync.OnceFunc(func() {
+		stop()
+		share.give(quota.Readers)
+	}), nil
+}

@@ -1,0 +1,192 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/calling"
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
+	"github.com/martinelli-go/martinelli/cluster/internal/quota"
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// maxOnceKey bounds an idempotency key, in bytes.
+const maxOnceKey = 255
+
+// Keeping says how a visitor keeps the keys of requests. A context with a front.Once requires it, and a deadline.
+type Keeping struct {
+	Time time.Duration
+	// Replayed is called when a request gets a stored answer.
+	Replayed func()
+}
+
+type keepingKey struct{}
+
+// In returns a context that has k.
+func (k Keeping) In(ctx context.Context) context.Context {
+	return context.WithValue(ctx, keepingKey{}, k)
+}
+
+// ending is what a try has found out about all tries under its key.
+type ending uint8
+
+const (
+	endedInDoubt  ending = iota
+	endedAnswered        // the reply is the answer to all
+	endedUndone          // none has had an effect, or ever will
+	endedEarlier         // the same, and the try itself was not made
+)
+
+type trying = func(context.Context, *protocol.Request, *idempotency.Claim) (protocol.Reply, ending)
+
+// once serves a request that has a key. A try goes on when its caller has gone, because a repetition will want its answer.
+func (v *Visitor) once(caller context.Context, r *protocol.Request, hasID bool, try trying) protocol.Reply {
+	deadline, _ := caller.Deadline()
+	ctx, cancel := context.WithDeadline(v.host.Keys.Context(), deadline)
+	defer cancel()
+	claim, err := v.claim(ctx, caller, r, hasID)
+	switch {
+	case err != nil:
+		return protocol.Reply{Error: err}
+	case claim.Answer != nil && claim.Answer.Failed:
+		return protocol.Reply{Status: protocol.MethodError, Body: claim.Answer.Body}
+	case claim.Answer != nil:
+		return protocol.Reply{Body: claim.Answer.Body}
+	}
+	reply, ended := try(ctx, r, claim)
+	failure := errorOf(reply)
+	switch {
+	case ended == endedInDoubt:
+		claim.Leave()
+		return protocol.Reply{Error: inDoubt(failure)}
+	case ended != endedAnswered:
+		err = claim.Release()
+	case reply.Error != nil:
+		err = claim.Settle(idempotency.Answer{Failed: true, Body: wire.AppendError(nil, reply.Error, nil)})
+	default:
+		err = claim.Settle(idempotency.Answer{Failed: failure != nil, Body: reply.Body})
+	}
+	switch {
+	case err != nil && failure != nil: // Another try may yet succeed.
+		return protocol.Reply{Error: inDoubt(err)}
+	case err != nil: // The ledger keeps the outcome for a repetition.
+	case ended == endedEarlier:
+		return v.once(caller, r, hasID, try)
+	case claim.Again:
+		calling.Known.Settle(v.ids, claim.ID, failure)
+	default:
+		calling.None.Settle(v.ids, claim.ID, failure)
+	}
+	return reply
+}
+
+// inDoubt leaves out the id that err may have: after a question for its outcome, no repetition could run.
+func inDoubt(err error) error {
+	if call, ok := err.(*wire.CallError); ok {
+		err = &wire.CallError{To: call.To, Method: call.Method, Cause: call.Cause, Detail: call.Detail}
+	}
+	return fmt.Errorf("%s: %w. Repeat the request with the same key", wire.WithoutFate(err.Error()), wire.ErrUnknown)
+}
+
+func (v *Visitor) claim(ctx, caller context.Context, r *protocol.Request, hasID bool) (_ *idempotency.Claim, err error) {
+	once, keeping, share := front.OnceOf(caller), caller.Value(keepingKey{}).(Keeping), v.guest.share
+	if len(once.Key) > maxOnceKey {
+		return nil, front.Wrong("Idempotency-Key", "a key has at most %d bytes", maxOnceKey)
+	}
+	request := idempotency.Request{
+		Principal: v.guest.Principal, Key: once.Key, Keep: keeping.Time, Gone: caller.Done(),
+		Content: []string{r.To.Kind(), r.To.Key(), strconv.FormatUint(uint64(r.Method.Number), 10), string(once.Content)},
+		Admit:   func(own, all int64) error { return share.refusal(share.account.Fits(quota.Stored, own, own, all)) },
+	}
+	if hasID {
+		if request.ID, err = v.ids.Next(ctx, v); errors.Is(err, wire.ErrOverloaded) {
+			return nil, err
+		} else if err != nil {
+			return nil, inDoubt(err)
+		}
+	}
+	claim, refusal, err := v.host.Keys.Claim(ctx, request)
+	if err != nil { // The entry may have the id.
+		return nil, inDoubt(err)
+	}
+	if refusal != nil || claim.ID != request.ID {
+		v.ids.Answer(request.ID)
+	}
+	if refusal == nil && claim.Answer != nil {
+		keeping.Replayed()
+	}
+	return claim, refusal
+}
+
+func (v *Visitor) tryCall(ctx context.Context, r *protocol.Request, c *idempotency.Claim) (protocol.Reply, ending) {
+	r.ID, r.Retry, r.Answered = c.ID, c.Again && !c.ID.IsZero(), v.ids.Answered(c.ID)
+	reply := v.guardedCall(ctx, r)
+	err := errorOf(reply)
+	// A method that faults or the deadline have stopped may succeed the next time, so its error is no answer.
+	stopped := errors.Is(err, wire.ErrAborted) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
+	switch {
+	case err == nil:
+		return reply, endedAnswered
+	case errors.Is(err, wire.ErrUnknown):
+	case !c.Again && (!hasRun(reply) || errors.Is(err, wire.ErrClientGone)):
+		return reply, endedUndone
+	case hasRun(reply) && !stopped:
+		return reply, endedAnswered
+	}
+	return reply, endedInDoubt
+}
+
+func (v *Visitor) mutateOnce(ctx context.Context, r *protocol.Request) protocol.Reply {
+	effect := front.OnceOf(ctx).Effect
+	if effect == front.Counts {
+		return v.once(ctx, r, true, v.tryInBlock)
+	}
+	return v.once(ctx, r, false, func(ctx context.Context, r *protocol.Request, c *idempotency.Claim) (protocol.Reply, ending) {
+		if c.Again && effect == front.Spends {
+			return protocol.Reply{Error: errors.New("an earlier try may have changed the counter, and no other will")}, endedInDoubt
+		}
+		reply := v.variable(ctx, r)
+		return reply, endOfWrite(reply.Error, c)
+	})
+}
+
+func endOfWrite(err error, c *idempotency.Claim) ending {
+	switch {
+	case err == nil:
+		return endedAnswered
+	case c.Again || front.Explain(err).Fate != front.NotRun:
+		return endedInDoubt
+	}
+	return endedUndone
+}
+
+// tryInBlock makes a write as an atomic block, so that the ledger can say whether it has counted.
+func (v *Visitor) tryInBlock(ctx context.Context, r *protocol.Request, c *idempotency.Claim) (protocol.Reply, ending) {
+	if c.Again {
+		switch outcome, err := v.silo.Blocks.OutcomeFor(ctx, c.ID, true); {
+		case err != nil:
+			return protocol.Reply{Error: err}, endedInDoubt
+		case outcome == wire.Committed:
+			return protocol.Reply{}, endedAnswered
+		case outcome == wire.Aborted:
+			return protocol.Reply{Error: wire.ErrAborted}, endedEarlier
+		}
+		return protocol.Reply{Error: errors.New("the ledger has forgotten the outcome of an earlier try")}, endedInDoubt
+	}
+	err := v.guest.MayWrite(wire.Asking(ctx, &wire.Asked{Op: r.Body}), r.To)
+	if err == nil {
+		err = v.silo.Blocks.AtomicFor(ctx, blocks.Guest{
+			ID: c.ID, Answered: v.ids.Answered(c.ID), Committed: v.committed,
+			Run:   func(ctx context.Context) error { return v.engine.Mutate(ctx, r.To, r.Body) },
+			Check: func(context.Context, commit.Decision) error { return nil }, // Its only write is allowed.
+		})
+	}
+	return protocol.Reply{Error: err}, endOfWrite(err, c)
+}

@@ -1,0 +1,144 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/calling"
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/cluster/internal/quota"
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// askView runs do as a request, if the visitor may read a view or a group.
+func (v *Visitor) askView(ctx context.Context, name string, do func(context.Context) error) error {
+	ctx, cancel := calling.Bounded(ctx)
+	defer cancel()
+	return v.ask(ctx, session.ServiceViews, new(protocol.Request), func(ctx context.Context, _ *protocol.Request) protocol.Reply {
+		err := v.mayFollow(ctx, name)
+		if err == nil {
+			err = do(ctx)
+		}
+		return protocol.Reply{Error: err}
+	}).Error
+}
+
+func (v *Visitor) mayFollow(ctx context.Context, name string) (err error) {
+	defer v.survive(session.ServiceViews, &err)
+	ctx, cancel := calling.Bounded(ctx)
+	defer cancel()
+	view, group := wire.SplitGroup(name)
+	return (&viewGuest{Guest: v.guest}).mayFollow(ctx, view, group)
+}
+
+// Follow implements wire.Engine for pages. See FollowView.
+func (v *Visitor) Follow(ctx context.Context, view string) (wire.Followed, error) {
+	q := wire.QueryOf(ctx)
+	if q == nil {
+		return nil, wire.ErrUnsupported
+	}
+	plain := wire.WithQuery(ctx, nil) // Rules read under it.
+	return nil, v.askView(plain, wire.GroupName(view, wire.KeyOfEntry(q.From)), func(ctx context.Context) error {
+		_, err := v.views.engine.Follow(wire.WithQuery(ctx, q), view)
+		return err
+	})
+}
+
+// FollowView is the Follow of front.Data. It reads the copy that all guests share, and keeps only a position in its changes.
+func (v *Visitor) FollowView(ctx context.Context, name string, changed func(front.Change) bool) error {
+	if err := v.guest.share.take(quota.Readers); err != nil {
+		return err
+	}
+	defer v.guest.share.give(quota.Readers)
+	ctx, release := context.WithCancel(ctx)
+	defer release()
+	var r viewReader
+	rechecks := v.views.rechecks.Load()
+	err := v.askView(ctx, name, func(asking context.Context) (err error) {
+		if r.view, err = v.views.acquire(ctx, viewKey{name: name}); err == nil {
+			_, err = r.view.opened(asking)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	recheck, due := v.views.rechecked(r.view), time.Now().Add(v.guest.Every)
+	for doubted := v.views.rechecks.Load() != rechecks; ctx.Err() == nil; doubted = false {
+		change, news, err := r.next()
+		// After the change is taken, so that none from after a recheck passes.
+		if now := v.views.rechecked(r.view); doubted || now != recheck || !time.Now().Before(due) {
+			recheck, due, err = now, time.Now().Add(v.guest.Every), errors.Join(err, v.mayFollow(ctx, name))
+		}
+		if err != nil {
+			return err
+		}
+		if news == nil {
+			if !changed(change) {
+				return nil
+			}
+			continue
+		}
+		select {
+		case <-news:
+		case <-recheck:
+		case <-time.After(time.Until(due)):
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err()
+}
+
+// viewReader is a position in the changes of a shared copy.
+type viewReader struct {
+	view    *sharedView
+	begun   bool
+	version uint64
+}
+
+// next returns the next change, or else what is closed when there may be one.
+func (r *viewReader) next() (c front.Change, news <-chan struct{}, err error) {
+	if !r.begun {
+		c, err = r.whole()
+		return c, nil, err
+	}
+	m, news := r.view.since(r.version)
+	switch {
+	case m.Behind || m.Failure != nil:
+		c, err = r.whole()
+		return c, nil, err
+	case m.Version == r.version:
+		return c, news, nil
+	}
+	r.version = m.Version
+	items, err := flow.DecodeBatch(m.Batch, follow.Opaque)
+	for _, item := range items {
+		if item.Weight > 0 {
+			c.Born = append(c.Born, item.Elem)
+		} else {
+			c.Died = append(c.Died, item.Elem)
+		}
+	}
+	return c, nil, err
+}
+
+func (r *viewReader) whole() (front.Change, error) {
+	v := r.view
+	v.mu.RLock()
+	defer v.mu.RUnlock()
+	switch {
+	case v.ended != nil:
+		return front.Change{}, fmt.Errorf("the silo has stopped following the view: %v: %w", v.ended, wire.ErrNotExecuted)
+	case v.failure != nil: // Its text has an element, which may be of another group.
+		return front.Change{}, front.Refuse(front.Internal, "operator %s has panicked. The silo's log says why", v.failure.Operator)
+	}
+	r.begun, r.version = true, v.state.Version
+	return front.Change{Born: slices.Collect(v.all), Whole: true}, nil
+}

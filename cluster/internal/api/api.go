@@ -1,0 +1,127 @@
+// Package api is the handler of Silo.API. It turns HTTP requests and the messages of sockets into a front.Request, and serves
+// that through a gateway.Visitor, which asks the rules and counts the quotas. Package front has the operations on variables
+// and views, and this one those that require a silo. docs/http.md describes the protocol.
+package api
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"path"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/gateway"
+	"github.com/martinelli-go/martinelli/cluster/internal/calling"
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// Config says what a handler serves, and to whom. Only Serve is required.
+type Config struct {
+	// Serve names the kinds that are served, such as "shop.User", "favorites" or "saga:buy". A "*" stands for any text. Or
+	// it names one method, as hooks do: "shop.User.Purchase", "saga:buy.Start", "sales.Events". All else is not found.
+	Serve []string
+	// Origins are the origins whose pages may call, besides the handler's own: "https://shop.example" or
+	// "https://*.example". Such a page acts with the user's cookies, so list only origins that you trust.
+	Origins []string
+
+	// Prefix, RefuseAnonymous and Reserved say which principals there are, as in EdgeConfig. Give both the same.
+	Prefix          string
+	RefuseAnonymous bool
+	Reserved        []string
+	// Every is the interval at which the login of a socket or an event stream is checked again. Default 5 minutes.
+	Every time.Duration
+	// MaxSockets bounds the WebSockets, as EdgeConfig.MaxSessions does. Default 10,000.
+	MaxSockets int
+
+	// MaxBody bounds the JSON of a request, in bytes. Default: the silo's MaxMessage.
+	MaxBody int
+	// Timeout bounds a call. Default 30 seconds.
+	Timeout time.Duration
+	// KeepKeys is how long an Idempotency-Key counts. Every silo has the keys and their answers in memory. Default 24 hours.
+	KeepKeys time.Duration
+}
+
+// Silo is what a handler requires of its silo.
+type Silo struct {
+	Kinds      []wire.Kind
+	MaxMessage int
+	Host       func() *gateway.Host // nil while the silo does not serve
+	Logger     *slog.Logger
+	Metrics    *Metrics
+}
+
+type handler struct {
+	Config
+	Silo
+	reception *gateway.Reception
+	table     *transcode.Table
+	shapes    front.Shapes
+	served    map[part]bool
+	tapes     sync.Map // *tape by tapeName
+	broken    error    // what is wrong with the arguments of New
+}
+
+// part is a method of a kind. With the empty method it stands for anything of the kind.
+type part struct{ kind, method string }
+
+// New returns the handler. Who is as for Silo.API.
+func New(who func(*http.Request) (string, error), c Config, s Silo) http.Handler {
+	c.MaxBody, c.Timeout, c.KeepKeys = cmp.Or(c.MaxBody, s.MaxMessage), cmp.Or(c.Timeout, calling.DefaultTimeout), cmp.Or(c.KeepKeys, 24*time.Hour)
+	h := &handler{Config: c, Silo: s, table: transcode.Of(s.Kinds), shapes: front.AllShapes(), served: map[part]bool{}}
+	h.reception, h.broken = gateway.NewReception(who, s.Host, s.Logger, gateway.Config{
+		Origins: c.Origins, MaxSessions: c.MaxSockets, Every: c.Every, RefuseAnonymous: c.RefuseAnonymous, Prefix: c.Prefix, Reserved: c.Reserved,
+	})
+	if err := h.configure(); err != nil {
+		s.Logger.Error("all requests will be refused", "error", err)
+		h.broken = err
+	}
+	if h.broken != nil {
+		s.Metrics.broken.Note(h.broken)
+	}
+	return h
+}
+
+func (h *handler) configure() error {
+	if h.MaxBody < 0 || h.Timeout < 0 || h.KeepKeys < 0 {
+		return errors.New("a limit of APIConfig is negative. Leave it zero for the default")
+	}
+	if len(h.Serve) == 0 {
+		return errors.New("APIConfig.Serve is empty. List the kinds that the handler serves")
+	}
+	for _, pattern := range h.Serve {
+		if !h.serve(pattern) {
+			return fmt.Errorf("%q in APIConfig.Serve names nothing that can be served. Check the name, add the Grains() of its package to Config.Grains, and run go generate", pattern)
+		}
+	}
+	return nil
+}
+
+// serve adds what a pattern names, and says whether that is anything.
+func (h *handler) serve(pattern string) (found bool) {
+	for _, hosted := range h.Kinds {
+		k := h.table.Kind(hosted.Name())
+		if k == nil {
+			continue
+		}
+		whole, _ := path.Match(pattern, k.Name) // A malformed pattern names nothing.
+		some := whole
+		if g := hosted.Grain(); g != nil {
+			for _, m := range g.Methods {
+				if m != nil && !m.Info().Reminder && (whole || pattern == k.Name+"."+m.Info().Name) {
+					h.served[part{k.Name, m.Info().Name}], some = true, true
+				}
+			}
+		}
+		if some {
+			h.served[part{kind: k.Name}], found = true, true
+		}
+	}
+	return found
+}
+
+func (h *handler) serves(kind string) bool { return h.served[part{kind: kind}] }

@@ -1,0 +1,236 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/cluster/gateway"
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// caller serves the requests of one principal, whichever transport has brought them.
+type caller struct {
+	*handler
+	visitor   *gateway.Visitor
+	data      front.Data
+	observers *sync.Map // observer by the text of its request's id; nil without a socket
+}
+
+func (h *handler) caller(v *gateway.Visitor) *caller {
+	return &caller{handler: h, visitor: v, data: front.Data{
+		Engine: v, Table: h.table, Shapes: h.shapes, Serves: h.serves, MaxSize: h.MaxBody, Follow: v.FollowView, Hold: v.Hold,
+	}}
+}
+
+// do serves a request. It returns nil if that has no result. Only subscriptions and iterators call emit.
+func (c *caller) do(ctx context.Context, r *front.Request, emit front.Emit) ([]byte, error) {
+	switch r.Op {
+	case "call":
+		return c.call(ctx, r, emit)
+	case "read":
+		return c.data.Read(ctx, r)
+	case "keys":
+		return c.data.Keys(ctx, r)
+	case "watch":
+		return nil, c.data.Watch(ctx, r, emit)
+	case "write":
+		return nil, c.data.Write(ctx, r)
+	case "publish":
+		return nil, c.publish(ctx, r)
+	case "events":
+		return nil, c.events(ctx, r, emit)
+	case "saga":
+		return c.saga(ctx, r)
+	case "outcome":
+		return c.outcome(ctx, r)
+	case "observe":
+		return nil, c.observe(ctx, r, emit)
+	}
+	return nil, front.Wrong("op", "there is no operation %.40q", r.Op)
+}
+
+// kind returns a stream or a saga, if that method of it is served.
+func (c *caller) kind(name string, sort wire.Sort, method string) (*transcode.Kind, error) {
+	k, err := c.data.Kind(name, sort)
+	if err == nil && !c.served[part{name, method}] {
+		err = noMethod(name, method)
+	}
+	return k, err
+}
+
+func noMethod(kind, method string) error {
+	return front.Refuse(front.NotFound, "no method %.100q of %s is served here. Check the name, and APIConfig.Serve", method, kind)
+}
+
+func (c *caller) method(r *front.Request) (*transcode.Kind, *transcode.Method, error) {
+	k, err := c.data.Kind(r.Name, wire.IsGrain)
+	if err != nil {
+		return nil, nil, err
+	}
+	m := k.Method(r.Method)
+	if m == nil || !c.served[part{k.Name, m.Name}] {
+		return nil, nil, noMethod(k.Name, r.Method)
+	}
+	return k, m, front.CheckKey(k, r.Key)
+}
+
+func (c *caller) encode(t *transcode.Type, json []byte) (wire.Encoded, error) {
+	options := transcode.Options{MaxSize: c.MaxBody}
+	if c.observers != nil {
+		options.Observer = c.observer
+	}
+	return t.FromJSON(make([]byte, 0, len(json)), json, options)
+}
+
+// bound returns the context of a request that ends by itself. Part and body tell it from others to the same grain.
+func (c *caller) bound(ctx context.Context, key, part string, body []byte) (context.Context, context.CancelFunc) {
+	if key != "" {
+		ctx = front.WithOnce(ctx, front.Once{Key: key, Content: append(wire.AppendText(nil, part), body...)})
+	}
+	return context.WithTimeout(ctx, c.Timeout)
+}
+
+var encoded = wire.EncodedCodec(nil)
+
+func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) ([]byte, error) {
+	k, m, err := c.method(r)
+	if err != nil {
+		return nil, err
+	}
+	args, err := c.encode(m.Args, r.Body)
+	if err != nil {
+		return nil, err
+	}
+	hosted, _ := c.visitor.Hosted(k.Name)
+	own := hosted.Grain().Method(m.Number)
+	ref, of, table := wire.NewRef(wire.NewCaller(c.visitor), k.Name, r.Key), own.Info().Of, own.ErrorTable()
+	key := r.Once
+	if m.ReadOnly {
+		key = ""
+	}
+	if m.Stream {
+		if key != "" {
+			return nil, front.Wrong("Idempotency-Key", "an iterator cannot be made to run once. Leave the key out")
+		}
+		method := &wire.StreamMethod[wire.Encoded, wire.Encoded]{Number: m.Number, Name: m.Name, Traits: m.Traits, Of: of, Args: encoded, Element: encoded, Errors: table}
+		return nil, iterate(wire.Stream(ctx, ref, method, args), k, m, table, emit)
+	}
+	ctx, cancel := c.bound(ctx, key, strconv.Itoa(int(m.Number)), args)
+	defer cancel()
+	var result wire.Encoded
+	if m.Durable {
+		err = wire.Post(ctx, ref, &wire.Method[wire.Encoded, struct{}]{Number: m.Number, Name: m.Name, Args: encoded}, args)
+	} else {
+		method := &wire.Method[wire.Encoded, wire.Encoded]{Number: m.Number, Name: m.Name, Traits: m.Traits, Of: of, Args: encoded, Result: encoded, Errors: table}
+		result, err = wire.Call(ctx, ref, method, args)
+	}
+	if _, ran := err.(front.Ran); ran { // What the method passes on of sagas and streams is no refusal of this request.
+		return nil, named(front.Explain(err), err, k, table)
+	}
+	if err != nil || m.Result.Class == transcode.Nothing {
+		return nil, err
+	}
+	return show(m.Result, result)
+}
+
+func iterate(elements iter.Seq2[wire.Encoded, error], k *transcode.Kind, m *transcode.Method, table *wire.ErrorTable, emit front.Emit) error {
+	begun := false
+	for element, err := range elements {
+		if err != nil {
+			p := explain(err)
+			if begun || p.Name == front.Internal.Name { // The method has yielded it.
+				p = front.Explain(front.Ran{Err: err})
+			}
+			return named(p, err, k, table)
+		}
+		json, err := show(m.Result, element)
+		if begun = true; err == nil {
+			err = emit(front.Update{JSON: front.Object{}.Raw("value", json).End()})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *caller) outcome(ctx context.Context, r *front.Request) ([]byte, error) {
+	first, second, _ := strings.Cut(r.Key, ".")
+	client, err1 := strconv.ParseUint(first, 10, 64)
+	seq, err2 := strconv.ParseUint(second, 10, 64)
+	if err1 != nil || err2 != nil || client == 0 {
+		return nil, front.Wrong("id", "give the id of a problem, such as 12.345")
+	}
+	outcome, err := c.visitor.Outcome(ctx, wire.BlockID{Client: client, Seq: seq})
+	return transcode.AppendText(nil, outcome.String()), err
+}
+
+// observer is one that a socket has. Its client never learns the reference, by which anybody could call it.
+type observer struct {
+	kind string
+	ref  wire.ObserverRef
+}
+
+func (c *caller) observer(of *transcode.Kind, id string) (wire.ObserverRef, error) {
+	found, _ := c.observers.Load(id)
+	if o, ok := found.(observer); ok && of != nil && o.kind == of.Name {
+		return o.ref, nil
+	}
+	return wire.ObserverRef{}, errNoObserver
+}
+
+var errNoObserver = errors.New("this socket has no such observer. Observe again")
+
+func (c *caller) observe(ctx context.Context, r *front.Request, emit front.Emit) error {
+	k := c.table.Kind(r.Name)
+	if k == nil || k.Is != wire.IsObserver {
+		return front.Refuse(front.NotFound, "there is no observer %.100q. Check the name", r.Name)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	calls := make(chan wire.Told) // They wait in the observer's queue, which is bounded.
+	ref, stop, err := c.visitor.Observe(func(_ context.Context, t wire.Told) error {
+		select {
+		case calls <- t:
+		case <-ctx.Done():
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	context.AfterFunc(ctx, stop)
+	id := strconv.FormatInt(r.ID, 10)
+	c.observers.Store(id, observer{k.Name, ref})
+	defer c.observers.Delete(id)
+	for err = emit(front.Update{JSON: front.Object{}.Text("ref", id).End()}); err == nil; {
+		select {
+		case t := <-calls:
+			err = tell(k, t, emit)
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+	}
+	return err
+}
+
+// tell passes a call on to an observer. It drops one of a method that only a later build has.
+func tell(k *transcode.Kind, t wire.Told, emit front.Emit) error {
+	for _, m := range k.Methods {
+		if m.Number != t.Method {
+			continue
+		}
+		args, err := show(m.Args, t.Args)
+		if err != nil {
+			return err
+		}
+		return emit(front.Update{JSON: front.Object{}.Text("method", m.Name).Raw("args", args).End()})
+	}
+	return nil
+}

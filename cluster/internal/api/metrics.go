@@ -1,0 +1,59 @@
+package api
+
+import (
+	"strconv"
+	"sync"
+	"sync/atomic"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Metrics counts for all handlers of a silo. The zero value is ready.
+type Metrics struct {
+	sockets, streams, replays, slow atomic.Int64
+	broken                          wire.Failing
+
+	mu    sync.Mutex
+	ended map[ending]uint64
+}
+
+type ending struct {
+	op     string
+	status int
+}
+
+func (m *Metrics) count(r *front.Request, p *front.Problem) {
+	e := ending{"other", 200}
+	switch r.Op { // A client must not choose a label.
+	case "call", "read", "watch", "keys", "write", "publish", "events", "saga", "outcome", "observe", "hello":
+		e.op = r.Op
+	}
+	if p != nil {
+		e.status = p.Status
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.ended == nil {
+		m.ended = map[ending]uint64{}
+	}
+	m.ended[e]++
+}
+
+// Examine reports a handler that cannot work, and the figures from the first request on.
+func (m *Metrics) Examine(f *wire.Findings) {
+	m.broken.Report(f, wire.Trouble{Area: wire.AreaSilo, Name: "api", What: "a handler refuses all requests", Next: "Mend the arguments of Silo.API"})
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.ended == nil && m.streams.Load() == 0 {
+		return
+	}
+	for e, n := range m.ended {
+		f.Figure("martinelli_api_requests_total", "Requests of Silo.API that have ended. Each success counts as status 200.",
+			float64(n), "op", e.op, "status", strconv.Itoa(e.status))
+	}
+	f.Figure("martinelli_api_sockets", "Open WebSockets of Silo.API.", float64(m.sockets.Load()))
+	f.Figure("martinelli_api_event_streams", "Open streams of server-sent events.", float64(m.streams.Load()))
+	f.Figure("martinelli_api_replays_total", "Requests that got the stored answer of their idempotency key.", float64(m.replays.Load()))
+	f.Figure("martinelli_api_slow_readers_total", "Connections that were closed because their client did not read.", float64(m.slow.Load()))
+}

@@ -1,0 +1,90 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/stream"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+var (
+	unauthenticated  = front.Class{Name: "Unauthenticated", Status: http.StatusUnauthorized}
+	wrongOrigin      = front.Class{Name: "WrongOrigin", Status: http.StatusForbidden}
+	methodNotAllowed = front.Class{Name: "MethodNotAllowed", Status: http.StatusMethodNotAllowed}
+	unsupportedMedia = front.Class{Name: "UnsupportedMediaType", Status: http.StatusUnsupportedMediaType}
+	sagaFailed       = front.Class{Name: "SagaFailed", Status: http.StatusUnprocessableEntity}
+	unavailable      = front.Class{Name: "Unavailable", Status: http.StatusServiceUnavailable}
+)
+
+// refusals are the errors that only silos meet.
+var refusals = []struct {
+	err   error
+	class front.Class
+}{
+	{idempotency.ErrReused, front.Class{Name: "KeyReused", Status: http.StatusUnprocessableEntity}},
+	{stream.ErrExpired, front.Class{Name: "Expired", Status: http.StatusGone}},
+	{txn.ErrNoRun, front.Class{Name: "NoRun", Status: http.StatusNotFound}},
+	{txn.ErrTooLate, front.Class{Name: "TooLate", Status: http.StatusConflict}},
+	{txn.ErrNoSignal, front.NotFound},
+	{txn.ErrRunLimit, front.BadRequest},
+}
+
+// explain is front.Explain at a silo.
+func explain(err error) *front.Problem {
+	for _, r := range refusals {
+		if errors.Is(err, r.err) {
+			return front.Refuse(r.class, "%v", err)
+		}
+	}
+	switch refused, ok := errors.AsType[*session.Refused](err); {
+	case !ok:
+		return front.Explain(err)
+	case refused.Reason == session.Denied:
+		return front.Refuse(unauthenticated, "%s", refused.Detail)
+	case refused.Reason == session.Misconfigured:
+		return front.Refuse(front.Internal, "%s", refused.Detail)
+	default:
+		return tryAgain(refused.Detail)
+	}
+}
+
+func tryAgain(why string) *front.Problem {
+	p := front.Refuse(unavailable, "%s. Try again", why)
+	p.Retry = true
+	return p
+}
+
+// parting explains why the silo has ended a request that lasts.
+func parting(ctx context.Context) *front.Problem {
+	cause := context.Cause(ctx)
+	if p := explain(cause); p.Fate == front.NotRun {
+		return p
+	}
+	return tryAgain(cause.Error())
+}
+
+// named gives a problem the name of the application's error, if err is one.
+func named(p *front.Problem, err error, k *transcode.Kind, table *wire.ErrorTable) *front.Problem {
+	if name, data := k.Error(wire.AppendError(nil, err, table)); name != "" && p.Fate == front.Run {
+		p.Name, p.Data, p.Status = name, data, front.Failed.Status
+	}
+	return p
+}
+
+// show returns what the application has made as JSON. The request is not at fault if that fails.
+func show(t *transcode.Type, encoded []byte) ([]byte, error) {
+	json, err := t.ToJSON(make([]byte, 0, 32+2*len(encoded)), encoded)
+	if err != nil {
+		p := front.Refuse(front.Internal, "the answer has no JSON form: %v", err)
+		p.Fate = front.Run
+		return nil, p
+	}
+	return json, nil
+}

@@ -1,0 +1,160 @@
+package api
+
+import (
+	"cmp"
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// route is what the URL and the method of a request mean.
+type route struct {
+	front.Request
+	query url.Values
+	posts bool
+
+	allow    string // the methods that the URL takes
+	accepted bool   // the work goes on after the answer
+	iterates bool
+}
+
+const (
+	onlyGet, onlyPost, getAndPost = "GET", "POST", "GET, POST"
+	// usualPage is the size of a page that names none.
+	usualPage = "50"
+)
+
+var errNoRoute = front.Refuse(front.NotFound, "there is no such route. Paths begin with /grains, /variables, /views, /streams or /sagas. "+
+	"If the handler is mounted below a prefix, use http.StripPrefix")
+
+// route fills in a route. An http.ServeMux would redirect keys that are empty or dots, and answer without a problem.
+func (c *caller) route(r *http.Request, to *route) (err error) {
+	parts := strings.SplitN(strings.TrimPrefix(r.URL.EscapedPath(), "/"), "/", 6)
+	for i := range parts {
+		parts[i], _ = url.PathUnescape(parts[i]) // EscapedPath is valid.
+	}
+	if len(parts) < 2 {
+		return errNoRoute
+	}
+	if r.URL.RawQuery != "" {
+		if to.query, err = url.ParseQuery(r.URL.RawQuery); err != nil {
+			return front.Wrong("query", "%v", err)
+		}
+	}
+	to.Name, to.posts, to.allow = parts[1], r.Method == http.MethodPost, getAndPost
+	rest := parts[2:]
+	keyed := len(rest) > 0 || to.query.Has("key")
+	if to.query.Has("key") {
+		to.Key = to.query.Get("key")
+	} else if keyed {
+		to.Key = rest[0]
+	}
+	switch root := parts[0]; {
+	case root == "grains" && len(rest) == 2:
+		err = c.routeCall(to, rest[1])
+	case root == "variables" && len(rest) <= 1:
+		err = c.routeVariable(to, keyed)
+	case root == "views" && (len(rest) == 0 || len(rest) == 1 && rest[0] == "page"):
+		err = c.routeView(to, len(rest) == 1)
+	case root == "streams" && len(rest) <= 1:
+		to.After = cmp.Or(r.Header.Get("Last-Event-Id"), to.query.Get("after"))
+		err = c.routeStream(to, keyed)
+	case root == "sagas" && len(rest) > 0:
+		err = routeSaga(to, rest[1:])
+	case root == "outcomes" && len(rest) == 0:
+		to.Op, to.Key, to.allow = "outcome", to.Name, onlyPost
+	default:
+		err = errNoRoute
+	}
+	if to.Op == "read" && strings.Contains(r.Header.Get("Accept"), eventStream) {
+		to.Op = "watch"
+	}
+	allowed := to.posts && to.allow != onlyGet || r.Method == http.MethodGet && to.allow != onlyPost
+	if err == nil && !allowed {
+		return front.Refuse(methodNotAllowed, "this route takes only %s", to.allow)
+	}
+	return err
+}
+
+func (c *caller) routeCall(to *route, method string) error {
+	to.Op, to.Method, to.Body = "call", method, []byte(to.query.Get("args"))
+	_, m, err := c.method(&to.Request)
+	if err != nil {
+		return err
+	}
+	if to.posts && len(to.Body) > 0 {
+		return front.Wrong("args", "a POST has its arguments in the body")
+	}
+	if to.accepted, to.iterates = m.OneWay || m.Durable, m.Stream; !m.ReadOnly { // Any page can cause a GET with the user's cookies.
+		to.allow = onlyPost
+	}
+	return nil
+}
+
+func (c *caller) routeVariable(to *route, keyed bool) error {
+	if to.Op = "read"; to.posts {
+		to.Op = "write"
+	}
+	k, err := c.data.Kind(to.Name, wire.IsVariable)
+	if err == nil && k.Key != "" && !keyed {
+		to.Op, to.allow = "keys", onlyGet
+	}
+	return err
+}
+
+func (c *caller) routeStream(to *route, keyed bool) error {
+	if to.Op = "events"; to.posts {
+		to.Op = "publish"
+	}
+	k, err := c.data.Kind(to.Name, wire.IsStream)
+	if err == nil && k.Key != "" && !keyed {
+		return front.Wrong("key", "stream %s has keys. Add one to the path", k.Name)
+	}
+	return err
+}
+
+func (c *caller) routeView(to *route, paged bool) error {
+	to.Op, to.After, to.allow = "read", to.query.Get("after"), onlyGet
+	k, err := c.data.Kind(to.Name, wire.IsView)
+	if err != nil {
+		return err
+	}
+	if group := to.query.Get("group"); to.query.Has("group") {
+		isText := k.Value.Class == transcode.Entry && k.Value.Of[0].Class == transcode.String
+		if to.Group = []byte(group); isText || !json.Valid(to.Group) {
+			to.Group = transcode.AppendText(nil, group)
+		}
+	}
+	if paged {
+		if to.Size, err = strconv.ParseInt(cmp.Or(to.query.Get("size"), usualPage), 10, 64); err != nil || to.Size == 0 {
+			return front.Wrong("size", "give a positive number")
+		}
+	}
+	return nil
+}
+
+// routeSaga reads what follows the id of a run.
+func routeSaga(to *route, rest []string) error {
+	to.Op, to.Method = "saga", strings.Join(rest, "/")
+	switch {
+	case len(rest) == 0 && to.posts:
+		to.Method, to.accepted = "start", true
+	case len(rest) == 0:
+		to.Method = "status"
+	case len(rest) == 2 && rest[0] == "signals":
+		to.Method, to.Signal, to.allow = "signal", rest[1], onlyPost
+	case to.Method == "data" || to.Method == "result":
+		to.allow = onlyGet
+	case to.Method == "cancel" || to.Method == "resume" || to.Method == "abandon":
+		to.allow = onlyPost
+	default:
+		return errNoRoute
+	}
+	return nil
+}

@@ -1,0 +1,94 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+// sagaMethods are the methods of a run's grain, by their names in requests.
+var sagaMethods = map[string]string{
+	"start": "Start", "status": "Status", "data": "Data", "result": "Wait",
+	"signal": "Signal", "cancel": "Cancel", "resume": "Resume", "abandon": "Abandon",
+}
+
+func (c *caller) saga(ctx context.Context, r *front.Request) ([]byte, error) {
+	name, method := strings.TrimPrefix(r.Name, txn.SagaPrefix), sagaMethods[r.Method]
+	if method == "" {
+		return nil, noMethod("a saga", r.Method)
+	}
+	k, err := c.kind(txn.SagaPrefix+name, wire.IsSaga, method)
+	if err != nil {
+		return nil, err
+	}
+	run := txn.Saga[wire.Encoded](name).At(wire.NewCaller(c.visitor), r.Key)
+	var data wire.Encoded
+	switch r.Method {
+	case "status":
+		status, err := run.Status(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return json.Marshal(status)
+	case "data":
+		data, err = run.Data(ctx)
+	case "result":
+		data, err = run.Wait(ctx)
+	default:
+		return nil, c.steer(ctx, r, k, run)
+	}
+	if failure, ok := errors.AsType[*txn.Failure](err); ok {
+		p := front.Refuse(sagaFailed, "%v", err)
+		p.Fate, p.Step = front.Run, failure.Step
+		return nil, named(p, failure.Cause, k, c.causes(k.Name))
+	} else if err != nil {
+		return nil, err
+	}
+	return show(k.Value, data)
+}
+
+// steer starts a run, or changes its course.
+func (c *caller) steer(ctx context.Context, r *front.Request, k *transcode.Kind, run txn.Run[wire.Encoded]) (err error) {
+	var body wire.Encoded
+	switch signal := k.Signal(r.Signal); {
+	case r.Method == "start":
+		body, err = c.encode(k.Value, r.Body)
+	case r.Method == "signal" && signal == nil:
+		err = front.Refuse(front.NotFound, "%s awaits no signal %.100q. Check the name", k.Name, r.Signal)
+	case r.Method == "signal":
+		body, err = c.encode(signal, r.Body)
+	}
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.bound(ctx, r.Once, r.Signal, body)
+	defer cancel()
+	switch r.Method {
+	case "start":
+		return run.Start(ctx, body)
+	case "signal":
+		return txn.Signal[wire.Encoded](r.Signal).Send(ctx, run, body)
+	case "cancel":
+		return run.Cancel(ctx)
+	case "resume":
+		return run.Resume(ctx)
+	}
+	return run.Abandon(ctx)
+}
+
+// causes returns the errors of a saga's package.
+func (c *caller) causes(kind string) *wire.ErrorTable {
+	hosted, _ := c.visitor.Hosted(kind)
+	for _, m := range hosted.Grain().Methods {
+		if start, ok := m.(interface{ Causes() *wire.ErrorTable }); ok {
+			return start.Causes()
+		}
+	}
+	return nil
+}

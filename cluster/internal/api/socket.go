@@ -1,0 +1,186 @@
+package api
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/coder/websocket"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/gateway"
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/cluster/session"
+)
+
+const (
+	// version is that of the socket's protocol.
+	version = 1
+	// maxEnvelope bounds a hello, and what a message has besides its body, in bytes.
+	maxEnvelope = 64 << 10
+	// socketKeys is how long the idempotency keys of a socket count at most. Clients give one to each increment.
+	socketKeys = 10 * time.Minute
+	// pongTime is how long a client may take to answer a ping.
+	pongTime = time.Minute
+)
+
+// socket is the silo's end of a WebSocket.
+type socket struct {
+	*handler
+	ws     *websocket.Conn
+	tokens chan string // one: the client's present token; nil if its hello had none
+}
+
+func (h *handler) socket(w http.ResponseWriter, r *http.Request) {
+	ws, err := session.Upgrade(w, r)
+	if err != nil {
+		return // It has answered.
+	}
+	defer ws.CloseNow()
+	r = r.WithContext(context.WithoutCancel(r.Context())) // The timeouts of middleware are for plain requests.
+	s, hello := &socket{handler: h, ws: ws}, &front.Request{Op: "hello"}
+	v, err := h.reception.Greet(r, func(ctx context.Context) (string, error) { return s.hello(ctx, r) })
+	if err != nil {
+		h.Metrics.count(hello, explain(err))
+		s.bye(explain(err))
+		return
+	}
+	defer v.Close()
+	h.Metrics.count(hello, nil)
+	h.Metrics.sockets.Add(1)
+	defer h.Metrics.sockets.Add(-1)
+	who := v.Identity()
+	if s.send(front.Object{}.Text("op", "welcome").Text("principal", who.Principal).Text("cluster", who.Cluster).End()) == nil {
+		s.bye(s.run(r, v))
+	}
+}
+
+// hello returns the client's token. It refuses only now, because a browser hides the status of a handshake.
+func (s *socket) hello(ctx context.Context, r *http.Request) (string, error) {
+	s.ws.SetReadLimit(maxEnvelope)
+	_, message, err := s.ws.Read(ctx)
+	if err != nil {
+		return "", front.Wrong("op", "no hello has come: %v", err)
+	}
+	hello, err := front.ParseRequest(message)
+	switch {
+	case hello.Op != "hello":
+		return "", front.Wrong("op", "the first message must be a hello")
+	case hello.Version != version:
+		return "", front.Refuse(front.Unsupported, "the silo speaks version %d of the protocol. Upgrade the older side", version)
+	case err != nil:
+		return "", err
+	case hello.Token != "":
+		s.tokens = make(chan string, 1)
+	}
+	return hello.Token, s.admits(r)
+}
+
+// run serves the socket, and returns why that has ended. Its goroutines end when the socket is closed.
+func (s *socket) run(r *http.Request, v *gateway.Visitor) *front.Problem {
+	ctx, cancel := s.reception.Stay(r, v, s.token)
+	defer cancel()
+	c := s.caller(v)
+	c.observers = new(sync.Map)
+	keeping := gateway.Keeping{Time: min(s.KeepKeys, socketKeys), Replayed: func() { s.Metrics.replays.Add(1) }}
+	conn := front.NewConn(keeping.In(ctx), front.ConnConfig{
+		Data: &c.data, Other: c.do, Explain: explain, Ended: s.Metrics.count,
+		Send: func(message []byte) error {
+			v.Pace(ctx, len(message))
+			return s.send(message)
+		},
+		Token: func(token string) {
+			select {
+			case s.tokens <- token:
+			default:
+			}
+		},
+	})
+	s.ws.SetReadLimit(16 * int64(s.MaxBody+maxEnvelope))
+	go func() {
+		defer conn.Close()
+		for conn.Context().Err() == nil && s.read(conn, v) == nil {
+		}
+	}()
+	for backoff.Sleep(conn.Context(), beatEvery) {
+		waiting, cancel := context.WithTimeout(conn.Context(), pongTime)
+		if s.ws.Ping(waiting) != nil && waiting.Err() != nil { // Any other error is that of a writer which is busy.
+			conn.Close()
+		}
+		cancel()
+	}
+	return parting(conn.Context())
+}
+
+// read passes one message on. It refuses one that it may not keep, by the id in its beginning.
+func (s *socket) read(conn *front.Conn, v *gateway.Visitor) error {
+	_, r, err := s.ws.Reader(context.Background())
+	if err != nil {
+		return err
+	}
+	message, err := io.ReadAll(io.LimitReader(r, smallBody))
+	if err != nil {
+		return err
+	}
+	var refusal error
+	var dropped int64
+	if len(message) == smallBody {
+		var release func()
+		if release, refusal = v.Hold(s.MaxBody); refusal == nil {
+			rest, err := io.ReadAll(io.LimitReader(r, int64(s.MaxBody+maxEnvelope)))
+			if release(); err != nil {
+				return err
+			}
+			message, refusal = append(message, rest...), s.tooLarge()
+		}
+		if len(message) == smallBody || len(message) == smallBody+s.MaxBody+maxEnvelope {
+			if dropped, err = io.Copy(io.Discard, r); err != nil {
+				return err
+			}
+		}
+	}
+	if v.Pace(conn.Context(), len(message)+int(dropped)); dropped == 0 {
+		conn.Receive(message)
+		return nil
+	}
+	request, _ := front.ParseRequest(message) // It is cut short.
+	conn.Refuse(request, refusal)
+	return nil
+}
+
+func (s *socket) send(message []byte) error {
+	ctx, cancel := context.WithTimeout(context.Background(), sendTime(len(message)))
+	defer cancel()
+	err := s.ws.Write(ctx, websocket.MessageText, message)
+	if err != nil && ctx.Err() != nil {
+		s.Metrics.slow.Add(1)
+	}
+	return err
+}
+
+// token asks the client for its present token, so that a login which was renewed keeps its socket.
+func (s *socket) token(ctx context.Context) (string, error) {
+	if s.tokens == nil {
+		return "", nil
+	}
+	if err := s.send(front.Object{}.Text("op", "token").End()); err != nil {
+		return "", err
+	}
+	select {
+	case token := <-s.tokens:
+		return token, nil
+	case <-ctx.Done():
+		return "", tryAgain("the client has not sent its token in time")
+	}
+}
+
+// bye says why the socket ends. Requests that are open may have run, whatever the problem says of the socket.
+func (s *socket) bye(why *front.Problem) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	if s.ws.Write(ctx, websocket.MessageText, front.Object{}.Text("op", "bye").Raw("error", why.Append(nil)).End()) == nil {
+		_ = s.ws.Close(websocket.StatusNormalClosure, "") // It ends either way.
+	}
+}

@@ -1,0 +1,139 @@
+package api
+
+import (
+	"errors"
+	"net/http"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+)
+
+const (
+	eventStream = "text/event-stream"
+	// beatEvery is how often a quiet connection sends something. Proxies close those that do not.
+	beatEvery = 15 * time.Second
+	// endOfStream is the id of the last event. An EventSource that comes back with it is told to stop.
+	endOfStream = "end"
+)
+
+// sendTime is how long a client may take to read a message: half a minute, and a second for each 16 KiB.
+func sendTime(bytes int) time.Duration { return time.Duration(30+bytes>>14) * time.Second }
+
+// eventWriter writes server-sent events. It sends the headers with the first, so that an early problem has its own status.
+type eventWriter struct {
+	*caller
+	w http.ResponseWriter
+
+	turn  chan struct{} // one: a lock for the rest, which is held while the client is slow
+	begun bool
+	err   error
+}
+
+// stream serves a subscription or an iterator. It is respond for these.
+func (c *caller) stream(w http.ResponseWriter, r *http.Request, to *route) error {
+	last := r.Header.Get("Last-Event-Id")
+	if last == endOfStream {
+		return c.answer(w, r, to, nil)
+	}
+	c.Metrics.streams.Add(1)
+	defer c.Metrics.streams.Add(-1)
+	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // The server's ReadTimeout would end the stream.
+	out := &eventWriter{caller: c, w: w, turn: make(chan struct{}, 1)}
+	p := out.run(r, to, last)
+	c.Metrics.count(&to.Request, p)
+	resumes := last != "" && p != nil && p.Retry // An EventSource gives up after any status but 200.
+	switch {
+	case out.err != nil || r.Context().Err() != nil:
+	case p == nil:
+		_ = out.write(event("end", endOfStream, []byte("null"))) // Nobody is left to tell.
+	case out.begun || resumes:
+		_ = out.write(event("problem", p.At, p.Append(nil)))
+	default:
+		writeProblem(w, p, to)
+	}
+	return nil
+}
+
+// run writes the updates that follow the id last. It returns nil at their end, and when the client has gone.
+func (out *eventWriter) run(r *http.Request, to *route, last string) *front.Problem {
+	ctx, cancel := out.reception.Stay(r, out.visitor, nil)
+	var beating sync.WaitGroup
+	defer beating.Wait()
+	defer cancel()
+	beating.Go(func() {
+		for backoff.Sleep(ctx, beatEvery) && out.write([]byte(":\n\n")) == nil {
+		}
+		cancel()
+	})
+	emit := func(u front.Update) error {
+		known := u.Position == last
+		if last = ""; known {
+			return out.write([]byte(":\n\n"))
+		}
+		release, err := out.visitor.Hold(len(u.JSON))
+		if err != nil {
+			return err
+		}
+		defer release()
+		if out.visitor.Pace(ctx, len(u.JSON)); ctx.Err() != nil {
+			return ctx.Err()
+		}
+		return out.write(event("", u.Position, u.JSON))
+	}
+	var err error
+	if to.iterates {
+		err = out.play(ctx, &to.Request, last, emit)
+	} else {
+		_, err = out.do(ctx, &to.Request, emit)
+	}
+	switch {
+	case err == nil || r.Context().Err() != nil:
+		return nil
+	case ctx.Err() == nil:
+		return explain(err)
+	}
+	p := parting(ctx)
+	if to.iterates {
+		p.Fate, p.Retry = front.Unknown, false
+	}
+	return p
+}
+
+func event(name, id string, data []byte) (b []byte) {
+	if name != "" {
+		b = append(b, "event: "+name+"\n"...)
+	}
+	if id != "" {
+		b = append(b, "id: "+id+"\n"...)
+	}
+	return append(append(append(b, "data: "...), data...), "\n\n"...)
+}
+
+func (out *eventWriter) write(b []byte) error {
+	out.turn <- struct{}{}
+	defer func() { <-out.turn }()
+	if out.err != nil {
+		return out.err
+	}
+	if header := out.w.Header(); !out.begun {
+		out.begun = true
+		header.Set("Content-Type", eventStream)
+		header.Set("Cache-Control", "no-store, no-transform")
+		header.Set("X-Accel-Buffering", "no") // for nginx
+	}
+	control := http.NewResponseController(out.w)
+	_ = control.SetWriteDeadline(time.Now().Add(sendTime(len(b)))) // Behind middleware that hides it, the quotas remain.
+	if _, out.err = out.w.Write(b); out.err == nil {
+		out.err = control.Flush()
+	}
+	switch {
+	case errors.Is(out.err, os.ErrDeadlineExceeded):
+		out.Metrics.slow.Add(1)
+	case errors.Is(out.err, http.ErrNotSupported):
+		out.Logger.Error("server-sent events cannot be sent. Give the ResponseWriter of your middleware a method Unwrap or Flush")
+	}
+	return out.err
+}

@@ -1,0 +1,139 @@
+package api
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"reflect"
+	"strconv"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/crdt/meter"
+	"github.com/martinelli-go/martinelli/grains/stream"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// topic is the events of one key, encoded.
+type topic struct {
+	stream.Topic[wire.Encoded]
+	event          *transcode.Type
+	decode, append reflect.Value // of the application's codec
+}
+
+// hosting is an engine that knows one kind.
+type hosting struct {
+	wire.Engine
+	kind wire.Kind
+}
+
+func (e hosting) Hosted(string) (wire.Kind, bool) { return e.kind, true }
+
+func (c *caller) topic(r *front.Request, method string) (*topic, error) {
+	k, err := c.kind(r.Name, wire.IsStream, method)
+	if err != nil {
+		return nil, err
+	}
+	hosted, _ := c.visitor.Hosted(k.Name)
+	codec := reflect.ValueOf(hosted.Events().Codec)
+	t := &topic{event: k.Value, decode: codec.FieldByName("Decode"), append: codec.FieldByName("Append")}
+	family := stream.By[string](stream.Of[wire.Encoded](k.Name))
+	t.Topic = family.At(wire.NewCaller(hosting{c.visitor, stream.KindBy(family, wire.EncodedCodec(t.recode))}), r.Key)
+	return t, front.CheckKey(k, r.Key)
+}
+
+// recode passes an event through the application's codec, which alone knows the other versions of its type.
+func (t *topic) recode(b []byte) ([]byte, error) {
+	out := t.decode.Call([]reflect.Value{reflect.ValueOf(b)})
+	if err, failed := out[1].Interface().(error); failed {
+		return nil, err
+	}
+	return t.append.Call([]reflect.Value{reflect.ValueOf([]byte(nil)), out[0]})[0].Bytes(), nil
+}
+
+func (c *caller) publish(ctx context.Context, r *front.Request) error {
+	t, err := c.topic(r, "Publish")
+	if err != nil {
+		return err
+	}
+	event, err := c.encode(t.event, r.Body)
+	if err != nil {
+		return err
+	}
+	try := func(b []byte) { t.decode.Call([]reflect.Value{reflect.ValueOf(b)}) }
+	if err := meter.For(c.MaxMessage).WeighValue(event, t.decode.Type().Out(0), try); err != nil {
+		return front.Refuse(front.TooLarge, "the event is refused, because %v. Send fewer elements at a time", err)
+	}
+	ctx, cancel := c.bound(ctx, r.Once, "", event)
+	defer cancel()
+	if event, err = t.recode(event); err != nil {
+		return front.Wrong("body", "%v", err)
+	}
+	if r.Once == "" {
+		return t.Publish(ctx, event)
+	}
+	return t.PublishOnce(ctx, fmt.Sprintf("%x", sha256.Sum256([]byte(r.Once))), event)
+}
+
+func (t *topic) position(ctx context.Context, text string) (stream.Position, error) {
+	last, err := t.Last(ctx) // It asks the rules too, before the reader is told that it has begun.
+	switch {
+	case err != nil || text == "" || text == "now":
+		return last, err
+	case text == "start":
+		return stream.Start, nil
+	}
+	n, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		return 0, front.Wrong("after", "give the position of an event, start or now")
+	}
+	return stream.Position(n), nil
+}
+
+func positionText(at stream.Position) string { return strconv.FormatUint(uint64(at), 10) }
+
+func (c *caller) events(ctx context.Context, r *front.Request, emit front.Emit) error {
+	t, err := c.topic(r, "Events")
+	if err != nil {
+		return err
+	}
+	after, err := t.position(ctx, r.After)
+	if err != nil {
+		return err
+	}
+	err = emit(front.Update{JSON: front.Object{}.Text("at", positionText(after)).End(), Position: positionText(after)})
+	for err == nil {
+		after, err = t.relay(ctx, after, emit)
+		if errors.Is(err, wire.ErrStreamLost) && backoff.Sleep(ctx, 100*time.Millisecond) { // Its grain has moved, or the reader was slow.
+			err = nil
+		}
+	}
+	return err
+}
+
+// relay emits events until there is an error, and returns how far it has come.
+func (t *topic) relay(ctx context.Context, after stream.Position, emit front.Emit) (stream.Position, error) {
+	for e, err := range t.Events(ctx, after) {
+		var json []byte
+		if err == nil {
+			json, err = show(t.event, e.Value)
+		}
+		at := positionText(e.At)
+		if err != nil && e.At != 0 {
+			p := explain(err)
+			p.At, err = at, p
+		}
+		if err == nil {
+			o := front.Object{}.Raw("value", json).Text("at", at).Text("time", e.Time.UTC().Format(time.RFC3339Nano))
+			err = emit(front.Update{JSON: o.End(), Position: at})
+		}
+		if err != nil {
+			return after, err
+		}
+		after = e.At
+	}
+	return after, wire.ErrStreamLost
+}

@@ -1,0 +1,29 @@
+package silo
+
+import (
+	"net/http"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/api"
+)
+
+// APIConfig says what the handler of [Silo.API] serves, and to whom. Only Serve is required.
+type APIConfig = api.Config
+
+// API returns a handler that serves grains, variables, views, sagas and streams as JSON: by plain requests, by server-sent
+// events, and by the WebSocket of the TypeScript client. docs/http.md has the routes. Mount it in your own HTTPS server:
+//
+//	mux.Handle("/api/", http.StripPrefix("/api", s.API(who, silo.APIConfig{Serve: []string{"shop.User", "favorites"}})))
+//
+// Who returns the principal of each request, as for [Silo.Edges]. It must not read the body. Rules, hooks, quotas,
+// [Silo.Revoke] and [Silo.Recheck] treat the caller as a session.
+//
+// If an argument is wrong, the handler answers every request with status 500. The log and siloctl status say why.
+//
+// Event streams and sockets end when the silo stops. So stop the silo before you call Shutdown of the HTTP server.
+func (s *Silo) API(who func(*http.Request) (principal string, err error), config APIConfig) http.Handler {
+	s.warnUnguarded("api", "caller")
+	s.prefixes.Store(config.Prefix, nil)
+	return api.New(who, config, api.Silo{
+		Kinds: s.config.Grains, MaxMessage: s.config.MaxMessage, Host: s.edgeHost, Logger: s.log, Metrics: &s.api,
+	})
+}
