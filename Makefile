@@ -12,7 +12,7 @@ run: ## run a wine shop on three silos on this machine, one of which is killed a
 	@bin/wine $(ARGS)
 
 .PHONY: demo-edge
-demo-edge: ## run the wine shop in two headless browsers while its silos stop and start (a minute; ARGS=--serve: use your own browser)
+demo-edge: ## run the wine shop in headless browsers, for one customer and for friends, while its silos stop and start (two minutes; ARGS=--serve: use your own browser)
 	@echo building... && mkdir -p bin && $(GO) build -o bin/wine ./samples/wine/cmd/wine
 	@case " $(ARGS) " in *" --serve "*|*" -h "*) ;; *) .ci/chromium ;; esac
 	@bin/wine edge $(ARGS)
@@ -38,7 +38,7 @@ TESTED = $(patsubst $(shell $(GO) list -m)/%,./%,$(shell $(GO) list -e -tags fau
 # The tests of the packages for applications, which docs/stability.md lists. Those of grains/rules are in permissions.
 QUICK := ./grains/stream/natsserver ./cluster/silo ./crdt ./crdt/crdttest ./crdt/flow ./cluster ./grains ./grains/variable ./grains/dataflow \
 	./txn ./grains/graintest ./integration/internal/permissions ./grains/telemetry ./grains/wire ./grains/stream ./grains/stream/natsstream \
-	./grains/state ./grains/state/local ./grains/state/natskv ./cluster/discovery ./cluster/edge ./cluster/edge/store ./codegen/wasm \
+	./grains/state ./grains/state/local ./grains/state/natskv ./cluster/discovery ./cluster/edge ./cluster/edge/store ./cluster/edge/qr ./codegen/wasm \
 	./cluster/overlay ./cluster/overlay/host ./cluster/overlay/deltasync ./cluster/machine/sim ./cluster/machine/omit
 
 .PHONY: test

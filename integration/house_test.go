@@ -80,6 +80,7 @@ var house = []struct {
 	{path: "cluster/mirror/exchange", wasm: true},
 	{path: "cluster/mirror", wasm: true},
 	{path: "cluster/edge/internal/script", wasm: true},
+	{path: "cluster/edge/qr", wasm: true},
 	{path: "cluster/edge/store", wasm: true},
 	{path: "cluster/edge/internal/peer", wasm: true},
 	{path: "cluster/internal/derive", wasm: true},
