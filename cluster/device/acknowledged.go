@@ -38,6 +38,12 @@ func Void(c *commit.Change) bool { return bytes.Equal(c.Op, void) }
 // MakeVoid gives a change the operation that has no effect.
 func MakeVoid(c *commit.Change) { c.Op = void }
 
+// voided returns a change that only keeps the place of another.
+func voided(c commit.Change) commit.Change {
+	c.Op, c.Group, c.Refusal, c.Reason = void, commit.Group{}, 0, ""
+	return c
+}
+
 func (e *entry) void() bool { return Void(&e.Change) }
 
 // acknowledge keeps the entries of a variable that have left its log. receipts say which dots they have become.
@@ -46,25 +52,26 @@ func (m *Machine) acknowledge(v *variable, left []*entry, receipts []Receipt) {
 		return
 	}
 	var changes []commit.Change
-	var dots, ahead []byte
+	var dots, ahead, ranks []byte
 	for _, e := range left {
 		c := e.Change
 		if !e.own && !e.void() || c.Refusal > commit.CauseTooOld { // the ledger has not counted those
 			continue
 		}
 		if c.Refusal != 0 {
-			c.Op, c.Refusal, c.Reason = void, 0, ""
+			c = voided(c)
 		}
 		if e.ahead {
 			ahead = binary.AppendUvarint(ahead, uint64(len(changes)))
 		}
+		ranks = binary.AppendUvarint(ranks, e.order())
 		changes, dots = append(changes, c), binary.AppendUvarint(dots, e.firstDot(receipts))
 	}
 	if changes == nil {
 		return
 	}
 	m.kept.last++
-	b := batch{m.kept.last, v.id, putStoredBatch(nil, &storedBatch{changes, dots, m.Now(), ahead})}
+	b := batch{m.kept.last, v.id, putStoredBatch(nil, &storedBatch{changes, dots, m.Now(), ahead, ranks})}
 	m.store(placeKey(acknowledgedPrefix, b.number), b.value)
 	m.kept.add(b)
 	m.trimAcknowledged(m.config.MaxAcknowledged)
@@ -125,6 +132,7 @@ func (m *Machine) loadBatch(key string, value []byte) error {
 	}
 	if err == nil {
 		m.kept.add(batch{binary.BigEndian.Uint64([]byte(key[1:])), all[0].Variable, value})
+		m.last = max(m.last, all[len(all)-1].rank)
 	}
 	return err
 }
@@ -135,18 +143,22 @@ type storedBatch struct {
 	dots    []byte          `pb:"2"`        // the first of each change, as varints
 	at      int64           `pb:"3,zigzag"` // when they were acknowledged
 	ahead   []byte          `pb:"4"`        // the indexes of those that were ahead, as varints
+	ranks   []byte          `pb:"5"`        // the order of each, as varints
 }
 
 // decodeBatch returns entries that are done.
 func decodeBatch(value []byte) (all []*entry, err error) {
 	var s storedBatch
 	err = takeStoredBatch(value, &s)
-	dots, ahead := s.dots, s.ahead
+	dots, ahead, ranks := s.dots, s.ahead, s.ranks
 	for i, c := range s.changes {
 		dot, n := binary.Uvarint(dots)
 		e := &entry{Change: c, done: true, became: dot, answeredAt: s.at}
 		if next, n := binary.Uvarint(ahead); n > 0 && next == uint64(i) {
 			e.ahead, ahead = true, ahead[n:]
+		}
+		if rank, n := binary.Uvarint(ranks); n > 0 {
+			e.rank, ranks = rank, ranks[n:]
 		}
 		e.own, dots, all = !e.void(), dots[max(n, 0):], append(all, e)
 	}

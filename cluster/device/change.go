@@ -25,8 +25,8 @@ func (m *Machine) Make(id wire.ID, op []byte) (Record, error) {
 		return Record{}, err
 	}
 	defer m.tidy(v)
-	if m.refused.bytes/2 > m.config.MaxPending {
-		return Record{}, fmt.Errorf("%w: they take %d bytes, more than twice Config.MaxPending", ErrUndismissed, m.refused.bytes)
+	if err := m.roomForRefusals(); err != nil {
+		return Record{}, err
 	}
 	e, err := m.draft(v, op)
 	if e == nil {
@@ -35,46 +35,86 @@ func (m *Machine) Make(id wire.ID, op []byte) (Record, error) {
 	return e.record(), nil
 }
 
-// draft makes the entry of an operation; nil if that changes nothing.
-func (m *Machine) draft(v *variable, op []byte) (_ *entry, err error) {
-	if err := m.unreadable(v); err != nil && !v.lattice.Blind(op) {
-		return nil, err
+func (m *Machine) roomForRefusals() error {
+	if m.refused.bytes/2 > m.config.MaxPending {
+		return fmt.Errorf("%w: they take %d bytes, more than twice Config.MaxPending", ErrUndismissed, m.refused.bytes)
 	}
+	return nil
+}
+
+func (m *Machine) roomFor(bytes int) error {
+	if m.bytes-m.appliedBytes+bytes > m.config.MaxPending {
+		return fmt.Errorf("%w: they take %d bytes, and Config.MaxPending is %d", ErrTooMany, m.bytes, m.config.MaxPending)
+	}
+	return nil
+}
+
+func (m *Machine) renewOpening() {
 	if m.Now()-m.opening.Born > int64(openingTime) {
 		m.reopen(false)
 	}
-	e := &entry{Change: commit.Change{Opening: m.opening, Variable: v.id}, own: true}
+}
+
+// dots returns the last dot that this opening has used in a variable.
+func (m *Machine) dots(id wire.ID) uint64 {
+	if s := m.made[commit.Sequence{Opening: m.opening.Name, Variable: id}]; s != nil {
+		return s.dots
+	}
+	return 0
+}
+
+// draft makes the entry of an operation; nil if that changes nothing.
+func (m *Machine) draft(v *variable, op []byte) (*entry, error) {
+	m.renewOpening()
+	e, err := m.prepare(v, m.view(v), op, m.opening.Name, m.dots(v.id))
+	if e == nil {
+		return nil, err
+	}
+	if err := m.roomFor(e.Size()); err != nil {
+		return nil, err
+	}
+	m.enlist(e)
+	return e, nil
+}
+
+// prepare returns an entry without a number, whose dots follow after; nil if the operation does not change the state.
+func (m *Machine) prepare(v *variable, state wire.Object, op []byte, as crdt.Actor, after uint64) (*entry, error) {
+	if err := m.unreadable(v); err != nil && !v.lattice.Blind(op) {
+		return nil, err
+	}
+	naming := &crdt.Naming{After: after}
+	op, delta, _, err := m.try(v, state, op, as, nil, naming)
+	switch {
+	case err != nil || len(delta) == 0:
+		return nil, err
+	case len(op) > m.meta.maxMessage:
+		return nil, fmt.Errorf("%w: the change has %d bytes, and the limit is %d: make it in several", wire.ErrTooLarge, len(op), m.meta.maxMessage)
+	}
+	if err := wire.WeighOperation(v.lattice, op, meter.For(m.meta.maxMessage)); err != nil { // as the silo will
+		return nil, err
+	}
+	c := commit.Change{Opening: commit.Opening{Name: as}, Variable: v.id, After: after, Last: max(after, naming.Found.Last), Op: op}
+	return &entry{Change: c, own: true, timely: !naming.Found.Stamps}, nil
+}
+
+// enlist makes an entry the next of its sequence, and has it wait for the store.
+func (m *Machine) enlist(e *entry) {
+	e.Opening = m.opening
 	s := m.made[e.Sequence()]
 	if s == nil {
 		s = &sequence{}
 	}
-	naming := &crdt.Naming{After: s.dots}
-	var delta []byte
-	if e.Op, delta, _, err = m.try(v, op, m.opening.Name, nil, naming); err != nil || len(delta) == 0 {
-		return nil, err
-	}
-	switch {
-	case len(e.Op) > m.meta.maxMessage:
-		return nil, fmt.Errorf("%w: the change has %d bytes, and the limit is %d: make it in several", wire.ErrTooLarge, len(e.Op), m.meta.maxMessage)
-	case m.bytes-m.appliedBytes+e.Size() > m.config.MaxPending:
-		return nil, fmt.Errorf("%w: they take %d bytes, and Config.MaxPending is %d", ErrTooMany, m.bytes, m.config.MaxPending)
-	}
-	if err := wire.WeighOperation(v.lattice, e.Op, meter.For(m.meta.maxMessage)); err != nil { // as the silo will
-		return nil, err
-	}
-	e.Number, e.After, e.Last, e.Previous = s.number+1, s.dots, max(s.dots, naming.Found.Last), s.sum
-	e.timely = !naming.Found.Stamps
+	e.Number, e.Previous = s.number+1, s.sum
 	e.Seal()
 	s.number, s.dots, s.sum = e.Number, e.Last, e.Sum
 	m.last++
 	e.place, m.made[e.Sequence()] = m.last, s
 	m.drafts, m.bytes = append(m.drafts, e), m.bytes+e.Size()
-	return e, nil
 }
 
-// try prepares an operation on what is shown, and makes its delta.
-func (m *Machine) try(v *variable, op []byte, as crdt.Actor, own []byte, n *crdt.Naming) (prepared, delta, newOwn []byte, err error) {
-	if prepared, err = m.view(v).Prepare(m.Now(), op); err != nil {
+// try prepares an operation on a state, and makes its delta.
+func (m *Machine) try(v *variable, state wire.Object, op []byte, as crdt.Actor, own []byte, n *crdt.Naming) (prepared, delta, newOwn []byte, err error) {
+	if prepared, err = state.Prepare(m.Now(), op); err != nil {
 		return nil, nil, nil, err
 	}
 	delta, newOwn, err = v.lattice.EffectAs(as, own, prepared, n)
@@ -89,19 +129,24 @@ func (m *Machine) Drafts() int { return len(m.drafts) }
 
 // Stored says that the oldest n records of Make are durable.
 func (m *Machine) Stored(n int) {
-	for _, e := range m.drafts[:n] {
-		v := m.variable(e.Variable)
-		if m.show(v, e); e.remakes != nil {
+	end := 0
+	for range n {
+		end += max(1, int(m.drafts[end].Group.Size))
+	}
+	for _, e := range m.drafts[:end] {
+		if m.show(m.variable(e.Variable), e); e.remakes != nil {
 			m.remade(e)
 		}
-		if m.forked[e.Sequence()] {
+	}
+	for _, e := range m.drafts[:end] { // no peer gets a part of a group
+		if v := m.variable(e.Variable); m.forked[e.Sequence()] {
 			e.done, e.Refusal = true, commit.CauseForked
 			m.settle(v)
 		} else {
 			m.shareLog(v)
 		}
 	}
-	m.drafts = slices.Delete(m.drafts, 0, n)
+	m.drafts = slices.Delete(m.drafts, 0, end)
 }
 
 // NotStored says that the records of Make that were not Stored never will be. A new opening begins: a disk that has failed, or
@@ -129,7 +174,7 @@ func (m *Machine) Overlay(id wire.ID, op []byte) error {
 	if o == nil {
 		o = &overlay{actor: crdt.FirstOverlay | crdt.Actor(m.config.Random()>>3), state: v.lattice.New()}
 	}
-	_, delta, own, err := m.try(v, op, o.actor, o.own, &crdt.Naming{})
+	_, delta, own, err := m.try(v, m.view(v), op, o.actor, o.own, &crdt.Naming{})
 	if err != nil || len(delta) == 0 {
 		return err
 	}
@@ -179,6 +224,9 @@ func (m *Machine) Pending() (all []Pending) {
 		if m.silo != nil && p.Waits == "" {
 			p.Waits = m.silo.stalled
 		}
+		if p.Waits == "" && m.behindGroup(v) {
+			p.Waits = "a group of changes keeps them behind " + m.Why()
+		}
 		if p.Own+p.Others > 0 {
 			all = append(all, p)
 		}
@@ -219,7 +267,9 @@ func (m *Machine) unlog(v *variable, e *entry) {
 	if e.left = true; e.applied {
 		m.applied, m.appliedBytes = m.applied-1, m.appliedBytes-e.Size()+len(e.Reason)
 	}
-	m.store(placeKey(changePrefix, e.place), nil)
+	if m.store(placeKey(changePrefix, e.place), nil); e.Grouped() {
+		m.leaveGroup(e)
+	}
 	if v.lattice == nil {
 		if m.unshown--; e.Refusal == 0 {
 			m.outdate(v)

@@ -18,7 +18,8 @@
 //   - An answer is stored when it comes, so no later opening hands that change in again.
 //   - A change gets another name only if the ledger has not applied it under the first, and never will (age.go).
 //   - A log is in causal order.
-//   - A change that waits holds up only later changes of its own variable.
+//   - A change that waits holds up only later changes of its own variable, unless a group follows it (group_order.go).
+//   - The changes of a group are stored, shown, sent and taken back together (group.go).
 //   - A change that is refused stays until the application dismisses it, or makes it again.
 //   - Nothing is exchanged with a cluster that lacks what the device has seen (past.go), until the device has started over.
 //

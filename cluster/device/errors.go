@@ -22,6 +22,9 @@ var ErrUndismissed = errors.New("too many refused changes wait for the applicati
 // ErrDismissed says that a refused change is not kept any more.
 var ErrDismissed = errors.New("the refused change was dismissed, or has been made again")
 
+// ErrPartOfGroup says that a refused change cannot be made again, because the rest of its group is not among the refusals.
+var ErrPartOfGroup = errors.New("the device no longer has all changes of the group. Look at the variables, make the group anew, and dismiss the refusal")
+
 // ErrOtherCluster says that a refused change cannot be made again, because it would remove the wrong elements.
 var ErrOtherCluster = errors.New("the change removes or replaces what another cluster has named. Look at the variable, make the change anew, and dismiss the refusal")
 

@@ -6,6 +6,7 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
+	"google.golang.org/protobuf/encoding/protowire"
 )
 
 func putStoredBatch(b []byte, v *storedBatch) []byte {
@@ -13,6 +14,7 @@ func putStoredBatch(b []byte, v *storedBatch) []byte {
 	b = wire.AppendBytes(b, 2, v.dots)
 	b = wire.AppendInt(b, 3, int64(v.at))
 	b = wire.AppendBytes(b, 4, v.ahead)
+	b = wire.AppendBytes(b, 5, v.ranks)
 	return b
 }
 
@@ -44,6 +46,12 @@ func takeStoredBatch(b []byte, v *storedBatch) (err error) {
 				return bad
 			}
 			v.ahead = []byte(raw)
+		case 5:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.ranks = []byte(raw)
 		}
 	}
 	return err
@@ -95,6 +103,16 @@ func putMessage(b []byte, v *Message) []byte {
 		b = wire.Sealed((*v.Tombstone).Append(b), len(b))
 	}
 	b = wire.AppendBool(b, 19, v.AskTombstone)
+	b = wire.AppendUint(b, 22, uint64(v.Can))
+	if v.Group != nil {
+		b = append(b, 0xba, 0x01, 0)
+		b = wire.Sealed(putGrouped(b, v.Group), len(b))
+	}
+	b = v.appendList(b, 24)
+	if v.Listed != nil {
+		b = append(b, 0xca, 0x01, 0)
+		b = wire.Sealed(putListed(b, v.Listed), len(b))
+	}
 	return b
 }
 
@@ -274,8 +292,141 @@ func takeMessage(b []byte, v *Message, c *decoder) (err error) {
 				return bad
 			}
 			v.AskTombstone = bool(raw)
+		case 22:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(Abilities(raw)) != uint64(raw) {
+				return f.Errorf("%d does not fit into its type", raw)
+			}
+			v.Can = Abilities(raw)
+		case 23:
+			if v.Group != nil {
+				return f.Errorf("it comes twice")
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x Grouped
+			err = takeGrouped(raw, &x)
+			v.Group = new(x)
+		case 24:
+			err = c.inMessage(v, f)
+		case 25:
+			if v.Listed != nil {
+				return f.Errorf("it comes twice")
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x Listed
+			err = takeListed(raw, &x)
+			v.Listed = new(x)
 		default:
 			err = skip(f)
+		}
+	}
+	return err
+}
+
+func putGrouped(b []byte, v *Grouped) []byte {
+	b = commit.AppendChanges(b, 1, v.Changes)
+	b = wire.AppendBool(b, 2, v.Refused)
+	return b
+}
+
+func takeGrouped(b []byte, v *Grouped) (err error) {
+	if err := v.makeRoom(b); err != nil {
+		return err
+	}
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			v.Changes, err = addChange(v.Changes, f)
+		case 2:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Refused = bool(raw)
+		}
+	}
+	return err
+}
+
+func putListed(b []byte, v *Listed) []byte {
+	b = append(b, 0x0a, 0)
+	b = wire.Sealed(appendName(b, v.Prefix), len(b))
+	b = wire.AppendUint(b, 2, uint64(v.Number))
+	for i := range v.Keys {
+		b = protowire.AppendString(append(b, 0x1a), string(v.Keys[i]))
+	}
+	b = wire.AppendBool(b, 4, v.Ends)
+	b = wire.AppendString(b, 5, string(v.Reason))
+	b = wire.AppendBool(b, 6, v.Denied)
+	b = wire.AppendBool(b, 7, v.TooMany)
+	return b
+}
+
+func takeListed(b []byte, v *Listed) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			var x wire.ID
+			x, err = decodeName(f)
+			v.Prefix = x
+		case 2:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Number = uint64(raw)
+		case 3:
+			if len(v.Keys) >= MaxListed {
+				return f.Errorf("more than %d keys", MaxListed)
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Keys = append(v.Keys, string(raw))
+		case 4:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Ends = bool(raw)
+		case 5:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Reason = string(raw)
+		case 6:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Denied = bool(raw)
+		case 7:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.TooMany = bool(raw)
 		}
 	}
 	return err
@@ -569,6 +720,7 @@ func putPast(b []byte, v *Past) []byte {
 	}
 	b = wire.AppendString(b, 2, string(v.Cluster))
 	b = wire.AppendUint(b, 3, uint64(v.Verdict))
+	b = wire.AppendUint(b, 4, uint64(v.Can))
 	return b
 }
 
@@ -597,6 +749,60 @@ func takePast(b []byte, v *Past) (err error) {
 				return f.Errorf("%d does not fit into its type", raw)
 			}
 			v.Verdict = Verdict(raw)
+		case 4:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(Abilities(raw)) != uint64(raw) {
+				return f.Errorf("%d does not fit into its type", raw)
+			}
+			v.Can = Abilities(raw)
+		}
+	}
+	return err
+}
+
+func putPrefix(b []byte, v *prefix) []byte {
+	b = wire.AppendString(b, 1, string(v.id.Kind()))
+	b = wire.AppendString(b, 2, string(v.id.Key()))
+	b = wire.AppendInt(b, 3, int64(v.confirmed))
+	b = wire.AppendBool(b, 4, v.created)
+	return b
+}
+
+func takePrefix(b []byte, v *prefix) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.id = wire.NewID(string(raw), v.id.Key())
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.id = wire.NewID(v.id.Kind(), string(raw))
+		case 3:
+			raw, bad := f.Int()
+			if bad != nil {
+				return bad
+			}
+			v.confirmed = int64(raw)
+		case 4:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.created = bool(raw)
 		}
 	}
 	return err
@@ -740,6 +946,11 @@ func putStoredChange(b []byte, v *storedChange) []byte {
 	b = wire.AppendUint(b, 6, uint64(v.became))
 	b = wire.AppendInt(b, 7, int64(v.answeredAt))
 	b = wire.AppendBool(b, 8, v.ahead)
+	b = wire.AppendUint(b, 9, uint64(v.group.ID))
+	b = wire.AppendUint(b, 10, uint64(v.group.Index))
+	b = wire.AppendUint(b, 11, uint64(v.group.Size))
+	b = wire.AppendBool(b, 12, v.hidden)
+	b = wire.AppendUint(b, 13, uint64(v.rank))
 	return b
 }
 
@@ -789,6 +1000,42 @@ func takeStoredChange(b []byte, v *storedChange) (err error) {
 				return bad
 			}
 			v.ahead = bool(raw)
+		case 9:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.group.ID = uint64(raw)
+		case 10:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(uint32(raw)) != uint64(raw) {
+				return f.Errorf("%d does not fit into its type", raw)
+			}
+			v.group.Index = uint32(raw)
+		case 11:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(uint32(raw)) != uint64(raw) {
+				return f.Errorf("%d does not fit into its type", raw)
+			}
+			v.group.Size = uint32(raw)
+		case 12:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.hidden = bool(raw)
+		case 13:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.rank = uint64(raw)
 		}
 	}
 	return err
@@ -840,6 +1087,7 @@ func putHeader(b []byte, v *variable) []byte {
 	b = wire.AppendUint(b, 6, uint64(v.used))
 	b = v.appendHasPieces(b, 7)
 	b = wire.AppendBool(b, 8, v.audit.differs)
+	b = wire.AppendBool(b, 9, v.created)
 	return b
 }
 
@@ -906,6 +1154,12 @@ func takeHeader(b []byte, v *variable) (err error) {
 				return bad
 			}
 			v.audit.differs = bool(raw)
+		case 9:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.created = bool(raw)
 		}
 	}
 	return err

@@ -24,6 +24,9 @@ func TestGoldenBytes(t *testing.T) {
 		if m.Share != nil {
 			m.Share.Changes, m.Share.Receipts = []commit.Change{c, c}, receipts
 		}
+		if m.Group != nil {
+			m.Group.Changes = []commit.Change{c}
+		}
 		return m.Append(nil)
 	}
 	decodetest.Golden(t, "Message", message, DecodeMessage)
@@ -39,13 +42,19 @@ func TestGoldenBytes(t *testing.T) {
 		m.keepLeftover(&Share{Variable: id, Deltas: [][]byte{{1}}}, principal)
 		return last()
 	}, func(b []byte, to *Machine) error { return to.loadLeftover(placeKey(leftoverPrefix, 1), b) })
+	decodetest.Golden(t, "Prefix", putPrefix, takePrefix)
 	decodetest.Golden(t, "Meta", func(v meta) []byte { m.meta = v; m.storeMeta(); return last() }, (*Machine).loadMeta)
 	decodetest.Golden(t, "Header", func(v *variable) []byte {
 		v.receipts, v.answered = receipts, receipts[:1]
 		m.storeHeader(v)
 		return last()
 	}, (*variable).loadHeader)
-	decodetest.Golden(t, "StoredChange", func(e *entry, owner string) []byte { e.Change = c; return e.encode(owner) }, func(b []byte) (string, []*entry, error) {
+	decodetest.Golden(t, "StoredChange", func(e *entry, owner string) []byte {
+		group := e.Group
+		e.Change = c
+		e.Group = group
+		return e.encode(owner)
+	}, func(b []byte) (string, []*entry, error) {
 		to := New(Config{})
 		err := to.loadChange(placeKey(returningPrefix, 1), b)
 		for _, v := range to.variables {

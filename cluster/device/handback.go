@@ -31,6 +31,7 @@ func (m *Machine) putBack(v *variable, e *entry) {
 	}
 	m.turns++
 	m.pending++
+	m.returnsGroups = m.returnsGroups || e.Grouped()
 	e.turn, v.back = m.turns, append(v.back, e)
 }
 
@@ -64,6 +65,7 @@ func (m *Machine) abandonBacks() {
 
 // inquire offers inquiries until take has enough, and reviews the variables that are ready for that.
 func (m *Machine) inquire(take func(*entry) bool) {
+	together, ready := m.returnsGroups || len(m.groups) > 0, 0
 	for i := 0; m.returning > 0 && i < len(m.parked); i++ {
 		v := m.parked[i]
 		if len(v.back) == 0 || v.paused || v.asked && !m.current(v) {
@@ -77,17 +79,25 @@ func (m *Machine) inquire(take func(*entry) bool) {
 				}
 			}
 		}
-		if last == 0 && len(m.drafts) == 0 { // the place of a draft cannot be changed
+		switch {
+		case last != 0 || len(m.drafts) > 0: // the place of a draft cannot be changed
+		case together:
+			ready++
+		default:
 			m.review(v)
+			m.settle(v)
 		}
+	}
+	if ready > 0 && ready == m.returning {
+		m.reviewAll()
 	}
 }
 
 // inquiry returns a change of the same name that follows no other. A ledger of any release answers it with the receipt, and
 // does not count it.
 func (e *entry) inquiry() *entry {
-	c := e.Change
-	c.Op, c.Previous = void, ^c.Previous
+	c := voided(e.Change)
+	c.Previous = ^c.Previous
 	return &entry{Change: c, place: e.place, inquires: true}
 }
 
@@ -110,7 +120,7 @@ func (m *Machine) review(v *variable) {
 		name, acknowledged := e.Opening.Name, e.done
 		a := v.inquiries[name]
 		m.last++
-		e.place, e.done, e.exposed = m.last, false, true
+		e.rank, e.place, e.done, e.exposed = e.order(), m.last, false, true
 		switch forgotten := a.Stop == commit.CauseForgotten; {
 		case forgotten && acknowledged: // the ledger forgets a young opening only when its device has all answers
 		case e.Number <= a.Before:
@@ -123,8 +133,7 @@ func (m *Machine) review(v *variable) {
 			if op, ok := translate(e); ok && !m.mayHaveBeenAhead(v, e) {
 				e.Op = op
 			} else {
-				m.lose(e)
-				e.Op, e.own = void, false
+				m.giveUpLost(e)
 			}
 			next[name], log = e.Number, append(log, e)
 			m.countLogged(v)
@@ -132,18 +141,26 @@ func (m *Machine) review(v *variable) {
 		}
 	}
 	m.acknowledge(v, counted, slices.Concat(v.answered, v.receipts))
-	for _, e := range v.log {
-		m.store(placeKey(changePrefix, e.place), nil)
-	}
 	v.log, v.inquiries, m.silo.retry = append(log, v.log...), nil, true
 	for _, e := range v.log {
-		m.last++
-		e.place = m.last
-		m.out.Records = append(m.out.Records, e.record())
+		m.storeAnew(e)
 	}
 	v.rebuild()
 	m.changed(v)
-	m.settle(v)
+}
+
+// storeAnew gives an entry of a log the last place.
+func (m *Machine) storeAnew(e *entry) {
+	m.store(placeKey(changePrefix, e.place), nil)
+	m.last++
+	e.rank, e.place = e.order(), m.last
+	m.out.Records = append(m.out.Records, e.record())
+}
+
+// giveUpLost is lose for an entry that keeps its place in its sequence.
+func (m *Machine) giveUpLost(e *entry) {
+	m.lose(e)
+	e.Change, e.own = voided(e.Change), false
 }
 
 // lose tells the application of a change that the ledger lacks, and that cannot be handed back.

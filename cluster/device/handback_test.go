@@ -24,7 +24,10 @@ func (w *world) backUp() (restore func(fromCopy bool)) {
 		for len(r.queue) > 0 {
 			w.replicate(r)
 		}
-		replicas[i] = replica{state: r.state.(wire.Copyable).Clone(), own: r.own, pos: r.pos}
+		replicas[i] = replica{state: r.state.(wire.Copyable).Clone(), own: r.own, pos: r.pos, more: map[wire.ID]wire.Object{}}
+		for id, state := range r.more {
+			replicas[i].more[id] = state.(wire.Copyable).Clone()
+		}
 	}
 	snapshot, applied := snapshotOf(w.ledger), w.applied
 	w.era++
@@ -59,6 +62,9 @@ func (w *world) judge(p *Past) Verdict {
 // greet returns what a device makes of the silo's welcome.
 func (w *world) greet(d *simDevice, maxMessage int) error {
 	past := w.mark()
+	if !w.oldSilo {
+		past.Can = Can
+	}
 	past.Verdict = w.judge(new(must(DecodePast([]byte(d.Past())))))
 	return d.Connect(Welcome{Cluster: w.cluster, Principal: "p", Now: w.now, MaxMessage: maxMessage, Past: string(past.Append(nil))})
 }
@@ -437,8 +443,8 @@ func TestStartOverListsTheChangesOfPeers(t *testing.T) {
 func TestRedoDoesNotRemoveByTheDotsOfALostTime(t *testing.T) {
 	t.Parallel()
 	w, d, restore := afterBackup(&drafted()[0], nil, nil)
-	w.join(w.replicas[0], trace(0, crdt.NewSet[int]().Add(&crdt.Minter{Actor: 1 << 63}, 1).Append(nil, ints)))
-	w.join(w.replicas[1], w.replicas[0].state.State())
+	w.join(w.replicas[0], w.id, trace(0, crdt.NewSet[int]().Add(&crdt.Minter{Actor: 1 << 63}, 1).Append(nil, ints)))
+	w.join(w.replicas[1], w.id, w.replicas[0].state.State())
 	w.rest()
 	w.disconnect(d)
 	w.do(d, action{id: 0, x: 1})

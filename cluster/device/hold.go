@@ -74,9 +74,12 @@ func (m *Machine) Refresh(id wire.ID) {
 	}
 }
 
-// Release deletes the base of a variable. Its changes still wait to be handed in.
+// Release deletes the base of a variable. Its changes still wait to be handed in. One that a prefix keeps stays until that ends.
 func (m *Machine) Release(id wire.ID) {
-	if v := m.variables[id]; v != nil {
+	if v := m.variables[id]; v != nil && m.pinned(v) {
+		v.reason = byRead
+		m.storeHeader(v)
+	} else if v != nil {
 		v.reason = unknownReason
 		m.discard(v)
 		m.release(v, "")
@@ -127,7 +130,7 @@ func (m *Machine) dropBase(v *variable) {
 	if v.complete {
 		m.changed(v)
 	}
-	v.complete, v.arrived, v.sure, v.confirmed = false, false, false, 0
+	v.complete, v.created, v.arrived, v.sure, v.confirmed = false, false, false, false, 0
 	for i := range v.inbox {
 		v.inbox[i].based = false
 	}
@@ -180,7 +183,7 @@ func (m *Machine) current(v *variable) bool {
 // Current says whether the base of a variable has been compared with a replica in this session, and follows it.
 func (m *Machine) Current(id wire.ID) bool {
 	v := m.variables[id]
-	return v != nil && m.current(v) && !v.arrived
+	return v != nil && (m.current(v) && !v.arrived || v.dormant)
 }
 
 // Postponed says whether the silo could not serve a variable when it was asked last.

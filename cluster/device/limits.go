@@ -26,6 +26,8 @@ var (
 	releases      = list{3, "variables to release", MaxWants, 0}
 	peerCounts    = list{11, "counts", MaxWants, 0}
 	peerPrunes    = list{15, "prunes", MaxWants, 0}
+	follows       = list{24, "prefixes", MaxPrefixes, 0}
+	groupChanges  = list{1, "changes in a group", MaxGroup, 0}
 	fetchWants    = list{3, "variables in a fetch", MaxWants, 0}
 	handInChanges = list{6, "changes in a hand-in", MaxChanges, 0}
 	shareDeltas   = list{2, "deltas in a share", MaxWants, 0}
@@ -62,8 +64,11 @@ func roomFor[T any](all *[]T, b []byte, l list) error {
 }
 
 func (m *Message) makeRoom(b []byte) error {
-	return cmp.Or(roomFor(&m.Release, b, releases), roomFor(&m.Counts, b, peerCounts), roomFor(&m.Prunes, b, peerPrunes))
+	return cmp.Or(roomFor(&m.Release, b, releases), roomFor(&m.Counts, b, peerCounts), roomFor(&m.Prunes, b, peerPrunes),
+		roomFor(&m.Follows, b, follows))
 }
+
+func (g *Grouped) makeRoom(b []byte) error { return roomFor(&g.Changes, b, groupChanges) }
 
 func (r *Fetch) makeRoom(b []byte) error { return roomFor(&r.Wants, b, fetchWants) }
 

@@ -3,8 +3,6 @@ package device
 import (
 	"cmp"
 	"fmt"
-	"maps"
-	"slices"
 	"sort"
 	"strings"
 	"time"
@@ -55,6 +53,11 @@ type faults struct {
 	noMarks        mutations.Switch // marks are not kept
 	sameDots       mutations.Switch // dots are taken to mean the same after the cluster has gone back
 	fixedOffset    mutations.Switch // jumps of the clock are ignored
+
+	showsRest   mutations.Switch // a refusal takes back only its own change of a group
+	hastyGroups mutations.Switch // a group is handed in before changes that wait
+	loneGroups  mutations.Switch // a peer gets a group without the changes before it
+	earlyDenial mutations.Switch // a new variable is given up before its first change is answered
 }
 
 // TickTime is how often a Machine is to be told of the passing of time.
@@ -114,6 +117,11 @@ type Machine struct {
 	refused      refusals
 	uses         uint64 // counts the uses of variables
 
+	groups      map[uint64][]*entry // those of each group that are in logs
+	ordered     []*entry            // all from the first group on that has no answer; see barrier
+	lastGrouped uint64              // the turn of the last entry of a group
+	prefixes    []*prefix
+
 	parked  []*variable        // see waiting.go
 	waiting map[wire.ID]string // the waits of those variables that have one
 	// How many variables are of kinds that this build lacks, and how many entries their logs have.
@@ -131,11 +139,12 @@ type Machine struct {
 	mismatch          *Mismatch // of the last silo
 	metAs             string    // the principal that it has named
 
-	kept         acknowledged
-	returning    int    // variables whose backs are not empty
-	returnsTo    string // the owner of the backs that were loaded
-	leftovers    []*Leftover
-	lastLeftover uint64
+	kept          acknowledged
+	returning     int    // variables whose backs are not empty
+	returnsTo     string // the owner of the backs that were loaded
+	returnsGroups bool   // a back has a change of a group
+	leftovers     []*Leftover
+	lastLeftover  uint64
 
 	givesWay bool // see GiveWay
 
@@ -153,7 +162,7 @@ func New(c Config) *Machine {
 	return &Machine{
 		config: c, meta: meta{maxMessage: 1 << 20}, variables: map[wire.ID]*variable{}, waiting: map[wire.ID]string{},
 		made: map[commit.Sequence]*sequence{}, forked: map[commit.Sequence]bool{}, trees: tree.NewForest[crdt.Actor, PeerID](maxRoots),
-		refused: refusals{all: map[uint64]*refusal{}, remade: map[wire.ID]names{}},
+		refused: refusals{all: map[uint64]*refusal{}, remade: map[wire.ID]names{}}, groups: map[uint64][]*entry{},
 	}
 }
 
@@ -174,6 +183,7 @@ func (m *Machine) Start() {
 	}
 	if !m.meta.whole {
 		m.trimAcknowledged(0)
+		m.doubtPrefixes()
 	}
 	m.trimAcknowledged(m.config.MaxAcknowledged)
 	m.reopen(m.meta.device == 0)
@@ -214,7 +224,7 @@ func (m *Machine) Take() Effects {
 }
 
 func (m *Machine) send(to PeerID, message Message) {
-	if message.Share != nil {
+	if message.Share != nil || message.Group != nil {
 		message.Past = m.marksFor(to)
 	}
 	m.out.Sends = append(m.out.Sends, Send{to, message})
@@ -272,8 +282,15 @@ func (m *Machine) tidy(v *variable) {
 }
 
 // sorted returns all variables, in an order that depends on their names alone.
-func (m *Machine) sorted() []*variable {
-	all := slices.Collect(maps.Values(m.variables))
+func (m *Machine) sorted() []*variable { return m.those(func(*variable) bool { return true }) }
+
+// those is sorted for some variables.
+func (m *Machine) those(wanted func(*variable) bool) (all []*variable) {
+	for _, v := range m.variables {
+		if wanted(v) {
+			all = append(all, v)
+		}
+	}
 	sort.Slice(all, func(i, j int) bool { return compareIDs(all[i].id, all[j].id) < 0 })
 	return all
 }

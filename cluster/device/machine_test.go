@@ -111,7 +111,7 @@ func TestAWriteCostsWhatItChanges(t *testing.T) {
 				continue
 			}
 			if record := must(d.Make(w.id, trace(1<<i, op))); record.Key != "" {
-				d.drafts = append(d.drafts, draft{record, i})
+				d.drafts = append(d.drafts, draft{Record: record, id: i})
 			}
 			w.rest()
 		}

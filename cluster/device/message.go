@@ -44,6 +44,52 @@ type Message struct {
 	Opening crdt.Actor   `pb:"14"`
 	Prunes  []crdt.Actor `pb:"15,write=.appendList,read=c.inMessage,type=Item"` // openings whose changes the sender gets from another peer
 	Graft   bool         `pb:"16"`                                              // takes back all Prunes
+
+	Can   Abilities `pb:"22"`      // of a peer, with Greeted
+	Group *Grouped  `pb:"23,once"` // to a peer that CanGroup
+
+	// To a silo or a peer, and back.
+	Follows []Follow `pb:"24,write=.appendList,read=c.inMessage,type=Item"`
+	Listed  *Listed  `pb:"25,once"`
+}
+
+// Abilities is what the build of a silo or a peer knows. The bits travel.
+type Abilities uint32
+
+const (
+	// CanGroup: it takes changes that are in a group.
+	CanGroup Abilities = 1 << iota
+	// CanFollow: it answers a Follow.
+	CanFollow
+
+	// Can is those of this build.
+	Can = CanGroup | CanFollow
+)
+
+// Grouped is the changes of one group. It lacks those whose receipts the sender has.
+//
+//pb:options before=.makeRoom
+type Grouped struct {
+	Changes []commit.Change `pb:"1,put=commit.AppendChanges,add=addChange,type=commit.Change"`
+	Refused bool            `pb:"2"` // one of those was
+}
+
+// Follow asks for the keys with a prefix, and for new ones from then on. The Number 0 ends that.
+type Follow struct {
+	Prefix wire.ID
+	Number uint64
+}
+
+// Listed names keys of a Follow that the receiver may read, and has not asked for.
+type Listed struct {
+	Prefix wire.ID  `pb:"1,enc=appendName,get=decodeName,type=Item"`
+	Number uint64   `pb:"2"`
+	Keys   []string `pb:"3,limit=MaxListed"`
+	// Ends says that a silo has named all that hold something, unless there is a Reason. That may pass, if it is not one of these two.
+	Ends    bool   `pb:"4"`
+	Reason  string `pb:"5"`
+	Denied  bool   `pb:"6"`
+	TooMany bool   `pb:"7"`
 }
 
 // MaxFetches is how many fetches of one device a silo serves at a time.
@@ -218,6 +264,8 @@ func (m *Message) appendList(b []byte, n protowire.Number) []byte {
 		b = appendItems(b, n, m.Counts, func(c Count) item { return item{id: c.Variable, number: c.Number, opening: c.Opening} })
 	case 15:
 		b = appendItems(b, n, m.Prunes, func(root crdt.Actor) item { return item{opening: root} })
+	case 24:
+		b = appendItems(b, n, m.Follows, func(f Follow) item { return item{id: f.Prefix, number: f.Number} })
 	}
 	return b
 }
@@ -237,6 +285,8 @@ func (i *item) inMessage(m *Message, f wire.Field) error {
 		m.Counts = append(m.Counts, Count{commit.Sequence{Opening: i.opening, Variable: i.id}, i.number})
 	case 15:
 		m.Prunes = append(m.Prunes, i.opening)
+	case 24:
+		m.Follows = append(m.Follows, Follow{i.id, i.number})
 	}
 	return err
 }

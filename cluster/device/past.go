@@ -43,9 +43,10 @@ const MaxMarks, maxStoreMarks = 8, 16
 //pb:options append=*Append
 type Past struct {
 	// Marks has one for each era. Within a session, a silo leaves out the era of its Welcome.
-	Marks   []Mark  `pb:"1,add=decodeMark"`
-	Cluster string  `pb:"2"` // to a silo
-	Verdict Verdict `pb:"3"` // in a Welcome
+	Marks   []Mark    `pb:"1,add=decodeMark"`
+	Cluster string    `pb:"2"` // to a silo
+	Verdict Verdict   `pb:"3"` // in a Welcome
+	Can     Abilities `pb:"4"` // likewise
 }
 
 // DecodePast is the inverse of [Past.Append]. With an error it returns what it has read before.
@@ -111,8 +112,7 @@ func (m *Machine) Past() string {
 var errStartedOver = errors.New("the device has started over while it connected")
 
 // admit says why a silo is not the store's. Otherwise it takes the silo's verdict, and returns the silo's era.
-func (m *Machine) admit(w Welcome) (era uint64, err error) {
-	past, _ := DecodePast([]byte(w.Past)) // without it, the silo counts as one of an earlier release
+func (m *Machine) admit(w Welcome, past Past) (era uint64, err error) {
 	if m.startedOver && w.Past != "" {
 		return 0, errStartedOver
 	}

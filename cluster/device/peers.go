@@ -25,6 +25,10 @@ type peer struct {
 	vouches int64                      // for how much of clock.unsure: its own clock has counted that time too
 	partial *Share                     // whose rest is to come
 	branch
+
+	can      Abilities
+	passed   uint64    // the turn up to which all logs were offered to it, because of groups
+	prefixes []wire.ID // that it holds
 }
 
 // want is a variable that a peer has asked for.
@@ -68,7 +72,10 @@ func (m *Machine) Meet(id PeerID) {
 		}
 	}
 	m.sendCounts(p, counts)
-	greeting := Message{Greeted: true, Now: m.Now()}
+	greeting := Message{Greeted: true, Now: m.Now(), Can: Can}
+	for _, held := range m.prefixes {
+		greeting.Follows = append(greeting.Follows, Follow{held.id, 1})
+	}
 	if m.config.Trees {
 		greeting.Opening = m.opening.Name
 	}
@@ -135,18 +142,32 @@ func (m *Machine) Receive(from PeerID, message Message) error {
 	if len(p.wants) > maxPeerWants {
 		return fmt.Errorf("a peer asks for more than %d variables", maxPeerWants)
 	}
+	for _, f := range message.Follows {
+		m.takeFollow(p, f)
+	}
+	if message.Listed != nil {
+		m.listed(message.Listed, false)
+	}
 	if message.Greeted {
 		now := m.Now()
-		p.greeted, p.vouches = true, max(0, min(message.Now, now)-(now-m.clock.unsure))
-		for _, v := range m.sorted() {
+		p.greeted, p.can, p.vouches = true, message.Can, max(0, min(message.Now, now)-(now-m.clock.unsure))
+		all := m.sorted()
+		for _, v := range all { // first, because a group follows all bases
 			m.serve(p, v)
+		}
+		for _, v := range all {
 			m.offer(p, v)
 		}
 	}
-	if message.Share != nil {
+	switch {
+	case message.Share == nil && message.Group == nil:
+		return nil
+	case p.crowded && m.bytes < m.config.MaxPending/8:
+		return errRoom
+	case message.Share != nil:
 		return m.takeShare(p, message.Share)
 	}
-	return nil
+	return m.takeGroup(p, message.Group)
 }
 
 // serve sends a peer what it lacks of a base, once both are ready for that.
@@ -170,6 +191,7 @@ func (m *Machine) serve(p *peer, v *variable) {
 // shareBase tells peers of what a base has got. Those that do not hold it hear which changes need no hand-in any more.
 func (m *Machine) shareBase(v *variable, from *peer, novelty []byte, news []Receipt, taken []*entry) {
 	for _, p := range m.peers {
+		m.tellKey(p, v)
 		switch w := p.wants[v.id]; {
 		case w != nil && !w.served:
 			m.serve(p, v)
@@ -207,26 +229,38 @@ func (m *Machine) shareLog(v *variable) {
 
 // offer sends a peer the changes of a variable that it lacks.
 func (m *Machine) offer(p *peer, v *variable) {
-	if !p.greeted || m.calm(v) || len(v.log) == 0 || len(v.back) > 0 {
+	if !p.greeted || m.calm(v) || len(v.log) == 0 || len(v.back) > 0 || !m.offerGroups(p) {
 		return
 	}
-	entries := m.offered(p, v)
+	m.sendChanges(p, m.offered(p, v))
+}
+
+// expose returns a change as a peer gets it.
+func (m *Machine) expose(p *peer, e *entry) commit.Change {
+	m.noteAhead(e, p.vouches)
+	p.has[e.Sequence()], e.exposed = max(p.has[e.Sequence()], e.Number), true
+	c := e.Change
+	c.Refusal, c.Reason = 0, ""
+	return c
+}
+
+// sendChanges sends those of some entries of one variable that a peer lacks.
+func (m *Machine) sendChanges(p *peer, entries []*entry) {
 	var changes []commit.Change
 	size := 0
 	for i, e := range entries {
 		if p.lacks(e) {
-			c := e.Change
-			c.Refusal, c.Reason = 0, ""
-			p.has[e.Sequence()], changes, size = e.Number, append(changes, c), size+c.Size()
-			m.noteAhead(e, p.vouches)
-			e.exposed = true
+			c := m.expose(p, e)
+			changes, size = append(changes, c), size+c.Size()
 		}
 		if len(changes) > 0 && (size > batchBytes || i == len(entries)-1) {
-			m.send(p.id, Message{Share: &Share{Variable: v.id, Changes: changes}})
+			m.send(p.id, Message{Share: &Share{Variable: e.Variable, Changes: changes}})
 			changes, size = nil, 0
 		}
 	}
 }
+
+var errElsewhere = errors.New("a peer has sent a change that belongs elsewhere")
 
 var errTorn = errors.New("a peer has begun to send another variable in the middle of one")
 
@@ -234,9 +268,6 @@ var errRoom = errors.New("changes of the peer found no room here, and do now: it
 
 // takeShare puts a Share together, and lets it wait while the silo is about to answer for that variable.
 func (m *Machine) takeShare(p *peer, s *Share) error {
-	if p.crowded && m.bytes < m.config.MaxPending/8 {
-		return errRoom
-	}
 	if first := p.partial; first != nil {
 		if first.Variable != s.Variable {
 			return errTorn
@@ -248,8 +279,8 @@ func (m *Machine) takeShare(p *peer, s *Share) error {
 		return nil
 	}
 	for _, c := range s.Changes {
-		if c.Variable != s.Variable || c.Refusal != 0 || c.Reason != "" {
-			return errors.New("a peer has sent a change that belongs elsewhere")
+		if c.Variable != s.Variable || c.Refusal != 0 || c.Reason != "" || c.Group != (commit.Group{}) {
+			return errElsewhere
 		}
 		p.has[c.Sequence()] = max(p.has[c.Sequence()], c.Number)
 	}
@@ -320,6 +351,9 @@ func (m *Machine) absorbShared(v *variable, s shared) {
 		m.conclude(e, &r.Receipt)
 		return true
 	})
+	if v.dormant && !v.unborn() { // the peer has handed its first change in
+		m.wantFetch(v)
+	}
 }
 
 // has says whether the device has a change, or has had it.
@@ -341,13 +375,18 @@ func (m *Machine) has(v *variable, c commit.Change) bool {
 // adopt adds a peer's change to the log, unless the device has it. One that finds no room stays with the peer.
 func (m *Machine) adopt(v *variable, p *peer, c commit.Change) {
 	duplicate := m.has(v, c)
-	if m.arrived(p, c.Opening.Name, duplicate); duplicate {
-		return
+	if m.arrived(p, c.Opening.Name, duplicate); !duplicate && m.hasRoom(p, c.Size()) {
+		m.logShared(v, p, c)
 	}
-	if m.bytes+c.Size() > m.config.MaxPending/2 || p.crowded {
-		p.crowded = true // what follows it may depend on it
-		return
-	}
+}
+
+// hasRoom says whether changes of a peer fit. After one that does not, none does: it may depend on that one.
+func (m *Machine) hasRoom(p *peer, bytes int) bool {
+	p.crowded = p.crowded || m.bytes+bytes > m.config.MaxPending/2
+	return !p.crowded
+}
+
+func (m *Machine) logShared(v *variable, p *peer, c commit.Change) {
 	m.last++
 	e := &entry{Change: c, place: m.last, exposed: true, due: m.ticks + lazyTicks}
 	m.bytes += e.Size()

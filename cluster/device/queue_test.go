@@ -32,7 +32,7 @@ func (w *world) do(d *simDevice, a action) {
 		id = 1 << a.id
 	}
 	if record := must(d.Make(w.id, trace(id, op))); record.Key != "" {
-		d.drafts = append(d.drafts, draft{record, a.id})
+		d.drafts = append(d.drafts, draft{Record: record, id: a.id})
 	}
 	w.act(d)
 	w.sync(d)
@@ -150,7 +150,7 @@ func TestAPeersReceiptReleasesWhatWasStaged(t *testing.T) {
 	w.meet(a, b)
 	w.rest()
 	add(a)
-	a.session.up, a.session.held = nil, false
+	a.session.up, a.session.held = nil, nil
 	ok(a.Receive(Silo, Message{Deltas: []commit.Delta{{Variable: w.id, Bytes: trace(1<<20, nil)}}}))
 	staged := func() bool { return !must(a.Read(w.id)).(*tracedState).ids.has(20) }
 	require.True(t, staged())
@@ -388,7 +388,7 @@ func TestAFetchGoesOnInTheNextRun(t *testing.T) {
 	for _, earlierRelease := range []bool{false, true} {
 		w, d := alone(&plain()[0])
 		for i := range 100 {
-			w.join(w.replicas[0], trace(0, crdt.NewSet[int]().Add(&crdt.Minter{Actor: crdt.Actor(1<<63 + uint64(i))}, i).Append(nil, ints)))
+			w.join(w.replicas[0], w.id, trace(0, crdt.NewSet[int]().Add(&crdt.Minter{Actor: crdt.Actor(1<<63 + uint64(i))}, i).Append(nil, ints)))
 		}
 		for runs := 0; !d.Current(w.id); runs++ {
 			require.Less(t, runs, 120)

@@ -20,6 +20,8 @@ import (
 //	k number       changes that were acknowledged: StoredBatch
 //	l number       a leftover: Share and LeftoverEnd
 //	m              Meta
+//	m id           a group that has changes in logs: a Meta of format 2
+//	p name         a prefix that is held: Prefix
 //	r place        a change that was refused: StoredChange
 //	s name number  a piece of a fetch that the base of the variable lacks
 //	v name         a variable that is asked for: Header
@@ -34,6 +36,7 @@ const (
 	acknowledgedPrefix = 'k'
 	leftoverPrefix     = 'l'
 	metaPrefix         = 'm'
+	rangePrefix        = 'p'
 	refusedPrefix      = 'r'
 	piecePrefix        = 's'
 	variablePrefix     = 'v'
@@ -104,10 +107,16 @@ type storedChange struct {
 	became     uint64          `pb:"6"`
 	answeredAt int64           `pb:"7,zigzag"`
 	ahead      bool            `pb:"8"`
+	// Earlier releases would call a store damaged that has the group inside the change.
+	group  commit.Group `pb:"9=ID 10=Index 11=Size"`
+	hidden bool         `pb:"12"`
+	rank   uint64       `pb:"13"`
 }
 
 func (e *entry) encode(owner string) []byte {
-	return putStoredChange(nil, &storedChange{[]commit.Change{e.Change}, e.own, e.done, owner, e.became, e.answeredAt, e.ahead})
+	c := e.Change
+	c.Group = commit.Group{}
+	return putStoredChange(nil, &storedChange{[]commit.Change{c}, e.own, e.done, owner, e.became, e.answeredAt, e.ahead, e.Group, e.hidden, e.rank})
 }
 
 func (m *Machine) storeRefusal(r *refusal) {
@@ -123,7 +132,7 @@ func deltaKey(id wire.ID, number uint64) string {
 }
 
 //pb:message Header variable 1=complete 2=confirmed,zigzag 3=receipts 4=answered 5=reason 6=used
-//pb:fields 7=resumes,write=.appendHasPieces,name=has_pieces 8=audit.differs
+//pb:fields 7=resumes,write=.appendHasPieces,name=has_pieces 8=audit.differs 9=created
 func (m *Machine) storeHeader(v *variable) {
 	v.stored.confirmed, v.stored.used = v.confirmed, v.used
 	m.store(headerKey(v.id), putHeader([]byte{}, v))
@@ -177,7 +186,11 @@ func (m *Machine) Load(key string, value []byte) (err error) {
 	case leftoverPrefix:
 		err = m.loadLeftover(key, value)
 	case metaPrefix:
-		err = m.loadMeta(value)
+		if len(key) == 1 {
+			err = m.loadMeta(value)
+		}
+	case rangePrefix:
+		err = m.loadPrefix(value)
 	case piecePrefix:
 		err = m.loadPiece(key, value)
 	case variablePrefix:
@@ -201,17 +214,18 @@ func (m *Machine) loadChange(key string, value []byte) error {
 	case len(key) != 9 || len(one) == 0:
 		return errKey
 	}
+	one[0].Group = s.group
 	place := binary.BigEndian.Uint64([]byte(key[1:]))
 	switch m.last = max(m.last, place); key[0] {
 	case returningPrefix:
 		m.returnsTo = s.cluster
-		m.putBack(m.variable(one[0].Variable), &entry{Change: one[0], place: place, own: s.own, done: s.done, ahead: s.ahead, became: s.became, answeredAt: s.answeredAt})
+		m.putBack(m.variable(one[0].Variable), &entry{Change: one[0], place: place, rank: s.rank, own: s.own, done: s.done, ahead: s.ahead, became: s.became, answeredAt: s.answeredAt})
 	case refusedPrefix:
 		m.refused.add(&refusal{Refused: Refused{place, one[0]}, cluster: s.cluster})
 	case remadePrefix:
 		m.refused.noteRemade(place, one[0], one[len(one)-1])
 	default:
-		e := &entry{Change: one[0], place: place, own: s.own, exposed: true, done: s.done, ahead: s.ahead}
+		e := &entry{Change: one[0], place: place, rank: s.rank, own: s.own, exposed: true, hidden: s.hidden, done: s.done, ahead: s.ahead}
 		v := m.variable(e.Variable)
 		flushed := v.after(v.flushed) == len(v.log)
 		m.log(v, e)

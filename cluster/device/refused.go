@@ -60,19 +60,32 @@ func (r *refusals) sorted() []*refusal {
 // Refused returns them, oldest first. The caller must not change them.
 func (m *Machine) Refused() (all []Refused) {
 	for _, r := range m.refused.sorted() {
-		all = append(all, r.Refused)
+		if m.groups[r.Group.ID] == nil { // the changes of a group come together
+			all = append(all, r.Refused)
+		}
 	}
 	return all
 }
 
 // CountRefused returns how many they are.
-func (m *Machine) CountRefused() int { return len(m.refused.all) }
+func (m *Machine) CountRefused() int {
+	if len(m.groups) > 0 {
+		return len(m.Refused())
+	}
+	return len(m.refused.all)
+}
 
-// Dismiss forgets those of which gone says so.
+// Dismiss forgets those of which gone says so, and the rest of their groups.
 func (m *Machine) Dismiss(gone func(Refused) bool) {
 	var places []uint64
+	groups := map[uint64]bool{}
+	for _, r := range m.refused.all {
+		if r.Grouped() && gone(r.Refused) {
+			groups[r.Group.ID] = true
+		}
+	}
 	for place, r := range m.refused.all {
-		if gone(r.Refused) {
+		if groups[r.Group.ID] || gone(r.Refused) {
 			places = append(places, place)
 		}
 	}
@@ -115,22 +128,25 @@ func (m *Machine) Removes(r Refused) bool {
 	return l != nil && !l.Blind(r.Op)
 }
 
-// Remake is Make of a refused change. The host writes all records together, and they count as one for Stored and NotStored. They
+// Remake is Make of a refused change, or of its whole group. The host writes all records together, and they count as one for Stored and NotStored. They
 // replace the refusal by the new change. There are none if it changes nothing now, and the refusal is gone then too.
 //
-// Errors: those of Make, ErrDismissed and ErrOtherCluster.
+// Errors: those of Make, ErrDismissed, ErrPartOfGroup and ErrOtherCluster.
 func (m *Machine) Remake(refused Refused) ([]Record, error) {
 	place := refused.Place
 	r := m.refused.all[place]
 	if r == nil || r.remaking || !r.Is(refused) {
 		return nil, ErrDismissed
 	}
+	if r.Grouped() {
+		return m.remakeGroup(r.Group)
+	}
 	v, err := m.known(r.Variable)
 	if err != nil {
 		return nil, err
 	}
 	defer m.tidy(v)
-	op, err := m.operationOf(v, r)
+	op, err := m.operationOf(v, r, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -141,25 +157,36 @@ func (m *Machine) Remake(refused Refused) ([]Record, error) {
 		}
 		return nil, err
 	}
-	r.remaking, e.remakes = true, r
-	records := []Record{e.record(), {Key: placeKey(refusedPrefix, place)}, {Key: placeKey(changePrefix, place)}} // a full disk may still have the last
-	if r.Last > r.After {
-		both := []commit.Change{r.Change, e.Change}
-		both[0].Op, both[0].Reason, both[1].Op = nil, "", nil
-		records = append(records, Record{placeKey(remadePrefix, place), commit.AppendChanges(nil, 1, both)})
+	return slices.Concat([]Record{e.record()}, r.deletions(), e.replace(r)), nil
+}
+
+// deletions are the records that end a refusal. A full disk may still have its change.
+func (r *refusal) deletions() []Record {
+	return []Record{{Key: placeKey(refusedPrefix, r.Place)}, {Key: placeKey(changePrefix, r.Place)}}
+}
+
+// replace has a draft take the place of a refusal. It returns the record of their dots, if they have any.
+func (e *entry) replace(r *refusal) []Record {
+	if r.remaking, e.remakes = true, r; r.Last == r.After {
+		return nil
 	}
-	return records, nil
+	both := []commit.Change{r.Change, e.Change}
+	both[0].Op, both[0].Reason, both[1].Op = nil, "", nil
+	return []Record{{placeKey(remadePrefix, r.Place), commit.AppendChanges(nil, 1, both)}}
 }
 
 // operationOf returns the operation of a refused change, which observes the same as before under the names that it has now.
-func (m *Machine) operationOf(v *variable, r *refusal) ([]byte, error) {
+// ofGroup has those of the changes that are made again with it.
+func (m *Machine) operationOf(v *variable, r *refusal, ofGroup names) ([]byte, error) {
 	var applied names
 	strange := false // the ledger of a restored cluster gives the same dots to other elements
 	op, err := v.renamed(r.Op, func(observed crdt.Run, each func(crdt.Run)) {
 		if strange = strange || r.cluster != "" && m.strange(observed.Actor, r.cluster != m.meta.cluster); applied == nil {
 			applied = namesBy(v.receipts)
 		}
-		m.refused.remade[v.id].of(observed, func(run crdt.Run) { applied.of(run, each) })
+		m.refused.remade[v.id].of(observed, func(run crdt.Run) {
+			ofGroup.of(run, func(run crdt.Run) { applied.of(run, each) })
+		})
 	})
 	switch {
 	case err != nil || !strange || v.byValue(op):
@@ -176,5 +203,7 @@ func (m *Machine) remade(e *entry) {
 	if e.remakes = nil; r.Last > r.After {
 		m.refused.noteRemade(r.Place, r.Change, e.Change)
 	}
-	m.dismiss(r.Place)
+	if m.dismiss(r.Place); e.Grouped() && e.Group.Index == e.Group.Size-1 {
+		m.dismissGroup(r.Group)
+	}
 }

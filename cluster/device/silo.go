@@ -36,12 +36,16 @@ type link struct {
 	window  window
 	timing  timing
 	era     uint64 // of the Welcome
+	can     Abilities
 	awake   int64  // when the session was last known to live
 	stalled string // why hand-ins are not answered; "" while they are
 
 	wanted  []*variable // wait to be fetched
 	fetches map[uint64][]*variable
 	later   []*variable // wait to be tried again
+
+	dormant    []*variable // wait for the right that a hand-in may bring; see create.go
+	answeredAt uint64      // the number of the last fetch before they were asked for again
 
 	retry      bool // a parked variable may have changes to be tried
 	fromParked bool // the last hand-in was of such changes
@@ -70,7 +74,8 @@ type Welcome struct {
 
 // Connect begins a session with a silo. The error is a *Mismatch.
 func (m *Machine) Connect(w Welcome) error {
-	era, err := m.admit(w)
+	past, _ := DecodePast([]byte(w.Past)) // without it, the silo counts as one of an earlier release
+	era, err := m.admit(w, past)
 	if err != nil {
 		return err
 	}
@@ -82,7 +87,7 @@ func (m *Machine) Connect(w Welcome) error {
 	m.storeMeta()
 	m.silo, m.out.Moved = &link{
 		fetches: map[uint64][]*variable{}, awake: w.Now, retry: true, pace: pace{turns: m.turns, hurried: m.turns},
-		timing: timing{asked: now}, era: era, ageing: ageing{horizons: map[uint64]int64{}},
+		timing: timing{asked: now}, era: era, can: past.Can, ageing: ageing{horizons: map[uint64]int64{}},
 	}, true
 	m.requeue()
 	m.prepareOld()
@@ -94,6 +99,9 @@ func (m *Machine) Connect(w Welcome) error {
 			_ = m.Borrow(v.id) // the silos may declare it again. Without room, the next read asks
 		}
 		m.Refresh(v.id)
+	}
+	for _, p := range m.prefixes {
+		m.follow(p)
 	}
 	return nil
 }
@@ -110,7 +118,7 @@ func (m *Machine) Disconnect() {
 	m.silo, m.out.Moved = nil, true
 	for _, v := range m.sorted() {
 		v.stale = v.stale || v.fetch != 0 // a part of it may be staged
-		v.fetch, v.queued, v.paused = 0, false, false
+		v.fetch, v.queued, v.paused, v.dormant = 0, false, false, false
 		m.setWaits(v, "")
 		m.turnToPeers(v)
 	}
@@ -125,7 +133,7 @@ func (m *Machine) stayAwake() {
 
 // calm says whether the silo is about to answer for the changes of a variable.
 func (m *Machine) calm(v *variable) bool {
-	return m.silo != nil && m.silo.stalled == "" && v.waits == ""
+	return m.silo != nil && m.silo.stalled == "" && v.waits == "" && !m.behindGroup(v)
 }
 
 // stall notes that hand-ins are not answered.
@@ -145,6 +153,7 @@ func (m *Machine) handIn() {
 	for len(m.queue) > 0 && !m.queued(m.queue[0]) {
 		m.queue[0], m.queue = nil, m.queue[1:]
 	}
+	m.barrier() // it lets go of what has an answer
 	if m.pending+len(m.drafts) == 0 && m.meta.open != m.opening.Born {
 		m.meta.open, m.meta.openings = m.opening.Born, 1
 		m.storeMeta()
@@ -194,11 +203,15 @@ func (m *Machine) gather() {
 	l.window.last, l.probing = 0, false
 	limit := min(max(l.window.size, leastWindow), batchBytes, m.meta.maxMessage)
 	take := func(e *entry) bool {
-		if n := len(l.handing); n > 0 && (n == MaxChanges || l.window.last+e.Size() > limit || l.probing || l.doubts(e)) {
-			return false
+		if n := len(l.handing); n == 0 {
+			l.probing = l.doubts(e)
+		} else if !e.Group.Follows(l.handing[n-1].Group) {
+			if changes, bytes := m.unit(e); n+changes > MaxChanges || l.window.last+bytes > limit || l.probing || l.doubts(e) {
+				return false
+			}
 		}
 		m.noteAhead(e, 0)
-		l.probing, e.exposed = l.doubts(e), true
+		e.exposed = true
 		l.handing, l.window.last = append(l.handing, e), l.window.last+e.Size()
 		return true
 	}
@@ -215,6 +228,7 @@ func (m *Machine) gather() {
 			return
 		}
 	}
+	m.fromBarrier(take)
 }
 
 func (m *Machine) wantFetch(v *variable) {
@@ -234,6 +248,7 @@ func (m *Machine) fetch() {
 				continue
 			}
 			v.stale, v.sure, v.fetch = false, false, f.Number
+			v.created, v.dormant = v.unborn(), false
 			f.Wants, l.fetches[f.Number] = append(f.Wants, m.siloWant(v)), append(l.fetches[f.Number], v)
 			size += len(f.Wants[len(f.Wants)-1].Digest)
 		}
@@ -294,6 +309,12 @@ func (m *Machine) fromSilo(message Message) {
 	if message.Confirmed {
 		m.confirm()
 	}
+	if message.Listed != nil {
+		m.listed(message.Listed, true)
+	}
+	if message.Confirmed || message.Handed != nil && message.Handed.Pos != 0 {
+		m.askForNew()
+	}
 }
 
 // stage keeps a delta of the silo until it may be shown. A base that has not arrived shows nothing, and takes it at once: a
@@ -336,13 +357,15 @@ func (m *Machine) fetched(f *Fetched) {
 		hidden := v.complete && m.unreadable(v) != nil
 		v.fetch, m.out.Moved = 0, true
 		switch p, failed := problems[v.id]; {
+		case p.Denied && v.created && !m.config.faults.earlyDenial.On():
+			m.awaitRight(v, f.Number)
 		case p.Denied:
 			m.release(v, cmp.Or(p.Reason, "the silo has refused it"))
 		case failed:
 			v.stale = true
 			m.postpone(v, p.Reason)
 		default:
-			v.arrived, v.audit.differs = true, false
+			v.arrived, v.audit.differs, v.created = true, false, false
 			m.setWaits(v, "")
 			if m.confirmOne(v, m.Now()); hidden {
 				m.changed(v)

@@ -79,11 +79,8 @@ func (w *world) change(d *simDevice) {
 		return // it has started over
 	}
 	state := d.view(v).(*tracedState)
-	if w.subject.read(state.inner).elements != w.subject.read(w.ideal(state.ids)).elements {
-		return // it shows a change twice, and the oracle cannot tell what that observes
-	}
-	if logged := loggedIDs(v); logged&v.baseState().(*tracedState).ids != 0 && logged&w.denied != 0 {
-		return // likewise: a change that will be refused hides one of the two, and the other can be observed
+	if !w.canTell(v, state) {
+		return
 	}
 	op, e := w.propose(state)
 	if op == nil || d.blind && !w.lattice.Blind(op) {
@@ -94,13 +91,21 @@ func (w *world) change(d *simDevice) {
 		return
 	}
 	w.say("%s makes %+v, having seen %b", d.name, e.action, e.saw)
-	w.events, d.drafts = append(w.events, e), append(d.drafts, draft{record, e.id})
+	w.events, d.drafts = append(w.events, e), append(d.drafts, draft{Record: record, id: e.id})
 	if w.r.IntN(10) == 0 {
 		w.denied |= 1 << e.id
 	}
 	if w.mutated.answersEarly {
 		w.acknowledged |= 1 << e.id
 	}
+}
+
+// canTell says whether the oracle can tell what a change of a state observes. It cannot if that shows a change twice, or if a change
+// that will be refused hides one of the two.
+func (w *world) canTell(v *variable, state *tracedState) bool {
+	logged := loggedIDs(v)
+	hides := logged&v.baseState().(*tracedState).ids != 0 && logged&w.denied != 0
+	return !hides && w.subject.read(state.inner).elements == w.subject.read(w.ideal(state.ids)).elements
 }
 
 func loggedIDs(v *variable) (logged ids) {
@@ -129,7 +134,7 @@ func (w *world) changeAtSilo(at int) {
 	delta, own, err := w.lattice.Effect(crdt.Actor(1<<63+w.replicaIDs+uint64(at)), r.own, must(r.state.Prepare(w.now, op)))
 	ok(err)
 	r.own, w.events, w.applied = own, append(w.events, e), w.applied|1<<e.id
-	w.join(r, delta)
+	w.join(r, w.id, delta)
 	w.replicas[1-at].queue = append(w.replicas[1-at].queue, commit.Delta{Bytes: delta})
 }
 
@@ -286,6 +291,10 @@ func run(seed uint64, subjects []subject, m mutation) (w *world, err error) {
 		}
 	}()
 	w = newWorld(seed, &subjects[seed%uint64(len(subjects))], m)
+	if m.groups {
+		w.playGroups()
+		return w, nil
+	}
 	step, n := w.step, steps
 	if m.mesh > 0 {
 		step, n = w.meshStep, meshSteps

@@ -37,7 +37,7 @@ func (m *Machine) HandBack() error {
 		v.back = nil
 		for _, e := range back {
 			m.last++
-			e.place = m.last
+			e.rank, e.place = max(1, e.order()), m.last
 			m.putBack(v, e)
 			m.store(placeKey(returningPrefix, e.place), e.encode(m.owner()))
 		}
@@ -70,7 +70,8 @@ func (m *Machine) startOver(handBack bool) {
 		m.tidy(v)
 	}
 	m.dateRefusals(m.meta.cluster)
-	m.meta.ahead = false
+	m.doubtPrefixes()
+	m.meta.ahead, m.ordered, m.returnsGroups = false, nil, false
 	clear(m.made)
 	clear(m.forked)
 	m.queue, m.parked, m.meta.pos, m.mismatch, m.startedOver, m.out.Moved = nil, nil, 0, nil, true, true
@@ -96,13 +97,13 @@ func (m *Machine) giveUp(v *variable, acknowledged []*entry, handBack bool) *Sha
 		switch {
 		case e.done && e.Refusal != 0 && e.Refusal <= commit.CauseTooOld && handBack && (e.own || e.void()):
 			filler := *e
-			filler.Op, filler.Refusal, filler.Reason, filler.own = void, 0, "", false
+			filler.Change, filler.own, filler.hidden = voided(e.Change), false, false
 			v.back = append(v.back, &filler)
 			m.refuse(e, "")
 		case e.done && e.Refusal != 0:
 			m.refuse(e, "")
 		case handBack && (e.own || e.void()):
-			v.back = append(v.back, &entry{Change: e.Change, own: e.own, done: e.done, ahead: e.ahead, became: e.became, answeredAt: e.answeredAt})
+			v.back = append(v.back, &entry{Change: e.Change, rank: e.order(), own: e.own, done: e.done, ahead: e.ahead, became: e.became, answeredAt: e.answeredAt})
 			if e.own && e.done && !inBase && e.Opening.Born < m.Now()-oldTime { // the ledger may forget it without having it
 				left.Changes = append(left.Changes, e.Change)
 			}

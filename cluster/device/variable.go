@@ -20,6 +20,8 @@ type variable struct {
 	reason    reason   // why
 	used      uint64   // the machine's count of uses, at the last of this variable
 	complete  bool     // the base has arrived
+	created   bool     // it began empty here, and was unborn at its last fetch; see create.go
+	dormant   bool     // it is in link.dormant
 	confirmed int64    // when a silo said last that it may be read
 	denied    string   // why a silo has refused it
 	barred    bool     // it was refused, and no silo has allowed it since: peers are not asked
@@ -66,6 +68,7 @@ type entry struct {
 	commit.Change
 	place uint64 // in the store
 	turn  uint64 // grows along a log. Places need not: a peer's change may overtake one that waits for the disk
+	rank  uint64 // its first place, if HandBack has given it another
 	own   bool   // this store has made it
 	found crdt.Findings
 	due   int // of a peer's change: the tick until which lazy links hold it back
@@ -78,6 +81,7 @@ type entry struct {
 	timely   bool // it is known not to be
 	inquires bool // it is in no log, and only asks for a receipt
 	exposed  bool
+	hidden   bool // another change of its group was refused
 	done     bool // the ledger has answered; Refusal says if it had no effect
 	applied  bool // the store has that answer, and it is no refusal
 	left     bool // it is in no log any more
@@ -146,6 +150,9 @@ func (m *Machine) nextEffect(v *variable, e *entry) []byte {
 // effect returns the delta that shows an entry. One that this build cannot apply shows nothing, and the ledger decides
 // about it. Writes are signed by the ledger already, so that they are equal to those that it will make.
 func (m *Machine) effect(v *variable, e *entry, own []byte, withdraw bool) (delta, newOwn []byte) {
+	if e.hidden {
+		return nil, own
+	}
 	naming := &crdt.Naming{After: e.After, Writer: commit.Actor, Withdraw: withdraw, Became: func(r crdt.Run, each func(crdt.Run)) error {
 		each(r)
 		if receipt := find(v.receipts, r.Actor); receipt != nil && !m.config.faults.untranslated.On() {
@@ -191,6 +198,7 @@ func (m *Machine) show(v *variable, e *entry) {
 		v.trail.add(v.join(m.nextEffect(v, e)))
 	}
 	m.log(v, e)
+	m.appear(v)
 	m.changed(v)
 }
 
@@ -202,6 +210,7 @@ func (m *Machine) log(v *variable, e *entry) {
 	} else if m.silo != nil && !v.paused {
 		m.silo.retry = true
 	}
+	m.noteOrder(e)
 }
 
 func (m *Machine) countLogged(v *variable) {

@@ -76,8 +76,9 @@ func (m *Machine) fromQueue(take func(*entry) bool) {
 	if len(m.queue) == 0 || !m.mayHandIn(m.queue[0].turn) {
 		return
 	}
+	barrier := m.barrier()
 	for _, e := range m.queue {
-		if m.queued(e) && !take(e) {
+		if e.turn >= barrier || m.queued(e) && !take(e) {
 			return
 		}
 	}
@@ -91,6 +92,7 @@ func (m *Machine) fromParked(take func(*entry) bool) {
 	}
 	m.unpark()
 	l.retry = false
+	barrier := m.barrier()
 	for i, v := range m.parked {
 		if v.paused || len(v.back) > 0 {
 			continue
@@ -104,6 +106,9 @@ func (m *Machine) fromParked(take func(*entry) bool) {
 			log = log[:1]
 		}
 		for _, e := range log {
+			if e.turn >= barrier {
+				break
+			}
 			if !e.done && !take(e) {
 				m.parked = slices.Concat(m.parked[i+1:], m.parked[:i+1])
 				return

@@ -2,6 +2,7 @@ package device
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"math/bits"
@@ -21,9 +22,12 @@ type mutation struct {
 	untranslated  bool // the ledger leaves observed names as they are
 	answersEarly  bool // a change is answered before it is stored
 	noTombstones  bool // the silos are of a release that keeps none
+	ungrouped     bool // the ledger does not hear of groups
+	unnamed       bool // the silos name keys only when they list a prefix
 
 	// No mistakes:
 	mesh        int  // so many devices begin offline, as peers of each other
+	groups      bool // see group_sim_test.go
 	restores    bool // the silos go back in time
 	keepsLittle bool // devices keep few acknowledged changes
 	noTrees     bool // all are of a build that knows none
@@ -58,10 +62,12 @@ type world struct {
 	met      PeerID
 
 	oracle
+	grouping
 }
 
 type replica struct {
 	state wire.Object
+	more  map[wire.ID]wire.Object // the other variables
 	own   []byte
 	pos   uint64
 	queue []commit.Delta // from the ledger, or without a position from the other replica
@@ -86,7 +92,9 @@ type simDevice struct {
 
 type draft struct {
 	Record
-	id int
+	id    int
+	rest  []Record // of a group
+	group ids
 }
 
 type simSession struct {
@@ -96,7 +104,9 @@ type simSession struct {
 	ended   bool
 	up      [][]byte
 	down    [2][][]byte // changes, and answers to fetches
-	held    bool
+	held    map[wire.ID]bool
+	follows Follow
+	old     bool // the silo knows no groups
 	handing *commit.HandIn
 	probing bool
 	fetches []*Fetch
@@ -112,7 +122,7 @@ type simWire struct {
 func newWorld(seed uint64, s *subject, m mutation) *world {
 	w := &world{r: rand.New(rand.NewPCG(seed, 15)), now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano(), mutated: m, subject: s, cluster: "c", era: 1}
 	w.id, w.lattice = wire.NewID(s.kind.Name(), ""), traced{s.lattice()}
-	w.peers, w.copies, w.blind = w.r.IntN(3) > 0, w.r.IntN(2) > 0, w.r.IntN(4) == 0
+	w.peers, w.copies, w.blind = w.r.IntN(3) > 0, w.r.IntN(2) > 0, w.r.IntN(4) == 0 && !m.groups
 	w.ledger, w.follower = commit.NewLedger(w.ledgerConfig(true)), commit.NewLedger(w.ledgerConfig(false))
 	for i := range w.replicas {
 		w.replicas[i] = &replica{state: w.lattice.New()}
@@ -202,12 +212,16 @@ func (w *world) act(d *simDevice) {
 				w.require(d.settled&id == 0 || w.peers, "%s hands %b in again, whose answer it has had", d.name, id)
 			}
 		}
+		if d == w.oldPeer {
+			s.Message.Can = 0
+		}
 		b := s.Message.Append(nil)
 		if s.To == Silo {
 			d.session.up = append(d.session.up, b)
 		}
 		for _, l := range w.wires {
 			if l.from == d && l.id == s.To {
+				w.require(s.Message.Group == nil || l.to != w.oldPeer, "%s sends a group to an earlier build", d.name)
 				l.queue = append(l.queue, b)
 			}
 		}
@@ -226,8 +240,8 @@ func write(disk map[string][]byte, batches ...[]Record) {
 func (w *world) sync(d *simDevice) {
 	write(d.disk, d.relaxed...)
 	for _, c := range d.drafts {
-		write(d.disk, []Record{c.Record})
-		w.acknowledged |= 1 << c.id
+		write(d.disk, []Record{c.Record}, c.rest)
+		w.acknowledged |= 1<<c.id | c.group
 	}
 	d.Stored(len(d.drafts))
 	d.relaxed, d.drafts, d.settled = nil, nil, d.answered
@@ -240,7 +254,7 @@ func (w *world) survivor(d *simDevice) map[string][]byte {
 	kept := w.r.IntN(len(d.relaxed) + 1)
 	if write(disk, d.relaxed[:kept]...); kept == len(d.relaxed) && w.r.IntN(2) == 0 {
 		for _, c := range d.drafts {
-			write(disk, []Record{c.Record})
+			write(disk, []Record{c.Record}, c.rest)
 		}
 	}
 	return disk
@@ -260,8 +274,8 @@ func (w *world) connect(d *simDevice) {
 	if d.session != nil {
 		return
 	}
-	s := &simSession{device: d, replica: pick(w.r, w.replicas[:]), mark: w.mark}
-	if err := w.greet(d, pick(w.r, []int{400, 1 << 20})); err != nil {
+	s := &simSession{device: d, replica: pick(w.r, w.replicas[:]), mark: w.mark, old: w.oldSilo}
+	if err := w.greet(d, pick(w.r, []int{400, 1 << 20})+map[bool]int{true: 600}[w.mutated.groups]); err != nil {
 		w.require(w.lostEra != 0, "%s: %v", d.name, err)
 		if w.act(d); w.r.IntN(3) > 0 {
 			w.handBack(d)
@@ -275,7 +289,7 @@ func (w *world) connect(d *simDevice) {
 // disconnect ends a session. A hand-in that has reached the silo may still reach the ledger.
 func (w *world) disconnect(d *simDevice) {
 	if s := d.session; s != nil {
-		s.ended, s.up, s.fetches, s.held, d.session = true, nil, nil, false, nil
+		s.ended, s.up, s.fetches, s.held, d.session = true, nil, nil, nil, nil
 		d.Disconnect()
 		w.act(d)
 	}
@@ -376,14 +390,31 @@ func (w *world) due() (all []func()) {
 	return all
 }
 
-func (w *world) join(r *replica, delta []byte) {
+func (w *world) stateAt(r *replica, id wire.ID) wire.Object {
+	if id == w.id {
+		return r.state
+	}
+	if r.more == nil {
+		r.more = map[wire.ID]wire.Object{}
+	}
+	if r.more[id] == nil {
+		r.more[id] = w.lattice.New()
+	}
+	return r.more[id]
+}
+
+func (w *world) join(r *replica, id wire.ID, delta []byte) {
 	if len(delta) == 0 {
 		return
 	}
-	novelty := must(r.state.Join(delta))
+	novelty := must(w.stateAt(r, id).Join(delta))
 	for _, s := range w.sessions {
-		if s.replica == r && s.held && len(novelty) > 0 {
-			s.send(0, Message{Deltas: []commit.Delta{{Variable: w.id, Bytes: novelty}}})
+		switch f := s.follows; {
+		case s.replica != r || len(novelty) == 0:
+		case s.held[id]:
+			s.send(0, Message{Deltas: []commit.Delta{{Variable: id, Bytes: novelty}}})
+		case f.Number != 0 && Under(id, f.Prefix) && !w.mutated.unnamed:
+			s.send(0, Message{Listed: &Listed{Prefix: f.Prefix, Number: f.Number, Keys: []string{id.Key()}}})
 		}
 	}
 }
@@ -401,6 +432,9 @@ func (w *world) hear(s *simSession) {
 	if m.Fetch != nil {
 		s.fetches = append(s.fetches, m.Fetch)
 	}
+	for _, f := range m.Follows {
+		w.list(s, f)
+	}
 	if m.AskTime {
 		s.send(0, Message{Now: w.now})
 	}
@@ -408,12 +442,21 @@ func (w *world) hear(s *simSession) {
 
 func (w *world) serve(s *simSession) {
 	f := shift(&s.fetches)
-	if s.held = true; f.Wants[0].Hash != s.replica.state.Hash() {
-		for piece := range must(s.replica.state.Pieces(f.Wants[0].Digest, 0)) {
-			s.send(1, Message{Deltas: []commit.Delta{{Variable: w.id, Bytes: piece}}})
+	done := &Fetched{Number: f.Number}
+	if s.held == nil {
+		s.held = map[wire.ID]bool{}
+	}
+	for _, want := range f.Wants {
+		id, state := want.Variable, w.stateAt(s.replica, want.Variable)
+		if id.Key() == "new" && !w.born {
+			done.Problems = append(done.Problems, Problem{Variable: id, Denied: true})
+		} else if s.held[id] = true; want.Hash != state.Hash() {
+			for piece := range must(state.Pieces(want.Digest, 0)) {
+				s.send(1, Message{Deltas: []commit.Delta{{Variable: id, Bytes: piece}}})
+			}
 		}
 	}
-	s.send(1, Message{Fetched: &Fetched{Number: f.Number}})
+	s.send(1, Message{Fetched: done})
 }
 
 // handIn has the ledger apply a hand-in, or fail to. Either way the answer may be that it has failed.
@@ -432,8 +475,11 @@ func (w *world) handIn(s *simSession) {
 	if w.mutated.forgetsCounts {
 		h.Owner = commit.OwnerOf(fmt.Sprint(w.now))
 	}
+	later := w.holdBack(s, &h)
 	for i, c := range h.Changes {
-		if id, _ := untrace(c.Op); w.denied&id != 0 {
+		if id, _ := untrace(c.Op); w.denied&^w.spared&id != 0 && c.Grouped() && c.Sum%2 == 0 {
+			MakeVoid(&h.Changes[i]) // the ledger finds that out when it has tried the rest of the group
+		} else if w.denied&^w.spared&id != 0 {
 			h.Changes[i].Op, h.Changes[i].Refusal = nil, commit.CauseDenied
 		} else if Void(&c) {
 			h.Changes[i].Op, h.Changes[i].Refusal, h.Changes[i].Reason = nil, commit.CauseInvalid, ErrLost.Error()
@@ -441,8 +487,11 @@ func (w *world) handIn(s *simSession) {
 	}
 	handed := must(commit.DecodeHanded(w.apply(commit.EncodeEntry(h)).Reply))
 	w.say("the ledger takes %d changes from %s: %+v", len(h.Changes), s.device.name, handed.Sequences)
-	if !s.held {
-		for i := range handed.Deltas {
+	forked := slices.ContainsFunc(handed.Sequences, func(a commit.Answered) bool { return a.Stop == commit.CauseForked })
+	w.require(!forked || !w.mutated.groups || w.aged || w.lostEra != 0, "%s hands in a group with a gap", s.device.name)
+	handed.Sequences = append(handed.Sequences, later...)
+	for i, d := range handed.Deltas {
+		if !s.held[d.Variable] {
 			handed.Deltas[i].Bytes = nil
 		}
 	}
@@ -458,13 +507,23 @@ func (w *world) handIn(s *simSession) {
 
 func (w *world) apply(entry []byte) commit.Result {
 	pos := w.ledger.Pos() + 1
+	applied, everApplied := w.applied, w.everApplied
 	result := w.ledger.Apply(pos, entry)
 	w.follower.Apply(pos, entry)
 	w.require(w.ledger.Hash() == w.follower.Hash(), "the ledgers differ")
-	made := commit.Delta{Pos: pos}
-	w.ledger.Drain(func(d commit.Delta) { made = d })
+	var made []commit.Delta
+	w.ledger.Drain(func(d commit.Delta) {
+		of, _ := untrace(d.Bytes)
+		made, applied = append(made, commit.Delta{Variable: d.Variable, Bytes: d.Bytes}), applied|of
+	})
+	if made == nil {
+		made = []commit.Delta{{}}
+	}
+	if made[len(made)-1].Pos = pos; w.mutated.groups { // the rest was only tried
+		w.applied, w.everApplied = applied, everApplied|applied
+	}
 	for _, r := range w.replicas {
-		r.queue = append(r.queue, made)
+		r.queue = append(r.queue, made...)
 	}
 	if w.r.IntN(8) == 0 {
 		w.follower = commit.NewLedger(w.ledgerConfig(false))
@@ -525,7 +584,7 @@ func (w *world) age() {
 func (w *world) replicate(r *replica) {
 	d := shift(&r.queue)
 	r.pos = max(r.pos, d.Pos)
-	w.join(r, d.Bytes)
+	w.join(r, cmp.Or(d.Variable, w.id), d.Bytes)
 }
 
 // step has one random thing happen.
@@ -535,6 +594,10 @@ func (w *world) step() {
 	switch n, all := w.r.IntN(100), w.due(); {
 	case n < 62 && len(all) > 0:
 		pick(w.r, all)()
+	case n < 79 && w.mutated.groups:
+		if w.r.IntN(3) == 0 {
+			w.changeSome(d)
+		}
 	case n < 76:
 		w.change(d)
 	case n < 79:

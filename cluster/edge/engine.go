@@ -43,6 +43,8 @@ func (e *engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) er
 	switch {
 	case how.Tail != nil:
 		return named(id, n.tail(ctx, id, how.Tail, use))
+	case n.groupOf(ctx) != nil:
+		return named(id, n.groupOf(ctx).read(ctx, id, use))
 	case demanding(how) || wire.BlockOf(ctx) != nil:
 		silo, err := e.behindChanges(ctx, id)
 		if err != nil {
@@ -119,6 +121,9 @@ func (e final) As(target any) bool { return errors.As(e.cause, target) }
 // the outcome unknown.
 func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	n := (*Node)(e)
+	if g := n.groupOf(ctx); g != nil {
+		return g.mutate(ctx, id, op)
+	}
 	if err := ctx.Err(); err != nil {
 		return named(id, fmt.Errorf("%w: %w", err, wire.ErrNotExecuted))
 	}

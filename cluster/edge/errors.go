@@ -28,6 +28,8 @@ var (
 	ErrDismissed = device.ErrDismissed
 	// ErrOtherCluster says that Redo cannot make a change, because that names elements as another cluster did.
 	ErrOtherCluster = device.ErrOtherCluster
+	// ErrPartOfGroup says that Redo cannot make a group, because only some of its changes are in Node.Refused.
+	ErrPartOfGroup = device.ErrPartOfGroup
 	// ErrLost is what the [Refusal] of a change is that the silos have lost, and that HandBack cannot hand in again.
 	ErrLost = device.ErrLost
 	// ErrClosed says that the node was closed. It is a grains.ErrNotExecuted too.

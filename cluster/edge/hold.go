@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Holdable is the handle of a variable, a dataflow.View or a dataflow.Group.
+// Holdable is the handle of a variable, a [Range], a dataflow.View or a dataflow.Group.
 type Holdable interface{ ID() grains.ID }
 
 // Hold has the node keep variables and views up to date, and in its store, until Release. It returns when the node has a copy
@@ -25,7 +26,7 @@ func (n *Node) Hold(ctx context.Context, all ...Holdable) error {
 	var first error
 	n.step(func(m *device.Machine) {
 		for _, h := range all {
-			if n.closed || n.isView(h.ID()) {
+			if _, ranges := h.(keyRange); ranges || n.closed || n.isView(h.ID()) {
 				continue
 			}
 			if _, err := m.Read(h.ID()); !withheld(err) { // those are asked for below, if the node is online
@@ -35,7 +36,10 @@ func (n *Node) Hold(ctx context.Context, all ...Holdable) error {
 	})
 	for _, h := range all {
 		var err error
+		r, ranges := h.(keyRange)
 		switch id := h.ID(); {
+		case ranges:
+			err = r.hold(ctx, n, false)
 		case n.isView(id):
 			_, err = (*engine)(n).Follow(ctx, id.Kind())
 		case !errors.Is(first, ErrOffline):
@@ -55,6 +59,32 @@ func (n *Node) Hold(ctx context.Context, all ...Holdable) error {
 	return first
 }
 
+// Create is Hold for variables whose keys are new, and for a [Range] that has no keys yet. They begin empty, so they can be read
+// at once, also offline. Choose a key that nobody else can have, such as a random one. If it does exist, nothing is overwritten: the
+// node shows the rest at its next contact.
+//
+// The right to read a new variable may come with its first change, or with that change's group. Until the silos have answered that
+// change, their refusal to send the variable does not count.
+func (n *Node) Create(ctx context.Context, all ...Holdable) error {
+	for _, h := range all {
+		if r, ranges := h.(keyRange); ranges {
+			if err := r.hold(ctx, n, true); err != nil {
+				return err
+			}
+			continue
+		}
+		n.step(func(m *device.Machine) {
+			if _, err := m.Read(h.ID()); !n.closed && !withheld(err) {
+				_ = m.Create(h.ID()) // its error comes again below
+			}
+		})
+	}
+	return n.Hold(ctx, all...)
+}
+
+// missing says that fetching a variable may mend an error.
+func missing(err error) bool { return errors.Is(err, ErrNotHeld) || withheld(err) }
+
 // withheld says that a silo has refused to send a variable. Another may send it later.
 func withheld(err error) bool { return errors.Is(err, wire.ErrDenied) || errors.Is(err, ErrDropped) }
 
@@ -68,7 +98,16 @@ func (n *Node) CatchUp(ctx context.Context) (lacking error) {
 	if err := n.contact(ctx); err != nil {
 		return err
 	}
-	for _, id := range n.Held() {
+	var listing bool
+	var listed []wire.ID
+	err := n.await(ctx, func(m *device.Machine) bool {
+		listing, listed = m.Listing()
+		return !listing || n.lines[device.Silo] == nil
+	})
+	if listing {
+		return cmp.Or(err, ErrOffline)
+	}
+	for _, id := range append(listed, n.Held()...) {
 		current, lacks := false, false
 		err := n.await(ctx, func(m *device.Machine) bool {
 			current, lacks = !m.Asked(id) || m.Current(id), m.Lacking(id)
@@ -93,9 +132,12 @@ func (n *Node) isView(id wire.ID) bool {
 }
 
 // Release deletes the node's copies of variables and views, and ends their watches. Changes that wait are still handed in.
+// A variable in a [Range] that is held stays until the range is released.
 func (n *Node) Release(all ...Holdable) {
 	for _, h := range all {
-		if id := h.ID(); n.isView(id) {
+		if r, ranges := h.(keyRange); ranges {
+			r.release(n)
+		} else if id := h.ID(); n.isView(id) {
 			n.copies.Release(id.Kind())
 		} else {
 			n.step(func(m *device.Machine) { m.Release(id) })
@@ -137,13 +179,13 @@ func (n *Node) whenHeld(ctx context.Context, id wire.ID, use func() error) error
 		if n.closed {
 			return ErrClosed
 		}
-		if n.machine.Use(id) {
+		if n.machine.Use(id) || n.machine.Unlisted(id) && n.machine.Presume(id) {
 			n.act()
 		}
 		return use()
 	}
 	err := try()
-	if !errors.Is(err, ErrNotHeld) && !withheld(err) {
+	if !missing(err) {
 		return err
 	}
 	offline := n.contact(ctx)

@@ -3,6 +3,7 @@ package edge
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sort"
@@ -27,7 +28,9 @@ type Refusal struct {
 	Variable grains.ID
 	// Removes says that the change removes something, which the refusal does not show.
 	Removes bool
-	change  device.Refused
+	// Group is the same number for all changes of a [Node.Group], and 0 for others. Redo and Dismiss take the whole group.
+	Group  uint64
+	change device.Refused
 }
 
 // Error says why, and what to do.
@@ -65,7 +68,7 @@ func (n *Node) Refused() (all []*Refusal) {
 	defer n.mu.Unlock()
 	for _, r := range n.machine.Refused() {
 		shown := still{wire.Of(place{}), n, r.Variable, func(m *device.Machine) (wire.Object, error) { return m.Undelivered(r), nil }}
-		all = append(all, &Refusal{wire.NewPlace(shown), r.Variable, n.machine.Removes(r), r})
+		all = append(all, &Refusal{wire.NewPlace(shown), r.Variable, n.machine.Removes(r), r.Group.ID, r})
 	}
 	return all
 }
@@ -73,11 +76,16 @@ func (n *Node) Refused() (all []*Refusal) {
 // Redo makes refused changes again, oldest first, and takes them out of Refused. Each becomes a pending change in the same write
 // of the store, so a crash neither loses nor doubles it. A change whose refusal is a grains.ErrUnknown may count twice then.
 //
-// Redo stops at the first error. That is one of a write, ErrDismissed or ErrOtherCluster. The rest stays in Refused.
+// Redo stops at the first error. That is one of a write, ErrDismissed, ErrPartOfGroup or ErrOtherCluster. The rest stays in Refused.
 func (n *Node) Redo(ctx context.Context, all ...*Refusal) error {
 	all = slices.Clone(all)
 	sort.Slice(all, func(i, j int) bool { return all[i].change.Place < all[j].change.Place })
+	groups := map[uint64]bool{}
 	for _, r := range all {
+		if groups[r.Group] {
+			continue
+		}
+		groups[r.Group] = r.Group != 0
 		if err := n.redo(ctx, r); err != nil {
 			return named(r.Variable, asFull(err))
 		}
@@ -91,13 +99,21 @@ func (n *Node) redo(ctx context.Context, r *Refusal) error {
 		return fmt.Errorf("%w: %w", err, wire.ErrNotExecuted)
 	}
 	var stored <-chan error
-	err := n.whenHeld(ctx, r.Variable, func() error {
+	remake := func() error {
 		records, err := n.machine.Remake(r.change)
 		if n.act(); len(records) > 0 {
 			stored = n.writer.commit(records...)
 		}
 		return err
-	})
+	}
+	err := n.whenHeld(ctx, r.Variable, remake)
+	if r.Group != 0 && missing(err) { // it may be another variable of the group
+		for _, other := range n.Refused() {
+			if other.Group == r.Group && missing(err) && !errors.Is(err, ErrOffline) {
+				err = n.whenHeld(ctx, other.Variable, remake)
+			}
+		}
+	}
 	if stored != nil {
 		return <-stored
 	}

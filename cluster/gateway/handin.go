@@ -21,7 +21,11 @@ const handInTime = 5 * time.Second
 func (d *holder) handIn(h *commit.HandIn, withTombstone bool) {
 	var answer device.Message
 	d.leftOut = nil
-	handed, err := d.propose(d.guest.Session.Context(), *h)
+	propose := d.propose
+	if h.HasGroup() {
+		propose = d.proposeInOrder
+	}
+	handed, err := propose(d.guest.Session.Context(), *h)
 	if err == nil && withTombstone {
 		answer.Tombstone, err = d.tombstone(h.Device, handed.Pos)
 	}
@@ -133,13 +137,20 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 
 // enter appends changes to the ledger as one entry. It returns the answers for those that it has left out too.
 func (d *holder) enter(ctx context.Context, h commit.HandIn) (handed commit.Handed, later []commit.Answered, err error) {
+	h.Now = time.Now().UnixNano()
+	later = d.admit(ctx, &h)
+	handed, err = d.append(ctx, h)
+	return handed, later, err
+}
+
+// append is enter for changes that are admitted.
+func (d *holder) append(ctx context.Context, h commit.HandIn) (handed commit.Handed, err error) {
 	config := &d.holds.config
-	h.Owner, h.Now = commit.OwnerOf(d.guest.Principal), time.Now().UnixNano()
-	if later = d.admit(ctx, &h); len(h.Changes) > 0 {
+	if h.Owner = commit.OwnerOf(d.guest.Principal); len(h.Changes) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, handInTime)
 		defer cancel()
 		if handed, err = decodeHanded(config.Propose(ctx, commit.EncodeEntry(h))); err != nil {
-			return commit.Handed{}, nil, err
+			return commit.Handed{}, err
 		}
 		d.guest.share.wrote(h.Changes)
 	}
@@ -147,7 +158,7 @@ func (d *holder) enter(ctx context.Context, h commit.HandIn) (handed commit.Hand
 		config.Committed(s.Variable, handed.Pos)
 		d.guest.written.add(s.Variable)
 	}
-	return handed, later, nil
+	return handed, nil
 }
 
 // join adds the answer to a later entry of the same hand-in.

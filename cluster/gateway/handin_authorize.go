@@ -155,6 +155,11 @@ func (j *judgement) of(ctx context.Context, c *commit.Change) error {
 
 // ask is mayChange within hookTime.
 func (d *holder) ask(ctx context.Context, id wire.ID, op []byte) finding {
+	return d.askAfter(ctx, id, op, nil)
+}
+
+// askAfter is ask for a change that follows others of its group.
+func (d *holder) askAfter(ctx context.Context, id wire.ID, op []byte, earlier []commit.Change) finding {
 	ctx, cancel := context.WithTimeout(ctx, hookTime)
 	defer cancel()
 	var mu sync.Mutex
@@ -165,7 +170,7 @@ func (d *holder) ask(ctx context.Context, id wire.ID, op []byte) finding {
 		reads[id] = true
 	}}
 	a.Names = func(run crdt.Run, each func(crdt.Run)) error {
-		err := d.holds.config.Became(commit.OwnerOf(d.guest.Principal), id, run, each)
+		err := d.became(id, earlier, run, each)
 		if err != nil { // the change that has made the dots may be in this hand-in, or the silo's ledger may lag
 			a.Reads(id)
 			a.Doubt.Store(true)

@@ -34,6 +34,8 @@ type HoldsConfig struct {
 	MaxMessage int
 	// MayHandIn says why the ledger cannot take changes of a kind now.
 	MayHandIn func(kind string) error
+	// MayGroup says why the ledger cannot take groups of changes now. It may be nil.
+	MayGroup func() error
 	// MayApply says why one change has to wait. It may be nil.
 	MayApply func(variable wire.ID, op []byte) error
 	// Presence says which silos have a variable that is not among Kinds, and Counted whether the ledger has counted a change of
@@ -62,9 +64,10 @@ type Holds struct {
 	large     chan struct{} // a token for each large variable that is being sent
 	presences presences
 
-	mu      sync.Mutex // guards the holders too; taken before the lock of interests
-	of      holdsByVariable
-	holders map[*holder]struct{}
+	mu        sync.Mutex // guards the holders too; taken before the lock of interests
+	of        holdsByVariable
+	holders   map[*holder]struct{}
+	followers variables.Prefixes[map[*follower]struct{}]
 }
 
 // holder is one device.
@@ -88,6 +91,9 @@ type holder struct {
 	flushed   []device.Mark         // of stores, in the last flush that had any; only the flush under way uses it
 	records   map[wire.ID][]wire.ID // the variables that the records of processes name
 
+	follows map[wire.ID]*follower // by prefix
+	listing bool                  // a goroutine serves them
+
 	leftOut  map[wire.ID]error // why the hand-in under way takes no more changes of a variable; only it uses this
 	admitted uint              // counts the calls of admit; likewise
 }
@@ -96,6 +102,7 @@ type holder struct {
 func NewHolds(c HoldsConfig) *Holds {
 	h := &Holds{config: c, large: make(chan struct{}, maxLarge), holders: map[*holder]struct{}{}}
 	h.interests = c.Variables.Interests(h.changed, func(id wire.ID) { h.changed(id, nil) })
+	h.interests.OnPrefixes(h.named, h.missed)
 	return h
 }
 
@@ -120,6 +127,9 @@ func (h *Holds) Attach(g *Guest) (detach func()) {
 		for _, one := range slices.Collect(d.held.Values()) {
 			d.release(one.id)
 		}
+		for prefix := range d.follows {
+			d.unfollow(prefix)
+		}
 		d.detached = true
 	}
 }
@@ -141,7 +151,18 @@ func (d *holder) hear(b []byte) error {
 		return session.ErrClosed
 	}
 	for _, id := range m.Release {
+		if d.allowed(id) { // a change may have passed the release
+			d.relist(id)
+		}
 		d.release(id)
+	}
+	for _, f := range m.Follows {
+		if err := d.follow(f); err != nil {
+			return err
+		}
+	}
+	if d.timer == nil && (m.Fetch != nil || len(d.follows) > 0) {
+		d.timer = time.AfterFunc(d.guest.Every, d.askAgain)
 	}
 	if f := m.Fetch; f != nil {
 		if d.fetches++; d.fetches > device.MaxFetches {
@@ -153,9 +174,6 @@ func (d *holder) hear(b []byte) error {
 		}
 		for i := range f.Wants {
 			f.Wants[i].Variable = d.want(f.Wants[i].Variable, f.Number)
-		}
-		if d.timer == nil {
-			d.timer = time.AfterFunc(d.guest.Every, d.askAgain)
 		}
 		go d.guarded(func() { defer release(); d.serve(f) })
 	}

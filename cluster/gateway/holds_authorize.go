@@ -144,6 +144,7 @@ func (d *holder) askAgain() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !d.detached {
+		d.relistAll()
 		d.backlog.Confirmed = true
 		d.flushSoon()
 		d.timer.Reset(d.guest.Every)

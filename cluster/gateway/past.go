@@ -30,7 +30,7 @@ func (h *Holds) welcome(ctx context.Context, g *Guest, hello string) (string, er
 	verdict, err := h.judge(ctx, &past)
 	mark := h.config.Mark(0)
 	g.marked, g.era = true, mark.Era
-	return string((&device.Past{Marks: []device.Mark{mark}, Verdict: verdict}).Append(nil)), err
+	return string((&device.Past{Marks: []device.Mark{mark}, Verdict: verdict, Can: device.Can}).Append(nil)), err
 }
 
 // present tells a client how far the cluster has come. It shows these marks in its next hello.

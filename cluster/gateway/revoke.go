@@ -103,6 +103,9 @@ func (h *Holds) Recheck(variable wire.ID) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	for d := range h.holders {
+		d.relist(variable)
+	}
 	for _, id := range ids {
 		for d := range h.holders {
 			one := d.held.Get(id)

@@ -20,6 +20,12 @@ func (s *Edges) holds(clients *gateway.Clients) *gateway.Holds {
 		Kinds: s.Kinds, Variables: s.Variables, MaxMessage: s.MaxMessage,
 		Presence: s.presence, Counted: s.Ledger.Counted, Became: s.Ledger.Became,
 		MayApply: s.Builds.MayApply,
+		MayGroup: func() error {
+			if s.Membership.Format() < versions.FormatOfGroups {
+				return errors.New("the ledger takes groups of changes when all silos have been upgraded")
+			}
+			return nil
+		},
 		MayHandIn: func(kind string) error {
 			if s.Membership.Format() < versions.FormatOfDevices {
 				return ErrOldSilos

@@ -1,0 +1,251 @@
+package device
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// The changes of a group are ordinary changes of their sequences, whose places and turns follow each other. They enter their
+// logs in one step. They leave one by one, as their bases move. That does not show if they were applied. If they were refused, the
+// first that leaves hides the others.
+
+// MaxGroup bounds the changes of a group.
+const MaxGroup = 256
+
+// Group is changes that are being collected. Others may be made meanwhile, so its dots have a name of their own until MakeGroup.
+type Group struct {
+	name    crdt.Actor
+	device  uint64 // of the machine, when the group began
+	entries []*entry
+	bytes   int
+	of      map[wire.ID]*trial
+}
+
+// trial is a variable as a group sees it.
+type trial struct {
+	entries []*entry
+	state   wire.Copyable // nil until the group uses the variable again
+	based   bool          // the variable could be read when state was made
+	joined  int           // how many entries state has
+	own     []byte
+}
+
+// NewGroup returns an empty group. One that is not given to MakeGroup leaves no trace.
+func (m *Machine) NewGroup() *Group {
+	return &Group{name: crdt.FirstOpening | crdt.Actor(m.config.Random()>>2), device: m.meta.device, of: map[wire.ID]*trial{}}
+}
+
+// viewIn returns what the device shows, with the changes of a group.
+func (m *Machine) viewIn(g *Group, v *variable) wire.Copyable {
+	t := g.of[v.id]
+	if t == nil {
+		return m.view(v)
+	}
+	if t.state == nil || v.complete && !t.based {
+		*t = trial{entries: t.entries, state: m.view(v).Clone(), based: v.complete}
+	}
+	for ; t.joined < len(t.entries); t.joined++ {
+		var delta []byte
+		if delta, t.own = m.effect(v, t.entries[t.joined], t.own, false); len(delta) > 0 {
+			_, _ = t.state.Join(delta) // the variable's own type has just encoded it
+		}
+	}
+	return t.state
+}
+
+// ReadIn is Read with the changes of a group.
+func (m *Machine) ReadIn(g *Group, id wire.ID) (wire.Object, error) {
+	v := m.variables[id]
+	if err := m.unreadable(v); err != nil {
+		return nil, err
+	}
+	return m.viewIn(g, v), nil
+}
+
+// Add prepares a change in a group. The errors are those of Make.
+func (m *Machine) Add(g *Group, id wire.ID, op []byte) error {
+	if err := m.roomForRefusals(); err != nil {
+		return err
+	}
+	v, err := m.known(id)
+	if err == nil {
+		_, err = m.add(g, v, op)
+		m.tidy(v)
+	}
+	return err
+}
+
+// add returns nil if the operation changes nothing.
+func (m *Machine) add(g *Group, v *variable, op []byte) (*entry, error) {
+	t, after := g.of[v.id], uint64(0)
+	if t == nil {
+		t = &trial{}
+	} else {
+		after = t.entries[len(t.entries)-1].Last
+	}
+	e, err := m.prepare(v, m.viewIn(g, v), op, g.name, after)
+	if e == nil {
+		return nil, err
+	}
+	e.Group = commit.Group{ID: uint64(g.name), Index: uint32(len(g.entries))}
+	if err := m.fitsGroup(len(g.entries)+1, g.bytes+e.Size()); err != nil {
+		return nil, err
+	}
+	g.entries, t.entries = append(g.entries, e), append(t.entries, e)
+	g.of[v.id], g.bytes = t, g.bytes+e.Size()
+	return e, nil
+}
+
+// fitsGroup says why a group does not fit one hand-in.
+func (m *Machine) fitsGroup(changes, bytes int) error {
+	if limit := min(batchBytes, m.meta.maxMessage); changes > MaxGroup || bytes > limit {
+		return fmt.Errorf("%w: a group may have %d changes and %d bytes. Make several", wire.ErrTooLarge, MaxGroup, limit)
+	}
+	return nil
+}
+
+// MakeGroup is Make of a group, which ends with that. The host writes all records together, and they count as one for Stored and
+// NotStored. There are none if the group changes nothing.
+func (m *Machine) MakeGroup(g *Group) (records []Record, err error) {
+	switch {
+	case len(g.entries) == 0:
+		return nil, nil
+	case g.device != m.meta.device: // what it has observed may mean something else now
+		return nil, fmt.Errorf("the device has started over while the group was made. Make it again: %w", wire.ErrNotExecuted)
+	}
+	m.renewOpening()
+	bytes := 0
+	for _, e := range g.entries {
+		v := &variable{lattice: m.lattice(e.Variable)}
+		moves, dots := names{}, m.dots(e.Variable)
+		moves.add(g.name, m.opening.Name, commit.Fold{Last: e.After, To: dots})
+		if e.After > 0 {
+			if e.Op, err = v.renamed(e.Op, moves.of); err != nil {
+				return nil, err
+			}
+		}
+		e.After, e.Last, e.Group.Size = e.After+dots, e.Last+dots, uint32(len(g.entries))
+		bytes += e.Size()
+	}
+	if err := m.fitsGroup(len(g.entries), bytes); err != nil {
+		return nil, err
+	}
+	if err := m.roomFor(bytes); err != nil {
+		return nil, err
+	}
+	for _, e := range g.entries {
+		m.enlist(e)
+		records = append(records, e.record())
+	}
+	return append(records, groupRecord(uint64(g.name))), nil
+}
+
+// groupRecord keeps builds from opening the store that would hand the changes of a group in one by one. They take it for a Meta
+// of a later format.
+func groupRecord(id uint64) Record {
+	return Record{placeKey(metaPrefix, id), wire.AppendUint(nil, 1, uint64(2))}
+}
+
+// noteOrder follows the logging of an entry.
+func (m *Machine) noteOrder(e *entry) {
+	if e.Grouped() {
+		m.groups[e.Group.ID], m.lastGrouped = append(m.groups[e.Group.ID], e), e.turn
+	}
+	if e.Grouped() || len(m.ordered) > 0 {
+		m.ordered = append(m.ordered, e)
+	}
+}
+
+// leaveGroup follows the end of an entry of a group.
+func (m *Machine) leaveGroup(e *entry) {
+	id := e.Group.ID
+	if m.groups[id] = slices.DeleteFunc(m.groups[id], func(other *entry) bool { return other == e }); len(m.groups[id]) == 0 {
+		delete(m.groups, id)
+		m.store(groupRecord(id).Key, nil)
+	} else if e.Refusal != 0 {
+		m.hideGroup(id)
+	}
+}
+
+// hideGroup takes back what the logs have of a group. The changes stay there until the ledger has counted them.
+func (m *Machine) hideGroup(id uint64) {
+	for _, e := range m.groups[id] {
+		if v := m.variables[e.Variable]; !e.hidden && !m.config.faults.showsRest.On() {
+			e.hidden = true
+			m.out.Records = append(m.out.Records, e.record())
+			v.rebuild()
+			m.changed(v)
+		}
+	}
+}
+
+// remakeGroup is Remake of all refused changes of a group.
+func (m *Machine) remakeGroup(of commit.Group) ([]Record, error) {
+	all := m.refused.ofGroup(of)
+	g, moves := m.NewGroup(), map[wire.ID]names{}
+	for _, r := range all {
+		switch {
+		case r == nil:
+			return nil, ErrPartOfGroup
+		case r.remaking:
+			return nil, ErrDismissed
+		case moves[r.Variable] == nil:
+			moves[r.Variable] = names{}
+		}
+		if err := m.addAgain(g, r, moves[r.Variable]); err != nil {
+			return nil, err
+		}
+	}
+	records, err := m.MakeGroup(g)
+	if len(records) == 0 {
+		if err == nil {
+			m.dismissGroup(of)
+		}
+		return nil, err
+	}
+	for _, r := range all { // some may change nothing now
+		records = append(records, r.deletions()...)
+	}
+	for _, e := range g.entries {
+		records = append(records, e.replace(e.remakes)...)
+	}
+	return records, nil
+}
+
+// addAgain adds a refused change to a group. moves has the dots of the group's earlier changes of that variable.
+func (m *Machine) addAgain(g *Group, r *refusal, moves names) error {
+	v, err := m.known(r.Variable)
+	if err != nil {
+		return err
+	}
+	defer m.tidy(v)
+	op, err := m.operationOf(v, r, moves)
+	if err != nil {
+		return err
+	}
+	e, err := m.add(g, v, op)
+	if e != nil {
+		e.remakes = r
+		moves.add(r.Opening.Name, g.name, commit.Fold{After: r.After, Last: r.Last, To: e.After})
+	}
+	return err
+}
+
+// ofGroup returns the refusals of a group by their index; nil for one that is missing.
+func (r *refusals) ofGroup(g commit.Group) []*refusal {
+	all := make([]*refusal, min(g.Size, MaxGroup))
+	for _, one := range r.all {
+		if one.Group.ID == g.ID && int(one.Group.Index) < len(all) {
+			all[one.Group.Index] = one
+		}
+	}
+	return all
+}
+
+func (m *Machine) dismissGroup(g commit.Group) {
+	m.Dismiss(func(r Refused) bool { return r.Group.ID == g.ID })
+}

@@ -1,0 +1,288 @@
+package device
+
+import (
+	"bytes"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// A history with groups has several variables of one type. All devices hold the first two, and the prefix of the next two. The
+// first device has created the last, and the silos refuse to send it until they have had a change of it.
+var simKeys = []string{"", "b", "p/1", "p/2", "new"}
+
+const groupSteps = 300
+
+// grouping is the part of a world that has groups.
+type grouping struct {
+	groups  []simGroup
+	in      map[wire.ID]ids // the changes of each variable
+	spared  ids             // they are denied only because of their groups
+	stuck   wire.ID         // its changes have to wait
+	born    bool            // the silos have had a change of the new variable
+	oldSilo bool            // the next sessions are with a build without groups
+	oldPeer *simDevice      // to its peers, it is of such a build
+}
+
+type simGroup struct {
+	maker        *simDevice
+	members, saw ids // saw is of all variables
+}
+
+func (w *world) key(key string) wire.ID { return wire.NewID(w.id.Kind(), key) }
+
+func (w *world) beginGroups() {
+	w.in = map[wire.ID]ids{}
+	for _, d := range w.devices {
+		ok(d.Hold(w.key("b")))
+		ok(d.HoldPrefix(w.key("p/"), false))
+	}
+	if ok(w.devices[0].Create(w.key("new"))); w.r.IntN(4) == 0 {
+		w.oldPeer = w.devices[2]
+	}
+	w.rest()
+}
+
+// shows returns the changes that a device shows, and all of the variables that it can read.
+func (w *world) shows(d *simDevice) (shown, readable ids) {
+	for _, key := range simKeys {
+		if state, err := d.Read(w.key(key)); err == nil {
+			shown, readable = shown|state.(*tracedState).ids, readable|w.in[w.key(key)]
+		}
+	}
+	return shown, readable
+}
+
+// changeSome makes a group, or a single change.
+func (w *world) changeSome(d *simDevice) {
+	defer w.act(d)
+	g, size := d.NewGroup(), w.r.IntN(5)
+	made := simGroup{maker: d}
+	var records []Record
+	for range max(size, 1) {
+		id := w.key(pick(w.r, simKeys))
+		d.Presume(id)
+		object, err := d.ReadIn(g, id)
+		if err != nil || !w.canTell(d.variables[id], object.(*tracedState)) {
+			continue
+		}
+		op, e := w.propose(object.(*tracedState))
+		if op == nil {
+			continue
+		}
+		if before := len(g.entries); size == 0 {
+			if records = []Record{must(d.Make(id, op))}; records[0].Key == "" {
+				return
+			}
+		} else if ok(d.Add(g, id, op)); len(g.entries) == before {
+			continue
+		}
+		w.say("%s makes %+v in %v, in a group: %v", d.name, e.action, id, size > 0)
+		w.events, w.in[id], made.members = append(w.events, e), w.in[id]|1<<e.id, made.members|1<<e.id
+	}
+	if made.members == 0 {
+		return
+	}
+	if made.saw, _ = w.shows(d); size > 0 {
+		records, w.groups = must(d.MakeGroup(g)), append(w.groups, made)
+	}
+	last := len(w.events) - 1
+	if d.drafts = append(d.drafts, draft{Record: records[0], id: last, rest: records[1:], group: made.members}); w.r.IntN(5) == 0 {
+		w.say("%b will be refused", made.members)
+		w.denied, w.spared = w.denied|made.members, w.spared|made.members&^(1<<last)
+	}
+}
+
+func (w *world) groupStep() {
+	switch n := w.r.IntN(100); {
+	case n < 2:
+		w.stuck = w.key(pick(w.r, append(simKeys, "none", "none", "none")))
+		w.say("changes of %v wait", w.stuck)
+	case n < 3:
+		w.oldSilo = !w.oldSilo
+	case n < 40:
+		if all := w.due(); len(all) > 0 {
+			pick(w.r, all)()
+		}
+	default:
+		w.step()
+	}
+}
+
+// holdBack takes the changes out of a hand-in that have to wait, as a gateway does, and returns their answers.
+func (w *world) holdBack(s *simSession, h *commit.HandIn) (later []commit.Answered) {
+	all, inOrder := h.Changes, h.HasGroup()
+	w.require(!inOrder || all[0].Grouped() && !s.old, "%s hands in a group that the silo cannot take", s.device.name)
+	h.Changes = nil
+	for unit := range commit.Units(all) {
+		waits := slices.ContainsFunc(unit, func(c commit.Change) bool { return c.Variable == w.stuck })
+		for _, c := range unit {
+			if w.mutated.ungrouped {
+				c.Group = commit.Group{}
+			}
+			if !waits {
+				h.Changes, w.born = append(h.Changes, c), w.born || c.Variable.Key() == "new"
+			} else if !inOrder || h.Changes == nil {
+				later = append(later, commit.Answered{Sequence: c.Sequence(), Stop: commit.CauseLater, Reason: "stuck"})
+			}
+		}
+		if waits && inOrder {
+			break
+		}
+	}
+	return later
+}
+
+// list answers a Follow.
+func (w *world) list(s *simSession, f Follow) {
+	l := &Listed{Prefix: f.Prefix, Number: f.Number, Ends: true}
+	for _, key := range simKeys {
+		if id := w.key(key); Under(id, f.Prefix) && !s.held[id] && !w.stateAt(s.replica, id).Empty() {
+			l.Keys = append(l.Keys, key)
+		}
+	}
+	s.follows = f
+	s.send(0, Message{Listed: l})
+}
+
+// checkGroups holds the ledger and each device against what groups promise.
+func (w *world) checkGroups() {
+	sure := !w.aged && w.lostEra == 0 // all refusals are the silos' own
+	for _, g := range w.groups {
+		applied := g.members & w.applied
+		w.require(applied == 0 || applied == g.members, "the ledger has applied %b, a part of the group %b", applied, g.members)
+		w.require(applied == 0 || !sure || g.saw&^w.applied&^w.denied == 0, "the ledger has applied %b before %b", applied, g.saw&^w.applied)
+	}
+	for _, d := range w.devices {
+		shown, readable := w.shows(d)
+		for _, g := range w.groups {
+			// What the silos have applied reaches others variable by variable.
+			some, fromSilos := shown&g.members, g.members&w.everApplied != 0
+			if some == 0 || fromSilos && (d != g.maker || !sure || g.members&w.acknowledged == 0) {
+				continue
+			}
+			w.require(some == g.members&readable, "%s shows %b, a part of the group %b", d.name, some, g.members)
+			everywhere := w.in[w.id] | w.in[w.key("b")] // a peer may have lacked the base of another variable
+			lacks := g.saw & readable &^ shown &^ w.denied & (everywhere | ^w.applied)
+			w.require(lacks == 0 || !sure, "%s shows the group %b without %b, which its maker saw", d.name, g.members, lacks)
+		}
+	}
+	_, err := w.devices[0].Read(w.key("new"))
+	w.require(err == nil || w.lostEra != 0, "A cannot read what it has created: %v", err)
+}
+
+// finishGroups lets all arrive, and checks that everybody has the same.
+func (w *world) finishGroups() {
+	w.say("all come to rest")
+	w.stuck, w.oldSilo = wire.ID{}, false
+	for _, d := range w.devices {
+		if d.session != nil && d.session.old {
+			w.disconnect(d)
+		}
+	}
+	w.rest()
+	for _, d := range w.devices { // a copy of the store may have earned the right to the new variable
+		d.session.send(0, Message{Confirmed: true})
+	}
+	w.rest()
+	w.checkGroups()
+	var refused ids
+	for _, d := range w.devices {
+		w.require(d.Count()+d.bytes+len(d.groups)+len(d.ordered) == 0, "%s still has %d changes of %d bytes", d.name, d.Count(), d.bytes)
+		for key := range d.disk {
+			w.require(key[0] != metaPrefix || len(key) == 1, "%s still keeps earlier builds out", d.name)
+		}
+		own := refusedIDs(d)
+		if refused |= own; w.mutated.keepsLittle {
+			refused |= leftoverIDs(d)
+		}
+		w.require(own&^w.denied == 0 || w.aged || w.lostEra != 0 || w.copies || w.peers, "%s has refusals without a reason: %b", d.name, own&^w.denied)
+		for _, g := range w.groups {
+			w.require(own&g.members == 0 || own&g.members == g.members || w.aged || w.lostEra != 0, "%s reports a part of the group %b", d.name, g.members)
+		}
+		w.restart(d)
+		var want []string
+		for _, key := range simKeys {
+			final := w.stateAt(w.replicas[0], w.key(key)).(*tracedState)
+			w.require(final.ids == w.applied&w.in[w.key(key)] && w.wrong(final, true) == "", "a replica of %q has %b, or %s", key, final.ids, w.wrong(final, true))
+			if strings.HasPrefix(key, "p/") && !final.Empty() {
+				want = append(want, key)
+			}
+			if state, err := d.Read(w.key(key)); err == nil || key <= "b" {
+				w.require(bytes.Equal(must(state, err).State(), final.State()), "%s has stored %v in %q, not %v", d.name, state, key, final)
+			}
+		}
+		keys, _, err := d.Keys(w.key("p/"), true)
+		w.require(err == nil && slices.Equal(keys, want), "%s has the keys %v, not %v: %v", d.name, keys, want, err)
+	}
+	w.require(w.acknowledged&^w.applied&^refused == 0, "changes %b were acknowledged and are lost", w.acknowledged&^w.applied&^refused)
+	w.require(w.applied&w.denied == 0, "changes %b were denied and applied", w.applied&w.denied)
+}
+
+func (w *world) playGroups() {
+	w.beginGroups()
+	var restore func(bool)
+	backup := w.r.IntN(groupSteps / 3)
+	for i := range groupSteps {
+		if w.mutated.restores && i == backup {
+			restore = w.backUp()
+		} else if w.mutated.restores && i == groupSteps*2/3 {
+			restore(w.r.IntN(2) == 0)
+		}
+		w.groupStep()
+		w.checkGroups()
+	}
+	w.finishGroups()
+}
+
+// Groups, new keys and prefixes, through all events of TestHistories, and with variables that wait, earlier builds and restores.
+func TestHistoriesWithGroups(t *testing.T) {
+	t.Parallel()
+	subjects := slices.Concat(plain(), drafted())
+	var groups, applied, handedBack int
+	for seed := *firstSeed; seed < *firstSeed+(*histories+5)/6; seed++ {
+		w, err := run(seed, subjects, mutation{groups: true, restores: seed%3 == 0, keepsLittle: seed%15 == 0})
+		require.NoError(t, err)
+		for _, g := range w.groups {
+			groups, applied = groups+1, applied+int(min(g.members&w.applied, 1))
+		}
+		handedBack += w.handedBack
+	}
+	require.GreaterOrEqual(t, 2*applied, groups)
+	t.Logf("%d of %d groups were applied; %d changes again after a restore", applied, groups, handedBack)
+}
+
+func TestMutationsOfGroupsAreCaught(t *testing.T) {
+	t.Parallel()
+	mutations.Need(t)
+	for name, c := range map[string]struct {
+		mutation
+		says string
+	}{
+		"the ledger takes the changes one by one":   {mutation{ungrouped: true}, "applied [01]+, a part"},
+		"a refusal takes back only its own change":  {mutation{faults: faults{showsRest: true}}, "shows [01]+, a part"},
+		"a group overtakes a change that waits":     {mutation{faults: faults{hastyGroups: true}}, "applied [01]+ before"},
+		"a peer gets a group before its past":       {mutation{faults: faults{loneGroups: true}}, "which its maker saw"},
+		"a new variable is refused before it began": {mutation{faults: faults{earlyDenial: true}}, "what it has created"},
+		"the silo does not name new keys":           {mutation{unnamed: true}, "has the keys"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c.groups = true
+			subjects, says := plain(), regexp.MustCompile("^.*"+c.says)
+			for seed := range uint64(2_000) {
+				if _, err := run(seed, subjects, c.mutation); err != nil && says.MatchString(err.Error()) {
+					return
+				}
+			}
+			t.Fatal("no history has noticed it")
+		})
+	}
+}

@@ -1,0 +1,129 @@
+package device
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// collect adds some actions to a group. Later ones remove or replace what earlier ones have added.
+func (w *world) collect(d *simDevice, g *Group, from, to int) {
+	d.meta.maxMessage = 1 << 20
+	for id := from; id < to; id++ {
+		state := must(d.ReadIn(g, w.id)).(*tracedState)
+		if op := w.subject.operation(state.inner, action{id, id % 2, id / 4 % 3, id + 1}); op != nil {
+			ok(d.Add(g, w.id, trace(1<<id, op)))
+		}
+	}
+}
+
+func (w *world) storeGroup(d *simDevice, records []Record) {
+	w.act(d)
+	d.drafts = append(d.drafts, draft{Record: records[0], rest: records[1:]})
+	w.sync(d)
+}
+
+func TestARefusedGroupIsMadeAgainAsOne(t *testing.T) {
+	t.Parallel()
+	for _, s := range slices.Concat(plain(), drafted()) {
+		w, d := alone(&s)
+		w.mutated.groups = true
+		g, empty := d.NewGroup(), w.shown(d)
+		w.collect(d, g, 0, 11)
+		want := s.read(must(d.ReadIn(g, w.id)).(*tracedState).inner)
+		require.Equal(t, empty, w.shown(d), s.kind.Name())
+		w.storeGroup(d, must(d.MakeGroup(g)))
+		require.Equal(t, want, w.shown(d), s.kind.Name())
+
+		w.denied, _ = untrace(g.entries[len(g.entries)-1].Op)
+		w.rest()
+		w.restart(d)
+		require.Equal(t, []reading{empty, empty}, []reading{w.shown(d), w.atSilo()}, s.kind.Name())
+		refused := d.Refused()
+		require.Len(t, refused, len(g.entries))
+
+		w.denied, d.answered, d.meta.maxMessage = 0, 0, 1<<20
+		w.storeGroup(d, must(d.Remake(refused[len(refused)-1])))
+		require.Empty(t, d.Refused())
+		w.restart(d)
+		w.rest()
+		require.Empty(t, d.Refused())
+		require.Equal(t, []reading{want, want}, []reading{w.shown(d), w.atSilo()}, s.kind.Name())
+	}
+}
+
+func TestAGroupRemovesNothingThatWasAddedBesideIt(t *testing.T) {
+	t.Parallel()
+	w, d := alone(&plain()[0])
+	g := d.NewGroup()
+	w.collect(d, g, 0, 3) // adds 0, adds 1 and 0, removes 0
+	w.do(d, action{id: 5, x: 2, y: 2, how: 1})
+	w.storeGroup(d, must(d.MakeGroup(g)))
+	require.Equal(t, "[1 2]", w.shown(d).elements)
+	w.rest()
+	require.Equal(t, "[1 2]", w.atSilo().elements)
+}
+
+func TestAGroupDoesNotOutliveStartOver(t *testing.T) {
+	t.Parallel()
+	w, d := alone(&plain()[0])
+	g := d.NewGroup()
+	w.collect(d, g, 0, 1)
+	w.disconnect(d)
+	d.StartOver()
+	_, err := d.MakeGroup(g)
+	require.ErrorIs(t, err, wire.ErrNotExecuted)
+}
+
+// Earlier releases give every record that begins with the prefix to loadMeta.
+func TestAGroupKeepsEarlierReleasesFromTheStore(t *testing.T) {
+	t.Parallel()
+	require.ErrorAs(t, New(Config{}).loadMeta(groupRecord(1).Value), new(*NewerStore))
+}
+
+func TestAPrefixKeepsWhatHoldsSomething(t *testing.T) {
+	t.Parallel()
+	w, d := alone(&plain()[0])
+	prefix, full, empty := w.key("p/"), w.key("p/1"), w.key("p/2")
+	w.disconnect(d)
+	ok(d.HoldPrefix(prefix, false))
+	require.False(t, d.Presume(full), "no silo has listed the prefix")
+	w.rest()
+	require.True(t, d.Presume(empty))
+	w.storeGroup(d, []Record{must(d.Make(full, trace(1, w.subject.operation(w.subject.lattice().New(), action{how: 1}))))})
+	w.rest()
+	for d.Release(full); d.Shed(); {
+	}
+	require.Equal(t, []wire.ID{w.id, full}, d.Held(""))
+	d.ReleasePrefix(prefix)
+	w.rest()
+	w.restart(d)
+	require.Equal(t, []wire.ID{w.id}, d.Held(""))
+	require.Empty(t, d.prefixes)
+}
+
+func TestLimitsOfPrefixes(t *testing.T) {
+	t.Parallel()
+	w, d := alone(&plain()[0])
+	require.ErrorIs(t, d.HoldPrefix(w.key(strings.Repeat("x", MaxPrefix+1)), false), wire.ErrTooLarge)
+	for i := range MaxPrefixes {
+		ok(d.HoldPrefix(w.key(fmt.Sprint(i, "/")), false))
+	}
+	require.ErrorIs(t, d.HoldPrefix(w.key("more"), false), wire.ErrTooLarge)
+	for _, p := range slices.Clone(d.prefixes[1:]) {
+		d.ReleasePrefix(p.id)
+	}
+
+	l := &Listed{Prefix: w.key("0/"), Number: d.prefixes[0].number, Ends: true}
+	for i := range MaxHeld {
+		l.Keys = append(l.Keys, fmt.Sprint("0/", i))
+	}
+	d.listed(l, true)
+	_, _, err := d.Keys(l.Prefix, false)
+	require.ErrorIs(t, err, wire.ErrTooLarge, "a part of the keys is not shown as all")
+}

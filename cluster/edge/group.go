@@ -1,0 +1,126 @@
+package edge
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Group makes the writes of f one change. The node stores, shows and passes on all of them or none. The silos apply all, or refuse
+// all, and only after the changes that waited here before. It works offline, and returns when the group is on the disk.
+//
+// f runs once. It uses ordinary handles of the node, with the context that it is given. Its reads show its own writes, and nobody
+// else sees those before it returns. If f or one of its writes fails, nothing is changed. A group inside a group is a part of it.
+//
+// A group has no isolation: nobody checks that what f has read is still true. Use txn.Atomic for that. Calls of grains are no part
+// of a group. A write that requires the silos fails with grains.ErrUnsupported. More than 256 writes or 256 KiB fail with
+// grains.ErrTooLarge.
+func (n *Node) Group(ctx context.Context, f func(ctx context.Context) error) error {
+	if outer := n.groupOf(ctx); outer != nil {
+		return outer.fail(f(ctx))
+	}
+	if wire.BlockOf(ctx) != nil {
+		return errBlockInGroup
+	}
+	g := &group{node: n}
+	n.step(func(m *device.Machine) { g.changes = m.NewGroup() })
+	err := f(context.WithValue(ctx, groupKey{n}, grouping(g)))
+	if err == nil && ctx.Err() != nil {
+		err = fmt.Errorf("%w: %w", ctx.Err(), wire.ErrNotExecuted)
+	}
+	stored, err := g.end(ctx, err)
+	if stored != nil {
+		return <-stored
+	}
+	return err
+}
+
+var (
+	errBlockInGroup = fmt.Errorf("a group and an atomic block cannot contain each other. Use one of them: %w", wire.ErrUnsupported)
+	errLevelInGroup = fmt.Errorf("a group reads and writes on the device. Leave out the level, the session or the receipt: %w", wire.ErrUnsupported)
+	errGroupEnded   = fmt.Errorf("the group of this context has ended. Use another context: %w", wire.ErrNotExecuted)
+)
+
+// groupKey is the key of a context's grouping.
+type groupKey struct{ node *Node }
+
+// grouping is a *group. A page that makes none does not link its methods.
+type grouping interface {
+	read(ctx context.Context, id wire.ID, use func(wire.Object)) error
+	mutate(ctx context.Context, id wire.ID, op []byte) error
+	fail(error) error
+}
+
+func (n *Node) groupOf(ctx context.Context) grouping {
+	g, _ := ctx.Value(groupKey{n}).(grouping)
+	return g
+}
+
+// group is one call of Node.Group. The node's lock guards it.
+type group struct {
+	node    *Node
+	changes *device.Group // nil after the end
+	failure error         // the first
+}
+
+// use is whenHeld inside the group.
+func (g *group) use(ctx context.Context, id wire.ID, f func(*device.Machine) error) error {
+	if how := wire.ConsistencyOf(ctx); demanding(how) || how.Once != nil && how.Once.Silo != "" {
+		return errLevelInGroup
+	}
+	return g.node.whenHeld(ctx, id, func() error {
+		if g.changes == nil {
+			return errGroupEnded
+		}
+		return f(g.node.machine)
+	})
+}
+
+func (g *group) read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
+	return g.use(ctx, id, func(m *device.Machine) error {
+		state, err := m.ReadIn(g.changes, id)
+		if err == nil {
+			use(state)
+		}
+		return err
+	})
+}
+
+func (g *group) mutate(ctx context.Context, id wire.ID, op []byte) error {
+	err := g.use(ctx, id, func(m *device.Machine) error { return m.Add(g.changes, id, op) })
+	if needs, ok := errors.AsType[*device.NeedsSilo](err); ok {
+		err = fmt.Errorf("%v. Make it outside of the group, or use an atomic block: %w", needs, wire.ErrUnsupported)
+	}
+	return g.fail(named(id, asFull(err)))
+}
+
+// fail keeps the group from being made, unless err is nil. It returns err.
+func (g *group) fail(err error) error {
+	g.node.mu.Lock()
+	defer g.node.mu.Unlock()
+	g.failure = cmp.Or(g.failure, err)
+	return err
+}
+
+// end has the group stored, unless it has failed.
+func (g *group) end(ctx context.Context, err error) (stored <-chan error, _ error) {
+	n := g.node
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	changes := g.changes
+	switch g.changes = nil; {
+	case err != nil || g.failure != nil:
+		return nil, cmp.Or(err, g.failure)
+	case n.closed:
+		return nil, ErrClosed
+	}
+	records, err := n.machine.MakeGroup(changes)
+	if n.act(); len(records) > 0 {
+		stored = n.writer.commit(withRider(ctx, records...)...)
+	}
+	return stored, asFull(err)
+}

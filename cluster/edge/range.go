@@ -1,0 +1,144 @@
+package edge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"reflect"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Range is the variables of a family whose keys begin alike, such as the cards of one board. A node that holds it has each of them
+// that its principal may read, and gets new ones as they appear. Offline, any other key of the range reads as empty, so new ones
+// need no [Node.Create].
+//
+// The silos must allow the range itself too: see rules.Prefix and rules.Under. A node may hold 256 ranges.
+type Range[K comparable] struct {
+	prefix
+	parse func(string) (K, error)
+}
+
+// Prefix returns the range of the keys whose text begins with a prefix of up to 256 bytes. End the prefix with a separator: "board1"
+// also has the cards of "board12". The empty prefix is the whole family.
+func Prefix[K comparable, H any](n *Node, f variable.Family[K, H], text string) Range[K] {
+	return Range[K]{prefix{node: n, id: wire.NewID(f.Name, text)}, f.ParseKey}
+}
+
+// Under returns the range of the keys whose first field is first. K is a struct of several fields.
+func Under[K, F comparable, H any](n *Node, f variable.Family[K, H], first F) Range[K] {
+	firsts, err := wire.KeyCodecFor[struct{ First F }]()
+	if k := reflect.TypeFor[K](); err != nil || k.Kind() != reflect.Struct || k.NumField() < 2 || k.Field(0).Type != reflect.TypeFor[F]() {
+		r := Prefix(n, f, fmt.Sprint(first))
+		r.wrong = fmt.Errorf("the keys of %s are no structs that have a %T and further fields. Convert the value, or use edge.Prefix", f.Name, first)
+		return r
+	}
+	return Prefix(n, f, firsts.Text(struct{ First F }{first})+",")
+}
+
+// Keys returns the keys whose variables hold something on this node, in the order of their texts. The node must hold the range.
+// Keys waits while the silo sends the first list. The errors are those of [Node.Hold].
+func (r Range[K]) Keys(ctx context.Context) ([]K, error) {
+	texts, err := r.texts(ctx, r.node, false)
+	keys := make([]K, 0, len(texts))
+	for _, text := range texts {
+		if key, err := r.parse(text); err == nil { // no handle can name another, and whoever writes one must not break the list
+			keys = append(keys, key)
+		}
+	}
+	return keys, err
+}
+
+// Watch yields Keys, and again whenever they have changed. It ends with an error: that of Keys, or of ctx.
+func (r Range[K]) Watch(ctx context.Context) iter.Seq2[[]K, error] {
+	return func(yield func([]K, error) bool) {
+		var last []K
+		for n := r.node; ; {
+			n.mu.Lock()
+			moved := n.next()
+			n.mu.Unlock()
+			keys, err := r.Keys(ctx)
+			if err == nil {
+				if news := last == nil || !slices.Equal(keys, last); news && !yield(slices.Clone(keys), nil) {
+					return
+				}
+				last, err = keys, n.wait(ctx, moved)
+			}
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+		}
+	}
+}
+
+// keyRange is a Range. A page that has none does not link its methods.
+type keyRange interface {
+	hold(ctx context.Context, n *Node, isNew bool) error
+	release(*Node)
+}
+
+// prefix is a Range without the type of its keys.
+type prefix struct {
+	node  *Node
+	id    wire.ID
+	wrong error
+}
+
+// ID has the name of the family, and the prefix as its key.
+func (p prefix) ID() grains.ID { return p.id }
+
+func (p prefix) named(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("the keys of %s that begin with %.300q: %w", p.id.Kind(), p.id.Key(), err)
+}
+
+func (p prefix) hold(ctx context.Context, n *Node, isNew bool) (err error) {
+	if p.wrong != nil {
+		return p.wrong
+	}
+	var lacking error
+	n.step(func(m *device.Machine) {
+		if err = ErrClosed; !n.closed {
+			err = m.HoldPrefix(p.id, isNew)
+			_, _, lacking = m.Keys(p.id, true)
+		}
+	})
+	if err != nil || lacking == nil {
+		return p.named(err)
+	}
+	offline := n.contact(ctx)
+	if _, err = p.texts(ctx, n, true); offline != nil && errors.Is(err, ErrNotHeld) {
+		return &notHeld{err, offline}
+	}
+	return err
+}
+
+func (p prefix) release(n *Node) {
+	if p.wrong == nil {
+		n.step(func(m *device.Machine) { m.ReleasePrefix(p.id) })
+	}
+}
+
+// texts is Machine.Keys when the silo has sent what it can.
+func (p prefix) texts(ctx context.Context, n *Node, all bool) (keys []string, err error) {
+	if p.wrong != nil {
+		return nil, p.wrong
+	}
+	ended := n.await(ctx, func(m *device.Machine) bool {
+		var coming bool
+		keys, coming, err = m.Keys(p.id, all)
+		return !coming && !n.closed
+	})
+	if ended != nil {
+		return nil, p.named(ended)
+	}
+	return keys, p.named(err)
+}

@@ -1,0 +1,224 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/internal/guard"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/meter"
+	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// maxGroupWork bounds the crdt.Admission.Work of one group, which cannot be left for the next hand-in.
+const maxGroupWork = 16 * variables.MaxWork
+
+// refusal is the verdict on a group that is to have no effect. Any other error makes it wait.
+type refusal struct {
+	cause  commit.Cause
+	reason string
+}
+
+func (r *refusal) Error() string { return r.reason }
+
+// errOutdated says that a hook has read what changes of the same hand-in will change.
+var errOutdated = errors.New("earlier changes have to be committed first")
+
+// ordered is a hand-in that has groups. No change overtakes another in it.
+type ordered struct {
+	*holder
+	entry   commit.HandIn    // has not gone to the ledger yet
+	changed map[wire.ID]bool // by that
+	handed  commit.Handed
+	over    map[wire.ID]error // quotas
+	work    int
+}
+
+// proposeInOrder is propose for a hand-in that begins with a group. It ends before the first group that has to wait, and before
+// the first other change that is not applied. The device sends those again, at the front of a hand-in.
+func (d *holder) proposeInOrder(ctx context.Context, h commit.HandIn) (commit.Handed, error) {
+	o := &ordered{holder: d, entry: h, changed: map[wire.ID]bool{}, over: map[wire.ID]error{}}
+	o.entry.Changes = slices.Clone(h.Changes)
+	_, later := d.guest.share.handIn(o.entry)
+	for _, a := range later {
+		o.over[a.Variable] = errors.New(a.Reason)
+	}
+	began, bytes := time.Now(), 0
+	o.entry.Changes, o.entry.Now = nil, began.UnixNano()
+	defer func() { d.guest.share.compared(o.work) }()
+	for unit := range commit.Units(h.Changes) {
+		first := bytes == 0
+		bytes += sizeOf(unit) + commit.MaxReason
+		if spent := bytes > d.holds.config.MaxMessage || o.work >= variables.MaxWork || time.Since(began) > authorizeTime; spent && !first {
+			break
+		}
+		verdict := o.judge(ctx, unit)
+		if verdict == errOutdated {
+			if err := o.flush(ctx); err != nil {
+				return commit.Handed{}, err
+			}
+			verdict = o.judge(ctx, unit)
+		}
+		if r, refused := verdict.(*refusal); refused && unit[0].Grouped() {
+			strip(unit)
+			unit[0].Refusal, unit[0].Reason = r.cause, r.reason[:min(len(r.reason), commit.MaxReason)]
+		} else if verdict != nil && first {
+			return waiting(unit, verdict), nil
+		} else if verdict != nil {
+			break
+		}
+		for _, c := range unit {
+			o.entry.Changes, o.changed[c.Variable] = append(o.entry.Changes, c), true
+		}
+	}
+	err := o.flush(ctx)
+	return o.handed, err
+}
+
+func sizeOf(unit []commit.Change) (bytes int) {
+	for i := range unit {
+		bytes += unit[i].Size()
+	}
+	return bytes
+}
+
+// strip leaves only the names of changes. Each is marked as refused, so that none takes effect whatever stands beside it.
+func strip(unit []commit.Change) {
+	for i := range unit {
+		unit[i].Op, unit[i].Refusal, unit[i].Reason = nil, commit.CauseInvalid, ""
+	}
+}
+
+func waiting(unit []commit.Change, why error) (handed commit.Handed) {
+	reason := why.Error()
+	for _, c := range unit {
+		handed.Sequences = append(handed.Sequences, commit.Answered{Sequence: c.Sequence(), Stop: commit.CauseLater, Reason: reason[:min(len(reason), commit.MaxReason)]})
+	}
+	return handed
+}
+
+// flush has the ledger apply the changes so far.
+func (o *ordered) flush(ctx context.Context) error {
+	part, err := o.append(ctx, o.entry)
+	join(&o.handed, part)
+	o.entry.Changes, o.entry.Now = nil, time.Now().UnixNano()
+	clear(o.changed)
+	return err
+}
+
+// judge says why a group or a single change is not applied now.
+func (o *ordered) judge(ctx context.Context, unit []commit.Change) error {
+	config := &o.holds.config
+	if config.MayGroup != nil {
+		if err := config.MayGroup(); err != nil {
+			return err
+		}
+	}
+	for _, c := range unit {
+		if err := o.over[c.Variable]; err != nil {
+			return err
+		}
+	}
+	if !commit.Whole(unit) { // the ledger only answers with its receipts
+		return &refusal{commit.CauseInvalid, "a part of its group is missing"}
+	}
+	if bytes := sizeOf(unit); bytes > config.MaxMessage || len(unit) > device.MaxGroup {
+		return &refusal{commit.CauseInvalid, fmt.Sprintf("its group has %d changes and %d bytes, and the limits are %d and %d", len(unit), bytes, device.MaxGroup, config.MaxMessage)}
+	}
+	seen := preview{deltas: map[wire.ID][][]byte{}, owns: map[commit.Sequence][]byte{}}
+	for i := range unit {
+		if err := o.mayMake(guard.WithEarlier(ctx, maps.Clone(seen.deltas)), unit[i], unit[:i]); err != nil {
+			return err
+		}
+		if i < len(unit)-1 && o.guest.Authorize != nil {
+			o.extend(seen, unit[i], unit[:i])
+		}
+	}
+	return o.admitAll(ctx, unit)
+}
+
+// mayMake is judge for one change, without what replicas check.
+func (o *ordered) mayMake(ctx context.Context, c commit.Change, earlier []commit.Change) error {
+	config := &o.holds.config
+	if device.Void(&c) {
+		return &refusal{commit.CauseInvalid, device.ErrLost.Error()}
+	}
+	if err := weighOperation(config.Kinds[c.Variable.Kind()], c.Op, meter.For(config.MaxMessage)); err != nil {
+		return &refusal{commit.CauseInvalid, wire.WithoutFate(err.Error())}
+	}
+	switch f := o.askAfter(ctx, c.Variable, c.Op, earlier); {
+	case slices.ContainsFunc(f.reads, func(id wire.ID) bool { return o.changed[id] }):
+		return errOutdated
+	case f.verdict == nil && config.MayApply != nil:
+		return config.MayApply(c.Variable, c.Op)
+	case errors.Is(f.verdict, errDropped), o.abandoned([]commit.Change{c}, map[wire.ID]error{c.Variable: f.verdict}) != nil:
+		return &refusal{commit.CauseInvalid, device.ErrDropped.Error()}
+	case refuses(f.verdict):
+		return &refusal{commit.CauseDenied, reasonOf(f.verdict)}
+	default:
+		return f.verdict
+	}
+}
+
+// preview is what the changes of a group do, for the hooks of its later ones. Their dots keep the names of the device.
+type preview struct {
+	deltas map[wire.ID][][]byte
+	owns   map[commit.Sequence][]byte
+}
+
+// extend adds a change. If that has no effect here, it has none in the ledger either, which then refuses the group.
+func (o *ordered) extend(p preview, c commit.Change, earlier []commit.Change) {
+	l, ok := o.holds.config.Kinds[c.Variable.Kind()].Variable().Lattice.(wire.NamingLattice)
+	if !ok {
+		return
+	}
+	naming := &crdt.Naming{After: c.After, Writer: commit.Actor, Latest: o.entry.Now + int64(crdt.DefaultMaxDrift) + int64(len(earlier))}
+	naming.Became = func(run crdt.Run, each func(crdt.Run)) error {
+		_ = o.became(c.Variable, earlier, run, each) // this silo's ledger may lag, and the change is to show all the same
+		return nil
+	}
+	if delta, own, err := l.EffectAs(c.Opening.Name, p.owns[c.Sequence()], c.Op, naming); err == nil && len(delta) > 0 {
+		p.deltas[c.Variable], p.owns[c.Sequence()] = append(p.deltas[c.Variable], delta), own
+	}
+}
+
+// became translates dots of a device. Those that earlier changes of a group have made keep their names.
+func (d *holder) became(id wire.ID, earlier []commit.Change, run crdt.Run, each func(crdt.Run)) error {
+	i := slices.IndexFunc(earlier, func(c commit.Change) bool { return c.Variable == id && c.Opening.Name == run.Actor })
+	if i >= 0 && run.To > earlier[i].After {
+		each(crdt.Run{Actor: run.Actor, From: max(run.From, earlier[i].After+1), To: run.To})
+		run.To = earlier[i].After
+	}
+	if run.From > run.To || d.holds.config.Became == nil {
+		return nil
+	}
+	return d.holds.config.Became(commit.OwnerOf(d.guest.Principal), id, run, each)
+}
+
+// admitAll has replicas check all changes of a unit, and correct them.
+func (o *ordered) admitAll(ctx context.Context, unit []commit.Change) error {
+	before := o.work
+	for i := range unit {
+		c := &unit[i]
+		if c.Refusal, c.Reason = 0, ""; o.work-before > maxGroupWork {
+			return &refusal{commit.CauseInvalid, "checking its group takes too long. Make several"}
+		}
+		bounded, cancel := context.WithTimeout(ctx, admitTime)
+		work, err := o.holds.config.Variables.AdmitChanges(bounded, c.Variable, o.entry.Now, []*commit.Change{c})
+		cancel()
+		if o.work += work; err != nil {
+			return err
+		}
+		if c.Refusal != 0 {
+			return &refusal{commit.CauseInvalid, fmt.Sprintf("%.100v: %s", c.Variable, c.Reason)}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,292 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/internal/quota"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+const (
+	// maxNamed is how many changed keys wait for one prefix of one device. After that the prefix is listed anew.
+	maxNamed = 256
+	// listPause is the least time between two rounds for one device. A key that it may not read costs a hook in each round in which
+	// it has changed.
+	listPause = 20 * time.Millisecond
+	// A list that has failed is tried again after leastRetry, and less often up to mostRetry.
+	leastRetry, mostRetry = time.Second, 16 * time.Second
+)
+
+// follower is a prefix that a device holds. The silo names the keys that the device may read and has not asked for. It keeps no
+// list of them. Holds.mu guards the fields that change.
+type follower struct {
+	device.Follow
+	holder *holder
+
+	allowed bool // it is in Holds.followers, and counts as a reader
+	stale   bool // it is to be listed
+	named   map[string]struct{}
+	retry   *time.Timer
+	pause   time.Duration
+}
+
+// follow begins or ends one. The caller holds the lock.
+func (d *holder) follow(asked device.Follow) error {
+	if d.unfollow(asked.Prefix); asked.Number == 0 {
+		return nil
+	}
+	if len(d.follows) >= device.MaxPrefixes || len(asked.Prefix.Key()) > device.MaxPrefix {
+		return errEager
+	}
+	if d.follows == nil {
+		d.follows = map[wire.ID]*follower{}
+	}
+	d.follows[asked.Prefix] = &follower{Follow: asked, holder: d}
+	d.follows[asked.Prefix].relist()
+	return nil
+}
+
+// unfollow ends one. The caller holds the lock.
+func (d *holder) unfollow(prefix wire.ID) {
+	if f := d.follows[prefix]; f != nil {
+		if f.suspend(); f.retry != nil {
+			f.retry.Stop()
+		}
+		delete(d.follows, prefix)
+	}
+}
+
+func (f *follower) ended() bool { return f.holder.follows[f.Prefix] != f }
+
+// resume has changed keys named.
+func (f *follower) resume() error {
+	h := f.holder.holds
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	switch {
+	case f.ended():
+		return session.ErrClosed
+	case f.allowed:
+		return nil
+	}
+	if err := f.holder.guest.share.take(quota.Readers); err != nil {
+		return err
+	}
+	if h.followers.Get(f.Prefix) == nil {
+		h.followers.Put(f.Prefix, map[*follower]struct{}{})
+	}
+	f.allowed, h.followers.Get(f.Prefix)[f] = true, struct{}{}
+	return nil
+}
+
+// suspend undoes resume. The caller holds the lock.
+func (f *follower) suspend() {
+	h := f.holder.holds
+	if f.allowed {
+		f.holder.guest.share.give(quota.Readers)
+	}
+	f.allowed, f.named = false, nil
+	if delete(h.followers.Get(f.Prefix), f); len(h.followers.Get(f.Prefix)) == 0 {
+		h.followers.Delete(f.Prefix)
+		h.interests.DropPrefix(f.Prefix)
+	}
+}
+
+// named takes a variable that has changed under a prefix.
+func (h *Holds) named(id wire.ID) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for followers := range h.followers.Of(id) {
+		for f := range followers {
+			switch {
+			case f.stale || f.holder.allowed(id):
+			case len(f.named) >= maxNamed:
+				f.relist()
+			default:
+				if f.named == nil {
+					f.named = map[string]struct{}{}
+				}
+				f.named[id.Key()] = struct{}{}
+				f.holder.listSoon()
+			}
+		}
+	}
+}
+
+// missed has all prefixes listed anew.
+func (h *Holds) missed() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for d := range h.holders {
+		d.relistAll()
+	}
+}
+
+// The callers of the next four hold the lock.
+
+func (f *follower) relist() {
+	f.stale, f.named = true, nil
+	f.holder.listSoon()
+}
+
+func (d *holder) relistAll() {
+	for _, f := range d.follows {
+		f.relist()
+	}
+}
+
+// relist has the prefixes of a variable listed anew.
+func (d *holder) relist(id wire.ID) {
+	for prefix, f := range d.follows {
+		if device.Under(id, prefix) {
+			f.relist()
+		}
+	}
+}
+
+func (d *holder) listSoon() {
+	if !d.listing {
+		d.listing = true
+		go d.guarded(d.listRounds)
+	}
+}
+
+// listRounds serves the prefixes of a device until none has news.
+func (d *holder) listRounds() {
+	ctx := d.guest.Session.Context()
+	for ctx.Err() == nil {
+		d.holds.mu.Lock()
+		due := slices.DeleteFunc(slices.Collect(maps.Values(d.follows)), func(f *follower) bool { return !f.stale && len(f.named) == 0 })
+		d.listing = len(due) > 0
+		if d.holds.mu.Unlock(); len(due) == 0 {
+			return
+		}
+		for _, f := range due {
+			f.serve(ctx)
+		}
+		backoff.Sleep(ctx, listPause)
+	}
+}
+
+func (f *follower) serve(ctx context.Context) {
+	d, h := f.holder, f.holder.holds
+	h.mu.Lock()
+	whole, keys := f.stale, slices.Sorted(maps.Keys(f.named))
+	f.stale, f.named = false, nil
+	h.mu.Unlock()
+	var err error
+	if whole {
+		keys, err = f.list(ctx)
+	}
+	unlisted := err != nil
+	if !unlisted {
+		err = f.name(ctx, keys)
+	}
+	end := &device.Listed{Prefix: f.Prefix, Number: f.Number, Ends: true}
+	if err != nil {
+		end.Reason, end.Denied = reasonOf(err), refuses(err)
+		end.TooMany = unlisted && !end.Denied && errors.Is(err, wire.ErrTooLarge)
+	}
+	if whole {
+		d.send(session.Changes, &device.Message{Listed: end})
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if unlisted || f.ended() { // the list may have begun an interest after the end
+		f.suspend()
+	}
+	if err == nil && whole {
+		f.pause = 0
+	} else if err != nil && !end.Denied && !end.TooMany && !f.ended() {
+		f.retryLater()
+	}
+}
+
+// retryLater has the prefix listed anew after a pause. The caller holds the lock.
+func (f *follower) retryLater() {
+	if f.retry != nil {
+		return
+	}
+	f.pause = max(leastRetry, backoff.Next(f.pause, mostRetry))
+	f.retry = time.AfterFunc(f.pause, func() {
+		f.holder.holds.mu.Lock()
+		defer f.holder.holds.mu.Unlock()
+		f.retry = nil
+		f.relist()
+	})
+}
+
+// list returns the keys of the prefix, if the device may hold it. The right to read each key is not enough: an application may rely
+// on keys that cannot be guessed.
+func (f *follower) list(ctx context.Context) ([]string, error) {
+	d, kind := f.holder, f.Prefix.Kind()
+	switch k := d.holds.config.Kinds[kind].Variable(); {
+	case k == nil:
+		return nil, d.holds.lacking(kind)
+	case !k.Family || kind == record.Name:
+		return nil, denied(f.Prefix, errors.New("it is no family of the application"))
+	}
+	asking, cancel := context.WithTimeout(ctx, hookTime)
+	defer cancel()
+	if err := undecided(asking, d.guest.MayRead(asking, wire.Reading{Variable: f.Prefix, Keys: true})); err != nil {
+		return nil, err
+	}
+	if err := f.resume(); err != nil {
+		return nil, err
+	}
+	keys, err := d.holds.interests.KeysUnder(ctx, f.Prefix, maxHeld)
+	found := len(keys)
+	if errors.Is(err, wire.ErrTooLarge) {
+		found = maxHeld
+	}
+	d.guest.share.worked(ctx, ticketWork+found*chunkWork)
+	return keys, err
+}
+
+// name tells the device those of some keys that it may read and does not get yet. The error is that of a hook that has not decided.
+func (f *follower) name(ctx context.Context, keys []string) (unsure error) {
+	d := f.holder
+	for part := range slices.Chunk(keys, device.MaxListed) {
+		var ids []wire.ID
+		d.holds.mu.Lock()
+		for _, key := range part {
+			if id := wire.NewID(f.Prefix.Kind(), key); !d.allowed(id) && !f.ended() {
+				ids = append(ids, id)
+			}
+		}
+		d.holds.mu.Unlock()
+		verdicts := slices.Repeat([]error{errNotAsked}, len(ids))
+		d.askEach(ids, func(i int, err error) { verdicts[i] = err })
+		d.guest.share.worked(ctx, len(ids)*chunkWork)
+		listed := &device.Listed{Prefix: f.Prefix, Number: f.Number}
+		for i, err := range verdicts {
+			if err == nil {
+				listed.Keys = append(listed.Keys, ids[i].Key())
+			} else if !refuses(err) {
+				unsure = errUndecidedKey
+			}
+		}
+		if len(listed.Keys) > 0 {
+			d.send(session.Changes, &device.Message{Listed: listed})
+		}
+	}
+	return unsure
+}
+
+// errUndecidedKey stands for the hook's error, which would name the key.
+var errUndecidedKey = errors.New("authorization has not decided about one of its keys")
+
+// worked counts work that no request has paid for, and waits for the principal's next turn.
+func (s *share) worked(ctx context.Context, work int) {
+	if s != nil && work > 0 {
+		s.await(ctx, s.account.Work(int64(work), time.Now()))
+	}
+}
