@@ -135,6 +135,8 @@ type (
 	Unreachable struct{ Node machine.NodeID }
 	// Join is [Overlay.Join].
 	Join struct{ Contact Peer }
+	// Forget ends the tries to reach a contact. A link to it stays.
+	Forget struct{ Contact machine.NodeID }
 	// Leave is [Overlay.Leave].
 	Leave struct{}
 	// Send is [Overlay.Send].
@@ -166,6 +168,7 @@ func (Tick) input()        {}
 func (Receive) input()     {}
 func (Unreachable) input() {}
 func (Join) input()        {}
+func (Forget) input()      {}
 func (Leave) input()       {}
 func (Send) input()        {}
 func (Broadcast) input()   {}

@@ -105,6 +105,8 @@ func (m *Machine) take(in Input) error {
 		}
 	case Join:
 		return m.join(in.Contact)
+	case Forget:
+		m.contacts = without(m.contacts, in.Contact)
 	case Leave:
 		m.leave()
 	case Send:

@@ -1,6 +1,9 @@
 package deltasync
 
-import "github.com/martinelli-go/martinelli/crdt"
+import (
+	"github.com/martinelli-go/martinelli/cluster/internal/spanning"
+	"github.com/martinelli-go/martinelli/crdt"
+)
 
 // Coder encodes or decodes the batches of one direction of one link. A decoder gets each batch of its encoder once
 // and in order, so both may keep tables. A coder that has returned an error is not used again.
@@ -33,3 +36,32 @@ func (p Plain[L]) Append(b []byte, deltas []L) ([]byte, int) {
 
 // Decode implements Coder.
 func (p Plain[L]) Decode(b []byte) (L, error) { return p.Codec.Decode(b) }
+
+// NewCounterCoder returns a Coder for grow-only counters. Both ends keep the replica ids that have crossed the link, at 8 bytes
+// each. After that a row takes one byte if replicas count at the same rate, and up to three if their counts are within 8,000
+// of each other.
+func NewCounterCoder() Coder[*crdt.GCounter] { return &counterCoder{} }
+
+type counterCoder struct{ packer spanning.Packer }
+
+// Append implements Coder.
+func (c *counterCoder) Append(b []byte, deltas []*crdt.GCounter) (_ []byte, entries int) {
+	lists := make([][]spanning.Row, len(deltas))
+	for i, d := range deltas {
+		lists[i] = make([]spanning.Row, 0, d.Size())
+		for id, count := range d.All() {
+			lists[i] = append(lists[i], spanning.Row{Actor: id, Count: count})
+		}
+	}
+	rows := spanning.Merge(lists)
+	return c.packer.Pack(b, rows), len(rows)
+}
+
+// Decode implements Coder.
+func (c *counterCoder) Decode(b []byte) (*crdt.GCounter, error) {
+	message, err := c.packer.Unpack(b)
+	if err != nil {
+		return nil, err
+	}
+	return crdt.DecodeGCounter(message)
+}

@@ -1,14 +1,20 @@
 package deltasync
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/spanning"
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/crdt"
+)
+
+const (
+	// MaxRecord is the most bytes that a batch or a digest may have.
+	MaxRecord = spanning.MaxRecord
+	// MaxFrame is the most bytes that a frame has.
+	MaxFrame = spanning.MaxFrame
 )
 
 // Mode says what travels over which links. All nodes must have the same.
@@ -87,27 +93,24 @@ func (Failed) effect()    {}
 
 var (
 	// ErrMalformed means that a neighbour has sent something that cannot be read.
-	ErrMalformed = errors.New("deltasync: malformed frame: check that both nodes use the same type and coder")
+	ErrMalformed = spanning.ErrMalformed
 	// ErrTooLarge means that a batch or a digest has more than MaxRecord bytes.
-	ErrTooLarge = errors.New("deltasync: a batch or digest exceeds 64 MiB: divide the state among several variables")
+	ErrTooLarge = spanning.ErrTooLarge
 )
 
 // The kinds of records that a channel carries.
 const (
-	recordPosition = iota + 1 // the sender's place in the tree
-	recordWant                // a digest: send what it lacks, and batches from then on
-	recordStop                // send no more batches
-	recordFirst               // the first batch of a new coder
-	recordBatch               // a later one
-	recordEnd                 // that coder is not used again
+	recordWant  = spanning.RecordPosition + 1 + iota // a digest: send what it lacks, and batches from then on
+	recordStop                                       // send no more batches
+	recordFirst                                      // the first batch of a new coder
+	recordBatch                                      // a later one
+	recordEnd                                        // that coder is not used again
 )
 
-// link is what a node keeps for a neighbour. All of it ends when either side begins a new epoch.
-type link[L any] struct {
-	peer machine.NodeID
-	channel
-	told, heard position
+type link[L any] = spanning.Link[batches[L]]
 
+// batches is the state of both directions of a link.
+type batches[L any] struct {
 	asked   bool     // this node has asked for batches
 	decoder Coder[L] // nil before the first batch
 	wanted  bool     // the peer has asked, and waits for its first batch
@@ -124,164 +127,96 @@ type novelty[L any] struct {
 // Machine synchronises one replica. It is not safe for concurrent use.
 type Machine[L crdt.Lattice[L]] struct {
 	cfg       Config[L]
-	links     []*link[L] // sorted by peer
+	net       spanning.Net[batches[L]]
 	novelties []novelty[L]
-	tree      tree
-	ticks     uint64
-	epochs    uint64
+	out       []Effect // of the present step
 }
 
 var _ machine.Machine[Input, Effect] = (*Machine[*crdt.GCounter])(nil)
 
 // New returns a machine without neighbours.
 func New[L crdt.Lattice[L]](cfg Config[L]) *Machine[L] {
-	return &Machine[L]{cfg: cfg, tree: tree{root: cfg.Self}}
+	m := &Machine[L]{cfg: cfg}
+	m.net = spanning.Net[batches[L]]{
+		Incarnation: cfg.Incarnation,
+		Take:        m.apply,
+		Serve:       func(l *link[L]) error { return errors.Join(m.ask(l), m.serve(l)) },
+		Send:        func(to machine.NodeID, frame []byte, entries int) { m.out = append(m.out, Send{to, frame, entries}) },
+		Failed:      func(peer machine.NodeID, err error) { m.out = append(m.out, Failed{peer, err}) },
+	}
+	if cfg.Mode == Tree {
+		m.net.Name = cfg.Self
+	}
+	return m
 }
 
 // Step implements machine.Machine. The machine measures time in ticks, and ignores the clock.
 func (m *Machine[L]) Step(_ time.Duration, in Input, out []Effect) []Effect {
+	m.out = out
 	switch in := in.(type) {
 	case Up:
-		if i, ok := m.find(in.Peer); !ok {
-			m.links = slices.Insert(m.links, i, &link[L]{peer: in.Peer})
-			m.begin(m.links[i])
-			out = m.flush(m.links[i], out)
-		}
+		m.net.Up(in.Peer)
 	case Down:
-		if i, ok := m.find(in.Peer); ok {
-			m.links = slices.Delete(m.links, i, i+1)
-			out = m.place(out)
-		}
+		m.net.Down(in.Peer)
 	case Received:
-		if i, ok := m.find(in.From); ok {
-			out = m.receive(m.links[i], in.Frame, out)
+		if l := m.net.Receive(in.From, in.Frame); l != nil {
+			m.net.Flush(l)
 		}
 	case Changed[L]:
 		if !in.Delta.IsEmpty() {
 			m.novelties = append(m.novelties, novelty[L]{in.Delta, m.cfg.Self})
 		}
 	case Tick:
-		out = m.tick(out)
+		m.net.Tick()
+		m.novelties = nil
 	default:
 		panic(fmt.Sprintf("deltasync: a machine of %T cannot take %T", m.cfg.State, in))
 	}
+	out, m.out = m.out, nil
 	return out
 }
 
-func (m *Machine[L]) find(peer machine.NodeID) (int, bool) {
-	return slices.BinarySearchFunc(m.links, peer, func(l *link[L], p machine.NodeID) int { return cmp.Compare(l.peer, p) })
-}
-
-// begin forgets all about a link. The peer does the same when it sees the new epoch.
-func (m *Machine[L]) begin(l *link[L]) {
-	m.epochs++
-	m.reset(l, epoch{m.cfg.Incarnation, m.epochs}, epoch{})
-}
-
-func (m *Machine[L]) reset(l *link[L], mine, theirs epoch) {
-	*l = link[L]{peer: l.peer, channel: channel{mine: mine, theirs: theirs, progress: m.ticks, urgent: true}}
-}
-
-func (m *Machine[L]) flush(l *link[L], out []Effect) []Effect { return l.send(l.peer, m.ticks, out) }
-
-func (m *Machine[L]) receive(l *link[L], b []byte, out []Effect) []Effect {
-	f, err := decodeFrame(b)
-	if err != nil {
-		return append(out, Failed{l.peer, err})
-	}
-	order := f.from.compare(l.theirs)
-	if order < 0 {
-		return out
-	}
-	moved := order > 0
-	if moved {
-		m.reset(l, l.mine, f.from)
-	}
-	records, err := l.take(f, m.ticks)
-	for _, r := range records {
-		if err != nil {
-			break
-		}
-		moved = moved || r[0] == recordPosition
-		out, err = m.apply(l, r[0], r[1:], out)
-	}
-	if err != nil {
-		// The answer waits for the next tick, so that two nodes that disagree do not keep each other busy.
-		m.begin(l)
-		return append(out, Failed{l.peer, err})
-	}
-	if moved {
-		out = m.place(out)
-	}
-	return m.flush(l, out)
-}
-
-func (m *Machine[L]) apply(l *link[L], kind byte, body []byte, out []Effect) (_ []Effect, err error) {
+func (m *Machine[L]) apply(l *link[L], kind byte, body []byte) (err error) {
 	switch kind {
-	case recordPosition:
-		l.heard, err = decodePosition(body)
 	case recordWant:
-		l.wanted, l.digest, l.encoder = true, body, nil
+		l.State.wanted, l.State.digest, l.State.encoder = true, body, nil
 	case recordStop:
-		l.wanted, l.digest, l.encoder = false, nil, nil
-		l.write(recordEnd, nil, 0)
+		l.State.wanted, l.State.digest, l.State.encoder = false, nil, nil
+		l.Write(recordEnd, nil, 0)
 	case recordEnd:
-		l.decoder = nil
+		l.State.decoder = nil
 	case recordFirst, recordBatch:
 		if kind == recordFirst {
-			l.decoder = m.cfg.Coder()
+			l.State.decoder = m.cfg.Coder()
 		}
-		if l.decoder == nil {
-			return out, fmt.Errorf("%w: a batch comes before the first", ErrMalformed)
+		if l.State.decoder == nil {
+			return fmt.Errorf("%w: a batch comes before the first", ErrMalformed)
 		}
-		delta, err := l.decoder.Decode(body)
+		delta, err := l.State.decoder.Decode(body)
 		if err != nil {
-			return out, fmt.Errorf("%w: %w", ErrMalformed, err)
+			return fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
 		if news := m.cfg.State.Join(delta); !news.IsEmpty() {
-			m.novelties = append(m.novelties, novelty[L]{news, l.peer})
-			out = append(out, Joined[L]{news})
+			m.novelties = append(m.novelties, novelty[L]{news, l.Peer})
+			m.out = append(m.out, Joined[L]{news})
 		}
 	default:
 		err = fmt.Errorf("%w: a record of kind %d", ErrMalformed, kind)
 	}
-	return out, err
-}
-
-func (m *Machine[L]) tick(out []Effect) []Effect {
-	m.ticks++
-	for _, l := range m.links {
-		if l.stuck(m.ticks) {
-			m.begin(l)
-		}
-	}
-	m.tree.forget(m.ticks)
-	out = m.place(out)
-	for _, l := range m.links {
-		if l.theirs == (epoch{}) {
-			l.owed = true // greet it again
-		} else if err := errors.Join(m.ask(l), m.serve(l)); err != nil {
-			m.begin(l)
-			out = append(out, Failed{l.peer, err})
-		}
-		l.due(m.ticks)
-		out = m.flush(l, out)
-	}
-	m.novelties = nil
-	return out
+	return err
 }
 
 // ask tells the peer whether this node wants batches over the link, if that has changed.
 func (m *Machine[L]) ask(l *link[L]) error {
-	want := m.cfg.Mode == Flood || m.cfg.Mode == Tree && m.tree.uses(l.peer, l.heard)
-	if want == l.asked {
+	want := m.cfg.Mode == Flood || m.cfg.Mode == Tree && (m.net.InTree(l) || m.net.Apart(l))
+	if want == l.State.asked {
 		return nil
 	}
-	if l.asked = want; !want {
-		l.write(recordStop, nil, 0)
+	if l.State.asked = want; !want {
+		l.Write(recordStop, nil, 0)
 		return nil
 	}
-	return l.writeLarge(recordWant, m.cfg.State.Digest(), 0)
+	return l.WriteLarge(recordWant, m.cfg.State.Digest(), 0)
 }
 
 // serve writes this period's batch for the peer, if it gets one.
@@ -294,18 +229,18 @@ func (m *Machine[L]) serve(l *link[L]) error {
 			return nil
 		}
 		body, entries := m.cfg.Coder().Append(nil, []L{m.cfg.State})
-		defer l.write(recordEnd, nil, 0)
-		return l.writeLarge(recordFirst, body, entries)
-	case l.wanted:
-		lacking, err := m.cfg.State.Since(l.digest)
+		defer l.Write(recordEnd, nil, 0)
+		return l.WriteLarge(recordFirst, body, entries)
+	case l.State.wanted:
+		lacking, err := m.cfg.State.Since(l.State.digest)
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
-		l.wanted, l.digest, l.encoder = false, nil, m.cfg.Coder()
+		l.State.wanted, l.State.digest, l.State.encoder = false, nil, m.cfg.Coder()
 		kind, deltas = recordFirst, []L{lacking}
-	case l.encoder != nil:
+	case l.State.encoder != nil:
 		for _, n := range m.novelties {
-			if n.from != l.peer {
+			if n.from != l.Peer {
 				deltas = append(deltas, n.delta)
 			}
 		}
@@ -313,6 +248,6 @@ func (m *Machine[L]) serve(l *link[L]) error {
 	if len(deltas) == 0 {
 		return nil
 	}
-	body, entries := l.encoder.Append(nil, deltas)
-	return l.writeLarge(kind, body, entries)
+	body, entries := l.State.encoder.Append(nil, deltas)
+	return l.WriteLarge(kind, body, entries)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/spanning"
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/cluster/machine/sim"
 	"github.com/martinelli-go/martinelli/crdt"
@@ -118,7 +119,7 @@ func TestEachChangeCrossesEachLinkOfTheTreeOnce(t *testing.T) {
 			}
 			left := 20 - int(dead)
 			require.Equal(t, left*(left-1), entriesOfOneRound(w))
-			require.Equal(t, dead+1, w.nodes[10].tree.root)
+			require.Equal(t, dead+1, w.nodes[10].net.Root())
 		}
 	})
 }
@@ -160,8 +161,8 @@ func TestASilentPeerPinsLittleAndCatchesUp(t *testing.T) {
 	count(w, 5)
 	s.Partition([]machine.NodeID{2})
 	count(w, 100)
-	for _, l := range w.nodes[1].links {
-		require.LessOrEqual(t, len(l.queue), stuckTicks+1)
+	for _, l := range w.nodes[1].net.Links() {
+		require.LessOrEqual(t, l.Backlog(), 17*(3+8), "17 batches of a byte for each row")
 	}
 	s.Heal()
 	require.True(t, s.RunUntil(w.equal, 30*period))
@@ -176,7 +177,7 @@ func TestABatchLargerThanTheWindowArrives(t *testing.T) {
 	})
 	s.RunFor(10 * period)
 	n := w.nodes[3]
-	n.do(Changed[set]{n.cfg.State.Add(&crdt.Minter{Actor: 3}, strings.Repeat("x", (window+9)*maxSegment))})
+	n.do(Changed[set]{n.cfg.State.Add(&crdt.Minter{Actor: 3}, strings.Repeat("x", 73*MaxFrame))}) // more than a window
 	s.RunFor(40 * period)
 	require.True(t, w.equal())
 }
@@ -207,19 +208,21 @@ func TestCounterCoderReturnsTheJoin(t *testing.T) {
 	}
 }
 
+// record returns the first frame of a link, with these bytes of records.
+func record(b ...byte) []byte { return append([]byte{1, 1, 1, 1, 0, 0, 0}, b...) }
+
 func TestMalformedInputIsReported(t *testing.T) {
-	record := func(b ...byte) []byte { return frame{from: epoch{1, 1}, to: epoch{1, 1}, segment: b}.encode() }
 	for name, b := range map[string][]byte{
 		"no frame":           {1, 1, 0},
 		"empty record":       record(0),
 		"huge record":        record(0xff, 0xff, 0xff, 0x7f),
 		"unknown kind":       record(1, 99),
-		"no root":            record(3, recordPosition, 0, 0),
+		"no root":            record(3, spanning.RecordPosition, 0, 0),
 		"batch before first": record(2, recordBatch, 0),
 		"unknown replica":    record(3, recordFirst, 0, 2),
 		"ids out of order":   record(4, recordFirst, 2, 5, 0),
 		"count of zero":      record(4, recordFirst, 1, 5, 1),
-		"acknowledges more":  frame{from: epoch{1, 1}, to: epoch{1, 1}, received: 9}.encode(),
+		"acknowledges more":  {1, 1, 1, 1, 9, 0},
 	} {
 		m := New(Config[*crdt.GCounter]{Self: 1, Incarnation: 1, State: crdt.NewGCounter(), Coder: NewCounterCoder})
 		m.Step(0, Up{2}, nil)
@@ -231,7 +234,7 @@ func TestMalformedInputIsReported(t *testing.T) {
 }
 
 func FuzzFrames(f *testing.F) {
-	f.Add(frame{from: epoch{1, 1}, to: epoch{1, 1}, segment: []byte{4, recordFirst, 1, 5, 2, 1, recordWant}}.encode(), []byte{1, 1, 1, 1, 1, 0})
+	f.Add(record(4, recordFirst, 1, 5, 2, 1, recordWant), []byte{1, 1, 1, 1, 1, 0})
 	f.Fuzz(func(_ *testing.T, a, b []byte) {
 		m := New(Config[*crdt.GCounter]{Self: 1, Incarnation: 1, State: crdt.NewGCounter(), Coder: NewCounterCoder})
 		for _, in := range []Input{Up{2}, Received{2, a}, Tick{}, Received{2, b}, Tick{}} {

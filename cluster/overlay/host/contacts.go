@@ -15,7 +15,8 @@ import (
 // contact is an address that the node was told to join. Who is there is known only when it answers.
 type contact struct {
 	cancel context.CancelFunc
-	err    error // of the last try; guarded by Node.mu
+	peer   overlay.Peer // who has answered last; guarded by Node.mu
+	err    error        // of the last try; guarded by Node.mu
 }
 
 // joinAddr joins whoever answers at an address. While the node has no neighbour it asks again, because
@@ -29,7 +30,10 @@ func (n *Node) joinAddr(addr string) {
 	n.contacts[addr] = c
 	n.running.Go(func() {
 		for {
-			n.resolve(ctx, addr, &c.err, func(p overlay.Peer) overlay.Input { return overlay.Join{Contact: p} })
+			n.resolve(ctx, addr, &c.err, func(p overlay.Peer) overlay.Input {
+				c.peer = p
+				return overlay.Join{Contact: p}
+			})
 			for alone := false; !alone; alone = len(n.Neighbours(overlay.Everybody)) == 0 {
 				if !backoff.Sleep(ctx, 2*n.cfg.Overlay.Timeout) {
 					return
@@ -43,6 +47,17 @@ func (n *Node) reportToAddr(addr string) {
 	n.running.Go(func() {
 		n.resolve(n.ctx, addr, new(error), func(p overlay.Peer) overlay.Input { return overlay.ReportTo{Monitor: p} })
 	})
+}
+
+// Forget ends the tries to reach an address that the node was told to join. A link to the node there stays.
+func (n *Node) Forget(addr string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if c := n.contacts[addr]; c != nil {
+		c.cancel()
+		delete(n.contacts, addr)
+		_ = n.step(overlay.Forget{Contact: c.peer.ID}) // fails only after Stop
+	}
 }
 
 func (n *Node) forgetContacts() {

@@ -1,4 +1,4 @@
-package deltasync
+package spanning
 
 import (
 	"cmp"
@@ -112,15 +112,17 @@ type channel struct {
 	urgent   bool   // and gets it before the next tick
 }
 
-func (c *channel) writeLarge(kind byte, body []byte, entries int) error {
+// WriteLarge is Write of a body that may exceed MaxRecord.
+func (c *channel) WriteLarge(kind byte, body []byte, entries int) error {
 	if len(body) > MaxRecord {
 		return ErrTooLarge
 	}
-	c.write(kind, body, entries)
+	c.Write(kind, body, entries)
 	return nil
 }
 
-func (c *channel) write(kind byte, body []byte, entries int) {
+// Write queues a record. Its entries are for statistics.
+func (c *channel) Write(kind byte, body []byte, entries int) {
 	var head [binary.MaxVarintLen64 + 1]byte
 	c.put(append(binary.AppendUvarint(head[:0], uint64(len(body)+1)), kind))
 	c.put(body)
@@ -157,8 +159,8 @@ func (c *channel) stuck(now uint64) bool {
 	return now-c.progress > stuckTicks || c.backlog > maxBacklog
 }
 
-// send appends a frame for each segment that may go, or one for an urgent acknowledgement.
-func (c *channel) send(to machine.NodeID, now uint64, out []Effect) []Effect {
+// send emits a frame for each segment that may go, or one for an urgent acknowledgement.
+func (c *channel) send(now uint64, emit func(frame []byte, entries int)) {
 	f := frame{from: c.mine, to: c.theirs, received: c.received}
 	for number := range c.early {
 		f.early |= 1 << (number - c.received)
@@ -167,15 +169,14 @@ func (c *channel) send(to machine.NodeID, now uint64, out []Effect) []Effect {
 		if s := &c.queue[i]; !s.sent && !s.arrived {
 			s.sealed, s.sent, s.at = true, true, now
 			f.number, f.segment = c.first+uint64(i), s.bytes
-			out = append(out, Send{to, f.encode(), s.entries})
+			emit(f.encode(), s.entries)
 			c.owed, c.urgent = false, false
 		}
 	}
 	if c.urgent {
-		out = append(out, Send{To: to, Frame: f.encode()})
+		emit(f.encode(), 0)
 		c.owed, c.urgent = false, false
 	}
-	return out
 }
 
 // take reads a frame of the peer's current epoch, and returns the records that it completes. None is empty.

@@ -1,4 +1,4 @@
-package deltasync
+package spanning
 
 import (
 	"encoding/binary"
@@ -70,38 +70,46 @@ func (t *tree) forget(now uint64) {
 	t.lost = slices.DeleteFunc(t.lost, func(l lostRoot) bool { return l.until <= now })
 }
 
-// uses says whether the link to a peer in that position is to carry batches.
-func (t *tree) uses(peer machine.NodeID, p position) bool {
-	return p.root != 0 && (peer == t.parent || p.child || p.root != t.root)
+// Root is the name of the root that this node knows.
+func (n *Net[S]) Root() machine.NodeID { return n.tree.root }
+
+// InTree says whether one end of a link is the parent of the other.
+func (n *Net[S]) InTree(l *Link[S]) bool {
+	return l.heard.root != 0 && (l.Peer == n.tree.parent || l.heard.child)
 }
 
+// Apart says whether the ends of a link name different roots.
+func (n *Net[S]) Apart(l *Link[S]) bool { return l.heard.root != 0 && l.heard.root != n.tree.root }
+
 // place chooses the parent, and tells the neighbours what has changed for them. It does not wait for a tick.
-func (m *Machine[L]) place(out []Effect) []Effect {
-	if m.cfg.Mode != Tree {
-		return out
+func (n *Net[S]) place() {
+	if n.Name == 0 {
+		return
 	}
-	t := &m.tree
-	root, parent, depth := m.cfg.Self, machine.NodeID(0), uint64(0)
-	for _, l := range m.links {
+	t := &n.tree
+	root, parent, depth := n.Name, machine.NodeID(0), uint64(0)
+	for _, l := range n.links {
 		p := l.heard
-		nearer := p.depth+1 < depth || p.depth+1 == depth && l.peer == t.parent
+		nearer := p.depth+1 < depth || p.depth+1 == depth && l.Peer == t.parent
 		if (p.root < root || p.root == root && nearer) && t.feasible(p) {
-			root, parent, depth = p.root, l.peer, p.depth+1
+			root, parent, depth = p.root, l.Peer, p.depth+1
 		}
 	}
-	if root > t.root {
-		t.lost = append(t.lost[max(0, len(t.lost)-maxLost+1):], lostRoot{t.root, t.floor, m.ticks + holdTicks})
+	if parent != 0 && n.Toll != nil {
+		depth = min(depth+n.Toll(root), maxDepth)
+	}
+	if t.root != 0 && root > t.root {
+		t.lost = append(t.lost[max(0, len(t.lost)-maxLost+1):], lostRoot{t.root, t.floor, n.ticks + holdTicks})
 	}
 	if root != t.root || depth < t.floor {
 		t.floor = depth
 	}
 	t.root, t.parent, t.depth = root, parent, depth
-	for _, l := range m.links {
-		if p := (position{root, depth, l.peer == parent}); p != l.told && l.theirs != (epoch{}) {
+	for _, l := range n.links {
+		if p := (position{root, depth, l.Peer == parent}); p != l.told && l.Open() {
 			l.told = p
-			l.write(recordPosition, p.append(nil), 0)
-			out = m.flush(l, out)
+			l.Write(RecordPosition, p.append(nil), 0)
+			n.Flush(l)
 		}
 	}
-	return out
 }
