@@ -3,7 +3,8 @@
 // # Views
 //
 // A view whose sources are all single variables that the node holds is computed here. Any other is followed from a silo. Views
-// have no goroutine: whoever reads or watches one brings it up to date.
+// have no goroutine: whoever reads or watches one brings it up to date. Nodes of a mesh compute their views here too, also those
+// of families: see [NewViews].
 //
 // # Processes
 //
@@ -31,17 +32,29 @@ import (
 // ErrClosed is the error of reading a view after Close.
 var ErrClosed = errors.New("this node is closed, and computes no views")
 
-// Node is the device. Its methods are called from any goroutine, from New on.
-type Node interface {
-	// Read reads a variable, and holds it if the node is online. Offline, one that is not held gives Config.NotHeld.
-	Read(ctx context.Context, id wire.ID, use func(wire.Object)) error
-	// Keys asks a silo for the keys of a family. Offline it fails with Config.NotHeld or session.ErrOffline.
-	Keys(ctx context.Context, family string) ([]string, error)
+// Sources is what views are computed from. Its methods are called from any goroutine.
+type Sources interface {
 	// Held returns the keys of a kind that are held here; "" stands for a single variable.
 	Held(kind string) []string
 	// Pull advances at, which is zero at first, and never waits. Either at.Novelties are the deltas since, or at.Reset is set and
 	// state replaces all that was known. No bytes stand for an empty state.
 	Pull(id wire.ID, at *wire.Tail) (state []byte, held bool)
+}
+
+// Families are Sources that can hold all keys of a family.
+type Families interface {
+	Sources
+	// Whole returns 0 unless all of a kind is held. It returns another number after each time that this was not so.
+	Whole(kind string) uint64
+}
+
+// Node is the device. Its methods are called from any goroutine, from New on.
+type Node interface {
+	Sources
+	// Read reads a variable, and holds it if the node is online. Offline, one that is not held gives Config.NotHeld.
+	Read(ctx context.Context, id wire.ID, use func(wire.Object)) error
+	// Keys asks a silo for the keys of a family. Offline it fails with Config.NotHeld or session.ErrOffline.
+	Keys(ctx context.Context, family string) ([]string, error)
 	// Overlay applies an operation as wire.Engine.Mutate does, in a layer over the variable that is in memory only and never handed
 	// in. If that changes the variable, Overlay calls Host.VariableChanged once, before it returns.
 	Overlay(id wire.ID, op []byte) error
@@ -67,6 +80,8 @@ type Config struct {
 // Host computes the views and runs the processes of a device. Its methods may be called from any goroutine.
 type Host struct {
 	config    Config
+	sources   Sources
+	families  Families // nil on a device
 	life      context.Context
 	end       context.CancelFunc
 	scheduler *scheduler
@@ -84,7 +99,7 @@ func New(c Config) (*Host, error) {
 	if c.Failed == nil {
 		c.Failed = func(string, string, error) {}
 	}
-	h := &Host{config: c, views: map[string]*view{}, bySource: map[wire.ID][]*view{}}
+	h := &Host{config: c, sources: c.Node, views: map[string]*view{}, bySource: map[wire.ID][]*view{}}
 	h.scheduler = newScheduler(h)
 	if len(h.scheduler.processes) > 0 && c.Kinds[record.Name].Variable() == nil {
 		return nil, fmt.Errorf("derive: processes need %s: %w: add record.Kind() to Config.Kinds", record.Name, wire.ErrNoSuchKind)
@@ -94,12 +109,21 @@ func New(c Config) (*Host, error) {
 	return h, nil
 }
 
+// NewViews returns a host for a node without silos. It runs no processes. lacking returns the error of a view that the node
+// cannot compute.
+func NewViews(of Families, kinds map[string]wire.Kind, lacking func(view string) error) *Host {
+	h := &Host{sources: of, families: of, scheduler: &scheduler{}, views: map[string]*view{}, bySource: map[wire.ID][]*view{}}
+	h.config = Config{Kinds: kinds, Follow: func(_ context.Context, view string) (wire.Followed, error) { return nil, lacking(view) }}
+	h.life, h.end = context.WithCancel(context.Background())
+	return h
+}
+
 // Follow is wire.Engine.Follow. A view that is computed here shows all writes that have returned on this device.
 func (h *Host) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	if h.life.Err() != nil {
 		return nil, ErrClosed
 	}
-	if _, group := wire.SplitGroup(wire.Following(ctx, node)); group != nil { // the device may lack the others
+	if _, group := wire.SplitGroup(wire.Following(ctx, node)); group != nil && h.families == nil { // the device may lack the others
 		return h.config.Follow(ctx, node)
 	}
 	v, err := h.viewOf(node)
@@ -133,7 +157,7 @@ func (h *Host) viewOf(node string) (*view, error) {
 		return nil, err
 	}
 	var v *view
-	if p := planOf(h.config.Kinds, node); p != nil {
+	if p := planOf(h.config.Kinds, node, h.families != nil); p != nil {
 		v = newView(h, kind, p)
 		for _, source := range p.sources {
 			h.bySource[source] = append(h.bySource[source], v)
@@ -155,7 +179,12 @@ func (h *Host) Needs(id wire.ID) bool {
 // VariableChanged says that a variable has changed, has become held or is gone. It is quick, and does not call the node.
 func (h *Host) VariableChanged(id wire.ID) {
 	h.mu.Lock()
-	views := h.bySource[id]
+	views := h.bySource[wire.NewID(id.Kind(), "")]
+	for _, v := range views {
+		if v.changed != nil {
+			v.changed[id] = struct{}{}
+		}
+	}
 	h.mu.Unlock()
 	var names []string
 	for _, v := range views {
@@ -163,6 +192,17 @@ func (h *Host) VariableChanged(id wire.ID) {
 		names = append(names, v.plan.node.Name)
 	}
 	h.scheduler.variableChanged(id, names)
+}
+
+// HoldingChanged says that Families.Whole may have changed. It is quick, and does not call the node.
+func (h *Host) HoldingChanged() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, v := range h.views {
+		if v != nil {
+			v.watchers.Wake()
+		}
+	}
 }
 
 // ViewChanged says that the copy of a followed view has come, changed, failed or gone. It is quick, and does not call the node.

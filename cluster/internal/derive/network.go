@@ -16,8 +16,8 @@ type plan struct {
 	sources []wire.ID
 }
 
-// planOf returns nil if a source of the view is a family or an index, or if kinds lack a part of its graph.
-func planOf(kinds map[string]wire.Kind, node string) *plan {
+// planOf returns nil if a source of the view is an index, or a family without families, or if kinds lack a part of its graph.
+func planOf(kinds map[string]wire.Kind, node string, families bool) *plan {
 	p := &plan{graph: follow.GraphOf(kinds, node)}
 	if p.graph == nil {
 		return nil
@@ -27,7 +27,7 @@ func planOf(kinds map[string]wire.Kind, node string) *plan {
 			continue
 		}
 		v := kinds[n.Source].Variable()
-		if v == nil || v.Family || v.NewFeed == nil {
+		if v == nil || v.Family && !families || v.NewFeed == nil {
 			return nil
 		}
 		if _, ok := v.NewFeed().(flow.ReplacingFeed); !ok {
@@ -50,29 +50,71 @@ type source struct {
 	id      wire.ID
 	lattice wire.Lattice
 	feed    flow.ReplacingFeed
-	at      wire.Tail
-	number  uint64 // of the last batch
+	family  bool
+	whole   uint64                // of a family, as Families.Whole has returned it
+	at      map[string]*wire.Tail // by key
+	number  uint64                // of the last batch
 }
 
 func newNetwork(p *plan, kinds map[string]wire.Kind) *network {
 	n := &network{plan: p}
 	for _, id := range p.sources {
 		v := kinds[id.Kind()].Variable()
-		n.sources = append(n.sources, &source{id: id, lattice: v.Lattice, feed: v.NewFeed().(flow.ReplacingFeed)})
+		n.sources = append(n.sources, &source{id: id, family: v.Family, at: map[string]*wire.Tail{}, lattice: v.Lattice, feed: v.NewFeed().(flow.ReplacingFeed)})
 	}
 	return n
 }
 
-// pull feeds the sources what is new, and returns a batch for each. After an error, or if a source is not held, the network is
-// of no use any more.
-func (n *network) pull(from Node) (batches [][]byte, held bool, err error) {
+// begin says whether all sources are held, and returns the variables of those that are families.
+func (n *network) begin(h *Host) (members []wire.ID, held bool) {
 	for _, s := range n.sources {
-		s.at.Novelties, s.at.Reset = nil, false
-		state, held := from.Pull(s.id, &s.at)
-		if !held {
-			return nil, false, nil
+		kind := s.id.Kind()
+		if !s.family {
+			if len(h.sources.Held(kind)) == 0 {
+				return nil, false
+			}
+			continue
 		}
-		batch, err := s.take(state)
+		if s.whole = h.families.Whole(kind); s.whole == 0 {
+			return nil, false
+		}
+		for _, key := range h.sources.Held(kind) {
+			members = append(members, wire.NewID(kind, key))
+		}
+	}
+	return members, true
+}
+
+// interrupted says whether the node has let go of a part of a family since begin.
+func (n *network) interrupted(f Families) bool {
+	for _, s := range n.sources {
+		if s.family && f.Whole(s.id.Kind()) != s.whole {
+			return true
+		}
+	}
+	return false
+}
+
+// pull feeds the sources what is new, and returns a batch for each. Of families it looks only at the changed variables. After an
+// error, or if a source is not held, the network is of no use any more.
+func (n *network) pull(from Sources, changed []wire.ID) (batches [][]byte, held bool, err error) {
+	for _, s := range n.sources {
+		ids := changed
+		if !s.family {
+			ids = []wire.ID{s.id}
+		}
+		var parts [][]byte
+		for _, id := range ids {
+			if id.Kind() != s.id.Kind() {
+				continue
+			}
+			if parts, held, err = s.pull(from, id, parts); err != nil {
+				return nil, true, fmt.Errorf("source %s: %w", id, err)
+			} else if !held {
+				return nil, false, nil
+			}
+		}
+		batch, err := follow.Sum(parts)
 		if err != nil {
 			return nil, true, fmt.Errorf("source %s: %w", s.id, err)
 		}
@@ -81,21 +123,33 @@ func (n *network) pull(from Node) (batches [][]byte, held bool, err error) {
 	return batches, true, nil
 }
 
-func (s *source) take(state []byte) ([]byte, error) {
-	if s.at.Reset {
+// pull appends the changes of one variable to batches.
+func (s *source) pull(from Sources, id wire.ID, batches [][]byte) (_ [][]byte, held bool, err error) {
+	at := s.at[id.Key()]
+	if at == nil {
+		at = &wire.Tail{}
+		s.at[id.Key()] = at
+	}
+	state, held := from.Pull(id, at)
+	novelties, reset := at.Novelties, at.Reset
+	if at.Novelties, at.Reset = nil, false; !held {
+		return nil, false, nil
+	}
+	if reset {
 		if len(state) == 0 {
 			state = s.lattice.New().State()
 		}
-		return s.feed.Replace("", state)
+		batch, err := s.feed.Replace(id.Key(), state)
+		return append(batches, batch), true, err
 	}
-	batches := make([][]byte, len(s.at.Novelties))
-	for i, delta := range s.at.Novelties {
-		var err error
-		if batches[i], err = s.feed.Join("", delta); err != nil {
-			return nil, err
+	for _, delta := range novelties {
+		batch, err := s.feed.Join(id.Key(), delta)
+		if err != nil {
+			return nil, true, err
 		}
+		batches = append(batches, batch)
 	}
-	return follow.Sum(batches)
+	return batches, true, nil
 }
 
 // run gives the operators the batches of pull, and returns the change of the view. If whole, that is all of the view instead.

@@ -21,6 +21,9 @@ type view struct {
 	watchers follow.Watchers
 	computed atomic.Bool // there is a network
 
+	// changed has the variables that the network has not pulled yet. It is nil on a device. Host.mu guards it.
+	changed map[wire.ID]struct{}
+
 	mu       sync.Mutex
 	copy     wire.Materialized
 	frontier wire.Frontier
@@ -121,17 +124,19 @@ func (v *view) untap() {
 
 // compute brings the copy up to date from the node's variables, if all are held. The caller holds mu.
 func (v *view) compute() (computed bool, err error) {
-	node := v.host.config.Node
+	changed := v.takeChanged()
+	if v.network != nil && v.network.interrupted(v.host.families) {
+		v.setNetwork(nil)
+	}
 	if v.network == nil {
-		for _, id := range v.plan.sources {
-			if len(node.Held(id.Kind())) == 0 {
-				return false, nil
-			}
+		n := newNetwork(v.plan, v.host.config.Kinds)
+		if changed, computed = n.begin(v.host); !computed {
+			return false, nil
 		}
 		v.untap()
-		v.setNetwork(newNetwork(v.plan, v.host.config.Kinds))
+		v.setNetwork(n)
 	}
-	batches, held, err := v.network.pull(node)
+	batches, held, err := v.network.pull(v.host.sources, changed)
 	if !held || err != nil {
 		v.setNetwork(nil)
 		return held, v.named(err)
@@ -149,6 +154,19 @@ func (v *view) compute() (computed bool, err error) {
 	}
 	v.frontier.Number++
 	return true, nil
+}
+
+func (v *view) takeChanged() (ids []wire.ID) {
+	if v.host.families == nil {
+		return nil
+	}
+	v.host.mu.Lock()
+	defer v.host.mu.Unlock()
+	for id := range v.changed {
+		ids = append(ids, id)
+	}
+	v.changed = map[wire.ID]struct{}{}
+	return ids
 }
 
 func (v *view) setNetwork(n *network) {
