@@ -1,0 +1,158 @@
+package mesh
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"reflect"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/edge/store"
+	"github.com/martinelli-go/martinelli/cluster/internal/schema"
+	"github.com/martinelli-go/martinelli/cluster/mesh/internal/spread"
+	"github.com/martinelli-go/martinelli/cluster/overlay"
+	"github.com/martinelli-go/martinelli/cluster/overlay/deltasync"
+	"github.com/martinelli-go/martinelli/cluster/overlay/host"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Config says what a node holds, where it keeps that, and how it finds the others.
+type Config struct {
+	// Name tells meshes apart, and is required. A node refuses nodes and stores of another name.
+	Name string
+	// Grains is what the Grains functions of your packages return. The node uses the variables, views and processes among them.
+	// With Shared it runs no processes, and cannot compare its types with those of other builds.
+	Grains []grains.Kind
+	// Interest is what the node holds. Default: all variables.
+	Interest []Interest
+
+	// Dir is the directory of the node's store. Without Dir and Store the node keeps everything in memory.
+	Dir string
+	// Store takes the place of Dir. The node closes it.
+	Store store.Store
+
+	// Listen is the host:port where others reach this node. Only a client of overlay.ClientServer needs none.
+	Listen string
+	// Advertise is the host:port that others use to reach Listen, if it differs.
+	Advertise string
+	// Join names other nodes as silo.Config.Join does: addresses with commas between them, or a source of package discovery.
+	// The node announces itself to a source that takes announcements. The first node needs none.
+	Join string
+	// TLS secures all connections. An address that is not a loopback address requires it, or TrustNetwork.
+	TLS TLS
+	// TrustNetwork allows such addresses without TLS. Everybody on the network can then read and write everything.
+	TrustNetwork bool
+	// Overlay chooses the membership. Default: HyParView.
+	Overlay overlay.Config
+
+	// Period is how long changes gather before they are sent, at each hop. It must be longer than a round trip, and the same on
+	// all nodes. Default 250 ms.
+	Period time.Duration
+	// Mode says over which links changes travel. It must be the same on all nodes. Default deltasync.Tree. With the others, nodes
+	// forward nearly everything, whatever their interest.
+	Mode deltasync.Mode
+	// Logger is told of each trouble of [Status] when it begins. Default slog.Default().
+	Logger *slog.Logger
+}
+
+// TLS names the files Cert, Key and CA. Certificates need the DNS name host.CertificateName, or the one in the field Name.
+type TLS = host.TLS
+
+// The limits of a write, in bytes.
+const (
+	MaxKey    = 4 << 10 // the text of its key
+	MaxChange = 1 << 20 // its encoded elements
+)
+
+const maxName = 200
+
+var (
+	// ErrNoInterest is the error of using a variable outside the node's interest, or a view whose sources it holds only in part.
+	ErrNoInterest = errors.New("this node does not hold it: add it to Config.Interest, or call SetInterest")
+	// ErrClosed is the error of using a node after Close.
+	ErrClosed = errors.New("this node of the mesh is closed")
+)
+
+// ConfigError says which setting is wrong or does not fit the store, and what to do.
+type ConfigError struct{ Field, Problem string }
+
+func (e *ConfigError) Error() string { return "mesh: Config." + e.Field + " " + e.Problem }
+
+func (c Config) withDefaults() Config {
+	c.Period = cmp.Or(c.Period, 250*time.Millisecond)
+	c.Logger = cmp.Or(c.Logger, slog.Default())
+	return c
+}
+
+func (c Config) check() error {
+	switch {
+	case c.Name == "" || len(c.Name) > maxName:
+		return &ConfigError{"Name", fmt.Sprintf("must have 1 to %d bytes. Give all nodes of this mesh one name, which no other mesh has", maxName)}
+	case c.Dir != "" && c.Store != nil:
+		return &ConfigError{"Store", "is set, and so is Dir. Remove one"}
+	case c.Period < time.Millisecond:
+		return &ConfigError{"Period", "must be at least 1 ms: write it with a unit, such as time.Second"}
+	case c.Mode > deltasync.State:
+		return &ConfigError{"Mode", "is unknown: use Tree, Flood or State of package deltasync"}
+	}
+	return nil
+}
+
+// build is the kinds that a node was given.
+type build struct {
+	kinds     map[string]wire.Kind
+	variables map[string]spread.Kind
+}
+
+var counterLattice = reflect.TypeOf(variable.GCounterKind(variable.GCounter("counter")).Variable().Lattice)
+
+func newBuild(kinds []grains.Kind) (build, error) {
+	b := build{map[string]wire.Kind{}, map[string]spread.Kind{}}
+	for _, k := range kinds {
+		if other, twice := b.kinds[k.Name()]; twice {
+			return b, &ConfigError{"Grains", "is wrong: " + other.Clash(k)}
+		}
+		if len(k.Name()) > maxName {
+			return b, &ConfigError{"Grains", fmt.Sprintf("has the name %.40q…: use at most %d bytes", k.Name(), maxName)}
+		}
+		b.kinds[k.Name()] = k
+		v := k.Variable()
+		if v == nil {
+			continue
+		}
+		lattice, ok := v.Lattice.(wire.NamingLattice)
+		if !ok || v.Problem != nil {
+			return b, &ConfigError{"Grains", fmt.Sprintf("has variable %q: %v", k.Name(), cmp.Or(v.Problem, errors.New("declare it with package variable")))}
+		}
+		kind := spread.Kind{Lattice: lattice, Counter: reflect.TypeOf(lattice) == counterLattice}
+		if s, described := schema.Of(k); described {
+			kind.Schema = s.Encode()
+		}
+		b.variables[k.Name()] = kind
+	}
+	if len(b.variables) == 0 {
+		return b, &ConfigError{"Grains", "has no variable: set it to what the Grains function of your package returns"}
+	}
+	return b, nil
+}
+
+// fits says why this build would misread a kind that was written with another schema.
+func (b build) fits(kind string, other []byte) error {
+	ours, described := schema.Of(b.kinds[kind])
+	if !described || len(other) == 0 {
+		return nil
+	}
+	theirs, err := schema.Decode(other)
+	if err != nil {
+		return err
+	}
+	for _, d := range schema.Compare(theirs, ours) {
+		if d.Class == schema.Misreads {
+			return fmt.Errorf("%s. Declare the new type under a new name", d.Text)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,237 @@
+package mesh
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/cluster/mesh/internal/spread"
+	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// engine is the node as handles see it.
+type engine struct {
+	n *Node
+	// inProcess ignores levels. On silos a process needs them because it runs at any replica. Here it runs at all of them.
+	inProcess bool
+	// detached says that the caller has a goroutine of its own, and so must not read a simulator's clock.
+	detached bool
+}
+
+var (
+	errNoSilos = fmt.Errorf("%w: a mesh has no grains, atomic blocks or moves. Use silos for them", wire.ErrUnsupported)
+	errNoLevel = fmt.Errorf("%w: a mesh has no levels or sessions, because nobody knows all replicas. See Node.Sync", wire.ErrUnsupported)
+	errNoRight = fmt.Errorf("%w: rights to a bounded counter would end with each run of a node. Use a GCounter and an Invariant", wire.ErrUnsupported)
+)
+
+func named(id wire.ID, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("variable %.300v: %w", id, err)
+}
+
+// admit says why a kind cannot be used with a context.
+func (e engine) admit(ctx context.Context, kind string) error {
+	how := wire.ConsistencyOf(ctx)
+	switch {
+	case e.n.kinds[kind].Variable() == nil:
+		return fmt.Errorf("%w: add its package to this node's Config.Grains", wire.ErrNoSuchKind)
+	case wire.BlockOf(ctx) != nil:
+		return errNoSilos
+	case how.Session != nil || how.Level != wire.One && !e.inProcess:
+		return errNoLevel
+	}
+	return nil
+}
+
+// Read implements wire.Engine.
+func (e engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
+	n, tail := e.n, wire.ConsistencyOf(ctx).Tail
+	err := e.admit(ctx, id.Kind())
+	for err == nil {
+		var changed <-chan struct{}
+		err = n.locked(func() error {
+			switch {
+			case !n.machine.Interest().Has(id):
+				return ErrNoInterest
+			case tail == nil || !n.trails.pull(id, tail):
+				use(n.machine.State(id))
+			case len(tail.Novelties) == 0:
+				changed = n.trails.byID[id].changed.next()
+			}
+			return nil
+		})
+		if changed == nil {
+			break
+		}
+		err = n.wait(ctx, changed)
+	}
+	return named(id, err)
+}
+
+// Mutate implements wire.Engine. The write shows at once, and Mutate returns when it is in the store.
+func (e engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
+	n, once := e.n, wire.ConsistencyOf(ctx).Once
+	if err := e.admitWrite(ctx, id, op); err != nil {
+		return named(id, err)
+	}
+	var stored *commit
+	err := n.step(func() error {
+		if once == nil || once.Silo == "" {
+			if err := e.write(id, op); err != nil {
+				return err
+			}
+		} else if once.Silo != n.run {
+			return fmt.Errorf("%w: the first try was made at another node, or before a restart", wire.ErrUnknown)
+		}
+		if once != nil {
+			once.Silo = n.run
+		}
+		stored = n.journal.nextCommit()
+		return nil
+	})
+	if err != nil {
+		return named(id, err)
+	}
+	if err := n.await(ctx, stored); err != nil {
+		return named(id, fmt.Errorf("%w: the write shows, but is not stored yet: %w", wire.ErrUnknown, err))
+	}
+	return nil
+}
+
+func (e engine) admitWrite(ctx context.Context, id wire.ID, op []byte) error {
+	_, lends := e.n.variables[id.Kind()].Lattice.(wire.LendingLattice)
+	switch {
+	case ctx.Err() != nil:
+		return fmt.Errorf("%w: %w", ctx.Err(), wire.ErrNotExecuted)
+	case len(id.Key()) > MaxKey:
+		return fmt.Errorf("%w: the key has %d bytes: use at most %d", wire.ErrTooLarge, len(id.Key()), MaxKey)
+	case len(op) > MaxChange:
+		return fmt.Errorf("%w: the change has %d bytes, and the limit is %d: make it in parts", wire.ErrTooLarge, len(op), MaxChange)
+	case lends:
+		return errNoRight
+	}
+	return e.admit(ctx, id.Kind())
+}
+
+// write is called under mu.
+func (e engine) write(id wire.ID, op []byte) error {
+	n, now := e.n, e.n.ticked
+	switch {
+	case !n.machine.Interest().Has(id):
+		return ErrNoInterest
+	case n.journal.failure != nil:
+		return fmt.Errorf("%w: %w", wire.ErrNotExecuted, n.journal.failure)
+	case !e.detached:
+		now = n.world.Now()
+	}
+	n.wrote = true
+	return n.machine.Write(id, now.UnixNano(), op)
+}
+
+// Keys implements wire.Engine. It returns those within the interest. A process needs all, or its result would differ by node.
+func (e engine) Keys(ctx context.Context, family string) (keys []string, err error) {
+	n := e.n
+	if err = e.admit(ctx, family); err == nil {
+		err = n.locked(func() error {
+			held := n.interestIn(family)
+			if len(held) == 0 || e.inProcess && n.whole[family] == 0 {
+				return ErrNoInterest
+			}
+			for _, id := range n.machine.IDs(held) {
+				if !n.machine.State(id).Empty() {
+					keys = append(keys, id.Key())
+				}
+			}
+			return nil
+		})
+	}
+	return keys, named(wire.NewID(family, ""), err)
+}
+
+// interestIn is called under mu.
+func (n *Node) interestIn(kind string) (s spread.Scope) {
+	for _, r := range n.machine.Interest() {
+		if r.Kind == kind {
+			s = append(s, r)
+		}
+	}
+	return s
+}
+
+// Follow implements wire.Engine.
+func (e engine) Follow(ctx context.Context, view string) (wire.Followed, error) {
+	if e.n.life.Err() != nil {
+		return nil, fmt.Errorf("view %s: %w", view, ErrClosed)
+	}
+	return e.n.views.Follow(ctx, view)
+}
+
+// Hosted implements wire.Engine.
+func (e engine) Hosted(name string) (wire.Kind, bool) {
+	k, ok := e.n.kinds[name]
+	return k, ok
+}
+
+// Only the action of an invariant and a move can reach these.
+
+func (engine) Call(context.Context, wire.ID, wire.Invocation) error        { return errNoSilos }
+func (engine) Atomic(context.Context, wire.Closure) error                  { return errNoSilos }
+func (engine) Outcome(context.Context, wire.BlockID) (wire.Outcome, error) { return 0, errNoSilos }
+
+// sourcesOf returns the kinds that a view is computed from, or nil if one is missing or is no variable.
+func (b build) sourcesOf(view string) (kinds []string) {
+	graph := follow.GraphOf(b.kinds, view)
+	if graph == nil {
+		return nil
+	}
+	for _, node := range graph.Nodes() {
+		if len(node.Inputs) > 0 {
+			continue
+		}
+		if b.kinds[node.Source].Variable() == nil {
+			return nil
+		}
+		kinds = append(kinds, node.Source)
+	}
+	return kinds
+}
+
+// lacking returns the error of a view that the node cannot compute.
+func (b build) lacking(view string) error {
+	if kinds := b.sourcesOf(view); kinds != nil {
+		return fmt.Errorf("view %s needs all of %q: %w", view, kinds, ErrNoInterest)
+	}
+	return fmt.Errorf("view %s: %w: it reads an index of grains, or something that Config.Grains lacks", view, wire.ErrUnsupported)
+}
+
+// sources is the node as its views see it. It is a derive.Families.
+type sources Node
+
+func (s *sources) Whole(kind string) uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.whole[kind]
+}
+
+func (s *sources) Held(kind string) (keys []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.whole[kind] != 0 && !s.kinds[kind].Variable().Family {
+		return []string{""}
+	}
+	for _, id := range s.machine.IDs((*Node)(s).interestIn(kind)) {
+		keys = append(keys, id.Key())
+	}
+	return keys
+}
+
+func (s *sources) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if held = s.machine.Interest().Has(id); held && !s.trails.pull(id, at) {
+		state, at.Reset = s.machine.State(id).State(), true
+	}
+	return state, held
+}

@@ -1,0 +1,105 @@
+package mesh
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/cluster/mesh/internal/spread"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Interest names variables that a node holds. [Variable], [Family], [Key] and [Prefix] make one.
+type Interest struct{ region spread.Region }
+
+// MaxInterests bounds the interests of a node.
+const MaxInterests = 4096
+
+// Variable is the interest in a single variable.
+func Variable[H any](v variable.Var[H]) Interest { return Interest{spread.Region{Kind: v.Name}} }
+
+// Family is the interest in all variables of a family.
+func Family[K comparable, H any](f variable.Family[K, H]) Interest { return Prefix(f, "") }
+
+// Prefix is the interest in the variables of a family whose keys, as text, begin with prefix. That includes those made later.
+func Prefix[K comparable, H any](f variable.Family[K, H], prefix string) Interest {
+	return Interest{spread.Region{Kind: f.Name, Key: prefix}}
+}
+
+// Key is the interest in one variable of a family.
+func Key[K comparable, H any](f variable.Family[K, H], key K) Interest {
+	keys, err := wire.KeyCodecFor[K]()
+	if err != nil {
+		return Family(f) // Open refuses the family, and says why
+	}
+	return Interest{spread.Region{Kind: f.Name, Key: keys.Text(key), Exact: true}}
+}
+
+func (b build) scopeOf(interests []Interest) (spread.Scope, error) {
+	if len(interests) > MaxInterests {
+		return nil, &ConfigError{"Interest", fmt.Sprintf("has %d entries, and the limit is %d: use a Prefix", len(interests), MaxInterests)}
+	}
+	var regions []spread.Region
+	for _, i := range interests {
+		if _, known := b.variables[i.region.Kind]; !known {
+			return nil, &ConfigError{"Interest", fmt.Sprintf("names variable %q: add its package to Config.Grains", i.region.Kind)}
+		}
+		if len(i.region.Key) > MaxKey {
+			return nil, &ConfigError{"Interest", fmt.Sprintf("has a key of %d bytes: use at most %d", len(i.region.Key), MaxKey)}
+		}
+		regions = append(regions, i.region)
+	}
+	if len(interests) == 0 {
+		for kind := range b.variables {
+			regions = append(regions, spread.Region{Kind: kind})
+		}
+	}
+	return spread.Union(regions), nil
+}
+
+// SetInterest replaces Config.Interest. No interests stand for all variables. New variables arrive in the background: see
+// [Node.Sync]. Those that the node no longer wants leave its memory, and stay in its store until [Node.Prune].
+func (n *Node) SetInterest(ctx context.Context, interests ...Interest) error {
+	scope, err := n.scopeOf(interests)
+	if err != nil {
+		return err
+	}
+	return n.withStore(ctx, func() error {
+		stored, err := n.loadDormant(ctx, scope)
+		if err != nil {
+			return err
+		}
+		return n.step(func() error {
+			before := n.machine.Interest()
+			err := n.hold(scope, stored)
+			n.scheduler.catchUp()
+			for _, id := range n.machine.IDs(scope) {
+				if !before.Has(id) { // it may have been here for others, and so not in the store
+					n.journal.rewrite(id, n.machine.State(id))
+				}
+			}
+			return err
+		})
+	})
+}
+
+// hold sets the interest, and takes over stored states. The caller holds mu.
+func (n *Node) hold(scope spread.Scope, stored []storedVariable) (err error) {
+	n.machine.SetInterest(scope)
+	for _, v := range stored {
+		err = errors.Join(err, named(v.id, n.machine.Adopt(v.id, v.state)))
+	}
+	n.interests++
+	for kind := range n.variables {
+		if !scope.Covers(spread.Region{Kind: kind}) {
+			delete(n.whole, kind)
+		} else if n.whole[kind] == 0 {
+			n.whole[kind] = n.interests
+		}
+	}
+	n.trails.keep(scope)
+	n.views.HoldingChanged()
+	n.scheduler.hold()
+	return err
+}

@@ -1,0 +1,23 @@
+// Package seam is what a node of a mesh needs of the world. TCP and the simulator each give it.
+package seam
+
+import (
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/cluster/overlay"
+)
+
+// World surrounds one run of a node.
+type World interface {
+	// Start returns the node's overlay. After it has returned, it calls event with the overlay's events, and tick once a period.
+	Start(period time.Duration, event func(overlay.Event), tick func()) (overlay.Overlay, machine.Incarnation, error)
+	// Stop ends those calls.
+	Stop()
+	Now() time.Time
+	Random() uint64
+	// Troubles says why the node has not found the others, or cannot be found.
+	Troubles() []error
+	// Simulated says that the node sends and runs processes only inside event and tick, and stores without a goroutine.
+	Simulated() bool
+}

@@ -1,0 +1,31 @@
+// Package spread keeps the variables of a mesh equal. A [Machine] is one node. It has no I/O, clock or goroutine.
+//
+// # The tree
+//
+// Changes travel over one spanning tree of the overlay's links (package spanning), in one batch for each link and period. The
+// root is a node that holds the most kinds wholly. A way through a node that holds fewer counts as longer, so such nodes are
+// leaves where the links allow it.
+//
+// # Interest
+//
+// Each end of a link of the tree tells the other what its side wants: its own interest, and what it has heard on its other
+// links. The link carries what both sides want, its scope. So a variable reaches the nodes that want it and those on the ways
+// between them, and no others. A node on such a way keeps a replica, so that it can answer digests and drop what is not new.
+//
+// # Comparing
+//
+// When a scope grows, each end fetches what it lacks of the new part:
+//
+//	sums     →   of the hashes of its variables, in buckets
+//	         ←   offers: the hashes of the variables in the buckets that differ
+//	digests  →   of those that differ
+//	         ←   deltas
+//
+// The channel is ordered, so the other end has the same scope when the sums arrive, and sends all later novelties. Nothing
+// else is remembered of a neighbour. So it does not matter for how long a node was away, or how old its state is.
+//
+// # Replica ids
+//
+// Each run writes under a new replica id. A node cannot know whether its store is an old copy, and a dot or a row that is used
+// twice loses data.
+package spread

@@ -1,0 +1,63 @@
+package spread
+
+import (
+	"github.com/martinelli-go/martinelli/cluster/internal/spanning"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// The kinds of records. The body of each is a message. A node skips kinds that it does not know.
+const (
+	recordBuild    = spanning.RecordPosition + 1 + iota // Number: a hash of the sender's kinds and schemas
+	recordKinds                                         // Items: each kind with its schema, if the hashes differ
+	recordInterest                                      // Regions: what the sender's side of the tree wants
+	recordUnused                                        // the link has left the sender's tree
+	recordSums                                          // Sums of the variables in Regions
+	recordOffers                                        // Items with hashes
+	recordDigests                                       // Items with digests
+	recordDeltas                                        // Items with deltas
+	recordEcho                                          // Number: a barrier; Left: how often it is still to be returned
+)
+
+//pb:options append=*append decode=decodeMessage
+type message struct {
+	Items   []item   `pb:"1"`
+	Regions []Region `pb:"2"`
+	Sums    []byte   `pb:"3"` // eight bytes for each bucket, little-endian
+	Number  uint64   `pb:"4"`
+	Left    uint64   `pb:"5"`
+}
+
+type item struct {
+	ID     wire.ID `pb:"1=Kind 2=Key"`
+	Data   []byte  `pb:"3"`
+	Packed []byte  `pb:"4"` // in place of Data: the rows of a counter, by the link's spanning.Packer
+	Hash   uint64  `pb:"5,fixed"`
+}
+
+// pieceSize is about the most bytes of a record, and of a piece of a state.
+const pieceSize = 256 << 10
+
+func write(l *link, kind byte, m message) { l.Write(kind, m.append(nil), 0) }
+
+// batch writes items of one kind of record, many in each.
+type batch struct {
+	link  *link
+	kind  byte
+	items []item
+	size  int
+}
+
+func (b *batch) add(i item) {
+	const overhead = 16
+	b.items = append(b.items, i)
+	if b.size += overhead + len(i.ID.Kind()) + len(i.ID.Key()) + len(i.Data) + len(i.Packed); b.size >= pieceSize {
+		b.flush()
+	}
+}
+
+func (b *batch) flush() {
+	if len(b.items) > 0 {
+		write(b.link, b.kind, message{Items: b.items})
+		b.items, b.size = b.items[:0], 0
+	}
+}

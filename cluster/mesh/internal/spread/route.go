@@ -1,0 +1,171 @@
+package spread
+
+import (
+	"math"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/cluster/overlay/deltasync"
+)
+
+const (
+	// apartTicks is after how long a link between two trees is used. A tree that has lost a node mends sooner.
+	apartTicks = 8
+	// lingerTicks is for how long a node goes on wanting what a lost neighbour wanted. It may have the only copy of that
+	// neighbour's last writes.
+	lingerTicks = 32
+
+	// A node's name as a root is its id in idBits bits. The bits above are less the more kinds it holds wholly.
+	idBits = 48
+	// A way through a node that holds fewer kinds than the root is longer by so many hops.
+	leastToll, mostToll = 8, 24
+)
+
+type lingering struct {
+	scope Scope
+	until uint64
+}
+
+// Interest returns what the node wants for itself.
+func (m *Machine) Interest() Scope { return m.interest }
+
+// SetInterest replaces what the node wants for itself.
+func (m *Machine) SetInterest(s Scope) {
+	m.linger(m.interest.beyond(s))
+	m.interest, m.stale = s, true
+	if m.cfg.Mode == deltasync.Tree {
+		whole := min(len(m.known.within(s)), math.MaxUint16-1)
+		m.net.Name = machine.NodeID(math.MaxUint16-whole)<<idBits | m.cfg.Self&(1<<idBits-1)
+	}
+}
+
+func wholeKinds(name machine.NodeID) uint64 { return math.MaxUint16 - uint64(name>>idBits) }
+
+func (m *Machine) toll(root machine.NodeID) uint64 {
+	own, most := wholeKinds(m.net.Name), wholeKinds(root)
+	if own >= most {
+		return 0
+	}
+	return leastToll + (mostToll-leastToll)*(most-own)/most
+}
+
+func (m *Machine) linger(s Scope) {
+	if len(s) > 0 && !m.cfg.noLingering.On() {
+		m.lingering = append(m.lingering, lingering{s, m.ticks + lingerTicks})
+	}
+}
+
+func (m *Machine) ended(l *link) {
+	m.linger(l.State.scope.beyond(m.interest))
+	m.stale = m.stale || l.State.used
+}
+
+// needed says whether a link is to carry changes.
+func (m *Machine) needed(l *link) bool {
+	return m.cfg.Mode != deltasync.Tree || m.net.InTree(l) || l.State.apart >= apartTicks
+}
+
+// route tells each neighbour what this side of the link wants, if that has changed.
+func (m *Machine) route() {
+	for len(m.lingering) > 0 && m.lingering[0].until <= m.ticks {
+		m.lingering, m.stale = m.lingering[1:], true
+	}
+	var used []*link
+	for _, l := range m.net.Links() {
+		switch n := &l.State; {
+		case n.agreed && m.needed(l):
+			used, m.stale = append(used, l), m.stale || !n.used
+		case n.used:
+			n.used, n.told, n.scope, m.stale = false, nil, nil, true
+			write(l, recordUnused, message{})
+		}
+	}
+	if !m.stale {
+		return
+	}
+	m.stale = false
+	own := m.interest
+	for _, l := range m.lingering {
+		own = Union(own, l.scope)
+	}
+	carried := [][]Region{own}
+	for _, l := range used {
+		if wanted := m.wantedBehind(l, own, used); !l.State.used || !slices.Equal(wanted, l.State.told) {
+			l.State.used, l.State.told = true, wanted
+			write(l, recordInterest, message{Regions: wanted})
+			m.rescope(l)
+		}
+		carried = append(carried, l.State.scope)
+	}
+	m.dropOutside(Union(carried...))
+}
+
+// wantedBehind returns what is wanted on this node's side of a link.
+func (m *Machine) wantedBehind(l *link, own Scope, used []*link) Scope {
+	wanted := [][]Region{own}
+	if !slices.Equal(own, m.known) && !m.cfg.noForwarding.On() {
+		for _, other := range used {
+			if other != l {
+				wanted = append(wanted, other.State.heard)
+			}
+		}
+	}
+	return Union(wanted...).within(l.State.common)
+}
+
+// rescope follows each change of what a link was told or has heard. Deltas were missed even if a region was out for a moment.
+func (m *Machine) rescope(l *link) {
+	before := l.State.scope
+	l.State.scope = l.State.told.intersect(l.State.heard)
+	if grown := l.State.scope.beyond(before); len(grown) > 0 && !m.cfg.noComparing.On() {
+		m.compare(l, grown)
+	}
+}
+
+// echoes is how often a barrier is returned. It follows the four steps of comparing, in both directions.
+const echoes = 5
+
+// Barrier returns a number that [Machine.Passed] reaches when the node has neighbours in the tree, has compared its variables with
+// them, and they have what it has written so far.
+func (m *Machine) Barrier() uint64 {
+	m.barrier++
+	return m.barrier
+}
+
+// Passed returns the last barrier that is passed.
+func (m *Machine) Passed() uint64 { return m.passed }
+
+func (m *Machine) sendEchoes() {
+	if m.pass(); m.passed == m.barrier {
+		return
+	}
+	for _, l := range m.net.Links() {
+		if n := &l.State; n.used && n.serving && n.echoed < m.barrier {
+			n.echoed, n.owed = m.barrier, append(n.owed, debt{echo: &message{Number: m.barrier, Left: echoes}})
+		}
+	}
+}
+
+func (m *Machine) takeEcho(l *link, echo message) {
+	switch n := &l.State; {
+	case echo.Left > 0:
+		n.owed = append(n.owed, debt{echo: &message{Number: echo.Number, Left: min(echo.Left, echoes) - 1}})
+	case n.used && n.serving:
+		n.confirmed = min(echo.Number, n.echoed)
+		m.pass()
+	default: // the link has left the tree meanwhile, and may come back
+		n.echoed = 0
+	}
+}
+
+func (m *Machine) pass() {
+	least, linked := m.barrier, false
+	for _, l := range m.net.Links() {
+		if m.needed(l) {
+			least, linked = min(least, l.State.confirmed), true
+		}
+	}
+	if linked {
+		m.passed = max(m.passed, least)
+	}
+}

@@ -1,0 +1,304 @@
+package spread
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/spanning"
+	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/cluster/overlay/deltasync"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// variable is a replica whose state is not the least one.
+type variable struct {
+	id        wire.ID
+	state     wire.Object
+	novelties []novelty // that wait for the next tick
+
+	actor  crdt.Actor // 0 before the first write here
+	own    []byte     // what actor keeps; see wire.Lattice
+	writes int
+}
+
+type novelty struct {
+	delta []byte
+	from  machine.NodeID // 0: this node
+}
+
+// gapWrites is after how many writes the gaps of this node's dots are closed; see crdt.CloseGaps.
+const gapWrites = 256
+
+type gapped interface {
+	CloseGaps(actor crdt.Actor, own []byte) ([]byte, error)
+}
+
+func (m *Machine) newActor() { m.actor = crdt.Actor(m.cfg.Random())%(crdt.FirstOverlay-1) + 1 }
+
+func (m *Machine) find(id wire.ID) *variable { return m.variables[id.Kind()][id.Key()] }
+
+// open returns a new variable if there is none. It is kept when something is joined.
+func (m *Machine) open(id wire.ID) *variable {
+	if v := m.find(id); v != nil {
+		return v
+	}
+	return &variable{id: id, state: m.cfg.Kinds[id.Kind()].Lattice.New()}
+}
+
+// State returns the state of a variable of a known kind. The caller must not change it.
+func (m *Machine) State(id wire.ID) wire.Object { return m.open(id).state }
+
+// IDs returns the variables that the node has in a scope, sorted.
+func (m *Machine) IDs(s Scope) (ids []wire.ID) {
+	for _, v := range m.inScope(s) {
+		ids = append(ids, v.id)
+	}
+	return ids
+}
+
+// Count returns how many variables the node has for itself, and for others.
+func (m *Machine) Count() (held, forwarded int) {
+	for kind, family := range m.variables {
+		if m.interest.Covers(Region{Kind: kind}) {
+			held += len(family)
+			continue
+		}
+		for _, v := range family {
+			if m.interest.Has(v.id) {
+				held++
+			} else {
+				forwarded++
+			}
+		}
+	}
+	return held, forwarded
+}
+
+func (m *Machine) inScope(s Scope) (all []*variable) {
+	for i, r := range s {
+		if i > 0 && s[i-1].Kind == r.Kind {
+			continue
+		}
+		start := len(all)
+		for _, v := range m.variables[r.Kind] {
+			if s.Has(v.id) {
+				all = append(all, v)
+			}
+		}
+		slices.SortFunc(all[start:], func(a, b *variable) int { return strings.Compare(a.id.Key(), b.id.Key()) })
+	}
+	return all
+}
+
+func (m *Machine) dropOutside(s Scope) {
+	written := false
+	for _, r := range m.known.beyond(s) {
+		maps.DeleteFunc(m.variables[r.Kind], func(_ string, v *variable) bool {
+			drop := !s.Has(v.id)
+			written = written || drop && v.actor == m.actor
+			return drop
+		})
+	}
+	if written { // its counters are gone
+		m.newActor()
+	}
+}
+
+// guarded returns a panic as an error: a lattice may be the application's own.
+func guarded(f func() error) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("its type panicked: %v", p)
+		}
+	}()
+	return f()
+}
+
+// Write applies an operation to a variable of the node's interest. now is in nanoseconds since 1970.
+func (m *Machine) Write(id wire.ID, now int64, op []byte) error {
+	v := m.open(id)
+	if v.actor == 0 {
+		v.actor = m.actor
+	}
+	return guarded(func() error {
+		prepared, err := v.state.Prepare(now, op)
+		if err != nil {
+			return err
+		}
+		delta, own, err := m.cfg.Kinds[id.Kind()].Lattice.Effect(v.actor, v.own, prepared)
+		if err != nil {
+			return err
+		}
+		if len(delta) > spanning.MaxRecord/2 {
+			return fmt.Errorf("%w: the change has %d bytes: make it in parts", wire.ErrTooLarge, len(delta))
+		}
+		if err := m.join(v, delta, 0); err != nil {
+			return err
+		}
+		v.own = own
+		m.closeGaps(v)
+		return nil
+	})
+}
+
+func (m *Machine) closeGaps(v *variable) {
+	v.writes++
+	if g, ok := v.state.(gapped); ok && v.writes%gapWrites == 0 {
+		if delta, err := g.CloseGaps(v.actor, v.own); err == nil {
+			_ = m.join(v, delta, 0) // gaps that stay cost only room
+		}
+	}
+}
+
+// Adopt takes over a state from the node's store.
+func (m *Machine) Adopt(id wire.ID, state wire.Object) error {
+	if m.find(id) == nil && len(m.net.Links()) == 0 {
+		m.variables[id.Kind()][id.Key()] = &variable{id: id, state: state}
+		return nil
+	}
+	pieces, err := state.Pieces(nil, pieceSize)
+	if err != nil {
+		return err
+	}
+	for piece := range pieces {
+		if err := m.join(m.open(id), piece, 0); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *Machine) join(v *variable, delta []byte, from machine.NodeID) error {
+	if len(delta) == 0 {
+		return nil
+	}
+	news, err := v.state.Join(delta)
+	if err != nil || len(news) == 0 {
+		return err
+	}
+	if len(v.novelties) == 0 {
+		m.variables[v.id.Kind()][v.id.Key()], m.news = v, append(m.news, v)
+	}
+	v.novelties = append(v.novelties, novelty{news, from})
+	if m.interest.Has(v.id) {
+		m.out.Changes = append(m.out.Changes, Change{v.id, news})
+	}
+	return nil
+}
+
+func (m *Machine) takeDeltas(l *link, items []item) (err error) {
+	for _, i := range items {
+		if len(i.Packed) > 0 { // also if it is not wanted any more: it may extend the table
+			if i.Data, err = l.State.unpacker.Unpack(i.Packed); err != nil {
+				return fmt.Errorf("%w: %w", spanning.ErrMalformed, err)
+			}
+		}
+		if !l.State.scope.Has(i.ID) {
+			continue
+		}
+		if err := guarded(func() error { return m.join(m.open(i.ID), i.Data, l.Peer) }); err != nil {
+			l.State.unreadable(i.ID, err)
+		}
+	}
+	return nil
+}
+
+// sendNews sends each neighbour the novelties in its scope, without those that came from it.
+func (m *Machine) sendNews() {
+	if len(m.news) == 0 {
+		return
+	}
+	var all, wanting []*batch
+	for _, l := range m.net.Links() {
+		if len(l.State.scope) > 0 && m.cfg.Mode != deltasync.State {
+			all = append(all, &batch{link: l, kind: recordDeltas})
+		}
+	}
+	for _, v := range m.news {
+		wanting = wanting[:0]
+		for _, b := range all {
+			lacks := slices.ContainsFunc(v.novelties, func(n novelty) bool { return n.from != b.link.Peer })
+			if lacks && b.link.State.scope.Has(v.id) {
+				wanting = append(wanting, b)
+			}
+		}
+		if kind := m.cfg.Kinds[v.id.Kind()]; kind.Counter {
+			v.sendRows(wanting)
+		} else {
+			v.sendDeltas(wanting, kind.Lattice)
+		}
+		v.novelties = nil
+	}
+	for _, b := range all {
+		b.flush()
+	}
+	m.news = nil
+}
+
+func (v *variable) sendRows(to []*batch) {
+	var lists [][]spanning.Row
+	for _, n := range v.novelties {
+		if slices.ContainsFunc(to, func(b *batch) bool { return b.link.Peer != n.from }) {
+			lists = append(lists, spanning.RowsOf(n.delta, n.from))
+		}
+	}
+	merged := spanning.Merge(lists)
+	rows := make([]spanning.Row, 0, len(merged))
+	for _, b := range to {
+		rows = rows[:0]
+		for _, r := range merged {
+			if r.From != b.link.Peer {
+				rows = append(rows, r)
+			}
+		}
+		b.add(item{ID: v.id, Packed: b.link.State.packer.Pack(nil, rows)})
+	}
+}
+
+func (v *variable) sendDeltas(to []*batch, lattice wire.NamingLattice) {
+	var ofAll [][]byte // serves each neighbour that has sent none
+	for _, b := range to {
+		var deltas [][]byte
+		for _, n := range v.novelties {
+			if n.from != b.link.Peer {
+				deltas = append(deltas, n.delta)
+			}
+		}
+		if len(deltas) < len(v.novelties) {
+			deltas = summed(lattice, deltas)
+		} else {
+			if ofAll == nil {
+				ofAll = summed(lattice, deltas)
+			}
+			deltas = ofAll
+		}
+		for _, delta := range deltas {
+			b.add(item{ID: v.id, Data: delta})
+		}
+	}
+}
+
+// summed joins deltas into few, of about pieceSize at most.
+func summed(lattice wire.NamingLattice, deltas [][]byte) (sums [][]byte) {
+	for len(deltas) > 0 {
+		n := 1
+		for size := len(deltas[0]); n < len(deltas) && size+len(deltas[n]) <= pieceSize; n++ {
+			size += len(deltas[n])
+		}
+		group := deltas[:n]
+		if n > 1 {
+			_ = guarded(func() error { // after an error they travel as they are
+				sum, err := lattice.Sum(group)
+				if err == nil {
+					group = [][]byte{sum}
+				}
+				return err
+			})
+		}
+		sums, deltas = append(sums, group...), deltas[n:]
+	}
+	return sums
+}

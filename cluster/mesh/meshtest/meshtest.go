@@ -1,0 +1,124 @@
+// Package meshtest runs the nodes of a mesh in the simulator (package sim): thousands in one process, in virtual time.
+//
+//	s := sim.New(seed, overlaytest.SimConfig())
+//	m := meshtest.New(s, mesh.Config{Name: "test", Grains: shop.Grains()})
+//	defer m.Close()
+//	m.Grow(100)
+//	shop.Visits.On(m.Node(7)).Add(ctx, 1)
+//	s.RunFor(10 * time.Second)
+//
+// These are the nodes of package mesh. Only the network, the clock and the disk are simulated. Write on the goroutine that runs
+// the simulator. Processes run there too, so a seed always gives the same run. Watch and Await block, and need goroutines of their
+// own. So does dataflow.Bind: use testing/synctest to wait for them.
+package meshtest
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/edge/store"
+	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/cluster/machine/sim"
+	"github.com/martinelli-go/martinelli/cluster/mesh"
+	"github.com/martinelli-go/martinelli/cluster/overlay"
+	"github.com/martinelli-go/martinelli/cluster/overlay/overlaytest"
+)
+
+// Mesh is simulated nodes. Set its fields before nodes are added. Nodes crash, lose their disks and restart through the simulator.
+type Mesh struct {
+	// Overlay has the links. Its OnStart and OnEvent belong to the Mesh.
+	Overlay *overlaytest.Cluster
+	// Configure may change the configuration of a node, at each of its starts. Addresses, TLS and Overlay have no effect there.
+	Configure func(id machine.NodeID, c *mesh.Config)
+	// Disks gives each node a store that outlives its crashes.
+	Disks bool
+
+	config mesh.Config
+	runs   map[machine.NodeID]*run
+}
+
+// New returns a mesh without nodes. By default they log nothing.
+func New(s *sim.Sim[overlaytest.Packet], c mesh.Config) *Mesh {
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	m := &Mesh{Overlay: overlaytest.New(s, c.Overlay), config: c, runs: map[machine.NodeID]*run{}}
+	m.Overlay.OnStart = m.start
+	m.Overlay.OnEvent = func(n *overlaytest.Node, e overlay.Event) { m.runs[n.ID()].event(e) }
+	return m
+}
+
+// Add starts a node that joins the contacts, and returns its id. Ids count from 1. It panics if the node cannot be opened.
+func (m *Mesh) Add(contacts ...machine.NodeID) machine.NodeID { return m.Overlay.Add(contacts...).ID() }
+
+// Grow adds n nodes, as overlaytest.Cluster.Grow does.
+func (m *Mesh) Grow(n int) { m.Overlay.Grow(n) }
+
+// Node returns the present or last run of a node. Do not write to one that has crashed.
+func (m *Mesh) Node(id machine.NodeID) *mesh.Node { return m.runs[id].node }
+
+// Disk returns the store of a node, or nil if it has none. To restart from an old Copy, set that as Config.Store in Configure.
+func (m *Mesh) Disk(id machine.NodeID) *store.Memory { return m.runs[id].disk }
+
+// Now is the simulator's time, as the nodes see it.
+func (m *Mesh) Now() time.Time { return epoch.Add(m.Overlay.Sim.Now()) }
+
+// Close closes all nodes.
+func (m *Mesh) Close() {
+	for _, r := range m.runs {
+		_ = r.node.Close() // a test may have filled its store
+	}
+}
+
+func (m *Mesh) start(n *overlaytest.Node) {
+	r, c := &run{overlay: n, diskNumber: n.Env.DiskNumber()}, m.config
+	if m.Disks {
+		c.Store = store.NewMemory()
+	}
+	if before := m.runs[n.ID()]; before != nil {
+		if before.disk != nil && before.diskNumber == r.diskNumber {
+			c.Store = before.disk.Copy() // without what Close still writes
+		}
+		_ = before.node.Close() // it has crashed
+	}
+	if m.Configure != nil {
+		m.Configure(n.ID(), &c)
+	}
+	if len(m.runs) > 0 {
+		c.Join = "the simulator" // it is not the founder
+	}
+	r.disk, _ = c.Store.(*store.Memory)
+	var err error
+	if r.node, err = mesh.OpenIn(context.Background(), c, r); err != nil {
+		panic(err)
+	}
+	m.runs[n.ID()] = r
+}
+
+var epoch = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// run is the world of one run of a node.
+type run struct {
+	overlay    *overlaytest.Node
+	node       *mesh.Node
+	event      func(overlay.Event)
+	disk       *store.Memory
+	diskNumber int
+}
+
+func (r *run) Start(period time.Duration, event func(overlay.Event), tick func()) (overlay.Overlay, machine.Incarnation, error) {
+	env := r.overlay.Env
+	r.event = event
+	env.After(time.Duration(env.Rand().Int64N(int64(period))), func() { // nodes do not act in step
+		tick()
+		env.Every(period, tick)
+	})
+	return r.overlay, env.Incarnation(), nil
+}
+
+func (r *run) Stop()           { _ = r.overlay.Leave() } // fails after a crash
+func (r *run) Now() time.Time  { return epoch.Add(r.overlay.Env.Now()) }
+func (r *run) Random() uint64  { return r.overlay.Env.Rand().Uint64() }
+func (*run) Troubles() []error { return nil }
+func (*run) Simulated() bool   { return true }

@@ -1,0 +1,180 @@
+package mesh
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/discovery"
+	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/cluster/overlay"
+	"github.com/martinelli-go/martinelli/cluster/overlay/host"
+)
+
+const (
+	// A node joins the first few addresses of its source, which all nodes have in common, and a few at random. It draws those
+	// again every redrawTime while it is alone.
+	commonContacts, randomContacts = 3, 3
+	redrawTime                     = 2 * time.Second
+	withdrawTime                   = 2 * time.Second
+)
+
+// network is the real world of a node: TCP, discovery and the clock.
+type network struct {
+	config  Config
+	node    *host.Node
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+
+	mu                           sync.Mutex
+	seeds, contacts              []string
+	finding, joining, announcing error
+}
+
+func (*network) Now() time.Time  { return time.Now() }
+func (*network) Random() uint64  { return rand.Uint64() }
+func (*network) Simulated() bool { return false }
+
+func (w *network) Start(period time.Duration, event func(overlay.Event), tick func()) (_ overlay.Overlay, _ machine.Incarnation, err error) {
+	c := w.config
+	cfg := host.Config{
+		Name: "mesh " + c.Name, Overlay: c.Overlay, Listen: c.Listen, Advertise: c.Advertise, TLS: c.TLS, TrustNetwork: c.TrustNetwork,
+		OnEvent: event, Logger: c.Logger,
+	}
+	var source discovery.Source
+	if c.Join != "" {
+		if source, err = discovery.Parse(c.Join); err != nil {
+			return nil, 0, &ConfigError{"Join", "is wrong: " + err.Error()}
+		}
+	}
+	if list, fixed := source.(discovery.Static); fixed {
+		cfg.Join, w.contacts, source = list, list, nil
+	}
+	w.node, err = host.Start(cfg)
+	if wrong, ok := errors.AsType[*overlay.ConfigError](err); ok {
+		return nil, 0, &ConfigError{wrong.Field, wrong.Problem}
+	} else if err != nil {
+		return nil, 0, err
+	}
+	var ctx context.Context
+	ctx, w.cancel = context.WithCancel(context.Background())
+	w.running.Go(func() {
+		for backoff.Sleep(ctx, period) {
+			tick()
+		}
+	})
+	if source != nil {
+		w.running.Go(func() { w.watch(ctx, source) })
+		w.running.Go(func() { w.redraw(ctx) })
+	}
+	if to, takes := source.(discovery.Announcer); takes && !c.Overlay.Client {
+		w.running.Go(func() { w.announce(ctx, to) })
+	}
+	return w.node, machine.Incarnation(time.Now().UnixMilli()), nil
+}
+
+func (w *network) Stop() {
+	w.cancel()
+	w.running.Wait()
+	w.node.Stop()
+}
+
+func (w *network) alone() bool { return len(w.node.Neighbours(overlay.Everybody)) == 0 }
+
+// note keeps the last error of a chore, and logs the first. The caller holds mu.
+func (w *network) note(last *error, err error) {
+	if err != nil && *last == nil {
+		w.config.Logger.Warn("mesh: discovery fails, and is tried again", "error", err)
+	}
+	*last = err
+}
+
+func (w *network) watch(ctx context.Context, source discovery.Source) {
+	for seeds, err := range source.Watch(ctx) {
+		if errors.Is(err, discovery.ErrNone) { // this node may be the first
+			err = nil
+		}
+		w.mu.Lock()
+		if w.note(&w.finding, err); err == nil {
+			w.seeds = slices.DeleteFunc(seeds, func(addr string) bool { return addr == w.node.Self().Addr })
+			slices.Sort(w.seeds)
+			w.join(w.contacts)
+		}
+		w.mu.Unlock()
+	}
+}
+
+func (w *network) redraw(ctx context.Context) {
+	for backoff.Sleep(ctx, redrawTime) {
+		if w.alone() {
+			w.mu.Lock()
+			w.join(nil)
+			w.mu.Unlock()
+		}
+	}
+}
+
+// join chooses the contacts among the seeds, and prefers some. The caller holds mu.
+func (w *network) join(preferred []string) {
+	chosen := slices.Clone(w.seeds)
+	if len(chosen) > commonContacts+randomContacts && w.config.Overlay.Membership != overlay.Static {
+		rest, front := chosen[commonContacts:], 0
+		rand.Shuffle(len(rest), func(i, j int) { rest[i], rest[j] = rest[j], rest[i] })
+		for i, addr := range rest {
+			if slices.Contains(preferred, addr) {
+				rest[front], rest[i] = addr, rest[front]
+				front++
+			}
+		}
+		chosen = chosen[:commonContacts+randomContacts]
+	}
+	for _, addr := range w.contacts {
+		if !slices.Contains(chosen, addr) {
+			w.node.Forget(addr)
+		}
+	}
+	var err error
+	for _, addr := range chosen {
+		err = errors.Join(err, w.node.Join(overlay.Peer{Addr: addr}))
+	}
+	w.contacts = chosen
+	w.note(&w.joining, err)
+}
+
+func (w *network) announce(ctx context.Context, to discovery.Announcer) {
+	for pause := time.Second; ctx.Err() == nil; pause = backoff.Next(pause, longestPause) {
+		withdraw, err := to.Announce(ctx, w.node.Self().Addr)
+		w.mu.Lock()
+		w.note(&w.announcing, err)
+		w.mu.Unlock()
+		if err != nil {
+			backoff.Sleep(ctx, pause)
+			continue
+		}
+		<-ctx.Done()
+		last, cancel := context.WithTimeout(context.Background(), withdrawTime)
+		if err := withdraw(last); err != nil {
+			w.config.Logger.Warn("mesh: the node's address stays announced", "error", err)
+		}
+		cancel()
+	}
+}
+
+func (w *network) Troubles() []error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	all := []error{w.finding, w.joining, w.announcing}
+	if w.config.Join != "" {
+		over, cancel := context.WithTimeout(context.Background(), 0)
+		defer cancel()
+		if err := w.node.Joined(over); err != nil {
+			all = append(all, fmt.Errorf("the node's writes reach nobody: %w", err))
+		}
+	}
+	return slices.DeleteFunc(all, func(err error) bool { return err == nil })
+}

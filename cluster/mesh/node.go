@@ -1,0 +1,289 @@
+package mesh
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/derive"
+	"github.com/martinelli-go/martinelli/cluster/mesh/internal/seam"
+	"github.com/martinelli-go/martinelli/cluster/mesh/internal/spread"
+	"github.com/martinelli-go/martinelli/cluster/overlay"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+type place = wire.AtPlace
+
+// Node is one node of a mesh. It is a variable.Place. Its methods may be called from any goroutine.
+type Node struct {
+	place
+	build
+	config  Config
+	world   seam.World
+	overlay overlay.Overlay
+	views   *derive.Host
+	run     string // names this run in a variable.Once
+
+	life    context.Context
+	end     context.CancelFunc
+	running sync.WaitGroup
+	close   func() error
+
+	// storing has a value while somebody uses the store. It is taken before mu, and so are the locks of views.
+	storing chan struct{}
+
+	mu        sync.Mutex
+	closed    bool
+	machine   *spread.Machine
+	journal   journal
+	trails    trails
+	scheduler scheduler
+	interests uint64            // how often the interest was set
+	whole     map[string]uint64 // the kinds that are held wholly, and since which of those times
+	ticked    time.Time
+	wrote     bool
+	passed    uint64 // the last barrier
+	passing   signal
+	figures   Status
+	logged    map[string]bool // the present troubles
+}
+
+// signal wakes those who wait for it. A lock guards it.
+type signal struct{ c chan struct{} }
+
+func (s *signal) next() <-chan struct{} {
+	if s.c == nil {
+		s.c = make(chan struct{})
+	}
+	return s.c
+}
+
+func (s *signal) raise() {
+	if s.c != nil {
+		close(s.c)
+		s.c = nil
+	}
+}
+
+// Open loads the store, listens, and returns a node that joins the others in the background. ctx bounds the loading, and not the
+// node's life, which Close ends. All that the node holds is in memory.
+//
+// Errors: *[ConfigError], syscall.EADDRINUSE, and those of package store.
+func Open(ctx context.Context, c Config) (*Node, error) {
+	return OpenIn(ctx, c, &network{config: c.withDefaults()})
+}
+
+// OpenIn is for package meshtest. Applications call [Open].
+func OpenIn(ctx context.Context, c Config, w seam.World) (_ *Node, err error) {
+	n := &Node{config: c.withDefaults(), world: w, storing: make(chan struct{}, 1), whole: map[string]uint64{}, ticked: w.Now()}
+	n.place, n.run, n.close = wire.NewPlace(engine{n: n}), fmt.Sprint(w.Random()), sync.OnceValue(n.shutDown)
+	n.trails.last = w.Random() >> 1
+	if err := n.config.check(); err != nil {
+		return nil, err
+	}
+	if n.build, err = newBuild(c.Grains); err != nil {
+		return nil, err
+	}
+	scope, err := n.scopeOf(c.Interest)
+	if err != nil {
+		return nil, err
+	}
+	n.life, n.end = context.WithCancel(context.Background())
+	n.views = derive.NewViews((*sources)(n), n.kinds, n.lacking)
+	stored, err := n.openStore(ctx, scope)
+	if err == nil {
+		err = n.start(scope, stored)
+	}
+	if err != nil {
+		n.end()
+		return nil, errors.Join(err, n.journal.close())
+	}
+	return n, nil
+}
+
+func (n *Node) start(scope spread.Scope, stored []storedVariable) error {
+	n.mu.Lock() // events wait for the machine
+	defer n.mu.Unlock()
+	o, run, err := n.world.Start(n.config.Period, n.handle, n.tick)
+	if err != nil {
+		return err
+	}
+	n.overlay = o
+	n.machine = spread.New(spread.Config{
+		Self: o.Self().ID, Incarnation: run, Kinds: n.variables, Mode: n.config.Mode, Random: n.world.Random, Fits: n.fits,
+	})
+	n.scheduler.open(n, n.config.Join == "" && len(stored) == 0)
+	return n.hold(scope, stored) // cannot fail: the machine is empty
+}
+
+// locked calls f under mu unless the node is closed, and does what the machine asks for.
+func (n *Node) locked(f func() error) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.closed {
+		return ErrClosed
+	}
+	defer n.act()
+	return f()
+}
+
+// step is locked for callers who may change variables.
+func (n *Node) step(f func() error) error {
+	err := n.locked(f)
+	if !n.world.Simulated() {
+		n.scheduler.dispatch()
+	}
+	return err
+}
+
+func (n *Node) act() {
+	e := n.machine.Take()
+	for _, s := range e.Sends {
+		n.figures.Sent += int64(len(s.Frame))
+		_ = n.overlay.Send(overlay.Peer{ID: s.To}, s.Frame) // a link that has just ended loses it
+	}
+	for _, c := range e.Changes {
+		n.figures.Changes++
+		n.journal.add(c.ID, n.machine.State(c.ID), c.Novelty)
+		n.trails.add(c.ID, c.Novelty)
+		n.views.VariableChanged(c.ID)
+		n.scheduler.changed(c.ID)
+	}
+	for _, err := range e.Failures {
+		n.config.Logger.Warn("mesh: a link begins anew", "error", err)
+	}
+	if passed := n.machine.Passed(); passed != n.passed {
+		n.passed = passed
+		n.passing.raise()
+	}
+}
+
+func (n *Node) handle(e overlay.Event) {
+	_ = n.locked(func() error {
+		switch e := e.(type) {
+		case overlay.Up:
+			n.machine.Up(e.Peer.ID)
+		case overlay.Down:
+			n.machine.Down(e.Peer.ID)
+		case overlay.Received:
+			before := n.figures.Changes
+			n.figures.Received += int64(len(e.Payload))
+			n.machine.Receive(e.From.ID, e.Payload)
+			if n.act(); n.figures.Changes != before {
+				n.figures.LastNews = n.world.Now()
+			}
+		}
+		return nil
+	})
+	n.scheduler.dispatch()
+}
+
+func (n *Node) tick() {
+	_ = n.locked(func() error {
+		n.ticked = n.world.Now()
+		n.machine.Tick()
+		n.trails.expire(n.ticked)
+		n.scheduler.tick()
+		n.logTroubles()
+		return nil
+	})
+	n.scheduler.dispatch()
+	n.storeSoon()
+}
+
+// spawn runs work for which the caller has added to running. In the simulator only work that blocks gets a goroutine.
+func (n *Node) spawn(blocks bool, work func()) {
+	done := func() {
+		defer n.running.Done()
+		work()
+	}
+	if n.world.Simulated() && !blocks {
+		done()
+	} else {
+		go done()
+	}
+}
+
+func (n *Node) wait(ctx context.Context, event <-chan struct{}) error {
+	select {
+	case <-event:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-n.life.Done():
+		return ErrClosed
+	}
+}
+
+// Sync waits until the node has caught up with the neighbours that it exchanges changes with, and they have in memory what it
+// has written so far. A neighbour takes only what some node wants. Nodes further away may know more, or less. Without a
+// neighbour, Sync waits for one. If ctx ends, the error says what is in the way.
+func (n *Node) Sync(ctx context.Context) error {
+	var barrier uint64
+	err := n.locked(func() error {
+		if barrier = n.machine.Barrier(); !n.world.Simulated() {
+			n.machine.Hurry()
+		}
+		return nil
+	})
+	for err == nil {
+		n.mu.Lock()
+		passed, next := n.passed, n.passing.next()
+		n.mu.Unlock()
+		if passed >= barrier {
+			return nil
+		}
+		err = n.wait(ctx, next)
+	}
+	return fmt.Errorf("mesh: waiting for the neighbours: %w", errors.Join(append([]error{err}, n.world.Troubles()...)...))
+}
+
+// Addr returns the address at which others join this node, or "" without Config.Listen.
+func (n *Node) Addr() string { return n.overlay.Self().Addr }
+
+// How long Close waits for the neighbours, and for processes or the store.
+const handOverTime, closeTime = 2 * time.Second, 30 * time.Second
+
+// Close ends the node's watches and processes, and lets go of its port and its store. It gives the neighbours up to two seconds
+// to take its last writes. Call [Node.Sync] before to be sure of that. It returns an error if a process or the store
+// hangs for 30 seconds.
+func (n *Node) Close() error { return n.close() }
+
+func (n *Node) shutDown() error {
+	n.mu.Lock()
+	wrote := n.wrote
+	n.mu.Unlock()
+	if wrote && !n.world.Simulated() && len(n.overlay.Neighbours(overlay.Everybody)) > 0 {
+		ctx, cancel := context.WithTimeout(n.life, handOverTime)
+		_ = n.Sync(ctx) // as far as it gets
+		cancel()
+	}
+	n.mu.Lock()
+	n.closed = true
+	n.mu.Unlock()
+	n.end()
+	n.views.Close()
+	n.world.Stop()
+	ended := inTime("a process or a write has not ended", func() error {
+		n.running.Wait()
+		return nil
+	})
+	return errors.Join(ended, inTime("the store is still open: check its disk", func() error {
+		n.storing <- struct{}{} // for good
+		return errors.Join(n.flush(), n.journal.close())
+	}))
+}
+
+// inTime waits for f at most for closeTime.
+func inTime(problem string, f func() error) error {
+	done := make(chan error, 1) // one: f may return when nobody waits
+	go func() { done <- f() }()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(closeTime):
+		return fmt.Errorf("mesh: Close has waited for %v, and %s", closeTime, problem)
+	}
+}

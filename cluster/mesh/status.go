@@ -1,0 +1,59 @@
+package mesh
+
+import (
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/overlay"
+)
+
+// Status is what a node says about itself.
+type Status struct {
+	// Troubles says what does not work, and what to do. A node without any is healthy.
+	Troubles []error
+	// Skipped names the processes that do not run here, for some key or at all, because they use something outside the interest.
+	Skipped []string
+
+	Self       overlay.Peer
+	Neighbours []overlay.Peer
+
+	// Held counts the variables of the node's interest, and Forwarded those that it has in memory for other nodes. Dormant ones
+	// are only in the store: they are outside the interest, or this build lacks them.
+	Held, Forwarded, Dormant int
+	// Changes counts the changes of held variables since Open. LastNews is when the last one came from another node.
+	Changes  int64
+	LastNews time.Time
+	// Sent and Received are the bytes for variables since Open. Overlay counts all that was sent, with the upkeep of the links.
+	Sent, Received int64
+	Overlay        overlay.Stats
+}
+
+// Status returns the node's state. It takes time in proportion to the number of variables.
+func (n *Node) Status() Status {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	s := n.figures
+	s.Self, s.Neighbours, s.Overlay = n.overlay.Self(), n.overlay.Neighbours(overlay.Everybody), n.overlay.Stats()
+	s.Held, s.Forwarded = n.machine.Count()
+	s.Dormant = len(n.journal.outside(n.machine.Interest()))
+	s.Troubles, s.Skipped = append(n.world.Troubles(), n.troubles()...), n.scheduler.skipped()
+	if n.closed {
+		s.Troubles = []error{ErrClosed}
+	}
+	return s
+}
+
+// troubles leaves out those of the world, which logs its own. The caller holds mu.
+func (n *Node) troubles() []error {
+	return slices.Concat(n.journal.troubles(n.ticked), n.machine.Troubles(), n.scheduler.troubles())
+}
+
+func (n *Node) logTroubles() {
+	before := n.logged
+	n.logged = map[string]bool{}
+	for _, err := range n.troubles() {
+		if n.logged[err.Error()] = true; !before[err.Error()] {
+			n.config.Logger.Warn("mesh: the node has a trouble", "error", err)
+		}
+	}
+}

@@ -1,0 +1,236 @@
+package mesh
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/edge/store"
+	"github.com/martinelli-go/martinelli/cluster/mesh/internal/spread"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+type storedVariable struct {
+	id    wire.ID
+	state wire.Object
+}
+
+// contents is what was read of a store.
+type contents struct {
+	headed    bool
+	schemas   map[string][]byte
+	fitting   map[string]bool // the kinds whose schemas were checked
+	crossings map[wire.ID][]byte
+	logs      map[wire.ID]extent
+	states    map[wire.ID]wire.Object
+	variables []storedVariable // the same, in the order of the store
+}
+
+// load reads the store, and decodes the variables that are wanted.
+func (n *Node) load(ctx context.Context, wanted func(wire.ID) bool) (*contents, error) {
+	c := &contents{
+		schemas: map[string][]byte{}, fitting: map[string]bool{}, crossings: map[wire.ID][]byte{},
+		logs: map[wire.ID]extent{}, states: map[wire.ID]wire.Object{},
+	}
+	return c, n.journal.store.Load(ctx, func(key string, value []byte) error {
+		switch {
+		case !c.headed:
+			c.headed = true
+			return n.checkHead(key, string(value))
+		case strings.HasPrefix(key, schemaPrefix):
+			c.schemas[key[len(schemaPrefix):]] = value
+			return nil
+		case strings.HasPrefix(key, crossingPrefix):
+			if id, ok := parseStoreKey(key); ok {
+				c.crossings[id] = value
+				return nil
+			}
+		case strings.HasPrefix(key, deltaPrefix):
+			if id, number, ok := parseDeltaKey(key); ok && number == c.logs[id].records {
+				return c.addDelta(n.build, id, value, wanted(id))
+			}
+		}
+		return &store.DamagedError{Dir: n.config.Dir, Cause: fmt.Errorf("the record %.80q is unknown, or the one before it is missing", key)}
+	})
+}
+
+func (n *Node) checkHead(key, head string) error {
+	switch name, known := strings.CutPrefix(head, storeFormat); {
+	case key != headKey:
+		return &ConfigError{"Dir", "has a store that no node of a mesh has made: use another directory"}
+	case !known:
+		return &ConfigError{"Dir", "has the store of a newer release: upgrade this program"}
+	case name != n.config.Name:
+		return &ConfigError{"Name", fmt.Sprintf("is %q, and the store belongs to the mesh %q: use that name, or another directory", n.config.Name, name)}
+	}
+	return nil
+}
+
+func (c *contents) addDelta(b build, id wire.ID, delta []byte, wanted bool) error {
+	e := c.logs[id]
+	if e.records++; e.records == 1 {
+		e.first = len(delta)
+	} else {
+		e.rest += len(delta) + recordCost
+	}
+	c.logs[id] = e
+	if kind := id.Kind(); !c.fitting[kind] {
+		if err := b.fits(kind, c.schemas[kind]); err != nil {
+			return &ConfigError{"Grains", "does not fit the store: " + err.Error()}
+		}
+		c.fitting[kind] = true
+	}
+	if !wanted {
+		return nil
+	}
+	if e.records == 1 {
+		c.states[id] = b.variables[id.Kind()].Lattice.New()
+		c.variables = append(c.variables, storedVariable{id, c.states[id]})
+	}
+	if _, err := c.states[id].Join(delta); err != nil {
+		return &ConfigError{"Grains", fmt.Sprintf("does not fit the store: %v. Start the build that has written it", named(id, err))}
+	}
+	return nil
+}
+
+// openStore returns the stored variables of a scope, and records this build.
+func (n *Node) openStore(ctx context.Context, scope spread.Scope) (_ []storedVariable, err error) {
+	j := &n.journal
+	j.store, j.crossings = n.config.Store, map[wire.ID][]byte{}
+	if n.config.Dir != "" {
+		if j.store, err = store.Open(ctx, n.config.Dir); err != nil {
+			return nil, fmt.Errorf("mesh: %w", err)
+		}
+	}
+	if j.store == nil {
+		return nil, nil
+	}
+	c, err := n.load(ctx, scope.Has)
+	if err != nil {
+		return nil, err
+	}
+	j.logs, j.crossings = c.logs, c.crossings
+	if !c.headed {
+		j.records = append(j.records, store.Record{Key: headKey, Value: []byte(storeFormat + n.config.Name)})
+	}
+	for name, kind := range n.variables {
+		if kind.Schema != nil && !bytes.Equal(kind.Schema, c.schemas[name]) {
+			j.records = append(j.records, store.Record{Key: schemaPrefix + name, Value: kind.Schema})
+		}
+	}
+	return c.variables, n.flush()
+}
+
+// loadDormant returns the stored variables that a scope has beyond the interest. The caller holds storing.
+func (n *Node) loadDormant(ctx context.Context, scope spread.Scope) ([]storedVariable, error) {
+	n.mu.Lock()
+	held := n.machine.Interest()
+	dormant := n.journal.outside(held)
+	n.mu.Unlock()
+	if !slices.ContainsFunc(dormant, scope.Has) {
+		return nil, nil
+	}
+	if err := n.flush(); err != nil {
+		return nil, err
+	}
+	c, err := n.load(ctx, func(id wire.ID) bool { return scope.Has(id) && !held.Has(id) })
+	return c.variables, err
+}
+
+// withStore calls f while nobody else uses the store, and then writes what that lacks.
+func (n *Node) withStore(ctx context.Context, f func() error) error {
+	select {
+	case n.storing <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-n.life.Done():
+		return ErrClosed
+	}
+	defer func() { <-n.storing }()
+	if err := f(); err != nil {
+		return err
+	}
+	return n.flush()
+}
+
+// flush writes what the store lacks. The caller holds storing.
+func (n *Node) flush() (err error) {
+	j := &n.journal
+	n.mu.Lock()
+	batch, waiting := j.take(), j.next
+	j.next, j.began = nil, n.ticked
+	n.mu.Unlock()
+	if len(batch) > 0 {
+		err = j.store.Write(context.Background(), batch, true)
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if j.failure, j.began = err, (time.Time{}); err != nil {
+		j.records = append(batch, j.records...)
+	}
+	if waiting != nil {
+		waiting.err = err
+		close(waiting.done)
+	}
+	return err
+}
+
+// storeSoon starts a writer unless one runs. All who come during one write share the next.
+func (n *Node) storeSoon() {
+	j := &n.journal
+	n.mu.Lock()
+	start := j.lacks() && !j.busy && !n.closed
+	if start {
+		j.busy = true
+		n.running.Add(1)
+	}
+	n.mu.Unlock()
+	if !start {
+		return
+	}
+	n.spawn(false, func() {
+		for again := true; again; {
+			_ = n.withStore(n.life, func() error { return nil }) // the journal keeps the error
+			n.mu.Lock()
+			again = j.next != nil && !n.closed
+			j.busy = again
+			n.mu.Unlock()
+		}
+	})
+}
+
+// await waits for a commit, which may be nil.
+func (n *Node) await(ctx context.Context, c *commit) error {
+	if c == nil {
+		return nil
+	}
+	n.storeSoon()
+	if err := n.wait(ctx, c.done); err != nil {
+		return err
+	}
+	return c.err
+}
+
+// Prune deletes the dormant variables from the store: those outside the interest, and those that this build lacks. Writes to them
+// that no other node has are lost. Invariants forget that they have acted for them.
+func (n *Node) Prune(ctx context.Context) error {
+	return n.withStore(ctx, func() error {
+		return n.locked(func() error {
+			j, held := &n.journal, n.machine.Interest()
+			for _, id := range j.outside(held) {
+				j.cut(id, 0)
+				delete(j.logs, id)
+				delete(j.dirty, id)
+			}
+			for id := range j.crossings {
+				if p := n.kinds[id.Kind()].Process(); p == nil || !held.Has(wire.NewID(p.Of, id.Key())) {
+					j.setCrossing(id, nil)
+				}
+			}
+			return nil
+		})
+	})
+}

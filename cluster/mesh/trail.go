@@ -1,0 +1,96 @@
+package mesh
+
+import (
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/mesh/internal/spread"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A reader that is further behind than this gets the whole state.
+const (
+	trailBytes = 1 << 20
+	trailTime  = time.Minute
+)
+
+// trails keeps the last novelties of the variables that watches and views follow. Node.mu guards it.
+type trails struct {
+	byID  map[wire.ID]*trail
+	last  uint64 // the name of the last trail. It begins at random, so that a cursor from elsewhere fits none
+	swept time.Time
+}
+
+type trail struct {
+	name       uint64
+	first, end uint64 // the numbers of the novelties
+	old        uint64 // end at the last sweep
+	novelties  [][]byte
+	bytes      int
+	pulled     bool // since the last sweep
+	changed    signal
+}
+
+// pull advances a position. It returns false if the reader needs the whole state.
+func (ts *trails) pull(id wire.ID, at *wire.Tail) (known bool) {
+	t := ts.byID[id]
+	if t == nil {
+		if ts.byID == nil {
+			ts.byID = map[wire.ID]*trail{}
+		}
+		ts.last++
+		t = &trail{name: ts.last}
+		ts.byID[id] = t
+	}
+	at.Novelties, t.pulled = nil, true
+	if known = at.Trail == t.name && t.first <= at.Number && at.Number <= t.end; known {
+		at.Novelties = slices.Clone(t.novelties[at.Number-t.first:])
+	}
+	at.Trail, at.Number = t.name, t.end
+	return known
+}
+
+func (ts *trails) add(id wire.ID, novelty []byte) {
+	t := ts.byID[id]
+	if t == nil {
+		return
+	}
+	t.novelties, t.bytes, t.end = append(t.novelties, novelty), t.bytes+cap(novelty), t.end+1
+	for t.bytes > trailBytes {
+		t.dropFirst()
+	}
+	t.changed.raise()
+}
+
+func (t *trail) dropFirst() {
+	t.bytes -= cap(t.novelties[0])
+	t.novelties[0], t.novelties, t.first = nil, t.novelties[1:], t.first+1
+}
+
+// expire drops old novelties, and trails without readers.
+func (ts *trails) expire(now time.Time) {
+	if now.Sub(ts.swept) < trailTime {
+		return
+	}
+	ts.swept = now
+	for id, t := range ts.byID {
+		for t.first < t.old {
+			t.dropFirst()
+		}
+		if !t.pulled {
+			delete(ts.byID, id)
+		}
+		t.old, t.pulled = t.end, false
+		t.changed.raise() // whoever still waits pulls again
+	}
+}
+
+// keep drops the trails outside a scope, and wakes their readers.
+func (ts *trails) keep(s spread.Scope) {
+	for id, t := range ts.byID {
+		if !s.Has(id) {
+			delete(ts.byID, id)
+			t.changed.raise()
+		}
+	}
+}

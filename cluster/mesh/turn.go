@@ -1,0 +1,202 @@
+package mesh
+
+import (
+	"context"
+	"fmt"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// turn is the engine of one run of a process: it notes what the run reads. It is a wire.Fenced and a wire.Sharer.
+//
+// It is no wire.Recorder. Many nodes run a process at once, and any may leave, so only the set itself can say what Assign has
+// to take back.
+type turn struct {
+	engine
+	job   *job
+	ended bool // guarded by Node.mu
+}
+
+func (t *turn) run() (err error) {
+	ctx, kind := t.n.life, t.job.p.kind
+	if !kind.Stays {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, runTime)
+		defer cancel()
+	}
+	defer func() {
+		if p := recover(); p != nil {
+			if err = fmt.Errorf("it panicked: %v", p); t.job.failures == 0 {
+				t.n.config.Logger.Error("mesh: a process has panicked", "process", t.job.p.name, "panic", p, "stack", string(debug.Stack()))
+			}
+		}
+	}()
+	return kind.Run(ctx, t, t.job.key)
+}
+
+func (t *turn) refuse(what string) error {
+	return fmt.Errorf("process %s %s: %w", t.job.p.name, what, wire.ErrUnsupported)
+}
+
+// locked calls f under mu, unless the run has ended.
+func (t *turn) locked(f func(s *scheduler)) error {
+	return t.n.locked(func() error {
+		if t.ended {
+			return t.refuse("uses its Turn after the run has ended")
+		}
+		f(&t.n.scheduler)
+		return nil
+	})
+}
+
+// Read implements wire.Engine. The dependency comes before the reading, so that no change is missed.
+func (t *turn) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
+	if wire.ConsistencyOf(ctx).Tail != nil {
+		return t.refuse("waits for variable " + id.String())
+	}
+	if err := t.locked(func(s *scheduler) { s.depend(t.job, dependency{id: id}) }); err != nil {
+		return err
+	}
+	return t.engine.Read(ctx, id, use)
+}
+
+// Mutate implements wire.Engine.
+func (t *turn) Mutate(ctx context.Context, id wire.ID, op []byte) error {
+	if err := t.locked(func(*scheduler) {}); err != nil {
+		return err
+	}
+	return t.engine.Mutate(ctx, id, op)
+}
+
+// Keys implements wire.Engine.
+func (t *turn) Keys(ctx context.Context, family string) ([]string, error) {
+	if err := t.locked(func(s *scheduler) { s.depend(t.job, onKind(family)) }); err != nil {
+		return nil, err
+	}
+	return t.engine.Keys(ctx, family)
+}
+
+// Follow implements wire.Engine.
+func (t *turn) Follow(ctx context.Context, view string) (wire.Followed, error) {
+	err := t.locked(func(s *scheduler) {
+		for _, kind := range s.sourcesOf(view) {
+			s.depend(t.job, onKind(kind))
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return t.engine.Follow(ctx, view)
+}
+
+func (s *scheduler) sourcesOf(view string) []string {
+	if s.sources[view] == nil {
+		s.sources[view] = s.n.sourcesOf(view)
+	}
+	return s.sources[view]
+}
+
+func (t *turn) id() wire.ID { return wire.NewID(t.job.p.name, t.job.key) }
+
+// Load implements wire.Fenced. The record is this node's own.
+func (t *turn) Load(context.Context) (record []byte, err error) {
+	err = t.locked(func(*scheduler) { record = t.n.journal.crossings[t.id()] })
+	return record, err
+}
+
+// Save implements wire.Fenced.
+func (t *turn) Save(ctx context.Context, record []byte) error {
+	var stored *commit
+	err := t.locked(func(*scheduler) {
+		t.n.journal.setCrossing(t.id(), record)
+		stored = t.n.journal.nextCommit()
+	})
+	if err != nil {
+		return err
+	}
+	return t.n.await(ctx, stored)
+}
+
+// Finish implements wire.Fenced.
+func (t *turn) Finish(ctx context.Context, record []byte) error { return t.Save(ctx, record) }
+
+// Caller implements wire.Fenced.
+func (t *turn) Caller() wire.Engine { return t.engine }
+
+// CrossingSuffix ends the ID of a crossing. Nodes count their crossings apart, so one number may stand for different ones.
+func (t *turn) CrossingSuffix() string { return "@" + t.n.run }
+
+// shared is a value that the runs of a process share.
+type shared struct {
+	value    func() (any, error)
+	made     time.Duration
+	versions map[string]uint64 // of the kinds that it was computed from; guarded by Node.mu
+}
+
+func (s *scheduler) outdated(v *shared) bool {
+	for kind, version := range v.versions {
+		if s.versions[kind] != version {
+			return true
+		}
+	}
+	return false
+}
+
+// Shared implements wire.Sharer.
+func (t *turn) Shared(ctx context.Context, name string, compute func(context.Context, wire.Engine) (any, error)) (value any, err error) {
+	p := t.job.p
+	var v *shared
+	err = t.locked(func(s *scheduler) {
+		if v = p.shared[name]; v == nil || s.outdated(v) && s.now >= v.made+p.kind.Round {
+			v = &shared{made: s.now, versions: map[string]uint64{}}
+			v.value = sync.OnceValues(func() (any, error) { return compute(ctx, sharedTurn{t.engine, v}) })
+			p.shared[name] = v
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	failed := true // also by a panic
+	defer func() {
+		_ = t.locked(func(s *scheduler) {
+			for kind := range v.versions {
+				s.depend(t.job, onKind(kind))
+			}
+			if failed {
+				delete(p.shared, name)
+			} else if s.outdated(v) {
+				s.want(t.job, v.made+p.kind.Round)
+			}
+		})
+	}()
+	value, err = v.value()
+	failed = err != nil
+	return value, err
+}
+
+// sharedTurn is the engine of what makes a shared value.
+type sharedTurn struct {
+	engine
+	of *shared
+}
+
+var errViewsOnly = fmt.Errorf("%w: a shared value may depend on views alone", wire.ErrUnsupported)
+
+func (sharedTurn) Read(context.Context, wire.ID, func(wire.Object)) error { return errViewsOnly }
+func (sharedTurn) Mutate(context.Context, wire.ID, []byte) error          { return errViewsOnly }
+func (sharedTurn) Keys(context.Context, string) ([]string, error)         { return nil, errViewsOnly }
+
+func (t sharedTurn) Follow(ctx context.Context, view string) (wire.Followed, error) {
+	s := &t.n.scheduler
+	t.n.mu.Lock()
+	for _, kind := range s.sourcesOf(view) {
+		if _, read := t.of.versions[kind]; !read {
+			t.of.versions[kind] = s.versions[kind]
+		}
+	}
+	t.n.mu.Unlock()
+	return t.engine.Follow(ctx, view)
+}
