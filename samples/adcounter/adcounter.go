@@ -58,11 +58,15 @@ var Withdraw = dataflow.Invariant("withdraw", Counted, Ordered, func(ctx context
 // Book publishes an offer for a number of impressions. Call it once for an AdID, even if it fails: a second call would add to
 // the budget again.
 func Book(ctx context.Context, at variable.Place, o Offer, impressions uint64) error {
+	return Publish(variable.WithLevel(ctx, variable.Majority), at, o, impressions)
+}
+
+// Publish is Book without a majority, which a mesh does not have.
+func Publish(ctx context.Context, at variable.Place, o Offer, impressions uint64) error {
 	ad := o.Contract.Ad
 	if ad == "" || impressions == 0 {
 		return errors.New("an offer requires an AdID and at least one impression")
 	}
-	ctx = variable.WithLevel(ctx, variable.Majority)
 	if err := Ordered.At(at, ad).Set(ctx, impressions); err != nil {
 		return err
 	}

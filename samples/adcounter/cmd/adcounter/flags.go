@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -15,6 +16,8 @@ type options struct {
 	experiment.Setting
 	out  string
 	json bool
+	mesh int
+	node string
 }
 
 // flags sets the defaults, and returns the flags that change them.
@@ -32,6 +35,8 @@ func (o *options) flags() *flag.FlagSet {
 	f.Uint64Var(&o.Seed, "seed", o.Seed, "seed of the phones' schedules and of the losses")
 	f.StringVar(&o.out, "out", "adcounter-plots", "directory for the plots")
 	f.BoolVar(&o.json, "json", false, "print JSON instead of tables")
+	f.IntVar(&o.mesh, "mesh", 0, "make one run without silos, with so many phones as processes; only --impressions applies")
+	f.StringVar(&o.node, "node", "", "be one of those phones, and join this address")
 	return f
 }
 
@@ -42,6 +47,9 @@ func parse(args []string) (o options, err error) {
 	}
 	if f.NArg() > 0 {
 		return o, fmt.Errorf("%q is not a flag, and the command takes only flags", f.Arg(0))
+	}
+	if o.mesh < 0 || o.mesh > 256 {
+		return o, errors.New("--mesh must be from 1 to 256")
 	}
 	return o, o.Validate()
 }
@@ -54,7 +62,9 @@ It varies --period, --phones and --offline in turn, from a quarter of the value 
 A phone shows each advertisement once in a tick. All numbers are whole numbers.
 
 `)
-	new(options).flags().VisitAll(func(f *flag.Flag) { fmt.Fprintf(out, "  --%-12s %s (default %s)\n", f.Name, f.Usage, f.DefValue) })
+	new(options).flags().VisitAll(func(f *flag.Flag) {
+		fmt.Fprintf(out, "  --%-12s %s (default %s)\n", f.Name, f.Usage, cmp.Or(f.DefValue, "none"))
+	})
 }
 
 // numbers is a flag with a list.

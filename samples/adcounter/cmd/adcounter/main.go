@@ -1,5 +1,6 @@
 // Command adcounter measures the over-delivery of package samples/adcounter against the synchronisation period, the number of
-// phones and their time offline. It prints tables and writes plots; adcounter --help lists the flags.
+// phones and their time offline. It prints tables and writes plots; adcounter --help lists the flags. With --mesh it
+// runs the phones as processes on a mesh without silos.
 //
 // It exits 0 if all runs kept their promises, 1 if one did not or could not be made, and 2 for a wrong argument.
 package main
@@ -14,6 +15,7 @@ import (
 	"os/signal"
 	"syscall"
 
+	"github.com/martinelli-go/martinelli/samples/adcounter/crowd"
 	"github.com/martinelli-go/martinelli/samples/adcounter/experiment"
 )
 
@@ -45,8 +47,14 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (code int
 }
 
 func measure(ctx context.Context, o options, stdout, stderr io.Writer) error {
+	if o.node != "" {
+		return crowd.Serve(ctx, o.node, os.Stdin, stdout)
+	}
 	if err := os.MkdirAll(o.out, 0o755); err != nil {
 		return fmt.Errorf("--out must name a directory for the plots: %w", err)
+	}
+	if o.mesh > 0 {
+		return measureMesh(ctx, o, stdout)
 	}
 	sweep := experiment.Around(o.Setting)
 	advance, end := progress(stderr, len(sweep.Results()))

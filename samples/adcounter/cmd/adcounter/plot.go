@@ -44,13 +44,20 @@ func writePlots(dir string, sweep experiment.Sweep) (files []string, err error) 
 		if err != nil {
 			return files, fmt.Errorf("plotting %s: %w", s.Name, err)
 		}
-		for _, format := range []string{"svg", "png"} {
-			file := filepath.Join(dir, s.Name+"."+format)
-			if err := save(p, format, file); err != nil {
-				return files, fmt.Errorf("writing a plot: %w", err)
-			}
-			files = append(files, file)
+		if files, err = saveBoth(files, p, filepath.Join(dir, s.Name)); err != nil {
+			return files, err
 		}
+	}
+	return files, nil
+}
+
+// saveBoth writes a plot as SVG and as PNG, and appends those files.
+func saveBoth(files []string, p *plot.Plot, name string) ([]string, error) {
+	for _, format := range []string{"svg", "png"} {
+		if err := save(p, format, name+"."+format); err != nil {
+			return files, fmt.Errorf("writing a plot: %w", err)
+		}
+		files = append(files, name+"."+format)
 	}
 	return files, nil
 }
@@ -73,14 +80,19 @@ func save(p *plot.Plot, format, file string) error {
 	return os.WriteFile(file, b.Bytes(), 0o644)
 }
 
-func plotOf(s experiment.Series) (*plot.Plot, error) {
+func newPlot(title, x, y string) *plot.Plot {
 	p := plot.New()
-	p.Title.Text, p.X.Label.Text, p.Y.Label.Text = "Impressions above and below the order", s.Label, "per cent of the order"
+	p.Title.Text, p.X.Label.Text, p.Y.Label.Text = title, x, y
 	p.Legend.Top, p.Legend.Left, p.Legend.XOffs, p.Legend.Padding = true, true, 8, 4
 	p.Title.Padding, p.Y.Tick.Marker = 8, plot.TickerFunc(roundTicks)
 	grid := plotter.NewGrid()
 	grid.Horizontal.Color, grid.Vertical.Color = color.Gray{0xe4}, nil
 	p.Add(grid)
+	return p
+}
+
+func plotOf(s experiment.Series) (*plot.Plot, error) {
+	p := newPlot("Impressions above and below the order", s.Label, "per cent of the order")
 	for _, c := range curves {
 		var xys plotter.XYs
 		for _, point := range s.Points {

@@ -1,0 +1,56 @@
+package crowd
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"io"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/mesh"
+	"github.com/martinelli-go/martinelli/samples/adcounter"
+)
+
+// tick is the time between two pages of a phone, and between two synchronisations.
+const tick = 100 * time.Millisecond
+
+func open(ctx context.Context, join string) (*mesh.Node, error) {
+	return mesh.Open(ctx, mesh.Config{Name: "adcounter", Grains: adcounter.Grains(), Listen: "127.0.0.1:0", Join: join, Period: tick})
+}
+
+// answer is what a phone says after a page.
+type answer struct {
+	Page    []adcounter.Offer
+	Counted map[adcounter.AdID]uint64
+	Sent    int
+}
+
+// Serve is one phone. It joins the mesh at an address. Then it shows a page for each line of taps, and answers in JSON.
+func Serve(ctx context.Context, join string, taps io.Reader, answers io.Writer) error {
+	node, err := open(ctx, join)
+	if err != nil {
+		return err
+	}
+	defer node.Close() // it has no store that could fail
+	if err := node.Sync(ctx); err != nil {
+		return err
+	}
+	for lines := bufio.NewScanner(taps); lines.Scan(); {
+		a := answer{Counted: map[adcounter.AdID]uint64{}, Sent: node.Status().Overlay.Bytes}
+		if a.Page, err = adcounter.Show(ctx, node); err != nil {
+			return err
+		}
+		for ad, err := range adcounter.Counted.Keys(ctx, node) {
+			if err == nil {
+				a.Counted[ad], err = adcounter.Counted.At(node, ad).Value(ctx)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		if err := json.NewEncoder(answers).Encode(a); err != nil {
+			return err
+		}
+	}
+	return nil
+}
