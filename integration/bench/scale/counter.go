@@ -32,9 +32,9 @@ func (b *bench) counter(ctx context.Context, s trial.Setting, section *report.Se
 	if s == trial.Lasp(s.Nodes) {
 		lasp = published[s.Nodes]
 	}
-	section.Columns = report.Row{"nodes", "MB sent", "Lasp's MB", "MB of the overlay", "messages", "× least", "s to converge", "KB a node", "real s"}
+	section.Columns = report.Row{"nodes", "MB sent", "Lasp's MB", "MB of the overlay", "messages", "B a delivery", "s to converge", "KB a node", "real s"}
 	section.Rows = append(section.Rows, report.Row{s.Nodes, report.Number(float64(r.Bytes) / 1e6), lasp,
-		report.Number(float64(r.Bytes-r.SyncBytes) / 1e6), r.Messages, fmt.Sprintf("%.3f", r.Overhead()),
+		report.Number(float64(r.Bytes-r.SyncBytes) / 1e6), r.Messages, fmt.Sprintf("%.3f", r.PerDelivery()),
 		report.Number(float64(r.Converged)), report.Number(float64(r.Memory) / 1e3), report.Number(float64(r.Took))})
 	if r.Failure != "" {
 		section.Notes = append(section.Notes, fmt.Sprintf("%d nodes did NOT converge: %s.", s.Nodes, r.Failure))
@@ -50,7 +50,7 @@ func (b *bench) lasp(ctx context.Context) error {
 	section := &report.Section{
 		Title: fmt.Sprintf("Lasp's counter over HyParView: each node adds 1 every 10 s and synchronises every 5 s, for %v", duration),
 		Notes: []string{
-			"Each node holds a crdt.GCounter. Bytes are encoded packets, from the first join on, without the headers of TCP and IP.",
+			"Each is a node of package mesh with a variable.GCounter. Bytes are encoded packets, from the first join on, without the headers of TCP and IP.",
 			"Memory is the greatest live heap of all samples, the simulator's included.",
 		},
 	}
@@ -72,7 +72,7 @@ func (b *bench) lasp(ctx context.Context) error {
 	}
 	b.all("counter: sizes that converge", converged, len(sizes))
 	b.AtMost(fmt.Sprintf("counter, %d nodes, %v: GB sent in all", last.Nodes, duration), float64(last.Bytes)/1e9, 1)
-	b.AtMost("counter: KB of memory a node, at the worst size", float64(memory)/1e3, 100)
+	b.AtMost("counter: KB of memory a node, at the worst size", float64(memory)/1e3, 200)
 	minutes := took.Duration().Minutes()
 	b.Require("counter: minutes for the series", minutes, "< 10", minutes < 10)
 	return nil

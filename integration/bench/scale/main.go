@@ -6,6 +6,8 @@
 //
 //	lasp       Lasp's counter scenario at 32 to 1,024 simulated nodes
 //	large      a shorter form of it at 10,000
+//	churn      samples/adcounter on 1,024 simulated nodes, of which 10 % are replaced each minute
+//	interest   what nodes store and receive that want 1 % of 10,000 variables
 //	broadcast  broadcasts over HyParView at 1,024 nodes, before and after 30 % of them die
 //	processes  64 processes that run nothing but the overlay
 //	sync       what silos send each other for variables (requires ../shared/data/overlays.json)
@@ -49,6 +51,8 @@ type part struct {
 var parts = []part{
 	{"lasp", (*bench).lasp},
 	{"large", (*bench).large},
+	{"churn", (*bench).churn},
+	{"interest", (*bench).interest},
 	{"broadcast", (*bench).broadcast},
 	{"processes", (*bench).processes},
 	{"sync", func(b *bench, _ context.Context) error { return synccount.Bars(b.Report, b.short, b.stderr) }},

@@ -1,46 +1,28 @@
 package trial
 
 import (
-	"encoding/binary"
+	"context"
 	"errors"
 	"math/rand/v2"
 	"slices"
 	"time"
 
-	"github.com/martinelli-go/martinelli/cluster/overlay"
+	"github.com/martinelli-go/martinelli/cluster/mesh"
 	"github.com/martinelli-go/martinelli/cluster/overlay/deltasync"
-	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// surroundings is what a node needs of the simulator or of its process. All calls into a node are made one at a time.
-type surroundings interface {
-	now() time.Duration
+// clock is what a node needs of the simulator or of its process. All calls into a node are made one at a time.
+type clock interface {
+	now() time.Time
 	after(d time.Duration, f func())
-	Self() overlay.Peer
-	Send(to overlay.Peer, payload []byte) error
-	Stats() overlay.Stats
-}
-
-// node is one participant of a run, whatever its scenario.
-type node interface {
-	handle(overlay.Event)
-	// over says whether the node has seen that all are complete.
-	over() bool
-	// start begins the updates.
-	start()
-	// read returns the figures. Only the final reading has the hash.
-	read(final bool) reading
 }
 
 // reading is what a node says about itself. Times count from start.
 type reading struct {
 	Made, Seen      int // changes: its own, and all that it has
-	SeenAtComplete  int // when it marked itself complete
-	Over            bool
-	OverAt          time.Duration // when it saw that all are complete
+	Finished        bool
 	LastUpdate      time.Duration
 	LastNews        time.Duration
-	Entries         int // that it has sent
 	SyncBytes       int
 	Messages, Bytes int
 	Above, Below    int
@@ -48,167 +30,57 @@ type reading struct {
 	Fault           string
 }
 
-func newNode(s Setting, index int, wines *Wines, around surroundings) node {
-	r := rand.New(rand.NewPCG(s.Seed, uint64(index)))
-	// Replica ids are random 63-bit numbers, as costly on the wire as those of stores.
-	w := &writer{Setting: s, index: index, actor: crdt.Actor(r.Uint64()>>1 + 1), rand: r, wines: wines}
-	switch s.Scenario {
-	case "counter":
-		return newReplica(&counter, w, around)
-	case "set":
-		return newReplica(&set, w, around)
-	case "ads":
-		return newReplica(&ads, w, around)
-	default:
-		return newReplica(&wine, w, around)
+// node is one participant of a run: a node of a mesh, and what writes to it.
+type node struct {
+	writer
+	clock   clock
+	started time.Time
+	figures reading
+	counted int64 // Status.Changes when Seen and Hash were found
+	fault   error
+}
+
+func (s Setting) meshConfig(index int) mesh.Config {
+	return mesh.Config{
+		Name: "experiment", Grains: scenarios[s.Scenario].kinds, Overlay: s.overlayConfig(index),
+		Period: s.Period.Duration(), Mode: deltasync.Mode(slices.Index(Syncs, s.Sync)),
 	}
 }
 
-// shared is all that nodes synchronise.
-type shared[L crdt.Lattice[L]] = *crdt.Pair[L, *roll]
-
-// replica is the node of one scenario.
-type replica[L crdt.Lattice[L]] struct {
-	scenario *scenario[L]
-	w        *writer
-	around   surroundings
-	state    shared[L]
-	machine  *deltasync.Machine[shared[L]]
-	update   func(L) L
-	started  time.Duration
-	figures  reading
+func newNode(s Setting, index int, wines *Wines, at *mesh.Node, c clock) *node {
+	return &node{writer: writer{Setting: s, at: at, index: index, rand: rand.New(rand.NewPCG(s.Seed, uint64(index))), wines: wines}, clock: c}
 }
 
-func newReplica[L crdt.Lattice[L]](sc *scenario[L], w *writer, around surroundings) node {
-	r := &replica[L]{scenario: sc, w: w, around: around, state: crdt.NewPair(sc.empty(), &roll{}), update: sc.updates(w)}
-	r.machine = deltasync.New(deltasync.Config[shared[L]]{
-		Self: around.Self().ID, Incarnation: 1, State: r.state,
-		Coder: func() deltasync.Coder[shared[L]] { return sharedCoder[L]{sc.coder()} },
-		Mode:  deltasync.Mode(slices.Index(Syncs, w.Sync)),
-	})
-	var tick func()
-	tick = func() {
-		around.after(w.Period.Duration(), tick)
-		r.step(deltasync.Tick{})
-	}
-	around.after(r.phase(w.Period), tick)
-	return r
-}
-
-// phase keeps nodes from acting in step.
-func (r *replica[L]) phase(of Seconds) time.Duration {
-	return time.Duration(r.w.rand.Int64N(int64(of.Duration())))
-}
-
-func (r *replica[L]) elapsed() time.Duration { return r.around.now() - r.started }
-
-func (r *replica[L]) start() {
-	r.started = r.around.now()
-	left := r.w.updates()
+// start begins the updates, at a random time so that nodes do not act in step.
+func (n *node) start(ctx context.Context) {
+	n.started = n.clock.now()
+	update, left, interval := scenarios[n.Scenario].updates(&n.writer), n.updates(), n.Interval.Duration()
 	var next func()
 	next = func() {
-		before := r.scenario.changes(r.state.First())
-		if delta := r.state.ChangeFirst(r.update); !delta.IsEmpty() {
-			r.figures.Made += r.scenario.changes(r.state.First()) - before
-			r.figures.LastUpdate = r.elapsed()
-			r.step(deltasync.Changed[shared[L]]{Delta: delta})
+		made, err := update(ctx)
+		if n.fault = errors.Join(n.fault, err); made > 0 {
+			n.figures.Made += made
+			n.figures.LastUpdate = n.clock.now().Sub(n.started)
 		}
-		if left--; left > 0 {
-			r.around.after(r.w.Interval.Duration(), next)
-			return
-		}
-		r.mark(finished)
-		r.callRoll()
-	}
-	r.around.after(r.phase(r.w.Interval), next)
-}
-
-func (r *replica[L]) over() bool { return r.figures.Over }
-
-func (r *replica[L]) handle(e overlay.Event) {
-	switch e := e.(type) {
-	case overlay.Up:
-		r.step(deltasync.Up{Peer: e.Peer.ID})
-	case overlay.Down:
-		r.step(deltasync.Down{Peer: e.Peer.ID})
-	case overlay.Received:
-		r.step(deltasync.Received{From: e.From.ID, Frame: e.Payload})
-	}
-}
-
-func (r *replica[L]) step(in deltasync.Input) {
-	for _, e := range r.machine.Step(r.around.now(), in, nil) {
-		switch e := e.(type) {
-		case deltasync.Send:
-			r.figures.Entries += e.Entries
-			r.figures.SyncBytes += len(e.Frame)
-			_ = r.around.Send(overlay.Peer{ID: e.To}, e.Frame) // a link that has just ended loses it
-		case deltasync.Joined[shared[L]]:
-			if !e.Novelty.First().IsEmpty() {
-				r.figures.LastNews = r.elapsed()
-			}
-			if !e.Novelty.Second().IsEmpty() {
-				r.callRoll()
-			}
-		case deltasync.Failed:
-			r.figures.Fault = e.Err.Error()
+		left--
+		if n.figures.Finished = left == 0; left > 0 {
+			n.clock.after(interval, next)
 		}
 	}
+	n.clock.after(time.Duration(n.rand.Int64N(int64(interval))), next)
 }
 
-// mark says whether the mark is new.
-func (r *replica[L]) mark(s stage) bool {
-	delta := r.state.ChangeSecond(func(marks *roll) *roll { return marks.mark(r.w.index, s) })
-	r.step(deltasync.Changed[shared[L]]{Delta: delta})
-	return !delta.IsEmpty()
-}
-
-// callRoll draws the conclusions from the marks that the node has.
-func (r *replica[L]) callRoll() {
-	if r.state.Second().count(finished) == r.w.Nodes && r.mark(complete) {
-		r.figures.SeenAtComplete = r.scenario.changes(r.state.First())
+func (n *node) read(ctx context.Context) reading {
+	f, status := &n.figures, n.at.Status()
+	if status.Changes != n.counted {
+		c := census{at: n.at}
+		scenarios[n.Scenario].count(ctx, &c)
+		f.Seen, f.Hash, n.counted, n.fault = c.changes, c.hash, status.Changes, errors.Join(n.fault, c.err)
 	}
-	if !r.figures.Over && r.state.Second().count(complete) == r.w.Nodes {
-		r.figures.Over, r.figures.OverAt = true, r.elapsed()
+	f.Above, f.Below, f.LastNews = n.above, n.below, max(0, status.LastNews.Sub(n.started))
+	f.Messages, f.Bytes, f.SyncBytes = status.Overlay.Packets, status.Overlay.Bytes, int(status.Sent)
+	if f.Fault = ""; n.fault != nil || len(status.Troubles) > 0 {
+		f.Fault = errors.Join(append(status.Troubles, n.fault)...).Error()
 	}
-}
-
-func (r *replica[L]) read(final bool) reading {
-	f := r.figures
-	f.Seen, f.Above, f.Below = r.scenario.changes(r.state.First()), r.w.above, r.w.below
-	sent := r.around.Stats()
-	f.Messages, f.Bytes = sent.Packets, sent.Bytes
-	if final {
-		f.Hash = r.state.First().Hash()
-	}
-	return f
-}
-
-// sharedCoder writes the length of the marks, the marks, and the batch of the scenario. Marks are no entries.
-type sharedCoder[L crdt.Lattice[L]] struct{ data deltasync.Coder[L] }
-
-func (c sharedCoder[L]) Append(b []byte, deltas []shared[L]) ([]byte, int) {
-	data, joined := make([]L, len(deltas)), &roll{}
-	for i, d := range deltas {
-		data[i] = d.First()
-		joined.Join(d.Second())
-	}
-	marks := joined.Append(nil)
-	return c.data.Append(append(binary.AppendUvarint(b, uint64(len(marks))), marks...), data)
-}
-
-func (c sharedCoder[L]) Decode(b []byte) (shared[L], error) {
-	n, size := binary.Uvarint(b)
-	if size <= 0 || n > uint64(len(b)-size) {
-		return nil, errors.New("the marks of a batch are cut short")
-	}
-	marks, err := decodeRoll(b[size:][:n])
-	if err != nil {
-		return nil, err
-	}
-	data, err := c.data.Decode(b[size:][n:])
-	if err != nil {
-		return nil, err
-	}
-	return crdt.NewPair(data, marks), nil
+	return *f
 }

@@ -28,7 +28,6 @@ const (
 	orderLinks = "links" // an overlay.Report
 	orderStart = "start" // a reading
 	orderRead  = "read"
-	orderFinal = "final"
 )
 
 // processes is the nodes of a run, each in a process of its own, on loopback.
@@ -117,15 +116,7 @@ func (p *processes) start(ctx context.Context) error {
 	return err
 }
 
-func (p *processes) over(ctx context.Context) (bool, error) {
-	first, err := ask[reading](ctx, p.children[:1], orderRead)
-	return err == nil && first[0].Over, err
-}
-
-func (p *processes) read(ctx context.Context, final bool) ([]reading, error) {
-	if final {
-		return ask[reading](ctx, p.children, orderFinal)
-	}
+func (p *processes) read(ctx context.Context) ([]reading, error) {
 	return ask[reading](ctx, p.children, orderRead)
 }
 

@@ -28,9 +28,7 @@ type nodes interface {
 	wait(ctx context.Context, d time.Duration) error
 	connected(ctx context.Context) (bool, error)
 	start(ctx context.Context) error
-	// over says whether the first node has seen that all are complete.
-	over(ctx context.Context) (bool, error)
-	read(ctx context.Context, final bool) ([]reading, error)
+	read(ctx context.Context) ([]reading, error)
 	// memory is in bytes for each node.
 	memory() int
 }
@@ -73,23 +71,22 @@ func conduct(ctx context.Context, s Setting, o Options, all nodes) (Result, erro
 	if err := all.start(ctx); err != nil {
 		return r, err
 	}
-	for over := false; ; {
+	for {
 		at := all.now() - started
-		final := over || at >= s.limit()
-		readings, err := all.read(ctx, final)
+		readings, err := all.read(ctx)
 		if err != nil {
 			return r, err
 		}
 		r.sample(at, readings)
 		r.Memory = max(r.Memory, all.memory())
-		if final {
+		if judge(readings) == "" || at >= s.limit() {
 			r.conclude(readings)
 			return r, nil
 		}
 		if o.Progress != nil {
 			o.Progress(min(0.99, float64(at)/float64(s.Duration.Duration()+12*s.Period.Duration())))
 		}
-		if over, err = waitFor(ctx, all, s.sampling(), 50*time.Millisecond, all.over); err != nil {
+		if err := all.wait(ctx, s.sampling()); err != nil {
 			return r, err
 		}
 	}

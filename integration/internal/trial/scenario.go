@@ -1,28 +1,37 @@
 package trial
 
 import (
-	"fmt"
+	"context"
+	"errors"
 	"math/rand/v2"
+	"slices"
 
-	"github.com/martinelli-go/martinelli/cluster/overlay/deltasync"
+	"github.com/martinelli-go/martinelli/cluster/mesh"
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// scenario is a CRDT and what nodes do to it.
-type scenario[L crdt.Lattice[L]] struct {
-	empty func() L
-	coder func() deltasync.Coder[L]
-	// changes counts the increments, additions and removals that a state has seen. No two nodes make the same one.
-	changes func(L) int
-	// updates returns the function that makes a node's next update to its state, and returns the delta.
-	updates func(w *writer) func(state L) L
+// scenario is some variables and what nodes do to them.
+type scenario struct {
+	kinds []grains.Kind
+	// count shows each of the variables to a census.
+	count   func(context.Context, *census)
+	updates func(*writer) update
 }
+
+// update makes a node's next update, and returns how many increments, additions and removals that has. No two nodes make the
+// same one.
+type update func(context.Context) (changes int, err error)
+
+var scenarios = map[string]scenario{"counter": counter, "set": set, "ads": ads, "wine": wine}
 
 // writer is what a scenario knows of the node that it runs on.
 type writer struct {
 	Setting
 	index int // from 0
-	actor crdt.Actor
+	at    *mesh.Node
 	rand  *rand.Rand
 	wines *Wines
 	// The node's share of the outcome, which is Σ above ÷ Σ below in per cent.
@@ -38,119 +47,126 @@ var outcomes = map[string]string{
 // Outcome says what Result.Outcome is a percentage of, or returns "" if the scenario has no outcome.
 func Outcome(scenario string) string { return outcomes[scenario] }
 
-// counter: each update adds 1.
-var counter = scenario[*crdt.GCounter]{
-	empty:   crdt.NewGCounter,
-	coder:   deltasync.NewCounterCoder,
-	changes: func(c *crdt.GCounter) int { return int(c.Value()) },
-	updates: func(w *writer) func(*crdt.GCounter) *crdt.GCounter {
-		return func(c *crdt.GCounter) *crdt.GCounter { return c.Add(w.actor, 1) }
-	},
+// census counts the changes that a node has. It looks into the states, because a handle does not show what was removed.
+type census struct {
+	at      *mesh.Node
+	changes int
+	hash    uint64
+	err     error
 }
 
-type numbers = *crdt.Set[uint64]
+func (c *census) counter(ctx context.Context, h *variable.GCounterHandle) {
+	n, err := h.Value(ctx)
+	c.changes += int(n)
+	c.err = errors.Join(c.err, err, wire.Of(c.at).Read(ctx, h.ID(), func(o wire.Object) { c.hash += o.Hash() }))
+}
 
-var numbersCodec = crdt.SetCodec(crdt.UintCodec[uint64]())
-
-// dots counts the additions that a set or a delta names, whether they live or were removed.
-func dots[E comparable](s *crdt.Set[E]) (n int) {
-	if s == nil {
-		return 0
+func (c *census) set(ctx context.Context, v numbers) {
+	var state []byte
+	unread := wire.Of(c.at).Read(ctx, v.On(c.at).ID(), func(o wire.Object) { state = o.State() })
+	s, err := crdt.SetCodec(number).Decode(state)
+	if c.err = errors.Join(c.err, unread, err); err != nil {
+		return
 	}
 	for r := range s.Context().Runs() {
-		n += int(r.To - r.From + 1)
+		c.changes += 2 * int(r.To-r.From+1)
 	}
-	return n
+	c.changes, c.hash = c.changes-s.Size(), c.hash+s.Hash()
 }
 
-func setChanges[E comparable](s *crdt.Set[E]) int { return 2*dots(s) - s.Size() }
+type numbers = variable.Var[*variable.SetHandle[uint64]]
 
-func plain[L crdt.Lattice[L]](codec crdt.Codec[L], entries func(L) int) func() deltasync.Coder[L] {
-	return func() deltasync.Coder[L] { return deltasync.Plain[L]{Codec: codec, Entries: entries} }
+var (
+	number = wire.UintCodec[uint64]()
+
+	total       = variable.GCounter("total")
+	elements    = variable.Set[uint64]("elements")
+	offered     = variable.Set[uint64]("offered")
+	impressions = variable.By[int64](variable.GCounter("impressions"))
+)
+
+// counter: each update adds 1.
+var counter = scenario{
+	kinds: []grains.Kind{variable.GCounterKind(total)},
+	count: func(ctx context.Context, c *census) { c.counter(ctx, total.On(c.at)) },
+	updates: func(w *writer) update {
+		return func(ctx context.Context) (int, error) { return 1, total.On(w.at).Add(ctx, 1) }
+	},
 }
 
 // set: three updates add a new element each, and the fourth removes the node's oldest.
-var set = scenario[numbers]{
-	empty:   crdt.NewSet[uint64],
-	coder:   plain(numbersCodec, dots[uint64]),
-	changes: setChanges[uint64],
-	updates: func(w *writer) func(numbers) numbers {
-		minter, added, removed := &crdt.Minter{Actor: w.actor}, 0, 0
+var set = scenario{
+	kinds: []grains.Kind{variable.SetKind(elements, number)},
+	count: func(ctx context.Context, c *census) { c.set(ctx, elements) },
+	updates: func(w *writer) update {
+		added, removed := 0, 0
 		element := func(i int) uint64 { return uint64(i*w.Nodes + w.index) }
-		return func(s numbers) numbers {
+		return func(ctx context.Context) (int, error) {
 			if (added+removed)%4 == 3 {
 				removed++
-				return s.Remove(element(removed))
+				return 1, elements.On(w.at).Remove(ctx, element(removed))
 			}
 			added++
-			return s.Add(minter, element(added))
+			return 1, elements.On(w.at).Add(ctx, element(added))
 		}
 	},
 }
-
-type (
-	impressions = *crdt.GMap[string, *crdt.GCounter]
-	campaign    = *crdt.Pair[*crdt.Set[string], impressions]
-)
-
-var names = crdt.StringCodec[string]()
 
 // orders are the impressions that are ordered of each advertisement, in per cent of all updates of a run.
 var orders = []int{4, 8, 12, 16}
 
 // ads is Lasp's advertisement counter. The first node publishes the advertisements, and withdraws each one when its
 // counter reaches the order. Each update of another node shows one that is still offered, and counts that.
-var ads = scenario[campaign]{
-	empty: func() campaign { return crdt.NewPair(crdt.NewSet[string](), crdt.NewGMap(names, crdt.NewGCounter)) },
-	coder: plain(crdt.PairCodec(crdt.SetCodec(names), crdt.GMapCodec(names, crdt.CodecOf(crdt.DecodeGCounter))),
-		func(c campaign) int { return dots(c.First()) + c.Second().Size() }),
-	changes: func(c campaign) int {
-		n := setChanges(c.First())
-		for _, shown := range c.Second().All() {
-			n += int(shown.Value())
+var ads = scenario{
+	kinds: []grains.Kind{variable.SetKind(offered, number), variable.GCounterKindBy(impressions)},
+	count: func(ctx context.Context, c *census) {
+		c.set(ctx, offered)
+		for ad := range orders {
+			c.counter(ctx, impressions.At(c.at, int64(ad)))
 		}
-		return n
 	},
-	updates: func(w *writer) func(campaign) campaign {
+	updates: func(w *writer) update {
 		if w.index == 0 {
 			return advertiser(w)
 		}
-		return func(c campaign) campaign {
-			var offered []string
-			for ad := range c.First().All() {
-				offered = append(offered, ad)
-			}
-			if len(offered) == 0 {
-				return nil
+		return func(ctx context.Context) (int, error) {
+			all, err := offered.On(w.at).All(ctx)
+			choice := slices.Collect(all)
+			if len(choice) == 0 {
+				return 0, err
 			}
 			w.above++
-			return c.ChangeSecond(func(m impressions) impressions {
-				return m.Update(offered[w.rand.IntN(len(offered))], func(n *crdt.GCounter) *crdt.GCounter { return n.Add(w.actor, 1) })
-			})
+			return 1, impressions.At(w.at, int64(choice[w.rand.IntN(len(choice))])).Add(ctx, 1)
 		}
 	},
 }
 
-func advertiser(w *writer) func(campaign) campaign {
-	var all []string
-	var ordered []uint64
-	for i, share := range orders {
+func advertiser(w *writer) update {
+	var running, ordered []uint64
+	for ad, share := range orders {
 		order := max(1, share*(w.Nodes-1)*w.updates()/100)
-		all, ordered = append(all, fmt.Sprintf("ad-%d", i+1)), append(ordered, uint64(order))
+		running, ordered = append(running, uint64(ad)), append(ordered, uint64(order))
 		w.above, w.below = w.above-order, w.below+order
 	}
-	return func(c campaign) campaign {
-		return c.ChangeFirst(func(offered *crdt.Set[string]) *crdt.Set[string] {
-			if offered.IsEmpty() {
-				return offered.Add(&crdt.Minter{Actor: w.actor}, all...)
+	published := false
+	return func(ctx context.Context) (int, error) {
+		if !published {
+			published = true
+			return len(running), offered.On(w.at).Add(ctx, running...)
+		}
+		var filled []uint64
+		for _, ad := range running {
+			if shown, err := impressions.At(w.at, int64(ad)).Value(ctx); err != nil {
+				return 0, err
+			} else if shown >= ordered[ad] {
+				filled = append(filled, ad)
 			}
-			var filled []string
-			for i, ad := range all {
-				if shown, _ := c.Second().Get(ad); shown.Value() >= ordered[i] {
-					filled = append(filled, ad)
-				}
-			}
-			return offered.Remove(filled...)
-		})
+		}
+		running = without(running, filled)
+		return len(filled), offered.On(w.at).Remove(ctx, filled...)
 	}
+}
+
+func without(all, some []uint64) []uint64 {
+	return slices.DeleteFunc(slices.Clone(all), func(n uint64) bool { return slices.Contains(some, n) })
 }

@@ -2,15 +2,17 @@ package trial
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
 	"os/signal"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/mesh"
 	"github.com/martinelli-go/martinelli/cluster/overlay"
-	"github.com/martinelli-go/martinelli/cluster/overlay/host"
 )
 
 // ServeIfNode returns at once, unless [Run] has started this process as a node. Then it is that node until its standard
@@ -27,14 +29,12 @@ func ServeIfNode() {
 	os.Exit(0)
 }
 
-// process is the surroundings of a real node.
+// process is the clock of a real node.
 type process struct {
-	*host.Node
-	began time.Time
-	mu    sync.Mutex // held during each call into the node
+	mu sync.Mutex // held during each call into the node
 }
 
-func (p *process) now() time.Duration { return time.Since(p.began) }
+func (p *process) now() time.Time { return time.Now() }
 
 func (p *process) after(d time.Duration, f func()) { time.AfterFunc(d, func() { p.locked(f) }) }
 
@@ -58,36 +58,32 @@ func serve(text string) (err error) {
 			return err
 		}
 	}
-	p := &process{began: time.Now()}
-	var n node
-	cfg := host.Config{Name: "experiment", Overlay: a.Setting.overlayConfig(a.Index), Listen: "127.0.0.1:0",
-		OnEvent: func(e overlay.Event) { p.locked(func() { n.handle(e) }) }}
+	var contacts []string
 	for _, c := range a.Contacts {
-		cfg.Join = append(cfg.Join, c.Addr)
+		contacts = append(contacts, c.Addr)
 	}
-	p.locked(func() {
-		if p.Node, err = host.Start(cfg); err == nil {
-			n = newNode(a.Setting, a.Index, wines, p)
-		}
-	})
+	ctx, cfg, p := context.Background(), a.Setting.meshConfig(a.Index), &process{}
+	cfg.Listen, cfg.Join = "127.0.0.1:0", strings.Join(contacts, ",")
+	at, err := mesh.Open(ctx, cfg)
 	if err != nil {
 		return err
 	}
-	defer p.Stop()
+	n := newNode(a.Setting, a.Index, wines, at, p) // it stores nothing, and ends with the process
 	answers := json.NewEncoder(os.Stdout)
-	err = answers.Encode(p.Self())
+	err = answers.Encode(at.Status().Self)
 	for orders := bufio.NewScanner(os.Stdin); err == nil && orders.Scan(); {
 		order := orders.Text()
 		if order == orderLinks {
-			err = answers.Encode(overlay.Report{Peer: p.Self(), Links: p.Neighbours(overlay.Everybody)})
+			status := at.Status()
+			err = answers.Encode(overlay.Report{Peer: status.Self, Links: status.Neighbours})
 			continue
 		}
 		var r reading
 		p.locked(func() {
 			if order == orderStart {
-				n.start()
+				n.start(ctx)
 			}
-			r = n.read(order == orderFinal)
+			r = n.read(ctx)
 		})
 		err = answers.Encode(r)
 	}

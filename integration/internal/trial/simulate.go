@@ -7,21 +7,21 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/cluster/machine/sim"
-	"github.com/martinelli-go/martinelli/cluster/overlay"
+	"github.com/martinelli-go/martinelli/cluster/mesh/meshtest"
 	"github.com/martinelli-go/martinelli/cluster/overlay/overlaytest"
 )
 
 // simulation is the nodes of a run in virtual time. A message takes 1 to 10 ms.
 type simulation struct {
-	cluster  *overlaytest.Cluster
-	nodes    []node
+	mesh     *meshtest.Mesh
+	nodes    []*node
 	baseline int // of the heap; 0 if memory is not measured
 }
 
-type simulated struct{ *overlaytest.Node }
+type simulated struct{ *meshtest.Mesh }
 
-func (s simulated) now() time.Duration              { return s.Env.Now() }
-func (s simulated) after(d time.Duration, f func()) { s.Env.After(d, f) }
+func (s simulated) now() time.Time                  { return s.Now() }
+func (s simulated) after(d time.Duration, f func()) { s.Overlay.Sim.After(d, f) }
 
 func simulate(s Setting, o Options) *simulation {
 	w := &simulation{}
@@ -31,42 +31,37 @@ func simulate(s Setting, o Options) *simulation {
 	}
 	network := overlaytest.SimConfig()
 	network.Loss, network.Trace, network.MaxEvents = s.Loss/100, 1, 1<<31-1
-	w.cluster = overlaytest.New(sim.New(s.Seed, network), s.overlayConfig(0))
-	w.cluster.OnStart = func(n *overlaytest.Node) {
-		w.nodes = append(w.nodes, newNode(s, len(w.nodes), o.Wines, simulated{n}))
-	}
-	w.cluster.OnEvent = func(n *overlaytest.Node, e overlay.Event) { w.nodes[n.ID()-1].handle(e) }
+	w.mesh = meshtest.New(sim.New(s.Seed, network), s.meshConfig(0))
 	for index := range s.Nodes {
 		var contacts []machine.NodeID
 		for _, c := range s.contacts(index) {
 			contacts = append(contacts, machine.NodeID(c+1))
 		}
-		w.cluster.Add(contacts...)
+		w.nodes = append(w.nodes, newNode(s, index, o.Wines, w.mesh.Node(w.mesh.Add(contacts...)), simulated{w.mesh}))
 	}
 	return w
 }
 
-func (w *simulation) now() time.Duration { return w.cluster.Sim.Now() }
+func (w *simulation) now() time.Duration { return w.mesh.Overlay.Sim.Now() }
 
 func (w *simulation) wait(ctx context.Context, d time.Duration) error {
-	w.cluster.Sim.RunFor(d)
+	w.mesh.Overlay.Sim.RunFor(d)
 	return context.Cause(ctx)
 }
 
-func (w *simulation) connected(context.Context) (bool, error) { return w.cluster.Connected(), nil }
-func (w *simulation) over(context.Context) (bool, error)      { return w.nodes[0].over(), nil }
+func (w *simulation) connected(context.Context) (bool, error) { return w.mesh.Overlay.Connected(), nil }
 
-func (w *simulation) start(context.Context) error {
+func (w *simulation) start(ctx context.Context) error {
 	for _, n := range w.nodes {
-		n.start()
+		n.start(ctx)
 	}
 	return nil
 }
 
-func (w *simulation) read(_ context.Context, final bool) ([]reading, error) {
+func (w *simulation) read(ctx context.Context) ([]reading, error) {
 	readings := make([]reading, len(w.nodes))
 	for i, n := range w.nodes {
-		readings[i] = n.read(final)
+		readings[i] = n.read(ctx)
 	}
 	return readings, nil
 }

@@ -9,10 +9,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"pgregory.net/rapid"
-
-	"github.com/martinelli-go/martinelli/crdt"
-	"github.com/martinelli-go/martinelli/crdt/crdttest"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write counts.txt anew")
@@ -75,40 +71,25 @@ func TestProcessesConverge(t *testing.T) {
 	require.Greater(t, r.Bytes, r.SyncBytes)
 }
 
-func TestClaimsOfCompletionAreChecked(t *testing.T) {
+func TestConvergenceIsChecked(t *testing.T) {
 	t.Parallel()
-	good := reading{Seen: 5, SeenAtComplete: 5, Over: true, Hash: 7}
-	require.Empty(t, judge([]reading{good, good}, 5))
+	good := reading{Made: 3, Seen: 6, Finished: true, Hash: 7}
+	require.Empty(t, judge([]reading{good, good}))
 	for failure, spoil := range map[string]func(*reading){
-		"has 4 of 5":       func(r *reading) { r.Seen = 4 },
-		"complete with 4":  func(r *reading) { r.SeenAtComplete = 4 },
+		"has 4 of 6":       func(r *reading) { r.Seen = 4 },
 		"differ":           func(r *reading) { r.Hash = 8 },
-		"did not report":   func(r *reading) { r.Over = false },
+		"not made all":     func(r *reading) { r.Finished = false },
 		"node 1: too long": func(r *reading) { r.Fault = "too long" },
 	} {
 		bad := good
 		spoil(&bad)
-		require.Contains(t, judge([]reading{bad, good}, 5), failure)
+		require.Contains(t, judge([]reading{bad, good}), failure)
 	}
-}
-
-func TestTheRollIsALattice(t *testing.T) {
-	crdttest.Laws(t, crdttest.Subject[*roll]{
-		New: func() *roll { return &roll{} },
-		Begin: func() func(*rapid.T, int, *roll) *roll {
-			return func(t *rapid.T, _ int, r *roll) *roll {
-				return r.mark(rapid.IntRange(0, 200).Draw(t, "node"), stage(rapid.IntRange(0, 1).Draw(t, "stage")))
-			}
-		},
-		Append: func(b []byte, r *roll) []byte { return r.Append(b) },
-		Decode: decodeRoll,
-	})
 }
 
 func TestRecommendationsFollowSimilarUsers(t *testing.T) {
 	t.Parallel()
-	favourites := crdt.NewSet[uint64]()
-	favourites.Add(&crdt.Minter{Actor: 1}, pick(1, 10), pick(1, 11),
-		pick(2, 10), pick(2, 20), pick(3, 10), pick(3, 11), pick(3, 30), pick(4, 40))
+	favourites := []uint64{pick(1, 10), pick(1, 11),
+		pick(2, 10), pick(2, 20), pick(3, 10), pick(3, 11), pick(3, 30), pick(4, 40)}
 	require.Equal(t, []uint64{pick(1, 30), pick(1, 20)}, recommend(favourites, 1))
 }

@@ -3,6 +3,7 @@ package trial
 import (
 	"cmp"
 	"compress/gzip"
+	"context"
 	"encoding/csv"
 	"errors"
 	"fmt"
@@ -13,7 +14,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
 // WinesDir is where the X-Wines data set lies, seen from the root of the repository.
@@ -111,60 +113,68 @@ func (d *Wines) of(w *writer) (picks []uint64) {
 	return picks
 }
 
-// shop is the favourites and the recommendations of all users.
-type shop = *crdt.Pair[numbers, numbers]
+// The picks of all users.
+var likes, suggestions = variable.Set[uint64]("likes"), variable.Set[uint64]("suggestions")
 
 const recommended = 3
 
 // wine: each node serves some users. An update adds a user's next favourite, and replaces that user's recommendations
 // by what the node's replica suggests.
-var wine = scenario[shop]{
-	empty:   func() shop { return crdt.NewPair(crdt.NewSet[uint64](), crdt.NewSet[uint64]()) },
-	coder:   plain(crdt.PairCodec(numbersCodec, numbersCodec), func(s shop) int { return dots(s.First()) + dots(s.Second()) }),
-	changes: func(s shop) int { return setChanges(s.First()) + setChanges(s.Second()) },
-	updates: func(w *writer) func(shop) shop {
-		picks := w.wines.of(w)
-		likes, suggestions := &crdt.Minter{Actor: w.actor}, &crdt.Minter{Actor: w.actor}
-		last := map[uint32][]uint64{}
-		return func(s shop) shop {
+var wine = scenario{
+	kinds: []grains.Kind{variable.SetKind(likes, number), variable.SetKind(suggestions, number)},
+	count: func(ctx context.Context, c *census) {
+		c.set(ctx, likes)
+		c.set(ctx, suggestions)
+	},
+	updates: func(w *writer) update {
+		picks, last, made := w.wines.of(w), map[uint32][]uint64{}, map[uint64]bool{}
+		return func(ctx context.Context) (int, error) {
 			if len(picks) == 0 {
-				return nil
+				return 0, nil
 			}
 			liked := picks[0]
 			picks = picks[1:]
-			if w.below++; s.Second().Contains(liked) {
+			user, _ := unpick(liked)
+			if w.below++; slices.Contains(last[user], liked) {
 				w.above++
 			}
-			user, _ := unpick(liked)
-			favourite := s.First().Add(likes, liked)
-			now, changed := recommend(s.First(), user), crdt.NewSet[uint64]()
-			for _, p := range last[user] {
-				if !slices.Contains(now, p) {
-					changed.Join(s.Second().Remove(p))
-				}
+			changes := 1
+			if made[liked] { // another vintage: the addition replaces the earlier one
+				changes++
 			}
-			for _, p := range now {
-				if !slices.Contains(last[user], p) {
-					changed.Join(s.Second().Add(suggestions, p))
-				}
+			made[liked] = true
+			if err := likes.On(w.at).Add(ctx, liked); err != nil {
+				return 0, err
 			}
+			all, err := likes.On(w.at).All(ctx)
+			if err != nil {
+				return 0, err
+			}
+			now := recommend(slices.Collect(all), user)
+			add, remove := without(now, last[user]), without(last[user], now)
 			last[user] = now
-			return crdt.NewPair(favourite, changed)
+			return changes + len(add) + len(remove), suggestions.On(w.at).Change(ctx, add, remove)
 		}
 	},
 }
 
 // recommend returns the best picks for a user. Each other user votes for their own favourites, with as many votes as
 // the two have favourites in common.
-func recommend(favourites numbers, user uint32) []uint64 {
+func recommend(favourites []uint64, user uint32) []uint64 {
+	own := map[uint32]bool{}
+	for _, p := range favourites {
+		if other, wine := unpick(p); other == user {
+			own[wine] = true
+		}
+	}
 	votes, score := map[uint32]int{}, map[uint64]int{}
-	for p := range favourites.All() {
-		if other, wine := unpick(p); other != user && favourites.Contains(pick(user, wine)) {
+	for _, p := range favourites {
+		if other, wine := unpick(p); other != user && own[wine] {
 			votes[other]++
 		}
 	}
-	for p := range favourites.All() {
-		if other, wine := unpick(p); votes[other] > 0 && !favourites.Contains(pick(user, wine)) {
+	for _, p := range favourites {
+		if other, wine := unpick(p); votes[other] > 0 && !own[wine] {
 			score[pick(user, wine)] += votes[other]
 		}
 	}
