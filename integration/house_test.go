@@ -54,6 +54,7 @@ var house = []struct {
 	{path: "cluster/overlay/tree", wasm: true},
 	{path: "cluster/overlay", wasm: true},
 	{path: "cluster/overlay/overlaytest"}, // for tests
+	{path: "cluster/internal/spanning", wasm: true},
 	{path: "cluster/overlay/deltasync", wasm: true},
 	{path: "cluster/keymap", wasm: true},
 	{path: "cluster/keysort", wasm: true},
@@ -95,6 +96,10 @@ var house = []struct {
 	{path: "grains/stream/natsserver"},
 	{path: "cluster/charset", not: []string{"actor", "grains/wire"}},
 	{path: "cluster/discovery", not: []string{"actor", "grains/wire"}},
+	{path: "cluster/mesh/internal/seam"},
+	{path: "cluster/mesh/internal/spread"},
+	{path: "cluster/mesh", not: []string{"actor"}},
+	{path: "cluster/mesh/meshtest"}, // for tests
 	{path: "cluster/internal/osfile", not: []string{"actor", "grains/wire"}},
 	{path: "cluster/backup", not: []string{"actor"}},
 	{path: "cluster/link"},
@@ -163,6 +168,7 @@ var house = []struct {
 	{path: "samples/bank/cmd/bank"},
 	{path: "samples/adcounter"},
 	{path: "samples/adcounter/experiment"},
+	{path: "samples/adcounter/crowd"},
 	{path: "samples/adcounter/cmd/adcounter"},
 	{path: "samples/chat"},
 	{path: "samples/chat/cmd/chat"},

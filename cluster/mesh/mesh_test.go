@@ -144,6 +144,20 @@ func TestNodesBetweenForwardWhatTheyDoNotHold(t *testing.T) {
 	})
 }
 
+func TestNodesThatHoldAllFindEachOther(t *testing.T) {
+	simulate(t, mesh.Config{Grains: app(), Interest: []mesh.Interest{mesh.Key(Shown, "wine")}}, func(ctx context.Context, t *testing.T, w *world) {
+		w.changes[10], w.changes[20], w.changes[30] = wants(), wants(), wants()
+		w.Grow(30)
+		require.NoError(t, Ads.On(w.Node(20)).Add(ctx, "wine"))
+		w.settle()
+		shows(t, Ads.On(w.Node(10)), "wine")
+		shows(t, Ads.On(w.Node(30)), "wine")
+		for _, id := range w.sim.Nodes() {
+			require.Zero(t, w.Node(id).Status().Forwarded)
+		}
+	})
+}
+
 func TestInterestChangesWhileANodeRuns(t *testing.T) {
 	simulate(t, mesh.Config{Grains: app()}, func(ctx context.Context, t *testing.T, w *world) {
 		n := w.Node(w.Add())

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/derive"
+	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/cluster/mesh/internal/seam"
 	"github.com/martinelli-go/martinelli/cluster/mesh/internal/spread"
 	"github.com/martinelli-go/martinelli/cluster/overlay"
@@ -31,6 +32,8 @@ type Node struct {
 	running sync.WaitGroup
 	close   func() error
 
+	peers overlay.Group // of the nodes that hold as much; only tick uses it
+
 	// storing has a value while somebody uses the store. It is taken before mu, and so are the locks of views.
 	storing chan struct{}
 
@@ -40,8 +43,9 @@ type Node struct {
 	journal   journal
 	trails    trails
 	scheduler scheduler
-	interests uint64            // how often the interest was set
-	whole     map[string]uint64 // the kinds that are held wholly, and since which of those times
+	interests uint64                 // how often the interest was set
+	whole     map[string]uint64      // the kinds that are held wholly, and since which of those times
+	links     map[machine.NodeID]int // in how many groups of the overlay each neighbour is one
 	ticked    time.Time
 	wrote     bool
 	passed    uint64 // the last barrier
@@ -110,7 +114,7 @@ func (n *Node) start(scope spread.Scope, stored []storedVariable) error {
 	if err != nil {
 		return err
 	}
-	n.overlay = o
+	n.overlay, n.links = o, map[machine.NodeID]int{}
 	n.machine = spread.New(spread.Config{
 		Self: o.Self().ID, Incarnation: run, Kinds: n.variables, Mode: n.config.Mode, Random: n.world.Random, Fits: n.fits,
 	})
@@ -164,9 +168,13 @@ func (n *Node) handle(e overlay.Event) {
 	_ = n.locked(func() error {
 		switch e := e.(type) {
 		case overlay.Up:
+			n.links[e.Peer.ID]++
 			n.machine.Up(e.Peer.ID)
 		case overlay.Down:
-			n.machine.Down(e.Peer.ID)
+			if n.links[e.Peer.ID]--; n.links[e.Peer.ID] == 0 {
+				delete(n.links, e.Peer.ID)
+				n.machine.Down(e.Peer.ID)
+			}
 		case overlay.Received:
 			before := n.figures.Changes
 			n.figures.Received += int64(len(e.Payload))
@@ -191,6 +199,23 @@ func (n *Node) tick() {
 	})
 	n.scheduler.dispatch()
 	n.storeSoon()
+	n.seekPeers()
+}
+
+// seekPeers links the node to others that hold as much, once it has met one that holds less. Random links alone would have
+// such nodes forward everything between them.
+func (n *Node) seekPeers() {
+	if n.config.Overlay.Membership != overlay.HyParView {
+		return
+	}
+	n.mu.Lock()
+	width, narrower := n.machine.Width()
+	n.mu.Unlock()
+	if group := overlay.Group(width); group != n.peers && (narrower || n.peers != overlay.Everybody) {
+		// Neither has an effect on Everybody, and both fail only after Close.
+		_, _ = n.overlay.Unsubscribe(n.peers), n.overlay.Subscribe(group)
+		n.peers = group
+	}
 }
 
 // spawn runs work for which the caller has added to running. In the simulator only work that blocks gets a goroutine.

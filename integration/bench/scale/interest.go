@@ -93,7 +93,7 @@ func (b *bench) interest(ctx context.Context) error {
 		Columns: report.Row{"membership", "nodes with all", "with 1 %", "stored bytes, worst", "received, median", "received, worst"},
 		Notes: []string{
 			"Each set gets three elements within a minute. Received bytes are all packets from the first join on, with the overlay's.",
-			"The bars are for the worst node of the first two rows. In the last, nodes with all reach each other only through the others.",
+			"The bars are for the worst node of the first two rows. In the last, some have no neighbour with all, so others forward for them.",
 		},
 	}
 	b.Sections = append(b.Sections, section)

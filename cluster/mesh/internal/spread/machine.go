@@ -65,6 +65,8 @@ type neighbour struct {
 	common          Scope            // the kinds that both builds read alike
 	troubles        map[string]error // by kind
 
+	toldWidth, width int // how many kinds this node, and the peer, holds wholly
+
 	apart         int  // ticks for which the two ends have named different roots
 	used, serving bool // the link is in this node's tree; in the peer's
 	told, heard   Scope
@@ -85,6 +87,7 @@ type Machine struct {
 	out   Effects
 
 	interest  Scope
+	width     int
 	lingering []lingering
 	stale     bool // what the links were told may be out of date
 
@@ -162,15 +165,24 @@ func (m *Machine) advance() {
 }
 
 func (m *Machine) push(l *link) {
-	if !l.State.greeted {
-		l.State.greeted = true
-		write(l, recordBuild, message{Number: m.build})
-	}
+	m.greet(l)
 	m.pay(l)
 	m.net.Flush(l)
 }
 
+func (m *Machine) greet(l *link) {
+	if l.State.toldWidth != m.width { // first, so that a peer which has agreed knows it
+		l.State.toldWidth = m.width
+		write(l, recordWidth, message{Number: uint64(m.width)})
+	}
+	if !l.State.greeted {
+		l.State.greeted = true
+		write(l, recordBuild, message{Number: m.build})
+	}
+}
+
 func (m *Machine) serve(l *link) error {
+	m.greet(l)
 	if m.cfg.Mode == deltasync.State && len(l.State.owed) == 0 {
 		for _, v := range m.inScope(l.State.scope) {
 			l.State.owed = append(l.State.owed, debt{id: v.id})
@@ -195,6 +207,8 @@ func (m *Machine) take(l *link, kind byte, body []byte) error {
 		} else {
 			write(l, recordKinds, m.describe())
 		}
+	case recordWidth:
+		l.State.width = int(min(msg.Number, maxWidth))
 	case recordKinds:
 		m.agree(l, msg.Items)
 	case recordInterest, recordUnused:

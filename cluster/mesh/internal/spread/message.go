@@ -9,6 +9,7 @@ import (
 const (
 	recordBuild    = spanning.RecordPosition + 1 + iota // Number: a hash of the sender's kinds and schemas
 	recordKinds                                         // Items: each kind with its schema, if the hashes differ
+	recordWidth                                         // Number: how many kinds the sender holds wholly
 	recordInterest                                      // Regions: what the sender's side of the tree wants
 	recordUnused                                        // the link has left the sender's tree
 	recordSums                                          // Sums of the variables in Regions

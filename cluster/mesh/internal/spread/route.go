@@ -16,7 +16,8 @@ const (
 	lingerTicks = 32
 
 	// A node's name as a root is its id in idBits bits. The bits above are less the more kinds it holds wholly.
-	idBits = 48
+	idBits   = 48
+	maxWidth = math.MaxUint16 - 1
 	// A way through a node that holds fewer kinds than the root is longer by so many hops.
 	leastToll, mostToll = 8, 24
 )
@@ -32,11 +33,15 @@ func (m *Machine) Interest() Scope { return m.interest }
 // SetInterest replaces what the node wants for itself.
 func (m *Machine) SetInterest(s Scope) {
 	m.linger(m.interest.beyond(s))
-	m.interest, m.stale = s, true
+	m.interest, m.width, m.stale = s, min(len(m.known.within(s)), maxWidth), true
 	if m.cfg.Mode == deltasync.Tree {
-		whole := min(len(m.known.within(s)), math.MaxUint16-1)
-		m.net.Name = machine.NodeID(math.MaxUint16-whole)<<idBits | m.cfg.Self&(1<<idBits-1)
+		m.net.Name = machine.NodeID(math.MaxUint16-m.width)<<idBits | m.cfg.Self&(1<<idBits-1)
 	}
+}
+
+// Width returns how many kinds the node holds wholly, and whether a neighbour holds fewer.
+func (m *Machine) Width() (kinds int, narrower bool) {
+	return m.width, slices.ContainsFunc(m.net.Links(), func(l *link) bool { return l.State.agreed && l.State.width < m.width })
 }
 
 func wholeKinds(name machine.NodeID) uint64 { return math.MaxUint16 - uint64(name>>idBits) }
