@@ -14,9 +14,10 @@ import (
 
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/stream"
+	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
-//go:generate go tool grainc .
+//go:generate go tool grainc -ts grain_gen.ts .
 
 // Errors of what people enter.
 var (
@@ -60,6 +61,18 @@ func (m Message) check() error {
 // Messages keeps what is said in each room.
 var Messages = stream.By[RoomName](stream.Of[Message]("chat"))
 
+// Like says that somebody likes a message.
+type Like struct {
+	Who string
+	At  stream.Position
+}
+
+// Rooms lists the rooms that people have made.
+var Rooms = variable.GSet[RoomName]("rooms")
+
+// Likes has the likes of each room.
+var Likes = variable.By[RoomName](variable.Set[Like]("likes"))
+
 // Guest is somebody who is online.
 type Guest interface {
 	grains.Observer
@@ -75,6 +88,10 @@ type Room interface {
 	Enter(ctx context.Context, g GuestRef) (Past, error)
 	Leave(ctx context.Context, g GuestRef) error
 	Say(ctx context.Context, m Message) error
+	// History returns where the messages are, for those who read the stream themselves.
+	//
+	//grain:readonly
+	History(ctx context.Context) (Past, error)
 }
 
 // Stay is for how long a guest is in a room. Who stays enters again before it ends.
@@ -118,6 +135,8 @@ func (r *room) Enter(ctx context.Context, g GuestRef) (Past, error) {
 	r.guests.Value.Add(g, Stay)
 	return r.log.Value.past(), r.guests.Save(ctx)
 }
+
+func (r *room) History(context.Context) (Past, error) { return r.log.Value.past(), r.Key().Check() }
 
 func (r *room) Leave(ctx context.Context, g GuestRef) error {
 	if err := r.Key().Check(); err != nil {

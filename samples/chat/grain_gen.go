@@ -7,6 +7,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/stream"
+	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -24,7 +25,7 @@ func GetRoom(c grains.Caller, key RoomName) Room {
 
 type roomRef struct{ wire.Ref }
 
-var interfaceRoom = wire.Interface{Kind: "chat.Room", Fingerprint: 0x38667a815641f76c, Lineage: 0x38667a815641f76c}
+var interfaceRoom = wire.Interface{Kind: "chat.Room", Fingerprint: 0xf817a73edee0281d, Lineage: 0x38667a815641f76c}
 
 var refRoom = wire.RefType[Room]{
 	Kind: "chat.Room",
@@ -50,6 +51,10 @@ func (r roomRef) Leave(ctx context.Context, a1 GuestRef) error {
 func (r roomRef) Say(ctx context.Context, a1 Message) error {
 	_, err := wire.Call(ctx, r.Ref, &methodRoomSay, a1)
 	return err
+}
+
+func (r roomRef) History(ctx context.Context) (Past, error) {
+	return wire.Call(ctx, r.Ref, &methodRoomHistory, struct{}{})
 }
 
 var methodRoomEnter = wire.Method[GuestRef, Past]{
@@ -79,9 +84,19 @@ var methodRoomSay = wire.Method[Message, struct{}]{
 	},
 }
 
+var methodRoomHistory = wire.Method[struct{}, Past]{
+	Number: 4, Name: "History", Of: &interfaceRoom,
+	Traits: wire.Traits{ReadOnly: true},
+	Args:   wire.EmptyCodec, Result: codecPast,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) (Past, error) {
+		return impl.(Room).History(ctx)
+	},
+}
+
 // RoomMethods is for the generated code of packages that implement Room.
 func RoomMethods() []wire.Handler {
-	return []wire.Handler{&methodRoomEnter, &methodRoomLeave, &methodRoomSay}
+	return []wire.Handler{&methodRoomEnter, &methodRoomLeave, &methodRoomSay, &methodRoomHistory}
 }
 
 // GuestRef is a reference to a Guest, to be sent and stored. Its methods do not wait; see grains.Observer.
@@ -175,7 +190,7 @@ func Grains() []grains.Kind {
 				wire.Keep(at, 1, "guests", &impl.guests, &impl.guests.Value, codecGrainsObserversOfGuestRef)
 				wire.Keep(at, 2, "log", &impl.log, &impl.log.Value, codecLog)
 				return impl
-			}, &methodRoomEnter, &methodRoomLeave, &methodRoomSay),
+			}, &methodRoomEnter, &methodRoomLeave, &methodRoomSay, &methodRoomHistory),
 			stream.HandleBy(Messages, "OnMessage", (*room).OnMessage),
 		),
 	))
@@ -184,6 +199,8 @@ func Grains() []grains.Kind {
 // Shared returns its variables and operators: what clients need of it.
 func Shared() []grains.Kind {
 	return []grains.Kind{
+		variable.GSetKind(Rooms, codecRoomName).WithCode(0xcefc61e62791b9ec),
+		variable.SetKindBy(Likes, codecLike).WithCode(0x3c18f20e605df0e9),
 		stream.KindBy(Messages, codecMessage),
 	}
 }
@@ -199,7 +216,10 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 1, Name: "Enter"},
 				{Is: "method", Number: 2, Name: "Leave"},
 				{Is: "method", Number: 3, Name: "Say"},
+				{Is: "method", Number: 4, Name: "History"},
 			}},
+			{Name: "rooms", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.GSet[string]"}}}},
+			{Name: "likes", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[Like]"}}}},
 			{Name: "chat", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"Message"}}}},
 		},
 		Interfaces: []wire.InterfaceSchema{
@@ -207,6 +227,7 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "Enter", Result: "Past", Args: []wire.FieldSchema{{Number: 1, Name: "g", Type: "GuestRef"}}},
 				{Number: 2, Name: "Leave", Args: []wire.FieldSchema{{Number: 1, Name: "g", Type: "GuestRef"}}},
 				{Number: 3, Name: "Say", Args: []wire.FieldSchema{{Number: 1, Name: "m", Type: "Message"}}},
+				{Number: 4, Name: "History", Traits: wire.Traits{ReadOnly: true}, Result: "Past"},
 			}},
 			{Name: "chat.Guest", Is: "observer", Ref: "GuestRef", Methods: []wire.MethodSchema{{Number: 1, Name: "Said", Args: []wire.FieldSchema{
 				{Number: 1, Name: "m", Type: "Message"},
@@ -221,6 +242,10 @@ func GrainSchema() *wire.Schema {
 		},
 		Types: map[string]wire.TypeSchema{
 			"GuestRef": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "ObserverRef", Type: "github.com/martinelli-go/martinelli/grains/wire.ObserverRef"}}},
+			"Like": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Who", Type: "string"},
+				{Number: 2, Name: "At", Type: "uint64"},
+			}},
 			"Message": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Who", Type: "string"},
 				{Number: 2, Name: "Text", Type: "string"},
@@ -231,7 +256,9 @@ func GrainSchema() *wire.Schema {
 				{Number: 2, Name: "Last", Type: "uint64"},
 			}},
 			"[]github.com/martinelli-go/martinelli/grains.Subscription[GuestRef]": {Class: "slice", Of: []string{"github.com/martinelli-go/martinelli/grains.Subscription[GuestRef]"}},
-			"[]uint64": {Class: "slice", Of: []string{"uint64"}},
+			"[]uint64":          {Class: "slice", Of: []string{"uint64"}},
+			"crdt.GSet[string]": {Class: "GSet", Of: []string{"string"}},
+			"crdt.Set[Like]":    {Class: "Set", Of: []string{"Like"}},
 			"github.com/martinelli-go/martinelli/grains.Observers[GuestRef]": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "All", Type: "[]github.com/martinelli-go/martinelli/grains.Subscription[GuestRef]"}}},
 			"github.com/martinelli-go/martinelli/grains.Subscription[GuestRef]": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Ref", Type: "GuestRef"},
@@ -420,6 +447,39 @@ func cloneLog(v log) log {
 	return v
 }
 
+func _(v *Like) { type runGoGenerate Like; _ = runGoGenerate{v.Who, v.At} } // fails if there is a new field
+
+func appendLike(b []byte, v *Like) []byte {
+	if len(v.Who) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.Who)
+	}
+	if v.At != 0 {
+		b = wire.AppendVarint(append(b, 0x10), uint64(v.At))
+	}
+	return b
+}
+
+var fieldsOfLike = wire.Fields{
+	{0x0a, "Like.Who"},
+	{0x10, "Like.At"},
+}
+
+func readLike(b []byte, v *Like) error {
+	r := wire.NewReader(b, fieldsOfLike)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Like.Who
+			v.Who = r.Text()
+		case 0x10: // Like.At
+			v.At = wire.ReadUint[stream.Position](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
 func _(v *wire.ObserverRef) {
 	type runGoGenerate wire.ObserverRef
 	_ = runGoGenerate{v.Node, v.Run, v.Number}
@@ -576,10 +636,28 @@ func decodeLog(b []byte) (v log, err error) {
 	return v, nil
 }
 
+func encodeLike(b []byte, v Like) []byte {
+	if b != nil {
+		return appendLike(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendLike(s.Bytes(), &v))
+}
+
+func decodeLike(b []byte) (v Like, err error) {
+	if err := readLike(b, &v); err != nil {
+		var none Like // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 var (
 	codecGrainsObserversOfGuestRef = wire.Codec[grains.Observers[GuestRef]]{Append: encodeGrainsObserversOfGuestRef, Decode: decodeGrainsObserversOfGuestRef, Clone: cloneGrainsObserversOfGuestRef}
 	codecGuestRef                  = wire.Codec[GuestRef]{Append: encodeGuestRef, Decode: decodeGuestRef}
+	codecLike                      = wire.Codec[Like]{Append: encodeLike, Decode: decodeLike}
 	codecLog                       = wire.Codec[log]{Append: encodeLog, Decode: decodeLog, Clone: cloneLog}
 	codecMessage                   = wire.Codec[Message]{Append: encodeMessage, Decode: decodeMessage}
 	codecPast                      = wire.Codec[Past]{Append: encodePast, Decode: decodePast}
+	codecRoomName                  = wire.StringCodec[RoomName]()
 )

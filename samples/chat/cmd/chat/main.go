@@ -1,6 +1,7 @@
 // Command chat serves the rooms of package samples/chat, and a page for them.
 //
 //	chat serve [--silo ADDR] [--join SILOS] [--data DIR] [--http ADDR]   a silo, and the page unless ADDR is ""
+//	chat serve --react DIR ...                                           the same with the React page, which is built in DIR
 //	chat web [--silos SILOS] [--http ADDR]                               the page alone, for silos that run elsewhere
 package main
 
@@ -24,7 +25,7 @@ import (
 	"github.com/martinelli-go/martinelli/samples/chat"
 )
 
-const usage = `usage: chat serve [--silo ADDR] [--join SILOS] [--data DIR] [--http ADDR]
+const usage = `usage: chat serve [--silo ADDR] [--join SILOS] [--data DIR] [--http ADDR] [--react DIR]
        chat web [--silos SILOS] [--http ADDR]
 
 Run "chat serve --help" or "chat web --help" for what the flags mean.
@@ -66,10 +67,14 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		flags.StringVar(&c.Listen, "silo", ownSilo, "the `address` of the silo, which also uses the next two ports")
 		flags.StringVar(&c.Join, "join", "", "the `addresses` of all silos of the cluster, with a comma between them")
 		flags.StringVar(&c.DataDir, "data", "", "the `directory` that keeps everything; without one nothing survives")
+		react := flags.String("react", "", "the `directory` of the React page, to serve in place of the plain one")
 		if err := parse(flags, args[1:]); err != nil {
 			return err
 		}
-		return serve(ctx, c, *at, out)
+		if *react != "" && c.Secret == "" {
+			return errors.New("the React page talks to the silo itself, so it needs the rules. Set CHAT_SECRET")
+		}
+		return serve(ctx, c, *at, *react, out)
 	case "web":
 		silos := flags.String("silos", ownSilo, "the `addresses` of silos, with a comma between them")
 		if err := parse(flags, args[1:]); err != nil {
@@ -95,15 +100,18 @@ func parse(flags *flag.FlagSet, args []string) error {
 }
 
 // serve runs a silo, and its page.
-func serve(ctx context.Context, c silo.Config, at string, out io.Writer) error {
+func serve(ctx context.Context, c silo.Config, at, react string, out io.Writer) error {
 	s, err := silo.Start(ctx, c)
 	if err != nil {
 		return err
 	}
 	fmt.Fprintln(out, "the silo serves at", c.Listen)
-	if at == "" {
+	switch {
+	case at == "":
 		<-ctx.Done()
-	} else {
+	case react != "":
+		err = show(ctx, at, newReactSite(s, react), out)
+	default:
 		err = show(ctx, at, newSite(s), out)
 	}
 	within, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopWithin)
