@@ -108,7 +108,8 @@ export class Socket implements Link {
     const forget = onAbort(signal, () => this.#stop(id, disconnected("unknown")));
     return new Promise<Json>((resolve, reject) => {
       this.#open.set(id, { request, onUpdate, resolve, reject });
-      this.#post({ ...request, id, isView: undefined });
+      // A silo reads only the beginning of a message that is too large, so the id comes first.
+      this.#post({ id, ...request, isView: undefined });
     }).finally(forget);
   }
 
