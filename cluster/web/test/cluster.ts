@@ -1,5 +1,6 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import { createServer } from "node:net";
 import { createInterface } from "node:readline";
 import { setTimeout } from "node:timers/promises";
 
@@ -12,7 +13,28 @@ export interface Silo {
   kill(): Promise<void>;
 }
 
+/** Returns an address for a silo. As in actor/porttest, whoever listens on the first of ten ports has them all. */
+async function reserve(): Promise<string> {
+  for (;;) {
+    const guard = 10_000 + 10 * Math.floor(Math.random() * 1000);
+    try {
+      await once(createServer().listen(guard, "127.0.0.1").unref(), "listening");
+      return `127.0.0.1:${guard + 1}`;
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== "EADDRINUSE") throw error;
+    }
+  }
+}
+
+/** Starts three silos that found a cluster together. */
+export async function startCluster(): Promise<[Silo, Silo, Silo]> {
+  const all = await Promise.all([reserve(), reserve(), reserve()]);
+  const start = (address: string) => startSilo("-listen", address, "-join", all.join());
+  return Promise.all([start(all[0]), start(all[1]), start(all[2])]);
+}
+
 export async function startSilo(...flags: string[]): Promise<Silo> {
+  if (!flags.includes("-listen")) flags.push("-listen", await reserve());
   const child = spawn("../../bin/web-server", ["-stdin", ...flags]);
   const ended = once(child, "close");
   let log = "";

@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { after, test, type TestContext } from "node:test";
 
+import WebSocket from "ws";
+
 import { type Client, type ClientOptions, createClient, createHttpClient, type LiveRef } from "../src/node.js";
 import * as app from "./app.js";
-import { eventually, startSilo } from "./cluster.js";
+import { eventually, startCluster, startSilo } from "./cluster.js";
 
-const first = await startSilo();
-const second = await startSilo("-join", first.address);
-const third = await startSilo("-join", first.address);
-const silos = [first, second, third];
+const silos = await startCluster();
+const [first, second, third] = silos;
 after(() => Promise.all(silos.map((silo) => silo.kill())));
 
 function connect(t: TestContext, options: Partial<ClientOptions> = {}): Client {
@@ -145,6 +145,28 @@ test("writes show at once and once, and a refused one is taken back", async (t) 
   const likes = await history(client, app.Likes("fast"));
   await Promise.all(upTo(50).map(() => client.variable(app.Likes("fast")).add(1)));
   assert.deepEqual(likes, [0, ...upTo(50)]);
+});
+
+test("a request whose answer is lost takes effect once, although its retry goes to another silo", async (t) => {
+  let toLose = 0;
+  class Lossy extends WebSocket {
+    override emit(event: string, ...args: unknown[]): boolean {
+      if (toLose === 0 || event !== "message" || !String(args[0]).includes('"result"')) return super.emit(event, ...args);
+      toLose--;
+      this.terminate();
+      return true;
+    }
+  }
+  const client = connect(t, { url: silos.map((silo) => silo.url), WebSocket: Lossy });
+  const [likes, seats] = [client.variable(app.Likes("lost")), client.variable(app.Seats("lost"))];
+  const account = client.grain(app.Account("lost"), { idempotencyKey: true });
+  for (const request of [() => likes.add(1), () => seats.add(5), () => seats.take(2), () => account.deposit(1n)]) {
+    toLose = 1;
+    await request();
+    assert.equal(toLose, 0);
+  }
+  assert.equal(await account.balance(), 1n);
+  await eventually(async () => assert.deepEqual([await client.get(app.Likes("lost")), await client.get(app.Seats("lost"))], [1, 3]));
 });
 
 test("a refused login fails calls, and the next user does not keep the watches of the last", async (t) => {
