@@ -85,10 +85,11 @@ test-wasm: ## run the tests of crdt/... in WebAssembly, under Node.js, which apt
 	GOOS=js GOARCH=wasm $(GO) test -vet=off -exec 'env -i PATH="$(PATH)" HOME="$(HOME)" GOGC="$(GOGC)" RAPID_CHECKS=20 $(shell $(GO) env GOROOT)/lib/wasm/go_js_wasm_exec' ./crdt/...
 
 NPM_BIN := cluster/web/node_modules/.bin
-TYPESCRIPT := cluster/web/src cluster/web/test
+TYPESCRIPT := cluster/web/src cluster/web/test samples/chat/web/*.tsx
 
 .PHONY: web-tools
 web-tools: cluster/web/node_modules ## install the tools of the npm package in cluster/web
+	@ln -sfn ../../../cluster/web/node_modules samples/chat/web/node_modules
 
 cluster/web/node_modules: cluster/web/package-lock.json
 	@.ci/npm
@@ -107,11 +108,21 @@ test-web: web-tools ## test the npm package under Node.js, against silos of whic
 	rm -f cluster/web/build/*.test.js
 	cd cluster/web && npm test
 
+.PHONY: chat-page
+chat-page: web-tools ## build the React page of samples/chat
+	cd samples/chat/web && node_modules/.bin/esbuild main.tsx style.css index.html --bundle --minify --format=esm \
+		--tsconfig=tsconfig.json --loader:.html=copy --outdir=dist --log-level=warning
+
+.PHONY: demo-chat
+demo-chat: chat-page ## serve the chat with its React page at http://127.0.0.1:8080
+	CHAT_SECRET=$${CHAT_SECRET:-$$(node -p 'crypto.randomUUID()')} $(GO) run ./samples/chat/cmd/chat serve --react samples/chat/web/dist $(ARGS)
+
 .PHONY: test-browser
 test-browser: ## run the tests of the edge and of the live page in Chromium, which apt-get installs if it is missing
 	@.ci/chromium
 	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 ./samples/browser ./cluster/edge/store ./cluster/edge/internal/peer
 	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 -run 'Chromium|EnterStops' ./cluster/live ./samples/bank/cmd/bank ./samples/wine/cmd/wine
+	if .ci/npm; then $(MAKE) chat-page && MARTINELLI_BROWSER=1 $(GO) test -vet=off -run Chromium ./samples/chat/cmd/chat; fi
 
 .PHONY: test-ledgers
 test-ledgers: ## simulate two-phase commit with 20,000 seeds, and silos with several ledgers with 20 (some ten minutes)

@@ -40,6 +40,12 @@ func TestCommandsOfTheManual(t *testing.T) {
 		}
 		t.Run(strings.TrimSuffix(filepath.Base(p.path), ".md"), func(t *testing.T) {
 			t.Parallel()
+			if strings.Contains(scriptOf(p), "\nnpm ") {
+				if out, err := exec.Command("../../.ci/npm").CombinedOutput(); err != nil {
+					t.Skipf("%s", out)
+				}
+				command(t, root, nil, "make", "web-tools")
+			}
 			ctx := t.Context()
 			if end, ok := t.Deadline(); ok { // commands that hang are ended in time to show what they have printed
 				var cancel context.CancelFunc
