@@ -87,6 +87,7 @@ var house = []struct {
 	{path: "cluster/internal/derive", wasm: true},
 	{path: "cluster/edge/internal/embedded", wasm: true},
 	{path: "cluster/edge", wasm: true},
+	{path: "cluster/edge/worker", wasm: true},
 	// Engines.
 	{path: "actor/certtest"}, // for tests
 	{path: "actor/porttest"}, // for tests

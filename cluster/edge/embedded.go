@@ -3,6 +3,7 @@ package edge
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/embedded"
@@ -25,6 +26,17 @@ func beforeSilo(ctx context.Context) error {
 		return rider.BeforeSilo()
 	}
 	return nil
+}
+
+// NameOf implements embedded.Node.
+func (e *engine) NameOf(refusal error) string {
+	c := refusal.(*Refusal).change
+	return fmt.Sprintf("%x.%x.%x", c.Place, uint64(c.Opening.Name), c.Number)
+}
+
+// Prefix implements embedded.Node.
+func (e *engine) Prefix(family, text string) embedded.Range {
+	return Range[string]{prefix{node: (*Node)(e), id: wire.NewID(family, text)}, func(key string) (string, error) { return key, nil }}
 }
 
 // Persist implements embedded.Node.

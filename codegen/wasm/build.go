@@ -26,6 +26,10 @@ const (
 // syscall/js, which would otherwise allocate for each call of JavaScript. The build tag martinelli_page is set beside tags:
 // it leaves out packages that only silos use. The result passes through Optimize.
 func Build(ctx context.Context, pkg, dir string, tags ...string) error {
+	return build(ctx, pkg, dir, tags)
+}
+
+func build(ctx context.Context, pkg, dir string, tags []string, flags ...string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -34,9 +38,7 @@ func Build(ctx context.Context, pkg, dir string, tags ...string) error {
 	if err := os.Remove(file); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-gcflags=all=-l", "-gcflags=syscall/js=", "-ldflags=-s -w",
-		"-tags="+strings.Join(append([]string{"martinelli_page"}, tags...), ","), "-o", file, pkg)
-	cmd.Env = append(os.Environ(), "GOOS=js", "GOARCH=wasm")
+	cmd := goCommand(ctx, "build", tags, append(flags, "-trimpath", "-gcflags=all=-l", "-gcflags=syscall/js=", "-ldflags=-s -w", "-o", file, pkg))
 	if said, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("compile %s for browsers: %w\n%s", pkg, err, bytes.TrimSpace(said))
 	}

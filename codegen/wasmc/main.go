@@ -16,6 +16,7 @@ import (
 )
 
 const usage = `usage: go tool wasmc [flags] [package]
+       go tool wasmc -worker [flags] [packages]
 
 wasmc compiles a package main for browsers. The default is the current directory. It writes:
 
@@ -27,6 +28,7 @@ flags:
   -o DIR        where the files go (default: site)
   -quality N    of brotli, from 0 to 11 (default 11, which takes half a minute)
   -tags A,B     more build tags
+  -worker       generate the main: the offline node of the TypeScript client, with the variables and views of the packages
 
 Exit codes: 0 success, 1 errors, 2 wrong command line.
 `
@@ -43,12 +45,13 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	flags := flag.NewFlagSet("wasmc", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	dir, quality, tags := flags.String("o", "site", ""), flags.Int("quality", 11, ""), flags.String("tags", "", "")
+	worker := flags.Bool("worker", false, "")
 	err := flags.Parse(args)
 	switch {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprint(stdout, usage)
 		return 0
-	case err == nil && flags.NArg() > 1:
+	case err == nil && flags.NArg() > 1 && !*worker:
 		err = errors.New("name one package, after the flags")
 	case err == nil && (*quality < 0 || *quality > 11):
 		err = errors.New("-quality must be from 0 to 11")
@@ -57,24 +60,30 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintf(stderr, "wasmc: %v\n\n%s", err, usage)
 		return 2
 	}
-	pkg := "."
-	if flags.NArg() == 1 {
-		pkg = flags.Arg(0)
+	packages, moreTags := flags.Args(), strings.FieldsFunc(*tags, func(r rune) bool { return r == ',' })
+	if len(packages) == 0 {
+		packages = []string{"."}
 	}
-	if err := build(ctx, pkg, *dir, *quality, strings.FieldsFunc(*tags, func(r rune) bool { return r == ',' }), stdout, stderr); err != nil {
+	compile := func() error {
+		if *worker {
+			return wasm.BuildWorker(ctx, packages, *dir, moreTags...)
+		}
+		return wasm.Build(ctx, packages[0], *dir, moreTags...)
+	}
+	if err := build(ctx, compile, *dir, *quality, stdout, stderr); err != nil {
 		fmt.Fprintln(stderr, "wasmc:", err)
 		return 1
 	}
 	return 0
 }
 
-func build(ctx context.Context, pkg, dir string, quality int, tags []string, stdout, progress io.Writer) error {
+func build(ctx context.Context, compile func() error, dir string, quality int, stdout, progress io.Writer) error {
 	file := filepath.Join(dir, wasm.Program)
 	if err := os.Remove(file + ".br"); err != nil && !errors.Is(err, os.ErrNotExist) { // it would be stale after a failure
 		return err
 	}
 	fmt.Fprintln(progress, "compiling...")
-	if err := wasm.Build(ctx, pkg, dir, tags...); err != nil {
+	if err := compile(); err != nil {
 		return err
 	}
 	program, err := os.ReadFile(file)

@@ -3,6 +3,7 @@ package embedded
 
 import (
 	"context"
+	"iter"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -19,6 +20,17 @@ type Node interface {
 	// Overtake waits until the node shows all that any replica of a variable has now. If a replica is out of reach, it asks a
 	// majority, and without one the nearest.
 	Overtake(ctx context.Context, id wire.ID) error
+	// NameOf returns a name of an *edge.Refusal that stays the same in all openings of the store.
+	NameOf(refusal error) string
+	// Prefix is edge.Prefix for a family whose type of keys is not known.
+	Prefix(family, text string) Range
+}
+
+// Range is an edge.Range with the texts of its keys.
+type Range interface {
+	ID() wire.ID
+	Keys(ctx context.Context) ([]string, error)
+	Watch(ctx context.Context) iter.Seq2[[]string, error]
 }
 
 // A Rider lets the next opening of a store find out whether a write was made. It is in the write's context, under [RiderKey].

@@ -1,0 +1,67 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/edge/internal/embedded"
+	"github.com/martinelli-go/martinelli/cluster/edge/store"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// receipts is a store that knows the last write of each tab. A tab has one write under way, and repeats it at the next worker.
+//
+// The key of a receipt is embedded.Prefix and the tab's name. Its value is the write's number, in decimal. That is negative if
+// the write was sent to a silo instead of being stored.
+type receipts struct {
+	store.Store
+	last map[string]int64
+}
+
+// Load implements store.Store.
+func (r *receipts) Load(ctx context.Context, each func(key string, value []byte) error) error {
+	return r.Store.Load(ctx, func(key string, value []byte) (err error) {
+		tab, isReceipt := strings.CutPrefix(key, embedded.Prefix)
+		if !isReceipt {
+			return each(key, value)
+		}
+		if r.last[tab], err = strconv.ParseInt(string(value), 10, 64); err != nil {
+			return &wire.DecodeFailure{Err: err}
+		}
+		return nil
+	})
+}
+
+func receipt(tab string, number int64) store.Record {
+	return store.Record{Key: embedded.Prefix + tab, Value: strconv.AppendInt(nil, number, 10)}
+}
+
+// once makes a write, unless an earlier worker has made it. One that changes nothing leaves no receipt.
+func (r *receipts) once(ctx context.Context, tab string, number int64, write func(context.Context) error) error {
+	switch r.last[tab] {
+	case number:
+		return nil
+	case -number:
+		return fmt.Errorf("the tab with the store ended while a silo made this change. Read before you repeat it: %w", wire.ErrUnknown)
+	}
+	return write(context.WithValue(ctx, embedded.RiderKey{}, embedded.Rider{
+		Record:     device.Record(receipt(tab, number)),
+		BeforeSilo: func() error { return r.Write(ctx, []store.Record{receipt(tab, -number)}, true) },
+	}))
+}
+
+// tabs returns those that had a receipt when the store was opened.
+func (r *receipts) tabs() (all []string) {
+	for tab := range r.last {
+		all = append(all, tab)
+	}
+	return all
+}
+
+// forget deletes the receipt of a tab that has ended.
+func (r *receipts) forget(ctx context.Context, tab string) error {
+	return r.Write(ctx, []store.Record{{Key: embedded.Prefix + tab}}, false)
+}

@@ -1,0 +1,120 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"syscall/js"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/edge"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// version changes when cluster/web/src/offline/program.ts can no longer use the program of an earlier release.
+const version = 1
+
+// Run serves the worker's script, and never returns. Nothing before it in main may wait.
+func Run(c Config) {
+	p := &program{config: c, cancels: map[int]context.CancelFunc{}}
+	js.Global().Set("martinelliNode", map[string]any{
+		"version": version, "open": exported(p.open), "begin": exported(p.begin), "cancel": exported(p.cancel),
+	})
+	select {}
+}
+
+// program needs no lock, and neither does its service: WebAssembly has one thread, and a goroutine runs until it waits.
+type program struct {
+	config  Config
+	service *service
+	cancels map[int]context.CancelFunc // of the requests that run
+}
+
+func exported(f func(args []js.Value)) js.Func {
+	return js.FuncOf(func(_ js.Value, args []js.Value) any {
+		f(args)
+		return nil
+	})
+}
+
+func (p *program) open(args []js.Value) {
+	settings, token, done := args[0], args[1], args[2]
+	node := edge.Config{
+		Dir: settings.Get("store").String(), Sync: settings.Get("sync").String(), Logger: console{},
+		Keep: time.Duration(min(settings.Get("keep").Float()*1e6, 1<<62)), MaxPending: settings.Get("maxPending").Int(),
+		Token: func(ctx context.Context) (string, error) { return askToken(ctx, token) },
+	}
+	go answer(done, func() ([]byte, error) {
+		s, err := open(context.Background(), p.config, node, settings.Get("user").String())
+		if err == nil {
+			p.service = s
+		}
+		return nil, err
+	})
+}
+
+func (p *program) begin(args []js.Value) {
+	id, request, done, changed, s := args[0].Int(), args[1].String(), args[2], args[3], p.service
+	ctx, cancel := context.WithCancel(context.Background())
+	p.cancels[id] = cancel
+	go answer(done, func() ([]byte, error) {
+		defer delete(p.cancels, id)
+		defer cancel()
+		return s.serve(ctx, []byte(request), func() { changed.Invoke() })
+	})
+}
+
+func (p *program) cancel(args []js.Value) {
+	if cancel := p.cancels[args[0].Int()]; cancel != nil {
+		cancel()
+	}
+}
+
+// answer calls done with a result or a problem. A panic fails only its request, which a tab would repeat after a crash.
+func answer(done js.Value, serve func() ([]byte, error)) {
+	var result, problem []byte
+	var err error
+	defer func() {
+		if v := recover(); v != nil {
+			err = fmt.Errorf("%w: %v", wire.ErrPanic, v)
+		}
+		if err != nil {
+			problem = explain(err)
+		}
+		done.Invoke(string(result), string(problem))
+	}()
+	result, err = serve()
+}
+
+func askToken(ctx context.Context, ask js.Value) (string, error) {
+	var token, failure string
+	answered := make(chan struct{})
+	var take js.Func
+	take = exported(func(args []js.Value) {
+		token, failure = args[0].String(), args[1].String()
+		take.Release()
+		close(answered)
+	})
+	ask.Invoke(take)
+	select {
+	case <-ctx.Done():
+		return "", ctx.Err()
+	case <-answered:
+	}
+	if failure != "" {
+		return "", errors.New(failure)
+	}
+	return token, nil
+}
+
+// console logs to the browser's console. Package slog would make the program larger.
+type console struct{}
+
+func (c console) Debug(message string, attributes ...any) { c.log("debug", message, attributes) }
+func (c console) Info(message string, attributes ...any)  { c.log("info", message, attributes) }
+func (c console) Warn(message string, attributes ...any)  { c.log("warn", message, attributes) }
+func (c console) Error(message string, attributes ...any) { c.log("error", message, attributes) }
+
+func (console) log(level, message string, attributes []any) {
+	js.Global().Get("console").Call(level, message, fmt.Sprintln(attributes...))
+}

@@ -1,0 +1,266 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/edge"
+	"github.com/martinelli-go/martinelli/cluster/edge/internal/embedded"
+	"github.com/martinelli-go/martinelli/cluster/edge/store"
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// These are read and followed like variables.
+const (
+	statusName   = "offline:status"
+	pendingName  = "offline:pending"
+	refusalsName = "offline:refusals"
+	keysName     = "offline:keys:" // and the name of a family; the key is a prefix
+)
+
+// service answers requests with an open node.
+type service struct {
+	node     *edge.Node
+	engine   embedded.Node
+	data     front.Data
+	receipts *receipts
+}
+
+func open(ctx context.Context, app Config, c edge.Config, user string) (*service, error) {
+	database, err := store.Open(ctx, c.Dir)
+	if err != nil {
+		return nil, err
+	}
+	s := &service{receipts: &receipts{Store: database, last: map[string]int64{}}}
+	c.Grains, c.Dir, c.Store = app.Grains, "", s.receipts
+	if s.node, err = edge.Open(context.WithValue(ctx, embedded.PrincipalKey{}, user), c); err != nil {
+		return nil, errors.Join(err, database.Close())
+	}
+	s.engine = wire.Of(s.node).(embedded.Node)
+	s.data = front.Data{Engine: s.engine, Table: transcode.New(app.Schemas...), Shapes: front.Shapes{}}
+	for _, t := range app.Types {
+		s.data.Shapes[t.name] = t.shape
+	}
+	return s, nil
+}
+
+// serve answers a request. In a write, Once names the tab, and ID is the write's number.
+func (s *service) serve(ctx context.Context, message []byte, changed func()) ([]byte, error) {
+	r, err := s.parse(message)
+	if err != nil {
+		return nil, err
+	}
+	switch r.Op {
+	case "read":
+		return s.read(ctx, r)
+	case "tabs":
+		return texts(s.receipts.tabs()), nil
+	case "follow":
+		err = s.follow(ctx, r, changed)
+	case "overtake":
+		err = s.overtake(ctx, r)
+	case "write":
+		err = s.receipts.once(ctx, r.Once, r.ID, func(ctx context.Context) error { return s.write(ctx, r.Body) })
+	case "forget":
+		err = s.receipts.forget(ctx, r.Once)
+	case "persist":
+		_ = s.engine.Persist(ctx) // The status says why copies are not stored.
+	case "hold", "create", "release":
+		err = s.hold(ctx, r)
+	case "flush":
+		err = s.node.Flush(ctx)
+	case "redo", "dismiss":
+		err = s.settle(ctx, r)
+	case "handBack":
+		err = s.node.HandBack(ctx)
+	case "startOver":
+		err = s.startOver(ctx)
+	case "close":
+		err = s.node.Close()
+	default:
+		err = front.Refuse(front.Unsupported, "the offline node has no operation %.40q. Reload all tabs", r.Op)
+	}
+	return nil, err
+}
+
+func (s *service) parse(message []byte) (*front.Request, error) {
+	r, err := front.ParseRequest(message)
+	if err == nil && r.Name != "" && !strings.HasPrefix(r.Name, "offline:") && s.data.Table.Kind(r.Name) == nil {
+		err = front.Refuse(front.NotFound, "the offline node has no %.100q. Build it with the Go package that declares that", r.Name)
+	}
+	return r, err
+}
+
+// each parses the requests in an array.
+func (s *service) each(array []byte, use func(*front.Request) error) error {
+	return transcode.Elements(array, func(message []byte) error {
+		r, err := s.parse(message)
+		if err != nil {
+			return err
+		}
+		return use(r)
+	})
+}
+
+func (s *service) read(ctx context.Context, r *front.Request) ([]byte, error) {
+	switch r.Name {
+	case statusName:
+		return s.status(), nil
+	case pendingName:
+		return s.pending(), nil
+	case refusalsName:
+		return s.refusals(ctx), nil
+	}
+	if keys := s.rangeOf(r); keys != nil {
+		all, err := keys.Keys(ctx)
+		return texts(all), err
+	}
+	return s.data.Read(ctx, r)
+}
+
+// rangeOf returns the keys that a request names, or nil.
+func (s *service) rangeOf(r *front.Request) embedded.Range {
+	if family, ok := strings.CutPrefix(r.Name, keysName); ok {
+		return s.engine.Prefix(family, r.Key)
+	}
+	return nil
+}
+
+// follow calls changed when the node has a copy, and after each change. It ends with an error.
+func (s *service) follow(ctx context.Context, r *front.Request, changed func()) error {
+	if r.Name == statusName || r.Name == pendingName || r.Name == refusalsName {
+		refused := -1
+		for status := range s.node.Watch(ctx) {
+			if r.Name != refusalsName || status.Refused != refused {
+				refused = status.Refused
+				changed()
+			}
+		}
+		return edge.ErrClosed
+	}
+	if keys := s.rangeOf(r); keys != nil {
+		for _, err := range keys.Watch(ctx) {
+			if err != nil {
+				return err
+			}
+			changed()
+		}
+	}
+	id, err := s.data.Target(r)
+	if err != nil {
+		return err
+	}
+	if s.data.Table.Kind(r.Name).Is == wire.IsView {
+		return s.followView(ctx, id.Kind(), changed)
+	}
+	ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Tail = new(wire.Tail) })
+	for {
+		if err := s.engine.Read(ctx, id, func(wire.Object) {}); err != nil {
+			return err
+		}
+		changed()
+	}
+}
+
+func (s *service) followView(ctx context.Context, name string, changed func()) error {
+	view, err := s.engine.Follow(ctx, name)
+	if err != nil {
+		return err
+	}
+	return view.Watch(ctx, func(_, _ any, _ bool) bool {
+		changed()
+		return true
+	})
+}
+
+func (s *service) overtake(ctx context.Context, r *front.Request) error {
+	id, err := s.data.Target(r)
+	if err != nil {
+		return err
+	}
+	return s.engine.Overtake(ctx, id)
+}
+
+// write makes no edit, one, or a group.
+func (s *service) write(ctx context.Context, edits []byte) error {
+	count := 0
+	if err := transcode.Elements(edits, func([]byte) error { count++; return nil }); err != nil {
+		return err
+	}
+	edit := func(ctx context.Context) error {
+		return s.each(edits, func(r *front.Request) error { return s.data.Write(ctx, r) })
+	}
+	if count > 1 {
+		return s.node.Group(ctx, edit)
+	}
+	return edit(ctx)
+}
+
+// holdable is a variable or a view.
+type holdable wire.ID
+
+func (h holdable) ID() wire.ID { return wire.ID(h) }
+
+func (s *service) hold(ctx context.Context, r *front.Request) error {
+	var all []edge.Holdable
+	err := s.each(r.Body, func(r *front.Request) error {
+		if keys := s.rangeOf(r); keys != nil {
+			all = append(all, keys)
+			return nil
+		}
+		id, err := s.data.Target(r)
+		all = append(all, holdable(id))
+		return err
+	})
+	switch {
+	case err != nil:
+		return err
+	case r.Op == "create":
+		return s.node.Create(ctx, all...)
+	case r.Op == "hold":
+		return s.node.Hold(ctx, all...)
+	}
+	s.node.Release(all...)
+	return nil
+}
+
+// settle redoes or dismisses refusals. It skips those that are gone, so that tabs may repeat it.
+func (s *service) settle(ctx context.Context, r *front.Request) error {
+	meant := map[string]bool{}
+	err := transcode.Elements(r.Body, func(json []byte) error {
+		id, err := transcode.Text(json)
+		meant[id] = true
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	var all []*edge.Refusal
+	for _, refusal := range s.node.Refused() {
+		if meant[s.engine.NameOf(refusal)] {
+			all = append(all, refusal)
+		}
+	}
+	if r.Op == "dismiss" {
+		s.node.Dismiss(all...)
+		return nil
+	}
+	for _, refusal := range all {
+		if err := s.node.Redo(ctx, refusal); err != nil && !errors.Is(err, edge.ErrDismissed) {
+			return err
+		}
+	}
+	return nil
+}
+
+// startOver does nothing if the node can connect as it is: another tab may have been first.
+func (s *service) startOver(ctx context.Context) error {
+	_, err := s.node.Online(ctx)
+	if mismatch, ok := errors.AsType[*edge.Mismatch](err); ok && mismatch.What == "cluster" {
+		return s.node.StartOver(ctx)
+	}
+	return err
+}

@@ -1,0 +1,64 @@
+// Package worker is the edge node of the TypeScript client. It runs in a worker of a browser: see docs/offline-web.md.
+//
+// "wasmc -worker" generates a main that calls Run. Write that main yourself only to run processes in the browser.
+//
+// The package answers requests in JSON, each on its own. What concerns several tabs is in cluster/web/src/offline.
+package worker
+
+import (
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Config is the application of a worker. The page supplies all other settings.
+type Config struct {
+	// Grains are as in edge.Config.
+	Grains []grains.Kind
+	// Schemas are what GrainSchema returns in each package of Grains.
+	Schemas []*Schema
+	// Types are the types of the variables. Each makes the program larger. A page reads other variables from a silo.
+	Types []Type
+}
+
+// Schema is what a generated GrainSchema points to.
+type Schema = wire.Schema
+
+// Type is a type of variables that a worker can read and write as JSON.
+type Type struct {
+	name  string
+	shape front.Shape
+}
+
+// Set is the type of variable.Set.
+func Set() Type { return Type{"Set", front.Set} }
+
+// RWSet is the type of variable.RWSet.
+func RWSet() Type { return Type{"RWSet", front.RWSet} }
+
+// GSet is the type of variable.GSet.
+func GSet() Type { return Type{"GSet", front.GSet} }
+
+// Map is the type of variable.Map.
+func Map() Type { return Type{"Map", front.Map} }
+
+// Counter is the type of variable.Counter.
+func Counter() Type { return Type{"Counter", front.Counter} }
+
+// GCounter is the type of variable.GCounter.
+func GCounter() Type { return Type{"GCounter", front.GCounter} }
+
+// BoundedCounter is the type of variable.BoundedCounter.
+func BoundedCounter() Type { return Type{"BoundedCounter", front.BoundedCounter} }
+
+// Register is the type of variable.Register.
+func Register() Type { return Type{"Register", front.Register} }
+
+// MVRegister is the type of variable.MVRegister.
+func MVRegister() Type { return Type{"MVRegister", front.MVRegister} }
+
+// EWFlag is the type of variable.EWFlag.
+func EWFlag() Type { return Type{"EWFlag", front.EWFlag} }
+
+// DWFlag is the type of variable.DWFlag.
+func DWFlag() Type { return Type{"DWFlag", front.DWFlag} }

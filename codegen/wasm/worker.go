@@ -1,0 +1,152 @@
+package wasm
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"text/template"
+)
+
+// BuildWorker is Build for the offline node of the TypeScript client. It generates the main, which hosts Shared() of some
+// packages. They are named as for go build, and those for which grainc has generated nothing are left out.
+func BuildWorker(ctx context.Context, packages []string, dir string, tags ...string) error {
+	app, err := findApplication(ctx, packages, tags)
+	if err != nil {
+		return err
+	}
+	var source bytes.Buffer
+	if err := workerMain.Execute(&source, app); err != nil {
+		return err
+	}
+	scratch, err := os.MkdirTemp("", "wasmc")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(scratch)
+	// The go command sees the main below the application, whose internal packages it may import then. Nothing is written there.
+	seen := filepath.Join(app.home, "martinelli-worker", "main.go")
+	actual, overlay := filepath.Join(scratch, "main.go"), filepath.Join(scratch, "overlay.json")
+	replace, err := json.Marshal(map[string]map[string]string{"Replace": {seen: actual}})
+	if err = errors.Join(err, os.WriteFile(actual, source.Bytes(), 0o600), os.WriteFile(overlay, replace, 0o600)); err != nil {
+		return err
+	}
+	// With a commit in it, browsers would fetch the program again after each deployment.
+	return build(ctx, filepath.Dir(seen), dir, tags, "-overlay="+overlay, "-buildvcs=false")
+}
+
+var workerMain = template.Must(template.New("").Parse(`package main
+
+import (
+	"github.com/martinelli-go/martinelli/cluster/edge/worker"
+{{- range $i, $path := .Packages}}
+	app{{$i}} "{{$path}}"
+{{- end}}
+)
+
+func main() {
+	c := worker.Config{Types: []worker.Type{ {{- range .Types}}worker.{{.}}(), {{end -}} }}
+{{- range $i, $path := .Packages}}
+	c.Grains, c.Schemas = append(c.Grains, app{{$i}}.Shared()...), append(c.Schemas, app{{$i}}.GrainSchema())
+{{- end}}
+	worker.Run(c)
+}
+`))
+
+// workerTypes are the types of variables that package worker has.
+var workerTypes = strings.Fields("Set RWSet GSet Map Counter GCounter BoundedCounter Register MVRegister EWFlag DWFlag")
+
+// application is what a worker hosts.
+type application struct {
+	Packages []string // import paths
+	Types    []string // of their variables
+	home     string   // a directory of the main module
+}
+
+func findApplication(ctx context.Context, patterns, tags []string) (*application, error) {
+	var said bytes.Buffer
+	list := goCommand(ctx, "list", tags, append([]string{"-find", "-json=Name,ImportPath,Dir,Module"}, patterns...))
+	list.Stderr = &said
+	out, err := list.Output()
+	if err != nil {
+		return nil, fmt.Errorf("find %s: %w\n%s", strings.Join(patterns, " "), err, bytes.TrimSpace(said.Bytes()))
+	}
+	app := new(application)
+	for packages := json.NewDecoder(bytes.NewReader(out)); packages.More(); {
+		var p listed
+		if err := packages.Decode(&p); err != nil {
+			return nil, err
+		}
+		if err := app.add(p); err != nil {
+			return nil, fmt.Errorf("%s: %w", p.ImportPath, err)
+		}
+	}
+	if len(app.Packages) == 0 {
+		return nil, fmt.Errorf("%s has no generated Shared(): name the packages that declare variables, and run go generate", strings.Join(patterns, " "))
+	}
+	app.home, err = filepath.Abs(app.home)
+	return app, err
+}
+
+// listed is what go list says of a package.
+type listed struct {
+	Name, ImportPath, Dir string
+	Module                struct{ Main bool }
+}
+
+func (app *application) add(p listed) error {
+	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(p.Dir, "grain_gen.go"), nil, parser.SkipObjectResolution)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	shared := declared(file, "Shared")
+	switch {
+	case shared == nil:
+		return nil
+	case p.Name == "main":
+		return errors.New("a worker cannot import a package main: move the variables and views into a package of their own")
+	case declared(file, "GrainSchema") == nil:
+		return errors.New("its generated code is of an earlier release: run go generate")
+	}
+	app.Packages = append(app.Packages, p.ImportPath)
+	if p.Module.Main && len(p.Dir) > len(app.home) { // The deepest may import the most.
+		app.home = p.Dir
+	}
+	for node := range ast.Preorder(shared) {
+		if call, ok := node.(*ast.SelectorExpr); ok { // such as variable.SetKindBy
+			name, isKind := strings.CutSuffix(strings.TrimSuffix(call.Sel.Name, "By"), "Kind")
+			if isKind && slices.Contains(workerTypes, name) && !slices.Contains(app.Types, name) {
+				app.Types = append(app.Types, name)
+			}
+		}
+	}
+	return nil
+}
+
+func declared(file *ast.File, name string) *ast.FuncDecl {
+	for _, d := range file.Decls {
+		if f, ok := d.(*ast.FuncDecl); ok && f.Recv == nil && f.Name.Name == name {
+			return f
+		}
+	}
+	return nil
+}
+
+// goCommand returns a subcommand of go that works for browsers.
+func goCommand(ctx context.Context, name string, tags, args []string) *exec.Cmd {
+	allTags := "-tags=" + strings.Join(append([]string{"martinelli_page"}, tags...), ",")
+	cmd := exec.CommandContext(ctx, "go", append([]string{name, allTags}, args...)...)
+	cmd.Env = append(os.Environ(), "GOOS=js", "GOARCH=wasm")
+	return cmd
+}
