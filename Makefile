@@ -22,7 +22,7 @@ demo-edge: ## run the wine shop in headless browsers, for one customer and for f
 # Debug information costs an eighth of the compiler's time, and half of the linker's.
 # Fewer collections of garbage save a quarter of the time.
 # Without cgo no C is compiled, and no second linker runs. The race detector turns it on again.
-CHECKS := test test-all test-quick test-rest test-deploy test-routers test-postgres test-wasm test-web test-browser test-ledgers test-omissions \
+CHECKS := test test-all test-quick test-rest test-deploy test-routers test-postgres test-wasm test-web test-offline test-browser test-ledgers test-omissions \
 	test-overlay test-devices test-seeds test-random test-edits test-zones test-sync test-protoc cover race race-short lint
 $(CHECKS): export GOFLAGS := $(shell $(GO) env GOFLAGS) -tags=faults -gcflags=all=-dwarf=false -ldflags=-w
 $(CHECKS): export GOGC ?= 400
@@ -107,6 +107,16 @@ test-web: web-tools ## test the npm package under Node.js, against silos of whic
 	$(GO) build -o bin/web-server ./integration/internal/web/server
 	rm -f cluster/web/build/*.test.js
 	cd cluster/web && npm test
+
+.PHONY: test-offline
+test-offline: web-tools ## build a Vite application with the offline node, and test it with several tabs in Chromium
+	@.ci/$${TEST_BROWSER:-chromium}
+	$(GO) build -o bin/web-server ./integration/internal/web/server
+	cd cluster/web && npm run test:browser
+
+.PHONY: test-firefox
+test-firefox: ## run test-offline in Firefox, which apt-get installs if it is missing
+	TEST_BROWSER=firefox $(MAKE) test-offline
 
 .PHONY: chat-page
 chat-page: web-tools ## build the React page of samples/chat

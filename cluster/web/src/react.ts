@@ -11,6 +11,7 @@ import type { ObserveOptions, StreamEvent, SubscribeOptions } from "./subscripti
 import type { LiveRef, Page, QueryRef, VariableRef } from "./variables.js";
 
 export { MartinelliProvider, useClient } from "./context.js";
+export { useOffline, useOfflineStatus } from "./offline/react.js";
 
 /** A live value. Both fields are undefined while it loads. */
 export interface LiveResult<T> {

@@ -39,7 +39,7 @@ function overwrites(later: Layer, earlier: Layer): boolean {
   return putsOneKey(later) && putsOneKey(earlier) && mustFollow(later, earlier);
 }
 
-function same(a: Json, b: Json | undefined): boolean {
+export function same(a: Json, b: Json | undefined): boolean {
   if (!Array.isArray(a) || !Array.isArray(b)) return a === b;
   return a.length === b.length && a.every((element, i) => element === b[i]);
 }

@@ -1,0 +1,12 @@
+/** The addresses of what `wasmc -worker` has written. */
+export interface NodeFiles {
+  /** The address of main.wasm. It names the build, so it must change with the file. */
+  wasm: string;
+  /** The address of wasm_exec.js. */
+  loader: string;
+  /** A service worker to register when the node has loaded, relative to `wasm`. */
+  serviceWorker?: string | undefined;
+}
+
+/** The Vite plugin replaces this module. */
+export const built = undefined as NodeFiles | undefined;

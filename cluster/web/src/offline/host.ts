@@ -1,0 +1,224 @@
+import type { Json } from "../codec.js";
+import type { Target } from "../protocol.js";
+import { either, sleep } from "../retry.js";
+import { type Ask, type FromHost, idOf, type NodeStatus, ownPrefix, type ToHost } from "./messages.js";
+import { type EdgeNode, problemOf } from "./program.js";
+
+interface Task {
+  id: string;
+  tab: string;
+  life: AbortController;
+}
+
+/** The codes after which a watch waits for a silo. */
+const passing = new Set(["NotHeld", "Offline", "Unavailable", "Overloaded", "OverQuota", "Unknown"]);
+
+/** The milliseconds for which a request may wait for a silo while it has the turn. */
+const turnTime = 5000;
+/** The same for taking from a bounded counter, which holds up only its own tab. */
+const takeTime = 30_000;
+const retryTime = 1000;
+
+function named({ kind, name, key }: Target): Record<string, Json> {
+  return key === undefined ? { name } : { name, [kind === "variable" ? "key" : "group"]: key };
+}
+
+/**
+ * Serves an open node to all tabs.
+ *
+ * Writes and the sending of values take turns. So the order of messages tells a tab whether a value contains its write.
+ */
+export class Host {
+  readonly #node: EdgeNode;
+  readonly #post: (message: FromHost) => void;
+  readonly #onGone: (tab: string, act: () => void) => void;
+  readonly #life = new AbortController();
+  readonly #tabs = new Set<string>();
+  readonly #tasks = new Map<string, Task>();
+  /** The watches of which the node has a copy, and those of them that are due a value. */
+  readonly #watches = new Map<Task, Target>();
+  readonly #due = new Map<Task, Target>();
+  /** They wake the watches that wait for a copy. */
+  readonly #sleepers = new Set<() => void>();
+  #turn: Promise<unknown> = Promise.resolve();
+  #isPublishing = false;
+  status: NodeStatus = { pending: 0, refused: 0 };
+
+  /** `onGone` calls `act` when a tab has ended. */
+  constructor(node: EdgeNode, post: (message: FromHost) => void, onGone: (tab: string, act: () => void) => void) {
+    this.#node = node;
+    this.#onGone = onGone;
+    // What fails because the node closes stays unanswered. The tabs repeat it at the next host.
+    this.#post = (message) => this.#life.signal.aborted || post(message);
+  }
+
+  async start(): Promise<void> {
+    for (const tab of JSON.parse(await this.#node({ op: "tabs" })) as string[]) this.#meet(tab);
+    const changed = () => queueMicrotask(() => void this.#tellStatus());
+    this.#node({ op: "follow", name: `${ownPrefix}status` }, this.#life.signal, changed).catch(() => undefined);
+    await this.#tellStatus();
+  }
+
+  async close(): Promise<void> {
+    this.#life.abort();
+    for (const task of this.#tasks.values()) this.#drop(task);
+    await this.#turn;
+    await this.#node({ op: "close" });
+  }
+
+  receive(message: ToHost): void {
+    if (message.type === "stop") {
+      const task = this.#tasks.get(message.id);
+      if (task) this.#drop(task);
+      return;
+    }
+    const task = { id: message.id, tab: message.tab, life: new AbortController() };
+    this.#tasks.set(task.id, task);
+    this.#meet(task.tab);
+    this.#serve(task, message.ask).catch((error: unknown) => this.#end(task, { problem: problemOf(error) }));
+  }
+
+  #meet(tab: string): void {
+    if (this.#tabs.has(tab)) return;
+    this.#tabs.add(tab);
+    this.#onGone(tab, () => {
+      this.#tabs.delete(tab);
+      for (const task of this.#tasks.values()) if (task.tab === tab) this.#drop(task);
+      // If this fails, the next host deletes the tab's receipt.
+      this.#inTurn(() => this.#node({ op: "forget", once: tab })).catch(() => undefined);
+    });
+  }
+
+  #drop(task: Task): void {
+    this.#tasks.delete(task.id);
+    this.#unwatch(task);
+    task.life.abort();
+  }
+
+  #unwatch(task: Task): void {
+    this.#watches.delete(task);
+    this.#due.delete(task);
+  }
+
+  #end(task: Task, outcome: Omit<FromHost & { type: "end" }, "type" | "id">): void {
+    this.#drop(task);
+    this.#post({ type: "end", id: task.id, ...outcome });
+  }
+
+  #inTurn<T>(act: () => Promise<T>): Promise<T> {
+    const result = this.#turn.then(act);
+    this.#turn = result.catch(() => undefined);
+    return result;
+  }
+
+  async #serve(task: Task, ask: Ask): Promise<void> {
+    const { signal } = task.life;
+    if (ask.op === "watch") return this.#watch(task, ask.target, ask.overtake);
+    if (ask.op === "write") {
+      // A take waits for a silo. Tabs do not predict it, so it needs no turn.
+      const isTake = ask.edits.every(({ change }) => change.take !== undefined);
+      return isTake ? this.#write(task, ask, takeTime) : this.#inTurn(() => this.#write(task, ask, turnTime));
+    }
+    let json;
+    if (ask.op === "read") {
+      json = await this.#node({ op: "read", ...named(ask.target) }, signal);
+    } else {
+      const body = "targets" in ask ? ask.targets.map(named) : "refusals" in ask ? ask.refusals : undefined;
+      json = await this.#node({ op: ask.op, body }, signal);
+      this.#refresh(({ name }) => name.startsWith(ownPrefix));
+      this.#wake();
+      await this.#tellStatus();
+    }
+    await this.#node({ op: "persist" });
+    this.#end(task, { json });
+  }
+
+  async #write(task: Task, { number, edits }: Ask & { op: "write" }, time: number): Promise<void> {
+    const body = edits.map(({ target, change }) => ({ ...named(target), body: change }));
+    const outcome = await this.#node({ op: "write", once: task.tab, id: number, body }, AbortSignal.timeout(time)).then(
+      () => ({ stored: edits }),
+      (error: unknown) => ({ problem: problemOf(error) }),
+    );
+    await this.#tellStatus();
+    this.#end(task, outcome);
+    // The tab waits for a value even if the write has changed nothing.
+    const written = new Set(edits.map(({ target }) => idOf(target)));
+    this.#refresh((target) => written.has(idOf(target)));
+  }
+
+  async #watch(task: Task, target: Target, overtake: boolean): Promise<void> {
+    const { signal } = task.life;
+    const changed = () => {
+      if (signal.aborted) return;
+      this.#watches.set(task, target);
+      this.#due.set(task, target);
+      void this.#publish();
+    };
+    while (!signal.aborted) {
+      let wake!: () => void;
+      const woken = new Promise<void>((resolve) => this.#sleepers.add((wake = resolve)));
+      try {
+        if (overtake) await this.#node({ op: "overtake", ...named(target) }, signal);
+        overtake = false;
+        await this.#node({ op: "follow", ...named(target) }, signal, changed);
+      } catch (error) {
+        const problem = problemOf(error);
+        if (!passing.has(problem.name) || !this.#tasks.has(task.id)) throw error;
+        this.#unwatch(task);
+        this.#post({ type: "missing", id: task.id, problem });
+        await either(this.status.offline ? woken : Promise.race([woken, sleep(retryTime, signal)]), signal);
+      } finally {
+        this.#sleepers.delete(wake);
+      }
+    }
+  }
+
+  #wake(): void {
+    for (const wake of this.#sleepers) wake();
+  }
+
+  async #tellStatus(): Promise<void> {
+    const json = await this.#node({ op: "read", name: `${ownPrefix}status` });
+    const status = JSON.parse(json) as NodeStatus;
+    if (JSON.stringify(status) === JSON.stringify(this.status)) return;
+    if (this.status.offline && !status.offline) this.#wake();
+    this.status = status;
+    this.#post({ type: "status", status });
+  }
+
+  #refresh(isMeant: (target: Target) => boolean): void {
+    for (const [task, target] of this.#watches) if (isMeant(target)) this.#due.set(task, target);
+    void this.#publish();
+  }
+
+  /** Sends the values that are due. It rests as long as it has worked, so that a large variable leaves time for writes. */
+  async #publish(): Promise<void> {
+    if (this.#isPublishing) return;
+    this.#isPublishing = true;
+    while (this.#due.size > 0) await sleep(await this.#inTurn(() => this.#sendValues()), this.#life.signal);
+    this.#isPublishing = false;
+  }
+
+  /** Returns the milliseconds that it took. */
+  async #sendValues(): Promise<number> {
+    const began = performance.now();
+    const due = [...this.#due];
+    this.#due.clear();
+    const values = new Map<string, { ids: string[]; json: string }>();
+    for (const [task, target] of due) {
+      const read = () => this.#node({ op: "read", ...named(target) }, AbortSignal.timeout(turnTime));
+      try {
+        const value = values.get(idOf(target)) ?? { ids: [], json: await read() };
+        value.ids.push(task.id);
+        values.set(idOf(target), value);
+      } catch (error) {
+        const problem = problemOf(error);
+        if (!passing.has(problem.name)) this.#end(task, { problem });
+      }
+    }
+    // The next host begins with the store, and must not show less.
+    await this.#node({ op: "persist" });
+    this.#post({ type: "values", values: [...values.values()] });
+    return performance.now() - began;
+  }
+}

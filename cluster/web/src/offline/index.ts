@@ -1,0 +1,115 @@
+import type { Offline } from "../client.js";
+import { addressesOf, tokenOf } from "../http.js";
+import { built, type NodeFiles } from "./files.js";
+import { BrowserLine } from "./line.js";
+import { lockName } from "./locks.js";
+import type { Message, Settings } from "./messages.js";
+import { Tab } from "./tab.js";
+import type { OfflineStore } from "./types.js";
+
+export type { NodeFiles };
+export type { Group, OfflineStatus, OfflineStore, PendingChanges, Refusal } from "./types.js";
+export { keysOf, Pending, Refusals } from "./types.js";
+
+/** Names a store. */
+export interface StoreName {
+  /** The principal that the silos know this user as. The node exchanges nothing under another login. */
+  user: string;
+  /** Keeps applications apart that share an origin. */
+  app?: string | undefined;
+}
+
+export interface OfflineOptions extends StoreName {
+  /** Where `Silo.Edges` is served. The default is "/edge" at the hosts of the client's `url`. */
+  sync?: string | readonly string[] | undefined;
+  /** For how many milliseconds the node shows a copy that no silo has confirmed. The default is 30 days. */
+  keep?: number | undefined;
+  /** How many bytes of changes may wait for the silos. The default is 64 MiB. */
+  maxPending?: number | undefined;
+  /** The default is what the Vite plugin has built. */
+  node?: NodeFiles | undefined;
+}
+
+/** The name of the database and of the channel. It begins the names of locks. */
+function storeOf({ user, app = "" }: StoreName): string {
+  if (!user || typeof user !== "string") throw new TypeError("Set the option user of offline() to the principal of who has signed in");
+  return `martinelli/${encodeURIComponent(app)}/${encodeURIComponent(user)}`;
+}
+
+/** The option `offline` of `createClient`: variables and views then live in the browser, and all tabs of the user share them. */
+export function offline(options: OfflineOptions): Offline<OfflineStore> {
+  const { user, keep = 0, maxPending = 0, node = built } = options;
+  const store = storeOf(options);
+  if (!node) throw new TypeError("There is no node. Add martinelli() of @martinelli/client/vite to Vite's plugins, or set the option node");
+  return (thin, client) => {
+    const silos = addressesOf(client);
+    const absolute = (url: string) => new URL(url, typeof location === "undefined" ? silos[0] : location.href).href;
+    const edges = options.sync ? [options.sync].flat().map(absolute) : silos.map((url) => new URL("/edge", url).href);
+    const sync = edges.map((url) => url.replace(/^http/, "ws")).join(",");
+    const wasm = absolute(node.wasm);
+    // When the page was loaded, and not now: an old tab may make a new client.
+    const opened = performance.timeOrigin;
+    const settings: Settings = { store, user, sync, keep, maxPending, wasm, loader: absolute(node.loader), build: wasm, opened };
+    const install = () => {
+      if (!node.serviceWorker || !("serviceWorker" in navigator)) return;
+      navigator.serviceWorker.register(new URL(node.serviceWorker, wasm)).catch((error: unknown) => {
+        console.warn("This page will not load offline, because its service worker has failed:", error);
+      });
+    };
+    const tab = new Tab(thin, new BrowserLine(settings, () => tokenOf(client), install), client.timeout);
+    guard(tab);
+    return tab;
+  };
+}
+
+/** Has the browser keep what only it has. */
+function guard(tab: Tab): void {
+  if (typeof document === "undefined") return;
+  const confirmLeaving = (event: Event) => event.preventDefault();
+  let hasAsked = false;
+  tab.onStatus(({ state, pending, unsaved }) => {
+    if (unsaved > 0 && state === "loading") addEventListener("beforeunload", confirmLeaving);
+    else removeEventListener("beforeunload", confirmLeaving);
+    // Firefox asks the user, so this waits until there is something to lose.
+    if (hasAsked || state !== "offline" || pending === 0) return;
+    hasAsked = true;
+    navigator.storage.persist().catch(() => undefined);
+  });
+}
+
+/** Deletes a user's store, with the changes that wait. It closes the store in all tabs first. */
+export async function erase(name: StoreName): Promise<void> {
+  const store = storeOf(name);
+  const channel = new BroadcastChannel(store);
+  // A tab that is just starting may miss the first message. It says hello then.
+  const tell = () => channel.postMessage({ type: "erase" } satisfies Message);
+  channel.onmessage = ({ data }: MessageEvent<Message>) => data.type === "hello" && tell();
+  tell();
+  try {
+    await navigator.locks.request(lockName(store, "office"), async () => {
+      await new Promise((resolve, reject) => {
+        const request = indexedDB.deleteDatabase(store);
+        request.onsuccess = resolve;
+        request.onerror = () => reject(request.error ?? new Error(`The browser has not deleted the database ${store}`));
+      });
+      await eraseJournal(store);
+    });
+  } finally {
+    channel.close();
+  }
+}
+
+/** Deletes the write-ahead file of package cluster/edge/store. Its worker may take a moment to end. */
+async function eraseJournal(store: string): Promise<void> {
+  const directory = await navigator.storage.getDirectory().catch(() => undefined); // A private window may have none.
+  for (let tries = 1; ; tries++) {
+    try {
+      await directory?.removeEntry(`martinelli-journal-${encodeURIComponent(store)}`);
+      return;
+    } catch (error) {
+      if ((error as DOMException).name === "NotFoundError") return;
+      if (tries === 100) throw error;
+      await new Promise((resume) => setTimeout(resume, 100));
+    }
+  }
+}

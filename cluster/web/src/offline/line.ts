@@ -1,0 +1,154 @@
+import { fromProblem, MartinelliError, type Problem } from "../errors.js";
+import { onAbort } from "../retry.js";
+import { hold, lockName, onReleased } from "./locks.js";
+import type { Announcement, FromHost, FromWorker, Message, Settings, Stage, ToHost, ToWorker } from "./messages.js";
+
+/** What a tab hears of its hosts. */
+export interface LineListener {
+  /** A host's messages begin with one announcement. */
+  message(message: FromHost): void;
+  /** There is no host now. With an error, none is to be expected. */
+  down(error?: MartinelliError): void;
+  erased(): void;
+}
+
+/** Connects a tab with whichever worker has the store. It never calls its listener from `open` or `send`. */
+export interface Line {
+  readonly tab: string;
+  open(listener: LineListener, life: AbortSignal): void;
+  send(message: ToHost): void;
+}
+
+/** How often a tab starts a worker again whose node has crashed. */
+const mostCrashes = 3;
+const longestPause = 30_000;
+
+/** The line of a browser. It also runs this tab's worker. */
+export class BrowserLine implements Line {
+  readonly tab = crypto.getRandomValues(new Uint32Array(4)).join("-");
+  readonly #settings: Settings;
+  readonly #token: () => Promise<string | undefined>;
+  readonly #onLoaded: () => void;
+  #listener!: LineListener;
+  #life!: AbortSignal;
+  #channel: BroadcastChannel | undefined;
+  #host: string | undefined;
+  #worker: Worker | undefined;
+  #restart: ReturnType<typeof setTimeout> | undefined;
+  readonly #failures = { download: 0, open: 0, run: 0 };
+  /** Why this tab cannot be the host. */
+  #error: MartinelliError | undefined;
+
+  constructor(settings: Settings, token: () => Promise<string | undefined>, onLoaded: () => void) {
+    this.#settings = settings;
+    this.#token = token;
+    this.#onLoaded = onLoaded;
+  }
+
+  open(listener: LineListener, life: AbortSignal): void {
+    this.#listener = listener;
+    this.#life = life;
+    this.#join().catch((cause: unknown) => {
+      const message = "This page has no workers or no Web Locks. Serve it by HTTPS or from localhost, and allow it to store data";
+      listener.down(new MartinelliError({ code: "NoStorage", message, fate: "not-run", cause }));
+    });
+  }
+
+  send(message: ToHost): void {
+    if (this.#host) this.#post({ ...message, host: this.#host });
+  }
+
+  #post(message: Message): void {
+    if (!this.#life.aborted) this.#channel?.postMessage(message);
+  }
+
+  async #join(): Promise<void> {
+    const signal = this.#life;
+    // A frozen tab would keep the store, and serve nobody.
+    document.addEventListener("freeze", () => this.#stopWorker(), { signal });
+    document.addEventListener("resume", () => this.#startWorker(), { signal });
+    addEventListener("pagehide", () => this.#stopWorker(), { signal });
+    addEventListener("pageshow", ({ persisted }) => persisted && this.#startWorker(), { signal });
+
+    await hold(lockName(this.#settings.store, "tab", this.tab), signal);
+    const channel = (this.#channel = new BroadcastChannel(this.#settings.store));
+    channel.onmessage = ({ data }: MessageEvent<Message>) => this.#receive(data);
+    onAbort(signal, () => {
+      this.#stopWorker();
+      channel.close();
+    });
+    this.#post({ type: "hello" });
+    this.#startWorker();
+  }
+
+  #receive(message: Message): void {
+    if (message.type === "hello" || message.type === "ask" || message.type === "stop") return;
+    if (message.type === "erase") this.#listener.erased();
+    else if (message.type === "host") this.#consider(message);
+    else if (message.host === this.#host) this.#listener.message(message);
+  }
+
+  #consider(announcement: Announcement & { host: string }): void {
+    const { store, build, opened } = this.#settings;
+    // Such a host may lack this build's variables. It resigns when this tab's worker has loaded.
+    const isOutdated = announcement.build !== build && announcement.since < opened && !this.#error;
+    if (this.#host || isOutdated) return;
+    this.#host = announcement.host;
+    onReleased(lockName(store, "host", this.#host), this.#life, () => {
+      this.#host = undefined;
+      this.#seek();
+    });
+    this.#listener.message(announcement);
+  }
+
+  #seek(): void {
+    if (this.#host) return;
+    this.#listener.down(this.#error);
+    this.#post({ type: "hello" });
+  }
+
+  #startWorker(): void {
+    if (this.#worker || this.#life.aborted) return;
+    const worker = new Worker(new URL("./worker.js", import.meta.url), { type: "module" });
+    const tell = (message: ToWorker) => worker.postMessage(message);
+    let stage: Stage = "download";
+    worker.onerror = ({ message }) => {
+      const detail = message || "The worker cannot be loaded. Check the network, and worker-src of the Content-Security-Policy";
+      this.#failed(stage, { name: "NodeFailed", detail, fate: "not-run" });
+    };
+    worker.onmessage = ({ data }: MessageEvent<FromWorker>) => {
+      if (data.type === "failed") {
+        this.#failed(data.stage, data.problem);
+      } else if (data.type === "token") {
+        this.#token().then(
+          (token = "") => tell({ ...data, token, failure: "" }),
+          (error: unknown) => tell({ ...data, token: "", failure: `the option token has failed: ${String(error)}` }),
+        );
+      } else {
+        stage = "run";
+        this.#error = undefined;
+        this.#onLoaded();
+      }
+    };
+    this.#worker = worker;
+    tell({ type: "start", settings: this.#settings });
+  }
+
+  #stopWorker(): void {
+    clearTimeout(this.#restart);
+    this.#worker?.terminate();
+    this.#worker = undefined;
+  }
+
+  #failed(stage: Stage, problem: Problem): void {
+    this.#stopWorker();
+    const failures = ++this.#failures[stage];
+    if (stage === "run" && failures <= mostCrashes) {
+      this.#startWorker();
+      return;
+    }
+    if (stage === "download") this.#restart = setTimeout(() => this.#startWorker(), Math.min(250 * 2 ** failures, longestPause));
+    this.#error = fromProblem({ ...problem, fate: "not-run" });
+    this.#seek();
+  }
+}

@@ -1,0 +1,22 @@
+// Web Locks say who is alive: the browser releases a lock when its tab or worker ends, also by a crash. No timer is involved.
+import { onAbort } from "../retry.js";
+
+export function lockName(store: string, role: "office" | "host" | "tab" | "candidate", id = ""): string {
+  return `${store} ${role} ${id}`;
+}
+
+/** Takes a lock, and keeps it until the signal aborts. */
+export function hold(name: string, signal?: AbortSignal): Promise<void> {
+  return new Promise((granted, failed) => {
+    const keep = () => {
+      granted();
+      return new Promise<void>((release) => onAbort(signal, release));
+    };
+    navigator.locks.request(name, keep).catch(failed);
+  });
+}
+
+/** Calls `act` when nobody holds a lock any more, unless the signal aborts first. */
+export function onReleased(name: string, signal: AbortSignal, act: () => void): void {
+  navigator.locks.request(name, { mode: "shared", signal }, () => undefined).then(act, () => undefined);
+}

@@ -1,0 +1,74 @@
+// What tabs and workers say to each other. Tabs of several builds share a channel, so a field never changes its meaning.
+import type { Problem } from "../errors.js";
+import type { Change, Target } from "../protocol.js";
+
+export interface Edit {
+  target: Target;
+  change: Change;
+}
+
+/** What a tab asks of the host, which is the worker that has the store. */
+export type Ask =
+  | { op: "read"; target: Target }
+  /** With `overtake`, the first value waits until the node has all that the silos have now. */
+  | { op: "watch"; target: Target; overtake: boolean }
+  /** A tab numbers its writes, and has one under way. Several edits are a group. */
+  | { op: "write"; number: number; edits: Edit[] }
+  | { op: "hold" | "release" | "create"; targets: Target[] }
+  | { op: "redo" | "dismiss"; refusals: string[] }
+  | { op: "flush" | "handBack" | "startOver" };
+
+export interface NodeStatus {
+  offline?: Problem;
+  storage?: Problem;
+  pending: number;
+  refused: number;
+}
+
+/** `since` is when the newest tab of the host's build was opened. */
+export interface Announcement {
+  type: "host";
+  build: string;
+  since: number;
+  status: NodeStatus;
+}
+
+export type FromHost =
+  | Announcement
+  | { type: "status"; status: NodeStatus }
+  /** Ends a request. All values that follow contain the edits in `stored`, and none before does. */
+  | { type: "end"; id: string; json?: string; problem?: Problem; stored?: Edit[] }
+  | { type: "values"; values: { ids: string[]; json: string }[] }
+  /** A watch waits for a silo, because the node has no copy. */
+  | { type: "missing"; id: string; problem: Problem };
+
+export type ToHost = { type: "ask"; tab: string; id: string; ask: Ask } | { type: "stop"; id: string };
+
+/** A message on the store's BroadcastChannel. A hello has the host announce itself, or resign. */
+export type Message = ((FromHost | ToHost) & { host: string }) | { type: "hello" } | { type: "erase" };
+
+/** What a worker is started with. All addresses are absolute. */
+export interface Settings {
+  store: string;
+  user: string;
+  sync: string;
+  keep: number;
+  maxPending: number;
+  wasm: string;
+  loader: string;
+  build: string;
+  opened: number;
+}
+
+export type ToWorker = { type: "start"; settings: Settings } | { type: "token"; id: number; token: string; failure: string };
+
+export type Stage = "download" | "open" | "run";
+
+export type FromWorker = { type: "loaded" } | { type: "token"; id: number } | { type: "failed"; stage: Stage; problem: Problem };
+
+/** Begins the names of what only the node has, such as its refusals. */
+export const ownPrefix = "offline:";
+
+export function idOf({ name, key }: Target): string {
+  return JSON.stringify([name, key ?? ""]);
+}

@@ -1,0 +1,321 @@
+import type { Json } from "../codec.js";
+import { fromProblem, MartinelliError, notify } from "../errors.js";
+import type { Layer } from "../optimistic.js";
+import type { CallOptions } from "../retry.js";
+import type { Change, Source, Store } from "../store.js";
+import type { VariableRef } from "../variables.js";
+import type { Line } from "./line.js";
+import { type Ask, type FromHost, idOf, type NodeStatus, ownPrefix } from "./messages.js";
+import { bounded, Requests } from "./requests.js";
+import { Topic, type Watcher } from "./topic.js";
+import { type Group, loading, type OfflineStatus, type OfflineStore, type Refusal } from "./types.js";
+import { layerOf } from "./value.js";
+
+interface Write {
+  edits: { id: string; source: Source; layer: Layer }[];
+  options: CallOptions;
+  /** "repeated": its first host has ended. */
+  state: "queued" | "sent" | "repeated";
+  resolve: (result: null) => void;
+  reject: (error: unknown) => void;
+}
+
+function closedError(): MartinelliError {
+  return new MartinelliError({
+    code: "Closed",
+    message: "The client was closed, or its store was erased. Create a new client",
+    fate: "not-run",
+  });
+}
+
+/** The offline store as one tab sees it. It does no I/O but through its line and the thin store. */
+export class Tab implements OfflineStore {
+  readonly #thin: Store;
+  readonly #requests: Requests;
+  readonly #timeout: number | undefined;
+  readonly #life = new AbortController();
+  readonly #topics = new Map<string, Topic>();
+  readonly #listeners = new Set<(status: OfflineStatus) => void>();
+  /** Only the first is under way. So one number in the store tells the next host which writes were made. */
+  readonly #writes: Write[] = [];
+  #lastWrite = 0;
+  /** How many writes the thin store makes for lack of a node. A node that comes after all waits for them. */
+  #thinWrites = 0;
+  /** The status of the last host. */
+  #node: NodeStatus | undefined;
+  #hasHost = false;
+  /** Why no host is to be expected. */
+  #failure: MartinelliError | undefined;
+  status = loading;
+
+  constructor(thin: Store, line: Line, timeout?: number) {
+    this.#thin = thin;
+    this.#timeout = timeout;
+    this.#requests = new Requests(line);
+    line.open(
+      { message: (message) => this.#receive(message), down: (error) => this.#down(error), erased: () => this.#close(closedError()) },
+      this.#life.signal,
+    );
+  }
+
+  async read(source: Source, options?: CallOptions): Promise<Json> {
+    this.#checkOpen();
+    const { target } = source;
+    const isOwn = target.name.startsWith(ownPrefix);
+    if (isOwn) return this.#ask({ op: "read", target }, options);
+    if (target.kind === "query" || this.#failure) return this.#thin.read(source, options);
+    if (!this.#node || this.#topics.get(idOf(target))?.isAhead) {
+      return bounded(this.#limits(options), (onValue, onError) => {
+        const stop = this.#watch(source, { onValue, onError, onMissing: onError });
+        return () => {
+          stop();
+          return "not-run";
+        };
+      });
+    }
+    return this.#ask({ op: "read", target }, options).catch((error: unknown) => {
+      if (error instanceof MartinelliError && error.code === "Unsupported") return this.#thin.read(source, options);
+      throw error;
+    });
+  }
+
+  watch(source: Source, onValue: (whole: Json) => void, onError: (error: MartinelliError) => void): () => void {
+    if (this.#life.signal.aborted) {
+      onError(closedError());
+      return () => undefined;
+    }
+    return source.target.kind === "query" ? this.#thin.watch(source, onValue, onError) : this.#watch(source, { onValue, onError });
+  }
+
+  write(source: Source, change: Change, options?: CallOptions): Promise<void> {
+    return this.#write([[source, change]], options);
+  }
+
+  async group(make: (group: Group) => undefined, options?: CallOptions): Promise<void> {
+    const changes: [Source, Change][] = [];
+    const variable = <W>(ref: VariableRef<unknown, W>) =>
+      ref.writer((change) => {
+        if (Object.isFrozen(changes)) throw new TypeError("The group has ended. Make its changes inside its function");
+        changes.push([ref, change()]);
+        return Promise.resolve();
+      });
+    const result: unknown = (make as (group: object) => unknown)({ variable });
+    Object.freeze(changes);
+    if (result instanceof Promise) throw new TypeError("The function of a group must not be async. Read before the group");
+    if (changes.length > 0) await this.#write(changes, options);
+  }
+
+  onStatus(listener: (status: OfflineStatus) => void): () => void {
+    const own = (status: OfflineStatus) => listener(status);
+    this.#listeners.add(own);
+    return () => this.#listeners.delete(own);
+  }
+
+  hold(...refs: Source[]): Promise<void> {
+    return this.#command({ op: "hold", targets: refs.map(({ target }) => target) });
+  }
+
+  create(...refs: Source[]): Promise<void> {
+    return this.#command({ op: "create", targets: refs.map(({ target }) => target) });
+  }
+
+  release(...refs: Source[]): Promise<void> {
+    return this.#command({ op: "release", targets: refs.map(({ target }) => target) });
+  }
+
+  async flush(options?: CallOptions): Promise<void> {
+    if (this.#writes.length > 0) await this.#write([], options); // It ends after all that are queued.
+    await this.#ask({ op: "flush" }, options);
+  }
+
+  redo(...refusals: Refusal[]): Promise<void> {
+    return this.#command({ op: "redo", refusals: refusals.map(({ id }) => id) });
+  }
+
+  dismiss(...refusals: Refusal[]): Promise<void> {
+    return this.#command({ op: "dismiss", refusals: refusals.map(({ id }) => id) });
+  }
+
+  handBack(): Promise<void> {
+    return this.#command({ op: "handBack" });
+  }
+
+  startOver(): Promise<void> {
+    return this.#command({ op: "startOver" });
+  }
+
+  close(): void {
+    this.#close();
+  }
+
+  /** Watchers get the error, if there is one. */
+  #close(error?: MartinelliError): void {
+    this.#life.abort();
+    for (const topic of this.#topics.values()) {
+      topic.failReaders(closedError());
+      topic.end(error);
+    }
+    this.#down(closedError());
+  }
+
+  #checkOpen(): void {
+    if (this.#life.signal.aborted) throw closedError();
+  }
+
+  #limits(options?: CallOptions): CallOptions {
+    return { signal: options?.signal, timeout: options?.timeout ?? this.#timeout };
+  }
+
+  /** A command may have to wait for downloads of any size. */
+  async #command(ask: Ask): Promise<void> {
+    await this.#ask(ask, { timeout: Infinity });
+  }
+
+  async #ask(ask: Ask, options?: CallOptions): Promise<Json> {
+    if (this.#failure) throw this.#failure;
+    return bounded(this.#limits(options), (resolve, reject) => {
+      const stop = this.#requests.begin(ask, {
+        end: (error, json) => (error ? reject(error) : resolve(JSON.parse(json || "null") as Json)),
+      });
+      return () => {
+        stop();
+        return "not-run";
+      };
+    });
+  }
+
+  #watch(source: Source, watcher: Watcher): () => void {
+    const id = idOf(source.target);
+    const known = this.#topics.get(id);
+    if (known) return known.add(watcher);
+    const layersOf = ({ edits }: Write) => edits.filter((edit) => edit.id === id).map(({ layer }) => layer);
+    const topic: Topic = new Topic(source, {
+      thin: this.#thin,
+      requests: this.#requests,
+      unsaved: () => this.#writes.flatMap(layersOf),
+      inDoubt: () => this.#writes[0]?.state === "repeated" && layersOf(this.#writes[0]).length > 0,
+      isAlone: () => this.#failure !== undefined,
+      ended: () => this.#topics.get(id) === topic && this.#topics.delete(id),
+    });
+    this.#topics.set(id, topic);
+    const stop = topic.add(watcher);
+    if (!this.#node || this.#failure) topic.watchThin();
+    return stop;
+  }
+
+  async #write(changes: [Source, Change][], options: CallOptions = {}): Promise<void> {
+    this.#checkOpen();
+    if (typeof options.idempotencyKey === "string") {
+      const message = "The offline node takes no idempotency key. Leave it out, or make this write by createHttpClient";
+      throw new MartinelliError({ code: "Unsupported", message, fate: "not-run" });
+    }
+    const edits = changes.map(([source, change]) => ({ id: idOf(source.target), source, layer: layerOf(source, change) }));
+    if (this.#failure) return this.#writeThin({ edits, options }, this.#failure);
+    await bounded(this.#limits(options), (resolve, reject) => {
+      const write: Write = { edits, options, state: "queued", resolve, reject };
+      this.#writes.push(write);
+      this.#moved(write);
+      return () => {
+        if (write.state !== "queued") return "unknown";
+        this.#remove(write);
+        return "not-run";
+      };
+    });
+  }
+
+  async #writeThin({ edits: [edit, second], options }: Pick<Write, "edits" | "options">, failure: MartinelliError): Promise<void> {
+    if (!edit || second || this.#life.signal.aborted) throw failure;
+    this.#thinWrites++;
+    try {
+      await this.#thin.write(edit.source, edit.layer.change, options);
+    } finally {
+      this.#thinWrites--;
+      this.#advance();
+    }
+  }
+
+  #remove(write: Write): void {
+    const index = this.#writes.indexOf(write);
+    if (index < 0) return;
+    this.#writes.splice(index, 1);
+    this.#moved(write);
+  }
+
+  #moved({ edits }: Write): void {
+    this.#sendWrite();
+    for (const { id } of edits) this.#topics.get(id)?.show();
+    this.#tellStatus();
+  }
+
+  #sendWrite(): void {
+    const write = this.#writes[0];
+    if (write?.state !== "queued" || !this.#hasHost || this.#thinWrites > 0) return;
+    write.state = "sent";
+    for (const { id } of write.edits) this.#topics.get(id)?.freeze();
+    const edits = write.edits.map(({ source, layer }) => ({ target: source.target, change: layer.change }));
+    const end = (error: MartinelliError | undefined) => {
+      if (error) {
+        write.reject(error);
+      } else {
+        for (const { id, layer } of write.edits) this.#topics.get(id)?.stored(layer);
+        write.resolve(null);
+      }
+      this.#remove(write);
+    };
+    this.#requests.begin({ op: "write", number: ++this.#lastWrite, edits }, { end });
+  }
+
+  #receive(message: FromHost): void {
+    if (message.type === "end" && !this.#requests.has(message.id)) {
+      for (const { target, change } of message.stored ?? []) this.#topics.get(idOf(target))?.overheard(change);
+    }
+    this.#requests.receive(message);
+    if (message.type !== "host" && message.type !== "status") return;
+    this.#node = message.status;
+    this.#hasHost = true;
+    this.#failure = undefined;
+    this.#advance();
+    this.#tellStatus();
+  }
+
+  /** Gives the node what it can take now. */
+  #advance(): void {
+    const isOnline = this.#hasHost && !this.#node?.offline;
+    if (isOnline && this.#thinWrites === 0) for (const topic of this.#topics.values()) topic.freeze();
+    this.#sendWrite();
+  }
+
+  #down(failure?: MartinelliError): void {
+    this.#hasHost = false;
+    this.#failure ??= failure;
+    if (this.#writes[0]?.state === "sent") this.#writes[0].state = "repeated";
+    if (failure) {
+      this.#requests.abandon(failure);
+      for (const write of this.#writes.splice(0)) {
+        write.state = "sent";
+        this.#writeThin(write, failure).then(() => write.resolve(null), write.reject);
+      }
+      for (const topic of this.#topics.values()) {
+        topic.watchThin();
+        topic.show();
+        topic.tidy();
+      }
+    }
+    this.#tellStatus();
+  }
+
+  #state(): OfflineStatus["state"] {
+    if (this.#life.signal.aborted) return "closed";
+    if (this.#failure) return "unavailable";
+    if (!this.#hasHost) return "loading";
+    return this.#node?.offline ? "offline" : "online";
+  }
+
+  #tellStatus(): void {
+    const { offline, storage, pending = 0, refused = 0 } = this.#node ?? {};
+    const error = this.#failure ?? (offline && fromProblem(offline));
+    const unsaved = this.#writes.filter(({ edits }) => edits.length > 0).length;
+    this.status = { state: this.#state(), error, storageError: storage && fromProblem(storage), unsaved, pending, refused };
+    for (const listener of this.#listeners) notify(() => listener(this.status));
+  }
+}

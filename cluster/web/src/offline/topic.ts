@@ -1,0 +1,191 @@
+import type { Json } from "../codec.js";
+import { type MartinelliError, typed } from "../errors.js";
+import type { Layer } from "../optimistic.js";
+import type { Change, Source, Store } from "../store.js";
+import { same } from "../thin.js";
+import { ownPrefix } from "./messages.js";
+import type { Requests } from "./requests.js";
+import { layerOf, Value } from "./value.js";
+
+export interface Watcher {
+  onValue(whole: Json): void;
+  onError(error: MartinelliError): void;
+  /** The node has no copy, and waits for a silo. */
+  onMissing?(error: MartinelliError): void;
+}
+
+/** What a topic needs of its tab. */
+export interface Surroundings {
+  thin: Store;
+  requests: Requests;
+  /** The writes that no host has confirmed. */
+  unsaved(): Layer[];
+  /** A host has ended during a write. Until the next has answered, nobody knows whether values contain it. */
+  inDoubt(): boolean;
+  /** No node is to be expected. */
+  isAlone(): boolean;
+  ended(): void;
+}
+
+/**
+ * One variable or view that a tab shows, and its change-over from the thin store to the node.
+ *
+ * The node's copy may be older than what the thin store has shown. So a variable keeps the thin store's last value, with the
+ * writes of all tabs on top, until the node has overtaken the silos. A view stays with the thin store until both show the same.
+ */
+export class Topic {
+  readonly #source: Source;
+  readonly #tab: Surroundings;
+  readonly #value: Value;
+  readonly #watchers = new Set<Watcher>();
+  /** Writes that the node has stored, and that `#value` lacks. */
+  #stored: Layer[] = [];
+  #shown: Json | undefined;
+  #stopThin: (() => void) | undefined;
+  #stopNode: (() => void) | undefined;
+  /** The node's value of a view that has not changed over. */
+  #offered: Json | undefined;
+  /** The node cannot show this at all. */
+  #isThinOnly = false;
+  /** The value is the thin store's. */
+  isAhead = false;
+
+  constructor(source: Source, tab: Surroundings) {
+    this.#source = source;
+    this.#tab = tab;
+    this.#value = new Value(source);
+    this.#watchNode();
+  }
+
+  add(watcher: Watcher): () => void {
+    this.#watchers.add(watcher);
+    if (this.#shown !== undefined) watcher.onValue(this.#shown);
+    return () => this.#watchers.delete(watcher) && this.tidy();
+  }
+
+  /** Shows the thin store's values until the node takes over. */
+  watchThin(): void {
+    if (this.#source.target.name.startsWith(ownPrefix)) return;
+    this.#stopThin ??= this.#tab.thin.watch(
+      this.#source,
+      (whole) => this.#guarded(() => this.#fromThin(whole)),
+      (error) => this.#thinFailed(error),
+    );
+  }
+
+  /** Takes no more thin values of a variable: the node has a silo, or a write that those values might contain. */
+  freeze(): void {
+    if (!this.#isVariable || this.#isThinOnly) return;
+    this.#leaveThin();
+    this.#watchNode();
+  }
+
+  /** Notes that the node has stored a write of this tab. */
+  stored(layer: Layer): void {
+    if (this.#shown !== undefined) this.#stored.push(layer);
+  }
+
+  /** Notes that the node has stored a write of another tab. */
+  overheard(change: Change): void {
+    this.freeze();
+    if (!this.isAhead) return;
+    this.#guarded(() => this.stored(layerOf(this.#source, change)));
+    this.show();
+  }
+
+  show(): void {
+    const whole = this.#value.under([...this.#stored, ...this.#tab.unsaved()]);
+    if (whole === undefined || same(whole, this.#shown)) return;
+    this.#shown = whole;
+    // A watcher may write. Those after it then get the newest value.
+    for (const watcher of this.#watchers) watcher.onValue(this.#shown);
+  }
+
+  /** Ends a topic without watchers. One that is ahead first changes over, or a later read might go back. */
+  tidy(): void {
+    const changesOver = this.isAhead && !this.#isThinOnly && !this.#tab.isAlone();
+    if (this.#watchers.size === 0 && !changesOver) this.end();
+  }
+
+  end(error?: MartinelliError): void {
+    const watchers = [...this.#watchers];
+    this.#watchers.clear();
+    this.#leaveThin();
+    this.#leaveNode();
+    this.#tab.ended();
+    if (error) for (const watcher of watchers) watcher.onError(error);
+  }
+
+  /** Fails those who only wait for one value. */
+  failReaders(error: MartinelliError): void {
+    for (const watcher of this.#watchers) watcher.onMissing?.(error);
+  }
+
+  get #isVariable(): boolean {
+    return this.#source.target.kind === "variable";
+  }
+
+  #watchNode(): void {
+    const ask = { op: "watch" as const, target: this.#source.target, overtake: this.isAhead };
+    this.#stopNode ??= this.#tab.requests.begin(ask, {
+      value: (json) => {
+        ask.overtake = false; // The next host finds this value in the store.
+        if (!this.#tab.inDoubt()) this.#guarded(() => this.#fromNode(JSON.parse(json) as Json));
+      },
+      missing: (error) => this.failReaders(error),
+      end: (error) => {
+        this.#isThinOnly = error?.code === "Unsupported" && !ask.target.name.startsWith(ownPrefix);
+        if (this.#isThinOnly && this.#watchers.size > 0) this.watchThin();
+        else this.end(error);
+      },
+    });
+  }
+
+  #fromThin(whole: Json): void {
+    if (this.#isVariable) this.#leaveNode();
+    this.#take(whole, true);
+    if (this.#offered !== undefined) this.#fromNode(this.#offered);
+  }
+
+  #fromNode(whole: Json): void {
+    const mayBeOlder = this.isAhead && this.#stopThin && !this.#value.is(whole);
+    this.#offered = mayBeOlder ? whole : undefined;
+    if (mayBeOlder) return;
+    this.#leaveThin();
+    this.#take(whole, false);
+    this.tidy();
+  }
+
+  #take(whole: Json, isThin: boolean): void {
+    this.isAhead = isThin;
+    this.#value.replace(whole);
+    this.#stored = [];
+    this.show();
+  }
+
+  /** The node may still have what Silo.API does not serve. */
+  #thinFailed(error: MartinelliError): void {
+    this.#leaveThin();
+    const isFinal = this.isAhead || this.#isThinOnly || this.#tab.isAlone() || error.code === "Denied";
+    if (isFinal) this.end(error);
+  }
+
+  #leaveThin(): void {
+    this.#stopThin?.();
+    this.#stopThin = undefined;
+  }
+
+  #leaveNode(): void {
+    this.#stopNode?.();
+    this.#stopNode = undefined;
+  }
+
+  /** A codec throws for an element that does not fit this build. */
+  #guarded(act: () => void): void {
+    try {
+      act();
+    } catch (error) {
+      this.end(typed(error));
+    }
+  }
+}

@@ -1,0 +1,124 @@
+import type { Json } from "../codec.js";
+import { fromProblem, type MartinelliError, type Problem } from "../errors.js";
+import type { CallOptions } from "../retry.js";
+import type { Source, Store } from "../store.js";
+import type { LiveRef, VariableRef } from "../variables.js";
+import { ownPrefix } from "./messages.js";
+
+export interface OfflineStatus {
+  /**
+   * - `"loading"`: the node starts, or moves to another tab. Writes show at once, and wait for it.
+   * - `"online"`, `"offline"`: it runs, with a silo or without.
+   * - `"unavailable"`: it cannot run. The client works as it does without the option `offline`.
+   * - `"closed"`: the client was closed, or its store was erased.
+   */
+  readonly state: "loading" | "online" | "offline" | "unavailable" | "closed";
+  /** Why the node is offline or unavailable. */
+  readonly error?: MartinelliError | undefined;
+  /** Why copies cannot be stored now. They are kept in memory meanwhile. */
+  readonly storageError?: MartinelliError | undefined;
+  /** How many writes of this tab are not in the store yet. They may be lost if the tab closes. */
+  readonly unsaved: number;
+  /** How many changes of all tabs wait in the store for the silos. */
+  readonly pending: number;
+  /** How many changes are in {@link Refusals}. */
+  readonly refused: number;
+}
+
+export const loading: OfflineStatus = { state: "loading", unsaved: 0, pending: 0, refused: 0 };
+
+/** Something about one variable. */
+export interface AboutVariable {
+  readonly name: string;
+  /** The text of the variable's key, or "" for a single variable. */
+  readonly key: string;
+  /** Says whether this is about that variable. */
+  concerns(ref: Source): boolean;
+}
+
+/** The changes of one variable that wait for the silos. */
+export interface PendingChanges extends AboutVariable {
+  readonly count: number;
+  /** Why a silo that is connected does not take them, or "". */
+  readonly waits: string;
+}
+
+/** A change that the silos have not applied, and that the node has taken back. */
+export interface Refusal extends AboutVariable {
+  readonly id: string;
+  /** With the fate "unknown", the silos may have applied the change after all. */
+  readonly error: MartinelliError;
+  /** It is the same for the changes of one group. `redo` and `dismiss` of one take them all. */
+  readonly group?: string;
+  /** The change has removed something, which `wrote` does not show. */
+  readonly removes: boolean;
+  /** Returns what the change has added or written, if it concerns that variable. */
+  wrote<T>(ref: LiveRef<T>): T | undefined;
+}
+
+/** Collects the changes of a group. */
+export interface Group {
+  variable<W>(ref: VariableRef<unknown, W>): {
+    [M in Exclude<keyof W, "take">]: W[M] extends (...args: infer A) => unknown ? (...args: A) => void : never;
+  };
+}
+
+/** The type of `client.offline`. All tabs of the user share what it does. */
+export interface OfflineStore extends Store {
+  readonly status: OfflineStatus;
+  /** Reports each change of `status`, until the result is called. */
+  onStatus(listener: (status: OfflineStatus) => void): () => void;
+  /** Keeps variables and views in the store and up to date, until `release`. It fails with "NotHeld" offline if a copy is missing. */
+  hold(...refs: Source[]): Promise<void>;
+  /** Holds variables with new keys. They begin empty, so they can be read at once, also offline. */
+  create(...refs: Source[]): Promise<void>;
+  /** Deletes copies. Their pending changes are still handed in. What a tab watches is fetched again. */
+  release(...refs: Source[]): Promise<void>;
+  /** Makes changes that are stored, authorized and applied all or none. The function must not be async. */
+  group(make: (group: Group) => undefined, options?: CallOptions): Promise<void>;
+  /** Waits until the silos have applied or refused all changes so far. */
+  flush(options?: CallOptions): Promise<void>;
+  /** Makes refused changes again. It skips those that are no longer in {@link Refusals}. */
+  redo(...refusals: Refusal[]): Promise<void>;
+  /** Takes changes out of {@link Refusals}. */
+  dismiss(...refusals: Refusal[]): Promise<void>;
+  /** After the error "WentBack", gives the silos the changes of this store that they lack. */
+  handBack(): Promise<void>;
+  /** After "WentBack" or "OtherCluster", takes the silos' state as it is. Pending changes become refusals. */
+  startOver(): Promise<void>;
+}
+
+function about<T extends { name: string; key: string }>(fields: T): T & AboutVariable {
+  return { ...fields, concerns: ({ target }) => target.name === fields.name && (target.key ?? "") === fields.key };
+}
+
+type SentRefusal = Omit<Refusal, "error" | "wrote" | "concerns"> & { problem: Problem; value?: Json };
+
+function refusalOf({ problem, value, ...fields }: SentRefusal): Refusal {
+  const refusal = about(fields);
+  return {
+    ...refusal,
+    error: fromProblem(problem),
+    wrote: (ref) => (refusal.concerns(ref) && value !== undefined ? ref.decode(value) : undefined),
+  };
+}
+
+/** What waits for the silos, by variable. Read and watch it like a variable. */
+export const Pending: LiveRef<readonly PendingChanges[]> = {
+  target: { kind: "variable", name: `${ownPrefix}pending` },
+  decode: (whole) => (whole as Omit<PendingChanges, "concerns">[]).map(about),
+};
+
+/** The refused changes, oldest first. Read and watch it like a variable. They stay until `redo` or `dismiss`. */
+export const Refusals: LiveRef<readonly Refusal[]> = {
+  target: { kind: "variable", name: `${ownPrefix}refusals` },
+  decode: (whole) => (whole as unknown as SentRefusal[]).map(refusalOf),
+};
+
+/** The keys of a family that begin with a prefix, sorted. Hold it first, which holds their variables, later ones too. */
+export function keysOf(family: (key: string) => Source, prefix: string): LiveRef<readonly string[]> {
+  return {
+    target: { kind: "variable", name: `${ownPrefix}keys:${family(prefix).target.name}`, key: prefix },
+    decode: (whole) => whole as string[],
+  };
+}

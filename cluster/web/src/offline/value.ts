@@ -1,0 +1,53 @@
+import type { Json } from "../codec.js";
+import { type Layer, OptimisticValue, patchOf } from "../optimistic.js";
+import type { Change, Source } from "../store.js";
+
+export function layerOf(source: Source, change: Change): Layer {
+  return { change, patch: patchOf(source, change), inDoubt: false };
+}
+
+function byText(elements: Json[]): Map<string, Json> {
+  return new Map(elements.map((element) => [JSON.stringify(element), element]));
+}
+
+function lacking(all: Map<string, Json>, other: Map<string, Json>): Json[] {
+  return [...all].filter(([text]) => !other.has(text)).map(([, element]) => element);
+}
+
+/** A value that is replaced as a whole. Elements that stay keep their places and their objects, so React can skip their rows. */
+export class Value {
+  readonly #isCollection: boolean;
+  readonly #value: OptimisticValue;
+  #elements: Map<string, Json> | undefined;
+
+  constructor(source: Source) {
+    this.#isCollection = source.identify !== undefined;
+    this.#value = new OptimisticValue(source);
+  }
+
+  /** Says whether the value is this one, in any order. */
+  is(whole: Json): boolean {
+    const other = this.#split(whole);
+    return other.size === this.#elements?.size && lacking(other, this.#elements).length === 0;
+  }
+
+  replace(whole: Json): void {
+    const before = this.#elements;
+    const now = (this.#elements = this.#split(whole));
+    const added = before && lacking(now, before);
+    if (added && this.#isCollection) this.#value.receive({ added, removed: lacking(before, now) });
+    else if (added?.length !== 0) this.#value.receive({ value: whole });
+  }
+
+  /** Returns the value with writes on top, or undefined before the first. */
+  under(layers: Layer[]): Json | undefined {
+    for (const layer of layers) this.#value.add(layer);
+    const whole = this.#value.show();
+    for (const layer of layers) this.#value.settle(layer, false);
+    return whole;
+  }
+
+  #split(whole: Json): Map<string, Json> {
+    return byText(this.#isCollection ? (whole as Json[]) : [whole]);
+  }
+}

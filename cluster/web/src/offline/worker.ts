@@ -1,0 +1,117 @@
+// Each tab runs this in a worker. The worker that holds the lock "office" is the host: it opens the store and serves all tabs.
+// The office belongs to the build of the tab that was opened last. That build knows the variables and fields of the others.
+import { Host } from "./host.js";
+import { hold, lockName, onReleased } from "./locks.js";
+import type { FromHost, FromWorker, Message, Settings, Stage, ToWorker } from "./messages.js";
+import { download, type EdgeNode, problemOf, run, type TokenSource } from "./program.js";
+
+/** A worker that has its program. The name of its lock has its build, and when its tab was opened. */
+interface Candidate {
+  lock: string;
+  build: string;
+  opened: number;
+}
+
+/** How often a host tries a store that the one before has not let go of yet. Each try takes a second. */
+const openTries = 30;
+
+const tokens = new Map<number, Parameters<TokenSource>[0]>();
+let lastToken = 0;
+let stage: Stage = "download";
+
+function tell(message: FromWorker): void {
+  postMessage(message);
+}
+
+/** Ends the worker, which releases its locks even if its tab is busy. */
+function fail(error: unknown): void {
+  tell({ type: "failed", stage, problem: problemOf(error) });
+  close();
+}
+
+const askToken: TokenSource = (answer) => {
+  tokens.set(++lastToken, answer);
+  tell({ type: "token", id: lastToken });
+};
+
+async function newestCandidate(store: string): Promise<Candidate> {
+  const prefix = lockName(store, "candidate");
+  const { held = [] } = await navigator.locks.query();
+  return held
+    .flatMap(({ name, mode }) => (mode === "exclusive" && name?.startsWith(prefix) ? [name] : []))
+    .sort()
+    .map((lock) => ({ ...(JSON.parse(lock.slice(prefix.length)) as Omit<Candidate, "lock">), lock }))
+    .reduce((a, b) => (a.opened > b.opened ? a : b));
+}
+
+/** Serves the tabs until another build has the newest candidate. */
+async function serve({ store, build }: Settings, channel: BroadcastChannel, node: EdgeNode): Promise<void> {
+  const id = crypto.randomUUID();
+  const term = new AbortController();
+  const post = (message: FromHost) => channel.postMessage({ ...message, host: id } satisfies Message);
+  const host = new Host(node, post, (tab, act) => onReleased(lockName(store, "tab", tab), term.signal, act));
+  await hold(lockName(store, "host", id), term.signal);
+  await host.start();
+  await new Promise<void>((resign) => {
+    const announce = async () => {
+      const newest = await newestCandidate(store);
+      if (newest.build === build) post({ type: "host", build, since: newest.opened, status: host.status });
+      else resign();
+    };
+    channel.onmessage = ({ data }: MessageEvent<Message>) => {
+      if (data.type === "hello") void announce();
+      else if ((data.type === "ask" || data.type === "stop") && data.host === id) host.receive(data);
+    };
+    void announce();
+  });
+  channel.onmessage = null;
+  term.abort();
+  await host.close();
+}
+
+async function whenFree(open: () => Promise<EdgeNode>): Promise<EdgeNode> {
+  for (let tries = 1; ; tries++) {
+    try {
+      return await open();
+    } catch (error) {
+      if (problemOf(error).name !== "InUse" || tries === openTries) throw error;
+    }
+  }
+}
+
+async function stand(settings: Settings): Promise<never> {
+  const { store, build, opened } = settings;
+  const program = await download(settings);
+  stage = "open";
+  await hold(lockName(store, "candidate", JSON.stringify({ opened, build, id: crypto.randomUUID() })));
+  tell({ type: "loaded" });
+  const channel = new BroadcastChannel(store);
+  let running: ReturnType<typeof run> | undefined;
+  for (;;) {
+    const newest = await newestCandidate(store);
+    if (newest.build !== build) {
+      await navigator.locks.request(newest.lock, { mode: "shared" }, () => undefined);
+      continue;
+    }
+    channel.postMessage({ type: "hello" } satisfies Message);
+    await navigator.locks.request(lockName(store, "office"), async () => {
+      if ((await newestCandidate(store)).build !== build) return;
+      stage = "open";
+      const open = await (running ??= run(program, () => fail("The node has crashed. The console says why")));
+      const node = await whenFree(() => open(settings, askToken));
+      stage = "run";
+      await serve(settings, channel, node);
+    });
+  }
+}
+
+onunhandledrejection = ({ reason }) => fail(reason);
+
+onmessage = ({ data }: MessageEvent<ToWorker>) => {
+  if (data.type === "start") {
+    stand(data.settings).catch(fail);
+  } else {
+    tokens.get(data.id)?.(data.token, data.failure);
+    tokens.delete(data.id);
+  }
+};

@@ -1,0 +1,132 @@
+import { execFile } from "node:child_process";
+import { createHash } from "node:crypto";
+import { readdir, readFile, stat, writeFile } from "node:fs/promises";
+import path from "node:path";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+
+import { normalizePath, type Plugin, type ResolvedConfig } from "vite";
+
+/** Where the node comes from. Paths are relative to Vite's root. */
+export type NodeSource =
+  | {
+      /** The directories of the Go packages that declare the variables and views. The plugin runs `go tool wasmc` in the first. */
+      go: string | readonly string[];
+      /** The quality of brotli, from 0 to 11. The default is 11, which takes half a minute. */
+      quality?: number;
+    }
+  | {
+      /** A directory that `wasmc -worker` has written. The build then needs no Go. */
+      prebuilt: string;
+    };
+
+export type PluginOptions = NodeSource & {
+  /** Whether the build has a service worker, by which the page loads offline. Set it to false if you have your own. */
+  serviceWorker?: boolean;
+};
+
+const serviceWorkerFile = "martinelli-sw.js";
+
+/** The service worker keeps the files of the public directory up to this size. */
+const largestPublicFile = 2 << 20;
+
+/** Returns the path of a module of this package, whether that runs from its sources or compiled. */
+function sibling(name: string): string {
+  const own = fileURLToPath(import.meta.url);
+  return normalizePath(path.resolve(own, "..", name + path.extname(own)));
+}
+
+/** Returns the directory that has the node. */
+async function compile(source: NodeSource, config: ResolvedConfig): Promise<string> {
+  if ("prebuilt" in source) return path.resolve(config.root, source.prebuilt);
+  const packages = [source.go].flat().map((dir) => path.resolve(config.root, dir));
+  const out = path.join(config.cacheDir, "martinelli", config.command);
+  const quality = config.command === "serve" ? 0 : (source.quality ?? 11);
+  config.logger.info("building the offline node...");
+  try {
+    const args = ["tool", "wasmc", "-worker", "-o", out, "-quality", String(quality), ...packages];
+    const { stdout } = await promisify(execFile)("go", args, { cwd: packages[0] });
+    config.logger.info(stdout.trim());
+  } catch (cause) {
+    const needs = 'The offline node needs Go, the directories of the option "go", and the tool wasmc in their go.mod';
+    throw new Error(`${needs}. ${(cause as Error).message}`, { cause });
+  }
+  return out;
+}
+
+async function publicFiles({ publicDir, build }: ResolvedConfig): Promise<string[]> {
+  const names = publicDir && build.copyPublicDir ? await readdir(publicDir, { recursive: true }).catch(() => []) : [];
+  const files = [];
+  for (const name of names.map(normalizePath)) {
+    const info = await stat(path.join(publicDir, name));
+    // Hosts keep such files as .htaccess, _redirects and CNAME to themselves.
+    const isServed = !/(^|\/)[._]/.test(name) && path.extname(name) !== "";
+    if (info.isFile() && isServed && info.size <= largestPublicFile) files.push(name);
+  }
+  return files;
+}
+
+/** Tells the service worker the files of the build. Its text then changes with any of them, so browsers install it anew. */
+async function listFiles(out: string, names: string[]): Promise<void> {
+  const kept = names.filter((name) => name !== serviceWorkerFile && !/^\.|\.(br|gz|map)$/.test(name)).sort();
+  const hash = createHash("sha256");
+  for (const name of kept) hash.update(name).update(await readFile(path.join(out, name)));
+  const build = { version: hash.digest("hex").slice(0, 16), files: kept.map((name) => name.replace(/[%#?]/g, encodeURIComponent)) };
+  const file = path.join(out, serviceWorkerFile);
+  await writeFile(file, `const martinelliBuild = ${JSON.stringify(build)};\n${await readFile(file, "utf8")}`);
+}
+
+/** Builds the offline node with the application, and a service worker that keeps both in the browser. */
+export function martinelli(options: PluginOptions): Plugin {
+  const filesModule = sibling("../offline/files");
+  let config: ResolvedConfig;
+  let compiled: Promise<string> | undefined;
+  const installs = () => config.command === "build" && !config.build.ssr && options.serviceWorker !== false;
+  return {
+    name: "martinelli",
+    // A bundled dependency would lose its worker, and this plugin would not see its modules.
+    config: () => ({ optimizeDeps: { exclude: ["@martinelli/client"] }, ssr: { noExternal: ["@martinelli/client"] } }),
+    configResolved(resolved) {
+      config = resolved;
+      if (installs() && URL.canParse(config.base)) {
+        throw new Error("A service worker must come from the page's origin. Make base a path, or set serviceWorker to false");
+      }
+    },
+    configureServer(server) {
+      if (!("go" in options)) return;
+      server.watcher.add([options.go].flat().map((dir) => path.resolve(config.root, dir)));
+      server.watcher.on("change", (file) => {
+        if (!file.endsWith(".go")) return;
+        // One at a time, since they write the same directory. The page shows an error when it loads the module.
+        compiled = compiled?.catch(() => "").then(() => compile(options, config));
+        compiled?.catch(() => undefined);
+        server.moduleGraph.invalidateAll();
+        server.ws.send({ type: "full-reload" });
+      });
+    },
+    buildStart() {
+      if (config.command === "build") compiled = undefined;
+      if (installs()) this.emitFile({ type: "chunk", id: sibling("service-worker"), fileName: serviceWorkerFile });
+    },
+    async load(id, { ssr } = {}) {
+      if (id.replace(/\?.*/, "") !== filesModule) return null;
+      if (ssr) return `export const built = { wasm: "", loader: "" };`; // A server runs no node.
+      const dir = await (compiled ??= compile(options, config));
+      const urlOf = (name: string) => JSON.stringify(`${normalizePath(path.join(dir, name))}?url`);
+      const loader = `import loader from ${urlOf("wasm_exec.js")};`;
+      const source = await readFile(path.join(dir, "main.wasm"));
+      const hash = createHash("sha256").update(source).digest("hex").slice(0, 16);
+      if (config.command === "serve") {
+        return `${loader} import wasm from ${urlOf("main.wasm")}; export const built = { wasm: wasm + "?build=${hash}", loader };`;
+      }
+      const fileName = path.posix.join(config.build.assetsDir, `node-${hash}.wasm`);
+      const wasm = this.emitFile({ type: "asset", fileName, source });
+      this.emitFile({ type: "asset", fileName: `${fileName}.br`, source: await readFile(path.join(dir, "main.wasm.br")) });
+      const serviceWorker = installs() ? path.posix.relative(config.build.assetsDir, serviceWorkerFile) : "";
+      return `${loader} export const built = { wasm: import.meta.ROLLUP_FILE_URL_${wasm}, loader, serviceWorker: "${serviceWorker}" };`;
+    },
+    async writeBundle({ dir }, bundle) {
+      if (installs() && dir) await listFiles(dir, [...Object.keys(bundle), ...(await publicFiles(config))]);
+    },
+  };
+}

@@ -1,0 +1,13 @@
+// Prints the figures that integration/bench/web reports.
+import { paintsBeforeTheNode, threeTabs } from "./bars.js";
+import { World } from "./world.js";
+
+const world = new World();
+try {
+  await world.start();
+  const painted = await paintsBeforeTheNode(world).then(Boolean, console.error);
+  await world.closeTabs();
+  console.log(JSON.stringify({ painted, ...(await threeTabs(world, 100)) }));
+} finally {
+  await world.stop();
+}

@@ -1,0 +1,167 @@
+import assert from "node:assert/strict";
+import { after, afterEach, before, test } from "node:test";
+
+import { Items, Likes, Notes } from "../app.js";
+import { eventually } from "../cluster.js";
+import { neverWentBack, paintsBeforeTheNode, threeTabs } from "./bars.js";
+import { becomes, shows, World } from "./world.js";
+
+const world = new World();
+before(() => world.start());
+after(() => world.stop());
+afterEach(async () => {
+  await world.closeTabs();
+  world.mend();
+  assert.deepEqual(world.errors.splice(0), []);
+});
+
+test("the page paints before its node, and never shows the node's older copy", async () => {
+  await (await paintsBeforeTheNode(world)).close();
+  await world.elsewhere("ann").variable(Likes("ann")).add(3);
+  world.cut(/^\/edge/);
+  const release = world.delayNode();
+  const tab = await world.open("/?user=ann&next");
+  await shows(tab, "loading, 0 pending, 10 likes, 0 items");
+  release();
+  await tab.evaluate(() => app.like());
+  await shows(tab, "offline, 1 pending, 11 likes, 0 items");
+  assert.equal(await tab.evaluate(() => app.client.get(app.web.Likes("ann"))), 11);
+  await world.elsewhere("ann").variable(Likes("ann")).add(1);
+  world.cut(/^\/api/);
+  await shows(tab, "online, 0 pending, 12 likes, 0 items");
+  await neverWentBack(tab, 12);
+});
+
+test("three tabs write offline, the one with the store is killed, and each change arrives once", async () => {
+  const { made, arrived } = await threeTabs(world, 10);
+  assert.equal(arrived, made);
+});
+
+test("variables of each type, views, pending changes and refusals", async () => {
+  const tab = await world.open("/?user=cy");
+  await becomes(tab, () => app.client.offline.status.state, "online");
+  const online = await tab.evaluate(async () => {
+    const { client, web, codeOf } = app;
+    await client.offline.hold(web.Cards, web.Tags, web.Notes("cy"), web.Title("cy"), web.Motto("cy"), web.Prices("cy"), web.Lit("cy"));
+    await client.variable(web.Seats("cy")).add(3);
+    await client.variable(web.Seats("cy")).take(2);
+    await client.get(web.Baskets); // Only silos show it.
+    client.watch(web.Open, (cards) => (document.title = cards.map(({ title }) => title).join()));
+    return Promise.all([client.get(web.Seats("cy")), client.variable(web.Seats("cy")).take(2), client.get(web.Notes("ann"))].map(codeOf));
+  });
+  assert.deepEqual(online, ["1", "NoRights", "Denied"]);
+
+  world.cut();
+  await becomes(tab, () => app.client.offline.status.error?.code, "Offline");
+  const offline = await tab.evaluate(async () => {
+    const { client, web, codeOf } = app;
+    await client.variable(web.Cards).add({ owner: "cy", title: "dig", open: true }, { owner: "cy", title: "sow", open: false });
+    await client.variable(web.Tags).add("new");
+    await client.variable(web.Title("cy")).set("Gärten");
+    await client.variable(web.Motto("cy")).set("slowly");
+    await client.variable(web.Prices("cy")).set("land", 2 ** 40);
+    await client.variable(web.Lit("cy")).set(true);
+    await client.variable(web.Notes("cy")).add("forbidden");
+    await client.variable(web.Notes("cy")).add("kept");
+    const values = [web.Tags, web.Title("cy"), web.Motto("cy"), web.Lit("cy"), web.Items("never read")].map((ref) =>
+      client.get<unknown>(ref),
+    );
+    const price = client.get(web.Prices("cy")).then((prices) => prices.get("land"));
+    const pending = client.get(app.Pending).then((all) => all.find((changes) => changes.concerns(web.Notes("cy")))?.count);
+    return Promise.all([...values, price, pending, client.variable(web.Seats("cy")).take(1)].map(codeOf));
+  });
+  assert.deepEqual(offline, ["new", "Gärten", "slowly", "true", "NotHeld", String(2 ** 40), "2", "Offline"]);
+  await becomes(tab, () => document.title, "dig");
+
+  await tab.evaluate(() => void app.client.watch(app.Refusals, () => undefined));
+  await tab.evaluate(() => void app.client.watch(app.web.Items("never read"), () => undefined));
+  world.mend();
+  const refusals = () => app.client.peek(app.Refusals)?.map((refusal) => [refusal.error.code, refusal.wrote(app.web.Notes("cy"))]);
+  await becomes(tab, refusals, [["Denied", ["forbidden"]]]);
+  await becomes(tab, () => app.client.peek(app.web.Items("never read")), []);
+  await eventually(async () => assert.deepEqual(await world.elsewhere("cy").get(Notes("cy")), ["kept"]));
+  const refusedAgain = await tab.evaluate(async () => {
+    const first = await app.client.get(app.Refusals);
+    await app.client.offline.redo(...first);
+    await app.client.offline.flush();
+    await app.client.offline.dismiss(...first); // It is gone, and its successor stays.
+    return app.client.offline.status.refused;
+  });
+  assert.equal(refusedAgain, 1);
+  await tab.evaluate(async () => app.client.offline.dismiss(...(await app.client.get(app.Refusals))));
+  await becomes(tab, refusals, []);
+});
+
+test("groups of changes, new keys and prefixes", async () => {
+  const tab = await world.open("/?user=hal");
+  await tab.evaluate(async () => {
+    await app.client.offline.hold(app.keysOf(app.web.Title, "hal/"));
+    app.client.watch(app.keysOf(app.web.Title, "hal/"), (keys) => (document.title = keys.join()));
+  });
+  await shows(tab, "online, 0 pending, 0 likes, 0 items");
+  world.cut();
+  const notes = await tab.evaluate(async () => {
+    const { client, web } = app;
+    await client.offline.create(web.Notes("hal"));
+    for (const note of ["fine", "forbidden"]) {
+      await client.offline.group((group) => {
+        group.variable(web.Likes("hal")).add(1);
+        group.variable(web.Title(`hal/${note}`)).set(note);
+        group.variable(web.Notes("hal")).add(note);
+      });
+    }
+    return client.get(web.Notes("hal"));
+  });
+  assert.deepEqual(notes, ["fine", "forbidden"]);
+  await shows(tab, "offline, 6 pending, 2 likes, 0 items");
+  await becomes(tab, () => document.title, "hal/fine,hal/forbidden");
+  world.mend();
+  await shows(tab, "online, 0 pending, 1 likes, 0 items");
+  await becomes(tab, () => document.title, "hal/fine");
+  const groups = await tab.evaluate(async () => (await app.client.get(app.Refusals)).map(({ group }) => group));
+  assert(groups[0]);
+  assert.deepEqual(groups, Array(3).fill(groups[0]));
+});
+
+test("the store goes to the newest build, and comes back when that closes", async () => {
+  const old = await world.open("/?user=dee");
+  await shows(old, "online, 0 pending, 0 likes, 0 items");
+  const next = await world.open("/?user=dee&next");
+  await Promise.all([old, next].map((tab) => tab.evaluate(() => app.like())));
+  assert(await next.evaluate(() => app.hasStore()));
+  await old.evaluate(() => app.like());
+  await shows(next, "online, 0 pending, 3 likes, 0 items");
+  await next.close();
+  await old.evaluate(() => app.like());
+  await shows(old, "online, 0 pending, 4 likes, 0 items");
+});
+
+test("a store sends nothing under another user's login, and can be erased", async () => {
+  const eve = await world.open("/?user=eve&login=fay");
+  await eve.evaluate(() => app.client.variable(app.web.Items("fay")).add("of eve"));
+  await becomes(eve, () => [app.client.offline.status.error?.code, app.client.offline.status.pending], ["OtherUser", 1]);
+  const fay = await world.open("/?user=fay");
+  await shows(fay, "online, 0 pending, 0 likes, 0 items");
+  assert.deepEqual(await world.elsewhere("fay").get(Items("fay")), []);
+
+  const traces = async () => {
+    const names = (await indexedDB.databases()).map(({ name }) => String(name));
+    for await (const [name] of (await navigator.storage.getDirectory()) as unknown as AsyncIterable<[string]>) names.push(name);
+    return ["eve", "fay"].map((user) => names.filter((name) => name.endsWith(user)).length);
+  };
+  await becomes(fay, traces, [2, 2]);
+  await eve.evaluate(() => app.unmount());
+  await fay.evaluate(() => app.erase({ user: "eve" }));
+  assert.deepEqual(await fay.evaluate(traces), [0, 2]);
+  assert.equal(await eve.evaluate(() => app.codeOf(app.like())), "Closed");
+});
+
+test("a page whose node cannot be fetched works online, until the node comes", async () => {
+  world.cut(/\.wasm/);
+  const tab = await world.open("/?user=gil&next");
+  await tab.evaluate(() => app.like());
+  await shows(tab, "unavailable, 0 pending, 1 likes, 0 items");
+  world.mend();
+  await shows(tab, "online, 0 pending, 1 likes, 0 items");
+  await neverWentBack(tab, 1);
+});

@@ -1,0 +1,62 @@
+// The application of the tests in browsers. The query names the user, and may name another login or build.
+import { createClient } from "@martinelli/client";
+import { erase, keysOf, offline, Pending, Refusals } from "@martinelli/client/offline";
+import { MartinelliProvider, useLive, useOfflineStatus } from "@martinelli/client/react";
+import { createRoot } from "react-dom/client";
+
+import { built } from "../../../src/offline/files.js";
+import * as web from "../../app.js";
+
+let isDeaf = false;
+globalThis.BroadcastChannel = class extends BroadcastChannel {
+  constructor(name: string) {
+    super(name);
+    this.addEventListener("message", (event: MessageEvent<{ type: string }>) => {
+      if (event.data.type === "host") isDeaf = false;
+      if (isDeaf) event.stopImmediatePropagation();
+    });
+  }
+};
+
+const query = new URLSearchParams(location.search);
+const user = query.get("user") ?? "";
+const node = built && query.has("next") ? { ...built, wasm: `${built.wasm}?next` } : undefined;
+const client = createClient({ url: "/api", token: query.get("login") ?? user, timeout: 120_000, offline: offline({ user, node }) });
+
+const root = createRoot(document.getElementById("root") as HTMLElement);
+
+const exposed = {
+  ...{ web, client, user, erase, keysOf, Pending, Refusals },
+  /** All values of the counter that this tab has shown. */
+  likes: [] as number[],
+  writes: [] as Promise<void>[],
+  like: () => client.variable(web.Likes(user)).add(1),
+  codeOf: (request: Promise<unknown>) => request.then(String, (error: unknown) => (error as { code: string }).code),
+  unmount: () => root.unmount(),
+  /** Loses what the present host says from now on. */
+  deafen: () => (isDeaf = true),
+  async hasStore() {
+    const { held = [] } = await navigator.locks.query();
+    const own = held.find(({ name }) => name?.includes(`"opened":${performance.timeOrigin},`));
+    return held.some(({ name, clientId }) => name?.includes(" office ") && clientId === own?.clientId);
+  },
+};
+
+declare global {
+  var app: typeof exposed;
+}
+globalThis.app = exposed;
+client.watch(web.Likes(user), (likes) => exposed.likes.push(likes));
+
+function Summary() {
+  const { state, pending } = useOfflineStatus();
+  const likes = useLive(web.Likes(user));
+  const items = useLive(web.Items(user));
+  return `${state}, ${pending} pending, ${String(likes)} likes, ${String(items?.length)} items`;
+}
+
+root.render(
+  <MartinelliProvider client={client}>
+    <Summary />
+  </MartinelliProvider>,
+);

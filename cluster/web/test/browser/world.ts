@@ -1,0 +1,157 @@
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { once } from "node:events";
+import { readFile } from "node:fs/promises";
+import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
+import { type AddressInfo, connect } from "node:net";
+import { extname } from "node:path";
+import type { Duplex } from "node:stream";
+
+import { createHttpClient, type HttpClient } from "@martinelli/client";
+import { type Browser, launch, type Page } from "puppeteer-core";
+
+import { eventually, type Silo, startCluster } from "../cluster.js";
+
+const isFirefox = process.env.TEST_BROWSER === "firefox";
+const types: Record<string, string> = { ".html": "text/html", ".js": "text/javascript", ".wasm": "application/wasm" };
+
+function find(...names: string[]): string {
+  return execFileSync("sh", ["-c", names.map((name) => `command -v ${name}`).join(" || ")], { encoding: "utf8" }).trim();
+}
+
+/** Both browsers stay on this machine. Firefox sends all that is not for it to a proxy at `port`, which refuses. */
+function startBrowser(port: number): Promise<Browser> {
+  if (isFirefox) {
+    const proxy = {
+      type: 1,
+      http: "127.0.0.1",
+      http_port: port,
+      ssl: "127.0.0.1",
+      ssl_port: port,
+      failover_direct: false,
+      allow_bypass: false,
+    };
+    const extraPrefsFirefox = {
+      ...Object.fromEntries(Object.entries(proxy).map(([name, value]) => [`network.proxy.${name}`, value])),
+      "network.trr.mode": 5,
+      // Otherwise Firefox delays a WebSocket for up to a minute after those that failed.
+      "network.websocket.delay-failed-reconnects": false,
+    };
+    return launch({ browser: "firefox", executablePath: find("firefox-esr", "firefox"), extraPrefsFirefox, timeout: 120_000 });
+  }
+  const args = [
+    "--disable-gpu",
+    "--no-proxy-server",
+    "--disable-component-update",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+  ];
+  if (process.getuid?.() === 0) args.push("--no-sandbox");
+  const executablePath = process.env.MARTINELLI_CHROMIUM ?? find("chromium", "chromium-browser", "google-chrome");
+  return launch({ executablePath, args, pipe: true, timeout: 120_000 });
+}
+
+/** A browser, three silos, and between them a web server whose network can be cut. The thin client and the node get different silos. */
+export class World {
+  readonly #server = createServer((request, response) => void this.#serve(request, response));
+  readonly #sockets = new Map<Duplex, string>();
+  readonly #silos: Silo[] = [];
+  #browser: Browser | undefined;
+  #tabs: Page[] = [];
+  #cut: RegExp | undefined;
+  #download: Promise<unknown> | undefined;
+  /** What pages have thrown. */
+  readonly errors: unknown[] = [];
+
+  get #port(): number {
+    return (this.#server.address() as AddressInfo).port;
+  }
+
+  async start(): Promise<void> {
+    this.#silos.push(...(await startCluster()));
+    this.#server.on("upgrade", (request, socket) => this.#relay(request, socket)).listen(0, "127.0.0.1");
+    await once(this.#server, "listening");
+    this.#browser = await startBrowser(this.#port);
+  }
+
+  async stop(): Promise<void> {
+    await this.#browser?.close();
+    this.cut();
+    this.#server.close().closeAllConnections();
+    await Promise.all(this.#silos.map((silo) => silo.kill()));
+  }
+
+  /** Fails all requests whose paths match, and no others. */
+  cut(paths = /^/): void {
+    this.#cut = paths;
+    for (const [socket, path] of this.#sockets) if (paths.test(path)) socket.destroy();
+  }
+
+  mend(): void {
+    this.#cut = undefined;
+  }
+
+  /** Holds back the WebAssembly until the result is called. */
+  delayNode(): () => void {
+    const over = new AbortController();
+    this.#download = once(over.signal, "abort");
+    return () => over.abort();
+  }
+
+  /** Returns a client whose network is never cut. */
+  elsewhere(token: string): HttpClient {
+    return createHttpClient({ url: this.#silos.map(({ url }) => url), token });
+  }
+
+  async open(path: string): Promise<Page> {
+    assert(this.#browser);
+    const tab = await this.#browser.newPage();
+    this.#tabs.push(tab);
+    tab.on("pageerror", (error) => this.errors.push(error));
+    await tab.goto(`http://127.0.0.1:${this.#port}${path}`, { timeout: 120_000 });
+    return tab;
+  }
+
+  /** Crashes the tab's process. Firefox has no command for that, so its tab is closed. */
+  async kill(tab: Page): Promise<void> {
+    if (isFirefox) return tab.close();
+    const crashed = new Promise((resolve) => tab.once("error", resolve));
+    (await tab.createCDPSession()).send("Page.crash").catch(() => undefined); // It never answers.
+    await crashed;
+  }
+
+  async closeTabs(): Promise<void> {
+    for (const tab of this.#tabs.splice(0).reverse()) if (!tab.isClosed()) await tab.close();
+  }
+
+  async #serve({ url = "" }: IncomingMessage, response: ServerResponse): Promise<void> {
+    if (!url.startsWith("/") || this.#cut?.test(url)) return void response.destroy();
+    const path = new URL(url, "http://127.0.0.1").pathname.replace(/^\/$/, "/index.html");
+    if (path.endsWith(".wasm")) await this.#download;
+    const file = await readFile(`build/page${path}`).catch(() => undefined);
+    // Only the service worker may keep it.
+    response.writeHead(file ? 200 : 404, { "Content-Type": types[extname(path)] ?? "text/plain", "Cache-Control": "no-store" }).end(file);
+  }
+
+  #relay({ url = "", headers }: IncomingMessage, socket: Duplex): void {
+    const silo = this.#silos[url === "/edge" ? 1 : 0];
+    if (!silo || this.#cut?.test(url)) return void socket.destroy();
+    const far = connect(Number(new URL(silo.url).port), "127.0.0.1");
+    const end = () => {
+      this.#sockets.delete(socket.destroy());
+      far.destroy();
+    };
+    for (const side of [socket, far]) side.on("error", end).on("close", end);
+    this.#sockets.set(socket, url);
+    far.write([`GET ${url} HTTP/1.1`, ...Object.entries(headers).map((header) => header.join(": ")), "\r\n"].join("\r\n"));
+    socket.pipe(far).pipe(socket);
+  }
+}
+
+/** Waits until an expression has a value in a tab. */
+export function becomes<T>(tab: Page, expression: () => T, expected: Awaited<T>): Promise<void> {
+  return eventually(async () => assert.deepEqual(await tab.evaluate(expression), expected));
+}
+
+export function shows(tab: Page, text: string): Promise<void> {
+  return becomes(tab, () => document.body.textContent.trim(), text);
+}

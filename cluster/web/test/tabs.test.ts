@@ -1,0 +1,200 @@
+// Tabs and hosts under a seeded schedule, over a model of the node that has one counter. test/browser has the real node.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+
+import type { Json } from "../src/codec.js";
+import { MartinelliError } from "../src/errors.js";
+import { Host } from "../src/offline/host.js";
+import type { Line, LineListener } from "../src/offline/line.js";
+import type { FromHost, ToHost } from "../src/offline/messages.js";
+import type { EdgeNode } from "../src/offline/program.js";
+import { Tab } from "../src/offline/tab.js";
+import { onAbort } from "../src/retry.js";
+import type { Change, Store } from "../src/store.js";
+import { Likes, Open } from "./app.js";
+
+const counter = Likes("a");
+
+/** A tab whose line and thin store the test drives. */
+class Driven implements Line {
+  listener!: LineListener;
+  sent: ToHost[] = [];
+  isConnected = false;
+  thinValue: ((whole: Json) => void) | undefined;
+  readonly thinWrites: Change[] = [];
+  readonly shown: Json[] = [];
+  readonly store: Tab;
+
+  constructor(readonly tab = "tab") {
+    const thin: Store = {
+      read: () => Promise.resolve(null),
+      write: (_, change) => Promise.resolve(void this.thinWrites.push(change)),
+      close: () => undefined,
+      watch: (_, onValue) => {
+        this.thinValue = onValue;
+        return () => (this.thinValue = undefined);
+      },
+    };
+    this.store = new Tab(thin, this, Infinity);
+  }
+
+  open(listener: LineListener): void {
+    this.listener = listener;
+  }
+
+  send(message: ToHost): void {
+    if (this.isConnected) this.sent.push(structuredClone(message));
+  }
+
+  connect(): void {
+    this.isConnected = true;
+    this.listener.message({ type: "host", build: "", since: 0, status: { pending: 0, refused: 0 } });
+  }
+}
+
+type Fault = "receipts" | "persist" | "overtake";
+
+/** Three tabs and somebody elsewhere increment, while hosts crash at any step. `without` takes a safeguard out of the node. */
+async function simulate(seed: number, tick: () => void, without?: Fault): Promise<void> {
+  const below = (n: number) => (seed = (seed * 48271) % 0x7fffffff) % n;
+  const disk = { own: 0, copy: 0, receipts: new Map<Json | undefined, Json | undefined>() };
+  let elsewhere = 10;
+  let made = 0;
+  const tabs = ["a", "b", "c"].map((name) => ({ line: new Driven(name), inbox: [] as (() => void)[] }));
+  for (const { line } of tabs) {
+    const check = (value: Json) => line.shown.push(Number(value) > elsewhere + made ? Infinity : value);
+    line.store.watch(counter, check, assert.ifError);
+    if (below(2)) line.thinValue?.(elsewhere);
+  }
+
+  function startHost() {
+    const steps: (() => void)[] = [];
+    const followers = new Set<() => void>();
+    const step = () => new Promise<void>((resume) => steps.push(resume));
+    let copy = disk.copy;
+    const changed = () => followers.forEach((follower) => follower());
+    const fetch = () => {
+      copy = elsewhere;
+      changed();
+    };
+    const node: EdgeNode = async ({ op, name, once, id }, signal, follower) => {
+      await step();
+      let answer = JSON.stringify({ pending: 0, refused: 0 });
+      if (op === "read" && name === counter.target.name) answer = String(copy + disk.own);
+      if (op === "persist" && without !== op) disk.copy = copy;
+      if (op === "overtake" && without !== op) fetch();
+      if (op === "write" && (disk.receipts.get(once) !== id || without === "receipts")) {
+        disk.receipts.set(once, id);
+        disk.own++;
+        changed();
+      }
+      if (follower) {
+        followers.add(follower);
+        follower();
+        await new Promise<void>((end) => onAbort(signal, end));
+      }
+      await step();
+      return answer;
+    };
+    const post = (message: FromHost) => tabs.forEach(({ line, inbox }) => inbox.push(() => line.listener.message(message)));
+    for (const { line, inbox } of tabs) inbox.push(() => line.connect());
+    return { host: new Host(node, post, () => undefined), steps, fetch };
+  }
+
+  let term = startHost();
+  const crash = () => {
+    for (const { line, inbox } of tabs) {
+      inbox.length = line.sent.length = 0;
+      line.isConnected = false;
+      line.listener.down();
+    }
+    term = startHost();
+  };
+  const deliver = async ({ line, inbox }: (typeof tabs)[number]) => {
+    const message = below(2) ? line.sent.shift() : undefined;
+    if (message) term.host.receive(message);
+    if (below(4)) inbox.shift()?.();
+    term.steps.splice(below(2), 1)[0]?.();
+    tick();
+    await setImmediate();
+  };
+  for (let round = 0; round < 100; round++) {
+    for (const tab of tabs) {
+      if (below(15) === 0) {
+        made++;
+        void tab.line.store.write(counter, { increment: 1 });
+      }
+      await deliver(tab);
+    }
+    if (below(10) === 0) elsewhere += 5;
+    if (below(15) === 0) term.fetch();
+    if (below(25) === 0) crash();
+  }
+  term.fetch();
+  const isSettled = () => tabs.every(({ line }) => line.store.status.unsaved === 0 && line.shown.at(-1) === elsewhere + made);
+  for (let round = 0; round < 1000 && !isSettled(); round++) for (const tab of tabs) await deliver(tab);
+
+  assert.equal(disk.own, made, "each write counts once");
+  assert(isSettled(), "all tabs show all writes");
+  for (const { line } of tabs) {
+    const rising = line.shown.toSorted((a, b) => Number(a) - Number(b));
+    assert.deepEqual(line.shown, rising, "no tab goes back, or shows a write twice");
+  }
+}
+
+test("writes count once and values never go back, wherever a host crashes", async ({ mock }) => {
+  mock.timers.enable({ apis: ["setTimeout"] });
+  const seeds = async (without?: Fault) => {
+    for (let seed = 1; seed <= Number(process.env.SIM_SEEDS ?? 30); seed++) {
+      await simulate(seed, () => mock.timers.tick(60_000), without).catch((cause: unknown) => {
+        throw new Error(`seed ${seed}: ${String(cause)}`, { cause });
+      });
+    }
+  };
+  await seeds();
+  await assert.rejects(seeds("receipts"), /counts once/);
+  await assert.rejects(seeds("persist"), /goes back/);
+  await assert.rejects(seeds("overtake"), /goes back/);
+});
+
+test("a view changes over when the node shows the same, and its rows stay the same objects", () => {
+  const line = new Driven();
+  const card = (title: string): Json => ({ owner: "", title, open: true });
+  const [a, b, c] = [card("a"), card("b"), card("c")];
+  line.store.watch(Open, (rows) => line.shown.push(rows), assert.ifError);
+  line.thinValue?.([b, a]);
+  line.connect();
+  const fromNode = (...rows: Json[]) => line.listener.message({ type: "values", values: [{ ids: ["tab/1"], json: JSON.stringify(rows) }] });
+  fromNode(a);
+  assert(line.thinValue);
+  fromNode(a, b);
+  assert.equal(line.thinValue, undefined);
+  fromNode(a, b, c);
+  assert.deepEqual(line.shown, [
+    [b, a],
+    [b, a, c],
+  ]);
+  assert.equal(line.shown[1]?.[0], b);
+});
+
+test("a write that is given up says whether a node may have it", async () => {
+  const line = new Driven();
+  const write = (options = {}) => line.store.write(counter, { increment: 1 }, options);
+  await assert.rejects(write({ timeout: 0 }), { code: "Timeout", fate: "not-run" });
+  await assert.rejects(write({ signal: AbortSignal.abort() }), { code: "Cancelled", fate: "not-run" });
+  await assert.rejects(write({ idempotencyKey: "mine" }), { code: "Unsupported", fate: "not-run" });
+  line.connect();
+  assert.deepEqual(line.sent, []);
+  const [sent, queued] = [write(), write()];
+  line.listener.down(new MartinelliError({ code: "Damaged", message: "", fate: "not-run" }));
+  await assert.rejects(sent, { code: "Damaged", fate: "unknown" });
+  await queued;
+  assert.equal(line.thinWrites.length, 1);
+
+  line.connect();
+  await assert.rejects(write({ timeout: 0 }), { code: "Timeout", fate: "unknown" });
+  const behind = write();
+  line.store.close();
+  await assert.rejects(behind, { code: "Closed", fate: "not-run" });
+});
