@@ -42,10 +42,8 @@ test("an iterator whose response breaks off does not look complete", async () =>
       controller.close();
     },
   });
-  const results = answering([new Response(body)])
-    .grain(Room("a"))
-    .count(2, 0)
-    [Symbol.asyncIterator]();
+  const room = answering([new Response(body)]).grain(Room("a"));
+  const results = room.count(2, 0)[Symbol.asyncIterator]();
   assert.equal((await results.next()).value, 1);
   await assert.rejects(results.next(), { code: "Disconnected", fate: "unknown" });
 });
