@@ -72,6 +72,9 @@ func (v *Visitor) Identity() calling.Identity {
 	return calling.Identity{Cluster: v.host.Cluster, Principal: v.guest.Principal}
 }
 
+// Leased says whether the silo has a lease, which calls require.
+func (v *Visitor) Leased() bool { return v.silo.Router.Leased() }
+
 // Close ends the visitor. It may wait a second for the ledger.
 func (v *Visitor) Close() {
 	v.guest.Session.Close(nil)

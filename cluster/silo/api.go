@@ -19,7 +19,7 @@ type APIConfig = api.Config
 //
 // If an argument is wrong, the handler answers every request with status 500. The log and siloctl status say why.
 //
-// Event streams and sockets end when the silo stops. So stop the silo before you call Shutdown of the HTTP server.
+// Event streams and sockets end when the silo stops. Shutdown of the HTTP server ends event streams too.
 func (s *Silo) API(who func(*http.Request) (principal string, err error), config APIConfig) http.Handler {
 	s.warnUnguarded("api", "caller")
 	s.prefixes.Store(config.Prefix, nil)

@@ -63,6 +63,7 @@ type handler struct {
 	shapes    front.Shapes
 	served    map[part]bool
 	tapes     sync.Map // *tape by tapeName
+	shutdowns sync.Map // by *http.Server, a context that its Shutdown ends
 	broken    error    // what is wrong with the arguments of New
 }
 

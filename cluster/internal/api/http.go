@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"mime"
 	"net/http"
@@ -35,7 +36,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		p := explain(err)
 		h.Metrics.count(&to.Request, p)
-		writeProblem(w, p, &to)
+		writeProblem(w, r, p, &to)
 	}
 }
 
@@ -96,7 +97,7 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 	case to.Op == "watch" || to.Op == "events" || to.iterates:
 		return c.stream(w, r, to)
 	case to.Op == "saga" && to.Method == "result":
-		ctx, done = h.reception.Stay(r, v, nil)
+		ctx, done = c.stay(r)
 		defer done()
 	case to.Once != "":
 		ctx = gateway.Keeping{Time: h.KeepKeys, Replayed: func() {
@@ -111,6 +112,27 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 		return err
 	}
 	return c.answer(w, r, to, result)
+}
+
+// stay returns the context of a request that lasts. Shutdown of the HTTP server ends it too, because it would wait for it.
+func (c *caller) stay(r *http.Request) (context.Context, func()) {
+	ctx, cancel := c.reception.Stay(r, c.visitor, nil)
+	server, ok := r.Context().Value(http.ServerContextKey).(*http.Server)
+	if !ok {
+		return ctx, cancel
+	}
+	fresh, end := context.WithCancel(context.Background())
+	running, known := c.shutdowns.LoadOrStore(server, fresh)
+	if known {
+		end()
+	} else {
+		server.RegisterOnShutdown(end)
+	}
+	unlink := context.AfterFunc(running.(context.Context), cancel)
+	return ctx, func() {
+		unlink()
+		cancel()
+	}
 }
 
 func (c *caller) answer(w http.ResponseWriter, r *http.Request, to *route, result []byte) error {
@@ -137,8 +159,13 @@ func (c *caller) answer(w http.ResponseWriter, r *http.Request, to *route, resul
 	return nil
 }
 
-func writeProblem(w http.ResponseWriter, p *front.Problem, to *route) {
+func writeProblem(w http.ResponseWriter, r *http.Request, p *front.Problem, to *route) {
 	header := w.Header()
+	if p.Retry && r.Header.Get("Last-Event-Id") != "" { // An EventSource gives up after any status but 200.
+		header.Set("Content-Type", eventStream)
+		_, _ = w.Write(event("problem", "", p.Append(nil)))
+		return
+	}
 	header.Set("Content-Type", "application/problem+json")
 	switch {
 	case p.Status == http.StatusUnauthorized:

@@ -64,6 +64,9 @@ func tryAgain(why string) *front.Problem {
 // parting explains why the silo has ended a request that lasts.
 func parting(ctx context.Context) *front.Problem {
 	cause := context.Cause(ctx)
+	if cause == context.Canceled {
+		return tryAgain("the server closes the connection")
+	}
 	if p := explain(cause); p.Fate == front.NotRun {
 		return p
 	}

@@ -22,6 +22,8 @@ const (
 	maxEnvelope = 64 << 10
 	// socketKeys is how long the idempotency keys of a socket count at most. Clients give one to each increment.
 	socketKeys = 10 * time.Minute
+	// leaseEvery is how often a socket looks at the lease of its silo.
+	leaseEvery = 3 * time.Second
 	// pongTime is how long a client may take to answer a ping.
 	pongTime = time.Minute
 )
@@ -104,6 +106,15 @@ func (s *socket) run(r *http.Request, v *gateway.Visitor) *front.Problem {
 		for conn.Context().Err() == nil && s.read(conn, v) == nil {
 		}
 	}()
+	go s.beat(conn)
+	if awaitIsolation(conn.Context(), v) {
+		return tryAgain("the silo does not reach a majority of the silos")
+	}
+	return parting(conn.Context())
+}
+
+// beat closes a connection whose client is gone.
+func (s *socket) beat(conn *front.Conn) {
 	for backoff.Sleep(conn.Context(), beatEvery) {
 		waiting, cancel := context.WithTimeout(conn.Context(), pongTime)
 		if s.ws.Ping(waiting) != nil && waiting.Err() != nil { // Any other error is that of a writer which is busy.
@@ -111,7 +122,19 @@ func (s *socket) run(r *http.Request, v *gateway.Visitor) *front.Problem {
 		}
 		cancel()
 	}
-	return parting(conn.Context())
+}
+
+// awaitIsolation returns true when the silo has lost its lease for a while, so that the client looks for another. A client that
+// comes back may stay, because variables work without a majority. It returns false when ctx ends.
+func awaitIsolation(ctx context.Context, v *gateway.Visitor) bool {
+	for had, misses := v.Leased(), 0; backoff.Sleep(ctx, leaseEvery); {
+		if misses++; v.Leased() {
+			had, misses = true, 0
+		} else if had && misses > 1 {
+			return true
+		}
+	}
+	return false
 }
 
 // read passes one message on. It refuses one that it may not keep, by the id in its beginning.

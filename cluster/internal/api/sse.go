@@ -15,6 +15,8 @@ const (
 	eventStream = "text/event-stream"
 	// beatEvery is how often a quiet connection sends something. Proxies close those that do not.
 	beatEvery = 15 * time.Second
+	// streamBytes is about what an open stream takes in memory.
+	streamBytes = 16 << 10
 	// endOfStream is the id of the last event. An EventSource that comes back with it is told to stop.
 	endOfStream = "end"
 )
@@ -38,28 +40,32 @@ func (c *caller) stream(w http.ResponseWriter, r *http.Request, to *route) error
 	if last == endOfStream {
 		return c.answer(w, r, to, nil)
 	}
+	release, err := c.visitor.Hold(streamBytes)
+	if err != nil {
+		return err
+	}
+	defer release()
 	c.Metrics.streams.Add(1)
 	defer c.Metrics.streams.Add(-1)
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // The server's ReadTimeout would end the stream.
 	out := &eventWriter{caller: c, w: w, turn: make(chan struct{}, 1)}
 	p := out.run(r, to, last)
 	c.Metrics.count(&to.Request, p)
-	resumes := last != "" && p != nil && p.Retry // An EventSource gives up after any status but 200.
 	switch {
 	case out.err != nil || r.Context().Err() != nil:
 	case p == nil:
 		_ = out.write(event("end", endOfStream, []byte("null"))) // Nobody is left to tell.
-	case out.begun || resumes:
+	case out.begun:
 		_ = out.write(event("problem", p.At, p.Append(nil)))
 	default:
-		writeProblem(w, p, to)
+		writeProblem(w, r, p, to)
 	}
 	return nil
 }
 
 // run writes the updates that follow the id last. It returns nil at their end, and when the client has gone.
 func (out *eventWriter) run(r *http.Request, to *route, last string) *front.Problem {
-	ctx, cancel := out.reception.Stay(r, out.visitor, nil)
+	ctx, cancel := out.stay(r)
 	var beating sync.WaitGroup
 	defer beating.Wait()
 	defer cancel()

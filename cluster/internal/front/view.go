@@ -36,13 +36,21 @@ func (d *Data) view(k *transcode.Kind, r *Request) (*view, error) {
 	if k.Value.Class != transcode.Entry {
 		return nil, Wrong("group", "view %s has no groups, because its elements are no entries", k.Name)
 	}
-	options := transcode.Options{Path: "group", MaxSize: maxGroup}
-	if _, err := k.Value.Of[0].FromJSON(nil, r.Group, options); err != nil {
-		return nil, err
-	}
-	var err error
-	v.first, err = k.Value.FromJSON(nil, Object{}.Raw("key", r.Group).End(), transcode.Options{})
+	key, err := k.Value.Of[0].FromJSON(nil, r.Group, transcode.Options{Path: "group", MaxSize: maxGroup})
+	v.first = entry(key, zero(k.Value.Of[1]))
 	return v, err
+}
+
+func entry(key, value []byte) []byte {
+	return flow.EntryCodec(verbatim, verbatim).Append(nil, flow.Entry[string, string]{Key: string(key), Value: string(value)})
+}
+
+// zero returns an encoding of a type's zero value. Only entries and pairs require their fields.
+func zero(t *transcode.Type) []byte {
+	if t.Class != transcode.Entry {
+		return nil
+	}
+	return entry(zero(t.Of[0]), zero(t.Of[1]))
 }
 
 // maxGroup bounds the key of a group, in bytes.

@@ -153,12 +153,14 @@ func (s *Store) change(ctx context.Context, name string, f func(*bucket) bool) e
 
 // Settle stores the answer. In place of one that is too large it stores a wire.ErrReplyLost.
 func (c *Claim) Settle(a Answer) error {
-	return c.end(func(b *bucket, e *entry) {
-		if len(a.Body) > maxAnswer || !b.fits(string(e.owner), int64(len(a.Body))) {
-			a = Answer{true, wire.AppendError(nil, answerLost{}, nil)}
-		}
-		*e = entry{name: e.name, owner: e.owner, request: e.request, expires: e.expires, answered: true, failed: a.Failed, body: a.Body}
-	})
+	return c.end(a.store)
+}
+
+func (a Answer) store(b *bucket, e *entry) {
+	if len(a.Body) > maxAnswer || !b.fits(string(e.owner), int64(len(a.Body))) {
+		a = Answer{true, wire.AppendError(nil, answerLost{}, nil)}
+	}
+	*e = entry{name: e.name, owner: e.owner, request: e.request, expires: e.expires, answered: true, failed: a.Failed, body: a.Body}
 }
 
 type answerLost struct{}
