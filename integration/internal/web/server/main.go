@@ -24,7 +24,7 @@ func main() {
 	static := flag.String("static", "", "a directory of files to serve")
 	stdin := flag.Bool("stdin", false, "end when the standard input closes")
 	flag.StringVar(&config.DataDir, "data", "", "the data directory")
-	flag.StringVar(&config.Listen, "listen", "127.0.0.1:0", "the address of the silo")
+	flag.StringVar(&config.Listen, "listen", "", "the address of the silo, if it is not alone")
 	flag.StringVar(&config.Join, "join", "", "the addresses of other silos")
 	flag.Parse()
 	if *stdin {
