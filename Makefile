@@ -327,6 +327,10 @@ bench-change: ## measure sets beside the last release, and a backfill of a milli
 bench-fair: ## measure 20 users beside a principal who floods the silos, and what rules cost, against their bars (five minutes, 3 GB)
 	$(GO) run ./integration/bench/fair $(ARGS)
 
+.PHONY: bench-web
+bench-web: web-tools ## measure JSON calls, purchases by HTTP while silos are killed, and the TypeScript client, against their bars (some minutes)
+	$(GO) run ./integration/bench/web $(ARGS)
+
 .PHONY: bench-work
 bench-work: ## measure what simulated months cost a test, and how far a key that fails slows a stream, against their bars (some minutes)
 	$(GO) run ./integration/bench/work $(ARGS)

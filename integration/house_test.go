@@ -254,6 +254,7 @@ var house = []struct {
 	{path: "integration/bench/edge/internal/things"},
 	{path: "integration/bench/edge/page", wasm: true},
 	{path: "integration/bench/edge"},
+	{path: "integration/bench/web"},
 	{path: "integration/bench/clients"},
 	{path: "integration/internal/shop"},
 	{path: "integration/bench"},
