@@ -27,6 +27,7 @@ import (
 	third "github.com/martinelli-go/martinelli/integration/compat/testdata/format3/theatre"
 	fourth "github.com/martinelli-go/martinelli/integration/compat/testdata/format4/theatre"
 	fifth "github.com/martinelli-go/martinelli/integration/compat/testdata/format5/theatre"
+	sixth "github.com/martinelli-go/martinelli/integration/compat/testdata/format6/theatre"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/releases"
 )
@@ -38,6 +39,7 @@ var programs = map[int]func(ctx context.Context, dir string) error{
 	3: third.Check,
 	4: fourth.Check,
 	5: fifth.Check,
+	6: sixth.Check,
 }
 
 func readAndTouch(kinds []grains.Kind, read, touch func(context.Context, grains.Caller) error) func(context.Context, string) error {
