@@ -149,7 +149,7 @@ test-overlay: ## simulate overlays of 1,024 nodes, and an hour of churn among 20
 
 .PHONY: test-devices
 test-devices: ## simulate HISTORIES histories of devices (default 100,000; make test-all: 1,000; some twenty minutes)
-	$(GO) test -count=1 -timeout 0 -run 'TestHistories|TestMutationsAreCaught' -v ./cluster/device -histories $(or $(HISTORIES),100000)
+	$(GO) test -count=1 -timeout 0 -run 'TestHistories|TestMutations' -v ./cluster/device -histories $(or $(HISTORIES),100000)
 	$(GO) test -count=1 -run HasForgotten ./integration/internal/edges -year
 
 .PHONY: test-seeds
