@@ -70,7 +70,10 @@ func (s *service) serve(ctx context.Context, message []byte, changed func()) ([]
 		_ = s.engine.Persist(ctx) // The status says why copies are not stored.
 	case "hold", "create", "release":
 		err = s.hold(ctx, r)
+	case "connect":
+		s.connect(ctx)
 	case "flush":
+		s.connect(ctx)
 		err = s.node.Flush(ctx)
 	case "redo", "dismiss":
 		err = s.settle(ctx, r)
@@ -85,6 +88,9 @@ func (s *service) serve(ctx context.Context, message []byte, changed func()) ([]
 	}
 	return nil, err
 }
+
+// connect tries to reach a silo now, and not after the pause that follows a failure. The status has the result.
+func (s *service) connect(ctx context.Context) { _, _ = s.node.Online(ctx) }
 
 func (s *service) parse(message []byte) (*front.Request, error) {
 	r, err := front.ParseRequest(message)

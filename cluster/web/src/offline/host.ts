@@ -42,6 +42,7 @@ export class Host {
   readonly #sleepers = new Set<() => void>();
   #turn: Promise<unknown> = Promise.resolve();
   #isPublishing = false;
+  #isConnecting = true;
   status: NodeStatus = { pending: 0, refused: 0 };
 
   /** `onGone` calls `act` when a tab has ended. */
@@ -56,6 +57,10 @@ export class Host {
     for (const tab of JSON.parse(await this.#node({ op: "tabs" })) as string[]) this.#meet(tab);
     const changed = () => queueMicrotask(() => void this.#tellStatus());
     this.#node({ op: "follow", name: `${ownPrefix}status` }, this.#life.signal, changed).catch(() => undefined);
+    void this.#node({ op: "connect" }).then(() => {
+      this.#isConnecting = false;
+      changed();
+    });
     await this.#tellStatus();
   }
 
@@ -179,7 +184,7 @@ export class Host {
 
   async #tellStatus(): Promise<void> {
     const json = await this.#node({ op: "read", name: `${ownPrefix}status` });
-    const status = JSON.parse(json) as NodeStatus;
+    const status = { ...(JSON.parse(json) as NodeStatus), connecting: this.#isConnecting };
     if (JSON.stringify(status) === JSON.stringify(this.status)) return;
     if (this.status.offline && !status.offline) this.#wake();
     this.status = status;

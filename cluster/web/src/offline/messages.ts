@@ -20,6 +20,8 @@ export type Ask =
 
 export interface NodeStatus {
   offline?: Problem;
+  /** The first attempt to reach a silo has not ended. */
+  connecting?: boolean;
   storage?: Problem;
   pending: number;
   refused: number;

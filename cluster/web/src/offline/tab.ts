@@ -308,12 +308,13 @@ export class Tab implements OfflineStore {
     if (this.#life.signal.aborted) return "closed";
     if (this.#failure) return "unavailable";
     if (!this.#hasHost) return "loading";
-    return this.#node?.offline ? "offline" : "online";
+    if (!this.#node?.offline) return "online";
+    return this.#node.connecting ? "connecting" : "offline";
   }
 
   #tellStatus(): void {
     const { offline, storage, pending = 0, refused = 0 } = this.#node ?? {};
-    const error = this.#failure ?? (offline && fromProblem(offline));
+    const error = this.#failure ?? (offline && this.#state() === "offline" ? fromProblem(offline) : undefined);
     const unsaved = this.#writes.filter(({ edits }) => edits.length > 0).length;
     this.status = { state: this.#state(), error, storageError: storage && fromProblem(storage), unsaved, pending, refused };
     for (const listener of this.#listeners) notify(() => listener(this.status));

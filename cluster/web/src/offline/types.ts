@@ -8,11 +8,12 @@ import { ownPrefix } from "./messages.js";
 export interface OfflineStatus {
   /**
    * - `"loading"`: the node starts, or moves to another tab. Writes show at once, and wait for it.
+   * - `"connecting"`: it runs, and makes its first attempt to reach a silo.
    * - `"online"`, `"offline"`: it runs, with a silo or without.
    * - `"unavailable"`: it cannot run. The client works as it does without the option `offline`.
    * - `"closed"`: the client was closed, or its store was erased.
    */
-  readonly state: "loading" | "online" | "offline" | "unavailable" | "closed";
+  readonly state: "loading" | "connecting" | "online" | "offline" | "unavailable" | "closed";
   /** Why the node is offline or unavailable. */
   readonly error?: MartinelliError | undefined;
   /** Why copies cannot be stored now. They are kept in memory meanwhile. */

@@ -45,7 +45,7 @@ async function stored(...tabs: Page[]): Promise<void> {
 
 /** Three tabs write offline, and the one with the store is killed. It returns how many changes were made, and how many the silos have. */
 export async function threeTabs(world: World, each: number): Promise<{ made: number; arrived: number }> {
-  const first = await world.open("/?user=bea");
+  const first = await world.open("/?user=bea&aged");
   await becomes(first, () => app.hasStore(), true);
   await first.evaluate(() => app.client.offline.hold(app.web.Likes("bea"), app.web.Items("bea")));
   await becomes(first, () => navigator.serviceWorker.controller !== null, true);
@@ -61,6 +61,7 @@ export async function threeTabs(world: World, each: number): Promise<{ made: num
   await write(second, each);
   await becomes(third, () => app.client.offline.status.pending, 6 * each + 1);
   await write(third, each);
+  assert(await third.evaluate(() => app.usesJournal()));
   await world.kill(first);
   await stored(second, third);
   const made = 5 * each;

@@ -4,7 +4,7 @@ import { after, afterEach, before, test } from "node:test";
 import { Items, Likes, Notes } from "../app.js";
 import { eventually } from "../cluster.js";
 import { neverWentBack, paintsBeforeTheNode, threeTabs } from "./bars.js";
-import { becomes, shows, World } from "./world.js";
+import { becomes, isFirefox, shows, World } from "./world.js";
 
 const world = new World();
 before(() => world.start());
@@ -59,7 +59,7 @@ test("variables of each type, views, pending changes and refusals", async () => 
     await client.variable(web.Tags).add("new");
     await client.variable(web.Title("cy")).set("Gärten");
     await client.variable(web.Motto("cy")).set("slowly");
-    await client.variable(web.Prices("cy")).set("land", 2 ** 40);
+    await client.variable(web.Prices("cy")).set("land", 2n ** 62n);
     await client.variable(web.Lit("cy")).set(true);
     await client.variable(web.Notes("cy")).add("forbidden");
     await client.variable(web.Notes("cy")).add("kept");
@@ -70,7 +70,7 @@ test("variables of each type, views, pending changes and refusals", async () => 
     const pending = client.get(app.Pending).then((all) => all.find((changes) => changes.concerns(web.Notes("cy")))?.count);
     return Promise.all([...values, price, pending, client.variable(web.Seats("cy")).take(1)].map(codeOf));
   });
-  assert.deepEqual(offline, ["new", "Gärten", "slowly", "true", "NotHeld", String(2 ** 40), "2", "Offline"]);
+  assert.deepEqual(offline, ["new", "Gärten", "slowly", "true", "NotHeld", String(2n ** 62n), "2", "Offline"]);
   await becomes(tab, () => document.title, "dig");
 
   await tab.evaluate(() => void app.client.watch(app.Refusals, () => undefined));
@@ -134,6 +134,20 @@ test("the store goes to the newest build, and comes back when that closes", asyn
   await next.close();
   await old.evaluate(() => app.like());
   await shows(old, "online, 0 pending, 4 likes, 0 items");
+});
+
+test("a frozen tab gives the store up", { skip: isFirefox && "Firefox freezes no tabs" }, async () => {
+  const frozen = await world.open("/?user=ida");
+  await shows(frozen, "online, 0 pending, 0 likes, 0 items");
+  const other = await world.open("/?user=ida");
+  const tools = await frozen.createCDPSession();
+  await tools.send("Page.setWebLifecycleState", { state: "frozen" });
+  await other.evaluate(() => app.like());
+  assert(await other.evaluate(() => app.hasStore()));
+  await tools.send("Page.setWebLifecycleState", { state: "active" });
+  await other.close();
+  await frozen.evaluate(() => app.like());
+  await shows(frozen, "online, 0 pending, 2 likes, 0 items");
 });
 
 test("a store sends nothing under another user's login, and can be erased", async () => {

@@ -12,7 +12,7 @@ import { type Browser, launch, type Page } from "puppeteer-core";
 
 import { eventually, type Silo, startCluster } from "../cluster.js";
 
-const isFirefox = process.env.TEST_BROWSER === "firefox";
+export const isFirefox = process.env.TEST_BROWSER === "firefox";
 const types: Record<string, string> = { ".html": "text/html", ".js": "text/javascript", ".wasm": "application/wasm" };
 
 function find(...names: string[]): string {
@@ -106,7 +106,8 @@ export class World {
     assert(this.#browser);
     const tab = await this.#browser.newPage();
     this.#tabs.push(tab);
-    tab.on("pageerror", (error) => this.errors.push(error));
+    // Firefox reports a WebSocket that fails as an error of the page.
+    tab.on("pageerror", (error) => /connection to .*ws:/.test(String(error)) || this.errors.push(error));
     await tab.goto(`http://127.0.0.1:${this.#port}${path}`, { timeout: 120_000 });
     return tab;
   }

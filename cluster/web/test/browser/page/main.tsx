@@ -20,6 +20,14 @@ globalThis.BroadcastChannel = class extends BroadcastChannel {
 
 const query = new URLSearchParams(location.search);
 const user = query.get("user") ?? "";
+const journal = async (create: boolean) =>
+  (await navigator.storage.getDirectory()).getFileHandle(`martinelli-journal-${encodeURIComponent(`martinelli//${user}`)}`, { create });
+if (query.has("aged")) {
+  // A store uses its write-ahead file when that is a minute old. One of zeros is of 1970.
+  const file = await (await journal(true)).createWritable();
+  await file.truncate(512 << 10);
+  await file.close();
+}
 const node = built && query.has("next") ? { ...built, wasm: `${built.wasm}?next` } : undefined;
 const client = createClient({ url: "/api", token: query.get("login") ?? user, timeout: 120_000, offline: offline({ user, node }) });
 
@@ -35,6 +43,7 @@ const exposed = {
   unmount: () => root.unmount(),
   /** Loses what the present host says from now on. */
   deafen: () => (isDeaf = true),
+  usesJournal: async () => (await (await (await journal(false)).getFile()).text()).includes("likes"),
   async hasStore() {
     const { held = [] } = await navigator.locks.query();
     const own = held.find(({ name }) => name?.includes(`"opened":${performance.timeOrigin},`));
