@@ -23,7 +23,7 @@ func Run(c Config) {
 	select {}
 }
 
-// program needs no lock, and neither does its service: WebAssembly has one thread, and a goroutine runs until it waits.
+// program needs no lock: WebAssembly has one thread, and a goroutine runs until it waits.
 type program struct {
 	config  Config
 	service *service

@@ -18,7 +18,7 @@ import (
 // the write was sent to a silo instead of being stored.
 type receipts struct {
 	store.Store
-	last map[string]int64
+	last map[string]int64 // as loaded: a tab sends a write to each worker once
 }
 
 // Load implements store.Store.

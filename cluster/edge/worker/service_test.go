@@ -1,0 +1,93 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/edge"
+	"github.com/martinelli-go/martinelli/cluster/edge/internal/embedded"
+	"github.com/martinelli-go/martinelli/cluster/edge/store"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/samples/wine"
+)
+
+// These tests have no silo. Those in cluster/web/test/browser run the worker in a browser, against three.
+
+func start(t *testing.T, dir string) *service {
+	app := Config{Grains: wine.Shared(), Schemas: []*Schema{wine.GrainSchema()}, Types: []Type{Set()}}
+	s, err := open(t.Context(), app, edge.Config{Dir: dir}, "ann")
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, s.node.Close()) })
+	return s
+}
+
+func ask(t *testing.T, s *service, format string, args ...any) string {
+	answer, err := s.serve(t.Context(), fmt.Appendf(nil, format, args...), nil)
+	require.NoError(t, err)
+	return string(answer)
+}
+
+func TestTheNextWorkerKnowsARepeatedWrite(t *testing.T) {
+	t.Parallel()
+	const write, edit = `{"op":"write","once":%q,"id":%d,"body":[%s]}`, `{"name":"favorites","key":"ann","body":{"add":["7"]}}`
+	dir := t.TempDir()
+	for range 2 {
+		s := start(t, dir)
+		ask(t, s, write, "single", 1, edit)
+		ask(t, s, write, "group", 1, edit+","+edit)
+		require.JSONEq(t, `[{"name":"favorites","key":"ann","count":3,"waits":""}]`, ask(t, s, `{"op":"read","name":%q}`, pendingName))
+		ask(t, s, `{"op":"close"}`)
+	}
+	s := start(t, dir)
+	ask(t, s, write, "single", 2, edit)
+	require.Equal(t, 4, s.node.Status().Pending)
+	ask(t, s, `{"op":"forget","once":"group"}`)
+	ask(t, s, `{"op":"close"}`)
+	require.Equal(t, `["single"]`, ask(t, start(t, dir), `{"op":"tabs"}`))
+}
+
+func TestAWriteThatWentToASiloIsNotRepeated(t *testing.T) {
+	t.Parallel()
+	dir, sent := t.TempDir(), 0
+	send := func(ctx context.Context) error {
+		sent++
+		return ctx.Value(embedded.RiderKey{}).(embedded.Rider).BeforeSilo()
+	}
+	s := start(t, dir)
+	require.NoError(t, s.receipts.once(t.Context(), "tab", 1, send))
+	ask(t, s, `{"op":"close"}`)
+	require.ErrorIs(t, start(t, dir).receipts.once(t.Context(), "tab", 1, send), grains.ErrUnknown)
+	require.Equal(t, 1, sent)
+}
+
+func TestReceiptsKeepTheirBytes(t *testing.T) {
+	require.Equal(t, store.Record{Key: "xtab", Value: []byte("-17")}, receipt("tab", -17))
+}
+
+func TestErrorsHaveCodes(t *testing.T) {
+	t.Parallel()
+	s := start(t, t.TempDir())
+	for request, code := range map[string]string{
+		`{"op":"read","name":"favorites","key":"bob"}`:                         "NotHeld",
+		`{"op":"follow","name":"nothing"}`:                                     "NotFound",
+		`{"op":"follow","name":"offline:nothing"}`:                             "NotFound",
+		`{"op":"overtake","name":"favorites","key":"bob"}`:                     "Offline",
+		`{"op":"startOver"}`:                                                   "Offline",
+		`{"op":"of a later build"}`:                                            "Unsupported",
+		`{"op":"write","id":1,"body":[{"name":"favorites","body":{"ad":[]}}]}`: "BadRequest",
+	} {
+		_, err := s.serve(t.Context(), []byte(request), nil)
+		require.Contains(t, string(explain(err)), `"name":"`+code+`"`, request)
+	}
+	for code, err := range map[string]error{
+		"WentBack":     &edge.Mismatch{What: "cluster", Earlier: true},
+		"OtherCluster": &edge.Mismatch{What: "cluster"},
+		"Unknown":      fmt.Errorf("%w: %w", edge.ErrOffline, wire.ErrUnknown),
+	} {
+		require.Contains(t, string(whyOffline(err)), `"name":"`+code+`"`)
+	}
+}
