@@ -329,6 +329,7 @@ bench-fair: ## measure 20 users beside a principal who floods the silos, and wha
 
 .PHONY: bench-web
 bench-web: web-tools ## measure JSON calls, purchases by HTTP while silos are killed, and the TypeScript client, against their bars (some minutes)
+	@.ci/chromium
 	$(GO) run ./integration/bench/web $(ARGS)
 
 .PHONY: bench-work

@@ -30,6 +30,8 @@ var parts = []struct {
 	{"sizes", (*run).sizes},
 	{"calls", (*run).calls},
 	{"purchases", (*run).purchases},
+	{"node", (*run).node},
+	{"tabs", (*run).tabs},
 }
 
 func main() {

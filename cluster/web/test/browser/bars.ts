@@ -16,20 +16,22 @@ export async function neverWentBack(tab: Page, last: number): Promise<void> {
   assert.equal(likes.at(-1), last);
 }
 
-/** A first visit shows data and a write while the server holds the node back. It must be the world's first scene. */
-export async function paintsBeforeTheNode(world: World): Promise<Page> {
+/** A first visit shows data and a write while the server holds the node back. It returns how many values. Run it first. */
+export async function paintsBeforeTheNode(world: World): Promise<number> {
   await world.elsewhere("ann").variable(Likes("ann")).add(5);
   const release = world.delayNode();
   const tab = await world.open("/?user=ann");
   await shows(tab, "loading, 0 pending, 5 likes, 0 items");
   await tab.evaluate(() => app.writes.push(app.like()));
   await shows(tab, "loading, 0 pending, 6 likes, 0 items");
+  const painted = await tab.evaluate(() => app.likes.length);
   release();
   await tab.evaluate(() => app.client.offline.flush());
   await world.elsewhere("ann").variable(Likes("ann")).add(1);
   await shows(tab, "online, 0 pending, 7 likes, 0 items");
   await neverWentBack(tab, 7);
-  return tab;
+  await tab.close();
+  return painted;
 }
 
 /** Starts so many increments, and adds as many items. */

@@ -5,8 +5,7 @@ import { World } from "./world.js";
 const world = new World();
 try {
   await world.start();
-  const painted = await paintsBeforeTheNode(world).then(Boolean, console.error);
-  await world.closeTabs();
+  const painted = await paintsBeforeTheNode(world);
   console.log(JSON.stringify({ painted, ...(await threeTabs(world, 100)) }));
 } finally {
   await world.stop();

@@ -16,7 +16,7 @@ afterEach(async () => {
 });
 
 test("the page paints before its node, and never shows the node's older copy", async () => {
-  await (await paintsBeforeTheNode(world)).close();
+  await paintsBeforeTheNode(world);
   await world.elsewhere("ann").variable(Likes("ann")).add(3);
   world.cut(/^\/edge/);
   const release = world.delayNode();
