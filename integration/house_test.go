@@ -70,6 +70,7 @@ var house = []struct {
 	{path: "cluster/internal/history", wasm: true},
 	{path: "cluster/internal/grant", wasm: true},
 	{path: "cluster/internal/grant/signing", wasm: true},
+	{path: "cluster/internal/friend", wasm: true},
 	{path: "cluster/device", wasm: true},
 	// Sessions and the edge. They build for the browser, and reach nothing of a silo.
 	{path: "cluster/session", wasm: true},
@@ -86,8 +87,10 @@ var house = []struct {
 	{path: "cluster/edge/internal/peer", wasm: true},
 	{path: "cluster/internal/derive", wasm: true},
 	{path: "cluster/edge/internal/embedded", wasm: true},
+	{path: "cluster/edge/internal/circle", wasm: true},
 	{path: "cluster/edge", wasm: true},
 	{path: "cluster/edge/worker", wasm: true},
+	{path: "cluster/edge/friends", wasm: true},
 	// Engines.
 	{path: "actor/certtest"}, // for tests
 	{path: "actor/porttest"}, // for tests

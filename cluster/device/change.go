@@ -202,7 +202,7 @@ func (m *Machine) DropOverlay(id wire.ID) {
 // Pending is the changes of one variable that wait.
 type Pending struct {
 	Variable wire.ID
-	// Own were made with this store, and Others by peers.
+	// Own were made with this store, and Others by peers and friends.
 	Own, Others int
 	// Waits is why the silo does not take them now; "" if there is no silo, or nothing is wrong.
 	Waits string
@@ -211,7 +211,7 @@ type Pending struct {
 // Pending returns what waits, sorted by variable.
 func (m *Machine) Pending() (all []Pending) {
 	for _, v := range m.sorted() {
-		p := Pending{Variable: v.id, Own: len(v.back), Waits: v.waits}
+		p := Pending{Variable: v.id, Own: len(v.back), Others: v.ofFriends, Waits: v.waits}
 		for _, e := range v.log {
 			switch {
 			case e.applied:
@@ -235,14 +235,17 @@ func (m *Machine) Pending() (all []Pending) {
 }
 
 // Count returns how many changes wait.
-func (m *Machine) Count() int { return m.pending - m.applied }
+func (m *Machine) Count() int { return m.pending - m.applied + m.ofFriends }
 
 // Showing says whether a change waits that this build can show.
-func (m *Machine) Showing() bool { return m.pending > m.unshown }
+func (m *Machine) Showing() bool { return m.pending+m.ofFriends > m.unshown }
 
 // Waits says whether a change up to a mark still waits: of one variable, or of any if that is zero. Changes that the device
 // only carries for its peers do not count.
 func (m *Machine) Waits(id wire.ID, mark uint64) bool {
+	if id.IsZero() && m.carries(mark) {
+		return true
+	}
 	waits := func(v *variable) bool {
 		first := 0
 		if v != nil && id.IsZero() { // their base may take longer to come than a run lasts

@@ -34,4 +34,6 @@
 //
 // A base may contain a change whose receipt neither peer has. If one of them still has that change in its log, a counter
 // shows it twice until the next hand-in. What silos store stays right.
+//
+// Devices of other principals are not trusted like peers: see [Friends].
 package device

@@ -139,7 +139,7 @@ func (m *Machine) offerGroups(p *peer) bool {
 	if len(m.groups) == 0 || p.passed >= m.lastGrouped {
 		return true
 	}
-	if p.can&CanGroup == 0 || m.returning > 0 {
+	if p.can&CanGroup == 0 || m.returning > 0 || m.carries(m.lastGrouped) { // the peer may lack the changes of friends
 		return false
 	}
 	for all := m.logged(p.passed); len(all) > 0 && all[0].turn <= m.lastGrouped; {

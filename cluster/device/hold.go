@@ -33,6 +33,7 @@ func (m *Machine) ask(id wire.ID, why reason) error {
 		v.reason = why
 	}
 	m.uses++
+	m.asks++
 	v.asked, v.used, v.denied, v.broken = true, m.uses, "", nil
 	m.storeHeader(v)
 	m.Refresh(id)
@@ -124,6 +125,9 @@ func (m *Machine) bar(v *variable, barred bool) {
 
 // dropBase forgets all that silos and peers have said of a variable.
 func (m *Machine) dropBase(v *variable) {
+	if m.friends != nil {
+		m.friends.baseDropped(v)
+	}
 	m.deleteBase(v)
 	m.dropPieces(v)
 	v.base, v.receipts, v.overlay, v.answered = nil, nil, nil, nil

@@ -146,6 +146,10 @@ type Machine struct {
 	leftovers     []*Leftover
 	lastLeftover  uint64
 
+	friends   friendly // nil without NewFriends
+	ofFriends int      // the sum of that of the variables
+	asks      uint64   // counts the variables that were asked for
+
 	givesWay bool // see GiveWay
 
 	out Effects
@@ -215,6 +219,9 @@ func (m *Machine) reopen(asAnother bool) {
 
 // Take returns what is to be done since it was called last.
 func (m *Machine) Take() Effects {
+	if m.friends != nil {
+		m.friends.step()
+	}
 	m.handIn()
 	m.fetch()
 	m.checkClock()
@@ -301,7 +308,7 @@ func compareIDs(a, b wire.ID) int {
 
 // Idle says that nothing waits for a tick. Until that changes, the host may call Tick once in IdleTickTime.
 func (m *Machine) Idle() bool {
-	if len(m.peers)+len(m.queue)+m.pending+len(m.drafts) > 0 {
+	if len(m.peers)+len(m.queue)+m.pending+len(m.drafts) > 0 || m.friends != nil && !m.friends.idle() {
 		return false
 	}
 	l := m.silo

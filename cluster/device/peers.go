@@ -229,7 +229,7 @@ func (m *Machine) shareLog(v *variable) {
 
 // offer sends a peer the changes of a variable that it lacks.
 func (m *Machine) offer(p *peer, v *variable) {
-	if !p.greeted || m.calm(v) || len(v.log) == 0 || len(v.back) > 0 || !m.offerGroups(p) {
+	if !p.greeted || m.calm(v) || len(v.log) == 0 || len(v.back) > 0 || m.tied(v) || !m.offerGroups(p) {
 		return
 	}
 	m.sendChanges(p, m.offered(p, v))
@@ -358,6 +358,9 @@ func (m *Machine) absorbShared(v *variable, s shared) {
 
 // has says whether the device has a change, or has had it.
 func (m *Machine) has(v *variable, c commit.Change) bool {
+	if m.friends != nil && m.friends.states(v, c) {
+		return true
+	}
 	if r := find(v.receipts, c.Opening.Name); r != nil && c.Number <= r.Count || m.made[c.Sequence()] != nil || c.Opening.Name == m.opening.Name {
 		return true
 	}

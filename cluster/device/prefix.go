@@ -58,7 +58,7 @@ func (m *Machine) covering(id wire.ID) (best *prefix) {
 
 // pinned says whether a variable has to stay because of a prefix. Without it, it would seem empty.
 func (m *Machine) pinned(v *variable) bool {
-	return v.asked && m.covering(v.id) != nil && (!v.complete || len(v.log) > 0 || !v.baseState().Empty())
+	return v.asked && m.covering(v.id) != nil && (!v.complete || len(v.log)+v.ofFriends > 0 || !v.baseState().Empty())
 }
 
 func prefixKey(id wire.ID) string { return string(rangePrefix) + headerKey(id)[1:] }

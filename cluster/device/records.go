@@ -17,6 +17,7 @@ import (
 //	b name         a variable that is barred: empty
 //	c place        a change: StoredChange
 //	d place        a refused change that was made again: StoredChange with that and the new one, without their operations
+//	f …            see friends.go
 //	k number       changes that were acknowledged: StoredBatch
 //	l number       a leftover: Share and LeftoverEnd
 //	m              Meta
@@ -33,6 +34,7 @@ const (
 	barredPrefix       = 'b'
 	changePrefix       = 'c'
 	remadePrefix       = 'd'
+	friendsPrefix      = 'f'
 	acknowledgedPrefix = 'k'
 	leftoverPrefix     = 'l'
 	metaPrefix         = 'm'
@@ -183,6 +185,8 @@ func (m *Machine) Load(key string, value []byte) (err error) {
 		err = m.loadChange(key, value)
 	case acknowledgedPrefix:
 		err = m.loadBatch(key, value)
+	case friendsPrefix:
+		err = m.loadOfFriends(key, value)
 	case leftoverPrefix:
 		err = m.loadLeftover(key, value)
 	case metaPrefix:

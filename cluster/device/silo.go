@@ -203,9 +203,13 @@ func (m *Machine) gather() {
 	l.window.last, l.probing = 0, false
 	limit := min(max(l.window.size, leastWindow), batchBytes, m.meta.maxMessage)
 	take := func(e *entry) bool {
-		if n := len(l.handing); n == 0 {
+		switch n := len(l.handing); {
+		case n > 0 && e.Group.Follows(l.handing[n-1].Group):
+		case m.heldUp(e):
+			return false
+		case n == 0:
 			l.probing = l.doubts(e)
-		} else if !e.Group.Follows(l.handing[n-1].Group) {
+		default:
 			if changes, bytes := m.unit(e); n+changes > MaxChanges || l.window.last+bytes > limit || l.probing || l.doubts(e) {
 				return false
 			}
@@ -268,6 +272,9 @@ func (v *variable) want(state wire.Copyable) Want {
 
 // fromSilo takes a message of the silo.
 func (m *Machine) fromSilo(message Message) {
+	if m.friends != nil {
+		m.friends.heard(message)
+	}
 	l := m.silo
 	if message.Now != 0 {
 		m.told(message.Now)

@@ -49,6 +49,9 @@ func (m *Machine) HandBack() error {
 // startOver empties all variables. With handBack it leaves in the back of each what is to be handed back, which is not counted
 // or stored yet.
 func (m *Machine) startOver(handBack bool) {
+	if m.friends != nil {
+		defer m.friends.startedOver()
+	}
 	if m.meta.cluster != "" {
 		m.meta.spareFrom = m.lastLeftover + 1
 	}

@@ -53,7 +53,7 @@ func (m *Machine) unused(why reason) (all []*variable) {
 		drafted[e.Variable] = true
 	}
 	for id, v := range m.variables {
-		changes := drafted[id] || len(v.log)+len(v.back) > 0 || v.overlay != nil
+		changes := drafted[id] || len(v.log)+len(v.back)+v.ofFriends > 0 || v.overlay != nil
 		if v.asked && v.reason == why && !changes && !m.pinned(v) && (m.config.InUse == nil || !m.config.InUse(id)) {
 			all = append(all, v)
 		}

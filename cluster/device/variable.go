@@ -35,6 +35,8 @@ type variable struct {
 	overlay  *overlay
 	audit    audit
 
+	ofFriends int // how many changes of friends it shows
+
 	// shown is the base with the log and the overlay; nil until it is needed. It has what changes under the names of
 	// their openings have left behind, dead. rows is what each opening keeps for itself in it.
 	shown wire.Copyable
@@ -110,7 +112,7 @@ func (v *variable) baseState() wire.Copyable {
 
 // view returns what the device shows.
 func (m *Machine) view(v *variable) wire.Copyable {
-	if v.shown == nil && len(v.log) == 0 && v.overlay == nil {
+	if v.shown == nil && len(v.log)+v.ofFriends == 0 && v.overlay == nil {
 		return v.baseState()
 	}
 	return m.apart(v)
@@ -124,6 +126,9 @@ func (m *Machine) apart(v *variable) wire.Copyable {
 	v.shown, v.rows = v.baseState().Clone(), map[crdt.Actor][]byte{}
 	for _, e := range v.log {
 		v.join(m.nextEffect(v, e))
+	}
+	if v.ofFriends > 0 {
+		m.friends.layer(v)
 	}
 	if v.overlay != nil {
 		v.join(v.overlay.state.State())
@@ -155,6 +160,9 @@ func (m *Machine) effect(v *variable, e *entry, own []byte, withdraw bool) (delt
 	}
 	naming := &crdt.Naming{After: e.After, Writer: commit.Actor, Withdraw: withdraw, Became: func(r crdt.Run, each func(crdt.Run)) error {
 		each(r)
+		if m.friends != nil {
+			m.friends.otherName(r, each)
+		}
 		if receipt := find(v.receipts, r.Actor); receipt != nil && !m.config.faults.untranslated.On() {
 			_ = receipt.Became(r, commit.Actor, each) // the rest is still in the log
 		}
@@ -199,6 +207,9 @@ func (m *Machine) show(v *variable, e *entry) {
 	}
 	m.log(v, e)
 	m.appear(v)
+	if m.friends != nil {
+		m.friends.logged(v, e)
+	}
 	m.changed(v)
 }
 
@@ -225,6 +236,10 @@ func (v *variable) rebuild() { v.shown, v.rows, v.trail = nil, nil, nil }
 // advance brings what is shown up to a base that has got a novelty, and that has taken over some entries of the log. It
 // costs what has changed, unless an entry was refused, has added to a counter, or has got another timestamp.
 func (m *Machine) advance(v *variable, novelty []byte, taken []*entry, renamed bool) {
+	if v.ofFriends > 0 { // they may have observed what has other names now
+		v.rebuild()
+		return
+	}
 	if v.shown == nil {
 		if len(taken)+len(v.log) > 0 || v.overlay != nil {
 			v.rebuild()

@@ -44,6 +44,9 @@ type Config struct {
 	// routers. Neither works natively.
 	WebRTC     bool
 	ICEServers []ICEServer
+	// Friends lets the node meet devices of other principals too, and exchange what Node.Share names. Give it what friends.Enable
+	// returns. Opening a store without it deletes the grants, and the changes of friends that wait there.
+	Friends *Friends
 
 	// Keep is for how long the node shows what no silo has confirmed. It bounds how long a device that stays offline shows
 	// something that it may not read any more. Default 30 days.
@@ -85,7 +88,9 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-func (c Config) hasPeers() bool { return c.Listen != "" || len(c.Peers) > 0 || c.WebRTC }
+func (c Config) hasPeers() bool {
+	return c.Listen != "" || len(c.Peers) > 0 || c.WebRTC || c.Friends != nil
+}
 
 // kinds checks the Config, and returns its kinds by name.
 func (c Config) kinds() (map[string]wire.Kind, error) {

@@ -19,6 +19,8 @@ var errLagging = errors.New("the other side takes messages more slowly than they
 // line carries the machine's messages over one session, so that the machine never waits for the network.
 type line struct {
 	session *session.Session
+	service session.Service
+	most    int // bytes that may wait
 
 	mu      sync.Mutex
 	queue   [][]byte
@@ -29,7 +31,7 @@ type line struct {
 func (l *line) put(b []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.bytes += len(b); l.bytes > maxQueued {
+	if l.bytes += len(b); l.bytes > l.most {
 		l.session.Close(errLagging)
 		return
 	}
@@ -51,7 +53,7 @@ func (l *line) send() {
 		b := l.queue[0]
 		l.queue[0], l.queue, l.bytes = nil, l.queue[1:], l.bytes-len(b)
 		l.mu.Unlock()
-		if err := l.session.Notify(l.session.Context(), session.ServiceSync, session.Changes, b); err != nil {
+		if err := l.session.Notify(l.session.Context(), l.service, session.Changes, b); err != nil {
 			l.session.Close(err)
 			return
 		}
@@ -60,7 +62,7 @@ func (l *line) send() {
 
 // connect lets the machine speak over a session that has not started. The caller holds mu. leave ends that.
 func (n *Node) connect(id device.PeerID, s *session.Session) (leave func()) {
-	l := &line{session: s}
+	l := &line{session: s, service: session.ServiceSync, most: maxQueued}
 	n.lines[id] = l
 	s.HandleNotify(session.ServiceSync, func(b []byte) error { return n.receive(id, l, b) })
 	return func() {
@@ -121,6 +123,9 @@ func (n *Node) attach(s *session.Session, w session.Welcome) (detach func(), err
 		}
 		if err = m.Connect(device.Welcome(w)); err == nil {
 			leave = n.connect(device.Silo, s)
+			if n.friends != nil {
+				n.friends.Attach(s)
+			}
 			if !n.config.hasPeers() {
 				n.startTicks(s.Context())
 			}
@@ -142,6 +147,9 @@ func (n *Node) linkChanged() {
 	_, why := n.link.State()
 	if refused, ok := errors.AsType[*session.Refused](why); ok && refused.Reason == session.Denied {
 		n.peers.Forget()
+		if n.friends != nil {
+			n.step(func(*device.Machine) { n.friends.Forget() })
+		}
 	}
 	n.wake()
 }
@@ -150,11 +158,16 @@ func (n *Node) linkChanged() {
 func (n *Node) servePeer(ctx context.Context, c session.Conn) {
 	s := session.New(c, session.Config{})
 	var leave func()
+	part := func() {}
 	n.step(func(m *device.Machine) {
 		n.met++
 		leave = n.connect(n.met, s)
 		m.Meet(n.met)
+		if n.friends != nil { // the changes of friends travel between peers too
+			part = n.friends.Meet(s)
+		}
 	})
+	defer part()
 	defer leave()
 	s.Start()
 	select {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/edge/internal/circle"
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/embedded"
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/peer"
 	"github.com/martinelli-go/martinelli/cluster/edge/store"
@@ -46,6 +47,7 @@ type Node struct {
 	// mu is taken before the locks of the writer and of lines.
 	mu       sync.Mutex
 	machine  *device.Machine
+	friends  circle.Circle // nil without Config.Friends; never changes
 	closed   bool
 	lines    map[device.PeerID]*line
 	met      device.PeerID // the last peer
@@ -90,6 +92,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 		Now: func() int64 { return c.Now().UnixNano() }, Steady: func() int64 { return int64(time.Since(opened)) },
 		Random: random, InUse: n.inUse,
 	})
+	n.openCircle()
 	n.copies = mirror.New(mirror.Config{
 		Kinds: n.kinds, Now: n.now, Keep: c.Keep, NotHeld: ErrNotHeld, Contact: n.contact,
 		Save: func(key string, value []byte) { n.writer.add(device.Record{Key: key, Value: value}) },
@@ -106,7 +109,12 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 		return nil, errors.Join(err, s.Close())
 	}
 	go n.writer.run()
-	n.step((*device.Machine).Start)
+	n.step(func(m *device.Machine) {
+		m.Start()
+		if n.friends != nil {
+			n.friends.Start()
+		}
+	})
 	if err := n.start(ticket); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
@@ -145,11 +153,15 @@ func (n *Node) load(ctx context.Context, s store.Store) (ticket []byte, err erro
 // start begins what connects and computes.
 func (n *Node) start(ticket []byte) (err error) {
 	c := n.config
-	n.peers, err = peer.Start(peer.Config{
+	peers := peer.Config{
 		Listen: c.Listen, Addrs: c.Peers, WebRTC: c.WebRTC, ICEServers: c.ICEServers, Ticket: ticket, Now: n.now, Serve: n.servePeer,
 		Save:   func(ticket []byte) { n.writer.add(device.Record{Key: ticketKey, Value: ticket}) },
 		Failed: func(err error) { c.Logger.Warn("edge: no connection to a peer", "error", err) },
-	})
+	}
+	if n.friends != nil {
+		peers.Credentials, peers.ServeFriend = n.friends.Credentials, n.friends.ServeFriend
+	}
+	n.peers, err = peer.Start(peers)
 	if wrong, ok := errors.AsType[*peer.ConfigError](err); ok {
 		return &ConfigError{strings.Replace(wrong.Option, "Addrs", "Peers", 1), wrong.Problem}
 	} else if err != nil {
@@ -210,6 +222,9 @@ func (n *Node) act() {
 		if l := n.lines[s.To]; l != nil {
 			l.put(s.Message.Append(nil))
 		}
+	}
+	if n.friends != nil {
+		n.friends.Act()
 	}
 	d := n.derived.Load()
 	// First, so that a process knows that a change of this device is the reason for its run.

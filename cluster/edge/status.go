@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,7 @@ type Status struct {
 	// Offline is why the node has no session with a silo; nil if it has one. It is an ErrOffline, and may be a
 	// *SessionRefused or a *Mismatch.
 	Offline error
-	// Peers is how many other devices are connected.
+	// Peers is how many other devices are connected, those of friends too.
 	Peers int
 	// Pending is how many changes wait for the silos, and Refused how many are in Node.Refused.
 	Pending, Refused int
@@ -45,6 +46,9 @@ func (n *Node) Status() Status {
 	defer n.mu.Unlock()
 	s.Peers, s.Pending, s.Refused = n.machine.Peers(), n.machine.Count(), n.machine.CountRefused()
 	s.Waits, s.Undeclared, s.Leftovers = n.machine.Why(), n.machine.CountUndeclared(), len(n.machine.Leftovers())
+	if n.friends != nil {
+		s.Peers, s.Waits = s.Peers+len(n.friends.Connected()), cmp.Or(s.Waits, n.friends.Why())
+	}
 	return s
 }
 
@@ -69,7 +73,7 @@ func (n *Node) Watch(ctx context.Context) iter.Seq[Status] {
 }
 
 // Pending is the changes of one variable that wait for the silos. Its fields are Variable; Own and Others, which count the
-// changes of this device and of its peers; and Waits, which says why a silo that is connected does not take them.
+// changes of this device and of peers and friends; and Waits, which says why a silo that is connected does not take them.
 type Pending = device.Pending
 
 // Pending returns what waits for the silos, by variable. It is lost if the store is.

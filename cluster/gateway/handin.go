@@ -145,6 +145,9 @@ func (d *holder) enter(ctx context.Context, h commit.HandIn) (handed commit.Hand
 
 // append is enter for changes that are admitted.
 func (d *holder) append(ctx context.Context, h commit.HandIn) (handed commit.Handed, err error) {
+	if d.stops != nil {
+		h.Changes = d.stops.withoutRefusals(h.Changes)
+	}
 	config := &d.holds.config
 	if h.Owner = commit.OwnerOf(d.guest.Principal); len(h.Changes) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, handInTime)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
@@ -52,6 +53,8 @@ type HoldsConfig struct {
 	// cluster stands to the marks of a cluster. Without both, devices know a cluster only by its id.
 	Mark  func(pos uint64) device.Mark
 	Judge func(ctx context.Context, past *device.Past) (device.Verdict, error)
+	// Friends is nil if the silo serves none.
+	Friends *FriendsConfig
 	// Committed is told at which position of the ledger a variable was changed, before the device is.
 	Committed func(variable wire.ID, pos uint64)
 }
@@ -96,6 +99,9 @@ type holder struct {
 
 	leftOut  map[wire.ID]error // why the hand-in under way takes no more changes of a variable; only it uses this
 	admitted uint              // counts the calls of admit; likewise
+
+	awaitsBulletin atomic.Bool // the device has friends, and is to hear of the next revocation
+	stops          stops       // nil, unless the holder only stands for the author of what a friend hands in
 }
 
 // NewHolds returns the part. Close ends it.
@@ -114,6 +120,9 @@ func (h *Holds) Attach(g *Guest) (detach func()) {
 	d := &holder{holds: h, guest: g}
 	g.Session.HandleNotify(session.ServiceSync, d.hear)
 	g.Session.Handle(session.ServicePast, h.present)
+	if h.config.Friends != nil {
+		g.Session.Handle(session.ServiceFriends, d.serveFriends)
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.holders[d] = struct{}{}

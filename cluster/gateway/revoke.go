@@ -53,11 +53,14 @@ func (h *Host) EndSessions(principal string) {
 	}
 }
 
-// RenewTickets has the devices of a principal get another ticket.
+// RenewTickets has the devices of a principal get another ticket, and all that have friends the new revocations.
 func (h *Host) RenewTickets(principal string) {
 	for _, p := range h.Parts {
-		if peers, ok := p.(*Peers); ok {
-			peers.renew(principal)
+		switch part := p.(type) {
+		case *Peers:
+			part.renew(principal)
+		case *Holds:
+			part.announceBulletin()
 		}
 	}
 }

@@ -15,11 +15,12 @@ import (
 
 // What causes as much work as so many bytes that travel.
 const (
-	chunkWork   = 512
-	notifyWork  = quota.Unit / 2
-	changeWork  = quota.Unit / 4
-	sessionWork = 2 * quota.Unit
-	ticketWork  = 3 * quota.Unit // the leader is asked
+	chunkWork     = 512
+	notifyWork    = quota.Unit / 2
+	changeWork    = quota.Unit / 4
+	sessionWork   = 2 * quota.Unit
+	signatureWork = quota.Unit / 2
+	ticketWork    = 3 * quota.Unit // the leader is asked
 	// A list of keys is collected from all silos. Each of its bytes counts keyWeight times.
 	keyWeight = 32
 	// A fetch or a hand-in names a variable in few bytes. So each of its first syncBytes bytes counts syncWeight times.

@@ -20,6 +20,7 @@ const (
 	ServiceViewChanges Service = 18 // changes of followed views
 	ServiceTicket      Service = 19 // tickets that nodes show to their peers, and that they have ended
 	ServiceSignal      Service = 20 // offers and answers between peers
+	ServiceFriends     Service = 24 // grants, statements and signed changes, with silos and between devices
 )
 
 // Class is the priority of a message. An answer has the class of its request.

@@ -188,6 +188,9 @@ type Config struct {
 	// QuotaOf gives some principals more, or less. Its fields that are zero are those of Quota. It is asked when a session
 	// begins, on any goroutine. Default: all principals have Quota.
 	QuotaOf func(principal string) Quota
+	// Friends lets the devices of different principals exchange variables offline, and hand in each other's changes. Set it on all
+	// silos that serve devices. Default: only the devices of one principal do.
+	Friends *Friends
 	// Silence is how long a silo can go without answering before the others consider it dead. A pause of half that
 	// time does no harm. If it is shorter, grains move sooner, but also away from silos that were only slow. Default
 	// 2 seconds.
@@ -286,6 +289,9 @@ func (c Config) check() error {
 		}
 	}
 	if err := cmp.Or(checkServices(c.Services), c.checkLedgers(), c.checkZones()); err != nil {
+		return err
+	}
+	if err := checkFriends(c.Friends); err != nil {
 		return err
 	}
 	if err := c.TLS.Check(); err != nil {

@@ -53,13 +53,16 @@ func (s *Silo) warnOfPrefix(principal string) {
 // later change until they allow it, and a device deletes its copy if they refuse. Call it when somebody has lost the right to
 // read the variable, with the ID of its handle. The ID may also be that of a view, or of a group.
 // It waits and fails as [Silo.Revoke] does.
+//
+// With Config.Friends it also ends all grants for the variable, which requires a majority. Devices get new ones at their next contact.
 func (s *Silo) Recheck(ctx context.Context, variable grains.ID) error {
 	return s.withdrawing(ctx, fmt.Sprintf("recheck %v", variable), func(ctx context.Context, r *run) error {
 		name, _ := wire.SplitGroup(variable.Kind())
 		if k := s.kinds[name]; k.Variable() == nil && k.Node() == nil {
 			return fmt.Errorf("%w: pass the ID of a variable or a view", wire.ErrNoSuchKind)
 		}
-		return r.edges.OrderAll(ctx, edges.OrderRecheck, variable)
+		// Grants end last, so that the hooks which are asked for new ones see why.
+		return errors.Join(r.edges.OrderAll(ctx, edges.OrderRecheck, variable), r.edges.EndGrants(ctx, variable))
 	})
 }
 

@@ -93,6 +93,7 @@ type Config struct {
 	AuthorizeRead                       func(ctx context.Context, r grains.Reading) error
 	AuthorizeEvents                     bool
 	Rules                               []rules.Rule
+	Friends                             *silo.Friends
 	Streams                             grains.EventProvider
 	States                              state.Provider
 	Services                            []silo.Service
@@ -125,7 +126,7 @@ func StartWith(t testing.TB, config Config) *Cluster {
 			Incoming: config.Incoming, Outgoing: config.Outgoing,
 			MaxMessage: config.MaxMessage, Queue: config.Queue, Calls: config.Calls, CallBytes: config.CallBytes,
 			IdleAfter: config.IdleAfter, ReaderPause: config.ReaderPause, Authorize: config.Authorize, Streams: config.Streams,
-			AuthorizeRead: config.AuthorizeRead, AuthorizeEvents: config.AuthorizeEvents, Rules: config.Rules,
+			AuthorizeRead: config.AuthorizeRead, AuthorizeEvents: config.AuthorizeEvents, Rules: config.Rules, Friends: config.Friends,
 			States: config.States, Services: config.Services,
 			Ledgers: config.Ledgers, LedgerReplicas: config.LedgerReplicas, Forget: config.Forget,
 			Quota: config.Quota, QuotaOf: config.QuotaOf,

@@ -35,6 +35,7 @@ type devices struct {
 	all      *table[deviceKey, device]
 	receipts *table[receiptKey, receipt]
 	times    deviceTimes
+	index    receiptIndex
 	denied   map[Owner]int // see maxDenied; it follows from the receipts
 	usage    usages        // it follows from the devices and their receipts
 }
@@ -175,6 +176,7 @@ func (h *handing) count(c *Change, a *answering, e effect) {
 		d := h.device(c.Opening.Device)
 		o := &d.openings[d.find(c.Opening.Name)]
 		o.variables = append(o.variables, c.Variable)
+		h.ledger.devices.index.add(receiptKey{h.Owner, c.Sequence()})
 		h.ledger.devices.usage.add(h.Owner, 0, ReceiptSize(c.Variable))
 	}
 	r.advance(c)
@@ -320,6 +322,7 @@ func (d *devices) forget(owner Owner, o opening) {
 			}
 		}
 		d.receipts.remove(k)
+		d.index.remove(k)
 		d.usage.add(owner, 0, -ReceiptSize(v))
 	}
 }

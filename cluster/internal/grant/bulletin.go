@@ -39,6 +39,11 @@ func (b Bulletin) Revokes(s Subject, serial int64) bool {
 	return serial < b.Floor
 }
 
+// Follows says whether b has more revocations than another, and the cluster has not gone back in time between the two.
+func (b Bulletin) Follows(other Bulletin) bool {
+	return b.Serial > other.Serial && Lineage(b.Lineage).Agrees(other.Lineage)
+}
+
 // Revoke returns the next bulletin. It leaves out the revocations of what has expired anyway.
 func (b Bulletin) Revoke(s Subject, now int64) Bulletin {
 	const kept = int64(MaxTime + 24*time.Hour) // the clocks of devices may be behind
@@ -56,6 +61,8 @@ func (b Bulletin) Revoke(s Subject, now int64) Bulletin {
 }
 
 // Point names a state of a ledger for good; see package history.
+//
+//pb:options append=Append decode=DecodePoint
 type Point struct {
 	Era      uint64 `pb:"1,fixed"`
 	Position uint64 `pb:"2"`

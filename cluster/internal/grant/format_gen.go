@@ -107,6 +107,18 @@ func takeRevocation(b []byte, v *Revocation) (err error) {
 	return err
 }
 
+// Append appends the encoding to b.
+func (v Point) Append(b []byte) []byte { return putPoint(b, &v) }
+
+// DecodePoint decodes the message Point. Bytes alias b, unless their field is copied.
+func DecodePoint(b []byte) (none Point, _ error) {
+	var v Point
+	if err := takePoint(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
 func putPoint(b []byte, v *Point) []byte {
 	if v.Era != 0 {
 		b = protowire.AppendFixed64(append(b, 0x09), uint64(v.Era))
@@ -195,6 +207,18 @@ func takeCertificate(b []byte, v *Certificate) (err error) {
 		}
 	}
 	return err
+}
+
+// Append appends the encoding to b.
+func (v Scope) Append(b []byte) []byte { return putScope(b, &v) }
+
+// DecodeScope decodes the message Scope. Bytes alias b, unless their field is copied.
+func DecodeScope(b []byte) (none Scope, _ error) {
+	var v Scope
+	if err := takeScope(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
 }
 
 func putScope(b []byte, v *Scope) []byte {

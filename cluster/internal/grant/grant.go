@@ -93,6 +93,8 @@ type Certificate struct {
 }
 
 // Scope is one variable, or all keys of a family that begin with that of Variable.
+//
+//pb:options append=Append decode=DecodeScope
 type Scope struct {
 	Variable wire.ID `pb:"1=Kind 2=Key"`
 	Prefix   bool    `pb:"3"`

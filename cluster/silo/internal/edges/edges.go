@@ -47,6 +47,7 @@ type Config struct {
 	AuthorizeRead func(context.Context, wire.Reading) error
 	Quota         gateway.Quota
 	QuotaOf       func(principal string) gateway.Quota
+	Friends       *gateway.Friends
 }
 
 // Edges holds the sessions of a run.

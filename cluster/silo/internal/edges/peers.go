@@ -12,6 +12,8 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/gateway"
+	"github.com/martinelli-go/martinelli/cluster/internal/grant"
+	"github.com/martinelli-go/martinelli/cluster/internal/grant/signing"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
@@ -80,11 +82,14 @@ func (s *Edges) ticketEpoch(ctx context.Context, principal string) ([]byte, erro
 }
 
 // EndTickets gives a principal other tickets, and tells its devices. The devices of a principal share their secrets, so the
-// ticket of one cannot end alone.
+// ticket of one cannot end alone. Its certificates and grants for friends end too.
 func (s *Edges) EndTickets(ctx context.Context, principal string) error {
 	_, key, err := s.Hosts.Blocks.Load(ctx, ledgers.PeerKeyRecord)
 	if err == nil && len(key) == 0 { // nobody has ever had a ticket
 		return nil
+	}
+	if err == nil {
+		_, err = s.endGrants(ctx, grant.OfPrincipal(signing.Scheme{}, principal))
 	}
 	for record := epochRecord(principal); err == nil; {
 		var version commit.Attempt

@@ -1,0 +1,283 @@
+package device
+
+import (
+	"slices"
+	"sort"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/friend"
+	"github.com/martinelli-go/martinelli/cluster/internal/grant"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// common is what Friends knows of a shared variable.
+type common struct {
+	id        wire.ID
+	stated    friend.Stated
+	statement *friend.Statement // nil if it has none
+	layer     []member          // the changes of friends that the statement does not count, in order
+	carried   bool              // a friend's parcel has a change of it, perhaps a counted one
+	tied      bool              // a change in its log has observed one of the layer
+
+	outdated bool   // the silo has sent something since a statement was last asked for
+	asking   bool   // that has no answer yet
+	since    int    // the tick from which it has waited for one
+	retry    int    // the tick before which it is not asked for again
+	lapsed   bool   // it has waited for too long, so its base moves without
+	doubts   int    // how many are to come before the device knows whether the silos have what it has given up
+	unfit    string // why the silo gives none
+}
+
+func (f *Friends) common(id wire.ID) *common {
+	c := f.commons[id]
+	if c == nil {
+		c = &common{id: id}
+		if f.commons[id] = c; f.tagged[commit.TagOf(id)] == nil {
+			f.tagged[commit.TagOf(id)] = c
+		}
+	}
+	return c
+}
+
+func (f *Friends) sorted() []*common {
+	all := make([]*common, 0, len(f.commons))
+	for _, c := range f.commons {
+		all = append(all, c)
+	}
+	sort.Slice(all, func(i, j int) bool { return compareIDs(all[i].id, all[j].id) < 0 })
+	return all
+}
+
+// receipt returns that of an alias in the statement; an empty one if there is none. c may be nil.
+func (c *common) receipt(alias crdt.Actor) commit.Receipt {
+	if c != nil && c.statement != nil {
+		all := c.statement.Receipts
+		if i := sort.Search(len(all), func(i int) bool { return all[i].Alias >= alias }); i < len(all) && all[i].Alias == alias {
+			return all[i].Receipt
+		}
+	}
+	return commit.Receipt{}
+}
+
+// lineage returns that of the statement. c may be nil.
+func (c *common) lineage() grant.Lineage {
+	if c == nil || c.statement == nil {
+		return nil
+	}
+	return c.statement.Lineage
+}
+
+func isEmpty(v *variable) bool { return v.base == nil || v.base.Hash() == 0 }
+
+// follows says whether the device keeps a statement of a variable, which may be nil.
+func (f *Friends) follows(v *variable) bool {
+	if v == nil || !v.asked {
+		return false
+	}
+	c := f.commons[v.id]
+	return c != nil && c.carried || slices.ContainsFunc(f.identity.Shares, func(s friend.Share) bool { return s.Scope.Covers(v.id) })
+}
+
+// accounted says that the device knows which changes the base of a variable contains.
+func (f *Friends) accounted(v *variable) bool { return f.commons[v.id].lineage() != nil || isEmpty(v) }
+
+// within says whether a state has all of the base.
+func (v *variable) within(state []byte) bool {
+	whole := v.empty()
+	_, err := whole.Join(state)
+	return err == nil && whole.Covers(v.baseState().State())
+}
+
+// isNew says that the device has not heard of a variable, and holds a prefix of it.
+func (f *Friends) isNew(id wire.ID) bool {
+	v := f.m.variables[id]
+	return (v == nil || !v.asked && !v.barred) && f.m.covering(id) != nil && f.m.lattice(id) != nil
+}
+
+// granted says whether the device shares a variable, and still may.
+func (f *Friends) granted(id wire.ID, now int64) bool {
+	return f.judge.Allows(f.grants, id, false, now) >= 0
+}
+
+func (f *Friends) states(v *variable, c commit.Change) bool {
+	common := f.commons[v.id]
+	return common != nil && c.Number <= common.receipt(f.alias(f.owner, c.Opening.Name)).Count
+}
+
+func statementKey(id wire.ID) string { return statementsFrom + headerKey(id)[1:] }
+
+func (f *Friends) loadStatement(value []byte) error {
+	stated, err := friend.DecodeStated(value)
+	if err != nil {
+		return err
+	}
+	s, err := friend.DecodeStatement(grant.Body(stated.Statement))
+	if err == nil {
+		c := f.common(s.Variable)
+		c.stated, c.statement = stated, s
+	}
+	return err
+}
+
+// dropStatement drops the layer too, of which nobody can tell any more what the base contains.
+func (f *Friends) dropStatement(c *common) {
+	for _, one := range c.layer {
+		one.parcel.gone = true
+	}
+	if c.statement != nil {
+		f.m.store(statementKey(c.id), nil)
+	}
+	c.stated, c.statement, f.unsifted = friend.Stated{}, nil, true
+}
+
+// forget drops all that Friends knows of a variable.
+func (f *Friends) forget(c *common) {
+	f.dropStatement(c)
+	if delete(f.commons, c.id); f.tagged[commit.TagOf(c.id)] == c {
+		delete(f.tagged, commit.TagOf(c.id))
+	}
+}
+
+func (f *Friends) baseDropped(v *variable) {
+	if c := f.commons[v.id]; c != nil {
+		f.forget(c)
+		for _, l := range f.links {
+			l.missed = true
+		}
+	}
+	f.m.ofFriends, v.ofFriends = f.m.ofFriends-v.ofFriends, 0
+}
+
+// hearStatement takes one that a friend has sent, if it is news. It says false if the device may want it later.
+func (f *Friends) hearStatement(from PeerID, stated friend.Stated, s *friend.Statement) bool {
+	c := f.commons[s.Variable]
+	newer := c.lineage() == nil || s.Version().After(c.statement.Version())
+	sameHistory := grant.Lineage(s.Lineage).Has(c.lineage().Head()) && grant.Lineage(s.Lineage).Agrees(f.judge.Bulletin.Lineage)
+	if !f.judge.Passes(friend.StatementOrder, newer && sameHistory) {
+		return true
+	}
+	if !f.granted(s.Variable, f.m.Now()) {
+		return false
+	}
+	if f.isNew(s.Variable) && len(stated.State) > 0 { // anybody can get statements of keys that were never written
+		f.m.Presume(s.Variable)
+	}
+	v := f.m.variables[s.Variable]
+	if v == nil || !v.asked || v.barred || !f.accounted(v) && !v.within(stated.State) {
+		return false
+	}
+	f.takeStatement(v, from, stated, s)
+	return true
+}
+
+// takeStatement joins a state into the base, and takes the changes that it contains out of the log. Those of friends leave in the
+// next sift, which comes before anything is stored or shown.
+func (f *Friends) takeStatement(v *variable, from PeerID, stated friend.Stated, s *friend.Statement) {
+	m, c := f.m, f.common(v.id)
+	if past, err := DecodePast(s.Past); err == nil {
+		m.takeMarks(from, &past)
+	}
+	if c.statement == nil || m.unreadable(v) != nil { // its changes may have been passed over
+		for _, l := range f.links {
+			l.looked = 0
+		}
+	}
+	overtaken := from == Silo && c.statement != nil && c.statement.Version().After(s.Version()) && c.lineage().Has(s.Head())
+	if !overtaken {
+		record := stated.Append(nil)
+		_ = f.loadStatement(record) // so it shares no memory with a message
+		m.store(statementKey(v.id), record)
+		for _, l := range f.links {
+			l.owes(v.id)
+		}
+	}
+	if at := min(s.At, m.Now()); at > v.confirmed {
+		if m.unreadable(v) != nil {
+			m.changed(v)
+		}
+		m.confirmOne(v, at)
+	}
+	var receipts []Receipt
+	for _, e := range v.log {
+		if r := c.receipt(f.alias(f.owner, e.Opening.Name)); r.Count > 0 && find(receipts, e.Opening.Name) == nil {
+			receipts = append(receipts, Receipt{e.Opening.Name, r})
+		}
+	}
+	for _, e := range v.log {
+		if r := find(receipts, e.Opening.Name); r != nil {
+			f.conclude(v, e, &r.Receipt)
+		}
+	}
+	m.absorb(v, nil, [][]byte{stated.State}, receipts, true, func(e *entry) bool {
+		r := find(receipts, e.Opening.Name)
+		return e.done && (e.Refusal != 0 || r != nil && e.Number <= r.Count)
+	})
+	for _, e := range v.log {
+		f.translate(v, e)
+	}
+	f.unsifted, f.progress, m.out.Moved = true, f.progress+1, true
+}
+
+// conclude notes what a statement says of an entry. One that was refused is only hidden: the silo's answer has the reason.
+func (f *Friends) conclude(v *variable, e *entry, r *commit.Receipt) {
+	switch _, refused := r.Refused(e.Number); {
+	case e.done || refused && e.hidden:
+	case !refused:
+		f.m.conclude(e, r)
+	case e.Grouped():
+		f.m.hideGroup(e.Group.ID)
+	default:
+		e.hidden = true
+		f.m.out.Records = append(f.m.out.Records, e.record())
+		v.rebuild()
+		f.m.changed(v)
+	}
+}
+
+// observed returns the dots that an operation has observed; only those of devices, unless all is set.
+func (v *variable) observed(op []byte, all bool) (runs []crdt.Run) {
+	_, _ = v.renamed(op, func(r crdt.Run, _ func(crdt.Run)) { // the ledger refuses what cannot be decoded
+		if all || r.Actor.OnDevice() {
+			runs = append(runs, r)
+		}
+	})
+	return runs
+}
+
+// translate has a change of the log observe the dots of friends under the names that the ledger has given them. It keeps the Sum.
+//
+// A friend may have signed two changes under one number, and the ledger may have taken the other. Its dots then belong to other
+// elements, and silos would refuse an operation that removes those. So where the base can tell, only the right ones are kept.
+func (f *Friends) translate(v *variable, e *entry) {
+	c := f.commons[v.id]
+	counted := func(r crdt.Run) bool { return !r.Actor.IsOpening() && r.From <= c.receipt(r.Actor).Dots }
+	if e.done || c.lineage() == nil || !slices.ContainsFunc(v.observed(e.Op, false), counted) {
+		return
+	}
+	right := []crdt.Run{{Actor: commit.Actor, From: 1, To: 1 << 62}}
+	if v.byValue(e.Op) {
+		again, _ := v.baseState().Prepare(0, e.Op) // byValue has just prepared it
+		right = v.observed(again, true)
+	}
+	op, err := v.renamed(e.Op, func(run crdt.Run, each func(crdt.Run)) {
+		r := c.receipt(run.Actor)
+		_ = r.Became(run, commit.Actor, func(became crdt.Run) {
+			for _, within := range right {
+				if from, to := max(became.From, within.From), min(became.To, within.To); within.Actor == became.Actor && from <= to {
+					each(crdt.Run{Actor: became.Actor, From: from, To: to})
+				}
+			}
+		})
+		if run.From = max(run.From, r.Dots+1); run.From <= run.To {
+			each(run)
+		}
+	})
+	if err != nil {
+		return
+	}
+	f.m.bytes, e.Op = f.m.bytes+len(op)-len(e.Op), op
+	f.m.out.Records = append(f.m.out.Records, e.record())
+	v.rebuild()
+	f.m.changed(v)
+}

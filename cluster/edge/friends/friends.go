@@ -1,0 +1,157 @@
+// Package friends lets an edge node exchange variables with the devices of other principals, while no silo is reachable:
+//
+//	n, err := edge.Open(ctx, edge.Config{Grains: Shared(), Dir: "alice", Sync: url, Friends: friends.Enable(friends.Config{})})
+//	...
+//	err = n.Share(ctx, Lists.At(n, "picnic"))
+//
+// The silos need silo.Config.Friends. It is a package of its own so that other pages link no signatures. See docs/friends.md.
+package friends
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/edge"
+	"github.com/martinelli-go/martinelli/cluster/edge/internal/circle"
+	"github.com/martinelli-go/martinelli/cluster/internal/friend"
+	"github.com/martinelli-go/martinelli/cluster/internal/grant"
+	"github.com/martinelli-go/martinelli/cluster/internal/grant/signing"
+	"github.com/martinelli-go/martinelli/cluster/session"
+)
+
+// Config bounds what friends take of a device. The zero value works.
+type Config struct {
+	// MaxBytes bounds the changes of friends that the node keeps, apart from edge.Config.MaxPending. One principal gets a quarter.
+	// A small change counts about 800 bytes. What finds no room stays with its author. Default 32 MiB.
+	MaxBytes int
+}
+
+// Enable returns the value for edge.Config.Friends. Several nodes may use the same.
+func Enable(c Config) *edge.Friends {
+	if c.MaxBytes <= 0 {
+		c.MaxBytes = 32 << 20
+	}
+	return circle.NewOption(func(n circle.Node) circle.Circle {
+		machine := device.NewFriends(n.Machine, device.FriendsConfig{Scheme: signing.Scheme{}, MaxBytes: c.MaxBytes})
+		return &driver{Friends: machine, node: n, links: map[device.PeerID]link{}}
+	})
+}
+
+// driver is the circle.Circle of one node. The node's lock guards it.
+type driver struct {
+	*device.Friends
+	node        circle.Node
+	silo        *session.Session // the last
+	links       map[device.PeerID]link
+	met         device.PeerID
+	credentials atomic.Pointer[grant.Credentials]
+}
+
+type link struct {
+	session *session.Session
+	put     func([]byte)
+}
+
+const (
+	// askTime bounds a request to a silo, which gives up earlier. A megabyte takes that long over a poor link.
+	askTime = 2 * time.Minute
+	// maxMessage is more than an honest friend sends at once.
+	maxMessage = 4 << 20
+)
+
+func (d *driver) Credentials() *grant.Credentials { return d.credentials.Load() }
+
+func (d *driver) Act() {
+	effects := d.Take()
+	d.credentials.Store(d.Friends.Credentials())
+	for _, s := range effects.Sends {
+		if l, ok := d.links[s.To]; ok {
+			l.put(s.Message.Append(nil))
+		}
+	}
+	for _, id := range effects.Ended {
+		if l, ok := d.links[id]; ok {
+			l.session.Close(nil)
+		}
+	}
+	for _, a := range effects.Asks {
+		go d.ask(d.silo, a, a.Request.Append(nil)) // it ends with the session
+	}
+}
+
+func (d *driver) ask(s *session.Session, a *device.Ask, request []byte) {
+	ctx, cancel := context.WithTimeout(s.Context(), askTime)
+	defer cancel()
+	var answer friend.Answer
+	b, err := s.Request(ctx, session.ServiceFriends, session.Changes, request)
+	if err == nil {
+		answer, err = friend.DecodeAnswer(b)
+	}
+	d.node.Step(func(*device.Machine) {
+		if s.Context().Err() == nil {
+			d.Answered(a, answer, err)
+		}
+	})
+}
+
+func (d *driver) Attach(s *session.Session) {
+	d.silo = s
+	s.HandleNotify(session.ServiceFriends, func([]byte) error {
+		d.node.Step(func(*device.Machine) { d.Revoked() })
+		return nil
+	})
+}
+
+func (d *driver) Meet(s *session.Session) (leave func()) { return d.meet(s, nil) }
+
+func (d *driver) meet(s *session.Session, who *grant.Certificate) (leave func()) {
+	d.met++
+	id := d.met
+	d.links[id] = link{s, d.node.Line(s)}
+	s.HandleNotify(session.ServiceFriends, func(b []byte) error {
+		message, err := friend.DecodeMessage(b)
+		if err == nil {
+			d.node.Step(func(*device.Machine) { err = d.Receive(id, message) })
+		}
+		if err != nil {
+			d.node.Warn("edge: the connection to a friend is closed", "error", err)
+		}
+		return err
+	})
+	d.Friends.Meet(id, who)
+	return func() {
+		d.node.Step(func(*device.Machine) {
+			delete(d.links, id)
+			d.Part(id)
+		})
+	}
+}
+
+func (d *driver) ServeFriend(ctx context.Context, c session.Conn, who grant.Certificate) {
+	s := session.New(c, session.Config{MaxMessage: maxMessage})
+	var leave func()
+	d.node.Step(func(*device.Machine) { leave = d.meet(s, &who) })
+	defer leave()
+	s.Start()
+	select {
+	case <-ctx.Done():
+		s.Close(nil)
+	case <-s.Context().Done():
+	}
+}
+
+func (d *driver) Admit(other circle.Circle, now time.Time) (grant.Certificate, error) {
+	own, theirs := d.Credentials(), other.Credentials()
+	if own == nil || theirs == nil {
+		return grant.Certificate{}, errors.New("a node has no certificate for friends. Call Share while it is online")
+	}
+	who, err := own.Check(theirs.Prove(own.Public), own.Public, now.UnixNano())
+	if err != nil {
+		return who, fmt.Errorf("%q refuses the certificate of %q: %w", own.Principal(), theirs.Principal(), err)
+	}
+	return who, nil
+}

@@ -1,0 +1,231 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/internal/friend"
+	"github.com/martinelli-go/martinelli/cluster/internal/grant"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
+	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Friends lets devices of different principals exchange variables, and hand in each other's changes. The zero value works.
+type Friends struct {
+	// GrantTime is for how long after its last contact with a silo a device can meet friends. It is also the longest time for
+	// which one that has lost a right can still use it among devices that are offline. Default 7 days, and 30 at most.
+	GrantTime time.Duration
+	// Grant is asked when a device wants to share something that it may read. An error refuses that. Unless write is true,
+	// friends take no changes of that principal. It has five seconds, like other hooks.
+	//
+	// Without it, a variable is granted as rules and hooks say, and a prefix is refused. A grant for a prefix covers all its keys,
+	// also those that rules would hide from the principal: devices cannot ask rules.
+	Grant func(ctx context.Context, s Sharing) (write bool, err error)
+}
+
+// Sharing is what a device wants to exchange with friends.
+type Sharing struct {
+	Principal string
+	Variable  wire.ID
+	// Prefix says that all keys are meant which begin with that of Variable.
+	Prefix bool
+}
+
+// FriendsConfig is what serving friends requires of a silo.
+type FriendsConfig struct {
+	Friends
+	Cluster string
+	Ledger  *commit.Ledger
+	Logger  *slog.Logger
+	// Office catches up, and returns the cluster's key and its bulletin.
+	Office func(context.Context) (grant.Signer, grant.Bulletin, error)
+	// CatchUp waits until Ledger is as the leader's is now, and Applied until it has a position.
+	CatchUp func(context.Context) error
+	Applied func(ctx context.Context, position uint64) error
+	Lineage func(position uint64) grant.Lineage
+}
+
+// friendsTime bounds one request. It is more than the hooks and entries take that a request begins.
+const friendsTime = 25 * time.Second
+
+// serveFriends is the handler of session.ServiceFriends.
+func (d *holder) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
+	if d.guest.Principal == "" {
+		return nil, fmt.Errorf("a session without a principal has no friends. Log in: %w", wire.ErrDenied)
+	}
+	r, err := friend.DecodeRequest(b)
+	if err != nil {
+		return nil, &wire.DecodeFailure{Err: err}
+	}
+	release, err := d.guest.Session.Hold(min(len(r.Wants), 1) * friend.MaxState)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	d.guest.share.worked(ctx, ticketWork+(len(r.Scopes)+len(r.Wants)+len(r.Parcels))*signatureWork)
+	if len(r.Wants)+len(r.Parcels) == 0 {
+		d.awaitsBulletin.Store(true) // before this one is read, so that it hears of the next
+	}
+	ctx, cancel := context.WithTimeout(ctx, friendsTime)
+	defer cancel()
+	config := d.holds.config.Friends
+	n := friend.Notary{Silo: &office{holder: d, config: config, ctx: ctx}, Principal: d.guest.Principal, GrantTime: cmp.Or(config.GrantTime, 7*24*time.Hour)}
+	if n.Authority, n.Bulletin, err = config.Office(ctx); err != nil {
+		return nil, err
+	}
+	answer, err := n.Answer(r)
+	return answer.Append(nil), err
+}
+
+// announceBulletin tells each device with friends that there is a new one, unless it has yet to fetch the last.
+func (h *Holds) announceBulletin() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for d := range h.holders {
+		if s := d.guest.Session; d.awaitsBulletin.Swap(false) {
+			go func() { _ = s.Notify(s.Context(), session.ServiceFriends, session.Control, []byte{1}) }() // It ends with the session.
+		}
+	}
+}
+
+// office is the friend.Silo of one request.
+type office struct {
+	*holder
+	config *FriendsConfig
+	ctx    context.Context
+	judged []byte // the last marks that the cluster was found to have
+}
+
+func (o *office) Now() int64     { return time.Now().UnixNano() }
+func (o *office) CatchUp() error { return o.config.CatchUp(o.ctx) }
+
+func (o *office) Lineage(position uint64) grant.Lineage { return o.config.Lineage(position) }
+
+func (o *office) Receipts(tag commit.Tag) ([]commit.Owned, uint64) {
+	all, position := o.config.Ledger.Receipts(tag)
+	o.guest.share.compared(len(all))
+	return all, position
+}
+
+// asFinal makes a friend.Refusal of an error that refuses.
+func asFinal(err error) error {
+	if refuses(err) {
+		return friend.Refusal{Why: errors.New(reasonOf(err))}
+	}
+	return err
+}
+
+func (o *office) shareable(id wire.ID) error {
+	if id.Kind() == record.Name || variables.CheckID(id) != nil {
+		return fmt.Errorf("no device shares %.100v: %w", id, wire.ErrDenied)
+	}
+	if o.holds.config.Kinds[id.Kind()].Variable() == nil {
+		return o.holds.lacking(id.Kind())
+	}
+	return nil
+}
+
+func (o *office) Rights(s grant.Scope) (bool, error) {
+	ctx, cancel := context.WithTimeout(o.ctx, hookTime)
+	defer cancel()
+	write, err := o.rights(ctx, s)
+	return write, asFinal(undecided(ctx, err))
+}
+
+func (o *office) rights(ctx context.Context, s grant.Scope) (write bool, err error) {
+	if err := o.shareable(s.Variable); err != nil {
+		return false, err
+	}
+	if err := o.guest.MayRead(ctx, wire.Reading{Variable: s.Variable, Keys: s.Prefix}); err != nil {
+		return false, err
+	}
+	if hook := o.config.Grant; hook != nil {
+		if write, err = hook(ctx, Sharing{o.guest.Principal, s.Variable, s.Prefix}); err != nil || !write || s.Prefix {
+			return write, denied(s.Variable, err)
+		}
+	} else if s.Prefix {
+		return false, fmt.Errorf("the silos grant no prefix. Set Friends.Grant: %w", wire.ErrDenied)
+	}
+	switch f := o.ask(ctx, s.Variable, nil); {
+	case f.verdict == nil || f.particular: // a hook that looks at changes judges each when it is handed in
+		return true, nil
+	case refuses(f.verdict):
+		return false, nil
+	default:
+		return false, f.verdict
+	}
+}
+
+func (o *office) State(id wire.ID, position uint64) (state, past []byte, err error) {
+	ctx, cancel := context.WithTimeout(o.ctx, hookTime)
+	defer cancel()
+	h := o.holds
+	h.mu.Lock()
+	allowed := o.allowed(id)
+	h.mu.Unlock()
+	if err = o.shareable(id); err == nil && !allowed {
+		err = o.mayRead(ctx, id)
+	}
+	if err != nil {
+		return nil, nil, asFinal(err)
+	}
+	defer func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.dropUnheld(id)
+	}()
+	if state, err = o.whole(ctx, variables.Comparison{Variable: id, After: position}); err != nil {
+		return nil, nil, err
+	}
+	sources, err := h.interests.Progress(ctx, slices.Values([]wire.ID{id}))
+	marks := device.Past{Marks: []device.Mark{h.config.Mark(0)}}
+	for _, p := range sources {
+		marks.Marks = append(marks.Marks, MarkOf(p))
+	}
+	return state, marks.Append(nil), err
+}
+
+// whole reads a variable at the replica whose changes the device gets.
+func (o *office) whole(ctx context.Context, c variables.Comparison) ([]byte, error) {
+	h := o.holds
+	pieces, err := h.interests.Lacks(ctx, c)
+	if c.Large = errors.Is(err, variables.ErrLarge); c.Large {
+		defer o.guest.share.large(ctx)()
+		select {
+		case h.large <- struct{}{}:
+			defer func() { <-h.large }()
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+		pieces, err = h.interests.Lacks(ctx, c)
+	}
+	if err != nil {
+		return nil, err
+	}
+	size := 0
+	for _, piece := range pieces {
+		size += len(piece)
+	}
+	if o.guest.share.worked(ctx, size); size > 2*friend.MaxState { // pieces take more than their sum
+		return nil, friend.TooLarge(size)
+	}
+	state := h.config.Kinds[c.Variable.Kind()].Variable().Lattice.New()
+	for _, piece := range pieces {
+		if _, err := state.Join(piece); err != nil {
+			return nil, err
+		}
+	}
+	if state.Hash() == 0 {
+		return nil, nil
+	}
+	return state.State(), nil
+}

@@ -1,0 +1,121 @@
+package gateway
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/internal/friend"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/meter"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+func (o *office) Vet(p *friend.Opened) error {
+	config := &o.holds.config
+	for _, c := range p.Changes {
+		if err := o.shareable(c.Variable); err != nil {
+			return asFinal(err)
+		}
+		if err := weighOperation(config.Kinds[c.Variable.Kind()], c.Op, meter.For(config.MaxMessage)); err != nil {
+			return friend.Refusal{Why: err}
+		}
+	}
+	if bytes.Equal(p.Past, o.judged) {
+		return nil
+	}
+	past, err := device.DecodePast(p.Past)
+	if err != nil {
+		return friend.Refusal{Why: err}
+	}
+	past.Cluster = o.config.Cluster
+	switch verdict, err := o.holds.judge(o.ctx, &past); {
+	case err != nil:
+		return err
+	case verdict > device.Same: // the dots that it removes may be those of other elements now
+		return friend.Refusal{Why: errors.New("its author has seen changes that the cluster has lost")}
+	}
+	o.judged = p.Past
+	return nil
+}
+
+func (o *office) Renamed(id wire.ID, op []byte, by crdt.Renaming) ([]byte, error) {
+	type renaming interface {
+		Renamed(op []byte, by crdt.Renaming) ([]byte, error)
+	}
+	if l, ok := o.holds.config.Kinds[id.Kind()].Variable().Lattice.(renaming); ok {
+		return l.Renamed(op, by)
+	}
+	return op, nil
+}
+
+// stops says why sequences have stopped in a hand-in that a friend has carried.
+type stops map[commit.Sequence]error
+
+func (s stops) all(changes []commit.Change, why error) stops {
+	for _, c := range changes {
+		s[c.Sequence()] = cmp.Or(s[c.Sequence()], why)
+	}
+	return s
+}
+
+// withoutRefusals takes out what is refused, with the rest of its group and of its sequence.
+func (s stops) withoutRefusals(changes []commit.Change) (rest []commit.Change) {
+	for unit := range commit.Units(changes) {
+		if i := slices.IndexFunc(unit, func(c commit.Change) bool { return c.Refusal != 0 || s[c.Sequence()] != nil }); i >= 0 {
+			s.all(unit, errNotTaken)
+		} else {
+			rest = append(rest, unit...)
+		}
+	}
+	return rest
+}
+
+// A carrier is not told what a hook has said of somebody else.
+var (
+	errNotTaken = friend.Refusal{Why: errors.New("the silos take it only from its author, if at all")}
+	errPutOff   = errors.New("the silos cannot take changes of its author now")
+)
+
+// Apply makes the hand-in that the author's device would make, under the author's rights and quotas.
+func (o *office) Apply(author string, changes []commit.Change) (stopped map[commit.Sequence]error, err error) {
+	carrier, s := o.guest, stops{}
+	g := &Guest{Principal: author, Session: carrier.Session, Authorize: carrier.Authorize, rechecked: carrier.rechecked}
+	if carrier.share != nil {
+		var over *wire.OverQuota
+		if g.share, over = carrier.share.quotas.open(o.ctx, author); over != nil {
+			return s.all(changes, errPutOff), nil
+		}
+		defer g.share.close()
+	}
+	defer func() {
+		if p := recover(); p != nil { // or a friend could make all requests of the carrier fail
+			o.config.Logger.Error("a hook or a type has panicked on a change that a friend has handed in", "author", author, "panic", fmt.Sprint(p))
+			stopped, err = s.all(changes, errNotTaken), nil
+		}
+	}()
+	// Open stays zero: only the author knows which receipts it needs no more.
+	h := commit.HandIn{Device: changes[0].Opening.Device, Shared: true, Changes: slices.Clone(changes)}
+	as := &holder{holds: o.holds, guest: g, stops: s}
+	propose := as.propose
+	if h.HasGroup() {
+		propose = as.proposeInOrder
+	}
+	handed, err := propose(o.ctx, h)
+	if err != nil {
+		return nil, err
+	}
+	for _, a := range handed.Sequences {
+		carrier.written.add(a.Variable)
+		if a.Stop == commit.CauseLater {
+			s[a.Sequence] = cmp.Or(s[a.Sequence], errPutOff)
+		} else if a.Stop != 0 {
+			s[a.Sequence] = errNotTaken
+		}
+	}
+	return s, o.config.Applied(o.ctx, handed.Pos)
+}

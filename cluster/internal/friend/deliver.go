@@ -1,0 +1,171 @@
+package friend
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+var errNeeds = errors.New("it follows a change that the silos do not have yet")
+
+// delivery is the parcels of one request on their way to the ledger. Single changes of one device share an entry.
+type delivery struct {
+	*Notary
+	judge    Judge
+	parcels  []Opened
+	results  []Result
+	batch    []int                                        // the parcels that wait for that entry
+	receipts map[commit.Tag]map[crdt.Actor]commit.Receipt // as read since the last entry
+}
+
+func (n *Notary) deliver(signed [][]byte) ([]Result, error) {
+	d := &delivery{
+		Notary: n, judge: Judge{Scheme: n.Authority.Scheme, Faults: n.Faults, Authority: n.Authority.Public, Bulletin: n.Bulletin, atSilo: true},
+		parcels: make([]Opened, len(signed)), results: make([]Result, len(signed)), receipts: map[commit.Tag]map[crdt.Actor]commit.Receipt{},
+	}
+	for i := range signed {
+		if i > 0 && n.late() {
+			break
+		}
+		if err := d.take(i, signed[i]); err != nil {
+			return nil, err
+		}
+	}
+	return d.results, d.enter()
+}
+
+// take gives a parcel its result, or adds it to the batch. The error is that of an entry.
+func (d *delivery) take(i int, signed []byte) (err error) {
+	p := &d.parcels[i]
+	if *p, err = Open(signed); err == nil {
+		err = d.judge.Parcel(p, signed, d.began)
+	}
+	if err != nil {
+		d.results[i] = failed(Refusal{err})
+		return nil
+	}
+	if !d.joins(p) {
+		if err := d.enter(); err != nil {
+			return err
+		}
+	}
+	if d.counted(p) {
+		d.results[i].Outcome = Done
+	} else if err := d.prepare(p); err != nil {
+		d.results[i] = failed(err)
+	} else {
+		d.batch = append(d.batch, i)
+	}
+	return nil
+}
+
+// joins says whether a parcel can share the entry of the batch.
+func (d *delivery) joins(p *Opened) bool {
+	if len(d.batch) == 0 {
+		return true
+	}
+	first := &d.parcels[d.batch[0]]
+	a, b := &first.Changes[0], &p.Changes[0]
+	return first.Author.Principal == p.Author.Principal && a.Opening.Device == b.Opening.Device && a.Group.ID == 0 && b.Group.ID == 0 && d.met(p)
+}
+
+func (d *delivery) receipt(variable commit.Tag, alias crdt.Actor) commit.Receipt {
+	if d.receipts[variable] == nil {
+		all, _ := d.Silo.Receipts(variable)
+		d.receipts[variable] = make(map[crdt.Actor]commit.Receipt, len(all))
+		for _, r := range all {
+			d.receipts[variable][Alias(d.judge.Scheme, r.Owner, r.Opening)] = r.Receipt
+		}
+	}
+	return d.receipts[variable][alias]
+}
+
+// count returns how far the ledger has come in the sequence of a change.
+func (d *delivery) count(p *Opened, c *commit.Change) uint64 {
+	s := d.judge.Scheme
+	return d.receipt(commit.TagOf(c.Variable), Alias(s, OwnerOf(s, p.Author.Principal), c.Opening.Name)).Count
+}
+
+func (d *delivery) counted(p *Opened) bool {
+	return !slices.ContainsFunc(p.Changes, func(c commit.Change) bool { return d.count(p, &c) < c.Number })
+}
+
+// met says whether the ledger has counted all that a parcel needs. A carrier may have left that out.
+func (d *delivery) met(p *Opened) bool {
+	lacks := func(n Need) bool { return d.receipt(n.Variable, n.Alias).Count < n.Number }
+	return d.Faults.Passes(ParcelNeeds, !slices.ContainsFunc(p.Needs, lacks))
+}
+
+// isNext says whether the change before the i-th of a parcel is counted, or is about to be.
+func (d *delivery) isNext(p *Opened, i int) bool {
+	c := &p.Changes[i]
+	precedes := func(b commit.Change) bool { return b.Number+1 == c.Number && b.Sequence() == c.Sequence() }
+	return c.Number <= d.count(p, c)+1 || slices.ContainsFunc(p.Changes[:i], precedes) ||
+		slices.ContainsFunc(d.batch, func(b int) bool { return precedes(d.parcels[b].Changes[0]) })
+}
+
+// prepare says why a parcel cannot go to the ledger. Otherwise it gives the dots of friends that it has observed the ledger's names.
+func (d *delivery) prepare(p *Opened) (err error) {
+	if !d.met(p) {
+		return errNeeds
+	}
+	if err := d.Silo.Vet(p); err != nil {
+		return err
+	}
+	for i := range p.Changes {
+		if !d.isNext(p, i) {
+			return errNeeds
+		}
+		c := &p.Changes[i]
+		c.Op, err = d.Silo.Renamed(c.Variable, c.Op, func(run crdt.Run, each func(crdt.Run)) {
+			if !run.Actor.OnDevice() || run.Actor.IsOpening() {
+				each(run)
+				return
+			}
+			r := d.receipt(commit.TagOf(c.Variable), run.Actor)
+			_ = r.Became(run, commit.Actor, each) // the author has done without the rest
+		})
+		if err != nil {
+			return Refusal{err}
+		}
+	}
+	return nil
+}
+
+// enter hands the batch in.
+func (d *delivery) enter() error {
+	if len(d.batch) == 0 {
+		return nil
+	}
+	var changes []commit.Change
+	for _, i := range d.batch {
+		changes = append(changes, d.parcels[i].Changes...)
+	}
+	stopped, err := d.Silo.Apply(d.parcels[d.batch[0]].Author.Principal, changes)
+	if err != nil {
+		return err
+	}
+	clear(d.receipts)
+	for _, i := range d.batch {
+		d.results[i] = d.result(&d.parcels[i], stopped)
+	}
+	if first := &d.results[d.batch[0]]; first.Outcome == Again { // or the device would ask without a pause
+		*first = failed(errNeeds)
+	}
+	d.batch = nil
+	return nil
+}
+
+func (d *delivery) result(p *Opened, stopped map[commit.Sequence]error) Result {
+	if d.counted(p) {
+		return Result{Outcome: Done}
+	}
+	for _, c := range p.Changes {
+		if why := stopped[c.Sequence()]; why != nil {
+			return failed(why)
+		}
+	}
+	return Result{}
+}

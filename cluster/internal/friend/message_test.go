@@ -1,0 +1,61 @@
+package friend
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/grant"
+	"github.com/martinelli-go/martinelli/cluster/internal/grant/signing"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/decodetest"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// The simulator of package device tests the judge and the notary.
+
+var change = commit.Change{Opening: commit.Opening{Name: crdt.FirstOpening + 1, Born: 1}, Variable: wire.NewID("k", "v"), Number: 1, Op: []byte("op")}
+
+func TestGoldenBytes(t *testing.T) {
+	t.Parallel()
+	// Made-up changes and receipts are invalid, and package commit has their samples.
+	decodetest.Golden(t, "Parcel", func(p Parcel) []byte { p.Changes = []commit.Change{change}; return p.Append(nil) }, takeParcel)
+	decodetest.Golden(t, "Statement", func(s Statement) []byte {
+		s.Receipts = []Receipt{{crdt.FirstOverlay, commit.Receipt{Count: 3}}}
+		return s.Append(nil)
+	}, DecodeStatement)
+	decodetest.Golden(t, "Message", func(m Message) []byte { return m.Append(nil) }, DecodeMessage)
+	decodetest.Golden(t, "Request", func(r Request) []byte { return r.Append(nil) }, DecodeRequest)
+	decodetest.Golden(t, "Answer", func(a Answer) []byte { return a.Append(nil) }, DecodeAnswer)
+	decodetest.Golden(t, "Identity", func(i Identity) []byte { return i.Append(nil) }, DecodeIdentity)
+	decodetest.Golden(t, "Carried", func(c Carried) []byte { return c.Append(nil) }, DecodeCarried)
+}
+
+// Stored changes and bulletins have these names, so they never change.
+func TestNamesStay(t *testing.T) {
+	t.Parallel()
+	s := signing.Scheme{}
+	owner := OwnerOf(s, "alice")
+	require.Equal(t, commit.OwnerOf("alice"), owner)
+	require.Equal(t, []uint64{0x3b5b263f427db72d, 0xad56a59fe3682db7, 0x8f61e81a825f8071},
+		[]uint64{uint64(Alias(s, owner, change.Opening.Name)), uint64(commit.TagOf(change.Variable)), uint64(grant.OfPrincipal(s, "alice"))})
+}
+
+func TestAParcelIsOneWholeUnit(t *testing.T) {
+	t.Parallel()
+	open := func(changes ...commit.Change) error {
+		p := Parcel{Changes: changes, Bases: make([]grant.Point, len(changes))}
+		_, err := Open(append(p.Append(nil), make([]byte, grant.SignatureSize)...))
+		return err
+	}
+	first, second, refused, large := change, change, change, change
+	first.Group, second.Group = commit.Group{ID: 1, Size: 2}, commit.Group{ID: 1, Index: 1, Size: 2}
+	refused.Refusal, large.Op = commit.CauseDenied, make([]byte, MaxParcel)
+	require.NoError(t, open(change))
+	require.NoError(t, open(first, second))
+	for i, changes := range [][]commit.Change{nil, {change, change}, {first}, {second, first}, {refused}, {large}, slices.Repeat([]commit.Change{first}, MaxBatch+1)} {
+		require.Error(t, open(changes...), i)
+	}
+}

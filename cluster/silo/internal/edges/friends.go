@@ -1,0 +1,112 @@
+package edges
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/gateway"
+	"github.com/martinelli-go/martinelli/cluster/internal/grant"
+	"github.com/martinelli-go/martinelli/cluster/internal/grant/signing"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// bulletinRecord is where the ledger keeps the grant.Bulletin. There is none before the first certificate, so a cluster without
+// friends notes no revocation.
+var bulletinRecord = commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), "bulletin"), State: wire.PlaceState}
+
+// friends returns nil if the silo serves none.
+func (s *Edges) friends() *gateway.FriendsConfig {
+	if s.Friends == nil {
+		return nil
+	}
+	return &gateway.FriendsConfig{
+		Friends: *s.Friends, Cluster: s.Self.Store.Cluster(), Ledger: s.Ledger, Logger: s.Self.Log,
+		Office: s.office, CatchUp: s.Past.CatchUp, Applied: s.Group.WaitApplied, Lineage: s.lineage,
+	}
+}
+
+func (s *Edges) office(ctx context.Context) (authority grant.Signer, b grant.Bulletin, err error) {
+	key, err := s.PeerKey(ctx)
+	if err == nil && !s.hasBulletin() {
+		err = s.changeBulletin(ctx, func(b grant.Bulletin) grant.Bulletin {
+			b.Serial = max(b.Serial, 1)
+			return b
+		})
+	}
+	if err == nil {
+		err = s.Past.CatchUp(ctx)
+	}
+	if err != nil {
+		return authority, b, fmt.Errorf("serving friends requires a majority of the silos: %w", err)
+	}
+	_, value, _ := s.Ledger.Get(bulletinRecord)
+	b, err = grant.DecodeBulletin(value)
+	b.Lineage = s.lineage(s.Ledger.Pos())
+	return signing.NewAuthority(key, s.Self.Store.Cluster()), b, err
+}
+
+func (s *Edges) hasBulletin() bool {
+	_, _, has := s.Ledger.Get(bulletinRecord)
+	return has
+}
+
+// lineage returns that of a position which this silo has applied.
+func (s *Edges) lineage(position uint64) (l grant.Lineage) {
+	for _, era := range slices.Backward(s.Eras.History().Eras) {
+		if era.After < position && len(l) < grant.MaxLineage {
+			l, position = append(l, grant.Point{Era: era.ID, Position: position}), era.After
+		}
+	}
+	if len(l) < grant.MaxLineage {
+		l = append(l, grant.Point{Position: position}) // what came before the first era
+	}
+	return l
+}
+
+func (s *Edges) changeBulletin(ctx context.Context, change func(grant.Bulletin) grant.Bulletin) error {
+	for {
+		version, value, err := s.Hosts.Blocks.Load(ctx, bulletinRecord)
+		if err != nil {
+			return err
+		}
+		b, err := grant.DecodeBulletin(value)
+		if err != nil {
+			return err
+		}
+		_, err = s.Hosts.Blocks.Write(ctx, []commit.Read{{Key: bulletinRecord, Version: version}}, []commit.Write{{Key: bulletinRecord, Value: change(b).Append(nil)}})
+		if !errors.Is(err, blocks.ErrStale) {
+			return err
+		}
+	}
+}
+
+// endGrants notes a revocation for friends. The caller then orders tickets to be renewed, which tells the devices.
+func (s *Edges) endGrants(ctx context.Context, of grant.Subject) (noted bool, err error) {
+	if s.Friends != nil && !s.hasBulletin() {
+		err = s.Past.CatchUp(ctx)
+	}
+	if noted = err == nil && s.hasBulletin(); noted {
+		err = s.changeBulletin(ctx, func(b grant.Bulletin) grant.Bulletin { return b.Revoke(of, time.Now().UnixNano()) })
+	}
+	if err != nil {
+		return false, fmt.Errorf("ending the grants for friends: %w", err)
+	}
+	return noted, nil
+}
+
+// EndGrants ends all grants for a variable. Devices that are online ask for new ones.
+func (s *Edges) EndGrants(ctx context.Context, variable wire.ID) error {
+	if s.Kinds[variable.Kind()].Variable() == nil {
+		return nil
+	}
+	if noted, err := s.endGrants(ctx, grant.OfVariable(signing.Scheme{}, variable)); !noted {
+		return err
+	}
+	return s.OrderAll(ctx, orderRenewTickets, wire.ID{}) // earlier releases know that order, and no ticket is without a principal
+}
