@@ -152,6 +152,10 @@ test-devices: ## simulate HISTORIES histories of devices (default 100,000; make 
 	$(GO) test -count=1 -timeout 0 -run 'TestHistories|TestMutations' -v ./cluster/device -histories $(or $(HISTORIES),100000)
 	$(GO) test -count=1 -run HasForgotten ./integration/internal/edges -year
 
+.PHONY: test-friends
+test-friends: ## simulate HISTORIES histories of friends on all processors, and switch each of their checks off (default 100,000)
+	GOGC=800 $(GO) test -count=1 -timeout 0 -run 'TestFriendsHistories|TestFriendsChecks' -v ./cluster/device -parties $(or $(HISTORIES),100000)
+
 .PHONY: test-seeds
 test-seeds: ## run the tests of crdt/... RUNS times (default 20), each with its own seed, which is printed
 	@for run in $$(seq $(or $(RUNS),20)); do \
