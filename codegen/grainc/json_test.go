@@ -10,7 +10,7 @@ import (
 func TestNamesInJSONOutliveRenames(t *testing.T) {
 	t.Parallel()
 	dir, _ := scratch(t)
-	source := counter + "\nvar ErrFull = context.Canceled\n"
+	source := counter + "\nvar ErrFull = context.Canceled\ntype Guest interface { grains.Observer; Said(ctx context.Context) }\n"
 	edit := func(pairs ...string) (ts, changes string) {
 		t.Helper()
 		source = strings.NewReplacer(pairs...).Replace(source)
@@ -26,7 +26,9 @@ func TestNamesInJSONOutliveRenames(t *testing.T) {
 	require.Contains(t, ts, "add(from: number, in$: number)")
 
 	ts, _ = edit("N    int", "//grain:was N\nCount int", tag, "", "from,", "source,", "package counter", "package tally",
-		"type Counter", "//grain:kind counter.Counter\ntype Counter", "var ErrFull", "//grain:was ErrFull\nvar ErrOver")
+		"type Counter", "//grain:kind counter.Counter\ntype Counter", "var ErrFull", "//grain:was ErrFull\nvar ErrOver",
+		"type Guest", "//grain:was Guest\ntype Visitor")
+	require.Contains(t, ts, `$.observer("counter.Guest"`)
 	require.Contains(t, ts, value)
 	require.Contains(t, ts, "params: { from: $.int, in: $.int }")
 	require.Contains(t, ts, `ErrOver = /* @__PURE__ */ $.error("counter.ErrFull")`)
@@ -42,7 +44,7 @@ func TestClientsSeeWhatIsServed(t *testing.T) {
 	t.Parallel()
 	dir, _ := scratch(t)
 	write(t, counter, dir, "counter.go")
-	code, _, errs := command(t, dir, "-serve", "*.Add", "-ts", "api.ts", "-openapi", "api.json")
+	code, _, errs := command(t, dir, "-serve", "counter.Counter.Add", "-ts", "api.ts", "-openapi", "api.json")
 	require.Zero(t, code, errs)
 	for _, file := range []string{"api.ts", "api.json"} {
 		require.Contains(t, read(t, dir, file), `Add"`)

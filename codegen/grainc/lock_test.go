@@ -128,12 +128,12 @@ func (e *evolution) ok() string {
 	return e.lock()
 }
 
-// lock returns the lock file without lineages, kinds, keys and earlier names.
+// lock returns the lock file without lineages, kinds, keys, earlier names and names in JSON.
 func (e *evolution) lock() string {
 	return lineage.ReplaceAllString(read(e.t, e.dir, "grain_gen.lock"), "")
 }
 
-var lineage = regexp.MustCompile("\t(?:lineage 0x[0-9a-f]+|kind .*|key .*)\n| // was(?: \\w+)+")
+var lineage = regexp.MustCompile("\t(?:lineage 0x[0-9a-f]+|kind .*|key .*)\n|(?: // was| // json|; json)(?: [\\w.]+)+")
 
 // refused generates and returns what is said; nothing is written.
 func (e *evolution) refused() string {

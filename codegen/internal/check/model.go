@@ -19,7 +19,7 @@ type Model struct {
 	Fset       *token.FileSet
 	Prefix     string // of kinds
 	Interfaces []*Interface
-	Observers  []*Interface // without key and kind
+	Observers  []*Interface // without a key; their kind is their name in JSON
 	Impls      []*Impl
 	Deps       []load.Dependency // parameters of Grains
 	Errors     []*ErrorDef

@@ -78,6 +78,14 @@ func (n *numberer) observer(o *Interface) {
 	s := n.f.Section("observer " + o.Name)
 	n.take(s, "method "+o.Name+".", all)
 	jsonParams(s, o.Methods)
+	if s.Kind == "" { // Clients name the interface when they observe, so a rename keeps this.
+		var taken []string
+		for _, title := range n.f.Titles("observer ") {
+			taken = append(taken, n.f.Peek(title).Kind)
+		}
+		s.Kind = unused(n.m.Prefix+"."+o.Name, taken)
+	}
+	o.Kind = s.Kind
 }
 
 // Observer returns the observer interface that t is the generated reference to, or nil.

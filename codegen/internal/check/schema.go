@@ -42,7 +42,7 @@ func (m *Model) Schema(f *lock.File) *wire.Schema {
 		d.iface("interface ", i, wire.InterfaceSchema{Name: i.Kind, Is: wire.IsGrain, Ref: i.Name, Key: keyForm(i.Key), KeyFields: keyFields(i.Key)})
 	}
 	for _, o := range m.Observers {
-		d.iface("observer ", o, wire.InterfaceSchema{Name: m.Prefix + "." + o.Name, Is: wire.IsObserver, Ref: o.Name + "Ref"})
+		d.iface("observer ", o, wire.InterfaceSchema{Name: o.Kind, Is: wire.IsObserver, Ref: o.Name + "Ref"})
 	}
 	for _, e := range m.Errors {
 		d.table.Errors = append(d.table.Errors, wire.FieldSchema{Number: e.Number, Name: e.JSON, Type: d.typ(e.Type)})

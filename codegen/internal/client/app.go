@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"go/token"
 	"go/types"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -23,12 +24,12 @@ type App struct {
 
 // New describes packages whose models have their numbers. Serve has patterns as silo.APIConfig.Serve; none stands for all.
 func New(program *load.Program, models []*check.Model, serve []string) (*App, error) {
-	a, f := &App{docs: comments(program)}, newFilter(serve)
+	a, f := &App{docs: comments(program)}, filter{serve, make([]bool, len(serve))}
 	for _, m := range models {
 		for _, i := range m.Impls {
 			of := types.Unalias(i.Iface).(*types.Named).Obj().Pkg()
 			named := slices.ContainsFunc(models, func(m *check.Model) bool { return m.Package.Types == of })
-			if !named && f.serves(i.Hosted) {
+			if !named && f.serves(i.Hosted, "*") {
 				return nil, fmt.Errorf("%s implements an interface of %s: name that package too", m.Package.Path, of.Path())
 			}
 		}
@@ -42,22 +43,17 @@ func New(program *load.Program, models []*check.Model, serve []string) (*App, er
 
 // filter leaves out what an API does not serve.
 type filter struct {
-	patterns []*regexp.Regexp
+	patterns []string
 	used     []bool
 }
 
-func newFilter(serve []string) filter {
-	f := filter{used: make([]bool, len(serve))}
-	for _, p := range serve {
-		f.patterns = append(f.patterns, regexp.MustCompile("^"+strings.ReplaceAll(regexp.QuoteMeta(strings.ToValidUTF8(p, "")), `\*`, ".*")+"$"))
-	}
-	return f
-}
-
-func (f filter) serves(names ...string) bool {
+// serves says whether a pattern names a kind, or one of some methods of it. "*" stands for any method.
+func (f filter) serves(kind string, methods ...string) bool {
 	served := len(f.patterns) == 0
-	for n, p := range f.patterns {
-		if slices.ContainsFunc(names, p.MatchString) {
+	for n, pattern := range f.patterns {
+		whole, _ := path.Match(pattern, kind) // A malformed pattern names nothing.
+		method, isPart := strings.CutPrefix(pattern, kind+".")
+		if whole || isPart && token.IsExported(method) && (slices.Contains(methods, method) || slices.Contains(methods, "*")) {
 			served, f.used[n] = true, true
 		}
 	}
@@ -68,7 +64,7 @@ func (f filter) apply(m check.Model) *check.Model {
 	var interfaces []*check.Interface
 	for _, i := range m.Interfaces {
 		served := *i
-		served.Methods = keep(i.Methods, func(m *check.Method) bool { return !m.Reminder && f.serves(i.Kind, i.Kind+"."+m.Name) })
+		served.Methods = keep(i.Methods, func(m *check.Method) bool { return !m.Reminder && f.serves(i.Kind, m.Name) })
 		if f.serves(i.Kind) || len(served.Methods) > 0 {
 			interfaces = append(interfaces, &served)
 		}
@@ -76,8 +72,8 @@ func (f filter) apply(m check.Model) *check.Model {
 	m.Interfaces = interfaces
 	m.Variables = keep(m.Variables, func(v *check.Variable) bool { return f.serves(v.Called) })
 	m.Nodes = keep(m.Nodes, func(n *check.Node) bool { return f.serves(n.Called) })
-	m.Streams = keep(m.Streams, func(s *check.Stream) bool { return f.serves(s.Called) })
-	m.Sagas = keep(m.Sagas, func(s *check.Saga) bool { return f.serves("saga:" + s.Called) })
+	m.Streams = keep(m.Streams, func(s *check.Stream) bool { return f.serves(s.Called, "*") })
+	m.Sagas = keep(m.Sagas, func(s *check.Saga) bool { return f.serves("saga:"+s.Called, "*") })
 	// A struct and the pointer to it are one error.
 	m.Errors = slices.CompactFunc(slices.Clone(m.Errors), func(a, b *check.ErrorDef) bool { return a.JSON == b.JSON })
 	return &m

@@ -56,7 +56,7 @@ func (s *script) calls(m *check.Model) {
 	}
 	for _, o := range m.Observers {
 		name, methods := s.interfaces[o.Type], s.methods(o)
-		fmt.Fprintf(&s.references, "export const %s: $.Observer<%[1]s> = %s$.observer(%s, %s);\n", name, pure, quote(m.Prefix+"."+o.Name), methods)
+		fmt.Fprintf(&s.references, "export const %s: $.Observer<%[1]s> = %s$.observer(%s, %s);\n", name, pure, quote(o.Kind), methods)
 	}
 }
 

@@ -20,7 +20,10 @@ func (e *emitter) schema(s *wire.Schema) {
 	for _, p := range e.m.Imports() {
 		imports = append(imports, e.use(p.Path(), p.Name())+"."+load.SchemaFunc+"()")
 	}
-	for _, field := range []string{list("Imports", "*"+w+".Schema", imports), e.kindSchemas(s.Kinds), e.interfaceSchemas(s.Interfaces), e.fieldSchemas("Errors", s.Errors)} {
+	errors := slices.DeleteFunc(slices.Clone(s.Errors), func(f wire.FieldSchema) bool { // those of other build constraints
+		return !slices.ContainsFunc(e.m.Errors, func(d *check.ErrorDef) bool { return d.Number == f.Number })
+	})
+	for _, field := range []string{list("Imports", "*"+w+".Schema", imports), e.kindSchemas(s.Kinds), e.interfaceSchemas(s.Interfaces), e.fieldSchemas("Errors", errors)} {
 		if field != "" {
 			e.p("%s,", field)
 		}

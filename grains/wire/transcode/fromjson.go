@@ -39,6 +39,9 @@ func (t *Type) FromJSON(dst, json []byte, o Options) ([]byte, error) {
 	if len(json) > maxSize {
 		return dst, tooLarge("JSON", maxSize).in(o.Path)
 	}
+	if t.ambiguous {
+		return dst, e.fail(t.Name + ` has a field with json:"-", so JSON cannot tell its values apart. Remove the tag, or call a grain`).in(o.Path)
+	}
 	if t.Class == Arguments && (e.atEnd() || string(json) == "null") {
 		e.scanner = scan([]byte("{}"), 1)
 	}

@@ -164,6 +164,8 @@ func TestLimits(t *testing.T) {
 		"Cells":  {Class: "array", Len: 1000, Of: []string{"float64"}},
 	}, "Boards")
 	require.ErrorIs(t, refusal(boards, "["+strings.Repeat("{},", 2000)+"{}]"), wire.ErrTooLarge)
+	_, err := boards.ToJSONUpTo(nil, bytes.Repeat([]byte{0x0a, 0}, 2000), 10_000)
+	require.ErrorIs(t, err, wire.ErrTooLarge)
 }
 
 func TestStoredForms(t *testing.T) {
@@ -189,9 +191,11 @@ func TestNames(t *testing.T) {
 	for name, want := range map[string]string{"A": "a", "ID": "id", "IDs": "ids", "URLsByID": "urlsByID", "HTTPPort": "httpPort", "IPAssigned": "ipAssigned", "SHA256": "sha256", "Äpfel": "äpfel"} {
 		require.Equal(t, want, transcode.LowerCamel(name))
 	}
-	user := stored(wire.IsValue, map[string]wire.TypeSchema{"User": {Class: "struct", Fields: []wire.FieldSchema{
+	types := map[string]wire.TypeSchema{"Users": {Class: "Set", Of: []string{"User"}}, "User": {Class: "struct", Fields: []wire.FieldSchema{
 		{Number: 1, Name: "Title", Was: []string{"Name"}, Type: "int8"}, {Number: 2, Name: "Mail", JSON: "e-mail", Type: "int8"}, {Number: 3, Name: "Hash", JSON: "-", Type: "int8"},
-	}}}, "User")
+	}}}
+	require.ErrorContains(t, refusal(stored(wire.IsValue, types, "Users").Of[0], `{}`), "cannot tell its values apart")
+	user := stored(wire.IsValue, types, "User")
 	b := wire.AppendInt(wire.AppendInt(encode(t, user, `{"title":1,"mail":2}`), 3, 3), 99, 4)
 	require.Equal(t, `{"name":1,"e-mail":2}`, decode(t, user, b))
 	for _, hidden := range []string{"hash", "-"} {

@@ -58,6 +58,8 @@ type Type struct {
 	// version and bare say how a kind stores the value: in the layer of a migration, or as its bytes without a message.
 	version uint32
 	bare    bool
+	// ambiguous says that the value names an element or a key of a variable, and that JSON leaves out a part of it.
+	ambiguous bool
 }
 
 // Field is a field of a struct, a parameter, a signal or an error.
@@ -206,8 +208,18 @@ func (r resolver) typ(name string) *Type {
 		t.Class, t.Fields = Entry, halves("a", "b", t.Of)
 	default:
 		t.Class, t.Lattice = Lattice, s.Class
+		if canRemove := s.Class == "Set" || s.Class == "RWSet" || s.Class == "Map"; canRemove && t.Of[0].hidesFields() {
+			t.Of[0] = new(*t.Of[0])
+			t.Of[0].ambiguous = true
+		}
 	}
 	return t
+}
+
+// hidesFields is for comparable types, which cannot contain themselves.
+func (t *Type) hidesFields() bool {
+	hides := func(f Field) bool { return f.Name == Hidden || f.Type.hidesFields() }
+	return slices.ContainsFunc(t.Fields, hides) || slices.ContainsFunc(t.Of, (*Type).hidesFields)
 }
 
 func (r resolver) basic(t *Type) {
