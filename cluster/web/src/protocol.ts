@@ -74,6 +74,8 @@ export interface Session {
 export interface Link {
   /** The session of the last connection, if the link has connections. */
   readonly session?: Session | undefined;
+  /** Grows when the application says that the user may have changed. */
+  readonly login?: number;
   /** Waits for a connection. */
   ready?(signal: AbortSignal): Promise<void>;
   /** Makes one try. It rejects with a MartinelliError, also when the signal aborts. */

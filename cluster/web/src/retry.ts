@@ -79,6 +79,7 @@ class Tries {
   readonly #forget: () => void;
   readonly #timer: ReturnType<typeof setTimeout> | undefined;
   readonly signal = this.#abort.signal;
+  readonly #login: number | undefined;
   #session: Session | undefined;
   #failures = 0;
   #began = 0;
@@ -90,6 +91,7 @@ class Tries {
     this.#link = link;
     this.#policy = policy;
     this.#session = link.session;
+    this.#login = link.login;
     const abort = () => this.#abort.abort();
     this.#forget = onAbort(policy.signal, abort);
     const timeout = policy.timeout ?? defaultTimeout;
@@ -104,7 +106,8 @@ class Tries {
     const mayBeForgotten = !this.#policy.repeatable && this.#doubt && this.#began - this.#doubt.began > keyLifetime;
     if (mayBeForgotten) this.#abort.abort();
     if (this.signal.aborted) throw this.#last ?? this.#aborted();
-    this.#session ??= this.#link.session;
+    // A request from before the first connection belongs to that one, unless somebody has signed in since.
+    if (this.#login === this.#link.login) this.#session ??= this.#link.session;
     if (this.#session !== this.#link.session) throw sessionChanged();
   }
 

@@ -66,6 +66,7 @@ function closed(): MartinelliError {
 export class Socket implements Link {
   /** It stays the same object while principal and cluster stay the same. */
   session: Session | undefined;
+  login = 0;
   connection: Connection = { status: "connecting" };
 
   readonly #options: SocketOptions;
@@ -150,6 +151,7 @@ export class Socket implements Link {
   reconnect(): void {
     if (this.connection.status === "closed") return;
     this.session = undefined;
+    this.login++;
     this.#hangUp();
     this.#connect();
     this.#announce({ status: "connecting" });

@@ -9,6 +9,7 @@ import { type Source, type Store, writePolicy } from "./store.js";
 interface Write extends Layer {
   request: Request;
   session: Session | undefined;
+  login: number;
   /** It still waits for an earlier write, and has no signal or key of its own. */
   isReplaceable: boolean;
   done: Promise<void>;
@@ -99,7 +100,8 @@ export class ThinStore implements Store {
     const activity = this.#activityOf(source);
     const isPlain = !options.signal && !options.idempotencyKey;
     let write = activity.writes.at(-1);
-    if (isPlain && write?.isReplaceable && write.session === this.#socket.session && overwrites(layer, write)) {
+    const isSameUser = write?.login === this.#socket.login && write.session === this.#socket.session;
+    if (isPlain && isSameUser && write?.isReplaceable && overwrites(layer, write)) {
       // Otherwise a slider would queue a round trip for each of its positions.
       Object.assign(write, layer).request.body = change;
     } else {
@@ -136,7 +138,8 @@ export class ThinStore implements Store {
         throw error;
       },
     );
-    const write: Write = { ...layer, request, session: this.#socket.session, isReplaceable: before.length > 0, done };
+    const { session, login } = this.#socket;
+    const write: Write = { ...layer, request, session, login, isReplaceable: before.length > 0, done };
     activity.writes.push(write);
     for (const watch of activity.watches) watch.value.add(write);
     return write;

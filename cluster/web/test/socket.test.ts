@@ -78,6 +78,19 @@ for (const [principal, cluster] of [
   });
 }
 
+test("the writes of a user who never got a connection are not made for the next", async (t) => {
+  const { client, silo } = scripted(t);
+  const { set } = client.variable(Title("a"));
+  const failed = ["a", "ada"].map((title) => assert.rejects(set(title), { code: "SessionChanged", fate: "not-run" }));
+  client.reconnect();
+  const written = set("bob");
+  await silo.welcome("bob");
+  const { id, body } = await silo.take("write");
+  assert.deepEqual(body, { set: "bob" });
+  await silo.say({ id, result: null });
+  await Promise.all([...failed, written]);
+});
+
 test("a silent connection is replaced by one to the next address, with a fresh token", async (t) => {
   let tokens = 0;
   const { client, silo, pass } = scripted(t, { url: ["http://127.0.0.1/a", "https://127.0.0.1/b/"], token: () => String(++tokens) });

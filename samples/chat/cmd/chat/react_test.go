@@ -66,10 +66,11 @@ func TestReactPageInChromium(t *testing.T) {
 	chosen.Store(1)
 	c.Kill(0)
 	c.Settle()
-	says(ada, "A silo has just died, by the way.")
-	says(zoe, "Has it? Nothing is missing here.")
+	// A like is repeated if it is lost, and a message is not. Once it shows, both pages are connected again.
 	require.NoError(t, zoe.Click(ctx, "article button"))
 	sees(ada, "article button b", "1")
+	says(ada, "A silo has just died, by the way.")
+	says(zoe, "Has it? Nothing is missing here.")
 	require.Empty(t, append(ada.Errors(), zoe.Errors()...))
 
 	if dir := os.Getenv("SCREENSHOTS"); dir != "" {
