@@ -17,7 +17,7 @@ import (
 // else sees those before it returns. If f or one of its writes fails, nothing is changed. A group inside a group is a part of it.
 //
 // A group has no isolation: nobody checks that what f has read is still true. Use txn.Atomic for that. Calls of grains are no part
-// of a group. A write that requires the silos fails with grains.ErrUnsupported. More than 256 writes or 256 KiB fail with
+// of a group. A write that requires the silos fails with txn.ErrUnsupported. More than 256 writes or 256 KiB fail with
 // grains.ErrTooLarge.
 func (n *Node) Group(ctx context.Context, f func(ctx context.Context) error) error {
 	if outer := n.groupOf(ctx); outer != nil {

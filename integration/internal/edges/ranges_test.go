@@ -1,0 +1,174 @@
+package edges
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/edge"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/graintest"
+	allow "github.com/martinelli-go/martinelli/grains/rules"
+	"github.com/martinelli-go/martinelli/grains/variable"
+)
+
+type card struct {
+	Board  string
+	Number int64
+}
+
+// cards has one replica, so each silo has other keys.
+var cards = variable.By[card](variable.Set[string]("cards", variable.Replicas(1)))
+
+func cardsKind() grains.Kind { return variable.SetKindBy(cards, crdt.StringCodec[string]()) }
+
+func TestANewKeyIsReadAtOnce(t *testing.T) {
+	onSilos(t, graintest.Config{Silos: 2}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
+		require.NoError(t, Notes.At(c, "taken").Add(ctx, "theirs"))
+		d := c.Device("ada")
+		d.Disconnect()
+		for _, key := range []string{"new", "taken"} {
+			notes := Notes.At(d, key)
+			require.ErrorIs(t, notes.Remove(ctx, "typo"), edge.ErrNotHeld)
+			require.NoError(t, errors.Join(d.Create(ctx, notes), notes.Add(ctx, "mine", "typo"), notes.Remove(ctx, "typo", "theirs")))
+		}
+		d.Restart()
+		require.Equal(t, "mine|mine", notesOf(ctx, d, "new", "taken"))
+		deliver(ctx, t, d)
+		require.Equal(t, "mine|mine theirs", notesOf(ctx, d, "new", "taken"))
+	})
+}
+
+func TestARangeFollowsItsKeysOnAllSilos(t *testing.T) {
+	onSilos(t, graintest.Config{Silos: 3, Grains: []grains.Kind{cardsKind()}}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
+		var want []card
+		write := func(p variable.Place, n int) {
+			for range n {
+				key := card{"a,b", int64(100 + len(want))}
+				require.NoError(t, cards.At(p, key).Add(ctx, "x"))
+				want = append(want, key)
+			}
+			time.Sleep(time.Second)
+		}
+		require.NoError(t, errors.Join(cards.At(c, card{"a", 1}).Add(ctx, "x"), cards.At(c, card{"a,bc", 1}).Add(ctx, "x")))
+		write(c, 70)
+		d, other := c.Device("ada"), c.Device("bob")
+		board := func(d *graintest.Device) edge.Range[card] { return edge.Under(d.Node, cards, "a,b") }
+		has := func(d *graintest.Device) {
+			t.Helper()
+			require.Equal(t, want, must(board(d).Keys(ctx)))
+		}
+		require.ErrorContains(t, d.Hold(ctx, edge.Under(d.Node, cards, int64(1))), "use edge.Prefix")
+		require.NoError(t, d.Hold(ctx, board(d)))
+		has(d)
+		require.Len(t, d.Held(), 70)
+		write(c, 10)
+		write(other, 10)
+		has(d)
+
+		d.Disconnect()
+		write(d, 1)
+		d.Restart()
+		has(d)
+		require.False(t, must(cards.At(d, card{"a,b", 999}).Contains(ctx, "x")), "the key was not listed")
+		write(c, 10)
+		d.Connect()
+		require.NoError(t, d.CatchUp(ctx))
+		has(d)
+
+		deliver(ctx, t, d)
+		c.Kill(2)
+		require.ErrorIs(t, other.Hold(ctx, board(other)), edge.ErrNotHeld, "a part of the keys is not shown as all")
+		has(d)
+		c.Restart(2)
+		c.Settle()
+		write(c, 10)
+		require.NoError(t, errors.Join(d.CatchUp(ctx), other.CatchUp(ctx)))
+		has(d)
+		has(other)
+
+		require.NoError(t, cards.At(c, want[0]).Remove(ctx, "x"))
+		want = want[1:]
+		time.Sleep(time.Second)
+		has(d)
+		require.NoError(t, d.Hold(ctx, cards.At(d, want[0])))
+		d.Release(board(d))
+		require.NoError(t, cards.At(c, card{"a,b", 1}).Add(ctx, "x"))
+		time.Sleep(time.Second)
+		require.Len(t, d.Held(), 1)
+	})
+}
+
+func TestARangeHasOnlyWhatMayBeRead(t *testing.T) {
+	var secret, unsure, asked atomic.Int64
+	var expelled atomic.Bool
+	readable := func(_ context.Context, r allow.Request[card]) (bool, error) {
+		if asked.Add(1); r.Key.Number == unsure.Load() {
+			return false, grains.ErrNotExecuted
+		}
+		return r.Key.Number != secret.Load() && !expelled.Load(), nil
+	}
+	member := func(_ context.Context, r allow.Request[string]) (bool, error) {
+		return r.Key == r.Principal && !expelled.Load(), nil
+	}
+	config := graintest.Config{Silos: 2, Grains: []grains.Kind{cardsKind()}, Rules: []allow.Rule{
+		allow.Read(cards, readable), allow.Under(cards, member), allow.List(Notes, allow.SignedIn), allow.Admin(allow.ByPort),
+	}}
+	onSilos(t, config, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
+		for n := range int64(20) {
+			require.NoError(t, errors.Join(cards.At(c, card{"ada", 1 + n%3}).Add(ctx, "x"), cards.At(c, card{"bob", n}).Add(ctx, "x")))
+		}
+		d := c.Device("ada")
+		board := edge.Under(d.Node, cards, "ada")
+		keys := func() string {
+			time.Sleep(2 * time.Second)
+			return fmt.Sprint(must(board.Keys(ctx)))
+		}
+		for _, prefix := range []string{"", "ada", "bob,"} {
+			require.ErrorIs(t, d.Hold(ctx, edge.Prefix(d.Node, cards, prefix)), grains.ErrDenied)
+		}
+		require.NoError(t, d.Hold(ctx, edge.Prefix(d.Node, Notes, "any")))
+		secret.Store(2)
+		unsure.Store(3)
+		require.ErrorIs(t, d.Hold(ctx, board), edge.ErrNotHeld)
+		unsure.Store(0)
+		require.Equal(t, "[{ada 1} {ada 3}]", keys())
+		require.Less(t, asked.Load(), int64(20), "no rule was asked about the other board")
+		d.Disconnect()
+		require.False(t, must(cards.At(d, card{"ada", 2}).Contains(ctx, "x")), "the device has not heard of it")
+		d.Connect()
+
+		require.Equal(t, "[{ada 1} {ada 3}]", keys())
+		secret.Store(1)
+		require.NoError(t, c.Silo(1).Recheck(ctx, cards.At(c, card{"ada", 1}).ID()))
+		require.Equal(t, "[{ada 2} {ada 3}]", keys())
+
+		expelled.Store(true)
+		require.NoError(t, c.Silo(1).Revoke(ctx, "ada"))
+		time.Sleep(5 * time.Second)
+		_, err := board.Keys(ctx)
+		require.ErrorIs(t, err, grains.ErrDenied)
+		require.Empty(t, d.Held())
+	})
+}
+
+func TestRangesCountForQuotas(t *testing.T) {
+	withQuota(t, 1, silo.Quota{Readers: 1, Held: 2}, func(t *testing.T, c *graintest.Cluster, _ *silo.Quota) {
+		d, ctx := c.Device("bob"), t.Context()
+		for _, key := range []string{"a/1", "b/1", "b/2", "b/3"} {
+			require.NoError(t, Clicks.At(c, key).Add(ctx, 1))
+		}
+		a, b := edge.Prefix(d.Node, Clicks, "a/"), edge.Prefix(d.Node, Clicks, "b/")
+		require.NoError(t, d.Hold(ctx, a))
+		require.ErrorContains(t, d.Hold(ctx, b), "quota (Readers)")
+		d.Release(a)
+		require.ErrorContains(t, d.Hold(ctx, b), "quota (Held)")
+	})
+}
