@@ -245,7 +245,7 @@ type (
 	//
 	//	Principal string
 	//	Variable  ID     // the variable that is read
-	//	Keys      bool   // the keys of all variables of Variable's kind are listed; its key is empty
+	//	Keys      bool   // the keys of Variable's kind are listed; its key is empty, or the prefix of an edge.Range
 	//	View      string // the view that is followed, or the family of variables that is followed as a whole
 	//
 	// and a method String for logs. Principal is as in Call.

@@ -69,3 +69,5 @@ func (errNoKind) Error() string {
 	return "this node does not know the kind: add the Shared() of its package to edge.Config.Grains"
 }
 func (errNoKind) Unwrap() error { return wire.ErrNoSuchKind }
+
+func because(reason string, is error) error { return fmt.Errorf("%s: %w", reason, is) }

@@ -163,11 +163,11 @@ func (m *Machine) unreadable(v *variable) error {
 	case v.denied == ErrDropped.Error():
 		return ErrDropped
 	case v.denied != "":
-		return fmt.Errorf("%s: %w", v.denied, wire.ErrDenied)
+		return because(v.denied, wire.ErrDenied)
 	case v.broken != nil:
 		return fmt.Errorf("what was sent of it is of another type than this build's: %w", &wire.DecodeFailure{Err: v.broken})
 	case !v.complete && v.waits != "":
-		return fmt.Errorf("%s: %w", v.waits, ErrNotHeld)
+		return because(v.waits, ErrNotHeld)
 	case !v.complete:
 		return ErrNotHeld
 	case !m.current(v) && m.tooOld(v.confirmed):

@@ -64,8 +64,8 @@ func roomFor[T any](all *[]T, b []byte, l list) error {
 }
 
 func (m *Message) makeRoom(b []byte) error {
-	return cmp.Or(roomFor(&m.Release, b, releases), roomFor(&m.Counts, b, peerCounts), roomFor(&m.Prunes, b, peerPrunes),
-		roomFor(&m.Follows, b, follows))
+	_, err := follows.count(b)
+	return cmp.Or(err, roomFor(&m.Release, b, releases), roomFor(&m.Counts, b, peerCounts), roomFor(&m.Prunes, b, peerPrunes))
 }
 
 func (g *Grouped) makeRoom(b []byte) error { return roomFor(&g.Changes, b, groupChanges) }

@@ -265,7 +265,9 @@ func (m *Message) appendList(b []byte, n protowire.Number) []byte {
 	case 15:
 		b = appendItems(b, n, m.Prunes, func(root crdt.Actor) item { return item{opening: root} })
 	case 24:
-		b = appendItems(b, n, m.Follows, func(f Follow) item { return item{id: f.Prefix, number: f.Number} })
+		for _, f := range m.Follows { // they are few, and another appendItems makes a page larger
+			b = protowire.AppendBytes(protowire.AppendTag(b, n, protowire.BytesType), putItem(nil, &item{id: f.Prefix, number: f.Number}))
+		}
 	}
 	return b
 }

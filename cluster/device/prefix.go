@@ -138,7 +138,7 @@ func (m *Machine) follow(p *prefix) {
 	case m.lattice(p.id) == nil:
 		p.current = true
 	case m.silo.can&CanFollow == 0:
-		p.current, p.problem = true, fmt.Errorf("the silo lists no prefixes. Upgrade it: %w", wire.ErrUnsupported)
+		p.current, p.problem = true, because("the silo lists no prefixes. Upgrade it", wire.ErrUnsupported)
 	default:
 		m.fetches++
 		p.number, p.current, p.problem, p.crowded = m.fetches, false, nil, nil
@@ -154,7 +154,11 @@ func (m *Machine) listed(l *Listed, bySilo bool) {
 	}
 	for i := 0; i < len(l.Keys) && p.crowded == nil; i++ {
 		id := wire.NewID(p.id.Kind(), l.Keys[i])
-		if v := m.variables[id]; Under(id, p.id) && (bySilo || v == nil || !v.barred) {
+		switch v := m.variables[id]; {
+		case v != nil && v.created && bySilo: // the right to read it has come
+			m.silo.answeredAt = m.fetches
+			m.wantFetch(v)
+		case Under(id, p.id) && (bySilo || v == nil || !v.barred):
 			p.crowded = m.Borrow(id)
 		}
 	}
@@ -166,11 +170,11 @@ func (m *Machine) listed(l *Listed, bySilo bool) {
 		return
 	case l.Denied && p.created: // the right may come with a change that waits here
 	case l.Denied:
-		p.confirmed, p.problem = 0, fmt.Errorf("%s: %w", l.Reason, wire.ErrDenied)
+		p.confirmed, p.problem = 0, because(l.Reason, wire.ErrDenied)
 	case l.TooMany:
-		p.confirmed, p.problem = 0, fmt.Errorf("%w: more than %d keys have the prefix. Use a longer one", wire.ErrTooLarge, MaxHeld)
+		p.confirmed, p.problem = 0, because("too many keys have the prefix. Use a longer one", wire.ErrTooLarge)
 	case l.Reason != "":
-		p.problem = fmt.Errorf("%s: %w", l.Reason, ErrNotHeld)
+		p.problem = because(l.Reason, ErrNotHeld)
 	default:
 		p.confirmed, p.created, p.problem = m.Now(), false, nil
 	}
@@ -222,7 +226,13 @@ func (m *Machine) Listing() (waits bool, ids []wire.ID) {
 
 // takeFollow notes which keys a peer wants to hear of, and names those that the device has.
 func (m *Machine) takeFollow(p *peer, f Follow) {
-	p.prefixes = slices.DeleteFunc(p.prefixes, func(id wire.ID) bool { return id == f.Prefix })
+	others := p.prefixes[:0] // smaller in a browser than slices.DeleteFunc
+	for _, id := range p.prefixes {
+		if id != f.Prefix {
+			others = append(others, id)
+		}
+	}
+	p.prefixes = others
 	if f.Number == 0 || len(p.prefixes) >= MaxPrefixes {
 		return
 	}

@@ -75,17 +75,11 @@ func (m *Machine) CountRefused() int {
 	return len(m.refused.all)
 }
 
-// Dismiss forgets those of which gone says so, and the rest of their groups.
+// Dismiss forgets those of which gone says so.
 func (m *Machine) Dismiss(gone func(Refused) bool) {
 	var places []uint64
-	groups := map[uint64]bool{}
-	for _, r := range m.refused.all {
-		if r.Grouped() && gone(r.Refused) {
-			groups[r.Group.ID] = true
-		}
-	}
 	for place, r := range m.refused.all {
-		if groups[r.Group.ID] || gone(r.Refused) {
+		if gone(r.Refused) {
 			places = append(places, place)
 		}
 	}

@@ -19,7 +19,7 @@ func noteWritten(ctx context.Context, id wire.ID) {
 // Atomic implements wire.Engine. It returns when the node shows what the block's function has written.
 func (e *engine) Atomic(ctx context.Context, c wire.Closure) error {
 	if (*Node)(e).groupOf(ctx) != nil {
-		return errBlockInGroup
+		return errBlockInGroup()
 	}
 	if wire.BlockOf(ctx) != nil { // it is a part of the outer one
 		return e.link.Engine().Atomic(ctx, c)

@@ -24,7 +24,7 @@ func (n *Node) Group(ctx context.Context, f func(ctx context.Context) error) err
 		return outer.fail(f(ctx))
 	}
 	if wire.BlockOf(ctx) != nil {
-		return errBlockInGroup
+		return errBlockInGroup()
 	}
 	g := &group{node: n}
 	n.step(func(m *device.Machine) { g.changes = m.NewGroup() })
@@ -39,11 +39,9 @@ func (n *Node) Group(ctx context.Context, f func(ctx context.Context) error) err
 	return err
 }
 
-var (
-	errBlockInGroup = fmt.Errorf("a group and an atomic block cannot contain each other. Use one of them: %w", wire.ErrUnsupported)
-	errLevelInGroup = fmt.Errorf("a group reads and writes on the device. Leave out the level, the session or the receipt: %w", wire.ErrUnsupported)
-	errGroupEnded   = fmt.Errorf("the group of this context has ended. Use another context: %w", wire.ErrNotExecuted)
-)
+func errBlockInGroup() error {
+	return fmt.Errorf("a group and an atomic block cannot contain each other. Use one of them: %w", wire.ErrUnsupported)
+}
 
 // groupKey is the key of a context's grouping.
 type groupKey struct{ node *Node }
@@ -70,11 +68,11 @@ type group struct {
 // use is whenHeld inside the group.
 func (g *group) use(ctx context.Context, id wire.ID, f func(*device.Machine) error) error {
 	if how := wire.ConsistencyOf(ctx); demanding(how) || how.Once != nil && how.Once.Silo != "" {
-		return errLevelInGroup
+		return fmt.Errorf("a group reads and writes on the device. Leave out the level, the session or the receipt: %w", wire.ErrUnsupported)
 	}
 	return g.node.whenHeld(ctx, id, func() error {
 		if g.changes == nil {
-			return errGroupEnded
+			return fmt.Errorf("the group of this context has ended. Use another context: %w", wire.ErrNotExecuted)
 		}
 		return f(g.node.machine)
 	})

@@ -120,14 +120,17 @@ func (n *Node) redo(ctx context.Context, r *Refusal) error {
 	return err
 }
 
-// Dismiss takes changes out of Refused.
+// Dismiss takes changes out of Refused, with the rest of their groups.
 func (n *Node) Dismiss(all ...*Refusal) {
-	gone := map[uint64]*Refusal{}
+	gone := map[uint64]*Refusal{} // by group or by place; the number of a group is greater than any place
 	for _, r := range all {
-		gone[r.change.Place] = r
+		gone[cmp.Or(r.Group, r.change.Place)] = r
 	}
 	n.step(func(m *device.Machine) {
-		m.Dismiss(func(r device.Refused) bool { return gone[r.Place] != nil && r.Is(gone[r.Place].change) })
+		m.Dismiss(func(r device.Refused) bool {
+			given := gone[cmp.Or(r.Group.ID, r.Place)]
+			return given != nil && (r.Grouped() || r.Is(given.change))
+		})
 	})
 }
 

@@ -160,18 +160,13 @@ func (d *holder) hear(b []byte) error {
 		return session.ErrClosed
 	}
 	for _, id := range m.Release {
-		if d.allowed(id) { // a change may have passed the release
-			d.relist(id)
-		}
+		d.relist(id) // a change, or the key's name, may have passed the release
 		d.release(id)
 	}
 	for _, f := range m.Follows {
 		if err := d.follow(f); err != nil {
 			return err
 		}
-	}
-	if d.timer == nil && (m.Fetch != nil || len(d.follows) > 0) {
-		d.timer = time.AfterFunc(d.guest.Every, d.askAgain)
 	}
 	if f := m.Fetch; f != nil {
 		if d.fetches++; d.fetches > device.MaxFetches {
@@ -185,6 +180,9 @@ func (d *holder) hear(b []byte) error {
 			f.Wants[i].Variable = d.want(f.Wants[i].Variable, f.Number)
 		}
 		go d.guarded(func() { defer release(); d.serve(f) })
+	}
+	if d.timer == nil && (m.Fetch != nil || len(d.follows) > 0) {
+		d.timer = time.AfterFunc(d.guest.Every, d.askAgain)
 	}
 	if m.AskTime {
 		d.backlog.Now = time.Now().UnixNano()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -170,5 +171,19 @@ func TestRangesCountForQuotas(t *testing.T) {
 		require.ErrorContains(t, d.Hold(ctx, b), "quota (Readers)")
 		d.Release(a)
 		require.ErrorContains(t, d.Hold(ctx, b), "quota (Held)")
+	})
+}
+
+func TestARangeOfLongKeysComesInPages(t *testing.T) {
+	onSilos(t, graintest.Config{Silos: 2, MaxMessage: 16 << 10}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
+		var want []string
+		for i := range 100 {
+			want = append(want, fmt.Sprintf("b/%04000d", i))
+			require.NoError(t, Lonely.At(c, want[i]).Add(ctx, "x"))
+		}
+		d := c.Device("ada")
+		all := edge.Prefix(d.Node, Lonely, "b/")
+		require.NoError(t, d.Hold(ctx, all))
+		require.True(t, slices.Equal(want, must(all.Keys(ctx))))
 	})
 }
