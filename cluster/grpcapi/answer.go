@@ -1,0 +1,149 @@
+package grpcapi
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"net/http"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+)
+
+// answer is the http.ResponseWriter for the API. It keeps a result or a problem, and passes events on as they come.
+type answer struct {
+	outer  http.ResponseWriter
+	header http.Header
+	yield  func(element []byte) error // nil unless the method is an iterator
+
+	status int
+	body   []byte
+	ended  bool  // the iterator has no more elements
+	err    error // has ended it early
+}
+
+func (a *answer) Header() http.Header { return a.header }
+
+// Unwrap lets the API set the deadlines of the connection.
+func (a *answer) Unwrap() http.ResponseWriter { return a.outer }
+
+// Flush does nothing: Connect flushes each message.
+func (a *answer) Flush() {}
+
+func (a *answer) WriteHeader(status int) {
+	if a.status != 0 {
+		return
+	}
+	a.status = status
+	header := a.outer.Header()
+	for name, values := range a.header {
+		if !strings.HasPrefix(name, "Content-") {
+			header[name] = append(header[name], values...)
+		}
+	}
+	if header.Get("Access-Control-Allow-Origin") != "" {
+		header.Add("Access-Control-Expose-Headers", "Grpc-Status, Grpc-Message, Grpc-Status-Details-Bin")
+	}
+}
+
+func (a *answer) Write(b []byte) (int, error) {
+	a.WriteHeader(http.StatusOK)
+	a.body = append(a.body, b...)
+	for a.yield != nil && a.status == http.StatusOK && a.err == nil {
+		event, rest, whole := bytes.Cut(a.body, []byte("\n\n"))
+		if !whole {
+			break
+		}
+		a.body, a.err = rest, a.event(event)
+	}
+	return len(b), a.err
+}
+
+// event takes one server-sent event. The API writes its name first, and its data on the last line.
+func (a *answer) event(event []byte) error {
+	switch _, data, hasData := bytes.Cut(event, []byte("data: ")); {
+	case bytes.HasPrefix(event, []byte("event: problem\n")):
+		return errorOf(a.status, data)
+	case bytes.HasPrefix(event, []byte("event: end\n")):
+		a.ended = true
+	case hasData:
+		var update struct{ Value json.RawMessage }
+		if err := json.Unmarshal(data, &update); err != nil {
+			return err
+		}
+		return a.yield(update.Value)
+	}
+	return nil
+}
+
+// result is for when the API has returned.
+func (a *answer) result(ctx context.Context) ([]byte, error) {
+	failed, cut := a.status >= http.StatusMultipleChoices, a.yield != nil && !a.ended
+	switch {
+	case (failed || cut) && ctx.Err() != nil:
+		return nil, ctx.Err()
+	case failed:
+		return nil, errorOf(a.status, a.body)
+	case cut:
+		return nil, cmp.Or(a.err, errors.New("the iterator was lost before its end"))
+	}
+	return a.body, nil
+}
+
+// problem is an error of the API.
+type problem struct {
+	Status                        int
+	Name, Detail, Fate, ID, Field string
+	Data                          json.RawMessage
+	Retry                         bool
+	RetryAfter                    int
+}
+
+func errorOf(status int, body []byte) error {
+	p := problem{Status: status}
+	if err := json.Unmarshal(body, &p); err != nil { // Middleware around the API has answered.
+		p.Detail = http.StatusText(status)
+	}
+	return p.asError()
+}
+
+var codes = map[int]connect.Code{
+	http.StatusBadRequest:            connect.CodeInvalidArgument,
+	http.StatusUnauthorized:          connect.CodeUnauthenticated,
+	http.StatusForbidden:             connect.CodePermissionDenied,
+	http.StatusNotFound:              connect.CodeUnimplemented,
+	http.StatusConflict:              connect.CodeFailedPrecondition,
+	http.StatusGone:                  connect.CodeAborted,
+	http.StatusRequestEntityTooLarge: connect.CodeResourceExhausted,
+	http.StatusUnprocessableEntity:   connect.CodeFailedPrecondition,
+	http.StatusTooManyRequests:       connect.CodeResourceExhausted,
+	http.StatusInternalServerError:   connect.CodeInternal,
+	http.StatusNotImplemented:        connect.CodeUnimplemented,
+}
+
+func (p problem) asError() error {
+	code := cmp.Or(codes[p.Status], connect.CodeUnknown)
+	if p.Status == http.StatusServiceUnavailable && p.Retry { // Clients and proxies repeat a call after this code.
+		code = connect.CodeUnavailable
+	}
+	metadata := map[string]string{"fate": p.Fate, "id": p.ID, "field": p.Field, "data": string(p.Data)}
+	maps.DeleteFunc(metadata, func(_, value string) bool { return value == "" })
+	details := []proto.Message{&errdetails.ErrorInfo{Domain: "martinelli", Reason: p.Name, Metadata: metadata}}
+	if p.Retry {
+		details = append(details, &errdetails.RetryInfo{RetryDelay: durationpb.New(time.Duration(p.RetryAfter) * time.Second)})
+	}
+	failure := connect.NewError(code, errors.New(p.Detail))
+	for _, message := range details {
+		if detail, err := connect.NewErrorDetail(message); err == nil { // The code and the text are still true.
+			failure.AddDetail(detail)
+		}
+	}
+	return failure
+}

@@ -1,0 +1,151 @@
+// Package grpcapi serves grains by gRPC, gRPC-Web and Connect, for the .proto files that grainc writes.
+//
+// It passes each call to the handler of Silo.API, inside the process. So both have the same principals, rules, quotas and
+// idempotency keys, and serve the same methods. docs/grpc.md is the manual.
+package grpcapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strconv"
+
+	"connectrpc.com/grpcreflect"
+	"github.com/bufbuild/protocompile"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// Config says what a handler serves. Grains and Protos are required.
+type Config struct {
+	// Grains are those of the silo's Config.
+	Grains []grains.Kind
+	// Protos are the texts of the files that grainc -proto has written, one for each package.
+	Protos []string
+	// Reflection lets tools such as grpcurl ask for these files. Anybody may ask, also about methods that are not served.
+	Reflection bool
+	// MaxMessage bounds a request, and its form in JSON, in bytes. Default 4 MiB. APIConfig.MaxBody applies too.
+	MaxMessage int
+}
+
+// New returns a handler for the paths /package.Service/Method. api is what Silo.API has returned, without http.StripPrefix.
+// gRPC requires a server with HTTP/2.
+func New(api http.Handler, c Config) (http.Handler, error) {
+	if api == nil || len(c.Protos) == 0 || c.MaxMessage < 0 {
+		return nil, errors.New("grpcapi: give the handler of Silo.API, Config.Protos, and a MaxMessage that is not negative")
+	}
+	c.MaxMessage = cmp.Or(c.MaxMessage, 4<<20)
+	s := &server{Config: c, api: api, table: transcode.Of(c.Grains)}
+	for n, text := range c.Protos {
+		if err := s.addFile(text); err != nil {
+			return nil, fmt.Errorf("grpcapi: Protos[%d]: %w", n, err)
+		}
+	}
+	if c.Reflection {
+		if err := s.register(errdetails.File_google_rpc_error_details_proto); err != nil {
+			return nil, fmt.Errorf("grpcapi: %w", err)
+		}
+		services := grpcreflect.NamerFunc(func() []string { return s.services })
+		reflector := grpcreflect.NewReflector(services, grpcreflect.WithDescriptorResolver(&s.files))
+		s.mux.Handle(grpcreflect.NewHandlerV1(reflector, s.limit()))
+		s.mux.Handle(grpcreflect.NewHandlerV1Alpha(reflector, s.limit()))
+	}
+	return &s.mux, nil
+}
+
+type server struct {
+	Config
+	api      http.Handler
+	table    *transcode.Table
+	mux      http.ServeMux
+	files    protoregistry.Files
+	services []string
+}
+
+// What grainc writes into a file, above a service, and above a method.
+var (
+	packageLine    = regexp.MustCompile(`(?m)^package (\w+);`)
+	serviceComment = regexp.MustCompile(`(?s)is the kind "([^"]+)".*fingerprint (0x[0-9a-f]+)`)
+	methodComment  = regexp.MustCompile(`Method (\d+)`)
+)
+
+var errForeignFile = errors.New("this is not what grainc -proto writes. Give the text of its file, unchanged")
+
+func commentOf(d protoreflect.Descriptor) string {
+	return d.ParentFile().SourceLocations().ByDescriptor(d).LeadingComments
+}
+
+func (s *server) addFile(text string) error {
+	pkg := packageLine.FindStringSubmatch(text)
+	if pkg == nil {
+		return errForeignFile
+	}
+	name := pkg[1] + ".proto"
+	source := &protocompile.SourceResolver{Accessor: protocompile.SourceAccessorFromMap(map[string]string{name: text})}
+	compiler := protocompile.Compiler{Resolver: protocompile.WithStandardImports(source), SourceInfoMode: protocompile.SourceInfoStandard}
+	files, err := compiler.Compile(context.Background(), name)
+	if err != nil {
+		return err
+	}
+	if err := s.register(files[0]); err != nil {
+		return err
+	}
+	before, services := len(s.services), files[0].Services()
+	for n := range services.Len() {
+		if err := s.addService(services.Get(n)); err != nil {
+			return err
+		}
+	}
+	if len(s.services) == before {
+		return fmt.Errorf("no grain of %s is in Config.Grains. Add the Grains() of its package", name)
+	}
+	return nil
+}
+
+// register adds a file, and those that it imports.
+func (s *server) register(file protoreflect.FileDescriptor) error {
+	for n := range file.Imports().Len() {
+		imported := file.Imports().Get(n).FileDescriptor
+		if _, err := s.files.FindFileByPath(imported.Path()); err == nil {
+			continue
+		}
+		if err := s.register(imported); err != nil {
+			return err
+		}
+	}
+	return s.files.RegisterFile(file)
+}
+
+func (s *server) addService(service protoreflect.ServiceDescriptor) error {
+	about := serviceComment.FindStringSubmatch(commentOf(service))
+	if about == nil {
+		return errForeignFile
+	}
+	at := slices.IndexFunc(s.Grains, func(k grains.Kind) bool { return k.Name() == about[1] && k.Grain() != nil })
+	if at < 0 || service.Methods().Len() == 0 {
+		return nil
+	}
+	kind, built := s.table.Kind(about[1]), s.Grains[at].Grain().Of
+	if fingerprint, _ := strconv.ParseUint(about[2], 0, 64); kind == nil || built == nil || built.Fingerprint != fingerprint {
+		return fmt.Errorf("the file and the generated code describe different versions of %s. Run go generate", about[1])
+	}
+	s.services = append(s.services, string(service.FullName()))
+	for n := range service.Methods().Len() {
+		rpc := service.Methods().Get(n)
+		number := methodComment.FindStringSubmatch(commentOf(rpc))
+		at := slices.IndexFunc(kind.Methods, func(m *transcode.Method) bool { return number != nil && fmt.Sprint(m.Number) == number[1] })
+		if at < 0 {
+			return errForeignFile
+		}
+		s.mux.Handle((&method{s, kind.Name, kind.Methods[at], rpc}).handler())
+	}
+	return nil
+}
