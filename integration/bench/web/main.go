@@ -29,6 +29,7 @@ var parts = []struct {
 }{
 	{"sizes", (*run).sizes},
 	{"calls", (*run).calls},
+	{"values", (*run).values},
 	{"purchases", (*run).purchases},
 	{"node", (*run).node},
 	{"tabs", (*run).tabs},
