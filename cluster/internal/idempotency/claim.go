@@ -17,6 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
+	"github.com/martinelli-go/martinelli/txn/host"
 )
 
 // ErrReused says that the principal has used the key for another request.
@@ -62,9 +63,10 @@ type Claim struct {
 	// Again says that an earlier try may have run.
 	Again bool
 
-	store *Store
-	name  string
-	try   uint64
+	store  *Store
+	record known
+	name   string
+	try    uint64
 }
 
 // Claim claims a key until the deadline of ctx. It waits while another try runs. A refusal says that no try has run. After
@@ -72,15 +74,19 @@ type Claim struct {
 func (s *Store) Claim(ctx context.Context, r Request) (c *Claim, refusal, err error) {
 	name, try := hash(r.Principal, r.Key), rand.Uint64()|1
 	for pause, current := 2*time.Millisecond, false; ; pause = backoff.Next(pause, 200*time.Millisecond) {
-		err = s.change(ctx, name, func(b *bucket) bool {
+		record := s.read(keyOf(recordOf(name)))
+		err = s.change(ctx, &record, func(b *bucket) bool {
 			c, refusal = s.claim(ctx, b, &r, name, try)
 			return c != nil && c.Answer == nil
 		})
 		switch {
 		case err != nil:
 			return nil, nil, err
-		case c != nil, refusal != nil && current:
-			return c, refusal, nil
+		case c != nil:
+			c.record = record
+			return c, nil, nil
+		case refusal != nil && current:
+			return nil, refusal, nil
 		case refusal != nil: // This silo's replica may be behind.
 			if current, err = true, s.ledger.CatchUp(ctx); err != nil {
 				return nil, nil, err
@@ -136,19 +142,35 @@ func (s *Store) runs(e *entry) bool {
 	return !dead && time.Now().UnixMilli() < e.until
 }
 
-// change has f change the bucket of a name, and writes it if f returns true. It calls f again if the bucket was old.
-func (s *Store) change(ctx context.Context, name string, f func(*bucket) bool) error {
-	return s.ledger.Change(ctx, []commit.StateKey{keyOf(recordOf(name))}, func(values [][]byte) error {
-		b, err := decodeBucket(values[0])
-		if err != nil {
+// known is a record as it was last read or written.
+type known struct {
+	commit.Read
+	value []byte
+}
+
+func (s *Store) read(key commit.StateKey) known {
+	version, value, _ := s.ledger.Ledger.Get(key)
+	return known{commit.Read{Key: key, Version: version}, value}
+}
+
+// change has f change a record, and writes it if f returns true. It calls f again if the record was old. It does not wait for
+// this silo's replica, because a follower learns late that an entry is committed.
+func (s *Store) change(ctx context.Context, record *known, f func(*bucket) bool) error {
+	for ; ; *record = s.read(record.Key) {
+		b, err := decodeBucket(record.value)
+		if b.expire(); err != nil || !f(&b) {
 			return err
 		}
-		if b.expire(); f(&b) {
-			b.expire()
-			values[0] = b.append(nil)
+		b.expire() // an entry that f has released
+		record.value = b.append(nil)
+		record.Version, err = s.ledger.Blocks.Write(ctx, []commit.Read{record.Read}, []commit.Write{{Key: record.Key, Value: record.value}})
+		if !errors.Is(err, host.ErrStale) {
+			return err
 		}
-		return nil
-	})
+		if err := s.ledger.CatchUp(ctx); err != nil {
+			return err
+		}
+	}
 }
 
 // Settle stores the answer. In place of one that is too large it stores a wire.ErrReplyLost.
@@ -180,7 +202,7 @@ func (c *Claim) end(change func(*bucket, *entry)) error {
 	ctx, cancel := context.WithTimeout(c.store.life, settleTime)
 	defer cancel()
 	held := false
-	err := c.store.change(ctx, c.name, func(b *bucket) bool {
+	err := c.store.change(ctx, &c.record, func(b *bucket) bool {
 		e := b.find(c.name)
 		if held = e != nil && e.try == c.try; held {
 			change(b, e)
