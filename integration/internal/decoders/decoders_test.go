@@ -55,6 +55,7 @@ func ofDevices() []decodetest.Decoder {
 		{Share: &device.Share{Variable: id, Deltas: [][]byte{{1}}, Changes: []commit.Change{change}}},
 		{Share: &device.Share{Variable: id, Receipts: []device.Receipt{{Opening: crdt.FirstOpening, Receipt: receipt}}}},
 		{Share: &device.Share{Variable: id, Receipts: []device.Receipt{{Opening: crdt.FirstOpening}}}},
+		{Group: &device.Grouped{Changes: []commit.Change{change}}, Follows: []device.Follow{{Prefix: id}}, Listed: &device.Listed{Prefix: id, Keys: []string{""}}},
 		{Handed: &commit.Handed{Sequences: []commit.Answered{{}}}, Deltas: []commit.Delta{{Variable: id}}, Stale: []wire.ID{id}, Revoked: []device.Problem{{}}},
 		{Fetched: &device.Fetched{Problems: []device.Problem{{}}, Summaries: []device.Summary{{}}}, Tombstone: &commit.Tombstone{}},
 		{ // each list at its limit

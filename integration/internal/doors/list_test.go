@@ -23,6 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/cluster/mirror/exchange"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
 	"github.com/martinelli-go/martinelli/cluster/session"
@@ -82,6 +83,7 @@ var requests = map[string]string{
 
 	"device.HandIn":       authorize,
 	"device.Fetch":        authorizeRead,
+	"device.Follows":      authorizeRead,
 	"device.Past":         own,
 	"device.Release":      own,
 	"device.AskTime":      own,
@@ -100,6 +102,9 @@ var requests = map[string]string{
 	"device.Share":        unheard,
 	"device.Opening":      unheard,
 	"device.Prunes":       unheard,
+	"device.Can":          unheard,
+	"device.Group":        unheard,
+	"device.Listed":       unheard,
 	"device.Graft":        unheard,
 }
 
@@ -255,6 +260,11 @@ func TestEachRequestIsGuarded(t *testing.T) {
 			"exchange.Page":          view(exchange.Page),
 			"session.ServiceAtomic":  func() error { return guessInBlock(ctx, must(d.Online(ctx)), "bob") },
 			"device.Fetch":           func() error { return d.Hold(ctx, Items.At(d, "held")) },
+			"device.Follows": func() error {
+				all := edge.Prefix(d.Node, Items, "range/")
+				defer d.Release(all)
+				return d.Hold(ctx, all)
+			},
 			"device.HandIn": func() error {
 				require.NoError(t, Items.At(d, "written").Add(ctx, "milk"))
 				_ = d.Flush(ctx)
