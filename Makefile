@@ -70,8 +70,8 @@ test-deploy: ## check the manifest for Kubernetes against the published schema, 
 
 # A module of its own, too. Without msgpack Gin compiles in a few seconds.
 .PHONY: test-routers
-test-routers: ## test the handlers of silos behind Gin, Echo, chi and a reverse proxy
-	cd integration/routers && $(GO) test -vet=off -tags faults,nomsgpack ./...
+test-routers: ## test the handlers of silos behind Gin, Echo, chi and a reverse proxy, and gRPC with grpcurl, which micromamba installs
+	cd integration/routers && PATH="$$PATH:$$(../../.ci/grpcurl)" $(GO) test -vet=off -tags faults,nomsgpack ./...
 
 # A module of its own, too.
 .PHONY: test-postgres
@@ -105,6 +105,8 @@ lint-web: web-tools ## check the TypeScript with tsc, ESLint and Prettier
 .PHONY: test-web
 test-web: web-tools ## test the npm package under Node.js, against silos of which one is killed
 	$(GO) build -o bin/web-server ./integration/internal/web/server
+	@.ci/python
+	$(GO) tool grainc -openapi cluster/web/build/openapi/openapi.json ./integration/internal/web
 	rm -f cluster/web/build/*.test.js
 	cd cluster/web && npm test
 
@@ -198,17 +200,18 @@ lint: ## check formatting, vet, staticcheck, browser builds of what applications
 	@fmt=$$(gofmt -l $$(git ls-files '*.go' | grep -v '^codegen/.*testdata/')) && if [ -n "$$fmt" ]; then echo "not formatted (run gofmt -w):"; echo "$$fmt"; exit 1; fi
 	$(GO) vet ./...
 	$(GO) tool staticcheck -tags faults ./...
-	@check=$$($(GO) tool -n staticcheck) && for module in grains/state/postgres samples/deploy/validate integration/bench/peers integration/routers; do (cd $$module && $(GO) vet -tags faults,nomsgpack ./... && "$$check" -tags faults,nomsgpack ./...) || exit 1; done
+	@check=$$($(GO) tool -n staticcheck) && for module in cluster/grpcapi grains/state/postgres samples/deploy/validate integration/bench/peers integration/routers; do (cd $$module && $(GO) vet -tags faults,nomsgpack ./... && "$$check" -tags faults,nomsgpack ./...) || exit 1; done
 	GOOS=js GOARCH=wasm $(GO) build ./crdt/... ./grains ./grains/wire ./grains/variable ./grains/dataflow ./txn
 	GOOS=js GOARCH=wasm $(GO) vet $(PAGES)
 	GOOS=windows $(GO) vet ./cluster/internal/osfile
 	@check=$$($(GO) tool -n staticcheck) && GOOS=js GOARCH=wasm "$$check" -tags faults -tests=false $(PAGES) ./samples/wine/internal/shopper
 	$(GO) run ./codegen/internal/formatc -check
 	$(GO) tool grainc -check ./samples/... ./integration/...
+	cd integration/internal/web && $(GO) tool grainc -check -ts grain_gen.ts -proto web.proto
 
 .PHONY: test-random
-test-random: ## run grainc on 100 random interfaces (make test-all: on 24); each run makes others
-	$(GO) test -count=1 -run TestRandomInterfaces ./codegen/grainc -random.long -v
+test-random: web-tools ## run grainc on 100 random interfaces (make test-all: on 24); each run makes others
+	$(GO) test -count=1 -run TestRandomInterfaces ./codegen/grainc -random.long -random.ts -v
 
 .PHONY: test-edits
 test-edits: ## run grainc on 2,000 random changes of stored data (make test-all: on 200); each run makes others (some minutes)
