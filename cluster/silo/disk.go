@@ -100,7 +100,11 @@ func (s *run) checkWhole(store *consensus.Store) error {
 	c := s.config
 	if !store.Begun() {
 		pending := backup.Pending(c.DataDir)
-		if names, _ := c.on().List(pending); len(names) > 0 && !s.restore.Pending() {
+		names, err := c.on().List(pending)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return consensus.DiskError(c.DataDir, err)
+		}
+		if len(names) > 0 && !s.restore.Pending() {
 			return fmt.Errorf("%s holds a part of a backup, so the cluster would begin empty: keep it, and restore the backup into a new directory", pending)
 		}
 		return nil
