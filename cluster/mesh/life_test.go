@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -108,6 +109,38 @@ func TestBuildsSideBySide(t *testing.T) {
 		w.settle()
 		shows(t, notes.On(w.Node(1)), "hello")
 		require.NoError(t, trouble(w.Node(1)))
+	})
+}
+
+func TestAnOldBuildKeepsAndForwardsFieldsThatItLacks(t *testing.T) {
+	type note struct{ Title, Colour byte }
+	notes := variable.Set[note]("notes")
+	knowing := func(fields int) []grains.Kind {
+		return app(variable.SetKind(notes, wire.Codec[note]{
+			Append: func(b []byte, n note) []byte {
+				return append(b, []byte{1 << 3, n.Title, 2 << 3, n.Colour}[:2*fields]...)
+			},
+			Decode: func(b []byte) (note, error) {
+				var known [4]byte
+				copy(known[:2*fields], b)
+				return note{known[1], known[3]}, nil
+			},
+		}))
+	}
+	simulate(t, mesh.Config{Grains: knowing(2), Overlay: overlay.Config{Membership: overlay.Static}}, func(ctx context.Context, t *testing.T, w *world) {
+		w.changes[2] = func(c *mesh.Config) { c.Grains = knowing(1) }
+		w.Add(w.Add(w.Add()))
+		want := []note{{1, 7}, {2, 8}}
+		for _, n := range want { // the first by comparing, the second as a novelty
+			require.NoError(t, notes.On(w.Node(1)).Add(ctx, n))
+			w.settle()
+		}
+		w.restart(2, nil)
+		for _, id := range w.sim.Nodes() {
+			all, err := notes.On(w.Node(id)).All(ctx)
+			require.NoError(t, err)
+			require.ElementsMatch(t, want, slices.Collect(all))
+		}
 	})
 }
 

@@ -25,6 +25,16 @@ func TestBroadcastsThatMissANodeAreNoticed(t *testing.T) {
 	require.Equal(t, patience, cut.repaired)
 }
 
+func TestSmallMeshesMeetTheirBars(t *testing.T) {
+	b := &bench{&report.Report{}, true, new(bytes.Buffer)}
+	require.NoError(t, b.churn(t.Context()))
+	require.NoError(t, b.interest(t.Context()))
+	require.Len(t, b.Bars, 7)
+	for _, bar := range b.Bars {
+		require.True(t, bar.OK, "%+v", bar)
+	}
+}
+
 func TestAnUnknownPartIsRefused(t *testing.T) {
 	var stdout, stderr bytes.Buffer
 	require.Equal(t, report.ExitUsage, run(t.Context(), []string{"--short", "--only", "lasp,lisp"}, &stdout, &stderr))
