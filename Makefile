@@ -23,7 +23,7 @@ demo-edge: ## run the wine shop in headless browsers, for one customer and for f
 # Fewer collections of garbage save a quarter of the time.
 # Without cgo no C is compiled, and no second linker runs. The race detector turns it on again.
 CHECKS := test test-all test-quick test-rest test-deploy test-routers test-postgres test-wasm test-web test-offline test-browser test-ledgers test-omissions \
-	test-overlay test-devices test-seeds test-random test-edits test-zones test-sync test-protoc cover race race-short lint
+	test-overlay test-mesh test-devices test-seeds test-random test-edits test-zones test-sync test-protoc cover race race-short lint
 $(CHECKS): export GOFLAGS := $(shell $(GO) env GOFLAGS) -tags=faults -gcflags=all=-dwarf=false -ldflags=-w
 $(CHECKS): export GOGC ?= 400
 $(CHECKS): export CGO_ENABLED ?= 0
@@ -39,7 +39,7 @@ TESTED = $(patsubst $(shell $(GO) list -m)/%,./%,$(shell $(GO) list -e -tags fau
 QUICK := ./grains/stream/natsserver ./cluster/silo ./crdt ./crdt/crdttest ./crdt/flow ./cluster ./grains ./grains/variable ./grains/dataflow \
 	./txn ./grains/graintest ./integration/internal/permissions ./grains/telemetry ./grains/wire ./grains/stream ./grains/stream/natsstream \
 	./grains/state ./grains/state/local ./grains/state/natskv ./cluster/discovery ./cluster/edge ./cluster/edge/store ./cluster/edge/worker ./cluster/edge/qr ./codegen/wasm \
-	./cluster/overlay ./cluster/overlay/host ./cluster/overlay/deltasync ./cluster/machine/sim ./cluster/machine/omit
+	./cluster/overlay ./cluster/overlay/host ./cluster/mesh ./cluster/overlay/deltasync ./cluster/machine/sim ./cluster/machine/omit
 
 .PHONY: test
 test: ## before each commit: test the packages for applications, and the rules for imports and comments
@@ -145,6 +145,10 @@ test-ledgers: ## simulate two-phase commit with 20,000 seeds, and silos with sev
 test-omissions: ## search more deeply than make test-all for lost messages that break a protocol
 	$(GO) test -count=1 -vet=off -v -timeout 1h ./integration/omissions -long
 
+.PHONY: test-mesh
+test-mesh: ## simulate 1,500 histories of a mesh, with faults and old copies (a minute)
+	SIM_SEEDS=1500 $(GO) test -count=1 -vet=off ./cluster/mesh/internal/spread
+
 .PHONY: test-overlay
 test-overlay: ## simulate overlays of 1,024 nodes, and an hour of churn among 200 (some minutes)
 	$(GO) test -count=1 -vet=off -timeout 1h ./cluster/overlay -run 'Of1024|NodesAreSmall|Churn' -long -churn 200
@@ -177,7 +181,7 @@ cover: ## measure the test coverage of crdt and crdt/flow; it fails below 90 %
 	done
 
 # The race detector would find nothing in these. They simulate on one goroutine, or wait for the go command.
-SEQUENTIAL := ./crdt/crdttest ./crdt/flow ./cluster/machine/sim ./cluster/machine/omit ./cluster/overlay ./cluster/overlay/deltasync \
+SEQUENTIAL := ./cluster/mesh/internal/spread ./crdt/crdttest ./crdt/flow ./cluster/machine/sim ./cluster/machine/omit ./cluster/overlay ./cluster/overlay/deltasync \
 	./cluster/replica ./cluster/device ./codegen/% ./integration/docs ./integration/omissions ./integration/internal/capacity \
 	./integration/internal/encoders ./integration/internal/synccount ./integration/bench/crdt ./integration/bench/flow ./integration/bench/sync
 # With -short, simulations take fewer seeds. Without GORACE each process would sleep for a second when it ends.
@@ -190,7 +194,7 @@ race: ## test the packages PKG under the race detector (default: all that have g
 
 .PHONY: race-short
 race-short: ## test the transport, the silo, the edge and the hosts under the race detector, as CI does
-	$(RACE) ./cluster/silo/... ./actor ./cluster/edge/... $(filter %/host,$(TESTED))
+	$(RACE) ./cluster/silo/... ./actor ./cluster/edge/... ./cluster/mesh $(filter %/host,$(TESTED))
 
 # These have files for browsers only.
 PAGES := ./cluster/edge/... ./cluster/session ./grains/wire ./crdt/internal/order ./samples/wine/cmd/page ./integration/bench/edge/page

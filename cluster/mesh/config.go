@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/edge/store"
+	"github.com/martinelli-go/martinelli/cluster/internal/derive"
 	"github.com/martinelli-go/martinelli/cluster/internal/schema"
 	"github.com/martinelli-go/martinelli/cluster/mesh/internal/spread"
 	"github.com/martinelli-go/martinelli/cluster/overlay"
@@ -73,7 +74,9 @@ var (
 	// ErrNoInterest is the error of using a variable outside the node's interest, or a view whose sources it holds only in part.
 	ErrNoInterest = errors.New("this node does not hold it: add it to Config.Interest, or call SetInterest")
 	// ErrClosed is the error of using a node after Close.
-	ErrClosed = errors.New("this node of the mesh is closed")
+	ErrClosed = derive.ErrClosed
+	// ErrUnsupported is the error of what needs silos, such as a level or a bounded counter.
+	ErrUnsupported = wire.ErrUnsupported
 )
 
 // ConfigError says which setting is wrong or does not fit the store, and what to do.

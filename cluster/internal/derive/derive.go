@@ -30,7 +30,7 @@ import (
 )
 
 // ErrClosed is the error of reading a view after Close.
-var ErrClosed = errors.New("this node is closed, and computes no views")
+var ErrClosed = errors.New("this node is closed")
 
 // Sources is what views are computed from. Its methods are called from any goroutine.
 type Sources interface {
