@@ -305,7 +305,7 @@ bench-sync: ## count what replicas send each other, beside five published algori
 	$(GO) run ./integration/bench/sync $(ARGS)
 
 .PHONY: bench-scale
-bench-scale: ## measure overlays and synchronisation at up to 10,000 nodes, against their bars (ten minutes, 7 GB; ARGS="--only lasp": one part)
+bench-scale: ## measure overlays and synchronisation at up to 10,000 nodes, against their bars (15 minutes, 7 GB; ARGS="--only lasp": one part)
 	$(GO) run ./integration/bench/scale $(ARGS)
 
 .PHONY: experiments

@@ -66,7 +66,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	}
 	command := report.Command{
 		Name: "bench/scale",
-		About: "Measures overlays and synchronisation at up to 10,000 nodes; about ten minutes, 9 GB.\n\n" +
+		About: "Measures overlays and synchronisation at up to 10,000 nodes; about 15 minutes, 7 GB.\n\n" +
 			"  -only list\n    \tmeasure only these parts: " + strings.Join(names, ", "),
 		Results: "scale.json",
 	}
