@@ -60,6 +60,7 @@ type world interface {
 	dial(ctx context.Context, principal string) (session.Conn, error)
 	// Revoke calls that method of a silo that is up.
 	Revoke(ctx context.Context, principal string) error
+	Post(ctx context.Context, path, key, body string) (status int, answer string, err error)
 }
 
 // history has the rounds that each feature has written at each key.

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -98,6 +100,13 @@ func (s *simulation) dial(_ context.Context, principal string) (session.Conn, er
 
 func (s *simulation) Revoke(ctx context.Context, principal string) error {
 	return s.Silo(0).Revoke(ctx, principal)
+}
+
+func (s *simulation) Post(ctx context.Context, path, key, body string) (int, string, error) {
+	request, response := httptest.NewRequestWithContext(ctx, "POST", path, strings.NewReader(body)), httptest.NewRecorder()
+	request.Header.Set("Idempotency-Key", key)
+	api(s.Silo(0)).ServeHTTP(response, request)
+	return response.Code, response.Body.String(), nil
 }
 
 // The checks are those of real silos, so a feature that does not declare its lag fails here.

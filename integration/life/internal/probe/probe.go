@@ -61,6 +61,8 @@ type Site interface {
 	Ticket(ctx context.Context, principal string) (string, error)
 	// Revoke calls that method of a silo.
 	Revoke(ctx context.Context, principal string) error
+	// Post sends JSON to Silo.API, with an idempotency key.
+	Post(ctx context.Context, path, key, body string) (status int, answer string, err error)
 	// Claim notes that an idempotency key was given to some work. No other work may ever get it.
 	Claim(key, work string)
 }
