@@ -1,6 +1,6 @@
 // Command edge measures edge nodes against three silo processes, and ends with a table of bars.
 //
-//	go run ./integration/bench/edge [--only page,device,back,away,crowd,lost] [--short] [--json]
+//	go run ./integration/bench/edge [--only page,device,back,away,crowd,lost,friends] [--short] [--json]
 //
 // Each part starts silos of its own, with data directories. They serve devices over TLS on the loopback interface.
 //
@@ -10,6 +10,7 @@
 //	away    the bytes for a device that has missed a few changes of much data
 //	crowd   what many devices cost one silo
 //	lost    offline increments whose answers are lost
+//	friends signed changes between friends, beside unsigned ones between peers
 //
 // It exits 0 when it could measure, even if a bar is missed, and says so; 1 when it could not; 2 for flags that it does
 // not know. The bars are written to integration/results/edge.json too, and the heap of the silo with many devices to
@@ -46,7 +47,7 @@ type part struct {
 
 var parts = []part{
 	{"page", (*bench).page}, {"device", (*bench).device}, {"back", (*bench).back},
-	{"away", (*bench).away}, {"crowd", (*bench).crowd}, {"lost", (*bench).lost},
+	{"away", (*bench).away}, {"crowd", (*bench).crowd}, {"lost", (*bench).lost}, {"friends", (*bench).friends},
 }
 
 // partTime bounds one part, so that a fault ends it.
@@ -116,12 +117,13 @@ func choose(args []string) (chosen []part, rest []string, err error) {
 
 // plan is how much is measured.
 type plan struct {
-	page   pagePlan
-	device devicePlan
-	back   backPlan
-	away   awayPlan
-	crowd  crowdPlan
-	lost   lostPlan
+	page    pagePlan
+	device  devicePlan
+	back    backPlan
+	away    awayPlan
+	crowd   crowdPlan
+	lost    lostPlan
+	friends friendsPlan
 }
 
 var (
@@ -132,6 +134,7 @@ var (
 		awayPlan{elements: 1_000_000, sets: 1000, changes: 100, still: 500 * time.Millisecond},
 		crowdPlan{devices: 1000, keys: 50, rounds: 9, window: 6 * time.Second, rest: 2 * time.Second},
 		lostPlan{devices: 100, waves: 4, increments: 25, rest: time.Second},
+		friendsPlan{rounds: 9, writes: 500},
 	}
 	shortPlan = plan{
 		pagePlan{quality: 1, loads: 1, rounds: 1, writes: 10},
@@ -140,6 +143,7 @@ var (
 		awayPlan{elements: 200, sets: 20, changes: 8, still: 20 * time.Millisecond},
 		crowdPlan{devices: 5, keys: 3, rounds: 1, window: 100 * time.Millisecond},
 		lostPlan{devices: 3, waves: 2, increments: 5},
+		friendsPlan{rounds: 1, writes: 10},
 	}
 )
 

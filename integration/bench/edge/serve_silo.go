@@ -36,7 +36,7 @@ type siloRequest struct {
 func serveSilo(ctx context.Context, addr, join, dir string, stdin io.Reader, stdout io.Writer) (err error) {
 	c := silo.Config{
 		Grains: things.Grains(), Listen: addr, Join: join, DataDir: filepath.Join(dir, strings.ReplaceAll(addr, ":", "-")),
-		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})), Friends: &silo.Friends{},
 	}
 	if strings.HasPrefix(join, addr+",") {
 		c.Labels = map[string]string{things.Label: "yes"}

@@ -49,10 +49,12 @@ func (l *latencies) median() float64 { return report.Median(slices.Clone(l.media
 func (l *latencies) p99() float64    { return report.Median(slices.Clone(l.p99s)) }
 
 // p99Over is the median of the rounds' ratios.
-func (l *latencies) p99Over(other *latencies) float64 {
+func (l *latencies) p99Over(other *latencies) float64 { return medianRatio(l.p99s, other.p99s) }
+
+func medianRatio(rounds, others []float64) float64 {
 	var ratios []float64
-	for i, p99 := range l.p99s {
-		ratios = append(ratios, p99/other.p99s[i])
+	for i, one := range rounds {
+		ratios = append(ratios, one/others[i])
 	}
 	return report.Median(ratios)
 }
