@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/edge"
+	"github.com/martinelli-go/martinelli/cluster/edge/friends"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 	"github.com/martinelli-go/martinelli/grains"
@@ -265,8 +267,12 @@ func (a *application) checkClaims() error {
 
 // openDevice opens the store of a device.
 func (a *application) openDevice(ctx context.Context, name string, online bool, c edge.Config) (*edge.Node, error) {
+	principal := shop.Customer
+	if strings.HasPrefix(name, shop.FriendPrefix) {
+		principal, c.Friends = name, friends.Enable(friends.Config{})
+	}
 	if c.Keep = 10 * months; online {
-		a.signIn(shop.Customer, &c)
+		a.signIn(principal, &c)
 	}
 	if err := a.store(name, &c); err != nil {
 		return nil, err

@@ -19,6 +19,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/cluster/edge/store"
 	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/state"
@@ -64,6 +65,7 @@ func simulate(t *testing.T, b build, c graintest.Config) (*simulation, *applicat
 	if c.Grains, c.States, c.Rules = b.grains(), b.states(&state.Memory{}), shop.Rules(); c.Authorize == nil {
 		c.Authorize = shop.Authorize
 	}
+	c.Friends = &silo.Friends{}
 	for range c.Silos {
 		c.Labels = append(c.Labels, shop.Labels)
 	}

@@ -124,7 +124,9 @@ func (c *club) visit(d *graintest.Device) {
 	d.Disconnect()
 }
 
-func (c *club) note(d variable.Place, text string) { require.NoError(c.t, Notes.At(d, "us").Add(c.ctx, text)) }
+func (c *club) note(d variable.Place, text string) {
+	require.NoError(c.t, Notes.At(d, "us").Add(c.ctx, text))
+}
 
 func (c *club) has(at variable.Place, notes ...string) {
 	c.t.Helper()

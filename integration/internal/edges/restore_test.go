@@ -51,6 +51,7 @@ func (s *site) run(name string, silos int) {
 			var err error
 			s.silos[i], err = silo.Start(s.ctx, silo.Config{
 				Grains: Grains(), DataDir: s.dir(name, i), Network: s.network, Advertise: addrs[i], Join: strings.Join(addrs, ","), Logger: quiet,
+				Friends: &silo.Friends{},
 			})
 			assert.NoError(s.t, err)
 		})
@@ -72,15 +73,27 @@ func (s *site) stop() {
 	s.silos = nil
 }
 
-func (s *site) device() *phone {
-	p := s.phone("ada", func(c *edge.Config, _ *radio) {
+// as has a device connect as a principal.
+func (s *site) as(principal string) func(*edge.Config, *radio) {
+	return func(c *edge.Config, _ *radio) {
 		c.Dial = func(context.Context, string) (session.Conn, error) {
 			if serving := s.serving.Load(); serving != nil {
-				return serving.EdgePipe("ada"), nil
+				return serving.EdgePipe(principal), nil
 			}
 			return nil, errors.New("no silo")
 		}
-	})
+	}
+}
+
+// friend returns a device that shares the notes of "us".
+func (s *site) friend(principal string) *phone {
+	p := s.phone(principal, s.as(principal), withFriends)
+	require.NoError(s.t, p.Share(s.ctx, Notes.At(p, "us")))
+	return p
+}
+
+func (s *site) device() *phone {
+	p := s.phone("ada", s.as("ada"))
 	require.NoError(s.t, p.Hold(s.ctx, Notes.At(p, "ada")))
 	return p
 }
@@ -129,6 +142,8 @@ func TestDevicesAfterTheirSilosWentBack(t *testing.T) {
 			mobile.note("tuesday")
 			mobile.note("brief")
 			require.NoError(t, errors.Join(Notes.At(mobile, "ada").Remove(ctx, "brief", "sunday"), mobile.Flush(ctx)))
+			alice := s.friend("alice")
+			require.NoError(t, errors.Join(Notes.At(alice, "us").Add(ctx, "lost", "brief"), alice.Flush(ctx), alice.Close()))
 			tablet := s.device()
 			tablet.note("of the tablet")
 			s.stop()
@@ -161,8 +176,35 @@ func TestDevicesAfterTheirSilosWentBack(t *testing.T) {
 			tablet.Discard(left...)
 			tablet.restart()
 			require.Zero(t, tablet.Status().Leftovers)
+			s.requireApart(alice)
 		})
 	}
+}
+
+// requireApart checks that a friend from the lost time mixes with no other, until it has handed back.
+func (s *site) requireApart(alice *phone) {
+	t, bob, url := s.t, s.friend("bob"), alice.config.Sync
+	require.NoError(t, errors.Join(Notes.At(bob, "us").Add(s.ctx, "new", "newer"), bob.Flush(s.ctx))) // with the dots that were lost
+	alice.config.Sync = ""
+	alice.open()
+	require.NoError(t, Notes.At(alice, "us").Remove(s.ctx, "brief"))
+	if part, err := alice.Pipe(bob.Node); err == nil {
+		time.Sleep(300 * time.Millisecond) // nothing is to happen
+		part()
+	} else {
+		require.ErrorContains(t, err, "another cluster")
+	}
+	require.Equal(t, []string{"lost"}, s.now(Notes.At(alice, "us")))
+	require.Equal(t, []string{"new", "newer"}, s.now(Notes.At(bob, "us")))
+
+	require.NoError(t, alice.Close())
+	alice.config.Sync = url
+	alice.requireEarlier()
+	require.NoError(t, errors.Join(alice.HandBack(s.ctx), alice.Flush(s.ctx), alice.Share(s.ctx, Notes.At(alice, "us"))))
+	s.stop()
+	defer must(alice.Pipe(bob.Node))()
+	require.NoError(t, Notes.At(alice, "us").Add(s.ctx, "again"))
+	s.shows(Notes.At(bob, "us"), "lost", "new", "newer", "again")
 }
 
 func TestARefusalSaysThatItRemoves(t *testing.T) {
