@@ -23,7 +23,7 @@ demo-edge: ## run the wine shop in headless browsers, for one customer and for f
 # Fewer collections of garbage save a quarter of the time.
 # Without cgo no C is compiled, and no second linker runs. The race detector turns it on again.
 CHECKS := test test-all test-quick test-rest test-deploy test-routers test-postgres test-wasm test-web test-offline test-browser test-ledgers test-omissions \
-	test-overlay test-mesh test-devices test-seeds test-random test-edits test-zones test-sync test-protoc cover race race-short lint
+	test-overlay test-mesh test-devices test-friends test-seeds test-random test-edits test-zones test-sync test-protoc cover race race-short lint
 $(CHECKS): export GOFLAGS := $(shell $(GO) env GOFLAGS) -tags=faults -gcflags=all=-dwarf=false -ldflags=-w
 $(CHECKS): export GOGC ?= 400
 $(CHECKS): export CGO_ENABLED ?= 0

@@ -454,8 +454,14 @@ func (f *Friends) sift() {
 func (f *Friends) discard(p *parcel) {
 	f.m.store(p.key(), nil)
 	for _, one := range p.members {
-		if c := f.commons[one.Variable]; c != nil && !f.inBase(one) && (c.tied || len(f.m.drafts) > 0) {
+		if f.inBase(one) {
+			continue
+		}
+		if c := f.commons[one.Variable]; c != nil && (c.tied || len(f.m.drafts) > 0) {
 			f.doubt(c.id)
+		}
+		for _, l := range f.links { // its author may sign it anew, without the need that was given up
+			l.missed = true
 		}
 	}
 }

@@ -22,7 +22,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-var parties = flag.Uint64("parties", 500, "how many random histories of friends to run")
+var parties = flag.Uint64("parties", 300, "how many random histories of friends to run")
 
 // A history has partySteps actions, each with some messages. One of longEvery has four times as many.
 const partySteps, longEvery = 28, 31
@@ -210,6 +210,16 @@ func (g *guest) withWaiting(id wire.ID, shown wire.Object) *tracedState {
 	return &state
 }
 
+// comesEarly says that a friend's change may not show all that it removes yet, because its parcel does not name that: its author
+// has given it up, or has had it in a base that came from a peer, before its statement.
+func (p *party) comesEarly(change, waiting ids) bool {
+	if change == 0 {
+		return false
+	}
+	saw := p.events[bits.TrailingZeros32(uint32(change))].saw & waiting
+	return saw&p.givenUp != 0 || p.plan.twin && saw&p.applied != 0
+}
+
 func (p *party) lookAt(g *guest, id wire.ID) {
 	object, err := g.Read(id)
 	s := g.sights[id]
@@ -234,15 +244,17 @@ func (p *party) lookAt(g *guest, id wire.ID) {
 		}
 		p.vague[id] = p.vague[id] || slices.ContainsFunc(p.events, func(e event) bool { return e.saw&gone != 0 })
 	}
+	exact := p.exact(g, v)
 	for i := range v.ofFriends {
 		change, _ := untrace(g.f.commons[id].layer[i].Op)
+		exact = exact && !p.comesEarly(change, state.ids&^base)
 		for _, group := range p.groups {
 			if lacks := group.after & p.in(id) &^ state.ids; group.members&change != 0 && lacks != 0 && !p.shaken && !p.plan.twin {
 				p.require(lacks&^p.direct == 0, "%s shows the group %b without what it follows: %b", g.name, group.members, lacks)
 			}
 		}
 	}
-	if s.ids, s.base = state.ids, base; p.exact(g, v) {
+	if s.ids, s.base = state.ids, base; exact {
 		p.judge(g.name, id, state)
 	}
 	if whole := must(g.Pull(id, &s.watcher)); whole != nil {

@@ -1,6 +1,7 @@
 package device
 
 import (
+	"bytes"
 	"slices"
 	"sort"
 
@@ -75,8 +76,10 @@ func (f *Friends) follows(v *variable) bool {
 	if v == nil || !v.asked {
 		return false
 	}
-	c := f.commons[v.id]
-	return c != nil && c.carried || slices.ContainsFunc(f.identity.Shares, func(s friend.Share) bool { return s.Scope.Covers(v.id) })
+	if c := f.commons[v.id]; c != nil && (c.carried || c.doubts > 0 && len(v.log) > 0) { // it may no longer be shared
+		return true
+	}
+	return slices.ContainsFunc(f.identity.Shares, func(s friend.Share) bool { return s.Scope.Covers(v.id) })
 }
 
 // accounted says that the device knows which changes the base of a variable contains.
@@ -245,7 +248,7 @@ func (v *variable) observed(op []byte, all bool) (runs []crdt.Run) {
 	return runs
 }
 
-// translate has a change of the log observe the dots of friends under the names that the ledger has given them. It keeps the Sum.
+// translate has a change of the log observe the dots of friends under the names that the ledger has given them too. It keeps the Sum.
 //
 // A friend may have signed two changes under one number, and the ledger may have taken the other. Its dots then belong to other
 // elements, and silos would refuse an operation that removes those. So where the base can tell, only the right ones are kept.
@@ -269,11 +272,9 @@ func (f *Friends) translate(v *variable, e *entry) {
 				}
 			}
 		})
-		if run.From = max(run.From, r.Dots+1); run.From <= run.To {
-			each(run)
-		}
+		each(run) // the ledger ignores an alias, and some types cannot decode an operation that has observed nothing
 	})
-	if err != nil {
+	if err != nil || bytes.Equal(op, e.Op) {
 		return
 	}
 	f.m.bytes, e.Op = f.m.bytes+len(op)-len(e.Op), op

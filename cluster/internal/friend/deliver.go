@@ -120,10 +120,7 @@ func (d *delivery) prepare(p *Opened) (err error) {
 		}
 		c := &p.Changes[i]
 		c.Op, err = d.Silo.Renamed(c.Variable, c.Op, func(run crdt.Run, each func(crdt.Run)) {
-			if !run.Actor.OnDevice() || run.Actor.IsOpening() {
-				each(run)
-				return
-			}
+			each(run) // the ledger ignores an alias, and some types cannot decode an operation that has observed nothing
 			r := d.receipt(commit.TagOf(c.Variable), run.Actor)
 			_ = r.Became(run, commit.Actor, each) // the author has done without the rest
 		})
