@@ -1,6 +1,8 @@
 package device
 
 import (
+	"sort"
+
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -78,8 +80,9 @@ func (f *Friends) couldSee(one member, alias crdt.Actor) uint64 {
 	}
 	for _, n := range one.parcel.Needs {
 		if s := (strand{n.Variable, n.Alias}); s == (strand{one.strand.variable, alias}) {
-			if needed := f.find(s, func(c member) bool { return c.Number >= n.Number }); needed.parcel != nil && needed.Number == n.Number {
-				return needed.Last
+			all := f.strands[s] // the one that it needs may have been refused since
+			if i := sort.Search(len(all), func(i int) bool { return all[i].Number > n.Number }); i > 0 {
+				return all[i-1].Last
 			}
 		}
 	}

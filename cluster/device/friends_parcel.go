@@ -23,8 +23,9 @@ type parcel struct {
 	*friend.Opened // nil for one in the logs; the rest is about a friend's
 	owner          commit.Owner
 	turn           uint64
-	counted        bool // the silo has said so, and the next statements will
-	gone           bool // it leaves in the next sift
+	unknown        map[commit.Tag]bool // variables of its needs that the device lacked when it came. Silos judge those
+	counted        bool                // the silo has said so, and the next statements will
+	gone           bool                // it leaves in the next sift
 }
 
 func (p *parcel) ofFriend() bool { return p.Opened != nil }
@@ -247,7 +248,7 @@ func (f *Friends) open(c friend.Carried) (*parcel, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &parcel{Carried: c, Opened: &opened, owner: friend.OwnerOf(f.config.Scheme, opened.Author.Principal)}
+	p := &parcel{Carried: c, Opened: &opened, unknown: map[commit.Tag]bool{}, owner: friend.OwnerOf(f.config.Scheme, opened.Author.Principal)}
 	for i := range p.Changes {
 		c := &p.Changes[i]
 		p.members = append(p.members, member{c, p, nil, strand{commit.TagOf(c.Variable), friend.Alias(f.config.Scheme, p.owner, c.Opening.Name)}})
@@ -310,7 +311,8 @@ func (f *Friends) met(p *parcel) bool {
 		c := f.tagged[n.Variable]
 		if i := slices.IndexFunc(p.members, func(one member) bool { return one.strand.variable == n.Variable }); i >= 0 {
 			c = f.commons[p.members[i].Variable]
-		} else if c == nil {
+		} else if c == nil || p.unknown[n.Variable] {
+			p.unknown[n.Variable] = true
 			return false
 		}
 		number, _ := f.reach(c, strand{n.Variable, n.Alias})
