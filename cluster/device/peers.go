@@ -84,6 +84,9 @@ func (m *Machine) Meet(id PeerID) {
 
 // Part ends a connection to a peer.
 func (m *Machine) Part(id PeerID) {
+	if !PeersLinked {
+		return
+	}
 	m.peers, m.out.Moved = slices.DeleteFunc(m.peers, func(p *peer) bool {
 		if p.id == id {
 			p.opening = 0 // what it has sent may still be in an inbox
@@ -114,6 +117,9 @@ func (m *Machine) want(p *peer, all []*variable) {
 func (m *Machine) Receive(from PeerID, message Message) error {
 	if from == Silo && m.silo != nil {
 		m.fromSilo(message)
+	}
+	if !PeersLinked {
+		return nil
 	}
 	i := slices.IndexFunc(m.peers, func(p *peer) bool { return p.id == from })
 	if i < 0 {
@@ -172,6 +178,9 @@ func (m *Machine) Receive(from PeerID, message Message) error {
 
 // serve sends a peer what it lacks of a base, once both are ready for that.
 func (m *Machine) serve(p *peer, v *variable) {
+	if !PeersLinked {
+		return
+	}
 	w := p.wants[v.id]
 	if w == nil || w.served || !p.greeted || m.unreadable(v) != nil || m.config.faults.noPeerBases.On() {
 		return
@@ -190,6 +199,9 @@ func (m *Machine) serve(p *peer, v *variable) {
 
 // shareBase tells peers of what a base has got. Those that do not hold it hear which changes need no hand-in any more.
 func (m *Machine) shareBase(v *variable, from *peer, novelty []byte, news []Receipt, taken []*entry) {
+	if !PeersLinked {
+		return
+	}
 	for _, p := range m.peers {
 		m.tellKey(p, v)
 		switch w := p.wants[v.id]; {
@@ -222,6 +234,9 @@ func (m *Machine) turnToPeers(v *variable) {
 }
 
 func (m *Machine) shareLog(v *variable) {
+	if !PeersLinked {
+		return
+	}
 	for _, p := range m.peers {
 		m.offer(p, v)
 	}
@@ -323,6 +338,9 @@ func weighShare(l wire.Lattice, s *Share) error {
 
 // readInbox takes what peers have sent.
 func (m *Machine) readInbox(v *variable) {
+	if !PeersLinked {
+		return
+	}
 	inbox := v.inbox
 	v.inbox = nil
 	for _, s := range inbox {

@@ -96,6 +96,9 @@ func (m *Machine) announce(from *peer, e *entry) {
 
 // tendTrees is the part of a Tick that concerns peers.
 func (m *Machine) tendTrees() {
+	if !PeersLinked {
+		return
+	}
 	for _, p := range m.peers {
 		if len(p.prunes) > 0 {
 			m.send(p.id, Message{Prunes: p.prunes})

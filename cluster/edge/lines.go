@@ -76,9 +76,9 @@ func (n *Node) connect(id device.PeerID, s *session.Session) (leave func()) {
 
 // receive gives the machine a message that has come over a line.
 func (n *Node) receive(id device.PeerID, l *line, b []byte) error {
-	decode := device.DecodeOfDevice
-	if id == device.Silo {
-		decode = device.DecodeMessage
+	decode := device.DecodeMessage
+	if device.PeersLinked && id != device.Silo {
+		decode = device.DecodeOfDevice
 	}
 	message, err := decode(b)
 	if err != nil {

@@ -150,9 +150,16 @@ func (n *Node) load(ctx context.Context, s store.Store) (ticket []byte, err erro
 	return ticket, nil
 }
 
-// start begins what connects and computes.
-func (n *Node) start(ticket []byte) (err error) {
+// startPeers sets n.peers, which is idle in a node that wants none.
+func (n *Node) startPeers(ticket []byte) (err error) {
 	c := n.config
+	if !device.PeersLinked {
+		if c.hasPeers() {
+			return &ConfigError{"Peers", "and WebRTC are left out by the build tag martinelli_worker. Build without it"}
+		}
+		n.peers, err = peer.Start(peer.Config{})
+		return err
+	}
 	peers := peer.Config{
 		Listen: c.Listen, Addrs: c.Peers, WebRTC: c.WebRTC, ICEServers: c.ICEServers, Ticket: ticket, Now: n.now, Serve: n.servePeer,
 		Save:   func(ticket []byte) { n.writer.add(device.Record{Key: ticketKey, Value: ticket}) },
@@ -167,6 +174,15 @@ func (n *Node) start(ticket []byte) (err error) {
 	} else if err != nil {
 		return fmt.Errorf("edge: Config.Listen: %w", err)
 	}
+	return nil
+}
+
+// start begins what connects and computes.
+func (n *Node) start(ticket []byte) (err error) {
+	if err := n.startPeers(ticket); err != nil {
+		return err
+	}
+	c := n.config
 	if c.Sync != "" {
 		made := make(chan struct{})
 		n.link, err = remote.Keep(remote.Config{

@@ -18,8 +18,10 @@ import (
 )
 
 // BuildWorker is Build for the offline node of the TypeScript client. It generates the main, which hosts Shared() of some
-// packages. They are named as for go build, and those for which grainc has generated nothing are left out.
+// packages. They are named as for go build, and those for which grainc has generated nothing are left out. The build tag
+// martinelli_worker is set, which leaves out the code for peers.
 func BuildWorker(ctx context.Context, packages []string, dir string, tags ...string) error {
+	tags = append([]string{"martinelli_worker"}, tags...)
 	app, err := findApplication(ctx, packages, tags)
 	if err != nil {
 		return err

@@ -23,6 +23,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/cluster/internal/grant"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
@@ -119,7 +120,7 @@ func Start(config Config) (*Peers, error) {
 		return nil, &ConfigError{"Serve", "is nil. Give the function that uses a connection"}
 	}
 	p.life, p.end = context.WithCancel(context.Background())
-	if p.idle {
+	if !device.PeersLinked || p.idle {
 		return p, nil
 	}
 	binary.BigEndian.PutUint64(p.id[:], rand.Uint64()) // the id is no secret
@@ -144,7 +145,7 @@ func Start(config Config) (*Peers, error) {
 func (p *Peers) Attach(s *session.Session) (detach func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.idle || p.life.Err() != nil {
+	if !device.PeersLinked || p.idle || p.life.Err() != nil {
 		return func() {}
 	}
 	p.detach()
