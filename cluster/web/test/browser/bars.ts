@@ -62,8 +62,8 @@ export async function threeTabs(world: World, each: number): Promise<{ made: num
   await second.evaluate(() => app.deafen());
   await write(second, each);
   await becomes(third, () => app.client.offline.status.pending, 6 * each + 1);
+  await becomes(third, () => app.usesJournal(), true);
   await write(third, each);
-  assert(await third.evaluate(() => app.usesJournal()));
   await world.kill(first);
   await stored(second, third);
   const made = 5 * each;
