@@ -59,3 +59,20 @@ func TestAParcelIsOneWholeUnit(t *testing.T) {
 		require.Error(t, open(changes...), i)
 	}
 }
+
+// The constants are what the longest lists take, while they grow.
+func FuzzMessagesOfStrangers(f *testing.F) {
+	id, one := change.Variable, []byte{1}
+	request := Request{Key: one, Scopes: []grant.Scope{{Variable: id}}, Wants: []Want{{id, one}}, Parcels: [][]byte{one}}
+	parcel := Parcel{Grants: [][]byte{one}, Changes: []commit.Change{change}, Bases: []grant.Point{{Era: 1}}, Needs: []Need{{1, 1, 1}}, Past: one}
+	message := Message{
+		Hello: &Hello{one, [][]byte{one}, one}, Inventory: &Inventory{[]Have{{Variable: id, Number: 1}}},
+		Stated: []Stated{{one, one}}, Parcels: [][]byte{one},
+	}
+	open := func(b []byte) { _, _ = Open(slices.Concat(b, make([]byte, grant.SignatureSize))) }
+	decodetest.Fuzz(f, []decodetest.Decoder{
+		{Name: "DecodeRequest", Decode: func(b []byte) { _, _ = DecodeRequest(b) }, Seeds: [][]byte{request.Append(nil)}, Constant: 128 << 10},
+		{Name: "DecodeMessage", Decode: func(b []byte) { _, _ = DecodeMessage(b) }, Seeds: [][]byte{message.Append(nil)}, Constant: 12 << 20},
+		{Name: "Open", Decode: open, Seeds: [][]byte{parcel.Append(nil)}, Constant: 640 << 10},
+	})
+}

@@ -266,6 +266,7 @@ func TestEachDecoderOfStrangersIsFuzzed(t *testing.T) {
 	known := map[string]string{
 		"device.DecodeMessage": "a device reads its silo's messages with it",
 		"peering.DecodeTicket": "tickets come from silos, and have one size",
+		"friend.DecodeRequest": "its package is internal, and has the target",
 		"commit.DecodeHanded":  "it reads the ledger's answer",
 		"commit.DecodeResults": "likewise",
 		"wire.DecodeUint":      "it reads one number",

@@ -24,9 +24,11 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/cluster/edge"
+	"github.com/martinelli-go/martinelli/cluster/edge/friends"
 	"github.com/martinelli-go/martinelli/cluster/mirror/exchange"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
 	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow/record"
@@ -47,7 +49,8 @@ const (
 // requests are all that a session can say. Decide what guards a new one, and add it here.
 var requests = map[string]string{
 	"session.ServiceCalls":       authorize,
-	"session.ServiceAtomic":      authorize, // about each grain and variable; see blocks_test.go
+	"session.ServiceAtomic":      authorize,     // about each grain and variable; see blocks_test.go
+	"session.ServiceFriends":     authorizeRead, // and Authorize, about the author of a change; see friends_test.go of package edges
 	"session.ServiceVariables":   byOperation,
 	"session.ServiceLedger":      byOperation,
 	"session.ServiceObservers":   byOperation,
@@ -192,7 +195,7 @@ func refusing(t *testing.T) (*graintest.Cluster, func() []string) {
 		return errNo
 	}
 	c := graintest.StartWith(t, graintest.Config{
-		Grains: Grains(),
+		Grains: Grains(), Friends: &silo.Friends{},
 		Authorize: func(_ context.Context, c grains.Call) error {
 			if c.Method == "" {
 				return note(authorize)
@@ -260,6 +263,12 @@ func TestEachRequestIsGuarded(t *testing.T) {
 			"exchange.Page":          view(exchange.Page),
 			"session.ServiceAtomic":  func() error { return guessInBlock(ctx, must(d.Online(ctx)), "bob") },
 			"device.Fetch":           func() error { return d.Hold(ctx, Items.At(d, "held")) },
+			"session.ServiceFriends": func() error {
+				f := c.DeviceWith("bob", edge.Config{Friends: friends.Enable(friends.Config{})})
+				defer f.Close()
+				require.NoError(t, f.Create(ctx, Items.At(f, "shared"))) // so only the grant is missing
+				return f.Share(ctx, Items.At(f, "shared"))
+			},
 			"device.Follows": func() error {
 				all := edge.Prefix(d.Node, Items, "range/")
 				defer d.Release(all)
@@ -290,7 +299,7 @@ func TestEachRequestIsGuarded(t *testing.T) {
 		}
 		assert.Equal(t, []session.Service{
 			session.ServiceCalls, session.ServiceVariables, session.ServiceLedger, session.ServiceAtomic, session.ServiceObservers,
-			session.ServicePast, session.ServiceViews, session.ServiceTicket,
+			session.ServicePast, session.ServiceViews, session.ServiceTicket, session.ServiceFriends,
 		}, served)
 	})
 }
