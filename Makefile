@@ -197,7 +197,7 @@ race-short: ## test the transport, the silo, the edge and the hosts under the ra
 	$(RACE) ./cluster/silo/... ./actor ./cluster/edge/... ./cluster/mesh $(filter %/host,$(TESTED))
 
 # These have files for browsers only.
-PAGES := ./cluster/edge/... ./cluster/session ./grains/wire ./crdt/internal/order ./samples/wine/cmd/page ./integration/bench/edge/page
+PAGES := ./cluster/edge/... ./cluster/session ./grains/wire ./crdt/internal/order ./samples/wine/cmd/page ./samples/wine/cmd/codes ./integration/bench/edge/page
 
 .PHONY: lint
 lint: ## check formatting, vet, staticcheck, browser builds of what applications import, and that generated code is fresh

@@ -185,6 +185,7 @@ var house = []struct {
 	{path: "samples/wine/checkout"},
 	{path: "samples/wine/internal/shopper", wasm: true},
 	{path: "samples/wine/internal/site"},
+	{path: "samples/wine/cmd/codes", wasm: true},
 	{path: "samples/wine/cmd/page", wasm: true},
 	{path: "samples/wine/cmd/wine"},
 	{path: "integration/bank"},

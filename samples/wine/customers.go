@@ -18,16 +18,21 @@ const (
 
 // What customers may reach. The principal of a customer is their UserID.
 var (
-	readableKinds = []string{Favorites.Name, rated.Name, dismissed.Name, Recs.Name, Orders.Name, Photos.Name, Verdicts.Name}
+	readableKinds = []string{Favorites.Name, rated.Name, dismissed.Name, Recs.Name, Orders.Name, Photos.Name, Verdicts.Name, Joined.Name}
 	writableKinds = []string{Favorites.Name, rated.Name, dismissed.Name}
 	// Customers do not call Deposit: the shop does, when it has been paid.
 	callable = []string{"Rate", "RemoveFavorite", "Upload", "Photo", "RemovePhoto", "Balance", "Purchase"}
 )
 
-// CustomerMay is a silo's Config.Authorize for customers. They write their own favourites, and call their own [User], within
-// [MaxFavorites] and [MaxPhotos]. Requests that are under way at once can pass these bounds, so ask [OnlyWines] too.
+// CustomerMay is a silo's Config.Authorize for customers. They write their own favourites and their list, and call their own
+// [User], within [MaxFavorites] and [MaxPhotos]. Requests that are under way at once can pass these bounds,
+// so ask [OnlyWines] too.
 func CustomerMay(ctx context.Context, c grains.Call) error {
-	if !own(c.Principal, c.Variable, writableKinds...) && (!own(c.Principal, c.Grain, "wine.User") || !slices.Contains(callable, c.Method)) {
+	if ofList(c.Variable) {
+		if err := hasJoined(ctx, c.Principal, c.Variable); err != nil {
+			return err
+		}
+	} else if !own(c.Principal, c.Variable, writableKinds...) && (!own(c.Principal, c.Grain, "wine.User") || !slices.Contains(callable, c.Method)) {
 		return errors.New("customers may only change their own favourites, and use their own account")
 	}
 	wines, err := added(ctx, c)
@@ -45,6 +50,8 @@ func CustomerMay(ctx context.Context, c grains.Call) error {
 		return roomFor(ctx, Favorites.At(at, u), wines)
 	case c.Variable.Kind() == rated.Name:
 		return roomFor(ctx, rated.At(at, u), wines)
+	case c.Variable.Kind() == Lists.Name:
+		return roomFor(ctx, Lists.At(at, ListID(c.Variable.Key())), wines)
 	case c.Method == "Upload":
 		if n, err := Photos.At(at, u).Len(ctx); err != nil || n < MaxPhotos {
 			return err
@@ -68,6 +75,7 @@ func OnlyWines(listed func(WineID) bool) func(context.Context, grains.Call) erro
 // added returns the wines that a request adds to one of the customer's sets.
 func added(ctx context.Context, c grains.Call) (wines []WineID, err error) {
 	switch {
+	case c.Variable.Kind() == Toasts.Name: // it is no set
 	case !c.Variable.IsZero():
 		wines, _, err = variable.Elements[WineID](ctx)
 	case c.Method == "Rate":
@@ -103,8 +111,11 @@ func roomFor(ctx context.Context, set *variable.SetHandle[WineID], wines []WineI
 	return nil
 }
 
-// CustomerMayRead is a silo's Config.AuthorizeRead for customers. They read what [Visible] lists.
-func CustomerMayRead(_ context.Context, r grains.Reading) error {
+// CustomerMayRead is a silo's Config.AuthorizeRead for customers. They read what [Visible] lists, and their list.
+func CustomerMayRead(ctx context.Context, r grains.Reading) error {
+	if ofList(r.Variable) && !r.Keys {
+		return hasJoined(ctx, r.Principal, r.Variable)
+	}
 	shared := r.View == Likes.Spec().Name || r.View == Together.Spec().Name
 	if r.Principal != "" && shared || !r.Keys && own(r.Principal, r.Variable, readableKinds...) {
 		return nil

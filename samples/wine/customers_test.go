@@ -88,14 +88,19 @@ func TestWhatCustomersMay(t *testing.T) {
 		}
 		failure := func(_ any, err error) error { return err }
 		atSilo := variable.WithLevel(ctx, variable.Majority)
+		require.NoError(t, wine.Joined.At(c.Silo(0), "alice").Set(atSilo, "ours"))
+		require.NoError(t, wine.Lists.At(alice, "ours").Add(atSilo, "rioja"))
 		for what, err := range map[string]error{
-			"another's favourites": wine.Favorites.At(alice, "bob").Add(atSilo, "rioja"),
-			"orders":               wine.Orders.At(alice, "alice").Add(atSilo, wine.Order{ID: "free"}),
-			"photographs":          wine.Photos.At(alice, "alice").Add(atSilo, "none"),
-			"one upload too many":  failure(wine.GetUser(alice, "alice").Upload(ctx, nil)),
-			"another's account":    failure(wine.GetUser(alice, "bob").Balance(ctx)),
-			"a deposit":            wine.GetUser(alice, "alice").Deposit(ctx, 1),
-			"a cellar":             failure(wine.GetCellar(alice, "alice").Take(ctx, 1)),
+			"joining a list":         wine.Joined.At(alice, "alice").Set(atSilo, "theirs"),
+			"another list":           failure(wine.Lists.At(alice, "theirs").Len(atSilo)),
+			"toasts of another list": wine.Toasts.At(alice, "theirs").Add(atSilo, 1),
+			"another's favourites":   wine.Favorites.At(alice, "bob").Add(atSilo, "rioja"),
+			"orders":                 wine.Orders.At(alice, "alice").Add(atSilo, wine.Order{ID: "free"}),
+			"photographs":            wine.Photos.At(alice, "alice").Add(atSilo, "none"),
+			"one upload too many":    failure(wine.GetUser(alice, "alice").Upload(ctx, nil)),
+			"another's account":      failure(wine.GetUser(alice, "bob").Balance(ctx)),
+			"a deposit":              wine.GetUser(alice, "alice").Deposit(ctx, 1),
+			"a cellar":               failure(wine.GetCellar(alice, "alice").Take(ctx, 1)),
 		} {
 			require.ErrorIs(t, err, grains.ErrDenied, what)
 		}

@@ -3,6 +3,7 @@ package wine
 import (
 	"context"
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -41,7 +42,7 @@ const (
 	Round = 2 * time.Second
 )
 
-// recommend runs for a customer when the customer's favourites or orders change, and in rounds when what
+// recommend runs for a customer when the customer's favourites, list or orders change, and in rounds when what
 // all others like does.
 var recommend = dataflow.ForEach("recommend", Favorites, func(ctx context.Context, t *dataflow.Turn, u UserID) error {
 	graph, err := dataflow.Shared(ctx, t, "graph", likedTogether)
@@ -56,8 +57,12 @@ var recommend = dataflow.ForEach("recommend", Favorites, func(ctx context.Contex
 	if err != nil {
 		return err
 	}
+	shared, err := sharedFavorites(ctx, t, u)
+	if err != nil {
+		return err
+	}
 	var favorites, bought []string
-	for wine := range liked {
+	for _, wine := range slices.AppendSeq(shared, liked) {
 		favorites = append(favorites, string(wine))
 	}
 	for order := range orders {

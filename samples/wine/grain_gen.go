@@ -465,6 +465,9 @@ func Shared() []grains.Kind {
 		variable.SetKindBy(Favorites, codecWineID).WithCode(0x988f052800b03b48),
 		variable.SetKindBy(Recs, codecWineID).WithCode(0x988f052800b03b48),
 		variable.SetKindBy(Orders, codecOrder).WithCode(0x6b31e286bd4a29ce),
+		variable.RegisterKindBy(Joined, codecListID).WithCode(0x67dc16f2836626d0),
+		variable.SetKindBy(Lists, codecWineID).WithCode(0x988f052800b03b48),
+		variable.CounterKindBy(Toasts).WithCode(0x4ae9ab3901d9208c),
 		variable.SetKindBy(Photos, codecPhotoID).WithCode(0x988f052800b03b48),
 		variable.RegisterKindBy(Thumbnails, codecString).WithCode(0x5c66e25ef6a59283),
 		wire.NewNode(Likes, codecElementFlowEntryOfWineIDAndInt64, 0x892c4751183def0f).WithCode(0x87b02c25f2b66394),
@@ -510,6 +513,9 @@ func GrainSchema() *wire.Schema {
 			{Name: "favorites", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "recs", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "orders", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[Order]"}}}},
+			{Name: "joined", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[string]"}}}},
+			{Name: "lists", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
+			{Name: "toasts", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}},
 			{Name: "photos", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "thumbnails", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[string]"}}}},
 			{Name: "likes", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},
@@ -590,6 +596,7 @@ func GrainSchema() *wire.Schema {
 			}},
 			"[]Rating":                         {Class: "slice", Of: []string{"Rating"}},
 			"[]string":                         {Class: "slice", Of: []string{"string"}},
+			"crdt.Counter":                     {Class: "Counter"},
 			"crdt.EWFlag":                      {Class: "EWFlag"},
 			"crdt.Map[string,Verdict]":         {Class: "Map", Of: []string{"string", "Verdict"}},
 			"crdt.Register[string]":            {Class: "Register", Of: []string{"string"}},
@@ -1107,6 +1114,7 @@ var (
 	codecElementFlowEntryOfWineIDAndInt64                    = flow.EntryCodec(codecWineID, codecInt64)
 	codecElementFlowPairOfWineIDAndWineID                    = flow.PairCodec(codecWineID, codecWineID)
 	codecInt64                                               = wire.IntCodec[int64]()
+	codecListID                                              = wire.StringCodec[ListID]()
 	codecMatch                                               = wire.Codec[Match]{Append: encodeMatch, Decode: decodeMatch}
 	codecMoney                                               = wire.IntCodec[Money]()
 	codecOrder                                               = wire.Codec[Order]{Append: encodeOrder, Decode: decodeOrder}

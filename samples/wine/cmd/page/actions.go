@@ -26,6 +26,15 @@ func actions(s *shopper.Shopper) map[string]any {
 		"removeFavorite": action(func(ctx context.Context, id js.Value) error {
 			return s.RemoveFavorite(ctx, wine.WineID(id.String()))
 		}),
+		"addShared": action(func(ctx context.Context, id js.Value) error {
+			return s.AddShared(ctx, wine.WineID(id.String()))
+		}),
+		"removeShared": action(func(ctx context.Context, id js.Value) error {
+			return s.RemoveShared(ctx, wine.WineID(id.String()))
+		}),
+		"toast":  action(func(ctx context.Context, _ js.Value) error { return s.Toast(ctx) }),
+		"invite": query(func(ctx context.Context, _ js.Value) (any, error) { return meeting(s.Invite(ctx)) }),
+		"accept": query(func(ctx context.Context, text js.Value) (any, error) { return meeting(s.Accept(ctx, text.String())) }),
 		"addPhoto": action(func(ctx context.Context, array js.Value) error {
 			jpeg := make([]byte, array.Length())
 			js.CopyBytesToGo(jpeg, array)
@@ -53,18 +62,38 @@ func actions(s *shopper.Shopper) map[string]any {
 	}
 }
 
-// action makes a function of one argument that returns a promise. f runs on a goroutine, because a callback must not wait.
-func action(f func(ctx context.Context, arg js.Value) error) js.Func {
+// meeting is an edge.Meeting for the script.
+func meeting(m *edge.Meeting, err error) (any, error) {
+	if err != nil {
+		return nil, err
+	}
+	return map[string]any{
+		"text": m.Text(),
+		"wait": query(func(context.Context, js.Value) (any, error) { return m.Wait(context.Background()) }), // it expires by itself
+		"end": action(func(context.Context, js.Value) error {
+			m.End()
+			return nil
+		}),
+	}, nil
+}
+
+// action is a query without a result.
+func action(f func(context.Context, js.Value) error) js.Func {
+	return query(func(ctx context.Context, arg js.Value) (any, error) { return nil, f(ctx, arg) })
+}
+
+// query makes a function of one argument that returns a promise. f runs on a goroutine, because a callback must not wait.
+func query(f func(ctx context.Context, arg js.Value) (any, error)) js.Func {
 	return js.FuncOf(func(_ js.Value, args []js.Value) any {
 		arg := append(args, js.Undefined())[0]
 		promise := js.Global().Get("Promise").Call("withResolvers")
 		go func() {
 			ctx, cancel := context.WithTimeout(context.Background(), actWithin)
 			defer cancel()
-			if err := f(ctx, arg); err != nil {
+			if result, err := f(ctx, arg); err != nil {
 				promise.Call("reject", failure(err))
 			} else {
-				promise.Call("resolve")
+				promise.Call("resolve", result)
 			}
 		}()
 		return promise.Get("promise")

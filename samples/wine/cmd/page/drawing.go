@@ -12,12 +12,16 @@ func drawing(s shopper.State) map[string]any {
 	d := map[string]any{
 		"offline": failure(s.Offline), "storage": failure(s.Storage), "peers": s.Peers, "pending": s.Pending, "complete": s.Complete,
 		"favorites": wines(s.Favorites), "recs": wines(s.Recs), "photos": list(s.Photos, photo),
+		"friends": list(s.Friends, func(name string) any { return name }),
 		"orders": list(s.Orders, func(o wine.Order) any {
 			return map[string]any{"id": string(o.ID), "wine": string(o.Wine), "price": int64(o.Price)}
 		}),
 		"refused": list(s.Refusals, func(r shopper.Refusal) any {
 			return map[string]any{"reason": r.Reason, "wines": wines(r.Wines)}
 		}),
+	}
+	if l := s.List; l != nil {
+		d["list"] = map[string]any{"name": string(l.ID), "wines": wines(l.Wines), "toasts": l.Toasts}
 	}
 	if s.Wallet != nil {
 		d["balance"] = int64(s.Wallet.Balance)

@@ -26,7 +26,7 @@ func (d *device) do(f func() error) {
 		return
 	}
 	if err := f(); err != nil {
-		*d.err = fmt.Errorf("on the %s: %w", d.name, err)
+		*d.err = fmt.Errorf("in the browser %q: %w", d.name, err)
 	}
 }
 
@@ -46,7 +46,7 @@ func (d *device) open(ctx context.Context, dir, url string, width, height int) {
 
 // quoted returns a value as JavaScript writes it.
 func quoted(v any) []byte {
-	b, _ := json.Marshal(v) // strings, and slices of them
+	b, _ := json.Marshal(v) // strings, numbers, and slices of them
 	return b
 }
 

@@ -51,7 +51,7 @@ func runEdge(ctx context.Context, o edgeOptions, stdin io.Reader, stdout io.Writ
 	if err = w.open(ctx); err == nil && o.serve {
 		err = w.serve(ctx, stdin, stdout)
 	} else if err == nil {
-		err = play(ctx, w, o.shots)
+		err = w.playStories(ctx, o)
 	}
 	if w.fleet != nil {
 		err = errors.Join(err, w.fleet.died(), w.fleet.stop())
@@ -71,16 +71,30 @@ func runEdge(ctx context.Context, o edgeOptions, stdin io.Reader, stdout io.Writ
 	return err
 }
 
+// playStories begins with the friends, because the other story changes what everybody is recommended.
+func (w *webShop) playStories(ctx context.Context, o edgeOptions) (err error) {
+	if o.story != "devices" {
+		err = playFriends(ctx, w, filepath.Join(o.shots, "friends"))
+	}
+	if o.story != "friends" && err == nil {
+		err = playDevices(ctx, w, filepath.Join(o.shots, "devices"))
+	}
+	return err
+}
+
 func (w *webShop) siteDir() string { return filepath.Join(w.dir, "site") }
 
 // url is the address of the page at the i-th silo. It fills in the login form.
-func (w *webShop) url(i int) string {
-	return fmt.Sprintf("http://%s/?customer=%s", w.fleet.webs[i], w.customer)
+func (w *webShop) url(i int, customer wine.UserID) string {
+	return fmt.Sprintf("http://%s/?customer=%s", w.fleet.webs[i], customer)
 }
 
 // open builds the page, starts the silos, and loads ratings, bottles and money.
 func (w *webShop) open(ctx context.Context) (err error) {
 	if w.customer, err = chooseCustomer(w.in); err != nil {
+		return err
+	}
+	if err := addFriends(w.in); err != nil {
 		return err
 	}
 	s := w.progress.begins("build the page", 1)
@@ -107,6 +121,11 @@ func (w *webShop) open(ctx context.Context) (err error) {
 
 	if err := w.stock(ctx); err != nil {
 		return err
+	}
+	for _, friend := range []wine.UserID{alice, bob} {
+		if err := wine.Joined.At(w.client, friend).Set(ctx, theirList); err != nil {
+			return err
+		}
 	}
 	ratings := map[string][]wine.Rating{}
 	for _, user := range w.in.users {
@@ -174,8 +193,9 @@ func chooseCustomer(in *input) (wine.UserID, error) {
 func (w *webShop) serve(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	fmt.Fprintf(stdout, "\nOpen two of these. Each address is a device of its own:\n\n")
 	for i := range silos {
-		fmt.Fprintf(stdout, "    %s\n", w.url(i))
+		fmt.Fprintf(stdout, "    %s\n", w.url(i, w.customer))
 	}
+	fmt.Fprintf(stdout, "\n%s and %s share a list, and %s does not. Each needs a browser profile of their own.\n", alice, bob, carol)
 	entered := make(chan struct{})
 	go func() { // it ends with stdin, or with the process
 		for lines := bufio.NewScanner(stdin); lines.Scan(); {

@@ -3,7 +3,7 @@
 // recomputation in plain Go, and exits non-zero if anything differs.
 //
 //	wine [flags]        the demonstration: three silo processes, which it starts and stops
-//	wine edge [flags]   the shop in two browsers, which go on while all silos are stopped
+//	wine edge [flags]   the shop in browsers, which go on while all silos are stopped
 //	wine silo [flags]   one silo
 //
 // See the flags with wine -h, wine edge -h and wine silo -h.
@@ -112,6 +112,7 @@ func parseDemo(args []string, stderr io.Writer) (*demoOptions, int) {
 // edgeOptions are the flags of the demonstration in browsers.
 type edgeOptions struct {
 	data, shots string
+	story       string // "" for both
 	seed        uint64
 	users       int
 	serve, keep bool
@@ -124,6 +125,12 @@ func parseEdge(args []string, stderr io.Writer) (*edgeOptions, int) {
 	f.StringVar(&o.shots, "screenshots", filepath.Join("bin", "demo-edge"), "`directory` for a screenshot of each stage")
 	f.Uint64Var(&o.seed, "seed", 1, "which of the photographs the silos know follows from this `number`")
 	f.IntVar(&o.users, "users", 1000, "take the ratings of only so many users; 0 takes all")
+	f.Func("story", "play only the story of this `name`: friends or devices", func(name string) error {
+		if o.story = name; name != "friends" && name != "devices" {
+			return errors.New("give friends or devices")
+		}
+		return nil
+	})
 	f.BoolVar(&o.serve, "serve", false, "start no browser, but leave the silos running for yours; Enter stops and starts them")
 	f.BoolVar(&o.keep, "keep", false, "keep the silos' directories and logs, and the browsers' profiles")
 	if code, ok := parse(f, args, stderr); !ok {

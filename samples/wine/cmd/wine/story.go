@@ -9,26 +9,19 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/martinelli-go/martinelli/samples/wine"
 	"github.com/martinelli-go/martinelli/samples/wine/internal/label"
 	"github.com/martinelli-go/martinelli/samples/wine/internal/site"
 )
 
-const (
-	// sceneWithin bounds each scene of the story.
-	sceneWithin = 45 * time.Second
-	// reloadAfter is how many writes of the burst are acknowledged before the page is reloaded.
-	reloadAfter = 10
-)
+// reloadAfter is how many writes of the burst are acknowledged before the page is reloaded.
+const reloadAfter = 10
 
 // story is one customer with two browsers, which go on while all silos are stopped.
 type story struct {
-	*webShop
+	*stage
 	laptop, phone *device
-	err           error // the first, of either device
 
 	favorites  []string // what the customer's favourites should be
 	removed    []string // the favourites that the customer has removed
@@ -36,22 +29,11 @@ type story struct {
 	photoShows string
 }
 
-// play plays the story, and saves screenshots in the directory shots.
-func play(ctx context.Context, w *webShop, shots string) error {
-	if err := os.MkdirAll(shots, 0o755); err != nil {
-		return err
-	}
-	s := &story{webShop: w, favorites: slices.Clone(w.in.favorites[string(w.customer)])}
-	s.laptop, s.phone = &device{name: "laptop", err: &s.err}, &device{name: "phone", err: &s.err}
-	defer s.both(func(d *device) {
-		if d.browser != nil {
-			d.browser.Close()
-		}
-	})
-	for i, scene := range []struct {
-		name string
-		play func(context.Context) (note string)
-	}{
+// playDevices plays that story.
+func playDevices(ctx context.Context, w *webShop, shots string) error {
+	s := &story{stage: &stage{webShop: w}, favorites: slices.Clone(w.in.favorites[string(w.customer)])}
+	s.laptop, s.phone = s.newDevice("laptop"), s.newDevice("phone")
+	return s.play(ctx, shots, []scene{
 		{"sign in", s.signIn},
 		{"stop all silos", s.stopSilos},
 		{"share favourites offline", s.shareFavorites},
@@ -59,56 +41,11 @@ func play(ctx context.Context, w *webShop, shots string) error {
 		{"try to buy offline", s.buyOffline},
 		{"reload offline", s.reloadOffline},
 		{"reload in a burst of writes", s.reloadInBurst},
+		{"meet again offline", s.meetAgain},
 		{"start the silos again", s.startSilos},
 		{"buy a bottle", s.buyOnline},
 		{"take a new build", s.takeNewBuild},
-	} {
-		step := s.progress.begins(scene.name, 1)
-		bounded, cancel := context.WithTimeout(ctx, sceneWithin)
-		note := scene.play(bounded)
-		cancel()
-		name := filepath.Join(shots, fmt.Sprintf("%02d-%s", i+1, strings.ReplaceAll(scene.name, " ", "-")))
-		if err := errors.Join(s.err, s.look(ctx, name)); err != nil {
-			return fmt.Errorf("%s: %w", scene.name, err)
-		}
-		step.ends("%s", note)
-	}
-	return nil
-}
-
-// look saves a screenshot and the console of each device, also after a failure. Errors in a console fail the story.
-func (s *story) look(ctx context.Context, name string) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, sceneWithin)
-	defer cancel()
-	s.both(func(d *device) {
-		if d.page == nil {
-			return
-		}
-		console := []byte(strings.Join(d.page.Console(), "\n"))
-		err = errors.Join(err, d.screenshot(ctx, name+"-"+d.name+".png"), os.WriteFile(filepath.Join(s.dir, d.name+".log"), console, 0o600))
-		if said := d.page.Errors(); len(said) > 0 {
-			err = errors.Join(err, fmt.Errorf("the console of the %s has errors: %q", d.name, said))
-		}
 	})
-	return err
-}
-
-func (s *story) both(f func(*device)) {
-	f(s.laptop)
-	f(s.phone)
-}
-
-// do calls f unless something has failed.
-func (s *story) do(f func() error) {
-	if s.err == nil {
-		s.err = f()
-	}
-}
-
-func (s *story) check(ok bool, format string, args ...any) {
-	if !ok {
-		s.do(func() error { return fmt.Errorf(format, args...) })
-	}
 }
 
 // recommended returns what a device that is offline should recommend, best first.
@@ -126,15 +63,15 @@ func (s *story) title(id string) string {
 }
 
 func (s *story) signIn(ctx context.Context) string {
-	s.laptop.open(ctx, s.dir, s.url(0), 1280, 800)
-	s.phone.open(ctx, s.dir, s.url(1), 390, 2200)
+	s.laptop.open(ctx, s.dir, s.url(0, s.customer), 1280, 800)
+	s.phone.open(ctx, s.dir, s.url(1, s.customer), 390, 2200)
 	var times []float64
-	s.both(func(d *device) {
+	s.all(func(d *device) {
 		d.await(ctx, "navigator.serviceWorker.controller")
 		d.click(ctx, "#login button")
 		times = append(times, d.firstOutput(ctx))
 	})
-	s.both(func(d *device) {
+	s.all(func(d *device) {
 		d.says(ctx, "#connection", "Online")
 		d.says(ctx, "#peers", "1 other device")
 		d.says(ctx, "#balance", "200.00")
@@ -145,7 +82,7 @@ func (s *story) signIn(ctx context.Context) string {
 
 func (s *story) stopSilos(ctx context.Context) string {
 	s.do(s.fleet.stop)
-	s.both(func(d *device) {
+	s.all(func(d *device) {
 		d.says(ctx, "#connection", "Offline")
 		d.says(ctx, "#peers", "1 other device")
 		s.shows(ctx, d)
@@ -164,12 +101,12 @@ func (s *story) shareFavorites(ctx context.Context) string {
 	for _, id := range []string{kept, regretted} {
 		s.laptop.addFavorite(ctx, id, s.title(id))
 		s.favorites = append(s.favorites, id)
-		s.both(func(d *device) { s.shows(ctx, d) })
+		s.all(func(d *device) { s.shows(ctx, d) })
 	}
 	for _, id := range []string{regretted, old} {
 		s.phone.press(ctx, "favorites", id, "removeFavorite")
 		s.favorites, s.removed = without(s.favorites, id), append(s.removed, id)
-		s.both(func(d *device) { s.shows(ctx, d) })
+		s.all(func(d *device) { s.shows(ctx, d) })
 	}
 	fresh := without(s.recommended(), before...)
 	s.check(len(fresh) > 0, "the recommendations have not changed")
@@ -221,7 +158,7 @@ func (s *story) reloadOffline(ctx context.Context) string {
 	s.shows(ctx, s.laptop)
 	s.laptop.says(ctx, "#pending", pending)
 	s.laptop.says(ctx, "#photos", "Waits on this device")
-	s.laptop.says(ctx, "#peers", "No other devices") // only a silo can introduce them again
+	s.laptop.says(ctx, "#peers", "No other devices") // until they meet again
 	return fmt.Sprintf("first output after %.0f ms; the laptop has its favourites and its photograph, and %s", ms, pending)
 }
 
@@ -258,10 +195,16 @@ func (s *story) reloadInBurst(ctx context.Context) string {
 	return fmt.Sprintf("%d writes were acknowledged, and none of those is lost", acknowledged)
 }
 
+func (s *story) meetAgain(ctx context.Context) string {
+	meet(ctx, s.laptop, s.phone, byMessage)
+	s.shows(ctx, s.phone)
+	return "the laptop invites the phone, which then has those writes too"
+}
+
 func (s *story) startSilos(ctx context.Context) string {
 	s.do(func() error { return s.fleet.startAll(ctx) })
 	s.favorites = append(s.favorites, s.photoShows)
-	s.both(func(d *device) {
+	s.all(func(d *device) {
 		d.says(ctx, "#connection", "Online")
 		d.says(ctx, "#pending", "No changes wait")
 		d.says(ctx, "#photos", "Recognised")
@@ -282,7 +225,7 @@ func (s *story) buyOnline(ctx context.Context) string {
 	s.phone.press(ctx, "recs", recs[0], "buy")
 	s.phone.says(ctx, "#notice", "You have bought")
 	left := pocketMoney - priceOf(recs[0])
-	s.both(func(d *device) {
+	s.all(func(d *device) {
 		d.lists(ctx, "orders", []string{string(s.customer) + "#1"})
 		d.says(ctx, "#balance", fmt.Sprintf("%d.%02d", left/100, left%100))
 	})
@@ -296,7 +239,7 @@ func (s *story) atSilos(ctx context.Context, bought []string) {
 	favorites[string(s.customer)] = slices.Sorted(slices.Values(s.favorites))
 	want := expectFor([]string{string(s.customer)}, favorites, map[string][]string{string(s.customer): bought})
 	s.do(func() error { return s.checkCustomer(ctx, want, bought) })
-	s.both(func(d *device) { d.lists(ctx, "recs", want.recs[string(s.customer)]) })
+	s.all(func(d *device) { d.lists(ctx, "recs", want.recs[string(s.customer)]) })
 }
 
 // takeNewBuild changes the catalogue. The reload finds the new build, and the next one runs it.

@@ -35,6 +35,7 @@ func admitCustomers(c *silo.Config, o siloOptions, wines *catalogue.Catalogue) e
 	case o.site == "" || c.Secret == "":
 		return errors.New("--web requires --site, and " + secretVariable + " in the environment; wine edge --serve sets all three")
 	}
+	c.Friends = &silo.Friends{}
 	sold := wine.OnlyWines(func(id wine.WineID) bool { _, ok := wines.Wine(string(id)); return ok })
 	c.Authorize = func(ctx context.Context, call grains.Call) error {
 		if isShop(ctx, call.Principal) {

@@ -7,9 +7,11 @@ import (
 	"errors"
 	"iter"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/edge"
+	"github.com/martinelli-go/martinelli/cluster/edge/friends"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/samples/wine"
 	"github.com/martinelli-go/martinelli/txn"
@@ -27,7 +29,8 @@ type Shopper struct {
 	user  wine.UserID
 	node  *edge.Node
 	album *album
-	log   edge.Logger // or nil
+	log   edge.Logger                 // or nil
+	list  atomic.Pointer[wine.ListID] // that the node shares, or nil
 
 	// Each has room for one: that there is something to do is enough.
 	changed, errands chan struct{}
@@ -40,13 +43,13 @@ type Shopper struct {
 }
 
 // Open opens the customer's node, and the photographs in a store beside it. It does not wait for a silo. It sets
-// c.Grains; c.Dir is required. The errors are those of edge.Open.
+// c.Grains and c.Friends; c.Dir is required. The errors are those of edge.Open.
 func Open(ctx context.Context, user wine.UserID, c edge.Config) (*Shopper, error) {
 	photos, err := openAlbum(ctx, c.Dir+".photos")
 	if err != nil {
 		return nil, err
 	}
-	c.Grains = wine.Device()
+	c.Grains, c.Friends = wine.Device(), friends.Enable(friends.Config{})
 	n, err := edge.Open(ctx, c)
 	if err != nil {
 		return nil, errors.Join(err, photos.store.Close())
@@ -56,6 +59,7 @@ func Open(ctx context.Context, user wine.UserID, c edge.Config) (*Shopper, error
 	s.running.Go(func() { s.followStatus(ctx) })
 	s.running.Go(func() { s.runErrands(ctx) })
 	s.running.Go(func() { s.followVariables(ctx) })
+	s.running.Go(func() { s.followList(ctx) })
 	return s, nil
 }
 

@@ -22,6 +22,8 @@ type State struct {
 	// Wallet is as it was last read, or nil. It is transactional, so the device keeps no copy over a restart.
 	Wallet   *wine.Wallet
 	Refusals []Refusal
+	List     *List    // nil if the customer shares none
+	Friends  []string // the other customers who are connected
 }
 
 // Photo is a photograph of the customer.
@@ -42,7 +44,7 @@ type Refusal struct {
 // State returns what the device has now. It never waits for a silo.
 func (s *Shopper) State(ctx context.Context) State {
 	n, u := s.node, s.user
-	state := State{Status: n.Status()}
+	state := State{Status: n.Status(), List: s.sharedList(ctx), Friends: n.Friends()}
 	s.mu.Lock()
 	state.Complete, state.Wallet = s.complete, s.wallet
 	s.mu.Unlock()

@@ -1,5 +1,5 @@
 // Package site makes and serves the files of the wine shop's page: the HTML, style and scripts of the directory static,
-// the program cmd/page, and the catalogue. It also has the page's login.
+// the programs cmd/page and cmd/codes, and the catalogue. It also has the page's login.
 package site
 
 import (
@@ -21,6 +21,7 @@ import (
 
 const (
 	program = "github.com/martinelli-go/martinelli/samples/wine/cmd/page"
+	codes   = "github.com/martinelli-go/martinelli/samples/wine/cmd/codes"
 	worker  = "worker.js"
 )
 
@@ -37,15 +38,21 @@ type Wine struct {
 	Price   wine.Money  `json:"price"`
 }
 
-// Build compiles the page's program into dir, and calls Write. It runs the go command, which must be within this module.
+// Build compiles the page's programs into dir, and calls Write. It runs the go command, which must be within this module.
 func Build(ctx context.Context, dir string, wines []Wine) error {
+	if err := wasm.Build(ctx, codes, dir); err != nil {
+		return err
+	}
+	if err := os.Rename(filepath.Join(dir, wasm.Program), filepath.Join(dir, "codes.wasm")); err != nil {
+		return err
+	}
 	if err := wasm.Build(ctx, program, dir); err != nil {
 		return err
 	}
 	return Write(dir, wines)
 }
 
-// Write writes all files but the program into dir. The service worker gets the hash of all of them, so that browsers
+// Write writes all files but the programs into dir. The service worker gets the hash of all of them, so that browsers
 // notice a new build.
 func Write(dir string, wines []Wine) error {
 	catalogue, err := json.Marshal(wines)

@@ -26,6 +26,8 @@ function button(text, action, id, className = "") {
 	return b;
 }
 
+const shareButton = id => button("Share", "addShared", id, "share");
+
 function wineRow(wine, ...rest) {
 	const drop = element("span", {className: "drop", title: wine.type ?? ""});
 	drop.dataset.type = wine.type;
@@ -94,7 +96,7 @@ function drawFound(state) {
 	$("found").hidden = !words.length;
 	const found = words.length ? [...catalogue.values()].filter(w => words.every(word => (w.text ??= fold(`${w.name} ${w.winery}`)).includes(word))) : [];
 	fill($("found"), found.slice(0, 6).map(w => ({id: w.id, liked: state.favorites.includes(w.id)})), ({id, liked}) =>
-		wineRow(wineOf(id), liked ? element("small", {}, "A favourite") : button("Add", "addFavorite", id)));
+		wineRow(wineOf(id), shareButton(id), liked ? element("small", {}, "A favourite") : button("Add", "addFavorite", id)));
 }
 
 function photoRow(photo, shop) {
@@ -112,13 +114,23 @@ function photoRow(photo, shop) {
 	return [picture, text, button("Remove", "removePhoto", photo.id)];
 }
 
+function drawFriends({list, friends}) {
+	document.body.classList.toggle("sharing", !!list);
+	$("list-name").textContent = list?.name ?? "Shared favourites";
+	$("list-hint").textContent = list ? "Shared with friends. Your recommendations follow it." : "You share no list with friends.";
+	$("toasts").textContent = count(list?.toasts, "toast", "toasts");
+	fill($("shared"), byName(list?.wines ?? []).map(({id}) => ({id})), ({id}) => wineRow(wineOf(id), button("Remove", "removeShared", id)));
+	fill($("friends"), friends.map(id => ({id})), ({id}) => [element("span", {className: "avatar"}, id[0]), lines(id, "Connected directly")]);
+}
+
 function draw(state, shop) {
 	drawStatus(state);
 	drawFound(state);
+	drawFriends(state);
 	const ids = wines => byName(wines).map(({id}) => ({id}));
 	fill($("recs"), ids(state.recs), ({id}) => {
 		const wine = wineOf(id);
-		return wineRow(wine, button("Add", "addFavorite", id), button(wine.price ? `Buy ${euros(wine.price)}` : "Buy", "buy", id, "primary"));
+		return wineRow(wine, shareButton(id), button("Add", "addFavorite", id), button(wine.price ? `Buy ${euros(wine.price)}` : "Buy", "buy", id, "primary"));
 	});
 	$("count").textContent = count(state.favorites.length, "wine", "wines");
 	fill($("favorites"), ids(state.favorites), ({id}) => wineRow(wineOf(id), button("Remove", "removeFavorite", id)));

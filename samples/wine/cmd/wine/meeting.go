@@ -1,0 +1,63 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+)
+
+// meet connects two browsers. carry takes what one shows to the other.
+func meet(ctx context.Context, inviter, invited *device, carry func(ctx context.Context, from, to *device)) {
+	inviter.click(ctx, "#invite")
+	carry(ctx, inviter, invited)
+	carry(ctx, invited, inviter)
+	connected(ctx, inviter, invited)
+}
+
+func connected(ctx context.Context, all ...*device) {
+	for _, d := range all {
+		var problem string
+		d.await(ctx, `$("offer").hidden`)
+		d.eval(ctx, `$("meet-problem").textContent`, &problem)
+		if problem != "" {
+			d.do(func() error { return fmt.Errorf("the page says: %s", problem) })
+		}
+	}
+}
+
+// byMessage pastes the text, with the words and the line breaks of a message.
+func byMessage(ctx context.Context, from, to *device) {
+	var text string
+	from.await(ctx, `$("offer-text").value`)
+	from.eval(ctx, `$("offer-text").value`, &text)
+	message := "Here you are: " + regexp.MustCompile(".{60}").ReplaceAllString(text, "$0\n") + ". Cheers!"
+	to.eval(ctx, fmt.Sprintf(`$("pasted").value = %s`, quoted(message)), nil)
+	to.click(ctx, "#connect")
+}
+
+// camera stands in for the camera of a page. It films a part of a screenshot, with an unsteady hand.
+const camera = `void (navigator.mediaDevices.getUserMedia = async () => {
+	const screen = await createImageBitmap(new Blob([Uint8Array.from(atob(%s), c => c.charCodeAt())]));
+	const [x, y] = %s, canvas = element("canvas", {width: 640, height: 480}), lens = canvas.getContext("2d");
+	const stream = canvas.captureStream();
+	(function film() {
+		lens.setTransform(new DOMMatrix().translate(320, 240).rotate(20 * Math.random() - 10).scale(1.3));
+		lens.drawImage(screen, -x, -y);
+		if (stream.active) setTimeout(film, 200);
+	})();
+	return stream;
+})`
+
+// byCamera scans the QR code from the other's screen.
+func byCamera(ctx context.Context, from, to *device) {
+	var screen []byte
+	var middle []float64
+	from.await(ctx, `$("code").naturalWidth`)
+	from.eval(ctx, `(r => [r.x + r.width / 2, r.y + r.height / 2])($("code").getBoundingClientRect())`, &middle)
+	from.do(func() (err error) {
+		screen, err = from.page.Screenshot(ctx)
+		return err
+	})
+	to.eval(ctx, fmt.Sprintf(camera, quoted(screen), quoted(middle)), nil)
+	to.click(ctx, "#scan")
+}

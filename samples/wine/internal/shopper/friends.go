@@ -1,0 +1,107 @@
+package shopper
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/edge"
+	"github.com/martinelli-go/martinelli/samples/wine"
+)
+
+// List is the favourites that the customer shares with friends.
+type List struct {
+	ID     wine.ListID
+	Wines  []wine.WineID // sorted
+	Toasts int64
+}
+
+// followList shares the list that the customer has joined, and another when that changes.
+func (s *Shopper) followList(ctx context.Context) {
+	joined := make(chan struct{}, 1)
+	s.running.Go(func() { watch(ctx, wine.Joined.At(s.node, s.user).Watch, joined) })
+	var current wine.ListID
+	leave := func() {}
+	for {
+		select {
+		case <-joined:
+		case <-ctx.Done():
+			return
+		}
+		if list, _, err := wine.Joined.At(s.node, s.user).Value(ctx); err == nil && list != current {
+			leave()
+			current, leave = list, s.share(ctx, list)
+		}
+	}
+}
+
+// share exchanges a list with friends, until leave is called. State shows it once that works offline.
+func (s *Shopper) share(ctx context.Context, list wine.ListID) (leave func()) {
+	if list == "" {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	wines, toasts, shared := wine.Lists.At(s.node, list), wine.Toasts.At(s.node, list), make(chan struct{})
+	s.running.Go(func() { watch(ctx, wines.Watch, s.changed) })
+	s.running.Go(func() { watch(ctx, toasts.Watch, s.changed) })
+	s.running.Go(func() {
+		defer close(shared)
+		for s.node.Share(ctx, wines, toasts) != nil {
+			if !pause(ctx) {
+				return
+			}
+		}
+		s.list.Store(&list)
+		signal(s.changed)
+	})
+	return func() {
+		cancel()
+		<-shared
+		s.node.Unshare(wines, toasts)
+		s.list.Store(nil)
+		signal(s.changed)
+	}
+}
+
+// sharedList returns nil if the device shares none.
+func (s *Shopper) sharedList(ctx context.Context) *List {
+	id := s.list.Load()
+	if id == nil {
+		return nil
+	}
+	list := &List{ID: *id, Wines: slices.Sorted(elements(ctx, s.node, wine.Lists.At(s.node, *id)))}
+	if toasts := wine.Toasts.At(s.node, *id); holds(s.node, toasts) {
+		list.Toasts, _ = toasts.Value(ctx) // the page shows none then
+	}
+	return list
+}
+
+func (s *Shopper) changeList(change func(wine.ListID) error) error {
+	if id := s.list.Load(); id != nil {
+		return change(*id)
+	}
+	return errors.New("you share no list: ask the shop for one")
+}
+
+// AddShared adds a wine to the customer's list. It needs no connection.
+func (s *Shopper) AddShared(ctx context.Context, id wine.WineID) error {
+	return s.changeList(func(list wine.ListID) error { return wine.Lists.At(s.node, list).Add(ctx, id) })
+}
+
+// RemoveShared removes a wine from the customer's list, whoever has added it. It needs no connection.
+func (s *Shopper) RemoveShared(ctx context.Context, id wine.WineID) error {
+	return s.changeList(func(list wine.ListID) error { return wine.Lists.At(s.node, list).Remove(ctx, id) })
+}
+
+// Toast counts one more toast of the customer's list. It needs no connection.
+func (s *Shopper) Toast(ctx context.Context) error {
+	return s.changeList(func(list wine.ListID) error { return wine.Toasts.At(s.node, list).Add(ctx, 1) })
+}
+
+// Invite is edge.Node.Invite.
+func (s *Shopper) Invite(ctx context.Context) (*edge.Meeting, error) { return s.node.Invite(ctx) }
+
+// Accept is edge.Node.Accept.
+func (s *Shopper) Accept(ctx context.Context, text string) (*edge.Meeting, error) {
+	return s.node.Accept(ctx, text)
+}
