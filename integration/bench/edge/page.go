@@ -35,6 +35,9 @@ const (
 	winePage = "samples/wine/cmd/page"
 )
 
+// bytesBeforeFriends is the size of ownPage with brotli at bb54bdec, which had no friends and no groups of changes.
+const bytesBeforeFriends = 1_214_920
+
 // page weighs the WebAssembly, and runs it in Chromium.
 func (b *bench) page(ctx context.Context) error {
 	if err := b.sizes(ctx); err != nil {
@@ -87,6 +90,7 @@ func (b *bench) sizes(ctx context.Context) error {
 		s.Rows = append(s.Rows, report.Row{"WebAssembly " + p.name, p.bare, p.packed})
 	}
 	b.report.AtMost("WebAssembly "+programs[0].name+", with brotli, MB", float64(programs[0].packed)/1e6, 1.2)
+	b.report.AtMost("that page, which has no friends, times its size before there were any", float64(programs[0].packed)/bytesBeforeFriends, 1.03)
 	s.Rows = append(s.Rows, report.Row{"Go's loader, beside either", bare, packed})
 	return nil
 }
