@@ -12,7 +12,7 @@ import type { EdgeNode } from "../src/offline/program.js";
 import { Tab } from "../src/offline/tab.js";
 import { onAbort } from "../src/retry.js";
 import type { Change, Store } from "../src/store.js";
-import { Likes, Open } from "./app.js";
+import { Cards, Items, Likes, Open } from "./app.js";
 
 const counter = Likes("a");
 
@@ -198,3 +198,24 @@ test("a write that is given up says whether a node may have it", async () => {
   line.store.close();
   await assert.rejects(behind, { code: "Closed", fate: "not-run" });
 });
+
+for (const [shown, variable, element] of [
+  [Items("a"), Items("a"), "tea"],
+  [Open, Cards, { owner: "", title: "dig", open: true }],
+] as const) {
+  test(`a removal of what the socket has shown in a ${shown.target.kind} waits until the node has it`, () => {
+    const line = new Driven();
+    const asks = () => line.sent.splice(0).filter((message) => message.type === "ask");
+    line.store.watch(shown, () => undefined, assert.ifError);
+    line.thinValue?.([element]);
+    void line.store.write(variable, { remove: [element] });
+    line.connect();
+    const last = asks().at(-1);
+    assert.deepEqual(last?.ask, { op: "watch", target: variable.target, overtake: true });
+    line.listener.message({ type: "values", values: [{ ids: [last.id], json: JSON.stringify([element]) }] });
+    assert.deepEqual(
+      asks().map(({ ask }) => ask.op),
+      ["write"],
+    );
+  });
+}

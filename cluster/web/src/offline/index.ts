@@ -68,7 +68,7 @@ function guard(tab: Tab): void {
   const confirmLeaving = (event: Event) => event.preventDefault();
   let hasAsked = false;
   tab.onStatus(({ state, pending, unsaved }) => {
-    if (unsaved > 0 && state === "loading") addEventListener("beforeunload", confirmLeaving);
+    if (unsaved > 0 && (state === "loading" || state === "connecting")) addEventListener("beforeunload", confirmLeaving);
     else removeEventListener("beforeunload", confirmLeaving);
     // Firefox asks the user, so this waits until there is something to lose.
     if (hasAsked || state !== "offline" || pending === 0) return;

@@ -2,7 +2,7 @@ import type { Json } from "../codec.js";
 import { fromProblem, MartinelliError, notify } from "../errors.js";
 import type { Layer } from "../optimistic.js";
 import type { CallOptions } from "../retry.js";
-import type { Change, Source, Store } from "../store.js";
+import { type Change, counts, type Source, type Store } from "../store.js";
 import type { VariableRef } from "../variables.js";
 import type { Line } from "./line.js";
 import { type Ask, type FromHost, idOf, type NodeStatus, ownPrefix } from "./messages.js";
@@ -11,8 +11,16 @@ import { Topic, type Watcher } from "./topic.js";
 import { type Group, loading, type OfflineStatus, type OfflineStore, type Refusal } from "./types.js";
 import { layerOf } from "./value.js";
 
+interface Edit {
+  id: string;
+  source: Source;
+  layer: Layer;
+  /** It was made on a value of the thin store, which the node's copy may lack. */
+  isAhead: boolean;
+}
+
 interface Write {
-  edits: { id: string; source: Source; layer: Layer }[];
+  edits: Edit[];
   options: CallOptions;
   /** "repeated": its first host has ended. */
   state: "queued" | "sent" | "repeated";
@@ -28,6 +36,16 @@ function closedError(): MartinelliError {
   });
 }
 
+/** Says whether a change only undoes what the copy has on which it is made. That holds for removals and flags. */
+function undoes(change: Change): boolean {
+  return change.remove !== undefined || change.delete !== undefined || typeof change.set === "boolean";
+}
+
+function staleError(): MartinelliError {
+  const message = "The offline copy may be older than the value that was shown. Repeat the change when the node is online";
+  return new MartinelliError({ code: "NotHeld", message, fate: "not-run" });
+}
+
 /** The offline store as one tab sees it. It does no I/O but through its line and the thin store. */
 export class Tab implements OfflineStore {
   readonly #thin: Store;
@@ -39,6 +57,7 @@ export class Tab implements OfflineStore {
   /** Only the first is under way. So one number in the store tells the next host which writes were made. */
   readonly #writes: Write[] = [];
   #lastWrite = 0;
+  #isCatchingUp = false;
   /** How many writes the thin store makes for lack of a node. A node that comes after all waits for them. */
   #thinWrites = 0;
   /** The status of the last host. */
@@ -206,10 +225,10 @@ export class Tab implements OfflineStore {
   async #write(changes: [Source, Change][], options: CallOptions = {}): Promise<void> {
     this.#checkOpen();
     if (typeof options.idempotencyKey === "string") {
-      const message = "The offline node takes no idempotency key. Leave it out, or make this write by createHttpClient";
+      const message = "The offline node takes no idempotency key. Leave it out";
       throw new MartinelliError({ code: "Unsupported", message, fate: "not-run" });
     }
-    const edits = changes.map(([source, change]) => ({ id: idOf(source.target), source, layer: layerOf(source, change) }));
+    const edits = changes.map(([source, change]) => this.#editOf(source, change));
     if (this.#failure) return this.#writeThin({ edits, options }, this.#failure);
     await bounded(this.#limits(options), (resolve, reject) => {
       const write: Write = { edits, options, state: "queued", resolve, reject };
@@ -221,6 +240,38 @@ export class Tab implements OfflineStore {
         return "not-run";
       };
     });
+  }
+
+  #editOf(source: Source, change: Change): Edit {
+    const id = idOf(source.target);
+    const wasShown = !counts(change) && this.#topics.get(id)?.changesOver;
+    // A tab does not know which variables a view is made of.
+    const mayBeInView = undoes(change) && [...this.#topics.values()].some((topic) => !topic.isVariable && topic.changesOver);
+    return { id, source, layer: layerOf(source, change), isAhead: wasShown || mayBeInView };
+  }
+
+  /** Brings the node's copy up to date for the writes that are queued now. A removal from an older copy would remove nothing. */
+  #catchUp({ id, source }: Edit): void {
+    if (this.#isCatchingUp) return;
+    this.#isCatchingUp = true;
+    const writes = [...this.#writes];
+    const finish = (isStale: boolean) => {
+      stop();
+      for (const write of writes) {
+        const edits = write.edits.filter((edit) => edit.id === id && edit.isAhead);
+        if (isStale && write.state === "queued" && edits.some(({ layer }) => undoes(layer.change))) {
+          write.reject(staleError());
+          this.#remove(write);
+        }
+        for (const edit of edits) edit.isAhead = false;
+      }
+      this.#isCatchingUp = false;
+      this.#sendWrite();
+    };
+    const proceed = () => finish(false);
+    const missing = () => finish(this.#topics.get(id)?.changesOver === true);
+    const stop = this.#requests.begin({ op: "watch", target: source.target, overtake: true }, { value: proceed, end: proceed, missing });
+    if (this.#state() === "offline") missing();
   }
 
   async #writeThin({ edits: [edit, second], options }: Pick<Write, "edits" | "options">, failure: MartinelliError): Promise<void> {
@@ -250,6 +301,11 @@ export class Tab implements OfflineStore {
   #sendWrite(): void {
     const write = this.#writes[0];
     if (write?.state !== "queued" || !this.#hasHost || this.#thinWrites > 0) return;
+    const ahead = write.edits.find(({ isAhead }) => isAhead);
+    if (ahead) {
+      this.#catchUp(ahead);
+      return;
+    }
     write.state = "sent";
     for (const { id } of write.edits) this.#topics.get(id)?.freeze();
     const edits = write.edits.map(({ source, layer }) => ({ target: source.target, change: layer.change }));

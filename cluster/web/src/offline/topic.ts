@@ -75,7 +75,7 @@ export class Topic {
 
   /** Takes no more thin values of a variable: the node has a silo, or a write that those values might contain. */
   freeze(): void {
-    if (!this.#isVariable || this.#isThinOnly) return;
+    if (!this.isVariable || this.#isThinOnly) return;
     this.#leaveThin();
     this.#watchNode();
   }
@@ -103,8 +103,7 @@ export class Topic {
 
   /** Ends a topic without watchers. One that is ahead first changes over, or a later read might go back. */
   tidy(): void {
-    const changesOver = this.isAhead && !this.#isThinOnly && !this.#tab.isAlone();
-    if (this.#watchers.size === 0 && !changesOver) this.end();
+    if (this.#watchers.size === 0 && !this.changesOver) this.end();
   }
 
   end(error?: MartinelliError): void {
@@ -121,7 +120,12 @@ export class Topic {
     for (const watcher of this.#watchers) watcher.onMissing?.(error);
   }
 
-  get #isVariable(): boolean {
+  /** The value is the thin store's, and the node has yet to take over. */
+  get changesOver(): boolean {
+    return this.isAhead && !this.#isThinOnly && !this.#tab.isAlone();
+  }
+
+  get isVariable(): boolean {
     return this.#source.target.kind === "variable";
   }
 
@@ -142,7 +146,7 @@ export class Topic {
   }
 
   #fromThin(whole: Json): void {
-    if (this.#isVariable) this.#leaveNode();
+    if (this.isVariable) this.#leaveNode();
     this.#take(whole, true);
     if (this.#offered !== undefined) this.#fromNode(this.#offered);
   }

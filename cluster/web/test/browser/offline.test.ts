@@ -32,6 +32,29 @@ test("the page paints before its node, and never shows the node's older copy", a
   await neverWentBack(tab, 12);
 });
 
+test("a removal of what only the socket has shown is made, or fails", async () => {
+  const first = await world.open("/?user=jo");
+  await first.evaluate(() => app.client.offline.hold(app.web.Items("jo")));
+  await first.close();
+  await world.elsewhere("jo").variable(Items("jo")).add("tea");
+  for (const hasSilo of [false, true]) {
+    if (hasSilo) world.mend();
+    else world.cut(/^\/edge/);
+    const release = world.delayNode();
+    const tab = await world.open("/?user=jo&next");
+    await shows(tab, "loading, 0 pending, 0 likes, 1 items");
+    const codes = tab.evaluate(() => {
+      const { add, remove } = app.client.variable(app.web.Items("jo"));
+      return Promise.all([remove("tea"), add("milk")].map(app.codeOf));
+    });
+    await becomes(tab, () => app.client.offline.status.unsaved, 2);
+    release();
+    assert.deepEqual(await codes, [hasSilo ? "undefined" : "NotHeld", "undefined"]);
+    if (!hasSilo) await tab.close();
+  }
+  await eventually(async () => assert.deepEqual(await world.elsewhere("jo").get(Items("jo")), ["milk"]));
+});
+
 test("three tabs write offline, the one with the store is killed, and each change arrives once", async () => {
   const { made, arrived } = await threeTabs(world, 10);
   assert.equal(arrived, made);
