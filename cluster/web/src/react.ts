@@ -2,6 +2,7 @@
 
 import { type DependencyList, useCallback, useEffect, useMemo, useRef, useState, useSyncExternalStore } from "react";
 
+import type { Client } from "./client.js";
 import { useClient } from "./context.js";
 import type { MartinelliError } from "./errors.js";
 import type { CallOptions } from "./retry.js";
@@ -50,22 +51,28 @@ function valueOf<T>({ value, error }: LiveResult<T>): T | undefined {
   return value;
 }
 
+/** Watches a reference. After an error it tries again with the next connection, which may be that of a new login. */
+function keepWatching<T>(client: Client, ref: LiveRef<T>, report: (result: LiveResult<T>) => void): () => void {
+  const watch = () => client.watch(ref, (value) => report({ value }), failed);
+  let stop = watch();
+
+  function failed(error: MartinelliError): void {
+    stop = client.onConnection(({ status }) => {
+      if (status !== "online") return;
+      stop();
+      stop = watch();
+    });
+    report({ error });
+  }
+  return () => stop();
+}
+
 /** Like {@link useLive}, but returns the error. */
 export function useLiveResult<T>(ref: LiveRef<T> | null): LiveResult<T> {
   const client = useClient();
   const stable = useStable(ref);
   const store = useMemo(
-    () =>
-      resultStore<T>(
-        stable ? client.peek(stable) : undefined,
-        (report) =>
-          stable &&
-          client.watch(
-            stable,
-            (value) => report({ value }),
-            (error) => report({ error }),
-          ),
-      ),
+    () => resultStore<T>(stable ? client.peek(stable) : undefined, (report) => stable && keepWatching(client, stable, report)),
     [client, stable],
   );
   return useSyncExternalStore(store.subscribe, store.get, () => loading);

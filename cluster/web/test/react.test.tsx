@@ -8,10 +8,20 @@ import { createRoot } from "react-dom/client";
 import { renderToString } from "react-dom/server";
 
 import { createClient, type MartinelliError } from "../src/node.js";
-import { MartinelliProvider, useConnection, useEvents, useGrain, useLive, useObserver, usePages, useVariable } from "../src/react.js";
+import {
+  MartinelliProvider,
+  useConnection,
+  useEvents,
+  useGrain,
+  useLive,
+  useLiveResult,
+  useObserver,
+  usePages,
+  useVariable,
+} from "../src/react.js";
 import { ByOwner, Cards, Items, Listener, Notes, Room, Sales } from "./app.js";
 import { eventually, startSilo } from "./cluster.js";
-import { scripted } from "./scripted.js";
+import { problem, scripted } from "./scripted.js";
 
 const { window, document } = parseHTML("<html><body></body></html>");
 Object.assign(globalThis, { window });
@@ -61,16 +71,7 @@ function List({ of }: { of: string }) {
   return <button onClick={() => void add("milk")}>{items ? `[${items.join()}]` : "loading"}</button>;
 }
 
-test("a write shows in the same render, and another key never shows the old value", async (t) => {
-  const page = mount(t, <List of="a" />);
-  await page.shows("[]");
-  page.click();
-  assert.equal(page.text(), "[milk]");
-  page.render(<List of="b" />);
-  assert.equal(page.text(), "loading");
-  await page.shows("[]");
-});
-
+// The scripted tests come first. Their simulated time cannot clear the real timers of a client that has connected.
 test("components share one watch, which ends with the last of them", async (t) => {
   const { client, silo } = scripted(t);
   const page = mount(t, <List of="a" />, client);
@@ -100,6 +101,35 @@ test("a server renders the loading state, and does not connect", (t) => {
     "<button>loading</button>",
   );
   assert.equal(silo.wires.length, 0);
+});
+
+test("a refused watch gets its value when the user has signed in", async (t) => {
+  function Secret() {
+    const { value, error } = useLiveResult(Notes("bob"));
+    return error?.code ?? value;
+  }
+  const { client, silo } = scripted(t);
+  const page = mount(t, <Secret />, client);
+  await silo.welcome("guest");
+  await silo.say({ id: (await silo.take("watch")).id, error: problem("Denied", "not-run") });
+  assert.equal(page.text(), "Denied");
+  client.reconnect();
+  await silo.welcome("bob");
+  const { id } = await silo.take("watch");
+  await silo.say({ id, update: { value: ["mine"] } });
+  assert.equal(page.text(), "mine");
+  page.render(null);
+  assert.deepEqual(await silo.rest(), [{ op: "stop", id }]);
+});
+
+test("a write shows in the same render, and another key never shows the old value", async (t) => {
+  const page = mount(t, <List of="a" />);
+  await page.shows("[]");
+  page.click();
+  assert.equal(page.text(), "[milk]");
+  page.render(<List of="b" />);
+  assert.equal(page.text(), "loading");
+  await page.shows("[]");
 });
 
 test("null skips a watch, and a refusal reaches the error boundary", async (t) => {
