@@ -2,7 +2,7 @@ import type { Json } from "./codec.js";
 import { MartinelliError, typed } from "./errors.js";
 import { httpLink, type HttpOptions } from "./http.js";
 import { type Link, type Request, requestFor } from "./protocol.js";
-import { type CallOptions, iterate, perform, type Policy } from "./retry.js";
+import { type CallOptions, eventKeyLifetime, iterate, perform, type Policy } from "./retry.js";
 import type { GrainRef, Method, SagaRef, StreamRef } from "./schema.js";
 import { type Store, writePolicy } from "./store.js";
 import type { LiveRef, VariableRef } from "./variables.js";
@@ -85,9 +85,23 @@ async function decoded<T>(answer: Promise<Json>, decode: (json: Json) => T): Pro
   }
 }
 
+/** Ties requests by HTTP to the socket's session. Otherwise a retry could carry the next user's token, or outlive the client. */
+function inSessionOf(socket: Link, http: Link): Link {
+  return {
+    ...http,
+    ready: async (signal) => socket.ready?.(signal),
+    get session() {
+      return socket.session;
+    },
+    get login() {
+      return socket.login;
+    },
+  };
+}
+
 /** Makes the requests of both clients. Reads and writes go to `store`, or else over HTTP. */
 export function callsOver(settings: HttpOptions, socket?: Link, store?: Store): HttpClient {
-  const http = httpLink(settings);
+  const http = socket ? inSessionOf(socket, httpLink(settings)) : httpLink(settings);
   // Silos keep the keys of HTTP for a day, and those of sockets for minutes. A caller's own key may come again much later.
   const hasOwnKey = (options?: CallOptions) => typeof options?.idempotencyKey === "string";
   const timed = (policy?: Policy): Policy => ({ ...policy, timeout: policy?.timeout ?? settings.timeout });
@@ -142,7 +156,8 @@ export function callsOver(settings: HttpOptions, socket?: Link, store?: Store): 
 
     async publish(ref, event, options) {
       const body = encoded(() => ref.event.encode(event));
-      await send({ ...ref.target, op: "publish", body }, { ...options, idempotencyKey: options?.idempotencyKey || true });
+      const idempotencyKey = options?.idempotencyKey || true;
+      await send({ ...ref.target, op: "publish", body }, { ...options, idempotencyKey, keyLifetime: eventKeyLifetime });
     },
 
     outcome: (key, options) => send({ op: "outcome", key }, { ...options, repeatable: true }) as Promise<Outcome>,

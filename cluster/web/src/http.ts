@@ -66,11 +66,11 @@ async function errorOf(response: Response): Promise<MartinelliError> {
     const problem = parse(text) as Partial<Problem>;
     if (problem.fate) return fromProblem(problem as Problem);
   }
-  // A proxy has answered. After a status from 500 on, it may have passed the request on.
+  // A proxy has answered. After a timeout or a status from 500 on, it may have passed the request on.
   return new MartinelliError({
     code: "BadStatus",
-    message: `${response.url} has answered with status ${status}. Check the url and the proxy`,
-    fate: status < 500 ? "not-run" : "unknown",
+    message: `${response.url} has answered with ${status ? `status ${status}` : "a redirect"}. Check the url and the proxy`,
+    fate: status < 500 && status !== 408 ? "not-run" : "unknown",
     status,
     retry: status === 429,
     retryAfter: Number(headers.get("Retry-After")) || undefined,
@@ -95,7 +95,8 @@ export function httpLink(options: HttpOptions): Link {
       const { method, path } = route(request);
       if (method === "POST") headers.set("Content-Type", "application/json");
       url = `${addresses[address] ?? ""}${path}`;
-      init = { method, headers, signal, body: request.body === undefined ? null : JSON.stringify(request.body) };
+      // A redirect can turn a write into a read, which would look like success.
+      init = { method, headers, signal, redirect: "manual", body: request.body === undefined ? null : JSON.stringify(request.body) };
     } catch (cause) {
       throw new MartinelliError({ code: "NotSent", message: `The request was not sent: ${String(cause)}`, fate: "not-run", cause });
     }
@@ -116,8 +117,10 @@ export function httpLink(options: HttpOptions): Link {
     async send(request, signal) {
       const address = current;
       try {
-        const text = await (await open(request, signal, address)).text();
-        return text ? (parse(text) as Json) : null;
+        const response = await open(request, signal, address);
+        const text = await response.text();
+        // Silos send no empty 200. Some proxies do, for a path that they do not know.
+        return text || response.status === 200 ? (parse(text) as Json) : null;
       } catch (error) {
         throw failed(error, address);
       }

@@ -75,7 +75,7 @@ export interface Link {
   /** The session of the last connection, if the link has connections. */
   readonly session?: Session | undefined;
   /** Grows when the application says that the user may have changed. */
-  readonly login?: number;
+  readonly login?: number | undefined;
   /** Waits for a connection. */
   ready?(signal: AbortSignal): Promise<void>;
   /** Makes one try. It rejects with a MartinelliError, also when the signal aborts. */

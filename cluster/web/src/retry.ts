@@ -18,6 +18,8 @@ export interface CallOptions {
 export interface Policy extends CallOptions {
   /** The request may run twice, so it needs no key. */
   repeatable?: boolean | undefined;
+  /** For how many milliseconds a try may be repeated under its key. */
+  keyLifetime?: number;
   /** The first try waits for this. */
   turn?: Promise<unknown>;
   /** Is called when a try has ended with an unknown fate. */
@@ -30,7 +32,10 @@ export const defaultTimeout = 30_000;
 const longestTimer = 2 ** 31 - 1;
 
 /** Half the shortest time for which silos keep a key. A later repetition, as after a laptop's sleep, might count twice. */
-const keyLifetime = 5 * 60_000;
+const defaultKeyLifetime = 5 * 60_000;
+
+/** The same for an event. After a silo's death only the stream knows its key, and for two minutes. */
+export const eventKeyLifetime = 60_000;
 
 /** Returns the pause after some failures in a row. It is random, so that clients do not all return together. */
 export function backoff(failures: number, error?: MartinelliError): number {
@@ -84,8 +89,8 @@ class Tries {
   #failures = 0;
   #began = 0;
   #last: MartinelliError | undefined;
-  /** The first try that may have taken effect. */
-  #doubt: { began: number; error: MartinelliError } | undefined;
+  /** The tries that may have taken effect: when the first began, and the atomic block if they all name the same. */
+  #doubt: { began: number; id: string | undefined } | undefined;
 
   constructor(link: Link, policy: Policy) {
     this.#link = link;
@@ -103,7 +108,8 @@ class Tries {
     if (this.#policy.turn) await either(this.#policy.turn, this.signal);
     await this.#link.ready?.(this.signal);
     this.#began = Date.now();
-    const mayBeForgotten = !this.#policy.repeatable && this.#doubt && this.#began - this.#doubt.began > keyLifetime;
+    const { repeatable, keyLifetime = defaultKeyLifetime } = this.#policy;
+    const mayBeForgotten = !repeatable && this.#doubt && this.#began - this.#doubt.began > keyLifetime;
     if (mayBeForgotten) this.#abort.abort();
     if (this.signal.aborted) throw this.#last ?? this.#aborted();
     // A request from before the first connection belongs to that one, unless somebody has signed in since.
@@ -116,7 +122,9 @@ class Tries {
     const error = typed(thrown);
     this.#last = error;
     if (error.fate === "unknown" || hasResults) {
-      this.#doubt ??= { began: this.#began, error };
+      this.#doubt ??= { began: this.#began, id: error.id };
+      // That one block has aborted says nothing about another try.
+      if (this.#doubt.id !== error.id) this.#doubt.id = undefined;
       this.#policy.onDoubt?.();
     }
     const isSafe = this.#policy.repeatable || this.#policy.idempotencyKey;
@@ -124,10 +132,11 @@ class Tries {
     if (again) await sleep(backoff(this.#failures++, error), this.signal);
     if (again && !this.signal.aborted) return;
 
-    const final: ErrorFields = this.signal.aborted ? this.#aborted() : error;
+    const final: ErrorFields = this.signal.aborted && error.fate !== "run" ? this.#aborted() : error;
     // That the last try did not run says nothing about an earlier one.
     const fate = this.#doubt && final.fate === "not-run" ? "unknown" : final.fate;
-    throw new MartinelliError({ ...final, message: final.message, fate, id: error.id ?? this.#doubt?.error.id });
+    const retry = final.retry && !this.#doubt;
+    throw new MartinelliError({ ...final, message: final.message, fate, retry, id: (this.#doubt ?? error).id });
   }
 
   end(): void {

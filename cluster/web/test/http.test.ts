@@ -1,9 +1,12 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 
 import { createHttpClient } from "../src/index.js";
-import { Account, Room } from "./app.js";
-import { simulateTime } from "./scripted.js";
+import { Account, Items, Room } from "./app.js";
+import { problem, simulateTime } from "./scripted.js";
 
 /** Returns a client that gets these answers, and takes them out of the array. */
 function answering(answers: Response[]) {
@@ -13,6 +16,7 @@ function answering(answers: Response[]) {
 for (const [status, code, fate] of [
   [200, "BadResponse", "unknown"],
   [404, "BadStatus", "not-run"],
+  [408, "BadStatus", "unknown"],
   [503, "BadStatus", "unknown"],
 ] as const) {
   test(`a proxy's page with status ${status} has the fate ${fate}`, async () => {
@@ -50,4 +54,25 @@ test("an iterator whose response breaks off does not look complete", async () =>
 
 test("a wrong url is refused at once", () => {
   for (const url of ["", [], "/api", "localhost:7000"]) assert.throws(() => createHttpClient({ url }), TypeError);
+});
+
+test("a write does not succeed by a proxy's redirect or empty answer", async (t) => {
+  const proxy = createServer(({ method }, response) => response.writeHead(method === "GET" ? 200 : 301, { Location: "/moved" }).end("[]"));
+  await once(proxy.listen(0, "127.0.0.1"), "listening");
+  t.after(() => proxy.close().closeAllConnections());
+  const client = createHttpClient({ url: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}` });
+  await assert.rejects(client.variable(Items("a")).add("x"), { code: "BadStatus", fate: "not-run" });
+  const items = answering([new Response("")]).variable(Items("a"));
+  await assert.rejects(items.add("x"), { code: "BadResponse" });
+});
+
+test("a method's error that comes after the signal keeps its fate", async () => {
+  const cancel = new AbortController();
+  const fetch = () => {
+    cancel.abort();
+    const headers = { "Content-Type": "application/problem+json" };
+    return Promise.resolve(Response.json(problem("Failed", "run"), { status: 422, headers }));
+  };
+  const account = createHttpClient({ url: "http://127.0.0.1/api", fetch }).grain(Account("a"), { signal: cancel.signal });
+  await assert.rejects(account.deposit(1n), { code: "Failed", fate: "run" });
 });

@@ -45,6 +45,48 @@ test("a key is not repeated when the silos may have forgotten it", async (t) => 
   await failed;
 });
 
+test("an error names no block if another try may have committed", async (t) => {
+  const { client, silo, pass } = scripted(t, { timeout: 1000 });
+  const failed = assert.rejects(client.grain(Account("a"), { idempotencyKey: true }).deposit(1n), { fate: "unknown", id: undefined });
+  await silo.welcome();
+  await silo.say({ id: (await silo.take("call")).id, error: problem("Unknown", "unknown", { id: "first" }) });
+  await pass(100);
+  await silo.take("call");
+  await Promise.all([failed, silo.cut()]);
+});
+
+test("an event is not repeated when its stream may have forgotten it", async (t) => {
+  const { client, silo, pass } = scripted(t, { timeout: Infinity });
+  const failed = assert.rejects(client.publish(Sales("a"), { item: "tea", count: 1n }), { code: "Timeout", fate: "unknown" });
+  await silo.welcome();
+  await silo.cut();
+  await pass(2 * 60_000);
+  client.reconnect();
+  await silo.welcome();
+  assert.deepEqual(await silo.rest(), []);
+  await failed;
+});
+
+for (const code of ["SessionChanged", "Closed"]) {
+  test(`a call with the caller's key is not repeated after ${code}`, async (t) => {
+    const fetch = t.mock.fn(() => Promise.reject(new TypeError("the answer is lost")));
+    const { client, silo, pass } = scripted(t, { fetch });
+    client.onConnection(() => undefined);
+    await silo.welcome();
+    const failed = assert.rejects(client.grain(Account("a"), { idempotencyKey: "cart" }).deposit(1n), { code, fate: "unknown" });
+    await settle();
+    if (code === "Closed") {
+      client.close();
+    } else {
+      client.reconnect();
+      await silo.welcome("bob");
+    }
+    await pass(1000);
+    assert.equal(fetch.mock.callCount(), 1);
+    await failed;
+  });
+}
+
 test("a timeout, a signal and close tell whether the request had left", async (t) => {
   const { client, silo, pass } = scripted(t, { timeout: 1000 });
   const account = client.grain(Account("a"));
@@ -227,7 +269,7 @@ test("an iterator that has yielded is not run again", async (t) => {
   await silo.say({ id, update: { value: 1 } });
   await silo.say({ id, error: busy });
   assert.equal((await first).value, 1);
-  await assert.rejects(results.next(), { code: "Overloaded", fate: "unknown" });
+  await assert.rejects(results.next(), { code: "Overloaded", fate: "unknown", retry: false });
 });
 
 test("an observer renews its registration until that is refused", async (t) => {
