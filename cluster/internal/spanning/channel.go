@@ -142,12 +142,19 @@ func (c *channel) put(b []byte) {
 }
 
 // due marks what is to be sent at a tick: lost segments, and the acknowledgement.
+//
+// A large backlog may only be slow, and repeating it would clog the link. So there a segment counts as lost when a later one has
+// arrived. If the peer acknowledges nothing, the last one is repeated to find that out.
 func (c *channel) due(now uint64) {
 	c.urgent = c.owed
-	for i := range c.queue[:min(window, len(c.queue))] {
-		if s := &c.queue[i]; now-s.at >= resendTicks {
+	small, silent, overtaken := c.backlog <= maxSegment, now-c.progress >= resendTicks, false
+	last := min(window, len(c.queue)) - 1
+	for i := last; i >= 0; i-- {
+		s, probe := &c.queue[i], silent && i == last
+		if now-s.at >= resendTicks && (small || overtaken || probe) {
 			s.sent = false
 		}
+		overtaken = overtaken || s.arrived
 	}
 }
 
