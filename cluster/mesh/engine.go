@@ -126,7 +126,6 @@ func (e engine) write(id wire.ID, op []byte) error {
 	case !e.detached:
 		now = n.world.Now()
 	}
-	n.wrote = true
 	return n.machine.Write(id, now.UnixNano(), op)
 }
 

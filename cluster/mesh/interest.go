@@ -59,7 +59,8 @@ func (b build) scopeOf(interests []Interest) (spread.Scope, error) {
 }
 
 // SetInterest replaces Config.Interest. No interests stand for all variables. New variables arrive in the background: see
-// [Node.Sync]. Those that the node no longer wants leave its memory, and stay in its store until [Node.Prune].
+// [Node.Sync]. Those that the node no longer wants stay in its store until [Node.Prune]. They leave its memory 32 periods
+// after it has offered them to its neighbours.
 func (n *Node) SetInterest(ctx context.Context, interests ...Interest) error {
 	scope, err := n.scopeOf(interests)
 	if err != nil {

@@ -109,6 +109,19 @@ func TestNodesFindEachOtherByDiscovery(t *testing.T) {
 	require.NotContains(t, seeds, nodes[0].Addr())
 }
 
+func TestCloseHandsOverTheWritesOfOthers(t *testing.T) {
+	t.Parallel()
+	ctx, c := t.Context(), local()
+	c.Overlay.Membership, c.Period = overlay.Static, 250*time.Millisecond
+	between := open(t, c)
+	c.Join = between.Addr()
+	writer, reader := open(t, c), open(t, c)
+	require.NoError(t, errors.Join(writer.Sync(ctx), reader.Sync(ctx)))
+	require.NoError(t, Ads.On(writer).Add(ctx, "wine"))
+	require.NoError(t, errors.Join(writer.Sync(ctx), writer.Close(), between.Close()))
+	soon(t, func(t *assert.CollectT) { shows(t, Ads.On(reader), "wine") })
+}
+
 func TestANodeIsNoCaller(t *testing.T) {
 	require.NotImplements(t, (*grains.Caller)(nil), new(mesh.Node))
 }
@@ -160,7 +173,9 @@ func TestNodesThatHoldAllFindEachOther(t *testing.T) {
 
 func TestInterestChangesWhileANodeRuns(t *testing.T) {
 	simulate(t, mesh.Config{Grains: app()}, func(ctx context.Context, t *testing.T, w *world) {
-		n := w.Node(w.Add())
+		w.changes[2] = wants(mesh.Variable(Ads))
+		w.Grow(2)
+		n := w.Node(1)
 		empty, ended := w.Disk(1).Size(), make(chan error, 2)
 		require.NoError(t, Favorites.At(n, "al").Add(ctx, "merlot"))
 		go func() { ended <- Shown.At(n, "wine").Await(ctx, 1) }()

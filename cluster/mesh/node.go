@@ -47,9 +47,8 @@ type Node struct {
 	whole     map[string]uint64      // the kinds that are held wholly, and since which of those times
 	links     map[machine.NodeID]int // in how many groups of the overlay each neighbour is one
 	ticked    time.Time
-	wrote     bool
 	passed    uint64 // the last barrier
-	passing   signal
+	passing   signal // a barrier is passed, or a neighbour is gone
 	figures   Status
 	logged    map[string]bool // the present troubles
 }
@@ -174,6 +173,7 @@ func (n *Node) handle(e overlay.Event) {
 			if n.links[e.Peer.ID]--; n.links[e.Peer.ID] == 0 {
 				delete(n.links, e.Peer.ID)
 				n.machine.Down(e.Peer.ID)
+				n.passing.raise()
 			}
 		case overlay.Received:
 			before := n.figures.Changes
@@ -245,7 +245,9 @@ func (n *Node) wait(ctx context.Context, event <-chan struct{}) error {
 // Sync waits until the node has caught up with the neighbours that it exchanges changes with, and they have in memory what it
 // has written so far. A neighbour takes only what some node wants. Nodes further away may know more, or less. Without a
 // neighbour, Sync waits for one. If ctx ends, the error says what is in the way.
-func (n *Node) Sync(ctx context.Context) error {
+func (n *Node) Sync(ctx context.Context) error { return n.sync(ctx, false) }
+
+func (n *Node) sync(ctx context.Context, unlessAlone bool) error {
 	var barrier uint64
 	err := n.locked(func() error {
 		if barrier = n.machine.Barrier(); !n.world.Simulated() {
@@ -255,9 +257,9 @@ func (n *Node) Sync(ctx context.Context) error {
 	})
 	for err == nil {
 		n.mu.Lock()
-		passed, next := n.passed, n.passing.next()
+		passed, alone, next := n.passed, len(n.links) == 0, n.passing.next()
 		n.mu.Unlock()
-		if passed >= barrier {
+		if passed >= barrier || alone && unlessAlone {
 			return nil
 		}
 		err = n.wait(ctx, next)
@@ -272,17 +274,14 @@ func (n *Node) Addr() string { return n.overlay.Self().Addr }
 const handOverTime, closeTime = 2 * time.Second, 30 * time.Second
 
 // Close ends the node's watches and processes, and lets go of its port and its store. It gives the neighbours up to two seconds
-// to take its last writes. Call [Node.Sync] before to be sure of that. It returns an error if a process or the store
-// hangs for 30 seconds.
+// to take the last changes, its own and those of others. Call [Node.Sync] before to be sure of that. It returns an error if
+// a process or the store hangs for 30 seconds.
 func (n *Node) Close() error { return n.close() }
 
 func (n *Node) shutDown() error {
-	n.mu.Lock()
-	wrote := n.wrote
-	n.mu.Unlock()
-	if wrote && !n.world.Simulated() && len(n.overlay.Neighbours(overlay.Everybody)) > 0 {
+	if !n.world.Simulated() {
 		ctx, cancel := context.WithTimeout(n.life, handOverTime)
-		_ = n.Sync(ctx) // as far as it gets
+		_ = n.sync(ctx, true) // as far as it gets
 		cancel()
 	}
 	n.mu.Lock()

@@ -183,13 +183,20 @@ func (m *Machine) greet(l *link) {
 
 func (m *Machine) serve(l *link) error {
 	m.greet(l)
-	if m.cfg.Mode == deltasync.State && len(l.State.owed) == 0 {
+	if len(l.State.owed) == 0 {
+		m.oweStates(l)
+	}
+	m.pay(l)
+	return nil
+}
+
+// oweStates takes the place of sendNews in the mode State.
+func (m *Machine) oweStates(l *link) {
+	if m.cfg.Mode == deltasync.State {
 		for _, v := range m.inScope(l.State.scope) {
 			l.State.owed = append(l.State.owed, debt{id: v.id})
 		}
 	}
-	m.pay(l)
-	return nil
 }
 
 func (m *Machine) take(l *link, kind byte, body []byte) error {

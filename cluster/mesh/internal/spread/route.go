@@ -11,8 +11,8 @@ import (
 const (
 	// apartTicks is after how long a link between two trees is used. A tree that has lost a node mends sooner.
 	apartTicks = 8
-	// lingerTicks is for how long a node goes on wanting what a lost neighbour wanted. It may have the only copy of that
-	// neighbour's last writes.
+	// lingerTicks is for how long a node goes on wanting what it, or a lost neighbour, has wanted. It may have the only copy
+	// of their last writes. The time begins when its neighbours have those.
 	lingerTicks = 32
 
 	// A node's name as a root is its id in idBits bits. The bits above are less the more kinds it holds wholly.
@@ -23,8 +23,8 @@ const (
 )
 
 type lingering struct {
-	scope Scope
-	until uint64
+	scope          Scope
+	barrier, until uint64
 }
 
 // Interest returns what the node wants for itself.
@@ -55,8 +55,23 @@ func (m *Machine) toll(root machine.NodeID) uint64 {
 }
 
 func (m *Machine) linger(s Scope) {
-	if len(s) > 0 && !m.cfg.noLingering.On() {
-		m.lingering = append(m.lingering, lingering{s, m.ticks + lingerTicks})
+	if len(s) == 0 || m.cfg.noLingering.On() {
+		return
+	}
+	if last := len(m.lingering) - 1; last >= 0 && len(m.net.Links()) == 0 { // nothing ends meanwhile, so the list must not grow
+		s, m.lingering = Union(s, m.lingering[last].scope), m.lingering[:last]
+	}
+	m.lingering = append(m.lingering, lingering{s, m.Barrier(), m.ticks + lingerTicks})
+}
+
+func (m *Machine) endLingering() {
+	for i, l := range m.lingering {
+		if m.passed < l.barrier {
+			m.lingering[i].until = m.ticks + lingerTicks
+		}
+	}
+	for len(m.lingering) > 0 && m.lingering[0].until <= m.ticks {
+		m.lingering, m.stale = m.lingering[1:], true
 	}
 }
 
@@ -72,9 +87,7 @@ func (m *Machine) needed(l *link) bool {
 
 // route tells each neighbour what this side of the link wants, if that has changed.
 func (m *Machine) route() {
-	for len(m.lingering) > 0 && m.lingering[0].until <= m.ticks {
-		m.lingering, m.stale = m.lingering[1:], true
-	}
+	m.endLingering()
 	var used []*link
 	for _, l := range m.net.Links() {
 		switch n := &l.State; {
@@ -146,12 +159,17 @@ func (m *Machine) sendEchoes() {
 	}
 	for _, l := range m.net.Links() {
 		if n := &l.State; n.used && n.serving && n.echoed < m.barrier {
+			m.oweStates(l)
 			n.echoed, n.owed = m.barrier, append(n.owed, debt{echo: &message{Number: m.barrier, Left: echoes}})
 		}
 	}
 }
 
 func (m *Machine) takeEcho(l *link, echo message) {
+	if echo.Left == echoes { // the neighbour waits for all that is here, also for what gathers for the next tick
+		m.sendNews()
+		m.oweStates(l)
+	}
 	switch n := &l.State; {
 	case echo.Left > 0:
 		n.owed = append(n.owed, debt{echo: &message{Number: echo.Number, Left: min(echo.Left, echoes) - 1}})

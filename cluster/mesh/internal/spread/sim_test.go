@@ -255,6 +255,68 @@ func TestWritesOutliveTheirNodeAfterABarrier(t *testing.T) {
 	sim.Run(t, 20, lossy, func(t *testing.T, s *sim.Sim[[]byte]) { require.NoError(t, visit(t, s, sound)) })
 }
 
+func TestABarrierBringsWhatWaitsForATick(t *testing.T) {
+	for _, mode := range []deltasync.Mode{deltasync.Tree, deltasync.Flood, deltasync.State} {
+		w := newWorld(t, sim.New(1, sim.Config[[]byte]{}), func(c *Config) { c.Mode = mode }, everything, everything)
+		w.link(1, 2, true)
+		w.RunFor(10 * period)
+		n, id := w.nodes[1], wire.NewID("count", "a")
+		w.write(n, id)
+		w.write(w.nodes[2], id)
+		barrier := n.Barrier()
+		n.Hurry()
+		w.act(n)
+		require.True(t, w.RunUntil(func() bool { return n.Passed() == barrier }, period))
+		require.NoError(t, w.check(), "mode %d", mode)
+	}
+}
+
+func TestANodeThatIsAloneKeepsWhatItNoLongerWants(t *testing.T) {
+	sim.Run(t, 5, lossy, func(t *testing.T, s *sim.Sim[[]byte]) {
+		sets := everything[1:]
+		w := newWorld(t, s, sound, everything, sets, everything)
+		w.link(1, 2, true)
+		w.write(w.nodes[3], wire.NewID("count", "a"))
+		for range 10 {
+			w.want(w.nodes[3], everything)
+			w.want(w.nodes[3], sets)
+		}
+		s.RunFor(3 * lingerTicks * period)
+		kept := len(w.nodes[3].lingering)
+		w.link(2, 3, true)
+		s.RunFor(3 * lingerTicks * period)
+		require.NoError(t, w.check())
+		require.Empty(t, w.nodes[3].IDs(everything))
+		require.Equal(t, 1, kept)
+	})
+}
+
+func TestASlowLinkIsNotFilledWithRepetitions(t *testing.T) {
+	const elements, size = 100, 20_000
+	w, id := newWorld(t, sim.New(1, lossy), sound, everything, everything), wire.NewID("set", "a")
+	from, to := w.nodes[1], w.nodes[2]
+	for i := range elements {
+		require.NoError(t, from.Write(id, 0, crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: []string{fmt.Sprint(i, strings.Repeat("x", size))}}, text)))
+	}
+	from.Up(2)
+	to.Up(1)
+	var pipe []Send // loses nothing, as TCP, and carries one full frame in a period
+	room := 0
+	for range 3 * elements * size / spanning.MaxFrame / 2 { // half as long again as the bytes need
+		from.Tick()
+		to.Tick()
+		pipe = append(pipe, from.Take().Sends...)
+		for room += spanning.MaxFrame; len(pipe) > 0 && len(pipe[0].Frame) <= room; pipe = pipe[1:] {
+			room -= len(pipe[0].Frame)
+			to.Receive(1, pipe[0].Frame)
+		}
+		for _, s := range to.Take().Sends {
+			from.Receive(2, s.Frame)
+		}
+	}
+	require.Equal(t, elements, len(w.shown(to, id)))
+}
+
 func TestMutationsAreCaught(t *testing.T) {
 	faults.Need(t)
 	for name, c := range map[string]struct {
