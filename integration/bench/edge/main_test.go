@@ -41,7 +41,7 @@ func TestFlags(t *testing.T) {
 
 func TestEveryBarIsMeasured(t *testing.T) {
 	t.Parallel()
-	bars := map[string]int{"page": 6, "device": 8, "back": 2, "away": 8, "crowd": 9, "lost": 2, "friends": 2}
+	bars := map[string]int{"page": 7, "device": 8, "back": 2, "away": 8, "crowd": 9, "lost": 2, "friends": 2}
 	for _, p := range parts {
 		t.Run(p.name, func(t *testing.T) {
 			t.Parallel()
