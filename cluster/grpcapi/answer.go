@@ -8,13 +8,10 @@ import (
 	"errors"
 	"maps"
 	"net/http"
+	"strconv"
 	"strings"
-	"time"
 
 	"connectrpc.com/connect"
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/durationpb"
 )
 
 // answer is the http.ResponseWriter for the API. It keeps a result or a problem, and passes events on as they come.
@@ -135,15 +132,15 @@ func (p problem) asError() error {
 	}
 	metadata := map[string]string{"fate": p.Fate, "id": p.ID, "field": p.Field, "data": string(p.Data)}
 	maps.DeleteFunc(metadata, func(_, value string) bool { return value == "" })
-	details := []proto.Message{&errdetails.ErrorInfo{Domain: "martinelli", Reason: p.Name, Metadata: metadata}}
-	if p.Retry {
-		details = append(details, &errdetails.RetryInfo{RetryDelay: durationpb.New(time.Duration(p.RetryAfter) * time.Second)})
-	}
 	failure := connect.NewError(code, errors.New(p.Detail))
-	for _, message := range details {
-		if detail, err := connect.NewErrorDetail(message); err == nil { // The code and the text are still true.
+	add := func(detail *connect.ErrorDetail, err error) {
+		if err == nil { // Otherwise the code and the text are still true.
 			failure.AddDetail(detail)
 		}
+	}
+	add(newDetail("ErrorInfo", map[string]any{"domain": "martinelli", "reason": p.Name, "metadata": metadata}))
+	if p.Retry {
+		add(newDetail("RetryInfo", map[string]any{"retryDelay": strconv.Itoa(p.RetryAfter) + "s"}))
 	}
 	return failure
 }

@@ -16,7 +16,6 @@ import (
 
 	"connectrpc.com/grpcreflect"
 	"github.com/bufbuild/protocompile"
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
@@ -50,7 +49,11 @@ func New(api http.Handler, c Config) (http.Handler, error) {
 		}
 	}
 	if c.Reflection {
-		if err := s.register(errdetails.File_google_rpc_error_details_proto); err != nil {
+		details, err := detailsFile()
+		if err == nil {
+			err = s.register(details)
+		}
+		if err != nil {
 			return nil, fmt.Errorf("grpcapi: %w", err)
 		}
 		services := grpcreflect.NamerFunc(func() []string { return s.services })
@@ -83,22 +86,30 @@ func commentOf(d protoreflect.Descriptor) string {
 	return d.ParentFile().SourceLocations().ByDescriptor(d).LeadingComments
 }
 
+func compile(name, text string) (protoreflect.FileDescriptor, error) {
+	source := &protocompile.SourceResolver{Accessor: protocompile.SourceAccessorFromMap(map[string]string{name: text})}
+	compiler := protocompile.Compiler{Resolver: protocompile.WithStandardImports(source), SourceInfoMode: protocompile.SourceInfoStandard}
+	files, err := compiler.Compile(context.Background(), name)
+	if err != nil {
+		return nil, err
+	}
+	return files[0], nil
+}
+
 func (s *server) addFile(text string) error {
 	pkg := packageLine.FindStringSubmatch(text)
 	if pkg == nil {
 		return errForeignFile
 	}
 	name := pkg[1] + ".proto"
-	source := &protocompile.SourceResolver{Accessor: protocompile.SourceAccessorFromMap(map[string]string{name: text})}
-	compiler := protocompile.Compiler{Resolver: protocompile.WithStandardImports(source), SourceInfoMode: protocompile.SourceInfoStandard}
-	files, err := compiler.Compile(context.Background(), name)
+	file, err := compile(name, text)
 	if err != nil {
 		return err
 	}
-	if err := s.register(files[0]); err != nil {
+	if err := s.register(file); err != nil {
 		return err
 	}
-	before, services := len(s.services), files[0].Services()
+	before, services := len(s.services), file.Services()
 	for n := range services.Len() {
 		if err := s.addService(services.Get(n)); err != nil {
 			return err
