@@ -22,11 +22,10 @@ const (
 // asks only when its owner is ready, so nothing piles up for a slow one. One goroutine at a time may use it.
 type follower struct {
 	contents
-	ctx     context.Context
-	of      *variable
-	join    joiner
-	at      wire.Tail
-	release func() // the memory of the copy
+	ctx  context.Context
+	of   *variable
+	join joiner
+	at   wire.Tail
 
 	coming chan news // one: the answer to the request that is on its way; nil if there is none
 	giveUp context.CancelFunc
@@ -40,7 +39,7 @@ type news struct {
 }
 
 func (v *variable) follow(ctx context.Context) *follower {
-	f := &follower{contents: contents{counts: map[string]int{}, had: map[string]bool{}}, ctx: ctx, of: v, release: func() {}}
+	f := &follower{contents: newContents(), ctx: ctx, of: v}
 	f.join = v.shape.open(v, &f.contents)
 	return f
 }
@@ -95,9 +94,7 @@ func (f *follower) take(n news) error {
 		return n.err
 	}
 	if n.at.Reset { // A device has taken a change back, or renamed it.
-		for e, count := range f.counts {
-			f.add(e, -count)
-		}
+		f.clear()
 		f.join = f.of.shape.open(f.of, &f.contents)
 	}
 	deltas := n.at.Novelties
@@ -110,13 +107,7 @@ func (f *follower) take(n news) error {
 		}
 	}
 	f.at = wire.Tail{Trail: n.at.Trail, Number: n.at.Number}
-	f.release()
-	f.release = func() {}
-	release, err := f.of.hold(f.bytes + 2*len(f.value))
-	if err == nil {
-		f.release = release
-	}
-	return err
+	return f.charge(f.of.Data)
 }
 
 // refresh reads the whole state.

@@ -2,6 +2,7 @@ package front
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -114,7 +115,13 @@ func (l *lane) watch(t *task) {
 	_ = l.conn.send(t.update(l.follower.whole())) // An error ends the connection.
 }
 
+var errStopped = fmt.Errorf("the write was stopped before its turn: %w", wire.ErrNotExecuted)
+
 func (l *lane) write(t *task) {
+	if t.ctx.Err() != nil { // With a key it would go on, and hold up those that are still wanted.
+		l.conn.finish(t, nil, errStopped)
+		return
+	}
 	err := wire.ErrPanic // unless the write returns
 	defer func() { l.conn.finish(t, nil, err) }()
 	leaves, err := l.variable.write(t.ctx, t.Request)

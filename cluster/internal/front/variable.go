@@ -96,7 +96,31 @@ type contents struct {
 	counts map[string]int  // of each element: several dots or encodings may look alike
 	had    map[string]bool // of those that were touched, whether they were there at the last flush
 	sum    digest
-	bytes  int
+
+	bytes   int
+	release func() // the memory that was charged
+}
+
+func newContents() contents {
+	return contents{counts: map[string]int{}, had: map[string]bool{}, release: func() {}}
+}
+
+// charge counts the present size against the memory of the reader.
+func (c *contents) charge(d *Data) error {
+	c.release()
+	c.release = func() {}
+	release, err := d.hold(c.bytes + 2*len(c.value))
+	if err == nil {
+		c.release = release
+	}
+	return err
+}
+
+// clear removes all elements.
+func (c *contents) clear() {
+	for e, count := range c.counts {
+		c.add(e, -count)
+	}
 }
 
 // elementBytes is about what an element takes in memory, besides its text and its encoding.

@@ -132,7 +132,7 @@ func (v *view) read(ctx context.Context) ([]byte, error) {
 		all, err = v.show(all)
 	}
 	slices.Sort(all)
-	return array(all), err
+	return array(slices.Compact(all)), err
 }
 
 // each is follow for a function that ends it with an error.
@@ -148,6 +148,9 @@ func (v *view) each(ctx context.Context, changed func(Change) error) error {
 }
 
 func (v *view) watch(ctx context.Context, emit Emit) error {
+	if v.kind.Value.HidesFields() {
+		return v.watchCounting(ctx, emit)
+	}
 	var sum digest
 	return v.each(ctx, func(c Change) error {
 		added, err := v.show(c.Born)
@@ -164,6 +167,37 @@ func (v *view) watch(ctx context.Context, emit Emit) error {
 		}
 		sum += digestOf(added...) - digestOf(removed...)
 		return emit(sum.change(added, removed))
+	})
+}
+
+// watchCounting is watch for elements that can look alike in JSON. They show as one, until the last has gone. That takes a copy.
+func (v *view) watchCounting(ctx context.Context, emit Emit) error {
+	shown := newContents()
+	defer func() { shown.release() }()
+	return v.each(ctx, func(c Change) error {
+		texts, err := v.show(slices.Concat(c.Born, c.Died))
+		if err != nil {
+			return err
+		}
+		if c.Whole {
+			shown.clear()
+		}
+		for _, text := range texts[:len(c.Born)] {
+			shown.add(text, +1)
+		}
+		for _, text := range texts[len(c.Born):] {
+			shown.add(text, -1)
+		}
+		if err := shown.charge(v.Data); err != nil {
+			return err
+		}
+		switch update, changed := shown.flush(); {
+		case c.Whole:
+			return emit(shown.whole())
+		case changed:
+			return emit(update)
+		}
+		return nil
 	})
 }
 

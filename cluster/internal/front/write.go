@@ -103,16 +103,6 @@ func (w *write) elements(name string, present bool) (all []string) {
 	return all
 }
 
-// marked adds to removed elements what tells a replica of another build which fields this one knows.
-func (w *write) marked(removed []string) []string {
-	if l, ok := w.lattice.(interface{ Mark(string) (string, bool) }); ok && len(removed) > 0 {
-		if mark, needed := l.Mark(removed[0]); needed {
-			return append(removed, mark)
-		}
-	}
-	return removed
-}
-
 func (w *write) pair(path string, json []byte) (key, value string) {
 	members := w.object(path, json)
 	for name := range members {

@@ -3,6 +3,7 @@ package transcode
 import (
 	"bytes"
 	"strconv"
+	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 )
@@ -24,6 +25,9 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Cause }
 
+// maxPath bounds the path of an error, in bytes. Each level of the input copies it.
+const maxPath = 256
+
 // in puts a step before the path. It keeps nil.
 func (e *Error) in(step string) *Error {
 	if e == nil || step == "" {
@@ -32,7 +36,9 @@ func (e *Error) in(step string) *Error {
 	if e.Field != "" && e.Field[0] != '[' {
 		step += "."
 	}
-	e.Field = step + e.Field
+	if e.Field = step + e.Field; len(e.Field) > maxPath {
+		e.Field = strings.ToValidUTF8(e.Field[:maxPath], "") + "…"
+	}
 	return e
 }
 

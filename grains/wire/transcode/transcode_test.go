@@ -298,3 +298,9 @@ func BenchmarkThereAndBack(b *testing.B) {
 		}
 	})
 }
+
+func TestTheErrorOfADeepMessageIsShort(t *testing.T) {
+	err := transcode.Members([]byte(`{"body":`+strings.Repeat(`{"inner":`, 5000)), nil)
+	require.ErrorContains(t, err, "body.inner.inner")
+	require.Less(t, len(err.Error()), 400)
+}

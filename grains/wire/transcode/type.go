@@ -208,7 +208,7 @@ func (r resolver) typ(name string) *Type {
 		t.Class, t.Fields = Entry, halves("a", "b", t.Of)
 	default:
 		t.Class, t.Lattice = Lattice, s.Class
-		if canRemove := s.Class == "Set" || s.Class == "RWSet" || s.Class == "Map"; canRemove && t.Of[0].hidesFields() {
+		if canRemove := s.Class == "Set" || s.Class == "RWSet" || s.Class == "Map"; canRemove && t.Of[0].HidesFields() {
 			t.Of[0] = new(*t.Of[0])
 			t.Of[0].ambiguous = true
 		}
@@ -216,10 +216,10 @@ func (r resolver) typ(name string) *Type {
 	return t
 }
 
-// hidesFields is for comparable types, which cannot contain themselves.
-func (t *Type) hidesFields() bool {
-	hides := func(f Field) bool { return f.Name == Hidden || f.Type.hidesFields() }
-	return slices.ContainsFunc(t.Fields, hides) || slices.ContainsFunc(t.Of, (*Type).hidesFields)
+// HidesFields says whether JSON leaves out a part of a value. It is for comparable types, which cannot contain themselves.
+func (t *Type) HidesFields() bool {
+	hides := func(f Field) bool { return f.Name == Hidden || f.Type.HidesFields() }
+	return slices.ContainsFunc(t.Fields, hides) || slices.ContainsFunc(t.Of, (*Type).HidesFields)
 }
 
 func (r resolver) basic(t *Type) {

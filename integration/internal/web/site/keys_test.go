@@ -34,6 +34,10 @@ func TestKeys(t *testing.T) {
 		here.key(strings.Repeat("k", 256)).does(deposit + `[5] => 400 BadRequest not-run Idempotency-Key`)
 		here.key("").does(deposit + `[5] => 400 BadRequest not-run Idempotency-Key`)
 
+		const panics = `POST /grains/web.Room/shaky/Fail ["panic"] => 500 Panic run`
+		here.key("panic").does(panics)
+		require.Equal(t, "true", there.key("panic").does(panics).header.Get("Idempotent-Replayed"))
+
 		// What has not run leaves its key free.
 		here.key("free").does(`POST /grains/web.Room/vault/Poke => 403 Denied not-run
 			POST /variables/seats/k {"take": 1} => 409 NoRights not-run

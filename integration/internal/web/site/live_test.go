@@ -173,6 +173,8 @@ func TestSocket(t *testing.T) {
 			{"id":10,"update":{"ref":"10"}}
 			> {"id":11,"op":"call","name":"web.Room","key":"r","method":"Join","body":["10"]}
 			{"id":11,"result":null}`)
+		s.send("%4096s", `{"op":"ping"}`) // The silo reads so much at first.
+		s.does(`{"op":"pong"}`)
 		u.socket("eve").does(`> {"id":1,"op":"call","name":"web.Room","key":"r","method":"Join","body":["10"]}
 			1 BadRequest not-run listener`)
 		w.at(1).does(`POST /grains/web.Room/r/Say ["hi"] => 204`)
@@ -233,5 +235,40 @@ func TestASiloThatIsCutOffSendsItsSocketsAwayOnce(t *testing.T) {
 		defer w.Heal()
 		s.does(`0 Unavailable not-run`)
 		u.socket("alice").does(`nothing`)
+	})
+}
+
+func TestABurstOfIncrementsWaitsForNoTimer(t *testing.T) {
+	simulate(t, three, func(t *testing.T, w *world) {
+		const writes = 20
+		for i := range 6 { // Some of these have their replica at a follower of the ledger.
+			s, began := w.at(i%3).socket("alice"), time.Now()
+			s.send(`{"id":1000,"op":"watch","name":"likes","key":"%d"}`, i)
+			for id := 1; id <= writes; id++ {
+				s.send(`{"id":%d,"op":"write","name":"likes","key":"%d","body":{"increment":1},"once":"%[2]d.%[1]d"}`, id, i)
+			}
+			s.does(`{"id":1000,"update":{"value":0}}`)
+			for id := 1; id <= writes; id++ {
+				s.does(fmt.Sprintf(`{"id":1000,"update":{"value":%d},"ack":%[1]d}
+					{"id":%[1]d,"result":null}`, id))
+			}
+			require.Less(t, time.Since(began), writes*10*time.Millisecond)
+		}
+	})
+}
+
+func TestAWriteThatIsStoppedBeforeItsTurnIsNotMade(t *testing.T) {
+	simulate(t, three, func(t *testing.T, w *world) {
+		for i := range 3 {
+			w.Delay(i, (i+1)%3, 20*time.Millisecond)
+		}
+		w.at(0).socket("alice").does(`
+			> {"id":1,"op":"write","name":"likes","key":"k","body":{"increment":1},"once":"a"}
+			> {"id":2,"op":"write","name":"likes","key":"k","body":{"increment":10},"once":"b"}
+			> {"id":2,"op":"stop"}
+			{"id":1,"result":null}
+			2 Unavailable not-run
+			> {"id":3,"op":"read","name":"likes","key":"k"}
+			{"id":3,"result":1}`)
 	})
 }

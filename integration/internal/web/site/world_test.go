@@ -34,7 +34,9 @@ type world struct {
 func simulate(t *testing.T, config graintest.Config, test func(*testing.T, *world)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		config.Grains, config.Rules = web.Grains(), web.Rules()
+		if config.Grains == nil {
+			config.Grains, config.Rules = web.Grains(), web.Rules()
+		}
 		test(t, &world{Cluster: graintest.StartWith(t, config), t: t})
 	})
 }

@@ -1,0 +1,46 @@
+package front
+
+import (
+	"strings"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// A removal carries a mask, which tells a replica which fields the caller sees. grains/variable/sight.go describes it.
+const maskField = protowire.MaxValidNumber
+
+// seesUnknown is in the mask of a struct that embeds grains.Unknown.
+var seesUnknown = string(wire.AppendUint(nil, maskField, uint64(1)))
+
+// marked adds the mask to removed elements, so that they mean all that look like them in JSON.
+func (w *write) marked(removed []string) []string {
+	l, ok := w.lattice.(interface{ Mark(string) (string, bool) })
+	if !ok || len(removed) == 0 {
+		return removed
+	}
+	first := removed[0]
+	mark, needed := l.Mark(first)
+	if !needed {
+		return removed
+	}
+	// JSON never has unknown fields. Otherwise the build's own mask is better: any other makes a replica read all elements.
+	if strings.Contains(mark[len(first):], seesUnknown) {
+		mark = string(wire.AppendBytes([]byte(first), maskField, maskOf(w.types[0])))
+	}
+	return append(removed, mark)
+}
+
+// maskOf returns the mask of the fields that a type declares.
+func maskOf(t *transcode.Type) (mask []byte) {
+	for _, f := range t.Fields {
+		if number := protowire.Number(f.Number); f.Type.Class == transcode.Struct || f.Type.Class == transcode.Entry {
+			mask = protowire.AppendBytes(protowire.AppendTag(mask, number, protowire.BytesType), maskOf(f.Type))
+		} else {
+			mask = wire.AppendUint(mask, number, uint64(1))
+		}
+	}
+	return mask
+}
