@@ -54,7 +54,7 @@ func (m *Model) Schema(f *lock.File) *wire.Schema {
 func (m *Model) Imports() (all []*types.Package) {
 	add := func(t types.Type) {
 		p := types.Unalias(t).(*types.Named).Obj().Pkg()
-		if _, described := p.Scope().Lookup(load.SchemaFunc).(*types.Func); described && p != m.Package.Types && !slices.Contains(all, p) {
+		if exportsSchema(p) && p != m.Package.Types && !slices.Contains(all, p) {
 			all = append(all, p)
 		}
 	}
@@ -68,6 +68,20 @@ func (m *Model) Imports() (all []*types.Package) {
 	}
 	slices.SortFunc(all, func(a, b *types.Package) int { return strings.Compare(a.Path(), b.Path()) })
 	return all
+}
+
+// exportsSchema says whether a package has the generated GrainSchema, and not something of its own with that name.
+func exportsSchema(p *types.Package) bool {
+	f, ok := p.Scope().Lookup(load.SchemaFunc).(*types.Func)
+	return ok && types.TypeString(f.Type(), nil) == "func() *"+wirePath+".Schema"
+}
+
+// SchemaFunc names the function that returns the schema table. A package that uses the usual name itself gets an unexported one.
+func (m *Model) SchemaFunc() string {
+	if p := m.Package.Types; p.Scope().Lookup(load.SchemaFunc) != nil && !exportsSchema(p) {
+		return "grainSchema"
+	}
+	return load.SchemaFunc
 }
 
 type describer struct {

@@ -21,9 +21,9 @@ func (e *emitter) lists() {
 	e.p("// Grains returns everything in this package that a silo hosts.")
 	e.p("func Grains(%s) []%s.Kind {", strings.Join(params, ", "), e.grains())
 	if len(e.m.Impls) == 0 && len(e.m.Rules) == 0 {
-		e.p("return %s.WithSchema(%s(), Shared())\n}\n", e.wire(), load.SchemaFunc)
+		e.p("return %s.WithSchema(%s(), Shared())\n}\n", e.wire(), e.m.SchemaFunc())
 	} else {
-		e.p("return %s.WithSchema(%s(), append(Shared(),", e.wire(), load.SchemaFunc)
+		e.p("return %s.WithSchema(%s(), append(Shared(),", e.wire(), e.m.SchemaFunc())
 		for _, i := range e.m.Impls {
 			e.kind(i, names)
 		}

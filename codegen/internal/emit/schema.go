@@ -14,8 +14,8 @@ import (
 // schema writes the function that returns the package's schema table.
 func (e *emitter) schema(s *wire.Schema) {
 	w := e.wire()
-	e.p("// %s describes what the package stores and sends. Shared does not call it, so pages do not link it.", e.declare(load.SchemaFunc))
-	e.p("func %s() *%s.Schema {\nreturn &%[2]s.Schema{\nPackage: %q,", load.SchemaFunc, w, s.Package)
+	e.p("// %s describes what the package stores and sends. Shared does not call it, so pages do not link it.", e.declare(e.m.SchemaFunc()))
+	e.p("func %s() *%s.Schema {\nreturn &%[2]s.Schema{\nPackage: %q,", e.m.SchemaFunc(), w, s.Package)
 	var imports []string
 	for _, p := range e.m.Imports() {
 		imports = append(imports, e.use(p.Path(), p.Name())+"."+load.SchemaFunc+"()")
