@@ -21,9 +21,9 @@ func TestNamesInJSONOutliveRenames(t *testing.T) {
 	}
 	const tag = " `json:\"the unit; or none,omitempty\"`"
 	ts, _ := edit("n int", "from, in int", "Unit string", "Unit string"+tag+"\nHash []byte `json:\"-\"`")
-	const value = "export interface Value {\n  n: number;\n  \"the unit; or none\": string;\n}"
+	const value = "export interface Value {\n  n: $.Int;\n  \"the unit; or none\": string;\n}"
 	require.Contains(t, ts, value)
-	require.Contains(t, ts, "add(from: number, in$: number)")
+	require.Contains(t, ts, "add(from: $.Int, in$: $.Int)")
 
 	ts, _ = edit("N    int", "//grain:was N\nCount int", tag, "", "from,", "source,", "package counter", "package tally",
 		"type Counter", "//grain:kind counter.Counter\ntype Counter", "var ErrFull", "//grain:was ErrFull\nvar ErrOver",
@@ -35,7 +35,7 @@ func TestNamesInJSONOutliveRenames(t *testing.T) {
 
 	// A new field does not take the name of an old one. Parameters that change places take their names along.
 	ts, changes := edit("//grain:was N\n", "N bool\n", "source, in", "in, from")
-	require.Contains(t, ts, "  n2: boolean;\n  n: number;\n")
+	require.Contains(t, ts, "  n2: boolean;\n  n: $.Int;\n")
 	require.Contains(t, ts, "params: { in: $.int, from: $.int }")
 	require.Contains(t, changes, "1 Add now takes (in, from) in JSON")
 }
@@ -53,4 +53,14 @@ func TestClientsSeeWhatIsServed(t *testing.T) {
 	code, _, errs = command(t, dir, "-serve", "counter.*,Counter", "-ts", "api.ts")
 	require.Equal(t, 1, code)
 	require.Contains(t, errs, `"Counter" matches nothing`)
+}
+
+func TestAPackageMayHaveItsOwnGrainSchema(t *testing.T) {
+	t.Parallel()
+	dir, _ := scratch(t)
+	write(t, counter+"\nfunc GrainSchema() int { return 1 }\n", dir, "counter.go")
+	code, _, errs := command(t, dir, "-strict")
+	require.Zero(t, code, errs)
+	require.Contains(t, read(t, dir, "grain_gen.go"), "func grainSchema()")
+	require.NotContains(t, read(t, dir, "grain_gen.go"), "GrainSchema")
 }

@@ -28,10 +28,15 @@ function encodeInteger(value: number | bigint): Json {
 
 export const bigint: Codec<bigint> = { encode: encodeInteger, decode: (value) => BigInt((value ?? 0) as string) };
 
-/** A Go `int` beyond ±2⁵³ arrives as a bigint. It is never rounded, and arithmetic that mixes it with numbers throws. */
-export const int: Codec<number> = {
+/** An integer of up to 32 bits. */
+export const smallInt: Codec<number> = { encode: encodeInteger, decode: Number };
+
+/** A Go `int`, or the value of a counter. It arrives as a number, unless that would round it. */
+export type Int = number | bigint;
+
+export const int: Codec<Int> = {
   encode: encodeInteger,
-  decode: (value) => (Number.isSafeInteger(Number(value)) ? Number(value) : BigInt(value as string)) as number,
+  decode: (value) => (Number.isSafeInteger(Number(value)) ? Number(value) : BigInt(value as string)),
 };
 
 export const float: Codec<number> = {

@@ -159,7 +159,7 @@ for (const wasApplied of [true, false]) {
   for (const valueIsFirst of [true, false]) {
     test(`an increment shows once over a lost connection: ${JSON.stringify({ wasApplied, valueIsFirst })}`, async (t) => {
       const { client, silo } = scripted(t);
-      const shown: number[] = [];
+      const shown: (number | bigint)[] = [];
       client.watch(Likes("a"), (likes) => shown.push(likes));
       await silo.welcome();
       await silo.say({ id: (await silo.take("watch")).id, update: { value: 5 } });

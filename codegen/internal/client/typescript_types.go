@@ -56,7 +56,10 @@ func (s *script) unfolded(t *check.Type) form {
 		if kind := t.Go.Underlying().(*types.Basic).Kind(); kind == types.Int64 || kind == types.Uint64 {
 			return form{"bigint", "$.bigint"}
 		}
-		return form{"number", "$.int"}
+		if t.Bits() <= 32 {
+			return form{"number", "$.smallInt"}
+		}
+		return form{"$.Int", "$.int"}
 	case check.Proto:
 		return basicForms[check.Bytes].orNull()
 	case check.Ref:

@@ -33,7 +33,7 @@ const $Parcel: $.Codec<Parcel> = /* @__PURE__ */ $.struct<Parcel>(() => ({
   sent: $.time,
   data: $.bytes,
   cards: $.array($Card),
-  counts: $.record($.int),
+  counts: $.record($.smallInt),
   note: $.nullable($.string),
 }));
 
@@ -88,11 +88,11 @@ export interface Room {
 export const Room: $.Grain<string, Room> = /* @__PURE__ */ $.grain("web.Room", $.string, () => ({
   echo: { name: "Echo", params: { parcel: $Parcel }, result: $Parcel, repeatable: true },
   who: { name: "Who", params: {}, result: $.array($.string), repeatable: true },
-  knock: { name: "Knock", params: { millis: $.int }, result: $.int },
+  knock: { name: "Knock", params: { millis: $.smallInt }, result: $.smallInt },
   poke: { name: "Poke", params: {} },
   mail: { name: "Mail", params: {} },
   fail: { name: "Fail", params: { how: $.string } },
-  count: { name: "Count", params: { n: $.int, millis: $.int }, result: $.int, iterator: true },
+  count: { name: "Count", params: { n: $.smallInt, millis: $.smallInt }, result: $.smallInt, iterator: true },
   join: { name: "Join", params: { listener: $.observerRef<Listener>() } },
   say: { name: "Say", params: { text: $.string } },
 }));

@@ -80,7 +80,7 @@ export async function threeTabs(world: World, each: number): Promise<{ made: num
     const silos = world.elsewhere("bea");
     const [likes, items] = [await silos.get(Likes("bea")), (await silos.get(Items("bea"))).length];
     assert(likes >= made && items >= made, `the silos have ${likes} likes and ${items} items of ${made}`);
-    arrived = likes + items;
+    arrived = Number(likes) + items;
   });
   return { made: 2 * made, arrived };
 }

@@ -55,7 +55,7 @@ declare global {
   var app: typeof exposed;
 }
 globalThis.app = exposed;
-client.watch(web.Likes(user), (likes) => exposed.likes.push(likes));
+client.watch(web.Likes(user), (likes) => exposed.likes.push(Number(likes)));
 
 function Summary() {
   const { state, pending } = useOfflineStatus();
