@@ -64,10 +64,16 @@ func (m *Machine) askForNew() {
 	}
 	m.silo.dormant, m.silo.answeredAt = nil, m.fetches
 	for _, p := range m.prefixes {
-		if p.created {
+		if p.created && p.current { // a list that began anew with each hand-in might never end
 			m.follow(p)
 		}
 	}
+}
+
+// expectsRight says whether the refusal of a fetch may be premature. That of a key of a range which was only read is not.
+func (m *Machine) expectsRight(v *variable, fetch uint64) bool {
+	writes := m.pending+len(m.drafts) > 0 || fetch <= m.silo.answeredAt || !v.unborn()
+	return v.created && (writes || v.reason == byHold || m.Unlisted(v.id))
 }
 
 // awaitRight follows the refusal of a variable that was unborn when it was fetched.

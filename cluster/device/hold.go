@@ -170,7 +170,7 @@ func (m *Machine) unreadable(v *variable) error {
 		return because(v.waits, ErrNotHeld)
 	case !v.complete:
 		return ErrNotHeld
-	case !m.current(v) && m.tooOld(v.confirmed):
+	case !m.current(v) && m.tooOld(v.confirmed) && !v.unborn(): // that has nothing which a silo could confirm
 		return fmt.Errorf("no silo has confirmed it for %v: %w", time.Duration(m.Now()-v.confirmed).Round(time.Second), ErrNotHeld)
 	}
 	return nil

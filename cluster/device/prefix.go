@@ -169,6 +169,10 @@ func (m *Machine) listed(l *Listed, bySilo bool) {
 	case !ends:
 		return
 	case l.Denied && p.created: // the right may come with a change that waits here
+		if p.number <= m.silo.answeredAt { // a hand-in has overtaken the list
+			m.follow(p)
+			return
+		}
 	case l.Denied:
 		p.confirmed, p.problem = 0, because(l.Reason, wire.ErrDenied)
 	case l.TooMany:
@@ -211,17 +215,21 @@ func (m *Machine) knowsKeys(p *prefix) bool {
 	return p.confirmed != 0 && (follows || !m.tooOld(p.confirmed))
 }
 
-// Listing says whether the silo has yet to answer for a prefix, and returns the variables that prefixes have brought.
-func (m *Machine) Listing() (waits bool, ids []wire.ID) {
+// Listing says whether the silo has yet to answer for a prefix, and returns the variables that prefixes have brought. lacking is
+// a prefix whose family the silo's build does not declare, or zero.
+func (m *Machine) Listing() (waits bool, ids []wire.ID, lacking wire.ID) {
 	for _, p := range m.prefixes {
-		if passing := errors.Is(p.problem, ErrNotHeld); !p.current || passing {
-			return true, nil
+		switch passing := errors.Is(p.problem, ErrNotHeld); {
+		case passing && strings.Contains(p.problem.Error(), wire.ErrNoSuchKind.Error()):
+			lacking = p.id
+		case passing || !p.current:
+			return true, nil, lacking
 		}
 	}
 	for _, v := range m.those(m.pinned) {
 		ids = append(ids, v.id)
 	}
-	return false, ids
+	return false, ids, lacking
 }
 
 // takeFollow notes which keys a peer wants to hear of, and names those that the device has.

@@ -94,14 +94,15 @@ func withheld(err error) bool { return errors.Is(err, wire.ErrDenied) || errors.
 //
 // The error is an ErrOffline if the node has no silo and cannot connect now, or loses it meanwhile. The copies stay readable.
 // It is a grains.ErrNoSuchKind if the silo's build lacks a variable, as in a rolling upgrade. All others have caught up then.
-func (n *Node) CatchUp(ctx context.Context) (lacking error) {
+func (n *Node) CatchUp(ctx context.Context) error {
 	if err := n.contact(ctx); err != nil {
 		return err
 	}
 	var listing bool
 	var listed []wire.ID
+	var lacking wire.ID
 	err := n.await(ctx, func(m *device.Machine) bool {
-		listing, listed = m.Listing()
+		listing, listed, lacking = m.Listing()
 		return !listing || n.lines[device.Silo] == nil
 	})
 	if listing {
@@ -119,10 +120,13 @@ func (n *Node) CatchUp(ctx context.Context) (lacking error) {
 		case !current && !lacks:
 			return named(id, ErrOffline)
 		case !current && id.Kind() != record.Name:
-			lacking = named(id, fmt.Errorf("the silo's build does not declare it: %w", wire.ErrNoSuchKind))
+			lacking = id
 		}
 	}
-	return lacking
+	if lacking.IsZero() {
+		return nil
+	}
+	return named(lacking, fmt.Errorf("the silo's build does not declare it: %w", wire.ErrNoSuchKind))
 }
 
 func (n *Node) isView(id wire.ID) bool {

@@ -147,6 +147,8 @@ func TestARangeHasOnlyWhatMayBeRead(t *testing.T) {
 		d.Connect()
 
 		require.Equal(t, "[{ada 1} {ada 3}]", keys())
+		_, err := cards.At(d, card{"ada", 2}).Contains(ctx, "x")
+		require.ErrorIs(t, err, grains.ErrDenied, "online, it does not pass for empty")
 		secret.Store(1)
 		require.NoError(t, c.Silo(1).Recheck(ctx, cards.At(c, card{"ada", 1}).ID()))
 		require.Equal(t, "[{ada 2} {ada 3}]", keys())
@@ -154,9 +156,52 @@ func TestARangeHasOnlyWhatMayBeRead(t *testing.T) {
 		expelled.Store(true)
 		require.NoError(t, c.Silo(1).Revoke(ctx, "ada"))
 		time.Sleep(5 * time.Second)
-		_, err := board.Keys(ctx)
+		_, err = board.Keys(ctx)
 		require.ErrorIs(t, err, grains.ErrDenied)
 		require.Empty(t, d.Held())
+	})
+}
+
+func TestANewRangeIsListedAfterItsFirstChange(t *testing.T) { listNewRange(t, 1) }
+
+func TestANewRangeIsListedWhileTheDeviceWrites(t *testing.T) { listNewRange(t, 50) }
+
+// listNewRange has the right come with the first change, while the silo is about to refuse the first list.
+func listNewRange(t *testing.T, writes int) {
+	var founded atomic.Bool
+	founds := func(context.Context, allow.Request[string]) (bool, error) { founded.Store(true); return true, nil }
+	slow := func(context.Context, allow.Request[string]) (bool, error) {
+		defer time.Sleep(time.Second)
+		return founded.Load(), nil
+	}
+	book := []allow.Rule{allow.Write(Clicks, founds), allow.Prefix(Notes, slow), allow.Read(Notes, allow.SignedIn), allow.Admin(allow.ByPort)}
+	onSilos(t, graintest.Config{Silos: 1, Rules: book}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
+		d := c.Device("ada")
+		board := edge.Prefix(d.Node, Notes, "b/")
+		require.NoError(t, errors.Join(d.Create(ctx, board), Notes.At(c, "b/1").Add(ctx, "theirs")))
+		for i := range 50 {
+			if time.Sleep(100 * time.Millisecond); i < writes {
+				require.NoError(t, Clicks.At(d, "b").Add(ctx, 1))
+			}
+		}
+		require.Equal(t, []string{"b/1"}, must(board.Keys(ctx)))
+	})
+}
+
+func TestANewKeyWithoutARightOutlastsKeep(t *testing.T) {
+	onSilos(t, graintest.Config{Silos: 1, Rules: []allow.Rule{allow.Admin(allow.ByPort)}}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
+		d := c.DeviceWith("ada", edge.Config{Keep: 10 * time.Second})
+		require.NoError(t, d.Create(ctx, Notes.At(d, "draft")))
+		time.Sleep(20 * time.Second)
+		require.Empty(t, notesOf(ctx, d, "draft"))
+	})
+}
+
+func TestCatchUpNamesARangeThatTheSiloLacks(t *testing.T) {
+	onSilos(t, graintest.Config{Silos: 1}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
+		d := c.DeviceWith("ada", edge.Config{Grains: append(Shared(), cardsKind())})
+		require.ErrorIs(t, d.Hold(ctx, edge.Under(d.Node, cards, "b")), edge.ErrNotHeld)
+		require.ErrorIs(t, d.CatchUp(ctx), grains.ErrNoSuchKind)
 	})
 }
 
