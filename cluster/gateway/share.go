@@ -55,6 +55,15 @@ func (q *Quotas) open(ctx context.Context, principal string) (*share, *wire.Over
 	if q == nil {
 		return nil, nil
 	}
+	s, over := q.openUnpaced(principal)
+	ctx, cancel := context.WithTimeout(ctx, maxPause)
+	defer cancel()
+	s.worked(ctx, sessionWork)
+	return s, over
+}
+
+// openUnpaced is open without the work of a session.
+func (q *Quotas) openUnpaced(principal string) (*share, *wire.OverQuota) {
 	var own Quota
 	if q.config.Of != nil {
 		own = q.config.Of(principal)
@@ -64,9 +73,6 @@ func (q *Quotas) open(ctx context.Context, principal string) (*share, *wire.Over
 	if s.refusal(over) != nil {
 		return nil, over
 	}
-	ctx, cancel := context.WithTimeout(ctx, maxPause)
-	defer cancel()
-	s.await(ctx, account.Work(sessionWork, time.Now()))
 	return s, nil
 }
 
