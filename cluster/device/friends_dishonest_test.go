@@ -16,7 +16,7 @@ import (
 // forgery is the id of every change and state that nobody must take.
 const forgery ids = 1 << 31
 
-const waysToCheat = 10
+const waysToCheat = 11
 
 // cheat has Mallory try one thing, on a device or on the silo.
 func (p *party) cheat(victim *guest, how int) {
@@ -37,6 +37,8 @@ func (p *party) cheat(victim *guest, how int) {
 		tell(friend.Message{Parcels: p.squat(victim)})
 	case 6:
 		tell(friend.Message{Parcels: p.equivocate()})
+	case 7:
+		tell(friend.Message{Parcels: p.overreach()})
 	default:
 		tell(friend.Message{Stated: someOf(p, p.statements), Parcels: someOf(p, p.parcels)})
 	}
@@ -145,6 +147,30 @@ func (p *party) lawful(o commit.Opening, id wire.ID) [][]byte {
 	p.note(e, id)
 	p.say("mallory signs %+v in %v", e.action, id)
 	return p.byMallory(p.mallory.f.identity.Certificate, p.mallory.f.signed, c)
+}
+
+// overreach signs a change that removes or replaces what the ledger has yet to add.
+func (p *party) overreach() [][]byte {
+	l := p.subject.lattice()
+	future := l.New()
+	first := p.subject.operation(future, action{id: 1, how: 1})
+	if first == nil {
+		return nil
+	}
+	delta, _, err := l.EffectAs(commit.Actor, nil, must(future.Prepare(p.now, first)), &crdt.Naming{After: 1 << 20})
+	if err != nil || len(delta) == 0 {
+		return nil
+	}
+	must(future.Join(delta))
+	op := p.subject.operation(future, action{id: 1, how: p.r.IntN(4)})
+	if op == nil {
+		return nil
+	}
+	c := commit.Change{Opening: p.newOpening(), Variable: forAll[0], Number: 1, Op: trace(forgery, must(future.Prepare(p.now, op)))}
+	if (&variable{lattice: p.lattice}).observed(c.Op, true) == nil {
+		return nil
+	}
+	return p.byMallory(p.mallory.f.identity.Certificate, p.mallory.f.signed, c, unmet)
 }
 
 // squat uses the name of another's opening.

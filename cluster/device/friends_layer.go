@@ -38,8 +38,6 @@ func (f *Friends) effect(v *variable, one member) []byte {
 	alias := one.strand.alias
 	naming := &crdt.Naming{
 		After: one.After, Writer: commit.Actor,
-		// As in the ledger, no write from the future wins over all later ones, and bounded writes keep their order.
-		Latest: one.parcel.Arrived + int64(crdt.DefaultMaxDrift) + int64(one.parcel.place) + int64(one.Group.Index),
 		Became: func(run crdt.Run, each func(crdt.Run)) error {
 			f.namesOf(v, one, run, each)
 			return nil

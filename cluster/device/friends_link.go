@@ -31,6 +31,7 @@ type friendLink struct {
 
 	missed bool   // it has sent what the device could not use then
 	told   uint64 // the device's progress at its last inventory
+	due    int    // the tick at which a change that it has sent is no longer dated in the future; 0 for none
 }
 
 // parcelsAtOnce bounds the signatures that one message makes a device check.
@@ -75,7 +76,8 @@ func (f *Friends) endLinks() {
 func (f *Friends) tickLinks() {
 	f.endLinks()
 	for _, l := range f.links {
-		if l.missed && l.told != f.news() && f.ticks%retryTicks == 0 {
+		caughtUp := l.missed && l.told != f.news() && f.ticks%retryTicks == 0
+		if caughtUp || l.due != 0 && f.ticks >= l.due {
 			f.tell(l)
 		}
 	}
@@ -138,7 +140,7 @@ func (f *Friends) tell(l *friendLink) {
 			}
 		}
 	}
-	l.missed, l.told = false, f.news()
+	l.missed, l.told, l.due = false, f.news(), 0
 	f.send(l, friend.Message{Inventory: &friend.Inventory{Haves: haves}})
 }
 
@@ -231,7 +233,7 @@ func (f *Friends) takeHello(l *friendLink, h *friend.Hello) {
 
 func (f *Friends) hearParcel(l *friendLink, signed []byte) error {
 	now := f.m.Now()
-	p, err := f.open(friend.Carried{Signed: slices.Clone(signed), Arrived: now})
+	p, err := f.open(friend.Carried{Signed: slices.Clone(signed)})
 	if err != nil {
 		return err
 	}
@@ -243,7 +245,7 @@ func (f *Friends) hearParcel(l *friendLink, signed []byte) error {
 		return nil
 	}
 	switch err := f.judge.Parcel(p.Opened, p.Signed, now); {
-	case err == nil:
+	case err == nil && f.admits(l, p, now):
 		f.accept(p)
 	case errors.Is(err, grant.ErrForged): // an honest friend may pass on what has ended, but not that
 		return err

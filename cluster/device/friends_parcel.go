@@ -8,8 +8,6 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 	"github.com/martinelli-go/martinelli/cluster/internal/grant"
 	"github.com/martinelli-go/martinelli/crdt"
-	"github.com/martinelli-go/martinelli/crdt/meter"
-	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -344,14 +342,9 @@ func (f *Friends) wants(p *parcel, now int64) bool {
 	return f.total+cost <= f.config.MaxBytes && f.bytes[p.owner]+cost <= f.config.MaxBytes/4 && f.continues(p) && f.met(p)
 }
 
-// accept shows and stores a friend's parcel that the judge has passed, unless it takes too much memory.
+// accept shows and stores a friend's parcel that has passed all checks.
 func (f *Friends) accept(p *parcel) {
 	m := f.m
-	for _, one := range p.members {
-		if wire.WeighOperation(m.lattice(one.Variable), one.Op, meter.For(m.meta.maxMessage)) != nil {
-			return
-		}
-	}
 	for _, one := range p.members {
 		if f.isNew(one.Variable) {
 			m.Presume(one.Variable)

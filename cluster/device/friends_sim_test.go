@@ -566,6 +566,7 @@ func TestFriendsChecksAreNeeded(t *testing.T) {
 		friend.GrantOfRevokedVariable:  {"the revocation of a grant's variable", "without a grant", ""},
 		friend.ParcelSignature:         {"the signature of a change", "forgery", "forgery"},
 		friend.ParcelNeeds:             {"what a change needs", "without what", "before"},
+		friend.ParcelAdmission:         {"what a change has observed", "forgery", ""},
 		friend.StatementSignature:      {"the signature of a statement", "forgery", ""},
 		friend.StatementHash:           {"the state of a statement", "forgery", ""},
 		friend.StatementOrder:          {"the order of statements", "a statement of", ""},

@@ -13,7 +13,6 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 	"github.com/martinelli-go/martinelli/cluster/internal/grant"
-	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -92,22 +91,6 @@ func TestManyChangesTravelInSeveralMessages(t *testing.T) {
 	require.Zero(t, s.alice.Count())
 }
 
-func TestAFriendCannotHideWhatIsAddedLater(t *testing.T) {
-	t.Parallel()
-	s := newScene("set", partyPlan{})
-	s.do(s.bob, forAll[0], adding(1))
-	bobs := s.bob.f.alias(s.bob.f.owner, s.bob.opening.Name)
-	op := crdt.SetOp[int]{Remove: []int{1, 2}}
-	for n := range uint64(9) {
-		op.Observed = append(op.Observed, crdt.Dot{Actor: bobs, Counter: n + 1})
-	}
-	c := commit.Change{Opening: s.newOpening(), Variable: forAll[0], Number: 1, Op: trace(0, crdt.AppendSetOp(nil, op, ints))}
-	need := friend.Need{Variable: commit.TagOf(c.Variable), Alias: bobs, Number: 1}
-	s.tellBob(friend.Message{Parcels: s.byMallory(s.mallory.f.identity.Certificate, s.mallory.f.signed, c, need)})
-	s.do(s.bob, forAll[0], adding(2))
-	require.Equal(t, "[2]", s.read(s.bob).elements)
-}
-
 func TestAFriendsWriteFromTheFutureDoesNotWinForEver(t *testing.T) {
 	t.Parallel()
 	s := newScene("register", partyPlan{})
@@ -138,7 +121,7 @@ func TestTwoVersionsOfAChangeMisleadNoRemoval(t *testing.T) {
 func TestAFriendsChangeThatNeverArrivesHoldsUpLittle(t *testing.T) {
 	t.Parallel()
 	s := newScene("set", partyPlan{})
-	s.tellBob(friend.Message{Parcels: s.signed(s.newOpening(), forAll[0], adding(1), friend.Need{Variable: 1, Alias: 1, Number: 1})})
+	s.tellBob(friend.Message{Parcels: s.signed(s.newOpening(), forAll[0], adding(1), unmet)})
 	s.do(s.bob, forAll[0], adding(1))
 	s.do(s.bob, forTwo, adding(2))
 	wait := func(ticks int) {

@@ -73,8 +73,9 @@ type party struct {
 	bulletin  grant.Bulletin
 	states    map[wire.ID]*tracedState
 	owns      map[wire.ID][]byte
-	banned    bool // Mallory gets no more grants for forAll
-	steady    bool // nothing fails
+	banned    bool   // Mallory gets no more grants for forAll
+	steady    bool   // nothing fails
+	jammed    string // the author whose entries always fail when a friend hands them in
 
 	partyTruth
 }
@@ -502,6 +503,9 @@ func (s *partySilo) State(id wire.ID, _ uint64) (state, past []byte, err error) 
 }
 
 func (s *partySilo) Apply(author string, changes []commit.Change) (map[commit.Sequence]error, error) {
+	if author == s.jammed {
+		return nil, wire.ErrUnknown
+	}
 	stopped := map[commit.Sequence]error{}
 	h := commit.HandIn{Shared: true}
 	for _, c := range changes {

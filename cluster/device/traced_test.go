@@ -73,6 +73,12 @@ func (s *tracedState) Prepare(now int64, op []byte) ([]byte, error) {
 	return trace(id, prepared), err
 }
 
+func (s *tracedState) Admit(op []byte, a *crdt.Admission) ([]byte, error) {
+	id, op := untrace(op)
+	prepared, err := s.inner.(admitting).Admit(op, a)
+	return trace(id, prepared), err
+}
+
 func (s *tracedState) Join(delta []byte) (novelty []byte, err error) {
 	of, delta := untrace(delta)
 	if len(delta) > 0 {

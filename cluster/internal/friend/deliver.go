@@ -20,7 +20,7 @@ type delivery struct {
 	receipts map[commit.Tag]map[crdt.Actor]commit.Receipt // as read since the last entry
 }
 
-func (n *Notary) deliver(signed [][]byte) ([]Result, error) {
+func (n *Notary) deliver(signed [][]byte) []Result {
 	d := &delivery{
 		Notary: n, judge: Judge{Scheme: n.Authority.Scheme, Faults: n.Faults, Authority: n.Authority.Public, Bulletin: n.Bulletin, atSilo: true},
 		parcels: make([]Opened, len(signed)), results: make([]Result, len(signed)), receipts: map[commit.Tag]map[crdt.Actor]commit.Receipt{},
@@ -29,27 +29,25 @@ func (n *Notary) deliver(signed [][]byte) ([]Result, error) {
 		if i > 0 && n.late() {
 			break
 		}
-		if err := d.take(i, signed[i]); err != nil {
-			return nil, err
-		}
+		d.take(i, signed[i])
 	}
-	return d.results, d.enter()
+	d.enter()
+	return d.results
 }
 
-// take gives a parcel its result, or adds it to the batch. The error is that of an entry.
-func (d *delivery) take(i int, signed []byte) (err error) {
+// take gives a parcel its result, or adds it to the batch.
+func (d *delivery) take(i int, signed []byte) {
 	p := &d.parcels[i]
+	var err error
 	if *p, err = Open(signed); err == nil {
 		err = d.judge.Parcel(p, signed, d.began)
 	}
 	if err != nil {
 		d.results[i] = failed(Refusal{err})
-		return nil
+		return
 	}
 	if !d.joins(p) {
-		if err := d.enter(); err != nil {
-			return err
-		}
+		d.enter()
 	}
 	if d.counted(p) {
 		d.results[i].Outcome = Done
@@ -58,7 +56,6 @@ func (d *delivery) take(i int, signed []byte) (err error) {
 	} else {
 		d.batch = append(d.batch, i)
 	}
-	return nil
 }
 
 // joins says whether a parcel can share the entry of the batch.
@@ -131,28 +128,29 @@ func (d *delivery) prepare(p *Opened) (err error) {
 	return nil
 }
 
-// enter hands the batch in.
-func (d *delivery) enter() error {
+// enter hands the batch in. A failure puts off only that author. If it failed the request, the carrier would repeat that for ever,
+// and its own changes would wait behind it.
+func (d *delivery) enter() {
 	if len(d.batch) == 0 {
-		return nil
+		return
 	}
 	var changes []commit.Change
 	for _, i := range d.batch {
 		changes = append(changes, d.parcels[i].Changes...)
 	}
 	stopped, err := d.Silo.Apply(d.parcels[d.batch[0]].Author.Principal, changes)
-	if err != nil {
-		return err
-	}
 	clear(d.receipts)
 	for _, i := range d.batch {
-		d.results[i] = d.result(&d.parcels[i], stopped)
+		if err != nil {
+			d.results[i] = failed(err)
+		} else {
+			d.results[i] = d.result(&d.parcels[i], stopped)
+		}
 	}
 	if first := &d.results[d.batch[0]]; first.Outcome == Again { // or the device would ask without a pause
 		*first = failed(errNeeds)
 	}
 	d.batch = nil
-	return nil
 }
 
 func (d *delivery) result(p *Opened, stopped map[commit.Sequence]error) Result {

@@ -887,8 +887,7 @@ func DecodeCarried(b []byte) (none Carried, _ error) {
 
 func putCarried(b []byte, v *Carried) []byte {
 	b = wire.AppendBytes(b, 1, v.Signed)
-	b = wire.AppendUint(b, 2, uint64(v.Arrived))
-	b = wire.AppendUint(b, 3, uint64(v.Waited))
+	b = wire.AppendUint(b, 2, uint64(v.Waited))
 	return b
 }
 
@@ -907,12 +906,6 @@ func takeCarried(b []byte, v *Carried) (err error) {
 			}
 			v.Signed = []byte(raw)
 		case 2:
-			raw, bad := f.Uint()
-			if bad != nil {
-				return bad
-			}
-			v.Arrived = int64(raw)
-		case 3:
 			raw, bad := f.Uint()
 			if bad != nil {
 				return bad

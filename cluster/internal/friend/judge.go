@@ -28,6 +28,7 @@ const (
 	GrantOfRevokedVariable
 	ParcelSignature
 	ParcelNeeds
+	ParcelAdmission
 	StatementSignature
 	StatementHash
 	StatementOrder

@@ -219,7 +219,6 @@ type Share struct {
 //
 //pb:options append=*Append decode=DecodeCarried
 type Carried struct {
-	Signed  []byte `pb:"1"`
-	Arrived int64  `pb:"2"`
-	Waited  int    `pb:"3"` // ticks for which silos have put its author off
+	Signed []byte `pb:"1"`
+	Waited int    `pb:"2"` // ticks for which silos have put its author off
 }

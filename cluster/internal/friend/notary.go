@@ -73,7 +73,7 @@ func (n *Notary) late() bool { return n.Silo.Now()-n.began > requestTime }
 func (n *Notary) Answer(r Request) (a Answer, err error) {
 	switch n.began = n.Silo.Now(); {
 	case len(r.Parcels) > 0:
-		a.Results, err = n.deliver(r.Parcels)
+		a.Results = n.deliver(r.Parcels)
 	case len(r.Wants) > 0:
 		a.Results, err = n.state(r.Wants)
 	default:

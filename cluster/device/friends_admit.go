@@ -1,0 +1,69 @@
+package device
+
+import (
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/friend"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/meter"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A signature says who has made a change, and not that it is sound. A device shows it before any silo has seen it. So the device
+// makes the checks of a replica itself.
+
+// admitting is implemented by the types of package variable.
+type admitting interface {
+	Admit(op []byte, a *crdt.Admission) (prepared []byte, err error)
+}
+
+// longestLead bounds the pause before a friend is asked again for a change that is dated in the future.
+const longestLead = time.Minute
+
+// admits says whether the device can show the operations of a parcel now. Otherwise it sees to it that the link is asked again.
+func (f *Friends) admits(l *friendLink, p *parcel, now int64) bool {
+	for _, one := range p.members {
+		v := f.m.variables[one.Variable]
+		if v == nil {
+			v = &variable{id: one.Variable, lattice: f.m.lattice(one.Variable)}
+		}
+		if wire.WeighOperation(v.lattice, one.Op, meter.For(f.m.meta.maxMessage)) != nil {
+			return false
+		}
+		if lead := leadOf(v, one, now); lead > 0 {
+			if due := f.ticks + int(lead/TickTime); l.due == 0 || due < l.due {
+				l.due = due
+			}
+			return false
+		}
+		if !f.judge.Passes(friend.ParcelAdmission, f.fits(v, one, now)) {
+			l.missed = true // its author's base may be ahead of its statement
+			return false
+		}
+	}
+	return true
+}
+
+// leadOf returns about how long it takes until a change is no longer dated in the future. Shown before that, it would win over the
+// write that replaces it here: the ledger bounds both times by when it gets them, and may get the friend's last.
+func leadOf(v *variable, one member, now int64) (lead time.Duration) {
+	for e := (&entry{Change: *one.Change}); lead < longestLead; lead = max(2*lead, TickTime) {
+		if ahead, _ := v.isAhead(e, now+int64(lead)); !ahead { // a change that fails shows nothing
+			break
+		}
+	}
+	return lead
+}
+
+// fits says that a change would not spoil its variable. Above all it must not remove what the silos or this device add later.
+func (f *Friends) fits(v *variable, one member, now int64) bool {
+	if base, ok := v.baseState().(admitting); ok {
+		a := crdt.Admission{Maker: one.strand.alias, Now: now, Stranger: true, Handed: true, Member: func(crdt.Actor) bool { return true }}
+		if _, err := base.Admit(one.Op, &a); err != nil || a.Refused != nil {
+			return false
+		}
+	}
+	own := f.alias(f.owner, f.m.opening.Name)
+	return !slices.ContainsFunc(v.observed(one.Op, false), func(r crdt.Run) bool { return r.Actor == own && r.To > f.m.dots(v.id) })
+}

@@ -1,0 +1,100 @@
+package device
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/friend"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// unmet keeps a parcel from the ledger, and so from the checks of replicas.
+var unmet = friend.Need{Variable: 1, Alias: 1, Number: 1}
+
+// sweeping returns Mallory's removal of the first nine dots of an actor.
+func (s scene) sweeping(of crdt.Actor, needs ...friend.Need) friend.Message {
+	op := crdt.SetOp[int]{Remove: []int{1, 2}}
+	for n := range uint64(9) {
+		op.Observed = append(op.Observed, crdt.Dot{Actor: of, Counter: n + 1})
+	}
+	c := commit.Change{Opening: s.newOpening(), Variable: forAll[0], Number: 1, Op: trace(0, crdt.AppendSetOp(nil, op, ints))}
+	return friend.Message{Parcels: s.byMallory(s.mallory.f.identity.Certificate, s.mallory.f.signed, c, needs...)}
+}
+
+func (g *guest) ownAlias() crdt.Actor { return g.f.alias(g.f.owner, g.opening.Name) }
+
+func TestAFriendCannotHideWhatIsAddedLater(t *testing.T) {
+	t.Parallel()
+	s := newScene("set", partyPlan{})
+	s.meet(s.alice, s.bob)
+	s.do(s.alice, forAll[0], adding(1))
+	s.tellBob(s.sweeping(s.alice.ownAlias(), friend.Need{Variable: commit.TagOf(forAll[0]), Alias: s.alice.ownAlias(), Number: 1}))
+	s.do(s.alice, forAll[0], adding(2))
+	require.Equal(t, "[2]", s.read(s.bob).elements)
+}
+
+func TestAFriendCannotHideWhatIsAcknowledgedLater(t *testing.T) {
+	t.Parallel()
+	for _, byAlias := range []bool{false, true} {
+		s, name := newScene("set", partyPlan{}), commit.Actor
+		if byAlias {
+			name = s.bob.ownAlias()
+		}
+		s.tellBob(s.sweeping(name, unmet))
+		s.connect(s.bob)
+		s.do(s.bob, forAll[0], adding(2))
+		require.Equal(t, "[2]", s.atSilo(forAll[0]))
+		require.Equal(t, "[2]", s.read(s.bob).elements, "by alias: %v", byAlias)
+	}
+}
+
+func TestAFriendCannotWrapACounterAround(t *testing.T) {
+	t.Parallel()
+	s := newScene("counter", partyPlan{})
+	s.do(s.bob, forAll[0], action{})
+	for range 2 {
+		s.tellBob(friend.Message{Parcels: s.signed(s.newOpening(), forAll[0], action{id: 31})})
+	}
+	require.EqualValues(t, 1, s.read(s.bob).sum)
+}
+
+func TestAWriteReplacesThatOfAFriendWhoseClockIsAhead(t *testing.T) {
+	t.Parallel()
+	const lead = 10 * time.Second
+	s := newScene("register", partyPlan{})
+	s.alice.meta.offset += int64(lead)
+	s.meet(s.alice, s.bob)
+	s.do(s.alice, forAll[0], adding(1))
+	for waited := time.Duration(0); s.read(s.bob).winners == nil; waited += TickTime {
+		require.Less(t, waited, 2*lead)
+		s.now += int64(TickTime)
+		s.tick(s.bob)
+		s.drain()
+	}
+	s.do(s.bob, forAll[0], adding(2))
+	require.Equal(t, map[int]int{0: 2}, s.read(s.alice).winners)
+	s.now += int64(time.Hour)
+	s.connect(s.bob)
+	s.rest()
+	require.Zero(t, s.bob.Count())
+	require.Equal(t, map[int]int{0: 2}, s.read(s.bob).winners)
+}
+
+func TestAFriendsChangeWhoseEntryFailsIsGivenUp(t *testing.T) {
+	t.Parallel()
+	s := newScene("set", partyPlan{})
+	s.jammed = "mallory"
+	s.tellBob(friend.Message{Parcels: s.signed(s.newOpening(), forAll[0], adding(1))})
+	s.do(s.bob, forAll[0], adding(1)) // it replaces hers, so it waits for that
+	s.meet(s.alice, s.bob)
+	s.do(s.alice, forTwo, adding(2))
+	s.connect(s.bob)
+	s.drain()
+	require.Equal(t, "[2]", s.atSilo(forTwo), "other authors go on")
+	s.rest()
+	require.Equal(t, "[1]", s.atSilo(forAll[0]))
+	require.Zero(t, s.bob.Count())
+}
