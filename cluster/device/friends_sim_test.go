@@ -431,6 +431,15 @@ func (g *guest) shows(all ...wire.ID) (shown ids) {
 	return shown
 }
 
+// hasRestOfGroup says that a device has restarted between the statements of an applied group. It cannot sign the rest alone, so
+// friends get that from the silos.
+func (p *party) hasRestOfGroup(g *guest) bool {
+	return slices.ContainsFunc(g.f.parcels, func(rest *parcel) bool {
+		id, _ := untrace(rest.members[0].Op)
+		return id&p.applied != 0 && len(rest.members) < int(rest.members[0].Group.Size)
+	})
+}
+
 // picnic checks that two friends get all of each other without a silo, and that one of them hands all in.
 func (p *party) picnic() {
 	for _, g := range p.guests {
@@ -446,6 +455,7 @@ func (p *party) picnic() {
 	}
 	hers, his := p.alice.shows(ready...), p.bob.shows(ready...)
 	hindered := p.shaken || p.lapsed || p.private || len(p.groups) > 0 && (p.plan.twin || len(ready) < 3)
+	hindered = hindered || p.hasRestOfGroup(p.alice) || p.hasRestOfGroup(p.bob)
 	p.require(hers == his || hindered, "alice shows %b, and bob %b", hers, his)
 	if hindered && p.r.IntN(16) > 0 { // Bob's patience takes many ticks
 		return
