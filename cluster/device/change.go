@@ -227,6 +227,9 @@ func (m *Machine) Pending() (all []Pending) {
 		if p.Waits == "" && m.behindGroup(v) {
 			p.Waits = "a group of changes keeps them behind " + m.Why()
 		}
+		if p.Waits == "" && v.ofFriends > 0 {
+			p.Waits = m.friends.whyWaiting()
+		}
 		if p.Own+p.Others > 0 {
 			all = append(all, p)
 		}

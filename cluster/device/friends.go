@@ -302,6 +302,9 @@ func (f *Friends) step() {
 		f.tickDesk()
 		f.unsifted = f.unsifted || len(f.wrapping) > f.m.pending // some have left their logs
 	}
+	if f.bytes[f.owner] > 0 {
+		f.giveUp(f.refusedHere)
+	}
 	if f.unsifted {
 		f.sift()
 	}

@@ -23,6 +23,9 @@ const longestLead = time.Minute
 
 // admits says whether the device can show the operations of a parcel now. Otherwise it sees to it that the link is asked again.
 func (f *Friends) admits(l *friendLink, p *parcel, now int64) bool {
+	if f.refusedHere(p) {
+		return false
+	}
 	for _, one := range p.members {
 		v := f.m.variables[one.Variable]
 		if v == nil {
@@ -43,6 +46,25 @@ func (f *Friends) admits(l *friendLink, p *parcel, now int64) bool {
 		}
 	}
 	return true
+}
+
+// refusedHere says that a parcel has a group of this principal, whose refusal has come before the statement with it.
+func (f *Friends) refusedHere(p *parcel) bool {
+	if p.owner != f.owner || !p.members[0].Grouped() {
+		return false
+	}
+	receipted := func(one member) (refused bool) {
+		if v := f.m.variables[one.Variable]; v != nil {
+			if r := find(v.receipts, one.Opening.Name); r != nil {
+				_, refused = r.Refused(one.Number)
+			}
+		}
+		return refused
+	}
+	group := p.members[0].Group
+	return slices.ContainsFunc(p.members, receipted) ||
+		slices.ContainsFunc(f.m.groups[group.ID], func(e *entry) bool { return e.hidden }) ||
+		slices.ContainsFunc(f.m.refused.ofGroup(group), func(r *refusal) bool { return r != nil })
 }
 
 // leadOf returns about how long it takes until a change is no longer dated in the future. Shown before that, it would win over the

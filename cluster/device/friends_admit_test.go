@@ -83,6 +83,16 @@ func TestAWriteReplacesThatOfAFriendWhoseClockIsAhead(t *testing.T) {
 	require.Equal(t, map[int]int{0: 2}, s.read(s.bob).winners)
 }
 
+func TestPendingSaysWhyAFriendsChangeWaits(t *testing.T) {
+	t.Parallel()
+	s := newScene("set", partyPlan{})
+	s.connect(s.bob)
+	s.drain()
+	s.tellBob(friend.Message{Parcels: s.signed(s.newOpening(), forAll[0], adding(1), unmet)})
+	s.drain()
+	require.Contains(t, s.bob.Pending()[0].Waits, `a change of "mallory" waits`)
+}
+
 func TestAFriendsChangeWhoseEntryFailsIsGivenUp(t *testing.T) {
 	t.Parallel()
 	s := newScene("set", partyPlan{})

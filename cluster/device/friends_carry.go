@@ -76,6 +76,8 @@ func (f *Friends) takeVerdicts(a *Ask, results []friend.Result) {
 	}
 }
 
+func (f *Friends) whyWaiting() string { return f.desk.why }
+
 // putOff counts some ticks against all changes of an author that wait. So many of them hold nothing up for longer than one does.
 func (f *Friends) putOff(owner commit.Owner, ticks int) {
 	f.desk.putOff[owner] = f.ticks + retryTicks

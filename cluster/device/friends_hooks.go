@@ -28,11 +28,13 @@ type friendly interface {
 	states(*variable, commit.Change) bool
 	// carries says that a friend's change waits which came before a mark.
 	carries(mark uint64) bool
+	// whyWaiting says why the silo has not taken such changes; "" if nothing is known to be wrong.
+	whyWaiting() string
 
 	// layer joins the changes of friends into what a variable shows.
 	layer(*variable)
-	// otherName calls each with the second name of dots that a change in a log has observed, if they have one.
-	otherName(run crdt.Run, each func(crdt.Run))
+	// otherName calls each with the other names of dots that a change in a log has observed, if they have any.
+	otherName(v *variable, run crdt.Run, each func(crdt.Run))
 }
 
 // loadOfFriends deletes the record if the device has no friends now. Nothing would delete it when its variable is revoked.

@@ -13,9 +13,11 @@ func (f *Friends) layer(v *variable) {
 	}
 }
 
-func (f *Friends) otherName(run crdt.Run, each func(crdt.Run)) {
+func (f *Friends) otherName(v *variable, run crdt.Run, each func(crdt.Run)) {
 	if run.Actor.IsOpening() {
 		run.Actor = f.alias(f.owner, run.Actor)
+		stated := f.commons[v.id].receipt(run.Actor) // the variable has receipts only for what has been in its log
+		_ = stated.Became(run, commit.Actor, each)
 	} else {
 		run.Actor = f.aliases[run.Actor]
 	}

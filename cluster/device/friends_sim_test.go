@@ -542,7 +542,7 @@ func TestFriendsHistories(t *testing.T) {
 	for range runtime.GOMAXPROCS(0) {
 		workers.Go(func() {
 			subjects := slices.Concat(plain(), drafted())
-			for n := next.Add(1); n <= *parties && failures.Load() < 8; n = next.Add(1) {
+			for n := next.Add(1); n <= *parties && failures.Load() < 64; n = next.Add(1) {
 				p, err := playParty(*firstSeed+n-1, subjects, partyPlan{})
 				if err != nil {
 					failures.Add(1)
@@ -558,6 +558,22 @@ func TestFriendsHistories(t *testing.T) {
 	workers.Wait()
 	t.Logf("%d histories with %d changes, of which another device showed %d before the silos had them; in %d, one rested on a change that was given up or signed twice",
 		*parties, changes.Load(), seen.Load(), vague.Load())
+}
+
+// These histories are rare. They stay the same only while the simulator draws the same numbers.
+func TestRareHistoriesOfFriends(t *testing.T) {
+	t.Parallel()
+	for name, seeds := range map[string][]uint64{
+		"only the statement names what a peer's change removes": {11687, 40579},
+		"a refused group comes back as a parcel":                {13854, 14570, 29986},
+		"sharing ends while a removal waits for the store":      {35061},
+	} {
+		for _, seed := range seeds {
+			if _, err := playParty(seed, slices.Concat(plain(), drafted()), partyPlan{}); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+	}
 }
 
 func TestFriendsChecksAreNeeded(t *testing.T) {

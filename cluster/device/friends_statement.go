@@ -79,6 +79,9 @@ func (f *Friends) follows(v *variable) bool {
 	if c := f.commons[v.id]; c != nil && (c.carried || c.doubts > 0 && len(v.log) > 0) { // it may no longer be shared
 		return true
 	}
+	if f.commons[v.id] != nil && slices.ContainsFunc(f.m.drafts, func(e *entry) bool { return e.Variable == v.id }) {
+		return true // a change that waits for the store may need the names in the statement
+	}
 	return slices.ContainsFunc(f.identity.Shares, func(s friend.Share) bool { return s.Scope.Covers(v.id) })
 }
 
@@ -218,8 +221,21 @@ func (f *Friends) takeStatement(v *variable, from PeerID, stated friend.Stated, 
 	})
 	for _, e := range v.log {
 		f.translate(v, e)
+		if e.found.Observed && slices.ContainsFunc(v.observed(e.Op, false), func(r crdt.Run) bool { return f.onlyStated(v, r) }) {
+			v.rebuild()
+			m.changed(v)
+		}
 	}
 	f.unsifted, f.progress, m.out.Moved = true, f.progress+1, true
+}
+
+// onlyStated says that the statement has names for dots of this principal which the receipts of the variable lack.
+func (f *Friends) onlyStated(v *variable, run crdt.Run) bool {
+	if !run.Actor.IsOpening() {
+		return false
+	}
+	stated, own := f.commons[v.id].receipt(f.alias(f.owner, run.Actor)), find(v.receipts, run.Actor)
+	return run.From <= stated.Dots && (own == nil || own.Dots < stated.Dots)
 }
 
 // conclude notes what a statement says of an entry. One that was refused is only hidden: the silo's answer has the reason.

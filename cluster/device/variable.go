@@ -161,7 +161,7 @@ func (m *Machine) effect(v *variable, e *entry, own []byte, withdraw bool) (delt
 	naming := &crdt.Naming{After: e.After, Writer: commit.Actor, Withdraw: withdraw, Became: func(r crdt.Run, each func(crdt.Run)) error {
 		each(r)
 		if m.friends != nil {
-			m.friends.otherName(r, each)
+			m.friends.otherName(v, r, each)
 		}
 		if receipt := find(v.receipts, r.Actor); receipt != nil && !m.config.faults.untranslated.On() {
 			_ = receipt.Became(r, commit.Actor, each) // the rest is still in the log
