@@ -59,19 +59,22 @@ func (b build) scopeOf(interests []Interest) (spread.Scope, error) {
 }
 
 // SetInterest replaces Config.Interest. No interests stand for all variables. New variables arrive in the background: see
-// [Node.Sync]. Those that the node no longer wants stay in its store until [Node.Prune]. They leave its memory 32 periods
-// after it has offered them to its neighbours.
+// [Node.Sync]. Those that the node no longer wants stay in its store until [Node.Prune]. They stay in its memory until a
+// node that wants them has stored them. If ctx ends first, the interest is the old or the new one: call it again to be sure.
 func (n *Node) SetInterest(ctx context.Context, interests ...Interest) error {
 	scope, err := n.scopeOf(interests)
 	if err != nil {
 		return err
 	}
-	return n.withStore(ctx, func() error {
+	return n.changeStore(ctx, func() error {
 		stored, err := n.loadDormant(ctx, scope)
 		if err != nil {
 			return err
 		}
 		return n.step(func() error {
+			if err := ctx.Err(); err != nil { // the caller may have gone on
+				return err
+			}
 			before := n.machine.Interest()
 			err := n.hold(scope, stored)
 			n.scheduler.catchUp()
@@ -87,9 +90,14 @@ func (n *Node) SetInterest(ctx context.Context, interests ...Interest) error {
 
 // hold sets the interest, and takes over stored states. The caller holds mu.
 func (n *Node) hold(scope spread.Scope, stored []storedVariable) (err error) {
-	n.machine.SetInterest(scope)
+	err = n.machine.SetInterest(scope)
 	for _, v := range stored {
-		err = errors.Join(err, named(v.id, n.machine.Adopt(v.id, v.state)))
+		if scope.Has(v.id) {
+			n.journal.setDelivered(v.id, false)
+			err = errors.Join(err, named(v.id, n.machine.Adopt(v.id, v.state)))
+		} else {
+			n.machine.Deliver(v.id, v.state)
+		}
 	}
 	n.interests++
 	for kind := range n.variables {

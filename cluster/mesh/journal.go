@@ -16,11 +16,12 @@ import (
 
 // The keys of the store. A name is its length in one byte, and its text.
 const (
-	headKey        = "!mesh" // storeFormat, then Config.Name. It sorts first
-	crossingPrefix = "c"     // the name of an invariant, a key: its record
-	schemaPrefix   = "s"     // a kind: the schema of the last build that had it
-	deltaPrefix    = "v"     // the name of a kind, a key, a number in 4 bytes, big-endian: a delta. The state is their join
-	storeFormat    = "\x01"
+	headKey         = "!mesh" // storeFormat, then Config.Name. It sorts first
+	crossingPrefix  = "c"     // the name of an invariant, a key: its record
+	deliveredPrefix = "d"     // the name of a kind, a key: no bytes. Other nodes have stored all of this dormant variable
+	schemaPrefix    = "s"     // a kind: the schema of the last build that had it
+	deltaPrefix     = "v"     // the name of a kind, a key, a number in 4 bytes, big-endian: a delta. The state is their join
+	storeFormat     = "\x01"
 )
 
 func storeKey(prefix string, id wire.ID) string {
@@ -51,6 +52,8 @@ const (
 	recordCost = 64
 	// stallTime is after how long a write of the store counts as a trouble.
 	stallTime = 10 * time.Second
+	// maxReceipts bounds those that wait for a stalled store. The senders of the others ask again.
+	maxReceipts = 1 << 16
 )
 
 // journal knows what the store has, and what it lacks. Node.mu guards it.
@@ -58,13 +61,15 @@ type journal struct {
 	store     store.Store // nil: nothing is stored
 	logs      map[wire.ID]extent
 	crossings map[wire.ID][]byte // by invariant and key
+	delivered map[wire.ID]bool
 
-	dirty   map[wire.ID]*unstored
-	records []store.Record // go first: those of a write that has failed, and those that are no deltas
-	next    *commit        // nil while nobody waits
-	busy    bool           // a writer runs
-	began   time.Time      // the write that is under way
-	failure error          // of the last write
+	dirty    map[wire.ID]*unstored
+	records  []store.Record   // go first: those of a write that has failed, and those that are no deltas
+	receipts []spread.Receipt // wait for the next write
+	next     *commit          // nil while nobody waits
+	busy     bool             // a writer runs
+	began    time.Time        // the write that is under way
+	failure  error            // of the last write
 }
 
 // extent is the records of a variable: a state, and deltas after it.
@@ -118,6 +123,20 @@ func (j *journal) setCrossing(id wire.ID, record []byte) {
 	}
 }
 
+// setDelivered notes whether a later run can leave a dormant variable in the store.
+func (j *journal) setDelivered(id wire.ID, delivered bool) {
+	if j.store == nil || j.delivered[id] == delivered {
+		return
+	}
+	r := store.Record{Key: storeKey(deliveredPrefix, id)}
+	if delivered {
+		j.delivered[id], r.Value = true, []byte{}
+	} else {
+		delete(j.delivered, id)
+	}
+	j.records = append(j.records, r)
+}
+
 // cut deletes the records of a variable from a number on.
 func (j *journal) cut(id wire.ID, from uint32) {
 	for number := from; number < j.logs[id].records; number++ {
@@ -133,7 +152,9 @@ func (j *journal) nextCommit() *commit {
 	return j.next
 }
 
-func (j *journal) lacks() bool { return len(j.dirty) > 0 || len(j.records) > 0 || j.next != nil }
+func (j *journal) lacks() bool {
+	return len(j.dirty) > 0 || len(j.records) > 0 || len(j.receipts) > 0 || j.next != nil
+}
 
 // take returns what the store lacks, with each key once. So the batch does not grow while writes fail.
 func (j *journal) take() []store.Record {

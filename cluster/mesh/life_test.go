@@ -218,11 +218,14 @@ func TestStoredRecordsOpen(t *testing.T) {
 	c, disk := local(), store.NewMemory()
 	first := store.Record{Key: "v\x05shownwine\x00\x00\x00\x00", Value: []byte{8, 1, 18, 4, 8, 5, 16, 2}}
 	require.NoError(t, disk.Write(t.Context(), []store.Record{
-		{Key: "!mesh", Value: []byte("\x01test")}, {Key: "c\x08withdrawwine", Value: []byte{8, 1}}, first,
+		{Key: "!mesh", Value: []byte("\x01test")}, {Key: "c\x08withdrawwine", Value: []byte{8, 1}}, {Key: "d\x05shownwine", Value: []byte{}}, first,
 		{Key: "v\x05shownwine\x00\x00\x00\x01", Value: []byte{8, 1, 18, 4, 8, 6, 16, 3}},
 	}, true))
 	c.Store = disk.Copy()
 	counts(t, open(t, c), "wine", 5)
+	narrow := local()
+	narrow.Store, narrow.Interest = disk.Copy(), []mesh.Interest{mesh.Variable(Ads)}
+	require.Zero(t, open(t, narrow).Status().Undelivered)
 	for says, damage := range map[string]store.Record{
 		"is damaged": {Key: first.Key}, "no node of a mesh": {Key: "!mesh"}, "newer release": {Key: "!mesh", Value: []byte("\x02test")},
 		"does not fit": {Key: first.Key, Value: []byte{9}},

@@ -48,7 +48,7 @@ type Node struct {
 	links     map[machine.NodeID]int // in how many groups of the overlay each neighbour is one
 	ticked    time.Time
 	passed    uint64 // the last barrier
-	passing   signal // a barrier is passed, or a neighbour is gone
+	passing   signal // a barrier is passed, a neighbour is gone, or deliveries may have ended
 	figures   Status
 	logged    map[string]bool // the present troubles
 }
@@ -154,6 +154,16 @@ func (n *Node) act() {
 		n.views.VariableChanged(c.ID)
 		n.scheduler.changed(c.ID)
 	}
+	for _, r := range e.Receipts {
+		if j := &n.journal; j.store == nil {
+			n.machine.Confirm(r)
+		} else if len(j.receipts) < maxReceipts {
+			j.receipts = append(j.receipts, r)
+		}
+	}
+	for _, id := range e.Delivered {
+		n.journal.setDelivered(id, true)
+	}
 	for _, err := range e.Failures {
 		n.config.Logger.Warn("mesh: a link begins anew", "error", err)
 	}
@@ -192,6 +202,7 @@ func (n *Node) tick() {
 	_ = n.locked(func() error {
 		n.ticked = n.world.Now()
 		n.machine.Tick()
+		n.passing.raise()
 		n.trails.expire(n.ticked)
 		n.scheduler.tick()
 		n.logTroubles()
@@ -244,7 +255,8 @@ func (n *Node) wait(ctx context.Context, event <-chan struct{}) error {
 
 // Sync waits until the node has caught up with the neighbours that it exchanges changes with, and they have in memory what it
 // has written so far. A neighbour takes only what some node wants. Nodes further away may know more, or less. Without a
-// neighbour, Sync waits for one. If ctx ends, the error says what is in the way.
+// neighbour, Sync waits for one. It also waits for the undelivered variables that a connected node wants.
+// If ctx ends, the error says what is in the way.
 func (n *Node) Sync(ctx context.Context) error { return n.sync(ctx, false) }
 
 func (n *Node) sync(ctx context.Context, unlessAlone bool) error {
@@ -257,9 +269,10 @@ func (n *Node) sync(ctx context.Context, unlessAlone bool) error {
 	})
 	for err == nil {
 		n.mu.Lock()
-		passed, alone, next := n.passed, len(n.links) == 0, n.passing.next()
+		synced := n.passed >= barrier && !n.machine.Delivering()
+		alone, next := len(n.links) == 0, n.passing.next()
 		n.mu.Unlock()
-		if passed >= barrier || alone && unlessAlone {
+		if synced || alone && unlessAlone {
 			return nil
 		}
 		err = n.wait(ctx, next)

@@ -18,8 +18,10 @@ type Status struct {
 	Neighbours []overlay.Peer
 
 	// Held counts the variables of the node's interest, and Forwarded those that it has in memory for other nodes. Dormant ones
-	// are only in the store: they are outside the interest, or this build lacks them.
+	// are in the store, but they are outside the interest, or this build lacks them.
 	Held, Forwarded, Dormant int
+	// Undelivered counts the variables that have left the interest, and stay in memory until a node that wants them has them.
+	Undelivered int
 	// Changes counts the changes of held variables since Open. LastNews is when the last one came from another node.
 	Changes  int64
 	LastNews time.Time
@@ -35,6 +37,7 @@ func (n *Node) Status() Status {
 	s := n.figures
 	s.Self, s.Neighbours, s.Overlay = n.overlay.Self(), n.overlay.Neighbours(overlay.Everybody), n.overlay.Stats()
 	s.Held, s.Forwarded = n.machine.Count()
+	s.Undelivered = n.machine.Undelivered()
 	s.Dormant = len(n.journal.outside(n.machine.Interest()))
 	s.Troubles, s.Skipped = append(n.world.Troubles(), n.troubles()...), n.scheduler.skipped()
 	if n.closed {

@@ -24,16 +24,17 @@ type contents struct {
 	schemas   map[string][]byte
 	fitting   map[string]bool // the kinds whose schemas were checked
 	crossings map[wire.ID][]byte
+	delivered map[wire.ID]bool
 	logs      map[wire.ID]extent
 	states    map[wire.ID]wire.Object
 	variables []storedVariable // the same, in the order of the store
 }
 
 // load reads the store, and decodes the variables that are wanted.
-func (n *Node) load(ctx context.Context, wanted func(wire.ID) bool) (*contents, error) {
+func (n *Node) load(ctx context.Context, wanted func(id wire.ID, delivered bool) bool) (*contents, error) {
 	c := &contents{
 		schemas: map[string][]byte{}, fitting: map[string]bool{}, crossings: map[wire.ID][]byte{},
-		logs: map[wire.ID]extent{}, states: map[wire.ID]wire.Object{},
+		logs: map[wire.ID]extent{}, states: map[wire.ID]wire.Object{}, delivered: map[wire.ID]bool{},
 	}
 	return c, n.journal.store.Load(ctx, func(key string, value []byte) error {
 		switch {
@@ -48,9 +49,14 @@ func (n *Node) load(ctx context.Context, wanted func(wire.ID) bool) (*contents, 
 				c.crossings[id] = value
 				return nil
 			}
+		case strings.HasPrefix(key, deliveredPrefix):
+			if id, ok := parseStoreKey(key); ok {
+				c.delivered[id] = true
+				return nil
+			}
 		case strings.HasPrefix(key, deltaPrefix):
 			if id, number, ok := parseDeltaKey(key); ok && number == c.logs[id].records {
-				return c.addDelta(n.build, id, value, wanted(id))
+				return c.addDelta(n.build, id, value, wanted(id, c.delivered[id]))
 			}
 		}
 		return &store.DamagedError{Dir: n.config.Dir, Cause: fmt.Errorf("the record %.80q is unknown, or the one before it is missing", key)}
@@ -96,7 +102,7 @@ func (c *contents) addDelta(b build, id wire.ID, delta []byte, wanted bool) erro
 	return nil
 }
 
-// openStore returns the stored variables of a scope, and records this build.
+// openStore returns the stored variables of a scope and the undelivered ones, and records this build.
 func (n *Node) openStore(ctx context.Context, scope spread.Scope) (_ []storedVariable, err error) {
 	j := &n.journal
 	j.store, j.crossings = n.config.Store, map[wire.ID][]byte{}
@@ -108,11 +114,14 @@ func (n *Node) openStore(ctx context.Context, scope spread.Scope) (_ []storedVar
 	if j.store == nil {
 		return nil, nil
 	}
-	c, err := n.load(ctx, scope.Has)
+	c, err := n.load(ctx, func(id wire.ID, delivered bool) bool {
+		_, known := n.variables[id.Kind()]
+		return scope.Has(id) || known && !delivered
+	})
 	if err != nil {
 		return nil, err
 	}
-	j.logs, j.crossings = c.logs, c.crossings
+	j.logs, j.crossings, j.delivered = c.logs, c.crossings, c.delivered
 	if !c.headed {
 		j.records = append(j.records, store.Record{Key: headKey, Value: []byte(storeFormat + n.config.Name)})
 	}
@@ -136,7 +145,7 @@ func (n *Node) loadDormant(ctx context.Context, scope spread.Scope) ([]storedVar
 	if err := n.flush(); err != nil {
 		return nil, err
 	}
-	c, err := n.load(ctx, func(id wire.ID) bool { return scope.Has(id) && !held.Has(id) })
+	c, err := n.load(ctx, func(id wire.ID, _ bool) bool { return scope.Has(id) && !held.Has(id) })
 	return c.variables, err
 }
 
@@ -156,12 +165,28 @@ func (n *Node) withStore(ctx context.Context, f func() error) error {
 	return n.flush()
 }
 
+// changeStore is withStore for a caller who must not wait beyond ctx. A write cannot be called off, so it goes on alone.
+func (n *Node) changeStore(ctx context.Context, f func() error) error {
+	if err := n.locked(func() error { n.running.Add(1); return nil }); err != nil {
+		return err
+	}
+	c := commit{done: make(chan struct{})}
+	n.spawn(false, func() {
+		defer close(c.done)
+		c.err = n.withStore(ctx, f)
+	})
+	if err := n.wait(ctx, c.done); err != nil {
+		return err
+	}
+	return c.err
+}
+
 // flush writes what the store lacks. The caller holds storing.
 func (n *Node) flush() (err error) {
 	j := &n.journal
 	n.mu.Lock()
-	batch, waiting := j.take(), j.next
-	j.next, j.began = nil, n.ticked
+	batch, waiting, receipts := j.take(), j.next, j.receipts
+	j.next, j.receipts, j.began = nil, nil, n.ticked
 	n.mu.Unlock()
 	if len(batch) > 0 {
 		err = j.store.Write(context.Background(), batch, true)
@@ -170,6 +195,10 @@ func (n *Node) flush() (err error) {
 	defer n.mu.Unlock()
 	if j.failure, j.began = err, (time.Time{}); err != nil {
 		j.records = append(batch, j.records...)
+	} else {
+		for _, r := range receipts {
+			n.machine.Confirm(r)
+		}
 	}
 	if waiting != nil {
 		waiting.err = err
@@ -214,14 +243,20 @@ func (n *Node) await(ctx context.Context, c *commit) error {
 	return c.err
 }
 
-// Prune deletes the dormant variables from the store: those outside the interest, and those that this build lacks. Writes to them
-// that no other node has are lost. Invariants forget that they have acted for them.
+// Prune deletes the dormant variables from the store: those outside the interest, and those that this build lacks. It also gives
+// up those that Status.Undelivered counts, so their writes that no other node has are lost. Invariants forget that they have
+// acted for them. If ctx ends first, Prune may have taken effect: call it again to be sure.
 func (n *Node) Prune(ctx context.Context) error {
-	return n.withStore(ctx, func() error {
+	return n.changeStore(ctx, func() error {
 		return n.locked(func() error {
+			if err := ctx.Err(); err != nil { // the caller may have gone on
+				return err
+			}
+			n.machine.Abandon()
 			j, held := &n.journal, n.machine.Interest()
 			for _, id := range j.outside(held) {
 				j.cut(id, 0)
+				j.setDelivered(id, false)
 				delete(j.logs, id)
 				delete(j.dirty, id)
 			}

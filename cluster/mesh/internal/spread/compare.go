@@ -117,28 +117,34 @@ func (m *Machine) itemOf(n *neighbour, id wire.ID, delta []byte) item {
 	return item{ID: id, Data: delta}
 }
 
-func (m *Machine) lacking(n *neighbour, id wire.ID, digest []byte) (pieces [][]byte) {
+func (m *Machine) lacking(n *neighbour, id wire.ID, digest []byte) [][]byte {
 	v := m.find(id)
 	if v == nil || !n.scope.Has(id) {
 		return nil
 	}
-	err := guarded(func() error {
+	pieces, err := piecesOf(v.state, digest)
+	if err != nil {
+		n.unreadable(id, err)
+	}
+	return pieces
+}
+
+// piecesOf returns what a digest lacks of a state.
+func piecesOf(state wire.Object, digest []byte) (pieces [][]byte, err error) {
+	err = guarded(func() error {
 		if len(digest) == 0 {
-			if pieces = [][]byte{v.state.State()}; len(pieces[0]) <= pieceSize {
+			if whole := state.State(); len(whole) <= pieceSize {
+				pieces = [][]byte{whole}
 				return nil
 			}
 		}
-		all, err := v.state.Pieces(digest, pieceSize)
+		all, err := state.Pieces(digest, pieceSize)
 		if err == nil {
 			pieces = slices.Collect(all)
 		}
 		return err
 	})
-	if err != nil {
-		n.unreadable(id, err)
-		return nil
-	}
-	return pieces
+	return pieces, err
 }
 
 func (n *neighbour) unreadable(id wire.ID, err error) {

@@ -24,6 +24,13 @@
 // The channel is ordered, so the other end has the same scope when the sums arrive, and sends all later novelties. Nothing
 // else is remembered of a neighbour. So it does not matter for how long a node was away, or how old its state is.
 //
+// # Delivering
+//
+// A variable that leaves the interest may have writes that nobody else has. The node keeps its state as a parcel, and sends
+// parts of it towards a node that wants it, one at a time. That node returns a receipt with its hash when it has stored the
+// part. The first part is empty, and equal hashes end the delivery. Nodes on the way keep nothing: the sender repeats what is
+// lost. A receiver that drops the variable later delivers it in turn, so some node always answers for each write.
+//
 // # Replica ids
 //
 // Each run writes under a new replica id. A node cannot know whether its store is an old copy, and a dot or a row that is used

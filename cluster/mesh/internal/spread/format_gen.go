@@ -135,6 +135,83 @@ func takeItem(b []byte, v *item) (err error) {
 	return err
 }
 
+// append appends the encoding to b.
+func (v *delivery) append(b []byte) []byte { return putDelivery(b, v) }
+
+// decodeDelivery decodes the message Delivery. Bytes alias b, unless their field is copied.
+func decodeDelivery(b []byte) (none delivery, _ error) {
+	var v delivery
+	if err := takeDelivery(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putDelivery(b []byte, v *delivery) []byte {
+	b = wire.AppendString(b, 1, string(v.ID.Kind()))
+	b = wire.AppendString(b, 2, string(v.ID.Key()))
+	if v.Ticket != 0 {
+		b = protowire.AppendFixed64(append(b, 0x19), uint64(v.Ticket))
+	}
+	for i := range v.Path {
+		b = protowire.AppendVarint(append(b, 0x20), uint64(v.Path[i]))
+	}
+	b = wire.AppendBytes(b, 5, v.Piece)
+	if v.Hash != 0 {
+		b = protowire.AppendFixed64(append(b, 0x31), uint64(v.Hash))
+	}
+	return b
+}
+
+func takeDelivery(b []byte, v *delivery) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.ID = wire.NewID(string(raw), v.ID.Key())
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.ID = wire.NewID(v.ID.Kind(), string(raw))
+		case 3:
+			raw, bad := f.Fixed64()
+			if bad != nil {
+				return bad
+			}
+			v.Ticket = uint64(raw)
+		case 4:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Path = append(v.Path, uint64(raw))
+		case 5:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Piece = []byte(raw)
+		case 6:
+			raw, bad := f.Fixed64()
+			if bad != nil {
+				return bad
+			}
+			v.Hash = uint64(raw)
+		}
+	}
+	return err
+}
+
 func putRegion(b []byte, v *Region) []byte {
 	b = wire.AppendString(b, 1, string(v.Kind))
 	b = wire.AppendString(b, 2, string(v.Key))

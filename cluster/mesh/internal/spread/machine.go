@@ -34,13 +34,17 @@ type Config struct {
 	// Fits says why a neighbour's schema of a kind would be misread here.
 	Fits func(kind string, schema []byte) error
 
-	noComparing, noForwarding, noLingering faults.Switch
+	noComparing, noForwarding, noLingering, noDelivering faults.Switch
 }
 
 // Effects is what the host has to do.
 type Effects struct {
 	Sends   []Send
 	Changes []Change
+	// Receipts are for [Machine.Confirm], once all Changes so far are stored. They may be dropped.
+	Receipts []Receipt
+	// Delivered names variables outside the interest of which other nodes have stored all.
+	Delivered []wire.ID
 	// Failures are faults of links, which have begun anew.
 	Failures []error
 }
@@ -94,6 +98,9 @@ type Machine struct {
 	actor     crdt.Actor
 	variables map[string]map[string]*variable // by kind and key
 	news      []*variable                     // those with novelties, oldest first
+
+	parcels map[wire.ID]*parcel
+	outbox  []*parcel // the same in order, and some that have ended
 
 	barrier, passed uint64
 }
@@ -161,6 +168,7 @@ func (m *Machine) Hurry() {
 func (m *Machine) advance() {
 	m.sendNews()
 	m.route()
+	m.sendParts()
 	m.sendEchoes()
 }
 
@@ -200,6 +208,9 @@ func (m *Machine) oweStates(l *link) {
 }
 
 func (m *Machine) take(l *link, kind byte, body []byte) error {
+	if kind == recordPart || kind == recordReceipt {
+		return m.takeDelivery(l, kind, body)
+	}
 	if kind > recordEcho {
 		return nil
 	}

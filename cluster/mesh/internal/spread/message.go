@@ -5,7 +5,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The kinds of records. The body of each is a message. A node skips kinds that it does not know.
+// The kinds of records. The body of each is a message, or a delivery. A node skips kinds that it does not know.
 const (
 	recordBuild    = spanning.RecordPosition + 1 + iota // Number: a hash of the sender's kinds and schemas
 	recordKinds                                         // Items: each kind with its schema, if the hashes differ
@@ -17,6 +17,8 @@ const (
 	recordDigests                                       // Items with digests
 	recordDeltas                                        // Items with deltas
 	recordEcho                                          // Number: a barrier; Left: how often it is still to be returned
+	recordPart                                          // a delivery, on its way to a node that wants the variable
+	recordReceipt                                       // a delivery, on its way back
 )
 
 //pb:options append=*append decode=decodeMessage
@@ -33,6 +35,15 @@ type item struct {
 	Data   []byte  `pb:"3"`
 	Packed []byte  `pb:"4"` // in place of Data: the rows of a counter, by the link's spanning.Packer
 	Hash   uint64  `pb:"5,fixed"`
+}
+
+//pb:options append=*append decode=decodeDelivery
+type delivery struct {
+	ID     wire.ID  `pb:"1=Kind 2=Key"`
+	Ticket uint64   `pb:"3,fixed"` // random: an old receipt says nothing of a later part
+	Path   []uint64 `pb:"4"`       // the nodes that the part has passed, and the receipt has still to pass
+	Piece  []byte   `pb:"5"`       // of the state; the first part has none
+	Hash   uint64   `pb:"6,fixed"` // in a receipt: of the receiver's state
 }
 
 // pieceSize is about the most bytes of a record, and of a piece of a state.

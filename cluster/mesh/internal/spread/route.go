@@ -30,13 +30,15 @@ type lingering struct {
 // Interest returns what the node wants for itself.
 func (m *Machine) Interest() Scope { return m.interest }
 
-// SetInterest replaces what the node wants for itself.
-func (m *Machine) SetInterest(s Scope) {
-	m.linger(m.interest.beyond(s))
+// SetInterest replaces what the node wants for itself. It delivers the variables that it drops: see [Machine.Deliver].
+func (m *Machine) SetInterest(s Scope) error {
+	dropped := m.interest.beyond(s)
+	m.linger(dropped)
 	m.interest, m.width, m.stale = s, min(len(m.known.within(s)), maxWidth), true
 	if m.cfg.Mode == deltasync.Tree {
 		m.net.Name = machine.NodeID(math.MaxUint16-m.width)<<idBits | m.cfg.Self&(1<<idBits-1)
 	}
+	return m.repack(dropped)
 }
 
 // Width returns how many kinds the node holds wholly, and whether a neighbour holds fewer.

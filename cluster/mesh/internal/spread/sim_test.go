@@ -1,6 +1,7 @@
 package spread
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -47,16 +48,17 @@ type world struct {
 
 type node struct {
 	*Machine
-	env      *sim.Env[[]byte]
-	interest Scope
-	links    []machine.NodeID
-	disk     []Change
+	env       *sim.Env[[]byte]
+	interest  Scope
+	links     []machine.NodeID
+	disk      []Change
+	delivered map[wire.ID]bool // on the disk too
 }
 
 func newWorld(t *testing.T, s *sim.Sim[[]byte], change func(*Config), interests ...Scope) *world {
 	w := &world{Sim: s, t: t, change: change, nodes: map[machine.NodeID]*node{}, counts: map[wire.ID]uint64{}, elements: map[wire.ID]map[string]bool{}}
 	for i, interest := range interests {
-		n, id := &node{interest: interest}, machine.NodeID(i+1)
+		n, id := &node{interest: interest, delivered: map[wire.ID]bool{}}, machine.NodeID(i+1)
 		w.nodes[id] = n
 		s.AddNode(id, func(env *sim.Env[[]byte]) sim.Handler[[]byte] { return w.boot(n, env) })
 	}
@@ -68,6 +70,16 @@ func (w *world) boot(n *node, env *sim.Env[[]byte]) sim.Handler[[]byte] {
 	w.change(&cfg)
 	n.Machine, n.env = New(cfg), env
 	w.want(n, n.interest)
+	for _, c := range n.disk {
+		if n.interest.Has(c.ID) || n.delivered[c.ID] || cfg.noDelivering.On() {
+			continue
+		}
+		if n.parcels[c.ID] == nil {
+			n.Deliver(c.ID, kinds[c.ID.Kind()].Lattice.New())
+		}
+		_, err := n.parcels[c.ID].state.Join(c.Novelty)
+		require.NoError(w.t, err)
+	}
 	for _, peer := range n.links {
 		n.Up(peer)
 	}
@@ -78,7 +90,8 @@ func (w *world) boot(n *node, env *sim.Env[[]byte]) sim.Handler[[]byte] {
 // want sets the interest, and does what a host does with its store.
 func (w *world) want(n *node, s Scope) {
 	n.interest = s
-	n.SetInterest(s)
+	require.NoError(w.t, n.SetInterest(s))
+	maps.DeleteFunc(n.delivered, func(id wire.ID, _ bool) bool { return s.Has(id) })
 	for _, c := range n.disk {
 		if s.Has(c.ID) {
 			state := kinds[c.ID.Kind()].Lattice.New()
@@ -99,6 +112,12 @@ func (w *world) act(n *node) {
 		w.t.Fatalf("a link has failed, or a node stores what it does not want: %v", e)
 	}
 	n.disk = append(n.disk, e.Changes...)
+	for _, r := range e.Receipts {
+		n.Confirm(r)
+	}
+	for _, id := range e.Delivered {
+		n.delivered[id] = true
+	}
 	for _, s := range e.Sends {
 		n.env.Send(s.To, s.Frame)
 	}
@@ -140,6 +159,15 @@ func (w *world) write(n *node, id wire.ID) {
 	}
 	require.NoError(w.t, n.Write(id, 0, op))
 	w.act(n)
+}
+
+func (w *world) allDelivered() bool {
+	for _, n := range w.nodes {
+		if n.Undelivered() > 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // check compares all nodes that are up with the history.
@@ -194,6 +222,12 @@ func history(t *testing.T, s *sim.Sim[[]byte], change func(*Config)) error {
 			case !s.Up(a):
 			case dice == 0:
 				w.want(n, Union(n.interest, anyScope()))
+			case dice == 10 && a != keeper:
+				w.want(n, anyScope())
+			case dice == 11 && a != keeper:
+				s.Crash(a)
+				n.interest = anyScope()
+				s.Restart(a)
 			case dice < 10 && a > b+1:
 				w.link(a, b, dice%2 == 0)
 			case n.interest.Has(id):
@@ -202,6 +236,9 @@ func history(t *testing.T, s *sim.Sim[[]byte], change func(*Config)) error {
 			s.RunFor(period / 4)
 		}
 		s.Calm()
+		if !s.RunUntil(w.allDelivered, 10*longestPause*period) {
+			return errors.New("a delivery does not end")
+		}
 		s.RunFor(120 * period)
 		if err := w.check(); err != nil {
 			return err
@@ -326,6 +363,7 @@ func TestMutationsAreCaught(t *testing.T) {
 		"no comparing":               {history, func(c *Config) { c.noComparing = true }},
 		"no forwarding":              {history, func(c *Config) { c.noForwarding = true }},
 		"one replica id in all runs": {history, func(c *Config) { c.Random = func() uint64 { return uint64(c.Self) } }},
+		"no delivering":              {history, func(c *Config) { c.noDelivering = true }},
 		"no lingering":               {visit, func(c *Config) { c.noLingering = true }},
 	} {
 		caught := false
@@ -365,13 +403,17 @@ func TestALargeStateTravelsInPieces(t *testing.T) {
 	require.Less(t, backlog, 3*pieceSize)
 }
 
-func TestGoldenBytes(t *testing.T) { decodetest.Golden(t, "Message", (*message).append, decodeMessage) }
+func TestGoldenBytes(t *testing.T) {
+	decodetest.Golden(t, "Message", (*message).append, decodeMessage)
+	decodetest.Golden(t, "Delivery", (*delivery).append, decodeDelivery)
+}
 
 func FuzzRecords(f *testing.F) {
 	id := wire.NewID("count", "a")
-	for kind := range byte(recordEcho + 2) {
+	for kind := range byte(recordReceipt + 2) {
 		msg := message{Items: []item{{ID: id, Data: []byte{9}}, {ID: wire.NewID("none", "")}, {ID: id, Packed: []byte{0, 9}}}, Regions: everything, Sums: []byte{1}}
 		f.Add(kind, msg.append(nil))
+		f.Add(kind, (&delivery{ID: id, Piece: []byte{9}}).append(nil))
 	}
 	f.Fuzz(func(t *testing.T, kind byte, body []byte) {
 		w := newWorld(t, sim.New(1, sim.Config[[]byte]{}), func(c *Config) { c.Fits = func(string, []byte) error { return nil } }, everything, everything)

@@ -1,0 +1,129 @@
+package mesh_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/edge/store"
+	"github.com/martinelli-go/martinelli/cluster/mesh"
+	"github.com/martinelli-go/martinelli/cluster/overlay"
+)
+
+var onlyAds = wants(mesh.Variable(Ads))
+
+func fixedLinks() mesh.Config {
+	return mesh.Config{Grains: app(), Overlay: overlay.Config{Membership: overlay.Static}}
+}
+
+func TestWritesOutliveARestartWithANarrowerInterest(t *testing.T) {
+	simulate(t, fixedLinks(), func(ctx context.Context, t *testing.T, w *world) {
+		w.changes[2] = onlyAds
+		w.Add(w.Add(w.Add()))
+		for round := range uint64(2) { // the first delivery must not count for the second
+			w.restart(3, nil)
+			require.NoError(t, Shown.At(w.Node(3), "wine").Add(ctx, 1))
+			w.restart(3, onlyAds)
+			w.settle()
+			counts(t, w.Node(1), "wine", round+1)
+			w.restart(3, onlyAds)
+			s := w.Node(3).Status()
+			require.Equal(t, []int{0, 1}, []int{s.Undelivered, s.Dormant})
+		}
+	})
+}
+
+func TestWritesWaitInMemoryForANodeThatWantsThem(t *testing.T) {
+	simulate(t, fixedLinks(), func(ctx context.Context, t *testing.T, w *world) {
+		w.Disks, w.changes[1] = false, onlyAds
+		n := w.Node(w.Add(w.Add()))
+		var large []string // several pieces
+		for i := range 8 {
+			large = append(large, fmt.Sprint(i, strings.Repeat("x", 100_000)))
+		}
+		require.NoError(t, Favorites.At(n, "al").Add(ctx, large...))
+		require.NoError(t, Shown.At(n, "wine").Add(ctx, 1))
+		require.NoError(t, n.SetInterest(ctx, mesh.Variable(Ads)))
+		w.settle()
+		before := n.Status()
+		w.settle()
+		require.Equal(t, 2, before.Undelivered)
+		require.Equal(t, before.Sent, n.Status().Sent, "waiting is silent")
+
+		require.NoError(t, n.SetInterest(ctx, mesh.Family(Shown)))
+		counts(t, n, "wine", 1)
+		late := w.Node(w.Add(1))
+		w.settle()
+		shows(t, Favorites.At(late, "al"), large...)
+		require.Zero(t, n.Status().Undelivered)
+
+		require.NoError(t, n.SetInterest(ctx))
+		w.settle()
+		before = n.Status()
+		require.NoError(t, n.SetInterest(ctx, mesh.Variable(Ads)))
+		w.settle()
+		require.Zero(t, n.Status().Undelivered)
+		require.Less(t, n.Status().Sent-before.Sent, int64(1000), "what has spread is not sent again")
+	})
+}
+
+func TestOnlyWhatIsStoredCountsAsDelivered(t *testing.T) {
+	simulate(t, fixedLinks(), func(ctx context.Context, t *testing.T, w *world) {
+		w.Add(w.Add())
+		w.Disk(1).Limit(1)
+		require.NoError(t, Shown.At(w.Node(2), "wine").Add(ctx, 1))
+		w.restart(2, onlyAds)
+		n, synced := w.Node(2), make(chan error, 1)
+		go func() { synced <- n.Sync(ctx) }()
+		w.settle()
+		require.Equal(t, 1, n.Status().Undelivered)
+		require.Empty(t, synced)
+		w.restart(1, func(c *mesh.Config) { c.Store = store.NewMemory() })
+		w.settle()
+		w.settle()
+		counts(t, w.Node(1), "wine", 1)
+		require.NoError(t, <-synced)
+	})
+}
+
+// gated is a store whose writes call a function first, if one waits.
+type gated struct {
+	*store.Memory
+	first chan func()
+}
+
+func (g gated) Write(ctx context.Context, batch []store.Record, durable bool) error {
+	select {
+	case f := <-g.first:
+		f()
+	default:
+	}
+	return g.Memory.Write(ctx, batch, durable)
+}
+
+func TestSetInterestAndPruneEndWithTheirContexts(t *testing.T) {
+	t.Parallel()
+	for name, call := range map[string]func(*mesh.Node, context.Context) error{
+		"SetInterest": func(n *mesh.Node, ctx context.Context) error { return n.SetInterest(ctx) },
+		"Prune":       (*mesh.Node).Prune,
+	} {
+		c, disk := local(), gated{store.NewMemory(), make(chan func(), 1)}
+		c.Store = disk
+		n := open(t, c)
+		require.NoError(t, Shown.At(n, "wine").Add(t.Context(), 1))
+		require.NoError(t, n.SetInterest(t.Context(), mesh.Variable(Ads)))
+		ctx, cancel := context.WithCancel(t.Context())
+		mended := make(chan struct{})
+		disk.first <- func() {
+			cancel()
+			<-mended
+		}
+		require.ErrorIs(t, call(n, ctx), context.Canceled, name)
+		close(mended)
+		require.NoError(t, call(n, t.Context()), name)
+		require.Zero(t, n.Status().Dormant, name)
+	}
+}

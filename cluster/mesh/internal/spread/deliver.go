@@ -1,0 +1,190 @@
+package spread
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/spanning"
+	"github.com/martinelli-go/martinelli/cluster/overlay/deltasync"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+const (
+	// A part without a receipt is sent again after a pause, which doubles between these numbers of ticks.
+	firstPause, longestPause = 32, 512
+	// No part enters a link on which so many bytes wait. Those that are under way have more room than new ones.
+	sendRoom, relayRoom = 2 * pieceSize, 4 * pieceSize
+)
+
+// parcel is a variable that has left the interest, and may have writes that no interested node has.
+type parcel struct {
+	id     wire.ID
+	state  wire.Object
+	pieces [][]byte // that have no receipt; nil while the node only asks for a hash
+
+	ticket     uint64 // of the part that is under way; 0 before it is sent
+	due, pause uint64 // ticks
+}
+
+// A Receipt says that this node has what another one has delivered. See [Machine.Confirm].
+type Receipt struct{ answer delivery }
+
+// Deliver keeps the state of a variable outside the interest, until nodes that want it have stored all of it.
+func (m *Machine) Deliver(id wire.ID, state wire.Object) {
+	if m.parcels == nil {
+		m.parcels = map[wire.ID]*parcel{}
+	}
+	m.parcels[id] = &parcel{id: id, state: state}
+	m.outbox = append(m.outbox, m.parcels[id])
+}
+
+// Undelivered counts the variables that wait for a receipt.
+func (m *Machine) Undelivered() int { return len(m.parcels) }
+
+// Abandon drops them.
+func (m *Machine) Abandon() { m.parcels, m.outbox = nil, nil }
+
+// Delivering says whether one of them is wanted behind some link.
+func (m *Machine) Delivering() bool {
+	for _, p := range m.parcels {
+		// Without a tree, an interest lives on in a ring of links after its node has dropped it.
+		doubtful := m.cfg.Mode != deltasync.Tree && p.pause > firstPause
+		if !doubtful && len(m.ways(p.id, nil)) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// repack follows a change of the interest: it takes back the parcels that are wanted again, and packs what was dropped.
+func (m *Machine) repack(dropped Scope) (err error) {
+	for _, p := range m.waiting() {
+		if !m.interest.Has(p.id) {
+			continue
+		}
+		delete(m.parcels, p.id)
+		if v := m.find(p.id); v == nil || v.state.Hash() != p.state.Hash() {
+			err = errors.Join(err, m.Adopt(p.id, p.state))
+		}
+	}
+	for _, v := range m.inScope(dropped) {
+		if !m.interest.Has(v.id) && !m.cfg.noDelivering.On() {
+			m.Deliver(v.id, v.state)
+		}
+	}
+	return err
+}
+
+// waiting returns the parcels, oldest first.
+func (m *Machine) waiting() []*parcel {
+	if len(m.parcels) == 0 {
+		m.Abandon() // frees their room
+	} else if len(m.outbox) > len(m.parcels) {
+		m.outbox = slices.DeleteFunc(m.outbox, func(p *parcel) bool { return m.parcels[p.id] != p })
+	}
+	return m.outbox
+}
+
+// ways returns the links behind which a variable is wanted, without those to the nodes of a path.
+func (m *Machine) ways(id wire.ID, path []uint64) (ways []*link) {
+	for _, l := range m.net.Links() {
+		if l.State.heard.Has(id) && l.State.common.Has(id) && !slices.Contains(path, uint64(l.Peer)) {
+			ways = append(ways, l)
+		}
+	}
+	return ways
+}
+
+// post sends a part one hop further, and says whether it could. Chance picks the way, so a repetition can avoid a dead end.
+func (m *Machine) post(d delivery, room int) bool {
+	ways := slices.DeleteFunc(m.ways(d.ID, d.Path), func(l *link) bool { return l.Backlog() >= room })
+	if len(ways) == 0 {
+		return false
+	}
+	d.Path = append(d.Path, uint64(m.cfg.Self))
+	ways[m.cfg.Random()%uint64(len(ways))].Write(recordPart, d.append(nil), 0)
+	return true
+}
+
+func (m *Machine) sendParts() {
+	for _, p := range m.waiting() {
+		if p.due > m.ticks {
+			continue
+		}
+		if p.ticket == 0 {
+			p.ticket = m.cfg.Random() | 1
+		}
+		part := delivery{ID: p.id, Ticket: p.ticket}
+		if p.pieces != nil {
+			part.Piece = p.pieces[0]
+		}
+		if m.post(part, sendRoom) {
+			p.pause = min(max(firstPause, 2*p.pause), longestPause)
+			p.due = m.ticks + p.pause
+		}
+	}
+}
+
+func (m *Machine) takeDelivery(l *link, kind byte, body []byte) error {
+	switch d, err := decodeDelivery(body); {
+	case err != nil:
+		return fmt.Errorf("%w: %w", spanning.ErrMalformed, err)
+	case !l.State.common.Has(d.ID):
+	case kind == recordPart && m.interest.Has(d.ID):
+		m.takePart(l, d)
+	case kind == recordPart:
+		m.post(d, relayRoom)
+	case len(d.Path) > 0:
+		m.Confirm(Receipt{d})
+	default:
+		m.takeReceipt(l, d)
+	}
+	return nil
+}
+
+func (m *Machine) takePart(l *link, d delivery) {
+	v := m.open(d.ID)
+	// The nodes on its way have not joined the piece, so it is news for that link too.
+	if err := guarded(func() error { return m.join(v, d.Piece, 0) }); err != nil {
+		l.State.unreadable(d.ID, err)
+		return
+	}
+	d.Piece, d.Hash = nil, v.state.Hash()
+	m.out.Receipts = append(m.out.Receipts, Receipt{d})
+}
+
+// Confirm sends a receipt back, at the next tick.
+func (m *Machine) Confirm(r Receipt) {
+	d, last := r.answer, len(r.answer.Path)-1
+	for _, l := range m.net.Links() {
+		if last >= 0 && uint64(l.Peer) == d.Path[last] && l.State.agreed {
+			d.Path = d.Path[:last]
+			l.Write(recordReceipt, d.append(nil), 0)
+			return
+		}
+	}
+}
+
+func (m *Machine) takeReceipt(l *link, d delivery) {
+	p := m.parcels[d.ID]
+	switch {
+	case p == nil || p.ticket == 0 || p.ticket != d.Ticket:
+		return
+	case d.Hash == p.state.Hash():
+		p.pieces = nil
+	case p.pieces != nil:
+		p.pieces = p.pieces[1:]
+	default:
+		var err error
+		if p.pieces, err = piecesOf(p.state, nil); err != nil {
+			l.State.unreadable(p.id, err)
+			return
+		}
+	}
+	p.ticket, p.due, p.pause = 0, 0, 0
+	if len(p.pieces) == 0 {
+		delete(m.parcels, p.id)
+		m.out.Delivered = append(m.out.Delivered, p.id)
+	}
+}
