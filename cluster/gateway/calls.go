@@ -16,6 +16,9 @@ func (c *client) call(ctx context.Context, r *protocol.Request) protocol.Reply {
 		In:  link.BranchOf(wire.BlockOf(ctx)),
 		For: &link.Relay{Principal: c.guest.Principal, Written: c.guest.written.all(), Serve: c.silo.ServeCall},
 	}
+	if v := c.guest.visitor; v != nil {
+		how.For.Serve = v.serveInTime
+	}
 	refuse := func(cause error, detail string) protocol.Reply {
 		return protocol.Reply{Error: &wire.CallError{To: r.To, Method: r.Method.Name, Cause: cause, Detail: detail}}
 	}

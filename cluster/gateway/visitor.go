@@ -20,7 +20,7 @@ import (
 )
 
 // Visitor is a guest for which a handler in this process speaks. It is a wire.Engine that passes the checks and quotas of a
-// session, without its frames and goroutines. The error of a method that has run is a front.Ran.
+// session, without its frames. The error of a method that has run is a front.Ran.
 type Visitor struct {
 	client
 	host  *Host
@@ -171,6 +171,29 @@ func (v *Visitor) Call(ctx context.Context, to wire.ID, inv wire.Invocation) err
 		return front.Ran{Err: err}
 	}
 	return err
+}
+
+// serveInTime serves a call of a grain on this silo. It returns when ctx ends, as a request to another silo does, even if the
+// method goes on. The client of a session keeps its deadline itself.
+func (v *Visitor) serveInTime(ctx context.Context, request []byte) ([]byte, error) {
+	var reply []byte
+	var err, panicked error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		defer v.survive(session.ServiceCalls, &panicked)
+		growStack(0)
+		reply, err = v.silo.ServeCall(ctx, request)
+	}()
+	select {
+	case <-done:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if panicked != nil { // The router would repeat some calls after an error.
+		panic(panicked)
+	}
+	return reply, err
 }
 
 // insist waits, and returns true, if err only says that requests come too fast.
