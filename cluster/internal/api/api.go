@@ -10,7 +10,9 @@ import (
 	"log/slog"
 	"net/http"
 	"path"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/gateway"
@@ -28,6 +30,8 @@ type Config struct {
 	// Origins are the origins whose pages may call, besides the handler's own: "https://shop.example" or
 	// "https://*.example". Such a page acts with the user's cookies, so list only origins that you trust.
 	Origins []string
+	// Query names the query parameters that who or your middleware reads. Other unknown ones are refused.
+	Query []string
 
 	// Prefix, RefuseAnonymous and Reserved say which principals there are, as in EdgeConfig. Give both the same.
 	Prefix          string
@@ -62,9 +66,10 @@ type handler struct {
 	table     *transcode.Table
 	shapes    front.Shapes
 	served    map[part]bool
-	tapes     sync.Map // *tape by tapeName
-	shutdowns sync.Map // by *http.Server, a context that its Shutdown ends
-	broken    error    // what is wrong with the arguments of New
+	tapes     sync.Map     // *tape by tapeName
+	spare     atomic.Int64 // the bytes of the tapes that have ended
+	shutdowns sync.Map     // by *http.Server, a context that its Shutdown ends
+	broken    error        // what is wrong with the arguments of New
 }
 
 // part is a method of a kind. With the empty method it stands for anything of the kind.
@@ -84,7 +89,16 @@ func New(who func(*http.Request) (string, error), c Config, s Silo) http.Handler
 	if h.broken != nil {
 		s.Metrics.broken.Note(h.broken)
 	}
+	s.Metrics.silo.Store(&s)
+	s.sweepKeys()
 	return h
+}
+
+// sweepKeys makes the present run of the silo remove expired keys, also if no request ever comes.
+func (s *Silo) sweepKeys() {
+	if host := s.Host(); host != nil {
+		host.Keys.Start()
+	}
 }
 
 func (h *handler) configure() error {
@@ -96,10 +110,28 @@ func (h *handler) configure() error {
 	}
 	for _, pattern := range h.Serve {
 		if !h.serve(pattern) {
-			return fmt.Errorf("%q in APIConfig.Serve names nothing that can be served. Check the name, add the Grains() of its package to Config.Grains, and run go generate", pattern)
+			return fmt.Errorf("%q in APIConfig.Serve names nothing that can be served. %s", pattern, h.advice(pattern))
 		}
 	}
 	return nil
+}
+
+// advice says what to do about a pattern that names nothing. Often only its package is wrong: no kind begins with "main".
+func (h *handler) advice(pattern string) string {
+	_, bare, _ := strings.Cut(pattern, ".")
+	for _, hosted := range h.Kinds {
+		pkg, name, _ := strings.Cut(hosted.Name(), ".")
+		if name == "" || h.table.Kind(hosted.Name()) == nil {
+			continue
+		}
+		for _, rest := range []string{bare, pattern} {
+			fits := rest == name || strings.HasPrefix(rest, name+".") || pattern == "main.*"
+			if meant := pkg + "." + rest; fits && meant != pattern {
+				return fmt.Sprintf("Did you mean %q? The lines \"kind\" in grain_gen.lock have the names", meant)
+			}
+		}
+	}
+	return "Check the name, add the Grains() of its package to Config.Grains, and run go generate"
 }
 
 // serve adds what a pattern names, and says whether that is anything.

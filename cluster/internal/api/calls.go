@@ -24,7 +24,7 @@ type caller struct {
 
 func (h *handler) caller(v *gateway.Visitor) *caller {
 	return &caller{handler: h, visitor: v, data: front.Data{
-		Engine: v, Table: h.table, Shapes: h.shapes, Serves: h.serves, MaxSize: h.MaxBody, Follow: v.FollowView, Hold: v.Hold,
+		Engine: v, Table: h.table, Shapes: h.shapes, Serves: h.serves, MaxSize: h.MaxBody, Follow: v.FollowView, Hold: v.Hold, Sealer: v,
 	}}
 }
 

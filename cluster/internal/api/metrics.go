@@ -11,6 +11,8 @@ import (
 
 // Metrics counts for all handlers of a silo. The zero value is ready.
 type Metrics struct {
+	silo atomic.Pointer[Silo] // nil without a handler
+
 	sockets, streams, replays, slow atomic.Int64
 	broken                          wire.Failing
 
@@ -42,6 +44,9 @@ func (m *Metrics) count(r *front.Request, p *front.Problem) {
 
 // Examine reports a handler that cannot work, and the figures from the first request on.
 func (m *Metrics) Examine(f *wire.Findings) {
+	if s := m.silo.Load(); s != nil { // A silo that has joined again has a new host, and nothing else tells the handler.
+		s.sweepKeys()
+	}
 	m.broken.Report(f, wire.Trouble{Area: wire.AreaSilo, Name: "api", What: "a handler refuses all requests", Next: "Mend the arguments of Silo.API"})
 	m.mu.Lock()
 	defer m.mu.Unlock()

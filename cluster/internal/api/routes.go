@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -33,6 +34,48 @@ const (
 var errNoRoute = front.Refuse(front.NotFound, "there is no such route. Paths begin with /grains, /variables, /views, /streams or /sagas. "+
 	"If the handler is mounted below a prefix, use http.StripPrefix")
 
+// noRoute says what is wrong with a path that begins with root.
+func noRoute(root string) error {
+	const slash = ". Write a slash inside a key as %2F"
+	form, known := map[string]string{
+		"grains":    "{kind}/{key}/{Method}" + slash,
+		"variables": "{name}/{key}" + slash,
+		"streams":   "{name}/{key}" + slash,
+		"sagas":     "{name}/{id}, which /data, /result, /signals/{signal}, /cancel, /resume or /abandon may follow" + slash,
+		"views":     "{name}?group=… or /views/{name}/page?group=…",
+		"outcomes":  "{id}",
+	}[root]
+	if !known {
+		return errNoRoute
+	}
+	return front.Refuse(front.NotFound, "there is no such route. Use /%s/%s", root, form)
+}
+
+// checkQuery refuses a parameter that would have no effect.
+func (c *caller) checkQuery(root string, to *route) error {
+	known := []string{"key"}
+	switch {
+	case root == "views" && to.Size != 0:
+		known = []string{"group", "size", "after"}
+	case root == "views":
+		known = []string{"group"}
+	case to.Op == "call":
+		known = []string{"key", "args"}
+	case to.Op == "events":
+		known = []string{"key", "after"}
+	}
+	for name, values := range to.query {
+		switch {
+		case slices.Contains(c.Query, name):
+		case !slices.Contains(known, name):
+			return front.Wrong(name, "this route has no such parameter, only %s. If your own code reads it, add it to APIConfig.Query", strings.Join(known, ", "))
+		case len(values) > 1:
+			return front.Wrong(name, "the parameter comes twice")
+		}
+	}
+	return nil
+}
+
 // route fills in a route. An http.ServeMux would redirect keys that are empty or dots, and answer without a problem.
 func (c *caller) route(r *http.Request, to *route) (err error) {
 	parts := strings.SplitN(strings.TrimPrefix(r.URL.EscapedPath(), "/"), "/", 6)
@@ -40,7 +83,7 @@ func (c *caller) route(r *http.Request, to *route) (err error) {
 		parts[i], _ = url.PathUnescape(parts[i]) // EscapedPath is valid.
 	}
 	if len(parts) < 2 {
-		return errNoRoute
+		return noRoute(parts[0])
 	}
 	if r.URL.RawQuery != "" {
 		if to.query, err = url.ParseQuery(r.URL.RawQuery); err != nil {
@@ -70,7 +113,7 @@ func (c *caller) route(r *http.Request, to *route) (err error) {
 	case root == "outcomes" && len(rest) == 0:
 		to.Op, to.Key, to.allow = "outcome", to.Name, onlyPost
 	default:
-		err = errNoRoute
+		err = noRoute(root)
 	}
 	if to.Op == "read" && strings.Contains(r.Header.Get("Accept"), eventStream) {
 		to.Op = "watch"
@@ -79,7 +122,7 @@ func (c *caller) route(r *http.Request, to *route) (err error) {
 	if err == nil && !allowed {
 		return front.Refuse(methodNotAllowed, "this route takes only %s", to.allow)
 	}
-	return err
+	return cmp.Or(err, c.checkQuery(parts[0], to))
 }
 
 func (c *caller) routeCall(to *route, method string) error {
@@ -154,7 +197,7 @@ func routeSaga(to *route, rest []string) error {
 	case to.Method == "cancel" || to.Method == "resume" || to.Method == "abandon":
 		to.allow = onlyPost
 	default:
-		return errNoRoute
+		return noRoute("sagas")
 	}
 	return nil
 }

@@ -19,6 +19,8 @@ const (
 	tapeTime = 30 * time.Second
 	// tapeBytes bounds the elements that a tape keeps. Each counts elementBytes more than its JSON.
 	tapeBytes, elementBytes = 256 << 10, 64
+	// spareBytes bounds the tapes of a handler that have ended. No quota counts them, because few are read again.
+	spareBytes = 32 << 20
 )
 
 // tapeName has the visitor, so that no other principal finds a tape.
@@ -77,14 +79,27 @@ func (c *caller) record(r *front.Request) *tape {
 	go func() {
 		defer cancel()
 		defer c.tapes.Delete(name)
-		err, some := c.fill(ctx, r, t), false
-		t.change(func() { t.ended, t.err, some = true, err, len(t.elements) > 0 })
-		if some { // The reader may yet miss them.
+		kept := t.end(c.fill(ctx, r, t))
+		size := int64(kept + streamBytes)
+		defer c.spare.Add(-size)
+		if c.spare.Add(size) <= spareBytes && kept > 0 { // The reader may yet miss them.
 			<-ctx.Done()
-			t.change(func() { t.trim(0, 0) })
 		}
+		t.change(func() { t.trim(0, 0) })
 	}()
 	return t
+}
+
+// end gives the principal its memory back, and returns the size of the elements. A reader has taken them all.
+func (t *tape) end(err error) (bytes int) {
+	t.change(func() {
+		t.ended, t.err, bytes = true, err, t.bytes
+		for i := range t.elements {
+			t.elements[i].release()
+			t.elements[i].release = func() {}
+		}
+	})
+	return bytes
 }
 
 func (c *caller) fill(ctx context.Context, r *front.Request, t *tape) (err error) {

@@ -27,6 +27,14 @@ type Data struct {
 	Follow func(ctx context.Context, name string, changed func(Change) bool) error
 	// Hold counts memory until release, or refuses it.
 	Hold func(bytes int) (release func(), err error)
+	// Sealer hides the next of a page whose rows have fields that JSON leaves out. A device has none: it holds the rows.
+	Sealer Sealer
+}
+
+// Sealer encrypts rows of views, so that only silos read them. Ok is false for what Seal has not made for that view.
+type Sealer interface {
+	Seal(view string, row []byte) ([]byte, error)
+	Unseal(view string, sealed []byte) (row []byte, ok bool, err error)
 }
 
 // Update is one message of a subscription.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/crdt"
@@ -120,6 +121,9 @@ func Explain(err error) *Problem {
 		return new(*p)
 	}
 	p := classify(err)
+	if call, ok := errors.AsType[*wire.CallError](err); ok && call.Cause == wire.ErrDenied && strings.HasSuffix(call.Detail, call.Cause.Error()) {
+		p.Detail = strings.Replace(p.Detail, call.Error(), call.Detail, 1) // The refusal says it all.
+	}
 	if id, ok := txn.IDOf(err); ok {
 		p.ID = id.String()
 	}

@@ -2,6 +2,8 @@ package front
 
 import (
 	"cmp"
+	"iter"
+	"maps"
 	"slices"
 	"strconv"
 
@@ -69,16 +71,21 @@ func valued[L crdt.Lattice[L]](c *contents, codec crdt.Codec[L], value func(L) [
 	})
 }
 
+// present reads the state before a write.
+func present[L any](w *write, codec crdt.Codec[L]) (state L, _ error) {
+	b, err := w.state(w.ctx)
+	if err != nil {
+		return state, err
+	}
+	return codec.Decode(b)
+}
+
 // drafted returns the operation of a change that observes the state.
 func drafted[L crdt.Lattice[L]](w *write, codec crdt.Codec[L], change func(L, *crdt.Minter) L) []byte {
 	if w.check() != nil {
 		return nil
 	}
-	var b []byte
-	if b, w.err = w.state(w.ctx); w.err != nil {
-		return nil
-	}
-	state, err := codec.Decode(b)
+	state, err := present(w, codec)
 	if w.err = err; err != nil {
 		return nil
 	}
@@ -97,6 +104,7 @@ func (set) open(v *variable, c *contents) joiner {
 
 func (set) operation(w *write) []byte {
 	if op, some := w.setOp(); some {
+		checkPartial(w, crdt.SetCodec(verbatim), (*crdt.Set[string]).All)
 		return crdt.AppendSetOp(nil, op, verbatim)
 	}
 	return nil
@@ -118,6 +126,7 @@ func (rwSet) open(v *variable, c *contents) joiner {
 
 func (rwSet) operation(w *write) []byte {
 	if op, some := w.setOp(); some {
+		checkPartial(w, crdt.RWSetCodec(verbatim), (*crdt.RWSet[string]).All)
 		return crdt.AppendRWSetOp(nil, crdt.RWSetOp[string](op), verbatim)
 	}
 	return nil
@@ -141,7 +150,7 @@ func (gSet) operation(w *write) []byte {
 type registerMap struct{}
 
 func (registerMap) open(v *variable, c *contents) joiner {
-	return joining(crdt.RegisterMapCodec(verbatim, verbatim), func(state, delta *crdt.RegisterMap[string, string]) {
+	return joining(crdt.RegisterMapCodec(v.keyCodec(), verbatim), func(state, delta *crdt.RegisterMap[string, string]) {
 		state.JoinTrace(delta,
 			func(key, value string) { c.add(v.entry(key, value), +1) },
 			func(key, value string) { c.add(v.entry(key, value), -1) })
@@ -163,6 +172,19 @@ func (registerMap) operation(w *write) []byte {
 		clear(w.leaves)
 	} else if len(op.Set) == 0 {
 		return nil
+	}
+	checkPartial(w, crdt.RegisterMapCodec(verbatim, verbatim), func(m *crdt.RegisterMap[string, string]) iter.Seq[string] {
+		return maps.Keys(maps.Collect(m.All()))
+	})
+	if len(op.Set) > 0 {
+		before, _ := replaced(w, w.types[1], crdt.RegisterMapCodec(w.keyCodec(), verbatim))
+		slices.Sort(deleted)
+		for i, set := range op.Set {
+			_, anew := slices.BinarySearch(deleted, set.Key)
+			if old, has := before.Get(set.Key); has && !anew {
+				op.Set[i].Value = inherit(w.types[1], set.Value, old)
+			}
+		}
 	}
 	return crdt.AppendRegisterMapOp(nil, op, verbatim, verbatim)
 }
@@ -219,7 +241,12 @@ func (register) open(v *variable, c *contents) joiner {
 }
 
 func (register) operation(w *write) []byte {
-	return crdt.AppendRegisterOp([]byte{}, crdt.RegisterOp[string]{Value: w.encode(0, "set", w.assigned())}, verbatim)
+	value := w.encode(0, "set", w.assigned())
+	if before, ok := replaced(w, w.types[0], crdt.RegisterCodec(verbatim)); ok {
+		old, _ := before.Get()
+		value = inherit(w.types[0], value, old)
+	}
+	return crdt.AppendRegisterOp([]byte{}, crdt.RegisterOp[string]{Value: value}, verbatim)
 }
 
 type mvRegister struct{}
@@ -240,6 +267,10 @@ func (mvRegister) open(v *variable, c *contents) joiner {
 func (mvRegister) operation(w *write) []byte {
 	value := w.encode(0, "set", w.assigned())
 	return drafted(w, crdt.MVRegisterCodec(verbatim), func(r *crdt.MVRegister[string], as *crdt.Minter) *crdt.MVRegister[string] {
+		if old := slices.Sorted(r.All()); len(old) > 0 && w.keepsUnknown() {
+			chosen := slices.IndexFunc(old, func(o string) bool { return inherit(w.types[0], o, "") == value })
+			value = inherit(w.types[0], value, old[max(chosen, 0)])
+		}
 		return r.Set(as, value)
 	})
 }

@@ -148,7 +148,8 @@ func (v *view) each(ctx context.Context, changed func(Change) error) error {
 }
 
 func (v *view) watch(ctx context.Context, emit Emit) error {
-	if v.kind.Value.HidesFields() {
+	hosted, _ := v.Engine.Hosted(v.kind.Name)
+	if v.kind.Value.HidesFields() || viewKeepsUnknown(hosted.Node()) {
 		return v.watchCounting(ctx, emit)
 	}
 	var sum digest
@@ -201,13 +202,13 @@ func (v *view) watchCounting(ctx context.Context, emit Emit) error {
 	})
 }
 
-// page is a page of a group. Its next is that of a dataflow.Page.
+// page is a page of a group. Its next is that of a dataflow.Page, unless it is sealed.
 type page struct {
 	*view
 	query wire.Query
 }
 
-const nextPrefix = "a"
+const nextPrefix, sealedPrefix = "a", "s"
 
 func (d *Data) page(k *transcode.Kind, r *Request) (*page, error) {
 	v, err := d.view(k, r)
@@ -223,11 +224,20 @@ func (d *Data) page(k *transcode.Kind, r *Request) (*page, error) {
 	case r.After == "":
 		return &page{v, wire.Query{From: v.first, Size: int(r.Size)}}, nil
 	}
-	last, err := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(r.After, nextPrefix))
+	last, err := base64.RawURLEncoding.DecodeString(r.After[1:])
+	readable := strings.HasPrefix(r.After, nextPrefix)
+	if err == nil && strings.HasPrefix(r.After, sealedPrefix) {
+		if d.Sealer == nil {
+			return nil, Refuse(Unsupported, "this node cannot read the next of a silo's page. Ask a silo, or start again with the first page")
+		}
+		if last, readable, err = d.Sealer.Unseal(k.Name, last); err != nil {
+			return nil, err
+		}
+	}
 	if err == nil {
 		_, err = v.show([]string{string(last)})
 	}
-	if err != nil || !v.has(last) {
+	if err != nil || !readable || !v.has(last) {
 		return nil, Wrong("after", "this is not the next of a page of this group. Start again with the first page")
 	}
 	return &page{v, wire.Query{From: last, After: true, Size: int(r.Size)}}, nil
@@ -238,14 +248,29 @@ func (p *page) read(ctx context.Context) ([]byte, error) {
 	if _, err := p.Engine.Follow(wire.WithQuery(ctx, &q), p.kind.Name); err != nil {
 		return nil, err
 	}
-	entries, next := make([]string, len(q.Entries)), ""
+	next, err := p.next(q)
+	if err != nil {
+		return nil, err
+	}
+	entries := make([]string, len(q.Entries))
 	for i, e := range q.Entries {
-		if entries[i] = string(e); q.More && i == len(entries)-1 {
-			next = nextPrefix + base64.RawURLEncoding.EncodeToString(e)
-		}
+		entries[i] = string(e)
 	}
 	items, err := p.show(entries)
 	return Object{}.Raw("items", array(items)).Int("total", int64(q.Total)).Text("next", next).End(), err
+}
+
+// next has the whole last row of an answer, because the order may depend on any field.
+func (p *page) next(q wire.Query) (_ string, err error) {
+	if !q.More || len(q.Entries) == 0 {
+		return "", nil
+	}
+	prefix, last := nextPrefix, q.Entries[len(q.Entries)-1]
+	if p.Sealer != nil && p.kind.Value.HidesFields() {
+		prefix = sealedPrefix
+		last, err = p.Sealer.Seal(p.kind.Name, last)
+	}
+	return prefix + base64.RawURLEncoding.EncodeToString(last), err
 }
 
 // watch reads the page again whenever its group has changed.

@@ -17,6 +17,7 @@ type write struct {
 	members map[string][]byte // that the shape has not taken
 	taken   []string          // the names that it has asked for
 	err     error
+	partial map[string]*partial // by their masks
 
 	content []byte // as in Once
 	effect  Effect
@@ -72,6 +73,9 @@ func (w *write) note(value string) { w.content = wire.AppendString(w.content, 2,
 // encode returns the encoding of an element or a key (of 0), or of a map's value (of 1).
 func (w *write) encode(of int, path string, json []byte) string {
 	b, err := w.types[of].FromJSON(nil, json, transcode.Options{Path: path, MaxSize: w.MaxSize})
+	if err != nil && string(json) == null {
+		err = Wrong(path, "expected a value of the type %s, found null", w.types[of].Name)
+	}
 	w.fail(err)
 	w.note(string(b))
 	return string(b)
@@ -98,6 +102,9 @@ func (w *write) each(name string, visit func(path string, json []byte)) {
 func (w *write) elements(name string, present bool) (all []string) {
 	w.each(name, func(path string, json []byte) {
 		e := w.encode(0, path, json)
+		if !present && w.err == nil {
+			w.notePartial(path, json, e)
+		}
 		all, w.leaves[w.element(e)] = append(all, e), present
 	})
 	return all

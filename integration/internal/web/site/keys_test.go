@@ -172,3 +172,15 @@ func buyWhileKilled(t *testing.T, w *world) {
 	w.at(0).does(fmt.Sprint(`GET /variables/likes/k => 200 `, buyers*each))
 	t.Log("repeated after an unknown fate:", repeated.Load())
 }
+
+func TestASiloSweepsKeysWithoutARequest(t *testing.T) {
+	simulate(t, three, func(t *testing.T, w *world) {
+		w.serve(0, silo.APIConfig{Serve: []string{"*"}, KeepKeys: time.Minute}).key("k").does(`POST /grains/web.Room/r/Knock [0] => 200 1`)
+		require.NoError(t, w.Stop(t.Context(), 0))
+		w.at(1)
+		time.Sleep(6 * time.Second)
+		require.Contains(t, w.metrics(1), "martinelli_api_idempotency_bytes")
+		w.Advance(11 * time.Minute)
+		require.NotContains(t, w.metrics(1), "martinelli_api_idempotency_bytes")
+	})
+}

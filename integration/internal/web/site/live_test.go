@@ -272,3 +272,12 @@ func TestAWriteThatIsStoppedBeforeItsTurnIsNotMade(t *testing.T) {
 			{"id":3,"result":1}`)
 	})
 }
+
+func TestAnIteratorThatHasEndedHoldsNoQuota(t *testing.T) {
+	simulate(t, graintest.Config{QuotaOf: func(string) silo.Quota { return silo.Quota{Memory: 64 << 10} }}, func(t *testing.T, w *world) {
+		u := w.at(0)
+		for range 12 {
+			require.Contains(t, u.ask(`POST /grains/web.Room/r/Count [100, 0]`).short, "event: end")
+		}
+	})
+}

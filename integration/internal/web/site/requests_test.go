@@ -292,3 +292,36 @@ func TestQuotas(t *testing.T) {
 			0 OverQuota not-run`)
 	})
 }
+
+func TestACallEndsInTimeWhereverItsGrainIs(t *testing.T) {
+	simulate(t, three, func(t *testing.T, w *world) {
+		for i := range 3 {
+			u := w.serve(i, silo.APIConfig{Serve: []string{"*"}, Timeout: time.Second})
+			for _, u := range []user{u, u.key(strings.Repeat("k", i+1))} {
+				began := time.Now()
+				u.does(`POST /grains/web.Room/r/Knock [3000] => 504 Unknown unknown`)
+				require.Less(t, time.Since(began), 2*time.Second)
+				time.Sleep(3 * time.Second)
+			}
+		}
+	})
+}
+
+func TestErrorsSayTheNextStep(t *testing.T) {
+	simulate(t, one, func(t *testing.T, w *world) {
+		u := w.serve(0, silo.APIConfig{Serve: []string{"*"}, Query: []string{"token"}})
+		for request, want := range map[string]string{
+			`GET /variables/items/h/1 => 404 NotFound not-run`:                             "%2F$",
+			`GET /api/variables/items => 404 NotFound not-run`:                             "StripPrefix",
+			`GET /variables/items?prefix=h/ => 400 BadRequest not-run prefix`:              "no such parameter",
+			`GET /views/open?size=1 => 400 BadRequest not-run size`:                        "only group",
+			`POST /variables/tags?token=t {"add":[null]} => 400 BadRequest not-run add[0]`: "string, found null$",
+		} {
+			require.Regexp(t, want, u.does(request).problem.Detail)
+		}
+		denied := u.ask(`GET /grains/web.Room/vault/Who`).problem.Detail
+		require.Equal(t, 1, strings.Count(denied, "not authorized"), denied)
+		require.Equal(t, 1, strings.Count(denied, ".Who"), denied)
+		require.Contains(t, w.serve(0, silo.APIConfig{Serve: []string{"main.Room"}}).ask(`GET /`).problem.Detail, `"web.Room"`)
+	})
+}

@@ -1,0 +1,101 @@
+package front
+
+import (
+	"errors"
+	"iter"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// A removal that leaves out a field may mean zero. Or its caller has read the element from a build that lacks the field, and
+// means any value. To guess would miss an element or remove too many, so the write is refused where the two differ.
+
+// partial has the removals of a write that name the same fields, and not all.
+type partial struct {
+	named   *transcode.Type
+	missing string            // the path of a field that the first leaves out
+	removed map[string]string // the elements, by the encoding of their named fields
+}
+
+// maxPartial bounds the choices of fields in one write. Each costs a walk over the variable.
+const maxPartial = 16
+
+func (p *partial) refusal() error {
+	return Wrong(p.missing, "the field is missing, so it is not clear what to remove. Read again, and give all fields")
+}
+
+func (w *write) notePartial(path string, json []byte, element string) {
+	named, missing := narrowed(w.types[0], json)
+	if missing == "" {
+		return
+	}
+	if w.partial == nil {
+		w.partial = map[string]*partial{}
+	}
+	mask := string(maskOf(named))
+	if w.partial[mask] == nil {
+		w.partial[mask] = &partial{named, path + missing, map[string]string{}}
+	}
+	p := w.partial[mask]
+	if p.removed[inherit(named, element, "")] = element; len(w.partial) > maxPartial {
+		w.fail(p.refusal())
+	}
+}
+
+// narrowed returns a type with only the fields that valid JSON names, and the path of one that it leaves out, or "".
+func narrowed(t *transcode.Type, json []byte) (named *transcode.Type, missing string) {
+	if t.Class != transcode.Struct || string(json) == null {
+		return t, ""
+	}
+	fold := func(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "")) }
+	members := map[string][]byte{}
+	_ = transcode.Members(json, func(name string, value []byte) error { // It was read before.
+		members[fold(name)] = value
+		return nil
+	})
+	named = &transcode.Type{Class: transcode.Struct}
+	for _, f := range t.Fields {
+		value, inner := members[fold(f.Name)], ""
+		if value != nil {
+			f.Type, inner = narrowed(f.Type, value)
+			named.Fields = append(named.Fields, f)
+		}
+		if value == nil || inner != "" {
+			missing = "." + f.Name + inner
+		}
+	}
+	return named, missing
+}
+
+// checkPartial refuses the write if an element differs from a removed one only in fields that the removal leaves out.
+func checkPartial[L any](w *write, codec crdt.Codec[L], elements func(L) iter.Seq[string]) {
+	if len(w.partial) == 0 || w.check() != nil {
+		return
+	}
+	state, err := present(w, codec)
+	if err != nil {
+		w.failUnlessBlind(err)
+		return
+	}
+	for held := range elements(state) {
+		for _, p := range w.partial {
+			if removed, alike := p.removed[inherit(p.named, held, "")]; alike && removed != inherit(w.types[0], held, "") {
+				w.fail(p.refusal())
+				return
+			}
+		}
+	}
+}
+
+// failUnlessBlind takes the error of a read before a write. A caller that cannot see the variable has read nothing from
+// another build, so its write stands as it is.
+func (w *write) failUnlessBlind(err error) {
+	denied := errors.Is(err, wire.ErrDenied) && !errors.Is(err, wire.ErrNotExecuted)
+	if !denied && !errors.Is(err, device.ErrNotHeld) {
+		w.fail(err)
+	}
+}

@@ -1,0 +1,149 @@
+package front
+
+import (
+	"reflect"
+	"slices"
+	"sync"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// JSON cannot carry what a grains.Unknown keeps. So a value that is set takes it over from the value that it replaces.
+
+var keeping sync.Map // what keepsUnknown has found, by reflect.Type
+
+// keepsUnknown says whether a grains.Unknown is a part of a value's type. Schemas do not tell.
+func keepsUnknown(value any) bool {
+	t := reflect.TypeOf(value)
+	keeps, known := keeping.Load(t)
+	if !known {
+		keeps = hasUnknown(t, map[reflect.Type]bool{})
+		keeping.Store(t, keeps)
+	}
+	return keeps.(bool)
+}
+
+func hasUnknown(t reflect.Type, seen map[reflect.Type]bool) bool {
+	if t == nil || seen[t] {
+		return false
+	}
+	switch seen[t] = true; t.Kind() {
+	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+		return hasUnknown(t.Elem(), seen)
+	case reflect.Func: // The state of an MVRegister has its values only in the type of its codec.
+		return t.NumOut() > 0 && hasUnknown(t.Out(0), seen)
+	case reflect.Struct:
+		for i := range t.NumField() {
+			if hasUnknown(t.Field(i).Type, seen) {
+				return true
+			}
+		}
+	}
+	return t == reflect.TypeFor[wire.Unknown]()
+}
+
+func (v *variable) keepsUnknown() bool {
+	object, ok := v.lattice.New().(interface{ Typed() any })
+	return ok && keepsUnknown(object.Typed())
+}
+
+func viewKeepsUnknown(k *wire.NodeKind) bool {
+	if k == nil {
+		return false
+	}
+	none, _, err := k.Materialize().Replace(nil)
+	return err != nil || keepsUnknown(none)
+}
+
+// replaced returns the state before a write of values, if these keep the fields of other builds.
+func replaced[L any](w *write, value *transcode.Type, codec crdt.Codec[L]) (state L, ok bool) {
+	if !hasFields(value) || w.check() != nil || !w.keepsUnknown() {
+		return state, false
+	}
+	state, err := present(w, codec)
+	w.failUnlessBlind(err)
+	return state, err == nil
+}
+
+// keyCodec reads the keys of a map without the fields of other builds. Of keys that are then equal, the map shows the last.
+func (v *variable) keyCodec() crdt.Codec[string] {
+	if !hasFields(v.types[0]) {
+		return verbatim
+	}
+	return crdt.Codec[string]{
+		Append: verbatim.Append,
+		Decode: func(b []byte) (string, error) { return inherit(v.types[0], string(b), ""), nil },
+	}
+}
+
+func hasFields(t *transcode.Type) bool {
+	return t.Class == transcode.Struct || t.Class == transcode.Array && hasFields(t.Of[0])
+}
+
+// inherit returns an encoding with the fields of value that a type declares, and those of old that it does not.
+func inherit(t *transcode.Type, value, old string) string {
+	if !hasFields(t) {
+		return value
+	}
+	declared := t.Fields
+	if t.Class == transcode.Array {
+		declared = []transcode.Field{{Number: 1, Type: t}}
+	}
+	var out []byte
+	own, others := split(value), split(old)
+	for _, f := range declared {
+		number := protowire.Number(f.Number)
+		ours, theirs := own.take(number), others.take(number)
+		switch {
+		case f.Type.Class == transcode.Struct:
+			out = wire.AppendString(out, number, inherit(f.Type, ours.content(0), theirs.content(0)))
+		case hasFields(f.Type):
+			for i := range f.Type.Len {
+				out = protowire.AppendTag(out, number, protowire.BytesType)
+				out = protowire.AppendString(out, inherit(f.Type.Of[0], ours.content(i), theirs.content(i)))
+			}
+		default:
+			out = append(out, slices.Concat(ours...)...)
+		}
+	}
+	return string(append(out, slices.Concat(others...)...))
+}
+
+// fields are those of a message, each with its tag.
+type fields [][]byte
+
+func split(message string) (all fields) {
+	for rest := []byte(message); ; {
+		_, _, size := protowire.ConsumeField(rest)
+		if size < 0 {
+			return all
+		}
+		all, rest = append(all, rest[:size]), rest[size:]
+	}
+}
+
+// take removes the fields that have a number, and returns them.
+func (all *fields) take(number protowire.Number) (taken fields) {
+	*all = slices.DeleteFunc(*all, func(field []byte) bool {
+		n, _, _ := protowire.ConsumeTag(field)
+		if n == number {
+			taken = append(taken, field)
+		}
+		return n == number
+	})
+	return taken
+}
+
+// content returns the message in one of the fields, or "".
+func (all fields) content(i int) string {
+	if i >= len(all) {
+		return ""
+	}
+	_, _, tag := protowire.ConsumeTag(all[i])
+	message, _ := protowire.ConsumeString(all[i][tag:])
+	return message
+}
