@@ -61,6 +61,7 @@ func TestKeys(t *testing.T) {
 
 		require.Contains(t, w.metrics(0), "martinelli_api_idempotency_bytes")
 		w.Advance(time.Hour)
+		time.Sleep(6 * time.Second) // A sweep waits for the end of the time that Advance skips.
 		require.NotContains(t, w.metrics(0), "martinelli_api_idempotency_bytes")
 		here.key("k").does(deposit + `[6] => 200 16`)
 	})
@@ -181,6 +182,7 @@ func TestASiloSweepsKeysWithoutARequest(t *testing.T) {
 		time.Sleep(6 * time.Second)
 		require.Contains(t, w.metrics(1), "martinelli_api_idempotency_bytes")
 		w.Advance(11 * time.Minute)
+		time.Sleep(6 * time.Second) // A sweep waits for the end of the time that Advance skips.
 		require.NotContains(t, w.metrics(1), "martinelli_api_idempotency_bytes")
 	})
 }
