@@ -15,7 +15,14 @@ function mapValues<A, B>(object: Record<string, A>, convert: (value: A, name: st
   return Object.fromEntries(Object.entries(object).map(([name, value]) => [name, convert(value, name)]));
 }
 
-export const json: Codec<Json> = { encode: (value) => value, decode: (value) => value };
+/** Spells each negative zero as a string, because JSON.stringify drops its sign. */
+function keepSigns(value: Json): Json {
+  if (Array.isArray(value)) return value.map(keepSigns);
+  if (typeof value === "object" && value !== null) return mapValues(value, keepSigns);
+  return Object.is(value, -0) ? "-0" : value;
+}
+
+export const json: Codec<Json> = { encode: keepSigns, decode: (value) => value };
 
 export const boolean: Codec<boolean> = { encode: (value) => value, decode: (value) => value === true };
 
@@ -40,10 +47,7 @@ export const int: Codec<Int> = {
 };
 
 export const float: Codec<number> = {
-  encode(value) {
-    if (Object.is(value, -0)) return "-0"; // JSON.stringify drops the sign
-    return Number.isFinite(value) ? value : String(value);
-  },
+  encode: (value) => (Number.isFinite(value) ? keepSigns(value) : String(value)),
   decode: Number,
 };
 
@@ -134,7 +138,7 @@ export function struct<T>(declare: () => { [N in keyof T]: Codec<T[N]> }): Codec
         const given = (value ?? {}) as JsonObject;
         const decoded: Struct = mapValues(fields, (codec, name) => codec.decode(Object.hasOwn(given, name) ? (given[name] as Json) : null));
         const unknown = Object.entries(given).filter(([name]) => !Object.hasOwn(fields, name));
-        if (unknown.length > 0) decoded[newer] = Object.fromEntries(unknown);
+        if (unknown.length > 0) decoded[newer] = mapValues(Object.fromEntries(unknown), keepSigns);
         return decoded as T;
       },
     };

@@ -40,3 +40,10 @@ test("a struct key has Go's text", () => {
   assert.equal(key.encode({ at: { year: 2019 }, wine: "a,b\\" }), "a\\,b\\\\,2019");
   assert.deepEqual(key.decode("a\\,b\\\\,2019"), { wine: "a,b\\", at: { year: 2019n } });
 });
+
+test("a negative zero keeps its sign where its type is not known", () => {
+  const error = $.errorValue.decode({ message: "cold", value: { degrees: [-0, 0] } });
+  assert.equal(JSON.stringify($.errorValue.encode(error)), '{"message":"cold","value":{"degrees":["-0",0]}}');
+  const earlier = $.struct<{ name: string }>(() => ({ name: $.string }));
+  assert.equal(JSON.stringify(earlier.encode(earlier.decode({ name: "ice", degrees: -0 }))), '{"name":"ice","degrees":"-0"}');
+});
