@@ -156,7 +156,7 @@ export function callsOver(settings: HttpOptions, socket?: Link, store?: Store): 
 
     async publish(ref, event, options) {
       const body = encoded(() => ref.event.encode(event));
-      const idempotencyKey = options?.idempotencyKey || true;
+      const idempotencyKey = options?.idempotencyKey ?? true;
       await send({ ...ref.target, op: "publish", body }, { ...options, idempotencyKey, keyLifetime: eventKeyLifetime });
     },
 

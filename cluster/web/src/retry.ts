@@ -155,6 +155,9 @@ class Tries {
 
 /** Sends a request, and repeats it while that is safe. It sets the request's idempotency key. */
 export async function perform(link: Link, request: Request, policy: Policy): Promise<Json> {
+  if (policy.idempotencyKey === "") {
+    throw new MartinelliError({ code: "NotSent", message: "The idempotencyKey is empty. Pass a text or true", fate: "not-run" });
+  }
   request.once = policy.idempotencyKey === true ? newKey() : policy.idempotencyKey;
   const tries = new Tries(link, policy);
   try {

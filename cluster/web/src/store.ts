@@ -28,5 +28,6 @@ export function counts(change: Change): boolean {
 
 /** Makes a write safe to repeat. */
 export function writePolicy(change: Change, options?: CallOptions): Policy {
-  return counts(change) ? { ...options, idempotencyKey: options?.idempotencyKey || true } : { ...options, repeatable: true };
+  const idempotencyKey = options?.idempotencyKey ?? (counts(change) || undefined);
+  return { ...options, idempotencyKey, repeatable: idempotencyKey === undefined };
 }

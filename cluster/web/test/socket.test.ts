@@ -286,3 +286,30 @@ test("an observer renews its registration until that is refused", async (t) => {
   assert.equal(onError.mock.callCount(), 1);
   assert.deepEqual(await silo.rest(), [{ op: "stop", id }]);
 });
+
+test("an empty key is refused", async (t) => {
+  const { client } = scripted(t);
+  const options = { idempotencyKey: "" };
+  const refusal = { code: "NotSent", fate: "not-run", message: /idempotencyKey is empty/ };
+  await assert.rejects(client.grain(Account("a"), options).deposit(1n), refusal);
+  await assert.rejects(client.variable(Likes("a"), options).add(1), refusal);
+  await assert.rejects(client.variable(Items("a"), options).add("tea"), refusal);
+  await assert.rejects(client.publish(Sales("a"), { item: "tea", count: 1n }, options), refusal);
+});
+
+test("a write of a set is repeated under its key, and only while the silos know it", async (t) => {
+  const { client, silo, pass } = scripted(t, { timeout: Infinity });
+  const failed = assert.rejects(client.variable(Items("a"), { idempotencyKey: true }).add("tea"), { code: "Timeout", fate: "unknown" });
+  await silo.welcome();
+  const { once } = await silo.take("write");
+  assert.ok(once);
+  await silo.cut();
+  await silo.welcome();
+  assert.equal((await silo.take("write")).once, once);
+  await silo.cut();
+  await pass(6 * 60_000);
+  client.reconnect();
+  await silo.welcome();
+  assert.deepEqual(await silo.rest(), []);
+  await failed;
+});

@@ -29,16 +29,24 @@ function addressOf(url: string): string {
 }
 
 async function install(): Promise<void> {
-  const cache = await caches.open(cacheName);
-  const keep = async (file: string) => {
+  const download = async (file: string) => {
     const response = await fetch(file, { cache: "no-cache" });
     // Many servers answer for a file that they lack with the first page, as in the middle of a deployment.
     const isStandIn = /\.(js|css|wasm)$/.test(file) && response.headers.get("Content-Type")?.startsWith("text/html");
     if (!response.ok || isStandIn) throw new Error(`The server lacks ${file}. Deploy all files of the build`);
     // A copy, because a navigation refuses a response that was redirected.
-    await cache.put(file, new Response(await response.blob(), { headers: response.headers }));
+    return { file, copy: new Response(await response.blob(), { headers: response.headers }) };
   };
-  await Promise.all([...files].map(keep));
+  // A failed install must leave no cache, or the next build would keep that in place of the one in use.
+  const downloads = await Promise.all([...files].map(download));
+  const isNew = !(await caches.has(cacheName));
+  const cache = await caches.open(cacheName);
+  try {
+    await Promise.all(downloads.map(({ file, copy }) => cache.put(file, copy)));
+  } catch (error) {
+    if (isNew) await caches.delete(cacheName);
+    throw error;
+  }
   await self.skipWaiting();
 }
 
