@@ -22,22 +22,40 @@ interface Watch {
 
 /** What is under way for one variable or view. */
 interface Activity {
-  writes: Write[];
+  writes: Map<Request, Write>;
+  last?: Write;
+  /** Resolves, for each part, when all its writes so far have ended. */
+  busy: Map<string, Promise<void>>;
   watches: Set<Watch>;
 }
 
-/** Says whether the order of two writes of one variable matters. A retry of the earlier must not overtake the later then. */
-function mustFollow(later: Layer, earlier: Layer): boolean {
-  if (later.change.set !== undefined) return true;
-  if (later.change.take !== undefined) return earlier.change.increment !== undefined;
-  return [...later.patch.keys()].some((identity) => earlier.patch.has(identity));
+/** The only part of a register, a flag or a counter. No element has this identity. */
+const wholeValue = "";
+
+/** Names the parts of a variable that a write changes. Writes of one part keep their order, so that a retry overtakes none. */
+function partsOf({ change, patch }: Layer): string[] {
+  return patch.size > 0 || change.take !== undefined ? [...patch.keys()] : [wholeValue];
+}
+
+/** Names the parts whose earlier writes must end first. Increments have no order, but a take may need them. */
+function awaitedBy(layer: Layer): string[] {
+  if (layer.change.increment !== undefined) return [];
+  return layer.change.take === undefined ? partsOf(layer) : [wholeValue];
+}
+
+/** Makes later writes of a part wait for `done` too. A write that is cancelled may end before those in front of it. */
+function occupy({ busy }: Activity, part: string, done: Promise<void>): void {
+  const free = Promise.allSettled([busy.get(part), done]).then(() => {
+    if (busy.get(part) === free) busy.delete(part);
+  });
+  busy.set(part, free);
 }
 
 /** Says whether the later write assigns all that the earlier one does, and no more. */
 function overwrites(later: Layer, earlier: Layer): boolean {
   if (later.change.set !== undefined) return true;
   const putsOneKey = ({ change }: Layer) => change.put?.length === 1;
-  return putsOneKey(later) && putsOneKey(earlier) && mustFollow(later, earlier);
+  return putsOneKey(later) && putsOneKey(earlier) && partsOf(later).every((key) => earlier.patch.has(key));
 }
 
 export function same(a: Json, b: Json | undefined): boolean {
@@ -75,10 +93,7 @@ export class ThinStore implements Store {
         return requestFor("watch", source.target);
       },
       update(update, acknowledged) {
-        value.receive(
-          update,
-          activity.writes.find(({ request }) => request === acknowledged),
-        );
+        value.receive(update, acknowledged && activity.writes.get(acknowledged));
         show();
       },
       fail(error) {
@@ -90,7 +105,7 @@ export class ThinStore implements Store {
       unfollow();
       if (activity.watches.delete(watch)) this.#release(source, activity);
     };
-    for (const write of activity.writes) value.add(write);
+    for (const write of activity.writes.values()) value.add(write);
     activity.watches.add(watch);
     return stop;
   }
@@ -99,7 +114,7 @@ export class ThinStore implements Store {
     const layer = { change, patch: patchOf(source, change), inDoubt: false };
     const activity = this.#activityOf(source);
     const isPlain = !options.signal && !options.idempotencyKey;
-    let write = activity.writes.at(-1);
+    let write = activity.last;
     const isSameUser = write?.login === this.#socket.login && write.session === this.#socket.session;
     if (isPlain && isSameUser && write?.isReplaceable && overwrites(layer, write)) {
       // Otherwise a slider would queue a round trip for each of its positions.
@@ -118,15 +133,16 @@ export class ThinStore implements Store {
 
   #begin(source: Source, activity: Activity, layer: Layer, options: CallOptions): Write {
     const request = { ...requestFor("write", source.target), body: layer.change };
-    const before = activity.writes.filter((earlier) => mustFollow(layer, earlier));
-    const turn = Promise.allSettled(before.map(({ done }) => done)).then(() => {
+    const before = awaitedBy(layer).flatMap((part) => activity.busy.get(part) ?? []);
+    const turn = Promise.allSettled(before).then(() => {
       write.isReplaceable = false;
     });
     const onDoubt = () => {
       write.inDoubt = true;
     };
     const settle = (succeeded: boolean) => {
-      activity.writes = activity.writes.filter((other) => other !== write);
+      write.isReplaceable = false;
+      activity.writes.delete(request);
       this.#release(source, activity);
       for (const watch of activity.watches) watch.value.settle(write, succeeded);
       for (const watch of activity.watches) watch.show();
@@ -140,19 +156,21 @@ export class ThinStore implements Store {
     );
     const { session, login } = this.#socket;
     const write: Write = { ...layer, request, session, login, isReplaceable: before.length > 0, done };
-    activity.writes.push(write);
+    activity.writes.set(request, write);
+    activity.last = write;
+    for (const part of partsOf(layer)) occupy(activity, part, done);
     for (const watch of activity.watches) watch.value.add(write);
     return write;
   }
 
   #activityOf({ target }: Source): Activity {
     const id = JSON.stringify(target);
-    const activity = this.#activities.get(id) ?? { writes: [], watches: new Set() };
+    const activity: Activity = this.#activities.get(id) ?? { writes: new Map(), busy: new Map(), watches: new Set() };
     this.#activities.set(id, activity);
     return activity;
   }
 
   #release({ target }: Source, { writes, watches }: Activity): void {
-    if (writes.length === 0 && watches.size === 0) this.#activities.delete(JSON.stringify(target));
+    if (writes.size === 0 && watches.size === 0) this.#activities.delete(JSON.stringify(target));
   }
 }

@@ -313,3 +313,17 @@ test("a write of a set is repeated under its key, and only while the silos know 
   assert.deepEqual(await silo.rest(), []);
   await failed;
 });
+
+test("a cancelled write does not let the next overtake an earlier one", async (t) => {
+  const { client, silo } = scripted(t);
+  const first = client.variable(Items("a")).add("tea");
+  await assert.rejects(client.variable(Items("a"), { signal: AbortSignal.abort() }).add("tea"), { code: "Cancelled" });
+  const last = client.variable(Items("a")).remove("tea");
+  await silo.welcome();
+  for (const change of [{ add: ["tea"] }, { remove: ["tea"] }]) {
+    const { id, body } = await silo.take("write");
+    assert.deepEqual([body, await silo.rest()], [change, []]);
+    await silo.say({ id });
+  }
+  await Promise.all([first, last]);
+});
