@@ -65,6 +65,11 @@ export class OptimisticValue {
     this.#layers.set(layer, "pending");
   }
 
+  /** Says whether the last value that was received has an element. */
+  has(identity: string): boolean {
+    return this.#latest instanceof Map && this.#latest.has(identity);
+  }
+
   /** Notes that a write has ended. */
   settle(layer: Layer, succeeded: boolean): void {
     if (this.#layers.get(layer) !== "pending") return;

@@ -219,3 +219,18 @@ for (const [shown, variable, element] of [
     );
   });
 }
+
+test("a removal first fetches its variable, unless the node has shown the element", () => {
+  for (const [element, op] of Object.entries({ tea: "write", milk: "watch" })) {
+    const line = new Driven();
+    line.connect();
+    line.store.watch(Items("a"), () => undefined, assert.ifError);
+    line.listener.message({ type: "values", values: [{ ids: ["tab/1"], json: '["tea"]' }] });
+    line.sent = [];
+    void line.store.write(Items("a"), { remove: [element] });
+    assert.deepEqual(
+      line.sent.map((message) => message.type === "ask" && message.ask.op),
+      [op],
+    );
+  }
+});

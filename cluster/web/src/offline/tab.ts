@@ -247,7 +247,10 @@ export class Tab implements OfflineStore {
     const wasShown = !counts(change) && this.#topics.get(id)?.changesOver;
     // A tab does not know which variables a view is made of.
     const mayBeInView = undoes(change) && [...this.#topics.values()].some((topic) => !topic.isVariable && topic.changesOver);
-    return { id, source, layer: layerOf(source, change), isAhead: wasShown || mayBeInView };
+    const layer = layerOf(source, change);
+    // The page may know an element from a query or a call.
+    const mayBeLacking = undoes(change) && [...layer.patch.keys()].some((identity) => !this.#topics.get(id)?.holds(identity));
+    return { id, source, layer, isAhead: wasShown || mayBeInView || mayBeLacking };
   }
 
   /** Brings the node's copy up to date for the writes that are queued now. A removal from an older copy would remove nothing. */

@@ -93,6 +93,11 @@ export class Topic {
     this.show();
   }
 
+  /** Says whether the node's copy is known to have an element. */
+  holds(identity: string): boolean {
+    return !this.isAhead && this.#value.has(identity);
+  }
+
   show(): void {
     const whole = this.#value.under([...this.#stored, ...this.#tab.unsaved()]);
     if (whole === undefined || same(whole, this.#shown)) return;

@@ -31,6 +31,10 @@ export class Value {
     return other.size === this.#elements?.size && lacking(other, this.#elements).length === 0;
   }
 
+  has(identity: string): boolean {
+    return this.#value.has(identity);
+  }
+
   replace(whole: Json): void {
     const before = this.#elements;
     const now = (this.#elements = this.#split(whole));
