@@ -25,10 +25,12 @@ var promised = map[string][]string{
 		"grains/state", "grains/state/local", "grains/state/natskv", "grains/statetest",
 		"grains/stream", "grains/stream/natsserver", "grains/stream/natsstream",
 		"cluster", "cluster/silo", "cluster/discovery", "cluster/edge", "cluster/edge/store",
+		"cluster/edge/friends", "cluster/edge/qr", "cluster/edge/worker", "cluster/mesh", "cluster/mesh/meshtest",
 		"cluster/machine", "cluster/machine/omit", "cluster/machine/sim",
 		"cluster/overlay", "cluster/overlay/deltasync", "cluster/overlay/host", "cluster/overlay/overlaytest",
 		"codegen/wasm",
 	},
+	"cluster/grpcapi":       {"cluster/grpcapi"},
 	"grains/state/postgres": {"grains/state/postgres"},
 }
 
