@@ -50,6 +50,9 @@ func API(dir string, named []string) ([]string, error) {
 			_, err := os.Stat(filepath.Join(dir, path))
 			return os.IsNotExist(err)
 		})
+		if len(whole) == 0 {
+			continue
+		}
 		some := map[string][]string{}
 		if folder == "." {
 			for _, symbol := range named {

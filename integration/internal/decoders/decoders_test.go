@@ -272,6 +272,7 @@ func TestEachDecoderOfStrangersIsFuzzed(t *testing.T) {
 		"inv.DecodeResult":     "it reads a grain's answer to a request by HTTP",
 		"inv.DecodeError":      "likewise",
 		"flow.DecodeBatch":     "it reads the silo's own output of a view",
+		"hex.DecodeString":     "it is of the standard library",
 		"wire.DecodeUint":      "it reads one number",
 		"wire.DecodeOverQuota": "it is a part of a greeting, whose target is in package session",
 		"wire.DecodeFailure":   "it is a type",
