@@ -43,7 +43,7 @@ func inPage(t *testing.T, test func(page)) {
 		n, err := Open(t.Context(), Config{Grains: []grains.Kind{variable.CounterKind(clicks)}, Store: slowStore{store.NewMemory()}})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, n.Close()) }()
-		p := page{n, t, &line{sending: true}} // so its messages stay in the queue
+		p := page{n, t, &line{most: maxQueued, sending: true}} // so its messages stay in the queue
 		n.step(func(m *device.Machine) {
 			n.writer.loop.enabled, n.lines[device.Silo] = true, p.silo
 			err = m.Connect(device.Welcome{Cluster: "c", Now: time.Now().UnixNano(), MaxMessage: 1 << 20})

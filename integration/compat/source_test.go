@@ -28,7 +28,7 @@ func eachFile(dir string, wanted func(file string) bool, visit func(folder strin
 		switch {
 		case err != nil:
 			return err
-		case e.IsDir() && (file == "bin" || strings.HasPrefix(e.Name(), "scratch-") || file != "." && e.Name()[0] == '.'):
+		case e.IsDir() && (file == "bin" || e.Name() == "node_modules" || strings.HasPrefix(e.Name(), "scratch-") || file != "." && e.Name()[0] == '.'):
 			return fs.SkipDir // other tests write there
 		case path.Ext(file) != ".go" || strings.HasSuffix(file, "_test.go") || !wanted(file):
 			return nil
