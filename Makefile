@@ -71,7 +71,7 @@ test-deploy: ## check the manifest for Kubernetes against the published schema, 
 # A module of its own, too. Without msgpack Gin compiles in a few seconds.
 .PHONY: test-routers
 test-routers: ## test the handlers of silos behind Gin, Echo, chi and a reverse proxy, and gRPC with grpcurl, which micromamba installs
-	cd integration/routers && PATH="$$PATH:$$(../../.ci/grpcurl)" $(GO) test -vet=off -tags faults,nomsgpack ./...
+	cd integration/routers && PATH="$$PATH:$$(../../.ci/conda grpcurl)" $(GO) test -vet=off -tags faults,nomsgpack ./...
 
 # A module of its own, too.
 .PHONY: test-postgres
@@ -97,10 +97,11 @@ cluster/web/node_modules: cluster/web/package-lock.json
 	@touch $@
 
 .PHONY: lint-web
-lint-web: web-tools ## check the TypeScript with tsc, ESLint and Prettier
+lint-web: web-tools ## check the TypeScript with tsc, ESLint and Prettier, and the client in Python with Ruff
 	$(NPM_BIN)/tsc -p cluster/web
 	$(NPM_BIN)/eslint -c cluster/web/eslint.config.js --max-warnings 0 $(TYPESCRIPT)
 	$(NPM_BIN)/prettier --config cluster/web/package.json --check $(TYPESCRIPT)
+	if ruff=$$(.ci/conda ruff); then "$$ruff/ruff" check --no-cache integration/internal/web/clients; else echo "Ruff is skipped."; fi
 
 .PHONY: test-web
 test-web: web-tools ## test the npm package under Node.js, against silos of which one is killed
