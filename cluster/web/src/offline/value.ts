@@ -14,19 +14,28 @@ function lacking(all: Map<string, Json>, other: Map<string, Json>): Json[] {
   return [...all].filter(([text]) => !other.has(text)).map(([, element]) => element);
 }
 
+/** Leaves out the text of a page's `next`: a silo may encrypt it, and a node does not. */
+function rowsOf(page: Json): string {
+  const { items, next } = page as { items: Json; next?: string };
+  return JSON.stringify([items, Boolean(next)]);
+}
+
 /** A value that is replaced as a whole. Elements that stay keep their places and their objects, so React can skip their rows. */
 export class Value {
   readonly #isCollection: boolean;
+  readonly #isPage: boolean;
   readonly #value: OptimisticValue;
   #elements: Map<string, Json> | undefined;
 
   constructor(source: Source) {
     this.#isCollection = source.identify !== undefined;
+    this.#isPage = source.target.page !== undefined;
     this.#value = new OptimisticValue(source);
   }
 
   /** Says whether the value is this one, in any order. */
   is(whole: Json): boolean {
+    if (this.#isPage) return [...(this.#elements?.values() ?? [])].some((page) => rowsOf(page) === rowsOf(whole));
     const other = this.#split(whole);
     return other.size === this.#elements?.size && lacking(other, this.#elements).length === 0;
   }
