@@ -26,8 +26,10 @@ export function counts(change: Change): boolean {
   return change.increment !== undefined || change.take !== undefined;
 }
 
-/** Makes a write safe to repeat. */
+/**
+ * Gives a key to a write that counts. A write without a key is not repeated after a lost answer: its first try could still
+ * arrive, and undo a later write although both have succeeded.
+ */
 export function writePolicy(change: Change, options?: CallOptions): Policy {
-  const idempotencyKey = options?.idempotencyKey ?? (counts(change) || undefined);
-  return { ...options, idempotencyKey, repeatable: idempotencyKey === undefined };
+  return { ...options, idempotencyKey: options?.idempotencyKey ?? (counts(change) || undefined) };
 }

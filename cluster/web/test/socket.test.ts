@@ -111,7 +111,8 @@ for (const [principal, cluster] of [
 ] as const) {
   test(`a write of ada in cluster one is not repeated as ${principal} in cluster ${cluster}`, async (t) => {
     const { client, silo } = scripted(t);
-    const failed = assert.rejects(client.variable(Items("a")).add("x"), { code: "SessionChanged", fate: "unknown" });
+    const items = client.variable(Items("a"), { idempotencyKey: true });
+    const failed = assert.rejects(items.add("x"), { code: "SessionChanged", fate: "unknown" });
     await silo.welcome();
     await silo.cut();
     await silo.welcome(principal, cluster);
@@ -295,6 +296,17 @@ test("an empty key is refused", async (t) => {
   await assert.rejects(client.variable(Likes("a"), options).add(1), refusal);
   await assert.rejects(client.variable(Items("a"), options).add("tea"), refusal);
   await assert.rejects(client.publish(Sales("a"), { item: "tea", count: 1n }, options), refusal);
+});
+
+test("a write without a key is not repeated after a lost answer", async (t) => {
+  const { client, silo } = scripted(t);
+  const failed = assert.rejects(client.variable(Items("a")).add("tea"), { code: "Disconnected", fate: "unknown" });
+  await silo.welcome();
+  await silo.take("write");
+  await silo.cut();
+  await silo.welcome();
+  assert.deepEqual(await silo.rest(), []);
+  await failed;
 });
 
 test("a write of a set is repeated under its key, and only while the silos know it", async (t) => {
