@@ -16,8 +16,8 @@ function lacking(all: Map<string, Json>, other: Map<string, Json>): Json[] {
 
 /** Leaves out the text of a page's `next`: a silo may encrypt it, and a node does not. */
 function rowsOf(page: Json): string {
-  const { items, next } = page as { items: Json; next?: string };
-  return JSON.stringify([items, Boolean(next)]);
+  const { items, total, next } = page as { items: Json; total: Json; next?: string };
+  return JSON.stringify([items, total, Boolean(next)]);
 }
 
 /** A value that is replaced as a whole. Elements that stay keep their places and their objects, so React can skip their rows. */
