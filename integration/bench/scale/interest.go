@@ -18,6 +18,8 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
+//go:generate go tool grainc .
+
 const (
 	boards        = 100
 	interestNodes = 32

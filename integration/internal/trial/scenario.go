@@ -13,6 +13,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+//go:generate go tool grainc .
+
 // scenario is some variables and what nodes do to them.
 type scenario struct {
 	kinds []grains.Kind
