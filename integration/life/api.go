@@ -20,7 +20,8 @@ func api(s *silo.Silo) http.Handler {
 }
 
 func (p *processes) Post(ctx context.Context, path, key, body string) (int, string, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+p.about("/api"+path, partner), strings.NewReader(body))
+	address, _, _ := strings.Cut(p.about("/api"+path, partner), "?") // the API refuses parameters that it does not know
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+address, strings.NewReader(body))
 	if err != nil {
 		return 0, "", err
 	}
