@@ -172,7 +172,7 @@ var house = []struct {
 	{path: "samples/bank/cmd/bank"},
 	{path: "samples/adcounter"},
 	{path: "samples/adcounter/experiment"},
-	{path: "samples/adcounter/crowd"},
+	{path: "samples/adcounter/internal/crowd"},
 	{path: "samples/adcounter/cmd/adcounter"},
 	{path: "samples/chat"},
 	{path: "samples/chat/cmd/chat"},

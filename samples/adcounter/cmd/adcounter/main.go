@@ -15,8 +15,8 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/martinelli-go/martinelli/samples/adcounter/crowd"
 	"github.com/martinelli-go/martinelli/samples/adcounter/experiment"
+	"github.com/martinelli-go/martinelli/samples/adcounter/internal/crowd"
 )
 
 func main() {

@@ -13,7 +13,7 @@ import (
 	"gonum.org/v1/plot"
 	"gonum.org/v1/plot/plotter"
 
-	"github.com/martinelli-go/martinelli/samples/adcounter/crowd"
+	"github.com/martinelli-go/martinelli/samples/adcounter/internal/crowd"
 )
 
 func measureMesh(ctx context.Context, o options, stdout io.Writer) error {
