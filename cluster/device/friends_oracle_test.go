@@ -1,0 +1,260 @@
+package device
+
+import (
+	"bytes"
+	"math/bits"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/friend"
+	"github.com/martinelli-go/martinelli/cluster/internal/grant"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// partyTruth is what the oracle knows of a party. It judges certificates and grants without the code under test.
+type partyTruth struct {
+	where  [32]wire.ID // of each change
+	direct ids         // made at a silo, so no position of the ledger stands for them
+	groups []partyGroup
+	judged [][2]uint64 // the ids and the hashes of states that were right
+
+	certificates []issued[grant.Certificate]
+	grants       []issued[grant.Grant]
+	bulletins    [][]byte
+	revocations  []revocation
+	statements   []friend.Stated
+	parcels      [][]byte
+	squatted     []commit.Opening
+
+	shaken   bool // something has happened for which a device may give a friend's change up
+	givenUp  ids
+	lapsed   bool // a base has waited for its statement for too long
+	twoFaced bool // Mallory has signed two versions, so her own device is none of the oracle's business
+	// vague variables have a change that has observed one which was given up. Their elements are not judged, but all else is.
+	vague   map[wire.ID]bool
+	private bool // a group has, or follows, a change that friends do not get
+	seen    ids  // by a friend, before the silos had them
+}
+
+type issued[T any] struct {
+	says   T
+	signed []byte
+}
+
+// sight is what a device has last shown of a variable.
+type sight struct {
+	ids, base ids
+	watcher   wire.Tail
+	copy      wire.Object
+}
+
+func (p *party) note(e event, id wire.ID) { p.events, p.where[e.id] = append(p.events, e), id }
+
+func (p *party) noteIssued(r friend.Request, a friend.Answer) {
+	if len(r.Key) > 0 {
+		p.certificates = append(p.certificates, issued[grant.Certificate]{must(grant.DecodeCertificate(grant.Body(a.Certificate))), a.Certificate})
+	}
+	if len(a.Bulletin) > 0 {
+		p.bulletins = append(p.bulletins, a.Bulletin)
+	}
+	for i := range r.Scopes {
+		if signed := a.Results[i].Signed; signed != nil {
+			p.grants = append(p.grants, issued[grant.Grant]{must(grant.DecodeGrant(grant.Body(signed))), signed})
+		}
+	}
+}
+
+// learn notes that a device is shown a bulletin.
+func (p *party) learn(g *guest, signed []byte) {
+	if slices.ContainsFunc(p.bulletins, func(real []byte) bool { return bytes.Equal(real, signed) }) {
+		g.knows = max(g.knows, must(grant.DecodeBulletin(grant.Body(signed))).Serial)
+	}
+}
+
+func (p *party) revokedFor(name string, serial, knows int64) bool {
+	return slices.ContainsFunc(p.revocations, func(r revocation) bool { return r.name == name && serial < r.serial && r.serial <= knows })
+}
+
+func (p *party) entitles(g grant.Grant, principal string, id wire.ID, knows int64) bool {
+	covers := g.Scope.Variable == id || g.Scope.Prefix && Under(id, g.Scope.Variable)
+	return covers && g.Principal == principal && p.now < g.Until && !p.revokedFor(principal, g.Serial, knows) && !p.revokedFor(id.Key(), g.Serial, knows)
+}
+
+// overhear checks that a message has only what its receiver may read. Mallory keeps a copy, and garbles her own.
+func (p *party) overhear(c *cable, m *friend.Message) {
+	tells := func(id wire.ID) {
+		if !slices.ContainsFunc(p.grants, func(g issued[grant.Grant]) bool { return p.entitles(g.says, c.to.principal, id, c.from.knows) }) {
+			p.require(false, "%s tells %s of %v without a grant", c.from.name, c.to.name, id)
+		}
+	}
+	for _, s := range m.Stated {
+		tells(must(friend.DecodeStatement(grant.Body(s.Statement))).Variable)
+	}
+	for _, signed := range m.Parcels {
+		for _, change := range must(friend.Open(signed)).Changes {
+			tells(change.Variable)
+		}
+	}
+	if m.Inventory != nil {
+		for _, h := range m.Inventory.Haves {
+			tells(h.Variable)
+		}
+	}
+	p.statements, p.parcels = append(p.statements, m.Stated...), append(p.parcels, m.Parcels...)
+	if c.from == p.mallory && p.plan.dishonest && p.r.IntN(3) == 0 {
+		m.Stated, m.Parcels = someOf(p, m.Stated), someOf(p, m.Parcels)
+	}
+}
+
+func (p *party) effectAs(_ wire.ID, own, op []byte, n *crdt.Naming) ([]byte, []byte, error) {
+	delta, own, err := p.lattice.EffectAs(commit.Actor, own, op, n)
+	if id, _ := untrace(op); err == nil {
+		p.require(id != forgery, "the ledger applies a forgery")
+		p.require(p.applied&id == 0 || p.twoFaced && id&p.mallory.made != 0, "the ledger applies %b twice", id)
+		for _, g := range p.groups {
+			lacks := g.after &^ (p.applied | p.denied | p.givenUp)
+			p.require(g.members&id == 0 || lacks == 0 || p.twoFaced, "the ledger applies the group %b before %b", g.members, lacks)
+		}
+		p.applied |= id
+	}
+	return delta, own, err
+}
+
+func (p *party) trusts(g *guest) bool { return g != p.mallory || !p.twoFaced }
+
+// exact says that a device knows which changes a base contains. It need not if its peer has sent it, or no statement has come.
+func (p *party) exact(g *guest, v *variable) bool {
+	c, base := g.f.commons[v.id], v.baseState().(*tracedState).ids
+	var stated ids
+	if c != nil {
+		stated, _ = untrace(c.stated.State)
+	}
+	excused := p.plan.twin && g.principal == "alice" || p.banned && g == p.mallory || p.lapsed
+	p.require(stated == base || excused || v.id == forNobody, "%s has the base %b of %v, and a statement of %b", g.name, base, v.id, stated)
+	return stated == base || !excused || len(v.log)+v.ofFriends == 0
+}
+
+// look holds what a device shows of some variables against the oracle.
+func (p *party) look(g *guest, changed []wire.ID) {
+	if has := g.f.judge.Bulletin.Serial; has != g.knows {
+		p.require(false, "%s has the bulletin %d, and was shown %d", g.name, has, g.knows)
+	}
+	for _, c := range g.f.commons {
+		p.lapsed = p.lapsed || c.lapsed
+	}
+	if len(changed) == 0 || !p.trusts(g) {
+		return
+	}
+	var shown, waiting, unreadable ids
+	for _, id := range partyThings {
+		if slices.Contains(changed, id) {
+			p.lookAt(g, id)
+		}
+		if s := g.sights[id]; s != nil {
+			shown, waiting = shown|s.ids, waiting|s.ids&^s.base
+		} else {
+			unreadable |= p.in(id)
+		}
+	}
+	p.seen |= waiting &^ (g.made | p.applied)
+	p.require(g.made&^(shown|p.denied|unreadable) == 0, "%s has lost its own %b", g.name, g.made&^shown)
+	p.showsWholeGroups(g, shown, waiting, unreadable)
+}
+
+// in returns the changes of a variable.
+func (p *party) in(id wire.ID) (all ids) {
+	for i := range p.events {
+		if p.where[i] == id {
+			all |= 1 << i
+		}
+	}
+	return all
+}
+
+// withWaiting adds the ids of changes that wait, and have no effect any more: others have removed what they remove.
+func (g *guest) withWaiting(id wire.ID, shown wire.Object) *tracedState {
+	state, v := *shown.(*tracedState), g.variables[id]
+	for _, e := range v.log {
+		if id, _ := untrace(e.Op); !e.hidden {
+			state.ids |= id
+		}
+	}
+	for i := range v.ofFriends {
+		if one := g.f.commons[id].layer[i]; !g.f.shownOtherwise(v, one) {
+			id, _ := untrace(one.Op)
+			state.ids |= id
+		}
+	}
+	return &state
+}
+
+// comesEarly says that a friend's change may not show all that it removes yet, because its parcel does not name that: its author
+// has given it up, or has had it in a base that came from a peer, before its statement.
+func (p *party) comesEarly(change, waiting ids) bool {
+	if change == 0 {
+		return false
+	}
+	saw := p.events[bits.TrailingZeros32(uint32(change))].saw & waiting
+	return saw&p.givenUp != 0 || p.plan.twin && saw&p.applied != 0
+}
+
+func (p *party) lookAt(g *guest, id wire.ID) {
+	object, err := g.Read(id)
+	s := g.sights[id]
+	if err != nil {
+		p.require(s == nil, "%s has lost %v: %v", g.name, id, err)
+		return
+	}
+	if s == nil {
+		s = &sight{}
+		g.sights[id] = s
+	}
+	state, v := g.withWaiting(id, object), g.variables[id]
+	base := v.baseState().(*tracedState).ids
+	p.require(state.ids&forgery == 0, "%s shows a forgery", g.name)
+	p.require(base&^p.applied == 0 && s.base&^base == 0, "%s had the base %b, and has %b", g.name, s.base, base)
+	p.givenUp |= s.ids &^ state.ids
+	if gone := s.ids &^ (state.ids | p.denied); gone != 0 {
+		p.say("%s gives %b up", g.name, gone)
+		p.require(p.shaken || p.lapsed, "%s has lost %b without a reason", g.name, gone)
+		if !p.plan.twin { // its device finds the names all the same, unless a peer hands the change in
+			gone &^= p.applied
+		}
+		p.vague[id] = p.vague[id] || slices.ContainsFunc(p.events, func(e event) bool { return e.saw&gone != 0 })
+	}
+	exact := p.exact(g, v)
+	for i := range v.ofFriends {
+		change, _ := untrace(g.f.commons[id].layer[i].Op)
+		exact = exact && !p.comesEarly(change, state.ids&^base)
+		for _, group := range p.groups {
+			if lacks := group.after & p.in(id) &^ state.ids; group.members&change != 0 && lacks != 0 && !p.shaken && !p.plan.twin {
+				p.require(lacks&^p.direct == 0, "%s shows the group %b without what it follows: %b", g.name, group.members, lacks)
+			}
+		}
+	}
+	if s.ids, s.base = state.ids, base; exact {
+		p.judge(g.name, id, state)
+	}
+	if whole := must(g.Pull(id, &s.watcher)); whole != nil {
+		s.copy = whole.(wire.Copyable).Clone()
+	}
+	for _, n := range s.watcher.Novelties {
+		must(s.copy.Join(n))
+	}
+	p.require(s.copy.Hash() == object.Hash(), "a watcher of %s has %v, not %v", g.name, s.copy, state)
+}
+
+func (p *party) judge(who string, id wire.ID, state *tracedState) {
+	key := [2]uint64{uint64(state.ids), state.Hash()}
+	if state.ids == 0 || slices.Contains(p.judged, key) {
+		return
+	}
+	if wrong := p.wrong(state, id != forNobody); wrong == "" {
+		p.judged = append(p.judged, key)
+	} else {
+		doomed := state.ids&p.denied&p.givenUp != 0
+		p.require((p.vague[id] || doomed) && strings.HasPrefix(wrong, "shows"), "%s, with %b of %v, %s", who, state.ids, id, wrong)
+	}
+}
