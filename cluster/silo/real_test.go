@@ -1,6 +1,7 @@
 package silo_test
 
 import (
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -35,6 +36,22 @@ func TestAllSilosStopAtOnce(t *testing.T) {
 			began := time.Now()
 			stopTogether(t, silos)
 			require.Less(t, time.Since(began), longLease)
+		})
+	}
+}
+
+// Any two of three silos that have stopped at once serve again without the third.
+func TestAMajorityServesAfterAllHaveStopped(t *testing.T) {
+	t.Parallel()
+	addrs := []string{"a:1", "b:1", "c:1"}
+	for absent := range addrs {
+		synctest.Test(t, func(t *testing.T) {
+			network := silo.NewNetwork()
+			memory := []*silo.Memory{silo.NewMemory(), silo.NewMemory(), silo.NewMemory()}
+			config := func(i int) silo.Config { return silo.Config{Network: network, Memory: memory[i]} }
+			stopTogether(t, startAll(t, addrs, config))
+			memory = slices.Delete(memory, absent, absent+1)
+			stopTogether(t, startAll(t, slices.Delete(slices.Clone(addrs), absent, absent+1), config))
 		})
 	}
 }

@@ -105,15 +105,16 @@ func (r Roster) at(id SiloID) (VoterChange, bool) {
 
 // demote takes the vote from one that is not wanted, from those that do not answer first.
 func (r Roster) demote() (VoterChange, bool) {
-	all, living, answering := r.voters(anybody), r.voters(r.lives), r.voters(r.answers)
+	all, living := r.voters(anybody), r.voters(r.lives)
 	// Of two voters, one that is dead stops the other. Where a replacement is coming, that is the better cure.
-	helps := r.voters(r.wants) == len(r.Wanted) && living/2 != all/2
+	helps := len(r.Wanted) > 0 && r.voters(r.wants) == len(r.Wanted) && living/2 != all/2
 	for _, answers := range []bool{false, true} {
 		for _, s := range r.Servers {
-			if !s.Voting || s.ID == r.Leader || r.wants(s.ID) || r.answers(s.ID) != answers || answers && (2*(answering-1) <= all-1 || r.thins(s.ID)) {
+			if !s.Voting || s.ID == r.Leader || r.wants(s.ID) || r.answers(s.ID) != answers || answers && r.thins(s.ID) {
 				continue
 			}
-			if all > r.Replicas || !r.lives(s.ID) && (helps || r.Gone(s.ID)) {
+			needless := all > r.Replicas || !r.lives(s.ID) && (helps || r.Gone(s.ID))
+			if needless && dispensable(s.ID, r.Servers, r.answers) {
 				return VoterChange{Op: DemoteVoter, ID: s.ID}, true
 			}
 		}

@@ -165,13 +165,36 @@ func (e Electorate) gone(id SiloID) bool {
 	return e.Gone != nil && !(known && m.Alive()) && e.Gone(id)
 }
 
+// dispensable says whether a log keeps a majority that answers when it loses the vote of id. Otherwise that change could not
+// be committed, nor taken back. The view does not tell who answers: a store that restarts is dead in it, and votes.
+func dispensable(id SiloID, servers []Server, answers func(SiloID) bool) bool {
+	voters, answering := 0, 0
+	for _, s := range servers {
+		if s.Voting && s.ID != id {
+			voters++
+			if answers(s.ID) {
+				answering++
+			}
+		}
+	}
+	return 2*answering > voters
+}
+
+func (e Electorate) answers(id SiloID) bool { return id == e.Leader || e.CaughtUp(id) }
+
+// mayDemote excludes the leader, which may be dead to the view and still lead the log.
+func (e Electorate) mayDemote(id SiloID) bool {
+	return id != e.Leader && dispensable(id, e.Servers, e.answers)
+}
+
 // bury takes the vote from dead voters that are gone, and from others where that lets more failures pass:
-// tolerated failures are those of the living beyond a majority of all.
+// tolerated failures are those of the living beyond a majority of all. When all silos stop, all keep their votes, so that any
+// majority can start again.
 func (e Electorate) bury(s survey) (VoterChange, bool) {
 	living := len(s.serving) + len(s.leaving)
-	helps := living/2 != (living+len(s.dead))/2
+	helps := len(s.serving) > 0 && living/2 != (living+len(s.dead))/2
 	for _, v := range s.dead {
-		if v.ID != e.Leader && (helps || e.gone(v.ID)) { // it may be dead to the view, and lead the log still
+		if (helps || e.gone(v.ID)) && e.mayDemote(v.ID) {
 			return VoterChange{Op: DemoteVoter, ID: v.ID}, true
 		}
 	}
@@ -190,7 +213,7 @@ func (e Electorate) demote(s survey) (VoterChange, bool) {
 		candidates = append(candidates, s.leaving...)
 	}
 	for _, v := range slices.Backward(candidates) {
-		if v.ID != e.Leader && v.ID != s.held {
+		if v.ID != s.held && e.mayDemote(v.ID) {
 			return VoterChange{Op: DemoteVoter, ID: v.ID}, true
 		}
 	}

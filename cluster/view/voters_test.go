@@ -150,6 +150,35 @@ func TestLeaderIsNotBuried(t *testing.T) {
 	require.Equal(t, VoterChange{Op: DemoteVoter, ID: member(1, 1).ID}, change, "and not the first, which leads")
 }
 
+// Silo 1 restarts: it is dead to the view, and the leader's majority depends on it.
+func TestAVoteThatTheMajorityNeedsIsNotTaken(t *testing.T) {
+	t.Parallel()
+	c := newCouncil(t, 3)
+	for n := range 3 {
+		c.join(n, 1)
+	}
+	c.put(Remove{Run: member(1, 1).Run})
+	c.put(Remove{Run: member(2, 1).Run})
+	c.lagging[member(2, 1).ID] = true
+	change, _ := c.electorate().Next()
+	require.Equal(t, VoterChange{Op: DemoteVoter, ID: member(2, 1).ID}, change)
+
+	c.lagging[member(1, 1).ID] = true
+	require.Empty(t, c.settle(), "the leader does not know yet who answers")
+}
+
+func TestAllKeepTheirVotesWhenNobodyStays(t *testing.T) {
+	t.Parallel()
+	c := newCouncil(t, 3)
+	for n := range 3 {
+		c.join(n, 1)
+	}
+	c.put(Leave{member(0, 1).Run})
+	c.put(Remove{Run: member(1, 1).Run})
+	c.put(Remove{Run: member(2, 1).Run})
+	require.Empty(t, c.settle())
+}
+
 // A store is removed when it is gone for good, and at no other time: it could not come back.
 func TestOnlyWhoIsGoneIsRemoved(t *testing.T) {
 	t.Parallel()

@@ -78,7 +78,7 @@ func (e Electorate) candidate(s survey) Server {
 // exchange gives one more server a vote if that spreads the voters better. Then they are too many, and demote takes the vote of
 // one in the most crowded zone. It waits until all voters answer.
 func (e Electorate) exchange(s survey) (VoterChange, bool) {
-	silent := func(v Server) bool { return v.ID != e.Leader && !e.CaughtUp(v.ID) }
+	silent := func(v Server) bool { return !e.answers(v.ID) }
 	if !e.Table.Zoned() || len(s.serving) != s.want || len(s.ready) == 0 || len(s.dead)+len(s.leaving) > 0 || !s.allCame(e.Table) || slices.ContainsFunc(s.serving, silent) {
 		return VoterChange{}, false
 	}
