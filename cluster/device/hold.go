@@ -49,7 +49,7 @@ func (m *Machine) ask(id wire.ID, why reason) error {
 const MaxHeld = 1 << 14
 
 func (m *Machine) holdsTheMost() bool {
-	if len(m.variables) <= MaxHeld {
+	if len(m.variables) < MaxHeld {
 		return false
 	}
 	held := 0

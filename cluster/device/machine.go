@@ -335,4 +335,7 @@ func (m *Machine) Tick() {
 		}
 		l.later, l.retry = nil, len(m.parked) > 0
 	}
+	if m.ticks%retryTicks == 0 || m.Idle() {
+		m.followWithRoom()
+	}
 }

@@ -30,6 +30,7 @@ type prefix struct {
 	current bool   // the silo has answered that
 	problem error  // why the silo has not listed it
 	crowded error  // why a key of the list that is coming is not held
+	cramped bool   // the device had no room for some key since its Follow
 }
 
 // Under says whether a variable has a prefix.
@@ -141,8 +142,17 @@ func (m *Machine) follow(p *prefix) {
 		p.current, p.problem = true, because("the silo lists no prefixes. Upgrade it", wire.ErrUnsupported)
 	default:
 		m.fetches++
-		p.number, p.current, p.problem, p.crowded = m.fetches, false, nil, nil
+		p.number, p.current, p.problem, p.crowded, p.cramped = m.fetches, false, nil, nil, false
 		m.send(Silo, Message{Follows: []Follow{{p.id, p.number}}})
+	}
+}
+
+// followWithRoom asks again for the prefixes whose keys did not fit, if one more fits now.
+func (m *Machine) followWithRoom() {
+	for _, p := range m.prefixes {
+		if p.cramped && p.current && (!m.holdsTheMost() || m.makePlace()) {
+			m.follow(p)
+		}
 	}
 }
 
@@ -165,7 +175,7 @@ func (m *Machine) listed(l *Listed, bySilo bool) {
 	ends := bySilo && l.Ends
 	switch {
 	case p.crowded != nil:
-		p.confirmed, p.problem = 0, p.crowded
+		p.confirmed, p.problem, p.cramped = 0, p.crowded, true
 	case !ends:
 		return
 	case l.Denied && p.created: // the right may come with a change that waits here

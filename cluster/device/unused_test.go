@@ -75,3 +75,35 @@ func TestAVariableIsNotReleasedForItsOwnChange(t *testing.T) {
 	must(m.Make(numberedID(0), crdt.CounterOp{N: 1}.Append(nil)))
 	require.False(t, m.Shed())
 }
+
+func TestARangeIsAskedForAgainWhenThereIsRoom(t *testing.T) {
+	t.Parallel()
+	m, board := opened(nil), wire.NewID("n", "b/")
+	for key := range MaxHeld {
+		ok(m.Hold(numberedID(key)))
+	}
+	ok(m.Connect(Welcome{Cluster: "c", Principal: "ada", Now: 1, MaxMessage: 1 << 20}))
+	m.silo.can = CanFollow
+	ok(m.HoldPrefix(board, false))
+	serve := func() (asked int, err error) {
+		for range retryTicks {
+			m.Tick()
+		}
+		for _, s := range m.Take().Sends {
+			for _, f := range s.Message.Follows {
+				asked++
+				m.listed(&Listed{Prefix: board, Number: f.Number, Keys: []string{"b/1"}, Ends: true}, true)
+			}
+		}
+		_, _, err = m.Keys(board, false)
+		return asked, err
+	}
+	for _, want := range []int{1, 0} {
+		asked, err := serve()
+		require.ErrorIs(t, err, wire.ErrTooLarge)
+		require.Equal(t, want, asked)
+	}
+	m.Release(numberedID(0))
+	require.Equal(t, 1, must(serve()))
+	require.True(t, m.Asked(wire.NewID("n", "b/1")))
+}

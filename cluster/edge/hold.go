@@ -198,6 +198,9 @@ func (n *Node) whenHeld(ctx context.Context, id wire.ID, use func() error) error
 	}
 	defer n.awaits(id)()
 	if err := n.obtain(ctx, id, offline); err != nil {
+		if _, unfetched := err.(*notHeld); unfetched {
+			return fmt.Errorf("%w. If the variable is new, call Create first", err)
+		}
 		return err
 	}
 	return try()

@@ -205,7 +205,7 @@ func (f *follower) serve(ctx context.Context) {
 	}
 	if err == nil && whole {
 		f.pause = 0
-	} else if err != nil && !end.Denied && !end.TooMany && !f.ended() {
+	} else if err != nil && !end.Denied && !f.ended() {
 		f.retryLater()
 	}
 }

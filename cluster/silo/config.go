@@ -120,6 +120,9 @@ type Config struct {
 	// AuthorizeEvents has AuthorizeRead asked about reading the events of a stream too. Reading.Variable is then the name of the
 	// stream with the key. Default: only Authorize is asked, about the method Events.
 	AuthorizeEvents bool
+	// AuthorizeRanges shows AuthorizeRead the prefix of an edge.Range, as the key of a Reading with Keys. Default: the key is
+	// empty, so a range requires the right to list the whole family.
+	AuthorizeRanges bool
 
 	// Ledgers is among how many ledgers the transactional state of grains is divided, from 2 to 64. Each has its own leader
 	// and LedgerReplicas replicas, 3 or 5, so more silos commit more atomic blocks. A block over several ledgers costs more.

@@ -16,6 +16,9 @@ func (c Config) rulesOf(kinds map[string]wire.Kind) (book *rules.Book, err error
 	if c.AuthorizeEvents && c.AuthorizeRead == nil {
 		return nil, &ConfigError{"AuthorizeEvents", "is set without AuthorizeRead, which it would ask. Set that too"}
 	}
+	if c.AuthorizeRanges && c.AuthorizeRead == nil {
+		return nil, &ConfigError{"AuthorizeRanges", "is set without AuthorizeRead, which it would ask. Set that too"}
+	}
 	if c.Rules != nil {
 		if book, err = rules.NewBook(c.Rules, kinds); err != nil {
 			return nil, &ConfigError{"Rules", err.Error()}
@@ -39,7 +42,7 @@ var errTooEarly = fmt.Errorf("this silo is starting. Try again: %w", wire.ErrNot
 func (s *run) guard(views *view.Holder) {
 	g := &guard.Guard{
 		Rules: s.silo.rules, WriteHook: s.config.Authorize, ReadHook: s.config.AuthorizeRead, Events: s.config.AuthorizeEvents,
-		Engine: &s.silo.door, Kinds: s.silo.kinds, Views: views, Life: s.life.Context(),
+		Ranges: s.config.AuthorizeRanges, Engine: &s.silo.door, Kinds: s.silo.kinds, Views: views, Life: s.life.Context(),
 		ReadAt: func(ctx context.Context, id wire.ID, after uint64, use func(wire.Object)) (uint64, error) {
 			if !s.membership.IsServing() {
 				return 0, errTooEarly

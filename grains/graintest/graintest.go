@@ -91,7 +91,7 @@ type Config struct {
 	IdleAfter, ReaderPause, Forget      time.Duration
 	Authorize                           func(ctx context.Context, c grains.Call) error
 	AuthorizeRead                       func(ctx context.Context, r grains.Reading) error
-	AuthorizeEvents                     bool
+	AuthorizeEvents, AuthorizeRanges    bool
 	Rules                               []rules.Rule
 	Friends                             *silo.Friends
 	Streams                             grains.EventProvider
@@ -126,7 +126,8 @@ func StartWith(t testing.TB, config Config) *Cluster {
 			Incoming: config.Incoming, Outgoing: config.Outgoing,
 			MaxMessage: config.MaxMessage, Queue: config.Queue, Calls: config.Calls, CallBytes: config.CallBytes,
 			IdleAfter: config.IdleAfter, ReaderPause: config.ReaderPause, Authorize: config.Authorize, Streams: config.Streams,
-			AuthorizeRead: config.AuthorizeRead, AuthorizeEvents: config.AuthorizeEvents, Rules: config.Rules, Friends: config.Friends,
+			AuthorizeRead: config.AuthorizeRead, AuthorizeEvents: config.AuthorizeEvents, AuthorizeRanges: config.AuthorizeRanges,
+			Rules: config.Rules, Friends: config.Friends,
 			States: config.States, Services: config.Services,
 			Ledgers: config.Ledgers, LedgerReplicas: config.LedgerReplicas, Forget: config.Forget,
 			Quota: config.Quota, QuotaOf: config.QuotaOf,

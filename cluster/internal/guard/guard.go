@@ -22,6 +22,8 @@ type Guard struct {
 	ReadHook  func(context.Context, wire.Reading) error
 	// Events says that ReadHook is asked about reading events.
 	Events bool
+	// Ranges says that ReadHook sees the prefix of a range.
+	Ranges bool
 
 	Engine wire.Engine
 	Kinds  map[string]wire.Kind
@@ -109,10 +111,22 @@ func (g *Guard) mayRead(ctx context.Context, r wire.Reading) error {
 			err = g.Rules.MayRead(ctx, r)
 		}
 		if err == nil && g.ReadHook != nil {
-			err = g.ReadHook(ctx, r)
+			err = g.askReadHook(ctx, r)
 		}
 		return err
 	})
+}
+
+// askReadHook asks a hook that does not know ranges about the list of the whole family. It may take any key for that of a variable.
+func (g *Guard) askReadHook(ctx context.Context, r wire.Reading) error {
+	if isRange := r.Keys && r.Variable.Key() != ""; !isRange || g.Ranges {
+		return g.ReadHook(ctx, r)
+	}
+	r.Variable = wire.NewID(r.Variable.Kind(), "")
+	if err := g.ReadHook(ctx, r); err != nil {
+		return fmt.Errorf("%w (a range requires the right to list all keys, unless the silos set Config.AuthorizeRanges)", err)
+	}
+	return nil
 }
 
 var errUnsure = fmt.Errorf("the silo cannot reach the ledger or a replica, so that may be out of date. Try again: %w", wire.ErrNotExecuted)

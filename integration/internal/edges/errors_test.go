@@ -50,6 +50,7 @@ func TestNotHeldIsNeverEmpty(t *testing.T) {
 	require.ErrorIs(t, err, edge.ErrNotHeld)
 	require.ErrorIs(t, err, edge.ErrOffline)
 	require.ErrorContains(t, err, "notes/ada")
+	require.ErrorContains(t, err, "call Create")
 	require.ErrorIs(t, Notes.At(p, "ada").Remove(ctx, "x"), edge.ErrNotHeld, "it would remove nothing")
 	require.NoError(t, Notes.At(p, "ada").Add(ctx, "x"))
 	_, err = Notes.At(p, "ada").Len(ctx)

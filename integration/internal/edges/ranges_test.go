@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/crdt"
@@ -159,6 +160,51 @@ func TestARangeHasOnlyWhatMayBeRead(t *testing.T) {
 		_, err = board.Keys(ctx)
 		require.ErrorIs(t, err, grains.ErrDenied)
 		require.Empty(t, d.Held())
+	})
+}
+
+// Whoever knows a key may read it, so the hook only refuses lists. It knows them by their empty key.
+func TestAHookSeesAPrefixOnlyIfItAsksForThat(t *testing.T) {
+	hook := func(_ context.Context, r grains.Reading) error {
+		if r.Variable.Key() == "" && r.Principal != "admin" {
+			return errors.New("no lists")
+		}
+		return nil
+	}
+	for _, asks := range []bool{false, true} {
+		t.Run(fmt.Sprint(asks), func(t *testing.T) {
+			onSilos(t, graintest.Config{Silos: 2, AuthorizeRead: hook, AuthorizeRanges: asks}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
+				require.NoError(t, Notes.At(c, "secret").Add(ctx, "x"))
+				for _, principal := range []string{"ada", "admin"} {
+					d := c.Device(principal)
+					some := edge.Prefix(d.Node, Notes, "s")
+					if err := d.Hold(ctx, some); asks || principal == "admin" {
+						require.Equal(t, []string{"secret"}, must(some.Keys(ctx)))
+					} else {
+						require.ErrorIs(t, err, grains.ErrDenied)
+						require.ErrorContains(t, err, "AuthorizeRanges")
+						require.Empty(t, d.Held())
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestARangeThatWasTooLargeComesBack(t *testing.T) {
+	onSilos(t, graintest.Config{Silos: 1}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
+		notes := func(i int) *variable.SetHandle[string] { return Notes.At(c.Silo(0), fmt.Sprint("b/", i)) }
+		for i := range device.MaxHeld + 1 {
+			require.NoError(t, notes(i).Add(ctx, "x"))
+		}
+		d := c.Device("ada")
+		board := edge.Prefix(d.Node, Notes, "b/")
+		require.ErrorIs(t, d.Hold(ctx, board), grains.ErrTooLarge)
+		for i := range device.MaxHeld {
+			require.NoError(t, notes(i+1).Remove(ctx, "x"))
+		}
+		time.Sleep(20 * time.Second)
+		require.Equal(t, []string{"b/0"}, must(board.Keys(ctx)))
 	})
 }
 
