@@ -2,6 +2,7 @@ package device
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -42,6 +43,8 @@ type Friends struct {
 	judge       friend.Judge
 	grants      []grant.Grant // its own, and as they were signed
 	signed      [][]byte
+	damaged     error // why the identity cannot be read
+	certificate grant.Certificate
 	refusals    map[grant.Scope]error
 	owner       commit.Owner
 	aliases     map[crdt.Actor]crdt.Actor // of this principal's openings, and back
@@ -50,9 +53,12 @@ type Friends struct {
 	tagged  map[commit.Tag]*common
 	shelf
 
-	links []*friendLink
-	desk  desk
-	ticks int // of the machine, at the last step
+	links      []*friendLink
+	spentUntil map[string]int64 // by principal; see Pause
+	backlogs   map[*peer]*backlog
+	readAt     uint64 // the progress at which those were last read
+	desk       desk
+	ticks      int // of the machine, at the last step
 
 	started bool
 	out     FriendEffects
@@ -85,6 +91,7 @@ func NewFriends(m *Machine, c FriendsConfig) *Friends {
 	f := &Friends{
 		m: m, config: c, refusals: map[grant.Scope]error{}, aliases: map[crdt.Actor]crdt.Actor{},
 		commons: map[wire.ID]*common{}, tagged: map[commit.Tag]*common{}, shelf: newShelf(),
+		spentUntil: map[string]int64{}, backlogs: map[*peer]*backlog{},
 	}
 	m.friends = f
 	return f
@@ -165,26 +172,44 @@ func (f *Friends) Forget() {
 	f.identityChanged()
 }
 
-// believe reads the identity. A silo has made its parts, so they can be decoded.
+// believe reads the identity. If a part is damaged, the device has no credentials: it could not tell who is revoked.
 func (f *Friends) believe() {
 	id := &f.identity
 	if f.judge.Scheme == nil || !bytes.Equal(f.judge.Authority, id.Authority) {
 		f.judge = friend.Judge{Scheme: f.config.Scheme, Faults: f.config.faults, Authority: id.Authority}
 	}
-	f.judge.Bulletin, _ = grant.DecodeBulletin(grant.Body(id.Bulletin))
 	f.credentials, f.grants, f.signed = nil, nil, nil
-	if len(id.Certificate) == 0 {
-		return
-	}
-	f.credentials = &grant.Credentials{
-		Signer: grant.NewSigner(f.config.Scheme, id.Seed), Authority: id.Authority, Certificate: id.Certificate, Bulletin: f.judge.Bulletin,
-	}
-	for _, s := range id.Shares {
-		if len(s.Grant) > 0 {
-			g, _ := grant.DecodeGrant(grant.Body(s.Grant))
-			f.grants, f.signed = append(f.grants, g), append(f.signed, s.Grant)
+	if f.damaged = f.readIdentity(); f.damaged != nil {
+		f.judge.Bulletin, f.grants, f.signed = grant.Bulletin{}, nil, nil
+	} else if len(id.Certificate) > 0 {
+		f.credentials = &grant.Credentials{
+			Signer: grant.NewSigner(f.config.Scheme, id.Seed), Authority: id.Authority, Certificate: id.Certificate, Bulletin: f.judge.Bulletin,
 		}
 	}
+}
+
+func (f *Friends) readIdentity() (err error) {
+	id := &f.identity
+	if f.judge.Bulletin, err = grant.DecodeBulletin(grant.Body(id.Bulletin)); err != nil {
+		return err
+	}
+	if f.certificate, err = grant.DecodeCertificate(grant.Body(id.Certificate)); err != nil || len(id.Certificate) == 0 {
+		return err
+	}
+	if f.judge.Bulletin.Serial == 0 {
+		return errors.New("the list of revocations is missing")
+	}
+	for _, s := range id.Shares {
+		if len(s.Grant) == 0 {
+			continue
+		}
+		g, err := grant.DecodeGrant(grant.Body(s.Grant))
+		if err != nil {
+			return err
+		}
+		f.grants, f.signed = append(f.grants, g), append(f.signed, s.Grant)
+	}
+	return nil
 }
 
 // identityChanged stores the identity, draws the conclusions, and tells all who are connected.
@@ -195,8 +220,9 @@ func (f *Friends) identityChanged() {
 	f.unsign()
 	f.endLinks()
 	for _, l := range f.links {
-		f.greet(l)
 		f.readHello(l)
+		f.greet(l)
+		f.answerHello(l)
 	}
 	f.m.out.Moved = true
 }
@@ -257,7 +283,7 @@ func (f *Friends) Shares(s grant.Scope) (bool, error) {
 		if c.unfit != "" && !s.Prefix {
 			return false, errors.New(c.unfit)
 		}
-		ready = c.unfit != "" || c.statement != nil || (f.m.silo == nil || v.dormant) && isEmpty(v)
+		ready = c.unfit != "" || c.statement != nil && !c.loose || (f.m.silo == nil || v.dormant) && isEmpty(v)
 	}
 	if !ready && f.desk.closed != nil {
 		return false, f.desk.closed
@@ -267,6 +293,9 @@ func (f *Friends) Shares(s grant.Scope) (bool, error) {
 
 // Why says why something that is shared is not exchanged, or not handed in; "" if nothing is known to be wrong.
 func (f *Friends) Why() string {
+	if f.damaged != nil {
+		return fmt.Sprintf("the device meets no friends until it has reached a silo, because its grants or revocations are damaged: %v", f.damaged)
+	}
 	if f.desk.closed != nil && len(f.identity.Shares) > 0 {
 		return f.desk.closed.Error()
 	}
@@ -279,7 +308,7 @@ func (f *Friends) Why() string {
 	if first != nil {
 		return fmt.Sprintf("variable %.300v is not shared: %s", first.id, first.unfit)
 	}
-	return f.desk.why
+	return cmp.Or(f.desk.why, f.whyIgnored())
 }
 
 // Take returns what is to be done since it was called last.
@@ -295,6 +324,10 @@ func (f *Friends) step() {
 	}
 	if f.desk.link != f.m.silo {
 		f.changeDesk()
+	}
+	if len(f.backlogs) > 0 && (f.ticks != f.m.ticks || f.readAt != f.progress) {
+		f.readAt = f.progress
+		f.readBacklogs()
 	}
 	if f.ticks != f.m.ticks {
 		f.ticks = f.m.ticks

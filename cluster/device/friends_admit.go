@@ -78,14 +78,35 @@ func leadOf(v *variable, one member, now int64) (lead time.Duration) {
 	return lead
 }
 
-// fits says that a change would not spoil its variable. Above all it must not remove what the silos or this device add later.
+// fits says that a change would not spoil its variable. Above all it must not remove what anybody adds later.
 func (f *Friends) fits(v *variable, one member, now int64) bool {
 	if base, ok := v.baseState().(admitting); ok {
 		a := crdt.Admission{Maker: one.strand.alias, Now: now, Stranger: true, Handed: true, Member: func(crdt.Actor) bool { return true }}
 		if _, err := base.Admit(one.Op, &a); err != nil || a.Refused != nil {
 			return false
 		}
+		if one.parcel.Amount += a.Amount; a.Amount > 0 && !f.affords(one.parcel) {
+			return false
+		}
 	}
-	own := f.alias(f.owner, f.m.opening.Name)
-	return !slices.ContainsFunc(v.observed(one.Op, false), func(r crdt.Run) bool { return r.Actor == own && r.To > f.m.dots(v.id) })
+	unknown := func(n friend.Need) bool {
+		if n.Variable != one.strand.variable {
+			return false
+		}
+		_, dots := f.reach(f.commons[v.id], strand{n.Variable, n.Alias})
+		return n.Dots > dots
+	}
+	return f.judge.Passes(friend.ParcelNeeds, !slices.ContainsFunc(one.parcel.Needs, unknown))
+}
+
+// maxAmounts bounds the large amounts of all changes of friends together. One principal gets a quarter. Each is admitted alone, and
+// must leave more than this free in its counter. So their sum fits too.
+const maxAmounts = 1 << 61
+
+func (f *Friends) affords(p *parcel) bool {
+	all := p.Amount
+	for _, amount := range f.amounts {
+		all += amount
+	}
+	return all <= maxAmounts && f.amounts[p.owner]+p.Amount <= maxAmounts/4
 }

@@ -1,18 +1,20 @@
 package device
 
 import (
+	"bytes"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // unmet keeps a parcel from the ledger, and so from the checks of replicas.
-var unmet = friend.Need{Variable: 1, Alias: 1, Number: 1}
+var unmet = friend.Need{Variable: commit.Tag{1}, Alias: 1, Number: 1}
 
 // sweeping returns Mallory's removal of the first nine dots of an actor.
 func (s scene) sweeping(of crdt.Actor, needs ...friend.Need) friend.Message {
@@ -31,7 +33,7 @@ func TestAFriendCannotHideWhatIsAddedLater(t *testing.T) {
 	s := newScene("set", partyPlan{})
 	s.meet(s.alice, s.bob)
 	s.do(s.alice, forAll[0], adding(1))
-	s.tellBob(s.sweeping(s.alice.ownAlias(), friend.Need{Variable: commit.TagOf(forAll[0]), Alias: s.alice.ownAlias(), Number: 1}))
+	s.tellBob(s.sweeping(s.alice.ownAlias(), friend.Need{Variable: commit.TagOf(forAll[0]), Alias: s.alice.ownAlias(), Number: 1, Dots: 1}))
 	s.do(s.alice, forAll[0], adding(2))
 	require.Equal(t, "[2]", s.read(s.bob).elements)
 }
@@ -107,4 +109,90 @@ func TestAFriendsChangeWhoseEntryFailsIsGivenUp(t *testing.T) {
 	s.rest()
 	require.Equal(t, "[1]", s.atSilo(forAll[0]))
 	require.Zero(t, s.bob.Count())
+}
+
+func TestAFriendCannotRemoveWhatAThirdAddsLater(t *testing.T) {
+	t.Parallel()
+	play := func(claimed uint64, off friend.Faults) (atBob, atSilo string) {
+		s := newScene("set", partyPlan{devices: off, silo: off})
+		s.meet(s.alice, s.bob)
+		s.do(s.alice, forAll[0], adding(1))
+		s.part(s.alice, s.bob)
+		s.tellBob(s.sweeping(s.alice.ownAlias(), friend.Need{Variable: commit.TagOf(forAll[0]), Alias: s.alice.ownAlias(), Number: 1, Dots: claimed}))
+		s.connect(s.alice)
+		s.do(s.alice, forAll[0], adding(2))
+		s.disconnect(s.alice)
+		s.meet(s.alice, s.bob)
+		s.drain()
+		atBob = s.read(s.bob).elements
+		s.connect(s.bob)
+		s.rest()
+		return atBob, s.atSilo(forAll[0])
+	}
+	shows := func(want string, claimed uint64, off friend.Faults) {
+		atBob, atSilo := play(claimed, off)
+		require.Equal(t, []string{want, want}, []string{atBob, atSilo})
+	}
+	shows("[2]", 1, friend.Faults{})
+	shows("[1 2]", 9, friend.Faults{})
+	t.Run("without the check", func(t *testing.T) {
+		mutations.Need(t)
+		_, atSilo := play(1, friend.Faults{friend.ParcelReach: true})
+		require.Equal(t, "[]", atSilo)
+	})
+}
+
+func TestManyChangesOfAFriendDoNotWrapACounterAround(t *testing.T) {
+	t.Parallel()
+	s, most := newScene("counter", partyPlan{}), action{id: 28}
+	require.EqualValues(t, crdt.MaxAmount, most.amount())
+	for range 2 {
+		for range 65 {
+			s.tellBob(friend.Message{Parcels: s.signed(s.newOpening(), forAll[0], most)})
+		}
+		s.sync(s.bob)
+		s.crash(s.bob)
+	}
+	s.meet(s.alice, s.bob)
+	s.do(s.alice, forAll[0], most)
+	require.EqualValues(t, maxAmounts/4+crdt.MaxAmount, s.read(s.bob).sum, "others still have room")
+}
+
+func TestAFloodIsReadSlowly(t *testing.T) {
+	t.Parallel()
+	s := newScene("set", partyPlan{})
+	send := func(from *guest) time.Duration {
+		c := s.meet(from, s.bob)
+		s.deliver(c, friend.Message{Inventory: &friend.Inventory{}})
+		return s.bob.f.Pause(c.id, 2)
+	}
+	began := s.now
+	for range 3 * burst / reviewCost {
+		s.now += int64(send(s.mallory))
+	}
+	require.InEpsilon(t, 2*burst, s.now-began, 0.1)
+	s.part(s.mallory, s.bob)
+	require.Positive(t, send(s.mallory), "a new connection does not help")
+	require.Zero(t, send(s.alice))
+	s.now += int64(burst + time.Second)
+	s.part(s.mallory, s.bob)
+	require.Zero(t, send(s.mallory))
+	require.Len(t, s.bob.f.spentUntil, 1)
+}
+
+func TestADeviceWithDamagedRevocationsMeetsNobody(t *testing.T) {
+	t.Parallel()
+	for _, bulletin := range [][]byte{{1}, bytes.Repeat([]byte{0xff}, 100)} {
+		s := newScene("set", partyPlan{})
+		identity := s.bob.f.identity
+		identity.Bulletin = bulletin
+		s.bob.disk[identityKey] = identity.Append(nil)
+		s.crash(s.bob)
+		require.Nil(t, s.bob.f.Credentials())
+		require.Contains(t, s.bob.f.Why(), "damaged")
+		s.connect(s.bob)
+		s.drain()
+		require.NotNil(t, s.meet(s.alice, s.bob))
+		require.Empty(t, s.bob.f.Why())
+	}
 }

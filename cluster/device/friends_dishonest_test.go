@@ -188,6 +188,15 @@ func (p *party) equivocate() [][]byte {
 	if v == nil || len(v.log) == 0 || v.log[0].Number != 1 || p.r.IntN(2) == 0 {
 		return nil
 	}
-	p.twoFaced, p.shaken, p.vague[v.id] = true, true, true
-	return p.lawful(v.log[0].Opening, v.id)
+	p.twoFaced, p.shaken = true, true
+	for _, e := range slices.Concat(v.log, p.mallory.Machine.drafts) {
+		if id, _ := untrace(e.Op); e.Sequence() == v.log[0].Sequence() && e.After < forkedDots {
+			p.forked |= id
+		}
+	}
+	second := p.lawful(v.log[0].Opening, v.id)
+	if second != nil {
+		p.forked |= 1 << (len(p.events) - 1)
+	}
+	return second
 }

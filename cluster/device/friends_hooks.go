@@ -14,6 +14,10 @@ type friendly interface {
 
 	// heard comes before the machine takes a message of the silo.
 	heard(Message)
+	// fromPeer calls that of the machine, now or later.
+	fromPeer(*peer, Message) error
+	// baseMoved follows a delta that was news to a base.
+	baseMoved(v *variable, delta []byte)
 	logged(*variable, *entry)
 	baseDropped(*variable)
 	startedOver()

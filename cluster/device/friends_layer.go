@@ -1,8 +1,7 @@
 package device
 
 import (
-	"sort"
-
+	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -29,7 +28,7 @@ func (f *Friends) otherName(v *variable, run crdt.Run, each func(crdt.Run)) {
 // shownOtherwise says that the base or the log has a change of the layer too.
 func (f *Friends) shownOtherwise(v *variable, one member) bool {
 	p := one.parcel
-	return f.inBase(one) || p.counted && f.common(v.id).lapsed || p.owner == f.owner && f.m.has(v, *one.Change)
+	return f.inBase(one) || p.owner == f.owner && f.m.has(v, *one.Change)
 }
 
 // effect returns the delta that shows the next change of a layer. One that this build cannot apply shows nothing.
@@ -55,8 +54,10 @@ func (f *Friends) effect(v *variable, one member) []byte {
 
 // namesOf calls each with all names that the device has for dots which a friend's change has observed.
 func (f *Friends) namesOf(v *variable, one member, run crdt.Run, each func(crdt.Run)) {
-	if run.Actor.IsOpening() {
+	if run.Actor.IsOpening() { // the ledger knows those of the author's principal
 		run.Actor = f.alias(one.parcel.owner, run.Actor)
+	} else if seen := one.couldSee(run.Actor); !f.judge.Passes(friend.ParcelReach, run.To <= seen) {
+		run.To = seen
 	}
 	stated := f.commons[v.id].receipt(run.Actor)
 	_ = stated.Became(run, commit.Actor, each) // the rest still waits
@@ -64,7 +65,7 @@ func (f *Friends) namesOf(v *variable, one member, run crdt.Run, each func(crdt.
 	if r := find(v.receipts, name); r != nil {
 		_ = r.Became(run, commit.Actor, each)
 	}
-	if run.To = min(run.To, f.couldSee(one, run.Actor)); run.From > run.To {
+	if run.To = min(run.To, one.couldSee(run.Actor)); run.From > run.To {
 		return
 	}
 	if each(run); name != 0 {
@@ -72,19 +73,10 @@ func (f *Friends) namesOf(v *variable, one member, run crdt.Run, each func(crdt.
 	}
 }
 
-// couldSee returns the last waiting dot of an alias that a friend's change can have observed. Without that bound it could hide
-// what this device adds later.
-func (f *Friends) couldSee(one member, alias crdt.Actor) uint64 {
+// couldSee returns the last dot of an alias that a friend's change can have observed.
+func (one member) couldSee(alias crdt.Actor) uint64 {
 	if alias == one.strand.alias {
 		return one.After
 	}
-	for _, n := range one.parcel.Needs {
-		if s := (strand{n.Variable, n.Alias}); s == (strand{one.strand.variable, alias}) {
-			all := f.strands[s] // the one that it needs may have been refused since
-			if i := sort.Search(len(all), func(i int) bool { return all[i].Number > n.Number }); i > 0 {
-				return all[i-1].Last
-			}
-		}
-	}
-	return 0
+	return one.parcel.Seen(one.strand.variable, alias)
 }

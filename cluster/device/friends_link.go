@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"slices"
 	"sort"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 	"github.com/martinelli-go/martinelli/cluster/internal/grant"
 	"github.com/martinelli-go/martinelli/grains/wire"
-	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // friendLink is one connection to a friend, or to a peer that may have friends too.
@@ -20,6 +20,8 @@ type friendLink struct {
 	who    grant.Certificate // what it has proved otherwise; a hello may renew it
 	hello  *friend.Hello
 	grants []grant.Grant // of that
+	shown  [][]byte      // the grants of the device's last hello
+	spent  time.Duration // see Pause
 
 	// What it has, or was sent. These are nil until its inventory comes.
 	statements map[wire.ID]friend.Version
@@ -44,7 +46,16 @@ func (f *Friends) Meet(id PeerID, who *grant.Certificate) {
 		l.who = *who
 	}
 	f.links, f.m.out.Moved = append(f.links, l), true
+	f.forgive()
 	f.greet(l)
+}
+
+// link returns nil if the connection has ended.
+func (f *Friends) link(id PeerID) *friendLink {
+	if i := slices.IndexFunc(f.links, func(l *friendLink) bool { return l.id == id }); i >= 0 {
+		return f.links[i]
+	}
+	return nil
 }
 
 // Part ends a connection.
@@ -92,11 +103,28 @@ func (f *Friends) send(l *friendLink, m friend.Message) {
 
 func (f *Friends) greet(l *friendLink) {
 	if f.Credentials() != nil {
-		f.send(l, friend.Message{Hello: &friend.Hello{Certificate: f.identity.Certificate, Grants: f.signed, Bulletin: f.identity.Bulletin}})
+		l.shown = f.grantsFor(l)
+		f.send(l, friend.Message{Hello: &friend.Hello{Certificate: f.identity.Certificate, Grants: l.shown, Bulletin: f.identity.Bulletin}})
 	}
 }
 
-// readHello finds out what the other side may read, and tells it what the device has of that.
+// grantsFor returns the device's grants. They are veiled, unless the other side has shown one for a wider range.
+func (f *Friends) grantsFor(l *friendLink) (all [][]byte) {
+	now := f.m.Now()
+	ranges := slices.DeleteFunc(slices.Clone(l.grants), func(g grant.Grant) bool { return !g.Scope.Prefix })
+	for _, s := range f.identity.Shares {
+		switch at := f.judge.Allows(ranges, s.Scope.Variable, false, now); {
+		case len(s.Grant) == 0:
+		case f.judge.Passes(friend.HelloNames, at >= 0 && ranges[at].Scope != s.Scope):
+			all = append(all, s.Grant)
+		default:
+			all = append(all, s.Veil.Grant)
+		}
+	}
+	return all
+}
+
+// readHello finds out what the other side may read.
 func (f *Friends) readHello(l *friendLink) {
 	if l.grants = nil; l.hello == nil || f.Credentials() == nil {
 		return
@@ -108,8 +136,14 @@ func (f *Friends) readHello(l *friendLink) {
 	}
 	if err == nil && f.judge.Passes(friend.HelloKey, same) {
 		l.who, l.grants = who, f.judge.Grants(who.Principal, l.hello.Grants)
+		friend.Unveil(l.grants, f.identity.Shares)
 	}
-	f.tell(l)
+}
+
+func (f *Friends) answerHello(l *friendLink) {
+	if l.hello != nil && f.Credentials() != nil {
+		f.tell(l)
+	}
 }
 
 // mayHave says whether the other side may hear of a variable.
@@ -150,7 +184,7 @@ func (f *Friends) takeInventory(l *friendLink, haves []friend.Have) {
 		if h.Alias == 0 {
 			l.statements[h.Variable] = h.Version
 		} else {
-			l.numbers[strand{commit.TagOf(h.Variable), h.Alias}] = h.Number
+			l.numbers[strand{f.tagOf(h.Variable), h.Alias}] = h.Number
 		}
 	}
 	for _, c := range f.sorted() {
@@ -179,11 +213,11 @@ func (l *friendLink) has(p *parcel) {
 
 // Receive takes a message. After an error the connection is to be ended.
 func (f *Friends) Receive(from PeerID, message friend.Message) error {
-	i := slices.IndexFunc(f.links, func(l *friendLink) bool { return l.id == from })
-	if i < 0 {
+	l := f.link(from)
+	if l == nil {
 		return nil
 	}
-	l := f.links[i]
+	l.spent += f.costOf(&message)
 	if l.waiting = l.waiting && !message.Next; message.More {
 		f.send(l, friend.Message{Next: true})
 	}
@@ -228,7 +262,12 @@ func (f *Friends) takeHello(l *friendLink, h *friend.Hello) {
 	if f.readHello(l); learnt {
 		f.identity.Bulletin = slices.Clone(h.Bulletin)
 		f.identityChanged()
+		return
 	}
+	if !slices.EqualFunc(l.shown, f.grantsFor(l), bytes.Equal) {
+		f.greet(l)
+	}
+	f.answerHello(l)
 }
 
 func (f *Friends) hearParcel(l *friendLink, signed []byte) error {
@@ -249,6 +288,8 @@ func (f *Friends) hearParcel(l *friendLink, signed []byte) error {
 		f.accept(p)
 	case errors.Is(err, grant.ErrForged): // an honest friend may pass on what has ended, but not that
 		return err
+	default:
+		l.spent += signatureCost
 	}
 	return nil
 }
@@ -283,6 +324,7 @@ func (f *Friends) offer(l *friendLink) {
 		l.looked = f.orders
 	}
 	if size > 0 {
+		l.spent = min(l.spent+time.Duration(size)*byteCost, burst/10) // a friend that only listens piles up no debt
 		f.send(l, message)
 	}
 }

@@ -2,9 +2,7 @@ package device
 
 import (
 	"bytes"
-	"math/bits"
 	"slices"
-	"strings"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 	"github.com/martinelli-go/martinelli/cluster/internal/grant"
@@ -32,8 +30,11 @@ type partyTruth struct {
 	givenUp  ids
 	lapsed   bool // a base has waited for its statement for too long
 	twoFaced bool // Mallory has signed two versions, so her own device is none of the oracle's business
-	// vague variables have a change that has observed one which was given up. Their elements are not judged, but all else is.
-	vague   map[wire.ID]bool
+	// See friends_elements_test.go.
+	orphaned, forked ids
+	ideals           map[ids]ideal
+	varied           bool
+
 	private bool // a group has, or follows, a change that friends do not get
 	seen    ids  // by a friend, before the silos had them
 }
@@ -89,6 +90,13 @@ func (p *party) overhear(c *cable, m *friend.Message) {
 			p.require(false, "%s tells %s of %v without a grant", c.from.name, c.to.name, id)
 		}
 	}
+	if m.Hello != nil {
+		for _, signed := range m.Hello.Grants {
+			if id := must(grant.DecodeGrant(grant.Body(signed))).Scope.Variable; id.Kind() != "" {
+				tells(id)
+			}
+		}
+	}
 	for _, s := range m.Stated {
 		tells(must(friend.DecodeStatement(grant.Body(s.Statement))).Variable)
 	}
@@ -124,16 +132,24 @@ func (p *party) effectAs(_ wire.ID, own, op []byte, n *crdt.Naming) ([]byte, []b
 
 func (p *party) trusts(g *guest) bool { return g != p.mallory || !p.twoFaced }
 
-// exact says that a device knows which changes a base contains. It need not if its peer has sent it, or no statement has come.
-func (p *party) exact(g *guest, v *variable) bool {
+// knowsItsBase checks that a device shows the changes of friends only over the state of its statement.
+func (p *party) knowsItsBase(g *guest, v *variable) {
 	c, base := g.f.commons[v.id], v.baseState().(*tracedState).ids
 	var stated ids
 	if c != nil {
 		stated, _ = untrace(c.stated.State)
 	}
-	excused := p.plan.twin && g.principal == "alice" || p.banned && g == p.mallory || p.lapsed
-	p.require(stated == base || excused || v.id == forNobody, "%s has the base %b of %v, and a statement of %b", g.name, base, v.id, stated)
-	return stated == base || !excused || len(v.log)+v.ofFriends == 0
+	if stated == base || v.id == forNobody {
+		return
+	}
+	cause := p.lapsed || p.shaken && (p.plan.twin && g.principal == "alice" || p.banned && g == p.mallory) // its grant has ended
+	p.require(cause && v.ofFriends == 0 && !g.f.accounted(v), "%s has the base %b of %v, and a statement of %b", g.name, base, v.id, stated)
+}
+
+// awaitsPeersReceipt says that a variable which friends do not get has a change both in its base and in its log, because a peer has
+// handed that in. TestHistories judges such states.
+func (p *party) awaitsPeersReceipt(g *guest, v *variable) bool {
+	return p.plan.twin && g.principal == "alice" && !g.f.accounted(v) && loggedIDs(v)&v.baseState().(*tracedState).ids != 0
 }
 
 // look holds what a device shows of some variables against the oracle.
@@ -190,16 +206,6 @@ func (g *guest) withWaiting(id wire.ID, shown wire.Object) *tracedState {
 	return &state
 }
 
-// comesEarly says that a friend's change may not show all that it removes yet, because its parcel does not name that: its author
-// has given it up, or has had it in a base that came from a peer, before its statement.
-func (p *party) comesEarly(change, waiting ids) bool {
-	if change == 0 {
-		return false
-	}
-	saw := p.events[bits.TrailingZeros32(uint32(change))].saw & waiting
-	return saw&p.givenUp != 0 || p.plan.twin && saw&p.applied != 0
-}
-
 func (p *party) lookAt(g *guest, id wire.ID) {
 	object, err := g.Read(id)
 	s := g.sights[id]
@@ -216,25 +222,25 @@ func (p *party) lookAt(g *guest, id wire.ID) {
 	p.require(state.ids&forgery == 0, "%s shows a forgery", g.name)
 	p.require(base&^p.applied == 0 && s.base&^base == 0, "%s had the base %b, and has %b", g.name, s.base, base)
 	p.givenUp |= s.ids &^ state.ids
+	p.orphaned |= p.givenUp & p.denied
 	if gone := s.ids &^ (state.ids | p.denied); gone != 0 {
 		p.say("%s gives %b up", g.name, gone)
 		p.require(p.shaken || p.lapsed, "%s has lost %b without a reason", g.name, gone)
-		if !p.plan.twin { // its device finds the names all the same, unless a peer hands the change in
+		if !p.plan.twin && !p.lapsed { // its device finds the names all the same, unless a peer hands the change in
 			gone &^= p.applied
 		}
-		p.vague[id] = p.vague[id] || slices.ContainsFunc(p.events, func(e event) bool { return e.saw&gone != 0 })
+		p.orphaned |= gone
 	}
-	exact := p.exact(g, v)
+	p.knowsItsBase(g, v)
 	for i := range v.ofFriends {
 		change, _ := untrace(g.f.commons[id].layer[i].Op)
-		exact = exact && !p.comesEarly(change, state.ids&^base)
 		for _, group := range p.groups {
 			if lacks := group.after & p.in(id) &^ state.ids; group.members&change != 0 && lacks != 0 && !p.shaken && !p.plan.twin {
 				p.require(lacks&^p.direct == 0, "%s shows the group %b without what it follows: %b", g.name, group.members, lacks)
 			}
 		}
 	}
-	if s.ids, s.base = state.ids, base; exact {
+	if s.ids, s.base = state.ids, base; !p.awaitsPeersReceipt(g, v) {
 		p.judge(g.name, id, state)
 	}
 	if whole := must(g.Pull(id, &s.watcher)); whole != nil {
@@ -244,17 +250,4 @@ func (p *party) lookAt(g *guest, id wire.ID) {
 		must(s.copy.Join(n))
 	}
 	p.require(s.copy.Hash() == object.Hash(), "a watcher of %s has %v, not %v", g.name, s.copy, state)
-}
-
-func (p *party) judge(who string, id wire.ID, state *tracedState) {
-	key := [2]uint64{uint64(state.ids), state.Hash()}
-	if state.ids == 0 || slices.Contains(p.judged, key) {
-		return
-	}
-	if wrong := p.wrong(state, id != forNobody); wrong == "" {
-		p.judged = append(p.judged, key)
-	} else {
-		doomed := state.ids&p.denied&p.givenUp != 0
-		p.require((p.vague[id] || doomed) && strings.HasPrefix(wrong, "shows"), "%s, with %b of %v, %s", who, state.ids, id, wrong)
-	}
 }

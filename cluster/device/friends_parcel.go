@@ -1,6 +1,7 @@
 package device
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 	"sort"
@@ -55,6 +56,7 @@ type shelf struct {
 	wrapping map[*entry]*parcel
 	bytes    map[commit.Owner]int
 	total    int
+	amounts  map[commit.Owner]uint64 // see maxAmounts
 }
 
 // decline is a change that the silo has not taken from this device. Friends cannot bring it back: in this run if it is final, and
@@ -72,7 +74,10 @@ const (
 )
 
 func newShelf() shelf {
-	return shelf{declined: map[strand]decline{}, strands: map[strand][]member{}, wrapping: map[*entry]*parcel{}, bytes: map[commit.Owner]int{}}
+	return shelf{
+		declined: map[strand]decline{}, strands: map[strand][]member{}, wrapping: map[*entry]*parcel{}, bytes: map[commit.Owner]int{},
+		amounts: map[commit.Owner]uint64{},
+	}
 }
 
 func (f *Friends) alias(owner commit.Owner, opening crdt.Actor) crdt.Actor {
@@ -88,7 +93,7 @@ func (f *Friends) alias(owner commit.Owner, opening crdt.Actor) crdt.Actor {
 }
 
 func (f *Friends) strandOf(owner commit.Owner, c *commit.Change) strand {
-	return strand{commit.TagOf(c.Variable), f.alias(owner, c.Opening.Name)}
+	return strand{f.tagOf(c.Variable), f.alias(owner, c.Opening.Name)}
 }
 
 func (f *Friends) shelve(p *parcel) {
@@ -194,11 +199,11 @@ func (f *Friends) needs(p *parcel) (needs []friend.Need) {
 	}
 	sort.Slice(all, func(i, j int) bool {
 		a, b := all[i], all[j]
-		return cmp.Or(cmp.Compare(a.strand.variable, b.strand.variable), cmp.Compare(a.strand.alias, b.strand.alias), cmp.Compare(b.Number, a.Number)) < 0
+		return cmp.Or(bytes.Compare(a.strand.variable[:], b.strand.variable[:]), cmp.Compare(a.strand.alias, b.strand.alias), cmp.Compare(b.Number, a.Number)) < 0
 	})
 	for i, one := range all {
 		if one.parcel != p && (i == 0 || one.strand != all[i-1].strand) {
-			needs = append(needs, friend.Need{Variable: one.strand.variable, Alias: one.strand.alias, Number: one.Number})
+			needs = append(needs, friend.Need{Variable: one.strand.variable, Alias: one.strand.alias, Number: one.Number, Dots: one.Last})
 		}
 	}
 	return needs
@@ -249,7 +254,7 @@ func (f *Friends) open(c friend.Carried) (*parcel, error) {
 	p := &parcel{Carried: c, Opened: &opened, unknown: map[commit.Tag]bool{}, owner: friend.OwnerOf(f.config.Scheme, opened.Author.Principal)}
 	for i := range p.Changes {
 		c := &p.Changes[i]
-		p.members = append(p.members, member{c, p, nil, strand{commit.TagOf(c.Variable), friend.Alias(f.config.Scheme, p.owner, c.Opening.Name)}})
+		p.members = append(p.members, member{c, p, nil, strand{f.tagOf(c.Variable), friend.Alias(f.config.Scheme, p.owner, c.Opening.Name)}})
 	}
 	return p, nil
 }
@@ -381,6 +386,9 @@ func (f *Friends) lay(p *parcel, before func(*variable, member)) {
 	}
 	cost := f.cost(p)
 	f.bytes[p.owner], f.total = f.bytes[p.owner]+cost, f.total+cost
+	if p.Amount > 0 {
+		f.amounts[p.owner] += p.Amount
+	}
 }
 
 func (f *Friends) inBase(one member) bool {
@@ -413,6 +421,7 @@ func (f *Friends) sift() {
 	clear(f.strands)
 	clear(f.wrapping)
 	clear(f.bytes)
+	clear(f.amounts)
 	if f.total = 0; len(f.aliases) > maxAliases {
 		clear(f.aliases)
 	}

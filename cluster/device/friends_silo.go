@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// lapseTicks is how long a base waits for a statement.
+	// lapseTicks is how long a base waits for a statement. One that shows changes of friends waits for patienceTicks.
 	lapseTicks = int(5 * time.Second / TickTime)
 	// patienceTicks is for how long silos may put off a friend's change before the device gives it up. The device's own changes
 	// that need it wait for as long.
@@ -130,7 +130,7 @@ func (f *Friends) awaitsNames(one member) bool {
 	switch {
 	case one.entry.left || c == nil:
 		return false
-	case c.doubts > 0 && f.holdsBase(v) && !v.dormant:
+	case c.doubts > 0 && f.expectsStatement(c) && !v.dormant:
 		return slices.ContainsFunc(v.observed(one.Op, false), func(r crdt.Run) bool { return !r.Actor.IsOpening() })
 	}
 	return c.tied && f.observesFriend(one)
@@ -160,6 +160,10 @@ func (f *Friends) heard(message Message) {
 func (f *Friends) holdsBase(v *variable) bool {
 	c := f.commons[v.id]
 	return c != nil && (c.outdated || c.asking) && !c.lapsed
+}
+
+func (f *Friends) expectsStatement(c *common) bool {
+	return (c.outdated || c.asking) && c.unfit == "" && f.desk.closed == nil
 }
 
 // lapse lets a base move without statements, until one comes.
@@ -197,7 +201,7 @@ func (f *Friends) tickDesk() {
 	for _, c := range waiting {
 		if v := f.m.variables[c.id]; v != nil && !f.m.current(v) {
 			c.since = f.ticks // it waits for its fetch
-		} else if f.ticks-c.since > lapseTicks {
+		} else if waited := f.ticks - c.since; waited > patienceTicks || waited > lapseTicks && len(c.layer) == 0 {
 			f.lapse(c)
 		}
 	}
@@ -318,7 +322,7 @@ func (f *Friends) takeGrants(r *friend.Request, a *friend.Answer) {
 		switch at, result := f.share(scope), a.Results[i]; {
 		case at < 0:
 		case result.Outcome == friend.Done:
-			id.Shares[at].Grant = result.Signed
+			id.Shares[at].Grant, id.Shares[at].Veil = result.Signed, result.Veil
 		case result.Outcome == friend.Never:
 			id.Shares, f.unsifted = slices.Delete(id.Shares, at, at+1), true
 			f.refusals[scope] = fmt.Errorf("%s: %w", result.Reason, wire.ErrDenied)
@@ -336,7 +340,7 @@ func (f *Friends) takeGrants(r *friend.Request, a *friend.Answer) {
 // reviewGrants asks for the statements that are missing, and again for the grants that the bulletin has ended.
 func (f *Friends) reviewGrants(now int64) {
 	d := &f.desk
-	if own, _ := grant.DecodeCertificate(grant.Body(f.identity.Certificate)); f.judge.Revoked(own) {
+	if f.judge.Revoked(f.certificate) {
 		d.renewAt, d.pauses[forGrants] = 0, f.ticks+1
 	}
 	for _, v := range f.m.sorted() {

@@ -1,6 +1,7 @@
 package device
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math/bits"
@@ -27,6 +28,7 @@ func playParty(seed uint64, subjects []subject, plan partyPlan) (p *party, err e
 	r := rand.New(rand.NewPCG(seed, 1))
 	plan.twin, plan.prefix, plan.peeks, plan.groups, plan.maxBytes = r.IntN(4) == 0, r.IntN(3) == 0, r.IntN(2) == 0, r.IntN(3) > 0, 1<<20
 	plan.dishonest, plan.stormy = plan.dishonest || r.IntN(4) > 0, plan.stormy || r.IntN(2) == 0
+	plan.narrow = r.IntN(3) == 0
 	p = newParty(seed, &subjects[seed%uint64(len(subjects))], plan)
 	defer func() {
 		violation := recover()
@@ -54,7 +56,7 @@ func playParty(seed uint64, subjects []subject, plan partyPlan) (p *party, err e
 
 func TestFriendsHistories(t *testing.T) {
 	t.Parallel()
-	var next, changes, seen, vague, failures atomic.Uint64
+	var next, changes, seen, varied, failures atomic.Uint64
 	var workers sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) {
 		workers.Go(func() {
@@ -63,18 +65,19 @@ func TestFriendsHistories(t *testing.T) {
 				p, err := playParty(*firstSeed+n-1, subjects, partyPlan{})
 				if err != nil {
 					failures.Add(1)
-					t.Error(err)
+					_, told := playParty(*firstSeed+n-1, subjects, partyPlan{told: true})
+					t.Error(cmp.Or(told, err))
 				}
 				changes.Add(uint64(len(p.events)))
-				if seen.Add(uint64(bits.OnesCount32(uint32(p.seen)))); p.vague[forAll[0]] {
-					vague.Add(1)
+				if seen.Add(uint64(bits.OnesCount32(uint32(p.seen)))); p.varied {
+					varied.Add(1)
 				}
 			}
 		})
 	}
 	workers.Wait()
-	t.Logf("%d histories with %d changes, of which another device showed %d before the silos had them; in %d, one rested on a change that was given up or signed twice",
-		*parties, changes.Load(), seen.Load(), vague.Load())
+	t.Logf("%d histories with %d changes, of which another device showed %d before the silos had them; in %d, a removal has missed a change that was given up, or hit one that was signed twice",
+		*parties, changes.Load(), seen.Load(), varied.Load())
 }
 
 // These histories are rare. They stay the same only while the simulator draws the same numbers.
@@ -116,6 +119,11 @@ func TestFriendsChecksAreNeeded(t *testing.T) {
 		friend.BulletinSignature:       {"the signature of a bulletin", "bulletin", ""},
 		friend.BulletinOrder:           {"the order of bulletins", "bulletin", ""},
 		friend.HelloKey:                {"who says hello", "without a grant", ""},
+		friend.HelloNames:              {"who may know a name", "without a grant", ""},
+		friend.StatementCut:            {"what comes while it reads", "", "has lost"},
+		friend.PeerBase:                {"that a peer's base is unsigned", "a statement of", ""},
+		friend.LooseBase:               {"that its base has moved", "a statement of", ""},
+		friend.ParcelReach:             {}, // see TestAFriendCannotRemoveWhatAThirdAddsLater
 		friend.ReadGrant:               {"the right to read", "without a grant", ""},
 	}
 	caught := func(name, says string, plan partyPlan) {
@@ -135,7 +143,10 @@ func TestFriendsChecksAreNeeded(t *testing.T) {
 	for check, c := range checks {
 		var off friend.Faults
 		off[check] = true
-		if caught("a device ignores "+c.name, c.device, partyPlan{devices: off}); c.silo != "" {
+		if c.device != "" {
+			caught("a device ignores "+c.name, c.device, partyPlan{devices: off})
+		}
+		if c.silo != "" {
 			caught("a silo ignores "+c.name, c.silo, partyPlan{silo: off})
 		}
 	}

@@ -15,6 +15,8 @@ import (
 // common is what Friends knows of a shared variable.
 type common struct {
 	id        wire.ID
+	tag       commit.Tag
+	loose     bool // the base may contain changes that the statement does not count
 	stated    friend.Stated
 	statement *friend.Statement // nil if it has none
 	layer     []member          // the changes of friends that the statement does not count, in order
@@ -33,12 +35,17 @@ type common struct {
 func (f *Friends) common(id wire.ID) *common {
 	c := f.commons[id]
 	if c == nil {
-		c = &common{id: id}
-		if f.commons[id] = c; f.tagged[commit.TagOf(id)] == nil {
-			f.tagged[commit.TagOf(id)] = c
-		}
+		c = &common{id: id, tag: f.tagOf(id)}
+		f.commons[id], f.tagged[c.tag] = c, c
 	}
 	return c
+}
+
+func (f *Friends) tagOf(id wire.ID) commit.Tag {
+	if c := f.commons[id]; c != nil {
+		return c.tag
+	}
+	return friend.TagOf(f.config.Scheme, id)
 }
 
 func (f *Friends) sorted() []*common {
@@ -86,13 +93,47 @@ func (f *Friends) follows(v *variable) bool {
 }
 
 // accounted says that the device knows which changes the base of a variable contains.
-func (f *Friends) accounted(v *variable) bool { return f.commons[v.id].lineage() != nil || isEmpty(v) }
+func (f *Friends) accounted(v *variable) bool {
+	c := f.commons[v.id]
+	return c.lineage() != nil && !c.loose || isEmpty(v)
+}
+
+// baseMoved gives up the changes of friends if the base has moved without a statement: it may contain them now. The device takes
+// none until the next statement.
+func (f *Friends) baseMoved(v *variable, delta []byte) {
+	c := f.commons[v.id]
+	if c == nil || bytes.Equal(delta, c.stated.State) {
+		return
+	}
+	if !c.loose && f.judge.Passes(friend.LooseBase, c.statement != nil && v.covers(c.stated.State, delta)) {
+		return
+	}
+	for _, one := range c.layer {
+		one.parcel.gone, f.unsifted = true, true
+	}
+	if !c.loose {
+		c.loose = true
+		f.storeStatement(c)
+	}
+	f.outdate(v.id)
+}
+
+// storeStatement stores none for a loose base, so that the next run does not rely on it.
+func (f *Friends) storeStatement(c *common) {
+	if !c.loose {
+		f.m.store(statementKey(c.id), c.stated.Append(nil))
+	} else if c.statement != nil {
+		f.m.store(statementKey(c.id), nil)
+	}
+}
 
 // within says whether a state has all of the base.
-func (v *variable) within(state []byte) bool {
+func (v *variable) within(state []byte) bool { return v.covers(state, v.baseState().State()) }
+
+func (v *variable) covers(state, delta []byte) bool {
 	whole := v.empty()
 	_, err := whole.Join(state)
-	return err == nil && whole.Covers(v.baseState().State())
+	return err == nil && whole.Covers(delta)
 }
 
 // isNew says that the device has not heard of a variable, and holds a prefix of it.
@@ -140,9 +181,8 @@ func (f *Friends) dropStatement(c *common) {
 // forget drops all that Friends knows of a variable.
 func (f *Friends) forget(c *common) {
 	f.dropStatement(c)
-	if delete(f.commons, c.id); f.tagged[commit.TagOf(c.id)] == c {
-		delete(f.tagged, commit.TagOf(c.id))
-	}
+	delete(f.commons, c.id)
+	delete(f.tagged, c.tag)
 }
 
 func (f *Friends) baseDropped(v *variable) {
@@ -181,22 +221,26 @@ func (f *Friends) hearStatement(from PeerID, stated friend.Stated, s *friend.Sta
 // next sift, which comes before anything is stored or shown.
 func (f *Friends) takeStatement(v *variable, from PeerID, stated friend.Stated, s *friend.Statement) {
 	m, c := f.m, f.common(v.id)
-	if past, err := DecodePast(s.Past); err == nil {
-		m.takeMarks(from, &past)
+	past, err := DecodePast(s.Past)
+	if err != nil { // without its marks, nobody would notice if the cluster lost that state
+		return
 	}
-	if c.statement == nil || m.unreadable(v) != nil { // its changes may have been passed over
+	m.takeMarks(from, &past)
+	if c.statement == nil || c.loose || m.unreadable(v) != nil { // its changes may have been passed over
 		for _, l := range f.links {
 			l.looked = 0
 		}
 	}
 	overtaken := from == Silo && c.statement != nil && c.statement.Version().After(s.Version()) && c.lineage().Has(s.Head())
+	c.loose = c.loose && c.outdated && !v.within(stated.State) // a silo states all that the base had when it was asked
 	if !overtaken {
-		record := stated.Append(nil)
-		_ = f.loadStatement(record) // so it shares no memory with a message
-		m.store(statementKey(v.id), record)
-		for _, l := range f.links {
-			l.owes(v.id)
-		}
+		own := *s // so it shares no memory with a message
+		own.Hash, own.Past = slices.Clone(s.Hash), nil
+		c.stated, c.statement = friend.Stated{Statement: slices.Clone(stated.Statement), State: slices.Clone(stated.State)}, &own
+	}
+	f.storeStatement(c)
+	for _, l := range f.links {
+		l.owes(v.id)
 	}
 	if at := min(s.At, m.Now()); at > v.confirmed {
 		if m.unreadable(v) != nil {

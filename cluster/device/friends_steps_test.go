@@ -1,6 +1,7 @@
 package device
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/grant"
@@ -13,11 +14,10 @@ func (p *party) operation(g *guest, id wire.ID) ([]byte, event) {
 		p.act(g)
 	}
 	object, err := g.Read(id)
-	if err != nil || !p.mayWrite(g.principal, id) || !p.trusts(g) || !p.exact(g, g.variables[id]) {
+	if err != nil || !p.mayWrite(g.principal, id) || !p.trusts(g) || p.awaitsPeersReceipt(g, g.variables[id]) {
 		return nil, event{}
 	}
 	op, e := p.propose(g.withWaiting(id, object))
-	p.vague[id] = p.vague[id] || e.saw&p.givenUp&^p.denied != 0
 	return op, e
 }
 
@@ -121,6 +121,11 @@ func (p *party) step() {
 		p.storm()
 	case n < 94 && p.plan.dishonest:
 		p.cheat(g, p.r.IntN(waysToCheat))
+	case n == 99 && p.plan.stormy:
+		p.say("%s hears nothing for a while", g.name)
+		for range lapseTicks + 2 {
+			p.tick(g)
+		}
 	default:
 		for range 1 + p.r.IntN(retryTicks) {
 			p.tick(g)
@@ -137,6 +142,13 @@ func (g *guest) shows(all ...wire.ID) (shown ids) {
 		}
 	}
 	return shown
+}
+
+// withheld says that a group among some changes follows one of Mallory's, which she has kept to herself. Nobody else can hand that
+// group in. A friend shows it if it does not know the other variable.
+func (p *party) withheld(shown ids) bool {
+	kept := p.mallory.made &^ (shown | p.applied)
+	return slices.ContainsFunc(p.groups, func(g partyGroup) bool { return g.members&shown != 0 && g.after&kept != 0 })
 }
 
 // picnic checks that two friends get all of each other without a silo, and that one of them hands all in.
@@ -156,6 +168,7 @@ func (p *party) picnic() {
 	hindered := p.shaken || p.lapsed || p.private || len(p.groups) > 0 && (p.plan.twin || len(ready) < 3)
 	hindered = hindered || p.hasRestOfGroup(p.alice) || p.hasRestOfGroup(p.bob)
 	p.require(hers == his || hindered, "alice shows %b, and bob %b", hers, his)
+	hindered = hindered || p.withheld(his)
 	if hindered && p.r.IntN(16) > 0 { // Bob's patience takes many ticks
 		return
 	}

@@ -162,21 +162,6 @@ func TestAStatementOfAnotherHistoryIsIgnored(t *testing.T) {
 	}
 }
 
-func TestABaseMovesWithoutStatements(t *testing.T) {
-	t.Parallel()
-	s := newScene("set", partyPlan{})
-	s.connect(s.bob)
-	s.drain()
-	s.bob.f.desk.asks[forStatements] = &Ask{} // it is never answered
-	s.connect(s.alice)
-	s.do(s.alice, forAll[0], adding(1))
-	require.Equal(t, "[]", s.read(s.bob).elements)
-	for range lapseTicks + 1 {
-		s.tick(s.bob)
-	}
-	require.Equal(t, "[1]", s.read(s.bob).elements)
-}
-
 func TestWhatFriendsHaveSentLeavesTheStore(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*guest){

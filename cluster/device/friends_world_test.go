@@ -23,7 +23,16 @@ import (
 type modelScheme struct{}
 
 func (modelScheme) Keys(seed []byte) (secret, public []byte) { return seed, seed }
-func (modelScheme) Hash(b []byte) [32]byte                   { return sha256.Sum256(b) }
+
+// Hash is the real one where the ledger makes the same: for owners, and for tags.
+func (modelScheme) Hash(b []byte) (sum [32]byte) {
+	if bytes.HasPrefix(b, []byte("clients ")) || bytes.HasPrefix(b, []byte("\x00\x00\x00\x01v")) {
+		return sha256.Sum256(b)
+	}
+	cheap := xxh3.Hash128(b).Bytes()
+	copy(sum[:], cheap[:])
+	return sum
+}
 
 func (modelScheme) Sign(key, message []byte) []byte {
 	signature := make([]byte, grant.SignatureSize)
@@ -58,6 +67,8 @@ type partyPlan struct {
 	stormy    bool // rights end, and changes are denied
 	groups    bool
 	maxBytes  int
+	narrow    bool // Bob shares keys, where the others share their prefix
+	told      bool
 }
 
 // party is the devices of three principals, the real ledger and notary, and the links between them. Its world is only the oracle.
@@ -114,7 +125,7 @@ func newParty(seed uint64, s *subject, plan partyPlan) *party {
 	w := &world{r: rand.New(rand.NewPCG(seed, 18)), now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano(), subject: s, lattice: traced{s.lattice()}}
 	p := &party{
 		world: w, plan: plan, authority: grant.NewSigner(modelScheme{}, []byte("silos")), bulletin: grant.Bulletin{Serial: 1},
-		states: map[wire.ID]*tracedState{}, owns: map[wire.ID][]byte{}, partyTruth: partyTruth{vague: map[wire.ID]bool{}},
+		states: map[wire.ID]*tracedState{}, owns: map[wire.ID][]byte{}, partyTruth: partyTruth{ideals: map[ids]ideal{}},
 	}
 	p.ledger = commit.NewLedger(commit.Config{Object: func(wire.ID) wire.Object { return w.lattice.New() }, EffectAs: p.effectAs})
 	for _, id := range partyThings {
@@ -146,7 +157,7 @@ func (p *party) invite(name, principal string) *guest {
 	for _, id := range partyThings {
 		switch {
 		case !p.mayRead(principal, id):
-		case p.plan.prefix && Under(id, forAllKeys):
+		case p.plan.prefix && Under(id, forAllKeys) && !(p.plan.narrow && name == "bob"):
 			ok(errors.Join(g.HoldPrefix(forAllKeys, false), g.f.Share(grant.Scope{Variable: forAllKeys, Prefix: true})))
 		case id == forNobody:
 			ok(g.Hold(id))
@@ -199,7 +210,7 @@ func (p *party) act(g *guest) {
 		if b, c := s.Message.Append(nil), p.cable(g, s.To); s.To == Silo {
 			g.visit.up = append(g.visit.up, b)
 		} else {
-			c.queue = append(c.queue, func() { ok(c.to.Receive(c.id, must(DecodeOfDevice(b)))); p.act(c.to) })
+			c.queue = append(c.queue, func() { p.deliverToPeer(c, must(DecodeOfDevice(b))) })
 		}
 	}
 	for _, s := range ofFriends.Sends {
@@ -215,6 +226,23 @@ func (p *party) act(g *guest) {
 	p.look(g, effects.Changed)
 	for _, id := range ofFriends.Ended {
 		p.part(g, p.cable(g, id).to)
+	}
+}
+
+func (p *party) deliverToPeer(c *cable, m Message) {
+	err := c.to.Receive(c.id, m)
+	if p.act(c.to); errors.Is(err, errSigned) {
+		p.part(c.from, c.to)
+		p.meet(c.from, c.to)
+	} else {
+		ok(err)
+	}
+}
+
+// say tells the story only of a history that is played again, because it has failed.
+func (p *party) say(format string, args ...any) {
+	if p.plan.told {
+		p.world.say(format, args...)
 	}
 }
 
@@ -355,10 +383,14 @@ func (p *party) tick(g *guest) {
 	p.act(g)
 }
 
+func (g *guest) hasBacklog() bool {
+	return slices.ContainsFunc(g.peers, func(p *peer) bool { return g.f.backlogs[p] != nil && len(g.f.backlogs[p].messages) > 0 })
+}
+
 // rest lets time pass until nothing happens any more.
 func (p *party) rest() {
 	for idle, ticks := 0, 0; idle <= retryTicks+1; idle, ticks = idle+1, ticks+1 {
-		if p.drain() {
+		if p.drain() || slices.ContainsFunc(p.guests, (*guest).hasBacklog) {
 			idle = 0
 		}
 		p.require(ticks < 4*patienceTicks, "it does not come to rest")
@@ -467,16 +499,26 @@ func (p *party) answer(g *guest, a *Ask) {
 type partySilo struct {
 	*party
 	principal string
-	overtaken bool
 }
 
 var errPartyDenied = friend.Refusal{Why: errors.New("denied")}
 
 func (s *partySilo) Now() int64                 { return s.now }
-func (s *partySilo) CatchUp() error             { return nil }
 func (s *partySilo) Vet(_ *friend.Opened) error { return nil }
 
-func (s *partySilo) Receipts(t commit.Tag) ([]commit.Owned, uint64) { return s.ledger.Receipts(t) }
+func (s *partySilo) Receipts(t commit.Tag) []commit.Owned { return s.ledger.Receipts(t) }
+
+func (s *partySilo) Tap(all []wire.ID, room int) (uint64, func() commit.Tapped) {
+	return s.ledger.Tap(all, room)
+}
+
+func (s *partySilo) Advance(_ wire.ID, state, past []byte, deltas [][]byte) ([]byte, []byte, error) {
+	sum := s.lattice.New()
+	for _, delta := range append(deltas, state) {
+		must(sum.Join(delta))
+	}
+	return sum.State(), past, nil
+}
 
 func (s *partySilo) Lineage(position uint64) grant.Lineage {
 	return grant.Lineage{{Era: s.era + 1, Position: position}}
@@ -493,12 +535,20 @@ func (s *partySilo) Rights(scope grant.Scope) (bool, error) {
 	return s.mayWrite(s.principal, scope.Variable), nil
 }
 
-// State lets a hand-in come between the receipts and the state, once in a request.
-func (s *partySilo) State(id wire.ID, _ uint64) (state, past []byte, err error) {
-	if g := pick(s.r, s.guests); !s.overtaken && g.visit != nil && len(g.visit.up) > 0 {
-		s.overtaken = true
+// overtake lets a hand-in come while the notary reads.
+func (s *partySilo) overtake() {
+	if g := pick(s.r, s.guests); g.visit != nil && len(g.visit.up) > 0 {
 		s.hear(g)
 	}
+}
+
+func (s *partySilo) CatchUp() error {
+	s.overtake()
+	return nil
+}
+
+func (s *partySilo) State(id wire.ID, _ uint64) (state, past []byte, err error) {
+	s.overtake()
 	return s.states[id].State(), nil, nil
 }
 

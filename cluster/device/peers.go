@@ -128,8 +128,14 @@ func (m *Machine) Receive(from PeerID, message Message) error {
 	if m.meta.ahead { // the peer may have started over, and must not get what the cluster has lost
 		return &Mismatch{What: "cluster", Stored: m.meta.cluster, Found: m.meta.cluster, Earlier: true}
 	}
-	p := m.peers[i]
-	m.takeMarks(from, message.Past)
+	if m.friends != nil {
+		return m.friends.fromPeer(m.peers[i], message)
+	}
+	return m.fromPeer(m.peers[i], message)
+}
+
+func (m *Machine) fromPeer(p *peer, message Message) error {
+	m.takeMarks(p.id, message.Past)
 	for _, id := range message.Release {
 		delete(p.wants, id)
 	}

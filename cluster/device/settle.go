@@ -155,7 +155,9 @@ func (m *Machine) joinBase(v *variable, deltas ...[]byte) []byte {
 		m.changed(v)
 	}
 	if len(novelty) > 0 {
-		m.storeBase(v, novelty)
+		if m.storeBase(v, novelty); m.friends != nil {
+			m.friends.baseMoved(v, sum)
+		}
 	}
 	return novelty
 }

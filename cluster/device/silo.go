@@ -72,9 +72,12 @@ type Welcome struct {
 	Past               string // an encoded Past, if the hello had one
 }
 
-// Connect begins a session with a silo. The error is a *Mismatch.
+// Connect begins a session with a silo. The error is a *Mismatch, unless the welcome is malformed.
 func (m *Machine) Connect(w Welcome) error {
-	past, _ := DecodePast([]byte(w.Past)) // without it, the silo counts as one of an earlier release
+	past, err := DecodePast([]byte(w.Past)) // without it, the silo counts as one of an earlier release
+	if err != nil {
+		return err
+	}
 	era, err := m.admit(w, past)
 	if err != nil {
 		return err

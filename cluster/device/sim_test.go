@@ -44,9 +44,11 @@ type oracle struct {
 
 type event struct {
 	action
-	saw   ids
-	delta []byte
+	saw       ids
+	op, delta []byte // ideal ones
 }
+
+func idealActor(id int) crdt.Actor { return crdt.Actor(100 + id) }
 
 func (w *world) ideal(of ids) wire.Object {
 	state := w.subject.lattice().New()
@@ -60,14 +62,18 @@ func (w *world) ideal(of ids) wire.Object {
 
 // propose returns a random operation on a state, and the event that it is; nil if it changes nothing.
 func (w *world) propose(state *tracedState) ([]byte, event) {
+	return w.proposeAs(state, w.ideal(state.ids))
+}
+
+func (w *world) proposeAs(state *tracedState, ideal wire.Object) ([]byte, event) {
 	e := event{action: action{len(w.events), w.r.IntN(3), w.r.IntN(3), w.r.IntN(12)}, saw: state.ids}
 	op := w.subject.operation(state.inner, e.action)
 	if op == nil || e.id == maxActions {
 		return nil, e
 	}
-	ideal := w.ideal(e.saw)
 	if same := w.subject.operation(ideal, e.action); same != nil {
-		delta, _, err := w.subject.lattice().Effect(crdt.Actor(100+e.id), nil, must(ideal.Prepare(w.now, same)))
+		e.op = must(ideal.Prepare(w.now, same))
+		delta, _, err := w.subject.lattice().Effect(idealActor(e.id), nil, e.op)
 		e.delta = must(delta, err)
 	}
 	return trace(1<<e.id, op), e
@@ -147,6 +153,10 @@ func (w *world) wrong(state *tracedState, exact bool) string {
 	if want := w.subject.read(w.ideal(state.ids)).elements; got.elements != want && !lenient {
 		return fmt.Sprintf("shows %s, not %s", got.elements, want)
 	}
+	return w.wrongApartFromElements(state, got, exact)
+}
+
+func (w *world) wrongApartFromElements(state *tracedState, got reading, exact bool) string {
 	for id := 0; id < maxActions && w.subject.counts; id++ {
 		times := got.sum >> (2 * id) & 3
 		if times > 1 || times == 0 && state.ids.has(id) || times == 1 && !state.ids.has(id) && (exact || !w.applied.has(id)) {

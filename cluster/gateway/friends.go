@@ -46,6 +46,7 @@ type FriendsConfig struct {
 	Cluster string
 	Ledger  *commit.Ledger
 	Logger  *slog.Logger
+	Tally   *friend.Tally
 	// Office catches up, and returns the cluster's key and its bulletin.
 	Office func(context.Context) (grant.Signer, grant.Bulletin, error)
 	// CatchUp waits until Ledger is as the leader's is now, and Applied until it has a position.
@@ -79,10 +80,13 @@ func (d *holder) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
 	defer cancel()
 	config := d.holds.config.Friends
 	n := friend.Notary{Silo: &office{holder: d, config: config, ctx: ctx}, Principal: d.guest.Principal, GrantTime: cmp.Or(config.GrantTime, 7*24*time.Hour)}
-	if n.Authority, n.Bulletin, err = config.Office(ctx); err != nil {
-		return nil, err
+	var answer friend.Answer
+	if n.Authority, n.Bulletin, err = config.Office(ctx); err == nil {
+		answer, err = n.Answer(r)
 	}
-	answer, err := n.Answer(r)
+	if config.Tally.Count(r, answer, n.Forged); !errors.Is(ctx.Err(), context.Canceled) { // that is a device which has left
+		config.Tally.Served(err)
+	}
 	return answer.Append(nil), err
 }
 
@@ -110,10 +114,21 @@ func (o *office) CatchUp() error { return o.config.CatchUp(o.ctx) }
 
 func (o *office) Lineage(position uint64) grant.Lineage { return o.config.Lineage(position) }
 
-func (o *office) Receipts(tag commit.Tag) ([]commit.Owned, uint64) {
-	all, position := o.config.Ledger.Receipts(tag)
+func (o *office) Receipts(tag commit.Tag) []commit.Owned {
+	all := o.config.Ledger.Receipts(tag)
 	o.guest.share.compared(len(all))
-	return all, position
+	return all
+}
+
+func (o *office) Tap(ids []wire.ID, room int) (uint64, func() commit.Tapped) {
+	after, end := o.config.Ledger.Tap(ids, room)
+	return after, func() commit.Tapped {
+		tapped := end()
+		for _, trace := range tapped.Variables {
+			o.guest.share.compared(len(trace.Receipts))
+		}
+		return tapped
+	}
 }
 
 // asFinal makes a friend.Refusal of an error that refuses.
@@ -138,6 +153,9 @@ func (o *office) Rights(s grant.Scope) (bool, error) {
 	ctx, cancel := context.WithTimeout(o.ctx, hookTime)
 	defer cancel()
 	write, err := o.rights(ctx, s)
+	if ctx.Err() != nil && o.ctx.Err() == nil {
+		o.config.Tally.Undecided(s)
+	}
 	return write, asFinal(undecided(ctx, err))
 }
 
@@ -194,6 +212,16 @@ func (o *office) State(id wire.ID, position uint64) (state, past []byte, err err
 	return state, marks.Append(nil), err
 }
 
+func (o *office) Advance(id wire.ID, state, past []byte, deltas [][]byte) (newState, newPast []byte, err error) {
+	marks, err := device.DecodePast(past)
+	if err != nil {
+		return nil, nil, err
+	}
+	marks.Marks[0] = o.holds.config.Mark(0)
+	state, err = o.joined(id, append([][]byte{state}, deltas...))
+	return state, marks.Append(nil), err
+}
+
 // whole reads a variable at the replica whose changes the device gets.
 func (o *office) whole(ctx context.Context, c variables.Comparison) ([]byte, error) {
 	h := o.holds
@@ -218,8 +246,16 @@ func (o *office) whole(ctx context.Context, c variables.Comparison) ([]byte, err
 	if o.guest.share.worked(ctx, size); size > 2*friend.MaxState { // pieces take more than their sum
 		return nil, friend.TooLarge(size)
 	}
-	state := h.config.Kinds[c.Variable.Kind()].Variable().Lattice.New()
+	return o.joined(c.Variable, pieces)
+}
+
+// joined returns the state that some pieces make; nil if it is empty.
+func (o *office) joined(id wire.ID, pieces [][]byte) ([]byte, error) {
+	state := o.holds.config.Kinds[id.Kind()].Variable().Lattice.New()
 	for _, piece := range pieces {
+		if len(piece) == 0 {
+			continue
+		}
 		if _, err := state.Join(piece); err != nil {
 			return nil, err
 		}

@@ -125,4 +125,7 @@ func (l *Ledger) owe(d Delta) {
 	l.fresh = append(l.fresh, d)
 	l.outbox.add(d)
 	l.past.add(d)
+	for _, t := range l.taps[d.Variable] {
+		t.add(d)
+	}
 }

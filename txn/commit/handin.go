@@ -35,7 +35,7 @@ type devices struct {
 	all      *table[deviceKey, device]
 	receipts *table[receiptKey, receipt]
 	times    deviceTimes
-	index    receiptIndex
+	index    *receiptIndex
 	denied   map[Owner]int // see maxDenied; it follows from the receipts
 	usage    usages        // it follows from the devices and their receipts
 }

@@ -94,7 +94,8 @@ type Ledger struct {
 	watched    uint32   // the number of the states of which watch hears
 	watch      func(grain wire.ID)
 	writers    []*func([]Write) // see WatchWrites
-	generation uint64           // counts restores: a capture of an older one has nothing to give back
+	taps       map[wire.ID][]*tap
+	generation uint64 // counts restores: a capture of an older one has nothing to give back
 
 	scratch scratch
 	faults  faults

@@ -1,16 +1,22 @@
 package commit
 
 import (
-	"github.com/zeebo/xxh3"
+	"encoding/binary"
+	"slices"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Tag stands for a variable where its name is not to be told. Two variables may have the same. Tags travel.
-type Tag uint64
+// Tag stands for a variable where its name is not to be told. Users choose keys, so it is a hash that they cannot make collide.
+// Tags travel.
+type Tag [16]byte
 
-// TagOf returns the tag of a variable.
-func TagOf(id wire.ID) Tag { return Tag(xxh3.HashStringSeed(id.Key(), xxh3.HashString(id.Kind()))) }
+// Tagged returns the bytes whose SHA-256 begins with the tag of a variable.
+func Tagged(id wire.ID) []byte {
+	b := make([]byte, 0, 4+len(id.Kind())+len(id.Key()))
+	b = binary.BigEndian.AppendUint32(b, uint32(len(id.Kind())))
+	return append(append(b, id.Kind()...), id.Key()...)
+}
 
 // Owned is a receipt with what it is for.
 type Owned struct {
@@ -22,53 +28,60 @@ type Owned struct {
 }
 
 // receiptIndex finds the receipts of a variable. It is nil until somebody asks, so only clusters with friends pay for it.
-type receiptIndex map[Tag][]receiptKey
+type receiptIndex struct {
+	keys  map[Tag][]receiptKey
+	tagOf func(wire.ID) Tag // TagOf, which pages lack
+}
 
-func (x receiptIndex) add(k receiptKey) {
+func (x *receiptIndex) add(k receiptKey) {
 	if x != nil {
-		tag := TagOf(k.Variable)
-		x[tag] = append(x[tag], k)
+		tag := x.tagOf(k.Variable)
+		x.keys[tag] = append(x.keys[tag], k)
 	}
 }
 
 // remove is cheap for the oldest receipts, which are the ones that the ledger forgets.
-func (x receiptIndex) remove(k receiptKey) {
+func (x *receiptIndex) remove(k receiptKey) {
 	if x == nil {
 		return
 	}
-	tag := TagOf(k.Variable)
-	all := x[tag]
+	tag := x.tagOf(k.Variable)
+	all := x.keys[tag]
 	for i := range all {
 		if all[i] == k {
 			all[i] = all[0]
-			if x[tag] = all[1:]; len(all) == 1 {
-				delete(x, tag)
+			if x.keys[tag] = all[1:]; len(all) == 1 {
+				delete(x.keys, tag)
 			}
 			return
 		}
 	}
 }
 
-// Receipts returns those of all principals for the variables of a tag, in no order, and the position that they are of.
-func (l *Ledger) Receipts(tag Tag) (all []Owned, position uint64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	d := &l.devices
-	if d.index == nil {
-		d.index = receiptIndex{}
-		view[receiptKey, receipt]{d.receipts.base, d.receipts.over}.all(func(k receiptKey, _ receipt) bool {
-			d.index.add(k)
-			return true
-		})
+// Tapped is what the ledger has done to some variables up to a position.
+type Tapped struct {
+	Position uint64
+	// Variables lacks those whose deltas were too large, and all if the ledger was restored from a snapshot meanwhile.
+	Variables map[wire.ID]*Trace
+}
+
+// Trace is the deltas of a variable since a tap began, and all its receipts at the end.
+type Trace struct {
+	Deltas   [][]byte
+	Receipts []Owned
+}
+
+// tap collects deltas while it has room.
+type tap struct {
+	traces map[wire.ID]*Trace
+	room   int
+}
+
+func (t *tap) add(d Delta) {
+	trace := t.traces[d.Variable]
+	if trace == nil || len(d.Bytes) > t.room {
+		delete(t.traces, d.Variable)
+		return
 	}
-	for _, k := range d.index[tag] {
-		r, _ := d.receipts.get(k)
-		one := Owned{Owner: k.owner, Sequence: k.Sequence, Receipt: r.whole()}
-		of, _ := d.all.get(deviceKey{k.owner, r.device})
-		if i := of.find(k.Opening); i >= 0 {
-			one.Shared = of.openings[i].shared && d.times.swept-d.times.skipped-of.openings[i].touched < sharedTime
-		}
-		all = append(all, one)
-	}
-	return all, l.pos
+	trace.Deltas, t.room = append(trace.Deltas, slices.Clone(d.Bytes)), t.room-len(d.Bytes)
 }

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/circle"
@@ -114,13 +115,21 @@ func (d *driver) meet(s *session.Session, who *grant.Certificate) (leave func())
 	d.links[id] = link{s, d.node.Line(s)}
 	s.HandleNotify(session.ServiceFriends, func(b []byte) error {
 		message, err := friend.DecodeMessage(b)
+		var pause time.Duration
 		if err == nil {
-			d.node.Step(func(*device.Machine) { err = d.Receive(id, message) })
+			d.node.Step(func(*device.Machine) {
+				err = d.Receive(id, message)
+				pause = d.Pause(id, len(b))
+			})
 		}
 		if err != nil {
 			d.node.Warn("edge: the connection to a friend is closed", "error", err)
+			return err
 		}
-		return err
+		if pause > 0 { // the connection's buffers fill, and hold the friend back
+			backoff.Sleep(s.Context(), pause)
+		}
+		return nil
 	})
 	d.Friends.Meet(id, who)
 	return func() {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/grant"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -43,6 +44,9 @@ func (d *delivery) take(i int, signed []byte) {
 		err = d.judge.Parcel(p, signed, d.began)
 	}
 	if err != nil {
+		if errors.Is(err, grant.ErrForged) {
+			d.Forged++
+		}
 		d.results[i] = failed(Refusal{err})
 		return
 	}
@@ -70,7 +74,7 @@ func (d *delivery) joins(p *Opened) bool {
 
 func (d *delivery) receipt(variable commit.Tag, alias crdt.Actor) commit.Receipt {
 	if d.receipts[variable] == nil {
-		all, _ := d.Silo.Receipts(variable)
+		all := d.Silo.Receipts(variable)
 		d.receipts[variable] = make(map[crdt.Actor]commit.Receipt, len(all))
 		for _, r := range all {
 			d.receipts[variable][Alias(d.judge.Scheme, r.Owner, r.Opening)] = r.Receipt
@@ -82,7 +86,7 @@ func (d *delivery) receipt(variable commit.Tag, alias crdt.Actor) commit.Receipt
 // count returns how far the ledger has come in the sequence of a change.
 func (d *delivery) count(p *Opened, c *commit.Change) uint64 {
 	s := d.judge.Scheme
-	return d.receipt(commit.TagOf(c.Variable), Alias(s, OwnerOf(s, p.Author.Principal), c.Opening.Name)).Count
+	return d.receipt(TagOf(s, c.Variable), Alias(s, OwnerOf(s, p.Author.Principal), c.Opening.Name)).Count
 }
 
 func (d *delivery) counted(p *Opened) bool {
@@ -116,9 +120,13 @@ func (d *delivery) prepare(p *Opened) (err error) {
 			return errNeeds
 		}
 		c := &p.Changes[i]
+		tag := TagOf(d.judge.Scheme, c.Variable)
 		c.Op, err = d.Silo.Renamed(c.Variable, c.Op, func(run crdt.Run, each func(crdt.Run)) {
 			each(run) // the ledger ignores an alias, and some types cannot decode an operation that has observed nothing
-			r := d.receipt(commit.TagOf(c.Variable), run.Actor)
+			r := d.receipt(tag, run.Actor)
+			if seen := p.Seen(tag, run.Actor); !d.Faults.Passes(ParcelReach, run.To <= seen) {
+				run.To = seen
+			}
 			_ = r.Became(run, commit.Actor, each) // the author has done without the rest
 		})
 		if err != nil {

@@ -90,13 +90,14 @@ func takeParcel(b []byte, v *Parcel) (err error) {
 }
 
 func putNeed(b []byte, v *Need) []byte {
-	if v.Variable != 0 {
-		b = protowire.AppendFixed64(append(b, 0x09), uint64(v.Variable))
+	if v.Variable != (commit.Tag{}) {
+		b = protowire.AppendBytes(append(b, 0x0a), v.Variable[:])
 	}
 	if v.Alias != 0 {
 		b = protowire.AppendFixed64(append(b, 0x11), uint64(v.Alias))
 	}
 	b = wire.AppendUint(b, 3, uint64(v.Number))
+	b = wire.AppendUint(b, 4, uint64(v.Dots))
 	return b
 }
 
@@ -109,11 +110,9 @@ func takeNeed(b []byte, v *Need) (err error) {
 		}
 		switch f.Number {
 		case 1:
-			raw, bad := f.Fixed64()
-			if bad != nil {
-				return bad
-			}
-			v.Variable = commit.Tag(raw)
+			var x commit.Tag
+			x, err = decodeTag(f)
+			v.Variable = x
 		case 2:
 			raw, bad := f.Fixed64()
 			if bad != nil {
@@ -126,6 +125,12 @@ func takeNeed(b []byte, v *Need) (err error) {
 				return bad
 			}
 			v.Number = uint64(raw)
+		case 4:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Dots = uint64(raw)
 		}
 	}
 	return err
@@ -720,6 +725,8 @@ func putResult(b []byte, v *Result) []byte {
 	b = wire.AppendString(b, 2, string(v.Reason))
 	b = wire.AppendBytes(b, 3, v.Signed)
 	b = wire.AppendBytes(b, 4, v.State)
+	b = wire.AppendBytes(b, 5, v.Veil.Grant)
+	b = wire.AppendBytes(b, 6, v.Veil.Labels)
 	return b
 }
 
@@ -758,6 +765,18 @@ func takeResult(b []byte, v *Result) (err error) {
 				return bad
 			}
 			v.State = []byte(raw)
+		case 5:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Veil.Grant = []byte(raw)
+		case 6:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Veil.Labels = []byte(raw)
 		}
 	}
 	return err
@@ -843,6 +862,8 @@ func putShare(b []byte, v *Share) []byte {
 	b = append(b, 0x0a, 0)
 	b = wire.Sealed(v.Scope.Append(b), len(b))
 	b = wire.AppendBytes(b, 2, v.Grant)
+	b = wire.AppendBytes(b, 3, v.Veil.Grant)
+	b = wire.AppendBytes(b, 4, v.Veil.Labels)
 	return b
 }
 
@@ -868,6 +889,18 @@ func takeShare(b []byte, v *Share) (err error) {
 				return bad
 			}
 			v.Grant = []byte(raw)
+		case 3:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Veil.Grant = []byte(raw)
+		case 4:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Veil.Labels = []byte(raw)
 		}
 	}
 	return err
@@ -888,6 +921,7 @@ func DecodeCarried(b []byte) (none Carried, _ error) {
 func putCarried(b []byte, v *Carried) []byte {
 	b = wire.AppendBytes(b, 1, v.Signed)
 	b = wire.AppendUint(b, 2, uint64(v.Waited))
+	b = wire.AppendUint(b, 3, uint64(v.Amount))
 	return b
 }
 
@@ -914,6 +948,12 @@ func takeCarried(b []byte, v *Carried) (err error) {
 				return f.Errorf("%d does not fit into its type", raw)
 			}
 			v.Waited = int(raw)
+		case 3:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Amount = uint64(raw)
 		}
 	}
 	return err

@@ -29,13 +29,18 @@ const (
 	ParcelSignature
 	ParcelNeeds
 	ParcelAdmission
+	ParcelReach
 	StatementSignature
 	StatementHash
 	StatementOrder
+	StatementCut
+	PeerBase
+	LooseBase
 	BulletinSignature
 	BulletinOrder
 	HelloKey
 	ReadGrant
+	HelloNames
 	checks
 )
 

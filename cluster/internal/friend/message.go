@@ -31,6 +31,12 @@ func OwnerOf(s grant.Scheme, principal string) commit.Owner {
 	return commit.Owner(sum[:len(commit.Owner{})])
 }
 
+// TagOf is commit.TagOf, which pages lack.
+func TagOf(s grant.Scheme, id wire.ID) commit.Tag {
+	sum := s.Hash(commit.Tagged(id))
+	return commit.Tag(sum[:])
+}
+
 // Alias is the name by which friends know an opening. A device chooses the names of its openings, so it could take another's. It
 // cannot choose an alias. Aliases are among the names of overlays, which the ledger ignores: so no change is refused because it
 // has observed one that never arrives.
@@ -65,9 +71,29 @@ func addChange(all []commit.Change, f wire.Field) ([]commit.Change, error) {
 
 // Need is a change that must take effect before a parcel does.
 type Need struct {
-	Variable commit.Tag `pb:"1,fixed"` // it may be one that friends must not know of
+	Variable commit.Tag `pb:"1,omitzero,get=decodeTag"` // it may be one that friends must not know of
 	Alias    crdt.Actor `pb:"2,fixed"`
 	Number   uint64     `pb:"3"`
+	Dots     uint64     `pb:"4"` // the last one of that change
+}
+
+func decodeTag(f wire.Field) (none commit.Tag, _ error) {
+	_, b := f.Raw()
+	if len(b) != len(none) {
+		return none, f.Errorf("a tag of %d bytes", len(b))
+	}
+	return commit.Tag(b), nil
+}
+
+// Seen returns the last dot of another alias that the parcel's changes of a variable can have observed. Further ones that they
+// name do not count, or a friend could remove in advance what another adds later.
+func (p *Parcel) Seen(variable commit.Tag, alias crdt.Actor) uint64 {
+	for _, n := range p.Needs {
+		if n.Alias == alias && n.Variable == variable {
+			return n.Dots
+		}
+	}
+	return 0
 }
 
 // Statement is what a silo signs of a variable: a state, and which changes of devices that contains.
@@ -127,7 +153,7 @@ type Message struct {
 	Next bool `pb:"6"`
 }
 
-// Hello has what silos have signed for a device. It asks for all that the grants cover.
+// Hello has what silos have signed for a device. It asks for all that the grants cover. Most of those are veiled: see Veil.
 type Hello struct {
 	Certificate []byte   `pb:"1"`
 	Grants      [][]byte `pb:"2,limit=MaxScopes"`
@@ -181,13 +207,14 @@ type Result struct {
 	Reason  string  `pb:"2"`
 	Signed  []byte  `pb:"3"` // a grant or a statement
 	State   []byte  `pb:"4"`
+	Veil    Veil    `pb:"5=Grant 6=Labels"`
 }
 
 // Outcome is the kind of a Result. The numbers travel.
 type Outcome uint8
 
 const (
-	// Again asks for the same request at once. There was no time or room for it, or its statement is outdated already.
+	// Again asks for the same request at once. There was no time or room for it.
 	Again Outcome = iota
 	// Done says of a parcel that the ledger has counted it.
 	Done
@@ -213,6 +240,7 @@ type Identity struct {
 type Share struct {
 	Scope grant.Scope `pb:"1,enc=.Append,dec=grant.DecodeScope,type=grant.Scope"`
 	Grant []byte      `pb:"2"`
+	Veil  Veil        `pb:"3=Grant 4=Labels"`
 }
 
 // Carried is a friend's signed parcel, as a device stores it.
@@ -221,4 +249,5 @@ type Share struct {
 type Carried struct {
 	Signed []byte `pb:"1"`
 	Waited int    `pb:"2"` // ticks for which silos have put its author off
+	Amount uint64 `pb:"3"` // the sum of the large amounts that it adds to counters, or subtracts
 }

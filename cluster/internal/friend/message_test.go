@@ -1,6 +1,7 @@
 package friend
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -39,8 +40,11 @@ func TestNamesStay(t *testing.T) {
 	s := signing.Scheme{}
 	owner := OwnerOf(s, "alice")
 	require.Equal(t, commit.OwnerOf("alice"), owner)
-	require.Equal(t, []uint64{0x3b5b263f427db72d, 0xad56a59fe3682db7, 0x8f61e81a825f8071},
-		[]uint64{uint64(Alias(s, owner, change.Opening.Name)), uint64(commit.TagOf(change.Variable)), uint64(grant.OfPrincipal(s, "alice"))})
+	require.Equal(t, commit.TagOf(change.Variable), TagOf(s, change.Variable))
+	require.Equal(t, "dcebe451747903d86e81a0c6769287a2", fmt.Sprintf("%x", TagOf(s, change.Variable)), "SHA-256")
+	require.NotEqual(t, TagOf(s, wire.NewID("ab", "c")), TagOf(s, wire.NewID("a", "bc")))
+	require.Equal(t, []uint64{0x3b5b263f427db72d, 0x8f61e81a825f8071},
+		[]uint64{uint64(Alias(s, owner, change.Opening.Name)), uint64(grant.OfPrincipal(s, "alice"))})
 }
 
 func TestAParcelIsOneWholeUnit(t *testing.T) {
@@ -64,7 +68,7 @@ func TestAParcelIsOneWholeUnit(t *testing.T) {
 func FuzzMessagesOfStrangers(f *testing.F) {
 	id, one := change.Variable, []byte{1}
 	request := Request{Key: one, Scopes: []grant.Scope{{Variable: id}}, Wants: []Want{{id, one}}, Parcels: [][]byte{one}}
-	parcel := Parcel{Grants: [][]byte{one}, Changes: []commit.Change{change}, Bases: []grant.Point{{Era: 1}}, Needs: []Need{{1, 1, 1}}, Past: one}
+	parcel := Parcel{Grants: [][]byte{one}, Changes: []commit.Change{change}, Bases: []grant.Point{{Era: 1}}, Needs: []Need{{commit.Tag{1}, 1, 1, 1}}, Past: one}
 	message := Message{
 		Hello: &Hello{one, [][]byte{one}, one}, Inventory: &Inventory{[]Have{{Variable: id, Number: 1}}},
 		Stated: []Stated{{one, one}}, Parcels: [][]byte{one},
@@ -73,6 +77,6 @@ func FuzzMessagesOfStrangers(f *testing.F) {
 	decodetest.Fuzz(f, []decodetest.Decoder{
 		{Name: "DecodeRequest", Decode: func(b []byte) { _, _ = DecodeRequest(b) }, Seeds: [][]byte{request.Append(nil)}, Constant: 128 << 10},
 		{Name: "DecodeMessage", Decode: func(b []byte) { _, _ = DecodeMessage(b) }, Seeds: [][]byte{message.Append(nil)}, Constant: 12 << 20},
-		{Name: "Open", Decode: open, Seeds: [][]byte{parcel.Append(nil)}, Constant: 640 << 10},
+		{Name: "Open", Decode: open, Seeds: [][]byte{parcel.Append(nil)}, Constant: 1 << 20},
 	})
 }

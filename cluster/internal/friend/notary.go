@@ -19,14 +19,17 @@ type Silo interface {
 	Now() int64
 	// CatchUp waits until Receipts has all that was committed before the call.
 	CatchUp() error
-	// Receipts is that of the silo's commit.Ledger, and Lineage that of one of its positions.
-	Receipts(commit.Tag) (all []commit.Owned, position uint64)
+	// Receipts and Tap are those of the silo's commit.Ledger, and Lineage that of one of its positions.
+	Receipts(commit.Tag) []commit.Owned
+	Tap(variables []wire.ID, room int) (after uint64, end func() commit.Tapped)
 	Lineage(position uint64) grant.Lineage
 
 	// Rights says whether the device may share a scope, and write it.
 	Rights(grant.Scope) (write bool, err error)
 	// State returns a variable that the device may read, as of a position or later, and its marks.
 	State(id wire.ID, position uint64) (state, past []byte, err error)
+	// Advance joins deltas that the ledger has just made into what State has returned.
+	Advance(id wire.ID, state, past []byte, deltas [][]byte) (newState, newPast []byte, err error)
 
 	// Vet says why a parcel must not be looked at further: it is too heavy, or its author has seen what the cluster has lost.
 	Vet(*Opened) error
@@ -61,6 +64,9 @@ type Notary struct {
 	GrantTime time.Duration
 	Faults    Faults
 
+	// Forged counts the parcels whose signature was wrong.
+	Forged int
+
 	began int64
 }
 
@@ -94,7 +100,7 @@ func (n *Notary) issue(key []byte, scopes []grant.Scope) Answer {
 			a.Results[i] = failed(err)
 		} else {
 			g := grant.Grant{Principal: c.Principal, Scope: scope, Write: write, Serial: c.Serial, Until: c.Until}
-			a.Results[i] = Result{Outcome: Done, Signed: n.Authority.Seal(grant.OfGrant, g.Append(nil))}
+			a.Results[i] = Result{Outcome: Done, Signed: n.Authority.Seal(grant.OfGrant, g.Append(nil)), Veil: veil(n.Authority, g)}
 		}
 		if n.late() {
 			break
@@ -103,44 +109,51 @@ func (n *Notary) issue(key []byte, scopes []grant.Scope) Answer {
 	return a
 }
 
-// stateTries is how often a variable is read while hand-ins keep changing it.
-const stateTries = 3
+// reading is a variable as a replica has it.
+type reading struct {
+	state, past []byte
+	hash        [32]byte
+	err         error
+}
 
-// state makes statements. A replica may be ahead of the receipts. If these are still the same when the silo has caught up again,
-// it was not. A variable that never rests gets a statement all the same, which may contain more than it says.
+var errOvertaken = errors.New("the variable has changed too much while it was read")
+
+// state makes statements, all of one position of the ledger. Nobody knows the exact position of a replica's state. But it lies
+// between that of the ledger before it is read, and that after the silo has caught up. So the deltas in between bring it to the latter.
 func (n *Notary) state(wants []Want) ([]Result, error) {
-	results, counts := make([]Result, len(wants)), make([]uint64, len(wants))
-	for range stateTries {
-		var read []int
-		size := 0
-		for i, w := range wants {
-			if results[i].Outcome == Again && size < BatchBytes && (i == 0 || !n.late()) {
-				results[i], counts[i] = n.stateOne(w)
-				read = append(read, i)
-			}
-			size += len(results[i].Signed) + len(results[i].State)
-		}
-		if len(read) == 0 {
-			break
-		}
-		if err := n.Silo.CatchUp(); err != nil {
-			return nil, err
-		}
-		for _, i := range read {
-			if all, _ := n.Silo.Receipts(commit.TagOf(wants[i].Variable)); results[i].Outcome == Done && counted(all) != counts[i] {
-				results[i].Outcome = Again
-			}
-		}
+	readings, tapped, err := n.read(wants)
+	if err != nil {
+		return nil, err
+	}
+	results, size := make([]Result, len(wants)), 0
+	for i := 0; i < len(readings) && size < BatchBytes; i++ {
+		results[i] = n.stateOne(wants[i], readings[i], tapped)
+		size += len(results[i].Signed) + len(results[i].State)
 	}
 	return results, nil
 }
 
-// counted changes whenever one of some receipts does.
-func counted(all []commit.Owned) (sum uint64) {
-	for _, r := range all {
-		sum += r.Count * (uint64(r.Opening) | 1)
+// read reads the first variables, for which there is time and room.
+func (n *Notary) read(wants []Want) (readings []reading, tapped commit.Tapped, err error) {
+	ids := make([]wire.ID, len(wants))
+	for i, w := range wants {
+		ids[i] = w.Variable
 	}
-	return sum
+	after, end := n.Silo.Tap(ids, MaxState)
+	defer func() { tapped = end() }() // also if a hook panics
+	held, unknown := 0, 0
+	for _, w := range wants {
+		var r reading
+		r.state, r.past, r.err = n.Silo.State(w.Variable, after)
+		if r.hash = n.Authority.Hash(r.state); !bytes.Equal(r.hash[:], w.Hash) {
+			unknown += len(r.state)
+		}
+		readings, held = append(readings, r), held+len(r.state)
+		if unknown >= BatchBytes || held > MaxState || n.late() {
+			break
+		}
+	}
+	return readings, tapped, n.Silo.CatchUp()
 }
 
 // TooLarge is why a variable of so many bytes has no statement.
@@ -148,16 +161,22 @@ func TooLarge(size int) error {
 	return Refusal{fmt.Errorf("it takes %d bytes, and a shared variable may take %d. Split it over the keys of a family", size, MaxState)}
 }
 
-func (n *Notary) stateOne(w Want) (Result, uint64) {
-	all, position := n.Silo.Receipts(commit.TagOf(w.Variable))
-	state, past, err := n.Silo.State(w.Variable, position)
-	if err != nil {
-		return failed(err), 0
+func (n *Notary) stateOne(w Want, read reading, tapped commit.Tapped) Result {
+	trace := tapped.Variables[w.Variable]
+	if read.err != nil || trace == nil {
+		return failed(cmp.Or(read.err, errOvertaken))
 	}
-	sum := n.Authority.Hash(state)
-	s := Statement{Variable: w.Variable, Lineage: n.Silo.Lineage(position), At: n.Silo.Now(), Hash: sum[:], Past: past}
-	for _, r := range all {
-		if r.Variable != w.Variable || !r.Shared {
+	state, past, sum := read.state, read.past, read.hash
+	if !n.Faults.Passes(StatementCut, len(trace.Deltas) == 0) {
+		var err error
+		if state, past, err = n.Silo.Advance(w.Variable, state, past, trace.Deltas); err != nil {
+			return failed(err)
+		}
+		sum = n.Authority.Hash(state)
+	}
+	s := Statement{Variable: w.Variable, Lineage: n.Silo.Lineage(tapped.Position), At: n.Silo.Now(), Hash: sum[:], Past: past}
+	for _, r := range trace.Receipts {
+		if !r.Shared {
 			continue
 		}
 		r.Refusals = slices.Clone(r.Refusals)
@@ -169,10 +188,10 @@ func (n *Notary) stateOne(w Want) (Result, uint64) {
 	slices.SortFunc(s.Receipts, func(a, b Receipt) int { return cmp.Compare(a.Alias, b.Alias) })
 	body := s.Append(nil)
 	if size := len(body) + len(state); size > MaxState {
-		return failed(TooLarge(size)), 0
+		return failed(TooLarge(size))
 	}
 	if bytes.Equal(w.Hash, s.Hash) {
 		state = nil
 	}
-	return Result{Outcome: Done, Signed: n.Authority.Seal(grant.OfStatement, body), State: state}, counted(all)
+	return Result{Outcome: Done, Signed: n.Authority.Seal(grant.OfStatement, body), State: state}
 }

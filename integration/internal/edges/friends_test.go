@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
@@ -330,5 +331,56 @@ func TestASiloWithoutFriendsServesTheirDevices(t *testing.T) {
 		require.ErrorContains(t, d.Share(ctx, Notes.At(d, "us")), "Set silo.Config.Friends")
 		require.NoError(t, errors.Join(Notes.At(d, "us").Add(ctx, "wine"), d.Flush(ctx)))
 		require.Contains(t, d.Status().Waits, "serves no friends")
+	})
+}
+
+func TestABusyCounterShowsEachIncrementOfAFriendOnce(t *testing.T) {
+	inClub(t, graintest.Config{Lag: 20 * time.Millisecond}, func(t *testing.T, c *club) {
+		defer must(c.alice.Pipe(c.bob.Node))()
+		c.alice.Connect()
+		c.bob.Connect()
+		for n := range 100 {
+			require.NoError(t, Clicks.At(c.alice, "us").Add(c.ctx, 1))
+			time.Sleep(15 * time.Millisecond)
+			require.EqualValues(t, n+1, must(Clicks.At(c.bob, "us").Value(c.ctx)))
+		}
+	})
+}
+
+// page returns what all silos answer at a path.
+func (c *club) page(path string) string {
+	out := httptest.NewRecorder()
+	for i := range 3 {
+		c.Silo(i).Handler().ServeHTTP(out, httptest.NewRequest("GET", path, nil))
+	}
+	return out.Body.String()
+}
+
+func TestSilosReportTheirWorkForFriends(t *testing.T) {
+	grant := func(ctx context.Context, s silo.Sharing) (bool, error) {
+		switch s.Variable.Key() {
+		case "closed":
+			return false, errors.New("no")
+		case "slow":
+			<-ctx.Done()
+		}
+		return true, ctx.Err()
+	}
+	inClub(t, graintest.Config{Friends: &silo.Friends{Grant: grant}}, func(t *testing.T, c *club) {
+		c.note(c.alice, "wine")
+		c.meet(c.alice, c.bob)
+		c.visit(c.bob)
+		c.bob.Connect()
+		require.ErrorIs(t, c.bob.Share(c.ctx, Notes.At(c.bob, "closed")), grains.ErrDenied)
+		require.NotContains(t, c.page("/metrics"), `name="friends"`)
+		ctx, cancel := context.WithTimeout(c.ctx, 30*time.Second)
+		defer cancel()
+		require.Error(t, c.bob.Share(ctx, Notes.At(c.bob, "slow")))
+		for _, line := range []string{
+			`friend_changes_total{result="ok"} 1`, `friend_grants_total{result="refused"} 1`, `friend_states_total{result="ok"} [1-9]`,
+			`friend_bad_signatures_total 0`, `troubles?\w*{.*name="friends"`,
+		} {
+			require.Regexp(t, line, c.page("/metrics"))
+		}
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/gateway"
+	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
@@ -53,6 +54,7 @@ type Config struct {
 // Edges holds the sessions of a run.
 type Edges struct {
 	Config
+	tally friend.Tally
 
 	mu     sync.Mutex
 	host   *gateway.Host // nil until the first guest comes
@@ -126,8 +128,11 @@ func (s *Edges) Sessions() int {
 	return 0
 }
 
-// Examine reports the idempotency keys.
+// Examine reports the idempotency keys, and the work for friends.
 func (s *Edges) Examine(f *wire.Findings) {
+	if s.Friends != nil {
+		s.tally.Examine(f)
+	}
 	if host := s.Present(); host != nil {
 		host.Keys.Examine(f)
 	}

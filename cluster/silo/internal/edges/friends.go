@@ -26,7 +26,7 @@ func (s *Edges) friends() *gateway.FriendsConfig {
 		return nil
 	}
 	return &gateway.FriendsConfig{
-		Friends: *s.Friends, Cluster: s.Self.Store.Cluster(), Ledger: s.Ledger, Logger: s.Self.Log,
+		Friends: *s.Friends, Cluster: s.Self.Store.Cluster(), Ledger: s.Ledger, Logger: s.Self.Log, Tally: &s.tally,
 		Office: s.office, CatchUp: s.Past.CatchUp, Applied: s.Group.WaitApplied, Lineage: s.lineage,
 	}
 }

@@ -1,0 +1,49 @@
+package device
+
+import (
+	"maps"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/friend"
+)
+
+// Each message of a friend costs its principal some time. One that has spent more than burst is not read until that time has
+// passed. The costs are several times what the work takes, so most of the device's time stays its own.
+const (
+	messageCost, byteCost = 100 * time.Microsecond, 100 * time.Nanosecond
+	// signatureCost is not charged for a change that the device takes. The room for those is bounded.
+	signatureCost = 400 * time.Microsecond
+	// A hello or an inventory makes the device go through all that it has.
+	reviewCost, reviewCostEach = 10 * time.Millisecond, 5 * time.Microsecond
+
+	burst = 10 * time.Second
+	// longestPause also bounds the harm of a clock that is set back.
+	longestPause = 10 * time.Second
+)
+
+func (f *Friends) costOf(m *friend.Message) time.Duration {
+	cost := messageCost + time.Duration(len(m.Stated))*signatureCost
+	if m.Hello != nil || m.Inventory != nil {
+		cost += reviewCost + time.Duration(len(f.parcels)+len(f.commons))*reviewCostEach
+	}
+	return cost
+}
+
+// Pause returns how long the host waits before it reads on from a connection. It calls that after each message, with its size.
+func (f *Friends) Pause(id PeerID, size int) time.Duration {
+	l := f.link(id)
+	if l == nil || l.peer {
+		return 0
+	}
+	now := f.m.Now()
+	owed := max(0, time.Duration(f.spentUntil[l.who.Principal]-now))
+	owed = min(owed+l.spent+time.Duration(size)*byteCost, burst+longestPause)
+	l.spent, f.spentUntil[l.who.Principal] = 0, now+int64(owed)
+	return max(0, owed-burst)
+}
+
+// forgive forgets the principals that owe nothing. The others cannot get rid of their debt by connecting again.
+func (f *Friends) forgive() {
+	now := f.m.Now()
+	maps.DeleteFunc(f.spentUntil, func(_ string, until int64) bool { return until <= now })
+}

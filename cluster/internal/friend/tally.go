@@ -1,0 +1,66 @@
+package friend
+
+import (
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/grant"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Tally is what a silo reports of its work for friends. The zero value works, and it is safe for concurrent use.
+type Tally struct {
+	grants, statements, parcels outcomes
+	forged                      atomic.Uint64
+	serving, granting           wire.Failing
+}
+
+type outcomes [Never + 1]atomic.Uint64
+
+// troubleTime is how long a failure is reported. A device that stays online tries again much sooner.
+const troubleTime = time.Minute
+
+// Count counts the results of a request, and its parcels with a wrong signature.
+func (t *Tally) Count(r Request, a Answer, forged int) {
+	of := &t.grants
+	if len(r.Parcels) > 0 {
+		of = &t.parcels
+	} else if len(r.Wants) > 0 {
+		of = &t.statements
+	}
+	for _, result := range a.Results {
+		of[result.Outcome].Add(1)
+	}
+	t.forged.Add(uint64(forged))
+}
+
+// Served notes whether a request has failed as a whole.
+func (t *Tally) Served(err error) { t.serving.NoteFor(err, troubleTime) }
+
+// Undecided notes that the hooks have taken too long over a grant.
+func (t *Tally) Undecided(s grant.Scope) {
+	t.granting.NoteFor(fmt.Errorf("no answer in time about %.100v", s.Variable), troubleTime)
+}
+
+// Examine reports the metrics, and what fails now.
+func (t *Tally) Examine(f *wire.Findings) {
+	t.grants.report(f, "martinelli_friend_grants_total", "Grants that devices have asked for.")
+	t.statements.report(f, "martinelli_friend_states_total", "Signed states of shared variables that devices have asked for.")
+	t.parcels.report(f, "martinelli_friend_changes_total", "Changes and groups that devices have handed in for their friends.")
+	f.Figure("martinelli_friend_bad_signatures_total", "Changes of friends that were refused for a wrong signature.", float64(t.forged.Load()))
+	t.serving.Report(f, wire.Trouble{
+		Area: wire.AreaSilo, Name: "friends", What: "devices get no grants, and cannot hand in the changes of friends",
+		Next: "Check that a majority of the silos is up",
+	})
+	t.granting.Report(f, wire.Trouble{
+		Area: wire.AreaSilo, Name: "friends", What: "hooks take too long to decide on grants",
+		Next: "Check what Friends.Grant, Authorize and AuthorizeRead wait for",
+	})
+}
+
+func (o *outcomes) report(f *wire.Findings, name, help string) {
+	f.Figure(name, help, float64(o[Done].Load()), "result", "ok")
+	f.Figure(name, help, float64(o[Later].Load()), "result", "postponed")
+	f.Figure(name, help, float64(o[Never].Load()), "result", "refused")
+}

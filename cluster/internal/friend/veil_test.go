@@ -1,0 +1,44 @@
+package friend
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/grant"
+	"github.com/martinelli-go/martinelli/cluster/internal/grant/signing"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+func TestAGrantIsReadOnlyWithinItsScope(t *testing.T) {
+	t.Parallel()
+	authority := signing.NewAuthority([]byte("secret"), "c")
+	key := func(key string) grant.Scope { return grant.Scope{Variable: wire.NewID("cards", key)} }
+	under := func(key string) grant.Scope { return grant.Scope{Variable: wire.NewID("cards", key), Prefix: true} }
+	long := strings.Repeat("x", MaxOverlap+1)
+	for _, c := range []struct {
+		shown, own grant.Scope
+		read       bool
+	}{
+		{key("a/1"), key("a/1"), true},
+		{under("a/"), key("a/1"), true},
+		{under(""), under("a/"), true},
+		{under(long[1:]), key(long), true},
+		{under(long), under(long), true},
+		{under(long), key(long), false},
+		{key("a/"), key("a/1"), false},
+		{key("a/1"), under("a/"), false},
+		{under("b/"), key("a/1"), false},
+		{under(""), grant.Scope{Variable: wire.NewID("lists", "a")}, false},
+	} {
+		signed := veil(authority, grant.Grant{Principal: "alice", Scope: c.shown}).Grant
+		require.NotContains(t, string(signed), "cards")
+		judge := Judge{Scheme: authority.Scheme, Authority: authority.Public}
+		grants := judge.Grants("alice", [][]byte{signed})
+		Unveil(grants, []Share{{Scope: c.own, Veil: veil(authority, grant.Grant{Scope: c.own})}})
+		require.Equal(t, c.read, grants[0].Scope == c.shown, "%+v", c)
+	}
+	guessed := veil(signing.NewAuthority([]byte("guess"), "c"), grant.Grant{})
+	require.NotEqual(t, guessed.Labels, veil(authority, grant.Grant{}).Labels)
+}
