@@ -3,7 +3,7 @@ import { MartinelliError, typed } from "./errors.js";
 import { httpLink, type HttpOptions } from "./http.js";
 import { type Link, type Request, requestFor } from "./protocol.js";
 import { type CallOptions, eventKeyLifetime, iterate, perform, type Policy } from "./retry.js";
-import type { GrainRef, Method, SagaRef, StreamRef } from "./schema.js";
+import type { Family, GrainRef, Method, SagaRef, StreamRef } from "./schema.js";
 import { type Store, writePolicy } from "./store.js";
 import type { LiveRef, VariableRef } from "./variables.js";
 
@@ -59,6 +59,8 @@ export interface HttpClient {
   grain<I>(ref: GrainRef<I>, options?: CallOptions): I;
   /** Reads a variable, a view or a page once. */
   get<T>(ref: LiveRef<T>, options?: Omit<CallOptions, "idempotencyKey">): Promise<T>;
+  /** Asks the silos for the keys of a family whose variables hold something. */
+  keys<K>(family: Family<K, LiveRef<unknown>>, options?: Omit<CallOptions, "idempotencyKey">): Promise<K[]>;
   /** Returns the methods that change a variable. */
   variable<W>(ref: VariableRef<unknown, W>, options?: CallOptions): W;
   /** Returns the methods of a saga's run. */
@@ -128,11 +130,18 @@ export function callsOver(settings: HttpOptions, socket?: Link, store?: Store): 
       return decoded(whole, ref.decode);
     },
 
+    keys({ single, keys }, options) {
+      const texts = send({ op: "keys", name: single.target.name }, { ...options, repeatable: true });
+      return decoded(texts, (all) => (all as Json[]).map((text) => keys.decode(text)));
+    },
+
     variable: (ref, options) =>
       ref.writer(async (encode) => {
         const body = encoded(encode);
-        if (store && !hasOwnKey(options)) await store.write(ref, body, timed(options));
-        else await send({ ...requestFor("write", ref.target), body }, writePolicy(body, options));
+        if (store && !hasOwnKey(options)) return store.write(ref, body, timed(options));
+        // This write goes past the store, and must not overtake those that wait there.
+        const turn = options?.idempotencyKey ? store?.drain?.(timed(options)) : undefined;
+        await send({ ...requestFor("write", ref.target), body }, { ...writePolicy(body, options), turn });
       }),
 
     saga({ target, data, signals }, options) {

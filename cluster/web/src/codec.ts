@@ -125,6 +125,13 @@ const newer = /* @__PURE__ */ Symbol("newer fields");
 
 type Struct = Record<string, unknown> & { [newer]?: JsonObject };
 
+/** Encodes a field that is left out, as zero. Beside an unknown field it is probably misspelled, and its value would be lost. */
+function leftOut(name: string, given: object, fields: object): null {
+  const unknown = Object.keys(given).find((other) => !Object.hasOwn(fields, other));
+  if (unknown) throw new TypeError(`The field ${name} is missing, and ${unknown} is unknown. Use the names of the generated type`);
+  return null;
+}
+
 /** The fields come from a function, so that structs can contain each other. */
 export function struct<T>(declare: () => { [N in keyof T]: Codec<T[N]> }): Codec<T> {
   return lazy(() => {
@@ -132,7 +139,10 @@ export function struct<T>(declare: () => { [N in keyof T]: Codec<T[N]> }): Codec
     return {
       encode(value) {
         const given = value as Struct;
-        return { ...mapValues(fields, (codec, name) => (given[name] === undefined ? null : codec.encode(given[name]))), ...given[newer] };
+        const known = mapValues(fields, (codec, name) =>
+          given[name] === undefined ? leftOut(name, given, fields) : codec.encode(given[name]),
+        );
+        return { ...known, ...given[newer] };
       },
       decode(value) {
         const given = (value ?? {}) as JsonObject;

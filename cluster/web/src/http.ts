@@ -47,7 +47,7 @@ function route(request: Request): { method: string; path: string } {
     .filter((segment) => segment !== undefined)
     .map(encodeURIComponent)
     .join("/");
-  const reads = op === "read" || ["status", "data", "result"].includes(method);
+  const reads = op === "read" || op === "keys" || ["status", "data", "result"].includes(method);
   return { method: reads ? "GET" : "POST", path: `/${path}?${query.toString()}`.replace(/\?$/, "") };
 }
 

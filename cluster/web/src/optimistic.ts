@@ -2,7 +2,7 @@ import type { Json } from "./codec.js";
 import type { Change, Update } from "./protocol.js";
 import { counts, type Source } from "./store.js";
 
-/** A value, or the elements of a collection by their identities. It is never changed in place. */
+/** A value, or the elements of a collection by their identities. */
 type State = Json | Map<string, Json>;
 
 /** The elements that a write adds, by their identities. Those that it removes are undefined. */
@@ -24,15 +24,11 @@ export function patchOf({ identify }: Source, change: Change): Patch {
   return patch;
 }
 
-function patched(elements: Map<string, Json>, patches: Patch[]): Map<string, Json> {
-  const result = new Map(elements);
-  for (const patch of patches) {
-    for (const [identity, element] of patch) {
-      if (element === undefined) result.delete(identity);
-      else result.set(identity, element);
-    }
+function apply(elements: Map<string, Json>, patch: Patch): void {
+  for (const [identity, element] of patch) {
+    if (element === undefined) elements.delete(identity);
+    else elements.set(identity, element);
   }
-  return result;
 }
 
 /** Predicts a value. A take is left out: only the silos know whether there are rights for it. */
@@ -87,12 +83,12 @@ export class OptimisticValue {
     if (value !== undefined) {
       this.#latest = identify ? new Map((value as Json[]).map((element) => [identify(element), element])) : value;
     } else if (this.#latest instanceof Map) {
-      this.#latest = patched(this.#latest, [patchOf(this.#source, { add: added, remove: removed })]);
+      apply(this.#latest, patchOf(this.#source, { add: added, remove: removed }));
     }
+    if (acknowledged && this.#layers.has(acknowledged)) this.#layers.set(acknowledged, "contained");
+    if (this.#isCurrent) return;
     this.#isCurrent = true;
-    for (const [layer, state] of this.#layers) {
-      if (layer === acknowledged || state === "applied") this.#layers.set(layer, "contained");
-    }
+    for (const [layer, state] of this.#layers) if (state === "applied") this.#layers.set(layer, "contained");
   }
 
   /** Returns what to show, or undefined before the first value. */
@@ -108,13 +104,9 @@ export class OptimisticValue {
 
     // A write of a multi-value register replaces all its values.
     const assigned = layers.at(-1)?.change.set;
-    return assigned === undefined
-      ? [
-          ...patched(
-            this.#base,
-            layers.map(({ patch }) => patch),
-          ).values(),
-        ]
-      : [assigned];
+    if (assigned !== undefined) return [assigned];
+    const elements = layers.length > 0 ? new Map(this.#base) : this.#base;
+    for (const { patch } of layers) apply(elements, patch);
+    return [...elements.values()];
   }
 }

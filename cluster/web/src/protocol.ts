@@ -2,7 +2,7 @@ import type { Json } from "./codec.js";
 
 /** A request as the WebSocket carries it. Over HTTP its fields become the path, the query and the body. */
 export interface Request {
-  op: "call" | "read" | "watch" | "write" | "publish" | "events" | "saga" | "outcome" | "observe";
+  op: "call" | "read" | "keys" | "watch" | "write" | "publish" | "events" | "saga" | "outcome" | "observe";
   name?: string;
   key?: string | undefined;
   method?: string;

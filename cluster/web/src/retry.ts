@@ -21,7 +21,7 @@ export interface Policy extends CallOptions {
   /** For how many milliseconds a try may be repeated under its key. */
   keyLifetime?: number;
   /** The first try waits for this. */
-  turn?: Promise<unknown>;
+  turn?: Promise<unknown> | undefined;
   /** Is called when a try has ended with an unknown fate. */
   onDoubt?: () => void;
 }

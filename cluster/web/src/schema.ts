@@ -79,9 +79,16 @@ export function stream<E>(name: string, event: Codec<E>): StreamRef<E> {
   return { target: { name }, event };
 }
 
-/** Declares a family: one variable, stream or group of a view for each key. */
-export function by<K, R extends { target: object }>(keys: Codec<K>, single: R): (key: K) => R {
-  return (key) => ({ ...single, target: { ...single.target, key: keys.encode(key) } });
+/** One variable, stream or group of a view for each key. */
+export interface Family<K, R> {
+  (key: K): R;
+  readonly keys: Codec<K>;
+  /** What its references have in common. */
+  readonly single: R;
+}
+
+export function by<K, R extends { target: object }>(keys: Codec<K>, single: R): Family<K, R> {
+  return Object.assign((key: K) => ({ ...single, target: { ...single.target, key: keys.encode(key) } }), { keys, single });
 }
 
 /** Names one run of a saga. `D` is its data, and `S` has the values of its signals. */

@@ -18,6 +18,8 @@ export interface Store {
   /** Reports the whole value, at first and after each change. An error ends the watch, and so does a call of the result. */
   watch(source: Source, onValue: (whole: Json) => void, onError: (error: MartinelliError) => void): () => void;
   write(source: Source, change: Change, options?: CallOptions): Promise<void>;
+  /** Waits until the silos have the writes that have resolved. Only a store that keeps writes has it. */
+  drain?(options?: CallOptions): Promise<void>;
   close(): void;
 }
 

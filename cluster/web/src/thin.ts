@@ -1,3 +1,4 @@
+import { Pacer, Semaphore } from "./bursts.js";
 import type { Json } from "./codec.js";
 import type { MartinelliError } from "./errors.js";
 import { type Layer, OptimisticValue, patchOf } from "./optimistic.js";
@@ -28,6 +29,9 @@ interface Activity {
   busy: Map<string, Promise<void>>;
   watches: Set<Watch>;
 }
+
+/** A silo refuses more than 1,024 open requests of a socket. Writes leave most of them to calls and watches. */
+const mostOpenWrites = 256;
 
 /** The only part of a register, a flag or a counter. No element has this identity. */
 const wholeValue = "";
@@ -67,6 +71,7 @@ export function same(a: Json, b: Json | undefined): boolean {
 export class ThinStore implements Store {
   readonly #socket: Socket;
   readonly #activities = new Map<string, Activity>();
+  readonly #openWrites = new Semaphore(mostOpenWrites);
 
   constructor(socket: Socket) {
     this.#socket = socket;
@@ -80,12 +85,13 @@ export class ThinStore implements Store {
     const activity = this.#activityOf(source);
     const value = new OptimisticValue(source);
     let shown: Json | undefined;
-    const show = () => {
+    const pacer = new Pacer(() => {
       const whole = value.show();
       if (whole === undefined || same(whole, shown)) return;
       shown = whole;
       onValue(whole);
-    };
+    });
+    const show = () => pacer.request(activity.writes.size);
     const watch = { value, show };
     const unfollow = this.#socket.follow({
       begin(during) {
@@ -103,6 +109,7 @@ export class ThinStore implements Store {
     });
     const stop = () => {
       unfollow();
+      pacer.cancel();
       if (activity.watches.delete(watch)) this.#release(source, activity);
     };
     for (const write of activity.writes.values()) value.add(write);
@@ -134,7 +141,8 @@ export class ThinStore implements Store {
   #begin(source: Source, activity: Activity, layer: Layer, options: CallOptions): Write {
     const request = { ...requestFor("write", source.target), body: layer.change };
     const before = awaitedBy(layer).flatMap((part) => activity.busy.get(part) ?? []);
-    const turn = Promise.allSettled(before).then(() => {
+    const turn: Promise<void> = Promise.allSettled(before).then(async () => {
+      await this.#openWrites.enter(done);
       write.isReplaceable = false;
     });
     const onDoubt = () => {

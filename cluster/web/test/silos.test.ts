@@ -56,6 +56,8 @@ for (const by of ["http", "socket"]) {
     await assert.rejects(client.grain(app.Room("vault")).who(), { code: "Denied", fate: "not-run", status: 403 });
     await assert.rejects(client.grain(app.Room("a")).fail("panic"), { code: "Panic" });
     await assert.rejects(client.variable(app.Likes("a")).add(0.5), { code: "NotSent", fate: "not-run" });
+    const misspelled = { owner: by, Title: "lost", open: true } as unknown as app.Card;
+    await assert.rejects(client.variable(app.Cards).add(misspelled), { code: "NotSent", message: /title is missing, and Title/ });
     await assert.rejects(client.outcome("no id"), { code: "BadRequest" });
   });
 
@@ -116,6 +118,15 @@ for (const by of ["http", "socket"]) {
     await check(app.Title(by), () => client.variable(app.Title(by)).set(""), "");
     await check(app.Motto(by), () => client.variable(app.Motto(by)).set("m"), ["m"]);
     for (const on of [true, false]) await check(app.Lit(by), () => client.variable(app.Lit(by)).set(on), on);
+  });
+
+  test(`${by}: the keys of a family have their type`, async (t) => {
+    const client = open(t);
+    const key = 2n ** 60n + BigInt(by.length);
+    assert.ok(!(await client.keys(app.Visits)).includes(key));
+    await client.variable(app.Visits(key)).add(1);
+    await eventually(async () => assert.ok((await client.keys(app.Visits)).includes(key)));
+    assert.deepEqual(await client.keys(app.Armed), []);
   });
 
   test(`${by}: views and pages follow their variable`, async (t) => {

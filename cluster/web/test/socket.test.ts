@@ -339,3 +339,24 @@ test("a cancelled write does not let the next overtake an earlier one", async (t
   }
   await Promise.all([first, last]);
 });
+
+test("a burst of writes shows in batches, and leaves room for other requests", async (t) => {
+  const { client, silo, pass } = scripted(t);
+  const sizes: number[] = [];
+  client.watch(Items("a"), (items) => sizes.push(items.length));
+  await silo.welcome();
+  const watch = await silo.take("watch");
+  await silo.say({ id: watch.id, update: { value: [] } });
+  const all = Promise.allSettled(Array.from({ length: 1100 }, (_, i) => client.variable(Items("a")).add(String(i))));
+  await pass(100);
+  assert.equal(sizes.at(-1), 1100);
+  const sent = await silo.rest();
+  assert.equal(sent.length, 256);
+  for (const [i, { id, body }] of sent.entries()) {
+    assert.deepEqual(body, { add: [String(i)] });
+    if (i % 2) await silo.say({ id: watch.id, update: { added: [String(i)] }, ack: id });
+    await silo.say(i % 2 ? { id } : { id, error: problem("Denied", "not-run") });
+  }
+  await all;
+  assert.deepEqual(sizes.slice(64), [64, 1100, 550]);
+});

@@ -12,7 +12,7 @@ import type { EdgeNode } from "../src/offline/program.js";
 import { Tab } from "../src/offline/tab.js";
 import { onAbort } from "../src/retry.js";
 import type { Change, Store } from "../src/store.js";
-import { Cards, Items, Likes, Open } from "./app.js";
+import { Cards, Items, Likes, Lit, Open } from "./app.js";
 
 const counter = Likes("a");
 
@@ -233,4 +233,35 @@ test("a removal first fetches its variable, unless the node has shown the elemen
       [op],
     );
   }
+});
+
+test("a write of a flag first fetches it, unless the node has shown the opposite", () => {
+  for (const [json, op] of Object.entries({ true: "write", false: "watch" })) {
+    const line = new Driven();
+    line.connect();
+    line.store.watch(Lit("a"), () => undefined, assert.ifError);
+    line.listener.message({ type: "values", values: [{ ids: ["tab/1"], json }] });
+    void line.store.write(Lit("a"), { set: false });
+    assert.equal(line.sent.findLast((message) => message.type === "ask")?.ask.op, op);
+  }
+});
+
+test("a burst of writes shows in batches, and a new watcher gets all of it", async ({ mock }) => {
+  mock.timers.enable({ apis: ["setTimeout"] });
+  const line = new Driven();
+  line.connect();
+  line.store.watch(counter, (value) => line.shown.push(value), assert.ifError);
+  line.listener.message({ type: "values", values: [{ ids: ["tab/1"], json: "0" }] });
+  line.sent = [];
+  const burst = () => Array.from({ length: 200 }, () => line.store.write(counter, { increment: 1 }));
+  const writes = burst();
+  mock.timers.tick(100);
+  writes.push(...burst());
+  const later: Json[] = [];
+  line.store.watch(counter, (value) => later.push(value), assert.ifError);
+  writes.push(...burst());
+  for (const { id } of line.sent) line.listener.message({ type: "end", id });
+  await Promise.all(writes);
+  assert.deepEqual(line.shown.slice(64), [64, 200, 400, 600]);
+  assert.deepEqual(later, [400, 600]);
 });

@@ -1,6 +1,5 @@
 import type { Json } from "../codec.js";
 import { fromProblem, MartinelliError, notify } from "../errors.js";
-import type { Layer } from "../optimistic.js";
 import type { CallOptions } from "../retry.js";
 import { type Change, counts, type Source, type Store } from "../store.js";
 import type { VariableRef } from "../variables.js";
@@ -10,23 +9,7 @@ import { bounded, Requests } from "./requests.js";
 import { Topic, type Watcher } from "./topic.js";
 import { type Group, loading, type OfflineStatus, type OfflineStore, type Refusal } from "./types.js";
 import { layerOf } from "./value.js";
-
-interface Edit {
-  id: string;
-  source: Source;
-  layer: Layer;
-  /** It was made on a value of the thin store, which the node's copy may lack. */
-  isAhead: boolean;
-}
-
-interface Write {
-  edits: Edit[];
-  options: CallOptions;
-  /** "repeated": its first host has ended. */
-  state: "queued" | "sent" | "repeated";
-  resolve: (result: null) => void;
-  reject: (error: unknown) => void;
-}
+import { type Edit, missingTheirElements, undoes, type Write, Writes } from "./writes.js";
 
 function closedError(): MartinelliError {
   return new MartinelliError({
@@ -36,13 +19,8 @@ function closedError(): MartinelliError {
   });
 }
 
-/** Says whether a change only undoes what the copy has on which it is made. That holds for removals and flags. */
-function undoes(change: Change): boolean {
-  return change.remove !== undefined || change.delete !== undefined || typeof change.set === "boolean";
-}
-
 function staleError(): MartinelliError {
-  const message = "The offline copy may be older than the value that was shown. Repeat the change when the node is online";
+  const message = "The offline copy lacks what this change removes, or is older than what was shown. Repeat it when the node is online";
   return new MartinelliError({ code: "NotHeld", message, fate: "not-run" });
 }
 
@@ -55,7 +33,7 @@ export class Tab implements OfflineStore {
   readonly #topics = new Map<string, Topic>();
   readonly #listeners = new Set<(status: OfflineStatus) => void>();
   /** Only the first is under way. So one number in the store tells the next host which writes were made. */
-  readonly #writes: Write[] = [];
+  readonly #writes = new Writes();
   #lastWrite = 0;
   #isCatchingUp = false;
   /** How many writes the thin store makes for lack of a node. A node that comes after all waits for them. */
@@ -143,8 +121,12 @@ export class Tab implements OfflineStore {
   }
 
   async flush(options?: CallOptions): Promise<void> {
-    if (this.#writes.length > 0) await this.#write([], options); // It ends after all that are queued.
+    if (this.#writes.first) await this.#write([], options); // It ends after all that are queued.
     await this.#ask({ op: "flush" }, options);
+  }
+
+  async drain(options?: CallOptions): Promise<void> {
+    if (!this.#failure) await this.flush(options);
   }
 
   redo(...refusals: Refusal[]): Promise<void> {
@@ -207,12 +189,11 @@ export class Tab implements OfflineStore {
     const id = idOf(source.target);
     const known = this.#topics.get(id);
     if (known) return known.add(watcher);
-    const layersOf = ({ edits }: Write) => edits.filter((edit) => edit.id === id).map(({ layer }) => layer);
     const topic: Topic = new Topic(source, {
       thin: this.#thin,
       requests: this.#requests,
-      unsaved: () => this.#writes.flatMap(layersOf),
-      inDoubt: () => this.#writes[0]?.state === "repeated" && layersOf(this.#writes[0]).length > 0,
+      unsaved: () => this.#writes.of(id),
+      inDoubt: () => this.#writes.first?.state === "repeated" && this.#writes.first.edits.some((edit) => edit.id === id),
       isAlone: () => this.#failure !== undefined,
       ended: () => this.#topics.get(id) === topic && this.#topics.delete(id),
     });
@@ -232,7 +213,7 @@ export class Tab implements OfflineStore {
     if (this.#failure) return this.#writeThin({ edits, options }, this.#failure);
     await bounded(this.#limits(options), (resolve, reject) => {
       const write: Write = { edits, options, state: "queued", resolve, reject };
-      this.#writes.push(write);
+      this.#writes.add(write);
       this.#moved(write);
       return () => {
         if (write.state !== "queued") return "unknown";
@@ -249,30 +230,41 @@ export class Tab implements OfflineStore {
     const mayBeInView = undoes(change) && [...this.#topics.values()].some((topic) => !topic.isVariable && topic.changesOver);
     const layer = layerOf(source, change);
     // The page may know an element from a query or a call.
-    const mayBeLacking = undoes(change) && [...layer.patch.keys()].some((identity) => !this.#topics.get(id)?.holds(identity));
-    return { id, source, layer, isAhead: wasShown || mayBeInView || mayBeLacking };
+    const mayBeLacking = undoes(change) && !this.#topics.get(id)?.holds(layer);
+    return { ...layer, id, source, isAhead: wasShown || mayBeInView || mayBeLacking };
   }
 
-  /** Brings the node's copy up to date for the writes that are queued now. A removal from an older copy would remove nothing. */
+  /**
+   * Brings the node's copy up to date for the writes that are queued now. A removal from an older copy would remove nothing.
+   * So without a silo, those that the copy cannot make fail.
+   */
   #catchUp({ id, source }: Edit): void {
     if (this.#isCatchingUp) return;
     this.#isCatchingUp = true;
-    const writes = [...this.#writes];
-    const finish = (isStale: boolean) => {
-      stop();
-      for (const write of writes) {
-        const edits = write.edits.filter((edit) => edit.id === id && edit.isAhead);
-        if (isStale && write.state === "queued" && edits.some(({ layer }) => undoes(layer.change))) {
-          write.reject(staleError());
-          this.#remove(write);
-        }
-        for (const edit of edits) edit.isAhead = false;
+    const writes = new Map(this.#writes.of(id));
+    const finish = (stale: Write[] = []) => {
+      for (const write of stale.filter(({ state }) => state === "queued")) {
+        write.reject(staleError());
+        this.#remove(write);
       }
+      for (const edit of writes.keys()) edit.isAhead = false;
       this.#isCatchingUp = false;
       this.#sendWrite();
     };
-    const proceed = () => finish(false);
-    const missing = () => finish(this.#topics.get(id)?.changesOver === true);
+    const proceed = () => {
+      stop();
+      finish();
+    };
+    const missing = () => {
+      stop();
+      const doubtful = [...writes].filter(([edit]) => edit.isAhead && undoes(edit.change)).map(([, write]) => write);
+      const { identify, target } = source;
+      if (this.#topics.get(id)?.changesOver) return finish(doubtful);
+      if (!identify || doubtful.length === 0) return finish();
+      this.#ask({ op: "read", target }, { timeout: Infinity })
+        .then((copy) => missingTheirElements(writes, new Set((copy as Json[]).map(identify))))
+        .then(finish, () => finish(doubtful));
+    };
     const stop = this.#requests.begin({ op: "watch", target: source.target, overtake: true }, { value: proceed, end: proceed, missing });
     if (this.#state() === "offline") missing();
   }
@@ -281,7 +273,7 @@ export class Tab implements OfflineStore {
     if (!edit || second || this.#life.signal.aborted) throw failure;
     this.#thinWrites++;
     try {
-      await this.#thin.write(edit.source, edit.layer.change, options);
+      await this.#thin.write(edit.source, edit.change, options);
     } finally {
       this.#thinWrites--;
       this.#advance();
@@ -289,10 +281,7 @@ export class Tab implements OfflineStore {
   }
 
   #remove(write: Write): void {
-    const index = this.#writes.indexOf(write);
-    if (index < 0) return;
-    this.#writes.splice(index, 1);
-    this.#moved(write);
+    if (this.#writes.remove(write)) this.#moved(write);
   }
 
   #moved({ edits }: Write): void {
@@ -302,7 +291,7 @@ export class Tab implements OfflineStore {
   }
 
   #sendWrite(): void {
-    const write = this.#writes[0];
+    const write = this.#writes.first;
     if (write?.state !== "queued" || !this.#hasHost || this.#thinWrites > 0) return;
     const ahead = write.edits.find(({ isAhead }) => isAhead);
     if (ahead) {
@@ -311,12 +300,12 @@ export class Tab implements OfflineStore {
     }
     write.state = "sent";
     for (const { id } of write.edits) this.#topics.get(id)?.freeze();
-    const edits = write.edits.map(({ source, layer }) => ({ target: source.target, change: layer.change }));
+    const edits = write.edits.map(({ source, change }) => ({ target: source.target, change }));
     const end = (error: MartinelliError | undefined) => {
       if (error) {
         write.reject(error);
       } else {
-        for (const { id, layer } of write.edits) this.#topics.get(id)?.stored(layer);
+        for (const edit of write.edits) this.#topics.get(edit.id)?.stored(edit);
         write.resolve(null);
       }
       this.#remove(write);
@@ -347,10 +336,10 @@ export class Tab implements OfflineStore {
   #down(failure?: MartinelliError): void {
     this.#hasHost = false;
     this.#failure ??= failure;
-    if (this.#writes[0]?.state === "sent") this.#writes[0].state = "repeated";
+    if (this.#writes.first?.state === "sent") this.#writes.first.state = "repeated";
     if (failure) {
       this.#requests.abandon(failure);
-      for (const write of this.#writes.splice(0)) {
+      for (const write of this.#writes.takeAll()) {
         write.state = "sent";
         this.#writeThin(write, failure).then(() => write.resolve(null), write.reject);
       }
@@ -374,7 +363,7 @@ export class Tab implements OfflineStore {
   #tellStatus(): void {
     const { offline, storage, pending = 0, refused = 0 } = this.#node ?? {};
     const error = this.#failure ?? (offline && this.#state() === "offline" ? fromProblem(offline) : undefined);
-    const unsaved = this.#writes.filter(({ edits }) => edits.length > 0).length;
+    const { unsaved } = this.#writes;
     this.status = { state: this.#state(), error, storageError: storage && fromProblem(storage), unsaved, pending, refused };
     for (const listener of this.#listeners) notify(() => listener(this.status));
   }

@@ -1,3 +1,4 @@
+import { Pacer } from "../bursts.js";
 import type { Json } from "../codec.js";
 import { type MartinelliError, typed } from "../errors.js";
 import type { Layer } from "../optimistic.js";
@@ -19,7 +20,7 @@ export interface Surroundings {
   thin: Store;
   requests: Requests;
   /** The writes that no host has confirmed. */
-  unsaved(): Layer[];
+  unsaved(): ReadonlyMap<Layer, unknown>;
   /** A host has ended during a write. Until the next has answered, nobody knows whether values contain it. */
   inDoubt(): boolean;
   /** No node is to be expected. */
@@ -38,6 +39,7 @@ export class Topic {
   readonly #tab: Surroundings;
   readonly #value: Value;
   readonly #watchers = new Set<Watcher>();
+  readonly #pacer = new Pacer(() => this.#tell());
   /** Writes that the node has stored, and that `#value` lacks. */
   #stored: Layer[] = [];
   #shown: Json | undefined;
@@ -58,8 +60,10 @@ export class Topic {
   }
 
   add(watcher: Watcher): () => void {
+    const before = this.#shown;
     this.#watchers.add(watcher);
-    if (this.#shown !== undefined) watcher.onValue(this.#shown);
+    this.#pacer.flush();
+    if (before !== undefined && before === this.#shown) watcher.onValue(before);
     return () => this.#watchers.delete(watcher) && this.tidy();
   }
 
@@ -90,16 +94,22 @@ export class Topic {
     this.freeze();
     if (!this.isAhead) return;
     this.#guarded(() => this.stored(layerOf(this.#source, change)));
-    this.show();
+    this.#pacer.request(this.#stored.length);
   }
 
-  /** Says whether the node's copy is known to have an element. */
-  holds(identity: string): boolean {
-    return !this.isAhead && this.#value.has(identity);
+  /** Says whether the node's copy is known to have all that a write undoes. */
+  holds({ change, patch }: Layer): boolean {
+    if (this.isAhead) return false;
+    const isFlag = change.set !== undefined && !this.#source.identify;
+    return isFlag ? this.#value.is(!change.set) : [...patch.keys()].every((identity) => this.#value.has(identity));
   }
 
   show(): void {
-    const whole = this.#value.under([...this.#stored, ...this.#tab.unsaved()]);
+    if (this.#shown !== undefined) this.#pacer.request(this.#tab.unsaved().size);
+  }
+
+  #tell(): void {
+    const whole = this.#value.under([...this.#stored, ...this.#tab.unsaved().keys()]);
     if (whole === undefined || same(whole, this.#shown)) return;
     this.#shown = whole;
     // A watcher may write. Those after it then get the newest value.
@@ -114,6 +124,7 @@ export class Topic {
   end(error?: MartinelliError): void {
     const watchers = [...this.#watchers];
     this.#watchers.clear();
+    this.#pacer.cancel();
     this.#leaveThin();
     this.#leaveNode();
     this.#tab.ended();
@@ -169,7 +180,8 @@ export class Topic {
     this.isAhead = isThin;
     this.#value.replace(whole);
     this.#stored = [];
-    this.show();
+    if (this.#shown === undefined) this.#tell();
+    else this.show();
   }
 
   /** The node may still have what Silo.API does not serve. */

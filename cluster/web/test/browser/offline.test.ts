@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
+import { cp, mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
 import { after, afterEach, before, test } from "node:test";
 
-import { Items, Likes, Notes } from "../app.js";
-import { eventually } from "../cluster.js";
+import { Items, Likes, Notes, Prices, Title } from "../app.js";
+import { eventually, startSilo } from "../cluster.js";
 import { neverWentBack, paintsBeforeTheNode, threeTabs } from "./bars.js";
 import { becomes, isFirefox, shows, World } from "./world.js";
 
@@ -11,6 +13,7 @@ before(() => world.start());
 after(() => world.stop());
 afterEach(async () => {
   await world.closeTabs();
+  await world.standIn();
   world.mend();
   assert.deepEqual(world.errors.splice(0), []);
 });
@@ -53,6 +56,46 @@ test("a removal of what only the socket has shown is made, or fails", async () =
     if (!hasSilo) await tab.close();
   }
   await eventually(async () => assert.deepEqual(await world.elsewhere("jo").get(Items("jo")), ["milk"]));
+});
+
+test("without a silo, a removal of what the copy lacks fails, and a write with a key overtakes none", async () => {
+  const tab = await world.open("/?user=kim");
+  const silos = world.elsewhere("kim");
+  await tab.evaluate(async () => {
+    await app.client.offline.hold(app.web.Notes("kim"), app.web.Prices("kim"));
+    await app.client.variable(app.web.Notes("kim")).add("old");
+    await app.client.offline.flush();
+  });
+  world.cut(/^\/edge/);
+  await silos.variable(Notes("kim")).add("unseen");
+  await silos.variable(Prices("kim")).set("unseen", 1n);
+  const codes = await tab.evaluate(() => {
+    const { client, web, codeOf } = app;
+    const { add, remove } = client.variable(web.Notes("kim"));
+    const refused = [
+      remove("old", "unseen"),
+      client.variable(web.Prices("kim")).remove("unseen"),
+      client.offline.group((group) => {
+        group.variable(web.Notes("kim")).add("half");
+        group.variable(web.Notes("kim")).remove("unseen");
+      }),
+    ];
+    return Promise.all([...refused, Promise.all([remove("old"), add("new"), remove("new")]).then(() => "made")].map(codeOf));
+  });
+  assert.deepEqual(codes, ["NotHeld", "NotHeld", "NotHeld", "made"]);
+
+  const fate = await tab.evaluate(async () => {
+    const keyed = (timeout?: number) => app.client.variable(app.web.Title("kim"), { idempotencyKey: "k", timeout }).set("second");
+    await app.client.variable(app.web.Title("kim")).set("first");
+    app.writes.push(keyed());
+    return keyed(200).catch((error: unknown) => (error as { fate: string }).fate);
+  });
+  assert.equal(fate, "not-run");
+  world.mend();
+  await tab.evaluate(() => Promise.all([...app.writes, app.client.offline.flush()]));
+  await becomes(tab, () => app.client.offline.status.state, "online");
+  await tab.evaluate(() => app.client.variable(app.web.Notes("kim")).remove("unseen", "never there"));
+  await eventually(async () => assert.deepEqual([await silos.get(Notes("kim")), await silos.get(Title("kim"))], [[], "second"]));
 });
 
 test("three tabs write offline, the one with the store is killed, and each change arrives once", async () => {
@@ -165,8 +208,8 @@ test("a frozen tab gives the store up", { skip: isFirefox && "Firefox freezes no
   const other = await world.open("/?user=ida");
   const tools = await frozen.createCDPSession();
   await tools.send("Page.setWebLifecycleState", { state: "frozen" });
+  await becomes(other, () => app.hasStore(), true);
   await other.evaluate(() => app.like());
-  assert(await other.evaluate(() => app.hasStore()));
   await tools.send("Page.setWebLifecycleState", { state: "active" });
   await other.close();
   await frozen.evaluate(() => app.like());
@@ -201,4 +244,50 @@ test("a page whose node cannot be fetched works online, until the node comes", a
   world.mend();
   await shows(tab, "online, 0 pending, 1 likes, 0 items");
   await neverWentBack(tab, 1);
+});
+
+test("tabs hand back what a restore has lost, and do not mix two clusters", async (t) => {
+  const dir = await mkdtemp(`${tmpdir()}/martinelli-`);
+  t.after(() => world.standIn().then(() => rm(dir, { recursive: true })));
+  const serveFrom = async (name: string) => world.standIn(await startSilo("-data", `${dir}/${name}`));
+  await serveFrom("first");
+  await world.standIn();
+  await cp(`${dir}/first`, `${dir}/copy`, { recursive: true });
+  await serveFrom("first");
+  const [one, other] = [await world.open("/?user=lee"), await world.open("/?user=lee")];
+  const bothShow = (text: string) => Promise.all([one, other].map((tab) => shows(tab, text)));
+  for (const tab of [one, other]) await tab.evaluate(() => app.like().then(() => app.client.offline.flush()));
+  await world.elsewhere("lee").variable(Items("lee")).add("lost");
+  await bothShow("online, 0 pending, 2 likes, 1 items");
+
+  await serveFrom("copy");
+  await becomes(other, () => app.client.offline.status.error?.code, "WentBack");
+  await other.evaluate(() => app.like());
+  await bothShow("offline, 1 pending, 3 likes, 1 items");
+  await Promise.all([one, other].map((tab) => tab.evaluate(() => app.client.offline.handBack())));
+  await bothShow("online, 0 pending, 3 likes, 0 items");
+  await eventually(async () => assert.equal(await world.elsewhere("lee").get(Likes("lee")), 3));
+
+  await world.standIn();
+  await becomes(other, () => app.client.offline.status.error?.code, "OtherCluster");
+  await other.evaluate(() => app.like());
+  await bothShow("offline, 1 pending, 4 likes, 0 items");
+  await Promise.all([one, other].map((tab) => tab.evaluate(() => app.client.offline.startOver())));
+  await bothShow("online, 0 pending, 0 likes, 0 items");
+  await Promise.all([one, other].map((tab) => tab.evaluate(async () => app.client.offline.redo(...(await app.client.get(app.Refusals))))));
+  await bothShow("online, 0 pending, 1 likes, 0 items");
+});
+
+test("a full store refuses a write, takes it back, and has room again when the silos have the rest", async () => {
+  const tab = await world.open("/?user=max&maxPending=5000");
+  await shows(tab, "online, 0 pending, 0 likes, 0 items");
+  world.cut();
+  const add = (letter: string) =>
+    tab.evaluate((item) => app.codeOf(app.client.variable(app.web.Items("max")).add(item)), letter.repeat(2000));
+  assert.deepEqual([await add("a"), await add("b"), await add("c")], ["undefined", "undefined", "Full"]);
+  await shows(tab, "offline, 2 pending, 0 likes, 2 items");
+  world.mend();
+  await tab.evaluate(() => app.client.offline.flush());
+  await add("c");
+  await shows(tab, "online, 0 pending, 0 likes, 3 items");
 });

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";
-import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
+import { createServer, type IncomingMessage, request as forward, type ServerResponse } from "node:http";
 import { type AddressInfo, connect } from "node:net";
 import { extname } from "node:path";
 import type { Duplex } from "node:stream";
@@ -34,6 +34,8 @@ function startBrowser(port: number): Promise<Browser> {
     const extraPrefsFirefox = {
       ...Object.fromEntries(Object.entries(proxy).map(([name, value]) => [`network.proxy.${name}`, value])),
       "network.trr.mode": 5,
+      // Each tab gets a process of its own, so that one can be killed.
+      "dom.ipc.processCount.webIsolated": 64,
       // Otherwise Firefox delays a WebSocket for up to a minute after those that failed.
       "network.websocket.delay-failed-reconnects": false,
     };
@@ -50,11 +52,25 @@ function startBrowser(port: number): Promise<Browser> {
   return launch({ executablePath, args, pipe: true, timeout: 120_000 });
 }
 
+/** Returns the ids of the processes in which this Firefox runs pages. */
+function contentProcesses(browser: Browser): number[] {
+  const lines = execFileSync("ps", ["-A", "-o", "pid=,ppid=,comm="], { encoding: "utf8" }).trim().split("\n");
+  const all = lines
+    .map((line) => line.trim().split(/ +/))
+    .map(([id, parent, ...name]) => ({ id: Number(id), parent: Number(parent), name }));
+  const family = new Set([browser.process()?.pid]);
+  for (const member of family) for (const { id, parent } of all) if (parent === member) family.add(id);
+  return all.filter(({ id, name }) => family.has(id) && name.join(" ").startsWith("Isolated Web")).map(({ id }) => id);
+}
+
 /** A browser, three silos, and between them a web server whose network can be cut. The thin client and the node get different silos. */
 export class World {
   readonly #server = createServer((request, response) => void this.#serve(request, response));
   readonly #sockets = new Map<Duplex, string>();
   readonly #silos: Silo[] = [];
+  /** The processes that Firefox has started for each tab. */
+  readonly #processes = new Map<Page, number[]>();
+  #standIn: Silo | undefined;
   #browser: Browser | undefined;
   #tabs: Page[] = [];
   #cut: RegExp | undefined;
@@ -90,6 +106,13 @@ export class World {
     this.#cut = undefined;
   }
 
+  /** Kills the last stand-in, and puts a lone silo at the cluster's address. Without one, the cluster is back. */
+  async standIn(silo?: Silo): Promise<void> {
+    const last = this.#standIn;
+    this.#standIn = silo;
+    await last?.kill();
+  }
+
   /** Holds back the WebAssembly until the result is called. */
   delayNode(): () => void {
     const over = new AbortController();
@@ -99,7 +122,7 @@ export class World {
 
   /** Returns a client whose network is never cut. */
   elsewhere(token: string): HttpClient {
-    return createHttpClient({ url: this.#silos.map(({ url }) => url), token });
+    return createHttpClient({ url: this.#standIn?.url ?? this.#silos.map(({ url }) => url), token });
   }
 
   async open(path: string): Promise<Page> {
@@ -108,13 +131,23 @@ export class World {
     this.#tabs.push(tab);
     // Firefox reports a WebSocket that fails as an error of the page.
     tab.on("pageerror", (error) => /connection to .*ws:/.test(String(error)) || this.errors.push(error));
+    const before = isFirefox ? contentProcesses(this.#browser) : [];
     await tab.goto(`http://127.0.0.1:${this.#port}${path}`, { timeout: 120_000 });
+    const after = isFirefox ? contentProcesses(this.#browser) : [];
+    const started = after.filter((id) => !before.includes(id));
+    this.#processes.set(tab, started);
     return tab;
   }
 
-  /** Crashes the tab's process. Firefox has no command for that, so its tab is closed. */
+  /** Crashes the tab's process. */
   async kill(tab: Page): Promise<void> {
-    if (isFirefox) return tab.close();
+    if (isFirefox) {
+      const [id, ...others] = this.#processes.get(tab) ?? [];
+      assert(id && others.length === 0, "the tab has one process of its own");
+      process.kill(id, "SIGKILL");
+      this.#tabs = this.#tabs.filter((other) => other !== tab); // Firefox no longer answers for it.
+      return;
+    }
     const crashed = new Promise((resolve) => tab.once("error", resolve));
     (await tab.createCDPSession()).send("Page.crash").catch(() => undefined); // It never answers.
     await crashed;
@@ -124,8 +157,14 @@ export class World {
     for (const tab of this.#tabs.splice(0).reverse()) if (!tab.isClosed()) await tab.close();
   }
 
-  async #serve({ url = "" }: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
+    const { url = "", method, headers } = request;
     if (!url.startsWith("/") || this.#cut?.test(url)) return void response.destroy();
+    if (url.startsWith("/api/")) {
+      const far = forward(new URL(url, (this.#standIn ?? this.#silos[0])?.url), { method, headers });
+      far.on("response", (answer) => answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)));
+      return void request.pipe(far).on("error", () => response.destroy());
+    }
     const path = new URL(url, "http://127.0.0.1").pathname.replace(/^\/$/, "/index.html");
     if (path.endsWith(".wasm")) await this.#download;
     const file = await readFile(`build/page${path}`).catch(() => undefined);
@@ -134,7 +173,7 @@ export class World {
   }
 
   #relay({ url = "", headers }: IncomingMessage, socket: Duplex): void {
-    const silo = this.#silos[url === "/edge" ? 1 : 0];
+    const silo = this.#standIn ?? this.#silos[url === "/edge" ? 1 : 0];
     if (!silo || this.#cut?.test(url)) return void socket.destroy();
     const far = connect(Number(new URL(silo.url).port), "127.0.0.1");
     const end = () => {
