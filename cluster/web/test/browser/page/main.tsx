@@ -1,4 +1,4 @@
-// The application of the tests in browsers. The query names the user, and may name another login or build.
+// The application of the tests in browsers. The query names the user, and may name another login, build or maxPending.
 import { createClient } from "@martinelli/client";
 import { erase, keysOf, offline, Pending, Refusals } from "@martinelli/client/offline";
 import { MartinelliProvider, useLive, useOfflineStatus } from "@martinelli/client/react";
@@ -7,13 +7,14 @@ import { createRoot } from "react-dom/client";
 import { built } from "../../../src/offline/files.js";
 import * as web from "../../app.js";
 
-let isDeaf = false;
+let host: string | undefined;
+let ignoredHost: string | undefined;
 globalThis.BroadcastChannel = class extends BroadcastChannel {
   constructor(name: string) {
     super(name);
-    this.addEventListener("message", (event: MessageEvent<{ type: string }>) => {
-      if (event.data.type === "host") isDeaf = false;
-      if (isDeaf) event.stopImmediatePropagation();
+    this.addEventListener("message", (event: MessageEvent<{ type: string; host?: string }>) => {
+      if (event.data.type === "host") host = event.data.host;
+      if (ignoredHost && event.data.host === ignoredHost) event.stopImmediatePropagation();
     });
   }
 };
@@ -29,7 +30,8 @@ if (query.has("aged")) {
   await file.close();
 }
 const node = built && query.has("next") ? { ...built, wasm: `${built.wasm}?next` } : undefined;
-const client = createClient({ url: "/api", token: query.get("login") ?? user, timeout: 120_000, offline: offline({ user, node }) });
+const store = offline({ user, node, maxPending: Number(query.get("maxPending")) });
+const client = createClient({ url: "/api", token: query.get("login") ?? user, timeout: 120_000, offline: store });
 
 const root = createRoot(document.getElementById("root") as HTMLElement);
 
@@ -42,7 +44,7 @@ const exposed = {
   codeOf: (request: Promise<unknown>) => request.then(String, (error: unknown) => (error as { code: string }).code),
   unmount: () => root.unmount(),
   /** Loses what the present host says from now on. */
-  deafen: () => (isDeaf = true),
+  deafen: () => (ignoredHost = host),
   usesJournal: async () => (await (await (await journal(false)).getFile()).text()).includes("likes"),
   async hasStore() {
     const { held = [] } = await navigator.locks.query();
