@@ -1,0 +1,186 @@
+package device
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// The devices of a world, with their disks and their connections.
+
+type simDevice struct {
+	*Machine
+	name    string
+	skew    int64
+	blind   bool // it holds nothing
+	disk    map[string][]byte
+	relaxed [][]Record // written, and not durable
+	drafts  []draft
+	session *simSession
+
+	heard   bool      // of a peer, since it was last at rest with a silo
+	watcher wire.Tail // keeps copy equal to what the device shows
+	copy    wire.Object
+
+	answered, settled ids // whose answers it has heard, and has heard before its last sync
+}
+
+type draft struct {
+	Record
+	id    int
+	rest  []Record // of a group
+	group ids
+}
+
+// simWire is one direction of a connection between peers.
+type simWire struct {
+	id       PeerID
+	from, to *simDevice
+	queue    [][]byte
+}
+
+func (w *world) add(d *simDevice) {
+	d.name, w.devices = string(rune('A'+len(w.devices))), append(w.devices, d)
+}
+
+func (w *world) skew() int64 {
+	if w.mutated.restores {
+		return 0 // a store cannot tell that a write was from the future when a peer or a copy handed it in
+	}
+	return int64(pick(w.r, []time.Duration{0, 0, time.Second, -time.Hour, time.Hour, -9000 * 24 * time.Hour, 9000 * 24 * time.Hour}))
+}
+
+func (w *world) open(d *simDevice) {
+	d.Machine = New(Config{
+		Kinds: map[string]wire.Kind{w.id.Kind(): wire.NewVariable(w.id.Kind(), wire.VariableKind{Lattice: w.lattice})},
+		Now:   func() int64 { return w.now + d.skew }, Steady: func() int64 { return w.now },
+		Random: w.r.Uint64, Keep: 1 << 62, MaxPending: 1 << 20, Peers: w.peers, faults: w.mutated.faults,
+		MaxAcknowledged: map[bool]int{false: 1 << 20, true: 400}[w.mutated.keepsLittle],
+		Trees:           !w.mutated.noTrees && !(w.mutated.mesh == 4 && d.name == "D" && w.copies),
+	})
+	for _, key := range slices.Sorted(maps.Keys(d.disk)) {
+		ok(d.Load(key, d.disk[key]))
+	}
+	d.Start()
+	w.act(d)
+}
+
+// act does what a device's machine asks for.
+func (w *world) act(d *simDevice) {
+	effects := d.Take()
+	if len(effects.Records) > 0 {
+		d.relaxed = append(d.relaxed, effects.Records)
+	}
+	for _, s := range effects.Sends {
+		if h := s.Message.HandIn; h != nil {
+			for _, c := range h.Changes {
+				id, _ := untrace(c.Op)
+				w.require(d.settled&id == 0 || w.peers, "%s hands %b in again, whose answer it has had", d.name, id)
+			}
+		}
+		if d == w.oldPeer {
+			s.Message.Can = 0
+		}
+		b := s.Message.Append(nil)
+		if s.To == Silo {
+			d.session.up = append(d.session.up, b)
+		}
+		for _, l := range w.wires {
+			if l.from == d && l.id == s.To {
+				w.require(s.Message.Group == nil || l.to != w.oldPeer, "%s sends a group to an earlier build", d.name)
+				l.queue = append(l.queue, b)
+			}
+		}
+	}
+}
+
+func write(disk map[string][]byte, batches ...[]Record) {
+	for _, r := range slices.Concat(batches...) {
+		if disk[r.Key] = r.Value; r.Value == nil {
+			delete(disk, r.Key)
+		}
+	}
+}
+
+// sync makes all records of a device durable, and tells it.
+func (w *world) sync(d *simDevice) {
+	write(d.disk, d.relaxed...)
+	for _, c := range d.drafts {
+		write(d.disk, []Record{c.Record}, c.rest)
+		w.acknowledged |= 1<<c.id | c.group
+	}
+	d.Stored(len(d.drafts))
+	d.relaxed, d.drafts, d.settled = nil, nil, d.answered
+	w.act(d)
+}
+
+// survivor is what a crash leaves of a device's disk.
+func (w *world) survivor(d *simDevice) map[string][]byte {
+	disk := maps.Clone(d.disk)
+	kept := w.r.IntN(len(d.relaxed) + 1)
+	if write(disk, d.relaxed[:kept]...); kept == len(d.relaxed) && w.r.IntN(2) == 0 {
+		for _, c := range d.drafts {
+			write(disk, []Record{c.Record}, c.rest)
+		}
+	}
+	return disk
+}
+
+func (w *world) restart(d *simDevice) {
+	w.disconnect(d)
+	for _, other := range w.devices {
+		w.part(d, other)
+	}
+	d.disk, d.relaxed, d.drafts, d.answered = w.survivor(d), nil, nil, d.settled
+	d.heard = d.heard || w.peers // what it has heard may be on its disk again
+	w.open(d)
+}
+
+func (w *world) connect(d *simDevice) {
+	if d.session != nil {
+		return
+	}
+	s := &simSession{device: d, replica: pick(w.r, w.replicas[:]), mark: w.mark, old: w.oldSilo}
+	if err := w.greet(d, pick(w.r, []int{400, 1 << 20})+map[bool]int{true: 600}[w.mutated.groups]); err != nil {
+		w.require(w.lostEra != 0, "%s: %v", d.name, err)
+		if w.act(d); w.r.IntN(3) > 0 {
+			w.handBack(d)
+		}
+		return
+	}
+	d.session, w.sessions = s, append(w.sessions, s)
+	w.act(d)
+}
+
+// disconnect ends a session. A hand-in that has reached the silo may still reach the ledger.
+func (w *world) disconnect(d *simDevice) {
+	if s := d.session; s != nil {
+		s.ended, s.up, s.fetches, s.held, d.session = true, nil, nil, nil, nil
+		d.Disconnect()
+		w.act(d)
+	}
+}
+
+func (w *world) meet(a, b *simDevice) {
+	if a == b || slices.ContainsFunc(w.wires, func(l *simWire) bool { return l.from == a && l.to == b }) {
+		return
+	}
+	w.met++
+	w.wires = append(w.wires, &simWire{id: w.met, from: a, to: b}, &simWire{id: w.met, from: b, to: a})
+	for _, d := range []*simDevice{a, b} {
+		d.Meet(w.met)
+		w.act(d)
+	}
+}
+
+func (w *world) part(a, b *simDevice) {
+	w.wires = slices.DeleteFunc(w.wires, func(l *simWire) bool {
+		between := l.from == a && l.to == b || l.from == b && l.to == a
+		if between {
+			l.from.Part(l.id)
+		}
+		return between
+	})
+}
