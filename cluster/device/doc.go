@@ -20,6 +20,7 @@
 //   - A log is in causal order.
 //   - A change that waits holds up only later changes of its own variable, unless a group follows it (group_order.go).
 //   - The changes of a group are stored, shown, sent and taken back together (group.go).
+//   - The bases have all of an applied group, or none of it (cut.go).
 //   - A change that is refused stays until the application dismisses it, or makes it again.
 //   - Nothing is exchanged with a cluster that lacks what the device has seen (past.go), until the device has started over.
 //

@@ -57,6 +57,49 @@ func takeStoredBatch(b []byte, v *storedBatch) (err error) {
 	return err
 }
 
+func putCut(b []byte, v *Cut) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.Position))
+	b = wire.AppendString(b, 2, string(v.Grouped))
+	for i := range v.Ranges {
+		b = protowire.AppendString(append(b, 0x1a), string(v.Ranges[i]))
+	}
+	return b
+}
+
+func takeCut(b []byte, v *Cut) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Position = uint64(raw)
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Grouped = Kinds(raw)
+		case 3:
+			if len(v.Ranges) >= MaxPrefixes {
+				return f.Errorf("more than %d ranges", MaxPrefixes)
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Ranges = append(v.Ranges, string(raw))
+		}
+	}
+	return err
+}
+
 // Append appends the encoding to b.
 func (v *Message) Append(b []byte) []byte { return putMessage(b, v) }
 
@@ -113,6 +156,11 @@ func putMessage(b []byte, v *Message) []byte {
 		b = append(b, 0xca, 0x01, 0)
 		b = wire.Sealed(putListed(b, v.Listed), len(b))
 	}
+	if v.Cut != nil {
+		b = append(b, 0xd2, 0x01, 0)
+		b = wire.Sealed(putCut(b, v.Cut), len(b))
+	}
+	b = wire.AppendBool(b, 27, v.InBatch)
 	return b
 }
 
@@ -325,6 +373,23 @@ func takeMessage(b []byte, v *Message, c *decoder) (err error) {
 			var x Listed
 			err = takeListed(raw, &x)
 			v.Listed = new(x)
+		case 26:
+			if v.Cut != nil {
+				return f.Errorf("it comes twice")
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x Cut
+			err = takeCut(raw, &x)
+			v.Cut = new(x)
+		case 27:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.InBatch = bool(raw)
 		default:
 			err = skip(f)
 		}
@@ -373,6 +438,7 @@ func putListed(b []byte, v *Listed) []byte {
 	b = wire.AppendString(b, 5, string(v.Reason))
 	b = wire.AppendBool(b, 6, v.Denied)
 	b = wire.AppendBool(b, 7, v.TooMany)
+	b = wire.AppendBool(b, 8, v.Again)
 	return b
 }
 
@@ -427,6 +493,12 @@ func takeListed(b []byte, v *Listed) (err error) {
 				return bad
 			}
 			v.TooMany = bool(raw)
+		case 8:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Again = bool(raw)
 		}
 	}
 	return err
@@ -828,6 +900,8 @@ func putMeta(b []byte, v *meta) []byte {
 	b = wire.AppendUint(b, 16, uint64(v.spareFrom))
 	b = wire.AppendBool(b, 17, v.whole)
 	b = wire.AppendBool(b, 18, v.ahead)
+	b = wire.AppendUint(b, 19, uint64(v.cut))
+	b = wire.AppendString(b, 20, string(v.grouped))
 	return b
 }
 
@@ -933,6 +1007,18 @@ func takeMeta(b []byte, v *meta) (err error) {
 				return bad
 			}
 			v.ahead = bool(raw)
+		case 19:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.cut = uint64(raw)
+		case 20:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.grouped = Kinds(raw)
 		}
 	}
 	return err
@@ -1088,6 +1174,7 @@ func putHeader(b []byte, v *variable) []byte {
 	b = v.appendHasPieces(b, 7)
 	b = wire.AppendBool(b, 8, v.audit.differs)
 	b = wire.AppendBool(b, 9, v.created)
+	b = wire.AppendBool(b, 10, v.newKey)
 	return b
 }
 
@@ -1160,6 +1247,12 @@ func takeHeader(b []byte, v *variable) (err error) {
 				return bad
 			}
 			v.created = bool(raw)
+		case 10:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.newKey = bool(raw)
 		}
 	}
 	return err

@@ -1,8 +1,7 @@
 package device
 
 import (
-	"slices"
-
+	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -28,20 +27,28 @@ func (p *party) changeGroup(g *guest) {
 	}
 }
 
-// hasRestOfGroup says that a device has restarted between the statements of an applied group. It cannot sign the rest alone, so
-// friends get that from the silos.
-func (p *party) hasRestOfGroup(g *guest) bool {
-	return slices.ContainsFunc(g.f.parcels, func(rest *parcel) bool {
-		id, _ := untrace(rest.members[0].Op)
-		return id&p.applied != 0 && len(rest.members) < int(rest.members[0].Group.Size)
-	})
+// noteWithheld notes which applied changes a device cannot pass on with its statements, because it does not share their variables
+// with the receiver. A dishonest one may leave out any.
+func (p *party) noteWithheld(c *cable, m friend.Message) {
+	if len(m.Stated) == 0 {
+		return
+	}
+	for _, id := range partyThings {
+		unshared := !c.from.f.granted(id, p.now) || !c.to.f.granted(id, p.now) || p.plan.stormy && c.from.knows+c.to.knows > 2
+		if unshared || p.lapsed || c.from == p.mallory && p.plan.dishonest {
+			c.to.unheard |= p.in(id) & p.applied
+		}
+	}
+	c.to.unheard |= c.from.unheard
 }
 
 // showsWholeGroups checks that a device shows all of each group, or none.
 func (p *party) showsWholeGroups(g *guest, shown, waiting, unreadable ids) {
 	for _, group := range p.groups {
-		whole := group.members&waiting == 0 || group.members&^(shown|unreadable) == 0
-		partlyStated := p.plan.twin && group.members&p.applied != 0 // peers pass on what is left of a group
-		p.require(whole || partlyStated || p.twoFaced || p.lapsed, "%s shows %b of the group %b", g.name, shown&group.members, group.members)
+		lacks := group.members &^ (shown | unreadable)
+		if group.members&waiting == 0 {
+			lacks &^= g.unheard
+		}
+		p.require(group.members&shown == 0 || lacks == 0 || p.twoFaced, "%s shows %b of the group %b", g.name, shown&group.members, group.members)
 	}
 }

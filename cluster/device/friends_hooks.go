@@ -24,6 +24,9 @@ type friendly interface {
 
 	// holdsBase says that what the silo has sent of a variable waits for a statement.
 	holdsBase(*variable) bool
+	// lags says that such a variable keeps the bases from moving to the silo's cut, and moved follows when they do.
+	lags(*variable) bool
+	moved()
 	// holdsUp says that an entry must not be handed in before a friend's change.
 	holdsUp(*entry) bool
 	// ties says that a log must not go to peers, which would hand it in without the friend's change that it has observed.

@@ -31,6 +31,10 @@ type friendLink struct {
 	looked  uint64    // the order up to which parcels were offered
 	waiting bool      // for Next
 
+	row      map[wire.ID]*coming // statements that are taken together
+	inRow    bool                // more of them are to come
+	sentMore bool                // the device's last message has promised another
+
 	missed bool   // it has sent what the device could not use then
 	told   uint64 // the device's progress at its last inventory
 	due    int    // the tick at which a change that it has sent is no longer dated in the future; 0 for none
@@ -87,6 +91,7 @@ func (f *Friends) endLinks() {
 func (f *Friends) tickLinks() {
 	f.endLinks()
 	for _, l := range f.links {
+		f.takeRow(l)
 		caughtUp := l.missed && l.told != f.news() && f.ticks%retryTicks == 0
 		if caughtUp || l.due != 0 && f.ticks >= l.due {
 			f.tell(l)
@@ -235,11 +240,11 @@ func (f *Friends) Receive(from PeerID, message friend.Message) error {
 		if err != nil {
 			return l.blame("statement", err)
 		}
-		if !f.hearStatement(from, stated, s) {
-			l.missed = true
-		} else if l.statements != nil {
-			l.statements[s.Variable] = s.Version()
-		}
+		f.collect(l, &coming{Stated: stated, statement: s})
+	}
+	if isOffer := message.Hello == nil && message.Inventory == nil && !message.Next; isOffer {
+		l.inRow = message.More && len(message.Parcels) == 0
+		f.takeRow(l)
 	}
 	if f.unsifted {
 		f.sift()
@@ -296,7 +301,7 @@ func (f *Friends) hearParcel(l *friendLink, signed []byte) error {
 
 // offer sends one message with what the other side lacks: statements first, because parcels rest on them.
 func (f *Friends) offer(l *friendLink) {
-	if l.numbers == nil || l.waiting || len(l.owed) == 0 && l.looked == f.orders || f.Credentials() == nil {
+	if l.numbers == nil || l.waiting || len(l.owed) == 0 && l.looked == f.orders && !l.sentMore || f.Credentials() == nil {
 		return
 	}
 	var message friend.Message
@@ -323,7 +328,8 @@ func (f *Friends) offer(l *friendLink) {
 	if l.waiting = message.More; !message.More {
 		l.looked = f.orders
 	}
-	if size > 0 {
+	promised := l.sentMore
+	if l.sentMore = message.More; size > 0 || promised {
 		l.spent = min(l.spent+time.Duration(size)*byteCost, burst/10) // a friend that only listens piles up no debt
 		f.send(l, message)
 	}

@@ -17,6 +17,7 @@ type parcel struct {
 	members []member
 	order   uint64 // in which the device has shown them
 	place   uint64
+	kept    bool // see keepWhole
 	friend.Carried
 
 	*friend.Opened // nil for one in the logs; the rest is about a friend's
@@ -478,6 +479,7 @@ func (f *Friends) rethread(p *parcel) (waits bool) {
 			f.thread(*one)
 		}
 	}
+	f.keepWhole(p, waits)
 	return waits
 }
 

@@ -63,6 +63,8 @@ type desk struct {
 	outdated []*common // some may be up to date, or forgotten
 	unfit    map[wire.ID]*common
 
+	waitsSince int // the tick from which statements have waited for the cut; 0 if none does
+
 	loaded  bool                 // there may be parcels to hand in
 	putOff  map[commit.Owner]int // the tick before which those of an author are not tried again
 	blocked map[*entry]int       // the tick since which an entry is held up
@@ -77,6 +79,9 @@ func (f *Friends) changeDesk() {
 	m := f.m
 	f.desk = desk{link: m.silo, loaded: true, unfit: map[wire.ID]*common{}, putOff: map[commit.Owner]int{}, blocked: map[*entry]int{}}
 	maps.DeleteFunc(f.declined, func(_ strand, d decline) bool { return !d.final })
+	for _, c := range f.commons {
+		c.next = nil
+	}
 	if f.progress++; m.silo == nil {
 		return
 	}
@@ -133,7 +138,7 @@ func (f *Friends) awaitsNames(one member) bool {
 	case c.doubts > 0 && f.expectsStatement(c) && !v.dormant:
 		return slices.ContainsFunc(v.observed(one.Op, false), func(r crdt.Run) bool { return !r.Actor.IsOpening() })
 	}
-	return c.tied && f.observesFriend(one)
+	return c.tied && f.observesFriend(one) && !f.namesCome(c, one)
 }
 
 func (f *Friends) heard(message Message) {
@@ -159,7 +164,7 @@ func (f *Friends) heard(message Message) {
 
 func (f *Friends) holdsBase(v *variable) bool {
 	c := f.commons[v.id]
-	return c != nil && (c.outdated || c.asking) && !c.lapsed
+	return c != nil && (c.next != nil || (c.outdated || c.asking) && !c.lapsed)
 }
 
 func (f *Friends) expectsStatement(c *common) bool {
@@ -205,6 +210,7 @@ func (f *Friends) tickDesk() {
 			f.lapse(c)
 		}
 	}
+	f.hurryCut(waiting)
 	d.loaded = true
 	if len(d.blocked) == 0 {
 		return
@@ -403,8 +409,9 @@ func (f *Friends) takeStatements(a *Ask, results []friend.Result) {
 			if bytes.Equal(s.Hash, a.Request.Wants[i].Hash) {
 				result.State = a.states[i]
 			}
-			f.takeStatement(v, Silo, friend.Stated{Statement: result.Signed, State: result.State}, s)
-			if f.stated(c, a); v.dormant {
+			if !f.takeOfSilo(v, &coming{Stated: friend.Stated{Statement: result.Signed, State: result.State}, statement: s}) {
+				result, c.retry = friend.Result{Outcome: friend.Again}, f.ticks+1
+			} else if f.stated(c, a); v.dormant {
 				m.askForNew()
 			}
 		}
@@ -419,7 +426,7 @@ func (f *Friends) takeStatements(a *Ask, results []friend.Result) {
 		default:
 			f.outdate(c.id)
 		}
-		if c.asking = false; c.outdated && len(result.Signed) > 0 && a.fetches == m.fetches && m.current(v) {
+		if c.asking = false; c.outdated && c.next == nil && len(result.Signed) > 0 && a.fetches == m.fetches && m.current(v) {
 			v.arrived = false // the statement has all that the fetch has brought, and a busy variable may never settle
 		}
 		m.settle(v)
@@ -431,7 +438,7 @@ func (f *Friends) stated(c *common, a *Ask) {
 	c.since, c.lapsed, c.unfit, c.doubts = f.ticks, false, "", max(0, c.doubts-1)
 	delete(f.desk.unfit, c.id)
 	for _, one := range c.layer {
-		if one.parcel.counted && !f.inBase(one) && slices.Contains(a.parcels, one.parcel) {
+		if one.parcel.counted && one.Number > c.latest().receipt(one.strand.alias).Count && slices.Contains(a.parcels, one.parcel) {
 			f.decline(one.parcel, true)
 		}
 	}

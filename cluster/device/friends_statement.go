@@ -30,6 +30,8 @@ type common struct {
 	lapsed   bool   // it has waited for too long, so its base moves without
 	doubts   int    // how many are to come before the device knows whether the silos have what it has given up
 	unfit    string // why the silo gives none
+
+	next *coming // waits for the silo's cut
 }
 
 func (f *Friends) common(id wire.ID) *common {
@@ -75,8 +77,6 @@ func (c *common) lineage() grant.Lineage {
 	}
 	return c.statement.Lineage
 }
-
-func isEmpty(v *variable) bool { return v.base == nil || v.base.Hash() == 0 }
 
 // follows says whether the device keeps a statement of a variable, which may be nil.
 func (f *Friends) follows(v *variable) bool {
@@ -313,14 +313,14 @@ func (v *variable) observed(op []byte, all bool) (runs []crdt.Run) {
 // A friend may have signed two changes under one number, and the ledger may have taken the other. Its dots then belong to other
 // elements, and silos would refuse an operation that removes those. So where the base can tell, only the right ones are kept.
 func (f *Friends) translate(v *variable, e *entry) {
-	c := f.commons[v.id]
+	c := f.commons[v.id].latest()
 	counted := func(r crdt.Run) bool { return !r.Actor.IsOpening() && r.From <= c.receipt(r.Actor).Dots }
 	if e.done || c.lineage() == nil || !slices.ContainsFunc(v.observed(e.Op, false), counted) {
 		return
 	}
 	right := []crdt.Run{{Actor: commit.Actor, From: 1, To: 1 << 62}}
 	if v.byValue(e.Op) {
-		again, _ := v.baseState().Prepare(0, e.Op) // byValue has just prepared it
+		again, _ := f.commons[v.id].latestState(v).Prepare(0, e.Op) // byValue has just prepared it
 		right = v.observed(again, true)
 	}
 	op, err := v.renamed(e.Op, func(run crdt.Run, each func(crdt.Run)) {

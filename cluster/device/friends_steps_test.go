@@ -6,6 +6,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/internal/grant"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // operation returns a random one for a variable; nil if the device makes none now.
@@ -52,7 +53,7 @@ func (p *party) changeAtSilo(id wire.ID) {
 	delta, own, err := p.lattice.Effect(1<<63, p.owns[id], must(p.states[id].Prepare(p.now, op)))
 	p.note(e, id)
 	p.owns[id], p.applied, p.direct = own, p.applied|1<<e.id, p.direct|1<<e.id
-	p.spread(id, must(delta, err))
+	p.spread(commit.Delta{Variable: id, Bytes: must(delta, err)})
 }
 
 // revocation is of a principal, or of the key of a variable.
@@ -166,7 +167,6 @@ func (p *party) picnic() {
 	}
 	hers, his := p.alice.shows(ready...), p.bob.shows(ready...)
 	hindered := p.shaken || p.lapsed || p.private || len(p.groups) > 0 && (p.plan.twin || len(ready) < 3)
-	hindered = hindered || p.hasRestOfGroup(p.alice) || p.hasRestOfGroup(p.bob)
 	p.require(hers == his || hindered, "alice shows %b, and bob %b", hers, his)
 	hindered = hindered || p.withheld(his)
 	if hindered && p.r.IntN(16) > 0 { // Bob's patience takes many ticks

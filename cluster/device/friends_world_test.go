@@ -84,6 +84,7 @@ type party struct {
 	bulletin  grant.Bulletin
 	states    map[wire.ID]*tracedState
 	owns      map[wire.ID][]byte
+	cut       *Cut   // nil before the first group
 	banned    bool   // Mallory gets no more grants for forAll
 	steady    bool   // nothing fails
 	jammed    string // the author whose entries always fail when a friend hands them in
@@ -101,9 +102,10 @@ type guest struct {
 	drafted         ids
 	visit           *visit
 
-	made   ids // and stored
-	knows  int64
-	sights map[wire.ID]*sight
+	made    ids // and stored
+	unheard ids // see noteWithheld
+	knows   int64
+	sights  map[wire.ID]*sight
 }
 
 // visit is a session with the silo. Requests overtake messages, and each other.
@@ -230,6 +232,7 @@ func (p *party) act(g *guest) {
 }
 
 func (p *party) deliverToPeer(c *cable, m Message) {
+	c.to.unheard |= c.from.unheard
 	err := c.to.Receive(c.id, m)
 	if p.act(c.to); errors.Is(err, errSigned) {
 		p.part(c.from, c.to)
@@ -253,6 +256,7 @@ func (p *party) deliver(c *cable, m friend.Message) {
 	if m.Hello != nil {
 		p.learn(c.to, m.Hello.Bulletin)
 	}
+	p.noteWithheld(c, m)
 	err := c.to.f.Receive(c.id, m)
 	if p.act(c.to); err != nil {
 		p.require(c.from == p.mallory && p.plan.dishonest, "%s blames the honest %s: %v", c.to.name, c.from.name, err)
@@ -420,7 +424,7 @@ func (p *party) hear(g *guest) {
 		v.send(Message{Listed: listed})
 	}
 	if f := m.Fetch; f != nil {
-		answer := Message{Fetched: &Fetched{Number: f.Number}}
+		answer := Message{Fetched: &Fetched{Number: f.Number}, Cut: p.cut}
 		for _, w := range f.Wants {
 			if v.held[w.Variable] = true; w.Hash != p.states[w.Variable].Hash() {
 				answer.Deltas = append(answer.Deltas, commit.Delta{Variable: w.Variable, Bytes: p.states[w.Variable].State()})
@@ -447,7 +451,11 @@ func (p *party) fails() bool { return !p.steady && p.r.IntN(16) == 0 }
 func (p *party) handIn(principal string, h commit.HandIn) commit.Handed {
 	h.Owner, h.Now = commit.OwnerOf(principal), p.now
 	result := p.ledger.Apply(p.ledger.Pos()+1, commit.EncodeEntry(h))
-	p.ledger.Drain(func(d commit.Delta) { p.spread(d.Variable, d.Bytes) })
+	var deltas []commit.Delta
+	if p.ledger.Drain(func(d commit.Delta) { deltas = append(deltas, d) }); h.HasGroup() && deltas != nil {
+		p.cut = &Cut{Position: p.ledger.Pos(), Grouped: Kinds("").With("v")}
+	}
+	p.spread(deltas...)
 	p.say("the ledger gets %d changes of %s, and has %b", len(h.Changes), principal, p.applied)
 	handed := must(commit.DecodeHanded(must(commit.DecodeResults(result))[0].Reply))
 	for _, a := range handed.Sequences {
@@ -458,15 +466,24 @@ func (p *party) handIn(principal string, h commit.HandIn) commit.Handed {
 	return handed
 }
 
-func (p *party) spread(id wire.ID, delta []byte) {
-	novelty := must(p.states[id].Join(delta))
+// spread sends deltas in one flush.
+func (p *party) spread(deltas ...commit.Delta) {
+	for i, d := range deltas {
+		deltas[i].Bytes = must(p.states[d.Variable].Join(d.Bytes))
+	}
 	for _, g := range p.guests {
-		switch v := g.visit; {
-		case v == nil:
-		case v.held[id]:
-			v.send(Message{Deltas: []commit.Delta{{Variable: id, Bytes: novelty}}})
-		case v.follows != 0 && Under(id, forAllKeys):
-			v.send(Message{Listed: &Listed{Prefix: forAllKeys, Number: v.follows, Keys: []string{id.Key()}}})
+		flush := Message{Cut: p.cut}
+		for _, d := range deltas {
+			switch v := g.visit; {
+			case v == nil:
+			case v.held[d.Variable]:
+				flush.Deltas = append(flush.Deltas, d)
+			case v.follows != 0 && Under(d.Variable, forAllKeys):
+				v.send(Message{Listed: &Listed{Prefix: forAllKeys, Number: v.follows, Keys: []string{d.Variable.Key()}}})
+			}
+		}
+		if flush.Deltas != nil {
+			g.visit.send(flush)
 		}
 	}
 }
@@ -482,7 +499,14 @@ func (p *party) notarise(principal string, r friend.Request) friend.Answer {
 
 func (p *party) answer(g *guest, a *Ask) {
 	answer := p.notarise(g.principal, a.Request)
+	if p.cut != nil && len(a.Request.Wants) > 0 {
+		g.visit.send(Message{Cut: p.cut})
+	}
 	g.visit.requests = append(g.visit.requests, func() {
+		for p.cut != nil && g.meta.grouped == "" && len(g.visit.down) > 0 { // a real answer overtakes no cut, and this one all but the first
+			ok(g.Receive(Silo, must(DecodeMessage(shift(&g.visit.down)))))
+			p.act(g)
+		}
 		var err error
 		if p.fails() {
 			err = wire.ErrUnknown

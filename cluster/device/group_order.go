@@ -151,6 +151,10 @@ func (m *Machine) offerGroups(p *peer) bool {
 		case !run[0].Grouped() && !m.config.faults.loneGroups.On():
 			m.sendChanges(p, run)
 		case run[0].Grouped() && slices.ContainsFunc(run, p.lacks):
+			if isRest(run) { // the peer gets it with the bases
+				p.rest = run[0].Group.ID
+				return false
+			}
 			g := &Grouped{Refused: run[0].hidden}
 			for _, e := range run {
 				g.Changes = append(g.Changes, m.expose(p, e))
@@ -168,8 +172,20 @@ func (e *entry) travelsWith(before *entry) bool {
 	return e.Group.Follows(before.Group) || !e.Grouped() && !before.Grouped() && e.Variable == before.Variable
 }
 
-// takeGroup adds the changes of a peer's group to their logs, all or none.
-func (m *Machine) takeGroup(p *peer, g *Grouped) error {
+// offerAfterRest goes on with the offers that have stopped at the rest of a group, when that has left too.
+func (m *Machine) offerAfterRest() {
+	for _, p := range m.peers {
+		if PeersLinked && p.rest != 0 && m.groups[p.rest] == nil {
+			p.rest = 0
+			for _, v := range m.sorted() {
+				m.offer(p, v)
+			}
+		}
+	}
+}
+
+// hearGroup checks a peer's group, and puts it in line.
+func (m *Machine) hearGroup(p *peer, g *Grouped, inBatch bool) error {
 	bytes, ignored := 0, len(p.heavy) > 0 || m.returning > 0 // it may depend on what the device lacks
 	for i, c := range g.Changes {
 		if !c.Grouped() || i > 0 && !c.Group.Follows(g.Changes[i-1].Group) || c.Refusal != 0 || c.Reason != "" || nameBytes(c.Variable) > maxName {
@@ -185,6 +201,11 @@ func (m *Machine) takeGroup(p *peer, g *Grouped) error {
 		}
 		return nil
 	}
+	return m.arrive(p, arrival{group: g, bytes: bytes}, inBatch)
+}
+
+// takeGroup adds the changes of a peer's group to their logs, all or none.
+func (m *Machine) takeGroup(p *peer, g *Grouped, bytes int) {
 	touched := m.those(func(v *variable) bool { return len(v.inbox) > 0 })
 	for _, v := range touched {
 		m.readInbox(v)
@@ -193,7 +214,6 @@ func (m *Machine) takeGroup(p *peer, g *Grouped) error {
 		m.shareLog(v)
 		m.tidy(v)
 	}
-	return nil
 }
 
 // adoptGroup returns the variables whose logs have grown.

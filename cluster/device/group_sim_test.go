@@ -15,14 +15,17 @@ import (
 )
 
 // A history with groups has several variables of one type. All devices hold the first two, and the prefix of the next two. The
-// first device has created the last, and the silos refuse to send it until they have had a change of it.
-var simKeys = []string{"", "b", "p/1", "p/2", "new"}
+// first device has created "new", and the silos refuse to send it until they have had a change of it. Devices hold and release
+// "some" as they like. All hold "single", which is of a kind that no group changes.
+var simKeys = []string{"", "b", "p/1", "p/2", "new", "some", "single"}
 
 const groupSteps = 300
 
 // grouping is the part of a world that has groups.
 type grouping struct {
 	groups  []simGroup
+	steps   []commit.Fed    // of the ledger, from its first group on
+	erased  ids             // their variable was empty after them, so a list may lack its key
 	in      map[wire.ID]ids // the changes of each variable
 	spared  ids             // they are denied only because of their groups
 	stuck   wire.ID         // its changes have to wait
@@ -32,16 +35,24 @@ type grouping struct {
 }
 
 type simGroup struct {
-	maker        *simDevice
 	members, saw ids // saw is of all variables
 }
 
-func (w *world) key(key string) wire.ID { return wire.NewID(w.id.Kind(), key) }
+func (w *world) key(key string) wire.ID {
+	if key == "single" {
+		return wire.NewID(key, key)
+	}
+	return wire.NewID(w.id.Kind(), key)
+}
 
 func (w *world) beginGroups() {
 	w.in = map[wire.ID]ids{}
 	for _, d := range w.devices {
 		ok(d.Hold(w.key("b")))
+		ok(d.Hold(w.key("single")))
+		if w.r.IntN(3) > 0 {
+			ok(d.Hold(w.key("some")))
+		}
 		ok(d.HoldPrefix(w.key("p/"), false))
 	}
 	if ok(w.devices[0].Create(w.key("new"))); w.r.IntN(4) == 0 {
@@ -52,25 +63,39 @@ func (w *world) beginGroups() {
 
 // shows returns the changes that a device shows, and all of the variables that it can read.
 func (w *world) shows(d *simDevice) (shown, readable ids) {
+	_, _, unlisted := d.Keys(w.key("p/"), false)
 	for _, key := range simKeys {
-		if state, err := d.Read(w.key(key)); err == nil {
-			shown, readable = shown|state.(*tracedState).ids, readable|w.in[w.key(key)]
+		id := w.key(key)
+		state, err := d.Read(id)
+		if err == nil {
+			shown |= state.(*tracedState).ids
+		}
+		switch {
+		case err != nil && d.Asked(id) && unlisted != nil:
+		case err != nil && d.Asked(id) && d.inRange(id): // its key is missing. Changes that wait have no base to show on
+			readable |= w.in[id] &^ w.erased &^ loggedIDs(d.variables[id])
+		case d.inRange(id):
+			readable |= w.in[id] &^ w.erased
+		case err == nil && d.variables[id].unborn(): // the silos have refused it so far
+			readable |= w.in[id] &^ w.everApplied
+		case err == nil:
+			readable |= w.in[id]
 		}
 	}
-	return shown, readable
+	return shown, readable | shown
 }
 
 // changeSome makes a group, or a single change.
 func (w *world) changeSome(d *simDevice) {
 	defer w.act(d)
 	g, size := d.NewGroup(), w.r.IntN(5)
-	made := simGroup{maker: d}
+	made := simGroup{}
 	var records []Record
 	for range max(size, 1) {
 		id := w.key(pick(w.r, simKeys))
 		d.Presume(id)
 		object, err := d.ReadIn(g, id)
-		if err != nil || !w.canTell(d.variables[id], object.(*tracedState)) {
+		if err != nil || size > 0 && id.Key() == "single" || !w.canTell(d.variables[id], object.(*tracedState)) {
 			continue
 		}
 		op, e := w.propose(object.(*tracedState))
@@ -107,7 +132,15 @@ func (w *world) groupStep() {
 		w.say("changes of %v wait", w.stuck)
 	case n < 3:
 		w.oldSilo = !w.oldSilo
-	case n < 40:
+	case n < 5:
+		d, id := pick(w.r, w.devices), w.key("some")
+		if w.say("%s holds %v: %v", d.name, id, !d.Asked(id)); d.Asked(id) {
+			d.Release(id)
+		} else {
+			ok(d.Hold(id))
+		}
+		w.act(d)
+	case n < 45:
 		if all := w.due(); len(all) > 0 {
 			pick(w.r, all)()
 		}
@@ -143,12 +176,16 @@ func (w *world) holdBack(s *simSession, h *commit.HandIn) (later []commit.Answer
 // list answers a Follow.
 func (w *world) list(s *simSession, f Follow) {
 	l := &Listed{Prefix: f.Prefix, Number: f.Number, Ends: true}
+	for s.replica.pos < s.step.Pos {
+		w.replicate(s.replica)
+	}
 	for _, key := range simKeys {
 		if id := w.key(key); Under(id, f.Prefix) && !s.held[id] && !w.stateAt(s.replica, id).Empty() {
 			l.Keys = append(l.Keys, key)
 		}
 	}
 	s.follows = f
+	w.catchUp(s, f.Prefix)
 	s.send(0, Message{Listed: l})
 }
 
@@ -163,14 +200,15 @@ func (w *world) checkGroups() {
 	for _, d := range w.devices {
 		shown, readable := w.shows(d)
 		for _, g := range w.groups {
-			// What the silos have applied reaches others variable by variable.
-			some, fromSilos := shown&g.members, g.members&w.everApplied != 0
-			if some == 0 || fromSilos && (d != g.maker || !sure || g.members&w.acknowledged == 0) {
+			some := shown & g.members
+			if some == 0 {
 				continue
 			}
 			w.require(some == g.members&readable, "%s shows %b, a part of the group %b", d.name, some, g.members)
-			everywhere := w.in[w.id] | w.in[w.key("b")] // a peer may have lacked the base of another variable
-			lacks := g.saw & readable &^ shown &^ w.denied & (everywhere | ^w.applied)
+			lacks := g.saw & readable &^ shown &^ w.denied
+			if everywhere := w.in[w.id] | w.in[w.key("b")] | w.in[w.key("single")]; w.peers { // one may have lacked another base
+				lacks &= everywhere | ^w.applied
+			}
 			w.require(lacks == 0 || !sure, "%s shows the group %b without %b, which its maker saw", d.name, g.members, lacks)
 		}
 	}
@@ -201,7 +239,7 @@ func (w *world) finishGroups() {
 		}
 		own := refusedIDs(d)
 		if refused |= own; w.mutated.keepsLittle {
-			refused |= leftoverIDs(d)
+			refused |= leftoverIDs(d) | w.everApplied&w.in[w.key("some")] // beyond the limit, only a copy keeps a change
 		}
 		w.require(own&^w.denied == 0 || w.aged || w.lostEra != 0 || w.copies || w.peers, "%s has refusals without a reason: %b", d.name, own&^w.denied)
 		for _, g := range w.groups {
@@ -272,6 +310,11 @@ func TestMutationsOfGroupsAreCaught(t *testing.T) {
 		"a peer gets a group before its past":       {mutation{faults: faults{loneGroups: true}}, "which its maker saw"},
 		"a new variable is refused before it began": {mutation{faults: faults{earlyDenial: true}}, "what it has created"},
 		"the silo does not name new keys":           {mutation{unnamed: true}, "has the keys"},
+		"bases take an applied group one by one":    {mutation{faults: faults{noCuts: true}}, "shows [01]+, a part"},
+		"a group is shown before its new keys":      {mutation{faults: faults{lateKeys: true}}, "shows [01]+, a part"},
+		"a group comes from a peer with a part":     {mutation{faults: faults{narrowPeers: true}}, "shows [01]+, a part"},
+		"a first copy comes from an older peer":     {mutation{faults: faults{oldCopies: true}}, "shows [01]+, a part"},
+		"a replica is ahead of the silo's ledger":   {mutation{unchecked: true}, "shows [01]+, a part"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -40,7 +40,7 @@ func (w *world) backUp() (restore func(fromCopy bool)) {
 			w.cluster, w.replicaIDs, replicas[0].own, replicas[1].own = "restored", 2, nil, nil
 		}
 		w.sessions, w.replicas, w.applied = nil, [2]*replica{&replicas[0], &replicas[1]}, applied
-		w.lostEra, w.era = w.era, w.era+1
+		w.lostEra, w.era, w.steps = w.era, w.era+1, nil
 		ok(errors.Join(w.ledger.Restore(bytes.NewReader(snapshot)), w.follower.Restore(bytes.NewReader(snapshot))))
 	}
 }

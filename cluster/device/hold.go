@@ -35,6 +35,7 @@ func (m *Machine) ask(id wire.ID, why reason) error {
 	m.uses++
 	m.asks++
 	v.asked, v.used, v.denied, v.broken = true, m.uses, "", nil
+	v.newKey = m.inRange(id)
 	m.storeHeader(v)
 	m.Refresh(id)
 	if l := m.silo; why == byRead && l != nil && len(l.wanted) > 0 { // somebody waits for it, and not for the copies that are compared
@@ -134,7 +135,7 @@ func (m *Machine) dropBase(v *variable) {
 	if v.complete {
 		m.changed(v)
 	}
-	v.complete, v.created, v.arrived, v.sure, v.confirmed = false, false, false, false, 0
+	v.complete, v.created, v.newKey, v.arrived, v.sure, v.confirmed = false, false, false, false, false, 0
 	for i := range v.inbox {
 		v.inbox[i].based = false
 	}
@@ -166,8 +167,8 @@ func (m *Machine) unreadable(v *variable) error {
 		return because(v.denied, wire.ErrDenied)
 	case v.broken != nil:
 		return fmt.Errorf("what was sent of it is of another type than this build's: %w", &wire.DecodeFailure{Err: v.broken})
-	case !v.complete && v.waits != "":
-		return because(v.waits, ErrNotHeld)
+	case !v.complete && m.whyMissing(v) != "":
+		return because(m.whyMissing(v), ErrNotHeld)
 	case !v.complete:
 		return ErrNotHeld
 	case !m.current(v) && m.tooOld(v.confirmed) && !v.unborn(): // that has nothing which a silo could confirm
@@ -192,7 +193,7 @@ func (m *Machine) Current(id wire.ID) bool {
 
 // Postponed says whether the silo could not serve a variable when it was asked last.
 func (m *Machine) Postponed(id wire.ID) bool {
-	return m.variables[id] != nil && m.variables[id].waits != ""
+	return m.variables[id] != nil && m.whyMissing(m.variables[id]) != ""
 }
 
 // Held returns the variables that can be read, sorted: of one kind, or of all if that is "".

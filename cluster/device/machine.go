@@ -58,6 +58,10 @@ type faults struct {
 	hastyGroups mutations.Switch // a group is handed in before changes that wait
 	loneGroups  mutations.Switch // a peer gets a group without the changes before it
 	earlyDenial mutations.Switch // a new variable is given up before its first change is answered
+	noCuts      mutations.Switch // bases take an applied group one by one
+	lateKeys    mutations.Switch // a group is shown before its new keys have come
+	narrowPeers mutations.Switch // a group is taken from a peer that lacks some of its variables
+	oldCopies   mutations.Switch // a first copy is taken from a peer that lacks a group
 }
 
 // TickTime is how often a Machine is to be told of the passing of time.
@@ -219,19 +223,22 @@ func (m *Machine) reopen(asAnother bool) {
 
 // Take returns what is to be done since it was called last.
 func (m *Machine) Take() Effects {
+	m.followCut()
 	if m.friends != nil {
 		m.friends.step()
 	}
 	m.handIn()
 	m.fetch()
 	m.checkClock()
+	m.offerAfterRest()
+	m.endBatches()
 	out := m.out
 	m.out = Effects{}
 	return out
 }
 
 func (m *Machine) send(to PeerID, message Message) {
-	if message.Share != nil || message.Group != nil {
+	if message.Share != nil || message.Group != nil || message.Cut != nil {
 		message.Past = m.marksFor(to)
 	}
 	m.out.Sends = append(m.out.Sends, Send{to, message})
@@ -308,7 +315,7 @@ func compareIDs(a, b wire.ID) int {
 
 // Idle says that nothing waits for a tick. Until that changes, the host may call Tick once in IdleTickTime.
 func (m *Machine) Idle() bool {
-	if len(m.peers)+len(m.queue)+m.pending+len(m.drafts) > 0 || m.friends != nil && !m.friends.idle() {
+	if len(m.peers)+len(m.queue)+m.pending+len(m.drafts) > 0 || m.behind() || m.friends != nil && !m.friends.idle() {
 		return false
 	}
 	l := m.silo
@@ -319,6 +326,7 @@ func (m *Machine) Idle() bool {
 func (m *Machine) Tick() {
 	m.ticks++
 	m.tendTrees()
+	m.retryArrivals()
 	l := m.silo
 	if l == nil {
 		return

@@ -51,6 +51,10 @@ type Message struct {
 	// To a silo or a peer, and back.
 	Follows []Follow `pb:"24,write=.appendList,read=c.inMessage,type=Item"`
 	Listed  *Listed  `pb:"25,once"`
+
+	// From a silo or a peer that knows of groups. InBatch says that a peer's message counts only with its next Cut.
+	Cut     *Cut `pb:"26,once"`
+	InBatch bool `pb:"27"`
 }
 
 // Abilities is what the build of a silo or a peer knows. The bits travel.
@@ -90,6 +94,8 @@ type Listed struct {
 	Reason  string `pb:"5"`
 	Denied  bool   `pb:"6"`
 	TooMany bool   `pb:"7"`
+	// Again says that the silo may have missed keys, and asks for another Follow.
+	Again bool `pb:"8"`
 }
 
 // MaxFetches is how many fetches of one device a silo serves at a time.

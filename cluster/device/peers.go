@@ -29,6 +29,8 @@ type peer struct {
 	can      Abilities
 	passed   uint64    // the turn up to which all logs were offered to it, because of groups
 	prefixes []wire.ID // that it holds
+	rest     uint64    // the group at which offers have stopped, because a part of it has left the logs
+	arrivals arrivals
 }
 
 // want is a variable that a peer has asked for.
@@ -40,8 +42,9 @@ type want struct {
 
 // asked is a variable that a peer was asked for.
 type asked struct {
-	number uint64
-	served bool
+	number  uint64
+	served  bool
+	spurned bool // its copy was of another cut. It is asked again when the device has one
 }
 
 // shared is a Share that has arrived whole.
@@ -137,7 +140,9 @@ func (m *Machine) Receive(from PeerID, message Message) error {
 func (m *Machine) fromPeer(p *peer, message Message) error {
 	m.takeMarks(p.id, message.Past)
 	for _, id := range message.Release {
-		delete(p.wants, id)
+		if delete(p.wants, id); p.asked[id] != nil {
+			p.asked[id].served = false
+		}
 	}
 	for _, c := range message.Counts {
 		p.has[c.Sequence] = max(p.has[c.Sequence], c.Number)
@@ -171,15 +176,18 @@ func (m *Machine) fromPeer(p *peer, message Message) error {
 			m.offer(p, v)
 		}
 	}
+	if message.Cut != nil {
+		m.takeCut(p, message.Cut)
+	}
 	switch {
 	case message.Share == nil && message.Group == nil:
 		return nil
 	case p.crowded && m.bytes < m.config.MaxPending/8:
 		return errRoom
 	case message.Share != nil:
-		return m.takeShare(p, message.Share)
+		return m.takeShare(p, message.Share, message.InBatch)
 	}
-	return m.takeGroup(p, message.Group)
+	return m.hearGroup(p, message.Group, message.InBatch)
 }
 
 // serve sends a peer what it lacks of a base, once both are ready for that.
@@ -209,6 +217,9 @@ func (m *Machine) shareBase(v *variable, from *peer, novelty []byte, news []Rece
 		return
 	}
 	for _, p := range m.peers {
+		if a := p.asked[v.id]; a != nil && a.spurned && v.complete {
+			m.want(p, []*variable{v})
+		}
 		m.tellKey(p, v)
 		switch w := p.wants[v.id]; {
 		case w != nil && !w.served:
@@ -287,8 +298,8 @@ var errTorn = errors.New("a peer has begun to send another variable in the middl
 
 var errRoom = errors.New("changes of the peer found no room here, and do now: it is to connect again")
 
-// takeShare puts a Share together, and lets it wait while the silo is about to answer for that variable.
-func (m *Machine) takeShare(p *peer, s *Share) error {
+// takeShare puts a Share together, and in line.
+func (m *Machine) takeShare(p *peer, s *Share, inBatch bool) error {
 	if first := p.partial; first != nil {
 		if first.Variable != s.Variable {
 			return errTorn
@@ -299,7 +310,12 @@ func (m *Machine) takeShare(p *peer, s *Share) error {
 		p.partial = s
 		return nil
 	}
+	bytes := 0
+	for _, delta := range s.Deltas {
+		bytes += len(delta)
+	}
 	for _, c := range s.Changes {
+		bytes += c.Size()
 		if c.Variable != s.Variable || c.Refusal != 0 || c.Reason != "" || c.Group != (commit.Group{}) {
 			return errElsewhere
 		}
@@ -312,18 +328,14 @@ func (m *Machine) takeShare(p *peer, s *Share) error {
 	if len(s.Variable.Kind())+len(s.Variable.Key()) > maxName {
 		return nil
 	}
-	v := m.variable(s.Variable)
-	if p.heavy[v.id] || weighShare(v.lattice, s) != nil {
-		p.heavy[v.id] = true // what follows may depend on it; the silo brings all
-		m.tidy(v)
+	if p.heavy[s.Variable] || weighShare(m.lattice(s.Variable), s) != nil {
+		p.heavy[s.Variable] = true // what follows may depend on it; the silo brings all
 		return nil
 	}
-	v.inbox = append(v.inbox, shared{s, p, a != nil && a.served && s.Confirmed != 0})
-	if !m.calm(v) || len(v.log) == 0 {
-		m.turnToPeers(v)
+	if a != nil && (!a.served || s.Confirmed == 0) {
+		a = nil
 	}
-	m.tidy(v)
-	return nil
+	return m.arrive(p, arrival{share: s, asked: a, bytes: bytes}, inBatch)
 }
 
 // weighShare says why what a peer has sent takes too much memory. Its scale is wide, because a piece has many changes.

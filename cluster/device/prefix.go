@@ -57,6 +57,12 @@ func (m *Machine) covering(id wire.ID) (best *prefix) {
 	return best
 }
 
+// inRange says whether the device has asked for all keys of some prefix of a variable.
+func (m *Machine) inRange(id wire.ID) bool {
+	p := m.covering(id)
+	return p != nil && p.confirmed != 0
+}
+
 // pinned says whether a variable has to stay because of a prefix. Without it, it would seem empty.
 func (m *Machine) pinned(v *variable) bool {
 	return v.asked && m.covering(v.id) != nil && (!v.complete || len(v.log)+v.ofFriends > 0 || !v.baseState().Empty())
@@ -162,6 +168,9 @@ func (m *Machine) listed(l *Listed, bySilo bool) {
 	if p == nil || bySilo && l.Number != p.number {
 		return
 	}
+	if bySilo && l.Again {
+		m.follow(p)
+	}
 	for i := 0; i < len(l.Keys) && p.crowded == nil; i++ {
 		id := wire.NewID(p.id.Kind(), l.Keys[i])
 		switch v := m.variables[id]; {
@@ -199,7 +208,7 @@ func (m *Machine) listed(l *Listed, bySilo bool) {
 
 // Keys returns the sorted keys with a prefix whose variables show something. coming says that the silo is about to send more. The
 // error is an ErrNotHeld, a wire.ErrDenied, a wire.ErrTooLarge or a wire.ErrUnsupported. With all, it is an error too if a key
-// that was named has no copy.
+// that was named has no copy. That always holds for a key which may have a part of a group that is shown.
 func (m *Machine) Keys(id wire.ID, all bool) (keys []string, coming bool, err error) {
 	p := m.prefix(id)
 	switch {
@@ -213,8 +222,8 @@ func (m *Machine) Keys(id wire.ID, all bool) (keys []string, coming bool, err er
 	for _, v := range m.those(func(v *variable) bool { return v.asked && Under(v.id, id) }) {
 		if missing := m.unreadable(v); missing == nil && !m.view(v).Empty() {
 			keys = append(keys, v.id.Key())
-		} else if missing != nil && all {
-			err, coming = missing, coming || m.silo != nil && v.waits == "" && v.broken == nil
+		} else if missing != nil && (all || m.meta.grouped.Has(id) && !v.newKey) {
+			err, coming = missing, coming || m.silo != nil && m.whyMissing(v) == "" && v.broken == nil
 		}
 	}
 	return keys, coming, err
@@ -230,7 +239,7 @@ func (m *Machine) knowsKeys(p *prefix) bool {
 func (m *Machine) Listing() (waits bool, ids []wire.ID, lacking wire.ID) {
 	for _, p := range m.prefixes {
 		switch passing := errors.Is(p.problem, ErrNotHeld); {
-		case passing && strings.Contains(p.problem.Error(), wire.ErrNoSuchKind.Error()):
+		case passing && p.lacking():
 			lacking = p.id
 		case passing || !p.current:
 			return true, nil, lacking
@@ -240,6 +249,11 @@ func (m *Machine) Listing() (waits bool, ids []wire.ID, lacking wire.ID) {
 		ids = append(ids, v.id)
 	}
 	return false, ids, lacking
+}
+
+// lacking says that its problem is a family which the silo's build does not declare.
+func (p *prefix) lacking() bool {
+	return strings.Contains(p.problem.Error(), wire.ErrNoSuchKind.Error())
 }
 
 // takeFollow notes which keys a peer wants to hear of, and names those that the device has.

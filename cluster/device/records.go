@@ -71,6 +71,8 @@ type meta struct {
 	ahead     bool   `pb:"18"` // the store has seen more than its cluster has, and has not started over yet
 	spareFrom uint64 `pb:"16"` // the first leftover of the last StartOver
 	whole     bool   `pb:"17"` // as loaded: no earlier release has opened the store since the acknowledged changes were stored
+	cut       uint64 `pb:"19"` // of the bases; see cut.go
+	grouped   Kinds  `pb:"20"`
 }
 
 // storedBase is which records a base has.
@@ -134,7 +136,7 @@ func deltaKey(id wire.ID, number uint64) string {
 }
 
 //pb:message Header variable 1=complete 2=confirmed,zigzag 3=receipts 4=answered 5=reason 6=used
-//pb:fields 7=resumes,write=.appendHasPieces,name=has_pieces 8=audit.differs 9=created
+//pb:fields 7=resumes,write=.appendHasPieces,name=has_pieces 8=audit.differs 9=created 10=newKey
 func (m *Machine) storeHeader(v *variable) {
 	v.stored.confirmed, v.stored.used = v.confirmed, v.used
 	m.store(headerKey(v.id), putHeader([]byte{}, v))

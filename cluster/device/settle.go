@@ -38,7 +38,7 @@ func (m *Machine) settle(v *variable) {
 	if v.asked && !m.config.faults.noStaging.On() && (v.stale || v.fetch != 0 || !v.complete && !v.arrived || v.inDoubt(true)) {
 		return
 	}
-	if m.awaitsStatement(v) {
+	if m.awaitsStatement(v) || m.awaitsCut(v) {
 		return
 	}
 	v.early, v.staged = append(v.early, v.staged...), nil
@@ -50,7 +50,7 @@ func (m *Machine) settle(v *variable) {
 // the first time. Copies and peers hand the changes of a store in in their order. So the ledger had none of the later ones
 // then, and neither has what the silo had sent before.
 func (m *Machine) settlePart(v *variable) {
-	if !v.sure || !m.current(v) || v.inDoubt(false) || m.awaitsStatement(v) {
+	if !v.sure || !m.current(v) || v.inDoubt(false) || m.awaitsStatement(v) || m.awaitsCut(v) {
 		return
 	}
 	if m.config.faults.lateDeltas.On() {

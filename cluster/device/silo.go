@@ -40,6 +40,9 @@ type link struct {
 	awake   int64  // when the session was last known to live
 	stalled string // why hand-ins are not answered; "" while they are
 
+	cut     uint64    // the position of the last Cut
+	laggard *variable // the last that has kept the bases from moving there
+
 	wanted  []*variable // wait to be fetched
 	fetches map[uint64][]*variable
 	later   []*variable // wait to be tried again
@@ -125,6 +128,7 @@ func (m *Machine) Disconnect() {
 		m.setWaits(v, "")
 		m.turnToPeers(v)
 	}
+	m.retryArrivals()
 }
 
 // stayAwake notes that the session has lasted until now. A device that has slept does not know that until the silo speaks.
@@ -248,7 +252,7 @@ func (m *Machine) wantFetch(v *variable) {
 func (m *Machine) fetch() {
 	for l := m.silo; l != nil && len(l.wanted) > 0 && len(l.fetches) < MaxFetches; {
 		m.fetches++
-		f := &Fetch{Number: m.fetches, After: m.meta.pos}
+		f := &Fetch{Number: m.fetches, After: max(m.meta.pos, m.meta.cut)}
 		for size := 0; len(l.wanted) > 0 && len(f.Wants) < MaxWants && size < batchBytes; l.wanted = l.wanted[1:] {
 			v := l.wanted[0]
 			if v.queued = false; !v.stale {
@@ -284,9 +288,17 @@ func (m *Machine) fromSilo(message Message) {
 	}
 	l.awake = m.Now()
 	m.takeMarks(Silo, message.Past)
+	if cut := message.Cut; cut != nil {
+		l.cut = cut.Position
+		m.noteGrouped(cut.Grouped)
+	}
 	var pieces []commit.Delta
 	for _, d := range message.Deltas {
+		m.regain(d.Variable)
 		if v := m.variables[d.Variable]; v != nil && v.asked {
+			if message.Cut == nil && v.fetch == 0 && l.cut != 0 { // of a fetch from before a release, and perhaps of a later cut
+				m.Refresh(v.id)
+			}
 			if m.stage(v, d.Bytes); v.fetch != 0 && v.complete {
 				pieces = append(pieces, d)
 			}
@@ -309,6 +321,7 @@ func (m *Machine) fromSilo(message Message) {
 		}
 	}
 	for _, id := range message.Stale {
+		m.regain(id)
 		m.Refresh(id)
 	}
 	for _, p := range message.Revoked {
@@ -322,6 +335,7 @@ func (m *Machine) fromSilo(message Message) {
 	if message.Listed != nil {
 		m.listed(message.Listed, true)
 	}
+	m.followCut() // before more is asked for
 	if message.Confirmed || message.Handed != nil && message.Handed.Pos != 0 {
 		m.askForNew()
 	}

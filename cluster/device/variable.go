@@ -21,6 +21,7 @@ type variable struct {
 	used      uint64   // the machine's count of uses, at the last of this variable
 	complete  bool     // the base has arrived
 	created   bool     // it began empty here, and was unborn at its last fetch; see create.go
+	newKey    bool     // it was asked for after its range was listed, so it was empty at the cut of the bases then
 	dormant   bool     // it is in link.dormant
 	confirmed int64    // when a silo said last that it may be read
 	denied    string   // why a silo has refused it

@@ -117,8 +117,16 @@ func (m *Machine) fromParked(take func(*entry) bool) {
 	}
 }
 
-// Why says why the silo does not take a change, or does not send a variable; "" if there is no silo, or nothing is wrong.
+// Why says why the silo does not take a change, or why news of the silo or of a peer is not shown; "" if nothing is wrong.
 func (m *Machine) Why() string {
+	if m.silo == nil && m.peerAhead() {
+		return whyAhead
+	}
+	return cmp.Or(m.whyWaiting(), m.whyBehind())
+}
+
+// whyWaiting is Why for hand-ins and fetches.
+func (m *Machine) whyWaiting() string {
 	var first wire.ID
 	for id := range m.waiting {
 		if first.IsZero() || compareIDs(id, first) < 0 {

@@ -53,8 +53,9 @@ func (w *world) skew() int64 {
 }
 
 func (w *world) open(d *simDevice) {
+	kind := func(name string) wire.Kind { return wire.NewVariable(name, wire.VariableKind{Lattice: w.lattice}) }
 	d.Machine = New(Config{
-		Kinds: map[string]wire.Kind{w.id.Kind(): wire.NewVariable(w.id.Kind(), wire.VariableKind{Lattice: w.lattice})},
+		Kinds: map[string]wire.Kind{w.id.Kind(): kind(w.id.Kind()), "single": kind("single")},
 		Now:   func() int64 { return w.now + d.skew }, Steady: func() int64 { return w.now },
 		Random: w.r.Uint64, Keep: 1 << 62, MaxPending: 1 << 20, Peers: w.peers, faults: w.mutated.faults,
 		MaxAcknowledged: map[bool]int{false: 1 << 20, true: 400}[w.mutated.keepsLittle],
@@ -149,6 +150,9 @@ func (w *world) connect(d *simDevice) {
 			w.handBack(d)
 		}
 		return
+	}
+	if s.fed = len(w.steps); s.fed > 0 {
+		s.step = w.steps[s.fed-1]
 	}
 	d.session, w.sessions = s, append(w.sessions, s)
 	w.act(d)

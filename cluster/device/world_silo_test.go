@@ -36,6 +36,9 @@ type simSession struct {
 	handing *commit.HandIn
 	probing bool
 	fetches []*Fetch
+
+	fed, told int        // how many steps its silo has applied, and had when it caught up last
+	step      commit.Fed // the last of them
 }
 
 func (w *world) ledgerConfig(leads bool) commit.Config {
@@ -57,7 +60,7 @@ func (w *world) ledgerConfig(leads bool) commit.Config {
 }
 
 func (s *simSession) send(lane int, m Message) {
-	if s.mark != nil && (len(m.Deltas) > 0 || m.Handed != nil) {
+	if s.mark != nil && (len(m.Deltas) > 0 || m.Handed != nil || m.Cut != nil) {
 		m.Past = s.mark()
 	}
 	if !s.ended {
@@ -83,11 +86,15 @@ func (w *world) join(r *replica, id wire.ID, delta []byte) {
 		return
 	}
 	novelty := must(w.stateAt(r, id).Join(delta))
+	if state := w.stateAt(r, id).(*tracedState); state.Empty() {
+		w.erased |= state.ids
+	}
 	for _, s := range w.sessions {
 		switch f := s.follows; {
 		case s.replica != r || len(novelty) == 0:
 		case s.held[id]:
-			s.send(0, Message{Deltas: []commit.Delta{{Variable: id, Bytes: novelty}}})
+			w.catchUp(s, id)
+			s.flush(Message{Deltas: []commit.Delta{{Variable: id, Bytes: novelty}}})
 		case f.Number != 0 && Under(id, f.Prefix) && !w.mutated.unnamed:
 			s.send(0, Message{Listed: &Listed{Prefix: f.Prefix, Number: f.Number, Keys: []string{id.Key()}}})
 		}
@@ -103,6 +110,9 @@ func (w *world) hear(s *simSession) {
 	if m.HandIn != nil {
 		w.require(s.handing == nil, "two hand-ins at a time")
 		s.handing, s.probing = m.HandIn, m.AskTombstone
+	}
+	for _, id := range m.Release {
+		delete(s.held, id)
 	}
 	if m.Fetch != nil {
 		s.fetches = append(s.fetches, m.Fetch)
@@ -131,6 +141,9 @@ func (w *world) serve(s *simSession) {
 			}
 		}
 	}
+	for _, want := range f.Wants {
+		w.catchUp(s, want.Variable)
+	}
 	s.send(1, Message{Fetched: done})
 }
 
@@ -151,6 +164,9 @@ func (w *world) handIn(s *simSession) {
 		h.Owner = commit.OwnerOf(fmt.Sprint(w.now))
 	}
 	later := w.holdBack(s, &h)
+	if h.HasGroup() {
+		w.announce()
+	}
 	for i, c := range h.Changes {
 		if id, _ := untrace(c.Op); w.denied&^w.spared&id != 0 && c.Grouped() && c.Sum%2 == 0 {
 			MakeVoid(&h.Changes[i]) // the ledger finds that out when it has tried the rest of the group
@@ -166,7 +182,7 @@ func (w *world) handIn(s *simSession) {
 	w.require(!forked || !w.mutated.groups || w.aged || w.lostEra != 0, "%s hands in a group with a gap", s.device.name)
 	handed.Sequences = append(handed.Sequences, later...)
 	for i, d := range handed.Deltas {
-		if !s.held[d.Variable] {
+		if w.catchUp(s, d.Variable); !s.held[d.Variable] {
 			handed.Deltas[i].Bytes = nil
 		}
 	}

@@ -19,6 +19,7 @@ type mutation struct {
 	noTombstones  bool // the silos are of a release that keeps none
 	ungrouped     bool // the ledger does not hear of groups
 	unnamed       bool // the silos name keys only when they list a prefix
+	unchecked     bool // a silo passes on what a replica has before its own ledger does
 
 	// No mistakes:
 	mesh        int  // so many devices begin offline, as peers of each other
@@ -137,11 +138,15 @@ func (w *world) due() (all []func()) {
 		if s.handing != nil {
 			all = append(all, func() { w.handIn(s) })
 		}
-		if len(s.fetches) > 0 && s.replica.pos >= s.fetches[0].After {
+		if len(s.fetches) > 0 && s.replica.pos >= max(s.fetches[0].After, s.step.Pos) {
 			all = append(all, func() { w.serve(s) })
 		}
+		if s.fed < len(w.steps) && !s.ended {
+			all = append(all, func() { w.feed(s) })
+		}
 		for lane := range s.down {
-			if len(s.down[lane]) > 0 && !s.ended {
+			overtakes := lane == 1 && s.fed > 0 && len(s.down[0]) > 0 // cuts rely on the priorities of a session
+			if len(s.down[lane]) > 0 && !s.ended && !overtakes {
 				all = append(all, func() {
 					m := must(DecodeMessage(shift(&s.down[lane])))
 					w.say("%s hears the silo: %d deltas, handed %v, fetched %v", s.device.name, len(m.Deltas), m.Handed != nil, m.Fetched != nil)

@@ -26,6 +26,9 @@ func (d *holder) handIn(h *commit.HandIn, withTombstone bool) {
 		propose = d.proposeInOrder
 	}
 	handed, err := propose(d.guest.Session.Context(), *h)
+	if err == nil {
+		err = d.completeAnswer(&handed)
+	}
 	if err == nil && withTombstone {
 		answer.Tombstone, err = d.tombstone(h.Device, handed.Pos)
 	}

@@ -141,7 +141,10 @@ func (o *ordered) judge(ctx context.Context, unit []commit.Change) error {
 			o.extend(seen, unit[i], unit[:i])
 		}
 	}
-	return o.admitAll(ctx, unit)
+	if err := o.admitAll(ctx, unit); err != nil {
+		return err
+	}
+	return o.holds.announce(ctx, unit)
 }
 
 // mayMake is judge for one change, without what replicas check.

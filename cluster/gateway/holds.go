@@ -53,6 +53,7 @@ type HoldsConfig struct {
 	// cluster stands to the marks of a cluster. Without both, devices know a cluster only by its id.
 	Mark  func(pos uint64) device.Mark
 	Judge func(ctx context.Context, past *device.Past) (device.Verdict, error)
+	Cuts  CutsConfig
 	// Friends is nil if the silo serves none.
 	Friends *FriendsConfig
 	// Committed is told at which position of the ledger a variable was changed, before the device is.
@@ -66,6 +67,7 @@ type Holds struct {
 	interests *variables.Interests
 	large     chan struct{} // a token for each large variable that is being sent
 	presences presences
+	cuts      cuts
 
 	mu        sync.Mutex // guards the holders too; taken before the lock of interests
 	of        holdsByVariable
@@ -94,6 +96,11 @@ type holder struct {
 	flushed   []device.Mark         // of stores, in the last flush that had any; only the flush under way uses it
 	records   map[wire.ID][]wire.ID // the variables that the records of processes name
 
+	// See holds_cut.go.
+	grouped    device.Kinds // that it was told
+	unnamed    map[*follower]*newKeys
+	awaitFlush []chan struct{}
+
 	follows map[wire.ID]*follower // by prefix
 	listing bool                  // a goroutine serves them
 
@@ -109,11 +116,15 @@ func NewHolds(c HoldsConfig) *Holds {
 	h := &Holds{config: c, large: make(chan struct{}, maxLarge), holders: map[*holder]struct{}{}}
 	h.interests = c.Variables.Interests(h.changed, func(id wire.ID) { h.changed(id, nil) })
 	h.interests.OnPrefixes(h.named, h.missed)
+	h.followLedger()
 	return h
 }
 
 // Close ends the part.
-func (h *Holds) Close() { h.interests.Close() }
+func (h *Holds) Close() {
+	h.cuts.stop()
+	h.interests.Close()
+}
 
 // Attach implements Part.
 func (h *Holds) Attach(g *Guest) (detach func()) {
@@ -288,6 +299,7 @@ func (d *holder) serve(f *device.Fetch) {
 	}
 	asked := make([]time.Time, len(ids))
 	d.askEach(ids, func(i int, err error) { verdicts[i], asked[i] = err, time.Now() })
+	var sent []wire.ID
 	for i, w := range f.Wants {
 		if verdicts[i] == nil && time.Since(asked[i]) > hookTime { // slow hooks or large variables have come in between
 			verdicts[i] = d.mayHold(d.guest.Session.Context(), w.Variable)
@@ -302,9 +314,13 @@ func (d *holder) serve(f *device.Fetch) {
 		})
 		if err != nil {
 			done.Problems = append(done.Problems, device.Problem{Variable: w.Variable, Denied: refuses(err), Reason: reasonOf(err)})
-		} else if summary.Checksum != 0 {
+		} else if sent = append(sent, w.Variable); summary.Checksum != 0 {
 			done.Summaries = append(done.Summaries, device.Summary{Variable: w.Variable, Hash: summary.Hash, Checksum: summary.Checksum})
 		}
+	}
+	failed, err := d.completeGroups(sent...)
+	for _, id := range failed {
+		done.Problems = append(done.Problems, device.Problem{Variable: id, Reason: err.Error()})
 	}
 	d.holds.mu.Lock()
 	d.fetches--
@@ -327,7 +343,8 @@ func (d *holder) serveOne(f *device.Fetch, w device.Want, verdict error, summary
 		defer h.mu.Unlock()
 		h.dropUnheld(id)
 	}()
-	c := variables.Comparison{Variable: id, Hash: w.Hash, Digest: w.Digest, After: f.After}
+	_, fed := h.cutNow()
+	c := variables.Comparison{Variable: id, Hash: w.Hash, Digest: w.Digest, After: max(f.After, fed)}
 	if w.Summarise {
 		c.Summary = summary
 	}
@@ -387,10 +404,8 @@ func (d *holder) allow(id wire.ID, fetch uint64, verdict error) error {
 	return verdict
 }
 
-// changed queues a novelty for all who hold the variable. Without one, they are told to fetch it.
-func (h *Holds) changed(id wire.ID, novelty []byte) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+// queue queues a novelty for all who hold the variable. Without one, they are told to fetch it. The caller holds the lock.
+func (h *Holds) queue(id wire.ID, novelty []byte) {
 	for one := h.of.first.Get(id); one != nil; one = one.next {
 		d := one.holder
 		switch {
@@ -418,13 +433,17 @@ func (d *holder) flushSoon() {
 func (d *holder) flush() {
 	for {
 		d.holds.mu.Lock()
-		m := d.backlog
-		d.backlog, d.bytes = device.Message{}, 0
-		d.flushing = len(m.Deltas)+len(m.Stale)+len(m.Revoked) > 0 || m.Confirmed || m.Now != 0
-		more := d.flushing
-		d.holds.mu.Unlock()
-		if !more {
+		m, unnamed, waiting := d.backlog, d.unnamed, d.awaitFlush
+		d.backlog, d.bytes, d.unnamed, d.awaitFlush = device.Message{}, 0, nil, nil
+		d.flushing = len(m.Deltas)+len(m.Stale)+len(m.Revoked)+len(unnamed)+len(waiting) > 0 || m.Confirmed || m.Now != 0
+		if !d.flushing {
+			d.holds.mu.Unlock()
 			return
+		}
+		m.Cut = d.nextCut()
+		d.holds.mu.Unlock()
+		for f, keys := range unnamed {
+			f.nameNew(keys)
 		}
 		m.Deltas = slices.DeleteFunc(m.Deltas, func(one commit.Delta) bool {
 			large := len(one.Bytes) > d.holds.config.MaxMessage // a fetch brings it in pieces
@@ -435,5 +454,8 @@ func (d *holder) flush() {
 			return false
 		})
 		d.send(session.Changes, &m)
+		for _, sent := range waiting {
+			close(sent)
+		}
 	}
 }

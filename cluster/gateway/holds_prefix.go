@@ -242,7 +242,11 @@ func (f *follower) list(ctx context.Context) ([]string, error) {
 	if err := f.resume(); err != nil {
 		return nil, err
 	}
-	keys, err := d.holds.interests.KeysUnder(ctx, f.Prefix, maxHeld)
+	_, fed := d.holds.cutNow()
+	keys, err := d.holds.interests.KeysUnder(ctx, f.Prefix, maxHeld, fed)
+	if err == nil {
+		_, err = d.completeGroups(f.Prefix) // a group may have emptied a key
+	}
 	found := len(keys)
 	if errors.Is(err, wire.ErrTooLarge) {
 		found = maxHeld

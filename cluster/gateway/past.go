@@ -75,7 +75,7 @@ func (d *holder) judgeAgain(past *device.Past) error {
 // mark gives a message that was made just now its marks, if it needs any: that of the ledger, and those of the stores that its
 // deltas are from.
 func (d *holder) mark(class session.Class, m *device.Message) error {
-	if m.Past = nil; !d.guest.marked || len(m.Deltas) == 0 && m.Handed == nil {
+	if m.Past = nil; !d.guest.marked || len(m.Deltas) == 0 && m.Handed == nil && m.Cut == nil {
 		return nil
 	}
 	var pos uint64

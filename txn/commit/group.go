@@ -72,6 +72,7 @@ func (h *handing) takeGroup(group []Change) {
 		switch a := h.answerOf(c); {
 		case effects != nil:
 			h.count(c, a, effects[i])
+			h.ledger.lastGroup = h.ledger.pos
 		case a.Stop == 0:
 			h.count(c, a, refusal)
 		}

@@ -97,6 +97,9 @@ type Ledger struct {
 	taps       map[wire.ID][]*tap
 	generation uint64 // counts restores: a capture of an older one has nothing to give back
 
+	feed      *feed
+	lastGroup uint64
+
 	scratch scratch
 	faults  faults
 }
@@ -205,6 +208,7 @@ func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 	}
 	result = EncodeResults(rs)
 	l.chain(entry, result, l.fresh[made:])
+	l.tellFeed(l.fresh[made:], false)
 	return result
 }
 

@@ -29,6 +29,8 @@ func (l *Ledger) Restore(r io.Reader) error {
 	l.devices = n.devices
 	l.spans.replace(n.spans)
 	l.generation++
+	l.lastGroup = l.pos
+	l.tellFeed(nil, true)
 	l.tellWrites(nil)
 	if l.watch != nil {
 		l.watch(wire.ID{})

@@ -99,8 +99,9 @@ func (in *Interests) miss() {
 }
 
 // KeysUnder returns the sorted keys with a prefix whose variables hold something, and begins an interest in the prefix. The error is
-// a wire.ErrTooLarge if they are more than most. It fails too if no replica of some key may have answered.
-func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, most int) (keys []string, _ error) {
+// a wire.ErrTooLarge if they are more than most. It fails too if no replica of some key may have answered. Only those answer
+// that have applied the ledger up to after.
+func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, most int, after uint64) (keys []string, _ error) {
 	k, err := kindOf(in.host.cfg.Kinds, prefix.Kind())
 	if err != nil {
 		return nil, err
@@ -111,7 +112,7 @@ func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, most int) (k
 	}
 	in.mu.Lock()
 	in.serial++
-	r := request{op: opPrefix, kind: prefix.Kind(), key: prefix.Key(), from: in.serial, amount: uint64(most) + 1}
+	r := request{op: opPrefix, kind: prefix.Kind(), key: prefix.Key(), from: in.serial, amount: uint64(most) + 1, applied: after}
 	in.prefixes.Put(prefix, in.serial)
 	in.mu.Unlock()
 
@@ -148,6 +149,8 @@ func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, most int) (k
 func (in *Interests) keysAt(ctx context.Context, m view.Member, k *wire.VariableKind, r request) (keys []string, _ error) {
 	h := in.host
 	switch {
+	case m.ID == h.cfg.Self && !h.position.await(ctx, r.applied):
+		return nil, errLags
 	case m.ID == h.cfg.Self:
 		return h.keysUnder(k, r), h.table.err()
 	case !m.Alive():
@@ -187,7 +190,7 @@ func (in *Interests) DropPrefix(prefix wire.ID) {
 }
 
 // servePrefix answers opPrefix. The interest begins before the keys are read, so none is missed in between.
-func (h *Host) servePrefix(k *wire.VariableKind, r request) (answer reply, _ error) {
+func (h *Host) servePrefix(ctx context.Context, k *wire.VariableKind, r request) (answer reply, _ error) {
 	s, err := h.subscriber(r.version)
 	if err != nil {
 		return reply{}, err
@@ -196,6 +199,9 @@ func (h *Host) servePrefix(k *wire.VariableKind, r request) (answer reply, _ err
 	s.mu.Lock()
 	s.prefixes.Put(prefix, max(s.prefixes.Get(prefix), r.from))
 	s.mu.Unlock()
+	if !h.position.await(ctx, r.applied) {
+		return reply{}, errLags
+	}
 	for _, key := range h.keysUnder(k, r) {
 		i := item{key: key}
 		if answer.more = len(answer.items) > 0 && len(answer.items)+i.size() > h.cfg.Limit-slack; answer.more {

@@ -80,7 +80,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		return reply{}, fmt.Errorf("silo %s: %w", h.cfg.Self, err)
 	}
 	if r.op == opPrefix {
-		return h.servePrefix(k, r)
+		return h.servePrefix(ctx, k, r)
 	}
 	if r.op == opLacks {
 		return h.serveLacks(ctx, k, r)

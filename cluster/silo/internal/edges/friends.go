@@ -2,7 +2,6 @@ package edges
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
-	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
 // bulletinRecord is where the ledger keeps the grant.Bulletin. There is none before the first certificate, so a cluster without
@@ -70,20 +68,10 @@ func (s *Edges) lineage(position uint64) (l grant.Lineage) {
 }
 
 func (s *Edges) changeBulletin(ctx context.Context, change func(grant.Bulletin) grant.Bulletin) error {
-	for {
-		version, value, err := s.Hosts.Blocks.Load(ctx, bulletinRecord)
-		if err != nil {
-			return err
-		}
+	return s.changeRecord(ctx, bulletinRecord, func(value []byte) ([]byte, error) {
 		b, err := grant.DecodeBulletin(value)
-		if err != nil {
-			return err
-		}
-		_, err = s.Hosts.Blocks.Write(ctx, []commit.Read{{Key: bulletinRecord, Version: version}}, []commit.Write{{Key: bulletinRecord, Value: change(b).Append(nil)}})
-		if !errors.Is(err, blocks.ErrStale) {
-			return err
-		}
-	}
+		return change(b).Append(nil), err
+	})
 }
 
 // endGrants notes a revocation for friends. The caller then orders tickets to be renewed, which tells the devices.

@@ -36,7 +36,7 @@ func (s *Edges) holds(clients *gateway.Clients) *gateway.Holds {
 			err := s.Group.WaitApplied(ctx, pos)
 			return s.Ledger.Tombstone(owner, device), err
 		},
-		Mark: s.Eras.MarkForDevices, Judge: s.Past.Judge, Friends: s.friends(),
+		Mark: s.Eras.MarkForDevices, Judge: s.Past.Judge, Friends: s.friends(), Cuts: s.cuts(),
 		Committed: func(variable wire.ID, pos uint64) {
 			s.Variables.Committed(variable, pos)
 			clients.Committed(variable, pos)

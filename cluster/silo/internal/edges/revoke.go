@@ -20,6 +20,7 @@ const (
 	OrderEndSessions byte = iota + 1
 	orderRenewTickets
 	OrderRecheck
+	orderCatchUp
 )
 
 // orderAgain is the pause before an order is sent again.
@@ -55,7 +56,7 @@ func (s *Edges) orderOne(ctx context.Context, m view.Member, b []byte) error {
 }
 
 // ServeRevoke is the handler of link.ServiceRevoke.
-func (s *Edges) ServeRevoke(_ context.Context, b []byte) ([]byte, error) {
+func (s *Edges) ServeRevoke(ctx context.Context, b []byte) ([]byte, error) {
 	var order byte
 	var kind, key string
 	err := wire.EachField(b, func(f wire.Field) (err error) {
@@ -69,6 +70,9 @@ func (s *Edges) ServeRevoke(_ context.Context, b []byte) ([]byte, error) {
 		}
 		return err
 	})
+	if err == nil && order == orderCatchUp {
+		return nil, s.catchUp(ctx)
+	}
 	host := s.Present()
 	if err != nil || host == nil {
 		return nil, err

@@ -1,0 +1,57 @@
+package edges
+
+import (
+	"context"
+	"errors"
+
+	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/gateway"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// groupedRecord is where the ledger keeps the device.Kinds that groups change. A cluster without groups has none.
+var groupedRecord = commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), "grouped"), State: wire.PlaceState}
+
+func (s *Edges) cuts() gateway.CutsConfig {
+	return gateway.CutsConfig{
+		Feed:    func(tell func(commit.Fed)) func() { return s.Ledger.Feed(groupedRecord, tell) },
+		CatchUp: s.catchUp, Applied: s.Group.WaitApplied, Announce: s.announceGrouped,
+	}
+}
+
+// catchUp waits until the ledger here has all that is committed now. It appends nothing.
+func (s *Edges) catchUp(ctx context.Context) error {
+	pos, err := s.Hosts.Blocks.Position(ctx, 0)
+	if err != nil {
+		return err
+	}
+	return s.Group.WaitApplied(ctx, pos)
+}
+
+func (s *Edges) announceGrouped(ctx context.Context, kind string) error {
+	err := s.changeRecord(ctx, groupedRecord, func(kinds []byte) ([]byte, error) { return []byte(device.Kinds(kinds).With(kind)), nil })
+	if err != nil {
+		return err
+	}
+	return s.OrderAll(ctx, orderCatchUp, wire.ID{})
+}
+
+// changeRecord replaces a record of the ledger. It calls change again if another silo was first.
+func (s *Edges) changeRecord(ctx context.Context, key commit.StateKey, change func([]byte) ([]byte, error)) error {
+	for {
+		version, value, err := s.Hosts.Blocks.Load(ctx, key)
+		if err == nil {
+			value, err = change(value)
+		}
+		if err != nil {
+			return err
+		}
+		_, err = s.Hosts.Blocks.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{{Key: key, Value: value}})
+		if !errors.Is(err, blocks.ErrStale) {
+			return err
+		}
+	}
+}
