@@ -11,21 +11,21 @@ func TestNamesInJSONOutliveRenames(t *testing.T) {
 	t.Parallel()
 	dir, _ := scratch(t)
 	source := counter + "\nvar ErrFull = context.Canceled\ntype Guest interface { grains.Observer; Said(ctx context.Context) }\n"
-	edit := func(pairs ...string) (ts, changes string) {
+	edit := func(pairs ...string) (ts string) {
 		t.Helper()
 		source = strings.NewReplacer(pairs...).Replace(source)
 		write(t, source, dir, "counter.go")
-		code, out, errs := command(t, dir, "-strict", "-ts", "web/api.ts")
+		code, _, errs := command(t, dir, "-strict", "-ts", "web/api.ts")
 		require.Zero(t, code, errs)
-		return read(t, dir, "web", "api.ts"), out
+		return read(t, dir, "web", "api.ts")
 	}
 	const tag = " `json:\"the unit; or none,omitempty\"`"
-	ts, _ := edit("n int", "from, in int", "Unit string", "Unit string"+tag+"\nHash []byte `json:\"-\"`")
+	ts := edit("n int", "from, in int", "Unit string", "Unit string"+tag+"\nHash []byte `json:\"-\"`")
 	const value = "export interface Value {\n  n: $.Int;\n  \"the unit; or none\": string;\n}"
 	require.Contains(t, ts, value)
 	require.Contains(t, ts, "add(from: $.Int, in$: $.Int)")
 
-	ts, _ = edit("N    int", "//grain:was N\nCount int", tag, "", "from,", "source,", "package counter", "package tally",
+	ts = edit("N    int", "//grain:was N\nCount int", tag, "", "from,", "source,", "package counter", "package tally",
 		"type Counter", "//grain:kind counter.Counter\ntype Counter", "var ErrFull", "//grain:was ErrFull\nvar ErrOver",
 		"type Guest", "//grain:was Guest\ntype Visitor")
 	require.Contains(t, ts, `$.observer("counter.Guest"`)
@@ -33,11 +33,25 @@ func TestNamesInJSONOutliveRenames(t *testing.T) {
 	require.Contains(t, ts, "params: { from: $.int, in: $.int }")
 	require.Contains(t, ts, `ErrOver = /* @__PURE__ */ $.error("counter.ErrFull")`)
 
-	// A new field does not take the name of an old one. Parameters that change places take their names along.
-	ts, changes := edit("//grain:was N\n", "N bool\n", "source, in", "in, from")
+	// A new field does not take the name of an old one.
+	ts = edit("//grain:was N\n", "N bool\n")
 	require.Contains(t, ts, "  n2: boolean;\n  n: $.Int;\n")
-	require.Contains(t, ts, "params: { in: $.int, from: $.int }")
-	require.Contains(t, changes, "1 Add now takes (in, from) in JSON")
+
+	// Parameters that change places take their names along, also after both were renamed.
+	params := "source, in"
+	for _, step := range []struct{ params, json, said string }{
+		{"source, target", "from: $.int, in", ""},
+		{"target, source", "in: $.int, from", "now takes (in, from) in JSON"},
+		{"a, b", "in: $.int, from", "a and b of method Add of interface Counter both have new names"},
+		{"from, in", "from: $.int, in", "have changed places"},
+		{"extra, from", "extra: $.int, from", "have changed places"},
+	} {
+		write(t, strings.ReplaceAll(source, params, step.params), dir, "counter.go")
+		code, out, errs := command(t, dir, "-ts", "web/api.ts")
+		require.Zero(t, code, errs)
+		require.Contains(t, out+errs, step.said)
+		require.Contains(t, read(t, dir, "web", "api.ts"), "params: { "+step.json+": $.int }")
+	}
 }
 
 func TestClientsSeeWhatIsServed(t *testing.T) {

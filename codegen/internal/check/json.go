@@ -56,8 +56,8 @@ func (n *numberer) jsonNames(s *lock.Section, fields []jsonField) {
 	}
 }
 
-// jsonParams names the parameters of the methods of a section. A name stays in its place, unless the parameters change places.
-func jsonParams(s *lock.Section, methods []*Method) {
+// jsonParams names the parameters of the methods of a section. A parameter keeps its first name, wherever it moves.
+func (n *numberer) jsonParams(s *lock.Section, methods []*Method) {
 	for _, m := range methods {
 		e := s.Entry(m.Name)
 		if e == nil {
@@ -70,10 +70,75 @@ func jsonParams(s *lock.Section, methods []*Method) {
 			}
 			names = append(names, unused(transcode.LowerCamel(p.Name), names))
 		}
-		if len(e.JSON) != len(names) || reordered(e.JSON, names) {
-			e.JSON = names
+		if m.JSON = names; len(e.JSON) == len(names) {
+			places := earlierPlaces(e, names)
+			n.checkPlaces(s, m, places)
+			m.JSON = keptNames(e.JSON, names, places)
 		}
-		m.JSON = e.JSON
+		if e.JSON, e.Params = m.JSON, names; slices.Equal(m.JSON, names) {
+			e.Params = nil
+		}
+	}
+}
+
+// earlierPlaces returns where each parameter was: by its last name in Go, or else by its name in JSON. A new name gives -1.
+func earlierPlaces(e *lock.Entry, names []string) []int {
+	places := slices.Repeat([]int{-1}, len(names))
+	for _, earlier := range [][]string{e.Params, e.JSON} {
+		for at, name := range names {
+			was := slices.Index(earlier, name)
+			if free := was < len(names) && !slices.Contains(places, was); free && places[at] < 0 {
+				places[at] = was
+			}
+		}
+	}
+	return places
+}
+
+func someMoved(places []int) bool {
+	for at, was := range places {
+		if was >= 0 && was != at {
+			return true
+		}
+	}
+	return false
+}
+
+// keptNames returns the names in JSON. If some parameters have moved, nothing says which a renamed one was. So it gets a name
+// that none had, and old requests are refused.
+func keptNames(locked, names []string, places []int) (kept []string) {
+	if !someMoved(places) {
+		return locked
+	}
+	for at, was := range places {
+		if was >= 0 {
+			kept = append(kept, locked[was])
+		} else {
+			kept = append(kept, unused(names[at], slices.Concat(locked, kept)))
+		}
+	}
+	return kept
+}
+
+// checkPlaces warns of parameters that have changed places, or may have.
+func (n *numberer) checkPlaces(s *lock.Section, m *Method, places []int) {
+	if someMoved(places) {
+		if len(s.Entry(m.Name).Arguments) == 0 { // For a stored call it is an error.
+			n.warn(m.Pos, "parameters of method %s of %s have changed places, so calls from another build, by gRPC or with an array would have their arguments mixed up: keep the order, unless there are none", m.Name, s.Title)
+		}
+		return
+	}
+	renamed := map[string]string{} // by their shapes
+	for at, p := range m.Params {
+		if places[at] >= 0 {
+			continue
+		}
+		shape := n.m.Types.Shape(p.Type)
+		if other, found := renamed[shape]; found {
+			n.warn(m.Pos, "parameters %s and %s of method %s of %s both have new names, and get the arguments that callers send for their places: check that they have not changed places, or rename one at a time", other, p.Name, m.Name, s.Title)
+			return
+		}
+		renamed[shape] = p.Name
 	}
 }
 

@@ -145,7 +145,7 @@ func (n *numberer) iface(i *Interface) {
 			e.Traits = strings.Join(method.directives(), " ")
 		}
 	}
-	jsonParams(s, i.Methods)
+	n.jsonParams(s, i.Methods)
 	n.gone(i.Pos, s, "method", i.Name+".", isStoredCall)
 }
 

@@ -77,7 +77,7 @@ func (n *numberer) observer(o *Interface) {
 	}
 	s := n.f.Section("observer " + o.Name)
 	n.take(s, "method "+o.Name+".", all)
-	jsonParams(s, o.Methods)
+	n.jsonParams(s, o.Methods)
 	if s.Kind == "" { // Clients name the interface when they observe, so a rename keeps this.
 		var taken []string
 		for _, title := range n.f.Titles("observer ") {

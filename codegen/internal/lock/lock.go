@@ -12,7 +12,7 @@
 //		2 Purchase (string) Order // retired
 //
 // Notes stand behind a shape: the directives of a method, whether its calls were stored once, the arguments of a stored
-// call, the widths of integers unless all have 64 bits, earlier names, and names in JSON.
+// call, the widths of integers unless all have 64 bits, earlier names, names in JSON, and those of renamed parameters.
 // A file of format 1 has only the directives, and
 // no kinds, variables, streams, views, processes or subscriptions. The oldest files have no keys and no directives either.
 //
@@ -52,6 +52,8 @@ type Entry struct {
 	Bits []int
 	// JSON are names in JSON: of an error, of the parameters of a method, or of a field unless its first name gives it.
 	JSON []string
+	// Params are the names of the parameters in Go, in lower camel case; nil while they are those in JSON.
+	Params []string
 	// Was are the earlier names, the first one first.
 	Was   []string
 	taken bool

@@ -134,6 +134,8 @@ func (e *Entry) parseNotes(notes string) error {
 			e.Stored = true
 		case "takes":
 			e.Arguments = strings.Fields(rest)
+		case "params":
+			e.Params = strings.Fields(rest)
 		case "was":
 			e.Was = strings.Fields(rest)
 		case "json":
@@ -193,7 +195,8 @@ func (s *Section) write(b *strings.Builder) {
 		if e.Stored {
 			once = "once stored"
 		}
-		line(true, "%s", withNotes(e.text(), e.Traits, once, note("takes", e.Arguments), note("bits", e.Bits), note("was", e.Was), note("json", escaped(e.JSON))))
+		line(true, "%s", withNotes(e.text(), e.Traits, once, note("takes", e.Arguments), note("bits", e.Bits), note("was", e.Was),
+			note("json", escaped(e.JSON)), note("params", e.Params)))
 	}
 }
 
