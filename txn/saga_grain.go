@@ -52,6 +52,14 @@ type startMethod struct {
 // Causes returns the errors that keep their identity as the cause of a Failure.
 func (m startMethod) Causes() *wire.ErrorTable { return m.program.errors }
 
+// Codec returns the wire.Codec of a signal, or with "" that of the data. It is nil for a signal that the saga does not know.
+func (m startMethod) Codec(signal string) any {
+	if signal == "" {
+		return m.program.codec
+	}
+	return m.program.signals[signal].codec
+}
+
 func (p *sagaProgram) grain() grains.Kind {
 	methods := []wire.Handler{advanceMethod(), startMethod{opStart.method(), p}}
 	for op := opStatus; op <= opAbandon; op++ {

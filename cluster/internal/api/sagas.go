@@ -46,7 +46,7 @@ func (c *caller) saga(ctx context.Context, r *front.Request) ([]byte, error) {
 	if failure, ok := errors.AsType[*txn.Failure](err); ok {
 		p := front.Refuse(sagaFailed, "%v", err)
 		p.Fate, p.Step = front.Run, failure.Step
-		return nil, named(p, failure.Cause, k, c.causes(k.Name))
+		return nil, named(p, failure.Cause, k, c.program(k).Causes())
 	} else if err != nil {
 		return nil, err
 	}
@@ -56,19 +56,27 @@ func (c *caller) saga(ctx context.Context, r *front.Request) ([]byte, error) {
 // steer starts a run, or changes its course.
 func (c *caller) steer(ctx context.Context, r *front.Request, k *transcode.Kind, run txn.Run[wire.Encoded]) (err error) {
 	var body wire.Encoded
+	var own any // the codec of the body
 	switch signal := k.Signal(r.Signal); {
 	case r.Method == "start":
 		body, err = c.encode(k.Value, r.Body)
+		own = c.program(k).Codec("")
 	case r.Method == "signal" && signal == nil:
 		err = front.Refuse(front.NotFound, "%s awaits no signal %.100q. Check the name", k.Name, r.Signal)
 	case r.Method == "signal":
 		body, err = c.encode(signal, r.Body)
+		own = c.program(k).Codec(r.Signal)
 	}
 	if err != nil {
 		return err
 	}
 	ctx, cancel := c.bound(ctx, r.Once, r.Signal, body)
 	defer cancel()
+	if own != nil {
+		if body, err = c.stored(codecOf(own), body); err != nil {
+			return err
+		}
+	}
 	switch r.Method {
 	case "start":
 		return run.Start(ctx, body)
@@ -82,12 +90,17 @@ func (c *caller) steer(ctx context.Context, r *front.Request, k *transcode.Kind,
 	return run.Abandon(ctx)
 }
 
-// causes returns the errors of a saga's package.
-func (c *caller) causes(kind string) *wire.ErrorTable {
-	hosted, _ := c.visitor.Hosted(kind)
+// program is what the method Start of a hosted saga tells about it.
+type program interface {
+	Causes() *wire.ErrorTable
+	Codec(signal string) any
+}
+
+func (c *caller) program(k *transcode.Kind) program {
+	hosted, _ := c.visitor.Hosted(k.Name)
 	for _, m := range hosted.Grain().Methods {
-		if start, ok := m.(interface{ Causes() *wire.ErrorTable }); ok {
-			return start.Causes()
+		if start, ok := m.(program); ok {
+			return start
 		}
 	}
 	return nil

@@ -5,13 +5,11 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"reflect"
 	"strconv"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
-	"github.com/martinelli-go/martinelli/crdt/meter"
 	"github.com/martinelli-go/martinelli/grains/stream"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
@@ -20,8 +18,8 @@ import (
 // topic is the events of one key, encoded.
 type topic struct {
 	stream.Topic[wire.Encoded]
-	event          *transcode.Type
-	decode, append reflect.Value // of the application's codec
+	event *transcode.Type
+	codec codec
 }
 
 // hosting is an engine that knows one kind.
@@ -38,20 +36,10 @@ func (c *caller) topic(r *front.Request, method string) (*topic, error) {
 		return nil, err
 	}
 	hosted, _ := c.visitor.Hosted(k.Name)
-	codec := reflect.ValueOf(hosted.Events().Codec)
-	t := &topic{event: k.Value, decode: codec.FieldByName("Decode"), append: codec.FieldByName("Append")}
+	t := &topic{event: k.Value, codec: codecOf(hosted.Events().Codec)}
 	family := stream.By[string](stream.Of[wire.Encoded](k.Name))
-	t.Topic = family.At(wire.NewCaller(hosting{c.visitor, stream.KindBy(family, wire.EncodedCodec(t.recode))}), r.Key)
+	t.Topic = family.At(wire.NewCaller(hosting{c.visitor, stream.KindBy(family, wire.EncodedCodec(t.codec.recode))}), r.Key)
 	return t, front.CheckKey(k, r.Key)
-}
-
-// recode passes an event through the application's codec, which alone knows the other versions of its type.
-func (t *topic) recode(b []byte) ([]byte, error) {
-	out := t.decode.Call([]reflect.Value{reflect.ValueOf(b)})
-	if err, failed := out[1].Interface().(error); failed {
-		return nil, err
-	}
-	return t.append.Call([]reflect.Value{reflect.ValueOf([]byte(nil)), out[0]})[0].Bytes(), nil
 }
 
 func (c *caller) publish(ctx context.Context, r *front.Request) error {
@@ -63,14 +51,10 @@ func (c *caller) publish(ctx context.Context, r *front.Request) error {
 	if err != nil {
 		return err
 	}
-	try := func(b []byte) { t.decode.Call([]reflect.Value{reflect.ValueOf(b)}) }
-	if err := meter.For(c.MaxMessage).WeighValue(event, t.decode.Type().Out(0), try); err != nil {
-		return front.Refuse(front.TooLarge, "the event is refused, because %v. Send fewer elements at a time", err)
-	}
 	ctx, cancel := c.bound(ctx, r.Once, "", event)
 	defer cancel()
-	if event, err = t.recode(event); err != nil {
-		return front.Wrong("body", "%v", err)
+	if event, err = c.stored(t.codec, event); err != nil {
+		return err
 	}
 	if r.Once == "" {
 		return t.Publish(ctx, event)

@@ -1,0 +1,38 @@
+package api
+
+import (
+	"reflect"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/crdt/meter"
+)
+
+// codec is the application's wire.Codec of a stored type. It alone knows the other versions of that type.
+type codec struct{ decode, append reflect.Value }
+
+func codecOf(typed any) codec {
+	fields := reflect.ValueOf(typed)
+	return codec{fields.FieldByName("Decode"), fields.FieldByName("Append")}
+}
+
+// recode reads any version, and writes the present one with its way back.
+func (c codec) recode(b []byte) ([]byte, error) {
+	out := c.decode.Call([]reflect.Value{reflect.ValueOf(b)})
+	if err, failed := out[1].Interface().(error); failed {
+		return nil, err
+	}
+	return c.append.Call([]reflect.Value{reflect.ValueOf([]byte(nil)), out[0]})[0].Bytes(), nil
+}
+
+// stored returns a caller's value as Go code would store it, so that older builds can read it too.
+func (c *caller) stored(own codec, value []byte) ([]byte, error) {
+	try := func(b []byte) { own.decode.Call([]reflect.Value{reflect.ValueOf(b)}) }
+	if err := meter.For(c.MaxMessage).WeighValue(value, own.decode.Type().Out(0), try); err != nil {
+		return nil, front.Refuse(front.TooLarge, "the value is refused, because %v. Send fewer elements at a time", err)
+	}
+	value, err := own.recode(value)
+	if err != nil {
+		return nil, front.Wrong("body", "%v", err)
+	}
+	return value, nil
+}
