@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"errors"
+	"runtime/debug"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
@@ -40,8 +41,18 @@ func (h *Host) take(ctx context.Context, s *service) (*link.CallReply, error) {
 	if k := h.Kinds[req.To.Kind()].Grain(); k != nil && k.Method(req.Method) != nil {
 		name = k.Method(req.Method).Info().Name
 	}
-	err := h.outbox.Go(ctx, req.To, name, len(req.Args), func(ctx context.Context) error {
+	err := h.outbox.Go(ctx, req.To, name, len(req.Args), func(ctx context.Context) (err error) {
 		in := false
+		defer func() {
+			if in {
+				return
+			}
+			if v := recover(); v != nil { // Hooks run here, where no handler of a request would catch it.
+				h.Logger.Error("the check of a one-way call panicked", "grain", req.To.String(), "method", name, "panic", v, "stack", string(debug.Stack()))
+				first <- answer{reply: &link.CallReply{Status: link.StatusDenied, Detail: "the silo panicked while it checked the call. Its log has the stack"}}
+				err = link.ErrTold
+			}
+		}()
 		reply, refused := h.serve(ctx, s, func() {
 			in = true
 			close(admitted)
