@@ -27,7 +27,7 @@ func (c *client) call(ctx context.Context, r *protocol.Request) protocol.Reply {
 	}
 	if how.In == nil && r.ID.Client != 0 {
 		if err := c.silo.MayUse(ctx, c.guest.Principal, r.ID.Client); errors.Is(err, wire.ErrDenied) {
-			return refuse(wire.ErrDenied, err.Error())
+			return refuse(wire.ErrDenied, reasonOf(err))
 		} else if err != nil {
 			return refuse(wire.ErrNotExecuted, err.Error())
 		}
@@ -67,14 +67,4 @@ func (r *relayed) DecodeResult(b []byte) error {
 func (r *relayed) DecodeError(b []byte) error {
 	r.result, r.failure = b, wire.DecodeError(b, nil)
 	return r.failure
-}
-
-// growStack gives a new goroutine the 16 KiB of stack that a call needs, while there is little to copy. Otherwise the stack
-// doubles three times deep inside the call, which takes a third of the silo's time.
-//
-//go:noinline
-func growStack(i int) byte {
-	var frame [10 << 10]byte
-	frame[i] = 1
-	return frame[i/2]
 }

@@ -20,7 +20,7 @@ func (c *client) guardedCall(ctx context.Context, r *protocol.Request) protocol.
 		}
 		w := &weight{guest: c.guest, body: len(r.Body)}
 		defer w.release()
-		if err := wire.WeighCall(kind, r.Method.Number, r.Body, w.scale(c.silo.MaxMessage)); err != nil {
+		if err := w.weighCall(kind, r, c.silo.MaxMessage); err != nil {
 			return protocol.Reply{Error: err}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
@@ -29,6 +30,8 @@ type Host struct {
 	Keys *idempotency.Store
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
+
+	light atomic.Int64 // calls whose weight no quota counts: see lightCalls
 
 	mu        sync.Mutex
 	closed    bool

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/internal/calling"
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
@@ -176,24 +177,26 @@ func (v *Visitor) Call(ctx context.Context, to wire.ID, inv wire.Invocation) err
 // serveInTime serves a call of a grain on this silo. It returns when ctx ends, as a request to another silo does, even if the
 // method goes on. The client of a session keeps its deadline itself.
 func (v *Visitor) serveInTime(ctx context.Context, request []byte) ([]byte, error) {
-	var reply []byte
-	var err, panicked error
+	var call struct { // one allocation
+		reply         []byte
+		err, panicked error
+	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		defer v.survive(session.ServiceCalls, &panicked)
-		growStack(0)
-		reply, err = v.silo.ServeCall(ctx, request)
+		defer v.survive(session.ServiceCalls, &call.panicked)
+		actor.DeepStack()
+		call.reply, call.err = v.silo.ServeCall(ctx, request)
 	}()
 	select {
 	case <-done:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if panicked != nil { // The router would repeat some calls after an error.
-		panic(panicked)
+	if call.panicked != nil { // The router would repeat some calls after an error.
+		panic(call.panicked)
 	}
-	return reply, err
+	return call.reply, call.err
 }
 
 // insist waits, and returns true, if err only says that requests come too fast.

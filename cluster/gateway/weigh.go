@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/quota"
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
 	"github.com/martinelli-go/martinelli/crdt/meter"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -14,6 +15,7 @@ type weight struct {
 	body  int // the bytes of the request, which count already
 	bytes int
 	held  []func()
+	light bool // it counts in Host.light
 }
 
 var errHeavy = fmt.Errorf("the request takes more memory than the principal may have. Send fewer elements at a time, or raise Quota.Memory: %w: %w",
@@ -46,7 +48,25 @@ func (w *weight) reserve(total int) error {
 	return err
 }
 
+// To decode a small struct on trial takes a tenth of a visitor's call. So the silo itself stands for lightCalls calls at a time,
+// if they have at most lightBody bytes and decode to about lightWeight at most. Their types mostly prove that without a trial.
+const lightCalls, lightBody, lightWeight = 64, 1 << 10, 256 << 10
+
+func (w *weight) weighCall(k wire.Kind, r *protocol.Request, maxMessage int) error {
+	if v := w.guest.visitor; v != nil && len(r.Body) <= lightBody {
+		w.light = v.host.light.Add(1) <= lightCalls && wire.WeighCall(k, r.Method.Number, r.Body, meter.Scale{Spare: lightWeight}) == nil
+		if w.light {
+			return nil
+		}
+		v.host.light.Add(-1)
+	}
+	return wire.WeighCall(k, r.Method.Number, r.Body, w.scale(maxMessage))
+}
+
 func (w *weight) release() {
+	if w.light {
+		w.guest.visitor.host.light.Add(-1)
+	}
 	for _, release := range w.held {
 		release()
 	}

@@ -462,7 +462,7 @@ func (j *journey) answered(ctx context.Context, addr string, reply *CallReply) r
 	case StatusReplyLost:
 		return j.failed(wire.ErrReplyLost, reply.Detail)
 	case StatusDenied:
-		return j.failed(wire.ErrDenied, reply.Detail)
+		return j.failed(wire.ErrDenied, strings.TrimSuffix(reply.Detail, ": "+wire.ErrDenied.Error()))
 	case StatusResultLost:
 		return j.failed(wire.ErrTooLarge, reply.Detail)
 	case StatusUnknown:

@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"mime"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -200,10 +202,10 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, to *route) (rel
 	if release, err = c.visitor.Hold(int(size) - smallBody); err != nil {
 		return nil, err
 	}
-	var body bytes.Buffer
-	switch _, err = body.ReadFrom(http.MaxBytesReader(w, r.Body, int64(c.MaxBody))); {
+	body, err := readAll(http.MaxBytesReader(w, r.Body, int64(c.MaxBody)), min(int(size), smallBody))
+	switch {
 	case err == nil:
-		to.Body, err = toUTF8(r.Header, body.Bytes())
+		to.Body, err = toUTF8(r.Header, body)
 	case errors.As(err, new(*http.MaxBytesError)):
 		err = c.tooLarge()
 	default:
@@ -213,10 +215,22 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, to *route) (rel
 		release()
 		return nil, err
 	}
-	if body.Len() > smallBody {
-		c.visitor.Pace(r.Context(), body.Len())
+	if len(body) > smallBody {
+		c.visitor.Pace(r.Context(), len(body))
 	}
 	return release, nil
+}
+
+// readAll is io.ReadAll that allocates no more than it must for a body of the expected size.
+func readAll(r io.Reader, expected int) ([]byte, error) {
+	for b := make([]byte, 0, expected+1); ; b = slices.Grow(b, 1) {
+		n, err := r.Read(b[len(b):cap(b)])
+		if b = b[:len(b)+n]; err == io.EOF {
+			return b, nil
+		} else if err != nil {
+			return nil, err
+		}
+	}
 }
 
 // toUTF8 returns JSON as people send it in UTF-8.

@@ -83,7 +83,7 @@ func named(p *front.Problem, err error, k *transcode.Kind, table *wire.ErrorTabl
 
 // show returns what the application has made as JSON. The request is not at fault if that fails.
 func show(t *transcode.Type, encoded []byte) ([]byte, error) {
-	json, err := t.ToJSON(make([]byte, 0, 32+2*len(encoded)), encoded)
+	json, err := t.ToJSON(make([]byte, 0, 64+3*len(encoded)), encoded)
 	if err != nil {
 		p := front.Refuse(front.Internal, "the answer has no JSON form: %v", err)
 		p.Fate = front.Run

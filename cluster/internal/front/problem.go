@@ -121,8 +121,8 @@ func Explain(err error) *Problem {
 		return new(*p)
 	}
 	p := classify(err)
-	if call, ok := errors.AsType[*wire.CallError](err); ok && call.Cause == wire.ErrDenied && strings.HasSuffix(call.Detail, call.Cause.Error()) {
-		p.Detail = strings.Replace(p.Detail, call.Error(), call.Detail, 1) // The refusal says it all.
+	if call, ok := errors.AsType[*wire.CallError](err); ok && call.Cause == wire.ErrDenied && strings.Contains(call.Detail, call.To.String()) {
+		p.Detail = strings.Replace(p.Detail, call.Error(), call.Detail+": "+call.Cause.Error(), 1) // The refusal names the call.
 	}
 	if id, ok := txn.IDOf(err); ok {
 		p.ID = id.String()
