@@ -103,7 +103,12 @@ func (v *Visitor) claim(ctx, caller context.Context, r *protocol.Request, hasID 
 	request := idempotency.Request{
 		Principal: v.guest.Principal, Key: once.Key, Keep: keeping.Time, Gone: caller.Done(),
 		Content: []string{r.To.Kind(), r.To.Key(), strconv.FormatUint(uint64(r.Method.Number), 10), string(once.Content)},
-		Admit:   func(own, all int64) error { return share.refusal(share.account.Fits(quota.Stored, own, own, all)) },
+		Admit: func(own, all int64) error {
+			if once.Refusal != nil {
+				return once.Refusal
+			}
+			return share.refusal(share.account.Fits(quota.Stored, own, own, all))
+		},
 	}
 	if hasID {
 		if request.ID, err = v.ids.Next(ctx, v); errors.Is(err, wire.ErrOverloaded) {
@@ -144,12 +149,15 @@ func (v *Visitor) tryCall(ctx context.Context, r *protocol.Request, c *idempoten
 }
 
 func (v *Visitor) mutateOnce(ctx context.Context, r *protocol.Request) protocol.Reply {
-	effect := front.OnceOf(ctx).Effect
-	if effect == front.Counts {
+	once := front.OnceOf(ctx)
+	if once.Effect == front.Counts {
 		return v.once(ctx, r, true, v.tryInBlock)
 	}
 	return v.once(ctx, r, false, func(ctx context.Context, r *protocol.Request, c *idempotency.Claim) (protocol.Reply, ending) {
-		if c.Again && effect == front.Spends {
+		if once.Refusal != nil && r.Body == nil {
+			return protocol.Reply{Error: once.Refusal}, endedInDoubt
+		}
+		if c.Again && once.Effect == front.Spends {
 			return protocol.Reply{Error: errors.New("an earlier try may have changed the counter, and no other will")}, endedInDoubt
 		}
 		reply := v.variable(ctx, r)

@@ -24,7 +24,8 @@ type caller struct {
 
 func (h *handler) caller(v *gateway.Visitor) *caller {
 	return &caller{handler: h, visitor: v, data: front.Data{
-		Engine: v, Table: h.table, Shapes: h.shapes, Serves: h.serves, MaxSize: h.MaxBody, Follow: v.FollowView, Hold: v.Hold, Sealer: v,
+		Engine: v, Table: h.table, Shapes: h.shapes, Serves: h.serves, MaxSize: h.MaxBody, Follow: v.FollowView, Hold: v.Hold,
+		Sealer: v, KeepsKeys: true,
 	}}
 }
 
@@ -96,7 +97,8 @@ func (c *caller) bound(ctx context.Context, key, part string, body []byte) (cont
 	return context.WithTimeout(ctx, c.Timeout)
 }
 
-var encoded = wire.EncodedCodec(nil)
+// encoded does not copy a result, which is read once and at once.
+var encoded = wire.EncodedCodec(func(b []byte) ([]byte, error) { return b, nil })
 
 func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) ([]byte, error) {
 	k, m, err := c.method(r)

@@ -29,6 +29,8 @@ type Data struct {
 	Hold func(bytes int) (release func(), err error)
 	// Sealer hides the next of a page whose rows have fields that JSON leaves out. A device has none: it holds the rows.
 	Sealer Sealer
+	// KeepsKeys says that Engine heeds the Once of a write.
+	KeepsKeys bool
 }
 
 // Sealer encrypts rows of views, so that only silos read them. Ok is false for what Seal has not made for that view.

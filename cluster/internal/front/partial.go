@@ -1,9 +1,9 @@
 package front
 
 import (
+	"cmp"
 	"errors"
 	"iter"
-	"strings"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/crdt"
@@ -51,15 +51,14 @@ func narrowed(t *transcode.Type, json []byte) (named *transcode.Type, missing st
 	if t.Class != transcode.Struct || string(json) == null {
 		return t, ""
 	}
-	fold := func(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "")) }
-	members := map[string][]byte{}
+	members := map[int][]byte{}
 	_ = transcode.Members(json, func(name string, value []byte) error { // It was read before.
-		members[fold(name)] = value
+		members[t.FieldIndex(name)] = value
 		return nil
 	})
 	named = &transcode.Type{Class: transcode.Struct}
-	for _, f := range t.Fields {
-		value, inner := members[fold(f.Name)], ""
+	for at, f := range t.Fields {
+		value, inner := members[at], ""
 		if value != nil {
 			f.Type, inner = narrowed(f.Type, value)
 			named.Fields = append(named.Fields, f)
@@ -81,10 +80,18 @@ func checkPartial[L any](w *write, codec crdt.Codec[L], elements func(L) iter.Se
 		w.failUnlessBlind(err)
 		return
 	}
-	for held := range elements(state) {
+	w.checkAmong(elements(state))
+}
+
+// checkAmong is checkPartial for elements that are at hand.
+func (w *write) checkAmong(elements iter.Seq[string]) {
+	if len(w.partial) == 0 {
+		return
+	}
+	for held := range elements {
 		for _, p := range w.partial {
 			if removed, alike := p.removed[inherit(p.named, held, "")]; alike && removed != inherit(w.types[0], held, "") {
-				w.fail(p.refusal())
+				w.unclear = p.refusal()
 				return
 			}
 		}
@@ -96,6 +103,6 @@ func checkPartial[L any](w *write, codec crdt.Codec[L], elements func(L) iter.Se
 func (w *write) failUnlessBlind(err error) {
 	denied := errors.Is(err, wire.ErrDenied) && !errors.Is(err, wire.ErrNotExecuted)
 	if !denied && !errors.Is(err, device.ErrNotHeld) {
-		w.fail(err)
+		w.unread = cmp.Or(w.unread, err)
 	}
 }

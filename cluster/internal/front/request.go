@@ -78,12 +78,15 @@ type Once struct {
 	Content []byte
 	// Effect says what a repetition of the write would do.
 	Effect Effect
+	// Refusal is what the present state has against a write, or why that could not be read. It counts only if the key is new,
+	// because the first request may have passed. The operation is nil if it could not be made.
+	Refusal error
 }
 
 // Effect says what it does to make a write twice.
 type Effect uint8
 
-// The effects.
+// The effects, from the mildest on.
 const (
 	Settles Effect = iota // the value is the same as after one
 	Counts                // it counts twice, and an atomic block can make it

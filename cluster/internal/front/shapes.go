@@ -22,7 +22,7 @@ type Shape interface {
 
 type joiner = func(delta []byte) error
 
-// Shapes are the shapes by the names of their types. A page links only those that it names. The shape "" is that of all others.
+// Shapes are the shapes by the names of their types. A page links only those that it names.
 type Shapes map[string]Shape
 
 // The shapes.
@@ -44,7 +44,8 @@ var (
 func AllShapes() Shapes {
 	return Shapes{
 		"Set": Set, "RWSet": RWSet, "GSet": GSet, "Map": Map, "Counter": Counter, "GCounter": GCounter, "BoundedCounter": BoundedCounter,
-		"Register": Register, "MVRegister": MVRegister, "EWFlag": EWFlag, "DWFlag": DWFlag, "": marshaled{},
+		"Register": Register, "MVRegister": MVRegister, "EWFlag": EWFlag, "DWFlag": DWFlag,
+		"ORMap": composed{"ORMap"}, "Of": composed{"Of"},
 	}
 }
 
@@ -72,12 +73,13 @@ func valued[L crdt.Lattice[L]](c *contents, codec crdt.Codec[L], value func(L) [
 }
 
 // present reads the state before a write.
-func present[L any](w *write, codec crdt.Codec[L]) (state L, _ error) {
-	b, err := w.state(w.ctx)
-	if err != nil {
-		return state, err
+func present[L any](w *write, codec crdt.Codec[L]) (state L, err error) {
+	if w.before == nil {
+		if w.before, err = w.state(w.ctx); err != nil {
+			return state, err
+		}
 	}
-	return codec.Decode(b)
+	return codec.Decode(w.before)
 }
 
 // drafted returns the operation of a change that observes the state.
@@ -86,10 +88,10 @@ func drafted[L crdt.Lattice[L]](w *write, codec crdt.Codec[L], change func(L, *c
 		return nil
 	}
 	state, err := present(w, codec)
-	if w.err = err; err != nil {
+	if w.unread = err; err != nil {
 		return nil
 	}
-	return codec.Append([]byte{}, change(state, crdt.NewDraft()))
+	return codec.Append([]byte{}, change(state, w.as))
 }
 
 type set struct{}
@@ -158,20 +160,25 @@ func (registerMap) open(v *variable, c *contents) joiner {
 }
 
 func (registerMap) operation(w *write) []byte {
-	var op crdt.RegisterMapOp[string, string]
+	if op := w.mapOp(); len(op.Set)+len(op.Remove) > 0 {
+		return crdt.AppendRegisterMapOp(nil, op, verbatim, verbatim)
+	}
+	return nil
+}
+
+func (w *write) mapOp() (op crdt.RegisterMapOp[string, string]) {
 	deleted := w.elements("delete", false)
 	for _, key := range w.marked(deleted) {
 		op.Remove = append(op.Remove, crdt.RegisterMapRemove[string]{Key: key})
 	}
 	w.each("put", func(path string, json []byte) {
-		key, value := w.pair(path, json)
+		key, json := w.keyed(path, json)
+		value := w.encode(1, path+".value", json)
 		op.Set = append(op.Set, crdt.RegisterMapSet[string, string]{Key: key, Value: value})
 		w.leaves[w.entry(key, value)] = true
 	})
 	if len(deleted) > 0 { // The contents have entries, and cannot be asked for a key.
 		clear(w.leaves)
-	} else if len(op.Set) == 0 {
-		return nil
 	}
 	checkPartial(w, crdt.RegisterMapCodec(verbatim, verbatim), func(m *crdt.RegisterMap[string, string]) iter.Seq[string] {
 		return maps.Keys(maps.Collect(m.All()))
@@ -186,7 +193,7 @@ func (registerMap) operation(w *write) []byte {
 			}
 		}
 	}
-	return crdt.AppendRegisterMapOp(nil, op, verbatim, verbatim)
+	return op
 }
 
 type counter struct{}
@@ -241,37 +248,40 @@ func (register) open(v *variable, c *contents) joiner {
 }
 
 func (register) operation(w *write) []byte {
+	return crdt.AppendRegisterOp([]byte{}, crdt.RegisterOp[string]{Value: w.registerValue()}, verbatim)
+}
+
+func (w *write) registerValue() string {
 	value := w.encode(0, "set", w.assigned())
 	if before, ok := replaced(w, w.types[0], crdt.RegisterCodec(verbatim)); ok {
 		old, _ := before.Get()
 		value = inherit(w.types[0], value, old)
 	}
-	return crdt.AppendRegisterOp([]byte{}, crdt.RegisterOp[string]{Value: value}, verbatim)
+	return value
 }
 
 type mvRegister struct{}
 
 func (mvRegister) open(v *variable, c *contents) joiner {
-	return valued(c, crdt.MVRegisterCodec(verbatim), func(r *crdt.MVRegister[string]) []byte {
-		var values []string
-		for value := range r.All() {
-			if json := v.element(value); json != "" {
-				values = append(values, json)
-			}
+	return valued(c, crdt.MVRegisterCodec(verbatim), func(r *crdt.MVRegister[string]) []byte { return v.distinct(r.All()) })
+}
+
+// distinct returns some elements as an array, in the order of their texts.
+func (v *variable) distinct(elements iter.Seq[string]) []byte {
+	var texts []string
+	for e := range elements {
+		if json := v.element(e); json != "" {
+			texts = append(texts, json)
 		}
-		slices.Sort(values)
-		return array(slices.Compact(values))
-	})
+	}
+	slices.Sort(texts)
+	return array(slices.Compact(texts))
 }
 
 func (mvRegister) operation(w *write) []byte {
 	value := w.encode(0, "set", w.assigned())
 	return drafted(w, crdt.MVRegisterCodec(verbatim), func(r *crdt.MVRegister[string], as *crdt.Minter) *crdt.MVRegister[string] {
-		if old := slices.Sorted(r.All()); len(old) > 0 && w.keepsUnknown() {
-			chosen := slices.IndexFunc(old, func(o string) bool { return inherit(w.types[0], o, "") == value })
-			value = inherit(w.types[0], value, old[max(chosen, 0)])
-		}
-		return r.Set(as, value)
+		return r.Set(as, w.succeeding(value, r.All()))
 	})
 }
 
@@ -301,29 +311,4 @@ func (dwFlag) operation(w *write) []byte {
 		change = (*crdt.DWFlag).Enable
 	}
 	return drafted(w, crdt.CodecOf(crdt.DecodeDWFlag), change)
-}
-
-// marshaled shows a state as its own MarshalJSON does.
-type marshaled struct{}
-
-func (marshaled) open(v *variable, c *contents) joiner {
-	object := v.lattice.New()
-	return func(delta []byte) error {
-		if _, err := object.Join(delta); err != nil {
-			return err
-		}
-		state, ok := object.(interface{ Typed() any }).Typed().(interface{ MarshalJSON() ([]byte, error) })
-		if !ok {
-			return Refuse(Unsupported, "variable %s has no JSON form. Give its type a method MarshalJSON", v.id.Kind())
-		}
-		json, err := state.MarshalJSON()
-		isBreak := func(b byte) bool { return b == '\n' || b == '\r' } // It would end a server-sent event.
-		c.value = string(slices.DeleteFunc(json, isBreak))
-		return err
-	}
-}
-
-func (marshaled) operation(w *write) []byte {
-	w.fail(Refuse(Unsupported, "only Go code can change variable %s. Call a grain that changes it", w.id.Kind()))
-	return nil
 }

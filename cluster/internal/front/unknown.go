@@ -1,6 +1,7 @@
 package front
 
 import (
+	"iter"
 	"reflect"
 	"slices"
 	"sync"
@@ -69,7 +70,17 @@ func replaced[L any](w *write, value *transcode.Type, codec crdt.Codec[L]) (stat
 	return state, err == nil
 }
 
-// keyCodec reads the keys of a map without the fields of other builds. Of keys that are then equal, the map shows the last.
+// succeeding returns a value that replaces several. It inherits from the one that looks the same, or else from any.
+func (v *variable) succeeding(value string, replaced iter.Seq[string]) string {
+	old := slices.Sorted(replaced)
+	if len(old) == 0 || !v.keepsUnknown() {
+		return value
+	}
+	chosen := slices.IndexFunc(old, func(o string) bool { return inherit(v.types[0], o, "") == value })
+	return inherit(v.types[0], value, old[max(chosen, 0)])
+}
+
+// keyCodec reads keys or elements without the fields of other builds. Of keys that are then equal, a map shows the last.
 func (v *variable) keyCodec() crdt.Codec[string] {
 	if !hasFields(v.types[0]) {
 		return verbatim

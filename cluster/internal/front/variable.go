@@ -24,9 +24,6 @@ func (d *Data) variable(r *Request) (*variable, error) {
 		return nil, err
 	}
 	shape := d.Shapes[k.Value.Lattice]
-	if shape == nil {
-		shape = d.Shapes[""]
-	}
 	hosted, _ := d.Engine.Hosted(k.Name)
 	if shape == nil || hosted.Variable() == nil {
 		return nil, Refuse(Unsupported, "this node cannot show variable %s. Ask a silo", k.Name)

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
@@ -19,6 +20,11 @@ type write struct {
 	err     error
 	partial map[string]*partial // by their masks
 
+	before  []byte       // the state, once it is read
+	as      *crdt.Minter // of its draft
+	unread  error        // why a state that it requires could not be read
+	unclear error        // why a removal is not clear in that state
+
 	content []byte // as in Once
 	effect  Effect
 	leaves  map[string]bool // the elements that are there afterwards, or not; empty if that does not tell the write
@@ -26,13 +32,21 @@ type write struct {
 
 // write makes a write, and returns its leaves.
 func (v *variable) write(ctx context.Context, r *Request) (map[string]bool, error) {
-	w := &write{variable: v, ctx: ctx, leaves: map[string]bool{}}
+	w := &write{variable: v, ctx: ctx, as: crdt.NewDraft(), leaves: map[string]bool{}}
 	w.members = w.object("", r.Body)
 	op := v.shape.operation(w)
-	if err := w.check(); err != nil || op == nil {
+	refusal, mayRepeat := cmp.Or(w.unread, w.unclear), r.Once != "" && v.KeepsKeys
+	switch err := w.check(); {
+	case err != nil:
 		return nil, err
+	case refusal != nil && !mayRepeat:
+		return nil, refusal
+	case w.unread != nil:
+		op = nil
+	case op == nil:
+		return nil, nil
 	}
-	return w.leaves, v.Engine.Mutate(WithOnce(ctx, Once{r.Once, w.content, w.effect}), v.id, op)
+	return w.leaves, v.Engine.Mutate(WithOnce(ctx, Once{r.Once, w.content, w.effect, refusal}), v.id, op)
 }
 
 func (w *write) fail(err error) { w.err = cmp.Or(w.err, err) }
@@ -61,10 +75,16 @@ func (w *write) object(path string, json []byte) map[string][]byte {
 	return members
 }
 
+// take is member for one whose name is a part of the content.
 func (w *write) take(name string) []byte {
+	w.content = wire.AppendString(w.content, 1, name)
+	return w.member(name)
+}
+
+func (w *write) member(name string) []byte {
 	json := w.members[name]
 	delete(w.members, name)
-	w.taken, w.content = append(w.taken, name), wire.AppendString(w.content, 1, name)
+	w.taken = append(w.taken, name)
 	return json
 }
 
@@ -110,7 +130,8 @@ func (w *write) elements(name string, present bool) (all []string) {
 	return all
 }
 
-func (w *write) pair(path string, json []byte) (key, value string) {
+// keyed returns the encoded key of an entry, and the JSON of its value.
+func (w *write) keyed(path string, json []byte) (key string, value []byte) {
 	members := w.object(path, json)
 	for name := range members {
 		if name != "key" && name != "value" {
@@ -120,7 +141,7 @@ func (w *write) pair(path string, json []byte) (key, value string) {
 	if len(members) < 2 {
 		w.fail(Wrong(path, "an entry requires a key and a value"))
 	}
-	return w.encode(0, path+".key", members["key"]), w.encode(1, path+".value", members["value"])
+	return w.encode(0, path+".key", members["key"]), members["value"]
 }
 
 func (w *write) integer(name string) (n int64) {

@@ -317,6 +317,14 @@ func (ts *Types) LatticeShape(l *Lattice, words map[string]string) string {
 	return name + "[" + strings.Join(shapes, ",") + "]"
 }
 
+// Class returns the name of one of the framework's lattices, such as "Set". It is "" for the application's.
+func (l *Lattice) Class() string {
+	if l.isOwn() {
+		return ""
+	}
+	return l.name
+}
+
 // isOwn says whether the application has declared the lattice.
 func (l *Lattice) isOwn() bool { return l.From != nil && l.From.Path() != crdtPath }
 

@@ -19,7 +19,7 @@ func (m *Model) Schema(f *lock.File) *wire.Schema {
 		d.grain(i)
 	}
 	for _, v := range m.Variables {
-		d.kind(v.Called, wire.IsVariable, v.Key, wire.PartSchema{Is: wire.IsValue, Types: []string{d.lattice(v.value())}})
+		d.kind(v.Called, wire.IsVariable, v.Key, wire.PartSchema{Is: wire.IsValue, Types: []string{d.lattice(v.Value())}})
 	}
 	for _, s := range m.Streams {
 		d.kind(s.Called, wire.IsStream, s.Key, d.versions(wire.PartSchema{Is: wire.IsEvent}, s.Elem, s.History))

@@ -107,8 +107,8 @@ func (v *Variable) Class() string {
 	return strings.TrimSuffix(strings.TrimSuffix(v.Func, "By"), "Kind")
 }
 
-// value returns the variable's type as a lattice that has the name of its class.
-func (v *Variable) value() *Lattice {
+// Value returns the variable's type as a lattice that has the name of its class.
+func (v *Variable) Value() *Lattice {
 	l := &Lattice{name: v.Class()}
 	for _, t := range v.Codecs {
 		l.Args = append(l.Args, t)
@@ -122,7 +122,7 @@ func (v *Variable) value() *Lattice {
 // allLattices returns the types of all variables and fields of lattices, and the lattices inside of them.
 func (m *Model) allLattices() (all []*Lattice) {
 	for _, v := range m.Variables {
-		all = append(all, v.value())
+		all = append(all, v.Value())
 	}
 	for _, l := range m.Lattices {
 		for _, f := range l.Fields {
@@ -230,7 +230,7 @@ func (n *numberer) subscriptions(i *Impl) {
 // shared locks variables, streams, views and processes.
 func (n *numberer) shared() {
 	for _, v := range n.m.Variables {
-		s, value := n.f.Section("variable "+v.Called), v.value()
+		s, value := n.f.Section("variable "+v.Called), v.Value()
 		n.key(v.Pos, s, v.Key, "declare a variable with another name beside it")
 		n.take(s, "variable "+v.Called+": its ", []numbered{{
 			pos: v.Pos, name: "value", shape: n.m.Types.LatticeShape(value, nil), bits: bitsOf(value.types()...), ordered: value.ordered(),

@@ -92,17 +92,28 @@ func integer(t *check.Type) object {
 
 // variableSchemas returns the schema of a variable's value, and the members of a write. These are nil if only grains change it.
 func (d *document) variableSchemas(v *check.Variable) (value, change object) {
-	first := func() object { return d.schema(v.Codecs[0]) }
+	if l := writable(v); l != nil {
+		return d.latticeSchemas(l)
+	}
+	return object{}, nil
+}
+
+func (d *document) latticeSchemas(l *check.Lattice) (value, change object) {
+	first := func() object { return d.schema(l.Args[0].(*check.Type)) }
 	signed, unsigned := component("schemas", "Int64"), component("schemas", "Uint64")
-	switch v.Class() {
-	case "Set", "RWSet":
+	switch l.Class() {
+	case "Set", "RWSet", "SetStore":
 		return array(first()), object{"add": array(first()), "remove": array(first())}
 	case "GSet":
 		return array(first()), object{"add": array(first())}
-	case "Map":
-		entries := array(d.members(&check.Type{Class: check.Entry, Key: v.Codecs[0], Elem: v.Codecs[1]}))
+	case "ORMap", "MapStore":
+		entries := func(of object) object { return array(record(object{"key": first(), "value": of}, "key", "value")) }
+		value, change = d.latticeSchemas(l.Args[1].(*check.Lattice))
+		return entries(value), object{"update": entries(record(change)), "delete": array(first())}
+	case "Map", "RegisterMap":
+		entries := array(d.members(&check.Type{Class: check.Entry, Key: l.Args[0].(*check.Type), Elem: l.Args[1].(*check.Type)}))
 		return entries, object{"put": entries, "delete": array(first())}
-	case "Counter":
+	case "Counter", "CounterStore":
 		return signed, object{"increment": signed}
 	case "GCounter":
 		return unsigned, object{"increment": unsigned}
@@ -110,12 +121,17 @@ func (d *document) variableSchemas(v *check.Variable) (value, change object) {
 		return unsigned, object{"increment": unsigned, "take": unsigned}
 	case "Register":
 		return orNull(first()), object{"set": first()}
-	case "MVRegister":
+	case "MVRegister", "ValueStore":
 		return array(first()), object{"set": first()}
-	case "EWFlag", "DWFlag":
+	case "EWFlag", "DWFlag", "FlagStore":
 		return typed("boolean"), object{"set": typed("boolean")}
 	}
-	return object{}, nil
+	values, changes, names := object{}, object{}, []string(nil)
+	for _, f := range shownParts(l.Struct) {
+		value, change = d.latticeSchemas(f.Lattice)
+		values[f.JSON], changes[f.JSON], names = value, record(change), append(names, f.JSON)
+	}
+	return record(values, names...), changes
 }
 
 func typed(name string) object   { return object{"type": name} }

@@ -104,7 +104,10 @@ func (t *Type) wireType() protowire.Type {
 // isOneArgument says whether the encoding is that of the only field.
 func (t *Type) isOneArgument() bool { return t.Class == Arguments && len(t.Fields) == 1 }
 
-// field returns the index of the field with that name, or -1. Most writers keep the order, so it tries likely first.
+// FieldIndex returns the index of the field that a name in JSON means, or -1.
+func (t *Type) FieldIndex(name string) int { return t.field([]byte(name), 0) }
+
+// field is FieldIndex. Most writers keep the order, so it tries likely first.
 func (t *Type) field(name []byte, likely int) int {
 	if string(name) == Hidden {
 		return -1
@@ -208,7 +211,8 @@ func (r resolver) typ(name string) *Type {
 		t.Class, t.Fields = Entry, halves("a", "b", t.Of)
 	default:
 		t.Class, t.Lattice = Lattice, s.Class
-		if canRemove := s.Class == "Set" || s.Class == "RWSet" || s.Class == "Map"; canRemove && t.Of[0].HidesFields() {
+		canRemove := slices.Contains([]string{"Set", "RWSet", "SetStore", "Map", "RegisterMap", "ORMap", "MapStore"}, s.Class)
+		if canRemove && t.Of[0].HidesFields() {
 			t.Of[0] = new(*t.Of[0])
 			t.Of[0].ambiguous = true
 		}

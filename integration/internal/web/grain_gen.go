@@ -428,6 +428,152 @@ func (g *account) Key() string {
 	return g.GrainID().Key()
 }
 
+var layoutTeam = crdt.NewLayout("Team",
+	crdt.Field(2, "Name", func(s *Team) **crdt.Register[string] { return &s.Name }, crdt.RegisterCodec(codecString)),
+	crdt.Field(3, "Motto", func(s *Team) **crdt.MVRegister[string] { return &s.Motto }, crdt.MVRegisterCodec(codecString)),
+	crdt.Field(4, "Cards", func(s *Team) **crdt.Set[Card] { return &s.Cards }, crdt.SetCodec(codecCard)),
+	crdt.Field(5, "Pins", func(s *Team) **crdt.RWSet[Card] { return &s.Pins }, crdt.RWSetCodec(codecCard)),
+	crdt.Field(6, "Tags", func(s *Team) **crdt.GSet[string] { return &s.Tags }, crdt.GSetCodec(codecString)),
+	crdt.Field(7, "Prices", func(s *Team) **crdt.RegisterMap[string, int64] { return &s.Prices }, crdt.RegisterMapCodec(codecString, codecInt64)),
+	crdt.Field(8, "Score", func(s *Team) **Score { return &s.Score }, crdt.CodecOf(DecodeScore)),
+	crdt.Field(9, "Piles", func(s *Team) **crdt.ORMap[string, *crdt.SetStore[Card]] { return &s.Piles }, crdt.ORMapCodec(codecString, crdt.SetStoreCodec(codecCard))),
+	crdt.Field(10, "Roles", func(s *Team) **crdt.ORMap[string, *crdt.ValueStore[string]] { return &s.Roles }, crdt.ORMapCodec(codecString, crdt.ValueStoreCodec(codecString))),
+	crdt.Field(11, "Rights", func(s *Team) **crdt.ORMap[string, *crdt.MapStore[string, *crdt.FlagStore]] { return &s.Rights }, crdt.ORMapCodec(codecString, crdt.MapStoreCodec(codecString, crdt.FlagStoreCodec()))),
+	crdt.Field(12, "Closed", func(s *Team) **crdt.GFlag { return &s.Closed }, crdt.CodecOf(crdt.DecodeGFlag)),
+)
+
+func _(v *Team) {
+	type runGoGenerate Team
+	_ = runGoGenerate{v.Name, v.Motto, v.Cards, v.Pins, v.Tags, v.Prices, v.Score, v.Piles, v.Roles, v.Rights, v.Closed}
+} // fails if there is a new field
+
+var _ crdt.Lattice[*Team] = (*Team)(nil)
+
+// NewTeam returns an empty Team, whose fields are not nil.
+func NewTeam() *Team { return layoutTeam.New() }
+
+// DecodeTeam reads a Team that fills b. Other bytes give a *crdt.DecodeError.
+func DecodeTeam(b []byte) (*Team, error) { return layoutTeam.Decode(b) }
+
+// Join joins delta into s and returns the novelty.
+func (s *Team) Join(delta *Team) *Team { return layoutTeam.Join(s, delta) }
+
+// LessOrEqual implements crdt.Lattice.
+func (s *Team) LessOrEqual(o *Team) bool { return layoutTeam.LessOrEqual(s, o) }
+
+// Equal implements crdt.Lattice.
+func (s *Team) Equal(o *Team) bool { return layoutTeam.Equal(s, o) }
+
+// Clone implements crdt.Lattice.
+func (s *Team) Clone() *Team { return layoutTeam.Clone(s) }
+
+// IsEmpty says whether all fields are empty.
+func (s *Team) IsEmpty() bool { return layoutTeam.IsEmpty(s) }
+
+// Size returns the sum of the fields' sizes.
+func (s *Team) Size() int { return layoutTeam.Size(s) }
+
+// Hash implements crdt.Lattice.
+func (s *Team) Hash() uint64 { return layoutTeam.Hash(s) }
+
+// Digest implements crdt.Lattice.
+func (s *Team) Digest() []byte { return layoutTeam.Digest(s) }
+
+// Since returns what a replica with that Digest lacks.
+func (s *Team) Since(digest []byte) (*Team, error) { return layoutTeam.Since(s, digest) }
+
+// Parts implements crdt.Lattice.
+func (s *Team) Parts() []*Team { return layoutTeam.Parts(s) }
+
+// String implements crdt.Lattice.
+func (s *Team) String() string { return layoutTeam.String(s) }
+
+// MarshalJSON is for reading, there is no way back.
+func (s *Team) MarshalJSON() ([]byte, error) { return layoutTeam.JSON(s) }
+
+// Append appends the canonical encoding.
+func (s *Team) Append(b []byte) []byte { return layoutTeam.Append(b, s) }
+
+// EncodedSize returns the length of the encoding in bytes. It encodes.
+func (s *Team) EncodedSize() int { return layoutTeam.EncodedSize(s) }
+
+// Observe implements crdt.Observer.
+func (s *Team) Observe(draft *Team, now int64) *Team { return layoutTeam.Observe(s, draft, now) }
+
+// Effect implements crdt.Operation.
+func (s *Team) Effect(m *crdt.Minter, own *Team) (*Team, error) { return layoutTeam.Effect(s, m, own) }
+
+var layoutScore = crdt.NewLayout("Score",
+	crdt.Field(2, "Likes", func(s *Score) **crdt.Counter { return &s.Likes }, crdt.CodecOf(crdt.DecodeCounter)),
+	crdt.Field(3, "Visits", func(s *Score) **crdt.GCounter { return &s.Visits }, crdt.CodecOf(crdt.DecodeGCounter)),
+	crdt.Field(4, "Seats", func(s *Score) **crdt.BoundedCounter { return &s.Seats }, crdt.CodecOf(crdt.DecodeBoundedCounter)),
+	crdt.Field(5, "Lit", func(s *Score) **crdt.EWFlag { return &s.Lit }, crdt.CodecOf(crdt.DecodeEWFlag)),
+	crdt.Field(6, "Armed", func(s *Score) **crdt.DWFlag { return &s.Armed }, crdt.CodecOf(crdt.DecodeDWFlag)),
+)
+
+func _(v *Score) {
+	type runGoGenerate Score
+	_ = runGoGenerate{v.Likes, v.Visits, v.Seats, v.Lit, v.Armed}
+} // fails if there is a new field
+
+var _ crdt.Lattice[*Score] = (*Score)(nil)
+
+// NewScore returns an empty Score, whose fields are not nil.
+func NewScore() *Score { return layoutScore.New() }
+
+// DecodeScore reads a Score that fills b. Other bytes give a *crdt.DecodeError.
+func DecodeScore(b []byte) (*Score, error) { return layoutScore.Decode(b) }
+
+// Join joins delta into s and returns the novelty.
+func (s *Score) Join(delta *Score) *Score { return layoutScore.Join(s, delta) }
+
+// LessOrEqual implements crdt.Lattice.
+func (s *Score) LessOrEqual(o *Score) bool { return layoutScore.LessOrEqual(s, o) }
+
+// Equal implements crdt.Lattice.
+func (s *Score) Equal(o *Score) bool { return layoutScore.Equal(s, o) }
+
+// Clone implements crdt.Lattice.
+func (s *Score) Clone() *Score { return layoutScore.Clone(s) }
+
+// IsEmpty says whether all fields are empty.
+func (s *Score) IsEmpty() bool { return layoutScore.IsEmpty(s) }
+
+// Size returns the sum of the fields' sizes.
+func (s *Score) Size() int { return layoutScore.Size(s) }
+
+// Hash implements crdt.Lattice.
+func (s *Score) Hash() uint64 { return layoutScore.Hash(s) }
+
+// Digest implements crdt.Lattice.
+func (s *Score) Digest() []byte { return layoutScore.Digest(s) }
+
+// Since returns what a replica with that Digest lacks.
+func (s *Score) Since(digest []byte) (*Score, error) { return layoutScore.Since(s, digest) }
+
+// Parts implements crdt.Lattice.
+func (s *Score) Parts() []*Score { return layoutScore.Parts(s) }
+
+// String implements crdt.Lattice.
+func (s *Score) String() string { return layoutScore.String(s) }
+
+// MarshalJSON is for reading, there is no way back.
+func (s *Score) MarshalJSON() ([]byte, error) { return layoutScore.JSON(s) }
+
+// Append appends the canonical encoding.
+func (s *Score) Append(b []byte) []byte { return layoutScore.Append(b, s) }
+
+// EncodedSize returns the length of the encoding in bytes. It encodes.
+func (s *Score) EncodedSize() int { return layoutScore.EncodedSize(s) }
+
+// Observe implements crdt.Observer.
+func (s *Score) Observe(draft *Score, now int64) *Score { return layoutScore.Observe(s, draft, now) }
+
+// Effect implements crdt.Operation.
+func (s *Score) Effect(m *crdt.Minter, own *Score) (*Score, error) {
+	return layoutScore.Effect(s, m, own)
+}
+
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
@@ -447,6 +593,8 @@ func Grains() []grains.Kind {
 func Shared() []grains.Kind {
 	return slices.Concat(
 		[]grains.Kind{
+			variable.OfKindBy(Teams, crdt.CodecOf(DecodeTeam)).WithCode(0x7f005ae1331ccb82),
+			variable.OfKind(Launched, crdt.CodecOf(crdt.DecodeGFlag)).WithCode(0x6160d9dd4d27eb7e),
 			variable.SetKindBy(Items, codecString).WithCode(0x69cb33084ac1b36b),
 			variable.SetKindBy(Notes, codecString).WithCode(0x69cb33084ac1b36b),
 			variable.SetKind(Cards, codecCard).WithCode(0x8f5350478de07063),
@@ -492,6 +640,8 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 2, Name: "Purchase"},
 				{Is: "method", Number: 3, Name: "Balance"},
 			}},
+			{Name: "teams", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[*Team]"}}}},
+			{Name: "launched", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[crdt.GFlag]"}}}},
 			{Name: "items", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "notes", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "cards", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[Card]"}}}},
@@ -548,7 +698,27 @@ func GrainSchema() *wire.Schema {
 			{Number: 2, Name: "web.TooPoor", Type: "*TooPoor"},
 		},
 		Types: map[string]wire.TypeSchema{
-			"()":       {Class: "arguments"},
+			"()": {Class: "arguments"},
+			"*Score": {Class: "lattice", Fields: []wire.FieldSchema{
+				{Number: 2, Name: "Likes", Type: "crdt.Counter"},
+				{Number: 3, Name: "Visits", Type: "crdt.GCounter"},
+				{Number: 4, Name: "Seats", Type: "crdt.BoundedCounter"},
+				{Number: 5, Name: "Lit", Type: "crdt.EWFlag"},
+				{Number: 6, Name: "Armed", Type: "crdt.DWFlag"},
+			}},
+			"*Team": {Class: "lattice", Fields: []wire.FieldSchema{
+				{Number: 2, Name: "Name", Type: "crdt.Register[string]"},
+				{Number: 3, Name: "Motto", Type: "crdt.MVRegister[string]"},
+				{Number: 4, Name: "Cards", Type: "crdt.Set[Card]"},
+				{Number: 5, Name: "Pins", Type: "crdt.RWSet[Card]"},
+				{Number: 6, Name: "Tags", Type: "crdt.GSet[string]"},
+				{Number: 7, Name: "Prices", Type: "crdt.RegisterMap[string,int64]"},
+				{Number: 8, Name: "Score", Type: "*Score"},
+				{Number: 9, Name: "Piles", Type: "crdt.ORMap[string,crdt.SetStore[Card]]"},
+				{Number: 10, Name: "Roles", Type: "crdt.ORMap[string,crdt.ValueStore[string]]"},
+				{Number: 11, Name: "Rights", Type: "crdt.ORMap[string,crdt.MapStore[string,crdt.FlagStore]]"},
+				{Number: 12, Name: "Closed", Type: "crdt.GFlag", JSON: "-"},
+			}},
 			"*TooPoor": {Class: "pointer", Of: []string{"TooPoor"}},
 			"*string":  {Class: "pointer", Of: []string{"string"}},
 			"Card": {Class: "struct", Fields: []wire.FieldSchema{
@@ -585,16 +755,27 @@ func GrainSchema() *wire.Schema {
 			"crdt.CounterStore":                    {Class: "CounterStore"},
 			"crdt.DWFlag":                          {Class: "DWFlag"},
 			"crdt.EWFlag":                          {Class: "EWFlag"},
+			"crdt.FlagStore":                       {Class: "FlagStore"},
 			"crdt.GCounter":                        {Class: "GCounter"},
+			"crdt.GFlag":                           {Class: "GFlag"},
 			"crdt.GSet[string]":                    {Class: "GSet", Of: []string{"string"}},
 			"crdt.MVRegister[string]":              {Class: "MVRegister", Of: []string{"string"}},
+			"crdt.MapStore[string,crdt.FlagStore]": {Class: "MapStore", Of: []string{"string", "crdt.FlagStore"}},
 			"crdt.Map[string,int64]":               {Class: "Map", Of: []string{"string", "int64"}},
 			"crdt.ORMap[string,crdt.CounterStore]": {Class: "ORMap", Of: []string{"string", "crdt.CounterStore"}},
-			"crdt.RWSet[Card]":                     {Class: "RWSet", Of: []string{"Card"}},
-			"crdt.Register[string]":                {Class: "Register", Of: []string{"string"}},
-			"crdt.Set[Card]":                       {Class: "Set", Of: []string{"Card"}},
-			"crdt.Set[string]":                     {Class: "Set", Of: []string{"string"}},
-			"entry[string,Card]":                   {Class: "entry", Of: []string{"string", "Card"}},
+			"crdt.ORMap[string,crdt.MapStore[string,crdt.FlagStore]]": {Class: "ORMap", Of: []string{"string", "crdt.MapStore[string,crdt.FlagStore]"}},
+			"crdt.ORMap[string,crdt.SetStore[Card]]":                  {Class: "ORMap", Of: []string{"string", "crdt.SetStore[Card]"}},
+			"crdt.ORMap[string,crdt.ValueStore[string]]":              {Class: "ORMap", Of: []string{"string", "crdt.ValueStore[string]"}},
+			"crdt.Of[*Team]":                 {Class: "Of", Of: []string{"*Team"}},
+			"crdt.Of[crdt.GFlag]":            {Class: "Of", Of: []string{"crdt.GFlag"}},
+			"crdt.RWSet[Card]":               {Class: "RWSet", Of: []string{"Card"}},
+			"crdt.RegisterMap[string,int64]": {Class: "RegisterMap", Of: []string{"string", "int64"}},
+			"crdt.Register[string]":          {Class: "Register", Of: []string{"string"}},
+			"crdt.SetStore[Card]":            {Class: "SetStore", Of: []string{"Card"}},
+			"crdt.Set[Card]":                 {Class: "Set", Of: []string{"Card"}},
+			"crdt.Set[string]":               {Class: "Set", Of: []string{"string"}},
+			"crdt.ValueStore[string]":        {Class: "ValueStore", Of: []string{"string"}},
+			"entry[string,Card]":             {Class: "entry", Of: []string{"string", "Card"}},
 			"github.com/martinelli-go/martinelli/grains/wire.ObserverRef": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Node", Type: "string"},
 				{Number: 2, Name: "Run", Type: "uint64"},

@@ -117,6 +117,10 @@ export const Listener: $.Observer<Listener> = /* @__PURE__ */ $.observer("web.Li
   said: { name: "Said", params: { who: $.string, text: $.string } },
 }));
 
+export const Teams = /* @__PURE__ */ (() => $.by($.string, $.readOnly("teams", $.json)))();
+
+export const Launched = /* @__PURE__ */ (() => $.readOnly("launched", $.json))();
+
 export const Items = /* @__PURE__ */ (() => $.by($.string, $.set("items", $.string)))();
 
 export const Notes = /* @__PURE__ */ (() => $.by($.string, $.set("notes", $.string)))();

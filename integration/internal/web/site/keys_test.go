@@ -186,3 +186,14 @@ func TestASiloSweepsKeysWithoutARequest(t *testing.T) {
 		require.NotContains(t, w.metrics(1), "martinelli_api_idempotency_bytes")
 	})
 }
+
+func TestARepeatedRemovalGetsItsAnswerInAnyState(t *testing.T) {
+	simulate(t, three, func(t *testing.T, w *world) {
+		const reopen = `POST /variables/cards {"remove": [{"title": "a"}], "add": [{"title": "a", "open": true}]}`
+		w.at(0).key("first").does(reopen + ` => 204`)
+		require.Equal(t, "true", w.at(1).key("first").does(reopen+` => 204`).header.Get("Idempotent-Replayed"))
+		w.at(2).key("second").does(reopen + ` => 400 BadRequest not-run remove[0].open
+			POST /variables/cards {"remove": [{"title": "a", "open": true}]} => 204
+			GET /variables/cards => 200 []`)
+	})
+}

@@ -120,7 +120,7 @@ func TestVariablesOfEachType(t *testing.T) {
 			POST /variables/pins/k {"add": [{}, {"colour": 1}]} => 400 BadRequest not-run add[1].colour
 			POST /variables/prices/k {"put": [{"key": "a"}]} => 400 BadRequest not-run put[0]
 			POST /variables/title/k {} => 400 BadRequest not-run set
-			POST /variables/baskets {"set": 1} => 501 Unsupported not-run`)
+			POST /variables/baskets {"set": 1} => 400 BadRequest not-run set`)
 		w.at(2).does(`
 			GET /variables/items => 200 ["k"]
 			GET /variables/items/k => 200 ["","a","b"]
@@ -224,6 +224,12 @@ func TestOnlyWhatIsGivenIsServed(t *testing.T) {
 			POST /streams/sales/k {} => 404 NotFound not-run
 			POST /sagas/checkout/1 {} => 404 NotFound not-run`)
 		u.socket("alice").does(`> {"id":1,"op":"write","name":"tags","body":{"add":["t"]}}
+			1 NotFound not-run
+			> {"id":1,"op":"keys","name":"likes"}
+			1 NotFound not-run
+			> {"id":1,"op":"watch","name":"open"}
+			1 NotFound not-run
+			> {"id":1,"op":"call","name":"web.Account","key":"a","method":"Deposit","body":[1]}
 			1 NotFound not-run`)
 		w.at(0).does(`GET /variables/dataflow.outputs => 404 NotFound not-run`)
 		for _, wrong := range []silo.APIConfig{{}, {Serve: []string{"items", "itmes"}}, {Serve: []string{"*"}, Origins: []string{"*"}}} {
@@ -243,6 +249,11 @@ func TestLoginsAndOrigins(t *testing.T) {
 		u.dial().does(`> {"op":"hello","version":1,"token":"bad"}
 			0 Unauthenticated not-run`)
 		u.with("Origin", "http://silo.test").does(who + `200 ["user:alice","r"]`)
+		private := u.does(`GET /variables/tags => 200 []`).header
+		require.Equal(t, "no-store nosniff", private.Get("Cache-Control")+" "+private.Get("X-Content-Type-Options"))
+		strict := w.serve(0, silo.APIConfig{Serve: []string{"*"}, RefuseAnonymous: true, Reserved: []string{"root"}})
+		strict.as("root").does(who + `401 Unauthenticated not-run`)
+		strict.with("Authorization", "").does(who + `401 Unauthenticated not-run`)
 
 		friend := u.with("Origin", "https://www.shop.test")
 		require.Equal(t, "https://www.shop.test", friend.does(who+`200 ["user:alice","r"]`).header.Get("Access-Control-Allow-Origin"))

@@ -1,0 +1,268 @@
+package front
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// composed is the shape of the variables that ORMap and Of declare. Each part looks like a variable of its type. A write
+// reads the state, and makes one draft of all its changes, as Handle.Mutate does.
+type composed struct{ class string }
+
+// structOfLattices is the class of a struct that is marked as a lattice.
+const structOfLattices = "lattice"
+
+// leastState is the encoding of each of these lattices when it is empty: only the version.
+func leastState() []byte { return new(crdt.Counter).Append(nil) }
+
+func (s composed) root(v *variable) *transcode.Type {
+	if s.class == "Of" {
+		return v.types[0]
+	}
+	return &transcode.Type{Lattice: s.class, Of: v.types}
+}
+
+// plainPart returns the shape of a lattice without parts, and what makes the draft of its write. Both are nil if JSON has no
+// form for it.
+func plainPart(class string) (Shape, func(*write) []byte) {
+	switch class {
+	case "Set":
+		return Set, draftSet
+	case "RWSet":
+		return RWSet, draftRWSet
+	case "RegisterMap":
+		return Map, draftMap
+	case "Counter":
+		return Counter, draftCounter
+	case "GCounter":
+		return GCounter, draftGCounter
+	case "Register":
+		return Register, draftRegister
+	case "GSet", "BoundedCounter", "MVRegister", "EWFlag", "DWFlag":
+		shape := AllShapes()[class]
+		return shape, shape.operation // These are drafts anyway.
+	}
+	return nil, nil
+}
+
+func shownParts(t *transcode.Type) []transcode.Field {
+	return slices.DeleteFunc(slices.Clone(t.Fields), func(f transcode.Field) bool { return f.Name == transcode.Hidden })
+}
+
+// formless names a type in a lattice for which JSON has no form, or returns "".
+func formless(t *transcode.Type) (name string) {
+	if shape, _ := plainPart(t.Lattice); shape == nil && t.Lattice != structOfLattices && t.Lattice != "ORMap" {
+		return t.Name
+	}
+	for _, f := range shownParts(t) {
+		name = cmp.Or(name, formless(f.Type))
+	}
+	return name
+}
+
+// within returns the variable with the types of one of its parts.
+func (v *variable) within(part *transcode.Type) *variable {
+	inner := *v
+	inner.types = part.Of
+	return &inner
+}
+
+// stateOf returns the state of a field of a struct.
+func (all *fields) stateOf(f transcode.Field) []byte {
+	if state := all.take(protowire.Number(f.Number)).content(0); state != "" {
+		return []byte(state)
+	}
+	return leastState()
+}
+
+func (s composed) open(v *variable, c *contents) joiner {
+	object, root := v.lattice.New(), s.root(v)
+	show := func() ([]byte, error) { return v.show(root, object.State()) }
+	if formless(root) != "" {
+		show = func() ([]byte, error) { return v.marshal(object) }
+	}
+	return func(delta []byte) error {
+		if _, err := object.Join(delta); err != nil {
+			return err
+		}
+		json, err := show()
+		c.value = string(json)
+		return err
+	}
+}
+
+// marshal shows a state as its own MarshalJSON does.
+func (v *variable) marshal(object wire.Object) ([]byte, error) {
+	state, ok := object.(interface{ Typed() any }).Typed().(interface{ MarshalJSON() ([]byte, error) })
+	if !ok {
+		return nil, Refuse(Unsupported, "variable %s has no JSON form. Give its type a method MarshalJSON", v.id.Kind())
+	}
+	json, err := state.MarshalJSON()
+	isBreak := func(b byte) bool { return b == '\n' || b == '\r' } // It would end a server-sent event.
+	return slices.DeleteFunc(json, isBreak), err
+}
+
+// show returns the state of a part as JSON.
+func (v *variable) show(t *transcode.Type, state []byte) ([]byte, error) {
+	switch v = v.within(t); t.Lattice {
+	case structOfLattices:
+		return v.showStruct(t, split(string(state)))
+	case "ORMap":
+		m, err := v.orMapCodec().Decode(state)
+		if err != nil {
+			return nil, err
+		}
+		return v.showEntries(m.Values()), nil
+	}
+	c := newContents()
+	shape, _ := plainPart(t.Lattice)
+	err := shape.open(v, &c)(state)
+	return c.all(), err
+}
+
+func (v *variable) showStruct(t *transcode.Type, states fields) ([]byte, error) {
+	var o Object
+	for _, f := range shownParts(t) {
+		json, err := v.show(f.Type, states.stateOf(f))
+		if err != nil {
+			return nil, err
+		}
+		o = o.Raw(f.Name, json)
+	}
+	if o == nil {
+		return []byte("{}"), nil
+	}
+	return o.End(), nil
+}
+
+func (s composed) operation(w *write) []byte {
+	root := s.root(w.variable)
+	if name := formless(root); name != "" {
+		w.fail(Refuse(Unsupported, "JSON cannot change variable %s, which has a %s. Serve a method of a grain that calls its Mutate", w.id.Kind(), name))
+		return nil
+	}
+	before, unread := w.state(w.ctx)
+	if unread != nil { // The body is still read, because it may be that of a repetition.
+		before = leastState()
+	}
+	w.variable = w.within(root)
+	draft := w.draft(root, before)
+	w.unread, w.leaves = cmp.Or(unread, w.unread), nil
+	if draft == nil { // Its key must be taken even so: in a later state it might change something.
+		return leastState()
+	}
+	return draft
+}
+
+// draft returns the draft of a write of a part, which has that state. It may be nil if nothing changes.
+func (w *write) draft(t *transcode.Type, before []byte) []byte {
+	switch w.before = before; t.Lattice {
+	case structOfLattices:
+		return w.draftStruct(t)
+	case "ORMap":
+		return w.draftORMap()
+	}
+	_, draft := plainPart(t.Lattice)
+	return draft(w)
+}
+
+func (w *write) draftStruct(t *transcode.Type) []byte {
+	for _, name := range slices.Sorted(maps.Keys(w.members)) { // Fields go by the same other names as in any struct.
+		if at := t.FieldIndex(name); at >= 0 && w.members[t.Fields[at].Name] == nil {
+			w.members[t.Fields[at].Name] = w.members[name]
+			delete(w.members, name)
+		}
+	}
+	draft, states := leastState(), split(string(w.before))
+	for _, f := range shownParts(t) {
+		json := w.member(f.Name)
+		if json == nil || string(json) == null {
+			continue
+		}
+		w.content = wire.AppendUint(w.content, 3, f.Number) // A build with more fields finds the same content.
+		w.inside(f.Name, f.Type, json, func(part *write) {
+			if change := part.draft(f.Type, states.stateOf(f)); len(change) > len(leastState()) {
+				draft = wire.AppendBytes(draft, protowire.Number(f.Number), change)
+			}
+		})
+	}
+	return draft
+}
+
+// inside calls change with the write of a part, and takes over what that has found.
+func (w *write) inside(path string, t *transcode.Type, json []byte, change func(*write)) {
+	part := &write{variable: w.within(t), ctx: w.ctx, as: w.as, members: w.object(path, json), leaves: map[string]bool{}}
+	change(part)
+	w.fail(below(path, part.check()))
+	w.note(string(part.content))
+	w.effect, w.unread, w.unclear = max(w.effect, part.effect), cmp.Or(w.unread, part.unread), cmp.Or(w.unclear, below(path, part.unclear))
+}
+
+// below puts a path before the field that an error names.
+func below(path string, err error) error {
+	if err == nil {
+		return nil
+	}
+	p := Explain(err)
+	if p.Field != "" {
+		p.Field, p.Detail = path+"."+p.Field, path+"."+p.Detail
+	}
+	return p
+}
+
+func draftSet(w *write) []byte {
+	op, _ := w.setOp()
+	return drafted(w, crdt.SetCodec(w.keyCodec()), func(s *crdt.Set[string], as *crdt.Minter) *crdt.Set[string] {
+		w.checkAmong(s.All())
+		return s.Prepare(op).Effect(as)
+	})
+}
+
+func draftRWSet(w *write) []byte {
+	op, _ := w.setOp()
+	return drafted(w, crdt.RWSetCodec(w.keyCodec()), func(s *crdt.RWSet[string], as *crdt.Minter) *crdt.RWSet[string] {
+		w.checkAmong(s.All())
+		return s.Prepare(crdt.RWSetOp[string](op)).Effect(as)
+	})
+}
+
+func draftMap(w *write) []byte {
+	op, codec := w.mapOp(), crdt.RegisterMapCodec(w.keyCodec(), verbatim)
+	return drafted(w, codec, func(m *crdt.RegisterMap[string, string], as *crdt.Minter) *crdt.RegisterMap[string, string] {
+		draft, last := crdt.EmptyState(codec), map[string]string{} // All writes of a draft have one time, so each key gets one.
+		for _, set := range op.Set {
+			last[set.Key] = set.Value
+		}
+		for _, removal := range op.Remove {
+			if _, setAgain := last[removal.Key]; !setAgain {
+				draft.Join(m.Remove(crdt.DraftTime, as.Actor, removal.Key))
+			}
+		}
+		for key, value := range last {
+			draft.Join(m.Set(crdt.DraftTime, as.Actor, key, value))
+		}
+		return draft
+	})
+}
+
+func draftCounter(w *write) []byte {
+	w.effect = Counts
+	return new(crdt.Counter).Add(w.as.Actor, w.integer("increment")).Append(nil)
+}
+
+func draftGCounter(w *write) []byte {
+	w.effect = Counts
+	return new(crdt.GCounter).Add(w.as.Actor, w.amount("increment")).Append(nil)
+}
+
+func draftRegister(w *write) []byte {
+	codec := crdt.RegisterCodec(verbatim)
+	return codec.Append(nil, crdt.EmptyState(codec).Set(crdt.DraftTime, w.as.Actor, w.registerValue()))
+}

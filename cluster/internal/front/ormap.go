@@ -1,0 +1,189 @@
+package front
+
+import (
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// store is a crdt.DotStore whose type only the schema tells: a value of an ORMap, at any depth.
+type store struct {
+	typed interface { // nil without dots
+		NumDots() int
+		Dots() iter.Seq[crdt.Dot]
+		Drop(crdt.Dot)
+	}
+}
+
+type (
+	setStore   = *crdt.SetStore[string]
+	valueStore = *crdt.ValueStore[string]
+	mapStore   = *crdt.MapStore[string, *store]
+)
+
+// storeAs returns what a store holds, or nil.
+func storeAs[S crdt.DotStore[S]](s *store) (typed S) {
+	if s != nil {
+		typed, _ = s.typed.(S)
+	}
+	return typed
+}
+
+func (*store) New() *store       { return new(store) }
+func (s *store) Drop(d crdt.Dot) { s.typed.Drop(d) }
+func (s *store) String() string  { return fmt.Sprint(s.NumDots(), " dots") }
+
+func (s *store) NumDots() int {
+	if s == nil || s.typed == nil {
+		return 0
+	}
+	return s.typed.NumDots()
+}
+
+func (s *store) Dots() iter.Seq[crdt.Dot] {
+	if s.NumDots() == 0 {
+		return func(func(crdt.Dot) bool) {}
+	}
+	return s.typed.Dots()
+}
+
+func (s *store) Take(from *store, d, as crdt.Dot) {
+	switch from := from.typed.(type) {
+	case setStore:
+		takeDot(s, from, d, as)
+	case valueStore:
+		takeDot(s, from, d, as)
+	case *crdt.CounterStore:
+		takeDot(s, from, d, as)
+	case *crdt.FlagStore:
+		takeDot(s, from, d, as)
+	case mapStore:
+		takeDot(s, from, d, as)
+	}
+}
+
+func takeDot[S crdt.DotStore[S]](s *store, from S, d, as crdt.Dot) {
+	if s.typed == nil {
+		s.typed = from.New()
+	}
+	storeAs[S](s).Take(from, d, as)
+}
+
+func untypedChange[S crdt.DotStore[S]](c crdt.Change[S]) crdt.Change[*store] {
+	return crdt.Change[*store]{Context: c.Context, Live: &store{c.Live}}
+}
+
+func untypedCodec[S crdt.DotStore[S]](c crdt.Codec[S]) crdt.Codec[*store] {
+	return crdt.Codec[*store]{
+		Append: func(b []byte, s *store) []byte { return c.Append(b, storeAs[S](s)) },
+		Decode: func(b []byte) (*store, error) {
+			typed, err := c.Decode(b)
+			return &store{typed}, err
+		},
+	}
+}
+
+func (v *variable) orMapCodec() crdt.Codec[*crdt.ORMap[string, *store]] {
+	return crdt.ORMapCodec(v.keyCodec(), v.storeCodec(v.types[1]))
+}
+
+func (v *variable) storeCodec(t *transcode.Type) crdt.Codec[*store] {
+	switch v = v.within(t); t.Lattice {
+	case "SetStore":
+		return untypedCodec(crdt.SetStoreCodec(v.keyCodec()))
+	case "ValueStore":
+		return untypedCodec(crdt.ValueStoreCodec(verbatim))
+	case "CounterStore":
+		return untypedCodec(crdt.CounterStoreCodec())
+	case "FlagStore":
+		return untypedCodec(crdt.FlagStoreCodec())
+	}
+	return untypedCodec(crdt.MapStoreCodec(v.keyCodec(), v.storeCodec(v.types[1])))
+}
+
+func (v *variable) showEntries(m mapStore) []byte {
+	var entries []string
+	values := v.within(v.types[1])
+	for key, value := range m.All() {
+		if key = v.element(key); key != "" {
+			entries = append(entries, string(Object{}.Raw("key", []byte(key)).Raw("value", values.showStore(value)).End()))
+		}
+	}
+	slices.Sort(entries)
+	return array(entries)
+}
+
+func (v *variable) showStore(s *store) []byte {
+	switch typed := s.typed.(type) {
+	case setStore:
+		return v.distinct(typed.All())
+	case valueStore:
+		return v.distinct(typed.All())
+	case *crdt.CounterStore:
+		return transcode.AppendInteger(nil, typed.Value())
+	case *crdt.FlagStore:
+		return strconv.AppendBool(nil, typed.Enabled())
+	}
+	return v.showEntries(storeAs[mapStore](s))
+}
+
+// draftORMap returns the draft of a write. That is also the encoding of its crdt.ORMapOp.
+func (w *write) draftORMap() []byte {
+	codec := w.orMapCodec()
+	m, err := present(w, codec)
+	if err != nil {
+		w.fail(err)
+		return nil
+	}
+	return codec.Append(nil, m.Apply(w.changeEntries(m.Values())))
+}
+
+func (w *write) changeEntries(m mapStore) crdt.Change[mapStore] {
+	all, updated := m.Remove(w.elements("delete", false)...), map[string]bool{}
+	if all.Live = m.New(); len(w.partial) > 0 {
+		w.checkAmong(maps.Keys(maps.Collect(m.All())))
+	}
+	w.each("update", func(path string, json []byte) {
+		key, value := w.keyed(path, json)
+		if updated[key] { // The second change would not observe the first.
+			w.fail(Wrong(path+".key", "the key comes twice. Put its changes into one entry"))
+		}
+		updated[key] = true
+		w.inside(path+".value", w.types[1], value, func(part *write) {
+			one := m.Update(key, func(s *store) crdt.Change[*store] { return part.changeStore(w.types[1], s) })
+			for run := range one.Context.Runs() {
+				all.Context.AddRun(run)
+			}
+			for d := range one.Live.Dots() {
+				all.Live.Take(one.Live, d, d)
+			}
+		})
+	})
+	return all
+}
+
+func (w *write) changeStore(t *transcode.Type, s *store) crdt.Change[*store] {
+	switch t.Lattice {
+	case "SetStore":
+		op, _ := w.setOp()
+		w.checkAmong(storeAs[setStore](s).All())
+		return untypedChange(storeAs[setStore](s).Apply(w.as, op))
+	case "ValueStore":
+		values := storeAs[valueStore](s)
+		return untypedChange(values.Set(w.as, w.succeeding(w.encode(0, "set", w.assigned()), values.All())))
+	case "CounterStore":
+		w.effect = Counts
+		return untypedChange(storeAs[*crdt.CounterStore](s).Add(w.as, w.integer("increment")))
+	case "FlagStore":
+		if w.enables() {
+			return untypedChange(storeAs[*crdt.FlagStore](s).Enable(w.as))
+		}
+		return untypedChange(storeAs[*crdt.FlagStore](s).Disable())
+	}
+	return untypedChange(w.changeEntries(storeAs[mapStore](s)))
+}
