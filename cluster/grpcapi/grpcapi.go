@@ -149,6 +149,7 @@ func (s *server) addService(service protoreflect.ServiceDescriptor) error {
 		return fmt.Errorf("the file and the generated code describe different versions of %s. Run go generate", about[1])
 	}
 	s.services = append(s.services, string(service.FullName()))
+	handlers := map[*transcode.Method]http.Handler{}
 	for n := range service.Methods().Len() {
 		rpc := service.Methods().Get(n)
 		number := methodComment.FindStringSubmatch(commentOf(rpc))
@@ -156,7 +157,17 @@ func (s *server) addService(service protoreflect.ServiceDescriptor) error {
 		if at < 0 {
 			return errForeignFile
 		}
-		s.mux.Handle((&method{s, kind.Name, kind.Methods[at], rpc}).handler())
+		path, handler := (&method{s, kind.Name, kind.Methods[at], rpc}).handler()
+		s.mux.Handle(path, handler)
+		handlers[kind.Methods[at]] = handler
 	}
+	// A client that was made from an older file knows a renamed method by its earlier name.
+	s.mux.HandleFunc(fmt.Sprintf("/%s/{method}", service.FullName()), func(w http.ResponseWriter, r *http.Request) {
+		if handler := handlers[kind.Method(r.PathValue("method"))]; handler != nil {
+			handler.ServeHTTP(w, r)
+		} else {
+			http.NotFound(w, r)
+		}
+	})
 	return nil
 }
