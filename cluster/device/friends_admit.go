@@ -45,7 +45,7 @@ func (f *Friends) admits(l *friendLink, p *parcel, now int64) bool {
 			return false
 		}
 	}
-	return true
+	return !f.overreaches(p)
 }
 
 // refusedHere says that a parcel has a group of this principal, whose refusal has come before the statement with it.

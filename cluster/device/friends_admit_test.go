@@ -113,8 +113,8 @@ func TestAFriendsChangeWhoseEntryFailsIsGivenUp(t *testing.T) {
 
 func TestAFriendCannotRemoveWhatAThirdAddsLater(t *testing.T) {
 	t.Parallel()
-	play := func(claimed uint64, off friend.Faults) (atBob, atSilo string) {
-		s := newScene("set", partyPlan{devices: off, silo: off})
+	play := func(claimed uint64, plan partyPlan) (atBob, atSilo string) {
+		s := newScene("set", plan)
 		s.meet(s.alice, s.bob)
 		s.do(s.alice, forAll[0], adding(1))
 		s.part(s.alice, s.bob)
@@ -129,15 +129,18 @@ func TestAFriendCannotRemoveWhatAThirdAddsLater(t *testing.T) {
 		s.rest()
 		return atBob, s.atSilo(forAll[0])
 	}
-	shows := func(want string, claimed uint64, off friend.Faults) {
-		atBob, atSilo := play(claimed, off)
-		require.Equal(t, []string{want, want}, []string{atBob, atSilo})
+	for _, claimed := range []uint64{1, 9} {
+		atBob, atSilo := play(claimed, partyPlan{})
+		require.Equal(t, "[1 2]", atBob)
+		require.Equal(t, "[1 2]", atSilo)
 	}
-	shows("[2]", 1, friend.Faults{})
-	shows("[1 2]", 9, friend.Faults{})
-	t.Run("without the check", func(t *testing.T) {
+	t.Run("without the checks", func(t *testing.T) {
 		mutations.Need(t)
-		_, atSilo := play(1, friend.Faults{friend.ParcelReach: true})
+		off := friend.Faults{friend.ParcelReach: true}
+		atBob, atSilo := play(1, partyPlan{devices: off})
+		require.Equal(t, "[]", atBob)
+		require.Equal(t, "[1 2]", atSilo)
+		_, atSilo = play(1, partyPlan{devices: off, silo: off})
 		require.Equal(t, "[]", atSilo)
 	})
 }

@@ -35,7 +35,7 @@ func (p *party) noteWithheld(c *cable, m friend.Message) {
 	}
 	for _, id := range partyThings {
 		unshared := !c.from.f.granted(id, p.now) || !c.to.f.granted(id, p.now) || p.plan.stormy && c.from.knows+c.to.knows > 2
-		if unshared || p.lapsed || c.from == p.mallory && p.plan.dishonest {
+		if unshared || p.lapsed || c.from == p.mallory && p.plan.dishonest || c.to == p.mallory && p.falseHello {
 			c.to.unheard |= p.in(id) & p.applied
 		}
 	}

@@ -78,5 +78,5 @@ func (one member) couldSee(alias crdt.Actor) uint64 {
 	if alias == one.strand.alias {
 		return one.After
 	}
-	return one.parcel.Seen(one.strand.variable, alias)
+	return friend.Seen(one.parcel.Needs, one.strand.variable, alias)
 }

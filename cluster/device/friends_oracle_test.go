@@ -2,6 +2,7 @@ package device
 
 import (
 	"bytes"
+	"math/bits"
 	"slices"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
@@ -35,8 +36,9 @@ type partyTruth struct {
 	ideals           map[ids]ideal
 	varied           bool
 
-	private bool // a group has, or follows, a change that friends do not get
-	seen    ids  // by a friend, before the silos had them
+	falseHello bool // Mallory has shown a device fewer grants than she has
+	private    bool // a group has, or follows, a change that friends do not get
+	seen       ids  // by a friend, before the silos had them
 }
 
 type issued[T any] struct {
@@ -234,6 +236,9 @@ func (p *party) lookAt(g *guest, id wire.ID) {
 	p.knowsItsBase(g, v)
 	for i := range v.ofFriends {
 		change, _ := untrace(g.f.commons[id].layer[i].Op)
+		if change != 0 { // its parcel does not name a change that its author has given up, and that waits here
+			p.orphaned |= p.events[bits.TrailingZeros32(uint32(change))].saw & p.givenUp & state.ids &^ base
+		}
 		for _, group := range p.groups {
 			if lacks := group.after & p.in(id) &^ state.ids; group.members&change != 0 && lacks != 0 && !p.shaken && !p.plan.twin {
 				p.require(lacks&^p.direct == 0, "%s shows the group %b without what it follows: %b", g.name, group.members, lacks)

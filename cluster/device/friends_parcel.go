@@ -1,8 +1,6 @@
 package device
 
 import (
-	"bytes"
-	"cmp"
 	"slices"
 	"sort"
 
@@ -17,7 +15,9 @@ type parcel struct {
 	members []member
 	order   uint64 // in which the device has shown them
 	place   uint64
-	kept    bool // see keepWhole
+	beyond  []excess // of what was signed
+	sized   bool     // beyond is known
+	kept    bool     // see keepWhole
 	friend.Carried
 
 	*friend.Opened // nil for one in the logs; the rest is about a friend's
@@ -157,59 +157,6 @@ func (f *Friends) logged(v *variable, e *entry) {
 	}
 }
 
-// causes returns the waiting changes of other strands whose dots a change of a log has observed.
-func (f *Friends) causes(one member) (all []member) {
-	v := f.m.variables[one.Variable]
-	if v == nil {
-		return nil
-	}
-	for _, run := range v.observed(one.Op, false) {
-		s := strand{one.strand.variable, run.Actor}
-		if run.Actor.IsOpening() {
-			s.alias = f.alias(f.owner, run.Actor)
-		}
-		if changes := f.strands[s]; s != one.strand && len(changes) > 0 && run.To > changes[0].After {
-			to := min(run.To, changes[len(changes)-1].Last)
-			all = append(all, f.find(s, func(c member) bool { return c.Last >= to }))
-		}
-	}
-	return all
-}
-
-// observesFriend says whether a change of a log has observed one in the layer.
-func (f *Friends) observesFriend(one member) bool {
-	return slices.ContainsFunc(f.m.variables[one.Variable].observed(one.Op, false), func(run crdt.Run) bool {
-		return slices.ContainsFunc(f.strands[strand{one.strand.variable, run.Actor}], func(c member) bool {
-			return c.parcel.ofFriend() && c.After < run.To && c.Last >= run.From
-		})
-	})
-}
-
-// needs returns those of a parcel in the logs: what it has observed, and for a group all that the device had shown.
-func (f *Friends) needs(p *parcel) (needs []friend.Need) {
-	var all []member
-	for _, one := range p.members {
-		all = append(all, f.causes(one)...)
-	}
-	if p.members[0].Grouped() {
-		for _, changes := range f.strands {
-			if n := sort.Search(len(changes), func(i int) bool { return changes[i].parcel.order >= p.order }); n > 0 {
-				all = append(all, changes[n-1])
-			}
-		}
-	}
-	sort.Slice(all, func(i, j int) bool {
-		a, b := all[i], all[j]
-		return cmp.Or(bytes.Compare(a.strand.variable[:], b.strand.variable[:]), cmp.Compare(a.strand.alias, b.strand.alias), cmp.Compare(b.Number, a.Number)) < 0
-	})
-	for i, one := range all {
-		if one.parcel != p && (i == 0 || one.strand != all[i-1].strand) {
-			needs = append(needs, friend.Need{Variable: one.strand.variable, Alias: one.strand.alias, Number: one.Number, Dots: one.Last})
-		}
-	}
-	return needs
-}
-
 // sign signs a parcel in the logs, unless friends must not get it.
 func (f *Friends) sign(p *parcel, now int64) {
 	body := friend.Parcel{Certificate: f.identity.Certificate}
@@ -229,7 +176,7 @@ func (f *Friends) sign(p *parcel, now int64) {
 	if !friend.IsUnit(body.Changes) || len(body.Needs) > friend.MaxNeeds || len(b)+grant.SignatureSize > friend.MaxParcel {
 		return
 	}
-	p.Signed = f.credentials.Seal(grant.OfParcel, b)
+	p.Signed, p.beyond, p.sized = f.credentials.Seal(grant.OfParcel, b), f.excesses(p, body.Needs), true
 	for _, one := range p.members {
 		if one.entry.exposed = true; !one.entry.left {
 			f.m.noteAhead(one.entry, 0)
@@ -307,21 +254,6 @@ func (f *Friends) continues(p *parcel) bool {
 		}
 	}
 	return true
-}
-
-// met says whether the device has what a friend's parcel needs, of the variables that it shares.
-func (f *Friends) met(p *parcel) bool {
-	return f.judge.Passes(friend.ParcelNeeds, !slices.ContainsFunc(p.Needs, func(n friend.Need) bool {
-		c := f.tagged[n.Variable]
-		if i := slices.IndexFunc(p.members, func(one member) bool { return one.strand.variable == n.Variable }); i >= 0 {
-			c = f.commons[p.members[i].Variable]
-		} else if c == nil || p.unknown[n.Variable] {
-			p.unknown[n.Variable] = true
-			return false
-		}
-		number, _ := f.reach(c, strand{n.Variable, n.Alias})
-		return number < n.Number
-	}))
 }
 
 func (f *Friends) cost(p *parcel) int {
@@ -414,7 +346,7 @@ func (f *Friends) stays(p *parcel) bool {
 		}
 		waits = waits || !f.inBase(one)
 	}
-	return waits && !p.gone && f.continues(p) && (p.counted || f.met(p))
+	return waits && !p.gone && f.continues(p) && (p.counted || f.met(p)) && !f.overreaches(p)
 }
 
 // sift takes out the parcels that are over, and makes the layers and the indexes of the rest anew.
@@ -479,6 +411,7 @@ func (f *Friends) rethread(p *parcel) (waits bool) {
 			f.thread(*one)
 		}
 	}
+	f.signAnew(p)
 	f.keepWhole(p, waits)
 	return waits
 }

@@ -106,7 +106,11 @@ func (f *Friends) Revoked() { f.desk.revoked = true }
 
 // outdate has a statement of a variable asked for, if it is shared.
 func (f *Friends) outdate(id wire.ID) {
-	if f.desk.link == nil || f.desk.closed != nil || !f.follows(f.m.variables[id]) {
+	if f.desk.link == nil || f.desk.closed != nil {
+		return
+	}
+	if !f.follows(f.m.variables[id]) {
+		f.unsifted = f.unsifted || f.commons[id] != nil // or the cut would wait for a statement that nobody asks for
 		return
 	}
 	c := f.common(id)

@@ -83,15 +83,11 @@ func TestFriendsHistories(t *testing.T) {
 // These histories are rare. They stay the same only while the simulator draws the same numbers.
 func TestRareHistoriesOfFriends(t *testing.T) {
 	t.Parallel()
-	for name, seeds := range map[string][]uint64{
-		"only the statement names what a peer's change removes": {11687, 40579},
-		"a refused group comes back as a parcel":                {13854, 14570, 29986},
-		"sharing ends while a removal waits for the store":      {35061},
+	for name, seed := range map[string]uint64{
+		"sharing ends while a statement waits for the cut": 9253,
 	} {
-		for _, seed := range seeds {
-			if _, err := playParty(seed, slices.Concat(plain(), drafted()), partyPlan{}); err != nil {
-				t.Errorf("%s: %v", name, err)
-			}
+		if _, err := playParty(seed, slices.Concat(plain(), drafted()), partyPlan{told: true}); err != nil {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

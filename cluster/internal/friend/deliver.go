@@ -11,6 +11,8 @@ import (
 
 var errNeeds = errors.New("it follows a change that the silos do not have yet")
 
+var errOverreach = errors.New("it removes what its author did not have when it signed")
+
 // delivery is the parcels of one request on their way to the ledger. Single changes of one device share an entry.
 type delivery struct {
 	*Notary
@@ -120,17 +122,18 @@ func (d *delivery) prepare(p *Opened) (err error) {
 			return errNeeds
 		}
 		c := &p.Changes[i]
-		tag := TagOf(d.judge.Scheme, c.Variable)
+		tag, overreaches := TagOf(d.judge.Scheme, c.Variable), false
 		c.Op, err = d.Silo.Renamed(c.Variable, c.Op, func(run crdt.Run, each func(crdt.Run)) {
 			each(run) // the ledger ignores an alias, and some types cannot decode an operation that has observed nothing
 			r := d.receipt(tag, run.Actor)
-			if seen := p.Seen(tag, run.Actor); !d.Faults.Passes(ParcelReach, run.To <= seen) {
-				run.To = seen
-			}
+			overreaches = overreaches || Overreaches(run, Seen(p.Needs, tag, run.Actor), r)
 			_ = r.Became(run, commit.Actor, each) // the author has done without the rest
 		})
 		if err != nil {
 			return Refusal{err}
+		}
+		if !d.Faults.Passes(ParcelReach, !overreaches) {
+			return errOverreach
 		}
 	}
 	return nil

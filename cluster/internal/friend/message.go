@@ -85,15 +85,24 @@ func decodeTag(f wire.Field) (none commit.Tag, _ error) {
 	return commit.Tag(b), nil
 }
 
-// Seen returns the last dot of another alias that the parcel's changes of a variable can have observed. Further ones that they
-// name do not count, or a friend could remove in advance what another adds later.
-func (p *Parcel) Seen(variable commit.Tag, alias crdt.Actor) uint64 {
-	for _, n := range p.Needs {
+// Seen returns the last dot of another alias that a parcel with those needs can have observed in a variable.
+func Seen(needs []Need, variable commit.Tag, alias crdt.Actor) uint64 {
+	for _, n := range needs {
 		if n.Alias == alias && n.Variable == variable {
 			return n.Dots
 		}
 	}
 	return 0
+}
+
+// Overreaches says that the ledger has applied dots of a run beyond those seen. A dishonest author has named them in advance, to
+// remove what another adds later. An honest one had given their change up. Only the author can sign for them now.
+func Overreaches(run crdt.Run, seen uint64, r commit.Receipt) (applied bool) {
+	if run.To > seen {
+		run.From = max(run.From, seen+1)
+		_ = r.Became(run, commit.Actor, func(crdt.Run) { applied = true }) // the rest is not applied
+	}
+	return applied
 }
 
 // Statement is what a silo signs of a variable: a state, and which changes of devices that contains.
