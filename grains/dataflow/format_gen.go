@@ -92,6 +92,7 @@ func decodeHandled(b []byte) (none handled, _ error) {
 
 func putHandled(b []byte, v *handled) []byte {
 	b = wire.AppendUint(b, 15, uint64(v.hash))
+	b = wire.AppendUint(b, 16, uint64(v.absent))
 	return b
 }
 
@@ -109,6 +110,12 @@ func takeHandled(b []byte, v *handled) (err error) {
 				return bad
 			}
 			v.hash = uint64(raw)
+		case 16:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.absent = uint64(raw)
 		}
 	}
 	return err

@@ -17,7 +17,8 @@ import (
 //	})
 //
 // One run may stand for several changes, and a run may be repeated. So the action, or the grain that it calls, reads the
-// variable and acts on what it finds. All replicas that are up have the change before the action runs. A new trigger runs once
+// variable and acts on what it finds. All replicas that are up have the change before the action runs. If one is down, the
+// action runs once more when that is back or removed. So the last run sees the change at any level. A new trigger runs once
 // for each variable that was ever written.
 //
 // An action that fails is repeated until it succeeds. Its context ends after a minute, so leave long work to a durable method.
@@ -43,7 +44,8 @@ func Trigger[H any](name string, of variable.Var[H], action func(ctx context.Con
 type siloTurn interface {
 	wire.Fenced
 	// Align returns the hash of a state of the variable that all replicas that are up have. It includes this silo's copy.
-	Align(ctx context.Context, variable wire.ID) (hash uint64, err error)
+	// absent stands for the replicas that are down. Unless it is 0, the process runs again when they may have changed.
+	Align(ctx context.Context, variable wire.ID) (hash, absent uint64, err error)
 }
 
 // trigger acts unless the record says that the variable's state was handled. No queue is needed: the variable and the record
@@ -62,12 +64,12 @@ func trigger(ctx context.Context, t *Turn, id wire.ID, act func(grains.Caller) e
 		return err
 	}
 	last, err := decodeHandled(record)
-	if err != nil || last == now {
+	if err != nil || last.covers(now) {
 		return err
 	}
 	caller := wire.NewCaller(silo.Caller()) // from here on, waiting takes no worker from other keys
 	// The copy here may be behind the record. And a grain that read a replica without the change would never hear of it again.
-	if now.hash, err = silo.Align(ctx, id); err != nil || last == now {
+	if now.hash, now.absent, err = silo.Align(ctx, id); err != nil || last.covers(now) {
 		return err
 	}
 	if err := act(caller); err != nil {
@@ -76,12 +78,19 @@ func trigger(ctx context.Context, t *Turn, id wire.ID, act func(grains.Caller) e
 	return silo.Finish(ctx, now.encode())
 }
 
-// handled is the record of a trigger for one key. It is stored. Its field has a number that crossings lacks, so an invariant
+// handled is the record of a trigger for one key. It is stored. Its fields have numbers that crossings lacks, so an invariant
 // and a trigger that follow each other under one name do not misread each other.
 //
 //pb:options decode=decodeHandled
 type handled struct {
-	hash uint64 `pb:"15"` // of the last state for which the action has succeeded
+	hash   uint64 `pb:"15"` // of the last state for which the action has succeeded
+	absent uint64 `pb:"16"` // the replicas that were down then; see siloTurn
+}
+
+// covers says that the action need not run. A replica that was down may have come back without the state, and the action or a
+// durable call of it may have read there.
+func (r handled) covers(now handled) bool {
+	return r.hash == now.hash && (r.absent == 0 || r.absent == now.absent)
 }
 
 func (r handled) encode() []byte { return putHandled(nil, &r) }

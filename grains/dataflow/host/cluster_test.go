@@ -412,7 +412,9 @@ func (r *replica) Follow(kind string) error {
 
 func (r *replica) FollowShare(_ string, s view.Share) error { return r.Follow(s.Kind) }
 
-func (r *replica) Align(context.Context, wire.ID) (uint64, error) { return 0, wire.ErrUnsupported }
+func (r *replica) Align(context.Context, wire.ID) (hash, absent uint64, err error) {
+	return 0, 0, wire.ErrUnsupported
+}
 
 func (r *replica) ReadCopy(id wire.ID, use func(wire.Object)) error {
 	r.mu.Lock()

@@ -61,9 +61,12 @@ func (t *turn) CrossingSuffix() string {
 	return ""
 }
 
-// Align is that of [Variables], for triggers.
-func (t *turn) Align(ctx context.Context, variable wire.ID) (hash uint64, err error) {
-	return t.s.host.variables.Align(ctx, variable)
+// Align is that of [Variables], for triggers. While a replica is down, the job runs again when the membership changes.
+func (t *turn) Align(ctx context.Context, variable wire.ID) (hash, absent uint64, err error) {
+	t.job.lacksReplica.Store(true) // first, so that no change passes in between
+	hash, absent, err = t.s.host.variables.Align(ctx, variable)
+	t.job.lacksReplica.Store(absent != 0)
+	return hash, absent, err
 }
 
 // Caller implements wire.Fenced.

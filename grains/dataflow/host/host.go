@@ -38,7 +38,8 @@ type Variables interface {
 	// Gather returns when this silo has all that the others have of some variables of a kind. Unheard of them have not answered.
 	Gather(ctx context.Context, kind string, match func(wire.ID) bool) (unheard int)
 	// Align makes this silo and the replicas that are up exchange a variable. It returns the hash of a state that all have.
-	Align(ctx context.Context, id wire.ID) (hash uint64, err error)
+	// absent stands for the replicas that are down, and is 0 without any.
+	Align(ctx context.Context, id wire.ID) (hash, absent uint64, err error)
 }
 
 // Config is what a Host works with.

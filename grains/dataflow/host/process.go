@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"runtime/debug"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
@@ -48,6 +49,7 @@ type job struct {
 	retry           *time.Timer
 	failures        int
 	failure         wire.Failing
+	lacksReplica    atomic.Bool // see turn.Align
 
 	outputs map[string]struct{} // its record, as the last run left it; the run's own
 	doubts  doubts              // likewise

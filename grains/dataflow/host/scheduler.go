@@ -126,6 +126,8 @@ func (s *scheduler) moved() {
 		for _, j := range p.jobs {
 			if !s.owns(j) {
 				s.remove(j)
+			} else if j.lacksReplica.Load() {
+				s.enqueue(j)
 			}
 		}
 		if p.kind.Of == "" {

@@ -6,19 +6,52 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/zeebo/xxh3"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // Align fetches what the replicas that are up have of a variable, and gives each what it lacks. It returns the hash of a state
-// that all of them have logged. So a later read at any of them shows that state or a newer one. This silo must keep or follow
-// the variable.
-func (h *Host) Align(ctx context.Context, id wire.ID) (hash uint64, err error) {
+// that all of them have logged. So a later read shows that state or a newer one, at any of them and at replicas that come after
+// them. absent is a hash of the runs of the replicas that are down, or 0 if there are none. This silo must keep or follow the
+// variable.
+func (h *Host) Align(ctx context.Context, id wire.ID) (hash, absent uint64, err error) {
 	k, err := kindOf(h.cfg.Kinds, id.Kind())
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
-	t := target{h.placing.Load(), k, id}
+	for pause := patienceStep; ; pause = backoff.Next(pause, patienceMost) {
+		t := target{h.placing.Load(), k, id}
+		hash, err = h.alignReplicas(ctx, t)
+		if err == nil && h.cfg.Views.Current().Number > t.at.view.Number {
+			err = errNewerView
+		}
+		if err == nil {
+			return hash, absentOf(t.replicas()), nil
+		}
+		if !errors.Is(err, errNewerView) || !backoff.Sleep(ctx, pause) {
+			return 0, 0, err
+		}
+	}
+}
+
+// errNewerView says that there may be a new replica, which has copied the others before they were aligned.
+var errNewerView = errors.New("the membership has changed meanwhile")
+
+func absentOf(replicas []view.Member) (hash uint64) {
+	for _, m := range replicas {
+		if !m.Alive() {
+			hash += xxh3.HashStringSeed(string(m.ID), m.Since)
+		}
+	}
+	return hash
+}
+
+// alignReplicas is Align for the replicas of one view.
+func (h *Host) alignReplicas(ctx context.Context, t target) (hash uint64, err error) {
+	id := t.id
 	err = h.atLivingReplicas(t, func(silo view.SiloID) error {
 		ctx, cancel := context.WithTimeout(ctx, spreadTime)
 		defer cancel()
@@ -35,7 +68,14 @@ func (h *Host) Align(ctx context.Context, id wire.ID) (hash uint64, err error) {
 	return hash, h.atLivingReplicas(t, func(silo view.SiloID) error {
 		ctx, cancel := context.WithTimeout(ctx, spreadTime)
 		defer cancel()
-		return h.equalise(ctx, silo, id.Kind(), []string{id.Key()})
+		if err := h.equalise(ctx, silo, id.Kind(), []string{id.Key()}); err != nil {
+			return err
+		}
+		answer, err := h.remote.ask(ctx, silo, request{op: opConsult, kind: id.Kind(), key: id.Key()}.append(nil))
+		if answer.view > t.at.view.Number {
+			return errNewerView
+		}
+		return err
 	})
 }
 

@@ -311,6 +311,7 @@ func putReply(b []byte, v *reply) []byte {
 	b = wire.AppendStamps(b, 8, v.stamps)
 	b = wire.AppendUint(b, 9, uint64(v.summary.Hash))
 	b = wire.AppendUint(b, 10, uint64(v.summary.Checksum))
+	b = wire.AppendUint(b, 11, uint64(v.view))
 	return b
 }
 
@@ -378,6 +379,12 @@ func takeReply(b []byte, v *reply) (err error) {
 				return bad
 			}
 			v.summary.Checksum = uint64(raw)
+		case 11:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.view = uint64(raw)
 		}
 	}
 	return err

@@ -119,7 +119,11 @@ func (h *Host) consulted(t target, r request) (reply, error) {
 			return reply{}, err
 		}
 	}
-	return reply{more: !h.has(t.id, r.hash)}, nil
+	answer := reply{more: !h.has(t.id, r.hash)}
+	if t.at.view != nil {
+		answer.view = t.at.view.Number
+	}
+	return answer, nil
 }
 
 // spread returns when the replicas of a level have logged the state here. The delta suffices for those that were equal before it.

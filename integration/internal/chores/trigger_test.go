@@ -131,8 +131,14 @@ func TestTriggerShowsEachChangeThroughKillsAndMoves(t *testing.T) {
 
 		setDue(t, c.Silo(2), 3, cards...)
 		seen.are(t, 3, cards...)
+		missed := slices.DeleteFunc(slices.Clone(cards), func(key string) bool { // keeps those with a replica that is down
+			_, _, err := dueDates.At(c.Silo(2), key).Value(variable.WithLevel(t.Context(), variable.All))
+			return err == nil
+		})
 		c.Restart(1) // it gets keys back of which it has old copies
 		c.Settle()
+		require.NotEmpty(t, missed)
+		seen.are(t, 3, missed...) // a grain may have read there before it caught up
 		require.NoError(t, c.Stop(t.Context(), 3))
 		seen.are(t, 3)
 	})
