@@ -55,6 +55,9 @@ type Config struct {
 	// Mode says over which links changes travel. It must be the same on all nodes. Default deltasync.Tree. With the others, nodes
 	// forward nearly everything, whatever their interest.
 	Mode deltasync.Mode
+	// Entries says how much an encoded delta of a variable or family counts in Status.Entries. It is for measurements, and must not
+	// use the node. Default: 1.
+	Entries func(name string, delta []byte) int
 	// Logger is told of each trouble of [Status] when it begins. Default slog.Default().
 	Logger *slog.Logger
 }

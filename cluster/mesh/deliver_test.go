@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -87,6 +88,40 @@ func TestOnlyWhatIsStoredCountsAsDelivered(t *testing.T) {
 		counts(t, w.Node(1), "wine", 1)
 		require.NoError(t, <-synced)
 	})
+}
+
+func TestAForwarderKeepsTheOnlyCopy(t *testing.T) {
+	for name, meanwhile := range map[string]func(*testing.T, *world){
+		"it waits": func(_ *testing.T, w *world) { w.settle() },
+		"it crashes later": func(_ *testing.T, w *world) {
+			w.settle()
+			w.settle()
+			w.restart(2, onlyAds)
+		},
+		"it is closed at once": func(t *testing.T, w *world) {
+			require.NoError(t, w.Node(2).Close())
+			w.restart(2, onlyAds)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, fixedLinks(), func(ctx context.Context, t *testing.T, w *world) {
+				w.changes[2], w.changes[4] = onlyAds, onlyAds
+				w.Add(w.Add(w.Add()))
+				w.Add(2) // so that the forwarder is never alone
+				w.settle()
+				w.sim.Crash(1)
+				require.NoError(t, Shown.At(w.Node(3), "wine").Add(ctx, 1))
+				w.sim.RunFor(time.Second)
+				w.sim.Crash(3) // for good
+				meanwhile(t, w)
+				require.Equal(t, 1, w.Node(2).Status().Undelivered)
+				w.sim.Restart(1)
+				w.settle()
+				counts(t, w.Node(1), "wine", 1)
+				require.Zero(t, w.Node(2).Status().Undelivered)
+			})
+		})
+	}
 }
 
 // gated is a store whose writes call a function first, if one waits.

@@ -91,9 +91,13 @@ func (n *Node) SetInterest(ctx context.Context, interests ...Interest) error {
 // hold sets the interest, and takes over stored states. The caller holds mu.
 func (n *Node) hold(scope spread.Scope, stored []storedVariable) (err error) {
 	err = n.machine.SetInterest(scope)
+	for id := range n.journal.delivered {
+		if scope.Has(id) {
+			n.journal.setDelivered(id, false)
+		}
+	}
 	for _, v := range stored {
 		if scope.Has(v.id) {
-			n.journal.setDelivered(v.id, false)
 			err = errors.Join(err, named(v.id, n.machine.Adopt(v.id, v.state)))
 		} else {
 			n.machine.Deliver(v.id, v.state)

@@ -104,12 +104,17 @@ func (j *journal) add(id wire.ID, state wire.Object, novelty []byte) {
 		j.dirty[id] = &unstored{state, [][]byte{novelty}}
 	case u.deltas != nil:
 		u.deltas = append(u.deltas, novelty)
+	default: // the rewrite may be that of a stranded copy
+		u.state = state
 	}
 }
 
 func (j *journal) rewrite(id wire.ID, state wire.Object) {
 	if j.store != nil {
 		j.dirty[id] = &unstored{state: state}
+		if _, known := j.logs[id]; !known { // so that outside finds it before the next write
+			j.logs[id] = extent{}
+		}
 	}
 }
 

@@ -82,7 +82,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 func OpenIn(ctx context.Context, c Config, w seam.World) (_ *Node, err error) {
 	n := &Node{config: c.withDefaults(), world: w, storing: make(chan struct{}, 1), whole: map[string]uint64{}, ticked: w.Now()}
 	n.place, n.run, n.close = wire.NewPlace(engine{n: n}), fmt.Sprint(w.Random()), sync.OnceValue(n.shutDown)
-	n.trails.last = w.Random() >> 1
+	n.trails.last, n.figures.LastNews = w.Random()>>1, map[string]time.Time{}
 	if err := n.config.check(); err != nil {
 		return nil, err
 	}
@@ -116,6 +116,7 @@ func (n *Node) start(scope spread.Scope, stored []storedVariable) error {
 	n.overlay, n.links = o, map[machine.NodeID]int{}
 	n.machine = spread.New(spread.Config{
 		Self: o.Self().ID, Incarnation: run, Kinds: n.variables, Mode: n.config.Mode, Random: n.world.Random, Fits: n.fits,
+		Entries: n.config.Entries,
 	})
 	n.scheduler.open(n, n.config.Join == "" && len(stored) == 0)
 	return n.hold(scope, stored) // cannot fail: the machine is empty
@@ -141,10 +142,12 @@ func (n *Node) step(f func() error) error {
 	return err
 }
 
-func (n *Node) act() {
-	e := n.machine.Take()
+func (n *Node) act() { n.carryOut(n.machine.Take()) }
+
+func (n *Node) carryOut(e spread.Effects) {
 	for _, s := range e.Sends {
 		n.figures.Sent += int64(len(s.Frame))
+		n.figures.Entries += int64(s.Entries)
 		_ = n.overlay.Send(overlay.Peer{ID: s.To}, s.Frame) // a link that has just ended loses it
 	}
 	for _, c := range e.Changes {
@@ -160,6 +163,10 @@ func (n *Node) act() {
 		} else if len(j.receipts) < maxReceipts {
 			j.receipts = append(j.receipts, r)
 		}
+	}
+	for _, s := range e.Stranded {
+		n.journal.rewrite(s.ID, s.State)
+		n.journal.setDelivered(s.ID, false)
 	}
 	for _, id := range e.Delivered {
 		n.journal.setDelivered(id, true)
@@ -186,12 +193,13 @@ func (n *Node) handle(e overlay.Event) {
 				n.passing.raise()
 			}
 		case overlay.Received:
-			before := n.figures.Changes
 			n.figures.Received += int64(len(e.Payload))
 			n.machine.Receive(e.From.ID, e.Payload)
-			if n.act(); n.figures.Changes != before {
-				n.figures.LastNews = n.world.Now()
+			effects := n.machine.Take()
+			for _, c := range effects.Changes {
+				n.figures.LastNews[c.ID.Kind()] = n.world.Now()
 			}
+			n.carryOut(effects)
 		}
 		return nil
 	})
@@ -287,17 +295,22 @@ func (n *Node) Addr() string { return n.overlay.Self().Addr }
 const handOverTime, closeTime = 2 * time.Second, 30 * time.Second
 
 // Close ends the node's watches and processes, and lets go of its port and its store. It gives the neighbours up to two seconds
-// to take the last changes, its own and those of others. Call [Node.Sync] before to be sure of that. It returns an error if
-// a process or the store hangs for 30 seconds.
+// to take the last changes, its own and those of others. Call [Node.Sync] before to be sure of that. It stores the forwarded
+// variables that no interested node has confirmed. It returns an error if a process or the store hangs for 30 seconds.
 func (n *Node) Close() error { return n.close() }
 
 func (n *Node) shutDown() error {
 	if !n.world.Simulated() {
+		n.mu.Lock()
+		n.machine.HandOver()
+		n.mu.Unlock()
 		ctx, cancel := context.WithTimeout(n.life, handOverTime)
 		_ = n.sync(ctx, true) // as far as it gets
 		cancel()
 	}
 	n.mu.Lock()
+	n.machine.Stop()
+	n.act()
 	n.closed = true
 	n.mu.Unlock()
 	n.end()

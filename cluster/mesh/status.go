@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -20,14 +21,17 @@ type Status struct {
 	// Held counts the variables of the node's interest, and Forwarded those that it has in memory for other nodes. Dormant ones
 	// are in the store, but they are outside the interest, or this build lacks them.
 	Held, Forwarded, Dormant int
-	// Undelivered counts the variables that have left the interest, and stay in memory until a node that wants them has them.
+	// Undelivered counts the variables that the node no longer wants or forwards. They stay until a node that wants them has them.
 	Undelivered int
-	// Changes counts the changes of held variables since Open. LastNews is when the last one came from another node.
+	// Changes counts the changes of held variables since Open. LastNews is when the last one came from another node, by the
+	// name of the variable or family.
 	Changes  int64
-	LastNews time.Time
+	LastNews map[string]time.Time
 	// Sent and Received are the bytes for variables since Open. Overlay counts all that was sent, with the upkeep of the links.
 	Sent, Received int64
 	Overlay        overlay.Stats
+	// Entries counts the rows of each GCounter that were sent, and the other deltas as Config.Entries says. Repetitions count too.
+	Entries int64
 }
 
 // Status returns the node's state. It takes time in proportion to the number of variables.
@@ -35,6 +39,7 @@ func (n *Node) Status() Status {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	s := n.figures
+	s.LastNews = maps.Clone(s.LastNews)
 	s.Self, s.Neighbours, s.Overlay = n.overlay.Self(), n.overlay.Neighbours(overlay.Everybody), n.overlay.Stats()
 	s.Held, s.Forwarded = n.machine.Count()
 	s.Undelivered = n.machine.Undelivered()

@@ -15,6 +15,9 @@ const (
 	// holdTicks is how long a node distrusts long ways to a root that it has lost.
 	holdTicks = 3
 	maxLost   = 32
+	// The depth of a node with a toll is rounded up to a multiple of tollStep first. So such nodes seem equally near, and
+	// those beside the root do not get all the children.
+	tollStep = 4
 )
 
 // position is what a node tells a neighbour about its place in the tree. The zero position means "not told yet".
@@ -81,6 +84,36 @@ func (n *Net[S]) InTree(l *Link[S]) bool {
 // Apart says whether the ends of a link name different roots.
 func (n *Net[S]) Apart(l *Link[S]) bool { return l.heard.root != 0 && l.heard.root != n.tree.root }
 
+// Parent returns the link to the parent, or nil.
+func (n *Net[S]) Parent() *Link[S] {
+	if i, ok := n.find(n.tree.parent); ok {
+		return n.links[i]
+	}
+	return nil
+}
+
+// Children counts the neighbours whose parent this node is.
+func (n *Net[S]) Children() (count uint64) {
+	for _, l := range n.links {
+		if l.heard.child {
+			count++
+		}
+	}
+	return count
+}
+
+// AsNear says whether a neighbour is as near to the root as the parent.
+func (n *Net[S]) AsNear(l *Link[S]) bool {
+	parent := n.Parent()
+	return parent != nil && l.heard == parent.heard
+}
+
+// Prefer makes a neighbour the parent, unless another one is nearer to the root.
+func (n *Net[S]) Prefer(l *Link[S]) {
+	n.tree.parent = l.Peer
+	n.place()
+}
+
 // place chooses the parent, and tells the neighbours what has changed for them. It does not wait for a tick.
 func (n *Net[S]) place() {
 	if n.Name == 0 {
@@ -95,8 +128,8 @@ func (n *Net[S]) place() {
 			root, parent, depth = p.root, l.Peer, p.depth+1
 		}
 	}
-	if parent != 0 && n.Toll != nil {
-		depth = min(depth+n.Toll(root), maxDepth)
+	if parent != 0 && n.Toll != nil && n.Toll(root) > 0 {
+		depth = min(((depth+tollStep-1)/tollStep)*tollStep+n.Toll(root), maxDepth)
 	}
 	if t.root != 0 && root > t.root {
 		t.lost = append(t.lost[max(0, len(t.lost)-maxLost+1):], lostRoot{t.root, t.floor, n.ticks + holdTicks})

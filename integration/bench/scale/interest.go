@@ -21,6 +21,7 @@ import (
 //go:generate go tool grainc .
 
 const (
+	allSets       = 10_000
 	boards        = 100
 	interestNodes = 32
 	cardWrites    = 3 // of each variable, within a minute
@@ -86,35 +87,34 @@ func measureShares(ctx context.Context, membership overlay.Membership, wide, var
 }
 
 func (b *bench) interest(ctx context.Context) error {
-	variables := 10_000
-	if b.short {
-		variables = 1000
-	}
 	section := &report.Section{
-		Title:   fmt.Sprintf("Nodes that want 1 %% of %d sets, in per cent of a node that wants all", variables),
-		Columns: report.Row{"membership", "nodes with all", "with 1 %", "stored bytes, worst", "received, median", "received, worst"},
+		Title:   "Nodes that want 1 % of the sets, in per cent of a node that wants all",
+		Columns: report.Row{"membership", "sets", "nodes with all", "with 1 %", "stored bytes, worst", "received, median", "received, worst"},
 		Notes: []string{
 			"Each set gets three elements within a minute. Received bytes are all packets from the first join on, with the overlay's.",
-			"The bars are for the worst node of the first two rows. In the last, some have no neighbour with all, so others forward for them.",
+			"The bars are for the worst node. In the last row, some have no neighbour with all, so others forward for them.",
 		},
 	}
 	b.Sections = append(b.Sections, section)
 	for _, mix := range []struct {
 		membership overlay.Membership
 		wide       int
-		bar        bool
-	}{{overlay.HyParView, 24, true}, {overlay.ClientServer, 4, true}, {overlay.HyParView, 4, false}} {
+		short      int // sets in a short run. With few, the upkeep of the overlay weighs more than forwarding
+	}{{overlay.HyParView, 24, 1000}, {overlay.ClientServer, 4, 1000}, {overlay.HyParView, 4, allSets}} {
+		variables := allSets
+		if b.short {
+			variables = mix.short
+		}
 		b.sayf("interest: %v, %d of %d nodes want all", mix.membership, mix.wide, interestNodes)
 		s, err := measureShares(ctx, mix.membership, mix.wide, variables)
 		if err != nil {
 			return err
 		}
-		section.Rows = append(section.Rows, report.Row{mix.membership.String(), mix.wide, len(s.received),
+		section.Rows = append(section.Rows, report.Row{mix.membership.String(), variables, mix.wide, len(s.received),
 			report.Number(slices.Max(s.stored)), report.Number(s.received[len(s.received)/2]), report.Number(slices.Max(s.received))})
-		if mix.bar {
-			b.AtMost(fmt.Sprintf("interest in 1 %%, %v: %% of the variables stored", mix.membership), slices.Max(s.variables), 1)
-			b.AtMost(fmt.Sprintf("interest in 1 %%, %v: %% of the bytes received", mix.membership), slices.Max(s.received), 5)
-		}
+		name := fmt.Sprintf("interest in 1 %%, %v, %d of %d nodes", mix.membership, len(s.received), interestNodes)
+		b.AtMost(name+": % of the variables stored", slices.Max(s.variables), 1)
+		b.AtMost(name+": % of the bytes received", slices.Max(s.received), 5)
 	}
 	return nil
 }

@@ -98,7 +98,7 @@ func (m *Machine) pay(l *link) {
 			d.pieces = m.lacking(n, d.id, d.digest)
 		}
 		if len(d.pieces) > 0 {
-			deltas.add(m.itemOf(n, d.id, d.pieces[0]))
+			deltas.addDelta(m.itemOf(n, d.id, d.pieces[0]), m.entries(d.id, d.pieces[0]))
 			d.pieces = d.pieces[1:]
 		}
 		if len(d.pieces) == 0 {
@@ -115,6 +115,16 @@ func (m *Machine) itemOf(n *neighbour, id wire.ID, delta []byte) item {
 		return item{ID: id, Packed: n.packer.Pack(nil, spanning.RowsOf(delta, 0))}
 	}
 	return item{ID: id, Data: delta}
+}
+
+func (m *Machine) entries(id wire.ID, delta []byte) int {
+	switch {
+	case m.cfg.Kinds[id.Kind()].Counter:
+		return len(spanning.RowsOf(delta, 0))
+	case m.cfg.Entries != nil:
+		return m.cfg.Entries(id.Kind(), delta)
+	}
+	return 1
 }
 
 func (m *Machine) lacking(n *neighbour, id wire.ID, digest []byte) [][]byte {

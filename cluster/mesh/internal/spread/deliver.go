@@ -15,9 +15,11 @@ const (
 	firstPause, longestPause = 32, 512
 	// No part enters a link on which so many bytes wait. Those that are under way have more room than new ones.
 	sendRoom, relayRoom = 2 * pieceSize, 4 * pieceSize
+	// strandTicks is after how long a forwarded variable without a receipt is stored.
+	strandTicks = 2 * firstPause
 )
 
-// parcel is a variable that has left the interest, and may have writes that no interested node has.
+// parcel is a variable that the node no longer wants or forwards, and that may have writes that no interested node has.
 type parcel struct {
 	id     wire.ID
 	state  wire.Object
@@ -25,6 +27,7 @@ type parcel struct {
 
 	ticket     uint64 // of the part that is under way; 0 before it is sent
 	due, pause uint64 // ticks
+	strandAt   uint64 // the tick at which the host is to store it; 0 if it has
 }
 
 // A Receipt says that this node has what another one has delivered. See [Machine.Confirm].
@@ -37,6 +40,61 @@ func (m *Machine) Deliver(id wire.ID, state wire.Object) {
 	}
 	m.parcels[id] = &parcel{id: id, state: state}
 	m.outbox = append(m.outbox, m.parcels[id])
+}
+
+// handOver makes a parcel of a forwarded variable: its writers may have left. It says whether the variable may be dropped.
+func (m *Machine) handOver(v *variable) bool {
+	if !v.relayed || m.cfg.noHandingOver.On() {
+		return true
+	}
+	earlier := m.parcels[v.id]
+	if earlier != nil && earlier.state != v.state && absorb(v.state, earlier.state) != nil {
+		return false
+	}
+	m.Deliver(v.id, v.state)
+	v.relayed = false
+	switch p := m.parcels[v.id]; {
+	case earlier == nil:
+		p.strandAt = m.ticks + strandTicks
+	case earlier.strandAt != 0:
+		p.strandAt = earlier.strandAt
+	default: // the store has an older state
+		m.strand(p)
+	}
+	return true
+}
+
+func absorb(state, other wire.Object) error {
+	return guarded(func() error {
+		pieces, err := piecesOf(other, nil)
+		for i := 0; i < len(pieces) && err == nil; i++ {
+			_, err = state.Join(pieces[i])
+		}
+		return err
+	})
+}
+
+func (m *Machine) strand(p *parcel) {
+	p.strandAt, m.out.Stranded = 0, append(m.out.Stranded, Stranded{p.id, p.state})
+}
+
+// HandOver begins to deliver all that the node has forwarded so far.
+func (m *Machine) HandOver() {
+	for _, v := range m.inScope(m.known.beyond(m.interest)) {
+		if !m.interest.Has(v.id) {
+			m.handOver(v)
+		}
+	}
+}
+
+// Stop ends a run. It strands the forwarded variables that have no receipt.
+func (m *Machine) Stop() {
+	m.HandOver()
+	for _, p := range m.waiting() {
+		if p.strandAt != 0 {
+			m.strand(p)
+		}
+	}
 }
 
 // Undelivered counts the variables that wait for a receipt.
@@ -109,6 +167,9 @@ func (m *Machine) post(d delivery, room int) bool {
 
 func (m *Machine) sendParts() {
 	for _, p := range m.waiting() {
+		if p.strandAt != 0 && p.strandAt <= m.ticks {
+			m.strand(p)
+		}
 		if p.due > m.ticks {
 			continue
 		}
@@ -183,8 +244,10 @@ func (m *Machine) takeReceipt(l *link, d delivery) {
 		}
 	}
 	p.ticket, p.due, p.pause = 0, 0, 0
-	if len(p.pieces) == 0 {
-		delete(m.parcels, p.id)
+	if len(p.pieces) > 0 {
+		return
+	}
+	if delete(m.parcels, p.id); p.strandAt == 0 {
 		m.out.Delivered = append(m.out.Delivered, p.id)
 	}
 }

@@ -4,7 +4,8 @@
 //
 // Changes travel over one spanning tree of the overlay's links (package spanning), in one batch for each link and period. The
 // root is a node that holds the most kinds wholly. A way through a node that holds fewer counts as longer, so such nodes are
-// leaves where the links allow it.
+// leaves where the links allow it. Otherwise they tell their neighbours how many children they have, and those move to the
+// one with the fewest.
 //
 // # Interest
 //
@@ -30,6 +31,9 @@
 // parts of it towards a node that wants it, one at a time. That node returns a receipt with its hash when it has stored the
 // part. The first part is empty, and equal hashes end the delivery. Nodes on the way keep nothing: the sender repeats what is
 // lost. A receiver that drops the variable later delivers it in turn, so some node always answers for each write.
+//
+// A node that ceases to forward a variable delivers it likewise, because the writers may have left. If that takes long, or the
+// run ends, the parcel is stranded: the host stores it.
 //
 // # Replica ids
 //

@@ -33,8 +33,10 @@ type Config struct {
 	Random      func() uint64
 	// Fits says why a neighbour's schema of a kind would be misread here.
 	Fits func(kind string, schema []byte) error
+	// Entries, which may be nil, weighs a delta for statistics. That of a counter weighs its rows.
+	Entries func(kind string, delta []byte) int
 
-	noComparing, noForwarding, noLingering, noDelivering faults.Switch
+	noComparing, noForwarding, noHandingOver, noDelivering faults.Switch
 }
 
 // Effects is what the host has to do.
@@ -45,6 +47,9 @@ type Effects struct {
 	Receipts []Receipt
 	// Delivered names variables outside the interest of which other nodes have stored all.
 	Delivered []wire.ID
+	// Stranded are forwarded variables that no interested node has taken. The host stores them, and gives them to
+	// [Machine.Deliver] in later runs until they are Delivered.
+	Stranded []Stranded
 	// Failures are faults of links, which have begun anew.
 	Failures []error
 }
@@ -53,6 +58,14 @@ type Effects struct {
 type Send struct {
 	To    machine.NodeID
 	Frame []byte
+	// Entries sums Config.Entries of the deltas that end in the frame.
+	Entries int
+}
+
+// Stranded is a variable outside the interest. Its state must not be changed.
+type Stranded struct {
+	ID    wire.ID
+	State wire.Object
 }
 
 // Change says that a variable of the node's interest has grown.
@@ -69,7 +82,8 @@ type neighbour struct {
 	common          Scope            // the kinds that both builds read alike
 	troubles        map[string]error // by kind
 
-	toldWidth, width int // how many kinds this node, and the peer, holds wholly
+	toldWidth, width int    // how many kinds this node, and the peer, holds wholly
+	toldLoad, load   uint64 // for how many children this node, and the peer, forwards
 
 	apart         int  // ticks for which the two ends have named different roots
 	used, serving bool // the link is in this node's tree; in the peer's
@@ -90,10 +104,9 @@ type Machine struct {
 	ticks uint64
 	out   Effects
 
-	interest  Scope
-	width     int
-	lingering []lingering
-	stale     bool // what the links were told may be out of date
+	interest Scope
+	width    int
+	stale    bool // what the links were told may be out of date
 
 	actor     crdt.Actor
 	variables map[string]map[string]*variable // by kind and key
@@ -115,7 +128,9 @@ func New(cfg Config) *Machine {
 	m.build = xxh3.Hash(kinds.append(nil))
 	m.net = spanning.Net[neighbour]{
 		Incarnation: cfg.Incarnation, Toll: m.toll, Take: m.take, Serve: m.serve, Ended: m.ended,
-		Send: func(to machine.NodeID, frame []byte, _ int) { m.out.Sends = append(m.out.Sends, Send{to, frame}) },
+		Send: func(to machine.NodeID, frame []byte, entries int) {
+			m.out.Sends = append(m.out.Sends, Send{to, frame, entries})
+		},
 		Failed: func(peer machine.NodeID, err error) {
 			m.out.Failures = append(m.out.Failures, fmt.Errorf("the link to %v: %w", peer, err))
 		},
@@ -151,6 +166,7 @@ func (m *Machine) Tick() {
 			l.State.apart = 0
 		}
 	}
+	m.balance()
 	m.advance()
 	m.net.Tick()
 }
@@ -211,7 +227,7 @@ func (m *Machine) take(l *link, kind byte, body []byte) error {
 	if kind == recordPart || kind == recordReceipt {
 		return m.takeDelivery(l, kind, body)
 	}
-	if kind > recordEcho {
+	if kind > recordLoad {
 		return nil
 	}
 	msg, err := decodeMessage(body)
@@ -227,6 +243,8 @@ func (m *Machine) take(l *link, kind byte, body []byte) error {
 		}
 	case recordWidth:
 		l.State.width = int(min(msg.Number, maxWidth))
+	case recordLoad:
+		l.State.load = msg.Number
 	case recordKinds:
 		m.agree(l, msg.Items)
 	case recordInterest, recordUnused:

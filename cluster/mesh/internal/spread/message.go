@@ -19,6 +19,7 @@ const (
 	recordEcho                                          // Number: a barrier; Left: how often it is still to be returned
 	recordPart                                          // a delivery, on its way to a node that wants the variable
 	recordReceipt                                       // a delivery, on its way back
+	recordLoad                                          // Number: the sender's children, if it holds less than the root
 )
 
 //pb:options append=*append decode=decodeMessage
@@ -53,15 +54,18 @@ func write(l *link, kind byte, m message) { l.Write(kind, m.append(nil), 0) }
 
 // batch writes items of one kind of record, many in each.
 type batch struct {
-	link  *link
-	kind  byte
-	items []item
-	size  int
+	link    *link
+	kind    byte
+	items   []item
+	size    int
+	entries int
 }
 
-func (b *batch) add(i item) {
+func (b *batch) add(i item) { b.addDelta(i, 0) }
+
+func (b *batch) addDelta(i item, entries int) {
 	const overhead = 16
-	b.items = append(b.items, i)
+	b.items, b.entries = append(b.items, i), b.entries+entries
 	if b.size += overhead + len(i.ID.Kind()) + len(i.ID.Key()) + len(i.Data) + len(i.Packed); b.size >= pieceSize {
 		b.flush()
 	}
@@ -69,7 +73,7 @@ func (b *batch) add(i item) {
 
 func (b *batch) flush() {
 	if len(b.items) > 0 {
-		write(b.link, b.kind, message{Items: b.items})
-		b.items, b.size = b.items[:0], 0
+		b.link.Write(b.kind, (&message{Items: b.items}).append(nil), b.entries)
+		b.items, b.size, b.entries = b.items[:0], 0, 0
 	}
 }

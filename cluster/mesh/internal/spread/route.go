@@ -11,9 +11,6 @@ import (
 const (
 	// apartTicks is after how long a link between two trees is used. A tree that has lost a node mends sooner.
 	apartTicks = 8
-	// lingerTicks is for how long a node goes on wanting what it, or a lost neighbour, has wanted. It may have the only copy
-	// of their last writes. The time begins when its neighbours have those.
-	lingerTicks = 32
 
 	// A node's name as a root is its id in idBits bits. The bits above are less the more kinds it holds wholly.
 	idBits   = 48
@@ -22,18 +19,12 @@ const (
 	leastToll, mostToll = 8, 24
 )
 
-type lingering struct {
-	scope          Scope
-	barrier, until uint64
-}
-
 // Interest returns what the node wants for itself.
 func (m *Machine) Interest() Scope { return m.interest }
 
 // SetInterest replaces what the node wants for itself. It delivers the variables that it drops: see [Machine.Deliver].
 func (m *Machine) SetInterest(s Scope) error {
 	dropped := m.interest.beyond(s)
-	m.linger(dropped)
 	m.interest, m.width, m.stale = s, min(len(m.known.within(s)), maxWidth), true
 	if m.cfg.Mode == deltasync.Tree {
 		m.net.Name = machine.NodeID(math.MaxUint16-m.width)<<idBits | m.cfg.Self&(1<<idBits-1)
@@ -56,31 +47,7 @@ func (m *Machine) toll(root machine.NodeID) uint64 {
 	return leastToll + (mostToll-leastToll)*(most-own)/most
 }
 
-func (m *Machine) linger(s Scope) {
-	if len(s) == 0 || m.cfg.noLingering.On() {
-		return
-	}
-	if last := len(m.lingering) - 1; last >= 0 && len(m.net.Links()) == 0 { // nothing ends meanwhile, so the list must not grow
-		s, m.lingering = Union(s, m.lingering[last].scope), m.lingering[:last]
-	}
-	m.lingering = append(m.lingering, lingering{s, m.Barrier(), m.ticks + lingerTicks})
-}
-
-func (m *Machine) endLingering() {
-	for i, l := range m.lingering {
-		if m.passed < l.barrier {
-			m.lingering[i].until = m.ticks + lingerTicks
-		}
-	}
-	for len(m.lingering) > 0 && m.lingering[0].until <= m.ticks {
-		m.lingering, m.stale = m.lingering[1:], true
-	}
-}
-
-func (m *Machine) ended(l *link) {
-	m.linger(l.State.scope.beyond(m.interest))
-	m.stale = m.stale || l.State.used
-}
+func (m *Machine) ended(l *link) { m.stale = m.stale || l.State.used }
 
 // needed says whether a link is to carry changes.
 func (m *Machine) needed(l *link) bool {
@@ -89,7 +56,6 @@ func (m *Machine) needed(l *link) bool {
 
 // route tells each neighbour what this side of the link wants, if that has changed.
 func (m *Machine) route() {
-	m.endLingering()
 	var used []*link
 	for _, l := range m.net.Links() {
 		switch n := &l.State; {
@@ -104,13 +70,9 @@ func (m *Machine) route() {
 		return
 	}
 	m.stale = false
-	own := m.interest
-	for _, l := range m.lingering {
-		own = Union(own, l.scope)
-	}
-	carried := [][]Region{own}
+	carried := [][]Region{m.interest}
 	for _, l := range used {
-		if wanted := m.wantedBehind(l, own, used); !l.State.used || !slices.Equal(wanted, l.State.told) {
+		if wanted := m.wantedBehind(l, used); !l.State.used || !slices.Equal(wanted, l.State.told) {
 			l.State.used, l.State.told = true, wanted
 			write(l, recordInterest, message{Regions: wanted})
 			m.rescope(l)
@@ -121,9 +83,9 @@ func (m *Machine) route() {
 }
 
 // wantedBehind returns what is wanted on this node's side of a link.
-func (m *Machine) wantedBehind(l *link, own Scope, used []*link) Scope {
-	wanted := [][]Region{own}
-	if !slices.Equal(own, m.known) && !m.cfg.noForwarding.On() {
+func (m *Machine) wantedBehind(l *link, used []*link) Scope {
+	wanted := [][]Region{m.interest}
+	if !slices.Equal(m.interest, m.known) && !m.cfg.noForwarding.On() {
 		for _, other := range used {
 			if other != l {
 				wanted = append(wanted, other.State.heard)

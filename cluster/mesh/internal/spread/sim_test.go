@@ -115,6 +115,9 @@ func (w *world) act(n *node) {
 	for _, r := range e.Receipts {
 		n.Confirm(r)
 	}
+	for _, s := range e.Stranded {
+		n.disk, n.delivered[s.ID] = append(n.disk, Change{s.ID, s.State.State()}), false
+	}
 	for _, id := range e.Delivered {
 		n.delivered[id] = true
 	}
@@ -267,7 +270,8 @@ func TestHistories(t *testing.T) {
 	})
 }
 
-// visit has a node hand its write to a neighbour that does not want it, and leave for good.
+// visit has a node hand its write to a neighbour that does not want it, and leave for good. In most histories the only
+// other node that wants it is out of reach from then on, for a while.
 func visit(t *testing.T, s *sim.Sim[[]byte], change func(*Config)) error {
 	other := Scope{{"set", "other", true}}
 	w := newWorld(t, s, change, everything, other, other, other, everything)
@@ -282,7 +286,13 @@ func visit(t *testing.T, s *sim.Sim[[]byte], change func(*Config)) error {
 	require.True(t, s.RunUntil(func() bool { return visitor.Passed() == barrier }, 100*period))
 	s.Crash(5)
 	w.link(4, 5, false)
+	if cut := machine.NodeID(s.Seed() % 4); cut > 0 {
+		w.link(cut, cut+1, false)
+		s.RunFor(time.Duration(s.Rand().IntN(300)) * period)
+		w.link(cut, cut+1, true)
+	}
 	s.RunFor(100 * period)
+	require.True(t, s.RunUntil(w.allDelivered, 2*longestPause*period))
 	_, forwarded := w.nodes[3].Count()
 	require.Zero(t, forwarded, "nobody behind it wants anything")
 	return w.check()
@@ -290,6 +300,22 @@ func visit(t *testing.T, s *sim.Sim[[]byte], change func(*Config)) error {
 
 func TestWritesOutliveTheirNodeAfterABarrier(t *testing.T) {
 	sim.Run(t, 20, lossy, func(t *testing.T, s *sim.Sim[[]byte]) { require.NoError(t, visit(t, s, sound)) })
+}
+
+func TestChildrenSpreadOverForwarders(t *testing.T) {
+	sim.Run(t, 5, lossy, func(t *testing.T, s *sim.Sim[[]byte]) {
+		w := newWorld(t, s, sound, append([]Scope{everything}, slices.Repeat([]Scope{{{"set", "a", true}}}, 9)...)...)
+		for forwarder := machine.NodeID(2); forwarder <= 4; forwarder++ {
+			w.link(1, forwarder, true)
+			for child := machine.NodeID(5); child <= 10; child++ {
+				w.link(forwarder, child, true)
+			}
+			s.RunFor(100 * period)
+		}
+		for forwarder := machine.NodeID(2); forwarder <= 4; forwarder++ {
+			require.EqualValues(t, 2, w.nodes[forwarder].net.Children())
+		}
+	})
 }
 
 func TestABarrierBringsWhatWaitsForATick(t *testing.T) {
@@ -318,13 +344,11 @@ func TestANodeThatIsAloneKeepsWhatItNoLongerWants(t *testing.T) {
 			w.want(w.nodes[3], everything)
 			w.want(w.nodes[3], sets)
 		}
-		s.RunFor(3 * lingerTicks * period)
-		kept := len(w.nodes[3].lingering)
+		s.RunFor(96 * period)
 		w.link(2, 3, true)
-		s.RunFor(3 * lingerTicks * period)
+		s.RunFor(96 * period)
 		require.NoError(t, w.check())
 		require.Empty(t, w.nodes[3].IDs(everything))
-		require.Equal(t, 1, kept)
 	})
 }
 
@@ -364,7 +388,7 @@ func TestMutationsAreCaught(t *testing.T) {
 		"no forwarding":              {history, func(c *Config) { c.noForwarding = true }},
 		"one replica id in all runs": {history, func(c *Config) { c.Random = func() uint64 { return uint64(c.Self) } }},
 		"no delivering":              {history, func(c *Config) { c.noDelivering = true }},
-		"no lingering":               {visit, func(c *Config) { c.noLingering = true }},
+		"no handing over":            {visit, func(c *Config) { c.noHandingOver = true }},
 	} {
 		caught := false
 		for seed := uint64(1); seed <= 20 && !caught; seed++ {
@@ -381,7 +405,7 @@ func TestAWriterThatDropsAVariableCountsOn(t *testing.T) {
 		if w.want(w.nodes[2], interest); interest.Has(id) {
 			w.write(w.nodes[2], id)
 		}
-		w.RunFor(2 * lingerTicks * period)
+		w.RunFor(64 * period)
 	}
 	require.NoError(t, w.check())
 }
@@ -410,7 +434,7 @@ func TestGoldenBytes(t *testing.T) {
 
 func FuzzRecords(f *testing.F) {
 	id := wire.NewID("count", "a")
-	for kind := range byte(recordReceipt + 2) {
+	for kind := range byte(recordLoad + 2) {
 		msg := message{Items: []item{{ID: id, Data: []byte{9}}, {ID: wire.NewID("none", "")}, {ID: id, Packed: []byte{0, 9}}}, Regions: everything, Sums: []byte{1}}
 		f.Add(kind, msg.append(nil))
 		f.Add(kind, (&delivery{ID: id, Piece: []byte{9}}).append(nil))

@@ -2,7 +2,6 @@ package spread
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -18,6 +17,7 @@ type variable struct {
 	id        wire.ID
 	state     wire.Object
 	novelties []novelty // that wait for the next tick
+	relayed   bool      // it has grown outside the interest, and no parcel has that
 
 	actor  crdt.Actor // 0 before the first write here
 	own    []byte     // what actor keeps; see wire.Lattice
@@ -95,12 +95,11 @@ func (m *Machine) inScope(s Scope) (all []*variable) {
 
 func (m *Machine) dropOutside(s Scope) {
 	written := false
-	for _, r := range m.known.beyond(s) {
-		maps.DeleteFunc(m.variables[r.Kind], func(_ string, v *variable) bool {
-			drop := !s.Has(v.id)
-			written = written || drop && v.actor == m.actor
-			return drop
-		})
+	for _, v := range m.inScope(m.known.beyond(s)) {
+		if !s.Has(v.id) && m.handOver(v) {
+			written = written || v.actor == m.actor
+			delete(m.variables[v.id.Kind()], v.id.Key())
+		}
 	}
 	if written { // its counters are gone
 		m.newActor()
@@ -185,6 +184,8 @@ func (m *Machine) join(v *variable, delta []byte, from machine.NodeID) error {
 	v.novelties = append(v.novelties, novelty{news, from})
 	if m.interest.Has(v.id) {
 		m.out.Changes = append(m.out.Changes, Change{v.id, news})
+	} else {
+		v.relayed = true
 	}
 	return nil
 }
@@ -228,7 +229,7 @@ func (m *Machine) sendNews() {
 		if kind := m.cfg.Kinds[v.id.Kind()]; kind.Counter {
 			v.sendRows(wanting)
 		} else {
-			v.sendDeltas(wanting, kind.Lattice)
+			m.sendDeltas(v, wanting, kind.Lattice)
 		}
 		v.novelties = nil
 	}
@@ -254,11 +255,11 @@ func (v *variable) sendRows(to []*batch) {
 				rows = append(rows, r)
 			}
 		}
-		b.add(item{ID: v.id, Packed: b.link.State.packer.Pack(nil, rows)})
+		b.addDelta(item{ID: v.id, Packed: b.link.State.packer.Pack(nil, rows)}, len(rows))
 	}
 }
 
-func (v *variable) sendDeltas(to []*batch, lattice wire.NamingLattice) {
+func (m *Machine) sendDeltas(v *variable, to []*batch, lattice wire.NamingLattice) {
 	var ofAll [][]byte // serves each neighbour that has sent none
 	for _, b := range to {
 		var deltas [][]byte
@@ -276,7 +277,7 @@ func (v *variable) sendDeltas(to []*batch, lattice wire.NamingLattice) {
 			deltas = ofAll
 		}
 		for _, delta := range deltas {
-			b.add(item{ID: v.id, Data: delta})
+			b.addDelta(item{ID: v.id, Data: delta}, m.entries(v.id, delta))
 		}
 	}
 }
