@@ -108,7 +108,7 @@ func chartsOf(scenario string, now, before []trial.Result) (charts []chart) {
 	}
 	bySize(chart{name: "bytes", title: "bytes sent", y: "all nodes, overlay included", bytes: true, log: true},
 		func(r trial.Result) float64 { return float64(r.Bytes) })
-	bySize(chart{name: "overhead", title: "cost of a change", y: "bytes for each change and node"}, trial.Result.PerDelivery)
+	bySize(chart{name: "overhead", title: "overhead", y: "entries sent ÷ the least possible"}, trial.Result.Overhead)
 	bySize(chart{name: "memory", title: "memory", y: "for each node", bytes: true},
 		func(r trial.Result) float64 { return float64(r.Memory) })
 	bySize(chart{name: "convergence", title: "time to converge", y: "seconds after the last change"},

@@ -71,15 +71,15 @@ func readResults(file string) (results []trial.Result, err error) {
 // resultsCSV returns a table with a row for each run, and one with a row for each sample. The column run joins them.
 func resultsCSV(results []trial.Result) (runs, samples []byte) {
 	runRows := [][]string{{"run", "scenario", "membership", "sync", "nodes", "period_s", "interval_s", "duration_s", "loss_percent",
-		"seed", "processes", "messages", "bytes", "sync_bytes", "changes", "bytes_per_delivery", "formed_s", "converged_s",
-		"rounds", "memory_bytes", "outcome_percent", "took_s", "failure"}}
+		"seed", "processes", "messages", "bytes", "sync_bytes", "changes", "entries", "least", "overhead", "formed_s", "converged_s",
+		"rounds", "detected_s", "memory_bytes", "outcome_percent", "took_s", "failure"}}
 	sampleRows := [][]string{{"run", "at_s", "divergence", "bytes"}}
 	whole := strconv.Itoa
 	for _, r := range results {
 		runRows = append(runRows, []string{r.Name(), r.Scenario, r.Membership, r.Sync, whole(r.Nodes), decimal(r.Period),
 			decimal(r.Interval), decimal(r.Duration), decimal(r.Loss), strconv.FormatUint(r.Seed, 10), strconv.FormatBool(r.Processes),
-			whole(r.Messages), whole(r.Bytes), whole(r.SyncBytes), whole(r.Changes),
-			fmt.Sprintf("%.4f", r.PerDelivery()), decimal(r.Formed), decimal(r.Converged), whole(r.Rounds),
+			whole(r.Messages), whole(r.Bytes), whole(r.SyncBytes), whole(r.Changes), whole(r.Entries), whole(r.Least()),
+			fmt.Sprintf("%.4f", r.Overhead()), decimal(r.Formed), decimal(r.Converged), whole(r.Rounds), decimal(r.Detected),
 			whole(r.Memory), decimal(r.Outcome), decimal(r.Took), r.Failure})
 		for _, s := range r.Samples {
 			sampleRows = append(sampleRows, []string{r.Name(), decimal(s.At), decimal(s.Divergence), whole(s.Bytes)})

@@ -70,7 +70,7 @@ func change(now, before float64) string {
 
 // summary returns a header and a row for each run. Exact counts show how they differ from the earlier run of the same setting.
 func summary(results, earlier []trial.Result) [][]string {
-	rows := [][]string{{"scenario", "variant", "nodes", "messages", "sent", "B a delivery", "rounds", "memory a node", "outcome"}}
+	rows := [][]string{{"scenario", "variant", "nodes", "messages", "sent", "× least", "rounds", "memory a node", "outcome"}}
 	all := slices.Concat(results, earlier)
 	for _, r := range results {
 		before := r
@@ -90,7 +90,7 @@ func summary(results, earlier []trial.Result) [][]string {
 		rows = append(rows, []string{r.Scenario, variant, fmt.Sprint(r.Nodes),
 			fmt.Sprint(r.Messages) + change(float64(r.Messages), float64(before.Messages)),
 			size(float64(r.Bytes)) + change(float64(r.Bytes), float64(before.Bytes)),
-			fmt.Sprintf("%.2f", r.PerDelivery()) + change(r.PerDelivery(), before.PerDelivery()),
+			fmt.Sprintf("%.2f", r.Overhead()) + change(r.Overhead(), before.Overhead()),
 			rounds, size(float64(r.Memory)), outcome})
 	}
 	return rows

@@ -32,9 +32,9 @@ func (b *bench) counter(ctx context.Context, s trial.Setting, section *report.Se
 	if s == trial.Lasp(s.Nodes) {
 		lasp = published[s.Nodes]
 	}
-	section.Columns = report.Row{"nodes", "MB sent", "Lasp's MB", "MB of the overlay", "messages", "B a delivery", "s to converge", "KB a node", "real s"}
+	section.Columns = report.Row{"nodes", "MB sent", "Lasp's MB", "MB of the overlay", "messages", "× least", "s to converge", "KB a node", "real s"}
 	section.Rows = append(section.Rows, report.Row{s.Nodes, report.Number(float64(r.Bytes) / 1e6), lasp,
-		report.Number(float64(r.Bytes-r.SyncBytes) / 1e6), r.Messages, fmt.Sprintf("%.3f", r.PerDelivery()),
+		report.Number(float64(r.Bytes-r.SyncBytes) / 1e6), r.Messages, fmt.Sprintf("%.3f", r.Overhead()),
 		report.Number(float64(r.Converged)), report.Number(float64(r.Memory) / 1e3), report.Number(float64(r.Took))})
 	if r.Failure != "" {
 		section.Notes = append(section.Notes, fmt.Sprintf("%d nodes did NOT converge: %s.", s.Nodes, r.Failure))
@@ -55,6 +55,7 @@ func (b *bench) lasp(ctx context.Context) error {
 		},
 	}
 	b.Sections = append(b.Sections, section)
+	defer debug.SetGCPercent(debug.SetGCPercent(400)) // the live heap is small, and each batch leaves garbage
 	var last trial.Result
 	var took trial.Seconds
 	converged, memory := 0, 0

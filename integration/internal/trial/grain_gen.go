@@ -3,6 +3,7 @@
 package trial
 
 import (
+	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -18,6 +19,7 @@ func Grains() []grains.Kind {
 // Shared returns its variables and operators: what clients need of it.
 func Shared() []grains.Kind {
 	return []grains.Kind{
+		variable.OfKind(marks, crdt.CodecOf(DecodeRoll)).WithCode(0xfdacdf8289943ee2),
 		variable.GCounterKind(total).WithCode(0xd759ad3cfd821860),
 		variable.SetKind(elements, codecUint64).WithCode(0xf3a28e535afd220e),
 		variable.SetKind(offered, codecUint64).WithCode(0xf3a28e535afd220e),
@@ -32,6 +34,7 @@ func GrainSchema() *wire.Schema {
 	return &wire.Schema{
 		Package: "github.com/martinelli-go/martinelli/integration/internal/trial",
 		Kinds: []wire.KindSchema{
+			{Name: "marks", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[*Roll]"}}}},
 			{Name: "total", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.GCounter"}}}},
 			{Name: "elements", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[uint64]"}}}},
 			{Name: "offered", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[uint64]"}}}},
@@ -40,7 +43,9 @@ func GrainSchema() *wire.Schema {
 			{Name: "suggestions", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[uint64]"}}}},
 		},
 		Types: map[string]wire.TypeSchema{
+			"*Roll":            {Class: "own"},
 			"crdt.GCounter":    {Class: "GCounter"},
+			"crdt.Of[*Roll]":   {Class: "Of", Of: []string{"*Roll"}},
 			"crdt.Set[uint64]": {Class: "Set", Of: []string{"uint64"}},
 		},
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/mesh"
 	"github.com/martinelli-go/martinelli/cluster/overlay/deltasync"
+	"github.com/martinelli-go/martinelli/grains"
 )
 
 // clock is what a node needs of the simulator or of its process. All calls into a node are made one at a time.
@@ -20,9 +21,12 @@ type clock interface {
 // reading is what a node says about itself. Times count from start.
 type reading struct {
 	Made, Seen      int // changes: its own, and all that it has
-	Finished        bool
+	SeenAtComplete  int // when it marked itself complete
+	Over            bool
+	OverAt          time.Duration // when it saw that all are complete
 	LastUpdate      time.Duration
 	LastNews        time.Duration
+	Entries         int // that it has sent
 	SyncBytes       int
 	Messages, Bytes int
 	Above, Below    int
@@ -42,8 +46,8 @@ type node struct {
 
 func (s Setting) meshConfig(index int) mesh.Config {
 	return mesh.Config{
-		Name: "experiment", Grains: scenarios[s.Scenario].kinds, Overlay: s.overlayConfig(index),
-		Period: s.Period.Duration(), Mode: deltasync.Mode(slices.Index(Syncs, s.Sync)),
+		Name: "experiment", Grains: append([]grains.Kind{marksKind}, scenarios[s.Scenario].kinds...), Overlay: s.overlayConfig(index),
+		Period: s.Period.Duration(), Mode: deltasync.Mode(slices.Index(Syncs, s.Sync)), Entries: entriesOf,
 	}
 }
 
@@ -62,12 +66,56 @@ func (n *node) start(ctx context.Context) {
 			n.figures.Made += made
 			n.figures.LastUpdate = n.clock.now().Sub(n.started)
 		}
-		left--
-		if n.figures.Finished = left == 0; left > 0 {
+		if left--; left > 0 {
 			n.clock.after(interval, next)
+			return
 		}
+		n.mark(ctx, finished)
+		n.awaitChanges(ctx)
 	}
 	n.clock.after(time.Duration(n.rand.Int64N(int64(interval))), next)
+}
+
+func (n *node) mark(ctx context.Context, s stage) {
+	n.fault = errors.Join(n.fault, marks.On(n.at).Join(ctx, rollOf(n.index, n.figures.Made, s)))
+}
+
+// looksPerPeriod is how often a node that has finished looks at its marks. A watch would need a goroutine, which no seed decides.
+const looksPerPeriod = 20
+
+func (n *node) soon(f func()) {
+	n.clock.after(max(time.Millisecond, n.Period.Duration()/looksPerPeriod), f)
+}
+
+// awaitChanges marks the node complete when all have finished, and it has as many changes as they have made.
+func (n *node) awaitChanges(ctx context.Context) {
+	made, all := n.callRoll(ctx, finished)
+	if !all || uint16(n.read(ctx).Seen) != made {
+		n.soon(func() { n.awaitChanges(ctx) })
+		return
+	}
+	n.figures.SeenAtComplete = n.figures.Seen
+	if n.mark(ctx, complete); n.index == 0 {
+		n.awaitOthers(ctx)
+	}
+}
+
+func (n *node) awaitOthers(ctx context.Context) {
+	if _, n.figures.Over = n.callRoll(ctx, complete); !n.figures.Over {
+		n.soon(func() { n.awaitOthers(ctx) })
+		return
+	}
+	for _, at := range n.at.Status().LastNews { // exact, unlike the time of this look
+		n.figures.OverAt = max(n.figures.OverAt, at.Sub(n.started))
+	}
+}
+
+// callRoll says whether all nodes have reached a stage, and then how many changes they have made.
+func (n *node) callRoll(ctx context.Context, s stage) (made uint16, all bool) {
+	if err := marks.On(n.at).Read(ctx, func(r *Roll) { made, all = r.reached(n.Nodes, s) }); err != nil {
+		n.fault = err
+	}
+	return made, all
 }
 
 func (n *node) read(ctx context.Context) reading {
@@ -77,7 +125,12 @@ func (n *node) read(ctx context.Context) reading {
 		scenarios[n.Scenario].count(ctx, &c)
 		f.Seen, f.Hash, n.counted, n.fault = c.changes, c.hash, status.Changes, errors.Join(n.fault, c.err)
 	}
-	f.Above, f.Below, f.LastNews = n.above, n.below, max(0, status.LastNews.Sub(n.started))
+	for name, at := range status.LastNews {
+		if name != marks.Name {
+			f.LastNews = max(f.LastNews, at.Sub(n.started))
+		}
+	}
+	f.Above, f.Below, f.Entries = n.above, n.below, int(status.Entries)
 	f.Messages, f.Bytes, f.SyncBytes = status.Overlay.Packets, status.Overlay.Bytes, int(status.Sent)
 	if f.Fault = ""; n.fault != nil || len(status.Troubles) > 0 {
 		f.Fault = errors.Join(append(status.Troubles, n.fault)...).Error()

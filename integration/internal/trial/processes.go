@@ -116,6 +116,11 @@ func (p *processes) start(ctx context.Context) error {
 	return err
 }
 
+func (p *processes) over(ctx context.Context) (bool, error) {
+	first, err := ask[reading](ctx, p.children[:1], orderRead)
+	return err == nil && first[0].Over, err
+}
+
 func (p *processes) read(ctx context.Context) ([]reading, error) {
 	return ask[reading](ctx, p.children, orderRead)
 }

@@ -9,7 +9,8 @@ import (
 // Result is what a run has found. In the simulator all but Memory and Took depend on the setting alone.
 type Result struct {
 	Setting
-	// Failure says why the run did not converge. It is empty if each node has every change, and all states have the same hash.
+	// Failure says why the run did not converge. It is empty if the convergence structure reported completion, each
+	// node had every change when it said so, and all states have the same hash.
 	Failure string `json:"failure,omitempty"`
 
 	// Messages and Bytes are all that the nodes sent, from the first join on. SyncBytes are those of Bytes that
@@ -17,14 +18,18 @@ type Result struct {
 	Messages  int `json:"messages"`
 	Bytes     int `json:"bytes"`
 	SyncBytes int `json:"sync_bytes"`
-	// Changes are the increments, additions and removals that were made.
+	// Changes are the increments, additions and removals that were made. Entries are the rows and dots that crossed
+	// links, repetitions included.
 	Changes int `json:"changes"`
+	Entries int `json:"entries"`
 
 	// Formed is the time from the start of the first node until all are connected.
 	Formed Seconds `json:"formed_s"`
 	// Converged is the time from the last change until all nodes have it, and Rounds is that time in periods.
+	// Detected is the time from the last change until the first node knows that.
 	Converged Seconds `json:"converged_s"`
 	Rounds    int     `json:"rounds"`
+	Detected  Seconds `json:"detected_s"`
 
 	// Memory is in bytes for each node. In the simulator it is the live heap at the sample where that is
 	// greatest, the simulator's own included. Of processes it is the mean of their peak resident sizes.
@@ -44,10 +49,11 @@ type Sample struct {
 	Bytes      int     `json:"bytes"`
 }
 
-// PerDelivery is the bytes that it took to bring one change to one other node.
-func (r Result) PerDelivery() float64 {
-	return float64(r.SyncBytes) / float64(max(1, r.Changes*(r.Nodes-1)))
-}
+// Least is the least possible number of entries if each change travels by itself: every other node gets it once.
+func (r Result) Least() int { return r.Changes * (r.Nodes - 1) }
+
+// Overhead is Entries ÷ Least. It is below 1 if changes that wait for the same period merge into one entry.
+func (r Result) Overhead() float64 { return float64(r.Entries) / float64(max(1, r.Least())) }
 
 func (r *Result) sample(at time.Duration, readings []reading) {
 	made, seen, bytes := 0, 0, 0
@@ -59,12 +65,12 @@ func (r *Result) sample(at time.Duration, readings []reading) {
 	r.Samples = append(r.Samples, Sample{seconds(at), math.Round(lacking*100) / 100, bytes})
 }
 
-// conclude takes the final readings.
+// conclude takes the final readings, and checks what the convergence structure has claimed.
 func (r *Result) conclude(readings []reading) {
 	var lastUpdate, lastNews time.Duration
 	above, below := 0, 0
 	for _, n := range readings {
-		r.Changes, r.SyncBytes = r.Changes+n.Made, r.SyncBytes+n.SyncBytes
+		r.Changes, r.Entries, r.SyncBytes = r.Changes+n.Made, r.Entries+n.Entries, r.SyncBytes+n.SyncBytes
 		r.Messages, r.Bytes = r.Messages+n.Messages, r.Bytes+n.Bytes
 		lastUpdate, lastNews = max(lastUpdate, n.LastUpdate), max(lastNews, n.LastNews)
 		above, below = above+n.Above, below+n.Below
@@ -72,18 +78,13 @@ func (r *Result) conclude(readings []reading) {
 	if below > 0 {
 		r.Outcome = math.Round(1000*float64(above)/float64(below)) / 10
 	}
-	if r.Failure = judge(readings); r.Failure == "" {
-		r.Converged = seconds(max(0, lastNews-lastUpdate))
+	if r.Failure = judge(readings, r.Changes); r.Failure == "" {
+		r.Converged, r.Detected = seconds(max(0, lastNews-lastUpdate)), seconds(readings[0].OverAt-lastUpdate)
 		r.Rounds = int(math.Ceil(float64(r.Converged / r.Period)))
 	}
 }
 
-// judge says why the nodes have not converged, or returns "".
-func judge(readings []reading) (failure string) {
-	changes := 0
-	for _, n := range readings {
-		changes += n.Made
-	}
+func judge(readings []reading, changes int) (failure string) {
 	for i, n := range readings {
 		switch {
 		case n.Fault != "":
@@ -92,9 +93,12 @@ func judge(readings []reading) (failure string) {
 			return fmt.Sprintf("node %d has %d of %d changes", i+1, n.Seen, changes)
 		case n.Hash != readings[0].Hash:
 			return fmt.Sprintf("the states of nodes 1 and %d differ", i+1)
-		case !n.Finished:
-			return fmt.Sprintf("node %d has not made all its updates", i+1)
+		case readings[0].Over && n.SeenAtComplete != changes:
+			return fmt.Sprintf("node %d called itself complete with %d of %d changes", i+1, n.SeenAtComplete, changes)
 		}
+	}
+	if !readings[0].Over {
+		return "the convergence structure did not report completion in time"
 	}
 	return ""
 }

@@ -28,6 +28,8 @@ type nodes interface {
 	wait(ctx context.Context, d time.Duration) error
 	connected(ctx context.Context) (bool, error)
 	start(ctx context.Context) error
+	// over says whether the first node has seen that all are complete.
+	over(ctx context.Context) (bool, error)
 	read(ctx context.Context) ([]reading, error)
 	// memory is in bytes for each node.
 	memory() int
@@ -71,22 +73,23 @@ func conduct(ctx context.Context, s Setting, o Options, all nodes) (Result, erro
 	if err := all.start(ctx); err != nil {
 		return r, err
 	}
-	for {
+	for over := false; ; {
 		at := all.now() - started
+		final := over || at >= s.limit()
 		readings, err := all.read(ctx)
 		if err != nil {
 			return r, err
 		}
 		r.sample(at, readings)
 		r.Memory = max(r.Memory, all.memory())
-		if judge(readings) == "" || at >= s.limit() {
+		if final {
 			r.conclude(readings)
 			return r, nil
 		}
 		if o.Progress != nil {
 			o.Progress(min(0.99, float64(at)/float64(s.Duration.Duration()+12*s.Period.Duration())))
 		}
-		if err := all.wait(ctx, s.sampling()); err != nil {
+		if over, err = waitFor(ctx, all, s.sampling(), 50*time.Millisecond, all.over); err != nil {
 			return r, err
 		}
 	}

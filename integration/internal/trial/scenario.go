@@ -70,10 +70,27 @@ func (c *census) set(ctx context.Context, v numbers) {
 	if c.err = errors.Join(c.err, unread, err); err != nil {
 		return
 	}
+	c.changes, c.hash = c.changes+2*dots(s)-s.Size(), c.hash+s.Hash()
+}
+
+// dots counts the additions that a set or a delta names, whether they live or were removed.
+func dots(s *crdt.Set[uint64]) (n int) {
 	for r := range s.Context().Runs() {
-		c.changes += 2 * int(r.To-r.From+1)
+		n += int(r.To - r.From + 1)
 	}
-	c.changes, c.hash = c.changes-s.Size(), c.hash+s.Hash()
+	return n
+}
+
+// entriesOf is the mesh.Config.Entries of all scenarios. Marks are no entries.
+func entriesOf(name string, delta []byte) int {
+	if name == marks.Name {
+		return 0
+	}
+	s, err := crdt.SetCodec(number).Decode(delta)
+	if err != nil {
+		panic(err) // this process has encoded it
+	}
+	return dots(s)
 }
 
 type numbers = variable.Var[*variable.SetHandle[uint64]]

@@ -1,4 +1,4 @@
-// Package trial runs one experiment: nodes of a mesh change variables at a steady rate, and go on until all have
+// Package trial runs one experiment: nodes of a mesh change variables at a steady rate, until a variable says that all have
 // everything. [Run] runs the nodes in virtual time, where a setting always gives the same counts, or each as a process.
 package trial
 
@@ -110,7 +110,7 @@ func (s Setting) updates() int { return int(s.Duration.Duration() / s.Interval.D
 // settle is the time between the forming of the overlay and the first update. The links of the tree open in it.
 func (s Setting) settle() time.Duration { return 3 * s.Period.Duration() }
 
-// limit is when a run is given up, counted from the first update.
+// limit is when a run is given up, counted from the first update. News has to cross the tree twice.
 func (s Setting) limit() time.Duration {
 	return s.Duration.Duration() + 200*s.Period.Duration() + time.Minute
 }

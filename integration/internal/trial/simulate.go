@@ -51,6 +51,8 @@ func (w *simulation) wait(ctx context.Context, d time.Duration) error {
 
 func (w *simulation) connected(context.Context) (bool, error) { return w.mesh.Overlay.Connected(), nil }
 
+func (w *simulation) over(context.Context) (bool, error) { return w.nodes[0].figures.Over, nil }
+
 func (w *simulation) start(ctx context.Context) error {
 	for _, n := range w.nodes {
 		n.start(ctx)

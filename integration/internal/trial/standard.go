@@ -31,7 +31,7 @@ var committed string
 
 // Counts returns the exact counts of a simulated run, as a line of counts.txt.
 func (r Result) Counts() string {
-	return fmt.Sprintf("%-78s messages=%d bytes=%d sync=%d rounds=%d", r.Name(), r.Messages, r.Bytes, r.SyncBytes, r.Rounds)
+	return fmt.Sprintf("%-78s messages=%d bytes=%d entries=%d rounds=%d", r.Name(), r.Messages, r.Bytes, r.Entries, r.Rounds)
 }
 
 // Committed returns the line of counts.txt for a setting, or "" if there is none.

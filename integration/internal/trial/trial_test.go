@@ -9,6 +9,9 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
+
+	"github.com/martinelli-go/martinelli/crdt/crdttest"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write counts.txt anew")
@@ -71,20 +74,46 @@ func TestProcessesConverge(t *testing.T) {
 	require.Greater(t, r.Bytes, r.SyncBytes)
 }
 
-func TestConvergenceIsChecked(t *testing.T) {
+func TestATreeSendsEachChangeOnceToEachNode(t *testing.T) {
 	t.Parallel()
-	good := reading{Made: 3, Seen: 6, Finished: true, Hash: 7}
-	require.Empty(t, judge([]reading{good, good}))
+	for _, scenario := range []string{"counter", "set"} {
+		s := Lasp(8)
+		s.Scenario, s.Membership, s.Duration = scenario, "static", 60
+		r, err := Run(t.Context(), s, Options{})
+		require.NoError(t, err)
+		require.Equal(t, []int{8 * 6 * 7, 8 * 6 * 7}, []int{r.Least(), r.Entries}, scenario)
+		require.Greater(t, r.Detected, r.Converged, scenario)
+	}
+}
+
+func TestClaimsOfCompletionAreChecked(t *testing.T) {
+	t.Parallel()
+	good := reading{Seen: 5, SeenAtComplete: 5, Over: true, Hash: 7}
+	require.Empty(t, judge([]reading{good, good}, 5))
 	for failure, spoil := range map[string]func(*reading){
-		"has 4 of 6":       func(r *reading) { r.Seen = 4 },
+		"has 4 of 5":       func(r *reading) { r.Seen = 4 },
+		"complete with 4":  func(r *reading) { r.SeenAtComplete = 4 },
 		"differ":           func(r *reading) { r.Hash = 8 },
-		"not made all":     func(r *reading) { r.Finished = false },
+		"did not report":   func(r *reading) { r.Over = false },
 		"node 1: too long": func(r *reading) { r.Fault = "too long" },
 	} {
 		bad := good
 		spoil(&bad)
-		require.Contains(t, judge([]reading{bad, good}), failure)
+		require.Contains(t, judge([]reading{bad, good}, 5), failure)
 	}
+}
+
+func TestTheRollIsALattice(t *testing.T) {
+	crdttest.Laws(t, crdttest.Subject[*Roll]{
+		New: func() *Roll { return &Roll{} },
+		Begin: func() func(*rapid.T, int, *Roll) *Roll {
+			return func(t *rapid.T, _ int, r *Roll) *Roll {
+				return r.Join(rollOf(rapid.IntRange(0, 200).Draw(t, "node"), rapid.IntRange(0, 3).Draw(t, "changes"), stage(rapid.IntRange(0, 1).Draw(t, "stage"))))
+			}
+		},
+		Append: func(b []byte, r *Roll) []byte { return r.Append(b) },
+		Decode: DecodeRoll,
+	})
 }
 
 func TestRecommendationsFollowSimilarUsers(t *testing.T) {
