@@ -41,9 +41,6 @@ func (f *Friends) takeOfSilo(v *variable, next *coming) bool {
 		if c.next = next; f.desk.waitsSince == 0 {
 			f.desk.waitsSince = f.ticks + 1
 		}
-		for _, e := range v.log { // they may be what the cut waits for
-			f.translate(v, e)
-		}
 	default:
 		c.next = nil
 		f.takeStatement(v, Silo, next.Stated, next.statement)

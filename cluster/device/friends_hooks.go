@@ -29,6 +29,8 @@ type friendly interface {
 	moved()
 	// holdsUp says that an entry must not be handed in before a friend's change.
 	holdsUp(*entry) bool
+	// forSilo returns an operation of a log as it is handed in.
+	forSilo(v *variable, op []byte) []byte
 	// ties says that a log must not go to peers, which would hand it in without the friend's change that it has observed.
 	ties(*variable) bool
 	// states says that the statement of a variable counts a change of this principal.

@@ -162,7 +162,11 @@ func (p *party) look(g *guest, changed []wire.ID) {
 	for _, c := range g.f.commons {
 		p.lapsed = p.lapsed || c.lapsed
 	}
-	if len(changed) == 0 || !p.trusts(g) {
+	if !p.trusts(g) {
+		p.noteGivenUp(g, changed)
+		return
+	}
+	if len(changed) == 0 {
 		return
 	}
 	var shown, waiting, unreadable ids
@@ -179,6 +183,15 @@ func (p *party) look(g *guest, changed []wire.ID) {
 	p.seen |= waiting &^ (g.made | p.applied)
 	p.require(g.made&^(shown|p.denied|unreadable) == 0, "%s has lost its own %b", g.name, g.made&^shown)
 	p.showsWholeGroups(g, shown, waiting, unreadable)
+}
+
+// noteGivenUp follows a device that is not judged any more. Its earlier changes may have observed what it gives up.
+func (p *party) noteGivenUp(g *guest, changed []wire.ID) {
+	for _, id := range changed {
+		if object, err := g.Read(id); err == nil {
+			p.orphaned |= g.shows(id) &^ g.withWaiting(id, object).ids
+		}
+	}
 }
 
 // in returns the changes of a variable.

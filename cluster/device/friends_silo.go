@@ -80,7 +80,9 @@ func (f *Friends) changeDesk() {
 	f.desk = desk{link: m.silo, loaded: true, unfit: map[wire.ID]*common{}, putOff: map[commit.Owner]int{}, blocked: map[*entry]int{}}
 	maps.DeleteFunc(f.declined, func(_ strand, d decline) bool { return !d.final })
 	for _, c := range f.commons {
-		c.next = nil
+		if c.next != nil {
+			c.next, c.doubts = nil, max(c.doubts, 1)
+		}
 	}
 	if f.progress++; m.silo == nil {
 		return

@@ -83,7 +83,7 @@ func (f *Friends) follows(v *variable) bool {
 	if v == nil || !v.asked {
 		return false
 	}
-	if c := f.commons[v.id]; c != nil && (c.carried || c.doubts > 0 && len(v.log) > 0) { // it may no longer be shared
+	if c := f.commons[v.id]; c != nil && (c.carried || (c.doubts > 0 || c.next != nil) && len(v.log) > 0) { // it may no longer be shared
 		return true
 	}
 	if f.commons[v.id] != nil && slices.ContainsFunc(f.m.drafts, func(e *entry) bool { return e.Variable == v.id }) {
@@ -308,22 +308,46 @@ func (v *variable) observed(op []byte, all bool) (runs []crdt.Run) {
 	return runs
 }
 
-// translate has a change of the log observe the dots of friends under the names that the ledger has given them too. It keeps the Sum.
+// translate gives a change of the log the names of the statement. It keeps the Sum.
+func (f *Friends) translate(v *variable, e *entry) {
+	op := f.commons[v.id].translated(v, v.baseState, e.Op)
+	if bytes.Equal(op, e.Op) {
+		return
+	}
+	if e.applied {
+		f.m.appliedBytes += len(op) - len(e.Op)
+	}
+	f.m.bytes, e.Op = f.m.bytes+len(op)-len(e.Op), op
+	f.m.out.Records = append(f.m.out.Records, e.record())
+	v.rebuild()
+	f.m.changed(v)
+}
+
+// forSilo also uses the statement that waits for the cut, which may wait for this very change. The log must not have those names
+// yet: friends take no change that has observed more than the signed state.
+func (f *Friends) forSilo(v *variable, op []byte) []byte {
+	c := f.commons[v.id]
+	if c == nil || c.next == nil {
+		return op
+	}
+	return c.latest().translated(v, func() wire.Copyable { return c.latestState(v) }, op)
+}
+
+// translated has an operation observe the dots of friends under the names that the ledger has given them too. c may be nil.
 //
 // A friend may have signed two changes under one number, and the ledger may have taken the other. Its dots then belong to other
 // elements, and silos would refuse an operation that removes those. So where the base can tell, only the right ones are kept.
-func (f *Friends) translate(v *variable, e *entry) {
-	c := f.commons[v.id].latest()
+func (c *common) translated(v *variable, base func() wire.Copyable, op []byte) []byte {
 	counted := func(r crdt.Run) bool { return !r.Actor.IsOpening() && r.From <= c.receipt(r.Actor).Dots }
-	if e.done || c.lineage() == nil || !slices.ContainsFunc(v.observed(e.Op, false), counted) {
-		return
+	if c.lineage() == nil || !slices.ContainsFunc(v.observed(op, false), counted) {
+		return op
 	}
 	right := []crdt.Run{{Actor: commit.Actor, From: 1, To: 1 << 62}}
-	if v.byValue(e.Op) {
-		again, _ := f.commons[v.id].latestState(v).Prepare(0, e.Op) // byValue has just prepared it
+	if v.byValue(op) {
+		again, _ := base().Prepare(0, op) // byValue has just prepared it
 		right = v.observed(again, true)
 	}
-	op, err := v.renamed(e.Op, func(run crdt.Run, each func(crdt.Run)) {
+	renamed, err := v.renamed(op, func(run crdt.Run, each func(crdt.Run)) {
 		r := c.receipt(run.Actor)
 		_ = r.Became(run, commit.Actor, func(became crdt.Run) {
 			for _, within := range right {
@@ -334,11 +358,8 @@ func (f *Friends) translate(v *variable, e *entry) {
 		})
 		each(run) // the ledger ignores an alias, and some types cannot decode an operation that has observed nothing
 	})
-	if err != nil || bytes.Equal(op, e.Op) {
-		return
+	if err != nil { // the ledger refuses what cannot be decoded
+		return op
 	}
-	f.m.bytes, e.Op = f.m.bytes+len(op)-len(e.Op), op
-	f.m.out.Records = append(f.m.out.Records, e.record())
-	v.rebuild()
-	f.m.changed(v)
+	return renamed
 }

@@ -182,6 +182,9 @@ func (m *Machine) handIn() {
 		if h.Changes[i] = e.Change; e.own && v.lattice == nil {
 			h.Changes[i].Refusal = commit.CauseWithdrawn // it is not to wait for a silo that declares the variable
 		}
+		if m.friends != nil {
+			h.Changes[i].Op = m.friends.forSilo(v, e.Op)
+		}
 		if v.sure = m.current(v); v.sure {
 			v.early, v.staged = v.fewer(append(v.early, v.staged...)), nil
 		}
