@@ -101,7 +101,8 @@ func (f *Friends) decline(p *parcel, final bool) {
 	if len(f.declined) >= maxDeclined {
 		clear(f.declined)
 	}
-	first := p.members[0]
+	// The ledger may have counted other versions of the first changes of a group.
+	first := p.members[max(0, slices.IndexFunc(p.members, func(one member) bool { return !f.inBase(one) }))]
 	if earlier := f.declined[first.strand].number; earlier <= f.commons[first.Variable].receipt(first.strand.alias).Count || first.Number < earlier {
 		f.declined[first.strand] = decline{first.Number, final}
 	}

@@ -84,8 +84,9 @@ func TestFriendsHistories(t *testing.T) {
 func TestRareHistoriesOfFriends(t *testing.T) {
 	t.Parallel()
 	for name, seed := range map[string]uint64{
-		"sharing ends while a statement waits for the cut":       9253,
-		"a change is signed while a statement waits for the cut": 17408,
+		"sharing ends while a statement waits for the cut":           9253,
+		"a change is signed while a statement waits for the cut":     17408,
+		"a refused group begins with a change that was signed twice": 47715,
 	} {
 		if _, err := playParty(seed, slices.Concat(plain(), drafted()), partyPlan{told: true}); err != nil {
 			t.Errorf("%s: %v", name, err)
