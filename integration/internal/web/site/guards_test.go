@@ -16,6 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
+	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/internal/web"
 )
 
@@ -141,5 +142,22 @@ func TestLimits(t *testing.T) {
 		}
 		s.does(`> {"id":1025,"op":"watch","name":"tags"}
 			1025 Overloaded not-run`)
+	})
+}
+
+func TestAShortWriteCannotCauseMuchWork(t *testing.T) {
+	schema := web.GrainSchema()
+	wide := schema.Types["Card"]
+	wide.Fields = append(wide.Fields, wire.FieldSchema{Number: 4, Name: "Zeros", Type: "zeros"})
+	var choices []string // of fields
+	for n := range uint32(17) {
+		wide.Fields = append(wide.Fields, wire.FieldSchema{Number: 5 + n, Name: fmt.Sprint("F", n), Type: "bool"})
+		choices = append(choices, fmt.Sprintf(`{"f%d":true}`, n))
+	}
+	schema.Types["Card"], schema.Types["zeros"] = wide, wire.TypeSchema{Class: "array", Len: 40, Of: []string{"string"}}
+	simulate(t, graintest.Config{Grains: wire.WithSchema(schema, web.Grains())}, func(t *testing.T, w *world) {
+		w.serve(0, silo.APIConfig{Serve: []string{"cards"}, MaxBody: 1000}).does(`
+			POST /variables/cards {"add": [{}` + strings.Repeat(",{}", 50) + `]} => 413 TooLarge not-run
+			POST /variables/cards {"remove": [` + strings.Join(choices, ",") + `]} => 400 BadRequest not-run remove[16].f15`)
 	})
 }
