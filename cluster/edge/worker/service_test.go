@@ -18,7 +18,7 @@ import (
 // These tests have no silo. Those in cluster/web/test/browser run the worker in a browser, against three.
 
 func start(t *testing.T, dir string) *service {
-	app := Config{Grains: wine.Shared(), Schemas: []*Schema{wine.GrainSchema()}, Types: []Type{Set()}}
+	app := Config{Grains: wine.Shared(), Schemas: []*Schema{wine.GrainSchema()}, Types: []Type{Set(), Map()}}
 	s, err := open(t.Context(), app, edge.Config{Dir: dir}, "ann")
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.node.Close()) })
@@ -48,6 +48,31 @@ func TestTheNextWorkerKnowsARepeatedWrite(t *testing.T) {
 	ask(t, s, `{"op":"forget","once":"group"}`)
 	ask(t, s, `{"op":"close"}`)
 	require.Equal(t, `["single"]`, ask(t, start(t, dir), `{"op":"tabs"}`))
+}
+
+// The store goes back to an older build when the last tab of the newer one closes.
+func TestABuildThatLacksAVariableKeepsItsChanges(t *testing.T) {
+	t.Parallel()
+	const read = `{"op":"read","name":"favorites","key":"ann"}`
+	const write = `{"op":"write","once":"tab","id":1,"body":[{"name":"favorites","key":"ann","body":{"add":["7"]}}]}`
+	dir := t.TempDir()
+	s := start(t, dir)
+	ask(t, s, `{"op":"create","body":[%s]}`, read)
+	ask(t, s, write)
+	before := ask(t, s, read)
+	ask(t, s, `{"op":"close"}`)
+
+	old, err := open(t.Context(), Config{}, edge.Config{Dir: dir}, "ann")
+	require.NoError(t, err)
+	_, err = old.serve(t.Context(), []byte(read), nil)
+	require.Contains(t, string(explain(err)), "Build it with the Go package")
+	ask(t, old, write) // a repetition
+	require.Contains(t, ask(t, old, `{"op":"read","name":%q}`, pendingName), `"count":1`)
+	ask(t, old, `{"op":"close"}`)
+
+	s = start(t, dir)
+	require.Equal(t, before, ask(t, s, read))
+	require.Equal(t, 1, s.node.Status().Pending)
 }
 
 func TestAWriteThatWentToASiloIsNotRepeated(t *testing.T) {

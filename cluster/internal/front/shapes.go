@@ -153,6 +153,10 @@ type registerMap struct{}
 
 func (registerMap) open(v *variable, c *contents) joiner {
 	return joining(crdt.RegisterMapCodec(v.keyCodec(), verbatim), func(state, delta *crdt.RegisterMap[string, string]) {
+		c.hasKey = func(key string) bool {
+			_, has := state.Get(key)
+			return has
+		}
 		state.JoinTrace(delta,
 			func(key, value string) { c.add(v.entry(key, value), +1) },
 			func(key, value string) { c.add(v.entry(key, value), -1) })
@@ -168,6 +172,10 @@ func (registerMap) operation(w *write) []byte {
 
 func (w *write) mapOp() (op crdt.RegisterMapOp[string, string]) {
 	deleted := w.elements("delete", false)
+	clear(w.leaves)
+	for _, key := range deleted {
+		w.leaves[key] = false
+	}
 	for _, key := range w.marked(deleted) {
 		op.Remove = append(op.Remove, crdt.RegisterMapRemove[string]{Key: key})
 	}
@@ -175,11 +183,9 @@ func (w *write) mapOp() (op crdt.RegisterMapOp[string, string]) {
 		key, json := w.keyed(path, json)
 		value := w.encode(1, path+".value", json)
 		op.Set = append(op.Set, crdt.RegisterMapSet[string, string]{Key: key, Value: value})
+		delete(w.leaves, key)
 		w.leaves[w.entry(key, value)] = true
 	})
-	if len(deleted) > 0 { // The contents have entries, and cannot be asked for a key.
-		clear(w.leaves)
-	}
 	checkPartial(w, crdt.RegisterMapCodec(verbatim, verbatim), func(m *crdt.RegisterMap[string, string]) iter.Seq[string] {
 		return maps.Keys(maps.Collect(m.All()))
 	})

@@ -93,6 +93,7 @@ type contents struct {
 	counts map[string]int  // of each element: several dots or encodings may look alike
 	had    map[string]bool // of those that were touched, whether they were there at the last flush
 	sum    digest
+	hasKey func(encoded string) bool // only of a map
 
 	bytes   int
 	release func() // the memory that was charged
@@ -171,7 +172,11 @@ func (c *contents) flush() (_ Update, changed bool) {
 // shows says whether the contents have the leaves of a write.
 func (c *contents) shows(leaves map[string]bool) bool {
 	for e, present := range leaves {
-		if has := c.counts[e] > 0; has != present {
+		has := c.counts[e] > 0
+		if !present && c.hasKey != nil { // A deletion from a map names only the key.
+			has = c.hasKey(e)
+		}
+		if has != present {
 			return false
 		}
 	}
