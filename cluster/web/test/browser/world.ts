@@ -35,7 +35,8 @@ function startBrowser(port: number): Promise<Browser> {
       ...Object.fromEntries(Object.entries(proxy).map(([name, value]) => [`network.proxy.${name}`, value])),
       "network.trr.mode": 5,
       // Each tab gets a process of its own, so that one can be killed.
-      "dom.ipc.processCount.webIsolated": 64,
+      "dom.ipc.processCount": 64,
+      "dom.ipc.processPrelaunch.enabled": false,
       // Otherwise Firefox delays a WebSocket for up to a minute after those that failed.
       "network.websocket.delay-failed-reconnects": false,
     };
@@ -60,7 +61,7 @@ function contentProcesses(browser: Browser): number[] {
     .map(([id, parent, ...name]) => ({ id: Number(id), parent: Number(parent), name }));
   const family = new Set([browser.process()?.pid]);
   for (const member of family) for (const { id, parent } of all) if (parent === member) family.add(id);
-  return all.filter(({ id, name }) => family.has(id) && name.join(" ").startsWith("Isolated Web")).map(({ id }) => id);
+  return all.filter(({ id, name }) => family.has(id) && name.join(" ") === "Web Content").map(({ id }) => id);
 }
 
 /** A browser, three silos, and between them a web server whose network can be cut. The thin client and the node get different silos. */
@@ -127,11 +128,11 @@ export class World {
 
   async open(path: string): Promise<Page> {
     assert(this.#browser);
+    const before = isFirefox ? contentProcesses(this.#browser) : [];
     const tab = await this.#browser.newPage();
     this.#tabs.push(tab);
     // Firefox reports a WebSocket that fails as an error of the page.
     tab.on("pageerror", (error) => /connection to .*ws:/.test(String(error)) || this.errors.push(error));
-    const before = isFirefox ? contentProcesses(this.#browser) : [];
     await tab.goto(`http://127.0.0.1:${this.#port}${path}`, { timeout: 120_000 });
     const after = isFirefox ? contentProcesses(this.#browser) : [];
     const started = after.filter((id) => !before.includes(id));
