@@ -1,7 +1,7 @@
 import type { Json } from "./codec.js";
 import { MartinelliError, typed } from "./errors.js";
 import { httpLink, type HttpOptions } from "./http.js";
-import { type Link, type Request, requestFor } from "./protocol.js";
+import { type Link, type Request, requestFor, writeOf } from "./protocol.js";
 import { type CallOptions, eventKeyLifetime, iterate, perform, type Policy } from "./retry.js";
 import type { Family, GrainRef, Method, SagaRef, StreamRef } from "./schema.js";
 import { type Store, writePolicy } from "./store.js";
@@ -141,7 +141,7 @@ export function callsOver(settings: HttpOptions, socket?: Link, store?: Store): 
         if (store && !hasOwnKey(options)) return store.write(ref, body, timed(options));
         // This write goes past the store, and must not overtake those that wait there.
         const turn = options?.idempotencyKey ? store?.drain?.(timed(options)) : undefined;
-        await send({ ...requestFor("write", ref.target), body }, { ...writePolicy(body, options), turn });
+        await send(writeOf(ref.target, body), { ...writePolicy(body, options), turn });
       }),
 
     saga({ target, data, signals }, options) {

@@ -111,12 +111,16 @@ export function integerMap<K, V>(keys: Codec<K>, values: Codec<V>): Codec<Map<K,
   };
 }
 
+export function entries<K, V>(keys: Codec<K>, values: Codec<V>): Codec<{ key: K; value: V }[]> {
+  return array(struct<{ key: K; value: V }>(() => ({ key: keys, value: values })));
+}
+
 /** A map that is an array of entries in JSON. */
 export function entryMap<K, V>(keys: Codec<K>, values: Codec<V>): Codec<Map<K, V>> {
-  const entries = array(struct<{ key: K; value: V }>(() => ({ key: keys, value: values })));
+  const list = entries(keys, values);
   return {
-    encode: (all) => entries.encode(Array.from(all, ([key, value]) => ({ key, value }))),
-    decode: (all) => new Map(entries.decode(all).map(({ key, value }) => [key, value])),
+    encode: (all) => list.encode(Array.from(all, ([key, value]) => ({ key, value }))),
+    decode: (all) => new Map(list.decode(all).map(({ key, value }) => [key, value])),
   };
 }
 
@@ -153,6 +157,21 @@ export function struct<T>(declare: () => { [N in keyof T]: Codec<T[N]> }): Codec
       },
     };
   });
+}
+
+/** An object that has any of some fields, as a write has. */
+export function someOf<T>(fields: { [N in keyof T]: Codec<T[N]> }): Codec<Partial<T>> {
+  const codecOf = (name: string): Codec<unknown> => {
+    if (!Object.hasOwn(fields, name)) throw new TypeError(`The field ${name} is unknown. Use ${Object.keys(fields).join(" or ")}`);
+    return fields[name as keyof T];
+  };
+  return {
+    encode(some) {
+      const given = Object.entries(some).filter(([, value]) => value !== undefined);
+      return Object.fromEntries(given.map(([name, value]) => [name, codecOf(name).encode(value)]));
+    },
+    decode: (some) => mapValues((some ?? {}) as JsonObject, (value, name) => codecOf(name).decode(value)) as Partial<T>,
+  };
 }
 
 export function lazy<T>(make: () => Codec<T>): Codec<T> {

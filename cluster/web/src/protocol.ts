@@ -48,7 +48,13 @@ export type Change = {
   increment?: Json;
   take?: Json;
   set?: Json;
+  /** The whole body of a write of an `ORMap` or a struct. It is kept apart, because a field may have any of the names above. */
+  parts?: Json;
 };
+
+export function writeOf(target: Target, change: Change): Request {
+  return { ...requestFor("write", target), body: change.parts ?? change };
+}
 
 /** Names a variable, a view or a page of a query. */
 export interface Target {

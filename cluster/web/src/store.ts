@@ -23,9 +23,9 @@ export interface Store {
   close(): void;
 }
 
-/** Says whether a change would count twice if it were made twice. */
+/** Says whether a change may count twice if it were made twice. */
 export function counts(change: Change): boolean {
-  return change.increment !== undefined || change.take !== undefined;
+  return change.increment !== undefined || change.take !== undefined || change.parts !== undefined;
 }
 
 /**

@@ -2,7 +2,7 @@ import { Pacer, Semaphore } from "./bursts.js";
 import type { Json } from "./codec.js";
 import type { MartinelliError } from "./errors.js";
 import { type Layer, OptimisticValue, patchOf } from "./optimistic.js";
-import { type Change, type Request, requestFor, type Session } from "./protocol.js";
+import { type Change, type Request, requestFor, type Session, writeOf } from "./protocol.js";
 import { type CallOptions, onAbort, perform } from "./retry.js";
 import type { Socket } from "./socket.js";
 import { type Source, type Store, writePolicy } from "./store.js";
@@ -139,7 +139,7 @@ export class ThinStore implements Store {
   }
 
   #begin(source: Source, activity: Activity, layer: Layer, options: CallOptions): Write {
-    const request = { ...requestFor("write", source.target), body: layer.change };
+    const request = writeOf(source.target, layer.change);
     const before = awaitedBy(layer).flatMap((part) => activity.busy.get(part) ?? []);
     const turn: Promise<void> = Promise.allSettled(before).then(async () => {
       await this.#openWrites.enter(done);

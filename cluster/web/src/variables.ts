@@ -42,6 +42,11 @@ export interface RegisterWriter<V> {
   set: (value: V) => Promise<void>;
 }
 
+export interface ComposedWriter<C> {
+  /** Changes the parts that it names. It shows only when a silo has made it. */
+  change: (parts: C) => Promise<void>;
+}
+
 /** Some rows of a query, in its order. */
 export interface Page<R> {
   readonly items: readonly R[];
@@ -154,6 +159,11 @@ export function multiRegister<V>(name: string, value: Codec<V>): VariableRef<rea
 export function flag(name: string): VariableRef<boolean, RegisterWriter<boolean>> {
   const codec: Codec<boolean> = { encode: (on) => on, decode: (json) => json === true };
   return { ...readOnly(name, codec), writer: assigning(codec) };
+}
+
+/** Declares an `ORMap`, or a struct of replicated types. */
+export function composed<T, C>(name: string, value: Codec<T>, changes: Codec<C>): VariableRef<T, ComposedWriter<C>> {
+  return { ...readOnly(name, value), writer: (write) => ({ change: (parts) => write(() => ({ parts: changes.encode(parts) })) }) };
 }
 
 export function view<R>(name: string, row: Codec<R>): LiveRef<readonly R[]> {

@@ -120,6 +120,41 @@ for (const by of ["http", "socket"]) {
     for (const on of [true, false]) await check(app.Lit(by), () => client.variable(app.Lit(by)).set(on), on);
   });
 
+  test(`${by}: the parts of a struct are written and watched`, async (t) => {
+    const client = open(t);
+    const teams = await history(connect(t, { url: second.url }), app.Teams(by));
+    const { change } = client.variable(app.Teams(by));
+    const card = { title: "t", open: false, owner: by };
+    await change({
+      name: { set: "n" },
+      motto: { set: "m" },
+      cards: { add: [card] },
+      pins: { add: [card] },
+      tags: { add: ["t"] },
+      prices: { put: [{ key: "tea", value: 2n ** 60n }] },
+      score: { likes: { increment: -2 }, seats: { increment: 3n }, lit: { set: true }, armed: { set: false } },
+      piles: { update: [{ key: "p", value: { add: [card] } }] },
+      roles: { update: [{ key: "ada", value: { set: "boss" } }] },
+      rights: { update: [{ key: "ada", value: { update: [{ key: "read", value: { set: true } }] } }] },
+    });
+    await change({ pins: { remove: [card] }, piles: { delete: ["p"] } });
+    // @ts-expect-error -- a GSet has no removals
+    await assert.rejects(change({ tags: { remove: ["t"] } }), { code: "NotSent" });
+    const expected: (typeof teams)[number] = {
+      name: "n",
+      motto: ["m"],
+      cards: [card],
+      pins: [],
+      tags: ["t"],
+      prices: new Map([["tea", 2n ** 60n]]),
+      score: { likes: -2, visits: 0, seats: 3, lit: true, armed: false },
+      piles: new Map(),
+      roles: new Map([["ada", ["boss"]]]),
+      rights: new Map([["ada", new Map([["read", true]])]]),
+    };
+    await eventually(() => assert.deepEqual(teams.at(-1), expected));
+  });
+
   test(`${by}: the keys of a family have their type`, async (t) => {
     const client = open(t);
     const key = 2n ** 60n + BigInt(by.length);
@@ -171,12 +206,14 @@ test("a request whose answer is lost takes effect once, although its retry goes 
   const client = connect(t, { url: silos.map((silo) => silo.url), WebSocket: Lossy });
   const [likes, seats] = [client.variable(app.Likes("lost")), client.variable(app.Seats("lost"))];
   const account = client.grain(app.Account("lost"), { idempotencyKey: true });
-  for (const request of [() => likes.add(1), () => seats.add(5), () => seats.take(2), () => account.deposit(1n)]) {
+  const buy = () => client.variable(app.Baskets).change({ update: [{ key: "tea", value: { increment: 1 } }] });
+  for (const request of [buy, () => likes.add(1), () => seats.add(5), () => seats.take(2), () => account.deposit(1n)]) {
     toLose = 1;
     await request();
     assert.equal(toLose, 0);
   }
   assert.equal(await account.balance(), 1n);
+  await eventually(async () => assert.equal((await client.get(app.Baskets)).get("tea"), 1));
   await eventually(async () => assert.deepEqual([await client.get(app.Likes("lost")), await client.get(app.Seats("lost"))], [1, 3]));
 });
 

@@ -121,7 +121,7 @@ func (s *script) data(m *check.Model) {
 	}
 }
 
-// makers are the runtime's functions for the variables that clients can write.
+// makers are the runtime's functions for the variables whose writes it predicts.
 var makers = map[string]string{
 	"Set": "set", "RWSet": "set", "GSet": "growingSet", "Map": "mapVariable", "Register": "register", "MVRegister": "multiRegister",
 	"Counter": "counter", "GCounter": "counter", "BoundedCounter": "boundedCounter", "EWFlag": "flag", "DWFlag": "flag",
@@ -130,8 +130,11 @@ var makers = map[string]string{
 func (s *script) variable(v *check.Variable) string {
 	maker, args := makers[v.Class()], []string{quote(v.Called)}
 	switch {
-	case maker == "":
+	case writable(v) == nil:
 		return call("readOnly", args[0], "$.json")
+	case maker == "":
+		value, change := s.latticeCodecs(writable(v), "")
+		return call("composed", args[0], value, change)
 	case strings.HasSuffix(v.Class(), "Counter"):
 		return call(maker, args[0], "$.int")
 	}

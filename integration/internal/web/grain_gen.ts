@@ -117,7 +117,41 @@ export const Listener: $.Observer<Listener> = /* @__PURE__ */ $.observer("web.Li
   said: { name: "Said", params: { who: $.string, text: $.string } },
 }));
 
-export const Teams = /* @__PURE__ */ (() => $.by($.string, $.readOnly("teams", $.json)))();
+export const Teams = /* @__PURE__ */ (() => $.by($.string, $.composed("teams", $.struct(() => ({
+  name: $.nullable($.string),
+  motto: $.array($.string),
+  cards: $.array($Card),
+  pins: $.array($Card),
+  tags: $.array($.string),
+  prices: $.entryMap($.string, $.bigint),
+  score: $.struct(() => ({
+    likes: $.int,
+    visits: $.int,
+    seats: $.int,
+    lit: $.boolean,
+    armed: $.boolean,
+  })),
+  piles: $.entryMap($.string, $.array($Card)),
+  roles: $.entryMap($.string, $.array($.string)),
+  rights: $.entryMap($.string, $.entryMap($.string, $.boolean)),
+})), $.someOf({
+  name: $.someOf({ set: $.string }),
+  motto: $.someOf({ set: $.string }),
+  cards: $.someOf({ add: $.array($Card), remove: $.array($Card) }),
+  pins: $.someOf({ add: $.array($Card), remove: $.array($Card) }),
+  tags: $.someOf({ add: $.array($.string) }),
+  prices: $.someOf({ put: $.entries($.string, $.bigint), delete: $.array($.string) }),
+  score: $.someOf({
+    likes: $.someOf({ increment: $.int }),
+    visits: $.someOf({ increment: $.int }),
+    seats: $.someOf({ increment: $.int, take: $.int }),
+    lit: $.someOf({ set: $.boolean }),
+    armed: $.someOf({ set: $.boolean }),
+  }),
+  piles: $.someOf({ update: $.entries($.string, $.someOf({ add: $.array($Card), remove: $.array($Card) })), delete: $.array($.string) }),
+  roles: $.someOf({ update: $.entries($.string, $.someOf({ set: $.string })), delete: $.array($.string) }),
+  rights: $.someOf({ update: $.entries($.string, $.someOf({ update: $.entries($.string, $.someOf({ set: $.boolean })), delete: $.array($.string) })), delete: $.array($.string) }),
+}))))();
 
 export const Launched = /* @__PURE__ */ (() => $.readOnly("launched", $.json))();
 
@@ -147,7 +181,7 @@ export const Lit = /* @__PURE__ */ (() => $.by($.string, $.flag("lit")))();
 
 export const Armed = /* @__PURE__ */ (() => $.by($.string, $.flag("armed")))();
 
-export const Baskets = /* @__PURE__ */ (() => $.readOnly("baskets", $.json))();
+export const Baskets = /* @__PURE__ */ (() => $.composed("baskets", $.entryMap($.string, $.int), $.someOf({ update: $.entries($.string, $.someOf({ increment: $.int })), delete: $.array($.string) })))();
 
 export const Banned = /* @__PURE__ */ (() => $.set("banned", $.string))();
 

@@ -85,6 +85,7 @@ export class Tab implements OfflineStore {
   }
 
   write(source: Source, change: Change, options?: CallOptions): Promise<void> {
+    if (change.parts && !this.#life.signal.aborted) return this.#thin.write(source, change, options); // Only silos have such variables.
     return this.#write([[source, change]], options);
   }
 
@@ -259,11 +260,15 @@ export class Tab implements OfflineStore {
       stop();
       const doubtful = [...writes].filter(([edit]) => edit.isAhead && undoes(edit.change)).map(([, write]) => write);
       const { identify, target } = source;
-      if (this.#topics.get(id)?.changesOver) return finish(doubtful);
-      if (!identify || doubtful.length === 0) return finish();
-      this.#ask({ op: "read", target }, { timeout: Infinity })
-        .then((copy) => missingTheirElements(writes, new Set((copy as Json[]).map(identify))))
-        .then(finish, () => finish(doubtful));
+      if (this.#topics.get(id)?.changesOver) {
+        finish(doubtful);
+      } else if (identify && doubtful.length > 0) {
+        this.#ask({ op: "read", target }, { timeout: Infinity })
+          .then((copy) => missingTheirElements(writes, new Set((copy as Json[]).map(identify))))
+          .then(finish, () => finish(doubtful));
+      } else {
+        finish();
+      }
     };
     const stop = this.#requests.begin({ op: "watch", target: source.target, overtake: true }, { value: proceed, end: proceed, missing });
     if (this.#state() === "offline") missing();

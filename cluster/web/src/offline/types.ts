@@ -60,7 +60,7 @@ export interface Refusal extends AboutVariable {
 /** Collects the changes of a group. */
 export interface Group {
   variable<W>(ref: VariableRef<unknown, W>): {
-    [M in Exclude<keyof W, "take">]: W[M] extends (...args: infer A) => unknown ? (...args: A) => void : never;
+    [M in Exclude<keyof W, "take" | "change">]: W[M] extends (...args: infer A) => unknown ? (...args: A) => void : never;
   };
 }
 
@@ -116,7 +116,7 @@ export const Refusals: LiveRef<readonly Refusal[]> = {
   decode: (whole) => (whole as unknown as SentRefusal[]).map(refusalOf),
 };
 
-/** The keys of a family that begin with a prefix, sorted. Hold it first, which holds their variables, later ones too. */
+/** The keys of a family that begin with a prefix, sorted. A watch waits until you hold it, which holds their variables too. */
 export function keysOf(family: (key: string) => Source, prefix: string): LiveRef<readonly string[]> {
   return {
     target: { kind: "variable", name: `${ownPrefix}keys:${family(prefix).target.name}`, key: prefix },

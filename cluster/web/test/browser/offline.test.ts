@@ -112,10 +112,13 @@ test("variables of each type, views, pending changes and refusals", async () => 
     await client.variable(web.Seats("cy")).add(3);
     await client.variable(web.Seats("cy")).take(2);
     await client.get(web.Baskets); // Only silos show it.
+    client.watch(web.Baskets, () => undefined);
+    await client.variable(web.Baskets).change({ update: [{ key: "tea", value: { increment: 2 } }] });
     client.watch(web.Open, (cards) => (document.title = cards.map(({ title }) => title).join()));
     return Promise.all([client.get(web.Seats("cy")), client.variable(web.Seats("cy")).take(2), client.get(web.Notes("ann"))].map(codeOf));
   });
   assert.deepEqual(online, ["1", "NoRights", "Denied"]);
+  await becomes(tab, () => app.client.peek(app.web.Baskets)?.get("tea"), 2);
 
   world.cut();
   await becomes(tab, () => app.client.offline.status.error?.code, "Offline");

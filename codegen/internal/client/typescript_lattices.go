@@ -1,0 +1,38 @@
+package client
+
+import "github.com/martinelli-go/martinelli/codegen/internal/check"
+
+// latticeCodecs returns the codecs of a writable lattice's value, and of its writes. TypeScript infers their types.
+func (s *script) latticeCodecs(l *check.Lattice, indent string) (value, change string) {
+	arg := func(i int) string { return s.form(l.Args[i].(*check.Type)).codec }
+	firsts := func() string { return call("array", arg(0)) }
+	entries := func(of string) string { return call("entries", arg(0), of) }
+	someOf := func(members ...string) string { return call("someOf", braced(members, ", ")) }
+	switch l.Class() {
+	case "Set", "RWSet", "SetStore":
+		return firsts(), someOf("add: "+firsts(), "remove: "+firsts())
+	case "GSet":
+		return firsts(), someOf("add: " + firsts())
+	case "ORMap", "MapStore":
+		value, change = s.latticeCodecs(l.Args[1].(*check.Lattice), indent)
+		return call("entryMap", arg(0), value), someOf("update: "+entries(change), "delete: "+firsts())
+	case "Map", "RegisterMap":
+		return call("entryMap", arg(0), arg(1)), someOf("put: "+entries(arg(1)), "delete: "+firsts())
+	case "Counter", "GCounter", "CounterStore":
+		return "$.int", someOf("increment: $.int")
+	case "BoundedCounter":
+		return "$.int", someOf("increment: $.int", "take: $.int")
+	case "Register":
+		return call("nullable", arg(0)), someOf("set: " + arg(0))
+	case "MVRegister", "ValueStore":
+		return firsts(), someOf("set: " + arg(0))
+	case "EWFlag", "DWFlag", "FlagStore":
+		return "$.boolean", someOf("set: $.boolean")
+	}
+	for _, f := range shownParts(l.Struct) {
+		name := indent + "  " + property(f.JSON) + ": "
+		part, write := s.latticeCodecs(f.Lattice, indent+"  ")
+		value, change = value+name+part+",\n", change+name+write+",\n"
+	}
+	return call("struct", "() => ({\n"+value+indent+"})"), call("someOf", "{\n"+change+indent+"}")
+}
