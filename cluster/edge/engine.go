@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/internal/derive"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
@@ -270,6 +271,19 @@ func (l *local) Held(kind string) (keys []string) {
 func (l *local) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	return (*locked)(l).Pull(id, at)
+}
+
+func (l *local) Still(use func(derive.Puller)) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	use((*locked)(l))
+}
+
+// locked is a node whose lock is held.
+type locked Node
+
+func (l *locked) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
 	object, err := l.machine.Pull(id, at)
 	if object != nil {
 		state = object.State()

@@ -36,6 +36,11 @@ var ErrClosed = errors.New("this node is closed")
 type Sources interface {
 	// Held returns the keys of a kind that are held here; "" stands for a single variable.
 	Held(kind string) []string
+	Puller
+}
+
+// Puller has the changes of variables.
+type Puller interface {
 	// Pull advances at, which is zero at first, and never waits. Either at.Novelties are the deltas since, or at.Reset is set and
 	// state replaces all that was known. No bytes stand for an empty state.
 	Pull(id wire.ID, at *wire.Tail) (state []byte, held bool)
@@ -51,6 +56,8 @@ type Families interface {
 // Node is the device. Its methods are called from any goroutine, from New on.
 type Node interface {
 	Sources
+	// Still calls use with sources that do not change meanwhile. So a view has all of a group of changes, or none.
+	Still(use func(Puller))
 	// Read reads a variable, and holds it if the node is online. Offline, one that is not held gives Config.NotHeld.
 	Read(ctx context.Context, id wire.ID, use func(wire.Object)) error
 	// Keys asks a silo for the keys of a family. Offline it fails with Config.NotHeld or session.ErrOffline.

@@ -97,7 +97,7 @@ func (n *network) interrupted(f Families) bool {
 
 // pull feeds the sources what is new, and returns a batch for each. Of families it looks only at the changed variables. After an
 // error, or if a source is not held, the network is of no use any more.
-func (n *network) pull(from Sources, changed []wire.ID) (batches [][]byte, held bool, err error) {
+func (n *network) pull(from Puller, changed []wire.ID) (batches [][]byte, held bool, err error) {
 	for _, s := range n.sources {
 		ids := changed
 		if !s.family {
@@ -124,7 +124,7 @@ func (n *network) pull(from Sources, changed []wire.ID) (batches [][]byte, held 
 }
 
 // pull appends the changes of one variable to batches.
-func (s *source) pull(from Sources, id wire.ID, batches [][]byte) (_ [][]byte, held bool, err error) {
+func (s *source) pull(from Puller, id wire.ID, batches [][]byte) (_ [][]byte, held bool, err error) {
 	at := s.at[id.Key()]
 	if at == nil {
 		at = &wire.Tail{}

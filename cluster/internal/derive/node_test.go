@@ -42,6 +42,7 @@ type node struct {
 	followed  map[string]*followed
 	pulled    int // bytes
 	failures  []error
+	afterPull func() // changes the node once, as soon as the lock of a pull is free
 }
 
 // kept is one variable.
@@ -212,8 +213,22 @@ func (n *node) Held(kind string) (keys []string) {
 }
 
 func (n *node) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
+	n.Still(func(from derive.Puller) { state, held = from.Pull(id, at) })
+	return state, held
+}
+
+func (n *node) Still(use func(derive.Puller)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if use(stillNode{n}); n.afterPull != nil {
+		n.afterPull()
+		n.afterPull = nil
+	}
+}
+
+type stillNode struct{ *node }
+
+func (n stillNode) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
 	k := n.kept(id)
 	if !k.held {
 		return nil, false

@@ -136,7 +136,7 @@ func (v *view) compute() (computed bool, err error) {
 		v.untap()
 		v.setNetwork(n)
 	}
-	batches, held, err := v.network.pull(v.host.sources, changed)
+	batches, held, err := v.pull(changed)
 	if !held || err != nil {
 		v.setNetwork(nil)
 		return held, v.named(err)
@@ -154,6 +154,15 @@ func (v *view) compute() (computed bool, err error) {
 	}
 	v.frontier.Number++
 	return true, nil
+}
+
+// pull is that of the network. On a device, all sources are of one moment.
+func (v *view) pull(changed []wire.ID) (batches [][]byte, held bool, err error) {
+	if v.host.families != nil || len(v.plan.sources) == 1 {
+		return v.network.pull(v.host.sources, changed)
+	}
+	v.host.config.Node.Still(func(from Puller) { batches, held, err = v.network.pull(from, changed) })
+	return batches, held, err
 }
 
 func (v *view) takeChanged() (ids []wire.ID) {

@@ -181,3 +181,24 @@ func TestPagesOfAComputedView(t *testing.T) {
 		require.Equal(n, dataflow.Page[string]{Items: []string{"c"}, Total: 3}, page)
 	})
 }
+
+func TestViewHasItsSourcesOfOneMoment(t *testing.T) {
+	inNode(t, viewKinds(), func(n *node) {
+		n.add(Ads.On(n.place()), "a")
+		n.add(Paid.On(n.place()), "b")
+		n.hold(adsID, paidID)
+		seen := n.watch(dataflow.On(n.place(), Shown))
+		require.Equal(n, "+[]-[]", seen())
+		swap := func() {
+			ads, paid := n.kept(adsID), n.kept(paidID)
+			ads.shown, paid.shown, ads.trail, paid.trail = paid.shown, ads.shown, 2, 2
+			n.host.VariableChanged(adsID)
+		}
+		n.do(func() {
+			n.afterPull = swap
+			n.host.VariableChanged(adsID)
+		})
+		require.Empty(n, seen(), "the two sets never had an element in common")
+		require.Nil(n, n.afterPull)
+	})
+}
