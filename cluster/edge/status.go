@@ -21,7 +21,7 @@ type Status struct {
 	// Pending is how many changes wait for the silos, and Refused how many are in Node.Refused.
 	Pending, Refused int
 	// Waits says why a silo that is connected does not take a change, or does not send a variable; "" if nothing is wrong.
-	// It names one variable. Node.Pending has the reason for each change.
+	// It names one variable. Node.Pending has the reason for each change. Offline, it says why a peer's news is not shown.
 	Waits string
 	// Undeclared is how many variables are in Node.Undeclared.
 	Undeclared int
