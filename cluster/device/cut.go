@@ -65,7 +65,7 @@ func (m *Machine) awaitsCut(v *variable) bool {
 
 // inCut says whether the application could miss a change in a variable: it can read that, or the keys of a range which has it.
 func (m *Machine) inCut(v *variable) bool {
-	return v.complete || v.asked && m.inRange(v.id) && !m.config.faults.lateKeys.On()
+	return v.complete || v.newKey && m.inRange(v.id) && !m.config.faults.lateKeys.On()
 }
 
 // regain holds a key of a range again that the silo has news of. The device has just released it, because it was empty.

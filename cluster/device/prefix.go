@@ -222,7 +222,7 @@ func (m *Machine) Keys(id wire.ID, all bool) (keys []string, coming bool, err er
 	for _, v := range m.those(func(v *variable) bool { return v.asked && Under(v.id, id) }) {
 		if missing := m.unreadable(v); missing == nil && !m.view(v).Empty() {
 			keys = append(keys, v.id.Key())
-		} else if missing != nil && (all || m.meta.grouped.Has(id) && !v.newKey) {
+		} else if missing != nil && (all || m.meta.grouped != "" && !v.newKey) {
 			err, coming = missing, coming || m.silo != nil && m.whyMissing(v) == "" && v.broken == nil
 		}
 	}

@@ -1,0 +1,78 @@
+package device
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/friend"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// addToAll returns the records of a group that adds 1 to some sets.
+func (w *world) addToAll(m *Machine, all ...wire.ID) []Record {
+	g := m.NewGroup()
+	m.meta.maxMessage = 1 << 20
+	for _, id := range all {
+		ok(m.Add(g, id, trace(0, w.subject.operation(w.subject.lattice().New(), adding(1)))))
+	}
+	return must(m.MakeGroup(g))
+}
+
+func filled(m *Machine, all ...wire.ID) (n int) {
+	for _, id := range all {
+		if state, err := m.Read(id); err == nil && !state.Empty() {
+			n++
+		}
+	}
+	return n
+}
+
+func TestAPeerPassesAnAppliedGroupOnIfItHoldsEnough(t *testing.T) {
+	t.Parallel()
+	w := newWorld(1, &plain()[0], mutation{groups: true})
+	w.beginGroups()
+	narrow, wide, away := w.devices[0], w.devices[1], w.devices[2]
+	for _, d := range w.devices {
+		d.Release(w.key("some"))
+	}
+	narrow.Release(w.key("b"))
+	w.oldPeer, w.reliable = nil, true
+	w.rest()
+	members := []wire.ID{w.id, w.key("b"), w.key("p/1")}
+	drain := func() {
+		for all := w.due(); len(all) > 0; all = w.due() {
+			all[0]()
+			require.Contains(t, []int{0, 3}, filled(away.Machine, members...))
+		}
+	}
+	w.disconnect(away)
+	w.storeGroup(wide, w.addToAll(wide.Machine, members...))
+	drain()
+	require.Zero(t, wide.Count())
+
+	w.meet(narrow, away)
+	drain()
+	require.Zero(t, filled(away.Machine, members...))
+	require.Equal(t, whyAhead, away.Why())
+
+	w.meet(wide, away)
+	drain()
+	away.Tick()
+	require.Equal(t, 3, filled(away.Machine, members...))
+	require.Empty(t, away.Why())
+}
+
+func TestStatementsInSeveralMessagesAreTakenTogether(t *testing.T) {
+	t.Parallel()
+	s := newScene("set", partyPlan{})
+	s.mallory.drafts = s.addToAll(s.mallory.Machine, forAll...)
+	s.connect(s.mallory)
+	s.rest()
+	for i, id := range slices.Backward(forAll) {
+		require.Zero(t, filled(s.bob.Machine, forAll...))
+		s.tellBob(friend.Message{Stated: []friend.Stated{s.mallory.f.commons[id].stated}, More: i > 0})
+	}
+	require.Equal(t, 2, filled(s.bob.Machine, forAll...))
+}
