@@ -115,7 +115,7 @@ func putMessage(b []byte, v *Message) []byte {
 	b = v.appendList(b, 3)
 	if v.Handed != nil {
 		b = append(b, 0x22, 0)
-		b = wire.Sealed((*v.Handed).Append(b), len(b))
+		b = wire.Sealed(appendHanded(b, (*v.Handed)), len(b))
 	}
 	b = wire.AppendString(b, 5, string(v.Failed))
 	b = v.appendList(b, 6)
@@ -143,7 +143,7 @@ func putMessage(b []byte, v *Message) []byte {
 	}
 	if v.Tombstone != nil {
 		b = append(b, 0xa2, 0x01, 0)
-		b = wire.Sealed((*v.Tombstone).Append(b), len(b))
+		b = wire.Sealed(appendTombstone(b, (*v.Tombstone)), len(b))
 	}
 	b = wire.AppendBool(b, 19, v.AskTombstone)
 	b = wire.AppendUint(b, 22, uint64(v.Can))

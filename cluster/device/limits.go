@@ -80,6 +80,9 @@ func nameBytes(id wire.ID) int { return len(id.Kind()) + len(id.Key()) }
 
 // decodeHandIn bounds the names too. A name travels once for many changes, and the answer may repeat it for each.
 func decodeHandIn(b []byte) (h commit.HandIn, err error) {
+	if !siloLinked {
+		return h, errElsewhere
+	}
 	if _, err = handInChanges.count(b); err == nil {
 		h, err = commit.DecodeHandIn(b)
 	}

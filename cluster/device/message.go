@@ -25,9 +25,9 @@ type Message struct {
 	AskTombstone bool `pb:"19"`
 
 	// From a silo.
-	Handed    *commit.Handed    `pb:"4,known=c.ofSilo,once,enc=.Append,dec=commit.DecodeHanded,type=commit.Handed"`        // a delta without bytes is one that the device may not see
-	Tombstone *commit.Tombstone `pb:"20,known=c.ofSilo,once,enc=.Append,dec=commit.DecodeTombstone,type=commit.Tombstone"` // as of Handed or later
-	Failed    string            `pb:"5,known=c.ofSilo"`                                                                    // why the HandIn has no answer
+	Handed    *commit.Handed    `pb:"4,known=c.ofSilo,once,enc=appendHanded,dec=commit.DecodeHanded,type=commit.Handed"`           // a delta without bytes is one that the device may not see
+	Tombstone *commit.Tombstone `pb:"20,known=c.ofSilo,once,enc=appendTombstone,dec=commit.DecodeTombstone,type=commit.Tombstone"` // as of Handed or later
+	Failed    string            `pb:"5,known=c.ofSilo"`                                                                            // why the HandIn has no answer
 	Deltas    []commit.Delta    `pb:"6,known=c.ofSilo,write=.appendList,read=c.inMessage,type=Item"`
 	Fetched   *Fetched          `pb:"7,known=c.ofSilo,once,pass=new(item)"`
 	Stale     []wire.ID         `pb:"8,known=c.ofSilo,write=.appendList,read=c.inMessage,type=Item"` // changes of these may have been missed
@@ -260,12 +260,10 @@ func (m *Message) appendList(b []byte, n protowire.Number) []byte {
 	switch n {
 	case 3:
 		b = appendItems(b, n, m.Release, named)
-	case 6:
-		b = appendItems(b, n, m.Deltas, func(d commit.Delta) item { return item{id: d.Variable, bytes: d.Bytes} })
-	case 8:
-		b = appendItems(b, n, m.Stale, named)
-	case 9:
-		b = appendItems(b, n, m.Revoked, Problem.item)
+	case 6, 8, 9:
+		if siloLinked {
+			b = m.appendOfSilo(b, n)
+		}
 	case 11:
 		b = appendItems(b, n, m.Counts, func(c Count) item { return item{id: c.Variable, number: c.Number, opening: c.Opening} })
 	case 15:
@@ -276,6 +274,30 @@ func (m *Message) appendList(b []byte, n protowire.Number) []byte {
 		}
 	}
 	return b
+}
+
+func (m *Message) appendOfSilo(b []byte, n protowire.Number) []byte {
+	switch n {
+	case 6:
+		return appendItems(b, n, m.Deltas, func(d commit.Delta) item { return item{id: d.Variable, bytes: d.Bytes} })
+	case 8:
+		return appendItems(b, n, m.Stale, named)
+	}
+	return appendItems(b, n, m.Revoked, Problem.item)
+}
+
+func appendHanded(b []byte, h commit.Handed) []byte {
+	if !siloLinked {
+		return b
+	}
+	return h.Append(b)
+}
+
+func appendTombstone(b []byte, t commit.Tombstone) []byte {
+	if !siloLinked {
+		return b
+	}
+	return t.Append(b)
 }
 
 func (i *item) inMessage(m *Message, f wire.Field) error {
@@ -312,6 +334,9 @@ func (i *item) inFetch(r *Fetch, f wire.Field) error {
 }
 
 func (r *Fetched) appendList(b []byte, n protowire.Number) []byte {
+	if !siloLinked {
+		return b
+	}
 	if n == 2 {
 		return appendItems(b, n, r.Problems, Problem.item)
 	}

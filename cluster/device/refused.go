@@ -1,8 +1,8 @@
 package device
 
 import (
-	"maps"
 	"slices"
+	"sort"
 
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -51,9 +51,10 @@ func (r *refusals) noteRemade(place uint64, old, again commit.Change) {
 
 func (r *refusals) sorted() []*refusal {
 	all := make([]*refusal, 0, len(r.all))
-	for _, place := range slices.Sorted(maps.Keys(r.all)) {
-		all = append(all, r.all[place])
+	for _, one := range r.all {
+		all = append(all, one)
 	}
+	sort.Slice(all, func(i, j int) bool { return all[i].Place < all[j].Place })
 	return all
 }
 
@@ -83,7 +84,7 @@ func (m *Machine) Dismiss(gone func(Refused) bool) {
 			places = append(places, place)
 		}
 	}
-	slices.Sort(places)
+	sort.Slice(places, func(i, j int) bool { return places[i] < places[j] }) // smaller in a browser than slices.Sort
 	for _, place := range places {
 		m.dismiss(place)
 	}

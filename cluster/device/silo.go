@@ -2,8 +2,8 @@ package device
 
 import (
 	"cmp"
-	"maps"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -436,16 +436,16 @@ func (m *Machine) handed(h *commit.Handed, t *commit.Tombstone) {
 	if l.probing && handing != nil {
 		l.probed(answers[handing[0].Sequence()], t)
 	}
-	touched := map[uint64]*variable{} // by the place of a change, for an order
-	seen := map[*variable]bool{}
+	var touched []*entry // the first of each variable
+	seen := map[wire.ID]*variable{}
 	counted := map[*variable]bool{} // the ledger has counted a change of this store for the first time
 	for _, e := range handing {
 		a, v := answers[e.Sequence()], m.variables[e.Variable]
 		if v == nil { // a peer had its receipt first
 			continue
 		}
-		if !seen[v] {
-			seen[v], touched[e.place] = true, v
+		if seen[v.id] == nil {
+			seen[v.id], touched = v, append(touched, e)
 			m.setWaits(v, "")
 		}
 		switch {
@@ -477,8 +477,9 @@ func (m *Machine) handed(h *commit.Handed, t *commit.Tombstone) {
 		m.reopen(true)
 	}
 	m.storeMeta()
-	for _, place := range slices.Sorted(maps.Keys(touched)) {
-		v := touched[place]
+	sort.Slice(touched, func(i, j int) bool { return touched[i].place < touched[j].place })
+	for _, e := range touched {
+		v := seen[e.Variable]
 		m.wantFetch(v)
 		if m.settle(v); counted[v] {
 			m.settlePart(v)

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"hash/crc32"
 	"slices"
-	"strings"
+	"sort"
 )
 
 // In a browser, batches go to a journal first, which is a file of fixed size. A checkpoint moves them to the database, in one
@@ -133,7 +133,7 @@ func (j *journal) records() []Record {
 		rest = rest[size:]
 	}
 	slices.Reverse(all)
-	slices.SortStableFunc(all, func(a, b Record) int { return strings.Compare(a.Key, b.Key) })
+	sort.SliceStable(all, func(i, j int) bool { return all[i].Key < all[j].Key }) // smaller in a browser than slices.SortStableFunc
 	return slices.CompactFunc(all, func(a, b Record) bool { return a.Key == b.Key })
 }
 

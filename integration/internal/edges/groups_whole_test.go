@@ -63,6 +63,7 @@ func TestOtherDevicesShowAnAppliedGroupWhole(t *testing.T) {
 				shelved(ctx, t, flaky)
 				if moment == card { // each time a little later
 					flaky.Disconnect()
+					require.NoError(t, Clicks.At(flaky, "carol").Add(ctx, 1)) // makes all before it durable
 					flaky.Restart()
 					shelved(ctx, t, flaky)
 					flaky.Connect()

@@ -1,0 +1,5 @@
+//go:build martinelli_page
+
+package device
+
+const siloLinked = false
