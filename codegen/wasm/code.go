@@ -17,6 +17,12 @@ const (
 	i32Const = 0x41
 	i64Const = 0x42
 	i64Add   = 0x7c
+	wrap     = 0xa7 // i32.wrap_i64
+	extend   = 0xad // i64.extend_i32_u
+
+	firstLoad  = 0x28
+	firstStore = 0x36
+	lastStore  = 0x3e
 
 	noResult = 0x40 // the type of a block
 	i64      = 0x7e // the type of a local
@@ -79,7 +85,7 @@ func decodeCode(code []instruction, b []byte) (_ []instruction, ok bool) {
 		case op <= 0x01, op == end, op == 0x0f, op == 0x1a, op == 0x1b, op >= 0x45 && op <= 0xc4: // no immediates
 		case op >= block && op <= ifThen, op == br, op == brIf, op == 0x10, op >= localGet && op <= 0x24, op == 0x3f, op == 0x40:
 			i.arg = r.number()
-		case op == 0x11, op >= 0x28 && op <= 0x3e: // call_indirect, loads and stores
+		case op == 0x11, op >= firstLoad && op <= lastStore: // the first is call_indirect
 			r.wide()
 			r.wide()
 		case op == brTable:

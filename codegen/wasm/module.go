@@ -37,9 +37,7 @@ func Optimize(module []byte) (_ []byte, err error) {
 		case functionSection:
 			functions = section
 		case codeSection:
-			if section, err = shortenJumps(section); err == nil {
-				section, err = relateReturns(section, goFunctions(types, functions))
-			}
+			section, err = optimizeCode(section, goFunctions(types, functions))
 		case dataSection:
 			section, err = joinData(section)
 		}
@@ -52,6 +50,16 @@ func Optimize(module []byte) (_ []byte, err error) {
 		return nil, errModule
 	}
 	return out, nil
+}
+
+func optimizeCode(section []byte, isGo []bool) (_ []byte, err error) {
+	if section, err = shortenJumps(section); err != nil {
+		return nil, err
+	}
+	if section, err = relateReturns(section, isGo); err != nil {
+		return nil, err
+	}
+	return foldOffsets(section)
 }
 
 func appendBytes(b, field []byte) []byte {
