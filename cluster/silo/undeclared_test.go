@@ -26,7 +26,13 @@ func bareBuild() []grains.Kind {
 
 const seats = 40
 
-var longLine = strings.Repeat("x", 700<<10)
+// longLine is shorter with -short: under the race detector, pebble takes minutes over large values.
+func longLine() string {
+	if testing.Short() {
+		return strings.Repeat("x", 7<<10)
+	}
+	return strings.Repeat("x", 700<<10)
+}
 
 func (e *estate) writeAll(i int) {
 	t, ctx, s := e.t, e.t.Context(), e.up[i]
@@ -37,7 +43,7 @@ func (e *estate) writeAll(i int) {
 		require.NoError(t, theatre.Clicks.At(s, theatre.Place{Hall: "a", Seat: seat}).Add(ctx, seat+1))
 	}
 	for n := range 3 { // more than a message together
-		require.NoError(t, theatre.Ever.On(s).Add(ctx, fmt.Sprint(n, longLine)))
+		require.NoError(t, theatre.Ever.On(s).Add(ctx, fmt.Sprint(n, longLine())))
 	}
 	_, err := saved.GetProfile(s, "ada").Move(ctx, saved.Address{City: "London"})
 	require.NoError(t, err)
@@ -57,7 +63,7 @@ func (e *estate) requireAll(i int) {
 		require.Equal(t, seat+1, n)
 	}
 	for n := range 3 {
-		held, err := theatre.Ever.On(s).Contains(ctx, fmt.Sprint(n, longLine))
+		held, err := theatre.Ever.On(s).Contains(ctx, fmt.Sprint(n, longLine()))
 		require.NoError(t, err)
 		require.True(t, held)
 	}
