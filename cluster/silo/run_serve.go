@@ -128,6 +128,11 @@ func (s *run) serve(ctx context.Context) error {
 	driver := membership.NewDriver(membership.DriverConfig{
 		Membership: s.membership, Council: s.shelf.Council, Group: s.shelf.Group,
 		Seal: s.hosts.Seal, Departed: s.rights.Departed, Needed: s.shelf.Needs,
+		Require: func(format int) {
+			if err := s.self.Store.Require(format); err != nil {
+				s.life.Fail(consensus.DiskError(s.config.DataDir, err))
+			}
+		},
 	})
 	s.life.Go(func() { driver.Run(s.life.Context()) })
 	s.life.Go(func() { s.admission.Load().Readmit(s.life.Context()) })

@@ -22,7 +22,7 @@ type ReleasePlan struct {
 	Release, This []string
 	// OldCode is this build's command with the code that the release has generated.
 	OldCode []string
-	// OlderFormat says that the release lacks a format that this build writes for the program.
+	// OlderFormat says that the release lacks a format of this build.
 	OlderFormat bool
 	// Steps are the silos that are replaced, one after the other, and by what.
 	Steps []Step
@@ -190,7 +190,7 @@ func tooLate(running []*child.Process, start func(program []string) (*child.Proc
 	if s, err = start(p.Release); err == nil {
 		return errors.Join(errors.New("the release opens a directory that has entries which it does not know"), s.Stop())
 	}
-	if !strings.Contains(err.Error(), "store.json") {
+	if said := err.Error(); !strings.Contains(said, "store.json") && !strings.Contains(said, "was used by a newer build") {
 		return fmt.Errorf("the release refuses a directory with newer entries, but not for its format: %w", err)
 	}
 	running[0], err = start(p.This)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/integration/internal/releases"
 )
 
@@ -47,7 +48,7 @@ func upgradeFrom(t *testing.T, commit string) {
 	}
 	began := time.Now()
 	require.NoError(t, RunRelease(t.Context(), ReleasePlan{
-		Release: []string{release}, This: newCode, OldCode: oldCode, OlderFormat: releases.Releases[commit] < releases.Format,
+		Release: []string{release}, This: newCode, OldCode: oldCode, OlderFormat: releases.Releases[commit] < view.Format,
 		Steps:   []Step{{Silo: 0}, {Silo: 0, Back: true}, {Silo: 1, OldCode: true}, {Silo: 2}, {Silo: 0}, {Silo: 1}},
 		Between: 100,
 	}, t.Output()))

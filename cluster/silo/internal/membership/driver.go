@@ -25,6 +25,8 @@ type DriverConfig struct {
 	Departed func() []string
 	// Needed says why one of several ledgers cannot do without a store.
 	Needed func(context.Context, view.SiloID) error
+	// Require makes builds refuse the data directory that do not know a format.
+	Require func(format int)
 }
 
 // Driver gives the machines their ticks, and carries out their effects.

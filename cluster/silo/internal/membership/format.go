@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
@@ -30,6 +31,14 @@ func (m *Membership) CountFormat(ledger *consensus.Group) {
 	}
 	m.format.copies.Store(&copies)
 	m.format.newest.Store(int64(m.views.Current().FormatOf(m.HasCopy)))
+}
+
+// markFormat notes the cluster's format in the data directory. An older build then refuses the directory at once. Otherwise it
+// would wait for ever to be admitted. Before the silo serves, its view may be an old one.
+func (d *Driver) markFormat() {
+	if lifetime.IsClosed(d.Membership.serving) {
+		d.Require(min(d.Membership.Format(), view.Format))
+	}
 }
 
 // HasCopy says whether a store has a copy of the ledger.
