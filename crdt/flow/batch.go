@@ -28,9 +28,6 @@ const (
 	tagItem   = 1<<3 | byte(protowire.BytesType)
 	tagElem   = 1<<3 | byte(protowire.BytesType)
 	tagWeight = 2<<3 | byte(protowire.VarintType)
-
-	// An empty elem and a weight of one byte, inside their item.
-	minItem = 2 + 2 + 2
 )
 
 // maxWeight bounds the weight of one item. It is far above what can be stored, and far below the range of
@@ -213,38 +210,20 @@ func decodeInput[E comparable](items []Weighted[E], b []byte, c crdt.Codec[E]) (
 
 // readItem reads the item that starts at b[at]; elem aliases b.
 func readItem(b []byte, at int) (elem []byte, weight int64, next int, err error) {
-	if b[at] != tagItem {
-		return nil, 0, 0, &BatchError{Offset: at, Reason: fmt.Sprintf("expected an item, found tag %#x", b[at])}
+	r := reader{b: b, at: at}
+	item := reader{b: r.bytes(1)}
+	elem, weight = item.bytes(1), protowire.DecodeZigZag(item.varint(2))
+	switch {
+	case item.fault != "":
+		r.fail("in an item, " + item.fault)
+	case item.more():
+		r.fail("an item goes on after its weight")
+	case weight == 0 || weight > maxWeight || weight < -maxWeight:
+		r.fail(fmt.Sprintf("a weight of %d is out of range", weight))
+	default:
+		return elem, weight, r.at, nil
 	}
-	item, n := protowire.ConsumeBytes(b[at+1:])
-	if n < 0 {
-		return nil, 0, 0, &BatchError{Offset: at + 1, Reason: "an item passes the end", Err: protowire.ParseError(n)}
-	}
-	next = at + 1 + n
-	if len(item) < minItem-2 || item[0] != tagElem {
-		return nil, 0, 0, &BatchError{Offset: at, Reason: "an item has no element"}
-	}
-	elem, m := protowire.ConsumeBytes(item[1:])
-	if m < 0 {
-		return nil, 0, 0, &BatchError{Offset: at, Reason: "an element passes the end of its item", Err: protowire.ParseError(m)}
-	}
-	rest := item[1+m:]
-	if len(rest) < 2 || rest[0] != tagWeight {
-		return nil, 0, 0, &BatchError{Offset: at, Reason: "an item has no weight"}
-	}
-	v, k := protowire.ConsumeVarint(rest[1:])
-	if k < 0 {
-		return nil, 0, 0, &BatchError{Offset: at, Reason: "a weight is cut off", Err: protowire.ParseError(k)}
-	}
-	weight = protowire.DecodeZigZag(v)
-	if weight == 0 || weight > maxWeight || weight < -maxWeight {
-		return nil, 0, 0, &BatchError{Offset: at, Reason: fmt.Sprintf("a weight of %d is out of range", weight)}
-	}
-	// Numbers in a longer form than needed, or bytes after the weight, make the item longer than this.
-	if want := itemSize(len(elem), weight); len(item) != want || n != protowire.SizeBytes(want) {
-		return nil, 0, 0, &BatchError{Offset: at, Reason: "an item is not in its shortest form"}
-	}
-	return elem, weight, next, nil
+	return nil, 0, 0, &BatchError{Offset: at, Reason: r.fault}
 }
 
 // SplitBatch cuts a batch into batches of at most limit bytes, in order. An item longer than that travels alone. The

@@ -95,27 +95,12 @@ func decodeTwo[A, B any](what string, buf []byte, a crdt.Codec[A], b crdt.Codec[
 var errTwo = errors.New("not two fields of bytes in canonical form")
 
 func splitTwo(b []byte) (first, second []byte, err error) {
-	first, n := consumeField(b, 1)
-	if n < 0 {
-		return nil, nil, errTwo
-	}
-	second, m := consumeField(b[n:], 2)
-	if m < 0 || n+m != len(b) {
+	r := reader{b: b}
+	first, second = r.bytes(1), r.bytes(2)
+	if r.fault != "" || r.more() {
 		return nil, nil, errTwo
 	}
 	return first, second, nil
-}
-
-// consumeField returns a field's content and the field's size, negative when b does not begin with it.
-func consumeField(b []byte, field byte) ([]byte, int) {
-	if len(b) == 0 || b[0] != field<<3|byte(protowire.BytesType) {
-		return nil, -1
-	}
-	v, n := protowire.ConsumeBytes(b[1:])
-	if n < 0 || n != protowire.SizeBytes(len(v)) {
-		return nil, -1
-	}
-	return v, 1 + n
 }
 
 // sortByBytes sorts elems by their encodings.

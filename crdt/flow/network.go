@@ -223,7 +223,7 @@ func (n *Network) AppendState(b []byte) ([]byte, error) {
 // changed then.
 func (n *Network) Restore(state []byte) error {
 	r := reader{b: state}
-	if v := r.varint(1); r.err == nil && v != stateVersion {
+	if v := r.varint(1); v != stateVersion {
 		r.fail(fmt.Sprintf("its version is %d, not %d", v, stateVersion))
 	}
 	next, err := n.graph.NewNetwork()
@@ -238,8 +238,8 @@ func (n *Network) Restore(state []byte) error {
 	if r.more() {
 		r.fail("more follows than the nodes of this graph")
 	}
-	if r.err != nil {
-		return r.err
+	if r.fault != "" {
+		return r.stateError("")
 	}
 	next.fired = n.fired
 	*n = *next
@@ -249,21 +249,21 @@ func (n *Network) Restore(state []byte) error {
 // restoreNode reads one node, whose inputs have been read.
 func (n *Network) restoreNode(r *reader, node *netNode) error {
 	field := r.bytes(2)
-	if r.err != nil {
-		return r.err
+	if r.fault != "" {
+		return r.stateError("")
 	}
 	gate := node.gate
-	in := reader{b: field, node: gate.op.node.Name}
+	in := reader{b: field}
 	number, state := in.varint(1), in.bytes(2)
 	if in.more() {
 		in.fail("more follows than a node")
 	}
 	source := len(gate.op.node.Inputs) == 0
-	if in.err == nil && !source && number != 0 {
+	if !source && number != 0 {
 		in.fail("a node that is no source has a number")
 	}
-	if in.err != nil {
-		return in.err
+	if in.fault != "" {
+		return in.stateError(gate.op.node.Name)
 	}
 	if err := gate.op.Restore(state); err != nil {
 		return err

@@ -59,19 +59,19 @@ func (o *Operator) AppendState(b []byte) ([]byte, error) {
 // A state is valid only for the functions that led to it, all the way from the sources. Restore refuses a state that
 // is malformed, or that other code made, with a *StateError; nothing has changed then.
 func (o *Operator) Restore(state []byte) error {
-	r := reader{b: state, node: o.node.Name}
-	if v := r.varint(1); r.err == nil && v != stateVersion {
+	r := reader{b: state}
+	if v := r.varint(1); v != stateVersion {
 		r.fail(fmt.Sprintf("its version is %d, not %d", v, stateVersion))
 	}
-	if f := r.fixed(2); r.err == nil && f != o.node.Fingerprint {
+	if f := r.number(2, protowire.Fixed64Type); f != o.node.Fingerprint {
 		r.fail(fmt.Sprintf("it was made by other code: its fingerprint is %#x, this node's is %#x", f, o.node.Fingerprint))
 	}
 	var batches [][]byte
 	for r.more() {
 		batches = append(batches, r.bytes(3))
 	}
-	if r.err != nil {
-		return r.err
+	if r.fault != "" {
+		return r.stateError(o.node.Name)
 	}
 	if err := o.e.restore(batches); err != nil {
 		return &StateError{Node: o.node.Name, Reason: "it cannot be restored", Err: err}
@@ -79,41 +79,43 @@ func (o *Operator) Restore(state []byte) error {
 	return nil
 }
 
-// reader reads fields in their order and canonical form, up to the first that is wrong.
+// reader reads fields in their order and canonical form, up to the first that is wrong. It reads states, batches and pairs.
 type reader struct {
-	b    []byte
-	at   int
-	node string
-	err  error
+	b     []byte
+	at    int
+	fault string // what is wrong at b[at]
 }
 
 func (r *reader) fail(reason string) {
-	if r.err == nil {
-		r.err = &StateError{Node: r.node, Offset: r.at, Reason: reason}
+	if r.fault == "" {
+		r.fault = reason
 	}
 }
 
-func (r *reader) more() bool { return r.err == nil && r.at < len(r.b) }
+// stateError returns the fault as one of a node's state, or of a network's.
+func (r *reader) stateError(node string) error {
+	return &StateError{Node: node, Offset: r.at, Reason: r.fault}
+}
 
-// tag consumes the tag of one of the first 15 fields.
-func (r *reader) tag(n protowire.Number, t protowire.Type) bool {
-	if r.err != nil {
-		return false
-	}
-	if r.at >= len(r.b) || r.b[r.at] != byte(protowire.EncodeTag(n, t)) {
+func (r *reader) more() bool { return r.fault == "" && r.at < len(r.b) }
+
+// number consumes the tag of one of the first 15 fields, and the number or the length behind it.
+func (r *reader) number(n protowire.Number, t protowire.Type) uint64 {
+	if !r.more() || r.b[r.at] != byte(protowire.EncodeTag(n, t)) {
 		r.fail(fmt.Sprintf("field %d is missing", n))
-		return false
-	}
-	r.at++
-	return true
-}
-
-func (r *reader) varint(n protowire.Number) uint64 {
-	if !r.tag(n, protowire.VarintType) {
 		return 0
 	}
+	r.at++
 	v, size := protowire.ConsumeVarint(r.b[r.at:])
-	if size < 0 || size != protowire.SizeVarint(v) {
+	whole := size == protowire.SizeVarint(v)
+	switch t {
+	case protowire.Fixed64Type:
+		v, size = protowire.ConsumeFixed64(r.b[r.at:])
+		whole = size > 0
+	case protowire.BytesType:
+		whole = whole && v <= uint64(len(r.b)-r.at-size)
+	}
+	if !whole {
 		r.fail(fmt.Sprintf("field %d is cut off or not in its shortest form", n))
 		return 0
 	}
@@ -121,29 +123,11 @@ func (r *reader) varint(n protowire.Number) uint64 {
 	return v
 }
 
-func (r *reader) fixed(n protowire.Number) uint64 {
-	if !r.tag(n, protowire.Fixed64Type) {
-		return 0
-	}
-	v, size := protowire.ConsumeFixed64(r.b[r.at:])
-	if size < 0 {
-		r.fail(fmt.Sprintf("field %d is cut off", n))
-		return 0
-	}
-	r.at += size
-	return v
-}
+func (r *reader) varint(n protowire.Number) uint64 { return r.number(n, protowire.VarintType) }
 
-// bytes returns a field's content, which aliases the state.
+// bytes returns a field's content, which aliases what is read.
 func (r *reader) bytes(n protowire.Number) []byte {
-	if !r.tag(n, protowire.BytesType) {
-		return nil
-	}
-	v, size := protowire.ConsumeBytes(r.b[r.at:])
-	if size < 0 || size != protowire.SizeBytes(len(v)) {
-		r.fail(fmt.Sprintf("field %d is cut off or its length is not in its shortest form", n))
-		return nil
-	}
+	size := int(r.number(n, protowire.BytesType))
 	r.at += size
-	return v
+	return r.b[r.at-size : r.at]
 }
