@@ -273,11 +273,7 @@ func DecodeBoundedCounter(b []byte) (*BoundedCounter, error) {
 	r := reader{message: "BoundedCounter", b: b}
 	r.version()
 	var last Actor
-	for r.next(2) {
-		if r.num != 2 {
-			r.unknown()
-			break
-		}
+	for r.repeated(2) {
 		in := reader{message: "BoundedCounter.Row", b: r.bytes()}
 		last = in.actor(last)
 		row := in.boundedRow(last)
@@ -290,10 +286,7 @@ func DecodeBoundedCounter(b []byte) (*BoundedCounter, error) {
 			c.count(a.number, a.n)
 		}
 	}
-	if err := r.finish(); err != nil {
-		return nil, err
-	}
-	return c, nil
+	return finished(&r, c)
 }
 
 // boundedRow reads fields 2 to 4 as the row of an actor.
@@ -313,11 +306,7 @@ func (r *reader) boundedRow(a Actor) (row tally) {
 			if k.sub = uint64(to); to == a {
 				in.fail("replica %d gives to itself", a)
 			}
-			for in.next() {
-				if in.num != 2 {
-					in.unknown()
-					break
-				}
+			for in.optional(2) {
 				n = in.uint()
 			}
 			if n == 0 {
@@ -411,8 +400,6 @@ func DecodeBoundedCounterOp(b []byte) (BoundedCounterOp, error) {
 			op.Give = r.uint()
 		case 5:
 			op.To = Actor(r.uint())
-		default:
-			r.unknown()
 		}
 	}
 	if r.err == nil && (op.Give == 0) != (op.To == 0) {

@@ -65,8 +65,6 @@ func (s *Set[E]) sinceDots(digest []byte) (*Set[E], error) {
 			ctx = r.context()
 		case 3:
 			live = r.dots(live)
-		default:
-			r.unknown()
 		}
 	}
 	r.requireSeen(&ctx, live)

@@ -1,6 +1,7 @@
 package crdt
 
 import (
+	"encoding/binary"
 	"math"
 )
 
@@ -43,11 +44,7 @@ func decodeContext(room []Run, b []byte) (Context, error) {
 	c := Context{runs: room}
 	r := reader{message: "Context", b: b}
 	var last Actor
-	for r.next(1) {
-		if r.num != 1 {
-			r.unknown()
-			break
-		}
+	for r.repeated(1) {
 		row := reader{message: "Context.Row", b: r.bytes()}
 		if r.err != nil {
 			break
@@ -76,16 +73,12 @@ func decodeContext(room []Run, b []byte) (Context, error) {
 		r.inner(&row)
 		last = actor
 	}
-	if err := r.finish(); err != nil {
-		return Context{}, err
-	}
-	return c, nil
+	return finished(&r, c)
 }
 
 // actor reads field 1 as an actor above last.
 func (r *reader) actor(last Actor) Actor {
-	if !r.next() || r.num != 1 {
-		r.fail("the replica id is missing")
+	if !r.required(1, "the replica id") {
 		return 0
 	}
 	a := Actor(r.uint())
@@ -120,10 +113,4 @@ func (r *reader) sum(a, b uint64) uint64 {
 	return a + b
 }
 
-func appendPacked(b []byte, v uint64) []byte {
-	for v >= 0x80 {
-		b = append(b, byte(v)|0x80)
-		v >>= 7
-	}
-	return append(b, byte(v))
-}
+func appendPacked(b []byte, v uint64) []byte { return binary.AppendUvarint(b, v) }

@@ -212,11 +212,7 @@ func DecodeCounter(b []byte) (*Counter, error) {
 	r := reader{message: "Counter", b: b}
 	r.version()
 	var last Actor
-	for r.next(2) {
-		if r.num != 2 {
-			r.unknown()
-			break
-		}
+	for r.repeated(2) {
 		in := reader{message: "Counter.Row", b: r.bytes()}
 		last = in.actor(last)
 		row := in.counts()
@@ -228,10 +224,7 @@ func DecodeCounter(b []byte) (*Counter, error) {
 			c.sum += row.P - row.N
 		}
 	}
-	if err := r.finish(); err != nil {
-		return nil, err
-	}
-	return c, nil
+	return finished(&r, c)
 }
 
 // counts reads fields 2 and 3 as a row.
@@ -242,8 +235,6 @@ func (r *reader) counts() (row CounterRow) {
 			row.P = r.uint()
 		case 3:
 			row.N = r.uint()
-		default:
-			r.unknown()
 		}
 	}
 	return row
@@ -296,17 +287,8 @@ func (op CounterOp) Append(b []byte) []byte {
 
 // DecodeCounterOp reads an operation that fills b. Other bytes give a *DecodeError.
 func DecodeCounterOp(b []byte) (CounterOp, error) {
-	var op CounterOp
-	r := reader{message: "CounterOp", b: b}
-	r.version()
-	for r.next() {
-		if r.num != 2 {
-			r.unknown()
-			break
-		}
-		op.N = unzigzag(r.uint())
-	}
-	return finished(&r, op)
+	n, err := decodeNumber("CounterOp", b)
+	return CounterOp{N: unzigzag(n)}, err
 }
 
 // Append appends the encoding of the row, message CounterRow of crdt.proto.

@@ -21,11 +21,7 @@ func storeCodec[S DotStore[S], V any](
 			s := none.New()
 			r := reader{message: message, b: b}
 			var last Actor
-			for r.next(1) {
-				if r.num != 1 {
-					r.unknown()
-					break
-				}
+			for r.repeated(1) {
 				in := reader{message: message + ".Row", b: r.bytes()}
 				row := readDotRow(&in, last, values)
 				if r.inner(&in); r.err == nil {
@@ -110,11 +106,7 @@ func readDotRow[V any](r *reader, last Actor, codec Codec[V]) (row dotRow[V]) {
 		}
 		return row
 	}
-	for r.next(3) {
-		if r.num != 3 {
-			r.unknown()
-			break
-		}
+	for r.repeated(3) {
 		v := decodeValue(r, codec)
 		if r.err == nil && len(row.values) == n {
 			r.fail("more values than dots")

@@ -114,21 +114,14 @@ func (x *extreme[V]) append(b []byte, codec Codec[V]) []byte {
 func (x *extreme[V]) decode(b []byte, message string) (*extreme[V], error) {
 	r := reader{message: message, b: b}
 	r.version()
-	for r.next() {
-		if r.num != 2 {
-			r.unknown()
-			break
-		}
+	for r.optional(2) {
 		again := r
 		if x.set, x.value = true, readKept(&r, x.codec); x.value.as.hides() {
 			decodeValue(&again, x.codec)
 			return nil, again.err
 		}
 	}
-	if err := r.finish(); err != nil {
-		return nil, err
-	}
-	return x, nil
+	return finished(&r, x)
 }
 
 func (x *extreme[V]) digest() []byte {

@@ -76,17 +76,10 @@ func DecodeGFlag(b []byte) (*GFlag, error) {
 	f := &GFlag{}
 	r := reader{message: "GFlag", b: b}
 	r.version()
-	for r.next() {
-		if r.num != 2 {
-			r.unknown()
-			break
-		}
+	for r.optional(2) {
 		f.on = r.bool()
 	}
-	if err := r.finish(); err != nil {
-		return nil, err
-	}
-	return f, nil
+	return finished(&r, f)
 }
 
 // bool reads a field that is 1, and left out when it is false.
@@ -145,8 +138,6 @@ func decodeFlag(b []byte, message string, disables bool) (*Set[bool], error) {
 			on = r.dots(on)
 		case r.num == 4 && disables:
 			off = r.dots(off)
-		default:
-			r.unknown()
 		}
 	}
 	r.requireSeen(&s.ctx, on)
@@ -167,10 +158,7 @@ func decodeFlag(b []byte, message string, disables bool) (*Set[bool], error) {
 		}
 		s.live.setFlat(marks)
 	}
-	if err := r.finish(); err != nil {
-		return nil, err
-	}
-	return s, nil
+	return finished(&r, s)
 }
 
 // flagHash covers which dots enable: unlike an element of a set, a flag's mark is not named by its dot alone
@@ -221,8 +209,6 @@ func DecodeFlagOp(b []byte) (FlagOp, error) {
 			op.On = r.bool()
 		case 3:
 			op.Observed = r.dots(op.Observed)
-		default:
-			r.unknown()
 		}
 	}
 	return finished(&r, op)

@@ -145,19 +145,11 @@ func DecodeGCounter(b []byte) (*GCounter, error) {
 	r := reader{message: "GCounter", b: b}
 	r.version()
 	var last Actor
-	for r.next(2) {
-		if r.num != 2 {
-			r.unknown()
-			break
-		}
+	for r.repeated(2) {
 		in := reader{message: "GCounter.Row", b: r.bytes()}
 		last = in.actor(last)
 		var n uint64
-		for in.next() {
-			if in.num != 2 {
-				in.unknown()
-				break
-			}
+		for in.optional(2) {
 			n = in.uint()
 		}
 		if n == 0 {
@@ -168,10 +160,7 @@ func DecodeGCounter(b []byte) (*GCounter, error) {
 			c.sum.add(n)
 		}
 	}
-	if err := r.finish(); err != nil {
-		return nil, err
-	}
-	return c, nil
+	return finished(&r, c)
 }
 
 // Digest implements Lattice: the encoded numbers, which are as short as anything that tells them.
@@ -211,15 +200,6 @@ func (op GCounterOp) Append(b []byte) []byte { return appendUint(appendVersion(b
 
 // DecodeGCounterOp reads an operation that fills b. Other bytes give a *DecodeError.
 func DecodeGCounterOp(b []byte) (GCounterOp, error) {
-	var op GCounterOp
-	r := reader{message: "GCounterOp", b: b}
-	r.version()
-	for r.next() {
-		if r.num != 2 {
-			r.unknown()
-			break
-		}
-		op.N = r.uint()
-	}
-	return finished(&r, op)
+	n, err := decodeNumber("GCounterOp", b)
+	return GCounterOp{N: n}, err
 }

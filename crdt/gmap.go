@@ -264,11 +264,7 @@ func DecodeGMap[K comparable, L Lattice[L]](b []byte, keys Codec[K], values Code
 	r := reader{message: "GMap", b: b}
 	r.version()
 	var last []byte
-	for r.next(2) {
-		if r.num != 2 {
-			r.unknown()
-			break
-		}
+	for r.repeated(2) {
 		in := reader{message: "GMap.Entry", b: r.bytes()}
 		k, v, raw := readEntry(&in, last, keys, values)
 		if in.err == nil && v.IsEmpty() {
@@ -284,8 +280,5 @@ func DecodeGMap[K comparable, L Lattice[L]](b []byte, keys Codec[K], values Code
 		m.put(k, v)
 		last = raw
 	}
-	if err := r.finish(); err != nil {
-		return nil, err
-	}
-	return m, nil
+	return finished(&r, m)
 }

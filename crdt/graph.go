@@ -321,17 +321,11 @@ func graphItemCodec[V comparable](vertices Codec[V]) Codec[graphItem[V]] {
 		},
 		Decode: func(b []byte) (e graphItem[V], err error) {
 			r := reader{message: "GraphItem", b: b}
-			if !r.next() || r.num != 1 {
-				r.fail("the vertex is missing")
-			} else {
+			if r.required(1, "the vertex") {
 				e.from = decodeValue(&r, vertices)
 			}
-			if r.next() {
-				if r.num != 2 {
-					r.unknown()
-				} else {
-					e.edge, e.to = true, decodeValue(&r, vertices)
-				}
+			if r.optional(2) {
+				e.edge, e.to = true, decodeValue(&r, vertices)
 			}
 			checkKey(&r, e)
 			return finished(&r, e)

@@ -105,18 +105,6 @@ func (c *HLC) Append(b []byte) []byte { return appendUint(appendVersion(b), 2, z
 
 // DecodeHLC reads an HLC that fills b. Its MaxDrift is not set. Other bytes give a *DecodeError.
 func DecodeHLC(b []byte) (HLC, error) {
-	var c HLC
-	r := reader{message: "HLC", b: b}
-	r.version()
-	for r.next() {
-		if r.num != 2 {
-			r.unknown()
-			break
-		}
-		c.Last = unzigzag(r.uint())
-	}
-	if err := r.finish(); err != nil {
-		return HLC{}, err
-	}
-	return c, nil
+	n, err := decodeNumber("HLC", b)
+	return HLC{Last: unzigzag(n)}, err
 }

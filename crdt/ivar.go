@@ -202,14 +202,9 @@ func DecodeIVar[V any](b []byte, codec Codec[V]) (*IVar[V], error) {
 			if r.bool() {
 				x.state = ivarConflict
 			}
-		default:
-			r.unknown()
 		}
 	}
-	if err := r.finish(); err != nil {
-		return nil, err
-	}
-	return x, nil
+	return finished(&r, x)
 }
 
 // Digest implements Lattice: a hash of the value. It encodes the value.
@@ -233,8 +228,6 @@ func (x *IVar[V]) Since(digest []byte) (*IVar[V], error) {
 			hash, assigned = r.fixed64(), true
 		case 3:
 			conflict = r.bool()
-		default:
-			r.unknown()
 		}
 	}
 	if r.err == nil && assigned && conflict {

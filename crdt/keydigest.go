@@ -77,13 +77,9 @@ func decodeKeyDigest(b []byte) (*keyDigest, error) {
 		switch r.num {
 		case 2:
 			in := reader{message: "KeyDigest.Entry", b: r.bytes()}
-			if !in.next() || in.num != 1 {
-				in.fail("the key is missing")
-			}
+			in.required(1, "the key")
 			key := in.fixed64()
-			if !in.next() || in.num != 2 {
-				in.fail("the state is missing")
-			}
+			in.required(2, "the state")
 			state := in.bytes()
 			if r.inner(&in); r.err != nil {
 				break
@@ -98,8 +94,6 @@ func decodeKeyDigest(b []byte) (*keyDigest, error) {
 			d.readSums(&r)
 		case 5:
 			d.table = r.bloom()
-		default:
-			r.unknown()
 		}
 	}
 	return d, d.finish(&r, d.listed != nil)

@@ -203,11 +203,7 @@ func DecodeLexCounter(b []byte) (*LexCounter, error) {
 	r := reader{message: "LexCounter", b: b}
 	r.version()
 	var last Actor
-	for r.next(2) {
-		if r.num != 2 {
-			r.unknown()
-			break
-		}
+	for r.repeated(2) {
 		in := reader{message: "LexCounter.Row", b: r.bytes()}
 		last = in.actor(last)
 		row := in.lexRow()
@@ -219,10 +215,7 @@ func DecodeLexCounter(b []byte) (*LexCounter, error) {
 			c.sum += uint64(row.V)
 		}
 	}
-	if err := r.finish(); err != nil {
-		return nil, err
-	}
-	return c, nil
+	return finished(&r, c)
 }
 
 // lexRow reads fields 2 and 3 as a row. A row is at or above the zero row.
@@ -233,8 +226,6 @@ func (r *reader) lexRow() (row LexRow) {
 			row.Epoch = r.uint()
 		case 3:
 			row.V = unzigzag(r.uint())
-		default:
-			r.unknown()
 		}
 	}
 	if row.Epoch == 0 && row.V < 0 {
@@ -285,17 +276,8 @@ func (op LexCounterOp) Append(b []byte) []byte { return appendUint(appendVersion
 
 // DecodeLexCounterOp reads an operation that fills b. Other bytes give a *DecodeError.
 func DecodeLexCounterOp(b []byte) (LexCounterOp, error) {
-	var op LexCounterOp
-	r := reader{message: "LexCounterOp", b: b}
-	r.version()
-	for r.next() {
-		if r.num != 2 {
-			r.unknown()
-			break
-		}
-		op.N = unzigzag(r.uint())
-	}
-	return finished(&r, op)
+	n, err := decodeNumber("LexCounterOp", b)
+	return LexCounterOp{N: unzigzag(n)}, err
 }
 
 // Append appends the encoding of the row, message LexRow of crdt.proto.

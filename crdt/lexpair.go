@@ -173,10 +173,7 @@ func DecodeLexPair[A Lattice[A], B Lattice[B]](b []byte, first Codec[A], second 
 	r := reader{message: "LexPair", b: b}
 	p := &LexPair[A, B]{none: emptyPart(second)}
 	p.a, p.b = decodeParts(&r, first, second)
-	if err := r.finish(); err != nil {
-		return nil, err
-	}
-	return p, nil
+	return finished(&r, p)
 }
 
 // LexPairCodec is the Codec of lexicographic pairs as parts of other states.
@@ -216,8 +213,6 @@ func (p *LexPair[A, B]) Since(digest []byte) (*LexPair[A, B], error) {
 			second = r.bytes()
 		case 4:
 			hash = r.fixed64()
-		default:
-			r.unknown()
 		}
 	}
 	if r.err == nil && fields != 3 {

@@ -265,20 +265,13 @@ func MapStoreCodec[K comparable, S DotStore[S]](keys Codec[K], values Codec[S]) 
 			r := reader{message: "MapStore", b: b}
 			var last []byte
 			var dots []pair[K]
-			for r.next(1) {
-				if r.num != 1 {
-					r.unknown()
-					break
-				}
+			for r.repeated(1) {
 				in := reader{message: "MapStore.Entry", b: r.bytes()}
 				last, dots = s.readEntry(&in, last, keys, values, dots)
 				r.inner(&in)
 			}
 			s.index(&r, dots)
-			if err := r.finish(); err != nil {
-				return nil, err
-			}
-			return s, nil
+			return finished(&r, s)
 		},
 		Clone: cloneStore[*MapStore[K, S]],
 	}
@@ -298,10 +291,7 @@ func appendSorted[K comparable, V any](b []byte, field int32, m keyMap[K, V], ke
 // readEntry reads a key, as readKey, and a value.
 func readEntry[K comparable, V any](r *reader, last []byte, keys Codec[K], values Codec[V]) (k kept[K], v V, raw []byte) {
 	k, raw = readKey(r, last, keys)
-	if r.err == nil && (!r.next() || r.num != 2) {
-		r.fail("the value is missing")
-	}
-	if r.err == nil {
+	if r.required(2, "the value") {
 		meter.Take(r.b, 1, valueBytes+unsafe.Sizeof(k))
 		v = decodeValue(r, values)
 	}
@@ -310,8 +300,7 @@ func readEntry[K comparable, V any](r *reader, last []byte, keys Codec[K], value
 
 // readKey reads field 1 as a key, whose bytes it returns too, above last unless that is nil.
 func readKey[K comparable](r *reader, last []byte, keys Codec[K]) (k kept[K], raw []byte) {
-	if !r.next() || r.num != 1 {
-		r.fail("the key is missing")
+	if !r.required(1, "the key") {
 		return k, nil
 	}
 	at := *r

@@ -242,8 +242,6 @@ func DecodeMVRegisterOp[V any](b []byte, codec Codec[V]) (MVRegisterOp[V], error
 			op.Clear, op.Value = false, decodeValue(&r, codec)
 		case 3:
 			op.Observed = r.dots(op.Observed)
-		default:
-			r.unknown()
 		}
 	}
 	return finished(&r, op)

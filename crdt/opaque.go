@@ -168,8 +168,6 @@ func (r *reader) opaque() *opaque {
 			p.summary, p.hash = true, in.fixed64()
 		case 4:
 			p.covers = in.words()
-		default:
-			in.unknown()
 		}
 	}
 	if p.field < 2 || p.field == opaqueField || len(p.state) == 0 || !slices.IsSorted(p.covers) || slices.Contains(p.covers, p.id()) {

@@ -289,8 +289,6 @@ func DecodeORMap[K comparable, S DotStore[S]](b []byte, keys Codec[K], values Co
 			in := reader{message: "ORMap.Entry", b: r.bytes()}
 			last, dots = m.store.readEntry(&in, last, keys, values, dots)
 			r.inner(&in)
-		default:
-			r.unknown()
 		}
 	}
 	m.store.index(&r, dots)
@@ -299,8 +297,5 @@ func DecodeORMap[K comparable, S DotStore[S]](b []byte, keys Codec[K], values Co
 			r.fail("live dot %v is not in the context", d)
 		}
 	}
-	if err := r.finish(); err != nil {
-		return nil, err
-	}
-	return m, nil
+	return finished(&r, m)
 }

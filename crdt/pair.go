@@ -138,10 +138,7 @@ func DecodePair[A Lattice[A], B Lattice[B]](b []byte, first Codec[A], second Cod
 	r := reader{message: "Pair", b: b}
 	p := &Pair[A, B]{}
 	p.a, p.b = decodeParts(&r, first, second)
-	if err := r.finish(); err != nil {
-		return nil, err
-	}
-	return p, nil
+	return finished(&r, p)
 }
 
 func decodeParts[A Lattice[A], B Lattice[B]](r *reader, first Codec[A], second Codec[B]) (A, B) {
@@ -154,8 +151,6 @@ func decodeParts[A Lattice[A], B Lattice[B]](r *reader, first Codec[A], second C
 			a = decodePart(r, first)
 		case 3:
 			b = decodePart(r, second)
-		default:
-			r.unknown()
 		}
 	}
 	return a, b

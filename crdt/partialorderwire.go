@@ -25,10 +25,7 @@ func orderFactCodec[E comparable](elements Codec[E]) Codec[orderFact[E]] {
 		Decode: func(b []byte) (orderFact[E], error) {
 			f := orderFact[E]{before: End[E]()}
 			r := reader{message: "PartialOrderFact", b: b}
-			if !r.next() || r.num != 1 {
-				r.fail("the element is missing")
-			}
-			if r.err == nil {
+			if r.required(1, "the element") {
 				f.e = decodeValue(&r, elements)
 			}
 			for r.next() {

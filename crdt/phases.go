@@ -228,10 +228,7 @@ func decodePhases[E comparable](b []byte, message string, codec Codec[E], remove
 		p.entries.count(b, e)
 		p.raise(e, r.num == 3)
 	}
-	if err := r.finish(); err != nil {
-		return nil, err
-	}
-	return p, nil
+	return finished(&r, p)
 }
 
 // The digest lists the hashes of all elements while they are few; beyond it has buckets.
@@ -292,8 +289,6 @@ func decodePhasesDigest(b []byte) (*phasesDigest, error) {
 			d.readSums(&r)
 		case 6:
 			d.table = r.bloom()
-		default:
-			r.unknown()
 		}
 	}
 	return d, d.finish(&r, d.lists[0] != nil || d.lists[1] != nil)

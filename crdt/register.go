@@ -206,17 +206,12 @@ func DecodeRegister[V any](b []byte, codec Codec[V]) (*Register[V], error) {
 			out.stamp.actor = Actor(r.uint())
 		case 4:
 			out.set, out.value = true, readKept(&r, codec)
-		default:
-			r.unknown()
 		}
 	}
 	if r.err == nil && !out.set && out.stamp != (stamp{}) {
 		r.fail("a stamp without a value")
 	}
-	if err := r.finish(); err != nil {
-		return nil, err
-	}
-	return out, nil
+	return finished(&r, out)
 }
 
 // decodeValue reads a length-delimited field by a codec.
@@ -258,8 +253,6 @@ func (r *Register[V]) Since(digest []byte) (*Register[V], error) {
 			theirs.actor = Actor(in.uint())
 		case 4:
 			hash, set = in.fixed64(), true
-		default:
-			in.unknown()
 		}
 	}
 	if err := in.finish(); err != nil {
@@ -318,8 +311,6 @@ func DecodeRegisterOp[V any](b []byte, codec Codec[V]) (RegisterOp[V], error) {
 		case 3:
 			meter.Pointers[V](b)
 			op.Value, found = decodeValue(&r, codec), true
-		default:
-			r.unknown()
 		}
 	}
 	if r.err == nil && !found {

@@ -292,11 +292,7 @@ func DecodeRegisterMap[K comparable, V any](b []byte, keys Codec[K], values Code
 	r := reader{message: "RegisterMap", b: b}
 	r.version()
 	var last []byte
-	for r.next(2) {
-		if r.num != 2 {
-			r.unknown()
-			break
-		}
+	for r.repeated(2) {
 		in := reader{message: "RegisterMap.Entry", b: r.bytes()}
 		k, raw := readKey(&in, last, keys)
 		last = raw
@@ -309,8 +305,6 @@ func DecodeRegisterMap[K comparable, V any](b []byte, keys Codec[K], values Code
 				e.stamp.actor = Actor(in.uint())
 			case 4:
 				e.live, e.value = true, readKept(&in, values)
-			default:
-				in.unknown()
 			}
 		}
 		if r.inner(&in); r.err != nil {
@@ -322,8 +316,5 @@ func DecodeRegisterMap[K comparable, V any](b []byte, keys Codec[K], values Code
 		m.entries.count(b, k)
 		m.put(k, e)
 	}
-	if err := r.finish(); err != nil {
-		return nil, err
-	}
-	return m, nil
+	return finished(&r, m)
 }

@@ -138,8 +138,6 @@ func decodeMapDigest(b []byte) (*mapDigest, error) {
 			d.readSums(&r)
 		case 5:
 			d.table = r.bloom()
-		default:
-			r.unknown()
 		}
 	}
 	return d, d.finish(&r, d.listed != nil)
@@ -156,8 +154,6 @@ func (r *reader) entryID() (id entryID) {
 			id.stamp.actor = Actor(r.uint())
 		case 4:
 			id.value = r.fixed64()
-		default:
-			r.unknown()
 		}
 	}
 	return id

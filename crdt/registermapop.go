@@ -105,8 +105,6 @@ func DecodeRegisterMapOp[K comparable, V any](b []byte, keys Codec[K], values Co
 				e.Timestamp = unzigzag(in.uint())
 			case 3:
 				e.Value, hasValue = decodeValue(&in, values), true
-			default:
-				in.unknown()
 			}
 		}
 		if in.err == nil && (!hasKey || hasValue != (r.num == 2)) {

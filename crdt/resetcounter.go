@@ -181,11 +181,7 @@ func DecodeResetCounter(b []byte) (*ResetCounter, error) {
 	r := reader{message: "ResetCounter", b: b}
 	r.version()
 	var last Actor
-	for r.next(2) {
-		if r.num != 2 {
-			r.unknown()
-			break
-		}
+	for r.repeated(2) {
 		in := reader{message: "ResetCounter.Row", b: r.bytes()}
 		last = in.actor(last)
 		before := len(c.rows)
@@ -206,10 +202,7 @@ func DecodeResetCounter(b []byte) (*ResetCounter, error) {
 		}
 		r.inner(&in)
 	}
-	if err := r.finish(); err != nil {
-		return nil, err
-	}
-	return c, nil
+	return finished(&r, c)
 }
 
 // Digest implements Lattice. It is the encoding of the rows: no shorter digest could identify them.
@@ -328,8 +321,6 @@ func DecodeResetCounterOp(b []byte) (ResetCounterOp, error) {
 				r.fail("something observed and no reset")
 			}
 			op.Observed = push(&r, op.Observed, ObservedRow{last, row}, 4)
-		default:
-			r.unknown()
 		}
 	}
 	return finished(&r, op)

@@ -230,8 +230,6 @@ func markCodec[E comparable](codec Codec[E]) Codec[rwMark[E]] {
 				case 2:
 					m.e, found = decodeValue(&r, codec), true
 					checkKey(&r, m.e)
-				default:
-					r.unknown()
 				}
 			}
 			if r.err == nil && !found {

@@ -149,8 +149,6 @@ func decodeSetDigest(b []byte) (setDigest, error) {
 			in := reader{message: "SetDigest.blocks", b: r.bytes()}
 			d.blocks = in.blocks()
 			r.inner(&in)
-		default:
-			r.unknown()
 		}
 	}
 	return d, r.finish()

@@ -140,8 +140,6 @@ func DecodeSetOp[E comparable](b []byte, codec Codec[E]) (SetOp[E], error) {
 			}
 		case 4:
 			op.Observed = r.dots(op.Observed)
-		default:
-			r.unknown()
 		}
 	}
 	return finished(&r, op)
@@ -232,12 +230,7 @@ func DecodeMinter(b []byte) (Minter, error) {
 			m.Actor = Actor(r.uint())
 		case 3:
 			m.Next = r.uint()
-		default:
-			r.unknown()
 		}
 	}
-	if err := r.finish(); err != nil {
-		return Minter{}, err
-	}
-	return m, nil
+	return finished(&r, m)
 }

@@ -136,8 +136,6 @@ func (d *addDelta[E]) decode(b []byte, codec Codec[E]) error {
 			row := reader{message: "Set.Row", b: r.bytes()}
 			last = decodeSetRow(s, &r, &row, last, codec)
 			r.inner(&row)
-		default:
-			r.unknown()
 		}
 	}
 	return r.finish()
@@ -170,11 +168,7 @@ func decodeSetRow[E comparable](s *Set[E], set, r *reader, last Actor, codec Cod
 			s.live.more = &more[E]{flat: meter.Grow(r.b, []pair[E](nil), n)}
 		}
 	}
-	for c = 0; r.next(3); {
-		if r.num != 3 {
-			r.unknown()
-			break
-		}
+	for c = 0; r.repeated(3); {
 		raw := r.bytes()
 		if r.err != nil {
 			break

@@ -2,6 +2,7 @@ package crdt
 
 import (
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -42,6 +43,7 @@ type reader struct {
 	message string
 	b       []byte
 	off     int
+	value   int // where the value of the field at hand begins
 	num     protowire.Number
 	typ     protowire.Type
 	err     error
@@ -59,8 +61,12 @@ func (r *reader) failWith(err error, reason string) {
 	}
 }
 
-// next reads the next field's tag. A field comes once unless it is named in repeated.
+// next reads the next field's tag. A field comes once unless it is named in repeated. It refuses the field before as unknown
+// if the decoder has not read its value.
 func (r *reader) next(repeated ...protowire.Number) bool {
+	if r.num != 0 && r.off == r.value {
+		r.unknown()
+	}
 	if r.err != nil || r.off == len(r.b) {
 		return false
 	}
@@ -77,18 +83,31 @@ func (r *reader) next(repeated ...protowire.Number) bool {
 		r.fail("field %d after field %d", num, r.num)
 		return false
 	}
-	if num == r.num {
-		again := false
-		for _, n := range repeated {
-			again = again || n == num
-		}
-		if !again {
-			r.fail("field %d comes twice", num)
-			return false
-		}
+	if num == r.num && !slices.Contains(repeated, num) {
+		r.fail("field %d comes twice", num)
+		return false
 	}
-	r.num, r.typ = num, typ
+	r.num, r.typ, r.value = num, typ, r.off
 	return true
+}
+
+// optional is next where only one field can follow, once. For repeated it may come many times.
+func (r *reader) optional(num protowire.Number) bool { return r.next() && r.is(num) }
+func (r *reader) repeated(num protowire.Number) bool { return r.next(num) && r.is(num) }
+
+func (r *reader) is(num protowire.Number) bool {
+	if r.num != num {
+		r.unknown()
+	}
+	return r.err == nil
+}
+
+// required is next where one field must follow.
+func (r *reader) required(num protowire.Number, what string) bool {
+	if !r.next() || r.num != num {
+		r.fail("%s is missing", what)
+	}
+	return r.err == nil
 }
 
 func (r *reader) varint() uint64 {
@@ -206,8 +225,7 @@ func (r *reader) unknown() { r.fail("unknown field %d", r.num) }
 
 // version reads field 1 as the encoding's version.
 func (r *reader) version() {
-	if !r.next() || r.num != 1 {
-		r.fail("the version is missing")
+	if !r.required(1, "the version") {
 		return
 	}
 	if v := r.uint(); r.err == nil && v != encodingVersion {
@@ -230,6 +248,16 @@ func finished[T any](r *reader, v T) (T, error) {
 		return none, err
 	}
 	return v, nil
+}
+
+// decodeNumber reads a message that has the version and one number.
+func decodeNumber(message string, b []byte) (n uint64, _ error) {
+	r := reader{message: message, b: b}
+	r.version()
+	for r.optional(2) {
+		n = r.uint()
+	}
+	return finished(&r, n)
 }
 
 func appendVersion(b []byte) []byte { return appendUint(b, 1, encodingVersion) }
