@@ -107,7 +107,7 @@ type Carrier interface {
 func (a *Asked) Arguments() (any, error) {
 	called, args := a.Method, a.Args
 	if IsAboutReminders(called) {
-		c, err := reminderChangeCodec.Decode(args)
+		c, err := decodeReminderChange(args)
 		if err != nil || !c.Post || c.clear {
 			return nil, ErrNoArguments
 		}

@@ -86,71 +86,47 @@ func NotActivated(to ID, method string, err error, t *ErrorTable) *CallError {
 // maxCallDepth bounds how deep CallErrors inside of CallErrors are encoded and decoded.
 const maxCallDepth = 4
 
-const (
-	callKind, callKey, callMethod, callDetail, callCause, callEnded, callID, callOwn = 1, 2, 3, 4, 5, 6, 7, 8
+// sentCall is a CallError as it travels.
+type sentCall struct {
+	to             ID
+	method, detail string
+	cause          []byte
+	ended          uint64
+	call           BlockID // for txn.Outcome, if its fate is unknown
+	own            bool
+}
 
-	endedCanceled, endedDeadline = 1, 2
-)
+const endedCanceled, endedDeadline = 1, 2
 
 // append appends the encoding. Own says that it is of the very call whose error is encoded, and not of one that
 // the method has made; depth is how many CallErrors are around it.
 func (e *CallError) append(b []byte, own bool, t *ErrorTable, f fate, depth int) []byte {
-	b = AppendString(b, callKind, e.To.kind)
-	b = AppendString(b, callKey, e.To.key)
-	b = AppendString(b, callMethod, e.Method)
-	b = AppendString(b, callDetail, shortened(e.Detail))
+	m := sentCall{to: e.To, method: e.Method, detail: shortened(e.Detail), call: e.Call, own: own}
 	if e.Cause != nil {
-		b = appendMessage(b, callCause, appendErrorAt(nil, e.Cause, t, f, depth+1))
+		m.cause = appendErrorAt(nil, e.Cause, t, f, depth+1)
 	}
 	switch {
 	case errors.Is(e.Ended, context.Canceled):
-		b = AppendUint(b, callEnded, uint(endedCanceled))
+		m.ended = endedCanceled
 	case e.Ended != nil:
-		b = AppendUint(b, callEnded, uint(endedDeadline))
+		m.ended = endedDeadline
 	}
-	if !e.Call.IsZero() {
-		b = appendMessage(b, callID, putBlockID(nil, &e.Call))
-	}
-	return AppendBool(b, callOwn, own)
+	return putCallError(b, &m)
 }
 
-func decodeCallError(b []byte, t *ErrorTable, depth int) (e *CallError, own bool, err error) {
-	e = &CallError{}
-	err = EachField(b, func(f Field) (err error) {
-		switch f.Number {
-		case callKind:
-			e.To.kind, err = f.String()
-		case callKey:
-			e.To.key, err = f.String()
-		case callMethod:
-			e.Method, err = f.String()
-		case callDetail:
-			e.Detail, err = f.String()
-		case callCause:
-			if e.Cause != nil {
-				return f.Errorf("two causes")
-			}
-			var m []byte
-			if m, err = f.Bytes(); err == nil {
-				e.Cause = decodeError(m, t, depth+1)
-			}
-		case callEnded:
-			var n uint64
-			n, err = f.Uint()
-			e.Ended = context.DeadlineExceeded
-			if n == endedCanceled {
-				e.Ended = context.Canceled
-			}
-		case callID:
-			e.Call, err = DecodeMessage(f, decodeBlockID)
-		case callOwn:
-			own, err = f.Bool()
-		}
-		return err
-	})
-	if e.Cause == nil {
+func decodeCallError(f Field, t *ErrorTable, depth int) (*CallError, error) {
+	m, err := DecodeMessage(f, decodeSentCall)
+	e := &CallError{To: m.to, Method: m.method, Detail: m.detail, Call: m.call, PassedOn: !m.own}
+	if m.cause != nil {
+		e.Cause = decodeError(m.cause, t, depth+1)
+	} else {
 		e.Cause = &RemoteError{"for a reason that is not known here"}
 	}
-	e.PassedOn = !own
-	return e, own, err
+	switch {
+	case m.ended == endedCanceled:
+		e.Ended = context.Canceled
+	case m.ended != 0:
+		e.Ended = context.DeadlineExceeded
+	}
+	return e, err
 }

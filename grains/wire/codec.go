@@ -20,10 +20,10 @@ import (
 type Codec[T any] = crdt.Codec[T]
 
 // EmptyCodec is the codec of nothing: no arguments, no result.
-var EmptyCodec = Codec[struct{}]{
-	Append: func(b []byte, _ struct{}) []byte { return b },
-	Decode: func([]byte) (struct{}, error) { return struct{}{}, nil },
-}
+var EmptyCodec = Codec[struct{}]{Append: appendNothing, Decode: decodeNothing}
+
+func appendNothing(b []byte, _ struct{}) []byte { return b }
+func decodeNothing([]byte) (struct{}, error)    { return struct{}{}, nil }
 
 // Signed is any signed integer type, Unsigned any unsigned one.
 type (

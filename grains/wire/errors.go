@@ -299,8 +299,7 @@ func appendErrorAt(b []byte, err error, t *ErrorTable, f fate, depth int) []byte
 			continue
 		}
 		if errors.Is(err, known) {
-			b = protowire.AppendTag(b, errFramework, protowire.VarintType)
-			b = protowire.AppendVarint(b, uint64(n))
+			b = AppendUint(b, errFramework, uint64(n))
 		}
 	}
 	if doubt := (*InDoubt)(nil); f != notRun && errors.As(err, &doubt) {
@@ -329,7 +328,6 @@ func DecodeError(b []byte, t *ErrorTable) error { return decodeError(b, t, 0) }
 func decodeError(b []byte, t *ErrorTable, depth int) error {
 	e := &received{}
 	var call *CallError // comes before the fields that say less of the same
-	own := false
 	err := EachField(b, func(f Field) error {
 		if len(e.causes) > maxCauses {
 			return f.Errorf("more than %d causes", maxCauses)
@@ -363,13 +361,9 @@ func decodeError(b []byte, t *ErrorTable, depth int) error {
 			if call != nil || depth == maxCallDepth {
 				return nil
 			}
-			m, err := f.Bytes()
-			if err == nil {
-				call, own, err = decodeCallError(m, t, depth)
-			}
-			if err == nil {
-				e.causes = append(e.causes, call)
-			}
+			var err error
+			call, err = decodeCallError(f, t, depth)
+			e.causes = append(e.causes, call)
 			return err
 		case errQuota:
 			over, err := DecodeOverQuota(f)
@@ -390,7 +384,7 @@ func decodeError(b []byte, t *ErrorTable, depth int) error {
 	if len(e.causes) == 0 {
 		return &RemoteError{e.text}
 	}
-	if own && hasText(call, e.text) {
+	if call != nil && !call.PassedOn && hasText(call, e.text) {
 		return call
 	}
 	for _, cause := range e.causes {

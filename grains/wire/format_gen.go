@@ -839,6 +839,226 @@ func takeInvalid(b []byte, v *Invalid) (err error) {
 	return err
 }
 
+// decodeSentCall decodes the message CallError. Bytes alias b, unless their field is copied.
+func decodeSentCall(b []byte) (none sentCall, _ error) {
+	var v sentCall
+	if err := takeCallError(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putCallError(b []byte, v *sentCall) []byte {
+	b = AppendString(b, 1, string(v.to.Kind()))
+	b = AppendString(b, 2, string(v.to.Key()))
+	b = AppendString(b, 3, string(v.method))
+	b = AppendString(b, 4, string(v.detail))
+	b = AppendBytes(b, 5, v.cause)
+	b = AppendUint(b, 6, uint64(v.ended))
+	if !v.call.IsZero() {
+		b = append(b, 0x3a, 0)
+		b = Sealed(putBlockID(b, &v.call), len(b))
+	}
+	b = AppendBool(b, 8, v.own)
+	return b
+}
+
+func takeCallError(b []byte, v *sentCall) (err error) {
+	var f Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.to = NewID(string(raw), v.to.Key())
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.to = NewID(v.to.Kind(), string(raw))
+		case 3:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.method = string(raw)
+		case 4:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.detail = string(raw)
+		case 5:
+			if v.cause != nil {
+				return f.Errorf("it comes twice")
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.cause = []byte(raw)
+		case 6:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.ended = uint64(raw)
+		case 7:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x BlockID
+			err = takeBlockID(raw, &x)
+			v.call = x
+		case 8:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.own = bool(raw)
+		}
+	}
+	return err
+}
+
+func putBatch[R any](b []byte, v *batch[R]) []byte {
+	b = AppendUint(b, 1, uint64(v.status))
+	b = v.appendItems(b, 2)
+	b = AppendBool(b, 4, v.end)
+	b = AppendString(b, 5, string(v.detail))
+	return b
+}
+
+func takeBatch[R any](b []byte, v *batch[R], c itemDecoder[R]) (err error) {
+	var f Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.status = batchStatus(min(raw, uint64(255)))
+		case 2:
+			err = c.add(v, f)
+		case 3:
+			err = c.add(v, f)
+		case 4:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.end = bool(raw)
+		case 5:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.detail = string(raw)
+		}
+	}
+	return err
+}
+
+func putJournalSnapshot(b []byte, v *snapshot) []byte {
+	b = AppendUint(b, 1, uint64(v.count))
+	b = AppendUint(b, 2, uint64(v.next))
+	if v.hasState {
+		b = protowire.AppendBytes(append(b, 0x1a), v.state)
+	}
+	b = AppendBytes(b, 4, v.own)
+	b = AppendUint(b, 5, uint64(v.fingerprint))
+	return b
+}
+
+func takeJournalSnapshot(b []byte, v *snapshot) (err error) {
+	var f Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.count = uint64(raw)
+		case 2:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.next = uint32(raw)
+		case 3:
+			v.hasState = true
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.state = []byte(raw)
+		case 4:
+			err = v.readOwn(f)
+		case 5:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.fingerprint = uint64(raw)
+		}
+	}
+	return err
+}
+
+func putSegment[E any](b []byte, v *segment[E]) []byte {
+	b = AppendUint(b, 1, uint64(v.from))
+	for i := range v.events {
+		b = append(b, 0x12, 0)
+		b = Sealed(v.codec.Append(b, v.events[i]), len(b))
+	}
+	return b
+}
+
+func takeSegment[E any](b []byte, v *segment[E]) (err error) {
+	var f Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.from = uint64(raw)
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x E
+			x, err = v.codec.Decode(raw)
+			v.events = append(v.events, x)
+		}
+	}
+	return err
+}
+
 func putReminders(b []byte, v *reminderList) []byte {
 	for i := range v.all {
 		b = append(b, 0x0a, 0)

@@ -15,16 +15,18 @@ package wire
 
 // Ended is 1 if the call was canceled, and 2 after its deadline. Own says that it is not of a call that the method has made.
 //
-//pb:message CallError CallError hand 1=To.Kind 2=To.Key 3=Method 4=Detail 5=Cause,type=Error 6=Ended,type=uint64 7=Call 8=own,type=bool
+//pb:message CallError sentCall decode=decodeSentCall 1=to.Kind 2=to.Key 3=method 4=detail 5=cause,type=Error,once
+//pb:fields 6=ended 7=call,if=!v.call.IsZero() 8=own
 
 // A batch answers a Pull. Elements and errors count in the order of their bytes.
 //
-//pb:message Batch batch hand 1=status 2=elements,type=[]bytes 3=errors,type=[]Error 4=end 5=detail
+//pb:message Batch batch given=itemDecoder[R] 1=status,clamp=255 2=elements,type=[]bytes,write=.appendItems,read=c.add
+//pb:fields 3=errors,type=[]Error,write=-,read=c.add 4=end 5=detail
 
 // A journal stores segments and a snapshot. A fold with a fingerprint puts its own snapshot behind the plain one.
 //
-//pb:message JournalSnapshot journal hand 1=count 2=next 3=state,type=bytes 4=own,type=JournalSnapshot 5=fingerprint
-//pb:message Segment segment hand 1=from 2=events,type=bytes
+//pb:message JournalSnapshot snapshot 1=count 2=next,cast 3=state,has=hasState 4=own,type=JournalSnapshot,read=.readOwn 5=fingerprint
+//pb:message Segment segment 1=from 2=events,type=bytes,enc=v.codec.Append,dec=v.codec.Decode
 
 // An entry is of a variable or of a view. A stamp is five varints: silo, run, number, view and hash. That of a view is three: ingress,
 // number and hash.

@@ -13,12 +13,12 @@ func TestGoldenBytes(t *testing.T) {
 	text := StringCodec[string]()
 	decodetest.Golden(t, "Told", Told.Append, DecodeTold)
 	decodetest.Golden(t, "Reminders", ReminderCodec.Append, ReminderCodec.Decode)
-	decodetest.Golden(t, "ReminderChange", reminderChangeCodec.Append, reminderChangeCodec.Decode)
+	decodetest.Golden(t, "ReminderChange", appendReminderChange, decodeReminderChange)
 	decodetest.Golden(t, "Redelivery", redeliver.Args.Append, redeliver.Args.Decode)
 	decodetest.Golden(t, "Pull", func(p pull) []byte { return AppendBytes(p.append(nil), 5, p.args) }, decodePull)
 	decodetest.Golden(t, "Batch", func(b batch[string]) []byte {
 		b.encoded = appendItem(appendItem(nil, "a", nil, false, text, nil), "", ErrTooLarge, true, text, nil)
-		return b.append(nil)
+		return putBatch(nil, &b)
 	}, func(b []byte) (batch[string], error) { return decodeBatch(b, text, nil) })
 	decodetest.Golden(t, "OperatorError", func(e OperatorError) []byte { return e.Append(nil, 1)[2:] },
 		func(b []byte) (*OperatorError, error) {
@@ -28,8 +28,8 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "Invalid", func(e *Invalid) []byte { b, _ := invalid.find(e); return b }, invalid.decode)
 	decodetest.Golden(t, "Error", func(e *CallError, doubt *InDoubt, over *OverQuota, own *Invalid) []byte {
 		e.Cause = errors.Join(doubt, over, own)
-		return AppendError(nil, e, reminderErrors)
-	}, func(b []byte) any { return DecodeError(b, reminderErrors) })
+		return AppendError(nil, e, &reminderErrors)
+	}, func(b []byte) any { return DecodeError(b, &reminderErrors) })
 	decodetest.Golden(t, "Session", func(id ID, stamps []Stamp, v ViewStamp) []byte {
 		return (&Session{variables: map[ID][]Stamp{id: stamps}, views: map[string]ViewStamp{"v": v}}).Append(nil)
 	}, (*Session).Merge)

@@ -6,8 +6,6 @@ import (
 	"iter"
 	"slices"
 	"sort"
-
-	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // A journal is kept as records of durable state. The first has the field's number and a snapshot: what the events before a
@@ -94,30 +92,14 @@ func (s *segment[E]) isFull() bool { return len(s.events) >= segmentEvents || s.
 
 func (s *segment[E]) encode(b []byte) []byte {
 	begin := len(b)
-	b = AppendUint(b, 1, s.from)
-	for _, e := range s.events {
-		b = protowire.AppendBytes(protowire.AppendTag(b, 2, protowire.BytesType), s.codec.Append(nil, e))
-	}
+	b = putSegment(b, s)
 	s.bytes = len(b) - begin
 	return b
 }
 
 func (s *segment[E]) decode(b []byte) error {
 	s.events, s.bytes = nil, len(b)
-	return EachField(b, func(f Field) (err error) {
-		switch f.Number {
-		case 1:
-			s.from, err = f.Uint()
-		case 2:
-			var b []byte
-			var e E
-			if b, err = f.Bytes(); err == nil {
-				e, err = s.codec.Decode(b)
-			}
-			s.events = append(s.events, e)
-		}
-		return err
-	})
+	return takeSegment(b, s)
 }
 
 // Log is embedded, unseen, by grains.Journal.
@@ -170,70 +152,60 @@ func (l *journal[S, E]) encode(b []byte) []byte {
 		state, count, next = l.base, l.tail.from, l.next-1
 	}
 	l.kept = next
-	snapshot := func(b []byte) []byte {
-		b = AppendUint(AppendUint(b, 1, count), 2, next)
-		return protowire.AppendBytes(protowire.AppendTag(b, 3, protowire.BytesType), l.states.Append(nil, state))
-	}
+	s := snapshot{count: count, next: next, state: l.states.Append(nil, state), hasState: true}
 	if l.fingerprint == 0 {
-		return snapshot(b)
+		return putJournalSnapshot(b, &s)
 	}
-	own := snapshot(nil)
+	own := putJournalSnapshot(nil, &s)
 	if len(l.plain)+len(own) <= maxBothSnapshots {
 		b = append(b, l.plain...)
 	}
-	return AppendUint(AppendBytes(b, 4, own), 5, l.fingerprint)
+	return putJournalSnapshot(b, &snapshot{own: own, fingerprint: l.fingerprint})
 }
 
 // maxBothSnapshots is half of the default limit of a record, so that the plain snapshot never keeps the other from being saved.
 const maxBothSnapshots = 512 << 10
 
-// usable returns the snapshot in a record, nil if another fold has made it. It keeps the plain one, which stands in front.
-func (l *journal[S, E]) usable(record []byte) (snapshot []byte, err error) {
-	if l.fingerprint == 0 {
-		return record, nil
+// snapshot is the first record of a journal.
+type snapshot struct {
+	count       uint64 // of events
+	next        uint32 // the segment to be loaded first
+	fingerprint uint64 // of the fold that has made own
+	state, own  []byte
+	hasState    bool
+	plain       int // how many bytes stand before own
+}
+
+func (s *snapshot) readOwn(f Field) (err error) {
+	s.plain = f.Offset
+	s.own, err = f.Bytes()
+	return err
+}
+
+// usable returns the snapshot in a record, zero if another fold has made it. It keeps the plain one, which stands in front.
+func (l *journal[S, E]) usable(record []byte) (own snapshot, err error) {
+	s := snapshot{plain: len(record)}
+	if err = takeJournalSnapshot(record, &s); err != nil || l.fingerprint == 0 {
+		return s, err
 	}
-	var by uint64
-	plain := len(record)
-	defer func() { l.plain = slices.Clone(record[:plain]) }()
-	err = EachField(record, func(f Field) (err error) {
-		switch f.Number {
-		case 4:
-			plain = f.Offset
-			snapshot, err = f.Bytes()
-		case 5:
-			by, err = f.Uint()
-		}
-		return err
-	})
-	if by != l.fingerprint {
-		return nil, err
+	l.plain = slices.Clone(record[:s.plain])
+	if s.fingerprint == l.fingerprint {
+		err = takeJournalSnapshot(s.own, &own)
 	}
-	return snapshot, err
+	return own, err
 }
 
 func (l *journal[S, E]) decode(record []byte) error {
-	b, err := l.usable(record)
+	s, err := l.usable(record)
 	if err != nil {
 		return err
 	}
 	var none S
-	l.state, l.count, l.next, l.kept, l.tail = none, 0, 0, 0, nil
-	return EachField(b, func(f Field) (err error) {
-		var n uint64
-		var state []byte
-		switch f.Number {
-		case 1:
-			l.count, err = f.Uint()
-		case 2:
-			n, err = f.Uint()
-			l.next, l.kept = uint32(n), uint32(n)
-		case 3:
-			if state, err = f.Bytes(); err == nil {
-				l.state, err = l.states.Decode(state)
-			}
-		}
-		return err
-	})
+	l.state, l.count, l.next, l.kept, l.tail = none, s.count, s.next, s.next, nil
+	if s.hasState {
+		l.state, err = l.states.Decode(s.state)
+	}
+	return err
 }
 
 func (l *journal[S, E]) segment(n uint32) *segment[E] {

@@ -22,7 +22,7 @@ func (k *GrainKind) Closed(method uint32, args []byte) error {
 		}
 		return nil
 	}
-	c, err := reminderChangeCodec.Decode(args)
+	c, err := decodeReminderChange(args)
 	posts, s := c.Post && !c.clear && c.Method != 0, c.Schedule
 	switch {
 	case err != nil: // the method says what is wrong with arguments
@@ -43,12 +43,12 @@ func (k Kind) Renamed(method uint32, args []byte, rename func(string) string) []
 	if method != remind.Number {
 		return k.events.Renamed(method, args, rename)
 	}
-	c, err := reminderChangeCodec.Decode(args)
+	c, err := decodeReminderChange(args)
 	if err != nil {
 		return args
 	}
 	c.Args = k.events.Renamed(c.Method, c.Args, rename)
-	return reminderChangeCodec.Append(nil, c)
+	return appendReminderChange(nil, c)
 }
 
 // Renamed returns the values with another key of a call, if they have one. It is false if that does not fit.

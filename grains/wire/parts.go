@@ -57,13 +57,7 @@ func (r *Reader) TimePart(v time.Time) time.Time {
 
 // ReadTime is ReadPart for a time.
 func ReadTime(r *Reader, v time.Time) time.Time {
-	m := r.Message()
-	if r.err != nil {
-		return v
-	}
-	v, err := takeTime(m, v)
-	r.Fail(err)
-	return v
+	return ReadPart(r, v, func(m []byte) (time.Time, error) { return takeTime(m, v) })
 }
 
 func takeTime(b []byte, v time.Time) (time.Time, error) {

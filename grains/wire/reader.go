@@ -120,30 +120,22 @@ var expected = map[uint64]string{
 
 // Skip passes over a field that is unknown. One that is known by another wire type, and a group, are errors.
 func (r *Reader) Skip() {
-	number, typ := protowire.Number(r.tag>>3), protowire.Type(r.tag&7)
-	if number == 0 { // of a tag that Next took without a look
-		_, _, n := protowire.ConsumeTag(r.b[r.start:])
-		r.end(&FieldError{r.start, 0, fmt.Sprintf("bad tag: %v", protowire.ParseError(n))})
+	if r.start >= len(r.b) { // the message is over
 		return
 	}
-	switch typ {
-	case protowire.VarintType, protowire.Fixed32Type, protowire.Fixed64Type, protowire.BytesType:
-	default:
-		r.end(&FieldError{r.start, number, fmt.Sprintf("wire type %d is not used here", typ)})
-		return
-	}
-	n := protowire.ConsumeFieldValue(number, typ, r.b[r.off:])
-	if n < 0 {
-		r.bad(n)
+	var skipped Field
+	end, err := skipped.Read(r.b, r.start)
+	if err != nil {
+		r.end(err)
 		return
 	}
 	for _, f := range r.fields {
-		if f.Tag>>3 == uint64(number) {
-			r.Refuse(fmt.Sprintf("wire type %d where %s expected", typ, expected[f.Tag&7]))
+		if f.Tag>>3 == uint64(skipped.Number) {
+			r.Refuse(fmt.Sprintf("wire type %d where %s expected", skipped.Type, expected[f.Tag&7]))
 			return
 		}
 	}
-	r.off += n
+	r.off = end
 }
 
 // Uvarint reads a varint.
@@ -254,15 +246,7 @@ var (
 )
 
 // Time reads what AppendMoment wrote, in UTC.
-func (r *Reader) Time() time.Time {
-	m := r.Message()
-	if r.err != nil {
-		return time.Time{}
-	}
-	t, err := moment(m, time.Time{})
-	r.Fail(err)
-	return t
-}
+func (r *Reader) Time() time.Time { return r.TimePart(time.Time{}) }
 
 // moment reads a time into v, which is zero or what an earlier part has left.
 func moment(b []byte, v time.Time) (time.Time, error) {
@@ -424,13 +408,7 @@ func ReadMessage[T any](r *Reader, decode func([]byte) (T, error)) (v T) {
 
 // ReadError reads what AppendErrorField wrote.
 func ReadError(r *Reader, t *ErrorTable) error {
-	m := r.Message()
-	if r.err != nil {
-		return nil
-	}
-	v, err := decodeErrorValue(m, t)
-	r.Fail(err)
-	return v
+	return ReadMessage(r, func(m []byte) (value, err error) { return decodeErrorValue(m, t) })
 }
 
 // Room returns s with room for the element that the field at hand is. It makes room for those of the fields that

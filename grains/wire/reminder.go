@@ -64,14 +64,16 @@ const (
 )
 
 // ReminderCodec is the encoding of a grain's reminders.
-var ReminderCodec = Codec[Reminders]{
-	Append: func(b []byte, all Reminders) []byte { return putReminders(b, &reminderList{all}) },
-	Decode: func(b []byte) (Reminders, error) {
-		var list reminderList
-		err := takeReminders(b, &list)
-		return list.all, err // those before a bad one still count
-	},
-	Clone: func(all Reminders) Reminders { return slices.Clone(all) },
+var ReminderCodec = Codec[Reminders]{Append: appendReminders, Decode: decodeReminders, Clone: cloneReminders}
+
+func cloneReminders(all Reminders) Reminders { return slices.Clone(all) }
+
+func appendReminders(b []byte, all Reminders) []byte { return putReminders(b, &reminderList{all}) }
+
+func decodeReminders(b []byte) (Reminders, error) {
+	var list reminderList
+	err := takeReminders(b, &list)
+	return list.all, err // those before a bad one still count
 }
 
 //pb:message Reminders reminderList 1=all
@@ -94,20 +96,20 @@ type reminderChange struct {
 	clear    bool `pb:"15"`
 }
 
-var reminderChangeCodec = Codec[reminderChange]{
-	Append: func(b []byte, c reminderChange) []byte { return putReminderChange(b, &c) },
-	Decode: decodeReminderChange,
-}
+func appendReminderChange(b []byte, c reminderChange) []byte { return putReminderChange(b, &c) }
 
-var reminderErrors = &ErrorTable{Package: "github.com/martinelli-go/martinelli/grains", Errors: []ErrorEntry{
+var reminderErrors = ErrorTable{Package: "github.com/martinelli-go/martinelli/grains", Errors: []ErrorEntry{
 	ErrorStruct(1, Codec[*Invalid]{Append: putInvalid, Decode: decodeInvalid}),
 	Sentinel(2, errPosts),
 	Sentinel(3, errPostSize),
 }}
 
-// remind is the method by which a grain's reminders are changed from elsewhere.
+// remind is the method by which a grain's reminders are changed from elsewhere. It copies no other variable: Go would do that
+// when the program starts, and so link the method and its codecs into every page.
 var remind = Method[reminderChange, Reminders]{
-	Number: reservedMethods, Name: "SetReminder", Args: reminderChangeCodec, Result: ReminderCodec, Errors: reminderErrors,
+	Number: reservedMethods, Name: "SetReminder", Errors: &reminderErrors,
+	Args:   Codec[reminderChange]{Append: appendReminderChange, Decode: decodeReminderChange},
+	Result: Codec[Reminders]{Append: appendReminders, Decode: decodeReminders, Clone: cloneReminders},
 	Do: func(ctx context.Context, impl any, c reminderChange) (Reminders, error) {
 		if c.Post { // a client may have made up the origin
 			c.Values = c.Values.From(OriginOf(ctx))
@@ -128,7 +130,7 @@ func (k *GrainKind) Subject(called Handler, args []byte) (name string, err error
 	if !IsAboutReminders(called) {
 		return called.Info().Name, nil
 	}
-	c, err := reminderChangeCodec.Decode(args)
+	c, err := decodeReminderChange(args)
 	if err != nil || c.Method == 0 {
 		return "Reminders", nil // the method says what is wrong with arguments
 	}

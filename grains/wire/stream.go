@@ -83,7 +83,7 @@ func (m *StreamMethod[A, R]) Serve(ctx context.Context, impl any, args, b []byte
 	if err != nil {
 		return nil, err
 	}
-	return batch.append(b), nil
+	return putBatch(b, batch), nil
 }
 
 const (
@@ -255,47 +255,35 @@ const (
 	batchCut // the context of the call ended; older readers take it for lost
 )
 
-const batchStatusField, batchElement, batchError, batchEnd, batchDetail = 1, 2, 3, 4, 5
+const batchElement, batchError = 2, 3
 
-func (b *batch[R]) append(to []byte) []byte {
-	to = AppendUint(to, batchStatusField, b.status)
-	to = append(to, b.encoded...)
-	to = AppendBool(to, batchEnd, b.end)
-	return AppendString(to, batchDetail, b.detail)
-}
+func (b *batch[R]) appendItems(to []byte, _ int) []byte { return append(to, b.encoded...) }
 
 func decodeBatch[R any](encoded []byte, element Codec[R], t *ErrorTable) (b batch[R], err error) {
-	err = EachField(encoded, func(f Field) (err error) {
-		if len(b.items) == mostBatch && (f.Number == batchElement || f.Number == batchError) {
-			return f.Errorf("a batch of more than %d elements", mostBatch)
-		}
-		switch f.Number {
-		case batchStatusField:
-			var n uint64
-			n, err = f.Uint()
-			b.status = batchStatus(min(n, 255))
-		case batchElement:
-			var m []byte
-			if m, err = f.Bytes(); err != nil {
-				return err
-			}
-			var v R
-			if v, err = element.Decode(m); err == nil {
-				b.items = append(b.items, item[R]{value: v})
-			}
-		case batchError:
-			var m []byte
-			if m, err = f.Bytes(); err == nil {
-				b.items = append(b.items, item[R]{err: DecodeError(m, t)})
-			}
-		case batchEnd:
-			b.end, err = f.Bool()
-		case batchDetail:
-			b.detail, err = f.String()
-		}
-		return err
-	})
+	err = takeBatch(encoded, &b, itemDecoder[R]{element.Decode, t})
 	return b, err
+}
+
+type itemDecoder[R any] struct {
+	element func([]byte) (R, error)
+	errors  *ErrorTable
+}
+
+func (d itemDecoder[R]) add(b *batch[R], f Field) error {
+	var next item[R]
+	m, err := f.Bytes()
+	switch {
+	case len(b.items) == mostBatch:
+		return f.Errorf("a batch of more than %d elements", mostBatch)
+	case err != nil:
+		return err
+	case f.Number == batchError:
+		next.err = DecodeError(m, d.errors)
+	default:
+		next.value, err = d.element(m)
+	}
+	b.items = append(b.items, next)
+	return err
 }
 
 // refused is the error of a batch that is none.

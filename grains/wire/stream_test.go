@@ -19,8 +19,8 @@ func FuzzStream(f *testing.F) {
 	codec := StringCodec[string]()
 	b := appendItem(nil, "a", nil, false, codec, nil)
 	b = appendItem(b, "", errors.New("b"), false, codec, nil)
-	f.Add((&batch[string]{encoded: b, end: true, detail: "c"}).append(nil))
-	f.Add((&batch[string]{status: batchLost}).append(nil))
+	f.Add(putBatch(nil, &batch[string]{encoded: b, end: true, detail: "c"}))
+	f.Add(putBatch(nil, &batch[string]{status: batchLost}))
 	f.Add(pull{id: 1, seq: 2, want: 3, over: true}.append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if p, err := decodePull(b); err == nil {

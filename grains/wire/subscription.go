@@ -47,9 +47,9 @@ func (r Redelivery) Letter(g Implementation) Letter {
 // BringsEvents says whether a method is one by which silos bring events. Clients must not call these.
 func BringsEvents(method uint32) bool { return method == DeliverNumber || method == redeliver.Number }
 
-// redeliver is a method of every kind.
+// redeliver is a method of every kind. Like remind, it copies no other variable.
 var redeliver = Method[Redelivery, struct{}]{
-	Number: reservedMethods + 16, Name: "ReceiveEvent", Result: EmptyCodec,
+	Number: reservedMethods + 16, Name: "ReceiveEvent", Result: Codec[struct{}]{Append: appendNothing, Decode: decodeNothing},
 	Args: Codec[Redelivery]{
 		Append: func(b []byte, r Redelivery) []byte { return putRedelivery(b, &r) },
 		Decode: decodeRedelivery,

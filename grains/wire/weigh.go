@@ -15,7 +15,7 @@ import (
 func WeighCall(k Kind, method uint32, args []byte, s meter.Scale) error {
 	m := k.grain.Method(method)
 	if IsAboutReminders(m) {
-		c, err := reminderChangeCodec.Decode(args)
+		c, err := decodeReminderChange(args)
 		if err != nil {
 			return nil // the method says what is wrong with arguments
 		}

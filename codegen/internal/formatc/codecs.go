@@ -32,10 +32,10 @@ var scalars = map[string]struct {
 	"message": {read: "Bytes"},
 }
 
-// codecs returns the Go file, or nil if all codecs are handwritten.
+// codecs returns the Go file, or nil if all messages are only described.
 func (s *schema) codecs() []byte {
 	for _, m := range s.messages {
-		if m.typ != nil && !m.has("hand") {
+		if m.typ != nil {
 			s.wrappers(m)
 			s.encoder(m)
 			s.decoder(m)
@@ -119,8 +119,17 @@ func (s *schema) wrappers(m *message) {
 	}
 }
 
+// signature writes the name of a message, and the parameters of its encoder or decoder. Type parameters must allow any type.
+func (s *schema) signature(m *message, with string) string {
+	name, t := m.name, s.goType(m.typ)
+	if at := strings.Index(t, "["); at >= 0 {
+		name, t = name+t[at:], strings.ReplaceAll(t, " any", "")
+	}
+	return fmt.Sprintf("%s(b []byte, v *%s%s)", name, t, third(with, "c "+with))
+}
+
 func (s *schema) encoder(m *message) {
-	s.line("\nfunc put%s(b []byte, v *%s%s) []byte {", m.name, s.goType(m.typ), third(m.options["with"], "c "+m.options["with"]))
+	s.line("\nfunc put%s []byte {", s.signature(m, m.options["with"]))
 	if m.has("grow") {
 		s.line("b = slices.Grow(b, %s)", m.options["grow"])
 	}
@@ -184,7 +193,7 @@ func (s *schema) put(f *field) {
 }
 
 func (s *schema) decoder(m *message) {
-	s.line("\nfunc take%s(b []byte, v *%s%s) (err error) {", m.name, s.goType(m.typ), third(m.given(), "c "+m.given()))
+	s.line("\nfunc take%s (err error) {", s.signature(m, m.given()))
 	if m.has("before") {
 		s.line("if err := %s; err != nil {\nreturn err\n}", call(m.options["before"], 0, "v", "b"))
 	}

@@ -4,6 +4,7 @@
 //	go run ./codegen/internal/formatc [-check] [directory ...]
 //
 // For a message Name of the Go type T it writes these. The decoder fills a zero value, and reads with wire.Field.
+// Both have the type parameters of T.
 //
 //	func putName(b []byte, v *T) []byte
 //	func takeName(b []byte, v *T) error
@@ -29,7 +30,7 @@
 //
 // Options of a message; it may also set always, copy, cast and loose for all its fields, and OPTION=off takes one back:
 //
-//	hand          describe it, and write no codec
+//	described     a handwritten .proto file describes the package, so write none
 //	append=[*]M   also write the method M(b) []byte; * takes a pointer
 //	decode=[*]F   also write F(b) (T, error); * returns a pointer. With an error it returns zero, through wrap=F(error) error
 //	order=1-3,9   write these fields first; the others follow by number

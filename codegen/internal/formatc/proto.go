@@ -10,10 +10,13 @@ import (
 	"strings"
 )
 
-// description returns the .proto file. It is proto2, where a zero may be written and a string may hold any bytes.
+// description returns the .proto file, or nil. It is proto2, where a zero may be written and a string may hold any bytes.
 func (s *schema) description() []byte {
 	imports := map[string]bool{}
 	for _, m := range s.messages {
+		if m.has("described") {
+			return nil
+		}
 		s.line("\n%smessage %s {", comment("", m.doc), m.name)
 		said := ""
 		for _, f := range m.fields {

@@ -15,7 +15,7 @@ import (
 
 const (
 	inherited      = "always copy cast loose"
-	messageOptions = inherited + " hand append decode wrap order grow before check unknown vet with given"
+	messageOptions = inherited + " described append decode wrap order grow before check unknown vet with given"
 	fieldOptions   = inherited + " zigzag fixed clamp positive omitzero omitempty known pass if has max limit once counted roomy meter as type name enc dec get put add write read"
 )
 
