@@ -121,7 +121,7 @@ func (w *bulkWriter) begin(o outgoing) *transfer {
 	t := &transfer{outgoing: o, id: w.ids, rest: o.env.Payload}
 	var bare Envelope
 	o.env.bare(&bare)
-	head := appendEnvelope(nil, &bare)
+	head := putEnvelope(nil, &bare)
 	t.head = binary.AppendUvarint(nil, uint64(len(t.rest)))
 	t.head = binary.AppendUvarint(t.head, uint64(len(head)))
 	t.head = append(t.head, head...)

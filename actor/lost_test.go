@@ -131,7 +131,7 @@ func TestClientsAnswerNothingForSilos(t *testing.T) {
 	for id := range uint64(3) {
 		for _, incarnation := range []uint64{0, 3} {
 			for _, sender := range []string{"client", addr} {
-				env := appendEnvelope(nil, &Envelope{Codec: codec, Kind: Kind_KIND_REPLY, Id: id, Service: uint32(OnBulk | 1), Sender: sender, TargetIncarnation: incarnation})
+				env := putEnvelope(nil, &Envelope{Codec: codec, Kind: Kind_KIND_REPLY, Id: id, Service: uint32(OnBulk | 1), Sender: sender, TargetIncarnation: incarnation})
 				body := binary.AppendUvarint(binary.AppendUvarint(nil, 1<<40), uint64(len(env)))
 				body = append(body, env...)
 				writeAndPing(t, stranger(t, b.Addr(), Bulk), append(appendHead(nil, frameBegin, 1, uint32(len(body))), body...))

@@ -271,7 +271,7 @@ func (m *memory) send(o outgoing) error {
 		r.drop = r.drop || drop
 		r.delay = max(r.delay, delay)
 	}
-	encoded := appendEnvelope(nil, o.env)
+	encoded := putEnvelope(nil, o.env)
 	o.begin()
 	o.sent()
 	if lost || r.drop {

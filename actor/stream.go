@@ -145,7 +145,7 @@ func (w *streamWriter) rest() {
 
 func (w *streamWriter) append(env *Envelope) {
 	at := len(w.buf)
-	w.buf = appendEnvelope(appendHead(w.buf, frameWhole, 0, 0), env)
+	w.buf = putEnvelope(appendHead(w.buf, frameWhole, 0, 0), env)
 	binary.BigEndian.PutUint32(w.buf[at+5:], uint32(len(w.buf)-at-frameHead))
 }
 

@@ -47,7 +47,7 @@ func stranger(t testing.TB, addr string, ch Channel) net.Conn {
 
 // asFrame is env as it travels on channels other than Bulk.
 func asFrame(env *Envelope) []byte {
-	b := appendEnvelope(appendHead(nil, frameWhole, 0, 0), env)
+	b := putEnvelope(appendHead(nil, frameWhole, 0, 0), env)
 	binary.BigEndian.PutUint32(b[5:], uint32(len(b)-frameHead))
 	return b
 }

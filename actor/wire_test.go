@@ -33,7 +33,7 @@ func TestEnvelopesAreEncodedAsProtobufDoes(t *testing.T) {
 		env := drawEnvelope(t)
 		want, err := proto.MarshalOptions{Deterministic: true}.Marshal(env)
 		require.NoError(t, err)
-		b := appendEnvelope(nil, env)
+		b := putEnvelope(nil, env)
 		require.Equal(t, string(want), string(b))
 		got := &Envelope{Text: "of the one before", Payload: []byte{1}}
 		require.NoError(t, decodeEnvelope(got, b, rapid.SampledFrom([]string{"", env.Sender, "other"}).Draw(t, "known")))
@@ -62,7 +62,7 @@ func likeProtobuf(t require.TestingT, b []byte, known string) {
 func TestEnvelopesAreDecodedAsProtobufDoes(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		b := appendEnvelope(nil, drawEnvelope(t))
+		b := putEnvelope(nil, drawEnvelope(t))
 		for range rapid.IntRange(0, 4).Draw(t, "changes") {
 			switch rapid.IntRange(0, 4).Draw(t, "change") {
 			case 0: // a byte is another
@@ -75,7 +75,7 @@ func TestEnvelopesAreDecodedAsProtobufDoes(t *testing.T) {
 				b = protowire.AppendTag(b, protowire.Number(rapid.Int32Range(1, 20).Draw(t, "field")), protowire.Type(rapid.Int32Range(0, 7).Draw(t, "type")))
 				b = append(b, rapid.SliceOfN(rapid.Byte(), 0, 12).Draw(t, "bytes")...)
 			case 3: // a field comes twice
-				b = appendEnvelope(b, drawEnvelope(t))
+				b = putEnvelope(b, drawEnvelope(t))
 			case 4:
 				b = append(b, rapid.SliceOfN(rapid.Byte(), 0, 12).Draw(t, "bytes")...)
 			}
@@ -85,8 +85,8 @@ func TestEnvelopesAreDecodedAsProtobufDoes(t *testing.T) {
 }
 
 func FuzzEnvelope(f *testing.F) {
-	f.Add(appendEnvelope(nil, &Envelope{Codec: 1, Kind: Kind_KIND_REQUEST, Id: 7, Service: 3, Sender: "a:1", SenderIncarnation: 9, Remaining: -1, Payload: []byte("x")}))
-	f.Add(appendEnvelope(nil, &Envelope{Codec: 1, Kind: Kind_KIND_REPLY, Id: 1 << 60, Status: Status_STATUS_FAILED, Text: "no", Size: 1, Limit: 2}))
+	f.Add(putEnvelope(nil, &Envelope{Codec: 1, Kind: Kind_KIND_REQUEST, Id: 7, Service: 3, Sender: "a:1", SenderIncarnation: 9, Remaining: -1, Payload: []byte("x")}))
+	f.Add(putEnvelope(nil, &Envelope{Codec: 1, Kind: Kind_KIND_REPLY, Id: 1 << 60, Status: Status_STATUS_FAILED, Text: "no", Size: 1, Limit: 2}))
 	// A group, a text that is not UTF-8, a varint that is too long, a number beyond those of fields.
 	f.Add([]byte{0x0b, 0x0c})
 	f.Add([]byte{0x2a, 0x01, 0xff})
