@@ -32,6 +32,14 @@ type observerCalls struct {
 	calls  []wire.Told `pb:"2,enc=.Append,dec=wire.DecodeTold,type=wire.Told"`
 }
 
+// Revocation is a request of ServiceRevoke.
+//
+//pb:options append=Append decode=DecodeRevocation
+type Revocation struct {
+	Order byte    `pb:"1"`
+	About wire.ID `pb:"2=Kind 3=Key"`
+}
+
 // appendEmpty makes a check an operation without bytes.
 func appendEmpty(b []byte, n protowire.Number, _ *commit.Check) []byte { return appendBytes(b, n, nil) }
 

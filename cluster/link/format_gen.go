@@ -346,6 +346,59 @@ func takeObserverCalls(b []byte, v *observerCalls) (err error) {
 	return err
 }
 
+// Append appends the encoding to b.
+func (v Revocation) Append(b []byte) []byte { return putRevocation(b, &v) }
+
+// DecodeRevocation decodes the message Revocation. Bytes alias b, unless their field is copied.
+func DecodeRevocation(b []byte) (none Revocation, _ error) {
+	var v Revocation
+	if err := takeRevocation(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putRevocation(b []byte, v *Revocation) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.Order))
+	b = wire.AppendString(b, 2, string(v.About.Kind()))
+	b = wire.AppendString(b, 3, string(v.About.Key()))
+	return b
+}
+
+func takeRevocation(b []byte, v *Revocation) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(byte(raw)) != uint64(raw) {
+				return f.Errorf("%d does not fit into its type", raw)
+			}
+			v.Order = byte(raw)
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.About = wire.NewID(string(raw), v.About.Key())
+		case 3:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.About = wire.NewID(v.About.Kind(), string(raw))
+		}
+	}
+	return err
+}
+
 func putReportTurn(b []byte, v *ReportTurn) []byte {
 	b = wire.AppendString(b, 1, string(v.Kind))
 	b = wire.AppendString(b, 2, string(v.Key))

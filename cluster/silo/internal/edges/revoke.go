@@ -29,7 +29,7 @@ const orderAgain = 100 * time.Millisecond
 // OrderAll has each living silo obey that knows how. One that has died meanwhile has lost its sessions, or will before it
 // joins again.
 func (s *Edges) OrderAll(ctx context.Context, order byte, about wire.ID) error {
-	b := wire.AppendString(wire.AppendString(wire.AppendUint(nil, 1, order), 2, about.Kind()), 3, about.Key())
+	b := link.Revocation{Order: order, About: about}.Append(nil)
 	members := slices.DeleteFunc(s.Self.Views.Current().Living(), func(m view.Member) bool { return m.ID == s.Self.ID || versions.PredatesGuests(m) })
 	failures := make([]error, len(members))
 	var sent sync.WaitGroup
@@ -57,35 +57,23 @@ func (s *Edges) orderOne(ctx context.Context, m view.Member, b []byte) error {
 
 // ServeRevoke is the handler of link.ServiceRevoke.
 func (s *Edges) ServeRevoke(ctx context.Context, b []byte) ([]byte, error) {
-	var order byte
-	var kind, key string
-	err := wire.EachField(b, func(f wire.Field) (err error) {
-		switch f.Number {
-		case 1:
-			order, err = wire.DecodeUint[byte](f)
-		case 2:
-			kind, err = f.String()
-		case 3:
-			key, err = f.String()
-		}
-		return err
-	})
-	if err == nil && order == orderCatchUp {
+	r, err := link.DecodeRevocation(b)
+	if err == nil && r.Order == orderCatchUp {
 		return nil, s.catchUp(ctx)
 	}
 	host := s.Present()
 	if err != nil || host == nil {
 		return nil, err
 	}
-	switch order {
+	switch r.Order {
 	case OrderEndSessions:
-		host.EndSessions(key)
+		host.EndSessions(r.About.Key())
 	case orderRenewTickets:
-		host.RenewTickets(key)
+		host.RenewTickets(r.About.Key())
 	case OrderRecheck:
-		host.Recheck(wire.NewID(kind, key))
+		host.Recheck(r.About)
 	default:
-		return nil, fmt.Errorf("order %d about sessions: %w: upgrade this silo", order, wire.ErrUnsupported)
+		return nil, fmt.Errorf("order %d about sessions: %w: upgrade this silo", r.Order, wire.ErrUnsupported)
 	}
 	return nil, nil
 }
