@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	onDisk "github.com/martinelli-go/martinelli/cluster/disk"
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -55,25 +56,16 @@ func logKey(id wire.ID, seq uint64) []byte {
 
 func parseKey(b []byte) (id wire.ID, what byte, seq uint64, err error) {
 	bad := fmt.Errorf("record with a malformed name %x", b)
-	text := func() (string, bool) {
-		n, used := binary.Uvarint(b)
-		if used <= 0 || n > uint64(len(b)-used) {
-			return "", false
-		}
-		s := string(b[used:][:n])
-		b = b[used+int(n):]
-		return s, true
-	}
-	b = b[1:]
-	kind, ok := text()
-	if !ok {
+	kind, n := protowire.ConsumeString(b[1:])
+	if n < 0 {
 		return id, 0, 0, bad
 	}
-	key, ok := text()
-	if !ok || len(b) == 0 {
+	b = b[1+n:]
+	key, n := protowire.ConsumeString(b)
+	if n < 0 || n == len(b) {
 		return id, 0, 0, bad
 	}
-	id, what, b = wire.NewID(kind, key), b[0], b[1:]
+	id, what, b = wire.NewID(kind, key), b[n], b[n+1:]
 	switch {
 	case what == partLog && len(b) == 8:
 		return id, what, binary.BigEndian.Uint64(b), nil
