@@ -18,6 +18,12 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	return ctx.Err() == nil
 }
 
+// Wait is Sleep that returns the error of ctx.
+func Wait(ctx context.Context, d time.Duration) error {
+	Sleep(ctx, d)
+	return ctx.Err()
+}
+
 // Next returns the pause that follows another: twice as long, and at most longest.
 func Next(pause, longest time.Duration) time.Duration { return Doubled(pause, 1, longest) }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
@@ -32,10 +33,7 @@ func TestRequestsToSilosThatAreGone(t *testing.T) {
 			network := &actor.Network{}
 			self, other := node(t, network, "self"), node(t, network, "other")
 			other.Handle(ServiceReport, func(ctx context.Context, _ actor.Peer, _ []byte) ([]byte, error) {
-				select {
-				case <-time.After(c.takes):
-				case <-ctx.Done():
-				}
+				backoff.Sleep(ctx, c.takes)
 				return []byte("late"), nil
 			})
 			member := view.Member{Run: view.Run{ID: "store", Incarnation: 1}, Addr: "other", State: c.was}

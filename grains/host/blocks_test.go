@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -35,12 +36,7 @@ func TestALongBlockIsNotBrokenByBeingAskedAbout(t *testing.T) {
 				if err := g.call(ctx, b, work); err != nil {
 					return err
 				}
-				asked := time.NewTimer(200 * time.Millisecond) // ten times as long as a participant keeps still
-				defer asked.Stop()
-				select {
-				case <-asked.C:
-				case <-ctx.Done():
-				}
+				backoff.Sleep(ctx, 200*time.Millisecond) // ten times as long as a participant keeps still
 				return g.call(ctx, b, work)
 			})
 		})

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
@@ -171,10 +172,7 @@ func TestTheCallersContextReachesABlock(t *testing.T) {
 						} else { // the caller's cancellation would come in the same moment
 							w.network.Drop(w.silos[0].node.Addr(), w.silos[1].node.Addr(), true)
 						}
-						select {
-						case <-ctx.Done():
-						case <-time.After(2 * limit):
-						}
+						backoff.Sleep(ctx, 2*limit)
 						ended <- ctx.Err()
 						return ctx.Err()
 					})

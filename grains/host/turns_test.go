@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/txn"
@@ -245,10 +246,7 @@ func TestATurnIsGivenUpWhole(t *testing.T) {
 		}))
 	})
 	<-lost // the wound has reached the younger one
-	select {
-	case <-time.After(50 * time.Millisecond):
-	case <-ctx.Done():
-	}
+	backoff.Sleep(ctx, 50*time.Millisecond)
 	require.False(t, entered.Load(), "two turns of one grain at the same time")
 	close(let)
 	calls.Wait()

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
@@ -64,9 +65,7 @@ func serveIdle(ctx context.Context, p parent, args []string) error {
 		says  string
 	}{{1, "collecting"}, {n, "collected"}} {
 		for int(shop.Ended.Load()) < step.ended {
-			select {
-			case <-time.After(time.Millisecond):
-			case <-ctx.Done():
+			if !backoff.Sleep(ctx, time.Millisecond) {
 				return nil
 			}
 		}

@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/actor/porttest"
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
@@ -311,12 +312,7 @@ func (r *run) underLoad(ctx context.Context, f func(context.Context) error) erro
 }
 
 // hold waits.
-func hold(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-}
+func hold(ctx context.Context, d time.Duration) { backoff.Sleep(ctx, d) }
 
 // revive starts a silo that is down, an empty one where it refuses what was damaged.
 func (r *run) revive(ctx context.Context, s *member) {

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/cluster/edge/friends"
@@ -223,7 +224,7 @@ type final struct{ error }
 func insist(ctx context.Context, what string, try func(context.Context) error) (last error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	for pause := 25 * time.Millisecond; ; pause = min(2*pause, 400*time.Millisecond) {
+	for pause := 25 * time.Millisecond; ; pause = backoff.Next(pause, 400*time.Millisecond) {
 		bounded, cancel := context.WithTimeout(ctx, oneTry)
 		err := try(bounded)
 		cancel()
@@ -236,10 +237,8 @@ func insist(ctx context.Context, what string, try func(context.Context) error) (
 		if errors.As(err, new(final)) {
 			return last
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, pause) {
 			return last
-		case <-time.After(pause):
 		}
 	}
 }

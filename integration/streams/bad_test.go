@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
@@ -118,12 +119,7 @@ func numbers(n int) (all []string) {
 // wait is a method that takes as long as the event says.
 func wait(ctx context.Context, _, text string) error {
 	d, _ := time.ParseDuration(text) // other texts take no time
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return backoff.Wait(ctx, d)
 }
 
 // Eight keys are on all silos, so some are called from their own and some from another.

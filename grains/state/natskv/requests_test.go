@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/state/natskv"
 )
@@ -85,12 +86,10 @@ func TestLoadsAndSavesOutlastAnElection(t *testing.T) {
 	t.Parallel()
 	slow := func(ctx context.Context, serve func() error) error {
 		err := serve()
-		select {
-		case <-time.After(2200 * time.Millisecond):
-			return err
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, 2200*time.Millisecond) {
 			return ctx.Err()
 		}
+		return err
 	}
 	for name, fates := range map[string][]fate{
 		"no leader yet":             {noLeader, noLeader, served, noLeader, served},

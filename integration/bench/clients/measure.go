@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
@@ -77,12 +78,8 @@ func (p plan) measure(ctx context.Context, r *report.Report, results string, std
 }
 
 func wait(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	backoff.Sleep(ctx, d)
+	return context.Cause(ctx)
 }
 
 func (c *fleet) start(ctx context.Context, dir string) error {

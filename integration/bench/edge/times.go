@@ -6,17 +6,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
+func sleep(ctx context.Context, d time.Duration) error { return backoff.Wait(ctx, d) }
 
 // latencies are the medians and the 99th percentiles of rounds, in nanoseconds.
 type latencies struct {

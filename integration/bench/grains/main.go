@@ -28,6 +28,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/bench/grains/internal/clocks"
@@ -144,14 +145,7 @@ func (p plan) measure(ctx context.Context, r *report.Report, stderr io.Writer) (
 	setting := time.Since(began)
 	fmt.Fprintf(stderr, "%d reminders set in %v\n", p.clocks, setting.Round(time.Millisecond))
 
-	wait := func() error {
-		select {
-		case <-time.After(time.Duration(p.periods) * p.period):
-			return nil
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
+	wait := func() error { return backoff.Wait(ctx, time.Duration(p.periods)*p.period) }
 	clocks.Strikes.Begin(p.period)
 	if err := wait(); err != nil {
 		return err

@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/stream"
 	"github.com/martinelli-go/martinelli/grains/stream/natsstream"
 	"github.com/martinelli-go/martinelli/integration/bench/grains/internal/clocks"
@@ -132,7 +133,7 @@ func (p plan) streams(ctx context.Context, r *report.Report, stderr io.Writer) (
 		if time.Since(began) > time.Minute {
 			return fmt.Errorf("%d events of %d were delivered within a minute", clocks.Heard.Count(), p.beats*listeners)
 		}
-		if err := pause(ctx, time.Millisecond); err != nil {
+		if err := backoff.Wait(ctx, time.Millisecond); err != nil {
 			return err
 		}
 	}
@@ -162,18 +163,9 @@ func (p plan) streams(ctx context.Context, r *report.Report, stderr io.Writer) (
 func quiet(ctx context.Context) error {
 	for before := -1; before != clocks.Heard.Count(); {
 		before = clocks.Heard.Count()
-		if err := pause(ctx, time.Second); err != nil {
+		if err := backoff.Wait(ctx, time.Second); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/integration/bench/growth/internal/things"
@@ -178,9 +179,7 @@ func (p plan) variables(ctx context.Context, n int, _ string, take note) (err er
 	debug.FreeOSMemory() // or the runtime returns the garbage of all clusters so far while these silos are measured
 	var w report.Stopwatch
 	w.BeginAll()
-	select {
-	case <-time.After(p.idle):
-	case <-ctx.Done():
+	if !backoff.Sleep(ctx, p.idle) {
 		return context.Cause(ctx)
 	}
 	w.EndAll()
@@ -233,9 +232,7 @@ func (t *town) joined(ctx context.Context, n int) (took []time.Duration, longest
 			break
 		}
 		fetched.Store(int64(s.Variables))
-		select {
-		case <-time.After(time.Millisecond):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, time.Millisecond) {
 			err = fmt.Errorf("the silo has %d of %d variables: %w", t.silos[1].Stats().Variables, n, context.Cause(ctx))
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/cluster/edge/store"
 	"github.com/martinelli-go/martinelli/cluster/session"
@@ -28,12 +29,7 @@ func TestSlowAuthorizeDoesNotBlockADevice(t *testing.T) {
 		if c.Variable.Key() == "hangs" {
 			delay = time.Hour
 		}
-		select {
-		case <-time.After(delay):
-			return nil
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+		return backoff.Wait(ctx, delay)
 	}})
 	p := f.phone("ada", offline, onDisk(store.NewMemory()))
 	for i := range 60 {

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/backup"
 	"github.com/martinelli-go/martinelli/cluster/link"
@@ -132,9 +133,7 @@ func (c *Cluster) Await(ctx context.Context, wanted func(cluster.Migration) bool
 		if cancel(); err == nil && len(m.All) > 0 && !slices.ContainsFunc(m.All, func(m cluster.Migration) bool { return !wanted(m) }) {
 			return m.All, nil
 		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, 100*time.Millisecond) {
 			return m.All, fmt.Errorf("the migrations are %+v: %w", m, errors.Join(err, ctx.Err()))
 		}
 	}

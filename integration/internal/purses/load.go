@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
 // Load is callers that keep changing the states of the first purses. Each call must find what the call before has left.
@@ -55,10 +57,7 @@ func (l *Load) raise(ctx context.Context, c *Cluster, n int, at spot) {
 		if err != nil {
 			l.failed = append(l.failed, err)
 			l.mu.Unlock()
-			select {
-			case <-time.After(50 * time.Millisecond):
-			case <-ctx.Done():
-			}
+			backoff.Sleep(ctx, 50*time.Millisecond)
 			continue
 		}
 		if before != was && (tries == 0 || before != was+1) {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 )
@@ -91,12 +92,8 @@ func ask[T reading | overlay.Report](ctx context.Context, children []*child.Proc
 func (p *processes) now() time.Duration { return time.Since(p.began) }
 
 func (p *processes) wait(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	backoff.Sleep(ctx, d)
+	return context.Cause(ctx)
 }
 
 func (p *processes) connected(ctx context.Context) (bool, error) {

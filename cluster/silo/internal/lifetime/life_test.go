@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
 // A silo has left, and has spent the rest of its time on handing over.
@@ -16,11 +18,7 @@ func TestPartsCloseInOrderAfterTheDeadline(t *testing.T) {
 		closeAfter := func(ctx context.Context, left bool, work time.Duration) error {
 			s := New(nil, nil, nil)
 			s.Opened(func(ctx context.Context) error {
-				select {
-				case <-time.After(work):
-				case <-ctx.Done():
-				}
-				return ctx.Err()
+				return backoff.Wait(ctx, work)
 			})
 			s.Opened(func(context.Context) error { time.Sleep(time.Second); return nil }) // a slow disk
 			return s.Close(ctx, func() bool { return left })
