@@ -12,6 +12,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/edge/store"
 	"github.com/martinelli-go/martinelli/cluster/mesh"
 	"github.com/martinelli-go/martinelli/cluster/overlay"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
 var onlyAds = wants(mesh.Variable(Ads))
@@ -122,6 +124,47 @@ func TestAForwarderKeepsTheOnlyCopy(t *testing.T) {
 			})
 		})
 	}
+}
+
+// drain gives Drain half a minute.
+func (w *world) drain(ctx context.Context, n *mesh.Node) error {
+	ctx, cancel := context.WithCancel(ctx)
+	result := make(chan error, 1)
+	go func() { result <- n.Drain(ctx) }()
+	w.settle()
+	cancel()
+	return <-result
+}
+
+func TestDrainSucceedsOnlyWhenOthersHaveEverything(t *testing.T) {
+	simulate(t, fixedLinks(), func(ctx context.Context, t *testing.T, w *world) {
+		w.changes[1] = onlyAds
+		n := w.Node(w.Add(w.Add()))
+		require.NoError(t, Ads.On(n).Add(ctx, "beer"))
+		require.NoError(t, Shown.At(n, "wine").Add(ctx, 1))
+		err := w.drain(ctx, n)
+		require.ErrorIs(t, err, context.Canceled)
+		require.ErrorContains(t, err, "shown/wine (1 in all)")
+		require.ErrorIs(t, Shown.At(n, "wine").Add(ctx, 1), mesh.ErrNoInterest)
+
+		interrupted := make(chan error, 1)
+		go func() { interrupted <- n.Drain(ctx) }()
+		w.settle()
+		require.NoError(t, n.SetInterest(ctx))
+		w.settle()
+		require.ErrorContains(t, <-interrupted, "interrupted")
+		require.NoError(t, Shown.At(n, "wine").Add(ctx, 1))
+
+		w.restart(2, func(c *mesh.Config) { c.Grains = []grains.Kind{variable.SetKind(Ads, text)} })
+		require.ErrorContains(t, w.drain(ctx, w.Node(2)), "lacks the stored variable shown/wine")
+
+		w.restart(2, nil)
+		heir := w.Add(1)
+		require.NoError(t, w.drain(ctx, w.Node(2)))
+		w.sim.Crash(2)
+		w.restart(heir, nil)
+		counts(t, w.Node(heir), "wine", 2)
+	})
 }
 
 // gated is a store whose writes call a function first, if one waits.

@@ -66,6 +66,10 @@ func (n *Node) SetInterest(ctx context.Context, interests ...Interest) error {
 	if err != nil {
 		return err
 	}
+	return n.setScope(ctx, scope)
+}
+
+func (n *Node) setScope(ctx context.Context, scope spread.Scope) error {
 	return n.changeStore(ctx, func() error {
 		stored, err := n.loadDormant(ctx, scope)
 		if err != nil {

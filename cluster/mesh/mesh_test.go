@@ -87,6 +87,9 @@ func TestEachMembershipOverTLS(t *testing.T) {
 			counts(t, third, "wine", 3)
 			require.NoError(t, Shown.At(third, "wine").Add(ctx, 1))
 			require.NoError(t, Shown.At(second, "wine").Await(ctx, variable.AtLeast(4)))
+			require.NoError(t, Shown.At(third, "wine").Add(ctx, 1))
+			require.NoError(t, errors.Join(third.Drain(ctx), third.Close()))
+			require.NoError(t, Shown.At(second, "wine").Await(ctx, variable.AtLeast(5)))
 		})
 	}
 }

@@ -264,7 +264,7 @@ func (n *Node) wait(ctx context.Context, event <-chan struct{}) error {
 // Sync waits until the node has caught up with the neighbours that it exchanges changes with, and they have in memory what it
 // has written so far. A neighbour takes only what some node wants. Nodes further away may know more, or less. Without a
 // neighbour, Sync waits for one. It also waits for the undelivered variables that a connected node wants.
-// If ctx ends, the error says what is in the way.
+// If ctx ends, the error says what is in the way. Sync does not make it safe to leave for good: [Node.Drain] does.
 func (n *Node) Sync(ctx context.Context) error { return n.sync(ctx, false) }
 
 func (n *Node) sync(ctx context.Context, unlessAlone bool) error {
@@ -295,7 +295,7 @@ func (n *Node) Addr() string { return n.overlay.Self().Addr }
 const handOverTime, closeTime = 2 * time.Second, 30 * time.Second
 
 // Close ends the node's watches and processes, and lets go of its port and its store. It gives the neighbours up to two seconds
-// to take the last changes, its own and those of others. Call [Node.Sync] before to be sure of that. It stores the forwarded
+// to take the last changes, its own and those of others. Call [Node.Drain] before to be sure of that. It stores the forwarded
 // variables that no interested node has confirmed. It returns an error if a process or the store hangs for 30 seconds.
 func (n *Node) Close() error { return n.close() }
 

@@ -100,7 +100,15 @@ func (m *Machine) Stop() {
 // Undelivered counts the variables that wait for a receipt.
 func (m *Machine) Undelivered() int { return len(m.parcels) }
 
-// Abandon drops them.
+// OldestUndelivered names the one that has waited longest.
+func (m *Machine) OldestUndelivered() (id wire.ID, waits bool) {
+	if all := m.waiting(); len(all) > 0 {
+		return all[0].id, true
+	}
+	return id, false
+}
+
+// Abandon drops them all.
 func (m *Machine) Abandon() { m.parcels, m.outbox = nil, nil }
 
 // Delivering says whether one of them is wanted behind some link.
