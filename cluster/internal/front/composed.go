@@ -86,7 +86,7 @@ func (s composed) open(v *variable, c *contents) joiner {
 	object, root := v.lattice.New(), s.root(v)
 	show := func() ([]byte, error) { return v.show(root, object.State()) }
 	if formless(root) != "" {
-		show = func() ([]byte, error) { return v.marshal(object) }
+		show = func() ([]byte, error) { return v.marshal(root, object) }
 	}
 	return func(delta []byte) error {
 		if _, err := object.Join(delta); err != nil {
@@ -96,17 +96,6 @@ func (s composed) open(v *variable, c *contents) joiner {
 		c.value = string(json)
 		return err
 	}
-}
-
-// marshal shows a state as its own MarshalJSON does.
-func (v *variable) marshal(object wire.Object) ([]byte, error) {
-	state, ok := object.(interface{ Typed() any }).Typed().(interface{ MarshalJSON() ([]byte, error) })
-	if !ok {
-		return nil, Refuse(Unsupported, "variable %s has no JSON form. Give its type a method MarshalJSON", v.id.Kind())
-	}
-	json, err := state.MarshalJSON()
-	isBreak := func(b byte) bool { return b == '\n' || b == '\r' } // It would end a server-sent event.
-	return slices.DeleteFunc(json, isBreak), err
 }
 
 // show returns the state of a part as JSON.

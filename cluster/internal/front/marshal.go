@@ -1,0 +1,71 @@
+package front
+
+import (
+	"bytes"
+	"slices"
+	"strconv"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// marshal shows a state for which JSON has no form, by its own MarshalJSON.
+func (v *variable) marshal(t *transcode.Type, object wire.Object) ([]byte, error) {
+	state, ok := object.(interface{ Typed() any }).Typed().(interface{ MarshalJSON() ([]byte, error) })
+	if !ok {
+		return nil, Refuse(Unsupported, "variable %s has no JSON form. Give its type a method MarshalJSON", v.id.Kind())
+	}
+	if hidesParts(t) { // The generated MarshalJSON would show them.
+		return nil, Refuse(Unsupported, `JSON cannot leave fields out of variable %s, which has a %s. Give that the tag json:"-" too, or call a grain`, v.id.Kind(), formless(t))
+	}
+	json, err := state.MarshalJSON()
+	return forClients(json), err
+}
+
+// hidesParts says whether a lattice contains a struct of lattices that has a hidden field.
+func hidesParts(t *transcode.Type) bool {
+	hides := func(f transcode.Field) bool { return f.Name == transcode.Hidden || hidesParts(f.Type) }
+	return t.Class == transcode.Lattice && (slices.ContainsFunc(t.Fields, hides) || slices.ContainsFunc(t.Of, hidesParts))
+}
+
+// forClients quotes the integers that JavaScript would round. It drops line breaks, which would end a server-sent event.
+func forClients(json []byte) []byte {
+	out := make([]byte, 0, len(json))
+	for len(json) > 0 {
+		token := json[:tokenSize(json)]
+		json = json[len(token):]
+		if isLargeInteger(token) {
+			out = transcode.AppendText(out, string(token))
+		} else {
+			out = append(out, token...)
+		}
+	}
+	return slices.DeleteFunc(out, func(b byte) bool { return b == '\n' || b == '\r' })
+}
+
+const digits = "0123456789"
+
+// tokenSize returns the length of the string or number at the beginning of json, or else 1.
+func tokenSize(json []byte) int {
+	if json[0] != '"' {
+		return max(1, len(json)-len(bytes.TrimLeft(json, digits+"+-.eE")))
+	}
+	for at := 1; at < len(json); at++ {
+		switch json[at] {
+		case '\\':
+			at++
+		case '"':
+			return at + 1
+		}
+	}
+	return len(json)
+}
+
+func isLargeInteger(token []byte) bool {
+	magnitude := bytes.TrimPrefix(token, []byte("-"))
+	if len(magnitude) == 0 || len(bytes.TrimLeft(magnitude, digits)) > 0 {
+		return false
+	}
+	_, err := strconv.ParseUint(string(magnitude), 10, 53)
+	return err != nil
+}
