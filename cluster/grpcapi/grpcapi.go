@@ -157,7 +157,7 @@ func (s *server) addService(service protoreflect.ServiceDescriptor) error {
 		if at < 0 {
 			return errForeignFile
 		}
-		path, handler := (&method{s, kind.Name, kind.Methods[at], rpc}).handler()
+		path, handler := s.method(kind.Name, kind.Methods[at], rpc).handler()
 		s.mux.Handle(path, handler)
 		handlers[kind.Methods[at]] = handler
 	}

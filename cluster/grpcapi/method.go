@@ -8,6 +8,7 @@ import (
 	"math"
 	"net/http"
 	"net/url"
+	"slices"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -21,6 +22,24 @@ type method struct {
 	kind string
 	*transcode.Method
 	rpc protoreflect.MethodDescriptor
+	// lossy says that the .proto file has a field that would not pass through JSON.
+	lossy bool
+}
+
+func (s *server) method(kind string, m *transcode.Method, rpc protoreflect.MethodDescriptor) *method {
+	seen := map[*transcode.Type]bool{}
+	return &method{s, kind, m, rpc, hidesFields(m.Args, seen) || hidesFields(m.Result, seen)}
+}
+
+// hidesFields is Type.HidesFields for types that may contain themselves.
+func hidesFields(t *transcode.Type, seen map[*transcode.Type]bool) bool {
+	if t == nil || seen[t] {
+		return false
+	}
+	seen[t] = true
+	inPart := func(part *transcode.Type) bool { return hidesFields(part, seen) }
+	inField := func(f transcode.Field) bool { return f.Name == transcode.Hidden || inPart(f.Type) }
+	return slices.ContainsFunc(t.Fields, inField) || slices.ContainsFunc(t.Of, inPart)
 }
 
 // exchange is the HTTP request under a call. Connect does not pass it on, and a login may depend on any part of it.
@@ -84,6 +103,10 @@ func (m *method) response(json []byte) (*response, error) {
 
 // call asks the API, and returns the result in JSON. An iterator's elements go to yield.
 func (m *method) call(ctx context.Context, in *request, yield func([]byte) error) ([]byte, error) {
+	if m.lossy {
+		const detail = `gRPC cannot carry a field with json:"-", and the types of this method have one. Remove the tag, or call it by the HTTP API`
+		return nil, problem{Status: http.StatusNotImplemented, Name: "Unsupported", Fate: "not-run", Detail: detail}.asError()
+	}
 	outer := ctx.Value(exchangeKey{}).(exchange)
 	key, err := keyOf(outer.r.Header)
 	if err != nil {

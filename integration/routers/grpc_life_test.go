@@ -109,3 +109,34 @@ func TestGRPCInTheLifeOfACluster(t *testing.T) {
 		require.Equal(t, "10", at(2).call(deposit, "ada", "k1", 3))
 	})
 }
+
+func TestGRPCRefusesMethodsWithHiddenFields(t *testing.T) {
+	t.Parallel()
+	schema := web.GrainSchema()
+	schema.Types["Tree"] = wire.TypeSchema{Class: "struct", Fields: []wire.FieldSchema{
+		{Number: 1, Name: "Children", Type: "[]Tree"}, {Number: 2, Name: "Hash", Type: "string", JSON: "-"},
+	}}
+	schema.Types["[]Tree"] = wire.TypeSchema{Class: "slice", Of: []string{"Tree"}}
+	for _, i := range schema.Interfaces {
+		for at := range i.Methods {
+			switch m := &i.Methods[at]; m.Name {
+			case "Deposit":
+				m.Args[0].Type = "[]Tree"
+			case "Balance":
+				m.Result = "Tree"
+			}
+		}
+	}
+	var called []string
+	api := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		called = append(called, r.URL.Path)
+		_, _ = w.Write([]byte("7"))
+	})
+	rpc, err := grpcapi.New(api, grpcapi.Config{Grains: wire.WithSchema(schema, web.Grains()), Protos: []string{webProto(t)}})
+	require.NoError(t, err)
+	const unimplemented = "code 12"
+	for method, want := range map[string]string{"Account/Deposit": unimplemented, "Account/Balance": unimplemented, "Room/Knock": "7"} {
+		require.Equal(t, want, doors{api, rpc}.call(method, "ada", "", 1), method)
+	}
+	require.Equal(t, []string{"/grains/web.Room/-/Knock"}, called)
+}
