@@ -265,3 +265,22 @@ test("a burst of writes shows in batches, and a new watcher gets all of it", asy
   assert.deepEqual(line.shown.slice(64), [64, 200, 400, 600]);
   assert.deepEqual(later, [400, 600]);
 });
+
+test("a write with a key of its own waits for writes that are not yet stored", async () => {
+  const line = new Driven();
+  line.connect();
+  const both = Promise.all([line.store.write(counter, { increment: 1 }), line.store.drain({ idempotencyKey: "mine" })]);
+  for (const { id } of line.sent) {
+    line.listener.message({ type: "end", id });
+    await setImmediate();
+  }
+  await both;
+  assert.equal(line.sent.findLast((message) => message.type === "ask")?.ask.op, "flush");
+});
+
+test("a write with a key of its own goes on when the node fails to load", async () => {
+  const line = new Driven();
+  const turn = line.store.drain({ idempotencyKey: "mine" });
+  line.listener.down(new MartinelliError({ code: "Unsupported", message: "no worker", fate: "not-run" }));
+  await assert.doesNotReject(turn);
+});

@@ -122,12 +122,16 @@ export class Tab implements OfflineStore {
   }
 
   async flush(options?: CallOptions): Promise<void> {
-    if (this.#writes.first) await this.#write([], options); // It ends after all that are queued.
+    if (this.#writes.first) await this.#write([], this.#limits(options)); // It ends after all that are queued.
     await this.#ask({ op: "flush" }, options);
   }
 
   async drain(options?: CallOptions): Promise<void> {
-    if (!this.#failure) await this.flush(options);
+    try {
+      await this.flush(options);
+    } catch (error) {
+      if (!this.#failure) throw error; // Without a node there is nothing to wait for.
+    }
   }
 
   redo(...refusals: Refusal[]): Promise<void> {
