@@ -42,6 +42,7 @@ func (m *Machine) noteGrouped(kinds Kinds) {
 	if len(kinds) > len(m.meta.grouped) {
 		m.meta.grouped = kinds
 		m.storeMeta()
+		m.tellKeys() // more of them matter now
 	}
 }
 

@@ -66,7 +66,7 @@ func (m *Machine) endBatches() {
 	}
 }
 
-// hasServed says that a peer was sent all variables with a prefix that hold something.
+// hasServed says that a peer was sent all variables with a prefix that matter.
 func (m *Machine) hasServed(p *peer, prefix wire.ID) bool {
 	if !m.inRange(prefix) {
 		return false
@@ -75,7 +75,7 @@ func (m *Machine) hasServed(p *peer, prefix wire.ID) bool {
 		if !v.asked || !Under(id, prefix) {
 			continue
 		}
-		if w := p.wants[id]; !v.complete || (w == nil || !w.served) && !v.baseState().Empty() {
+		if w := p.wants[id]; !v.complete || (w == nil || !w.served) && m.matters(p, v) {
 			return false
 		}
 	}
@@ -132,7 +132,7 @@ func (m *Machine) takeArrivals(p *peer) {
 			continue
 		}
 		v := m.variable(a.share.Variable)
-		inTime := moves || a.cut >= m.meta.cut && a.cut != unknownCut
+		inTime := moves || a.cut != unknownCut && (a.cut >= m.meta.cut || v.staysEmpty(a.share))
 		if a.based(p) && m.meta.grouped.Has(v.id) && !v.complete && !(inTime && m.mayBegin(v)) && !m.config.faults.oldCopies.On() {
 			a.asked.spurned = true
 		}
@@ -151,6 +151,18 @@ func (m *Machine) takeArrivals(p *peer) {
 		}
 	}
 	m.moveTo(in.cut.Position)
+}
+
+// staysEmpty says that a key of a range was empty at the cut of the bases, and that a peer's earlier copy of it is empty too.
+func (v *variable) staysEmpty(s *Share) bool {
+	if !v.newKey || v.complete {
+		return false
+	}
+	state := v.empty()
+	for _, delta := range s.Deltas {
+		_, _ = state.Join(delta) // taking it reports what cannot be read
+	}
+	return state.Empty()
 }
 
 // based says that the base has all that the peer's had, if it takes the deltas of an arrival.

@@ -49,8 +49,9 @@ type Friends struct {
 	owner       commit.Owner
 	aliases     map[crdt.Actor]crdt.Actor // of this principal's openings, and back
 
-	commons map[wire.ID]*common
-	tagged  map[commit.Tag]*common
+	commons  map[wire.ID]*common
+	tagged   map[commit.Tag]*common
+	removing []wire.ID // see reviewLater
 	shelf
 
 	links      []*friendLink
@@ -83,6 +84,7 @@ type FriendSend struct {
 const (
 	identityKey    = "fi" // Identity
 	carriedPrefix  = 'p'  // and a place: Carried
+	removalPrefix  = 'r'  // and a place: a storedBatch of this package
 	statementsFrom = "fs" // and a name: Stated
 )
 
@@ -106,6 +108,8 @@ func (f *Friends) load(key string, value []byte) (err error) {
 		return err
 	case len(key) == 10 && key[1] == carriedPrefix:
 		return f.loadParcel(binary.BigEndian.Uint64([]byte(key[2:])), value)
+	case len(key) == 10 && key[1] == removalPrefix:
+		return f.loadRemoval(binary.BigEndian.Uint64([]byte(key[2:])), value)
 	case len(key) > 2 && key[:2] == statementsFrom:
 		return f.loadStatement(value)
 	}
@@ -158,6 +162,7 @@ func (f *Friends) startedOver() {
 	f.identity = friend.Identity{Seed: seed, Shares: f.identity.Shares}
 	for _, c := range f.sorted() {
 		f.dropStatement(c)
+		f.dropRemovals(c)
 	}
 	f.giveUp(func(*parcel) bool { return true })
 	f.Forget()
@@ -341,6 +346,7 @@ func (f *Friends) step() {
 	if f.unsifted {
 		f.sift()
 	}
+	f.reviewRemovals()
 	f.ask()
 	for _, l := range f.links {
 		f.offer(l)

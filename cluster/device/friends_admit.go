@@ -55,9 +55,7 @@ func (f *Friends) refusedHere(p *parcel) bool {
 	}
 	receipted := func(one member) (refused bool) {
 		if v := f.m.variables[one.Variable]; v != nil {
-			if r := find(v.receipts, one.Opening.Name); r != nil {
-				_, refused = r.Refused(one.Number)
-			}
+			_, refused = f.m.fate(v, one.Change)
 		}
 		return refused
 	}

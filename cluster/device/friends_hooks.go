@@ -19,6 +19,7 @@ type friendly interface {
 	// baseMoved follows a delta that was news to a base.
 	baseMoved(v *variable, delta []byte)
 	logged(*variable, *entry)
+	unlogged(*variable, *entry)
 	baseDropped(*variable)
 	startedOver()
 
@@ -33,8 +34,8 @@ type friendly interface {
 	forSilo(v *variable, op []byte) []byte
 	// ties says that a log must not go to peers, which would hand it in without the friend's change that it has observed.
 	ties(*variable) bool
-	// states says that the statement of a variable counts a change of this principal.
-	states(*variable, commit.Change) bool
+	// fate says what the statement of its variable knows of a change of this principal.
+	fate(*commit.Change) (counted, refused bool)
 	// carries says that a friend's change waits which came before a mark.
 	carries(mark uint64) bool
 	// whyWaiting says why the silo has not taken such changes; "" if nothing is known to be wrong.

@@ -10,6 +10,12 @@ func (f *Friends) layer(v *variable) {
 	for _, one := range f.common(v.id).layer {
 		v.join(f.effect(v, one))
 	}
+	for _, r := range f.common(v.id).removals { // a friend may have brought the addition back
+		e := &entry{Change: r.Change}
+		if delta, _ := f.m.effect(v, e, nil, false); !e.found.Rows && !e.found.Stamps {
+			v.join(delta)
+		}
+	}
 }
 
 func (f *Friends) otherName(v *variable, run crdt.Run, each func(crdt.Run)) {

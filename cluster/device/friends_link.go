@@ -284,6 +284,7 @@ func (f *Friends) hearParcel(l *friendLink, signed []byte) error {
 	if l.has(p); f.hasAll(p) {
 		return nil
 	}
+	l.spent += time.Duration(len(p.Locators)*len(f.identity.Shares)) * reviewCostEach
 	if !f.wants(p, now) {
 		l.missed = true
 		return nil

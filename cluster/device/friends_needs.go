@@ -8,6 +8,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -64,13 +65,55 @@ func (f *Friends) needs(p *parcel) (needs []friend.Need) {
 	return f.withCounted(p, needs)
 }
 
+// locate says in which shares the needs of a group are. A friend may have one in a range, and not have heard of its key.
+func (f *Friends) locate(body *friend.Parcel) {
+	if !body.Changes[0].Grouped() {
+		return
+	}
+	for i, n := range body.Needs {
+		changes := f.strands[strand{n.Variable, n.Alias}]
+		if len(changes) == 0 { // it is of a variable of the group
+			continue
+		}
+		locator := f.locator(changes[0].Variable)
+		at := slices.IndexFunc(body.Locators, func(l []byte) bool { return bytes.Equal(l, locator) })
+		if at < 0 && locator != nil {
+			at, body.Locators = len(body.Locators), append(body.Locators, locator)
+		}
+		body.Needs[i].Locator = uint64(at + 1)
+	}
+}
+
+// locator returns that of the narrowest share with a variable; nil if there is none.
+func (f *Friends) locator(id wire.ID) (longest []byte) {
+	for _, s := range f.identity.Shares {
+		if s.Scope.Covers(id) && len(s.Veil.Locator) > len(longest) {
+			longest = s.Veil.Locator
+		}
+	}
+	return longest
+}
+
+// rangeTest returns a function that says whether a locator of a parcel overlaps with a range that the device shares. It looks at
+// each once, because that takes a hash for each range.
+func (f *Friends) rangeTest(p *parcel) func(locator uint64) bool {
+	known := map[uint64]bool{0: false}
+	return func(n uint64) bool {
+		if _, is := known[n]; !is && n <= uint64(len(p.Locators)) {
+			known[n] = slices.ContainsFunc(f.identity.Shares, func(s friend.Share) bool { return s.Overlaps(f.config.Scheme, p.Locators[n-1]) })
+		}
+		return known[n]
+	}
+}
+
 // met says whether the device has what a friend's parcel needs, of the variables that it shares.
 func (f *Friends) met(p *parcel) bool {
+	inRange := f.rangeTest(p)
 	return f.judge.Passes(friend.ParcelNeeds, !slices.ContainsFunc(p.Needs, func(n friend.Need) bool {
 		c := f.tagged[n.Variable]
 		if i := slices.IndexFunc(p.members, func(one member) bool { return one.strand.variable == n.Variable }); i >= 0 {
 			c = f.commons[p.members[i].Variable]
-		} else if c == nil || p.unknown[n.Variable] {
+		} else if p.unknown[n.Variable] || c == nil && !inRange(n.Locator) {
 			p.unknown[n.Variable] = true
 			return false
 		}

@@ -18,6 +18,7 @@ type parcel struct {
 	beyond  []excess // of what was signed
 	sized   bool     // beyond is known
 	kept    bool     // see keepWhole
+	final   bool     // it repeats a removal, and nothing is left to miss
 	friend.Carried
 
 	*friend.Opened // nil for one in the logs; the rest is about a friend's
@@ -172,6 +173,7 @@ func (f *Friends) sign(p *parcel, now int64) {
 		body.Changes, body.Bases = append(body.Changes, *one.Change), append(body.Bases, f.commons[one.Variable].lineage().Head())
 	}
 	body.Needs, body.Past = f.needs(p), (&Past{Marks: f.m.meta.marks}).Append(nil)
+	f.locate(&body)
 	b := body.Append(nil)
 	if !friend.IsUnit(body.Changes) || len(body.Needs) > friend.MaxNeeds || len(b)+grant.SignatureSize > friend.MaxParcel {
 		return
@@ -297,7 +299,9 @@ func (f *Friends) accept(p *parcel) {
 	f.shelve(p)
 	f.storeParcel(p)
 	f.lay(p, func(v *variable, one member) {
-		if v.shown != nil || v.trail != nil {
+		if len(f.commons[v.id].removals) > 0 {
+			v.rebuild()
+		} else if v.shown != nil || v.trail != nil {
 			m.apart(v)
 			v.trail.add(v.join(f.effect(v, one)))
 		}
@@ -427,6 +431,9 @@ func (f *Friends) relayer(c *common) {
 		v.ofFriends, m.ofFriends = n, m.ofFriends+n-v.ofFriends
 		v.rebuild()
 		m.changed(v)
+	}
+	if len(c.removals) > 0 {
+		f.reviewLater(c.id)
 	}
 	c.tied = v.ofFriends > 0 && slices.ContainsFunc(v.log, func(e *entry) bool { return f.observesFriend(f.memberOf(e)) })
 	if !f.follows(v) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 	"github.com/martinelli-go/martinelli/cluster/internal/grant"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // The simulator meets each of these in one of many thousand histories.
@@ -78,4 +79,102 @@ func TestAFriendDoesNotBringARefusedGroupBack(t *testing.T) {
 	s.connect(s.alice)
 	s.rest()
 	require.False(t, admitted())
+}
+
+func TestAPeerDoesNotBringBackAGroupThatAStatementRefuses(t *testing.T) {
+	t.Parallel()
+	s := newScene("set", partyPlan{twin: true})
+	twin := s.guests[3]
+	twin.drafts = s.addToAll(twin.Machine, forAll[0], forNobody)
+	s.sync(twin)
+	refused := commit.HandIn{Shared: true}
+	for _, e := range twin.Machine.logged(0) {
+		c := e.Change
+		c.Op, c.Refusal = nil, commit.CauseDenied
+		refused.Changes = append(refused.Changes, c)
+	}
+	s.handIn("alice", refused)
+	s.connect(s.alice)
+	s.do(s.alice, forAll[0], adding(2))
+	s.disconnect(s.alice)
+	s.meet(twin, s.alice)
+	twin.f.Part(s.met) // or the statement could tell it first
+	s.drain()
+	require.Len(t, s.alice.variables[forNobody].log, 1)
+	require.Zero(t, filled(s.alice.Machine, forNobody))
+}
+
+func TestAPeerPassesOnAKeyThatAGroupHasLeftEmpty(t *testing.T) {
+	t.Parallel()
+	s := newScene("rwset", partyPlan{twin: true, prefix: true})
+	twin := s.guests[3]
+	s.alice.f.Unshare(grant.Scope{Variable: forAllKeys, Prefix: true})
+	twin.Presume(forAll[0])
+	group := twin.NewGroup()
+	ok(twin.Add(group, forAll[0], s.op(removing(1))))
+	ok(twin.Add(group, forNobody, s.op(adding(1))))
+	twin.drafts = must(twin.MakeGroup(group))
+	s.connect(twin)
+	s.rest()
+	for s.meet(twin, s.alice); filled(s.alice.Machine, forNobody) == 0; {
+		require.True(t, s.happen())
+	}
+	s.part(twin, s.alice)
+	s.alice.Presume(forAll[0])
+	s.do(s.alice, forAll[0], adding(1))
+	s.connect(s.alice)
+	s.rest()
+	require.Equal(t, "[1]", s.atSilo(forAll[0]), "the addition follows the group's removal")
+}
+
+func TestAGroupWaitsForAChangeOfAnUnknownKey(t *testing.T) {
+	t.Parallel()
+	for _, narrow := range []bool{false, true} {
+		s := newScene("set", partyPlan{prefix: true, narrow: narrow})
+		s.bob.Presume(forAll[1])
+		s.do(s.bob, forAll[1], adding(1))
+		s.bob.drafts = s.addToAll(s.bob.Machine, forTwo)
+		s.sync(s.bob)
+		group := s.bob.f.parcels[1]
+		s.bob.f.sign(group, s.now)
+		s.deliver(s.meet(s.mallory, s.alice), friend.Message{Parcels: [][]byte{group.Signed}})
+		require.Zero(t, s.alice.Count())
+		s.meet(s.alice, s.bob)
+		s.rest()
+		require.Equal(t, 2, filled(s.alice.Machine, forAll[1], forTwo))
+	}
+}
+
+func TestARemovalReachesAnAdditionThatComesLate(t *testing.T) {
+	t.Parallel()
+	for addsAgain, want := range map[bool]string{false: "[]", true: "[1]"} {
+		s := newScene("set", partyPlan{})
+		s.meet(s.alice, s.bob)
+		s.do(s.alice, forAll[0], adding(1))
+		s.part(s.alice, s.bob)
+		s.do(s.bob, forAll[0], removing(1))
+		s.jammed = "alice"
+		s.connect(s.bob)
+		s.rest()
+		require.Zero(t, s.bob.Count(), "he has given the addition up")
+		s.sync(s.bob)
+		s.crash(s.bob)
+		s.meet(s.alice, s.bob)
+		s.drain()
+		require.Equal(t, 1, s.bob.Count())
+		require.Equal(t, "[]", s.read(s.bob).elements)
+
+		if addsAgain {
+			s.do(s.alice, forAll[0], adding(1))
+		}
+		s.connect(s.alice)
+		for s.happen() {
+			require.Equal(t, want, s.read(s.bob).elements)
+		}
+		s.rest()
+		require.Equal(t, want, s.atSilo(forAll[0]))
+		s.sync(s.bob)
+		s.crash(s.bob)
+		require.Empty(t, s.bob.f.commons[forAll[0]].removals)
+	}
 }

@@ -31,7 +31,8 @@ type common struct {
 	doubts   int    // how many are to come before the device knows whether the silos have what it has given up
 	unfit    string // why the silo gives none
 
-	next *coming // waits for the silo's cut
+	removals []*removal // that may have missed an addition
+	next     *coming    // waits for the silo's cut
 }
 
 func (f *Friends) common(id wire.ID) *common {
@@ -147,9 +148,14 @@ func (f *Friends) granted(id wire.ID, now int64) bool {
 	return f.judge.Allows(f.grants, id, false, now) >= 0
 }
 
-func (f *Friends) states(v *variable, c commit.Change) bool {
-	common := f.commons[v.id]
-	return common != nil && c.Number <= common.receipt(f.alias(f.owner, c.Opening.Name)).Count
+func (f *Friends) fate(c *commit.Change) (counted, refused bool) {
+	common := f.commons[c.Variable]
+	if common == nil {
+		return false, false
+	}
+	r := common.receipt(f.alias(f.owner, c.Opening.Name))
+	_, refused = r.Refused(c.Number)
+	return c.Number <= r.Count, refused
 }
 
 func statementKey(id wire.ID) string { return statementsFrom + headerKey(id)[1:] }
@@ -181,6 +187,7 @@ func (f *Friends) dropStatement(c *common) {
 // forget drops all that Friends knows of a variable.
 func (f *Friends) forget(c *common) {
 	f.dropStatement(c)
+	f.dropRemovals(c)
 	delete(f.commons, c.id)
 	delete(f.tagged, c.tag)
 }

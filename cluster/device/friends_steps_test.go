@@ -1,7 +1,6 @@
 package device
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/grant"
@@ -145,13 +144,6 @@ func (g *guest) shows(all ...wire.ID) (shown ids) {
 	return shown
 }
 
-// withheld says that a group among some changes follows one of Mallory's that is not among the known. A friend shows that group only
-// if it has not heard of the other variable, and cannot hand it in.
-func (p *party) withheld(some, known ids) bool {
-	kept := p.mallory.made &^ known
-	return slices.ContainsFunc(p.groups, func(g partyGroup) bool { return g.members&some != 0 && g.after&kept != 0 })
-}
-
 // picnic checks that two friends get all of each other without a silo, and that one of them hands all in.
 func (p *party) picnic() {
 	for _, g := range p.guests {
@@ -167,8 +159,7 @@ func (p *party) picnic() {
 	}
 	hers, his := p.alice.shows(ready...), p.bob.shows(ready...)
 	hindered := p.shaken || p.lapsed || p.private || len(p.groups) > 0 && (p.plan.twin || len(ready) < 3)
-	p.require(hers == his || hindered || p.withheld(hers^his, hers|his), "alice shows %b, and bob %b", hers, his)
-	hindered = hindered || p.withheld(his, his|p.applied)
+	p.require(hers == his || hindered, "alice shows %b, and bob %b", hers, his)
 	if hindered && p.r.IntN(16) > 0 { // Bob's patience takes many ticks
 		return
 	}

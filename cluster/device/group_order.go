@@ -224,8 +224,8 @@ func (m *Machine) adoptGroup(p *peer, g *Grouped, bytes int) (grown []*variable)
 		v := m.variable(c.Variable)
 		if !m.has(v, c) {
 			lacking = append(lacking, c)
-		} else if r := find(v.receipts, c.Opening.Name); r != nil && !refused {
-			_, refused = r.Refused(c.Number)
+		} else if !refused {
+			_, refused = m.fate(v, &c)
 		}
 		m.tidy(v)
 	}

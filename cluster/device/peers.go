@@ -27,9 +27,10 @@ type peer struct {
 	branch
 
 	can      Abilities
-	passed   uint64    // the turn up to which all logs were offered to it, because of groups
-	prefixes []wire.ID // that it holds
-	rest     uint64    // the group at which offers have stopped, because a part of it has left the logs
+	passed   uint64           // the turn up to which all logs were offered to it, because of groups
+	prefixes []wire.ID        // that it holds
+	rest     uint64           // the group at which offers have stopped, because a part of it has left the logs
+	released map[wire.ID]bool // variables of this device that it has given up, and is not told of while they are empty
 	arrivals arrivals
 }
 
@@ -61,6 +62,7 @@ const maxPeerWants = 1 << 16
 func (m *Machine) Meet(id PeerID) {
 	p := &peer{id: id, marked: m.marked - 1, wants: map[wire.ID]*want{}, has: map[commit.Sequence]uint64{}, looked: map[wire.ID]uint64{}, asked: map[wire.ID]*asked{}}
 	p.pruned, p.weighed, p.heavy = map[crdt.Actor]bool{}, map[wire.ID]uint64{}, map[wire.ID]bool{}
+	p.released = map[wire.ID]bool{}
 	m.peers, m.out.Moved = append(m.peers, p), true
 	all := m.sorted()
 	m.want(p, slices.Clone(all))
@@ -141,7 +143,7 @@ func (m *Machine) fromPeer(p *peer, message Message) error {
 	m.takeMarks(p.id, message.Past)
 	for _, id := range message.Release {
 		if delete(p.wants, id); p.asked[id] != nil {
-			p.asked[id].served = false
+			p.asked[id].served, p.released[id] = false, true
 		}
 	}
 	for _, c := range message.Counts {
@@ -150,6 +152,7 @@ func (m *Machine) fromPeer(p *peer, message Message) error {
 	m.takeTrees(p, message)
 	if f := message.Fetch; f != nil {
 		for _, w := range f.Wants {
+			delete(p.released, w.Variable)
 			p.wants[w.Variable] = &want{number: f.Number, digest: w.Digest}
 			if v := m.variables[w.Variable]; v != nil {
 				m.serve(p, v)
@@ -392,12 +395,21 @@ func (m *Machine) absorbShared(v *variable, s shared) {
 	}
 }
 
+// fate says what the receipts of a base, or those of its statement, know of a change of this principal.
+func (m *Machine) fate(v *variable, c *commit.Change) (counted, refused bool) {
+	if m.friends != nil {
+		counted, refused = m.friends.fate(c)
+	}
+	if r := find(v.receipts, c.Opening.Name); r != nil && c.Number <= r.Count {
+		_, listed := r.Refused(c.Number)
+		return true, refused || listed
+	}
+	return counted, refused
+}
+
 // has says whether the device has a change, or has had it.
 func (m *Machine) has(v *variable, c commit.Change) bool {
-	if m.friends != nil && m.friends.states(v, c) {
-		return true
-	}
-	if r := find(v.receipts, c.Opening.Name); r != nil && c.Number <= r.Count || m.made[c.Sequence()] != nil || c.Opening.Name == m.opening.Name {
+	if counted, _ := m.fate(v, &c); counted || m.made[c.Sequence()] != nil || c.Opening.Name == m.opening.Name {
 		return true
 	}
 	if slices.ContainsFunc(v.back, func(e *entry) bool { return e.Opening.Name == c.Opening.Name }) {

@@ -274,10 +274,26 @@ func (m *Machine) takeFollow(p *peer, f Follow) {
 	}
 }
 
+func (m *Machine) tellKeys() {
+	if !PeersLinked {
+		return
+	}
+	for _, p := range m.peers {
+		for _, v := range m.sorted() {
+			m.tellKey(p, v)
+		}
+	}
+}
+
+// matters says whether a peer must not take a key of a range for new. One that reads as empty may have the removals of a group.
+func (m *Machine) matters(p *peer, v *variable) bool {
+	return !v.baseState().Empty() || !isEmpty(v) && m.meta.grouped.Has(v.id) && !p.released[v.id]
+}
+
 // tellKey names a variable to a peer that holds one of its prefixes, and has not asked for it.
 func (m *Machine) tellKey(p *peer, v *variable) {
 	for _, prefix := range p.prefixes {
-		if Under(v.id, prefix) && p.wants[v.id] == nil && m.unreadable(v) == nil && !v.baseState().Empty() {
+		if Under(v.id, prefix) && p.wants[v.id] == nil && m.unreadable(v) == nil && m.matters(p, v) {
 			m.send(p.id, Message{Listed: &Listed{Prefix: prefix, Keys: []string{v.id.Key()}}})
 			return
 		}

@@ -116,7 +116,9 @@ func (m *Machine) absorb(v *variable, from *peer, deltas [][]byte, receipts []Re
 			return false
 		}
 		taken = append(taken, e)
-		m.unlog(v, e)
+		if m.unlog(v, e); m.friends != nil {
+			m.friends.unlogged(v, e)
+		}
 		m.refuse(e, "")
 		return true
 	})

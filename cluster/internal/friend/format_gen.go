@@ -28,6 +28,9 @@ func putParcel(b []byte, v *Parcel) []byte {
 		b = wire.Sealed(putNeed(b, &v.Needs[i]), len(b))
 	}
 	b = wire.AppendBytes(b, 6, v.Past)
+	for i := range v.Locators {
+		b = protowire.AppendBytes(append(b, 0x3a), v.Locators[i])
+	}
 	return b
 }
 
@@ -84,6 +87,15 @@ func takeParcel(b []byte, v *Parcel) (err error) {
 				return bad
 			}
 			v.Past = []byte(raw)
+		case 7:
+			if len(v.Locators) >= MaxScopes {
+				return f.Errorf("more than %d locators", MaxScopes)
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Locators = append(v.Locators, []byte(raw))
 		}
 	}
 	return err
@@ -98,6 +110,7 @@ func putNeed(b []byte, v *Need) []byte {
 	}
 	b = wire.AppendUint(b, 3, uint64(v.Number))
 	b = wire.AppendUint(b, 4, uint64(v.Dots))
+	b = wire.AppendUint(b, 5, uint64(v.Locator))
 	return b
 }
 
@@ -131,6 +144,12 @@ func takeNeed(b []byte, v *Need) (err error) {
 				return bad
 			}
 			v.Dots = uint64(raw)
+		case 5:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Locator = uint64(raw)
 		}
 	}
 	return err
@@ -727,6 +746,8 @@ func putResult(b []byte, v *Result) []byte {
 	b = wire.AppendBytes(b, 4, v.State)
 	b = wire.AppendBytes(b, 5, v.Veil.Grant)
 	b = wire.AppendBytes(b, 6, v.Veil.Labels)
+	b = wire.AppendBytes(b, 7, v.Veil.Locator)
+	b = wire.AppendBytes(b, 8, v.Veil.Secret)
 	return b
 }
 
@@ -777,6 +798,18 @@ func takeResult(b []byte, v *Result) (err error) {
 				return bad
 			}
 			v.Veil.Labels = []byte(raw)
+		case 7:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Veil.Locator = []byte(raw)
+		case 8:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Veil.Secret = []byte(raw)
 		}
 	}
 	return err
@@ -864,6 +897,8 @@ func putShare(b []byte, v *Share) []byte {
 	b = wire.AppendBytes(b, 2, v.Grant)
 	b = wire.AppendBytes(b, 3, v.Veil.Grant)
 	b = wire.AppendBytes(b, 4, v.Veil.Labels)
+	b = wire.AppendBytes(b, 5, v.Veil.Locator)
+	b = wire.AppendBytes(b, 6, v.Veil.Secret)
 	return b
 }
 
@@ -901,6 +936,18 @@ func takeShare(b []byte, v *Share) (err error) {
 				return bad
 			}
 			v.Veil.Labels = []byte(raw)
+		case 5:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Veil.Locator = []byte(raw)
+		case 6:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Veil.Secret = []byte(raw)
 		}
 	}
 	return err

@@ -56,6 +56,8 @@ type Parcel struct {
 	Bases []grant.Point `pb:"4,limit=MaxBatch,enc=.Append,dec=grant.DecodePoint,type=grant.Point"`
 	Needs []Need        `pb:"5,limit=MaxNeeds"`
 	Past  []byte        `pb:"6"` // the author's device.Past
+	// Locators are those of the author's shares that have the variables of the needs: see Veil.
+	Locators [][]byte `pb:"7,limit=MaxScopes"`
 }
 
 func addChange(all []commit.Change, f wire.Field) ([]commit.Change, error) {
@@ -75,6 +77,7 @@ type Need struct {
 	Alias    crdt.Actor `pb:"2,fixed"`
 	Number   uint64     `pb:"3"`
 	Dots     uint64     `pb:"4"` // the last one of that change
+	Locator  uint64     `pb:"5"` // which of the parcel's, from 1; 0 for none
 }
 
 func decodeTag(f wire.Field) (none commit.Tag, _ error) {
@@ -216,7 +219,7 @@ type Result struct {
 	Reason  string  `pb:"2"`
 	Signed  []byte  `pb:"3"` // a grant or a statement
 	State   []byte  `pb:"4"`
-	Veil    Veil    `pb:"5=Grant 6=Labels"`
+	Veil    Veil    `pb:"5=Grant 6=Labels 7=Locator 8=Secret"`
 }
 
 // Outcome is the kind of a Result. The numbers travel.
@@ -249,7 +252,7 @@ type Identity struct {
 type Share struct {
 	Scope grant.Scope `pb:"1,enc=.Append,dec=grant.DecodeScope,type=grant.Scope"`
 	Grant []byte      `pb:"2"`
-	Veil  Veil        `pb:"3=Grant 4=Labels"`
+	Veil  Veil        `pb:"3=Grant 4=Labels 5=Locator 6=Secret"`
 }
 
 // Carried is a friend's signed parcel, as a device stores it.

@@ -68,7 +68,7 @@ func TestAParcelIsOneWholeUnit(t *testing.T) {
 func FuzzMessagesOfStrangers(f *testing.F) {
 	id, one := change.Variable, []byte{1}
 	request := Request{Key: one, Scopes: []grant.Scope{{Variable: id}}, Wants: []Want{{id, one}}, Parcels: [][]byte{one}}
-	parcel := Parcel{Grants: [][]byte{one}, Changes: []commit.Change{change}, Bases: []grant.Point{{Era: 1}}, Needs: []Need{{commit.Tag{1}, 1, 1, 1}}, Past: one}
+	parcel := Parcel{Grants: [][]byte{one}, Changes: []commit.Change{change}, Bases: []grant.Point{{Era: 1}}, Needs: []Need{{commit.Tag{1}, 1, 1, 1, 1}}, Past: one, Locators: [][]byte{one}}
 	message := Message{
 		Hello: &Hello{one, [][]byte{one}, one}, Inventory: &Inventory{[]Have{{Variable: id, Number: 1}}},
 		Stated: []Stated{{one, one}}, Parcels: [][]byte{one},

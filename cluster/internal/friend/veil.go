@@ -1,6 +1,7 @@
 package friend
 
 import (
+	"bytes"
 	"encoding/hex"
 	"slices"
 
@@ -18,10 +19,15 @@ type Veil struct {
 	Grant []byte
 	// Labels has one for each scope that around returns.
 	Labels []byte
+	// Locator is the scope's label, followed by a mark for each range around it. A mark is a hash of that label under the range's
+	// Secret. The labels of those ranges would not do: with grants for keys of their choice, anybody could spell the name out.
+	Locator []byte
+	// Secret comes only with a grant for a range.
+	Secret []byte
 }
 
 const (
-	labelSize = 16
+	labelSize, markSize = 16, 4
 	// MaxOverlap is the longest prefix of a range that is matched with narrower scopes, in bytes. It bounds the labels of a grant.
 	MaxOverlap = 128
 )
@@ -40,14 +46,40 @@ func around(s grant.Scope) []grant.Scope {
 func veil(authority grant.Signer, g grant.Grant) (v Veil) {
 	secret := authority.Hash(slices.Concat([]byte("martinelli-friends/labels"), authority.Secret))
 	keyed := secret[:]
-	for _, s := range around(g.Scope) {
+	for i, s := range around(g.Scope) {
 		keyed = s.Append(keyed[:len(secret)])
-		sum := authority.Hash(keyed) // half of it stays unknown, so nobody can extend it
+		sum := authority.Hash(keyed) // half of it stays unknown, so nobody can extend it, or make the range's secret
 		v.Labels = append(v.Labels, sum[:labelSize]...)
+		ofRange := authority.Hash(sum[:])
+		if i > 0 {
+			v.Locator = append(v.Locator, mark(authority.Scheme, ofRange[:labelSize], v.Labels[:labelSize])...)
+		} else if v.Locator = slices.Clone(v.Labels); s.Prefix {
+			v.Secret = ofRange[:labelSize]
+		}
 	}
 	g.Scope = grant.Scope{Variable: wire.NewID("", hex.EncodeToString(v.Labels[:labelSize]))}
 	v.Grant = authority.Seal(grant.OfGrant, g.Append(nil))
 	return v
+}
+
+func mark(s grant.Scheme, secret, label []byte) []byte {
+	sum := s.Hash(slices.Concat(secret, label))
+	return sum[:markSize]
+}
+
+// Overlaps says whether a share is a range that has keys in common with the scope of a locator.
+func (s Share) Overlaps(scheme grant.Scheme, locator []byte) bool {
+	if !s.Scope.Prefix || len(locator) < labelSize {
+		return false
+	}
+	label, marks := locator[:labelSize], locator[labelSize:]
+	for own := range slices.Chunk(s.Veil.Labels, labelSize) {
+		if bytes.Equal(own, label) {
+			return true
+		}
+	}
+	at := markSize * len(s.Scope.Variable.Key())
+	return at < len(marks) && bytes.HasPrefix(marks[at:], mark(scheme, s.Veil.Secret, label))
 }
 
 // Unveil gives those grants their scopes that cover one of some shares. The others that are veiled go on covering nothing.

@@ -42,3 +42,20 @@ func TestAGrantIsReadOnlyWithinItsScope(t *testing.T) {
 	guessed := veil(signing.NewAuthority([]byte("guess"), "c"), grant.Grant{})
 	require.NotEqual(t, guessed.Labels, veil(authority, grant.Grant{}).Labels)
 }
+
+func TestOnlyARangeThatOverlapsRecognisesALocator(t *testing.T) {
+	t.Parallel()
+	authority := signing.NewAuthority([]byte("secret"), "c")
+	share := func(name string) Share {
+		key, prefix := strings.CutSuffix(name, "*")
+		scope := grant.Scope{Variable: wire.NewID("cards", key), Prefix: prefix}
+		return Share{Scope: scope, Veil: veil(authority, grant.Grant{Scope: scope})}
+	}
+	for other, overlaps := range map[string]bool{"a/*": true, "*": true, "a/1": true, "a/1*": true, "a/": true, "a": false, "b/*": false, "ab1": false} {
+		require.Equal(t, overlaps, share("a/*").Overlaps(authority.Scheme, share(other).Veil.Locator), other)
+	}
+	require.False(t, share("*").Overlaps(authority.Scheme, []byte{1}))
+	one, other := share("a/1").Veil, share("a/2").Veil
+	require.Empty(t, one.Secret)
+	require.NotEqual(t, one.Locator[labelSize:][:markSize], other.Locator[labelSize:][:markSize], "common prefixes do not show")
+}
