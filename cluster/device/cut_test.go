@@ -76,3 +76,18 @@ func TestStatementsInSeveralMessagesAreTakenTogether(t *testing.T) {
 	}
 	require.Equal(t, 2, filled(s.bob.Machine, forAll...))
 }
+
+func TestAStatementThatWaitsKeepsNothingOfItsMessage(t *testing.T) {
+	t.Parallel()
+	s := newScene("set", partyPlan{})
+	s.mallory.drafts = s.addToAll(s.mallory.Machine, forAll...)
+	s.connect(s.mallory)
+	s.rest()
+	s.tellBob(friend.Message{})
+	for i, id := range slices.Backward(forAll) {
+		sent := (&friend.Message{Stated: []friend.Stated{s.mallory.f.commons[id].stated}, More: i > 0}).Append(nil)
+		require.NoError(t, s.bob.f.Receive(s.bob.f.links[0].id, must(friend.DecodeMessage(sent))))
+		clear(sent)
+	}
+	require.Equal(t, 2, filled(s.bob.Machine, forAll...))
+}

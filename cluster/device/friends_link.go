@@ -236,6 +236,8 @@ func (f *Friends) Receive(from PeerID, message friend.Message) error {
 		return nil
 	}
 	for _, stated := range message.Stated {
+		// It may wait for its row, and must not keep a message in memory that a friend has padded.
+		stated = friend.Stated{Statement: slices.Clone(stated.Statement), State: slices.Clone(stated.State)}
 		s, err := f.judge.Statement(stated)
 		if err != nil {
 			return l.blame("statement", err)
