@@ -23,15 +23,16 @@ const groupSteps = 300
 
 // grouping is the part of a world that has groups.
 type grouping struct {
-	groups  []simGroup
-	steps   []commit.Fed    // of the ledger, from its first group on
-	erased  ids             // their variable was empty after them, so a list may lack its key
-	in      map[wire.ID]ids // the changes of each variable
-	spared  ids             // they are denied only because of their groups
-	stuck   wire.ID         // its changes have to wait
-	born    bool            // the silos have had a change of the new variable
-	oldSilo bool            // the next sessions are with a build without groups
-	oldPeer *simDevice      // to its peers, it is of such a build
+	groups   []simGroup
+	steps    []commit.Fed    // of the ledger, from its first group on
+	erased   ids             // their variable was empty after them, so a list may lack its key
+	in       map[wire.ID]ids // the changes of each variable
+	released ids             // a device has released their variable since
+	spared   ids             // they are denied only because of their groups
+	stuck    wire.ID         // its changes have to wait
+	born     bool            // the silos have had a change of the new variable
+	oldSilo  bool            // the next sessions are with a build without groups
+	oldPeer  *simDevice      // to its peers, it is of such a build
 }
 
 type simGroup struct {
@@ -136,6 +137,7 @@ func (w *world) groupStep() {
 		d, id := pick(w.r, w.devices), w.key("some")
 		if w.say("%s holds %v: %v", d.name, id, !d.Asked(id)); d.Asked(id) {
 			d.Release(id)
+			w.released |= w.in[id]
 		} else {
 			ok(d.Hold(id))
 		}
@@ -239,7 +241,7 @@ func (w *world) finishGroups() {
 		}
 		own := refusedIDs(d)
 		if refused |= own; w.mutated.keepsLittle {
-			refused |= leftoverIDs(d) | w.everApplied&w.in[w.key("some")] // beyond the limit, only a copy keeps a change
+			refused |= leftoverIDs(d) | w.everApplied&w.released // beyond the limit, only a copy keeps a change
 		}
 		w.require(own&^w.denied == 0 || w.aged || w.lostEra != 0 || w.copies || w.peers, "%s has refusals without a reason: %b", d.name, own&^w.denied)
 		for _, g := range w.groups {
