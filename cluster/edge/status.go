@@ -113,6 +113,9 @@ func (n *Node) flush(ctx context.Context, id wire.ID, whileOnline bool) error {
 			return fmt.Errorf("changes of %v wait for the silos (%s): %w", p.Variable, p.Waits, err)
 		}
 	}
+	if why := n.Status().Waits; why != "" { // a group may keep them behind another variable
+		return fmt.Errorf("changes wait for the silos (%s): %w", why, err)
+	}
 	return fmt.Errorf("changes wait for the silos: %w", err)
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
@@ -103,8 +105,75 @@ func TestAGroupIsNotShownWhileAVariableCannotBeFetched(t *testing.T) {
 		require.ErrorContains(t, d.Hold(ctx, Clicks.At(d, "moves")), "a group of changes keeps it behind variable notes/done")
 		require.True(t, must(Lonely.At(d, "other").Contains(ctx, "news")), "no group changes that family")
 
+		require.NoError(t, Notes.At(d, "todo").Add(ctx, "b"))
+		brief, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		require.ErrorContains(t, d.Flush(brief), "the directory is down")
+
 		down.Store(false)
-		require.NoError(t, d.CatchUp(ctx))
-		require.Equal(t, "|a", notesOf(ctx, d, "todo", "done"))
+		require.NoError(t, errors.Join(d.CatchUp(ctx), d.Flush(ctx)))
+		require.Equal(t, "b|a", notesOf(ctx, d, "todo", "done"))
 	})
+}
+
+func TestOnlyWhatGroupsChangeWaitsForAMajority(t *testing.T) {
+	onSilos(t, graintest.Config{Silos: 3}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
+		d, maker := c.Device("bob"), c.Device("ada")
+		require.NoError(t, d.Hold(ctx, edge.Prefix(d.Node, Notes, "list/"), Shouts.At(d, "all")))
+		require.NoError(t, errors.Join(Notes.At(maker, "list/todo").Add(ctx, "a", "b"), move(ctx, maker.Node, "a", "list/todo", "list/done")))
+		deliver(ctx, t, maker)
+		lists := func() string { return notesOf(ctx, d, "list/todo", "list/done") }
+
+		c.Partition(0)
+		c.Partition(1)
+		time.Sleep(5 * time.Second)
+		require.NoError(t, errors.Join(Notes.At(c.Silo(0), "list/todo").Add(ctx, "c"), Shouts.At(c.Silo(0), "all").Add(ctx, "news")))
+		require.NoError(t, move(ctx, maker.Node, "b", "list/todo", "list/later"))
+		time.Sleep(10 * time.Second)
+		require.Equal(t, "b|a", lists())
+		require.Contains(t, d.Status().Waits, "requires a majority")
+		require.True(t, must(Shouts.At(d, "all").Contains(ctx, "news")))
+		require.NoError(t, d.Hold(ctx, Shouts.At(d, "more")))
+
+		c.Heal()
+		c.Settle()
+		deliver(ctx, t, maker)
+		require.NoError(t, d.CatchUp(ctx))
+		require.Equal(t, "c|a", lists())
+		require.Equal(t, []string{"list/done", "list/later", "list/todo"}, must(edge.Prefix(d.Node, Notes, "list/").Keys(ctx)))
+		require.Empty(t, d.Status().Waits)
+	})
+}
+
+// The restored ledger begins with a snapshot, at an earlier cut than that of one device.
+func TestGroupsArriveAfterARestore(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.run("data", 1)
+	ctx, maker, away := s.ctx, s.device(), s.device()
+	finish := func(note string) {
+		maker.note(note)
+		require.NoError(t, errors.Join(move(ctx, maker.Node, note, "ada", "done"), maker.Flush(ctx)))
+	}
+	finish("a")
+	require.NoError(t, errors.Join(away.Hold(ctx, Notes.At(away, "done")), away.Close()))
+	finish("b")
+	dir := filepath.Join(s.root, "backup")
+	operator := must(cluster.Operate(ctx, cluster.Config{Silos: address(0), Listen: "operator:1", Network: s.network.Messages, Logger: quiet}, ""))
+	must(operator.Backup(ctx, dir, cluster.BackupOptions{}))
+	require.NoError(t, operator.Close())
+	finish("c")
+	require.NoError(t, maker.Close())
+	s.stop()
+	must(cluster.RestoreBackup(dir, s.dir("restored", 0)))
+	s.run("restored", 1)
+
+	away.requireEarlier()
+	require.NoError(t, errors.Join(away.HandBack(ctx), away.CatchUp(ctx)))
+	require.Equal(t, "|a b", notesOf(ctx, away, "ada", "done"))
+	maker.requireEarlier()
+	require.NoError(t, errors.Join(maker.HandBack(ctx), maker.Flush(ctx), maker.CatchUp(ctx)))
+	finish("d")
+	s.shows(Notes.At(away, "done"), "a", "b", "c", "d")
+	require.Equal(t, "|a b c d", notesOf(ctx, away, "ada", "done"))
 }
