@@ -145,18 +145,44 @@ func TestAGroupWaitsForAChangeOfAnUnknownKey(t *testing.T) {
 	}
 }
 
+// missedRemoval has Bob remove what Alice has added, and hand that in without her addition.
+func missedRemoval(t *testing.T) scene {
+	s := newScene("set", partyPlan{})
+	s.meet(s.alice, s.bob)
+	s.do(s.alice, forAll[0], adding(1))
+	s.part(s.alice, s.bob)
+	s.do(s.bob, forAll[0], removing(1))
+	s.jammed = "alice"
+	s.connect(s.bob)
+	s.rest()
+	require.Zero(t, s.bob.Count(), "he has given the addition up")
+	return s
+}
+
+func TestAChangeOutlastsARepeatedRemovalThatFoundNoRoom(t *testing.T) {
+	t.Parallel()
+	s := missedRemoval(t)
+	s.disconnect(s.bob)
+	s.connect(s.alice)
+	s.rest()
+	s.disconnect(s.alice)
+	s.sync(s.bob)
+	s.meet(s.alice, s.bob)
+	s.drain()
+	require.Equal(t, 1, s.bob.Count())
+	s.part(s.alice, s.bob)
+	s.bob.relaxed = nil
+	s.do(s.bob, forAll[0], adding(2))
+	s.crash(s.bob)
+	s.connect(s.bob)
+	s.rest()
+	require.Equal(t, "[2]", s.atSilo(forAll[0]))
+}
+
 func TestARemovalReachesAnAdditionThatComesLate(t *testing.T) {
 	t.Parallel()
 	for addsAgain, want := range map[bool]string{false: "[]", true: "[1]"} {
-		s := newScene("set", partyPlan{})
-		s.meet(s.alice, s.bob)
-		s.do(s.alice, forAll[0], adding(1))
-		s.part(s.alice, s.bob)
-		s.do(s.bob, forAll[0], removing(1))
-		s.jammed = "alice"
-		s.connect(s.bob)
-		s.rest()
-		require.Zero(t, s.bob.Count(), "he has given the addition up")
+		s := missedRemoval(t)
 		s.sync(s.bob)
 		s.crash(s.bob)
 		s.meet(s.alice, s.bob)

@@ -48,7 +48,7 @@ func (f *Friends) unlogged(v *variable, e *entry) {
 
 // reviewRemovals follows a sift. It repeats the removals whose additions have come, and stores those that still wait for some.
 func (f *Friends) reviewRemovals() {
-	due := f.removing
+	due, turns := f.removing, f.m.turns
 	f.removing = nil
 	for _, id := range due {
 		c, v := f.commons[id], f.m.variables[id]
@@ -65,6 +65,9 @@ func (f *Friends) reviewRemovals() {
 			f.keepRemoval(r, !over)
 			return over
 		})
+	}
+	if f.m.turns != turns { // a full disk may take later changes and not these, which must leave no gap in a sequence
+		f.m.reopen(false)
 	}
 }
 
