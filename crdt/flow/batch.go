@@ -2,6 +2,7 @@ package flow
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -223,7 +224,7 @@ func readItem(b []byte, at int) (elem []byte, weight int64, next int, err error)
 	default:
 		return elem, weight, r.at, nil
 	}
-	return nil, 0, 0, &BatchError{Offset: at, Reason: r.fault}
+	return nil, 0, 0, &BatchError{Offset: at, Reason: r.fault, Err: cmp.Or(r.cause, item.cause)}
 }
 
 // SplitBatch cuts a batch into batches of at most limit bytes, in order. An item longer than that travels alone. The

@@ -2,6 +2,7 @@ package flow_test
 
 import (
 	"bytes"
+	"io"
 	"math/rand/v2"
 	"runtime"
 	"slices"
@@ -76,6 +77,8 @@ func TestDecodeBatchRefuses(t *testing.T) {
 	}
 	_, err := flow.DecodeBatch(change(textCodec, 1, "not a number"), numberCodec)
 	require.ErrorIs(t, err, errNotNumber)
+	_, err = flow.DecodeBatch(a[:len(a)-1], textCodec)
+	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
 }
 
 func TestCodecsOfTwoRefuseWhatIsNotCanonical(t *testing.T) {

@@ -84,6 +84,7 @@ type reader struct {
 	b     []byte
 	at    int
 	fault string // what is wrong at b[at]
+	cause error  // of a fault, if the bytes end too early
 }
 
 func (r *reader) fail(reason string) {
@@ -116,6 +117,7 @@ func (r *reader) number(n protowire.Number, t protowire.Type) uint64 {
 		whole = whole && v <= uint64(len(r.b)-r.at-size)
 	}
 	if !whole {
+		r.cause = protowire.ParseError(protowire.ConsumeFieldValue(n, t, r.b[r.at:]))
 		r.fail(fmt.Sprintf("field %d is cut off or not in its shortest form", n))
 		return 0
 	}
