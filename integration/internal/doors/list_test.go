@@ -108,6 +108,8 @@ var requests = map[string]string{
 	"device.Can":          unheard,
 	"device.Group":        unheard,
 	"device.Listed":       unheard,
+	"device.Cut":          unheard,
+	"device.InBatch":      unheard,
 	"device.Graft":        unheard,
 }
 
