@@ -33,6 +33,8 @@ type Store struct {
 	unlock func() error
 	id     string
 
+	changing sync.Mutex // held while a change waits for the disk, which readers do not
+
 	mu    sync.Mutex
 	state storeState
 	addrs []string // the list that Found was given; nil before
@@ -207,13 +209,13 @@ func readState(on disk.FS, dir string) (storeState, error) {
 	return state, nil
 }
 
-// save makes state durable before anybody can see it. Called under mu, or
+// save makes state durable before anybody can see it. Called under changing, or
 // before the store is shared.
 func (s *Store) save(state storeState) error {
 	if s.dir != "" {
 		file := state
 		if file.Zoned {
-			file.Format, file.Form = formOfZones, file.Format
+			file.Format, file.Form = max(formOfZones, file.Format), file.Format
 		}
 		data, err := json.MarshalIndent(file, "", "\t")
 		if err != nil {
@@ -223,6 +225,8 @@ func (s *Store) save(state storeState) error {
 			return fmt.Errorf("consensus: saving the store's identity: %w", err)
 		}
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.state = state
 	return nil
 }
@@ -262,9 +266,9 @@ func (s *Store) now() storeState {
 
 // change makes a change of the state durable.
 func (s *Store) change(f func(*storeState)) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	next := s.state
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	next := s.now()
 	f(&next)
 	return s.save(next)
 }

@@ -175,6 +175,8 @@ func (s *run) serve(ctx context.Context) error {
 	}
 	// The holder of views is given each a moment after what this silo may serve is known from it.
 	s.self.AwaitView(ctx, s.membership.Standing().Table().Number)
+	s.membership.CountFormat(s.shelf.Group)
+	driver.MarkFormat()
 	if err := s.hosts.Flows.Start(ctx); err != nil {
 		return err
 	}

@@ -33,9 +33,9 @@ func (m *Membership) CountFormat(ledger *consensus.Group) {
 	m.format.newest.Store(int64(m.views.Current().FormatOf(m.HasCopy)))
 }
 
-// markFormat notes the cluster's format in the data directory. An older build then refuses the directory at once. Otherwise it
+// MarkFormat notes the cluster's format in the data directory. An older build then refuses the directory at once. Otherwise it
 // would wait for ever to be admitted. Before the silo serves, its view may be an old one.
-func (d *Driver) markFormat() {
+func (d *Driver) MarkFormat() {
 	if lifetime.IsClosed(d.Membership.serving) {
 		d.Require(min(d.Membership.Format(), view.Format))
 	}

@@ -51,7 +51,7 @@ func (d *Driver) govern(ctx context.Context) {
 		case <-tick.C:
 		}
 		m.CountFormat(d.Group)
-		d.markFormat()
+		d.MarkFormat()
 		d.noteDeaths()
 		if d.Council.IsLeader() {
 			members, _ := d.Council.Members()
