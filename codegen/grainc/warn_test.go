@@ -177,6 +177,8 @@ var ErrOld = errors.New("old")`,
 	{name: "jsonname", source: `type X interface { grains.Keyed[string]; F(ctx context.Context, s S) error }
 type S struct { A int "json:\"b\""; C int "json:\"d\"" }`,
 		want: []string{`warning: field A of struct S was "a" in JSON and is now "b"`}},
+	{name: "places", source: `type X interface { grains.Keyed[string]; F(ctx context.Context, to, from int) error; G(ctx context.Context, a, b int) error }`,
+		want: []string{"warning: parameters of method F of interface X have changed places", "warning: parameters a and b of method G of interface X both have new names"}},
 	{name: "keys", source: `type X interface { grains.Keyed[int64]; F(ctx context.Context) error }`,
 		want: []string{"the key of X was string and is now int64, so neither callers nor what is stored would find its grains: keep the key, and declare another interface for grains with the new one (or, if there never were any, delete the section of X in grain_gen.lock)"}},
 	{name: "placement", source: `type X interface { grains.Keyed[string]; F(ctx context.Context) error }
@@ -202,6 +204,7 @@ type X interface { grains.Keyed[string]; F(ctx context.Context, x X) error }`,
 var lockFiles = map[string]string{
 	"renames":          "errors\n\t1 ErrOld variable\n\ninterface X\n\t1 A ()\n\t2 B ()\n\ninterface Y\n\t1 A ()\n\ninterface V\n\t1 A ()\n\t2 B ()\n\nstruct S\n\t1 B int\n",
 	"jsonname":         "struct S\n\t1 A int\n",
+	"places":           "interface X\n\tkey string\n\t1 F (int, int) // json from to\n\t2 G (int, int) // json from to\n",
 	"placement":        "interface X\n\tkey string\n\t1 F ()\n",
 	"sagasteps":        "saga a\n\t1 data string\n\t2 version1 (call pay)\n\nsaga b\n\t1 data string\n\t2 version1 (call pay)\n\nsaga c\n\t1 data string\n\t2 version1 (call pay)\n\nsaga d\n\t1 data int\n\t2 version1 (call pay)\n\nsignal g\n\t1 value string\n",
 	"keys":             "interface X\n\tkey string\n\t1 F ()\n",
