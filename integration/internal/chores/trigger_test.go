@@ -131,16 +131,30 @@ func TestTriggerShowsEachChangeThroughKillsAndMoves(t *testing.T) {
 
 		setDue(t, c.Silo(2), 3, cards...)
 		seen.are(t, 3, cards...)
-		missed := slices.DeleteFunc(slices.Clone(cards), func(key string) bool { // keeps those with a replica that is down
-			_, _, err := dueDates.At(c.Silo(2), key).Value(variable.WithLevel(t.Context(), variable.All))
-			return err == nil
-		})
 		c.Restart(1) // it gets keys back of which it has old copies
 		c.Settle()
-		require.NotEmpty(t, missed)
-		seen.are(t, 3, missed...) // a grain may have read there before it caught up
 		require.NoError(t, c.Stop(t.Context(), 3))
 		seen.are(t, 3)
+	})
+}
+
+// Of three silos, one that is down stays a replica. A grain may read there after its return, before it has caught up.
+func TestTriggerRunsAgainWhenAReplicaReturns(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var seen sightings
+		c := graintest.Start(t, 3, triggering(Hand.Do, bodies{"Do": seen.look}))
+		setDue(t, c.Silo(0), 1, "before")
+		seen.are(t, 1, "before")
+		c.Kill(1)
+		seen.are(t, 1)
+		setDue(t, c.Silo(0), 2, hands...)
+		seen.are(t, 2, hands...)
+		c.Restart(1)
+		time.Sleep(20 * time.Second)
+		seen.mu.Lock()
+		seen.all = slices.Compact(slices.Sorted(slices.Values(seen.all))) // a run is repeated if its key moves meanwhile
+		seen.mu.Unlock()
+		seen.are(t, 2, hands...)
 	})
 }
 
