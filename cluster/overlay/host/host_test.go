@@ -102,11 +102,10 @@ func TestEachMembershipOverTLS(t *testing.T) {
 				nodes = append(nodes, start(t, cfg))
 				require.NoError(t, joined(t, nodes[len(nodes)-1]))
 			}
-			large := bytes.Repeat([]byte("x"), overlay.MaxPayload)
-			require.NoError(t, nodes[3].Broadcast(overlay.Everybody, large))
+			require.NoError(t, nodes[3].Broadcast(overlay.Everybody, []byte("all")))
 			require.NoError(t, nodes[2].Broadcast(g, []byte("red")))
 			for i, n := range nodes {
-				if n.delivers(t, large); i > 0 {
+				if n.delivers(t, []byte("all")); i > 0 {
 					n.delivers(t, []byte("red"))
 				}
 			}
@@ -120,6 +119,13 @@ func TestEachMembershipOverTLS(t *testing.T) {
 			nodes[3].Stop()
 			await(t, nodes[0], func(d overlay.Down) bool { return d == overlay.Down{Peer: last, Reason: overlay.Left} })
 			require.ErrorIs(t, nodes[3].Broadcast(overlay.Everybody, nil), ErrStopped)
+
+			// This comes last. A node that stops has a second to say so, which large packets in its queue can use up.
+			large := bytes.Repeat([]byte("x"), overlay.MaxPayload)
+			require.NoError(t, nodes[2].Broadcast(overlay.Everybody, large))
+			for _, n := range nodes[:3] {
+				n.delivers(t, large)
+			}
 		})
 	}
 }
