@@ -324,6 +324,8 @@
 //	  that has no other
 //	another kind for grains that store nothing       //grain:kind, if builds that run are to find them
 //	another name in JSON for a field                 the old name in its tag
+//	parameters that have changed places, or several  keep the order; rename one at a time
+//	  with new names
 //	a lock file that is gone, beside a grain_gen.go  restore it
 //	  with numbers
 package main

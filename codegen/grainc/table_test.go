@@ -67,6 +67,7 @@ var rows = map[string][]string{
 	"a context from outside":       {"contexts"},
 	"a readonly method":            {"readonlywrites"},
 	"another name in JSON":         {"jsonname"},
+	"parameters that have changed": {"places"},
 	"an exported constructor":      {"exportedconstructor"},
 	"a lock file that is gone":     nil, // TestLockFileThatIsGone
 	"a changed type of a variable": nil, // TestTableOfChanges
