@@ -139,8 +139,9 @@ func (r *run) perform(ctx context.Context, script func(context.Context) error) (
 
 // check checks what was done and what is left behind.
 func (r *run) check(ctx context.Context) error {
-	if err := r.load.readLists(ctx); err != nil {
-		r.violate(found(checkSerial, "what is there cannot be read after everything was mended: %v", err))
+	unread := r.load.readLists(ctx)
+	if unread != nil {
+		r.violate(found(checkSerial, "what is there cannot be read after everything was mended: %v", unread))
 	}
 	r.ops = r.history.close()
 	r.count(r.ops)
@@ -156,6 +157,9 @@ func (r *run) check(ctx context.Context) error {
 	if err := rest.read(ctx, r.load); err != nil {
 		r.violate(found(checkConvergence, "what is there cannot be read after everything was mended: %v", err))
 	} else {
+		if unread != nil {
+			rest.marked = nil // only the final lists say which block was the last to change these sets
+		}
 		r.violate(rest.check(r.ops, r.running())...)
 	}
 	r.violate(answered(r.ops, r.still)...)
