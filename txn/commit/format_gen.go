@@ -1576,6 +1576,206 @@ func takeSettled(b []byte, v *Settled) (err error) {
 }
 
 // Append appends the encoding to b.
+func (v *Ties) Append(b []byte) []byte { return putTies(b, v) }
+
+// DecodeTies decodes the message Ties. Bytes alias b, unless their field is copied.
+func DecodeTies(b []byte) (none Ties, _ error) {
+	var v Ties
+	if err := takeTies(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putTies(b []byte, v *Ties) []byte {
+	for i := range v.All {
+		b = append(b, 0x0a, 0)
+		b = wire.Sealed(putTie(b, &v.All[i]), len(b))
+	}
+	b = wire.AppendUint(b, 2, uint64(v.Forgotten))
+	return b
+}
+
+func takeTies(b []byte, v *Ties) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			var x Tie
+			err = takeTie(raw, &x)
+			v.All = append(v.All, x)
+		case 2:
+			raw, _ := f.Raw()
+			v.Forgotten = uint64(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putTie(b []byte, v *Tie) []byte {
+	if v.Variable != (Tag{}) {
+		b = protowire.AppendBytes(append(b, 0x0a), v.Variable[:])
+	}
+	b = wire.AppendUint(b, 2, uint64(v.Family))
+	b = wire.AppendUint(b, 3, uint64(v.Position))
+	return b
+}
+
+func takeTie(b []byte, v *Tie) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			var x Tag
+			x, err = DecodeTag(f)
+			v.Variable = x
+		case 2:
+			raw, _ := f.Raw()
+			v.Family = uint64(raw)
+		case 3:
+			raw, _ := f.Raw()
+			v.Position = uint64(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// body appends the encoding to b.
+func (v *circle) body(b []byte) []byte { return putCircle(b, v) }
+
+// decodeCircle decodes the message Circle. Bytes alias b, unless their field is copied.
+func decodeCircle(b []byte) (none circle, _ error) {
+	var v circle
+	if err := takeCircle(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putCircle(b []byte, v *circle) []byte {
+	b = wire.AppendBytes(b, 1, v.members)
+	b = wire.AppendUint(b, 2, uint64(v.seats))
+	return b
+}
+
+func takeCircle(b []byte, v *circle) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			v.members = []byte(raw)
+		case 2:
+			raw, _ := f.Raw()
+			v.seats = int(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// body appends the encoding to b.
+func (v *seats) body(b []byte) []byte { return putSeats(b, v) }
+
+// decodeSeats decodes the message Seats. Bytes alias b, unless their field is copied.
+func decodeSeats(b []byte) (none seats, _ error) {
+	var v seats
+	if err := takeSeats(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putSeats(b []byte, v *seats) []byte {
+	for i := range v.all {
+		b = append(b, 0x0a, 0)
+		b = wire.Sealed(putSeat(b, &v.all[i]), len(b))
+	}
+	b = wire.AppendUint(b, 2, uint64(v.forgotten))
+	return b
+}
+
+func takeSeats(b []byte, v *seats) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			var x seat
+			err = takeSeat(raw, &x)
+			v.all = append(v.all, x)
+		case 2:
+			raw, _ := f.Raw()
+			v.forgotten = uint64(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putSeat(b []byte, v *seat) []byte {
+	if v.circle != (Tag{}) {
+		b = protowire.AppendBytes(append(b, 0x0a), v.circle[:])
+	}
+	b = wire.AppendUint(b, 2, uint64(v.others))
+	b = wire.AppendUint(b, 3, uint64(v.position))
+	return b
+}
+
+func takeSeat(b []byte, v *seat) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			var x Tag
+			x, err = DecodeTag(f)
+			v.circle = x
+		case 2:
+			raw, _ := f.Raw()
+			v.others = int(raw)
+		case 3:
+			raw, _ := f.Raw()
+			v.position = uint64(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// Append appends the encoding to b.
 func (v *Tombstone) Append(b []byte) []byte { return putTombstone(b, v) }
 
 // DecodeTombstone decodes the message Tombstone. Bytes alias b, unless their field is copied.

@@ -48,6 +48,9 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "Results", func(rs []Result) []byte { return EncodeResults(rs)[1:] },
 		func(b []byte) ([]Result, error) { return DecodeResults(append([]byte{formatV1}, b...)) })
 	decodetest.Golden(t, "Tombstone", (*Tombstone).Append, DecodeTombstone)
+	decodetest.Golden(t, "Ties", (*Ties).Append, DecodeTies)
+	decodetest.Golden(t, "Circle", (*circle).body, decodeCircle)
+	decodetest.Golden(t, "Seats", (*seats).body, decodeSeats)
 	decodetest.Golden(t, "Handed", func(h Handed) []byte {
 		for i := range h.Sequences {
 			if r := &h.Sequences[i].Receipt; r.Count > 0 {

@@ -11,6 +11,15 @@ import (
 // Tags travel.
 type Tag [16]byte
 
+// DecodeTag reads a field that has one.
+func DecodeTag(f wire.Field) (none Tag, _ error) {
+	_, b := f.Raw()
+	if len(b) != len(none) {
+		return none, f.Errorf("a tag of %d bytes", len(b))
+	}
+	return Tag(b), nil
+}
+
 // Tagged returns the bytes whose SHA-256 begins with the tag of a variable.
 func Tagged(id wire.ID) []byte {
 	b := make([]byte, 0, 4+len(id.Kind())+len(id.Key()))
@@ -65,10 +74,11 @@ type Tapped struct {
 	Variables map[wire.ID]*Trace
 }
 
-// Trace is the deltas of a variable since a tap began, and all its receipts at the end.
+// Trace is the deltas of a variable since a tap began, and all its receipts and ties at the end.
 type Trace struct {
 	Deltas   [][]byte
 	Receipts []Owned
+	Ties     Ties
 }
 
 // tap collects deltas while it has room.

@@ -69,7 +69,8 @@ func (l *Ledger) Tap(variables []wire.ID, room int) (after uint64, end func() Ta
 			return Tapped{Position: l.pos}
 		}
 		for id, trace := range t.traces {
-			trace.Receipts = l.receipts(TagOf(id))
+			tag := TagOf(id)
+			trace.Receipts, trace.Ties = l.receipts(tag), l.ties(tag)
 		}
 		return Tapped{l.pos, t.traces}
 	}
