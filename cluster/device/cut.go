@@ -20,6 +20,8 @@ type Cut struct {
 	Grouped Kinds `pb:"2"`
 	// Ranges are the receiver's prefixes of which a peer has sent all keys that hold something, each as in the key of its record.
 	Ranges []string `pb:"3,limit=MaxPrefixes"`
+	// Reach is the last group that friends have brought to a peer's bases. Groups after Position are whole only within what it holds.
+	Reach uint64 `pb:"4"`
 }
 
 // Kinds is a set of kinds of variables, each between two zero bytes. That of a cluster only grows at its end.
@@ -43,6 +45,16 @@ func (m *Machine) noteGrouped(kinds Kinds) {
 		m.meta.grouped = kinds
 		m.storeMeta()
 		m.tellKeys() // more of them matter now
+	}
+}
+
+// lastGroup returns the position after which no base has a group. A first copy must have come as far.
+func (m *Machine) lastGroup() uint64 { return max(m.meta.cut, m.meta.reach) }
+
+func (m *Machine) noteReach(group uint64) {
+	if group > m.lastGroup() {
+		m.meta.reach = group
+		m.storeMeta()
 	}
 }
 

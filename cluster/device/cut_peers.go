@@ -37,6 +37,7 @@ type arrival struct {
 	asked *asked // what the share answers or follows; nil if it has no base
 	group *Grouped
 	cut   uint64
+	reach uint64
 	bytes int
 }
 
@@ -56,7 +57,7 @@ func (m *Machine) endBatches() {
 		if !begun {
 			continue
 		}
-		cut := &Cut{Position: m.meta.cut, Grouped: m.meta.grouped}
+		cut := &Cut{Position: m.meta.cut, Grouped: m.meta.grouped, Reach: m.meta.reach}
 		for _, id := range p.prefixes {
 			if m.hasServed(p, id) {
 				cut.Ranges = append(cut.Ranges, prefixKey(id))
@@ -102,7 +103,8 @@ func (m *Machine) arrive(p *peer, a arrival, inBatch bool) error {
 func (m *Machine) takeCut(p *peer, cut *Cut) {
 	in := &p.arrivals
 	for ; in.open > 0; in.open-- {
-		in.line[len(in.line)-in.open].cut = cut.Position
+		a := &in.line[len(in.line)-in.open]
+		a.cut, a.reach = cut.Position, cut.Reach
 	}
 	in.cut, m.out.Moved = *cut, true
 	m.noteGrouped(cut.Grouped)
@@ -123,7 +125,7 @@ func (m *Machine) retryArrivals() {
 // later cuts to its silo.
 func (m *Machine) takeArrivals(p *peer) {
 	in := &p.arrivals
-	moves := len(in.line) > 0 && in.open == 0 && in.cut.Position > m.meta.cut && !m.served() && m.covers(p)
+	moves := in.open == 0 && !m.served() && m.leads(p) && m.covers(p) && (m.friends == nil || m.friends.moveWith(p))
 	for len(in.line) > in.open && (moves || !m.ahead(p, in.line[0])) {
 		a := in.line[0]
 		in.line[0], in.line, in.bytes = arrival{}, in.line[1:], in.bytes-a.bytes
@@ -132,8 +134,7 @@ func (m *Machine) takeArrivals(p *peer) {
 			continue
 		}
 		v := m.variable(a.share.Variable)
-		inTime := moves || a.cut != unknownCut && (a.cut >= m.meta.cut || v.staysEmpty(a.share))
-		if a.based(p) && m.meta.grouped.Has(v.id) && !v.complete && !(inTime && m.mayBegin(v)) && !m.config.faults.oldCopies.On() {
+		if a.based(p) && m.meta.grouped.Has(v.id) && !v.complete && !(m.inTime(p, a, moves) && m.mayBegin(v)) && !m.config.faults.oldCopies.On() {
 			a.asked.spurned = true
 		}
 		v.inbox = append(v.inbox, shared{a.share, p, a.based(p)})
@@ -150,7 +151,31 @@ func (m *Machine) takeArrivals(p *peer) {
 			m.Refresh(v.id) // what the silo has sent may be of an earlier cut
 		}
 	}
-	m.moveTo(in.cut.Position)
+	m.noteReach(in.cut.Reach)
+	m.moveTo(max(m.meta.cut, in.cut.Position))
+}
+
+// leads says that something of a peer waits, and that the peer has groups which the device lacks.
+func (m *Machine) leads(p *peer) bool {
+	in := &p.arrivals
+	for _, a := range in.line {
+		if in.cut.Position > m.meta.cut || a.reach > m.meta.cut && m.ahead(p, a) {
+			return true
+		}
+	}
+	return false
+}
+
+// inTime says that a first copy lacks no group that the other bases have. moves says that all which the peer has sent is taken.
+func (m *Machine) inTime(p *peer, a arrival, moves bool) bool {
+	v, least := m.variables[a.share.Variable], m.lastGroup()
+	if m.inCut(v) { // friends have brought no group with it
+		least = m.meta.cut
+	}
+	if moves {
+		return m.inCut(v) || p.arrivals.cut.Position >= least
+	}
+	return a.cut != unknownCut && (a.cut >= least || v.staysEmpty(a.share))
 }
 
 // staysEmpty says that a key of a range was empty at the cut of the bases, and that a peer's earlier copy of it is empty too.
@@ -172,7 +197,10 @@ func (a arrival) based(p *peer) bool {
 
 // ahead says whether an arrival may have a part of a group that the device lacks.
 func (m *Machine) ahead(p *peer, a arrival) bool {
-	if a.cut <= m.meta.cut || !a.based(p) || !m.meta.grouped.Has(a.share.Variable) {
+	if m.friends != nil && m.friends.unstated(p, a) {
+		return true
+	}
+	if max(a.cut, a.reach) <= m.meta.cut || !a.based(p) || !m.meta.grouped.Has(a.share.Variable) {
 		return false
 	}
 	v := m.variables[a.share.Variable]

@@ -63,6 +63,7 @@ func putCut(b []byte, v *Cut) []byte {
 	for i := range v.Ranges {
 		b = protowire.AppendString(append(b, 0x1a), string(v.Ranges[i]))
 	}
+	b = wire.AppendUint(b, 4, uint64(v.Reach))
 	return b
 }
 
@@ -95,6 +96,12 @@ func takeCut(b []byte, v *Cut) (err error) {
 				return bad
 			}
 			v.Ranges = append(v.Ranges, string(raw))
+		case 4:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Reach = uint64(raw)
 		}
 	}
 	return err
@@ -902,6 +909,7 @@ func putMeta(b []byte, v *meta) []byte {
 	b = wire.AppendBool(b, 18, v.ahead)
 	b = wire.AppendUint(b, 19, uint64(v.cut))
 	b = wire.AppendString(b, 20, string(v.grouped))
+	b = wire.AppendUint(b, 21, uint64(v.reach))
 	return b
 }
 
@@ -1019,6 +1027,12 @@ func takeMeta(b []byte, v *meta) (err error) {
 				return bad
 			}
 			v.grouped = Kinds(raw)
+		case 21:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.reach = uint64(raw)
 		}
 	}
 	return err

@@ -313,7 +313,7 @@ func (f *Friends) Why() string {
 	if first != nil {
 		return fmt.Sprintf("variable %.300v is not shared: %s", first.id, first.unfit)
 	}
-	return cmp.Or(f.desk.why, f.whyIgnored())
+	return cmp.Or(f.desk.why, f.whyIgnored(), f.whyTorn())
 }
 
 // Take returns what is to be done since it was called last.

@@ -2,7 +2,6 @@ package device
 
 import (
 	"slices"
-	"sort"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 	"github.com/martinelli-go/martinelli/crdt"
@@ -10,13 +9,14 @@ import (
 )
 
 // A statement is of one variable, so it may have a part of a group. That of a silo therefore waits for the step in which all bases
-// move (cut.go). A friend sends all that it has in a row, and the device takes those in one step too.
+// move (cut.go). For those of friends see friends_row.go.
 
 // coming is a statement that is checked, and not taken yet.
 type coming struct {
 	friend.Stated
 	statement *friend.Statement
 	joined    wire.Copyable // see latestState
+	torn      bool          // it waits in a row for the rest of a group
 }
 
 // isNews says whether a statement has something that a state lacks.
@@ -103,50 +103,6 @@ func (f *Friends) namesCome(c *common, one member) bool {
 			return of.parcel.ofFriend() && of.After < run.To && of.Number > c.latest().receipt(run.Actor).Count
 		})
 	})
-}
-
-// collect keeps a friend's statement until its row has ended.
-func (f *Friends) collect(l *friendLink, next *coming) {
-	id := next.statement.Variable
-	wanted := f.m.Asked(id) || f.isNew(id) && len(next.State) > 0
-	if !wanted || !f.granted(id, f.m.Now()) || l.row[id] == nil && len(l.row) == MaxHeld {
-		l.missed = true
-		return
-	}
-	if l.row == nil {
-		l.row = map[wire.ID]*coming{}
-	}
-	l.row[id] = next
-}
-
-// takeRow takes the statements that a friend has sent. A device that is served leaves news of grouped kinds to its silo, which has
-// the variables that the friend lacks too.
-func (f *Friends) takeRow(l *friendLink) {
-	if l.inRow || len(l.row) == 0 || f.Credentials() == nil {
-		return
-	}
-	var all []*coming
-	for id, next := range l.row {
-		v := f.m.variables[id]
-		if news := f.m.unreadable(v) != nil || next.isNews(v.baseState()); !news || !f.m.served() || !f.m.meta.grouped.Has(id) {
-			all = append(all, next)
-			delete(l.row, id)
-		}
-	}
-	sort.Slice(all, func(i, j int) bool { return compareIDs(all[i].statement.Variable, all[j].statement.Variable) < 0 })
-	for _, next := range all {
-		if s := next.statement; f.tooEarly(s) || !f.hearStatement(l.id, next.Stated, s) {
-			l.missed = true
-		} else if l.statements != nil {
-			l.statements[s.Variable] = s.Version()
-		}
-	}
-}
-
-// tooEarly says that a statement would be a first copy, and may lack a group that the other bases have.
-func (f *Friends) tooEarly(s *friend.Statement) bool {
-	m, v := f.m, f.m.variables[s.Variable]
-	return v != nil && v.asked && !m.inCut(v) && m.meta.grouped.Has(v.id) && s.Head().Position < m.meta.cut
 }
 
 // keepWhole stores a group of the logs with its signature, while statements have only a part of it. The next run could not sign

@@ -32,7 +32,6 @@ func (p *party) cheat(victim *guest, how int) {
 	case 3:
 		tell(friend.Message{Stated: p.forgeStatement()})
 	case 4:
-		p.falseHello = p.falseHello || !atSilo
 		tell(friend.Message{Hello: p.forgeHello(), Inventory: &friend.Inventory{}})
 	case 5:
 		tell(friend.Message{Parcels: p.squat(victim)})

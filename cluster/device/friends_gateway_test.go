@@ -134,6 +134,7 @@ type partySilo struct {
 var errPartyDenied = friend.Refusal{Why: errors.New("denied")}
 
 func (s *partySilo) Now() int64                 { return s.now }
+func (s *partySilo) Grouped() string            { return string(s.cut.Grouped) }
 func (s *partySilo) Vet(_ *friend.Opened) error { return nil }
 
 func (s *partySilo) Receipts(t commit.Tag) []commit.Owned { return s.ledger.Receipts(t) }

@@ -9,7 +9,11 @@ type partyGroup struct{ members, after ids }
 
 func (p *party) changeGroup(g *guest) {
 	group, made := g.NewGroup(), partyGroup{}
-	for _, id := range []wire.ID{forAll[0], partyThings[1+max(0, p.r.IntN(5)-2)]} {
+	things := []wire.ID{forAll[0], partyThings[1+max(0, p.r.IntN(5)-2)]}
+	if other := things[1]; p.plan.tangled && other != forAll[1] {
+		things[0] = pick(p.r, forAll)
+	}
+	for _, id := range things {
 		op, e := p.operation(g, id)
 		if op != nil && must(g.add(group, g.variables[id], op)) != nil {
 			p.say("%s makes %+v in %v in a group, having seen %b", g.name, e.action, id, e.saw)
@@ -27,28 +31,40 @@ func (p *party) changeGroup(g *guest) {
 	}
 }
 
-// noteWithheld notes which applied changes a device cannot pass on with its statements, because it does not share their variables
-// with the receiver. A dishonest one may leave out any.
-func (p *party) noteWithheld(c *cable, m friend.Message) {
-	if len(m.Stated) == 0 {
-		return
+// tangle has a group applied while the others may be away. Mallory then shows one of them a part.
+func (p *party) tangle(g, victim *guest) {
+	p.sync(g)
+	p.changeGroup(g)
+	p.connect(g)
+	p.drain()
+	p.disconnect(g)
+	if c := p.meet(p.mallory, victim); c != nil && p.plan.dishonest {
+		p.deliver(c, friend.Message{Stated: p.freshStatements(someOf(p, partyThings[:3])...)})
 	}
-	for _, id := range partyThings {
-		unshared := !c.from.f.granted(id, p.now) || !c.to.f.granted(id, p.now) || p.plan.stormy && c.from.knows+c.to.knows > 2
-		if unshared || p.lapsed || c.from == p.mallory && p.plan.dishonest || c.to == p.mallory && p.falseHello {
-			c.to.unheard |= p.in(id) & p.applied
-		}
+}
+
+func (p *party) freshStatements(of ...wire.ID) (all []friend.Stated) {
+	for _, id := range of {
+		r := p.notarise("alice", friend.Request{Wants: []friend.Want{{Variable: id}}}).Results[0]
+		all = append(all, friend.Stated{Statement: r.Signed, State: r.State})
 	}
-	c.to.unheard |= c.from.unheard
+	return all
+}
+
+// seemsEmpty says that the keys of a range leave out a variable of which the device has no copy.
+func (g *guest) seemsEmpty(id wire.ID) bool {
+	if !Under(id, forAllKeys) || g.unreadable(g.variables[id]) == nil {
+		return false
+	}
+	_, _, err := g.Keys(forAllKeys, false)
+	return err == nil
 }
 
 // showsWholeGroups checks that a device shows all of each group, or none.
-func (p *party) showsWholeGroups(g *guest, shown, waiting, unreadable ids) {
+func (p *party) showsWholeGroups(g *guest, shown, unreadable ids) {
 	for _, group := range p.groups {
 		lacks := group.members &^ (shown | unreadable)
-		if group.members&waiting == 0 {
-			lacks &^= g.unheard
-		}
-		p.require(group.members&shown == 0 || lacks == 0 || p.twoFaced, "%s shows %b of the group %b", g.name, shown&group.members, group.members)
+		forked := group.members&p.forked != 0 // its own author has replaced a change of it
+		p.require(group.members&shown == 0 || lacks == 0 || forked, "%s shows %b of the group %b", g.name, shown&group.members, group.members)
 	}
 }

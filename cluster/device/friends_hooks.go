@@ -16,6 +16,10 @@ type friendly interface {
 	heard(Message)
 	// fromPeer calls that of the machine, now or later.
 	fromPeer(*peer, Message) error
+	// unstated says that a peer's base waits for its statement. moveWith takes the statements that fit the peer's cut, and says
+	// true, unless a base would still wait then.
+	unstated(*peer, arrival) bool
+	moveWith(*peer) bool
 	// baseMoved follows a delta that was news to a base.
 	baseMoved(v *variable, delta []byte)
 	logged(*variable, *entry)

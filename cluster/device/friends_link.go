@@ -33,6 +33,7 @@ type friendLink struct {
 
 	row      map[wire.ID]*coming // statements that are taken together
 	inRow    bool                // more of them are to come
+	checked  int                 // how many ties and variables the last look at them went through
 	sentMore bool                // the device's last message has promised another
 
 	missed bool   // it has sent what the device could not use then
@@ -43,7 +44,8 @@ type friendLink struct {
 // parcelsAtOnce bounds the signatures that one message makes a device check.
 const parcelsAtOnce = 64
 
-// Meet begins a connection, whose id is new and not Silo. who is what the other side has proved; nil for a peer.
+// Meet begins a connection, whose id is new and not Silo. who is what the other side has proved; nil for a peer. That has the
+// id which the machine has for it.
 func (f *Friends) Meet(id PeerID, who *grant.Certificate) {
 	l := &friendLink{id: id, peer: who == nil}
 	if who != nil {
@@ -91,7 +93,9 @@ func (f *Friends) endLinks() {
 func (f *Friends) tickLinks() {
 	f.endLinks()
 	for _, l := range f.links {
-		f.takeRow(l)
+		if l.checked == 0 || f.ticks%retryTicks == 0 {
+			f.takeRow(l)
+		}
 		caughtUp := l.missed && l.told != f.news() && f.ticks%retryTicks == 0
 		if caughtUp || l.due != 0 && f.ticks >= l.due {
 			f.tell(l)
@@ -245,8 +249,9 @@ func (f *Friends) Receive(from PeerID, message friend.Message) error {
 		f.collect(l, &coming{Stated: stated, statement: s})
 	}
 	if isOffer := message.Hello == nil && message.Inventory == nil && !message.Next; isOffer {
-		l.inRow = message.More && len(message.Parcels) == 0
-		f.takeRow(l)
+		if l.inRow = message.More && len(message.Parcels) == 0; !l.inRow {
+			f.endRow(l)
+		}
 	}
 	if f.unsifted {
 		f.sift()

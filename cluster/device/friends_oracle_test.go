@@ -36,9 +36,8 @@ type partyTruth struct {
 	ideals           map[ids]ideal
 	varied           bool
 
-	falseHello bool // Mallory has shown a device fewer grants than she has
-	private    bool // a group has, or follows, a change that friends do not get
-	seen       ids  // by a friend, before the silos had them
+	private bool // a group has, or follows, a change that friends do not get
+	seen    ids  // by a friend, before the silos had them
 }
 
 type issued[T any] struct {
@@ -124,10 +123,10 @@ func (p *party) effectAs(_ wire.ID, own, op []byte, n *crdt.Naming) ([]byte, []b
 		p.require(id != forgery, "the ledger applies a forgery")
 		onlyRemoves := n.Found.Observed && n.Found.Last == n.Found.First && !n.Found.Rows && !n.Found.Stamps
 		repeats := onlyRemoves && id != 0 && p.events[bits.TrailingZeros32(uint32(id))].saw&p.orphaned != 0 // see friends_removal.go
-		p.require(p.applied&id == 0 || repeats || p.twoFaced && id&p.mallory.made != 0, "the ledger applies %b twice", id)
+		p.require(p.applied&id == 0 || repeats, "the ledger applies %b twice", id)
 		for _, g := range p.groups {
 			lacks := g.after &^ (p.applied | p.denied | p.givenUp)
-			p.require(g.members&id == 0 || lacks == 0 || p.twoFaced, "the ledger applies the group %b before %b", g.members, lacks)
+			p.require(g.members&id == 0 || lacks&^p.forked == 0, "the ledger applies the group %b before %b", g.members, lacks)
 		}
 		p.applied |= id
 	}
@@ -178,13 +177,13 @@ func (p *party) look(g *guest, changed []wire.ID) {
 		}
 		if s := g.sights[id]; s != nil {
 			shown, waiting = shown|s.ids, waiting|s.ids&^s.base
-		} else {
+		} else if !g.seemsEmpty(id) {
 			unreadable |= p.in(id)
 		}
 	}
 	p.seen |= waiting &^ (g.made | p.applied)
 	p.require(g.made&^(shown|p.denied|unreadable) == 0, "%s has lost its own %b", g.name, g.made&^shown)
-	p.showsWholeGroups(g, shown, waiting, unreadable)
+	p.showsWholeGroups(g, shown, unreadable)
 }
 
 // noteGivenUp follows a device that is not judged any more. Its earlier changes may have observed what it gives up.
@@ -255,8 +254,8 @@ func (p *party) lookAt(g *guest, id wire.ID) {
 			p.orphaned |= p.events[bits.TrailingZeros32(uint32(change))].saw & p.givenUp & state.ids &^ base
 		}
 		for _, group := range p.groups {
-			if lacks := group.after & p.in(id) &^ state.ids; group.members&change != 0 && lacks != 0 && !p.shaken && !p.plan.twin {
-				p.require(lacks&^p.direct == 0, "%s shows the group %b without what it follows: %b", g.name, group.members, lacks)
+			if lacks := group.after & p.in(id) &^ state.ids; group.members&change != 0 && lacks != 0 {
+				p.require(lacks&^(p.direct|p.denied|p.givenUp|p.forked) == 0, "%s shows the group %b without what it follows: %b", g.name, group.members, lacks)
 			}
 		}
 	}

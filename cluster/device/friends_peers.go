@@ -51,7 +51,7 @@ func (f *Friends) readBacklogs() {
 func (f *Friends) readBacklog(p *peer, b *backlog) {
 	for len(b.messages) > 0 && b.err == nil {
 		message := b.messages[0]
-		if s := message.Share; s != nil && !p.heavy[s.Variable] && !f.takesBase(s) {
+		if s := message.Share; s != nil && !p.heavy[s.Variable] && !f.takesBase(s) && f.statementOf(p, s) == nil {
 			if f.m.ticks-b.since <= lapseTicks {
 				return
 			}
@@ -62,6 +62,42 @@ func (f *Friends) readBacklog(p *peer, b *backlog) {
 		b.messages[0], b.messages = Message{}, b.messages[1:]
 		b.err = f.m.fromPeer(p, message)
 	}
+}
+
+// statementOf returns the statement in a peer's row that has all of a share; nil if there is none. It may wait for a variable that
+// is not shared, and that comes in the same batch.
+func (f *Friends) statementOf(p *peer, s *Share) *coming {
+	l := f.link(p.id)
+	if l == nil || l.row[s.Variable] == nil {
+		return nil
+	}
+	v, next := f.m.variables[s.Variable], l.row[s.Variable]
+	if slices.ContainsFunc(s.Deltas, func(d []byte) bool { return len(d) > 0 && !v.covers(next.State, d) }) {
+		return nil
+	}
+	return next
+}
+
+func (f *Friends) unstated(p *peer, a arrival) bool { return a.based(p) && !f.takesBase(a.share) }
+
+func (f *Friends) moveWith(p *peer) bool {
+	var all []*coming
+	l := f.link(p.id)
+	if l != nil {
+		all = f.fitting(l, max(f.m.meta.cut, p.arrivals.cut.Position))
+	}
+	for _, a := range p.arrivals.line {
+		if f.unstated(p, a) && !slices.Contains(all, f.statementOf(p, a.share)) {
+			return false
+		}
+	}
+	if !f.m.covers(p) { // the row may have named new keys
+		return false
+	}
+	if f.takeAll(l, all); f.unsifted {
+		f.sift()
+	}
+	return true
 }
 
 // takesBase says that the device would still know what its base contains, or need not know.

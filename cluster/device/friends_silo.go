@@ -415,6 +415,7 @@ func (f *Friends) takeStatements(a *Ask, results []friend.Result) {
 			if bytes.Equal(s.Hash, a.Request.Wants[i].Hash) {
 				result.State = a.states[i]
 			}
+			f.outdateTied(s)
 			if !f.takeOfSilo(v, &coming{Stated: friend.Stated{Statement: result.Signed, State: result.State}, statement: s}) {
 				result, c.retry = friend.Result{Outcome: friend.Again}, f.ticks+1
 			} else if f.stated(c, a); v.dormant {

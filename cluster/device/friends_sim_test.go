@@ -28,7 +28,7 @@ func playParty(seed uint64, subjects []subject, plan partyPlan) (p *party, err e
 	r := rand.New(rand.NewPCG(seed, 1))
 	plan.twin, plan.prefix, plan.peeks, plan.groups, plan.maxBytes = r.IntN(4) == 0, r.IntN(3) == 0, r.IntN(2) == 0, r.IntN(3) > 0, 1<<20
 	plan.dishonest, plan.stormy = plan.dishonest || r.IntN(4) > 0, plan.stormy || r.IntN(2) == 0
-	plan.narrow = r.IntN(3) == 0
+	plan.narrow, plan.tangled = r.IntN(3) == 0, seed%19 >= 14
 	p = newParty(seed, &subjects[seed%uint64(len(subjects))], plan)
 	defer func() {
 		violation := recover()
@@ -119,6 +119,7 @@ func TestFriendsChecksAreNeeded(t *testing.T) {
 		friend.HelloKey:                {"who says hello", "without a grant", ""},
 		friend.HelloNames:              {"who may know a name", "without a grant", ""},
 		friend.StatementCut:            {"what comes while it reads", "", "has lost"},
+		friend.StatementTies:           {"the ties of a statement", "of the group", ""},
 		friend.PeerBase:                {"that a peer's base is unsigned", "a statement of", ""},
 		friend.LooseBase:               {"that its base has moved", "a statement of", ""},
 		friend.ParcelReach:             {}, // see TestAFriendCannotRemoveWhatAThirdAddsLater

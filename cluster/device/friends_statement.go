@@ -202,28 +202,6 @@ func (f *Friends) baseDropped(v *variable) {
 	f.m.ofFriends, v.ofFriends = f.m.ofFriends-v.ofFriends, 0
 }
 
-// hearStatement takes one that a friend has sent, if it is news. It says false if the device may want it later.
-func (f *Friends) hearStatement(from PeerID, stated friend.Stated, s *friend.Statement) bool {
-	c := f.commons[s.Variable]
-	newer := c.lineage() == nil || s.Version().After(c.statement.Version())
-	sameHistory := grant.Lineage(s.Lineage).Has(c.lineage().Head()) && grant.Lineage(s.Lineage).Agrees(f.judge.Bulletin.Lineage)
-	if !f.judge.Passes(friend.StatementOrder, newer && sameHistory) {
-		return true
-	}
-	if !f.granted(s.Variable, f.m.Now()) {
-		return false
-	}
-	if f.isNew(s.Variable) && len(stated.State) > 0 { // anybody can get statements of keys that were never written
-		f.m.Presume(s.Variable)
-	}
-	v := f.m.variables[s.Variable]
-	if v == nil || !v.asked || v.barred || !f.accounted(v) && !v.within(stated.State) {
-		return false
-	}
-	f.takeStatement(v, from, stated, s)
-	return true
-}
-
 // takeStatement joins a state into the base, and takes the changes that it contains out of the log. Those of friends leave in the
 // next sift, which comes before anything is stored or shown.
 func (f *Friends) takeStatement(v *variable, from PeerID, stated friend.Stated, s *friend.Statement) {

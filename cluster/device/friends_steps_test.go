@@ -103,6 +103,8 @@ func (p *party) step() {
 		p.sync(g)
 	case n < 7 && p.plan.groups:
 		p.changeGroup(g)
+	case n < 18 && p.plan.tangled:
+		p.tangle(g, other)
 	case n < 36:
 		p.change(g, p.someThing())
 	case n < 38:

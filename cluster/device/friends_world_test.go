@@ -67,6 +67,7 @@ type partyPlan struct {
 	groups    bool
 	maxBytes  int
 	narrow    bool // Bob shares keys, where the others share their prefix
+	tangled   bool // many groups are applied at once
 	told      bool
 }
 
@@ -101,10 +102,9 @@ type guest struct {
 	drafted         ids
 	visit           *visit
 
-	made    ids // and stored
-	unheard ids // see noteWithheld
-	knows   int64
-	sights  map[wire.ID]*sight
+	made   ids // and stored
+	knows  int64
+	sights map[wire.ID]*sight
 }
 
 // visit is a session with the silo. Requests overtake messages, and each other.
@@ -231,7 +231,6 @@ func (p *party) act(g *guest) {
 }
 
 func (p *party) deliverToPeer(c *cable, m Message) {
-	c.to.unheard |= c.from.unheard
 	err := c.to.Receive(c.id, m)
 	if p.act(c.to); errors.Is(err, errSigned) {
 		p.part(c.from, c.to)
@@ -255,7 +254,6 @@ func (p *party) deliver(c *cable, m friend.Message) {
 	if m.Hello != nil {
 		p.learn(c.to, m.Hello.Bulletin)
 	}
-	p.noteWithheld(c, m)
 	err := c.to.f.Receive(c.id, m)
 	if p.act(c.to); err != nil {
 		p.require(c.from == p.mallory && p.plan.dishonest, "%s blames the honest %s: %v", c.to.name, c.from.name, err)

@@ -72,6 +72,7 @@ type meta struct {
 	spareFrom uint64 `pb:"16"` // the first leftover of the last StartOver
 	whole     bool   `pb:"17"` // as loaded: no earlier release has opened the store since the acknowledged changes were stored
 	cut       uint64 `pb:"19"` // of the bases; see cut.go
+	reach     uint64 `pb:"21"` // see Cut.Reach
 	grouped   Kinds  `pb:"20"`
 }
 

@@ -75,7 +75,7 @@ func (m *Machine) startOver(handBack bool) {
 	m.dateRefusals(m.meta.cluster)
 	m.doubtPrefixes()
 	m.meta.ahead, m.ordered, m.returnsGroups = false, nil, false
-	m.meta.cut, m.meta.grouped = 0, ""
+	m.meta.cut, m.meta.reach, m.meta.grouped = 0, 0, ""
 	clear(m.made)
 	clear(m.forked)
 	m.queue, m.parked, m.meta.pos, m.mismatch, m.startedOver, m.out.Moved = nil, nil, 0, nil, true, true

@@ -164,7 +164,7 @@ func (n *Node) servePeer(ctx context.Context, c session.Conn) {
 		leave = n.connect(n.met, s)
 		m.Meet(n.met)
 		if n.friends != nil { // the changes of friends travel between peers too
-			part = n.friends.Meet(s)
+			part = n.friends.Meet(n.met, s)
 		}
 	})
 	defer part()

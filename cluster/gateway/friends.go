@@ -117,6 +117,11 @@ func (o *office) CatchUp() error { return o.config.CatchUp(o.ctx) }
 
 func (o *office) Lineage(position uint64) grant.Lineage { return o.config.Lineage(position) }
 
+func (o *office) Grouped() string {
+	kinds, _ := o.holds.cutNow()
+	return string(kinds)
+}
+
 func (o *office) Receipts(tag commit.Tag) []commit.Owned {
 	all := o.config.Ledger.Receipts(tag)
 	o.guest.share.compared(len(all))
@@ -128,7 +133,7 @@ func (o *office) Tap(ids []wire.ID, room int) (uint64, func() commit.Tapped) {
 	return after, func() commit.Tapped {
 		tapped := end()
 		for _, trace := range tapped.Variables {
-			o.guest.share.compared(len(trace.Receipts))
+			o.guest.share.compared(len(trace.Receipts) + len(trace.Ties.All))
 		}
 		return tapped
 	}

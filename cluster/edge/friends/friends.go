@@ -107,11 +107,9 @@ func (d *driver) Attach(s *session.Session) {
 	})
 }
 
-func (d *driver) Meet(s *session.Session) (leave func()) { return d.meet(s, nil) }
+func (d *driver) Meet(id device.PeerID, s *session.Session) (leave func()) { return d.meet(id, s, nil) }
 
-func (d *driver) meet(s *session.Session, who *grant.Certificate) (leave func()) {
-	d.met++
-	id := d.met
+func (d *driver) meet(id device.PeerID, s *session.Session, who *grant.Certificate) (leave func()) {
 	d.links[id] = link{s, d.node.Line(s)}
 	s.HandleNotify(session.ServiceFriends, func(b []byte) error {
 		message, err := friend.DecodeMessage(b)
@@ -140,10 +138,16 @@ func (d *driver) meet(s *session.Session, who *grant.Certificate) (leave func())
 	}
 }
 
+// firstFriend is above the ids that the node gives to its peers.
+const firstFriend device.PeerID = 1 << 63
+
 func (d *driver) ServeFriend(ctx context.Context, c session.Conn, who grant.Certificate) {
 	s := session.New(c, session.Config{MaxMessage: maxMessage})
 	var leave func()
-	d.node.Step(func(*device.Machine) { leave = d.meet(s, &who) })
+	d.node.Step(func(*device.Machine) {
+		d.met++
+		leave = d.meet(firstFriend+d.met, s, &who)
+	})
 	defer leave()
 	s.Start()
 	select {

@@ -124,7 +124,7 @@ func takeNeed(b []byte, v *Need) (err error) {
 		switch f.Number {
 		case 1:
 			var x commit.Tag
-			x, err = decodeTag(f)
+			x, err = commit.DecodeTag(f)
 			v.Variable = x
 		case 2:
 			raw, bad := f.Fixed64()
@@ -181,6 +181,9 @@ func putStatement(b []byte, v *Statement) []byte {
 		b = wire.Sealed(putReceipt(b, &v.Receipts[i]), len(b))
 	}
 	b = wire.AppendBytes(b, 7, v.Past)
+	b = append(b, 0x42, 0)
+	b = wire.SealedUnlessEmpty(v.Ties.Append(b), len(b)-2, 2)
+	b = wire.AppendString(b, 9, string(v.Grouped))
 	return b
 }
 
@@ -238,6 +241,20 @@ func takeStatement(b []byte, v *Statement) (err error) {
 				return bad
 			}
 			v.Past = []byte(raw)
+		case 8:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x commit.Ties
+			x, err = commit.DecodeTies(raw)
+			v.Ties = x
+		case 9:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Grouped = string(raw)
 		}
 	}
 	return err

@@ -34,6 +34,7 @@ const (
 	StatementHash
 	StatementOrder
 	StatementCut
+	StatementTies
 	PeerBase
 	LooseBase
 	BulletinSignature

@@ -73,19 +73,11 @@ func addChange(all []commit.Change, f wire.Field) ([]commit.Change, error) {
 
 // Need is a change that must take effect before a parcel does.
 type Need struct {
-	Variable commit.Tag `pb:"1,omitzero,get=decodeTag"` // it may be one that friends must not know of
+	Variable commit.Tag `pb:"1,omitzero,get=commit.DecodeTag"` // it may be one that friends must not know of
 	Alias    crdt.Actor `pb:"2,fixed"`
 	Number   uint64     `pb:"3"`
 	Dots     uint64     `pb:"4"` // the last one of that change
 	Locator  uint64     `pb:"5"` // which of the parcel's, from 1; 0 for none
-}
-
-func decodeTag(f wire.Field) (none commit.Tag, _ error) {
-	_, b := f.Raw()
-	if len(b) != len(none) {
-		return none, f.Errorf("a tag of %d bytes", len(b))
-	}
-	return commit.Tag(b), nil
 }
 
 // Seen returns the last dot of another alias that a parcel with those needs can have observed in a variable.
@@ -118,6 +110,8 @@ type Statement struct {
 	Hash     []byte        `pb:"5"` // of the state
 	Receipts []Receipt     `pb:"6"` // without the reasons of refusals
 	Past     []byte        `pb:"7"` // a device.Past with the marks of the state
+	Ties     commit.Ties   `pb:"8,omitempty,enc=.Append,dec=commit.DecodeTies,type=commit.Ties"`
+	Grouped  string        `pb:"9"` // the cluster's device.Kinds, if there are ties
 }
 
 // Head is the state of the ledger that the statement is of.

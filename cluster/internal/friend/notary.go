@@ -23,6 +23,8 @@ type Silo interface {
 	Receipts(commit.Tag) []commit.Owned
 	Tap(variables []wire.ID, room int) (after uint64, end func() commit.Tapped)
 	Lineage(position uint64) grant.Lineage
+	// Grouped returns the device.Kinds that groups change.
+	Grouped() string
 
 	// Rights says whether the device may share a scope, and write it.
 	Rights(grant.Scope) (write bool, err error)
@@ -175,6 +177,9 @@ func (n *Notary) stateOne(w Want, read reading, tapped commit.Tapped) Result {
 		sum = n.Authority.Hash(state)
 	}
 	s := Statement{Variable: w.Variable, Lineage: n.Silo.Lineage(tapped.Position), At: n.Silo.Now(), Hash: sum[:], Past: past}
+	if s.Ties = trace.Ties; s.Ties.Last() > 0 {
+		s.Grouped = n.Silo.Grouped()
+	}
 	for _, r := range trace.Receipts {
 		if !r.Shared {
 			continue

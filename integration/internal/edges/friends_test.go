@@ -236,6 +236,30 @@ func TestFriendsShareARangeAndGroups(t *testing.T) {
 	})
 }
 
+func TestAnAppliedGroupComesWholeFromFriends(t *testing.T) {
+	inClub(t, graintest.Config{}, func(t *testing.T, c *club) {
+		for _, d := range []*graintest.Device{c.alice, c.bob} {
+			d.Connect()
+			require.NoError(t, d.Hold(c.ctx, Title.At(d, "unshared")))
+			d.Disconnect()
+		}
+		require.NoError(t, c.alice.Group(c.ctx, func(ctx context.Context) error {
+			return errors.Join(Title.At(c.alice, "unshared").Set(ctx, "card"), Notes.At(c.alice, "us").Add(ctx, "1"))
+		}))
+		c.visit(c.alice)
+		c.meet(c.alice, c.carol)
+		c.has(c.carol, "1") // that is all that she holds of the group
+
+		defer must(c.alice.Pipe(c.bob.Node))()
+		time.Sleep(2 * time.Second)
+		c.has(c.bob)
+		require.Contains(t, c.bob.Status().Waits, "share all variables of those groups")
+		c.visit(c.bob)
+		c.has(c.bob, "1")
+		require.Empty(t, c.bob.Status().Waits)
+	})
+}
+
 func TestARevocationReachesFriendsThroughFriends(t *testing.T) {
 	inClub(t, graintest.Config{}, func(t *testing.T, c *club) {
 		dave := c.member("dave")

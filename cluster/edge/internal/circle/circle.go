@@ -42,7 +42,7 @@ type Circle interface {
 	Start()
 	Act()
 	Attach(*session.Session)
-	Meet(*session.Session) (leave func())
+	Meet(device.PeerID, *session.Session) (leave func())
 	Forget()
 	Share(grant.Scope) error
 	Shares(grant.Scope) (bool, error)
