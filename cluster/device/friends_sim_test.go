@@ -87,6 +87,7 @@ func TestRareHistoriesOfFriends(t *testing.T) {
 		"sharing ends while a statement waits for the cut":           9253,
 		"a change is signed while a statement waits for the cut":     17408,
 		"a refused group begins with a change that was signed twice": 47715,
+		"a peer's group has a key that the silo has only named":      8981,
 	} {
 		if _, err := playParty(seed, slices.Concat(plain(), drafted()), partyPlan{told: true}); err != nil {
 			t.Errorf("%s: %v", name, err)

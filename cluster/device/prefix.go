@@ -222,11 +222,16 @@ func (m *Machine) Keys(id wire.ID, all bool) (keys []string, coming bool, err er
 	for _, v := range m.those(func(v *variable) bool { return v.asked && Under(v.id, id) }) {
 		if missing := m.unreadable(v); missing == nil && !m.view(v).Empty() {
 			keys = append(keys, v.id.Key())
-		} else if missing != nil && (all || m.meta.grouped != "" && !v.newKey) {
+		} else if missing != nil && (all || m.mayHidePart(v)) {
 			err, coming = missing, coming || m.silo != nil && m.whyMissing(v) == "" && v.broken == nil
 		}
 	}
 	return keys, coming, err
+}
+
+// mayHidePart says that a key without a copy may have a part of a group that is shown: of an applied one, or of one that waits.
+func (m *Machine) mayHidePart(v *variable) bool {
+	return m.meta.grouped != "" && !v.newKey || slices.ContainsFunc(v.log, func(e *entry) bool { return e.Grouped() && !e.hidden })
 }
 
 func (m *Machine) knowsKeys(p *prefix) bool {
