@@ -78,6 +78,8 @@ var (
 	ErrNoInterest = errors.New("this node does not hold it: add it to Config.Interest, or call SetInterest")
 	// ErrClosed is the error of using a node after Close.
 	ErrClosed = derive.ErrClosed
+	// ErrUndelivered is the error of Drain and Close if the node may have the only copy of a write.
+	ErrUndelivered = errors.New("mesh: writes may be lost with this node")
 	// ErrUnsupported is the error of what needs silos, such as a level or a bounded counter.
 	ErrUnsupported = wire.ErrUnsupported
 )

@@ -2,6 +2,7 @@ package mesh_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -204,4 +205,55 @@ func TestSetInterestAndPruneEndWithTheirContexts(t *testing.T) {
 		require.NoError(t, call(n, t.Context()), name)
 		require.Zero(t, n.Status().Dormant, name)
 	}
+}
+
+func TestCloseSaysIfAWriteMayBeLost(t *testing.T) {
+	for disks, want := range map[bool]error{false: mesh.ErrUndelivered, true: nil} {
+		simulate(t, fixedLinks(), func(ctx context.Context, t *testing.T, w *world) {
+			w.Disks, w.changes[2] = disks, onlyAds
+			w.Add(w.Add(w.Add()))
+			w.settle()
+			w.sim.Crash(1)
+			require.NoError(t, Shown.At(w.Node(3), "wine").Add(ctx, 1))
+			w.sim.RunFor(time.Second)
+			require.ErrorIs(t, w.Node(3).Close(), want)
+			if disks {
+				w.restart(2, onlyAds)
+				w.restart(3, nil)
+				w.sim.Restart(1)
+				w.settle()
+				counts(t, w.Node(1), "wine", 1)
+			}
+		})
+	}
+}
+
+func TestCloseDeliversBeyondTheForwarder(t *testing.T) {
+	t.Parallel()
+	ctx, c, disk := t.Context(), local(), store.NewMemory()
+	c.Overlay.Membership = overlay.Static
+	between := c
+	onlyAds(&between)
+	c.Join = open(t, between).Addr()
+	writer := open(t, c)
+	c.Store = disk
+	require.NoError(t, Shown.At(open(t, c), "wine").Add(ctx, 1))
+	require.NoError(t, Shown.At(writer, "wine").Await(ctx, variable.AtLeast(1)))
+	require.NoError(t, Shown.At(writer, "wine").Add(ctx, 1))
+	require.NoError(t, writer.Close())
+	c.Store, c.Join = disk.Copy(), "" // as if all others had crashed now
+	counts(t, open(t, c), "wine", 2)
+}
+
+func TestNodesThatCloseTogetherDoNotRelyOnEachOther(t *testing.T) {
+	t.Parallel()
+	ctx, c := t.Context(), local()
+	first := open(t, c)
+	c.Join = first.Addr()
+	second := open(t, c)
+	require.NoError(t, Shown.At(first, "wine").Add(ctx, 1))
+	require.NoError(t, Shown.At(second, "wine").Await(ctx, variable.AtLeast(1)))
+	closed := make(chan error, 1)
+	go func() { closed <- first.Close() }()
+	require.ErrorIs(t, errors.Join(second.Close(), <-closed), mesh.ErrUndelivered)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 )
 
 // Drain prepares the node to leave for good. It drops the whole interest. Then it waits until nodes that want them have stored
@@ -32,16 +33,44 @@ func (n *Node) Drain(ctx context.Context) error {
 
 // undrained says what may be lost with this node. The caller holds mu.
 func (n *Node) undrained() error {
-	if id, waits := n.machine.OldestUndelivered(); waits {
-		return fmt.Errorf("mesh: no node has confirmed variable %.200v (%d in all): connect a node that wants it, or give it up with Prune", id, n.machine.Undelivered())
+	if err := n.undelivered("connect a node that wants it, or give it up with Prune"); err != nil {
+		return err
 	}
 	if len(n.machine.Interest()) > 0 {
 		return errors.New("mesh: SetInterest has interrupted Drain: call Drain again")
 	}
 	for id := range n.journal.logs {
 		if _, known := n.variables[id.Kind()]; !known && !n.journal.delivered[id] {
-			return fmt.Errorf("mesh: this build lacks the stored variable %.200v: drain with a build that has it, or give it up with Prune", id)
+			return fmt.Errorf("%w: this build lacks the stored variable %.200v: drain with a build that has it, or give it up with Prune", ErrUndelivered, id)
 		}
 	}
 	return nil
+}
+
+// undelivered names a variable that waits for a receipt. The caller holds mu.
+func (n *Node) undelivered(advice string) error {
+	id, waits := n.machine.OldestUndelivered()
+	if !waits {
+		return nil
+	}
+	return fmt.Errorf("%w: no node has confirmed variable %.200v (%d in all): %s", ErrUndelivered, id, n.machine.Undelivered(), advice)
+}
+
+// leaveTime is how long a node without a store waits for receipts in Close.
+const leaveTime = 20 * time.Second
+
+// leave delivers what would be lost with a node that has no store. It waits only while a connected node wants some of that.
+func (n *Node) leave() error {
+	n.mu.Lock()
+	n.machine.HandOver()
+	n.machine.Leave()
+	n.mu.Unlock()
+	if !n.world.Simulated() {
+		ctx, cancel := context.WithTimeout(n.life, leaveTime)
+		defer cancel()
+		_ = n.sync(ctx, func() bool { return n.alone() || n.machine.Undelivered() == 0 }) // what is left is reported below
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.undelivered("give the node a Config.Dir, or call Drain before Close")
 }

@@ -119,6 +119,8 @@ func (e engine) admitWrite(ctx context.Context, id wire.ID, op []byte) error {
 func (e engine) write(id wire.ID, op []byte) error {
 	n, now := e.n, e.n.ticked
 	switch {
+	case n.machine.Leaving():
+		return ErrClosed
 	case !n.machine.Interest().Has(id):
 		return ErrNoInterest
 	case n.journal.failure != nil:

@@ -79,6 +79,9 @@ func (n *Node) setScope(ctx context.Context, scope spread.Scope) error {
 			if err := ctx.Err(); err != nil { // the caller may have gone on
 				return err
 			}
+			if n.machine.Leaving() {
+				return ErrClosed
+			}
 			before := n.machine.Interest()
 			err := n.hold(scope, stored)
 			n.scheduler.catchUp()

@@ -33,7 +33,11 @@ func open(t *testing.T, c mesh.Config) *mesh.Node {
 	t.Helper()
 	n, err := mesh.Open(t.Context(), c)
 	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, n.Close()) })
+	t.Cleanup(func() {
+		if err := n.Close(); c.Dir != "" || !errors.Is(err, mesh.ErrUndelivered) { // the last node takes the data with it
+			require.NoError(t, err)
+		}
+	})
 	return n
 }
 

@@ -265,9 +265,12 @@ func (n *Node) wait(ctx context.Context, event <-chan struct{}) error {
 // has written so far. A neighbour takes only what some node wants. Nodes further away may know more, or less. Without a
 // neighbour, Sync waits for one. It also waits for the undelivered variables that a connected node wants.
 // If ctx ends, the error says what is in the way. Sync does not make it safe to leave for good: [Node.Drain] does.
-func (n *Node) Sync(ctx context.Context) error { return n.sync(ctx, false) }
+func (n *Node) Sync(ctx context.Context) error { return n.sync(ctx, func() bool { return false }) }
 
-func (n *Node) sync(ctx context.Context, unlessAlone bool) error {
+func (n *Node) alone() bool { return len(n.links) == 0 }
+
+// sync also ends when needless says so, which it calls under mu.
+func (n *Node) sync(ctx context.Context, needless func() bool) error {
 	var barrier uint64
 	err := n.locked(func() error {
 		if barrier = n.machine.Barrier(); !n.world.Simulated() {
@@ -278,9 +281,9 @@ func (n *Node) sync(ctx context.Context, unlessAlone bool) error {
 	for err == nil {
 		n.mu.Lock()
 		synced := n.passed >= barrier && !n.machine.Delivering()
-		alone, next := len(n.links) == 0, n.passing.next()
+		done, next := synced || needless(), n.passing.next()
 		n.mu.Unlock()
-		if synced || alone && unlessAlone {
+		if done {
 			return nil
 		}
 		err = n.wait(ctx, next)
@@ -295,8 +298,11 @@ func (n *Node) Addr() string { return n.overlay.Self().Addr }
 const handOverTime, closeTime = 2 * time.Second, 30 * time.Second
 
 // Close ends the node's watches and processes, and lets go of its port and its store. It gives the neighbours up to two seconds
-// to take the last changes, its own and those of others. Call [Node.Drain] before to be sure of that. It stores the forwarded
-// variables that no interested node has confirmed. It returns an error if a process or the store hangs for 30 seconds.
+// to take the last changes. It returns an error if a process or the store hangs for 30 seconds.
+//
+// If Close returns nil, no write is lost with the node. A store keeps all that others may lack, for the next run: call [Node.Drain]
+// if there will be none. A node without a store waits up to 20 seconds until nodes that want them have confirmed its writes, and
+// those that it carries for others. Otherwise the error is [ErrUndelivered], and the node is closed all the same.
 func (n *Node) Close() error { return n.close() }
 
 func (n *Node) shutDown() error {
@@ -305,8 +311,12 @@ func (n *Node) shutDown() error {
 		n.machine.HandOver()
 		n.mu.Unlock()
 		ctx, cancel := context.WithTimeout(n.life, handOverTime)
-		_ = n.sync(ctx, true) // as far as it gets
+		_ = n.sync(ctx, n.alone) // as far as it gets
 		cancel()
+	}
+	var undelivered error
+	if n.journal.store == nil {
+		undelivered = n.leave()
 	}
 	n.mu.Lock()
 	n.machine.Stop()
@@ -320,7 +330,7 @@ func (n *Node) shutDown() error {
 		n.running.Wait()
 		return nil
 	})
-	return errors.Join(ended, inTime("the store is still open: check its disk", func() error {
+	return errors.Join(undelivered, ended, inTime("the store is still open: check its disk", func() error {
 		n.storing <- struct{}{} // for good
 		return errors.Join(n.flush(), n.journal.close())
 	}))

@@ -243,7 +243,7 @@ func (s *scheduler) hire(p *process) (t *turn) {
 }
 
 func (s *scheduler) begin(p *process) *turn {
-	for len(p.queue) > 0 && !s.n.closed && s.n.passed >= s.barrier {
+	for len(p.queue) > 0 && !s.n.closed && !s.n.machine.Leaving() && s.n.passed >= s.barrier {
 		j := p.queue[0]
 		if p.queue[0], p.queue = nil, p.queue[1:]; p.jobs[j.key] != j {
 			continue

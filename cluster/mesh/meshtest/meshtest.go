@@ -67,7 +67,7 @@ func (m *Mesh) Now() time.Time { return epoch.Add(m.Overlay.Sim.Now()) }
 // Close closes all nodes.
 func (m *Mesh) Close() {
 	for _, r := range m.runs {
-		_ = r.node.Close() // a test may have filled its store
+		_ = r.node.Close() // nobody is left to take its writes, and a test may have filled its store
 	}
 }
 

@@ -87,6 +87,20 @@ func (m *Machine) HandOver() {
 	}
 }
 
+// Leave is for a node that is about to lose its state. It delivers the variables that were entrusted to it. It takes no parcel of
+// others any more, or two nodes that leave could confirm each other. The host must not write or set the interest afterwards.
+func (m *Machine) Leave() {
+	m.leaving, m.stale = true, true
+	for _, v := range m.inScope(m.interest) {
+		if v.entrusted {
+			m.Deliver(v.id, v.state)
+		}
+	}
+}
+
+// Leaving says whether Leave was called.
+func (m *Machine) Leaving() bool { return m.leaving }
+
 // Stop ends a run. It strands the forwarded variables that have no receipt.
 func (m *Machine) Stop() {
 	m.HandOver()
@@ -133,6 +147,7 @@ func (m *Machine) repack(dropped Scope) (err error) {
 		if v := m.find(p.id); v == nil || v.state.Hash() != p.state.Hash() {
 			err = errors.Join(err, m.Adopt(p.id, p.state))
 		}
+		m.open(p.id).entrusted = true
 	}
 	for _, v := range m.inScope(dropped) {
 		if !m.interest.Has(v.id) && !m.cfg.noDelivering.On() {
@@ -200,7 +215,7 @@ func (m *Machine) takeDelivery(l *link, kind byte, body []byte) error {
 	case err != nil:
 		return fmt.Errorf("%w: %w", spanning.ErrMalformed, err)
 	case !l.State.common.Has(d.ID):
-	case kind == recordPart && m.interest.Has(d.ID):
+	case kind == recordPart && m.interest.Has(d.ID) && !m.leaving:
 		m.takePart(l, d)
 	case kind == recordPart:
 		m.post(d, relayRoom)
@@ -219,6 +234,7 @@ func (m *Machine) takePart(l *link, d delivery) {
 		l.State.unreadable(d.ID, err)
 		return
 	}
+	v.entrusted = true
 	d.Piece, d.Hash = nil, v.state.Hash()
 	m.out.Receipts = append(m.out.Receipts, Receipt{d})
 }

@@ -33,7 +33,8 @@
 // lost. A receiver that drops the variable later delivers it in turn, so some node always answers for each write.
 //
 // A node that ceases to forward a variable delivers it likewise, because the writers may have left. If that takes long, or the
-// run ends, the parcel is stranded: the host stores it.
+// run ends, the parcel is stranded: the host stores it. A node without a store delivers what it has written or confirmed
+// before it stops.
 //
 // # Replica ids
 //

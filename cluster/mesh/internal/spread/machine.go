@@ -107,6 +107,7 @@ type Machine struct {
 	interest Scope
 	width    int
 	stale    bool // what the links were told may be out of date
+	leaving  bool // see Leave
 
 	actor     crdt.Actor
 	variables map[string]map[string]*variable // by kind and key

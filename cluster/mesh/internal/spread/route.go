@@ -84,8 +84,12 @@ func (m *Machine) route() {
 
 // wantedBehind returns what is wanted on this node's side of a link.
 func (m *Machine) wantedBehind(l *link, used []*link) Scope {
-	wanted := [][]Region{m.interest}
-	if !slices.Equal(m.interest, m.known) && !m.cfg.noForwarding.On() {
+	own := m.interest
+	if m.leaving {
+		own = nil
+	}
+	wanted := [][]Region{own}
+	if !slices.Equal(own, m.known) && !m.cfg.noForwarding.On() {
 		for _, other := range used {
 			if other != l {
 				wanted = append(wanted, other.State.heard)

@@ -18,6 +18,7 @@ type variable struct {
 	state     wire.Object
 	novelties []novelty // that wait for the next tick
 	relayed   bool      // it has grown outside the interest, and no parcel has that
+	entrusted bool      // this node has written to it, or has taken over a parcel of it
 
 	actor  crdt.Actor // 0 before the first write here
 	own    []byte     // what actor keeps; see wire.Lattice
@@ -137,7 +138,7 @@ func (m *Machine) Write(id wire.ID, now int64, op []byte) error {
 		if err := m.join(v, delta, 0); err != nil {
 			return err
 		}
-		v.own = own
+		v.own, v.entrusted = own, true
 		m.closeGaps(v)
 		return nil
 	})

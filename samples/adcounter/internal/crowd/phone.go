@@ -31,7 +31,7 @@ func Serve(ctx context.Context, join string, taps io.Reader, answers io.Writer) 
 	if err != nil {
 		return err
 	}
-	defer node.Close() // it has no store that could fail
+	defer node.Close() // the counts end with the demo
 	if err := node.Sync(ctx); err != nil {
 		return err
 	}
