@@ -187,7 +187,7 @@ func (v *variable) staysEmpty(s *Share) bool {
 	for _, delta := range s.Deltas {
 		_, _ = state.Join(delta) // taking it reports what cannot be read
 	}
-	return state.Empty()
+	return vacant(state)
 }
 
 // based says that the base has all that the peer's had, if it takes the deltas of an arrival.
@@ -250,7 +250,7 @@ func (m *Machine) covers(p *peer) bool {
 			if !v.complete && !m.mayBegin(v) {
 				return false
 			}
-		case !m.inRange(id) || !v.baseState().Empty(): // or it is empty on both
+		case !m.inRange(id) || !vacant(v.baseState()): // or it is empty on both
 			return false
 		}
 	}

@@ -2,6 +2,7 @@ package device
 
 import (
 	"bytes"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -25,7 +26,7 @@ const groupSteps = 300
 type grouping struct {
 	groups   []simGroup
 	steps    []commit.Fed    // of the ledger, from its first group on
-	erased   ids             // their variable was empty after them, so a list may lack its key
+	moot     ids             // their variable was like a new one after them, so the empty state shows them
 	in       map[wire.ID]ids // the changes of each variable
 	released ids             // a device has released their variable since
 	spared   ids             // they are denied only because of their groups
@@ -74,9 +75,9 @@ func (w *world) shows(d *simDevice) (shown, readable ids) {
 		switch {
 		case err != nil && d.Asked(id) && unlisted != nil:
 		case err != nil && d.Asked(id) && d.inRange(id): // its key is missing. Changes that wait have no base to show on
-			readable |= w.in[id] &^ w.erased &^ loggedIDs(d.variables[id])
+			readable |= w.in[id] &^ w.moot &^ loggedIDs(d.variables[id])
 		case d.inRange(id):
-			readable |= w.in[id] &^ w.erased
+			readable |= w.in[id] &^ w.moot
 		case err == nil && d.variables[id].unborn(): // the silos have refused it so far
 			readable |= w.in[id] &^ w.everApplied
 		case err == nil:
@@ -84,6 +85,29 @@ func (w *world) shows(d *simDevice) (shown, readable ids) {
 		}
 	}
 	return shown, readable | shown
+}
+
+// isLikeNew says that no reader can tell a state from the empty one, also after a write that has not seen it.
+func (w *world) isLikeNew(state wire.Copyable) bool {
+	if !state.Empty() {
+		return false
+	}
+	l := w.subject.lattice()
+	for x := range 3 {
+		used, fresh := state.Clone(), l.New()
+		op := w.subject.operation(fresh, adding(x))
+		if op == nil {
+			continue
+		}
+		if delta, _, err := l.Effect(idealActor(-1), nil, must(fresh.Prepare(1, op))); len(must(delta, err)) > 0 {
+			must(used.Join(delta))
+			must(fresh.Join(delta))
+		}
+		if !reflect.DeepEqual(w.subject.read(used), w.subject.read(fresh)) {
+			return false
+		}
+	}
+	return true
 }
 
 // changeSome makes a group, or a single change.
@@ -182,7 +206,7 @@ func (w *world) list(s *simSession, f Follow) {
 		w.replicate(s.replica)
 	}
 	for _, key := range simKeys {
-		if id := w.key(key); Under(id, f.Prefix) && !s.held[id] && !w.stateAt(s.replica, id).Empty() {
+		if id := w.key(key); Under(id, f.Prefix) && !s.held[id] && !vacant(w.stateAt(s.replica, id)) {
 			l.Keys = append(l.Keys, key)
 		}
 	}

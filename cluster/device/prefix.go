@@ -63,9 +63,9 @@ func (m *Machine) inRange(id wire.ID) bool {
 	return p != nil && p.confirmed != 0
 }
 
-// pinned says whether a variable has to stay because of a prefix. Without it, it would seem empty.
+// pinned says whether a variable has to stay because a range would show it as empty.
 func (m *Machine) pinned(v *variable) bool {
-	return v.asked && m.covering(v.id) != nil && (!v.complete || len(v.log)+v.ofFriends > 0 || !v.baseState().Empty())
+	return v.asked && m.covering(v.id) != nil && (!v.complete || len(v.log)+v.ofFriends > 0 || !vacant(v.baseState()))
 }
 
 func prefixKey(id wire.ID) string { return string(rangePrefix) + headerKey(id)[1:] }
@@ -292,7 +292,7 @@ func (m *Machine) tellKeys() {
 
 // matters says whether a peer must not take a key of a range for new. One that reads as empty may have the removals of a group.
 func (m *Machine) matters(p *peer, v *variable) bool {
-	return !v.baseState().Empty() || !isEmpty(v) && m.meta.grouped.Has(v.id) && !p.released[v.id]
+	return !vacant(v.baseState()) || !isEmpty(v) && m.meta.grouped.Has(v.id) && !p.released[v.id]
 }
 
 // tellKey names a variable to a peer that holds one of its prefixes, and has not asked for it.

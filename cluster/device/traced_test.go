@@ -114,6 +114,7 @@ func (s *tracedState) Digest() []byte               { return s.inner.Digest() }
 func (s *tracedState) FineDigest() []byte           { return s.inner.FineDigest() }
 func (s *tracedState) State() []byte                { return trace(s.ids, s.inner.State()) }
 func (s *tracedState) Empty() bool                  { return s.inner.Empty() }
+func (s *tracedState) Typed() any                   { return s.inner.(interface{ Typed() any }).Typed() }
 func (s *tracedState) String() string               { return s.inner.String() }
 func (s *tracedState) Clone() wire.Copyable         { return &tracedState{s.ids, s.inner.Clone()} }
 

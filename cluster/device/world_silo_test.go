@@ -86,8 +86,8 @@ func (w *world) join(r *replica, id wire.ID, delta []byte) {
 		return
 	}
 	novelty := must(w.stateAt(r, id).Join(delta))
-	if state := w.stateAt(r, id).(*tracedState); state.Empty() {
-		w.erased |= state.ids
+	if state := w.stateAt(r, id).(*tracedState); w.mutated.groups && w.isLikeNew(state.inner) {
+		w.moot |= state.ids
 	}
 	for _, s := range w.sessions {
 		switch f := s.follows; {

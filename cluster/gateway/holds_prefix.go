@@ -228,7 +228,8 @@ func (f *follower) retryLater() {
 // on keys that cannot be guessed.
 func (f *follower) list(ctx context.Context) ([]string, error) {
 	d, kind := f.holder, f.Prefix.Kind()
-	switch k := d.holds.config.Kinds[kind].Variable(); {
+	k := d.holds.config.Kinds[kind].Variable()
+	switch {
 	case k == nil:
 		return nil, d.holds.lacking(kind)
 	case !k.Family || kind == record.Name:
@@ -243,7 +244,7 @@ func (f *follower) list(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 	_, fed := d.holds.cutNow()
-	keys, err := d.holds.interests.KeysUnder(ctx, f.Prefix, maxHeld, fed)
+	keys, err := d.holds.interests.KeysUnder(ctx, f.Prefix, maxHeld, fed, device.KeepsRemovals(k.Lattice.New()))
 	if err == nil {
 		_, err = d.completeGroups(f.Prefix) // a group may have emptied a key
 	}

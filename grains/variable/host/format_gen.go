@@ -53,6 +53,7 @@ func putRequest(b []byte, v *request) []byte {
 	}
 	b = wire.AppendBool(b, 25, v.summarise)
 	b = wire.AppendBool(b, 26, v.stranger)
+	b = wire.AppendBool(b, 27, v.emptied)
 	return b
 }
 
@@ -233,6 +234,12 @@ func takeRequest(b []byte, v *request) (err error) {
 				return bad
 			}
 			v.stranger = bool(raw)
+		case 27:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.emptied = bool(raw)
 		}
 	}
 	return err

@@ -78,6 +78,7 @@ type request struct {
 
 	summarise bool `pb:"25"` // of opLacks
 	stranger  bool `pb:"26"` // of opMutate, opPrepare and opTail: it has come through a session
+	emptied   bool `pb:"27"` // of opPrefix: also list the variables that were written, and hold nothing
 }
 
 func (r request) append(b []byte) []byte {

@@ -100,8 +100,8 @@ func (in *Interests) miss() {
 
 // KeysUnder returns the sorted keys with a prefix whose variables hold something, and begins an interest in the prefix. The error is
 // a wire.ErrTooLarge if they are more than most. It fails too if no replica of some key may have answered. Only those answer
-// that have applied the ledger up to after.
-func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, most int, after uint64) (keys []string, _ error) {
+// that have applied the ledger up to after. With emptied, it returns the keys of all variables that somebody has written.
+func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, most int, after uint64, emptied bool) (keys []string, _ error) {
 	k, err := kindOf(in.host.cfg.Kinds, prefix.Kind())
 	if err != nil {
 		return nil, err
@@ -112,7 +112,7 @@ func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, most int, af
 	}
 	in.mu.Lock()
 	in.serial++
-	r := request{op: opPrefix, kind: prefix.Kind(), key: prefix.Key(), from: in.serial, amount: uint64(most) + 1, applied: after}
+	r := request{op: opPrefix, kind: prefix.Kind(), key: prefix.Key(), from: in.serial, amount: uint64(most) + 1, applied: after, emptied: emptied}
 	in.prefixes.Put(prefix, in.serial)
 	in.mu.Unlock()
 
@@ -214,7 +214,11 @@ func (h *Host) servePrefix(ctx context.Context, k *wire.VariableKind, r request)
 
 // keysUnder returns the first keys that an opPrefix asks for, sorted.
 func (h *Host) keysUnder(k *wire.VariableKind, r request) (keys []string) {
-	l := h.own(keysOf, k, r.kind, true)
+	l := keysOf
+	if r.emptied {
+		l = hashesOf
+	}
+	l = h.own(l, k, r.kind, true)
 	for i := range l.items(l.under(&h.table, r)) {
 		if keys = append(keys, i.key); uint64(len(keys)) >= r.amount {
 			break
@@ -252,7 +256,7 @@ func (l list) under(t *table, r request) (found []*variable, rest []item) {
 	slices.SortFunc(found, byKey)
 	f.resting.each(from, func(b, value []byte) bool {
 		key := string(b)
-		if inside(key) && decodeResting(value).filled && (l.keeps == nil || l.keeps(wire.NewID(r.kind, key))) {
+		if inside(key) && (l.hashes || decodeResting(value).filled) && (l.keeps == nil || l.keeps(wire.NewID(r.kind, key))) {
 			rest = append(rest, item{key: key})
 		}
 		return inside(key) && uint64(len(rest)) < r.amount

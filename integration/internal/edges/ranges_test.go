@@ -278,3 +278,30 @@ func TestARangeOfLongKeysComesInPages(t *testing.T) {
 		require.True(t, slices.Equal(want, must(all.Keys(ctx))))
 	})
 }
+
+func TestARangeHasTheRemovalsOfItsEmptiedKeys(t *testing.T) {
+	guests := variable.By[string](variable.RWSet[string]("guests", variable.Replicas(1)))
+	kinds := []grains.Kind{variable.RWSetKindBy(guests, crdt.StringCodec[string]())}
+	onSilos(t, graintest.Config{Silos: 3, Grains: kinds}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
+		maker, d := c.Device("ada"), c.Device("bob")
+		require.NoError(t, maker.Group(ctx, func(ctx context.Context) (err error) {
+			for _, key := range shelves {
+				err = errors.Join(err, guests.At(maker, key).Remove(ctx, "carol"))
+			}
+			return err
+		}))
+		deliver(ctx, t, maker)
+		all := edge.Prefix(d.Node, guests, "")
+		require.NoError(t, d.Hold(ctx, all))
+		require.Empty(t, must(all.Keys(ctx)))
+		d.Disconnect()
+		d.Release(guests.At(d, shelves[0])) // the range keeps it
+		for _, key := range shelves {
+			require.NoError(t, guests.At(d, key).Add(ctx, "carol"))
+		}
+		deliver(ctx, t, d)
+		for _, key := range shelves {
+			require.True(t, must(guests.At(c, key).Contains(ctx, "carol")), key)
+		}
+	})
+}
