@@ -52,6 +52,8 @@ type Friends struct {
 	commons  map[wire.ID]*common
 	tagged   map[commit.Tag]*common
 	removing []wire.ID // see reviewLater
+	// restOfSet is the function of that name. The simulator wraps it, as it wraps all encodings.
+	restOfSet func(base wire.Object, ended []byte, onlyRemoves bool) (op []byte, more bool)
 	shelf
 
 	links      []*friendLink
@@ -93,7 +95,7 @@ func NewFriends(m *Machine, c FriendsConfig) *Friends {
 	f := &Friends{
 		m: m, config: c, refusals: map[grant.Scope]error{}, aliases: map[crdt.Actor]crdt.Actor{},
 		commons: map[wire.ID]*common{}, tagged: map[commit.Tag]*common{}, shelf: newShelf(),
-		spentUntil: map[string]int64{}, backlogs: map[*peer]*backlog{},
+		spentUntil: map[string]int64{}, backlogs: map[*peer]*backlog{}, restOfSet: restOfSet,
 	}
 	m.friends = f
 	return f

@@ -10,10 +10,11 @@ import (
 
 // A state has the elements that its changes would give on ideal replicas. Two kinds of dots may have either of two fates:
 //
-//   - A dot is orphaned if a device has given its change up. If its author hands that in later, it may outlive its removal.
+//   - A dot is orphaned if a device has given its change up. If its author hands that in later, it lives until the rest of its removal
+//     has arrived.
 //   - A dot is forked if Mallory has signed two changes for it. The removal of the one may hit the other.
 //
-// The oracle tries all their fates. One choice must give exactly the elements that are shown.
+// The oracle tries all their fates. One choice must give exactly the elements that are shown. At rest, no dot is orphaned.
 
 // ideal is a state of ideal replicas.
 type ideal struct {
@@ -34,6 +35,12 @@ func (p *party) judge(who string, id wire.ID, state *tracedState) {
 	if p.judged = append(p.judged, key); wrong != "" {
 		p.require(false, "%s, with %b of %v, %s", who, state.ids, id, wrong)
 	}
+}
+
+// judgeAtRest judges the silo's state when all has arrived.
+func (p *party) judgeAtRest(id wire.ID) {
+	p.orphaned, p.judged = 0, nil
+	p.judge("the silo at rest", id, p.states[id])
 }
 
 func (p *party) propose(state *tracedState) ([]byte, event) {

@@ -42,6 +42,8 @@ type friendly interface {
 	fate(*commit.Change) (counted, refused bool)
 	// carries says that a friend's change waits which came before a mark.
 	carries(mark uint64) bool
+	// owesRemoval says that a change of this store may miss, or has missed, a friend's addition that it removes.
+	owesRemoval(*variable) bool
 	// whyWaiting says why the silo has not taken such changes; "" if nothing is known to be wrong.
 	whyWaiting() string
 

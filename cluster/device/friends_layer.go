@@ -11,10 +11,11 @@ func (f *Friends) layer(v *variable) {
 		v.join(f.effect(v, one))
 	}
 	for _, r := range f.common(v.id).removals { // a friend may have brought the addition back
-		e := &entry{Change: r.Change}
-		if delta, _ := f.m.effect(v, e, nil, false); !e.found.Rows && !e.found.Stamps {
-			v.join(delta)
-		}
+		v.join(v.ended(&r.Change, func(run crdt.Run, each func(crdt.Run)) {
+			if isAlias(run) {
+				each(run)
+			}
+		}))
 	}
 }
 

@@ -121,9 +121,7 @@ func (p *party) effectAs(_ wire.ID, own, op []byte, n *crdt.Naming) ([]byte, []b
 	delta, own, err := p.lattice.EffectAs(commit.Actor, own, op, n)
 	if id, _ := untrace(op); err == nil {
 		p.require(id != forgery, "the ledger applies a forgery")
-		onlyRemoves := n.Found.Observed && n.Found.Last == n.Found.First && !n.Found.Rows && !n.Found.Stamps
-		repeats := onlyRemoves && id != 0 && p.events[bits.TrailingZeros32(uint32(id))].saw&p.orphaned != 0 // see friends_removal.go
-		p.require(p.applied&id == 0 || repeats, "the ledger applies %b twice", id)
+		p.require(p.applied&id == 0, "the ledger applies %b twice", id)
 		for _, g := range p.groups {
 			lacks := g.after &^ (p.applied | p.denied | p.givenUp)
 			p.require(g.members&id == 0 || lacks&^p.forked == 0, "the ledger applies the group %b before %b", g.members, lacks)

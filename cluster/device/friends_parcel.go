@@ -18,7 +18,6 @@ type parcel struct {
 	beyond  []excess // of what was signed
 	sized   bool     // beyond is known
 	kept    bool     // see keepWhole
-	final   bool     // it repeats a removal, and nothing is left to miss
 	friend.Carried
 
 	*friend.Opened // nil for one in the logs; the rest is about a friend's

@@ -146,12 +146,19 @@ func TestAGroupWaitsForAChangeOfAnUnknownKey(t *testing.T) {
 }
 
 // missedRemoval has Bob remove what Alice has added, and hand that in without her addition.
-func missedRemoval(t *testing.T) scene {
-	s := newScene("set", partyPlan{})
+func missedRemoval(t *testing.T) scene { return missedChange(t, "set", adding(1), removing(1)) }
+
+func missedChange(t *testing.T, subject string, hers action, his ...action) scene {
+	s := newScene(subject, partyPlan{})
 	s.meet(s.alice, s.bob)
-	s.do(s.alice, forAll[0], adding(1))
+	s.do(s.alice, forAll[0], hers)
 	s.part(s.alice, s.bob)
-	s.do(s.bob, forAll[0], removing(1))
+	for _, a := range his {
+		seen := must(s.bob.Read(forAll[0])).(*tracedState).inner
+		s.bob.drafts = []Record{must(s.bob.Make(forAll[0], trace(0, s.subject.operation(seen, a))))}
+		s.act(s.bob)
+		s.drain()
+	}
 	s.jammed = "alice"
 	s.connect(s.bob)
 	s.rest()

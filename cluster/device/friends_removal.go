@@ -1,6 +1,7 @@
 package device
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/martinelli-go/martinelli/crdt"
@@ -8,18 +9,17 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The ledger removes only what it has, or a friend could remove additions in advance. So a removal misses an addition that the device
-// has given up, and whose author hands it in later. The device keeps such a removal, and makes it again when a statement has the
-// addition. It observes the same dots as before, so it hits nothing else.
+// The ledger removes only what it has, or a friend could remove additions in advance. So a change misses an addition that the device
+// has given up, and whose author hands it in later. The device keeps such a change, and goes on following its variable. When a
+// statement has the addition, it hands in the rest of the change: see friends_rest.go.
 
-// maxMissed bounds the bytes of those removals for one variable. The oldest go first.
-const maxMissed = 256 << 10
-
-// removal is an applied change of this store that has observed dots of friends, and has made nothing of its own.
+// removal is an applied change of this store that removes or replaces dots of friends.
 type removal struct {
 	commit.Change
 	place  uint64
 	stored bool
+	rest   []byte // the last operation that this run has made for it
+	denied bool   // the silos have refused that, and the application is told
 }
 
 func (r *removal) key() string { return string(friendsPrefix) + placeKey(removalPrefix, r.place) }
@@ -31,22 +31,39 @@ func (f *Friends) loadRemoval(place uint64, value []byte) error {
 	}
 	for _, change := range s.changes {
 		c := f.common(change.Variable)
-		c.removals, f.m.last = append(c.removals, &removal{change, place, true}), max(f.m.last, place)
+		c.removals, f.m.last = append(c.removals, &removal{Change: change, place: place, stored: true}), max(f.m.last, place)
 	}
 	return nil
 }
 
+func isAlias(r crdt.Run) bool { return r.Actor.OnDevice() && !r.Actor.IsOpening() }
+
+// mayMiss says whether an entry is a change of this store that has observed dots of friends.
+func (v *variable) mayMiss(e *entry) bool {
+	return e.own && e.Refusal == 0 && slices.ContainsFunc(v.observed(e.Op, false), isAlias)
+}
+
+func (f *Friends) owesRemoval(v *variable) bool {
+	c := f.commons[v.id]
+	return c != nil && v.asked && (len(c.removals) > 0 || slices.ContainsFunc(v.log, v.mayMiss))
+}
+
 func (f *Friends) unlogged(v *variable, e *entry) {
-	c, p := f.commons[v.id], f.wrapping[e]
-	if c == nil || !e.own || e.Refusal != 0 || e.Last > e.After || p != nil && p.final {
+	c := f.commons[v.id]
+	if c == nil {
 		return
 	}
-	if slices.ContainsFunc(v.observed(e.Op, false), func(r crdt.Run) bool { return !r.Actor.IsOpening() }) {
+	for _, r := range c.removals {
+		if e.Refusal != 0 && r.rest != nil && bytes.Equal(e.Op, r.rest) {
+			r.denied, f.unsifted = true, true
+		}
+	}
+	if v.mayMiss(e) {
 		c.removals, f.unsifted = append(c.removals, &removal{Change: e.Change, place: e.place}), true
 	}
 }
 
-// reviewRemovals follows a sift. It repeats the removals whose additions have come, and stores those that still wait for some.
+// reviewRemovals follows a sift. It finishes the removals whose additions have come, and stores those that still wait for some.
 func (f *Friends) reviewRemovals() {
 	due, turns := f.removing, f.m.turns
 	f.removing = nil
@@ -55,13 +72,8 @@ func (f *Friends) reviewRemovals() {
 		if c == nil || v == nil {
 			continue
 		}
-		bytes := 0
-		for _, r := range c.removals {
-			bytes += r.Size()
-		}
 		c.removals = slices.DeleteFunc(c.removals, func(r *removal) bool {
-			bytes -= r.Size()
-			over := f.finish(c, v, r) || bytes > maxMissed || f.m.Now()-r.Opening.Born > int64(commit.DeviceTime)
+			over := r.denied || f.finish(c, v, r) || f.m.Now()-r.Opening.Born > int64(commit.DeviceTime)
 			f.keepRemoval(r, !over)
 			return over
 		})
@@ -94,39 +106,60 @@ func (f *Friends) reviewLater(id wire.ID) {
 	}
 }
 
-// finish repeats a removal if the base has something that it has missed. It says whether the device needs it no more.
+// finish makes the rest of a removal if the base has something that it has missed. It says whether the device needs it no more.
 func (f *Friends) finish(c *common, v *variable, r *removal) bool {
-	m := f.m
-	op := c.translated(v, v.baseState, r.Op)
-	naming := &crdt.Naming{Became: func(crdt.Run, func(crdt.Run)) error { return nil }}
-	delta, _, err := v.lattice.EffectAs(r.Opening.Name, nil, op, naming)
-	if err != nil || naming.Found.Rows || naming.Found.Stamps { // that would count twice
-		return true
-	}
-	final := !slices.ContainsFunc(v.observed(op, false), func(run crdt.Run) bool {
-		return !run.Actor.IsOpening() && run.To > c.receipt(run.Actor).Dots
-	})
-	if len(delta) == 0 || v.baseState().Covers(delta) {
-		return final
-	}
-	if len(m.drafts) > 0 || m.returning > 0 { // those come first in their sequences
-		f.reviewLater(v.id)
+	if r.rest != nil && v.logs(r.rest) {
 		return false
 	}
-	op, err = v.renamed(op, func(run crdt.Run, each func(crdt.Run)) {
-		if run.Actor.IsOpening() { // those are removed, and the ledger may have forgotten their names
-			run.Actor = f.alias(f.owner, run.Actor)
-		}
-		each(run)
-	})
-	if err != nil {
-		return true
+	if op := c.translated(v, v.baseState, r.Op); !bytes.Equal(op, r.Op) { // statements have those names only for a while
+		f.keepRemoval(r, false)
+		r.Op = op
 	}
+	allCame := !slices.ContainsFunc(v.observed(r.Op, false), func(run crdt.Run) bool {
+		return isAlias(run) && run.To > c.receipt(run.Actor).Dots
+	})
+	rest := v.ended(&r.Change, func(run crdt.Run, each func(crdt.Run)) {
+		if run.Actor == commit.Actor {
+			each(run)
+		}
+	})
+	if len(rest) == 0 || v.baseState().Covers(rest) {
+		return allCame
+	}
+	if v.byValue(r.Op) { // the operations of other types have the form of deltas
+		var more bool
+		if rest, more = f.restOfSet(v.baseState(), rest, r.Last == r.After); rest == nil {
+			return allCame && !more
+		}
+	}
+	switch {
+	case bytes.Equal(rest, r.rest), v.logs(rest):
+		r.rest = rest
+	case len(f.m.drafts) > 0 || f.m.returning > 0: // those come first in their sequences
+		f.reviewLater(v.id)
+	default:
+		r.rest = rest
+		f.logRest(v, rest)
+	}
+	return false
+}
+
+func (v *variable) logs(op []byte) bool {
+	return slices.ContainsFunc(v.log, func(e *entry) bool { return bytes.Equal(e.Op, op) })
+}
+
+func (f *Friends) logRest(v *variable, op []byte) {
+	m := f.m
 	m.renewOpening()
-	e := &entry{Change: commit.Change{Variable: v.id, After: m.dots(v.id), Last: m.dots(v.id), Op: op}, own: true, timely: true}
+	after := m.dots(v.id)
+	naming := &crdt.Naming{After: after}
+	_, _, err := v.lattice.EffectAs(m.opening.Name, nil, op, naming)
+	found := naming.Found
+	if err != nil || found.Rows || found.Stamps { // a type whose Join returns more than is new would count that twice
+		return
+	}
+	e := &entry{Change: commit.Change{Variable: v.id, After: after, Last: after + found.Last - found.First, Op: op}, own: true, timely: true}
 	m.enlist(e)
 	m.out.Records = append(m.out.Records, e.record())
-	m.Stored(1) // it need not be durable: after a crash, the device has the removal again
-	f.wrapping[e].final = final
-	return true
+	m.Stored(1) // it need not be durable: after a crash, the device makes it again
 }

@@ -90,7 +90,7 @@ func (f *Friends) follows(v *variable) bool {
 	if f.commons[v.id] != nil && slices.ContainsFunc(f.m.drafts, func(e *entry) bool { return e.Variable == v.id }) {
 		return true // a change that waits for the store may need the names in the statement
 	}
-	return slices.ContainsFunc(f.identity.Shares, func(s friend.Share) bool { return s.Scope.Covers(v.id) })
+	return slices.ContainsFunc(f.identity.Shares, func(s friend.Share) bool { return s.Scope.Covers(v.id) }) || f.owesRemoval(v)
 }
 
 // accounted says that the device knows which changes the base of a variable contains.

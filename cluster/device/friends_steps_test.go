@@ -180,7 +180,7 @@ func (p *party) finish() {
 	p.rest()
 	var final ids
 	for _, id := range partyThings {
-		p.judge("the silo", id, p.states[id])
+		p.judgeAtRest(id)
 		final |= p.states[id].ids
 	}
 	p.require(final&p.denied == 0, "%b were denied and applied", final&p.denied)

@@ -21,7 +21,7 @@ import (
 type scene struct{ *party }
 
 func newScene(kind string, plan partyPlan) scene {
-	all := plain()
+	all := slices.Concat(plain(), drafted())
 	if plan.maxBytes == 0 {
 		plan.maxBytes = 1 << 20
 	}

@@ -182,6 +182,7 @@ func (p *party) open(g *guest) {
 		Now:   func() int64 { return p.now }, Random: p.r.Uint64, Keep: 1 << 62, MaxPending: 1 << 20, Peers: true,
 	})
 	g.f = NewFriends(g.Machine, FriendsConfig{Scheme: modelScheme{}, MaxBytes: p.plan.maxBytes, faults: p.plan.devices})
+	g.f.restOfSet = restOfTracedSet
 	for _, key := range slices.Sorted(maps.Keys(g.disk)) {
 		ok(g.Load(key, g.disk[key]))
 	}

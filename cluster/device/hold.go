@@ -76,7 +76,7 @@ func (m *Machine) Refresh(id wire.ID) {
 	}
 }
 
-// Release deletes the base of a variable. Its changes still wait to be handed in. One that a prefix keeps stays until that ends.
+// Release deletes the base of a variable. Its changes still wait to be handed in. One that is pinned stays, as if it were only read.
 func (m *Machine) Release(id wire.ID) {
 	if v := m.variables[id]; v != nil && m.pinned(v) {
 		v.reason = byRead

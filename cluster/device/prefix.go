@@ -63,8 +63,11 @@ func (m *Machine) inRange(id wire.ID) bool {
 	return p != nil && p.confirmed != 0
 }
 
-// pinned says whether a variable has to stay because a range would show it as empty.
+// pinned says whether a variable has to stay for a removal to be finished, or because a range would show it as empty.
 func (m *Machine) pinned(v *variable) bool {
+	if m.friends != nil && m.friends.owesRemoval(v) {
+		return true
+	}
 	return v.asked && m.covering(v.id) != nil && (!v.complete || len(v.log)+v.ofFriends > 0 || !vacant(v.baseState()))
 }
 

@@ -123,3 +123,11 @@ func (t traced) Renamed(op []byte, by crdt.Renaming) ([]byte, error) {
 	op, err := t.inner.(renaming).Renamed(op, by)
 	return trace(id, op), err
 }
+
+func restOfTracedSet(base wire.Object, ended []byte, onlyRemoves bool) (op []byte, more bool) {
+	_, ended = untrace(ended)
+	if op, more = restOfSet(base.(*tracedState).inner, ended, onlyRemoves); op != nil {
+		op = trace(0, op)
+	}
+	return op, more
+}

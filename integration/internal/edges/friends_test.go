@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -406,5 +407,33 @@ func TestSilosReportTheirWorkForFriends(t *testing.T) {
 		} {
 			require.Regexp(t, line, c.page("/metrics"))
 		}
+	})
+}
+
+func TestALateAdditionDoesNotOutliveItsRemoval(t *testing.T) {
+	var putOff atomic.Bool
+	authorize := func(ctx context.Context, c grains.Call) error {
+		if c.Principal == "alice" && putOff.Load() {
+			return fmt.Errorf("her directory is down: %w", grains.ErrNotExecuted)
+		}
+		if c.Variable.Kind() != Notes.Name {
+			return nil
+		}
+		_, _, err := variable.Elements[string](ctx)
+		return err
+	}
+	inClub(t, graintest.Config{Authorize: authorize}, func(t *testing.T, c *club) {
+		require.NoError(t, Notes.At(c.alice, "us").Add(c.ctx, "ants", "wine"))
+		c.meet(c.alice, c.bob)
+		c.note(c.bob, "ants") // this replaces her addition, so the removal observes only his
+		require.NoError(t, Notes.At(c.bob, "us").Remove(c.ctx, "ants"))
+		putOff.Store(true)
+		c.visit(c.bob)
+		c.has(c.bob)
+		putOff.Store(false)
+		c.visit(c.alice)
+		c.visit(c.bob)
+		c.has(c.Silo(0), "wine")
+		require.Empty(t, c.bob.Refused())
 	})
 }
