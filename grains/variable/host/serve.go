@@ -21,6 +21,9 @@ func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byt
 	if err == nil && r.op != opMutate {
 		err = h.table.err() // what could not be read looked empty
 	}
+	if err == nil && (r.op == opLacks || r.op == opNews || r.op == opPrefix) {
+		err = h.mayInform(from) // last: the request may have waited
+	}
 	if err != nil {
 		answer = reply{err: err}
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -93,6 +94,17 @@ func (h *Host) subscriber(id uint64) (*subscriber, error) {
 		return s, nil
 	}
 	return nil, fmt.Errorf("silo %s has ended the subscription: %w", h.cfg.Self, wire.ErrNotExecuted)
+}
+
+// mayInform says why a silo gets nothing for its devices. Only living silos learn in time which families groups change. One that
+// was removed, and has not noticed yet, would pass on a part of a group.
+func (h *Host) mayInform(silo view.SiloID) error {
+	if v := h.cfg.Views.Current(); v != nil {
+		if m, known := v.Member(silo); known && m.Alive() {
+			return nil
+		}
+	}
+	return fmt.Errorf("silo %s is no living member, and has to join again: %w", silo, wire.ErrNotExecuted)
 }
 
 func (s *subscriber) tell(n news, limit int) {

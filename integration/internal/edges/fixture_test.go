@@ -47,6 +47,17 @@ func byToken(r *http.Request) (string, error) {
 func address(i int) string { return fmt.Sprintf("silo-%d:7000", i) }
 
 func start(t *testing.T, n int, config silo.Config, edges ...silo.EdgeConfig) *fixture {
+	f := startSilos(t, n, config)
+	for _, s := range f.silos {
+		server := httptest.NewServer(s.Edges(byToken, edges...))
+		t.Cleanup(server.Close)
+		f.urls = append(f.urls, "ws"+strings.TrimPrefix(server.URL, "http"))
+	}
+	return f
+}
+
+// startSilos is start without the servers.
+func startSilos(t *testing.T, n int, config silo.Config) *fixture {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
 	t.Cleanup(cancel)
 	f := &fixture{t: t, ctx: ctx, network: silo.NewNetwork(), silos: make([]*silo.Silo, n)}
@@ -72,9 +83,6 @@ func start(t *testing.T, n int, config silo.Config, edges ...silo.EdgeConfig) *f
 	for _, s := range f.silos {
 		require.NotNil(t, s)
 		t.Cleanup(func() { _ = s.Stop(t.Context()) }) // that has ended: nobody waits for grains to move
-		server := httptest.NewServer(s.Edges(byToken, edges...))
-		t.Cleanup(server.Close)
-		f.urls = append(f.urls, "ws"+strings.TrimPrefix(server.URL, "http"))
 	}
 	return f
 }
