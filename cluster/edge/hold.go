@@ -136,7 +136,8 @@ func (n *Node) isView(id wire.ID) bool {
 }
 
 // Release deletes the node's copies of variables and views, and ends their watches. Changes that wait are still handed in.
-// A variable in a [Range] that is held stays until the range is released.
+// A variable in a [Range] that is held stays until the range is released. One in which the node has removed a friend's addition
+// that the silos lack stays too, like one that was only read.
 func (n *Node) Release(all ...Holdable) {
 	for _, h := range all {
 		if r, ranges := h.(keyRange); ranges {
