@@ -181,8 +181,9 @@ func TestAWriteThatMeetsRest(t *testing.T) {
 
 // What a variable keeps for ever that was written once and emptied is little.
 func TestAVariableAtRestIsSmall(t *testing.T) {
+	dir := t.TempDir() // first, so that it is removed after the store has closed
 	w := newWorld(t, 1, 1)
-	w.nodes[0].fs, w.nodes[0].dir = onDisk.OS, t.TempDir() // a disk in memory would count
+	w.nodes[0].fs, w.nodes[0].dir = onDisk.OS, dir // a disk in memory would count
 	h := w.startAll()[0]
 	heap := func() int64 {
 		runtime.GC()
