@@ -178,6 +178,7 @@ func (w *world) handIn(s *simSession) {
 	}
 	handed := must(commit.DecodeHanded(w.apply(commit.EncodeEntry(h)).Reply))
 	w.say("the ledger takes %d changes from %s: %+v", len(h.Changes), s.device.name, handed.Sequences)
+	w.noteTooOld(h.Changes, handed.Sequences)
 	forked := slices.ContainsFunc(handed.Sequences, func(a commit.Answered) bool { return a.Stop == commit.CauseForked })
 	w.require(!forked || !w.mutated.groups || w.aged || w.lostEra != 0, "%s hands in a group with a gap", s.device.name)
 	handed.Sequences = append(handed.Sequences, later...)
@@ -194,6 +195,18 @@ func (w *world) handIn(s *simSession) {
 		answer = Message{Failed: "in doubt"}
 	}
 	s.send(0, answer)
+}
+
+// noteTooOld remembers refusals that the ledger may forget before the device has heard of them.
+func (w *world) noteTooOld(changes []commit.Change, answers []commit.Answered) {
+	for _, a := range answers {
+		for _, c := range changes {
+			if r, refused := a.Receipt.Refused(c.Number); refused && a.Sequence == c.Sequence() && r.Cause == commit.CauseTooOld {
+				id, _ := untrace(c.Op)
+				w.tooOld |= id
+			}
+		}
+	}
 }
 
 func (w *world) apply(entry []byte) commit.Result {

@@ -48,6 +48,7 @@ type world struct {
 	replicaIDs   uint64 // the first that is in use
 	handedBack   int    // changes that the ledger has applied again after a restore
 	everApplied  ids
+	tooOld       ids // the ledger has refused them with CauseTooOld
 
 	devices  []*simDevice
 	ledger   *commit.Ledger
