@@ -249,9 +249,9 @@ func (w *world) finish() {
 			}
 			w.require(w.denied&id != 0 || r.Refusal == commit.CauseForgotten || r.Refusal == commit.CauseTooOld, "%s has a refusal without a reason: %+v", d.name, r)
 			w.require(w.denied&id != 0 || w.copies || w.peers || w.aged, "%s has a refusal although nobody else had its changes: %+v", d.name, r)
-			// It may have observed a change of which nobody knows what became.
+			// It may have observed a change of which nobody knows what became, or whose name was forgotten while it travelled.
 			tooOld := r.Refusal == commit.CauseTooOld || r.Refusal == commit.CauseForgotten && w.tooOld&id != 0
-			inDoubt := tooOld && (d.blind || w.events[bits.TrailingZeros32(uint32(id))].saw&refusedIDs(d) != 0)
+			inDoubt := tooOld && (d.blind || w.overdue&id != 0 || w.events[bits.TrailingZeros32(uint32(id))].saw&refusedIDs(d) != 0)
 			w.require((w.denied|w.applied)&id != 0 || w.copies || w.peers || inDoubt, "%s has a refusal of a change that the ledger never had: %+v", d.name, r)
 		}
 		if w.mutated.keepsLittle {

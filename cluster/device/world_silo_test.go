@@ -250,6 +250,15 @@ func (w *world) age() {
 	for _, d := range w.devices {
 		w.disconnect(d)
 	}
+	for _, s := range w.sessions {
+		if s.handing == nil {
+			continue
+		}
+		for _, c := range s.handing.Changes {
+			id, _ := untrace(c.Op)
+			w.overdue |= id
+		}
+	}
 	for until := w.now + int64(commit.DeviceTime+60*24*time.Hour); w.now < until; w.now += int64(29 * 24 * time.Hour) {
 		w.apply(commit.EncodeEntry(commit.HandIn{Now: w.now}))
 	}

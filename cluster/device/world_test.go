@@ -48,6 +48,7 @@ type world struct {
 	replicaIDs   uint64 // the first that is in use
 	handedBack   int    // changes that the ledger has applied again after a restore
 	everApplied  ids
+	overdue      ids // their hand-in was under way for so long that the ledger has forgotten the device
 	tooOld       ids // the ledger has refused them with CauseTooOld
 
 	devices  []*simDevice
