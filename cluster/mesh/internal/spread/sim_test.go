@@ -334,6 +334,24 @@ func TestABarrierBringsWhatWaitsForATick(t *testing.T) {
 	}
 }
 
+func TestNodesThatLeaveDoNotConfirmEachOther(t *testing.T) {
+	sim.Run(t, 5, lossy, func(t *testing.T, s *sim.Sim[[]byte]) {
+		w, id := newWorld(t, s, sound, everything, everything, everything), wire.NewID("set", "a")
+		w.link(1, 2, true)
+		w.write(w.nodes[1], id)
+		w.write(w.nodes[2], id)
+		s.RunFor(96 * period)
+		w.nodes[1].Leave()
+		w.nodes[2].Leave()
+		s.RunFor(96 * period)
+		require.Equal(t, 2, w.nodes[1].Undelivered()+w.nodes[2].Undelivered())
+		w.link(2, 3, true)
+		s.RunFor(longestPause * period)
+		require.True(t, w.allDelivered())
+		require.Equal(t, []string{"1", "2"}, w.shown(w.nodes[3], id))
+	})
+}
+
 func TestANodeThatIsAloneKeepsWhatItNoLongerWants(t *testing.T) {
 	sim.Run(t, 5, lossy, func(t *testing.T, s *sim.Sim[[]byte]) {
 		sets := everything[1:]
