@@ -662,6 +662,7 @@ func putReceipt(b []byte, v *Receipt) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.Opening))
 	b = append(b, 0x12, 0)
 	b = wire.SealedUnlessEmpty(v.Receipt.Append(b), len(b)-2, 2)
+	b = wire.AppendUint(b, 3, uint64(v.Untold))
 	return b
 }
 
@@ -687,6 +688,12 @@ func takeReceipt(b []byte, v *Receipt) (err error) {
 			var x commit.Receipt
 			x, err = commit.DecodeReceipt(raw)
 			v.Receipt = x
+		case 3:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Untold = uint64(raw)
 		}
 	}
 	return err

@@ -236,7 +236,7 @@ func (f *Friends) takeStatement(v *variable, from PeerID, stated friend.Stated, 
 	var receipts []Receipt
 	for _, e := range v.log {
 		if r := c.receipt(f.alias(f.owner, e.Opening.Name)); r.Count > 0 && find(receipts, e.Opening.Name) == nil {
-			receipts = append(receipts, Receipt{e.Opening.Name, r})
+			receipts = append(receipts, Receipt{Opening: e.Opening.Name, Receipt: r})
 		}
 	}
 	for _, e := range v.log {

@@ -102,12 +102,12 @@ func (e *entry) inquiry() *entry {
 }
 
 // inquired takes the answer to an inquiry.
-func (v *variable) inquired(a *commit.Answered) {
+func (v *variable) inquired(e *entry, a *commit.Answered) {
 	if v.inquiries == nil {
 		v.inquiries = map[crdt.Actor]*commit.Answered{}
 	}
 	v.inquiries[a.Opening] = a
-	merge(&v.answered, Receipt{a.Opening, a.Receipt})
+	merge(&v.answered, Receipt{a.Opening, a.Receipt, e.Number - 1})
 	v.stale = v.asked // the base must have what the receipt counts
 }
 

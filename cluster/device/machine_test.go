@@ -211,7 +211,7 @@ func FuzzMessages(f *testing.F) {
 	receipt := commit.Receipt{Count: 2, Dots: 2, Folds: []commit.Fold{{Last: 1}}, Newest: commit.Fold{After: 1, Last: 2, To: 5}}
 	delta := crdt.NewSet[int]().Add(&crdt.Minter{Actor: 1}, 7).Append(nil, ints)
 	f.Add((&Message{Greeted: true, Fetch: &Fetch{1, 0, []Want{{Variable: id}}}, Counts: []Count{{change.Sequence(), 1}}}).Append(nil))
-	f.Add((&Message{Share: &Share{Variable: id, Deltas: [][]byte{delta}, Answers: 1, Confirmed: 1, Receipts: []Receipt{{change.Opening.Name + 1, receipt}}, Changes: []commit.Change{change}}}).Append(nil))
+	f.Add((&Message{Share: &Share{Variable: id, Deltas: [][]byte{delta}, Answers: 1, Confirmed: 1, Receipts: []Receipt{{change.Opening.Name + 1, receipt, 1}}, Changes: []commit.Change{change}}}).Append(nil))
 	f.Add((&Message{Deltas: []commit.Delta{{Variable: id, Bytes: delta}}, Fetched: &Fetched{Number: 2}, Handed: &commit.Handed{Sequences: []commit.Answered{{Sequence: change.Sequence(), Receipt: receipt}}}}).Append(nil))
 	f.Add((&Message{Greeted: true, Opening: 7, Prunes: []crdt.Actor{change.Opening.Name, 0}, Graft: true, Share: &Share{Variable: id, Changes: []commit.Change{change, change}}}).Append(nil))
 	config := Config{

@@ -159,6 +159,8 @@ type Share struct {
 type Receipt struct {
 	Opening        crdt.Actor `pb:"1"`
 	commit.Receipt `pb:"2,omitempty,enc=.Append,dec=commit.DecodeReceipt,type=commit.Receipt"`
+	// Untold is up to which change it may lack refusals. An answer of the ledger begins at the first change that was handed in.
+	Untold uint64 `pb:"3"`
 }
 
 // DecodeMessage is the inverse of [Message.Append]. What it returns shares b's memory. It trusts the lists that only a silo

@@ -382,10 +382,16 @@ func (m *Machine) absorbShared(v *variable, s shared) {
 		m.confirmOne(v, s.Confirmed)
 		m.changed(v)
 	}
+	if !v.asked { // no base has these changes, so they can wait for a silo's answer
+		s.Receipts = slices.DeleteFunc(slices.Clone(s.Receipts), func(r Receipt) bool { return slices.ContainsFunc(v.log, r.leavesOpen) })
+	}
 	m.absorb(v, s.from, s.Deltas, s.Receipts, s.based, func(e *entry) bool {
 		r := find(s.Receipts, e.Opening.Name)
 		if r == nil || e.Number > r.Count {
 			return false
+		}
+		if r.leavesOpen(e) {
+			e.Refusal = commit.CauseForgotten
 		}
 		m.conclude(e, &r.Receipt)
 		return true
@@ -393,6 +399,11 @@ func (m *Machine) absorbShared(v *variable, s shared) {
 	if v.dormant && !v.unborn() { // the peer has handed its first change in
 		m.wantFetch(v)
 	}
+}
+
+// leavesOpen says whether a peer's receipt counts a change of this store, but may not know that it was refused.
+func (r Receipt) leavesOpen(e *entry) bool {
+	return e.own && !e.done && e.Opening.Name == r.Opening && e.Number <= r.Untold
 }
 
 // fate says what the receipts of a base, or those of its statement, know of a change of this principal.

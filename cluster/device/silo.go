@@ -455,7 +455,7 @@ func (m *Machine) handed(h *commit.Handed, t *commit.Tombstone) {
 		case a.Stop == commit.CauseLater:
 			m.postpone(v, a.Reason)
 		case e.inquires:
-			v.inquired(a)
+			v.inquired(e, a)
 		case a.Stop == commit.CauseForgotten && l.mayRenew(e):
 		default:
 			m.answer(v, e, a)
@@ -504,7 +504,7 @@ func (m *Machine) answer(v *variable, e *entry, a *commit.Answered) {
 			m.forsake(e)
 		}
 	}
-	merge(&v.answered, Receipt{e.Opening.Name, a.Receipt})
+	merge(&v.answered, Receipt{e.Opening.Name, a.Receipt, e.Number - 1})
 	if v.asked && (e.Number <= a.Before || a.Stop != 0) {
 		v.stale = true // what was applied before is not among the deltas
 	}

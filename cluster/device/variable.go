@@ -195,7 +195,14 @@ func merge(receipts *[]Receipt, r Receipt) bool {
 	if r.Count <= sum.Count {
 		return false
 	}
+	if r.Untold > sum.Count {
+		sum.Untold = r.Untold
+	}
+	before := sum.Refusals
 	sum.Merge(r.Receipt)
+	if len(before) > 0 && sum.Refusals[0].First > before[0].First { // Merge has dropped the oldest
+		sum.Untold = max(sum.Untold, sum.Refusals[0].First-1)
+	}
 	*receipts = append(slices.DeleteFunc(*receipts, func(old Receipt) bool { return old.Opening == r.Opening }), sum)
 	return true
 }

@@ -1,0 +1,67 @@
+package device
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// A peer has handed in the second change. Its receipt counts the first too, and does not say whether that was refused.
+func TestAPartOfAReceiptHidesNoRefusal(t *testing.T) {
+	hear := func(t *testing.T, blind bool) (*world, *simDevice) {
+		w, add := calmWorld(t)
+		d := &simDevice{disk: map[string][]byte{}, blind: true}
+		if blind {
+			w.add(d)
+			w.open(d)
+		} else {
+			w.rest()
+			d = w.devices[0]
+			w.disconnect(d)
+		}
+		first := add(d)
+		add(d)
+		w.denied = 1 << first
+		v := d.variables[w.id]
+		part := Receipt{v.log[1].Opening.Name, commit.Receipt{Count: 2, Sum: v.log[1].Sum}, 1}
+		d.absorbShared(v, shared{Share: &Share{Variable: w.id, Receipts: []Receipt{part}}, based: !blind})
+		return w, d
+	}
+	t.Run("a device without a copy asks a silo", func(t *testing.T) {
+		w, d := hear(t, true)
+		require.Equal(t, 2, d.Count())
+		w.rest()
+		require.Len(t, d.Refused(), 1)
+		require.Equal(t, commit.CauseDenied, d.Refused()[0].Refusal)
+	})
+	t.Run("a device with a copy says that it does not know", func(t *testing.T) {
+		_, d := hear(t, false)
+		require.Len(t, d.Refused(), 1)
+		require.Equal(t, commit.CauseForgotten, d.Refused()[0].Refusal)
+	})
+	t.Run("in a random history", func(t *testing.T) {
+		_, err := run(50211, slices.Concat(plain(), drafted()), mutation{})
+		require.NoError(t, err)
+	})
+}
+
+func TestMergedReceiptsKnowWhatTheyLack(t *testing.T) {
+	var all []Receipt
+	answer := func(first, last uint64, refusals ...commit.Refusal) uint64 {
+		merge(&all, Receipt{Receipt: commit.Receipt{Count: last, Refusals: refusals}, Untold: first - 1})
+		return all[0].Untold
+	}
+	require.Zero(t, answer(1, 2))
+	require.Zero(t, answer(3, 4), "the parts fit")
+	require.EqualValues(t, 5, answer(6, 6), "nobody has told of change 5")
+	for n := uint64(7); n < 100; n++ {
+		answer(n, n, commit.Refusal{First: n, Last: n, Cause: commit.CauseDenied})
+	}
+	for n := uint64(7); n < 100; n++ {
+		_, told := all[0].Refused(n)
+		require.Equal(t, n > all[0].Untold, told, "change %d", n)
+	}
+}
