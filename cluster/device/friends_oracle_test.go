@@ -124,11 +124,22 @@ func (p *party) effectAs(_ wire.ID, own, op []byte, n *crdt.Naming) ([]byte, []b
 		p.require(p.applied&id == 0, "the ledger applies %b twice", id)
 		for _, g := range p.groups {
 			lacks := g.after &^ (p.applied | p.denied | p.givenUp)
-			p.require(g.members&id == 0 || lacks&^p.forked == 0, "the ledger applies the group %b before %b", g.members, lacks)
+			p.require(g.members&id == 0 || lacks&^p.spoiled() == 0, "the ledger applies the group %b before %b", g.members, lacks)
 		}
 		p.applied |= id
 	}
 	return delta, own, err
+}
+
+// spoiled returns the changes that Mallory has signed twice, with the rest of their groups: a group is refused as a whole.
+func (p *party) spoiled() ids {
+	all := p.forked
+	for _, g := range p.groups {
+		if g.members&p.forked != 0 {
+			all |= g.members
+		}
+	}
+	return all
 }
 
 func (p *party) trusts(g *guest) bool { return g != p.mallory || !p.twoFaced }
@@ -188,7 +199,8 @@ func (p *party) look(g *guest, changed []wire.ID) {
 func (p *party) noteGivenUp(g *guest, changed []wire.ID) {
 	for _, id := range changed {
 		if object, err := g.Read(id); err == nil {
-			p.orphaned |= g.shows(id) &^ g.withWaiting(id, object).ids
+			gone := g.shows(id) &^ g.withWaiting(id, object).ids
+			p.givenUp, p.orphaned = p.givenUp|gone, p.orphaned|gone
 		}
 	}
 }
@@ -253,7 +265,7 @@ func (p *party) lookAt(g *guest, id wire.ID) {
 		}
 		for _, group := range p.groups {
 			if lacks := group.after & p.in(id) &^ state.ids; group.members&change != 0 && lacks != 0 {
-				p.require(lacks&^(p.direct|p.denied|p.givenUp|p.forked) == 0, "%s shows the group %b without what it follows: %b", g.name, group.members, lacks)
+				p.require(lacks&^(p.direct|p.denied|p.givenUp|p.spoiled()) == 0, "%s shows the group %b without what it follows: %b", g.name, group.members, lacks)
 			}
 		}
 	}
