@@ -13,7 +13,7 @@ func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
 	// Made-up changes and receipts are invalid, and package commit has their samples.
 	c := commit.Change{Opening: commit.Opening{Name: crdt.FirstOpening + 1, Born: 1}, Variable: wire.NewID("k", "v"), Number: 1, Op: []byte("op")}
-	receipts := []Receipt{{Opening: c.Opening.Name, Receipt: commit.Receipt{Count: 3}}, {Opening: c.Opening.Name + 1}}
+	receipts := []Receipt{{Opening: c.Opening.Name, Receipt: commit.Receipt{Count: 3}}, {Opening: c.Opening.Name + 1, Untold: 2}}
 	message := func(m Message) []byte {
 		if m.HandIn != nil {
 			m.HandIn.Changes = []commit.Change{c}
