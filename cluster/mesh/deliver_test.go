@@ -257,3 +257,16 @@ func TestNodesThatCloseTogetherDoNotRelyOnEachOther(t *testing.T) {
 	go func() { closed <- first.Close() }()
 	require.ErrorIs(t, errors.Join(second.Close(), <-closed), mesh.ErrUndelivered)
 }
+
+func TestCloseWaitsForTheFirstNeighbour(t *testing.T) {
+	t.Parallel()
+	c := local()
+	stays := open(t, c)
+	c.Join = stays.Addr()
+	for range 5 {
+		brief := open(t, c)
+		require.NoError(t, Shown.At(brief, "wine").Add(t.Context(), 3))
+		require.NoError(t, brief.Close())
+	}
+	counts(t, stays, "wine", 15)
+}

@@ -59,7 +59,8 @@ func (n *Node) undelivered(advice string) error {
 // leaveTime is how long a node without a store waits for receipts in Close.
 const leaveTime = 20 * time.Second
 
-// leave delivers what would be lost with a node that has no store. It waits only while a connected node wants some of that.
+// leave delivers what would be lost with a node that has no store. It waits only while the node is still joining, or a connected
+// node wants some of that.
 func (n *Node) leave() error {
 	n.mu.Lock()
 	n.machine.HandOver()
@@ -68,7 +69,10 @@ func (n *Node) leave() error {
 	if !n.world.Simulated() {
 		ctx, cancel := context.WithTimeout(n.life, leaveTime)
 		defer cancel()
-		_ = n.sync(ctx, func() bool { return n.alone() || n.machine.Undelivered() == 0 }) // what is left is reported below
+		_ = n.sync(ctx, func() bool { // what is left is reported below
+			joining := n.config.Join != "" && !n.joined
+			return n.alone() && !joining || n.machine.Undelivered() == 0
+		})
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -46,6 +46,7 @@ type Node struct {
 	interests uint64                 // how often the interest was set
 	whole     map[string]uint64      // the kinds that are held wholly, and since which of those times
 	links     map[machine.NodeID]int // in how many groups of the overlay each neighbour is one
+	joined    bool                   // it has had a neighbour
 	ticked    time.Time
 	passed    uint64 // the last barrier
 	passing   signal // a barrier is passed, a neighbour is gone, or deliveries may have ended
@@ -185,6 +186,7 @@ func (n *Node) handle(e overlay.Event) {
 		switch e := e.(type) {
 		case overlay.Up:
 			n.links[e.Peer.ID]++
+			n.joined = true
 			n.machine.Up(e.Peer.ID)
 		case overlay.Down:
 			if n.links[e.Peer.ID]--; n.links[e.Peer.ID] == 0 {
