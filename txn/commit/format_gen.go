@@ -1670,6 +1670,11 @@ func decodeCircle(b []byte) (none circle, _ error) {
 func putCircle(b []byte, v *circle) []byte {
 	b = wire.AppendBytes(b, 1, v.members)
 	b = wire.AppendUint(b, 2, uint64(v.seats))
+	if v.next != (Tag{}) {
+		b = protowire.AppendBytes(append(b, 0x1a), v.next[:])
+	}
+	b = wire.AppendUint(b, 4, uint64(v.queued))
+	b = wire.AppendUint(b, 5, uint64(v.used))
 	return b
 }
 
@@ -1688,6 +1693,66 @@ func takeCircle(b []byte, v *circle) (err error) {
 		case 2:
 			raw, _ := f.Raw()
 			v.seats = int(raw)
+		case 3:
+			var x Tag
+			x, err = DecodeTag(f)
+			v.next = x
+		case 4:
+			raw, _ := f.Raw()
+			v.queued = int64(raw)
+		case 5:
+			raw, _ := f.Raw()
+			v.used = int64(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// body appends the encoding to b.
+func (v *circleQueue) body(b []byte) []byte { return putCircleQueue(b, v) }
+
+// decodeCircleQueue decodes the message CircleQueue. Bytes alias b, unless their field is copied.
+func decodeCircleQueue(b []byte) (none circleQueue, _ error) {
+	var v circleQueue
+	if err := takeCircleQueue(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putCircleQueue(b []byte, v *circleQueue) []byte {
+	if v.first != (Tag{}) {
+		b = protowire.AppendBytes(append(b, 0x0a), v.first[:])
+	}
+	if v.last != (Tag{}) {
+		b = protowire.AppendBytes(append(b, 0x12), v.last[:])
+	}
+	b = wire.AppendUint(b, 3, uint64(v.bytes))
+	return b
+}
+
+func takeCircleQueue(b []byte, v *circleQueue) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			var x Tag
+			x, err = DecodeTag(f)
+			v.first = x
+		case 2:
+			var x Tag
+			x, err = DecodeTag(f)
+			v.last = x
+		case 3:
+			raw, _ := f.Raw()
+			v.bytes = int(raw)
 		default:
 			err = unknownField(f)
 		}

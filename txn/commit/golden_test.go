@@ -50,6 +50,7 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "Tombstone", (*Tombstone).Append, DecodeTombstone)
 	decodetest.Golden(t, "Ties", (*Ties).Append, DecodeTies)
 	decodetest.Golden(t, "Circle", (*circle).body, decodeCircle)
+	decodetest.Golden(t, "CircleQueue", (*circleQueue).body, decodeCircleQueue)
 	decodetest.Golden(t, "Seats", (*seats).body, decodeSeats)
 	decodetest.Golden(t, "Handed", func(h Handed) []byte {
 		for i := range h.Sequences {

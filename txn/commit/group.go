@@ -68,7 +68,7 @@ func (h *handing) takeGroup(group []Change) {
 	if h.ledger.halted != nil {
 		return
 	}
-	h.ledger.tie(group, effects)
+	h.tie(group, effects)
 	for i, c := range next {
 		switch a := h.answerOf(c); {
 		case effects != nil:

@@ -38,7 +38,20 @@ func (t *Ties) Last() uint64 {
 //pb:options append=*body decode=decodeCircle
 type circle struct {
 	members []byte `pb:"1"` // Ties without positions
-	seats   int    `pb:"2"` // how many refer to it
+	seats   int    `pb:"2"` // how many members it has
+	// It is in the queue of the principal whose group has made it, since that time. Times are in nanoseconds since 1970.
+	next   Tag   `pb:"3,omitzero,get=DecodeTag"`
+	queued int64 `pb:"4"`
+	used   int64 `pb:"5"` // the time of its last group
+}
+
+// circleQueue is the circles of one principal, in the order in which the ledger gives them up.
+//
+//pb:options append=*body decode=decodeCircleQueue
+type circleQueue struct {
+	first Tag `pb:"1,omitzero,get=DecodeTag"`
+	last  Tag `pb:"2,omitzero,get=DecodeTag"`
+	bytes int `pb:"3"` // 0 if it is empty
 }
 
 // seats are the last circles of a variable, the oldest first.

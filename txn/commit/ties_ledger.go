@@ -11,8 +11,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Circles and seats are states, as tombstones are. So snapshots and backups have them. Only this file writes them, so they decode.
-const circlesKind, seatsKind = "martinelli.circles", "martinelli.seats"
+// Circles, their queues and seats are states, as tombstones are. So snapshots and backups have them. Only this file writes them, so
+// they decode.
+const circlesKind, queuesKind, seatsKind = "martinelli.circles", "martinelli.circle-queues", "martinelli.seats"
+
+// The ledger may give up a circle at any time: its members then say that they have forgotten a group, and a friend's copy of them
+// waits at a device that lacks this group.
+const (
+	// maxTied bounds the bytes of the circles of one principal.
+	maxTied = 4 << 20
+	// tiedTime is how long a circle is kept after its last group, at least. It may stay twice as long.
+	tiedTime = sharedTime
+)
+
+// size is about how many bytes a circle and its seats take.
+func (c circle) size() int { return 256 + 64*c.seats }
 
 func (t Tag) stateKey(kind string) StateKey {
 	return StateKey{Grain: wire.NewID(kind, hex.EncodeToString(t[:])), State: wire.PlaceState}
@@ -25,11 +38,13 @@ func (l *Ledger) circle(hash Tag) circle {
 }
 
 func (l *Ledger) putCircle(hash Tag, c circle) {
-	if key := hash.stateKey(circlesKind); c.seats == 0 {
-		l.states.remove(key)
-	} else {
-		l.states.put(key, state{value: c.body(nil)})
-	}
+	l.states.put(hash.stateKey(circlesKind), state{value: c.body(nil)})
+}
+
+func (l *Ledger) circleQueue(o Owner) circleQueue {
+	stored, _ := l.states.get(Tag(o).stateKey(queuesKind))
+	q, _ := decodeCircleQueue(stored.value)
+	return q
 }
 
 func (l *Ledger) seats(variable Tag) seats {
@@ -38,8 +53,12 @@ func (l *Ledger) seats(variable Tag) seats {
 	return s
 }
 
+func (l *Ledger) putSeats(variable Tag, s seats) {
+	l.states.put(variable.stateKey(seatsKind), state{value: s.body(nil)})
+}
+
 // tie notes which variables a group changes.
-func (l *Ledger) tie(group []Change, effects []effect) {
+func (h *handing) tie(group []Change, effects []effect) {
 	var members []Tie
 	for i, e := range effects {
 		if id := group[i].Variable; len(e.delta) > 0 {
@@ -50,37 +69,101 @@ func (l *Ledger) tie(group []Change, effects []effect) {
 	if members = slices.Compact(members); len(members) < 2 {
 		return
 	}
-	encoded := (&Ties{All: members}).Append(nil)
+	l, encoded := h.ledger, (&Ties{All: members}).Append(nil)
 	sum := sha256.Sum256(encoded)
 	next := seat{circle: Tag(sum[:]), others: len(members) - 1, position: l.pos}
-	l.putCircle(next.circle, circle{encoded, len(members)})
-	left := map[Tag]int{}
 	for _, m := range members {
 		s := l.seats(m.Variable)
-		for _, old := range s.add(next) {
-			left[old.circle]++
-		}
-		l.states.put(m.Variable.stateKey(seatsKind), state{value: s.body(nil)})
+		s.add(next)
+		l.putSeats(m.Variable, s)
 	}
-	for hash, n := range left { // in any order: each concerns its own state
-		c := l.circle(hash)
-		c.seats -= n
-		l.putCircle(hash, c)
+	c := l.circle(next.circle)
+	if c.used = h.Now; c.queued != 0 {
+		l.putCircle(next.circle, c)
+		return
+	}
+	c.members, c.seats = encoded, len(members)
+	q := l.circleQueue(h.Owner)
+	l.enqueue(&q, next.circle, c, h.Now)
+	l.trim(h.Owner, q, h.Now, maxTied)
+}
+
+// enqueue stores a circle as the last of a queue.
+func (l *Ledger) enqueue(q *circleQueue, hash Tag, c circle, now int64) {
+	if q.bytes == 0 {
+		q.first = hash
+	} else {
+		last := l.circle(q.last)
+		last.next = hash
+		l.putCircle(q.last, last)
+	}
+	c.next, c.queued = Tag{}, now|1 // never 0
+	l.putCircle(hash, c)
+	q.last, q.bytes = hash, q.bytes+c.size()
+}
+
+// trim gives up the first circles of a queue that are old or have no room, and stores the queue.
+func (l *Ledger) trim(o Owner, q circleQueue, now int64, room int) {
+	isOld := func(at int64) bool { return max(now-at, at-now) > tiedTime } // a silo's clock may have been far ahead
+	for q.bytes > 0 {
+		hash, c, full := q.first, l.circle(q.first), q.bytes > room
+		if !full && !isOld(c.queued) {
+			break
+		}
+		q.first, q.bytes = c.next, q.bytes-c.size()
+		if full || isOld(c.used) {
+			l.dissolve(hash, c)
+		} else {
+			l.enqueue(&q, hash, c, now)
+		}
+	}
+	if key := Tag(o).stateKey(queuesKind); q.bytes == 0 {
+		l.states.remove(key)
+	} else {
+		l.states.put(key, state{value: q.body(nil)})
 	}
 }
 
-// add replaces an earlier seat in the same circle, and returns those for which there is no room any more.
-func (s *seats) add(next seat) (dropped []seat) {
+// dissolve deletes a circle. Its members forget it, and all before it.
+func (l *Ledger) dissolve(hash Tag, c circle) {
+	members, _ := DecodeTies(c.members)
+	for _, m := range members.All {
+		s := l.seats(m.Variable)
+		if i := slices.IndexFunc(s.all, func(one seat) bool { return one.circle == hash }); i >= 0 {
+			s.forget(i)
+			l.putSeats(m.Variable, s)
+		}
+	}
+	l.states.remove(hash.stateKey(circlesKind))
+}
+
+// untie gives up the old circles of some principals, and all of those that have no device any more. The order makes no difference.
+func (l *Ledger) untie(owners []Owner, now int64) {
+	for _, o := range owners {
+		room := maxTied
+		if l.devices.usage.of[o].Devices == 0 {
+			room = 0
+		}
+		if q := l.circleQueue(o); q.bytes > 0 {
+			l.trim(o, q, now, room)
+		}
+	}
+}
+
+// add replaces an earlier seat in the same circle, and forgets those for which there is no room any more.
+func (s *seats) add(next seat) {
 	s.all = append(slices.DeleteFunc(s.all, func(old seat) bool { return old.circle == next.circle }), next)
 	ties := 0
 	for i, one := range slices.Backward(s.all) {
 		if ties += one.others; ties > MaxTies {
-			dropped, s.all, s.forgotten = s.all[:i+1], s.all[i+1:], one.position
-			break
+			s.forget(i)
+			return
 		}
 	}
-	return dropped
 }
+
+// forget drops the seats up to one.
+func (s *seats) forget(last int) { s.all, s.forgotten = s.all[last+1:], s.all[last].position }
 
 func (l *Ledger) ties(variable Tag) Ties {
 	s := l.seats(variable)

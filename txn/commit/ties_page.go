@@ -2,5 +2,7 @@
 
 package commit
 
-// tie does nothing in a page, which runs no ledger and links no SHA-256.
-func (*Ledger) tie([]Change, []effect) {}
+// These do nothing in a page, which runs no ledger and links no SHA-256.
+
+func (*handing) tie([]Change, []effect) {}
+func (*Ledger) untie([]Owner, int64)    {}

@@ -40,22 +40,67 @@ func TestAppliedGroupsTieTheirVariables(t *testing.T) {
 	require.Zero(t, c.tiesOf(3))
 }
 
-func TestOldTiesAreForgotten(t *testing.T) {
+// stored returns how many circles and queues the ledger has.
+func (c *depot) stored() (circles, queues int) {
+	kinds := map[string]int{}
+	c.States(func(w Write) { kinds[w.Key.Grain.Kind()]++ })
+	return kinds[circlesKind], kinds[queuesKind]
+}
+
+// crowd returns a key and the most others that a variable can be tied to, from one on.
+func crowd(key, from int) []int {
+	keys := []int{key}
+	for i := range MaxTies {
+		keys = append(keys, from+i)
+	}
+	return keys
+}
+
+func TestAVariableForgetsItsOldestTies(t *testing.T) {
 	c := newDepot(t)
 	c.hand(c.groupOf(0, 1)...)
-	first := c.seats(TagOf(wordsAt(0))).all[0].circle
-	crowd := func(key int) {
-		keys := []int{key}
-		for i := range MaxTies {
-			keys = append(keys, 2+i)
-		}
-		c.hand(c.groupOf(keys...)...)
-	}
-	crowd(0)
+	c.hand(c.groupOf(crowd(0, 2)...)...)
 	require.Len(t, c.tiesOf(0).All, MaxTies)
 	require.EqualValues(t, 1, c.tiesOf(0).Forgotten)
 	require.Len(t, c.tiesOf(1).All, 1)
-	crowd(1)
-	_, _, stored := c.Get(first.stateKey(circlesKind))
-	require.False(t, stored, "no variable refers to it")
+}
+
+func TestTheTiesOfAPrincipalAreBounded(t *testing.T) {
+	c := newDepot(t)
+	c.hand(c.groupOf(-1, -2)...)
+	c.owner = OwnerOf("mallory")
+	fit := maxTied / circle{seats: MaxTies + 1}.size()
+	for key := range fit + 20 {
+		c.Apply(c.Pos()+1, EncodeEntry(HandIn{Owner: c.owner, Now: c.now, Changes: c.groupOf(crowd(key, 1000)...)}))
+	}
+	circles, _ := c.stored()
+	require.Equal(t, 1+fit, circles)
+	require.Equal(t, Ties{Forgotten: 21}, c.tiesOf(19), "its friends' copies wait for that group")
+	require.Len(t, c.tiesOf(20).All, MaxTies)
+	require.Len(t, c.tiesOf(-1).All, 1, "another principal keeps its ties")
+}
+
+func TestTiesExpireUnlessTheirGroupIsRepeated(t *testing.T) {
+	c := newDepot(t)
+	c.hand(c.groupOf(0, 1)...)
+	c.hand(c.groupOf(2, 3)...)
+	c.owner = OwnerOf("bob") // who keeps one of Ada's circles in use
+	pass := func(days int, keys ...int) {
+		for range days / 10 {
+			c.now += 10 * sweepTime
+			c.hand(c.groupOf(keys...)...)
+		}
+	}
+	pass(20, 2, 3)
+	require.NotEmpty(t, c.tiesOf(0).All)
+	pass(20, 2, 3)
+	require.Equal(t, Ties{Forgotten: 1}, c.tiesOf(0))
+	require.Equal(t, Ties{All: []Tie{{TagOf(wordsAt(3)), FamilyOf(wordsID.Kind()), c.Pos()}}}, c.tiesOf(2))
+
+	pass(400, 2, 3)
+	require.Zero(t, c.circleQueue(OwnerOf("ada")), "her devices are forgotten")
+	require.Len(t, c.tiesOf(2).All, 1)
+	pass(70, 4)
+	circles, queues := c.stored()
+	require.Zero(t, circles+queues)
 }

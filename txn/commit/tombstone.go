@@ -3,6 +3,7 @@ package commit
 import (
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/zeebo/xxh3"
@@ -126,13 +127,14 @@ func (l *Ledger) unburied() int64 {
 	return l.devices.times.horizon
 }
 
-// sweep forgets devices, and leaves their tombstones.
+// sweep forgets devices, and leaves their tombstones. It also gives up old ties.
 func (l *Ledger) sweep(now int64) {
 	times := &l.devices.times
 	if since := now - times.swept; max(since, -since) < sweepTime {
 		return
 	}
-	unburied := l.unburied()
+	unburied, owners := l.unburied(), slices.Collect(maps.Keys(l.devices.usage.of))
+	defer l.untie(owners, now)
 	if l.devices.sweep(now, l.bury); times.horizon != 0 {
 		l.putTombstone(sweptKey, Tombstone{Horizon: times.swept, Unsure: unburied})
 	}
