@@ -46,7 +46,7 @@ func restOfSet(base wire.Object, ended []byte, onlyRemoves bool) (op []byte, mor
 	// An RWSet is encoded as a Set of marks. The type has just made both encodings.
 	held, _ := crdt.DecodeSet(base.State(), verbatim)
 	dead, _ := crdt.DecodeSet(ended, verbatim)
-	removalWins := crdtName(base) == "RWSet"
+	removalWins := KeepsRemovals(base)
 	var rest crdt.SetOp[string]
 	for e := range held.All() {
 		dots := held.Dots(e)
