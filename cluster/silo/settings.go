@@ -58,6 +58,7 @@ func (s *run) asMember() view.Member {
 	}
 	m.Versions = append(m.Versions, s.config.ledgers().Versions()...)
 	m.Versions = append(m.Versions, reminder.CronVersion, link.GuestsVersion)
+	m.Versions = append(m.Versions, view.GroupingVersions(s.silo.kinds)...)
 	m.Versions = append(m.Versions, versions.OfVariables(s.silo.kinds)...)
 	m.Versions = append(m.Versions, versions.OfFields(s.silo.kinds)...)
 	m.Versions = append(m.Versions, view.LackingVersions(lacking)...)

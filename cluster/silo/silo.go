@@ -42,6 +42,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/api"
 	"github.com/martinelli-go/martinelli/cluster/internal/builds"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
 	"github.com/martinelli-go/martinelli/grains/rules"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -232,12 +233,19 @@ func kindsOf(list []wire.Kind) (map[string]wire.Kind, error) {
 		}
 		kinds[k.Name()] = k
 	}
+	grouped := 0
 	for _, k := range kinds {
+		if k.Grouping() != wire.Ungrouped {
+			grouped++
+		}
 		if p := k.Process(); p != nil && p.Of != "" {
 			if of, ok := kinds[p.Of]; !ok || of.Variable() == nil {
 				return nil, &ConfigError{"Grains", fmt.Sprintf("process %q runs for each key of %q, which is no variable here", k.Name(), p.Of)}
 			}
 		}
+	}
+	if grouped > view.MaxGrouped {
+		return nil, &ConfigError{"Grains", fmt.Sprintf("%d kinds have //grain:group, and a silo can have %d: host some on other silos", grouped, view.MaxGrouped)}
 	}
 	return kinds, nil
 }

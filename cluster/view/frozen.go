@@ -41,7 +41,7 @@ func Always(self Run, t *Table) *Standing {
 
 // Sealed is s with the slot of a grain sealed, for tests of hosts.
 func (s *Standing) Sealed(id wire.ID) *Standing {
-	g := Grant{Kind: id.Kind(), Slot: Slot(id)}
+	g := Grant{Kind: id.Kind(), Slot: s.table.Slot(id)}
 	g.Token = s.table.kinds[g.Kind].rows[g.Slot].token
 	place, _ := s.holds(g)
 	c := *s

@@ -17,12 +17,15 @@ const MaxLedgers = 64
 // state, each on Replicas silos.
 type Ledgers struct{ Count, Replicas int }
 
-// Of is the number of the ledger that holds a grain's transactional state.
-func (l Ledgers) Of(grain wire.ID) int {
+// Of is the number of the ledger that holds the transactional state of a grain that is in no group.
+func (l Ledgers) Of(grain wire.ID) int { return l.OfSlot(Slot(grain)) }
+
+// OfSlot is the number of the ledger of the grains that a hash or their group puts into a slot.
+func (l Ledgers) OfSlot(slot int) int {
 	if l.Count == 0 {
 		return 0
 	}
-	return 1 + Slot(grain)%l.Count
+	return 1 + slot%l.Count
 }
 
 // Setting is how stores and members record l: "" for one ledger.

@@ -26,7 +26,7 @@ func hash(id wire.ID) uint64 {
 	return xxh3.HashStringSeed(id.Key(), h)
 }
 
-// Slot is the slot of a grain, an operator or a process.
+// Slot is the slot of an operator, a process, or a grain that is in no group: see [Table.Slot].
 func Slot(id wire.ID) int { return int(mix(hash(id), 0) % Slots) }
 
 // DefaultReplicas is how many replicas a variable has whose declaration does not say.

@@ -53,7 +53,7 @@ func (s *Standing) Left(now time.Duration) time.Duration { return max(0, s.until
 // Activate says whether an activation of a grain may begin here, and under which token. Errors are
 // *Refusal.
 func (s *Standing) Activate(now time.Duration, id wire.ID) (Grant, error) {
-	return s.ActivateIn(now, id.Kind(), Slot(id))
+	return s.ActivateIn(now, id.Kind(), s.table.Slot(id))
 }
 
 // ActivateIn is Activate for a slot that need not be the hash of a name.
@@ -69,7 +69,7 @@ func (s *Standing) ActivateIn(now time.Duration, kind string, slot int) (Grant, 
 
 // Holds says whether this silo holds the slot of id, under which token, and has not sealed it: what it may do
 // there whenever it has a lease.
-func (s *Standing) Holds(id wire.ID) (Grant, bool) { return s.HoldsSlot(id.Kind(), Slot(id)) }
+func (s *Standing) Holds(id wire.ID) (Grant, bool) { return s.HoldsSlot(id.Kind(), s.table.Slot(id)) }
 
 // HoldsSlot is Holds for a slot that need not be the hash of a name.
 func (s *Standing) HoldsSlot(kind string, slot int) (Grant, bool) {

@@ -28,6 +28,8 @@ type Table struct {
 	seats map[seat]int // of the living
 	keep  []keeper     // those that variables are kept on, by ID
 
+	groupings map[string]wire.Grouping // of the kinds that have one
+
 	zoned   bool
 	groups  [][]keeper // the keepers of each zone; nil unless zoned
 	groupOf [][]keeper // that of each member's zone
@@ -98,7 +100,7 @@ func (t *Table) Living() []Member {
 
 // Of returns the row of a grain, an operator or a process; false for a kind that no member hosts. It is
 // two look-ups in maps and allocates nothing.
-func (t *Table) Of(id wire.ID) (Row, bool) { return t.OfSlot(id.Kind(), Slot(id)) }
+func (t *Table) Of(id wire.ID) (Row, bool) { return t.OfSlot(id.Kind(), t.Slot(id)) }
 
 // OfSlot is Of for a slot that need not be the hash of a name.
 func (t *Table) OfSlot(kind string, slot int) (Row, bool) {
@@ -111,7 +113,7 @@ func (t *Table) OfSlot(kind string, slot int) (Row, bool) {
 
 // Owner returns the member that holds the slot of a grain, an operator or a process; false while nobody
 // does.
-func (t *Table) Owner(id wire.ID) (Member, bool) { return t.OwnerOfSlot(id.Kind(), Slot(id)) }
+func (t *Table) Owner(id wire.ID) (Member, bool) { return t.OwnerOfSlot(id.Kind(), t.Slot(id)) }
 
 // OwnerOfSlot is Owner for a slot that need not be the hash of a name.
 func (t *Table) OwnerOfSlot(kind string, slot int) (Member, bool) {
@@ -240,6 +242,7 @@ func (t *Table) index() {
 		}
 	}
 	t.indexZones()
+	t.indexGroupings()
 }
 
 // Diff is what differs between two views.

@@ -150,6 +150,8 @@
 //	                     value of it
 //	//grain:place local  an implementation: the first call of a grain puts it on the caller's silo
 //	//grain:place least-loaded=3  an implementation: the first call puts it on the least loaded of 3 silos (default 2)
+//	//grain:group Tenant an implementation: grains with the same value in that field of their keys share a silo and
+//	                     a ledger, whatever their kinds; //grain:group key for a key that is no struct
 //	//grain:indexed      a txn.State or grains.State of an implementation, or fields of its struct: see Indexes
 //	//grain:was Old      what was called Old
 //	//grain:migrate      a function from a stored type's earlier version to its next; //grain:migrate back above
@@ -289,6 +291,8 @@
 //	  saves something, or has a stream or a reminder
 //	//grain:place with an unknown word, or above a   local, least-loaded or label=gpu; remove one
 //	  //grain:worker
+//	//grain:group with what is no field of the key,  a field, or key for all of it; another interface
+//	  beside another placement, or changed
 //	//grain:subscribe with what is no stream, one    the variable of a stream with the grain's keys;
 //	  with other keys, or a method that does not fit   its signature is printed
 //	//grain:indexed above what cannot be an element  other fields; another name

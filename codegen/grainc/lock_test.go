@@ -460,3 +460,15 @@ func TestLockPlacement(t *testing.T) {
 	e.change("//grain:place least-loaded\n", "")
 	require.Contains(t, e.refused(), "were placed by their first call and are now placed by a hash")
 }
+
+func TestLockGroups(t *testing.T) {
+	t.Parallel()
+	e := evolve(t)
+	e.change("type account struct", "//grain:group key\ntype account struct")
+	require.Contains(t, e.refused(), "were placed without groups and are now placed in groups by their whole key")
+	write(t, "", e.dir, "grain_gen.lock")
+	e.ok()
+	e.ok()
+	e.change("//grain:group key\n", "")
+	require.Contains(t, e.refused(), "were placed in groups by their whole key and are now placed without groups")
+}

@@ -233,6 +233,30 @@ func (*f) F(context.Context) error { return nil }`, []string{
 		"//grain:place: a label of 101 bytes: 100 at most",
 		"//grain:place least-loaded=1: it says how many silos are compared, from 2 to 16: //grain:place least-loaded=3",
 	}},
+	{"group", `type K struct { Tenant, User string }
+type X interface { grains.Keyed[K]; F(ctx context.Context) error }
+//grain:group Shop
+type a struct { grains.Implements[X] }
+func (*a) F(context.Context) error { return nil }
+type Y interface { grains.Keyed[string]; F(ctx context.Context) error }
+//grain:group Tenant
+type b struct { grains.Implements[Y] }
+func (*b) F(context.Context) error { return nil }
+type Z interface { grains.Keyed[K]; F(ctx context.Context) error }
+//grain:group Tenant
+//grain:worker 2
+type c struct { grains.Implements[Z] }
+func (*c) F(context.Context) error { return nil }
+type V interface { grains.Keyed[K]; F(ctx context.Context) error }
+//grain:group Tenant
+//grain:place local
+type d struct { grains.Implements[V] }
+func (*d) F(context.Context) error { return nil }`, []string{
+		"//grain:group Shop: the key of a has no such field: name one of Tenant, User",
+		"//grain:group Tenant: the key of b is no struct, so all of it names the group: //grain:group key",
+		"c is a //grain:worker, which runs on the silo that calls it: remove that or //grain:group",
+		"the first call chooses the silo of d, so its group cannot: remove //grain:place or //grain:group",
+	}},
 	{"subscribe", `import "github.com/martinelli-go/martinelli/grains/stream"
 var S = stream.By[int64](stream.Of[int]("s"))
 type X interface { grains.Keyed[string]; F(ctx context.Context) error }

@@ -53,6 +53,7 @@ var rows = map[string][]string{
 	"//grain:worker above":         {"worker"},
 	"//grain:indexed above":        {"indexed"},
 	"//grain:place with":           {"place", "placement"},
+	"//grain:group with":           {"group", "regroups"},
 	"a version that is no":         {"directivesofmethods"},
 	"//crdt:lattice above":         {"latticemarks"},
 	"a field of a lattice":         {"latticefields", "latticefieldnames", "latticegone", "latticeparts"},

@@ -186,6 +186,12 @@ type S struct { A int "json:\"b\""; C int "json:\"d\"" }`,
 type x struct { grains.Implements[X] }
 func (*x) F(context.Context) error { return nil }`,
 		want: []string{"were placed by a hash and are now placed by their first call"}},
+	{name: "regroups", source: `type K struct { Tenant, User string }
+type X interface { grains.Keyed[K]; F(ctx context.Context) error }
+//grain:group User
+type x struct { grains.Implements[X] }
+func (*x) F(context.Context) error { return nil }`,
+		want: []string{"were placed in groups by field 1 of their key and are now placed in groups by field 2 of their key"}},
 	{name: "renamedtypes", source: `type X interface { grains.Keyed[string]; F(ctx context.Context, y Z, a New) (Two, error) }
 type Z interface { grains.Keyed[string]; G(ctx context.Context) error }
 type New struct { A int; Next []New }
@@ -206,6 +212,7 @@ var lockFiles = map[string]string{
 	"jsonname":         "struct S\n\t1 A int\n",
 	"places":           "interface X\n\tkey string\n\t1 F (int, int) // json from to\n\t2 G (int, int) // json from to\n",
 	"placement":        "interface X\n\tkey string\n\t1 F ()\n",
+	"regroups":         "group x.X\n\t1 field 1\n",
 	"sagasteps":        "saga a\n\t1 data string\n\t2 version1 (call pay)\n\nsaga b\n\t1 data string\n\t2 version1 (call pay)\n\nsaga c\n\t1 data string\n\t2 version1 (call pay)\n\nsaga d\n\t1 data int\n\t2 version1 (call pay)\n\nsignal g\n\t1 value string\n",
 	"keys":             "interface X\n\tkey string\n\t1 F ()\n",
 	"renamedtypes":     "interface X\n\tkey string\n\t1 F (&Y, Old) One\n\ninterface Y\n\t1 G ()\n\nstruct Old\n\t1 A int\n\t2 Next []Old\n\nstruct One\n\t1 A int\n\t2 B int\n\nstruct Other\n\t1 A int\n\t2 B int\n",

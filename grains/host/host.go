@@ -82,6 +82,8 @@ type Config struct {
 	Standing func() *view.Standing
 	Now      func() time.Duration
 	Kinds    map[string]wire.Kind
+	// Format is the newest form that all silos know; nil: that of this build.
+	Format func() int
 	// Engine serves what is no call: variables, views.
 	Engine wire.Engine
 	Router *link.Router
@@ -399,6 +401,9 @@ func (h *Host) reach(id wire.ID, kind *wire.GrainKind) (*activation, error) {
 		return a, nil
 	}
 	grant, err := h.activate(id)
+	if err == nil {
+		err = h.groupsUnknown(id, kind)
+	}
 	if err != nil {
 		return nil, err
 	}

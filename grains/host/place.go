@@ -26,19 +26,27 @@ type Directory interface {
 	Record(ctx context.Context, id wire.ID, slot int) error
 }
 
-// Slot returns the slot of a grain. It is that of the hash while no choice is known here.
+// Slot returns the slot of a grain. Of one that chooses, it is that of the hash while no choice is known here.
 func (h *Host) Slot(id wire.ID) int {
-	if h.chooses(id) {
+	k := h.Kinds[id.Kind()].Grain()
+	if k == nil {
+		return h.Standing().Table().Slot(id)
+	}
+	if k.ChoosesSlot() {
 		if slot, ok := h.Directory.Find(id); ok {
 			return slot
 		}
 	}
-	return view.Slot(id)
+	return view.SlotIn(id, k.Group)
 }
 
-func (h *Host) chooses(id wire.ID) bool {
-	k := h.Kinds[id.Kind()].Grain()
-	return k != nil && k.ChoosesSlot()
+// groupsUnknown refuses to activate a grain in a group while a silo may look for its state in another ledger.
+func (h *Host) groupsUnknown(id wire.ID, kind *wire.GrainKind) error {
+	if kind.Group == wire.Ungrouped || h.Format == nil || h.Format() >= view.GroupingFormat {
+		return nil
+	}
+	return &wire.CallError{To: id, Cause: wire.ErrNotExecuted,
+		Detail: "its kind has //grain:group, and a silo of the cluster has a release without groups: finish the upgrade, or remove that silo"}
 }
 
 // placeWithin bounds one try to record a slot. The router then tries again, or finds that the lease is gone.

@@ -44,9 +44,10 @@ type world struct {
 	scripts []script
 	runs    map[string]int // by silo
 
-	saves   bool // grains have durable state
-	format  int  // of the ledger's entries; 0: the first
-	patient bool // silos ask, and give up, after the times that are the default
+	saves   bool          // grains have durable state
+	group   wire.Grouping // of its kind
+	format  int           // of the ledger's entries; 0: the first
+	patient bool          // silos ask, and give up, after the times that are the default
 
 	order *blocks.Order[func()] // if set, decisions are ordered, and coordinators pass locks on
 
@@ -193,7 +194,7 @@ func (w *world) host(n *node, faults []host.Fault) {
 	n.node, err = actor.Start(actor.Config{Network: w.network, Addr: n.addr, Silo: true, Logger: logger})
 	require.NoError(w.t, err)
 	n.see(w.view(0))
-	kind := wire.NewKind(kindName, wire.KindOptions{}, func(at *wire.Grain) *grain {
+	kind := wire.NewKind(kindName, wire.KindOptions{Group: w.group}, func(at *wire.Grain) *grain {
 		g := &grain{world: w, at: n}
 		wire.Bind(at, 1, "state", &g.state, wire.IntCodec[int64]())
 		wire.Bind(at, 2, "other", &g.other, wire.IntCodec[int64]())
@@ -214,7 +215,7 @@ func (w *world) host(n *node, faults []host.Fault) {
 			Leased: func() bool { return n.stands.Load().Leased(n.now()) },
 		},
 		HandOver: peers.With(link.ServiceHandover).Request, HandoverRoom: 1 << 10,
-		AskAfter: askAfter, Silence: silence, IdleAfter: time.Hour, Logger: logger,
+		AskAfter: askAfter, Silence: silence, IdleAfter: time.Hour, Logger: logger, Format: func() int { return w.format },
 	})
 	for _, f := range faults {
 		n.host.Break(w.t, f)

@@ -42,6 +42,14 @@ func (k Kind) Name() string { return k.name }
 // Grain returns what is needed to host a grain, nil if k is none.
 func (k Kind) Grain() *GrainKind { return k.grain }
 
+// Grouping returns that of a grain, and Ungrouped for any other kind.
+func (k Kind) Grouping() Grouping {
+	if k.grain == nil {
+		return Ungrouped
+	}
+	return k.grain.Group
+}
+
 // Variable returns what is needed to host a variable, nil if k is none.
 func (k Kind) Variable() *VariableKind { return k.variable }
 
@@ -100,6 +108,8 @@ type KindOptions struct {
 	PreferLocal bool
 	// LeastLoadedOf puts a grain on the silo with the fewest activations, of so many that its first call picks at random.
 	LeastLoadedOf int
+	// Group says which part of its key alone decides the slot of a grain.
+	Group Grouping
 	// Sealed is for the framework's own grains. Clients can store durable calls there, but neither call a durable or reminder
 	// method, nor list, set or clear reminders.
 	Sealed bool

@@ -28,6 +28,8 @@ type Config struct {
 	Leader *link.Leader
 	// Replica is a silo's replica of ledger 0; nil on a client.
 	Replica *commit.Ledger
+	// Kinds are those of a silo's build; nil on a client.
+	Kinds map[string]wire.Kind
 	// Tell sends a notice to the silo at an address, which may be this one.
 	Tell func(addr string, n link.Notice)
 	// Views names the silos that hear of an aborted attempt whose participants are not all known. It may be nil.

@@ -11,6 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -18,8 +19,38 @@ import (
 // With several ledgers, a silo's coordinator hands its requests to a commit.Router, and those of clients too. So clients
 // never prepare or finish anything, and need not know where a ledger is.
 
-func (c *Coordinator) router() commit.Router {
-	return commit.Router{Ledgers: c.Leader.Ledgers.Count, Of: c.Leader.Ledgers.Of, Zero: c.Replica}
+func (c *Coordinator) router() commit.Router { return c.routerBy(c.table()) }
+
+// routerBy returns a router that takes from a table how the kinds are grouped that this build lacks.
+func (c *Coordinator) routerBy(t *view.Table) commit.Router {
+	return commit.Router{Ledgers: c.Leader.Ledgers.Count, Zero: c.Replica, Of: func(grain wire.ID) int {
+		if k, own := c.Kinds[grain.Kind()]; own {
+			return c.Leader.Ledgers.OfSlot(view.SlotIn(grain, k.Grouping()))
+		}
+		return c.Leader.Ledgers.OfSlot(t.Slot(grain))
+	}}
+}
+
+// routerOf returns a router that knows the ledger of each state that was read. A silo may not have heard yet of the one that has
+// brought a kind.
+func (c *Coordinator) routerOf(reads []commit.Read) (commit.Router, error) {
+	t := c.table()
+	router := c.routerBy(t)
+	for _, r := range reads {
+		kind := r.Key.Grain.Kind()
+		if _, own := c.Kinds[kind]; !own && c.Kinds != nil && !t.Knows(kind) && router.LedgerOf(r.Key) != 0 {
+			return router, fmt.Errorf("silo %s knows no silo that hosts %.100s: %w", c.Addr, kind, wire.ErrNotExecuted)
+		}
+	}
+	return router, nil
+}
+
+// table returns the newest membership, or nil.
+func (c *Coordinator) table() *view.Table {
+	if c.Views == nil {
+		return nil
+	}
+	return c.Views.Current()
 }
 
 // routes says whether this is the coordinator of a silo in a cluster with several ledgers.
@@ -32,11 +63,15 @@ func (c *Coordinator) do(ctx context.Context, r *link.LeaderRequest) (*link.Lead
 	}
 	switch r.Op {
 	case link.OpValidate:
+		router, err := c.routerOf(r.Reads)
+		if err != nil {
+			return nil, err
+		}
 		if r.Cut != (commit.ID{}) {
-			cut := c.router().Cut(&logs{leader: c.Leader, ctx: ctx, copies: r.Copies, cut: r.Cut}, r.Reads, r.Checks)
+			cut := router.Cut(&logs{leader: c.Leader, ctx: ctx, copies: r.Copies, cut: r.Cut}, r.Reads, r.Checks)
 			return &link.LeaderReply{Status: link.LeaderOK, Cut: cut.Cut, Stale: cut.Stale, Since: cut.Since}, cut.Err
 		}
-		stale, since, err := c.router().Validate(&logs{leader: c.Leader, ctx: ctx, copies: r.Copies}, r.Reads, r.Checks)
+		stale, since, err := router.Validate(&logs{leader: c.Leader, ctx: ctx, copies: r.Copies}, r.Reads, r.Checks)
 		return &link.LeaderReply{Status: link.LeaderOK, Stale: stale, Since: since}, err
 	case link.OpPropose:
 		commands, err := commit.DecodeEntry(r.Entry)
@@ -59,11 +94,7 @@ func (c *Coordinator) route(ctx context.Context, commands []commit.Command) (*li
 	switch first := commands[0].(type) {
 	case commit.Decision:
 		if confirmsOnly(commands[1:], first.Attempt.ID.Client) {
-			var finish []commit.Request
-			results[0], finish, err = c.router().Decide(via, first, commands[1:]...)
-			if len(finish) > 0 {
-				go c.finish(finish)
-			}
+			results[0], err = c.decideAmong(via, first, commands[1:])
 		}
 	case commit.Inquire:
 		if confirmsOnly(commands[1:], first.ID.Client) { // they come again with the next decision
@@ -74,6 +105,19 @@ func (c *Coordinator) route(ctx context.Context, commands []commit.Command) (*li
 		return nil, err
 	}
 	return &link.LeaderReply{Status: link.LeaderOK, Result: commit.EncodeResults(results), Applied: via.applied, Now: via.now}, nil
+}
+
+// decideAmong has a decision applied in the ledgers of its states.
+func (c *Coordinator) decideAmong(via *logs, d commit.Decision, beside []commit.Command) (commit.Result, error) {
+	router, err := c.routerOf(d.Reads)
+	if err != nil {
+		return commit.Result{}, err
+	}
+	result, finish, err := router.Decide(via, d, beside...)
+	if len(finish) > 0 {
+		go c.finish(finish)
+	}
+	return result, err
 }
 
 // finish tells the participants of a block what its home has decided. They hold its states until they hear that. So it is

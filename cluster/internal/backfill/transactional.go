@@ -13,7 +13,7 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// transactional is the records of a txn.State. Their slot is that of the hash, as it is for their ledger.
+// transactional is the records of a txn.State. Their slot is that of the hash or the group, as it is for their ledger.
 type transactional struct {
 	*Service
 	kind    string
@@ -39,7 +39,7 @@ func (t *transactional) shares() (all []share) {
 	for number := 1; number <= t.Ledgers.Count; number++ {
 		r, ok := t.Replica(number)
 		if leader, known := table.Member(r.Leader); ok && known && (leader.ID == t.States.Self.ID || !leader.Hosts(t.kind)) {
-			all = append(all, share{ledger: number, slots: view.SlotsWhere(func(slot int) bool { return 1+slot%t.Ledgers.Count == number })})
+			all = append(all, share{ledger: number, slots: view.SlotsWhere(func(slot int) bool { return t.Ledgers.OfSlot(slot) == number })})
 		}
 	}
 	return all
@@ -74,8 +74,9 @@ func (t *transactional) list(_ context.Context, of share, each func(int, state.E
 	if err != nil {
 		return err
 	}
+	grouping := t.States.Host.Kinds[t.kind].Grouping()
 	scan(r.Ledger, t.kind, t.store.Has, func(e state.Entry, record []byte) {
-		if slot := view.Slot(e.Grain); of.slots.Has(slot) && t.store.Older(record, t.version) {
+		if slot := view.SlotIn(e.Grain, grouping); of.slots.Has(slot) && t.store.Older(record, t.version) {
 			each(slot, e)
 		}
 	})

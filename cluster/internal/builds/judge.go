@@ -27,6 +27,7 @@ func (k Known) Judge(b Build, accepted []string) (v Verdict) {
 		if _, declared := b.ids[kind]; !declared && slices.ContainsFunc(k.Ran(kind), stores) {
 			v.Lacks = append(v.Lacks, kind)
 		}
+		v.Refused = appendNew(v.Refused, k.regroups(b, kind)) // nobody can accept two activations of one grain
 		to := &v.Refused
 		if slices.Contains(accepted, kind) {
 			to = &v.Accepted
@@ -37,6 +38,39 @@ func (k Known) Judge(b Build, accepted []string) (v Verdict) {
 		}
 	}
 	return v
+}
+
+// regroups compares the grouping of a kind with those that have run. Generated code without a schema has none.
+func (k Known) regroups(b Build, kind string) (all []schema.Difference) {
+	if _, declared := b.ids[kind]; !declared {
+		return nil
+	}
+	ran := k.Ran(kind)
+	if len(ran) == 0 {
+		ran = []schema.Kind{{}}
+	}
+	for _, s := range ran {
+		all = append(all, schema.Regrouped(kind, s.Group, b.Schemas[kind].Group)...)
+	}
+	return all
+}
+
+// HasGroups says whether the build places a kind in groups.
+func (b Build) HasGroups() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(b.Schemas)), func(s schema.Kind) bool { return s.Group != wire.Ungrouped })
+}
+
+// Regroups compares the groupings of a build with those that members show. Runs of earlier releases are not in the record.
+func (b Build) Regroups(t *view.Table) (all []schema.Difference) {
+	for _, m := range t.Members {
+		shown := m.Groupings()
+		for _, kind := range m.Kinds {
+			if now, described := b.Schemas[kind]; described {
+				all = appendNew(all, schema.Regrouped(kind, shown[kind], now.Group))
+			}
+		}
+	}
+	return all
 }
 
 func stores(s schema.Kind) bool { return s.Is != wire.IsView && s.Is != wire.IsProcess }

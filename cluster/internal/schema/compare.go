@@ -25,6 +25,8 @@ const (
 	Lacks
 	// MoreReplicas: the build reads a variable at replicas that a running build does not write to.
 	MoreReplicas
+	// Regroups: the build would look for a grain on another silo, and for its state in another ledger.
+	Regroups
 )
 
 // Difference is one reason why a build may not fit stored values.
@@ -56,6 +58,14 @@ func Compare(stored, now Kind) []Difference {
 		}
 	}
 	return c.found
+}
+
+// Regrouped returns the difference between two groupings of a kind; none if they are the same.
+func Regrouped(kind string, ran, now wire.Grouping) []Difference {
+	if ran == now {
+		return nil
+	}
+	return []Difference{{Class: Regroups, Kind: kind, Text: fmt.Sprintf("grains of %s were placed %v, and this build places them %v", kind, ran, now)}}
 }
 
 // Beside returns why a build cannot run beside another: it writes a version that the other cannot read, or has more replicas

@@ -24,6 +24,8 @@ type Kind struct {
 	Lineage uint64 `json:"lineage,omitempty"`
 	// Replicas is that of a variable, as wire.VariableKind has it.
 	Replicas int `json:"replicas,omitempty"`
+	// Group is that of a grain, as wire.KindOptions has it.
+	Group wire.Grouping `json:"group,omitempty"`
 }
 
 // Of returns the schema of a kind. It returns false if the generated code has none.
@@ -32,7 +34,7 @@ func Of(k wire.Kind) (Kind, bool) {
 	if described == nil {
 		return Kind{}, false
 	}
-	s := Kind{KindSchema: *described, Types: map[string]wire.TypeSchema{}}
+	s := Kind{KindSchema: *described, Types: map[string]wire.TypeSchema{}, Group: k.Grouping()}
 	for _, p := range s.Parts {
 		for _, name := range p.Types {
 			s.include(name, types)

@@ -41,6 +41,7 @@ var words = []*word{
 	{"//grain:", "idle", "5m", aGrainImpl},
 	{"//grain:", "worker", "8", aGrainImpl},
 	{"//grain:", "place", "label=gpu", aGrainImpl},
+	{"//grain:", "group", "Tenant", aGrainImpl},
 	{"//grain:", "subscribe", "Sales", aReceiver},
 	{"//grain:", "timeout", "2h", aHandler},
 	{"//grain:", "tries", "5", aHandler},

@@ -103,7 +103,7 @@ func (n *numberer) orphans() {
 	for _, i := range n.m.Impls {
 		n.kept("kind " + i.Hosted)
 	}
-	for _, prefix := range []string{"interface ", "state ", "subscriptions ", "place "} {
+	for _, prefix := range []string{"interface ", "state ", "subscriptions ", "place ", "group "} {
 		for _, s := range n.f.Unused(prefix) {
 			kind := strings.TrimPrefix(s.Title, prefix)
 			if prefix == "interface " {
@@ -113,7 +113,7 @@ func (n *numberer) orphans() {
 			case s.Dropped || !stores(s) || slices.Contains(n.lost, kind):
 			case n.isDropped("kind " + kind):
 				s.Dropped = true
-			case prefix == "place " && slices.ContainsFunc(n.m.Impls, func(i *Impl) bool { return i.Hosted == kind }): // reported as a placement
+			case (prefix == "place " || prefix == "group ") && slices.ContainsFunc(n.m.Impls, func(i *Impl) bool { return i.Hosted == kind }): // reported as a placement
 			default:
 				n.lost = append(n.lost, kind)
 				n.report(token.NoPos, "kind %s is gone, so what its grains have stored would not be found: if its interface or its package has a new name, write //grain:kind %[1]s above the interface; if it is not needed any more, or has moved to another package with its lines of %s, write //grain:dropped kind %[1]s", kind, lock.Name)
@@ -142,7 +142,7 @@ func (n *numberer) kind(s *lock.Section, i *Interface) {
 	}
 	changed := fmt.Sprintf("grains of %s were of the kind %s and are now of the kind %s", i.Name, was, i.Kind)
 	fix := fmt.Sprintf("write //grain:kind %s above the interface; if those grains are not needed any more, write //grain:dropped kind %[1]s", was)
-	hasStored := stores(s) || slices.ContainsFunc([]string{"state ", "subscriptions ", "place "}, func(prefix string) bool {
+	hasStored := stores(s) || slices.ContainsFunc([]string{"state ", "subscriptions ", "place ", "group "}, func(prefix string) bool {
 		of := n.f.Peek(prefix + was)
 		return of != nil && !of.Dropped && stores(of)
 	})

@@ -65,6 +65,7 @@ func (c *checker) impl(t *types.TypeName) {
 	c.states(m, named.Underlying().(*types.Struct))
 	c.indexes(t, m)
 	c.place(t, m)
+	c.group(t, m)
 	c.stateless(t, m, of)
 	c.receivers(m, named)
 	c.m.Impls = append(c.m.Impls, m)

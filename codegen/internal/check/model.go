@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // Model is what grainc knows of one package.
@@ -110,6 +111,7 @@ type Impl struct {
 	Label         string // that silos need to have the grains; "" for none
 	PreferLocal   bool
 	LeastLoadedOf int
+	Group         wire.Grouping
 }
 
 // State is a field of transactional state, of durable state, or a journal.

@@ -19,6 +19,7 @@ func (m *Model) Number(f *lock.File, previous string) []load.Problem {
 		n.upgrade(previous)
 	}
 	for _, i := range m.Impls {
+		n.group(i)
 		n.place(i)
 	}
 	n.sections()

@@ -56,12 +56,16 @@ func (c *checker) label(one *directive, label string, m *Impl) {
 func (n *numberer) place(i *Impl) {
 	title := "place " + i.Hosted
 	chooses, chose := i.PreferLocal || i.LeastLoadedOf > 0, n.f.Has(title)
-	known := chose || n.f.Has("state "+i.Hosted) || i.Local != nil && n.f.Has("interface "+i.Local.Name)
-	if known && chooses != chose {
+	if (chose || n.wasPlaced(i)) && chooses != chose {
 		how := map[bool]string{false: "by a hash", true: "by their first call"}
 		n.report(i.Pos, "grains of %s were placed %s and are now placed %s, so two builds would look for a grain on different silos: keep //grain:place as it was, and declare another interface for the new placement (or, if no cluster has had these grains, delete their sections in %s)", i.Kind, how[chose], how[chooses], lock.Name)
 	}
 	if chooses {
 		n.take(n.f.Section(title), "placement ", []numbered{{pos: i.Pos, name: "slot", shape: "chosen", fix: "restore it"}})
 	}
+}
+
+// wasPlaced says whether the file knows the grains from an earlier run.
+func (n *numberer) wasPlaced(i *Impl) bool {
+	return n.f.Has("state "+i.Hosted) || i.Local != nil && n.f.Has("interface "+i.Local.Name)
 }

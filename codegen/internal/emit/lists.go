@@ -111,6 +111,9 @@ func (e *emitter) kind(i *check.Impl, names []string) {
 	if i.LeastLoadedOf > 0 {
 		options = append(options, fmt.Sprintf("LeastLoadedOf: %d", i.LeastLoadedOf))
 	}
+	if i.Group != 0 {
+		options = append(options, fmt.Sprintf("Group: %d", i.Group))
+	}
 	ends := e.receives(i)
 	e.p("%s.NewKind(%q, %s.KindOptions{%s}, func(at *%s.Grain) *%s {", e.wire(), i.Kind, e.wire(), strings.Join(options, ", "), e.wire(), i.Name)
 	if i.Constructor == nil {

@@ -21,6 +21,8 @@ const (
 	// leastGrowth is how fast capacity must grow, as a share of how fast the number of silos does.
 	leastGrowth = 0.8
 	grains      = 12_000
+	// mostInTenants is how many entries a block within a tenant may cost the busiest of 12 silos.
+	mostInTenants = 0.3
 	// perBlock is how many grains a block reads and writes.
 	perBlock = 3
 	// perRound is after how many blocks the leaders do their periodic work: all of it, also what they do each 10 seconds.
@@ -33,9 +35,11 @@ var sizes = []int{3, 6, 12}
 type load struct {
 	ledgers  view.Ledgers
 	anywhere int // percent
+	// tenants, unless it is 0, is how many groups the grains are in. The other blocks then stay within a group.
+	tenants int
 }
 
-// Bars adds a table and the bar: capacity grows at least 0.8 times as fast as the number of silos, where blocks stay within a
+// Bars adds a table, the bar for groups of grains, and this one: capacity grows at least 0.8 times as fast as the number of silos, where blocks stay within a
 // ledger. Capacity is blocks for each entry that the busiest silo applies.
 func Bars(r *report.Report, short bool, progress io.Writer) error {
 	blocks, clusters := 20_000, 5
@@ -43,6 +47,7 @@ func Bars(r *report.Report, short bool, progress io.Writer) error {
 		blocks, clusters = 5_000, 1
 	}
 	held := load{ledgers: view.Ledgers{Count: 12, Replicas: 3}}
+	tenants := load{ledgers: held.ledgers, tenants: 1_000}
 	s := &report.Section{
 		Title:   "entries that the busiest silo applies for each block",
 		Columns: report.Row{"cluster", "blocks that take any grains", "3 silos", "6 silos", "12 silos", "growth to 6", "growth to 12"},
@@ -51,13 +56,16 @@ func Bars(r *report.Report, short bool, progress io.Writer) error {
 			fmt.Sprintf("Growth is that of capacity, divided by that of the silos. Each figure is the worst of %d clusters with other ids of silos.", clusters),
 		},
 	}
-	for _, l := range []load{{}, held, {held.ledgers, 10}, {held.ledgers, 100}, {ledgers: view.Ledgers{Count: 12, Replicas: 5}}} {
+	for _, l := range []load{{}, held, {ledgers: held.ledgers, anywhere: 10}, {ledgers: held.ledgers, anywhere: 100}, tenants, {ledgers: view.Ledgers{Count: 12, Replicas: 5}}} {
 		fmt.Fprintf(progress, "counting entries: %v, %d %% of blocks take any grains\n", l.ledgers, l.anywhere)
 		entries, err := l.run(blocks)
 		if err != nil {
 			return fmt.Errorf("counting the entries of %v: %w", l.ledgers, err)
 		}
 		row := report.Row{l.ledgers.String(), fmt.Sprintf("%d %%", l.anywhere)}
+		if l == tenants {
+			row[0] = fmt.Sprintf("%v, %d tenants", l.ledgers, l.tenants)
+		}
 		var costs []float64
 		for _, silos := range sizes {
 			worst := 0
@@ -74,6 +82,8 @@ func Bars(r *report.Report, short bool, progress io.Writer) error {
 		}
 		if s.Rows = append(s.Rows, row); l == held {
 			r.AtLeast("capacity's growth over that of silos, 3 to 6 and 12, blocks within a ledger of 3 replicas", least, leastGrowth)
+		} else if l == tenants {
+			r.AtMost("entries of the busiest of 12 silos for each block within a tenant", costs[len(costs)-1], mostInTenants)
 		}
 	}
 	r.Sections = append(r.Sections, s)
@@ -116,17 +126,40 @@ func (all logs) send(ledger int, commands ...commit.Command) {
 	}
 }
 
+// grain returns one of the grains. Those of a tenant are of several kinds, and have it in the first field of their keys.
+func (l load) grain(i int) wire.ID {
+	if l.tenants == 0 {
+		return wire.NewID("capacity.Account", strconv.Itoa(i))
+	}
+	return wire.NewID(fmt.Sprint("capacity.Kind", i/l.tenants%perBlock), fmt.Sprintf("tenant-%d,%d", i%l.tenants, i))
+}
+
+func (l load) ledgerOf(grain wire.ID) int {
+	if l.tenants == 0 {
+		return l.ledgers.Of(grain)
+	}
+	return l.ledgers.OfSlot(view.SlotIn(grain, 1))
+}
+
+// circle is the same for the grains that a block stays among: their tenant, or else their ledger.
+func (l load) circle(i int) int {
+	if l.tenants == 0 {
+		return l.ledgerOf(l.grain(i))
+	}
+	return i % l.tenants
+}
+
 // run commits blocks, and returns how many entries each ledger has applied.
 func (l load) run(blocks int) (entries []int, err error) {
 	all := make(logs, 1+l.ledgers.Count)
 	for n := range all {
 		all[n] = commit.NewLedger(commit.Config{Number: n})
 	}
-	router := commit.Router{Ledgers: l.ledgers.Count, Of: l.ledgers.Of, Zero: all[0]}
+	router := commit.Router{Ledgers: l.ledgers.Count, Of: l.ledgerOf, Zero: all[0]}
 	keys, by := make([]commit.StateKey, grains), map[int][]commit.StateKey{}
 	for i := range keys {
-		keys[i] = commit.StateKey{Grain: wire.NewID("capacity.Account", strconv.Itoa(i)), State: 1}
-		by[router.LedgerOf(keys[i])] = append(by[router.LedgerOf(keys[i])], keys[i])
+		keys[i] = commit.StateKey{Grain: l.grain(i), State: 1}
+		by[l.circle(i)] = append(by[l.circle(i)], keys[i])
 	}
 	clients := slices.Max(sizes)
 	for range clients {
@@ -136,7 +169,7 @@ func (l load) run(blocks int) (entries []int, err error) {
 	for i := range blocks {
 		among := keys
 		if random.IntN(100) >= l.anywhere {
-			among = by[router.LedgerOf(keys[random.IntN(grains)])]
+			among = by[l.circle(random.IntN(grains))]
 		}
 		d := commit.Decision{Attempt: commit.Attempt{ID: commit.ID{Client: uint64(1 + i%clients), Seq: uint64(1 + i/clients)}, N: 1}}
 		for len(d.Reads) < perBlock {

@@ -17,8 +17,8 @@ func TestCapacityGrowsWithTheSilos(t *testing.T) {
 	var table strings.Builder
 	r.Print(&table)
 	t.Log("\n" + table.String())
-	require.Len(t, r.Bars, 1)
-	require.True(t, r.Bars[0].OK)
+	require.Len(t, r.Bars, 2)
+	require.True(t, r.Bars[0].OK && r.Bars[1].OK)
 }
 
 func TestABlockWithinALedgerIsOneEntryThere(t *testing.T) {

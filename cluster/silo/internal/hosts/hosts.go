@@ -107,7 +107,7 @@ func (s *Hosts) openGrains() {
 	s.Life.Opened(s.Observers.Close)
 	c := s.Limits
 	c.Self, c.Addr, c.Views, c.Logger = s.Self.ID, s.Self.Addr, s.Self.Views, s.Self.Log
-	c.Standing, c.Now = s.Membership.Standing, s.Membership.Now
+	c.Standing, c.Now, c.Format = s.Membership.Standing, s.Membership.Now, s.Membership.Format
 	c.Kinds, c.Engine, c.Prepare, c.Observers = s.Kinds, &s.Engine, s.Engine.Prepare, &s.Observers
 	c.Router, c.HandOver = router, s.Self.Peers.With(link.ServiceHandover).Request
 	c.Authorize, c.MayUse = s.Policy.ForGrains(), s.Policy.MayUse
@@ -115,7 +115,7 @@ func (s *Hosts) openGrains() {
 	s.Blocks = blocks.New(blocks.Config{
 		Addr: s.Self.Addr, Silo: true, Tell: s.tell, Ask: s.ask, Views: s.Self.Views, Logger: s.Self.Log,
 		Format: s.Membership.Format, Committed: s.Variables.Committed, Check: s.Policy.CheckDecision,
-		Replica: s.Shelf.Ledger, Leader: s.Leaders.Link,
+		Replica: s.Shelf.Ledger, Leader: s.Leaders.Link, Kinds: s.Kinds,
 	})
 	s.Grains.Blocks, s.Grains.Schedulable = s.Blocks, func(when wire.Schedule) error { return reminder.CheckIn(s.Self.Views.Current(), when) }
 	directory := blocks.Directory{Blocks: s.Blocks, Ledger: s.Shelf.Ledger, Applied: s.Shelf.Group.WaitApplied, Self: s.Self.Run(), Host: s.Grains}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -64,7 +65,7 @@ func (s *Restore) ledgerOfStates(ledger *commit.Ledger) func(commit.StateKey) in
 		if !moves[field{key.Grain.Kind(), key.State}] {
 			return 0
 		}
-		return s.Layout.Of(key.Grain)
+		return s.Layout.OfSlot(view.SlotIn(key.Grain, s.Kinds[key.Grain.Kind()].Grouping()))
 	}
 }
 

@@ -52,6 +52,7 @@ const (
 	adviceGoBack      = "Go back to the previous build. If grain_gen.lock was lost or edited, restore it and run go generate. If nothing was ever stored of a kind, name it in Config.AcceptSchemas"
 	adviceUnconverted = "Go back to the previous build, or put the migration back. Remove it when siloctl says that the backfill has finished. If it says \"on use\", and no old value is left, name the kind in Config.AcceptSchemas"
 	adviceGoForward   = "Go back to the build that has written that version. If that build never served, name the kind in Config.AcceptSchemas"
+	adviceRegroup     = "Keep //grain:group as it was. To place the grains anew, declare another kind, and move their states with siloctl export and import"
 	adviceBeside      = "Stop all silos before you start this build, or give each migration its way back (//grain:migrate back) and keep the numbers of replicas. Until then go back to the previous build"
 )
 
@@ -114,6 +115,8 @@ func (s *Judge) judge(k builds.Known, current bool) error {
 	refused := k.Judge(s.Build, s.AcceptSchemas).Refused
 	others := slices.DeleteFunc(slices.Clone(refused), func(d schema.Difference) bool { return d.Class == schema.Unconverted })
 	switch {
+	case slices.ContainsFunc(others, func(d schema.Difference) bool { return d.Class == schema.Regroups }):
+		return wrongBuild(others, adviceRegroup)
 	case slices.ContainsFunc(others, func(d schema.Difference) bool { return d.Class != schema.TooNew }):
 		return wrongBuild(others, adviceGoBack)
 	case len(others) > 0:

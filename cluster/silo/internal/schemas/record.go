@@ -117,13 +117,16 @@ func (s *Record) tryToEnter(ctx context.Context, late bool) error {
 		return err
 	}
 	version, k, err := s.known()
-	if err == nil && k.MayClash(s.Judge.Build) {
+	if err == nil && (k.MayClash(s.Judge.Build) || s.Judge.Build.HasGroups()) {
 		err = s.Leaders.CatchUpWithMembers(ctx)
 	}
 	if err != nil {
 		return err
 	}
 	t, stores := s.Self.Views.Current(), s.Ledger.Silos()
+	if all := s.Judge.Build.Regroups(t); len(all) > 0 {
+		return wrongBuild(all, adviceRegroup)
+	}
 	if next, noticed := k.Notice(t, stores); noticed { // by itself, so that it stays if this build is refused
 		return cmp.Or(s.writeKnown(ctx, version, next), blocks.ErrStale)
 	}

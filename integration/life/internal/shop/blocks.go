@@ -73,6 +73,66 @@ func (a *account) Rounds(ctx context.Context) ([]int64, error) {
 
 func savings(c grains.Caller, key string) Account { return GetAccount(c, key+" savings") }
 
+// Desk is in the group that its key names.
+type Desk interface {
+	grains.Keyed[string]
+	// File enters a round here and in a drawer, in one block.
+	File(ctx context.Context, round int64) error
+	// Rounds returns those of the desk, and then those of the drawer.
+	Rounds(ctx context.Context) ([]int64, error)
+}
+
+//grain:group key
+type desk struct {
+	grains.Implements[Desk]
+	rounds txn.State[[]int64]
+}
+
+func (d *desk) File(ctx context.Context, round int64) error {
+	return txn.Atomic(ctx, d, func(ctx context.Context) error {
+		if err := d.rounds.Update(ctx, entering(round)); err != nil {
+			return err
+		}
+		return GetDrawer(d, Volume{d.Key(), 2020}).File(ctx, round)
+	})
+}
+
+func (d *desk) Rounds(ctx context.Context) ([]int64, error) {
+	return txn.AtomicValue(ctx, d, func(ctx context.Context) ([]int64, error) {
+		own, err := d.rounds.Read(ctx)
+		if err != nil {
+			return nil, err
+		}
+		other, err := GetDrawer(d, Volume{d.Key(), 2020}).Rounds(ctx)
+		return slices.Concat(own, other), err
+	})
+}
+
+// Drawer is in the group that a field of its key names. Its methods are called in blocks.
+type Drawer interface {
+	grains.Keyed[Volume]
+	File(ctx context.Context, round int64) error
+	Rounds(ctx context.Context) ([]int64, error)
+}
+
+//grain:group Title
+type drawer struct {
+	grains.Implements[Drawer]
+	rounds txn.State[[]int64]
+}
+
+func (d *drawer) File(ctx context.Context, round int64) error {
+	return d.rounds.Update(ctx, entering(round))
+}
+func (d *drawer) Rounds(ctx context.Context) ([]int64, error) { return d.rounds.Read(ctx) }
+
+func entering(round int64) func(*[]int64) error {
+	return func(all *[]int64) error {
+		*all = probe.With(*all, round)
+		return nil
+	}
+}
+
 // Archive has a large txn.State, of which only differences are logged.
 type Archive interface {
 	grains.Keyed[[16]byte]
@@ -126,6 +186,10 @@ func blocks() []probe.Feature {
 				return slices.Concat(own, other), err
 			})
 		},
+	}, {
+		Name: "group of grains", Want: probe.Both(probe.Each, probe.Each),
+		Write: func(ctx context.Context, u probe.Use) error { return GetDesk(u, u.Key).File(ctx, u.Round()) },
+		Read:  func(ctx context.Context, u probe.Use) ([]int64, error) { return GetDesk(u, u.Key).Rounds(ctx) },
 	}, {
 		Name: "counter of a block", Of: block, Want: probe.Sum, Lags: true,
 		Read: func(ctx context.Context, u probe.Use) ([]int64, error) {

@@ -22,6 +22,8 @@ const _ = wire.GeneratedCodeAndModuleDisagree_RunGoGenerate_4
 
 var (
 	_ Account  = accountRef{}
+	_ Desk     = deskRef{}
+	_ Drawer   = drawerRef{}
 	_ Archive  = archiveRef{}
 	_ Order    = orderRef{}
 	_ Report   = reportRef{}
@@ -38,6 +40,8 @@ var (
 	_ Till     = tillRef{}
 	_ Alarm    = alarmRef{}
 	_ Account  = (*account)(nil)
+	_ Desk     = (*desk)(nil)
+	_ Drawer   = (*drawer)(nil)
 	_ Archive  = (*archive)(nil)
 	_ Order    = (*order)(nil)
 	_ Report   = (*report)(nil)
@@ -172,6 +176,116 @@ var methodAccountRounds = wire.Method[struct{}, []int64]{
 // AccountMethods is for the generated code of packages that implement Account.
 func AccountMethods() []wire.Handler {
 	return []wire.Handler{&methodAccountEnter, &methodAccountBook, &methodAccountRounds}
+}
+
+// GetDesk returns the Desk of that key; it makes no call.
+func GetDesk(c grains.Caller, key string) Desk {
+	return deskRef{wire.NewRef(c, "shop.Desk", key)}
+}
+
+type deskRef struct{ wire.Ref }
+
+var interfaceDesk = wire.Interface{Kind: "shop.Desk", Fingerprint: 0xdd37073350f7ed86, Lineage: 0xdd37073350f7ed86}
+
+var refDesk = wire.RefType[Desk]{
+	Kind: "shop.Desk",
+	Make: func(r wire.Ref) Desk { return deskRef{r} },
+}
+
+// ParseDesk is the opposite of what a reference prints as: "shop.Desk/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseDesk(c grains.Caller, text string) (Desk, error) { return refDesk.Parse(c, text) }
+
+// DeskRefType is for the generated code of packages that pass references to Desk on.
+func DeskRefType() *wire.RefType[Desk] { return &refDesk }
+
+func (r deskRef) File(ctx context.Context, a1 int64) error {
+	_, err := wire.Call(ctx, r.Ref, &methodDeskFile, a1)
+	return err
+}
+
+func (r deskRef) Rounds(ctx context.Context) ([]int64, error) {
+	return wire.Call(ctx, r.Ref, &methodDeskRounds, struct{}{})
+}
+
+var methodDeskFile = wire.Method[int64, struct{}]{
+	Number: 1, Name: "File", Of: &interfaceDesk,
+	Args: codecInt64, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args int64) (struct{}, error) {
+		return struct{}{}, impl.(Desk).File(ctx, args)
+	},
+}
+
+var methodDeskRounds = wire.Method[struct{}, []int64]{
+	Number: 2, Name: "Rounds", Of: &interfaceDesk,
+	Args: wire.EmptyCodec, Result: codecSliceOfInt64,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) ([]int64, error) {
+		return impl.(Desk).Rounds(ctx)
+	},
+}
+
+// DeskMethods is for the generated code of packages that implement Desk.
+func DeskMethods() []wire.Handler {
+	return []wire.Handler{&methodDeskFile, &methodDeskRounds}
+}
+
+// GetDrawer returns the Drawer of that key; it makes no call.
+func GetDrawer(c grains.Caller, key Volume) Drawer {
+	return drawerRef{wire.NewRef(c, "shop.Drawer", keyOfVolume.Text(key))}
+}
+
+type drawerRef struct{ wire.Ref }
+
+var interfaceDrawer = wire.Interface{Kind: "shop.Drawer", Fingerprint: 0x08d25a54544f1632, Lineage: 0x08d25a54544f1632}
+
+var refDrawer = wire.RefType[Drawer]{
+	Kind: "shop.Drawer",
+	Make: func(r wire.Ref) Drawer { return drawerRef{r} },
+	Check: func(key string) error {
+		_, err := keyOfVolume.Parse(key)
+		return err
+	},
+}
+
+// ParseDrawer is the opposite of what a reference prints as: "shop.Drawer/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseDrawer(c grains.Caller, text string) (Drawer, error) { return refDrawer.Parse(c, text) }
+
+// DrawerRefType is for the generated code of packages that pass references to Drawer on.
+func DrawerRefType() *wire.RefType[Drawer] { return &refDrawer }
+
+func (r drawerRef) File(ctx context.Context, a1 int64) error {
+	_, err := wire.Call(ctx, r.Ref, &methodDrawerFile, a1)
+	return err
+}
+
+func (r drawerRef) Rounds(ctx context.Context) ([]int64, error) {
+	return wire.Call(ctx, r.Ref, &methodDrawerRounds, struct{}{})
+}
+
+var methodDrawerFile = wire.Method[int64, struct{}]{
+	Number: 1, Name: "File", Of: &interfaceDrawer,
+	Args: codecInt64, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args int64) (struct{}, error) {
+		return struct{}{}, impl.(Drawer).File(ctx, args)
+	},
+}
+
+var methodDrawerRounds = wire.Method[struct{}, []int64]{
+	Number: 2, Name: "Rounds", Of: &interfaceDrawer,
+	Args: wire.EmptyCodec, Result: codecSliceOfInt64,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) ([]int64, error) {
+		return impl.(Drawer).Rounds(ctx)
+	},
+}
+
+// DrawerMethods is for the generated code of packages that implement Drawer.
+func DrawerMethods() []wire.Handler {
+	return []wire.Handler{&methodDrawerFile, &methodDrawerRounds}
 }
 
 // GetArchive returns the Archive of that key; it makes no call.
@@ -1336,6 +1450,16 @@ func (g *account) Key() string {
 }
 
 // Key is the key of the grain.
+func (g *desk) Key() string {
+	return g.GrainID().Key()
+}
+
+// Key is the key of the grain.
+func (g *drawer) Key() Volume {
+	return wire.MustKey(keyOfVolume.Parse(g.GrainID().Key()))
+}
+
+// Key is the key of the grain.
 func (g *archive) Key() [16]byte {
 	return wire.MustKey(wire.ParseBytesKey(g.GrainID().Key()))
 }
@@ -1501,6 +1625,16 @@ func Grains() []grains.Kind {
 			wire.Bind(at, 1, "rounds", &impl.rounds, codecSliceOfInt64)
 			return impl
 		}, &methodAccountEnter, &methodAccountBook, &methodAccountRounds),
+		wire.NewKind("shop.Desk", wire.KindOptions{Group: -1}, func(at *wire.Grain) *desk {
+			impl := new(desk)
+			wire.Bind(at, 1, "rounds", &impl.rounds, codecSliceOfInt64)
+			return impl
+		}, &methodDeskFile, &methodDeskRounds),
+		wire.NewKind("shop.Drawer", wire.KindOptions{Group: 1}, func(at *wire.Grain) *drawer {
+			impl := new(drawer)
+			wire.Bind(at, 1, "rounds", &impl.rounds, codecSliceOfInt64)
+			return impl
+		}, &methodDrawerFile, &methodDrawerRounds),
 		wire.NewKind("shop.Archive", wire.KindOptions{}, func(at *wire.Grain) *archive {
 			impl := new(archive)
 			wire.Bind(at, 1, "pages", &impl.pages, codecSliceOfString)
@@ -1665,6 +1799,16 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 2, Name: "Book"},
 				{Is: "method", Number: 3, Name: "Rounds"},
 			}},
+			{Name: "shop.Desk", Is: "grain", Key: "string", Parts: []wire.PartSchema{
+				{Is: "txn.State", Number: 1, Name: "rounds", Types: []string{"[]int64"}},
+				{Is: "method", Number: 1, Name: "File"},
+				{Is: "method", Number: 2, Name: "Rounds"},
+			}},
+			{Name: "shop.Drawer", Is: "grain", Key: "(string int64)", KeyFields: []string{"Title", "Year"}, Parts: []wire.PartSchema{
+				{Is: "txn.State", Number: 1, Name: "rounds", Types: []string{"[]int64"}},
+				{Is: "method", Number: 1, Name: "File"},
+				{Is: "method", Number: 2, Name: "Rounds"},
+			}},
 			{Name: "shop.Archive", Is: "grain", Key: "bytes", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "pages", Types: []string{"[]string"}},
 				{Is: "method", Number: 1, Name: "Mark"},
@@ -1811,6 +1955,14 @@ func GrainSchema() *wire.Schema {
 					{Number: 2, Name: "before", Type: "int64"},
 				}},
 				{Number: 3, Name: "Rounds", Traits: wire.Traits{ReadOnly: true}, Result: "[]int64"},
+			}},
+			{Name: "shop.Desk", Is: "grain", Ref: "Desk", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "File", Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
+				{Number: 2, Name: "Rounds", Result: "[]int64"},
+			}},
+			{Name: "shop.Drawer", Is: "grain", Ref: "Drawer", Key: "(string int64)", KeyFields: []string{"Title", "Year"}, Methods: []wire.MethodSchema{
+				{Number: 1, Name: "File", Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
+				{Number: 2, Name: "Rounds", Result: "[]int64"},
 			}},
 			{Name: "shop.Archive", Is: "grain", Ref: "Archive", Key: "bytes", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Mark", Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},

@@ -1,0 +1,55 @@
+package check
+
+import (
+	"go/types"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/codegen/internal/lock"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// wholeKey is the argument of //grain:group for a key that is no struct. The fields of a key are exported, so none has that name.
+const wholeKey = "key"
+
+// group reads which part of its key decides where a grain is.
+func (c *checker) group(t *types.TypeName, m *Impl) {
+	one := c.notes.argument(t.Pos(), "group")
+	if one == nil {
+		return
+	}
+	fields := keyFields(m.Key)
+	switch field := wire.Grouping(slices.Index(fields, one.arg) + 1); {
+	case m.Workers > 0:
+		c.report(one.pos, "%s is a //grain:worker, which runs on the silo that calls it: remove that or //grain:group", m.Name)
+	case m.PreferLocal || m.LeastLoadedOf > 0:
+		c.report(one.pos, "the first call chooses the silo of %s, so its group cannot: remove //grain:place or //grain:group", m.Name)
+	case fields == nil && one.arg == wholeKey:
+		m.Group = wire.ByWholeKey
+	case fields == nil:
+		c.report(one.pos, "//grain:group %s: the key of %s is no struct, so all of it names the group: //grain:group %s", one.arg, m.Name, wholeKey)
+	case field == wire.Ungrouped:
+		c.report(one.pos, "//grain:group %s: the key of %s has no such field: name one of %s", one.arg, m.Name, strings.Join(fields, ", "))
+	case field > wire.MaxGrouping:
+		c.report(one.pos, "//grain:group %s: that is field %d of the key: name one of the first %d", one.arg, field, wire.MaxGrouping)
+	default:
+		m.Group = field
+	}
+}
+
+// group keeps a kind from changing its groups. It looks at the file before anything of this run is in it.
+func (n *numberer) group(i *Impl) {
+	title, had := "group "+i.Hosted, wire.Ungrouped
+	if n.f.Has(title) {
+		for _, e := range n.f.Peek(title).Entries {
+			field, _ := strconv.Atoi(e.Shape) // a line that was edited is no grouping
+			had = wire.Grouping(field)
+		}
+	}
+	if (had != wire.Ungrouped || n.wasPlaced(i)) && had != i.Group {
+		n.report(i.Pos, "grains of %s were placed %v and are now placed %v, so two builds would look for a grain on different silos, and for its state in different ledgers: keep //grain:group as it was, and declare another interface for the new groups (or, if no cluster has had these grains, delete their sections in %s)", i.Kind, had, i.Group, lock.Name)
+	} else if i.Group != wire.Ungrouped {
+		n.take(n.f.Section(title), "grouping ", []numbered{{pos: i.Pos, name: "field", shape: strconv.Itoa(int(i.Group)), fix: "restore it"}})
+	}
+}

@@ -1,0 +1,65 @@
+package wire
+
+import (
+	"strconv"
+	"strings"
+)
+
+// Grouping says which part of a key names the group of a grain. From 1 on, it counts the fields of a struct key. The grains of
+// one group share a slot, whatever their kinds.
+type Grouping int
+
+const (
+	// Ungrouped grains get their slots by kind and key.
+	Ungrouped Grouping = 0
+	// ByWholeKey is for a key that is no struct.
+	ByWholeKey Grouping = -1
+)
+
+// MaxGrouping is the last field of a key that can name a group.
+const MaxGrouping Grouping = 26
+
+// Of returns the group that the text of a key names. A field has the same text as a whole key with its value. A text that lacks
+// the field is its own group.
+func (g Grouping) Of(key string) string {
+	if g <= Ungrouped {
+		return key
+	}
+	field, begin, escaped := Grouping(1), 0, false
+	for at := 0; at <= len(key); at++ {
+		switch {
+		case at < len(key)-1 && key[at] == '\\':
+			at, escaped = at+1, true
+		case at < len(key) && key[at] != ',':
+		case field < g:
+			field, begin, escaped = field+1, at+1, false
+		case escaped:
+			return unescapeKey(key[begin:at])
+		default:
+			return key[begin:at]
+		}
+	}
+	return key
+}
+
+func unescapeKey(field string) string {
+	var b strings.Builder
+	for at := 0; at < len(field); at++ {
+		if field[at] == '\\' && at < len(field)-1 {
+			at++
+		}
+		b.WriteByte(field[at])
+	}
+	return b.String()
+}
+
+// String ends a sentence such as "the grains are placed".
+func (g Grouping) String() string {
+	switch g {
+	case Ungrouped:
+		return "without groups"
+	case ByWholeKey:
+		return "in groups by their whole key"
+	}
+	return "in groups by field " + strconv.Itoa(int(g)) + " of their key"
+}
