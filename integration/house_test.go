@@ -117,6 +117,7 @@ var house = []struct {
 	{path: "grains/dataflow/host", not: []string{"actor", "cluster/link"}},
 	{path: "txn/host"},
 	{path: "cluster/internal/backfill"},
+	{path: "cluster/internal/records"},
 	{path: "cluster/internal/guard"},
 	{path: "cluster/engine"},
 	{path: "cluster/internal/idempotency"},
@@ -153,6 +154,7 @@ var house = []struct {
 	{path: "cluster/silo"},
 	{path: "grains/graintest"},
 	{path: "grains/graintest/purse"}, // for its tests
+	{path: "cluster/siloctl/internal/files"},
 	{path: "cluster/siloctl"},
 	// The generator and the samples stand beside each other.
 	{path: "codegen/internal/load", not: []string{"actor", "cluster"}},
@@ -203,6 +205,7 @@ var house = []struct {
 	{path: "integration/bench/scale"},
 	{path: "integration/omissions"},
 	{path: "integration/internal/sagas"},
+	{path: "integration/internal/tenants"},
 	{path: "integration/internal/flows"},
 	{path: "integration/sessions"},
 	{path: "integration/internal/decoders"},

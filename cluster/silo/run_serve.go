@@ -79,7 +79,7 @@ func (s *run) host(context.Context) (err error) {
 	s.admin.Store(operations.New(operations.Config{
 		Self: s.self, Membership: s.membership, Shelf: s.shelf, Operators: s.config.operators(), Letters: s.hosts.Letters,
 		Backfill: s.hosts.Backfill, Events: s.hosts.Events, Rights: s.rights, HasStreams: s.config.Streams != nil,
-		Drain: s.silo.order, Lease: s.config.Lease,
+		Hosts: s.hosts, Drain: s.silo.order, Lease: s.config.Lease,
 	}))
 	s.reporter = reports.New(reports.Config{
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Judge: s.judge,
@@ -100,6 +100,7 @@ func (s *run) handle() {
 	s.life.Opened(backup.Close)
 	s.self.Node.Handle(link.ServiceDeadLetters, s.admin.Load().ServeLetters)
 	s.self.Node.Handle(link.ServiceMigrations, s.admin.Load().ServeMigrations)
+	s.self.Node.Handle(link.ServiceRecords, s.admin.Load().ServeRecords)
 	s.self.Node.Handle(link.ServiceBackup, backup.Serve)
 	s.self.Node.Handle(link.ServicePast, s.past.Serve)
 	s.self.Node.Handle(link.ServiceReport, s.reporter.Serve)

@@ -1,4 +1,4 @@
-// Command siloctl shows the state of a cluster, changes which silos belong to it, and makes backups.
+// Command siloctl shows the state of a cluster and its data, changes which silos belong to it, and makes backups.
 //
 //	siloctl status  --silos 10.0.0.1:7000      whether the cluster is healthy, and if not, why, and what to do
 //	siloctl members --silos dns:silos:7000     the silos, their states and their part in the logs
@@ -33,6 +33,14 @@
 //	siloctl restore DIR DATADIR  makes the data directory of a new cluster's first silo from a backup
 //
 // The last two ask no silo. They accept the flags that say how to reach one, and ignore them.
+//
+// Five show and change stored values as JSON, without the application's binary. They are for operators:
+//
+//	siloctl list [KIND]          the kinds that store something, or the keys of one
+//	siloctl get KIND KEY         what a grain, a variable or a run has stored
+//	siloctl put KIND KEY JSON    replaces a state, if it still has the tag that --if names
+//	siloctl export FILE          writes JSON Lines or CSV, from the cluster or from a backup
+//	siloctl import FILE          stores the states in such a file
 //
 // One is about sagas, and acts as a client of the cluster:
 //
@@ -159,6 +167,11 @@ func (p program) run(ctx context.Context, args []string) int {
 			return p.order(ctx, c, args[1:])
 		}
 	}
+	for _, c := range dataCommands {
+		if c.name == args[0] {
+			return p.data(ctx, c, args[1:])
+		}
+	}
 	for _, c := range offline {
 		if c.name == args[0] {
 			return p.local(c, args[1:])
@@ -172,6 +185,9 @@ func commandNames() (names []string) {
 		names = append(names, c.name)
 	}
 	for _, c := range orders {
+		names = append(names, c.name)
+	}
+	for _, c := range dataCommands {
 		names = append(names, c.name)
 	}
 	for _, c := range offline {
@@ -358,7 +374,7 @@ Exit codes:
 
 func usage() string {
 	var b strings.Builder
-	b.WriteString("siloctl shows the state of a cluster, changes which silos belong to it, and makes backups.\n\n  siloctl COMMAND --silos WHERE [flags]\n\nCommands that only read:\n")
+	b.WriteString("siloctl shows the state of a cluster and its data, changes which silos belong to it, and makes backups.\n\n  siloctl COMMAND --silos WHERE [flags]\n\nCommands that only read:\n")
 	for _, c := range commands {
 		fmt.Fprintf(&b, "  %-20s %s\n", c.name, c.about)
 	}
@@ -369,6 +385,10 @@ func usage() string {
 	}
 	fmt.Fprintf(&b, "  %-20s %s\n", "sagas [SAGA]", sagasAbout)
 	fmt.Fprintf(&b, "  %-20s %s\n", "dead-letters", lettersAbout)
+	b.WriteString("\nCommands for stored values, also for operators:\n")
+	for _, c := range dataCommands {
+		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.about)
+	}
 	b.WriteString("\nCommands that need no silo:\n")
 	for _, c := range offline {
 		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.about)

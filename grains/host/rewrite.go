@@ -14,6 +14,21 @@ import (
 // not called where there is no value. Rewrite takes a turn of the grain, so it meets no save. It does not activate the grain,
 // and leaves nothing in memory. The error is a *view.Refusal if this silo does not serve the grain.
 func (h *Host) Rewrite(ctx context.Context, id wire.ID, field states.Field, change func(value []byte) ([]byte, error)) error {
+	return h.rewrite(ctx, id, "the backfill", rewrite{field: field, change: func(value []byte, found bool) ([]byte, error) {
+		if !found {
+			return nil, nil
+		}
+		return change(value)
+	}})
+}
+
+// Replace is Rewrite for a change that means something else. It calls change where there is no value too. An active grain then
+// leaves memory, and cannot save the field any more.
+func (h *Host) Replace(ctx context.Context, id wire.ID, field states.Field, change func(value []byte, found bool) ([]byte, error)) error {
+	return h.rewrite(ctx, id, "an operator", rewrite{field: field, change: change, replaces: true})
+}
+
+func (h *Host) rewrite(ctx context.Context, id wire.ID, by string, r rewrite) error {
 	kind := h.Kinds[id.Kind()].Grain()
 	if kind.ChoosesSlot() { // its state may be older than its directive
 		if err := h.Directory.Record(ctx, id, view.Slot(id)); err != nil {
@@ -25,13 +40,14 @@ func (h *Host) Rewrite(ctx context.Context, id wire.ID, field states.Field, chan
 		if err != nil {
 			return err
 		}
-		v, err := a.run(ctx, running{method: ownTurn, name: "the backfill", what: rewrite{a, field, change}, own: true, bare: true})
+		r.a = a
+		v, err := a.run(ctx, running{method: ownTurn, name: by, what: r, own: true, bare: true})
 		if v == notRun {
 			err = h.notRun(a, err)
 		}
 		if err != errEnded {
 			if a.endIfBare() {
-				h.discard(a, "only the backfill has used it")
+				h.discard(a, "only "+by+" has used it")
 			}
 			return err
 		}
@@ -54,9 +70,10 @@ func (a *activation) endIfBare() bool {
 
 // rewrite is the turn of a Rewrite.
 type rewrite struct {
-	a      *activation
-	field  states.Field
-	change func([]byte) ([]byte, error)
+	a        *activation
+	field    states.Field
+	change   func(value []byte, found bool) ([]byte, error)
+	replaces bool
 }
 
 // Run implements runner.
@@ -66,18 +83,22 @@ func (r rewrite) Run(ctx context.Context, _ any) error {
 	active := a.impl != nil || len(a.turns) > 1 // OnActivate may have given its turn up
 	a.rest()
 	if active { // even a load may change the version
-		a.host.rewritten.add(a, r.field.Number)
+		a.host.rewritten.add(a, r.field.Number, false)
 	}
 	records, err := a.host.States.Load(ctx, owner, []states.Field{r.field})
-	if err != nil || records[0].Version == "" {
+	if err != nil {
 		return err
 	}
-	value, err := r.change(records[0].Value)
+	value, err := r.change(records[0].Value, records[0].Version != "")
 	if err != nil || value == nil {
 		return err
 	}
 	if err := a.goOn(ctx); err != nil {
 		return err
+	}
+	if active && r.replaces { // also if the save fails, because it may have arrived
+		a.host.rewritten.add(a, r.field.Number, true)
+		defer a.Deactivate()
 	}
 	_, err = a.host.States.Save(ctx, owner, r.field, states.Record{Version: records[0].Version, Value: value})
 	return err
@@ -88,10 +109,10 @@ func (r rewrite) Run(ctx context.Context, _ any) error {
 type rewritten struct {
 	count atomic.Int64 // of all
 	mu    sync.Mutex
-	all   map[*activation]map[uint32]bool
+	all   map[*activation]map[uint32]bool // whether its value was replaced
 }
 
-func (s *rewritten) add(a *activation, record uint32) {
+func (s *rewritten) add(a *activation, record uint32, replaced bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.all == nil {
@@ -100,22 +121,24 @@ func (s *rewritten) add(a *activation, record uint32) {
 	if s.all[a] == nil {
 		s.all[a] = map[uint32]bool{}
 	}
-	s.all[a][record] = true
+	s.all[a][record] = s.all[a][record] || replaced
 	s.count.Store(int64(len(s.all)))
 }
 
-// take says whether a record was rewritten, and forgets that.
-func (s *rewritten) take(a *activation, record uint32) bool {
+// take says whether a record was rewritten. It forgets that, unless the value was replaced.
+func (s *rewritten) take(a *activation, record uint32) (was, replaced bool) {
 	if s.count.Load() == 0 {
-		return false
+		return false, false
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	was := s.all[a][record]
+	if replaced, was = s.all[a][record]; replaced {
+		return true, true
+	}
 	if delete(s.all[a], record); len(s.all[a]) == 0 {
 		s.forget(a)
 	}
-	return was
+	return was, false
 }
 
 // end forgets an activation that is gone.

@@ -141,7 +141,9 @@ func (a *activation) store(ctx context.Context, s wire.Saved, clear bool) error 
 }
 
 func (a *activation) save(ctx context.Context, s wire.Saved, value []byte) (version string, err error) {
-	if a.host.rewritten.take(a, s.Number()) {
+	if was, replaced := a.host.rewritten.take(a, s.Number()); replaced {
+		return "", states.ErrChanged
+	} else if was {
 		s.Lost()
 	}
 	version = s.Version()

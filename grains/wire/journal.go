@@ -30,6 +30,27 @@ const (
 
 func segmentNumber(journal, n uint32) uint32 { return 1<<31 | journal<<segmentBits | n }
 
+// JournalOf returns the number of the journal of which a record is a segment.
+func JournalOf(record uint32) (journal uint32, isSegment bool) {
+	return record << 1 >> 1 >> segmentBits, record >= segmentNumber(0, 0)
+}
+
+// SegmentsOf yields the numbers of all records that a journal can have events in. It has none after the first that is missing.
+func SegmentsOf(journal uint32) iter.Seq[uint32] {
+	return func(yield func(uint32) bool) {
+		for n := uint32(0); n < maxSegments && yield(segmentNumber(journal, n)); n++ {
+		}
+	}
+}
+
+// SegmentEvents returns the encoded events of a segment, and how many came before them.
+func SegmentEvents(stored []byte) (before uint64, events [][]byte, err error) {
+	var s segment[[]byte]
+	s.codec.Decode = func(b []byte) ([]byte, error) { return b, nil }
+	err = s.decode(stored)
+	return s.from, s.events, err
+}
+
 // record is one of the records of a field that has several. It implements Saved.
 type record struct {
 	number  uint32

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 
 	"github.com/zeebo/xxh3"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -82,6 +84,34 @@ func (l *Ledger) read(r io.Reader) error {
 		}
 		if err != nil {
 			return fmt.Errorf("%w: record %d: %w", ErrSnapshot, tag, err)
+		}
+	}
+}
+
+// SnapshotStates calls each with the states of a snapshot, by kind and key, until that returns false. It keeps none of them, and
+// does not read on to the checksum.
+func SnapshotStates(r io.Reader, each func(Write) bool) error {
+	d, magic := recordReader{r: bufio.NewReaderSize(r, 64<<10)}, make([]byte, len(snapshotMagic))
+	if err := d.full(magic); err != nil {
+		return err
+	}
+	if !slices.Contains(slices.Collect(maps.Values(magics)), string(magic)) {
+		return fmt.Errorf("%w: it begins with %q", ErrSnapshot, magic)
+	}
+	for {
+		tag, body, err := d.record()
+		if err != nil || tag > recState {
+			return err
+		}
+		if tag < recState {
+			continue
+		}
+		var s stateRecord
+		if err := takeStateRecord(body, &s); err != nil {
+			return fmt.Errorf("%w: a state: %w", ErrSnapshot, err)
+		}
+		if !each(Write{Key: s.StateKey, Value: s.value}) {
+			return nil
 		}
 	}
 }

@@ -168,6 +168,11 @@ func Held(record []byte) (value []byte, ok bool) {
 	return record[1:], true
 }
 
+// Holding returns the record of a value: the inverse of Held.
+func Holding(value []byte) []byte {
+	return append(append(make([]byte, 0, 1+len(value)), held), value...)
+}
+
 // saved notes what a load has to wait for after a save. Where that is not known the slot is claimed anew: the replica
 // then has all that was saved before, and what was in doubt is refused if it comes later.
 func (s *States) saved(c *claim, known bool) {
@@ -230,7 +235,7 @@ func (s *States) Load(ctx context.Context, by state.Owner, fields []state.Field)
 func (s *States) Save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
 	w := commit.Write{Key: keyOf(by, f)}
 	if r.Value != nil {
-		w.Value = append(append(make([]byte, 0, 1+len(r.Value)), held), r.Value...)
+		w.Value = Holding(r.Value)
 	}
 	known, ok := versionOf(r.Version)
 	if !ok {

@@ -98,28 +98,66 @@ func (s composed) open(v *variable, c *contents) joiner {
 	}
 }
 
-// show returns the state of a part as JSON.
-func (v *variable) show(t *transcode.Type, state []byte) ([]byte, error) {
+// Show returns the join of some states of a variable as JSON. It needs only the schema of its type.
+func Show(t *transcode.Type, states ...[]byte) ([]byte, error) {
+	switch t.Lattice {
+	case "Of":
+		t = t.Of[0]
+	case "Map":
+		t = &transcode.Type{Lattice: "RegisterMap", Of: t.Of}
+	}
+	if name := formless(t); name != "" {
+		return nil, Refuse(Unsupported, "it has a %s, which only the application can show", name)
+	}
+	return new(variable).show(t, states...)
+}
+
+// show returns the join of some states of a part as JSON.
+func (v *variable) show(t *transcode.Type, states ...[]byte) ([]byte, error) {
 	switch v = v.within(t); t.Lattice {
 	case structOfLattices:
-		return v.showStruct(t, split(string(state)))
+		return v.showStruct(t, states)
 	case "ORMap":
-		m, err := v.orMapCodec().Decode(state)
-		if err != nil {
-			return nil, err
-		}
-		return v.showEntries(m.Values()), nil
+		return v.showORMap(states)
 	}
 	c := newContents()
 	shape, _ := plainPart(t.Lattice)
-	err := shape.open(v, &c)(state)
-	return c.all(), err
+	join := shape.open(v, &c)
+	for _, state := range states {
+		if err := join(state); err != nil {
+			return nil, err
+		}
+	}
+	return c.all(), nil
 }
 
-func (v *variable) showStruct(t *transcode.Type, states fields) ([]byte, error) {
+func (v *variable) showORMap(states [][]byte) ([]byte, error) {
+	var all *crdt.ORMap[string, *store]
+	for _, state := range states {
+		switch m, err := v.orMapCodec().Decode(state); {
+		case err != nil:
+			return nil, err
+		case all == nil:
+			all = m
+		default:
+			all.Join(m)
+		}
+	}
+	return v.showEntries(all.Values()), nil
+}
+
+func (v *variable) showStruct(t *transcode.Type, states [][]byte) ([]byte, error) {
+	structs := make([]fields, len(states))
+	for i, state := range states {
+		structs[i] = split(string(state))
+	}
 	var o Object
 	for _, f := range shownParts(t) {
-		json, err := v.show(f.Type, states.stateOf(f))
+		parts := make([][]byte, len(states))
+		for i := range structs {
+			parts[i] = structs[i].stateOf(f)
+		}
+		json, err := v.show(f.Type, parts...)
 		if err != nil {
 			return nil, err
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/hosts"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
@@ -30,6 +31,7 @@ type Config struct {
 	Operators  access.Operators
 	Letters    *deadletter.Store
 	Backfill   *backfill.Service
+	Hosts      *hosts.Hosts
 	Events     wire.EventLog // of streams; nil if there are none
 	Rights     *rights.Rights
 	HasStreams bool   // Config.Streams is set

@@ -1,5 +1,5 @@
-// Package operations carries out what operators order with siloctl: to found a cluster, to drain or remove a silo, and to
-// retry or drop dead letters.
+// Package operations carries out what operators order with siloctl: to found a cluster, to drain or remove a silo, to
+// retry or drop dead letters, and to show and replace stored values.
 package operations
 
 import (

@@ -1,0 +1,139 @@
+package cluster
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+type (
+	// Record is one stored value, with these fields. docs/data.md describes them, and their JSON.
+	//
+	//	Kind, Key string          // whose it is; the key as text
+	//	Is        string          // "txn.State", "grains.State", "grains.Journal", "reminder", "durable call", "variable", "run" or "unknown"
+	//	State     string          // the name of the field, or of the method
+	//	Event     uint64          // of a journal, from 1
+	//	Version   uint32          // of the type; 0 in a record that is put: the present one
+	//	Tag       string          // names the stored value of a state
+	//	Value     json.RawMessage
+	//	Problem   string          // why there is no Value
+	//	Encoded   []byte          // the stored bytes then
+	Record = records.Record
+
+	// Column is a part of a value that is no struct. Its Path has the JSON names of the fields that lead to it. Its Type is "text",
+	// "integer", "number", "boolean", "time" or "json".
+	Column = records.Column
+)
+
+// Catalog describes what a cluster or a backup can store.
+type Catalog struct{ kinds *records.Catalog }
+
+// StoredKind is a grain, a variable or a saga.
+type StoredKind struct {
+	Name string `json:"name"`
+	Is   string `json:"is"` // "grain", "variable" or "saga"
+	// Key is the form of the keys: "string", or "(string int64)" for a struct. A single variable has none.
+	Key    string        `json:"key,omitempty"`
+	States []StoredState `json:"states,omitempty"`
+}
+
+// StoredState is a field of a grain.
+type StoredState struct {
+	Name    string   `json:"name"`
+	Is      string   `json:"is"`      // "txn.State", "grains.State" or "grains.Journal"
+	Version uint32   `json:"version"` // the present one
+	Columns []Column `json:"columns"` // of its value, or of an event
+}
+
+// Kinds returns all by name, also those that no silo declares any more. Generated code without a schema describes none.
+func (c Catalog) Kinds() (all []StoredKind) {
+	for _, k := range c.kinds.Kinds() {
+		all = append(all, storedKind(k))
+	}
+	return all
+}
+
+// Kind returns one. Its name may be in any case, and may lack the package or "saga:", if no other kind has that name then. The
+// error is a grains.ErrNoSuchKind if none has it.
+func (c Catalog) Kind(name string) (StoredKind, error) {
+	k, err := c.kinds.Find(name)
+	if err != nil {
+		return StoredKind{}, err
+	}
+	return storedKind(k), nil
+}
+
+// State returns a state of a kind, by a name that it has or had. The name may be empty if the kind has only one.
+func (c Catalog) State(kind, name string) (StoredState, error) {
+	k, err := c.kinds.Find(kind)
+	if err != nil {
+		return StoredState{}, err
+	}
+	p, err := k.State(name)
+	if err != nil {
+		return StoredState{}, err
+	}
+	return storedState(p), nil
+}
+
+func storedKind(k *records.Kind) StoredKind {
+	kind := StoredKind{Name: k.Schema.Name, Is: string(k.Schema.Is), Key: k.Schema.Key}
+	for _, p := range k.States() {
+		kind.States = append(kind.States, storedState(p))
+	}
+	return kind
+}
+
+func storedState(p *records.Part) StoredState {
+	return StoredState{p.Name, string(p.Is), p.Version(), p.Columns()}
+}
+
+// Check says why a record cannot be put. It asks no silo, so it knows nothing of the silos' limits.
+func (c Catalog) Check(r Record) error {
+	_, err := c.named(r)
+	return err
+}
+
+// named returns a record that can be put, with the whole names of its kind and state.
+func (c Catalog) named(r Record) (Record, error) {
+	if r.Is != "" && r.Is != string(wire.IsTxnState) && r.Is != string(wire.IsState) {
+		return r, fmt.Errorf("the record is a %.50s, and only a txn.State or a grains.State can be put", r.Is)
+	}
+	k, err := c.kinds.Find(r.Kind)
+	if err != nil {
+		return r, err
+	}
+	e, err := k.Encode(r)
+	if err == nil {
+		r.Kind, r.State = k.Schema.Name, e.Part.Name
+	}
+	return r, err
+}
+
+// BackupData is what a backup holds, as JSON. All of it is of one moment.
+type BackupData struct {
+	Catalog
+	Backup *Backup
+	// Elsewhere are the kinds whose grains.State and journals are missing, because another provider than the ledger keeps them.
+	Elsewhere []string
+
+	files *records.Backup
+}
+
+// OpenBackup checks a backup as [VerifyBackup] does, and reads its schemas. It asks no silo, and leaves no file open.
+func OpenBackup(dir string) (*BackupData, error) {
+	b, err := records.OpenBackup(dir)
+	if err != nil {
+		return nil, err
+	}
+	return &BackupData{Catalog{b.Catalog}, b.Manifest, b.Elsewhere, b}, nil
+}
+
+// Records yields those of some kinds, by their whole names, or else of all. Grains and runs come first, by kind and key. Memory
+// does not grow with their number. An error is the last thing that it yields.
+func (b *BackupData) Records(kinds ...string) iter.Seq2[Record, error] {
+	return b.files.Records(func(kind string) bool { return len(kinds) == 0 || slices.Contains(kinds, kind) })
+}

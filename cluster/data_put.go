@@ -1,0 +1,152 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+)
+
+// Absent is the [Record.Tag] of a state that is not stored.
+const Absent = records.Absent
+
+// ErrChanged says that a state is no longer the one that was read. Nothing was changed.
+var ErrChanged = errors.New("the state has changed since it was read")
+
+// PutOutcome says what has become of a record.
+type PutOutcome = records.Outcome
+
+// The outcomes.
+const (
+	// Created: the state was not stored before.
+	Created = records.Created
+	// Replaced: the state had another value.
+	Replaced = records.Replaced
+	// Unchanged: the state had this value already.
+	Unchanged = records.Unchanged
+	// Kept: the state has another value than the tag names, and keeps it.
+	Kept = records.Kept
+)
+
+// PutResult is the answer for one record.
+type PutResult struct {
+	Outcome PutOutcome `json:"outcome"`
+	Tag     string     `json:"tag"` // of what is stored now
+}
+
+// Put replaces a txn.State or a grains.State, if that still has the record's Tag. With the tag [Absent] it makes the state. A
+// value that replaces another must have all fields of its structs. The silo logs the order with the operator's name.
+//
+// A txn.State changes as by an atomic block. A grains.State changes in a turn of its grain, which then leaves memory and loses
+// what it has not saved. The error is [ErrChanged] if another value is stored. After a *Refused with ErrNotNow the state may have
+// changed: put the same record again.
+func (d *Data) Put(ctx context.Context, r Record) (PutResult, error) {
+	if r.Tag == "" {
+		return PutResult{}, errors.New("cluster: put: the record has no tag: get the state first")
+	}
+	results, err := d.putAll(ctx, records.Rule{}, []Record{r})
+	if wrong, ok := errors.AsType[*RecordError](err); ok {
+		err = fmt.Errorf("cluster: put %s/%s: %w", r.Kind, r.Key, wrong.Err)
+	}
+	if err != nil {
+		return PutResult{}, err
+	}
+	if results[0].Outcome == Kept {
+		err = fmt.Errorf("cluster: put %s/%s: %w: its tag is %s now. Get it again", r.Kind, r.Key, ErrChanged, results[0].Tag)
+	}
+	return results[0], err
+}
+
+// ImportOptions are the options of [Data.Import].
+type ImportOptions struct {
+	// Overwrite replaces states whatever their tags are.
+	Overwrite bool
+}
+
+// RecordError says why one record cannot be stored.
+type RecordError struct {
+	Index int // in the slice
+	Err   error
+}
+
+func (e *RecordError) Error() string { return fmt.Sprintf("cluster: record %d: %v", e.Index, e.Err) }
+func (e *RecordError) Unwrap() error { return e.Err }
+
+// Import is Put for many records, each by itself. It makes each state that is not stored, whatever the tag. A state that has
+// another value than the tag names is [Kept], which is no error. So importing the same records again changes nothing.
+//
+// The results are in the order of the records. After an error, the records without an Outcome may be stored or not. A
+// [*RecordError] names the first one that was refused.
+func (d *Data) Import(ctx context.Context, all []Record, o ImportOptions) ([]PutResult, error) {
+	return d.putAll(ctx, records.Rule{Create: true, Overwrite: o.Overwrite}, all)
+}
+
+// putBytes is about how much JSON one request has.
+const putBytes = 4 << 20
+
+// putAll sends records in batches. A state that comes again begins a new batch, so that the later record is put later.
+func (d *Data) putAll(ctx context.Context, rule records.Rule, all []Record) ([]PutResult, error) {
+	named, results := make([]Record, len(all)), make([]PutResult, len(all))
+	for i, r := range all {
+		var err error
+		if named[i], err = d.named(r); err != nil {
+			return results, &RecordError{i, err}
+		}
+	}
+	for from := 0; from < len(all); {
+		var batch []int
+		for bytes, seen := 0, map[[3]string]bool{}; from < len(all) && len(batch) < records.MostPuts && bytes < putBytes; from++ {
+			r := named[from]
+			if seen[[3]string{r.Kind, r.Key, r.State}] {
+				break
+			}
+			batch, bytes, seen[[3]string{r.Kind, r.Key, r.State}] = append(batch, from), bytes+len(r.Value)+len(r.Key), true
+		}
+		if err := d.putBatch(ctx, rule, named, batch, results); err != nil {
+			return results, err
+		}
+	}
+	return results, nil
+}
+
+// putBatch fills in the results at some indexes. Any silo takes a txn.State, and names the one that must take a grains.State.
+func (d *Data) putBatch(ctx context.Context, rule records.Rule, all []Record, batch []int, results []PutResult) error {
+	var refused *RecordError
+	for left, began, round := map[string][]int{"": batch}, time.Now(), 0; ; round++ {
+		next, detail := map[string][]int{}, ""
+		for addr, indexes := range left {
+			order := &records.Put{Rule: rule}
+			for _, i := range indexes {
+				order.Records = append(order.Records, all[i])
+			}
+			reply, err := d.ask(ctx, "put", all[indexes[0]].Kind, addr, records.Request{Put: order})
+			if err == nil && len(reply.Puts) != len(indexes) {
+				err = fmt.Errorf("cluster: put: a silo has answered for %d of %d records", len(reply.Puts), len(indexes))
+			}
+			if err != nil {
+				return err
+			}
+			for at, done := range reply.Puts {
+				switch i := indexes[at]; {
+				case done.Outcome != "":
+					results[i] = PutResult{done.Outcome, done.Tag}
+				case done.Refusal == "":
+					next[done.Elsewhere], detail = append(next[done.Elsewhere], i), done.Detail
+				case refused == nil || i < refused.Index:
+					refused = &RecordError{i, errors.New(done.Refusal)}
+				}
+			}
+		}
+		switch left = next; {
+		case len(left) == 0 && refused != nil:
+			return refused
+		case len(left) == 0:
+			return nil
+		case round > 0 && (time.Since(began) > notNow || !backoff.Sleep(ctx, orderEvery)):
+			return &Refused{"put", all[batch[0]].Kind, ErrNotNow, detail}
+		}
+	}
+}

@@ -1,0 +1,150 @@
+package records
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/backup"
+	"github.com/martinelli-go/martinelli/cluster/internal/builds"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// Backup reads the records of a backup from its files, in memory that does not grow with their number.
+type Backup struct {
+	Catalog  *Catalog
+	Manifest *backup.Manifest
+	// Elsewhere are the kinds whose grains.State and journals another provider than the ledger keeps.
+	Elsewhere []string
+
+	dir string
+}
+
+// OpenBackup verifies a backup, and reads its schemas.
+func OpenBackup(dir string) (_ *Backup, err error) {
+	b, schemas := &Backup{dir: dir}, map[commit.StateKey][]byte{}
+	if b.Manifest, err = backup.Verify(dir); err != nil {
+		return nil, err
+	}
+	err = b.states(func(w commit.Write) bool {
+		if kind, elsewhere := blocks.HomeOf(w); elsewhere {
+			b.Elsewhere = append(b.Elsewhere, kind)
+		} else if w.Key.Grain.Kind() == builds.Key.Grain.Kind() {
+			schemas[w.Key] = w.Value
+		}
+		return true
+	})
+	if err != nil {
+		return nil, err
+	}
+	known, err := builds.Read(func(k commit.StateKey) (commit.Attempt, []byte, bool) { return commit.Attempt{}, schemas[k], true })
+	b.Catalog = NewCatalog(known)
+	return b, err
+}
+
+// Records yields those of the kinds that are wanted: of grains and sagas by kind and key, and then the variables.
+func (b *Backup) Records(wanted func(kind string) bool) iter.Seq2[Record, error] {
+	return func(yield func(Record, error) bool) {
+		more := true
+		each := func(all []Record) bool {
+			for i := 0; more && i < len(all); i++ {
+				more = yield(all[i], nil)
+			}
+			return more
+		}
+		err := b.states(func(w commit.Write) bool { return !wanted(w.Key.Grain.Kind()) || each(b.Catalog.Show(w.Key, w.Value)) })
+		if err == nil && more {
+			err = b.variables(wanted, func(id wire.ID, states [][]byte) bool { return each(b.Catalog.ShowVariable(id, states...)) })
+		}
+		if err != nil && more {
+			yield(Record{}, err)
+		}
+	}
+}
+
+// read calls f with one file.
+func (b *Backup) read(name string, f func(*bufio.Reader) error) error {
+	file, err := os.Open(filepath.Join(b.dir, name))
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	if err := f(bufio.NewReaderSize(file, 64<<10)); err != nil {
+		return fmt.Errorf("%s: %w", file.Name(), err)
+	}
+	return nil
+}
+
+func (b *Backup) states(each func(commit.Write) bool) error {
+	return b.read(backup.Ledger, func(r *bufio.Reader) error { return commit.SnapshotStates(r, each) })
+}
+
+// variables calls each with all states of one variable after another. The file has them in order, and then the few changes that
+// only the ledger had.
+func (b *Backup) variables(wanted func(kind string) bool, each func(wire.ID, [][]byte) bool) error {
+	late := map[wire.ID][][]byte{}
+	err := b.pieces(func(r *backup.Record, inOrder bool) bool {
+		if !inOrder && wanted(r.ID.Kind()) {
+			late[r.ID] = append(late[r.ID], r.State)
+		}
+		return true
+	})
+	if err != nil {
+		return err
+	}
+	var id wire.ID
+	var states [][]byte
+	more := true
+	flush := func() {
+		if states = append(states, late[id]...); more && len(states) > 0 {
+			more = each(id, states)
+		}
+		delete(late, id)
+		states = nil
+	}
+	err = b.pieces(func(r *backup.Record, inOrder bool) bool {
+		if inOrder && r.ID != id {
+			flush()
+			id = r.ID
+		}
+		if inOrder && wanted(id.Kind()) {
+			states = append(states, r.State)
+		}
+		return more && inOrder
+	})
+	if err != nil {
+		return err
+	}
+	flush()
+	for _, id = range slices.SortedFunc(maps.Keys(late), func(a, b wire.ID) int { return strings.Compare(a.String(), b.String()) }) {
+		flush()
+	}
+	return nil
+}
+
+// pieces calls each with the records of the file of variables. inOrder says that no record so far has gone back.
+func (b *Backup) pieces(each func(r *backup.Record, inOrder bool) bool) error {
+	return b.read(backup.Variables, func(from *bufio.Reader) error {
+		for last, inOrder := (*backup.Record)(nil), true; ; {
+			r, err := backup.ReadRecord(from)
+			if errors.Is(err, io.EOF) {
+				return nil
+			}
+			if err != nil {
+				return err
+			}
+			if last, inOrder = r, inOrder && (last == nil || !r.Before(last)); !each(r, inOrder) {
+				return nil
+			}
+		}
+	})
+}

@@ -1,0 +1,74 @@
+package records
+
+import (
+	"encoding/json"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Request is that of link.ServiceRecords, as JSON. Without a field it asks for the schemas. Keys travel as bytes, because they
+// need not be UTF-8.
+type Request struct {
+	List *List `json:"list,omitempty"`
+	Load *Load `json:"load,omitempty"`
+	Put  *Put  `json:"put,omitempty"`
+}
+
+// MostKeys bounds a page of keys, and MostPuts the records of a request.
+const MostKeys, MostPuts = 10_000, 256
+
+// List asks for the first keys of a kind after one. With ledger 0 come those of a variable, and those that a provider has.
+type List struct {
+	Kind     string `json:"kind"`
+	Variable bool   `json:"variable,omitempty"`
+	Ledger   int    `json:"ledger,omitempty"`
+	// Transactional are the numbers of the states whose empty record is a zero value. In others it is no value.
+	Transactional []uint32 `json:"transactional,omitempty"`
+	Prefix        []byte   `json:"prefix,omitempty"`
+	From          []byte   `json:"from,omitempty"` // the least key
+	Limit         int      `json:"limit"`
+}
+
+// Load asks for the state of a variable, or for records of a grain.
+type Load struct {
+	Kind     string        `json:"kind"`
+	Key      []byte        `json:"key"`
+	Variable bool          `json:"variable,omitempty"`
+	Group    wire.Grouping `json:"group,omitempty"`
+	// Numbers are those of the records. Durable says that a provider keeps them.
+	Numbers []uint32 `json:"numbers,omitempty"`
+	Durable bool     `json:"durable,omitempty"`
+}
+
+// Put asks for states to be replaced, each by itself.
+type Put struct {
+	Rule
+	Records []Record `json:"records"`
+}
+
+// Reply answers a Request. Its status is link.AdminOK, link.AdminDenied or link.AdminLater.
+type Reply struct {
+	Status link.AdminStatus `json:"status"`
+	Detail string           `json:"detail,omitempty"`
+	// Elsewhere is the address of a silo that can answer what this one cannot.
+	Elsewhere string `json:"elsewhere,omitempty"`
+	// Refusal says why no silo can answer.
+	Refusal string `json:"refusal,omitempty"`
+
+	Known   json.RawMessage `json:"known,omitempty"`   // a builds.Known
+	Ledgers int             `json:"ledgers,omitempty"` // beside ledger 0
+	Keys    [][]byte        `json:"keys,omitempty"`    // sorted
+	// Values are those of a Load, as the ledger would store them. A record that was never written is nil.
+	Values [][]byte `json:"values,omitempty"`
+	Puts   []Done   `json:"puts,omitempty"`
+}
+
+// Done is what has become of one record of a Put. Without an outcome or a refusal it is to be sent again.
+type Done struct {
+	Outcome   Outcome `json:"outcome,omitempty"`
+	Tag       string  `json:"tag,omitempty"` // of what is stored now
+	Refusal   string  `json:"refusal,omitempty"`
+	Elsewhere string  `json:"elsewhere,omitempty"`
+	Detail    string  `json:"detail,omitempty"`
+}

@@ -1,0 +1,260 @@
+package records
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/cluster/internal/schema"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// RunState is the number of the state in which a saga keeps a run.
+const RunState = 1
+
+// OfApplication says whether a record of a grain has what the application has stored. Silos keep records of their own beside those.
+func OfApplication(number uint32) bool {
+	_, isSegment := wire.JournalOf(number)
+	return isSegment || number != commit.SlotState && number <= wire.ReminderState
+}
+
+// Show returns what a record of the ledger holds. That may be nothing, or several events or reminders.
+func (c *Catalog) Show(key commit.StateKey, stored []byte) []Record {
+	r, k := Record{Kind: key.Grain.Kind(), Key: key.Grain.Key()}, c.kinds[key.Grain.Kind()]
+	isOfSilos := k == nil && strings.HasPrefix(r.Kind, "martinelli.") || k != nil && k.Schema.Is != wire.IsGrain && k.Schema.Is != wire.IsSaga
+	switch {
+	case isOfSilos || !OfApplication(key.State):
+		return nil
+	case k != nil && k.Schema.Is == wire.IsSaga && key.State == RunState:
+		return k.showRun(r, stored)
+	case k != nil && k.Schema.Is == wire.IsSaga: // the run says when it is due
+		return nil
+	case key.State == wire.ReminderState:
+		return c.showReminders(r, stored)
+	}
+	number, isSegment := wire.JournalOf(key.State)
+	if !isSegment {
+		number = key.State
+	}
+	var p *Part
+	if k != nil {
+		p = k.part(func(p *Part) bool { return schema.IsState(p.PartSchema) && p.Number == number })
+	}
+	if p == nil {
+		return unknown(r, fmt.Sprint("#", key.State), stored)
+	}
+	r.Is, r.State = string(p.Is), p.Name
+	value, held := blocks.Held(stored)
+	switch {
+	case p.Is == wire.IsTxnState:
+		value = stored
+	case !held || p.Is == wire.IsJournal && !isSegment: // a snapshot is made of the events
+		return nil
+	case p.Is == wire.IsJournal:
+		return p.showEvents(r, value)
+	}
+	r.Tag = TagOf(value)
+	return []Record{p.show(r, value)}
+}
+
+var errNoSchema = errors.New("the cluster has no schema of it: run go generate, and start a silo with that build")
+
+func unknown(r Record, state string, stored []byte) []Record {
+	if r.Is, r.State = IsUnknown, state; len(stored) == 0 {
+		return nil
+	}
+	return []Record{r.with(nil, errNoSchema, stored)}
+}
+
+// show gives a record a value, in the version in which that is stored.
+func (p *Part) show(r Record, value []byte) Record {
+	r.Version = wire.VersionOf(value)
+	shown, err := p.toJSON(value)
+	return r.with(shown, err, value)
+}
+
+func (p *Part) toJSON(value []byte) ([]byte, error) {
+	version := wire.VersionOf(value)
+	if p == nil || p.types[version] == nil {
+		return nil, errNoSchema
+	}
+	shown, err := p.types[version].ToJSON(nil, value)
+	if err == nil && p.hasMaps {
+		shown = sorted(p.types[version], shown)
+	}
+	return shown, err
+}
+
+func (p *Part) showEvents(r Record, segment []byte) (all []Record) {
+	before, events, err := wire.SegmentEvents(segment)
+	if err != nil {
+		return []Record{r.with(nil, err, segment)}
+	}
+	for at, e := range events {
+		r.Event = before + uint64(at) + 1
+		all = append(all, p.show(r, e))
+	}
+	return all
+}
+
+// reminderJSON is the value of a reminder or a durable call.
+type reminderJSON struct {
+	Set    time.Time `json:"set,omitzero"`
+	Cron   string    `json:"cron,omitempty"`
+	Every  string    `json:"every,omitempty"`
+	At     time.Time `json:"at,omitzero"`
+	In     string    `json:"in,omitempty"`
+	Tries  int       `json:"tries,omitempty"`
+	ToKind string    `json:"to_kind,omitempty"`
+	ToKey  exactText `json:"to_key,omitempty"`
+	// Arguments are by their places, from "1" on.
+	Arguments json.RawMessage `json:"arguments,omitempty"`
+}
+
+func (c *Catalog) showReminders(r Record, stored []byte) (all []Record) {
+	reminders, err := wire.ReminderCodec.Decode(stored)
+	if r.Is = IsReminder; err != nil {
+		return []Record{r.with(nil, err, stored)}
+	}
+	for _, one := range reminders {
+		when, to := one.Schedule, r.Kind
+		v := reminderJSON{Set: one.Set.UTC(), Cron: when.Cron, Every: span(when.Period), At: when.At.UTC(), In: span(when.In), Tries: when.Tries}
+		if r.Is, r.State, err = IsReminder, one.Name, nil; !one.To.IsZero() {
+			to, v.ToKind, v.ToKey = one.To.Kind(), one.To.Kind(), exactText(one.To.Key())
+		}
+		if one.Post {
+			r.Is = IsCall
+			v.Arguments, err = c.partOf(to, func(p *Part) bool { return !schema.IsState(p.PartSchema) && p.Number == one.Method }).toJSON(one.Args)
+		}
+		var shown []byte
+		if err == nil {
+			shown, err = marshal(v)
+		}
+		all = append(all, r.with(shown, err, one.Args))
+	}
+	return all
+}
+
+func span(d time.Duration) string {
+	if d == 0 {
+		return ""
+	}
+	return d.String()
+}
+
+// partOf returns nil if the catalog lacks the kind or the part.
+func (c *Catalog) partOf(kind string, is func(*Part) bool) *Part {
+	if k := c.kinds[kind]; k != nil {
+		return k.part(is)
+	}
+	return nil
+}
+
+// runJSON is the value of a run.
+type runJSON struct {
+	Phase   txn.Phase                  `json:"phase"`
+	Step    string                     `json:"step,omitempty"`
+	Done    []string                   `json:"done,omitempty"`
+	Tries   uint64                     `json:"tries,omitempty"`
+	Error   string                     `json:"error,omitempty"` // of the last try
+	Failed  string                     `json:"failed,omitempty"`
+	Why     string                     `json:"why,omitempty"`
+	Started time.Time                  `json:"started,omitzero"`
+	Ended   time.Time                  `json:"ended,omitzero"`
+	Due     time.Time                  `json:"due,omitzero"`
+	Data    json.RawMessage            `json:"data"`
+	Signals map[string]json.RawMessage `json:"signals,omitempty"`
+}
+
+// showRun reads the message SagaRecord of package txn.
+func (k *Kind) showRun(r Record, stored []byte) []Record {
+	var run runJSON
+	var data []byte
+	step := func(label []byte) string { _, name, _ := strings.Cut(string(label), " "); return name }
+	err := wire.EachField(stored, func(f wire.Field) (err error) {
+		switch n, b := f.Raw(); f.Number {
+		case 1:
+			run.Phase = txn.Phase(n)
+		case 6:
+			run.Step = step(b)
+		case 8:
+			run.Done = append(run.Done, step(b))
+		case 12:
+			data = b
+		case 13:
+			err = k.showSignal(&run, b)
+		case 15:
+			run.Tries = n
+		case 17:
+			run.Error = string(b)
+		case 18:
+			run.Started, err = f.Time()
+		case 19:
+			run.Ended, err = f.Time()
+		case 20:
+			run.Due, err = f.Time()
+		case 26:
+			run.Failed = step(b)
+		case 27:
+			run.Why = string(b)
+		}
+		return err
+	})
+	if err == nil && run.Phase == 0 { // it is forgotten
+		return nil
+	}
+	if r.Is, r.Version = IsRun, wire.VersionOf(data); err == nil {
+		run.Data, err = k.part(func(p *Part) bool { return p.Is == wire.IsData }).toJSON(data)
+	}
+	var shown []byte
+	if err == nil {
+		run.Started, run.Ended, run.Due = run.Started.UTC(), run.Ended.UTC(), run.Due.UTC()
+		shown, err = marshal(run)
+	}
+	return []Record{r.with(shown, err, stored)}
+}
+
+// showSignal reads the message SagaRequest. A finished run keeps only the names of its signals.
+func (k *Kind) showSignal(run *runJSON, signal []byte) error {
+	var name string
+	var value []byte
+	err := wire.EachField(signal, func(f wire.Field) error {
+		if _, b := f.Raw(); f.Number == 1 {
+			name = string(b)
+		} else if f.Number == 2 {
+			value = b
+		}
+		return nil
+	})
+	if run.Signals == nil {
+		run.Signals = map[string]json.RawMessage{}
+	}
+	if run.Signals[name] = nil; err == nil && run.Phase < txn.Completed {
+		run.Signals[name], err = k.part(func(p *Part) bool { return p.Is == wire.IsSignal && p.Name == name }).toJSON(value)
+	}
+	return err
+}
+
+// ShowVariable returns a variable of which replicas have some states.
+func (c *Catalog) ShowVariable(id wire.ID, states ...[]byte) []Record {
+	r := Record{Kind: id.Kind(), Key: id.Key(), Is: IsVariable}
+	p := c.partOf(id.Kind(), func(p *Part) bool { return p.Is == wire.IsValue })
+	shown, err := []byte(nil), errNoSchema
+	if p != nil {
+		shown, err = front.Show(p.types[p.Version()], states...)
+	}
+	if err == nil {
+		return []Record{r.with(shown, nil, nil)}
+	}
+	all := make([]Record, len(states)) // only their own type can join them
+	for i, state := range states {
+		all[i] = r.with(nil, err, state)
+	}
+	return all
+}

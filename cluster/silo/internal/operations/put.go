@@ -1,0 +1,141 @@
+package operations
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/cluster/internal/schema"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
+	"github.com/martinelli-go/martinelli/grains/state"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// putsAtOnce is how many records of a request are under way together. A database has few connections, which calls need too.
+const putsAtOnce = 32
+
+// putting is one request of an operator to replace states.
+type putting struct {
+	*Admin
+	records.Rule
+	from actor.Peer
+}
+
+// target is a kind as this silo's own build has it.
+type target struct {
+	*records.Kind
+	stores []wire.Store
+	err    error // why this silo takes no record of it
+}
+
+func (s *Admin) putAll(ctx context.Context, from actor.Peer, order records.Put) ([]records.Done, error) {
+	if len(order.Records) > records.MostPuts {
+		return nil, refusal{fmt.Errorf("a request may put %d records", records.MostPuts)}
+	}
+	p, targets, all := putting{s, order.Rule, from}, map[string]*target{}, make([]records.Done, len(order.Records))
+	var running errgroup.Group
+	running.SetLimit(putsAtOnce)
+	for i, r := range order.Records {
+		if targets[r.Kind] == nil {
+			targets[r.Kind] = s.targetOf(r.Kind)
+		}
+		to := targets[r.Kind]
+		running.Go(func() (err error) {
+			if all[i], err = p.put(ctx, to, r); err != nil {
+				all[i] = failure(err)
+			}
+			return nil
+		})
+	}
+	return all, running.Wait()
+}
+
+func (s *Admin) targetOf(kind string) *target {
+	own, err := s.hosts(kind)
+	if err != nil {
+		return &target{err: err}
+	}
+	described, ok := schema.Of(s.Hosts.Kinds[kind])
+	if !own || !ok || described.Is != wire.IsGrain {
+		return &target{err: refusal{fmt.Errorf("no silo hosts grains of the kind %.100s with a schema: start one", kind)}}
+	}
+	return &target{Kind: records.NewKind(described), stores: s.Hosts.Kinds[kind].Grain().Stores()}
+}
+
+func (p putting) put(ctx context.Context, to *target, r records.Record) (done records.Done, err error) {
+	if to.err != nil {
+		return done, to.err
+	}
+	id := wire.NewID(r.Kind, r.Key)
+	e, err := p.encode(to, id, r)
+	if err != nil {
+		return done, refusal{err}
+	}
+	// decide returns what to store in place of a value, or nil. The order is in the log before it can take effect.
+	decide := func(stored []byte, found bool) ([]byte, error) {
+		if done.Tag = records.Absent; found {
+			done.Tag = records.TagOf(stored)
+		}
+		var wrong error
+		if done.Outcome, wrong = p.Judge(e, r.Tag, stored, found); wrong != nil {
+			return nil, refusal{wrong}
+		}
+		if done.Outcome == records.Unchanged || done.Outcome == records.Kept {
+			return nil, nil
+		}
+		before := done.Tag
+		done.Tag = records.TagOf(e.Value)
+		p.Self.Log.Info("an operator puts a state", "grain", id.String(), "state", e.Part.Name, "was", before, "tag", done.Tag,
+			"from", p.from.Addr, "principal", p.from.Principal)
+		return e.Value, nil
+	}
+	if e.Part.Is == wire.IsTxnState {
+		err = p.putTransactional(ctx, commit.StateKey{Grain: id, State: e.Part.Number}, decide)
+	} else if err = p.holds(id); err == nil {
+		err = p.Hosts.Grains.Replace(ctx, id, state.Field{Number: e.Part.Number, Name: e.Part.Name}, decide)
+	}
+	return done, err
+}
+
+// encode passes a value through the application's own codec. So it gets the present version, and a way back if that has one.
+func (p putting) encode(to *target, id wire.ID, r records.Record) (e records.Encoded, err error) {
+	if err := grainhost.CheckKey(id, p.Hosts.Grains.MaxKey); err != nil {
+		return e, err
+	}
+	if e, err = to.Encode(r); err != nil {
+		return e, err
+	}
+	store := to.stores[slices.IndexFunc(to.stores, func(s wire.Store) bool { return s.Number == e.Part.Number })]
+	if e.Value, err = store.Convert(e.Value, e.Part.Version()); err != nil {
+		return e, err
+	}
+	if e.Value = append([]byte{}, e.Value...); len(e.Value) > p.Hosts.MaxMessage {
+		return e, fmt.Errorf("the value has %d bytes, and the limit is %d (Config.MaxMessage): %w", len(e.Value), p.Hosts.MaxMessage, wire.ErrTooLarge)
+	}
+	return e, nil
+}
+
+// putTransactional writes like a block. So a block that has read the old value fails, and its grain loads the new one.
+func (p putting) putTransactional(ctx context.Context, key commit.StateKey, decide func([]byte, bool) ([]byte, error)) error {
+	for {
+		version, stored, err := p.Hosts.Blocks.Load(ctx, key)
+		if err != nil {
+			return err
+		}
+		value, err := decide(stored, !version.IsZero())
+		if value == nil {
+			return err
+		}
+		_, err = p.Hosts.Blocks.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{{Key: key, Value: value}})
+		if !errors.Is(err, blocks.ErrStale) || ctx.Err() != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,272 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/internal/builds"
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/state"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// elsewhere is the error of a request that only the silo at an address can answer.
+type elsewhere string
+
+func (e elsewhere) Error() string { return "silo " + string(e) + " has the grain" }
+
+// refusal is an error that every silo would return, also later.
+type refusal struct{ error }
+
+// ServeRecords is the handler of link.ServiceRecords.
+func (s *Admin) ServeRecords(ctx context.Context, from actor.Peer, payload []byte) ([]byte, error) {
+	if !s.Operators.Operates(from) {
+		s.Self.Log.Warn("refused: stored values for somebody who has not shown to be an operator", "from", from.Addr, "principal", from.Principal)
+		return json.Marshal(records.Reply{Status: link.AdminDenied, Detail: s.Operators.Denial(from)})
+	}
+	var r records.Request
+	if err := json.Unmarshal(payload, &r); err != nil {
+		return nil, err
+	}
+	reply, err := s.answerRecords(ctx, from, r)
+	if reply.Status = link.AdminOK; err != nil {
+		failed := failure(err)
+		reply = records.Reply{Status: link.AdminLater, Detail: failed.Detail, Elsewhere: failed.Elsewhere, Refusal: failed.Refusal}
+	}
+	return json.Marshal(reply)
+}
+
+// failure tells the operator whether and where to ask again.
+func failure(err error) records.Done {
+	if errors.As(err, new(refusal)) || errors.As(err, new(*blocks.Misplaced)) || errors.Is(err, wire.ErrTooLarge) {
+		return records.Done{Refusal: err.Error()}
+	}
+	addr, _ := errors.AsType[elsewhere](err)
+	return records.Done{Detail: err.Error(), Elsewhere: string(addr)}
+}
+
+func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Request) (reply records.Reply, err error) {
+	select {
+	case <-s.Membership.Serving():
+	default:
+		return reply, errors.New("it is joining its cluster")
+	}
+	switch {
+	case r.List != nil:
+		reply.Keys, err = s.list(ctx, *r.List)
+	case r.Load != nil:
+		reply.Values, err = s.load(ctx, *r.Load)
+	case r.Put != nil:
+		reply.Puts, err = s.putAll(ctx, from, *r.Put)
+	default:
+		reply.Ledgers = s.Shelf.Layout.Count
+		reply.Known, err = s.schemas(ctx)
+	}
+	return reply, err
+}
+
+func (s *Admin) schemas(ctx context.Context) ([]byte, error) {
+	if err := s.Hosts.Leaders.CatchUp(ctx); err != nil {
+		return nil, err
+	}
+	known, err := builds.Read(s.Shelf.Ledger.Get)
+	return known.Encode(), err
+}
+
+// holds returns an [elsewhere] unless this silo has the slot of a grain.
+func (s *Admin) holds(id wire.ID) error {
+	switch holder, ok := s.Membership.Standing().Table().OwnerOfSlot(id.Kind(), s.Hosts.Grains.Slot(id)); {
+	case !ok:
+		return fmt.Errorf("no silo has %.300v at the moment", id)
+	case holder.ID != s.Self.ID:
+		return elsewhere(holder.Addr)
+	}
+	return nil
+}
+
+// hosts says whether this silo hosts a kind. If only others do, the error names one.
+func (s *Admin) hosts(kind string) (bool, error) {
+	var other error
+	for _, m := range s.Membership.Standing().Table().Living() {
+		if m.Hosts(kind) && m.ID == s.Self.ID {
+			return true, nil
+		} else if m.Hosts(kind) {
+			other = elsewhere(m.Addr)
+		}
+	}
+	return false, other
+}
+
+// providers returns those that may have the durable states of a kind, beside the ledger. Of a kind that no silo hosts, none is known.
+func (s *Admin) providers(ctx context.Context, kind string) ([]state.Provider, error) {
+	all := s.Backfill.States
+	if own, err := s.hosts(kind); !own || len(all.DurableFields(kind)) == 0 {
+		return nil, err
+	}
+	at, err := all.Of(ctx, kind)
+	found := []state.Provider{at}
+	if move, ok := at.(*blocks.Move); ok {
+		found = []state.Provider{move.From(), move.To()}
+	}
+	return slices.DeleteFunc(found, func(p state.Provider) bool { _, ledger := p.(*blocks.States); return ledger || p == state.Ledger }), err
+}
+
+// page collects the least keys that a list asks for, in bounded memory.
+type page struct {
+	records.List
+	keys []string
+	full bool // no key after the last of keys counts
+}
+
+func (p *page) add(key string) {
+	beyond := p.full && key >= p.keys[p.Limit-1]
+	if beyond || key < string(p.From) || !strings.HasPrefix(key, string(p.Prefix)) {
+		return
+	}
+	if p.keys = append(p.keys, key); len(p.keys) >= 2*p.Limit {
+		p.sort()
+	}
+}
+
+func (p *page) sort() {
+	slices.Sort(p.keys)
+	p.keys = slices.Compact(p.keys)
+	if p.full = len(p.keys) >= p.Limit; p.full {
+		p.keys = p.keys[:p.Limit]
+	}
+}
+
+func (s *Admin) list(ctx context.Context, l records.List) (keys [][]byte, err error) {
+	l.Limit = min(max(l.Limit, 1), records.MostKeys+1)
+	p := &page{List: l}
+	if l.Variable {
+		err = s.listVariables(ctx, p)
+	} else if err = s.listLedger(ctx, p); err == nil && l.Ledger == 0 {
+		err = s.listProviders(ctx, p)
+	}
+	p.sort()
+	for _, key := range p.keys {
+		keys = append(keys, []byte(key))
+	}
+	return keys, err
+}
+
+func (s *Admin) listVariables(ctx context.Context, p *page) error {
+	keys, err := s.Hosts.Engine.Keys(ctx, p.Kind)
+	for _, key := range keys {
+		p.add(key)
+	}
+	return err
+}
+
+// listLedger looks at all states of a replica, which goes on applying entries meanwhile.
+func (s *Admin) listLedger(ctx context.Context, p *page) error {
+	ledger, group := s.Shelf.Ledger, s.Shelf.Group
+	if r := s.Shelf.Replica(p.Ledger); r != nil {
+		ledger, group = r.Ledger, r.Group
+	} else if p.Ledger != 0 {
+		return fmt.Errorf("it has no replica of ledger %d", p.Ledger)
+	}
+	pos, err := s.Hosts.Blocks.Position(ctx, p.Ledger)
+	if err == nil {
+		waits, cancel := context.WithTimeout(ctx, s.Lease) // a replica that has moved away gets no entries
+		defer cancel()
+		err = group.WaitApplied(waits, pos)
+	}
+	if err != nil {
+		return err
+	}
+	ledger.States(func(w commit.Write) {
+		if w.Key.Grain.Kind() == p.Kind && records.OfApplication(w.Key.State) && (len(w.Value) > 0 || slices.Contains(p.Transactional, w.Key.State)) {
+			p.add(w.Key.Grain.Key())
+		}
+	})
+	return nil
+}
+
+func (s *Admin) listProviders(ctx context.Context, p *page) error {
+	all, err := s.providers(ctx, p.Kind)
+	if err != nil {
+		return err
+	}
+	for _, at := range all {
+		lister, ok := at.(state.Lister)
+		if !ok {
+			return refusal{fmt.Errorf("the provider of %s cannot list its states, because it is no state.Lister. Get a grain by its key", p.Kind)}
+		}
+		for e, err := range lister.List(ctx, p.Kind) {
+			if err != nil {
+				return err
+			}
+			if e.Grain.Kind() == p.Kind {
+				p.add(e.Grain.Key())
+			}
+		}
+	}
+	return nil
+}
+
+// mostLoaded bounds the records of one request.
+const mostLoaded = 2048
+
+func (s *Admin) load(ctx context.Context, l records.Load) (values [][]byte, err error) {
+	id := wire.NewID(l.Kind, string(l.Key))
+	if l.Variable {
+		sure := wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Level = wire.Majority })
+		err := s.Hosts.Engine.Read(sure, id, func(o wire.Object) { values = [][]byte{o.State()} })
+		return values, err
+	}
+	if len(l.Numbers) > mostLoaded {
+		return nil, refusal{fmt.Errorf("a request may load %d records", mostLoaded)}
+	}
+	var outside []state.Provider
+	if l.Durable {
+		if outside, err = s.providers(ctx, l.Kind); err != nil {
+			return nil, err
+		}
+	}
+	values = make([][]byte, len(l.Numbers))
+	for i := 0; i < len(values) && err == nil; i++ {
+		key, ledger := commit.StateKey{Grain: id, State: l.Numbers[i]}, 0
+		if !l.Durable && key.State < wire.ReminderState {
+			ledger = s.Shelf.Layout.OfSlot(view.SlotIn(id, l.Group))
+		}
+		if len(outside) > 0 {
+			values[i], err = s.loadOutside(ctx, key)
+		} else {
+			values[i], err = s.loadAtLeader(ctx, ledger, key)
+		}
+	}
+	return values, err
+}
+
+// loadAtLeader takes no turn, so it also shows a grain that hangs.
+func (s *Admin) loadAtLeader(ctx context.Context, ledger int, key commit.StateKey) ([]byte, error) {
+	reply, err := s.Hosts.Leaders.Link.Do(ctx, &link.LeaderRequest{Op: link.OpLoad, Ledger: ledger, Key: key})
+	if err != nil || reply.Version.IsZero() {
+		return nil, err
+	}
+	return append([]byte{}, reply.Value...), nil
+}
+
+// loadOutside takes a turn of the grain, because a load at a provider fences.
+func (s *Admin) loadOutside(ctx context.Context, key commit.StateKey) (stored []byte, err error) {
+	err = cmp.Or(s.holds(key.Grain), ctx.Err())
+	if err == nil {
+		err = s.Hosts.Grains.Rewrite(ctx, key.Grain, state.Field{Number: key.State}, func(value []byte) ([]byte, error) {
+			stored = blocks.Holding(value)
+			return nil, nil
+		})
+	}
+	return stored, err
+}

@@ -1,0 +1,343 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+
+	"github.com/martinelli-go/martinelli/cluster"
+)
+
+// dataCommand is one that shows or changes stored values.
+type dataCommand struct {
+	name, argument, about, more string
+	least, most                 int // arguments
+	timeout                     time.Duration
+	flags                       func(*flag.FlagSet, *dataOptions)
+	run                         func(context.Context, *dataRun) error
+}
+
+var dataCommands = []dataCommand{
+	{"list", "[KIND]", "list the kinds that store something, or the keys of one", listHelp, 0, 1, orderTimeout, listFlags, list},
+	{"get", "KIND [KEY]", "show what a grain, a variable or a run has stored", getHelp, 1, 2, orderTimeout, stateFlag, get},
+	{"put", "KIND KEY JSON", "replace a state, if it is still the one that was read", putHelp, 3, 3, orderTimeout, putFlags, put},
+	{"export", "FILE", "write the stored values of one moment as JSON Lines or CSV", exportHelp, 1, 1, backupTimeout, exportFlags, export},
+	{"import", "FILE", "store the states in a file of JSON Lines or CSV", importHelp, 1, 1, backupTimeout, importFlags, importFile},
+}
+
+const (
+	listHelp = `KIND may leave out its package. Keys are sorted by their bytes. To read all values of a kind, use siloctl export.
+`
+	getHelp = `Prints the states, events, reminders and durable calls of a grain as JSON, or a variable, or the run of a saga.
+The fields of a struct key are joined by commas. A single variable has no key. The exit code is 1 if nothing is stored.
+`
+	putHelp = `Read the state with siloctl get, and give its tag to --if. JSON is the whole new value, or - for standard input.
+Write -- before a value that begins with a minus. The silo logs the order with your name.
+
+A txn.State changes as by an atomic block. A grains.State changes between two calls of its grain. That grain then
+leaves memory, and loses what it has not saved. No rule of the application checks the value.
+`
+)
+
+// dataOptions are the flags of all these commands.
+type dataOptions struct {
+	orderOptions
+	keys       cluster.KeyQuery
+	kinds      []string
+	state, tag string
+	version    uint
+	exportOptions
+	importOptions
+}
+
+// dataRun is one run of such a command.
+type dataRun struct {
+	program
+	dataOptions
+	words []string
+
+	operator operator // nil until it is needed
+	told     time.Time
+}
+
+// dataOperator is the [cluster.Operator] that has stored values.
+type dataOperator interface {
+	Data(context.Context) (*cluster.Data, error)
+}
+
+// misuse is an error of the command line. Without a text it has been printed.
+type misuse string
+
+func (m misuse) Error() string { return string(m) }
+
+func (p program) data(ctx context.Context, c dataCommand, args []string) int {
+	r := &dataRun{program: p, told: time.Now()}
+	f := newFlags(c.name, &r.options, c.timeout)
+	f.StringVar(&r.secretFile, "secret-file", "", "`file` with the cluster's secret, which proves that you are an operator (default: the value of $"+secretVariable+")")
+	c.flags(f, &r.dataOptions)
+	var err error
+	switch r.words, err = parseWords(f, args); {
+	case errors.Is(err, flag.ErrHelp):
+		fmt.Fprintf(p.stdout, "siloctl %s %s: %s.\n\n%s\n%s%s", c.name, c.argument, c.about, c.more, flagUsage(f), codes)
+		return exitHealthy
+	case err != nil:
+		return p.misused("%v", err)
+	case len(r.words) < c.least || len(r.words) > c.most:
+		return p.misused("%s takes %s, and was given %d arguments", c.name, c.argument, len(r.words))
+	case r.timeout <= 0:
+		return p.misused("--timeout %v is no time to wait", r.timeout)
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.timeout)
+	defer cancel()
+	if err = c.run(ctx, r); r.operator != nil {
+		defer r.operator.Close()
+	}
+	switch wrong, misused := errors.AsType[misuse](err); {
+	case err == nil:
+		return exitHealthy
+	case misused && wrong == "":
+		return exitUsage
+	case misused:
+		return p.misused("%s", wrong)
+	case errors.As(err, new(*cluster.NoSilo)):
+		fmt.Fprintln(p.stderr, unreachable(err))
+		return exitUnreachable
+	}
+	fmt.Fprintln(p.stderr, "siloctl:", printable(strings.TrimPrefix(err.Error(), "cluster: ")))
+	return exitUnhealthy
+}
+
+// open reads the schemas of the cluster.
+func (r *dataRun) open(ctx context.Context) (*cluster.Data, error) {
+	if r.whichSilos(&r.options) != exitHealthy {
+		return nil, misuse("")
+	}
+	secret, err := r.secret(r.orderOptions)
+	if err != nil {
+		return nil, misuse("--secret-file: " + err.Error())
+	}
+	to, err := r.operate(ctx, cluster.Config{Silos: r.silos, Listen: r.listen, TLS: r.tls, TrustNetwork: r.trust, Logger: slog.New(slog.DiscardHandler)}, secret)
+	if wrong, ok := errors.AsType[*cluster.ConfigError](err); ok {
+		return nil, misuse(flagsOf[wrong.Field] + ": " + wrong.Reason)
+	}
+	if err != nil {
+		return nil, err
+	}
+	r.operator = to
+	return to.(dataOperator).Data(ctx)
+}
+
+// tell says once a second how far long work is.
+func (r *dataRun) tell(format string, args ...any) {
+	if time.Since(r.told) >= backupTells {
+		r.told = time.Now()
+		fmt.Fprintf(r.stderr, "siloctl: "+format+"\n", args...)
+	}
+}
+
+// printJSON prints one document.
+func printJSON[T any](to io.Writer, document T) error {
+	e := json.NewEncoder(to)
+	e.SetIndent("", "  ")
+	e.SetEscapeHTML(false)
+	return e.Encode(document)
+}
+
+func listFlags(f *flag.FlagSet, o *dataOptions) {
+	f.StringVar(&o.keys.Prefix, "prefix", "", "list the keys that begin with this `text`")
+	f.StringVar(&o.keys.From, "from", "", "list from this `key` on")
+	f.IntVar(&o.keys.Limit, "limit", 100, "list at most this `number` of keys, up to 10000")
+}
+
+// keyList is what list prints as JSON. Each key is a record without a value.
+type keyList struct {
+	Keys []cluster.Record `json:"keys"`
+	Next string           `json:"next,omitempty"`
+}
+
+func list(ctx context.Context, r *dataRun) error {
+	if r.keys.Limit < 1 || r.keys.Limit > 10_000 {
+		return misuse(fmt.Sprintf("--limit %d: give 1 to 10000, or use siloctl export", r.keys.Limit))
+	}
+	d, err := r.open(ctx)
+	if err != nil {
+		return err
+	}
+	if len(r.words) == 0 {
+		return r.listKinds(d.Kinds())
+	}
+	k, err := d.Kind(r.words[0])
+	if err != nil {
+		return err
+	}
+	r.keys.Kind = k.Name
+	page, err := d.Keys(ctx, r.keys)
+	if err != nil {
+		return err
+	}
+	if r.json {
+		all := keyList{[]cluster.Record{}, page.Next}
+		for _, key := range page.Keys {
+			all.Keys = append(all.Keys, cluster.Record{Kind: k.Name, Key: key})
+		}
+		return printJSON(r.stdout, all)
+	}
+	for _, key := range page.Keys {
+		fmt.Fprintln(r.stdout, printable(key))
+	}
+	if len(page.Keys) == 0 {
+		fmt.Fprintf(r.stderr, "siloctl: %s has stored nothing under such a key\n", printable(k.Name))
+	} else if page.Next != "" {
+		fmt.Fprintf(r.stderr, "siloctl: there are more: give --from %q, or a larger --limit\n", page.Next)
+	}
+	return nil
+}
+
+func (r *dataRun) listKinds(all []cluster.StoredKind) error {
+	if r.json {
+		return printJSON(r.stdout, append([]cluster.StoredKind{}, all...))
+	}
+	t := newTable("kind", "is", "key", "fields")
+	for _, k := range all {
+		var states []string
+		for _, s := range k.States {
+			states = append(states, printable(s.Name+": "+s.Is))
+		}
+		t.AppendRow(table.Row{printable(k.Name), printable(k.Is), printable(k.Key), strings.Join(states, "\n")})
+	}
+	render(r.stdout, t)
+	return nil
+}
+
+func stateFlag(f *flag.FlagSet, o *dataOptions) {
+	f.StringVar(&o.state, "state", "", "the `name` of one field of the grain")
+}
+
+func get(ctx context.Context, r *dataRun) error {
+	d, err := r.open(ctx)
+	if err != nil {
+		return err
+	}
+	k, err := d.Kind(r.words[0])
+	if err == nil && len(r.words) == 1 && k.Key != "" {
+		err = misuse(fmt.Sprintf("give a key too: siloctl list %s shows them", k.Name))
+	}
+	var only cluster.StoredState
+	if err == nil && r.state != "" {
+		only, err = d.State(k.Name, r.state)
+	}
+	if err != nil {
+		return err
+	}
+	key, all := append(r.words, "")[1], []cluster.Record{}
+	for record, err := range d.Get(ctx, k.Name, key) {
+		if err != nil {
+			return err
+		}
+		if only.Name == "" || record.State == only.Name && record.Is == only.Is {
+			all = append(all, record)
+		}
+	}
+	if r.json {
+		err = printJSON(r.stdout, all)
+	} else {
+		printRecords(r.stdout, all)
+	}
+	if err == nil && len(all) == 0 {
+		err = fmt.Errorf("%s has stored nothing under the key %q", k.Name, key)
+	}
+	return err
+}
+
+// printRecords prints each value on a line of its own, so that it can be copied into a put.
+func printRecords(to io.Writer, all []cluster.Record) {
+	for _, r := range all {
+		title := strings.TrimSpace(r.Is + " " + r.State)
+		if r.Event > 0 {
+			title += fmt.Sprint(", event ", r.Event)
+		}
+		if r.Version > 1 {
+			title += fmt.Sprint(", version ", r.Version)
+		}
+		if r.Tag != "" {
+			title += ", tag " + r.Tag
+		}
+		value := escapedJSON(string(r.Value))
+		if r.Problem != "" {
+			value = printable(r.Problem) + ". --json has its bytes"
+		}
+		fmt.Fprintf(to, "%s\n  %s\n", printable(title), value)
+	}
+}
+
+// escapedJSON returns the same JSON without what would move a terminal's cursor.
+func escapedJSON(json string) string {
+	var b strings.Builder
+	for _, r := range json {
+		if r <= 0xffff && printable(string(r)) != string(r) {
+			fmt.Fprintf(&b, `\u%04x`, r)
+		} else {
+			b.WriteRune(r)
+		}
+	}
+	return b.String()
+}
+
+func putFlags(f *flag.FlagSet, o *dataOptions) {
+	stateFlag(f, o)
+	f.StringVar(&o.tag, "if", "", "the `tag` that siloctl get has shown, or "+cluster.Absent+" to make a state that is not stored")
+	f.UintVar(&o.version, "version", 0, "the `number` of the version that the JSON has (default: that of the stored value)")
+}
+
+func put(ctx context.Context, r *dataRun) error {
+	if r.tag == "" {
+		return misuse("put needs --if with the tag that siloctl get has shown, or --if " + cluster.Absent + " for a new state")
+	}
+	record := cluster.Record{Kind: r.words[0], Key: r.words[1], Value: []byte(r.words[2]), Tag: r.tag, Version: uint32(r.version)}
+	d, err := r.open(ctx)
+	if err == nil && r.words[2] == "-" {
+		record.Value, err = io.ReadAll(r.stdin)
+	}
+	if err != nil {
+		return err
+	}
+	state, err := d.State(record.Kind, r.state)
+	if err != nil {
+		return err
+	}
+	if record.State = state.Name; record.Version == 0 && state.Version > 1 {
+		if record.Version, err = storedVersion(ctx, d, record); err != nil {
+			return err
+		}
+	}
+	result, err := d.Put(ctx, record)
+	if err != nil {
+		return err
+	}
+	if r.json {
+		return printJSON(r.stdout, result)
+	}
+	_, err = fmt.Fprintf(r.stdout, "%s: %s, tag %s\n", printable(state.Name), result.Outcome, result.Tag)
+	return err
+}
+
+// storedVersion returns the version in which get has shown a state; 0 if it is not stored.
+func storedVersion(ctx context.Context, d *cluster.Data, of cluster.Record) (uint32, error) {
+	for r, err := range d.Get(ctx, of.Kind, of.Key) {
+		if err != nil || r.State == of.State && r.Tag != "" {
+			return r.Version, err
+		}
+		if r.Event > 0 { // the states came before
+			break
+		}
+	}
+	return 0, nil
+}

@@ -1,0 +1,114 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/integration/bank"
+)
+
+// bankWith starts a bank. It returns a function that runs a command there, requires an exit code, and returns the output.
+func bankWith(t *testing.T) (*silo.Silo, func(code int, args ...string) string) {
+	network := silo.NewNetwork()
+	s, err := silo.Start(t.Context(), silo.Config{Grains: bank.Grains(), Network: network, Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, s.Stop(context.Background())) })
+	return s, func(code int, args ...string) string {
+		t.Helper()
+		var out bytes.Buffer
+		p := program{stdin: strings.NewReader("12\n"), stdout: &out, stderr: &out, getenv: func(string) string { return "" },
+			operate: func(ctx context.Context, c cluster.Config, secret string) (operator, error) {
+				c.Listen, c.Network = "operator:1", network.Messages
+				return cluster.Operate(ctx, c, secret)
+			}}
+		require.Equal(t, code, p.run(t.Context(), append([]string{args[0], "--silos", s.Addr()}, args[1:]...)), out.String())
+		require.NotContains(t, out.String(), "\x1b")
+		return out.String()
+	}
+}
+
+func requireBalance(t *testing.T, s *silo.Silo, id bank.AccountID, want int64) {
+	t.Helper()
+	got, err := bank.GetAccount(s, id).Balance(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, want, got)
+}
+
+func TestListGetAndPut(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, siloctl := bankWith(t)
+		require.Contains(t, siloctl(exitHealthy, "put", "account", "ada", "-", "--if", "none"), "balance: created")
+		siloctl(exitHealthy, "put", "account", "\x1bbob", "5", "--if", "none")
+		require.Regexp(t, `bank.Account .* grain .* string .* balance: txn.State`, siloctl(exitHealthy, "list"))
+		require.Equal(t, "?bob\nsiloctl: there are more: give --from \"ada\", or a larger --limit\n", siloctl(exitHealthy, "list", "Account", "--limit", "1"))
+		require.Contains(t, siloctl(exitHealthy, "list", "Account", "--json"), `"key": "\u001bbob"`)
+
+		shown := regexp.MustCompile(`^txn.State balance, tag (\w+)\n  12\n$`).FindStringSubmatch(siloctl(exitHealthy, "get", "Account", "ada"))
+		require.NotNil(t, shown)
+		require.Contains(t, siloctl(exitHealthy, "put", "Account", "ada", "--if", shown[1], "--", "-3"), "balance: replaced")
+		require.Contains(t, siloctl(exitUnhealthy, "put", "Account", "ada", "4", "--if", shown[1]), "has changed since it was read")
+		requireBalance(t, s, "ada", -3)
+
+		require.Contains(t, siloctl(exitUnhealthy, "get", "Account", "nobody"), "has stored nothing")
+		require.Contains(t, siloctl(exitUnhealthy, "get", "Acount", "ada"), "siloctl list shows all")
+		require.Contains(t, siloctl(exitUsage, "put", "Account", "ada", "4"), "--if")
+		require.Contains(t, siloctl(exitUsage, "get", "Account"), "give a key")
+	})
+}
+
+func TestExportAndImport(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, siloctl := bankWith(t)
+		dir := t.TempDir()
+		sheet, lines, backup := filepath.Join(dir, "accounts.csv"), filepath.Join(dir, "all.jsonl"), filepath.Join(dir, "backup")
+		edit := func(pairs ...string) {
+			b, err := os.ReadFile(sheet)
+			require.NoError(t, err)
+			require.NoError(t, os.WriteFile(sheet, []byte(strings.NewReplacer(pairs...).Replace(string(b))), 0o600))
+		}
+		require.NoError(t, os.WriteFile(sheet, []byte("Accounts\nKey;Balance\nada;10\nbob;20\n=cy;x\n"), 0o600))
+		require.Contains(t, siloctl(exitUsage, "import", sheet), "give --kind")
+		require.Contains(t, siloctl(exitUnhealthy, "import", sheet, "--kind", "Account"), `line 5: value: "x" is no plain integer`)
+		requireBalance(t, s, "ada", 0)
+		edit(";x", ";30")
+		require.Contains(t, siloctl(exitHealthy, "import", sheet, "--kind", "Account", "--from-line", "4"), "2 states: 2 created")
+		require.Contains(t, siloctl(exitHealthy, "import", sheet, "--kind", "Account"), "1 created, 0 replaced, 2 unchanged")
+
+		require.Contains(t, siloctl(exitUnhealthy, "export", sheet, "--kind", "Account"), "name a new file")
+		require.NoError(t, os.Remove(sheet))
+		require.Contains(t, siloctl(exitHealthy, "export", sheet, "--kind", "Account"), "exported 3 records")
+		require.Regexp(t, `^\x{feff}key,value,tag\n'=cy,30,t\w+\nada,10,t\w+\nbob,20,t\w+\n`, siloctl(exitHealthy, "export", "-", "--kind", "Account", "--format", "csv"))
+		_, err := bank.GetAccount(s, "bob").Deposit(t.Context(), 1)
+		require.NoError(t, err)
+		edit(",10,", ",11,", ",20,", ",25,")
+		require.Regexp(t, `(?s)1 replaced, 1 unchanged, 1 kept.*lines \[4\]`, siloctl(exitUnhealthy, "import", sheet, "--kind", "Account"))
+		requireBalance(t, s, "ada", 11)
+		requireBalance(t, s, "bob", 21)
+
+		require.NoError(t, bank.Sent.At(s, "ada").Add(t.Context(), 7))
+		siloctl(exitHealthy, "backup", backup)
+		require.Contains(t, siloctl(exitHealthy, "export", lines, "--backup", backup, "--json"), `"records": 4`)
+		siloctl(exitUnhealthy, "export", filepath.Join(dir, "none"), "--kind", "Acount")
+		left, err := os.ReadDir(dir)
+		require.NoError(t, err)
+		require.Len(t, left, 3, "an export leaves no backup, and no part of a file")
+
+		other, siloctl := bankWith(t)
+		require.Contains(t, siloctl(exitUnhealthy, "import", lines), "line 4: ")
+		require.Contains(t, siloctl(exitHealthy, "import", lines, "--skip-others"), "3 created")
+		requireBalance(t, other, "=cy", 30)
+	})
+}

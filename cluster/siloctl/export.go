@@ -1,0 +1,167 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/siloctl/internal/files"
+)
+
+const exportHelp = `FILE is a new file, or - for standard output. Without --backup the command takes a backup into a directory beside
+FILE, and removes that afterwards. So all silos must be up, and the disk needs room for it. FILE is of one moment.
+
+JSON Lines has a line for each state, event, reminder, durable call, variable and run. CSV has one state of one
+--kind, with a column for each field. An apostrophe stands before a text that a spreadsheet would run or change.
+
+States that Config.States keeps outside of the ledger are not exported. The exit code is 1 if any are missing.
+`
+
+type exportOptions struct{ backup, format string }
+
+func exportFlags(f *flag.FlagSet, o *dataOptions) {
+	f.Func("kind", "export only the kind of this `name`; give it again for more", func(name string) error {
+		o.kinds = append(o.kinds, name)
+		return nil
+	})
+	f.StringVar(&o.state, "state", "", "export only the field of this `name`, of one --kind")
+	f.StringVar(&o.backup, "backup", "", "read the backup in this `directory`, and ask no silo")
+	f.StringVar(&o.format, "format", "", "`jsonl` or csv (default: csv if FILE ends with .csv)")
+}
+
+// exported is what export prints as JSON.
+type exported struct {
+	Records  int      `json:"records"`
+	Encoded  int      `json:"encoded"` // of those, how many have bytes in place of JSON
+	Position uint64   `json:"position"`
+	Missing  []string `json:"missing,omitempty"` // kinds
+}
+
+func export(ctx context.Context, r *dataRun) error {
+	name := r.words[0]
+	if r.format == "" && strings.EqualFold(filepath.Ext(name), ".csv") {
+		r.format = "csv"
+	}
+	switch {
+	case r.format != "" && r.format != "jsonl" && r.format != "csv":
+		return misuse(fmt.Sprintf("--format %.50q is neither jsonl nor csv", r.format))
+	case (r.format == "csv" || r.state != "") && len(r.kinds) != 1:
+		return misuse("CSV and --state are for one kind: give --kind once")
+	case name == "-":
+		done, err := r.exportTo(ctx, r.stdout, os.TempDir())
+		return r.reportExport(r.stderr, done, err)
+	}
+	file, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if err != nil {
+		return fmt.Errorf("%w: name a new file", err)
+	}
+	done, err := r.exportTo(ctx, file, filepath.Dir(name))
+	if err == nil {
+		err = file.Sync()
+	}
+	if err = errors.Join(err, file.Close()); err != nil { // nobody may take a part for all
+		err = errors.Join(err, os.Remove(name))
+	}
+	return r.reportExport(r.stdout, done, err)
+}
+
+func (r *dataRun) reportExport(to io.Writer, done exported, err error) error {
+	if err != nil {
+		return err
+	}
+	if r.json {
+		err = printJSON(to, done)
+	} else {
+		_, err = fmt.Fprintf(to, "exported %d records, as of position %d of the ledger\n", done.Records, done.Position)
+	}
+	if done.Encoded > 0 {
+		fmt.Fprintf(r.stderr, "siloctl: warning: %d of them have their bytes in place of JSON. Each says why, under \"problem\"\n", done.Encoded)
+	}
+	if err == nil && len(done.Missing) > 0 {
+		err = fmt.Errorf("the saved states and journals of %s are missing, because Config.States keeps them outside of the ledger. siloctl get shows them", strings.Join(done.Missing, ", "))
+	}
+	return err
+}
+
+// selection returns the whole names of the kinds to export. The table is zero unless one state, or CSV, was asked for.
+func (r *dataRun) selection(c cluster.Catalog) (kinds []string, t files.Table, err error) {
+	var k cluster.StoredKind
+	for _, name := range r.kinds {
+		if k, err = c.Kind(name); err != nil {
+			return nil, t, err
+		}
+		kinds = append(kinds, k.Name)
+	}
+	if r.state != "" || r.format == "csv" {
+		if t.Kind = k.Name; r.state != "" || k.Is == "grain" {
+			t.State, err = c.State(k.Name, r.state)
+		}
+	}
+	return kinds, t, err
+}
+
+// exportTo writes all records. A backup that it takes is below a directory meanwhile.
+func (r *dataRun) exportTo(ctx context.Context, to io.Writer, scratch string) (done exported, err error) {
+	dir := r.backup
+	if dir == "" {
+		if dir, err = os.MkdirTemp(scratch, "siloctl-export-"); err != nil {
+			return done, err
+		}
+		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+		if err := r.takeBackup(ctx, dir); err != nil {
+			return done, err
+		}
+	}
+	b, err := cluster.OpenBackup(dir)
+	if err != nil {
+		return done, err
+	}
+	kinds, t, err := r.selection(b.Catalog)
+	if err != nil {
+		return done, err
+	}
+	w := files.NewLinesWriter(to)
+	if r.format == "csv" {
+		if w, err = files.NewTableWriter(to, t); err != nil {
+			return done, err
+		}
+	}
+	done.Position = b.Backup.Position
+	done.Missing = slices.DeleteFunc(b.Elsewhere, func(kind string) bool {
+		return len(kinds) > 0 && !slices.Contains(kinds, kind) || t.State.Is == "txn.State"
+	})
+	for record, err := range b.Records(kinds...) {
+		if err == nil {
+			err = context.Cause(ctx)
+		}
+		if err == nil && (t.Kind == "" || t.Has(record)) {
+			if done.Records++; record.Problem != "" {
+				done.Encoded++
+			}
+			err = w.Write(record)
+		}
+		if err != nil {
+			return done, err
+		}
+		r.tell("%d records are written", done.Records)
+	}
+	return done, w.Flush()
+}
+
+func (r *dataRun) takeBackup(ctx context.Context, dir string) error {
+	d, err := r.open(ctx)
+	if err == nil {
+		_, _, err = r.selection(d.Catalog) // a wrong name is found before the long part
+	}
+	if err == nil {
+		_, err = r.operator.Backup(ctx, dir, cluster.BackupOptions{Progress: func(bytes int64) { r.tell("%s are fetched", sizeText(bytes)) }})
+	}
+	return err
+}

@@ -1,0 +1,235 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"iter"
+	"os"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/siloctl/internal/files"
+)
+
+const importHelp = `FILE has JSON Lines as siloctl export writes them, or CSV for one state of one --kind. The command checks the whole
+file first, and names the line of an error. Then it stores each txn.State and grains.State by itself, as put does:
+
+  not stored                       it is created
+  stored with the file's value     it is unchanged
+  stored with the line's tag       it is replaced: nobody has changed it since the export
+  stored with any other value      it is kept, and the exit code is 1. --overwrite replaces it
+
+After an interruption, give --from-line as the command has said. Without it, states that the application has
+cleared meanwhile come back. CSV may have commas, semicolons or tabs, a title above the header, and columns in any order.
+`
+
+type importOptions struct {
+	kind, encoding               string
+	spelling                     files.Spelling
+	fromLine                     int
+	overwrite, check, skipOthers bool
+}
+
+func importFlags(f *flag.FlagSet, o *dataOptions) {
+	f.StringVar(&o.kind, "kind", "", "store the states under the kind of this `name`; CSV requires it")
+	f.StringVar(&o.state, "state", "", "the `name` of the field that CSV has, if the kind has several")
+	f.BoolVar(&o.overwrite, "overwrite", false, "replace states that have changed, or that have no tag in the file")
+	f.BoolVar(&o.check, "check", false, "only check the file")
+	f.BoolVar(&o.skipOthers, "skip-others", false, "leave out events, reminders, durable calls, variables and runs, which cannot be imported")
+	f.IntVar(&o.fromLine, "from-line", 1, "leave out the lines before this `number`")
+	f.StringVar(&o.encoding, "encoding", "", "the `name` of the file's encoding, if that is neither UTF-8 nor UTF-16: windows-1252")
+	f.Func("dates", "the `order` in a date such as 01/02/2026: dmy or mdy", func(order string) error {
+		if o.spelling.Dates = order; order != "dmy" && order != "mdy" {
+			return errors.New("it is neither dmy nor mdy")
+		}
+		return nil
+	})
+	o.spelling.Zone = time.UTC
+	f.Func("zone", "the time `zone` of times without an offset: Europe/Berlin (default UTC)", func(name string) (err error) {
+		o.spelling.Zone, err = time.LoadLocation(name)
+		return err
+	})
+}
+
+// imported is what import prints as JSON.
+type imported struct {
+	States    int   `json:"states"`  // that the file has
+	Skipped   int   `json:"skipped"` // records that are no states
+	Created   int   `json:"created"`
+	Replaced  int   `json:"replaced"`
+	Unchanged int   `json:"unchanged"`
+	Kept      int   `json:"kept"`
+	KeptLines []int `json:"kept_lines,omitempty"` // the first ones
+	// FromLine is where to go on; 0 if the file is done.
+	FromLine int `json:"from_line,omitempty"`
+}
+
+const (
+	keptLinesShown = 10
+	// importRows and importBytes bound what is stored between two reports of progress.
+	importRows, importBytes = 1024, 16 << 20
+)
+
+// importing is one import.
+type importing struct {
+	*dataRun
+	to   *cluster.Data
+	file *os.File
+	done imported
+}
+
+func importFile(ctx context.Context, r *dataRun) (err error) {
+	in := &importing{dataRun: r}
+	if r.words[0] == "-" {
+		return misuse("import reads its file twice, so it cannot take standard input: name a file")
+	}
+	if in.file, err = os.Open(r.words[0]); err != nil {
+		return err
+	}
+	defer in.file.Close()
+	if in.to, err = r.open(ctx); err != nil {
+		return err
+	}
+	if err := in.checkAll(ctx); err != nil {
+		return fmt.Errorf("%s: %w. Nothing was stored", r.words[0], err)
+	}
+	if !r.check {
+		err = in.storeAll(ctx)
+	}
+	return errors.Join(in.report(), in.explain(err))
+}
+
+func (in *importing) report() (err error) {
+	switch d := in.done; {
+	case in.json:
+		err = printJSON(in.stdout, d)
+	case in.check:
+		_, err = fmt.Fprintf(in.stdout, "%d states can be imported; %d other records would be skipped\n", d.States, d.Skipped)
+	default:
+		_, err = fmt.Fprintf(in.stdout, "%d states: %d created, %d replaced, %d unchanged, %d kept; %d other records skipped\n", d.States, d.Created, d.Replaced, d.Unchanged, d.Kept, d.Skipped)
+	}
+	return err
+}
+
+func (in *importing) explain(err error) error {
+	switch d := in.done; {
+	case err != nil:
+		return fmt.Errorf("%s: %w. Go on with --from-line %d", in.words[0], err, d.FromLine)
+	case d.Kept > 0:
+		return fmt.Errorf("%d states were kept, because the cluster has another value than the file's tag names. The first are in the lines %v. Export them again, or give --overwrite", d.Kept, d.KeptLines)
+	}
+	return nil
+}
+
+// rows reads the file from its beginning.
+func (in *importing) rows() (iter.Seq2[files.Row, error], error) {
+	if _, err := in.file.Seek(0, io.SeekStart); err != nil {
+		return nil, fmt.Errorf("import reads its file twice, so it cannot take a pipe: %w", err)
+	}
+	text, err := files.Text(in.file, in.encoding)
+	switch {
+	case err != nil:
+		return nil, err
+	case files.IsLines(text) && in.state != "":
+		return nil, misuse("--state is for CSV: JSON Lines names the state in each line")
+	case files.IsLines(text):
+		return files.ReadLines(text), nil
+	case in.kind == "":
+		return nil, misuse("the file is no JSON Lines. For CSV give --kind")
+	}
+	state, err := in.to.State(in.kind, in.state)
+	return files.ReadTable(text, files.Table{Kind: in.kind, State: state}, in.spelling), err
+}
+
+// each calls f with the rows to store, and counts the others.
+func (in *importing) each(ctx context.Context, f func(files.Row) error) error {
+	rows, err := in.rows()
+	if err != nil {
+		return err
+	}
+	from := "" // the kind in the file, if --kind replaces it
+	in.done.Skipped = 0
+	for row, err := range rows {
+		isState := row.Is == "" || row.Is == "txn.State" || row.Is == "grains.State"
+		switch err = cmp.Or(err, context.Cause(ctx)); {
+		case err != nil:
+			return err
+		case row.Line < in.fromLine:
+			continue
+		case !isState && in.skipOthers:
+			in.done.Skipped++
+			continue
+		case !isState:
+			return &files.LineError{Line: row.Line, Err: fmt.Errorf("it has a record of the sort %.50q, and only states can be imported: give --skip-others", row.Is)}
+		}
+		if from = cmp.Or(from, row.Kind); in.kind != "" && row.Kind != from {
+			return &files.LineError{Line: row.Line, Err: fmt.Errorf("--kind is for a file of one kind, and this has %.100q and %.100q", from, row.Kind)}
+		}
+		row.Kind = cmp.Or(in.kind, row.Kind)
+		if err := f(row); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (in *importing) checkAll(ctx context.Context) error {
+	return in.each(ctx, func(row files.Row) error {
+		if err := in.to.Check(row.Record); err != nil {
+			return &files.LineError{Line: row.Line, Err: err}
+		}
+		in.done.States++
+		in.tell("%d states are checked", in.done.States)
+		return nil
+	})
+}
+
+func (in *importing) storeAll(ctx context.Context) error {
+	var batch []files.Row
+	bytes := 0
+	in.done.FromLine = in.fromLine
+	err := in.each(ctx, func(row files.Row) (err error) {
+		if batch, bytes = append(batch, row), bytes+len(row.Value); len(batch) >= importRows || bytes >= importBytes {
+			err, batch, bytes = in.store(ctx, batch), nil, 0
+		}
+		return err
+	})
+	if err == nil {
+		err = in.store(ctx, batch)
+	}
+	if err == nil {
+		in.done.FromLine = 0
+	}
+	return err
+}
+
+func (in *importing) store(ctx context.Context, rows []files.Row) error {
+	all := make([]cluster.Record, len(rows))
+	for i, row := range rows {
+		all[i] = row.Record
+	}
+	results, err := in.to.Import(ctx, all, cluster.ImportOptions{Overwrite: in.overwrite})
+	d, whole := &in.done, true
+	counts := map[cluster.PutOutcome]*int{cluster.Created: &d.Created, cluster.Replaced: &d.Replaced, cluster.Unchanged: &d.Unchanged, cluster.Kept: &d.Kept}
+	for i, result := range results {
+		count := counts[result.Outcome]
+		if whole = whole && count != nil; whole {
+			d.FromLine = rows[i].Line + 1
+		}
+		if count != nil {
+			*count++
+		}
+		if result.Outcome == cluster.Kept && len(d.KeptLines) < keptLinesShown {
+			d.KeptLines = append(d.KeptLines, rows[i].Line)
+		}
+	}
+	if wrong, ok := errors.AsType[*cluster.RecordError](err); ok {
+		return &files.LineError{Line: rows[wrong.Index].Line, Err: wrong.Err}
+	}
+	in.tell("%d of %d states are done; after an interruption give --from-line %d", d.Created+d.Replaced+d.Unchanged+d.Kept, d.States, d.FromLine)
+	return err
+}

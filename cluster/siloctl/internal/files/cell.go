@@ -1,0 +1,181 @@
+package files
+
+import (
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// A spreadsheet runs a cell that looks like a formula, and changes one that looks like a number or a date. An apostrophe before
+// it keeps it a text. A text that CSV cannot hold is an apostrophe and a string of JSON.
+const guard = "'"
+
+// needsGuard says whether a text would not come back from a spreadsheet as it is, or would be taken for a guarded one.
+func needsGuard(text string) bool {
+	rest := strings.TrimLeft(text, guard)
+	if rest == "" {
+		return false
+	}
+	first, _ := utf8.DecodeRuneInString(rest)
+	active := strings.ContainsRune("=+-@＝＋－＠0123456789.,($#%", first) || strings.EqualFold(rest, "true") || strings.EqualFold(rest, "false")
+	return active || rest != strings.TrimSpace(rest) || rest != text && first == '"'
+}
+
+func textCell(text string) string {
+	switch {
+	case !utf8.ValidString(text) || strings.ContainsAny(text, "\r\x00"):
+		return guard + string(transcode.AppendText(nil, text))
+	case needsGuard(text):
+		return guard + text
+	}
+	return text
+}
+
+// textOf is the inverse of textCell. It leaves the apostrophe of a text such as 'tis.
+func textOf(cell string) string {
+	rest, guarded := strings.CutPrefix(cell, guard)
+	if guarded && strings.HasPrefix(rest, `"`) {
+		if text, err := transcode.Text([]byte(rest)); err == nil {
+			return text
+		}
+	}
+	if guarded && needsGuard(rest) {
+		return rest
+	}
+	return cell
+}
+
+// exactDigits is how many digits of a number a spreadsheet keeps.
+const exactDigits = 15
+
+// cellOf returns the cell of a value.
+func cellOf(typ string, value []byte) string {
+	text, err := transcode.Text(value)
+	switch isString := err == nil && typ != records.JSON; {
+	case isString && typ == records.Time && '0' <= text[0] && text[0] <= '9':
+		return text
+	case isString:
+		return textCell(text)
+	case isLongNumber(string(value)):
+		return guard + string(value)
+	}
+	return string(value)
+}
+
+func isLongNumber(value string) bool {
+	_, err := strconv.ParseFloat(value, 64)
+	digits, _, _ := strings.Cut(strings.ToLower(value), "e")
+	return err == nil && len(strings.TrimLeft(strings.ReplaceAll(digits, ".", ""), "-0")) > exactDigits
+}
+
+// Spelling says how to read what a cell alone does not tell.
+type Spelling struct {
+	// Dates is "dmy" or "mdy", for 01/02/2026. If it is empty, such a date is refused.
+	Dates string
+	// Zone is that of times without an offset.
+	Zone *time.Location
+
+	semicolons bool // separate the cells, as they do where the comma is the decimal sign
+}
+
+var (
+	integer = regexp.MustCompile(`^\+?(-?)0*(\d+)(?:[.,]00?)?$`)
+	decimal = regexp.MustCompile(`^[+-]?(?:\d+[.,]?\d*|[.,]\d+)(?:[eE][+-]?\d+)?$`)
+	// thousands is a number whose one sign may also separate groups of digits.
+	thousands = regexp.MustCompile(`^[+-]?[1-9]\d{0,2}[.,]\d{3}$`)
+)
+
+// valueOf returns the JSON of a cell. An empty one is the zero value.
+func (s Spelling) valueOf(typ, cell string) ([]byte, error) {
+	if typ == records.Text {
+		return transcode.AppendText(nil, textOf(cell)), nil
+	}
+	if cell = strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(cell), guard)); cell == "" {
+		return []byte(zeros[typ]), nil
+	}
+	switch typ {
+	case records.Integer:
+		if parts := integer.FindStringSubmatch(cell); parts != nil {
+			return []byte(parts[1] + parts[2]), nil
+		}
+		return nil, fmt.Errorf("%.50q is no plain integer: format the column without separators, units and exponents", cell)
+	case records.Number:
+		return s.number(cell)
+	case records.Boolean:
+		if value, ok := booleans[strings.ToLower(cell)]; ok {
+			return strconv.AppendBool(nil, value), nil
+		}
+		return nil, fmt.Errorf("%.50q is neither true nor false", cell)
+	case records.Time:
+		return s.time(cell)
+	}
+	if !json.Valid([]byte(cell)) {
+		return nil, fmt.Errorf("%.50q is no JSON", cell)
+	}
+	return []byte(cell), nil
+}
+
+var (
+	zeros    = map[string]string{records.Integer: "0", records.Number: "0", records.Boolean: "false", records.Time: `"0001-01-01T00:00:00Z"`, records.JSON: "null"}
+	booleans = map[string]bool{"true": true, "yes": true, "y": true, "1": true, "false": false, "no": false, "n": false, "0": false}
+)
+
+func (s Spelling) number(cell string) ([]byte, error) {
+	if cell == "NaN" || strings.TrimPrefix(cell, "-") == "Infinity" {
+		return transcode.AppendText(nil, cell), nil
+	}
+	if !decimal.MatchString(cell) {
+		return nil, fmt.Errorf("%.50q is no plain number: format the column without units, and without separators of thousands", cell)
+	}
+	if thousands.MatchString(cell) && strings.Contains(cell, ",") != s.semicolons {
+		return nil, fmt.Errorf("%q may have decimals or thousands: add a 0 to the decimals, or remove the separator", cell)
+	}
+	x, err := strconv.ParseFloat(strings.Replace(cell, ",", ".", 1), 64)
+	if err != nil {
+		return nil, fmt.Errorf("%.50q is too large for a number", cell)
+	}
+	return strconv.AppendFloat(nil, x, 'g', -1, 64), nil
+}
+
+var (
+	// The layouts of time.Parse. Seconds may have a fraction.
+	dates  = []string{"2006-1-2", "2006/1/2", "2006.1.2", "2.1.2006", "2 Jan 2006", "2 January 2006", "2-Jan-2006", "Jan 2, 2006", "January 2, 2006", "Jan 2 2006", "20060102"}
+	clocks = []string{"", "T15:04:05", "T15:04", " 15:04:05", " 15:04", " 3:04:05 PM", " 3:04 PM"}
+	zones  = []string{"", "Z07:00", "Z0700", "Z07", " Z07:00", " Z0700"}
+	// eitherWay is a date that begins with the day in some countries, and with the month in others.
+	eitherWay = regexp.MustCompile(`^(\d\d?)[/-](\d\d?)[/-](\d{4})\b`)
+	farYear   = regexp.MustCompile(`^[+-]\d{6}`)
+)
+
+func (s Spelling) time(cell string) ([]byte, error) {
+	if farYear.MatchString(cell) { // as export writes it
+		return transcode.AppendText(nil, cell), nil
+	}
+	text := strings.Replace(strings.ToUpper(strings.Join(strings.Fields(cell), " ")), " UTC", "Z", 1)
+	if parts := eitherWay.FindStringSubmatch(text); parts != nil {
+		day, _ := strconv.Atoi(parts[1])
+		month, _ := strconv.Atoi(parts[2])
+		switch {
+		case s.Dates == "mdy", s.Dates == "" && month > 12:
+			day, month = month, day
+		case s.Dates == "" && day <= 12 && day != month:
+			return nil, fmt.Errorf("%.50q may begin with the day or with the month: give --dates dmy or --dates mdy", cell)
+		}
+		text = fmt.Sprintf("%s-%d-%d%s", parts[3], month, day, text[len(parts[0]):])
+	}
+	t, err := time.Parse(time.RFC3339, text)
+	for i := 0; err != nil && i < len(dates)*len(clocks)*len(zones); i++ {
+		t, err = time.ParseInLocation(dates[i%len(dates)]+clocks[i/len(dates)%len(clocks)]+zones[i/len(dates)/len(clocks)], text, s.Zone)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%.50q is no date with a year of four digits: write 2026-12-31 or 2026-12-31 23:59:59+01:00", cell)
+	}
+	return transcode.AppendText(nil, t.UTC().Format(time.RFC3339Nano)), nil
+}
