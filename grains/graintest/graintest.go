@@ -44,8 +44,9 @@ type Cluster struct {
 	logger  *slog.Logger
 	kinds   []grains.Kind
 
-	mu      sync.Mutex // guards devices, their connections, and member.reachable
-	devices []*Device
+	mu       sync.Mutex // guards devices, their connections, member.reachable and operator
+	devices  []*Device
+	operator *cluster.Operator // nil until a test asks for it
 }
 
 type member struct {
@@ -256,9 +257,28 @@ func (c *Cluster) Restart(i int) {
 	require.NotNil(c.t, m.silo)
 }
 
+// Operator returns an operator of the cluster, to test what you do with backups and stored values. It is closed with the cluster.
+func (c *Cluster) Operator() *cluster.Operator {
+	c.t.Helper()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.operator == nil {
+		var err error
+		config := cluster.Config{Silos: c.silos[0].config.Join, Listen: "operator:1", Network: c.network.Messages, Logger: c.logger}
+		c.operator, err = cluster.Operate(c.t.Context(), config, "")
+		require.NoError(c.t, err)
+	}
+	return c.operator
+}
+
 func (c *Cluster) stop() {
 	c.closeDevices()
 	c.Heal()
+	if c.operator != nil {
+		if err := c.operator.Close(); err != nil {
+			c.t.Errorf("closing the operator: %v", err)
+		}
+	}
 	if c.Client != nil {
 		if err := c.Client.Close(); err != nil {
 			c.t.Errorf("closing the client: %v", err)

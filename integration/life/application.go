@@ -53,6 +53,7 @@ func (b build) features() []probe.Feature {
 type world interface {
 	DeadLetters(ctx context.Context, q cluster.DeadLetterQuery) (cluster.DeadLetterPage, error)
 	RetryDeadLetters(ctx context.Context, ids ...string) error
+	Data(ctx context.Context) (*cluster.Data, error)
 	// client returns a client of a build, which stays connected.
 	client(ctx context.Context, b build) (grains.Caller, error)
 	// whole says whether all silos are up and have one build.

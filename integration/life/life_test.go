@@ -84,6 +84,8 @@ func (s *simulation) RetryDeadLetters(ctx context.Context, ids ...string) error 
 	return s.Silo(0).RetryDeadLetters(ctx, ids...)
 }
 
+func (s *simulation) Data(ctx context.Context) (*cluster.Data, error) { return s.Operator().Data(ctx) }
+
 func (s *simulation) client(context.Context, build) (grains.Caller, error) { return s.Cluster, nil }
 
 func (s *simulation) whole() bool { return true }

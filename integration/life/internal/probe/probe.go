@@ -53,6 +53,8 @@ type Site interface {
 	DeadLetters(ctx context.Context, q cluster.DeadLetterQuery) (cluster.DeadLetterPage, error)
 	// RetryDeadLetters retries letters as an operator does.
 	RetryDeadLetters(ctx context.Context, ids ...string) error
+	// Data shows and changes stored values as an operator does.
+	Data(ctx context.Context) (*cluster.Data, error)
 	// Phone returns a device that stays open, and online if it can.
 	Phone(ctx context.Context) (*edge.Node, error)
 	// OnDevice opens the store of a device for the time of f.
