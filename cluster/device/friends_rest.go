@@ -35,7 +35,7 @@ func (v *variable) ended(c *commit.Change, by crdt.Renaming) (delta []byte) {
 	return delta
 }
 
-// restOfSet is for a Set or an RWSet, whose operations must name their elements. It returns one that ends the dots of a delta; nil
+// restOfSet is for a Set or an RWSet, the only types whose operations name their elements. It returns one that ends the dots of a delta; nil
 // if none is due. more says that some dots are left for later.
 //
 // In a Set that operation is a removal. In an RWSet only a missed removal shows, and an addition ends that. Either may be the

@@ -29,6 +29,17 @@ func namesBy(receipts ...[]Receipt) names {
 	return n
 }
 
+// namesBefore returns the names that dots of the ledger have had.
+func namesBefore(receipts []Receipt) names {
+	n := names{}
+	for opening, moves := range namesBy(receipts) {
+		for _, f := range moves {
+			n.add(commit.Actor, opening, commit.Fold{After: f.To, Last: f.To + f.Last - f.After, To: f.After})
+		}
+	}
+	return n
+}
+
 // of calls each with the last names of some dots. Those that have not moved keep theirs.
 func (n names) of(run crdt.Run, each func(crdt.Run)) {
 	for _, f := range n[run.Actor] {
@@ -58,6 +69,19 @@ func (v *variable) renamed(op []byte, by crdt.Renaming) ([]byte, error) {
 		return l.Renamed(op, by)
 	}
 	return op, nil
+}
+
+// observingAlso returns an operation that observes its dots under other names too. A renewed change has the ledger's names of
+// answered changes, which are shown under their old ones until the base has them.
+func (v *variable) observingAlso(op []byte, others names) []byte {
+	both, err := v.renamed(op, func(observed crdt.Run, each func(crdt.Run)) {
+		each(observed)
+		others.of(observed, each)
+	})
+	if err != nil {
+		return op
+	}
+	return both
 }
 
 // byValue says whether preparing an operation again replaces all that it has observed. That of a set names its elements, and

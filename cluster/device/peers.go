@@ -406,14 +406,15 @@ func (r Receipt) leavesOpen(e *entry) bool {
 	return e.own && !e.done && e.Opening.Name == r.Opening && e.Number <= r.Untold
 }
 
-// fate says what the receipts of a base, or those of its statement, know of a change of this principal.
+// fate says what the receipts of a base, or those of its statement, know of a change of this principal. One that they count
+// without telling its answer passes for refused.
 func (m *Machine) fate(v *variable, c *commit.Change) (counted, refused bool) {
 	if m.friends != nil {
 		counted, refused = m.friends.fate(c)
 	}
 	if r := find(v.receipts, c.Opening.Name); r != nil && c.Number <= r.Count {
 		_, listed := r.Refused(c.Number)
-		return true, refused || listed
+		return true, refused || listed || c.Number <= r.Untold
 	}
 	return counted, refused
 }

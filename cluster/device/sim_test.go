@@ -207,8 +207,8 @@ func (w *world) check() {
 		w.require(state.ids == base.ids|logged, "%s shows %b, and has %b and %b", d.name, state.ids, base.ids, logged)
 		w.watch(d, state)
 		wrong := w.wrong(state, false)
-		if wrong == "" || w.aged && (lost&w.applied != 0 || slices.ContainsFunc(v.log, func(e *entry) bool { return e.done })) && logged != 0 {
-			continue // a change that waits may have observed one whose names are lost, or have changed
+		if wrong == "" || w.aged && lost&w.applied != 0 && logged != 0 {
+			continue // a change that waits may have observed one whose names are lost
 		}
 		// It may show twice what somebody has handed in whose receipt it has not heard of.
 		w.require((d.heard || w.copies) && (logged&w.applied != 0 || w.blind && logged != 0), "%s %s", d.name, wrong)
@@ -338,6 +338,12 @@ func TestHistories(t *testing.T) {
 		}
 	}
 	t.Logf("%d histories of %d types with %d changes; in %d a device showed a change twice until its next hand-in", *histories, len(subjects), changes, doubled)
+}
+
+// The removal gets the ledger's name of the addition, which has its answer and is not in the base yet.
+func TestARenewedRemovalKeepsItsElementHidden(t *testing.T) {
+	_, err := run(19645, slices.Concat(plain(), drafted()), mutation{})
+	require.NoError(t, err)
 }
 
 func TestMutationsAreCaught(t *testing.T) {

@@ -65,3 +65,20 @@ func TestMergedReceiptsKnowWhatTheyLack(t *testing.T) {
 		require.Equal(t, n > all[0].Untold, told, "change %d", n)
 	}
 }
+
+func TestAReceiptWithAGapKeepsTheRefusalsInIt(t *testing.T) {
+	denied := func(n uint64) commit.Refusal { return commit.Refusal{First: n, Last: n, Cause: commit.CauseDenied} }
+	all := []Receipt{{Receipt: commit.Receipt{Count: 6, Refusals: []commit.Refusal{denied(1), denied(5)}}}}
+	merge(&all, Receipt{Receipt: commit.Receipt{Count: 9, Refusals: []commit.Refusal{denied(1), denied(8)}}, Untold: 6})
+	require.Equal(t, []commit.Refusal{denied(1), denied(5), denied(8)}, all[0].Refusals)
+	require.Zero(t, all[0].Untold)
+}
+
+func TestAnUntoldChangeDoesNotShowTheRestOfItsGroup(t *testing.T) {
+	v := &variable{receipts: []Receipt{{Opening: 7, Receipt: commit.Receipt{Count: 3}, Untold: 2}}}
+	for number, want := range map[uint64]bool{2: true, 3: false} {
+		counted, refused := New(Config{}).fate(v, &commit.Change{Opening: commit.Opening{Name: 7}, Number: number})
+		require.True(t, counted)
+		require.Equal(t, want, refused)
+	}
+}

@@ -125,8 +125,14 @@ func (m *Machine) apart(v *variable) wire.Copyable {
 		return v.shown
 	}
 	v.shown, v.rows = v.baseState().Clone(), map[crdt.Actor][]byte{}
+	shownAs := namesBefore(v.answered)
 	for _, e := range v.log {
-		v.join(m.nextEffect(v, e))
+		both := *e
+		if e.own && len(shownAs) > 0 {
+			both.Op = v.observingAlso(e.Op, shownAs)
+		}
+		v.join(m.nextEffect(v, &both))
+		e.found = both.found
 	}
 	if v.ofFriends > 0 {
 		m.friends.layer(v)
@@ -198,6 +204,9 @@ func merge(receipts *[]Receipt, r Receipt) bool {
 	if r.Untold > sum.Count {
 		sum.Untold = r.Untold
 	}
+	// Merge takes the other receipt to be whole from its first refusal on.
+	known := min(r.Untold, sum.Count)
+	r.Refusals = slices.DeleteFunc(slices.Clone(r.Refusals), func(f commit.Refusal) bool { return f.Last <= known })
 	before := sum.Refusals
 	sum.Merge(r.Receipt)
 	if len(before) > 0 && sum.Refusals[0].First > before[0].First { // Merge has dropped the oldest
