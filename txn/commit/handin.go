@@ -48,6 +48,9 @@ type deviceTimes struct {
 	skipped int64 // the sum of the steps that were not believed
 }
 
+// believed returns a time without the steps that were not believed.
+func (t *deviceTimes) believed(now int64) int64 { return now - t.skipped }
+
 func newDevices() devices {
 	return devices{all: newTable[deviceKey, device](), receipts: newTable[receiptKey, receipt](), denied: map[Owner]int{}}
 }
@@ -211,7 +214,7 @@ func (h *handing) answerOf(c *Change) *answering {
 		d.openings = slices.Insert(d.openings, at, opening{name: c.Opening.Name, born: c.Opening.Born})
 	}
 	o := &d.openings[at]
-	o.touched, o.shared = h.Now-h.ledger.devices.times.skipped, o.shared || h.Shared
+	o.touched, o.shared = h.ledger.devices.times.believed(h.Now), o.shared || h.Shared
 	return a
 }
 
@@ -309,7 +312,7 @@ func (h *handing) prune(id uint64, d *device) {
 
 // prunes says whether the oldest of so many openings of a device is forgotten.
 func (h *handing) prunes(id uint64, o opening, of int) bool {
-	needed := id != h.Device || o.born >= h.Open || o.shared && h.Now-h.ledger.devices.times.skipped-o.touched < sharedTime
+	needed := id != h.Device || o.born >= h.Open || o.shared && h.ledger.devices.times.believed(h.Now)-o.touched < sharedTime
 	return of > keptOpenings && (!needed || of > maxOpenings)
 }
 

@@ -39,7 +39,7 @@ func (t *Ties) Last() uint64 {
 type circle struct {
 	members []byte `pb:"1"` // Ties without positions
 	seats   int    `pb:"2"` // how many members it has
-	// It is in the queue of the principal whose group has made it, since that time. Times are in nanoseconds since 1970.
+	// It is in the queue of the principal whose group has made it, since that time. Times are those that the ledger believes.
 	next   Tag   `pb:"3,omitzero,get=DecodeTag"`
 	queued int64 `pb:"4"`
 	used   int64 `pb:"5"` // the time of its last group

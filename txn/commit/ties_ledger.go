@@ -20,7 +20,7 @@ const circlesKind, queuesKind, seatsKind = "martinelli.circles", "martinelli.cir
 const (
 	// maxTied bounds the bytes of the circles of one principal.
 	maxTied = 4 << 20
-	// tiedTime is how long a circle is kept after its last group, at least. It may stay twice as long.
+	// tiedTime is how long a circle is kept after its last group, if there is room. It may stay twice as long.
 	tiedTime = sharedTime
 )
 
@@ -77,15 +77,15 @@ func (h *handing) tie(group []Change, effects []effect) {
 		s.add(next)
 		l.putSeats(m.Variable, s)
 	}
-	c := l.circle(next.circle)
-	if c.used = h.Now; c.queued != 0 {
+	c, now := l.circle(next.circle), l.devices.times.believed(h.Now)
+	if c.used = now; c.queued != 0 {
 		l.putCircle(next.circle, c)
 		return
 	}
 	c.members, c.seats = encoded, len(members)
 	q := l.circleQueue(h.Owner)
-	l.enqueue(&q, next.circle, c, h.Now)
-	l.trim(h.Owner, q, h.Now, maxTied)
+	l.enqueue(&q, next.circle, c, now)
+	l.trim(h.Owner, q, now, maxTied)
 }
 
 // enqueue stores a circle as the last of a queue.
@@ -104,7 +104,7 @@ func (l *Ledger) enqueue(q *circleQueue, hash Tag, c circle, now int64) {
 
 // trim gives up the first circles of a queue that are old or have no room, and stores the queue.
 func (l *Ledger) trim(o Owner, q circleQueue, now int64, room int) {
-	isOld := func(at int64) bool { return max(now-at, at-now) > tiedTime } // a silo's clock may have been far ahead
+	isOld := func(at int64) bool { return now-at > tiedTime }
 	for q.bytes > 0 {
 		hash, c, full := q.first, l.circle(q.first), q.bytes > room
 		if !full && !isOld(c.queued) {
@@ -145,7 +145,7 @@ func (l *Ledger) untie(owners []Owner, now int64) {
 			room = 0
 		}
 		if q := l.circleQueue(o); q.bytes > 0 {
-			l.trim(o, q, now, room)
+			l.trim(o, q, l.devices.times.believed(now), room)
 		}
 	}
 }

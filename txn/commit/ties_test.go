@@ -104,3 +104,13 @@ func TestTiesExpireUnlessTheirGroupIsRepeated(t *testing.T) {
 	circles, queues := c.stored()
 	require.Zero(t, circles+queues)
 }
+
+func TestAWrongClockEndsNoTies(t *testing.T) {
+	c := newDepot(t)
+	c.hand(c.groupOf(0, 1)...)
+	for _, step := range []int64{1000 * sweepTime, -1000 * sweepTime} {
+		c.now += step
+		c.hand(c.groupOf(2, 3)...)
+		require.Len(t, c.tiesOf(0).All, 1)
+	}
+}
