@@ -302,9 +302,9 @@ const handOverTime, closeTime = 2 * time.Second, 30 * time.Second
 // Close ends the node's watches and processes, and lets go of its port and its store. It gives the neighbours up to two seconds
 // to take the last changes. It returns an error if a process or the store hangs for 30 seconds.
 //
-// If Close returns nil, no write is lost with the node. A store keeps all that others may lack, for the next run: call [Node.Drain]
-// if there will be none. A node without a store waits up to 20 seconds until nodes that want them have confirmed its writes, and
-// those that it carries for others. Otherwise the error is [ErrUndelivered], and the node is closed all the same.
+// If Close returns nil, no write that the node has made, forwarded or taken over is lost with it. A store keeps all that others may
+// lack, for the next run: call [Node.Drain] if there will be none. A node without a store waits up to 20 seconds until nodes that
+// want those writes have confirmed them. Otherwise the error is [ErrUndelivered], and the node is closed all the same.
 func (n *Node) Close() error { return n.close() }
 
 func (n *Node) shutDown() error {
