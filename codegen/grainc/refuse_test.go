@@ -363,7 +363,7 @@ type s struct{
 			"//grains:readonly is a plain comment to grainc: write //grain:readonly",
 			"/*grain:readonly*/ is a plain comment to grainc: write //grain:readonly",
 			"//grain:readOnly is a plain comment to grainc: write //grain:readonly",
-			"//grain:foo is not known: the words are readonly, reentrant, oneway, idempotent, reminder, durable, version, kind, idle, worker, place, subscribe, timeout, tries, indexed, was",
+			"//grain:foo is not known: the words are readonly, reentrant, oneway, idempotent, reminder, durable, version, kind, idle, worker, place, group, subscribe, timeout, tries, indexed, was",
 			"//grain:one-way is not known: did you mean //grain:oneway?",
 			"// grain:idempotent is a plain comment to grainc: write //grain:idempotent",
 			"//Grain:Version 3 is a plain comment to grainc: write //grain:version 3",

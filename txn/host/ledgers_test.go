@@ -243,3 +243,16 @@ func TestASiloServesTheEntriesOfClients(t *testing.T) {
 		require.Equal(t, link.LeaderInDoubt, serve(d).Status)
 	})
 }
+
+func TestASiloDoesNotGuessTheLedgerOfAnUnknownKind(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		o := newOffice(t)
+		o.Kinds = map[string]wire.Kind{}
+		_, err := o.routerOf([]commit.Read{{Key: o.keyIn(1)}})
+		require.ErrorIs(t, err, wire.ErrNotExecuted)
+		o.Kinds["k"] = wire.Kind{}
+		_, err = o.routerOf([]commit.Read{{Key: o.keyIn(1)}})
+		require.NoError(t, err)
+	})
+}

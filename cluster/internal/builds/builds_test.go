@@ -119,3 +119,14 @@ func TestOlderVersionsAreSetbacks(t *testing.T) {
 	require.Len(t, k.Beside("b", table, oneWay, nil), 1)
 	require.Empty(t, k.Beside("a", table, oneWay, nil))
 }
+
+// A silo of an earlier release is in no record, and shows no grouping.
+func TestAGroupingMustBeThatWhichMembersShow(t *testing.T) {
+	t.Parallel()
+	grouped, s := buildOf(0, "int64"), wide.Schemas[till]
+	s.Group = wire.ByWholeKey
+	grouped.Schemas[till] = s
+	table := &view.Table{Members: []view.Member{{Kinds: []string{till}}}}
+	require.Empty(t, wide.Regroups(table))
+	require.Len(t, grouped.Regroups(table), 1)
+}

@@ -100,10 +100,11 @@ func TestGroupsAreRestoredIntoOtherLedgers(t *testing.T) {
 		for _, tenant := range tenantsOf(12) {
 			require.NoError(t, GetWallet(r, User{tenant, "ada"}).Buy(r.ctx, 1))
 		}
-		next := r.restored(5)
+		next := r.restored(5, only(false, "tenants.Stock")) // the silo that divides the ledger lacks a kind
+		require.NoError(t, next.restart(0, func(c *silo.Config) { c.Grains = Grains() }))
 		for _, tenant := range tenantsOf(12) {
-			require.NoError(t, GetWallet(next, User{tenant, "ada"}).Buy(r.ctx, 1))
-			require.EqualValues(t, -2, must(GetStock(next, Item{1, tenant}).Add(r.ctx, 0)))
+			require.NoError(t, GetWallet(next.silos[0], User{tenant, "ada"}).Buy(r.ctx, 1))
+			require.EqualValues(t, -2, must(GetStock(next.silos[0], Item{1, tenant}).Add(r.ctx, 0)))
 		}
 	})
 }

@@ -118,11 +118,13 @@ func only(listed bool, names string) (kinds []grains.Kind) {
 }
 
 // restored starts a cluster of one silo from a backup.
-func (r *rig) restored(ledgers int) *rig {
+func (r *rig) restored(ledgers int, kinds []grains.Kind) *rig {
 	backup, dir := r.t.TempDir(), r.t.TempDir()
 	must(r.operator.Backup(r.ctx, backup, cluster.BackupOptions{}))
 	must(cluster.RestoreBackup(backup, dir))
-	return start(r.t, 1, func(_ int, c *silo.Config) { c.Join, c.DataDir, c.Memory, c.Ledgers = "", dir, nil, ledgers })
+	return start(r.t, 1, func(_ int, c *silo.Config) {
+		c.Join, c.DataDir, c.Memory, c.Ledgers, c.Grains = "", dir, nil, ledgers, kinds
+	})
 }
 
 func must[T any](v T, err error) T {

@@ -94,7 +94,7 @@ func (s *Restore) Seeds(cluster string) (map[int]*consensus.Seed, error) {
 	if err != nil {
 		return nil, fmt.Errorf("silo: founding a cluster from a backup: %w", err)
 	}
-	return s.split(ledger), nil
+	return s.split(ledger)
 }
 
 // Client numbers begin the ids of blocks and calls. A restore leaves out SkippedClients of them, which the old cluster may give

@@ -1,9 +1,11 @@
 package restore
 
 import (
+	"fmt"
 	"io"
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/internal/builds"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -11,7 +13,7 @@ import (
 )
 
 // split divides the ledger of a backup, and returns what each ledger begins with, by number.
-func (s *Restore) split(ledger *commit.Ledger) map[int]*consensus.Seed {
+func (s *Restore) split(ledger *commit.Ledger) (map[int]*consensus.Seed, error) {
 	seed := func(l *commit.Ledger) *consensus.Seed {
 		return &consensus.Seed{Position: l.Pos(), State: func(w io.Writer) error {
 			snapshot := l.Snapshot()
@@ -21,14 +23,18 @@ func (s *Restore) split(ledger *commit.Ledger) map[int]*consensus.Seed {
 	}
 	seeds := map[int]*consensus.Seed{}
 	if s.Layout.Count > 0 {
-		of := s.ledgerOfStates(ledger)
+		known, err := builds.Read(ledger.Get)
+		if err != nil {
+			return nil, fmt.Errorf("silo: founding a cluster from a backup: %w", err)
+		}
+		of := s.ledgerOfStates(ledger, known)
 		for number := 1; number <= s.Layout.Count; number++ {
 			seeds[number] = seed(ledger.Part(number, of))
 		}
 		ledger.Shed(of)
 	}
 	seeds[0] = seed(ledger)
-	return seeds
+	return seeds, nil
 }
 
 // ledgerOfStates returns the function that says to which ledger each state of a single ledger belongs. A key does not tell a
@@ -36,7 +42,7 @@ func (s *Restore) split(ledger *commit.Ledger) map[int]*consensus.Seed {
 //
 // Of a field that this build does not declare, the first byte of a value tells. If all values are empty, the field stays in
 // ledger 0. It reads the same in either ledger, and a stale copy in another would get into backups.
-func (s *Restore) ledgerOfStates(ledger *commit.Ledger) func(commit.StateKey) int {
+func (s *Restore) ledgerOfStates(ledger *commit.Ledger, known builds.Known) func(commit.StateKey) int {
 	type field struct {
 		kind   string
 		number uint32
@@ -51,7 +57,11 @@ func (s *Restore) ledgerOfStates(ledger *commit.Ledger) func(commit.StateKey) in
 			moves[field{kind, w.Key.State}] = true
 		}
 	})
+	groupings := map[string]wire.Grouping{} // by the backup, because only other silos may have a kind
 	for name := range stored {
+		if ran := known.Ran(name); len(ran) > 0 {
+			groupings[name] = ran[0].Group
+		}
 		if k := s.Kinds[name].Grain(); k != nil {
 			grain := new(wire.Core).NewGrain()
 			k.New(grain)
@@ -65,7 +75,7 @@ func (s *Restore) ledgerOfStates(ledger *commit.Ledger) func(commit.StateKey) in
 		if !moves[field{key.Grain.Kind(), key.State}] {
 			return 0
 		}
-		return s.Layout.OfSlot(view.SlotIn(key.Grain, s.Kinds[key.Grain.Kind()].Grouping()))
+		return s.Layout.OfSlot(view.SlotIn(key.Grain, groupings[key.Grain.Kind()]))
 	}
 }
 
