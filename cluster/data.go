@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/internal/builds"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
@@ -183,6 +185,7 @@ func (g *getting) load(ctx context.Context, l records.Load) bool {
 const recordsTimeout = time.Minute
 
 // ask asks the silo at an address if there is one, and then one silo after the other. It begins again for a while if none can answer.
+// It does not repeat a put that may have arrived.
 func (d *Data) ask(ctx context.Context, order, about, first string, r records.Request) (reply records.Reply, err error) {
 	request, err := json.Marshal(r)
 	if err != nil {
@@ -199,7 +202,12 @@ func (d *Data) ask(ctx context.Context, order, about, first string, r records.Re
 			if next = next[1:]; addr == "" || slices.Contains(asked, addr) {
 				continue
 			}
-			switch reply = d.askOne(ctx, addr, request); {
+			switch reply, err = d.askOne(ctx, addr, request); {
+			case err != nil && r.Put != nil && !errors.Is(err, actor.ErrNotExecuted):
+				d.forgetSilos()
+				return records.Reply{Puts: slices.Repeat([]records.Done{{Unknown: true, Detail: err.Error()}}, len(r.Put.Records))}, nil
+			case err != nil:
+				reply.Detail = err.Error()
 			case reply.Status == link.AdminOK:
 				return reply, nil
 			case reply.Status == link.AdminDenied:
@@ -216,17 +224,20 @@ func (d *Data) ask(ctx context.Context, order, about, first string, r records.Re
 	}
 }
 
-func (d *Data) askOne(ctx context.Context, addr string, request []byte) (reply records.Reply) {
+func (d *Data) askOne(ctx context.Context, addr string, request []byte) (reply records.Reply, err error) {
 	ctx, cancel := context.WithTimeout(ctx, recordsTimeout)
 	defer cancel()
 	b, err := d.operator.node.Request(ctx, addr, link.ServiceRecords, request)
 	if err == nil {
 		err = json.Unmarshal(b, &reply)
 	}
-	if err != nil {
-		return records.Reply{Detail: err.Error()}
-	}
-	return reply
+	return reply, err
+}
+
+func (d *Data) forgetSilos() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.silos = nil
 }
 
 // silosUp returns the silos that have answered last. It asks anew if that has led nowhere.

@@ -19,7 +19,7 @@ type (
 	//	Version   uint32          // of the type; 0 in a record that is put: the present one
 	//	Tag       string          // names the stored value of a state
 	//	Value     json.RawMessage
-	//	Problem   string          // why there is no Value
+	//	Problem   string          // why there is no Value, or what that leaves out
 	//	Encoded   []byte          // the stored bytes then
 	Record = records.Record
 
@@ -91,26 +91,28 @@ func storedState(p *records.Part) StoredState {
 	return StoredState{p.Name, string(p.Is), p.Version(), p.Columns()}
 }
 
-// Check says why a record cannot be put. It asks no silo, so it knows nothing of the silos' limits.
-func (c Catalog) Check(r Record) error {
-	_, err := c.named(r)
-	return err
+// Checked is a record that can be put. It has the whole names of its kind and its state.
+type Checked struct {
+	Record Record
+	// Lacks is the path of a part that its JSON leaves out, such as "value.address.town". Such a record can only make a state.
+	Lacks string
 }
 
-// named returns a record that can be put, with the whole names of its kind and state.
-func (c Catalog) named(r Record) (Record, error) {
+// Check says why a record cannot be put. It asks no silo, so it knows nothing of the silos' limits.
+func (c Catalog) Check(r Record) (Checked, error) {
 	if r.Is != "" && r.Is != string(wire.IsTxnState) && r.Is != string(wire.IsState) {
-		return r, fmt.Errorf("the record is a %.50s, and only a txn.State or a grains.State can be put", r.Is)
+		return Checked{}, fmt.Errorf("the record is a %.50s, and only a txn.State or a grains.State can be put", r.Is)
 	}
 	k, err := c.kinds.Find(r.Kind)
 	if err != nil {
-		return r, err
+		return Checked{}, err
 	}
 	e, err := k.Encode(r)
-	if err == nil {
-		r.Kind, r.State = k.Schema.Name, e.Part.Name
+	if err != nil {
+		return Checked{}, err
 	}
-	return r, err
+	r.Kind, r.State, r.Problem, r.Encoded = k.Schema.Name, e.Part.Name, "", nil
+	return Checked{r, e.Lacks}, nil
 }
 
 // BackupData is what a backup holds, as JSON. All of it is of one moment.

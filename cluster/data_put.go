@@ -8,6 +8,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // Absent is the [Record.Tag] of a state that is not stored.
@@ -41,13 +42,13 @@ type PutResult struct {
 // value that replaces another must have all fields of its structs. The silo logs the order with the operator's name.
 //
 // A txn.State changes as by an atomic block. A grains.State changes in a turn of its grain, which then leaves memory and loses
-// what it has not saved. The error is [ErrChanged] if another value is stored. After a *Refused with ErrNotNow the state may have
-// changed: put the same record again.
-func (d *Data) Put(ctx context.Context, r Record) (PutResult, error) {
+// what it has not saved. The error is [ErrChanged] if the tag is another, also if the value is this one. After a
+// grains.ErrUnknown the state may have changed: get it again. After any other error it has not.
+func (d *Data) Put(ctx context.Context, r Record, o PutOptions) (PutResult, error) {
 	if r.Tag == "" {
 		return PutResult{}, errors.New("cluster: put: the record has no tag: get the state first")
 	}
-	results, err := d.putAll(ctx, records.Rule{}, []Record{r})
+	results, err := d.putAll(ctx, o.rule(true), []Record{r})
 	if wrong, ok := errors.AsType[*RecordError](err); ok {
 		err = fmt.Errorf("cluster: put %s/%s: %w", r.Kind, r.Key, wrong.Err)
 	}
@@ -60,10 +61,18 @@ func (d *Data) Put(ctx context.Context, r Record) (PutResult, error) {
 	return results[0], err
 }
 
-// ImportOptions are the options of [Data.Import].
-type ImportOptions struct {
-	// Overwrite replaces states whatever their tags are.
+// PutOptions say which states a record may take the place of, beside that of its tag.
+type PutOptions struct {
+	// Create makes a state that is not stored, although the record has the tag of a value.
+	Create bool
+	// Overwrite makes or replaces a state whatever its tag is.
 	Overwrite bool
+	// DropUnknown replaces a value that has fields which the silo's schema lacks. Those are lost.
+	DropUnknown bool
+}
+
+func (o PutOptions) rule(strict bool) records.Rule {
+	return records.Rule{Create: o.Create, Overwrite: o.Overwrite, DropUnknown: o.DropUnknown, Strict: strict}
 }
 
 // RecordError says why one record cannot be stored.
@@ -75,13 +84,13 @@ type RecordError struct {
 func (e *RecordError) Error() string { return fmt.Sprintf("cluster: record %d: %v", e.Index, e.Err) }
 func (e *RecordError) Unwrap() error { return e.Err }
 
-// Import is Put for many records, each by itself. It makes each state that is not stored, whatever the tag. A state that has
-// another value than the tag names is [Kept], which is no error. So importing the same records again changes nothing.
+// Import is Put for many records, each by itself. A record without a tag makes a state that is not stored. A state that has the
+// record's value is [Unchanged], whatever the tag. One that has another than the tag names is [Kept], which is no error.
 //
 // The results are in the order of the records. After an error, the records without an Outcome may be stored or not. A
 // [*RecordError] names the first one that was refused.
-func (d *Data) Import(ctx context.Context, all []Record, o ImportOptions) ([]PutResult, error) {
-	return d.putAll(ctx, records.Rule{Create: true, Overwrite: o.Overwrite}, all)
+func (d *Data) Import(ctx context.Context, all []Record, o PutOptions) ([]PutResult, error) {
+	return d.putAll(ctx, o.rule(false), all)
 }
 
 // putBytes is about how much JSON one request has.
@@ -91,10 +100,11 @@ const putBytes = 4 << 20
 func (d *Data) putAll(ctx context.Context, rule records.Rule, all []Record) ([]PutResult, error) {
 	named, results := make([]Record, len(all)), make([]PutResult, len(all))
 	for i, r := range all {
-		var err error
-		if named[i], err = d.named(r); err != nil {
+		checked, err := d.Check(r)
+		if err != nil {
 			return results, &RecordError{i, err}
 		}
+		named[i] = checked.Record
 	}
 	for from := 0; from < len(all); {
 		var batch []int
@@ -117,6 +127,9 @@ func (d *Data) putBatch(ctx context.Context, rule records.Rule, all []Record, ba
 	var refused *RecordError
 	for left, began, round := map[string][]int{"": batch}, time.Now(), 0; ; round++ {
 		next, detail := map[string][]int{}, ""
+		if round == 1 { // the first may have waited for a silo that hangs
+			began = time.Now()
+		}
 		for addr, indexes := range left {
 			order := &records.Put{Rule: rule}
 			for _, i := range indexes {
@@ -133,7 +146,12 @@ func (d *Data) putBatch(ctx context.Context, rule records.Rule, all []Record, ba
 				switch i := indexes[at]; {
 				case done.Outcome != "":
 					results[i] = PutResult{done.Outcome, done.Tag}
+				case done.Refusal == "" && done.Unknown && rule.Strict:
+					return &RecordError{i, fmt.Errorf("%w: get the state to see whether it has changed (%s)", wire.ErrUnknown, done.Detail)}
 				case done.Refusal == "":
+					if done.Unknown && !rule.Overwrite && all[i].Tag != "" && all[i].Tag != Absent {
+						all[i].Tag = records.Doubted
+					}
 					next[done.Elsewhere], detail = append(next[done.Elsewhere], i), done.Detail
 				case refused == nil || i < refused.Index:
 					refused = &RecordError{i, errors.New(done.Refusal)}

@@ -54,6 +54,7 @@ type dataOptions struct {
 	kinds      []string
 	state, tag string
 	version    uint
+	rule       cluster.PutOptions
 	exportOptions
 	importOptions
 }
@@ -270,11 +271,12 @@ func printRecords(to io.Writer, all []cluster.Record) {
 		if r.Tag != "" {
 			title += ", tag " + r.Tag
 		}
-		value := escapedJSON(string(r.Value))
-		if r.Problem != "" {
-			value = printable(r.Problem) + ". --json has its bytes"
+		if fmt.Fprintln(to, printable(title)); r.Value != nil {
+			fmt.Fprintf(to, "  %s\n", escapedJSON(string(r.Value)))
 		}
-		fmt.Fprintf(to, "%s\n  %s\n", printable(title), value)
+		if r.Problem != "" {
+			fmt.Fprintf(to, "  %s. --json has its bytes\n", printable(r.Problem))
+		}
 	}
 }
 
@@ -291,9 +293,14 @@ func escapedJSON(json string) string {
 	return b.String()
 }
 
+func dropFlag(f *flag.FlagSet, o *dataOptions) {
+	f.BoolVar(&o.rule.DropUnknown, "drop-unknown", false, "replace a value although it has fields that the silo's schema lacks, which are then lost")
+}
+
 func putFlags(f *flag.FlagSet, o *dataOptions) {
 	stateFlag(f, o)
 	f.StringVar(&o.tag, "if", "", "the `tag` that siloctl get has shown, or "+cluster.Absent+" to make a state that is not stored")
+	dropFlag(f, o)
 	f.UintVar(&o.version, "version", 0, "the `number` of the version that the JSON has (default: that of the stored value)")
 }
 
@@ -318,7 +325,7 @@ func put(ctx context.Context, r *dataRun) error {
 			return err
 		}
 	}
-	result, err := d.Put(ctx, record)
+	result, err := d.Put(ctx, record, r.rule)
 	if err != nil {
 		return err
 	}

@@ -83,7 +83,10 @@ func TestExportAndImport(t *testing.T) {
 		require.Contains(t, siloctl(exitUsage, "import", sheet), "give --kind")
 		require.Contains(t, siloctl(exitUnhealthy, "import", sheet, "--kind", "Account"), `line 5: value: "x" is no plain integer`)
 		requireBalance(t, s, "ada", 0)
-		edit(";x", ";30")
+		edit("=cy;x", "ada;30")
+		require.Contains(t, siloctl(exitUnhealthy, "import", sheet, "--kind", "Account"), `line 5: line 3 has the key "ada" too`)
+		edit("ada;30", "=cy;30")
+		require.Contains(t, siloctl(exitUnhealthy, "import", sheet, "--kind", "Account", "--from-line", "9"), "no record from line 9 on")
 		require.Contains(t, siloctl(exitHealthy, "import", sheet, "--kind", "Account", "--from-line", "4"), "2 states: 2 created")
 		require.Contains(t, siloctl(exitHealthy, "import", sheet, "--kind", "Account"), "1 created, 0 replaced, 2 unchanged")
 
@@ -94,7 +97,7 @@ func TestExportAndImport(t *testing.T) {
 		_, err := bank.GetAccount(s, "bob").Deposit(t.Context(), 1)
 		require.NoError(t, err)
 		edit(",10,", ",11,", ",20,", ",25,")
-		require.Regexp(t, `(?s)1 replaced, 1 unchanged, 1 kept.*lines \[4\]`, siloctl(exitUnhealthy, "import", sheet, "--kind", "Account"))
+		require.Regexp(t, `(?s)line 4 is kept: the state of "bob".*1 replaced, 1 unchanged, 1 kept`, siloctl(exitUnhealthy, "import", sheet, "--kind", "Account"))
 		requireBalance(t, s, "ada", 11)
 		requireBalance(t, s, "bob", 21)
 
@@ -108,7 +111,15 @@ func TestExportAndImport(t *testing.T) {
 
 		other, siloctl := bankWith(t)
 		require.Contains(t, siloctl(exitUnhealthy, "import", lines), "line 4: ")
-		require.Contains(t, siloctl(exitHealthy, "import", lines, "--skip-others"), "3 created")
+		require.Regexp(t, `(?s)--create makes it.*0 created.*3 kept`, siloctl(exitUnhealthy, "import", lines, "--skip-others"))
+		require.Contains(t, siloctl(exitHealthy, "import", lines, "--skip-others", "--create"), "3 created")
 		requireBalance(t, other, "=cy", 30)
+
+		moved := `{"kind":"old.Purse","key":"dan","tag":"t1","value":4}` + "\n"
+		require.NoError(t, os.WriteFile(lines, []byte(moved+`{"kind":"Account","key":"eve","value":5}`), 0o600))
+		require.Contains(t, siloctl(exitUnhealthy, "import", lines, "--kind", "Account"), "line 2: --kind is for a file of one kind")
+		require.NoError(t, os.WriteFile(lines, []byte(moved), 0o600))
+		require.Contains(t, siloctl(exitHealthy, "import", lines, "--kind", "Account"), "1 created")
+		require.Contains(t, siloctl(exitUsage, "export", filepath.Join(dir, "all.XLSX")), "no workbook")
 	})
 }

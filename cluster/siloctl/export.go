@@ -39,7 +39,7 @@ func exportFlags(f *flag.FlagSet, o *dataOptions) {
 // exported is what export prints as JSON.
 type exported struct {
 	Records  int      `json:"records"`
-	Encoded  int      `json:"encoded"` // of those, how many have bytes in place of JSON
+	Encoded  int      `json:"encoded"` // of those, how many have no JSON, or JSON that leaves something out
 	Position uint64   `json:"position"`
 	Missing  []string `json:"missing,omitempty"` // kinds
 }
@@ -50,6 +50,8 @@ func export(ctx context.Context, r *dataRun) error {
 		r.format = "csv"
 	}
 	switch {
+	case slices.Contains([]string{".xlsx", ".xls", ".ods"}, strings.ToLower(filepath.Ext(name))):
+		return misuse("export writes no workbook: name a .csv file, which spreadsheets open")
 	case r.format != "" && r.format != "jsonl" && r.format != "csv":
 		return misuse(fmt.Sprintf("--format %.50q is neither jsonl nor csv", r.format))
 	case (r.format == "csv" || r.state != "") && len(r.kinds) != 1:
@@ -82,7 +84,7 @@ func (r *dataRun) reportExport(to io.Writer, done exported, err error) error {
 		_, err = fmt.Fprintf(to, "exported %d records, as of position %d of the ledger\n", done.Records, done.Position)
 	}
 	if done.Encoded > 0 {
-		fmt.Fprintf(r.stderr, "siloctl: warning: %d of them have their bytes in place of JSON. Each says why, under \"problem\"\n", done.Encoded)
+		fmt.Fprintf(r.stderr, "siloctl: warning: %d of them have no JSON, or JSON that leaves out stored fields. In JSON Lines, each has its bytes, and says why under \"problem\"\n", done.Encoded)
 	}
 	if err == nil && len(done.Missing) > 0 {
 		err = fmt.Errorf("the saved states and journals of %s are missing, because Config.States keeps them outside of the ledger. siloctl get shows them", strings.Join(done.Missing, ", "))

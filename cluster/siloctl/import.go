@@ -11,6 +11,8 @@ import (
 	"os"
 	"time"
 
+	"github.com/zeebo/xxh3"
+
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/siloctl/internal/files"
 )
@@ -18,26 +20,29 @@ import (
 const importHelp = `FILE has JSON Lines as siloctl export writes them, or CSV for one state of one --kind. The command checks the whole
 file first, and names the line of an error. Then it stores each txn.State and grains.State by itself, as put does:
 
-  not stored                       it is created
-  stored with the file's value     it is unchanged
-  stored with the line's tag       it is replaced: nobody has changed it since the export
-  stored with any other value      it is kept, and the exit code is 1. --overwrite replaces it
+  not stored, and no tag in the line   it is created
+  not stored, but a tag in the line    it is kept so: it was cleared, or this is another cluster. --create makes it
+  stored with the file's value         it is unchanged
+  stored with the line's tag           it is replaced
+  stored with any other value          it is kept. --overwrite replaces it
 
-After an interruption, give --from-line as the command has said. Without it, states that the application has
-cleared meanwhile come back. CSV may have commas, semicolons or tabs, a title above the header, and columns in any order.
+The exit code is 1 if a state was kept. After an interruption, give --from-line as the command has said.
+CSV may have commas, semicolons or tabs, a title above the header, and columns in any order.
 `
 
 type importOptions struct {
-	kind, encoding               string
-	spelling                     files.Spelling
-	fromLine                     int
-	overwrite, check, skipOthers bool
+	kind, encoding    string
+	spelling          files.Spelling
+	fromLine          int
+	check, skipOthers bool
 }
 
 func importFlags(f *flag.FlagSet, o *dataOptions) {
 	f.StringVar(&o.kind, "kind", "", "store the states under the kind of this `name`; CSV requires it")
 	f.StringVar(&o.state, "state", "", "the `name` of the field that CSV has, if the kind has several")
-	f.BoolVar(&o.overwrite, "overwrite", false, "replace states that have changed, or that have no tag in the file")
+	f.BoolVar(&o.rule.Create, "create", false, "make states that are not stored, although their lines have tags")
+	f.BoolVar(&o.rule.Overwrite, "overwrite", false, "make or replace states whatever their tags are")
+	dropFlag(f, o)
 	f.BoolVar(&o.check, "check", false, "only check the file")
 	f.BoolVar(&o.skipOthers, "skip-others", false, "leave out events, reminders, durable calls, variables and runs, which cannot be imported")
 	f.IntVar(&o.fromLine, "from-line", 1, "leave out the lines before this `number`")
@@ -45,6 +50,12 @@ func importFlags(f *flag.FlagSet, o *dataOptions) {
 	f.Func("dates", "the `order` in a date such as 01/02/2026: dmy or mdy", func(order string) error {
 		if o.spelling.Dates = order; order != "dmy" && order != "mdy" {
 			return errors.New("it is neither dmy nor mdy")
+		}
+		return nil
+	})
+	f.Func("decimal", "the decimal `sign` in a number such as 1.500: . or , (default: . between commas, and , between semicolons)", func(sign string) error {
+		if o.spelling.Decimal = sign; sign != "." && sign != "," {
+			return errors.New("it is neither a point nor a comma")
 		}
 		return nil
 	})
@@ -94,6 +105,13 @@ func importFile(ctx context.Context, r *dataRun) (err error) {
 	if in.to, err = r.open(ctx); err != nil {
 		return err
 	}
+	if in.kind != "" {
+		k, err := in.to.Kind(in.kind)
+		if err != nil {
+			return err
+		}
+		in.kind = k.Name
+	}
 	if err := in.checkAll(ctx); err != nil {
 		return fmt.Errorf("%s: %w. Nothing was stored", r.words[0], err)
 	}
@@ -120,9 +138,22 @@ func (in *importing) explain(err error) error {
 	case err != nil:
 		return fmt.Errorf("%s: %w. Go on with --from-line %d", in.words[0], err, d.FromLine)
 	case d.Kept > 0:
-		return fmt.Errorf("%d states were kept, because the cluster has another value than the file's tag names. The first are in the lines %v. Export them again, or give --overwrite", d.Kept, d.KeptLines)
+		return fmt.Errorf("%d states were kept as they are. Export them again, or give the flag that their lines name", d.Kept)
 	}
 	return nil
+}
+
+// noteKept names one of the first states that are kept.
+func (in *importing) noteKept(row files.Row, result cluster.PutResult) {
+	if len(in.done.KeptLines) == keptLinesShown {
+		return
+	}
+	why := "has another value than the line's tag names; --overwrite replaces it"
+	if result.Tag == cluster.Absent {
+		why = "is not stored, although the line has a tag; --create makes it"
+	}
+	in.done.KeptLines = append(in.done.KeptLines, row.Line)
+	fmt.Fprintf(in.stderr, "siloctl: line %d is kept: the state of %.100q %s\n", row.Line, row.Key, why)
 }
 
 // rows reads the file from its beginning.
@@ -169,7 +200,9 @@ func (in *importing) each(ctx context.Context, f func(files.Row) error) error {
 		if from = cmp.Or(from, row.Kind); in.kind != "" && row.Kind != from {
 			return &files.LineError{Line: row.Line, Err: fmt.Errorf("--kind is for a file of one kind, and this has %.100q and %.100q", from, row.Kind)}
 		}
-		row.Kind = cmp.Or(in.kind, row.Kind)
+		if err := in.move(&row.Record); err != nil {
+			return &files.LineError{Line: row.Line, Err: err}
+		}
 		if err := f(row); err != nil {
 			return err
 		}
@@ -177,15 +210,50 @@ func (in *importing) each(ctx context.Context, f func(files.Row) error) error {
 	return nil
 }
 
+// move gives a record the kind of --kind. The tags and versions of another kind mean nothing there.
+func (in *importing) move(r *cluster.Record) error {
+	from := r.Kind
+	if r.Kind = cmp.Or(in.kind, from); r.Kind == from || from == "" {
+		return nil
+	}
+	source, err := in.to.Kind(from)
+	if source.Name == in.kind {
+		return nil
+	}
+	if r.Tag = ""; err != nil { // a kind that the cluster does not know counts as an earlier name of this one
+		return nil
+	}
+	state, err := in.to.State(from, r.State)
+	if err == nil && r.Version != 0 && r.Version != state.Version {
+		err = fmt.Errorf("the value has version %d of %s, and only its version %d can go to another kind: wait for siloctl migrations, and export again", r.Version, from, state.Version)
+	}
+	r.Version = 0
+	return err
+}
+
 func (in *importing) checkAll(ctx context.Context) error {
-	return in.each(ctx, func(row files.Row) error {
-		if err := in.to.Check(row.Record); err != nil {
+	lines, warned := map[xxh3.Uint128]int{}, false // by state
+	err := in.each(ctx, func(row files.Row) error {
+		checked, err := in.to.Check(row.Record)
+		state := xxh3.HashString128(checked.Record.Kind + " " + checked.Record.State + " " + row.Key)
+		if err == nil && lines[state] != 0 {
+			err = fmt.Errorf("line %d has the key %.100q too: remove one of them", lines[state], row.Key)
+		}
+		if err != nil {
 			return &files.LineError{Line: row.Line, Err: err}
+		}
+		if lines[state] = row.Line; checked.Lacks != "" && !warned {
+			warned = true
+			fmt.Fprintf(in.stderr, "siloctl: warning: line %d lacks %s. A new state gets zero there, and a stored one is not replaced\n", row.Line, printable(checked.Lacks))
 		}
 		in.done.States++
 		in.tell("%d states are checked", in.done.States)
 		return nil
 	})
+	if err == nil && in.done.States+in.done.Skipped == 0 {
+		return fmt.Errorf("it has no record from line %d on", in.fromLine)
+	}
+	return err
 }
 
 func (in *importing) storeAll(ctx context.Context) error {
@@ -212,7 +280,7 @@ func (in *importing) store(ctx context.Context, rows []files.Row) error {
 	for i, row := range rows {
 		all[i] = row.Record
 	}
-	results, err := in.to.Import(ctx, all, cluster.ImportOptions{Overwrite: in.overwrite})
+	results, err := in.to.Import(ctx, all, in.rule)
 	d, whole := &in.done, true
 	counts := map[cluster.PutOutcome]*int{cluster.Created: &d.Created, cluster.Replaced: &d.Replaced, cluster.Unchanged: &d.Unchanged, cluster.Kept: &d.Kept}
 	for i, result := range results {
@@ -223,8 +291,8 @@ func (in *importing) store(ctx context.Context, rows []files.Row) error {
 		if count != nil {
 			*count++
 		}
-		if result.Outcome == cluster.Kept && len(d.KeptLines) < keptLinesShown {
-			d.KeptLines = append(d.KeptLines, rows[i].Line)
+		if result.Outcome == cluster.Kept {
+			in.noteKept(rows[i], result)
 		}
 	}
 	if wrong, ok := errors.AsType[*cluster.RecordError](err); ok {

@@ -48,7 +48,7 @@ type Service struct {
 	mu       sync.Mutex
 	stranded []link.Migration
 
-	hung    sync.Map     // of the commit.StateKey of each record whose migration has not returned
+	hung    sync.Map     // of the key of each record whose migration has not returned
 	running atomic.Int64 // how many they are
 }
 
@@ -157,9 +157,14 @@ func (s *Service) Examine(f *wire.Findings) {
 // mostHung bounds the migrations that have not returned. It is more than a batch.
 const mostHung = 256
 
+// Migrate is migrate for a value that is not stored yet.
+func (s *Service) Migrate(ctx context.Context, f func() ([]byte, error)) ([]byte, error) {
+	return s.migrate(ctx, &f, f)
+}
+
 // migrate runs a migration of the application for one record, and gives it up after stepTime. Each try of a migration that
 // hangs would leave a goroutine behind, so the record is not tried again before it has returned.
-func (s *Service) migrate(ctx context.Context, key commit.StateKey, f func() ([]byte, error)) ([]byte, error) {
+func (s *Service) migrate(ctx context.Context, key any, f func() ([]byte, error)) ([]byte, error) {
 	if s.running.Load() >= mostHung {
 		return nil, fmt.Errorf("it was not tried, because the migrations of %d other values have not returned", mostHung)
 	}

@@ -150,12 +150,21 @@ func (c *Catalog) Find(name string) (*Kind, error) {
 	}
 	switch len(found) {
 	case 0:
-		return nil, fmt.Errorf("no grain, variable or saga is called %.100q. siloctl list shows all whose generated code has a schema: %w", name, wire.ErrNoSuchKind)
+		return nil, noSuchKind(name)
 	case 1:
 		return found[0], nil
 	}
 	return nil, fmt.Errorf("%q may be %s: give the whole name", name, strings.Join(names, " or "))
 }
+
+// noSuchKind is a wire.ErrNoSuchKind.
+type noSuchKind string
+
+func (n noSuchKind) Error() string {
+	return fmt.Sprintf("no grain, variable or saga is called %.100q. siloctl list shows all whose generated code has a schema", string(n))
+}
+
+func (noSuchKind) Unwrap() error { return wire.ErrNoSuchKind }
 
 func (k *Kind) part(is func(*Part) bool) *Part {
 	if at := slices.IndexFunc(k.Parts, is); at >= 0 {
@@ -169,9 +178,13 @@ func (k *Kind) States() []*Part {
 	return slices.DeleteFunc(slices.Clone(k.Parts), func(p *Part) bool { return !schema.IsState(p.PartSchema) })
 }
 
-// State returns a state of the present schema, by a name that it has or had, in any case. A kind with one state needs no name.
+// State returns a state of the present schema, by a name that it has or had, in any case. A kind with one state beside its
+// journals needs no name.
 func (k *Kind) State(name string) (*Part, error) {
 	present := slices.DeleteFunc(k.States(), func(p *Part) bool { _, has := k.Schema.Part(p.PartSchema); return !has })
+	if states := slices.DeleteFunc(slices.Clone(present), func(p *Part) bool { return p.Is == wire.IsJournal }); name == "" && len(states) == 1 {
+		return states[0], nil
+	}
 	var names []string
 	var like *Part
 	for _, p := range present {
@@ -189,7 +202,7 @@ func (k *Kind) State(name string) (*Part, error) {
 	case len(names) == 0:
 		return nil, fmt.Errorf("%s %s has no txn.State and no grains.State", k.Schema.Is, k.Schema.Name)
 	case name == "":
-		return nil, fmt.Errorf("%s has several states: name one of %s", k.Schema.Name, strings.Join(names, ", "))
+		return nil, fmt.Errorf("%s has several states: name one of %s with --state", k.Schema.Name, strings.Join(names, ", "))
 	}
 	return nil, fmt.Errorf("%s has no state %.100q: name one of %s", k.Schema.Name, name, strings.Join(names, ", "))
 }

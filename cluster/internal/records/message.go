@@ -69,6 +69,7 @@ type Done struct {
 	Outcome   Outcome `json:"outcome,omitempty"`
 	Tag       string  `json:"tag,omitempty"` // of what is stored now
 	Refusal   string  `json:"refusal,omitempty"`
+	Unknown   bool    `json:"unknown,omitempty"` // it may have been stored
 	Elsewhere string  `json:"elsewhere,omitempty"`
 	Detail    string  `json:"detail,omitempty"`
 }

@@ -16,7 +16,7 @@ const mostJSON = 64 << 20
 type Encoded struct {
 	Part  *Part
 	Value []byte
-	// Lacks is the first field that the JSON has left out, which is zero in Value; "" if it has all.
+	// Lacks is the path of a part that the JSON has left out, which is zero in Value; "" if it has all.
 	Lacks string
 }
 
@@ -42,30 +42,9 @@ func (k *Kind) Encode(r Record) (e Encoded, err error) {
 	}
 	t := p.types[version]
 	if e.Value, err = t.FromJSON([]byte{}, r.Value, transcode.Options{MaxSize: mostJSON, MaxDepth: 4000}); err == nil {
-		e.Lacks = lacks(t, r.Value)
+		e.Lacks = lacks(t, r.Value, "value")
 	}
 	return e, err
-}
-
-// lacks returns the path of a field that valid JSON of a struct leaves out.
-func lacks(t *transcode.Type, value []byte) string {
-	if t.Class != transcode.Struct {
-		return ""
-	}
-	given := map[int][]byte{}
-	_ = transcode.Members(value, func(name string, value []byte) error { // null has none
-		given[t.FieldIndex(name)] = value
-		return nil
-	})
-	for at, f := range t.Fields {
-		if given[at] == nil {
-			return f.Name
-		}
-		if inner := lacks(f.Type, given[at]); inner != "" {
-			return f.Name + "." + inner
-		}
-	}
-	return ""
 }
 
 // Outcome says what has become of a record that was put.
@@ -81,21 +60,38 @@ const (
 
 // Rule says which stored values a record may take the place of, beside that of its tag.
 type Rule struct {
-	Create    bool `json:"create,omitempty"`    // none, whatever the tag
-	Overwrite bool `json:"overwrite,omitempty"` // any
+	Create      bool `json:"create,omitempty"`       // none, whatever the tag
+	Overwrite   bool `json:"overwrite,omitempty"`    // any, or none
+	DropUnknown bool `json:"drop_unknown,omitempty"` // one with fields that the schema lacks
+	// Strict keeps the record's own value too, if the tag names another. Somebody else has made the same change then.
+	Strict bool `json:"strict,omitempty"`
 }
+
+// Doubted is the tag of a record that may have been stored already. It replaces nothing: the value of its first tag may be back.
+const Doubted = "doubted"
+
+var (
+	errDoubted = errors.New("a silo has failed while it was stored, and the cluster has another value. It may have been stored and changed again: look at it")
+	errDrops   = errors.New("the stored value has fields that this silo's schema lacks, and they would be lost. Wait until all silos have the newest build. If the application has removed them, give --drop-unknown")
+)
 
 // Judge says what becomes of a value that was made from that of a tag. found says that a value is stored.
 func (r Rule) Judge(e Encoded, read string, stored []byte, found bool) (Outcome, error) {
+	named := found && read == TagOf(stored) || !found && (read == Absent || read == "")
 	switch {
-	case !found && (read == Absent || r.Create):
-		return Created, nil
-	case found && e.Part.same(stored, e.Value):
+	case found && (named || !r.Strict) && e.Part.same(stored, e.Value):
 		return Unchanged, nil
-	case !found || TagOf(stored) != read && !r.Overwrite:
+	case read == Doubted:
+		return "", errDoubted
+	case !found && (named || r.Create || r.Overwrite):
+		return Created, nil
+	case !named && !r.Overwrite:
 		return Kept, nil
 	case e.Lacks != "":
-		return "", fmt.Errorf("the value lacks %s, which would become zero: give all fields to replace a value", e.Lacks)
+		return "", fmt.Errorf("the JSON lacks %s, which would become zero: give all of it to replace a value", e.Lacks)
+	}
+	if _, leftOut, _ := e.Part.checkedJSON(stored); leftOut && !r.DropUnknown { // one that cannot be read may be repaired
+		return "", errDrops
 	}
 	return Replaced, nil
 }

@@ -74,3 +74,48 @@ func TestThePiecesOfAVariableAreJoined(t *testing.T) {
 	}
 	require.Equal(t, []string{"b=19", "c=4", "d=72", "a=32"}, got)
 }
+
+// orders has a state with a list of lines, which have some of the fields item and count.
+func orders(fields int) *Kind {
+	line := []wire.FieldSchema{{Number: 1, Name: "Item", Type: "string"}, {Number: 2, Name: "Count", Type: "int64"}}
+	return kindOf("a.Order", wire.IsGrain, wire.PartSchema{Is: wire.IsTxnState, Number: 1, Name: "s", Types: []string{"S"}}, map[string]wire.TypeSchema{
+		"S":     {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Lines", Type: "lines"}, {Number: 2, Name: "Gifts", Type: "gifts"}}},
+		"lines": {Class: "slice", Of: []string{"Line"}},
+		"gifts": {Class: "map", Of: []string{"string", "maybe"}},
+		"maybe": {Class: "pointer", Of: []string{"Line"}},
+		"Line":  {Class: "struct", Fields: line[:fields]},
+	})
+}
+
+func TestWhatJSONLacksIsFoundAtAnyDepth(t *testing.T) {
+	t.Parallel()
+	for value, want := range map[string]string{
+		` {"lines":[{"item":"a","count":1}],"gifts":{"x":null}}`: "",
+		`{"lines":null,"gifts":null}`:                            "",
+		`{"lines":[]}`:                                           "value.gifts",
+		`{"lines":[{"item":"a"}],"gifts":{}}`:                    "value.lines.0.count",
+		`{"lines":[{"item":"a","count":null}],"gifts":{}}`:       "value.lines.0.count",
+		`{"lines":[],"gifts":{"x":{"count":1}}}`:                 "value.gifts.x.item",
+	} {
+		e, err := orders(2).Encode(Record{Value: []byte(value)})
+		require.NoError(t, err)
+		require.Equal(t, want, e.Lacks, value)
+	}
+}
+
+func TestFieldsOfAnotherBuildAreNotLostUnasked(t *testing.T) {
+	t.Parallel()
+	stored, err := orders(2).Encode(Record{Value: []byte(`{"lines":[{"item":"a","count":1}]}`)})
+	require.NoError(t, err)
+	e, err := orders(1).Encode(Record{Value: []byte(`{"lines":[{"item":"b"}],"gifts":{}}`)})
+	require.NoError(t, err)
+	shown := e.Part.show(Record{}, stored.Value)
+	require.JSONEq(t, `{"lines":[{"item":"a"}],"gifts":{}}`, string(shown.Value))
+	require.Equal(t, stored.Value, shown.Encoded)
+
+	_, err = Rule{Overwrite: true}.Judge(e, TagOf(stored.Value), stored.Value, true)
+	require.ErrorIs(t, err, errDrops)
+	outcome, err := Rule{DropUnknown: true}.Judge(e, TagOf(stored.Value), stored.Value, true)
+	require.NoError(t, err)
+	require.Equal(t, Replaced, outcome)
+}

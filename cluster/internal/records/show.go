@@ -75,20 +75,28 @@ func unknown(r Record, state string, stored []byte) []Record {
 // show gives a record a value, in the version in which that is stored.
 func (p *Part) show(r Record, value []byte) Record {
 	r.Version = wire.VersionOf(value)
-	shown, err := p.toJSON(value)
+	shown, leftOut, err := p.checkedJSON(value)
+	if leftOut {
+		r.Problem, r.Encoded = "the JSON leaves out stored fields that the schema lacks", value
+	}
 	return r.with(shown, err, value)
 }
 
 func (p *Part) toJSON(value []byte) ([]byte, error) {
+	shown, _, err := p.checkedJSON(value)
+	return shown, err
+}
+
+// checkedJSON also says whether the value has fields that the schema lacks.
+func (p *Part) checkedJSON(value []byte) (shown []byte, leftOut bool, err error) {
 	version := wire.VersionOf(value)
 	if p == nil || p.types[version] == nil {
-		return nil, errNoSchema
+		return nil, false, errNoSchema
 	}
-	shown, err := p.types[version].ToJSON(nil, value)
-	if err == nil && p.hasMaps {
+	if shown, leftOut, err = p.types[version].ToJSONChecked(value); err == nil && p.hasMaps {
 		shown = sorted(p.types[version], shown)
 	}
-	return shown, err
+	return shown, leftOut, err
 }
 
 func (p *Part) showEvents(r Record, segment []byte) (all []Record) {

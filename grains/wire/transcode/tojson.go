@@ -17,20 +17,36 @@ func (t *Type) ToJSON(dst, encoded []byte) ([]byte, error) {
 
 // ToJSONUpTo is ToJSON for bytes that are not trusted: two of them can stand for a large struct of zeros. It fails with a
 // wire.ErrTooLarge soon after the result has more than maxSize bytes.
-func (t *Type) ToJSONUpTo(dst, encoded []byte, maxSize int) (_ []byte, err error) {
+func (t *Type) ToJSONUpTo(dst, encoded []byte, maxSize int) ([]byte, error) {
+	d := decoder{out: dst, maxSize: maxSize}
+	if err := d.stored(t, encoded); err != nil {
+		return dst, err
+	}
+	return d.out, nil
+}
+
+// ToJSONChecked is ToJSON, and says whether it has left out a field that a struct does not have.
+func (t *Type) ToJSONChecked(encoded []byte) (json []byte, leftOut bool, err error) {
+	d := decoder{maxSize: math.MaxInt}
+	err = d.stored(t, encoded)
+	return d.out, d.leftOut, err
+}
+
+// stored decodes a value as a kind stores it.
+func (d *decoder) stored(t *Type, encoded []byte) (err error) {
 	switch {
 	case t.bare:
 		encoded = wire.PutBytes(nil, encoded)
 	case t.version > 1:
 		if encoded, err = t.layer().Decode(encoded); err != nil {
-			return dst, damaged(err.Error())
+			return damaged(err.Error())
 		}
 	}
-	d := decoder{out: dst, maxSize: maxSize, joinable: len(encoded) + 64<<10}
+	d.joinable = len(encoded) + 64<<10
 	if err := d.alone(t, encoded); err != nil {
-		return dst, err
+		return err
 	}
-	return d.out, nil
+	return nil
 }
 
 // decoder reads an encoding and appends its JSON.
@@ -39,6 +55,7 @@ type decoder struct {
 	depth, maxSize int
 	// joinable is how many more bytes may be copied to join messages that come in parts.
 	joinable int
+	leftOut  bool
 }
 
 func damaged(reason string) *Error {
@@ -144,7 +161,7 @@ func (d *decoder) wrapped(number uint32, t *Type, message []byte) *Error {
 
 func (d *decoder) fields(t *Type, message []byte) *Error {
 	spans := append(make([]span, 0, 8), make([]span, len(t.Fields))...)
-	if err := t.locate(message, spans); err != nil {
+	if err := d.locate(t, message, spans); err != nil {
 		return err
 	}
 	d.write("{")
@@ -173,23 +190,25 @@ func (d *decoder) fields(t *Type, message []byte) *Error {
 }
 
 // locate finds each field in a message, from its first occurrence to its last.
-func (t *Type) locate(message []byte, spans []span) *Error {
+func (d *decoder) locate(t *Type, message []byte, spans []span) *Error {
 	var f wire.Field
 	for at, n := 0, 0; at < len(message); {
 		var err error
 		if at, err = f.Read(message, at); err != nil {
 			return damaged(err.Error())
 		}
+		known := t.Class != Struct
 		for range t.Fields { // from the previous one on, because most writers keep the order
 			if t.Fields[n].Number == uint32(f.Number) {
 				if !spans[n].present {
 					spans[n] = span{from: f.Offset, present: true}
 				}
-				spans[n].to = at
+				spans[n].to, known = at, true
 				break
 			}
 			n = (n + 1) % len(t.Fields)
 		}
+		d.leftOut = d.leftOut || !known
 	}
 	return nil
 }

@@ -53,6 +53,10 @@ func inEachLayout(t *testing.T, test func(*testing.T, *rig, *cluster.Data)) {
 	}
 }
 
+func (r *rig) put(d *cluster.Data, record cluster.Record) (cluster.PutResult, error) {
+	return d.Put(r.ctx, record, cluster.PutOptions{})
+}
+
 func collect(records iter.Seq2[cluster.Record, error]) (all []cluster.Record) {
 	for r, err := range records {
 		all = append(all, must(r, err))
@@ -170,12 +174,12 @@ func TestAnActiveGrainSeesWhatIsPut(t *testing.T) {
 		r.fill()
 		wallet, member := GetWallet(r, User{"acme", "ada"}), GetMember(r, "ada")
 		cents, profile := collect(d.Get(r.ctx, "Wallet", "acme,ada"))[0], collect(d.Get(r.ctx, "Member", "ada"))[0]
-		require.Equal(t, cluster.Unchanged, must(d.Put(r.ctx, profile)).Outcome, "JSON has all of it")
+		require.Equal(t, cluster.Unchanged, must(r.put(d, profile)).Outcome, "JSON has all of it")
 		require.NoError(t, member.Set(r.ctx, ada), "a load at the provider has not made the grain's version stale")
 
 		cents.Value, profile.Value = []byte("100"), []byte(strings.Replace(adaJSON, "Zürich", "Bern", 1))
-		require.Equal(t, cluster.Replaced, must(d.Put(r.ctx, cents)).Outcome)
-		require.Equal(t, cluster.Replaced, must(d.Put(r.ctx, profile)).Outcome)
+		require.Equal(t, cluster.Replaced, must(r.put(d, cents)).Outcome)
+		require.Equal(t, cluster.Replaced, must(r.put(d, profile)).Outcome)
 		moved := ada
 		moved.Address.Town = "Bern"
 		require.EqualValues(t, 101, must(wallet.Add(r.ctx, 1)))
@@ -183,21 +187,23 @@ func TestAnActiveGrainSeesWhatIsPut(t *testing.T) {
 		require.Equal(t, 2, strings.Count(r.log.String(), "an operator puts a state"))
 		require.Regexp(t, `grain=tenants.Wallet/acme,ada state=cents was=`+cents.Tag+` .*principal=`, r.log.String())
 
+		_, err := r.put(d, profile)
+		require.ErrorIs(t, err, cluster.ErrChanged, "somebody else may have made the same change")
 		profile.Value = []byte(adaJSON)
 		for _, stale := range []cluster.Record{cents, profile, {Kind: "Wallet", Key: "acme,zero", Tag: cluster.Absent, Value: []byte("1")},
 			{Kind: "Member", Key: "gone", State: "profile", Tag: profile.Tag, Value: []byte(adaJSON)}} {
-			_, err := d.Put(r.ctx, stale)
+			_, err := r.put(d, stale)
 			require.ErrorIs(t, err, cluster.ErrChanged)
 		}
 		require.EqualValues(t, 101, must(wallet.Add(r.ctx, 0)))
 		require.Equal(t, moved, must(member.Get(r.ctx)))
 
 		require.Zero(t, must(GetMember(r, "new").Get(r.ctx)))
-		made := must(d.Put(r.ctx, cluster.Record{Kind: "Member", Key: "new", State: "profile", Tag: cluster.Absent, Value: []byte(`{"name":"Bo"}`)}))
+		made := must(r.put(d, cluster.Record{Kind: "Member", Key: "new", State: "profile", Tag: cluster.Absent, Value: []byte(`{"name":"Bo"}`)}))
 		require.Equal(t, cluster.Created, made.Outcome)
 		require.Equal(t, "Bo", must(GetMember(r, "new").Get(r.ctx)).Name)
-		_, err := d.Put(r.ctx, cluster.Record{Kind: "Member", Key: "new", State: "profile", Tag: made.Tag, Value: []byte(`{"name":"Bob"}`)})
-		require.ErrorContains(t, err, "the value lacks points")
+		_, err = r.put(d, cluster.Record{Kind: "Member", Key: "new", State: "profile", Tag: made.Tag, Value: []byte(`{"name":"Bob"}`)})
+		require.ErrorContains(t, err, "the JSON lacks value.points")
 	})
 }
 
@@ -217,7 +223,7 @@ func TestPutsAndBlocksLoseNoUpdate(t *testing.T) {
 			record := collect(d.Get(r.ctx, "Wallet", "acme,ada"))[0]
 			require.NoError(t, json.Unmarshal(record.Value, &cents))
 			record.Value = fmt.Append(nil, cents+1000)
-			if _, err := d.Put(r.ctx, record); err == nil {
+			if _, err := r.put(d, record); err == nil {
 				done++
 			} else {
 				require.ErrorIs(t, err, cluster.ErrChanged)
@@ -235,7 +241,7 @@ func TestWhatCannotBePutIsRefused(t *testing.T) {
 		long := func(n int) string { return strings.Repeat("x", n) }
 		for why, record := range map[string]cluster.Record{
 			"expected":                   {Kind: "Shop", Value: []byte("true")},
-			"several states":             {Kind: "Member", Value: []byte("{}")},
+			"has no state":               {Kind: "Member", State: "nick", Value: []byte("{}")},
 			"is a journal":               {Kind: "Member", State: "visits", Value: []byte("{}")},
 			"has no txn.State":           {Kind: "likes", Value: []byte("[]")},
 			"no decimal number":          {Kind: "Note", Key: "007", Value: []byte("{}")},
@@ -244,7 +250,7 @@ func TestWhatCannotBePutIsRefused(t *testing.T) {
 			"the limit is 65536 (Config": {Kind: "Note", Key: "7", Value: []byte(`{"lines":["` + long(64<<10) + `"]}`)},
 		} {
 			record.Tag = cluster.Absent
-			_, err := d.Put(r.ctx, record)
+			_, err := r.put(d, record)
 			require.ErrorContains(t, err, why)
 		}
 		require.NotContains(t, r.log.String(), "an operator puts")
@@ -255,10 +261,30 @@ func TestAnOldVersionIsMigratedWhenItIsPut(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		r := start(t, 1, func(int, *silo.Config) {})
 		d := must(r.operator.Data(r.ctx))
-		must(d.Put(r.ctx, cluster.Record{Kind: "Note", Key: "7", Version: 1, Tag: cluster.Absent, Value: []byte(`{"body":"hello"}`)}))
+		must(r.put(d, cluster.Record{Kind: "Note", Key: "7", Version: 1, Tag: cluster.Absent, Value: []byte(`{"body":"hello"}`)}))
 		require.Equal(t, []string{"hello"}, must(GetNote(r, 7).Lines(r.ctx)))
 		stored := collect(d.Get(r.ctx, "Note", "7"))[0]
 		require.Equal(t, `2 {"lines":["hello"]}`, fmt.Sprintf("%d %s", stored.Version, stored.Value))
+	})
+}
+
+func TestAMigrationThatPanicsRefusesItsRecord(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		r := start(t, 1, func(int, *silo.Config) {})
+		_, err := r.put(must(r.operator.Data(r.ctx)), cluster.Record{Kind: "Note", Key: "7", Version: 1, Tag: cluster.Absent, Value: []byte(`{"body":"panic"}`)})
+		require.ErrorContains(t, err, "panicked")
+	})
+}
+
+func TestTheLaterOfTwoRecordsOfAStateIsPutLater(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		r := start(t, 1, func(int, *silo.Config) {})
+		var all []cluster.Record
+		for i := range 50 {
+			all = append(all, cluster.Record{Kind: []string{"Shop", "tenants.Shop"}[i%2], Key: "acme", Value: fmt.Append(nil, i)})
+		}
+		must(must(r.operator.Data(r.ctx)).Import(r.ctx, all, cluster.PutOptions{Overwrite: true}))
+		require.EqualValues(t, 49, must(GetShop(r, "acme").Earn(r.ctx, 0)))
 	})
 }
 
@@ -270,7 +296,7 @@ func TestADroppedKindIsStillShown(t *testing.T) {
 		d := must(r.operator.Data(r.ctx))
 		record := collect(d.Get(r.ctx, "Wallet", "acme,ada"))[0]
 		require.Equal(t, "-7", string(record.Value))
-		_, err := d.Put(r.ctx, record)
+		_, err := r.put(d, record)
 		require.ErrorContains(t, err, "no silo hosts")
 	})
 }
@@ -323,12 +349,13 @@ func TestAnImportGoesOnWhileASiloDies(t *testing.T) {
 			}
 			return counts
 		}
-		require.Equal(t, map[cluster.PutOutcome]int{cluster.Created: 100}, count(d.Import(r.ctx, all[:100], cluster.ImportOptions{})))
+		require.Equal(t, map[cluster.PutOutcome]int{cluster.Created: 100}, count(d.Import(r.ctx, all[:100], cluster.PutOptions{})))
+		require.GreaterOrEqual(t, strings.Count(r.log.String(), "an operator puts a state"), 100, "no line is left out")
 		must(GetShop(r, "0").Earn(r.ctx, 5))
 		r.network.Kill(address(0))
-		require.Equal(t, map[cluster.PutOutcome]int{cluster.Created: 500, cluster.Unchanged: 99, cluster.Kept: 1}, count(d.Import(r.ctx, all, cluster.ImportOptions{})))
+		require.Equal(t, map[cluster.PutOutcome]int{cluster.Created: 500, cluster.Unchanged: 99, cluster.Kept: 1}, count(d.Import(r.ctx, all, cluster.PutOptions{})))
 		require.EqualValues(t, 5, must(GetShop(r, "0").Earn(r.ctx, 0)))
-		require.Equal(t, map[cluster.PutOutcome]int{cluster.Replaced: 1, cluster.Unchanged: 599}, count(d.Import(r.ctx, all, cluster.ImportOptions{Overwrite: true})))
+		require.Equal(t, map[cluster.PutOutcome]int{cluster.Replaced: 1, cluster.Unchanged: 599}, count(d.Import(r.ctx, all, cluster.PutOptions{Overwrite: true})))
 		for i := range 300 {
 			require.EqualValues(t, i, must(GetShop(r, fmt.Sprint(i)).Earn(r.ctx, 0)))
 			require.EqualValues(t, i, must(GetMember(r, fmt.Sprint(i)).Get(r.ctx)).Points)

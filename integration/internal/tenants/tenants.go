@@ -178,7 +178,12 @@ type TextV1 struct{ Body string }
 type Text struct{ Lines []string }
 
 //grain:migrate
-func toLines(old TextV1) Text { return Text{[]string{old.Body}} }
+func toLines(old TextV1) Text {
+	if old.Body == "panic" {
+		panic("as the test has asked")
+	}
+	return Text{[]string{old.Body}}
+}
 
 type note struct {
 	grains.Implements[Note]

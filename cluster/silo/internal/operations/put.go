@@ -11,6 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
 	"github.com/martinelli-go/martinelli/cluster/internal/schema"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/sparse"
 	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -20,6 +21,9 @@ import (
 
 // putsAtOnce is how many records of a request are under way together. A database has few connections, which calls need too.
 const putsAtOnce = 32
+
+// notStored are the errors after which a write has not happened.
+var notStored = []error{wire.ErrNotExecuted, wire.ErrAborted, wire.ErrFenced, blocks.ErrStale, state.ErrFenced, state.ErrChanged}
 
 // putting is one request of an operator to replace states.
 type putting struct {
@@ -49,7 +53,9 @@ func (s *Admin) putAll(ctx context.Context, from actor.Peer, order records.Put) 
 		to := targets[r.Kind]
 		running.Go(func() (err error) {
 			if all[i], err = p.put(ctx, to, r); err != nil {
+				tried := all[i].Outcome == records.Created || all[i].Outcome == records.Replaced
 				all[i] = failure(err)
+				all[i].Unknown = tried && !slices.ContainsFunc(notStored, func(sure error) bool { return errors.Is(err, sure) })
 			}
 			return nil
 		})
@@ -74,7 +80,7 @@ func (p putting) put(ctx context.Context, to *target, r records.Record) (done re
 		return done, to.err
 	}
 	id := wire.NewID(r.Kind, r.Key)
-	e, err := p.encode(to, id, r)
+	e, err := p.encode(ctx, to, id, r)
 	if err != nil {
 		return done, refusal{err}
 	}
@@ -92,7 +98,7 @@ func (p putting) put(ctx context.Context, to *target, r records.Record) (done re
 		}
 		before := done.Tag
 		done.Tag = records.TagOf(e.Value)
-		p.Self.Log.Info("an operator puts a state", "grain", id.String(), "state", e.Part.Name, "was", before, "tag", done.Tag,
+		p.Self.Log.InfoContext(sparse.Always(ctx), "an operator puts a state", "grain", id.String(), "state", e.Part.Name, "was", before, "tag", done.Tag,
 			"from", p.from.Addr, "principal", p.from.Principal)
 		return e.Value, nil
 	}
@@ -105,7 +111,7 @@ func (p putting) put(ctx context.Context, to *target, r records.Record) (done re
 }
 
 // encode passes a value through the application's own codec. So it gets the present version, and a way back if that has one.
-func (p putting) encode(to *target, id wire.ID, r records.Record) (e records.Encoded, err error) {
+func (p putting) encode(ctx context.Context, to *target, id wire.ID, r records.Record) (e records.Encoded, err error) {
 	if err := grainhost.CheckKey(id, p.Hosts.Grains.MaxKey); err != nil {
 		return e, err
 	}
@@ -113,13 +119,10 @@ func (p putting) encode(to *target, id wire.ID, r records.Record) (e records.Enc
 		return e, err
 	}
 	store := to.stores[slices.IndexFunc(to.stores, func(s wire.Store) bool { return s.Number == e.Part.Number })]
-	if e.Value, err = store.Convert(e.Value, e.Part.Version()); err != nil {
-		return e, err
-	}
-	if e.Value = append([]byte{}, e.Value...); len(e.Value) > p.Hosts.MaxMessage {
-		return e, fmt.Errorf("the value has %d bytes, and the limit is %d (Config.MaxMessage): %w", len(e.Value), p.Hosts.MaxMessage, wire.ErrTooLarge)
-	}
-	return e, nil
+	given, version := e.Value, e.Part.Version()
+	converted, err := p.Backfill.Migrate(ctx, func() ([]byte, error) { return store.Convert(given, version) })
+	e.Value = append([]byte{}, converted...)
+	return e, err
 }
 
 // putTransactional writes like a block. So a block that has read the old value fails, and its grain loads the new one.

@@ -34,8 +34,16 @@ func New(to slog.Handler) *Handler {
 	return &Handler{to, &seenLines{lines: map[string]int{}}}
 }
 
+type always struct{}
+
+// Always returns a context whose lines are never left out. It is for what only operators can cause.
+func Always(ctx context.Context) context.Context { return context.WithValue(ctx, always{}, true) }
+
 // Handle implements slog.Handler.
 func (s *Handler) Handle(ctx context.Context, r slog.Record) error {
+	if ctx.Value(always{}) != nil {
+		return s.Handler.Handle(ctx, r)
+	}
 	text := r.Message
 	s.seen.mu.Lock()
 	if s.seen.lines[text] == 0 && len(s.seen.lines) >= sparseTexts {

@@ -4,9 +4,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
@@ -17,15 +19,14 @@ import (
 // it keeps it a text. A text that CSV cannot hold is an apostrophe and a string of JSON.
 const guard = "'"
 
+// namedMonth begins a text such as "March 1" or "SEPT2".
+var namedMonth = regexp.MustCompile(`(?i)^(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*[-./, ]*\d`)
+
 // needsGuard says whether a text would not come back from a spreadsheet as it is, or would be taken for a guarded one.
 func needsGuard(text string) bool {
-	rest := strings.TrimLeft(text, guard)
-	if rest == "" {
-		return false
-	}
-	first, _ := utf8.DecodeRuneInString(rest)
-	active := strings.ContainsRune("=+-@＝＋－＠0123456789.,($#%", first) || strings.EqualFold(rest, "true") || strings.EqualFold(rest, "false")
-	return active || rest != strings.TrimSpace(rest) || rest != text && first == '"'
+	first, _ := utf8.DecodeRuneInString(text)
+	isValue := unicode.In(first, unicode.Nd, unicode.Sc) || namedMonth.MatchString(text) || strings.EqualFold(text, "true") || strings.EqualFold(text, "false")
+	return isValue || strings.ContainsRune(guard+"=+-@＝＋－＠.,(#%", first) || text != strings.TrimSpace(text)
 }
 
 func textCell(text string) string {
@@ -38,18 +39,16 @@ func textCell(text string) string {
 	return text
 }
 
-// textOf is the inverse of textCell. It leaves the apostrophe of a text such as 'tis.
-func textOf(cell string) string {
+// textOf is the inverse of textCell. The apostrophe of 'tis may be a part of the text, or be left from a text that was edited.
+func textOf(cell string) (string, error) {
 	rest, guarded := strings.CutPrefix(cell, guard)
-	if guarded && strings.HasPrefix(rest, `"`) {
-		if text, err := transcode.Text([]byte(rest)); err == nil {
-			return text
-		}
+	if !guarded || needsGuard(rest) {
+		return rest, nil
 	}
-	if guarded && needsGuard(rest) {
-		return rest
+	if text, err := transcode.Text([]byte(rest)); err == nil && rest[0] == '"' {
+		return text, nil
 	}
-	return cell
+	return cell, fmt.Errorf("%.50q begins with an apostrophe: write two if it is a part of the text, or else none", cell)
 }
 
 // exactDigits is how many digits of a number a spreadsheet keeps.
@@ -81,8 +80,8 @@ type Spelling struct {
 	Dates string
 	// Zone is that of times without an offset.
 	Zone *time.Location
-
-	semicolons bool // separate the cells, as they do where the comma is the decimal sign
+	// Decimal is "." or ",", for 1.500. If it is empty, commas between the cells stand for the first, and semicolons for the second.
+	Decimal string
 }
 
 var (
@@ -95,7 +94,8 @@ var (
 // valueOf returns the JSON of a cell. An empty one is the zero value.
 func (s Spelling) valueOf(typ, cell string) ([]byte, error) {
 	if typ == records.Text {
-		return transcode.AppendText(nil, textOf(cell)), nil
+		text, err := textOf(cell)
+		return transcode.AppendText(nil, text), err
 	}
 	if cell = strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(cell), guard)); cell == "" {
 		return []byte(zeros[typ]), nil
@@ -117,7 +117,7 @@ func (s Spelling) valueOf(typ, cell string) ([]byte, error) {
 		return s.time(cell)
 	}
 	if !json.Valid([]byte(cell)) {
-		return nil, fmt.Errorf("%.50q is no JSON", cell)
+		return nil, fmt.Errorf(`%.50q is no JSON. A list is ["a","b"], a map {"a":1}, and a text has quotes`, cell)
 	}
 	return []byte(cell), nil
 }
@@ -134,8 +134,8 @@ func (s Spelling) number(cell string) ([]byte, error) {
 	if !decimal.MatchString(cell) {
 		return nil, fmt.Errorf("%.50q is no plain number: format the column without units, and without separators of thousands", cell)
 	}
-	if thousands.MatchString(cell) && strings.Contains(cell, ",") != s.semicolons {
-		return nil, fmt.Errorf("%q may have decimals or thousands: add a 0 to the decimals, or remove the separator", cell)
+	if thousands.MatchString(cell) && (s.Decimal == "" || !strings.Contains(cell, s.Decimal)) {
+		return nil, fmt.Errorf("%q may have decimals or thousands: name the decimal sign with --decimal, or remove the separator", cell)
 	}
 	x, err := strconv.ParseFloat(strings.Replace(cell, ",", ".", 1), 64)
 	if err != nil {
@@ -172,10 +172,31 @@ func (s Spelling) time(cell string) ([]byte, error) {
 	}
 	t, err := time.Parse(time.RFC3339, text)
 	for i := 0; err != nil && i < len(dates)*len(clocks)*len(zones); i++ {
-		t, err = time.ParseInLocation(dates[i%len(dates)]+clocks[i/len(dates)%len(clocks)]+zones[i/len(dates)/len(clocks)], text, s.Zone)
+		zone := zones[i/len(dates)/len(clocks)]
+		if t, err = time.Parse(dates[i%len(dates)]+clocks[i/len(dates)%len(clocks)]+zone, text); err == nil && zone == "" {
+			moments := s.moments(t)
+			if len(moments) != 1 {
+				return nil, fmt.Errorf("%.50q is skipped or repeated in %v, because the clocks change: add its offset, such as +01:00", cell, s.Zone)
+			}
+			t = moments[0]
+		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%.50q is no date with a year of four digits: write 2026-12-31 or 2026-12-31 23:59:59+01:00", cell)
 	}
 	return transcode.AppendText(nil, t.UTC().Format(time.RFC3339Nano)), nil
+}
+
+// moments returns when the clocks of the zone show a time, which is given as if it were UTC.
+func (s Spelling) moments(shown time.Time) (all []time.Time) {
+	offsetAt := func(t time.Time) time.Duration {
+		_, seconds := t.In(s.Zone).Zone()
+		return time.Duration(seconds) * time.Second
+	}
+	for _, offset := range slices.Compact([]time.Duration{offsetAt(shown.AddDate(0, 0, -1)), offsetAt(shown.AddDate(0, 0, 1))}) {
+		if t := shown.Add(-offset); offsetAt(t) == offset {
+			all = append(all, t)
+		}
+	}
+	return all
 }

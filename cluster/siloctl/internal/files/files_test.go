@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	_ "time/tzdata"
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
@@ -104,6 +105,8 @@ func TestAnErrorNamesItsLineAndCause(t *testing.T) {
 		`line 4: home.zip.code: "1.23457E+17" is no plain integer`: with("-5", "1.23457E+17"),
 		`line 4: home.zip.code: "1.000" is no plain integer`:       with("-5", "1.000"),
 		`line 4: weight: "1,500" may have decimals or thousands`:   with("1.5", `"1,500"`),
+		`line 2: weight: "1.500" may have decimals or thousands`:   "key\tweight\na\t1.500\n",
+		`line 4: name: "'t Hooft" begins with an apostrophe`:       with("'=Zoë", "'t Hooft"),
 		`line 4: active: "maybe"`:                                  with("true", "maybe"),
 		`line 4: it is not UTF-8`:                                  with("ö", "\xf6"),
 		`line 4: the key is empty`:                                 with("'007", ""),
@@ -126,10 +129,10 @@ func TestAnErrorNamesItsLineAndCause(t *testing.T) {
 func TestAnyTextComesBackAndIsNoFormula(t *testing.T) {
 	t.Parallel()
 	texts := tableOf(" text")
-	pieces := rapid.SliceOfN(rapid.SampledFrom([]string{"'", `"`, "=", "+", "-", "@", "\t", "\r", "\n", " ", ",", ";", "1", "a", "true", "\xff", "\x00", `\`}), 0, 5)
+	pieces := rapid.SliceOfN(rapid.SampledFrom([]string{"'", `"`, "=", "+", "-", "@", "\t", "\r", "\n", " ", ",", ";", "1", "a", "true", "Mar", "€", "\xff", "\x00", `\`}), 0, 5)
 	rapid.Check(t, func(t *rapid.T) {
 		key, text := strings.Join(pieces.Draw(t, "key"), ""), strings.Join(pieces.Draw(t, "text"), "")
-		require.NotRegexp(t, `^(\s|[-+=@\d]|true$)`, textCell(text))
+		require.NotRegexp(t, `^(\s|[-+=@€\d]|Mar ?1|true$)`, textCell(text))
 		want := cluster.Record{Kind: texts.Kind, Key: key, State: "profile", Version: 1, Tag: "t1", Value: transcode.AppendText(nil, text)}
 		var lines bytes.Buffer
 		w := NewLinesWriter(&lines)
@@ -157,5 +160,19 @@ func TestASpreadsheetRoundsNoNumber(t *testing.T) {
 		back, err := Spelling{}.valueOf(c.typ, c.cell)
 		require.NoError(t, err)
 		require.Equal(t, strings.Trim(c.value, `"`), strings.Trim(string(back), `"`))
+	}
+}
+
+func TestATimeThatTheClocksSkipOrRepeatIsRefused(t *testing.T) {
+	t.Parallel()
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	require.NoError(t, err)
+	for cell, want := range map[string]string{
+		"2026-03-29 02:30": "", "2026-10-25 02:30": "",
+		"2026-03-29 03:00": `"2026-03-29T01:00:00Z"`, "2026-10-25 01:59": `"2026-10-24T23:59:00Z"`, "2026-10-25 02:30+01:00": `"2026-10-25T01:30:00Z"`,
+	} {
+		got, err := Spelling{Zone: berlin}.valueOf("time", cell)
+		require.Equal(t, want, string(got))
+		require.Equal(t, want == "", err != nil)
 	}
 }

@@ -2,6 +2,7 @@ package files
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/csv"
 	"errors"
 	"fmt"
@@ -83,7 +84,7 @@ func (t Table) Has(r cluster.Record) bool {
 
 func (w tableWriter) Write(r cluster.Record) error {
 	switch {
-	case r.Problem != "":
+	case r.Value == nil:
 		return fmt.Errorf("%s/%.100s has no JSON form: %s. JSON Lines would have its bytes", r.Kind, r.Key, r.Problem)
 	case w.State.Name != "" && r.Version != w.State.Version:
 		return fmt.Errorf("%s/%.100s is stored in version %d, and the columns are those of version %d: export JSON Lines, or wait for siloctl migrations", r.Kind, r.Key, r.Version, w.State.Version)
@@ -172,7 +173,7 @@ func (r *tableReader) findHeader(text *bufio.Reader) error {
 			}
 			cells, _ := open(strings.NewReader(line)).Read() // a title need not be CSV
 			if len(cells) > 1 && slices.ContainsFunc(cells, func(cell string) bool { return plain(cell) == keyColumn }) {
-				r.csv, r.semicolons = open(text), separator == ';'
+				r.csv, r.Decimal = open(text), cmp.Or(r.Decimal, map[rune]string{',': ".", ';': ","}[separator])
 				_, err := text.Discard(skipped)
 				return err
 			}
@@ -200,11 +201,11 @@ func (r *tableReader) readHeader(text *bufio.Reader) error {
 	}
 	r.key, r.tag, r.cells = -1, -1, slices.Repeat([]int{-1}, len(r.columns()))
 	for at, name := range header {
-		switch cell := r.cellOf(textOf(name)); {
+		switch cell := r.cellOf(strings.TrimPrefix(name, guard)); {
 		case plain(name) == "":
 			continue
 		case cell == nil:
-			return &LineError{line, fmt.Errorf("%s of %s has no field %.50q. Its columns are %s", r.State.Name, r.Kind, name, r.names())}
+			return &LineError{line, fmt.Errorf("%s of %s has no field %.50q: rename or remove that column. The fields are %s", r.State.Name, r.Kind, name, r.names())}
 		case *cell >= 0:
 			return &LineError{line, fmt.Errorf("the column %.50q is there twice", name)}
 		default:
@@ -280,7 +281,9 @@ func (r *tableReader) fill(record *cluster.Record, cells []string) (err error) {
 	if isBlank(cells[r.key]) {
 		return errors.New("the key is empty")
 	}
-	if record.Key = textOf(cells[r.key]); record.Key == cells[r.key] {
+	if record.Key, err = textOf(cells[r.key]); err != nil {
+		return fmt.Errorf("%s: %w", keyColumn, err)
+	} else if record.Key == cells[r.key] {
 		record.Key = strings.TrimSpace(record.Key)
 	}
 	if r.tag >= 0 && r.tag < len(cells) {

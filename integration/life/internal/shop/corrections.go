@@ -22,7 +22,7 @@ func corrections() []probe.Feature {
 					record.Value, err = json.Marshal(probe.With(rounds, u.Round()))
 				}
 				if err == nil {
-					_, err = data.Put(ctx, record)
+					_, err = data.Put(ctx, record, cluster.PutOptions{})
 				}
 				return err
 			},

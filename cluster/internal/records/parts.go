@@ -1,0 +1,87 @@
+package records
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"strconv"
+
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// eachPart calls do with the members or the elements of valid JSON of a value. An element has no name. It returns false if the
+// value has neither.
+func eachPart(t *transcode.Type, value []byte, do func(name string, of *transcode.Type, part []byte)) bool {
+	switch isObject := value[0] == '{'; {
+	case !isObject && (value[0] != '[' || len(t.Of) == 0), t.Class == transcode.ErrorValue:
+		return false
+	case isObject:
+		_ = transcode.Members(value, func(name string, member []byte) error {
+			if t.Class == transcode.Map {
+				do(name, t.Of[1], member)
+			} else if at := t.FieldIndex(name); at >= 0 {
+				do(name, t.Fields[at].Type, member)
+			}
+			return nil
+		})
+	default:
+		element := t.Of[0]
+		if t.Class == transcode.Map {
+			element = &transcode.Type{Class: transcode.Entry, Fields: []transcode.Field{{Name: "key", Type: t.Of[0]}, {Name: "value", Type: t.Of[1]}}}
+		}
+		_ = transcode.Elements(value, func(value []byte) error { do("", element, value); return nil })
+	}
+	return true
+}
+
+// pointedTo returns the type whose JSON a pointer has, unless it is nil.
+func pointedTo(t *transcode.Type) *transcode.Type {
+	if t.Class == transcode.Pointer && !t.Of[0].Nullable() {
+		return t.Of[0]
+	}
+	return t
+}
+
+// sorted returns the JSON of a value with the entries of each map in the order of their texts. Go encodes them in any order, so
+// only this form is the same for equal values.
+func sorted(t *transcode.Type, value []byte) []byte {
+	var parts [][]byte
+	t = pointedTo(t)
+	if !eachPart(t, value, func(name string, of *transcode.Type, part []byte) {
+		var before []byte
+		if value[0] == '{' {
+			before = append(transcode.AppendText(nil, name), ':')
+		}
+		parts = append(parts, append(before, sorted(of, part)...))
+	}) {
+		return value
+	}
+	if t.Class == transcode.Map {
+		slices.SortFunc(parts, bytes.Compare)
+	}
+	return slices.Concat(value[:1], bytes.Join(parts, []byte(",")), value[len(value)-1:])
+}
+
+// lacks returns the path of a part that valid JSON leaves out, or gives as null although it cannot be nil. at is the path of the value.
+func lacks(t *transcode.Type, value []byte, at string) (path string) {
+	if value = bytes.TrimSpace(value); string(value) == "null" {
+		if t.Nullable() || t.Class == transcode.Slice || t.Class == transcode.Map || t.Class == transcode.Bytes {
+			return ""
+		}
+		return at
+	}
+	t = pointedTo(t)
+	given, n := map[int]bool{}, 0
+	hasParts := eachPart(t, value, func(name string, of *transcode.Type, part []byte) {
+		if given[t.FieldIndex(name)] = true; path == "" {
+			path = lacks(of, part, at+"."+cmp.Or(name, strconv.Itoa(n)))
+		}
+		n++
+	})
+	for i, f := range t.Fields {
+		if hasParts && path == "" && !given[i] {
+			path = at + "." + f.Name
+		}
+	}
+	return path
+}
