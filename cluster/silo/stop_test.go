@@ -73,7 +73,7 @@ func TestStopDoesNotWaitForWhatCannotBeAnswered(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		ended := make(chan error, 1)
 		go func() {
-			r := link.LeaderRequest{Op: link.OpValidate, Reads: []commit.Read{{Key: commit.StateKey{Grain: wire.NewID("k", "x"), State: 1}}}}
+			r := link.LeaderRequest{Op: link.OpValidate, Reads: []commit.Read{{Key: commit.StateKey{Grain: wire.NewID("purse.Purse", "x"), State: 1}}}}
 			_, err := node.Request(within(t, time.Minute), fleetAddr(0), link.ServicePropose, r.Append(nil))
 			ended <- err
 		}()
