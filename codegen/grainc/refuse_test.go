@@ -251,11 +251,17 @@ type V interface { grains.Keyed[K]; F(ctx context.Context) error }
 //grain:group Tenant
 //grain:place local
 type d struct { grains.Implements[V] }
-func (*d) F(context.Context) error { return nil }`, []string{
+func (*d) F(context.Context) error { return nil }
+type Wide struct { A, B, C, D, E, F, G, H, I, J, K, L, M, N, O, P, Q, R, S, T, U, V, W, X, Y, Z, Last string }
+type U interface { grains.Keyed[Wide]; F(ctx context.Context) error }
+//grain:group Last
+type e struct { grains.Implements[U] }
+func (*e) F(context.Context) error { return nil }`, []string{
 		"//grain:group Shop: the key of a has no such field: name one of Tenant, User",
 		"//grain:group Tenant: the key of b is no struct, so all of it names the group: //grain:group key",
 		"c is a //grain:worker, which runs on the silo that calls it: remove that or //grain:group",
 		"the first call chooses the silo of d, so its group cannot: remove //grain:place or //grain:group",
+		"//grain:group Last: that is field 27 of the key: name one of the first 26",
 	}},
 	{"subscribe", `import "github.com/martinelli-go/martinelli/grains/stream"
 var S = stream.By[int64](stream.Of[int]("s"))
