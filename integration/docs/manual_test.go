@@ -116,13 +116,14 @@ func source(t *testing.T, p page, b block, pkg string) []byte {
 	body := b.text
 	f, err := parse("package " + pkg + "\n" + body)
 	if err != nil {
-		body = "func _(ctx context.Context, c *cluster.Client, s *silo.Silo) error { " + b.text + "\n"
-		f, err = parse("package " + pkg + "\n" + body + "return nil }")
+		const begin = "func _(ctx context.Context, c *cluster.Client, s *silo.Silo) error { "
+		f, err = parse("package " + pkg + "\n" + begin + b.text + "\n}")
 		require.NoError(t, err, "neither declarations nor statements")
+		body = begin + "if ctx != nil { " + b.text + "\n" // the statements may end with a return
 		for _, name := range declared(f) {
 			body += "_ = " + name + "\n"
 		}
-		body += "return nil }\n"
+		body += "}; return nil }\n"
 	}
 	var head strings.Builder
 	fmt.Fprintf(&head, "package %s;", pkg)
@@ -140,6 +141,9 @@ func source(t *testing.T, p page, b block, pkg string) []byte {
 // use them in the manual.
 func declared(f *ast.File) (names []string) {
 	for _, s := range f.Decls[len(f.Decls)-1].(*ast.FuncDecl).Body.List {
+		if _, returns := s.(*ast.ReturnStmt); returns {
+			return nil // no statement may follow
+		}
 		if a, ok := s.(*ast.AssignStmt); ok && a.Tok == token.DEFINE {
 			for _, left := range a.Lhs {
 				if name := left.(*ast.Ident).Name; name != "_" && !slices.Contains(names, name) {
@@ -205,7 +209,7 @@ func TestCodeOfTheManual(t *testing.T) {
 		}
 	}
 	command(t, dir, nil, "go", "tool", "grainc", "./...")
-	command(t, dir, nil, "go", "vet", "-printf", "./...")
+	command(t, dir, nil, "go", "vet", "./...") // with the flags of make lint, so that its results for the imports are used
 	command(t, dir, nil, append([]string{"go", "test", "-vet=off"}, slices.Compact(tests)...)...)
 }
 
