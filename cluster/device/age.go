@@ -59,6 +59,14 @@ func (m *Machine) prepareOld() {
 	}
 }
 
+// prepareNew does that for a change that is made in a session. It may have observed an old one that is answered, and still shown
+// under its old name.
+func (m *Machine) prepareNew(v *variable) {
+	if l := m.silo; l != nil && v != nil && len(v.log) > 0 && v.log[0].done && l.old(v.log[0]) {
+		l.renewing = true
+	}
+}
+
 // probed takes the answer to a probe. Silos of earlier releases send no tombstone.
 func (l *link) probed(a *commit.Answered, t *commit.Tombstone) {
 	switch {

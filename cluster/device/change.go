@@ -110,6 +110,7 @@ func (m *Machine) enlist(e *entry) {
 	m.last++
 	e.place, m.made[e.Sequence()] = m.last, s
 	m.drafts, m.bytes = append(m.drafts, e), m.bytes+e.Size()
+	m.prepareNew(m.variables[e.Variable])
 }
 
 // try prepares an operation on a state, and makes its delta.

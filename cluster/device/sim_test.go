@@ -346,6 +346,12 @@ func TestARenewedRemovalKeepsItsElementHidden(t *testing.T) {
 	require.NoError(t, err)
 }
 
+// The change is made after the device has connected, and before the base has the old change that it has observed.
+func TestANewChangeMayObserveAForgottenOne(t *testing.T) {
+	_, err := run(25172, slices.Concat(plain(), drafted()), mutation{})
+	require.NoError(t, err)
+}
+
 func TestMutationsAreCaught(t *testing.T) {
 	t.Parallel()
 	mutations.Need(t)
