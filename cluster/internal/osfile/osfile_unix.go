@@ -14,7 +14,14 @@ func lock(f *os.File) (io.Closer, error) {
 	if errors.Is(err, syscall.EWOULDBLOCK) {
 		err = ErrLocked
 	}
-	return f, err
+	return locked{f}, err
+}
+
+// locked is unlocked before it is closed. Otherwise a child process that is just starting keeps the lock until its exec.
+type locked struct{ file *os.File }
+
+func (l locked) Close() error {
+	return errors.Join(syscall.Flock(int(l.file.Fd()), syscall.LOCK_UN), l.file.Close())
 }
 
 func syncDir(dir string) error {
