@@ -40,6 +40,13 @@ func (d *due) add(size int) {
 	}
 }
 
+// force makes a snapshot due with the next batch.
+func (d *due) force() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.logged += 2 * max(d.least, d.last)
+}
+
 // reached says whether a snapshot is due. d.mu is held.
 func (d *due) reached() bool {
 	return float64(d.logged) >= float64(max(d.least, d.last))*(1+d.late)

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -10,6 +11,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
 // FSM is the state machine that a group replicates. Its methods are called
@@ -74,6 +77,9 @@ type machine struct {
 	due   *due
 	ahead *aheadLog // nil in memory
 
+	checkpointer Checkpointer  // fsm, if it is one and has a disk
+	shared       *[]sharedFile // of the last checkpoint since the last restore; nil if there was none
+
 	// roster and snapshots are what configurations are told to and read from; nil
 	// in tests of this type alone.
 	roster    *roster
@@ -136,9 +142,15 @@ func (m *machine) Apply(log *raft.Log) any {
 		out.results[i] = m.fsm.Apply(out.first+uint64(i), entry)
 	}
 	m.advance(mark{position: at.position + uint64(len(entries)), index: log.Index, term: log.Term})
+	if m.shared == nil && m.checkpoints() { // a start would read all that the files have
+		m.shared = new([]sharedFile)
+		m.due.force()
+	}
 	m.due.add(len(log.Data))
 	return out
 }
+
+func (m *machine) checkpoints() bool { return m.checkpointer != nil && m.checkpointer.Checkpoints() }
 
 func (m *machine) advance(to mark) {
 	m.mu.Lock()
@@ -286,11 +298,19 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	if m.snapshots != nil && at.index <= m.snapshots.base.get().index {
 		return nil, raft.ErrNothingNewToSnapshot
 	}
-	state, err := m.fsm.Snapshot()
+	c := &capture{at: at, due: m.due, covers: m.due.now()}
+	var err error
+	if m.checkpoints() {
+		m.shared = cmp.Or(m.shared, new([]sharedFile))
+		c.files, err = m.checkpointer.Checkpoint()
+		c.state, c.shared = c.files, m.shared
+	} else {
+		c.state, err = m.fsm.Snapshot()
+	}
 	if err != nil {
 		return nil, fmt.Errorf("capturing state at position %d: %w", at.position, err)
 	}
-	return &capture{at: at, state: state, due: m.due, covers: m.due.now()}, nil
+	return c, nil
 }
 
 // Restore implements raft.FSM.
@@ -298,13 +318,26 @@ func (m *machine) Restore(rc io.ReadCloser) error {
 	defer func() { _ = rc.Close() }()
 	whole := &counted{r: rc}
 	r := bufio.NewReaderSize(whole, 1<<16)
+	on, dir, files, err := filesOf(rc, whole, r)
+	if err != nil {
+		return fmt.Errorf("reading a snapshot's files: %w", err)
+	}
 	at, err := readMark(r)
 	if err != nil {
 		return fmt.Errorf("reading a snapshot's head: %w", err)
 	}
-	if err := m.fsm.Restore(r); err != nil {
+	var shared *[]sharedFile
+	if len(files) == 0 {
+		err = m.fsm.Restore(r)
+	} else if fsm, ok := m.fsm.(Checkpointer); ok {
+		shared, err = &files, fsm.RestoreCheckpoint(r, on, dir)
+	} else {
+		err = errors.New("it has files, which this state machine does not take")
+	}
+	if err != nil {
 		return fmt.Errorf("restoring the state of position %d: %w", at.position, err)
 	}
+	m.shared = shared
 	if m.snapshots != nil {
 		index, conf, err := m.snapshots.newest()
 		if err != nil {
@@ -315,6 +348,20 @@ func (m *machine) Restore(rc io.ReadCloser) error {
 	m.advance(at)
 	m.due.taken(whole.n, m.due.now())
 	return nil
+}
+
+// filesOf says where the files of a snapshot are. It leaves r, which reads from source, at the snapshot's state.
+func filesOf(snapshot io.ReadCloser, source *counted, r *bufio.Reader) (on disk.FS, dir string, _ []sharedFile, _ error) {
+	if wrapper, ok := snapshot.(raft.ReadCloserWrapper); ok {
+		snapshot = wrapper.WrappedReadCloser()
+	}
+	if stored, ok := snapshot.(*snapshotReader); ok && len(stored.about.Files) > 0 {
+		source.r = stored.state
+		return stored.of.on, stored.dir(), stored.about.Files, nil
+	}
+	on = disk.NewMemory() // a replica in memory keeps a snapshot as it was sent
+	files, err := receiveFiles(r, on, filesDir)
+	return on, filesDir, files, err
 }
 
 func readMark(r *bufio.Reader) (at mark, err error) {
@@ -339,6 +386,9 @@ type capture struct {
 	state  Capture
 	due    *due
 	covers int64 // see due
+
+	files  Checkpoint    // state, if it is one
+	shared *[]sharedFile // see machine
 }
 
 // Persist implements raft.FSMSnapshot.
@@ -355,6 +405,9 @@ func (c *capture) Persist(sink raft.SnapshotSink) error {
 	}
 	if err == nil {
 		err = w.Flush()
+	}
+	if err == nil && c.files != nil {
+		err = sink.(*rosterSink).SnapshotSink.(*diskSink).share(c.files, c.shared)
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("writing the snapshot of position %d: %w", c.at.position, err), sink.Cancel())

@@ -299,6 +299,10 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 		ahead := &aheadLog{LogStore: store.log, net: trans}
 		store.log, store.ahead, trans.ahead, g.machine.ahead = ahead, ahead, ahead, ahead
 	}
+	if onDisk, ok := store.snapshots.(*diskSnapshots); ok {
+		onDisk.damaged = g.machine.fail
+		g.machine.checkpointer, _ = cfg.FSM.(Checkpointer)
+	}
 	snapshots, err := store.watch(roster)
 	if err != nil {
 		return nil, errors.Join(err, trans.Close(), store.Close())

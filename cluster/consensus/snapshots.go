@@ -44,9 +44,15 @@ type diskSnapshots struct {
 	log *slog.Logger
 	// marks are those of the log, with one for the newest snapshot. Nil: nothing is noted.
 	marks *disk.Marks
+	// damaged is told of a file that the FSM shares. It is set before raft runs.
+	damaged func(error)
 
 	mu     sync.Mutex
 	judged map[string]error // of those whose state was read since the store was opened; nil: it is whole
+	// Of snapshots with files:
+	reading   map[*snapshotReader]struct{}
+	sent      map[uint64]time.Time // until when the log after an index stays
+	condemned string               // the last that reap has begun to remove
 }
 
 // aboutSnapshot is what aboutFile holds.
@@ -54,6 +60,8 @@ type aboutSnapshot struct {
 	raft.SnapshotMeta
 	CRC []byte // of the state
 	Sum uint64 `json:",omitempty"` // of the rest; the first release knows none
+	// Files are those of a Checkpoint, by name.
+	Files []sharedFile `json:",omitempty"`
 }
 
 func (a aboutSnapshot) sum() uint64 {
@@ -64,6 +72,7 @@ func (a aboutSnapshot) sum() uint64 {
 
 func openSnapshots(on disk.FS, dir string, log *slog.Logger) (*diskSnapshots, error) {
 	s := &diskSnapshots{on: on, dir: on.PathJoin(dir, snapshotDir), log: log, judged: map[string]error{}}
+	s.reading, s.sent = map[*snapshotReader]struct{}{}, map[uint64]time.Time{}
 	if err := disk.MakeDir(on, s.dir); err != nil {
 		return nil, err
 	}
@@ -190,26 +199,23 @@ func (s *diskSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	if err != nil {
 		return nil, nil, err
 	}
-	return &a.SnapshotMeta, &snapshotReader{Reader: bufio.NewReaderSize(f, 1<<16), file: f}, nil
-}
-
-// snapshotReader may be closed more than once, which raft does.
-type snapshotReader struct {
-	*bufio.Reader
-	file   disk.File
-	closed bool
-}
-
-func (r *snapshotReader) Close() error {
-	if r.closed {
-		return nil
+	r, meta := &snapshotReader{of: s, about: a, state: f, opened: time.Now()}, a.SnapshotMeta
+	if len(a.Files) > 0 {
+		if err := s.hold(r); err != nil {
+			return nil, nil, errors.Join(err, r.Close())
+		}
+		meta.Size += int64(len(filesHead(a.Files))) + sizeOf(a.Files)
 	}
-	r.closed = true
-	return r.file.Close()
+	return &meta, r, nil
 }
 
 // whole reads a state, and says what is wrong with it.
 func (s *diskSnapshots) whole(a *aboutSnapshot) error {
+	for _, f := range a.Files {
+		if err := f.check(s.on, s.path(a.ID, filesDir)); err != nil {
+			return err
+		}
+	}
 	f, err := s.on.Open(s.path(a.ID, stateFile))
 	if err != nil {
 		return err
@@ -290,7 +296,7 @@ func (s *diskSnapshots) mark(index uint64) {
 // keep says up to where the log may go, because there are snapshots enough.
 func (s *diskSnapshots) keep() uint64 {
 	if all, err := s.List(); err == nil && len(all) == snapshotsKept {
-		return all[len(all)-1].Index
+		return s.needed(all[len(all)-1].Index)
 	}
 	return 0
 }
@@ -326,6 +332,19 @@ type diskSink struct {
 }
 
 func (s *diskSink) ID() string { return s.about.ID }
+
+func (s *diskSink) filesDir() string { return s.of.on.PathJoin(s.dir, filesDir) }
+
+// share takes the files of a checkpoint. Known are those of the one before it.
+func (s *diskSink) share(c Checkpoint, known *[]sharedFile) (err error) {
+	if err := c.MoveFiles(s.filesDir()); err != nil {
+		return err
+	}
+	if s.about.Files, err = describe(s.of.on, s.filesDir(), *known); err == nil {
+		*known = s.about.Files
+	}
+	return err
+}
 
 func (s *diskSink) Write(b []byte) (int, error) {
 	_, _ = s.sum.Write(b)
@@ -386,7 +405,7 @@ func (s *diskSnapshots) reap() error {
 	}
 	names, err := s.ids()
 	for _, name := range names {
-		if !slices.ContainsFunc(kept, func(m *raft.SnapshotMeta) bool { return m.ID == name }) {
+		if !slices.ContainsFunc(kept, func(m *raft.SnapshotMeta) bool { return m.ID == name }) && s.condemn(name) {
 			err = errors.Join(err, s.on.RemoveAll(s.path(name)))
 		}
 	}

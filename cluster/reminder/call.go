@@ -218,8 +218,8 @@ func (s *Service) hasRun(e *entry) (bool, error) {
 	if err := s.Applied(ctx, pos); err != nil {
 		return false, err
 	}
-	_, value, _ := s.Ledger.Get(remindersOf(e.grain))
-	return has(value, e.ID) && !s.Finished(e.grain, e.ID), nil
+	_, value, err := s.Ledger.Load(remindersOf(e.grain))
+	return err == nil && has(value, e.ID) && !s.Finished(e.grain, e.ID), err
 }
 
 // nameOf says what an entry is to its author.

@@ -46,8 +46,8 @@ func (s *Service) Kept(ctx context.Context, b wire.Background) (bool, error) {
 			return false, err
 		}
 	}
-	_, value, _ := s.Ledger.Get(key)
-	return wants(value), nil
+	_, value, err := s.Ledger.Load(key)
+	return err == nil && wants(value), err
 }
 
 // load reads a record at the leader.

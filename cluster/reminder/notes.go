@@ -63,6 +63,9 @@ func (s *Service) Settle(ctx context.Context, kind string, slots []int) {
 
 // write writes notes, and returns those that were not written.
 func (s *Service) write(ctx context.Context, notes []note) (left []note) {
+	if s.Ledger.Halted() != nil { // a reminder that was not read would count as delivered
+		return notes
+	}
 	for len(notes) > 0 {
 		some := oneEntry(notes)
 		notes = notes[len(some):]

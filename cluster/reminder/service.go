@@ -214,31 +214,36 @@ func (s *Service) run() {
 	}
 }
 
-// learn takes in what has changed.
+// learn takes in what has changed. If the ledger cannot be read it has halted, and the silo ends.
 func (s *Service) learn() {
 	news, all := s.news.take()
 	if all {
-		for _, id := range s.Ledger.Grains(wire.ReminderState) {
-			news[id] = struct{}{}
-		}
 		s.mu.Lock()
 		for id := range s.held {
 			news[id] = struct{}{}
 		}
 		s.mu.Unlock()
+		_ = s.Ledger.Scan(commit.Range{Reminders: true}, func(w commit.Write) bool {
+			s.refresh(w.Key.Grain, func(commit.StateKey) (commit.Attempt, []byte, error) { return commit.Attempt{}, w.Value, nil })
+			delete(news, w.Key.Grain)
+			return true
+		})
 	}
 	for id := range news {
-		s.refresh(id)
+		s.refresh(id, s.Ledger.Load)
 	}
 }
 
 // refresh makes the entries of a grain what the ledger says.
-func (s *Service) refresh(id wire.ID) {
+func (s *Service) refresh(id wire.ID, load func(commit.StateKey) (commit.Attempt, []byte, error)) {
 	var set wire.Reminders
 	var err error
 	grant, ok := s.Holds(id)
 	if ok {
-		_, value, _ := s.Ledger.Get(remindersOf(id))
+		_, value, halted := load(remindersOf(id))
+		if halted != nil {
+			return
+		}
 		set, err = wire.ReminderCodec.Decode(value)
 	}
 	s.mu.Lock()

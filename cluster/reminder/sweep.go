@@ -100,7 +100,10 @@ func (s *Service) sweep(grain wire.ID) {
 
 // clear removes finished work of a grain. A grain that is in memory does that itself, so that it knows the ledger's version.
 func (s *Service) clear(grain wire.ID, ids map[uint64]uint32) error {
-	_, value, _ := s.Ledger.Get(remindersOf(grain))
+	_, value, err := s.Ledger.Load(remindersOf(grain))
+	if err != nil {
+		return err
+	}
 	for id, method := range ids {
 		if !has(value, id) { // this replica has had it, so it was removed
 			continue
@@ -120,7 +123,10 @@ func (s *Service) clear(grain wire.ID, ids map[uint64]uint32) error {
 // remove removes finished work by compare-and-swap, without the grain.
 func (s *Service) remove(ctx context.Context, grain wire.ID) error {
 	key := remindersOf(grain)
-	version, value, _ := s.Ledger.Get(key)
+	version, value, err := s.Ledger.Load(key)
+	if err != nil {
+		return err
+	}
 	for tries := 1; ; tries++ {
 		all, err := wire.ReminderCodec.Decode(value)
 		if err != nil {

@@ -170,6 +170,9 @@ type Config struct {
 	// idle variables and the grains that were idle the longest leave memory early. Default: GOMEMLIMIT, if it is set;
 	// negative: no limit.
 	MemoryLimit int64
+	// StateCache is about how many bytes of memory hold the states, journals and reminders of the ledgers. The rest is read from
+	// DataDir when it is needed. A silo without a DataDir keeps all in memory. Default 128 MiB.
+	StateCache int
 	// HeapFloor is how many bytes of heap the process reserves and never touches. Without it, Go collects garbage
 	// tens of times per second while little is in memory, which costs a silo that answers many small calls a fifth of
 	// its processors. It takes address space, and lets as much garbage pile up; Go's own figures count it as heap in
@@ -279,7 +282,7 @@ func (c Config) inMemory() Config {
 
 // check refuses what cannot work, before anything is opened.
 func (c Config) check() error {
-	for field, negative := range map[string]bool{"MaxMessage": c.MaxMessage < 0, "MaxKey": c.MaxKey < 0, "Connections": c.Connections < 0, "PeerCalls": c.PeerCalls < 0, "Queue": c.Queue < 0, "Calls": c.Calls < 0, "CallBytes": c.CallBytes < 0, "IdleAfter": c.IdleAfter < 0, "ReaderPause": c.ReaderPause < 0, "Silence": c.Silence < 0, "Lease": c.Lease < 0, "DiskTimeout": c.DiskTimeout < 0, "Forget": c.Forget < 0, "Expect": c.Expect < 0} {
+	for field, negative := range map[string]bool{"MaxMessage": c.MaxMessage < 0, "MaxKey": c.MaxKey < 0, "Connections": c.Connections < 0, "PeerCalls": c.PeerCalls < 0, "Queue": c.Queue < 0, "Calls": c.Calls < 0, "CallBytes": c.CallBytes < 0, "IdleAfter": c.IdleAfter < 0, "ReaderPause": c.ReaderPause < 0, "Silence": c.Silence < 0, "Lease": c.Lease < 0, "DiskTimeout": c.DiskTimeout < 0, "Forget": c.Forget < 0, "Expect": c.Expect < 0, "StateCache": c.StateCache < 0} {
 		if negative {
 			return &ConfigError{field, "is negative. Leave it out for the default"}
 		}

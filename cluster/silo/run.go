@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/disks"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/edges"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
@@ -15,6 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/hosts"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgerdb"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
@@ -42,6 +44,7 @@ type run struct {
 	disks    *disks.Disks
 	judge    *schemas.Judge
 	lattices *versions.Lattices
+	stores   *ledgerdb.Stores
 	restore  *restore.Restore
 
 	// From open on.
@@ -82,9 +85,13 @@ func newRun(silo *Silo, views *view.Holder, abort context.CancelCauseFunc) *run 
 		AcceptSchemas: s.config.AcceptSchemas,
 	})
 	s.lattices = versions.NewLattices(versions.LatticesConfig{Views: views, Kinds: s.silo.kinds, Ran: s.judge.Ran})
+	s.stores = ledgerdb.New(ledgerdb.Config{
+		FS: s.config.on(), Dir: s.config.dataDir().Below("states"), Cache: cmp.Or(s.config.StateCache, tuning.Get().StateCache),
+		Fail: s.life.Halt, Simulated: views.Lull != nil,
+	})
 	s.restore = restore.New(restore.Config{
 		Log: s.silo.log, Views: views, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Layout: s.config.ledgers(),
-		Lattices: s.lattices, Invalid: invalid,
+		Lattices: s.lattices, Stores: s.stores, Invalid: invalid,
 	})
 	return s
 }

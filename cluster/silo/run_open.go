@@ -55,6 +55,10 @@ func (s *run) open(views *view.Holder) (err error) {
 			}
 		}
 	}
+	s.life.Opened(func(context.Context) error { s.stores.Close(); return nil })
+	if err := s.stores.Clear(); err != nil {
+		return fmt.Errorf("silo: Config.DataDir: %w", consensus.DiskError(c.DataDir, err))
+	}
 	if err = store.Settle(c.ledgers().Setting()); err != nil {
 		return cmp.Or(otherLedgers(err), fmt.Errorf("silo: Config.DataDir: %w", err))
 	}
@@ -141,7 +145,7 @@ func (s *run) found(ctx context.Context) error {
 	}); err != nil {
 		return &ConfigError{"Grains", err.Error()}
 	}
-	ledger := commit.NewLedger(s.lattices.LedgerConfig(founders))
+	ledger := s.stores.Ledger(s.lattices.LedgerConfig(founders))
 	history := eras.New(eras.Config{Self: s.self, Membership: s.membership, Ledger: ledger})
 	s.builds = versions.New(versions.Config{Self: s.self, Kinds: s.silo.kinds, Ledger: ledger})
 	// Rights need the hosts, which need the variables. Only a write asks for an heir, and none comes before the run serves.
@@ -238,6 +242,7 @@ func (s *run) openGroups(ctx context.Context, config consensus.Config, cluster s
 	}
 	machine := ledgers.NewFSM(ledgers.FSMConfig{
 		Life: s.life, Ledger: ledger, Variables: s.variables, Fits: func() error { return s.judge.ByLedger(ledger) }, Restored: s.offers.KeepOwed,
+		Stores: s.stores, Own: s.self.Store,
 	})
 	data := config
 	data.ClusterID, data.Identity, data.FSM, data.Form = id, part, machine, commit.Form
@@ -259,7 +264,7 @@ func (s *run) openGroups(ctx context.Context, config consensus.Config, cluster s
 	}))
 	s.shelf, err = ledgers.Open(ctx, ledgers.Config{
 		Self: s.self, Life: s.life, Dir: s.config.dataDir(), Layout: s.config.ledgers(), Council: council, Group: group,
-		Ledger: ledger, FSM: machine, Eras: history, Cluster: cluster, Common: config, Port: port, InMemory: s.config.Memory.ledger,
+		Ledger: ledger, FSM: machine, Stores: s.stores, Eras: history, Cluster: cluster, Common: config, Port: port, InMemory: s.config.Memory.ledger,
 	}, founders, seeds)
 	return err
 }

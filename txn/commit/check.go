@@ -30,7 +30,7 @@ type Since struct {
 func (l *Ledger) Since(checks []Check, room int) Since {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if l.halted != nil {
+	if l.halt() != nil {
 		return Since{Changed: true, Missed: true}
 	}
 	return l.since(checks, room)

@@ -102,15 +102,15 @@ func (l *Ledger) Cut(reads []Read, copies []Check, room int) (_ []Value, _ Since
 	values := make([]Value, len(reads))
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if l.halted != nil {
-		return nil, Since{}, false
-	}
 	for i, r := range reads {
 		if l.spans.holds[r.Key].writer != nil && !l.faults.cutPastPrepares.On() {
 			return nil, Since{}, false
 		}
-		s, _ := l.states.get(r.Key)
+		s, _ := l.state(r.Key)
 		values[i] = Value{s.version, s.value}
+	}
+	if l.halt() != nil {
+		return nil, Since{}, false
 	}
 	return values, l.since(copies, room), true
 }

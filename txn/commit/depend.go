@@ -67,7 +67,7 @@ func (l *Ledger) missing(missing []Attempt, r Read) []Attempt {
 	if r.Version.IsZero() {
 		return missing
 	}
-	if current, _ := l.states.get(r.Key); current.version != r.Version {
+	if current, _ := l.state(r.Key); current.version != r.Version {
 		missing = append(missing, r.Version)
 	}
 	return missing

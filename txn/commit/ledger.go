@@ -49,6 +49,8 @@ type Config struct {
 	// Number says which ledger of a cluster this is. Ledger 0 gives out client numbers. The others have states and outcomes
 	// alone.
 	Number int
+	// NewStore returns an empty store. Nil: all states are in memory. Replicas may differ in this.
+	NewStore func() Store
 }
 
 func (c Config) withDefaults() Config {
@@ -69,7 +71,7 @@ func (c Config) withDefaults() Config {
 
 // Ledger is the replicated state machine: transactional state by key, the outcomes of blocks, and the
 // deltas that blocks owe to variables. Feed it the entries of one log in order. One goroutine applies,
-// drains and restores; [Ledger.Get], [Ledger.Validate], [Ledger.Snapshot] and the other readers may run
+// drains and restores; [Ledger.Load], [Ledger.Validate], [Ledger.Snapshot] and the other readers may run
 // beside it.
 type Ledger struct {
 	config Config
@@ -80,8 +82,9 @@ type Ledger struct {
 	nextClient uint64
 	clients    clients
 	kept       *table[ID, kept]
-	remembered int // bytes of clients and kept, as cost counts them
-	states     *table[StateKey, state]
+	remembered int                     // bytes of clients and kept, as cost counts them
+	states     *table[StateKey, state] // those that are not in the store
+	store      Store                   // may be nil
 	own        *table[wire.ID, []byte]
 	kinds      map[string]bool // of variables in own
 	outbox     outbox
@@ -148,8 +151,17 @@ type state struct {
 }
 
 // NewLedger returns an empty ledger.
-func NewLedger(c Config) *Ledger {
-	l := &Ledger{config: c.withDefaults()}
+func NewLedger(c Config) *Ledger { return newLedger(c, c.emptyStore()) }
+
+func (c Config) emptyStore() Store {
+	if c.NewStore == nil {
+		return nil
+	}
+	return c.NewStore()
+}
+
+func newLedger(c Config, store Store) *Ledger {
+	l := &Ledger{config: c.withDefaults(), store: store}
 	l.faults.blindOps = mutations.Order.Switch()
 	l.reset()
 	return l
@@ -174,11 +186,12 @@ func (l *Ledger) reset() {
 // effect. Bytes that are no entry change nothing and have one Invalid result. The ledger keeps nothing
 // of entry's memory.
 //
-// An entry that requires another build ends that: nothing more is applied, and [Ledger.Halted] says why.
+// An entry that requires another build ends that, and so does a failure of the store. Nothing more is applied, and
+// [Ledger.Halted] says why.
 func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if pos <= l.pos || l.halted != nil {
+	if pos <= l.pos || l.halt() != nil {
 		return nil
 	}
 	made := len(l.fresh)
@@ -202,7 +215,7 @@ func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 			l.past.begin(before)
 		}
 		rs = append(rs, l.applyCommand(c))
-		if l.halted != nil {
+		if l.halt() != nil {
 			return nil
 		}
 	}
@@ -217,8 +230,12 @@ func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 func (l *Ledger) Halted() error {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+	return l.halt()
+}
+
+func (l *Ledger) halt() error {
 	if l.halted == nil {
-		return nil
+		return l.storeErr()
 	}
 	return l.halted
 }
@@ -293,26 +310,16 @@ func (l *Ledger) Hash() uint64 {
 	return l.hash
 }
 
-// Get returns a state's committed version and value; ok is false, and the version zero, where it was
-// never written. Nobody changes the value's bytes. It tells what this replica has applied: a load that
-// must be current first waits for a position that the leader confirmed.
-func (l *Ledger) Get(k StateKey) (version Attempt, value []byte, ok bool) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	s, ok := l.states.get(k)
-	return s.version, s.value, ok
-}
-
 // Validate returns those of reads that do not name the committed, current version, with the current
-// one, in key order: the check of a read-only block. As with [Ledger.Get], the caller first makes sure
+// one, in key order: the check of a read-only block. As with [Ledger.Load], the caller first makes sure
 // that this replica is as far as the log was after the block's last read. One that has halted never is: all are stale.
 func (l *Ledger) Validate(reads []Read) (stale []Read) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if l.halted != nil {
+	if stale = l.doubted(l.stale(reads), reads); l.halt() != nil {
 		return reads
 	}
-	return l.doubted(l.stale(reads), reads)
+	return stale
 }
 
 // Changed says whether a block has ever changed a variable of a kind.
@@ -334,7 +341,7 @@ func (l *Ledger) stale(reads []Read) []Read {
 	}
 	var stale []Read
 	for _, r := range reads {
-		current, _ := l.states.get(r.Key)
+		current, _ := l.state(r.Key)
 		same := current.version == r.Version
 		if mutations.Compiled && l.faults.sameVersion != nil {
 			same = l.faults.sameVersion(r.Key, current.version, r.Version)
@@ -390,7 +397,7 @@ func (l *Ledger) examine(d Decision, alone bool) (refusal Result, ok bool) {
 	if err := l.expand(d.Writes); err != nil {
 		return l.refuse(d.Attempt, invalid(err.Error())), false
 	}
-	return Result{}, true
+	return Result{}, l.storeErr() == nil // a patch may have missed its state
 }
 
 // decide commits d if it may.
@@ -425,7 +432,7 @@ func (l *Ledger) values(writes []Write) []Write {
 // write installs the versions that an attempt has made. It keeps their values.
 func (l *Ledger) write(a Attempt, writes []Write) {
 	for _, w := range writes {
-		l.states.put(w.Key, state{version: a, value: w.Value})
+		l.putState(w.Key, state{version: a, value: w.Value})
 		if l.watch != nil && w.Key.State == l.watched {
 			l.watch(w.Key.Grain)
 		}

@@ -134,7 +134,7 @@ func Patched(old, patch []byte) ([]byte, error) {
 func (l *Ledger) expand(writes []Write) (err error) {
 	for i := range writes {
 		if w := &writes[i]; w.Patch {
-			old, _ := l.states.get(w.Key)
+			old, _ := l.state(w.Key)
 			if w.Value, err = Patched(old.value, w.Value); err != nil {
 				return err
 			}

@@ -2,6 +2,7 @@ package commit
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -29,6 +30,8 @@ type Snapshot struct {
 	clients               clients
 	kept                  view[ID, kept]
 	states                view[StateKey, state]
+	stored                Captured // nil without a store, and with files
+	files                 Checkpoint
 	own                   view[wire.ID, []byte]
 	logged                map[string]uint64
 	owed                  []Delta
@@ -44,7 +47,28 @@ type Snapshot struct {
 func (l *Ledger) Snapshot() *Snapshot {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s := &Snapshot{
+	s := l.capture()
+	if l.store != nil {
+		s.stored = l.store.Capture(Range{})
+	}
+	return s
+}
+
+// Checkpoint is [Ledger.Snapshot] for a ledger that has a store. The result writes no state of the application, because its files
+// have them. [Ledger.RestoreWith] takes both.
+func (l *Ledger) Checkpoint() *Snapshot {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s := l.capture()
+	s.files = l.store.Checkpoint()
+	return s
+}
+
+// MoveFiles makes a directory with the files of a checkpoint.
+func (s *Snapshot) MoveFiles(dir string) error { return s.files.MoveTo(dir) }
+
+func (l *Ledger) capture() *Snapshot {
+	return &Snapshot{
 		ledger: l, generation: l.generation,
 		pos: l.pos, hash: l.hash, nextClient: l.nextClient,
 		clients: l.clients.clone(),
@@ -58,7 +82,6 @@ func (l *Ledger) Snapshot() *Snapshot {
 		spans:   l.spans.capture(),
 		format:  l.format,
 	}
-	return s
 }
 
 // Release gives the capture back. Releasing twice does nothing.
@@ -68,6 +91,12 @@ func (s *Snapshot) Release() {
 		return
 	}
 	s.ledger = nil
+	if s.stored != nil {
+		s.stored.Release()
+	}
+	if s.files != nil {
+		s.files.Release()
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.generation != s.generation {
@@ -166,15 +195,7 @@ func (s *Snapshot) Write(w io.Writer) error {
 	writeAll(&e, recKept, sortedByID(s.kept), func(b []byte, id ID, k kept) []byte {
 		return putKeptRecord(b, &keptRecord{Attempt{ID: id, N: k.n}, k.reply.bytes(), k})
 	})
-	states := s.states.all
-	if s.detached {
-		states = func(yield func(StateKey, state) bool) {
-			s.states.all(func(k StateKey, st state) bool { return k.State == SlotState || yield(k, st) })
-		}
-	}
-	writeAll(&e, recState, sortedByName(states, func(k StateKey) wire.ID { return k.Grain }, StateKey.Compare), func(b []byte, k StateKey, st state) []byte {
-		return putStateRecord(b, &stateRecord{k, st})
-	})
+	s.writeStates(&e)
 	writeAll(&e, recOwn, sortedByName(s.own.all, func(v wire.ID) wire.ID { return v }, compareID), func(b []byte, v wire.ID, own []byte) []byte {
 		return appendDelta(b, Delta{Variable: v, Bytes: own})
 	})
@@ -208,6 +229,45 @@ func (s *Snapshot) Write(w io.Writer) error {
 		return fmt.Errorf("commit: write snapshot at %d: %w", s.pos, err)
 	}
 	return nil
+}
+
+// writeStates merges those in memory with those of the store.
+func (s *Snapshot) writeStates(e *recordWriter) {
+	write := func(k StateKey, st state) bool {
+		e.record(recState, func(b []byte) []byte { return putStateRecord(b, &stateRecord{k, st}) })
+		return e.err == nil
+	}
+	inMemory := sortedStates(only(s.states, func(k StateKey) bool { return !s.detached || k.State != SlotState }))
+	if s.stored == nil {
+		inMemory(write)
+		return
+	}
+	next, stop := iter.Pull2(inMemory)
+	defer stop()
+	key, st, more := next()
+	err := s.stored.Scan(func(k StateKey, v Value) bool {
+		for ; more && key.Compare(k) < 0; key, st, more = next() {
+			write(key, st)
+		}
+		return write(k, state{v.Version, v.Bytes})
+	})
+	for e.err = cmp.Or(e.err, err); more; key, st, more = next() {
+		write(key, st)
+	}
+}
+
+// eachState calls each with all states and records, in no order.
+func (s *Snapshot) eachState(each func(StateKey, state)) error {
+	for k, st := range s.states.all {
+		each(k, st)
+	}
+	if s.stored == nil {
+		return nil
+	}
+	return s.stored.Scan(func(k StateKey, v Value) bool {
+		each(k, state{v.Version, v.Bytes})
+		return true
+	})
 }
 
 func appendDelta(b []byte, d Delta) []byte { return putDelta(b, &d) }

@@ -18,9 +18,13 @@ import (
 
 // Restore replaces all that the ledger holds by a snapshot; on an error it is as it was. All deltas
 // that the snapshot still keeps are drained again.
-func (l *Ledger) Restore(r io.Reader) error {
-	n := NewLedger(l.config)
-	if err := n.read(r); err != nil {
+func (l *Ledger) Restore(r io.Reader) error { return l.RestoreWith(r, l.config.emptyStore()) }
+
+// RestoreWith is [Ledger.Restore] with a store that has the files of a checkpoint. The ledger closes it, also after an error.
+func (l *Ledger) RestoreWith(r io.Reader, store Store) error {
+	n := newLedger(l.config, store)
+	defer n.Close()
+	if err := cmp.Or(n.read(r), n.storeErr()); err != nil {
 		return fmt.Errorf("commit: restore: %w", err)
 	}
 	l.mu.Lock()
@@ -28,7 +32,7 @@ func (l *Ledger) Restore(r io.Reader) error {
 	l.pos, l.hash, l.nextClient = n.pos, n.hash, n.nextClient
 	l.clients, l.kept, l.remembered, l.states, l.own, l.kinds = n.clients, n.kept, n.remembered, n.states, n.own, n.kinds
 	l.outbox, l.past, l.format, l.halted, l.fresh = n.outbox, n.past, n.format, nil, n.fresh
-	l.devices = n.devices
+	l.devices, l.store, n.store = n.devices, n.store, l.store
 	l.spans.replace(n.spans)
 	l.generation++
 	l.lastGroup = l.pos
@@ -88,9 +92,24 @@ func (l *Ledger) read(r io.Reader) error {
 	}
 }
 
+// SnapshotRecords returns a ledger in memory that has only the silos' records of a snapshot. It does not read on to the checksum.
+func SnapshotRecords(r io.Reader) (*Ledger, error) {
+	l := NewLedger(Config{})
+	return l, eachStateRecord(r, func(s stateRecord) bool {
+		if !OfApplication(s.State) {
+			l.putState(s.StateKey, s.state)
+		}
+		return true
+	})
+}
+
 // SnapshotStates calls each with the states of a snapshot, by kind and key, until that returns false. It keeps none of them, and
 // does not read on to the checksum.
 func SnapshotStates(r io.Reader, each func(Write) bool) error {
+	return eachStateRecord(r, func(s stateRecord) bool { return each(Write{Key: s.StateKey, Value: s.value}) })
+}
+
+func eachStateRecord(r io.Reader, each func(stateRecord) bool) error {
 	d, magic := recordReader{r: bufio.NewReaderSize(r, 64<<10)}, make([]byte, len(snapshotMagic))
 	if err := d.full(magic); err != nil {
 		return err
@@ -110,7 +129,7 @@ func SnapshotStates(r io.Reader, each func(Write) bool) error {
 		if err := takeStateRecord(body, &s); err != nil {
 			return fmt.Errorf("%w: a state: %w", ErrSnapshot, err)
 		}
-		if !each(Write{Key: s.StateKey, Value: s.value}) {
+		if !each(s) {
 			return nil
 		}
 	}
@@ -263,7 +282,7 @@ func (l *Ledger) readKept(b []byte) error {
 func (l *Ledger) readState(b []byte) error {
 	var r stateRecord
 	err := takeStateRecord(b, &r)
-	l.states.put(r.StateKey, r.state)
+	l.putState(r.StateKey, r.state)
 	return err
 }
 

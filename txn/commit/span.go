@@ -81,7 +81,7 @@ func (l *Ledger) obstacles(d Decision, alone bool) (wait bool, lost []Read) {
 		if l.spans.holds[r.Key].writer == nil {
 			continue
 		}
-		if current, _ := l.states.get(r.Key); !alone && current.version == r.Version {
+		if current, _ := l.state(r.Key); !alone && current.version == r.Version {
 			lost = append(lost, r)
 		}
 		wait = true
@@ -190,7 +190,7 @@ func (l *Ledger) peek(q Peek) Result {
 }
 
 // Await returns when the prepares have finished that write one of the states now. Their home may have committed them: so call
-// it before [Ledger.Get]. The error is the cause of ctx.
+// it before [Ledger.Load]. The error is the cause of ctx.
 func (l *Ledger) Await(ctx context.Context, keys ...StateKey) error {
 	for _, k := range keys {
 		l.mu.RLock()
@@ -227,7 +227,7 @@ func (l *Ledger) doubted(stale, reads []Read) []Read {
 		return stale
 	}
 	for _, r := range reads {
-		if current, _ := l.states.get(r.Key); l.spans.holds[r.Key].writer != nil && current.version == r.Version {
+		if current, _ := l.state(r.Key); l.spans.holds[r.Key].writer != nil && current.version == r.Version {
 			stale = append(stale, r)
 		}
 	}

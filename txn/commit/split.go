@@ -6,14 +6,15 @@ import (
 	"slices"
 )
 
-// These functions turn one ledger into several, and back. They are for ledgers that no log feeds yet.
+// These functions turn one ledger into several, and back. They are for ledgers that no log feeds yet. If a store fails
+// meanwhile, its ledger has halted.
 
 // Part returns what a ledger after ledger 0 begins with, at position 0: the states for which of returns its number, and all
 // outcomes. So no attempt that has ended can commit there.
 func (l *Ledger) Part(number int, of func(StateKey) int) *Ledger {
 	s := l.Snapshot()
 	defer s.Release()
-	part := NewLedger(Config{Number: number, Window: l.config.Window, Clients: l.config.Clients, KeptBytes: l.config.KeptBytes})
+	part := NewLedger(Config{Number: number, Window: l.config.Window, Clients: l.config.Clients, KeptBytes: l.config.KeptBytes, NewStore: l.config.NewStore})
 	part.nextClient = s.nextClient
 	for n := range s.clients.numbers() {
 		c, _ := s.clients.get(n)
@@ -24,11 +25,11 @@ func (l *Ledger) Part(number int, of func(StateKey) int) *Ledger {
 	for id, k := range s.kept.all {
 		part.kept.put(id, k)
 	}
-	for key, st := range s.states.all {
+	_ = s.eachState(func(key StateKey, st state) {
 		if of(key) == number {
-			part.states.put(key, st)
+			part.putState(key, st)
 		}
-	}
+	})
 	return part
 }
 
@@ -38,11 +39,11 @@ func (l *Ledger) Shed(of func(StateKey) int) {
 	defer s.Release()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for key := range s.states.all {
+	_ = s.eachState(func(key StateKey, _ state) {
 		if of(key) != 0 {
-			l.states.remove(key)
+			l.removeState(key)
 		}
-	}
+	})
 }
 
 // Absorb makes ledger 0 the only one. Parts are ledgers 1 and up, in order. All must be as they were at one moment. A prepare
@@ -61,8 +62,8 @@ func (l *Ledger) Absorb(parts []*Ledger) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i, s := range all[1:] {
-		for key, st := range s.states.all {
-			l.states.put(key, st)
+		if err := s.eachState(l.putState); err != nil {
+			return err
 		}
 		for a, p := range s.spans.prepared {
 			if p.Home >= len(all) {

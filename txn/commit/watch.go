@@ -14,30 +14,15 @@ func (l *Ledger) Watch(number uint32, f func(grain wire.ID)) {
 	l.watched, l.watch = number, f
 }
 
-// Grains returns the grains of which a state of that number is there. Entries are applied meanwhile.
+// Grains returns the grains of the application that have a state of that number, or some of them if the ledger has halted.
 func (l *Ledger) Grains(number uint32) (all []wire.ID) {
-	l.States(func(w Write) {
+	_ = l.Scan(Range{Reminders: number == wire.ReminderState}, func(w Write) bool {
 		if w.Key.State == number && len(w.Value) > 0 {
 			all = append(all, w.Key.Grain)
 		}
-	})
-	return all
-}
-
-// States calls each with the last write of every state, as of one moment. Entries are applied meanwhile.
-func (l *Ledger) States(each func(Write)) {
-	l.mu.Lock()
-	states, generation := l.states.capture(), l.generation
-	l.mu.Unlock()
-	states.all(func(k StateKey, s state) bool {
-		each(Write{Key: k, Value: s.value})
 		return true
 	})
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.generation == generation {
-		l.states.release()
-	}
+	return all
 }
 
 // WatchWrites has f called with the writes of each decision that commits, and with nil when the ledger was restored, until

@@ -33,11 +33,12 @@ func (i Indexes) Watch(x *wire.Index, changed func(iter.Seq2[string, []byte])) (
 }
 
 // Snapshot calls each with all states, as of one moment.
-func (i Indexes) Snapshot(x *wire.Index, each func(key string, state []byte)) {
-	i.Ledger.States(func(w commit.Write) {
+func (i Indexes) Snapshot(x *wire.Index, each func(key string, state []byte)) error {
+	return i.Ledger.Scan(commit.OfKind(x.Grain), func(w commit.Write) bool {
 		if indexed(x, w) {
 			each(w.Key.Grain.Key(), stateOf(x, w))
 		}
+		return true
 	})
 }
 

@@ -221,7 +221,11 @@ func (s *States) Load(ctx context.Context, by state.Owner, fields []state.Field)
 	}
 	all := make([]state.Record, len(fields))
 	for i, f := range fields {
-		if version, value, ok := s.Ledger.Get(keyOf(by, f)); ok && len(value) > 0 {
+		version, value, err := s.Ledger.Load(keyOf(by, f))
+		if err != nil {
+			return nil, err
+		}
+		if len(value) > 0 {
 			if value[0] != held {
 				return nil, fmt.Errorf("state %s of %s: %w", f.Name, by.Grain, wire.ErrDecode)
 			}
@@ -243,11 +247,12 @@ func (s *States) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 	}
 	if known.IsZero() { // it may have been cleared: that has a version here
 		var value []byte
-		if known, value, _ = s.Ledger.Get(w.Key); len(value) > 0 {
-			var err error
-			if known, err = s.now(ctx, by, w.Key, ""); err != nil {
-				return "", err
-			}
+		var err error
+		if known, value, err = s.Ledger.Load(w.Key); err == nil && len(value) > 0 {
+			known, err = s.now(ctx, by, w.Key, "")
+		}
+		if err != nil {
+			return "", err
 		}
 	}
 	for {

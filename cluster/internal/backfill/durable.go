@@ -53,12 +53,11 @@ func (d *durable) list(ctx context.Context, of share, each func(int, state.Entry
 		}
 	}
 	if inLedger(d.at) {
-		scan(d.States.Ledger, d.kind, d.has, func(e state.Entry, record []byte) {
+		return scan(d.States.Ledger, d.kind, d.has, func(e state.Entry, record []byte) {
 			if value, held := blocks.Held(record); held && (d.older == nil || d.older(value)) {
 				found(e)
 			}
 		})
-		return nil
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -110,7 +110,7 @@ func (s *Service) findStranded(ctx context.Context) {
 		return
 	}
 	var kinds []string
-	s.States.Ledger.States(func(w commit.Write) {
+	s.States.Ledger.Records(func(w commit.Write) {
 		if kind, ok := blocks.HomeOf(w); ok && s.States.Moves(kind) && len(s.States.DurableFields(kind)) == 0 {
 			kinds = append(kinds, kind)
 		}

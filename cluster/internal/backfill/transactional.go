@@ -75,26 +75,26 @@ func (t *transactional) list(_ context.Context, of share, each func(int, state.E
 		return err
 	}
 	grouping := t.States.Host.Kinds[t.kind].Grouping()
-	scan(r.Ledger, t.kind, t.store.Has, func(e state.Entry, record []byte) {
+	return scan(r.Ledger, t.kind, t.store.Has, func(e state.Entry, record []byte) {
 		if slot := view.SlotIn(e.Grain, grouping); of.slots.Has(slot) && t.store.Older(record, t.version) {
 			each(slot, e)
 		}
 	})
-	return nil
 }
 
 // scan calls each with some records of a kind, as of one moment. It holds no lock, and takes half of a processor.
-func scan(ledger *commit.Ledger, kind string, has func(record uint32) bool, each func(state.Entry, []byte)) {
+func scan(ledger *commit.Ledger, kind string, has func(record uint32) bool, each func(state.Entry, []byte)) error {
 	const chunk = 4096
 	looked, since := 0, time.Now()
-	ledger.States(func(w commit.Write) {
-		if has(w.Key.State) && w.Key.Grain.Kind() == kind {
+	return ledger.Scan(commit.OfKind(kind), func(w commit.Write) bool {
+		if has(w.Key.State) {
 			each(state.Entry{Grain: w.Key.Grain, Field: w.Key.State}, w.Value)
 		}
 		if looked++; looked%chunk == 0 {
 			time.Sleep(min(time.Since(since), time.Millisecond))
 			since = time.Now()
 		}
+		return true
 	})
 }
 
@@ -135,7 +135,11 @@ func (t *transactional) do(ctx context.Context, of share, records []state.Entry)
 
 // convert brings c up to date with the replica, and says whether there is anything to write.
 func (t *transactional) convert(ctx context.Context, r Replica, c *converted) bool {
-	version, record, _ := r.Ledger.Get(c.read.Key)
+	version, record, err := r.Ledger.Load(c.read.Key)
+	if err != nil {
+		c.outcome.err = err
+		return false
+	}
 	if c.value != nil && version == c.read.Version {
 		return true
 	}

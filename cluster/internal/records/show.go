@@ -18,18 +18,12 @@ import (
 // RunState is the number of the state in which a saga keeps a run.
 const RunState = 1
 
-// OfApplication says whether a record of a grain has what the application has stored. Silos keep records of their own beside those.
-func OfApplication(number uint32) bool {
-	_, isSegment := wire.JournalOf(number)
-	return isSegment || number != commit.SlotState && number <= wire.ReminderState
-}
-
 // Show returns what a record of the ledger holds. That may be nothing, or several events or reminders.
 func (c *Catalog) Show(key commit.StateKey, stored []byte) []Record {
 	r, k := Record{Kind: key.Grain.Kind(), Key: key.Grain.Key()}, c.kinds[key.Grain.Kind()]
 	isOfSilos := k == nil && strings.HasPrefix(r.Kind, "martinelli.") || k != nil && k.Schema.Is != wire.IsGrain && k.Schema.Is != wire.IsSaga
 	switch {
-	case isOfSilos || !OfApplication(key.State):
+	case isOfSilos || !commit.OfApplication(key.State):
 		return nil
 	case k != nil && k.Schema.Is == wire.IsSaga && key.State == RunState:
 		return k.showRun(r, stored)

@@ -141,6 +141,8 @@ type Values struct {
 	UntoldBytes int `try:"0 100 10000000"`
 	// HugePages asks Linux for huge pages for a part of the heap. They hold the same bytes.
 	HugePages bool
+	// StateCache is the default of silo.Config.StateCache, which saves reads of the disk. The disk has the same states.
+	StateCache int `try:"4000 400000"`
 }
 
 var usual = Values{
@@ -161,5 +163,5 @@ var usual = Values{
 	ConfirmTime: time.Second, UnloggedBytes: 2 << 20, UnloggedTime: 2 * time.Second, BesideWriters: 64, WritersTime: time.Minute,
 	JoinLate: true, MostOverlooked: 32, SendLate: true, SpareTime: 25 * time.Millisecond,
 
-	KeepWorkers: true, DeepStacks: true, AloneAfter: 8, UntoldBytes: 128 << 10, HugePages: true,
+	KeepWorkers: true, DeepStacks: true, AloneAfter: 8, UntoldBytes: 128 << 10, HugePages: true, StateCache: 128 << 20,
 }

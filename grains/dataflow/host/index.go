@@ -15,7 +15,7 @@ type Indexes interface {
 	// called. changed is quick and keeps nothing.
 	Watch(x *wire.Index, changed func(iter.Seq2[string, []byte])) (cancel func())
 	// Snapshot calls each with all states, as of one moment.
-	Snapshot(x *wire.Index, each func(key string, state []byte))
+	Snapshot(x *wire.Index, each func(key string, state []byte)) error
 }
 
 // RemoteIndexes are Indexes whose states come from other silos, from the first Watch on.
@@ -42,10 +42,7 @@ func (s states) awaited(ctx context.Context) (keys map[string]struct{}, all bool
 func (states) gathered(context.Context) bool   { return true }
 func (states) awaitWhole(context.Context) bool { return true }
 
-func (s states) all(join func(string, []byte)) error {
-	s.Snapshot(s.of, join)
-	return nil
-}
+func (s states) all(join func(string, []byte)) error { return s.Snapshot(s.of, join) }
 
 // rows is the feed of an index: the encoded row of each grain, by key.
 type rows struct {

@@ -26,8 +26,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/disk/pebblefs"
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/internal/pebblefs"
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )

@@ -15,7 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
-	"github.com/martinelli-go/martinelli/grains/internal/pebblefs"
+	"github.com/martinelli-go/martinelli/cluster/disk/pebblefs"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 

@@ -13,9 +13,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	onDisk "github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/disk/pebblefs"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt"
-	"github.com/martinelli-go/martinelli/grains/internal/pebblefs"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 

@@ -125,8 +125,9 @@ func (s *Backups) endCut(backup uint64) {
 func (s *Backups) mergeInto(c *captured, leaders []string) {
 	c.parts[link.BackupLedgerPart(0)] = c.parts[link.BackupLedger]
 	c.parts[link.BackupLedger] = c.slowly(func(w io.Writer) error {
-		all, err := s.merge(c.life, c, leaders)
-		if err != nil {
+		all := s.Shelf.Stores.Ledger(s.Lattices.LedgerConfig(nil))
+		defer all.Close()
+		if err := s.merge(c.life, c, leaders, all); err != nil {
 			return err
 		}
 		snapshot := all.Snapshot()
@@ -137,10 +138,12 @@ func (s *Backups) mergeInto(c *captured, leaders []string) {
 }
 
 // merge fetches all ledgers, and makes one of them.
-func (s *Backups) merge(ctx context.Context, c *captured, leaders []string) (*commit.Ledger, error) {
-	all := []*commit.Ledger{commit.NewLedger(s.Lattices.LedgerConfig(nil))}
+func (s *Backups) merge(ctx context.Context, c *captured, leaders []string, into *commit.Ledger) error {
+	all := []*commit.Ledger{into}
 	for i := range leaders {
-		all = append(all, commit.NewLedger(commit.Config{Number: i + 1}))
+		part := s.Shelf.Stores.Ledger(commit.Config{Number: i + 1})
+		defer part.Close()
+		all = append(all, part)
 	}
 	for number, ledger := range all {
 		part, at := link.BackupLedgerPart(number), s.Self.Addr
@@ -152,10 +155,10 @@ func (s *Backups) merge(ctx context.Context, c *captured, leaders []string) (*co
 			pull = own.pull
 		}
 		if err := ledger.Restore(&pulled{pull: pull}); err != nil {
-			return nil, fmt.Errorf("fetching ledger %d from silo %s: %w", number, at, err)
+			return fmt.Errorf("fetching ledger %d from silo %s: %w", number, at, err)
 		}
 	}
-	return all[0], all[0].Absorb(all[1:])
+	return into.Absorb(all[1:])
 }
 
 // pullFrom pulls from another silo of the cluster.

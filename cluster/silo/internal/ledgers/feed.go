@@ -65,7 +65,7 @@ func (fs *feeds) of(ledger *commit.Ledger, of field) *feed {
 	}
 	fs.mu.Unlock()
 	f.fill.Do(func() {
-		ledger.States(func(w commit.Write) {
+		err := ledger.Scan(commit.OfKind(of.kind), func(w commit.Write) bool {
 			if has(w) {
 				f.mu.Lock()
 				defer f.mu.Unlock()
@@ -73,7 +73,11 @@ func (fs *feeds) of(ledger *commit.Ledger, of field) *feed {
 					f.put(w.Key.Grain.Key(), w.Value)
 				}
 			}
+			return true
 		})
+		if err != nil {
+			f.written(nil, nil)
+		}
 	})
 	return f
 }

@@ -7,7 +7,10 @@ import (
 	"sync/atomic"
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgerdb"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -18,6 +21,8 @@ type FSM struct {
 	apply   func(pos uint64, deltas []variables.Delta) error // what blocks did to variables at a position
 	applied func(pos uint64)                                 // all up to there was given to apply
 	failed  func(error)
+	stores  *ledgerdb.Stores
+	own     *consensus.Store // knows the cluster's format
 	// Only ledger 0 has these three.
 	fits     func() error // says why this build must not apply what follows
 	halt     func(error)  // is told that
@@ -36,6 +41,8 @@ type FSM struct {
 type FSMConfig struct {
 	Life      *lifetime.Life
 	Ledger    *commit.Ledger
+	Stores    *ledgerdb.Stores
+	Own       *consensus.Store
 	Variables *variables.Host // gets what blocks did to variables
 	Fits      func() error    // says why this build must not apply what follows
 	Restored  func() error    // runs after a snapshot was restored
@@ -45,7 +52,7 @@ type FSMConfig struct {
 func NewFSM(c FSMConfig) *FSM {
 	return &FSM{
 		ledger: c.Ledger, apply: c.Variables.ApplyAt, applied: c.Variables.Applied, failed: c.Life.Fail,
-		fits: c.Fits, halt: c.Life.Halt, restored: c.Restored,
+		fits: c.Fits, halt: c.Life.Halt, restored: c.Restored, stores: c.Stores, own: c.Own,
 	}
 }
 
@@ -67,14 +74,15 @@ func (f *FSM) Apply(pos uint64, entry []byte) []byte {
 	return result
 }
 
-// halts says whether what the ledger has just applied requires another build, and ends the silo then.
+// halts says whether what the ledger has just applied requires another build, or its store has failed. It ends the silo then.
 func (f *FSM) halts() bool {
-	if err := f.ledger.Halted(); err != nil {
-		f.halted = fmt.Errorf("the silo cannot go on with this build: %w", err)
-		if unknown, _ := errors.AsType[*commit.Unknown](err); unknown != nil && unknown.Variable != "" {
+	f.halted = f.ledger.Halted()
+	if unknown, ok := errors.AsType[*commit.Unknown](f.halted); ok {
+		f.halted = fmt.Errorf("the silo cannot go on with this build: %w", unknown)
+		if unknown.Variable != "" {
 			f.halted = fmt.Errorf("%w. To drop the variable, stop that silo with SIGTERM when nothing changes the variable any more, and then start this build", f.halted)
 		}
-	} else if f.fits != nil {
+	} else if f.halted == nil && f.fits != nil {
 		f.halted = f.fits()
 	}
 	switch f.stopped.Store(f.halted != nil); {
@@ -116,9 +124,36 @@ func (f *FSM) Snapshot() (consensus.Capture, error) {
 	return f.ledger.Snapshot(), nil
 }
 
+// Checkpoints implements consensus.Checkpointer. While a silo may go back to an earlier release, snapshots are what that reads.
+func (f *FSM) Checkpoints() bool {
+	return f.ledger.HasFiles() && f.own.Form() >= versions.FormatOfCheckpoints
+}
+
+// Checkpoint implements consensus.Checkpointer.
+func (f *FSM) Checkpoint() (consensus.Checkpoint, error) {
+	if f.halted != nil {
+		return nil, f.halted
+	}
+	return f.ledger.Checkpoint(), nil
+}
+
+// RestoreCheckpoint implements consensus.Checkpointer.
+func (f *FSM) RestoreCheckpoint(r io.Reader, on disk.FS, dir string) error {
+	if err := f.own.Require(versions.FormatOfCheckpoints); err != nil { // a new replica has not served yet
+		return err
+	}
+	store, err := f.stores.Open(on, dir)
+	if err != nil {
+		return err
+	}
+	return f.afterRestore(f.ledger.RestoreWith(r, store))
+}
+
 // Restore implements consensus.FSM.
-func (f *FSM) Restore(r io.Reader) error {
-	if err := f.ledger.Restore(r); err != nil {
+func (f *FSM) Restore(r io.Reader) error { return f.afterRestore(f.ledger.Restore(r)) }
+
+func (f *FSM) afterRestore(err error) error {
+	if err != nil {
 		return fmt.Errorf("snapshot: %w", err)
 	}
 	if f.halted != nil || f.halts() {

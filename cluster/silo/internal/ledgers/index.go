@@ -120,11 +120,10 @@ func (g *gathered) Await(ctx context.Context, x *wire.Index) error {
 }
 
 // Snapshot implements dataflow.Indexes.
-func (g *gathered) Snapshot(x *wire.Index, each func(key string, state []byte)) {
+func (g *gathered) Snapshot(x *wire.Index, each func(key string, state []byte)) error {
 	c := g.copyOf(x)
 	if c == nil {
-		g.local.Snapshot(x, each)
-		return
+		return g.local.Snapshot(x, each)
 	}
 	c.mu.Lock()
 	states := maps.Clone(c.states)
@@ -132,6 +131,7 @@ func (g *gathered) Snapshot(x *wire.Index, each func(key string, state []byte)) 
 	for key, state := range states {
 		each(key, state)
 	}
+	return nil
 }
 
 func (g *gathered) examine(f *wire.Findings) {

@@ -69,6 +69,7 @@ func (s *Keeper) hostLedger(ctx context.Context, number int) error {
 			if err := r.Group.Close(); err != nil {
 				return err
 			}
+			r.Ledger.Close()
 			select {
 			case <-at.recalled: // from before the removal
 			default:

@@ -90,7 +90,10 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		if err := ledger.Await(ctx, r.Key); err != nil {
 			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 		}
-		version, value, _ := ledger.Get(r.Key)
+		version, value, err := ledger.Load(r.Key)
+		if err != nil { // this replica ends
+			return elsewhere()
+		}
 		return &link.LeaderReply{Status: link.LeaderOK, Version: version, Value: value}
 	case link.OpValidate:
 		at, err := group.ReadIndex(ctx)
@@ -106,7 +109,7 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		if err != nil {
 			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 		}
-		if s.Shelf.FSM.stopped.Load() {
+		if s.Shelf.FSM.stopped.Load() || ledger.Halted() != nil {
 			return elsewhere()
 		}
 		if r.Cut != (commit.ID{}) {

@@ -15,6 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/disks"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgerdb"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -43,6 +44,7 @@ type Config struct {
 	Group    *consensus.Group // the log of ledger 0
 	Ledger   *commit.Ledger   // ledger 0
 	FSM      *FSM             // of ledger 0
+	Stores   *ledgerdb.Stores
 	Eras     *eras.Eras
 	Cluster  string                                  // its id
 	Common   consensus.Config                        // what is the same for all groups
@@ -167,8 +169,8 @@ func (s *Shelf) openLedgers(ctx context.Context, founders []consensus.Server, se
 }
 
 func (s *Shelf) openReplica(ctx context.Context, number int, part *consensus.Store, seed *consensus.Seed) (err error) {
-	r := &Replica{Number: number, Ledger: commit.NewLedger(commit.Config{Number: number})}
-	r.FSM = &FSM{ledger: r.Ledger, applied: func(uint64) {}, failed: s.Life.Fail}
+	r := &Replica{Number: number, Ledger: s.Stores.Ledger(commit.Config{Number: number})}
+	r.FSM = &FSM{ledger: r.Ledger, applied: func(uint64) {}, failed: s.Life.Fail, stores: s.Stores, own: s.Self.Store}
 	c := s.Common
 	c.ClusterID, c.Identity, c.Returns, c.Seed, c.Founders = part.Cluster(), part, true, seed, nil
 	c.Dir, c.Store, c.Segment = s.Dir.Below(PartOf(number)), s.InMemory(number), 4<<20

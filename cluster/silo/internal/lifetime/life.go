@@ -64,7 +64,7 @@ func Halted(start context.Context) error {
 // halted is the cause with which Halt ends a start.
 type halted struct{ error }
 
-// Halt ends the silo, or its start, because it cannot go on with this build.
+// Halt ends the silo, or its start, because it cannot go on with this build or this disk.
 func (s *Life) Halt(err error) {
 	s.halting.Do(func() {
 		if s.Abort(halted{err}) {

@@ -169,7 +169,7 @@ func (s *Admin) listVariables(ctx context.Context, p *page) error {
 	return err
 }
 
-// listLedger looks at all states of a replica, which goes on applying entries meanwhile.
+// listLedger reads a page from a replica, which goes on applying entries meanwhile.
 func (s *Admin) listLedger(ctx context.Context, p *page) error {
 	ledger, group := s.Shelf.Ledger, s.Shelf.Group
 	if r := s.Shelf.Replica(p.Ledger); r != nil {
@@ -186,12 +186,14 @@ func (s *Admin) listLedger(ctx context.Context, p *page) error {
 	if err != nil {
 		return err
 	}
-	ledger.States(func(w commit.Write) {
-		if w.Key.Grain.Kind() == p.Kind && records.OfApplication(w.Key.State) && (len(w.Value) > 0 || slices.Contains(p.Transactional, w.Key.State)) {
+	r := commit.OfKind(p.Kind)
+	r.From, r.Sorted = max(string(p.From), string(p.Prefix)), true
+	return ledger.Scan(r, func(w commit.Write) bool {
+		if len(w.Value) > 0 || slices.Contains(p.Transactional, w.Key.State) {
 			p.add(w.Key.Grain.Key())
 		}
+		return !p.full && strings.HasPrefix(w.Key.Grain.Key(), string(p.Prefix))
 	})
-	return nil
 }
 
 func (s *Admin) listProviders(ctx context.Context, p *page) error {

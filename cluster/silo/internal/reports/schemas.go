@@ -20,13 +20,11 @@ import (
 )
 
 const (
-	// censusLife is how long a count of undeclared data is used while the membership stays the same. A count looks at every
-	// record of the ledgers, and nothing changes data that nobody declares.
+	// censusLife is how long a count of undeclared data is used while the membership stays the same. A count reads all such
+	// data, and nothing changes it.
 	censusLife = time.Minute
 	// censusWait is how long a report waits for a count.
 	censusWait = time.Second
-	// firstSegment is where the numbers of the segments of journals begin.
-	firstSegment = 1 << 31
 )
 
 // census is the last count of what this silo stores of kinds that it does not declare.
@@ -112,23 +110,28 @@ func (s *Reporter) undeclared(ctx context.Context, t *view.Table) (counts []link
 }
 
 func (s *Reporter) countUndeclared(t *view.Table) (all []link.ReportUndeclared) {
+	undeclared := commit.Range{Kinds: func(kind string) bool {
+		_, declared := s.Kinds[kind]
+		return !declared && !ledgers.IsOwnKind(s.Kinds, kind)
+	}}
 	for _, r := range s.Shelf.All() {
 		counts := map[string]link.ReportUndeclared{}
-		r.Ledger.States(func(w commit.Write) {
+		err := r.Ledger.Scan(undeclared, func(w commit.Write) bool {
 			kind := w.Key.Grain.Kind()
-			if _, declared := s.Kinds[kind]; declared || ledgers.IsOwnKind(s.Kinds, kind) {
-				return
-			}
 			u := counts[kind]
 			switch {
 			case w.Key.State == wire.ReminderState:
 				set, _ := wire.ReminderCodec.Decode(w.Value) // what cannot be read is not counted
 				u.Reminders += len(set)
-			case len(w.Value) > 0 && w.Key.State != commit.SlotState && (w.Key.State < wire.ReminderState || w.Key.State >= firstSegment):
+			case len(w.Value) > 0:
 				u.States++
 			}
 			counts[kind] = u
+			return true
 		})
+		if err != nil { // the replica has ended, and others count
+			continue
+		}
 		if r.Number == 0 {
 			s.countVariables(t, counts)
 		}

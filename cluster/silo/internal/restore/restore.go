@@ -21,6 +21,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/internal/history"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/disks"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgerdb"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -41,6 +42,7 @@ type Config struct {
 	Dir      disks.Dir
 	Layout   view.Ledgers // how many ledgers there are beside ledger 0
 	Lattices *versions.Lattices
+	Stores   *ledgerdb.Stores
 	Invalid  func(field, reason string) error // makes a *silo.ConfigError
 }
 
@@ -48,6 +50,7 @@ type Config struct {
 type Restore struct {
 	Config
 	restoring atomic.Bool
+	seeded    []*commit.Ledger // what the seeds are written from
 }
 
 // New returns the Restore of a run. It starts nothing.
@@ -59,7 +62,13 @@ func New(c Config) *Restore {
 func (s *Restore) Active() bool { return s.restoring.Load() }
 
 // End notes that the run has started.
-func (s *Restore) End() { s.restoring.Store(false) }
+func (s *Restore) End() {
+	for _, l := range s.seeded {
+		l.Close()
+	}
+	s.seeded = nil
+	s.restoring.Store(false)
+}
 
 // Pending says whether the data directory has a backup to found a cluster with.
 func (s *Restore) Pending() bool {
@@ -70,7 +79,7 @@ func (s *Restore) Pending() bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// Ledger reads the ledger of the backup that is to be restored.
+// Ledger reads the silos' own records in the backup that is to be restored.
 func (s *Restore) Ledger() (*commit.Ledger, error) {
 	dir := backup.Pending(s.Dir.Path)
 	if _, err := backup.Verify(dir); err != nil {
@@ -80,8 +89,8 @@ func (s *Restore) Ledger() (*commit.Ledger, error) {
 	if err != nil {
 		return nil, err
 	}
-	ledger := commit.NewLedger(s.Lattices.LedgerConfig(nil))
-	return ledger, errors.Join(ledger.Restore(bufio.NewReader(f)), f.Close())
+	ledger, err := commit.SnapshotRecords(f)
+	return ledger, errors.Join(err, f.Close())
 }
 
 // Seeds are the ledgers of the backup by number, if there is one to restore.
@@ -113,7 +122,7 @@ func (s *Restore) restoredLedger(cluster string) (*commit.Ledger, error) {
 	if err != nil {
 		return nil, err
 	}
-	ledger := commit.NewLedger(s.Lattices.LedgerConfig(nil))
+	ledger := s.Stores.Ledger(s.Lattices.LedgerConfig(nil))
 	if err := errors.Join(ledger.Restore(bufio.NewReader(f)), f.Close()); err != nil {
 		return nil, err
 	}

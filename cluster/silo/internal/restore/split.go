@@ -15,6 +15,7 @@ import (
 // split divides the ledger of a backup, and returns what each ledger begins with, by number.
 func (s *Restore) split(ledger *commit.Ledger) (map[int]*consensus.Seed, error) {
 	seed := func(l *commit.Ledger) *consensus.Seed {
+		s.seeded = append(s.seeded, l)
 		return &consensus.Seed{Position: l.Pos(), State: func(w io.Writer) error {
 			snapshot := l.Snapshot()
 			defer snapshot.Release()
@@ -34,7 +35,7 @@ func (s *Restore) split(ledger *commit.Ledger) (map[int]*consensus.Seed, error) 
 		ledger.Shed(of)
 	}
 	seeds[0] = seed(ledger)
-	return seeds, nil
+	return seeds, ledger.Halted()
 }
 
 // ledgerOfStates returns the function that says to which ledger each state of a single ledger belongs. A key does not tell a
@@ -48,7 +49,7 @@ func (s *Restore) ledgerOfStates(ledger *commit.Ledger, known builds.Known) func
 		number uint32
 	}
 	stored, moves := map[string]bool{}, map[field]bool{}
-	ledger.States(func(w commit.Write) {
+	_ = ledger.States(func(w commit.Write) { // split asks whether the ledger has halted
 		kind := w.Key.Grain.Kind()
 		if w.Key.State == commit.SlotState || w.Key.State >= wire.ReminderState || ledgers.IsOwnKind(s.Kinds, kind) {
 			return

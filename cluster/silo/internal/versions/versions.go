@@ -44,6 +44,9 @@ const FormatOfChecks = 5
 // FormatOfGroups is the form of hand-ins that have a group of changes.
 const FormatOfGroups = 6
 
+// FormatOfCheckpoints is the format from which the snapshots of ledgers may have files.
+const FormatOfCheckpoints = 6
+
 // HasEarlierRelease says that a silo of an earlier release lives or votes.
 func HasEarlierRelease(t *view.Table) bool {
 	return slices.ContainsFunc(t.Members, func(m view.Member) bool {

@@ -1,5 +1,6 @@
-// Package pebblefs is the file system that pebble is given, for variables and for local states. It keeps a failure of the disk
-// from pebble, and finds the damaged and missing files that pebble would pass over.
+// Package pebblefs is the file system that pebble is given. It keeps a failure of the disk from pebble, and finds the damaged and
+// missing files that pebble would pass over.
+// It is an engine, and not for applications: see docs/stability.md.
 package pebblefs
 
 import (

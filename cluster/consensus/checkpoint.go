@@ -1,0 +1,168 @@
+package consensus
+
+import (
+	"bufio"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/martinelli-go/martinelli/cluster/disk"
+)
+
+// Checkpointer is an FSM that may keep most of its state in files. A snapshot on a disk then shares those files, and costs what
+// has changed since the last.
+//
+// Between two restores, a name and a size stand for the same bytes. The FSM finds damage in the files *.sst when it reads them, so
+// a start checks only their sizes.
+type Checkpointer interface {
+	// Checkpoints says whether Checkpoint is to be called in place of Snapshot. It is asked after each batch.
+	Checkpoints() bool
+	// Checkpoint is like Snapshot.
+	Checkpoint() (Checkpoint, error)
+	// RestoreCheckpoint is like Restore. It does not change dir, and does not need it afterwards.
+	RestoreCheckpoint(r io.Reader, on disk.FS, dir string) error
+}
+
+// Checkpoint is a capture whose Write leaves out what its files have.
+type Checkpoint interface {
+	Capture
+	// MoveFiles makes a directory on Config.FS, with files that are durable and never change.
+	MoveFiles(dir string) error
+}
+
+// filesDir is the directory of those files in a snapshot.
+const filesDir = "files"
+
+// sharedFile describes one of them.
+type sharedFile struct {
+	Name string
+	Size int64
+	Sum  uint64 // XXH3
+}
+
+func sizeOf(files []sharedFile) (n int64) {
+	for _, f := range files {
+		n += f.Size
+	}
+	return n
+}
+
+// describe lists the files of a directory, by name. It reads those that known lacks.
+func describe(on disk.FS, dir string, known []sharedFile) (all []sharedFile, _ error) {
+	names, err := on.List(dir)
+	if err != nil {
+		return nil, err
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		info, err := on.Stat(on.PathJoin(dir, name))
+		if err != nil {
+			return nil, err
+		}
+		f := sharedFile{Name: name, Size: info.Size()}
+		at, found := slices.BinarySearchFunc(known, name, func(f sharedFile, name string) int { return strings.Compare(f.Name, name) })
+		if found && known[at].Size == f.Size {
+			f = known[at]
+		} else if f.Sum, err = copyFile(io.Discard, on, on.PathJoin(dir, name)); err != nil {
+			return nil, err
+		}
+		all = append(all, f)
+	}
+	return all, nil
+}
+
+// copyFile returns the checksum of what it has copied.
+func copyFile(w io.Writer, on disk.FS, path string) (uint64, error) {
+	f, err := on.Open(path)
+	if err != nil {
+		return 0, err
+	}
+	sum := xxh3.New()
+	_, err = io.Copy(io.MultiWriter(sum, w), f)
+	return sum.Sum64(), errors.Join(err, f.Close())
+}
+
+func (f sharedFile) differs() error {
+	return fmt.Errorf("the file %s of a snapshot is not what was written", f.Name)
+}
+
+// send copies the file, and fails if it is damaged.
+func (f sharedFile) send(w io.Writer, on disk.FS, dir string) error {
+	sum, err := copyFile(w, on, on.PathJoin(dir, f.Name))
+	if err == nil && sum != f.Sum {
+		return f.differs()
+	}
+	return err
+}
+
+// check says what is wrong with the file, as far as its FSM would not notice.
+func (f sharedFile) check(on disk.FS, dir string) error {
+	if !strings.HasSuffix(f.Name, ".sst") {
+		return f.send(io.Discard, on, dir)
+	}
+	info, err := on.Stat(on.PathJoin(dir, f.Name))
+	if err == nil && info.Size() != f.Size {
+		return f.differs()
+	}
+	return err
+}
+
+// receive makes the file of the next bytes of r.
+func (f sharedFile) receive(r io.Reader, on disk.FS, dir string) error {
+	if !filepath.IsLocal(f.Name) || filepath.Base(f.Name) != f.Name {
+		return fmt.Errorf("a snapshot names the file %q", f.Name)
+	}
+	out, err := on.Create(on.PathJoin(dir, f.Name), disk.Category)
+	if err != nil {
+		return err
+	}
+	sum := xxh3.New()
+	if _, err = io.CopyN(io.MultiWriter(sum, out), r, f.Size); err == nil {
+		err = out.Sync()
+	}
+	if err == nil && sum.Sum64() != f.Sum {
+		err = f.differs()
+	}
+	return errors.Join(err, out.Close())
+}
+
+// Between replicas, a snapshot with files is filesMagic, the length of their list as a varint, that list as JSON, the bytes of
+// each file, and then what a snapshot without files has.
+const filesMagic = "mraft\x02"
+
+func filesHead(files []sharedFile) []byte {
+	list, _ := json.Marshal(files) // numbers and texts
+	return append(binary.AppendUvarint([]byte(filesMagic), uint64(len(list))), list...)
+}
+
+// receiveFiles reads the files that a snapshot begins with, if any, into a new directory.
+func receiveFiles(r *bufio.Reader, on disk.FS, dir string) (files []sharedFile, _ error) {
+	if magic, _ := r.Peek(len(filesMagic)); string(magic) != filesMagic { // who reads on meets the error
+		return nil, nil
+	}
+	_, _ = r.Discard(len(filesMagic))
+	size, err := binary.ReadUvarint(r)
+	if err != nil {
+		return nil, err
+	}
+	list := make([]byte, min(size, aboutLimit))
+	if _, err := io.ReadFull(r, list); err != nil {
+		return nil, err
+	}
+	if err := errors.Join(json.Unmarshal(list, &files), on.MkdirAll(dir, 0o755)); err != nil {
+		return nil, err
+	}
+	for _, f := range files {
+		if err := f.receive(r, on, dir); err != nil {
+			return nil, err
+		}
+	}
+	return files, disk.SyncDir(on, dir)
+}

@@ -1,0 +1,133 @@
+package consensus
+
+import (
+	"bufio"
+	"errors"
+	"io"
+	"maps"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/disk"
+)
+
+// snapshotReader reads a snapshot as it is sent to another replica. A restore takes its state and its files instead.
+type snapshotReader struct {
+	of     *diskSnapshots
+	about  *aboutSnapshot
+	state  disk.File
+	opened time.Time
+
+	sent   *io.PipeReader // nil until the first Read of a snapshot with files
+	ended  chan struct{}  // closed when nothing writes to sent any more
+	closed bool
+}
+
+func (r *snapshotReader) dir() string { return r.of.path(r.about.ID, filesDir) }
+
+func (r *snapshotReader) Read(b []byte) (int, error) {
+	if len(r.about.Files) == 0 {
+		return r.state.Read(b)
+	}
+	if r.sent == nil {
+		var w *io.PipeWriter
+		r.sent, w = io.Pipe()
+		r.ended = make(chan struct{})
+		go func() {
+			defer close(r.ended)
+			err := r.send(w)
+			if err != nil && !errors.Is(err, io.ErrClosedPipe) && !refused(err) { // the FSM reads the same files
+				r.of.damaged(&Damaged{Dir: r.of.dir, Cause: err})
+			}
+			w.CloseWithError(err)
+		}()
+	}
+	return r.sent.Read(b)
+}
+
+func (r *snapshotReader) send(w io.Writer) error {
+	if _, err := w.Write(filesHead(r.about.Files)); err != nil {
+		return err
+	}
+	for _, f := range r.about.Files {
+		if err := f.send(w, r.of.on, r.dir()); err != nil {
+			return err
+		}
+	}
+	_, err := io.Copy(w, r.state)
+	return err
+}
+
+// catchUp is the least time that a replica has to fetch the entries after a snapshot with files.
+const catchUp = 10 * time.Second
+
+// Close may be called more than once, which raft does.
+func (r *snapshotReader) Close() error {
+	if r.closed {
+		return nil
+	}
+	r.closed = true
+	if r.sent != nil {
+		_ = r.sent.Close()
+		<-r.ended
+	}
+	r.of.mu.Lock()
+	if delete(r.of.reading, r); r.sent != nil {
+		r.of.sent[r.about.Index] = time.Now().Add(max(catchUp, 2*time.Since(r.opened)))
+	}
+	r.of.mu.Unlock()
+	return r.state.Close()
+}
+
+// needed lowers an index to below the oldest snapshot with files that another replica may still go on from. Many snapshots may
+// follow while one is sent. Without the log after it, that replica would need the next, and never catch up.
+func (s *diskSnapshots) needed(index uint64) uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.sent, func(_ uint64, until time.Time) bool { return time.Now().After(until) })
+	for at := range s.sent {
+		index = min(index, at-1) // raft compares logs by the snapshot's last entry
+	}
+	for r := range s.reading {
+		index = min(index, r.about.Index-1)
+	}
+	return index
+}
+
+// condemn says whether a snapshot may be removed, and then keeps it from being opened.
+func (s *diskSnapshots) condemn(id string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for r := range s.reading {
+		if r.about.ID == id {
+			return false
+		}
+	}
+	s.condemned = id
+	return true
+}
+
+// hold keeps the files of a snapshot until its reader is closed. It fails if they are being removed.
+func (s *diskSnapshots) hold(r *snapshotReader) error {
+	s.mu.Lock()
+	gone := s.condemned == r.about.ID
+	s.reading[r] = struct{}{}
+	s.mu.Unlock()
+	if gone {
+		return errOutrun
+	}
+	_, err := s.on.Stat(r.dir())
+	return err
+}
+
+// ReadFrom takes a snapshot that another replica sends. Raft copies it by io.Copy.
+func (s *rosterSink) ReadFrom(from io.Reader) (_ int64, err error) {
+	whole := &counted{r: from}
+	r := bufio.NewReaderSize(whole, 1<<16)
+	if sink, ok := s.SnapshotSink.(*diskSink); ok {
+		sink.about.Files, err = receiveFiles(r, sink.of.on, sink.filesDir())
+	}
+	if err == nil {
+		_, err = r.WriteTo(s.SnapshotSink)
+	}
+	return whole.n, err
+}

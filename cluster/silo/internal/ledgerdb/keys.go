@@ -1,0 +1,81 @@
+package ledgerdb
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// A key is its table in one byte, the kind, the grain's key, and the state's number in four bytes, big-endian. Each text has
+// 00 FF for a zero byte, and ends with 00 01. So the keys of a table have the order of commit.StateKey.Compare, as backups do.
+//
+// A value is its version, as the varints client, sequence and attempt, and then its bytes.
+const (
+	// Reminders have a table of their own, so that a silo finds them without reading other states.
+	reminderTable = 'r'
+	stateTable    = 's'
+
+	zero      = "\x00"
+	zeroInKey = "\x00\xff"
+	textEnd   = "\x00\x01"
+)
+
+var errRecord = errors.New("a record is not what was written")
+
+func tableOf(k commit.StateKey) byte {
+	if k.State == wire.ReminderState {
+		return reminderTable
+	}
+	return stateTable
+}
+
+func appendText(b []byte, text string) []byte {
+	return append(append(b, strings.ReplaceAll(text, zero, zeroInKey)...), textEnd...)
+}
+
+// appendGrain appends what all keys of a grain in a table begin with.
+func appendGrain(b []byte, table byte, kind, key string) []byte {
+	return appendText(appendText(append(b, table), kind), key)
+}
+
+func appendKey(b []byte, k commit.StateKey) []byte {
+	return binary.BigEndian.AppendUint32(appendGrain(b, tableOf(k), k.Grain.Kind(), k.Grain.Key()), k.State)
+}
+
+func decodeKey(b []byte) (commit.StateKey, error) {
+	kind, rest, _ := strings.Cut(string(b[1:]), textEnd)
+	key, number, _ := strings.Cut(rest, textEnd)
+	if len(number) != 4 {
+		return commit.StateKey{}, errRecord
+	}
+	grain := wire.NewID(strings.ReplaceAll(kind, zeroInKey, zero), strings.ReplaceAll(key, zeroInKey, zero))
+	return commit.StateKey{Grain: grain, State: binary.BigEndian.Uint32(b[len(b)-4:])}, nil
+}
+
+func appendValue(b []byte, v commit.Value) []byte {
+	for _, n := range [...]uint64{v.Version.ID.Client, v.Version.ID.Seq, uint64(v.Version.N)} {
+		b = binary.AppendUvarint(b, n)
+	}
+	return append(b, v.Bytes...)
+}
+
+// decodeValue keeps nothing of b.
+func decodeValue(b []byte) (v commit.Value, _ error) {
+	var version [3]uint64
+	for i := range version {
+		var n int
+		if version[i], n = binary.Uvarint(b); n <= 0 {
+			return v, errRecord
+		}
+		b = b[n:]
+	}
+	if len(b) > 0 {
+		v.Bytes = bytes.Clone(b)
+	}
+	v.Version = commit.Attempt{ID: commit.ID{Client: version[0], Seq: version[1]}, N: uint32(version[2])}
+	return v, nil
+}

@@ -1,0 +1,154 @@
+package ledgerdb
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+type change struct {
+	key commit.StateKey
+	entry
+}
+
+// changes appends those of a range, in no order.
+func (g *generation) changes(all []change, r commit.Range) []change {
+	for k, e := range g.entries {
+		if e.dirty && r.Has(k) {
+			all = append(all, change{k, e})
+		}
+	}
+	return all
+}
+
+// captured implements commit.Captured. Pebble's snapshot may have any part of the unwritten changes, and they hide it.
+type captured struct {
+	of        *store
+	within    commit.Range
+	unwritten [][]change       // by generation, the newest first
+	written   *pebble.Snapshot // nil if nothing is
+}
+
+// Capture implements commit.Store.
+func (s *store) Capture(r commit.Range) commit.Captured {
+	c := &captured{of: s, within: r}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.users++
+	for _, g := range s.cache[:1+s.unwritten] {
+		c.unwritten = append(c.unwritten, g.changes(nil, r))
+	}
+	if db := s.db.Load(); db != nil && s.Err() == nil {
+		c.written = db.NewSnapshot()
+		s.snapshots[c.written] = struct{}{}
+	}
+	return c
+}
+
+// Release implements commit.Captured.
+func (c *captured) Release() {
+	s := c.of
+	if c.written != nil && s.enter() { // otherwise the end of the store closes it
+		s.mu.Lock()
+		delete(s.snapshots, c.written)
+		s.mu.Unlock()
+		_ = c.written.Close() // it has nothing to write
+		s.leave()
+	}
+	s.release()
+}
+
+// source returns its next change, in the order of the keys.
+type source func() (_ change, ok bool)
+
+// Scan implements commit.Captured.
+func (c *captured) Scan(each func(commit.StateKey, commit.Value) bool) error {
+	s := c.of
+	if !s.enter() {
+		return s.Err()
+	}
+	defer s.leave()
+	var sources []source
+	for _, changes := range c.unwritten {
+		slices.SortFunc(changes, func(a, b change) int { return a.key.Compare(b.key) })
+		sources = append(sources, func() (next change, ok bool) {
+			if ok = len(changes) > 0; ok {
+				next, changes = changes[0], changes[1:]
+			}
+			return next, ok
+		})
+	}
+	for _, table := range []byte{reminderTable, stateTable} {
+		if c.written == nil || c.within.Reminders && table != reminderTable {
+			continue
+		}
+		it, err := c.written.NewIter(&pebble.IterOptions{LowerBound: []byte{table}, UpperBound: []byte{table + 1}})
+		if err != nil {
+			return err
+		}
+		defer it.Close()
+		sources = append(sources, c.records(it, table))
+	}
+	merge(sources, func(next change) bool { return s.Err() == nil && (next.absent || each(next.key, next.Value)) })
+	return s.Err()
+}
+
+// records reads a table, and jumps over what is outside of the range. A failure ends it, and the store.
+func (c *captured) records(it *pebble.Iterator, table byte) source {
+	it.First()
+	return func() (next change, ok bool) {
+		var err error
+		for it.Valid() {
+			if next.key, err = decodeKey(it.Key()); err != nil {
+				break
+			}
+			switch kind := next.key.Grain.Kind(); {
+			case c.within.Kinds != nil && !c.within.Kinds(kind):
+				it.SeekGE(appendGrain(nil, table, kind+zero, ""))
+				continue
+			case next.key.Grain.Key() < c.within.From:
+				it.SeekGE(appendGrain(nil, table, kind, c.within.From))
+				continue
+			}
+			value, unread := it.ValueAndErr()
+			if next.Value, err = decodeValue(value); cmp.Or(unread, err) != nil {
+				err = cmp.Or(unread, err)
+				break
+			}
+			it.Next()
+			return next, true
+		}
+		if err = cmp.Or(err, it.Error()); err != nil {
+			c.of.fail(err)
+		}
+		return next, false
+	}
+}
+
+// merge yields each key once, from the first source that has it.
+func merge(sources []source, yield func(change) bool) {
+	heads, more := make([]change, len(sources)), make([]bool, len(sources))
+	for i, next := range sources {
+		heads[i], more[i] = next()
+	}
+	for {
+		least := -1
+		for i := range heads {
+			if more[i] && (least < 0 || heads[i].key.Compare(heads[least].key) < 0) {
+				least = i
+			}
+		}
+		if least < 0 || !yield(heads[least]) {
+			return
+		}
+		key := heads[least].key
+		for i, next := range sources {
+			if more[i] && heads[i].key == key {
+				heads[i], more[i] = next()
+			}
+		}
+	}
+}

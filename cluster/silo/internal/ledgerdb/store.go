@@ -1,0 +1,259 @@
+package ledgerdb
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/disk/pebblefs"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// store implements commit.Store. Its cache is a few generations, and the newest takes all that is read or written. When that is
+// full it is sealed, a goroutine writes its changes, and the oldest is dropped. A store that never fills one makes no file.
+type store struct {
+	of       *Stores
+	on       disk.FS
+	dir      string
+	hasFiles atomic.Bool // a generation was sealed, or the store began with a checkpoint
+	failure  atomic.Pointer[error]
+	broken   atomic.Bool // pebble may hold its locks for ever
+	ending   sync.Once
+	closing  sync.Once
+
+	files *pebblefs.FS              // set before db
+	db    atomic.Pointer[pebble.DB] // nil until the first generation is written
+
+	mu        sync.Mutex
+	changed   sync.Cond     // of unwritten, busy and failure
+	cache     []*generation // the newest first
+	unwritten int           // how many after the newest pebble may lack
+	busy      int           // goroutines that use pebble
+	users     int           // the ledger, its captures and its checkpoints
+	snapshots map[*pebble.Snapshot]struct{}
+}
+
+// generations is how many a store keeps: one that fills, one that may be unwritten, and one for reads alone.
+const generations = 3
+
+// generation never changes once it is sealed.
+type generation struct {
+	entries map[commit.StateKey]entry
+	bytes   int64
+	then    *checkpoint // is taken when this generation is written, and no later one
+}
+
+type entry struct {
+	commit.Value
+	absent bool
+	dirty  bool // it was changed in this generation
+}
+
+// entryCost is about what an entry takes beside its key and value, in a map that has just grown.
+const entryCost = 200
+
+func (g *generation) put(k commit.StateKey, e entry) {
+	old, had := g.entries[k]
+	if g.bytes += int64(len(e.Bytes) - len(old.Bytes)); !had {
+		g.bytes += int64(entryCost + len(k.Grain.Key()))
+	}
+	g.entries[k] = e
+}
+
+func newGeneration() *generation { return &generation{entries: map[commit.StateKey]entry{}} }
+
+func newStore(of *Stores, on disk.FS) *store {
+	s := &store{of: of, on: on, dir: of.newDir(on), cache: []*generation{newGeneration()}, users: 1, snapshots: map[*pebble.Snapshot]struct{}{}}
+	s.changed.L = &s.mu
+	return s
+}
+
+// Get implements commit.Store.
+func (s *store) Get(k commit.StateKey) (commit.Value, bool, error) {
+	if e, known := s.cached(k); known {
+		return e.Value, !e.absent, s.Err()
+	}
+	if !s.enter() {
+		return commit.Value{}, false, s.Err()
+	}
+	defer s.leave()
+	e, err := read(s.db.Load(), k)
+	if err != nil {
+		s.fail(err)
+		return commit.Value{}, false, s.Err()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.remember(k, e) // it is still current, because no Put runs beside a Get
+	return e.Value, !e.absent, s.Err()
+}
+
+func (s *store) cached(k commit.StateKey) (_ entry, known bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for age, g := range s.cache {
+		if e, ok := g.entries[k]; ok {
+			if age > 0 {
+				s.remember(k, e)
+			}
+			return e, true
+		}
+	}
+	return entry{absent: true}, s.db.Load() == nil
+}
+
+// remember keeps what was read, unless it would have to wait for room. s.mu is held.
+func (s *store) remember(k commit.StateKey, e entry) {
+	if s.isFull() && s.unwritten == 0 {
+		s.seal()
+	}
+	if !s.isFull() {
+		k.Grain, e.dirty = wire.NewID(strings.Clone(k.Grain.Kind()), strings.Clone(k.Grain.Key())), false
+		s.cache[0].put(k, e)
+	}
+}
+
+func (s *store) isFull() bool { return s.cache[0].bytes > s.of.share.Load() }
+
+// Put implements commit.Store.
+func (s *store) Put(k commit.StateKey, v commit.Value) { s.change(k, entry{Value: v, dirty: true}) }
+
+// Remove implements commit.Store.
+func (s *store) Remove(k commit.StateKey) { s.change(k, entry{absent: true, dirty: true}) }
+
+func (s *store) change(k commit.StateKey, e entry) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for s.isFull() && s.Err() == nil {
+		if s.unwritten == 0 {
+			s.seal()
+		} else {
+			s.changed.Wait()
+		}
+	}
+	if s.Err() != nil {
+		return
+	}
+	newest := s.cache[0]
+	if newest.put(k, e); e.absent && !s.HasFiles() { // there is nothing older to hide
+		newest.bytes -= int64(entryCost + len(k.Grain.Key()))
+		delete(newest.entries, k)
+	}
+}
+
+// seal begins a new generation, and has the last one written. s.mu is held.
+func (s *store) seal() {
+	s.hasFiles.Store(true)
+	s.unwritten++
+	s.cache = slices.Insert(s.cache, 0, newGeneration())
+	if keep := max(generations, 1+s.unwritten); len(s.cache) > keep {
+		s.cache = slices.Delete(s.cache, keep, len(s.cache))
+	}
+	if s.unwritten == 1 {
+		s.busy++
+		go s.writeSealed()
+	}
+}
+
+// writeSealed writes generations in their order, until none is left.
+func (s *store) writeSealed() {
+	defer s.leave()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for s.unwritten > 0 {
+		g := s.cache[s.unwritten]
+		s.mu.Unlock()
+		if s.Err() == nil {
+			if err := s.write(g); err != nil {
+				s.fail(err)
+			}
+		}
+		if g.then != nil {
+			close(g.then.taken)
+		}
+		s.mu.Lock()
+		s.unwritten--
+		s.changed.Broadcast()
+	}
+}
+
+// HasFiles implements commit.Store.
+func (s *store) HasFiles() bool { return s.hasFiles.Load() }
+
+// Err implements commit.Store.
+func (s *store) Err() error {
+	if err := s.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// fail takes no lock, because pebble calls it under its own.
+func (s *store) fail(err error) {
+	if err = s.of.explain(s.on, err); s.failure.CompareAndSwap(nil, &err) {
+		go s.end() // pebble repeats a failed merge without a pause. Stores.Close waits for this
+		s.of.Fail(err)
+	}
+}
+
+// enter keeps the database open until leave. It refuses once the store has failed or ended.
+func (s *store) enter() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.Err() != nil {
+		return false
+	}
+	s.busy++
+	return true
+}
+
+func (s *store) leave() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.busy--
+	s.changed.Broadcast()
+}
+
+// Close implements commit.Store.
+func (s *store) Close() { s.closing.Do(s.release) }
+
+// release ends the store with its last user.
+func (s *store) release() {
+	s.mu.Lock()
+	s.users--
+	last := s.users == 0
+	s.mu.Unlock()
+	if last {
+		s.end()
+	}
+}
+
+// end removes the working copy. Nothing depends on that, so failures do not count.
+func (s *store) end() {
+	s.ending.Do(func() {
+		defer s.of.remove(s)
+		s.mu.Lock()
+		for s.failure.CompareAndSwap(nil, &errClosed); s.busy > 0; {
+			s.changed.Wait()
+		}
+		snapshots := s.snapshots
+		s.cache, s.snapshots = []*generation{newGeneration()}, nil
+		s.mu.Unlock()
+		if s.files == nil || s.broken.Load() {
+			return
+		}
+		for snapshot := range snapshots {
+			_ = snapshot.Close()
+		}
+		if db := s.db.Load(); db != nil {
+			_ = db.Close()
+		}
+		_ = s.files.Close()
+		_ = s.on.RemoveAll(s.dir)
+	})
+}

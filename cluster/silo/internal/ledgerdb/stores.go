@@ -1,0 +1,150 @@
+// Package ledgerdb keeps the states of ledgers in pebble, below a bounded cache.
+//
+// A database here is a working copy. It has no log of its own, and no start opens it again. What is durable is the ledger's
+// Raft log and its snapshots, which hold checkpoints. A start links the files of a checkpoint into a new database. So no crash can
+// leave the states at another position than the log believes.
+package ledgerdb
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Config is what [Stores] depends on.
+type Config struct {
+	FS    disk.FS
+	Dir   string // of the working copies; empty for a silo in memory
+	Cache int    // bytes for all stores together
+	// Fail is told of the first failure of each store: a *consensus.DiskFailed or a *consensus.Damaged.
+	Fail func(error)
+	// Simulated says that time is, so that pebble must have no periodic work.
+	Simulated bool
+}
+
+// Stores makes the stores of one run, which share its cache.
+type Stores struct {
+	Config
+	made  atomic.Uint64 // names directories
+	share atomic.Int64  // bytes of one generation of one store
+
+	mu     sync.Mutex
+	open   map[*store]struct{}
+	blocks *pebble.Cache // nil until a store has files
+	closed bool
+}
+
+// New returns the Stores of a run. It touches no file.
+func New(c Config) *Stores { return &Stores{Config: c, open: map[*store]struct{}{}} }
+
+// Clear removes the working copies. The caller has locked the data directory.
+func (s *Stores) Clear() error {
+	if s.Dir == "" {
+		return nil
+	}
+	if _, err := s.FS.Stat(s.Dir); err != nil { // most runs never make it, and a disk that fails is found by others
+		return nil
+	}
+	return s.FS.RemoveAll(s.Dir)
+}
+
+// Ledger returns an empty ledger, which has a store unless the silo is in memory. Close it.
+func (s *Stores) Ledger(c commit.Config) *commit.Ledger {
+	if s.Dir != "" {
+		c.NewStore = func() commit.Store { return s.add(s.FS) }
+	}
+	return commit.NewLedger(c)
+}
+
+// Open returns a store with the states of a checkpoint, which it does not change. It reads none of them.
+func (s *Stores) Open(on disk.FS, checkpoint string) (commit.Store, error) {
+	made := s.add(on)
+	if !made.enter() {
+		return nil, errClosed
+	}
+	made.hasFiles.Store(true)
+	if err := made.openDB(checkpoint); err != nil {
+		made.fail(err)
+	}
+	made.leave()
+	if err := made.Err(); err != nil {
+		made.Close()
+		return nil, err
+	}
+	return made, nil
+}
+
+func (s *Stores) add(on disk.FS) *store {
+	made := newStore(s, on)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		made.failure.Store(&errClosed)
+	}
+	s.open[made] = struct{}{}
+	s.divide()
+	return made
+}
+
+func (s *Stores) remove(gone *store) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.open, gone)
+	s.divide()
+}
+
+// divide gives pebble's blocks as much of the cache as one generation of all stores. s.mu is held.
+func (s *Stores) divide() { s.share.Store(int64(s.Cache / (generations + 1) / max(1, len(s.open)))) }
+
+func (s *Stores) blockCache() *pebble.Cache {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.blocks == nil {
+		s.blocks = pebble.NewCache(int64(s.Cache / (generations + 1)))
+	}
+	return s.blocks
+}
+
+func (s *Stores) newDir(on disk.FS) string {
+	return on.PathJoin(s.Dir, strconv.FormatUint(s.made.Add(1), 10))
+}
+
+// Close ends all stores, also those that are still captured.
+func (s *Stores) Close() {
+	s.mu.Lock()
+	open, was := slices.Collect(maps.Keys(s.open)), s.closed
+	s.closed = true
+	s.mu.Unlock()
+	if was {
+		return
+	}
+	for _, one := range open {
+		one.end()
+	}
+	if s.blocks != nil {
+		s.blocks.Unref()
+		_ = s.Clear() // or the next start does
+	}
+}
+
+var errClosed = errors.New("this replica of the ledger is closed")
+
+// explain says what a failure means for the data directory.
+func (s *Stores) explain(on disk.FS, err error) error {
+	dir := on.PathDir(s.Dir)
+	err = consensus.DiskError(dir, fmt.Errorf("the states of the ledger: %w", err))
+	if errors.As(err, new(*consensus.DiskFailed)) {
+		return err
+	}
+	return &consensus.Damaged{Dir: dir, Cause: err}
+}
