@@ -261,6 +261,10 @@ bench-txn-peers: ## compare purchases with PostgreSQL and etcd, side by side in 
 bench-tunings: ## measure each mechanism that exists for speed, on and off, and purchases beside 2d1121a (ten minutes; ARGS="--only HoldTime": one)
 	$(GO) run -tags faults ./integration/bench tunings $(ARGS)
 
+.PHONY: bench-disk
+bench-disk: ## measure three silos with ten million states: memory, purchases, a restart, a join, a backup (some ten minutes, 20 GB of disk)
+	$(GO) run ./integration/bench disk $(ARGS)
+
 .PHONY: life
 life: ## take an application with all features through upgrades, restores, moves and sick disks (some ten minutes; ARGS="--only restore": one row)
 	$(GO) run ./integration/life $(ARGS)

@@ -71,6 +71,9 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	if len(args) > 0 && args[0] == tuningsCommand {
 		return runTunings(ctx, args[1:], stdout, stderr)
 	}
+	if len(args) > 0 && args[0] == diskCommand {
+		return runDisk(ctx, args[1:], stdout, stderr)
+	}
 	command := report.Command{
 		Name:    "bench",
 		About:   "Measures calls and purchases beside what others reach; some minutes.",

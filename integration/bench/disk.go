@@ -1,0 +1,271 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/integration/internal/child"
+	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/shop"
+	"github.com/martinelli-go/martinelli/txn"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// The method. Three silo processes have the default cache, and GOMEMLIMIT at three quarters of the cap. Blocks give them wallets
+// of 200 bytes that do not compress, without activating grains. At 10⁵, 10⁶ and 10⁷ wallets each silo is stopped and started in
+// turn, and the median start counts. Then a backup is taken and exported, and a fourth silo joins and is removed.
+//
+// At the largest size 256 clients buy, in interleaved turns: with 1,000 wallets, with all, and with 1,000 at silos of the last
+// release, which hold no others. A ratio is the median of the rounds' ratios. The system's cache holds the files.
+const (
+	diskCommand    = "disk"
+	diskWallets    = 10_000_000
+	diskStateBytes = 200
+	diskCap        = 768e6 / (1 << 20) // MiB
+	diskClients    = 256
+	diskRounds     = 5
+	diskTurn       = 2 * time.Second
+)
+
+func runDisk(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+	command := report.Command{
+		Name: "bench " + diskCommand, Results: "disk.json",
+		About: "Measures three silos with ten million states. It takes some ten minutes, and 20 GB of disk.",
+		Measure: func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {
+			b, most := &bench{results: results, stderr: stderr}, diskWallets
+			if short {
+				most /= 50
+			}
+			r := &report.Report{Environment: b.environment()}
+			if err := b.disk(ctx, r, most); err != nil {
+				r.Failures = append(r.Failures, err)
+			}
+			return r
+		},
+	}
+	return command.Run(ctx, args, stdout, stderr)
+}
+
+// grown is a store that gets more and more wallets.
+type grown struct {
+	*store
+	addrs   []string
+	wallets int
+	peak    float64 // MiB that any silo has had resident
+}
+
+// chores is what the work of an operator takes at one size, in seconds.
+type chores struct{ restart, backup, export, join float64 }
+
+func (b *bench) disk(ctx context.Context, r *report.Report, most int) error {
+	if err := errors.Join(b.buildRelease(ctx), os.Setenv("GOMEMLIMIT", "576000000")); err != nil {
+		return err
+	}
+	open, err := openStore(ctx, b.results)
+	if err != nil {
+		return err
+	}
+	defer open.discard()
+	g := &grown{store: open, wallets: wallets}
+	for _, s := range g.silos {
+		g.addrs = append(g.addrs, s.Ready)
+	}
+	s := &report.Section{Title: "three silos with many states; times in seconds", Columns: report.Row{"states", "restart", "backup", "export", "join", "most resident so far, MiB"}}
+	r.Sections = append(r.Sections, s)
+	var all []chores
+	for _, size := range []int{most / 100, most / 10, most} {
+		for g.wallets < size {
+			if err := g.grow(ctx, min(size, g.wallets+most/10)); err != nil {
+				return fmt.Errorf("storing wallets: %w", err)
+			}
+			b.progress("%d wallets", g.wallets)
+		}
+		c, err := g.chores(ctx)
+		if err != nil {
+			return fmt.Errorf("with %d wallets: %w", size, err)
+		}
+		all = append(all, c)
+		s.Rows = append(s.Rows, report.Row{size, report.Number(c.restart), report.Number(c.backup), report.Number(c.export), report.Number(c.join), report.Number(g.peak)})
+	}
+	r.AtMost("restart: 100 times the states", all[2].restart/all[0].restart, 2)
+	r.AtMost("backup: 10 times the states", all[2].backup/all[1].backup, 13)
+	r.AtMost("export: 10 times the states", all[2].export/all[1].export, 13)
+	r.AtMost("join: 10 times the states", all[2].join/all[1].join, 13)
+	err = b.coldPurchases(ctx, r, g)
+	g.notePeak(g.silos...)
+	r.AtMost("most resident memory of a silo ÷ 768 MB", g.peak/diskCap, 1)
+	return err
+}
+
+func (g *grown) notePeak(silos ...*child.Process) {
+	for _, s := range silos {
+		_, most := s.Memory()
+		g.peak = max(g.peak, most)
+	}
+}
+
+func (g *grown) grow(ctx context.Context, to int) error {
+	const inBlock, paddingField = 500, 15
+	blocks, ctx := errgroup.WithContext(ctx)
+	blocks.SetLimit(4)
+	for from := g.wallets; from < to; from += inBlock {
+		blocks.Go(func() error {
+			var seed [32]byte
+			copy(seed[:], strconv.Itoa(from))
+			random, r := rand.NewChaCha8(seed), commit.Record{Revision: 1}
+			for n := from; n < min(from+inBlock, to); n++ {
+				purse := wire.AppendInt(nil, 1, int64(deposit))
+				padding := make([]byte, diskStateBytes-len(purse)-3) // tag and length
+				_, _ = random.Read(padding)
+				key := commit.StateKey{Grain: wire.NewID("shop.Wallet", strconv.Itoa(n)), State: 1}
+				r.Reads, r.Writes = append(r.Reads, commit.Read{Key: key}), append(r.Writes, commit.Write{Key: key, Value: wire.AppendString(purse, paddingField, string(padding))})
+			}
+			r.Participant = commit.Participant{Node: g.addrs[0], Grain: r.Reads[0].Key.Grain, Activation: 1}
+			return txn.Atomic(ctx, g.client, func(ctx context.Context) error {
+				link.BranchOf(wire.BlockOf(ctx)).Merge(r)
+				return nil
+			})
+		})
+	}
+	g.wallets = to
+	return blocks.Wait()
+}
+
+func seconds(f func() error) (float64, error) {
+	began := time.Now()
+	err := f()
+	return time.Since(began).Seconds(), err
+}
+
+func (g *grown) spawn(ctx context.Context, addr, dir string) (s *child.Process, took float64, err error) {
+	took, err = seconds(func() (err error) {
+		s, err = child.Spawn(ctx, serveCommand, roleSilo, addr, strings.Join(g.addrs, ","), filepath.Join(g.dir, dir), "")
+		return err
+	})
+	return s, took, err
+}
+
+func (g *grown) chores(ctx context.Context) (c chores, _ error) {
+	var starts []float64
+	for i, s := range g.silos {
+		g.notePeak(s)
+		if err := s.Stop(); err != nil {
+			return c, err
+		}
+		next, took, err := g.spawn(ctx, g.addrs[i], fmt.Sprintf("silo-%d", i+1))
+		if err != nil {
+			return c, err
+		}
+		g.silos[i], starts = next, append(starts, took)
+	}
+	c.restart = report.Median(starts)
+	operator, err := cluster.Operate(ctx, cluster.Config{Silos: strings.Join(g.addrs, ","), Logger: quiet(io.Discard)}, "")
+	if err != nil {
+		return c, err
+	}
+	defer operator.Close()
+	backup := filepath.Join(g.dir, "backup")
+	defer os.RemoveAll(backup)
+	if c.backup, err = seconds(func() error { _, err := operator.Backup(ctx, backup, cluster.BackupOptions{}); return err }); err != nil {
+		return c, err
+	}
+	if c.export, err = seconds(func() error { return g.export(backup) }); err != nil {
+		return c, err
+	}
+	c.join, err = g.join(ctx, operator)
+	return c, err
+}
+
+// export turns each wallet of a backup into JSON.
+func (g *grown) export(dir string) error {
+	data, err := cluster.OpenBackup(dir)
+	if err != nil {
+		return err
+	}
+	found := 0
+	for _, err := range data.Records("shop.Wallet") {
+		if found++; err != nil {
+			return err
+		}
+	}
+	if found != g.wallets {
+		return fmt.Errorf("the backup has %d wallets", found)
+	}
+	return nil
+}
+
+func (g *grown) join(ctx context.Context, operator *cluster.Operator) (float64, error) {
+	addrs, err := child.SiloAddrs(1)
+	if err != nil {
+		return 0, err
+	}
+	defer os.RemoveAll(filepath.Join(g.dir, "fourth"))
+	fourth, took, err := g.spawn(ctx, addrs[0], "fourth")
+	if err != nil {
+		return 0, err
+	}
+	g.notePeak(append(slices.Clone(g.silos), fourth)...)
+	if err := fourth.Stop(); err != nil {
+		return 0, err
+	}
+	return took, operator.Remove(ctx, addrs[0], false, nil)
+}
+
+func (b *bench) coldPurchases(ctx context.Context, r *report.Report, g *grown) error {
+	released, err := openStoreOf(ctx, b.results, func(ctx context.Context, args ...string) (*child.Process, error) {
+		return child.SpawnProgram(ctx, b.releaseProgram(), args...)
+	})
+	if err != nil {
+		return err
+	}
+	defer released.discard()
+	sides := []struct {
+		name  string
+		at    *store
+		among int
+		all   trades
+	}{{name: "hot, " + tuningsRelease, at: released, among: wallets}, {name: "hot", at: g.store, among: wallets}, {name: "uniform", at: g.store, among: g.wallets}}
+	for round := range 1 + diskRounds { // the first warms up
+		b.progress("purchases, round %d of %d", round, diskRounds)
+		for i := range sides {
+			side := &sides[(round+i)%len(sides)]
+			t, err := side.at.load(ctx, diskClients, diskTurn, func(ctx context.Context, r *rand.Rand) (int64, error) {
+				wallet := shop.WalletID(rand.IntN(side.among)) // r would pick the same ones in each round
+				return shop.GetWallet(side.at.client, wallet).Buy(ctx, shop.ItemID(r.IntN(items)))
+			})
+			if err != nil {
+				return fmt.Errorf("purchases, %s: %w", side.name, err)
+			}
+			if round > 0 {
+				side.all = append(side.all, t)
+			}
+		}
+	}
+	s := &report.Section{Title: "purchases", Columns: tradeColumns("wallets", "purchases/s")}
+	r.Sections = append(r.Sections, s)
+	for _, side := range sides {
+		s.Rows = append(s.Rows, side.all.row(side.name))
+	}
+	for i, least := range []float64{0.9, 0.4} {
+		var ratios []float64
+		for round := range diskRounds {
+			ratios = append(ratios, sides[i+1].all[round].perSecond()/sides[i].all[round].perSecond())
+		}
+		r.AtLeast(fmt.Sprintf("purchases: %s ÷ %s", sides[i+1].name, sides[i].name), report.Median(ratios), least)
+	}
+	return nil
+}
