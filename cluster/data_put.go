@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
@@ -30,6 +31,9 @@ const (
 	Unchanged = records.Unchanged
 	// Kept: the state has another value than the tag names, and keeps it.
 	Kept = records.Kept
+	// InDoubt: a silo failed while it had the record, and the state does not have its value now. The record was not stored, or
+	// the application has changed or cleared the state since.
+	InDoubt PutOutcome = "in doubt"
 )
 
 // PutResult is the answer for one record.
@@ -87,6 +91,10 @@ func (e *RecordError) Unwrap() error { return e.Err }
 // Import is Put for many records, each by itself. A record without a tag makes a state that is not stored. A state that has the
 // record's value is [Unchanged], whatever the tag. One that has another than the tag names is [Kept], which is no error.
 //
+// No record is stored twice, whatever the options are. If a silo fails while it has a record, Import only compares that with the
+// state: it is Unchanged or [InDoubt]. Import goes on with the others. Unless something else fails, the error is then a
+// grains.ErrUnknown that names the first record in doubt.
+//
 // The results are in the order of the records. After an error, the records without an Outcome may be stored or not. A
 // [*RecordError] names the first one that was refused.
 func (d *Data) Import(ctx context.Context, all []Record, o PutOptions) ([]PutResult, error) {
@@ -119,6 +127,9 @@ func (d *Data) putAll(ctx context.Context, rule records.Rule, all []Record) ([]P
 			return results, err
 		}
 	}
+	if i := slices.IndexFunc(results, func(r PutResult) bool { return r.Outcome == InDoubt }); i >= 0 {
+		return results, &RecordError{i, fmt.Errorf("%w: a silo has failed, and the record may have been stored and changed again: get the state", wire.ErrUnknown)}
+	}
 	return results, nil
 }
 
@@ -144,12 +155,14 @@ func (d *Data) putBatch(ctx context.Context, rule records.Rule, all []Record, ba
 			}
 			for at, done := range reply.Puts {
 				switch i := indexes[at]; {
+				case done.Outcome == Kept && all[i].Tag == records.Doubted:
+					results[i] = PutResult{InDoubt, done.Tag}
 				case done.Outcome != "":
 					results[i] = PutResult{done.Outcome, done.Tag}
 				case done.Refusal == "" && done.Unknown && rule.Strict:
 					return &RecordError{i, fmt.Errorf("%w: get the state to see whether it has changed (%s)", wire.ErrUnknown, done.Detail)}
 				case done.Refusal == "":
-					if done.Unknown && !rule.Overwrite && all[i].Tag != "" && all[i].Tag != Absent {
+					if done.Unknown {
 						all[i].Tag = records.Doubted
 					}
 					next[done.Elsewhere], detail = append(next[done.Elsewhere], i), done.Detail

@@ -3,24 +3,32 @@ package main
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/integration/bank"
 )
 
 // bankWith starts a bank. It returns a function that runs a command there, requires an exit code, and returns the output.
 func bankWith(t *testing.T) (*silo.Silo, func(code int, args ...string) string) {
-	network := silo.NewNetwork()
+	return bankOn(t, silo.NewNetwork())
+}
+
+func bankOn(t *testing.T, network *silo.Network) (*silo.Silo, func(code int, args ...string) string) {
 	s, err := silo.Start(t.Context(), silo.Config{Grains: bank.Grains(), Network: network, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Stop(context.Background())) })
@@ -65,6 +73,26 @@ func TestListGetAndPut(t *testing.T) {
 		require.Contains(t, siloctl(exitUnhealthy, "get", "Acount", "ada"), "siloctl list shows all")
 		require.Contains(t, siloctl(exitUsage, "put", "Account", "ada", "4"), "--if")
 		require.Contains(t, siloctl(exitUsage, "get", "Account"), "give a key")
+	})
+}
+
+func TestAnImportNamesTheLinesInDoubtAndGoesOn(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		network := silo.NewNetwork()
+		s, siloctl := bankOn(t, network)
+		sheet, text := filepath.Join(t.TempDir(), "accounts.csv"), []byte("key,value\n")
+		for i := range importRows {
+			text = fmt.Appendf(text, "a%d,1\n", i)
+		}
+		require.NoError(t, os.WriteFile(sheet, append(text, "last,7\n"...), 0o600))
+		var requests atomic.Int32
+		network.Messages.Tamper(func(from, _ string, service actor.Service) (bool, time.Duration) {
+			return from == "operator:1" && service == link.ServiceRecords && requests.Add(1) == 2, 0 // the first asks for the schemas
+		})
+		require.Regexp(t, `(?s)line 2 is in doubt.*line 257 is in doubt.*769 created.*256 lines are in doubt`, siloctl(exitUnhealthy, "import", sheet, "--kind", "Account"))
+		requireBalance(t, s, "a0", 0)
+		requireBalance(t, s, "last", 7)
 	})
 }
 

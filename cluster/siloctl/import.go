@@ -15,6 +15,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/siloctl/internal/files"
+	"github.com/martinelli-go/martinelli/grains"
 )
 
 const importHelp = `FILE has JSON Lines as siloctl export writes them, or CSV for one state of one --kind. The command checks the whole
@@ -26,7 +27,8 @@ file first, and names the line of an error. Then it stores each txn.State and gr
   stored with the line's tag           it is replaced
   stored with any other value          it is kept. --overwrite replaces it
 
-The exit code is 1 if a state was kept. After an interruption, give --from-line as the command has said.
+If a silo fails, the lines that it had are not stored again. Those whose values are not there are named as in doubt.
+The exit code is 1 if a state was kept or is in doubt. After an interruption, give --from-line as the command says.
 CSV may have commas, semicolons or tabs, a title above the header, and columns in any order.
 `
 
@@ -75,6 +77,8 @@ type imported struct {
 	Unchanged int   `json:"unchanged"`
 	Kept      int   `json:"kept"`
 	KeptLines []int `json:"kept_lines,omitempty"` // the first ones
+	// InDoubt are all lines that a failed silo may have stored, and whose values are not there.
+	InDoubt []int `json:"lines_in_doubt,omitempty"`
 	// FromLine is where to go on; 0 if the file is done.
 	FromLine int `json:"from_line,omitempty"`
 }
@@ -137,6 +141,8 @@ func (in *importing) explain(err error) error {
 	switch d := in.done; {
 	case err != nil:
 		return fmt.Errorf("%s: %w. Go on with --from-line %d", in.words[0], err, d.FromLine)
+	case len(d.InDoubt) > 0:
+		return fmt.Errorf("a silo has failed, and %d lines are in doubt. All others are done. Look at those states, and import only the lines that are still needed", len(d.InDoubt))
 	case d.Kept > 0:
 		return fmt.Errorf("%d states were kept as they are. Export them again, or give the flag that their lines name", d.Kept)
 	}
@@ -285,7 +291,7 @@ func (in *importing) store(ctx context.Context, rows []files.Row) error {
 	counts := map[cluster.PutOutcome]*int{cluster.Created: &d.Created, cluster.Replaced: &d.Replaced, cluster.Unchanged: &d.Unchanged, cluster.Kept: &d.Kept}
 	for i, result := range results {
 		count := counts[result.Outcome]
-		if whole = whole && count != nil; whole {
+		if whole = whole && result.Outcome != ""; whole {
 			d.FromLine = rows[i].Line + 1
 		}
 		if count != nil {
@@ -294,6 +300,13 @@ func (in *importing) store(ctx context.Context, rows []files.Row) error {
 		if result.Outcome == cluster.Kept {
 			in.noteKept(rows[i], result)
 		}
+		if result.Outcome == cluster.InDoubt {
+			d.InDoubt = append(d.InDoubt, rows[i].Line)
+			fmt.Fprintf(in.stderr, "siloctl: line %d is in doubt: the state of %.100q was not stored, or has changed since\n", rows[i].Line, rows[i].Key)
+		}
+	}
+	if whole && errors.Is(err, grains.ErrUnknown) { // to stop here would have the operator repeat lines that are stored
+		err = nil
 	}
 	if wrong, ok := errors.AsType[*cluster.RecordError](err); ok {
 		return &files.LineError{Line: rows[wrong.Index].Line, Err: wrong.Err}

@@ -67,13 +67,11 @@ type Rule struct {
 	Strict bool `json:"strict,omitempty"`
 }
 
-// Doubted is the tag of a record that may have been stored already. It replaces nothing: the value of its first tag may be back.
+// Doubted is the tag of a record that may have been stored already. No rule stores it, because the application may have changed or
+// cleared the state since. So it is Unchanged or Kept.
 const Doubted = "doubted"
 
-var (
-	errDoubted = errors.New("a silo has failed while it was stored, and the cluster has another value. It may have been stored and changed again: look at it")
-	errDrops   = errors.New("the stored value has fields that this silo's schema lacks, and they would be lost. Wait until all silos have the newest build. If the application has removed them, give --drop-unknown")
-)
+var errDrops = errors.New("the stored value has fields that this silo's schema lacks, and they would be lost. Wait until all silos have the newest build. If the application has removed them, give --drop-unknown")
 
 // Judge says what becomes of a value that was made from that of a tag. found says that a value is stored.
 func (r Rule) Judge(e Encoded, read string, stored []byte, found bool) (Outcome, error) {
@@ -82,7 +80,7 @@ func (r Rule) Judge(e Encoded, read string, stored []byte, found bool) (Outcome,
 	case found && (named || !r.Strict) && e.Part.same(stored, e.Value):
 		return Unchanged, nil
 	case read == Doubted:
-		return "", errDoubted
+		return Kept, nil
 	case !found && (named || r.Create || r.Overwrite):
 		return Created, nil
 	case !named && !r.Overwrite:

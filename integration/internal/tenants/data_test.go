@@ -362,3 +362,49 @@ func TestAnImportGoesOnWhileASiloDies(t *testing.T) {
 		}
 	})
 }
+
+// The silo stores all records, and its answer is lost. The application goes on before the operator notices.
+func TestAnImportStoresNoRecordTwice(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		tag     string
+		options cluster.PutOptions
+	}{
+		"no tag":    {},
+		"absent":    {tag: cluster.Absent},
+		"create":    {"t1", cluster.PutOptions{Create: true}},
+		"overwrite": {"t1", cluster.PutOptions{Overwrite: true}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulated(t, func(t *testing.T) {
+				r := start(t, 1, func(int, *silo.Config) {})
+				d := must(r.operator.Data(r.ctx))
+				r.network.Messages.Drop(address(0), "operator:1", true)
+				var results []cluster.PutResult
+				var err error
+				var imports sync.WaitGroup
+				imports.Go(func() {
+					results, err = d.Import(r.ctx, []cluster.Record{
+						{Kind: "Shop", Key: "idle", Tag: c.tag, Value: []byte("10")},
+						{Kind: "Shop", Key: "busy", Tag: c.tag, Value: []byte("10")},
+						{Kind: "Member", Key: "ada", State: "profile", Tag: c.tag, Value: []byte(adaJSON)},
+					}, c.options)
+				})
+				time.Sleep(time.Second)
+				require.EqualValues(t, 15, must(GetShop(r, "busy").Earn(r.ctx, 5)))
+				require.NoError(t, GetMember(r, "ada").Clear(r.ctx))
+				r.network.Messages.Drop(address(0), "operator:1", false)
+				r.network.Messages.Reset("operator:1", address(0))
+				imports.Wait()
+
+				require.EqualValues(t, 15, must(GetShop(r, "busy").Earn(r.ctx, 0)))
+				require.Zero(t, must(GetMember(r, "ada").Get(r.ctx)))
+				require.ErrorIs(t, err, grains.ErrUnknown)
+				require.ErrorContains(t, err, "record 1:")
+				for i, want := range []cluster.PutOutcome{cluster.Unchanged, cluster.InDoubt, cluster.InDoubt} {
+					require.Equal(t, want, results[i].Outcome)
+				}
+			})
+		})
+	}
+}
