@@ -6,6 +6,8 @@
 //	ledger       what grains keep in atomic blocks, as a snapshot of the ledger
 //	variables    records of variables, see AppendRecord
 //	streams      what the silos' own log of events keeps, in its own form, if there is one
+//
+// An incremental backup has ledger.changes and so on instead, which make those files from the ones of its base.
 package backup
 
 import (
@@ -19,7 +21,6 @@ import (
 	"fmt"
 	"hash"
 	"io"
-	"io/fs"
 	"maps"
 	"math"
 	"os"
@@ -31,7 +32,10 @@ import (
 )
 
 // Format is the newest form of backups that this build writes and reads.
-const Format = 1
+const Format = 2
+
+// formatFull is that of a backup without a base, which earlier releases read too.
+const formatFull = 1
 
 // The files of a backup.
 const (
@@ -50,10 +54,30 @@ type Manifest struct {
 	Position uint64   `json:"position"`
 	Silos    []string `json:"silos"`             // that took part, by address
 	Missing  []string `json:"missing,omitempty"` // that were dead: what they alone had of variables is not in it
-	// Files are by name.
+	// Files are by name. Those of an incremental backup are described as a restore makes them, and so is Streams.
 	Files map[string]File `json:"files"`
 	// Streams is the file with events, or zero. It is not among Files, so that earlier releases can restore the rest.
 	Streams File `json:"streams,omitzero"`
+	// Base is zero, unless the backup is incremental. Changes is then what its own directory has of each file, by name.
+	Base    Base            `json:"base,omitzero"`
+	Changes map[string]File `json:"changes,omitempty"`
+}
+
+// Incremental says whether the backup has only what has changed since its Base.
+func (m *Manifest) Incremental() bool { return m.Base != Base{} }
+
+func (m *Manifest) names() []string {
+	if m.HasStreams() {
+		return []string{Ledger, Variables, Streams}
+	}
+	return []string{Ledger, Variables}
+}
+
+func (m *Manifest) file(name string) File {
+	if name == Streams {
+		return m.Streams
+	}
+	return m.Files[name]
 }
 
 // HasStreams says whether the backup holds what the silos' own log of events keeps.
@@ -76,16 +100,20 @@ func (e *Damaged) Error() string {
 
 // Writer writes a backup.
 type Writer struct {
-	dir   string
-	files map[string]File
+	dir            string
+	base           *Chain // nil for a full backup
+	files, changes map[string]File
 }
 
 // Create makes the directory of a new backup, which must be empty if it is there.
-func Create(dir string) (*Writer, error) {
+func Create(dir string) (*Writer, error) { return CreateOn(dir, nil) }
+
+// CreateOn is Create for a backup that stores only what differs from a base, unless that is nil.
+func CreateOn(dir string, base *Chain) (*Writer, error) {
 	if err := vacant(dir); err != nil {
 		return nil, err
 	}
-	return &Writer{dir, map[string]File{}}, nil
+	return &Writer{dir, base, map[string]File{}, map[string]File{}}, nil
 }
 
 // vacant makes a directory, or makes sure that nothing is in it.
@@ -101,10 +129,31 @@ func vacant(dir string) error {
 }
 
 // Write writes one file by what fill writes, durably.
-func (w *Writer) Write(name string, fill func(io.Writer) error) error {
+func (w *Writer) Write(name string, fill func(io.Writer) error) (err error) {
+	if w.base == nil {
+		w.files[name], err = w.store(name, fill)
+		return err
+	}
+	sum := &summed{hash: sha256.New()}
+	w.changes[name], err = w.store(name+changesSuffix, func(to io.Writer) error {
+		return w.base.read(name, func(base io.Reader) error {
+			d := &differ{cutter: cutter{name: name}, base: newCursor(name, base), to: to}
+			if err := fill(io.MultiWriter(d, sum)); err != nil {
+				return err
+			}
+			return d.finish()
+		})
+	})
+	if err == nil {
+		w.files[name] = sum.file()
+	}
+	return err
+}
+
+func (w *Writer) store(name string, fill func(io.Writer) error) (File, error) {
 	f, err := os.OpenFile(filepath.Join(w.dir, name), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
-		return err
+		return File{}, err
 	}
 	sum := &summed{hash: sha256.New()}
 	b := bufio.NewWriterSize(io.MultiWriter(f, sum), 1<<20)
@@ -116,21 +165,27 @@ func (w *Writer) Write(name string, fill func(io.Writer) error) error {
 		err = f.Sync()
 	}
 	if err := errors.Join(err, f.Close()); err != nil {
-		return fmt.Errorf("write %s: %w", f.Name(), err)
+		return File{}, fmt.Errorf("write %s: %w", f.Name(), err)
 	}
-	w.files[name] = sum.file()
-	return nil
+	return sum.file(), nil
 }
 
 // Finish writes the manifest, with which the backup is whole.
 func (w *Writer) Finish(m Manifest) error {
-	m.Format, m.Files, m.Streams = Format, maps.Clone(w.files), w.files[Streams]
+	m.Format, m.Files, m.Streams = formatFull, maps.Clone(w.files), w.files[Streams]
 	delete(m.Files, Streams)
+	if m.Base, m.Changes = (Base{}), nil; w.base != nil {
+		base, err := w.base.baseOf(w.dir)
+		if err != nil {
+			return err
+		}
+		m.Format, m.Base, m.Changes = Format, base, w.changes
+	}
 	b, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
 		return err
 	}
-	if err := w.Write(manifestFile+".new", func(to io.Writer) error { _, err := to.Write(append(b, '\n')); return err }); err != nil {
+	if _, err := w.store(manifestFile+".new", func(to io.Writer) error { _, err := to.Write(append(b, '\n')); return err }); err != nil {
 		return err
 	}
 	if err := os.Rename(filepath.Join(w.dir, manifestFile+".new"), filepath.Join(w.dir, manifestFile)); err != nil {
@@ -173,44 +228,13 @@ func Read(dir string) (*Manifest, error) {
 	return m, nil
 }
 
-// Verify reads a backup whole and returns its manifest. Errors: *Damaged, and those of Read.
+// Verify reads a backup whole and returns its manifest. Errors are those of Open.
 func Verify(dir string) (*Manifest, error) {
-	return each(dir, func(_ string, fill func(io.Writer) error) error { return fill(io.Discard) })
-}
-
-// each copies the files of a backup by write, and compares them with the manifest.
-func each(dir string, write func(name string, fill func(io.Writer) error) error) (*Manifest, error) {
-	m, err := Read(dir)
+	c, err := Open(dir)
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range []string{Ledger, Variables, Streams} {
-		want := m.Files[name]
-		if name == Streams {
-			if want = m.Streams; !m.HasStreams() {
-				continue
-			}
-		}
-		from, err := os.Open(filepath.Join(dir, name))
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil, &Damaged{dir, name, "it is missing"}
-		}
-		if err != nil {
-			return nil, err
-		}
-		sum := &summed{hash: sha256.New()}
-		err = write(name, func(w io.Writer) error {
-			_, err := io.Copy(io.MultiWriter(w, sum), from)
-			return err
-		})
-		if err := errors.Join(err, from.Close()); err != nil {
-			return nil, err
-		}
-		if found := sum.file(); found != want {
-			return nil, &Damaged{dir, name, fmt.Sprintf("it has %d bytes and hash %.12s…, and was written with %d and %.12s…", found.Size, found.SHA256, want.Size, want.SHA256)}
-		}
-	}
-	return m, nil
+	return c.Manifest, nil
 }
 
 // restoreDir is where a data directory has the backup that its silo is to found a cluster with.
@@ -219,8 +243,8 @@ const restoreDir = "restore"
 // Pending is where a data directory has a backup that was not restored yet.
 func Pending(dataDir string) string { return filepath.Join(dataDir, restoreDir) }
 
-// Prepare makes a new data directory, whose silo founds a new cluster from a backup when it is started. Errors are those
-// of Verify.
+// Prepare makes a new data directory, whose silo founds a new cluster from a backup when it is started. It gets a full
+// backup, also from an incremental one. Errors are those of Verify.
 func Prepare(dir, dataDir string) (*Manifest, error) {
 	if err := vacant(dataDir); err != nil {
 		return nil, err
@@ -229,15 +253,18 @@ func Prepare(dir, dataDir string) (*Manifest, error) {
 	if err := os.Mkdir(to, 0o700); err != nil {
 		return nil, err
 	}
-	w := &Writer{to, map[string]File{}}
-	m, err := each(dir, w.Write)
+	w := &Writer{dir: to, files: map[string]File{}}
+	c, err := resolve(dir)
 	if err == nil {
-		err = w.Finish(*m)
+		err = c.each(w.Write)
+	}
+	if err == nil {
+		err = w.Finish(*c.Manifest)
 	}
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(to))
 	}
-	return m, syncDir(dataDir)
+	return c.Manifest, syncDir(dataDir)
 }
 
 // Discard removes the backup that Prepare has put into a data directory.

@@ -7,7 +7,6 @@ import (
 	"io"
 	"iter"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -26,15 +25,17 @@ type Backup struct {
 	// Elsewhere are the kinds whose grains.State and journals another provider than the ledger keeps.
 	Elsewhere []string
 
-	dir string
+	dir   string
+	chain *backup.Chain
 }
 
 // OpenBackup verifies a backup, and reads its schemas.
 func OpenBackup(dir string) (_ *Backup, err error) {
 	b, schemas := &Backup{dir: dir}, map[commit.StateKey][]byte{}
-	if b.Manifest, err = backup.Verify(dir); err != nil {
+	if b.chain, err = backup.Open(dir); err != nil {
 		return nil, err
 	}
+	b.Manifest = b.chain.Manifest
 	err = b.states(func(w commit.Write) bool {
 		if kind, elsewhere := blocks.HomeOf(w); elsewhere {
 			b.Elsewhere = append(b.Elsewhere, kind)
@@ -73,13 +74,13 @@ func (b *Backup) Records(wanted func(kind string) bool) iter.Seq2[Record, error]
 
 // read calls f with one file.
 func (b *Backup) read(name string, f func(*bufio.Reader) error) error {
-	file, err := os.Open(filepath.Join(b.dir, name))
+	file, err := b.chain.File(name)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
 	if err := f(bufio.NewReaderSize(file, 64<<10)); err != nil {
-		return fmt.Errorf("%s: %w", file.Name(), err)
+		return fmt.Errorf("%s: %w", filepath.Join(b.dir, name), err)
 	}
 	return nil
 }

@@ -1,0 +1,211 @@
+package backup
+
+import (
+	"bufio"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// ErrBase says that the base of an incremental backup is missing, damaged, replaced, or of another cluster.
+var ErrBase = errors.New("the base cannot be used")
+
+// Base names the backup whose changes an incremental one has.
+type Base struct {
+	// Dir leads there from the incremental backup, with slashes. It is absolute only if no relative path does.
+	Dir string `json:"dir"`
+	// SHA256 names its cluster and its contents.
+	SHA256 string `json:"sha256"`
+	// Chain is how many earlier backups are needed: 1 if the base is a full one.
+	Chain int `json:"chain"`
+}
+
+// identity is the [Base.SHA256] of a backup.
+func (m *Manifest) identity() string {
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendln(nil, m.Cluster, m.Files[Ledger].SHA256, m.Files[Variables].SHA256, m.Streams.SHA256)))
+}
+
+// Chain is a backup with all that it is based on. It keeps no file open.
+type Chain struct {
+	*Manifest
+	dir  string
+	base *Chain // nil if the backup is a full one
+}
+
+// Open reads a backup and its bases whole. Errors: ErrBase, *Damaged, and those of Read.
+func Open(dir string) (*Chain, error) {
+	c, err := resolve(dir)
+	if err == nil {
+		err = c.each(func(_ string, fill func(io.Writer) error) error { return fill(io.Discard) })
+	}
+	if err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// resolve finds the bases of a backup. If there are any, it checks each directory by itself, to name the one that is damaged.
+func resolve(dir string) (*Chain, error) {
+	m, err := Read(dir)
+	if err != nil {
+		return nil, err
+	}
+	top := &Chain{Manifest: m, dir: dir}
+	if !top.Incremental() {
+		return top, nil
+	}
+	for c := top; c.Incremental(); c = c.base {
+		if err := c.findBase(); err != nil {
+			return nil, fmt.Errorf("%s is an incremental backup, and %w: %w", c.dir, ErrBase, err)
+		}
+	}
+	return top, top.checkStored()
+}
+
+func (c *Chain) findBase() error {
+	dir := filepath.FromSlash(c.Base.Dir)
+	if !filepath.IsAbs(dir) {
+		own, err := realPath(c.dir)
+		if err != nil {
+			return err
+		}
+		dir = filepath.Join(own, dir)
+	}
+	m, err := Read(dir)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("%s holds no backup: put the base there, and move backups only together", dir)
+	case err != nil:
+		return err
+	case m.identity() != c.Base.SHA256 || m.Base.Chain >= c.Base.Chain: // so no chain is a circle
+		return fmt.Errorf("%s holds another backup by now: put the base there again", dir)
+	}
+	c.base = &Chain{Manifest: m, dir: dir}
+	return c.base.checkStored()
+}
+
+// baseOf describes the backup as the base of one in a directory.
+func (c *Chain) baseOf(dir string) (Base, error) {
+	from, err := realPath(dir)
+	if err != nil {
+		return Base{}, err
+	}
+	to, err := realPath(c.dir)
+	if relative, err := filepath.Rel(from, to); err == nil {
+		to = relative
+	}
+	return Base{filepath.ToSlash(to), c.identity(), c.Base.Chain + 1}, err
+}
+
+// realPath is absolute and has no links, because a link such as "latest" leads elsewhere tomorrow.
+func realPath(dir string) (string, error) {
+	dir, err := filepath.EvalSymlinks(dir)
+	if err != nil || filepath.IsAbs(dir) {
+		return dir, err
+	}
+	here, err := os.Getwd()
+	if err == nil {
+		here, err = filepath.EvalSymlinks(here)
+	}
+	return filepath.Join(here, dir), err
+}
+
+// stored opens what the backup's own directory has of a file.
+func (c *Chain) stored(name string) (*os.File, File, error) {
+	want := c.file(name)
+	if c.Incremental() {
+		name, want = name+changesSuffix, c.Changes[name]
+	}
+	f, err := os.Open(filepath.Join(c.dir, name))
+	if errors.Is(err, fs.ErrNotExist) {
+		err = &Damaged{c.dir, name, "it is missing"}
+	}
+	return f, want, err
+}
+
+func (c *Chain) checkStored() error {
+	for _, name := range c.names() {
+		f, want, err := c.stored(name)
+		if err != nil {
+			return err
+		}
+		if err := c.check(filepath.Base(f.Name()), f, want, func(io.Reader) error { return nil }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// check lets use read a file. It then reads the rest, compares all with what was written, and closes the file.
+func (c *Chain) check(name string, from io.ReadCloser, want File, use func(io.Reader) error) error {
+	defer from.Close()
+	sum := &summed{hash: sha256.New()}
+	if err := use(io.TeeReader(from, sum)); err != nil {
+		return err
+	}
+	if _, err := io.Copy(sum, from); err != nil {
+		return err
+	}
+	if found := sum.file(); found != want {
+		return &Damaged{c.dir, name, fmt.Sprintf("it has %d bytes and hash %.12s…, and was written with %d and %.12s…", found.Size, found.SHA256, want.Size, want.SHA256)}
+	}
+	return nil
+}
+
+// read is check for a file as [Chain.File] returns it.
+func (c *Chain) read(name string, use func(io.Reader) error) error {
+	from, err := c.File(name)
+	switch {
+	case err != nil:
+		return err
+	case c.file(name) == File{}:
+		return use(from)
+	}
+	return c.check(name, from, c.file(name), use)
+}
+
+// each copies the files of a backup by write, and compares them with the manifest.
+func (c *Chain) each(write func(name string, fill func(io.Writer) error) error) error {
+	for _, name := range c.names() {
+		err := c.read(name, func(from io.Reader) error {
+			return write(name, func(to io.Writer) error { _, err := io.Copy(to, from); return err })
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// File opens a file, such as [Ledger], as a full backup would have it. One that the backup lacks is empty. It takes an open
+// file and a buffer for each backup of the chain.
+func (c *Chain) File(name string) (io.ReadCloser, error) {
+	if c.file(name) == (File{}) {
+		return io.NopCloser(strings.NewReader("")), nil
+	}
+	f, _, err := c.stored(name)
+	if err != nil {
+		return nil, err
+	}
+	own := bufio.NewReaderSize(f, 32<<10)
+	if c.base == nil {
+		return opened{own, f.Close}, nil
+	}
+	base, err := c.base.File(name)
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return opened{&patched{changes: own, base: base}, func() error { return errors.Join(f.Close(), base.Close()) }}, nil
+}
+
+type opened struct {
+	io.Reader
+	close func() error
+}
+
+func (o opened) Close() error { return o.close() }

@@ -1,0 +1,112 @@
+package backup
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"io"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// A silo knows nothing of earlier backups. It sends an outline of the next bytes of a file, and then those that the operator has
+// not found in its base. An outline lists sections: pieces that follow each other. For each it has the key of the first piece, the
+// size and the SHA-256. The size is a varint, and the others stand after their lengths. The operator answers with a byte for
+// each section, which is 1 if it wants that.
+
+// sectionSize is the size at which a section ends. Smaller ones make the outline longer, and larger ones each change.
+const sectionSize = 2 << 10
+
+var errOutline = errors.New("the silo and the operator disagree on what was sent: take the backup again")
+
+// Sender is the silo's side of one file of an incremental backup.
+type Sender struct {
+	cutter
+	uncut    []byte
+	sections [][]byte // of the last outline
+}
+
+// NewSender returns that of a file, such as [Ledger].
+func NewSender(name string) *Sender { return &Sender{cutter: cutter{name: name}} }
+
+// Next returns the wanted sections of the last outline, and the next outline. more are the next bytes of the file, and end says
+// that none follow. All is sent when the outline is empty then.
+func (s *Sender) Next(wanted, more []byte, end bool) (data, outline []byte) {
+	for i, section := range s.sections {
+		if i < len(wanted) && wanted[i] == 1 {
+			data = append(data, section...)
+		}
+	}
+	s.sections, s.uncut = nil, append(s.uncut, more...)
+	size := 0
+	endSection := func() {
+		sum := sha256.Sum256(s.uncut[:size])
+		outline = protowire.AppendBytes(binary.AppendUvarint(outline, uint64(size)), sum[:])
+		s.sections, s.uncut, size = append(s.sections, s.uncut[:size]), s.uncut[size:], 0
+	}
+	s.cutAll(s.uncut, end, func(piece []byte) {
+		if size == 0 {
+			outline = protowire.AppendBytes(outline, s.key)
+		}
+		if size += len(piece); size >= sectionSize {
+			endSection()
+		}
+	})
+	if size > 0 {
+		endSection()
+	}
+	return data, outline
+}
+
+// Receiver is the operator's side of a [Sender].
+type Receiver struct {
+	base     *cursor
+	sections []section // of the last outline
+}
+
+type section struct {
+	size  int
+	sum   []byte
+	found []byte // in the base; nil if it is wanted
+}
+
+func (s section) is(b []byte) bool {
+	sum := sha256.Sum256(b)
+	return bytes.Equal(sum[:], s.sum)
+}
+
+// NewReceiver returns that of a file, such as [Ledger]. base is that file of an earlier backup.
+func NewReceiver(name string, base io.Reader) *Receiver {
+	return &Receiver{base: newCursor(name, base)}
+}
+
+// Next takes what [Sender.Next] has returned. It returns the next bytes of the file, and what to ask for. Data that follows no
+// outline is the file itself, as silos of earlier releases send it.
+func (r *Receiver) Next(data, outline []byte) (file, wanted []byte, _ error) {
+	if len(r.sections) == 0 {
+		file = data
+	}
+	for _, s := range r.sections {
+		if s.found == nil {
+			if len(data) < s.size || !s.is(data[:s.size]) {
+				return nil, nil, errOutline
+			}
+			s.found, data = data[:s.size], data[s.size:]
+		}
+		file = append(file, s.found...)
+	}
+	r.sections = nil
+	for h := (head{rest: outline}); len(h.rest) > 0; {
+		key, size, sum := h.text(), h.number(), h.text()
+		if h.broken || size > sectionSize+window {
+			return nil, nil, errOutline
+		}
+		s, want := section{size: int(size), sum: sum}, byte(1)
+		if old := r.base.find(key, s.size); s.is(old) {
+			s.found, want = bytes.Clone(old), 0
+		}
+		r.sections, wanted = append(r.sections, s), append(wanted, want)
+	}
+	return file, wanted, r.base.err
+}
