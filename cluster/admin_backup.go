@@ -22,6 +22,9 @@ import (
 // ErrIncomplete is the Cause of a [*Refused] if a backup would lack data that only a silo that is down has.
 var ErrIncomplete = errors.New("a silo that keeps variables is down")
 
+// ErrBackupBase says that the base of an incremental backup is missing, damaged, replaced, or of another cluster.
+var ErrBackupBase = backup.ErrBase
+
 // errOldBuild is the Cause of a [*Refused] if a silo's build cannot tell whether a backup would be consistent.
 var errOldBuild = errors.New("its build cannot tell whether a backup is consistent")
 
@@ -36,6 +39,9 @@ type BackupOptions struct {
 	Partial bool
 	// Progress, if set, is called now and then with the bytes that have come so far.
 	Progress func(bytes int64)
+	// Base, if set, is the directory of an earlier backup of this cluster, which may be incremental itself. The new backup then
+	// stores only what has changed since. It needs the base whenever it is read, at the same relative path.
+	Base string
 }
 
 // backupTries is how often the silos are asked to come to one position of the ledger.
@@ -50,17 +56,23 @@ const backupTries = 8
 // Several ledgers (silo.Config.Ledgers) are captured at one moment, and one silo merges them in its memory. The backup can be
 // restored with any number of ledgers.
 //
-// Errors: *NoSilo; *Refused with ErrIncomplete, ErrUnreachable if a silo is alive in the membership but does not
+// Errors: ErrBackupBase; *NoSilo; *Refused with ErrIncomplete, ErrUnreachable if a silo is alive in the membership but does not
 // answer, ErrNotNow if the silos do not stay at a common position, ErrNotOperator. All silos must have this build.
-func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions) (*Backup, error) {
+func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions) (_ *Backup, err error) {
+	b := &backingUp{Operator: o, options: options, id: rand.Uint64()}
+	if options.Base != "" {
+		if b.base, err = backup.Open(options.Base); err != nil {
+			return nil, fmt.Errorf("cluster: backup: %w. Name another, or take a full backup: %w", ErrBackupBase, err)
+		}
+		defer b.closeBase()
+	}
 	if _, err := os.Lstat(dir); errors.Is(err, os.ErrNotExist) {
 		defer func() { _ = os.Remove(dir) }() // only if it is still empty: the backup was refused
 	}
-	w, err := backup.Create(dir)
+	w, err := backup.CreateOn(dir, b.base)
 	if err != nil {
 		return nil, err
 	}
-	b := &backingUp{Operator: o, options: options, id: rand.Uint64()}
 	defer b.all(context.WithoutCancel(ctx), link.BackupRequest{Op: link.BackupEnd}) // who does not hear it, forgets
 	for try := 1; ; try++ {
 		err := b.capture(ctx)
@@ -112,6 +124,8 @@ type backingUp struct {
 	*Operator
 	options BackupOptions
 	id      uint64
+	base    *backup.Chain // nil for a full backup
+	opened  []io.Closer   // files of the base
 
 	cluster    string
 	addrs      []string
@@ -126,6 +140,12 @@ type backingUp struct {
 	bytes int64
 }
 
+func (b *backingUp) closeBase() {
+	for _, f := range b.opened {
+		_ = f.Close() // it was only read
+	}
+}
+
 func (b *backingUp) refused(silo string, cause error, format string, args ...any) error {
 	return &Refused{"backup", silo, cause, fmt.Sprintf(format, args...)}
 }
@@ -135,6 +155,9 @@ func (b *backingUp) members(ctx context.Context) (runs []string, err error) {
 	r, err := inspect(ctx, b.node, b.seeds, Inspection{})
 	if err != nil {
 		return nil, err
+	}
+	if b.base != nil && b.base.Cluster != r.Cluster {
+		return nil, fmt.Errorf("cluster: backup: %w: %s is of cluster %s, and this is cluster %s: take a full backup", ErrBackupBase, b.options.Base, b.base.Cluster, r.Cluster)
 	}
 	b.cluster, b.addrs, b.missing = r.Cluster, nil, nil
 	for _, s := range r.Silos {
@@ -311,18 +334,18 @@ func (b *backingUp) step(ctx context.Context, addr string, r link.BackupRequest)
 
 // pulled is a part of what a silo has captured.
 func (b *backingUp) pulled(ctx context.Context, addr string, part link.BackupPart) io.Reader {
-	return &pull{b: b, ctx: ctx, addr: addr, part: part}
+	return &pull{b: b, ctx: ctx, addr: addr, request: link.BackupRequest{Op: link.BackupPull, Part: part}}
 }
 
 // pull reads a part, chunk by chunk.
 type pull struct {
-	b    *backingUp
-	ctx  context.Context // of the backup, as readers have none
-	addr string
-	part link.BackupPart
-	seq  uint64
-	rest []byte
-	end  bool
+	b        *backingUp
+	ctx      context.Context // of the backup, as readers have none
+	addr     string
+	request  link.BackupRequest
+	receiver *backup.Receiver // nil unless the base is asked first
+	rest     []byte
+	end      bool
 }
 
 // pullTries is how often a chunk is asked for.
@@ -333,20 +356,43 @@ func (p *pull) Read(into []byte) (int, error) {
 		if p.end {
 			return 0, io.EOF
 		}
-		p.seq++
-		reply, err := p.b.step(p.ctx, p.addr, link.BackupRequest{Op: link.BackupPull, Part: p.part, Seq: p.seq})
-		for try := 1; errors.Is(err, ErrUnreachable) && try < pullTries && p.ctx.Err() == nil; try++ {
-			reply, err = p.b.step(p.ctx, p.addr, link.BackupRequest{Op: link.BackupPull, Part: p.part, Seq: p.seq})
-		}
-		if err != nil {
+		if err := p.next(); err != nil {
 			return 0, err
 		}
-		p.rest, p.end = reply.Data, reply.End
-		p.b.came(len(p.rest))
 	}
 	n := copy(into, p.rest)
 	p.rest = p.rest[n:]
 	return n, nil
+}
+
+// partFiles are the files of a base in which the parts are looked for.
+var partFiles = map[link.BackupPart]string{link.BackupLedger: backup.Ledger, link.BackupVariables: backup.Variables, link.BackupStreams: backup.Streams}
+
+// next gets one chunk, which may be empty.
+func (p *pull) next() error {
+	if name := partFiles[p.request.Part]; p.request.Seq == 0 && p.b.base != nil && name != "" {
+		f, err := p.b.base.File(name)
+		if err != nil {
+			return err
+		}
+		p.b.opened, p.receiver, p.request.Outlined = append(p.b.opened, f), backup.NewReceiver(name, f), name
+	}
+	p.request.Seq++
+	reply, err := p.b.step(p.ctx, p.addr, p.request)
+	for try := 1; errors.Is(err, ErrUnreachable) && try < pullTries && p.ctx.Err() == nil; try++ {
+		reply, err = p.b.step(p.ctx, p.addr, p.request)
+	}
+	if err != nil {
+		return err
+	}
+	p.b.came(len(reply.Data) + len(reply.Outline))
+	if p.receiver != nil {
+		if reply.Data, p.request.Wanted, err = p.receiver.Next(reply.Data, reply.Outline); err != nil {
+			return err
+		}
+	}
+	p.rest, p.end = reply.Data, reply.End
+	return nil
 }
 
 func (b *backingUp) came(n int) {
@@ -410,12 +456,13 @@ func (b *backingUp) variables(ctx context.Context, to io.Writer) error {
 	return err
 }
 
-// VerifyBackup reads and checks a whole backup, and describes it. It asks no
-// silo.
+// VerifyBackup reads and checks a whole backup, and describes it. It asks no silo. It reads the bases of an incremental backup
+// too, and fails with [ErrBackupBase] if one is not as it was.
 func VerifyBackup(dir string) (*Backup, error) { return backup.Verify(dir) }
 
 // RestoreBackup makes a new data directory from a backup. The silo that is started with it (silo.Config.DataDir)
 // founds a new cluster alone, with a new id and the data of the backup. Other silos join that one: start them with
 // empty directories and its address in their Config.Join. The new cluster and the one that the backup was taken from
 // refuse each other. Restore a backup for one silo only: a second one does not start (*silo.SecondRestore).
+// The directory gets all data, also from an incremental backup.
 func RestoreBackup(dir, dataDir string) (*Backup, error) { return backup.Prepare(dir, dataDir) }

@@ -31,16 +31,10 @@ func TestABackupRequiresThatAllHaveStayed(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				network := &actor.Network{}
-				start := func(addr string) *actor.Node {
-					n, err := actor.Start(actor.Config{Network: network, Addr: addr, Logger: slog.New(slog.DiscardHandler)})
-					require.NoError(t, err)
-					t.Cleanup(func() { _ = n.Stop(context.Background()) })
-					return n
-				}
 				members := []link.ReportMember{{ID: "a", Addr: "a", State: "active", Log: link.Voter}, {ID: "b", Addr: "b", State: "active", Log: link.Voter}}
 				var holds atomic.Int32
 				for _, addr := range []string{"a", "b"} {
-					n := start(addr)
+					n := nodeOn(t, network, addr)
 					n.Handle(link.ServiceReport, func(context.Context, actor.Peer, []byte) ([]byte, error) {
 						return (&link.Report{Silo: view.SiloID(addr), Cluster: "ours", View: 3, Leads: addr == "a", Members: members}).Append(nil), nil
 					})
@@ -59,7 +53,7 @@ func TestABackupRequiresThatAllHaveStayed(t *testing.T) {
 						return reply.Append(nil), nil
 					})
 				}
-				o := &Operator{start("operator"), []string{"a"}}
+				o := &Operator{nodeOn(t, network, "operator"), []string{"a"}}
 				dir := filepath.Join(t.TempDir(), "backup")
 				_, err := o.Backup(t.Context(), dir, BackupOptions{})
 				require.NoDirExists(t, dir, "a refused backup leaves nothing")
@@ -70,4 +64,44 @@ func TestABackupRequiresThatAllHaveStayed(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Silos of earlier releases know no outlines.
+func TestAnIncrementalBackupOfASiloThatSendsEverything(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		network := &actor.Network{}
+		n, o := nodeOn(t, network, "a"), &Operator{nodeOn(t, network, "operator"), []string{"a"}}
+		n.Handle(link.ServiceReport, func(context.Context, actor.Peer, []byte) ([]byte, error) {
+			members := []link.ReportMember{{ID: "a", Addr: "a", State: "active", Log: link.Voter}}
+			return (&link.Report{Silo: "a", Cluster: "ours", View: 3, Leads: true, Members: members}).Append(nil), nil
+		})
+		n.Handle(link.ServiceBackup, func(_ context.Context, _ actor.Peer, b []byte) ([]byte, error) {
+			r, err := link.DecodeBackupRequest(b)
+			if err != nil {
+				return nil, err
+			}
+			reply := link.BackupReply{Status: link.AdminOK, Stayed: true, End: r.Seq == 3}
+			if r.Part == link.BackupLedger {
+				reply.Data = make([]byte, 1000)
+			}
+			return reply.Append(nil), nil
+		})
+		base, dir := t.TempDir(), t.TempDir()
+		full, err := o.Backup(t.Context(), base, BackupOptions{})
+		require.NoError(t, err)
+		_, err = o.Backup(t.Context(), dir, BackupOptions{Base: base})
+		require.NoError(t, err)
+		next, err := VerifyBackup(dir)
+		require.NoError(t, err)
+		require.Equal(t, full.Files, next.Files)
+		require.EqualValues(t, 2, next.Changes["ledger"].Size)
+	})
+}
+
+func nodeOn(t *testing.T, network *actor.Network, addr string) *actor.Node {
+	n, err := actor.Start(actor.Config{Network: network, Addr: addr, Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = n.Stop(context.Background()) })
+	return n
 }

@@ -20,6 +20,10 @@ type BackupRequest struct {
 	Seq  uint64     `pb:"5"`
 	// Leaders, of BackupCapture, are the addresses of the silos that hold ledgers 1 and up.
 	Leaders []string `pb:"6,roomy"`
+	// Outlined, of all pulls of a part, asks for outlines and only the Wanted sections of the last one: see backup.Sender.
+	// It is the name of the part's file. Builds that know no outlines send everything.
+	Outlined string `pb:"7"`
+	Wanted   []byte `pb:"8"`
 }
 
 // BackupOp is what a BackupRequest asks for.
@@ -64,6 +68,8 @@ type BackupReply struct {
 	Leads   []int `pb:"8,put=appendLeads,get=leadOf"` // each travels as its number plus 1
 	// Archives, of BackupPrepare, says that the silo has a log of events which is part of backups.
 	Archives bool `pb:"9"`
+	// Outline, of a BackupPull that is Outlined, describes the bytes that come next.
+	Outline []byte `pb:"10"`
 }
 
 // DecodeBackupReply decodes a reply; its Data is part of b. The reply is never nil.

@@ -176,6 +176,8 @@ func putBackupRequest(b []byte, v *BackupRequest) []byte {
 		b = protowire.AppendString(append(b, 0x32), string(v.Leaders[i]))
 	}
 	b = wire.AppendUint(b, 5, uint64(v.Seq))
+	b = wire.AppendString(b, 7, string(v.Outlined))
+	b = wire.AppendBytes(b, 8, v.Wanted)
 	return b
 }
 
@@ -226,6 +228,18 @@ func takeBackupRequest(b []byte, v *BackupRequest) (err error) {
 				return bad
 			}
 			v.Seq = uint64(raw)
+		case 7:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Outlined = string(raw)
+		case 8:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Wanted = []byte(raw)
 		}
 	}
 	return err
@@ -244,6 +258,7 @@ func putBackupReply(b []byte, v *BackupReply) []byte {
 	b = appendLeads(b, 8, v.Leads)
 	b = wire.AppendBool(b, 9, v.Archives)
 	b = wire.AppendBool(b, 6, v.Stayed)
+	b = wire.AppendBytes(b, 10, v.Outline)
 	return b
 }
 
@@ -305,6 +320,12 @@ func takeBackupReply(b []byte, v *BackupReply) (err error) {
 				return bad
 			}
 			v.Stayed = bool(raw)
+		case 10:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Outline = []byte(raw)
 		}
 	}
 	return err

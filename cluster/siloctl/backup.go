@@ -17,6 +17,9 @@ not hold what other servers keep, what grains keep only in memory, nor which sil
 The cluster goes on meanwhile; atomic blocks wait for some milliseconds. All silos must be up, unless --partial is
 given. DIR holds all data of the cluster: protect it like the silos' data directories.
 
+With --base the backup is incremental. It needs its base, and the bases of that, whenever it is read. Keep them, and
+move them only together.
+
 Check a backup with siloctl verify, and restore it with siloctl restore.
 `
 
@@ -32,7 +35,7 @@ may go on, because silos of the two refuse each other. DIR is not changed. This 
 `
 
 const verifyHelp = `Reads all files of the backup in DIR, compares them with their checksums, and prints the cluster, the position and
-the time of the backup. This command asks no silo.
+the time of the backup. It reads the bases of an incremental backup too. This command asks no silo.
 `
 
 // backupTimeout is how long a backup may take by default.
@@ -43,7 +46,7 @@ const backupTells = time.Second
 
 func backUp(ctx context.Context, to operator, o orderOptions, tell func(cluster.Progress)) (done, error) {
 	last := time.Now()
-	b, err := to.Backup(ctx, o.argument, cluster.BackupOptions{Partial: o.partial, Progress: func(bytes int64) {
+	b, err := to.Backup(ctx, o.argument, cluster.BackupOptions{Partial: o.partial, Base: o.base, Progress: func(bytes int64) {
 		if time.Since(last) >= backupTells {
 			last = time.Now()
 			tell(cluster.Progress{Bytes: bytes})
@@ -65,6 +68,13 @@ func described(b *cluster.Backup) string {
 		size += f.Size
 	}
 	text := fmt.Sprintf("a backup of cluster %s at position %d of its ledger, taken %s, %s", b.Cluster, b.Position, b.Taken.Format(time.RFC3339), sizeText(size))
+	if b.Incremental() {
+		size = 0
+		for _, f := range b.Changes {
+			size += f.Size
+		}
+		text += fmt.Sprintf("; stored as %s of changes to its base %s", sizeText(size), b.Base.Dir)
+	}
 	for _, addr := range b.Missing {
 		text += fmt.Sprintf("; without what the dead silo %s alone had", addr)
 	}

@@ -1,11 +1,32 @@
 package main
 
 import (
+	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 )
+
+func TestBackupWithABase(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		_, siloctl := bankWith(t)
+		dir := t.TempDir()
+		monday, tuesday := filepath.Join(dir, "monday"), filepath.Join(dir, "tuesday")
+		require.Contains(t, siloctl(exitUnhealthy, "backup", tuesday, "--base", monday), "take a full backup")
+		siloctl(exitHealthy, "put", "Account", "ada", "5", "--if", "none")
+		siloctl(exitHealthy, "backup", monday)
+		siloctl(exitHealthy, "put", "Account", "bob", "7", "--if", "none")
+		siloctl(exitHealthy, "backup", tuesday, "--base", monday)
+		require.Contains(t, siloctl(exitHealthy, "verify", tuesday), "bytes of changes to its base ../monday")
+		require.Regexp(t, `ada,5,\w+\nbob,7,`, siloctl(exitHealthy, "export", "-", "--backup", tuesday, "--kind", "Account", "--format", "csv"))
+		siloctl(exitHealthy, "restore", tuesday, t.TempDir())
+		require.NoError(t, os.RemoveAll(monday))
+		require.Contains(t, siloctl(exitUnhealthy, "restore", tuesday, t.TempDir()), "monday holds no backup: put the base there")
+	})
+}
 
 // Commands that ask no silo accept the flags of those that do, before and after their arguments.
 func TestFlagsOfLocalCommands(t *testing.T) {

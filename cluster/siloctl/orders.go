@@ -102,6 +102,7 @@ type orderOptions struct {
 	secretFile string
 	yes, force bool
 	partial    bool
+	base       string
 }
 
 func (o orderOptions) list() []string {
@@ -122,6 +123,7 @@ func newOrderFlags(name string, o *orderOptions) *flag.FlagSet {
 	}
 	f := newFlags(name, &o.options, timeout)
 	if name == "backup" {
+		f.StringVar(&o.base, "base", "", "store only what has changed since the backup in this `directory`")
 		f.BoolVar(&o.partial, "partial", false, "back up although silos are dead, without the writes that only they have")
 	}
 	f.StringVar(&o.secretFile, "secret-file", "", "`file` with the cluster's secret, which proves that you are an operator. If the silos\nuse certificates, it counts only with the certificate of a silo (default: the value of $"+secretVariable+")")

@@ -14,13 +14,15 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/shop"
 )
 
-// restore takes a backup, makes a round that the backup lacks, and loses all silos. The restored cluster has their addresses.
+// restore takes a full and an incremental backup, makes a round that they lack, and loses all silos.
+// The restored cluster has their addresses.
 func (t *trial) restore(ctx context.Context) error {
 	var dir string
 	var session variable.Session
 	inBackup := t.written.clone()
 	return inOrder(
-		func() (err error) { dir, err = t.backUp(ctx); return err },
+		func() (err error) { dir, err = t.backUp(ctx, ""); return err },
+		func() (err error) { dir, err = t.backUp(ctx, dir); return err },
 		func() error { return t.after(ctx, "a backup was taken") },
 		func() error {
 			return t.expect(ctx, "writing in a session", func(ctx context.Context, c grains.Caller) error {
@@ -58,11 +60,11 @@ func (t *trial) restore(ctx context.Context) error {
 // backupFiles are those that a backup can have. The application must fill each.
 var backupFiles = []string{backup.Ledger, backup.Variables, backup.Streams}
 
-// backUp takes a backup, and reads it.
-func (t *trial) backUp(ctx context.Context) (dir string, _ error) {
+// backUp takes a backup, on a base unless that is empty, and reads it.
+func (t *trial) backUp(ctx context.Context, base string) (dir string, _ error) {
 	err := insist(ctx, "taking a backup", func(ctx context.Context) error {
 		dir = t.silos.newDir("backup")
-		_, err := t.silos.Backup(ctx, dir, cluster.BackupOptions{})
+		_, err := t.silos.Backup(ctx, dir, cluster.BackupOptions{Base: base})
 		return err
 	})
 	if err != nil {

@@ -44,7 +44,7 @@ func stop(all ...*silo.Silo) {
 	stops.Wait()
 }
 
-// The backup is taken while events are published and delivered. In the restored cluster each grain has exactly the events
+// The backups are taken while events are published and delivered. In the restored cluster each grain has exactly the events
 // of its key, and gets new ones, also when they have moved to a second silo.
 func TestABackupHasTheEventsAndStates(t *testing.T) {
 	t.Parallel()
@@ -55,22 +55,26 @@ func TestABackupHasTheEventsAndStates(t *testing.T) {
 	awaitVoters(t, first.Addr(), 2)
 	l := begin(ctx, first)
 	l.more(t, 50)
-	acknowledged := l.count()
 	operator, err := cluster.Operate(ctx, cluster.Config{Silos: first.Addr()}, "")
 	require.NoError(t, err)
 	defer operator.Close()
-	backup, dir := "", filepath.Join(t.TempDir(), "data")
-	for { // An operator gives a silo two seconds to answer, and a busy machine may take longer.
-		backup = filepath.Join(t.TempDir(), "backup")
-		_, err = operator.Backup(ctx, backup, cluster.BackupOptions{})
-		silent := errors.As(err, new(*cluster.NoSilo)) || errors.Is(err, cluster.ErrUnreachable)
-		if !silent || ctx.Err() != nil {
-			break
+	backUp := func(base string) string {
+		for { // An operator gives a silo two seconds to answer, and a busy machine may take longer.
+			to := filepath.Join(t.TempDir(), "backup")
+			_, err := operator.Backup(ctx, to, cluster.BackupOptions{Base: base})
+			silent := errors.As(err, new(*cluster.NoSilo)) || errors.Is(err, cluster.ErrUnreachable)
+			if !silent || ctx.Err() != nil {
+				assert.NoError(t, err)
+				return to
+			}
+			t.Log(err)
+			awaitVoters(t, first.Addr(), 2)
 		}
-		t.Log(err)
-		awaitVoters(t, first.Addr(), 2)
 	}
-	assert.NoError(t, err)
+	full := backUp("")
+	l.more(t, 5)
+	acknowledged := l.count()
+	backup, dir := backUp(full), filepath.Join(t.TempDir(), "data")
 	l.more(t, 20)
 	close(l.stop)
 	l.done.Wait()
@@ -78,8 +82,11 @@ func TestABackupHasTheEventsAndStates(t *testing.T) {
 	require.NoError(t, err)
 	stop(first, second)
 
-	_, err = cluster.RestoreBackup(backup, dir)
+	base, err := cluster.VerifyBackup(full)
 	require.NoError(t, err)
+	b, err := cluster.RestoreBackup(backup, dir)
+	require.NoError(t, err)
+	require.Less(t, b.Changes["streams"].Size, b.Streams.Size-base.Streams.Size/4, "the events of the base are not stored again")
 	restored := keeping(t, dir, "")
 	require.NoError(t, market.Sales.At(restored, "alone").Publish(ctx, market.Sale{Item: "new"}))
 	require.Greater(t, seen(t, market.GetReport(restored, "alone"), 1).Last, last)

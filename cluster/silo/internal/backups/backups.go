@@ -92,9 +92,8 @@ func (s *Backups) backUp(ctx context.Context, r *link.BackupRequest) (*link.Back
 		if p == nil {
 			return nil, errors.New("this silo has nothing for that backup any more")
 		}
-		var err error
-		reply.Data, reply.End, err = p.pull(r.Seq)
-		return reply, err
+		pulled, err := p.answer(r)
+		return &pulled, err
 	case link.BackupEnd:
 		s.Shelf.FSM.Gate.Open(r.Backup)
 		s.endCut(r.Backup)

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/backup"
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
@@ -38,11 +39,11 @@ type captured struct {
 
 // part is pulled from a goroutine that writes it.
 type part struct {
-	mu   sync.Mutex
-	from *io.PipeReader
-	seq  uint64
-	last []byte
-	end  bool
+	mu     sync.Mutex
+	from   *io.PipeReader
+	seq    uint64
+	last   link.BackupReply
+	sender *backup.Sender // if the first pull has asked for outlines
 	// next returns the next bytes. It may return none, and is then asked again.
 	next func() (data []byte, end bool, err error)
 }
@@ -189,17 +190,30 @@ func (c *captured) slowly(write func(io.Writer) error) *part {
 
 // pull returns the next bytes of a part, or again the last ones.
 func (p *part) pull(seq uint64) (data []byte, end bool, err error) {
+	reply, err := p.answer(&link.BackupRequest{Seq: seq})
+	return reply.Data, reply.End, err
+}
+
+// answer is pull for a request that may ask for outlines.
+func (p *part) answer(r *link.BackupRequest) (reply link.BackupReply, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
-	case seq == p.seq && seq > 0:
-		return p.last, p.end, nil
-	case seq != p.seq+1 || p.end:
-		return nil, false, fmt.Errorf("pull %d does not follow on %d", seq, p.seq)
+	case r.Seq == p.seq && r.Seq > 0:
+		return p.last, nil
+	case r.Seq != p.seq+1 || p.last.End:
+		return reply, fmt.Errorf("pull %d does not follow on %d", r.Seq, p.seq)
+	case r.Seq == 1 && r.Outlined != "":
+		p.sender = backup.NewSender(r.Outlined)
 	}
-	if data, end, err = p.next(); err != nil {
-		return nil, false, err
+	data, end, err := p.next()
+	if err != nil {
+		return reply, err
 	}
-	p.seq, p.last, p.end = seq, data, end
-	return p.last, p.end, nil
+	var outline []byte
+	if p.sender != nil {
+		data, outline = p.sender.Next(r.Wanted, data, end)
+	}
+	p.seq, p.last = r.Seq, link.BackupReply{Status: link.AdminOK, Data: data, Outline: outline, End: end && len(outline) == 0}
+	return p.last, nil
 }
