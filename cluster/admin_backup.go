@@ -53,7 +53,7 @@ const backupTries = 8
 // membership is not part of it. The events and states in the silos' own NATS servers are. Blocks wait for some milliseconds until all silos are at one position. Their data is
 // then fetched while the cluster goes on. It needs memory for the largest variable.
 //
-// Several ledgers (silo.Config.Ledgers) are captured at one moment, and one silo merges them in its memory. The backup can be
+// Several ledgers (silo.Config.Ledgers) are captured at one moment, and one silo merges them on its disk. The backup can be
 // restored with any number of ledgers.
 //
 // Errors: ErrBackupBase; *NoSilo; *Refused with ErrIncomplete, ErrUnreachable if a silo is alive in the membership but does not

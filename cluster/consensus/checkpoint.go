@@ -20,7 +20,7 @@ import (
 // has changed since the last.
 //
 // Between two restores, a name and a size stand for the same bytes. The FSM finds damage in the files *.sst when it reads them, so
-// a start checks only their sizes.
+// a start checks only their sizes, unless Config.CheckTables is set.
 type Checkpointer interface {
 	// Checkpoints says whether Checkpoint is to be called in place of Snapshot. It is asked after each batch.
 	Checkpoints() bool
@@ -102,9 +102,9 @@ func (f sharedFile) send(w io.Writer, on disk.FS, dir string) error {
 	return err
 }
 
-// check says what is wrong with the file, as far as its FSM would not notice.
-func (f sharedFile) check(on disk.FS, dir string) error {
-	if !strings.HasSuffix(f.Name, ".sst") {
+// check says what is wrong with the file. Unless it is thorough, it leaves out what the FSM would notice.
+func (f sharedFile) check(on disk.FS, dir string, thorough bool) error {
+	if thorough || !strings.HasSuffix(f.Name, ".sst") {
 		return f.send(io.Discard, on, dir)
 	}
 	info, err := on.Stat(on.PathJoin(dir, f.Name))

@@ -67,6 +67,8 @@ type Config struct {
 	Locate func(store string) string
 
 	FSM FSM
+	// CheckTables has Open read all files of a [Checkpointer]. If one is damaged, it begins with the snapshot before, if it can.
+	CheckTables bool
 	// Form says which form an entry has, from 1: see [Store.Require]. Nil: all entries have the first.
 	Form func(entry []byte) int
 	// Seed, if set, is the state that a founder's empty log begins with, in place of none. Only who founds alone may

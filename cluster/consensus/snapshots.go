@@ -46,13 +46,15 @@ type diskSnapshots struct {
 	marks *disk.Marks
 	// damaged is told of a file that the FSM shares. It is set before raft runs.
 	damaged func(error)
+	// thorough is Config.CheckTables, while the store is opened.
+	thorough bool
 
 	mu     sync.Mutex
 	judged map[string]error // of those whose state was read since the store was opened; nil: it is whole
 	// Of snapshots with files:
-	reading   map[*snapshotReader]struct{}
-	sent      map[uint64]time.Time // until when the log after an index stays
-	condemned string               // the last that reap has begun to remove
+	reading   map[*snapshotReader]time.Time // when each was read last
+	sent      map[uint64]time.Time          // until when the log after an index stays
+	condemned string                        // the last that reap has begun to remove
 }
 
 // aboutSnapshot is what aboutFile holds.
@@ -72,7 +74,7 @@ func (a aboutSnapshot) sum() uint64 {
 
 func openSnapshots(on disk.FS, dir string, log *slog.Logger) (*diskSnapshots, error) {
 	s := &diskSnapshots{on: on, dir: on.PathJoin(dir, snapshotDir), log: log, judged: map[string]error{}}
-	s.reading, s.sent = map[*snapshotReader]struct{}{}, map[uint64]time.Time{}
+	s.reading, s.sent = map[*snapshotReader]time.Time{}, map[uint64]time.Time{}
 	if err := disk.MakeDir(on, s.dir); err != nil {
 		return nil, err
 	}
@@ -212,7 +214,7 @@ func (s *diskSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 // whole reads a state, and says what is wrong with it.
 func (s *diskSnapshots) whole(a *aboutSnapshot) error {
 	for _, f := range a.Files {
-		if err := f.check(s.on, s.path(a.ID, filesDir)); err != nil {
+		if err := f.check(s.on, s.path(a.ID, filesDir), s.thorough); err != nil {
 			return err
 		}
 	}

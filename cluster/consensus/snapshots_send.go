@@ -19,6 +19,7 @@ type snapshotReader struct {
 
 	sent   *io.PipeReader // nil until the first Read of a snapshot with files
 	ended  chan struct{}  // closed when nothing writes to sent any more
+	whole  bool           // it was read to its end
 	closed bool
 }
 
@@ -35,13 +36,29 @@ func (r *snapshotReader) Read(b []byte) (int, error) {
 		go func() {
 			defer close(r.ended)
 			err := r.send(w)
-			if err != nil && !errors.Is(err, io.ErrClosedPipe) && !refused(err) { // the FSM reads the same files
+			if err != nil && !errors.Is(err, io.ErrClosedPipe) && !refused(err) && r.renew() { // the FSM reads the same files
 				r.of.damaged(&Damaged{Dir: r.of.dir, Cause: err})
 			}
 			w.CloseWithError(err)
 		}()
 	}
-	return r.sent.Read(b)
+	if !r.renew() {
+		return 0, errOutrun
+	}
+	n, err := r.sent.Read(b)
+	r.whole = err == io.EOF
+	return n, err
+}
+
+// renew says whether the snapshot is still kept for the reader, and keeps it for longer.
+func (r *snapshotReader) renew() bool {
+	r.of.mu.Lock()
+	defer r.of.mu.Unlock()
+	_, held := r.of.reading[r]
+	if held {
+		r.of.reading[r] = time.Now()
+	}
+	return held
 }
 
 func (r *snapshotReader) send(w io.Writer) error {
@@ -57,8 +74,12 @@ func (r *snapshotReader) send(w io.Writer) error {
 	return err
 }
 
-// catchUp is the least time that a replica has to fetch the entries after a snapshot with files.
-const catchUp = 10 * time.Second
+const (
+	// catchUp is the least time that a replica has to fetch the entries after a snapshot with files.
+	catchUp = 10 * time.Second
+	// stuck is how long a transfer may stand still before nothing is kept for it. Raft would wait for hours.
+	stuck = time.Minute
+)
 
 // Close may be called more than once, which raft does.
 func (r *snapshotReader) Close() error {
@@ -71,9 +92,10 @@ func (r *snapshotReader) Close() error {
 		<-r.ended
 	}
 	r.of.mu.Lock()
-	if delete(r.of.reading, r); r.sent != nil {
-		r.of.sent[r.about.Index] = time.Now().Add(max(catchUp, 2*time.Since(r.opened)))
+	if last, held := r.of.reading[r]; held && r.whole {
+		r.of.sent[r.about.Index] = time.Now().Add(max(catchUp, 2*last.Sub(r.opened)))
 	}
+	delete(r.of.reading, r)
 	r.of.mu.Unlock()
 	return r.state.Close()
 }
@@ -84,6 +106,7 @@ func (s *diskSnapshots) needed(index uint64) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.sent, func(_ uint64, until time.Time) bool { return time.Now().After(until) })
+	maps.DeleteFunc(s.reading, func(_ *snapshotReader, last time.Time) bool { return time.Since(last) > stuck })
 	for at := range s.sent {
 		index = min(index, at-1) // raft compares logs by the snapshot's last entry
 	}
@@ -110,7 +133,7 @@ func (s *diskSnapshots) condemn(id string) bool {
 func (s *diskSnapshots) hold(r *snapshotReader) error {
 	s.mu.Lock()
 	gone := s.condemned == r.about.ID
-	s.reading[r] = struct{}{}
+	s.reading[r] = r.opened
 	s.mu.Unlock()
 	if gone {
 		return errOutrun

@@ -99,7 +99,9 @@ func (s *storage) open(cfg Config, logger hclog.Logger) error {
 			last, err = log.LastIndex()
 		}
 		if err == nil {
+			snapshots.thorough = cfg.CheckTables
 			err = snapshots.check(first, last)
+			snapshots.thorough = false
 		}
 		if err == nil {
 			err = log.follow(snapshots)

@@ -173,10 +173,14 @@ func (s *run) found(ctx context.Context) error {
 	ledger.WatchWrites(s.judge.NoteWrites)
 	config := consensus.Config{
 		Self: self, Founders: servers, FS: s.config.on(), Lull: s.self.Views.Lull,
-		Fatal: s.life.Fail, Halt: s.disks.Context(), Logger: s.self.Log,
+		Fatal: func(err error) { s.stores.NoteDamage(err); s.life.Fail(err) }, CheckTables: s.stores.WasDamaged(),
+		Halt: s.disks.Context(), Logger: s.self.Log,
 	}
 	if err := s.openGroups(ctx, config, id, founders, ledger, history); err != nil {
 		return err
+	}
+	if config.CheckTables {
+		s.stores.Checked()
 	}
 	return s.restore.LoadVariables(ctx, s.variables)
 }

@@ -125,7 +125,7 @@ func (s *Backups) endCut(backup uint64) {
 func (s *Backups) mergeInto(c *captured, leaders []string) {
 	c.parts[link.BackupLedgerPart(0)] = c.parts[link.BackupLedger]
 	c.parts[link.BackupLedger] = c.slowly(func(w io.Writer) error {
-		all := s.Shelf.Stores.Ledger(s.Lattices.LedgerConfig(nil))
+		all := s.Shelf.Stores.Scratch(c.life, s.Lattices.LedgerConfig(nil))
 		defer all.Close()
 		if err := s.merge(c.life, c, leaders, all); err != nil {
 			return err
@@ -141,7 +141,7 @@ func (s *Backups) mergeInto(c *captured, leaders []string) {
 func (s *Backups) merge(ctx context.Context, c *captured, leaders []string, into *commit.Ledger) error {
 	all := []*commit.Ledger{into}
 	for i := range leaders {
-		part := s.Shelf.Stores.Ledger(commit.Config{Number: i + 1})
+		part := s.Shelf.Stores.Scratch(ctx, commit.Config{Number: i + 1})
 		defer part.Close()
 		all = append(all, part)
 	}

@@ -106,11 +106,19 @@ const batchBytes = 64 << 10
 // which would never return if the merge failed.
 const mostUnmerged = 20
 
+// reserve is how many bytes of the disk a scratch store leaves to the logs.
+const reserve = 512 << 20
+
 // write gives pebble the changes of a generation. They are sorted, so the files that they become do not overlap.
 func (s *store) write(g *generation) error {
 	if s.db.Load() == nil {
 		if err := s.openDB(""); err != nil {
 			return err
+		}
+	}
+	if s.scratch {
+		if room, err := s.on.GetDiskUsage(s.dir); err == nil && room.AvailBytes < reserve {
+			return fmt.Errorf("the disk of %s has no room for a copy of the ledgers: make room for twice their size", s.of.Dir)
 		}
 	}
 	db, changes := s.db.Load(), g.changes(nil, commit.Range{})

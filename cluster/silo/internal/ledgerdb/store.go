@@ -20,6 +20,7 @@ type store struct {
 	of       *Stores
 	on       disk.FS
 	dir      string
+	scratch  bool        // see Stores.Scratch
 	hasFiles atomic.Bool // a generation was sealed, or the store began with a checkpoint
 	failure  atomic.Pointer[error]
 	broken   atomic.Bool // pebble may hold its locks for ever
@@ -193,10 +194,17 @@ func (s *store) Err() error {
 	return nil
 }
 
-// fail takes no lock, because pebble calls it under its own.
+// fail does not take s.mu, because pebble calls it under its own lock.
 func (s *store) fail(err error) {
-	if err = s.of.explain(s.on, err); s.failure.CompareAndSwap(nil, &err) {
-		go s.end() // pebble repeats a failed merge without a pause. Stores.Close waits for this
+	if !s.scratch {
+		err = s.of.explain(s.on, err)
+	}
+	if !s.failure.CompareAndSwap(nil, &err) {
+		return
+	}
+	go s.end() // pebble repeats a failed merge without a pause. Stores.Close waits for this
+	if !s.scratch {
+		s.of.NoteDamage(err)
 		s.of.Fail(err)
 	}
 }

@@ -206,3 +206,47 @@ func TestTooManyOpenFilesPass(t *testing.T) {
 	require.NoError(t, l.Checkpoint().MoveFiles("files"))
 	require.GreaterOrEqual(t, tries.Load(), int64(3))
 }
+
+// The disk fills at each step of a flush and a checkpoint in turn.
+func TestAFullDiskYieldsNoCheckpoint(t *testing.T) {
+	t.Parallel()
+	for step := int64(0); ; step++ {
+		var steps atomic.Int64
+		memory := vfs.NewMem()
+		stores := storesOn(t, errorfs.Wrap(memory, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if slices.Contains([]errorfs.OpKind{errorfs.OpCreate, errorfs.OpMkdirAll, errorfs.OpLink, errorfs.OpFileWrite, errorfs.OpFileSync}, op.Kind) && steps.Add(1) > step {
+				return syscall.ENOSPC
+			}
+			return nil
+		})), 4000)
+		stores.Fail = func(error) {}
+		s := stores.add(stores.FS)
+		for n := range 50 {
+			s.Put(keyOf(n), valueOf(n))
+		}
+		err := s.Checkpoint().MoveTo("checkpoint")
+		if stores.Close(); err != nil {
+			require.ErrorAs(t, err, new(*consensus.DiskFailed), "step %d", step)
+			continue
+		}
+		whole, err := storesOn(t, memory, 4000).Open(memory, "checkpoint")
+		require.NoError(t, err)
+		last, _, err := whole.Get(keyOf(49))
+		require.NoError(t, err)
+		require.Equal(t, valueOf(49), last)
+		return
+	}
+}
+
+// nearlyFull is a disk without the reserve.
+type nearlyFull struct{ disk.FS }
+
+func (nearlyFull) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{AvailBytes: reserve - 1}, nil
+}
+
+func TestAScratchLedgerFailsAlone(t *testing.T) {
+	t.Parallel()
+	l := storesOn(t, nearlyFull{vfs.NewMem()}, 4000).Scratch(t.Context(), commit.Config{})
+	require.ErrorContains(t, l.Checkpoint().MoveFiles("files"), "no room")
+}

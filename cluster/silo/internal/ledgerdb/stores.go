@@ -6,6 +6,7 @@
 package ledgerdb
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -35,8 +36,9 @@ type Config struct {
 // Stores makes the stores of one run, which share its cache.
 type Stores struct {
 	Config
-	made  atomic.Uint64 // names directories
-	share atomic.Int64  // bytes of one generation of one store
+	made   atomic.Uint64 // names directories
+	share  atomic.Int64  // bytes of one generation of one store
+	noting sync.Once
 
 	mu     sync.Mutex
 	open   map[*store]struct{}
@@ -65,6 +67,42 @@ func (s *Stores) Ledger(c commit.Config) *commit.Ledger {
 	}
 	return commit.NewLedger(c)
 }
+
+// Scratch is [Stores.Ledger] for one that no log feeds. Its failure is its own. It also fails when ctx ends, and before it
+// would fill the disk.
+func (s *Stores) Scratch(ctx context.Context, c commit.Config) *commit.Ledger {
+	if s.Dir != "" {
+		c.NewStore = func() commit.Store {
+			made := s.add(s.FS)
+			made.scratch = true
+			context.AfterFunc(ctx, made.end)
+			return made
+		}
+	}
+	return commit.NewLedger(c)
+}
+
+// damageNote is the file that tells the next start of damage.
+func (s *Stores) damageNote() string { return s.Dir + ".damaged" }
+
+// NoteDamage has the next start read all tables, if err is a *consensus.Damaged.
+func (s *Stores) NoteDamage(err error) {
+	if s.Dir != "" && errors.As(err, new(*consensus.Damaged)) {
+		s.noting.Do(func() { _ = disk.Replace(s.FS, s.damageNote(), nil) }) // or that start finds the damage as this one did
+	}
+}
+
+// WasDamaged says whether a run has noted damage, and none has called Checked since.
+func (s *Stores) WasDamaged() bool {
+	if s.Dir == "" {
+		return false
+	}
+	_, err := s.FS.Stat(s.damageNote())
+	return err == nil
+}
+
+// Checked says that all ledgers have begun with tables that are whole.
+func (s *Stores) Checked() { _ = s.FS.Remove(s.damageNote()) } // or the next start checks them again
 
 // Open returns a store with the states of a checkpoint, which it does not change. It reads none of them.
 func (s *Stores) Open(on disk.FS, checkpoint string) (commit.Store, error) {

@@ -63,7 +63,7 @@ func host(t *testing.T, on disk.FS, network *consensus.Network, self, of int) (*
 	for i := range of {
 		c.Founders = append(c.Founders, consensus.Server{ID: fmt.Sprint(i), Addr: fmt.Sprint("a:", i)})
 	}
-	c.Self, c.FSM = c.Founders[self], h.FSM
+	c.Self, c.FSM, c.CheckTables = c.Founders[self], h.FSM, stores.WasDamaged()
 	if h.Group, err = consensus.Open(t.Context(), c); err == nil {
 		t.Cleanup(func() { _ = h.Close() })
 		time.Sleep(5 * time.Second) // for an election
@@ -178,6 +178,8 @@ func TestANewReplicaFetchesFiles(t *testing.T) {
 			network, entries := new(consensus.Network), new(atomic.Uint64)
 			leader, _ := ahead(t, network, entries)
 			late := mustHost(t, on, network, 2, 3)
+			late.isRight(t, entries.Load())
+			cut.acknowledged.Store(entries.Load())
 			leader.grow(t, 50, entries)
 			time.Sleep(time.Minute)
 			late.isRight(t, entries.Load())
@@ -224,12 +226,13 @@ func TestADamagedFileIsNotPassedOn(t *testing.T) {
 		flip(t, on, files[slices.IndexFunc(files, func(path string) bool { return strings.HasSuffix(path, ".sst") })], 0)
 		late := mustHost(t, vfs.NewMem(), network, 2, 3)
 		time.Sleep(time.Minute)
+		require.NotNil(t, leader.failure.Load())
 		require.ErrorAs(t, *leader.failure.Load(), new(*consensus.Damaged))
 		late.isRight(t, 75) // from the other one
 	})
 }
 
-// The replica has all that it had, or says that its directory is damaged.
+// The replica has all that it had, or says that its directory is damaged. Its next start may do without the file.
 func TestAnyFileOfACheckpointIsWrongOrMissing(t *testing.T) {
 	t.Parallel()
 	whole, entries := vfs.NewCrashableMem(), new(atomic.Uint64)
@@ -240,10 +243,11 @@ func TestAnyFileOfACheckpointIsWrongOrMissing(t *testing.T) {
 			h.grow(t, 25, entries)
 		}
 	})
+	recovered := 0
 	for _, path := range sharedFiles(t, whole) {
 		for _, share := range []float64{-1, 0, 0.1, 0.3, 0.5, 0.7, 0.9, 0.97, 1} {
+			on, ended := whole.CrashClone(vfs.CrashCloneCfg{}), false
 			synctest.Test(t, func(t *testing.T) {
-				on := whole.CrashClone(vfs.CrashCloneCfg{})
 				if share < 0 {
 					require.NoError(t, on.Remove(path))
 				} else {
@@ -256,12 +260,17 @@ func TestAnyFileOfACheckpointIsWrongOrMissing(t *testing.T) {
 				if told := h.failure.Load(); told != nil {
 					err = *told
 				}
-				if err == nil {
+				if ended = err != nil; !ended {
 					h.isRight(t, entries.Load())
 				} else {
 					require.ErrorAs(t, err, new(*consensus.Damaged), "%s at %v", path, share)
 				}
 			})
+			if ended { // flip has left the older snapshot's link as it was
+				synctest.Test(t, func(t *testing.T) { mustHost(t, on, new(consensus.Network), 0, 1).isRight(t, entries.Load()) })
+				recovered++
+			}
 		}
 	}
+	require.Positive(t, recovered)
 }
