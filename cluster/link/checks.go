@@ -30,6 +30,8 @@ const (
 	// ModeCut: the attempt takes no lock, and reads the values that the leaders keep for its block; see commit.Cut. It
 	// comes with ModeLight, by which an older silo goes.
 	ModeCut
+	// ModeDeletes: the coordinator and all silos know deletions of states. An older one would take them for empty values.
+	ModeDeletes
 )
 
 // Calls notes a call that the attempt makes under ctx. After one under txn.Validate, all its reads are checked: grains in

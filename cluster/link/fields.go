@@ -19,7 +19,7 @@ import (
 //pb:message Step commit.Step decode=decodeStep 1=Grain 2=Calls,get=countOf
 //pb:message StateKey commit.StateKey given=likely 1=Grain 2=State
 //pb:message Read commit.Read given=likely 1=Key 2=Version
-//pb:message Write commit.Write given=likely 1=Key 2=Value,always,copy 3=Patch
+//pb:message Write commit.Write given=likely 1=Key 2=Value,always,copy 3=Patch 4=Delete
 //pb:message Operation commit.Operation 1=Variable 2=Op,always,copy 3=At 4=Order
 //pb:message Delta commit.Delta 1=Variable 2=Bytes,always,copy 3=Pos
 //pb:message Check commit.Check 1=Variable 2=empty,type=bytes,write=appendEmpty,read=skipEmpty 3=At

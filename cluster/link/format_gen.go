@@ -710,6 +710,7 @@ func putCursor(b []byte, v *Cursor) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.Feed))
 	b = wire.AppendUint(b, 2, uint64(v.Seq))
 	b = wire.AppendUint(b, 3, uint64(v.Position))
+	b = wire.AppendUint(b, 4, uint64(v.Began))
 	return b
 }
 
@@ -739,6 +740,12 @@ func takeCursor(b []byte, v *Cursor) (err error) {
 				return bad
 			}
 			v.Position = uint64(raw)
+		case 4:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Began = uint64(raw)
 		}
 	}
 	return err
@@ -801,6 +808,8 @@ func putLeaderReply(b []byte, v *LeaderReply) []byte {
 		b = wire.Sealed(putCursor(b, &v.Next), len(b))
 	}
 	b = wire.AppendBool(b, 13, v.More)
+	b = wire.AppendUint(b, 28, uint64(v.Absence.Floor))
+	b = wire.AppendUint(b, 29, uint64(v.Absence.Pos))
 	return b
 }
 
@@ -973,6 +982,18 @@ func takeLeaderReply(b []byte, v *LeaderReply) (err error) {
 				return bad
 			}
 			v.More = bool(raw)
+		case 28:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Absence.Floor = uint64(raw)
+		case 29:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Absence.Pos = uint64(raw)
 		}
 	}
 	return err
@@ -981,6 +1002,7 @@ func takeLeaderReply(b []byte, v *LeaderReply) (err error) {
 func putChange(b []byte, v *Change) []byte {
 	b = wire.AppendString(b, 1, string(v.Key))
 	b = protowire.AppendBytes(append(b, 0x12), v.Value)
+	b = wire.AppendBool(b, 3, v.Deleted)
 	return b
 }
 
@@ -1004,6 +1026,12 @@ func takeChange(b []byte, v *Change) (err error) {
 				return bad
 			}
 			v.Value = append([]byte{}, raw...)
+		case 3:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Deleted = bool(raw)
 		}
 	}
 	return err
@@ -2794,6 +2822,7 @@ func putWrite(b []byte, v *commit.Write) []byte {
 	b = wire.Sealed(putStateKey(b, &v.Key), len(b))
 	b = protowire.AppendBytes(append(b, 0x12), v.Value)
 	b = wire.AppendBool(b, 3, v.Patch)
+	b = wire.AppendBool(b, 4, v.Delete)
 	return b
 }
 
@@ -2825,6 +2854,12 @@ func takeWrite(b []byte, v *commit.Write, c likely) (err error) {
 				return bad
 			}
 			v.Patch = bool(raw)
+		case 4:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Delete = bool(raw)
 		}
 	}
 	return err

@@ -76,10 +76,11 @@ var errProposals = fmt.Errorf("a request has %d entries at most", MaxProposals)
 
 // Cursor says how far somebody has followed some states of a ledger.
 //
-//pb:options 1=Feed 2=Seq 3=Position
+//pb:options 1=Feed 2=Seq 3=Position 4=Began
 type Cursor struct {
 	Feed, Seq uint64 // as the leader said last; a leader with another feed begins again
 	Position  uint64 // of the ledger: a leader that is behind it does not answer
+	Began     uint64 // the feed's last Seq when it began to tell all states; if this or Feed changes, it has begun again
 }
 
 // LeaderOp is what a LeaderRequest asks for.
@@ -105,7 +106,7 @@ type LeaderReply struct {
 	Left    uint32         `pb:"25,clamp=commit.CutLife.Milliseconds()"` // of OpLoad with Cut: for how many milliseconds the kept value may still be read
 	Result  []byte         `pb:"2"`                                      // of OpPropose
 	Version commit.Attempt `pb:"3"`                                      // of OpLoad
-	Value   []byte         `pb:"4,if=v.Value!=nil,always,copy"`          // of OpLoad; nil if never written
+	Value   []byte         `pb:"4,if=v.Value!=nil,always,copy"`          // of OpLoad; nil if absent
 	Stale   []commit.Read  `pb:"5"`                                      // of OpValidate; of OpLoad with Cut, the current version if that is known
 	Since   commit.Since   `pb:"16=Pos 17=Changed 18=Missed 19=Deltas"`  // of OpValidate; of OpLoad with Cut, the position of the cut if that has the state
 	Leader  view.SiloID    `pb:"6"`                                      // of LeaderElsewhere; "" if not known
@@ -133,12 +134,15 @@ type LeaderReply struct {
 	// After, of OpPropose with one commit.Register, is the sequence after which the ids of the new number begin. A cluster that
 	// has gone back in time gives the number out again, with a greater After.
 	After uint64 `pb:"27"`
+	// Absence, of OpValidate, is set if the cluster has several ledgers.
+	Absence commit.Absence `pb:"28=Floor 29=Pos"`
 }
 
 // Change is the value of a state of the grain with that key.
 type Change struct {
-	Key   string `pb:"1"`
-	Value []byte `pb:"2,always,copy"`
+	Key     string `pb:"1"`
+	Value   []byte `pb:"2,always,copy"`
+	Deleted bool   `pb:"3"`
 }
 
 // LeaderStatus says what became of a LeaderRequest.

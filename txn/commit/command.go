@@ -3,7 +3,6 @@ package commit
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -18,9 +17,9 @@ type Command interface {
 	body(b []byte) []byte
 }
 
-// An entry of a ledger's log is one byte, its format from 1 to 5, and then this message. The commands are applied in the order of
+// An entry of a ledger's log is one byte, its format from 1 to 6, and then this message. The commands are applied in the order of
 // their bytes. Format 2 adds late decisions, 3 owners and calls, 4 hand-ins, and 5 checks, patches and the commands from 10 on.
-// An entry with a field that its format lacks is Invalid.
+// Format 6 adds groups of changes, and deletions. An entry with a field that its format lacks is Invalid.
 //
 //pb:message Entry - 1=register,type=[]Register 2=decision,type=[]Decision 3=inquire,type=[]Inquire 4=confirm,type=[]Confirm
 //pb:fields 5=end,type=[]End 6=logged,type=[]Logged 7=left,type=[]Left 8=handIn,type=[]HandIn 10=prepare,type=[]Prepare
@@ -88,7 +87,7 @@ const (
 	formatV3 = 3 // numbers have owners, and decisions the call that they are a part of
 	formatV4 = 4 // devices hand in changes
 	formatV5 = 5 // decisions have checks and patches, and span ledgers
-	formatV6 = 6 // changes of devices have groups
+	formatV6 = 6 // changes of devices have groups, and writes may delete
 
 	newestFormat = formatV6
 
@@ -137,7 +136,9 @@ func EncodeDecision(d *Decision, c Confirm) []byte {
 // formatOf is the first format of entries that can have a command.
 func formatOf(c Command) byte {
 	switch c := c.(type) {
-	case Prepare, Conclude, Finish, Abort, Peek, Settled:
+	case Prepare, Conclude:
+		return max(formatV5, ShareOf(c).format())
+	case Finish, Abort, Peek, Settled:
 		return formatV5
 	case HandIn:
 		if c.HasGroup() {
@@ -155,8 +156,15 @@ func formatOf(c Command) byte {
 }
 
 func (d Decision) format() byte {
+	patches := false
+	for i := range d.Writes {
+		if d.Writes[i].Delete {
+			return formatV6
+		}
+		patches = patches || d.Writes[i].Patch
+	}
 	switch {
-	case len(d.Checks) > 0 || slices.ContainsFunc(d.Writes, func(w Write) bool { return w.Patch }):
+	case len(d.Checks) > 0 || patches:
 		return formatV5
 	case !d.Call.IsZero():
 		return formatV3

@@ -55,7 +55,7 @@ func (c *Cut) Covers(reads []Read) bool {
 	})
 }
 
-// Value is a state in one version. Nobody changes the bytes; they are nil if the state was never written.
+// Value is a state in one version. Nobody changes the bytes; they are nil if the state is absent.
 type Value struct {
 	Version Attempt
 	Bytes   []byte

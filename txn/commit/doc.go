@@ -31,6 +31,8 @@
 // [Inquire] for taking a block over), and changes nothing after its submission. Locks are there so that
 // blocks seldom fail.
 //
+// A deleted state leaves no record, and has the zero version again. Reads in several ledgers mind that: see [Absence].
+//
 // At most one attempt of an ID commits. An attempt that was refused once stays refused. Whoever asks
 // for an unknown ID has its abort recorded before the answer. What was dropped is Forgotten, never
 // aborted.

@@ -549,6 +549,7 @@ func putWrite(b []byte, v *Write) []byte {
 	b = wire.AppendUint(b, 3, uint64(v.Key.State))
 	b = wire.AppendBytes(b, 4, v.Value)
 	b = wire.AppendBool(b, 5, v.Patch)
+	b = wire.AppendBool(b, 6, v.Delete)
 	return b
 }
 
@@ -583,6 +584,13 @@ func takeWrite(b []byte, v *Write, c decoding) (err error) {
 			}
 			raw, _ := f.Raw()
 			v.Patch = raw != 0
+		case 6:
+			if !(c.format >= formatV6 && isOne(f)) {
+				err = unknownField(f)
+				continue
+			}
+			raw, _ := f.Raw()
+			v.Delete = raw != 0
 		default:
 			err = unknownField(f)
 		}

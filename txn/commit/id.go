@@ -27,13 +27,13 @@ func (id ID) String() string { return fmt.Sprintf("%d.%d", id.Client, id.Seq) }
 
 // Attempt names one run of a block, and with it every version that the run makes. A version is never
 // named by a number: an attempt that failed and one that did not may both make "version 6", and who
-// read the first would commit upon the second. The zero Attempt as a version means "never written".
+// read the first would commit upon the second. The zero Attempt as a version means "absent": never written, or deleted.
 type Attempt struct {
 	ID ID     `pb:"inline"`
 	N  uint32 `pb:"3,get=uint32Of"` // from 1; a retry keeps the ID and has the next N
 }
 
-// IsZero says whether a names no attempt; as a version: the state was never written.
+// IsZero says whether a names no attempt; as a version: the state is absent.
 func (a Attempt) IsZero() bool { return a == Attempt{} }
 
 // Compare orders attempts by ID, then number.
@@ -107,7 +107,7 @@ func compareID(a, b wire.ID) int {
 //pb:options given=decoding
 type Read struct {
 	Key     StateKey `pb:"inline"`
-	Version Attempt  `pb:"4,omitzero"` // zero: never written
+	Version Attempt  `pb:"4,omitzero"` // zero: absent
 }
 
 // Write is a state's new value. The version that it replaces must be among the decision's reads. The
@@ -119,7 +119,12 @@ type Write struct {
 	Value []byte   `pb:"4"`
 	// Patch says that Value is from [Diff], of the version that was read. It is a form of [view.Format] 5.
 	Patch bool `pb:"5,known=c.format>=formatV5&&isOne(f)"`
+	// Delete removes a state of the application, which then has the zero version. Value is empty. It is a form of [DeleteFormat].
+	Delete bool `pb:"6,known=c.format>=formatV6&&isOne(f)"`
 }
+
+// DeleteFormat is the first [view.Format] whose entries can delete states.
+const DeleteFormat = formatV6
 
 // Operation is what a block does to a variable: the operation and what it had observed, in the
 // encoding of the variable's kind, and never the delta: the delta is made when the entry is applied,

@@ -91,6 +91,7 @@ type Ledger struct {
 	past       past
 	devices    devices
 	spans      spans
+	floors     floors
 	format     byte     // the newest of the entries that were applied
 	halted     *Unknown // why nothing more is applied
 	fresh      []Delta  // made and not yet drained
@@ -120,6 +121,7 @@ type faults struct {
 	freeReads       mutations.Switch // a block within the ledger overwrites what a prepare has only read
 	seePastPrepares mutations.Switch // Validate does not look at prepares
 	cutPastPrepares mutations.Switch // nor does Cut
+	noFloors        mutations.Switch // a state that is absent twice counts as absent in between
 	forgetDecisions mutations.Switch // a home keeps a commit no longer than other outcomes
 }
 
@@ -432,7 +434,12 @@ func (l *Ledger) values(writes []Write) []Write {
 // write installs the versions that an attempt has made. It keeps their values.
 func (l *Ledger) write(a Attempt, writes []Write) {
 	for _, w := range writes {
-		l.putState(w.Key, state{version: a, value: w.Value})
+		if w.Delete {
+			l.removeState(w.Key)
+			l.floors.raise(w.Key, l.pos)
+		} else {
+			l.putState(w.Key, state{version: a, value: w.Value})
+		}
 		if l.watch != nil && w.Key.State == l.watched {
 			l.watch(w.Key.Grain)
 		}

@@ -179,6 +179,10 @@ func (m *model) decide(d Decision) Result {
 	}
 	for _, w := range d.Writes {
 		m.states[w.Key], m.versions[w.Key] = w, d.Attempt
+		if w.Delete {
+			delete(m.states, w.Key)
+			delete(m.versions, w.Key)
+		}
 	}
 	for _, o := range d.Ops {
 		m.counts[o.Variable]++
@@ -223,7 +227,10 @@ func drawCommand(t *rapid.T, pos uint64, made []Attempt) Command {
 			continue
 		}
 		d.Reads = append(d.Reads, Read{key(name), rapid.SampledFrom(append(made, Attempt{})).Draw(t, "version")})
-		if rapid.Bool().Draw(t, "write") {
+		switch rapid.SampledFrom([]string{"read", "read", "write", "write", "delete"}).Draw(t, "use") {
+		case "delete":
+			d.Writes = append(d.Writes, Write{Key: key(name), Delete: true})
+		case "write":
 			d.Writes = append(d.Writes, Write{Key: key(name), Value: []byte(d.Attempt.String())})
 		}
 	}
@@ -289,6 +296,7 @@ func TestLedgerAgreesWithTheModel(t *testing.T) {
 		require.Nil(t, a.states.over)
 		require.Equal(t, snapshotBytes(t, a), snapshotBytes(t, b))
 		require.Equal(t, a.Hash(), b.Hash())
+		require.Len(t, a.states.base, len(m.states))
 		for k, w := range m.states {
 			version, value, ok := a.Get(k)
 			require.True(t, ok)

@@ -25,6 +25,9 @@ const (
 
 var errPatch = errors.New("a patch does not fit the version that was read")
 
+// Silos rely on it that their own records never become absent again.
+var errDeletion = errors.New("a deletion has a value, or is of a record of the silos")
+
 // Diff returns a patch that makes value of old. ok is false if that saves less than half. It takes time in proportion to
 // both lengths.
 func Diff(old, value []byte) (patch []byte, ok bool) {
@@ -130,10 +133,14 @@ func Patched(old, patch []byte) ([]byte, error) {
 	return value, nil
 }
 
-// expand replaces the patches among writes by values. The versions that they replace must be current.
+// expand replaces the patches among writes by values. The versions that they replace must be current. It also refuses
+// deletions that make no sense.
 func (l *Ledger) expand(writes []Write) (err error) {
 	for i := range writes {
-		if w := &writes[i]; w.Patch {
+		switch w := &writes[i]; {
+		case w.Delete && (w.Patch || len(w.Value) > 0 || !OfApplication(w.Key.State)):
+			return errDeletion
+		case w.Patch:
 			old, _ := l.state(w.Key)
 			if w.Value, err = Patched(old.value, w.Value); err != nil {
 				return err

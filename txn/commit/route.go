@@ -29,7 +29,8 @@ type Reply struct {
 	Results []Result // one for each command
 	Stale   []Read
 	Since   Since
-	Cut     Moment // of a Request with Cut
+	Absence Absence // of the Reads
+	Cut     Moment  // of a Request with Cut
 	// Err is a wire.ErrUnknown if the entry may have been appended. After any other it was not.
 	Err error
 }
@@ -327,22 +328,29 @@ func (x *deciding) failure(cause error) error {
 // Validate returns those of reads that are stale, and whether checks hold. If all is well, there was one moment during the call at which all were
 // committed and current. In several ledgers that takes two rounds: a version may commit in one ledger after another
 // ledger has answered. The first round shows that all have committed, and the second that none was replaced until then.
+// An absent state counts as stale if it may have been made and deleted between the two.
 func (r Router) Validate(logs Logs, reads []Read, checks []Check) (stale []Read, since Since, err error) {
 	requests := r.questions(reads, checks)
 	rounds := min(len(requests), 2)
 	if r.faults.validateOnce.On() {
 		rounds = 1
 	}
+	var first []Reply
 	for ; rounds > 0 && len(stale) == 0 && !since.Changed; rounds-- {
-		for i, reply := range insist(logs, requests...) {
+		replies := insist(logs, requests...)
+		for i, reply := range replies {
 			if reply.Err != nil {
 				return nil, Since{}, reply.Err
 			}
 			if len(requests[i].Checks) > 0 {
 				since = reply.Since
 			}
+			if first != nil && len(reply.Stale) == 0 && !reply.Absence.lastsSince(first[i].Absence) {
+				reply.Stale = slices.DeleteFunc(slices.Clone(requests[i].Reads), func(x Read) bool { return !x.Version.IsZero() })
+			}
 			stale = append(stale, reply.Stale...)
 		}
+		first = replies
 	}
 	slices.SortFunc(stale, func(a, b Read) int { return a.Key.Compare(b.Key) })
 	return stale, since, nil

@@ -13,7 +13,7 @@ const cutTries = 4
 // Ledgers share no clock. So one of them is read, and the others must be unchanged from before that until after it. If
 // states of two ledgers change all the time, the reply says NoCut.
 func (r Router) Cut(logs Logs, reads []Read, checks []Check) Reply {
-	x := cutting{logs: logs, requests: r.questions(reads, checks)}
+	x := cutting{logs: logs, requests: r.questions(reads, checks), absences: map[int]Absence{}}
 	all := make([]int, len(x.requests))
 	for i := range all {
 		all[i], x.requests[i].Cut = i, true
@@ -53,8 +53,9 @@ func (r Router) Cut(logs Logs, reads []Read, checks []Check) Reply {
 // cutting is one call of Cut.
 type cutting struct {
 	logs     Logs
-	requests []Request // with the versions that their ledgers have named last
-	newer    Cut       // those that differ from the caller's
+	requests []Request       // with the versions that their ledgers have named last
+	newer    Cut             // those that differ from the caller's
+	absences map[int]Absence // the last of each ledger
 	since    Since
 	err      error
 }
@@ -87,7 +88,7 @@ func (x *cutting) ask(which []int) (changed []int, ok bool) {
 	return changed, true
 }
 
-// take notes the answer to a request, and says whether a state has changed.
+// take notes the answer to a request, and says whether a state may have changed.
 func (x *cutting) take(r *Request, reply Reply) (changed bool) {
 	if r.Ledger == 0 && x.since.Pos == 0 {
 		x.since, r.Checks = reply.Since, nil
@@ -99,5 +100,7 @@ func (x *cutting) take(r *Request, reply Reply) (changed bool) {
 			r.Reads[i].Version = version
 		}
 	}
-	return len(reply.Stale) > 0
+	earlier, asked := x.absences[r.Ledger]
+	x.absences[r.Ledger] = reply.Absence
+	return len(reply.Stale) > 0 || asked && !reply.Absence.lastsSince(earlier)
 }

@@ -35,7 +35,7 @@ func (l *Ledger) RestoreWith(r io.Reader, store Store) error {
 	l.devices, l.store, n.store = n.devices, n.store, l.store
 	l.spans.replace(n.spans)
 	l.generation++
-	l.lastGroup = l.pos
+	l.lastGroup, l.floors = l.pos, floors{all: l.pos}
 	l.tellFeed(nil, true)
 	l.tellWrites(nil)
 	if l.watch != nil {

@@ -266,7 +266,7 @@ func (s capturedSpans) write(e *recordWriter) {
 }
 
 func (l *Ledger) readPrepared(b []byte) error {
-	c, err := decodeSpanCommand(tagPrepare, b, formatV5)
+	c, err := decodeSpanCommand(tagPrepare, b, formatV6)
 	if err != nil {
 		return err
 	}

@@ -37,6 +37,8 @@ type spanWorld struct {
 	calm           bool
 	// reuse has users make two calls under each id. Names of attempts then mean nothing to the checker, which counts money alone.
 	reuse bool
+	// coin is nil unless some users pass one around beside the others.
+	coin *coin
 
 	values    []spanValue // a state is an index of it
 	numbers   map[Read]int
@@ -382,6 +384,9 @@ func (w *spanWorld) backUp() (accounts []spanValue) {
 	if err := copies[0].Absorb(copies[1:]); err != nil {
 		panic(err)
 	}
+	if w.coin != nil {
+		w.coin.count(copies[0])
+	}
 	for i := range spanAccounts {
 		accounts = append(accounts, w.valueIn(copies[0], i))
 	}
@@ -426,6 +431,9 @@ func runSpans(s *sim.Sim[letter], mutate func(*spanWorld)) (*spanWorld, error) {
 	w.addNode(usersNode, func(h *host) {
 		for range spanUsers {
 			h.spawn(w.use)
+		}
+		if w.coin != nil {
+			w.coin.start(h)
 		}
 	})
 	var backup []spanValue
@@ -565,6 +573,8 @@ func TestSeveralLedgersSeeBrokenRules(t *testing.T) {
 		"validation minds prepares":  inLedgers(func(f *faults) { f.seePastPrepares = true }),
 		"cuts mind prepares":         inLedgers(func(f *faults) { f.cutPastPrepares = true }),
 		"cuts are confirmed":         func(w *spanWorld) { w.router.faults.cutOnce = true },
+		"floors in validations":      func(w *spanWorld) { withCoin(w, false); inLedgers(func(f *faults) { f.noFloors = true })(w) },
+		"floors in cuts":             func(w *spanWorld) { withCoin(w, true); inLedgers(func(f *faults) { f.noFloors = true })(w) },
 		"prepares hold reads":        inLedgers(func(f *faults) { f.freeReads = true }),
 		"recovery of prepares":       func(w *spanWorld) { w.router.faults.noRecovery = true },
 		"recovery obeys the home":    func(w *spanWorld) { w.router.faults.presumeAbort = true },

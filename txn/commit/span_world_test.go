@@ -160,7 +160,7 @@ func (w *spanWorld) lead(t *task, r Request) Reply {
 		if r.Cut {
 			return cutOf(l, r.Reads)
 		}
-		return Reply{Stale: l.Validate(r.Reads)}
+		return Reply{Stale: l.Validate(r.Reads), Absence: l.Absence(r.Reads)}
 	}
 	results, err := DecodeResults(l.Apply(l.Pos()+1, EncodeEntry(r.Commands...)))
 	if err != nil || len(results) != len(r.Commands) {
@@ -180,7 +180,7 @@ func cutOf(l *Ledger, reads []Read) Reply {
 	if !ok {
 		return Reply{}
 	}
-	return Reply{Cut: CutAt, Stale: Replaced(reads, values), Since: since}
+	return Reply{Cut: CutAt, Stale: Replaced(reads, values), Since: since, Absence: l.Absence(reads)}
 }
 
 // copyOf passes a ledger through a snapshot.

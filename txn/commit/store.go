@@ -101,7 +101,7 @@ func (l *Ledger) removeState(k StateKey) {
 	}
 }
 
-// Load returns a state's committed version and value, which are zero where it was never written. Nobody changes the value's
+// Load returns a state's committed version and value, which are zero where it is absent. Nobody changes the value's
 // bytes. It tells what this replica has applied: a load that must be current first waits for a position that the leader
 // confirmed. The error is that of the ledger's store.
 func (l *Ledger) Load(k StateKey) (version Attempt, value []byte, err error) {

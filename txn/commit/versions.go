@@ -12,10 +12,10 @@ import (
 // use. The host keeps one value beside it: that of Current.
 type Versions struct {
 	known   bool
-	wary    uint8 // counts down from the tuning WaryVersions
-	current Attempt
+	wary    uint8     // counts down from the tuning WaryVersions
+	current Attempt   // zero if it is not known, or the state is absent
 	decided Attempt   // the last that is known to be committed
-	open    []Attempt // submitted and undecided, each built upon the one before; the last is current
+	open    []Attempt // submitted and undecided, each built upon the one before; the last has made current
 }
 
 // Current is the version that a read names, which may be tentative. Where it is not known, the state
@@ -29,12 +29,13 @@ func (v *Versions) Tentative() bool { return len(v.open) > 0 }
 func (v *Versions) Undecided(a Attempt) bool { return slices.Contains(v.open, a) }
 
 // Unsettled says that a block should wait for outcomes before it reads or loads the state, because a version has failed
-// lately. A load would miss what is about to commit. Safety does not depend on that wait.
-func (v *Versions) Unsettled() bool { return len(v.open) > 0 && (!v.known || v.wary > 0) }
+// lately. A load would miss what is about to commit. It should also wait for a deletion: the zero version does not tell
+// the leader which decision must come first. Safety does not depend on that wait.
+func (v *Versions) Unsettled() bool { return len(v.open) > 0 && (v.current.IsZero() || v.wary > 0) }
 
 // Trust ends that wait, when the outcomes have not come.
 func (v *Versions) Trust() {
-	if v.wary = 0; !v.known {
+	if v.wary = 0; v.current.IsZero() {
 		v.Unknown()
 	}
 }
@@ -42,7 +43,7 @@ func (v *Versions) Trust() {
 // Has says whether the current version is that one, or is built upon it and was not decided since. If not, a stale read of it
 // says nothing about the current one.
 func (v *Versions) Has(version Attempt) bool {
-	return version == v.decided || v.Undecided(version)
+	return v.known && version == v.current || version == v.decided || v.Undecided(version)
 }
 
 // Loaded installs what the ledger had. It returns true where the host shall keep the value that came
@@ -67,6 +68,9 @@ func (v *Versions) Submitted(a Attempt) (keep bool) {
 	v.open = append(v.open, a)
 	return true
 }
+
+// Deleted follows Submitted if that attempt deletes the state.
+func (v *Versions) Deleted() { v.current = Attempt{} }
 
 // Finished tells the outcome of an attempt that read or wrote this state. Stale says that the ledger
 // named this state among those that had changed. It returns false where the host's value is to be

@@ -48,7 +48,7 @@ func indexed(x *wire.Index, w commit.Write) bool {
 
 func stateOf(x *wire.Index, w commit.Write) []byte {
 	switch {
-	case x.Durable && len(w.Value) == 0:
+	case w.Delete, x.Durable && len(w.Value) == 0:
 		return nil
 	case x.Durable:
 		return w.Value[1:] // see held

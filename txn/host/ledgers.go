@@ -255,7 +255,7 @@ func (l *logs) ask(ctx context.Context, r commit.Request) commit.Reply {
 		return commit.Reply{Err: err}
 	}
 	if request.Op == link.OpValidate {
-		return commit.Reply{Stale: reply.Stale, Since: reply.Since, Cut: reply.Cut}
+		return commit.Reply{Stale: reply.Stale, Since: reply.Since, Cut: reply.Cut, Absence: reply.Absence}
 	}
 	results, err := commit.DecodeResults(reply.Result)
 	if err == nil && len(results) != len(r.Commands) {

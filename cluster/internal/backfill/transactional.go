@@ -143,7 +143,7 @@ func (t *transactional) convert(ctx context.Context, r Replica, c *converted) bo
 	if c.value != nil && version == c.read.Version {
 		return true
 	}
-	if !t.store.Older(record, t.version) {
+	if version.IsZero() || !t.store.Older(record, t.version) { // it may have been deleted since it was listed
 		return false
 	}
 	c.read.Version = version

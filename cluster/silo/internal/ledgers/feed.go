@@ -28,7 +28,7 @@ type feeds struct {
 }
 
 // feed has the newest value of a field for each grain, in the order of their last changes. So one cursor reads first all
-// that there is, and then what changes.
+// that there is, and then what changes. Deletions are kept for a while. A cursor that has missed one begins again.
 type feed struct {
 	id     uint64
 	cancel func()
@@ -40,6 +40,11 @@ type feed struct {
 	seq     uint64
 	stale   bool          // the ledger was restored, or is not watched any more
 	changed chan struct{} // closed by the next change; nil while nobody waits
+
+	filling bool // deletions must stay, or the scan would bring their states back
+	// The seq of the last deletion, of the last that is forgotten when due has come, and of the last that is forgotten.
+	deleted, aged, forgotten uint64
+	due                      time.Time
 }
 
 type fed struct {
@@ -56,7 +61,7 @@ func (fs *feeds) of(ledger *commit.Ledger, of field) *feed {
 		if f != nil {
 			f.cancel()
 		}
-		made := &feed{id: rand.Uint64() | 1, newest: map[string]uint64{}}
+		made := &feed{id: rand.Uint64() | 1, newest: map[string]uint64{}, filling: true}
 		made.cancel = ledger.WatchWrites(func(writes []commit.Write) { made.written(writes, has) })
 		if f = made; fs.all == nil {
 			fs.all = map[field]*feed{}
@@ -70,7 +75,7 @@ func (fs *feeds) of(ledger *commit.Ledger, of field) *feed {
 				f.mu.Lock()
 				defer f.mu.Unlock()
 				if f.newest[w.Key.Grain.Key()] == 0 { // else it was written since
-					f.put(w.Key.Grain.Key(), w.Value)
+					f.put(link.Change{Key: w.Key.Grain.Key(), Value: w.Value})
 				}
 			}
 			return true
@@ -78,6 +83,9 @@ func (fs *feeds) of(ledger *commit.Ledger, of field) *feed {
 		if err != nil {
 			f.written(nil, nil)
 		}
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.filling = false
 	})
 	return f
 }
@@ -107,9 +115,10 @@ func (f *feed) written(writes []commit.Write, has func(commit.Write) bool) {
 	f.stale = f.stale || writes == nil
 	for _, w := range writes {
 		if has(w) {
-			f.put(w.Key.Grain.Key(), bytes.Clone(w.Value))
+			f.put(link.Change{Key: w.Key.Grain.Key(), Value: bytes.Clone(w.Value), Deleted: w.Delete})
 		}
 	}
+	f.forget()
 	if f.changed != nil && (f.stale || f.seq > before) {
 		close(f.changed)
 		f.changed = nil
@@ -117,12 +126,29 @@ func (f *feed) written(writes []commit.Write, has func(commit.Write) bool) {
 }
 
 // put is called under mu.
-func (f *feed) put(key string, value []byte) {
+func (f *feed) put(c link.Change) {
 	f.seq++
-	f.log, f.newest[key] = append(f.log, fed{f.seq, link.Change{Key: key, Value: value}}), f.seq
+	f.log, f.newest[c.Key] = append(f.log, fed{f.seq, c}), f.seq
+	if c.Deleted {
+		f.deleted = f.seq
+	}
 	if len(f.log) > 2*len(f.newest) {
 		f.log = slices.DeleteFunc(f.log, func(e fed) bool { return f.newest[e.Key] != e.seq })
 	}
+}
+
+// forget drops the deletions that followers have had time to read. It is called under mu.
+func (f *feed) forget() {
+	if f.deleted == f.forgotten || f.filling || time.Now().Before(f.due) {
+		return
+	}
+	f.forgotten, f.aged, f.due = f.aged, f.deleted, time.Now().Add(deletionLife)
+	f.log = slices.DeleteFunc(f.log, func(e fed) bool {
+		if e.Deleted && e.seq <= f.forgotten && f.newest[e.Key] == e.seq {
+			delete(f.newest, e.Key)
+		}
+		return f.newest[e.Key] != e.seq
+	})
 }
 
 // page returns the changes after a cursor, about room bytes of them and at least one. If there are none, the channel is closed
@@ -133,8 +159,8 @@ func (f *feed) page(after link.Cursor, room int) (*link.LeaderReply, <-chan stru
 	if f.stale {
 		return &link.LeaderReply{Status: link.LeaderRefused, Detail: "the replica begins anew"}, nil
 	}
-	if after.Feed != f.id {
-		after = link.Cursor{Feed: f.id}
+	if f.forget(); after.Feed != f.id || max(after.Seq, after.Began) < f.forgotten {
+		after = link.Cursor{Feed: f.id, Began: f.seq}
 	}
 	reply := &link.LeaderReply{Status: link.LeaderOK, Next: after}
 	from, _ := slices.BinarySearchFunc(f.log, after.Seq+1, func(e fed, seq uint64) int { return cmp.Compare(e.seq, seq) })
@@ -147,6 +173,9 @@ func (f *feed) page(after link.Cursor, room int) (*link.LeaderReply, <-chan stru
 			break
 		}
 		reply.Changes, reply.Next.Seq = append(reply.Changes, e.Change), e.seq
+	}
+	if reply.More && after.Seq < after.Began { // or else a follower that needs long for all states would never finish
+		f.due = time.Now().Add(deletionLife)
 	}
 	if len(reply.Changes) > 0 {
 		return reply, nil
@@ -162,6 +191,8 @@ const (
 	changeOverhead = 16
 	// followWait is how long a request waits for a change: less than link.Leader waits for an answer.
 	followWait = time.Second
+	// deletionLife is how long a feed keeps a deletion at least.
+	deletionLife = time.Minute
 )
 
 // follow answers link.OpFollow on the leader.

@@ -91,3 +91,51 @@ func TestAnIndexWaitsForAllLedgers(t *testing.T) {
 		require.Equal(t, []string{"map[a:2 c:2]"}, shown)
 	})
 }
+
+func TestAnIndexDropsWhatWasDeleted(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f, leaders := &feed{id: 1, newest: map[string]uint64{}}, make(chan *feed)
+		write := func(key string, deletes bool) {
+			f.written([]commit.Write{{Key: commit.StateKey{Grain: wire.NewID("k", key)}, Delete: deletes}}, func(commit.Write) bool { return true })
+		}
+		g := &gathered{ledgers: 1, copies: map[*wire.Index]*copied{}, ask: func(ctx context.Context, _ int, r *link.LeaderRequest) (*link.LeaderReply, error) {
+			select {
+			case f := <-leaders:
+				page, _ := f.page(r.Follow, 1)
+				return link.DecodeLeaderReply(page.Append(nil))
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}}
+		shown := map[string][]byte{}
+		defer g.Watch(&wire.Index{Grain: "k"}, func(all iter.Seq2[string, []byte]) { maps.Insert(shown, all) })()
+		follow := func() map[string][]byte {
+			clear(shown)
+			for range 5 {
+				leaders <- f
+			}
+			synctest.Wait()
+			return shown
+		}
+		for _, key := range []string{"a", "b", "c", "d"} {
+			write(key, false)
+		}
+		follow()
+		write("a", true)
+		require.Equal(t, map[string][]byte{"a": nil}, follow())
+
+		write("b", true)
+		for range 2 {
+			time.Sleep(deletionLife)
+			write("d", false)
+		}
+		require.Len(t, f.newest, 2)
+		require.Len(t, f.log, 2)
+		require.Equal(t, map[string][]byte{"b": nil}, follow(), "the feed has forgotten it")
+
+		f = &feed{id: 3, newest: map[string]uint64{}}
+		write("d", false)
+		require.Equal(t, map[string][]byte{"c": nil}, follow(), "a new leader has never had it")
+	})
+}

@@ -53,8 +53,8 @@ type copied struct {
 	whole   chan struct{}  // closed when every ledger has told all that it had
 
 	mu       sync.Mutex
-	states   map[string][]byte
-	lacking  int // ledgers that have not
+	states   []map[string][]byte // by ledger, from 0
+	lacking  int                 // ledgers that have not
 	watchers []*watcher
 }
 
@@ -68,7 +68,7 @@ func (g *gathered) Watch(x *wire.Index, changed watcher) (cancel func()) {
 	c := g.copies[x]
 	if c == nil {
 		ctx, stop := context.WithCancel(context.Background())
-		c = &copied{stop: stop, whole: make(chan struct{}), states: map[string][]byte{}, lacking: g.ledgers, failing: make([]wire.Failing, g.ledgers)}
+		c = &copied{stop: stop, whole: make(chan struct{}), states: make([]map[string][]byte, g.ledgers), lacking: g.ledgers, failing: make([]wire.Failing, g.ledgers)}
 		for ledger := 1; ledger <= g.ledgers; ledger++ {
 			c.follows.Go(func() { g.follow(ctx, x, ledger, c) })
 		}
@@ -125,8 +125,11 @@ func (g *gathered) Snapshot(x *wire.Index, each func(key string, state []byte)) 
 	if c == nil {
 		return g.local.Snapshot(x, each)
 	}
+	states := map[string][]byte{}
 	c.mu.Lock()
-	states := maps.Clone(c.states)
+	for _, some := range c.states {
+		maps.Copy(states, some)
+	}
 	c.mu.Unlock()
 	for key, state := range states {
 		each(key, state)
@@ -153,35 +156,58 @@ func (g *gathered) follow(ctx context.Context, x *wire.Index, ledger int, c *cop
 	key := commit.StateKey{Grain: wire.NewID(x.Grain, ""), State: x.State}
 	var at link.Cursor
 	news := map[string][]byte{}
-	for first := true; ctx.Err() == nil; {
+	for all := true; ctx.Err() == nil; {
 		pause := tuning.Get().FollowPause
 		reply, err := g.ask(ctx, ledger, &link.LeaderRequest{Op: link.OpFollow, Key: key, Follow: at})
 		if c.failing[ledger-1].Note(err); err != nil {
 			pause = time.Second
 		} else {
+			if reply.Next.Feed != at.Feed || reply.Next.Began != at.Began {
+				news, all = map[string][]byte{}, true
+			}
 			for _, change := range reply.Changes {
-				news[change.Key] = append([]byte{}, change.Value...) // nil would be a state that was cleared
+				if news[change.Key] = nil; !change.Deleted {
+					news[change.Key] = append([]byte{}, change.Value...)
+				}
 			}
 			if at = reply.Next; reply.More {
 				continue
 			}
-			c.take(news, first)
-			news, first = map[string][]byte{}, false
+			c.take(ledger, news, all)
+			news, all = map[string][]byte{}, false
 		}
 		backoff.Sleep(ctx, pause)
 		g.lull.Await(ctx.Done())
 	}
 }
 
-// take passes on what differs from the copy: a new leader tells everything again.
-func (c *copied) take(news map[string][]byte, first bool) {
+// take passes on what differs from the copy: a new leader tells everything again. A nil state was deleted. If news has all
+// states of the ledger, so were those that it lacks.
+func (c *copied) take(ledger int, news map[string][]byte, all bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(news, func(key string, state []byte) bool {
-		old, had := c.states[key]
-		return had && bytes.Equal(old, state)
-	})
-	maps.Copy(c.states, news)
+	first := c.states[ledger-1] == nil
+	if first {
+		c.states[ledger-1] = map[string][]byte{}
+	}
+	states := c.states[ledger-1]
+	if all {
+		for key := range states {
+			if _, told := news[key]; !told {
+				news[key] = nil
+			}
+		}
+	}
+	for key, state := range news {
+		switch old, had := states[key]; {
+		case had == (state != nil) && bytes.Equal(old, state):
+			delete(news, key)
+		case state == nil:
+			delete(states, key)
+		default:
+			states[key] = state
+		}
+	}
 	switch {
 	case first:
 		if c.lacking--; c.lacking == 0 {

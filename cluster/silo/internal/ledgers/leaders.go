@@ -113,7 +113,7 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 			return elsewhere()
 		}
 		if r.Cut != (commit.ID{}) {
-			return s.cuts.Take(ledger, r, s.MaxMessage/2)
+			return s.withAbsence(ledger, r, s.cuts.Take(ledger, r, s.MaxMessage/2))
 		}
 		// Checks that hold now also held when the reads were validated.
 		reply := &link.LeaderReply{Status: link.LeaderOK, Stale: ledger.Validate(r.Reads)}
@@ -124,7 +124,7 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 			reply.Since = ledger.Since(r.Copies, s.MaxMessage/2)
 			reply.Since.Changed = true
 		}
-		return reply
+		return s.withAbsence(ledger, r, reply)
 	case link.OpFollow:
 		if one == nil || !group.IsLeader() {
 			return elsewhere()
@@ -168,4 +168,12 @@ func (s *Leaders) CatchUpWithMembers(ctx context.Context) error {
 	}
 	s.Self.AwaitView(ctx, t.Number)
 	return ctx.Err()
+}
+
+// withAbsence completes the answer to a link.OpValidate for a router, which asks twice.
+func (s *Leaders) withAbsence(ledger *commit.Ledger, r *link.LeaderRequest, reply *link.LeaderReply) *link.LeaderReply {
+	if s.Shelf.Layout.Count > 0 {
+		reply.Absence = ledger.Absence(r.Reads)
+	}
+	return reply
 }

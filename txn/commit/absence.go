@@ -1,0 +1,48 @@
+package commit
+
+import "github.com/zeebo/xxh3"
+
+// A deleted state has the zero version again, like one that was never written. That name still stands for one value. So it does
+// no harm to a decision: all its reads are current when it commits, because one entry checks them or prepares hold them.
+//
+// But it is the only version that can come back. A router that finds it twice cannot conclude that it was current in between.
+// So each replica keeps floors: the positions of the last deletions. They name no state and decide no entry, so no snapshot has them.
+
+// floorCount bounds the floors of a replica. States that share one cost each other a retry now and then.
+const floorCount = 1 << 14
+
+// floors says up to which position states may have been deleted. The zero value says that none was.
+type floors struct {
+	all    uint64 // the position of the snapshot that the replica began with
+	byHash map[uint16]uint64
+}
+
+func floorOf(k StateKey) uint16 {
+	return uint16(xxh3.HashStringSeed(k.Grain.Key(), xxh3.HashString(k.Grain.Kind())+uint64(k.State)) % floorCount)
+}
+
+func (f *floors) raise(k StateKey, pos uint64) {
+	if f.byHash == nil {
+		f.byHash = map[uint16]uint64{}
+	}
+	f.byHash[floorOf(k)] = pos
+}
+
+// Absence says that no entry after Floor, up to Pos, has deleted one of some states.
+type Absence struct{ Floor, Pos uint64 }
+
+// Absence is about those of reads that have the zero version. Call it after [Ledger.Validate] or [Ledger.Cut].
+func (l *Ledger) Absence(reads []Read) Absence {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	a := Absence{Pos: l.pos}
+	for _, r := range reads {
+		if r.Version.IsZero() && !l.faults.noFloors.On() {
+			a.Floor = max(a.Floor, l.floors.all, l.floors.byHash[floorOf(r.Key)])
+		}
+	}
+	return a
+}
+
+// lastsSince says that the states which are absent now have been so since an earlier answer of any replica.
+func (a Absence) lastsSince(earlier Absence) bool { return a.Floor <= earlier.Pos }
