@@ -15,7 +15,7 @@ type journal[S, E any] = wire.Log[S, E]
 type Folded[S, E any] interface{ Fold(event E) S }
 
 // Journal is a field of a grain that keeps what has happened: events, and the state that they have come to. Nothing that
-// was appended is ever changed.
+// was appended is ever changed, but the journal can be deleted as a whole.
 //
 //	type account struct {
 //		grains.Implements[Account]
@@ -54,3 +54,9 @@ func (j *Journal[S, E]) Append(ctx context.Context, events ...E) error {
 func (j *Journal[S, E]) Events(ctx context.Context, from uint64) iter.Seq2[E, error] {
 	return j.journal.Events(ctx, from)
 }
+
+// Delete removes all events, and makes the state the zero S. The next event is number 0 again. It costs two saves, and one
+// for each 64 events or 64 KiB. Its errors are those of [State.Save], and txn.ErrUnsupported while a silo runs an older release.
+//
+// After an error the grain has all events or none, but some may still be stored: call Delete again.
+func (j *Journal[S, E]) Delete(ctx context.Context) error { return wire.DeleteJournal(ctx, j) }

@@ -7,7 +7,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// ErrUnsupported: a silo, or the client that began the block, runs a release that cannot validate reads of variables.
+// ErrUnsupported: a silo, or the client that began the block, runs a release that cannot validate reads of variables, or
+// cannot delete.
 var ErrUnsupported = wire.ErrUnsupported
 
 // ReadAtomic runs f as a block that only reads, and returns its value. The variables and states that f reads, itself or

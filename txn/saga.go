@@ -49,7 +49,7 @@ func Saga[T any](name string, steps ...StepOf[T]) SagaOf[T] {
 	return SagaOf[T]{name: name, version: 1, steps: steps, keep: 24 * time.Hour}
 }
 
-// Keep says how long a finished run is kept: 24 hours by default. Then its result is forgotten, and its id can start a new run.
+// Keep says how long a finished run is kept: 24 hours by default. Then it is deleted, and its id can start a new run.
 func (s SagaOf[T]) Keep(d time.Duration) SagaOf[T] {
 	s.keep = d
 	return s

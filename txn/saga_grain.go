@@ -2,6 +2,7 @@ package txn
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2" // seeded by the system; crypto/rand would stay in every page
@@ -38,6 +39,7 @@ const (
 	opCancel
 	opResume
 	opAbandon
+	opDelete
 )
 
 // sagaState is the number of the state that holds the record.
@@ -62,7 +64,7 @@ func (m startMethod) Codec(signal string) any {
 
 func (p *sagaProgram) grain() grains.Kind {
 	methods := []wire.Handler{advanceMethod(), startMethod{opStart.method(), p}}
-	for op := opStatus; op <= opAbandon; op++ {
+	for op := opStatus; op <= opDelete; op++ {
 		methods = append(methods, op.method())
 	}
 	return wire.NewKind(SagaPrefix+p.name, wire.KindOptions{IdleAfter: time.Minute, Sealed: true}, func(at *wire.Grain) *sagaGrain {
@@ -91,11 +93,12 @@ func (op sagaOp) method() *wire.Method[sagaRequest, sagaReply] {
 	reads := op >= opStatus && op <= opList
 	return &wire.Method[sagaRequest, sagaReply]{
 		Number: uint32(op), Traits: wire.Traits{ReadOnly: reads, Idempotent: !reads},
-		Name:   [...]string{"Start", "Status", "Data", "Wait", "List", "Signal", "Cancel", "Resume", "Abandon"}[op-opStart],
+		Name:   [...]string{"Start", "Status", "Data", "Wait", "List", "Signal", "Cancel", "Resume", "Abandon", "Delete"}[op-opStart],
 		Args:   wire.Codec[sagaRequest]{Append: appendSagaRequest, Decode: decodeSagaRequest},
 		Result: wire.Codec[sagaReply]{Append: appendSagaReply, Decode: decodeSagaReply},
 		Errors: &wire.ErrorTable{Package: "github.com/martinelli-go/martinelli/txn", Errors: []wire.ErrorEntry{
 			wire.Sentinel(1, ErrNoRun), wire.Sentinel(2, ErrTooLate), wire.Sentinel(3, ErrRunLimit), wire.Sentinel(4, ErrNoSignal),
+			wire.Sentinel(5, ErrUnfinished),
 		}},
 		Do: func(ctx context.Context, impl any, q sagaRequest) (sagaReply, error) {
 			return impl.(*sagaGrain).serve(ctx, op, q)
@@ -139,7 +142,13 @@ func (g *sagaGrain) about(err error) error {
 	return fmt.Errorf("run %.256q of saga %s: %w", g.GrainID().Key(), g.program.name, err)
 }
 
+// store deletes the record of a run that is forgotten. Beside older releases it stores an empty one.
 func (g *sagaGrain) store(ctx context.Context, r sagaRecord) error {
+	if r.Phase == 0 {
+		if err := g.run.Delete(ctx); !errors.Is(err, wire.ErrUnsupported) {
+			return err
+		}
+	}
 	return g.run.Update(ctx, func(kept *sagaRecord) error {
 		*kept = r
 		return nil
@@ -160,6 +169,11 @@ func (g *sagaGrain) apply(ctx context.Context, op sagaOp, q sagaRequest, r *saga
 		return false, nil
 	case op == opStart:
 		return true, g.start(ctx, r, q.Data, now)
+	case op == opDelete && r.unfinished():
+		return false, fmt.Errorf("%w: it is %v. Wait for it, or abandon it", ErrUnfinished, r.Phase)
+	case op == opDelete: // also without a run: an empty record may be left of one
+		*r = sagaRecord{}
+		return true, g.run.Delete(ctx) // unlike store, it tells the caller if that cannot be done
 	case r.Phase == 0:
 		return false, ErrNoRun
 	case op == opSignal:

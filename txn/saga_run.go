@@ -17,10 +17,12 @@ func (e sagaError) Error() string { return string(e) }
 
 // Errors of sagas, for errors.Is.
 var (
-	// ErrNoRun: no run has that id. It was never started, or it finished longer ago than runs are kept.
+	// ErrNoRun: no run has that id. It was never started, was deleted, or finished longer ago than runs are kept.
 	ErrNoRun error = sagaError("no such run: it was never started, or it has finished and is forgotten")
 	// ErrTooLate: the run has finished, has failed, or has reached its pivot.
 	ErrTooLate error = sagaError("it is too late for that")
+	// ErrUnfinished: the run cannot be deleted yet.
+	ErrUnfinished error = sagaError("the run has not finished")
 	// ErrRunLimit: an id, the data, a signal or a page is outside of its limits.
 	ErrRunLimit error = sagaError("outside of the limits of sagas")
 	// ErrNoSignal: no version of the saga awaits that signal in the build of the run's silo.
@@ -151,8 +153,8 @@ func unreached(err error) bool {
 }
 
 // Run is a reference to one run of a saga. Its methods are calls of the run's grain, and may be called from any goroutine.
-// Repeating any of them does no harm. Inside an atomic block they are a part of the block, except Wait. All but Start return
-// [ErrNoRun] if there is no such run.
+// Repeating any of them does no harm. Inside an atomic block they are a part of the block, except Wait. All but Start and
+// Delete return [ErrNoRun] if there is no such run.
 type Run[T any] struct{ runRef }
 
 // AnyRun is a [Run] of any saga.
@@ -318,6 +320,14 @@ func (r Run[T]) Resume(ctx context.Context) error {
 // [Status.Uncompensated] then names what is left to you. Error: [ErrTooLate].
 func (r Run[T]) Abandon(ctx context.Context) error {
 	_, err := r.call(ctx, opAbandon, sagaRequest{})
+	return err
+}
+
+// Delete forgets a finished run before its [SagaOf.Keep] is over. It returns nil if there is no run. The id can then start
+// a new run, whose steps have other idempotency keys. So delete a run only when nobody may repeat its Start.
+// Errors: [ErrUnfinished], and those of [State.Delete].
+func (r Run[T]) Delete(ctx context.Context) error {
+	_, err := r.call(ctx, opDelete, sagaRequest{})
 	return err
 }
 

@@ -105,7 +105,7 @@ var (
 	// block, as a call that comes back to the grain does. The inner Update is kept; the outer one changes nothing.
 	// Make such calls before Update or after it.
 	ErrNestedUpdate = wire.ErrNestedUpdate
-	// ErrReadOnly: a method with the directive //grain:readonly has called Update, or a ReadAtomic has changed something.
+	// ErrReadOnly: a method with the directive //grain:readonly has called Update or Delete, or a ReadAtomic has changed something.
 	ErrReadOnly = wire.ErrReadOnly
 	// ErrAborted: the block had no effect, and trying again is safe.
 	ErrAborted = wire.ErrAborted
@@ -122,7 +122,7 @@ type slot[T any] = wire.Slot[T]
 // kept by a ledger, by default on every silo, and outlives activations. Each update encodes all of it. From 512
 // bytes on, only the difference travels.
 //
-// Read and Update work only inside a block. So a method that only reads begins a block too, or is called
+// Read, Update and Delete work only inside a block. So a method that only reads begins a block too, or is called
 // inside its caller's.
 //
 //	func (u *user) Balance(ctx context.Context) (Wallet, error) { return txn.AtomicValue(ctx, u, u.wallet.Read) }
@@ -144,6 +144,11 @@ func (s *State[T]) Read(ctx context.Context) (T, error) { return wire.ReadSlot(c
 func (s *State[T]) Update(ctx context.Context, f func(*T) error) error {
 	return wire.UpdateSlot(ctx, s, f)
 }
+
+// Delete makes the state what it was before its first update: it reads as the zero T, the ledger has no record of it, and an
+// index has no row. Like an update, that takes effect if the block commits. Errors: those of Read, ErrReadOnly, and
+// ErrUnsupported while a silo, or the client that began the block, runs an older release.
+func (s *State[T]) Delete(ctx context.Context) error { return wire.DeleteSlot(ctx, s) }
 
 // Atomic runs f as an atomic block at c; inside a grain, c is the grain itself. Inside another block it joins
 // that block, which it can neither commit nor undo by itself. If f returns an error, Atomic returns it. The error is

@@ -121,6 +121,7 @@ type entry struct {
 	failed int // calls in a row that no grain has taken
 	busy   bool
 	done   bool // its only tick was delivered or given up, and it has to be swept
+	named  bool // the progress of its slot may have its key
 	parked bool // in its lane
 	order  order
 	place  int // in the queue, -1 outside
@@ -291,7 +292,7 @@ func (s *Service) adopt(e *entry) *entry {
 		e.after = e.slot.upTo
 	}
 	if after, ok := e.slot.after[e.name()]; ok {
-		e.after = after
+		e.after, e.named = after, true
 	}
 	if o, ok := e.plan.(once); ok { // it is there until it was delivered
 		e.due = time.Time(o)
@@ -318,6 +319,7 @@ func (s *Service) adopt(e *entry) *entry {
 
 func (s *Service) drop(e *entry) {
 	delete(e.slot.entries, e)
+	e.slot.dirty = e.slot.dirty || e.named
 	if e.recovers(); e.parked {
 		e.queue.unpark(e)
 	}

@@ -35,7 +35,7 @@ func (o *slot) undelivered(now time.Time) progress {
 			continue
 		}
 		if e.busy || e.try > 0 || !e.due.After(now) {
-			p.after[e.name()] = e.after
+			p.after[e.name()], e.named = e.after, true
 			t := tries{count: e.try}
 			if !single {
 				t.due, t.missed = e.due, e.missed

@@ -136,7 +136,7 @@ func (s *Service) remove(ctx context.Context, grain wire.ID) error {
 		if all = slices.DeleteFunc(all, func(r wire.Reminder) bool { return s.Finished(grain, r.ID) }); len(all) == before {
 			return nil
 		}
-		_, err = s.Blocks.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{{Key: key, Value: wire.ReminderCodec.Append(nil, all)}})
+		_, err = s.Blocks.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{s.Blocks.Replacing(key, wire.ReminderCodec.Append(nil, all))})
 		if err == nil {
 			return nil
 		}

@@ -128,6 +128,7 @@ type cell struct {
 	versions commit.Versions
 	owner    commit.Attempt // that touched it last
 	dirty    bool           // holds a draft of owner's
+	deletes  bool           // that draft is a wire.Deletion
 	inPlan   bool           // owner follows a plan
 	planned  commit.Attempt // the last that did so, and has made a version
 	reader   commit.Attempt // the last that has passed the lock on after it had only read this state

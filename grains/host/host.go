@@ -32,6 +32,8 @@ type Coordinator interface {
 	Load(ctx context.Context, key commit.StateKey) (version commit.Attempt, value []byte, err error)
 	// LoadCut is Load for a block that reads a commit.Cut. Newest has the ledger's current version, if that is known.
 	LoadCut(ctx context.Context, block commit.ID, key commit.StateKey) (v commit.Loaded, newest []commit.Read, err error)
+	// Deletes says whether all silos know deletions.
+	Deletes() bool
 	// Wound asks the coordinator at that address to stop an attempt.
 	Wound(coordinator string, a commit.Attempt)
 	// Forgo says that an attempt is aborted whose versions others may have read, and that no decision of it will come.

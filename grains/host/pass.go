@@ -37,7 +37,8 @@ func (a *activation) returned(t *turn) (wounds []commit.Attempt) {
 
 // pass makes an attempt's drafts the current versions, and frees its lock, if the turnstile agrees. a.mu is held.
 func (a *activation) pass(in *link.Branch) (passed bool, wounds []commit.Attempt) {
-	if slices.ContainsFunc(a.cells, func(c *cell) bool { return c.InUse() }) { // by another goroutine of the attempt
+	// Another goroutine of the attempt may use a state. After a deletion the next attempt would only wait for the outcome.
+	if slices.ContainsFunc(a.cells, func(c *cell) bool { return c.InUse() || c.deletes && c.dirty && c.owner == in.Holder.Attempt }) {
 		return false, nil
 	}
 	passed, out := a.turnstile.Pass(in.Holder.Attempt)
@@ -117,6 +118,9 @@ func (c *cell) install() {
 	if c.versions.Submitted(c.owner) {
 		c.Install()
 		c.base, c.draft = c.draft, nil
+		if c.deletes {
+			c.versions.Deleted()
+		}
 	}
 	if c.inPlan {
 		c.planned = c.owner

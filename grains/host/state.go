@@ -199,6 +199,17 @@ func (a *activation) write(c *cell, in *link.Branch) commit.Write {
 // patchSlack is the most that the reply to a load has beside the value, in bytes.
 const patchSlack = 1 << 10
 
+var errNoDeletes = fmt.Errorf("it cannot be deleted while a silo, or the client that began the block, runs an older release. "+
+	"Upgrade them: %w", wire.ErrUnsupported)
+
+// MayDelete implements wire.Deleter.
+func (a *activation) MayDelete() error {
+	if !a.host.Blocks.Deletes() {
+		return errNoDeletes
+	}
+	return nil
+}
+
 // Change implements wire.Activation: the draft counts while the attempt that has touched the field holds the lock.
 func (a *activation) Change(ctx context.Context, d wire.Draft) error {
 	t, in, err := a.branchIn(ctx, wire.ErrNoBlock)
@@ -208,13 +219,19 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) error {
 	if err := a.goOn(ctx); err != nil {
 		return err
 	}
+	_, deletes := d.(wire.Deletion)
+	if deletes && in.Mode&link.ModeDeletes == 0 {
+		return fmt.Errorf("state %s of %s: %w", d.Name(), a.id(), errNoDeletes)
+	}
 	attempt := in.Holder.Attempt
 	a.wake()
 	c := a.cell(d)
 	by, _ := a.turnstile.Held()
 	holds := by.Attempt == attempt && c.owner == attempt
 	taken := holds && d.Take()
-	c.dirty = c.dirty || taken
+	if taken {
+		c.dirty, c.deletes, c.draft = true, deletes, nil
+	}
 	a.rest()
 	switch {
 	case !holds:
@@ -222,7 +239,11 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) error {
 	case !taken:
 		return fmt.Errorf("state %s of %s: %w", d.Name(), a.id(), wire.ErrNestedUpdate)
 	}
-	if err := a.host.presence.wrote(attempt, a, a.write(c, in)); err != nil {
+	w := commit.Write{Key: c.key, Delete: true}
+	if !deletes {
+		w = a.write(c, in)
+	}
+	if err := a.host.presence.wrote(attempt, a, w); err != nil {
 		return a.doom(in, d, err)
 	}
 	a.reportOwn(t, in)

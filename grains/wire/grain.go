@@ -63,6 +63,9 @@ type Draft interface {
 	Take() bool
 }
 
+// Deletion is a draft of the zero value, of which nothing shall be stored. [Activation.Change] may refuse it with an ErrUnsupported.
+type Deletion struct{ Draft }
+
 // Core is what a host keeps of one grain, and what the grain's struct refers to: with the host's own, so that
 // there is one object for both.
 type Core struct {
@@ -282,6 +285,17 @@ func UpdateSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }, 
 	}
 	u.made = s.codec.Copy(u.value) // f may have kept what it was given
 	return s.grain.activation.Change(ctx, u)
+}
+
+// DeleteSlot makes the field absent for ctx's block.
+func DeleteSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }) error {
+	s := field.slot()
+	atomic.AddInt32(&s.users, 1)
+	defer atomic.AddInt32(&s.users, -1)
+	if err := s.touch(ctx, true); err != nil {
+		return err
+	}
+	return s.grain.activation.Change(ctx, Deletion{&update[T]{cell: cell[T]{s}, after: s.updates}})
 }
 
 func (s *Slot[T]) touch(ctx context.Context, update bool) error {

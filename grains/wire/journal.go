@@ -10,7 +10,8 @@ import (
 
 // A journal is kept as records of durable state. The first has the field's number and a snapshot: what the events before a
 // segment have come to. The segments have the events. Those of one save are in one segment, so they are durable together or
-// not at all. The last segment grows until it is full; then there is a new snapshot. All segments stay.
+// not at all. The last segment grows until it is full; then there is a new snapshot. All segments stay until the
+// journal is deleted.
 //
 // A snapshot with the fingerprint of a fold is nested in a field of its own. A build with another fingerprint, or with none,
 // finds no snapshot, and folds all events again.
@@ -146,6 +147,7 @@ type journal[S, E any] struct {
 	kept  uint32      // next, as the stored snapshot has it
 	// plain is the last snapshot of a build without a fingerprint. Such a build would otherwise fold all events at each activation.
 	plain []byte
+	deleting
 }
 
 func (l *Log[S, E]) log() *Log[S, E] { return l }
@@ -168,6 +170,9 @@ func FoldIs[S, E any](field interface{ log() *Log[S, E] }, fingerprint uint64) {
 
 // encode appends a snapshot of all full segments.
 func (l *journal[S, E]) encode(b []byte) []byte {
+	if l.marked {
+		return l.appendMark(b)
+	}
 	state, count, next := l.state, l.count, l.next
 	if !l.tail.isFull() {
 		state, count, next = l.base, l.tail.from, l.next-1
@@ -217,6 +222,9 @@ func (l *journal[S, E]) usable(record []byte) (own snapshot, err error) {
 }
 
 func (l *journal[S, E]) decode(record []byte) error {
+	if l.readMark(record) {
+		return nil
+	}
 	s, err := l.usable(record)
 	if err != nil {
 		return err
@@ -292,6 +300,9 @@ func (l *Log[S, E]) AppendEvents(ctx context.Context, events []E) error {
 		return nil
 	}
 	at := l.grain.activation
+	if err := l.settle(ctx, at); err != nil {
+		return err
+	}
 	if l.tail.isFull() {
 		if l.next == maxSegments {
 			return fmt.Errorf("journal %s of %s is full: %w", l.name, l.grain.id, ErrTooLarge)
@@ -331,8 +342,11 @@ func (l *Log[S, E]) Events(ctx context.Context, from uint64) iter.Seq2[E, error]
 			return
 		}
 		tail, last, end := l.tail.events, l.next-1, l.count
-		begin := end - uint64(len(tail))
+		begin, deletions := end-uint64(len(tail)), l.deletions
 		read := func(n uint32) (s *segment[E], err error) {
+			if l.deletions != deletions {
+				return nil, fmt.Errorf("journal %s of %s was deleted while its events were read. Read it again", l.name, l.grain.id)
+			}
 			s = l.segment(n)
 			if err = l.grain.activation.Look(ctx, s); err == nil && len(s.events) == 0 {
 				err = fmt.Errorf("segment %d of journal %s of %s is missing", n, l.name, l.grain.id)

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -183,15 +184,24 @@ func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange
 				all = slices.DeleteFunc(all.listed(), keeper.Finished)
 				return err
 			}
-			return UpdateSlot(ctx, held, func(r *Reminders) error {
+			empty := false
+			err = UpdateSlot(ctx, held, func(r *Reminders) error {
 				if *r = slices.DeleteFunc(*r, keeper.Finished); !c.clear {
 					if err := keeper.Takes(*r, c.Reminder); err != nil {
 						return err
 					}
 				}
 				*r = r.with(c, time.Now())
+				empty = len(*r) == 0
 				return nil
 			})
+			if err != nil || !empty {
+				return err
+			}
+			if err := DeleteSlot[Reminders](ctx, held); !errors.Is(err, ErrUnsupported) { // else the empty list is stored
+				return err
+			}
+			return nil
 		},
 		Encode: func(codec any) ([]byte, bool) {
 			c, ok := codec.(Codec[Reminders])

@@ -22,12 +22,12 @@ const (
 type save struct {
 	slot          *claim
 	claim, record commit.Read
-	value         []byte
+	write         commit.Write
 }
 
 func (s save) size() int {
 	grain := s.record.Key.Grain
-	return saveOverhead + 3*len(grain.Kind()) + 2*len(grain.Key()) + len(s.value)
+	return saveOverhead + 3*len(grain.Kind()) + 2*len(grain.Key()) + len(s.write.Value)
 }
 
 // batch is saves that share one decision.
@@ -58,7 +58,7 @@ func (b *batch) add(s save) bool {
 		s.slot.read, b.reads = read, append(b.reads, s.claim)
 	}
 	b.reads = append(b.reads, s.record)
-	b.writes = append(b.writes, commit.Write{Key: s.record.Key, Value: s.value})
+	b.writes = append(b.writes, s.write)
 	b.bytes += s.size()
 	b.savers.Add(1)
 	return true
@@ -100,7 +100,7 @@ func (q *batcher) write(ctx context.Context, c *Coordinator, s save) (commit.Att
 			return b.version, b.err
 		}
 	}
-	return c.Write(ctx, []commit.Read{s.claim, s.record}, []commit.Write{{Key: s.record.Key, Value: s.value}})
+	return c.Write(ctx, []commit.Read{s.claim, s.record}, []commit.Write{s.write})
 }
 
 var errUnanswered = errors.New("the ledger has not answered yet, and may still store the value")

@@ -52,8 +52,11 @@ var ErrNoChecks = fmt.Errorf("reads of variables cannot be validated while a sil
 
 // mode is that of the next attempt.
 func (x *execution) mode() (m link.Mode) {
-	if x.Format() >= checksFormat {
-		m |= link.ModeChecks
+	switch format := x.Format(); {
+	case format >= commit.DeleteFormat:
+		m = link.ModeChecks | link.ModeDeletes
+	case format >= checksFormat:
+		m = link.ModeChecks
 	}
 	if x.cl.ReadOnly {
 		m |= link.ModeReadOnly

@@ -49,7 +49,7 @@ type claim struct {
 	upTo    uint64         // a load here waits until the replica has applied the log up to there
 }
 
-// held marks a value that was saved; that of a field that was cleared is empty.
+// held marks a value that was saved; the record of a field that was cleared is absent or empty.
 const held = 1
 
 func keyOf(by state.Owner, f state.Field) commit.StateKey {
@@ -237,15 +237,16 @@ func (s *States) Load(ctx context.Context, by state.Owner, fields []state.Field)
 
 // Save implements state.Provider.
 func (s *States) Save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
-	w := commit.Write{Key: keyOf(by, f)}
+	var record []byte
 	if r.Value != nil {
-		w.Value = Holding(r.Value)
+		record = Holding(r.Value)
 	}
+	w := s.Blocks.Replacing(keyOf(by, f), record)
 	known, ok := versionOf(r.Version)
 	if !ok {
 		return "", state.ErrChanged
 	}
-	if known.IsZero() { // it may have been cleared: that has a version here
+	if known.IsZero() { // it may have been cleared before commit.DeleteFormat: that has a version here
 		var value []byte
 		var err error
 		if known, value, err = s.Ledger.Load(w.Key); err == nil && len(value) > 0 {
@@ -260,7 +261,7 @@ func (s *States) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 		if err != nil {
 			return "", err
 		}
-		made, err := s.saves.write(ctx, s.Blocks, save{c, slot, commit.Read{Key: w.Key, Version: known}, w.Value})
+		made, err := s.saves.write(ctx, s.Blocks, save{c, slot, commit.Read{Key: w.Key, Version: known}, w})
 		switch {
 		case errors.Is(err, ErrStale):
 			if known, err = s.now(ctx, by, w.Key, r.Version); err != nil {

@@ -93,7 +93,7 @@ func newFollower() *follower {
 
 func TestStates(t *testing.T) {
 	t.Parallel()
-	for format := 1; format <= 2; format++ { // leaders of the first do not say how far they are
+	for _, format := range []int{1, 2, commit.DeleteFormat} { // leaders of the first do not say how far they are
 		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
 			t.Parallel()
 			statetest.Run(t, func(t *testing.T) state.Provider { return newFollower().states(t, format) })
@@ -158,4 +158,20 @@ func TestAFenceTakesSlotsWithoutALoad(t *testing.T) {
 	require.NoError(t, d.Fence(t.Context(), by.Grain.Kind(), map[int]uint64{1: 2}))
 	_, err = next.Save(t.Context(), by, second, state.Record{Version: version})
 	require.NoError(t, err, "the silo's own claim stays")
+}
+
+func TestAClearedStateIsDeletedOnceAllSilosCan(t *testing.T) {
+	t.Parallel()
+	f := newFollower()
+	by, field := state.Owner{Grain: statetest.ID("a"), Slot: 1}, state.Field{Number: 1}
+	for _, format := range []int{commit.DeleteFormat - 1, commit.DeleteFormat} {
+		by.Token++
+		s := f.states(t, format)
+		version, err := s.Save(t.Context(), by, field, state.Record{Value: []byte("x")})
+		require.NoError(t, err)
+		_, err = s.Save(t.Context(), by, field, state.Record{Version: version})
+		require.NoError(t, err)
+		_, _, stored := f.leader.Get(keyOf(by, field))
+		require.Equal(t, format < commit.DeleteFormat, stored)
+	}
 }

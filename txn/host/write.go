@@ -36,6 +36,14 @@ func (c *Coordinator) Write(ctx context.Context, reads []commit.Read, writes []c
 	return version, err
 }
 
+// Deletes implements host.Coordinator.
+func (c *Coordinator) Deletes() bool { return c.Format() >= commit.DeleteFormat }
+
+// Replacing returns the write of a record that means nothing when it is empty. It deletes such a record, if all silos can.
+func (c *Coordinator) Replacing(key commit.StateKey, value []byte) commit.Write {
+	return commit.Write{Key: key, Value: value, Delete: len(value) == 0 && commit.OfApplication(key.State) && c.Deletes()}
+}
+
 // writeOnce is Write for many records. It makes one attempt, until the coordinator stops, and leaves it to the ledger to
 // check the records. The error is ErrStale whenever the ledger has refused them.
 func (c *Coordinator) writeOnce(reads []commit.Read, writes []commit.Write) (none commit.Attempt, err error) {

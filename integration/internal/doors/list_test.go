@@ -120,7 +120,7 @@ const reserved = wire.DeliverNumber - 1
 // is asked about. The first reserved one lists reminders here; see TestRemindersOfSagasAndStreamsAreClosed for the rest.
 var methods = map[string]map[uint32]string{
 	"saga:buy": {
-		1: silosOnly, 2: "Start", 3: "Status", 4: "Data", 5: "Wait", 6: "List", 7: "Signal", 8: "Cancel", 9: "Resume", 10: "Abandon",
+		1: silosOnly, 2: "Start", 3: "Status", 4: "Data", 5: "Wait", 6: "List", 7: "Signal", 8: "Cancel", 9: "Resume", 10: "Abandon", 11: "Delete",
 		reserved: silosOnly, reserved + 16: silosOnly,
 	},
 	"sales":      {1: "Publish", 2: silosOnly, 3: "Events", reserved: silosOnly, reserved + 16: silosOnly},

@@ -1,0 +1,92 @@
+package wire
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+)
+
+// A provider changes one record at a time. So a journal is deleted by one save, of a mark in place of its snapshot. Then its
+// segments are removed, the last one first, and then the mark. Nothing is appended while the mark may be there.
+//
+// The mark is a zero byte, with which no snapshot begins, and the number of segments in 4 bytes, big-endian.
+
+// Deleter is an [Activation] that may be unable to delete.
+type Deleter interface {
+	// MayDelete returns an ErrUnsupported while a silo runs an older release.
+	MayDelete() error
+}
+
+// deleting is how far the deletion of a journal has come.
+type deleting struct {
+	marked    bool   // the first record is the mark
+	unsure    bool   // it may be, because the answer to its save was lost
+	left      uint32 // segments that may still be stored, if marked
+	deletions uint32 // in this activation
+}
+
+func (d *deleting) appendMark(b []byte) []byte {
+	return binary.BigEndian.AppendUint32(append(b, 0), d.left)
+}
+
+// readMark empties the journal if its first record is a mark.
+func (l *journal[S, E]) readMark(record []byte) bool {
+	if l.marked = len(record) == 5 && record[0] == 0; l.marked {
+		l.left = min(binary.BigEndian.Uint32(record[1:]), maxSegments)
+		l.empty()
+	}
+	return l.marked
+}
+
+func (l *journal[S, E]) empty() {
+	var none S
+	l.state, l.count, l.next, l.kept, l.plain, l.unsure = none, 0, 0, 0, nil, false
+	l.deletions++
+	l.grow()
+}
+
+// DeleteJournal removes all records of a journal.
+func DeleteJournal[S, E any](ctx context.Context, field interface{ log() *Log[S, E] }) error {
+	l := field.log()
+	if l.journal == nil {
+		return ErrUnbound
+	}
+	at := l.grain.activation
+	if d, ok := at.(Deleter); ok {
+		if err := d.MayDelete(); err != nil {
+			return fmt.Errorf("journal %s of %s: %w", l.name, l.grain.id, err)
+		}
+	}
+	if !l.marked {
+		before := l.version
+		l.marked, l.left = true, l.next
+		if err := at.Save(ctx, l.journal, false); err != nil {
+			l.marked, l.unsure = false, l.unsure || l.doubt || l.version != before
+			return err
+		}
+		l.empty()
+	}
+	return l.settle(ctx, at)
+}
+
+// settle finishes a deletion that has taken effect, and takes one back that may have. After nil no mark is stored.
+func (l *journal[S, E]) settle(ctx context.Context, at Activation) error {
+	if !l.marked && !l.unsure {
+		return nil
+	}
+	for ; l.marked && l.left > 0; l.left-- {
+		s := &record{number: segmentNumber(l.number, l.left-1), name: l.name, load: func([]byte) error { return nil }}
+		err := at.Restore(ctx, s)
+		if err == nil && s.version != "" {
+			err = at.Save(ctx, s, true)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if err := at.Save(ctx, l, l.marked); err != nil {
+		return err
+	}
+	l.marked, l.unsure = false, false
+	return nil
+}
