@@ -25,6 +25,7 @@ var (
 	_ Desk     = deskRef{}
 	_ Drawer   = drawerRef{}
 	_ Archive  = archiveRef{}
+	_ Cubby    = cubbyRef{}
 	_ Order    = orderRef{}
 	_ Report   = reportRef{}
 	_ Auditor  = auditorRef{}
@@ -43,6 +44,7 @@ var (
 	_ Desk     = (*desk)(nil)
 	_ Drawer   = (*drawer)(nil)
 	_ Archive  = (*archive)(nil)
+	_ Cubby    = (*cubby)(nil)
 	_ Order    = (*order)(nil)
 	_ Report   = (*report)(nil)
 	_ Auditor  = (*auditor)(nil)
@@ -343,6 +345,179 @@ var methodArchiveMarked = wire.Method[struct{}, []int64]{
 // ArchiveMethods is for the generated code of packages that implement Archive.
 func ArchiveMethods() []wire.Handler {
 	return []wire.Handler{&methodArchiveMark, &methodArchiveMarked}
+}
+
+// GetCubby returns the Cubby of that key; it makes no call.
+func GetCubby(c grains.Caller, key string) Cubby {
+	return cubbyRef{wire.NewRef(c, "shop.Cubby", key)}
+}
+
+type cubbyRef struct{ wire.Ref }
+
+var interfaceCubby = wire.Interface{Kind: "shop.Cubby", Fingerprint: 0x90b83486bec13b6d, Lineage: 0x90b83486bec13b6d}
+
+var refCubby = wire.RefType[Cubby]{
+	Kind: "shop.Cubby",
+	Make: func(r wire.Ref) Cubby { return cubbyRef{r} },
+}
+
+// ParseCubby is the opposite of what a reference prints as: "shop.Cubby/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseCubby(c grains.Caller, text string) (Cubby, error) { return refCubby.Parse(c, text) }
+
+// CubbyRefType is for the generated code of packages that pass references to Cubby on.
+func CubbyRefType() *wire.RefType[Cubby] { return &refCubby }
+
+func (r cubbyRef) Fill(ctx context.Context, a1 int64) error {
+	_, err := wire.Call(ctx, r.Ref, &methodCubbyFill, a1)
+	return err
+}
+
+func (r cubbyRef) Empty(ctx context.Context) error {
+	_, err := wire.Call(ctx, r.Ref, &methodCubbyEmpty, struct{}{})
+	return err
+}
+
+func (r cubbyRef) Swap(ctx context.Context, a1 int64) (int64, error) {
+	return wire.Call(ctx, r.Ref, &methodCubbySwap, a1)
+}
+
+func (r cubbyRef) Peek(ctx context.Context) (int64, error) {
+	return wire.Call(ctx, r.Ref, &methodCubbyPeek, struct{}{})
+}
+
+func (r cubbyRef) Rounds(ctx context.Context) ([]int64, error) {
+	return wire.Call(ctx, r.Ref, &methodCubbyRounds, struct{}{})
+}
+
+func (r cubbyRef) Enter(ctx context.Context, a1 int64, a2 bool) (uint64, error) {
+	return wire.Call(ctx, r.Ref, &methodCubbyEnter, argsCubbyEnter{a1, a2})
+}
+
+func (r cubbyRef) Dust(ctx context.Context) error {
+	return wire.Post(ctx, r.Ref, &methodCubbyDust, struct{}{})
+}
+
+var methodCubbyFill = wire.Method[int64, struct{}]{
+	Number: 1, Name: "Fill", Of: &interfaceCubby,
+	Args: codecInt64, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args int64) (struct{}, error) {
+		return struct{}{}, impl.(Cubby).Fill(ctx, args)
+	},
+}
+
+var methodCubbyEmpty = wire.Method[struct{}, struct{}]{
+	Number: 2, Name: "Empty", Of: &interfaceCubby,
+	Args: wire.EmptyCodec, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) (struct{}, error) {
+		return struct{}{}, impl.(Cubby).Empty(ctx)
+	},
+}
+
+var methodCubbySwap = wire.Method[int64, int64]{
+	Number: 3, Name: "Swap", Of: &interfaceCubby,
+	Args: codecInt64, Result: codecInt64,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args int64) (int64, error) {
+		return impl.(Cubby).Swap(ctx, args)
+	},
+}
+
+var methodCubbyPeek = wire.Method[struct{}, int64]{
+	Number: 4, Name: "Peek", Of: &interfaceCubby,
+	Traits: wire.Traits{ReadOnly: true},
+	Args:   wire.EmptyCodec, Result: codecInt64,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) (int64, error) {
+		return impl.(Cubby).Peek(ctx)
+	},
+}
+
+var methodCubbyRounds = wire.Method[struct{}, []int64]{
+	Number: 5, Name: "Rounds", Of: &interfaceCubby,
+	Args: wire.EmptyCodec, Result: codecSliceOfInt64,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) ([]int64, error) {
+		return impl.(Cubby).Rounds(ctx)
+	},
+}
+
+type argsCubbyEnter struct {
+	A1 int64
+	A2 bool
+}
+
+func appendArgsCubbyEnter(b []byte, v *argsCubbyEnter) []byte {
+	if v.A1 != 0 {
+		b = wire.AppendVarint(append(b, 0x08), wire.ZigZag(v.A1))
+	}
+	if v.A2 {
+		b = append(b, 0x10, 1)
+	}
+	return b
+}
+
+var fieldsOfArgsCubbyEnter = wire.Fields{
+	{0x08, "events"},
+	{0x10, "leave"},
+}
+
+func readArgsCubbyEnter(b []byte, v *argsCubbyEnter) error {
+	r := wire.NewReader(b, fieldsOfArgsCubbyEnter)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x08: // events
+			v.A1 = wire.ReadInt[int64](&r)
+		case 0x10: // leave
+			v.A2 = r.Bool()
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func encodeArgsCubbyEnter(b []byte, v argsCubbyEnter) []byte {
+	if b != nil {
+		return appendArgsCubbyEnter(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendArgsCubbyEnter(s.Bytes(), &v))
+}
+
+func decodeArgsCubbyEnter(b []byte) (v argsCubbyEnter, err error) {
+	if err := readArgsCubbyEnter(b, &v); err != nil {
+		var none argsCubbyEnter // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+var methodCubbyEnter = wire.Method[argsCubbyEnter, uint64]{
+	Number: 6, Name: "Enter", Of: &interfaceCubby,
+	Args: wire.Codec[argsCubbyEnter]{Append: encodeArgsCubbyEnter, Decode: decodeArgsCubbyEnter}, Result: codecUint64,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args argsCubbyEnter) (uint64, error) {
+		return impl.(Cubby).Enter(ctx, args.A1, args.A2)
+	},
+}
+
+var methodCubbyDust = wire.Method[struct{}, struct{}]{
+	Number: 7, Name: "Dust", Of: &interfaceCubby,
+	Traits: wire.Traits{Durable: true},
+	Args:   wire.EmptyCodec, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) (struct{}, error) {
+		return struct{}{}, impl.(Cubby).Dust(ctx)
+	},
+}
+
+// CubbyMethods is for the generated code of packages that implement Cubby.
+func CubbyMethods() []wire.Handler {
+	return []wire.Handler{&methodCubbyFill, &methodCubbyEmpty, &methodCubbySwap, &methodCubbyPeek, &methodCubbyRounds, &methodCubbyEnter, &methodCubbyDust}
 }
 
 // GetOrder returns the Order of that key; it makes no call.
@@ -1465,6 +1640,11 @@ func (g *archive) Key() [16]byte {
 }
 
 // Key is the key of the grain.
+func (g *cubby) Key() string {
+	return g.GrainID().Key()
+}
+
+// Key is the key of the grain.
 func (g *order) Key() string {
 	return g.GrainID().Key()
 }
@@ -1597,6 +1777,15 @@ func (s *Card) Observe(draft *Card, now int64) *Card { return layoutCard.Observe
 // Effect implements crdt.Operation.
 func (s *Card) Effect(m *crdt.Minter, own *Card) (*Card, error) { return layoutCard.Effect(s, m, own) }
 
+// CubbyHeldRow is what is indexed of the state held of one grain.
+type CubbyHeldRow struct {
+	Key   string
+	Value int64
+}
+
+// CubbyHeldIndex is a source of graphs. It has a row for each grain that has stored that state.
+var CubbyHeldIndex = flow.Input[CubbyHeldRow]("shop.Cubby.held")
+
 // OrderBookedRow is what is indexed of the state booked of one grain.
 type OrderBookedRow struct {
 	Key   string
@@ -1640,6 +1829,14 @@ func Grains() []grains.Kind {
 			wire.Bind(at, 1, "pages", &impl.pages, codecSliceOfString)
 			return impl
 		}, &methodArchiveMark, &methodArchiveMarked),
+		wire.NewKind("shop.Cubby", wire.KindOptions{}, func(at *wire.Grain) *cubby {
+			impl := new(cubby)
+			wire.Bind(at, 1, "held", &impl.held, codecInt64)
+			wire.Keep(at, 2, "saved", &impl.saved, &impl.saved.Value, codecInt64)
+			wire.KeepJournal(at, 3, "journal", &impl.journal, codecTally, codecEntry, (Tally).Fold)
+			wire.FoldIs(&impl.journal, 0xa0cb717faf6f3d2b)
+			return impl
+		}, &methodCubbyFill, &methodCubbyEmpty, &methodCubbySwap, &methodCubbyPeek, &methodCubbyRounds, &methodCubbyEnter, &methodCubbyDust),
 		wire.NewKind("shop.Order", wire.KindOptions{}, func(at *wire.Grain) *order {
 			impl := new(order)
 			wire.Bind(at, 1, "booked", &impl.booked, codecPlaced)
@@ -1774,16 +1971,20 @@ func Shared() []grains.Kind {
 			stream.KindBy(Bookings, codecSale),
 			stream.KindBy(Sales, codecSale),
 			stream.KindBy(Parcels, codecSale),
+			wire.NewIndex(CubbyHeldIndex, codecCubbyHeldRow, 0x7261e8fd9a09023a, wire.Index{Grain: "shop.Cubby", State: 1, Durable: false}, codecInt64,
+				func(key string, state int64) CubbyHeldRow { return CubbyHeldRow{key, state} }).WithCode(0x5230ea170403df2a),
 			wire.NewIndex(OrderBookedIndex, codecOrderBookedRow, 0x56d4fd90969e44c0, wire.Index{Grain: "shop.Order", State: 1, Durable: false}, codecPlaced,
 				func(key string, state Placed) OrderBookedRow { return OrderBookedRow{key, state.Shop, state.Round} }).WithCode(0x29ac5556fc6ce7ea),
 			wire.NewIndex(OrderSavedIndex, codecOrderSavedRow, 0x9ae79e18c65933d6, wire.Index{Grain: "shop.Order", State: 2, Durable: true}, codecPlaced,
 				func(key string, state Placed) OrderSavedRow { return OrderSavedRow{key, state.Shop, state.Round} }).WithCode(0x0fc1d0590fb5822f),
+			wire.NewNode(Filled, codecString, 0xb79ed5617b5be61d).WithCode(0x04863abeb3afdc83),
 			wire.NewNode(positive, codecElementFlowEntryOfStringAndInt64, 0x03e948900503bc14).WithCode(0x8dfb462020bc4284),
 			wire.NewNode(Sums, codecElementFlowEntryOfStringAndInt64, 0x4e1fad2926f1b669).WithCode(0xc594f6bcce18cf9c),
 			wire.NewNode(Tasted, codecString, 0x42f6cc3f22d0f043).WithCode(0xd2ec9bc5e40c4a47),
 			wire.NewNode(Booked, codecElementFlowEntryOfStringAndOrderBookedRow, 0x80cb57ce7be15231).WithCode(0x2e9803d946af35ce),
 			wire.NewNode(Saved, codecElementFlowEntryOfStringAndOrderSavedRow, 0x416f0908013e02bf).WithCode(0x2e9803d946af35ce),
 		},
+		txn.SagaKinds(Tidy, codecChore, errorTable, Approved.Codec(codecBool)),
 		txn.SagaKinds(Buy, codecPurchase, errorTable, Approved.Codec(codecBool)),
 	)
 }
@@ -1813,6 +2014,18 @@ func GrainSchema() *wire.Schema {
 				{Is: "txn.State", Number: 1, Name: "pages", Types: []string{"[]string"}},
 				{Is: "method", Number: 1, Name: "Mark"},
 				{Is: "method", Number: 2, Name: "Marked"},
+			}},
+			{Name: "shop.Cubby", Is: "grain", Key: "string", Parts: []wire.PartSchema{
+				{Is: "txn.State", Number: 1, Name: "held", Types: []string{"int64"}},
+				{Is: "grains.State", Number: 2, Name: "saved", Types: []string{"int64"}},
+				{Is: "grains.Journal", Number: 3, Name: "journal", Types: []string{"Entry"}},
+				{Is: "method", Number: 1, Name: "Fill"},
+				{Is: "method", Number: 2, Name: "Empty"},
+				{Is: "method", Number: 3, Name: "Swap"},
+				{Is: "method", Number: 4, Name: "Peek"},
+				{Is: "method", Number: 5, Name: "Rounds"},
+				{Is: "method", Number: 6, Name: "Enter"},
+				{Is: "stored call", Number: 7, Name: "Dust", Types: []string{"()"}},
 			}},
 			{Name: "shop.Order", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "booked", Types: []string{"Placed"}},
@@ -1929,8 +2142,10 @@ func GrainSchema() *wire.Schema {
 			{Name: "bookings", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"Sale"}}}},
 			{Name: "sales", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"Sale"}}}},
 			{Name: "parcels", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"Sale"}}}},
+			{Name: "shop.Cubby.held", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"CubbyHeldRow"}}}},
 			{Name: "shop.Order.booked", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"OrderBookedRow"}}}},
 			{Name: "shop.Order.saved", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"OrderSavedRow"}}}},
+			{Name: "filled", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"string"}}}},
 			{Name: "positive", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},
 			{Name: "sums", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},
 			{Name: "tasted", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"string"}}}},
@@ -1942,6 +2157,10 @@ func GrainSchema() *wire.Schema {
 			{Name: "tasting", Is: "process"},
 			{Name: "on-due", Is: "process"},
 			{Name: "on-closing", Is: "process"},
+			{Name: "saga:tidy", Is: "saga", Key: "string", Parts: []wire.PartSchema{
+				{Is: "data", Types: []string{"Chore"}},
+				{Is: "signal", Name: "approved", Types: []string{"bool"}},
+			}},
 			{Name: "saga:buy", Is: "saga", Key: "string", Parts: []wire.PartSchema{
 				{Is: "data", Types: []string{"Purchase"}},
 				{Is: "signal", Name: "approved", Types: []string{"bool"}},
@@ -1967,6 +2186,18 @@ func GrainSchema() *wire.Schema {
 			{Name: "shop.Archive", Is: "grain", Ref: "Archive", Key: "bytes", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Mark", Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
 				{Number: 2, Name: "Marked", Result: "[]int64"},
+			}},
+			{Name: "shop.Cubby", Is: "grain", Ref: "Cubby", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Fill", Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
+				{Number: 2, Name: "Empty"},
+				{Number: 3, Name: "Swap", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
+				{Number: 4, Name: "Peek", Traits: wire.Traits{ReadOnly: true}, Result: "int64"},
+				{Number: 5, Name: "Rounds", Result: "[]int64"},
+				{Number: 6, Name: "Enter", Result: "uint64", Args: []wire.FieldSchema{
+					{Number: 1, Name: "events", Type: "int64"},
+					{Number: 2, Name: "leave", Type: "bool"},
+				}},
+				{Number: 7, Name: "Dust", Traits: wire.Traits{Durable: true}},
 			}},
 			{Name: "shop.Order", Is: "grain", Ref: "Order", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Place", Args: []wire.FieldSchema{{Number: 1, Name: "p", Type: "Placed"}}}}},
 			{Name: "shop.Report", Is: "grain", Ref: "Report", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Rounds", Result: "[]int64"}}},
@@ -2036,12 +2267,18 @@ func GrainSchema() *wire.Schema {
 		},
 		Errors: []wire.FieldSchema{{Number: 1, Name: "shop.ErrShut"}},
 		Types: map[string]wire.TypeSchema{
+			"()": {Class: "arguments"},
 			"(github.com/martinelli-go/martinelli/grains/wire.Tick)": {Class: "arguments", Of: []string{"github.com/martinelli-go/martinelli/grains/wire.Tick"}},
 			"(int64)":                {Class: "arguments", Of: []string{"int64"}},
 			"(string, int64, bytes)": {Class: "arguments", Of: []string{"string", "int64", "bytes"}},
 			"*Card": {Class: "lattice", Fields: []wire.FieldSchema{
 				{Number: 2, Name: "Last", Type: "crdt.Register[int64]"},
 				{Number: 3, Name: "Visits", Type: "crdt.Set[int64]"},
+			}},
+			"Chore": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Key", Type: "string"}}},
+			"CubbyHeldRow": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Key", Type: "string"},
+				{Number: 2, Name: "Value", Type: "int64"},
 			}},
 			"Entry": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Round", Type: "int64"}}},
 			"Heard": {Class: "struct", Fields: []wire.FieldSchema{
@@ -2376,46 +2613,6 @@ func cloneSliceOfString(v []string) []string {
 	return wire.CloneSlice(v, nil)
 }
 
-func _(v *Heard) { type runGoGenerate Heard; _ = runGoGenerate{v.Rounds, v.Last} } // fails if there is a new field
-
-func appendHeard(b []byte, v *Heard) []byte {
-	if len(v.Rounds) > 0 {
-		b = wire.Sealed(wire.PackInts(append(b, 0x0a, 0), v.Rounds), len(b)+2)
-	}
-	if v.Last != 0 {
-		b = wire.AppendVarint(append(b, 0x10), uint64(v.Last))
-	}
-	return b
-}
-
-var fieldsOfHeard = wire.Fields{
-	{0x0a, "Heard.Rounds"},
-	{0x10, "Heard.Last"},
-}
-
-func readHeard(b []byte, v *Heard) error {
-	r := wire.NewReader(b, fieldsOfHeard)
-	for {
-		switch r.Next() {
-		case 0:
-			return r.Err()
-		case 0x0a: // Heard.Rounds
-			v.Rounds = wire.ReadInts(&r, v.Rounds)
-		case 0x08: // Heard.Rounds, not packed
-			v.Rounds = append(v.Rounds, wire.ReadInt[int64](&r))
-		case 0x10: // Heard.Last
-			v.Last = wire.ReadUint[stream.Position](&r)
-		default:
-			r.Skip()
-		}
-	}
-}
-
-func cloneHeard(v Heard) Heard {
-	v.Rounds = wire.CloneSlice(v.Rounds, nil)
-	return v
-}
-
 func _(v *Entry) { type runGoGenerate Entry; _ = runGoGenerate{v.Round} } // fails if there is a new field
 
 func appendEntry(b []byte, v *Entry) []byte {
@@ -2474,6 +2671,46 @@ func readTally(b []byte, v *Tally) error {
 			r.Skip()
 		}
 	}
+}
+
+func _(v *Heard) { type runGoGenerate Heard; _ = runGoGenerate{v.Rounds, v.Last} } // fails if there is a new field
+
+func appendHeard(b []byte, v *Heard) []byte {
+	if len(v.Rounds) > 0 {
+		b = wire.Sealed(wire.PackInts(append(b, 0x0a, 0), v.Rounds), len(b)+2)
+	}
+	if v.Last != 0 {
+		b = wire.AppendVarint(append(b, 0x10), uint64(v.Last))
+	}
+	return b
+}
+
+var fieldsOfHeard = wire.Fields{
+	{0x0a, "Heard.Rounds"},
+	{0x10, "Heard.Last"},
+}
+
+func readHeard(b []byte, v *Heard) error {
+	r := wire.NewReader(b, fieldsOfHeard)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Heard.Rounds
+			v.Rounds = wire.ReadInts(&r, v.Rounds)
+		case 0x08: // Heard.Rounds, not packed
+			v.Rounds = append(v.Rounds, wire.ReadInt[int64](&r))
+		case 0x10: // Heard.Last
+			v.Last = wire.ReadUint[stream.Position](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneHeard(v Heard) Heard {
+	v.Rounds = wire.CloneSlice(v.Rounds, nil)
+	return v
 }
 
 func appendNest(b []byte, v Nest, depth int) []byte {
@@ -2582,6 +2819,39 @@ func cloneSale(v Sale) Sale {
 	return v
 }
 
+func _(v *CubbyHeldRow) { type runGoGenerate CubbyHeldRow; _ = runGoGenerate{v.Key, v.Value} } // fails if there is a new field
+
+func appendCubbyHeldRow(b []byte, v *CubbyHeldRow) []byte {
+	if len(v.Key) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.Key)
+	}
+	if v.Value != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.Value))
+	}
+	return b
+}
+
+var fieldsOfCubbyHeldRow = wire.Fields{
+	{0x0a, "CubbyHeldRow.Key"},
+	{0x10, "CubbyHeldRow.Value"},
+}
+
+func readCubbyHeldRow(b []byte, v *CubbyHeldRow) error {
+	r := wire.NewReader(b, fieldsOfCubbyHeldRow)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // CubbyHeldRow.Key
+			v.Key = r.Text()
+		case 0x10: // CubbyHeldRow.Value
+			v.Value = wire.ReadInt[int64](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
 func _(v *OrderBookedRow) {
 	type runGoGenerate OrderBookedRow
 	_ = runGoGenerate{v.Key, v.Shop, v.Round}
@@ -2657,6 +2927,33 @@ func readOrderSavedRow(b []byte, v *OrderSavedRow) error {
 			v.Shop = r.Text()
 		case 0x18: // OrderSavedRow.Round
 			v.Round = wire.ReadInt[int64](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func _(v *Chore) { type runGoGenerate Chore; _ = runGoGenerate{v.Key} } // fails if there is a new field
+
+func appendChore(b []byte, v *Chore) []byte {
+	if len(v.Key) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.Key)
+	}
+	return b
+}
+
+var fieldsOfChore = wire.Fields{
+	{0x0a, "Chore.Key"},
+}
+
+func readChore(b []byte, v *Chore) error {
+	r := wire.NewReader(b, fieldsOfChore)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Chore.Key
+			v.Key = r.Text()
 		default:
 			r.Skip()
 		}
@@ -2928,6 +3225,54 @@ func decodeSliceOfString(b []byte) (v []string, err error) {
 	return v, nil
 }
 
+func encodeTally(b []byte, v Tally) []byte {
+	if b != nil {
+		return appendTally(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendTally(s.Bytes(), &v))
+}
+
+func decodeTally(b []byte) (v Tally, err error) {
+	if err := readTally(b, &v); err != nil {
+		var none Tally // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+func encodeEntry(b []byte, v Entry) []byte {
+	if b != nil {
+		return appendEntry(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendEntry(s.Bytes(), &v))
+}
+
+func decodeEntry(b []byte) (v Entry, err error) {
+	if err := readEntry(b, &v); err != nil {
+		var none Entry // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+func encodeCubbyHeldRow(b []byte, v CubbyHeldRow) []byte {
+	if b != nil {
+		return appendCubbyHeldRow(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendCubbyHeldRow(s.Bytes(), &v))
+}
+
+func decodeCubbyHeldRow(b []byte) (v CubbyHeldRow, err error) {
+	if err := readCubbyHeldRow(b, &v); err != nil {
+		var none CubbyHeldRow // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 func encodeOrderBookedRow(b []byte, v OrderBookedRow) []byte {
 	if b != nil {
 		return appendOrderBookedRow(b, &v)
@@ -2971,38 +3316,6 @@ func encodeHeard(b []byte, v Heard) []byte {
 func decodeHeard(b []byte) (v Heard, err error) {
 	if err := readHeard(b, &v); err != nil {
 		var none Heard // a value that was decoded in part is not given away
-		return none, err
-	}
-	return v, nil
-}
-
-func encodeTally(b []byte, v Tally) []byte {
-	if b != nil {
-		return appendTally(b, &v)
-	}
-	s := wire.NewScratch()
-	return s.Copy(appendTally(s.Bytes(), &v))
-}
-
-func decodeTally(b []byte) (v Tally, err error) {
-	if err := readTally(b, &v); err != nil {
-		var none Tally // a value that was decoded in part is not given away
-		return none, err
-	}
-	return v, nil
-}
-
-func encodeEntry(b []byte, v Entry) []byte {
-	if b != nil {
-		return appendEntry(b, &v)
-	}
-	s := wire.NewScratch()
-	return s.Copy(appendEntry(s.Bytes(), &v))
-}
-
-func decodeEntry(b []byte) (v Entry, err error) {
-	if err := readEntry(b, &v); err != nil {
-		var none Entry // a value that was decoded in part is not given away
 		return none, err
 	}
 	return v, nil
@@ -3056,6 +3369,22 @@ func decodeSale(b []byte) (v Sale, err error) {
 	return v, nil
 }
 
+func encodeChore(b []byte, v Chore) []byte {
+	if b != nil {
+		return appendChore(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendChore(s.Bytes(), &v))
+}
+
+func decodeChore(b []byte) (v Chore, err error) {
+	if err := readChore(b, &v); err != nil {
+		var none Chore // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 func encodePurchase(b []byte, v Purchase) []byte {
 	if b != nil {
 		return appendPurchase(b, &v)
@@ -3074,6 +3403,8 @@ func decodePurchase(b []byte) (v Purchase, err error) {
 
 var (
 	codecBool                                      = wire.BoolCodec[bool]()
+	codecChore                                     = wire.Codec[Chore]{Append: encodeChore, Decode: decodeChore}
+	codecCubbyHeldRow                              = wire.Codec[CubbyHeldRow]{Append: encodeCubbyHeldRow, Decode: decodeCubbyHeldRow}
 	codecElementFlowEntryOfStringAndInt64          = flow.EntryCodec(codecString, codecInt64)
 	codecElementFlowEntryOfStringAndOrderBookedRow = flow.EntryCodec(codecString, codecOrderBookedRow)
 	codecElementFlowEntryOfStringAndOrderSavedRow  = flow.EntryCodec(codecString, codecOrderSavedRow)
