@@ -1,6 +1,8 @@
 package host
 
 import (
+	"cmp"
+	"context"
 	"iter"
 	"slices"
 
@@ -33,13 +35,14 @@ func (i Indexes) Watch(x *wire.Index, changed func(iter.Seq2[string, []byte])) (
 }
 
 // Snapshot calls each with all states, as of one moment.
-func (i Indexes) Snapshot(x *wire.Index, each func(key string, state []byte)) error {
-	return i.Ledger.Scan(commit.OfKind(x.Grain), func(w commit.Write) bool {
+func (i Indexes) Snapshot(ctx context.Context, x *wire.Index, each func(key string, state []byte)) error {
+	err := i.Ledger.Scan(commit.OfKind(x.Grain), func(w commit.Write) bool {
 		if indexed(x, w) {
 			each(w.Key.Grain.Key(), stateOf(x, w))
 		}
-		return true
+		return ctx.Err() == nil
 	})
+	return cmp.Or(err, ctx.Err())
 }
 
 func indexed(x *wire.Index, w commit.Write) bool {

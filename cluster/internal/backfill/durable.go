@@ -53,7 +53,7 @@ func (d *durable) list(ctx context.Context, of share, each func(int, state.Entry
 		}
 	}
 	if inLedger(d.at) {
-		return scan(d.States.Ledger, d.kind, d.has, func(e state.Entry, record []byte) {
+		return scan(ctx, d.States.Ledger, d.kind, d.has, func(e state.Entry, record []byte) {
 			if value, held := blocks.Held(record); held && (d.older == nil || d.older(value)) {
 				found(e)
 			}

@@ -27,6 +27,8 @@ const (
 	// firstCheck and lastCheck bound the time between two looks at a ledger in which a backfill has finished. The block of an
 	// old silo that stood still may commit late.
 	firstCheck, lastCheck = 15 * time.Second, time.Hour
+	// checkRest is how many times longer than a look the pause after it is, at least.
+	checkRest = 20
 )
 
 // job is one migration, or the move of one kind.
@@ -277,7 +279,10 @@ func (j *job) recheck(ctx context.Context, p plan) {
 	var problem error
 	defer func() { j.passing.Note(problem) }()
 	j.since = min(max(firstCheck, 4*j.since), lastCheck)
-	j.check = time.Now().Add(j.since)
+	began := time.Now()
+	defer func() { // a look at a large kind reads the disk for long
+		j.check = time.Now().Add(max(firstCheck, j.since, checkRest*time.Since(began)))
+	}()
 	for _, share := range p.source.shares() {
 		var found [view.Slots]bool
 		err := p.source.list(ctx, share, func(slot int, _ state.Entry) { found[slot] = true })
@@ -288,7 +293,7 @@ func (j *job) recheck(ctx context.Context, p plan) {
 			})
 		}
 		if err != nil {
-			j.check, j.since, problem = time.Now().Add(firstCheck), 0, errors.Join(problem, err)
+			j.since, began, problem = 0, time.Now(), errors.Join(problem, err)
 		}
 	}
 }

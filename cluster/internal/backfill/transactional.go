@@ -69,13 +69,13 @@ func (t *transactional) prepare(ctx context.Context, of share) error {
 	return r.Applied(ctx, pos)
 }
 
-func (t *transactional) list(_ context.Context, of share, each func(int, state.Entry)) error {
+func (t *transactional) list(ctx context.Context, of share, each func(int, state.Entry)) error {
 	r, err := t.replica(of)
 	if err != nil {
 		return err
 	}
 	grouping := t.States.Host.Kinds[t.kind].Grouping()
-	return scan(r.Ledger, t.kind, t.store.Has, func(e state.Entry, record []byte) {
+	return scan(ctx, r.Ledger, t.kind, t.store.Has, func(e state.Entry, record []byte) {
 		if slot := view.SlotIn(e.Grain, grouping); of.slots.Has(slot) && t.store.Older(record, t.version) {
 			each(slot, e)
 		}
@@ -83,10 +83,10 @@ func (t *transactional) list(_ context.Context, of share, each func(int, state.E
 }
 
 // scan calls each with some records of a kind, as of one moment. It holds no lock, and takes half of a processor.
-func scan(ledger *commit.Ledger, kind string, has func(record uint32) bool, each func(state.Entry, []byte)) error {
+func scan(ctx context.Context, ledger *commit.Ledger, kind string, has func(record uint32) bool, each func(state.Entry, []byte)) error {
 	const chunk = 4096
 	looked, since := 0, time.Now()
-	return ledger.Scan(commit.OfKind(kind), func(w commit.Write) bool {
+	err := ledger.Scan(commit.OfKind(kind), func(w commit.Write) bool {
 		if has(w.Key.State) {
 			each(state.Entry{Grain: w.Key.Grain, Field: w.Key.State}, w.Value)
 		}
@@ -94,8 +94,9 @@ func scan(ledger *commit.Ledger, kind string, has func(record uint32) bool, each
 			time.Sleep(min(time.Since(since), time.Millisecond))
 			since = time.Now()
 		}
-		return true
+		return ctx.Err() == nil
 	})
+	return errors.Join(err, ctx.Err())
 }
 
 func (t *transactional) isCheap() bool { return true }

@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"iter"
+	"maps"
 
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains/dataflow/follow"
@@ -15,7 +16,7 @@ type Indexes interface {
 	// called. changed is quick and keeps nothing.
 	Watch(x *wire.Index, changed func(iter.Seq2[string, []byte])) (cancel func())
 	// Snapshot calls each with all states, as of one moment.
-	Snapshot(x *wire.Index, each func(key string, state []byte)) error
+	Snapshot(ctx context.Context, x *wire.Index, each func(key string, state []byte)) error
 }
 
 // RemoteIndexes are Indexes whose states come from other silos, from the first Watch on.
@@ -27,7 +28,8 @@ type RemoteIndexes interface {
 // states is the origin of an index.
 type states struct {
 	Indexes
-	of *wire.Index
+	*rows
+	unread *unread
 }
 
 func (s states) watch(q *intake) (func(), error) { return s.Watch(s.of, q.putAll), nil }
@@ -42,7 +44,40 @@ func (s states) awaited(ctx context.Context) (keys map[string]struct{}, all bool
 func (states) gathered(context.Context) bool   { return true }
 func (states) awaitWhole(context.Context) bool { return true }
 
-func (s states) all(join func(string, []byte)) error { return s.Snapshot(s.of, join) }
+// all also takes the rows of deleted states away. A scan of a disk takes long, so it empties q before that overflows: each
+// overflow would begin another scan.
+func (s states) all(ctx context.Context, q *intake, join func(string, []byte)) error {
+	gone, newer := maps.Clone(s.held), map[string]bool{}
+	for key := range s.unread.keys {
+		gone[key] = ""
+	}
+	takeNews := func() {
+		items, missed := q.take()
+		for _, n := range items {
+			join(n.key, n.delta)
+			newer[n.key] = true
+			delete(gone, n.key)
+		}
+		if missed {
+			q.putAll(nil)
+		}
+	}
+	err := s.Indexes.Snapshot(ctx, s.of, func(key string, state []byte) {
+		if delete(gone, key); !newer[key] {
+			join(key, state)
+		}
+		if q.isFilling() {
+			takeNews()
+		}
+	})
+	if err != nil {
+		return err
+	}
+	for key := range gone {
+		join(key, nil)
+	}
+	return nil
+}
 
 // rows is the feed of an index: the encoded row of each grain, by key.
 type rows struct {

@@ -76,6 +76,12 @@ func (q *intake) take() (items []novelty, missed bool) {
 	return items, missed
 }
 
+func (q *intake) isFilling() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return !q.missed && q.bytes > maxIntakeBytes/4
+}
+
 // takeDue is take. Under a lag it waits until the oldest novelties are due, and leaves the younger ones.
 func (q *intake) takeDue(ctx context.Context) (items []novelty, missed bool) {
 	if items, missed = q.take(); q.lag == 0 || len(items) == 0 {
@@ -106,7 +112,7 @@ type origin interface {
 	// awaitWhole waits until this silo has something of all keys that there are; false if ctx has ended.
 	awaitWhole(ctx context.Context) bool
 	// all calls join with the state of every key here.
-	all(join func(key string, state []byte)) error
+	all(ctx context.Context, q *intake, join func(key string, state []byte)) error
 }
 
 // beginIngress has a source's station fed until ctx ends.
@@ -115,7 +121,8 @@ func (s *station) beginIngress(ctx context.Context) error {
 	var from origin
 	switch v, n := h.kinds[info.Source].Variable(), h.kinds[info.Name].Node(); {
 	case info.Source == "" && n != nil && n.Index != nil:
-		s.source, from = &rows{of: n.Index, held: map[string]string{}}, states{h.config.Indexes, n.Index}
+		feed := &rows{of: n.Index, held: map[string]string{}}
+		s.source, from = feed, states{h.config.Indexes, feed, &s.unread}
 	case info.Source == "":
 		return fmt.Errorf("node %q (%s) is an input that no variable feeds", info.Name, info.Place)
 	case v == nil:
@@ -127,7 +134,7 @@ func (s *station) beginIngress(ctx context.Context) error {
 	}
 	s.sourceAt(0) // the feed hashes from now on
 	h.spawn(func() {
-		if err := s.ingress(ctx, from); err != nil {
+		if err := s.ingress(ctx, from); err != nil && ctx.Err() == nil {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			s.fail(fmt.Errorf("following %s: %w", info.Name, err))
@@ -170,7 +177,7 @@ func (s *station) ingress(ctx context.Context, from origin) error {
 			join(n.key, n.delta)
 		}
 		if all {
-			if err := from.all(join); err != nil {
+			if err := from.all(ctx, q, join); err != nil {
 				return err
 			}
 		}
@@ -265,7 +272,7 @@ func (r replicas) watch(q *intake) (cancel func(), err error) {
 	}, nil
 }
 
-func (r replicas) all(join func(string, []byte)) error {
+func (r replicas) all(_ context.Context, _ *intake, join func(string, []byte)) error {
 	return r.host.variables.Snapshot(r.node.Source, func(id wire.ID, state []byte) {
 		if r.has(id) {
 			join(id.Key(), state)

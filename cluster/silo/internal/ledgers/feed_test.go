@@ -81,7 +81,7 @@ func TestAnIndexWaitsForAllLedgers(t *testing.T) {
 		send(2, "b", "1", false)
 		require.NoError(t, g.Await(t.Context(), x))
 		first := map[string]string{}
-		g.Snapshot(x, func(key string, state []byte) { first[key] = string(state) })
+		require.NoError(t, g.Snapshot(t.Context(), x, func(key string, state []byte) { first[key] = string(state) }))
 		require.Equal(t, map[string]string{"a": "1", "b": "1"}, first)
 
 		send(1, "a", "2", true)

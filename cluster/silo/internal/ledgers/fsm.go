@@ -34,7 +34,8 @@ type FSM struct {
 	Gate    Gate
 	deltas  []variables.Delta // memory for drain; apply does not keep the list
 
-	drained atomic.Uint64 // up to here, what blocks did to variables is with the replicas here
+	prepares atomic.Int64  // for reports, which must not wait for a ledger whose disk has stalled
+	drained  atomic.Uint64 // up to here, what blocks did to variables is with the replicas here
 }
 
 // FSMConfig is what the [FSM] of ledger 0 depends on.
@@ -112,6 +113,8 @@ func (f *FSM) drain() {
 	if clear(deltas); cap(deltas) <= 1<<12 {
 		f.deltas = deltas
 	}
+	prepares, _ := f.ledger.Pending()
+	f.prepares.Store(int64(prepares))
 	f.drained.Store(pos)
 	f.applied(pos)
 }

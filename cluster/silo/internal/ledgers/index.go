@@ -120,10 +120,10 @@ func (g *gathered) Await(ctx context.Context, x *wire.Index) error {
 }
 
 // Snapshot implements dataflow.Indexes.
-func (g *gathered) Snapshot(x *wire.Index, each func(key string, state []byte)) error {
+func (g *gathered) Snapshot(ctx context.Context, x *wire.Index, each func(key string, state []byte)) error {
 	c := g.copyOf(x)
 	if c == nil {
-		return g.local.Snapshot(x, each)
+		return g.local.Snapshot(ctx, x, each)
 	}
 	states := map[string][]byte{}
 	c.mu.Lock()

@@ -16,7 +16,7 @@ func (s *Shelf) Report() (all []link.ReportLedger) {
 	for _, r := range s.Replicas() {
 		stats := r.Group.Stats()
 		one := link.ReportLedger{Number: r.Number, Leads: stats.Leadership.Self, Term: stats.Leadership.Term, Applied: stats.Applied}
-		one.Prepares, _ = r.Ledger.Pending()
+		one.Prepares = int(r.FSM.prepares.Load())
 		members, _ := r.Group.Members()
 		for _, m := range members.List {
 			id := view.SiloID(m.ID)
