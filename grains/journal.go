@@ -55,7 +55,7 @@ func (j *Journal[S, E]) Events(ctx context.Context, from uint64) iter.Seq2[E, er
 	return j.journal.Events(ctx, from)
 }
 
-// Delete removes all events, and makes the state the zero S. The next event is number 0 again. It costs two saves, and one
+// Delete removes all events, and makes the state the zero S. The next event is number 0 again. It costs up to three saves, and one
 // for each 64 events or 64 KiB. Its errors are those of [State.Save], and txn.ErrUnsupported while a silo runs an older release.
 //
 // After an error the grain has all events or none, but some may still be stored: call Delete again.

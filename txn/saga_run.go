@@ -153,7 +153,7 @@ func unreached(err error) bool {
 }
 
 // Run is a reference to one run of a saga. Its methods are calls of the run's grain, and may be called from any goroutine.
-// Repeating any of them does no harm. Inside an atomic block they are a part of the block, except Wait. All but Start and
+// Repeating any but Delete does no harm. Inside an atomic block they are a part of the block, except Wait. All but Start and
 // Delete return [ErrNoRun] if there is no such run.
 type Run[T any] struct{ runRef }
 
@@ -325,7 +325,7 @@ func (r Run[T]) Abandon(ctx context.Context) error {
 
 // Delete forgets a finished run before its [SagaOf.Keep] is over. It returns nil if there is no run. The id can then start
 // a new run, whose steps have other idempotency keys. So delete a run only when nobody may repeat its Start.
-// Errors: [ErrUnfinished], and those of [State.Delete].
+// Errors: [ErrUnfinished], and those of [State.Delete]. A silo of an older release answers grains.ErrNoSuchMethod.
 func (r Run[T]) Delete(ctx context.Context) error {
 	_, err := r.call(ctx, opDelete, sagaRequest{})
 	return err

@@ -57,6 +57,14 @@ func DeleteJournal[S, E any](ctx context.Context, field interface{ log() *Log[S,
 			return fmt.Errorf("journal %s of %s: %w", l.name, l.grain.id, err)
 		}
 	}
+	if !l.marked && l.version == "" {
+		// A save whose answer was lost may arrive much later. So the mark replaces a version, which never comes back as absence does.
+		blank := &record{number: l.number, name: l.name, doubt: l.doubt, append: func(b []byte) []byte { return b }}
+		err := at.Save(ctx, blank, false)
+		if l.version, l.doubt = blank.version, blank.doubt; err != nil {
+			return err
+		}
+	}
 	if !l.marked {
 		before := l.version
 		l.marked, l.left = true, l.next

@@ -162,6 +162,9 @@ func Reminds(c Cell, id uint64) bool {
 	return ok && slices.ContainsFunc(held.value, is) && (!held.drafted || slices.ContainsFunc(held.draft, is))
 }
 
+// errNothingToClear saves a deletion, for which the next block at the grain would wait.
+var errNothingToClear = errors.New("no reminder")
+
 // changeReminders changes the reminders of a grain, in its turn. Inside an atomic block the change is a part of that. Each
 // change also removes those that are finished, so they take no room while the grain keeps its turn.
 func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange) (all Reminders, err error) {
@@ -186,6 +189,9 @@ func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange
 			}
 			empty := false
 			err = UpdateSlot(ctx, held, func(r *Reminders) error {
+				if c.clear && len(*r) == 0 {
+					return errNothingToClear
+				}
 				if *r = slices.DeleteFunc(*r, keeper.Finished); !c.clear {
 					if err := keeper.Takes(*r, c.Reminder); err != nil {
 						return err
@@ -195,6 +201,9 @@ func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange
 				empty = len(*r) == 0
 				return nil
 			})
+			if errors.Is(err, errNothingToClear) {
+				return nil
+			}
 			if err != nil || !empty {
 				return err
 			}

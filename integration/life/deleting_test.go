@@ -194,3 +194,43 @@ func TestAJournalIsDeletedWholeOrNotAtAll(t *testing.T) {
 		}
 	})
 }
+
+// delaying is a provider of which one save of a journal fails, and arrives when the test says so.
+type delaying struct {
+	state.Provider
+	in      atomic.Int64 // so many saves
+	arrives chan func()
+}
+
+func (p *delaying) Save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
+	if f.Name == "journal" && p.in.Add(-1) == 0 {
+		p.arrives <- func() { _, _ = p.Provider.Save(context.Background(), by, f, r) }
+		return "", shop.ErrShut
+	}
+	return p.Provider.Save(ctx, by, f, r)
+}
+
+func TestALateSaveOfADeletionTakesNoNewEvents(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		p := &delaying{Provider: &state.Memory{}, arrives: make(chan func(), 1)}
+		ctx, c := t.Context(), graintest.StartWith(t, graintest.Config{
+			Grains: first.grains(), States: state.ByKind(map[string]state.Provider{"": state.Ledger, "shop.Cubby": p}), Labels: []map[string]string{shop.Labels},
+		})
+		for save := range int64(4) {
+			cubby := shop.GetCubby(c, fmt.Sprint(save))
+			enter := func(events int64) uint64 {
+				all, err := cubby.Enter(ctx, events, true)
+				require.NoError(t, err)
+				return all
+			}
+			enter(3)
+			p.in.Store(1 + save)
+			require.ErrorIs(t, cubby.Empty(ctx), shop.ErrShut)
+			require.NoError(t, cubby.Empty(ctx))
+			enter(5)
+			(<-p.arrives)()
+			require.EqualValues(t, 5, enter(0), "save %d", save)
+		}
+	})
+}
