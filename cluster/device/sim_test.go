@@ -210,10 +210,45 @@ func (w *world) check() {
 		if wrong == "" || w.aged && lost&w.applied != 0 && logged != 0 {
 			continue // a change that waits may have observed one whose names are lost
 		}
+		if (d.heard || w.copies) && w.showsRefused(v, state) {
+			continue
+		}
 		// It may show twice what somebody has handed in whose receipt it has not heard of.
 		w.require((d.heard || w.copies) && (logged&w.applied != 0 || w.blind && logged != 0), "%s %s", d.name, wrong)
 		w.doubled++
 	}
+}
+
+// showsRefused says whether a state is right, except that it has elements of refused changes which changes in its base have
+// removed. The ledger has no dots for those elements, so only a receipt takes them away. See "Limits" in docs/edge.md.
+func (w *world) showsRefused(v *variable, state *tracedState) bool {
+	refused := map[crdt.Actor]bool{}
+	for _, e := range v.log {
+		id, _ := untrace(e.Op)
+		if r := find(v.receipts, e.Opening.Name); w.refusedEver&id != 0 && (r == nil || r.Count < e.Number) {
+			refused[idealActor(bits.TrailingZeros32(uint32(id)))] = true
+		}
+	}
+	if len(refused) == 0 {
+		return false
+	}
+	lattice, want := w.subject.lattice(), w.ideal(loggedIDs(v))
+	for id, e := range w.events {
+		if !v.baseState().(*tracedState).ids.has(id) || len(e.delta) == 0 {
+			continue
+		}
+		op := must(lattice.(renaming).Renamed(e.op, func(observed crdt.Run, each func(crdt.Run)) {
+			if !refused[observed.Actor] {
+				each(observed)
+			}
+		}))
+		delta, _, err := lattice.Effect(idealActor(id), nil, op)
+		if ok(err); len(delta) > 0 {
+			must(want.Join(delta))
+		}
+	}
+	got := w.subject.read(state.inner)
+	return got.elements == w.subject.read(want).elements && w.wrongApartFromElements(state, got, false) == ""
 }
 
 // watch checks that a watcher's copy is what the device shows.
@@ -349,6 +384,39 @@ func TestARenewedRemovalKeepsItsElementHidden(t *testing.T) {
 // The change is made after the device has connected, and before the base has the old change that it has observed.
 func TestANewChangeMayObserveAForgottenOne(t *testing.T) {
 	_, err := run(25172, slices.Concat(plain(), drafted()), mutation{})
+	require.NoError(t, err)
+}
+
+// A peer's write arrives after the silo has sent the write that replaces it. Nobody has heard that the first was refused.
+func TestARefusedWriteOfAPeerLeavesWithItsReceipt(t *testing.T) {
+	subjects := plain()
+	multi := slices.IndexFunc(subjects, func(s subject) bool { return s.kind.Name() == "multi" })
+	w := newWorld(2, &subjects[multi], mutation{})
+	w.reliable = true
+	a, b := w.devices[0], w.devices[1]
+	shows := func() string { return w.subject.read(must(b.Read(w.id)).(*tracedState).inner).elements }
+	w.disconnect(a)
+	for range 2 {
+		w.change(a)
+		w.sync(a)
+	}
+	w.denied = 1 << 0
+	late := a.variables[w.id].log[0].Change
+	w.rest()
+	require.Equal(t, "[1]", shows())
+
+	w.disconnect(b)
+	w.meet(a, b)
+	require.NoError(t, b.Receive(w.met, Message{Share: &Share{Variable: w.id, Changes: []commit.Change{late}}}))
+	w.part(a, b)
+	require.Equal(t, "[0 1]", shows())
+	v := b.variables[w.id]
+	require.True(t, w.showsRefused(v, b.view(v).(*tracedState)))
+	require.False(t, w.showsRefused(v, &tracedState{0b11, w.ideal(1 << 0).(wire.Copyable)}), "the oracle excuses nothing else")
+	w.rest()
+	require.Equal(t, "[1]", shows())
+
+	_, err := run(32488, slices.Concat(plain(), drafted()), mutation{})
 	require.NoError(t, err)
 }
 

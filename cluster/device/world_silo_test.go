@@ -167,6 +167,7 @@ func (w *world) handIn(s *simSession) {
 	if h.HasGroup() {
 		w.announce()
 	}
+	sent := slices.Clone(h.Changes) // those that are denied lose their operations, and so their ids
 	for i, c := range h.Changes {
 		if id, _ := untrace(c.Op); w.denied&^w.spared&id != 0 && c.Grouped() && c.Sum%2 == 0 {
 			MakeVoid(&h.Changes[i]) // the ledger finds that out when it has tried the rest of the group
@@ -178,7 +179,7 @@ func (w *world) handIn(s *simSession) {
 	}
 	handed := must(commit.DecodeHanded(w.apply(commit.EncodeEntry(h)).Reply))
 	w.say("the ledger takes %d changes from %s: %+v", len(h.Changes), s.device.name, handed.Sequences)
-	w.noteTooOld(h.Changes, handed.Sequences)
+	w.noteRefusals(sent, handed.Sequences)
 	forked := slices.ContainsFunc(handed.Sequences, func(a commit.Answered) bool { return a.Stop == commit.CauseForked })
 	w.require(!forked || !w.mutated.groups || w.aged || w.lostEra != 0, "%s hands in a group with a gap", s.device.name)
 	handed.Sequences = append(handed.Sequences, later...)
@@ -197,13 +198,15 @@ func (w *world) handIn(s *simSession) {
 	s.send(0, answer)
 }
 
-// noteTooOld remembers refusals that the ledger may forget before the device has heard of them.
-func (w *world) noteTooOld(changes []commit.Change, answers []commit.Answered) {
+// noteRefusals remembers refusals, which a device may hear of late or never.
+func (w *world) noteRefusals(changes []commit.Change, answers []commit.Answered) {
 	for _, a := range answers {
 		for _, c := range changes {
-			if r, refused := a.Receipt.Refused(c.Number); refused && a.Sequence == c.Sequence() && r.Cause == commit.CauseTooOld {
+			if r, refused := a.Receipt.Refused(c.Number); refused && a.Sequence == c.Sequence() {
 				id, _ := untrace(c.Op)
-				w.tooOld |= id
+				if w.refusedEver |= id; r.Cause == commit.CauseTooOld {
+					w.tooOld |= id
+				}
 			}
 		}
 	}

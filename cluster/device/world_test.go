@@ -50,6 +50,7 @@ type world struct {
 	everApplied  ids
 	overdue      ids // their hand-in was under way for so long that the ledger has forgotten the device
 	tooOld       ids // the ledger has refused them with CauseTooOld
+	refusedEver  ids // the ledger has refused them with any cause
 
 	devices  []*simDevice
 	ledger   *commit.Ledger
