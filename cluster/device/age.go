@@ -46,13 +46,14 @@ func (l *link) mayRenew(e *entry) bool {
 	return true
 }
 
-// prepareOld lets changes do without what the ledger may have forgotten.
-func (m *Machine) prepareOld() {
+// prepareOld lets changes do without what the ledger may have forgotten. After a long absence that goes for all of this store:
+// an opening that was born while the clock was ahead looks young, but its changes may have observed those of a forgotten one.
+func (m *Machine) prepareOld(longAway bool) {
 	if m.opening.Born < m.silo.awake-oldTime {
 		m.reopen(false)
 	}
 	for _, v := range m.variables {
-		if slices.ContainsFunc(v.log, m.silo.old) {
+		if slices.ContainsFunc(v.log, func(e *entry) bool { return longAway && e.own || m.silo.old(e) }) {
 			m.silo.renewing = true
 			return
 		}

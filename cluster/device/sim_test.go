@@ -387,6 +387,13 @@ func TestANewChangeMayObserveAForgottenOne(t *testing.T) {
 	require.NoError(t, err)
 }
 
+// A clock that is ahead begins an opening, whose first change removes what the opening before has added.
+func TestAChangeFromTheFutureMayObserveAForgottenOne(t *testing.T) {
+	w, err := run(81189, slices.Concat(plain(), drafted()), mutation{})
+	require.NoError(t, err)
+	require.True(t, w.applied.has(3), "the removal is applied")
+}
+
 // A peer's write arrives after the silo has sent the write that replaces it. Nobody has heard that the first was refused.
 func TestARefusedWriteOfAPeerLeavesWithItsReceipt(t *testing.T) {
 	subjects := plain()
