@@ -184,7 +184,17 @@ func (p *placing) everyone(silo view.SiloID, k *wire.VariableKind, kind string) 
 func (p *placing) onAll(k *wire.VariableKind) bool {
 	replicas := cmp.Or(k.Replicas, view.DefaultReplicas)
 	own, known := memberOf(p.view, p.self)
-	return known && own.State == view.Active && (replicas < 0 || replicas >= len(p.view.Members))
+	return known && own.State == view.Active && (replicas < 0 || replicas >= p.silos())
+}
+
+// silos counts those that live or vote. The membership also remembers silos that were replaced long ago.
+func (p *placing) silos() (n int) {
+	for i := range p.view.Members {
+		if m := &p.view.Members[i]; m.Alive() || m.Voter {
+			n++
+		}
+	}
+	return n
 }
 
 // common says whether this silo keeps all variables of a kind, as every other does.
