@@ -260,7 +260,7 @@ func (s *run) openGroups(ctx context.Context, config consensus.Config, cluster s
 	if err != nil {
 		return err
 	}
-	s.life.Opened(func(ctx context.Context) error { return s.closeLedger(ctx, group) })
+	s.life.Opened(func(ctx context.Context) error { return s.closeLedger(ctx, group, machine.Checkpoints()) })
 	s.membership.CountFormat(group)
 	s.admission.Store(founding.NewAdmission(founding.AdmissionConfig{
 		Self: s.self, Restore: s.restore, Joiner: s.joiner, Membership: s.membership, Council: council, Group: group,

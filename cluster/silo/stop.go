@@ -185,9 +185,10 @@ func (s *run) loseVote(ctx context.Context) {
 const loseVoteTime = 5 * time.Second
 
 // closeLedger takes a snapshot if this run has applied changes of variables. Only a build that declares a variable can
-// apply such an entry again, and the next build may have dropped it.
-func (s *run) closeLedger(ctx context.Context, group *consensus.Group) error {
-	if !s.lattices.Used() || ctx.Err() != nil {
+// apply such an entry again, and the next build may have dropped it. It also takes one that is a checkpoint: that is
+// cheap, and the next start would read the disk for each entry of the log.
+func (s *run) closeLedger(ctx context.Context, group *consensus.Group, checkpoints bool) error {
+	if !s.lattices.Used() && !checkpoints || ctx.Err() != nil {
 		return nil
 	}
 	taken := make(chan error, 1) // one: nobody may wait for it
