@@ -31,7 +31,7 @@ func TestADeletionWaitsForTheEndOfAnUpgrade(t *testing.T) {
 		require.ErrorIs(t, w.callAs(t.Context(), w.silos[0], "a", &look, deletes), txn.ErrReadOnly)
 		require.NoError(t, call(asksForJournal))
 		require.NoError(t, call(deletes))
-		require.NoError(t, w.ledger.States(func(left commit.Write) { t.Errorf("the ledger has %v", left.Key) }))
+		w.ledger.States(func(left commit.Write) { t.Errorf("the ledger has %v", left.Key) })
 		before := w.ledger.Pos()
 		require.NoError(t, call(adds(1)))
 		require.EqualValues(t, 1, w.value("a"))

@@ -179,11 +179,11 @@ func (l *Ledger) Records(each func(Write)) {
 	}
 }
 
-// States calls each with every state and record, as of one moment.
-func (l *Ledger) States(each func(Write)) error {
+// States calls each with every state and record, as of one moment. If the ledger has halted afterwards, it may have left out any.
+func (l *Ledger) States(each func(Write)) {
 	s := l.Snapshot()
 	defer s.Release()
-	return s.eachState(func(k StateKey, st state) { each(Write{Key: k, Value: st.value}) })
+	_ = s.eachState(func(k StateKey, st state) { each(Write{Key: k, Value: st.value}) })
 }
 
 // captureTable returns the states that are in no store. Whole says that there are no others.

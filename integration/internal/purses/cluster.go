@@ -185,7 +185,7 @@ func (c *Cluster) Stored(ctx context.Context, dir string, each func(key string, 
 	if err := ledger.Restore(bufio.NewReader(file)); err != nil {
 		return err
 	}
-	return ledger.States(func(w commit.Write) {
+	ledger.States(func(w commit.Write) {
 		switch {
 		case w.Key.Grain.Kind() != Kind:
 		case w.Key.State == Transactional:
@@ -194,4 +194,5 @@ func (c *Cluster) Stored(ctx context.Context, dir string, each func(key string, 
 			each(w.Key.Grain.Key(), Durable, w.Value[1:])
 		}
 	})
+	return nil
 }

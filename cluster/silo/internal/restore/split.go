@@ -49,7 +49,7 @@ func (s *Restore) ledgerOfStates(ledger *commit.Ledger, known builds.Known) func
 		number uint32
 	}
 	stored, moves := map[string]bool{}, map[field]bool{}
-	_ = ledger.States(func(w commit.Write) { // split asks whether the ledger has halted
+	ledger.States(func(w commit.Write) { // split asks whether the ledger has halted
 		kind := w.Key.Grain.Kind()
 		if w.Key.State == commit.SlotState || w.Key.State >= wire.ReminderState || ledgers.IsOwnKind(s.Kinds, kind) {
 			return
