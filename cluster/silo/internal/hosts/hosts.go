@@ -99,9 +99,16 @@ func Open(c Config) (*Hosts, error) {
 
 // openGrains starts the host of grains and the coordinator of blocks, which call each other.
 func (s *Hosts) openGrains() {
+	// A run that has ended hears of no membership. Its calls would wait for a holder until their deadlines.
+	routing, end := context.WithCancelCause(context.Background())
+	s.Life.Opened(func(context.Context) error {
+		end(fmt.Errorf("this run of silo %s has ended: %w", s.Self.Addr, wire.ErrNoLease))
+		return nil
+	})
 	router := &link.Router{
 		Peers: s.Self.Peers.With(link.ServiceCalls), Refresh: s.Self.AwaitView, PeerCalls: s.PeerCalls,
 		Leased: func() bool { return s.Membership.Standing().Leased(s.Membership.Now()) },
+		Barred: func() error { return context.Cause(routing) },
 	}
 	s.Observers = link.Observers{Node: s.Self.Node, Limit: s.MaxMessage, Logger: s.Self.Log, Known: s.isKnown}
 	s.Life.Opened(s.Observers.Close)
