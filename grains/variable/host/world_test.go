@@ -335,7 +335,16 @@ func (w *world) eventually(what string, ok func() bool) {
 			w.t.Logf("%s: %v", what, d)
 		}
 	}()
-	require.Eventually(w.t, ok, 30*time.Second, 2*time.Millisecond, what)
+	var next time.Time
+	require.Eventually(w.t, func() bool {
+		began := time.Now()
+		if began.Before(next) {
+			return false
+		}
+		// A look at a large state holds its lock, and would starve what it waits for.
+		defer func() { next = time.Now().Add(min(8*time.Since(began), 3*time.Second)) }()
+		return ok()
+	}, 30*time.Second, 2*time.Millisecond, what)
 }
 
 // synced waits until all hosts that run say that they are.
