@@ -24,10 +24,13 @@ func largeWorld(t *testing.T, nodes int, format int) (*world, []*Host) {
 	return w, w.startAll()
 }
 
+// beyond is how many elements swell adds beyond those that fit a message.
+const beyond = 40
+
 // swell adds elements to a set until it is larger than a message, and returns how many there are.
 func swell(t *testing.T, h *Host, id wire.ID, prefix string) int {
 	const size = 12 << 10
-	n := h.cfg.RepairLimit/size + 40
+	n := h.cfg.RepairLimit/size + beyond
 	for i := range n {
 		require.NoError(t, h.Mutate(t.Context(), id, add(fmt.Sprintf("%s%04d%s", prefix, i, strings.Repeat("x", size)))))
 	}
@@ -61,18 +64,19 @@ func TestALargeStateReachesANewReplica(t *testing.T) {
 			w.eventually("both replicas have it", func() bool { return holds(hosts[1], theBag) == n })
 
 			// The network loses all pieces but the first ones. Two replicas bring them, and may bring the same.
-			room := w.limit * repairRoom * 3 / 4
+			// What is left must not fit one message either, or it would come without pieces.
+			room := beyond * 3 / 4
 			w.mu.Lock()
 			w.refused = func(r request) bool {
 				if r.op != opTake {
 					return false
 				}
-				room -= len(r.body)
+				room-- // a piece has one element
 				return room < 0
 			}
 			w.mu.Unlock()
 			w.keep(0, 1, 2)
-			w.eventually("some of it is there", func() bool { return holds(hosts[2], theBag) > n/4 })
+			w.eventually("some of it is there", func() bool { return holds(hosts[2], theBag) > beyond/4 })
 			w.partition(2)
 			had := holds(hosts[2], theBag)
 			require.Less(t, had, n)
