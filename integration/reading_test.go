@@ -329,6 +329,8 @@ func TestALargeStateTravelsByDifference(t *testing.T) {
 // The first try fails, because the account changes between its two reads. The second reads a cut.
 func TestAReaderThatComesBackDoesNotStarve(t *testing.T) {
 	everywhere(t, func(t *testing.T, c *graintest.Cluster, at grains.Caller) {
+		_, err := bank.GetAccount(c, "a").Deposit(t.Context(), 1) // a first call may wait until the silo has heard of its client
+		require.NoError(t, err)
 		var stop atomic.Bool
 		var wg sync.WaitGroup
 		wg.Go(func() {
