@@ -46,12 +46,18 @@ test: ## before each commit: test the packages for applications, and the rules f
 	@if .ci/postgres >/dev/null; then more=test-postgres; else more=; echo "test-postgres is skipped."; fi; \
 	$(MAKE) --no-print-directory -j test-quick $$more
 
+# The examples of these packages start silos. With a test inside such a package, Go would compile and check the whole silo
+# once more. So those tests have the build tag "inside", and are named by their files, without the examples.
+INSIDE := grains grains/variable grains/dataflow txn
+inside = for package in $(INSIDE); do (cd $$package && $(1) $$($(GO) list -tags faults,inside -f '{{join .GoFiles " "}} {{join .TestGoFiles " "}}')) || exit 1; done
+
 # The rules are named by their files, because the other tests of their package need whole clusters.
 .PHONY: test-quick
 test-quick:
 	$(GO) test -vet=off -p $(AT_ONCE) $(QUICK)
 	$(GO) test -vet=off -count=1 integration/house_test.go integration/docs_test.go integration/makefile_test.go
 	$(GO) test -vet=off -tags= ./cluster/machine/faults
+	$(call inside,$(GO) test -vet=off)
 
 .PHONY: test-all
 test-all: test-rest ## run all tests that make test leaves out: engines, generator, samples, manual, whole clusters, WebAssembly
@@ -205,6 +211,8 @@ lint: ## check formatting, vet, staticcheck, browser builds of what applications
 	@fmt=$$(gofmt -l $$(git ls-files '*.go' | grep -v '^codegen/.*testdata/')) && if [ -n "$$fmt" ]; then echo "not formatted (run gofmt -w):"; echo "$$fmt"; exit 1; fi
 	$(GO) vet ./...
 	$(GO) tool staticcheck -tags faults ./...
+	$(call inside,$(GO) vet)
+	$(call inside,$(GO) tool staticcheck -tags faults)
 	@check=$$($(GO) tool -n staticcheck) && for module in cluster/grpcapi grains/state/postgres samples/deploy/validate integration/bench/peers integration/routers; do (cd $$module && $(GO) vet -tags faults,nomsgpack ./... && "$$check" -tags faults,nomsgpack ./...) || exit 1; done
 	GOOS=js GOARCH=wasm $(GO) build ./crdt/... ./grains ./grains/wire ./grains/variable ./grains/dataflow ./txn
 	GOOS=js GOARCH=wasm $(GO) vet $(PAGES)

@@ -299,12 +299,12 @@ type listed struct {
 	Imports    []string
 	Deps       []string
 
-	TestImports, XTestImports []string
+	TestGoFiles, TestImports, XTestImports []string
 }
 
 func list(t *testing.T, env ...string) map[string]listed {
 	t.Helper()
-	cmd := exec.Command("go", "list", "-e", "-deps=false", "-json=ImportPath,Name,GoFiles,Imports,Deps,TestImports,XTestImports", "../...")
+	cmd := exec.Command("go", "list", "-e", "-deps=false", "-json=ImportPath,Name,GoFiles,Imports,Deps,TestGoFiles,TestImports,XTestImports", "../...")
 	cmd.Env = append(os.Environ(), env...)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()

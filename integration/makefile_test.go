@@ -67,3 +67,19 @@ func TestEachPackageIsInMakeTestOrInMakeTestAll(t *testing.T) {
 }
 
 func (l listed) hasTests() bool { return len(l.TestImports)+len(l.XTestImports) > 0 }
+
+// Without its package in INSIDE, a test with the tag would never run. Without the tag it would cost minutes.
+func TestTestsInsideHaveTheirTag(t *testing.T) {
+	t.Parallel()
+	makefile, err := os.ReadFile("../Makefile")
+	require.NoError(t, err)
+	inside := strings.Fields(string(regexp.MustCompile(`(?m)^INSIDE := (.*)$`).FindSubmatch(makefile)[1]))
+	with := list(t, "GOFLAGS=-buildvcs=false -tags=inside")
+	for path, p := range list(t, "GOFLAGS=-buildvcs=false") {
+		if slices.Contains(inside, path) {
+			require.Empty(t, p.TestGoFiles, "begin these files of %s with //go:build inside", path)
+		} else {
+			require.Equal(t, p.TestGoFiles, with[path].TestGoFiles, "add %s to INSIDE in the Makefile", path)
+		}
+	}
+}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/crdt/flow"
-	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -100,7 +99,7 @@ func TestFeedsTellEachBirthAndDeathOnce(t *testing.T) {
 		follows(t, a, "test.title", all, text, same)
 		follows(t, a, "test.tags-by", all, codec, entry)
 		follows(t, a, "test.title-by", all, codec, entry)
-		count := variable.CounterElement
+		count := flow.CounterElements().Codec()
 		follows(t, a, "test.hits", all, count, func(_, e string) int64 { return parse(e) })
 		follows(t, a, "test.hits-by", all, flow.EntryCodec(decimal, count), func(key, e string) flow.Entry[int64, int64] {
 			return flow.Entry[int64, int64]{Key: parse(key), Value: parse(e)}
@@ -139,7 +138,7 @@ func TestCountersAreOneElement(t *testing.T) {
 	n := newNode(1)
 	feed := n.kinds["test.hits"].Variable().NewFeed()
 	require.Empty(t, slices.Collect(feed.Snapshot(100)))
-	m := flow.NewMaterialized(variable.CounterElement)
+	m := flow.NewMaterialized(flow.CounterElements().Codec())
 	for i, add := range []int64{5, -5, 7} {
 		require.NoError(t, hits.On(n.place()).Add(t.Context(), add))
 		batch, err := feed.Join("", n.made[i].delta)

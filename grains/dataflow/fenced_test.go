@@ -1,4 +1,4 @@
-package host_test
+package dataflow_test
 
 import (
 	"context"
@@ -12,7 +12,6 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
-	"github.com/martinelli-go/martinelli/grains/dataflow/host"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -36,7 +35,7 @@ func TestActionOnASiloThatHasLostItsKeyWritesNothing(t *testing.T) {
 				owner, _ := c.View().Owner(wire.NewID("pay", "ad"))
 				first := slices.IndexFunc([]int{0, 1, 2}, func(i int) bool { return c.Silo(i).Addr() == owner.Addr })
 				if name == "unfenced" {
-					host.Unfence(c.Silo(first))
+					setFault(c.Silo(first), "unfenced")
 				}
 				ctx := variable.WithLevel(t.Context(), variable.All)
 				require.NoError(t, shown.At(c, "ad").Add(ctx, 1))

@@ -1,4 +1,4 @@
-package host_test
+package dataflow_test
 
 import (
 	"context"
@@ -99,7 +99,7 @@ func TestViewsFollowTheirSideOfAPartition(t *testing.T) {
 				want := []string{"before", "late", "majority", "minority", "pin"}
 				for i, p := range []variable.Place{c.Silo(0), c.Silo(1), c.Silo(2), c} {
 					require.True(t, shows(t, p, want...), "place %d", i)
-					require.True(t, soon(func() bool { return !host.IsLocal(t, p, "board") }), "place %d returns to the operator", i)
+					require.True(t, soon(func() bool { return !isLocal(t, p, "board") }), "place %d returns to the operator", i)
 				}
 				require.NoError(t, notes.At(c, "a").Remove(ctx, "before"))
 				require.True(t, shows(t, c.Silo(alone), want[1:]...))
@@ -124,7 +124,7 @@ func TestViewStandsStillWithoutLocalComputation(t *testing.T) {
 		if c.Silo(0).Addr() == owner.Addr {
 			alone = 1
 		}
-		host.NeverLocal(c.Silo(alone))
+		setFault(c.Silo(alone), "neverLocal")
 		require.False(t, cutAndWrite(t, c, alone))
 	})
 }
@@ -154,11 +154,11 @@ func TestSiloThatIsCutOffWithItsOperatorKeepsItsWrites(t *testing.T) {
 		require.NoError(t, pinned.On(c.Silo((alone+1)%3)).Add(ctx, "majority"))
 		born("minority")
 		time.Sleep(15 * time.Second)
-		require.True(t, host.IsLocal(t, s, "pinned"))
+		require.True(t, isLocal(t, s, "pinned"))
 		c.Heal()
 		c.Settle()
 		born("majority")
-		require.True(t, soon(func() bool { return !host.IsLocal(t, s, "pinned") }))
+		require.True(t, soon(func() bool { return !isLocal(t, s, "pinned") }))
 		require.NoError(t, pinned.On(c).Add(ctx, "after"))
 		born("after")
 	})
