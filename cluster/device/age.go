@@ -46,24 +46,31 @@ func (l *link) mayRenew(e *entry) bool {
 	return true
 }
 
-// prepareOld lets changes do without what the ledger may have forgotten. After a long absence that goes for all of this store:
-// an opening that was born while the clock was ahead looks young, but its changes may have observed those of a forgotten one.
-func (m *Machine) prepareOld(longAway bool) {
+// outdated says whether the ledger may have forgotten a change of this store, or what it has observed. That goes for all changes
+// from before a long absence: an opening that was born while the clock was ahead looks young.
+func (m *Machine) outdated(e *entry) bool { return m.silo.old(e) || e.own && e.place <= m.meta.away }
+
+// prepareOld lets changes do without what the ledger may have forgotten.
+func (m *Machine) prepareOld() {
 	if m.opening.Born < m.silo.awake-oldTime {
 		m.reopen(false)
 	}
 	for _, v := range m.variables {
-		if slices.ContainsFunc(v.log, func(e *entry) bool { return longAway && e.own || m.silo.old(e) }) {
+		if slices.ContainsFunc(v.log, m.outdated) {
 			m.silo.renewing = true
 			return
 		}
+	}
+	if m.meta.away != 0 { // places are given again after a restart
+		m.meta.away = 0
+		m.storeMeta()
 	}
 }
 
 // prepareNew does that for a change that is made in a session. It may have observed an old one that is answered, and still shown
 // under its old name.
 func (m *Machine) prepareNew(v *variable) {
-	if l := m.silo; l != nil && v != nil && len(v.log) > 0 && v.log[0].done && l.old(v.log[0]) {
+	if l := m.silo; l != nil && v != nil && len(v.log) > 0 && v.log[0].done && m.outdated(v.log[0]) {
 		l.renewing = true
 	}
 }

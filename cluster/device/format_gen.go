@@ -917,6 +917,7 @@ func putMeta(b []byte, v *meta) []byte {
 	b = wire.AppendUint(b, 19, uint64(v.cut))
 	b = wire.AppendString(b, 20, string(v.grouped))
 	b = wire.AppendUint(b, 21, uint64(v.reach))
+	b = wire.AppendUint(b, 22, uint64(v.away))
 	return b
 }
 
@@ -1040,6 +1041,12 @@ func takeMeta(b []byte, v *meta) (err error) {
 				return bad
 			}
 			v.reach = uint64(raw)
+		case 22:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.away = uint64(raw)
 		}
 	}
 	return err

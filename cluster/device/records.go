@@ -74,6 +74,7 @@ type meta struct {
 	cut       uint64 `pb:"19"` // of the bases; see cut.go
 	reach     uint64 `pb:"21"` // see Cut.Reach
 	grouped   Kinds  `pb:"20"`
+	away      uint64 `pb:"22"` // the last place when a long absence ended
 }
 
 // storedBase is which records a base has.

@@ -85,7 +85,9 @@ func (m *Machine) Connect(w Welcome) error {
 	if err != nil {
 		return err
 	}
-	longAway := m.meta.contact != 0 && m.meta.contact < w.Now-oldTime
+	if m.meta.contact != 0 && m.meta.contact < w.Now-oldTime {
+		m.meta.away = m.last
+	}
 	m.discardOthers(w.Principal)
 	m.Discard(func(l *Leftover) bool { return w.Now-l.Since > int64(m.config.Keep) })
 	m.meta.cluster, m.meta.principal, m.meta.maxMessage = w.Cluster, w.Principal, w.MaxMessage
@@ -97,7 +99,7 @@ func (m *Machine) Connect(w Welcome) error {
 		timing: timing{asked: now}, era: era, can: past.Can, ageing: ageing{horizons: map[uint64]int64{}},
 	}, true
 	m.requeue()
-	m.prepareOld(longAway)
+	m.prepareOld()
 	for _, v := range m.sorted() {
 		for _, e := range v.log {
 			e.exposed = true // a copy of the store may have been online meanwhile
