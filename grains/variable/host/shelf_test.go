@@ -52,11 +52,12 @@ func TestShelf(t *testing.T) {
 }
 
 func TestAShelfIsSmall(t *testing.T) {
-	heap := func() uint64 {
+	heap := func() int64 {
 		runtime.GC()
+		runtime.GC() // pools keep what other tests have left for one collection more
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)
-		return m.HeapAlloc
+		return int64(m.HeapAlloc)
 	}
 	const n = 100_000
 	before := heap()
@@ -66,5 +67,5 @@ func TestAShelfIsSmall(t *testing.T) {
 	}
 	each := (heap() - before) / n
 	runtime.KeepAlive(s)
-	require.Less(t, each, uint64(60), "bytes for 40 of names and values")
+	require.Less(t, each, int64(60), "bytes for 40 of names and values")
 }
