@@ -103,7 +103,7 @@ func (h *Host) serve(ctx context.Context, c session.Conn, a arrival) (_ *Guest, 
 		session.Refuse(ctx, c, errUnavailable)
 		return nil, errUnavailable
 	}
-	if err := session.Admit(ctx, c, welcome); err != nil {
+	if err := s.Admit(ctx, c, welcome); err != nil {
 		h.remove(g, nil)
 		return nil, err
 	}

@@ -53,6 +53,7 @@ type Session struct {
 	handling       atomic.Bool // the reader is busy with a frame, so silence is not the other side's fault
 
 	mu       sync.Mutex
+	welcomed bool // by Admit
 	started  bool
 	ended    bool
 	handlers map[Service]func(context.Context, []byte) ([]byte, error)
@@ -103,17 +104,26 @@ func (s *Session) HandleNotify(service Service, h func(b []byte) error) {
 	s.notified[service] = s.meterNotifications(service, h)
 }
 
+// Admit welcomes the other side. That side is told why the session ends, also if it does so before Start.
+func (s *Session) Admit(ctx context.Context, c Conn, w Welcome) error {
+	s.mu.Lock()
+	s.welcomed = true
+	s.mu.Unlock()
+	return Admit(ctx, c, w)
+}
+
 // Start begins to read and to write. What was queued before goes out now.
 func (s *Session) Start() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.started || s.ended {
+	if s.started || s.ended && !s.welcomed {
 		return
 	}
 	s.started = true
-	s.pulse.timer = time.AfterFunc(s.config.Silence/beats, s.beat)
-	s.wake()
-	go s.read()
+	if s.wake(); !s.ended {
+		s.pulse.timer = time.AfterFunc(s.config.Silence/beats, s.beat)
+		go s.read()
+	}
 }
 
 // Context ends with the session. context.Cause says why.
@@ -161,7 +171,7 @@ func (s *Session) end(why error, last *message) {
 	if s.started {
 		s.pulse.timer.Stop()
 	}
-	parting := s.started && last != nil
+	parting := (s.started || s.welcomed) && last != nil
 	if parting {
 		s.pulse.timer = time.AfterFunc(partingTime, s.hangUp)
 		s.wake()

@@ -369,3 +369,22 @@ func FuzzMemoryOfFrames(f *testing.F) {
 		}},
 	})
 }
+
+func TestASessionThatEndsRightAfterItsWelcomeSaysWhy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, far := Pipe()
+		why := &Refused{Reason: Full, Detail: "no seat"}
+		go func() {
+			s := New(far, Config{})
+			_ = s.Admit(t.Context(), far, Welcome{Cluster: "c", MaxMessage: 1 << 20}) // or the read fails
+			s.Close(why)
+			s.Start()
+		}()
+		_, err := near.Read(t.Context())
+		require.NoError(t, err)
+		s := New(near, Config{})
+		s.Start()
+		<-s.Context().Done()
+		require.ErrorContains(t, context.Cause(s.Context()), why.Detail)
+	})
+}
