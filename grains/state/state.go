@@ -34,6 +34,9 @@ type Provider interface {
 	// owner with a smaller token fails from then on, even if it has begun before. If the provider knows of an owner
 	// with a greater token, Load fails with ErrFenced. An owner first loads all fields that its build knows.
 	// The versions may be others than those that Save has returned.
+	//
+	// A Save of these fields that has failed before must have no effect afterwards, whatever its token. Its request may still be
+	// on its way, and would bring back a value that the grain has cleared. statetest.RunLate tests that.
 	Load(ctx context.Context, by Owner, fields []Field) ([]Record, error)
 	// Save replaces the record of a field, and returns its new version. It returns when the record is as durable as
 	// the provider promises. A Record without a Value removes what is there; the version is then "".

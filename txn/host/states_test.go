@@ -175,3 +175,25 @@ func TestAClearedStateIsDeletedOnceAllSilosCan(t *testing.T) {
 		require.Equal(t, format < commit.DeleteFormat, stored)
 	}
 }
+
+func TestSavesThatArriveLate(t *testing.T) {
+	t.Parallel()
+	var delay statetest.Delay
+	f := newFollower()
+	s := f.states(t, commit.DeleteFormat)
+	s.Blocks.Leader.Local = func(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
+		arrives, arrived := make(chan struct{}), make(chan struct{})
+		defer close(arrived)
+		if r.Op == link.OpPropose && delay.Holds(func() { close(arrives); <-arrived }) {
+			s.saves.mu.Lock()
+			s.saves.senders-- // later batches overtake this one, as they do when they are full
+			s.saves.mu.Unlock()
+			<-arrives
+			s.saves.mu.Lock()
+			s.saves.senders++
+			s.saves.mu.Unlock()
+		}
+		return f.do(ctx, r)
+	}
+	statetest.RunLate(t, s, &delay)
+}

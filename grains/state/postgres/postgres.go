@@ -62,7 +62,7 @@ FROM to_regclass('martinelli_state') t, to_regclass('martinelli_version') s`
 INSERT INTO martinelli_state AS s (kind, key, field, token) VALUES ($1, $2, $3, $4::numeric)
 ON CONFLICT (kind, key, field) DO UPDATE SET token = excluded.token WHERE s.token < excluded.token`
 	read = `
-SELECT token > $4::numeric, version, value FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3`
+SELECT floor(token) > $4::numeric, (token % 1 * 1e18)::bigint, version, value FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3`
 	save = `
 UPDATE martinelli_state SET token = $4::numeric, value = $6, version = CASE WHEN $6::bytea IS NULL THEN 0 ELSE nextval('martinelli_version') END
 WHERE kind = $1 AND key = $2 AND field = $3 AND token <= $4::numeric AND version = $5
@@ -101,7 +101,7 @@ func New(ctx context.Context, pool *pgxpool.Pool) (state.Provider, error) {
 	case !*usable:
 		return nil, fmt.Errorf("postgres: the role %s may not use martinelli_state and martinelli_version. As their owner, run: %s", role, grant)
 	}
-	return provider{pool, new(atomic.Bool)}, nil
+	return provider{pool, new(atomic.Bool), new(atomic.Int64)}, nil
 }
 
 // create makes what is missing in the first schema of the search path. A table in a later one may be another cluster's. If
@@ -124,6 +124,19 @@ func create(ctx context.Context, tx pgx.Tx) error {
 type provider struct {
 	pool   *pgxpool.Pool
 	strict *atomic.Bool // the database's default isolation has failed a transaction
+	// epoch grows with each save that fails, because that may still arrive. It is the fraction of the tokens in the table. So the
+	// next load fences such a save as it would an earlier owner.
+	epoch *atomic.Int64
+}
+
+// token is an owner's token in an epoch.
+func token(owner uint64, epoch int64) string { return fmt.Sprintf("%d.%018d", owner, epoch) }
+
+// reach raises the epoch to that of a row. Several silos use one token for the records that they share.
+func (p provider) reach(epoch int64) {
+	for now := p.epoch.Load(); now < epoch; now = p.epoch.Load() {
+		p.epoch.CompareAndSwap(now, epoch)
+	}
 }
 
 // transact runs statements as one transaction, in one round trip. The tokens order the owners of a row, so an isolation
@@ -169,19 +182,19 @@ func scan(found *bool, into ...any) func(pgx.Row) error {
 
 // stored is what the statement read returns.
 type stored struct {
-	found, fenced bool
-	version       int64
-	value         []byte
+	found, fenced  bool
+	epoch, version int64
+	value          []byte
 }
 
 func (s *stored) read(b *pgx.Batch, at []any) {
-	b.Queue(read, at...).QueryRow(scan(&s.found, &s.fenced, &s.version, &s.value))
+	b.Queue(read, at...).QueryRow(scan(&s.found, &s.fenced, &s.epoch, &s.version, &s.value))
 }
 
 // at is where a field is, and whose it is.
-func (p provider) at(ctx context.Context, by state.Owner, f state.Field) ([]any, error) {
+func (p provider) at(ctx context.Context, by state.Owner, f state.Field, epoch int64) ([]any, error) {
 	kind, key, err := p.place(ctx, []byte(by.Grain.Kind()), []byte(by.Grain.Key()), int64(f.Number))
-	return []any{kind, key, int64(f.Number), strconv.FormatUint(by.Token, 10)}, err
+	return []any{kind, key, int64(f.Number), token(by.Token, epoch)}, err
 }
 
 // Load implements state.Provider.
@@ -189,9 +202,10 @@ func (p provider) Load(ctx context.Context, by state.Owner, fields []state.Field
 	if len(fields) == 0 {
 		return nil, nil
 	}
+	epoch := p.epoch.Load()
 	places, rows := make([][]any, len(fields)), make([]stored, len(fields))
 	for i, f := range fields {
-		if places[i], err = p.at(ctx, by, f); err != nil {
+		if places[i], err = p.at(ctx, by, f, epoch); err != nil {
 			return nil, err
 		}
 	}
@@ -228,7 +242,8 @@ func (p provider) Save(ctx context.Context, by state.Owner, f state.Field, r sta
 			return "", state.ErrChanged
 		}
 	}
-	at, err := p.at(ctx, by, f)
+	epoch := p.epoch.Load()
+	at, err := p.at(ctx, by, f, epoch)
 	if err != nil {
 		return "", err
 	}
@@ -237,6 +252,7 @@ func (p provider) Save(ctx context.Context, by state.Owner, f state.Field, r sta
 	err = p.transact(ctx, func(b *pgx.Batch) { b.Queue(save, append(at, known, r.Value)...).QueryRow(scan(&saved, &version)) })
 	switch {
 	case err != nil:
+		p.epoch.Add(1)
 		return "", err
 	case saved && r.Value == nil:
 		return "", nil
@@ -255,6 +271,9 @@ func (p provider) Save(ctx context.Context, by state.Owner, f state.Field, r sta
 		return p.Save(ctx, by, f, r)
 	case row.fenced:
 		return "", state.ErrFenced
+	case row.version == known && row.epoch > epoch:
+		p.reach(row.epoch)
+		return p.Save(ctx, by, f, r)
 	}
 	return "", state.ErrChanged
 }
