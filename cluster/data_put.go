@@ -15,6 +15,9 @@ import (
 // Absent is the [Record.Tag] of a state that is not stored.
 const Absent = records.Absent
 
+// Doubted is the [Record.Tag] for a record that an earlier [Data.Import] may have stored. It is only compared with its state.
+const Doubted = records.Doubted
+
 // ErrChanged says that a state is no longer the one that was read. Nothing was changed.
 var ErrChanged = errors.New("the state has changed since it was read")
 
@@ -31,8 +34,8 @@ const (
 	Unchanged = records.Unchanged
 	// Kept: the state has another value than the tag names, and keeps it.
 	Kept = records.Kept
-	// InDoubt: a silo failed while it had the record, and the state does not have its value now. The record was not stored, or
-	// the application has changed or cleared the state since.
+	// InDoubt: the answer for the record was lost, and the state was not seen with its value. The record was not stored, or
+	// the application may have changed or cleared the state since.
 	InDoubt PutOutcome = "in doubt"
 )
 
@@ -95,8 +98,8 @@ func (e *RecordError) Unwrap() error { return e.Err }
 // state: it is Unchanged or [InDoubt]. Import goes on with the others. Unless something else fails, the error is then a
 // grains.ErrUnknown that names the first record in doubt.
 //
-// The results are in the order of the records. After an error, the records without an Outcome may be stored or not. A
-// [*RecordError] names the first one that was refused.
+// The results are in the order of the records. After an error, the records without an Outcome were not stored. A
+// [*RecordError] names the first one that was refused. To go on later, give those in doubt the tag [Doubted].
 func (d *Data) Import(ctx context.Context, all []Record, o PutOptions) ([]PutResult, error) {
 	return d.putAll(ctx, o.rule(false), all)
 }
@@ -124,6 +127,11 @@ func (d *Data) putAll(ctx context.Context, rule records.Rule, all []Record) ([]P
 			batch, bytes, seen[[3]string{r.Kind, r.Key, r.State}] = append(batch, from), bytes+len(r.Value)+len(r.Key), true
 		}
 		if err := d.putBatch(ctx, rule, named, batch, results); err != nil {
+			for _, i := range batch {
+				if results[i].Outcome == "" && named[i].Tag == Doubted && all[i].Tag != Doubted {
+					results[i].Outcome = InDoubt
+				}
+			}
 			return results, err
 		}
 	}
@@ -148,6 +156,9 @@ func (d *Data) putBatch(ctx context.Context, rule records.Rule, all []Record, ba
 			}
 			reply, err := d.ask(ctx, "put", all[indexes[0]].Kind, addr, records.Request{Put: order})
 			if err == nil && len(reply.Puts) != len(indexes) {
+				for _, i := range indexes {
+					all[i].Tag = Doubted
+				}
 				err = fmt.Errorf("cluster: put: a silo has answered for %d of %d records", len(reply.Puts), len(indexes))
 			}
 			if err != nil {

@@ -28,12 +28,14 @@ file first, and names the line of an error. Then it stores each txn.State and gr
   stored with any other value          it is kept. --overwrite replaces it
 
 If a silo fails, the lines that it had are not stored again. Those whose values are not there are named as in doubt.
-The exit code is 1 if a state was kept or is in doubt. After an interruption, give --from-line as the command says.
+The exit code is 1 if a state was kept or is in doubt.
+After an interruption, run the command again. FILE.progress tells it which lines it must not store again.
 CSV may have commas, semicolons or tabs, a title above the header, and columns in any order.
 `
 
 type importOptions struct {
 	kind, encoding    string
+	progressFile      string
 	spelling          files.Spelling
 	fromLine          int
 	check, skipOthers bool
@@ -48,6 +50,7 @@ func importFlags(f *flag.FlagSet, o *dataOptions) {
 	f.BoolVar(&o.check, "check", false, "only check the file")
 	f.BoolVar(&o.skipOthers, "skip-others", false, "leave out events, reminders, durable calls, variables and runs, which cannot be imported")
 	f.IntVar(&o.fromLine, "from-line", 1, "leave out the lines before this `number`")
+	f.StringVar(&o.progressFile, "progress", "", "the `file` that notes which lines were sent, until the import is done (default FILE.progress)")
 	f.StringVar(&o.encoding, "encoding", "", "the `name` of the file's encoding, if that is neither UTF-8 nor UTF-16: windows-1252")
 	f.Func("dates", "the `order` in a date such as 01/02/2026: dmy or mdy", func(order string) error {
 		if o.spelling.Dates = order; order != "dmy" && order != "mdy" {
@@ -77,7 +80,7 @@ type imported struct {
 	Unchanged int   `json:"unchanged"`
 	Kept      int   `json:"kept"`
 	KeptLines []int `json:"kept_lines,omitempty"` // the first ones
-	// InDoubt are all lines that a failed silo may have stored, and whose values are not there.
+	// InDoubt are all lines that a failed silo or an earlier run may have stored, and whose values are not there.
 	InDoubt []int `json:"lines_in_doubt,omitempty"`
 	// FromLine is where to go on; 0 if the file is done.
 	FromLine int `json:"from_line,omitempty"`
@@ -87,14 +90,17 @@ const (
 	keptLinesShown = 10
 	// importRows and importBytes bound what is stored between two reports of progress.
 	importRows, importBytes = 1024, 16 << 20
+	// importGrace is how long an interrupted import waits for the answers that are due.
+	importGrace = 5 * time.Second
 )
 
 // importing is one import.
 type importing struct {
 	*dataRun
-	to   *cluster.Data
-	file *os.File
-	done imported
+	to       *cluster.Data
+	file     *os.File
+	done     imported
+	progress *importProgress
 }
 
 func importFile(ctx context.Context, r *dataRun) (err error) {
@@ -119,10 +125,18 @@ func importFile(ctx context.Context, r *dataRun) (err error) {
 	if err := in.checkAll(ctx); err != nil {
 		return fmt.Errorf("%s: %w. Nothing was stored", r.words[0], err)
 	}
-	if !r.check {
-		err = in.storeAll(ctx)
+	if r.check {
+		return in.report()
 	}
-	return errors.Join(in.report(), in.explain(err))
+	path := cmp.Or(in.progressFile, r.words[0]+".progress")
+	if in.progress, err = openProgress(path); err != nil {
+		return fmt.Errorf("%w. Name another file with --progress. Nothing was stored", err)
+	}
+	if len(in.progress.earlier) > 0 {
+		fmt.Fprintf(in.stderr, "siloctl: an earlier run has not finished. The lines that %s names are only compared\n", path)
+	}
+	err = in.storeAll(ctx)
+	return errors.Join(in.report(), in.explain(err), in.progress.close(err == nil))
 }
 
 func (in *importing) report() (err error) {
@@ -140,9 +154,9 @@ func (in *importing) report() (err error) {
 func (in *importing) explain(err error) error {
 	switch d := in.done; {
 	case err != nil:
-		return fmt.Errorf("%s: %w. Go on with --from-line %d", in.words[0], err, d.FromLine)
+		return fmt.Errorf("%s: %w. Run the command again to go on, and keep %s until then", in.words[0], err, in.progress.file.Name())
 	case len(d.InDoubt) > 0:
-		return fmt.Errorf("a silo has failed, and %d lines are in doubt. All others are done. Look at those states, and import only the lines that are still needed", len(d.InDoubt))
+		return fmt.Errorf("answers were lost, and %d lines are in doubt. All others are done. Look at those states, and import only the lines that are still needed", len(d.InDoubt))
 	case d.Kept > 0:
 		return fmt.Errorf("%d states were kept as they are. Export them again, or give the flag that their lines name", d.Kept)
 	}
@@ -150,12 +164,14 @@ func (in *importing) explain(err error) error {
 }
 
 // noteKept names one of the first states that are kept.
-func (in *importing) noteKept(row files.Row, result cluster.PutResult) {
+func (in *importing) noteKept(row files.Row, result cluster.PutResult, earlier lineStage) {
 	if len(in.done.KeptLines) == keptLinesShown {
 		return
 	}
 	why := "has another value than the line's tag names; --overwrite replaces it"
-	if result.Tag == cluster.Absent {
+	if earlier == lineDone {
+		why = "has changed since an earlier run has stored the line"
+	} else if result.Tag == cluster.Absent {
 		why = "is not stored, although the line has a tag; --create makes it"
 	}
 	in.done.KeptLines = append(in.done.KeptLines, row.Line)
@@ -281,12 +297,45 @@ func (in *importing) storeAll(ctx context.Context) error {
 	return err
 }
 
-func (in *importing) store(ctx context.Context, rows []files.Row) error {
-	all := make([]cluster.Record, len(rows))
+// send imports the rows that no earlier run has sent, and compares the others. It returns how far those runs had come with each.
+func (in *importing) send(ctx context.Context, rows []files.Row) ([]cluster.PutResult, []lineStage, error) {
+	all, lines, earlier := make([]cluster.Record, len(rows)), make([]lineID, len(rows)), make([]lineStage, len(rows))
 	for i, row := range rows {
-		all[i] = row.Record
+		checked, err := in.to.Check(row.Record) // it gives kind and state their full names
+		if err != nil {
+			return nil, nil, &files.LineError{Line: row.Line, Err: err}
+		}
+		all[i], lines[i] = row.Record, lineOf(checked.Record)
+		if earlier[i] = in.progress.earlier[lines[i]]; earlier[i] == lineOpen {
+			in.progress.note(lines[i], lineSent)
+		} else {
+			all[i].Tag = cluster.Doubted
+		}
 	}
-	results, err := in.to.Import(ctx, all, in.rule)
+	if err := in.progress.sync(); err != nil {
+		return nil, nil, err
+	}
+	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(importGrace, cancel) })()
+	results, err := in.to.Import(sending, all, in.rule)
+	for i, result := range results {
+		switch result.Outcome {
+		case "", cluster.Kept:
+			in.progress.note(lines[i], earlier[i])
+		case cluster.InDoubt:
+			if earlier[i] == lineDone {
+				results[i].Outcome = cluster.Kept
+			}
+		default:
+			in.progress.note(lines[i], lineDone)
+		}
+	}
+	return results, earlier, cmp.Or(in.progress.sync(), err)
+}
+
+func (in *importing) store(ctx context.Context, rows []files.Row) error {
+	results, earlier, err := in.send(ctx, rows)
 	d, whole := &in.done, true
 	counts := map[cluster.PutOutcome]*int{cluster.Created: &d.Created, cluster.Replaced: &d.Replaced, cluster.Unchanged: &d.Unchanged, cluster.Kept: &d.Kept}
 	for i, result := range results {
@@ -298,7 +347,7 @@ func (in *importing) store(ctx context.Context, rows []files.Row) error {
 			*count++
 		}
 		if result.Outcome == cluster.Kept {
-			in.noteKept(rows[i], result)
+			in.noteKept(rows[i], result, earlier[i])
 		}
 		if result.Outcome == cluster.InDoubt {
 			d.InDoubt = append(d.InDoubt, rows[i].Line)
@@ -311,6 +360,6 @@ func (in *importing) store(ctx context.Context, rows []files.Row) error {
 	if wrong, ok := errors.AsType[*cluster.RecordError](err); ok {
 		return &files.LineError{Line: rows[wrong.Index].Line, Err: wrong.Err}
 	}
-	in.tell("%d of %d states are done; after an interruption give --from-line %d", d.Created+d.Replaced+d.Unchanged+d.Kept, d.States, d.FromLine)
+	in.tell("%d of %d states are done", d.Created+d.Replaced+d.Unchanged+d.Kept, d.States)
 	return err
 }

@@ -1,0 +1,67 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/integration/bank"
+)
+
+func TestAnImportThatHasStoppedStoresNoLineTwice(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, siloctl := bankWith(t)
+		sheet, rest := filepath.Join(t.TempDir(), "accounts.csv"), ""
+		for i := range 300 { // more than one request
+			rest += fmt.Sprintf("a%d,1\n", i)
+		}
+		command := []string{"import", sheet, "--kind", "Account", "--overwrite"}
+		require.NoError(t, os.WriteFile(sheet, []byte("key,value\n"+strings.Repeat("k", 40_000)+",1\n"+rest), 0o600))
+		require.Regexp(t, `(?s)255 created.*line 2: .*Run the command again`, siloctl(exitUnhealthy, command...))
+		_, err := bank.GetAccount(s, "a0").Deposit(t.Context(), 5)
+		require.NoError(t, err)
+
+		require.NoError(t, os.WriteFile(sheet, []byte("key,value\n"+rest+"mended,1\n"), 0o600))
+		said := siloctl(exitUnhealthy, append(command, "--from-line", "2")...)
+		requireBalance(t, s, "a0", 6)
+		require.Regexp(t, `(?s)line 2 is kept.*an earlier run.*46 created, 0 replaced, 254 unchanged, 1 kept`, said)
+		require.NoFileExists(t, sheet+".progress")
+		require.Contains(t, siloctl(exitUnhealthy, append(command, "--progress", sheet)...), "is not the progress of an import")
+	})
+}
+
+func TestAnImportThatWasKilledStoresNoLineTwice(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		network := silo.NewNetwork()
+		s, siloctl := bankOn(t, network)
+		sheet := filepath.Join(t.TempDir(), "accounts.csv")
+		require.NoError(t, os.WriteFile(sheet, []byte("key,value\nada,1\nbob,2\n"), 0o600))
+		var left atomic.Value // what a kill during the last request leaves
+		network.Messages.Tamper(func(from, _ string, service actor.Service) (bool, time.Duration) {
+			if from == "operator:1" && service == link.ServiceRecords {
+				progress, _ := os.ReadFile(sheet + ".progress")
+				left.Store(progress)
+			}
+			return false, 0
+		})
+		command := []string{"import", sheet, "--kind", "Account", "--overwrite"}
+		siloctl(exitHealthy, command...)
+		require.NoError(t, os.WriteFile(sheet+".progress", append(left.Load().([]byte), "torn"...), 0o600))
+		_, err := bank.GetAccount(s, "ada").Deposit(t.Context(), 5)
+		require.NoError(t, err)
+		require.Regexp(t, `(?s)line 2 is in doubt.*0 replaced, 1 unchanged`, siloctl(exitUnhealthy, command...))
+		requireBalance(t, s, "ada", 6)
+	})
+}
