@@ -56,6 +56,15 @@ type Lister interface {
 	List(ctx context.Context, kind string) iter.Seq2[Entry, error]
 }
 
+// Fencer is a [Lister] that can fence by slots, so that it needs no record of a field without a value: see [Owner.Forget].
+// A provider that wraps one should pass Fence on. Otherwise such records stay.
+type Fencer interface {
+	Lister
+	// Fence takes slots of a kind from the owners with smaller tokens that have loaded there. They can then save no field that
+	// a later List leaves out. Tokens are by slot.
+	Fence(ctx context.Context, kind string, tokens map[int]uint64) error
+}
+
 // Pinger is a [Provider] that can tell whether its storage works. Each silo asks it every five seconds. One silo also
 // saves a record of the kind "martinelli.stamps" every fifteen, to notice a storage that was restored from an older backup.
 type Pinger interface {
@@ -80,6 +89,9 @@ type Owner struct {
 	Token uint64
 	// Silos is how many the cluster has. A provider may keep states for a cluster of one.
 	Silos int
+	// Forget lets a [Fencer] remove the records of fields without a value. It is false while a silo runs a release that needs
+	// those for its fencing, and for all other providers.
+	Forget bool
 }
 
 // Field is one field of a grain.

@@ -66,8 +66,8 @@ func (m *Move) note() {
 	}
 }
 
-func loadAt(ctx context.Context, at string, p state.Provider, by state.Owner, fields []state.Field) ([]state.Record, error) {
-	all, err := p.Load(ctx, by, fields)
+func (m *Move) loadAt(ctx context.Context, at string, p state.Provider, by state.Owner, fields []state.Field) ([]state.Record, error) {
+	all, err := p.Load(ctx, m.p.ownerAt(p, by), fields)
 	if err == nil && len(all) != len(fields) {
 		err = fmt.Errorf("the provider returned %d records of %d fields", len(all), len(fields))
 	}
@@ -83,17 +83,17 @@ func loadAt(ctx context.Context, at string, p state.Provider, by state.Owner, fi
 // Load implements state.Provider.
 func (m *Move) Load(ctx context.Context, by state.Owner, fields []state.Field) ([]state.Record, error) {
 	if m.done.Load() {
-		return loadAt(ctx, atNew, m.to, by, fields)
+		return m.loadAt(ctx, atNew, m.to, by, fields)
 	}
 	begun, err := m.hasBegun(ctx)
 	if err != nil {
 		return nil, err
 	}
-	old, err := loadAt(ctx, atOld, m.from, by, fields)
+	old, err := m.loadAt(ctx, atOld, m.from, by, fields)
 	if err != nil || !begun {
 		return old, err
 	}
-	all, err := loadAt(ctx, atNew, m.to, by, fields)
+	all, err := m.loadAt(ctx, atNew, m.to, by, fields)
 	for i := 0; i < len(fields) && err == nil; i++ {
 		if old[i].Version != "" {
 			all[i], err = m.carry(ctx, by, fields[i], old[i], all[i].Version)
@@ -109,9 +109,9 @@ func (m *Move) carry(ctx context.Context, by state.Owner, f state.Field, old sta
 	if err := host.Standing().Resume(host.Now(), view.Grant{Kind: m.kind, Slot: by.Slot, Token: by.Token}); err != nil {
 		return state.Record{}, err
 	}
-	version, err := m.to.Save(ctx, by, f, state.Record{Version: strings.TrimPrefix(over, atNew), Value: old.Value})
+	version, err := m.to.Save(ctx, m.p.ownerAt(m.to, by), f, state.Record{Version: strings.TrimPrefix(over, atNew), Value: old.Value})
 	if err == nil {
-		_, err = m.from.Save(ctx, by, f, state.Record{Version: old.Version[len(atOld):]})
+		_, err = m.from.Save(ctx, m.p.ownerAt(m.from, by), f, state.Record{Version: old.Version[len(atOld):]})
 	}
 	if err != nil {
 		return state.Record{}, fmt.Errorf("moving state %s to the new provider: %w", f.Name, err)
@@ -147,7 +147,7 @@ func (m *Move) Save(ctx context.Context, by state.Owner, f state.Field, r state.
 	if at == atOld {
 		p = m.from
 	}
-	version, err := p.Save(ctx, by, f, r)
+	version, err := p.Save(ctx, m.p.ownerAt(p, by), f, r)
 	return tagged(at, version), err
 }
 

@@ -115,12 +115,19 @@ func (p *Providers) resolve(ctx context.Context, kind string, r *resolution) (st
 	return at, nil
 }
 
+// ownerAt returns an owner as one provider gets it. A backfill must fence what a provider has forgotten, and so cannot list.
+func (p *Providers) ownerAt(at state.Provider, by state.Owner) state.Owner {
+	_, fences := at.(state.Fencer)
+	by.Forget = fences && p.Blocks.Deletes()
+	return by
+}
+
 // Load implements state.Provider.
 func (p *Providers) Load(ctx context.Context, by state.Owner, fields []state.Field) (all []state.Record, err error) {
 	r := p.resolutionOf(by.Grain.Kind())
 	at, err := p.resolve(ctx, by.Grain.Kind(), r)
 	if err == nil {
-		all, err = at.Load(ctx, by, fields)
+		all, err = at.Load(ctx, p.ownerAt(at, by), fields)
 	}
 	p.note(r, at, by, err)
 	return all, err
@@ -131,7 +138,7 @@ func (p *Providers) Save(ctx context.Context, by state.Owner, f state.Field, rec
 	r := p.resolutionOf(by.Grain.Kind())
 	at, err := p.resolve(ctx, by.Grain.Kind(), r)
 	if err == nil {
-		version, err = at.Save(ctx, by, f, record)
+		version, err = at.Save(ctx, p.ownerAt(at, by), f, record)
 	}
 	p.note(r, at, by, err)
 	return version, err

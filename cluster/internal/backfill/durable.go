@@ -43,6 +43,11 @@ func (d *durable) prepare(ctx context.Context, of share) error {
 	if inLedger(d.at) {
 		return d.States.Fence(ctx, d.kind, of.tokens)
 	}
+	if f, ok := d.at.(state.Fencer); ok {
+		if err := f.Fence(ctx, d.kind, of.tokens); err != nil {
+			return err
+		}
+	}
 	return d.States.CatchUp(ctx) // for the slots that grains have chosen
 }
 

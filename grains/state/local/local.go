@@ -289,7 +289,19 @@ func (s *Store) Save(_ context.Context, by state.Owner, f state.Field, r state.R
 	if err != nil {
 		return "", err
 	}
+	if r.Value == nil {
+		s.forget(field{by.Grain, f.Number}, made)
+	}
 	return made.version, nil
+}
+
+// forget takes the name of a field out of memory, if a save that is on the disk is still its last.
+func (s *Store) forget(name field, written saved) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if last := s.recent[name]; last != nil && *last == written {
+		delete(s.recent, name)
+	}
 }
 
 // enter checks a save, and adds it to the group that is written next.

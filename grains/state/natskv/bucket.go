@@ -24,7 +24,7 @@ type Config struct {
 	MaxControlLine int
 }
 
-// Open returns a provider that keeps states in a bucket. It is a [state.Lister] and a [state.Pinger].
+// Open returns a provider that keeps states in a bucket. It is a [state.Fencer] and a [state.Pinger].
 func Open(c Config) state.Provider {
 	c.MaxControlLine = cmp.Or(max(c.MaxControlLine, 0), 4096)
 	return &bucket{Config: c, opening: make(chan struct{}, 1)}
@@ -71,7 +71,7 @@ func (b *bucket) provider(ctx context.Context) (*provider, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &provider{kv}
+	p := &provider{kv, new(markers)}
 	b.open.Store(p)
 	return p, nil
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/state/natskv"
 	"github.com/martinelli-go/martinelli/grains/statetest"
 )
@@ -31,8 +32,19 @@ func (d *delayed) Update(ctx context.Context, key string, value []byte, revision
 	return d.KeyValue.Update(ctx, key, value, revision)
 }
 
+func (d *delayed) Purge(ctx context.Context, key string, o ...jetstream.KVDeleteOpt) error {
+	if d.Holds(func() { _ = d.KeyValue.Purge(context.Background(), key, o...) }) {
+		return nats.ErrTimeout
+	}
+	return d.KeyValue.Purge(ctx, key, o...)
+}
+
 func TestSavesThatArriveLate(t *testing.T) {
 	t.Parallel()
 	kv := &delayed{KeyValue: bucket(t, connect(t))}
 	statetest.RunLate(t, natskv.New(kv), &kv.Delay)
+	t.Run("forgetting", func(t *testing.T) {
+		kv := &delayed{KeyValue: expiring(t, connect(t))}
+		statetest.RunLate(t, statetest.Forgetting(natskv.New(kv).(state.Fencer)), &kv.Delay)
+	})
 }

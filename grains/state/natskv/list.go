@@ -25,7 +25,7 @@ var errListEnded = errors.New("the server has ended a list")
 func (p provider) list(ctx context.Context, kind string, each func(state.Entry) bool) error {
 	goOn := func(e jetstream.KeyValueEntry) bool {
 		entry, ok := entryOf(kind, e.Key())
-		return !ok || each(entry)
+		return !ok || e.Operation() == jetstream.KeyValuePurge || each(entry)
 	}
 	mark, err := p.mark(ctx, kind)
 	if err != nil {

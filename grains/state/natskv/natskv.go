@@ -5,9 +5,12 @@
 //		…
 //		js, err := jetstream.New(conn)
 //		…
-//		return js.CreateOrUpdateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "grains", Replicas: 3})
+//		return js.CreateOrUpdateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "grains", Replicas: 3, LimitMarkerTTL: time.Minute})
 //	}})
 //	s, err := silo.Start(ctx, silo.Config{States: states, …})
+//
+// With LimitMarkerTTL, which requires NATS 2.11, the key of a field without a value leaves the bucket after that time. A load of
+// such a field then costs two writes, and its first save three. Without it the key stays. Restart the silos after you have set it.
 //
 // The kind and the key of a grain may have about 2,800 bytes together; see [Config.MaxControlLine]. A grain with a longer name
 // fails with grains.ErrTooLarge, unless the bucket has it already.
@@ -28,6 +31,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -37,7 +41,13 @@ import (
 )
 
 // provider keeps states in a bucket, over one connection.
-type provider struct{ kv jetstream.KeyValue }
+type provider struct {
+	kv      jetstream.KeyValue
+	markers *markers
+}
+
+// markers is the bucket's LimitMarkerTTL, nil until it was asked.
+type markers = atomic.Pointer[time.Duration]
 
 // record is what is stored under a key: the token of the owner, and the value if there is one. A load writes the owner's
 // token into each record. That changes its revision, so the save of an earlier owner fails. It also proves that the record
@@ -109,11 +119,15 @@ func (p provider) put(q *requests, key string, r record, revision uint64) (next 
 		q.unsure = q.unsure || passes(err) && !unheard(err)
 		return err
 	})
-	if api, ok := errors.AsType[*jetstream.APIError](err); ok &&
-		(api.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequence || api.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequenceConstant) {
+	if hasOtherRevision(err) {
 		return 0, false, nil
 	}
 	return next, err == nil, err
+}
+
+func hasOtherRevision(err error) bool {
+	api, ok := errors.AsType[*jetstream.APIError](err)
+	return ok && (api.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequence || api.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequenceConstant)
 }
 
 // load is state.Provider.Load.
@@ -139,6 +153,8 @@ func (p provider) load(ctx context.Context, by state.Owner, fields []state.Field
 			if ok {
 				if r.value != nil {
 					all[i] = state.Record{Version: version(next, by), Value: r.value}
+				} else if err := p.forget(q, by, at, next); err != nil {
+					return nil, err
 				}
 				break
 			}
@@ -172,13 +188,19 @@ func (p provider) save(ctx context.Context, by state.Owner, f state.Field, r sta
 	defer end()
 	saved := func(revision uint64) (string, error) {
 		if r.Value == nil {
-			return "", nil
+			return "", unlessFenced(p.forget(q, by, at, revision)) // the field is cleared all the same
 		}
 		return version(revision, by), nil
 	}
 	for tries := 0; ; tries++ {
+		ok := true
 		if known == 0 || tries > 0 {
 			now, revision, err := p.get(q, at)
+			if err == nil && revision == 0 && r.Version != "" && by.Forget { // a later owner may have purged it
+				if err := p.claim(*q, by, 0); err != nil {
+					return "", err
+				}
+			}
 			switch {
 			case err != nil:
 				return "", fmt.Errorf("natskv: %w", err)
@@ -187,7 +209,9 @@ func (p provider) save(ctx context.Context, by state.Owner, f state.Field, r sta
 			case q.unsure && revision > known && bytes.Equal(now.encode(), record{by.Token, r.Value}.encode()):
 				return saved(revision) // only the answer was lost
 			case r.Version == "" && now.value == nil:
-				known = revision
+				if known, ok, err = p.reserve(*q, by, at, revision); err != nil {
+					return "", err
+				}
 			case q.unsure && revision > known:
 				return "", errOverwritten
 			case q.unsure: // the replica is behind, or the first request is still on its way
@@ -195,12 +219,13 @@ func (p provider) save(ctx context.Context, by state.Owner, f state.Field, r sta
 				return "", state.ErrChanged
 			}
 		}
-		next, ok, err := p.put(q, at, record{by.Token, r.Value}, known)
-		switch {
-		case err != nil:
-			return "", fmt.Errorf("natskv: %w", err)
-		case ok:
-			return saved(next)
+		if ok {
+			switch next, ok, err := p.put(q, at, record{by.Token, r.Value}, known); {
+			case err != nil:
+				return "", fmt.Errorf("natskv: %w", err)
+			case ok:
+				return saved(next)
+			}
 		}
 		if err := pause(q.ctx, tries); err != nil { // and look again: what was read may have been old
 			return "", err

@@ -30,6 +30,13 @@ func bucket(t *testing.T, js jetstream.JetStream) jetstream.KeyValue {
 	return kv
 }
 
+// expiring is a bucket whose markers have got a limit.
+func expiring(t *testing.T, js jetstream.JetStream) jetstream.KeyValue {
+	kv, err := js.UpdateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: bucket(t, js).Bucket(), LimitMarkerTTL: time.Second})
+	require.NoError(t, err)
+	return kv
+}
+
 func connect(t *testing.T) jetstream.JetStream { return dial(t, broker(t, 0)) }
 
 // broker starts a server whose max_control_line is line; 0 stands for the default.
@@ -58,6 +65,43 @@ func TestProvider(t *testing.T) {
 	t.Parallel()
 	js := connect(t)
 	statetest.Run(t, func(t *testing.T) state.Provider { return natskv.New(bucket(t, js)) })
+}
+
+func TestForgetting(t *testing.T) {
+	t.Parallel()
+	js := connect(t)
+	statetest.RunForgetting(t, func(t *testing.T) state.Fencer { return natskv.New(expiring(t, js)).(state.Fencer) })
+}
+
+func TestForgettingWhereMarkersStay(t *testing.T) {
+	t.Parallel()
+	js := connect(t)
+	statetest.Run(t, func(t *testing.T) state.Provider {
+		return statetest.Forgetting(natskv.New(bucket(t, js)).(state.Fencer))
+	})
+}
+
+func TestAClearedKeyLeavesTheStream(t *testing.T) {
+	t.Parallel()
+	js := connect(t)
+	kv := expiring(t, js)
+	p := statetest.Forgetting(natskv.New(kv).(state.Fencer))
+	for size, clears := range []bool{false, true} {
+		_, err := p.Load(t.Context(), ownerOf(size), []state.Field{field, {Number: 2}})
+		require.NoError(t, err)
+		version, err := p.Save(t.Context(), ownerOf(size), field, state.Record{Value: []byte("v")})
+		if require.NoError(t, err); clears {
+			_, err = p.Save(t.Context(), ownerOf(size), field, state.Record{Version: version})
+			require.NoError(t, err)
+		}
+	}
+	require.Eventually(t, func() bool {
+		s, err := js.Stream(t.Context(), "KV_"+kv.Bucket())
+		return err == nil && s.CachedInfo().State.Msgs == 2 // a value and its slot
+	}, time.Minute, 50*time.Millisecond)
+	all, err := p.Load(t.Context(), ownerOf(0), []state.Field{field})
+	require.NoError(t, err)
+	require.Equal(t, "v", string(all[0].Value))
 }
 
 func TestPing(t *testing.T) {

@@ -58,6 +58,13 @@ func (s *shaky) request(ctx context.Context, serve func() error) error {
 
 func (s *shaky) Bucket() string { return "shaky" }
 
+func (s *shaky) Status(context.Context) (jetstream.KeyValueStatus, error) { return lasting{}, nil }
+
+// lasting is the status of a bucket whose markers stay.
+type lasting struct{ jetstream.KeyValueStatus }
+
+func (lasting) LimitMarkerTTL() time.Duration { return 0 }
+
 func (s *shaky) Get(ctx context.Context, _ string) (e jetstream.KeyValueEntry, err error) {
 	err = s.request(ctx, func() error {
 		if e = s.now; s.now.revision == 0 {

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/state/postgres"
 	"github.com/martinelli-go/martinelli/grains/statetest"
 )
@@ -75,6 +76,7 @@ func TestSavesThatArriveLate(t *testing.T) {
 	p, err := postgres.New(t.Context(), pool)
 	require.NoError(t, err)
 	statetest.RunLate(t, p, &delay)
+	t.Run("forgetting", func(t *testing.T) { statetest.RunLate(t, statetest.Forgetting(p.(state.Fencer)), &delay) })
 
 	// All silos use the token 1 for stamps. One whose saves have failed does not lock the others out.
 	other, err := postgres.New(t.Context(), direct)

@@ -168,6 +168,35 @@ func TestLimitsOfDatabases(t *testing.T) {
 		require.ElementsMatch(t, want, listed)
 	})
 
+	t.Run("a cleared key leaves the table, if the role may delete", func(t *testing.T) {
+		exec := database(t, "cleared")
+		exec(postgres.Schema + "; CREATE ROLE early LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC;" +
+			"GRANT SELECT, INSERT, UPDATE ON martinelli_state TO early; GRANT USAGE ON martinelli_version TO early")
+		keys := []string{"home", noise(2500), noise(3000)}
+		for _, role := range []string{"early", "postgres"} {
+			pool := s.pool("cleared user=" + role)
+			plain, err := postgres.New(t.Context(), pool)
+			require.NoError(t, err)
+			p := statetest.Forgetting(plain.(state.Fencer))
+			for _, key := range keys {
+				_, err = replace(t.Context(), p, key, 1, "a")
+				require.NoError(t, err)
+				by, listed := state.Owner{Grain: statetest.ID(key), Token: 1}, false
+				found, err := p.Load(t.Context(), by, []state.Field{{Number: 2}, field})
+				require.NoError(t, err)
+				for e := range p.List(t.Context(), "test.Grain") {
+					listed = listed || e.Grain == by.Grain
+				}
+				require.True(t, listed)
+				_, err = p.Save(t.Context(), by, field, state.Record{Version: found[1].Version})
+				require.NoError(t, err)
+			}
+			var rows int
+			require.NoError(t, pool.QueryRow(t.Context(), "SELECT count(*) FROM martinelli_state").Scan(&rows))
+			require.Equal(t, role == "postgres", rows == 1, "%d rows, with that of the slot", rows)
+		}
+	})
+
 	// These are the table and the statements of the release 2d1121a. It takes a long key that the server can compress.
 	t.Run("the last release shares its rows", func(t *testing.T) {
 		exec := database(t, "old")

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 
@@ -16,6 +17,8 @@ const (
 	shortName = 2000
 	// longSuffix follows the kind of a row with a hash.
 	longSuffix = "\x00long"
+	// nameField is the field of the row that has the key.
+	nameField int64 = -1
 
 	exists   = `SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3`
 	reserve  = `INSERT INTO martinelli_state (kind, key, field, token, value) VALUES ($1, $2, $3, 0, $4) ON CONFLICT DO NOTHING`
@@ -23,6 +26,8 @@ const (
 SELECT key, field, (SELECT value FROM martinelli_state n WHERE n.kind = s.kind AND n.key = s.key AND n.field = -1)
 FROM martinelli_state s WHERE kind = $1 AND (key, field) > ($2, $3) AND field >= 0 ORDER BY key, field LIMIT $4`
 )
+
+func (a address) isHashed() bool { return bytes.HasSuffix(a.kind, []byte(longSuffix)) }
 
 // place returns the kind and the key of a field's row. For a long key it asks the server, and makes the row if there is
 // none. A row stays where it is, even if the server compresses in another way later.
@@ -47,7 +52,7 @@ func (p provider) place(ctx context.Context, kind, key []byte, field int64) (_, 
 		return kind, key, err
 	}
 	return longKind, hash, p.transact(ctx, func(b *pgx.Batch) {
-		b.Queue(reserve, longKind, hash, int64(-1), key)
+		b.Queue(reserve, longKind, hash, nameField, key)
 		b.Queue(reserve, longKind, hash, field, nil)
 	})
 }

@@ -29,10 +29,10 @@ import (
 // Schema makes the table and the sequence. [New] runs it if its role may create tables. Otherwise run it as a role that
 // may, and then, for the role shop:
 //
-//	GRANT SELECT, INSERT, UPDATE ON martinelli_state TO shop;
+//	GRANT SELECT, INSERT, UPDATE, DELETE ON martinelli_state TO shop;
 //	GRANT USAGE ON martinelli_version TO shop;
 //
-// A load leaves a row for each field, with the owner's token: that is what keeps an earlier owner from saving. Names are
+// Each value and each slot has a row with its owner's token: that is what keeps an earlier owner from saving. Names are
 // bytes, because keys may contain what no text of PostgreSQL may.
 const Schema = `
 CREATE SEQUENCE IF NOT EXISTS martinelli_version;
@@ -55,7 +55,8 @@ SELECT nspname::text, current_schema()::text, NOT pg_has_role(relowner, 'USAGE')
 FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = to_regclass('martinelli_state') AND nspname <> current_schema()`
 	// mayUse is NULL if the table or the sequence is missing.
 	mayUse = `
-SELECT has_table_privilege(t, 'SELECT') AND has_table_privilege(t, 'INSERT') AND has_table_privilege(t, 'UPDATE') AND has_sequence_privilege(s, 'USAGE, UPDATE'), quote_ident(current_user)
+SELECT has_table_privilege(t, 'SELECT') AND has_table_privilege(t, 'INSERT') AND has_table_privilege(t, 'UPDATE') AND has_sequence_privilege(s, 'USAGE, UPDATE'), quote_ident(current_user),
+	has_table_privilege(t, 'DELETE') IS TRUE
 FROM to_regclass('martinelli_state') t, to_regclass('martinelli_version') s`
 	// own makes a row the owner's. Where it is already, nothing is written.
 	own = `
@@ -73,11 +74,12 @@ SELECT key, field, NULL::bytea FROM martinelli_state WHERE kind = $1 AND (key, f
 
 // New returns a provider that uses a pool's database. If its role may create tables, it makes those of [Schema] that are not
 // there. It fails if they are missing or the role may not use them, and if a new table would hide one that was granted
-// to the role. The provider is a [state.Lister] and a [state.Pinger].
+// to the role. The provider is a [state.Fencer] and a [state.Pinger].
 func New(ctx context.Context, pool *pgxpool.Pool) (state.Provider, error) {
 	const mine = 0x6d617274696e // several silos may start at once
 	var usable *bool
 	var role string
+	var deletes bool
 	err := pgx.BeginTxFunc(ctx, pool, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) error {
 		var creates bool
 		_, err := tx.Exec(ctx, "SELECT pg_advisory_xact_lock($1)", int64(mine))
@@ -90,9 +92,9 @@ func New(ctx context.Context, pool *pgxpool.Pool) (state.Provider, error) {
 		if err != nil {
 			return err
 		}
-		return tx.QueryRow(ctx, mayUse).Scan(&usable, &role)
+		return tx.QueryRow(ctx, mayUse).Scan(&usable, &role, &deletes)
 	})
-	grant := fmt.Sprintf("GRANT SELECT, INSERT, UPDATE ON martinelli_state TO %s; GRANT USAGE ON martinelli_version TO %[1]s", role)
+	grant := fmt.Sprintf("GRANT SELECT, INSERT, UPDATE, DELETE ON martinelli_state TO %s; GRANT USAGE ON martinelli_version TO %[1]s", role)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("postgres: make the table martinelli_state: %w", err)
@@ -100,8 +102,10 @@ func New(ctx context.Context, pool *pgxpool.Pool) (state.Provider, error) {
 		return nil, fmt.Errorf("postgres: the role %s does not find martinelli_state and martinelli_version in its search_path, and may not create them. Run postgres.Schema as a role that may, and then: %s", role, grant)
 	case !*usable:
 		return nil, fmt.Errorf("postgres: the role %s may not use martinelli_state and martinelli_version. As their owner, run: %s", role, grant)
+	case !deletes:
+		slog.WarnContext(ctx, "postgres: the role may not delete, so the keys of cleared states stay in martinelli_state. Run the statement as its owner, and restart the silos", "statement", grant)
 	}
-	return provider{pool, new(atomic.Bool), new(atomic.Int64)}, nil
+	return provider{pool, deletes, new(atomic.Bool), new(atomic.Int64)}, nil
 }
 
 // create makes what is missing in the first schema of the search path. A table in a later one may be another cluster's. If
@@ -122,8 +126,9 @@ func create(ctx context.Context, tx pgx.Tx) error {
 }
 
 type provider struct {
-	pool   *pgxpool.Pool
-	strict *atomic.Bool // the database's default isolation has failed a transaction
+	pool    *pgxpool.Pool
+	deletes bool         // the role may
+	strict  *atomic.Bool // the database's default isolation has failed a transaction
 	// epoch grows with each save that fails, because that may still arrive. It is the fraction of the tokens in the table. So the
 	// next load fences such a save as it would an earlier owner.
 	epoch *atomic.Int64
@@ -187,14 +192,25 @@ type stored struct {
 	value          []byte
 }
 
-func (s *stored) read(b *pgx.Batch, at []any) {
-	b.Queue(read, at...).QueryRow(scan(&s.found, &s.fenced, &s.epoch, &s.version, &s.value))
+func (s *stored) read(b *pgx.Batch, at address) {
+	b.Queue(read, at.with()...).QueryRow(scan(&s.found, &s.fenced, &s.epoch, &s.version, &s.value))
 }
 
-// at is where a field is, and whose it is.
-func (p provider) at(ctx context.Context, by state.Owner, f state.Field, epoch int64) ([]any, error) {
+// address says where a row is, and who asks for it.
+type address struct {
+	kind, key []byte
+	field     int64
+	token     string
+}
+
+// with returns the arguments of a statement.
+func (a address) with(more ...any) []any {
+	return append([]any{a.kind, a.key, a.field, a.token}, more...)
+}
+
+func (p provider) at(ctx context.Context, by state.Owner, f state.Field, token string) (address, error) {
 	kind, key, err := p.place(ctx, []byte(by.Grain.Kind()), []byte(by.Grain.Key()), int64(f.Number))
-	return []any{kind, key, int64(f.Number), token(by.Token, epoch)}, err
+	return address{kind, key, int64(f.Number), token}, err
 }
 
 // Load implements state.Provider.
@@ -202,19 +218,31 @@ func (p provider) Load(ctx context.Context, by state.Owner, fields []state.Field
 	if len(fields) == 0 {
 		return nil, nil
 	}
-	epoch := p.epoch.Load()
-	places, rows := make([][]any, len(fields)), make([]stored, len(fields))
+	by.Forget = by.Forget && p.deletes
+	slot, claimed := slotAt(by.Grain.Kind(), by.Slot, token(by.Token, p.epoch.Load())), stored{}
+	places, rows := make([]address, len(fields)), make([]stored, len(fields))
 	for i, f := range fields {
-		if places[i], err = p.at(ctx, by, f, epoch); err != nil {
+		if places[i], err = p.at(ctx, by, f, slot.token); err != nil {
 			return nil, err
 		}
 	}
 	if err := p.transact(ctx, func(b *pgx.Batch) {
+		if by.Forget {
+			claimSlot(b, by, slot)
+		}
 		for _, at := range places {
-			b.Queue(own, at...)
+			if by.Forget {
+				b.Queue(raise, at.with()...)
+				forgetEmpty(b, at, slot)
+			} else {
+				b.Queue(own, at.with()...)
+			}
 		}
 		for i, at := range places { // after all rows are the owner's: nobody changes them any more
 			rows[i].read(b, at)
+		}
+		if by.Forget { // last, because a later owner may have removed a row
+			claimed.read(b, slot)
 		}
 	}); err != nil {
 		return nil, err
@@ -222,9 +250,9 @@ func (p provider) Load(ctx context.Context, by state.Owner, fields []state.Field
 	all := make([]state.Record, len(fields))
 	for i, row := range rows {
 		switch {
-		case !row.found:
+		case !row.found && !claimed.found:
 			return nil, fmt.Errorf("postgres: a row of %s was written and cannot be read. Check the triggers and policies of martinelli_state", by.Grain)
-		case row.fenced:
+		case row.fenced || claimed.fenced:
 			return nil, fmt.Errorf("postgres: %s has a later owner. If this goes on, another cluster has used the table martinelli_state: give this one an empty database, or found it from a backup of the other (siloctl restore): %w", by.Grain, state.ErrFenced)
 		case row.version > 0:
 			all[i] = state.Record{Version: strconv.FormatInt(row.version, 10), Value: row.value}
@@ -243,13 +271,15 @@ func (p provider) Save(ctx context.Context, by state.Owner, f state.Field, r sta
 		}
 	}
 	epoch := p.epoch.Load()
-	at, err := p.at(ctx, by, f, epoch)
+	slot := slotAt(by.Grain.Kind(), by.Slot, token(by.Token, epoch))
+	at, err := p.at(ctx, by, f, slot.token)
 	if err != nil {
 		return "", err
 	}
+	by.Forget = by.Forget && p.deletes
 	var saved bool
 	var version int64
-	err = p.transact(ctx, func(b *pgx.Batch) { b.Queue(save, append(at, known, r.Value)...).QueryRow(scan(&saved, &version)) })
+	err = p.transact(ctx, func(b *pgx.Batch) { queueSave(b, by, at, slot, known, r.Value).QueryRow(scan(&saved, &version)) })
 	switch {
 	case err != nil:
 		p.epoch.Add(1)
@@ -260,22 +290,38 @@ func (p provider) Save(ctx context.Context, by state.Owner, f state.Field, r sta
 		return strconv.FormatInt(version, 10), nil
 	}
 
-	var row stored // says why nothing was changed
-	switch err := p.transact(ctx, func(b *pgx.Batch) { row.read(b, at) }); {
+	var row, claimed stored // they say why nothing was changed
+	err = p.transact(ctx, func(b *pgx.Batch) {
+		row.read(b, at)
+		claimed.read(b, slot)
+	})
+	switch newest := max(row.epoch, claimed.epoch); {
 	case err != nil:
 		return "", err
-	case !row.found && r.Version == "": // the field was never loaded
-		if err := p.transact(ctx, func(b *pgx.Batch) { b.Queue(own, at...) }); err != nil {
-			return "", err
-		}
-		return p.Save(ctx, by, f, r)
-	case row.fenced:
+	case row.fenced || claimed.fenced:
 		return "", state.ErrFenced
-	case row.version == known && row.epoch > epoch:
-		p.reach(row.epoch)
+	case row.version == known && newest > epoch:
+		p.reach(newest)
 		return p.Save(ctx, by, f, r)
 	}
 	return "", state.ErrChanged
+}
+
+// queueSave adds the statements of a save, and returns the one that gives the new version.
+func queueSave(b *pgx.Batch, by state.Owner, at, slot address, known int64, value []byte) (q *pgx.QueuedQuery) {
+	forgets := by.Forget && value == nil
+	if known == 0 || forgets {
+		claimSlot(b, by, slot)
+	}
+	if known != 0 {
+		q = b.Queue(save, at.with(known, value)...)
+	} else if q = b.Queue(saveFirst, at.with(slot.kind, slot.key, value)...); at.isHashed() {
+		b.Queue(reserve, at.kind, at.key, nameField, []byte(by.Grain.Key())) // an earlier owner may have removed it meanwhile
+	}
+	if forgets {
+		forgetEmpty(b, at, slot)
+	}
+	return q
 }
 
 // Ping implements state.Pinger. It also fails if the table is gone, or may not be read.

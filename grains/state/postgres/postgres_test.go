@@ -92,16 +92,23 @@ func (s *server) pool(database string) *pgxpool.Pool {
 func TestProvider(t *testing.T) {
 	s := start(t)
 	all := s.pool("postgres")
-	var databases atomic.Int64
-	statetest.Run(t, func(t *testing.T) state.Provider {
-		name := fmt.Sprint("test", databases.Add(1))
-		_, err := all.Exec(t.Context(), "CREATE DATABASE "+name)
+	var schemas atomic.Int64
+	open := func(t *testing.T) state.Provider {
+		name := fmt.Sprint("test", schemas.Add(1))
+		_, err := all.Exec(t.Context(), "CREATE SCHEMA "+name)
 		require.NoError(t, err)
-		p, err := postgres.New(t.Context(), s.pool(name))
+		pool, other := s.pool("postgres search_path="+name), s.pool("postgres search_path="+name)
+		t.Cleanup(pool.Close) // the server takes 100 connections
+		defer other.Close()
+		p, err := postgres.New(t.Context(), pool)
 		require.NoError(t, err)
-		_, err = postgres.New(t.Context(), s.pool(name)) // as each silo does
+		_, err = postgres.New(t.Context(), other) // as each silo does
 		require.NoError(t, err)
 		return p
+	}
+	statetest.Run(t, open)
+	t.Run("forgetting", func(t *testing.T) {
+		statetest.RunForgetting(t, func(t *testing.T) state.Fencer { return open(t).(state.Fencer) })
 	})
 }
 

@@ -25,7 +25,8 @@ func (s *server) cluster(t *testing.T, silos int) *graintest.Cluster {
 
 func TestASiloDies(t *testing.T) {
 	t.Parallel()
-	c := start(t).cluster(t, 3)
+	s := start(t)
+	c := s.cluster(t, 3)
 	move := func(from, to string) {
 		for i := range 30 {
 			before, err := saved.GetProfile(c, strconv.Itoa(i)).Move(t.Context(), saved.Address{City: to})
@@ -36,6 +37,12 @@ func TestASiloDies(t *testing.T) {
 	move("", "Ghent")
 	c.Kill(0)
 	move("Ghent", "Bruges")
+
+	_, err := saved.GetBook(c, "unsaved").Balance(t.Context())
+	require.NoError(t, err)
+	var rows int
+	require.NoError(t, s.pool("postgres").QueryRow(t.Context(), "SELECT count(*) FROM martinelli_state WHERE key = 'unsaved'").Scan(&rows))
+	require.Zero(t, rows, "a grain that has never saved has no row")
 }
 
 var (

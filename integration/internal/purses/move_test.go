@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -72,6 +74,42 @@ func TestStatesMoveInEachDirectionWhileCallsGoOn(t *testing.T) {
 		c.has(cleared, load.Amount, Transactional, Durable)
 		require.EqualValues(t, None, c.do(cleared, Op{Field: Durable}))
 		require.EqualValues(t, events, c.do(30, Op{Field: Journal, Events: true}))
+	})
+}
+
+// fencer notes the slots that were fenced, and whether it was allowed to forget.
+type fencer struct {
+	state.Memory
+	fenced  sync.Map
+	forgets atomic.Bool
+}
+
+func (f *fencer) Fence(_ context.Context, _ string, tokens map[int]uint64) error {
+	for slot := range tokens {
+		f.fenced.Store(slot, true)
+	}
+	return nil
+}
+
+func (f *fencer) Save(ctx context.Context, by state.Owner, field state.Field, r state.Record) (string, error) {
+	f.forgets.CompareAndSwap(false, by.Forget)
+	return f.Memory.Save(ctx, by, field, r)
+}
+
+func TestAMoveFencesWhatAProviderHasForgotten(t *testing.T) {
+	t.Parallel()
+	from, to := new(fencer), new(fencer)
+	run(t, silo.Config{States: from}, first, func(t *testing.T, c tested) {
+		c.fill(3, Durable)
+		from.forgets.Store(false)
+		c.replace(first, state.Move(from, unlisted{to}))
+		c.await(IsDone)
+		require.True(t, from.forgets.Load())
+		require.False(t, to.forgets.Load(), "its wrapper hides Fence")
+		for slot := range view.Slots {
+			_, fenced := from.fenced.Load(slot)
+			require.True(t, fenced, "slot %d", slot)
+		}
 	})
 }
 

@@ -1,0 +1,83 @@
+package postgres
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/martinelli-go/martinelli/grains/state"
+)
+
+// A field without a value needs no row, because one row of its slot fences the first saves there. An owner raises the slot's
+// token before it relies on a missing row. A first save shares the lock of that row until it commits. So the owner finds the
+// value, or the save finds the token. Each transaction takes the row of the slot first.
+
+const (
+	// slotSuffix follows the kind in the row of a slot, whose key is its number.
+	slotSuffix = "\x00slot"
+
+	// claim is own, but takes no lock where the row is the owner's already.
+	claim = `
+INSERT INTO martinelli_state AS s (kind, key, field, token) SELECT $1::bytea, $2::bytea, $3::bigint, $4::numeric
+WHERE NOT EXISTS (SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 AND token >= $4::numeric)
+ON CONFLICT (kind, key, field) DO UPDATE SET token = excluded.token WHERE s.token < excluded.token`
+	// raise is own, but makes no row.
+	raise = `
+UPDATE martinelli_state SET token = $4::numeric WHERE kind = $1 AND key = $2 AND field = $3 AND token < $4::numeric`
+	// holdsSlot is a condition. $5 and $6 name the slot.
+	holdsSlot = `EXISTS (SELECT FROM martinelli_state WHERE kind = $5 AND key = $6 AND field = 0 AND token <= $4::numeric FOR SHARE)`
+	saveFirst = `
+INSERT INTO martinelli_state AS s (kind, key, field, token, value, version)
+SELECT $1::bytea, $2::bytea, $3::bigint, $4::numeric, $7::bytea, CASE WHEN $7::bytea IS NULL THEN 0 ELSE nextval('martinelli_version') END
+WHERE ` + holdsSlot + `
+ON CONFLICT (kind, key, field) DO UPDATE SET token = excluded.token, value = excluded.value, version = excluded.version
+WHERE s.token <= excluded.token AND s.version = 0
+RETURNING version`
+	forget = `
+DELETE FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 AND token <= $4::numeric AND version = 0`
+	// shareSlot takes the lock that forgetName needs.
+	shareSlot  = `SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 FOR SHARE`
+	forgetName = `
+DELETE FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 AND ` + holdsSlot + `
+AND NOT EXISTS (SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field >= 0)`
+)
+
+func slotAt(kind string, slot int, token string) address {
+	return address{[]byte(kind + slotSuffix), []byte(strconv.Itoa(slot)), 0, token}
+}
+
+// claimSlot makes sure that a slot has a row. It becomes the owner's if that leaves no empty rows.
+func claimSlot(b *pgx.Batch, by state.Owner, slot address) {
+	if !by.Forget {
+		slot.token = "0"
+	}
+	if b.Queue(claim, slot.with()...); len(by.Grain.Kind())+len(by.Grain.Key()) > shortName {
+		b.Queue(shareSlot, slot.kind, slot.key, slot.field)
+	}
+}
+
+// forgetEmpty removes the row of a field if that has no value. A long key goes with the last row of its grain.
+func forgetEmpty(b *pgx.Batch, at, slot address) {
+	if b.Queue(forget, at.with()...); at.isHashed() {
+		at.field = nameField
+		b.Queue(forgetName, at.with(slot.kind, slot.key)...)
+	}
+}
+
+// Fence implements state.Fencer. A slot without a row has had no load that left nothing to list.
+func (p provider) Fence(ctx context.Context, kind string, tokens map[int]uint64) error {
+	const atOnce = 256 // first saves in these slots wait for the transaction
+	for slots := range slices.Chunk(slices.Sorted(maps.Keys(tokens)), atOnce) {
+		if err := p.transact(ctx, func(b *pgx.Batch) {
+			for _, slot := range slots {
+				b.Queue(raise, slotAt(kind, slot, token(tokens[slot], p.epoch.Load())).with()...)
+			}
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

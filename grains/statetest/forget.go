@@ -1,0 +1,78 @@
+package statetest
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/grains/state"
+)
+
+// RunForgetting is [Run] with owners that have Forget set. It also tests that the provider lists no field without a value, and
+// that it fences the saves of such fields.
+func RunForgetting(t *testing.T, open func(t *testing.T) state.Fencer) {
+	Run(t, func(t *testing.T) state.Provider { return Forgetting(open(t)) })
+	t.Run("a field without a value has no record", func(t *testing.T) { testForgotten(t, open(t)) })
+	t.Run("a fence takes slots without a load", func(t *testing.T) { testFence(t, Forgetting(open(t))) })
+	t.Run("a first save comes before the next load, or fails", func(t *testing.T) { testFirstRace(t, Forgetting(open(t))) })
+}
+
+// Forgetting returns p as silos use it that all run this release or a later one: each owner has Forget set.
+func Forgetting(p state.Fencer) state.Fencer { return forgetting{p} }
+
+type forgetting struct{ state.Fencer }
+
+func (p forgetting) Load(ctx context.Context, by state.Owner, fields []state.Field) ([]state.Record, error) {
+	by.Forget = true
+	return p.Fencer.Load(ctx, by, fields)
+}
+
+func (p forgetting) Save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
+	by.Forget = true
+	return p.Fencer.Save(ctx, by, f, r)
+}
+
+func testForgotten(t *testing.T, before state.Fencer) {
+	p := Forgetting(before)
+	load(t, before, owner("loaded", 1), name)
+	load(t, p, owner("loaded", 2), name)
+	old := save(t, p, owner("cleared", 2), name, "", "Ada")
+	_, err := p.Save(t.Context(), owner("cleared", 3), name, state.Record{Version: load(t, p, owner("cleared", 3), name)[0].Version})
+	require.NoError(t, err)
+	for _, version := range []string{"", old} {
+		_, err = p.Save(t.Context(), owner("cleared", 2), name, state.Record{Version: version, Value: []byte("late")})
+		require.ErrorIs(t, err, state.ErrFenced)
+	}
+	require.Empty(t, listed(t, p, "test.Grain"))
+	_, err = before.Save(t.Context(), owner("loaded", 1), name, state.Record{Value: []byte("late")})
+	require.ErrorIs(t, err, state.ErrFenced, "an owner without Forget is fenced too")
+}
+
+func testFence(t *testing.T, p state.Fencer) {
+	old := owner("a", 1)
+	load(t, p, old, name)
+	require.NoError(t, p.Fence(t.Context(), "test.Grain", map[int]uint64{old.Slot: 2, old.Slot + 1: 9}))
+	require.NoError(t, p.Fence(t.Context(), "test.Grain", map[int]uint64{old.Slot: 1}))
+	_, err := p.Save(t.Context(), old, name, state.Record{Value: []byte("late")})
+	require.ErrorIs(t, err, state.ErrFenced)
+	save(t, p, owner("a", 2), name, "", "Ada")
+}
+
+func testFirstRace(t *testing.T, p state.Fencer) {
+	for token := uint64(1); token <= 50; token++ {
+		key := fmt.Sprint(token)
+		load(t, p, owner(key, token), name)
+		var err error
+		var saving sync.WaitGroup
+		saving.Go(func() { _, err = p.Save(t.Context(), owner(key, token), name, state.Record{Value: []byte("Ada")}) })
+		loaded := load(t, p, owner(key, token+1), name)[0]
+		if saving.Wait(); loaded.Value == nil {
+			require.ErrorIs(t, err, state.ErrFenced)
+		} else {
+			require.NoError(t, err)
+		}
+	}
+}
