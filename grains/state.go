@@ -28,6 +28,8 @@ type keeper[T any] = wire.Keeper[T]
 // Where it is kept, and when a save is durable, says the silo's Config.States (package grains/state). By default that
 // is the replicated log, and Save returns when a majority of the silos has it on disk.
 //
+// With //grain:expire 30m at the field, silos clear it so long after its last save.
+//
 // Use a [txn.State] for what several grains change together, all or nothing.
 type State[T any] struct {
 	//lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded

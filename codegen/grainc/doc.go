@@ -153,6 +153,7 @@
 //	//grain:group Tenant an implementation: grains with the same value in that field of their keys share a silo and
 //	                     a ledger, whatever their kinds; //grain:group key for a key that is no struct
 //	//grain:indexed      a txn.State or grains.State of an implementation, or fields of its struct: see Indexes
+//	//grain:expire 30d   a txn.State or grains.State: silos delete its value so long after its last write
 //	//grain:was Old      what was called Old
 //	//grain:migrate      a function from a stored type's earlier version to its next; //grain:migrate back above
 //	                     the opposite has each value written in both

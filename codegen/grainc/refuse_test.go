@@ -346,6 +346,18 @@ type s struct{
 			"//grain:idempotent belongs directly above a method of a grain interface",
 			"//grain:oneway belongs directly above a method of a grain interface",
 		}},
+	{"expiry", `type X interface{ grains.Keyed[string] }
+type x struct {
+	grains.Implements[X]
+	a grains.State[int] //grain:expire 1d2h
+	b grains.State[int] //grain:expire 99999d
+	c int               //grain:expire 1h
+}`,
+		[]string{
+			"//grain:expire 1d2h: write a duration between a second and 100 years",
+			"//grain:expire 99999d: write a duration between a second and 100 years",
+			"//grain:expire belongs directly above a txn.State or grains.State of a grain",
+		}},
 	{"spelling", `type X interface {
 	grains.Keyed[string]
 	//grain:one-way

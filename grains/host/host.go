@@ -32,6 +32,8 @@ type Coordinator interface {
 	Load(ctx context.Context, key commit.StateKey) (version commit.Attempt, value []byte, err error)
 	// LoadCut is Load for a block that reads a commit.Cut. Newest has the ledger's current version, if that is known.
 	LoadCut(ctx context.Context, block commit.ID, key commit.StateKey) (v commit.Loaded, newest []commit.Read, err error)
+	// Swap replaces a record by compare-and-swap, and begins again if that has changed. An empty record is none.
+	Swap(ctx context.Context, key commit.StateKey, change func(stored []byte) ([]byte, error)) error
 	// Deletes says whether all silos know deletions.
 	Deletes() bool
 	// Wound asks the coordinator at that address to stop an attempt.

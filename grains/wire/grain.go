@@ -76,8 +76,9 @@ type Core struct {
 
 // fields are those of a grain's struct that its host looks after.
 type fields struct {
-	cells []Cell
-	saved []Saved
+	cells    []Cell
+	saved    []Saved
+	expiries []*expiry // they stay after Fields
 }
 
 func (c *Core) fields() *fields {
@@ -150,7 +151,9 @@ func (g *Grain) Fields() ([]Cell, []Saved) {
 	if b == nil {
 		return nil, nil
 	}
-	g.core.bound = nil
+	if g.core.bound = nil; b.expiries != nil {
+		g.core.bound = &fields{expiries: b.expiries}
+	}
 	return b.cells, b.saved
 }
 
@@ -284,6 +287,9 @@ func UpdateSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }, 
 		return err
 	}
 	u.made = s.codec.Copy(u.value) // f may have kept what it was given
+	if err := s.grain.renew(ctx, s.number, false); err != nil {
+		return err
+	}
 	return s.grain.activation.Change(ctx, u)
 }
 
@@ -295,7 +301,10 @@ func DeleteSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }) 
 	if err := s.touch(ctx, true); err != nil {
 		return err
 	}
-	return s.grain.activation.Change(ctx, Deletion{&update[T]{cell: cell[T]{s}, after: s.updates}})
+	if err := s.grain.activation.Change(ctx, Deletion{&update[T]{cell: cell[T]{s}, after: s.updates}}); err != nil {
+		return err
+	}
+	return s.grain.renew(ctx, s.number, true)
 }
 
 func (s *Slot[T]) touch(ctx context.Context, update bool) error {

@@ -87,6 +87,9 @@ func (k *GrainKind) Method(number uint32) Handler {
 		if number == redeliver.Number {
 			return &redeliver
 		}
+		if isExpiry(number) {
+			return expiryMethod(number)
+		}
 		if number == DeliverNumber && k.Delivery != nil {
 			return k.Delivery.Method
 		}

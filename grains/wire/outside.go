@@ -5,6 +5,7 @@ import "errors"
 var (
 	errBringsEvents = errors.New("only silos bring events to grains: publish the event")
 	errSealed       = errors.New("only silos run, list and change the reminders and durable calls of a saga or a stream: use the functions of its package")
+	errExpiry       = errors.New("only silos let a state expire, and only its writes set the time: call a method of the grain")
 	errPostSchedule = errors.New("a durable call has no schedule: set a reminder")
 )
 
@@ -16,6 +17,8 @@ func (k *GrainKind) Closed(method uint32, args []byte) error {
 		return nil
 	case BringsEvents(method):
 		return errBringsEvents
+	case isExpiry(method):
+		return errExpiry
 	case !IsAboutReminders(m):
 		if k.Sealed && (m.Info().Reminder || m.Info().Durable) {
 			return errSealed
@@ -26,6 +29,8 @@ func (k *GrainKind) Closed(method uint32, args []byte) error {
 	posts, s := c.Post && !c.clear && c.Method != 0, c.Schedule
 	switch {
 	case err != nil: // the method says what is wrong with arguments
+	case isExpiry(c.Method):
+		return errExpiry
 	case k.Sealed && !posts:
 		return errSealed
 	case posts && (s.Cron != "" || s.Period != 0 || !s.At.IsZero() || s.In != 0 || s.Tries != 0 || s.Pause != 0):

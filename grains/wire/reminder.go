@@ -241,7 +241,7 @@ func (all Reminders) with(c reminderChange, now time.Time) (after Reminders) {
 			return all // a program that sets it whenever it starts does not put its ticks off
 		}
 		if c.clear && c.ID != 0 {
-			same = c.ID == r.ID
+			same = c.ID == r.ID && isExpiry(c.Method) == isExpiry(r.Method) // clients are refused by the method that they name
 		}
 		if !same {
 			after = append(after, r)

@@ -81,6 +81,9 @@ func SaveField[T any](ctx context.Context, field interface{ keeper() *Keeper[T] 
 	if k.grain == nil {
 		return ErrUnbound
 	}
+	if err := k.grain.renew(ctx, k.number, false); err != nil {
+		return err
+	}
 	return k.grain.activation.Save(ctx, saved[T]{k}, false)
 }
 
@@ -90,7 +93,10 @@ func ClearField[T any](ctx context.Context, field interface{ keeper() *Keeper[T]
 	if k.grain == nil {
 		return ErrUnbound
 	}
-	return k.grain.activation.Save(ctx, saved[T]{k}, true)
+	if err := k.grain.activation.Save(ctx, saved[T]{k}, true); err != nil {
+		return err
+	}
+	return k.grain.renew(ctx, k.number, true)
 }
 
 // LoadField replaces the field's value by what is stored.

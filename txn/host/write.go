@@ -36,6 +36,25 @@ func (c *Coordinator) Write(ctx context.Context, reads []commit.Read, writes []c
 	return version, err
 }
 
+// Swap implements host.Coordinator.
+func (c *Coordinator) Swap(ctx context.Context, key commit.StateKey, change func(stored []byte) ([]byte, error)) error {
+	ctx, cancel := link.Bounded(ctx)
+	defer cancel()
+	for tries := 0; ; tries++ {
+		pause(ctx, tries)
+		version, value, err := c.Load(ctx, key)
+		if err == nil {
+			value, err = change(value)
+		}
+		if err == nil {
+			_, err = c.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{c.Replacing(key, value)})
+		}
+		if !errors.Is(err, ErrStale) || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
 // Deletes implements host.Coordinator.
 func (c *Coordinator) Deletes() bool { return c.Format() >= commit.DeleteFormat }
 

@@ -49,6 +49,7 @@ var words = []*word{
 	{"//grain:", "was", "Old", anything},
 	{"//grain:", "migrate", "", "a function from the earlier version of a stored type to the present one"},
 	{"//grain:", "dropped", "variable NAME", "any place"},
+	{"//grain:", "expire", "30m", "a txn.State or grains.State of a grain"},
 	{"//crdt:", "lattice", "", "a struct whose fields are lattices"},
 }
 

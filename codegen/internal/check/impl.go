@@ -131,6 +131,8 @@ func (c *checker) states(m *Impl, s *types.Struct) {
 		s.Type = c.stored(f.Pos(), "the state "+f.Name()+" of "+m.Name, of)
 		if event != nil {
 			s.Folded, s.Event = of, c.stored(f.Pos(), "the event of "+f.Name()+" of "+m.Name, event)
+		} else {
+			s.Expire = c.expire(f.Pos())
 		}
 		m.States = append(m.States, s)
 	}

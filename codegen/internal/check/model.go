@@ -117,10 +117,11 @@ type Impl struct {
 // State is a field of transactional state, of durable state, or a journal.
 type State struct {
 	Durable   bool
-	Event     *Type      // of a journal
-	Folded    types.Type // the same: what has the method Fold
-	Fold      uint64     // the same: the fingerprint of that method
-	History   History    // of Type, or of a journal's Event
+	Event     *Type         // of a journal
+	Folded    types.Type    // the same: what has the method Fold
+	Fold      uint64        // the same: the fingerprint of that method
+	History   History       // of Type, or of a journal's Event
+	Expire    time.Duration // after its last write; 0: never
 	Name, Was string
 	Pos       token.Pos
 	Type      *Type

@@ -204,3 +204,21 @@ func (c *checker) idle(pos token.Pos) time.Duration {
 	}
 	return d
 }
+
+// expire reads how long a state is kept after its last write, 0 for ever.
+func (c *checker) expire(pos token.Pos) time.Duration {
+	const day = 24 * time.Hour
+	one := c.notes.argument(pos, "expire")
+	if one == nil {
+		return 0
+	}
+	d, _ := time.ParseDuration(one.arg) // 0 after an error
+	if number, ok := strings.CutSuffix(one.arg, "d"); ok {
+		days, _ := strconv.ParseUint(number, 10, 16) // 0, or too many
+		d = time.Duration(days) * day
+	}
+	if d < time.Second || d > 36525*day {
+		c.report(one.pos, "//grain:expire %s: write a duration between a second and 100 years, as 90s, 1h30m or 30d", one.arg)
+	}
+	return d
+}

@@ -135,11 +135,16 @@ func (e *emitter) kind(i *check.Impl, names []string) {
 			e.p("%s.FoldIs(&impl.%s, %#016x)", e.wire(), s.Name, s.Fold)
 			continue
 		}
+		expire := "ExpireSlot"
 		if s.Durable {
+			expire = "ExpireField"
 			e.p("%s.Keep(at, %d, %q, &impl.%s, &impl.%[4]s.Value, %s)", e.wire(), s.Number, s.Name, s.Name, codec)
-			continue
+		} else {
+			e.p("%s.Bind(at, %d, %q, &impl.%s, %s)", e.wire(), s.Number, s.Name, s.Name, codec)
 		}
-		e.p("%s.Bind(at, %d, %q, &impl.%s, %s)", e.wire(), s.Number, s.Name, s.Name, codec)
+		if s.Expire > 0 {
+			e.p("%s.%s(&impl.%s, %d /* %[4]v */)", e.wire(), expire, s.Name, s.Expire)
+		}
 	}
 	e.p("return impl")
 	if i.Local != nil {

@@ -20,8 +20,10 @@ const _ = wire.GeneratedCodeAndModuleDisagree_RunGoGenerate_4
 var (
 	_ Diary  = diaryRef{}
 	_ Reader = readerRef{}
+	_ Memo   = memoRef{}
 	_ Diary  = (*diary)(nil)
 	_ Reader = (*reader)(nil)
+	_ Memo   = (*memo)(nil)
 )
 
 // GetDiary returns the Diary of that key; it makes no call.
@@ -175,6 +177,96 @@ func ReaderMethods() []wire.Handler {
 	return []wire.Handler{&methodReaderHeard}
 }
 
+// GetMemo returns the Memo of that key; it makes no call.
+func GetMemo(c grains.Caller, key string) Memo {
+	return memoRef{wire.NewRef(c, "diary.Memo", key)}
+}
+
+type memoRef struct{ wire.Ref }
+
+var interfaceMemo = wire.Interface{Kind: "diary.Memo", Fingerprint: 0x6c23f0cbc39e2cec, Lineage: 0x6c23f0cbc39e2cec}
+
+var refMemo = wire.RefType[Memo]{
+	Kind: "diary.Memo",
+	Make: func(r wire.Ref) Memo { return memoRef{r} },
+}
+
+// ParseMemo is the opposite of what a reference prints as: "diary.Memo/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseMemo(c grains.Caller, text string) (Memo, error) { return refMemo.Parse(c, text) }
+
+// MemoRefType is for the generated code of packages that pass references to Memo on.
+func MemoRefType() *wire.RefType[Memo] { return &refMemo }
+
+func (r memoRef) Update(ctx context.Context, a1 string) error {
+	_, err := wire.Call(ctx, r.Ref, &methodMemoUpdate, a1)
+	return err
+}
+
+func (r memoRef) Save(ctx context.Context, a1 string) error {
+	_, err := wire.Call(ctx, r.Ref, &methodMemoSave, a1)
+	return err
+}
+
+func (r memoRef) Leave(ctx context.Context, a1 string) error {
+	_, err := wire.Call(ctx, r.Ref, &methodMemoLeave, a1)
+	return err
+}
+
+func (r memoRef) Delete(ctx context.Context) error {
+	_, err := wire.Call(ctx, r.Ref, &methodMemoDelete, struct{}{})
+	return err
+}
+
+func (r memoRef) Texts(ctx context.Context) (string, error) {
+	return wire.Call(ctx, r.Ref, &methodMemoTexts, struct{}{})
+}
+
+var methodMemoUpdate = wire.Method[string, struct{}]{
+	Number: 1, Name: "Update", Of: &interfaceMemo,
+	Args: codecString, Result: wire.EmptyCodec,
+	Do: func(ctx context.Context, impl any, args string) (struct{}, error) {
+		return struct{}{}, impl.(Memo).Update(ctx, args)
+	},
+}
+
+var methodMemoSave = wire.Method[string, struct{}]{
+	Number: 2, Name: "Save", Of: &interfaceMemo,
+	Args: codecString, Result: wire.EmptyCodec,
+	Do: func(ctx context.Context, impl any, args string) (struct{}, error) {
+		return struct{}{}, impl.(Memo).Save(ctx, args)
+	},
+}
+
+var methodMemoLeave = wire.Method[string, struct{}]{
+	Number: 3, Name: "Leave", Of: &interfaceMemo,
+	Args: codecString, Result: wire.EmptyCodec,
+	Do: func(ctx context.Context, impl any, args string) (struct{}, error) {
+		return struct{}{}, impl.(Memo).Leave(ctx, args)
+	},
+}
+
+var methodMemoDelete = wire.Method[struct{}, struct{}]{
+	Number: 4, Name: "Delete", Of: &interfaceMemo,
+	Args: wire.EmptyCodec, Result: wire.EmptyCodec,
+	Do: func(ctx context.Context, impl any, _ struct{}) (struct{}, error) {
+		return struct{}{}, impl.(Memo).Delete(ctx)
+	},
+}
+
+var methodMemoTexts = wire.Method[struct{}, string]{
+	Number: 5, Name: "Texts", Of: &interfaceMemo,
+	Args: wire.EmptyCodec, Result: codecString,
+	Do: func(ctx context.Context, impl any, _ struct{}) (string, error) {
+		return impl.(Memo).Texts(ctx)
+	},
+}
+
+// MemoMethods is for the generated code of packages that implement Memo.
+func MemoMethods() []wire.Handler {
+	return []wire.Handler{&methodMemoUpdate, &methodMemoSave, &methodMemoLeave, &methodMemoDelete, &methodMemoTexts}
+}
+
 // Key is the key of the grain.
 func (g *diary) Key() string {
 	return g.GrainID().Key()
@@ -182,6 +274,11 @@ func (g *diary) Key() string {
 
 // Key is the key of the grain.
 func (g *reader) Key() string {
+	return g.GrainID().Key()
+}
+
+// Key is the key of the grain.
+func (g *memo) Key() string {
 	return g.GrainID().Key()
 }
 
@@ -211,6 +308,14 @@ func Grains() []grains.Kind {
 			}, &methodReaderHeard),
 			stream.HandleBy(News, "OnNews", (*reader).OnNews),
 		),
+		wire.NewKind("diary.Memo", wire.KindOptions{}, func(at *wire.Grain) *memo {
+			impl := new(memo)
+			wire.Bind(at, 1, "updated", &impl.updated, codecString)
+			wire.ExpireSlot(&impl.updated, 3600000000000 /* 1h0m0s */)
+			wire.Keep(at, 2, "saved", &impl.saved, &impl.saved.Value, codecString)
+			wire.ExpireField(&impl.saved, 86400000000000 /* 24h0m0s */)
+			return impl
+		}, &methodMemoUpdate, &methodMemoSave, &methodMemoLeave, &methodMemoDelete, &methodMemoTexts),
 	))
 }
 
@@ -249,6 +354,15 @@ func GrainSchema() *wire.Schema {
 				{Is: "grains.State", Number: 1, Name: "heard", Types: []string{"[]Entry"}},
 				{Is: "method", Number: 1, Name: "Heard"},
 			}},
+			{Name: "diary.Memo", Is: "grain", Key: "string", Parts: []wire.PartSchema{
+				{Is: "txn.State", Number: 1, Name: "updated", Types: []string{"string"}},
+				{Is: "grains.State", Number: 2, Name: "saved", Types: []string{"string"}},
+				{Is: "method", Number: 1, Name: "Update"},
+				{Is: "method", Number: 2, Name: "Save"},
+				{Is: "method", Number: 3, Name: "Leave"},
+				{Is: "method", Number: 4, Name: "Delete"},
+				{Is: "method", Number: 5, Name: "Texts"},
+			}},
 			{Name: "tags", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "news", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"string"}}}},
 			{Name: "diary.Diary.length", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"DiaryLengthRow"}}}},
@@ -273,6 +387,13 @@ func GrainSchema() *wire.Schema {
 				{Number: 6, Name: "Ticks", Result: "int64"},
 			}},
 			{Name: "diary.Reader", Is: "grain", Ref: "Reader", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Heard", Result: "[]Entry"}}},
+			{Name: "diary.Memo", Is: "grain", Ref: "Memo", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Update", Args: []wire.FieldSchema{{Number: 1, Name: "text", Type: "string"}}},
+				{Number: 2, Name: "Save", Args: []wire.FieldSchema{{Number: 1, Name: "text", Type: "string"}}},
+				{Number: 3, Name: "Leave", Args: []wire.FieldSchema{{Number: 1, Name: "text", Type: "string"}}},
+				{Number: 4, Name: "Delete"},
+				{Number: 5, Name: "Texts", Result: "string"},
+			}},
 		},
 		Types: map[string]wire.TypeSchema{
 			"(github.com/martinelli-go/martinelli/grains/wire.Tick)": {Class: "arguments", Of: []string{"github.com/martinelli-go/martinelli/grains/wire.Tick"}},

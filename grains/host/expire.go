@@ -1,0 +1,43 @@
+package host
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+var _ wire.ReminderWriter = (*activation)(nil)
+
+// WriteReminders implements wire.ReminderWriter.
+func (a *activation) WriteReminders(ctx context.Context, s wire.Saved, change func(wire.Reminders) (wire.Reminders, error)) error {
+	if err := a.maySave(ctx, s); err != nil {
+		return err
+	}
+	defer a.unloadReminders()
+	err := a.host.Blocks.Swap(ctx, commit.StateKey{Grain: a.id(), State: wire.ReminderState}, func(stored []byte) ([]byte, error) {
+		all, err := wire.ReminderCodec.Decode(stored)
+		if err == nil {
+			all, err = change(all)
+		}
+		// If the grain is still here, the next activation has not written what was read.
+		return wire.ReminderCodec.Append(nil, all), a.after(ctx, err)
+	})
+	if err != nil {
+		err = fmt.Errorf("the expiry of state %s of %s: %w", s.Name(), a.id(), err)
+	}
+	return a.after(ctx, err)
+}
+
+// unloadReminders saves the next block an attempt with an old copy of the reminders.
+func (a *activation) unloadReminders() {
+	a.wake()
+	defer a.rest()
+	_, locked := a.turnstile.Held()
+	for _, c := range a.cells {
+		if c.key.State == wire.ReminderState && !locked && !c.versions.Tentative() {
+			c.versions.Unknown()
+		}
+	}
+}
