@@ -209,7 +209,9 @@ func (j *job) record(ctx context.Context, g Goal, change func(progress) progress
 		if now, _ := j.current(); now.goal != g || p.Goal.Round > g.Round {
 			return errOtherGoal
 		}
-		records[0] = change(p.towards(g)).encode()
+		p = change(p.towards(g))
+		p.Changed = time.Now().Unix()
+		records[0] = p.encode()
 		return nil
 	})
 }
@@ -231,7 +233,7 @@ func (j *job) work(ctx context.Context) {
 	}
 	progress := j.progress().towards(p.goal)
 	if progress.Reached == p.goal {
-		j.recheck(ctx, p)
+		j.recheck(ctx, p, time.Unix(progress.Changed, 0))
 		return
 	}
 	finished, worked, left := progress.finished(), false, false
@@ -268,10 +270,14 @@ func (j *job) work(ctx context.Context) {
 }
 
 // recheck opens a finished migration again if a ledger has an old value.
-func (j *job) recheck(ctx context.Context, p plan) {
+func (j *job) recheck(ctx context.Context, p plan, finished time.Time) {
 	if p.finish != nil || !p.source.isCheap() {
 		j.passing.Note(nil)
 		return
+	}
+	if age := time.Since(finished); j.check.IsZero() && age > firstCheck { // a start goes on with the pauses of before
+		j.since = min(age, lastCheck)
+		j.check = time.Now().Add(j.since)
 	}
 	if time.Now().Before(j.check) {
 		return

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -90,5 +91,22 @@ func TestAPassDoesEachRecordOnceInGroups(t *testing.T) {
 		require.Empty(t, record.Failures)
 		require.Zero(t, record.failed())
 		require.Zero(t, count(record.towards(Goal{Version: 2, Round: 2}).finished()))
+	})
+}
+
+func (*numbered) isCheap() bool { return true }
+
+func (*numbered) shares() []share { return []share{{}} }
+
+func TestAStartDoesNotReadAKindThatIsMigrated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for age, pause := range map[time.Duration]time.Duration{time.Minute: time.Minute, 48 * time.Hour: lastCheck} {
+			s, started, finished := &numbered{done: make([]int, 1)}, &job{}, time.Now().Add(-age)
+			for lists := range 2 {
+				started.recheck(t.Context(), plan{source: s}, finished)
+				require.Equal(t, lists, s.lists)
+				time.Sleep(pause)
+			}
+		}
 	})
 }

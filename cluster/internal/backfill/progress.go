@@ -41,6 +41,8 @@ func Converted(ledger *commit.Ledger, kind string, part wire.PartSchema) Goal {
 // progress is the record of a backfill. Each silo adds the slots that it has finished.
 type progress struct {
 	Reached Goal `json:"reached"`
+	// Changed is when a silo last added to the record, in seconds since 1970.
+	Changed int64 `json:"changed,omitempty"`
 
 	// The rest is about Goal.
 	Goal      Goal        `json:"goal"`
