@@ -11,7 +11,7 @@ import (
 )
 
 // Command is one thing that an entry asks of the ledger: [Register], [Decision], [Inquire], [Confirm],
-// [End], [Logged], [Left] or [HandIn]; with several ledgers also [Prepare] and its kin.
+// [End], [Logged], [Left], [HandIn] or [Erase]; with several ledgers also [Prepare] and its kin.
 type Command interface {
 	tag() protowire.Number
 	body(b []byte) []byte
@@ -19,11 +19,12 @@ type Command interface {
 
 // An entry of a ledger's log is one byte, its format from 1 to 6, and then this message. The commands are applied in the order of
 // their bytes. Format 2 adds late decisions, 3 owners and calls, 4 hand-ins, and 5 checks, patches and the commands from 10 on.
-// Format 6 adds groups of changes, and deletions. An entry with a field that its format lacks is Invalid.
+// Format 6 adds groups of changes, deletions and erasures. An entry with a field that its format lacks is Invalid.
 //
 //pb:message Entry - 1=register,type=[]Register 2=decision,type=[]Decision 3=inquire,type=[]Inquire 4=confirm,type=[]Confirm
 //pb:fields 5=end,type=[]End 6=logged,type=[]Logged 7=left,type=[]Left 8=handIn,type=[]HandIn 10=prepare,type=[]Prepare
 //pb:fields 11=conclude,type=[]Conclude 12=finish,type=[]Finish 13=abort,type=[]Abort 14=peek,type=[]Peek 15=settled,type=[]Settled
+//pb:fields 16=erase,type=[]Erase
 
 // Register asks for a new client number. Answered Done, with the number. Asking twice wastes a number
 // and does no other harm.
@@ -140,6 +141,8 @@ func formatOf(c Command) byte {
 		return max(formatV5, ShareOf(c).format())
 	case Finish, Abort, Peek, Settled:
 		return formatV5
+	case Erase:
+		return formatV6
 	case HandIn:
 		if c.HasGroup() {
 			return formatV6
@@ -248,6 +251,10 @@ func decodeCommand(n protowire.Number, b []byte, format byte) (Command, error) {
 	case tagHandIn:
 		if format >= formatV4 {
 			return decoding{format: format}.handIn(b)
+		}
+	case tagErase:
+		if format >= formatV6 {
+			return decodeErase(b)
 		}
 	case tagPrepare, tagConclude, tagFinish, tagAbort, tagPeek, tagSettled:
 		if format >= formatV5 {

@@ -438,6 +438,50 @@ func takeLeft(b []byte, v *Left) (err error) {
 	return err
 }
 
+// body appends the encoding to b.
+func (v Erase) body(b []byte) []byte { return putErase(b, &v) }
+
+// decodeErase decodes the message Erase. Bytes alias b, unless their field is copied.
+func decodeErase(b []byte) (none Erase, _ error) {
+	var v Erase
+	if err := takeErase(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putErase(b []byte, v *Erase) []byte {
+	b = wire.AppendString(b, 1, string(v.Grain.Kind()))
+	b = wire.AppendString(b, 2, string(v.Grain.Key()))
+	b = wire.AppendBool(b, 3, v.Replies)
+	return b
+}
+
+func takeErase(b []byte, v *Erase) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			v.Grain = wire.NewID(string(raw), v.Grain.Key())
+		case 2:
+			_, raw := f.Raw()
+			v.Grain = wire.NewID(v.Grain.Kind(), string(raw))
+		case 3:
+			raw, _ := f.Raw()
+			v.Replies = raw != 0
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
 func putID(b []byte, v *ID) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.Client))
 	b = wire.AppendUint(b, 2, uint64(v.Seq))

@@ -46,6 +46,8 @@ func TestGoldenBytes(t *testing.T) {
 	}
 	decodetest.Golden(t, "Entry/deletion", func() []byte { return EncodeEntry(deletion(attempt(1, 2, 1), key("a"), attempt(1, 1, 1)))[1:] },
 		func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV6}, b...)) })
+	decodetest.Golden(t, "Entry/erasure", func(c Erase) []byte { return EncodeEntry(c)[1:] },
+		func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV6}, b...)) })
 	decodetest.Golden(t, "HandIn/group", func(g Group) []byte {
 		c := Change{Opening: Opening{Name: crdt.FirstOpening, Born: 1}, Variable: wire.NewID("k", "v"), Number: 1, Group: g}
 		return HandIn{Changes: []Change{c}}.Append(nil)

@@ -52,12 +52,16 @@ func (l *Ledger) dropReplies(id ID, kept int, c *client) {
 	for ; c.bytes > l.config.KeptBytes && c.replies < c.highest; c.replies++ {
 		id.Seq = c.replies
 		if k, ok := l.kept.get(id); ok && k.reply.len() > 0 {
-			c.bytes -= k.reply.len()
-			l.remembered -= k.reply.len()
-			k.reply, k.hasReply = keptReply{}, false
-			l.kept.put(id, k)
+			l.dropReply(id, k, c)
 		}
 	}
+}
+
+func (l *Ledger) dropReply(id ID, k kept, c *client) {
+	c.bytes -= k.reply.len()
+	l.remembered -= k.reply.len()
+	k.reply, k.hasReply = keptReply{}, false
+	l.kept.put(id, k)
 }
 
 // raise lifts a client's horizon; what is at or below it is forgotten. At most Window records lie

@@ -266,6 +266,8 @@ func (l *Ledger) applyCommand(c Command) Result {
 		return l.left(c)
 	case HandIn:
 		return l.handIn(c)
+	case Erase:
+		return l.erase(c)
 	}
 	return l.applySpan(c)
 }

@@ -2,7 +2,13 @@
 
 package commit
 
+import "github.com/martinelli-go/martinelli/grains/wire"
+
 // These do nothing in a page, which runs no ledger and links no SHA-256.
 
 func (*handing) tie([]Change, []effect) {}
 func (*Ledger) untie([]Owner, int64)    {}
+func (*Ledger) erase(Erase) Result      { return Result{} }
+
+// HiddenPlace is for silos.
+func HiddenPlace(wire.ID) StateKey { return StateKey{} }

@@ -32,31 +32,27 @@ var _ host.Directory = Directory{}
 // Find implements host.Directory.
 func (d Directory) Find(id wire.ID) (slot int, ok bool) {
 	_, value, ok := d.Ledger.Get(commit.StateKey{Grain: id, State: wire.PlaceState})
+	if !ok { // second, because a record only moves there
+		_, value, ok = d.Ledger.Get(commit.HiddenPlace(id))
+	}
 	n, _ := binary.Uvarint(value)
 	return int(n % view.Slots), ok
 }
 
-// Record implements host.Directory.
+// Record implements host.Directory. The write has read that there is no record, so the first of several wins.
 func (d Directory) Record(ctx context.Context, id wire.ID, slot int) error {
-	_, err := d.once(ctx, id, binary.AppendUvarint(nil, uint64(slot)))
-	return err
-}
-
-// once writes a record unless there is one, and returns the record when the replica has it. The write has read that there
-// is none, so the first of several wins.
-func (d Directory) once(ctx context.Context, id wire.ID, value []byte) ([]byte, error) {
-	key := commit.StateKey{Grain: id, State: wire.PlaceState}
+	key, value := commit.StateKey{Grain: id, State: wire.PlaceState}, binary.AppendUvarint(nil, uint64(slot))
 	for at := uint64(0); ; {
 		at = max(at, d.Ledger.Pos()) + 1 // first: what is applied after this is waited for
-		if _, found, ok := d.Ledger.Get(key); ok {
-			return found, nil
+		if _, ok := d.Find(id); ok {
+			return nil
 		}
-		_, err := d.Blocks.Write(ctx, []commit.Read{{Key: key}}, []commit.Write{{Key: key, Value: value}})
+		_, err := d.Blocks.Write(ctx, []commit.Read{{Key: key}, {Key: commit.HiddenPlace(id)}}, []commit.Write{{Key: key, Value: value}})
 		if err != nil && !errors.Is(err, ErrStale) { // stale: another write has won, or this one was lost
-			return nil, err
+			return err
 		}
 		if err := d.Applied(ctx, max(at, d.Blocks.decided.Load())); err != nil {
-			return nil, err
+			return err
 		}
 	}
 }

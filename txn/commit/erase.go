@@ -1,0 +1,21 @@
+package commit
+
+import (
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Erase takes out of the ledger what no block can delete. It is answered Done, and is a form of [DeleteFormat].
+//
+//pb:options append=body decode=decodeErase
+type Erase struct {
+	// The chosen slot of this grain moves to [HiddenPlace].
+	Grain wire.ID `pb:"1=Kind 2=Key"`
+	// Replies drops all kept replies, because nobody knows whose data they have. What became of their blocks stays.
+	Replies bool `pb:"3"`
+}
+
+const tagErase = 16
+
+func (Erase) tag() protowire.Number { return tagErase }
