@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -79,6 +80,7 @@ type machine struct {
 
 	checkpointer Checkpointer  // fsm, if it is one and has a disk
 	shared       *[]sharedFile // of the last checkpoint since the last restore; nil if there was none
+	restores     atomic.Uint64
 
 	// roster and snapshots are what configurations are told to and read from; nil
 	// in tests of this type alone.
@@ -338,6 +340,7 @@ func (m *machine) Restore(rc io.ReadCloser) error {
 		return fmt.Errorf("restoring the state of position %d: %w", at.position, err)
 	}
 	m.shared = shared
+	m.restores.Add(1)
 	if m.snapshots != nil {
 		index, conf, err := m.snapshots.newest()
 		if err != nil {

@@ -147,6 +147,8 @@ type logFiles struct {
 	dir    string
 	failed func(error) // is told that a file could not be made or written; nil: who asked for it is enough
 	synced *disk.Marks
+
+	sealing sealing
 }
 
 // syncedFile holds the marks of the log's files. Bytes before a mark which are wrong are damage; after it they may be

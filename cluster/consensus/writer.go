@@ -16,13 +16,14 @@ type checkedWriter struct {
 	checked checked
 	info    types.SegmentInfo
 	filer   *segment.Filer
+	sealing *sealing
 
 	mu   sync.RWMutex // is held for reading while file is used
 	file types.SegmentWriter
 }
 
 func (s *segments) checking(w types.SegmentWriter, info types.SegmentInfo, sums []uint32) *checkedWriter {
-	return &checkedWriter{checked: checked{base: info.BaseIndex, sums: sums}, info: info, filer: s.Filer, file: w}
+	return &checkedWriter{checked: checked{base: info.BaseIndex, sums: sums}, info: info, filer: s.Filer, sealing: &s.files.sealing, file: w}
 }
 
 // Append appends entries. Nothing is appended after one that failed.
@@ -37,6 +38,9 @@ func (w *checkedWriter) Append(entries []types.LogEntry) error {
 	w.mu.RLock()
 	err := w.file.Append(entries)
 	w.mu.RUnlock()
+	if err == nil {
+		err = w.sealIfWanted()
+	}
 	if err == nil {
 		w.retire()
 	}

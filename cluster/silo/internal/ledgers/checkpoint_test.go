@@ -2,6 +2,7 @@ package ledgers
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"log/slog"
 	"math"
@@ -115,6 +116,7 @@ func sharedFiles(t *testing.T, on disk.FS) (paths []string) {
 type cuts struct {
 	disk.FS
 	acknowledged atomic.Uint64
+	ofLog        atomic.Bool // and of the log
 
 	mu   sync.Mutex
 	left map[*vfs.MemFS]uint64
@@ -123,7 +125,7 @@ type cuts struct {
 func newCuts() *cuts {
 	c, memory := &cuts{left: map[*vfs.MemFS]uint64{}}, vfs.NewCrashableMem()
 	c.FS = errorfs.Wrap(memory, errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && (strings.Contains(op.Path, "states") || strings.Contains(op.Path, "snapshots")) {
+		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && (c.ofLog.Load() || strings.Contains(op.Path, "states") || strings.Contains(op.Path, "snapshots")) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			n, acknowledged := len(c.left), c.acknowledged.Load()
@@ -154,6 +156,22 @@ func TestAPowerCutAtEachStepOfConversionAndCheckpoints(t *testing.T) {
 			h.grow(t, 25, &on.acknowledged)
 			require.NotEmpty(t, sharedFiles(t, on))
 		}
+	})
+	on.check(t, 0, 1)
+}
+
+func TestAPowerCutAtEachStepOfAPurge(t *testing.T) {
+	t.Parallel()
+	on := newCuts()
+	synctest.Test(t, func(t *testing.T) {
+		h := mustHost(t, on, new(consensus.Network), 0, 1)
+		h.grow(t, 2, &on.acknowledged)
+		on.ofLog.Store(true)
+		require.NoError(t, h.Purge(t.Context(), func(ctx context.Context) error {
+			defer on.acknowledged.Add(1)
+			_, err := h.Propose(ctx, entryAt(on.acknowledged.Load()+1))
+			return err
+		}))
 	})
 	on.check(t, 0, 1)
 }

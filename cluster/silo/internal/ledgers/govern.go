@@ -88,7 +88,7 @@ func (s *Keeper) recallSilent(r *Replica) {
 	members, _ := r.Group.Members()
 	for _, m := range members.List {
 		if known, ok := s.Self.Views.Current().Member(view.SiloID(m.ID)); ok && known.Alive() && known.ID != s.Self.ID && time.Since(m.LastContact) > membership.GovernEvery {
-			s.recall(known.ID, r.Number, members.Version)
+			s.Shelf.recall(known.ID, r.Number, members.Version)
 		}
 	}
 }
@@ -122,7 +122,7 @@ func (s *Keeper) changeReplicas(ctx context.Context, r *Replica, wanted []view.S
 	if s.Membership.VacateForMembers(ctx, r.Group, members) {
 		return true
 	}
-	c, ok := s.roster(members, wanted).Next()
+	c, ok := nextWith(s.roster(members, wanted), s.Shelf.places[r.Number].visitors.now())
 	return ok && s.Membership.Change(ctx, r.Group, c, members.Version)
 }
 

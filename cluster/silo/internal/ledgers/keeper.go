@@ -65,6 +65,7 @@ func (s *Keeper) hostLedger(ctx context.Context, number int) error {
 			if s.tend(ctx, r); ctx.Err() != nil {
 				return nil
 			}
+			s.Shelf.arrivals.Add(r.Group.Restores())
 			at.open.Store(nil)
 			if err := r.Group.Close(); err != nil {
 				return err
@@ -120,8 +121,8 @@ func (s *Keeper) followElections(ctx context.Context, number int, group *consens
 	}
 }
 
-// recall tells a silo that a version of a ledger's members has it.
-func (s *Keeper) recall(id view.SiloID, number int, version uint64) {
+// recall tells a silo that a version of a ledger's members has it. Version 0 asks for a visit instead.
+func (s *Shelf) recall(id view.SiloID, number int, version uint64) {
 	b := protowire.AppendVarint(protowire.AppendVarint(nil, uint64(number)), version)
 	_ = s.Self.Peers.With(link.ServiceRecall).Notify(id, b) // again until its replica answers
 }
@@ -132,7 +133,9 @@ func (s *Keeper) recalled(from actor.Peer, b []byte) {
 	if n < 0 || number < 1 || number > uint64(s.Shelf.Layout.Count) || s.Self.SiloAt(from) == "" {
 		return
 	}
-	if version, n := protowire.ConsumeVarint(b[n:]); n > 0 {
+	if version, n := protowire.ConsumeVarint(b[n:]); n > 0 && version == 0 {
+		s.Shelf.places[number].visitors.add(s.Self.SiloAt(from))
+	} else if n > 0 {
 		select {
 		case s.Shelf.places[number].recalled <- version:
 		default:

@@ -56,6 +56,8 @@ type Config struct {
 type Shelf struct {
 	Config
 	places []place // by number, from 1
+	// arrivals counts the replicas that were opened, and the restores of those that are closed.
+	arrivals atomic.Uint64
 }
 
 // Open puts ledger 0 on a shelf, and opens this silo's replicas of the others. They are closed with Life.
@@ -68,6 +70,7 @@ func Open(ctx context.Context, c Config, founders []consensus.Server, seeds map[
 type place struct {
 	open     atomic.Pointer[Replica]
 	recalled chan uint64 // one: a version of the ledger's members that has this silo. The leader repeats it
+	visitors visitors
 }
 
 // Replica is this silo's replica of one of several ledgers.
@@ -189,6 +192,7 @@ func (s *Shelf) openReplica(ctx context.Context, number int, part *consensus.Sto
 	if r.Group, err = consensus.Open(ctx, c); err != nil {
 		return err
 	}
+	s.arrivals.Add(1)
 	s.places[number].open.Store(r)
 	return nil
 }

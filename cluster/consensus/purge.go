@@ -1,0 +1,95 @@
+package consensus
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/disk"
+)
+
+// sealing ends the last file of a log before it is full. Raft-wal removes only whole files.
+type sealing struct {
+	wanted atomic.Bool   // the next append is the last of its file
+	last   atomic.Uint64 // the index that has ended a file in this way; 0 while that is wanted
+}
+
+// sealIfWanted follows an append. Raft-wal then finds the file full, and begins the next.
+func (w *checkedWriter) sealIfWanted() error {
+	if !w.sealing.wanted.Load() {
+		return nil
+	}
+	_, err := w.ForceSeal()
+	if w.sealing.wanted.Store(false); err == nil {
+		w.sealing.last.Store(w.LastIndex())
+	}
+	return err
+}
+
+// A purge needs two rounds, unless a transfer keeps a snapshot.
+const purgeRounds, purgePause = 30, time.Second
+
+// Purge removes all files of the log and all snapshots that this replica has now. It takes two snapshots first, so it can still
+// start if one is damaged. Advance must have an entry appended, and wait until this replica has applied it. Call one at a time.
+func (g *Group) Purge(ctx context.Context, advance func(context.Context) error) (err error) {
+	log := g.storage.disk
+	if log == nil {
+		return nil
+	}
+	sealing, snapshots := &log.files.sealing, g.machine.snapshots.SnapshotStore.(*diskSnapshots)
+	sealing.last.Store(0)
+	for sealing.wanted.Store(true); sealing.last.Load() == 0; {
+		if err := advance(ctx); err != nil {
+			return err
+		}
+	}
+	for round := range purgeRounds {
+		if round >= snapshotsKept && !backoff.Sleep(ctx, purgePause) {
+			return context.Cause(ctx)
+		}
+		if err := advance(ctx); err != nil {
+			return err
+		}
+		if err = g.Snapshot(); err != nil { // raft refuses while the members change
+			continue
+		}
+		if err = log.purge(snapshots, sealing.last.Load()); err == nil {
+			break
+		}
+	}
+	return err
+}
+
+// purge drops the log up to an index that ends a file. It fails unless the directories then have nothing from up to there.
+func (l *raftLog) purge(snapshots *diskSnapshots, upTo uint64) error {
+	if snapshots.keep() <= upTo {
+		return errors.New("another replica is fetching a snapshot")
+	}
+	if err := l.DeleteRange(1, upTo); err != nil {
+		return err
+	}
+	on := snapshots.on
+	taken, err := on.List(snapshots.dir)
+	for _, name := range taken {
+		if _, index, _ := snapshotAt(name); index > 0 && index <= upTo {
+			return fmt.Errorf("snapshot %s is still in use", name)
+		}
+	}
+	files, unlisted := on.List(l.dir)
+	for _, name := range files {
+		first, _, _ := strings.Cut(name, "-")
+		if index, _ := strconv.ParseUint(first, 10, 64); strings.HasSuffix(name, segmentSuffix) && index <= upTo {
+			return fmt.Errorf("the file %s of the log is still in use", name)
+		}
+	}
+	return cmp.Or(err, unlisted, disk.SyncDir(on, snapshots.dir), disk.SyncDir(on, l.dir))
+}
+
+// Restores counts the snapshots that have replaced this replica's state since it was opened.
+func (g *Group) Restores() uint64 { return g.machine.restores.Load() }

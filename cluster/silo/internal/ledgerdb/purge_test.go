@@ -1,0 +1,86 @@
+package ledgerdb
+
+import (
+	"bytes"
+	"math"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// filesWith returns the files of a store that have a text, in tables also as a part of a key.
+func filesWith(t *testing.T, s *store, text string) (found []string) {
+	synctest.Wait()
+	var options pebble.Options
+	options.EnsureDefaults()
+	names, err := s.on.List(s.dir)
+	require.NoError(t, err)
+	for _, name := range names {
+		b, err := disk.Read(s.on, s.on.PathJoin(s.dir, name), math.MaxInt32)
+		require.NoError(t, err)
+		if strings.HasSuffix(name, ".sst") {
+			r, err := sstable.NewMemReader(b, options.MakeReaderOptions())
+			require.NoError(t, err)
+			it, err := r.NewIter(sstable.NoTransforms, nil, nil, sstable.AssertNoBlobHandles)
+			require.NoError(t, err)
+			for kv := it.First(); kv != nil; kv = it.Next() {
+				b = append(b, kv.K.UserKey...)
+			}
+			require.NoError(t, it.Close())
+			require.NoError(t, r.Close())
+		}
+		if bytes.Contains(b, []byte(text)) {
+			found = append(found, name)
+		}
+	}
+	return found
+}
+
+func TestAPurgeWaitsForReadersAndRunsBesideWrites(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const states = 2000
+		stores := storesOn(t, vfs.NewMem(), 30_000)
+		stores.Simulated = true
+		s := filled(t, stores, states).(*store)
+		for _, key := range []string{" Lovelace", "5Lovelace", "~Lovelace"} { // before, among and after the others
+			id, elsewhere := wire.NewID("kind", key), []byte("a"+key)
+			s.Put(commit.StateKey{Grain: id, State: 1}, valueOf(0))
+			require.NoError(t, s.db.Load().Set(elsewhere, nil, pebble.NoSync))
+			require.ErrorContains(t, stores.Purge(t.Context(), []wire.ID{id}), "has stored something again")
+
+			reader := s.Capture(commit.Range{})
+			s.Remove(commit.StateKey{Grain: id, State: 1})
+			require.NoError(t, s.db.Load().Delete(elsewhere, pebble.NoSync))
+			require.ErrorIs(t, stores.Purge(t.Context(), []wire.ID{id}), errInUse)
+			require.NotEmpty(t, filesWith(t, s, "Lovelace"))
+			reader.Release()
+
+			var writer sync.WaitGroup
+			writer.Go(func() {
+				for n := range states {
+					s.Put(keyOf(n), valueOf(n))
+				}
+			})
+			require.NoError(t, stores.Purge(t.Context(), []wire.ID{id}))
+			writer.Wait()
+			require.Empty(t, filesWith(t, s, "Lovelace"))
+		}
+		again := reopened(t, stores, s.Checkpoint())
+		for n := range states {
+			v, _, err := again.Get(keyOf(n))
+			require.NoError(t, err)
+			require.Equal(t, valueOf(n), v)
+		}
+	})
+}
