@@ -101,7 +101,7 @@ func (v *Visitor) claim(ctx, caller context.Context, r *protocol.Request, hasID 
 		return nil, front.Wrong("Idempotency-Key", "a key has at most %d bytes", maxOnceKey)
 	}
 	request := idempotency.Request{
-		Principal: v.guest.Principal, Key: once.Key, Keep: keeping.Time, Gone: caller.Done(),
+		Principal: v.guest.Principal, Key: once.Key, To: r.To, Keep: keeping.Time, Gone: caller.Done(),
 		Content: []string{r.To.Kind(), r.To.Key(), strconv.FormatUint(uint64(r.Method.Number), 10), string(once.Content)},
 		Admit: func(own, all int64) error {
 			if once.Refusal != nil {

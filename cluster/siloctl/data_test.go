@@ -151,3 +151,18 @@ func TestExportAndImport(t *testing.T) {
 		require.Contains(t, siloctl(exitUsage, "export", filepath.Join(dir, "all.XLSX")), "no workbook")
 	})
 }
+
+func TestErase(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, siloctl := bankWith(t)
+		siloctl(exitHealthy, "put", "Account", "ada", "5", "--if", "none")
+		require.Contains(t, siloctl(exitUsage, "erase", "Account", "ada"), "add --yes")
+		require.Contains(t, siloctl(exitUsage, "erase", "Account", "ada", "bob", "--yes"), "a kind before each key")
+		require.Contains(t, siloctl(exitUnhealthy, "erase", "Account", "ada", "Acount", "bob", "--yes"), "Nothing was deleted")
+		requireBalance(t, s, "ada", 5)
+		require.Regexp(t, `(?s)ada\W+1.*bob\W+0.*Erased from.*Not erased: variables`, siloctl(exitHealthy, "erase", "Account", "ada", "Account", "\x1bbob", "--yes"))
+		requireBalance(t, s, "ada", 0)
+		require.Contains(t, siloctl(exitHealthy, "erase", "Account", "ada", "--yes", "--json"), `"erased": true`)
+	})
+}

@@ -29,6 +29,11 @@ func (h *Host) Replace(ctx context.Context, id wire.ID, field states.Field, chan
 }
 
 func (h *Host) rewrite(ctx context.Context, id wire.ID, by string, r rewrite) error {
+	return h.bareTurn(ctx, id, by, func(a *activation) runner { r.a = a; return r })
+}
+
+// bareTurn takes a turn of a grain without activating it.
+func (h *Host) bareTurn(ctx context.Context, id wire.ID, by string, at func(*activation) runner) error {
 	kind := h.Kinds[id.Kind()].Grain()
 	if kind.ChoosesSlot() { // its state may be older than its directive
 		if err := h.Directory.Record(ctx, id, view.Slot(id)); err != nil {
@@ -40,8 +45,7 @@ func (h *Host) rewrite(ctx context.Context, id wire.ID, by string, r rewrite) er
 		if err != nil {
 			return err
 		}
-		r.a = a
-		v, err := a.run(ctx, running{method: ownTurn, name: by, what: r, own: true, bare: true})
+		v, err := a.run(ctx, running{method: ownTurn, name: by, what: at(a), own: true, bare: true})
 		if v == notRun {
 			err = h.notRun(a, err)
 		}

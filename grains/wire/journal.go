@@ -171,7 +171,7 @@ func FoldIs[S, E any](field interface{ log() *Log[S, E] }, fingerprint uint64) {
 // encode appends a snapshot of all full segments.
 func (l *journal[S, E]) encode(b []byte) []byte {
 	if l.marked {
-		return l.appendMark(b)
+		return AppendDeletionMark(b, l.left)
 	}
 	state, count, next := l.state, l.count, l.next
 	if !l.tail.isFull() {

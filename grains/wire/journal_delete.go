@@ -25,8 +25,9 @@ type deleting struct {
 	deletions uint32 // in this activation
 }
 
-func (d *deleting) appendMark(b []byte) []byte {
-	return binary.BigEndian.AppendUint32(append(b, 0), d.left)
+// AppendDeletionMark appends the mark of a journal that has at most so many segments.
+func AppendDeletionMark(b []byte, segments uint32) []byte {
+	return binary.BigEndian.AppendUint32(append(b, 0), segments)
 }
 
 // readMark empties the journal if its first record is a mark.

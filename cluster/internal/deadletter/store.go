@@ -291,7 +291,19 @@ func (s *Store) Has(l wire.Letter) bool {
 	return len(s.byID) > 0 && s.byID[idOf(&l)] != nil
 }
 
-// TakeBack removes that letter.
+// Of returns the ids of the letters for some grains that this silo's replica has.
+func (s *Store) Of(grains []wire.ID) (ids []string) {
+	s.lock()
+	defer s.mu.Unlock()
+	for id, l := range s.byID {
+		if slices.Contains(grains, l.Grain) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// TakeBack removes the letter that Keep would store.
 func (s *Store) TakeBack(ctx context.Context, l wire.Letter) error {
 	return s.change(ctx, idOf(&l), func(letter) []byte { return []byte(vacant) })
 }

@@ -38,6 +38,8 @@ const (
 // Request is a request with a key.
 type Request struct {
 	Principal, Key string
+	// To is what is called.
+	To wire.ID
 	// Content is equal for equal requests.
 	Content []string
 	// Keep is how long the key counts, from its first use.
@@ -119,7 +121,7 @@ func (s *Store) claim(ctx context.Context, b *bucket, r *Request, name string, t
 		}
 		b.entries = append(b.entries, entry{
 			name: []byte(name), owner: []byte(owner), request: []byte(request), expires: time.Now().Add(r.Keep).UnixMilli(),
-			client: r.ID.Client, seq: r.ID.Seq,
+			client: r.ID.Client, seq: r.ID.Seq, callee: []byte(calleeOf(r.To)),
 		})
 		e = b.find(name)
 	case string(e.request) != request:
@@ -180,15 +182,15 @@ func (c *Claim) Settle(a Answer) error {
 
 func (a Answer) store(b *bucket, e *entry) {
 	if len(a.Body) > maxAnswer || !b.fits(string(e.owner), int64(len(a.Body))) {
-		a = Answer{true, wire.AppendError(nil, answerLost{}, nil)}
+		a = Answer{true, wire.AppendError(nil, answerLost("its answer was too large to keep"), nil)}
 	}
-	*e = entry{name: e.name, owner: e.owner, request: e.request, expires: e.expires, answered: true, failed: a.Failed, body: a.Body}
+	*e = entry{name: e.name, owner: e.owner, request: e.request, callee: e.callee, expires: e.expires, answered: true, failed: a.Failed, body: a.Body}
 }
 
-type answerLost struct{}
+type answerLost string
 
-func (answerLost) Error() string { return "the request has run, but its answer was too large to keep" }
-func (answerLost) Unwrap() error { return wire.ErrReplyLost }
+func (why answerLost) Error() string { return "the request has run, but " + string(why) }
+func (answerLost) Unwrap() error     { return wire.ErrReplyLost }
 
 // Release frees the key. No try may have had an effect, or ever have one.
 func (c *Claim) Release() error { return c.end(func(_ *bucket, e *entry) { *e = entry{} }) }

@@ -58,6 +58,7 @@ type entry struct {
 	answered bool   `pb:"11"`
 	failed   bool   `pb:"12"`
 	body     []byte `pb:"13"`
+	callee   []byte `pb:"14"` // a hash of what was called: see Erase
 }
 
 // entryBytes is what an entry counts as, besides its body.

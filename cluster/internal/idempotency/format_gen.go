@@ -61,6 +61,7 @@ func putEntry(b []byte, v *entry) []byte {
 	b = wire.AppendBool(b, 11, v.answered)
 	b = wire.AppendBool(b, 12, v.failed)
 	b = wire.AppendBytes(b, 13, v.body)
+	b = wire.AppendBytes(b, 14, v.callee)
 	return b
 }
 
@@ -150,6 +151,12 @@ func takeEntry(b []byte, v *entry) (err error) {
 				return bad
 			}
 			v.body = []byte(raw)
+		case 14:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.callee = []byte(raw)
 		}
 	}
 	return err

@@ -13,6 +13,8 @@ type Request struct {
 	List *List `json:"list,omitempty"`
 	Load *Load `json:"load,omitempty"`
 	Put  *Put  `json:"put,omitempty"`
+
+	Erase *Erase `json:"erase,omitempty"`
 }
 
 // MostKeys bounds a page of keys, and MostPuts the records of a request.
@@ -62,6 +64,7 @@ type Reply struct {
 	// Values are those of a Load, as the ledger would store them. A record that was never written is nil.
 	Values [][]byte `json:"values,omitempty"`
 	Puts   []Done   `json:"puts,omitempty"`
+	Erased *Erased  `json:"erased,omitempty"`
 }
 
 // Done is what has become of one record of a Put. Without an outcome or a refusal it is to be sent again.

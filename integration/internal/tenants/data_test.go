@@ -2,6 +2,7 @@ package tenants
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"iter"
 	"log/slog"
@@ -124,6 +125,29 @@ func TestGetShowsAllThatIsStored(t *testing.T) {
 		}
 		_, err := d.Kind("Purse")
 		require.ErrorIs(t, err, grains.ErrNoSuchKind)
+	})
+}
+
+func TestAnActiveGrainBringsNothingBackThatWasErased(t *testing.T) {
+	inEachLayout(t, func(t *testing.T, r *rig, d *cluster.Data) {
+		r.fill()
+		var reader sync.WaitGroup
+		reader.Go(func() {
+			for range 100 {
+				must(GetMember(r, "ada").Get(r.ctx))
+			}
+		})
+		keys := []cluster.EraseKey{{Kind: "Member", Key: "ada"}, {Kind: "Wallet", Key: "acme,ada"}}
+		done, err := d.Erase(r.ctx, keys, cluster.EraseOptions{})
+		reader.Wait()
+		require.Len(t, done.Silos, 4, err)
+		require.Equal(t, strings.HasSuffix(t.Name(), "provider"), errors.Is(err, cluster.ErrNotErased), err)
+		require.Zero(t, must(GetMember(r, "ada").Get(r.ctx)))
+		for _, k := range keys {
+			require.Empty(t, lines(d.Get(r.ctx, k.Kind, k.Key)))
+		}
+		require.Len(t, lines(d.Get(r.ctx, "Wallet", "acme,zero")), 1)
+		require.EqualValues(t, 1, must(GetWallet(r, User{"acme", "ada"}).Add(r.ctx, 1)))
 	})
 }
 

@@ -44,11 +44,12 @@ type Config struct {
 // Admin carries out the orders that require a member of a cluster.
 type Admin struct {
 	Config
+	purging chan struct{} // one: a lock, held while files are replaced
 }
 
 // New returns the Admin of a run. It starts nothing.
 func New(c Config) *Admin {
-	return &Admin{Config: c}
+	return &Admin{Config: c, purging: make(chan struct{}, 1)}
 }
 
 // sendAway has this silo leave.

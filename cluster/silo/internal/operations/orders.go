@@ -1,5 +1,5 @@
 // Package operations carries out what operators order with siloctl: to found a cluster, to drain or remove a silo, to
-// retry or drop dead letters, and to show and replace stored values.
+// retry or drop dead letters, and to show, replace and erase stored values.
 package operations
 
 import (

@@ -68,6 +68,9 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 		reply.Values, err = s.load(ctx, *r.Load)
 	case r.Put != nil:
 		reply.Puts, err = s.putAll(ctx, from, *r.Put)
+	case r.Erase != nil:
+		reply.Erased = new(records.Erased)
+		*reply.Erased, err = s.erase(ctx, from, *r.Erase)
 	default:
 		reply.Ledgers = s.Shelf.Layout.Count
 		reply.Known, err = s.schemas(ctx)
@@ -109,11 +112,15 @@ func (s *Admin) hosts(kind string) (bool, error) {
 
 // providers returns those that may have the durable states of a kind, beside the ledger. Of a kind that no silo hosts, none is known.
 func (s *Admin) providers(ctx context.Context, kind string) ([]state.Provider, error) {
-	all := s.Backfill.States
-	if own, err := s.hosts(kind); !own || len(all.DurableFields(kind)) == 0 {
+	if own, err := s.hosts(kind); !own || len(s.Backfill.States.DurableFields(kind)) == 0 {
 		return nil, err
 	}
-	at, err := all.Of(ctx, kind)
+	return s.outside(ctx, kind)
+}
+
+// outside is providers for a kind that this silo hosts, and that has or had durable states.
+func (s *Admin) outside(ctx context.Context, kind string) ([]state.Provider, error) {
+	at, err := s.Backfill.States.Of(ctx, kind)
 	found := []state.Provider{at}
 	if move, ok := at.(*blocks.Move); ok {
 		found = []state.Provider{move.From(), move.To()}

@@ -1,0 +1,213 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/cluster/link"
+)
+
+// ErrNotErased says that the keys are deleted, and that some files may still have their bytes. [Erasure.Remains] says which.
+var ErrNotErased = errors.New("the keys are deleted, but not erased everywhere")
+
+// EraseKey names a grain, or the run of a saga.
+type EraseKey struct {
+	Kind string // as [Catalog.Kind] takes it
+	Key  string
+}
+
+// EraseOptions are those of [Data.Erase].
+type EraseOptions struct {
+	// Progress, if set, is told of each step before it begins.
+	Progress func(step string)
+}
+
+// Erasure says how far [Data.Erase] has come. It names no key.
+type Erasure struct {
+	// Erased says that no log, snapshot or table of any silo has what the keys had stored.
+	Erased bool `json:"erased"`
+	// Deleted counts the records of each key, in their order. It is 0 for a key that had stored nothing.
+	Deleted []int `json:"deleted"`
+	// Letters counts the dead letters that were dropped.
+	Letters int `json:"letters"`
+	// Silos are those that have replaced their files.
+	Silos []string `json:"silos"`
+	// Remains says where bytes may be left, and what to do.
+	Remains []string `json:"remains,omitempty"`
+}
+
+// Erase deletes all that up to 256 grains and finished runs have stored, and has each silo replace the files that had it. It
+// returns nil when all silos have done so. After any error it can be repeated. It refuses variables, streams and unfinished runs
+// before it deletes anything. See docs/erase.md for what it does not reach, such as older backups.
+func (d *Data) Erase(ctx context.Context, keys []EraseKey, o EraseOptions) (Erasure, error) {
+	e := erasing{Data: d, EraseOptions: o, Erasure: Erasure{Deleted: []int{}, Silos: []string{}}}
+	err := e.check(ctx, keys)
+	if err == nil {
+		err = e.delete(ctx)
+	}
+	if err == nil {
+		err = e.purge(ctx)
+	}
+	slices.Sort(e.Remains)
+	if e.Remains = slices.Compact(e.Remains); err == nil && len(e.Remains) > 0 {
+		err = fmt.Errorf("cluster: %w: %s", ErrNotErased, strings.Join(e.Remains, "; "))
+	}
+	e.Erased = err == nil
+	return e.Erasure, err
+}
+
+// erasing is one Erase.
+type erasing struct {
+	*Data
+	EraseOptions
+	Erasure
+	grains []records.Grain
+}
+
+func (e *erasing) tell(format string, args ...any) {
+	if e.Progress != nil {
+		e.Progress(fmt.Sprintf(format, args...))
+	}
+}
+
+// atAny has a step made by whichever silo can.
+func (e *erasing) atAny(ctx context.Context, step records.EraseStep, grains ...records.Grain) (records.Erased, error) {
+	about := "the keys"
+	if len(grains) == 1 {
+		about = fmt.Sprintf("%s/%.100s", grains[0].Kind, grains[0].Key)
+	}
+	reply, err := e.ask(ctx, "erase", about, "", records.Request{Erase: &records.Erase{Step: step, Grains: grains}})
+	if err != nil || reply.Erased == nil {
+		return records.Erased{}, cmp.Or(err, errCannotErase)
+	}
+	return *reply.Erased, nil
+}
+
+var errCannotErase = errors.New("a silo has a release that cannot erase: finish the upgrade")
+
+// at has a step made by one silo. It asks again for a while if that cannot make it.
+func (e *erasing) at(ctx context.Context, addr string, step records.EraseStep, grains ...records.Grain) (records.Erased, error) {
+	request, _ := json.Marshal(records.Request{Erase: &records.Erase{Step: step, Grains: grains}}) // texts and bytes
+	for began := time.Now(); ; {
+		var reply records.Reply
+		b, err := e.operator.node.Request(ctx, addr, link.ServiceRecords, request)
+		if err == nil {
+			err = json.Unmarshal(b, &reply)
+		}
+		switch {
+		case err != nil:
+			return records.Erased{}, fmt.Errorf("it does not answer: %w. Start it, or remove it and destroy its directory", err)
+		case reply.Status == link.AdminOK && reply.Erased == nil:
+			return records.Erased{}, errCannotErase
+		case reply.Status == link.AdminOK:
+			return *reply.Erased, nil
+		case reply.Refusal != "" || time.Since(began) > notNow || !backoff.Sleep(ctx, orderEvery):
+			return records.Erased{}, errors.New(cmp.Or(reply.Refusal, reply.Detail))
+		}
+	}
+}
+
+func (e *erasing) check(ctx context.Context, keys []EraseKey) error {
+	if len(keys) == 0 || len(keys) > records.MostErased {
+		return fmt.Errorf("cluster: an erasure takes 1 to %d keys, and was given %d", records.MostErased, len(keys))
+	}
+	for i, key := range keys {
+		e.tell("checking key %d of %d", i+1, len(keys))
+		k, err := e.kinds.Erasable(key.Kind)
+		if err == nil {
+			err = k.CheckKey(key.Key)
+		}
+		if err == nil {
+			e.grains = append(e.grains, records.Grain{Kind: k.Schema.Name, Key: []byte(key.Key)})
+			_, err = e.atAny(ctx, records.StepCheck, e.grains[i])
+		}
+		if err != nil {
+			return fmt.Errorf("%w. Nothing was deleted", err)
+		}
+	}
+	return nil
+}
+
+func (e *erasing) delete(ctx context.Context) error {
+	for i, g := range e.grains {
+		e.tell("deleting key %d of %d", i+1, len(e.grains))
+		done, err := e.atAny(ctx, records.StepDelete, g)
+		if err != nil {
+			return err
+		}
+		e.Deleted, e.Remains = append(e.Deleted, done.Deleted), append(e.Remains, done.Remains...)
+	}
+	e.tell("dropping dead letters and kept replies")
+	done, err := e.atAny(ctx, records.StepSweep, e.grains...)
+	e.Letters = done.Deleted
+	return err
+}
+
+// surveyed is a store as a survey has found it.
+type surveyed struct {
+	addr, stamp string
+	err         error
+}
+
+// survey asks all stores of the cluster, also those that are down.
+func (e *erasing) survey(ctx context.Context) (map[string]*surveyed, error) {
+	first, err := e.atAny(ctx, records.StepSurvey)
+	all := map[string]*surveyed{}
+	for store, addr := range first.Stores {
+		soon, cancel := context.WithTimeout(ctx, recordsTimeout)
+		own, err := e.at(soon, addr, records.StepSurvey)
+		if cancel(); err == nil && own.Store != store {
+			err = fmt.Errorf("its former store %s is still a member. Remove that, and destroy its directory", store)
+		}
+		all[store] = &surveyed{addr, own.Stamp, err}
+	}
+	return all, err
+}
+
+// purgeTries is how often the silos replace their files. One that has done it may get old files from one that has not.
+const purgeTries = 3
+
+func (e *erasing) purge(ctx context.Context) error {
+	before, err := e.survey(ctx)
+	for try := 1; err == nil; try++ {
+		remains := e.purgeEach(ctx, before)
+		var after map[string]*surveyed
+		after, err = e.survey(ctx)
+		steady := maps.EqualFunc(before, after, func(a, b *surveyed) bool { return a.err != nil || a.stamp == b.stamp })
+		if !steady && err == nil {
+			remains = append(remains, "silos have started or fetched a ledger meanwhile: erase again when siloctl status shows a healthy cluster")
+		}
+		if before = after; steady || err != nil || try == purgeTries {
+			e.Remains = append(e.Remains, remains...)
+			break
+		}
+	}
+	return err
+}
+
+// purgeEach asks one silo after the other, so that the others serve at full speed. It updates their stamps.
+func (e *erasing) purgeEach(ctx context.Context, all map[string]*surveyed) (remains []string) {
+	e.Silos = e.Silos[:0]
+	for _, s := range slices.SortedFunc(maps.Values(all), func(a, b *surveyed) int { return cmp.Compare(a.addr, b.addr) }) {
+		var done records.Erased
+		if s.err == nil {
+			e.tell("silo %s replaces its files", s.addr)
+			done, s.err = e.at(ctx, s.addr, records.StepPurge, e.grains...)
+		}
+		if s.err != nil {
+			remains = append(remains, fmt.Sprintf("silo %s: %v. Then erase again", s.addr, s.err))
+		} else {
+			e.Silos, s.stamp = append(e.Silos, s.addr), done.Stamp
+		}
+	}
+	return remains
+}

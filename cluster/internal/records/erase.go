@@ -1,0 +1,74 @@
+package records
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+// MostErased bounds the keys of an erasure.
+const MostErased = 256
+
+// Erase asks for one step of an erasure. Each can be repeated.
+type Erase struct {
+	Step   EraseStep `json:"step"`
+	Grains []Grain   `json:"grains,omitempty"`
+}
+
+// Grain names a grain or a run.
+type Grain struct {
+	Kind string `json:"kind"`
+	Key  []byte `json:"key"`
+}
+
+// EraseStep is a step of an erasure.
+type EraseStep string
+
+// The steps, in their order.
+const (
+	StepSurvey EraseStep = "survey" // each silo describes itself, before and after the others
+	StepCheck  EraseStep = "check"  // the holder of a grain says whether it would delete it
+	StepDelete EraseStep = "delete" // it does that
+	StepSweep  EraseStep = "sweep"  // any silo removes the grains from the records of silos
+	StepPurge  EraseStep = "purge"  // each silo replaces its files
+)
+
+// Erased answers an Erase.
+type Erased struct {
+	// Of a survey: the silo's own store, and the addresses of all that belong to the cluster, by store.
+	Store  string            `json:"store,omitempty"`
+	Stores map[string]string `json:"stores,omitempty"`
+	// Stamp changes when the silo may have got files from another. A purge returns the one for which it holds.
+	Stamp string `json:"stamp,omitempty"`
+	// Deleted counts states, segments of journals and dead letters.
+	Deleted int `json:"deleted,omitempty"`
+	// Remains says what the step cannot erase, and what to do.
+	Remains []string `json:"remains,omitempty"`
+}
+
+// Erasable is Find for a kind whose keys are to be erased.
+func (c *Catalog) Erasable(name string) (*Kind, error) {
+	k, err := c.Find(name)
+	if err == nil && k.Schema.Is == wire.IsVariable {
+		return nil, fmt.Errorf("%s is a variable, and only grains and runs can be erased. Leave it out, and have the application remove its elements", k.Schema.Name)
+	}
+	for full, other := range c.kinds {
+		if err != nil && other.Schema.Is == wire.IsStream && (full == name || strings.HasSuffix(full, ":"+name)) {
+			return nil, fmt.Errorf("%s is a stream, and only grains and runs can be erased. Leave it out: its events go when they expire", name)
+		}
+	}
+	return k, err
+}
+
+// IsUnfinished says whether the record of a run has steps or compensations to make.
+func IsUnfinished(run []byte) (is bool) {
+	_ = wire.EachField(run, func(f wire.Field) error { // nothing drives a run that cannot be read
+		if n, _ := f.Raw(); f.Number == 1 {
+			is = txn.Phase(n) == txn.Running || txn.Phase(n) == txn.Compensating
+		}
+		return nil
+	})
+	return is
+}

@@ -1,0 +1,263 @@
+package operations
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/internal/builds"
+	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/reminder"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/sparse"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
+	"github.com/martinelli-go/martinelli/grains/state"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// erasing is one step of an erasure.
+type erasing struct {
+	*Admin
+	records.Erased
+	grains []wire.ID
+}
+
+func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase) (_ records.Erased, err error) {
+	e := &erasing{Admin: s}
+	var kinds []string
+	for _, g := range order.Grains {
+		id := wire.NewID(g.Kind, string(g.Key))
+		if err := grainhost.CheckKey(id, s.Hosts.Grains.MaxKey); err != nil {
+			return e.Erased, refusal{err}
+		}
+		if ledgers.IsOwnKind(s.Hosts.Kinds, g.Kind) {
+			return e.Erased, refusal{fmt.Errorf("%.100s has records of silos: name a kind of the application", g.Kind)}
+		}
+		e.grains, kinds = append(e.grains, id), append(kinds, g.Kind)
+	}
+	switch {
+	case len(e.grains) > records.MostErased:
+		return e.Erased, refusal{fmt.Errorf("an erasure may have %d keys", records.MostErased)}
+	case !s.Hosts.Blocks.Deletes():
+		return e.Erased, refusal{errors.New("a silo has a release that cannot erase. Finish the upgrade, or remove that silo")}
+	case order.Step != records.StepSurvey && order.Step != records.StepCheck:
+		slices.Sort(kinds)
+		s.Self.Log.InfoContext(sparse.Always(ctx), "an operator erases", "step", string(order.Step), "kinds", slices.Compact(kinds), "keys", len(e.grains),
+			"from", from.Addr, "principal", from.Principal)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.Hosts.Life.Context(), cancel)()
+	switch order.Step {
+	case records.StepSurvey:
+		err = e.survey(ctx)
+	case records.StepCheck, records.StepDelete:
+		for i := 0; i < len(e.grains) && err == nil; i++ {
+			err = e.delete(ctx, e.grains[i], order.Step == records.StepCheck)
+		}
+	case records.StepSweep:
+		err = e.sweep(ctx)
+	case records.StepPurge:
+		err = e.purge(ctx)
+	default:
+		err = refusal{errors.New("the silo is older than this command: upgrade it")}
+	}
+	return e.Erased, err
+}
+
+// delete deletes all that a grain has stored, also in fields that the application has dropped.
+func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error {
+	k, err := e.kindOf(ctx, id)
+	if err != nil || e.Hosts.Kinds[id.Kind()].Grain().Workers > 0 {
+		return err
+	}
+	if err := e.holds(id); err != nil {
+		return err
+	}
+	var outside []state.Provider
+	if slices.ContainsFunc(k.States(), func(p *records.Part) bool { return p.Is != wire.IsTxnState }) {
+		if outside, err = e.outside(ctx, id.Kind()); err != nil {
+			return err
+		}
+	}
+	numbers := []uint32{wire.ReminderState}
+	if k.Schema.Is == wire.IsSaga {
+		numbers = append(numbers, records.RunState)
+	}
+	if onlyCheck {
+		_, err := e.read(ctx, k, id, numbers)
+		return err
+	}
+	if len(outside) > 0 {
+		e.Remains = append(e.Remains, fmt.Sprintf("the states of %s are deleted at their provider, whose own files and logs may still have them: clean those with its tools", id.Kind()))
+	}
+	return e.Hosts.Grains.Erase(ctx, id, func(by state.Owner) error {
+		for _, p := range k.States() {
+			if p.Is == wire.IsTxnState {
+				numbers = append(numbers, p.Number)
+			} else if err := e.deleteDurable(ctx, by, p); err != nil {
+				return err
+			}
+		}
+		undescribed, err := storedOf(e.Shelf.Ledger, id) // fields that were dropped before there were schemas
+		if err != nil {
+			return err
+		}
+		numbers = append(numbers, undescribed...)
+		slices.Sort(numbers)
+		return e.deleteTransactional(ctx, k, id, slices.Compact(numbers))
+	})
+}
+
+// kindOf returns the kind of a grain with all schemas that have run, if this silo hosts it.
+func (e *erasing) kindOf(ctx context.Context, id wire.ID) (*records.Kind, error) {
+	switch own, err := e.hosts(id.Kind()); {
+	case err != nil:
+		return nil, err
+	case !own || e.Hosts.Kinds[id.Kind()].Grain() == nil:
+		return nil, refusal{fmt.Errorf("no silo hosts grains of the kind %.100s: start one", id.Kind())}
+	}
+	if err := e.Backfill.States.CatchUp(ctx); err != nil {
+		return nil, err
+	}
+	known, err := builds.Read(e.Shelf.Ledger.Get)
+	if err != nil {
+		return nil, err
+	}
+	k, err := records.NewCatalog(known).Erasable(id.Kind())
+	if err != nil {
+		return nil, refusal{err}
+	}
+	return k, nil
+}
+
+// storedOf returns the numbers of a grain's states in a replica.
+func storedOf(l *commit.Ledger, id wire.ID) (numbers []uint32, err error) {
+	r := commit.OfKind(id.Kind())
+	r.From, r.Sorted = id.Key(), true
+	err = l.Scan(r, func(w commit.Write) bool {
+		if w.Key.Grain == id {
+			numbers = append(numbers, w.Key.State)
+		}
+		return w.Key.Grain == id
+	})
+	return numbers, err
+}
+
+// deleteDurable deletes a grains.State or a journal. It marks a journal first, as wire.DeleteJournal does, so a failure leaves no part.
+func (e *erasing) deleteDurable(ctx context.Context, by state.Owner, p *records.Part) (err error) {
+	at, versions := e.Hosts.Grains.States, map[uint32]string{}
+	load := func(number uint32) (stored bool) {
+		var all []state.Record
+		if err == nil {
+			all, err = at.Load(ctx, by, []state.Field{{Number: number, Name: p.Name}})
+		}
+		if stored = err == nil && all[0].Version != ""; stored {
+			versions[number] = all[0].Version
+			e.Deleted++
+		}
+		return stored
+	}
+	save := func(number uint32, value []byte) {
+		if err == nil {
+			versions[number], err = at.Save(ctx, by, state.Field{Number: number, Name: p.Name}, state.Record{Version: versions[number], Value: value})
+		}
+	}
+	load(p.Number)
+	var segments []uint32 // and the first that is absent: a provider may have noted its key
+	if p.Is == wire.IsJournal {
+		for number := range wire.SegmentsOf(p.Number) {
+			if segments = append(segments, number); !load(number) {
+				break
+			}
+		}
+	}
+	if len(segments) > 1 {
+		if versions[p.Number] == "" {
+			save(p.Number, []byte{})
+		}
+		save(p.Number, wire.AppendDeletionMark(nil, uint32(len(segments))))
+	}
+	for _, number := range slices.Backward(segments) {
+		save(number, nil)
+	}
+	save(p.Number, nil)
+	return err
+}
+
+// read returns the versions of those transactional states that are stored. It refuses a run that is unfinished.
+func (e *erasing) read(ctx context.Context, k *records.Kind, id wire.ID, numbers []uint32) (stored []commit.Read, _ error) {
+	for _, number := range numbers {
+		key := commit.StateKey{Grain: id, State: number}
+		switch version, value, err := e.Hosts.Blocks.Load(ctx, key); {
+		case err != nil:
+			return nil, err
+		case k.Schema.Is == wire.IsSaga && number == records.RunState && records.IsUnfinished(value):
+			return nil, refusal{errors.New("the run is unfinished, and may have steps to undo. Wait for it, or cancel or abandon it with siloctl sagas")}
+		case !version.IsZero():
+			stored = append(stored, commit.Read{Key: key, Version: version})
+		}
+	}
+	return stored, nil
+}
+
+// deleteTransactional deletes states in one block. The last read waits until each ledger has finished that.
+func (e *erasing) deleteTransactional(ctx context.Context, k *records.Kind, id wire.ID, numbers []uint32) error {
+	for {
+		reads, err := e.read(ctx, k, id, numbers)
+		if len(reads) == 0 {
+			return err
+		}
+		var writes []commit.Write
+		for _, r := range reads {
+			writes = append(writes, commit.Write{Key: r.Key, Delete: true})
+		}
+		if _, err = e.Hosts.Blocks.Write(ctx, reads, writes); err == nil {
+			e.Deleted += len(writes)
+		} else if !errors.Is(err, blocks.ErrStale) {
+			return err
+		}
+	}
+}
+
+// sweep removes the grains from what silos keep for themselves.
+func (e *erasing) sweep(ctx context.Context) error {
+	directory := e.Backfill.States.Directory
+	if err := reminder.Erase(ctx, directory, e.grains); err != nil { // and the replica catches up
+		return err
+	}
+	if err := idempotency.Erase(ctx, directory, e.grains); err != nil {
+		return err
+	}
+	letters := e.Letters.Of(e.grains)
+	if _, err := e.Letters.Drop(ctx, letters); err != nil {
+		return err
+	}
+	e.Deleted += len(letters)
+	for _, id := range e.grains {
+		if _, err := e.propose(ctx, 0, commit.Erase{Grain: id}); err != nil {
+			return err
+		}
+	}
+	for ledger := range 1 + e.Shelf.Layout.Count {
+		if _, err := e.propose(ctx, ledger, commit.Erase{Replies: true}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// propose appends a command to a ledger, and returns a position at which it is applied.
+func (e *erasing) propose(ctx context.Context, ledger int, c commit.Erase) (uint64, error) {
+	reply, err := e.Hosts.Leaders.Link.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Ledger: ledger, Entry: commit.EncodeEntry(c)})
+	if err != nil {
+		return 0, err
+	}
+	return reply.Applied, nil
+}

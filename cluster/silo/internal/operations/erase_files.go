@@ -1,0 +1,95 @@
+package operations
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/reminder"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// survey names all stores of the cluster.
+func (e *erasing) survey(ctx context.Context) error {
+	if err := e.Hosts.Leaders.CatchUpWithMembers(ctx); err != nil {
+		return err
+	}
+	e.Store, e.Stamp, e.Stores = string(e.Self.ID), e.stamp(), map[string]string{}
+	views, ledger := e.Shelf.Members()
+	for _, m := range slices.Concat(ledger.List, views.List) {
+		e.Stores[m.ID], _ = address.OfSilo(m.Addr) // checked when it joined
+		if known, ok := e.Self.Views.Current().Member(view.SiloID(m.ID)); ok {
+			e.Stores[m.ID] = known.Addr
+		}
+	}
+	return nil
+}
+
+func (e *erasing) stamp() string { return fmt.Sprint(e.Self.Run(), " ", e.Shelf.Arrivals()) }
+
+// advance appends an entry without effect, and waits until a replica has applied it.
+func (e *erasing) advance(ctx context.Context, r *ledgers.Replica) error {
+	soon, cancel := context.WithTimeout(ctx, link.DefaultTimeout)
+	defer cancel()
+	pos, err := e.propose(soon, r.Number, commit.Erase{})
+	if err != nil {
+		return err
+	}
+	return r.Group.WaitApplied(ctx, pos)
+}
+
+// purge replaces the files of this silo that may have what was deleted.
+func (e *erasing) purge(ctx context.Context) error {
+	select {
+	case e.purging <- struct{}{}:
+		defer func() { <-e.purging }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	all, err := e.Shelf.Visit(ctx)
+	if err != nil {
+		return err
+	}
+	if err := e.checkAbsent(ctx, all); err != nil {
+		return err
+	}
+	e.Stamp = e.stamp()
+	if now := e.Shelf.All(); !slices.EqualFunc(all, now, func(a, b *ledgers.Replica) bool { return a.Group == b.Group }) {
+		return errors.New("its ledgers are moving")
+	}
+	if err := e.Shelf.Stores.Purge(ctx, e.grains); err != nil {
+		return err
+	}
+	for _, r := range all {
+		if err := r.Group.Purge(ctx, func(ctx context.Context) error { return e.advance(ctx, r) }); err != nil {
+			return fmt.Errorf("ledger %d: %w", r.Number, err)
+		}
+	}
+	return e.checkAbsent(ctx, all)
+}
+
+// checkAbsent brings replicas up to date, and fails if one has something of the grains.
+func (e *erasing) checkAbsent(ctx context.Context, all []*ledgers.Replica) error {
+	for _, r := range all {
+		if err := e.advance(ctx, r); err != nil {
+			return err
+		}
+		for _, id := range e.grains {
+			switch stored, err := storedOf(r.Ledger, id); {
+			case err != nil:
+				return err
+			case len(stored) > 0:
+				return refusal{fmt.Errorf("a grain of the kind %s has stored something since it was deleted: stop what calls it", id.Kind())}
+			}
+		}
+	}
+	if len(e.Letters.Of(e.grains))+len(reminder.Naming(e.Shelf.Ledger, e.grains)) > 0 {
+		return refusal{errors.New("background work for one of the keys has failed since they were deleted: stop what causes it")}
+	}
+	return nil
+}

@@ -1,0 +1,70 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+
+	"github.com/martinelli-go/martinelli/cluster"
+)
+
+const eraseHelp = `Deletes the states, journals, reminders, durable calls and dead letters of grains, and finished runs of sagas. Then each
+silo replaces the logs, snapshots and tables that had them. Give all keys of a person at once, up to 256, and stop
+what calls them first. The silos log the order with your name, and without the keys.
+
+The exit code is 0 only if all silos have done it. Otherwise the command says what remains, and can be repeated.
+
+` + notErased + "\n"
+
+const notErased = "Not erased: variables, events of streams, copies in other grains, older backups and exports, and directories of removed silos."
+
+func eraseFlags(f *flag.FlagSet, o *dataOptions) {
+	f.BoolVar(&o.yes, "yes", false, "confirm that this cannot be undone")
+}
+
+func erase(ctx context.Context, r *dataRun) error {
+	switch {
+	case len(r.words)%2 != 0:
+		return misuse("erase takes a kind before each key")
+	case !r.yes:
+		return misuse("erase cannot be undone: look at the keys with siloctl get, and add --yes")
+	}
+	var keys []cluster.EraseKey
+	for pair := range slices.Chunk(r.words, 2) {
+		keys = append(keys, cluster.EraseKey{Kind: pair[0], Key: pair[1]})
+	}
+	d, err := r.open(ctx)
+	if err != nil {
+		return err
+	}
+	done, err := d.Erase(ctx, keys, cluster.EraseOptions{Progress: func(step string) { r.tell("%s", printable(step)) }})
+	for _, left := range done.Remains {
+		fmt.Fprintln(r.stderr, "siloctl:", printable(left))
+	}
+	if errors.Is(err, cluster.ErrNotErased) {
+		err = cluster.ErrNotErased
+	}
+	if r.json {
+		return cmp.Or(err, printJSON(r.stdout, done))
+	}
+	if len(done.Deleted) > 0 {
+		t := newTable("kind", "key", "deleted records")
+		for i, n := range done.Deleted {
+			t.AppendRow(table.Row{printable(keys[i].Kind), printable(keys[i].Key), n})
+		}
+		render(r.stdout, t)
+	}
+	if done.Letters > 0 {
+		fmt.Fprintln(r.stdout, "Dead letters dropped:", done.Letters)
+	}
+	if done.Erased {
+		fmt.Fprintf(r.stdout, "Erased from the logs, snapshots and tables of %s.\n%s\n", printable(strings.Join(done.Silos, ", ")), notErased)
+	}
+	return err
+}
