@@ -16,8 +16,6 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/builds"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
 	"github.com/martinelli-go/martinelli/cluster/link"
-	"github.com/martinelli-go/martinelli/grains/wire"
-	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // Data shows and changes what a cluster stores, as JSON. It needs none of the application's types. Its methods may be called from
@@ -64,125 +62,26 @@ type KeyPage struct {
 // Keys lists the grains, variables or runs of a kind that have stored something. A provider may add grains that have not. For
 // each page, silos look at all states of their ledgers: to read everything, take a backup and use [OpenBackup].
 func (d *Data) Keys(ctx context.Context, q KeyQuery) (KeyPage, error) {
-	k, err := d.kinds.Find(q.Kind)
-	if err != nil {
-		return KeyPage{}, err
-	}
 	if q.Limit <= 0 {
 		q.Limit = 100
 	}
-	limit, ledgers := min(q.Limit, records.MostKeys), d.ledgers
-	list := records.List{Kind: k.Schema.Name, Variable: k.Schema.Is == wire.IsVariable, Prefix: []byte(q.Prefix), From: []byte(q.From), Limit: limit + 1}
-	if list.Transactional = numbers(k, wire.IsTxnState); list.Variable {
-		ledgers = 0
-	}
-	var keys []string
-	for ; list.Ledger <= ledgers; list.Ledger++ {
-		reply, err := d.ask(ctx, "list", list.Kind, "", records.Request{List: &list})
-		if err != nil {
-			return KeyPage{}, err
-		}
-		for _, key := range reply.Keys {
-			keys = append(keys, string(key))
-		}
-	}
-	slices.Sort(keys)
-	if keys = slices.Compact(keys); len(keys) > limit {
-		return KeyPage{keys[:limit], keys[limit]}, nil
-	}
-	return KeyPage{Keys: keys}, nil
+	keys, next, err := d.reader().Keys(ctx, q.Kind, q.Prefix, q.From, min(q.Limit, records.MostKeys))
+	return KeyPage{keys, next}, err
 }
-
-// numbers returns those of the states of one sort.
-func numbers(k *records.Kind, is wire.Sort) (all []uint32) {
-	for _, p := range k.States() {
-		if p.Is == is {
-			all = append(all, p.Number)
-		}
-	}
-	return all
-}
-
-// segmentsAtOnce is how many records of a journal one request loads. It divides the most that a journal has.
-const segmentsAtOnce = 16
 
 // Get yields what is stored under a key: of a grain its states, reminders and durable calls, and then the events of its journals.
 // Each is read by itself, so a block may commit between two. A variable is read at a majority of its replicas. Get activates no
 // grain. An error is the last thing that it yields.
 func (d *Data) Get(ctx context.Context, kind, key string) iter.Seq2[Record, error] {
-	return func(yield func(Record, error) bool) {
-		k, err := d.kinds.Find(kind)
-		if err == nil {
-			err = k.CheckKey(key)
-		}
-		if err != nil {
-			yield(Record{}, err)
-			return
-		}
-		g := getting{Data: d, id: wire.NewID(k.Schema.Name, key), group: k.Schema.Group, yield: yield}
-		switch k.Schema.Is {
-		case wire.IsVariable:
-			g.load(ctx, records.Load{Variable: true})
-		case wire.IsSaga:
-			g.load(ctx, records.Load{Numbers: []uint32{records.RunState}})
-		default:
-			g.load(ctx, records.Load{Numbers: numbers(k, wire.IsState), Durable: true})
-			g.load(ctx, records.Load{Numbers: append(numbers(k, wire.IsTxnState), wire.ReminderState)})
-			for _, journal := range numbers(k, wire.IsJournal) {
-				g.loadJournal(ctx, journal)
-			}
-		}
-	}
+	return d.reader().Get(ctx, kind, key)
 }
 
-// getting is one Get.
-type getting struct {
-	*Data
-	id    wire.ID
-	group wire.Grouping
-	yield func(Record, error) bool
-	ended bool
+func (d *Data) reader() records.Reader {
+	return records.Reader{Catalog: d.kinds, Ledgers: d.ledgers, Ask: d.ask}
 }
 
-func (g *getting) loadJournal(ctx context.Context, journal uint32) {
-	var some []uint32
-	for segment := range wire.SegmentsOf(journal) {
-		if some = append(some, segment); len(some) < segmentsAtOnce {
-			continue
-		}
-		if !g.load(ctx, records.Load{Numbers: some, Durable: true}) {
-			return
-		}
-		some = nil
-	}
-}
-
-// load yields some records, and says whether all of them are stored.
-func (g *getting) load(ctx context.Context, l records.Load) bool {
-	if g.ended || !l.Variable && len(l.Numbers) == 0 {
-		return false
-	}
-	l.Kind, l.Key, l.Group = g.id.Kind(), []byte(g.id.Key()), g.group
-	reply, err := g.ask(ctx, "get", g.id.String(), "", records.Request{Load: &l})
-	if err != nil {
-		g.yield(Record{}, err)
-		g.ended = true
-		return false
-	}
-	var all []Record
-	for i, value := range reply.Values {
-		if l.Variable {
-			all = g.kinds.ShowVariable(g.id, value)
-		} else if value != nil && i < len(l.Numbers) {
-			all = append(all, g.kinds.Show(commit.StateKey{Grain: g.id, State: l.Numbers[i]}, value)...)
-		}
-	}
-	g.ended = slices.ContainsFunc(all, func(r Record) bool { return !g.yield(r, nil) })
-	return !slices.ContainsFunc(reply.Values, func(value []byte) bool { return value == nil })
-}
-
-// recordsTimeout bounds one request.
-const recordsTimeout = time.Minute
+// recordsTimeout bounds one request. A feed turns to another silo sooner, because changes pile up meanwhile.
+const recordsTimeout, feedTimeout = time.Minute, 15 * time.Second
 
 // ask asks the silo at an address if there is one, and then one silo after the other. It begins again for a while if none can answer.
 // It does not repeat a put that may have arrived.
@@ -191,23 +90,35 @@ func (d *Data) ask(ctx context.Context, order, about, first string, r records.Re
 	if err != nil {
 		return reply, err
 	}
+	timeout := recordsTimeout
+	if r.Feed != nil {
+		timeout = feedTimeout
+	}
 	for began, again := time.Now(), false; ; again = true {
 		silos, err := d.silosUp(ctx, again)
 		if err != nil {
 			return reply, err
 		}
 		var asked, reasons []string
+		var lost records.Reply
 		for next := append([]string{first}, silos...); len(next) > 0; {
 			addr := next[0]
 			if next = next[1:]; addr == "" || slices.Contains(asked, addr) {
 				continue
 			}
-			switch reply, err = d.askOne(ctx, addr, request); {
+			one, cancel := context.WithTimeout(ctx, timeout)
+			reply, err = d.askOne(one, addr, request)
+			switch cancel(); {
 			case err != nil && r.Put != nil && !errors.Is(err, actor.ErrNotExecuted):
 				d.forgetSilos()
 				return records.Reply{Puts: slices.Repeat([]records.Done{{Unknown: true, Detail: err.Error()}}, len(r.Put.Records))}, nil
 			case err != nil:
+				if r.Feed != nil {
+					d.forgetSilos() // or its next request would wait for this silo again
+				}
 				reply.Detail = err.Error()
+			case reply.Feed != nil && reply.Feed.Lost: // another replica may have a longer trail
+				lost, reply.Detail = reply, "it lacks the changes after the position"
 			case reply.Status == link.AdminOK:
 				return reply, nil
 			case reply.Status == link.AdminDenied:
@@ -216,6 +127,9 @@ func (d *Data) ask(ctx context.Context, order, about, first string, r records.Re
 				return reply, fmt.Errorf("cluster: %s %s: %s", order, about, reply.Refusal)
 			}
 			asked, reasons, next = append(asked, addr), append(reasons, addr+": "+reply.Detail), append([]string{reply.Elsewhere}, next...)
+		}
+		if lost.Feed != nil && (again || time.Since(began) > notNow) && ctx.Err() == nil {
+			return lost, nil
 		}
 		if time.Since(began) > notNow || !backoff.Sleep(ctx, orderEvery) {
 			advice := "run siloctl status to see whether a majority of the silos is up, and has this release"
@@ -241,13 +155,18 @@ func (d *Data) forgetSilos() {
 }
 
 // silosUp returns the silos that have answered last. It asks anew if that has led nowhere.
-func (d *Data) silosUp(ctx context.Context, anew bool) (_ []string, err error) {
+func (d *Data) silosUp(ctx context.Context, anew bool) ([]string, error) {
+	d.mu.Lock()
+	silos := d.silos
+	d.mu.Unlock() // simulated time would stand still while somebody waits for it
+	if !anew && len(silos) > 0 {
+		return silos, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+	silos, err := d.operator.silosUp(ctx)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if anew || len(d.silos) == 0 {
-		ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
-		defer cancel()
-		d.silos, err = d.operator.silosUp(ctx)
-	}
-	return d.silos, err
+	d.silos = silos
+	return silos, err
 }

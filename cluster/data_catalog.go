@@ -46,6 +46,7 @@ type StoredState struct {
 	Is      string   `json:"is"`      // "txn.State", "grains.State" or "grains.Journal"
 	Version uint32   `json:"version"` // the present one
 	Columns []Column `json:"columns"` // of its value, or of an event
+	Number  uint32   `json:"number"`  // stays when the field is renamed, and is never that of another
 }
 
 // Kinds returns all by name, also those that no silo declares any more. Generated code without a schema describes none.
@@ -88,7 +89,7 @@ func storedKind(k *records.Kind) StoredKind {
 }
 
 func storedState(p *records.Part) StoredState {
-	return StoredState{p.Name, string(p.Is), p.Version(), p.Columns()}
+	return StoredState{p.Name, string(p.Is), p.Version(), p.Columns(), p.Number}
 }
 
 // Checked is a record that can be put. It has the whole names of its kind and its state.

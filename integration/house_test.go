@@ -143,6 +143,7 @@ var house = []struct {
 	{path: "cluster/silo/internal/founding"},
 	{path: "cluster/silo/internal/access"},
 	{path: "cluster/silo/internal/backups"},
+	{path: "cluster/silo/internal/feeds"},
 	{path: "cluster/silo/internal/rights"},
 	{path: "cluster/silo/internal/undeclared"},
 	{path: "cluster/silo/internal/streams"},

@@ -11,6 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/backups"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/edges"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/feeds"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/hosts"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
@@ -77,7 +78,8 @@ func (s *run) host(context.Context) (err error) {
 	s.health.Watch(s.edges.Examine)
 	s.health.Watch(s.silo.api.Examine)
 	s.admin.Store(operations.New(operations.Config{
-		Self: s.self, Membership: s.membership, Shelf: s.shelf, Operators: s.config.operators(), Letters: s.hosts.Letters,
+		Feeds: feeds.New(feeds.Config{Self: s.self, Life: s.life, Shelf: s.shelf, Blocks: s.hosts.Blocks}),
+		Self:  s.self, Membership: s.membership, Shelf: s.shelf, Operators: s.config.operators(), Letters: s.hosts.Letters,
 		Backfill: s.hosts.Backfill, Events: s.hosts.Events, Rights: s.rights, HasStreams: s.config.Streams != nil,
 		Hosts: s.hosts, Drain: s.silo.order, Lease: s.config.Lease,
 	}))

@@ -103,6 +103,8 @@ type Ledger struct {
 
 	feed      *feed
 	lastGroup uint64
+	trail     Trail
+	steps     []TrailStep // of the entry that is being applied, if there is a trail
 
 	scratch scratch
 	faults  faults
@@ -224,6 +226,7 @@ func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 	result = EncodeResults(rs)
 	l.chain(entry, result, l.fresh[made:])
 	l.tellFeed(l.fresh[made:], false)
+	l.tellTrail()
 	return result
 }
 
@@ -435,6 +438,7 @@ func (l *Ledger) values(writes []Write) []Write {
 
 // write installs the versions that an attempt has made. It keeps their values.
 func (l *Ledger) write(a Attempt, writes []Write) {
+	l.addStep(writes)
 	for _, w := range writes {
 		if w.Delete {
 			l.removeState(w.Key)

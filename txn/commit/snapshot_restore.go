@@ -38,6 +38,7 @@ func (l *Ledger) RestoreWith(r io.Reader, store Store) error {
 	l.lastGroup, l.floors = l.pos, floors{all: l.pos}
 	l.tellFeed(nil, true)
 	l.tellWrites(nil)
+	l.beginTrail()
 	if l.watch != nil {
 		l.watch(wire.ID{})
 	}

@@ -121,6 +121,8 @@ func (l *Ledger) prepare(c Prepare) Result {
 			return r
 		}
 		l.spans.hold(Prepare{Share: Decision{Attempt: d.Attempt, Reads: d.Reads, Writes: l.values(d.Writes)}, Home: c.Home, Sum: c.Sum})
+		l.addStep(nil)
+		l.stageStep(StagePrepared, c.Sum)
 	}
 	return Result{Code: Done, Attempt: d.Attempt}
 }
@@ -135,6 +137,7 @@ func (l *Ledger) conclude(c Conclude) Result {
 	r := l.decide(c.Share, false)
 	if r.Decided = r.Code == Committed; r.Decided && !l.faults.forgetDecisions.On() {
 		l.spans.decide(c)
+		l.stageStep(StageConcluded, c.Sum)
 		l.format = formatV5
 	}
 	return r
@@ -145,6 +148,7 @@ func (l *Ledger) finish(c Finish) Result {
 		l.spans.release(p)
 		if c.Commit {
 			l.write(c.Attempt, p.Share.Writes)
+			l.stageStep(StageFinished, c.Sum)
 		}
 	}
 	// No Prepare of this name is taken from now on. A late one would hold states until it is recovered, and that of another

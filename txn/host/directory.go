@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"math"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
@@ -107,6 +108,9 @@ func (c *Coordinator) Position(ctx context.Context, ledger int) (uint64, error) 
 	reply, err := c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpValidate, Ledger: ledger, Checks: []commit.Check{always}})
 	if err != nil {
 		return 0, err
+	}
+	if reply.Since.Missed {
+		return 0, fmt.Errorf("the leader of ledger %d has halted: %w", ledger, wire.ErrNotExecuted)
 	}
 	return reply.Since.Pos, nil
 }

@@ -23,6 +23,8 @@ type Kind struct {
 	Schema schema.Kind
 	// Parts are those of all schemas that have run, so also those that the application has dropped.
 	Parts []*Part
+
+	shownBy string // changes whenever the JSON of a stored value may
 }
 
 // Part is one place where a kind stores values.
@@ -46,6 +48,8 @@ func NewCatalog(known builds.Known) *Catalog {
 		}
 		if all := append(gone, running...); len(all) > 0 {
 			c.kinds[name] = NewKind(all...)
+			described, _ := marshal(all) // they were read from JSON
+			c.kinds[name].shownBy = TagOf(described)
 		}
 	}
 	return c

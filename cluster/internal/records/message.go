@@ -14,7 +14,8 @@ type Request struct {
 	Load *Load `json:"load,omitempty"`
 	Put  *Put  `json:"put,omitempty"`
 
-	Erase *Erase `json:"erase,omitempty"`
+	Erase *Erase       `json:"erase,omitempty"`
+	Feed  *FeedRequest `json:"feed,omitempty"`
 }
 
 // MostKeys bounds a page of keys, and MostPuts the records of a request.
@@ -65,6 +66,8 @@ type Reply struct {
 	Values [][]byte `json:"values,omitempty"`
 	Puts   []Done   `json:"puts,omitempty"`
 	Erased *Erased  `json:"erased,omitempty"`
+
+	Feed *FeedReply `json:"feed,omitempty"`
 }
 
 // Done is what has become of one record of a Put. Without an outcome or a refusal it is to be sent again.

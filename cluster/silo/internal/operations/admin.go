@@ -14,6 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/feeds"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/hosts"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
@@ -29,6 +30,7 @@ type Config struct {
 	Membership *membership.Membership
 	Shelf      *ledgers.Shelf
 	Operators  access.Operators
+	Feeds      *feeds.Feeds
 	Letters    *deadletter.Store
 	Backfill   *backfill.Service
 	Hosts      *hosts.Hosts

@@ -62,6 +62,8 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 		return reply, errors.New("it is joining its cluster")
 	}
 	switch {
+	case r.Feed != nil && r.Feed.Op != records.FeedSchemas:
+		reply.Feed, err = s.Feeds.Answer(ctx, *r.Feed)
 	case r.List != nil:
 		reply.Keys, err = s.list(ctx, *r.List)
 	case r.Load != nil:
@@ -73,7 +75,9 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 		*reply.Erased, err = s.erase(ctx, from, *r.Erase)
 	default:
 		reply.Ledgers = s.Shelf.Layout.Count
-		reply.Known, err = s.schemas(ctx)
+		if reply.Known, err = s.schemas(ctx); err == nil && r.Feed != nil {
+			reply.Feed, err = s.Feeds.Answer(ctx, *r.Feed)
+		}
 	}
 	return reply, err
 }

@@ -1,0 +1,80 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+)
+
+// ErrFeedPosition says that FeedOptions.After is no position of a feed.
+var ErrFeedPosition = records.ErrPosition
+
+// Feed passes on what a cluster commits, so that a reader can keep a copy. It has all that grains and sagas store in the ledgers,
+// and no variables. It is for one goroutine at a time, and works until its operator is closed.
+type Feed struct{ feed *records.Feed }
+
+// FeedOptions says what a feed has, and where it begins.
+type FeedOptions struct {
+	// Kinds are named as [Catalog.Kind] takes them. None: all grains and sagas, also those of later builds.
+	Kinds []string
+	// After is the Position that the reader has stored with its copy. Without one, the feed begins with all that is stored.
+	After string
+}
+
+// Change says what one place of a grain or a run holds now. Its records replace all that were there.
+//
+//	Kind, Key string
+//	Place     uint32   // a state, some consecutive events of a journal, or all reminders and durable calls of the grain
+//	Records   []Record // none after a deletion
+type Change = records.Change
+
+// FeedBatch is one step of a feed. A reader deletes what it has of the kinds in Drop, and then applies the Changes in order.
+type FeedBatch struct {
+	// Drop are kinds that are copied anew from here on, or that the feed no longer has. Why gives the reason, for people.
+	Drop []string
+	Why  string
+	// Changes of one place are in the order of their commits. Each comes once, except while its kind is being copied.
+	Changes []Change
+	// Position is empty while more must follow. Otherwise the reader's copy now has whole blocks only, each with all that it
+	// depends on. Store it in one transaction with all batches since the last.
+	Position string
+	// AsOf comes with a Position. The copy has all that was committed before that time, by this machine's clock.
+	AsOf time.Time
+}
+
+// Feed opens a feed. It fails as the methods of [Data] do, or with grains.ErrNoSuchKind or ErrFeedPosition. A position of another
+// cluster is an ErrOtherCluster, and a restored cluster is another one. A position that is too old leads to a fresh copy.
+func (o *Operator) Feed(ctx context.Context, options FeedOptions) (*Feed, error) {
+	f, err := records.OpenFeed(ctx, (&Data{operator: o}).ask, options.Kinds, options.After)
+	if err != nil {
+		return nil, err
+	}
+	return &Feed{f}, nil
+}
+
+// Next returns about a megabyte of stored values at most. It does not wait for changes, so pause after a batch with a Position.
+// Every ledger must have a leader. An error loses nothing: call Next again, unless it is an ErrOtherCluster.
+func (f *Feed) Next(ctx context.Context) (FeedBatch, error) {
+	b, err := f.feed.Next(ctx)
+	return FeedBatch(b), err
+}
+
+// Kinds describes those that the feed has, as of its last batch.
+func (f *Feed) Kinds() (all []StoredKind) {
+	for _, k := range f.feed.Kinds() {
+		all = append(all, storedKind(k))
+	}
+	return all
+}
+
+// Elsewhere names those of Kinds whose grains.State and journals are not followed, because another provider keeps them.
+func (f *Feed) Elsewhere() (kinds []string) {
+	for _, k := range f.feed.Kinds() {
+		if slices.Contains(f.feed.Provided, k.Schema.Name) {
+			kinds = append(kinds, k.Schema.Name)
+		}
+	}
+	return kinds
+}

@@ -1,0 +1,295 @@
+package records
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/builds"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// ErrPosition says that a text is no position of a feed.
+var ErrPosition = errors.New("no feed has given out this position: begin without one")
+
+var errLost = errors.New("no silo has the changes after the position")
+
+// Change says what one place of a grain or a run holds now.
+type Change struct {
+	Kind, Key string
+	Place     uint32
+	Records   []Record
+}
+
+// Batch is what package cluster describes as FeedBatch.
+type Batch struct {
+	Drop     []string
+	Why      string
+	Changes  []Change
+	Position string
+	AsOf     time.Time
+}
+
+// position is all that a reader keeps.
+type position struct {
+	Cluster string
+	Marks   []commit.Mark // by ledger
+	// Kinds are those that the reader has rows of, each with the schemas by which these were shown.
+	Kinds map[string]string
+}
+
+// Feed follows all ledgers. Silos keep nothing for one reader.
+//
+// It copies a kind in pages of different moments, and passes on the changes in between. A page is never older than a change
+// before it, and the cut after the last page has all that any page has. So the reader then has the states of that cut.
+type Feed struct {
+	Catalog  *Catalog
+	Provided []string
+
+	ask      Ask
+	selected []string // none: all kinds
+	cluster  string
+	kinds    map[string]string // as in a position
+
+	backlogs []backlog // by ledger
+	begun    bool      // they have marks
+	why      string    // the reader's rows are of no use; empty once it was told
+	outdated bool      // Catalog may be
+
+	writes  []Stored      // of a cut or a page, not passed on yet
+	pages   []FeedRequest // the next of each kind and ledger that is being copied
+	copyFor time.Time     // until when pages go before the next cut; zero before the first page after a cut
+	asOf    time.Time     // when the last cut began; zero if a page has followed it
+}
+
+// copyTime is how long a feed copies between two cuts.
+const copyTime = time.Second
+
+// OpenFeed reads the schemas. Kinds are named as [Catalog.Find] takes them.
+func OpenFeed(ctx context.Context, ask Ask, kinds []string, after string) (*Feed, error) {
+	var p position
+	if after != "" && (json.Unmarshal([]byte(after), &p) != nil || p.Cluster == "") {
+		return nil, ErrPosition
+	}
+	f := &Feed{ask: ask, cluster: p.Cluster, kinds: p.Kinds, begun: after != ""}
+	if err := f.readSchemas(ctx); err != nil {
+		return nil, err
+	}
+	if !f.begun {
+		f.why = "this is the first copy"
+	} else if len(p.Marks) != len(f.backlogs) {
+		return nil, ErrPosition
+	}
+	for i, mark := range p.Marks {
+		f.backlogs[i] = backlog{told: mark, read: mark}
+	}
+	for _, name := range kinds {
+		k, err := f.Catalog.Find(name)
+		if err != nil {
+			return nil, err
+		}
+		if k.Schema.Is == wire.IsVariable {
+			return nil, fmt.Errorf("%w: %s is a variable, and a feed has only grains and sagas. Use siloctl export for it", wire.ErrNoSuchKind, k.Schema.Name)
+		}
+		f.selected = append(f.selected, k.Schema.Name)
+	}
+	return f, nil
+}
+
+// Kinds returns those that the feed has.
+func (f *Feed) Kinds() []*Kind {
+	return slices.DeleteFunc(f.Catalog.Kinds(), func(k *Kind) bool {
+		return k.Schema.Is == wire.IsVariable || len(f.selected) > 0 && !slices.Contains(f.selected, k.Schema.Name)
+	})
+}
+
+// Next returns the next batch. After an error it may be called again.
+func (f *Feed) Next(ctx context.Context) (b Batch, err error) {
+	switch {
+	case len(f.writes) > 0:
+	case f.why == "" && len(f.pages) > 0 && (f.copyFor.IsZero() || time.Now().Before(f.copyFor)):
+		err = f.copyPage(ctx)
+	default:
+		if err = f.advance(ctx); errors.Is(err, errLost) {
+			f.begun, f.why = false, errLost.Error()
+			err = f.advance(ctx)
+		}
+		if err == nil {
+			b.Drop, b.Why = f.planCopies()
+		}
+	}
+	if err != nil {
+		return Batch{}, err
+	}
+	for room := FeedPage; room > 0 && len(f.writes) > 0; f.writes = f.writes[1:] {
+		w := f.writes[0]
+		c := Change{Kind: w.Kind, Key: string(w.Key), Place: w.Number}
+		if !w.Deleted {
+			c.Records = f.Catalog.Show(w.StateKey(), w.Value)
+		}
+		b.Changes, room = append(b.Changes, c), room-w.Size()
+	}
+	if len(f.writes)+len(f.pages) == 0 && !f.asOf.IsZero() {
+		b.Position, b.AsOf = f.position(), f.asOf
+	}
+	return b, nil
+}
+
+func (f *Feed) position() string {
+	p := position{Cluster: f.cluster, Kinds: f.kinds}
+	for _, b := range f.backlogs {
+		p.Marks = append(p.Marks, b.told)
+	}
+	text, _ := json.Marshal(p) // numbers and texts
+	return string(text)
+}
+
+// advance takes the next cut.
+func (f *Feed) advance(ctx context.Context) error {
+	began := time.Now()
+	if !f.begun {
+		if err := f.readAll(ctx, FeedRequest{Op: FeedBegin}); err != nil {
+			return err
+		}
+		f.begun, f.outdated = true, true
+	}
+	if err := f.readAll(ctx, FeedRequest{Op: FeedRead, Kinds: f.selected}); err != nil {
+		return err
+	}
+	var least []commit.Mark
+	for _, b := range f.backlogs {
+		least = append(least, b.read)
+	}
+	if len(f.backlogs) > 1 {
+		if err := f.readAll(ctx, FeedRequest{Op: FeedRead, Kinds: f.selected, Settled: true}); err != nil {
+			return err
+		}
+	}
+	if f.outdated || slices.ContainsFunc(f.backlogs[0].entries, func(e Entry) bool { return e.Schemas }) {
+		if err := f.readSchemas(ctx); err != nil {
+			return err
+		}
+	}
+	f.writes, f.asOf, f.copyFor = cut(f.backlogs, least), began, time.Time{}
+	return nil
+}
+
+// mostUntold bounds the bytes of a backlog, which grows with each try while another ledger does not answer.
+const mostUntold = 256 << 20
+
+// readAll fills the backlogs.
+func (f *Feed) readAll(ctx context.Context, first FeedRequest) error {
+	reads, ctx := errgroup.WithContext(ctx)
+	for i := range f.backlogs {
+		reads.Go(func() error {
+			b, q, size := &f.backlogs[i], first, 0
+			if q.Op == FeedRead && slices.ContainsFunc(b.entries, func(e Entry) bool { size += e.Size(); return size > mostUntold }) {
+				return errLost
+			}
+			for q.Ledger = i; ; {
+				q.After = b.read
+				reply, err := f.request(ctx, b.leader, q)
+				if err != nil {
+					return err
+				}
+				got := reply.Feed
+				if q.Op == FeedBegin {
+					*b = backlog{told: got.Reached}
+				}
+				b.entries, b.read, b.leader = append(b.entries, got.Entries...), got.Reached, got.Leader
+				if q.Until = got.Until; b.read.Pos >= q.Until {
+					return nil
+				}
+			}
+		})
+	}
+	return reads.Wait()
+}
+
+// planCopies follows a cut. It returns the kinds whose rows are of no use, and has those copied that the feed still has.
+func (f *Feed) planCopies() (drop []string, why string) {
+	now := map[string]string{}
+	for _, k := range f.Kinds() {
+		now[k.Schema.Name] = k.shownBy
+	}
+	all := maps.Clone(now)
+	maps.Copy(all, f.kinds)
+	isKept := func(kind string) bool { return f.why == "" && now[kind] != "" && now[kind] == f.kinds[kind] }
+	f.pages = slices.DeleteFunc(f.pages, func(q FeedRequest) bool { return !isKept(q.From.Kind) })
+	f.writes = slices.DeleteFunc(f.writes, func(w Stored) bool { return !isKept(w.Kind) }) // pages will have them
+	drop = slices.DeleteFunc(slices.Sorted(maps.Keys(all)), isKept)
+	for _, kind := range drop {
+		for ledger := 0; now[kind] != "" && ledger < len(f.backlogs); ledger++ {
+			f.pages = append(f.pages, FeedRequest{Op: FeedCopy, Ledger: ledger, From: Stored{Kind: kind}})
+		}
+	}
+	if why = f.why; why == "" && len(drop) > 0 {
+		why = "these kinds are new, changed or gone"
+	}
+	f.kinds, f.why = now, ""
+	return drop, why
+}
+
+func (f *Feed) copyPage(ctx context.Context) error {
+	q := &f.pages[0]
+	b := f.backlogs[q.Ledger]
+	if q.After = b.read; f.copyFor.IsZero() {
+		f.copyFor = time.Now().Add(copyTime)
+	}
+	reply, err := f.request(ctx, b.leader, *q)
+	if err != nil {
+		return err
+	}
+	if f.writes, f.asOf = reply.Feed.States, (time.Time{}); reply.Feed.Next != nil {
+		q.From = *reply.Feed.Next
+	} else {
+		f.pages = f.pages[1:]
+	}
+	return nil
+}
+
+func (f *Feed) readSchemas(ctx context.Context) error {
+	reply, err := f.request(ctx, "", FeedRequest{Op: FeedSchemas})
+	if err != nil {
+		return err
+	}
+	known, err := builds.Decode(reply.Known)
+	if err != nil {
+		return fmt.Errorf("cluster: the schemas: %w", err)
+	}
+	if f.backlogs == nil {
+		f.cluster, f.backlogs = reply.Feed.Cluster, make([]backlog, 1+reply.Ledgers)
+	}
+	f.Catalog, f.Provided, f.outdated = NewCatalog(known), reply.Feed.Provided, false
+	return nil
+}
+
+func (f *Feed) request(ctx context.Context, first string, q FeedRequest) (Reply, error) {
+	reply, err := f.ask(ctx, "follow", fmt.Sprint("ledger ", q.Ledger), first, Request{Feed: &q})
+	switch {
+	case err != nil:
+	case reply.Feed == nil:
+		err = errors.New("a silo has a release without feeds: upgrade it")
+	case f.cluster != "" && reply.Feed.Cluster != f.cluster:
+		err = otherCluster{f.cluster, reply.Feed.Cluster}
+	case reply.Feed.Lost:
+		err = errLost
+	}
+	return reply, err
+}
+
+// otherCluster is a wire.ErrOtherCluster.
+type otherCluster struct{ followed, found string }
+
+func (o otherCluster) Error() string {
+	return fmt.Sprintf("the feed is of cluster %s, and the silos are of cluster %s. Check their addresses. A restored cluster needs a fresh copy", o.followed, o.found)
+}
+
+func (otherCluster) Unwrap() error { return wire.ErrOtherCluster }

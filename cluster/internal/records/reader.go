@@ -1,0 +1,133 @@
+package records
+
+import (
+	"context"
+	"iter"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Ask has some silo answer a request, by preference the one at the address first. Order and about describe it in errors.
+type Ask func(ctx context.Context, order, about, first string, r Request) (Reply, error)
+
+// Reader lists and shows stored values, for an operator or for the live page.
+type Reader struct {
+	Catalog *Catalog
+	Ledgers int // beside ledger 0
+	Ask     Ask
+}
+
+// Keys returns a page of a kind's keys, and the first of the next page.
+func (d Reader) Keys(ctx context.Context, kind, prefix, from string, limit int) (keys []string, next string, err error) {
+	k, err := d.Catalog.Find(kind)
+	if err != nil {
+		return nil, "", err
+	}
+	ledgers := d.Ledgers
+	list := List{Kind: k.Schema.Name, Variable: k.Schema.Is == wire.IsVariable, Prefix: []byte(prefix), From: []byte(from), Limit: limit + 1}
+	if list.Transactional = numbers(k, wire.IsTxnState); list.Variable {
+		ledgers = 0
+	}
+	for ; list.Ledger <= ledgers; list.Ledger++ {
+		reply, err := d.Ask(ctx, "list", list.Kind, "", Request{List: &list})
+		if err != nil {
+			return nil, "", err
+		}
+		for _, key := range reply.Keys {
+			keys = append(keys, string(key))
+		}
+	}
+	slices.Sort(keys)
+	if keys = slices.Compact(keys); len(keys) > limit {
+		return keys[:limit], keys[limit], nil
+	}
+	return keys, "", nil
+}
+
+// numbers returns those of the states of one sort.
+func numbers(k *Kind, is wire.Sort) (all []uint32) {
+	for _, p := range k.States() {
+		if p.Is == is {
+			all = append(all, p.Number)
+		}
+	}
+	return all
+}
+
+// segmentsAtOnce is how many records of a journal one request loads. It divides the most that a journal has.
+const segmentsAtOnce = 16
+
+// Get yields what is stored under a key. An error is the last thing that it yields.
+func (d Reader) Get(ctx context.Context, kind, key string) iter.Seq2[Record, error] {
+	return func(yield func(Record, error) bool) {
+		k, err := d.Catalog.Find(kind)
+		if err == nil {
+			err = k.CheckKey(key)
+		}
+		if err != nil {
+			yield(Record{}, err)
+			return
+		}
+		g := getting{Reader: d, id: wire.NewID(k.Schema.Name, key), group: k.Schema.Group, yield: yield}
+		switch k.Schema.Is {
+		case wire.IsVariable:
+			g.load(ctx, Load{Variable: true})
+		case wire.IsSaga:
+			g.load(ctx, Load{Numbers: []uint32{RunState}})
+		default:
+			g.load(ctx, Load{Numbers: numbers(k, wire.IsState), Durable: true})
+			g.load(ctx, Load{Numbers: append(numbers(k, wire.IsTxnState), wire.ReminderState)})
+			for _, journal := range numbers(k, wire.IsJournal) {
+				g.loadJournal(ctx, journal)
+			}
+		}
+	}
+}
+
+// getting is one Get.
+type getting struct {
+	Reader
+	id    wire.ID
+	group wire.Grouping
+	yield func(Record, error) bool
+	ended bool
+}
+
+func (g *getting) loadJournal(ctx context.Context, journal uint32) {
+	var some []uint32
+	for segment := range wire.SegmentsOf(journal) {
+		if some = append(some, segment); len(some) < segmentsAtOnce {
+			continue
+		}
+		if !g.load(ctx, Load{Numbers: some, Durable: true}) {
+			return
+		}
+		some = nil
+	}
+}
+
+// load yields some records, and says whether all of them are stored.
+func (g *getting) load(ctx context.Context, l Load) bool {
+	if g.ended || !l.Variable && len(l.Numbers) == 0 {
+		return false
+	}
+	l.Kind, l.Key, l.Group = g.id.Kind(), []byte(g.id.Key()), g.group
+	reply, err := g.Ask(ctx, "get", g.id.String(), "", Request{Load: &l})
+	if err != nil {
+		g.yield(Record{}, err)
+		g.ended = true
+		return false
+	}
+	var all []Record
+	for i, value := range reply.Values {
+		if l.Variable {
+			all = g.Catalog.ShowVariable(g.id, value)
+		} else if value != nil && i < len(l.Numbers) {
+			all = append(all, g.Catalog.Show(commit.StateKey{Grain: g.id, State: l.Numbers[i]}, value)...)
+		}
+	}
+	g.ended = slices.ContainsFunc(all, func(r Record) bool { return !g.yield(r, nil) })
+	return !slices.ContainsFunc(reply.Values, func(value []byte) bool { return value == nil })
+}

@@ -1,0 +1,125 @@
+package feeds
+
+import (
+	"slices"
+	"sort"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/builds"
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// trail has the last entries of one replica. It implements commit.Trail.
+type trail struct {
+	mu      sync.Mutex // after that of the ledger
+	base    commit.Mark
+	entries []records.Entry // all after base; their steps never change
+	size    int
+	limit   int
+	ages    []uint64 // the last position at each call of age
+}
+
+func (t *trail) Begin(at commit.Mark) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.base, t.entries, t.size, t.ages = at, nil, 0, nil
+}
+
+func (t *trail) Add(at commit.Mark, steps []commit.TrailStep) {
+	e := records.Entry{Mark: at}
+	for _, from := range steps {
+		step := records.Step{Stage: from.Stage}
+		if from.Stage != commit.StageAlone {
+			step.Block = slices.Clone(from.Sum[:])
+		}
+		for _, w := range from.Writes {
+			if commit.OfApplication(w.Key.State) {
+				step.Writes = append(step.Writes, records.StoredOf(w))
+			}
+			_, isHome := blocks.HomeOf(commit.Write{Key: w.Key})
+			e.Schemas = e.Schemas || isHome || w.Key == builds.Key
+		}
+		e.Steps = append(e.Steps, step)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.entries, t.size = append(t.entries, e), t.size+e.Size()
+	t.trim(0)
+}
+
+// trim drops the entries up to a position, and those over the limit; mu is held.
+func (t *trail) trim(upTo uint64) {
+	for len(t.entries) > 0 && (t.size > t.limit || t.entries[0].Pos <= upTo) {
+		t.base, t.size = t.entries[0].Mark, t.size-t.entries[0].Size()
+		t.entries[0] = records.Entry{}
+		t.entries = t.entries[1:]
+	}
+}
+
+func (t *trail) resize(limit int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.limit = limit
+	t.trim(0)
+}
+
+// age drops the entries that were there so many calls ago.
+func (t *trail) age(calls int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.ages = append(t.ages, t.before(len(t.entries)).Pos); len(t.ages) > calls {
+		t.trim(t.ages[0])
+		t.ages = t.ages[1:]
+	}
+}
+
+// before returns the mark that an entry follows; mu is held.
+func (t *trail) before(entry int) commit.Mark {
+	if entry == 0 {
+		return t.base
+	}
+	return t.entries[entry-1].Mark
+}
+
+func (t *trail) end() commit.Mark {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.before(len(t.entries))
+}
+
+// page returns the first entries after a mark. It returns false if the trail does not pass that mark.
+func (t *trail) page(after commit.Mark) (_ []records.Entry, reached commit.Mark, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	from := sort.Search(len(t.entries), func(i int) bool { return t.entries[i].Pos > after.Pos })
+	if t.before(from) != after {
+		return nil, after, false
+	}
+	to := from
+	for room := records.FeedPage; room > 0 && to < len(t.entries); to++ {
+		room -= t.entries[to].Size()
+	}
+	return slices.Clone(t.entries[from:to]), t.before(to), true
+}
+
+// concerning leaves out what a reader of some kinds does not need. It needs every step of a block that spans ledgers, because
+// its own blocks may depend on that one.
+func concerning(entries []records.Entry, kinds []string) (some []records.Entry) {
+	for _, e := range entries {
+		var steps []records.Step
+		for _, step := range e.Steps {
+			if len(kinds) > 0 {
+				step.Writes = slices.DeleteFunc(slices.Clone(step.Writes), func(w records.Stored) bool { return !slices.Contains(kinds, w.Kind) })
+			}
+			if len(step.Writes) > 0 || step.Stage != commit.StageAlone {
+				steps = append(steps, step)
+			}
+		}
+		if e.Steps = steps; len(steps) > 0 || e.Schemas {
+			some = append(some, e)
+		}
+	}
+	return some
+}

@@ -1,0 +1,58 @@
+package feeds
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+func TestATrailIsBoundedAndHasNoGaps(t *testing.T) {
+	ledger, kept := commit.NewLedger(commit.Config{}), &trail{limit: 35_000}
+	ledger.Apply(1, commit.EncodeEntry(commit.Register{}))
+	ledger.SetTrail(kept)
+	marks := []commit.Mark{kept.end()}
+	write := func() {
+		pos := ledger.Pos() + 1
+		key := commit.StateKey{Grain: wire.NewID("shop.Note", ""), State: uint32(pos)}
+		ledger.Apply(pos, commit.EncodeEntry(commit.Decision{
+			Attempt: commit.Attempt{ID: commit.ID{Client: 1, Seq: pos}, N: 1},
+			Reads:   []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key, Value: make([]byte, 10_000)}},
+		}))
+		marks = append(marks, commit.Mark{Pos: pos, Hash: ledger.Hash()})
+	}
+	passed := func() (some []int) {
+		for i, mark := range marks {
+			if _, _, ok := kept.page(mark); ok {
+				some = append(some, i)
+			}
+			mark.Hash++
+			_, _, ok := kept.page(mark)
+			require.False(t, ok, "that is another past")
+		}
+		return some
+	}
+	for range 5 {
+		write()
+	}
+	require.Equal(t, []int{2, 3, 4, 5}, passed())
+
+	kept.age(1)
+	write()
+	kept.age(1)
+	require.Equal(t, []int{5, 6}, passed())
+
+	var stored bytes.Buffer
+	snapshot := ledger.Snapshot()
+	require.NoError(t, snapshot.Write(&stored))
+	snapshot.Release()
+	require.NoError(t, ledger.Restore(&stored))
+	require.Equal(t, []int{6}, passed(), "a snapshot may skip entries")
+
+	ledger.SetTrail(nil)
+	write()
+	require.Zero(t, kept.size)
+}
