@@ -17,8 +17,12 @@ var contentTypes = map[string]string{".html": "text/html", ".css": "text/css", "
 
 // Handler serves the page at /live/, and the snapshots that look returns at /live/state.json. The page refers to its
 // parts by relative addresses, so it also works behind http.StripPrefix.
-func Handler(g Guard, look func() *Snapshot) http.Handler {
+func Handler(g Guard, look func() *Snapshot) http.Handler { return HandlerWith(g, look, nil) }
+
+// HandlerWith is [Handler] for a page that also shows stored values, unless those are nil.
+func HandlerWith(g Guard, look func() *Snapshot, values Values) http.Handler {
 	paths := http.NewServeMux()
+	paths.HandleFunc("GET /live/values.json", func(w http.ResponseWriter, r *http.Request) { serveValues(w, r, values) })
 	paths.HandleFunc("GET /live", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Location", "live/")
 		w.WriteHeader(http.StatusFound)

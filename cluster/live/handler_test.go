@@ -27,7 +27,7 @@ func TestWhoSeesThePage(t *testing.T) {
 			name, value, _ := strings.Cut(h, ": ")
 			r.Header.Set(name, value)
 		}
-		live.Handler(g, func() *live.Snapshot { return &live.Snapshot{} }).ServeHTTP(w, r)
+		live.HandlerWith(g, func() *live.Snapshot { return &live.Snapshot{} }, notes{}).ServeHTTP(w, r)
 		return w
 	}
 	for _, c := range []struct {
@@ -51,7 +51,7 @@ func TestWhoSeesThePage(t *testing.T) {
 		{here, "localhost", []string{site, "Sec-Fetch-Mode: no-cors"}, "another site"},
 		{here, "localhost", []string{site, "Sec-Fetch-Mode: navigate", "Sec-Fetch-Dest: iframe"}, "another site"},
 	} {
-		for _, path := range []string{"/live/", "/live/state.json", "/live/page.js"} {
+		for _, path := range []string{"/live/", "/live/state.json", "/live/page.js", "/live/values.json"} {
 			w := ask(live.Guard{Loopback: true}, c.from, c.host, path, c.headers...)
 			require.Equal(t, c.refusal == "", w.Code == http.StatusOK, "%s %+v: %s", path, c, w.Body)
 			require.Contains(t, w.Body.String(), c.refusal)

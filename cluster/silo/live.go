@@ -14,6 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/live"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/operations"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/reports"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -29,7 +30,7 @@ type Live struct {
 	// Operators opens the page to the owners of the certificates that Config.Operators names. Your HTTPS server must
 	// ask for certificates (tls.RequestClientCert suffices). The silo verifies them against Config.TLS.CA.
 	Operators bool
-	// Keys shows the keys of hot grains, and the causes of troubles. Both may be personal data.
+	// Keys shows the keys of grains, all stored values, and the causes of troubles. These may be personal data.
 	Keys bool
 }
 
@@ -73,7 +74,11 @@ func (s *Silo) livePage(m *Monitor) http.Handler {
 	if c.Live.Operators {
 		guard.Operator = s.operatorsOnly()
 	}
-	return live.Handler(guard, live.NewWatcher(s.life, watched{s, m}).Look)
+	var values live.Values
+	if c.Live.Keys {
+		values = operations.Values(watched{s, m}.admin)
+	}
+	return live.HandlerWith(guard, live.NewWatcher(s.life, watched{s, m}).Look, values)
 }
 
 // operatorsOnly does not rely on what the HTTP server has verified: that may trust other authorities too.
@@ -115,6 +120,14 @@ func (w watched) run() (*run, error) {
 		return r, nil
 	}
 	return nil, cmp.Or(w.monitor.unready(), errors.New("the silo is joining"))
+}
+
+func (w watched) admin() (*operations.Admin, error) {
+	s, err := w.run()
+	if err != nil {
+		return nil, err
+	}
+	return s.admin.Load(), nil
 }
 
 // Members implements live.Cluster.

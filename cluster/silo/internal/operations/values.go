@@ -1,0 +1,126 @@
+package operations
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/url"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/internal/builds"
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/live"
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// Values implements live.Values. It returns the Admin of the silo's present run.
+type Values func() (*Admin, error)
+
+// An answer has so many keys or records at most. It takes no further record after shownBytes.
+const shown, shownBytes = 100, 1 << 20
+
+func (v Values) reader() (records.Reader, error) {
+	s, err := v()
+	if err != nil {
+		return records.Reader{}, err
+	}
+	known, err := builds.Read(s.Shelf.Ledger.Get)
+	return records.Reader{Catalog: records.NewCatalog(known), Ledgers: s.Shelf.Layout.Count, Ask: s.askSilos}, err
+}
+
+// Kinds implements live.Values.
+func (v Values) Kinds(context.Context) ([]live.Kind, error) {
+	r, err := v.reader()
+	if err != nil {
+		return nil, err
+	}
+	all := []live.Kind{}
+	for _, k := range r.Catalog.Kinds() {
+		all = append(all, live.Kind{Name: k.Schema.Name, Is: string(k.Schema.Is)})
+	}
+	return all, nil
+}
+
+// Keys implements live.Values.
+func (v Values) Keys(ctx context.Context, kind, prefix, from string) (live.KeyPage, error) {
+	r, err := v.reader()
+	if err != nil {
+		return live.KeyPage{}, err
+	}
+	keys, next, err := r.Keys(ctx, kind, prefix, from, shown)
+	page := live.KeyPage{Keys: []string{}, Next: url.QueryEscape(next)}
+	for _, key := range keys {
+		page.Keys = append(page.Keys, url.QueryEscape(key))
+	}
+	return page, blamed(err)
+}
+
+// Records implements live.Values.
+func (v Values) Records(ctx context.Context, kind, key string, skip int) (live.RecordPage, error) {
+	page, room := live.RecordPage{Records: []json.RawMessage{}}, shownBytes
+	r, err := v.reader()
+	if err != nil {
+		return page, err
+	}
+	for record, err := range r.Get(ctx, kind, key) {
+		if page.More = len(page.Records) == shown || room <= 0; page.More || err != nil {
+			return page, blamed(err)
+		}
+		if skip--; skip >= 0 {
+			continue
+		}
+		text, err := record.MarshalJSON()
+		if err != nil {
+			return page, err
+		}
+		page.Records, room = append(page.Records, text), room-len(text)
+	}
+	return page, nil
+}
+
+var errUnanswered = errors.New("no silo can answer: see whether a majority is up")
+
+// blamed marks the errors that the same question would always get.
+func blamed(err error) error {
+	if err == nil || errors.Is(err, errUnanswered) {
+		return err
+	}
+	return live.BadQuery{Cause: err}
+}
+
+// askSilos is a records.Ask that tries this silo, and then each of the others.
+func (s *Admin) askSilos(ctx context.Context, _, _, _ string, r records.Request) (records.Reply, error) {
+	reply, err := s.answerRecords(ctx, actor.Peer{}, r)
+	if err == nil || failure(err).Refusal != "" {
+		return reply, err
+	}
+	reasons, holder := []string{s.Self.Addr + ": " + err.Error()}, failure(err).Elsewhere
+	request, _ := json.Marshal(r) // numbers and texts
+	others := s.Self.Views.Current().Living()
+	if m, ok := s.Self.Views.Current().At(holder); ok {
+		others = append([]view.Member{m}, others...)
+	}
+	for _, m := range others {
+		if m.ID == s.Self.ID {
+			continue
+		}
+		var reply records.Reply
+		b, err := s.Self.Peers.With(link.ServiceRecords).Request(ctx, m.ID, request)
+		if err == nil {
+			err = json.Unmarshal(b, &reply)
+		}
+		switch {
+		case err != nil:
+			reply.Detail = err.Error()
+		case reply.Status == link.AdminOK:
+			return reply, nil
+		case reply.Refusal != "":
+			return reply, errors.New(reply.Refusal)
+		}
+		reasons = append(reasons, m.Addr+": "+reply.Detail)
+	}
+	return reply, fmt.Errorf("%w (%s)", errUnanswered, strings.Join(reasons, "; "))
+}
