@@ -22,7 +22,7 @@ demo-edge: ## run the wine shop in headless browsers, for one customer and for f
 # Debug information costs an eighth of the compiler's time, and half of the linker's.
 # Fewer collections of garbage save a quarter of the time.
 # Without cgo no C is compiled, and no second linker runs. The race detector turns it on again.
-CHECKS := test test-all test-quick test-rest test-deploy test-routers test-postgres test-wasm test-web test-offline test-browser test-ledgers test-omissions \
+CHECKS := test test-all test-quick test-rest test-deploy test-routers test-postgres test-sqlfeed test-wasm test-web test-offline test-browser test-ledgers test-omissions \
 	test-overlay test-mesh test-devices test-friends test-seeds test-random test-edits test-zones test-sync test-protoc cover race race-short lint
 $(CHECKS): export GOFLAGS := $(shell $(GO) env GOFLAGS) -tags=faults -gcflags=all=-dwarf=false -ldflags=-w
 $(CHECKS): export GOGC ?= 400
@@ -62,6 +62,7 @@ test-quick:
 .PHONY: test-all
 test-all: test-rest ## run all tests that make test leaves out: engines, generator, samples, manual, whole clusters, WebAssembly
 	@if .ci/node; then more=test-wasm; else more=; echo "test-wasm is skipped."; fi; \
+	if .ci/postgres >/dev/null; then more="$$more test-sqlfeed"; else echo "test-sqlfeed is skipped."; fi; \
 	$(MAKE) --no-print-directory -j test-deploy test-routers $$more
 
 # Go's cache of results does not know what the programs that these tests build are made of.
@@ -83,6 +84,11 @@ test-routers: ## test the handlers of silos behind Gin, Echo, chi and a reverse 
 .PHONY: test-postgres
 test-postgres: ## test package grains/state/postgres with a server of its own, which micromamba installs if it is missing
 	cd grains/state/postgres && PATH="$$(../../../.ci/postgres):$$PATH" $(GO) test -vet=off ./...
+
+# A module of its own, too.
+.PHONY: test-sqlfeed
+test-sqlfeed: ## test the command sqlfeed with a server of PostgreSQL, as test-postgres has one
+	cd cluster/sqlfeed && PATH="$$(../../.ci/postgres):$$PATH" $(GO) test -vet=off ./...
 
 # The environment is cut down because Go's loader for Node.js refuses more than 12 kB of it.
 .PHONY: test-wasm
@@ -213,7 +219,7 @@ lint: ## check formatting, vet, staticcheck, browser builds of what applications
 	$(GO) tool staticcheck -tags faults ./...
 	$(call inside,$(GO) vet)
 	$(call inside,$(GO) tool staticcheck -tags faults)
-	@check=$$($(GO) tool -n staticcheck) && for module in cluster/grpcapi grains/state/postgres samples/deploy/validate integration/bench/peers integration/routers; do (cd $$module && $(GO) vet -tags faults,nomsgpack ./... && "$$check" -tags faults,nomsgpack ./...) || exit 1; done
+	@check=$$($(GO) tool -n staticcheck) && for module in cluster/grpcapi cluster/sqlfeed grains/state/postgres samples/deploy/validate integration/bench/peers integration/routers; do (cd $$module && $(GO) vet -tags faults,nomsgpack ./... && "$$check" -tags faults,nomsgpack ./...) || exit 1; done
 	GOOS=js GOARCH=wasm $(GO) build ./crdt/... ./grains ./grains/wire ./grains/variable ./grains/dataflow ./txn
 	GOOS=js GOARCH=wasm $(GO) vet $(PAGES)
 	GOOS=windows $(GO) vet ./cluster/internal/osfile

@@ -1,0 +1,174 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/grains"
+)
+
+// feeder is one run of the command.
+type feeder struct {
+	cluster     cluster.Config
+	secret      string
+	database    *pgx.ConnConfig
+	schema      string
+	kinds       []string // sorted
+	every       time.Duration
+	once, fresh bool
+	log         *slog.Logger
+}
+
+// refusal is a failure that another try would meet again.
+type refusal struct{ error }
+
+func isFinal(err error) bool {
+	if failed, ok := errors.AsType[*pgconn.PgError](err); ok { // the login, the database's name, or rights and statements
+		return slices.ContainsFunc([]string{"28", "3D", "42"}, func(class string) bool { return strings.HasPrefix(failed.Code, class) })
+	}
+	return errors.As(err, new(refusal)) || errors.As(err, new(*cluster.ConfigError)) ||
+		errors.Is(err, cluster.ErrNotOperator) || errors.Is(err, grains.ErrNoSuchKind)
+}
+
+const (
+	retryPause = time.Second
+	// copyPatience is how long an update that has begun waits for silos, before its work is given up.
+	copyPatience = 2 * time.Minute
+	// Progress is printed so often: within one update, and between updates.
+	tellCopy, tellCurrent = 5 * time.Second, time.Minute
+)
+
+// run connects anew after each failure, until ctx ends.
+func (f *feeder) run(ctx context.Context) error {
+	for {
+		switch err := f.connect(ctx); {
+		case errors.Is(err, cluster.ErrOtherCluster) || errors.Is(err, cluster.ErrFeedPosition):
+			return fmt.Errorf("%w. Give --fresh to replace the tables' rows, or another --schema to keep them", err)
+		case f.once || isFinal(err):
+			return err
+		case ctx.Err() == nil:
+			f.log.Warn("an update has failed, and is tried again", "error", err)
+		}
+		if !backoff.Sleep(ctx, retryPause) {
+			return nil
+		}
+	}
+}
+
+// session lasts until the first failure.
+type session struct {
+	*feeder
+	tables   *tables
+	operator *cluster.Operator
+	feed     *cluster.Feed
+	position string // of feed
+
+	elsewhere []string
+	changes   int // since told
+	told      time.Time
+}
+
+func (f *feeder) connect(ctx context.Context) (err error) {
+	s := &session{feeder: f}
+	if s.operator, err = cluster.Operate(ctx, f.cluster, f.secret); err != nil {
+		return err
+	}
+	defer s.operator.Close()
+	conn, err := pgx.ConnectConfig(ctx, f.database)
+	if err != nil {
+		return err
+	}
+	defer conn.Close(ctx)
+	if s.tables, err = openTables(ctx, conn, f.schema); err != nil {
+		return err
+	}
+	for {
+		if err := s.tables.transact(ctx, func() error { return s.update(ctx) }); err != nil {
+			return err
+		}
+		f.fresh = false
+		if err := s.tables.describe(ctx, s.feed.Kinds()); err != nil {
+			return err
+		}
+		if s.tell(); f.once || !backoff.Sleep(ctx, f.every) {
+			return nil
+		}
+	}
+}
+
+// update brings the rows from the stored position to the next. It holds the lock of that position, so feeders take turns.
+func (s *session) update(ctx context.Context) error {
+	position, kinds, err := s.tables.lock(ctx)
+	switch {
+	case err != nil:
+	case s.fresh || position == "":
+		position, err = "", s.tables.clear(ctx)
+	case !slices.Equal(kinds, s.kinds):
+		err = refusal{fmt.Errorf("schema %s was filled with %s. Give the same, or --fresh to replace its rows, or another --schema", s.schema, kindFlag(kinds))}
+	}
+	if err == nil && (s.feed == nil || s.position != position) {
+		s.feed, err = s.operator.Feed(ctx, cluster.FeedOptions{Kinds: s.kinds, After: position})
+	}
+	if err != nil {
+		return err
+	}
+	for told, patience := time.Now(), time.Duration(0); ; patience = copyPatience {
+		b, err := s.next(ctx, patience)
+		if err != nil {
+			return err
+		}
+		if len(b.Drop) > 0 {
+			s.log.Info("copying", "kinds", b.Drop, "why", b.Why)
+			s.told = time.Time{}
+		}
+		if err := s.tables.apply(ctx, b); err != nil {
+			return err
+		}
+		if s.changes += len(b.Changes); b.Position != "" {
+			s.position = b.Position
+			return s.tables.reach(ctx, b, s.kinds)
+		}
+		if time.Since(told) > tellCopy {
+			s.log.Info("still copying", "changes", s.changes)
+			told = time.Now()
+		}
+	}
+}
+
+func kindFlag(kinds []string) string {
+	if len(kinds) == 0 {
+		return "no --kind"
+	}
+	return "--kind " + strings.Join(kinds, ",")
+}
+
+func (s *session) next(ctx context.Context, patience time.Duration) (cluster.FeedBatch, error) {
+	for began := time.Now(); ; {
+		b, err := s.feed.Next(ctx)
+		if err == nil || isFinal(err) || errors.Is(err, cluster.ErrOtherCluster) || time.Since(began) >= patience || !backoff.Sleep(ctx, retryPause) {
+			return b, err
+		}
+		s.log.Warn("the copy waits for the silos", "error", err)
+	}
+}
+
+func (s *session) tell() {
+	kinds := s.feed.Elsewhere()
+	if len(kinds) > 0 && !slices.Equal(kinds, s.elsewhere) {
+		s.log.Warn("another provider keeps the grains.State and journals of these kinds, so the tables do not follow those", "kinds", kinds)
+	}
+	if s.elsewhere = kinds; time.Since(s.told) > tellCurrent {
+		s.log.Info("the tables are up to date", "schema", s.schema, "changes", s.changes)
+		s.changes, s.told = 0, time.Now()
+	}
+}

@@ -1,0 +1,130 @@
+// Command sqlfeed keeps a copy of what a cluster stores in PostgreSQL, for reports in SQL. It needs no binary of the application.
+//
+//	sqlfeed --silos 10.0.0.1:7000,10.0.0.2:7000 --postgres postgres://feeder@db/reports
+//
+// docs/sql.md describes the tables, and what happens after failures.
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster"
+)
+
+const exitFailed, exitUsage = 1, 2
+
+const about = `sqlfeed keeps a copy of what a cluster's grains and sagas store in PostgreSQL. It is for operators.
+
+  sqlfeed --silos WHERE --postgres URL [flags]
+
+It runs until it is stopped, and tries again when silos or the database fail. The exit code is 1 after
+a failure that needs you, and 2 if the command line is wrong.
+
+Flags:
+`
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	os.Exit(run(ctx, os.Args[1:], os.Getenv, os.Stdout, os.Stderr))
+}
+
+func run(ctx context.Context, args []string, getenv func(string) string, stdout, stderr io.Writer) int {
+	f, err := parse(args, getenv, stdout)
+	if errors.Is(err, flag.ErrHelp) {
+		return 0
+	}
+	if err != nil {
+		fmt.Fprintf(stderr, "sqlfeed: %v\n(sqlfeed --help says more)\n", err)
+		return exitUsage
+	}
+	err = f.run(ctx)
+	if wrong, ok := errors.AsType[*cluster.ConfigError](err); ok {
+		flags := map[string]string{"Silos": "--silos", "Listen": "--listen", "TLS": "--cert, --key, --ca (or --trust-network)"}
+		fmt.Fprintf(stderr, "sqlfeed: %s: %s\n", flags[wrong.Field], wrong.Reason)
+		return exitUsage
+	}
+	if err != nil {
+		fmt.Fprintln(stderr, "sqlfeed:", err)
+		return exitFailed
+	}
+	return 0
+}
+
+func parse(args []string, getenv func(string) string, stdout io.Writer) (_ *feeder, err error) {
+	f := &feeder{cluster: cluster.Config{Logger: slog.New(slog.DiscardHandler)}, secret: getenv("MARTINELLI_SECRET")}
+	c, flags := &f.cluster, flag.NewFlagSet("sqlfeed", flag.ContinueOnError)
+	var database string
+	inherit := func(value *string, name, variable, usage string) {
+		flags.StringVar(value, name, "", usage+" (default $"+variable+")")
+		*value = getenv(variable)
+	}
+	inherit(&database, "postgres", "MARTINELLI_POSTGRES", "`URL` of the database. A password may be in $PGPASSWORD or ~/.pgpass")
+	inherit(&c.Silos, "silos", "MARTINELLI_SILOS", "`where` to find silos, as siloctl takes it. Name several")
+	inherit(&c.TLS.Cert, "cert", "MARTINELLI_CERT", "`file` with an operator's certificate, in PEM")
+	inherit(&c.TLS.Key, "key", "MARTINELLI_KEY", "`file` with the private key of --cert")
+	inherit(&c.TLS.CA, "ca", "MARTINELLI_CA", "`file` with the certificate of the cluster's CA")
+	flags.StringVar(&c.TLS.SiloName, "silo-name", "", "the DNS `name` in the certificates of silos (default "+actor.DefaultSiloName+")")
+	flags.StringVar(&c.Listen, "listen", "", "`host:port` at which silos reach this command (default: the address that faces them)")
+	flags.BoolVar(&c.TrustNetwork, "trust-network", false, "connect without certificates to silos on other machines")
+	flags.Func("secret-file", "`file` with the cluster's secret (default: the value of $MARTINELLI_SECRET)", func(name string) error {
+		b, err := os.ReadFile(name)
+		if f.secret = string(bytes.TrimRight(b, "\r\n")); err == nil && f.secret == "" {
+			return errors.New("it is empty")
+		}
+		return err
+	})
+	flags.Func("kind", "copy only these `kinds`, separated by commas (default: all grains and sagas)", func(names string) error {
+		f.kinds = slices.Compact(slices.Sorted(slices.Values(append(f.kinds, strings.Split(names, ",")...))))
+		return nil
+	})
+	flags.StringVar(&f.schema, "schema", "martinelli", "`name` of the schema in PostgreSQL that gets the tables")
+	flags.DurationVar(&f.every, "every", time.Second, "the pause between two updates")
+	flags.BoolVar(&f.once, "once", false, "bring the tables up to date, and end")
+	flags.BoolVar(&f.fresh, "fresh", false, "replace what the tables have by a fresh copy: after a restore, or for other kinds")
+	asJSON := flags.Bool("json", false, "print progress as JSON Lines")
+
+	var help strings.Builder
+	flags.SetOutput(&help)
+	flags.Usage = flags.PrintDefaults
+	switch err := flags.Parse(args); {
+	case errors.Is(err, flag.ErrHelp):
+		fmt.Fprint(stdout, strings.ReplaceAll(about+help.String(), "\n  -", "\n  --"))
+		return nil, err
+	case err != nil:
+		return nil, err
+	case flags.NArg() > 0:
+		return nil, errors.New("the command takes only flags")
+	case c.Silos == "" || database == "":
+		return nil, errors.New("give --silos and --postgres")
+	case f.schema == "" || shortName(f.schema) != f.schema:
+		return nil, fmt.Errorf("--schema must be a text of 1 to %d bytes", longestName)
+	case f.every <= 0 || f.every > 10*time.Minute:
+		return nil, errors.New("--every must be above 0 and at most 10m, because silos keep changes for 15 minutes. Use --once for rarer copies")
+	}
+	if f.database, err = pgx.ParseConfig(database); err != nil {
+		return nil, fmt.Errorf("--postgres: %w", err)
+	}
+	f.database.ConnectTimeout = cmp.Or(f.database.ConnectTimeout, 10*time.Second)
+	f.database.RuntimeParams["client_encoding"] = "UTF8"
+	if f.log = slog.New(slog.NewTextHandler(stdout, nil)); *asJSON {
+		f.log = slog.New(slog.NewJSONHandler(stdout, nil))
+	}
+	return f, nil
+}

@@ -1,0 +1,168 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// tables are those of one schema. Their columns do not depend on the application, so no copy ever locks a report out.
+type tables struct {
+	conn      *pgx.Conn
+	schema    string
+	described []cluster.StoredKind // by the views
+}
+
+const layout = `
+CREATE TABLE %[1]s (
+	only_row boolean PRIMARY KEY DEFAULT true CHECK (only_row),
+	as_of    timestamptz,
+	position text NOT NULL,
+	kinds    text[]
+);
+CREATE TABLE %[2]s (
+	kind     text COLLATE "C",
+	key      text COLLATE "C",
+	sort     text NOT NULL,
+	state    text,
+	event    bigint,
+	version  bigint,
+	value    jsonb,
+	problem  text,
+	long_key text,
+	field    bigint NOT NULL,
+	place    bigint,
+	item     integer,
+	PRIMARY KEY (kind, key, place, item)
+)`
+
+var recordColumns = []string{"kind", "key", "sort", "state", "event", "version", "value", "problem", "long_key", "field", "place", "item"}
+
+// openTables makes what is missing.
+func openTables(ctx context.Context, conn *pgx.Conn, schema string) (*tables, error) {
+	if encoding := conn.PgConn().ParameterStatus("server_encoding"); encoding != "UTF8" {
+		return nil, refusal{fmt.Errorf("the database has the encoding %s, which cannot hold all texts. Make one with ENCODING 'UTF8'", encoding)}
+	}
+	t := &tables{conn: conn, schema: schema}
+	return t, t.define(ctx, func() error {
+		var hasSchema, hasTables bool
+		err := conn.QueryRow(ctx, `SELECT EXISTS (SELECT FROM pg_namespace WHERE nspname = $1),
+			EXISTS (SELECT FROM pg_tables WHERE schemaname = $1 AND tablename = 'feed')`, schema).Scan(&hasSchema, &hasTables)
+		if err == nil && !hasSchema {
+			err = t.exec(ctx, "CREATE SCHEMA "+quoted(schema))
+		}
+		if err == nil && !hasTables {
+			err = t.exec(ctx, fmt.Sprintf(layout, t.name("feed"), t.name("records")))
+		}
+		if err != nil {
+			return fmt.Errorf("making the tables: %w. Give a --schema that is new or empty, and a role that may create it or owns it", err)
+		}
+		return nil
+	})
+}
+
+func (t *tables) name(relation string) string { return quoted(t.schema, relation) }
+
+func (t *tables) exec(ctx context.Context, sql string, args ...any) error {
+	_, err := t.conn.Exec(ctx, sql, args...)
+	return err
+}
+
+// begin has the server end the transaction of a feeder that hangs, so that another gets its locks. No plan may scan the table,
+// because one that was empty grows within one transaction.
+const begin = `BEGIN ISOLATION LEVEL READ COMMITTED;
+SET LOCAL idle_in_transaction_session_timeout = '5min'; SET LOCAL statement_timeout = 0; SET LOCAL enable_seqscan = off; SET LOCAL jit = off`
+
+func (t *tables) transact(ctx context.Context, do func() error) error {
+	return pgx.BeginTxFunc(ctx, t.conn, pgx.TxOptions{BeginQuery: begin}, func(pgx.Tx) error { return do() })
+}
+
+// define is transact for one feeder at a time, also before there are tables.
+func (t *tables) define(ctx context.Context, do func() error) error {
+	return t.transact(ctx, func() error {
+		if err := t.exec(ctx, "SELECT pg_advisory_xact_lock(hashtext('martinelli sqlfeed'), hashtext($1))", t.schema); err != nil {
+			return err
+		}
+		return do()
+	})
+}
+
+// lock waits for the update of another feeder.
+func (t *tables) lock(ctx context.Context) (position string, kinds []string, err error) {
+	if err = t.exec(ctx, "INSERT INTO "+t.name("feed")+" (position) VALUES ('') ON CONFLICT DO NOTHING"); err == nil {
+		err = t.conn.QueryRow(ctx, "SELECT position, kinds FROM "+t.name("feed")+" FOR UPDATE").Scan(&position, &kinds)
+	}
+	return position, kinds, err
+}
+
+func (t *tables) reach(ctx context.Context, b cluster.FeedBatch, kinds []string) error {
+	return t.exec(ctx, "UPDATE "+t.name("feed")+" SET position = $1, as_of = $2, kinds = $3", b.Position, b.AsOf, kinds)
+}
+
+// clear does not truncate, so reports see the old rows meanwhile.
+func (t *tables) clear(ctx context.Context) error {
+	return t.exec(ctx, "DELETE FROM "+t.name("records"))
+}
+
+// removal finds each place by the index, whatever the statistics say: they know nothing of a copy that is not committed.
+const removal = `DELETE FROM %[1]s WHERE ctid = ANY (ARRAY(
+	SELECT found.ctid FROM unnest($1::text[], $2::text[], $3::bigint[]) AS c (kind, key, place),
+	LATERAL (SELECT ctid FROM %[1]s r WHERE (r.kind, r.key, r.place) = (c.kind, c.key, c.place) OFFSET 0) found))`
+
+// apply writes the last change of each place.
+func (t *tables) apply(ctx context.Context, b cluster.FeedBatch) error {
+	for _, kind := range b.Drop {
+		if err := t.exec(ctx, "DELETE FROM "+t.name("records")+" WHERE kind = $1", shortKey(kind)); err != nil {
+			return err
+		}
+	}
+	type place struct {
+		kind, key string
+		number    uint32
+	}
+	var kinds, keys []string
+	var places []int64
+	var rows [][]any
+	seen := map[place]bool{}
+	for _, c := range slices.Backward(b.Changes) {
+		p := place{shortKey(c.Kind), shortKey(c.Key), c.Place}
+		if seen[p] {
+			continue
+		}
+		seen[p], kinds, keys, places = true, append(kinds, p.kind), append(keys, p.key), append(places, int64(p.number))
+		field, long := c.Place, storable(c.Key)
+		if journal, ok := wire.JournalOf(c.Place); ok {
+			field = journal
+		}
+		if len(long) <= longestKey {
+			long = ""
+		}
+		for item, r := range c.Records {
+			rows = append(rows, []any{
+				p.kind, p.key, r.Is, orNull(storable(r.State)), orNull(r.Event), orNull(r.Version), orNull(storableJSON(r.Value)),
+				orNull(storable(r.Problem)), orNull(long), field, c.Place, item,
+			})
+		}
+	}
+	if len(places) == 0 {
+		return nil
+	}
+	if err := t.exec(ctx, fmt.Sprintf(removal, t.name("records")), kinds, keys, places); err != nil {
+		return err
+	}
+	slices.Reverse(rows) // a copy then fills the index in order
+	_, err := t.conn.CopyFrom(ctx, pgx.Identifier{t.schema, "records"}, recordColumns, pgx.CopyFromRows(rows))
+	return err
+}
+
+func orNull[T comparable](v T) any {
+	if v == *new(T) {
+		return nil
+	}
+	return v
+}

@@ -1,0 +1,77 @@
+package main
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+	"regexp"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+const mark = "\uFFFD"
+
+var (
+	looksEscaped = regexp.MustCompile(`^[0-9a-f]{2}`)
+	jsonString   = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+)
+
+// storable writes each byte that PostgreSQL's texts cannot hold as a mark and two hex digits. A mark that would read like that
+// is written so too. So different texts stay different.
+func storable(text string) string {
+	if !strings.ContainsAny(text, "\x00"+mark) { // the mark also matches bytes that are not UTF-8
+		return text
+	}
+	var b []byte
+	for len(text) > 0 {
+		r, size := utf8.DecodeRuneInString(text)
+		if r == 0 || r == utf8.RuneError && (size == 1 || looksEscaped.MatchString(text[size:])) {
+			b, size = fmt.Appendf(b, mark+"%02x", text[0]), 1
+		} else {
+			b = append(b, text[:size]...)
+		}
+		text = text[size:]
+	}
+	return string(b)
+}
+
+// storableJSON makes the strings of valid JSON storable.
+func storableJSON(value []byte) string {
+	if !bytes.Contains(value, []byte(`\u`)) && !bytes.Contains(value, []byte(mark)) {
+		return string(value)
+	}
+	return string(jsonString.ReplaceAllFunc(value, func(literal []byte) []byte {
+		text, _ := transcode.Text(literal) // it is valid
+		return transcode.AppendText(nil, storable(text))
+	}))
+}
+
+// PostgreSQL cuts longer names off, and its indexes refuse entries of some thousand bytes.
+const longestName, longestKey = 63, 1000
+
+// shortKey returns a text for an index. One that was cut is longer than any that was not.
+func shortKey(text string) string {
+	if text = storable(text); len(text) <= longestKey {
+		return text
+	}
+	return fmt.Sprintf("%s~%x", strings.ToValidUTF8(text[:longestKey], ""), sha256.Sum256([]byte(text)))
+}
+
+// shortName returns a name for a view or a column.
+func shortName(name string) string {
+	if name = storable(name); len(name) <= longestName {
+		return name
+	}
+	return fmt.Sprintf("%s~%.6x", strings.ToValidUTF8(name[:longestName-13], ""), sha256.Sum256([]byte(name)))
+}
+
+func quoted(names ...string) string { return pgx.Identifier(names).Sanitize() }
+
+// literal quotes a storable text, for statements that take no parameters.
+func literal(text string) string {
+	return "E'" + strings.NewReplacer(`\`, `\\`, `'`, `''`).Replace(text) + "'"
+}
