@@ -7,6 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"google.golang.org/protobuf/encoding/protowire"
+	"math"
 	"slices"
 )
 
@@ -786,6 +787,190 @@ func takeDecision(b []byte, v *Decision, c decoding) (err error) {
 	}
 	if err == nil {
 		err = v.checkPositions()
+	}
+	return err
+}
+
+// Append appends the encoding to b.
+func (v *ListQuery) Append(b []byte) []byte { return putListQuery(b, v) }
+
+// DecodeListQuery decodes the message ListQuery. Bytes alias b, unless their field is copied.
+func DecodeListQuery(b []byte) (none ListQuery, _ error) {
+	var v ListQuery
+	if err := takeListQuery(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putListQuery(b []byte, v *ListQuery) []byte {
+	b = wire.AppendString(b, 1, string(v.Kind))
+	b = wire.AppendUint(b, 2, uint64(v.State))
+	for i := range v.Lists {
+		b = protowire.AppendString(append(b, 0x1a), string(v.Lists[i]))
+	}
+	b = wire.AppendInt(b, 4, int64(v.Order))
+	b = wire.AppendString(b, 5, string(v.Key))
+	b = wire.AppendUint(b, 6, uint64(v.Size))
+	return b
+}
+
+func takeListQuery(b []byte, v *ListQuery) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			v.Kind = string(raw)
+		case 2:
+			raw, _ := f.Raw()
+			v.State = uint32(raw)
+		case 3:
+			_, raw := f.Raw()
+			v.Lists = append(v.Lists, string(raw))
+		case 4:
+			raw, bad := f.Int()
+			if bad != nil {
+				return bad
+			}
+			v.Order = int64(raw)
+		case 5:
+			_, raw := f.Raw()
+			v.Key = string(raw)
+		case 6:
+			raw, _ := f.Raw()
+			if uint64(raw) > uint64(math.MaxInt32) {
+				return f.Errorf("%d, of %d at most", raw, uint64(math.MaxInt32))
+			}
+			v.Size = int(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+// Append appends the encoding to b.
+func (v *ListPage) Append(b []byte) []byte { return putListPage(b, v) }
+
+// DecodeListPage decodes the message ListPage. Bytes alias b, unless their field is copied.
+func DecodeListPage(b []byte) (none ListPage, _ error) {
+	var v ListPage
+	if err := takeListPage(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putListPage(b []byte, v *ListPage) []byte {
+	for i := range v.Lengths {
+		b = append(b, 0x0a, 0)
+		b = wire.Sealed(putListLength(b, &v.Lengths[i]), len(b))
+	}
+	for i := range v.States {
+		b = append(b, 0x12, 0)
+		b = wire.Sealed(putListed(b, &v.States[i]), len(b))
+	}
+	b = wire.AppendBool(b, 3, v.More)
+	return b
+}
+
+func takeListPage(b []byte, v *ListPage) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			var x ListLength
+			err = takeListLength(raw, &x)
+			v.Lengths = append(v.Lengths, x)
+		case 2:
+			_, raw := f.Raw()
+			var x Listed
+			err = takeListed(raw, &x)
+			v.States = append(v.States, x)
+		case 3:
+			raw, _ := f.Raw()
+			v.More = raw != 0
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putListLength(b []byte, v *ListLength) []byte {
+	b = wire.AppendString(b, 1, string(v.List))
+	b = wire.AppendInt(b, 2, int64(v.Length))
+	return b
+}
+
+func takeListLength(b []byte, v *ListLength) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			_, raw := f.Raw()
+			v.List = string(raw)
+		case 2:
+			raw, bad := f.Int()
+			if bad != nil {
+				return bad
+			}
+			v.Length = int64(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putListed(b []byte, v *Listed) []byte {
+	b = wire.AppendInt(b, 1, int64(v.Order))
+	b = wire.AppendString(b, 2, string(v.Key))
+	b = wire.AppendString(b, 3, string(v.Brief))
+	return b
+}
+
+func takeListed(b []byte, v *Listed) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		err = vetField(&f, err)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Int()
+			if bad != nil {
+				return bad
+			}
+			v.Order = int64(raw)
+		case 2:
+			_, raw := f.Raw()
+			v.Key = string(raw)
+		case 3:
+			_, raw := f.Raw()
+			v.Brief = string(raw)
+		default:
+			err = unknownField(f)
+		}
 	}
 	return err
 }

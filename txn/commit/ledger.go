@@ -51,6 +51,8 @@ type Config struct {
 	Number int
 	// NewStore returns an empty store. Nil: all states are in memory. Replicas may differ in this.
 	NewStore func() Store
+	// Lister is zero for a ledger without lists. Replicas may differ in this too.
+	Lister Lister
 }
 
 func (c Config) withDefaults() Config {
@@ -85,6 +87,7 @@ type Ledger struct {
 	remembered int                     // bytes of clients and kept, as cost counts them
 	states     *table[StateKey, state] // those that are not in the store
 	store      Store                   // may be nil
+	lists      lists
 	own        *table[wire.ID, []byte]
 	kinds      map[string]bool // of variables in own
 	outbox     outbox
@@ -168,6 +171,7 @@ func newLedger(c Config, store Store) *Ledger {
 	l := &Ledger{config: c.withDefaults(), store: store}
 	l.faults.blindOps = mutations.Order.Switch()
 	l.reset()
+	l.openLists()
 	return l
 }
 

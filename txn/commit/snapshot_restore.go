@@ -32,7 +32,7 @@ func (l *Ledger) RestoreWith(r io.Reader, store Store) error {
 	l.pos, l.hash, l.nextClient = n.pos, n.hash, n.nextClient
 	l.clients, l.kept, l.remembered, l.states, l.own, l.kinds = n.clients, n.kept, n.remembered, n.states, n.own, n.kinds
 	l.outbox, l.past, l.format, l.halted, l.fresh = n.outbox, n.past, n.format, nil, n.fresh
-	l.devices, l.store, n.store = n.devices, n.store, l.store
+	l.devices, l.lists, l.store, n.store = n.devices, n.lists, n.store, l.store
 	l.spans.replace(n.spans)
 	l.generation++
 	l.lastGroup, l.floors = l.pos, floors{all: l.pos}

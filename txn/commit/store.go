@@ -11,6 +11,7 @@ import (
 //
 // The ledger never calls Put, Remove or Checkpoint beside another method. A store makes nothing durable by itself.
 type Store interface {
+	Rows
 	// Get keeps no memory of the key. Nobody changes the bytes that it returns.
 	Get(StateKey) (v Value, ok bool, err error)
 	// Put keeps the key and the bytes. It may wait for a disk.
@@ -18,7 +19,7 @@ type Store interface {
 	Remove(StateKey)
 	// Capture returns some states as they are now.
 	Capture(Range) Captured
-	// Checkpoint begins to put all states of this moment into files.
+	// Checkpoint begins to put all states and rows of this moment into files.
 	Checkpoint() Checkpoint
 	// HasFiles says that the states have outgrown memory.
 	HasFiles() bool
@@ -86,7 +87,7 @@ func (l *Ledger) state(k StateKey) (_ state, ok bool) {
 }
 
 func (l *Ledger) putState(k StateKey, s state) {
-	if l.isStored(k) {
+	if l.relist(k, s.value); l.isStored(k) {
 		l.store.Put(k, Value{s.version, s.value})
 	} else {
 		l.states.put(k, s)
@@ -94,7 +95,7 @@ func (l *Ledger) putState(k StateKey, s state) {
 }
 
 func (l *Ledger) removeState(k StateKey) {
-	if l.isStored(k) {
+	if l.relist(k, nil); l.isStored(k) {
 		l.store.Remove(k)
 	} else {
 		l.states.remove(k)

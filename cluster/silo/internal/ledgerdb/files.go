@@ -133,6 +133,9 @@ func (s *store) write(g *generation) error {
 	}
 	batch := db.NewBatch()
 	defer batch.Close()
+	if err := s.writeRows(g, batch); err != nil {
+		return err
+	}
 	var key, value []byte
 	for i, c := range changes {
 		var err error

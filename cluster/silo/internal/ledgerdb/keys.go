@@ -18,6 +18,8 @@ const (
 	// Reminders have a table of their own, so that a silo finds them without reading other states.
 	reminderTable = 'r'
 	stateTable    = 's'
+	// The rows of lists have the keys and values that the ledger gives them.
+	rowTable = 'l'
 
 	zero      = "\x00"
 	zeroInKey = "\x00\xff"
@@ -44,6 +46,18 @@ func appendGrain(b []byte, table byte, kind, key string) []byte {
 
 func appendKey(b []byte, k commit.StateKey) []byte {
 	return binary.BigEndian.AppendUint32(appendGrain(b, tableOf(k), k.Grain.Kind(), k.Grain.Key()), k.State)
+}
+
+func rowKey(key string) []byte { return append([]byte{rowTable}, key...) }
+
+// afterRows returns the least key after all rows with a prefix.
+func afterRows(prefix string) []byte {
+	b := rowKey(prefix)
+	for b[len(b)-1] == 0xff {
+		b = b[:len(b)-1]
+	}
+	b[len(b)-1]++
+	return b
 }
 
 func decodeKey(b []byte) (commit.StateKey, error) {

@@ -24,23 +24,34 @@ func (g *generation) changes(all []change, r commit.Range) []change {
 	return all
 }
 
-// captured implements commit.Captured. Pebble's snapshot may have any part of the unwritten changes, and they hide it.
+// captured implements commit.Captured.
 type captured struct {
-	of        *store
+	moment
 	within    commit.Range
-	unwritten [][]change       // by generation, the newest first
-	written   *pebble.Snapshot // nil if nothing is
+	unwritten [][]change // by generation, the newest first
 }
 
 // Capture implements commit.Store.
 func (s *store) Capture(r commit.Range) commit.Captured {
-	c := &captured{of: s, within: r}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.users++
+	c := &captured{moment: s.moment(), within: r}
 	for _, g := range s.cache[:1+s.unwritten] {
 		c.unwritten = append(c.unwritten, g.changes(nil, r))
 	}
+	return c
+}
+
+// moment is pebble's part of a capture. It may have any part of the unwritten changes, and they hide it.
+type moment struct {
+	of      *store
+	written *pebble.Snapshot // nil if nothing is
+}
+
+// moment keeps the store until Release. s.mu is held.
+func (s *store) moment() moment {
+	c := moment{of: s}
+	s.users++
 	if db := s.db.Load(); db != nil && s.Err() == nil {
 		c.written = db.NewSnapshot()
 		s.snapshots[c.written] = struct{}{}
@@ -48,8 +59,8 @@ func (s *store) Capture(r commit.Range) commit.Captured {
 	return c
 }
 
-// Release implements commit.Captured.
-func (c *captured) Release() {
+// Release implements commit.Captured and commit.CapturedRows.
+func (c moment) Release() {
 	s := c.of
 	if c.written != nil && s.enter() { // otherwise the end of the store closes it
 		s.mu.Lock()
@@ -62,7 +73,7 @@ func (c *captured) Release() {
 }
 
 // source returns its next change, in the order of the keys.
-type source func() (_ change, ok bool)
+type source[E any] func() (_ E, ok bool)
 
 // Scan implements commit.Captured.
 func (c *captured) Scan(each func(commit.StateKey, commit.Value) bool) error {
@@ -71,9 +82,10 @@ func (c *captured) Scan(each func(commit.StateKey, commit.Value) bool) error {
 		return s.Err()
 	}
 	defer s.leave()
-	var sources []source
+	byKey := func(a, b change) int { return a.key.Compare(b.key) }
+	var sources []source[change]
 	for _, changes := range c.unwritten {
-		slices.SortFunc(changes, func(a, b change) int { return a.key.Compare(b.key) })
+		slices.SortFunc(changes, byKey)
 		sources = append(sources, func() (next change, ok bool) {
 			if ok = len(changes) > 0; ok {
 				next, changes = changes[0], changes[1:]
@@ -92,12 +104,12 @@ func (c *captured) Scan(each func(commit.StateKey, commit.Value) bool) error {
 		defer it.Close()
 		sources = append(sources, c.records(it, table))
 	}
-	merge(sources, func(next change) bool { return s.Err() == nil && (next.absent || each(next.key, next.Value)) })
+	merge(sources, byKey, func(next change) bool { return s.Err() == nil && (next.absent || each(next.key, next.Value)) })
 	return s.Err()
 }
 
 // records reads a table, and jumps over what is outside of the range. A failure ends it, and the store.
-func (c *captured) records(it *pebble.Iterator, table byte) source {
+func (c *captured) records(it *pebble.Iterator, table byte) source[change] {
 	it.First()
 	return func() (next change, ok bool) {
 		var err error
@@ -129,24 +141,24 @@ func (c *captured) records(it *pebble.Iterator, table byte) source {
 }
 
 // merge yields each key once, from the first source that has it.
-func merge(sources []source, yield func(change) bool) {
-	heads, more := make([]change, len(sources)), make([]bool, len(sources))
+func merge[E any](sources []source[E], compare func(a, b E) int, yield func(E) bool) {
+	heads, more := make([]E, len(sources)), make([]bool, len(sources))
 	for i, next := range sources {
 		heads[i], more[i] = next()
 	}
 	for {
 		least := -1
 		for i := range heads {
-			if more[i] && (least < 0 || heads[i].key.Compare(heads[least].key) < 0) {
+			if more[i] && (least < 0 || compare(heads[i], heads[least]) < 0) {
 				least = i
 			}
 		}
 		if least < 0 || !yield(heads[least]) {
 			return
 		}
-		key := heads[least].key
+		taken := heads[least]
 		for i, next := range sources {
-			if more[i] && heads[i].key == key {
+			if more[i] && (i == least || compare(heads[i], taken) == 0) {
 				heads[i], more[i] = next()
 			}
 		}

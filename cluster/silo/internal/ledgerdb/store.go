@@ -45,6 +45,7 @@ const generations = 3
 // generation never changes once it is sealed.
 type generation struct {
 	entries map[commit.StateKey]entry
+	rows    *rowTree
 	bytes   int64
 	then    *checkpoint // is taken when this generation is written, and no later one
 }
@@ -66,7 +67,9 @@ func (g *generation) put(k commit.StateKey, e entry) {
 	g.entries[k] = e
 }
 
-func newGeneration() *generation { return &generation{entries: map[commit.StateKey]entry{}} }
+func newGeneration() *generation {
+	return &generation{entries: map[commit.StateKey]entry{}, rows: newRowTree()}
+}
 
 func newStore(of *Stores, on disk.FS) *store {
 	s := &store{of: of, on: on, dir: of.newDir(on), cache: []*generation{newGeneration()}, users: 1, snapshots: map[*pebble.Snapshot]struct{}{}}
@@ -127,9 +130,8 @@ func (s *store) Put(k commit.StateKey, v commit.Value) { s.change(k, entry{Value
 // Remove implements commit.Store.
 func (s *store) Remove(k commit.StateKey) { s.change(k, entry{absent: true, dirty: true}) }
 
-func (s *store) change(k commit.StateKey, e entry) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+// awaitRoom returns when the newest generation can take a change, and false after a failure. s.mu is held.
+func (s *store) awaitRoom() bool {
 	for s.isFull() && s.Err() == nil {
 		if s.unwritten == 0 {
 			s.seal()
@@ -137,7 +139,13 @@ func (s *store) change(k commit.StateKey, e entry) {
 			s.changed.Wait()
 		}
 	}
-	if s.Err() != nil {
+	return s.Err() == nil
+}
+
+func (s *store) change(k commit.StateKey, e entry) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.awaitRoom() {
 		return
 	}
 	newest := s.cache[0]

@@ -27,6 +27,8 @@ type Config struct {
 	FS    disk.FS
 	Dir   string // of the working copies; empty for a silo in memory
 	Cache int    // bytes for all stores together
+	// Lister is that of all ledgers but scratch ones.
+	Lister commit.Lister
 	// Fail is told of the first failure of each store: a *consensus.DiskFailed or a *consensus.Damaged.
 	Fail func(error)
 	// Simulated says that time is, so that pebble must have no periodic work.
@@ -62,7 +64,7 @@ func (s *Stores) Clear() error {
 
 // Ledger returns an empty ledger, which has a store unless the silo is in memory. Close it.
 func (s *Stores) Ledger(c commit.Config) *commit.Ledger {
-	if s.Dir != "" {
+	if c.Lister = s.Lister; s.Dir != "" {
 		c.NewStore = func() commit.Store { return s.add(s.FS) }
 	}
 	return commit.NewLedger(c)

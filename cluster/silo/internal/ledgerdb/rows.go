@@ -1,0 +1,132 @@
+package ledgerdb
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/RaduBerinde/btreemap"
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Here a store implements commit.Rows. A generation has only the rows that were changed in it.
+
+type row struct {
+	key, value string
+	absent     bool
+}
+
+type rowTree = btreemap.BTreeMap[string, row]
+
+func newRowTree() *rowTree { return btreemap.New[string, row](16, strings.Compare) }
+
+// cost is about what a row takes in a tree whose nodes are half full.
+func (r row) cost() int64 { return int64(128 + len(r.key) + len(r.value)) }
+
+// PutRow implements commit.Rows.
+func (s *store) PutRow(key, value string) { s.changeRow(row{key: key, value: value}) }
+
+// RemoveRow implements commit.Rows.
+func (s *store) RemoveRow(key string) { s.changeRow(row{key: key, absent: true}) }
+
+func (s *store) changeRow(r row) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.awaitRoom() {
+		return
+	}
+	newest := s.cache[0]
+	if _, old, had := newest.rows.ReplaceOrInsert(r.key, r); had {
+		newest.bytes -= old.cost()
+	}
+	if r.absent && !s.HasFiles() { // there is nothing older to hide
+		newest.rows.Delete(r.key)
+	} else {
+		newest.bytes += r.cost()
+	}
+}
+
+// writeRows gives pebble the rows of a generation, through an empty batch.
+func (s *store) writeRows(g *generation, batch *pebble.Batch) (err error) {
+	left := g.rows.Len()
+	g.rows.AscendFunc(btreemap.Min[string](), btreemap.Max[string](), func(_ string, r row) bool {
+		if r.absent {
+			err = batch.Delete(rowKey(r.key), nil)
+		} else {
+			err = batch.Set(rowKey(r.key), []byte(r.value), nil)
+		}
+		if left--; err == nil && (batch.Len() >= batchBytes || left == 0) {
+			err = cmp.Or(batch.Commit(pebble.NoSync), s.Err())
+			batch.Reset()
+		}
+		return err == nil
+	})
+	return err
+}
+
+// capturedRows implements commit.CapturedRows.
+type capturedRows struct {
+	moment
+	unwritten []*rowTree // the newest first
+}
+
+// CaptureRows implements commit.Rows.
+func (s *store) CaptureRows() commit.CapturedRows {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := &capturedRows{s.moment(), []*rowTree{s.cache[0].rows.Clone()}}
+	for _, g := range s.cache[1 : 1+s.unwritten] {
+		c.unwritten = append(c.unwritten, g.rows)
+	}
+	return c
+}
+
+// Scan implements commit.CapturedRows.
+func (c *capturedRows) Scan(prefix, from string, each func(key, value string) bool) error {
+	s := c.of
+	if !s.enter() {
+		return s.Err()
+	}
+	defer s.leave()
+	var sources []source[row]
+	for _, tree := range c.unwritten {
+		at := btreemap.GE(prefix + from)
+		sources = append(sources, func() (row, bool) {
+			for key, r := range tree.Ascend(at, btreemap.Max[string]()) {
+				at = btreemap.GT(key)
+				return r, strings.HasPrefix(key, prefix)
+			}
+			return row{}, false
+		})
+	}
+	if c.written != nil {
+		it, err := c.written.NewIter(&pebble.IterOptions{LowerBound: rowKey(prefix + from), UpperBound: afterRows(prefix)})
+		if err != nil {
+			s.fail(err)
+			return s.Err()
+		}
+		defer it.Close()
+		sources = append(sources, c.rows(it))
+	}
+	byKey := func(a, b row) int { return strings.Compare(a.key, b.key) }
+	merge(sources, byKey, func(r row) bool { return s.Err() == nil && (r.absent || each(r.key, r.value)) })
+	return s.Err()
+}
+
+// rows reads those that pebble has. A failure ends it, and the store.
+func (c *capturedRows) rows(it *pebble.Iterator) source[row] {
+	step := it.First
+	return func() (r row, ok bool) {
+		var value []byte
+		var err error
+		if ok, step = step(), it.Next; ok {
+			value, err = it.ValueAndErr()
+			r = row{key: string(it.Key()[1:]), value: string(value)}
+		}
+		if err = cmp.Or(err, it.Error()); err != nil {
+			c.of.fail(err)
+		}
+		return r, ok && err == nil
+	}
+}

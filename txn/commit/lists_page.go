@@ -1,0 +1,107 @@
+package commit
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+)
+
+// ListQuery asks for a page of some lists of the states of one kind and number. See [Lister].
+//
+//pb:options append=*Append decode=DecodeListQuery
+type ListQuery struct {
+	Kind  string   `pb:"1"`
+	State uint32   `pb:"2"`
+	Lists []string `pb:"3"`
+	// Order and Key are the least place on the page.
+	Order int64  `pb:"4,zigzag"`
+	Key   string `pb:"5"`
+	Size  int    `pb:"6,max=math.MaxInt32"` // the most states on the page
+}
+
+// ListPage answers a [ListQuery], as of one moment.
+//
+//pb:options append=*Append decode=DecodeListPage
+type ListPage struct {
+	Lengths []ListLength `pb:"1"` // of all lists of the kind and number that have a state
+	States  []Listed     `pb:"2"` // in order
+	More    bool         `pb:"3"`
+}
+
+// ListLength says how many marks a list has.
+type ListLength struct {
+	List   string `pb:"1"`
+	Length int64  `pb:"2,zigzag"`
+}
+
+// Listed is a [Mark] of the grain with that key.
+type Listed struct {
+	Order int64  `pb:"1,zigzag"`
+	Key   string `pb:"2"`
+	Brief string `pb:"3"`
+}
+
+func (a Listed) compare(b Listed) int {
+	return cmp.Or(cmp.Compare(a.Order, b.Order), cmp.Compare(a.Key, b.Key))
+}
+
+// After has q ask for what follows a state.
+func (q *ListQuery) After(s Listed) { q.Order, q.Key = s.Order, s.Key+"\x00" }
+
+// Merge adds the states of another answer to the same question, and keeps the first size. It also ends where either was cut off.
+func (p *ListPage) Merge(o ListPage, size int) {
+	all := slices.Concat(p.States, o.States)
+	slices.SortFunc(all, Listed.compare)
+	for _, part := range []*ListPage{p, &o} {
+		if n := len(part.States); part.More && n > 0 {
+			last, _ := slices.BinarySearchFunc(all, part.States[n-1], Listed.compare)
+			size = min(size, last+1)
+		}
+	}
+	p.States, p.More = all[:min(size, len(all))], p.More || o.More || len(all) > size
+}
+
+// Fit keeps the first state, and as many more as take room bytes when they are encoded.
+func (p *ListPage) Fit(room int) {
+	const overhead = 32
+	for i, s := range p.States {
+		if room -= len(s.Key) + len(s.Brief) + overhead; room < 0 && i > 0 {
+			p.States, p.More = p.States[:i], true
+			return
+		}
+	}
+}
+
+// List reads a page at this replica. Entries are applied meanwhile. The error is that of the ledger's store.
+func (l *Ledger) List(q ListQuery) (page ListPage, _ error) {
+	family := familyOf(q.Kind, q.State)
+	var asked []string
+	l.mu.RLock()
+	for list, length := range l.lists.lengths[family] {
+		if page.Lengths = append(page.Lengths, ListLength{list, int64(length)}); slices.Contains(q.Lists, list) {
+			asked = append(asked, markRow+listKey(family, list))
+		}
+	}
+	if len(asked) == 0 || q.Size == 0 {
+		defer l.mu.RUnlock()
+		return page, l.storeErr()
+	}
+	rows := l.lists.rows.CaptureRows()
+	l.mu.RUnlock()
+	defer rows.Release()
+	for _, prefix := range asked {
+		var one ListPage
+		err := rows.Scan(prefix, placeKey(q.Order, q.Key), func(key, brief string) bool {
+			if one.More = len(one.States) == q.Size; !one.More {
+				place := key[len(prefix):]
+				one.States = append(one.States, Listed{int64(binary.BigEndian.Uint64([]byte(place[:8])) ^ 1<<63), place[8:], brief})
+			}
+			return !one.More
+		})
+		if err != nil {
+			return ListPage{}, err
+		}
+		page.Merge(one, q.Size)
+	}
+	return page, nil
+}

@@ -1,0 +1,50 @@
+package commit
+
+import (
+	"strings"
+	"sync"
+
+	"github.com/RaduBerinde/btreemap"
+)
+
+// Rows is an ordered map, in which a ledger keeps its lists. The ledger never changes it beside another method.
+type Rows interface {
+	PutRow(key, value string)
+	RemoveRow(key string)
+	// CaptureRows returns all as they are now. Its time does not depend on their number.
+	CaptureRows() CapturedRows
+}
+
+// CapturedRows is [Rows] at one moment.
+type CapturedRows interface {
+	// Scan calls each in order with the keys that begin with prefix, from prefix+from on, until that returns false.
+	Scan(prefix, from string, each func(key, value string) bool) error
+	Release()
+}
+
+// memoryRows are those of a ledger without a store, and their captures.
+type memoryRows struct {
+	cloning sync.Mutex
+	tree    *btreemap.BTreeMap[string, string]
+}
+
+func newMemoryRows() *memoryRows {
+	return &memoryRows{tree: btreemap.New[string, string](16, strings.Compare)}
+}
+
+func (m *memoryRows) PutRow(key, value string) { m.tree.ReplaceOrInsert(key, value) }
+func (m *memoryRows) RemoveRow(key string)     { m.tree.Delete(key) }
+func (m *memoryRows) Release()                 {}
+
+func (m *memoryRows) CaptureRows() CapturedRows {
+	m.cloning.Lock()
+	defer m.cloning.Unlock()
+	return &memoryRows{tree: m.tree.Clone()}
+}
+
+func (m *memoryRows) Scan(prefix, from string, each func(key, value string) bool) error {
+	m.tree.AscendFunc(btreemap.GE(prefix+from), btreemap.Max[string](), func(key, value string) bool {
+		return strings.HasPrefix(key, prefix) && each(key, value)
+	})
+	return nil
+}
