@@ -12,14 +12,14 @@ import (
 // SagaName is for silos, which find it and ExamineRuns among the methods of a kind.
 func (m startMethod) SagaName() string { return m.program.name }
 
-// ExamineRuns counts the runs in the saga's index, and tells of those that are stuck.
+// ExamineRuns counts the saga's runs, and tells of those that are stuck.
 func (m startMethod) ExamineRuns(ctx context.Context, e wire.Engine, f *wire.Findings) error {
 	p := m.program
-	unfinished, _, err := p.head(ctx, e, Unfinished)
+	unfinished, _, err := p.head(ctx, e, Unfinished, 0)
 	if err != nil {
 		return err
 	}
-	stuck, first, err := p.head(ctx, e, Stuck)
+	stuck, first, err := p.head(ctx, e, Stuck, 1)
 	if err != nil {
 		return err
 	}
@@ -35,12 +35,12 @@ func (m startMethod) ExamineRuns(ctx context.Context, e wire.Engine, f *wire.Fin
 	return nil
 }
 
-// head returns the length of a list of the index, and its first run.
-func (p *sagaProgram) head(ctx context.Context, e wire.Engine, which Selection) (total int, first sagaRecord, err error) {
+// head returns the length of a list, and its first run if size is 1.
+func (p *sagaProgram) head(ctx context.Context, e wire.Engine, which Selection, size int) (total int, first sagaRecord, err error) {
 	_, entries := sagaRowCodecs()
-	q := &wire.Query{From: entries.Append(nil, flow.Entry[Selection, sagaRow]{Key: which}), Size: 1}
+	q := &wire.Query{From: entries.Append(nil, flow.Entry[Selection, sagaRow]{Key: which}), Size: size}
 	if _, err := e.Follow(wire.WithQuery(ctx, q), p.view()); err != nil || len(q.Entries) == 0 {
-		return 0, first, err
+		return q.Total, first, err
 	}
 	entry, err := entries.Decode(q.Entries[0])
 	if err == nil {

@@ -56,3 +56,14 @@ func TestAStoredRunThatIsPastItsPivotHasReachedIt(t *testing.T) {
 	r := sagaRecord{Phase: Running, Past: true}
 	require.True(t, r.status().ReachedPivot)
 }
+
+// Checkpoints have these marks. If they change, raise the version of the ledgers' lister.
+func TestTheListOfARun(t *testing.T) {
+	r := sagaRecord{Phase: Running, Version: 2, Plan: 3, Step: "call a", Begun: true, Undo: []string{"b"}, Tries: 9, Data: []byte("secret"), Started: time.Unix(1, 0)}
+	list, order, brief := ListOfRun(appendSagaRecord(nil, r))
+	require.Equal(t, "\x08\x01\x20\x02\x28\x03\x32\x06call a\x38\x01\x4a\x01b\x78\x05", list)
+	require.EqualValues(t, 1e6, order)
+	require.NotContains(t, brief, "secret")
+	list, _, _ = ListOfRun(nil)
+	require.Empty(t, list)
+}

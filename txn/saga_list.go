@@ -38,7 +38,7 @@ type RunPage struct {
 }
 
 // List returns up to size runs, from 1 to 1,000. after is "" for the first page, and else the Next of the page before. The list
-// is an index: it follows the runs some milliseconds later, and is no part of an atomic block.
+// follows the runs some milliseconds later, and is no part of an atomic block.
 func (s SagaOf[T]) List(ctx context.Context, c grains.Caller, which Selection, after string, size int) (RunPage, error) {
 	q := sagaRequest{Which: which, Name: after, Size: size}
 	if err := q.checkPage(); err != nil {
@@ -67,12 +67,26 @@ func (p *sagaProgram) summary(id string, r sagaRecord) sagaRecord {
 		}
 		r.Undo = nil
 	}
+	r.ID = id
+	return r.brief()
+}
+
+// brief leaves out what no summary needs.
+func (r sagaRecord) brief() sagaRecord {
 	names := r.Signals
-	r.ID, r.Nonce, r.Data, r.Cause, r.Values, r.Done, r.Signals = id, "", nil, nil, nil, nil, nil
+	r.Nonce, r.Data, r.Cause, r.Values, r.Done, r.Signals = "", nil, nil, nil, nil, nil
 	for name := range names {
 		r.signal(name, nil)
 	}
 	return r
+}
+
+// order is the place of a run in its lists.
+func (r *sagaRecord) order() int64 {
+	if r.unfinished() {
+		return r.Started.UnixMicro()
+	}
+	return -r.Ended.UnixMicro()
 }
 
 // sagaRow is a run in the index.
@@ -90,10 +104,10 @@ func (p *sagaProgram) row(id string, r sagaRecord) sagaRow {
 		return sagaRow{ID: id}
 	}
 	r = p.summary("", r)
-	row := sagaRow{In: Unfinished, Order: r.Started.UnixMicro(), ID: id, Summary: string(appendSagaRecord(nil, r))}
+	row := sagaRow{In: Unfinished, Order: r.order(), ID: id, Summary: string(appendSagaRecord(nil, r))}
 	switch {
 	case !r.unfinished():
-		row.In, row.Order = Finished, -r.Ended.UnixMicro()
+		row.In = Finished
 	case r.stuck():
 		row.In = Stuck
 	}
@@ -120,7 +134,7 @@ const sagaIndexCode = 1
 
 func (p *sagaProgram) view() string { return SagaPrefix + p.name + ".runs" }
 
-// index returns the operators that sort the runs.
+// index returns the operators that sort the runs. They run only beside silos of earlier releases: see AnswerRuns.
 func (p *sagaProgram) index() []grains.Kind {
 	kind := SagaPrefix + p.name
 	states := flow.Input[sagaRow](kind + ".states")

@@ -491,7 +491,7 @@ func DecodeLeaderRequest(b []byte) (none *LeaderRequest, _ error) {
 
 func putLeaderRequest(b []byte, v *LeaderRequest) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.Op))
-	if v.Op == OpPropose {
+	if v.Op == OpPropose || v.Op == OpList {
 		b = protowire.AppendBytes(append(b, 0x12), v.Entry)
 	}
 	if v.Op == OpLoad || v.Op == OpFollow {

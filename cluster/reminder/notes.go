@@ -22,7 +22,7 @@ func (s *Service) notes() (notes []note) {
 	s.mu.Lock()
 	for at, o := range s.slots {
 		if g, ok := s.Holds(o.grain); !ok || g.Token != o.token { // another silo knows more now, or soon
-			if o.freeze(now); now.Sub(o.frozen.upTo) > forgotten {
+			if o.freeze(now); now.Sub(o.frozenAt) > forgotten {
 				delete(s.slots, at)
 			}
 			continue
@@ -30,7 +30,7 @@ func (s *Service) notes() (notes []note) {
 		if !o.dirty || o.frozen != nil {
 			continue
 		}
-		o.dirty = false
+		o.dirty = o.partial // a shorter note follows
 		notes = append(notes, note{o, progressKey(at), o.undelivered(now).append(nil)})
 	}
 	s.mu.Unlock()

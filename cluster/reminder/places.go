@@ -44,6 +44,7 @@ func (s *Service) begin(now time.Time) time.Duration {
 				break
 			}
 			heap.Pop(q)
+			e.unfetch()
 			if of.heir && !s.isHeir(e) {
 				s.requeue(e)
 				continue

@@ -34,6 +34,8 @@ func (s steps) next(t time.Time) time.Time {
 // once is due at one time.
 type once time.Time
 
+func (o once) second() int64 { return time.Time(o).Unix() }
+
 func (o once) next(t time.Time) time.Time {
 	if t.Before(time.Time(o)) {
 		return time.Time(o)

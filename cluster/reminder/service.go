@@ -4,13 +4,14 @@
 // The reminders of a grain are a part of its transactional state, so every silo has all of them in its replica of the
 // ledger. The silo that holds the slot of a grain calls its methods. Twice a second it notes in the ledger, for each slot
 // that had ticks, up to when all were delivered; its successor goes on from there. Work that has failed too often
-// becomes a dead letter.
+// becomes a dead letter. A single tick is not in memory until it is nearly due.
 package reminder
 
 import (
 	"container/heap"
 	"context"
 	"log/slog"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -63,6 +64,7 @@ type Service struct {
 	flushing atomic.Bool
 
 	news      news
+	horizon   horizon
 	warnings  warnings
 	finished  finished
 	positions positions
@@ -72,6 +74,7 @@ type Service struct {
 	mu          sync.Mutex // the ledger is asked while it is held, and not the other way round
 	over        bool       // nothing more begins
 	slots       map[place]*slot
+	partial     []*slot // those that complete has not seen
 	held        map[wire.ID][]*entry
 	queues      map[called]*queue
 	ticks       map[ticked]int // that are under way
@@ -84,18 +87,27 @@ type Service struct {
 type news struct {
 	changed chan struct{} // one: that something has changed says nothing twice
 
-	mu     sync.Mutex
-	grains map[wire.ID]struct{} // whose reminders have changed
-	all    bool                 // perhaps all have, or other grains are served here
+	mu       sync.Mutex
+	grains   map[wire.ID]struct{} // whose reminders have changed
+	all      bool                 // other grains may be served here, or restored is set
+	restored bool                 // the reminders of any grain may have changed
 }
 
 // take returns what has changed since the last time.
-func (n *news) take() (grains map[wire.ID]struct{}, all bool) {
+func (n *news) take() (grains map[wire.ID]struct{}, all, restored bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	grains, all = n.grains, n.all
-	n.grains, n.all = map[wire.ID]struct{}{}, false
-	return grains, all
+	grains, all, restored = n.grains, n.all, n.restored
+	n.grains, n.all, n.restored = map[wire.ID]struct{}{}, false, false
+	return grains, all, restored
+}
+
+// moved says that the membership has changed.
+func (n *news) moved(*view.Table) {
+	n.mu.Lock()
+	n.all = true
+	n.mu.Unlock()
+	n.wake()
 }
 
 func (n *news) wake() {
@@ -126,7 +138,8 @@ type entry struct {
 	order  order
 	place  int // in the queue, -1 outside
 
-	unactivated int // of the failed calls, those whose grain has failed to activate
+	fetched     *cursor // counts it until its first call
+	unactivated int     // of the failed calls, those whose grain has failed to activate
 }
 
 func (e *entry) name() name { return name{e.grain.Key(), e.Method, e.ID} }
@@ -139,15 +152,19 @@ func (e *entry) to() wire.ID {
 	return e.To
 }
 
-// Start starts a service.
-func Start(c Config) *Service {
-	s := &Service{
+func newService(c Config) *Service {
+	return &Service{
 		Config: c, news: news{changed: make(chan struct{}, 1), grains: map[wire.ID]struct{}{}, all: true},
 		queues: map[called]*queue{}, unreadable: map[wire.ID]error{}, slots: map[place]*slot{}, held: map[wire.ID][]*entry{},
-		ticks: map[ticked]int{},
+		ticks: map[ticked]int{}, horizon: horizon{cursors: map[[2]string]*cursor{}},
 	}
+}
+
+// Start starts a service.
+func Start(c Config) *Service {
+	s := newService(c)
 	s.life, s.end = context.WithCancel(context.Background())
-	s.unwatch = c.Views.Subscribe(func(*view.Table) { s.note(wire.ID{}) })
+	s.unwatch = c.Views.Subscribe(s.news.moved)
 	s.Ledger.Watch(wire.ReminderState, s.note)
 	s.running.Go(s.run)
 	return s
@@ -180,11 +197,11 @@ func (s *Service) Stop(ctx context.Context) error {
 	return nil
 }
 
-// note says that the reminders of a grain have changed; the zero ID stands for all, and for what is served here.
+// note says that the reminders of a grain have changed; the zero ID stands for all.
 func (s *Service) note(id wire.ID) {
 	s.news.mu.Lock()
 	if id.IsZero() {
-		s.news.all = true
+		s.news.all, s.news.restored = true, true
 	} else {
 		s.news.grains[id] = struct{}{}
 	}
@@ -211,41 +228,74 @@ func (s *Service) run() {
 		case <-due.C:
 		}
 		s.learn()
-		due.Reset(s.begin(time.Now()))
+		due.Reset(min(s.begin(time.Now()), s.untilFetch()))
 	}
 }
 
 // learn takes in what has changed. If the ledger cannot be read it has halted, and the silo ends.
 func (s *Service) learn() {
-	news, all := s.news.take()
+	news, all, restored := s.news.take()
+	s.horizon.at = max(s.horizon.at, time.Now().Unix()+ahead)
 	if all {
-		s.mu.Lock()
-		for id := range s.held {
-			news[id] = struct{}{}
-		}
-		s.mu.Unlock()
-		_ = s.Ledger.Scan(commit.Range{Reminders: true}, func(w commit.Write) bool {
-			s.refresh(w.Key.Grain, func(commit.StateKey) (commit.Attempt, []byte, error) { return commit.Attempt{}, w.Value, nil })
-			delete(news, w.Key.Grain)
-			return true
-		})
+		s.addStale(news, restored)
 	}
 	for id := range news {
-		s.refresh(id, s.Ledger.Load)
+		s.refresh(id, nil)
+	}
+	if all {
+		s.rewind()
+		s.fetch(false)
+	}
+	if all || s.untilFetch() <= 0 {
+		s.wakeUp()
+	}
+	s.complete()
+}
+
+// addStale adds the grains in memory whose slots have moved, or all.
+func (s *Service) addStale(to map[wire.ID]struct{}, all bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for id, entries := range s.held {
+		if all || !s.serves(entries[0]) {
+			to[id] = struct{}{}
+		}
+	}
+	for id := range s.unreadable {
+		to[id] = struct{}{}
 	}
 }
 
-// refresh makes the entries of a grain what the ledger says.
-func (s *Service) refresh(id wire.ID, load func(commit.StateKey) (commit.Attempt, []byte, error)) {
+// complete notes that the new slots have all their entries, unless they may have come or gone while those were read.
+func (s *Service) complete() {
+	s.news.mu.Lock()
+	moved := s.news.all
+	s.news.mu.Unlock()
+	if moved {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, o := range s.partial {
+		g, ok := s.Holds(o.grain)
+		o.partial = !ok || g.Token != o.token
+	}
+	s.partial = nil
+}
+
+// refresh makes the entries of a grain what the ledger says, without those that sleep. by is the cursor that asks, or nil.
+func (s *Service) refresh(id wire.ID, by *cursor) {
 	var set wire.Reminders
 	var err error
 	grant, ok := s.Holds(id)
 	if ok {
-		_, value, halted := load(remindersOf(id))
+		_, value, halted := s.Ledger.Load(remindersOf(id))
 		if halted != nil {
 			return
 		}
-		set, err = wire.ReminderCodec.Decode(value)
+		if set, err = wire.ReminderCodec.Decode(value); len(value) <= mostListed {
+			set = slices.DeleteFunc(set, func(r wire.Reminder) bool { return s.sleeps(id, r) })
+		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -271,7 +321,9 @@ func (s *Service) refresh(id wire.ID, load func(commit.StateKey) (commit.Attempt
 	}
 	for _, r := range set {
 		if fresh[r.ID] {
-			kept = append(kept, s.adopt(&entry{Reminder: r, grain: id, slot: s.slotOf(id, grant), place: -1}))
+			e := s.adopt(&entry{Reminder: r, grain: id, slot: s.slotOf(id, grant), place: -1})
+			kept = append(kept, e)
+			by.count(e)
 		}
 	}
 	if len(kept) == 0 {
@@ -319,6 +371,7 @@ func (s *Service) adopt(e *entry) *entry {
 
 func (s *Service) drop(e *entry) {
 	delete(e.slot.entries, e)
+	e.unfetch()
 	e.slot.dirty = e.slot.dirty || e.named
 	if e.recovers(); e.parked {
 		e.queue.unpark(e)
@@ -336,7 +389,8 @@ func (s *Service) slotOf(id wire.ID, g view.Grant) *slot {
 	if before != nil && before.token == g.Token && before.frozen == nil {
 		return before
 	}
-	o := &slot{grain: id, token: g.Token, entries: map[*entry]struct{}{}}
+	o := &slot{grain: id, token: g.Token, entries: map[*entry]struct{}{}, partial: true}
+	s.partial = append(s.partial, o)
 	if before != nil && before.token == g.Token { // it was not given away after all
 		o.progress, o.version, o.dirty = *before.frozen, before.version, true
 		s.slots[at] = o

@@ -58,6 +58,24 @@ func TestASlotThatIsGivenAway(t *testing.T) {
 	require.Equal(t, progress{upTo: began.Add(90 * time.Second), after: map[name]time.Time{waits.name(): began, runs.name(): began}}, *o.frozen)
 }
 
+// A slot may move on before all its reminders were read. The ticks of the unread ones must not count as delivered.
+func TestASlotThatIsGivenAwayHalfRead(t *testing.T) {
+	t.Parallel()
+	at := func(minutes int64) time.Time { return time.Unix(1_800_000_000+60*minutes, 0) }
+	unread := name{key: "unread"}
+	o := &slot{partial: true, progress: progress{upTo: at(2), after: map[name]time.Time{unread: at(1)}}, entries: map[*entry]struct{}{}}
+	add := func(key string, after int64, busy bool) *entry {
+		e := &entry{grain: wire.NewID("shop.Till", key), slot: o, plan: steps{at(0), time.Minute}, after: at(after), due: at(after + 1), busy: busy}
+		o.entries[e] = struct{}{}
+		return e
+	}
+	add("waits", 2, false)
+	delivered, returns := add("delivered", 5, false), add("returns", 2, true)
+	o.freeze(at(5))
+	o.delivered(returns, wire.Tick{Due: at(5)})
+	require.Equal(t, progress{upTo: at(2), after: map[name]time.Time{unread: at(1), delivered.name(): at(5), returns.name(): at(5)}}, *o.frozen)
+}
+
 func TestPausesAreBoundedWhereTriesAreNot(t *testing.T) {
 	pause := func(tries int, before int64) time.Duration {
 		e := entry{Reminder: wire.Reminder{Schedule: wire.Schedule{Tries: tries, Pause: time.Second}}}

@@ -1,6 +1,7 @@
 package reminder
 
 import (
+	"maps"
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -15,26 +16,38 @@ type place struct {
 // slot is a part of the key space with reminders that this silo serves.
 type slot struct {
 	progress
-	grain   wire.ID // one of the slot's
-	token   uint64
-	version commit.Attempt // of the progress in the ledger
-	entries map[*entry]struct{}
-	dirty   bool
-	frozen  *progress // when the silo ceased to serve it; for its next holder
+	grain    wire.ID // one of the slot's
+	token    uint64
+	version  commit.Attempt // of the progress in the ledger
+	entries  map[*entry]struct{}
+	dirty    bool
+	frozen   *progress // when the silo ceased to serve it; for its next holder
+	frozenAt time.Time
+	partial  bool // reminders that recur may still be unread
 }
 
 // mostTried bounds for how many durable calls of a slot the ledger has the number of tries. The others count anew after a move.
 const mostTried = 2048
 
-// undelivered is what the ledger is to know: that everything was delivered up to now, except what waits or runs.
+// undelivered is what the ledger is to know: that everything was delivered up to now, except what waits or runs. A partial
+// slot cannot know that. It adds what has happened here to the progress that it began with.
 func (o *slot) undelivered(now time.Time) progress {
 	p := progress{upTo: now, after: map[name]time.Time{}}
+	if o.partial {
+		p.upTo, p.tries = o.upTo, maps.Clone(o.tries)
+		maps.Copy(p.after, o.after)
+	}
 	for e := range o.entries {
 		_, single := e.plan.(once)
 		if single && (e.try == 0 || len(p.tries) >= mostTried) { // it is there until it was delivered
 			continue
 		}
-		if e.busy || e.try > 0 || !e.due.After(now) {
+		differs := !e.due.After(now)
+		if o.partial {
+			differs = e.named || e.after.After(e.Set) && e.after.After(p.upTo)
+		}
+		if e.busy || e.try > 0 || differs {
+			delete(p.tries, e.name())
 			p.after[e.name()], e.named = e.after, true
 			t := tries{count: e.try}
 			if !single {
@@ -50,7 +63,7 @@ func (o *slot) undelivered(now time.Time) progress {
 func (o *slot) freeze(now time.Time) {
 	if o.frozen == nil {
 		p := o.undelivered(now)
-		o.frozen = &p
+		o.frozen, o.frozenAt = &p, now
 	}
 }
 
@@ -60,7 +73,7 @@ func (o *slot) delivered(e *entry, tick wire.Tick) {
 		return
 	}
 	delete(o.frozen.tries, e.name())
-	if next := e.plan.next(tick.Due); next.IsZero() || next.After(o.frozen.upTo) {
+	if next := e.plan.next(tick.Due); !tick.Due.After(o.frozen.upTo) && (next.IsZero() || next.After(o.frozen.upTo)) {
 		delete(o.frozen.after, e.name())
 	} else {
 		o.frozen.after[e.name()] = tick.Due

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -61,6 +62,8 @@ type Config struct {
 	// Indexes feeds the sources that are states of grains, and Records keeps what invariants have done.
 	Indexes Indexes
 	Records state.Provider
+	// OnDemand says which nodes with pages run only while they are queried. It may be nil.
+	OnDemand func(node string) bool
 	// Mailbox makes the mailbox of a station, which lives until ctx ends. Nil: operators work where their changes arrive.
 	Mailbox func(ctx context.Context) (post func(func()))
 	// Copies are those of the silo's earlier runs, if it keeps them.
@@ -120,6 +123,9 @@ func New(c Config) (*Host, error) {
 	h := &Host{config: c, variables: c.Variables, stations: map[string]*station{}, broken: map[string]brokenNode{}}
 	p := &peers{views: c.Views, transport: c.Transport, self: c.Self, serve: h.ServeRequest, local: make(chan []byte, localQueue)}
 	h.Follower = newFollower(p, c.Kinds, graph, c.timing, c.Limit, c.Logger)
+	if c.OnDemand != nil {
+		h.plan.ordered = slices.DeleteFunc(h.plan.ordered, c.OnDemand)
+	}
 	// Runs wait for their writes most of the time: a few for each processor keep it busy.
 	h.scheduler = newScheduler(h, 4*runtime.GOMAXPROCS(0))
 	h.changed = h.scheduler.viewChanged

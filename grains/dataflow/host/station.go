@@ -342,7 +342,7 @@ func (s *station) ticked(now time.Time) (idle bool) {
 		s.out.cut, s.out.untold = cut, true
 	}
 	s.out.tick(now)
-	if len(s.out.subscribers) > 0 || s.node.Op == flow.OpOrderBy && !s.site.local && s.host.placedHere(s.key) != 0 {
+	if len(s.out.subscribers) > 0 || slices.Contains(s.host.plan.ordered, s.node.Name) && !s.site.local && s.host.placedHere(s.key) != 0 {
 		s.touched = now
 	}
 	return now.Sub(s.touched) > s.out.timing.expire

@@ -7,6 +7,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn"
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
@@ -64,29 +65,16 @@ func samePinger(a, b wire.Pinger) bool { return reflect.ValueOf(a).Comparable() 
 
 // pollSagas looks for runs that are stuck. Each saga is seen to by one silo.
 func (s *Hosts) pollSagas() {
-	type saga interface {
-		SagaName() string
-		ExamineRuns(context.Context, wire.Engine, *wire.Findings) error
-	}
-	for kind, k := range s.Kinds {
-		if k.Grain() == nil {
-			continue
+	for _, runs := range s.sagas {
+		t := wire.Trouble{
+			Area: wire.AreaSaga, Name: runs.SagaName(), What: "its runs cannot be listed, so nobody sees those that are stuck",
+			Next: "See with siloctl status whether each ledger has a leader, and whether the silos reach each other",
 		}
-		for _, m := range k.Grain().Methods {
-			runs, ok := m.(saga)
-			if !ok {
-				continue
+		s.Health.Poll(health.ExamineEvery, t, func(ctx context.Context, f *wire.Findings) error {
+			if _, holds := s.Membership.Standing().Holds(wire.NewID(txn.SagaPrefix+runs.SagaName(), "")); !holds {
+				return nil
 			}
-			t := wire.Trouble{
-				Area: wire.AreaSaga, Name: runs.SagaName(), What: "its runs cannot be listed, so nobody sees those that are stuck",
-				Next: "See the troubles of its views, and whether the silos reach each other",
-			}
-			s.Health.Poll(health.ExamineEvery, t, func(ctx context.Context, f *wire.Findings) error {
-				if _, holds := s.Membership.Standing().Holds(wire.NewID(kind, "")); !holds {
-					return nil
-				}
-				return runs.ExamineRuns(ctx, &s.Engine, f)
-			})
-		}
+			return runs.ExamineRuns(ctx, &s.Engine, f)
+		})
 	}
 }

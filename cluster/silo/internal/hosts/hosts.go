@@ -66,11 +66,12 @@ type Hosts struct {
 	Backfill  *backfill.Service
 
 	settler *settler
+	sagas   map[string]saga // by the names of their views
 }
 
 // Open starts the engines. They serve nothing until the membership gives the run slots, and are closed with Life.
 func Open(c Config) (*Hosts, error) {
-	s := &Hosts{Config: c}
+	s := &Hosts{Config: c, sagas: sagasOf(c.Kinds)}
 	s.openGrains()
 	if err := s.openFlows(); err != nil {
 		return nil, err
@@ -85,7 +86,7 @@ func Open(c Config) (*Hosts, error) {
 		return nil, err
 	}
 	s.Engine = engine.Engine{
-		Route: s.Grains.Call, Variables: s.Variables, Flows: s.Flows, Blocks: s.Blocks, Kinds: s.Kinds, Outgoing: s.Limits.Outgoing, Observers: &s.Observers,
+		Route: s.Grains.Call, Variables: s.Variables, Flows: views{s}, Blocks: s.Blocks, Kinds: s.Kinds, Outgoing: s.Limits.Outgoing, Observers: &s.Observers,
 		Log: events.Serve(func(ctx context.Context, l wire.Letter) error { return s.Letters.Keep(ctx, l) }),
 	}
 	s.openLetters()
@@ -135,8 +136,8 @@ func (s *Hosts) openFlows() (err error) {
 	if s.Flows, err = dataflow.New(dataflow.Config{
 		Self: s.Self.ID, Incarnation: s.Self.Incarnation, Views: s.Self.Views, Standing: s.Membership.Standing, Now: s.Membership.Now,
 		Kinds: s.Kinds, Variables: s.Variables, Engine: &s.Engine, Copies: s.Copies, Mailbox: s.Self.Node.Mailbox, Lag: s.Lag,
-		CrossingSuffix: s.Shelf.Eras.CrossingSuffix,
-		Stores:         s.Shelf.Ledger.Silos, Indexes: s.Leaders.Indexes(), Records: &blocks.States{Blocks: s.Blocks, Ledger: s.Shelf.Ledger, Applied: s.Shelf.Group.WaitApplied},
+		CrossingSuffix: s.Shelf.Eras.CrossingSuffix, OnDemand: func(node string) bool { return s.sagas[node] != nil },
+		Stores: s.Shelf.Ledger.Silos, Indexes: s.Leaders.Indexes(), Records: &blocks.States{Blocks: s.Blocks, Ledger: s.Shelf.Ledger, Applied: s.Shelf.Group.WaitApplied},
 		Transport: link.Transport{Peers: s.Self.Peers.With(link.ServiceSnapshots), Notified: link.ServiceDataflow}, Limit: s.MaxMessage, Logger: s.Self.Log,
 	}); err != nil {
 		return fmt.Errorf("silo: %w", err)

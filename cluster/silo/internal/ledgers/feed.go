@@ -90,6 +90,17 @@ func (fs *feeds) of(ledger *commit.Ledger, of field) *feed {
 	return f
 }
 
+// drop ends the feed of a field, if there is one.
+func (fs *feeds) drop(of field) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	if f := fs.all[of]; f != nil {
+		f.cancel()
+		f.written(nil, nil)
+		delete(fs.all, of)
+	}
+}
+
 // close drops all feeds.
 func (fs *feeds) close() {
 	fs.mu.Lock()

@@ -130,6 +130,11 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 			return elsewhere()
 		}
 		return s.follow(ctx, one, r)
+	case link.OpList:
+		if one == nil || !group.IsLeader() {
+			return elsewhere()
+		}
+		return s.list(one, r.Entry)
 	}
 	return &link.LeaderReply{Status: link.LeaderRefused, Detail: "an unknown operation: this silo is older than who asks"}
 }

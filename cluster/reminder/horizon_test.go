@@ -1,0 +1,78 @@
+package reminder
+
+import (
+	"fmt"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Checkpoints have these marks. If they change, raise the version of the lister.
+func TestTheMarksOfReminders(t *testing.T) {
+	t.Parallel()
+	set := time.Unix(1000, 5)
+	require.Equal(t, []commit.Mark{{List: "1", Order: 1060}, {List: "2", Order: 1000}, {List: "awake"}}, Marks(wire.ReminderCodec.Append(nil, wire.Reminders{
+		{Method: 1, Set: set, Schedule: wire.Schedule{In: time.Minute}}, {Method: 2, Schedule: wire.Schedule{At: set}},
+		{Method: 3, Set: set, Schedule: wire.Schedule{Period: time.Hour}}, {Method: 4, Schedule: wire.Schedule{Cron: "@daily"}},
+		{Method: 5, Set: set, Post: true}, {Method: 6},
+	})))
+	require.Equal(t, []commit.Mark{{List: "awake"}}, Marks([]byte{0xff}))
+}
+
+// unstarted returns a service without its loop. Its ledger has n grains with one reminder each.
+func unstarted(n int, when wire.Schedule) *Service {
+	l := commit.NewLedger(commit.Config{Lister: commit.Lister{Of: func(commit.StateKey) func([]byte) []commit.Mark { return Marks }}})
+	l.Apply(1, commit.EncodeEntry(commit.Register{}))
+	record := wire.ReminderCodec.Append(nil, wire.Reminders{{Method: 1, ID: 1, Set: time.Now(), Schedule: when}})
+	for i := range n {
+		key := remindersOf(wire.NewID("Till", fmt.Sprint(i)))
+		l.Apply(l.Pos()+1, commit.EncodeEntry(commit.Decision{
+			Attempt: commit.Attempt{ID: commit.ID{Client: 1, Seq: l.Pos()}, N: 1}, Reads: []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key, Value: record}},
+		}))
+	}
+	kind := wire.NewKind("Till", wire.KindOptions{}, func(*wire.Grain) *till { return &till{} }, &ticking{Number: 1, Name: "Close"})
+	return newService(Config{
+		Ledger: l, Kinds: map[string]wire.Kind{"Till": kind}, Logger: slog.New(slog.DiscardHandler),
+		Holds: func(wire.ID) (view.Grant, bool) { return view.Grant{}, true },
+	})
+}
+
+func TestManyTicksOfOneMomentAreFetchedInParts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const n = mostFetched + 3*pageSize
+		s := unstarted(n, wire.Schedule{In: time.Hour})
+		s.learn()
+		require.Zero(t, len(s.held))
+		require.Equal(t, time.Hour-30*time.Second, s.untilFetch())
+		time.Sleep(time.Hour)
+		for range 2 {
+			s.learn()
+			require.Equal(t, mostFetched, len(s.held))
+			require.Positive(t, s.untilFetch())
+			s.news.moved(nil)
+		}
+		s.learn()
+		for _, entries := range s.held {
+			entries[0].unfetch()
+		}
+		s.learn()
+		require.Equal(t, n, len(s.held))
+	})
+}
+
+func TestASlotThatIsSealedWhileItIsReadStaysPartial(t *testing.T) {
+	t.Parallel()
+	for _, read := range []int{1, 3} {
+		s := unstarted(2, wire.Schedule{Period: time.Second})
+		s.Holds = func(wire.ID) (view.Grant, bool) { return view.Grant{}, len(s.held) < read }
+		s.learn()
+		require.Equal(t, read == 1, s.slots[place{}].undelivered(time.Now()).upTo.IsZero())
+	}
+}

@@ -1,0 +1,63 @@
+package hosts
+
+import (
+	"context"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// saga is one of the methods of a saga's kind. Package txn says what these do.
+type saga interface {
+	SagaName() string
+	ExamineRuns(context.Context, wire.Engine, *wire.Findings) error
+	RunsView() string
+	AnswerRuns(q *wire.Query, room int, read func(wanted func(string) bool, order int64, id string, each func(id, brief string)) (int, bool, error)) error
+}
+
+// sagasOf returns them by the names of their views.
+func sagasOf(kinds map[string]wire.Kind) map[string]saga {
+	all := map[string]saga{}
+	for _, k := range kinds {
+		if k.Grain() == nil {
+			continue
+		}
+		for _, m := range k.Grain().Methods {
+			if runs, ok := m.(saga); ok {
+				all[runs.RunsView()] = runs
+			}
+		}
+	}
+	return all
+}
+
+// views answers the queries of sagas from the ledgers' lists, and leaves all else to the dataflow. The operators of a saga's view
+// have all runs in memory. They run only for silos of earlier releases, and while one of those may lead a ledger with runs.
+type views struct{ *Hosts }
+
+// Follow implements engine.Flows.
+func (s views) Follow(ctx context.Context, node string) (wire.Followed, error) {
+	runs, q := s.sagas[node], wire.QueryOf(ctx)
+	if runs == nil || q == nil || !s.hasLists() {
+		return s.Flows.Follow(ctx, node)
+	}
+	ctx, cancel := link.Bounded(ctx)
+	defer cancel()
+	return nil, runs.AnswerRuns(q, s.MaxMessage/2, func(wanted func(string) bool, order int64, id string, each func(id, brief string)) (int, bool, error) {
+		from := commit.ListQuery{Kind: txn.SagaPrefix + runs.SagaName(), State: ledgers.RunState, Order: order, Key: id, Size: q.Size}
+		page, total, err := s.Leaders.List(ctx, from, wanted)
+		for _, run := range page.States {
+			each(run.Key, run.Brief)
+		}
+		return total, page.More, err
+	})
+}
+
+// hasLists says whether all replicas that this silo may ask for runs have lists.
+func (s views) hasLists() bool {
+	return s.Shelf.Layout.Count == 0 || max(s.Membership.Format(), s.Self.Store.Form()) >= versions.FormatOfCheckpoints
+}

@@ -1,0 +1,104 @@
+package ledgers
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/reminder"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Lister lists reminders and the runs of sagas. It does not depend on the application's build. Raise its version when any mark
+// changes.
+var Lister = commit.Lister{Version: "1", Of: func(k commit.StateKey) func([]byte) []commit.Mark {
+	switch {
+	case k.State == wire.ReminderState:
+		return reminder.Marks
+	case k.State == RunState && strings.HasPrefix(k.Grain.Kind(), txn.SagaPrefix):
+		return marksOfRun
+	}
+	return nil
+}}
+
+// RunState is the number of the state that has the record of a saga's run.
+const RunState = 1
+
+func marksOfRun(record []byte) []commit.Mark {
+	if list, order, brief := txn.ListOfRun(record); list != "" {
+		return []commit.Mark{{List: list, Order: order, Brief: brief}}
+	}
+	return nil
+}
+
+// List returns a page of the wanted lists of a txn.State, and their length. Each ledger's part is of one moment. Several
+// ledgers require format 6.
+func (s *Leaders) List(ctx context.Context, q commit.ListQuery, wanted func(list string) bool) (page commit.ListPage, total int, _ error) {
+	parts := make([]commit.ListPage, max(s.Shelf.Layout.Count, 1))
+	asking, ctx := errgroup.WithContext(ctx)
+	for i := range parts {
+		asking.Go(func() (err error) {
+			parts[i], err = s.listWanted(ctx, min(i+1, s.Shelf.Layout.Count), q, wanted)
+			return err
+		})
+	}
+	if err := asking.Wait(); err != nil {
+		return page, 0, err
+	}
+	for _, part := range parts {
+		page.Merge(part, q.Size)
+		for _, l := range part.Lengths {
+			if wanted(l.List) {
+				total += int(l.Length)
+			}
+		}
+	}
+	return page, total, nil
+}
+
+// listWanted asks a ledger until the question has named all wanted lists that the answer tells of.
+func (s *Leaders) listWanted(ctx context.Context, ledger int, q commit.ListQuery, wanted func(string) bool) (commit.ListPage, error) {
+	for q.Lists = nil; ; {
+		page, err := s.listAt(ctx, ledger, q)
+		named := len(q.Lists)
+		for _, l := range page.Lengths {
+			if wanted(l.List) && !slices.Contains(q.Lists, l.List) {
+				q.Lists = append(q.Lists, l.List)
+			}
+		}
+		if err != nil || len(q.Lists) == named || q.Size == 0 {
+			return page, err
+		}
+	}
+}
+
+func (s *Leaders) listAt(ctx context.Context, ledger int, q commit.ListQuery) (commit.ListPage, error) {
+	if ledger == 0 {
+		return s.Shelf.Ledger.List(q)
+	}
+	reply, err := s.askLedger(ctx, ledger, &link.LeaderRequest{Op: link.OpList, Entry: q.Append(nil)})
+	if err != nil {
+		return commit.ListPage{}, err
+	}
+	return commit.DecodeListPage(reply.Result)
+}
+
+// list answers link.OpList on the leader.
+func (s *Leaders) list(r *Replica, question []byte) *link.LeaderReply {
+	q, err := commit.DecodeListQuery(question)
+	if err != nil {
+		return &link.LeaderReply{Status: link.LeaderDenied, Detail: err.Error()}
+	}
+	r.feeds.drop(field{q.Kind, q.State}) // an index has followed it until the upgrade was over
+	page, err := r.Ledger.List(q)
+	if err != nil {
+		return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
+	}
+	page.Fit(s.MaxMessage / 2)
+	return &link.LeaderReply{Status: link.LeaderOK, Result: page.Append(nil)}
+}

@@ -1,0 +1,128 @@
+package silo
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+// napSaga sleeps for 80 seconds, and then counts.
+func napSaga(woken *atomic.Int64) (txn.SagaOf[string], []grains.Kind) {
+	wake := func(context.Context, grains.Caller, *string) error { woken.Add(1); return nil }
+	nap := txn.Saga("nap", txn.Call(wake, nil).Named("wake").After(80*time.Second))
+	return nap, txn.SagaKinds(nap, wire.StringCodec[string](), nil)
+}
+
+// startNaps returns the ids of the runs, oldest first.
+func startNaps(t *testing.T, nap txn.SagaOf[string], at *Silo) (ids []string) {
+	for n := range 24 {
+		ids = append(ids, fmt.Sprint(n))
+		require.NoError(t, nap.At(at, ids[n]).Start(t.Context(), ""))
+		time.Sleep(100 * time.Millisecond)
+	}
+	time.Sleep(time.Second)
+	return ids
+}
+
+func listRuns(t *testing.T, nap txn.SagaOf[string], at *Silo, which txn.Selection) (ids []string) {
+	for after := ""; ; {
+		page, err := nap.List(t.Context(), at, which, after, 5)
+		require.NoError(t, err)
+		for _, run := range page.Runs {
+			ids = append(ids, run.ID)
+		}
+		if after = page.Next; after == "" {
+			require.Len(t, ids, page.Total)
+			return ids
+		}
+	}
+}
+
+func TestSagasSleepInCheckpoints(t *testing.T) {
+	t.Parallel()
+	for _, ledgers := range []int{0, 2} {
+		synctest.Test(t, func(t *testing.T) {
+			var woken atomic.Int64
+			nap, kinds := napSaga(&woken)
+			network, on, silos := NewNetwork(), NewDisk(), make([]*Silo, 3)
+			onAll := func(do func(i int) error) {
+				var all sync.WaitGroup
+				for i := range silos {
+					all.Go(func() { assert.NoError(t, do(i)) })
+				}
+				all.Wait()
+			}
+			start := func(i int) (err error) {
+				silos[i], err = Start(t.Context(), Config{
+					Grains: kinds, Ledgers: ledgers, Network: network, Advertise: fmt.Sprintf("s%d:1", i), Join: "s0:1,s1:1,s2:1",
+					Disk: on, DataDir: fmt.Sprint("data-", i), StateCache: 4000, Logger: slog.New(slog.DiscardHandler),
+				})
+				return err
+			}
+			stop := func(i int) error { return silos[i].Stop(context.Background()) }
+			onAll(start)
+			defer onAll(stop)
+			ids := startNaps(t, nap, silos[0])
+			for _, s := range silos {
+				run := s.serving.Load()
+				require.Zero(t, run.hosts.Reminders.Backlog())
+				require.Empty(t, run.hosts.Flows.Survey().Stations)
+				for _, r := range run.shelf.All() {
+					require.True(t, r.FSM.Checkpoints())
+					require.NoError(t, r.Group.Snapshot())
+				}
+			}
+			for i := range silos {
+				require.NoError(t, stop(i))
+				require.NoError(t, start(i))
+			}
+			require.Equal(t, ids, listRuns(t, nap, silos[1], txn.Unfinished))
+			time.Sleep(80 * time.Second)
+			require.EqualValues(t, len(ids), woken.Load())
+			require.Empty(t, listRuns(t, nap, silos[1], txn.Unfinished))
+			slices.Reverse(ids)
+			require.Equal(t, ids, listRuns(t, nap, silos[2], txn.Finished))
+		})
+	}
+}
+
+// A silo of an earlier release asks the operators. A caller may get one page from it, and the next from the lists.
+func TestTheIndexOfRunsAgreesAndEndsWhenNobodyAsks(t *testing.T) {
+	nap, kinds := napSaga(new(atomic.Int64))
+	withSilosOf(t, Config{Grains: kinds, Ledgers: 2}, func(t *testing.T, runs []*run, client *actor.Node) {
+		startNaps(t, nap, runs[0].silo)
+		entries := flow.EntryCodec(wire.UintCodec[txn.Selection](), wire.EmptyCodec)
+		q := wire.Query{From: entries.Append(nil, flow.Entry[txn.Selection, struct{}]{Key: txn.Unfinished}), Size: 12}
+		for range 2 {
+			index, lists := q, q
+			_, err := runs[0].hosts.Flows.Follow(wire.WithQuery(t.Context(), &index), "saga:nap.runs")
+			require.NoError(t, err)
+			_, err = runs[0].hosts.Engine.Follow(wire.WithQuery(t.Context(), &lists), "saga:nap.runs")
+			require.NoError(t, err)
+			require.Equal(t, index, lists)
+			q.From, q.After = lists.Entries[q.Size-1], true
+		}
+		time.Sleep(time.Minute)
+		for _, s := range runs {
+			require.Empty(t, s.hosts.Flows.Survey().Stations)
+		}
+		_, err := client.Request(t.Context(), runs[0].self.Addr, link.ServicePropose, (&link.LeaderRequest{Op: link.OpList, Ledger: 1}).Append(nil))
+		require.ErrorContains(t, err, "only silos may ask this")
+	})
+}
