@@ -49,7 +49,7 @@ func TestTicksSleepOutsideOfMemoryAndComeOnce(t *testing.T) {
 		set(2, time.Hour-time.Second) // behind the cursor
 		until(2*time.Hour - 25*time.Second)
 		c.Kill(0) // the cursors of the others have passed its ticks
-		until(3*time.Hour - 25*time.Second)
+		until(2*time.Hour + 10*time.Second)
 		c.Restart(0)
 		until(5 * time.Hour)
 		mu.Lock()

@@ -56,6 +56,8 @@ func TestGoldenBytes(t *testing.T) {
 		func(b []byte) ([]Result, error) { return DecodeResults(append([]byte{formatV1}, b...)) })
 	decodetest.Golden(t, "Tombstone", (*Tombstone).Append, DecodeTombstone)
 	decodetest.Golden(t, "Ties", (*Ties).Append, DecodeTies)
+	decodetest.Golden(t, "ListQuery", (*ListQuery).Append, DecodeListQuery)
+	decodetest.Golden(t, "ListPage", (*ListPage).Append, DecodeListPage)
 	decodetest.Golden(t, "Circle", (*circle).body, decodeCircle)
 	decodetest.Golden(t, "CircleQueue", (*circleQueue).body, decodeCircleQueue)
 	decodetest.Golden(t, "Seats", (*seats).body, decodeSeats)
