@@ -26,7 +26,9 @@ import (
 )
 
 // The method. Three silo processes have the default cache, and GOMEMLIMIT at three quarters of the cap. Blocks give them wallets
-// of 200 bytes that do not compress, without activating grains. At 10⁵, 10⁶ and 10⁷ wallets each silo is stopped and started in
+// of 200 bytes that do not compress, without activating grains. A client starts a saga for every tenth, which sleeps for a month.
+//
+// At 10⁵, 10⁶ and 10⁷ wallets each silo is stopped and started in
 // turn, and the median start counts. Then a backup is taken and exported, and a fourth silo joins and is removed.
 //
 // At the largest size 256 clients buy, in interleaved turns: with 1,000 wallets, with all, and with 1,000 at silos of the last
@@ -44,7 +46,7 @@ const (
 func runDisk(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	command := report.Command{
 		Name: "bench " + diskCommand, Results: "disk.json",
-		About: "Measures three silos with ten million states. It takes 15 minutes, and 20 GB of disk.",
+		About: "Measures three silos with ten million states and a million sleeping sagas. It takes 15 minutes, and 20 GB of disk.",
 		Measure: func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {
 			b, most := &bench{results: results, stderr: stderr}, diskWallets
 			if short {
@@ -65,6 +67,7 @@ type grown struct {
 	*store
 	addrs   []string
 	wallets int
+	runs    int     // of a saga
 	peak    float64 // MiB that any silo has had resident
 }
 
@@ -84,7 +87,7 @@ func (b *bench) disk(ctx context.Context, r *report.Report, most int) error {
 	for _, s := range g.silos {
 		g.addrs = append(g.addrs, s.Ready)
 	}
-	s := &report.Section{Title: "three silos with many states; times in seconds", Columns: report.Row{"states", "restart", "backup", "export", "join", "most resident so far, MiB"}}
+	s := &report.Section{Title: "three silos with many states; times in seconds", Columns: report.Row{"states", "sleeping sagas", "restart", "backup", "export", "join", "most resident so far, MiB"}}
 	r.Sections = append(r.Sections, s)
 	var all []chores
 	for _, size := range []int{most / 100, most / 10, most} {
@@ -92,14 +95,17 @@ func (b *bench) disk(ctx context.Context, r *report.Report, most int) error {
 			if err := g.grow(ctx, min(size, g.wallets+most/10)); err != nil {
 				return fmt.Errorf("storing wallets: %w", err)
 			}
-			b.progress("%d wallets", g.wallets)
+			if err := g.startRuns(ctx, g.wallets/10); err != nil {
+				return fmt.Errorf("starting sagas: %w", err)
+			}
+			b.progress("%d wallets, %d sleeping sagas", g.wallets, g.runs)
 		}
 		c, err := g.chores(ctx)
 		if err != nil {
 			return fmt.Errorf("with %d wallets: %w", size, err)
 		}
 		all = append(all, c)
-		s.Rows = append(s.Rows, report.Row{size, report.Number(c.restart), report.Number(c.backup), report.Number(c.export), report.Number(c.join), report.Number(g.peak)})
+		s.Rows = append(s.Rows, report.Row{size, g.runs, report.Number(c.restart), report.Number(c.backup), report.Number(c.export), report.Number(c.join), report.Number(g.peak)})
 	}
 	r.AtMost("restart: 100 times the states", all[2].restart/all[0].restart, 2)
 	r.AtMost("backup: 10 times the states", all[2].backup/all[1].backup, 13)

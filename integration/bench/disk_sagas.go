@@ -1,0 +1,51 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+// trialPeriod sleeps for longer than any measurement.
+var trialPeriod = txn.Saga("trial", txn.Step(endTrial, nil).After(30*24*time.Hour))
+
+func endTrial(context.Context, grains.Caller, *string) error { return nil }
+
+func sagaKinds() []grains.Kind { return txn.SagaKinds(trialPeriod, wire.StringCodec[string](), nil) }
+
+// startRuns starts runs until there are so many, and checks that the list has all.
+func (g *grown) startRuns(ctx context.Context, to int) error {
+	client, err := cluster.Connect(ctx, cluster.Config{Silos: strings.Join(g.addrs, ","), Grains: sagaKinds(), Logger: quiet(io.Discard)})
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	starts, starting := errgroup.WithContext(ctx)
+	starts.SetLimit(diskClients)
+	for ; g.runs < to && starting.Err() == nil; g.runs++ {
+		id := strconv.Itoa(g.runs)
+		starts.Go(func() error { return trialPeriod.At(client, id).Start(starting, "wallet "+id) })
+	}
+	if err := starts.Wait(); err != nil {
+		return err
+	}
+	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
+		page, err := trialPeriod.List(ctx, client, txn.Unfinished, "", 100)
+		if err != nil || page.Total == to {
+			return err
+		}
+		if time.Since(began) > time.Minute {
+			return fmt.Errorf("the list has %d of %d", page.Total, to)
+		}
+	}
+}
