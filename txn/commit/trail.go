@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// Mark names a state of a ledger. Ledgers with different pasts have different hashes.
-type Mark struct{ Pos, Hash uint64 }
+// Point names a state of a ledger. Ledgers with different pasts have different hashes.
+type Point struct{ Pos, Hash uint64 }
 
 // Stage says how far a [TrailStep] brings its block.
 type Stage uint8
@@ -31,9 +31,9 @@ type TrailStep struct {
 // Trail hears what a ledger applies. Its methods must return at once, and not use the ledger.
 type Trail interface {
 	// Begin says that entries follow a mark. It comes first, and again after each restore.
-	Begin(Mark)
+	Begin(Point)
 	// Add is called for each entry. It may keep keys and values, but not the steps.
-	Add(Mark, []TrailStep)
+	Add(Point, []TrailStep)
 }
 
 // SetTrail replaces the trail of the ledger. Nil: it has none.
@@ -46,7 +46,7 @@ func (l *Ledger) SetTrail(t Trail) {
 
 func (l *Ledger) beginTrail() {
 	if l.steps = nil; l.trail != nil {
-		l.trail.Begin(Mark{l.pos, l.hash})
+		l.trail.Begin(Point{l.pos, l.hash})
 	}
 }
 
@@ -66,7 +66,7 @@ func (l *Ledger) stageStep(stage Stage, sum Sum) {
 
 func (l *Ledger) tellTrail() {
 	if l.trail != nil {
-		l.trail.Add(Mark{l.pos, l.hash}, l.steps)
+		l.trail.Add(Point{l.pos, l.hash}, l.steps)
 		clear(l.steps)
 		l.steps = l.steps[:0]
 	}

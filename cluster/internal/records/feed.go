@@ -40,7 +40,7 @@ type Batch struct {
 // position is all that a reader keeps.
 type position struct {
 	Cluster string
-	Marks   []commit.Mark // by ledger
+	Marks   []commit.Point // by ledger
 	// Kinds are those that the reader has rows of, each with the schemas by which these were shown.
 	Kinds map[string]string
 }
@@ -163,7 +163,7 @@ func (f *Feed) advance(ctx context.Context) error {
 	if err := f.readAll(ctx, FeedRequest{Op: FeedRead, Kinds: f.selected}); err != nil {
 		return err
 	}
-	var least []commit.Mark
+	var least []commit.Point
 	for _, b := range f.backlogs {
 		least = append(least, b.read)
 	}

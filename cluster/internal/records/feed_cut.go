@@ -15,13 +15,13 @@ import (
 
 // backlog is what a feed has read of one ledger, and not passed on.
 type backlog struct {
-	told, read commit.Mark
+	told, read commit.Point
 	entries    []Entry // between those two
 	leader     string
 }
 
 // cut takes whole blocks out of the backlogs, at least up to some marks, and returns their writes. Those of one state are in order.
-func cut(all []backlog, least []commit.Mark) (writes []Stored) {
+func cut(all []backlog, least []commit.Point) (writes []Stored) {
 	taken, decided := closure(all, least)
 	for i := range all {
 		b := &all[i]
@@ -38,14 +38,14 @@ func cut(all []backlog, least []commit.Mark) (writes []Stored) {
 }
 
 // closure moves the marks that are told to the cut. It returns how many entries of each backlog that has, and which decisions.
-func closure(all []backlog, least []commit.Mark) (taken []int, decided map[string]bool) {
+func closure(all []backlog, least []commit.Point) (taken []int, decided map[string]bool) {
 	type stage struct {
 		block string
 		commit.Stage
 	}
 	type place struct {
 		ledger int
-		commit.Mark
+		commit.Point
 	}
 	var needed []place
 	places := map[stage][]place{}
@@ -54,7 +54,7 @@ func closure(all []backlog, least []commit.Mark) (taken []int, decided map[strin
 		for _, e := range b.entries {
 			for _, step := range e.Steps {
 				if s := (stage{string(step.Block), step.Stage}); step.Stage != commit.StageAlone {
-					places[s] = append(places[s], place{i, e.Mark})
+					places[s] = append(places[s], place{i, e.Point})
 				}
 			}
 		}
@@ -64,7 +64,7 @@ func closure(all []backlog, least []commit.Mark) (taken []int, decided map[strin
 		to := needed[0]
 		b, n := &all[to.ledger], &taken[to.ledger]
 		if to.Pos > b.told.Pos {
-			b.told = to.Mark
+			b.told = to.Point
 		}
 		for ; *n < len(b.entries) && b.entries[*n].Pos <= to.Pos; *n++ {
 			for _, step := range b.entries[*n].Steps {

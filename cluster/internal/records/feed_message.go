@@ -21,7 +21,7 @@ const (
 type FeedRequest struct {
 	Op     FeedOp
 	Ledger int
-	After  commit.Mark
+	After  commit.Point
 	Kinds  []string // none: all
 	// Until is where a read ends. Zero: after all that is committed now, and with Settled after all that is prepared now.
 	Until   uint64
@@ -39,8 +39,8 @@ type FeedReply struct {
 
 	Provided []string // the kinds whose saved states another provider keeps
 
-	Entries []Entry     // only those that concern the reader
-	Reached commit.Mark // where the read goes on
+	Entries []Entry      // only those that concern the reader
+	Reached commit.Point // where the read goes on
 	Until   uint64
 
 	States []Stored
@@ -49,7 +49,7 @@ type FeedReply struct {
 
 // Entry is what one entry of a ledger has done.
 type Entry struct {
-	commit.Mark
+	commit.Point
 	Steps   []Step
 	Schemas bool `json:",omitempty"` // the answer to FeedSchemas may have changed
 }

@@ -24,7 +24,7 @@ func TestACutHasWholeBlocksWithTheirCauses(t *testing.T) {
 		"causes have causes":             {[]string{"x! |", "| y? y. x? x.", "| a y! b"}, "x! y. x. a y!", "b"},
 		"a finish was taken early":       {[]string{"|", "x. a |"}, "a", ""},
 	} {
-		all, least := make([]backlog, len(c.ledgers)), make([]commit.Mark, len(c.ledgers))
+		all, least := make([]backlog, len(c.ledgers)), make([]commit.Point, len(c.ledgers))
 		for i, ledger := range c.ledgers {
 			for word := range strings.FieldsSeq(ledger) {
 				if word == "|" {
@@ -39,7 +39,7 @@ func TestACutHasWholeBlocksWithTheirCauses(t *testing.T) {
 					step.Writes = []Stored{{Kind: word}}
 				}
 				all[i].read.Pos++
-				all[i].entries = append(all[i].entries, Entry{Mark: all[i].read, Steps: []Step{step}})
+				all[i].entries = append(all[i].entries, Entry{Point: all[i].read, Steps: []Step{step}})
 			}
 		}
 		for _, want := range []string{c.first, c.rest, ""} {

@@ -14,21 +14,21 @@ import (
 // trail has the last entries of one replica. It implements commit.Trail.
 type trail struct {
 	mu      sync.Mutex // after that of the ledger
-	base    commit.Mark
+	base    commit.Point
 	entries []records.Entry // all after base; their steps never change
 	size    int
 	limit   int
 	ages    []uint64 // the last position at each call of age
 }
 
-func (t *trail) Begin(at commit.Mark) {
+func (t *trail) Begin(at commit.Point) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.base, t.entries, t.size, t.ages = at, nil, 0, nil
 }
 
-func (t *trail) Add(at commit.Mark, steps []commit.TrailStep) {
-	e := records.Entry{Mark: at}
+func (t *trail) Add(at commit.Point, steps []commit.TrailStep) {
+	e := records.Entry{Point: at}
 	for _, from := range steps {
 		step := records.Step{Stage: from.Stage}
 		if from.Stage != commit.StageAlone {
@@ -52,7 +52,7 @@ func (t *trail) Add(at commit.Mark, steps []commit.TrailStep) {
 // trim drops the entries up to a position, and those over the limit; mu is held.
 func (t *trail) trim(upTo uint64) {
 	for len(t.entries) > 0 && (t.size > t.limit || t.entries[0].Pos <= upTo) {
-		t.base, t.size = t.entries[0].Mark, t.size-t.entries[0].Size()
+		t.base, t.size = t.entries[0].Point, t.size-t.entries[0].Size()
 		t.entries[0] = records.Entry{}
 		t.entries = t.entries[1:]
 	}
@@ -76,21 +76,21 @@ func (t *trail) age(calls int) {
 }
 
 // before returns the mark that an entry follows; mu is held.
-func (t *trail) before(entry int) commit.Mark {
+func (t *trail) before(entry int) commit.Point {
 	if entry == 0 {
 		return t.base
 	}
-	return t.entries[entry-1].Mark
+	return t.entries[entry-1].Point
 }
 
-func (t *trail) end() commit.Mark {
+func (t *trail) end() commit.Point {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.before(len(t.entries))
 }
 
 // page returns the first entries after a mark. It returns false if the trail does not pass that mark.
-func (t *trail) page(after commit.Mark) (_ []records.Entry, reached commit.Mark, ok bool) {
+func (t *trail) page(after commit.Point) (_ []records.Entry, reached commit.Point, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	from := sort.Search(len(t.entries), func(i int) bool { return t.entries[i].Pos > after.Pos })

@@ -14,7 +14,7 @@ func TestATrailIsBoundedAndHasNoGaps(t *testing.T) {
 	ledger, kept := commit.NewLedger(commit.Config{}), &trail{limit: 35_000}
 	ledger.Apply(1, commit.EncodeEntry(commit.Register{}))
 	ledger.SetTrail(kept)
-	marks := []commit.Mark{kept.end()}
+	marks := []commit.Point{kept.end()}
 	write := func() {
 		pos := ledger.Pos() + 1
 		key := commit.StateKey{Grain: wire.NewID("shop.Note", ""), State: uint32(pos)}
@@ -22,7 +22,7 @@ func TestATrailIsBoundedAndHasNoGaps(t *testing.T) {
 			Attempt: commit.Attempt{ID: commit.ID{Client: 1, Seq: pos}, N: 1},
 			Reads:   []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key, Value: make([]byte, 10_000)}},
 		}))
-		marks = append(marks, commit.Mark{Pos: pos, Hash: ledger.Hash()})
+		marks = append(marks, commit.Point{Pos: pos, Hash: ledger.Hash()})
 	}
 	passed := func() (some []int) {
 		for i, mark := range marks {
