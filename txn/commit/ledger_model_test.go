@@ -17,6 +17,7 @@ import (
 type model struct {
 	window, clients, bytes int
 
+	format    byte // the highest of all entries
 	pos       uint64
 	next      uint64
 	live      []uint64
@@ -133,7 +134,7 @@ func (m *model) recorded(id ID) {
 	if id.Seq > uint64(m.window) {
 		m.horizon[id.Client] = max(m.horizon[id.Client], id.Seq-uint64(m.window))
 	}
-	for {
+	for lowest := m.horizon[id.Client] + 1; ; lowest++ {
 		sum, highest := 0, uint64(0)
 		for seq := m.horizon[id.Client] + 1; seq < 100; seq++ {
 			d, c := m.committed[ID{id.Client, seq}]
@@ -143,10 +144,15 @@ func (m *model) recorded(id ID) {
 			}
 			sum += len(d.Reply)
 		}
-		if sum <= m.bytes || m.horizon[id.Client]+1 >= highest {
+		if sum <= m.bytes || lowest >= highest {
 			return
 		}
-		m.horizon[id.Client]++
+		if m.format < formatV3 {
+			m.horizon[id.Client]++
+		} else if d := m.committed[ID{id.Client, lowest}]; len(d.Reply) > 0 { // only the reply goes
+			d.Reply, d.HasReply = nil, false
+			m.committed[d.Attempt.ID] = d
+		}
 	}
 }
 
@@ -267,6 +273,10 @@ func TestLedgerAgreesWithTheModel(t *testing.T) {
 					}
 				}
 				c := drawCommand(t, m.pos, made)
+				if formatOf(c) >= formatV3 && m.format < formatV3 && len(cmds) > 0 {
+					continue // its format would hold for the commands before it too
+				}
+				m.format = max(m.format, formatOf(c))
 				cmds, want = append(cmds, c), append(want, m.apply(c))
 			}
 			entry := EncodeEntry(cmds...)
