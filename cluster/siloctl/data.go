@@ -74,6 +74,7 @@ type dataRun struct {
 // dataOperator is the [cluster.Operator] that has stored values.
 type dataOperator interface {
 	Data(context.Context) (*cluster.Data, error)
+	Inspect(context.Context, cluster.Inspection) (*cluster.Report, error)
 }
 
 // misuse is an error of the command line. Without a text it has been printed.

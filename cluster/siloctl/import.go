@@ -97,10 +97,11 @@ const (
 // importing is one import.
 type importing struct {
 	*dataRun
-	to       *cluster.Data
-	file     *os.File
-	done     imported
-	progress *importProgress
+	to        *cluster.Data
+	file      *os.File
+	done      imported
+	progress  *importProgress
+	overtaken bool // a state has changed since an earlier run has stored its line
 }
 
 func importFile(ctx context.Context, r *dataRun) (err error) {
@@ -128,15 +129,23 @@ func importFile(ctx context.Context, r *dataRun) (err error) {
 	if r.check {
 		return in.report()
 	}
+	into, err := r.operator.(dataOperator).Inspect(ctx, cluster.Inspection{})
+	if err != nil {
+		return fmt.Errorf("%w. Nothing was stored", err)
+	}
 	path := cmp.Or(in.progressFile, r.words[0]+".progress")
-	if in.progress, err = openProgress(path); err != nil {
+	if in.progress, err = openProgress(path, into.Cluster); err != nil {
 		return fmt.Errorf("%w. Name another file with --progress. Nothing was stored", err)
 	}
 	if len(in.progress.earlier) > 0 {
 		fmt.Fprintf(in.stderr, "siloctl: an earlier run has not finished. The lines that %s names are only compared\n", path)
 	}
 	err = in.storeAll(ctx)
-	return errors.Join(in.report(), in.explain(err), in.progress.close(err == nil))
+	needed := in.overtaken || len(in.done.InDoubt) > 0 // the exit code is 1, so somebody may run the command again
+	if err == nil && needed {
+		fmt.Fprintf(in.stderr, "siloctl: %s stays, so that another run stores no line twice. Delete it for a new import\n", path)
+	}
+	return errors.Join(in.report(), in.explain(err), in.progress.close(err == nil && !needed))
 }
 
 func (in *importing) report() (err error) {
@@ -156,7 +165,7 @@ func (in *importing) explain(err error) error {
 	case err != nil:
 		return fmt.Errorf("%s: %w. Run the command again to go on, and keep %s until then", in.words[0], err, in.progress.file.Name())
 	case len(d.InDoubt) > 0:
-		return fmt.Errorf("answers were lost, and %d lines are in doubt. All others are done. Look at those states, and import only the lines that are still needed", len(d.InDoubt))
+		return fmt.Errorf("answers were lost, and %d lines are in doubt. All others are done. Look at those states, and import the lines that are still needed from a new file", len(d.InDoubt))
 	case d.Kept > 0:
 		return fmt.Errorf("%d states were kept as they are. Export them again, or give the flag that their lines name", d.Kept)
 	}
@@ -347,6 +356,7 @@ func (in *importing) store(ctx context.Context, rows []files.Row) error {
 			*count++
 		}
 		if result.Outcome == cluster.Kept {
+			in.overtaken = in.overtaken || earlier[i] == lineDone
 			in.noteKept(rows[i], result, earlier[i])
 		}
 		if result.Outcome == cluster.InDoubt {

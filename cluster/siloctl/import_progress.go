@@ -15,7 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/osfile"
 )
 
-// A file of progress has a heading, and then entries: a lineStage and a lineID. The last entry of a line counts.
+// A file of progress has a heading, a line with the id of the cluster, and then entries: a lineStage and a lineID. The last entry of a line counts.
 const progressHeading = "siloctl import progress 1\n"
 
 // lineStage says how far an import has come with a line.
@@ -41,27 +41,32 @@ type importProgress struct {
 	noted   []byte               // is not written yet
 }
 
-func openProgress(path string) (*importProgress, error) {
+func openProgress(path, clusterID string) (*importProgress, error) {
 	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	p := &importProgress{file: file, earlier: map[lineID]lineStage{}}
-	if err := cmp.Or(p.read(), osfile.SyncDir(filepath.Dir(path))); err != nil {
+	if err := cmp.Or(p.read(clusterID), osfile.SyncDir(filepath.Dir(path))); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
 	return p, nil
 }
 
 // read leaves the file behind its last whole entry. Nothing was sent after one that a crash has torn.
-func (p *importProgress) read() error {
+func (p *importProgress) read(clusterID string) error {
 	from, heading := bufio.NewReader(p.file), make([]byte, len(progressHeading))
 	if _, err := io.ReadFull(from, heading); err == io.EOF {
-		p.noted = []byte(progressHeading)
+		p.noted = []byte(progressHeading + clusterID + "\n")
 		return nil
 	}
 	if string(heading) != progressHeading {
 		return fmt.Errorf("%s is not the progress of an import", p.file.Name())
+	}
+	if of, err := from.ReadString('\n'); err != nil {
+		return fmt.Errorf("%s names no cluster: %w", p.file.Name(), err)
+	} else if of != clusterID+"\n" {
+		return fmt.Errorf("%s is the progress of an import into another cluster", p.file.Name())
 	}
 	for entry := make([]byte, 1+len(lineID{})); ; {
 		n, err := io.ReadFull(from, entry)

@@ -36,6 +36,13 @@ func TestAnImportThatHasStoppedStoresNoLineTwice(t *testing.T) {
 		said := siloctl(exitUnhealthy, append(command, "--from-line", "2")...)
 		requireBalance(t, s, "a0", 6)
 		require.Regexp(t, `(?s)line 2 is kept.*an earlier run.*46 created, 0 replaced, 254 unchanged, 1 kept`, said)
+		require.Contains(t, siloctl(exitUnhealthy, command...), "Delete it for a new import")
+		requireBalance(t, s, "a0", 6)
+
+		_, elsewhere := bankWith(t)
+		require.Contains(t, elsewhere(exitUnhealthy, command...), "an import into another cluster")
+		require.NoError(t, os.Remove(sheet+".progress"))
+		require.Contains(t, elsewhere(exitHealthy, command...), "301 created")
 		require.NoFileExists(t, sheet+".progress")
 		require.Contains(t, siloctl(exitUnhealthy, append(command, "--progress", sheet)...), "is not the progress of an import")
 	})
@@ -61,7 +68,9 @@ func TestAnImportThatWasKilledStoresNoLineTwice(t *testing.T) {
 		require.NoError(t, os.WriteFile(sheet+".progress", append(left.Load().([]byte), "torn"...), 0o600))
 		_, err := bank.GetAccount(s, "ada").Deposit(t.Context(), 5)
 		require.NoError(t, err)
-		require.Regexp(t, `(?s)line 2 is in doubt.*0 replaced, 1 unchanged`, siloctl(exitUnhealthy, command...))
-		requireBalance(t, s, "ada", 6)
+		for range 2 {
+			require.Regexp(t, `(?s)line 2 is in doubt.*0 replaced, 1 unchanged`, siloctl(exitUnhealthy, command...))
+			requireBalance(t, s, "ada", 6)
+		}
 	})
 }
