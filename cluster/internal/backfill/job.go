@@ -277,7 +277,7 @@ func (j *job) recheck(ctx context.Context, p plan, finished time.Time) {
 	}
 	if age := time.Since(finished); j.check.IsZero() && age > firstCheck { // a start goes on with the pauses of before
 		j.since = min(age, lastCheck)
-		j.check = time.Now().Add(j.since)
+		j.check = time.Now().Add(j.since - age%j.since) // counted from the record, or restarts would put it off for ever
 	}
 	if time.Now().Before(j.check) {
 		return

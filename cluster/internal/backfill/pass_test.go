@@ -110,3 +110,18 @@ func TestAStartDoesNotReadAKindThatIsMigrated(t *testing.T) {
 		}
 	})
 }
+
+func TestRestartsDoNotPutOffTheLookAtAMigratedKind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, finished := range []time.Time{time.Now().Add(-100 * time.Minute), time.Unix(0, 0)} {
+			s := &numbered{done: make([]int, 1)}
+			for range 4 {
+				started := &job{}
+				started.recheck(t.Context(), plan{source: s}, finished)
+				time.Sleep(lastCheck / 4)
+				started.recheck(t.Context(), plan{source: s}, finished)
+			}
+			require.Equal(t, 1, s.lists)
+		}
+	})
+}
