@@ -27,10 +27,14 @@ const nobody = 65534
 type server struct {
 	t       testing.TB
 	dir     string
+	syncs   bool
 	process *exec.Cmd
 }
 
-func start(t testing.TB) *server {
+// start returns a server that does not wait for its disk.
+func start(t testing.TB) *server { return startServer(t, false) }
+
+func startServer(t testing.TB, syncs bool) *server {
 	t.Helper()
 	if _, err := exec.LookPath("initdb"); err != nil {
 		t.Skip("there is no PostgreSQL: make test-postgres installs it where that can be done")
@@ -41,7 +45,7 @@ func start(t testing.TB) *server {
 	if os.Getuid() == 0 {
 		require.NoError(t, os.Chown(dir, nobody, nobody))
 	}
-	s := &server{t: t, dir: dir}
+	s := &server{t: t, dir: dir, syncs: syncs}
 	out, err := s.command("initdb", "-D", s.data(), "-A", "trust", "-U", "postgres", "-E", "UTF8", "--locale=C", "-N").CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	s.start()
@@ -61,7 +65,7 @@ func (s *server) command(name string, args ...string) *exec.Cmd {
 }
 
 func (s *server) start() {
-	s.process = s.command("postgres", "-D", s.data(), "-k", s.dir, "-c", "listen_addresses=")
+	s.process = s.command("postgres", "-D", s.data(), "-k", s.dir, "-c", "listen_addresses=", "-c", fmt.Sprint("fsync=", s.syncs))
 	require.NoError(s.t, s.process.Start())
 }
 
@@ -90,6 +94,7 @@ func (s *server) pool(database string) *pgxpool.Pool {
 }
 
 func TestProvider(t *testing.T) {
+	t.Parallel()
 	s := start(t)
 	all := s.pool("postgres")
 	var schemas atomic.Int64
@@ -106,15 +111,20 @@ func TestProvider(t *testing.T) {
 		require.NoError(t, err)
 		return p
 	}
-	statetest.Run(t, open)
+	t.Run("keeping", func(t *testing.T) {
+		t.Parallel()
+		statetest.Run(t, open)
+	})
 	t.Run("forgetting", func(t *testing.T) {
+		t.Parallel()
 		statetest.RunForgetting(t, func(t *testing.T) state.Fencer { return open(t).(state.Fencer) })
 	})
 }
 
 // What was saved is there when the server comes back from SIGKILL.
 func TestTheServerDies(t *testing.T) {
-	s := start(t)
+	t.Parallel()
+	s := startServer(t, true)
 	p, err := postgres.New(t.Context(), s.pool("postgres"))
 	require.NoError(t, err)
 	by, f := state.Owner{Grain: statetest.ID("a"), Token: 1}, state.Field{Number: 1, Name: "n"}

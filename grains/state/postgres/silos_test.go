@@ -76,7 +76,7 @@ func measure(t *testing.T, put func(saver int) error) (rate, p99 float64) {
 // Many grains save at once. The figures are reported to make bench-grains.
 func TestSavesBesideUpdates(t *testing.T) {
 	t.Parallel()
-	s := start(t)
+	s := startServer(t, true)
 	silo, pool, value := s.cluster(t, 1).Silo(0), s.pool("postgres"), strings.Repeat("x", 200)
 	_, err := pool.Exec(t.Context(), fmt.Sprintf("CREATE TABLE bare (key int PRIMARY KEY, value bytea); INSERT INTO bare SELECT generate_series(0, %d)", savers-1))
 	require.NoError(t, err)
