@@ -2,10 +2,12 @@ package natskv_test
 
 import (
 	"context"
+	"encoding/binary"
 	"testing"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/state/natskv"
@@ -47,4 +49,30 @@ func TestSavesThatArriveLate(t *testing.T) {
 		kv := &delayed{KeyValue: expiring(t, connect(t))}
 		statetest.RunLate(t, statetest.Forgetting(natskv.New(kv).(state.Fencer)), &kv.Delay)
 	})
+}
+
+// Only a record with a later token stops a suspended process of 2d1121a. It may also save a segment that it has never loaded.
+func TestTheLastReleaseStaysFenced(t *testing.T) {
+	t.Parallel()
+	const grain = "kdGVzdC5HcmFpbg.kYQ."
+	for _, upgraded := range []bool{false, true} {
+		kv := expiring(t, connect(t))
+		_, err := kv.Put(t.Context(), grain+"1", []byte{1, 1, 'v'})
+		require.NoError(t, err)
+		by, head := state.Owner{Grain: statetest.ID("a"), Token: 2, Forget: upgraded}, state.Field{Number: 1}
+		found, err := natskv.New(kv).Load(t.Context(), by, []state.Field{head})
+		require.NoError(t, err)
+		by.Forget = true
+		_, err = natskv.New(kv).Save(t.Context(), by, head, state.Record{Version: found[0].Version})
+		require.NoError(t, err)
+		_, err = natskv.New(kv).Load(t.Context(), by, []state.Field{{Number: 1 << 31}})
+		require.NoError(t, err)
+		for _, number := range []string{"1", "2147483648"} {
+			e, err := kv.Get(t.Context(), grain+number)
+			require.NoError(t, err)
+			token, n := binary.Uvarint(e.Value()) // as that release reads it
+			require.Equal(t, by.Token, token)
+			require.Equal(t, []byte{0}, e.Value()[n:])
+		}
+	}
 }

@@ -10,7 +10,8 @@
 //	s, err := silo.Start(ctx, silo.Config{States: states, …})
 //
 // With LimitMarkerTTL, which requires NATS 2.11, the key of a field without a value leaves the bucket after that time. A load of
-// such a field then costs two writes, and its first save three. Without it the key stays. Restart the silos after you have set it.
+// such a field then costs three writes. Without it the key stays. Restart the silos after you have set it. In any bucket a first save
+// also reads and writes a record of its slot.
 //
 // The kind and the key of a grain may have about 2,800 bytes together; see [Config.MaxControlLine]. A grain with a longer name
 // fails with grains.ErrTooLarge, unless the bucket has it already.
@@ -55,10 +56,16 @@ type markers = atomic.Pointer[time.Duration]
 type record struct {
 	token uint64
 	value []byte // nil for none
+	// early says that the release 2d1121a has written it. Later ones pad the token with a zero, which that release reads too.
+	early bool
 }
 
 func (r record) encode() []byte {
 	b := binary.AppendUvarint(nil, r.token)
+	if len(b) < binary.MaxVarintLen64 {
+		b[len(b)-1] |= 0x80
+		b = append(b, 0)
+	}
 	if r.value == nil {
 		return append(b, 0)
 	}
@@ -70,6 +77,7 @@ func decode(b []byte) (r record, err error) {
 	if n <= 0 || len(b) == n || b[n] > 1 {
 		return r, errors.New("natskv: a record that this package has not written")
 	}
+	r.early = n == 1 || b[n-1] != 0
 	if r.token = token; b[n] == 1 {
 		r.value = append([]byte{}, b[n+1:]...)
 	}
@@ -145,6 +153,11 @@ func (p provider) load(ctx context.Context, by state.Owner, fields []state.Field
 			if r.token > by.Token {
 				return nil, fenced(r, by)
 			}
+			if r.early {
+				if err := p.keep(*q, by); err != nil {
+					return nil, err
+				}
+			}
 			r.token = by.Token
 			next, ok, err := p.put(q, at, r, revision)
 			if err != nil {
@@ -197,7 +210,7 @@ func (p provider) save(ctx context.Context, by state.Owner, f state.Field, r sta
 		if known == 0 || tries > 0 {
 			now, revision, err := p.get(q, at)
 			if err == nil && revision == 0 && r.Version != "" && by.Forget { // a later owner may have purged it
-				if err := p.claim(*q, by, 0); err != nil {
+				if _, err := p.claim(*q, by, 0); err != nil {
 					return "", err
 				}
 			}
@@ -206,7 +219,7 @@ func (p provider) save(ctx context.Context, by state.Owner, f state.Field, r sta
 				return "", fmt.Errorf("natskv: %w", err)
 			case now.token > by.Token:
 				return "", fenced(now, by)
-			case q.unsure && revision > known && bytes.Equal(now.encode(), record{by.Token, r.Value}.encode()):
+			case q.unsure && revision > known && bytes.Equal(now.encode(), record{token: by.Token, value: r.Value}.encode()):
 				return saved(revision) // only the answer was lost
 			case r.Version == "" && now.value == nil:
 				if known, ok, err = p.reserve(*q, by, at, revision); err != nil {
@@ -220,7 +233,7 @@ func (p provider) save(ctx context.Context, by state.Owner, f state.Field, r sta
 			}
 		}
 		if ok {
-			switch next, ok, err := p.put(q, at, record{by.Token, r.Value}, known); {
+			switch next, ok, err := p.put(q, at, record{token: by.Token, value: r.Value}, known); {
 			case err != nil:
 				return "", fmt.Errorf("natskv: %w", err)
 			case ok:

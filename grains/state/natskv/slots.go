@@ -17,6 +17,10 @@ import (
 // In a bucket whose markers expire, a record without a value is purged. Its token goes to a record of its slot first. A first
 // save then takes three steps: it makes an empty record, checks the slot, and replaces that revision. So a later owner has
 // changed the revision, or the save finds its token. No request with a value expects a missing key, which could come back.
+//
+// The release 2d1121a checks no slot, and a suspended process of it may wake at any time. It saves only grains that it has loaded
+// as their owner, but also new segments of their journals. So a slot keeps all records once a load has found one of that release.
+// A mark for each grain would not do: a replica that is behind could hide it.
 
 // markerTTL returns how long the marker of a purged key stays, and 0 if that is for ever. It asks once for each connection.
 func (p provider) markerTTL(q *requests) (time.Duration, error) {
@@ -34,28 +38,44 @@ func (p provider) markerTTL(q *requests) (time.Duration, error) {
 	return *p.markers.Load(), nil
 }
 
-// claim returns when the record of a slot has had the owner's token at a revision after one, or fails with state.ErrFenced.
-func (p provider) claim(q requests, by state.Owner, after uint64) error {
+// raise returns the record of a slot at a revision after one. It has at least the token of least, and a value if that has one.
+func (p provider) raise(q requests, by state.Owner, least record, after uint64) (record, error) {
 	at := part(by.Grain.Kind()) + ".slot" + strconv.Itoa(by.Slot)
 	for tries := 0; ; tries++ {
 		r, revision, err := p.get(&q, at)
-		done := r.token == by.Token && revision > after
-		if r.token > by.Token {
-			return fenced(r, by)
+		done := r.token >= least.token && revision > after
+		if r.token = max(r.token, least.token); r.value == nil && least.value != nil {
+			r.value, done = least.value, false
 		}
 		if err == nil && !done {
-			_, done, err = p.put(&q, at, record{token: by.Token}, revision)
+			_, done, err = p.put(&q, at, r, revision)
 		}
 		if err == nil && !done {
 			err = pause(q.ctx, tries)
 		}
 		if err != nil {
-			return fmt.Errorf("natskv: %w", err)
+			return r, fmt.Errorf("natskv: %w", err)
 		}
 		if done {
-			return nil
+			return r, nil
 		}
 	}
+}
+
+// keep ends the purges in a slot.
+func (p provider) keep(q requests, by state.Owner) error {
+	_, err := p.raise(q, by, record{value: []byte("keeps")}, 0)
+	return err
+}
+
+// claim returns when the record of a slot has had the owner's token at a revision after one, or fails with state.ErrFenced.
+// In both cases it says whether the slot keeps its records.
+func (p provider) claim(q requests, by state.Owner, after uint64) (keeps bool, _ error) {
+	r, err := p.raise(q, by, record{token: by.Token}, after)
+	if err == nil && r.token > by.Token {
+		err = fenced(r, by)
+	}
+	return r.value != nil, err
 }
 
 // reserve makes the first two steps of a first save. Empty is the revision of the record, 0 if there is none. It returns the
@@ -73,7 +93,7 @@ func (p provider) reserve(q requests, by state.Owner, at string, empty uint64) (
 			return 0, false, nil
 		}
 	}
-	if err = p.claim(q, by, empty); isFenced(err) {
+	if _, err = p.claim(q, by, empty); isFenced(err) {
 		_ = p.forget(&q, by, at, empty) // or else the grain's next load does
 	}
 	return empty, true, err
@@ -88,8 +108,8 @@ func (p provider) forget(q *requests, by state.Owner, at string, revision uint64
 	if ttl == 0 {
 		return err
 	}
-	refusal := p.claim(*q, by, 0)
-	if refusal != nil && !isFenced(refusal) {
+	keeps, refusal := p.claim(*q, by, revision)
+	if keeps || refusal != nil && !isFenced(refusal) {
 		return refusal
 	}
 	if err := q.send(func(ctx context.Context) error {
@@ -113,7 +133,8 @@ func (b *bucket) Fence(ctx context.Context, kind string, tokens map[int]uint64) 
 		all.SetLimit(atOnce)
 		for slot, token := range tokens {
 			all.Go(func() error {
-				return unlessFenced(p.claim(*q, state.Owner{Grain: wire.NewID(kind, ""), Slot: slot, Token: token}, 0))
+				_, err := p.raise(*q, state.Owner{Grain: wire.NewID(kind, ""), Slot: slot}, record{token: token}, 0)
+				return err
 			})
 		}
 		return all.Wait()

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
@@ -87,6 +89,7 @@ func TestLimitsOfDatabases(t *testing.T) {
 			pool := s.pool(name + " pool_max_conns=8")
 			p, err := postgres.New(t.Context(), pool)
 			require.NoError(t, err)
+			testLoadBehindFirstSave(t, pool)
 			var all errgroup.Group
 			for i := range 8 {
 				all.Go(func() (err error) {
@@ -209,8 +212,8 @@ func TestLimitsOfDatabases(t *testing.T) {
 			exec(`INSERT INTO martinelli_state AS s (kind, key, field, token) VALUES ('test.Grain', $1, 1, $2)
 				ON CONFLICT (kind, key, field) DO UPDATE SET token = excluded.token WHERE s.token < excluded.token`, []byte(key), token)
 			var found []byte
-			require.NoError(t, pool.QueryRow(t.Context(), `SELECT value FROM martinelli_state WHERE key = $1`, []byte(key)).Scan(&found))
-			exec(`UPDATE martinelli_state SET value = $3, version = nextval('martinelli_version') WHERE key = $1 AND token <= $2`, []byte(key), token, []byte(value))
+			require.NoError(t, pool.QueryRow(t.Context(), `SELECT value FROM martinelli_state WHERE key = $1 AND field = 1`, []byte(key)).Scan(&found))
+			exec(`UPDATE martinelli_state SET value = $3, version = nextval('martinelli_version') WHERE key = $1 AND field = 1 AND token <= $2`, []byte(key), token, []byte(value))
 			return string(found)
 		}
 		for _, key := range []string{"home", noise(2500), strings.Repeat("k", 20_000)} {
@@ -227,5 +230,62 @@ func TestLimitsOfDatabases(t *testing.T) {
 			_, err = replace(t.Context(), p, key+"2", 1, "late")
 			require.ErrorIs(t, err, state.ErrFenced)
 		}
+
+		// Only a row with a later token stops a suspended process of it.
+		forgets, segment := statetest.Forgetting(p.(state.Fencer)), state.Field{Number: 1 << 31}
+		for key, next := range map[string]state.Provider{"during the upgrade": p, "after it": forgets} {
+			old(key, 1, "old")
+			by := state.Owner{Grain: statetest.ID(key), Token: 2}
+			found, err := next.Load(t.Context(), by, []state.Field{field})
+			require.NoError(t, err)
+			_, err = forgets.Save(t.Context(), by, field, state.Record{Version: found[0].Version})
+			require.NoError(t, err)
+			_, err = forgets.Load(t.Context(), by, []state.Field{segment})
+			require.NoError(t, err)
+			var fences int
+			require.NoError(t, pool.QueryRow(t.Context(), "SELECT count(*) FROM martinelli_state WHERE key = $1 AND token = 2", []byte(key)).Scan(&fences))
+			require.Equal(t, 2, fences, key)
+		}
+		for e, err := range forgets.List(t.Context(), "test.Grain") {
+			require.NoError(t, err)
+			require.Contains(t, []uint32{field.Number, segment.Number}, e.Field)
+		}
 	})
+}
+
+// A trigger holds a first save back until the load of the next owner waits for it.
+func testLoadBehindFirstSave(t *testing.T, pool *pgxpool.Pool) {
+	ctx, owners := t.Context(), [2]state.Provider{}
+	for i := range owners {
+		p, err := postgres.New(ctx, pool)
+		require.NoError(t, err)
+		owners[i] = statetest.Forgetting(p.(state.Fencer))
+	}
+	_, err := pool.Exec(ctx, `CREATE FUNCTION hold() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END $$;
+		CREATE TRIGGER hold AFTER INSERT ON martinelli_state FOR EACH ROW WHEN (NEW.value = 'held') EXECUTE FUNCTION hold()`)
+	require.NoError(t, err)
+	gate, err := pool.Begin(ctx)
+	require.NoError(t, err)
+	defer func() { _ = gate.Rollback(ctx) }()
+	_, err = gate.Exec(ctx, "SELECT pg_advisory_xact_lock(1)")
+	require.NoError(t, err)
+
+	var both errgroup.Group
+	var found [2][]state.Record
+	for i, p := range owners {
+		both.Go(func() (err error) {
+			by := state.Owner{Grain: statetest.ID("first"), Slot: 1, Token: uint64(i + 1)}
+			if found[i], err = p.Load(ctx, by, []state.Field{field}); err == nil && i == 0 {
+				_, err = p.Save(ctx, by, field, state.Record{Value: []byte("held")})
+			}
+			return err
+		})
+		require.Eventually(t, func() bool {
+			var waiting int
+			return pool.QueryRow(ctx, "SELECT count(*) FROM pg_locks WHERE NOT granted").Scan(&waiting) == nil && waiting > i
+		}, time.Minute, 5*time.Millisecond)
+	}
+	require.NoError(t, gate.Commit(ctx))
+	require.NoError(t, both.Wait())
+	require.Equal(t, "held", string(found[1][0].Value))
 }

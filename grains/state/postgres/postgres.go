@@ -69,7 +69,7 @@ UPDATE martinelli_state SET token = $4::numeric, value = $6, version = CASE WHEN
 WHERE kind = $1 AND key = $2 AND field = $3 AND token <= $4::numeric AND version = $5
 RETURNING version`
 	list = `
-SELECT key, field, NULL::bytea FROM martinelli_state WHERE kind = $1 AND (key, field) > ($2, $3) ORDER BY key, field LIMIT $4`
+SELECT key, field, NULL::bytea FROM martinelli_state WHERE kind = $1 AND (key, field) > ($2, $3) AND field >= 0 ORDER BY key, field LIMIT $4`
 )
 
 // New returns a provider that uses a pool's database. If its role may create tables, it makes those of [Schema] that are not
@@ -105,7 +105,7 @@ func New(ctx context.Context, pool *pgxpool.Pool) (state.Provider, error) {
 	case !deletes:
 		slog.WarnContext(ctx, "postgres: the role may not delete, so the keys of cleared states stay in martinelli_state. Run the statement as its owner, and restart the silos", "statement", grant)
 	}
-	return provider{pool, deletes, new(atomic.Bool), new(atomic.Int64)}, nil
+	return provider{pool: pool, deletes: deletes, strict: new(atomic.Bool), epoch: new(atomic.Int64)}, nil
 }
 
 // create makes what is missing in the first schema of the search path. A table in a later one may be another cluster's. If
@@ -132,6 +132,9 @@ type provider struct {
 	// epoch grows with each save that fails, because that may still arrive. It is the fraction of the tokens in the table. So the
 	// next load fences such a save as it would an earlier owner.
 	epoch *atomic.Int64
+	// fresh is set for one call that relies on a missing row. Its statements must see what has committed while they waited for
+	// the slot. A higher isolation hides that without a failure.
+	fresh bool
 }
 
 // token is an owner's token in an epoch.
@@ -148,7 +151,7 @@ func (p provider) reach(epoch int64) {
 // above READ COMMITTED adds nothing but failures. After the first of those it names the level, which costs two statements.
 func (p provider) transact(ctx context.Context, queue func(*pgx.Batch)) error {
 	var b pgx.Batch
-	strict := p.strict.Load()
+	strict := p.fresh || p.strict.Load()
 	if strict {
 		b.Queue("BEGIN ISOLATION LEVEL READ COMMITTED")
 	}
@@ -219,6 +222,7 @@ func (p provider) Load(ctx context.Context, by state.Owner, fields []state.Field
 		return nil, nil
 	}
 	by.Forget = by.Forget && p.deletes
+	p.fresh = by.Forget
 	slot, claimed := slotAt(by.Grain.Kind(), by.Slot, token(by.Token, p.epoch.Load())), stored{}
 	places, rows := make([]address, len(fields)), make([]stored, len(fields))
 	for i, f := range fields {
@@ -231,7 +235,11 @@ func (p provider) Load(ctx context.Context, by state.Owner, fields []state.Field
 			claimSlot(b, by, slot)
 		}
 		for _, at := range places {
+			b.Queue(keep, at.kind, at.key, at.field)
+		}
+		for _, at := range places {
 			if by.Forget {
+				b.Queue(makeKept, at.with()...)
 				b.Queue(raise, at.with()...)
 				forgetEmpty(b, at, slot)
 			} else {
@@ -277,6 +285,7 @@ func (p provider) Save(ctx context.Context, by state.Owner, f state.Field, r sta
 		return "", err
 	}
 	by.Forget = by.Forget && p.deletes
+	p.fresh = by.Forget && r.Value == nil
 	var saved bool
 	var version int64
 	err = p.transact(ctx, func(b *pgx.Batch) { queueSave(b, by, at, slot, known, r.Value).QueryRow(scan(&saved, &version)) })

@@ -14,6 +14,9 @@ import (
 // A field without a value needs no row, because one row of its slot fences the first saves there. An owner raises the slot's
 // token before it relies on a missing row. A first save shares the lock of that row until it commits. So the owner finds the
 // value, or the save finds the token. Each transaction takes the row of the slot first.
+//
+// The release 2d1121a checks no slot, and a suspended process of it may wake at any time. It saves only grains that it has loaded
+// as their owner, but also new segments of their journals. So such a grain keeps the rows of all its fields.
 
 const (
 	// slotSuffix follows the kind in the row of a slot, whose key is its number.
@@ -36,8 +39,16 @@ WHERE ` + holdsSlot + `
 ON CONFLICT (kind, key, field) DO UPDATE SET token = excluded.token, value = excluded.value, version = excluded.version
 WHERE s.token <= excluded.token AND s.version = 0
 RETURNING version`
+	// keep marks a grain with a row of the field -2, if 2d1121a has written a row: its tokens have no decimal places.
+	keep = `
+INSERT INTO martinelli_state (kind, key, field, token) SELECT kind, key, -2, 0 FROM martinelli_state
+WHERE kind = $1 AND key = $2 AND field = $3 AND token > 0 AND scale(token) = 0 ON CONFLICT DO NOTHING`
+	isKept   = `EXISTS (SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = -2)`
+	makeKept = `
+INSERT INTO martinelli_state (kind, key, field, token) SELECT $1::bytea, $2::bytea, $3::bigint, $4::numeric
+WHERE ` + isKept + ` ON CONFLICT DO NOTHING`
 	forget = `
-DELETE FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 AND token <= $4::numeric AND version = 0`
+DELETE FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 AND token <= $4::numeric AND version = 0 AND NOT ` + isKept
 	// shareSlot takes the lock that forgetName needs.
 	shareSlot  = `SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 FOR SHARE`
 	forgetName = `
