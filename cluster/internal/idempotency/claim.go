@@ -175,16 +175,24 @@ func (s *Store) change(ctx context.Context, record *known, f func(*bucket) bool)
 	}
 }
 
-// Settle stores the answer. In place of one that is too large it stores a wire.ErrReplyLost.
+// Settle stores the answer. In place of one that is too large it stores an error.
 func (c *Claim) Settle(a Answer) error {
 	return c.end(a.store)
 }
 
 func (a Answer) store(b *bucket, e *entry) {
 	if len(a.Body) > maxAnswer || !b.fits(string(e.owner), int64(len(a.Body))) {
-		a = Answer{true, wire.AppendError(nil, answerLost("its answer was too large to keep"), nil)}
+		a = Answer{true, a.lost("its answer was too large to keep")}
 	}
 	*e = entry{name: e.name, owner: e.owner, request: e.request, callee: e.callee, expires: e.expires, answered: true, failed: a.Failed, body: a.Body}
+}
+
+// lost returns the error that is kept in place of a. A wire.ErrReplyLost says that the call has committed, so no failure becomes one.
+func (a Answer) lost(why string) []byte {
+	if a.Failed && !errors.Is(wire.DecodeError(a.Body, nil), wire.ErrReplyLost) {
+		return wire.AppendError(nil, errors.New("the request has failed, and "+why), nil)
+	}
+	return wire.AppendError(nil, answerLost(why), nil)
 }
 
 type answerLost string

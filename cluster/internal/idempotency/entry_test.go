@@ -15,6 +15,16 @@ func TestNamesAreTheSameInAllBuilds(t *testing.T) {
 	require.NotEqual(t, hash("alice", "key"), hash("alicek", "ey"))
 }
 
+func TestALostAnswerStillSaysWhetherItHasFailed(t *testing.T) {
+	t.Parallel()
+	done, failed := Answer{Body: []byte("7")}, Answer{true, wire.AppendError(nil, ErrReused, nil)}
+	for range 2 { // it is too large, and then erased
+		done, failed = Answer{true, done.lost("it is gone")}, Answer{true, failed.lost("it is gone")}
+		require.ErrorIs(t, wire.DecodeError(done.Body, nil), wire.ErrReplyLost)
+		require.NotErrorIs(t, wire.DecodeError(failed.Body, nil), wire.ErrReplyLost)
+	}
+}
+
 func TestAnswersAreBounded(t *testing.T) {
 	t.Parallel()
 	var b bucket

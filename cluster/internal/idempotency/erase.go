@@ -4,24 +4,21 @@ import (
 	"bytes"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 	"github.com/martinelli-go/martinelli/txn/host"
 )
 
-// Erase replaces the kept answers of some grains by a wire.ErrReplyLost. Their keys stay taken, so no request runs again.
+// Erase replaces the kept answers of some grains by errors. Their keys stay taken, so no request runs again.
 func Erase(ctx context.Context, d host.Directory, grains []wire.ID) error {
-	var callees []string
-	for _, id := range grains {
-		callees = append(callees, calleeOf(id))
-	}
-	lost := wire.AppendError(nil, answerLost("an operator has erased its answer"), nil)
+	callees := calleesOf(grains)
 	erased := func(record []byte) []byte {
 		b, _ := decodeBucket(record) // A claim reports a record that cannot be read.
 		for i := range b.entries {
-			if e := &b.entries[i]; len(e.body) > 0 && slices.Contains(callees, string(e.callee)) {
-				e.failed, e.body, e.callee = true, lost, nil
+			if e := &b.entries[i]; len(e.body) > 0 && callees[string(e.callee)] {
+				e.failed, e.body, e.callee = true, Answer{e.failed, e.body}.lost("an operator has erased its answer"), nil
 				record = b.append(nil)
 			}
 		}
@@ -39,6 +36,26 @@ func Erase(ctx context.Context, d host.Directory, grains []wire.ID) error {
 		}
 	}
 	return nil
+}
+
+// Keeps says whether a replica has an answer of one of some grains, or a try that may still store one.
+func Keeps(l *commit.Ledger, grains []wire.ID) (keeps bool) {
+	callees, now := calleesOf(grains), time.Now().UnixMilli()
+	l.Records(func(w commit.Write) {
+		if !keeps && w.Key.Grain.Kind() == recordsKind {
+			b, _ := decodeBucket(w.Value) // A claim reports a record that cannot be read.
+			keeps = slices.ContainsFunc(b.entries, func(e entry) bool { return callees[string(e.callee)] && (len(e.body) > 0 || now < e.until) })
+		}
+	})
+	return keeps
+}
+
+func calleesOf(grains []wire.ID) map[string]bool {
+	all := map[string]bool{}
+	for _, id := range grains {
+		all[calleeOf(id)] = true
+	}
+	return all
 }
 
 func calleeOf(id wire.ID) string { return hash(id.Kind(), id.Key())[:8] }
