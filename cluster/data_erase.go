@@ -27,6 +27,8 @@ type EraseKey struct {
 
 // EraseOptions are those of [Data.Erase].
 type EraseOptions struct {
+	// DropCalls also erases grains with durable calls that wait or are dead letters. Those calls are never made.
+	DropCalls bool
 	// Progress, if set, is told of each step before it begins.
 	Progress func(step string)
 }
@@ -39,15 +41,15 @@ type Erasure struct {
 	Deleted []int `json:"deleted"`
 	// Letters counts the dead letters that were dropped.
 	Letters int `json:"letters"`
-	// Silos are those that have replaced their files.
+	// Silos are those that have replaced all their files.
 	Silos []string `json:"silos"`
 	// Remains says where bytes may be left, and what to do.
 	Remains []string `json:"remains,omitempty"`
 }
 
 // Erase deletes all that up to 256 grains and finished runs have stored, and has each silo replace the files that had it. It
-// returns nil when all silos have done so. After any error it can be repeated. It refuses variables, streams and unfinished runs
-// before it deletes anything. See docs/erase.md for what it does not reach, such as older backups.
+// returns nil when all silos have done so. After any error it can be repeated. It refuses variables, streams, unfinished runs
+// and grains with unmade durable calls before it deletes anything. See docs/erase.md for what it does not reach, such as backups.
 func (d *Data) Erase(ctx context.Context, keys []EraseKey, o EraseOptions) (Erasure, error) {
 	e := erasing{Data: d, EraseOptions: o, Erasure: Erasure{Deleted: []int{}, Silos: []string{}}}
 	err := e.check(ctx, keys)
@@ -80,12 +82,13 @@ func (e *erasing) tell(format string, args ...any) {
 }
 
 // atAny has a step made by whichever silo can.
-func (e *erasing) atAny(ctx context.Context, step records.EraseStep, grains ...records.Grain) (records.Erased, error) {
+func (e *erasing) atAny(ctx context.Context, order records.Erase, grains ...records.Grain) (records.Erased, error) {
+	order.Grains, order.DropCalls = grains, e.DropCalls
 	about := "the keys"
 	if len(grains) == 1 {
 		about = fmt.Sprintf("%s/%.100s", grains[0].Kind, grains[0].Key)
 	}
-	reply, err := e.ask(ctx, "erase", about, "", records.Request{Erase: &records.Erase{Step: step, Grains: grains}})
+	reply, err := e.ask(ctx, "erase", about, "", records.Request{Erase: &order})
 	if err != nil || reply.Erased == nil {
 		return records.Erased{}, cmp.Or(err, errCannotErase)
 	}
@@ -128,7 +131,7 @@ func (e *erasing) check(ctx context.Context, keys []EraseKey) error {
 		}
 		if err == nil {
 			e.grains = append(e.grains, records.Grain{Kind: k.Schema.Name, Key: []byte(key.Key)})
-			_, err = e.atAny(ctx, records.StepCheck, e.grains[i])
+			_, err = e.atAny(ctx, records.Erase{Step: records.StepCheck}, e.grains[i])
 		}
 		if err != nil {
 			return fmt.Errorf("%w. Nothing was deleted", err)
@@ -138,16 +141,27 @@ func (e *erasing) check(ctx context.Context, keys []EraseKey) error {
 }
 
 func (e *erasing) delete(ctx context.Context) error {
+	found := map[int][]records.Found{}
+	for ledger := range 1 + e.ledgers {
+		e.tell("searching ledger %d", ledger)
+		done, err := e.atAny(ctx, records.Erase{Step: records.StepFind, Ledger: ledger}, e.grains...)
+		if err != nil {
+			return err
+		}
+		for i, some := range done.Found {
+			found[i] = append(found[i], some...)
+		}
+	}
 	for i, g := range e.grains {
 		e.tell("deleting key %d of %d", i+1, len(e.grains))
-		done, err := e.atAny(ctx, records.StepDelete, g)
+		done, err := e.atAny(ctx, records.Erase{Step: records.StepDelete, Found: found[i]}, g)
 		if err != nil {
 			return err
 		}
 		e.Deleted, e.Remains = append(e.Deleted, done.Deleted), append(e.Remains, done.Remains...)
 	}
 	e.tell("dropping dead letters and kept replies")
-	done, err := e.atAny(ctx, records.StepSweep, e.grains...)
+	done, err := e.atAny(ctx, records.Erase{Step: records.StepSweep}, e.grains...)
 	e.Letters = done.Deleted
 	return err
 }
@@ -160,7 +174,7 @@ type surveyed struct {
 
 // survey asks all stores of the cluster, also those that are down.
 func (e *erasing) survey(ctx context.Context) (map[string]*surveyed, error) {
-	first, err := e.atAny(ctx, records.StepSurvey)
+	first, err := e.atAny(ctx, records.Erase{Step: records.StepSurvey})
 	all := map[string]*surveyed{}
 	for store, addr := range first.Stores {
 		soon, cancel := context.WithTimeout(ctx, recordsTimeout)
@@ -205,8 +219,10 @@ func (e *erasing) purgeEach(ctx context.Context, all map[string]*surveyed) (rema
 		}
 		if s.err != nil {
 			remains = append(remains, fmt.Sprintf("silo %s: %v. Then erase again", s.addr, s.err))
-		} else {
-			e.Silos, s.stamp = append(e.Silos, s.addr), done.Stamp
+			continue
+		}
+		if s.stamp, remains = done.Stamp, append(remains, done.Remains...); len(done.Remains) == 0 {
+			e.Silos = append(e.Silos, s.addr)
 		}
 	}
 	return remains

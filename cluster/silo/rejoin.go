@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
@@ -71,11 +70,19 @@ func (c Config) realDir() string {
 
 // wasRemoved says whether Rejoin has set a directory aside. Then a cluster exists, and one that this silo founded would
 // serve none of its data.
-func (c Config) wasRemoved() bool {
-	if !c.Rejoin || c.DataDir == "" {
-		return false
+func (c Config) wasRemoved() bool { return c.Rejoin && len(c.setAside()) > 0 }
+
+// setAside lists the directories that Rejoin has set aside, even if it is off now.
+func (c Config) setAside() (all []string) {
+	if c.DataDir == "" {
+		return nil
 	}
 	dir := c.realDir()
 	names, _ := c.on().List(filepath.Dir(dir)) // what cannot be read was not written
-	return slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, filepath.Base(dir)+removedSuffix) })
+	for _, name := range names {
+		if strings.HasPrefix(name, filepath.Base(dir)+removedSuffix) {
+			all = append(all, filepath.Join(filepath.Dir(dir), name))
+		}
+	}
+	return all
 }

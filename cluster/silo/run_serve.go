@@ -81,7 +81,7 @@ func (s *run) host(context.Context) (err error) {
 		Feeds: feeds.New(feeds.Config{Self: s.self, Life: s.life, Shelf: s.shelf, Blocks: s.hosts.Blocks}),
 		Self:  s.self, Membership: s.membership, Shelf: s.shelf, Operators: s.config.operators(), Letters: s.hosts.Letters,
 		Backfill: s.hosts.Backfill, Events: s.hosts.Events, Rights: s.rights, HasStreams: s.config.Streams != nil,
-		Hosts: s.hosts, Drain: s.silo.order, Lease: s.config.Lease,
+		Hosts: s.hosts, Drain: s.silo.order, SetAside: s.config.setAside, Lease: s.config.Lease,
 	}))
 	s.reporter = reports.New(reports.Config{
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Judge: s.judge,

@@ -57,6 +57,7 @@ type dataOptions struct {
 	state, tag string
 	version    uint
 	rule       cluster.PutOptions
+	dropCalls  bool
 	exportOptions
 	importOptions
 }

@@ -163,6 +163,6 @@ func TestErase(t *testing.T) {
 		requireBalance(t, s, "ada", 5)
 		require.Regexp(t, `(?s)ada\W+1.*bob\W+0.*Erased from.*Not erased: variables`, siloctl(exitHealthy, "erase", "Account", "ada", "Account", "\x1bbob", "--yes"))
 		requireBalance(t, s, "ada", 0)
-		require.Contains(t, siloctl(exitHealthy, "erase", "Account", "ada", "--yes", "--json"), `"erased": true`)
+		require.Contains(t, siloctl(exitHealthy, "erase", "Account", "ada", "--yes", "--drop-calls", "--json"), `"erased": true`)
 	})
 }

@@ -14,9 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
-const eraseHelp = `Deletes the states, journals, reminders, durable calls and dead letters of grains, and finished runs of sagas. Then each
+const eraseHelp = `Deletes the states, journals, reminders and dead letters of grains, and finished runs of sagas. Then each
 silo replaces the logs, snapshots and tables that had them. Give all keys of a person at once, up to 256, and stop
 what calls them first. The silos log the order with your name, and without the keys.
+
+It refuses a grain with durable calls that wait or are dead letters, because they may be owed to others.
 
 The exit code is 0 only if all silos have done it. Otherwise the command says what remains, and can be repeated.
 
@@ -26,6 +28,7 @@ const notErased = "Not erased: variables, events of streams, copies in other gra
 
 func eraseFlags(f *flag.FlagSet, o *dataOptions) {
 	f.BoolVar(&o.yes, "yes", false, "confirm that this cannot be undone")
+	f.BoolVar(&o.dropCalls, "drop-calls", false, "give up durable calls that wait or are dead letters: they are never made")
 }
 
 func erase(ctx context.Context, r *dataRun) error {
@@ -43,7 +46,7 @@ func erase(ctx context.Context, r *dataRun) error {
 	if err != nil {
 		return err
 	}
-	done, err := d.Erase(ctx, keys, cluster.EraseOptions{Progress: func(step string) { r.tell("%s", printable(step)) }})
+	done, err := d.Erase(ctx, keys, cluster.EraseOptions{DropCalls: r.dropCalls, Progress: func(step string) { r.tell("%s", printable(step)) }})
 	for _, left := range done.Remains {
 		fmt.Fprintln(r.stderr, "siloctl:", printable(left))
 	}

@@ -67,7 +67,10 @@ func startOnDisks(t *testing.T, config silo.Config) *onDisks {
 	log, err := os.Create(filepath.Join(c.dir, "output"))
 	require.NoError(t, err)
 	used := regexp.MustCompile(`Cubby|Locker|Worker|parcels|tidy`)
-	config.Grains = slices.DeleteFunc(shop.Grains(), func(k grains.Kind) bool { return !used.MatchString(k.Name()) })
+	if config.Grains == nil {
+		config.Grains = shop.Grains()
+	}
+	config.Grains = slices.DeleteFunc(config.Grains, func(k grains.Kind) bool { return !used.MatchString(k.Name()) })
 	config.Authorize = shop.Authorize
 	config.Network, config.Join, config.Logger = silo.NewNetwork(), "a:7000,b:7000,c:7000", slog.New(slog.NewTextHandler(log, nil))
 	for addr := range strings.SplitSeq(config.Join, ",") {
@@ -106,9 +109,13 @@ func (c *onDisks) kill(some ...int) {
 }
 
 func (c *onDisks) erase(keys []cluster.EraseKey) (cluster.Erasure, error) {
+	return c.eraseWith(keys, cluster.EraseOptions{})
+}
+
+func (c *onDisks) eraseWith(keys []cluster.EraseKey, o cluster.EraseOptions) (cluster.Erasure, error) {
 	data, err := c.operator.Data(c.Context())
 	require.NoError(c, err)
-	return data.Erase(c.Context(), keys, cluster.EraseOptions{})
+	return data.Erase(c.Context(), keys, o)
 }
 
 // search returns the files below a directory that have each text.
@@ -210,7 +217,7 @@ func TestNoFileHasWhatWasErased(t *testing.T) {
 
 				c.kill(2)
 				time.Sleep(8 * time.Second)
-				done, err := c.erase(keys)
+				done, err := c.eraseWith(keys, cluster.EraseOptions{DropCalls: true})
 				require.ErrorIs(t, err, cluster.ErrNotErased)
 				require.ErrorContains(t, err, "silo c:7000")
 				require.Equal(t, cluster.Erasure{Deleted: []int{5, 1, 2, 2}, Letters: 1, Silos: []string{"a:7000", "b:7000"}, Remains: done.Remains}, done)

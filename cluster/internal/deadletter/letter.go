@@ -2,9 +2,11 @@ package deadletter
 
 import (
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -44,6 +46,23 @@ type letter struct {
 func idOf(l *wire.Letter) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q%q%q%q%q", l.Source, l.Grain.Kind(), l.Grain.Key(), l.Method, l.Name))
 	return hex.EncodeToString(sum[:10])
+}
+
+// callKey returns the parts of a durable call's key: a hash of the grain that keeps it, and its id there.
+func callKey(ctx context.Context) (keeper, call string) {
+	keeper, call, _ = strings.Cut(wire.CallKeyOf(ctx), "-")
+	return keeper, call
+}
+
+// wasKeptBy says whether l was a durable call of one of some grains, which are listed by their hashes. Other work may inherit
+// a call's key. So the id decides, which comes from the name that package reminder gives.
+func (l *letter) wasKeptBy(keepers map[string][]wire.ID) bool {
+	hash, call := callKey(wire.WithValues(context.Background(), l.Values))
+	return slices.ContainsFunc(keepers[hash], func(keeper wire.ID) bool {
+		named := l.Letter
+		named.Name = keeper.String() + "/" + call
+		return idOf(&named) == l.id
+	})
 }
 
 func shortened(text string) string {

@@ -291,16 +291,25 @@ func (s *Store) Has(l wire.Letter) bool {
 	return len(s.byID) > 0 && s.byID[idOf(&l)] != nil
 }
 
-// Of returns the ids of the letters for some grains that this silo's replica has.
-func (s *Store) Of(grains []wire.ID) (ids []string) {
+// Of returns the ids of letters in this silo's replica: the durable calls from or to some grains, and their ticks and events.
+func (s *Store) Of(grains []wire.ID) (calls, others []string) {
 	s.lock()
-	defer s.mu.Unlock()
-	for id, l := range s.byID {
-		if slices.Contains(grains, l.Grain) {
-			ids = append(ids, id)
+	all := maps.Clone(s.byID)
+	s.mu.Unlock()
+	keepers := map[string][]wire.ID{}
+	for _, id := range grains {
+		hash, _ := callKey(wire.WithPost(context.Background(), id, wire.Reminder{}))
+		keepers[hash] = append(keepers[hash], id)
+	}
+	for id, l := range all {
+		switch to := slices.Contains(grains, l.Grain); {
+		case to && l.Source == wire.FromCall, l.wasKeptBy(keepers):
+			calls = append(calls, id)
+		case to:
+			others = append(others, id)
 		}
 	}
-	return ids
+	return calls, others
 }
 
 // TakeBack removes the letter that Keep would store.

@@ -15,6 +15,18 @@ const MostErased = 256
 type Erase struct {
 	Step   EraseStep `json:"step"`
 	Grains []Grain   `json:"grains,omitempty"`
+	// DropCalls allows the loss of durable calls that were not made.
+	DropCalls bool `json:"dropCalls,omitempty"`
+	// Ledger is the one that a StepFind searches.
+	Ledger int `json:"ledger,omitempty"`
+	// Found is what those steps have found of the one grain of a StepDelete.
+	Found []Found `json:"found,omitempty"`
+}
+
+// Found is a record of a grain in a ledger.
+type Found struct {
+	Ledger int    `json:"ledger,omitempty"`
+	Number uint32 `json:"number"`
 }
 
 // Grain names a grain or a run.
@@ -30,7 +42,8 @@ type EraseStep string
 const (
 	StepSurvey EraseStep = "survey" // each silo describes itself, before and after the others
 	StepCheck  EraseStep = "check"  // the holder of a grain says whether it would delete it
-	StepDelete EraseStep = "delete" // it does that
+	StepFind   EraseStep = "find"   // a replica of each ledger lists the records, because schemas may lack some
+	StepDelete EraseStep = "delete" // the holder deletes the grain
 	StepSweep  EraseStep = "sweep"  // any silo removes the grains from the records of silos
 	StepPurge  EraseStep = "purge"  // each silo replaces its files
 )
@@ -42,6 +55,8 @@ type Erased struct {
 	Stores map[string]string `json:"stores,omitempty"`
 	// Stamp changes when the silo may have got files from another. A purge returns the one for which it holds.
 	Stamp string `json:"stamp,omitempty"`
+	// Found has the records of each grain, in their order.
+	Found [][]Found `json:"found,omitempty"`
 	// Deleted counts states, segments of journals and dead letters.
 	Deleted int `json:"deleted,omitempty"`
 	// Remains says what the step cannot erase, and what to do.

@@ -36,8 +36,9 @@ type Config struct {
 	Hosts      *hosts.Hosts
 	Events     wire.EventLog // of streams; nil if there are none
 	Rights     *rights.Rights
-	HasStreams bool   // Config.Streams is set
-	Drain      func() // has the silo leave
+	HasStreams bool            // Config.Streams is set
+	Drain      func()          // has the silo leave
+	SetAside   func() []string // lists the directories that Config.Rejoin has left
 
 	// As in silo.Config.
 	Lease time.Duration

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/internal/builds"
@@ -25,11 +26,12 @@ import (
 type erasing struct {
 	*Admin
 	records.Erased
+	order  records.Erase
 	grains []wire.ID
 }
 
 func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase) (_ records.Erased, err error) {
-	e := &erasing{Admin: s}
+	e := &erasing{Admin: s, order: order}
 	var kinds []string
 	for _, g := range order.Grains {
 		id := wire.NewID(g.Kind, string(g.Key))
@@ -46,7 +48,7 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase)
 		return e.Erased, refusal{fmt.Errorf("an erasure may have %d keys", records.MostErased)}
 	case !s.Hosts.Blocks.Deletes():
 		return e.Erased, refusal{errors.New("a silo has a release that cannot erase. Finish the upgrade, or remove that silo")}
-	case order.Step != records.StepSurvey && order.Step != records.StepCheck:
+	case order.Step != records.StepSurvey && order.Step != records.StepCheck && order.Step != records.StepFind:
 		slices.Sort(kinds)
 		s.Self.Log.InfoContext(sparse.Always(ctx), "an operator erases", "step", string(order.Step), "kinds", slices.Compact(kinds), "keys", len(e.grains),
 			"from", from.Addr, "principal", from.Principal)
@@ -61,6 +63,8 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase)
 		for i := 0; i < len(e.grains) && err == nil; i++ {
 			err = e.delete(ctx, e.grains[i], order.Step == records.StepCheck)
 		}
+	case records.StepFind:
+		err = e.find(ctx)
 	case records.StepSweep:
 		err = e.sweep(ctx)
 	case records.StepPurge:
@@ -88,16 +92,18 @@ func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 	}
 	numbers := []uint32{wire.ReminderState}
 	if k.Schema.Is == wire.IsSaga {
-		numbers = append(numbers, records.RunState)
+		numbers = []uint32{records.RunState, wire.ReminderState}
 	}
 	if onlyCheck {
-		_, err := e.read(ctx, k, id, numbers)
-		return err
+		return e.checkSettled(ctx, k, id, numbers)
 	}
 	if len(outside) > 0 {
 		e.Remains = append(e.Remains, fmt.Sprintf("the states of %s are deleted at their provider, whose own files and logs may still have them: clean those with its tools", id.Kind()))
 	}
 	return e.Hosts.Grains.Erase(ctx, id, func(by state.Owner) error {
+		if err := e.checkSettled(ctx, k, id, numbers); err != nil { // the grain may have run since the check
+			return err
+		}
 		for _, p := range k.States() {
 			if p.Is == wire.IsTxnState {
 				numbers = append(numbers, p.Number)
@@ -105,11 +111,19 @@ func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 				return err
 			}
 		}
-		undescribed, err := storedOf(e.Shelf.Ledger, id) // fields that were dropped before there were schemas
-		if err != nil {
+		var saved []uint32
+		for _, f := range e.order.Found { // with fields that were dropped before there were schemas
+			switch {
+			case f.Number == wire.ReminderState || !commit.OfApplication(f.Number):
+			case f.Ledger == 0 && e.Shelf.Layout.Count > 0:
+				saved = append(saved, f.Number)
+			default:
+				numbers = append(numbers, f.Number)
+			}
+		}
+		if err := e.deleteSaved(ctx, by, saved); err != nil {
 			return err
 		}
-		numbers = append(numbers, undescribed...)
 		slices.Sort(numbers)
 		return e.deleteTransactional(ctx, k, id, slices.Compact(numbers))
 	})
@@ -137,17 +151,53 @@ func (e *erasing) kindOf(ctx context.Context, id wire.ID) (*records.Kind, error)
 	return k, nil
 }
 
-// storedOf returns the numbers of a grain's states in a replica.
-func storedOf(l *commit.Ledger, id wire.ID) (numbers []uint32, err error) {
-	r := commit.OfKind(id.Kind())
-	r.From, r.Sorted = id.Key(), true
-	err = l.Scan(r, func(w commit.Write) bool {
-		if w.Key.Grain == id {
-			numbers = append(numbers, w.Key.State)
-		}
-		return w.Key.Grain == id
+// checkSettled refuses a grain that has work left. It reads the letters last, because a call becomes one before its record goes.
+func (e *erasing) checkSettled(ctx context.Context, k *records.Kind, id wire.ID, numbers []uint32) error {
+	if _, err := e.read(ctx, k, id, numbers); err != nil || e.order.DropCalls {
+		return err
+	}
+	if err := e.Backfill.States.CatchUp(ctx); err != nil {
+		return err
+	}
+	if calls, _ := e.Letters.Of([]wire.ID{id}); len(calls) > 0 {
+		return refusal{fmt.Errorf("a durable call from or to it is the dead letter %s, and may be owed to others. Retry it with siloctl dead-letters, or give it up with --drop-calls", slices.Min(calls))}
+	}
+	return nil
+}
+
+// owes says whether the reminders of a grain may have a durable call that is still to be made. Those of a run to itself only drive it.
+func (e *erasing) owes(k *records.Kind, id wire.ID, reminders []byte) bool {
+	all, err := wire.ReminderCodec.Decode(reminders)
+	return err != nil || slices.ContainsFunc(all, func(r wire.Reminder) bool {
+		return r.Post && (k.Schema.Is != wire.IsSaga || !r.To.IsZero()) && !e.Hosts.Reminders.Finished(id, r.ID)
 	})
-	return numbers, err
+}
+
+// deleteSaved deletes records of ledger 0 in one block. That reads the claim of the slot, as a save does, or it would go to
+// the grain's own ledger.
+func (e *erasing) deleteSaved(ctx context.Context, by state.Owner, numbers []uint32) error {
+	var reads []commit.Read
+	var writes []commit.Write
+	for _, number := range numbers {
+		key := commit.StateKey{Grain: by.Grain, State: number}
+		reply, err := e.Hosts.Leaders.Link.Do(ctx, &link.LeaderRequest{Op: link.OpLoad, Key: key})
+		if err != nil {
+			return err
+		}
+		if !reply.Version.IsZero() {
+			reads, writes = append(reads, commit.Read{Key: key, Version: reply.Version}), append(writes, commit.Write{Key: key, Delete: true})
+		}
+	}
+	if len(writes) == 0 {
+		return nil
+	}
+	claim := commit.StateKey{Grain: wire.NewID(by.Grain.Kind(), strconv.Itoa(by.Slot)), State: commit.SlotState}
+	version, _, err := e.Hosts.Blocks.Load(ctx, claim)
+	if err == nil {
+		_, err = e.Hosts.Blocks.Write(ctx, append(reads, commit.Read{Key: claim, Version: version}), writes)
+	}
+	e.Deleted += len(writes)
+	return err
 }
 
 // deleteDurable deletes a grains.State or a journal. It marks a journal first, as wire.DeleteJournal does, so a failure leaves no part.
@@ -191,7 +241,7 @@ func (e *erasing) deleteDurable(ctx context.Context, by state.Owner, p *records.
 	return err
 }
 
-// read returns the versions of those transactional states that are stored. It refuses a run that is unfinished.
+// read returns the versions of those transactional states that are stored. It refuses unfinished runs and calls.
 func (e *erasing) read(ctx context.Context, k *records.Kind, id wire.ID, numbers []uint32) (stored []commit.Read, _ error) {
 	for _, number := range numbers {
 		key := commit.StateKey{Grain: id, State: number}
@@ -200,6 +250,8 @@ func (e *erasing) read(ctx context.Context, k *records.Kind, id wire.ID, numbers
 			return nil, err
 		case k.Schema.Is == wire.IsSaga && number == records.RunState && records.IsUnfinished(value):
 			return nil, refusal{errors.New("the run is unfinished, and may have steps to undo. Wait for it, or cancel or abandon it with siloctl sagas")}
+		case number == wire.ReminderState && !e.order.DropCalls && e.owes(k, id, value):
+			return nil, refusal{errors.New("it keeps durable calls, which may be owed to others. Wait until siloctl get shows none, or give them up with --drop-calls")}
 		case !version.IsZero():
 			stored = append(stored, commit.Read{Key: key, Version: version})
 		}
@@ -235,7 +287,10 @@ func (e *erasing) sweep(ctx context.Context) error {
 	if err := idempotency.Erase(ctx, directory, e.grains); err != nil {
 		return err
 	}
-	letters := e.Letters.Of(e.grains)
+	calls, letters := e.Letters.Of(e.grains)
+	if e.order.DropCalls { // otherwise they are new, and the purge reports them
+		letters = append(letters, calls...)
+	}
 	if _, err := e.Letters.Drop(ctx, letters); err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/reminder"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
@@ -70,6 +71,9 @@ func (e *erasing) purge(ctx context.Context) error {
 			return fmt.Errorf("ledger %d: %w", r.Number, err)
 		}
 	}
+	for _, dir := range e.SetAside() {
+		e.Remains = append(e.Remains, fmt.Sprintf("silo %s keeps %s from before it rejoined: destroy that directory", e.Self.Addr, dir))
+	}
 	return e.checkAbsent(ctx, all)
 }
 
@@ -79,16 +83,17 @@ func (e *erasing) checkAbsent(ctx context.Context, all []*ledgers.Replica) error
 		if err := e.advance(ctx, r); err != nil {
 			return err
 		}
-		for _, id := range e.grains {
-			switch stored, err := storedOf(r.Ledger, id); {
-			case err != nil:
-				return err
-			case len(stored) > 0:
-				return refusal{fmt.Errorf("a grain of the kind %s has stored something since it was deleted: stop what calls it", id.Kind())}
-			}
+		switch stored, err := storedOf(r.Ledger.Scan, e.grains); {
+		case err != nil:
+			return err
+		case len(stored) > 0:
+			return refusal{fmt.Errorf("a grain of the kind %s has stored something since it was deleted: stop what calls it", stored[0].Grain.Kind())}
 		}
 	}
-	if len(e.Letters.Of(e.grains))+len(reminder.Naming(e.Shelf.Ledger, e.grains)) > 0 {
+	if idempotency.Keeps(e.Shelf.Ledger, e.grains) {
+		return refusal{errors.New("a request with an idempotency key to one of the grains still runs, or was answered since they were deleted: stop what sends it")}
+	}
+	if calls, others := e.Letters.Of(e.grains); len(calls)+len(others)+len(reminder.Naming(e.Shelf.Ledger, e.grains)) > 0 {
 		return refusal{errors.New("background work for one of the keys has failed since they were deleted: stop what causes it")}
 	}
 	return nil

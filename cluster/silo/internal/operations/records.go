@@ -180,20 +180,26 @@ func (s *Admin) listVariables(ctx context.Context, p *page) error {
 	return err
 }
 
-// listLedger reads a page from a replica, which goes on applying entries meanwhile.
-func (s *Admin) listLedger(ctx context.Context, p *page) error {
+// current returns this silo's replica of a ledger, once it has all that was committed before.
+func (s *Admin) current(ctx context.Context, number int) (*commit.Ledger, error) {
 	ledger, group := s.Shelf.Ledger, s.Shelf.Group
-	if r := s.Shelf.Replica(p.Ledger); r != nil {
+	if r := s.Shelf.Replica(number); r != nil {
 		ledger, group = r.Ledger, r.Group
-	} else if p.Ledger != 0 {
-		return fmt.Errorf("it has no replica of ledger %d", p.Ledger)
+	} else if number != 0 {
+		return nil, fmt.Errorf("it has no replica of ledger %d", number)
 	}
-	pos, err := s.Hosts.Blocks.Position(ctx, p.Ledger)
+	pos, err := s.Hosts.Blocks.Position(ctx, number)
 	if err == nil {
 		waits, cancel := context.WithTimeout(ctx, s.Lease) // a replica that has moved away gets no entries
 		defer cancel()
 		err = group.WaitApplied(waits, pos)
 	}
+	return ledger, err
+}
+
+// listLedger reads a page from a replica, which goes on applying entries meanwhile.
+func (s *Admin) listLedger(ctx context.Context, p *page) error {
+	ledger, err := s.current(ctx, p.Ledger)
 	if err != nil {
 		return err
 	}

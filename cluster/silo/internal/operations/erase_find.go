@@ -1,0 +1,62 @@
+package operations
+
+import (
+	"context"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// find lists the records of the grains in one ledger.
+func (e *erasing) find(ctx context.Context) error {
+	ledger, err := e.current(ctx, e.order.Ledger)
+	if err != nil {
+		return err
+	}
+	stored, err := storedOf(ledger.Scan, e.grains)
+	e.Found = make([][]records.Found, len(e.grains))
+	for _, key := range stored {
+		i := slices.Index(e.grains, key.Grain)
+		e.Found[i] = append(e.Found[i], records.Found{Ledger: e.order.Ledger, Number: key.State})
+	}
+	return err
+}
+
+// longestGap is how many states a scan passes on its way to the next key.
+const longestGap = 1 << 15
+
+// storedOf returns the states of some grains in a replica. The start of a scan holds up commits, so the keys of a kind share
+// one. Only a long gap starts another: a kind may be too large to read.
+func storedOf(scan func(commit.Range, func(commit.Write) bool) error, grains []wire.ID) (stored []commit.StateKey, _ error) {
+	byKind := map[string][]string{}
+	for _, id := range grains {
+		byKind[id.Kind()] = append(byKind[id.Kind()], id.Key())
+	}
+	for kind, keys := range byKind {
+		slices.Sort(keys)
+		for gap := longestGap; gap == longestGap; {
+			r := commit.OfKind(kind)
+			r.From, r.Sorted, gap = keys[0], true, 0
+			err := scan(r, func(w commit.Write) bool {
+				for len(keys) > 0 && keys[0] < w.Key.Grain.Key() {
+					keys, gap = keys[1:], 0
+				}
+				switch {
+				case len(keys) == 0:
+					return false
+				case keys[0] == w.Key.Grain.Key():
+					stored = append(stored, w.Key)
+				default:
+					gap++
+				}
+				return gap < longestGap
+			})
+			if err != nil {
+				return nil, err
+			}
+		}
+	}
+	return stored, nil
+}
