@@ -138,7 +138,7 @@ func TestAnActiveGrainBringsNothingBackThatWasErased(t *testing.T) {
 			}
 		})
 		keys := []cluster.EraseKey{{Kind: "Member", Key: "ada"}, {Kind: "Wallet", Key: "acme,ada"}}
-		done, err := d.Erase(r.ctx, keys, cluster.EraseOptions{})
+		done, err := d.Erase(r.ctx, keys, cluster.EraseOptions{DropCalls: true})
 		reader.Wait()
 		require.Len(t, done.Silos, 4, err)
 		require.Equal(t, strings.HasSuffix(t.Name(), "provider"), errors.Is(err, cluster.ErrNotErased), err)
