@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // The membership does not change here, so no operator moves to the client's side.
@@ -27,7 +29,17 @@ func TestClientFallsBackToASiloThatItReaches(t *testing.T) {
 			require.NoError(t, favorites.At(w.at(0).place(), "alice").Add(t.Context(), wine))
 			m.check(t, client)
 			time.Sleep(2 * quick.silence)
-			require.Equal(t, cut, IsLocal(t, client.place(), "likes"))
+			require.Equal(t, cut, isLocal(t, client.place(), "likes"))
 		}
 	})
+}
+
+// isLocal says whether a local station feeds the copy of a view at p.
+func isLocal(t *testing.T, p wire.Place, node string) bool {
+	followed, err := wire.Of(p).Follow(t.Context(), node)
+	require.NoError(t, err)
+	f := followed.(*follower)
+	f.switching.Lock()
+	defer f.switching.Unlock()
+	return f.local
 }

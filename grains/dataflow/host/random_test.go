@@ -269,7 +269,7 @@ func (h *history) check() {
 				if err := sameView(dataflow.On(n.place(), v.Node), want); err != nil {
 					return fmt.Errorf("%s at %s: %w", v.Spec().Name, n.addr, err)
 				}
-				if IsLocal(h.t, n.place(), v.Spec().Name) {
+				if isLocal(h.t, n.place(), v.Spec().Name) {
 					return fmt.Errorf("%s at %s is still computed locally", v.Spec().Name, n.addr)
 				}
 				return nil
