@@ -26,21 +26,24 @@ func TestTheMarksOfReminders(t *testing.T) {
 	require.Equal(t, []commit.Mark{{List: "awake"}}, Marks([]byte{0xff}))
 }
 
+func create(l *commit.Ledger, key commit.StateKey, value []byte) {
+	l.Apply(l.Pos()+1, commit.EncodeEntry(commit.Decision{
+		Attempt: commit.Attempt{ID: commit.ID{Client: 1, Seq: l.Pos()}, N: 1}, Reads: []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key, Value: value}},
+	}))
+}
+
 // unstarted returns a service without its loop. Its ledger has n grains with one reminder each.
 func unstarted(n int, when wire.Schedule) *Service {
 	l := commit.NewLedger(commit.Config{Lister: commit.Lister{Of: func(commit.StateKey) func([]byte) []commit.Mark { return Marks }}})
 	l.Apply(1, commit.EncodeEntry(commit.Register{}))
 	record := wire.ReminderCodec.Append(nil, wire.Reminders{{Method: 1, ID: 1, Set: time.Now(), Schedule: when}})
 	for i := range n {
-		key := remindersOf(wire.NewID("Till", fmt.Sprint(i)))
-		l.Apply(l.Pos()+1, commit.EncodeEntry(commit.Decision{
-			Attempt: commit.Attempt{ID: commit.ID{Client: 1, Seq: l.Pos()}, N: 1}, Reads: []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key, Value: record}},
-		}))
+		create(l, remindersOf(wire.NewID("Till", fmt.Sprint(i))), record)
 	}
 	kind := wire.NewKind("Till", wire.KindOptions{}, func(*wire.Grain) *till { return &till{} }, &ticking{Number: 1, Name: "Close"})
 	return newService(Config{
 		Ledger: l, Kinds: map[string]wire.Kind{"Till": kind}, Logger: slog.New(slog.DiscardHandler),
-		Holds: func(wire.ID) (view.Grant, bool) { return view.Grant{}, true },
+		Holds: func(wire.ID) (view.Grant, bool) { return view.Grant{Kind: "Till"}, true }, View: func() uint64 { return 1 },
 	})
 }
 
@@ -75,4 +78,30 @@ func TestASlotThatIsSealedWhileItIsReadStaysPartial(t *testing.T) {
 		s.learn()
 		require.Equal(t, read == 1, s.slots[place{}].undelivered(time.Now()).upTo.IsZero())
 	}
+}
+
+// A silo holds a slot a moment before the service is told. News may bring one of its grains meanwhile.
+func TestASlotThatComesUnannouncedIsReadBeforeItIsComplete(t *testing.T) {
+	t.Parallel()
+	s, number := unstarted(2, wire.Schedule{Period: time.Second}), uint64(1)
+	s.View = func() uint64 { return number }
+	s.Holds = func(wire.ID) (view.Grant, bool) { return view.Grant{}, false }
+	s.learn()
+	s.Holds = func(wire.ID) (view.Grant, bool) { number = 2; return view.Grant{}, true }
+	s.note(wire.NewID("Till", "0"))
+	s.learn()
+	require.Zero(t, s.slots[place{}].undelivered(time.Now()).upTo)
+	s.learn()
+	require.Len(t, s.held, 2)
+	require.NotZero(t, s.slots[place{}].undelivered(time.Now()).upTo)
+}
+
+func TestATickBehindAPausedCursorKeepsItsTries(t *testing.T) {
+	t.Parallel()
+	s, at, last := unstarted(mostFetched+pageSize, wire.Schedule{In: time.Second}), place{kind: "Till"}, name{"999", 1, 1}
+	before := progress{after: map[name]time.Time{last: time.Now()}, tries: map[name]tries{last: {count: 3}}}
+	create(s.Ledger, progressKey(at), before.append(nil))
+	s.learn()
+	require.Equal(t, before.tries, s.slots[at].undelivered(time.Now()).tries)
+	require.Equal(t, mostFetched+1, len(s.held))
 }

@@ -30,6 +30,8 @@ type Config struct {
 	Views  *view.Holder
 	// Holds says whether this silo serves a grain, and since when.
 	Holds func(id wire.ID) (view.Grant, bool)
+	// View returns the number of the view by which Holds answers. Views tells of it a moment later.
+	View  func() uint64
 	Kinds map[string]wire.Kind
 	// Caller is what the methods are called by.
 	Caller wire.Caller
@@ -64,6 +66,7 @@ type Service struct {
 	flushing atomic.Bool
 
 	news      news
+	view      uint64 // in which the loop last began to read all lists
 	horizon   horizon
 	warnings  warnings
 	finished  finished
@@ -235,6 +238,9 @@ func (s *Service) run() {
 // learn takes in what has changed. If the ledger cannot be read it has halted, and the silo ends.
 func (s *Service) learn() {
 	news, all, restored := s.news.take()
+	if now := s.View(); now != s.view {
+		s.view, all = now, true
+	}
 	s.horizon.at = max(s.horizon.at, time.Now().Unix()+ahead)
 	if all {
 		s.addStale(news, restored)
@@ -248,6 +254,9 @@ func (s *Service) learn() {
 	}
 	if all || s.untilFetch() <= 0 {
 		s.wakeUp()
+	}
+	for id := range s.triedBefore() {
+		s.refresh(id, nil)
 	}
 	s.complete()
 }
@@ -266,12 +275,28 @@ func (s *Service) addStale(to map[wire.ID]struct{}, all bool) {
 	}
 }
 
+// triedBefore returns the unread grains of new slots whose ticks have failed. They must not wait behind a cursor, because the
+// note of a complete slot has only the tries of its entries.
+func (s *Service) triedBefore() map[wire.ID]struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	unread := map[wire.ID]struct{}{}
+	for _, o := range s.partial {
+		for n := range o.tries {
+			if id := wire.NewID(o.grain.Kind(), n.key); s.held[id] == nil {
+				unread[id] = struct{}{}
+			}
+		}
+	}
+	return unread
+}
+
 // complete notes that the new slots have all their entries, unless they may have come or gone while those were read.
 func (s *Service) complete() {
 	s.news.mu.Lock()
 	moved := s.news.all
 	s.news.mu.Unlock()
-	if moved {
+	if moved || s.View() != s.view {
 		return
 	}
 	s.mu.Lock()
