@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -62,7 +61,7 @@ type Config struct {
 	// Indexes feeds the sources that are states of grains, and Records keeps what invariants have done.
 	Indexes Indexes
 	Records state.Provider
-	// OnDemand says which nodes with pages run only while they are queried. It may be nil.
+	// OnDemand says which nodes with pages run only while they are queried. Its answer may change. It may be nil.
 	OnDemand func(node string) bool
 	// Mailbox makes the mailbox of a station, which lives until ctx ends. Nil: operators work where their changes arrive.
 	Mailbox func(ctx context.Context) (post func(func()))
@@ -123,9 +122,6 @@ func New(c Config) (*Host, error) {
 	h := &Host{config: c, variables: c.Variables, stations: map[string]*station{}, broken: map[string]brokenNode{}}
 	p := &peers{views: c.Views, transport: c.Transport, self: c.Self, serve: h.ServeRequest, local: make(chan []byte, localQueue)}
 	h.Follower = newFollower(p, c.Kinds, graph, c.timing, c.Limit, c.Logger)
-	if c.OnDemand != nil {
-		h.plan.ordered = slices.DeleteFunc(h.plan.ordered, c.OnDemand)
-	}
 	// Runs wait for their writes most of the time: a few for each processor keep it busy.
 	h.scheduler = newScheduler(h, 4*runtime.GOMAXPROCS(0))
 	h.changed = h.scheduler.viewChanged
@@ -208,7 +204,7 @@ func (h *Host) tick() {
 		case <-t.C:
 		}
 		for _, node := range h.plan.ordered {
-			if as := h.placedHere(node); as != 0 {
+			if as := h.placedHere(node); as != 0 && !h.onDemand(node) {
 				_, _ = h.station(node, as) // it notes its error
 			}
 		}

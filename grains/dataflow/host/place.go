@@ -229,6 +229,8 @@ func (h *Host) placedHere(name string) role {
 	return 0
 }
 
+func (h *Host) onDemand(node string) bool { return h.config.OnDemand != nil && h.config.OnDemand(node) }
+
 // findOrdered asks the silos of the nodes with pages whether they have them, until the host stops. Those nodes start without a
 // reader, so nobody else would find out that this silo has to stand in.
 func (h *Host) findOrdered() {
@@ -237,7 +239,7 @@ func (h *Host) findOrdered() {
 		h.config.Views.Lull.Await(h.life.Done())
 		for _, node := range h.plan.ordered {
 			at, err := h.peers.place(h.target(node))
-			if err != nil || at.ID == h.config.Self || found[node] == at.Run {
+			if err != nil || at.ID == h.config.Self || found[node] == at.Run || h.onDemand(node) {
 				continue
 			}
 			ctx, cancel := context.WithTimeout(h.life, h.timing.silence)

@@ -28,7 +28,8 @@ type station struct {
 	failed  chan struct{} // closed when the station is given up; failure says why
 
 	counts  stationCounts
-	standIn atomic.Bool // it was asked for in place of the owner of its slot
+	queries atomic.Int32 // that wait for an answer
+	standIn atomic.Bool  // it was asked for in place of the owner of its slot
 	// busySince is when a tick began to wait for mu; nil if none waits.
 	busySince atomic.Pointer[time.Time]
 	unread    unread
@@ -243,6 +244,10 @@ func (s *station) fail(err error) {
 
 // subscribe answers a subscriber or a query, when there is an output.
 func (s *station) subscribe(ctx context.Context, from subscriber, m *message) *message {
+	if m.Type == askQuery {
+		s.queries.Add(1)
+		defer s.queries.Add(-1)
+	}
 	if why := s.await(ctx); why != nil {
 		return refused(why)
 	}
@@ -342,7 +347,8 @@ func (s *station) ticked(now time.Time) (idle bool) {
 		s.out.cut, s.out.untold = cut, true
 	}
 	s.out.tick(now)
-	if len(s.out.subscribers) > 0 || slices.Contains(s.host.plan.ordered, s.node.Name) && !s.site.local && s.host.placedHere(s.key) != 0 {
+	always := s.node.Op == flow.OpOrderBy && !s.site.local && !s.host.onDemand(s.node.Name)
+	if len(s.out.subscribers) > 0 || s.queries.Load() > 0 || always && s.host.placedHere(s.key) != 0 {
 		s.touched = now
 	}
 	return now.Sub(s.touched) > s.out.timing.expire

@@ -1,8 +1,10 @@
 package host
 
 import (
+	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -115,4 +117,19 @@ func TestMovesAreNoticedAtOnce(t *testing.T) {
 		w.restart(i)
 		m.check(t, client)
 	}
+}
+
+func TestAStationStaysWhileAQueryWaitsForItsFirstOutput(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := twoInputs(t)
+		s.ports = nil
+		ctx, cancel := context.WithCancel(t.Context())
+		go s.subscribe(ctx, subscriber{}, &message{Type: askQuery})
+		time.Sleep(2 * quick.expire)
+		require.False(t, s.tick(time.Now()))
+		cancel()
+		time.Sleep(2 * quick.expire)
+		require.True(t, s.tick(time.Now()))
+	})
 }

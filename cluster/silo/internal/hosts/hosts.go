@@ -136,7 +136,7 @@ func (s *Hosts) openFlows() (err error) {
 	if s.Flows, err = dataflow.New(dataflow.Config{
 		Self: s.Self.ID, Incarnation: s.Self.Incarnation, Views: s.Self.Views, Standing: s.Membership.Standing, Now: s.Membership.Now,
 		Kinds: s.Kinds, Variables: s.Variables, Engine: &s.Engine, Copies: s.Copies, Mailbox: s.Self.Node.Mailbox, Lag: s.Lag,
-		CrossingSuffix: s.Shelf.Eras.CrossingSuffix, OnDemand: func(node string) bool { return s.sagas[node] != nil },
+		CrossingSuffix: s.Shelf.Eras.CrossingSuffix, OnDemand: s.onDemand,
 		Stores: s.Shelf.Ledger.Silos, Indexes: s.Leaders.Indexes(), Records: &blocks.States{Blocks: s.Blocks, Ledger: s.Shelf.Ledger, Applied: s.Shelf.Group.WaitApplied},
 		Transport: link.Transport{Peers: s.Self.Peers.With(link.ServiceSnapshots), Notified: link.ServiceDataflow}, Limit: s.MaxMessage, Logger: s.Self.Log,
 	}); err != nil {

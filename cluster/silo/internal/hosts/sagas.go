@@ -61,3 +61,12 @@ func (s views) Follow(ctx context.Context, node string) (wire.Followed, error) {
 func (s views) hasLists() bool {
 	return s.Shelf.Layout.Count == 0 || max(s.Membership.Format(), s.Self.Store.Form()) >= versions.FormatOfCheckpoints
 }
+
+// onDemand says that a node is the view of a saga, and that no silo is known to query it. Starting its operators reads all runs.
+func (s *Hosts) onDemand(node string) bool {
+	if s.sagas[node] == nil {
+		return false
+	}
+	upgraded, known := s.Membership.Upgraded()
+	return upgraded || !known
+}
