@@ -20,6 +20,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // napSaga sleeps for 80 seconds, and then counts.
@@ -124,5 +125,23 @@ func TestTheIndexOfRunsAgreesAndEndsWhenNobodyAsks(t *testing.T) {
 		}
 		_, err := client.Request(t.Context(), runs[0].self.Addr, link.ServicePropose, (&link.LeaderRequest{Op: link.OpList, Ledger: 1}).Append(nil))
 		require.ErrorContains(t, err, "only silos may ask this")
+	})
+}
+
+func TestALeaderThatIsBehindItsLogAnswersNoList(t *testing.T) {
+	withSilosOf(t, Config{Ledgers: 2}, func(t *testing.T, runs []*run, _ *actor.Node) {
+		time.Sleep(30 * time.Second) // the ledgers get their leaders
+		s := runs[slices.IndexFunc(runs, func(s *run) bool { return s.shelf.Replica(1).Group.IsLeader() })]
+		ask := func(op link.LeaderOp, entry []byte) bool {
+			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+			defer cancel()
+			return s.hosts.Leaders.Lead(ctx, &link.LeaderRequest{Op: op, Ledger: 1, Entry: entry}).Status == link.LeaderOK
+		}
+		gate := &s.shelf.Replica(1).FSM.Gate
+		gate.Hold(1, time.Second)
+		require.False(t, ask(link.OpPropose, commit.EncodeEntry(commit.Logged{Silo: string(s.self.ID)})))
+		require.False(t, ask(link.OpList, nil))
+		gate.Open(1)
+		require.True(t, ask(link.OpList, nil))
 	})
 }

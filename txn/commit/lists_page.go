@@ -61,9 +61,12 @@ func (p *ListPage) Merge(o ListPage, size int) {
 	p.States, p.More = all[:min(size, len(all))], p.More || o.More || len(all) > size
 }
 
-// Fit keeps the first state, and as many more as take room bytes when they are encoded.
+// Fit keeps the first state, and as many more as leave the encoded page within room bytes.
 func (p *ListPage) Fit(room int) {
 	const overhead = 32
+	for _, l := range p.Lengths {
+		room -= len(l.List) + overhead
+	}
 	for i, s := range p.States {
 		if room -= len(s.Key) + len(s.Brief) + overhead; room < 0 && i > 0 {
 			p.States, p.More = p.States[:i], true
@@ -75,11 +78,15 @@ func (p *ListPage) Fit(room int) {
 // List reads a page at this replica. Entries are applied meanwhile. The error is that of the ledger's store.
 func (l *Ledger) List(q ListQuery) (page ListPage, _ error) {
 	family := familyOf(q.Kind, q.State)
+	named := make(map[string]bool, len(q.Lists))
+	for _, list := range q.Lists {
+		named[list] = true
+	}
 	var asked []string
 	l.mu.RLock()
 	for list, length := range l.lists.lengths[family] {
-		if page.Lengths = append(page.Lengths, ListLength{list, int64(length)}); slices.Contains(q.Lists, list) {
-			asked = append(asked, markRow+listKey(family, list))
+		if page.Lengths = append(page.Lengths, ListLength{list, int64(length)}); named[list] {
+			asked = append(asked, list)
 		}
 	}
 	if len(asked) == 0 || q.Size == 0 {
@@ -89,19 +96,27 @@ func (l *Ledger) List(q ListQuery) (page ListPage, _ error) {
 	rows := l.lists.rows.CaptureRows()
 	l.mu.RUnlock()
 	defer rows.Release()
-	for _, prefix := range asked {
+	more := false
+	for _, list := range asked {
+		prefix := markRow + listKey(family, list)
 		var one ListPage
 		err := rows.Scan(prefix, placeKey(q.Order, q.Key), func(key, brief string) bool {
-			if one.More = len(one.States) == q.Size; !one.More {
-				place := key[len(prefix):]
-				one.States = append(one.States, Listed{int64(binary.BigEndian.Uint64([]byte(place[:8])) ^ 1<<63), place[8:], brief})
+			place := key[len(prefix):]
+			next := Listed{int64(binary.BigEndian.Uint64([]byte(place[:8])) ^ 1<<63), place[8:], brief}
+			if len(one.States) == q.Size || len(page.States) == q.Size && next.compare(page.States[q.Size-1]) > 0 {
+				more = true
+				return false
 			}
-			return !one.More
+			one.States = append(one.States, next)
+			return true
 		})
 		if err != nil {
 			return ListPage{}, err
 		}
-		page.Merge(one, q.Size)
+		if len(one.States) > 0 {
+			page.Merge(one, q.Size)
+		}
 	}
+	page.More = page.More || more
 	return page, nil
 }

@@ -33,6 +33,7 @@ type feed struct {
 	id     uint64
 	cancel func()
 	fill   sync.Once
+	asked  time.Time // by a follower, the last time. feeds.mu guards it
 
 	mu      sync.Mutex
 	log     []fed             // by seq; those that are not their key's newest are dropped now and then
@@ -68,6 +69,7 @@ func (fs *feeds) of(ledger *commit.Ledger, of field) *feed {
 		}
 		fs.all[of] = f
 	}
+	f.asked = time.Now()
 	fs.mu.Unlock()
 	f.fill.Do(func() {
 		err := ledger.Scan(commit.OfKind(of.kind), func(w commit.Write) bool {
@@ -77,6 +79,7 @@ func (fs *feeds) of(ledger *commit.Ledger, of field) *feed {
 				if f.newest[w.Key.Grain.Key()] == 0 { // else it was written since
 					f.put(link.Change{Key: w.Key.Grain.Key(), Value: w.Value})
 				}
+				return !f.stale
 			}
 			return true
 		})
@@ -90,11 +93,11 @@ func (fs *feeds) of(ledger *commit.Ledger, of field) *feed {
 	return f
 }
 
-// drop ends the feed of a field, if there is one.
-func (fs *feeds) drop(of field) {
+// dropIdle ends the feed of a field, if nobody follows it any more.
+func (fs *feeds) dropIdle(of field) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	if f := fs.all[of]; f != nil {
+	if f := fs.all[of]; f != nil && time.Since(f.asked) >= idleFeed {
 		f.cancel()
 		f.written(nil, nil)
 		delete(fs.all, of)
@@ -204,6 +207,8 @@ const (
 	followWait = time.Second
 	// deletionLife is how long a feed keeps a deletion at least.
 	deletionLife = time.Minute
+	// idleFeed is after how long without a request a feed has no follower.
+	idleFeed = time.Minute
 )
 
 // follow answers link.OpFollow on the leader.

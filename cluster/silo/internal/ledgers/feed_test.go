@@ -139,3 +139,16 @@ func TestAnIndexDropsWhatWasDeleted(t *testing.T) {
 		require.Equal(t, map[string][]byte{"c": nil}, follow(), "a new leader has never had it")
 	})
 }
+
+func TestAListEndsOnlyAFeedThatNobodyFollows(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, r := &Leaders{LeadersConfig: LeadersConfig{MaxMessage: 1000}}, &Replica{Ledger: commit.NewLedger(commit.Config{})}
+		for _, pause := range []time.Duration{idleFeed - 1, idleFeed - 1, idleFeed} {
+			f := r.feeds.of(r.Ledger, field{"k", 1})
+			time.Sleep(pause)
+			require.Equal(t, link.LeaderOK, s.list(r, (&commit.ListQuery{Kind: "k", State: 1}).Append(nil)).Status)
+			require.Equal(t, pause == idleFeed, f.isStale())
+		}
+	})
+}

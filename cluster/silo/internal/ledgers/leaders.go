@@ -131,8 +131,15 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		}
 		return s.follow(ctx, one, r)
 	case link.OpList:
-		if one == nil || !group.IsLeader() {
+		if one == nil {
 			return elsewhere()
+		}
+		err := group.Barrier(ctx) // a new leader may still apply its log
+		if errors.Is(err, consensus.ErrNotLeader) || one.FSM.stopped.Load() || ledger.Halted() != nil {
+			return elsewhere()
+		}
+		if err != nil {
+			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 		}
 		return s.list(one, r.Entry)
 	}

@@ -2,7 +2,7 @@ package ledgers
 
 import (
 	"context"
-	"slices"
+	"fmt"
 	"strings"
 
 	"golang.org/x/sync/errgroup"
@@ -63,15 +63,16 @@ func (s *Leaders) List(ctx context.Context, q commit.ListQuery, wanted func(list
 
 // listWanted asks a ledger until the question has named all wanted lists that the answer tells of.
 func (s *Leaders) listWanted(ctx context.Context, ledger int, q commit.ListQuery, wanted func(string) bool) (commit.ListPage, error) {
+	named := map[string]bool{}
 	for q.Lists = nil; ; {
 		page, err := s.listAt(ctx, ledger, q)
-		named := len(q.Lists)
+		before := len(q.Lists)
 		for _, l := range page.Lengths {
-			if wanted(l.List) && !slices.Contains(q.Lists, l.List) {
-				q.Lists = append(q.Lists, l.List)
+			if !named[l.List] && wanted(l.List) {
+				q.Lists, named[l.List] = append(q.Lists, l.List), true
 			}
 		}
-		if err != nil || len(q.Lists) == named || q.Size == 0 {
+		if err != nil || len(q.Lists) == before || q.Size == 0 {
 			return page, err
 		}
 	}
@@ -94,11 +95,16 @@ func (s *Leaders) list(r *Replica, question []byte) *link.LeaderReply {
 	if err != nil {
 		return &link.LeaderReply{Status: link.LeaderDenied, Detail: err.Error()}
 	}
-	r.feeds.drop(field{q.Kind, q.State}) // an index has followed it until the upgrade was over
+	r.feeds.dropIdle(field{q.Kind, q.State}) // an index has followed it until the upgrade was over
 	page, err := r.Ledger.List(q)
 	if err != nil {
 		return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 	}
 	page.Fit(s.MaxMessage / 2)
-	return &link.LeaderReply{Status: link.LeaderOK, Result: page.Append(nil)}
+	answer := page.Append(nil)
+	if len(answer) > s.MaxMessage {
+		return &link.LeaderReply{Status: link.LeaderTooLarge, Detail: fmt.Sprintf(
+			"a page of the %d lists of %s has %d bytes: raise Config.MaxMessage", len(page.Lengths), q.Kind, len(answer))}
+	}
+	return &link.LeaderReply{Status: link.LeaderOK, Result: answer}
 }
