@@ -45,7 +45,7 @@ const valuesTimeout = 20 * time.Second
 // serveValues answers with the records of a key, or else the keys of a kind, or else the kinds.
 func serveValues(w http.ResponseWriter, r *http.Request, values Values) {
 	if values == nil {
-		http.Error(w, "Keys and values may be personal data. Set Config.Live.Keys to see them here, or use siloctl get.", http.StatusForbidden)
+		http.Error(w, "Keys and values may be personal data. Set Config.Live.Values to see them here, or use siloctl get.", http.StatusForbidden)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), valuesTimeout)

@@ -30,16 +30,18 @@ type Live struct {
 	// Operators opens the page to the owners of the certificates that Config.Operators names. Your HTTPS server must
 	// ask for certificates (tls.RequestClientCert suffices). The silo verifies them against Config.TLS.CA.
 	Operators bool
-	// Keys shows the keys of grains, all stored values, and the causes of troubles. These may be personal data.
+	// Keys shows the keys of hot grains, and the causes of troubles. Both may be personal data.
 	Keys bool
+	// Values shows all stored keys and values to whoever can open the page. No rule applies, and nothing is logged.
+	Values bool
 }
 
 func (c Config) checkLive() error {
 	switch l := c.Live; {
 	case l.Operators && len(c.Operators) == 0:
 		return &ConfigError{"Live", "opens the page to operators, and Config.Operators names none. Name them, or set Live.Loopback instead"}
-	case l.Keys && !l.Loopback && !l.Operators:
-		return &ConfigError{"Live", "has Keys, but opens the page to nobody. Set Live.Loopback or Live.Operators"}
+	case (l.Keys || l.Values) && !l.Loopback && !l.Operators:
+		return &ConfigError{"Live", "has Keys or Values, but opens the page to nobody. Set Live.Loopback or Live.Operators"}
 	}
 	return nil
 }
@@ -75,7 +77,7 @@ func (s *Silo) livePage(m *Monitor) http.Handler {
 		guard.Operator = s.operatorsOnly()
 	}
 	var values live.Values
-	if c.Live.Keys {
+	if c.Live.Values {
 		values = operations.Values(watched{s, m}.admin)
 	}
 	return live.HandlerWith(guard, live.NewWatcher(s.life, watched{s, m}).Look, values)

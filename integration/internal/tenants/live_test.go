@@ -28,7 +28,10 @@ func TestTheLivePageShowsWhatGetShows(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulated(t, func(t *testing.T) {
 				change := layout()
-				r := start(t, 4, func(i int, c *silo.Config) { change(i, c); c.Live = silo.Live{Loopback: true, Keys: i < 2} })
+				r := start(t, 4, func(i int, c *silo.Config) {
+					change(i, c)
+					c.Live = silo.Live{Loopback: true, Keys: i > 0, Values: i < 2}
+				})
 				r.fill()
 				require.NoError(t, GetMember(r, "ada").Visit(r.ctx, "again", 100))
 				must(GetShop(r, "a &\xff").Earn(r.ctx, 7))
@@ -52,7 +55,7 @@ func TestTheLivePageShowsWhatGetShows(t *testing.T) {
 					r.values(0, query, http.StatusBadRequest)
 				}
 				for _, query := range []string{"", "kind=Member", "kind=Member&key=ada"} {
-					require.Contains(t, string(r.values(2, query, http.StatusForbidden)), "Config.Live.Keys")
+					require.Contains(t, string(r.values(2, query, http.StatusForbidden)), "Config.Live.Values")
 				}
 			})
 		})
