@@ -44,6 +44,8 @@ const (
 	retryPause = time.Second
 	// copyPatience is how long an update that has begun waits for silos, before its work is given up.
 	copyPatience = 2 * time.Minute
+	// mostCopies is how often one update may copy a kind. Each copy leaves rows that no vacuum takes before the update ends.
+	mostCopies = 2
 	// Progress is printed so often: within one update, and between updates.
 	tellCopy, tellCurrent = 5 * time.Second, time.Minute
 )
@@ -65,12 +67,19 @@ func (f *feeder) run(ctx context.Context) error {
 	}
 }
 
+// source is a cluster.Feed.
+type source interface {
+	Next(context.Context) (cluster.FeedBatch, error)
+	Kinds() []cluster.StoredKind
+	Elsewhere() []string
+}
+
 // session lasts until the first failure.
 type session struct {
 	*feeder
 	tables   *tables
 	operator *cluster.Operator
-	feed     *cluster.Feed
+	feed     source
 	position string // of feed
 
 	elsewhere []string
@@ -122,10 +131,16 @@ func (s *session) update(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	copies := map[string]int{}
 	for told, patience := time.Now(), time.Duration(0); ; patience = copyPatience {
 		b, err := s.next(ctx, patience)
 		if err != nil {
 			return err
+		}
+		for _, kind := range b.Drop {
+			if copies[kind]++; copies[kind] > mostCopies {
+				return fmt.Errorf("the copy of %s was outdated %d times before it ended: %s. If the feeder is slower than the cluster, give it fewer kinds with --kind", kind, mostCopies, b.Why)
+			}
 		}
 		if len(b.Drop) > 0 {
 			s.log.Info("copying", "kinds", b.Drop, "why", b.Why)

@@ -23,7 +23,9 @@ import (
 
 func TestWithAServer(t *testing.T) {
 	url := startServer(t)
-	for name, test := range map[string]func(*testing.T, reporter){"the command": testCommand, "two feeders": testTwoFeeders, "builds": testBuilds} {
+	for name, test := range map[string]func(*testing.T, reporter){
+		"the command": testCommand, "two feeders": testTwoFeeders, "builds": testBuilds, "a grant": testGrant, "a slow feeder": testSlowFeeder,
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			test(t, connect(t, url))
@@ -186,6 +188,49 @@ func testBuilds(t *testing.T, r reporter) {
 	apply(cluster.FeedBatch{Drop: []string{"a.B"}, Changes: []cluster.Change{{Kind: "saga:ship", Key: "first", Place: 1, Records: runs}}})
 	require.Equal(t, "first|1|running||||{}", r.ask(`TABLE "saga:ship"`))
 	require.Equal(t, "1", r.ask("SELECT count(*) FROM records"))
+}
+
+func textOf(kind, text string) cluster.Change {
+	return cluster.Change{Kind: kind, Key: text, Place: 1, Records: []cluster.Record{{Version: 1, Value: []byte(`"` + text + `"`)}}}
+}
+
+// PostgreSQL tries the cheapest condition first. This one fails for the key of the other kind, and would name it.
+func testGrant(t *testing.T, r reporter) {
+	ctx := t.Context()
+	tables := must(openTables(ctx, r.conn, "granted"))
+	require.NoError(t, tables.apply(ctx, cluster.FeedBatch{Changes: []cluster.Change{textOf("a.Open", "7"), textOf("a.Closed", "secret")}}))
+	require.NoError(t, tables.describe(ctx, []cluster.StoredKind{{Name: "a.Open", States: []cluster.StoredState{{Name: "n", Number: 1}}}}))
+	r.ask(`CREATE ROLE clerk; GRANT USAGE ON SCHEMA granted TO clerk; GRANT SELECT ON granted."a.Open.n" TO clerk;
+		SET ROLE clerk; SET enable_indexscan = off; SET enable_bitmapscan = off;
+		CREATE FUNCTION pg_temp.positive(text) RETURNS bool LANGUAGE plpgsql COST 0.001 AS 'BEGIN RETURN $1::int > 0; END'`)
+	require.Equal(t, "7", r.ask(`SELECT key FROM granted."a.Open.n" WHERE pg_temp.positive(key)`))
+}
+
+// overtaken is a feed that needs so many copies to reach a position.
+type overtaken struct {
+	source
+	copies int
+}
+
+func (o *overtaken) Next(context.Context) (cluster.FeedBatch, error) {
+	if o.copies--; o.copies < 0 {
+		return cluster.FeedBatch{Position: "end"}, nil
+	}
+	return cluster.FeedBatch{Drop: []string{"a.B"}, Changes: []cluster.Change{textOf("a.B", fmt.Sprint(o.copies))}}, nil
+}
+
+func testSlowFeeder(t *testing.T, r reporter) {
+	ctx := t.Context()
+	s := &session{feeder: &feeder{log: slog.New(slog.DiscardHandler)}, tables: must(openTables(ctx, r.conn, "slow"))}
+	update := func(copies int) error {
+		s.feed = &overtaken{copies: copies}
+		return s.tables.transact(ctx, func() error { return s.update(ctx) })
+	}
+	require.NoError(t, update(2))
+	err := update(10)
+	require.ErrorContains(t, err, "fewer kinds")
+	require.False(t, isFinal(err))
+	require.Equal(t, "0", r.ask("SELECT key FROM slow.records"))
 }
 
 func TestTheCommandLine(t *testing.T) {

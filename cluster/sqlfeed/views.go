@@ -121,10 +121,11 @@ func (t *tables) replace(ctx context.Context, name string, v view) error {
 	rows, _ := t.conn.Query(ctx, `SELECT attname::text, typname::text, coalesce(obj_description(attrelid, 'pg_class'), '')
 		FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid WHERE attrelid = to_regclass($1) AND attnum > 0 ORDER BY attnum`, name)
 	_, err := pgx.ForEachRow(rows, []any{&c.name, &c.typ, &comment}, func() error { had = append(had, c); return nil })
-	query := fmt.Sprintf("SELECT %s FROM %s WHERE %s", v.selection(had), t.name("records"), v.where)
+	// Without the barrier, a condition of a report could see the rows of other views.
+	query := fmt.Sprintf("WITH (security_barrier) AS SELECT %s FROM %s WHERE %s", v.selection(had), t.name("records"), v.where)
 	stamp := fmt.Sprintf("kept by sqlfeed (%.8x)", sha256.Sum256([]byte(query)))
 	if err != nil || comment == stamp {
 		return err
 	}
-	return t.exec(ctx, fmt.Sprintf("SET LOCAL lock_timeout = '1s'; CREATE OR REPLACE VIEW %[1]s AS %[2]s; COMMENT ON VIEW %[1]s IS '%[3]s'", name, query, stamp))
+	return t.exec(ctx, fmt.Sprintf("SET LOCAL lock_timeout = '1s'; CREATE OR REPLACE VIEW %[1]s %[2]s; COMMENT ON VIEW %[1]s IS '%[3]s'", name, query, stamp))
 }
