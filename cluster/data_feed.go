@@ -36,6 +36,7 @@ type FeedBatch struct {
 	Drop []string
 	Why  string
 	// Changes of one place are in the order of their commits. Each comes once, except while its kind is being copied.
+	// After [Data.Erase], the earlier changes of an erased key come as deletions.
 	Changes []Change
 	// Position is empty while more must follow. Otherwise the reader's copy now has whole blocks only, each with all that it
 	// depends on. Store it in one transaction with all batches since the last.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -49,6 +50,8 @@ type position struct {
 //
 // It copies a kind in pages of different moments, and passes on the changes in between. A page is never older than a change
 // before it, and the cut after the last page has all that any page has. So the reader then has the states of that cut.
+//
+// A batch has only values that were read during its call of Next, because older ones may have been erased since.
 type Feed struct {
 	Catalog  *Catalog
 	Provided []string
@@ -63,7 +66,7 @@ type Feed struct {
 	why      string    // the reader's rows are of no use; empty once it was told
 	outdated bool      // Catalog may be
 
-	writes  []Stored      // of a cut or a page, not passed on yet
+	writes  []untold      // of a cut or a page, not passed on yet
 	pages   []FeedRequest // the next of each kind and ledger that is being copied
 	copyFor time.Time     // until when pages go before the next cut; zero before the first page after a cut
 	asOf    time.Time     // when the last cut began; zero if a page has followed it
@@ -112,23 +115,27 @@ func (f *Feed) Kinds() []*Kind {
 
 // Next returns the next batch. After an error it may be called again.
 func (f *Feed) Next(ctx context.Context) (b Batch, err error) {
+	fresh := math.MaxInt // how many of the writes this call has read
 	switch {
 	case len(f.writes) > 0:
+		fresh, err = f.readAgain(ctx)
 	case f.why == "" && len(f.pages) > 0 && (f.copyFor.IsZero() || time.Now().Before(f.copyFor)):
 		err = f.copyPage(ctx)
 	default:
-		if err = f.advance(ctx); errors.Is(err, errLost) {
-			f.begun, f.why = false, errLost.Error()
-			err = f.advance(ctx)
+		if err = f.advance(ctx); err == nil {
+			b.Drop, b.Why = f.planCopies()
 		}
-		if err == nil {
+	}
+	if errors.Is(err, errLost) {
+		f.begun, f.why, f.writes = false, errLost.Error(), nil
+		if err = f.advance(ctx); err == nil {
 			b.Drop, b.Why = f.planCopies()
 		}
 	}
 	if err != nil {
 		return Batch{}, err
 	}
-	for room := FeedPage; room > 0 && len(f.writes) > 0; f.writes = f.writes[1:] {
+	for room := FeedPage; room > 0 && len(f.writes) > 0 && len(b.Changes) < fresh; f.writes = f.writes[1:] {
 		w := f.writes[0]
 		c := Change{Kind: w.Kind, Key: string(w.Key), Place: w.Number}
 		if !w.Deleted {
@@ -140,6 +147,32 @@ func (f *Feed) Next(ctx context.Context) (b Batch, err error) {
 		b.Position, b.AsOf = f.position(), f.asOf
 	}
 	return b, nil
+}
+
+// readAgain replaces the first writes by what a trail has of them now, and returns how many.
+func (f *Feed) readAgain(ctx context.Context) (n int, _ error) {
+	first := f.writes[0]
+	q := FeedRequest{Op: FeedRead, Ledger: first.ledger, Kinds: f.selected, After: first.after, Until: first.pos}
+	for q.After.Pos < q.Until {
+		reply, err := f.request(ctx, f.backlogs[q.Ledger].leader, q)
+		if err != nil {
+			return 0, err
+		}
+		for _, e := range reply.Feed.Entries {
+			for ; n < len(f.writes) && f.writes[n].ledger == q.Ledger && f.writes[n].pos == e.Pos; n++ {
+				w := &f.writes[n]
+				if w.step >= len(e.Steps) || w.write >= len(e.Steps[w.step].Writes) {
+					return 0, errLost
+				}
+				w.Stored = e.Steps[w.step].Writes[w.write]
+			}
+		}
+		q.After = reply.Feed.Reached
+	}
+	if n == 0 {
+		return 0, errLost
+	}
+	return n, nil
 }
 
 func (f *Feed) position() string {
@@ -154,6 +187,9 @@ func (f *Feed) position() string {
 // advance takes the next cut.
 func (f *Feed) advance(ctx context.Context) error {
 	began := time.Now()
+	for i, b := range f.backlogs {
+		f.backlogs[i] = backlog{told: b.told, read: b.told, leader: b.leader}
+	}
 	if !f.begun {
 		if err := f.readAll(ctx, FeedRequest{Op: FeedBegin}); err != nil {
 			return err
@@ -181,18 +217,12 @@ func (f *Feed) advance(ctx context.Context) error {
 	return nil
 }
 
-// mostUntold bounds the bytes of a backlog, which grows with each try while another ledger does not answer.
-const mostUntold = 256 << 20
-
 // readAll fills the backlogs.
 func (f *Feed) readAll(ctx context.Context, first FeedRequest) error {
 	reads, ctx := errgroup.WithContext(ctx)
 	for i := range f.backlogs {
 		reads.Go(func() error {
-			b, q, size := &f.backlogs[i], first, 0
-			if q.Op == FeedRead && slices.ContainsFunc(b.entries, func(e Entry) bool { size += e.Size(); return size > mostUntold }) {
-				return errLost
-			}
+			b, q := &f.backlogs[i], first
 			for q.Ledger = i; ; {
 				q.After = b.read
 				reply, err := f.request(ctx, b.leader, q)
@@ -223,7 +253,7 @@ func (f *Feed) planCopies() (drop []string, why string) {
 	maps.Copy(all, f.kinds)
 	isKept := func(kind string) bool { return f.why == "" && now[kind] != "" && now[kind] == f.kinds[kind] }
 	f.pages = slices.DeleteFunc(f.pages, func(q FeedRequest) bool { return !isKept(q.From.Kind) })
-	f.writes = slices.DeleteFunc(f.writes, func(w Stored) bool { return !isKept(w.Kind) }) // pages will have them
+	f.writes = slices.DeleteFunc(f.writes, func(w untold) bool { return !isKept(w.Kind) }) // pages will have them
 	drop = slices.DeleteFunc(slices.Sorted(maps.Keys(all)), isKept)
 	for _, kind := range drop {
 		for ledger := 0; now[kind] != "" && ledger < len(f.backlogs); ledger++ {
@@ -247,7 +277,10 @@ func (f *Feed) copyPage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if f.writes, f.asOf = reply.Feed.States, (time.Time{}); reply.Feed.Next != nil {
+	for _, state := range reply.Feed.States {
+		f.writes = append(f.writes, untold{Stored: state}) // a page fits into one batch
+	}
+	if f.asOf = (time.Time{}); reply.Feed.Next != nil {
 		q.From = *reply.Feed.Next
 	} else {
 		f.pages = f.pages[1:]

@@ -20,17 +20,30 @@ type backlog struct {
 	leader     string
 }
 
+// untold is a write that a feed has yet to pass on. One of a cut says where it can be read again.
+type untold struct {
+	Stored
+	ledger      int
+	after       commit.Point // its entry is the first after this that concerns the reader
+	pos         uint64
+	step, write int
+}
+
 // cut takes whole blocks out of the backlogs, at least up to some marks, and returns their writes. Those of one state are in order.
-func cut(all []backlog, least []commit.Point) (writes []Stored) {
+func cut(all []backlog, least []commit.Point) (writes []untold) {
+	before := slices.Clone(all)
 	taken, decided := closure(all, least)
 	for i := range all {
-		b := &all[i]
+		b, after := &all[i], before[i].told
 		for at, e := range b.entries {
-			for _, step := range e.Steps {
+			for s, step := range e.Steps {
 				if step.Stage == commit.StageAlone && at < taken[i] || decided[string(step.Block)] {
-					writes = append(writes, step.Writes...)
+					for n, w := range step.Writes {
+						writes = append(writes, untold{w, i, after, e.Pos, s, n})
+					}
 				}
 			}
+			after = e.Point
 		}
 		b.entries = slices.Clone(b.entries[taken[i]:])
 	}

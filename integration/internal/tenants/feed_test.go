@@ -210,6 +210,47 @@ func TestACopyInPagesEndsAtOneMoment(t *testing.T) {
 	})
 }
 
+func TestNoFeedGivesOutWhatWasErased(t *testing.T) {
+	t.Parallel()
+	for _, ledgers := range []int{0, 2} {
+		t.Run(fmt.Sprint(ledgers, " ledgers"), func(t *testing.T) {
+			simulated(t, func(t *testing.T) {
+				r := start(t, 3, func(_ int, c *silo.Config) { c.Ledgers = ledgers })
+				member := GetMember(r, "ada")
+				require.NoError(t, member.Set(r.ctx, ada))
+				behind, midway, late := r.follower(), r.follower(), r.follower()
+				for _, f := range []*follower{behind, midway, late} {
+					f.catchUp()
+				}
+				time.Sleep(time.Second) // all silos keep trails
+				for i := range int64(4) {
+					require.NoError(t, member.Set(r.ctx, Profile{Name: strings.Repeat("x", 400<<10), Points: i}))
+				}
+				require.NoError(t, member.Visit(r.ctx, "home", 1))
+				for _, f := range []*follower{midway, late} {
+					require.Empty(t, must(f.feed.Next(r.ctx)).Position, "it has read more than one batch")
+				}
+				require.NoError(t, GetMember(r, "bob").Set(r.ctx, ada))
+
+				must(must(r.operator.Data(r.ctx)).Erase(r.ctx, []cluster.EraseKey{{Kind: "Member", Key: "ada"}}, cluster.EraseOptions{}))
+				for _, f := range []*follower{behind, midway, late} {
+					if f == late { // no trail has the rest of its changes
+						for i := range 3 {
+							require.NoError(t, r.restart(i, func(*silo.Config) {}))
+						}
+					}
+					b := f.catchUp()
+					require.Equal(t, f == late, len(b.Drop) > 0)
+					for _, c := range append(b.Changes, f.catchUp().Changes...) {
+						require.False(t, c.Key == "ada" && len(c.Records) > 0, "place %d", c.Place)
+					}
+					f.isCurrent()
+				}
+			})
+		})
+	}
+}
+
 func TestAFeedWhosePositionIsOfNoUse(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		r := start(t, 1, func(_ int, c *silo.Config) { c.Secret = strings.Repeat("secret", 6) })

@@ -16,6 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
+	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
@@ -173,6 +174,19 @@ func (s *Feeds) keep(number int) (found *ledgers.Replica, its *trail) {
 		}
 	}
 	return found, its
+}
+
+// Erase takes the values of some grains out of the trails, as far as the replicas have applied their deletion.
+func (s *Feeds) Erase(grains []wire.ID) {
+	erased := map[wire.ID]bool{}
+	for _, id := range grains {
+		erased[id] = true
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, t := range s.trails {
+		t.erase(erased)
+	}
 }
 
 // age is called once a minute. It says whether there are still trails.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/internal/builds"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
@@ -15,7 +16,7 @@ import (
 type trail struct {
 	mu      sync.Mutex // after that of the ledger
 	base    commit.Point
-	entries []records.Entry // all after base; their steps never change
+	entries []records.Entry // all after base; replies share their steps
 	size    int
 	limit   int
 	ages    []uint64 // the last position at each call of age
@@ -72,6 +73,29 @@ func (t *trail) age(calls int) {
 	if t.ages = append(t.ages, t.before(len(t.entries)).Pos); len(t.ages) > calls {
 		t.trim(t.ages[0])
 		t.ages = t.ages[1:]
+	}
+}
+
+// erase turns each write of some grains into a deletion, if a deletion of its state follows. All writes keep their places.
+func (t *trail) erase(grains map[wire.ID]bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	deleted := map[commit.StateKey]bool{}
+	for i, e := range slices.Backward(t.entries) {
+		for s, step := range slices.Backward(e.Steps) {
+			for n, w := range slices.Backward(step.Writes) {
+				switch key := w.StateKey(); {
+				case !grains[key.Grain]:
+				case w.Deleted:
+					deleted[key] = true
+				case deleted[key]:
+					steps := slices.Clone(t.entries[i].Steps)
+					steps[s].Writes = slices.Clone(steps[s].Writes)
+					steps[s].Writes[n].Value, steps[s].Writes[n].Deleted = nil, true
+					t.entries[i].Steps, t.size = steps, t.size-len(w.Value)
+				}
+			}
+		}
 	}
 }
 

@@ -56,3 +56,18 @@ func TestATrailIsBoundedAndHasNoGaps(t *testing.T) {
 	write()
 	require.Zero(t, kept.size)
 }
+
+func TestErasingLeavesWhatWasStoredSince(t *testing.T) {
+	kept, key := &trail{limit: 1 << 20}, commit.StateKey{Grain: wire.NewID("shop.Note", "ada"), State: 1}
+	kept.Add(commit.Point{Pos: 1}, []commit.TrailStep{
+		{Writes: []commit.Write{{Key: key, Value: []byte("old")}}},
+		{Writes: []commit.Write{{Key: key, Delete: true}}},
+		{Writes: []commit.Write{{Key: key, Value: []byte("new")}}},
+	})
+	sent := kept.entries[0]
+	kept.erase(map[wire.ID]bool{key.Grain: true})
+	require.Equal(t, sent.Steps[1], kept.entries[0].Steps[0])
+	require.Equal(t, "new", string(kept.entries[0].Steps[2].Writes[0].Value))
+	require.Equal(t, "old", string(sent.Steps[0].Writes[0].Value), "a reply may still read it")
+	require.Equal(t, kept.entries[0].Size(), kept.size)
+}

@@ -69,6 +69,7 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase)
 		err = e.sweep(ctx)
 	case records.StepPurge:
 		err = e.purge(ctx)
+		s.Feeds.Erase(e.grains) // the replicas have caught up
 	default:
 		err = refusal{errors.New("the silo is older than this command: upgrade it")}
 	}
