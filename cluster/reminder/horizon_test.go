@@ -105,3 +105,21 @@ func TestATickBehindAPausedCursorKeepsItsTries(t *testing.T) {
 	require.Equal(t, before.tries, s.slots[at].undelivered(time.Now()).tries)
 	require.Equal(t, mostFetched+1, len(s.held))
 }
+
+func TestANoteDoesNotCoverAReminderThatItsWriterMayNotKnow(t *testing.T) {
+	t.Parallel()
+	successor := func(note progress) (*slot, *entry) {
+		s, at := unstarted(1, wire.Schedule{Period: time.Second}), place{kind: "Till"}
+		create(s.Ledger, progressKey(at), note.append(nil))
+		s.learn()
+		return s.slots[at], s.held[wire.NewID("Till", "0")][0]
+	}
+	synctest.Test(t, func(t *testing.T) {
+		sealed := time.Now().Add(1500 * time.Millisecond)
+		o, e := successor(progress{upTo: sealed})
+		require.Equal(t, time.Second, time.Until(e.due), "the first tick is not lost")
+		e.after, e.due = e.due, e.plan.next(e.due)
+		_, e = successor(o.undelivered(sealed))
+		require.Equal(t, 2*time.Second, time.Until(e.due), "nor is it repeated")
+	})
+}

@@ -365,7 +365,7 @@ func (s *Service) adopt(e *entry) *entry {
 	e.slot.entries[e] = struct{}{}
 	before := e.slot.tries[e.name()]
 	e.after, e.try = e.Set, before.count
-	if e.slot.upTo.After(e.after) {
+	if e.slot.covers(e) {
 		e.after = e.slot.upTo
 	}
 	if after, ok := e.slot.after[e.name()]; ok {

@@ -29,6 +29,12 @@ type slot struct {
 // mostTried bounds for how many durable calls of a slot the ledger has the number of tries. The others count anew after a move.
 const mostTried = 2048
 
+// unheard is how long the holder of a slot may not know of a reminder: its replica lags, or the slot is sealed.
+const unheard = 10 * time.Second
+
+// covers says whether upTo holds for a reminder. It does not for one that was set just before: that is named if it has ticked.
+func (p *progress) covers(e *entry) bool { return p.upTo.Sub(e.Set) > unheard }
+
 // undelivered is what the ledger is to know: that everything was delivered up to now, except what waits or runs. A partial
 // slot cannot know that. It adds what has happened here to the progress that it began with.
 func (o *slot) undelivered(now time.Time) progress {
@@ -46,7 +52,7 @@ func (o *slot) undelivered(now time.Time) progress {
 		if o.partial {
 			differs = e.named || e.after.After(e.Set) && e.after.After(p.upTo)
 		}
-		if e.busy || e.try > 0 || differs {
+		if e.busy || e.try > 0 || differs || !p.covers(e) && e.after.After(e.Set) {
 			delete(p.tries, e.name())
 			p.after[e.name()], e.named = e.after, true
 			t := tries{count: e.try}
@@ -73,7 +79,9 @@ func (o *slot) delivered(e *entry, tick wire.Tick) {
 		return
 	}
 	delete(o.frozen.tries, e.name())
-	if next := e.plan.next(tick.Due); !tick.Due.After(o.frozen.upTo) && (next.IsZero() || next.After(o.frozen.upTo)) {
+	next := e.plan.next(tick.Due)
+	isLast := !tick.Due.After(o.frozen.upTo) && (next.IsZero() || next.After(o.frozen.upTo))
+	if isLast && (next.IsZero() || o.frozen.covers(e)) {
 		delete(o.frozen.after, e.name())
 	} else {
 		o.frozen.after[e.name()] = tick.Due
