@@ -18,7 +18,6 @@ import (
 
 // numbered is a source whose n-th record is in slot n mod view.Slots. It lists the first ones twice.
 type numbered struct {
-	source
 	done        []int // how often, by record
 	errs        map[int]error
 	lists, most int // most records in a list after the first
