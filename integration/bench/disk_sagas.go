@@ -12,7 +12,6 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -21,11 +20,9 @@ var trialPeriod = txn.Saga("trial", txn.Step(endTrial, nil).After(30*24*time.Hou
 
 func endTrial(context.Context, grains.Caller, *string) error { return nil }
 
-func sagaKinds() []grains.Kind { return txn.SagaKinds(trialPeriod, wire.StringCodec[string](), nil) }
-
 // startRuns starts runs until there are so many, and checks that the list has all.
 func (g *grown) startRuns(ctx context.Context, to int) error {
-	client, err := cluster.Connect(ctx, cluster.Config{Silos: strings.Join(g.addrs, ","), Grains: sagaKinds(), Logger: quiet(io.Discard)})
+	client, err := cluster.Connect(ctx, cluster.Config{Silos: strings.Join(g.addrs, ","), Grains: Grains(), Logger: quiet(io.Discard)})
 	if err != nil {
 		return err
 	}

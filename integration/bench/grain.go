@@ -69,7 +69,7 @@ func serveSilo(ctx context.Context, p parent, args []string) error {
 		return errors.New("the role takes Listen, Join, DataDir, the directory of certificates, and perhaps Ledgers and tunings")
 	}
 	s, err := silo.Start(ctx, silo.Config{
-		Grains: append(shop.Grains(), sagaKinds()...), Listen: args[0], Join: args[1], DataDir: args[2], TLS: certificates(args[3]).files(siloCert), Logger: p.log,
+		Grains: append(shop.Grains(), Grains()...), Listen: args[0], Join: args[1], DataDir: args[2], TLS: certificates(args[3]).files(siloCert), Logger: p.log,
 		Ledgers: ledgers,
 	})
 	if err != nil {
