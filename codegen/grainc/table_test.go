@@ -54,7 +54,7 @@ var rows = map[string][]string{
 	"//grain:indexed above":        {"indexed"},
 	"//grain:place with":           {"place", "placement"},
 	"//grain:group with":           {"group", "regroups"},
-	"a version that is no":         {"directivesofmethods"},
+	"a version that is no":         {"directivesofmethods", "expiry"},
 	"//crdt:lattice above":         {"latticemarks"},
 	"a field of a lattice":         {"latticefields", "latticefieldnames", "latticegone", "latticeparts"},
 	"a tag crdt:":                  {"latticetags"},

@@ -29,6 +29,7 @@ var (
 	_ Order    = orderRef{}
 	_ Report   = reportRef{}
 	_ Auditor  = auditorRef{}
+	_ Voucher  = voucherRef{}
 	_ Usher    = usherRef{}
 	_ Worker   = workerRef{}
 	_ Notebook = notebookRef{}
@@ -48,6 +49,7 @@ var (
 	_ Order    = (*order)(nil)
 	_ Report   = (*report)(nil)
 	_ Auditor  = (*auditor)(nil)
+	_ Voucher  = (*voucher)(nil)
 	_ Usher    = (*usher)(nil)
 	_ Worker   = (*worker)(nil)
 	_ Notebook = (*notebook)(nil)
@@ -636,6 +638,59 @@ var methodAuditorRounds = wire.Method[struct{}, []int64]{
 // AuditorMethods is for the generated code of packages that implement Auditor.
 func AuditorMethods() []wire.Handler {
 	return []wire.Handler{&methodAuditorRounds}
+}
+
+// GetVoucher returns the Voucher of that key; it makes no call.
+func GetVoucher(c grains.Caller, key string) Voucher {
+	return voucherRef{wire.NewRef(c, "shop.Voucher", key)}
+}
+
+type voucherRef struct{ wire.Ref }
+
+var interfaceVoucher = wire.Interface{Kind: "shop.Voucher", Fingerprint: 0x4654287b6a50eae5, Lineage: 0x4654287b6a50eae5}
+
+var refVoucher = wire.RefType[Voucher]{
+	Kind: "shop.Voucher",
+	Make: func(r wire.Ref) Voucher { return voucherRef{r} },
+}
+
+// ParseVoucher is the opposite of what a reference prints as: "shop.Voucher/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseVoucher(c grains.Caller, text string) (Voucher, error) { return refVoucher.Parse(c, text) }
+
+// VoucherRefType is for the generated code of packages that pass references to Voucher on.
+func VoucherRefType() *wire.RefType[Voucher] { return &refVoucher }
+
+func (r voucherRef) Issue(ctx context.Context, a1 int64) error {
+	_, err := wire.Call(ctx, r.Ref, &methodVoucherIssue, a1)
+	return err
+}
+
+func (r voucherRef) Rounds(ctx context.Context) ([]int64, error) {
+	return wire.Call(ctx, r.Ref, &methodVoucherRounds, struct{}{})
+}
+
+var methodVoucherIssue = wire.Method[int64, struct{}]{
+	Number: 1, Name: "Issue", Of: &interfaceVoucher,
+	Args: codecInt64, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args int64) (struct{}, error) {
+		return struct{}{}, impl.(Voucher).Issue(ctx, args)
+	},
+}
+
+var methodVoucherRounds = wire.Method[struct{}, []int64]{
+	Number: 2, Name: "Rounds", Of: &interfaceVoucher,
+	Args: wire.EmptyCodec, Result: codecSliceOfInt64,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) ([]int64, error) {
+		return impl.(Voucher).Rounds(ctx)
+	},
+}
+
+// VoucherMethods is for the generated code of packages that implement Voucher.
+func VoucherMethods() []wire.Handler {
+	return []wire.Handler{&methodVoucherIssue, &methodVoucherRounds}
 }
 
 // GetUsher returns the Usher of that key; it makes no call.
@@ -1660,6 +1715,11 @@ func (g *auditor) Key() string {
 }
 
 // Key is the key of the grain.
+func (g *voucher) Key() string {
+	return g.GrainID().Key()
+}
+
+// Key is the key of the grain.
 func (g *usher) Key() string {
 	return g.GrainID().Key()
 }
@@ -1856,6 +1916,16 @@ func Grains() []grains.Kind {
 			wire.Keep(at, 1, "heard", &impl.heard, &impl.heard.Value, codecHeard)
 			return impl
 		}, &methodAuditorRounds),
+		wire.NewKind("shop.Voucher", wire.KindOptions{}, func(at *wire.Grain) *voucher {
+			impl := new(voucher)
+			wire.Bind(at, 1, "lasting", &impl.lasting, codecInt64)
+			wire.ExpireSlot(&impl.lasting, 315360000000000000 /* 87600h0m0s */)
+			wire.Bind(at, 2, "brief", &impl.brief, codecInt64)
+			wire.ExpireSlot(&impl.brief, 1000000000 /* 1s */)
+			wire.Keep(at, 3, "saved", &impl.saved, &impl.saved.Value, codecInt64)
+			wire.ExpireField(&impl.saved, 1000000000 /* 1s */)
+			return impl
+		}, &methodVoucherIssue, &methodVoucherRounds),
 		wire.NewKind("shop.Usher", wire.KindOptions{}, func(at *wire.Grain) *usher {
 			impl := new(usher)
 			return impl
@@ -2040,6 +2110,13 @@ func GrainSchema() *wire.Schema {
 				{Is: "grains.State", Number: 1, Name: "heard", Types: []string{"Heard"}},
 				{Is: "method", Number: 1, Name: "Rounds"},
 			}},
+			{Name: "shop.Voucher", Is: "grain", Key: "string", Parts: []wire.PartSchema{
+				{Is: "txn.State", Number: 1, Name: "lasting", Types: []string{"int64"}},
+				{Is: "txn.State", Number: 2, Name: "brief", Types: []string{"int64"}},
+				{Is: "grains.State", Number: 3, Name: "saved", Types: []string{"int64"}},
+				{Is: "method", Number: 1, Name: "Issue"},
+				{Is: "method", Number: 2, Name: "Rounds"},
+			}},
 			{Name: "shop.Usher", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "method", Number: 1, Name: "Caller"},
 				{Is: "method", Number: 2, Name: "Rounds"},
@@ -2202,6 +2279,10 @@ func GrainSchema() *wire.Schema {
 			{Name: "shop.Order", Is: "grain", Ref: "Order", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Place", Args: []wire.FieldSchema{{Number: 1, Name: "p", Type: "Placed"}}}}},
 			{Name: "shop.Report", Is: "grain", Ref: "Report", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Rounds", Result: "[]int64"}}},
 			{Name: "shop.Auditor", Is: "grain", Ref: "Auditor", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Rounds", Result: "[]int64"}}},
+			{Name: "shop.Voucher", Is: "grain", Ref: "Voucher", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Issue", Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
+				{Number: 2, Name: "Rounds", Result: "[]int64"},
+			}},
 			{Name: "shop.Usher", Is: "grain", Ref: "Usher", Key: "string", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Caller", Result: "string"},
 				{Number: 2, Name: "Rounds", Result: "[]int64"},
