@@ -108,7 +108,7 @@ func TestLimits(t *testing.T) {
 		u, long := w.serve(0, silo.APIConfig{Serve: []string{"*"}, MaxSockets: 1}), strings.Repeat("x", 70<<10)
 		u.does(`GET /views/by-owner?group=` + long[:4<<10] + ` => 413 TooLarge not-run`)
 		u.key("long").does(`POST /grains/web.Room/r/Fail ["` + long + `"] => 422 Failed run
-			POST /grains/web.Room/r/Fail ["` + long + `"] => 409 ReplyLost run`)
+			POST /grains/web.Room/r/Fail ["` + long + `"] => 422 Failed run`)
 		u.key("k").does(`POST /grains/web.Room/r/Count [1, 0] => 400 BadRequest not-run Idempotency-Key`)
 		twoKeys := u.key("a")
 		twoKeys.header.Add("Idempotency-Key", "b")
