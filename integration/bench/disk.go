@@ -46,7 +46,7 @@ const (
 func runDisk(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	command := report.Command{
 		Name: "bench " + diskCommand, Results: "disk.json",
-		About: "Measures three silos with ten million states and a million sleeping sagas. It takes 15 minutes, and 20 GB of disk.",
+		About: "Measures three silos with ten million states and a million sleeping sagas. It takes over 15 minutes, and 20 GB of disk.",
 		Measure: func(ctx context.Context, short bool, results string, stderr io.Writer) *report.Report {
 			b, most := &bench{results: results, stderr: stderr}, diskWallets
 			if short {
