@@ -30,7 +30,7 @@ type TrailStep struct {
 
 // Trail hears what a ledger applies. Its methods must return at once, and not use the ledger.
 type Trail interface {
-	// Begin says that entries follow a mark. It comes first, and again after each restore.
+	// Begin says that entries follow a point. It comes first, and again after each restore.
 	Begin(Point)
 	// Add is called for each entry. It may keep keys and values, but not the steps.
 	Add(Point, []TrailStep)

@@ -62,7 +62,7 @@ type Feed struct {
 	kinds    map[string]string // as in a position
 
 	backlogs []backlog // by ledger
-	begun    bool      // they have marks
+	begun    bool      // they have points
 	why      string    // the reader's rows are of no use; empty once it was told
 	outdated bool      // Catalog may be
 

@@ -29,7 +29,7 @@ type untold struct {
 	step, write int
 }
 
-// cut takes whole blocks out of the backlogs, at least up to some marks, and returns their writes. Those of one state are in order.
+// cut takes whole blocks out of the backlogs, at least up to some points, and returns their writes. Those of one state are in order.
 func cut(all []backlog, least []commit.Point) (writes []untold) {
 	before := slices.Clone(all)
 	taken, decided := closure(all, least)
@@ -50,7 +50,7 @@ func cut(all []backlog, least []commit.Point) (writes []untold) {
 	return writes
 }
 
-// closure moves the marks that are told to the cut. It returns how many entries of each backlog that has, and which decisions.
+// closure moves the points that are told to the cut. It returns how many entries of each backlog that has, and which decisions.
 func closure(all []backlog, least []commit.Point) (taken []int, decided map[string]bool) {
 	type stage struct {
 		block string

@@ -11,9 +11,9 @@ type FeedOp string
 // The operations of a feed.
 const (
 	FeedSchemas FeedOp = "schemas" // the schemas, the number of ledgers, and the kinds of other providers
-	FeedBegin   FeedOp = "begin"   // the mark after which the replica keeps entries from now on
-	FeedRead    FeedOp = "read"    // the entries after a mark
-	FeedCopy    FeedOp = "copy"    // a page of one kind's states, as of a mark or later
+	FeedBegin   FeedOp = "begin"   // the point after which the replica keeps entries from now on
+	FeedRead    FeedOp = "read"    // the entries after a point
+	FeedCopy    FeedOp = "copy"    // a page of one kind's states, as of a point or later
 	FeedKeep    FeedOp = "keep"    // nothing: one silo tells another that somebody reads
 )
 
@@ -34,7 +34,7 @@ type FeedRequest struct {
 type FeedReply struct {
 	Cluster string
 	Leader  string // the address of the replica that hears of entries first
-	// Lost says that the replica lacks the entries after the mark, or has another past.
+	// Lost says that the replica lacks the entries after the point, or has another past.
 	Lost bool
 
 	Provided []string // the kinds whose saved states another provider keeps

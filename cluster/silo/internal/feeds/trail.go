@@ -99,7 +99,7 @@ func (t *trail) erase(grains map[wire.ID]bool) {
 	}
 }
 
-// before returns the mark that an entry follows; mu is held.
+// before returns the point that an entry follows; mu is held.
 func (t *trail) before(entry int) commit.Point {
 	if entry == 0 {
 		return t.base
@@ -113,7 +113,7 @@ func (t *trail) end() commit.Point {
 	return t.before(len(t.entries))
 }
 
-// page returns the first entries after a mark. It returns false if the trail does not pass that mark.
+// page returns the first entries after a point. It returns false if the trail does not pass that point.
 func (t *trail) page(after commit.Point) (_ []records.Entry, reached commit.Point, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
