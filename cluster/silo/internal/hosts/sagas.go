@@ -3,8 +3,8 @@ package hosts
 import (
 	"context"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
 	"github.com/martinelli-go/martinelli/cluster/link"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
@@ -48,7 +48,7 @@ func (s views) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
 	return nil, runs.AnswerRuns(q, s.MaxMessage/2, func(wanted func(string) bool, order int64, id string, each func(id, brief string)) (int, bool, error) {
-		from := commit.ListQuery{Kind: txn.SagaPrefix + runs.SagaName(), State: ledgers.RunState, Order: order, Key: id, Size: q.Size}
+		from := commit.ListQuery{Kind: txn.SagaPrefix + runs.SagaName(), State: records.RunState, Order: order, Key: id, Size: q.Size}
 		page, total, err := s.Leaders.List(ctx, from, wanted)
 		for _, run := range page.States {
 			each(run.Key, run.Brief)

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/reminder"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -20,14 +21,11 @@ var Lister = commit.Lister{Version: "1", Of: func(k commit.StateKey) func([]byte
 	switch {
 	case k.State == wire.ReminderState:
 		return reminder.Marks
-	case k.State == RunState && strings.HasPrefix(k.Grain.Kind(), txn.SagaPrefix):
+	case k.State == records.RunState && strings.HasPrefix(k.Grain.Kind(), txn.SagaPrefix):
 		return marksOfRun
 	}
 	return nil
 }}
-
-// RunState is the number of the state that has the record of a saga's run.
-const RunState = 1
 
 func marksOfRun(record []byte) []commit.Mark {
 	if list, order, brief := txn.ListOfRun(record); list != "" {
