@@ -277,7 +277,7 @@ bench-tunings: ## measure each mechanism that exists for speed, on and off, and 
 
 .PHONY: bench-disk
 bench-disk: ## measure three silos with ten million states and a million sleeping sagas: memory, purchases, a restart, a join, a backup (over 15 minutes, 20 GB of disk)
-	$(GO) run ./integration/bench disk $(ARGS)
+	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench disk $(ARGS)
 
 .PHONY: life
 life: ## take an application with all features through upgrades, restores, moves and sick disks (some ten minutes; ARGS="--only restore": one row)

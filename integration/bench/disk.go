@@ -20,7 +20,6 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
-	"github.com/martinelli-go/martinelli/integration/internal/shop"
 	"github.com/martinelli-go/martinelli/txn"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -32,7 +31,8 @@ import (
 // turn, and the median start counts. Then a backup is taken and exported, and a fourth silo joins and is removed.
 //
 // At the largest size 256 clients buy, in interleaved turns: with 1,000 wallets, with all, and with 1,000 at silos of the last
-// release, which hold no others. A ratio is the median of the rounds' ratios. The system's cache holds the files.
+// release, which hold no others. Then all wallets take turns with as many in PostgreSQL, which gets statements as in txn-peers.
+// A ratio is the median of the rounds' ratios. The system's cache holds the files.
 const (
 	diskCommand    = "disk"
 	diskWallets    = 10_000_000
@@ -92,9 +92,11 @@ func (b *bench) disk(ctx context.Context, r *report.Report, most int) error {
 	var all []chores
 	for _, size := range []int{most / 100, most / 10, most} {
 		for g.wallets < size {
-			if err := g.grow(ctx, min(size, g.wallets+most/10)); err != nil {
+			to := min(size, g.wallets+most/10)
+			if _, err := g.write(ctx, g.wallets, to, nil); err != nil {
 				return fmt.Errorf("storing wallets: %w", err)
 			}
+			g.wallets = to
 			if err := g.startRuns(ctx, g.wallets/10); err != nil {
 				return fmt.Errorf("starting sagas: %w", err)
 			}
@@ -106,12 +108,21 @@ func (b *bench) disk(ctx context.Context, r *report.Report, most int) error {
 		}
 		all = append(all, c)
 		s.Rows = append(s.Rows, report.Row{size, g.runs, report.Number(c.restart), report.Number(c.backup), report.Number(c.export), report.Number(c.join), report.Number(g.peak)})
+		b.progress("restart %.2f s, backup %.1f s, export %.1f s, join %.1f s, most resident %.0f MiB", c.restart, c.backup, c.export, c.join, g.peak)
+		if size == most/10 {
+			if err := g.deletions(ctx, r); err != nil {
+				return fmt.Errorf("deleting wallets: %w", err)
+			}
+		}
 	}
 	r.AtMost("restart: 100 times the states", all[2].restart/all[0].restart, 2)
 	r.AtMost("backup: 10 times the states", all[2].backup/all[1].backup, 13)
 	r.AtMost("export: 10 times the states", all[2].export/all[1].export, 13)
 	r.AtMost("join: 10 times the states", all[2].join/all[1].join, 13)
 	err = b.coldPurchases(ctx, r, g)
+	if err == nil {
+		err = b.besidePostgres(ctx, r, g)
+	}
 	g.notePeak(g.silos...)
 	r.AtMost("most resident memory of a silo ÷ 768 MB", g.peak/diskCap, 1)
 	return err
@@ -124,31 +135,39 @@ func (g *grown) notePeak(silos ...*child.Process) {
 	}
 }
 
-func (g *grown) grow(ctx context.Context, to int) error {
+// write makes wallets, and returns the version that each of its blocks has given them. With those versions it deletes them.
+func (g *grown) write(ctx context.Context, from, to int, deleted []commit.Attempt) ([]commit.Attempt, error) {
 	const inBlock, paddingField = 500, 15
+	versions := make([]commit.Attempt, (to-from+inBlock-1)/inBlock)
 	blocks, ctx := errgroup.WithContext(ctx)
 	blocks.SetLimit(4)
-	for from := g.wallets; from < to; from += inBlock {
+	for i := range versions {
+		first := from + i*inBlock
 		blocks.Go(func() error {
 			var seed [32]byte
-			copy(seed[:], strconv.Itoa(from))
+			copy(seed[:], strconv.Itoa(first))
 			random, r := rand.NewChaCha8(seed), commit.Record{Revision: 1}
-			for n := from; n < min(from+inBlock, to); n++ {
+			for n := first; n < min(first+inBlock, to); n++ {
+				key := commit.StateKey{Grain: wire.NewID("shop.Wallet", strconv.Itoa(n)), State: 1}
+				if deleted != nil {
+					r.Reads, r.Writes = append(r.Reads, commit.Read{Key: key, Version: deleted[i]}), append(r.Writes, commit.Write{Key: key, Delete: true})
+					continue
+				}
 				purse := wire.AppendInt(nil, 1, int64(deposit))
 				padding := make([]byte, diskStateBytes-len(purse)-3) // tag and length
 				_, _ = random.Read(padding)
-				key := commit.StateKey{Grain: wire.NewID("shop.Wallet", strconv.Itoa(n)), State: 1}
 				r.Reads, r.Writes = append(r.Reads, commit.Read{Key: key}), append(r.Writes, commit.Write{Key: key, Value: wire.AppendString(purse, paddingField, string(padding))})
 			}
 			r.Participant = commit.Participant{Node: g.addrs[0], Grain: r.Reads[0].Key.Grain, Activation: 1}
 			return txn.Atomic(ctx, g.client, func(ctx context.Context) error {
-				link.BranchOf(wire.BlockOf(ctx)).Merge(r)
+				branch := link.BranchOf(wire.BlockOf(ctx))
+				branch.Merge(r)
+				versions[i] = branch.Holder.Attempt
 				return nil
 			})
 		})
 	}
-	g.wallets = to
-	return blocks.Wait()
+	return versions, blocks.Wait()
 }
 
 func seconds(f func() error) (float64, error) {
@@ -229,49 +248,4 @@ func (g *grown) join(ctx context.Context, operator *cluster.Operator) (float64, 
 		return 0, err
 	}
 	return took, operator.Remove(ctx, addrs[0], false, nil)
-}
-
-func (b *bench) coldPurchases(ctx context.Context, r *report.Report, g *grown) error {
-	released, err := openStoreOf(ctx, b.results, func(ctx context.Context, args ...string) (*child.Process, error) {
-		return child.SpawnProgram(ctx, b.releaseProgram(), args...)
-	})
-	if err != nil {
-		return err
-	}
-	defer released.discard()
-	sides := []struct {
-		name  string
-		at    *store
-		among int
-		all   trades
-	}{{name: "hot, " + tuningsRelease, at: released, among: wallets}, {name: "hot", at: g.store, among: wallets}, {name: "uniform", at: g.store, among: g.wallets}}
-	for round := range 1 + diskRounds { // the first warms up
-		b.progress("purchases, round %d of %d", round, diskRounds)
-		for i := range sides {
-			side := &sides[(round+i)%len(sides)]
-			t, err := side.at.load(ctx, diskClients, diskTurn, func(ctx context.Context, r *rand.Rand) (int64, error) {
-				wallet := shop.WalletID(rand.IntN(side.among)) // r would pick the same ones in each round
-				return shop.GetWallet(side.at.client, wallet).Buy(ctx, shop.ItemID(r.IntN(items)))
-			})
-			if err != nil {
-				return fmt.Errorf("purchases, %s: %w", side.name, err)
-			}
-			if round > 0 {
-				side.all = append(side.all, t)
-			}
-		}
-	}
-	s := &report.Section{Title: "purchases", Columns: tradeColumns("wallets", "purchases/s")}
-	r.Sections = append(r.Sections, s)
-	for _, side := range sides {
-		s.Rows = append(s.Rows, side.all.row(side.name))
-	}
-	for i, least := range []float64{0.9, 0.4} {
-		var ratios []float64
-		for round := range diskRounds {
-			ratios = append(ratios, sides[i+1].all[round].perSecond()/sides[i].all[round].perSecond())
-		}
-		r.AtLeast(fmt.Sprintf("purchases: %s ÷ %s", sides[i+1].name, sides[i].name), report.Median(ratios), least)
-	}
-	return nil
 }

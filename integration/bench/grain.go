@@ -67,6 +67,8 @@ func serveSilo(ctx context.Context, p parent, args []string) error {
 		}()
 	} else if len(args) != 4 {
 		return errors.New("the role takes Listen, Join, DataDir, the directory of certificates, and perhaps Ledgers and tunings")
+	} else {
+		go tellHeap(ctx, p)
 	}
 	s, err := silo.Start(ctx, silo.Config{
 		Grains: append(shop.Grains(), Grains()...), Listen: args[0], Join: args[1], DataDir: args[2], TLS: certificates(args[3]).files(siloCert), Logger: p.log,

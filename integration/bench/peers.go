@@ -16,28 +16,38 @@ import (
 // peerClients is as many as PostgreSQL has connections.
 const peerClients = 32
 
-// peers lets silos, PostgreSQL and etcd take turns. The other two are run by the program in the directory peers.
-func (b *bench) peers(ctx context.Context, r *report.Report, s *store, p txnPlan) (err error) {
+// startPeer has the program in the directory peers run another system, on the disk of the silos.
+func (b *bench) startPeer(ctx context.Context, name string) (_ *child.Process, stop func() error, _ error) {
 	root, err := report.ModuleRoot()
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
-	b.progress("building the program for PostgreSQL and etcd")
+	b.progress("building the program for %s", name)
 	program := filepath.Join(root, "bin", "peers")
 	if err := child.Build(ctx, filepath.Join(root, "integration", "bench", "peers"), ".", program); err != nil {
-		return err
+		return nil, nil, err
 	}
+	dir, err := os.MkdirTemp(b.results, name+"-")
+	if err != nil {
+		return nil, nil, err
+	}
+	peer, err := child.SpawnProgram(ctx, program, name, dir)
+	if err != nil {
+		return nil, nil, errors.Join(fmt.Errorf("%s: %w", name, err), os.RemoveAll(dir))
+	}
+	return peer, func() error { return errors.Join(peer.Stop(), os.RemoveAll(dir)) }, nil
+}
+
+// peers lets silos, PostgreSQL and etcd take turns.
+func (b *bench) peers(ctx context.Context, r *report.Report, s *store, p txnPlan) (err error) {
 	others := map[string]*child.Process{}
 	for _, name := range []string{"postgres", "etcd"} {
-		dir, failed := os.MkdirTemp(b.results, name+"-") // on the disk of the silos
+		peer, stop, failed := b.startPeer(ctx, name)
 		if failed != nil {
 			return failed
 		}
-		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-		if others[name], err = child.SpawnProgram(ctx, program, name, dir); err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
-		defer func() { err = errors.Join(err, others[name].Stop()) }()
+		defer func() { err = errors.Join(err, stop()) }()
+		others[name] = peer
 	}
 	for _, among := range []int{items, 1} {
 		section := &report.Section{

@@ -32,6 +32,7 @@ type turn struct {
 	Way            string
 	Clients, Items int
 	Time           time.Duration
+	Wallets        int // for PostgreSQL: it first gets that many, and this and all later turns use them
 }
 
 type result struct {
@@ -73,13 +74,20 @@ func run(ctx context.Context, args []string) error {
 	defer s.close()
 	fmt.Println(s.version())
 	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
-	for bought := int64(0); ; {
+	for bought, held := int64(0), wallets; ; {
 		var t turn
 		if err := in.Decode(&t); err == io.EOF {
 			return nil
 		} else if err != nil {
 			return err
 		}
+		if p, ok := s.(*postgres); ok && t.Wallets > held {
+			if err := p.addWallets(ctx, held, t.Wallets); err != nil {
+				return err
+			}
+			held = t.Wallets
+		}
+		t.Wallets = held
 		r, err := t.run(ctx, s)
 		if err != nil {
 			return err
@@ -102,7 +110,7 @@ func (t turn) run(ctx context.Context, s system) (r result, err error) {
 	for range t.Clients {
 		wg.Go(func() {
 			for began := start; began.Sub(start) < t.Time; began = time.Now() {
-				tries, failed := s.buy(ctx, t.Way, rand.IntN(wallets), rand.IntN(t.Items))
+				tries, failed := s.buy(ctx, t.Way, rand.IntN(t.Wallets), rand.IntN(t.Items))
 				mu.Lock()
 				r.Tries, all, err = r.Tries+tries, append(all, time.Since(began)), errors.Join(err, failed)
 				mu.Unlock()

@@ -82,6 +82,20 @@ func startPostgres(ctx context.Context, dir string) (_ system, err error) {
 
 func (p *postgres) version() string { return p.name }
 
+// addWallets adds rows of 200 bytes. The server has no work left of them afterwards.
+func (p *postgres) addWallets(ctx context.Context, from, to int) error {
+	for _, statement := range []string{
+		"alter table wallets add column if not exists padding text",
+		fmt.Sprintf("insert into wallets select i, %d, repeat('x', 192) from generate_series(%d, %d) i", deposit, from, to-1),
+		"vacuum analyze wallets", "checkpoint",
+	} {
+		if _, err := p.pool.Exec(ctx, statement); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // buy knows the ways "function" and "statements".
 func (p *postgres) buy(ctx context.Context, way string, wallet, item int) (int, error) {
 	if way == "function" {
