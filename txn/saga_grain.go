@@ -134,6 +134,9 @@ func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaRe
 		if err := g.store(ctx, r); err != nil {
 			return sagaReply{}, err
 		}
+		if at, ok := r.next(); ok && op == opStart { // a new run has no call to cancel, and nobody waits for it
+			return sagaReply{}, g.remind(ctx, later(at, now))
+		}
 		return sagaReply{}, g.remind(ctx, now)
 	})
 }
