@@ -127,7 +127,7 @@ func (ls *lists) move(k StateKey, from, to []Mark) {
 	}
 	for _, m := range to {
 		if !slices.Contains(from, m) {
-			ls.rows.PutRow(key(m), m.Brief)
+			ls.rows.AddRow(key(m), m.Brief)
 			ls.count(family, m.List, +1)
 		}
 	}

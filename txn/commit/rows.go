@@ -10,6 +10,8 @@ import (
 // Rows is an ordered map, in which a ledger keeps its lists. The ledger never changes it beside another method.
 type Rows interface {
 	PutRow(key, value string)
+	// AddRow is PutRow for a key that is absent.
+	AddRow(key, value string)
 	RemoveRow(key string)
 	// CaptureRows returns all as they are now. Its time does not depend on their number.
 	CaptureRows() CapturedRows
@@ -33,6 +35,7 @@ func newMemoryRows() *memoryRows {
 }
 
 func (m *memoryRows) PutRow(key, value string) { m.tree.ReplaceOrInsert(key, value) }
+func (m *memoryRows) AddRow(key, value string) { m.PutRow(key, value) }
 func (m *memoryRows) RemoveRow(key string)     { m.tree.Delete(key) }
 func (m *memoryRows) Release()                 {}
 

@@ -15,6 +15,7 @@ import (
 type row struct {
 	key, value string
 	absent     bool
+	fresh      bool // it was absent before this generation
 }
 
 type rowTree = btreemap.BTreeMap[string, row]
@@ -27,6 +28,9 @@ func (r row) cost() int64 { return int64(128 + len(r.key) + len(r.value)) }
 // PutRow implements commit.Rows.
 func (s *store) PutRow(key, value string) { s.changeRow(row{key: key, value: value}) }
 
+// AddRow implements commit.Rows. Most ticks leave their list at once, and each later scan would pass their tombstones.
+func (s *store) AddRow(key, value string) { s.changeRow(row{key: key, value: value, fresh: true}) }
+
 // RemoveRow implements commit.Rows.
 func (s *store) RemoveRow(key string) { s.changeRow(row{key: key, absent: true}) }
 
@@ -37,12 +41,14 @@ func (s *store) changeRow(r row) {
 		return
 	}
 	newest := s.cache[0]
-	if _, old, had := newest.rows.ReplaceOrInsert(r.key, r); had {
+	if _, old, had := newest.rows.Get(r.key); had {
 		newest.bytes -= old.cost()
+		r.fresh = old.fresh
 	}
-	if r.absent && !s.HasFiles() { // there is nothing older to hide
+	if r.absent && (r.fresh || !s.HasFiles()) { // there is nothing older to hide
 		newest.rows.Delete(r.key)
 	} else {
+		newest.rows.ReplaceOrInsert(r.key, r)
 		newest.bytes += r.cost()
 	}
 }

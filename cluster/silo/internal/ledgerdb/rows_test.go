@@ -124,3 +124,18 @@ func TestMergedPagesEndWhereOneWasCutOff(t *testing.T) {
 	page.Merge(commit.ListPage{States: []commit.Listed{{Order: 5}}}, 10)
 	require.Equal(t, commit.ListPage{States: []commit.Listed{{Order: 1}, {Order: 2}}, More: true}, page)
 }
+
+func TestOnlyAnOlderRowLeavesATombstone(t *testing.T) {
+	t.Parallel()
+	stores := storesOn(t, vfs.NewMem(), 1<<20)
+	s := stores.add(stores.FS)
+	s.AddRow("old", "")
+	s.writeAll()
+	s.RemoveRow("old")
+	for _, key := range []string{"old", "new"} {
+		s.AddRow(key, "")
+		s.RemoveRow(key)
+	}
+	require.True(t, s.cache[0].rows.Has("old"))
+	require.False(t, s.cache[0].rows.Has("new"))
+}
