@@ -1465,6 +1465,7 @@ func putDeviceRecord(b []byte, v *deviceRecord) []byte {
 		b = append(b, 0x22, 0)
 		b = wire.Sealed(putOpening(b, &v.openings[i]), len(b))
 	}
+	b = wire.AppendBool(b, 21, v.gone)
 	return b
 }
 
@@ -1492,6 +1493,9 @@ func takeDeviceRecord(b []byte, v *deviceRecord) (err error) {
 			var x opening
 			err = takeOpening(raw, &x)
 			v.openings = append(v.openings, x)
+		case 21:
+			raw, _ := f.Raw()
+			v.gone = raw != 0
 		default:
 			err = unknownField(f)
 		}
@@ -2225,6 +2229,8 @@ func putOpening(b []byte, v *opening) []byte {
 	b = wire.AppendUint(b, 2, uint64(v.born))
 	b = wire.AppendUint(b, 3, uint64(v.touched))
 	b = wire.AppendBool(b, 4, v.shared)
+	b = wire.AppendUint(b, 21, uint64(v.bytes))
+	b = wire.AppendUint(b, 22, uint64(v.denied))
 	return b
 }
 
@@ -2249,6 +2255,12 @@ func takeOpening(b []byte, v *opening) (err error) {
 		case 4:
 			raw, _ := f.Raw()
 			v.shared = raw != 0
+		case 21:
+			raw, _ := f.Raw()
+			v.bytes = int64(raw)
+		case 22:
+			raw, _ := f.Raw()
+			v.denied = int64(raw)
 		default:
 			err = unknownField(f)
 		}

@@ -32,12 +32,12 @@ const (
 
 // devices is what the ledger remembers of the changes that were handed in.
 type devices struct {
-	all      *table[deviceKey, device]
-	receipts *table[receiptKey, receipt]
-	times    deviceTimes
-	index    *receiptIndex
-	denied   map[Owner]int // see maxDenied; it follows from the receipts
-	usage    usages        // it follows from the devices and their receipts
+	all    *table[deviceKey, device]
+	gone   goneDevices
+	rows   Rows // have the receipts
+	times  deviceTimes
+	denied map[Owner]int64 // see maxDenied; it follows from the receipts
+	usage  usages          // it follows from the devices and their receipts
 }
 
 // deviceTimes are in nanoseconds since 1970.
@@ -51,8 +51,11 @@ type deviceTimes struct {
 // believed returns a time without the steps that were not believed.
 func (t *deviceTimes) believed(now int64) int64 { return now - t.skipped }
 
-func newDevices() devices {
-	return devices{all: newTable[deviceKey, device](), receipts: newTable[receiptKey, receipt](), denied: map[Owner]int{}}
+func newDevices(rows Rows) devices {
+	if rows == nil {
+		rows = newMemoryRows()
+	}
+	return devices{all: newTable[deviceKey, device](), rows: rows, denied: map[Owner]int64{}}
 }
 
 type deviceKey struct {
@@ -76,7 +79,7 @@ type opening struct {
 	name          crdt.Actor
 	born, touched int64 // touched is without the skipped time
 	shared        bool
-	variables     []wire.ID // that it has receipts for; only appended to
+	bytes, denied int64 // of its receipts: see chargeReceipt
 }
 
 func (d *device) find(name crdt.Actor) int {
@@ -86,12 +89,13 @@ func (d *device) find(name crdt.Actor) int {
 // handing is one hand-in while it is applied.
 type handing struct {
 	HandIn
-	ledger  *Ledger
-	devices map[uint64]*device // copies
-	answers map[Sequence]*answering
-	order   []*answering
-	deltas  map[wire.ID][][]byte
-	changed []wire.ID // in the order of their first deltas
+	ledger   *Ledger
+	devices  map[uint64]*device // copies
+	answers  map[Sequence]*answering
+	order    []*answering
+	observed receiptRecord // the last that became has read
+	deltas   map[wire.ID][][]byte
+	changed  []wire.ID // in the order of their first deltas
 }
 
 type answering struct {
@@ -104,6 +108,7 @@ func (l *Ledger) handIn(c HandIn) Result {
 		return invalid("this ledger takes no changes of devices")
 	}
 	l.sweep(c.Now)
+	l.burySome()
 	h := &handing{HandIn: c, ledger: l, devices: map[uint64]*device{}, answers: map[Sequence]*answering{}, deltas: map[wire.ID][][]byte{}}
 	for unit := range Units(c.Changes) {
 		if unit[0].Grouped() {
@@ -111,7 +116,7 @@ func (l *Ledger) handIn(c HandIn) Result {
 		} else {
 			h.take(&unit[0])
 		}
-		if l.halted != nil {
+		if l.halt() != nil { // a receipt may have been missed
 			return Result{}
 		}
 	}
@@ -119,13 +124,13 @@ func (l *Ledger) handIn(c HandIn) Result {
 	l.emit(effects{deltas: answer.Deltas})
 	for _, a := range h.order {
 		if a.Receipt.Count > a.Before {
-			l.devices.receipts.put(receiptKey{c.Owner, a.Sequence}, keepReceipt(a.Receipt.compact(), a.first.Opening.Device))
+			l.devices.putReceipt(receiptRecord{receiptKey{c.Owner, a.Sequence}, a.first.Opening.Device, a.Receipt.compact()}, a.Before == 0)
 		}
 		a.Receipt = a.Receipt.since(a.first)
 		answer.Sequences = append(answer.Sequences, a.Answered)
 	}
 	for id, d := range h.devices { // in any order: each concerns its own receipts
-		if d.openings = slices.DeleteFunc(d.openings, func(o opening) bool { return len(o.variables) == 0 }); len(d.openings) == 0 {
+		if d.openings = slices.DeleteFunc(d.openings, func(o opening) bool { return o.bytes == 0 }); len(d.openings) == 0 {
 			continue
 		}
 		if id == c.Device {
@@ -142,8 +147,17 @@ func (l *Ledger) handIn(c HandIn) Result {
 func (l *Ledger) Counted(owner Owner, s Sequence) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	_, has := l.devices.receipts.get(receiptKey{owner, s})
-	return has
+	r, has := l.devices.receipt(receiptKey{owner, s})
+	return has && !l.devices.gone.has(r.deviceKey())
+}
+
+// receipt returns what the ledger remembers of a sequence.
+func (h *handing) receipt(s Sequence) (_ receiptRecord, ok bool) {
+	k := receiptKey{h.Owner, s}
+	if r, has := h.ledger.devices.receipt(k); has && !h.ledger.bury(r.deviceKey()) {
+		return r, true
+	}
+	return receiptRecord{receiptKey: k}, false
 }
 
 // take applies one change if it is the next of its sequence.
@@ -163,12 +177,9 @@ func (h *handing) take(c *Change) {
 // count applies the next change of a sequence, or notes its refusal.
 func (h *handing) count(c *Change, a *answering, e effect) {
 	r, cause, reason := &a.Receipt, e.cause, e.reason
-	if cause != 0 && r.Count == 0 {
-		if h.ledger.devices.denied[h.Owner] >= maxDenied {
-			a.Stop, a.Reason = cause, reason
-			return
-		}
-		h.ledger.devices.denied[h.Owner] += deniedSize(c.Variable)
+	if cause != 0 && r.Count == 0 && h.ledger.devices.denied[h.Owner] >= maxDenied {
+		a.Stop, a.Reason = cause, reason
+		return
 	}
 	if cause != 0 {
 		r.refuse(cause, reason)
@@ -177,10 +188,7 @@ func (h *handing) count(c *Change, a *answering, e effect) {
 	}
 	if r.Count == 0 {
 		d := h.device(c.Opening.Device)
-		o := &d.openings[d.find(c.Opening.Name)]
-		o.variables = append(o.variables, c.Variable)
-		h.ledger.devices.index.add(receiptKey{h.Owner, c.Sequence()})
-		h.ledger.devices.usage.add(h.Owner, 0, ReceiptSize(c.Variable))
+		h.ledger.devices.chargeReceipt(h.Owner, &d.openings[d.find(c.Opening.Name)], c.Variable, cause != 0)
 	}
 	r.advance(c)
 }
@@ -197,8 +205,8 @@ func (h *handing) answerOf(c *Change) *answering {
 		}
 		return a
 	}
-	known, has := h.ledger.devices.receipts.get(receiptKey{h.Owner, c.Sequence()})
-	a = &answering{Answered{Sequence: c.Sequence(), Receipt: known.whole(), Before: known.count}, c}
+	known, has := h.receipt(c.Sequence())
+	a = &answering{Answered{Sequence: c.Sequence(), Receipt: known.receipt, Before: known.receipt.Count}, c}
 	h.answers[c.Sequence()], h.order = a, append(h.order, a)
 	d := h.device(c.Opening.Device)
 	at := d.find(c.Opening.Name)
@@ -220,6 +228,7 @@ func (h *handing) answerOf(c *Change) *answering {
 
 func (h *handing) device(id uint64) *device {
 	if h.devices[id] == nil {
+		h.ledger.bury(deviceKey{h.Owner, id})
 		d, known := h.ledger.devices.all.get(deviceKey{h.Owner, id})
 		if d.openings = slices.Clone(d.openings); !known {
 			d.horizon = h.ledger.devices.times.horizon
@@ -280,9 +289,10 @@ func (h *handing) became(variable wire.ID, run crdt.Run, each func(crdt.Run)) er
 	if a := h.answers[s]; a != nil {
 		return a.Receipt.Became(run, Actor, each)
 	}
-	known, _ := h.ledger.devices.receipts.get(receiptKey{h.Owner, s})
-	r := known.whole()
-	return r.Became(run, Actor, each)
+	if h.observed.Sequence != s {
+		h.observed, _ = h.receipt(s)
+	}
+	return h.observed.receipt.Became(run, Actor, each)
 }
 
 // joined returns one delta for each variable.
@@ -305,7 +315,8 @@ func (h *handing) joined() (deltas []Delta) {
 func (h *handing) prune(id uint64, d *device) {
 	for len(d.openings) > 0 && h.prunes(id, d.openings[0], len(d.openings)) {
 		o := d.openings[0]
-		h.ledger.devices.forget(h.Owner, o)
+		h.ledger.devices.charge(h.Owner, -o.bytes, -o.denied)
+		h.ledger.devices.removeReceipts(deviceKey{h.Owner, id}, o)
 		d.horizon, d.openings = max(d.horizon, o.born), d.openings[1:]
 	}
 }
@@ -316,45 +327,31 @@ func (h *handing) prunes(id uint64, o opening, of int) bool {
 	return of > keptOpenings && (!needed || of > maxOpenings)
 }
 
-func (d *devices) forget(owner Owner, o opening) {
-	for _, v := range o.variables {
-		k := receiptKey{owner, Sequence{o.name, v}}
-		if r, _ := d.receipts.get(k); r.beganRefused() {
-			if d.denied[owner] -= deniedSize(v); d.denied[owner] == 0 {
-				delete(d.denied, owner)
-			}
-		}
-		d.receipts.remove(k)
-		d.index.remove(k)
-		d.usage.add(owner, 0, -ReceiptSize(v))
-	}
-}
-
-// sweep forgets the devices that have changed nothing for DeviceTime. It calls bury with each before that.
-func (d *devices) sweep(now int64, bury func(deviceKey, device)) {
+// sweep forgets the devices that have changed nothing for DeviceTime. They remain to be buried.
+func (d *devices) sweep(now int64) {
 	since := now - d.times.swept
 	if d.times.swept = now; max(since, -since) > jumpTime {
 		d.times.skipped += since
 		return
 	}
 	before := now - int64(DeviceTime)
-	var gone []deviceKey
+	var gone goneDevices
 	view[deviceKey, device]{d.all.base, d.all.over}.all(func(k deviceKey, one device) bool {
 		if !slices.ContainsFunc(one.openings, func(o opening) bool { return max(o.touched+d.times.skipped, o.born) > before }) {
-			gone = append(gone, k)
+			gone = append(gone, deviceRecord{k, one, true})
 		}
 		return true
 	})
-	for _, k := range gone {
-		one, _ := d.all.get(k)
-		bury(k, one)
-		for _, o := range one.openings {
-			d.forget(k.owner, o)
+	for _, r := range gone {
+		for _, o := range r.openings {
+			d.charge(r.owner, -o.bytes, -o.denied)
 			d.times.horizon = max(d.times.horizon, o.born)
 		}
-		d.all.remove(k)
-		d.usage.add(k.owner, -1, -DeviceSize)
+		d.all.remove(r.deviceKey)
+		d.usage.add(r.owner, -1, -DeviceSize)
 	}
+	d.gone = append(gone, d.gone...)
+	slices.SortFunc(d.gone, func(a, b deviceRecord) int { return a.compare(b.deviceKey) })
 }
 
 // next returns the greatest timestamp that the next change may have. It grows, so that bounded writes keep their order. It is

@@ -209,7 +209,7 @@ func TestOpeningsAreForgottenButNeverAppliedTwice(t *testing.T) {
 	}
 	require.EqualValues(t, 1, c.hand(changes[0]).Before)
 	c.hand(changes[len(changes)-1])
-	require.Len(t, c.devices.receipts.base, keptOpenings)
+	require.Len(t, c.rowKeys(), 3*keptOpenings)
 	require.Equal(t, CauseForgotten, c.hand(changes[0]).Stop, "from a restored backup")
 	require.Zero(t, c.hand(c.open(1).add("what that makes afterwards")).Stop)
 
@@ -227,7 +227,7 @@ func TestOpeningsAreForgottenButNeverAppliedTwice(t *testing.T) {
 	}
 	c.hand(other.add("a year later"))
 	require.Len(t, c.devices.all.base, 1)
-	require.Len(t, c.devices.receipts.base, 1)
+	require.Len(t, c.rowKeys(), 3)
 	require.Equal(t, CauseForgotten, c.hand(shared).Stop)
 	require.Zero(t, c.hand(c.open(2).add("back")).Stop)
 	require.EqualValues(t, 3*keptOpenings+2*keptOpenings+4, c.state.Context().Max(Actor))

@@ -183,7 +183,7 @@ func (l *Ledger) reset() {
 	l.own, l.kinds = newTable[wire.ID, []byte](), map[string]bool{}
 	l.outbox = newOutbox(l.config.Silos)
 	l.past, l.format, l.halted = past{}, formatV1, nil
-	l.fresh, l.devices = nil, newDevices()
+	l.fresh, l.devices = nil, newDevices(l.store)
 	if l.config.Number > 0 {
 		l.format = formatV5
 	}

@@ -1,9 +1,11 @@
 package commit
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 	"strconv"
+	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
 )
@@ -23,6 +25,11 @@ type Mark struct {
 	List  string
 	Order int64
 	Brief string // what a page shows of the state
+}
+
+// Compare sorts by list, order and brief.
+func (m Mark) Compare(o Mark) int {
+	return cmp.Or(strings.Compare(m.List, o.List), cmp.Compare(m.Order, o.Order), strings.Compare(m.Brief, o.Brief))
 }
 
 // The first byte of a row's key. A family is a kind and a state's number. Kinds and the names of lists begin with their lengths.
@@ -70,7 +77,9 @@ func (l *Ledger) openLists() {
 		return
 	}
 	_ = rows.Scan("", "", func(key, _ string) bool {
-		l.store.RemoveRow(key)
+		if !strings.HasPrefix(key, deviceRows) {
+			l.store.RemoveRow(key)
+		}
 		return true
 	})
 	_ = l.Scan(Range{}, func(w Write) bool {
@@ -119,14 +128,16 @@ func (l *Ledger) relist(k StateKey, value []byte) {
 func (ls *lists) move(k StateKey, from, to []Mark) {
 	family := familyOf(k.Grain.Kind(), k.State)
 	key := func(m Mark) string { return markRow + listKey(family, m.List) + placeKey(m.Order, k.Grain.Key()) }
+	slices.SortFunc(from, Mark.Compare)
+	slices.SortFunc(to, Mark.Compare)
 	for _, m := range from {
-		if !slices.Contains(to, m) {
+		if _, stays := slices.BinarySearchFunc(to, m, Mark.Compare); !stays {
 			ls.rows.RemoveRow(key(m))
 			ls.count(family, m.List, -1)
 		}
 	}
 	for _, m := range to {
-		if !slices.Contains(from, m) {
+		if _, was := slices.BinarySearchFunc(from, m, Mark.Compare); !was {
 			ls.rows.AddRow(key(m), m.Brief)
 			ls.count(family, m.List, +1)
 		}

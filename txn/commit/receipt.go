@@ -71,43 +71,8 @@ type Receipt struct {
 	Refusals []Refusal `pb:"6"` // in order
 }
 
-// receipt is a Receipt in the ledger's table. There is one for each variable that a device has written, so what few of
-// them have is kept apart.
-type receipt struct {
-	device      uint64
-	count, dots uint64
-	newest      Fold
-	sum         uint32
-	past        *receiptPast // nil if it is empty; never changed, because a snapshot may be reading it
-}
-
-type receiptPast struct {
-	folds    []Fold
-	lost     uint64
-	refusals []Refusal
-}
-
-func keepReceipt(r Receipt, device uint64) receipt {
-	kept := receipt{device: device, count: r.Count, dots: r.Dots, newest: r.Newest, sum: r.Sum}
-	if len(r.Folds) > 0 || r.Lost > 0 || len(r.Refusals) > 0 {
-		kept.past = &receiptPast{r.Folds, r.Lost, r.Refusals}
-	}
-	return kept
-}
-
 // beganRefused says whether the first change of its sequence was refused.
-func (r receipt) beganRefused() bool {
-	return r.past != nil && len(r.past.refusals) > 0 && r.past.refusals[0].First == 1
-}
-
-// whole is the inverse of keepReceipt.
-func (r receipt) whole() Receipt {
-	whole := Receipt{Count: r.count, Sum: r.sum, Dots: r.dots, Newest: r.newest}
-	if p := r.past; p != nil {
-		whole.Folds, whole.Lost, whole.Refusals = p.folds, p.lost, p.refusals
-	}
-	return whole
-}
+func (r *Receipt) beganRefused() bool { return len(r.Refusals) > 0 && r.Refusals[0].First == 1 }
 
 const (
 	// maxFolds bounds the folds of a receipt. A new one begins when others have added to the variable in between.

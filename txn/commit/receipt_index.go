@@ -36,37 +36,6 @@ type Owned struct {
 	Shared bool
 }
 
-// receiptIndex finds the receipts of a variable. It is nil until somebody asks, so only clusters with friends pay for it.
-type receiptIndex struct {
-	keys  map[Tag][]receiptKey
-	tagOf func(wire.ID) Tag // TagOf, which pages lack
-}
-
-func (x *receiptIndex) add(k receiptKey) {
-	if x != nil {
-		tag := x.tagOf(k.Variable)
-		x.keys[tag] = append(x.keys[tag], k)
-	}
-}
-
-// remove is cheap for the oldest receipts, which are the ones that the ledger forgets.
-func (x *receiptIndex) remove(k receiptKey) {
-	if x == nil {
-		return
-	}
-	tag := x.tagOf(k.Variable)
-	all := x.keys[tag]
-	for i := range all {
-		if all[i] == k {
-			all[i] = all[0]
-			if x.keys[tag] = all[1:]; len(all) == 1 {
-				delete(x.keys, tag)
-			}
-			return
-		}
-	}
-}
-
 // Tapped is what the ledger has done to some variables up to a position.
 type Tapped struct {
 	Position uint64

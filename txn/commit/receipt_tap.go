@@ -17,29 +17,26 @@ func TagOf(id wire.ID) Tag {
 
 // Receipts returns those of all principals for the variable of a tag, in no order.
 func (l *Ledger) Receipts(tag Tag) []Owned {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.mu.RLock()
+	defer l.mu.RUnlock()
 	return l.receipts(tag)
 }
 
 func (l *Ledger) receipts(tag Tag) (all []Owned) {
 	d := &l.devices
-	if d.index == nil {
-		d.index = &receiptIndex{map[Tag][]receiptKey{}, TagOf}
-		view[receiptKey, receipt]{d.receipts.base, d.receipts.over}.all(func(k receiptKey, _ receipt) bool {
-			d.index.add(k)
-			return true
-		})
-	}
-	for _, k := range d.index.keys[tag] {
-		r, _ := d.receipts.get(k)
-		one := Owned{Owner: k.owner, Sequence: k.Sequence, Receipt: r.whole()}
-		of, _ := d.all.get(deviceKey{k.owner, r.device})
-		if i := of.find(k.Opening); i >= 0 {
+	rows := d.rows.CaptureRows()
+	defer rows.Release()
+	eachReceipt(rows, tag.rows(), func(r receiptRecord) {
+		of, known := d.all.get(r.deviceKey())
+		if !known {
+			return
+		}
+		one := Owned{Owner: r.owner, Sequence: r.Sequence, Receipt: r.receipt}
+		if i := of.find(r.Opening); i >= 0 {
 			one.Shared = of.openings[i].shared && d.times.swept-d.times.skipped-of.openings[i].touched < sharedTime
 		}
 		all = append(all, one)
-	}
+	})
 	return all
 }
 
@@ -71,6 +68,9 @@ func (l *Ledger) Tap(variables []wire.ID, room int) (after uint64, end func() Ta
 		for id, trace := range t.traces {
 			tag := TagOf(id)
 			trace.Receipts, trace.Ties = l.receipts(tag), l.ties(tag)
+		}
+		if l.storeErr() != nil { // receipts may be missing
+			return Tapped{Position: l.pos}
 		}
 		return Tapped{l.pos, t.traces}
 	}

@@ -7,8 +7,10 @@ import (
 	"github.com/RaduBerinde/btreemap"
 )
 
-// Rows is an ordered map, in which a ledger keeps its lists. The ledger never changes it beside another method.
+// Rows is an ordered map, in which a ledger keeps its lists and receipts. The ledger never changes it beside another method.
 type Rows interface {
+	// Row finds nothing after a failure.
+	Row(key string) (value string, ok bool)
 	PutRow(key, value string)
 	// AddRow is PutRow for a key that is absent.
 	AddRow(key, value string)
@@ -32,6 +34,11 @@ type memoryRows struct {
 
 func newMemoryRows() *memoryRows {
 	return &memoryRows{tree: btreemap.New[string, string](16, strings.Compare)}
+}
+
+func (m *memoryRows) Row(key string) (string, bool) {
+	_, value, ok := m.tree.Get(key)
+	return value, ok
 }
 
 func (m *memoryRows) PutRow(key, value string) { m.tree.ReplaceOrInsert(key, value) }

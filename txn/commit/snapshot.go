@@ -48,14 +48,15 @@ func (l *Ledger) Snapshot() *Snapshot {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := l.capture()
+	s.devices.rows = l.devices.rows.CaptureRows()
 	if l.store != nil {
 		s.stored = l.store.Capture(Range{})
 	}
 	return s
 }
 
-// Checkpoint is [Ledger.Snapshot] for a ledger that has a store. The result writes no state of the application, because its files
-// have them. [Ledger.RestoreWith] takes both.
+// Checkpoint is [Ledger.Snapshot] for a ledger that has a store. The result writes no receipt and no state of the application,
+// because its files have them. [Ledger.RestoreWith] takes both.
 func (l *Ledger) Checkpoint() *Snapshot {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -94,6 +95,9 @@ func (s *Snapshot) Release() {
 	if s.stored != nil {
 		s.stored.Release()
 	}
+	if s.devices.rows != nil {
+		s.devices.rows.Release()
+	}
 	if s.files != nil {
 		s.files.Release()
 	}
@@ -105,7 +109,7 @@ func (s *Snapshot) Release() {
 	l.kept.release()
 	l.states.release()
 	l.own.release()
-	l.devices.release()
+	l.devices.all.release()
 }
 
 // A snapshot is its magic, such as "martinelli ledger 6\n", and then records in the order of their numbers. A record is like a field,
@@ -237,7 +241,7 @@ func (s *Snapshot) writeStates(e *recordWriter) {
 		e.record(recState, func(b []byte) []byte { return putStateRecord(b, &stateRecord{k, st}) })
 		return e.err == nil
 	}
-	inMemory := sortedStates(only(s.states, func(k StateKey) bool { return !s.detached || k.State != SlotState }))
+	inMemory := sortedStates(only(s.devices.withTombstones(s.states), func(k StateKey) bool { return !s.detached || k.State != SlotState }))
 	if s.stored == nil {
 		inMemory(write)
 		return

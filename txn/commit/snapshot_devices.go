@@ -1,38 +1,32 @@
 package commit
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"maps"
 	"slices"
-
-	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // capturedDevices is what a snapshot has of devices.
 type capturedDevices struct {
-	all      view[deviceKey, device]
-	receipts view[receiptKey, receipt]
-	times    deviceTimes
+	all   view[deviceKey, device]
+	gone  goneDevices
+	rows  CapturedRows // nil in a checkpoint
+	times deviceTimes
 }
 
 func (d *devices) capture() capturedDevices {
-	return capturedDevices{d.all.capture(), d.receipts.capture(), d.times}
-}
-
-func (d *devices) release() {
-	d.all.release()
-	d.receipts.release()
+	return capturedDevices{all: d.all.capture(), gone: d.gone, times: d.times}
 }
 
 //pb:message Times deviceTimes append=body 1=latest 2=swept 3=horizon 4=skipped
-//pb:message Opening opening 1=name 2=born 3=touched 4=shared
+//pb:message Opening opening 1=name 2=born 3=touched 4=shared 21=bytes 22=denied
 
-//pb:options append=body 1=owner,omitzero,get=decodeOwner 2=id 3=horizon 4=openings
+//pb:options append=body 1=owner,omitzero,get=decodeOwner 2=id 3=horizon 4=openings 21=gone
 type deviceRecord struct {
 	deviceKey
 	device
+	gone bool // Only a checkpoint has it, and the bytes of openings.
 }
 
 //pb:options decode=decodeReceiptRecord 1=Variable.Kind 2=Variable.Key 3=owner,omitzero,get=decodeOwner 4=Opening
@@ -45,23 +39,42 @@ type receiptRecord struct {
 func (d *capturedDevices) write(e *recordWriter) {
 	e.record(recTimes, d.times.body)
 	all := maps.Collect(d.all.all)
-	for _, k := range slices.SortedFunc(maps.Keys(all), func(a, b deviceKey) int {
-		return cmp.Or(cmp.Compare(a.id, b.id), bytes.Compare(a.owner[:], b.owner[:]))
-	}) {
-		e.record(recDevice, deviceRecord{k, all[k]}.body)
+	for _, k := range slices.SortedFunc(maps.Keys(all), deviceKey.compare) {
+		one := all[k]
+		if d.rows != nil { // earlier releases read a stream, and count its receipts
+			one.openings = slices.Clone(one.openings)
+			for i := range one.openings {
+				one.openings[i].bytes, one.openings[i].denied = 0, 0
+			}
+		}
+		e.record(recDevice, deviceRecord{k, one, false}.body)
 	}
-	sorted := sortedByName(d.receipts.all, func(k receiptKey) wire.ID { return k.Variable }, func(a, b receiptKey) int {
-		return cmp.Or(compareID(a.Variable, b.Variable), cmp.Compare(a.Opening, b.Opening), bytes.Compare(a.owner[:], b.owner[:]))
+	if d.rows == nil {
+		for _, r := range d.gone {
+			e.record(recDevice, r.body)
+		}
+		return
+	}
+	err := d.rows.Scan(receiptRow, "", func(_, row string) bool { // it also fails if withTombstones has missed a row
+		if r := receiptOf(row); !d.gone.has(r.deviceKey()) {
+			e.record(recReceipt, func(b []byte) []byte { return append(b, row...) })
+		}
+		return e.err == nil
 	})
-	writeAll(e, recReceipt, sorted, func(b []byte, k receiptKey, r receipt) []byte {
-		return putReceiptRecord(b, &receiptRecord{k, r.device, r.whole()})
-	})
+	e.err = cmp.Or(e.err, err)
 }
 
 func (d *devices) readDevice(b []byte) error {
 	var r deviceRecord
 	err := takeDeviceRecord(b, &r)
+	if r.gone {
+		d.gone = append(d.gone, r)
+		return err
+	}
 	d.put(r.deviceKey, r.device)
+	for _, o := range r.openings {
+		d.charge(r.owner, o.bytes, o.denied)
+	}
 	return err
 }
 
@@ -76,11 +89,7 @@ func (d *devices) readReceipt(b []byte) error {
 	if at < 0 {
 		return fmt.Errorf("%w: a receipt of %v without its opening", errMalformed, k.Variable)
 	}
-	one.openings[at].variables = append(one.openings[at].variables, k.Variable)
-	d.usage.add(k.owner, 0, ReceiptSize(k.Variable))
-	kept := keepReceipt(r.receipt, r.device)
-	if d.receipts.put(k, kept); kept.beganRefused() {
-		d.denied[k.owner] += deniedSize(k.Variable)
-	}
+	d.chargeReceipt(k.owner, &one.openings[at], k.Variable, r.receipt.beganRefused())
+	d.putReceipt(r, true)
 	return nil
 }

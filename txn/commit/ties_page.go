@@ -10,5 +10,8 @@ func (*handing) tie([]Change, []effect) {}
 func (*Ledger) untie([]Owner, int64)    {}
 func (*Ledger) erase(Erase) Result      { return Result{} }
 
+// TagOf is for silos.
+func TagOf(wire.ID) Tag { return Tag{} }
+
 // HiddenPlace is for silos.
 func HiddenPlace(wire.ID) StateKey { return StateKey{} }

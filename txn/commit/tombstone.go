@@ -48,7 +48,8 @@ func (t *Tombstone) Counts() func(Sequence) uint64 {
 	return func(s Sequence) uint64 { return all[s.hash()] }
 }
 
-// Tombstone returns that of a device. The ledger need not have forgotten the device, or have heard of it.
+// Tombstone returns that of a device. The ledger need not have forgotten the device, or have heard of it. The result is
+// of no use if the ledger has halted afterwards.
 func (l *Ledger) Tombstone(owner Owner, id uint64) Tombstone {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -80,11 +81,20 @@ func (l *Ledger) getTombstone(k StateKey) Tombstone {
 
 func (l *Ledger) putTombstone(k StateKey, t Tombstone) { l.states.put(k, state{value: t.Append(nil)}) }
 
-// tombstoneOf adds what the ledger remembers of a device to what is stored. Only prune moves the horizon of such a device, and
-// that keeps no counts.
+// tombstoneOf adds what the ledger has of a device to what is stored.
 func (l *Ledger) tombstoneOf(k deviceKey) Tombstone {
-	t := l.getTombstone(k.stateKey())
-	d, _ := l.devices.all.get(k)
+	t, d := l.getTombstone(k.stateKey()), &l.devices
+	if at, is := d.gone.find(k); is {
+		rows := d.rows.CaptureRows()
+		defer rows.Release()
+		return t.with(d.gone[at].device).counting(d.gone[at], rows)
+	}
+	known, _ := d.all.get(k)
+	return t.with(known)
+}
+
+// with adds the horizon of a device. Only prune moves that while the device is remembered, and it keeps no counts.
+func (t Tombstone) with(d device) Tombstone {
 	if len(d.openings) >= keptOpenings && d.horizon > t.Horizon {
 		t.Unsure = max(t.Unsure, d.horizon)
 	}
@@ -101,21 +111,18 @@ func (l *Ledger) meet(k deviceKey, horizon int64) {
 	}
 }
 
-// bury stores the counts of a device that is about to be forgotten.
-func (l *Ledger) bury(k deviceKey, d device) {
-	t := l.tombstoneOf(k)
+// counting adds the counts of a device that is gone.
+func (t Tombstone) counting(d deviceRecord, rows CapturedRows) Tombstone {
 	t.counts = append([]byte(nil), t.counts...) // a snapshot may be reading them
 	for _, o := range d.openings {
-		for _, v := range slices.SortedFunc(slices.Values(o.variables), compareID) { // a snapshot does not keep their order
-			s := Sequence{o.name, v}
-			r, _ := l.devices.receipts.get(receiptKey{k.owner, s})
-			t.counts = protowire.AppendVarint(binary.LittleEndian.AppendUint64(t.counts, s.hash()), r.count)
-		}
+		eachReceipt(rows, d.rowsOf(o.name), func(r receiptRecord) {
+			t.counts = protowire.AppendVarint(binary.LittleEndian.AppendUint64(t.counts, r.hash()), r.receipt.Count)
+		})
 		if len(t.counts) > maxCounts {
 			t.counts, t.Unsure = nil, max(t.Unsure, o.born)
 		}
 	}
-	l.putTombstone(k.stateKey(), t)
+	return t
 }
 
 // unburied returns up to which birth an earlier release may have forgotten openings, in this replica or in one whose snapshot it
@@ -127,7 +134,7 @@ func (l *Ledger) unburied() int64 {
 	return l.devices.times.horizon
 }
 
-// sweep forgets devices, and leaves their tombstones. It also gives up old ties.
+// sweep forgets devices, and notes that they get tombstones. It also gives up old ties.
 func (l *Ledger) sweep(now int64) {
 	times := &l.devices.times
 	if since := now - times.swept; max(since, -since) < sweepTime {
@@ -135,7 +142,7 @@ func (l *Ledger) sweep(now int64) {
 	}
 	unburied, owners := l.unburied(), slices.Collect(maps.Keys(l.devices.usage.of))
 	defer l.untie(owners, now)
-	if l.devices.sweep(now, l.bury); times.horizon != 0 {
+	if l.devices.sweep(now); times.horizon != 0 {
 		l.putTombstone(sweptKey, Tombstone{Horizon: times.swept, Unsure: unburied})
 	}
 }

@@ -52,7 +52,13 @@ func TestATombstoneHasTheCountsOfAForgottenDevice(t *testing.T) {
 
 func TestALedgerKnowsWhereAnEarlierReleaseHasLeftNoTombstones(t *testing.T) {
 	c := newDepot(t)
-	byEarlierRelease := func() { c.devices.sweep(c.now, func(deviceKey, device) {}) }
+	byEarlierRelease := func() {
+		c.devices.sweep(c.now)
+		for _, r := range c.devices.gone {
+			c.devices.removeReceipts(r.deviceKey, r.openings[0])
+		}
+		c.devices.gone = nil
+	}
 	for device, sweep := range []func(){byEarlierRelease, c.sweepNow, byEarlierRelease, c.sweepNow} {
 		one := c.open(uint64(device + 1)).add("x")
 		c.hand(one)

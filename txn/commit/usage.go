@@ -35,6 +35,24 @@ func (u *usages) add(o Owner, devices, bytes int64) {
 	}
 }
 
+// charge counts bytes of receipts, and those of them that began with a refusal.
+func (d *devices) charge(o Owner, bytes, denied int64) {
+	d.usage.add(o, 0, bytes)
+	if d.denied[o] += denied; d.denied[o] == 0 {
+		delete(d.denied, o)
+	}
+}
+
+// chargeReceipt counts a new receipt of an opening.
+func (d *devices) chargeReceipt(owner Owner, o *opening, v wire.ID, refused bool) {
+	var denied int64
+	if refused {
+		denied = int64(deniedSize(v))
+	}
+	o.bytes, o.denied = o.bytes+ReceiptSize(v), o.denied+denied
+	d.charge(owner, ReceiptSize(v), denied)
+}
+
 // put stores a device.
 func (d *devices) put(k deviceKey, one device) {
 	if _, known := d.all.get(k); !known {
@@ -84,9 +102,7 @@ func (l *Ledger) Frees(in HandIn) (newest Opening, bytes int64) {
 		if named[o.name] || o.born >= oldest || !h.prunes(in.Device, o, count-i) { // the hand-in itself may make one needed
 			break
 		}
-		for _, v := range o.variables {
-			bytes += ReceiptSize(v)
-		}
+		bytes += o.bytes
 	}
 	return newest, bytes
 }

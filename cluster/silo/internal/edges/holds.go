@@ -33,8 +33,10 @@ func (s *Edges) holds(clients *gateway.Clients) *gateway.Holds {
 			return s.Builds.MayChange(kind)
 		},
 		Tombstone: func(ctx context.Context, owner commit.Owner, device, pos uint64) (commit.Tombstone, error) {
-			err := s.Group.WaitApplied(ctx, pos)
-			return s.Ledger.Tombstone(owner, device), err
+			if err := s.Group.WaitApplied(ctx, pos); err != nil {
+				return commit.Tombstone{}, err
+			}
+			return s.Ledger.Tombstone(owner, device), s.Ledger.Halted()
 		},
 		Mark: s.Eras.MarkForDevices, Judge: s.Past.Judge, Friends: s.friends(), Cuts: s.cuts(),
 		Committed: func(variable wire.ID, pos uint64) {

@@ -2,6 +2,7 @@ package ledgerdb
 
 import (
 	"cmp"
+	"errors"
 	"strings"
 
 	"github.com/RaduBerinde/btreemap"
@@ -24,6 +25,34 @@ func newRowTree() *rowTree { return btreemap.New[string, row](16, strings.Compar
 
 // cost is about what a row takes in a tree whose nodes are half full.
 func (r row) cost() int64 { return int64(128 + len(r.key) + len(r.value)) }
+
+// Row implements commit.Rows.
+func (s *store) Row(key string) (value string, ok bool) {
+	if r, known := s.cachedRow(key); known || !s.enter() {
+		return r.value, !r.absent
+	}
+	defer s.leave()
+	b, held, err := s.db.Load().Get(rowKey(key))
+	if err == nil {
+		value = string(b)
+		err = held.Close()
+	}
+	if err != nil && !errors.Is(err, pebble.ErrNotFound) {
+		s.fail(err)
+	}
+	return value, err == nil
+}
+
+func (s *store) cachedRow(key string) (_ row, known bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, g := range s.cache {
+		if _, r, ok := g.rows.Get(key); ok {
+			return r, true
+		}
+	}
+	return row{absent: true}, s.db.Load() == nil
+}
 
 // PutRow implements commit.Rows.
 func (s *store) PutRow(key, value string) { s.changeRow(row{key: key, value: value}) }

@@ -1,0 +1,72 @@
+package commit
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func (c *depot) rowKeys() (keys []string) {
+	require.NoError(c.t, c.devices.rows.CaptureRows().Scan("", "", func(key, _ string) bool {
+		keys = append(keys, key)
+		return true
+	}))
+	return keys
+}
+
+func TestNobodySeesHowManyDevicesAreBuried(t *testing.T) {
+	const n = 2000
+	lazy := newDepot(t)
+	eager := &depot{t: t, Ledger: deviceLedger(), owner: lazy.owner}
+	var all []Change
+	for device := range uint64(n) {
+		all = append(all, lazy.open(device+1).add("x"))
+	}
+	hand := func(changes ...Change) {
+		before, entry := len(lazy.rowKeys()), EncodeEntry(HandIn{Owner: lazy.owner, Now: lazy.now, Changes: changes})
+		require.Equal(t, eager.Apply(eager.Pos()+1, entry), lazy.Apply(lazy.Pos()+1, entry))
+		require.Less(t, before-len(lazy.rowKeys()), 3*300)
+		for len(eager.devices.gone) > 0 {
+			eager.burySome()
+		}
+		require.Equal(t, eager.written(), lazy.written())
+		require.Equal(t, eager.tombstone(n), lazy.tombstone(n))
+		require.Equal(t, eager.Receipts(TagOf(wordsID)), lazy.Receipts(TagOf(wordsID)))
+		require.Equal(t, eager.Counted(lazy.owner, all[n-1].Sequence()), lazy.Counted(lazy.owner, all[n-1].Sequence()))
+	}
+	for hand(all...); len(lazy.devices.gone) == 0; hand() {
+		lazy.now += jumpTime
+	}
+	namesake := lazy.open(n + 1)
+	namesake.last.Opening.Name = all[n-5].Opening.Name
+	hand(all[n-2], lazy.open(n-2).add("back"), lazy.open(n+2).remove(all[n-4]), namesake.add("y"))
+	require.NotEmpty(t, lazy.devices.gone)
+	for len(lazy.devices.gone) > 0 {
+		hand()
+	}
+	require.Len(t, lazy.rowKeys(), 3*3)
+}
+
+// blindStore fails at the first read of a row.
+type blindStore struct {
+	Store
+	err error
+}
+
+func (s *blindStore) Err() error { return s.err }
+
+func (s *blindStore) Row(string) (string, bool) {
+	s.err = errors.New("a bad block")
+	return "", false
+}
+
+func TestAnUnreadReceiptRepeatsNoChange(t *testing.T) {
+	c := newDepot(t)
+	one := c.open(1).add("x")
+	c.hand(one)
+	c.store = &blindStore{}
+	c.devices.rows = c.store
+	require.Nil(t, c.Apply(c.Pos()+1, EncodeEntry(HandIn{Owner: c.owner, Now: c.now, Changes: []Change{one}})))
+	require.Empty(t, c.fresh)
+}

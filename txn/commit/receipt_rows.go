@@ -1,0 +1,81 @@
+package commit
+
+import (
+	"encoding/binary"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/crdt"
+)
+
+// A receipt is three rows, whose keys end with its name. They are no states, so no list, export or feed shows them. A row that
+// cannot be read counts as absent here, and the ledger has halted then.
+const (
+	deviceRows = "R"              // all of them begin with it
+	receiptRow = deviceRows + "r" // its value is the receiptRecord
+	openingRow = deviceRows + "o" // then owner, device and opening
+	tagRow     = deviceRows + "t" // then the tag of the variable
+)
+
+// name sorts by variable, opening and owner, as snapshots do.
+func (k receiptKey) name() string {
+	text := func(s string) string { return strings.ReplaceAll(s, "\x00", "\x00\xff") + "\x00\x01" }
+	return text(k.Variable.Kind()) + text(k.Variable.Key()) + bigEndian(uint64(k.Opening)) + string(k.owner[:])
+}
+
+func bigEndian(n uint64) string { return string(binary.BigEndian.AppendUint64(nil, n)) }
+
+func (k deviceKey) rowsOf(opening crdt.Actor) string {
+	return openingRow + string(k.owner[:]) + bigEndian(k.id) + bigEndian(uint64(opening))
+}
+
+func (t Tag) rows() string { return tagRow + string(t[:]) }
+
+func (r *receiptRecord) deviceKey() deviceKey { return deviceKey{r.owner, r.device} }
+
+// pointers returns the keys of the rows that lead to a receipt.
+func (r *receiptRecord) pointers() [2]string {
+	name := r.name()
+	return [...]string{r.deviceKey().rowsOf(r.Opening) + name, TagOf(r.Variable).rows() + name}
+}
+
+func receiptOf(row string) receiptRecord {
+	r, _ := decodeReceiptRecord([]byte(row)) // only putReceipt writes it
+	return r
+}
+
+// receipt also returns one of a device that is gone.
+func (d *devices) receipt(k receiptKey) (_ receiptRecord, ok bool) {
+	row, ok := d.rows.Row(receiptRow + k.name())
+	return receiptOf(row), ok
+}
+
+func (d *devices) putReceipt(r receiptRecord, isNew bool) {
+	d.rows.PutRow(receiptRow+r.name(), string(putReceiptRecord(nil, &r)))
+	if isNew {
+		for _, key := range r.pointers() {
+			d.rows.PutRow(key, "")
+		}
+	}
+}
+
+// removeReceipts removes those of an opening.
+func (d *devices) removeReceipts(k deviceKey, o opening) {
+	rows := d.rows.CaptureRows()
+	defer rows.Release()
+	eachReceipt(rows, k.rowsOf(o.name), func(r receiptRecord) {
+		d.rows.RemoveRow(receiptRow + r.name())
+		for _, key := range r.pointers() {
+			d.rows.RemoveRow(key)
+		}
+	})
+}
+
+// eachReceipt follows the rows of an opening or a tag, in the order of the names.
+func eachReceipt(rows CapturedRows, prefix string, each func(receiptRecord)) {
+	_ = rows.Scan(prefix, "", func(key, _ string) bool {
+		return rows.Scan(receiptRow+key[len(prefix):], "", func(_, row string) bool {
+			each(receiptOf(row))
+			return false
+		}) == nil
+	})
+}
