@@ -2,7 +2,7 @@ package reminder
 
 import "time"
 
-// Backlog is what one silo has to deliver, without the ticks that sleep.
+// Backlog is what one silo has to deliver, without what sleeps in the ledger.
 type Backlog struct {
 	Reminders, Calls int           // calls of durable methods
 	Overdue          time.Duration // of the oldest tick or call that has not succeeded

@@ -284,11 +284,13 @@ func (s *Service) settle(e *entry, tick wire.Tick, v verdict, err error) {
 		}
 		s.plan(e, now.Add(backoff.Doubled(soonest, e.failed, longest)))
 		e.failed++
+		e.stick()
 		return
 	case again:
 		e.fails(methodFails, err)
 		e.due, e.missed, e.try, e.failed, e.unactivated = tick.Due, tick.Missed, tick.Try+1, 0, 0
 		s.plan(e, now.Add(e.pause(tick.Try)))
+		e.stick()
 		return
 	case skipped:
 		e.fails(ticksSkipped, err)
@@ -304,6 +306,7 @@ func (s *Service) settle(e *entry, tick wire.Tick, v verdict, err error) {
 	}
 	e.after, e.due = tick.Due, e.plan.next(tick.Due)
 	s.plan(e, e.due)
+	s.rest(e)
 }
 
 // pause is how long to wait after that many tries have failed, and one more. Only a schedule with a limit of its own has

@@ -3,6 +3,7 @@ package reminder
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -44,13 +45,19 @@ func without(record commit.Write, grains []wire.ID) (value []byte, named bool) {
 		return record.Value, false
 	}
 	p, err := decodeProgress(record.Value)
-	before := len(p.after)
+	isErased := func(key string) bool { return slices.Contains(grains, wire.NewID(record.Key.Grain.Kind(), key)) }
 	for n := range p.after {
-		if slices.Contains(grains, wire.NewID(record.Key.Grain.Kind(), n.key)) {
+		if isErased(n.key) {
 			delete(p.after, n)
+			named = true
 		}
 	}
-	if err != nil || len(p.after) == before {
+	for i, c := range p.claims {
+		if key, ok := strings.CutSuffix(c.key, "\x00"); ok && isErased(key) { // see commit.ListQuery.After
+			p.claims[i].key, named = "", true
+		}
+	}
+	if err != nil || !named {
 		return record.Value, false
 	}
 	return p.append(nil), true

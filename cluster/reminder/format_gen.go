@@ -7,11 +7,68 @@ import (
 	"time"
 )
 
+func putClaim(b []byte, v *claim) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.method))
+	b = wire.AppendInt(b, 2, int64(v.order))
+	b = wire.AppendString(b, 3, string(v.key))
+	b = wire.AppendTime(b, 4, v.upTo)
+	b = wire.AppendTime(b, 5, v.heard)
+	return b
+}
+
+func takeClaim(b []byte, v *claim) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.method = uint32(raw)
+		case 2:
+			raw, bad := f.Int()
+			if bad != nil {
+				return bad
+			}
+			v.order = int64(raw)
+		case 3:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.key = string(raw)
+		case 4:
+			raw, bad := f.Time()
+			if bad != nil {
+				return bad
+			}
+			v.upTo = time.Time(raw)
+		case 5:
+			raw, bad := f.Time()
+			if bad != nil {
+				return bad
+			}
+			v.heard = time.Time(raw)
+		}
+	}
+	return err
+}
+
 func putProgressRecord(b []byte, v *progressRecord) []byte {
 	b = wire.AppendTime(b, 1, v.upTo)
 	for i := range v.exceptions {
 		b = append(b, 0x12, 0)
 		b = wire.Sealed(putException(b, &v.exceptions[i]), len(b))
+	}
+	b = wire.AppendTime(b, 3, v.heard)
+	for i := range v.claims {
+		b = append(b, 0x22, 0)
+		b = wire.Sealed(putClaim(b, &v.claims[i]), len(b))
 	}
 	return b
 }
@@ -38,6 +95,20 @@ func takeProgressRecord(b []byte, v *progressRecord) (err error) {
 			var x exception
 			err = takeException(raw, &x)
 			v.exceptions = append(v.exceptions, x)
+		case 3:
+			raw, bad := f.Time()
+			if bad != nil {
+				return bad
+			}
+			v.heard = time.Time(raw)
+		case 4:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x claim
+			err = takeClaim(raw, &x)
+			v.claims = append(v.claims, x)
 		}
 	}
 	return err

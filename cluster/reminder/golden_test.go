@@ -10,6 +10,9 @@ import (
 func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
 	decodetest.Golden(t, "ProgressRecord", func(upTo, after time.Time, n name, failed tries) []byte {
-		return progress{upTo, map[name]time.Time{n: after}, map[name]tries{n: failed}}.append(nil)
+		return progress{upTo: upTo, after: map[name]time.Time{n: after}, tries: map[name]tries{n: failed}}.append(nil)
+	}, decodeProgress)
+	decodetest.Golden(t, "ProgressRecord/claims", func(heard time.Time, c claim) []byte {
+		return progress{heard: heard, claims: []claim{c}}.append(nil)
 	}, decodeProgress)
 }

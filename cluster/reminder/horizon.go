@@ -1,8 +1,10 @@
 package reminder
 
 import (
+	"maps"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -11,65 +13,132 @@ import (
 
 // A single tick sleeps in the ledger until it is nearly due. A cursor follows each list up to the horizon. What is written behind
 // a cursor is within the horizon, and comes as news. The progress of a slot says nothing about a single tick, so none counts as
-// delivered while it sleeps.
+// delivered while it sleeps. A durable call is like one that is due: it sleeps while its list has no room in memory.
 const (
 	// ahead is how many seconds the horizon is from now. A tick is fetched at least half of that before it is due.
-	ahead = 60
-	// mostFetched is about how many ticks of a list wait in memory for their first call. So a million may be due at once.
-	mostFetched = 2 * atOnce
-	pageSize    = 256
+	ahead    = 60
+	pageSize = 256
 )
+
+// mostFetched is about how many ticks or calls of a list wait in memory for their first try. So a million may be due at once.
+// Tests lower it.
+var mostFetched = 2 * atOnce
 
 // horizon is used by the service's loop alone. Its times are seconds of Unix.
 type horizon struct {
-	at      int64 // never goes back, even if the clock does
-	first   int64 // no tick sleeps that is due sooner, except behind a cursor that has paused
-	cursors map[[2]string]*cursor
+	at       int64 // never goes back, even if the clock does
+	first    int64 // no tick sleeps that is due sooner, except behind a cursor that has paused
+	cursors  map[[2]string]*cursor
+	heard    time.Time // the news of all commits before it were taken in
+	advanced bool      // heard or a round has, and the slots do not know yet
 }
 
 // cursor is how far a list was read since the membership has changed.
 type cursor struct {
 	commit.ListQuery
-	paused  bool
-	waiting int // entries that it has fetched, and that have had no call. Service.mu guards it
+	paused bool
+	round  *round // of a list of reminders that recur, if they may sleep
+
+	// Service.mu guards these. Loads are sums of weights.
+	waiting   int // the load of the entries that it has fetched, and that have had no call
+	stuck     map[*entry]struct{}
+	stuckLoad int
 }
 
-// sleeps says whether a reminder is left in the ledger, and sees to it that it is fetched in time.
+// cursorOf returns that of a list. One that rewind has not seen has nothing but what news bring.
+func (s *Service) cursorOf(kind, list string) *cursor {
+	name := [2]string{kind, list}
+	c := s.horizon.cursors[name]
+	if c == nil {
+		c = &cursor{stuck: map[*entry]struct{}{}}
+		c.ListQuery = commit.ListQuery{Kind: kind, State: wire.ReminderState, Lists: []string{list}, Order: math.MinInt64, Size: pageSize}
+		if strings.HasPrefix(list, roundList) && s.maySleep(kind, list) {
+			c.round, s.horizon.advanced = &round{method: sampleOf(kind, list).Method, done: time.Now().Unix()}, true
+		}
+		s.horizon.cursors[name] = c
+	}
+	return c
+}
+
+// limit returns the last second that is fetched of a list. Calls are not fetched ahead, or they could not be postponed for less.
+func (h *horizon) limit(list string) int64 {
+	if strings.HasPrefix(list, callList) {
+		return h.at - ahead
+	}
+	return h.at
+}
+
+// beyond says whether a mark is after the limit, and sees to it that it is fetched in time.
+func (h *horizon) beyond(list string, order int64) bool {
+	limit := h.limit(list)
+	if order > limit {
+		h.first = min(h.first, order+(h.at-limit)/2)
+	}
+	return order > limit
+}
+
+// sleeps says whether a single tick or a postponed call is left in the ledger.
 func (s *Service) sleeps(grain wire.ID, r wire.Reminder) bool {
-	m := markOf(r)
-	if m.Order <= s.horizon.at || !s.maySleep(grain.Kind(), m.List) {
+	if r.Schedule.At.IsZero() && r.Schedule.In == 0 {
 		return false
 	}
-	s.horizon.first = min(s.horizon.first, m.Order)
-	return true
+	m := markOf(r)
+	return !strings.HasPrefix(m.List, roundList) && s.maySleep(grain.Kind(), m.List) && s.horizon.beyond(m.List, m.Order)
 }
 
-// count takes room for a new entry, if that is of the cursor's list. c may be nil. s.mu is held.
-func (c *cursor) count(e *entry) {
-	if c != nil && e.place >= 0 && markOf(e.Reminder).List == c.Lists[0] {
-		e.fetched = c
-		c.waiting++
+// admits says whether a new entry comes into memory now. A call does not pass those that wait for room: its cursor brings it
+// later. by is the cursor that asks, or nil. s.mu is held.
+func (s *Service) admits(e *entry, by *cursor) bool {
+	c := e.list
+	if _, tried := e.slot.tries[e.name()]; tried || !e.Post || c == nil || c == by || !c.paused && c.load() < mostFetched {
+		return true
+	}
+	if c.paused = true; e.mark.Order < c.Order || e.mark.Order == c.Order && e.grain.Key() < c.Key {
+		c.Order, c.Key = e.mark.Order, e.grain.Key()
+	}
+	return false
+}
+
+// weight is for how many an entry counts.
+func (e *entry) weight() int { return 1 + len(e.Args)>>12 }
+
+// count takes room for a new entry, if it is a call or its own cursor has fetched it. s.mu is held.
+func (e *entry) count(by *cursor) {
+	if e.fetched = e.list != nil && e.place >= 0 && (e.Post || e.list == by); e.fetched {
+		e.list.waiting += e.weight()
 	}
 }
 
 // unfetch gives back the room of an entry. s.mu is held.
 func (e *entry) unfetch() {
-	if e.fetched != nil {
-		e.fetched.waiting--
-		e.fetched = nil
+	c := e.list
+	if c == nil {
+		return
+	}
+	if e.fetched {
+		c.waiting, e.fetched = c.waiting-e.weight(), false
+	}
+	if _, stuck := c.stuck[e]; stuck {
+		delete(c.stuck, e)
+		c.stuckLoad -= e.weight()
 	}
 }
 
-func (s *Service) waitingAt(c *cursor) int {
+// load includes the calls that are about to be postponed. s.mu is held.
+func (c *cursor) load() int { return c.waiting + max(0, c.stuckLoad-mostFetched) }
+
+func (s *Service) loadOf(c *cursor) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return c.waiting
+	return c.load()
 }
+
+func (s *Service) mayResume(c *cursor) bool { return s.loadOf(c) <= mostFetched/2 }
 
 // untilFetch returns for how long fetch has nothing to do, unless there is news.
 func (s *Service) untilFetch() time.Duration {
 	for _, c := range s.horizon.cursors {
-		if c.paused && s.waitingAt(c) <= mostFetched/2 {
+		if c.round == nil && c.paused && s.mayResume(c) {
 			return 0
 		}
 	}
@@ -80,15 +149,29 @@ func (s *Service) untilFetch() time.Duration {
 // rewind has all lists read again, because this silo may serve other grains now. Their ticks may be overdue, and must not wait
 // for room behind those that are not due yet. So these stop counting.
 func (s *Service) rewind() {
-	for _, c := range s.horizon.cursors {
-		c.Order, c.Key = math.MinInt64, ""
-	}
 	now := time.Now()
+	for kind := range s.Kinds {
+		for _, l := range s.listsOf(kind) {
+			s.cursorOf(kind, l.List)
+		}
+	}
+	for _, c := range s.horizon.cursors {
+		if c.Order, c.Key = math.MinInt64, ""; c.round != nil {
+			c.paused, *c.round = false, round{method: c.round.method, until: now.Unix() + 1}
+		}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	for _, o := range s.slots {
+		if !o.partial {
+			o.progress = o.claimed(now)
+			o.partial, o.reach = true, nil
+		}
+	}
+	s.partial = slices.Collect(maps.Values(s.slots))
 	for _, q := range s.queues {
 		for _, e := range q.entries {
-			if e.next.After(now) {
+			if !e.Post && e.next.After(now) {
 				e.unfetch()
 			}
 		}
@@ -99,16 +182,9 @@ func (s *Service) rewind() {
 func (s *Service) fetch(sleeping bool) {
 	for kind := range s.Kinds {
 		for _, l := range s.listsOf(kind) {
-			if s.maySleep(kind, l.List) != sleeping {
-				continue
+			if c := s.cursorOf(kind, l.List); c.round == nil && s.maySleep(kind, l.List) == sleeping {
+				s.advance(c, sleeping)
 			}
-			name := [2]string{kind, l.List}
-			c := s.horizon.cursors[name]
-			if c == nil {
-				c = &cursor{ListQuery: commit.ListQuery{Kind: kind, State: wire.ReminderState, Lists: []string{l.List}, Order: math.MinInt64, Size: pageSize}}
-				s.horizon.cursors[name] = c
-			}
-			s.advance(c, sleeping)
 		}
 	}
 }
@@ -117,7 +193,7 @@ func (s *Service) fetch(sleeping bool) {
 func (s *Service) wakeUp() {
 	s.horizon.first = math.MaxInt64
 	for _, c := range s.horizon.cursors {
-		c.paused = false // its list may be gone
+		c.paused = c.paused && c.round != nil // its list may be gone
 	}
 	s.fetch(true)
 }
@@ -125,29 +201,32 @@ func (s *Service) wakeUp() {
 // advance reads a list on: to the horizon if it may sleep, and else to its end.
 func (s *Service) advance(c *cursor, sleeping bool) {
 	for more := true; more; {
-		if c.paused = sleeping && s.waitingAt(c) >= mostFetched; c.paused {
+		if c.paused = sleeping && s.loadOf(c) >= mostFetched; c.paused {
 			return
 		}
 		page, _ := s.Ledger.List(c.ListQuery) // see learn
 		for _, listed := range page.States {
-			if sleeping && listed.Order > s.horizon.at {
-				s.horizon.first, page.More = min(s.horizon.first, listed.Order), false
+			if sleeping && s.horizon.beyond(c.Lists[0], listed.Order) {
+				page.More = false
 				break
+			}
+			if c.paused = sleeping && s.loadOf(c) >= mostFetched; c.paused { // a grain may bring 1,024 calls
+				return
 			}
 			c.After(listed)
 			id := wire.NewID(c.Kind, listed.Key)
-			if _, here := s.Holds(id); here && !s.hasEntry(id, commit.Mark{List: c.Lists[0], Order: listed.Order}) {
+			if _, here := s.Holds(id); here && !s.hasEntry(id, c.Lists[0], listed.Order) {
 				s.refresh(id, c)
 			}
 		}
 		more = page.More
 	}
-	c.Order, c.Key = s.horizon.at+1, "" // or the next read would pass all deleted rows again
+	c.Order, c.Key = s.horizon.limit(c.Lists[0])+1, "" // or the next read would pass all deleted rows again
 }
 
 // hasEntry says whether what a list has of a grain is in memory. News keeps it current then.
-func (s *Service) hasEntry(grain wire.ID, m commit.Mark) bool {
+func (s *Service) hasEntry(grain wire.ID, list string, order int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.held[grain], func(e *entry) bool { return markOf(e.Reminder) == m })
+	return slices.ContainsFunc(s.held[grain], func(e *entry) bool { return e.mark.Order == order && e.mark.List == list && !e.partly })
 }

@@ -18,10 +18,17 @@ import (
 func TestTheMarksOfReminders(t *testing.T) {
 	t.Parallel()
 	set := time.Unix(1000, 5)
-	require.Equal(t, []commit.Mark{{List: "1", Order: 1060}, {List: "2", Order: 1000}, {List: "awake"}}, Marks(wire.ReminderCodec.Append(nil, wire.Reminders{
+	brief := func(r wire.Reminder) string { return string(wire.ReminderCodec.Append(nil, wire.Reminders{r})) }
+	require.Equal(t, []commit.Mark{
+		{List: "awake"}, {List: "c5 ", Order: 1000}, {List: "c5 Mail", Order: 2000},
+		{List: "r3", Order: 3600<<31 | 1000, Brief: brief(wire.Reminder{Set: set, Schedule: wire.Schedule{Period: time.Hour}})},
+		{List: "r4", Order: -8662748206494560097, Brief: brief(wire.Reminder{Schedule: wire.Schedule{Cron: "@daily"}})},
+		{List: "t1", Order: 1060}, {List: "t2", Order: 1000},
+	}, Marks(wire.ReminderCodec.Append(nil, wire.Reminders{
 		{Method: 1, Set: set, Schedule: wire.Schedule{In: time.Minute}}, {Method: 2, Schedule: wire.Schedule{At: set}},
 		{Method: 3, Set: set, Schedule: wire.Schedule{Period: time.Hour}}, {Method: 4, Schedule: wire.Schedule{Cron: "@daily"}},
-		{Method: 5, Set: set, Post: true}, {Method: 6},
+		{Method: 5, Set: set, Post: true}, {Method: 6}, {Method: 5, Set: set, Post: true, ID: 2},
+		{Method: 5, Set: set, Post: true, To: wire.NewID("Mail", "a"), Schedule: wire.Schedule{At: time.Unix(2000, 0)}},
 	})))
 	require.Equal(t, []commit.Mark{{List: "awake"}}, Marks([]byte{0xff}))
 }
@@ -49,7 +56,7 @@ func unstarted(n int, when wire.Schedule) *Service {
 
 func TestManyTicksOfOneMomentAreFetchedInParts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const n = mostFetched + 3*pageSize
+		n := mostFetched + 3*pageSize
 		s := unstarted(n, wire.Schedule{In: time.Hour})
 		s.learn()
 		require.Zero(t, len(s.held))
@@ -121,5 +128,20 @@ func TestANoteDoesNotCoverAReminderThatItsWriterMayNotKnow(t *testing.T) {
 		e.after, e.due = e.due, e.plan.next(e.due)
 		_, e = successor(o.undelivered(sealed))
 		require.Equal(t, 2*time.Second, time.Until(e.due), "nor is it repeated")
+	})
+}
+
+func TestAPostponedCallKeepsItsTries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, id := unstarted(0, wire.Schedule{}), wire.NewID("Till", "a")
+		failed := &entry{Reminder: wire.Reminder{Method: 1, ID: 1, Post: true, Set: time.Now()}, try: 3, queue: &queue{}, place: -1}
+		failed.Schedule = s.delay(failed, time.Now())
+		create(s.Ledger, remindersOf(id), wire.ReminderCodec.Append(nil, wire.Reminders{failed.Reminder}))
+		s.learn()
+		require.Empty(t, s.held)
+		require.Equal(t, postponeStep, s.untilFetch())
+		time.Sleep(postponeStep)
+		s.learn()
+		require.EqualValues(t, 3, s.held[id][0].try)
 	})
 }

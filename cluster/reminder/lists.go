@@ -1,8 +1,12 @@
 package reminder
 
 import (
+	"crypto/sha256"
+	"encoding/binary"
 	"slices"
 	"strconv"
+	"strings"
+	"time"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -11,45 +15,120 @@ import (
 // Here is how the ledger lists the grains that have reminders. Checkpoints have these lists, so a change requires a new version
 // of the commit.Lister.
 
-// awake is the list of grains with work that is always in memory: reminders that recur, durable calls, and what cannot be read.
-// Each other list has the single ticks of one method, by the second in which they are due.
+// awake is the list of grains whose reminders cannot be read.
 const awake = "awake"
 
-// mostListed is the largest record that each replica decodes for each write. A larger one has durable calls, and is all awake.
-const mostListed = 8 << 10
+// The name of each other list begins with one of these, and the number of a method.
+const (
+	tickList  = "t" // single ticks, by the second in which they are due
+	callList  = "c" // durable calls, likewise. A space and the receiver's kind follow, which is empty for the grain itself
+	roundList = "r" // reminders that recur: see orderOf. The brief has the schedule
+)
 
 // Marks returns the places of a grain's encoded reminders in the ledger's lists.
 func Marks(record []byte) (marks []commit.Mark) {
-	if len(record) > mostListed {
-		return []commit.Mark{{List: awake}}
-	}
-	set, err := wire.ReminderCodec.Decode(record)
+	var last wire.Reminder
+	err := wire.EachField(record, func(f wire.Field) error {
+		if f.Number != 1 {
+			return nil
+		}
+		_, one := f.Raw()
+		if r, err := skim(one, last.To); err != nil || r.Post {
+			if !last.Post || r.Method != last.Method || r.To != last.To || secondOf(r) != secondOf(last) {
+				marks, last = append(marks, markOf(r)), r
+			}
+			return err
+		}
+		set, err := wire.ReminderCodec.Decode(wire.AppendBytes(nil, 1, one))
+		for _, r := range set {
+			marks = append(marks, markOf(r))
+		}
+		return err
+	})
 	if err != nil {
 		return []commit.Mark{{List: awake}}
 	}
-	for _, r := range set {
-		if m := markOf(r); !slices.Contains(marks, m) {
-			marks = append(marks, m)
-		}
-	}
-	return marks
+	slices.SortFunc(marks, commit.Mark.Compare)
+	return slices.CompactFunc(marks, func(a, b commit.Mark) bool { return a.List == b.List && a.Order == b.Order })
 }
 
-func markOf(r wire.Reminder) commit.Mark {
-	if !r.Post && r.Schedule.Cron == "" { // a crontab depends on the silo's zones
-		p, _ := planOf(r.Schedule, r.Set)
-		if at, single := p.(once); single {
-			return commit.Mark{List: strconv.FormatUint(uint64(r.Method), 10), Order: at.second()}
+// skim decodes what the mark of a durable call needs. Each replica does that for up to 1,024 calls in each write, so it allocates
+// nothing if the receiver has the kind of likely.
+func skim(one []byte, likely wire.ID) (r wire.Reminder, err error) {
+	var f wire.Field
+	for off := 0; off < len(one) && err == nil; {
+		if off, err = f.Read(one, off); err != nil {
+			break
+		}
+		switch n, body := f.Raw(); f.Number {
+		case 1:
+			r.Method = uint32(n)
+		case 3:
+			r.Set, err = f.Time()
+		case 7:
+			r.Schedule.At, err = f.Time()
+		case 11:
+			r.Post = n != 0
+		case 14:
+			if r.To = likely; string(body) != likely.Kind() {
+				r.To = wire.NewID(string(body), "")
+			}
 		}
 	}
-	return commit.Mark{List: awake}
+	return r, err
+}
+
+// secondOf returns when a durable call is due.
+func secondOf(r wire.Reminder) int64 { return later(r.Set, r.Schedule.At).Unix() }
+
+func markOf(r wire.Reminder) commit.Mark {
+	method, when := strconv.FormatUint(uint64(r.Method), 10), r.Schedule
+	if r.Post {
+		return commit.Mark{List: callList + method + " " + r.To.Kind(), Order: secondOf(r)}
+	}
+	var p plan
+	if when.Cron == "" || strings.HasPrefix(when.Cron, "@every") { // a crontab depends on the silo's zones
+		if p, _ = planOf(when, r.Set); p == nil {
+			return commit.Mark{List: awake}
+		}
+	}
+	if at, single := p.(once); single {
+		return commit.Mark{List: tickList + method, Order: at.second()}
+	}
+	brief := wire.ReminderCodec.Append(nil, wire.Reminders{{Set: r.Set, Schedule: wire.Schedule{Cron: when.Cron, Period: when.Period}}})
+	return commit.Mark{List: roundList + method, Order: orderOf(p, when.Cron), Brief: string(brief)}
+}
+
+const phaseBits = 31
+
+// orderOf puts reminders together that tick together. A crontab has its hash, which is negative. A period of whole seconds
+// has that number, and then the second within the period at which it ticks. Other periods have 0.
+func orderOf(p plan, crontab string) int64 {
+	s, periodic := p.(steps)
+	if !periodic {
+		sum := sha256.Sum256([]byte(crontab))
+		return int64(binary.BigEndian.Uint64(sum[:]) | 1<<63)
+	}
+	if period := int64(s.period / time.Second); s.period%time.Second == 0 && period < 1<<phaseBits {
+		return period<<phaseBits | modulo(s.from.Unix(), period)
+	}
+	return 0
+}
+
+func modulo(a, b int64) int64 { return (a%b + b) % b }
+
+// sampleOf returns an entry that calls the method of a list.
+func sampleOf(kind, list string) *entry {
+	number, to, post := strings.Cut(list[1:], " ")
+	method, _ := strconv.ParseUint(number, 10, 32)
+	return &entry{grain: wire.NewID(kind, ""), Reminder: wire.Reminder{Method: uint32(method), Post: post, To: wire.NewID(to, "")}}
 }
 
 // maySleep says whether the work of a list is left in the ledger until it is nearly due. That of a method which this build lacks
-// is not, so that operators hear of it in time.
+// is not, so that operators hear of it in time. Nor are the events of blocks, which wait for each other.
 func (s *Service) maySleep(kind, list string) bool {
-	method, err := strconv.ParseUint(list, 10, 32)
-	return err == nil && s.declares(&entry{grain: wire.NewID(kind, ""), Reminder: wire.Reminder{Method: uint32(method)}})
+	e := sampleOf(kind, list)
+	return list != awake && s.declares(e) && !s.isEvent(e)
 }
 
 // listsOf returns those of a kind, or none if the ledger has halted.

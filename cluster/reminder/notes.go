@@ -27,11 +27,15 @@ func (s *Service) notes() (notes []note) {
 			}
 			continue
 		}
+		if o.claiming && len(o.claimed(now).claims) == 0 { // they have the key of some grain
+			o.dirty = true
+		}
 		if !o.dirty || o.frozen != nil {
 			continue
 		}
-		o.dirty = o.partial // a shorter note follows
-		notes = append(notes, note{o, progressKey(at), o.undelivered(now).append(nil)})
+		p := o.undelivered(now)
+		o.dirty, o.claiming = o.partial, len(p.claims) > 0 // a shorter note follows
+		notes = append(notes, note{o, progressKey(at), p.append(nil)})
 	}
 	s.mu.Unlock()
 	return notes

@@ -50,6 +50,7 @@ func (s *Service) begin(now time.Time) time.Duration {
 				continue
 			}
 			if e.Post && !q.enter(e, s.widthOf(e)) {
+				e.stick()
 				continue
 			}
 			tick := wire.Tick{Due: e.due, Missed: e.missed, Try: e.try}

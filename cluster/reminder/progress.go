@@ -11,9 +11,11 @@ const progressState = wire.ReminderState + 1
 
 // progress is what was delivered of a slot's ticks: all that were due up to a time, except some.
 type progress struct {
-	upTo  time.Time
-	after map[name]time.Time // up to where ticks of these were delivered
-	tries map[name]tries     // of their next tick; nil for none
+	upTo   time.Time
+	heard  time.Time // its writer knew all reminders that were committed by then
+	claims []claim
+	after  map[name]time.Time // up to where ticks of these were delivered
+	tries  map[name]tries     // of their next tick; nil for none
 }
 
 // tries are those of one tick that have failed.
@@ -46,6 +48,8 @@ type name struct {
 type progressRecord struct {
 	upTo       time.Time   `pb:"1"`
 	exceptions []exception `pb:"2"`
+	heard      time.Time   `pb:"3"`
+	claims     []claim     `pb:"4"`
 }
 
 type exception struct {
@@ -55,7 +59,7 @@ type exception struct {
 }
 
 func (p progress) append(b []byte) []byte {
-	r := progressRecord{p.upTo, make([]exception, 0, len(p.after))}
+	r := progressRecord{p.upTo, make([]exception, 0, len(p.after)), p.heard, p.claims}
 	for n, after := range p.after {
 		r.exceptions = append(r.exceptions, exception{n, after, p.tries[n]})
 	}
@@ -65,7 +69,7 @@ func (p progress) append(b []byte) []byte {
 func decodeProgress(b []byte) (progress, error) {
 	var r progressRecord
 	err := takeProgressRecord(b, &r)
-	p := progress{upTo: r.upTo, after: map[name]time.Time{}}
+	p := progress{upTo: r.upTo, heard: r.heard, claims: r.claims, after: map[name]time.Time{}}
 	for _, e := range r.exceptions {
 		p.after[e.name] = e.after
 		p.tried(e.name, e.tries)

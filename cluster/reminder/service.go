@@ -4,13 +4,14 @@
 // The reminders of a grain are a part of its transactional state, so every silo has all of them in its replica of the
 // ledger. The silo that holds the slot of a grain calls its methods. Twice a second it notes in the ledger, for each slot
 // that had ticks, up to when all were delivered; its successor goes on from there. Work that has failed too often
-// becomes a dead letter. A single tick is not in memory until it is nearly due.
+// becomes a dead letter. Work is not in memory until it is nearly due, and there is room for it.
 package reminder
 
 import (
 	"container/heap"
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"strconv"
 	"sync"
@@ -65,6 +66,8 @@ type Service struct {
 	calling  sync.WaitGroup
 	flushing atomic.Bool
 
+	listening, postponing atomic.Bool
+
 	news      news
 	view      uint64 // in which the loop last began to read all lists
 	horizon   horizon
@@ -79,6 +82,8 @@ type Service struct {
 	slots       map[place]*slot
 	partial     []*slot // those that complete has not seen
 	held        map[wire.ID][]*entry
+	resting     map[*entry]struct{} // see evict
+	youngest    time.Time           // see listen
 	queues      map[called]*queue
 	ticks       map[ticked]int // that are under way
 	unreadable  map[wire.ID]error
@@ -88,7 +93,8 @@ type Service struct {
 // news is what has changed. The ledger tells it while it is locked, so it has a lock of its own, under which nobody is
 // asked.
 type news struct {
-	changed chan struct{} // one: that something has changed says nothing twice
+	changed chan struct{}             // one: that something has changed says nothing twice
+	heard   atomic.Pointer[time.Time] // all commits before it were told
 
 	mu       sync.Mutex
 	grains   map[wire.ID]struct{} // whose reminders have changed
@@ -141,8 +147,11 @@ type entry struct {
 	order  order
 	place  int // in the queue, -1 outside
 
-	fetched     *cursor // counts it until its first call
-	unactivated int     // of the failed calls, those whose grain has failed to activate
+	mark        commit.Mark // without its brief
+	list        *cursor     // nil if it never sleeps
+	fetched     bool        // its list counts it until its first call
+	partly      bool        // other calls of its grain and list wait in the ledger for room
+	unactivated int         // of the failed calls, those whose grain has failed to activate
 }
 
 func (e *entry) name() name { return name{e.grain.Key(), e.Method, e.ID} }
@@ -159,7 +168,7 @@ func newService(c Config) *Service {
 	return &Service{
 		Config: c, news: news{changed: make(chan struct{}, 1), grains: map[wire.ID]struct{}{}, all: true},
 		queues: map[called]*queue{}, unreadable: map[wire.ID]error{}, slots: map[place]*slot{}, held: map[wire.ID][]*entry{},
-		ticks: map[ticked]int{}, horizon: horizon{cursors: map[[2]string]*cursor{}},
+		ticks: map[ticked]int{}, resting: map[*entry]struct{}{}, horizon: horizon{cursors: map[[2]string]*cursor{}},
 	}
 }
 
@@ -222,7 +231,11 @@ func (s *Service) run() {
 		case <-s.life.Done():
 			return
 		case <-s.Views.Lull.Tick(flush):
-			s.learn()                                   // first: what is noted as delivered includes what is not known here yet
+			if s.learn(); !s.horizon.advanced { // first: what is noted as delivered includes what is not known here yet
+				s.evict()
+			}
+			s.listen()
+			s.postpone()
 			if s.flushing.CompareAndSwap(false, true) { // ticks do not wait for the ledger
 				notes := s.notes()
 				s.running.Go(func() { s.write(s.life, notes); s.flushing.Store(false) })
@@ -231,12 +244,15 @@ func (s *Service) run() {
 		case <-due.C:
 		}
 		s.learn()
-		due.Reset(min(s.begin(time.Now()), s.untilFetch()))
+		due.Reset(min(s.begin(time.Now()), s.untilFetch(), s.untilRound()))
 	}
 }
 
 // learn takes in what has changed. If the ledger cannot be read it has halted, and the silo ends.
 func (s *Service) learn() {
+	if heard := s.news.heard.Swap(nil); heard != nil { // before the news are taken
+		s.horizon.heard, s.horizon.advanced = *heard, true
+	}
 	news, all, restored := s.news.take()
 	if now := s.View(); now != s.view {
 		s.view, all = now, true
@@ -244,18 +260,23 @@ func (s *Service) learn() {
 	s.horizon.at = max(s.horizon.at, time.Now().Unix()+ahead)
 	if all {
 		s.addStale(news, restored)
+		s.rewind()
 	}
 	for id := range news {
 		s.refresh(id, nil)
 	}
 	if all {
-		s.rewind()
 		s.fetch(false)
 	}
 	if all || s.untilFetch() <= 0 {
 		s.wakeUp()
 	}
-	for id := range s.triedBefore() {
+	for _, c := range s.horizon.cursors {
+		if c.round != nil {
+			s.turn(c)
+		}
+	}
+	for id := range s.named() {
 		s.refresh(id, nil)
 	}
 	s.complete()
@@ -266,7 +287,7 @@ func (s *Service) addStale(to map[wire.ID]struct{}, all bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, entries := range s.held {
-		if all || !s.serves(entries[0]) {
+		if all || !s.serves(entries[0]) || slices.ContainsFunc(entries, (*entry).isStranded) {
 			to[id] = struct{}{}
 		}
 	}
@@ -275,14 +296,20 @@ func (s *Service) addStale(to map[wire.ID]struct{}, all bool) {
 	}
 }
 
-// triedBefore returns the unread grains of new slots whose ticks have failed. They must not wait behind a cursor, because the
-// note of a complete slot has only the tries of its entries.
-func (s *Service) triedBefore() map[wire.ID]struct{} {
+// isStranded says that a reminder recurs, and that the notes of its slot have ended. s.mu is held.
+func (e *entry) isStranded() bool {
+	_, single := e.plan.(once)
+	return !single && e.slot.frozen != nil
+}
+
+// named returns the unread grains that the progress of new slots names. They must not wait behind a cursor, because the
+// note of a complete slot names only its entries.
+func (s *Service) named() map[wire.ID]struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	unread := map[wire.ID]struct{}{}
 	for _, o := range s.partial {
-		for n := range o.tries {
+		for n := range o.after {
 			if id := wire.NewID(o.grain.Kind(), n.key); s.held[id] == nil {
 				unread[id] = struct{}{}
 			}
@@ -291,7 +318,7 @@ func (s *Service) triedBefore() map[wire.ID]struct{} {
 	return unread
 }
 
-// complete notes that the new slots have all their entries, unless they may have come or gone while those were read.
+// complete tells the slots what was read, unless they may have come or gone meanwhile.
 func (s *Service) complete() {
 	s.news.mu.Lock()
 	moved := s.news.all
@@ -301,11 +328,22 @@ func (s *Service) complete() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, o := range s.partial {
-		g, ok := s.Holds(o.grain)
-		o.partial = !ok || g.Token != o.token
+	if s.horizon.advanced {
+		s.partial = slices.Collect(maps.Values(s.slots))
 	}
-	s.partial = nil
+	reach := map[string][]claim{}
+	for _, c := range s.horizon.cursors {
+		if c.round != nil && len(s.partial) > 0 {
+			reach[c.Kind] = append(reach[c.Kind], c.reach()...)
+		}
+	}
+	for _, o := range s.partial {
+		if g, ok := s.Holds(o.grain); ok && g.Token == o.token {
+			o.partial, o.after, o.tries = false, nil, nil
+			o.reach, o.current = reach[o.grain.Kind()], later(o.current, s.horizon.heard)
+		}
+	}
+	s.partial, s.horizon.advanced = nil, false
 }
 
 // refresh makes the entries of a grain what the ledger says, without those that sleep. by is the cursor that asks, or nil.
@@ -318,9 +356,8 @@ func (s *Service) refresh(id wire.ID, by *cursor) {
 		if halted != nil {
 			return
 		}
-		if set, err = wire.ReminderCodec.Decode(value); len(value) <= mostListed {
-			set = slices.DeleteFunc(set, func(r wire.Reminder) bool { return s.sleeps(id, r) })
-		}
+		set, err = wire.ReminderCodec.Decode(value)
+		set = slices.DeleteFunc(set, func(r wire.Reminder) bool { return err == nil && s.sleeps(id, r) })
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -334,7 +371,7 @@ func (s *Service) refresh(id wire.ID, by *cursor) {
 	}
 	var kept []*entry
 	for _, e := range s.held[id] {
-		if e.slot.token == grant.Token && fresh[e.ID] { // the slot was held all the time
+		if e.slot.token == grant.Token && fresh[e.ID] && !e.isStranded() { // the slot was held all the time
 			kept = append(kept, e)
 			delete(fresh, e.ID)
 			continue
@@ -344,13 +381,30 @@ func (s *Service) refresh(id wire.ID, by *cursor) {
 		}
 		s.drop(e)
 	}
+	full := map[*cursor]bool{}
 	for _, r := range set {
-		if fresh[r.ID] {
-			e := s.adopt(&entry{Reminder: r, grain: id, slot: s.slotOf(id, grant), place: -1})
-			kept = append(kept, e)
-			by.count(e)
+		if !fresh[r.ID] {
+			continue
+		}
+		e := &entry{Reminder: r, grain: id, slot: s.slotOf(id, grant), mark: markOf(r), place: -1}
+		if e.mark.Brief = ""; err == nil && s.maySleep(id.Kind(), e.mark.List) {
+			e.list = s.cursorOf(id.Kind(), e.mark.List)
+		}
+		if s.admits(e, by) {
+			kept = append(kept, s.adopt(e))
+			e.count(by)
+		} else {
+			full[e.list] = true
 		}
 	}
+	for _, e := range kept {
+		e.partly = full[e.list]
+	}
+	s.hold(id, kept)
+}
+
+// hold replaces the entries of a grain. s.mu is held.
+func (s *Service) hold(id wire.ID, kept []*entry) {
 	if len(kept) == 0 {
 		delete(s.held, id)
 	} else {
@@ -364,14 +418,16 @@ func (s *Service) adopt(e *entry) *entry {
 	e.plan, e.queue, e.tries = s.storedPlan(e), s.queueOf(e), s.triesOf(e)
 	e.slot.entries[e] = struct{}{}
 	before := e.slot.tries[e.name()]
-	e.after, e.try = e.Set, before.count
-	if e.slot.covers(e) {
-		e.after = e.slot.upTo
+	claimed := e.slot.claimed(time.Now())
+	e.after, e.try = later(e.slot.covered(e), claimed.covered(e)), before.count
+	if e.Post { // it may have been postponed
+		e.try = max(e.try, -int64(e.Schedule.Tries))
 	}
 	if after, ok := e.slot.after[e.name()]; ok {
 		e.after, e.named = after, true
 	}
-	if o, ok := e.plan.(once); ok { // it is there until it was delivered
+	o, single := e.plan.(once)
+	if single { // it is there until it was delivered
 		e.due = time.Time(o)
 	} else if !before.due.IsZero() { // another try is for the same ticks
 		e.due, e.missed = before.due, before.missed
@@ -389,16 +445,25 @@ func (s *Service) adopt(e *entry) *entry {
 	case s.isEvent(e):
 		e.order = waiting
 	default:
-		s.plan(e, e.due)
+		if s.plan(e, e.due); !single {
+			s.rest(e)
+		}
 	}
 	return e
 }
 
 func (s *Service) drop(e *entry) {
 	delete(e.slot.entries, e)
+	delete(s.resting, e)
 	e.unfetch()
 	e.slot.dirty = e.slot.dirty || e.named
-	if e.recovers(); e.parked {
+	e.recovers()
+	e.unqueue()
+}
+
+// unqueue takes an entry out of its lane or queue. s.mu is held.
+func (e *entry) unqueue() {
+	if e.parked {
 		e.queue.unpark(e)
 	}
 	if e.place >= 0 {
@@ -417,7 +482,7 @@ func (s *Service) slotOf(id wire.ID, g view.Grant) *slot {
 	o := &slot{grain: id, token: g.Token, entries: map[*entry]struct{}{}, partial: true}
 	s.partial = append(s.partial, o)
 	if before != nil && before.token == g.Token { // it was not given away after all
-		o.progress, o.version, o.dirty = *before.frozen, before.version, true
+		o.progress, o.version, o.current, o.dirty = *before.frozen, before.version, before.current, true
 		s.slots[at] = o
 		return o
 	}
@@ -426,6 +491,10 @@ func (s *Service) slotOf(id wire.ID, g view.Grant) *slot {
 	var err error
 	if o.progress, err = decodeProgress(value); err != nil {
 		s.Logger.Error("the progress of reminders cannot be read", slog.String("kind", at.kind), slog.Int("slot", at.slot), slog.Any("error", err))
+	}
+	o.current = later(o.general(0).heard, time.Unix(1, 0)) // the zero time stands for an earlier release
+	for _, c := range o.claims {
+		o.current = later(o.current, c.heard)
 	}
 	s.slots[at] = o
 	return o

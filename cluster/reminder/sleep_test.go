@@ -2,15 +2,20 @@ package reminder_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"math"
 	"net/http/httptest"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/reminder"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -55,5 +60,86 @@ func TestTicksSleepOutsideOfMemoryAndComeOnce(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		require.Equal(t, want, got)
+	})
+}
+
+// gauge returns the greatest value that one of three silos has.
+func gauge(c *graintest.Cluster, name string) (most int) {
+	for i := range 3 {
+		metrics := httptest.NewRecorder()
+		c.Silo(i).Handler().ServeHTTP(metrics, httptest.NewRequest("GET", "/metrics", nil))
+		_, rest, _ := strings.Cut(metrics.Body.String(), "\nmartinelli_"+name+" ")
+		n := math.MaxInt
+		_, _ = fmt.Sscan(rest, &n)
+		most = max(most, n)
+	}
+	return most
+}
+
+func TestRemindersThatRecurSleepBetweenTheirTicks(t *testing.T) {
+	reminder.SetRoom(t, 4)
+	synctest.Test(t, func(t *testing.T) {
+		var due atomic.Int64
+		kinds, run := job(&due)
+		began, c := time.Now(), graintest.Start(t, 3, kinds)
+		until := func(at time.Duration) { c.Advance(time.Until(began.Add(at))) }
+		for n := range 60 {
+			when := []grains.Schedule{grains.Each(time.Hour), grains.Cron("@hourly")}[n%2]
+			require.NoError(t, wire.SetReminder(t.Context(), wire.NewRef(c, "Job", fmt.Sprint(n)), run, when))
+		}
+		until(90 * time.Minute)
+		require.EqualValues(t, 60, due.Load())
+		require.Zero(t, gauge(c, "reminders"))
+		until(2*time.Hour - time.Second)
+		c.Kill(0) // its ticks are overdue when its slots move
+		until(150 * time.Minute)
+		require.EqualValues(t, 120, due.Load())
+		c.Restart(0)
+		until(210 * time.Minute)
+		require.EqualValues(t, 180, due.Load())
+		require.Zero(t, gauge(c, "reminders"))
+	})
+}
+
+func TestCallsThatAreStuckLeaveMemoryAndHoldUpNoOthers(t *testing.T) {
+	reminder.SetRoom(t, 4)
+	synctest.Test(t, func(t *testing.T) {
+		var mended atomic.Bool
+		var made atomic.Int64
+		unblocked := make(chan struct{})
+		send := method(1, "Send", wire.Traits{Durable: true}, wire.EmptyCodec)
+		send.Do = func(ctx context.Context, impl any, _ struct{}) (none struct{}, _ error) {
+			switch key := impl.(*clock).GrainID().Key(); {
+			case key == "slow":
+				select {
+				case <-unblocked:
+				case <-ctx.Done():
+				}
+			case strings.HasPrefix(key, "bad") && !mended.Load():
+				return none, errors.New("no such address")
+			}
+			made.Add(1)
+			return none, nil
+		}
+		c := graintest.Start(t, 3, []grains.Kind{wire.NewKind("Mail", wire.KindOptions{}, func(*wire.Grain) *clock { return &clock{} }, send)})
+		post := func(n int, key func(int) string) {
+			for i := range n {
+				require.NoError(t, wire.Post(t.Context(), wire.NewRef(c, "Mail", key(i)), send, struct{}{}))
+			}
+		}
+		post(90, func(i int) string { return fmt.Sprint("bad", i) })
+		for range 5 {
+			time.Sleep(3 * time.Second)
+			require.LessOrEqual(t, gauge(c, "durable_calls_pending"), 12)
+		}
+		post(80, func(int) string { return "slow" })
+		post(20, func(i int) string { return fmt.Sprint("good", i) })
+		time.Sleep(20 * time.Second)
+		require.EqualValues(t, 20, made.Load())
+		mended.Store(true)
+		close(unblocked)
+		c.Advance(10 * time.Minute)
+		require.EqualValues(t, 190, made.Load())
+		require.Zero(t, gauge(c, "durable_calls_pending"))
 	})
 }

@@ -23,36 +23,28 @@ type slot struct {
 	dirty    bool
 	frozen   *progress // when the silo ceased to serve it; for its next holder
 	frozenAt time.Time
-	partial  bool // reminders that recur may still be unread
+	partial  bool // the reminders that its progress names, and those that never sleep, may still be unread
+
+	// These change only while the silo serves the slot.
+	reach    []claim   // of the rounds of its kind; nil while it is partial
+	current  time.Time // all its reminders that were committed by then are known
+	claiming bool      // its last note has claims
 }
 
 // mostTried bounds for how many durable calls of a slot the ledger has the number of tries. The others count anew after a move.
 const mostTried = 2048
 
-// unheard is how long the holder of a slot may not know of a reminder: its replica lags, or the slot is sealed.
-const unheard = 10 * time.Second
-
-// covers says whether upTo holds for a reminder. It does not for one that was set just before: that is named if it has ticked.
-func (p *progress) covers(e *entry) bool { return p.upTo.Sub(e.Set) > unheard }
-
-// undelivered is what the ledger is to know: that everything was delivered up to now, except what waits or runs. A partial
-// slot cannot know that. It adds what has happened here to the progress that it began with.
+// undelivered is what the ledger is to know: what is claimed, and the entries for which that is not true.
 func (o *slot) undelivered(now time.Time) progress {
-	p := progress{upTo: now, after: map[name]time.Time{}}
-	if o.partial {
-		p.upTo, p.tries = o.upTo, maps.Clone(o.tries)
-		maps.Copy(p.after, o.after)
-	}
+	p := o.claimed(now)
+	p.after, p.tries = map[name]time.Time{}, maps.Clone(o.tries)
+	maps.Copy(p.after, o.after)
 	for e := range o.entries {
 		_, single := e.plan.(once)
 		if single && (e.try == 0 || len(p.tries) >= mostTried) { // it is there until it was delivered
 			continue
 		}
-		differs := !e.due.After(now)
-		if o.partial {
-			differs = e.named || e.after.After(e.Set) && e.after.After(p.upTo)
-		}
-		if e.busy || e.try > 0 || differs || !p.covers(e) && e.after.After(e.Set) {
+		if e.busy || e.try > 0 || o.partial && e.named || !p.implies(e, e.after, e.due) {
 			delete(p.tries, e.name())
 			p.after[e.name()], e.named = e.after, true
 			t := tries{count: e.try}
@@ -79,9 +71,7 @@ func (o *slot) delivered(e *entry, tick wire.Tick) {
 		return
 	}
 	delete(o.frozen.tries, e.name())
-	next := e.plan.next(tick.Due)
-	isLast := !tick.Due.After(o.frozen.upTo) && (next.IsZero() || next.After(o.frozen.upTo))
-	if isLast && (next.IsZero() || o.frozen.covers(e)) {
+	if o.frozen.implies(e, tick.Due, e.plan.next(tick.Due)) {
 		delete(o.frozen.after, e.name())
 	} else {
 		o.frozen.after[e.name()] = tick.Due

@@ -122,6 +122,14 @@ func (s *Service) clear(grain wire.ID, ids map[uint64]uint32) error {
 
 // remove removes finished work by compare-and-swap, without the grain.
 func (s *Service) remove(ctx context.Context, grain wire.ID) error {
+	return s.rewrite(ctx, grain, func(all wire.Reminders) (wire.Reminders, bool) {
+		left := slices.DeleteFunc(all, func(r wire.Reminder) bool { return s.Finished(grain, r.ID) })
+		return left, len(left) < len(all)
+	})
+}
+
+// rewrite changes the reminders of a grain in that way.
+func (s *Service) rewrite(ctx context.Context, grain wire.ID, change func(wire.Reminders) (_ wire.Reminders, changed bool)) error {
 	key := remindersOf(grain)
 	version, value, err := s.Ledger.Load(key)
 	if err != nil {
@@ -132,8 +140,8 @@ func (s *Service) remove(ctx context.Context, grain wire.ID) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", grain, err)
 		}
-		before := len(all)
-		if all = slices.DeleteFunc(all, func(r wire.Reminder) bool { return s.Finished(grain, r.ID) }); len(all) == before {
+		all, changed := change(all)
+		if !changed {
 			return nil
 		}
 		_, err = s.Blocks.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{s.Blocks.Replacing(key, wire.ReminderCodec.Append(nil, all))})

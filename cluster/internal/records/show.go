@@ -131,7 +131,7 @@ func (c *Catalog) showReminders(r Record, stored []byte) (all []Record) {
 			to, v.ToKind, v.ToKey = one.To.Kind(), one.To.Kind(), exactText(one.To.Key())
 		}
 		if one.Post {
-			r.Is = IsCall
+			r.Is, v.Tries = IsCall, 0 // a postponed call counts its failures there
 			v.Arguments, err = c.partOf(to, func(p *Part) bool { return !schema.IsState(p.PartSchema) && p.Number == one.Method }).toJSON(one.Args)
 		}
 		var shown []byte

@@ -1,0 +1,133 @@
+package reminder
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"time"
+)
+
+// claim says that the ticks of a method were delivered up to a time, for the reminders before a place in its list. A progress has
+// claims while a round is late. Earlier releases skip them, and repeat those ticks.
+type claim struct {
+	method uint32    `pb:"1,cast"`
+	order  int64     `pb:"2,zigzag"`
+	key    string    `pb:"3"`
+	upTo   time.Time `pb:"4"`
+	heard  time.Time `pb:"5"`
+}
+
+// wholeList is an order after all marks.
+const wholeList = math.MaxInt64
+
+func (c claim) compare(order int64, key string) int {
+	return cmp.Or(cmp.Compare(c.order, order), cmp.Compare(c.key, key))
+}
+
+func (c claim) includes(o claim) bool {
+	return c.method == o.method && c.compare(o.order, o.key) >= 0 && !c.upTo.Before(o.upTo) && !c.heard.Before(o.heard)
+}
+
+// general returns what a progress says of all methods, as a claim for one.
+func (p *progress) general(method uint32) claim {
+	c := claim{method: method, order: wholeList, upTo: p.upTo, heard: p.heard}
+	if c.heard.IsZero() { // an earlier release has noted it
+		c.heard = p.upTo
+	}
+	return c
+}
+
+// add adds a claim if it says something new.
+func (p *progress) add(c claim) {
+	if !c.upTo.IsZero() && !p.general(c.method).includes(c) && !slices.ContainsFunc(p.claims, func(o claim) bool { return o.includes(c) }) {
+		p.claims = append(slices.DeleteFunc(slices.Clone(p.claims), c.includes), c)
+	}
+}
+
+// committing is the time that a reminder gets from its Set to its commit. If its block takes longer, a tick may be left out that
+// was due before the commit.
+const committing = 10 * time.Second
+
+// knows says whether a silo knows a reminder, if it has heard of all commits up to a time.
+func knows(heard time.Time, e *entry) bool { return heard.Sub(e.Set) > committing }
+
+// covered returns up to when the ticks of a reminder were delivered, unless the progress names it.
+func (p *progress) covered(e *entry) time.Time {
+	after := e.Set
+	if knows(p.general(0).heard, e) {
+		after = later(after, p.upTo)
+	}
+	for _, c := range p.claims {
+		if c.method == e.Method && c.compare(e.mark.Order, e.grain.Key()) > 0 && knows(c.heard, e) {
+			after = later(after, c.upTo)
+		}
+	}
+	return after
+}
+
+// implies says that the progress need not name a reminder whose ticks were delivered up to after, and whose next is due then.
+// Earlier releases take upTo for all reminders.
+func (p *progress) implies(e *entry, after, due time.Time) bool {
+	covered := p.covered(e)
+	return !after.After(covered) && (due.IsZero() || due.After(later(covered, p.upTo)))
+}
+
+// claimed returns the progress of the slot's reminders that are not in memory. Until all lists have had their first round, that
+// adds to the progress with which the slot began.
+func (o *slot) claimed(now time.Time) progress {
+	heard := earlier(o.current, now)
+	p := progress{upTo: now, heard: heard}
+	for _, c := range o.reach {
+		p.upTo = earlier(p.upTo, c.upTo)
+	}
+	if o.partial || p.upTo.IsZero() {
+		p = progress{upTo: o.upTo, heard: o.heard, claims: o.claims}
+	}
+	for _, c := range o.reach {
+		c.upTo, c.heard = earlier(c.upTo, now), heard
+		p.add(c)
+	}
+	return p
+}
+
+// listen finds out that the service has been told of all commits up to now, if a reminder that has ticked waits for that.
+func (s *Service) listen() {
+	s.mu.Lock()
+	waits := !s.youngest.IsZero() && s.horizon.heard.Sub(s.youngest) <= committing
+	s.mu.Unlock()
+	if !waits || !s.listening.CompareAndSwap(false, true) {
+		return
+	}
+	s.running.Go(func() {
+		defer s.listening.Store(false)
+		ctx, cancel := context.WithTimeout(s.life, latest)
+		defer cancel()
+		if now := time.Now(); s.catchUp(ctx) == nil {
+			s.news.heard.Store(&now)
+		}
+	})
+}
+
+// catchUp returns when the news have all that was committed before. The leader of an old format tells no position, so nobody waits.
+func (s *Service) catchUp(ctx context.Context) error {
+	pos, err := s.position(ctx)
+	if err != nil {
+		return err
+	}
+	return s.Applied(ctx, pos)
+}
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+func earlier(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
+}

@@ -1,0 +1,103 @@
+package reminder
+
+import (
+	"context"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A durable call is stuck while it waits for another try, or for a busy grain. Such calls must neither fill the memory, nor keep
+// others out of it. So a list has room for mostFetched of them, and the rest are postponed: their records get a time, and they
+// sleep like single ticks. The schedule of a call is otherwise empty. At is that time, and Tries is minus the number of failed
+// tries. Earlier releases keep both, and heed neither.
+const (
+	// postponeStep is the shortest delay. Times are multiples of it, so that the calls of a grain share their marks.
+	postponeStep = 5 * time.Second
+	// postponeAtOnce is how many records are written at a time.
+	postponeAtOnce = 256
+)
+
+// stick notes that a call is stuck. s.mu is held.
+func (e *entry) stick() {
+	if c := e.list; c != nil && e.Post {
+		c.stuck[e] = struct{}{}
+		c.stuckLoad += e.weight()
+	}
+}
+
+// surplus plans the stuck calls anew for which there is no room, and returns their schedules by grain and ID.
+func (s *Service) surplus(now time.Time) map[wire.ID]map[uint64]wire.Schedule {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := map[wire.ID]map[uint64]wire.Schedule{}
+	for _, c := range s.horizon.cursors {
+		over := c.stuckLoad - mostFetched
+		for one := range c.stuck {
+			if over <= 0 {
+				break
+			}
+			if all[one.grain] != nil {
+				continue
+			}
+			all[one.grain] = map[uint64]wire.Schedule{}
+			for _, e := range s.held[one.grain] { // one write serves all
+				if _, stuck := c.stuck[e]; stuck {
+					all[e.grain][e.ID] = s.delay(e, now)
+					over -= e.weight()
+				}
+			}
+		}
+	}
+	return all
+}
+
+// delay has a call wait for as long as it has so far. If it is still in memory because a write has failed, it keeps its time.
+// s.mu is held.
+func (s *Service) delay(e *entry, now time.Time) wire.Schedule {
+	if !e.Schedule.At.After(now) {
+		at := later(e.next, now.Add(min(max(now.Sub(e.Set), postponeStep), longestPause)))
+		e.Schedule = wire.Schedule{At: at.Add(postponeStep - 1).Truncate(postponeStep), Tries: -int(e.try)}
+		e.unqueue()
+		s.plan(e, e.Schedule.At)
+	}
+	return e.Schedule
+}
+
+// postpone writes the surplus to the ledger. The news of that take it out of memory.
+func (s *Service) postpone() {
+	if s.postponing.Load() {
+		return
+	}
+	surplus := s.surplus(time.Now())
+	if len(surplus) == 0 {
+		return
+	}
+	s.postponing.Store(true)
+	s.running.Go(func() {
+		defer s.postponing.Store(false)
+		ctx, cancel := context.WithTimeout(s.life, postponeStep) // what is left is in the next surplus
+		defer cancel()
+		var writing errgroup.Group
+		writing.SetLimit(postponeAtOnce)
+		for grain, schedules := range surplus {
+			if ctx.Err() == nil {
+				writing.Go(func() error { return s.reschedule(ctx, grain, schedules) })
+			}
+		}
+		_ = writing.Wait()
+	})
+}
+
+func (s *Service) reschedule(ctx context.Context, grain wire.ID, schedules map[uint64]wire.Schedule) error {
+	return s.rewrite(ctx, grain, func(all wire.Reminders) (_ wire.Reminders, changed bool) {
+		for i := range all {
+			if when := schedules[all[i].ID]; when.At.After(all[i].Schedule.At) && all[i].Post {
+				all[i].Schedule, changed = when, true
+			}
+		}
+		return all, changed
+	})
+}

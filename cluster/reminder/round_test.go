@@ -1,0 +1,158 @@
+package reminder
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// SetRoom lowers mostFetched for a test, which must not be parallel.
+func SetRoom(t *testing.T, n int) {
+	before := mostFetched
+	mostFetched = n
+	t.Cleanup(func() { mostFetched = before })
+}
+
+func (s *Service) store(key string, set time.Time, when wire.Schedule) wire.ID {
+	id := wire.NewID("Till", key)
+	create(s.Ledger, remindersOf(id), wire.ReminderCodec.Append(nil, wire.Reminders{{Method: 1, ID: 1, Set: set, Schedule: when}}))
+	return id
+}
+
+// deliverSome stands in for the loop and for up to n calls. It returns how many it has made.
+func (s *Service) deliverSome(n int, each func(*entry, wire.Tick)) (made int) {
+	now := time.Now()
+	s.news.heard.Store(&now)
+	s.learn()
+	for _, q := range s.queues {
+		for ; made < n && len(q.entries) > 0 && !q.entries[0].next.After(now); made++ {
+			e := q.entries[0]
+			e.unqueue()
+			e.unfetch()
+			var tick wire.Tick
+			tick.Due, tick.Missed = last(e.plan, e.due, now)
+			each(e, tick)
+			s.settle(e, tick, delivered, nil)
+		}
+	}
+	s.evict()
+	return made
+}
+
+// successor notes the progress, and returns the next holder.
+func (s *Service) successor() *Service {
+	for at, o := range s.slots {
+		version, _, _ := s.Ledger.Get(progressKey(at))
+		s.Ledger.Apply(s.Ledger.Pos()+1, commit.EncodeEntry(commit.Decision{
+			Attempt: commit.Attempt{ID: commit.ID{Client: 1, Seq: s.Ledger.Pos()}, N: 1},
+			Reads:   []commit.Read{{Key: progressKey(at), Version: version}},
+			Writes:  []commit.Write{{Key: progressKey(at), Value: o.undelivered(time.Now()).append(nil)}},
+		}))
+	}
+	return newService(s.Config)
+}
+
+func TestRoundsLoseNoTickAndRepeatNone(t *testing.T) {
+	SetRoom(t, 8)
+	schedules := []wire.Schedule{
+		{Period: 7 * time.Second}, {Period: 5 * time.Minute}, {Period: time.Hour}, {Period: 200500 * time.Millisecond},
+		{Cron: "*/10 * * * *"}, {Cron: "@hourly"}, {Cron: "@every 3m"}, {Cron: "CRON_TZ=UTC @every 4m"},
+	}
+	for seed := range uint64(10) {
+		synctest.Test(t, func(t *testing.T) {
+			r, s, want := rand.New(rand.NewPCG(seed, 0)), unstarted(0, wire.Schedule{}), map[wire.ID]time.Time{}
+			s.Holds = func(id wire.ID) (view.Grant, bool) { return view.Grant{Kind: "Till", Slot: int(id.Key()[0])}, true }
+			check := func(e *entry, tick wire.Tick) {
+				require.True(t, want[e.grain].Equal(e.due), "seed %d: %v is due at %v, not %v", seed, e.grain, want[e.grain], e.due)
+				want[e.grain] = e.plan.next(tick.Due)
+			}
+			for step := range 600 {
+				switch n := r.IntN(40); {
+				case n < 8:
+					when := schedules[n]
+					p, _ := planOf(when, time.Now())
+					id := s.store(fmt.Sprint(step), time.Now(), when)
+					want[id] = p.next(time.Now())
+					s.note(id)
+				case n < 10:
+					s = s.successor()
+				case n < 12:
+					s.news.moved(nil)
+				case n < 16:
+					s.note(wire.NewID("Till", fmt.Sprint(r.IntN(step+1))))
+				case n < 17:
+					time.Sleep(time.Duration(r.Int64N(int64(time.Hour))))
+				case n < 24:
+					time.Sleep(time.Duration(r.Int64N(int64(time.Minute))))
+				case n < 37:
+					s.deliverSome(r.IntN(30), check)
+				default:
+					for s.deliverSome(100, check) > 0 {
+					}
+					for id, due := range want {
+						require.True(t, due.After(time.Now()), "seed %d, step %d: %v sleeps past %v", seed, step, id, due)
+					}
+				}
+			}
+		})
+	}
+}
+
+func TestACrowdOfOneScheduleTakesLittleMemory(t *testing.T) {
+	SetRoom(t, 16)
+	synctest.Test(t, func(t *testing.T) {
+		s, ticks := unstarted(1000, wire.Schedule{Cron: "@daily"}), 0
+		early := s.store("early", time.Now().Add(-5*time.Second), wire.Schedule{Period: 24 * time.Hour})
+		s.learn()
+		require.Empty(t, s.held)
+		require.Equal(t, time.Hour, s.untilRound())
+		time.Sleep(24*time.Hour - 20*time.Second)
+		s.learn()
+		require.Contains(t, s.held, early, "it does not wait behind later ticks")
+		time.Sleep(20 * time.Second)
+		for s.deliverSome(10, func(*entry, wire.Tick) { ticks++ }) > 0 {
+			require.Less(t, len(s.held), 40)
+			require.Less(t, len(s.slots[place{kind: "Till"}].undelivered(time.Now()).append(nil)), 1000)
+			if ticks%300 == 0 {
+				s = s.successor()
+			}
+		}
+		require.Equal(t, 1001, ticks)
+		require.Empty(t, s.held)
+	})
+}
+
+func TestAReplicaThatLagsForLongLosesNoFirstTick(t *testing.T) {
+	t.Parallel()
+	for _, moves := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			when, set := wire.Schedule{Period: time.Hour}, time.Now()
+			s := unstarted(1, when)
+			s.deliverSome(0, nil)
+			time.Sleep(90 * time.Minute)
+			if s.learn(); moves {
+				s = s.successor()
+			}
+			late := s.store("late", set, when)
+			s.note(late)
+			s.learn()
+			require.Equal(t, time.Hour, s.held[late][0].due.Sub(set))
+		})
+	}
+}
+
+func TestErasingTakesAKeyOutOfAClaim(t *testing.T) {
+	t.Parallel()
+	noted := progress{claims: []claim{{key: "ada\x00"}}}.append(nil)
+	left, named := without(commit.Write{Key: progressKey(place{kind: "Till"}), Value: noted}, []wire.ID{wire.NewID("Till", "ada")})
+	require.True(t, named)
+	require.NotContains(t, string(left), "ada")
+}
