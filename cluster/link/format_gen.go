@@ -491,7 +491,7 @@ func DecodeLeaderRequest(b []byte) (none *LeaderRequest, _ error) {
 
 func putLeaderRequest(b []byte, v *LeaderRequest) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.Op))
-	if v.Op == OpPropose || v.Op == OpList {
+	if v.Op == OpPropose || v.Op == OpList || v.Op == OpRead {
 		b = protowire.AppendBytes(append(b, 0x12), v.Entry)
 	}
 	if v.Op == OpLoad || v.Op == OpFollow {
@@ -1637,6 +1637,251 @@ func takePlanReply(b []byte, v *PlanReply) (err error) {
 				return bad
 			}
 			v.After = int64(raw)
+		}
+	}
+	return err
+}
+
+// Append appends the encoding to b.
+func (v *ReadRequest) Append(b []byte) []byte { return putReadRequest(b, v) }
+
+// DecodeReadRequest decodes the message ReadRequest. Bytes alias b, unless their field is copied.
+func DecodeReadRequest(b []byte) (none ReadRequest, _ error) {
+	var v ReadRequest
+	if err := takeReadRequest(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putReadRequest(b []byte, v *ReadRequest) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.Position))
+	for i := range v.Keys {
+		b = append(b, 0x12, 0)
+		b = wire.Sealed(putStateKey(b, &v.Keys[i]), len(b))
+	}
+	b = wire.AppendBytes(b, 3, v.List)
+	if v.Scan != nil {
+		b = append(b, 0x22, 0)
+		b = wire.Sealed(putScan(b, v.Scan), len(b))
+	}
+	b = wire.AppendBool(b, 5, v.News)
+	b = wire.AppendUint(b, 6, uint64(v.Since))
+	return b
+}
+
+func takeReadRequest(b []byte, v *ReadRequest) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Position = uint64(raw)
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x commit.StateKey
+			err = takeStateKey(raw, &x, *new(likely))
+			v.Keys = append(v.Keys, x)
+		case 3:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.List = []byte(raw)
+		case 4:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x Scan
+			err = takeScan(raw, &x)
+			v.Scan = new(x)
+		case 5:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.News = bool(raw)
+		case 6:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Since = uint64(raw)
+		}
+	}
+	return err
+}
+
+func putScan(b []byte, v *Scan) []byte {
+	b = append(b, 0x0a, 0)
+	b = wire.Sealed(putStateKey(b, &v.From), len(b))
+	b = wire.AppendBytes(b, 2, v.Slots)
+	b = wire.AppendInt(b, 3, int64(v.Grouping))
+	return b
+}
+
+func takeScan(b []byte, v *Scan) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x commit.StateKey
+			err = takeStateKey(raw, &x, *new(likely))
+			v.From = x
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Slots = []byte(raw)
+		case 3:
+			raw, bad := f.Int()
+			if bad != nil {
+				return bad
+			}
+			if uint64(wire.Grouping(raw)) != uint64(raw) {
+				return f.Errorf("%d does not fit into its type", raw)
+			}
+			v.Grouping = wire.Grouping(raw)
+		}
+	}
+	return err
+}
+
+// Append appends the encoding to b.
+func (v *ReadReply) Append(b []byte) []byte { return putReadReply(b, v) }
+
+// DecodeReadReply decodes the message ReadReply. Bytes alias b, unless their field is copied.
+func DecodeReadReply(b []byte) (none ReadReply, _ error) {
+	var v ReadReply
+	if err := takeReadReply(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putReadReply(b []byte, v *ReadReply) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.Position))
+	for i := range v.States {
+		b = append(b, 0x12, 0)
+		b = wire.Sealed(putStored(b, &v.States[i]), len(b))
+	}
+	b = wire.AppendBytes(b, 3, v.List)
+	if v.Next != (commit.StateKey{}) {
+		b = append(b, 0x22, 0)
+		b = wire.Sealed(putStateKey(b, &v.Next), len(b))
+	}
+	b = wire.AppendBool(b, 5, v.Lost)
+	return b
+}
+
+func takeReadReply(b []byte, v *ReadReply) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Position = uint64(raw)
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x Stored
+			err = takeStored(raw, &x)
+			v.States = append(v.States, x)
+		case 3:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.List = []byte(raw)
+		case 4:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x commit.StateKey
+			err = takeStateKey(raw, &x, *new(likely))
+			v.Next = x
+		case 5:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Lost = bool(raw)
+		}
+	}
+	return err
+}
+
+func putStored(b []byte, v *Stored) []byte {
+	if v.Key != (commit.StateKey{}) {
+		b = append(b, 0x0a, 0)
+		b = wire.Sealed(putStateKey(b, &v.Key), len(b))
+	}
+	b = append(b, 0x12, 0)
+	b = wire.Sealed(putAttempt(b, &v.Version), len(b))
+	b = wire.AppendBytes(b, 3, v.Value)
+	return b
+}
+
+func takeStored(b []byte, v *Stored) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x commit.StateKey
+			err = takeStateKey(raw, &x, *new(likely))
+			v.Key = x
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x commit.Attempt
+			err = takeAttempt(raw, &x)
+			v.Version = x
+		case 3:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Value = append([]byte{}, raw...)
 		}
 	}
 	return err

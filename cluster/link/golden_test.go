@@ -23,6 +23,8 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "ObserverCalls", putObserverCalls, takeObserverCalls)
 	decodetest.Golden(t, "PlanRequest", PlanRequest.Append, DecodePlanRequest)
 	decodetest.Golden(t, "PlanReply", PlanReply.Append, DecodePlanReply)
+	decodetest.Golden(t, "ReadRequest", (*ReadRequest).Append, DecodeReadRequest)
+	decodetest.Golden(t, "ReadReply", (*ReadReply).Append, DecodeReadReply)
 	decodetest.Golden(t, "Revocation", Revocation.Append, DecodeRevocation)
 	decodetest.Golden(t, "ReportRequest", ReportRequest.Append, DecodeReportRequest)
 	decodetest.Golden(t, "Report", func(r Report) []byte { r.Ledgers.Count %= view.MaxLedgers; return r.Append(nil) }, DecodeReport)

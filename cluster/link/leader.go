@@ -24,9 +24,9 @@ type LeaderRequest struct {
 	// Pass has a silo that does not lead send the request on, once: who asks cannot reach the leader.
 	Pass bool `pb:"5"`
 
-	Entry []byte          `pb:"2,if=v.Op==OpPropose||v.Op==OpList,always,copy"` // of OpPropose and OpList
-	Key   commit.StateKey `pb:"3,if=v.Op==OpLoad||v.Op==OpFollow"`              // of OpLoad
-	Reads []commit.Read   `pb:"4,if=v.Op==OpValidate,roomy"`                    // of OpValidate
+	Entry []byte          `pb:"2,if=v.Op==OpPropose||v.Op==OpList||v.Op==OpRead,always,copy"` // of OpPropose, OpList and OpRead
+	Key   commit.StateKey `pb:"3,if=v.Op==OpLoad||v.Op==OpFollow"`                            // of OpLoad
+	Reads []commit.Read   `pb:"4,if=v.Op==OpValidate,roomy"`                                  // of OpValidate
 	// Checks are validated too. If one does not hold, the reply has the deltas that Copies lack.
 	Checks []commit.Check `pb:"16,if=v.Op==OpValidate,roomy"`
 	Copies []commit.Check `pb:"17,if=v.Op==OpValidate,roomy"`
@@ -96,6 +96,7 @@ const (
 	OpForgo                          // no decision of an attempt will come: let those go that wait for it. For silos alone
 
 	OpList LeaderOp = 19 // answer the commit.ListQuery in Entry with a commit.ListPage in Result. For silos alone, from format 6 on
+	OpRead LeaderOp = 32 // answer the ReadRequest in Entry with a ReadReply in Result. For silos alone, if ledgers have whole grains
 )
 
 // LeaderReply answers a LeaderRequest.

@@ -211,6 +211,10 @@ func (s *Service) takeBack(e *entry, tick wire.Tick) {
 func (s *Service) hasRun(e *entry) (bool, error) {
 	ctx, cancel := context.WithTimeout(s.life, latest)
 	defer cancel()
+	if r, is := s.source.(*remote); is {
+		kept, err := r.keeps(ctx, e.grain, e.ID)
+		return kept && !s.Finished(e.grain, e.ID), err
+	}
 	pos, err := s.position(ctx)
 	if err != nil || pos == 0 { // the leader of an old format tells no position
 		return false, err

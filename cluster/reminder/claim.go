@@ -111,6 +111,9 @@ func (s *Service) listen() {
 
 // catchUp returns when the news have all that was committed before. The leader of an old format tells no position, so nobody waits.
 func (s *Service) catchUp(ctx context.Context) error {
+	if r, is := s.source.(*remote); is {
+		return r.catchUp(ctx)
+	}
 	pos, err := s.position(ctx)
 	if err != nil {
 		return err

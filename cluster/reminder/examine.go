@@ -47,6 +47,9 @@ func (e *entry) recovers() { delete(e.queue.failing, e) }
 
 // Examine reports the work that fails on this silo. It costs a look at each such reminder.
 func (s *Service) Examine(f *wire.Findings) {
+	if r, is := s.source.(*remote); is {
+		r.examine(f)
+	}
 	const majority = "Check that a majority of the silos is up"
 	s.noting.Report(f, wire.Trouble{Area: wire.AreaReminder, Name: "progress", What: "delivered ticks cannot be noted, and may come again", Next: majority})
 	s.sweeping.Report(f, wire.Trouble{Area: wire.AreaDurableCall, Name: "progress", What: "finished calls and ticks cannot be removed, and may come again", Next: majority})

@@ -204,7 +204,7 @@ func (s *Service) advance(c *cursor, sleeping bool) {
 		if c.paused = sleeping && s.loadOf(c) >= mostFetched; c.paused {
 			return
 		}
-		page, _ := s.Ledger.List(c.ListQuery) // see learn
+		page, _ := s.source.list(c.ListQuery) // see learn
 		for _, listed := range page.States {
 			if sleeping && s.horizon.beyond(c.Lists[0], listed.Order) {
 				page.More = false

@@ -23,6 +23,9 @@ func remindersOf(grain wire.ID) commit.StateKey {
 // Kept says whether the record of a try is still there. It knows all changes that were answered before the call.
 func (s *Service) Kept(ctx context.Context, b wire.Background) (bool, error) {
 	key, wants := deadletter.Wants(b)
+	if r, is := s.source.(*remote); is && wants == nil {
+		return r.keeps(ctx, b.Keeper, b.ID)
+	}
 	if wants == nil {
 		key, wants = remindersOf(b.Keeper), func(value []byte) bool { return has(value, b.ID) }
 	}

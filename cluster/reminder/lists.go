@@ -133,6 +133,6 @@ func (s *Service) maySleep(kind, list string) bool {
 
 // listsOf returns those of a kind, or none if the ledger has halted.
 func (s *Service) listsOf(kind string) []commit.ListLength {
-	page, _ := s.Ledger.List(commit.ListQuery{Kind: kind, State: wire.ReminderState})
+	page, _ := s.source.list(commit.ListQuery{Kind: kind, State: wire.ReminderState})
 	return page.Lengths
 }

@@ -65,7 +65,7 @@ func (s *Service) turn(c *cursor) {
 			}
 			r.until, r.counts, r.counted = now+ahead, map[int64]int{}, 0
 		}
-		page, err := s.Ledger.List(c.ListQuery)
+		page, err := s.source.list(c.ListQuery)
 		if r.failed = err != nil; r.failed {
 			return
 		}

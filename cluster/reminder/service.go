@@ -1,7 +1,7 @@
 // Package reminder calls the methods of grains by their schedules, and makes the durable calls that grains keep.
 // It is an engine, and not for applications: see docs/stability.md.
 //
-// The reminders of a grain are a part of its transactional state, so every silo has all of them in its replica of the
+// The reminders of a grain are a part of its transactional state, which a silo reads at its replica, or at the leader of their
 // ledger. The silo that holds the slot of a grain calls its methods. Twice a second it notes in the ledger, for each slot
 // that had ticks, up to when all were delivered; its successor goes on from there. Work that has failed too often
 // becomes a dead letter. Work is not in memory until it is nearly due, and there is room for it.
@@ -59,6 +59,7 @@ const (
 // Service runs until Stop.
 type Service struct {
 	Config
+	source   source
 	unwatch  func()
 	life     context.Context
 	end      context.CancelFunc
@@ -166,7 +167,7 @@ func (e *entry) to() wire.ID {
 
 func newService(c Config) *Service {
 	return &Service{
-		Config: c, news: news{changed: make(chan struct{}, 1), grains: map[wire.ID]struct{}{}, all: true},
+		Config: c, source: replica{c.Ledger}, news: news{changed: make(chan struct{}, 1), grains: map[wire.ID]struct{}{}, all: true},
 		queues: map[called]*queue{}, unreadable: map[wire.ID]error{}, slots: map[place]*slot{}, held: map[wire.ID][]*entry{},
 		ticks: map[ticked]int{}, resting: map[*entry]struct{}{}, horizon: horizon{cursors: map[[2]string]*cursor{}},
 	}
@@ -177,7 +178,11 @@ func Start(c Config) *Service {
 	s := newService(c)
 	s.life, s.end = context.WithCancel(context.Background())
 	s.unwatch = c.Views.Subscribe(s.news.moved)
-	s.Ledger.Watch(wire.ReminderState, s.note)
+	if ledgers := c.Blocks.Leader.Ledgers; ledgers.Whole {
+		s.followLedgers(ledgers.Count)
+	} else {
+		s.Ledger.Watch(wire.ReminderState, s.note)
+	}
 	s.running.Go(s.run)
 	return s
 }
@@ -248,7 +253,7 @@ func (s *Service) run() {
 	}
 }
 
-// learn takes in what has changed. If the ledger cannot be read it has halted, and the silo ends.
+// learn takes in what has changed. See source for reads that fail.
 func (s *Service) learn() {
 	if heard := s.news.heard.Swap(nil); heard != nil { // before the news are taken
 		s.horizon.heard, s.horizon.advanced = *heard, true
@@ -352,7 +357,7 @@ func (s *Service) refresh(id wire.ID, by *cursor) {
 	var err error
 	grant, ok := s.Holds(id)
 	if ok {
-		_, value, halted := s.Ledger.Load(remindersOf(id))
+		_, value, halted := s.source.load(s.life, id)
 		if halted != nil {
 			return
 		}

@@ -77,11 +77,17 @@ func gauge(c *graintest.Cluster, name string) (most int) {
 }
 
 func TestRemindersThatRecurSleepBetweenTheirTicks(t *testing.T) {
+	for _, ledgers := range []int{0, 2} {
+		t.Run(fmt.Sprint(ledgers, " ledgers"), func(t *testing.T) { recurAndSleep(t, ledgers) })
+	}
+}
+
+func recurAndSleep(t *testing.T, ledgers int) {
 	reminder.SetRoom(t, 4)
 	synctest.Test(t, func(t *testing.T) {
 		var due atomic.Int64
 		kinds, run := job(&due)
-		began, c := time.Now(), graintest.Start(t, 3, kinds)
+		began, c := time.Now(), graintest.StartWith(t, graintest.Config{Silos: 3, Ledgers: ledgers, Grains: kinds})
 		until := func(at time.Duration) { c.Advance(time.Until(began.Add(at))) }
 		for n := range 60 {
 			when := []grains.Schedule{grains.Each(time.Hour), grains.Cron("@hourly")}[n%2]

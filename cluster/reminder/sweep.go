@@ -100,7 +100,7 @@ func (s *Service) sweep(grain wire.ID) {
 
 // clear removes finished work of a grain. A grain that is in memory does that itself, so that it knows the ledger's version.
 func (s *Service) clear(grain wire.ID, ids map[uint64]uint32) error {
-	_, value, err := s.Ledger.Load(remindersOf(grain))
+	_, value, err := s.source.load(s.life, grain)
 	if err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func (s *Service) remove(ctx context.Context, grain wire.ID) error {
 // rewrite changes the reminders of a grain in that way.
 func (s *Service) rewrite(ctx context.Context, grain wire.ID, change func(wire.Reminders) (_ wire.Reminders, changed bool)) error {
 	key := remindersOf(grain)
-	version, value, err := s.Ledger.Load(key)
+	version, value, err := s.source.load(ctx, grain)
 	if err != nil {
 		return err
 	}

@@ -124,8 +124,8 @@ type Config struct {
 	// empty, so a range requires the right to list the whole family.
 	AuthorizeRanges bool
 
-	// Ledgers is among how many ledgers the transactional state of grains is divided, from 2 to 64. Each has its own leader
-	// and LedgerReplicas replicas, 3 or 5, so more silos commit more atomic blocks. A block over several ledgers costs more.
+	// Ledgers is among how many ledgers the states, journals and reminders of grains are divided, from 2 to 64. Each has a leader
+	// and LedgerReplicas replicas, 3 or 5, so more silos hold and commit more. A block over several ledgers costs more.
 	// Both are fixed when the cluster is founded, and must be the same on all silos. Defaults: one ledger, on all silos; 3.
 	Ledgers, LedgerReplicas int
 

@@ -9,12 +9,36 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// ledgers is what the Config says of them.
+// ledgers is what a cluster has that is founded with the Config.
 func (c Config) ledgers() view.Ledgers {
 	if c.Ledgers <= 1 {
 		return view.Ledgers{}
 	}
-	return view.Ledgers{Count: c.Ledgers, Replicas: cmp.Or(c.LedgerReplicas, 3)}
+	return view.Ledgers{Count: c.Ledgers, Replicas: cmp.Or(c.LedgerReplicas, 3), Whole: true}
+}
+
+// ledgersOf returns those of a store's cluster.
+func ledgersOf(store *consensus.Store) view.Ledgers { return view.LedgersOf(store.Answer().Settings) }
+
+// foundedEarlier says whether an error is about a cluster with the ledgers of the Config, which has saved states and reminders in
+// ledger 0. The silo then takes over its setting.
+func (c Config) foundedEarlier(err error) (setting string, is bool) {
+	earlier := c.ledgers()
+	earlier.Whole = false
+	other, differs := errors.AsType[*consensus.OtherSettings](err)
+	return earlier.Setting(), differs && other.Theirs == earlier.Setting()
+}
+
+// settleLedgers gives a store the ledgers of the Config. Restores says that its directory has a backup.
+func (c Config) settleLedgers(store *consensus.Store, restores bool) error {
+	err := store.Settle(c.ledgers().Setting())
+	switch _, earlier := c.foundedEarlier(err); {
+	case earlier && restores: // some ledgers may have their part of it already
+		return errors.New("an earlier release has begun to restore the backup there. Finish that with the earlier release, or restore the backup into an empty directory")
+	case earlier:
+		return nil
+	}
+	return err
 }
 
 func (c Config) checkLedgers() error {
@@ -35,12 +59,16 @@ func otherLedgers(err error) error {
 	if !errors.As(err, &other) {
 		return nil
 	}
-	one, whose := view.Ledgers{}.String(), "the cluster of this data directory was founded with"
+	given, theirs := view.LedgersOf(other.Given).String(), view.LedgersOf(other.Theirs).String()
+	if given == theirs {
+		return &ConfigError{"Ledgers", "is set, and the founders have releases that divide the states differently. Found the cluster with one release, and with empty directories"}
+	}
+	whose := "the cluster of this data directory was founded with"
 	if other.Addr != "" {
 		whose = "the silo at " + other.Addr + " has"
 	}
 	return &ConfigError{"Ledgers", fmt.Sprintf("asks for %s, and %s %s. Give all silos the Ledgers and LedgerReplicas of the founders. To change them, restore a backup into a new cluster",
-		cmp.Or(other.Given, one), whose, cmp.Or(other.Theirs, one))}
+		given, whose, theirs)}
 }
 
 // ledger is the storage of one of several ledgers.

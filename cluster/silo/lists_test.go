@@ -85,7 +85,7 @@ func TestSagasSleepInCheckpoints(t *testing.T) {
 				require.Zero(t, run.hosts.Reminders.Backlog())
 				require.Empty(t, run.hosts.Flows.Survey().Stations)
 				for _, r := range run.shelf.All() {
-					require.True(t, r.FSM.Checkpoints())
+					require.Equal(t, ledgers == 0 || r.Number > 0, r.FSM.Checkpoints(), "only ledgers with runs have files")
 					require.NoError(t, r.Group.Snapshot())
 				}
 			}

@@ -90,7 +90,7 @@ func newRun(silo *Silo, views *view.Holder, abort context.CancelCauseFunc) *run 
 		Fail: s.life.Halt, Simulated: views.Lull != nil, Lister: ledgers.Lister,
 	})
 	s.restore = restore.New(restore.Config{
-		Log: s.silo.log, Views: views, Kinds: s.silo.kinds, Dir: s.config.dataDir(), Layout: s.config.ledgers(),
+		Log: s.silo.log, Views: views, Dir: s.config.dataDir(), Layout: s.config.ledgers(),
 		Lattices: s.lattices, Stores: s.stores, Invalid: invalid,
 	})
 	return s

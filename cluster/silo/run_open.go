@@ -59,7 +59,7 @@ func (s *run) open(views *view.Holder) (err error) {
 	if err := s.stores.Clear(); err != nil {
 		return fmt.Errorf("silo: Config.DataDir: %w", consensus.DiskError(c.DataDir, err))
 	}
-	if err = store.Settle(c.ledgers().Setting()); err != nil {
+	if err = c.settleLedgers(store, s.restore.Pending()); err != nil {
 		return cmp.Or(otherLedgers(err), fmt.Errorf("silo: Config.DataDir: %w", err))
 	}
 	// The run gets its number before anybody is spoken to.
@@ -118,6 +118,11 @@ func (s *run) found(ctx context.Context) error {
 	}
 	said := s.joiner.SayWaiting("for the cluster to be founded or joined: by " + s.silo.source.String())
 	founders, id, err := s.joiner.Belong(ctx)
+	if setting, earlier := s.config.foundedEarlier(err); earlier {
+		if err = s.self.Store.Settle(setting); err == nil {
+			founders, id, err = s.joiner.Belong(ctx)
+		}
+	}
 	said()
 	if wrong, is := errors.AsType[*schemas.Misfit](err); is {
 		return wrong
@@ -267,7 +272,7 @@ func (s *run) openGroups(ctx context.Context, config consensus.Config, cluster s
 		Rejoin: s.config.Rejoin,
 	}))
 	s.shelf, err = ledgers.Open(ctx, ledgers.Config{
-		Self: s.self, Life: s.life, Dir: s.config.dataDir(), Layout: s.config.ledgers(), Council: council, Group: group,
+		Self: s.self, Life: s.life, Dir: s.config.dataDir(), Layout: ledgersOf(s.self.Store), Council: council, Group: group,
 		Ledger: ledger, FSM: machine, Stores: s.stores, Eras: history, Cluster: cluster, Common: config, Port: port, InMemory: s.config.Memory.ledger,
 	}, founders, seeds)
 	return err

@@ -56,7 +56,7 @@ func (s *run) asMember() view.Member {
 			view.ZoneVersion(s.config.Zone, s.config.LeaderZone),
 		},
 	}
-	m.Versions = append(m.Versions, s.config.ledgers().Versions()...)
+	m.Versions = append(m.Versions, ledgersOf(s.self.Store).Versions()...)
 	m.Versions = append(m.Versions, reminder.CronVersion, link.GuestsVersion)
 	m.Versions = append(m.Versions, view.GroupingVersions(s.silo.kinds)...)
 	m.Versions = append(m.Versions, versions.OfVariables(s.silo.kinds)...)

@@ -1,9 +1,9 @@
 package view
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -15,7 +15,12 @@ const MaxLedgers = 64
 //
 // Ledger 0 is on all silos. In the zero value it is the only one. Otherwise ledgers 1 to Count hold the transactional
 // state, each on Replicas silos.
-type Ledgers struct{ Count, Replicas int }
+type Ledgers struct {
+	Count, Replicas int
+	// Whole says that they hold the saved states, journals and reminders of their grains too. A cluster that was founded before
+	// format 6 has these in ledger 0.
+	Whole bool
+}
 
 // Of is the number of the ledger that holds the transactional state of a grain that is in no group.
 func (l Ledgers) Of(grain wire.ID) int { return l.OfSlot(Slot(grain)) }
@@ -30,15 +35,33 @@ func (l Ledgers) OfSlot(slot int) int {
 
 // Setting is how stores and members record l: "" for one ledger.
 func (l Ledgers) Setting() string {
-	if l.Count == 0 {
+	switch {
+	case l.Count == 0:
 		return ""
+	case l.Whole:
+		return l.String() + wholeSetting
+	}
+	return l.String()
+}
+
+// Silos of earlier releases compare all of a setting, so wholeSetting keeps them out. Their clients read only what is before it.
+const ledgersSetting, wholeSetting, ledgersName = "%d ledgers of %d replicas", " with whole grains (format 6)", "ledgers"
+
+// LedgersOf is the inverse of Setting. It takes any other text for one ledger.
+func LedgersOf(setting string) Ledgers {
+	l := Ledgers{Whole: strings.HasSuffix(setting, wholeSetting)}
+	if _, err := fmt.Sscanf(setting, ledgersSetting, &l.Count, &l.Replicas); err != nil || l.Count < 1 || l.Count > MaxLedgers || l.Replicas < 1 {
+		return Ledgers{}
+	}
+	return l
+}
+
+func (l Ledgers) String() string {
+	if l.Count == 0 {
+		return "one ledger"
 	}
 	return fmt.Sprintf(ledgersSetting, l.Count, l.Replicas)
 }
-
-const ledgersSetting, ledgersName = "%d ledgers of %d replicas", "ledgers"
-
-func (l Ledgers) String() string { return cmp.Or(l.Setting(), "one ledger") }
 
 // Versions are the versions by which a member shows l: none for one ledger.
 func (l Ledgers) Versions() []Pair {
@@ -55,7 +78,7 @@ func (t *Table) Ledgers() (l Ledgers) {
 			if v.Name != ledgersName {
 				continue
 			}
-			if _, err := fmt.Sscanf(v.Value, ledgersSetting, &l.Count, &l.Replicas); err == nil && 0 < l.Count && l.Count <= MaxLedgers && l.Replicas > 0 {
+			if l = LedgersOf(v.Value); l.Count > 0 {
 				return l
 			}
 		}

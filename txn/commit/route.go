@@ -49,6 +49,8 @@ type Router struct {
 	// Ledgers is how many there are beside ledger 0, and Of the number of the one that has the states of a grain.
 	Ledgers int
 	Of      func(grain wire.ID) int
+	// Whole says that this ledger has the grain's saved states, journals and reminders too. Otherwise ledger 0 has them.
+	Whole bool
 	// Zero is a replica of ledger 0. It may lag.
 	Zero *Ledger
 
@@ -65,16 +67,19 @@ type routeFaults struct {
 	noSums       mutations.Switch // an attempt's name alone says what a prepare belongs to
 }
 
-// LedgerOf is the ledger of a state that blocks read and write. What silos keep under reserved numbers is in ledger 0.
+// LedgerOf is the ledger of a state that blocks read and write. The records of silos are in ledger 0, except for claims.
 func (r Router) LedgerOf(k StateKey) int {
-	if k.State == SlotState || k.State >= wire.ReminderState {
+	switch {
+	case r.Whole && k.State == SlotState:
+		return r.ledgerOfClaim(k)
+	case !OfApplication(k.State), !r.Whole && k.State >= wire.ReminderState:
 		return 0
 	}
 	return r.Of(k.Grain)
 }
 
 // IsSave says whether a decision reads the claim of a slot. Its other states are then those that grains save, which are in
-// ledger 0, and which no lock protects.
+// the ledger of the claim, and which no lock protects.
 func (d Decision) IsSave() bool {
 	return slices.ContainsFunc(d.Reads, func(r Read) bool { return r.Key.State == SlotState })
 }
@@ -83,7 +88,7 @@ func (d Decision) IsSave() bool {
 func (r Router) Spans(d Decision) bool { return r.spans(d, r.home(d)) }
 
 func (r Router) spans(d Decision, home int) bool {
-	if d.IsSave() {
+	if !r.Whole && d.IsSave() {
 		return false
 	}
 	return slices.ContainsFunc(d.Reads, func(x Read) bool { return r.LedgerOf(x.Key) != home }) ||

@@ -64,6 +64,7 @@ type Coordinator struct {
 	clock         clock
 	changed       atomic.Uint64 // the latest position at which a block of this coordinator's has changed a variable
 	decided       atomic.Uint64 // the leader had applied the log up to here when it last answered
+	reached       reached
 
 	mu       sync.Mutex
 	attempts map[commit.Attempt]*running

@@ -62,25 +62,15 @@ func (d Directory) Record(ctx context.Context, id wire.ID, slot int) error {
 // again if those were old. F replaces values, and does not change their bytes. If it replaces none, the ledger is not asked.
 func (d Directory) Change(ctx context.Context, keys []commit.StateKey, f func(values [][]byte) error) error {
 	for {
-		reads, before := make([]commit.Read, len(keys)), make([][]byte, len(keys))
+		before := make([]link.Stored, len(keys))
 		for i, key := range keys {
-			reads[i].Key = key
-			reads[i].Version, before[i], _ = d.Ledger.Get(key)
+			before[i].Version, before[i].Value, _ = d.Ledger.Get(key)
 		}
-		after := append([][]byte(nil), before...)
-		if err := f(after); err != nil {
+		reads, writes, err := changed(keys, before, f)
+		if len(writes) == 0 {
 			return err
 		}
-		var writes []commit.Write
-		for i, key := range keys {
-			if !bytes.Equal(before[i], after[i]) {
-				writes = append(writes, commit.Write{Key: key, Value: after[i]})
-			}
-		}
-		if len(writes) == 0 {
-			return nil
-		}
-		_, err := d.Blocks.Write(ctx, reads, writes)
+		_, err = d.Blocks.Write(ctx, reads, writes)
 		switch {
 		case err == nil:
 			return d.Applied(ctx, d.Blocks.decided.Load())
@@ -91,6 +81,23 @@ func (d Directory) Change(ctx context.Context, keys []commit.StateKey, f func(va
 			return err
 		}
 	}
+}
+
+// changed returns the block that does to some records what f does to their values.
+func changed(keys []commit.StateKey, before []link.Stored, f func(values [][]byte) error) (reads []commit.Read, writes []commit.Write, _ error) {
+	after := make([][]byte, len(keys))
+	for i, key := range keys {
+		reads, after[i] = append(reads, commit.Read{Key: key, Version: before[i].Version}), before[i].Value
+	}
+	if err := f(after); err != nil {
+		return nil, nil, err
+	}
+	for i, key := range keys {
+		if !bytes.Equal(before[i].Value, after[i]) {
+			writes = append(writes, commit.Write{Key: key, Value: after[i]})
+		}
+	}
+	return reads, writes, nil
 }
 
 // CatchUp returns when the replica has all that was committed before the call.
@@ -104,13 +111,19 @@ func (d Directory) CatchUp(ctx context.Context) error {
 
 // Position returns a position of a ledger that is not before anything that was committed there before the call.
 func (c *Coordinator) Position(ctx context.Context, ledger int) (uint64, error) {
+	return c.positionAfter(ctx, ledger)
+}
+
+// positionAfter is Position. It also waits for the prepares that write some states.
+func (c *Coordinator) positionAfter(ctx context.Context, ledger int, reads ...commit.Read) (uint64, error) {
 	always := commit.Check{Variable: wire.NewID(homesKind, ""), At: math.MaxInt64} // the answer to a check has the position
-	reply, err := c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpValidate, Ledger: ledger, Checks: []commit.Check{always}})
+	reply, err := c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpValidate, Ledger: ledger, Reads: reads, Checks: []commit.Check{always}})
 	if err != nil {
 		return 0, err
 	}
 	if reply.Since.Missed {
 		return 0, fmt.Errorf("the leader of ledger %d has halted: %w", ledger, wire.ErrNotExecuted)
 	}
+	raise(&c.reached[ledger], reply.Since.Pos)
 	return reply.Since.Pos, nil
 }

@@ -23,7 +23,7 @@ func (c *Coordinator) router() commit.Router { return c.routerBy(c.table()) }
 
 // routerBy returns a router that takes from a table how the kinds are grouped that this build lacks.
 func (c *Coordinator) routerBy(t *view.Table) commit.Router {
-	return commit.Router{Ledgers: c.Leader.Ledgers.Count, Zero: c.Replica, Of: func(grain wire.ID) int {
+	return commit.Router{Ledgers: c.Leader.Ledgers.Count, Whole: c.Leader.Ledgers.Whole, Zero: c.Replica, Of: func(grain wire.ID) int {
 		if k, own := c.Kinds[grain.Kind()]; own {
 			return c.Leader.Ledgers.OfSlot(view.SlotIn(grain, k.Grouping()))
 		}
@@ -89,7 +89,7 @@ func (c *Coordinator) route(ctx context.Context, commands []commit.Command) (*li
 		return c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(commands...)})
 	}
 	results := slices.Repeat([]commit.Result{{Code: commit.Done}}, len(commands))
-	via := &logs{leader: c.Leader, ctx: ctx}
+	via := &logs{leader: c.Leader, ctx: ctx, reached: &c.reached}
 	err := fmt.Errorf("with several ledgers an entry has one decision or question, and then confirmations of the same client: %w", wire.ErrDenied)
 	switch first := commands[0].(type) {
 	case commit.Decision:
@@ -207,10 +207,11 @@ func (c *Coordinator) spans(d commit.Decision) bool {
 
 // logs implements commit.Logs for one request.
 type logs struct {
-	leader *link.Leader
-	cut    commit.ID // the block that cuts are taken for
-	ctx    context.Context
-	copies []commit.Check // go with the checks
+	leader  *link.Leader
+	cut     commit.ID // the block that cuts are taken for
+	ctx     context.Context
+	copies  []commit.Check // go with the checks
+	reached *reached       // is raised by each entry; may be nil
 
 	mu      sync.Mutex
 	applied uint64 // as the leader of ledger 0 said last
@@ -263,6 +264,9 @@ func (l *logs) ask(ctx context.Context, r commit.Request) commit.Reply {
 	}
 	if err != nil {
 		return commit.Reply{Err: fmt.Errorf("ledger %d: %w: %w", r.Ledger, wire.ErrUnknown, err)}
+	}
+	if l.reached != nil {
+		raise(&l.reached[r.Ledger], reply.Applied)
 	}
 	if r.Ledger == 0 {
 		l.mu.Lock()

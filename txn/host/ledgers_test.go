@@ -111,6 +111,13 @@ func TestWhatBlocksCostInSeveralLedgers(t *testing.T) {
 		_, err = o.Write(t.Context(), []commit.Read{{Key: claim}, {Key: o.keyIn(1)}}, []commit.Write{{Key: o.keyIn(1)}})
 		require.NoError(t, err)
 		require.Equal(t, [3]uint64{2, after[1], after[2]}, o.entries(), "a save is in ledger 0")
+
+		o.Leader.Ledgers.Whole = true
+		reminders := commit.StateKey{Grain: o.keyIn(1).Grain, State: wire.ReminderState}
+		_, err = o.Write(t.Context(), []commit.Read{{Key: commit.ClaimOf("k", 7, 1)}, {Key: reminders}}, []commit.Write{{Key: reminders}})
+		require.NoError(t, err)
+		require.Equal(t, [3]uint64{2, after[1] + 1, after[2]}, o.entries(), "with whole grains, claims and reminders are not")
+		require.Zero(t, o.router().LedgerOf(commit.ClaimOf("k", 7, 3)), "a client may name any record")
 	})
 }
 

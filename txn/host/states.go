@@ -5,11 +5,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
-	"strconv"
 	"sync"
 
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -17,14 +16,14 @@ import (
 
 // States keeps the durable state of grains in the ledger. Before the first load of a slot's grains, its silo claims the
 // slot there: it writes its token into a record of the slot. Each save is in a block that has read this record, so it fails
-// when another silo has claimed the slot.
+// when another silo has claimed the slot. Claim and state are in the ledger that [Coordinator.KeeperOf] names.
 type States struct {
 	Blocks *Coordinator
-	Ledger *commit.Ledger // this silo's replica
+	Ledger *commit.Ledger // this silo's replica of ledger 0
 	// Applied returns when the replica has applied the log up to a position.
 	Applied func(ctx context.Context, pos uint64) error
 
-	saves batcher
+	saves [1 + view.MaxLedgers]batcher
 
 	mu     sync.Mutex
 	claims map[slotOfKind]*claim
@@ -33,20 +32,21 @@ type States struct {
 var _ state.Provider = (*States)(nil)
 
 type slotOfKind struct {
-	kind string
-	slot int
+	kind         string
+	slot, ledger int
 }
 
 // claim is what this silo has claimed a slot with.
 type claim struct {
 	key    commit.StateKey
+	ledger int
 	taking chan struct{} // one: a lock, held while the ledger is asked
 	read   batchRead     // guarded by batcher.mu
 
 	mu      sync.Mutex
 	token   uint64
 	version commit.Attempt // zero: not yet
-	upTo    uint64         // a load here waits until the replica has applied the log up to there
+	upTo    uint64         // a load in ledger 0 waits until the replica has applied the log up to there
 }
 
 // held marks a value that was saved; the record of a field that was cleared is absent or empty.
@@ -56,21 +56,16 @@ func keyOf(by state.Owner, f state.Field) commit.StateKey {
 	return commit.StateKey{Grain: by.Grain, State: f.Number}
 }
 
-// slotOf is the record of a grain's slot.
-func slotOf(by state.Owner) commit.StateKey {
-	return commit.StateKey{Grain: wire.NewID(by.Grain.Kind(), strconv.Itoa(by.Slot)), State: commit.SlotState}
-}
-
 // claim makes the slot of a grain this silo's, if it is not yet, and returns its record as it was read.
 func (s *States) claim(ctx context.Context, by state.Owner) (*claim, commit.Read, error) {
-	at := slotOfKind{by.Grain.Kind(), by.Slot}
+	at := slotOfKind{by.Grain.Kind(), by.Slot, s.Blocks.KeeperOf(by.Grain)}
 	s.mu.Lock()
 	c := s.claims[at]
 	if c == nil {
 		if s.claims == nil {
 			s.claims = map[slotOfKind]*claim{}
 		}
-		c = &claim{key: slotOf(by), taking: make(chan struct{}, 1)}
+		c = &claim{key: commit.ClaimOf(at.kind, at.slot, at.ledger), ledger: at.ledger, taking: make(chan struct{}, 1)}
 		s.claims[at] = c
 	}
 	s.mu.Unlock()
@@ -88,7 +83,7 @@ func (s *States) claim(ctx context.Context, by state.Owner) (*claim, commit.Read
 		return c, commit.Read{Key: key, Version: version}, err
 	}
 	made, err := s.take(ctx, key, by.Token)
-	if err == nil {
+	if err == nil && c.ledger == 0 {
 		err = s.await(ctx, key, made, by.Token)
 	}
 	if err != nil {
@@ -129,36 +124,6 @@ func (s *States) take(ctx context.Context, key commit.StateKey, token uint64) (c
 		}
 	}
 }
-
-// Fence takes slots of a kind from their earlier holders, who can save nothing in the ledger afterwards. Tokens are by slot.
-// It returns when the replica has all that they have saved.
-func (d Directory) Fence(ctx context.Context, kind string, tokens map[int]uint64) error {
-	if err := d.CatchUp(ctx); err != nil {
-		return err
-	}
-	for slots := range slices.Chunk(slices.Sorted(maps.Keys(tokens)), fencedAtOnce) {
-		keys := make([]commit.StateKey, len(slots))
-		for i, slot := range slots {
-			keys[i] = slotOf(state.Owner{Grain: wire.NewID(kind, ""), Slot: slot})
-		}
-		err := d.Change(ctx, keys, func(claims [][]byte) error {
-			for i, claim := range claims {
-				// Who has no claim yet looks at its lease between claim and save. A claim of this silo stays.
-				if token := tokens[slots[i]]; len(claim) > 0 && tokenOf(claim) < token {
-					claims[i] = binary.AppendUvarint(nil, token)
-				}
-			}
-			return nil
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// fencedAtOnce is how many claims fit a batch, with the longest name of a kind.
-const fencedAtOnce = 64
 
 // Held returns the value in a record of durable state; ok is false where it was cleared.
 func Held(record []byte) (value []byte, ok bool) {
@@ -211,21 +176,17 @@ func (s *States) Load(ctx context.Context, by state.Owner, fields []state.Field)
 	if err != nil {
 		return nil, err
 	}
-	c.mu.Lock()
-	upTo := c.upTo
-	c.mu.Unlock()
-	if upTo > s.Ledger.Pos() {
-		if err := s.Applied(ctx, upTo); err != nil {
-			return nil, err
-		}
+	keys := make([]commit.StateKey, len(fields))
+	for i, f := range fields {
+		keys[i] = keyOf(by, f)
+	}
+	stored, err := s.read(ctx, c, keys)
+	if err != nil {
+		return nil, err
 	}
 	all := make([]state.Record, len(fields))
 	for i, f := range fields {
-		version, value, err := s.Ledger.Load(keyOf(by, f))
-		if err != nil {
-			return nil, err
-		}
-		if len(value) > 0 {
+		if version, value := stored[i].Version, stored[i].Value; len(value) > 0 {
 			if value[0] != held {
 				return nil, fmt.Errorf("state %s of %s: %w", f.Name, by.Grain, wire.ErrDecode)
 			}
@@ -233,6 +194,24 @@ func (s *States) Load(ctx context.Context, by state.Owner, fields []state.Field)
 		}
 	}
 	return all, nil
+}
+
+// read returns records with all that was saved under a claim, and before it.
+func (s *States) read(ctx context.Context, c *claim, keys []commit.StateKey) (all []link.Stored, err error) {
+	if c.ledger > 0 {
+		return s.Blocks.readAll(ctx, c.ledger, keys)
+	}
+	c.mu.Lock()
+	upTo := c.upTo
+	c.mu.Unlock()
+	if upTo > s.Ledger.Pos() {
+		err = s.Applied(ctx, upTo)
+	}
+	all = make([]link.Stored, len(keys))
+	for i := 0; i < len(keys) && err == nil; i++ {
+		all[i].Version, all[i].Value, err = s.Ledger.Load(keys[i])
+	}
+	return all, err
 }
 
 // Save implements state.Provider.
@@ -246,7 +225,7 @@ func (s *States) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 	if !ok {
 		return "", state.ErrChanged
 	}
-	if known.IsZero() { // it may have been cleared before commit.DeleteFormat: that has a version here
+	if known.IsZero() && s.Blocks.KeeperOf(by.Grain) == 0 { // it may have been cleared before commit.DeleteFormat: that has a version here
 		var value []byte
 		var err error
 		if known, value, err = s.Ledger.Load(w.Key); err == nil && len(value) > 0 {
@@ -261,7 +240,7 @@ func (s *States) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 		if err != nil {
 			return "", err
 		}
-		made, err := s.saves.write(ctx, s.Blocks, save{c, slot, commit.Read{Key: w.Key, Version: known}, w})
+		made, err := s.saves[c.ledger].write(ctx, s.Blocks, save{c, slot, commit.Read{Key: w.Key, Version: known}, w})
 		switch {
 		case errors.Is(err, ErrStale):
 			if known, err = s.now(ctx, by, w.Key, r.Version); err != nil {
@@ -282,14 +261,15 @@ func (s *States) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 
 // now asks for the version of a record that could not be saved. The error says why another try cannot go better.
 func (s *States) now(ctx context.Context, by state.Owner, key commit.StateKey, known string) (commit.Attempt, error) {
-	_, value, err := s.Blocks.Load(ctx, slotOf(by))
+	ledger := s.Blocks.KeeperOf(by.Grain)
+	_, value, err := s.Blocks.Load(ctx, commit.ClaimOf(by.Grain.Kind(), by.Slot, ledger))
 	if err == nil && tokenOf(value) > by.Token {
 		err = state.ErrFenced
 	}
 	if err != nil {
 		return commit.Attempt{}, err
 	}
-	version, value, err := s.Blocks.loadFrom(ctx, 0, key)
+	version, value, err := s.Blocks.loadFrom(ctx, ledger, key)
 	if err == nil && textOf(version, value) != known {
 		err = state.ErrChanged
 	}

@@ -185,13 +185,13 @@ func TestSavesThatArriveLate(t *testing.T) {
 		arrives, arrived := make(chan struct{}), make(chan struct{})
 		defer close(arrived)
 		if r.Op == link.OpPropose && delay.Holds(func() { close(arrives); <-arrived }) {
-			s.saves.mu.Lock()
-			s.saves.senders-- // later batches overtake this one, as they do when they are full
-			s.saves.mu.Unlock()
+			s.saves[0].mu.Lock()
+			s.saves[0].senders-- // later batches overtake this one, as they do when they are full
+			s.saves[0].mu.Unlock()
 			<-arrives
-			s.saves.mu.Lock()
-			s.saves.senders++
-			s.saves.mu.Unlock()
+			s.saves[0].mu.Lock()
+			s.saves[0].senders++
+			s.saves[0].mu.Unlock()
 		}
 		return f.do(ctx, r)
 	}

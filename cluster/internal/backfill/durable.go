@@ -58,7 +58,7 @@ func (d *durable) list(ctx context.Context, of share, each func(int, state.Entry
 		}
 	}
 	if inLedger(d.at) {
-		return scan(ctx, d.States.Ledger, d.kind, d.has, func(e state.Entry, record []byte) {
+		return d.scan(ctx, of, func(e state.Entry, record []byte) {
 			if value, held := blocks.Held(record); held && (d.older == nil || d.older(value)) {
 				found(e)
 			}
@@ -77,6 +77,18 @@ func (d *durable) list(ctx context.Context, of share, each func(int, state.Entry
 		}
 	}
 	return context.Cause(ctx)
+}
+
+// scan calls each with the records of a share in the ledgers, and with some others.
+func (d *durable) scan(ctx context.Context, of share, each func(state.Entry, []byte)) error {
+	if !d.Ledgers.Whole {
+		return scan(ctx, d.States.Ledger, d.kind, d.has, each)
+	}
+	return d.States.Blocks.ScanSaved(ctx, d.kind, of.slots, func(key commit.StateKey, record []byte) {
+		if d.has(key.State) {
+			each(state.Entry{Grain: key.Grain, Field: key.State}, record)
+		}
+	})
 }
 
 // listSilence is for how long a provider's list may yield nothing.

@@ -36,6 +36,6 @@ func TestIndexesOverSeveralLedgers(t *testing.T) {
 			c.Restart(int(round))
 			c.Settle()
 		}
-		require.Equal(t, "{1 north true 1}", rows(t, c, OrderDetailsIndex), "a grains.State stays in ledger 0")
+		require.Equal(t, "{1 north true 1}", rows(t, c, OrderDetailsIndex), "a grains.State")
 	})
 }

@@ -114,7 +114,7 @@ func (c tested) active() (grains int) {
 
 func TestTheSilosConvertAllValuesWhenAllHaveTheMigration(t *testing.T) {
 	for name, base := range map[string]silo.Config{
-		"one ledger": {}, "several ledgers and a provider": {Ledgers: 2, States: new(state.Memory)},
+		"one ledger": {}, "several ledgers": {Ledgers: 2}, "several ledgers and a provider": {Ledgers: 2, States: new(state.Memory)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -24,7 +24,7 @@ func TestStatesLargerThanTheCache(t *testing.T) {
 				c.fill(purses, Transactional, Durable, Journal)
 				time.Sleep(5 * time.Second)
 				for i := range 3 {
-					tables, err := filepath.Glob(filepath.Join(dir, fmt.Sprint(i), "log/snapshots/*/files/*.sst"))
+					tables, err := filepath.Glob(filepath.Join(dir, fmt.Sprint(i), map[int]string{0: "log", 3: "ledger-1"}[ledgers], "snapshots/*/files/*.sst"))
 					require.NoError(t, err)
 					require.NotEmpty(t, tables)
 					c.Kill(i)

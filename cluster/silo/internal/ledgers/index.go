@@ -26,7 +26,7 @@ func (s *Leaders) Indexes() dataflow.Indexes {
 	if s.Shelf.Layout.Count == 0 {
 		return local
 	}
-	g := &gathered{local: local, ledgers: s.Shelf.Layout.Count, ask: s.askLedger, lull: s.Self.Views.Lull, copies: map[*wire.Index]*copied{}}
+	g := &gathered{local: local, ledgers: s.Shelf.Layout.Count, whole: s.Shelf.Layout.Whole, ask: s.askLedger, lull: s.Self.Views.Lull, copies: map[*wire.Index]*copied{}}
 	s.Health.Watch(g.examine)
 	return g
 }
@@ -34,7 +34,8 @@ func (s *Leaders) Indexes() dataflow.Indexes {
 // gathered feeds indexes where no silo has all of txn.State. While an index runs on this silo, it keeps a copy of the indexed
 // states, which follows the leaders of all ledgers.
 type gathered struct {
-	local   blocks.Indexes // of grains.State, which is in ledger 0
+	local   blocks.Indexes // of grains.State, if that is in ledger 0
+	whole   bool           // it is not
 	ledgers int
 	ask     func(ctx context.Context, ledger int, r *link.LeaderRequest) (*link.LeaderReply, error)
 	lull    *lull.Lull
@@ -60,7 +61,7 @@ type copied struct {
 
 // Watch implements dataflow.Indexes.
 func (g *gathered) Watch(x *wire.Index, changed watcher) (cancel func()) {
-	if x.Durable {
+	if x.Durable && !g.whole {
 		return g.local.Watch(x, changed)
 	}
 	g.mu.Lock()
@@ -98,7 +99,7 @@ func (g *gathered) unwatch(x *wire.Index, c *copied, w *watcher) (last bool) {
 	return true
 }
 
-// copyOf is nil unless the index is watched and of a txn.State.
+// copyOf is nil unless the index is watched and follows the leaders.
 func (g *gathered) copyOf(x *wire.Index) *copied {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -168,6 +169,9 @@ func (g *gathered) follow(ctx context.Context, x *wire.Index, ledger int, c *cop
 			for _, change := range reply.Changes {
 				if news[change.Key] = nil; !change.Deleted {
 					news[change.Key] = append([]byte{}, change.Value...)
+				}
+				if x.Durable {
+					news[change.Key], _ = blocks.Held(news[change.Key])
 				}
 			}
 			if at = reply.Next; reply.More {

@@ -125,6 +125,11 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 			reply.Since.Changed = true
 		}
 		return s.withAbsence(ledger, r, reply)
+	case link.OpRead:
+		if one == nil || !group.IsLeader() {
+			return elsewhere()
+		}
+		return s.read(ctx, one, r.Entry)
 	case link.OpFollow:
 		if one == nil || !group.IsLeader() {
 			return elsewhere()

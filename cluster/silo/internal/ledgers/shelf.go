@@ -18,6 +18,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgerdb"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -81,6 +82,7 @@ type Replica struct {
 	feeds     feeds
 	decisions decisionOrder
 	FSM       *FSM
+	news      news
 }
 
 // Replica returns nil if this silo has none of that ledger.
@@ -173,7 +175,8 @@ func (s *Shelf) openLedgers(ctx context.Context, founders []consensus.Server, se
 
 func (s *Shelf) openReplica(ctx context.Context, number int, part *consensus.Store, seed *consensus.Seed) (err error) {
 	r := &Replica{Number: number, Ledger: s.Stores.Ledger(commit.Config{Number: number})}
-	r.FSM = &FSM{ledger: r.Ledger, applied: func(uint64) {}, failed: s.Life.Fail, stores: s.Stores, own: s.Self.Store}
+	r.FSM = &FSM{ledger: r.Ledger, applied: r.news.applied, failed: s.Life.Fail, stores: s.Stores, own: s.Self.Store}
+	r.Ledger.Watch(wire.ReminderState, r.news.note)
 	c := s.Common
 	c.ClusterID, c.Identity, c.Returns, c.Seed, c.Founders = part.Cluster(), part, true, seed, nil
 	c.Dir, c.Store, c.Segment = s.Dir.Below(PartOf(number)), s.InMemory(number), 4<<20

@@ -257,7 +257,7 @@ func (s *Admin) load(ctx context.Context, l records.Load) (values [][]byte, err 
 	values = make([][]byte, len(l.Numbers))
 	for i := 0; i < len(values) && err == nil; i++ {
 		key, ledger := commit.StateKey{Grain: id, State: l.Numbers[i]}, 0
-		if !l.Durable && key.State < wire.ReminderState {
+		if s.Shelf.Layout.Whole && commit.OfApplication(key.State) || !l.Durable && key.State < wire.ReminderState {
 			ledger = s.Shelf.Layout.OfSlot(view.SlotIn(id, l.Group))
 		}
 		if len(outside) > 0 {

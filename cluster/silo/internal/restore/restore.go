@@ -38,7 +38,6 @@ import (
 type Config struct {
 	Log      *slog.Logger
 	Views    *view.Holder
-	Kinds    map[string]wire.Kind
 	Dir      disks.Dir
 	Layout   view.Ledgers // how many ledgers there are beside ledger 0
 	Lattices *versions.Lattices

@@ -1,0 +1,278 @@
+package reminder
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	"github.com/martinelli-go/martinelli/txn/host"
+)
+
+// patience is how long a ledger may take to answer: longer than an election, and less than unheard.
+const patience = 4 * time.Second
+
+// remote is the source if ledgers have whole grains. It reads at their leaders, and follows their news.
+//
+// A ledger that does not answer is lost, so that it holds up no other. The service then takes its slots for sealed. When it
+// answers again, the service reads them as after a change of the membership.
+type remote struct {
+	Config  // with the silo's own Holds and View
+	life    context.Context
+	note    func(wire.ID)
+	ledgers []followed // from ledger 1
+}
+
+// followed is one ledger.
+type followed struct {
+	number  int
+	epoch   atomic.Uint64 // grows. It is even while the ledger is lost, as at first
+	told    atomic.Uint64 // the service has heard of all writes up to this position
+	early   early
+	failing wire.Failing
+}
+
+func (l *followed) isLost() bool { return l.epoch.Load()%2 == 0 }
+
+var errLost = errors.New("the ledger of the grain does not answer")
+
+// followLedgers gives the service a remote source.
+func (s *Service) followLedgers(count int) {
+	r := &remote{Config: s.Config, life: s.life, note: s.note, ledgers: make([]followed, count)}
+	s.source, s.Holds, s.View = r, r.holds, r.view
+	for i := range r.ledgers {
+		r.ledgers[i].number = i + 1
+		s.running.Go(func() { r.follow(&r.ledgers[i]) })
+	}
+}
+
+func (r *remote) of(grain wire.ID) *followed { return &r.ledgers[r.Blocks.KeeperOf(grain)-1] }
+
+func (r *remote) choosesSlot(grain wire.ID) bool {
+	k := r.Kinds[grain.Kind()].Grain()
+	return k != nil && k.ChoosesSlot()
+}
+
+// holds is Config.Holds for the service. The grains that have chosen one slot share its progress, and may be in any ledger.
+func (r *remote) holds(grain wire.ID) (view.Grant, bool) {
+	g, ok := r.Holds(grain)
+	if ok && r.choosesSlot(grain) {
+		for i := range r.ledgers {
+			ok = ok && !r.ledgers[i].isLost()
+		}
+	}
+	return g, ok && !r.of(grain).isLost()
+}
+
+// view is Config.View for the service.
+func (r *remote) view() uint64 {
+	sum := r.View()
+	for i := range r.ledgers {
+		sum += r.ledgers[i].epoch.Load()
+	}
+	return sum
+}
+
+// lose notes that a read has failed.
+func (r *remote) lose(l *followed, err error) {
+	l.failing.Note(err)
+	if epoch := l.epoch.Load(); epoch%2 == 1 && l.epoch.CompareAndSwap(epoch, epoch+1) {
+		l.early.clear() // the service's loop sees the new view within flushEvery
+	}
+}
+
+func (r *remote) read(ctx context.Context, l *followed, q link.ReadRequest) (link.ReadReply, error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	return r.Blocks.Read(ctx, l.number, q)
+}
+
+// follow passes on the news of a ledger until the service stops.
+func (r *remote) follow(l *followed) {
+	for r.life.Err() == nil {
+		step, pause := r.hear, tuning.Get().FollowPause
+		if l.isLost() {
+			step = r.regain
+		}
+		if pos, err := step(l); err == nil {
+			l.told.Store(pos)
+		} else if r.life.Err() == nil { // Stop still notes what was delivered
+			r.lose(l, err)
+			pause = soonest
+		}
+		backoff.Sleep(r.life, pause)
+		r.Views.Lull.Await(r.life.Done())
+	}
+}
+
+// regain has the service read a lost ledger anew, as of the position that it returns or later.
+func (r *remote) regain(l *followed) (uint64, error) {
+	ctx, cancel := context.WithTimeout(r.life, patience)
+	defer cancel()
+	pos, err := r.Blocks.Position(ctx, l.number)
+	if err == nil {
+		l.early.clear()
+		l.failing.Note(nil)
+		l.epoch.Add(1)
+		r.note(wire.ID{})
+	}
+	return pos, err
+}
+
+// hear passes on the news up to the position that it returns.
+func (r *remote) hear(l *followed) (uint64, error) {
+	reply, err := r.read(r.life, l, link.ReadRequest{News: true, Since: l.told.Load()})
+	if len(reply.States) > 0 {
+		return reply.Position, r.tell(l, reply.States)
+	}
+	if l.early.clear(); reply.Lost {
+		r.note(wire.ID{})
+	}
+	return reply.Position, err
+}
+
+// catchUp returns when the service has heard of all that was committed before, except in lost ledgers.
+func (r *remote) catchUp(ctx context.Context) error {
+	var asking errgroup.Group
+	for i := range r.ledgers {
+		if l := &r.ledgers[i]; !l.isLost() {
+			asking.Go(func() error {
+				pos, err := r.Blocks.Position(ctx, l.number)
+				for ; err == nil && l.told.Load() < pos; err = ctx.Err() {
+					r.Views.Lull.Nudge()
+					backoff.Sleep(ctx, soonest)
+				}
+				return err
+			})
+		}
+	}
+	return asking.Wait()
+}
+
+func (r *remote) tell(l *followed, written []link.Stored) error {
+	grains := make([]wire.ID, len(written))
+	for i, w := range written {
+		grains[i] = w.Key.Grain
+	}
+	l.early.outdate(grains)
+	if err := r.expect(l, grains); err != nil {
+		return err
+	}
+	for _, grain := range grains {
+		r.note(grain)
+	}
+	return nil
+}
+
+// expect comes before the service hears of some grains. The slots that they have chosen are in ledger 0, which may lag here.
+func (r *remote) expect(l *followed, grains []wire.ID) error {
+	directory := host.Directory{Blocks: r.Blocks, Ledger: r.Ledger, Applied: r.Applied}
+	unplaced := func(grain wire.ID) bool {
+		if !r.choosesSlot(grain) {
+			return false
+		}
+		_, found := directory.Find(grain)
+		return !found
+	}
+	if slices.ContainsFunc(grains, unplaced) {
+		ctx, cancel := context.WithTimeout(r.life, patience)
+		defer cancel()
+		if err := directory.CatchUp(ctx); err != nil {
+			return err
+		}
+	}
+	for _, grain := range grains {
+		if _, here := r.Holds(grain); here {
+			l.early.expect(grain)
+		}
+	}
+	return nil
+}
+
+func (r *remote) load(ctx context.Context, grain wire.ID) (commit.Attempt, []byte, error) {
+	l := r.of(grain)
+	if l.isLost() {
+		return commit.Attempt{}, nil, errLost
+	}
+	stored, err := l.early.load(grain, func(keys []commit.StateKey) ([]link.Stored, error) {
+		reply, err := r.read(ctx, l, link.ReadRequest{Keys: keys})
+		return reply.States, err
+	})
+	if err != nil && (ctx.Err() == nil || r.life.Err() != nil) { // else a hand-over has run out of time
+		r.lose(l, err)
+	}
+	return stored.Version, stored.Value, err
+}
+
+// list merges the pages of the ledgers that answer. The page may be short, and have more after it.
+func (r *remote) list(q commit.ListQuery) (page commit.ListPage, _ error) {
+	if r.Kinds[q.Kind].Grain() == nil {
+		return page, nil
+	}
+	size, parts := q.Size, make([]commit.ListPage, len(r.ledgers))
+	q.Size = min(size, 2*size/len(parts)+1)
+	var asking sync.WaitGroup
+	for i := range parts {
+		if l := &r.ledgers[i]; !l.isLost() {
+			asking.Go(func() {
+				part, err := r.listAt(l, q)
+				if err != nil {
+					r.lose(l, err)
+					return
+				}
+				parts[i] = part
+			})
+		}
+	}
+	asking.Wait()
+	for _, part := range parts {
+		page.Merge(part, size)
+		for _, l := range part.Lengths {
+			if i := slices.IndexFunc(page.Lengths, func(o commit.ListLength) bool { return o.List == l.List }); i >= 0 {
+				page.Lengths[i].Length += l.Length
+			} else {
+				page.Lengths = append(page.Lengths, l)
+			}
+		}
+	}
+	return page, nil
+}
+
+func (r *remote) listAt(l *followed, q commit.ListQuery) (commit.ListPage, error) {
+	reply, err := r.read(r.life, l, link.ReadRequest{List: q.Append(nil)})
+	if err != nil {
+		return commit.ListPage{}, err
+	}
+	page, err := commit.DecodeListPage(reply.List)
+	grains := make([]wire.ID, len(page.States))
+	for i, listed := range page.States {
+		grains[i] = wire.NewID(q.Kind, listed.Key)
+	}
+	return page, errors.Join(err, r.expect(l, grains))
+}
+
+// keeps says whether a grain has a reminder. It knows all changes that were answered before the call.
+func (r *remote) keeps(ctx context.Context, grain wire.ID, id uint64) (bool, error) {
+	value, err := r.Blocks.LoadConfirmed(ctx, remindersOf(grain))
+	return err == nil && has(value, id), err
+}
+
+func (r *remote) examine(f *wire.Findings) {
+	for i := range r.ledgers {
+		r.ledgers[i].failing.Report(f, wire.Trouble{
+			Area: wire.AreaReminder, Name: fmt.Sprint("ledger ", i+1), What: "the ledger does not answer, so its ticks, durable calls and sagas wait",
+			Next: "See with siloctl status whether it has a leader",
+		})
+	}
+}

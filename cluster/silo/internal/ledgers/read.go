@@ -1,0 +1,94 @@
+package ledgers
+
+import (
+	"context"
+	"errors"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+const (
+	// readBytes is about the most that answers a link.OpRead, unless one state is larger.
+	readBytes = 256 << 10
+	// scannedAtOnce is how many states a page of a scan looks at.
+	scannedAtOnce = 8192
+)
+
+// read answers link.OpRead on the leader.
+func (s *Leaders) read(ctx context.Context, r *Replica, question []byte) *link.LeaderReply {
+	q, err := link.DecodeReadRequest(question)
+	if err != nil {
+		return &link.LeaderReply{Status: link.LeaderDenied, Detail: err.Error()}
+	}
+	var reply link.ReadReply
+	switch room := min(s.MaxMessage/2, readBytes); {
+	case r.Ledger.Pos() < q.Position:
+		err = errors.New("silo " + s.Self.Addr + " is behind another replica")
+	case q.News:
+		reply = r.news.await(ctx, q.Since, room)
+	case q.Scan != nil:
+		reply, err = scanPage(r.Ledger, q.Scan, room)
+	case len(q.List) > 0:
+		reply.List, err = listPage(r.Ledger, q.List, room)
+	default:
+		reply.States, err = loadFirst(r.Ledger, q.Keys, room)
+	}
+	if err = errors.Join(err, r.Ledger.Halted()); err != nil {
+		return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
+	}
+	if !q.News {
+		reply.Position = r.Ledger.Pos()
+	}
+	return &link.LeaderReply{Status: link.LeaderOK, Result: reply.Append(nil)}
+}
+
+// loadFirst loads the first state, and as many more as fit.
+func loadFirst(l *commit.Ledger, keys []commit.StateKey, room int) (all []link.Stored, err error) {
+	for _, key := range keys {
+		var s link.Stored
+		if s.Version, s.Value, err = l.Load(key); err != nil {
+			return nil, err
+		}
+		if room -= s.Size(); room < 0 && len(all) > 0 {
+			break
+		}
+		all = append(all, s)
+	}
+	return all, nil
+}
+
+func listPage(l *commit.Ledger, query []byte, room int) ([]byte, error) {
+	q, err := commit.DecodeListQuery(query)
+	if err != nil {
+		return nil, err
+	}
+	page, err := l.List(q)
+	page.Fit(room)
+	return page.Append(nil), err
+}
+
+func scanPage(l *commit.Ledger, q *link.Scan, room int) (page link.ReadReply, _ error) {
+	var slots view.SlotSet
+	copy(slots[:], q.Slots)
+	within, looked := commit.OfKind(q.From.Grain.Kind()), 0
+	within.From, within.Sorted = q.From.Grain.Key(), true
+	err := l.Scan(within, func(w commit.Write) bool {
+		if w.Key.Compare(q.From) < 0 {
+			return true
+		}
+		s := link.Stored{Key: w.Key, Value: w.Value}
+		wanted := w.Key.State != wire.ReminderState && slots.Has(view.SlotIn(w.Key.Grain, q.Grouping))
+		if looked++; looked > scannedAtOnce || wanted && s.Size() > room && len(page.States) > 0 {
+			page.Next = w.Key
+			return false
+		}
+		if wanted {
+			page.States, room = append(page.States, s), room-s.Size()
+		}
+		return true
+	})
+	return page, err
+}

@@ -1,0 +1,78 @@
+package host
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// fencedAtOnce is how many claims fit a batch, with the longest name of a kind.
+const fencedAtOnce = 64
+
+// Fence takes slots of a kind from their earlier holders, who can save nothing in the ledger afterwards. Tokens are by slot.
+// It returns when this silo's reads see all that they have saved.
+func (d Directory) Fence(ctx context.Context, kind string, tokens map[int]uint64) error {
+	layout, slots := d.Blocks.Leader.Ledgers, slices.Sorted(maps.Keys(tokens))
+	if !layout.Whole {
+		if err := d.CatchUp(ctx); err != nil {
+			return err
+		}
+		return d.fenceIn(ctx, 0, kind, slots, tokens)
+	}
+	for ledger := 1; ledger <= layout.Count; ledger++ {
+		if _, err := d.Blocks.Position(ctx, ledger); err != nil {
+			return err
+		}
+		some := slices.DeleteFunc(slices.Clone(slots), func(slot int) bool { return layout.OfSlot(slot) != ledger && !d.Blocks.choosesSlot(kind) })
+		if err := d.fenceIn(ctx, ledger, kind, some, tokens); err != nil {
+			return err
+		}
+	}
+	return d.CatchUp(ctx) // for the slots that grains have chosen
+}
+
+func (d Directory) fenceIn(ctx context.Context, ledger int, kind string, slots []int, tokens map[int]uint64) error {
+	for slots := range slices.Chunk(slots, fencedAtOnce) {
+		keys := make([]commit.StateKey, len(slots))
+		for i, slot := range slots {
+			keys[i] = commit.ClaimOf(kind, slot, ledger)
+		}
+		err := d.changeIn(ctx, ledger, keys, func(claims [][]byte) error {
+			for i, claim := range claims {
+				// Who has no claim yet looks at its lease between claim and save. A claim of this silo stays.
+				if token := tokens[slots[i]]; len(claim) > 0 && tokenOf(claim) < token {
+					claims[i] = binary.AppendUvarint(nil, token)
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// changeIn is Change for any ledger.
+func (d Directory) changeIn(ctx context.Context, ledger int, keys []commit.StateKey, f func(values [][]byte) error) error {
+	if ledger == 0 {
+		return d.Change(ctx, keys, f)
+	}
+	for {
+		before, err := d.Blocks.readAll(ctx, ledger, keys)
+		if err != nil {
+			return err
+		}
+		reads, writes, err := changed(keys, before, f)
+		if len(writes) == 0 {
+			return err
+		}
+		if _, err = d.Blocks.Write(ctx, reads, writes); !errors.Is(err, ErrStale) || ctx.Err() != nil {
+			return err
+		}
+	}
+}

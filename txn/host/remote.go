@@ -1,0 +1,97 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// If ledgers have whole grains, the holder of a slot may have no replica of its saved states and reminders. It reads them at the
+// leader. Each read sees what this coordinator has committed or read in that ledger before.
+
+// reached has a position for each ledger, at which all that is applied.
+type reached [1 + view.MaxLedgers]atomic.Uint64
+
+// KeeperOf is the ledger of a grain's saved states, journals and reminders.
+func (c *Coordinator) KeeperOf(grain wire.ID) int {
+	if !c.Leader.Ledgers.Whole {
+		return 0
+	}
+	return c.router().Of(grain)
+}
+
+// Read asks the leader of a ledger after ledger 0.
+func (c *Coordinator) Read(ctx context.Context, ledger int, r link.ReadRequest) (link.ReadReply, error) {
+	r.Position = c.reached[ledger].Load()
+	answer, err := c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpRead, Ledger: ledger, Entry: r.Append(nil)})
+	if err != nil {
+		return link.ReadReply{}, err
+	}
+	reply, err := link.DecodeReadReply(answer.Result)
+	if n := len(reply.States); err == nil && len(r.Keys) > 0 && (n == 0 || n > len(r.Keys)) {
+		err = fmt.Errorf("ledger %d has answered with %d of %d states: %w", ledger, n, len(r.Keys), wire.ErrDecode)
+	}
+	raise(&c.reached[ledger], reply.Position)
+	return reply, err
+}
+
+// readAll returns some states of a ledger after ledger 0, in their order.
+func (c *Coordinator) readAll(ctx context.Context, ledger int, keys []commit.StateKey) (all []link.Stored, _ error) {
+	for len(all) < len(keys) {
+		some := keys[len(all):]
+		most := max(batchBytes/link.Stored{Key: some[0]}.Size(), 1) // the keys are about equally long
+		reply, err := c.Read(ctx, ledger, link.ReadRequest{Keys: some[:min(len(some), most)]})
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, reply.States...)
+	}
+	return all, nil
+}
+
+// choosesSlot says whether the grains of one slot of a kind may be in any ledger.
+func (c *Coordinator) choosesSlot(kind string) bool {
+	k := c.Kinds[kind].Grain()
+	return k != nil && k.ChoosesSlot()
+}
+
+// ScanSaved calls each with the saved states and journals that some slots of a kind have throughout the call, and with some
+// other records. It is for ledgers with whole grains.
+func (c *Coordinator) ScanSaved(ctx context.Context, kind string, slots view.SlotSet, each func(commit.StateKey, []byte)) error {
+	if c.choosesSlot(kind) {
+		slots = view.SlotsWhere(func(int) bool { return true })
+	}
+	for ledger := 1; ledger <= c.Leader.Ledgers.Count; ledger++ {
+		scan := link.Scan{From: commit.StateKey{Grain: wire.NewID(kind, "")}, Slots: slots[:], Grouping: c.Kinds[kind].Grouping()}
+		for scan.From != (commit.StateKey{}) {
+			bounded, cancel := link.Bounded(ctx)
+			page, err := c.Read(bounded, ledger, link.ReadRequest{Scan: &scan})
+			if cancel(); err != nil {
+				return err
+			}
+			for _, s := range page.States {
+				each(s.Key, s.Value)
+			}
+			scan.From = page.Next
+		}
+	}
+	return nil
+}
+
+// LoadConfirmed returns a state of a ledger after ledger 0, with all changes that were answered before the call.
+func (c *Coordinator) LoadConfirmed(ctx context.Context, key commit.StateKey) ([]byte, error) {
+	ledger := c.router().LedgerOf(key)
+	if _, err := c.positionAfter(ctx, ledger, commit.Read{Key: key}); err != nil {
+		return nil, err
+	}
+	all, err := c.readAll(ctx, ledger, []commit.StateKey{key})
+	if err != nil {
+		return nil, err
+	}
+	return all[0].Value, nil
+}
