@@ -35,6 +35,7 @@ type FS struct {
 	synced  *disk.Marks
 	failure atomic.Pointer[error]
 	tell    func(error)
+	purges  atomic.Int32 // that are under way
 }
 
 // Open returns the file system for the database in a directory, which must be there. It fails if a file is damaged or missing,
@@ -111,6 +112,12 @@ func (d *FS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 
 // ReuseForWrite implements vfs.FS.
 func (d *FS) ReuseForWrite(old, name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	if d.purges.Load() > 0 { // the end of a reused log has old records
+		if err := d.Remove(old); err != nil {
+			return nil, err
+		}
+		return d.Create(name, c)
+	}
 	if !d.failed() {
 		d.synced.Drop(d.FS.PathBase(old))
 		f, err := d.FS.ReuseForWrite(old, name, c)

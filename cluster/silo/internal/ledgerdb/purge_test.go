@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/disk/pebblefs"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -62,7 +63,7 @@ func TestAPurgeWaitsForReadersAndRunsBesideWrites(t *testing.T) {
 			reader := s.Capture(commit.Range{})
 			s.Remove(commit.StateKey{Grain: id, State: 1})
 			require.NoError(t, s.db.Load().Delete(elsewhere, pebble.NoSync))
-			require.ErrorIs(t, stores.Purge(t.Context(), []wire.ID{id}), errInUse)
+			require.ErrorIs(t, stores.Purge(t.Context(), []wire.ID{id}), pebblefs.ErrInUse)
 			require.NotEmpty(t, filesWith(t, s, "Lovelace"))
 			reader.Release()
 
