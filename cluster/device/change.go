@@ -79,7 +79,7 @@ func (m *Machine) draft(v *variable, op []byte) (*entry, error) {
 
 // prepare returns an entry without a number, whose dots follow after; nil if the operation does not change the state.
 func (m *Machine) prepare(v *variable, state wire.Object, op []byte, as crdt.Actor, after uint64) (*entry, error) {
-	if err := m.unreadable(v); err != nil && !v.lattice.Blind(op) {
+	if err := m.unreadable(v); err == wire.ErrDeleted || err != nil && !v.lattice.Blind(op) {
 		return nil, err
 	}
 	naming := &crdt.Naming{After: after}

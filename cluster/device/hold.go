@@ -148,7 +148,7 @@ func (m *Machine) dropBase(v *variable) {
 }
 
 // Read returns what the device shows of a variable. It is valid until the next call of the machine. The error is an
-// ErrNotHeld, a wire.ErrDenied if a silo has refused the variable, or ErrDropped.
+// ErrNotHeld, a wire.ErrDenied if a silo has refused the variable, ErrDropped, or wire.ErrDeleted.
 func (m *Machine) Read(id wire.ID) (wire.Object, error) {
 	v := m.variables[id]
 	if err := m.unreadable(v); err != nil {
@@ -163,6 +163,8 @@ func (m *Machine) unreadable(v *variable) error {
 		return ErrNotHeld
 	case v.denied == ErrDropped.Error():
 		return ErrDropped
+	case v.denied == wire.ErrDeleted.Error():
+		return wire.ErrDeleted
 	case v.denied != "":
 		return because(v.denied, wire.ErrDenied)
 	case v.broken != nil:

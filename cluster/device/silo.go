@@ -387,7 +387,7 @@ func (m *Machine) fetched(f *Fetched) {
 		hidden := v.complete && m.unreadable(v) != nil
 		v.fetch, m.out.Moved = 0, true
 		switch p, failed := problems[v.id]; {
-		case p.Denied && m.expectsRight(v, f.Number) && !m.config.faults.earlyDenial.On():
+		case p.Denied && p.Reason != wire.ErrDeleted.Error() && m.expectsRight(v, f.Number) && !m.config.faults.earlyDenial.On():
 			m.awaitRight(v, f.Number)
 		case p.Denied:
 			m.release(v, cmp.Or(p.Reason, "the silo has refused it"))

@@ -86,7 +86,9 @@ func (n *Node) Create(ctx context.Context, all ...Holdable) error {
 func missing(err error) bool { return errors.Is(err, ErrNotHeld) || withheld(err) }
 
 // withheld says that a silo has refused to send a variable. Another may send it later.
-func withheld(err error) bool { return errors.Is(err, wire.ErrDenied) || errors.Is(err, ErrDropped) }
+func withheld(err error) bool {
+	return errors.Is(err, wire.ErrDenied) || errors.Is(err, ErrDropped) || errors.Is(err, wire.ErrDeleted)
+}
 
 // CatchUp waits until each variable that the node holds shows what its silo's replica had when the node connected, or newer.
 // Changes arrive by themselves, so only a program that reads once after Open requires it. It does not wait for views that a

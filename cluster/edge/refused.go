@@ -18,7 +18,7 @@ import (
 //
 // It is an error that is ErrRefused. It is a grains.ErrDenied too if Config.Authorize of the silos has refused it, an
 // ErrDropped if they no longer declare the variable, an ErrLost if they have lost it, and a grains.ErrUnknown if they may have
-// applied it.
+// applied it. It is a variable.ErrDeleted if its variable, or another of its group, was deleted.
 //
 // It is a variable.Place too, at which the variable shows what the change has added or written:
 //
@@ -55,7 +55,7 @@ func (r *Refusal) Is(target error) bool {
 	case commit.CauseDenied:
 		return target == ErrRefused || target == wire.ErrDenied
 	case commit.CauseInvalid:
-		return target == ErrRefused || (target == ErrDropped || target == ErrLost) && r.change.Reason == target.Error()
+		return target == ErrRefused || (target == ErrDropped || target == ErrLost || target == wire.ErrDeleted) && r.change.Reason == target.Error()
 	case commit.CauseForgotten, commit.CauseForked, commit.CauseWithdrawn:
 		return target == ErrRefused || target == wire.ErrUnknown
 	}

@@ -50,6 +50,8 @@ type Engine struct {
 	Outgoing []wire.Interceptor
 	// Log keeps the events of streams, nil on clients.
 	Log wire.EventLog
+	// Deleter deletes variables, nil on clients.
+	Deleter wire.VariableDeleter
 }
 
 // Events returns the log of streams' events; see wire.EventsOf.

@@ -51,6 +51,9 @@ func (p *presences) of(kind string, ask func(string) Presence) Presence {
 // errDropped is a refusal whose reason is device.ErrDropped. Devices of earlier releases know it as any other.
 var errDropped = fmt.Errorf("%w: %w", device.ErrDropped, wire.ErrDenied)
 
+// errDeleted is the same for wire.ErrDeleted.
+var errDeleted = fmt.Errorf("%w: %w", wire.ErrDeleted, wire.ErrDenied)
+
 // errUnheard makes a change wait, unless [holder.abandoned] says otherwise.
 var errUnheard = fmt.Errorf("deploy one that does, or add it to the silos' Config.Grains: %w", wire.ErrNoSuchKind)
 

@@ -155,9 +155,12 @@ func (d *holder) append(ctx context.Context, h commit.HandIn) (handed commit.Han
 	if h.Owner = commit.OwnerOf(d.guest.Principal); len(h.Changes) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, handInTime)
 		defer cancel()
-		if handed, err = decodeHanded(config.Propose(ctx, commit.EncodeEntry(h))); err != nil {
+		entry := h
+		hidden := entry.Hide(config.Variables.IsDeleted)
+		if handed, err = decodeHanded(config.Propose(ctx, commit.EncodeEntry(entry))); err != nil {
 			return commit.Handed{}, err
 		}
+		hidden.Reveal(&handed)
 		d.guest.share.wrote(h.Changes)
 	}
 	for _, s := range handed.Sequences {

@@ -373,6 +373,9 @@ func (d *holder) serveOne(f *device.Fetch, w device.Want, verdict error, summary
 		}
 		defer release()
 	}
+	if errors.Is(err, wire.ErrDeleted) {
+		return d.allow(id, f.Number, errDeleted)
+	}
 	for _, piece := range pieces {
 		if err = d.maySee(ctx, id, piece); err != nil {
 			return d.allow(id, f.Number, err)

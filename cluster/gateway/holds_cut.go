@@ -104,6 +104,9 @@ func (h *Holds) feed() {
 
 func (h *Holds) feedOne(delta commit.Delta) {
 	c, id := &h.cuts, delta.Variable
+	if len(delta.Bytes) == 0 { // it is deleted, which its replica tells
+		return
+	}
 	if h.of.first.Get(id) != nil {
 		if c.fed == nil || len(c.fed) >= maxFed {
 			c.fed = map[uint64]bool{}

@@ -158,6 +158,10 @@ func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
 	case Replaced:
 		m.replaced(in)
 	case Evicted:
+		for _, p := range m.order {
+			delete(p.stuck, in.Key)
+			delete(p.bringing, in.Key)
+		}
 		if e := m.byKey.Get(in.Key); e != nil {
 			m.evict(e)
 		} else if k := m.kinds[in.Key.Kind()]; k != nil {

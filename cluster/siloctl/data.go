@@ -32,7 +32,7 @@ var dataCommands = []dataCommand{
 	{"put", "KIND KEY JSON", "replace a state, if it is still the one that was read", putHelp, 3, 3, orderTimeout, putFlags, put},
 	{"export", "FILE", "write the stored values of one moment as JSON Lines or CSV", exportHelp, 1, 1, backupTimeout, exportFlags, export},
 	{"import", "FILE", "store the states in a file of JSON Lines or CSV", importHelp, 1, 1, backupTimeout, importFlags, importFile},
-	{"erase", "KIND KEY…", "delete grains and runs, and remove their bytes from all silos", eraseHelp, 2, math.MaxInt, backupTimeout, eraseFlags, erase},
+	{"erase", "KIND KEY…", "delete grains, runs and variables, and remove their bytes from all silos", eraseHelp, 2, math.MaxInt, backupTimeout, eraseFlags, erase},
 }
 
 const (

@@ -18,13 +18,15 @@ const eraseHelp = `Deletes the states, journals, reminders and dead letters of g
 silo replaces the logs, snapshots and tables that had them. Give all keys of a person at once, up to 256, and stop
 what calls them first. The silos log the order with your name, and without the keys.
 
+It also deletes variables of families. Their keys can never be used again, so check the spelling.
+
 It refuses a grain with durable calls that wait or are dead letters, because they may be owed to others.
 
 The exit code is 0 only if all silos have done it. Otherwise the command says what remains, and can be repeated.
 
 ` + notErased + "\n"
 
-const notErased = "Not erased: variables, events of streams, copies in other grains, older backups and exports, and directories of removed silos."
+const notErased = "Not erased: devices that stay offline, events of streams, copies in other grains, older backups and exports, and directories of removed silos."
 
 func eraseFlags(f *flag.FlagSet, o *dataOptions) {
 	f.BoolVar(&o.yes, "yes", false, "confirm that this cannot be undone")

@@ -41,7 +41,7 @@
 //	siloctl put KIND KEY JSON    replaces a state, if it still has the tag that --if names
 //	siloctl export FILE          writes JSON Lines or CSV, from the cluster or from a backup
 //	siloctl import FILE          stores the states in such a file
-//	siloctl erase KIND KEY…      deletes grains and runs, and removes their bytes from all silos
+//	siloctl erase KIND KEY…      deletes grains, runs and variables, and removes their bytes from all silos
 //
 // One is about sagas, and acts as a client of the cluster:
 //

@@ -115,6 +115,9 @@ func (f *feed[L, E, Out]) take(key string, delta []byte, replace bool) ([]byte, 
 		}
 		f.hash += at.hash
 	}
+	if replace && at.state.IsEmpty() {
+		delete(f.held, key)
+	}
 	return batch, nil
 }
 

@@ -53,7 +53,7 @@ func MoveEach[K comparable, F variable.MoveSource[A], T variable.MoveTarget[B], 
 		return variable.NewCarrier(p, from.At(p, k), to.At(p, k), func(a A) B { return convert(k, a) })
 	}}
 	r := ForEach(name, from, func(ctx context.Context, t *Turn, _ K) error { return m.once(ctx, t) })
-	r.kind.Acts, r.move = true, m
+	r.kind.Acts, r.kind.Progress, r.move = true, m.recordName(), m
 	return r
 }
 

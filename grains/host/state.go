@@ -297,6 +297,17 @@ func (a *activation) Mutate(ctx context.Context, variable wire.ID, op []byte) er
 	return nil
 }
 
+// DeleteVariable implements wire.VariableDeleter.
+func (a *activation) DeleteVariable(ctx context.Context, variable wire.ID) error {
+	if _, _, err := a.branchIn(ctx, nil); err != nil {
+		return fmt.Errorf("variable %s: %w", variable, err)
+	}
+	if err := a.goOn(ctx); err != nil {
+		return err
+	}
+	return a.after(ctx, wire.DeleteVariable(ctx, a.host.Engine, variable))
+}
+
 // after is what a wait inside of ctx's turn has come to: its own error, unless the turn must not go on.
 func (a *activation) after(ctx context.Context, err error) error {
 	if lost := a.goOn(ctx); lost != nil {

@@ -86,7 +86,7 @@ var frameworkErrors = []error{
 	15: context.Canceled, 16: context.DeadlineExceeded, 17: ErrDenied,
 	18: ErrNoLease, 19: ErrOverloaded, 20: ErrIncompatible, 21: ErrStreamLost,
 	22: ErrYieldInBlock, 23: ErrOneWayInBlock, 24: ErrNestedUpdate, 25: ErrReadOnly, 26: errUnserved,
-	27: ErrSaveInBlock, 28: ErrClientGone, 29: ErrObserverGone,
+	27: ErrSaveInBlock, 28: ErrClientGone, 29: ErrObserverGone, 30: ErrDeleted,
 }
 
 // errUnserved marks the error of a method inside of an atomic block that failed because some call was not executed. It

@@ -197,7 +197,7 @@ func TestErrorsOfTheFrameworkTravel(t *testing.T) {
 	all := []error{
 		wire.ErrUnknown, wire.ErrNotExecuted, wire.ErrNoSuchKind, wire.ErrIncompatible, wire.ErrCycle, wire.ErrTooLarge,
 		wire.ErrPanic, wire.ErrNoBlock, wire.ErrOutsideBlock, wire.ErrAborted, wire.ErrUnbound, wire.ErrDecode,
-		wire.ErrReplyLost, wire.ErrClientGone, wire.ErrObserverGone, wire.ErrUnsupported, wire.ErrNestedUpdate, wire.ErrReadOnly, context.Canceled, context.DeadlineExceeded,
+		wire.ErrReplyLost, wire.ErrClientGone, wire.ErrObserverGone, wire.ErrDeleted, wire.ErrUnsupported, wire.ErrNestedUpdate, wire.ErrReadOnly, context.Canceled, context.DeadlineExceeded,
 	}
 	for _, err := range all {
 		require.Equal(t, err, travel(err, nil))

@@ -327,6 +327,8 @@ type ProcessKind struct {
 	Acts bool
 	// Run is one run, for key, on the engine of the turn.
 	Run func(ctx context.Context, turn Engine, key string) error
+	// Progress is the name under which a move keeps its records; "" for other processes.
+	Progress string
 }
 
 // NewProcess returns the kind of a process.

@@ -63,10 +63,15 @@ type onDisks struct {
 }
 
 func startOnDisks(t *testing.T, config silo.Config) *onDisks {
+	return startSomeOnDisks(t, config, `Cubby|Locker|Worker|parcels|tidy`)
+}
+
+// startSomeOnDisks hosts the kinds whose names match.
+func startSomeOnDisks(t *testing.T, config silo.Config, kinds string) *onDisks {
 	c := &onDisks{T: t, dir: t.TempDir(), silos: make([]*silo.Silo, 3)}
 	log, err := os.Create(filepath.Join(c.dir, "output"))
 	require.NoError(t, err)
-	used := regexp.MustCompile(`Cubby|Locker|Worker|parcels|tidy`)
+	used := regexp.MustCompile(kinds)
 	if config.Grains == nil {
 		config.Grains = shop.Grains()
 	}
@@ -282,10 +287,12 @@ func TestAnErasureSaysWhatItCannotDo(t *testing.T) {
 		ctx, cubby := t.Context(), shop.GetCubby(s, ada.key)
 		data, err := s.Data(ctx)
 		require.NoError(t, errors.Join(err, cubby.Fill(ctx, 7), shop.GetLocker(s, ada.key).Put(ctx, 7), shop.Buy.At(s, ada.key).Start(ctx, shop.Purchase{Key: "k", Round: 1})))
-		for kind, why := range map[string]string{"steps": "is a variable", "parcels": "is a stream", "buy": "the run is unfinished", "Cuby": "siloctl list"} {
+		for kind, why := range map[string]string{"parcels": "is a stream", "buy": "the run is unfinished", "Cuby": "siloctl list"} {
 			_, err := data.Erase(ctx, ada.keys("Cubby", kind), cluster.EraseOptions{})
 			require.ErrorContains(t, err, why)
 		}
+		_, err = data.Erase(ctx, append(ada.keys("Cubby"), cluster.EraseKey{Kind: "chart"}), cluster.EraseOptions{})
+		require.ErrorContains(t, err, "a variable without keys")
 		rounds, err := cubby.Rounds(ctx)
 		require.NoError(t, err)
 		require.Equal(t, []int64{7, 7, 7}, rounds)

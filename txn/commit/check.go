@@ -40,6 +40,9 @@ func (l *Ledger) since(checks []Check, room int) Since {
 	s, collect := Since{Pos: l.pos}, room > 0
 	missed := Since{Pos: l.pos, Changed: true, Missed: true}
 	for _, c := range checks {
+		if c.At < l.deletedAt(c.Variable) {
+			return missed
+		}
 		if l.faults.skipChecks.On() || c.At >= l.pos && len(l.past.eras) == 0 {
 			continue
 		}
@@ -59,7 +62,7 @@ func (l *Ledger) since(checks []Check, room int) Since {
 				if d.Pos <= c.At {
 					break
 				}
-				if room -= changeCost + len(d.Bytes) + len(d.Variable.Kind()) + len(d.Variable.Key()); room < 0 {
+				if room -= d.cost(); room < 0 {
 					return missed
 				}
 				s.Deltas = append(s.Deltas, d)

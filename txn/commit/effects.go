@@ -28,6 +28,11 @@ func (l *Ledger) effects(d Decision) (e effects, err error) {
 	if l.config.Effect == nil {
 		return e, errors.New("this ledger takes no operations on variables")
 	}
+	for _, o := range d.Ops {
+		if l.deletedAt(o.Variable) != 0 {
+			return e, wire.ErrMissed // the block runs again, and a replica refuses the write
+		}
+	}
 	if len(d.Ops) == 1 {
 		o := d.Ops[0]
 		own, _ := l.own.get(o.Variable)

@@ -14,6 +14,8 @@ type Erase struct {
 	Grain wire.ID `pb:"1=Kind 2=Key"`
 	// Replies drops all kept replies, because nobody knows whose data they have. What became of their blocks stays.
 	Replies bool `pb:"3"`
+	// Variable says that Grain names a variable, which is deleted for good.
+	Variable bool `pb:"4"`
 }
 
 const tagErase = 16

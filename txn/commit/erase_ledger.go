@@ -17,6 +17,9 @@ func HiddenPlace(grain wire.ID) StateKey {
 }
 
 func (l *Ledger) erase(c Erase) Result {
+	if c.Variable {
+		l.deleteVariable(c.Grain)
+	}
 	place := StateKey{Grain: c.Grain, State: wire.PlaceState}
 	if chosen, ok := l.states.get(place); ok {
 		l.states.put(HiddenPlace(c.Grain), chosen)

@@ -1,6 +1,7 @@
 package commit
 
 import (
+	"bytes"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -23,4 +24,31 @@ func TestAnErasureKeepsOutcomesAndChosenSlots(t *testing.T) {
 		r.Records(func(w Write) { left = append(left, w) })
 		require.Equal(t, []Write{{Key: HiddenPlace(place.Grain), Value: []byte("7")}}, left)
 	}
+}
+
+func TestTheLedgerNamesNoDeletedVariable(t *testing.T) {
+	c := newDepot(t)
+	id, phone := wire.NewID("words", "ada"), c.open(1)
+	phone.last.Variable = id
+	c.Apply(1, EncodeEntry(Logged{Silo: "down"}, Decision{Late: true})) // from now on deltas are kept, and so is their past
+	applied := phone.add("Lovelace")
+	c.hand(applied, c.open(2).add("Babbage"))
+	require.Equal(t, 2, bytes.Count(c.written(), []byte("Lovelace")))
+
+	c.Drain(func(Delta) {}) // what the snapshot has brought again
+	read := []Check{{id, c.Pos()}}
+	c.Apply(c.Pos()+1, EncodeEntry(Erase{Grain: id, Variable: true}))
+	c.Drain(func(d Delta) { require.Equal(t, Delta{Pos: c.Pos(), Variable: id}, d) })
+	require.True(t, c.Since(read, 0).Changed)
+	require.False(t, c.Since([]Check{{id, c.Pos()}}, 0).Changed)
+	usage, _ := c.Usage(c.owner)
+
+	answer := c.hand(applied, phone.add("Lovelace again")) // through a silo that is behind
+	require.Equal(t, id, answer.Variable)
+	require.Equal(t, []Refusal{{2, 2, CauseInvalid, wire.ErrDeleted.Error()}}, answer.Receipt.Refusals)
+	restored, _ := c.Usage(c.owner)
+	require.Equal(t, usage, restored)
+	require.Equal(t, []Tag{TagOf(id)}, c.Deleted())
+	require.NotRegexp(t, "\x03ada|Lovelace", string(c.written()))
+	require.Equal(t, 2, bytes.Count(c.written(), []byte("Babbage")))
 }

@@ -455,6 +455,7 @@ func putErase(b []byte, v *Erase) []byte {
 	b = wire.AppendString(b, 1, string(v.Grain.Kind()))
 	b = wire.AppendString(b, 2, string(v.Grain.Key()))
 	b = wire.AppendBool(b, 3, v.Replies)
+	b = wire.AppendBool(b, 4, v.Variable)
 	return b
 }
 
@@ -476,6 +477,9 @@ func takeErase(b []byte, v *Erase) (err error) {
 		case 3:
 			raw, _ := f.Raw()
 			v.Replies = raw != 0
+		case 4:
+			raw, _ := f.Raw()
+			v.Variable = raw != 0
 		default:
 			err = unknownField(f)
 		}

@@ -109,6 +109,7 @@ func (l *Ledger) handIn(c HandIn) Result {
 	}
 	l.sweep(c.Now)
 	l.burySome()
+	hidden := c.Hide(func(v wire.ID) bool { return l.deletedAt(v) != 0 }) // its silo may have been behind
 	h := &handing{HandIn: c, ledger: l, devices: map[uint64]*device{}, answers: map[Sequence]*answering{}, deltas: map[wire.ID][][]byte{}}
 	for unit := range Units(c.Changes) {
 		if unit[0].Grouped() {
@@ -140,6 +141,7 @@ func (l *Ledger) handIn(c HandIn) Result {
 		h.prune(id, d)
 		l.devices.put(deviceKey{c.Owner, id}, *d)
 	}
+	hidden.Reveal(&answer)
 	return Result{Code: Done, Reply: answer.Append(nil), HasReply: true}
 }
 

@@ -21,7 +21,8 @@ type Delta struct {
 
 // Drain gives f every delta made since the last call, in log order, and after a [Ledger.Restore] all
 // that are still kept. Call it after each Apply, on the goroutine that applies: what is not drained
-// stays in memory. A delta may come again after a restart; joining it twice does no harm.
+// stays in memory. A delta may come again after a restart; joining it twice does no harm. One without bytes says that
+// its variable is deleted.
 func (l *Ledger) Drain(f func(Delta)) {
 	l.mu.Lock()
 	fresh := l.fresh

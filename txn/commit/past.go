@@ -142,7 +142,12 @@ func (p *past) add(d Delta) {
 
 func (e *era) add(d Delta) {
 	e.log, e.last = e.log.with(d), d.Pos
-	e.bytes += changeCost + len(d.Bytes) + len(d.Variable.Kind()) + len(d.Variable.Key())
+	e.bytes += d.cost()
+}
+
+// cost is how many bytes a delta counts in the past.
+func (d Delta) cost() int {
+	return changeCost + len(d.Bytes) + len(d.Variable.Kind()) + len(d.Variable.Key())
 }
 
 // of returns the changes of a variable, nil if there are none. e may be nil.

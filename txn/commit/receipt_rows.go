@@ -62,12 +62,14 @@ func (d *devices) putReceipt(r receiptRecord, isNew bool) {
 func (d *devices) removeReceipts(k deviceKey, o opening) {
 	rows := d.rows.CaptureRows()
 	defer rows.Release()
-	eachReceipt(rows, k.rowsOf(o.name), func(r receiptRecord) {
-		d.rows.RemoveRow(receiptRow + r.name())
-		for _, key := range r.pointers() {
-			d.rows.RemoveRow(key)
-		}
-	})
+	eachReceipt(rows, k.rowsOf(o.name), d.removeReceipt)
+}
+
+func (d *devices) removeReceipt(r receiptRecord) {
+	d.rows.RemoveRow(receiptRow + r.name())
+	for _, key := range r.pointers() {
+		d.rows.RemoveRow(key)
+	}
 }
 
 // eachReceipt follows the rows of an opening or a tag, in the order of the names.

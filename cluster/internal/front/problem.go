@@ -102,6 +102,7 @@ var causes = []struct {
 	{wire.ErrPanic, Class{"Panic", 500}, Run, false},
 	{wire.ErrReplyLost, Class{"ReplyLost", 409}, Run, false},
 	{wire.ErrStreamLost, Class{"StreamLost", 410}, Run, false},
+	{wire.ErrDeleted, Class{"Deleted", 410}, NotRun, false},
 	{wire.ErrTooLarge, TooLarge, NotRun, false},
 	{wire.ErrNoSuchKind, NotFound, NotRun, false},
 	{wire.ErrNoSuchMethod, NotFound, NotRun, false},

@@ -29,7 +29,7 @@ type Found struct {
 	Number uint32 `json:"number"`
 }
 
-// Grain names a grain or a run.
+// Grain names a grain, a run or a variable.
 type Grain struct {
 	Kind string `json:"kind"`
 	Key  []byte `json:"key"`
@@ -66,9 +66,6 @@ type Erased struct {
 // Erasable is Find for a kind whose keys are to be erased.
 func (c *Catalog) Erasable(name string) (*Kind, error) {
 	k, err := c.Find(name)
-	if err == nil && k.Schema.Is == wire.IsVariable {
-		return nil, fmt.Errorf("%s is a variable, and only grains and runs can be erased. Leave it out, and have the application remove its elements", k.Schema.Name)
-	}
 	for full, other := range c.kinds {
 		if err != nil && other.Schema.Is == wire.IsStream && (full == name || strings.HasSuffix(full, ":"+name)) {
 			return nil, fmt.Errorf("%s is a stream, and only grains and runs can be erased. Leave it out: its events go when they expire", name)

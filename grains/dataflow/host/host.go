@@ -58,6 +58,8 @@ type Config struct {
 	Stores func() []string
 	// CrossingSuffix returns what ends the ID of a crossing that is recorded now. It may be nil.
 	CrossingSuffix func() string
+	// IsDeleted says whether a variable is deleted. It may be nil.
+	IsDeleted func(wire.ID) bool
 	// Indexes feeds the sources that are states of grains, and Records keeps what invariants have done.
 	Indexes Indexes
 	Records state.Provider

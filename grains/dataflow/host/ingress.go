@@ -29,9 +29,10 @@ type intake struct {
 }
 
 type novelty struct {
-	key   string
-	delta []byte
-	came  time.Time // only under Config.Lag
+	key     string
+	delta   []byte
+	came    time.Time // only under Config.Lag
+	deleted bool      // the variable is; there is no delta
 }
 
 // maxIntakeBytes of novelties wait for the ingress.
@@ -50,12 +51,12 @@ func (q *intake) putAll(all iter.Seq2[string, []byte]) {
 			now = time.Now()
 		}
 		for key, delta := range all {
-			q.items = append(q.items, novelty{key, slices.Clone(delta), now})
+			q.items = append(q.items, novelty{key, slices.Clone(delta), now, false})
 			q.bytes += len(key) + len(delta)
 		}
 	}
 	if all == nil || q.bytes > maxIntakeBytes {
-		q.items, q.missed = nil, true
+		q.items, q.missed = deletions(q.items), true
 	}
 	q.mu.Unlock()
 	q.rouse()
@@ -174,7 +175,15 @@ func (s *station) ingress(ctx context.Context, from origin) error {
 			number++
 		}
 		for _, n := range items {
-			join(n.key, n.delta)
+			if !n.deleted {
+				join(n.key, n.delta)
+				continue
+			}
+			if batch := s.drop(n.key); shown {
+				batches = append(batches, batch)
+			}
+			delete(late, n.key)
+			number++
 		}
 		if all {
 			if err := from.all(ctx, q, join); err != nil {
@@ -264,7 +273,7 @@ func (r replicas) watch(q *intake) (cancel func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	stop := variables.Watch(r.has, func(id wire.ID, delta []byte) { q.put(id.Key(), delta) })
+	stop := variables.Watch(r.has, q.putOfVariable)
 	return func() {
 		if stop(); r.share != nil {
 			_ = variables.FollowShare(name, view.Share{Kind: r.node.Source}) // it has not failed for this kind before

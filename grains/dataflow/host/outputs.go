@@ -31,6 +31,9 @@ func (t *turn) RecordOutputs(ctx context.Context, variable wire.ID, c wire.Outpu
 	if err := t.may(); err != nil {
 		return fmt.Errorf("the record of what process %s writes to variable %s: %w", t.job.p.name, variable, err)
 	}
+	if t.s.host.isDeleted(variable) {
+		return nil
+	}
 	if t.run == "" {
 		t.run = rand.Text()[:record.RunLength]
 	}

@@ -125,7 +125,11 @@ func (s *scheduler) run(ctx context.Context, j *job) (err error) {
 			err = fmt.Errorf("it panicked: %v\n%s", p, debug.Stack())
 		}
 	}()
-	return j.p.kind.Run(ctx, &turn{engine: s.host.config.Engine, s: s, job: j}, j.key)
+	t := &turn{engine: s.host.config.Engine, s: s, job: j}
+	if s.host.isDeleted(wire.NewID(j.p.kind.Of, j.key)) {
+		return t.retire(ctx)
+	}
+	return j.p.kind.Run(ctx, t, j.key)
 }
 
 // stay runs j on a goroutine of its own, and again after each failure, until the silo loses it.

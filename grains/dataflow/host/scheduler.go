@@ -76,6 +76,7 @@ func (s *scheduler) start() error {
 			func(id wire.ID, novelty []byte) {
 				if id.Kind() == record.Name {
 					s.outputsChanged(id)
+					s.noteRecord(id)
 				} else {
 					s.variableChanged(id, novelty)
 				}
@@ -89,6 +90,7 @@ func (s *scheduler) start() error {
 		for family := range s.keys {
 			s.host.variables.Names(family, func(id wire.ID) { s.variableChanged(id, nil) })
 		}
+		s.host.variables.Names(record.Name, s.noteRecord)
 		s.stops = append(s.stops, s.host.config.Views.Subscribe(func(*view.Table) { s.moved() }))
 		s.moved()
 	}
@@ -382,6 +384,9 @@ func (s *scheduler) variableChanged(id wire.ID, novelty []byte) {
 		s.keys[id.Kind()][id.Key()] = struct{}{}
 		for _, p := range of {
 			s.take(p, id.Key(), true)
+		}
+		if novelty == nil {
+			s.dropRetired(id)
 		}
 	}
 	for _, jobs := range []map[*job]struct{}{s.byVariable[id], s.byFamily[id.Kind()]} {

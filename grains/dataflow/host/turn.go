@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime/debug"
 
@@ -39,7 +40,11 @@ func (t *turn) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
 	if err := t.may(); err != nil {
 		return fmt.Errorf("process %s writes variable %s: %w", t.job.p.name, variable, err)
 	}
-	return t.engine.Mutate(ctx, variable, op)
+	err := t.engine.Mutate(ctx, variable, op)
+	if k := t.job.p.kind; errors.Is(err, wire.ErrDeleted) && (!k.Acts || k.Progress != "") {
+		return nil // nothing is derived there any more. Only an action has to know
+	}
+	return err
 }
 
 // may says whether the run may still write.

@@ -188,6 +188,12 @@ func (h *Host) AdmitChanges(ctx context.Context, id wire.ID, now int64, changes 
 	if err != nil {
 		return 0, err
 	}
+	if h.IsDeleted(id) {
+		for _, c := range changes {
+			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, wire.ErrDeleted.Error()
+		}
+		return 0, nil
+	}
 	at := h.placing.Load()
 	if replica := at.view != nil && h.serves(target{at, k, id}) == nil; !replica {
 		changes = h.dependent(k, now, changes)

@@ -50,6 +50,8 @@ type entry struct {
 	pos       uint64     // of the ledger, of whose entry there this is the last; 0: of none
 	bulk      bool       // other replicas have it, and no writer waits for it: it stands in a line of its own
 
+	then func() error // is called after its batch; an error fails the host
+
 	later   bool   // it stays unlogged
 	seq     uint64 // in the variable's log
 	novelty []byte
@@ -184,6 +186,7 @@ func (h *Host) commits() {
 		began := time.Now()
 		sync := len(batch) == 0 || slices.ContainsFunc(batch, func(e *entry) bool { return !e.replayed })
 		batch = h.withUnlogged(batch, sync)
+		h.skipDeleted(batch)
 		err := h.write(batch, sync)
 		writing := time.Since(began)
 		if err != nil {
@@ -210,6 +213,11 @@ func (h *Host) commits() {
 			}
 		}
 		for _, e := range batch {
+			if e.then != nil && err == nil {
+				if e.err = e.then(); e.err != nil {
+					h.fail(e.err)
+				}
+			}
 			if e.receipt != "" {
 				h.receipts.written(e.receipt)
 			}
@@ -329,11 +337,11 @@ func (h *Host) publish(batch []*entry) {
 			h.handDisplaced() // the view came in between
 		}
 		switch {
-		case e.variable == nil:
 		case e.ticket != 0:
-			if i+1 == len(batch) || batch[i+1].variable == nil || batch[i+1].ticket == 0 {
+			if i+1 == len(batch) || batch[i+1].ticket == 0 {
 				h.step(replica.Logged{Ticket: e.ticket})
 			}
+		case e.variable == nil:
 		case e.merged:
 			h.machine.Add(e.variable.id, e.variable)
 		case len(e.novelty) > 0:

@@ -158,7 +158,7 @@ func (h *Host) handOverAll(ctx context.Context, at *placing, choice int, before 
 			}
 			if err == nil && theirs[id.Key()] != hash {
 				v := h.table.look(id)
-				if err = h.table.err(); err == nil {
+				if err = h.table.err(); err == nil && v != nil { // nil: it was deleted meanwhile
 					err = h.give(ctx, l.to, v)
 				}
 			}

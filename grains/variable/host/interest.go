@@ -109,7 +109,7 @@ type Comparison struct {
 func (in *Interests) Lacks(ctx context.Context, c Comparison) (pieces [][]byte, err error) {
 	h, id := in.host, c.Variable
 	k, err := kindOf(h.cfg.Kinds, id.Kind())
-	if err = firstOf(err, CheckID(id)); err != nil {
+	if err = firstOf(err, CheckID(id), h.checkLives(id)); err != nil {
 		return nil, err
 	}
 	c.After = max(c.After, h.remote.known.of(id)) // the device may have begun that block
@@ -121,7 +121,7 @@ func (in *Interests) Lacks(ctx context.Context, c Comparison) (pieces [][]byte, 
 			case err == nil || errors.Is(err, ErrLarge):
 				i.served.Store(true)
 				return err
-			case errors.Is(err, errLags) && i.served.Load(), errors.Is(err, wire.ErrDecode), ctx.Err() != nil:
+			case errors.Is(err, errLags) && i.served.Load(), errors.Is(err, wire.ErrDecode), errors.Is(err, wire.ErrDeleted), ctx.Err() != nil:
 				return err
 			}
 			in.lose(func(now *interest) bool { return now == i }, id)

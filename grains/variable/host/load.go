@@ -16,6 +16,9 @@ func (h *Host) load(ctx context.Context) (err error) {
 	if h.store.rests, err = h.store.has(restsKey); err != nil {
 		return err
 	}
+	if err = h.table.deleted.load(h.store); err != nil {
+		return err
+	}
 	err = h.store.variables(h.store.db, variablesFrom, func(id wire.ID) wire.Lattice {
 		if k := h.cfg.Kinds[id.Kind()].Variable(); k != nil {
 			return k.Lattice

@@ -127,7 +127,7 @@ func (h *Host) age() time.Duration { return h.cfg.Views.Lull.Now().Sub(h.start) 
 // report logs what could not be done for a variable with a silo, once for each pair.
 func (h *Host) report(f replica.Failed) {
 	r := report{f.Key, f.Peer}
-	if h.reported[r] || len(h.reported) >= reportLimit {
+	if h.IsDeleted(f.Key) || h.reported[r] || len(h.reported) >= reportLimit {
 		return
 	}
 	h.reported[r] = true
@@ -144,7 +144,7 @@ func (h *Host) open(id wire.ID) (replica.Object, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := CheckID(id); err != nil {
+	if err := firstOf(CheckID(id), h.checkLives(id)); err != nil {
 		return nil, err
 	}
 	v := h.table.make(id, k.Lattice)
@@ -155,7 +155,7 @@ func (h *Host) open(id wire.ID) (replica.Object, error) {
 // says so: those that only follow hear from those.
 func (h *Host) shares(id wire.ID, node machine.NodeID) bool {
 	p, k := h.peers[node], h.cfg.Kinds[id.Kind()].Variable()
-	if p == nil || k == nil {
+	if p == nil || k == nil || h.IsDeleted(id) {
 		return false
 	}
 	at := h.placing.Load()

@@ -81,7 +81,11 @@ func (in *Interests) OnPrefixes(named func(wire.ID), missed func()) {
 		in.mu.Lock()
 		defer in.mu.Unlock()
 		return in.prefixes.covers(id)
-	}, func(id wire.ID, _ []byte) { named(id) })
+	}, func(id wire.ID, novelty []byte) {
+		if novelty != nil {
+			named(id)
+		}
+	})
 	context.AfterFunc(in.life, unwatch)
 	in.mu.Lock()
 	defer in.mu.Unlock()

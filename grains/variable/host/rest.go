@@ -181,6 +181,9 @@ func (h *Host) fetchResting(id wire.ID, l wire.Lattice) *variable {
 	if err == nil {
 		return v
 	}
+	if errors.Is(err, pebble.ErrNotFound) && h.IsDeleted(id) { // meanwhile
+		return nil
+	}
 	if !errors.Is(err, errClosed) {
 		h.store.fail(err)
 		h.fail(err)

@@ -207,6 +207,9 @@ func (t target) wasReplica(number uint64) bool {
 
 // cover makes sure that the state here holds a stamped one.
 func (h *Host) cover(ctx context.Context, t target, s wire.Stamp) error {
+	if h.IsDeleted(t.id) { // that comes after all states
+		return nil
+	}
 	if h.cfg.FirstView != nil && s.View < h.cfg.FirstView() {
 		return fmt.Errorf("variable %v: %w", t.id, wire.ErrSessionLost)
 	}

@@ -21,7 +21,8 @@ import (
 
 // The layout: under metaKey the store's actor, and under keepersKey who kept variables when this silo last had heard
 // all of what it became a replica of; under runsFrom how far each run has come; for each variable, under its prefix, its base (a state),
-// the log of deltas since, by sequence number, and its own record. Receipts follow the variables.
+// the log of deltas since, by sequence number, and its own record. Receipts follow the variables. Under deletedFrom are
+// the tags of deleted variables.
 var (
 	metaKey       = []byte{0, 'a'}
 	keepersKey    = []byte{0, 'k'}
@@ -133,8 +134,9 @@ func openStore(cfg Config) (*store, error) {
 	defer cache.Unref()
 	options := &pebble.Options{
 		FS: s.files, Cache: cache, Logger: events{s},
-		MemTableSize:       tableBytes,
-		FormatMajorVersion: storeFormat,
+		MemTableSize:        tableBytes,
+		FormatMajorVersion:  storeFormat,
+		MaxManifestFileSize: 256 << 10, // a purge fills two
 		// More tables wait, in memory and on disk, because they are small.
 		MemTableStopWritesThreshold: 32,
 		L0CompactionThreshold:       32,

@@ -110,7 +110,7 @@ func (h *Host) mayInform(silo view.SiloID) error {
 func (s *subscriber) tell(n news, limit int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.prefixes.covers(n.id) {
+	if n.novelty != nil && s.prefixes.covers(n.id) {
 		named := news{id: n.id, ofPrefix: true}
 		if s.bytes > newsBytes {
 			named.id, s.prefixes = wire.ID{}, Prefixes[uint64]{}
@@ -120,7 +120,7 @@ func (s *subscriber) tell(n news, limit int) {
 	if s.of[n.id] == 0 {
 		return
 	}
-	if len(n.novelty) > limit || s.bytes+n.size() > newsBytes {
+	if n.novelty == nil || len(n.novelty) > limit || s.bytes+n.size() > newsBytes {
 		n.novelty = nil
 		delete(s.of, n.id)
 	}
@@ -230,6 +230,9 @@ func (h *Host) lacks(ctx context.Context, k *wire.VariableKind, c Comparison) (p
 	}
 	if !h.position.await(ctx, c.After) {
 		return nil, errLags
+	}
+	if err := h.checkLives(id); err != nil {
+		return nil, err
 	}
 	if !wire.NeedsChecksum(k.Lattice) {
 		c.Summary = nil

@@ -22,6 +22,7 @@ type table struct {
 	written line // small ones that are decoded since they were written: see packed.go
 	fetch   func(wire.ID, wire.Lattice) *variable
 	unread  atomic.Pointer[error]
+	deleted deletedTags
 }
 
 // family is the variables of one kind.
@@ -60,10 +61,14 @@ func (t *table) make(id wire.ID, l wire.Lattice) *variable {
 	}
 }
 
-// add adds a variable, unless the table has one of its name.
+// add adds a variable, unless the table has one of its name. A deleted one stays outside, as if it were at rest.
 func (t *table) add(v *variable) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.deleted.has(v.id) {
+		v.rests.Store(true)
+		return true
+	}
 	f := t.family(v.id.Kind(), v.lattice)
 	if f.byKey.Get(v.id.Key()) != nil || f.rests(v.id.Key()).hash != 0 {
 		return false

@@ -151,7 +151,7 @@ func (h *Host) tail(ctx context.Context, id wire.ID, r request, wait time.Durati
 	}
 	limit, small := h.cfg.Limit-slack, r.stranger && !r.pages
 	answer, novelties, grown := h.trails.after(id, r.version, r.from, limit, small)
-	if grown != nil {
+	if grown != nil && !h.IsDeleted(id) {
 		select {
 		case <-grown:
 			answer, novelties, _ = h.trails.after(id, r.version, r.from, limit, small)
@@ -160,6 +160,10 @@ func (h *Host) tail(ctx context.Context, id wire.ID, r request, wait time.Durati
 		case <-h.ended:
 			return reply{}, errClosed
 		}
+	}
+	if err := h.checkLives(id); err != nil {
+		h.trails.end(id)
+		return reply{}, err
 	}
 	for _, n := range novelties { // not under the lock, which all writers need
 		answer.items = answer.items.with(item{delta: n})

@@ -25,7 +25,7 @@ func PieceHash(piece []byte) uint64 { return xxh3.Hash(piece) >> 2 }
 
 // keepPiece stores a piece of an undeclared variable. It is durable after the next syncPieces.
 func (h *Host) keepPiece(id wire.ID, piece []byte) error {
-	if err := CheckID(id); err != nil || len(piece) == 0 {
+	if err := CheckID(id); err != nil || len(piece) == 0 || h.IsDeleted(id) {
 		return err
 	}
 	return h.store.reading(func() error {

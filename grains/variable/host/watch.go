@@ -53,7 +53,8 @@ func (w *watchers) tell(changed []change) {
 // writes and received ones alike, exactly what was joined. The calls come one at a time, each variable's
 // in the order in which they became durable; all writers wait for them, so both functions must be quick
 // and must not wait for the host. A writer is answered after the watchers. A call that has begun may go
-// on while cancel returns. f must not change the novelty: it may be the variable's state.
+// on while cancel returns. f must not change the novelty: it may be the variable's state. It is nil when the variable
+// is deleted, and none follows.
 func (h *Host) Watch(match func(wire.ID) bool, f func(id wire.ID, novelty []byte)) (cancel func()) {
 	one := &watcher{match, f}
 	w := &h.watchers

@@ -74,6 +74,9 @@ func (h *Host) enqueue(v *variable, op []byte, at *placing, receipt string, a *a
 	v.lock()
 	defer v.mu.Unlock()
 	if v.rests.Load() { // since the caller got it
+		if h.IsDeleted(v.id) {
+			return nil, wire.ErrDeleted
+		}
 		return h.enqueue(h.table.make(v.id, v.lattice), op, at, receipt, a)
 	}
 	if err := h.table.err(); err != nil {
@@ -158,6 +161,9 @@ func (h *Host) prepareHere(ctx context.Context, k *wire.VariableKind, id wire.ID
 	}
 	at = h.position.now()
 	v := h.table.get(id)
+	if v == nil && h.IsDeleted(id) {
+		return nil, 0, h.checkLives(id)
+	}
 	if v != nil && v.isPlain(op) && h.table.err() == nil {
 		return bytes.Clone(op), at, nil
 	}

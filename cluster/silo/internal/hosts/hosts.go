@@ -87,7 +87,8 @@ func Open(c Config) (*Hosts, error) {
 	}
 	s.Engine = engine.Engine{
 		Route: s.Grains.Call, Variables: s.Variables, Flows: views{s}, Blocks: s.Blocks, Kinds: s.Kinds, Outgoing: s.Limits.Outgoing, Observers: &s.Observers,
-		Log: events.Serve(func(ctx context.Context, l wire.Letter) error { return s.Letters.Keep(ctx, l) }),
+		Log:     events.Serve(func(ctx context.Context, l wire.Letter) error { return s.Letters.Keep(ctx, l) }),
+		Deleter: s,
 	}
 	s.openLetters()
 	events.Deliver(s.Engine.Log, reminding{&s.Engine})
@@ -136,7 +137,7 @@ func (s *Hosts) openFlows() (err error) {
 	if s.Flows, err = dataflow.New(dataflow.Config{
 		Self: s.Self.ID, Incarnation: s.Self.Incarnation, Views: s.Self.Views, Standing: s.Membership.Standing, Now: s.Membership.Now,
 		Kinds: s.Kinds, Variables: s.Variables, Engine: &s.Engine, Copies: s.Copies, Mailbox: s.Self.Node.Mailbox, Lag: s.Lag,
-		CrossingSuffix: s.Shelf.Eras.CrossingSuffix, OnDemand: s.onDemand,
+		CrossingSuffix: s.Shelf.Eras.CrossingSuffix, OnDemand: s.onDemand, IsDeleted: s.Variables.IsDeleted,
 		Stores: s.Shelf.Ledger.Silos, Indexes: s.Leaders.Indexes(), Records: &blocks.States{Blocks: s.Blocks, Ledger: s.Shelf.Ledger, Applied: s.Shelf.Group.WaitApplied},
 		Transport: link.Transport{Peers: s.Self.Peers.With(link.ServiceSnapshots), Notified: link.ServiceDataflow}, Limit: s.MaxMessage, Logger: s.Self.Log,
 	}); err != nil {

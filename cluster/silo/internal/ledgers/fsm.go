@@ -23,10 +23,11 @@ type FSM struct {
 	failed  func(error)
 	stores  *ledgerdb.Stores
 	own     *consensus.Store // knows the cluster's format
-	// Only ledger 0 has these three.
-	fits     func() error // says why this build must not apply what follows
-	halt     func(error)  // is told that
-	restored func() error // runs after a snapshot was restored
+	// Only ledger 0 has these four.
+	variables *variables.Host // is told of deletions
+	fits      func() error    // says why this build must not apply what follows
+	halt      func(error)     // is told that
+	restored  func() error    // runs after a snapshot was restored
 
 	halted error // what follows requires another build
 	// stopped says the same to other goroutines. The position goes on, and the ledger does not.
@@ -53,7 +54,7 @@ type FSMConfig struct {
 func NewFSM(c FSMConfig) *FSM {
 	return &FSM{
 		ledger: c.Ledger, apply: c.Variables.ApplyAt, applied: c.Variables.Applied, failed: c.Life.Fail,
-		fits: c.Fits, halt: c.Life.Halt, restored: c.Restored, stores: c.Stores, own: c.Own,
+		fits: c.Fits, halt: c.Life.Halt, restored: c.Restored, stores: c.Stores, own: c.Own, variables: c.Variables,
 	}
 }
 
@@ -100,9 +101,18 @@ func (f *FSM) halts() bool {
 // drain hands what blocks did to variables to the replicas here.
 func (f *FSM) drain() {
 	deltas := f.deltas[:0]
+	var err error
 	f.ledger.Drain(func(d commit.Delta) {
+		if len(d.Bytes) == 0 && f.variables != nil && f.ledger.IsDeleted(d.Variable) {
+			err = errors.Join(err, f.variables.Drop(d.Variable))
+			return
+		}
 		deltas = append(deltas, variables.Delta{Variable: d.Variable, Bytes: d.Bytes})
 	})
+	if err != nil {
+		f.failed(fmt.Errorf("deleting a variable: %w", err))
+		return
+	}
 	pos := f.ledger.Pos()
 	if len(deltas) > 0 {
 		if err := f.apply(pos, deltas); err != nil {
@@ -161,6 +171,11 @@ func (f *FSM) afterRestore(err error) error {
 	}
 	if f.halted != nil || f.halts() {
 		return nil
+	}
+	if f.variables != nil {
+		if err := f.variables.DropTagged(f.ledger.Deleted()); err != nil {
+			return fmt.Errorf("snapshot: %w", err)
+		}
 	}
 	if f.restored != nil {
 		if err := f.restored(); err != nil {

@@ -78,6 +78,9 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase)
 
 // delete deletes all that a grain has stored, also in fields that the application has dropped.
 func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error {
+	if e.Hosts.Kinds[id.Kind()].Variable() != nil {
+		return e.deleteVariable(ctx, id, onlyCheck)
+	}
 	k, err := e.kindOf(ctx, id)
 	if err != nil || e.Hosts.Kinds[id.Kind()].Grain().Workers > 0 {
 		return err

@@ -59,6 +59,9 @@ func (e *erasing) purge(ctx context.Context) error {
 	if err := e.checkAbsent(ctx, all); err != nil {
 		return err
 	}
+	if err := e.purgeVariables(ctx); err != nil {
+		return err
+	}
 	e.Stamp = e.stamp()
 	if now := e.Shelf.All(); !slices.EqualFunc(all, now, func(a, b *ledgers.Replica) bool { return a.Group == b.Group }) {
 		return errors.New("its ledgers are moving")

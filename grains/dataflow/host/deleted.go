@@ -1,0 +1,116 @@
+package host
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// When a variable is deleted, its elements leave the views, and the processes of its key retire. Each takes back what it has
+// assigned, and deletes its records. The record of its outputs goes last. So that names the key after a crash, and its deletion
+// tells all silos that the process is done.
+
+func (h *Host) isDeleted(id wire.ID) bool { return h.config.IsDeleted != nil && h.config.IsDeleted(id) }
+
+// putOfVariable takes what Variables.Watch tells.
+func (q *intake) putOfVariable(id wire.ID, delta []byte) {
+	if delta != nil {
+		q.put(id.Key(), delta)
+		return
+	}
+	q.mu.Lock()
+	q.items = append(q.items, novelty{key: id.Key(), came: time.Now(), deleted: true})
+	q.mu.Unlock()
+	q.rouse()
+}
+
+// deletions returns what a full intake has to keep, because no state says it.
+func deletions(items []novelty) []novelty {
+	return slices.Concat(slices.DeleteFunc(items, func(n novelty) bool { return !n.deleted }))
+}
+
+// drop takes a deleted variable out of a source. It is called with the lock held.
+func (s *station) drop(key string) (batch []byte) {
+	if feed, ok := s.source.(flow.ReplacingFeed); ok {
+		batch, _ = feed.Replace(key, s.host.kinds[s.node.Source].Variable().Lattice.New().State()) // it has nothing of a key that it refuses
+	}
+	s.unread.note(key, nil)
+	return batch
+}
+
+// RecordsOf returns what the processes of a variable's key delete when they retire: variables, and the owners of states.
+func (h *Host) RecordsOf(id wire.ID) (variables, owners []wire.ID) {
+	for _, p := range h.scheduler.of[id.Kind()] {
+		variables, owners = append(variables, p.records(id.Key())...), append(owners, wire.NewID(p.name, id.Key()))
+	}
+	return variables, owners
+}
+
+func (p *process) records(key string) (all []wire.ID) {
+	for _, name := range []string{p.kind.Progress, p.name} {
+		if name != "" {
+			all = append(all, wire.NewID(record.Name, record.Key(name, key)))
+		}
+	}
+	return all
+}
+
+// noteRecord looks at the variable of a record, if that variable is deleted.
+func (s *scheduler) noteRecord(id wire.ID) {
+	name, key, _ := record.Split(id.Key())
+	for _, p := range s.processes {
+		if of := wire.NewID(p.kind.Of, key); (p.name == name || p.kind.Progress == name) && s.host.isDeleted(of) {
+			s.variableChanged(of, nil)
+		}
+	}
+}
+
+// dropRetired forgets the key of a deleted variable, if all its processes have retired. The caller holds the lock.
+func (s *scheduler) dropRetired(id wire.ID) {
+	if !s.host.isDeleted(id) {
+		return
+	}
+	if records, _ := s.host.RecordsOf(id); len(slices.DeleteFunc(records, s.host.isDeleted)) > 0 {
+		return
+	}
+	delete(s.keys[id.Kind()], id.Key())
+	for _, p := range s.of[id.Kind()] {
+		if j := p.jobs[id.Key()]; j != nil {
+			s.remove(j)
+		}
+	}
+}
+
+// retire is the run for a deleted variable.
+func (t *turn) retire(ctx context.Context) error {
+	p, key := t.job.p, t.job.key
+	records := slices.DeleteFunc(p.records(key), t.s.host.isDeleted)
+	if len(records) == 0 {
+		return nil
+	}
+	entries, err := record.Read(wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Level = wire.Majority }), t.engine, p.name, key)
+	if err == nil {
+		err = record.TakeBack(ctx, t, entries)
+	}
+	if err == nil && p.kind.Acts {
+		if _, err = t.Load(ctx); err == nil && t.version != "" {
+			err = t.Save(ctx, nil)
+		}
+	}
+	for i := 0; i < len(records) && err == nil; i++ {
+		err = fenced{t.engine, t}.DeleteVariable(ctx, records[i])
+	}
+	return err
+}
+
+// DeleteVariable implements wire.VariableDeleter.
+func (f fenced) DeleteVariable(ctx context.Context, variable wire.ID) error {
+	if err := f.turn.may(); err != nil {
+		return err
+	}
+	return wire.DeleteVariable(ctx, f.engine, variable)
+}

@@ -1,0 +1,48 @@
+package record
+
+import (
+	"context"
+
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// TakeBack removes the elements that entries name from their sets, if the node declares these.
+func TakeBack(ctx context.Context, e wire.Engine, entries map[string]struct{}) error {
+	ctx = variable.WithLevel(ctx, variable.Majority) // the nearest replica may lack an element, and no later run looks again
+	place := wire.NewPlace(encoded{e, Kind()})
+	writes, bytes := map[wire.ID][][]string{}, map[wire.ID]int{}
+	for entry := range entries {
+		_, output, _ := Parse(entry)
+		kind, rest, _ := cutText(output)
+		key, elem, ok := cutText(rest)
+		if _, declared := e.Hosted(kind); !ok || !declared {
+			continue
+		}
+		id := wire.NewID(kind, key)
+		if bytes[id] += len(entry); writes[id] == nil || bytes[id] > takeBackBytes {
+			writes[id], bytes[id] = append(writes[id], nil), len(entry)
+		}
+		last := &writes[id][len(writes[id])-1]
+		*last = append(*last, elem)
+	}
+	for id, all := range writes {
+		for _, elems := range all {
+			if err := variable.By[string](variable.Set[string](id.Kind())).At(place, id.Key()).Remove(ctx, elems...); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// takeBackBytes of entries are taken back by one write.
+const takeBackBytes = 16 << 10
+
+// encoded is an engine at which the elements of every set are their encodings, as those of a record are.
+type encoded struct {
+	wire.Engine
+	kind wire.Kind
+}
+
+func (e encoded) Hosted(string) (wire.Kind, bool) { return e.kind, true }

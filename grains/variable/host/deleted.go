@@ -1,0 +1,212 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/martinelli-go/martinelli/cluster/disk/pebblefs"
+	"github.com/martinelli-go/martinelli/cluster/replica"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// The ledger says which variables are deleted. Every host keeps their tags for good, and drops whatever comes for them. It stores a
+// tag in the batch that removes the variable, so the tag counts before the ledger's log is applied again.
+
+var deletedFrom, deletedTo = []byte{0, 'd'}, []byte{0, 'e'}
+
+// deletedTags has a lock that is a leaf.
+type deletedTags struct {
+	some atomic.Bool
+	mu   sync.RWMutex
+	all  map[commit.Tag]struct{}
+}
+
+func (d *deletedTags) has(id wire.ID) bool { return d.some.Load() && d.hasTag(commit.TagOf(id)) }
+
+func (d *deletedTags) hasTag(tag commit.Tag) bool {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	_, has := d.all[tag]
+	return has
+}
+
+func (d *deletedTags) add(tag commit.Tag) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.some.Swap(true) {
+		d.all = map[commit.Tag]struct{}{}
+	}
+	d.all[tag] = struct{}{}
+}
+
+func (d *deletedTags) load(s *store) error {
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: deletedFrom, UpperBound: deletedTo})
+	if err == nil {
+		for ok := it.First(); ok; ok = it.Next() {
+			var tag commit.Tag
+			copy(tag[:], it.Key()[len(deletedFrom):])
+			d.add(tag)
+		}
+		err = it.Close()
+	}
+	if err != nil {
+		return &StoreError{Dir: s.dir, What: "cannot read which variables are deleted", Err: err}
+	}
+	return nil
+}
+
+// IsDeleted says whether this silo knows that a variable is deleted.
+func (h *Host) IsDeleted(id wire.ID) bool { return h.table.deleted.has(id) }
+
+func (h *Host) checkLives(id wire.ID) error {
+	if h.IsDeleted(id) {
+		return fmt.Errorf("variable %v: %w", id, wire.ErrDeleted)
+	}
+	return nil
+}
+
+// Drop removes a variable that the ledger has deleted. Watchers have been told when it returns.
+func (h *Host) Drop(id wire.ID) error {
+	return h.betweenBatches(func() error {
+		tag := commit.TagOf(id)
+		h.mu.Lock()
+		h.step(replica.Evicted{Key: id}) // first: the machine asks who has shared it
+		h.table.deleted.add(tag)
+		h.mu.Unlock()
+		return h.remove([]commit.Tag{tag}, []wire.ID{id})
+	})
+}
+
+// DropTagged is Drop for the deletions in a snapshot of the ledger. If one is new here, writers wait while it hashes all names.
+func (h *Host) DropTagged(tags []commit.Tag) error {
+	if tags = slices.DeleteFunc(tags, h.table.deleted.hasTag); len(tags) == 0 {
+		return nil
+	}
+	return h.betweenBatches(func() error {
+		for _, tag := range tags {
+			h.table.deleted.add(tag)
+		}
+		var ids []wire.ID
+		note := func(id wire.ID) bool {
+			if h.IsDeleted(id) {
+				ids = append(ids, id)
+			}
+			return true
+		}
+		h.table.ids(note)
+		if err := h.Undeclared(func(id wire.ID, _ []byte) error { note(id); return nil }); err != nil {
+			return err
+		}
+		h.mu.Lock()
+		for _, id := range ids {
+			h.step(replica.Evicted{Key: id})
+		}
+		h.step(replica.Replaced{})
+		h.mu.Unlock()
+		return h.remove(tags, ids)
+	})
+}
+
+// betweenBatches has the goroutine that commits call f, and waits for that.
+func (h *Host) betweenBatches(f func() error) error {
+	e := &entry{then: f, replayed: true, done: make(chan error, 1)}
+	if err := h.queue.put(e, false); err != nil {
+		return err
+	}
+	return h.wait(context.Background(), e)
+}
+
+// remove takes deleted variables out of memory and the store. It needs no fsync: the ledger tells them again after a crash.
+func (h *Host) remove(tags []commit.Tag, ids []wire.ID) error {
+	b := h.store.db.NewBatch()
+	for _, tag := range tags {
+		_ = b.Set(slices.Concat(deletedFrom, tag[:]), nil, nil) // a batch in memory cannot fail
+	}
+	var changed []change
+	for _, id := range ids {
+		span := spanOf(id)
+		_ = b.DeleteRange(span.Start, span.End, nil)
+		h.table.remove(id)
+		h.trails.end(id)
+		changed = append(changed, change{id: id})
+	}
+	h.unsynced.Store(true)
+	if err := h.store.commit(b, pebble.NoSync); err != nil {
+		return err
+	}
+	h.watchers.tell(changed)
+	return nil
+}
+
+// spanOf has all records of a variable.
+func spanOf(id wire.ID) pebble.KeyRange {
+	return pebble.KeyRange{Start: prefix(id), End: part(id, 0xff)}
+}
+
+// remove forgets a deleted variable. Whoever still has it finds it at rest, and asks again.
+func (t *table) remove(id wire.ID) {
+	var v *variable
+	t.mu.Lock()
+	if f := t.kinds[id.Kind()]; f != nil {
+		v = f.byKey.Get(id.Key())
+		if f.resting.drop(id.Key()); v != nil {
+			v.rests.Store(true)
+			f.byKey.Delete(id.Key())
+			f.moves++
+			f.stale++
+		}
+	}
+	t.mu.Unlock()
+	if v == nil {
+		return
+	}
+	for _, l := range []*line{&t.active, &t.emptied, &t.written} {
+		l.rested(1)
+	}
+	v.lock()
+	defer v.mu.Unlock()
+	v.decoded, v.packed, v.unlogged, v.hashed, v.filled = nil, nil, nil, false, false
+}
+
+// skipDeleted empties the entries of deleted variables. They are acknowledged, as if they had come before the deletion.
+func (h *Host) skipDeleted(batch []*entry) {
+	for _, e := range batch {
+		if v := e.variable; v != nil && v.rests.Load() && h.IsDeleted(v.id) {
+			e.variable, e.at, e.displaced = nil, nil, false
+		}
+	}
+}
+
+// end drops the trail of a deleted variable, and wakes its watchers.
+func (ts *trails) end(id wire.ID) {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	if t := ts.of[id]; t != nil {
+		if ts.bytes -= t.bytes; t.grown != nil {
+			close(t.grown)
+		}
+		delete(ts.of, id)
+	}
+}
+
+// Purge replaces the files that have anything of some deleted variables.
+func (h *Host) Purge(ctx context.Context, ids []wire.ID) error {
+	s := h.store
+	p := pebblefs.Purge{DB: s.db, On: h.cfg.FS, Dir: s.dir, Err: s.err, Logs: s.files}
+	for _, id := range ids {
+		if !h.IsDeleted(id) {
+			return fmt.Errorf("a variable of %s is not deleted here yet", id.Kind())
+		}
+		p.Gone = append(p.Gone, spanOf(id))
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+	return s.reading(func() error { return p.Run(ctx) })
+}

@@ -1,0 +1,47 @@
+package commit
+
+import (
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Hidden has the deleted variables of a hand-in, by the names that stand for them.
+type Hidden map[wire.ID]wire.ID
+
+// Hide refuses the changes of deleted variables, with the rest of their groups, and replaces their names by hashes. The ledger
+// counts them under these. So devices get the usual answers, and neither the log nor a receipt names such a variable.
+func (h *HandIn) Hide(deleted func(wire.ID) bool) Hidden {
+	isDeleted := func(c Change) bool { return deleted(c.Variable) }
+	if !slices.ContainsFunc(h.Changes, isDeleted) {
+		return nil
+	}
+	hidden := Hidden{}
+	h.Changes = slices.Clone(h.Changes)
+	var refused []Change
+	for unit := range Units(h.Changes) {
+		for i := range unit {
+			if c := &unit[i]; isDeleted(*c) {
+				name := hiddenName(c.Variable)
+				hidden[name], c.Variable, refused = c.Variable, name, unit
+			}
+		}
+		for ; len(refused) > 0; refused = refused[1:] { // any reason may have the key
+			if c := &refused[0]; c.Refusal == CauseDenied {
+				c.Op, c.Reason = nil, wire.ErrDenied.Error()
+			} else {
+				c.Op, c.Refusal, c.Reason = nil, CauseInvalid, wire.ErrDeleted.Error()
+			}
+		}
+	}
+	return hidden
+}
+
+// Reveal puts the names back into the answer.
+func (h Hidden) Reveal(answer *Handed) {
+	for i := range answer.Sequences {
+		if name, is := h[answer.Sequences[i].Variable]; is {
+			answer.Sequences[i].Variable = name
+		}
+	}
+}
