@@ -42,7 +42,7 @@ func TestNobodySeesHowManyDevicesAreBuried(t *testing.T) {
 	namesake.last.Opening.Name = all[n-5].Opening.Name
 	hand(all[n-2], lazy.open(n-2).add("back"), lazy.open(n+2).remove(all[n-4]), namesake.add("y"))
 	require.NotEmpty(t, lazy.devices.gone)
-	for len(lazy.devices.gone) > 0 {
+	for range n / 256 {
 		hand()
 	}
 	require.Len(t, lazy.rowKeys(), 3*3)
