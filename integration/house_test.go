@@ -147,6 +147,7 @@ var house = []struct {
 	{path: "cluster/silo/internal/rights"},
 	{path: "cluster/silo/internal/undeclared"},
 	{path: "cluster/silo/internal/streams"},
+	{path: "cluster/silo/internal/indexes"},
 	{path: "cluster/silo/internal/hosts"},
 	{path: "cluster/silo/internal/requests"},
 	{path: "cluster/silo/internal/edges"},

@@ -114,6 +114,7 @@ func (s *run) handle() {
 	s.self.HandleForSilos(link.ServiceUptime, s.past.ServeUptime)
 	s.self.HandleForSilos(link.ServiceUndeclared, s.offers.Serve)
 	s.self.HandleForSilos(link.ServiceRevoke, s.edges.ServeRevoke)
+	s.self.HandleForSilos(link.ServicePages, s.hosts.Pages.Serve)
 	server := requests.New(requests.Config{
 		Self: s.self, Membership: s.membership, Shelf: s.shelf, Leaders: s.hosts.Leaders, Variables: s.variables,
 		Policy: s.hosts.Policy, Hosts: s.hosts, MaxMessage: s.config.MaxMessage,
@@ -185,6 +186,7 @@ func (s *run) serve(ctx context.Context) error {
 	}
 	s.life.Go(s.past.AskUptime)
 	s.life.Go(s.offers.Spread)
+	s.hosts.StartIndexes()
 	s.hosts.StartBackfill()
 	s.watchHealth()
 	s.hosts.PollStores()

@@ -37,7 +37,7 @@
 //	CountTogether            (pair of items, groups with both)         n               elements, counts
 //	SumBy, AverageBy         (k, sum), (k, mean), of integers          1               elements, sums
 //	MinBy, MaxBy, TopBy      (k, e) for the least, the n greatest      log n           elements, in order
-//	OrderBy                  (k, e) for all, read in pages             log n           elements, in order
+//	OrderBy, StoreBy         (k, e) for all, read in pages             log n           elements, in order
 //	FoldBy                   (k, join of all)                          log n joins     elements, in a tree
 //
 // The type checker refuses sums of floats. Float addition is not associative, so such a sum would depend on the

@@ -33,6 +33,7 @@ func FlatMap[A, B comparable](name string, in Node[A], f func(A) iter.Seq[B]) No
 func Filter[E comparable](name string, in Node[E], keep func(E) bool) Node[E] {
 	s := declare("filter", name, in.spec)
 	s.refuse(keep == nil, "its function is nil")
+	s.keep = keep
 	s.build = buildStage(func() core[E, E] {
 		return &linear[E, E]{f: func(e E) (E, bool) { return e, keep(e) }}
 	})

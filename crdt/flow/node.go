@@ -26,6 +26,9 @@ type Spec struct {
 	// build makes an empty instance from the codecs, each a crdt.Codec of the type at that place. The
 	// codecs are untyped here only: nothing on the path of an update looks at a type.
 	build func(inputs []any, output any) (engine, error)
+
+	keep   any                            // of a Filter: its function
+	stored func(input, output any) Stored // of a StoreBy, from its codecs
 }
 
 // declare describes a node on behalf of an exported function, whose caller is the place.

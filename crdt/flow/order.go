@@ -5,7 +5,7 @@ import (
 	"math"
 )
 
-// OpOrderBy is the Op of the nodes that OrderBy declares.
+// OpOrderBy is the Op of the nodes that OrderBy and StoreBy declare.
 const OpOrderBy = "order-by"
 
 // OrderBy groups the elements of in by the key that by returns, and keeps each group sorted by cmp, least first. Its output has

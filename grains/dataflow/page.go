@@ -22,7 +22,7 @@ type Page[E any] struct {
 	Next string
 }
 
-// Page returns up to size items of a flow.OrderBy, fewer if they would not fit into a message. after is "" for the first page,
+// Page returns up to size items of a flow.OrderBy or flow.StoreBy, fewer if they would not fit into a message. after is "" for the first page,
 // and else the Next of the page before. An item that stays in its place is on exactly one page, whatever else changes meanwhile.
 //
 // Page costs one round trip to the operator, and this node keeps no copy. While the operator starts or moves, Page waits, until

@@ -172,6 +172,7 @@ func newLedger(c Config, store Store) *Ledger {
 	l.faults.blindOps = mutations.Order.Switch()
 	l.reset()
 	l.openLists()
+	l.openDerived()
 	return l
 }
 
@@ -450,6 +451,7 @@ func (l *Ledger) write(a Attempt, writes []Write) {
 		} else {
 			l.putState(w.Key, state{version: a, value: w.Value})
 		}
+		l.queueDerived(w)
 		if l.watch != nil && w.Key.State == l.watched {
 			l.watch(w.Key.Grain)
 		}

@@ -54,6 +54,7 @@ func placeKey(order int64, key string) string {
 type lists struct {
 	rows    Rows
 	lengths map[string]map[string]int // by family and list; none is 0
+	derived map[string]string         // the family of each Derived, by name
 }
 
 // openLists takes over the lists of the store. If that cannot be read, the ledger has halted.

@@ -25,7 +25,7 @@ func (i Indexes) Watch(x *wire.Index, changed func(iter.Seq2[string, []byte])) (
 		case slices.ContainsFunc(writes, func(w commit.Write) bool { return indexed(x, w) }):
 			changed(func(yield func(string, []byte) bool) {
 				for _, w := range writes {
-					if indexed(x, w) && !yield(w.Key.Grain.Key(), stateOf(x, w)) {
+					if indexed(x, w) && !yield(w.Key.Grain.Key(), IndexedState(x, w)) {
 						return
 					}
 				}
@@ -38,7 +38,7 @@ func (i Indexes) Watch(x *wire.Index, changed func(iter.Seq2[string, []byte])) (
 func (i Indexes) Snapshot(ctx context.Context, x *wire.Index, each func(key string, state []byte)) error {
 	err := i.Ledger.Scan(commit.OfKind(x.Grain), func(w commit.Write) bool {
 		if indexed(x, w) {
-			each(w.Key.Grain.Key(), stateOf(x, w))
+			each(w.Key.Grain.Key(), IndexedState(x, w))
 		}
 		return ctx.Err() == nil
 	})
@@ -49,7 +49,8 @@ func indexed(x *wire.Index, w commit.Write) bool {
 	return w.Key.State == x.State && w.Key.Grain.Kind() == x.Grain
 }
 
-func stateOf(x *wire.Index, w commit.Write) []byte {
+// IndexedState returns the encoded state after a write, and nil if there is none.
+func IndexedState(x *wire.Index, w commit.Write) []byte {
 	switch {
 	case w.Delete, x.Durable && len(w.Value) == 0:
 		return nil

@@ -236,7 +236,7 @@ func (c *checker) node(v *types.Var, call *ast.CallExpr) string {
 		return ""
 	}
 	args, _ := load.Is(v.Type(), flowPath, "Node")
-	n := &Node{Name: v.Name(), Pos: v.Pos(), Called: c.declaredName(v, call), Paged: f.Name() == "OrderBy"}
+	n := &Node{Name: v.Name(), Pos: v.Pos(), Called: c.declaredName(v, call), Paged: f.Name() == "OrderBy" || f.Name() == "StoreBy"}
 	n.Elem = c.element(v.Pos(), "an element of "+v.Name(), args[0])
 	for _, arg := range call.Args[min(1, len(call.Args)):] {
 		c.nodeArg(v, n, arg)

@@ -157,7 +157,7 @@ type Node struct {
 	Pos         token.Pos
 	Elem        *Type
 	Index       *Index // nil for a node that people have declared
-	Paged       bool   // it is made by OrderBy
+	Paged       bool   // it is made by OrderBy or StoreBy
 	Fingerprint uint64
 	functions   []string // normal form of the source of its functions and of what they call
 }

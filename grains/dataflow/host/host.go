@@ -65,6 +65,8 @@ type Config struct {
 	Records state.Provider
 	// OnDemand says which nodes with pages run only while they are queried. Its answer may change. It may be nil.
 	OnDemand func(node string) bool
+	// Stored may be nil.
+	Stored StoredPages
 	// Mailbox makes the mailbox of a station, which lives until ctx ends. Nil: operators work where their changes arrive.
 	Mailbox func(ctx context.Context) (post func(func()))
 	// Copies are those of the silo's earlier runs, if it keeps them.
@@ -409,6 +411,9 @@ func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message
 				return h.answerOlder(ctx, from, t, m)
 			}
 			return &message{Type: answerRefused, Lacks: true, Text: "this silo's build does not have the operator"}
+		}
+		if node := siteOf(m.Node).node; m.Type == askQuery && h.config.Stored != nil && h.config.Stored.Has(node) {
+			return h.storedPage(ctx, node, m)
 		}
 		s, err := h.station(m.Node, m.Role)
 		if err != nil {

@@ -204,6 +204,8 @@ func Shared() []grains.Kind {
 			func(key int64, state int64) TillSumRow { return TillSumRow{key, state} }, shop.TillMethods()...).WithCode(0x430da7cdee9603ef),
 		wire.NewNode(open, codecOrderDetailsRow, 0xe74f6e044e800455).WithCode(0xb1d5efb8dab83cdf),
 		wire.NewNode(newest, codecElementFlowEntryOfStringAndOrderDetailsRow, 0x181d1b2ee069b3d4).WithCode(0x2e78dc5cb49068ea),
+		wire.NewNode(latest, codecElementFlowEntryOfStringAndOrderDetailsRow, 0x37199ba35fa53504).WithCode(0xff49120d465d4841),
+		wire.NewNode(bySum, codecElementFlowEntryOfBoolAndTillSumRow, 0xf626b731279516c8).WithCode(0x3d0d1bd0722de32e),
 		wire.NewNode(halves, codecInt64, 0x3946318c30058e10).WithCode(0xa25352edaa2016d1),
 		wire.NewNode(neighbours, codecInt64, 0xac736abd4e71e52a).WithCode(0x1b7924ed9fca5c04),
 		wire.NewNode(odd, codecInt64, 0xed46de5326cfaeb3).WithCode(0xc7fff03e17aa7cbe),
@@ -252,6 +254,8 @@ func GrainSchema() *wire.Schema {
 			{Name: "shop.Till.sum", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"TillSumRow"}}}},
 			{Name: "open", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"OrderDetailsRow"}}}},
 			{Name: "newest", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,OrderDetailsRow]"}}}},
+			{Name: "latest", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,OrderDetailsRow]"}}}},
+			{Name: "by-sum", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[bool,TillSumRow]"}}}},
 			{Name: "halves", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"int64"}}}},
 			{Name: "neighbours", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"int64"}}}},
 			{Name: "odd", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"int64"}}}},
@@ -299,8 +303,9 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "Key", Type: "int64"},
 				{Number: 2, Name: "Value", Type: "int64"},
 			}},
-			"crdt.GCounter":   {Class: "GCounter"},
-			"crdt.Set[int64]": {Class: "Set", Of: []string{"int64"}},
+			"crdt.GCounter":          {Class: "GCounter"},
+			"crdt.Set[int64]":        {Class: "Set", Of: []string{"int64"}},
+			"entry[bool,TillSumRow]": {Class: "entry", Of: []string{"bool", "TillSumRow"}},
 			"entry[int64,github.com/martinelli-go/martinelli/crdt/flow.Average]": {Class: "entry", Of: []string{"int64", "github.com/martinelli-go/martinelli/crdt/flow.Average"}},
 			"entry[int64,int64]":             {Class: "entry", Of: []string{"int64", "int64"}},
 			"entry[pair[int64,int64],int64]": {Class: "entry", Of: []string{"pair[int64,int64]", "int64"}},
@@ -538,7 +543,9 @@ func decodeFlowAverage(b []byte) (v flow.Average, err error) {
 }
 
 var (
+	codecBool                                              = wire.BoolCodec[bool]()
 	codecDetails                                           = wire.Codec[Details]{Append: encodeDetails, Decode: decodeDetails}
+	codecElementFlowEntryOfBoolAndTillSumRow               = flow.EntryCodec(codecBool, codecTillSumRow)
 	codecElementFlowEntryOfFlowPairOfInt64AndInt64AndInt64 = flow.EntryCodec(codecElementFlowPairOfInt64AndInt64, codecInt64)
 	codecElementFlowEntryOfInt64AndFlowAverage             = flow.EntryCodec(codecInt64, codecFlowAverage)
 	codecElementFlowEntryOfInt64AndInt64                   = flow.EntryCodec(codecInt64, codecInt64)

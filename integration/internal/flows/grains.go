@@ -51,6 +51,12 @@ var (
 		func(a, b OrderDetailsRow) int { return cmp.Compare(b.Placed, a.Placed) })
 )
 
+// Stored pages: the same as newest, and the tills by their sums.
+var (
+	latest = flow.StoreBy("latest", open, func(o OrderDetailsRow) string { return o.Shop }, func(o OrderDetailsRow) int64 { return -o.Placed })
+	bySum  = flow.StoreBy("by-sum", TillSumIndex, func(TillSumRow) bool { return true }, func(t TillSumRow) int64 { return t.Value })
+)
+
 // till has a whole txn.State indexed. Its interface is of another package, and names its kind.
 type till struct {
 	grains.Implements[shop.Till]

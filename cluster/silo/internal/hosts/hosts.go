@@ -15,6 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/indexes"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
@@ -59,6 +60,7 @@ type Hosts struct {
 	Grains    *grainhost.Host
 	Blocks    *blocks.Coordinator
 	Flows     *dataflow.Host
+	Pages     *indexes.Pages
 	Observers link.Observers
 	Events    wire.EventLog // of streams; nil if there are none
 	Letters   *deadletter.Store
@@ -73,6 +75,7 @@ type Hosts struct {
 func Open(c Config) (*Hosts, error) {
 	s := &Hosts{Config: c, sagas: sagasOf(c.Kinds)}
 	s.openGrains()
+	s.openIndexes()
 	if err := s.openFlows(); err != nil {
 		return nil, err
 	}
@@ -137,7 +140,7 @@ func (s *Hosts) openFlows() (err error) {
 	if s.Flows, err = dataflow.New(dataflow.Config{
 		Self: s.Self.ID, Incarnation: s.Self.Incarnation, Views: s.Self.Views, Standing: s.Membership.Standing, Now: s.Membership.Now,
 		Kinds: s.Kinds, Variables: s.Variables, Engine: &s.Engine, Copies: s.Copies, Mailbox: s.Self.Node.Mailbox, Lag: s.Lag,
-		CrossingSuffix: s.Shelf.Eras.CrossingSuffix, OnDemand: s.onDemand, IsDeleted: s.Variables.IsDeleted,
+		CrossingSuffix: s.Shelf.Eras.CrossingSuffix, OnDemand: s.onDemand, IsDeleted: s.Variables.IsDeleted, Stored: storedPages{s.Pages, views{s}},
 		Stores: s.Shelf.Ledger.Silos, Indexes: s.Leaders.Indexes(), Records: &blocks.States{Blocks: s.Blocks, Ledger: s.Shelf.Ledger, Applied: s.Shelf.Group.WaitApplied},
 		Transport: link.Transport{Peers: s.Self.Peers.With(link.ServiceSnapshots), Notified: link.ServiceDataflow}, Limit: s.MaxMessage, Logger: s.Self.Log,
 	}); err != nil {

@@ -62,10 +62,11 @@ func (s views) hasLists() bool {
 	return s.Shelf.Layout.Count == 0 || max(s.Membership.Format(), s.Self.Store.Form()) >= versions.FormatOfCheckpoints
 }
 
-// onDemand says that a node is the view of a saga, and that no silo is known to query it. Starting its operators reads all runs.
+// onDemand says that a node has stored pages, or is the view of a saga that no silo is known to query. Starting its operators
+// reads all states.
 func (s *Hosts) onDemand(node string) bool {
 	if s.sagas[node] == nil {
-		return false
+		return s.Pages.Has(node)
 	}
 	upgraded, known := s.Membership.Upgraded()
 	return upgraded || !known

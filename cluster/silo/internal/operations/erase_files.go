@@ -66,6 +66,9 @@ func (e *erasing) purge(ctx context.Context) error {
 	if now := e.Shelf.All(); !slices.EqualFunc(all, now, func(a, b *ledgers.Replica) bool { return a.Group == b.Group }) {
 		return errors.New("its ledgers are moving")
 	}
+	if err := e.Hosts.Pages.Settle(ctx); err != nil {
+		return err
+	}
 	if err := e.Shelf.Stores.Purge(ctx, e.grains); err != nil {
 		return err
 	}

@@ -149,6 +149,7 @@ func Shared() []grains.Kind {
 		wire.NewNode(Texts, codecString, 0xa770aca947748d74).WithCode(0x4fd54d73ea1426ea),
 		wire.NewNode(Late, codecInt64, 0x8000799d0252d23c).WithCode(0x28561ec509c7910f),
 		wire.NewNode(Rows, codecElementFlowEntryOfStringAndTaskDetailsRow, 0xd33275ecbadc4635).WithCode(0x7716be379c43ee81),
+		wire.NewNode(Kept, codecElementFlowEntryOfStringAndTaskDetailsRow, 0x499ebe15034811d3).WithCode(0xc9b738a270289a6a),
 	}
 }
 
@@ -171,6 +172,7 @@ func GrainSchema() *wire.Schema {
 			{Name: "texts", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"string"}}}},
 			{Name: "late", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"int64"}}}},
 			{Name: "rows", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,TaskDetailsRow]"}}}},
+			{Name: "kept", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,TaskDetailsRow]"}}}},
 			{Name: "pin", Is: "process"},
 		},
 		Interfaces: []wire.InterfaceSchema{{Name: "app.Task", Is: "grain", Ref: "Task", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Put", Args: []wire.FieldSchema{

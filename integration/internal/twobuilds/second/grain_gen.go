@@ -150,6 +150,7 @@ func Shared() []grains.Kind {
 		wire.NewNode(Texts, codecString, 0xb53e3fd97a41eaaf).WithCode(0x4fd54d73ea1426ea),
 		wire.NewNode(Urgent, codecCard, 0x55541f4394354310).WithCode(0x3011bb16e0051e25),
 		wire.NewNode(Rows, codecElementFlowEntryOfStringAndTaskDetailsRow, 0x3f2ad5a73aebfa7f).WithCode(0xc6ac658e9c8b7bc9),
+		wire.NewNode(Kept, codecElementFlowEntryOfStringAndTaskDetailsRow, 0x6b349fd4a0524761).WithCode(0xd645d7efe5b56cb6),
 	}
 }
 
@@ -172,6 +173,7 @@ func GrainSchema() *wire.Schema {
 			{Name: "texts", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"string"}}}},
 			{Name: "urgent", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"Card"}}}},
 			{Name: "rows", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,TaskDetailsRow]"}}}},
+			{Name: "kept", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,TaskDetailsRow]"}}}},
 			{Name: "pin", Is: "process"},
 		},
 		Interfaces: []wire.InterfaceSchema{{Name: "app.Task", Is: "grain", Ref: "Task", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Put", Args: []wire.FieldSchema{

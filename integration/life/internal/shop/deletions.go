@@ -41,6 +41,9 @@ type cubby struct {
 // Filled has the keys of the cubbies that have a row.
 var Filled = flow.Map("filled", CubbyHeldIndex, func(r CubbyHeldRow) string { return r.Key })
 
+// Ranked has stored pages, whose groups name the cubbies too.
+var Ranked = flow.StoreBy("Cubby-ranks", CubbyHeldIndex, func(r CubbyHeldRow) string { return r.Key }, func(r CubbyHeldRow) int64 { return r.Value })
+
 // Tidy has a run for each cubby.
 var Tidy = txn.Saga("tidy", txn.Step(dust, nil)).Keep(10 * 365 * 24 * time.Hour)
 

@@ -2048,6 +2048,7 @@ func Shared() []grains.Kind {
 			wire.NewIndex(OrderSavedIndex, codecOrderSavedRow, 0x9ae79e18c65933d6, wire.Index{Grain: "shop.Order", State: 2, Durable: true}, codecPlaced,
 				func(key string, state Placed) OrderSavedRow { return OrderSavedRow{key, state.Shop, state.Round} }).WithCode(0x0fc1d0590fb5822f),
 			wire.NewNode(Filled, codecString, 0xb79ed5617b5be61d).WithCode(0x04863abeb3afdc83),
+			wire.NewNode(Ranked, codecElementFlowEntryOfStringAndCubbyHeldRow, 0xdb12636802a757e3).WithCode(0xb2b9f412f085e342),
 			wire.NewNode(positive, codecElementFlowEntryOfStringAndInt64, 0x03e948900503bc14).WithCode(0x8dfb462020bc4284),
 			wire.NewNode(Sums, codecElementFlowEntryOfStringAndInt64, 0x4e1fad2926f1b669).WithCode(0xc594f6bcce18cf9c),
 			wire.NewNode(Tasted, codecString, 0x42f6cc3f22d0f043).WithCode(0xd2ec9bc5e40c4a47),
@@ -2223,6 +2224,7 @@ func GrainSchema() *wire.Schema {
 			{Name: "shop.Order.booked", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"OrderBookedRow"}}}},
 			{Name: "shop.Order.saved", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"OrderSavedRow"}}}},
 			{Name: "filled", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"string"}}}},
+			{Name: "Cubby-ranks", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,CubbyHeldRow]"}}}},
 			{Name: "positive", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},
 			{Name: "sums", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},
 			{Name: "tasted", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"string"}}}},
@@ -2447,6 +2449,7 @@ func GrainSchema() *wire.Schema {
 			"crdt.Set[string]":                                                  {Class: "Set", Of: []string{"string"}},
 			"crdt.TwoPhaseGraph[int64]":                                         {Class: "TwoPhaseGraph", Of: []string{"int64"}},
 			"crdt.TwoPhaseSet[int64]":                                           {Class: "TwoPhaseSet", Of: []string{"int64"}},
+			"entry[string,CubbyHeldRow]":                                        {Class: "entry", Of: []string{"string", "CubbyHeldRow"}},
 			"entry[string,OrderBookedRow]":                                      {Class: "entry", Of: []string{"string", "OrderBookedRow"}},
 			"entry[string,OrderSavedRow]":                                       {Class: "entry", Of: []string{"string", "OrderSavedRow"}},
 			"entry[string,int64]":                                               {Class: "entry", Of: []string{"string", "int64"}},
@@ -3486,6 +3489,7 @@ var (
 	codecBool                                      = wire.BoolCodec[bool]()
 	codecChore                                     = wire.Codec[Chore]{Append: encodeChore, Decode: decodeChore}
 	codecCubbyHeldRow                              = wire.Codec[CubbyHeldRow]{Append: encodeCubbyHeldRow, Decode: decodeCubbyHeldRow}
+	codecElementFlowEntryOfStringAndCubbyHeldRow   = flow.EntryCodec(codecString, codecCubbyHeldRow)
 	codecElementFlowEntryOfStringAndInt64          = flow.EntryCodec(codecString, codecInt64)
 	codecElementFlowEntryOfStringAndOrderBookedRow = flow.EntryCodec(codecString, codecOrderBookedRow)
 	codecElementFlowEntryOfStringAndOrderSavedRow  = flow.EntryCodec(codecString, codecOrderSavedRow)

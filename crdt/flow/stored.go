@@ -1,0 +1,105 @@
+package flow
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/crdt"
+)
+
+// StoreBy is an OrderBy whose pages silos keep on their disks. It sorts each group by rank, least first. Elements of one rank
+// have a fixed order. in is an index of grains, or Filters of one. by and rank must be pure.
+//
+// Only pages are read from disk. For any other reader, and for an operator behind it, StoreBy runs in memory as OrderBy does.
+func StoreBy[K, E comparable, R int64 | string](name string, in Node[E], by func(E) K, rank func(E) R) Node[Entry[K, E]] {
+	s := declare(OpOrderBy, name, in.spec)
+	s.param = "stored"
+	s.refuse(by == nil || rank == nil, "one of its functions is nil")
+	source, filters := in.spec, []func(E) bool(nil)
+	for ; source != nil && source.keep != nil; source = source.Inputs[0] {
+		filters = append(filters, source.keep.(func(E) bool))
+	}
+	slices.Reverse(filters)
+	s.refuse(source != nil && source.Op != "input", "only Filters may stand between an index of grains and a StoreBy; use OrderBy for other inputs")
+	s.build = func(inputs []any, output any) (engine, error) {
+		entries, err := codecOf[Entry[K, E]](output)
+		if err != nil {
+			return nil, err
+		}
+		var x, y []byte
+		return buildTop("StoreBy", by, math.MaxInt, func(a, b E) int {
+			if c := cmp.Compare(rank(a), rank(b)); c != 0 {
+				return c
+			}
+			x, y = entries.Append(x[:0], Entry[K, E]{Value: a}), entries.Append(y[:0], Entry[K, E]{Value: b})
+			return bytes.Compare(x, y)
+		})(inputs, output)
+	}
+	s.stored = func(input, output any) Stored {
+		rows, _ := codecOf[E](input) // Compile has checked both
+		entries, _ := codecOf[Entry[K, E]](output)
+		return &stored[K, E, R]{source.Name, filters, by, rank, rows, entries}
+	}
+	return Node[Entry[K, E]]{s}
+}
+
+// Stored is a StoreBy as hosts see it. A group is sorted by the bytes of a rank, followed by those of the encoded entry. The
+// methods call the application's functions, which may panic.
+type Stored interface {
+	// Source is the name of the index.
+	Source() string
+	// Place takes an encoded row of the index. The entry is nil if a Filter drops the row.
+	Place(row []byte) (rank, entry []byte, err error)
+	// Start takes the arguments of Operator.Page. The rank is nil without after.
+	Start(from []byte, after bool) (rank, entry []byte, err error)
+}
+
+// Stored returns nil unless StoreBy has declared the node with that name.
+func (g *Graph) Stored(name string) Stored {
+	if v := g.named[name]; v != nil && v.spec.stored != nil {
+		return v.spec.stored(v.inputs[0], v.codec)
+	}
+	return nil
+}
+
+type stored[K, E comparable, R int64 | string] struct {
+	source  string
+	filters []func(E) bool
+	by      func(E) K
+	rank    func(E) R
+	rows    crdt.Codec[E]
+	entries crdt.Codec[Entry[K, E]]
+}
+
+func (s *stored[K, E, R]) Source() string { return s.source }
+
+func (s *stored[K, E, R]) Place(row []byte) (rank, entry []byte, err error) {
+	e, err := s.rows.Decode(row)
+	if err != nil || slices.ContainsFunc(s.filters, func(keep func(E) bool) bool { return !keep(e) }) {
+		return nil, nil, err
+	}
+	return rankBytes(s.rank(e)), s.entries.Append(nil, Entry[K, E]{s.by(e), e}), nil
+}
+
+func (s *stored[K, E, R]) Start(from []byte, after bool) (rank, entry []byte, err error) {
+	e, err := s.entries.Decode(from)
+	if err != nil {
+		return nil, nil, err
+	}
+	if after {
+		rank = rankBytes(s.rank(e.Value))
+	}
+	return rank, s.entries.Append(nil, e), nil
+}
+
+// rankBytes keeps the order of ranks, whatever follows the bytes. Silos store them, so they must not change.
+func rankBytes(rank any) []byte {
+	if n, ok := rank.(int64); ok {
+		return binary.BigEndian.AppendUint64(nil, uint64(n)^1<<63)
+	}
+	return []byte(strings.ReplaceAll(rank.(string), "\x00", "\x00\xff") + "\x00\x01")
+}

@@ -1,0 +1,192 @@
+package commit
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"slices"
+)
+
+// Derived is rows that a silo makes of the states of one kind and number, by the application's code. That code may be slow, so
+// the ledger does not call it. The ledger only queues each write. The rows and the queue lie beside the lists, so a checkpoint
+// has them with the states of one moment. Replicas may differ in them.
+//
+// One goroutine changes a Derived, and any may capture it. All methods fail after the ledger was restored.
+type Derived struct {
+	ledger     *Ledger
+	generation uint64
+	prefix     string
+}
+
+// The first bytes of the keys of rows.
+const (
+	derivedNameRow = "X"    // name: the family, or nothing while the rows are dropped
+	derivedRow     = "x"    // name with its length, and then the owner's key
+	queuedRow      = "\x00" // as an owner's key; position, the grain's key: nothing for a deletion, else a byte and the value
+)
+
+// ErrRestored says that a ledger has other rows now. Call [Ledger.Derive] again.
+var ErrRestored = errors.New("the ledger was restored")
+
+// openDerived follows openLists.
+func (l *Ledger) openDerived() {
+	if l.lists.rows == nil {
+		return
+	}
+	rows := l.lists.rows.CaptureRows()
+	defer rows.Release()
+	l.lists.derived = map[string]string{}
+	_ = rows.Scan(derivedNameRow, "", func(key, family string) bool { // after an error the ledger has halted
+		l.lists.derived[key[len(derivedNameRow):]] = family
+		return true
+	})
+}
+
+func queuedAt(pos uint64) string { return string(binary.BigEndian.AppendUint64(nil, pos)) }
+
+// queueDerived is called with each write that commits.
+func (l *Ledger) queueDerived(w Write) {
+	if len(l.lists.derived) == 0 {
+		return
+	}
+	written := familyOf(w.Key.Grain.Kind(), w.Key.State)
+	for name, family := range l.lists.derived {
+		if family != written {
+			continue
+		}
+		value := ""
+		if !w.Delete {
+			value = "=" + string(w.Value)
+		}
+		l.lists.rows.PutRow(listKey(derivedRow, name)+queuedRow+queuedAt(l.pos)+w.Key.Grain.Key(), value)
+	}
+}
+
+// DerivedNames returns the names that have rows.
+func (l *Ledger) DerivedNames() []string {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return slices.Collect(maps.Keys(l.lists.derived))
+}
+
+// Derive returns the rows of a name. If it is new, there are none, and writes are queued from now on. The ledger must have a Lister.
+func (l *Ledger) Derive(ctx context.Context, name, kind string, state uint32) (*Derived, error) {
+	for family := familyOf(kind, state); ; {
+		l.mu.Lock()
+		if had, ok := l.lists.derived[name]; !ok || had == family {
+			defer l.mu.Unlock()
+			return l.nameDerived(name, family), l.halt()
+		}
+		l.mu.Unlock()
+		if err := l.DropDerived(ctx, name); err != nil { // another build has begun that
+			return nil, err
+		}
+	}
+}
+
+func (l *Ledger) nameDerived(name, family string) *Derived {
+	l.lists.derived[name] = family
+	l.lists.rows.PutRow(derivedNameRow+name, family)
+	return &Derived{l, l.generation, listKey(derivedRow, name)}
+}
+
+// DropDerived removes the rows of a name, a few at a time.
+func (l *Ledger) DropDerived(ctx context.Context, name string) error {
+	const atOnce = 512
+	l.mu.Lock()
+	d := l.nameDerived(name, "")
+	l.mu.Unlock()
+	for from, more := "", true; more; {
+		rows, err := d.Capture()
+		if err != nil {
+			return err
+		}
+		gone := map[string]string{}
+		err = rows.Scan("", from, func(key, _ string) bool {
+			gone[key], from = "", key
+			return len(gone) < atOnce
+		})
+		rows.Release()
+		if err := cmp.Or(err, d.Change(gone), ctx.Err()); err != nil {
+			return err
+		}
+		more = len(gone) == atOnce
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := d.check(); err != nil {
+		return err
+	}
+	delete(l.lists.derived, name)
+	l.lists.rows.RemoveRow(derivedNameRow + name)
+	return nil
+}
+
+func (d *Derived) check() error {
+	if d.ledger.generation != d.generation {
+		return ErrRestored
+	}
+	return d.ledger.halt()
+}
+
+// Change replaces rows together. An empty value removes one. No new key may begin with a zero byte.
+func (d *Derived) Change(rows map[string]string) error {
+	l := d.ledger
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := d.check(); err != nil {
+		return err
+	}
+	for key, value := range rows {
+		if value == "" {
+			l.lists.rows.RemoveRow(d.prefix + key)
+		} else {
+			l.lists.rows.PutRow(d.prefix+key, value)
+		}
+	}
+	return l.storeErr()
+}
+
+// DerivedRows is a [Derived] at one moment.
+type DerivedRows struct {
+	CapturedRows
+	prefix string
+}
+
+// Capture returns the rows as they are now. Release them.
+func (d *Derived) Capture() (DerivedRows, error) {
+	d.ledger.mu.RLock()
+	defer d.ledger.mu.RUnlock()
+	if err := d.check(); err != nil {
+		return DerivedRows{}, err
+	}
+	return DerivedRows{d.ledger.lists.rows.CaptureRows(), d.prefix}, nil
+}
+
+// Scan implements CapturedRows.
+func (r DerivedRows) Scan(prefix, from string, each func(key, value string) bool) error {
+	return r.CapturedRows.Scan(r.prefix+prefix, from, func(key, value string) bool { return each(key[len(r.prefix):], value) })
+}
+
+// Queued is a write that the rows do not show yet. Remove its Row in the change that shows it.
+type Queued struct {
+	Row    string
+	Pos    uint64
+	Key    string // of the grain
+	Value  []byte
+	Delete bool
+}
+
+// Queue calls each with the writes after a position, in order, until that returns false.
+func (r DerivedRows) Queue(after uint64, each func(Queued) bool) error {
+	return r.Scan(queuedRow, queuedAt(after+1), func(row, value string) bool {
+		place := row[len(queuedRow):]
+		q := Queued{Row: row, Pos: binary.BigEndian.Uint64([]byte(place[:8])), Key: place[8:], Delete: value == ""}
+		if !q.Delete {
+			q.Value = []byte(value[1:])
+		}
+		return each(q)
+	})
+}
