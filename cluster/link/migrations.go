@@ -10,7 +10,7 @@ type Migration struct {
 	Kind string `json:"kind"`
 	// Part is the name of a state or a signal, "data" for a saga, or "event" for a stream. A move has none: it is of all durable state.
 	Part string `json:"part,omitempty"`
-	// Version is what the values are converted to, and 0 for a move.
+	// Version is what the values are converted to, and 0 for a move. With a Part, 0 says that they are copied for an index.
 	Version uint32         `json:"version,omitempty"`
 	Phase   MigrationPhase `json:"phase"`
 	// Percent is the share of the slots that are finished.

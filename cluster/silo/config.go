@@ -428,10 +428,14 @@ func (c Config) heapFloor() int {
 	return c.HeapFloor
 }
 
-// keepsInLedger says whether States has all durable state of a kind there.
-func (c Config) keepsInLedger(kind string) bool {
-	from, to := blocks.Ends(c.States, kind)
-	return from == states.Ledger && (to == nil || to == states.Ledger)
+// canList says whether States can list all durable state of a kind.
+func (c Config) canList(kind string) bool {
+	for _, p := range blocks.Outside(c.States, kind) {
+		if _, lists := p.(states.Lister); !lists {
+			return false
+		}
+	}
+	return true
 }
 
 // maxZone is the length of a label's value in Kubernetes.

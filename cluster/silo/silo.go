@@ -250,11 +250,11 @@ func kindsOf(list []wire.Kind) (map[string]wire.Kind, error) {
 	return kinds, nil
 }
 
-// checkIndexes refuses an index that would stay empty: indexes read the ledger.
+// checkIndexes refuses an index that could not find the states of idle grains.
 func (c Config) checkIndexes(kinds map[string]wire.Kind) error {
 	for name, k := range kinds {
-		if n := k.Node(); n != nil && n.Index != nil && n.Index.Durable && !c.keepsInLedger(n.Index.Grain) {
-			return &ConfigError{"States", fmt.Sprintf("keeps the grains.State of the index %s outside of the cluster, where it cannot be indexed. Make it a txn.State, or remove the provider", name)}
+		if n := k.Node(); n != nil && n.Index != nil && n.Index.Durable && !c.canList(n.Index.Grain) {
+			return &ConfigError{"States", fmt.Sprintf("keeps the grains.State of the index %s at a provider that cannot list its states. Make that a state.Lister, or the state a txn.State", name)}
 		}
 	}
 	return nil

@@ -122,6 +122,9 @@ func settled(m cluster.Migrations) bool {
 func migrationName(m cluster.Migration) string { return m.Kind + " " + migrationChange(m) }
 
 func migrationChange(m cluster.Migration) string {
+	if m.Version == 0 && m.Part != "" {
+		return m.Part + " into its index"
+	}
 	if m.Version == 0 {
 		return "to the new provider"
 	}

@@ -27,6 +27,8 @@ type Config struct {
 	Replica func(ledger int) (Replica, bool)
 	// Builds returns the round of a Goal for a part of a kind, and the silos that may store an older version of it.
 	Builds func(kind string, part wire.PartSchema) (round uint64, older []string, err error)
+	// Copies are the indexed fields at providers.
+	Copies []Copying
 	// Limit is the most that a value may measure, in bytes.
 	Limit  int
 	Logger *slog.Logger
@@ -58,6 +60,9 @@ const lookEvery = 500 * time.Millisecond
 // New returns a service with a job for each migration of the silo's build, and each kind that its Config moves.
 func New(c Config) *Service {
 	s := &Service{Config: c}
+	for _, field := range c.Copies { // first, because indexes wait
+		s.jobs = append(s.jobs, s.newCopying(field))
+	}
 	kinds := c.States.Host.Kinds
 	for _, name := range slices.Sorted(maps.Keys(kinds)) {
 		if c.States.Moves(name) && len(c.States.DurableFields(name)) > 0 {

@@ -23,7 +23,7 @@ func (c *Catalog) Show(key commit.StateKey, stored []byte) []Record {
 	r, k := Record{Kind: key.Grain.Kind(), Key: key.Grain.Key()}, c.kinds[key.Grain.Kind()]
 	isOfSilos := k == nil && strings.HasPrefix(r.Kind, "martinelli.") || k != nil && k.Schema.Is != wire.IsGrain && k.Schema.Is != wire.IsSaga
 	switch {
-	case isOfSilos || !commit.OfApplication(key.State):
+	case isOfSilos || !commit.OfApplication(key.State) || commit.IsCopy(key.State):
 		return nil
 	case k != nil && k.Schema.Is == wire.IsSaga && key.State == RunState:
 		return k.showRun(r, stored)

@@ -65,6 +65,8 @@ type Config struct {
 	Records state.Provider
 	// OnDemand says which nodes with pages run only while they are queried. Its answer may change. It may be nil.
 	OnDemand func(node string) bool
+	// Unready says why the pages of a node must wait. It may be nil.
+	Unready func(node string) error
 	// Stored may be nil.
 	Stored StoredPages
 	// Mailbox makes the mailbox of a station, which lives until ctx ends. Nil: operators work where their changes arrive.
@@ -411,6 +413,11 @@ func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message
 				return h.answerOlder(ctx, from, t, m)
 			}
 			return &message{Type: answerRefused, Lacks: true, Text: "this silo's build does not have the operator"}
+		}
+		if m.Type == askQuery && h.config.Unready != nil {
+			if err := h.config.Unready(siteOf(m.Node).node); err != nil {
+				return refused(err)
+			}
 		}
 		if node := siteOf(m.Node).node; m.Type == askQuery && h.config.Stored != nil && h.config.Stored.Has(node) {
 			return h.storedPage(ctx, node, m)

@@ -100,7 +100,7 @@ func TestIndexesSurviveARestartOfAllSilos(t *testing.T) {
 	})
 }
 
-func TestIndexOfStatesOutsideTheClusterIsRefused(t *testing.T) {
+func TestIndexOfAProviderThatCannotListIsRefused(t *testing.T) {
 	t.Parallel()
 	_, err := silo.Start(t.Context(), silo.Config{Grains: Grains(), States: struct{ state.Provider }{}})
 	var wrong *silo.ConfigError

@@ -134,7 +134,7 @@ func copyPage(ctx context.Context, r *ledgers.Replica, q records.FeedRequest, re
 	within.From, within.Sorted = from.Grain.Key(), true
 	return r.Ledger.Scan(within, func(w commit.Write) bool {
 		switch state := records.StoredOf(w); {
-		case w.Key.Compare(from) < 0:
+		case w.Key.Compare(from) < 0, commit.IsCopy(w.Key.State):
 		case room > 0:
 			reply.States, room = append(reply.States, state), room-state.Size()
 		default:

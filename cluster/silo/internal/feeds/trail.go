@@ -36,7 +36,7 @@ func (t *trail) Add(at commit.Point, steps []commit.TrailStep) {
 			step.Block = slices.Clone(from.Sum[:])
 		}
 		for _, w := range from.Writes {
-			if commit.OfApplication(w.Key.State) {
+			if commit.OfApplication(w.Key.State) && !commit.IsCopy(w.Key.State) {
 				step.Writes = append(step.Writes, records.StoredOf(w))
 			}
 			_, isHome := blocks.HomeOf(commit.Write{Key: w.Key})

@@ -20,7 +20,7 @@ import (
 // openBackfill makes the service that converts and moves stored values.
 func (s *Hosts) openBackfill() {
 	s.Backfill = backfill.New(backfill.Config{
-		States: s.Grains.States.(*blocks.Providers), Builds: (&olderBuilds{ledger: s.Shelf.Ledger, views: s.Self.Views, kinds: s.Kinds}).of, Limit: s.MaxMessage, Logger: s.Self.Log,
+		States: s.indexed.Providers, Copies: s.indexed.Backfills(), Builds: (&olderBuilds{ledger: s.Shelf.Ledger, views: s.Self.Views, kinds: s.Kinds}).of, Limit: s.MaxMessage, Logger: s.Self.Log,
 		Ledgers: s.Shelf.Layout,
 		Replica: func(number int) (backfill.Replica, bool) {
 			r := s.Shelf.Replica(number)

@@ -67,6 +67,7 @@ type Hosts struct {
 	Reminders *reminder.Service
 	Backfill  *backfill.Service
 
+	indexed *indexes.Copies
 	settler *settler
 	sagas   map[string]saga // by the names of their views
 }
@@ -75,7 +76,6 @@ type Hosts struct {
 func Open(c Config) (*Hosts, error) {
 	s := &Hosts{Config: c, sagas: sagasOf(c.Kinds)}
 	s.openGrains()
-	s.openIndexes()
 	if err := s.openFlows(); err != nil {
 		return nil, err
 	}
@@ -132,7 +132,8 @@ func (s *Hosts) openGrains() {
 	s.Grains.Blocks, s.Grains.Schedulable = s.Blocks, func(when wire.Schedule) error { return reminder.CheckIn(s.Self.Views.Current(), when) }
 	directory := blocks.Directory{Blocks: s.Blocks, Ledger: s.Shelf.Ledger, Applied: s.Shelf.Group.WaitApplied, Self: s.Self.Run(), Host: s.Grains}
 	s.Grains.Directory, router.Slot = directory, s.Grains.Slot
-	s.Grains.States = blocks.NewProviders(directory, s.States)
+	s.openIndexes(blocks.NewProviders(directory, s.States).(*blocks.Providers))
+	s.Grains.States = s.indexed
 	s.Life.Opened(func(context.Context) error { s.Blocks.Stop(); return nil })
 }
 
@@ -140,8 +141,8 @@ func (s *Hosts) openFlows() (err error) {
 	if s.Flows, err = dataflow.New(dataflow.Config{
 		Self: s.Self.ID, Incarnation: s.Self.Incarnation, Views: s.Self.Views, Standing: s.Membership.Standing, Now: s.Membership.Now,
 		Kinds: s.Kinds, Variables: s.Variables, Engine: &s.Engine, Copies: s.Copies, Mailbox: s.Self.Node.Mailbox, Lag: s.Lag,
-		CrossingSuffix: s.Shelf.Eras.CrossingSuffix, OnDemand: s.onDemand, IsDeleted: s.Variables.IsDeleted, Stored: storedPages{s.Pages, views{s}},
-		Stores: s.Shelf.Ledger.Silos, Indexes: s.Leaders.Indexes(), Records: &blocks.States{Blocks: s.Blocks, Ledger: s.Shelf.Ledger, Applied: s.Shelf.Group.WaitApplied},
+		CrossingSuffix: s.Shelf.Eras.CrossingSuffix, OnDemand: s.onDemand, IsDeleted: s.Variables.IsDeleted, Stored: storedPages{s.Pages, views{s}}, Unready: s.indexed.CheckView,
+		Stores: s.Shelf.Ledger.Silos, Indexes: s.indexed.Source(), Records: &blocks.States{Blocks: s.Blocks, Ledger: s.Shelf.Ledger, Applied: s.Shelf.Group.WaitApplied},
 		Transport: link.Transport{Peers: s.Self.Peers.With(link.ServiceSnapshots), Notified: link.ServiceDataflow}, Limit: s.MaxMessage, Logger: s.Self.Log,
 	}); err != nil {
 		return fmt.Errorf("silo: %w", err)

@@ -1,14 +1,19 @@
 package hosts
 
-import "github.com/martinelli-go/martinelli/cluster/silo/internal/indexes"
+import (
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/indexes"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
 
-// openIndexes follows openGrains.
-func (s *Hosts) openIndexes() {
-	s.Pages = indexes.NewPages(indexes.Config{Self: s.Self, Life: s.Life, Kinds: s.Kinds, Shelf: s.Shelf, Blocks: s.Blocks})
+func (s *Hosts) openIndexes(providers *blocks.Providers) {
+	s.indexed = indexes.NewCopies(indexes.CopiesConfig{Life: s.Life, Kinds: s.Kinds, Leaders: s.Leaders, Providers: providers, States: s.States})
+	s.Pages = indexes.NewPages(indexes.Config{Self: s.Self, Life: s.Life, Kinds: s.Kinds, Shelf: s.Shelf, Blocks: s.Blocks, Copies: s.indexed})
 }
 
 // StartIndexes keeps the indexes until the run ends.
 func (s *Hosts) StartIndexes() {
+	s.indexed.Start()
+	s.Health.Watch(s.indexed.Examine)
 	s.Pages.Start()
 	s.Health.Watch(s.Pages.Examine)
 }

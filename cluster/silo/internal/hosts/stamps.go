@@ -41,6 +41,8 @@ type stamper struct {
 	id    wire.ID
 	noted stamp     // when the ledger was last asked
 	next  time.Time // by the clock of lulls
+
+	wentBack func(context.Context) error // is called when the store is older
 }
 
 // PollStores looks for stores that are older than the ledger. A store that a kind moves to only gets its first stamp, by
@@ -62,7 +64,7 @@ func (s *Hosts) PollStores() {
 			}
 			watched = append(watched, store)
 		}
-		p := &stamper{notes: streams.Notes{Blocks: s.Blocks}, store: store, id: wire.NewID("martinelli.stamps", kind)}
+		p := &stamper{notes: streams.Notes{Blocks: s.Blocks}, store: store, id: wire.NewID("martinelli.stamps", kind), wentBack: s.indexed.Distrust}
 		hangs := wire.Trouble{Area: wire.AreaProvider, Name: kind, What: "the storage of states cannot be stamped", Next: "Mend Load and Save of its provider"}
 		s.Health.Poll(health.ExamineEvery, hangs, func(ctx context.Context, f *wire.Findings) error {
 			if _, holds := s.Membership.Standing().Holds(wire.NewID(kind, "")); !holds && to == nil {
@@ -112,6 +114,9 @@ func (p *stamper) stamp(ctx context.Context, onlyFirst bool) error {
 		return replace(ctx, b)
 	}
 	if cause != "" { // before the new stamp hides it
+		if err := p.wentBack(ctx); err != nil {
+			return err
+		}
 		noted.Found, noted.Cause = time.Now(), cause
 		if err := note(); err != nil {
 			return err

@@ -49,7 +49,7 @@ func (r *replica) build(code uint64) *order {
 	return ordersOf(map[string]wire.Kind{
 		"in":  wire.NewIndex(in, follow.Opaque, code, wire.Index{Grain: "k", State: 1}, follow.Opaque, row),
 		"out": wire.NewNode(out, entries, 1),
-	})["out"]
+	}, &Copies{})["out"]
 }
 
 // write gives some keys a state in one block. "-" deletes them.

@@ -1,5 +1,5 @@
 // Package indexes keeps the pages of each flow.StoreBy beside a silo's replicas of the ledgers, and reads them from all ledgers.
-// docs/queries.md says how that works.
+// It also copies the indexed states of providers into the ledgers. docs/queries.md says how that works.
 package indexes
 
 import (
@@ -37,14 +37,14 @@ func keyOf(row, text string) string { return string(protowire.AppendString([]byt
 type order struct {
 	flow.Stored
 	node  flow.NodeInfo
-	index *wire.Index
+	index *wire.Index // as ledgers have it
 	// id names the rows. It covers all code that makes them, so a build never reads those of other code.
 	id      string
 	reading wire.Failing
 }
 
 // ordersOf returns them by the names of their views.
-func ordersOf(kinds map[string]wire.Kind) map[string]*order {
+func ordersOf(kinds map[string]wire.Kind, copies *Copies) map[string]*order {
 	all := map[string]*order{}
 	for name, k := range kinds {
 		if n := k.Node(); n == nil || n.Bound.Spec() == nil || n.Bound.Spec().Op != flow.OpOrderBy {
@@ -58,6 +58,7 @@ func ordersOf(kinds map[string]wire.Kind) map[string]*order {
 		if o.index = kinds[o.Source()].Node().Index; o.index == nil {
 			continue
 		}
+		o.index = copies.inLedger(o.index)
 		o.node, _ = graph.Node(name)
 		code := fmt.Sprintln(layout, cmp.Or(o.node.Code, o.node.Fingerprint), o.index.Grain, o.index.State)
 		o.id, all[name] = strconv.FormatUint(xxh3.HashString(code), 36), o
@@ -67,7 +68,7 @@ func ordersOf(kinds map[string]wire.Kind) map[string]*order {
 
 // rowOf returns the row of a grain after a write. Its key is "" if there is none.
 func (o *order) rowOf(grain string, w commit.Write) (key, value string) {
-	state := blocks.IndexedState(o.index, w)
+	state := valueOf(o.index, blocks.IndexedState(o.index, w))
 	if state == nil {
 		return "", ""
 	}

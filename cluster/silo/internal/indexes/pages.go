@@ -23,6 +23,7 @@ type Config struct {
 	Kinds  map[string]wire.Kind
 	Shelf  *ledgers.Shelf
 	Blocks *blocks.Coordinator
+	Copies *Copies
 }
 
 // Pages keeps and reads the stored pages of a run.
@@ -53,7 +54,7 @@ const (
 
 // NewPages starts nothing.
 func NewPages(c Config) *Pages {
-	return &Pages{Config: c, orders: ordersOf(c.Kinds), kept: map[*commit.Ledger]*kept{}}
+	return &Pages{Config: c, orders: ordersOf(c.Kinds, c.Copies), kept: map[*commit.Ledger]*kept{}}
 }
 
 // Has says whether a view is a flow.StoreBy.

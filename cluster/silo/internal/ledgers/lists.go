@@ -23,6 +23,8 @@ var Lister = commit.Lister{Version: "2", Of: func(k commit.StateKey) func([]byte
 		return reminder.Marks
 	case k.State == records.RunState && strings.HasPrefix(k.Grain.Kind(), txn.SagaPrefix):
 		return marksOfRun
+	case commit.IsCopy(k.State):
+		return marksOfCopy
 	}
 	return nil
 }}

@@ -1,0 +1,132 @@
+package indexes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+var errUncopied = errors.New("the index does not have all states of their provider yet: see siloctl migrations")
+
+// inLedger returns the index of the states that ledgers have for one of the build.
+func (c *Copies) inLedger(x *wire.Index) *wire.Index {
+	if f := c.fields[field{x.Grain, x.State}]; f != nil {
+		return f.index
+	}
+	return x
+}
+
+// valueOf takes a state of an index that inLedger has returned.
+func valueOf(x *wire.Index, state []byte) []byte {
+	if commit.IsCopy(x.State) {
+		return ledgers.DecodeCopy(state).Value
+	}
+	return state
+}
+
+// check says why an index of the build may lack rows.
+func (c *Copies) check(x *wire.Index) error {
+	switch f := c.fields[field{x.Grain, x.State}]; {
+	case f != nil:
+		return c.checkCopies(f.field)
+	case x.Durable && c.Providers.IsOutside(x.Grain):
+		return fmt.Errorf("a provider has the states of %s: give each silo with their index that Config.States", x.Grain)
+	}
+	return nil
+}
+
+func (c *Copies) checkCopies(f field) error {
+	if !c.isWhole(c.roll().of(f)) {
+		return errUncopied
+	}
+	return nil
+}
+
+// CheckView says why an index that a view is made of may lack rows.
+func (c *Copies) CheckView(name string) error {
+	n := c.Kinds[name].Node()
+	if n == nil {
+		return nil
+	}
+	if n.Index != nil {
+		return c.check(n.Index)
+	}
+	for _, in := range n.Bound.Spec().Inputs {
+		if err := c.CheckView(in.Name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Source returns what feeds the indexes that run in memory.
+func (c *Copies) Source() dataflow.Indexes { return source{c, c.Leaders.Indexes()} }
+
+type source struct {
+	*Copies
+	ledgers dataflow.Indexes
+}
+
+// watch is an index that runs in memory.
+type watch struct {
+	index   *wire.Index
+	changed func(iter.Seq2[string, []byte])
+}
+
+// checkWatches has the indexes that may lack rows take a Snapshot, which fails.
+func (c *Copies) checkWatches() {
+	for key := range c.watches.Range {
+		if w := key.(*watch); c.check(w.index) != nil {
+			w.changed(nil)
+		}
+	}
+}
+
+// Watch implements dataflow.Indexes.
+func (s source) Watch(x *wire.Index, changed func(iter.Seq2[string, []byte])) (cancel func()) {
+	w, kept := &watch{x, changed}, s.inLedger(x)
+	if kept != x {
+		changed = func(copies iter.Seq2[string, []byte]) {
+			if copies == nil {
+				w.changed(nil)
+				return
+			}
+			w.changed(func(yield func(string, []byte) bool) {
+				copies(func(key string, state []byte) bool { return yield(key, valueOf(kept, state)) })
+			})
+		}
+	}
+	s.watches.Store(w, true)
+	stop := s.ledgers.Watch(kept, changed)
+	return func() {
+		s.watches.Delete(w)
+		stop()
+	}
+}
+
+// Await implements dataflow.RemoteIndexes.
+func (s source) Await(ctx context.Context, x *wire.Index) error {
+	for s.check(x) == errUncopied && backoff.Sleep(ctx, followEvery) {
+		s.Providers.Host.Views.Lull.Await(ctx.Done())
+	}
+	if remote, ok := s.ledgers.(dataflow.RemoteIndexes); ok {
+		return remote.Await(ctx, s.inLedger(x))
+	}
+	return ctx.Err()
+}
+
+// Snapshot implements dataflow.Indexes.
+func (s source) Snapshot(ctx context.Context, x *wire.Index, each func(key string, state []byte)) error {
+	if err := s.check(x); err != nil {
+		return err
+	}
+	kept := s.inLedger(x)
+	return s.ledgers.Snapshot(ctx, kept, func(key string, state []byte) { each(key, valueOf(kept, state)) })
+}

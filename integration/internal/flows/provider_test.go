@@ -1,0 +1,177 @@
+package flows
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"iter"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/grains/dataflow"
+	"github.com/martinelli-go/martinelli/grains/graintest"
+	"github.com/martinelli-go/martinelli/grains/state"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// database is a provider whose next save of an order can go wrong, and whose data can be replaced.
+type database struct {
+	data  atomic.Pointer[state.Memory]
+	next  atomic.Pointer[func(ctx context.Context, save func())]
+	lists atomic.Int64
+}
+
+func (d *database) Ping(context.Context) error { return nil }
+
+func (d *database) Load(ctx context.Context, by state.Owner, fields []state.Field) ([]state.Record, error) {
+	return d.data.Load().Load(ctx, by, fields)
+}
+
+func (d *database) Save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
+	if by.Grain.Kind() == "flows.Order" {
+		if fault := d.next.Swap(nil); fault != nil {
+			(*fault)(ctx, func() { _, _ = d.data.Load().Save(ctx, by, f, r) })
+			return "", errors.New("the connection broke")
+		}
+	}
+	return d.data.Load().Save(ctx, by, f, r)
+}
+
+func (d *database) List(ctx context.Context, kind string) iter.Seq2[state.Entry, error] {
+	d.lists.Add(1)
+	return d.data.Load().List(ctx, kind)
+}
+
+func newDatabase() *database {
+	d := &database{}
+	d.data.Store(&state.Memory{})
+	return d
+}
+
+// requireNorth checks the stored pages and those in memory.
+func requireNorth(t *testing.T, c *graintest.Cluster, want ...int64) {
+	t.Helper()
+	time.Sleep(3 * time.Second)
+	require.Equal(t, want, north(t, c, latest))
+	require.Equal(t, want, north(t, c, newest))
+}
+
+func TestIndexOfAProviderAfterSavesThatBreak(t *testing.T) {
+	withLedgers(t, func(t *testing.T, ledgers int) {
+		db := newDatabase()
+		c := graintest.StartWith(t, graintest.Config{Silos: 3, Ledgers: ledgers, Grains: Grains(), States: db})
+		place(t, c, "north", 1, 2, 3)
+		requireNorth(t, c, 3, 2, 1)
+		lists := db.lists.Load()
+
+		db.next.Store(new(func(context.Context, func()) {}))
+		require.Error(t, GetOrder(c, 1).Clear(t.Context()))
+		db.next.Store(new(func(_ context.Context, save func()) { save() }))
+		require.Error(t, GetOrder(c, 2).Clear(t.Context()))
+		requireNorth(t, c, 3, 1)
+
+		// The silo dies between the save and its copy. Nobody calls the grain again.
+		saved := make(chan struct{})
+		db.next.Store(new(func(ctx context.Context, save func()) { save(); close(saved); <-ctx.Done() }))
+		go func() {
+			_ = GetOrder(c, 4).Set(t.Context(), Details{Shop: "north", Open: true, Placed: time.UnixMicro(4)})
+		}()
+		<-saved
+		requireNorth(t, c, 3, 1)
+		owner, _ := c.View().Owner(wire.NewID("flows.Order", "4"))
+		dead := slices.IndexFunc([]int{0, 1, 2}, func(i int) bool { return c.Silo(i).Addr() == owner.Addr })
+		c.Kill(dead)
+		c.Settle()
+		time.Sleep(10 * time.Second)
+		requireNorth(t, c, 4, 3, 1)
+		c.Restart(dead)
+		c.Settle()
+		requireNorth(t, c, 4, 3, 1)
+		require.Equal(t, lists, db.lists.Load(), "no start and no move of a slot lists the provider")
+
+		db.data.Store(&state.Memory{}) // its stamp shows that
+		time.Sleep(25 * time.Second)
+		requireNorth(t, c)
+	})
+}
+
+func TestIndexOfAProviderAfterABuildWithoutIt(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: Grains(), States: newDatabase()})
+		var want []int64
+		for key := range int64(12) {
+			place(t, c, "north", key)
+			want = slices.Insert(want, 0, key+100)
+		}
+		require.Len(t, north(t, c, latest), 12)
+		c.Upgrade(0, without("flows.Order.details", "open", "newest", "latest"))
+		for key := range int64(12) {
+			require.NoError(t, GetOrder(c, key).Clear(t.Context()))
+			place(t, c, "north", key+100)
+		}
+		time.Sleep(2 * time.Second)
+		for _, g := range []*dataflow.Group[string, OrderDetailsRow]{dataflow.In(c, latest, "north"), dataflow.In(c, newest, "north")} {
+			soon, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+			_, err := g.Page(soon, "", 1)
+			cancel()
+			require.ErrorIs(t, err, context.DeadlineExceeded, "a page would have old rows")
+		}
+		c.Upgrade(0, Grains())
+		require.Equal(t, want, north(t, c, latest))
+		requireNorth(t, c, want...)
+	})
+}
+
+func TestIndexOfStatesThatMoveAndAreErased(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		from := &state.Memory{}
+		old := state.Record{Value: codecDetails.Append(nil, Details{Shop: "north", Open: true, Placed: time.UnixMicro(1)})}
+		_, err := from.Save(t.Context(), state.Owner{Grain: wire.NewID("flows.Order", "1")}, state.Field{Number: 1}, old)
+		require.NoError(t, err)
+		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: Grains(), States: state.Move(from, newDatabase())})
+		place(t, c, "north", 2, 3)
+		requireNorth(t, c, 3, 2, 1)
+		data, err := c.Operator().Data(t.Context())
+		require.NoError(t, err)
+		for record, err := range data.Get(t.Context(), "Order", "2") {
+			require.NoError(t, err)
+			require.Equal(t, "details", record.State, "operators see no copies")
+		}
+		done, err := data.Erase(t.Context(), []cluster.EraseKey{{Kind: "Order", Key: "2"}}, cluster.EraseOptions{})
+		require.ErrorContains(t, err, "deleted at their provider")
+		require.Len(t, done.Silos, 3, "no ledger has a record of it")
+		requireNorth(t, c, 3, 1)
+	})
+}
+
+func TestCopiesGoWithTheirIndex(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := graintest.StartWith(t, graintest.Config{Grains: Grains(), States: newDatabase()})
+		backedUp := func() bool {
+			dir := filepath.Join(t.TempDir(), "backup")
+			_, err := c.Operator().Backup(t.Context(), dir, cluster.BackupOptions{})
+			require.NoError(t, err)
+			files, _ := filepath.Glob(filepath.Join(dir, "*"))
+			return slices.ContainsFunc(files, func(file string) bool {
+				b, _ := os.ReadFile(file)
+				return bytes.Contains(b, []byte("ring twice"))
+			})
+		}
+		place(t, c, "north", 1)
+		require.True(t, backedUp())
+		c.Upgrade(0, without("flows.Order.details", "open", "newest", "latest"))
+		time.Sleep(70 * time.Second)
+		require.False(t, backedUp())
+	})
+}

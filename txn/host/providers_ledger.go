@@ -1,0 +1,23 @@
+package host
+
+import "github.com/martinelli-go/martinelli/grains/state"
+
+// InLedger returns the ledger as a provider, wherever the states of a kind are.
+func (p *Providers) InLedger() state.Provider { return p.ledger }
+
+// IsOutside says whether the cluster has recorded that a provider has states of a kind.
+func (p *Providers) IsOutside(kind string) bool {
+	_, home, _ := p.Ledger.Get(homeKeys(kind)[0])
+	return len(home) > 0 && string(home) != inLedger
+}
+
+// Outside returns the providers, but for the ledger, that a Config.States has for a kind.
+func Outside(configured state.Provider, kind string) (all []state.Provider) {
+	from, to := Ends(configured, kind)
+	for _, p := range []state.Provider{from, to} {
+		if p != nil && p != state.Ledger {
+			all = append(all, p)
+		}
+	}
+	return all
+}
