@@ -24,24 +24,6 @@ func (g *generation) changes(all []change, r commit.Range) []change {
 	return all
 }
 
-// captured implements commit.Captured.
-type captured struct {
-	moment
-	within    commit.Range
-	unwritten [][]change // by generation, the newest first
-}
-
-// Capture implements commit.Store.
-func (s *store) Capture(r commit.Range) commit.Captured {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	c := &captured{moment: s.moment(), within: r}
-	for _, g := range s.cache[:1+s.unwritten] {
-		c.unwritten = append(c.unwritten, g.changes(nil, r))
-	}
-	return c
-}
-
 // moment is pebble's part of a capture. It may have any part of the unwritten changes, and they hide it.
 type moment struct {
 	of      *store
@@ -83,6 +65,7 @@ func (c *captured) Scan(each func(commit.StateKey, commit.Value) bool) error {
 	}
 	defer s.leave()
 	byKey := func(a, b change) int { return a.key.Compare(b.key) }
+	c.collect()
 	var sources []source[change]
 	for _, changes := range c.unwritten {
 		slices.SortFunc(changes, byKey)

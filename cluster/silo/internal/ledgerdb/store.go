@@ -48,6 +48,8 @@ type generation struct {
 	rows    *rowTree
 	bytes   int64
 	then    *checkpoint // is taken when this generation is written, and no later one
+
+	captures []*captured // those that have yet to copy its changes. They also leave a sealed one
 }
 
 type entry struct {
@@ -61,6 +63,9 @@ const entryCost = 200
 
 func (g *generation) put(k commit.StateKey, e entry) {
 	old, had := g.entries[k]
+	for _, c := range g.captures {
+		c.preserve(k, old)
+	}
 	if g.bytes += int64(len(e.Bytes) - len(old.Bytes)); !had {
 		g.bytes += int64(entryCost + len(k.Grain.Key()))
 	}

@@ -1,0 +1,44 @@
+package ledgerdb
+
+import (
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// The range itself changes the store. So that happens in the middle of the copy, which must not hold the lock then.
+func TestACaptureHoldsUpNoWrite(t *testing.T) {
+	t.Parallel()
+	const states = 8 * collectAtOnce
+	for _, cache := range []int{4 << 20, 64 << 20} {
+		stores := storesOn(t, vfs.NewMem(), cache)
+		s := stores.add(stores.FS)
+		want, got := map[commit.StateKey]commit.Value{}, map[commit.StateKey]commit.Value{}
+		for n := range states {
+			want[keyOf(n)] = valueOf(n)
+			s.Put(keyOf(n), valueOf(n))
+		}
+		looks, scans := 0, false
+		c := s.Capture(commit.Range{Kinds: func(string) bool {
+			require.True(t, scans, "Capture looks at a state")
+			looks++
+			s.Put(keyOf(3*looks), valueOf(0))
+			s.Remove(keyOf(3*looks + 1))
+			s.Put(keyOf(-looks), valueOf(0))
+			return true
+		}})
+		scans = true
+		require.NoError(t, c.Scan(func(k commit.StateKey, v commit.Value) bool {
+			require.Zero(t, got[k])
+			got[k] = v
+			return true
+		}))
+		c.Release()
+		require.Equal(t, want, got)
+		s.Capture(commit.Range{}).Release()
+		require.Empty(t, s.cache[0].captures)
+	}
+}
