@@ -45,6 +45,8 @@ type sharedFile struct {
 	Name string
 	Size int64
 	Sum  uint64 // XXH3
+	// Omitted says that a transfer lacks its bytes, because the replica has fetched them before. It is never stored.
+	Omitted bool `json:",omitempty"`
 }
 
 func sizeOf(files []sharedFile) (n int64) {
@@ -114,12 +116,16 @@ func (f sharedFile) check(on disk.FS, dir string, thorough bool) error {
 	return err
 }
 
-// receive makes the file of the next bytes of r.
-func (f sharedFile) receive(r io.Reader, on disk.FS, dir string) error {
+// receive makes the file of the next bytes of r, or of those that were fetched.
+func (f sharedFile) receive(r io.Reader, s *diskSnapshots, dir string) error {
 	if !filepath.IsLocal(f.Name) || filepath.Base(f.Name) != f.Name {
 		return fmt.Errorf("a snapshot names the file %q", f.Name)
 	}
-	out, err := on.Create(on.PathJoin(dir, f.Name), disk.Category)
+	path, fetched := s.on.PathJoin(dir, f.Name), s.path(fetchedDir, f.content())
+	if f.Omitted {
+		return s.on.Link(fetched, path)
+	}
+	out, err := s.on.Create(path, disk.Category)
 	if err != nil {
 		return err
 	}
@@ -130,7 +136,10 @@ func (f sharedFile) receive(r io.Reader, on disk.FS, dir string) error {
 	if err == nil && sum.Sum64() != f.Sum {
 		err = f.differs()
 	}
-	return errors.Join(err, out.Close())
+	if err = errors.Join(err, out.Close()); err == nil {
+		_ = s.on.Link(path, fetched) // or else another transfer brings it again
+	}
+	return err
 }
 
 // Between replicas, a snapshot with files is filesMagic, the length of their list as a varint, that list as JSON, the bytes of
@@ -142,8 +151,13 @@ func filesHead(files []sharedFile) []byte {
 	return append(binary.AppendUvarint([]byte(filesMagic), uint64(len(list))), list...)
 }
 
+// sentSize is how many bytes some files add to a transfer.
+func sentSize(files []sharedFile) int64 {
+	return int64(len(filesHead(files))) + sizeOf(slices.DeleteFunc(slices.Clone(files), func(f sharedFile) bool { return f.Omitted }))
+}
+
 // receiveFiles reads the files that a snapshot begins with, if any, into a new directory.
-func receiveFiles(r *bufio.Reader, on disk.FS, dir string) (files []sharedFile, _ error) {
+func (s *diskSnapshots) receiveFiles(r *bufio.Reader, dir string) (files []sharedFile, _ error) {
 	if magic, _ := r.Peek(len(filesMagic)); string(magic) != filesMagic { // who reads on meets the error
 		return nil, nil
 	}
@@ -156,13 +170,17 @@ func receiveFiles(r *bufio.Reader, on disk.FS, dir string) (files []sharedFile, 
 	if _, err := io.ReadFull(r, list); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(json.Unmarshal(list, &files), on.MkdirAll(dir, 0o755)); err != nil {
+	if err := json.Unmarshal(list, &files); err != nil {
 		return nil, err
 	}
-	for _, f := range files {
-		if err := f.receive(r, on, dir); err != nil {
+	if err := errors.Join(s.on.MkdirAll(dir, 0o755), s.keepFetched(files)); err != nil {
+		return nil, err
+	}
+	for i, f := range files {
+		if err := f.receive(r, s, dir); err != nil {
 			return nil, err
 		}
+		files[i].Omitted = false
 	}
-	return files, disk.SyncDir(on, dir)
+	return files, disk.SyncDir(s.on, dir)
 }

@@ -19,6 +19,11 @@ func peerAt(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 
 // InstallSnapshot implements raft.Transport.
 func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	if r, ok := data.(*snapshotReader); ok && len(r.about.Files) > 0 {
+		if err := t.resume(id, peerAt(id, target), args, r); err != nil {
+			return err
+		}
+	}
 	return t.NetworkTransport.InstallSnapshot(id, peerAt(id, target), args, resp, data)
 }
 

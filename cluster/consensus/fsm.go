@@ -363,7 +363,7 @@ func filesOf(snapshot io.ReadCloser, source *counted, r *bufio.Reader) (on disk.
 		return stored.of.on, stored.dir(), stored.about.Files, nil
 	}
 	on = disk.NewMemory() // a replica in memory keeps a snapshot as it was sent
-	files, err := receiveFiles(r, on, filesDir)
+	files, err := (&diskSnapshots{on: on}).receiveFiles(r, filesDir)
 	return on, filesDir, files, err
 }
 

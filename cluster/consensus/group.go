@@ -303,6 +303,7 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 	}
 	if onDisk, ok := store.snapshots.(*diskSnapshots); ok {
 		onDisk.damaged = g.machine.fail
+		trans.snapshots.Store(onDisk)
 		g.machine.checkpointer, _ = cfg.FSM.(Checkpointer)
 	}
 	snapshots, err := store.watch(roster)

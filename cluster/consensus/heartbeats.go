@@ -21,7 +21,9 @@ func (t *transport) receive() {
 				rpc.Respond(nil, err)
 				continue
 			}
-			t.hand(rpc)
+			if !t.answerFetched(rpc) {
+				t.hand(rpc)
+			}
 		case <-t.quit:
 			return
 		}

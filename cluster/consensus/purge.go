@@ -77,7 +77,7 @@ func (l *raftLog) purge(snapshots *diskSnapshots, upTo uint64) error {
 	on := snapshots.on
 	taken, err := on.List(snapshots.dir)
 	for _, name := range taken {
-		if _, index, _ := snapshotAt(name); index > 0 && index <= upTo {
+		if _, index, _ := snapshotAt(name); index > 0 && index <= upTo || name == fetchedDir {
 			return fmt.Errorf("snapshot %s is still in use", name)
 		}
 	}

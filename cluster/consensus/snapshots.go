@@ -206,7 +206,7 @@ func (s *diskSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 		if err := s.hold(r); err != nil {
 			return nil, nil, errors.Join(err, r.Close())
 		}
-		meta.Size += int64(len(filesHead(a.Files))) + sizeOf(a.Files)
+		meta.Size += sentSize(a.Files)
 	}
 	return &meta, r, nil
 }
@@ -405,6 +405,7 @@ func (s *diskSnapshots) reap() error {
 	if err != nil {
 		return err
 	}
+	_ = s.on.RemoveAll(s.path(fetchedDir)) // a transfer may be adding to it, and a purge checks that it is gone
 	names, err := s.ids()
 	for _, name := range names {
 		if !slices.ContainsFunc(kept, func(m *raft.SnapshotMeta) bool { return m.ID == name }) && s.condemn(name) {

@@ -66,6 +66,9 @@ func (r *snapshotReader) send(w io.Writer) error {
 		return err
 	}
 	for _, f := range r.about.Files {
+		if f.Omitted {
+			continue
+		}
 		if err := f.send(w, r.of.on, r.dir()); err != nil {
 			return err
 		}
@@ -147,7 +150,7 @@ func (s *rosterSink) ReadFrom(from io.Reader) (_ int64, err error) {
 	whole := &counted{r: from}
 	r := bufio.NewReaderSize(whole, 1<<16)
 	if sink, ok := s.SnapshotSink.(*diskSink); ok {
-		sink.about.Files, err = receiveFiles(r, sink.of.on, sink.filesDir())
+		sink.about.Files, err = sink.of.receiveFiles(r, sink.filesDir())
 	}
 	if err == nil {
 		_, err = r.WriteTo(s.SnapshotSink)

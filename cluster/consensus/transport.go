@@ -28,6 +28,8 @@ type transport struct {
 	raft     atomic.Pointer[raft.Raft] // nil until it runs
 	requests chan raft.RPC             // one: a heartbeat waits there while raft is busy
 
+	snapshots atomic.Pointer[diskSnapshots] // nil in memory
+
 	ahead     *aheadLog     // nil in memory
 	pipelines atomic.Int64  // that are open
 	beat      time.Duration // Config.Beat
