@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
@@ -20,6 +21,10 @@ const removedSuffix = ".removed-"
 // beginOrRejoin begins the first run: with a new directory, if Config.Rejoin allows that and the old one was removed.
 func (s *Silo) beginOrRejoin(ctx context.Context) (*run, error) {
 	r, err := s.beginBeside(ctx)
+	// A run whose store is removed while it joins may hear only that the run was. The next one is told of the store, or serves.
+	if errors.Is(err, errRemoved) && backoff.Sleep(ctx, againPause) {
+		r, err = s.beginBeside(ctx)
+	}
 	removed, is := errors.AsType[*consensus.StoreRemoved](err)
 	if !is || !s.config.Rejoin || s.config.DataDir == "" {
 		return r, err

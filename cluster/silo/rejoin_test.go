@@ -55,6 +55,28 @@ func TestARemovedStoreIsToldSoByStrangers(t *testing.T) {
 	})
 }
 
+// Either the silo or the leader may win. The times are around that of the removal.
+func TestAStoreThatIsForgottenAsItStartsIsToldSo(t *testing.T) {
+	t.Parallel()
+	const forget = 4 * time.Second
+	for away := forget - 50*time.Millisecond; away <= forget+50*time.Millisecond; away += 25 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t, 3, silo.Config{Forget: forget})
+			f.start(3)
+			time.Sleep(2 * time.Second)
+			f.kill(3)
+			time.Sleep(away)
+			began := time.Now()
+			s, err := silo.Start(within(t, time.Minute), f.configOf(3))
+			if t.Logf("away for %v, the start takes %v: %.60v", away, time.Since(began), err); err != nil {
+				require.ErrorIs(t, err, consensus.ErrRemoved)
+				return
+			}
+			f.up[3] = s
+		})
+	}
+}
+
 // lineCount counts the lines of a log.
 type lineCount struct{ atomic.Int64 }
 
