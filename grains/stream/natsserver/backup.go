@@ -11,6 +11,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -48,7 +49,8 @@ type backup struct {
 	mu       sync.Mutex // of the following
 	spool    *os.File   // the beginning of the backup
 	buffered *bufio.Writer
-	states   *tap // nil while there is no bucket
+	states   *tap      // nil while there is no bucket
+	began    time.Time // the copy of the states
 }
 
 // Prepare is for silos, which call it before they hold the ledger for a backup. They call capture while they do, and write
@@ -124,12 +126,16 @@ func (b *backup) copyStates(ctx context.Context) error {
 			return err
 		}
 		if b.states == nil {
+			b.began = time.Now()
 			if b.states, err = b.begin(b.buffered, headingOf(info)); err != nil {
 				return err
 			}
 		}
 		if gap, err = b.states.copy(ctx, info.State.LastSeq); err != nil {
 			return err
+		}
+		if ttl := info.Config.SubjectDeleteMarkerTTL; ttl > 0 && time.Since(b.began) > ttl*5/6 { // the rest is for clocks that differ
+			return fmt.Errorf("it has taken over %v, and may have missed a deletion. Back up when fewer states are saved, or keep them at another provider", ttl*5/6)
 		}
 	}
 	return nil

@@ -2,6 +2,7 @@ package natsserver
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -13,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"time"
 
 	"github.com/klauspost/compress/s2"
 	"github.com/nats-io/nats-server/v2/server"
@@ -186,6 +188,9 @@ func (s *node) snapshot(to io.Writer, h heading, r *bufio.Reader) (next *entry, 
 	compressed := s2.NewWriter(to, s2.WriterUncompressed(), s2.WriterConcurrency(1))
 	w := archive.NewWriter(compressed)
 	put := func(e *entry) error {
+		if h.Config.Name == bucketStream && bytes.Contains(e.header, []byte(server.JSMessageTTL+":")) {
+			e.time = time.Now().UnixNano() // NATS would skip a marker that has expired, and keep the value before it
+		}
 		err := w.WriteHeader(&archive.Header{
 			Name: string(e.subject), Sequence: e.seq, Timestamp: e.time, HeaderSize: int64(len(e.header)), PayloadSize: int64(len(e.data)),
 		})

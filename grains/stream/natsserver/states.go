@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -22,7 +23,11 @@ import (
 //	silo.Run(ctx, silo.Config{Streams: server, States: server.States(), …})
 func (p *Server) States() state.Provider { return states{p} }
 
-const bucketName = "grains"
+const (
+	bucketName = "grains"
+	// markerTTL is how long the key of a field without a value stays. A backup learns of deletions by these markers.
+	markerTTL = time.Hour
+)
 
 var errNoServer = errors.New("natsserver: the server of Config.States does not run: set Config.Streams to the same natsserver.Server")
 
@@ -58,8 +63,17 @@ func (p states) List(ctx context.Context, kind string) iter.Seq2[state.Entry, er
 	}
 }
 
+// Fence implements state.Fencer.
+func (p states) Fence(ctx context.Context, kind string, tokens map[int]uint64) error {
+	kv, err := p.provider(ctx)
+	if err != nil {
+		return err
+	}
+	return kv.Fence(ctx, kind, tokens)
+}
+
 // provider waits until the silo's server serves, and the servers have the bucket.
-func (p states) provider(ctx context.Context) (state.Lister, error) {
+func (p states) provider(ctx context.Context) (state.Fencer, error) {
 	s := p.newest.Load()
 	if s == nil {
 		return nil, errNoServer
@@ -103,10 +117,10 @@ const openWithin = time.Second
 type bucket struct {
 	mu       sync.Mutex // is not held while a server is asked
 	conn     *nats.Conn
-	provider state.Lister
+	provider state.Fencer
 }
 
-func (b *bucket) open(ctx context.Context, s *node) (state.Lister, error) {
+func (b *bucket) open(ctx context.Context, s *node) (state.Fencer, error) {
 	provider, conn, err := b.connect(s)
 	if provider != nil || err != nil {
 		return provider, err
@@ -117,21 +131,40 @@ func (b *bucket) open(ctx context.Context, s *node) (state.Lister, error) {
 	}
 	kv, err := js.KeyValue(ctx, bucketName)
 	if errors.Is(err, jetstream.ErrBucketNotFound) {
-		kv, err = js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: bucketName, Replicas: s.copies()})
+		kv, err = js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: bucketName, Replicas: s.copies(), LimitMarkerTTL: markerTTL})
+	} else if err == nil {
+		s.limitMarkers(ctx, js)
 	}
 	if err != nil {
 		return nil, err
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if provider = natskv.New(kv).(state.Lister); b.conn == conn {
+	if provider = natskv.New(kv).(state.Fencer); b.conn == conn {
 		b.provider = provider
 	}
 	return provider, nil
 }
 
+// limitMarkers gives markerTTL to a bucket that an earlier release has made. An update names all settings, so it leaves a bucket
+// alone whose number of copies is about to change. The bucket works without the limit, and the next start tries again.
+func (s *node) limitMarkers(ctx context.Context, js jetstream.JetStream) {
+	bucket, err := js.Stream(ctx, bucketStream)
+	if err == nil {
+		config := bucket.CachedInfo().Config
+		if config.SubjectDeleteMarkerTTL != 0 || config.Replicas != copies(len(*s.servers.Load())) {
+			return
+		}
+		config.AllowMsgTTL, config.SubjectDeleteMarkerTTL = true, markerTTL
+		_, err = js.UpdateStream(ctx, config)
+	}
+	if err != nil {
+		s.at.Logger.Warn("the bucket of states may keep the keys of deleted states until this silo starts again", slog.Any("error", err))
+	}
+}
+
 // connect returns the connection, and the provider if there is one already.
-func (b *bucket) connect(s *node) (_ state.Lister, _ *nats.Conn, err error) {
+func (b *bucket) connect(s *node) (_ state.Fencer, _ *nats.Conn, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if err = s.life.Err(); err == nil && (b.conn == nil || b.conn.IsClosed()) {
