@@ -19,7 +19,7 @@ import (
 // ErrNotErased says that the keys are deleted, and that some files may still have their bytes. [Erasure.Remains] says which.
 var ErrNotErased = errors.New("the keys are deleted, but not erased everywhere")
 
-// EraseKey names a grain, a variable of a family, or the run of a saga.
+// EraseKey names a grain, a variable of a family, the run of a saga, or the events of a key of a stream.
 type EraseKey struct {
 	Kind string // as [Catalog.Kind] takes it
 	Key  string
@@ -48,7 +48,7 @@ type Erasure struct {
 }
 
 // Erase deletes all that up to 256 grains, variables and finished runs have stored, and has each silo replace the files that had it. It
-// returns nil when all silos have done so. After any error it can be repeated. It refuses streams, unfinished runs
+// returns nil when all silos have done so. After any error it can be repeated. It refuses unfinished runs
 // and grains with unmade durable calls before it deletes anything. See docs/erase.md for what it does not reach, such as backups.
 // The key of a variable cannot be used again.
 func (d *Data) Erase(ctx context.Context, keys []EraseKey, o EraseOptions) (Erasure, error) {

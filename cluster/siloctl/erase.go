@@ -19,6 +19,7 @@ silo replaces the logs, snapshots and tables that had them. Give all keys of a p
 what calls them first. The silos log the order with your name, and without the keys.
 
 It also deletes variables of families. Their keys can never be used again, so check the spelling.
+With a stream and a key it deletes the events of that key. Name them before the grains that receive them.
 
 It refuses a grain with durable calls that wait or are dead letters, because they may be owed to others.
 
@@ -26,7 +27,7 @@ The exit code is 0 only if all silos have done it. Otherwise the command says wh
 
 ` + notErased + "\n"
 
-const notErased = "Not erased: devices that stay offline, events of streams, copies in other grains, older backups and exports, and directories of removed silos."
+const notErased = "Not erased: devices that stay offline, the bytes of events at their provider, copies in other grains, older backups and exports, and directories of removed silos."
 
 func eraseFlags(f *flag.FlagSet, o *dataOptions) {
 	f.BoolVar(&o.yes, "yes", false, "confirm that this cannot be undone")

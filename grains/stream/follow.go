@@ -42,7 +42,7 @@ type following struct {
 func (f *following) run(ctx context.Context) {
 	f.room, f.refills = make(chan struct{}, 1), make(chan struct{}, mostRefills)
 	id := f.name(f.part)
-	notes := [...]note{{id: id}, {id: wire.NewID(id.Kind(), id.Key()+"/behind")}}
+	notes := [...]note{{id: id}, {id: wire.NewID(id.Kind(), id.Key()+behindSuffix)}}
 	var p progress
 	opened := f.persist(ctx, &f.noting, func() (err error) {
 		for i := range notes {
@@ -56,8 +56,12 @@ func (f *following) run(ctx context.Context) {
 	if !opened {
 		return
 	}
+	t := newTrack(p)
+	defer f.events.(deleting).WatchDeletions(wire.EventQuery{Stream: f.stream, Part: f.number}, func(key string, upTo uint64) {
+		f.change(func() { t.delete(key, upTo) })
+	})()
 	f.mu.Lock()
-	f.track = newTrack(p)
+	f.track = t
 	for _, l := range f.track.lanes {
 		f.calls.Go(func() { f.lane(ctx, l) })
 	}
@@ -194,8 +198,12 @@ func (f *following) refill(ctx context.Context, l *lane) (more bool, _ error) {
 		return true, ctx.Err()
 	}
 	f.mu.Lock()
-	upTo, last := l.from, l.last
+	upTo, last := max(l.from, l.deleted), l.last
 	f.mu.Unlock()
+	if upTo >= last {
+		f.change(func() { more = f.track.refill(l, nil, last) })
+		return more, nil
+	}
 	var events []wire.Event
 	size, full := 0, false
 	for e, err := range f.Log.Read(ctx, wire.EventQuery{Stream: f.stream, Key: l.key, After: upTo, Marks: true}) {
@@ -222,12 +230,15 @@ func (f *following) refill(ctx context.Context, l *lane) (more bool, _ error) {
 	return more, nil
 }
 
-// bring calls the method with the first event of a lane until it has succeeded, or the event is a dead letter. It returns false
-// if ctx ends before.
+// bring calls the method with the first event of a lane until it has succeeded, or the event is a dead letter or deleted. It
+// returns false if ctx ends before.
 func (f *following) bring(ctx context.Context, l *lane, e wire.Event) (done bool) {
 	to, args := wire.NewRef(f.Caller, f.kind, e.Key), f.argsOf(e)
 	tries, most := l.tries, f.mostTries() // only this goroutine changes l.tries
 	for untaken := 0; ctx.Err() == nil; {
+		if f.skips(l, e) {
+			return true
+		}
 		known, err := wire.Try(f.life, to, f.deliverer.method, args, f.limits.Timeout)
 		switch {
 		case err == nil && known:
@@ -246,7 +257,7 @@ func (f *following) bring(ctx context.Context, l *lane, e wire.Event) (done bool
 			if untaken++; untaken == 8 && f.mayWarn() {
 				f.Logger.Warn("an event waits for a silo that takes it", slog.String("grain", to.String()), slog.String("method", f.Handler.method), slog.Any("error", err))
 			}
-			backoff.Sleep(ctx, pauseAfter(untaken-1))
+			f.pause(ctx, l, e, pauseAfter(untaken-1))
 		default: // it has run, or may have
 			tries++
 			f.failed.Add(1)
@@ -257,10 +268,40 @@ func (f *following) bring(ctx context.Context, l *lane, e wire.Event) (done bool
 			if tries == 1 {
 				f.Logger.Warn("a method that receives events has failed, and is called again", slog.String("grain", to.String()), slog.String("method", f.Handler.method), slog.Any("error", err))
 			}
-			backoff.Sleep(ctx, pauseAfter(tries-1))
+			f.pause(ctx, l, e, pauseAfter(tries-1))
 		}
 	}
 	return false
+}
+
+// skips says whether the first event of a lane was deleted. That ends its trouble.
+func (f *following) skips(l *lane, e wire.Event) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if e.Position > l.deleted {
+		return false
+	}
+	l.trouble = nil
+	return true
+}
+
+// pause waits between two tries of an event, unless that is deleted.
+func (f *following) pause(ctx context.Context, l *lane, e wire.Event, d time.Duration) {
+	wake := make(chan struct{}, 1)
+	f.mu.Lock()
+	l.wake = wake
+	f.mu.Unlock()
+	if !f.skips(l, e) {
+		sleep(ctx, d, wake)
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) {
+	select {
+	case <-time.After(d):
+	case <-wake:
+	case <-ctx.Done():
+	}
 }
 
 func (f *following) argsOf(e wire.Event) brought {
@@ -289,18 +330,18 @@ func (f *following) giveUp(ctx context.Context, l *lane, e wire.Event, tries int
 		Grain: wire.NewID(f.kind, e.Key), Method: f.Handler.method, Number: wire.DeliverNumber, Timeout: f.limits.Timeout,
 		Args: broughtCodec.Append(nil, args),
 	}
-	return keep(ctx, f.events, letter, f.stream, e, tries, cause, func(err error) {
+	return keep(ctx, f.events, letter, f.stream, e, tries, cause, func() bool { return f.skips(l, e) }, func(err error) {
 		f.fail(l, tries, notKept, fmt.Errorf("%w; the event has failed with: %w", err, cause))
 	})
 }
 
 // keep stores the dead letter of an event, and calls failed whenever that fails. It returns false if ctx ends before.
-func keep(ctx context.Context, events wire.EventService, l wire.Letter, stream string, e wire.Event, tries int, cause error, failed func(error)) bool {
+func keep(ctx context.Context, events wire.EventService, l wire.Letter, stream string, e wire.Event, tries int, cause error, deleted func() bool, failed func(error)) bool {
 	l.Source, l.Name = wire.FromStream, fmt.Sprintf("%s/%d/%d", stream, e.Position, e.Time.UnixNano())
 	l.Stream, l.Position, l.Due, l.Tries, l.Error = stream, e.Position, e.Time, tries, fmt.Sprint(cause)
 	for n := 0; ; n++ {
 		storing, cancel := context.WithTimeout(ctx, publishTimeout)
-		err := events.GiveUp(storing, l)
+		err := events.(deleting).GiveUpUnless(storing, l, deleted)
 		if cancel(); err == nil || ctx.Err() != nil {
 			return err == nil
 		}

@@ -2,7 +2,10 @@ package stream
 
 import (
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"iter"
+	"maps"
 	"sort"
 	"sync"
 	"time"
@@ -41,11 +44,13 @@ type memory struct {
 type events struct {
 	Retention
 	mu      sync.Mutex
-	expired uint64 // how many
+	last    uint64 // position
+	expired uint64 // the position of the last that has
 	all     []kept // its elements never change, so readers use them without the lock
 	bytes   int64
-	names   map[named]uint64
-	more    chan struct{} // closed when there is more
+	names   map[named]stamp
+	deleted map[[sha256.Size]byte]stamp // names count for their window, as in NATS
+	more    chan struct{}               // closed when there is more
 }
 
 type kept struct {
@@ -54,6 +59,14 @@ type kept struct {
 }
 
 type named struct{ key, id string }
+
+func (n named) hash() [sha256.Size]byte { return sha256.Sum256(fmt.Appendf(nil, "%q%q", n.key, n.id)) }
+
+// stamp says where and when an event was stored.
+type stamp struct {
+	position uint64
+	time     time.Time
+}
 
 // Open implements wire.EventProvider.
 func (m *memory) Open(wire.EventSite) (wire.EventLog, error) {
@@ -74,7 +87,7 @@ func (m *memory) of(stream string) *events {
 	defer m.mu.Unlock()
 	s := m.streams[stream]
 	if s == nil {
-		s = &events{Retention: m.kept, names: map[named]uint64{}, more: make(chan struct{})}
+		s = &events{Retention: m.kept, names: map[named]stamp{}, deleted: map[[sha256.Size]byte]stamp{}, more: make(chan struct{})}
 		m.streams[stream] = s
 	}
 	return s
@@ -84,7 +97,7 @@ func (m *memory) of(stream string) *events {
 func (s *events) expire() {
 	for len(s.all) > 0 && (s.MaxBytes > 0 && s.bytes > s.MaxBytes || s.MaxAge > 0 && time.Since(s.all[0].Time) > s.MaxAge) {
 		e := s.all[0].Event
-		if name := (named{e.Key, e.ID}); s.names[name] == e.Position {
+		if name := (named{e.Key, e.ID}); s.names[name].position == e.Position {
 			delete(s.names, name)
 		}
 		s.all, s.expired, s.bytes = s.all[1:], e.Position, s.bytes-int64(cost(e))
@@ -100,18 +113,47 @@ func (m *memory) Append(_ context.Context, stream string, e wire.Event) (uint64,
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	name := named{e.Key, e.ID}
-	if at, had := s.names[name]; had && time.Since(s.all[at-s.expired-1].Time) <= nameWindow+e.Age.Abs() {
-		return at, nil
+	if at, had := s.names[name]; had && time.Since(at.time) <= nameWindow+e.Age.Abs() {
+		return at.position, nil
 	}
-	e.Position, e.Time, e.Age = s.expired+uint64(len(s.all))+1, time.Now(), 0
+	if len(s.deleted) > 0 {
+		if at, had := s.deleted[name.hash()]; had && time.Since(at.time) <= nameWindow {
+			return at.position, nil
+		}
+	}
+	s.last++
+	e.Position, e.Time, e.Age = s.last, time.Now(), 0
 	s.all, s.bytes = append(s.all, kept{e, Part(e.Key)}), s.bytes+int64(cost(e))
 	if e.ID != "" {
-		s.names[name] = e.Position
+		s.names[name] = stamp{e.Position, e.Time}
 	}
 	s.expire()
 	close(s.more)
 	s.more = make(chan struct{})
 	return e.Position, nil
+}
+
+// Delete implements Deleter.
+func (m *memory) Delete(_ context.Context, stream, key string) (Deleted, error) {
+	s := m.of(stream)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.expire()
+	all := s.all
+	s.all = nil
+	for _, e := range all {
+		if e.Key != key {
+			s.all = append(s.all, e)
+			continue
+		}
+		s.bytes -= int64(cost(e.Event))
+		if name := (named{key, e.ID}); e.ID != "" {
+			delete(s.names, name)
+			s.deleted[name.hash()] = stamp{e.Position, e.Time}
+		}
+	}
+	maps.DeleteFunc(s.deleted, func(_ [sha256.Size]byte, at stamp) bool { return time.Since(at.time) > nameWindow })
+	return Deleted{UpTo: s.last, Events: len(all) - len(s.all)}, nil
 }
 
 // Read implements wire.EventLog.
@@ -125,9 +167,9 @@ func (m *memory) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Eve
 		for first := true; ctx.Err() == nil; first = false {
 			s.mu.Lock()
 			s.expire()
-			all, expired, more := s.all, s.expired, s.more
+			all, last, expired, more := s.all, s.last, s.expired, s.more
 			s.mu.Unlock()
-			last, goesOn := expired+uint64(len(all)), true
+			goesOn := true
 			switch {
 			case after == wire.NoEvent:
 				goesOn = mark(wire.MarkPassed, last)

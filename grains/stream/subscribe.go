@@ -65,7 +65,10 @@ func Subscribe[E any](g grains.Implementation, t Topic[E], after Position, on fu
 	s := &subscriber[E]{Topic: t, grain: g, life: life, codec: codec, on: on, function: nameOf(on), silo: wire.EventServiceOf(g)}
 	if s.silo != nil {
 		context.AfterFunc(life, s.silo.Subscriptions().Add(g, t.String(), s.function, s.again))
-		s.tries = triesOf(s.silo, g.GrainID(), t.ref.GrainID(), s.function)
+		id := t.ref.GrainID()
+		s.wake = make(chan struct{}, 1)
+		context.AfterFunc(life, s.silo.(deleting).WatchDeletions(wire.EventQuery{Stream: id.Kind(), Key: id.Key()}, s.skip))
+		s.tries = triesOf(s.silo, g.GrainID(), id, s.function)
 	}
 	go func() {
 		defer s.tries.save()
@@ -104,6 +107,17 @@ type subscriber[E any] struct {
 	function string            // the name of on
 	silo     wire.EventService // nil if the grain's silo has no streams, and the topic is a client's
 	tries    tries
+	deleted  atomic.Uint64 // the events up to here are skipped
+	wake     chan struct{} // one: ends a pause
+}
+
+// skip takes note of a deletion. The silo makes one call at a time.
+func (s *subscriber[E]) skip(_ string, upTo uint64) {
+	s.deleted.Store(max(s.deleted.Load(), upTo))
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
 }
 
 func (s *subscriber[E]) run(after Position) {
@@ -131,7 +145,12 @@ func (s *subscriber[E]) take(e wire.Event) bool {
 		if err != nil {
 			return s.giveUp(e, 0, err)
 		}
-		return s.bring(e, func(ctx context.Context) error { return s.on(wire.WithOrigin(ctx, e.Origin), value, at) })
+		return s.bring(e, func(ctx context.Context) error {
+			if e.Position <= s.deleted.Load() { // the turn before may have deleted it
+				return nil
+			}
+			return s.on(wire.WithOrigin(ctx, e.Origin), value, at)
+		})
 	case e.Mark == wire.MarkPassed:
 	case s.expired != nil:
 		for try := 0; s.life.Err() == nil; try++ {
@@ -153,7 +172,7 @@ func (s *subscriber[E]) bring(e wire.Event, f func(context.Context) error) bool 
 	for at := e.Position; !s.tries.skips(at); {
 		before := s.tries.of(at)
 		if rest := before.rest(); rest > 0 && before.count < mostTries {
-			backoff.Sleep(s.life, rest)
+			sleep(s.life, rest, s.wake)
 		}
 		if s.life.Err() != nil {
 			return false
@@ -190,7 +209,9 @@ func (s *subscriber[E]) giveUp(e wire.Event, tries int, cause error) bool {
 	letter, name := again.Letter(s.grain), s.ref.GrainID().Kind()
 	once, cancel := context.WithTimeout(s.silo.Life(), noteWithin) // it outlasts the activation, which each failure may end
 	defer cancel()
-	return keep(once, s.silo, letter, name, e, tries, cause, func(error) { cancel() }) || keep(s.life, s.silo, letter, name, e, tries, cause, s.report)
+	deleted := func() bool { return e.Position <= s.deleted.Load() }
+	return keep(once, s.silo, letter, name, e, tries, cause, deleted, func(error) { cancel() }) ||
+		keep(s.life, s.silo, letter, name, e, tries, cause, deleted, s.report)
 }
 
 // again is the retry of a dead letter.

@@ -32,6 +32,8 @@ type track struct {
 	// had and tries are what was noted of events that were not read again yet.
 	had   map[uint64]bool
 	tries map[uint64]int
+	// deleted says up to where keys have lost their events, while the reader may still bring those.
+	deleted map[string]uint64
 
 	inside, outside load // of the lanes in the window, and of those that are behind
 	keys            int  // the cost of those that are behind
@@ -51,10 +53,12 @@ func (e entry) delivered() bool { return e.lane == nil || e.at <= e.lane.after()
 // lane has the events of one key that were not delivered.
 type lane struct {
 	key     string
-	queue   []wire.Event // the first is on its way
-	bytes   int          // of queue
-	waiting int          // events, as far as they were seen
-	last    uint64       // the newest that was read with the part
+	queue   []wire.Event  // the first is on its way
+	bytes   int           // of queue
+	waiting int           // events, as far as they were seen
+	last    uint64        // the newest that was read with the part
+	deleted uint64        // the events up to here are skipped
+	wake    chan struct{} // one: ends a pause, if there has been one
 
 	behind bool
 	left   uint64 // the newest that has left the window
@@ -79,7 +83,7 @@ func (l *lane) after() uint64 {
 }
 
 func newTrack(p progress) *track {
-	t := &track{front: p.upTo, lanes: map[string]*lane{}, had: p.had, tries: p.tries}
+	t := &track{front: p.upTo, lanes: map[string]*lane{}, had: p.had, tries: p.tries, deleted: map[string]uint64{}}
 	for key, s := range p.behind {
 		t.lanes[key] = &lane{key: key, behind: true, spilled: true, from: s.after, left: s.last, last: s.last, waiting: 1}
 		t.keys += len(key) + keyCost
@@ -158,7 +162,7 @@ func (t *track) settle() {
 // begin takes the next event of the part, for which there is room. It returns the event's lane if that is new.
 func (t *track) begin(e wire.Event, now time.Time) (begun *lane) {
 	defer t.settle()
-	if t.front = e.Position; t.had[e.Position] {
+	if t.front = e.Position; t.had[e.Position] || e.Position <= t.deleted[e.Key] {
 		delete(t.had, e.Position)
 		t.window = append(t.window, entry{at: e.Position})
 		return nil
@@ -172,6 +176,18 @@ func (t *track) begin(e wire.Event, now time.Time) (begun *lane) {
 	l.last, l.waiting = e.Position, l.waiting+1
 	t.window = append(t.window, entry{e.Position, l, now})
 	return begun
+}
+
+// delete has the events of a key skipped, up to a position.
+func (t *track) delete(key string, upTo uint64) {
+	t.deleted[key] = max(t.deleted[key], upTo)
+	if l := t.lanes[key]; l != nil {
+		l.deleted = max(l.deleted, upTo)
+		select {
+		case l.wake <- struct{}{}:
+		default:
+		}
+	}
 }
 
 // first returns the event of a lane that is next, if that is in memory.
@@ -221,6 +237,7 @@ func (t *track) progress() progress {
 		p.upTo = t.window[0].at - 1
 	}
 	maps.DeleteFunc(t.had, func(at uint64, _ bool) bool { return at <= t.front }) // they have expired
+	maps.DeleteFunc(t.deleted, func(_ string, upTo uint64) bool { return upTo <= t.front })
 	maps.Copy(p.had, t.had)
 	for _, e := range t.window {
 		if e.delivered() {
@@ -229,7 +246,7 @@ func (t *track) progress() progress {
 	}
 	least := p.upTo
 	for key, l := range t.lanes {
-		if l.after() < l.left {
+		if max(l.after(), l.deleted) < l.left {
 			p.behind[key], least = span{l.after(), l.left}, min(least, l.after())
 		}
 		if l.tries > 0 {

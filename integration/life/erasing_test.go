@@ -287,7 +287,7 @@ func TestAnErasureSaysWhatItCannotDo(t *testing.T) {
 		ctx, cubby := t.Context(), shop.GetCubby(s, ada.key)
 		data, err := s.Data(ctx)
 		require.NoError(t, errors.Join(err, cubby.Fill(ctx, 7), shop.GetLocker(s, ada.key).Put(ctx, 7), shop.Buy.At(s, ada.key).Start(ctx, shop.Purchase{Key: "k", Round: 1})))
-		for kind, why := range map[string]string{"parcels": "is a stream", "buy": "the run is unfinished", "Cuby": "siloctl list"} {
+		for kind, why := range map[string]string{"buy": "the run is unfinished", "Cuby": "siloctl list"} {
 			_, err := data.Erase(ctx, ada.keys("Cubby", kind), cluster.EraseOptions{})
 			require.ErrorContains(t, err, why)
 		}

@@ -65,13 +65,16 @@ type Erased struct {
 
 // Erasable is Find for a kind whose keys are to be erased.
 func (c *Catalog) Erasable(name string) (*Kind, error) {
-	k, err := c.Find(name)
-	for full, other := range c.kinds {
-		if err != nil && other.Schema.Is == wire.IsStream && (full == name || strings.HasSuffix(full, ":"+name)) {
-			return nil, fmt.Errorf("%s is a stream, and only grains and runs can be erased. Leave it out: its events go when they expire", name)
+	if k := c.kinds[name]; k != nil && k.Schema.Is == wire.IsStream {
+		if other, err := c.Find(name); err == nil {
+			return nil, fmt.Errorf("%q may be stream:%[1]s or %s: give the whole name", name, other.Schema.Name)
 		}
+		return k, nil
 	}
-	return k, err
+	if k := c.kinds[strings.TrimPrefix(name, StreamPrefix)]; k != nil && k.Schema.Is == wire.IsStream {
+		return k, nil
+	}
+	return c.Find(name)
 }
 
 // IsUnfinished says whether the record of a run has steps or compensations to make.

@@ -10,6 +10,8 @@ import (
 // Request is that of link.ServiceRecords, as JSON. Without a field it asks for the schemas. Keys travel as bytes, because they
 // need not be UTF-8.
 type Request struct {
+	Events *DeleteEvents `json:"events,omitempty"`
+
 	List *List `json:"list,omitempty"`
 	Load *Load `json:"load,omitempty"`
 	Put  *Put  `json:"put,omitempty"`
@@ -52,6 +54,8 @@ type Put struct {
 
 // Reply answers a Request. Its status is link.AdminOK, link.AdminDenied or link.AdminLater.
 type Reply struct {
+	Awaited []int `json:"awaited,omitempty"` // see DeleteEvents
+
 	Status link.AdminStatus `json:"status"`
 	Detail string           `json:"detail,omitempty"`
 	// Elsewhere is the address of a silo that can answer what this one cannot.

@@ -1,6 +1,8 @@
 package natsserver
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"slices"
 	"time"
@@ -28,4 +30,24 @@ func (p *Server) LeadsWholeBucket(copies int) bool {
 	group := stream.CachedInfo().Cluster
 	return group != nil && group.Leader == s.at.Store && len(group.Replicas) == copies-1 &&
 		!slices.ContainsFunc(group.Replicas, func(r *jetstream.PeerInfo) bool { return !r.Current })
+}
+
+// JetStream reaches the server of a silo that serves.
+func (p *Server) JetStream() (jetstream.JetStream, error) {
+	s := p.newest.Load()
+	_, conn, err := s.bucket.connect(s)
+	if err != nil {
+		return nil, err
+	}
+	return jetstream.New(conn)
+}
+
+// Aged returns a backup as if it had been taken so much earlier.
+func Aged(backup []byte, by time.Duration) []byte {
+	from, to := bufio.NewReader(bytes.NewReader(backup[len(magic):])), bytes.NewBufferString(magic)
+	for e, _ := readEntry(from); e != nil; e, _ = readEntry(from) {
+		e.time -= int64(by)
+		_ = e.write(to)
+	}
+	return to.Bytes()
 }

@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
 // NATS takes a file of messages that is missing for messages that were deleted. So the silo keeps a list of the files beside
@@ -102,6 +104,24 @@ func (s *node) trackFiles(dir string) (stopped func()) {
 		}
 		_ = os.Remove(linksOf(dir)) // unless an old list still needs links
 	}
+}
+
+// awaitList waits until the list lacks the files that NATS has removed so far. A purge removes a file that it has emptied, and
+// notes that nowhere. So a crash would bring its events back.
+func awaitList(ctx context.Context, dir string) error {
+	listed := func() (names []string) {
+		b, _ := os.ReadFile(listOf(dir))
+		_ = json.Unmarshal(b, &names) // a list that is missing or damaged names nothing
+		return names
+	}
+	for _, name := range listed() {
+		for !exists(filepath.Join(dir, name)) && slices.Contains(listed(), name) {
+			if !backoff.Sleep(ctx, listEvery/10) {
+				return fmt.Errorf("the list %s still has a removed file: %w", listOf(dir), ctx.Err())
+			}
+		}
+	}
+	return nil
 }
 
 // changesIn returns a text that changes when a file of a stream is made, replaced or removed.

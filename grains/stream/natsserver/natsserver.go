@@ -208,6 +208,19 @@ func (s *node) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Event
 	}
 }
 
+// Delete implements stream.Deleter.
+func (s *node) Delete(ctx context.Context, from, key string) (stream.Deleted, error) {
+	log, err := s.log(ctx)
+	if err != nil {
+		return stream.Deleted{}, err
+	}
+	done, err := log.(stream.Deleter).Delete(ctx, from, key)
+	if up := s.serving.Load(); up != nil && err == nil {
+		err = awaitList(ctx, filepath.Dir(up.StoreDir()))
+	}
+	return done, s.explain(err)
+}
+
 // opens returns the log if it was ever opened, and does not wait.
 func (s *node) opens() wire.EventLog {
 	s.mu.Lock()

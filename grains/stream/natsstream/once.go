@@ -270,25 +270,30 @@ type stored struct {
 // get asks the leader of a stream for a message, and returns nil if there is none. The client of NATS would ask any server
 // that has the stream.
 func (l *log) get(ctx context.Context, to string, r request) (*stored, error) {
-	b, err := json.Marshal(r)
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, ackTimeout)
-	defer cancel()
-	reply, err := l.conn().RequestWithContext(ctx, jetstream.DefaultAPIPrefix+"STREAM.MSG.GET."+l.name(to), b)
-	if err != nil {
-		return nil, l.explain(err)
-	}
 	var said struct {
 		Error   *jetstream.APIError `json:"error"`
 		Message *stored             `json:"message"`
 	}
-	if err := json.Unmarshal(reply.Data, &said); err != nil {
+	if err := l.call(ctx, "STREAM.MSG.GET."+l.name(to), r, &said); err != nil {
 		return nil, err
 	}
 	if said.Error != nil && said.Error.ErrorCode != jetstream.JSErrCodeMessageNotFound {
 		return nil, said.Error
 	}
 	return said.Message, nil
+}
+
+// call sends a request to the API of JetStream.
+func (l *log) call(ctx context.Context, subject string, r, answer any) error {
+	b, err := json.Marshal(r)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, ackTimeout)
+	defer cancel()
+	reply, err := l.conn().RequestWithContext(ctx, jetstream.DefaultAPIPrefix+subject, b)
+	if err != nil {
+		return l.explain(err)
+	}
+	return json.Unmarshal(reply.Data, answer)
 }

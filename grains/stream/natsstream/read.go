@@ -56,9 +56,10 @@ type reader struct {
 	// namesSince, if set, has it read events without their data, from that time of the server on.
 	namesSince time.Time
 
-	course *course // nil for a reader of names, which yields sequences
-	turn   int
-	shifts shifts
+	course  *course // nil for a reader of names, which yields sequences
+	turn    int
+	shifts  shifts
+	deleted head
 
 	begun   bool // errors are retried from here on: the caller may not know the position to go on from
 	fails   int  // in a row
@@ -129,6 +130,7 @@ func (r *reader) locate(ctx context.Context) (*jetstream.StreamInfo, error) {
 	if r.course, r.turn, r.shifts = r.timelineOf(r.Stream), c.Turn, c.Shifts; after != 0 {
 		r.After = r.shifts.sequence(after)
 	}
+	r.deleted = c.Deleted
 	return c.StreamInfo, nil
 }
 
@@ -145,7 +147,7 @@ func (r *reader) open(ctx context.Context) (string, error) {
 	if r.Part != 0 {
 		config.FilterSubject = r.Prefix + "." + r.Stream + "." + strconv.Itoa(r.Part-1) + ".*"
 	}
-	switch expired := max(info.State.FirstSeq, 1) - 1; {
+	switch expired := r.deleted.expired(info.State); {
 	case r.After == wire.NoEvent:
 		r.begun = true
 		err = r.mark(wire.MarkPassed, info.State.LastSeq)
@@ -341,7 +343,12 @@ func (c *consumer) expiredBefore(ctx context.Context, e wire.Event) error {
 	if err != nil {
 		return err
 	}
-	if expired := min(max(info.State.FirstSeq, 1)-1, skipped); expired > c.After {
+	if c.course != nil && c.deleted.expired(info.State) > c.After {
+		if t, _, err := c.openNote(ctx, c.Stream); err == nil {
+			c.deleted = t.Deleted
+		}
+	}
+	if expired := min(c.deleted.expired(info.State), skipped); expired > c.After {
 		return c.mark(wire.MarkExpired, expired)
 	}
 	return nil

@@ -79,6 +79,7 @@ type timeline struct {
 	Turn    int     `json:"turn,omitempty"`
 	Shifts  shifts  `json:"shifts,omitempty"`
 	Reached reached `json:"reached"`
+	Deleted head    `json:"deleted,omitzero"`
 	// Loss says what was missing when that was last found.
 	Loss  string    `json:"loss,omitempty"`
 	Found time.Time `json:"found,omitzero"`
@@ -331,6 +332,9 @@ func (l *log) nextTurn(ctx context.Context, stream string, c compared, lacks rea
 		}
 		earlier := slices.DeleteFunc(slices.Clone(c.Shifts), func(s shift) bool { return s.From >= from })
 		next.Shifts = append(earlier, shift{from, top + shiftSlack - from})
+	}
+	if lacks.Seq != 0 || lost {
+		next.Deleted = head{}
 	}
 	next.Cluster, next.Turn, next.Reached = l.site.Cluster, next.Turn+1, reached{from - 1, c.TimeStamp}
 	return next, nil

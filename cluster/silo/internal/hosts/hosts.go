@@ -66,6 +66,7 @@ type Hosts struct {
 	Letters   *deadletter.Store
 	Reminders *reminder.Service
 	Backfill  *backfill.Service
+	Deletions *streams.Deletions
 
 	indexed *indexes.Copies
 	settler *settler
@@ -84,13 +85,14 @@ func Open(c Config) (*Hosts, error) {
 		return nil, err
 	}
 	s.Events = events.Events
+	s.Deletions = events.NewDeletions(s.Shelf, s.Leaders, func() *deadletter.Store { return s.Letters })
 	s.Life.Opened(s.Grains.Stop)
 	if err := s.Restore.CheckArchive(s.Events); err != nil {
 		return nil, err
 	}
 	s.Engine = engine.Engine{
 		Route: s.Grains.Call, Variables: s.Variables, Flows: views{s}, Blocks: s.Blocks, Kinds: s.Kinds, Outgoing: s.Limits.Outgoing, Observers: &s.Observers,
-		Log:     events.Serve(func(ctx context.Context, l wire.Letter) error { return s.Letters.Keep(ctx, l) }),
+		Log:     events.Serve(s.Deletions),
 		Deleter: s,
 	}
 	s.openLetters()

@@ -88,6 +88,11 @@ func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 	if err := e.holds(id); err != nil {
 		return err
 	}
+	if k.Schema.Is == wire.IsStream { // and then the grain that publishes for the key
+		if err := e.deleteEvents(ctx, id, onlyCheck); err != nil || onlyCheck {
+			return err
+		}
+	}
 	var outside []state.Provider
 	if slices.ContainsFunc(k.States(), func(p *records.Part) bool { return p.Is != wire.IsTxnState }) {
 		if outside, err = e.outside(ctx, id.Kind()); err != nil {
@@ -148,7 +153,7 @@ func (e *erasing) kindOf(ctx context.Context, id wire.ID) (*records.Kind, error)
 	if err != nil {
 		return nil, err
 	}
-	k, err := records.NewCatalog(known).Erasable(id.Kind())
+	k, err := records.NewCatalog(known).Erasable(e.wholeName(id.Kind()))
 	if err != nil {
 		return nil, refusal{err}
 	}

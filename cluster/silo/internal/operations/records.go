@@ -64,6 +64,8 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 	switch {
 	case r.Feed != nil && r.Feed.Op != records.FeedSchemas:
 		reply.Feed, err = s.Feeds.Answer(ctx, *r.Feed)
+	case r.Events != nil:
+		reply.Awaited, err = s.Hosts.Deletions.Answer(ctx, *r.Events)
 	case r.List != nil:
 		reply.Keys, err = s.list(ctx, *r.List)
 	case r.Load != nil:

@@ -16,8 +16,8 @@ import (
 // eventService is the provider's log as grains use it. It checks the silo's limit and counts, on every path.
 type eventService struct {
 	wire.EventLog
+	*Deletions
 	of            *Streams
-	giveUp        func(context.Context, wire.Letter) error
 	streams       map[string]*publishing // it does not change
 	subscriptions wire.Subscriptions
 	failure       chan struct{} // one: that a publish has failed is enough
@@ -37,8 +37,8 @@ const (
 	askFailingEvery = 2 * time.Second
 )
 
-func (s *Streams) newEventService(giveUp func(context.Context, wire.Letter) error) *eventService {
-	e := &eventService{EventLog: s.Events, of: s, giveUp: giveUp, streams: map[string]*publishing{}, failure: make(chan struct{}, 1)}
+func (s *Streams) newEventService(d *Deletions) *eventService {
+	e := &eventService{EventLog: s.Events, of: s, Deletions: d, streams: map[string]*publishing{}, failure: make(chan struct{}, 1)}
 	for name, k := range s.Kinds {
 		if k.Events() != nil {
 			e.streams[name] = &publishing{}
@@ -145,7 +145,7 @@ func (s *eventService) MaxMessage() int { return s.of.MaxMessage }
 
 // GiveUp implements wire.EventService.
 func (s *eventService) GiveUp(ctx context.Context, l wire.Letter) error {
-	return s.giveUp(ctx, l)
+	return s.letters().Keep(ctx, l)
 }
 
 // Subscriptions implements wire.EventService.

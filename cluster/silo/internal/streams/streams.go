@@ -74,12 +74,12 @@ func (s *Streams) openEvents() (err error) {
 	return nil
 }
 
-// Serve returns the log as grains use it, nil if there is none. GiveUp keeps a dead letter.
-func (s *Streams) Serve(giveUp func(context.Context, wire.Letter) error) wire.EventLog {
+// Serve returns the log as grains use it, nil if there is none.
+func (s *Streams) Serve(d *Deletions) wire.EventLog {
 	if s.Events == nil {
 		return nil
 	}
-	service := s.newEventService(giveUp)
+	service := s.newEventService(d)
 	s.Health.Watch(service.examine)
 	s.Life.Go(func() { service.watch(s.Life.Context()) })
 	return service

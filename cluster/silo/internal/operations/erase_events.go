@@ -1,0 +1,49 @@
+package operations
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/grains/stream"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// wholeName returns the name of a hosted kind that a catalog takes for no other.
+func (e *erasing) wholeName(kind string) string {
+	if e.Hosts.Kinds[kind].Events() != nil {
+		return records.StreamPrefix + kind
+	}
+	return kind
+}
+
+// deleteEvents deletes those of a key. It also takes the key out of the progress of methods that no build has any more.
+func (e *erasing) deleteEvents(ctx context.Context, topic wire.ID, onlyCheck bool) error {
+	if err := e.Hosts.Deletions.Possible(); err != nil {
+		return refusal{err}
+	}
+	if onlyCheck {
+		return nil
+	}
+	done, err := e.Hosts.Deletions.Delete(ctx, topic.Kind(), topic.Key())
+	if err != nil {
+		return err
+	}
+	e.Deleted += done.Events
+	e.Remains = append(e.Remains, fmt.Sprintf("the events of %s are deleted, but their bytes may stay in the files of their provider, and in the tables "+
+		"around grains that have published them in blocks. See \"Delete events\" in docs/publish.md", topic.Kind()))
+	var naming []commit.StateKey
+	e.Shelf.Ledger.Records(func(w commit.Write) {
+		if w.Key.State == wire.EventState && !bytes.Equal(w.Value, stream.WithoutDeleted(w.Key.Grain, w.Value, topic, done.UpTo)) {
+			naming = append(naming, w.Key)
+		}
+	})
+	return e.Backfill.States.Directory.Change(ctx, naming, func(values [][]byte) error {
+		for i, key := range naming {
+			values[i] = stream.WithoutDeleted(key.Grain, values[i], topic, done.UpTo)
+		}
+		return nil
+	})
+}

@@ -1,0 +1,78 @@
+package stream
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Delete deletes the events that were published for the key before the call, and their dead letters. It first waits for the
+// events of committed blocks. When it has returned, subscribers give up those that they have read, but a try that is on its way
+// goes on. A loop over [Topic.Events] may still yield what it has read ahead. The key can be used again.
+//
+// Only grains and silos may delete, and not inside an atomic block. Delete asks every silo. It tries until ctx ends, or for 30
+// seconds if ctx has no end. After an error a part may be done: call it again.
+//
+// Errors: txn.ErrUnsupported on a client, in a block, while a silo runs a release that cannot delete, or if the log of
+// Config.Streams is no [Deleter].
+func (t Topic[E]) Delete(ctx context.Context) error {
+	if _, err := t.codec(); err != nil {
+		return err
+	}
+	silo, ok := wire.EventsOf(t.engine).(deleting)
+	switch {
+	case !ok:
+		return fmt.Errorf("stream %s: only a grain or a running silo can delete events. Call a grain that does it: %w", t, wire.ErrUnsupported)
+	case wire.BlockOf(ctx) != nil:
+		return fmt.Errorf("stream %s: an atomic block cannot delete events. Have it call a durable method that does it: %w", t, wire.ErrUnsupported)
+	}
+	ctx, cancel := bounded(ctx)
+	defer cancel()
+	id := t.ref.GrainID()
+	if _, err := silo.Delete(ctx, id.Kind(), id.Key()); err != nil {
+		return fmt.Errorf("delete the events of %s: %w", t, err)
+	}
+	return nil
+}
+
+// Deleter is for providers. It is a log of events that can delete those of a key.
+type Deleter interface {
+	// Delete deletes at least those that were stored before the call. Their positions are not used again.
+	Delete(ctx context.Context, stream, key string) (Deleted, error)
+}
+
+// Deleted is what a [Deleter] has done.
+type Deleted struct {
+	// UpTo is a position of the stream. The key has lost all its events up to there, and no later one.
+	UpTo   uint64
+	Events int
+}
+
+// deleting is the part of a silo's wire.EventService that concerns deletions.
+type deleting interface {
+	Deleter
+	// WatchDeletions has f told of those in the key or the part that a query selects. F must not wait.
+	WatchDeletions(q wire.EventQuery, f func(key string, upTo uint64)) (cancel func())
+	// GiveUpUnless is GiveUp. A deletion either makes deleted true in time, or finds the letter.
+	GiveUpUnless(ctx context.Context, l wire.Letter, deleted func() bool) error
+}
+
+// behindSuffix ends the name of the full record of progress.
+const behindSuffix = "/behind"
+
+// WithoutDeleted is for silos. It returns a record of wire.EventNotes without the key of a topic whose events were deleted.
+func WithoutDeleted(note wire.ID, value []byte, topic wire.ID, upTo uint64) []byte {
+	var r progressRecord
+	if !strings.HasSuffix(note.Key(), fmt.Sprintf("/%s/%d%s", topic.Kind(), Part(topic.Key()), behindSuffix)) || takeProgressRecord(value, &r) != nil {
+		return value
+	}
+	at := slices.IndexFunc(r.behind, func(r row) bool { return string(r.key) == topic.Key() && r.second <= upTo })
+	if at < 0 {
+		return value
+	}
+	r.behind = slices.Delete(r.behind, at, at+1)
+	return putProgressRecord(nil, &r)
+}

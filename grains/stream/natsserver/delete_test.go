@@ -1,0 +1,114 @@
+package natsserver_test
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/grains/state"
+	"github.com/martinelli-go/martinelli/grains/statetest"
+	"github.com/martinelli-go/martinelli/grains/stream"
+	"github.com/martinelli-go/martinelli/grains/stream/natsserver"
+)
+
+// withBucket returns a silo that has an event, and finds a bucket.
+func withBucket(t *testing.T, c *cluster, markers time.Duration) *silo {
+	a := c.join(t, "a")
+	c.start(t, a)
+	a.publish(t, "deleted event")
+	js, err := a.server.JetStream()
+	require.NoError(t, err)
+	_, err = js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "grains", LimitMarkerTTL: markers})
+	require.NoError(t, err)
+	return a
+}
+
+func TestOldAndNewBucketsForgetAndStillFence(t *testing.T) {
+	t.Parallel()
+	old := withBucket(t, newCluster(), 0)
+	for _, server := range []*natsserver.Server{old.server, serverOfStates(t)} {
+		ctx, p, f := t.Context(), server.States().(state.Fencer), state.Field{Number: 1}
+		by := state.Owner{Grain: statetest.ID("a"), Token: 2, Forget: true}
+		version, err := p.Save(ctx, by, f, state.Record{Value: []byte("value")})
+		require.NoError(t, err)
+		_, err = p.Save(ctx, by, f, state.Record{Version: version})
+		require.NoError(t, err)
+		for e, err := range p.List(ctx, by.Grain.Kind()) {
+			t.Errorf("the bucket has %v, %v", e, err)
+		}
+		for by.Token = 1; by.Token <= 2; by.Token++ {
+			_, err = p.Save(ctx, by, f, state.Record{Value: []byte("late")})
+			require.ErrorIs(t, err, state.ErrFenced)
+			require.NoError(t, p.Fence(ctx, by.Grain.Kind(), map[int]uint64{by.Slot: 3}))
+		}
+	}
+}
+
+// The backup has a value and its marker, which has expired before the restore.
+func TestARestoreBringsNothingDeletedBack(t *testing.T) {
+	t.Parallel()
+	ctx, end := context.WithTimeout(t.Context(), time.Minute)
+	defer end()
+	c, by, f := newCluster(), state.Owner{Grain: statetest.ID("a"), Token: 1, Forget: true}, state.Field{Number: 1}
+	a := withBucket(t, c, time.Hour)
+	version, err := a.server.States().Save(ctx, by, f, state.Record{Value: []byte("deleted value")})
+	require.NoError(t, err)
+	capture, err := a.log.(keeper).Prepare(ctx)
+	require.NoError(t, err)
+	_, err = a.server.States().Save(ctx, by, f, state.Record{Version: version})
+	require.NoError(t, err)
+	_, err = a.log.(stream.Deleter).Delete(ctx, "s", "k")
+	require.NoError(t, err)
+	a.publish(t, "kept")
+	write, err := capture(ctx)
+	require.NoError(t, err)
+	var backup bytes.Buffer
+	require.NoError(t, write(&backup))
+	require.NotContains(t, backup.String(), "deleted event")
+	require.Contains(t, backup.String(), "deleted value")
+
+	next := restoredFrom(c, natsserver.Aged(backup.Bytes(), 2*time.Hour))
+	x := next.join(t, "x")
+	next.start(t, x)
+	require.NoError(t, x.log.(keeper).Restored(ctx))
+	all, err := x.server.States().Load(ctx, by, []state.Field{f})
+	require.NoError(t, err)
+	require.Zero(t, all[0])
+	x.reads(t, "kept")
+}
+
+func TestABackupFailsIfMarkersMayHaveExpired(t *testing.T) {
+	t.Parallel()
+	a := withBucket(t, newCluster(), time.Second)
+	capture, err := a.log.(keeper).Prepare(t.Context())
+	if time.Sleep(time.Second); err == nil {
+		_, err = capture(t.Context())
+	}
+	require.ErrorContains(t, err, "may have missed a deletion")
+}
+
+// A start after a crash puts listed files back.
+func TestADeletionLeavesNoRemovedFileListed(t *testing.T) {
+	t.Parallel()
+	a := withBucket(t, newCluster(), 0)
+	blocks, _ := filepath.Glob(filepath.Join(a.dir, "*/jetstream/$G/streams/streams_s/msgs/*.blk"))
+	require.Len(t, blocks, 1)
+	listed := func() bool {
+		lists, _ := filepath.Glob(filepath.Join(a.dir, "*.files"))
+		return slices.ContainsFunc(lists, func(list string) bool {
+			b, _ := os.ReadFile(list)
+			return bytes.Contains(b, []byte("streams_s/msgs/"+filepath.Base(blocks[0])))
+		})
+	}
+	require.Eventually(t, listed, time.Minute, 10*time.Millisecond)
+	_, err := a.log.(stream.Deleter).Delete(t.Context(), "s", "k")
+	require.NoError(t, err)
+	require.False(t, listed())
+}

@@ -1,0 +1,49 @@
+package natsstream_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/stream"
+	"github.com/martinelli-go/martinelli/grains/stream/natsstream"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+func TestLogsDeleteTheEventsOfAKey(t *testing.T) {
+	t.Parallel()
+	const bound = 64 << 10
+	for name, p := range map[string]grains.EventProvider{
+		"memory":    stream.NewMemoryWith(stream.Retention{MaxBytes: bound}),
+		"JetStream": natsstream.New(natsstream.Config{URL: broker(t).ClientURL(), MaxBytes: bound}),
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			log := open(t, p)
+			add := func(key, id string) uint64 {
+				at, err := log.Append(t.Context(), "s", wire.Event{Key: key, ID: id})
+				require.NoError(t, err)
+				return at
+			}
+			remove := func(key string) stream.Deleted {
+				done, err := log.(stream.Deleter).Delete(t.Context(), "s", key)
+				require.NoError(t, err)
+				return done
+			}
+			require.Zero(t, remove("*").Events, "there is no stream yet")
+			first, _, _, kept, last := add("*", "1"), add("*", "2"), add("", "3"), add("kept", "4"), add("*", "5")
+			require.Equal(t, stream.Deleted{UpTo: last, Events: 3}, remove("*"))
+			require.Equal(t, stream.Deleted{UpTo: last}, remove("*"))
+			require.Equal(t, 1, remove("").Events)
+			require.Equal(t, last, add("*", "5"), "a repetition brings nothing back")
+			require.Equal(t, last+1, add("*", "6"))
+			require.Equal(t, last+1, take(t, log, wire.EventQuery{Stream: "s", Key: "*"}, 1)[0].Position)
+
+			late := wire.EventQuery{Stream: "s", Key: "kept", After: first, Marks: true}
+			require.Equal(t, kept, take(t, log, late, 1)[0].Position, "a deletion is no expiry")
+			fill(t, log, 5, bound/4)
+			require.Equal(t, wire.MarkExpiredBefore, take(t, log, late, 1)[0].Mark, "and hides none")
+		})
+	}
+}
