@@ -38,6 +38,7 @@ var rows = []row{
 	{"user-code", "user code is slow, hangs, panics or fails", false, (*trial).userCode},
 	{"broken", "something is broken right now", false, (*trial).broken},
 	{"zones", "the cluster grows into three zones, and loses one", false, (*trial).zones},
+	{"erase", "a person is erased, and all silos crash", false, (*trial).erase},
 	{"replace", "silos are added, drained and removed", false, (*trial).replace},
 	{"addresses", "all silos get new addresses", false, (*trial).addresses},
 	{"restore", "backup and restore", true, (*trial).restore},

@@ -45,6 +45,7 @@ func (t *trial) restore(ctx context.Context) error {
 				return refusesSession(ctx, c, session.Token())
 			})
 		},
+		func() error { return t.expect(ctx, "a feed of the old cluster must be refused", t.refusesPosition) },
 		func() error { return t.handBack(ctx) },
 		func() error {
 			for _, f := range t.features() {
@@ -54,6 +55,7 @@ func (t *trial) restore(ctx context.Context) error {
 			}
 			return t.after(ctx, "the backup was restored")
 		},
+		func() error { return t.expect(ctx, "what was erased must stay so", isErased) },
 		func() error { return t.expect(ctx, "dropped data must be restored", t.keepsDropped) })
 }
 

@@ -18,11 +18,12 @@ type trial struct {
 	silos    *processes
 	progress io.Writer
 	began    time.Time
+	copy     follower
 }
 
 func newTrial(ledgers int, progress io.Writer) *trial {
 	p := &processes{ledgers: ledgers, clients: map[build]*cluster.Client{}}
-	return &trial{newApplication(p), p, progress, time.Now()}
+	return &trial{newApplication(p), p, progress, time.Now(), follower{}}
 }
 
 // prepare chooses the directories and addresses of three silos.
@@ -65,13 +66,14 @@ func (t *trial) restarted(ctx context.Context, event string) error {
 	return t.after(ctx, event)
 }
 
-// after makes a round. If the cluster is whole, its replicas must agree afterwards, and it must report no trouble.
+// after makes a round. If the cluster is whole, its replicas and a feed must agree afterwards, and it must report no trouble.
 func (t *trial) after(ctx context.Context, event string) error {
 	t.say("round %d: %s", t.last+1, event)
 	if err := t.round(ctx); err != nil || !t.whole() {
 		return err
 	}
-	return errors.Join(t.expect(ctx, "the replicas must agree", t.converged), t.expect(ctx, "status must be calm", t.calm))
+	return errors.Join(t.expect(ctx, "the replicas must agree", t.converged), t.expect(ctx, "status must be calm", t.calm),
+		t.expect(ctx, "a feed must keep its copy", t.fed))
 }
 
 // expect is a check besides those of the features. It is tried until it succeeds.

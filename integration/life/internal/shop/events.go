@@ -88,7 +88,7 @@ func published(ctx context.Context, t stream.Topic[Sale], n int) (rounds []int64
 
 func events() []probe.Feature {
 	const event = "event"
-	return []probe.Feature{{
+	return []probe.Feature{deletedEvents(), {
 		Name: event, Want: probe.Each,
 		Write: func(ctx context.Context, u probe.Use) error {
 			return Sales.At(u, u.Key).PublishOnce(ctx, fmt.Sprint(u.Round()), Sale{Round: u.Round()})

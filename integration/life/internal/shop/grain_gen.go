@@ -30,6 +30,7 @@ var (
 	_ Report   = reportRef{}
 	_ Auditor  = auditorRef{}
 	_ Voucher  = voucherRef{}
+	_ Shredder = shredderRef{}
 	_ Usher    = usherRef{}
 	_ Worker   = workerRef{}
 	_ Notebook = notebookRef{}
@@ -50,6 +51,7 @@ var (
 	_ Report   = (*report)(nil)
 	_ Auditor  = (*auditor)(nil)
 	_ Voucher  = (*voucher)(nil)
+	_ Shredder = (*shredder)(nil)
 	_ Usher    = (*usher)(nil)
 	_ Worker   = (*worker)(nil)
 	_ Notebook = (*notebook)(nil)
@@ -691,6 +693,46 @@ var methodVoucherRounds = wire.Method[struct{}, []int64]{
 // VoucherMethods is for the generated code of packages that implement Voucher.
 func VoucherMethods() []wire.Handler {
 	return []wire.Handler{&methodVoucherIssue, &methodVoucherRounds}
+}
+
+// GetShredder returns the Shredder of that key; it makes no call.
+func GetShredder(c grains.Caller, key string) Shredder {
+	return shredderRef{wire.NewRef(c, "shop.Shredder", key)}
+}
+
+type shredderRef struct{ wire.Ref }
+
+var interfaceShredder = wire.Interface{Kind: "shop.Shredder", Fingerprint: 0xd03b6e8758c712c9, Lineage: 0xd03b6e8758c712c9}
+
+var refShredder = wire.RefType[Shredder]{
+	Kind: "shop.Shredder",
+	Make: func(r wire.Ref) Shredder { return shredderRef{r} },
+}
+
+// ParseShredder is the opposite of what a reference prints as: "shop.Shredder/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseShredder(c grains.Caller, text string) (Shredder, error) { return refShredder.Parse(c, text) }
+
+// ShredderRefType is for the generated code of packages that pass references to Shredder on.
+func ShredderRefType() *wire.RefType[Shredder] { return &refShredder }
+
+func (r shredderRef) Shred(ctx context.Context) error {
+	_, err := wire.Call(ctx, r.Ref, &methodShredderShred, struct{}{})
+	return err
+}
+
+var methodShredderShred = wire.Method[struct{}, struct{}]{
+	Number: 1, Name: "Shred", Of: &interfaceShredder,
+	Args: wire.EmptyCodec, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) (struct{}, error) {
+		return struct{}{}, impl.(Shredder).Shred(ctx)
+	},
+}
+
+// ShredderMethods is for the generated code of packages that implement Shredder.
+func ShredderMethods() []wire.Handler {
+	return []wire.Handler{&methodShredderShred}
 }
 
 // GetUsher returns the Usher of that key; it makes no call.
@@ -1720,6 +1762,11 @@ func (g *voucher) Key() string {
 }
 
 // Key is the key of the grain.
+func (g *shredder) Key() string {
+	return g.GrainID().Key()
+}
+
+// Key is the key of the grain.
 func (g *usher) Key() string {
 	return g.GrainID().Key()
 }
@@ -1926,6 +1973,10 @@ func Grains() []grains.Kind {
 			wire.ExpireField(&impl.saved, 1000000000 /* 1s */)
 			return impl
 		}, &methodVoucherIssue, &methodVoucherRounds),
+		wire.NewKind("shop.Shredder", wire.KindOptions{}, func(at *wire.Grain) *shredder {
+			impl := new(shredder)
+			return impl
+		}, &methodShredderShred),
 		wire.NewKind("shop.Usher", wire.KindOptions{}, func(at *wire.Grain) *usher {
 			impl := new(usher)
 			return impl
@@ -2118,6 +2169,7 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 1, Name: "Issue"},
 				{Is: "method", Number: 2, Name: "Rounds"},
 			}},
+			{Name: "shop.Shredder", Is: "grain", Key: "string", Parts: []wire.PartSchema{{Is: "method", Number: 1, Name: "Shred"}}},
 			{Name: "shop.Usher", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "method", Number: 1, Name: "Caller"},
 				{Is: "method", Number: 2, Name: "Rounds"},
@@ -2285,6 +2337,7 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "Issue", Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
 				{Number: 2, Name: "Rounds", Result: "[]int64"},
 			}},
+			{Name: "shop.Shredder", Is: "grain", Ref: "Shredder", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Shred"}}},
 			{Name: "shop.Usher", Is: "grain", Ref: "Usher", Key: "string", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Caller", Result: "string"},
 				{Number: 2, Name: "Rounds", Result: "[]int64"},

@@ -1,0 +1,69 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/integration/life/internal/shop"
+)
+
+const erasedKey = "erased person"
+
+// erase is a row and no feature, because it drops the replies that other features may be asking for again.
+func (t *trial) erase(ctx context.Context) error {
+	return inOrder(
+		func() error {
+			return t.expect(ctx, "storing a person", func(ctx context.Context, c grains.Caller) error {
+				return errors.Join(shop.GetCubby(c, erasedKey).Fill(ctx, 1), shop.Sales.At(c, erasedKey).Publish(ctx, shop.Sale{Round: 1}))
+			})
+		},
+		func() error { return t.expect(ctx, "a feed must have the person", t.fed) },
+		func() error {
+			whole, cancel := context.WithTimeout(ctx, patience) // it may take longer than one try
+			defer cancel()
+			return insist(whole, "erasing", func(context.Context) error { return t.erasePerson(whole) })
+		},
+		func() error { return t.expect(ctx, "a feed must lose the person", t.fed) },
+		func() error {
+			for _, m := range t.silos.members {
+				m.kill()
+			}
+			return t.restarted(ctx, "all silos start from the files of an erasure")
+		},
+		func() error { return t.expect(ctx, "the person must be gone", isErased) })
+}
+
+// erasePerson expects that only the bytes of events remain.
+func (t *trial) erasePerson(ctx context.Context) error {
+	data, err := t.Data(ctx)
+	if err != nil {
+		return err
+	}
+	var keys []cluster.EraseKey
+	for _, kind := range []string{"stream:sales", "shop.Report", followed} {
+		keys = append(keys, cluster.EraseKey{Kind: kind, Key: erasedKey})
+	}
+	done, err := data.Erase(ctx, keys, cluster.EraseOptions{})
+	if len(done.Silos) != len(t.silos.members) || len(done.Remains) != 1 || !strings.Contains(done.Remains[0], "the events of sales") {
+		return fmt.Errorf("it reports %+v and the error %v", done, err)
+	}
+	return nil
+}
+
+// isErased publishes an event of round 0, which must be the first.
+func isErased(ctx context.Context, c grains.Caller) error {
+	rounds, err := shop.GetCubby(c, erasedKey).Rounds(ctx)
+	if err = errors.Join(err, shop.Sales.At(c, erasedKey).Publish(ctx, shop.Sale{})); err != nil {
+		return err
+	}
+	first, err := shop.FirstSale(ctx, c, erasedKey)
+	if rounds = append(rounds, first...); slices.Max(rounds) != 0 {
+		return final{fmt.Errorf("it shows %v", rounds)}
+	}
+	return err
+}
