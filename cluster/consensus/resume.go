@@ -13,7 +13,7 @@ import (
 // before a transfer, and leaves them out. That holds for a later snapshot too, as far as it has the same files.
 
 const (
-	// fetchedDir goes with the replica's next snapshot or start.
+	// fetchedDir goes at a start, and with a snapshot that is not before the one that was sent.
 	fetchedDir = "fetched" + unfinished
 	// askFetched is the version of a snapshot that is only that question. Raft would refuse it. The answer has the names, with
 	// spaces between them, in place of an ID.

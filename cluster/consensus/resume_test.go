@@ -86,12 +86,16 @@ func TestABrokenTransferResumes(t *testing.T) {
 		received, disks := map[string]int{}, map[string]disk.FS{}
 		c = newTrio(t, 3, func(cfg *Config) {
 			addr := cfg.Self.Addr
-			if disks[addr] == nil {
+			again := disks[addr] != nil // founders may get a snapshot too
+			if !again {
 				disks[addr] = disk.NewMemory()
 			}
 			cfg.Store, cfg.Dir, cfg.TrailingLogs, cfg.Segment = nil, "log", 1, 64<<10
 			cfg.FSM = tabled{cfg.FSM.(*journal), disks[addr]}
 			cfg.FS = receiving{disks[addr], func(name string) {
+				if !again {
+					return
+				}
 				mu.Lock()
 				defer mu.Unlock()
 				if received[name]++; name == "3.sst" && received[name] == 1 {
@@ -99,6 +103,7 @@ func TestABrokenTransferResumes(t *testing.T) {
 				}
 			}}
 		})
+		time.Sleep(2 * catchUp) // no log is kept for such a transfer any more
 		leader := c.leader()
 		late := (leader + 1) % 3
 		advance := func() {

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -48,6 +49,8 @@ type diskSnapshots struct {
 	damaged func(error)
 	// thorough is Config.CheckTables, while the store is opened.
 	thorough bool
+	// fetching is the index of the last snapshot that another replica has begun to send.
+	fetching atomic.Uint64
 
 	mu     sync.Mutex
 	judged map[string]error // of those whose state was read since the store was opened; nil: it is whole
@@ -371,6 +374,9 @@ func (s *diskSink) Close() error {
 		return errors.Join(fmt.Errorf("writing snapshot %s: %w", s.about.ID, err), s.of.on.RemoveAll(s.dir))
 	}
 	s.of.mark(s.about.Index)
+	if sent := s.of.fetching.Load(); sent > 0 && s.about.Index >= sent {
+		_ = s.of.on.RemoveAll(s.of.path(fetchedDir)) // the next snapshot tries again, and a purge checks that it is gone
+	}
 	return s.of.reap()
 }
 
@@ -405,7 +411,6 @@ func (s *diskSnapshots) reap() error {
 	if err != nil {
 		return err
 	}
-	_ = s.on.RemoveAll(s.path(fetchedDir)) // a transfer may be adding to it, and a purge checks that it is gone
 	names, err := s.ids()
 	for _, name := range names {
 		if !slices.ContainsFunc(kept, func(m *raft.SnapshotMeta) bool { return m.ID == name }) && s.condemn(name) {

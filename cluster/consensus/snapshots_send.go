@@ -150,6 +150,7 @@ func (s *rosterSink) ReadFrom(from io.Reader) (_ int64, err error) {
 	whole := &counted{r: from}
 	r := bufio.NewReaderSize(whole, 1<<16)
 	if sink, ok := s.SnapshotSink.(*diskSink); ok {
+		sink.of.fetching.Store(sink.about.Index)
 		sink.about.Files, err = sink.of.receiveFiles(r, sink.filesDir())
 	}
 	if err == nil {
