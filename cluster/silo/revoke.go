@@ -22,7 +22,7 @@ import (
 // hooks see, with its EdgeConfig.Prefix.
 //
 // Revoke returns when all silos have done that. It waits until ctx ends, or for 30 seconds if ctx has no end. After an error
-// some may not have, and it can be repeated. The error is a grains.ErrUnsupported if a silo runs an earlier release; the
+// some may not have, and it can be repeated. The error is a txn.ErrUnsupported if a silo runs an earlier release; the
 // others have obeyed then.
 func (s *Silo) Revoke(ctx context.Context, principal string) error {
 	s.warnOfPrefix(principal)

@@ -18,7 +18,7 @@ func siloIDs(n int, seed uint64) (ids []SiloID) {
 
 func TestLedgersArePlacedEvenly(t *testing.T) {
 	t.Parallel()
-	for _, l := range []Ledgers{{2, 3}, {3, 3}, {6, 3}, {12, 3}, {12, 5}, {7, 5}, {MaxLedgers, 3}} {
+	for _, l := range []Ledgers{{Count: 2, Replicas: 3}, {Count: 3, Replicas: 3}, {Count: 6, Replicas: 3}, {Count: 12, Replicas: 3}, {Count: 12, Replicas: 5}, {Count: 7, Replicas: 5}, {Count: MaxLedgers, Replicas: 3}} {
 		for silos := 1; silos <= 13; silos++ {
 			ids := siloIDs(silos, uint64(l.Count))
 			placed := l.Place(ids)
@@ -41,12 +41,12 @@ func TestLedgersArePlacedEvenly(t *testing.T) {
 // Founders of different builds must agree on the first replicas.
 func TestThePlacementOfLedgersNeverChanges(t *testing.T) {
 	t.Parallel()
-	require.Equal(t, "[[b d a] [a c e] [e d b] [b d c] [d a e] [c b a]]", fmt.Sprint(Ledgers{6, 3}.Place([]SiloID{"a", "b", "c", "d", "e"})))
+	require.Equal(t, "[[b d a] [a c e] [e d b] [b d c] [d a e] [c b a]]", fmt.Sprint(Ledgers{Count: 6, Replicas: 3}.Place([]SiloID{"a", "b", "c", "d", "e"})))
 }
 
 func TestMostReplicasStayWhenASiloComes(t *testing.T) {
 	t.Parallel()
-	l, moved := Ledgers{24, 3}, 0
+	l, moved := Ledgers{Count: 24, Replicas: 3}, 0
 	const seeds = 20
 	for seed := range uint64(seeds) {
 		ids := siloIDs(12, seed)
@@ -61,10 +61,10 @@ func TestMostReplicasStayWhenASiloComes(t *testing.T) {
 
 func TestMembersShowTheLedgers(t *testing.T) {
 	t.Parallel()
-	for _, l := range []Ledgers{{}, {2, 3}, {MaxLedgers, 5}} {
+	for _, l := range []Ledgers{{}, {Count: 2, Replicas: 3}, {Count: MaxLedgers, Replicas: 5}} {
 		require.Equal(t, l, (&Table{Members: []Member{{Versions: append(l.Versions(), FormatVersion())}}}).Ledgers())
 	}
-	require.Zero(t, (&Table{Members: []Member{{Versions: Ledgers{MaxLedgers + 1, 3}.Versions()}}}).Ledgers())
+	require.Zero(t, (&Table{Members: []Member{{Versions: Ledgers{Count: MaxLedgers + 1, Replicas: 3}.Versions()}}}).Ledgers())
 }
 
 // Silos die, leave and come back at random, also in the middle of a replacement. No change leaves the silos that are up
@@ -73,7 +73,7 @@ func TestReplicasAreReplacedWithoutLosingTheMajority(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(400) {
 		rng := rand.New(rand.NewPCG(seed, 0))
-		l, table, up := Ledgers{1, 3 + 2*int(seed%2)}, &Table{}, map[SiloID]bool{}
+		l, table, up := Ledgers{Count: 1, Replicas: 3 + 2*int(seed%2)}, &Table{}, map[SiloID]bool{}
 		for _, id := range siloIDs(2+rng.IntN(7), seed) {
 			table.Members, up[id] = append(table.Members, Member{Run: Run{id, 1}, State: Active, Addr: string(id)}), true
 		}

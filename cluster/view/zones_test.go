@@ -137,7 +137,7 @@ func TestNoZoneHasAMajority(t *testing.T) {
 			r.elect()
 			table, all := r.table(), [][]SiloID{r.voters()}
 			for _, n := range replicas {
-				all = append(all, Ledgers{12, n}.PlaceIn(table)...)
+				all = append(all, Ledgers{Count: 12, Replicas: n}.PlaceIn(table)...)
 				for v := range 20 {
 					all = append(all, idsOfMembers(table.Replicas(someVariable(v), n)))
 				}
@@ -167,7 +167,7 @@ func TestWithoutZonesAllIsWhereItWas(t *testing.T) {
 		r := newRegion(t, 1, zones, "")
 		r.elect()
 		require.Equal(t, old.voters(), r.voters(), zones)
-		require.Equal(t, Ledgers{12, 3}.Place(siloIDs(8, 1)), Ledgers{12, 3}.PlaceIn(r.table()), zones)
+		require.Equal(t, Ledgers{Count: 12, Replicas: 3}.Place(siloIDs(8, 1)), Ledgers{Count: 12, Replicas: 3}.PlaceIn(r.table()), zones)
 		for v := range 100 {
 			require.Equal(t, idsOfMembers(old.table().Replicas(someVariable(v), 3)), idsOfMembers(r.table().Replicas(someVariable(v), 3)), zones)
 		}
@@ -243,7 +243,7 @@ func TestLedgersAreEvenWithinZones(t *testing.T) {
 	for seed := range uint64(200) {
 		zones, leaders := randomZones(rand.New(rand.NewPCG(seed, 1))), []string{"", "b"}[seed%2]
 		r := newRegion(t, seed, zones, leaders)
-		placed := Ledgers{12, 3}.PlaceIn(r.table())
+		placed := Ledgers{Count: 12, Replicas: 3}.PlaceIn(r.table())
 		has, leads := map[string][]int{}, []int{}
 		for _, m := range r.members {
 			replicas, led := 0, 0
