@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,9 +17,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/state"
+	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -57,11 +60,33 @@ func newDatabase() *database {
 }
 
 // requireNorth checks the stored pages and those in memory.
-func requireNorth(t *testing.T, c *graintest.Cluster, want ...int64) {
+func requireNorth(t *testing.T, c variable.Place, want ...int64) {
 	t.Helper()
 	time.Sleep(3 * time.Second)
 	require.Equal(t, want, north(t, c, latest))
 	require.Equal(t, want, north(t, c, newest))
+}
+
+func backUp(t *testing.T, c *graintest.Cluster) (dir string) {
+	t.Helper()
+	dir = filepath.Join(t.TempDir(), "backup")
+	_, err := c.Operator().Backup(t.Context(), dir, cluster.BackupOptions{})
+	require.NoError(t, err)
+	return dir
+}
+
+// restored starts a cluster of one silo from a backup.
+func restored(t *testing.T, backup string, ledgers int, states state.Provider) *silo.Silo {
+	t.Helper()
+	dir := t.TempDir()
+	_, err := cluster.RestoreBackup(backup, dir)
+	require.NoError(t, err)
+	s, err := silo.Start(t.Context(), silo.Config{
+		Grains: Grains(), DataDir: dir, Ledgers: ledgers, States: states, Network: silo.NewNetwork(), Logger: slog.New(slog.DiscardHandler),
+	})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, s.Stop(context.Background())) })
+	return s
 }
 
 func TestIndexOfAProviderAfterSavesThatBreak(t *testing.T) {
@@ -100,6 +125,20 @@ func TestIndexOfAProviderAfterSavesThatBreak(t *testing.T) {
 		db.data.Store(&state.Memory{}) // its stamp shows that
 		time.Sleep(25 * time.Second)
 		requireNorth(t, c)
+
+		// The provider goes on after a backup, so the copies in that are old.
+		place(t, c, "north", 5, 6)
+		backup := backUp(t, c)
+		require.NoError(t, GetOrder(c, 5).Clear(t.Context()))
+		place(t, c, "north", 7)
+		for i := range 3 {
+			c.Kill(i)
+		}
+		s := restored(t, backup, 3-ledgers, db)
+		require.Equal(t, []int64{7, 6}, north(t, s, latest), "the first page waits for the backfill")
+		require.Equal(t, []int64{7, 6}, north(t, s, newest))
+		place(t, s, "north", 8)
+		requireNorth(t, s, 8, 7, 6)
 	})
 }
 
@@ -159,10 +198,7 @@ func TestCopiesGoWithTheirIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := graintest.StartWith(t, graintest.Config{Grains: Grains(), States: newDatabase()})
 		backedUp := func() bool {
-			dir := filepath.Join(t.TempDir(), "backup")
-			_, err := c.Operator().Backup(t.Context(), dir, cluster.BackupOptions{})
-			require.NoError(t, err)
-			files, _ := filepath.Glob(filepath.Join(dir, "*"))
+			files, _ := filepath.Glob(filepath.Join(backUp(t, c), "*"))
 			return slices.ContainsFunc(files, func(file string) bool {
 				b, _ := os.ReadFile(file)
 				return bytes.Contains(b, []byte("ring twice"))

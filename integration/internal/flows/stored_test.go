@@ -77,6 +77,13 @@ func TestStoredPagesWhileSilosDie(t *testing.T) {
 		}
 		require.Equal(t, []int64{7, 5, 3, 1}, north(t, c.Device("ada"), latest))
 		require.Equal(t, "{2 south true 2}", text(dataflow.In(c, latest, "south").All(t.Context())), "it is a view too")
+
+		s := restored(t, backUp(t, c), 3-ledgers, nil) // the ledgers are split, or joined
+		require.Equal(t, paged(t, dataflow.In(c, bySum, true)), paged(t, dataflow.In(s, bySum, true)))
+		require.Equal(t, []int64{7, 5, 3, 1}, north(t, s, latest))
+		require.NoError(t, GetOrder(s, 5).Clear(t.Context()))
+		place(t, s, "north", 8)
+		require.Equal(t, []int64{8, 7, 3, 1}, north(t, s, latest))
 	})
 }
 

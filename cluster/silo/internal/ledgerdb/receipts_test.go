@@ -26,7 +26,13 @@ func TestReceiptsAreInTheFiles(t *testing.T) {
 		return b.Bytes()
 	}
 	r, stores, owner := rand.New(rand.NewPCG(1, 2)), storesOn(t, vfs.NewMem(), 200_000), commit.OwnerOf("ada")
+	stores.Lister.Of = func(commit.StateKey) func([]byte) []commit.Mark { return nil }
 	l, model, now := stores.Ledger(config), commit.NewLedger(config), time.Unix(1_800_000_000, 0)
+	pages := func() *commit.Derived {
+		d, err := l.Derive(t.Context(), "pages", "kind", 1)
+		require.NoError(t, err)
+		return d
+	}
 	var all []commit.Change
 	for i := range 1500 {
 		device := uint64(1 + i/50)
@@ -40,10 +46,19 @@ func TestReceiptsAreInTheFiles(t *testing.T) {
 	for step, changes := 0, all; step < 22; step++ {
 		entry := commit.EncodeEntry(commit.HandIn{Owner: owner, Now: now.UnixNano(), Changes: changes})
 		require.Equal(t, model.Apply(model.Pos()+1, entry), l.Apply(l.Pos()+1, entry))
-		stores.Lister = commit.Lister{Version: fmt.Sprint(step / 2), Of: func(commit.StateKey) func([]byte) []commit.Mark { return nil }}
+		stores.Lister.Version = fmt.Sprint(step / 2)
+		require.NoError(t, pages().Change(map[string]string{"row": "of a page"}))
 		next := stores.Ledger(config)
 		transfer(t, stores, l, next, step%8 != 0)
 		l = next
+		names, found := l.DerivedNames(), 0
+		rows, err := pages().Capture()
+		require.NoError(t, err)
+		require.NoError(t, rows.Scan("", "", func(_, _ string) bool { found++; return true }))
+		rows.Release()
+		require.Equal(t, step%2, found, "the rows of pages last as long as the lister")
+		require.Len(t, names, found, "and so does their queue")
+		require.NoError(t, l.DropDerived(t.Context(), "pages"))
 		require.Equal(t, written(model.Snapshot()), written(l.Snapshot()))
 		want, _ := model.Usage(owner)
 		got, _ := l.Usage(owner)
