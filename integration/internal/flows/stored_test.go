@@ -1,8 +1,11 @@
 package flows
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -44,6 +47,10 @@ func north(t *testing.T, p variable.Place, view flow.Node[flow.Entry[string, Ord
 // without returns a build that lacks some kinds.
 func without(names ...string) []grains.Kind {
 	return slices.DeleteFunc(Grains(), func(k grains.Kind) bool { return slices.Contains(names, k.Name()) })
+}
+
+func indexOfOrders(kinds []grains.Kind) *wire.Index {
+	return kinds[slices.IndexFunc(kinds, func(k grains.Kind) bool { return k.Name() == "flows.Order.details" })].Node().Index
 }
 
 func withLedgers(t *testing.T, test func(t *testing.T, ledgers int)) {
@@ -92,7 +99,7 @@ func TestStoredPagesRunNoOperatorAndAreNotMadeAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var made atomic.Int64
 		kinds := without("newest")
-		index := kinds[slices.IndexFunc(kinds, func(k grains.Kind) bool { return k.Name() == "flows.Order.details" })].Node().Index
+		index := indexOfOrders(kinds)
 		row := index.Row
 		index.Row = func(key string, state []byte) ([]byte, error) { made.Add(1); return row(key, state) }
 		c := graintest.Start(t, 3, kinds)
@@ -104,6 +111,39 @@ func TestStoredPagesRunNoOperatorAndAreNotMadeAgain(t *testing.T) {
 		c.Settle()
 		require.Equal(t, []int64{2, 1}, north(t, c, latest))
 		require.EqualValues(t, 2*3, made.Load(), "once at each replica")
+	})
+}
+
+func TestStoredPagesComeFromAReplicaThatDecodesAll(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		old := without("newest")
+		indexOfOrders(old).Row = func(string, []byte) ([]byte, error) { return nil, errors.New("a field is too narrow") }
+		c := graintest.Start(t, 3, old)
+		place(t, c, "north", 1)
+		require.Empty(t, north(t, c, latest))
+		c.Upgrade(2, without("newest"))
+		time.Sleep(2 * time.Second)
+		for i := range 3 {
+			require.Equal(t, []int64{1}, north(t, c.Silo(i), latest))
+		}
+	})
+}
+
+func TestStoredPagesThatFillAMessage(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := graintest.StartWith(t, graintest.Config{Silos: 4, Ledgers: 2, MaxMessage: 256 << 10, Grains: without("newest")})
+		long := strings.Repeat("n", 80<<10) // an entry has it twice
+		place(t, c, long, 1, 2, 3, 4)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		for i := range 4 { // some lack a replica
+			page, err := dataflow.In(c.Silo(i), latest, long).Page(ctx, "", 100)
+			require.NoError(t, err)
+			require.Equal(t, 4, page.Total)
+			require.Len(t, page.Items, 1)
+		}
 	})
 }
 

@@ -85,7 +85,7 @@ func (k *keeper) round(ctx context.Context) (err error) {
 	if d == nil {
 		k.through = 0
 		if d, err = k.ledger.Derive(ctx, k.id, k.index.Grain, k.index.State); err == nil {
-			err = k.scan(ctx, d)
+			err = cmp.Or(k.retry(ctx, d, unreadRow), k.retry(ctx, d, panickedRow), k.scan(ctx, d))
 		}
 	}
 	// The queue began before the scan. So its first writes may be older than the rows, and its last ones never are.
@@ -130,6 +130,33 @@ func (k *keeper) scan(ctx context.Context, d *commit.Derived) error {
 		k.scanned()
 	}
 	return err
+}
+
+// retry makes the rows of the grains with one sort of failure again. Another build with the same id may have noted it.
+func (k *keeper) retry(ctx context.Context, d *commit.Derived, failure string) error {
+	for from, more := "", true; more; {
+		b := newBatch()
+		err := read(d, func(r *reader) {
+			var places []string
+			r.note(r.Scan(failure, from, func(key, _ string) bool {
+				places = append(places, key[len(failure):])
+				return len(places) < batchWrites
+			}))
+			for i := 0; i < len(places) && !b.isFull(); i++ {
+				grain, _ := protowire.ConsumeString([]byte(places[i]))
+				_, value, stored := k.ledger.Get(commit.StateKey{Grain: wire.NewID(k.index.Grain, grain), State: k.index.State})
+				b.add(grain, commit.Write{Value: value, Delete: !stored}) // if the store has failed, apply fails
+				from = places[i] + "\x00"
+			}
+		})
+		if more = b.isFull(); err != nil {
+			return err
+		}
+		if err := cmp.Or(k.apply(d, b), ctx.Err()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // follow takes one batch from the queue. That has whole entries of the log, so no page shows a part of a block.

@@ -164,6 +164,20 @@ func TestOnlyOtherCodeReadsAllStatesAgain(t *testing.T) {
 	require.Empty(t, r.rows(d))
 }
 
+func TestAStartTriesFailedStatesAgain(t *testing.T) {
+	t.Parallel()
+	r := newReplica(t)
+	r.write("a", 0, batchWrites+10)
+	r.onRow = func() { panic("a cause that no id covers") }
+	require.NoError(t, r.round(t.Context()))
+	r.write("-", 0, 1)
+	r.write("b", 1, 1)
+	r.onRow = func() {}
+	r.restart(1)
+	r.check("a")
+	r.check("b")
+}
+
 func TestNoPageHasAPartOfABlock(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t)

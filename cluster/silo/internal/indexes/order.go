@@ -38,7 +38,7 @@ type order struct {
 	flow.Stored
 	node  flow.NodeInfo
 	index *wire.Index // as ledgers have it
-	// id names the rows. It covers all code that makes them, so a build never reads those of other code.
+	// id names the rows. It covers the code that makes them of a decoded state. Builds that share it may differ in what they decode.
 	id      string
 	reading wire.Failing
 }

@@ -29,9 +29,9 @@ type Config struct {
 // Pages keeps and reads the stored pages of a run.
 type Pages struct {
 	Config
-	orders  map[string]*order
-	leaders sync.Map // the view.SiloID of each ledger's leader, as a replica has last told it
-	work    sync.WaitGroup
+	orders map[string]*order
+	hints  sync.Map // the hint of each ledger
+	work   sync.WaitGroup
 
 	mu      sync.Mutex
 	started bool

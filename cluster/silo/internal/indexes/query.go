@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -19,13 +20,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// question is a request of link.ServicePages, as JSON.
+// question is a request of link.ServicePages.
 type question struct {
 	Order  string `json:"order"` // its id
 	Ledger int    `json:"ledger"`
 	Pos    uint64 `json:"pos"` // the page shows the ledger up to here at least
 	Group  []byte `json:"group"`
-	From   []byte `json:"from"` // the least rank and entry
+	From   []byte `json:"-"` // the least rank and entry
 	Size   int    `json:"size"`
 	Room   int    `json:"room"` // in bytes
 }
@@ -33,14 +34,40 @@ type question struct {
 // answer is one ledger's part of a page.
 type answer struct {
 	Lacks    bool                `json:"lacks,omitempty"` // the silo has no such replica, or another build
-	Page     []byte              `json:"page"`            // a commit.ListPage of the group's rows
+	Page     []byte              `json:"-"`               // a commit.ListPage of the group's rows
 	Total    int                 `json:"total"`
+	Unread   bool                `json:"unread,omitempty"` // the replica cannot decode some states
 	Panicked *wire.OperatorError `json:"panicked,omitempty"`
 	Leader   view.SiloID         `json:"leader"`
 }
 
-// replicaTime is how long one replica may take before the next is asked.
-const replicaTime = 2 * time.Second
+// pack encodes a question or an answer as JSON. Its rows follow as they are, because JSON would add a third.
+func pack(head any, rows []byte) []byte {
+	b, _ := json.Marshal(head) // it has nothing that could fail
+	return append(protowire.AppendBytes(nil, b), rows...)
+}
+
+func unpack(b []byte, head any, rows *[]byte) error {
+	text, n := protowire.ConsumeBytes(b)
+	if n < 0 {
+		return protowire.ParseError(n)
+	}
+	*rows = b[n:]
+	return json.Unmarshal(text, head)
+}
+
+// hint is the silo to ask first: the leader, or until some time the replica that has answered in its place.
+type hint struct {
+	silo  view.SiloID
+	until time.Time
+}
+
+const (
+	// replicaTime is how long one replica may take before the next is asked.
+	replicaTime = 2 * time.Second
+	// standInTime is for how long that next one is then asked first.
+	standInTime = 10 * time.Second
+)
 
 var (
 	errUnbuilt = errors.New("the stored pages are still being made")
@@ -53,6 +80,12 @@ func (p *Pages) Answer(ctx context.Context, name string, q *wire.Query, room int
 	ask, err := o.question(q, room)
 	if err != nil {
 		return fmt.Errorf("%w: %w", dataflow.ErrStart, err)
+	}
+	if commit.IsCopy(o.index.State) { // this silo may not have heard of a new round
+		if err := cmp.Or(p.Copies.Providers.CatchUp(ctx), p.Copies.CheckView(name)); err != nil {
+			o.reading.NoteFor(err, longRound)
+			return err
+		}
 	}
 	parts := make([]answer, 1+p.Shelf.Layout.Count)
 	asking, ctx := errgroup.WithContext(ctx)
@@ -110,29 +143,41 @@ func (o *order) question(q *wire.Query, room int) (ask question, err error) {
 }
 
 // askLedger finds a replica that has the pages. It tries the leader first, because the others hear of commits later.
+// It prefers one that decodes all states.
 func (p *Pages) askLedger(ctx context.Context, ledger int, q question) (a answer, err error) {
 	q.Ledger = ledger
 	if q.Pos, err = p.Blocks.Position(ctx, ledger); err != nil {
 		return a, err
 	}
-	silos := []view.SiloID{p.Self.ID}
-	if leader, ok := p.leaders.Load(ledger); ok {
-		silos = slices.Insert(silos, 0, leader.(view.SiloID))
-	}
+	noted, _ := p.hints.Load(ledger)
+	first, _ := noted.(hint)
+	silos := []view.SiloID{first.silo, p.Self.ID}
 	for _, m := range p.Self.Views.Current().Living() {
 		silos = append(silos, m.ID)
 	}
 	var failure error
+	var partial *answer
 	for i, silo := range silos {
 		if silo == "" || slices.Contains(silos[:i], silo) {
 			continue
 		}
-		if a, err = p.askSilo(ctx, silo, q); err == nil && !a.Lacks {
-			p.leaders.Store(ledger, a.Leader)
-			return a, nil
+		switch a, err = p.askSilo(ctx, silo, q); {
+		case err != nil || a.Lacks:
+			p.hints.CompareAndDelete(ledger, first)
+			failure = cmp.Or(failure, err)
+			continue
+		case a.Unread:
+			partial = new(a)
+			continue
+		case failure != nil:
+			p.hints.Store(ledger, hint{silo, time.Now().Add(standInTime)})
+		case time.Now().After(first.until):
+			p.hints.Store(ledger, hint{silo: a.Leader})
 		}
-		p.leaders.CompareAndDelete(ledger, silo)
-		failure = cmp.Or(failure, err)
+		return a, nil
+	}
+	if partial != nil {
+		return *partial, nil
 	}
 	return a, cmp.Or(failure, errLacking)
 }
@@ -143,9 +188,9 @@ func (p *Pages) askSilo(ctx context.Context, silo view.SiloID, q question) (a an
 	if silo == p.Self.ID {
 		return p.answer(ctx, q)
 	}
-	b, _ := json.Marshal(q) // it has nothing that could fail
-	if b, err = p.Self.Peers.With(link.ServicePages).Request(ctx, silo, b); err == nil {
-		err = json.Unmarshal(b, &a)
+	b, err := p.Self.Peers.With(link.ServicePages).Request(ctx, silo, pack(q, q.From))
+	if err == nil {
+		err = unpack(b, &a, &a.Page)
 	}
 	return a, err
 }
@@ -153,14 +198,14 @@ func (p *Pages) askSilo(ctx context.Context, silo view.SiloID, q question) (a an
 // Serve is the handler of link.ServicePages.
 func (p *Pages) Serve(ctx context.Context, request []byte) ([]byte, error) {
 	var q question
-	if err := json.Unmarshal(request, &q); err != nil {
+	if err := unpack(request, &q, &q.From); err != nil {
 		return nil, err
 	}
 	a, err := p.askSilo(ctx, p.Self.ID, q)
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(a)
+	return pack(a, a.Page), nil
 }
 
 func (p *Pages) answer(ctx context.Context, q question) (answer, error) {
@@ -194,15 +239,16 @@ func (k *keeper) page(q question) (a answer, err error) {
 	}
 	var page commit.ListPage
 	err = read(d, func(r *reader) {
-		a.Total, a.Panicked = r.count(string(q.Group)), r.panicked()
-		prefix := keyOf(entryRow, string(q.Group))
+		a.Total, a.Panicked, a.Unread = r.count(string(q.Group)), r.panicked(), r.first(unreadRow) != ""
+		prefix, room := keyOf(entryRow, string(q.Group)), q.Room
 		r.note(r.Scan(prefix, string(q.From), func(key, rank string) bool {
-			if page.More = len(page.States) == q.Size || q.Room < 0; !page.More {
-				page.States, q.Room = append(page.States, commit.Listed{Key: key[len(prefix):], Brief: rank}), q.Room-len(key)
+			if page.More = len(page.States) == q.Size || room < 0; !page.More {
+				page.States, room = append(page.States, commit.Listed{Key: key[len(prefix):], Brief: rank}), room-len(key)
 			}
 			return !page.More
 		}))
 	})
+	page.Fit(q.Room)
 	a.Page = page.Append(nil)
 	return a, err
 }
