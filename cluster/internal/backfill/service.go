@@ -42,10 +42,10 @@ type Replica struct {
 	Leader  view.SiloID // "" if none is known
 }
 
-// Service is the backfill of one run of a silo. It works on one job at a time.
+// Service is the backfill of one run of a silo. It works on one migration or move at a time.
 type Service struct {
 	Config
-	jobs []*job
+	jobs []*job // those of Copies come first
 
 	mu       sync.Mutex
 	stranded []link.Migration
@@ -60,7 +60,7 @@ const lookEvery = 500 * time.Millisecond
 // New returns a service with a job for each migration of the silo's build, and each kind that its Config moves.
 func New(c Config) *Service {
 	s := &Service{Config: c}
-	for _, field := range c.Copies { // first, because indexes wait
+	for _, field := range c.Copies {
 		s.jobs = append(s.jobs, s.newCopying(field))
 	}
 	kinds := c.States.Host.Kinds
@@ -87,17 +87,20 @@ func (s *Service) Run(ctx context.Context) {
 	if len(s.jobs) == 0 {
 		return
 	}
-	var planning sync.WaitGroup
-	defer planning.Wait()
-	planning.Go(func() { s.everyJob(ctx, (*job).look) }) // a long pass must not keep a move from beginning or ending
-	s.everyJob(ctx, (*job).work)
+	var beside sync.WaitGroup
+	defer beside.Wait()
+	beside.Go(func() { s.everyJob(ctx, s.jobs, (*job).look) }) // a long pass must not keep a move from beginning or ending
+	for i := range s.Copies {
+		beside.Go(func() { s.everyJob(ctx, s.jobs[i:i+1], (*job).work) }) // an index waits for it
+	}
+	s.everyJob(ctx, s.jobs[len(s.Copies):], (*job).work)
 }
 
-func (s *Service) everyJob(ctx context.Context, do func(*job, context.Context)) {
+func (s *Service) everyJob(ctx context.Context, jobs []*job, do func(*job, context.Context)) {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
 	for {
-		for _, j := range s.jobs {
+		for _, j := range jobs {
 			do(j, ctx)
 		}
 		s.States.Host.Views.Lull.Await(ctx.Done())

@@ -64,7 +64,10 @@ func (s *Hosts) PollStores() {
 			}
 			watched = append(watched, store)
 		}
-		p := &stamper{notes: streams.Notes{Blocks: s.Blocks}, store: store, id: wire.NewID("martinelli.stamps", kind), wentBack: s.indexed.Distrust}
+		p := &stamper{notes: streams.Notes{Blocks: s.Blocks}, store: store, id: wire.NewID("martinelli.stamps", kind)}
+		p.wentBack = func(ctx context.Context) error {
+			return s.indexed.Distrust(ctx, func(other string) bool { return other == kind || s.mayKeep(store, other) })
+		}
 		hangs := wire.Trouble{Area: wire.AreaProvider, Name: kind, What: "the storage of states cannot be stamped", Next: "Mend Load and Save of its provider"}
 		s.Health.Poll(health.ExamineEvery, hangs, func(ctx context.Context, f *wire.Findings) error {
 			if _, holds := s.Membership.Standing().Holds(wire.NewID(kind, "")); !holds && to == nil {
@@ -83,6 +86,14 @@ func (s *Hosts) PollStores() {
 			return nil
 		})
 	}
+}
+
+// mayKeep says whether a store may have states of a kind. A provider without stamps may be a wrapper of it.
+func (s *Hosts) mayKeep(store states.Pinger, kind string) bool {
+	return slices.ContainsFunc(blocks.Outside(s.States, kind), func(p states.Provider) bool {
+		other, stamped := p.(states.Pinger)
+		return !stamped || samePinger(store, other)
+	})
 }
 
 // stamp compares the store's stamp with the ledger's, and renews both. With onlyFirst it stamps a store that has none.

@@ -3,6 +3,7 @@ package indexes
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -114,10 +115,14 @@ func (c *Copies) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 		return "", fmt.Errorf("its index: %w", err)
 	}
 	version, err := c.Providers.Save(ctx, by, f, r)
-	if err == nil {
-		_ = kept.replace(ctx, ledgers.Copy{Value: r.Value}) // the value is saved, and a copy in doubt is mended
+	if err != nil {
+		return "", err
 	}
-	return version, err
+	if err := kept.replace(ctx, ledgers.Copy{Value: r.Value}); err != nil {
+		// The cause is not wrapped, because it may say that nothing was saved.
+		return "", errors.New("the provider has the value, but its index may not show it yet: " + err.Error())
+	}
+	return version, nil
 }
 
 // record is that of one copy. The ledger fences its owners as those of any saved state.

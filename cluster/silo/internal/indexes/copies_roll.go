@@ -114,9 +114,9 @@ func (c *Copies) enrol(ctx context.Context) error {
 	return nil
 }
 
-// Distrust has all copies compared with their providers again.
-func (c *Copies) Distrust(ctx context.Context) error {
-	return c.enter(ctx, func(field) bool { return true })
+// Distrust has the copies of some kinds compared with their providers again.
+func (c *Copies) Distrust(ctx context.Context, of func(kind string) bool) error {
+	return c.enter(ctx, func(f field) bool { return of(f.Kind) })
 }
 
 func (c *Copies) isWhole(e enrolment) bool {

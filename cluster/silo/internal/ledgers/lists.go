@@ -15,9 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Lister lists reminders and the runs of sagas. It does not depend on the application's build. Raise its version when any mark
-// changes.
-var Lister = commit.Lister{Version: "2", Of: func(k commit.StateKey) func([]byte) []commit.Mark {
+// Lister lists reminders, copies and the runs of sagas. It does not depend on the application's build. Raise its version when
+// any mark changes. Stored pages are then made anew too.
+var Lister = commit.Lister{Version: "3", Of: func(k commit.StateKey) func([]byte) []commit.Mark {
 	switch {
 	case k.State == wire.ReminderState:
 		return reminder.Marks
