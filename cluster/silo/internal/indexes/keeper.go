@@ -144,8 +144,9 @@ func (k *keeper) retry(ctx context.Context, d *commit.Derived, failure string) e
 			}))
 			for i := 0; i < len(places) && !b.isFull(); i++ {
 				grain, _ := protowire.ConsumeString([]byte(places[i]))
-				_, value, stored := k.ledger.Get(commit.StateKey{Grain: wire.NewID(k.index.Grain, grain), State: k.index.State})
-				b.add(grain, commit.Write{Value: value, Delete: !stored}) // if the store has failed, apply fails
+				version, value, err := k.ledger.Load(commit.StateKey{Grain: wire.NewID(k.index.Grain, grain), State: k.index.State})
+				r.note(err)
+				b.add(grain, commit.Write{Value: value, Delete: value == nil && version == commit.Attempt{}})
 				from = places[i] + "\x00"
 			}
 		})
