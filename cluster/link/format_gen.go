@@ -1667,6 +1667,7 @@ func putReadRequest(b []byte, v *ReadRequest) []byte {
 	}
 	b = wire.AppendBool(b, 5, v.News)
 	b = wire.AppendUint(b, 6, uint64(v.Since))
+	b = wire.AppendBool(b, 7, v.Await)
 	return b
 }
 
@@ -1718,6 +1719,12 @@ func takeReadRequest(b []byte, v *ReadRequest) (err error) {
 				return bad
 			}
 			v.Since = uint64(raw)
+		case 7:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Await = bool(raw)
 		}
 	}
 	return err
@@ -1728,6 +1735,7 @@ func putScan(b []byte, v *Scan) []byte {
 	b = wire.Sealed(putStateKey(b, &v.From), len(b))
 	b = wire.AppendBytes(b, 2, v.Slots)
 	b = wire.AppendInt(b, 3, int64(v.Grouping))
+	b = wire.AppendUint(b, 4, uint64(v.Field))
 	return b
 }
 
@@ -1762,6 +1770,15 @@ func takeScan(b []byte, v *Scan) (err error) {
 				return f.Errorf("%d does not fit into its type", raw)
 			}
 			v.Grouping = wire.Grouping(raw)
+		case 4:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(uint32(raw)) != uint64(raw) {
+				return f.Errorf("%d does not fit into its type", raw)
+			}
+			v.Field = uint32(raw)
 		}
 	}
 	return err

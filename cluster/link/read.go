@@ -6,7 +6,7 @@ import (
 )
 
 // ReadRequest is the Entry of OpRead. By it a silo reads at the leader of a ledger what it would read at a replica of its own:
-// nobody confirms the leader, and no prepare is waited for. At most one of Keys, List, Scan and News is set.
+// nobody confirms the leader. At most one of Keys, List, Scan, News and Await is set.
 //
 //pb:options append=*Append decode=DecodeReadRequest
 type ReadRequest struct {
@@ -17,6 +17,8 @@ type ReadRequest struct {
 	// News asks for the keys of the reminders that were written after the position Since. The leader waits a second for one.
 	News  bool   `pb:"5"`
 	Since uint64 `pb:"6"`
+	// Await asks for a position after the prepares that write reminders now. No other read waits for a prepare.
+	Await bool `pb:"7"`
 }
 
 // Scan asks for a page of the saved states and journals of a kind. It may get other fields too.
@@ -25,6 +27,8 @@ type Scan struct {
 	// Slots is a view.SlotSet. Grouping says which of them a grain is in.
 	Slots    []byte        `pb:"2"`
 	Grouping wire.Grouping `pb:"3,zigzag"`
+	// Field, unless it is 0, leaves out all but that state, or that journal with its segments.
+	Field uint32 `pb:"4"`
 }
 
 // ReadReply is the Result of OpRead.

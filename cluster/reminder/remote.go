@@ -23,6 +23,10 @@ import (
 // patience is how long a ledger may take to answer: longer than an election, and less than unheard.
 const patience = 4 * time.Second
 
+// A read that fails holds up the service's loop. If that happens again within steady after a ledger is back, the ledger stays
+// lost for a time that doubles, up to longestLoss.
+const steady, longestLoss = 30 * time.Second, time.Minute
+
 // remote is the source if ledgers have whole grains. It reads at their leaders, and follows their news.
 //
 // A ledger that does not answer is lost, so that it holds up no other. The service then takes its slots for sealed. When it
@@ -41,6 +45,23 @@ type followed struct {
 	told    atomic.Uint64 // the service has heard of all writes up to this position
 	early   early
 	failing wire.Failing
+	gap     atomic.Bool // news were missed, and the service has not asked yet
+	stalled atomic.Bool // a list or load has failed
+
+	// Only follow uses these.
+	regained time.Time
+	stalls   int // in a row
+}
+
+// penalty returns how long a lost ledger is left alone.
+func (l *followed) penalty() time.Duration {
+	if !l.stalled.Swap(false) {
+		return 0
+	}
+	if l.stalls++; l.stalls == 1 {
+		return 0
+	}
+	return backoff.Doubled(patience, l.stalls-2, longestLoss)
 }
 
 func (l *followed) isLost() bool { return l.epoch.Load()%2 == 0 }
@@ -92,6 +113,26 @@ func (r *remote) lose(l *followed, err error) {
 	}
 }
 
+// stall is lose for a read that the service has waited for.
+func (r *remote) stall(l *followed, err error) {
+	l.stalled.Store(true)
+	r.lose(l, err)
+}
+
+// miss has the service read the grains of a ledger anew.
+func (r *remote) miss(l *followed) {
+	l.gap.Store(true)
+	r.note(wire.ID{})
+}
+
+func (r *remote) missed() func(wire.ID) bool {
+	gaps := make([]bool, len(r.ledgers))
+	for i := range gaps {
+		gaps[i] = r.ledgers[i].gap.Swap(false)
+	}
+	return func(grain wire.ID) bool { return gaps[r.of(grain).number-1] }
+}
+
 func (r *remote) read(ctx context.Context, l *followed, q link.ReadRequest) (link.ReadReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -103,7 +144,10 @@ func (r *remote) follow(l *followed) {
 	for r.life.Err() == nil {
 		step, pause := r.hear, tuning.Get().FollowPause
 		if l.isLost() {
+			backoff.Sleep(r.life, l.penalty())
 			step = r.regain
+		} else if time.Since(l.regained) > steady {
+			l.stalls = 0
 		}
 		if pos, err := step(l); err == nil {
 			l.told.Store(pos)
@@ -123,9 +167,13 @@ func (r *remote) regain(l *followed) (uint64, error) {
 	pos, err := r.Blocks.Position(ctx, l.number)
 	if err == nil {
 		l.early.clear()
-		l.failing.Note(nil)
+		if l.regained = time.Now(); l.stalls > 1 { // a position does not show that reads work
+			l.failing.NoteFor(l.failing.Err(), steady)
+		} else {
+			l.failing.Note(nil)
+		}
 		l.epoch.Add(1)
-		r.note(wire.ID{})
+		r.miss(l)
 	}
 	return pos, err
 }
@@ -137,27 +185,36 @@ func (r *remote) hear(l *followed) (uint64, error) {
 		return reply.Position, r.tell(l, reply.States)
 	}
 	if l.early.clear(); reply.Lost {
-		r.note(wire.ID{})
+		r.miss(l)
 	}
 	return reply.Position, err
 }
 
-// catchUp returns when the service has heard of all that was committed before, except in lost ledgers.
+// catchUp returns when the service has heard of all that was committed before. Another ledger may have committed what is only
+// prepared in the grain's. So it skips no lost ledger: that may come back with such a prepare.
 func (r *remote) catchUp(ctx context.Context) error {
-	var asking errgroup.Group
 	for i := range r.ledgers {
-		if l := &r.ledgers[i]; !l.isLost() {
-			asking.Go(func() error {
-				pos, err := r.Blocks.Position(ctx, l.number)
-				for ; err == nil && l.told.Load() < pos; err = ctx.Err() {
-					r.Views.Lull.Nudge()
-					backoff.Sleep(ctx, soonest)
-				}
-				return err
-			})
+		if r.ledgers[i].isLost() {
+			return errLost
 		}
 	}
+	var asking errgroup.Group
+	for i := range r.ledgers {
+		asking.Go(func() error { return r.catchUpWith(ctx, &r.ledgers[i]) })
+	}
 	return asking.Wait()
+}
+
+func (r *remote) catchUpWith(ctx context.Context, l *followed) error {
+	if _, err := r.Blocks.Position(ctx, l.number); err != nil { // the next read is not behind it
+		return err
+	}
+	reply, err := r.read(ctx, l, link.ReadRequest{Await: true})
+	for ; err == nil && l.told.Load() < reply.Position; err = ctx.Err() {
+		r.Views.Lull.Nudge()
+		backoff.Sleep(ctx, soonest)
+	}
+	return err
 }
 
 func (r *remote) tell(l *followed, written []link.Stored) error {
@@ -166,7 +223,7 @@ func (r *remote) tell(l *followed, written []link.Stored) error {
 		grains[i] = w.Key.Grain
 	}
 	l.early.outdate(grains)
-	if err := r.expect(l, grains); err != nil {
+	if err := r.expect(grains); err != nil {
 		return err
 	}
 	for _, grain := range grains {
@@ -176,7 +233,7 @@ func (r *remote) tell(l *followed, written []link.Stored) error {
 }
 
 // expect comes before the service hears of some grains. The slots that they have chosen are in ledger 0, which may lag here.
-func (r *remote) expect(l *followed, grains []wire.ID) error {
+func (r *remote) expect(grains []wire.ID) error {
 	directory := host.Directory{Blocks: r.Blocks, Ledger: r.Ledger, Applied: r.Applied}
 	unplaced := func(grain wire.ID) bool {
 		if !r.choosesSlot(grain) {
@@ -189,15 +246,19 @@ func (r *remote) expect(l *followed, grains []wire.ID) error {
 		ctx, cancel := context.WithTimeout(r.life, patience)
 		defer cancel()
 		if err := directory.CatchUp(ctx); err != nil {
-			return err
+			return fmt.Errorf("ledger 0 has the slots of its grains, and this silo cannot catch up with that: %w", err)
 		}
 	}
+	r.prefetch(grains)
+	return nil
+}
+
+func (r *remote) prefetch(grains []wire.ID) {
 	for _, grain := range grains {
 		if _, here := r.Holds(grain); here {
-			l.early.expect(grain)
+			r.of(grain).early.expect(grain)
 		}
 	}
-	return nil
 }
 
 func (r *remote) load(ctx context.Context, grain wire.ID) (commit.Attempt, []byte, error) {
@@ -210,7 +271,7 @@ func (r *remote) load(ctx context.Context, grain wire.ID) (commit.Attempt, []byt
 		return reply.States, err
 	})
 	if err != nil && (ctx.Err() == nil || r.life.Err() != nil) { // else a hand-over has run out of time
-		r.lose(l, err)
+		r.stall(l, err)
 	}
 	return stored.Version, stored.Value, err
 }
@@ -228,7 +289,7 @@ func (r *remote) list(q commit.ListQuery) (page commit.ListPage, _ error) {
 			asking.Go(func() {
 				part, err := r.listAt(l, q)
 				if err != nil {
-					r.lose(l, err)
+					r.stall(l, err)
 					return
 				}
 				parts[i] = part
@@ -259,7 +320,7 @@ func (r *remote) listAt(l *followed, q commit.ListQuery) (commit.ListPage, error
 	for i, listed := range page.States {
 		grains[i] = wire.NewID(q.Kind, listed.Key)
 	}
-	return page, errors.Join(err, r.expect(l, grains))
+	return page, errors.Join(err, r.expect(grains))
 }
 
 // keeps says whether a grain has a reminder. It knows all changes that were answered before the call.

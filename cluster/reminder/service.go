@@ -267,9 +267,7 @@ func (s *Service) learn() {
 		s.addStale(news, restored)
 		s.rewind()
 	}
-	for id := range news {
-		s.refresh(id, nil)
-	}
+	s.refreshAll(news)
 	if all {
 		s.fetch(false)
 	}
@@ -281,18 +279,20 @@ func (s *Service) learn() {
 			s.turn(c)
 		}
 	}
-	for id := range s.named() {
-		s.refresh(id, nil)
-	}
+	s.refreshAll(s.named())
 	s.complete()
 }
 
-// addStale adds the grains in memory whose slots have moved, or all.
-func (s *Service) addStale(to map[wire.ID]struct{}, all bool) {
+// addStale adds the grains in memory whose slots have moved, or whose news the source has missed.
+func (s *Service) addStale(to map[wire.ID]struct{}, restored bool) {
+	missed := func(wire.ID) bool { return false }
+	if restored {
+		missed = s.source.missed()
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, entries := range s.held {
-		if all || !s.serves(entries[0]) || slices.ContainsFunc(entries, (*entry).isStranded) {
+		if missed(id) || !s.serves(entries[0]) || slices.ContainsFunc(entries, (*entry).isStranded) {
 			to[id] = struct{}{}
 		}
 	}
@@ -342,11 +342,16 @@ func (s *Service) complete() {
 			reach[c.Kind] = append(reach[c.Kind], c.reach()...)
 		}
 	}
-	for _, o := range s.partial {
-		if g, ok := s.Holds(o.grain); ok && g.Token == o.token {
-			o.partial, o.after, o.tries = false, nil, nil
-			o.reach, o.current = reach[o.grain.Kind()], later(o.current, s.horizon.heard)
-		}
+	held := slices.DeleteFunc(slices.Clone(s.partial), func(o *slot) bool {
+		g, ok := s.Holds(o.grain)
+		return !ok || g.Token != o.token
+	})
+	if s.View() != s.view { // after Holds: the slots of a lost ledger come back with the same tokens
+		return
+	}
+	for _, o := range held {
+		o.partial, o.after, o.tries = false, nil, nil
+		o.reach, o.current = reach[o.grain.Kind()], later(o.current, s.horizon.heard)
 	}
 	s.partial, s.horizon.advanced = nil, false
 }

@@ -2,6 +2,8 @@ package reminder
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -12,6 +14,23 @@ import (
 type source interface {
 	load(ctx context.Context, grain wire.ID) (commit.Attempt, []byte, error)
 	list(q commit.ListQuery) (commit.ListPage, error)
+	// prefetch says that some grains are about to be loaded.
+	prefetch(grains []wire.ID)
+	// missed says which grains the notes of the zero ID have stood for, since the last call.
+	missed() func(wire.ID) bool
+}
+
+// prefetched is how many grains a source hears of at once.
+const prefetched = 1024
+
+// refreshAll is refresh with few requests.
+func (s *Service) refreshAll(grains map[wire.ID]struct{}) {
+	for some := range slices.Chunk(slices.Collect(maps.Keys(grains)), prefetched) {
+		s.source.prefetch(some)
+		for _, id := range some {
+			s.refresh(id, nil)
+		}
+	}
 }
 
 // replica is the source if reminders are in ledger 0.
@@ -22,3 +41,7 @@ func (r replica) load(_ context.Context, grain wire.ID) (commit.Attempt, []byte,
 }
 
 func (r replica) list(q commit.ListQuery) (commit.ListPage, error) { return r.List(q) }
+
+func (replica) prefetch([]wire.ID) {}
+
+func (replica) missed() func(wire.ID) bool { return func(wire.ID) bool { return true } }

@@ -50,10 +50,12 @@ func TestSavesAreFencedInEveryLedger(t *testing.T) {
 		requireFenced(0)
 		require.NoError(t, runs[2].hosts.Backfill.States.Fence(ctx, kind, map[int]uint64{slot: 3}))
 		requireFenced(1)
-		found := 0
 		held := view.SlotsWhere(func(n int) bool { return n == slot })
-		require.NoError(t, runs[2].hosts.Blocks.ScanSaved(ctx, kind, held, func(commit.StateKey, []byte) { found++ }))
-		require.Equal(t, shows, found)
+		for number, want := range []int{shows, shows, 0} {
+			found := 0
+			require.NoError(t, runs[2].hosts.Blocks.ScanSaved(ctx, kind, uint32(number), held, func(commit.StateKey, []byte) { found++ }))
+			require.Equal(t, want, found, "field %d", number)
+		}
 	})
 }
 
@@ -69,5 +71,24 @@ func TestALeaderAnswersReadsOnlyOfSilosThatAreNotAheadOfIt(t *testing.T) {
 		require.Equal(t, link.LeaderRefused, s.hosts.Leaders.Lead(t.Context(), read(100)).Status)
 		_, err := client.Request(t.Context(), s.self.Addr, link.ServicePropose, read(0).Append(nil))
 		require.ErrorContains(t, err, "only silos may ask this")
+	})
+}
+
+func TestALeaderAwaitsThePreparesOfReminders(t *testing.T) {
+	withSilosOf(t, Config{Ledgers: 2}, func(t *testing.T, runs []*run, _ *actor.Node) {
+		time.Sleep(30 * time.Second) // the ledgers get their leaders
+		for i, state := range []uint32{1, wire.ReminderState} {
+			key := commit.StateKey{Grain: wire.NewID("Show", "a"), State: state}
+			entry := commit.EncodeEntry(commit.Prepare{Home: 2, Sum: commit.Sum{1}, Share: commit.Decision{
+				Attempt: commit.Attempt{ID: commit.ID{Client: 20, Seq: uint64(1 + i)}, N: 1},
+				Reads:   []commit.Read{{Key: key}}, Writes: []commit.Write{{Key: key, Value: []byte{1}}},
+			}})
+			_, err := runs[0].hosts.Leaders.Link.Do(t.Context(), &link.LeaderRequest{Op: link.OpPropose, Ledger: 1, Entry: entry})
+			require.NoError(t, err)
+			began := time.Now()
+			_, err = runs[0].hosts.Blocks.Read(t.Context(), 1, link.ReadRequest{Await: true})
+			require.NoError(t, err)
+			require.Equal(t, state == wire.ReminderState, time.Since(began) > time.Second, "it waits for the recovery")
+		}
 	})
 }

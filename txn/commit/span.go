@@ -212,6 +212,19 @@ func (l *Ledger) Await(ctx context.Context, keys ...StateKey) error {
 	return nil
 }
 
+// AwaitState is Await for one state of all grains.
+func (l *Ledger) AwaitState(ctx context.Context, state uint32) error {
+	var keys []StateKey
+	l.mu.RLock()
+	for k := range l.spans.holds {
+		if k.State == state {
+			keys = append(keys, k)
+		}
+	}
+	l.mu.RUnlock()
+	return l.Await(ctx, keys...)
+}
+
 // AwaitReads is Await before [Ledger.Validate], which calls a state stale while a prepare writes it.
 func (l *Ledger) AwaitReads(ctx context.Context, reads []Read) error {
 	if l.config.Number == 0 {

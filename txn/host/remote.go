@@ -61,13 +61,13 @@ func (c *Coordinator) choosesSlot(kind string) bool {
 }
 
 // ScanSaved calls each with the saved states and journals that some slots of a kind have throughout the call, and with some
-// other records. It is for ledgers with whole grains.
-func (c *Coordinator) ScanSaved(ctx context.Context, kind string, slots view.SlotSet, each func(commit.StateKey, []byte)) error {
+// other records. Field is as in link.Scan. It is for ledgers with whole grains.
+func (c *Coordinator) ScanSaved(ctx context.Context, kind string, field uint32, slots view.SlotSet, each func(commit.StateKey, []byte)) error {
 	if c.choosesSlot(kind) {
 		slots = view.SlotsWhere(func(int) bool { return true })
 	}
 	for ledger := 1; ledger <= c.Leader.Ledgers.Count; ledger++ {
-		scan := link.Scan{From: commit.StateKey{Grain: wire.NewID(kind, "")}, Slots: slots[:], Grouping: c.Kinds[kind].Grouping()}
+		scan := link.Scan{From: commit.StateKey{Grain: wire.NewID(kind, "")}, Slots: slots[:], Grouping: c.Kinds[kind].Grouping(), Field: field}
 		for scan.From != (commit.StateKey{}) {
 			bounded, cancel := link.Bounded(ctx)
 			page, err := c.Read(bounded, ledger, link.ReadRequest{Scan: &scan})

@@ -37,7 +37,7 @@ func (s *Service) newCopying(c Copying) *job {
 		title: link.Migration{Kind: c.Kind, Part: c.Field.Name}, advice: "The index has all values of the provider",
 	}
 	records := func(at state.Provider, number uint32) *durable {
-		return &durable{Service: s, kind: c.Kind, at: at, name: c.Field.Name, has: func(record uint32) bool { return record == number }}
+		return &durable{Service: s, kind: c.Kind, at: at, name: c.Field.Name, field: number, has: func(record uint32) bool { return record == number }}
 	}
 	j.plan = func(ctx context.Context) (plan, error) {
 		round, others, err := c.Round(ctx)

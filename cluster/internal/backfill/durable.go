@@ -16,10 +16,11 @@ import (
 // durable is the records of a kind at a provider, which may be the ledger. The holder of a slot sees to them.
 type durable struct {
 	*Service
-	kind string
-	at   state.Provider
-	name string // of the field
-	has  func(record uint32) bool
+	kind  string
+	at    state.Provider
+	name  string // of the field
+	field uint32 // its number; 0 for several
+	has   func(record uint32) bool
 	// older and convert are nil for a move: loading a record moves it.
 	older   func(record []byte) bool
 	convert func(record []byte) ([]byte, error)
@@ -84,7 +85,7 @@ func (d *durable) scan(ctx context.Context, of share, each func(state.Entry, []b
 	if !d.Ledgers.Whole {
 		return scan(ctx, d.States.Ledger, d.kind, d.has, each)
 	}
-	return d.States.Blocks.ScanSaved(ctx, d.kind, of.slots, func(key commit.StateKey, record []byte) {
+	return d.States.Blocks.ScanSaved(ctx, d.kind, d.field, of.slots, func(key commit.StateKey, record []byte) {
 		if d.has(key.State) {
 			each(state.Entry{Grain: key.Grain, Field: key.State}, record)
 		}

@@ -104,7 +104,7 @@ func (s *Service) newMigration(kind wire.Kind, part wire.PartSchema) *job {
 			return plan{phase: link.MigrationOnUse, detail: "The provider is no state.Lister, so old values are converted only when they are saved. Keep the migration"}, nil
 		}
 		p.source = &durable{
-			Service: s, kind: name, at: at, name: part.Name, has: store.Has,
+			Service: s, kind: name, at: at, name: part.Name, field: store.Number, has: store.Has,
 			older:   func(record []byte) bool { return store.Older(record, version) },
 			convert: func(record []byte) ([]byte, error) { return store.Convert(record, version) },
 		}

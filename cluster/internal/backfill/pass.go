@@ -34,7 +34,7 @@ type source interface {
 	prepare(ctx context.Context, of share) error
 	// list calls each with the records of a share that may need work. Some may come twice.
 	list(ctx context.Context, of share, each func(slot int, e state.Entry)) error
-	// isCheap says that a list is read from this silo's replica, and has only records that need work.
+	// isCheap says that a list is read from a ledger, and has only records that need work.
 	isCheap() bool
 	// batch is how many records do takes.
 	batch() int

@@ -203,7 +203,9 @@ func TestAnEarlierClusterIsDividedOnlyByARestore(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		dir := t.TempDir()
 		foundEarlier(t, dir)
+		var calls tally
 		r := start(t, 2, func(i int, c *silo.Config) {
+			c.Incoming = []grains.Interceptor{calls.intercept}
 			if c.Ledgers, c.Join = 2, address(0); i == 0 {
 				c.DataDir, c.Memory = dir, nil
 			}
@@ -213,11 +215,16 @@ func TestAnEarlierClusterIsDividedOnlyByARestore(t *testing.T) {
 		r.requirePopulation()
 		zero, others := r.holdings(memberKind)
 		require.Equal(t, [][]int{{population, population}, {0, 0}}, [][]int{zero, others})
+		require.Positive(t, calls.during(4*time.Second)("Greet", 1))
 
 		divided := r.restored(2, Grains())
 		divided.requirePopulation()
 		zero, others = divided.holdings(memberKind)
 		require.Equal(t, [][]int{{0}, {population}}, [][]int{zero, others})
+
+		data := must(r.operator.Data(r.ctx))
+		must(data.Erase(r.ctx, []cluster.EraseKey{{Kind: "Member", Key: "1"}}, cluster.EraseOptions{DropCalls: true}))
+		require.Empty(t, lines(data.Get(r.ctx, "Member", "1")))
 
 		// Silos of 2d1121a compare the setting with theirs, and its clients scan it.
 		setting, seen := divided.View().Ledgers().Setting(), view.Ledgers{}

@@ -29,6 +29,10 @@ func (s *Leaders) read(ctx context.Context, r *Replica, question []byte) *link.L
 		err = errors.New("silo " + s.Self.Addr + " is behind another replica")
 	case q.News:
 		reply = r.news.await(ctx, q.Since, room)
+	case q.Await:
+		bounded, cancel := context.WithTimeout(ctx, followWait) // or the asker takes this silo for one that stands still
+		defer cancel()
+		err = r.Ledger.AwaitState(bounded, wire.ReminderState)
 	case q.Scan != nil:
 		reply, err = scanPage(r.Ledger, q.Scan, room)
 	case len(q.List) > 0:
@@ -70,6 +74,12 @@ func listPage(l *commit.Ledger, query []byte, room int) ([]byte, error) {
 	return page.Append(nil), err
 }
 
+// isOfField says whether link.Scan.Field asks for a record.
+func isOfField(record, field uint32) bool {
+	journal, isSegment := wire.JournalOf(record)
+	return record != wire.ReminderState && (field == 0 || record == field || isSegment && journal == field)
+}
+
 func scanPage(l *commit.Ledger, q *link.Scan, room int) (page link.ReadReply, _ error) {
 	var slots view.SlotSet
 	copy(slots[:], q.Slots)
@@ -80,7 +90,7 @@ func scanPage(l *commit.Ledger, q *link.Scan, room int) (page link.ReadReply, _ 
 			return true
 		}
 		s := link.Stored{Key: w.Key, Value: w.Value}
-		wanted := w.Key.State != wire.ReminderState && slots.Has(view.SlotIn(w.Key.Grain, q.Grouping))
+		wanted := isOfField(w.Key.State, q.Field) && slots.Has(view.SlotIn(w.Key.Grain, q.Grouping))
 		if looked++; looked > scannedAtOnce || wanted && s.Size() > room && len(page.States) > 0 {
 			page.Next = w.Key
 			return false

@@ -1,0 +1,120 @@
+package reminder
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	"github.com/martinelli-go/martinelli/txn/host"
+)
+
+// atLeaders has an unstarted service follow two ledgers. Their leaders load from s.Ledger, have no lists and no news, and fail
+// the reads that answers refuses.
+func atLeaders(t *testing.T, s *Service, answers func(ledger int, q link.ReadRequest) bool) *remote {
+	lead := func(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
+		q, _ := link.DecodeReadRequest(r.Entry)
+		if q.News {
+			backoff.Sleep(ctx, time.Second)
+		}
+		if !answers(r.Ledger, q) {
+			return &link.LeaderReply{Status: link.LeaderDenied}
+		}
+		var reply link.ReadReply
+		for _, key := range q.Keys {
+			_, value, _ := s.Ledger.Load(key)
+			reply.States = append(reply.States, link.Stored{Value: value})
+		}
+		return &link.LeaderReply{Status: link.LeaderOK, Result: reply.Append(nil)}
+	}
+	s.life, s.Views = t.Context(), &view.Holder{}
+	s.Blocks = &host.Coordinator{Config: host.Config{Kinds: s.Kinds, Leader: &link.Leader{
+		Self: "a", Local: lead, Ledgers: view.Ledgers{Count: 2, Whole: true},
+		HintOf: func(int) (link.LeaderAt, bool) { return link.LeaderAt{ID: "a"}, true },
+	}}}
+	s.followLedgers(2)
+	t.Cleanup(s.running.Wait)
+	synctest.Wait()
+	return s.source.(*remote)
+}
+
+func TestAServiceHasNotHeardAllWhileAPrepareMayBeOpen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var prepared, down atomic.Bool
+		r := atLeaders(t, unstarted(0, wire.Schedule{}), func(ledger int, q link.ReadRequest) bool {
+			return ledger == 1 || !down.Load() && (!q.Await || !prepared.Load())
+		})
+		require.NoError(t, r.catchUp(t.Context()))
+		prepared.Store(true)
+		require.Error(t, r.catchUp(t.Context()))
+		down.Store(true)
+		time.Sleep(patience)
+		require.ErrorIs(t, r.catchUp(t.Context()), errLost)
+	})
+}
+
+func TestALedgerThatIsBackCostsFewRequestsAndNoneToOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := unstarted(400, wire.Schedule{In: time.Second})
+		s.learn()
+		var loads [3]int
+		r := atLeaders(t, s, func(ledger int, q link.ReadRequest) bool {
+			if len(q.Keys) > 0 {
+				loads[ledger]++
+			}
+			return true
+		})
+		s.learn()
+		require.Equal(t, [3]int{0, 1, 1}, loads)
+		r.lose(&r.ledgers[1], errLost)
+		time.Sleep(patience)
+		s.learn()
+		require.Equal(t, [3]int{0, 1, 2}, loads)
+		require.Equal(t, 400, len(s.held))
+	})
+}
+
+func TestALedgerThatFailsOnlyItsListsIsAskedRarely(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var failed atomic.Int64
+		r := atLeaders(t, unstarted(0, wire.Schedule{}), func(ledger int, q link.ReadRequest) bool {
+			if ledger == 1 || len(q.List) == 0 {
+				return true
+			}
+			failed.Add(1)
+			return false
+		})
+		l := &r.ledgers[1]
+		for range 100 {
+			_, _ = r.list(commit.ListQuery{Kind: "Till"})
+			time.Sleep(3 * time.Second)
+			synctest.Wait()
+			require.Equal(t, failed.Load() > 1, l.failing.Err() != nil)
+		}
+		require.Less(t, failed.Load(), int64(12))
+		time.Sleep(2 * longestLoss)
+		require.False(t, l.isLost())
+		require.NoError(t, l.failing.Err())
+	})
+}
+
+func TestASlotThatHasJustComeBackIsNotComplete(t *testing.T) {
+	t.Parallel()
+	s := unstarted(1, wire.Schedule{Period: time.Hour})
+	s.learn()
+	s.rewind()
+	s.Holds = func(wire.ID) (view.Grant, bool) {
+		s.View = func() uint64 { return 2 }
+		return view.Grant{Kind: "Till"}, true
+	}
+	s.complete()
+	require.True(t, s.slots[place{kind: "Till"}].partial)
+}
