@@ -4,6 +4,7 @@ package commit
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"encoding/hex"
 	"slices"
@@ -13,14 +14,17 @@ import (
 
 // A deleted variable stays deleted. So no old copy of it can come back, and no dot of it is made twice. The ledger keeps a record
 // under its tag, with the position of the deletion. One more for each family spares the other families the hash.
-const deletedKind, deletedFamiliesKind = "martinelli.deleted", "martinelli.deleted-families"
+const deletedFamiliesKind = "martinelli.deleted-families"
 
 func deletedFamily(kind string) StateKey {
 	return StateKey{Grain: wire.NewID(deletedFamiliesKind, kind), State: wire.PlaceState}
 }
 
 // hiddenName stands for a deleted variable in receipts and hand-ins.
-func hiddenName(variable wire.ID) wire.ID { return TagOf(variable).stateKey(deletedKind).Grain }
+func hiddenName(variable wire.ID) wire.ID {
+	tag := TagOf(variable)
+	return wire.NewID(deletedKind, shortName(variable).Key()+"/"+hex.EncodeToString(tag[:]))
+}
 
 // deletedAt returns the position at which a variable was deleted, or 0.
 func (l *Ledger) deletedAt(variable wire.ID) uint64 {
@@ -37,6 +41,14 @@ func (l *Ledger) IsDeleted(variable wire.ID) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.deletedAt(variable) != 0
+}
+
+// HasDeleted says whether any variable of a family is deleted.
+func (l *Ledger) HasDeleted(family string) bool {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	_, some := l.states.get(deletedFamily(family))
+	return some
 }
 
 // Deleted returns the tags of all deleted variables. [Ledger.Drain] does not tell those of a snapshot.
@@ -78,22 +90,34 @@ func (l *Ledger) deleteVariable(v wire.ID) {
 
 // remove takes the deltas of a variable out. It copies their pages, because a snapshot may be reading them.
 func (e *era) remove(v wire.ID) {
+	if e.index != nil && e.of(v) == nil { // an index is whole afterwards
+		return
+	}
+	delete(e.index, v)
 	name := wire.AppendText(wire.AppendText(nil, v.Kind()), v.Key())
 	for i, page := range e.log {
 		if !bytes.Contains(page, name) {
 			continue
 		}
 		rest := pages{make([]byte, 0, len(page)+4*binary.MaxVarintLen64)} // with room, so it stays one page
-		for _, d := range (pages{page}).from(mark{}) {
+		for old, d := range (pages{page}).from(mark{}) {
 			if d.Variable == v {
 				e.bytes -= d.cost()
-			} else {
-				rest = rest.with(d)
+				continue
 			}
+			if c := e.index[d.Variable]; c != nil {
+				n, _ := slices.BinarySearchFunc(c.at, mark{int32(i), old.offset}, mark.compare)
+				c.at[n].offset = int32(len(rest[0]))
+			}
+			rest = rest.with(d)
 		}
-		e.log[i], e.index, e.indexed = rest[0], nil, mark{}
+		if e.log[i] = rest[0]; e.index != nil && int(e.indexed.page) == i {
+			e.indexed.offset = int32(len(rest[0]))
+		}
 	}
 }
+
+func (m mark) compare(o mark) int { return int(cmp.Or(m.page-o.page, m.offset-o.offset)) }
 
 // hide moves a receipt under the hidden name of its variable. A device may still ask whether a group was applied.
 func (l *Ledger) hide(r receiptRecord) {

@@ -52,3 +52,34 @@ func TestTheLedgerNamesNoDeletedVariable(t *testing.T) {
 	require.NotRegexp(t, "\x03ada|Lovelace", string(c.written()))
 	require.Equal(t, 2, bytes.Count(c.written(), []byte("Babbage")))
 }
+
+func TestChangesOfADeletedVariableStayCounted(t *testing.T) {
+	c := newDepot(t)
+	applied := c.open(1).add("x")
+	c.hand(applied)
+	c.Apply(c.Pos()+1, EncodeEntry(Erase{Grain: wordsID, Variable: true}))
+	require.True(t, c.Counted(c.owner, applied.Sequence()))
+	c.away(func() { c.sweep(c.now) })
+	left := c.Tombstone(c.owner, 1)
+	require.EqualValues(t, 1, left.Counts()(applied.Sequence()))
+}
+
+func TestADeletionKeepsTheIndexOfThePast(t *testing.T) {
+	var e era
+	var want, got []Delta
+	gone := wire.NewID("words", "ada")
+	for pos := range uint64(300) {
+		want = append(want, Delta{Pos: pos, Variable: wordsID, Bytes: []byte{byte(pos)}})
+		e.add(Delta{Pos: pos, Variable: gone, Bytes: []byte("Lovelace")})
+		if e.add(want[pos]); pos%100 == 99 {
+			before := e.of(wordsID)
+			e.remove(gone)
+			require.Same(t, before, e.of(wordsID))
+			require.Nil(t, e.of(gone))
+		}
+	}
+	for _, at := range e.of(wordsID).at {
+		got = append(got, e.log.delta(at, wordsID))
+	}
+	require.Equal(t, want, got)
+}

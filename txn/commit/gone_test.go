@@ -48,6 +48,15 @@ func TestNobodySeesHowManyDevicesAreBuried(t *testing.T) {
 	require.Len(t, lazy.rowKeys(), 3*3)
 }
 
+func TestNoRowNamesADeletedVariable(t *testing.T) {
+	c := newDepot(t)
+	c.hand(c.open(1).add("gone, and not buried"))
+	c.away(func() { c.sweep(c.now) })
+	require.Len(t, c.devices.gone, 1)
+	c.Apply(c.Pos()+1, EncodeEntry(Erase{Grain: wordsID, Variable: true}))
+	require.Empty(t, c.rowKeys())
+}
+
 // blindStore fails at the first read of a row.
 type blindStore struct {
 	Store

@@ -149,6 +149,9 @@ func (l *Ledger) handIn(c HandIn) Result {
 func (l *Ledger) Counted(owner Owner, s Sequence) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+	if l.deletedAt(s.Variable) != 0 {
+		s.Variable = hiddenName(s.Variable)
+	}
 	r, has := l.devices.receipt(receiptKey{owner, s})
 	return has && !l.devices.gone.has(r.deviceKey())
 }

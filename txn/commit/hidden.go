@@ -2,9 +2,18 @@ package commit
 
 import (
 	"slices"
+	"strconv"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
+
+// deletedKind is the kind of the names that stand for deleted variables.
+const deletedKind = "martinelli.deleted"
+
+// shortName is the start of a hidden name. Tombstones count under it, because a page has no SHA-256 to make the rest.
+func shortName(variable wire.ID) wire.ID {
+	return wire.NewID(deletedKind, strconv.FormatUint(Sequence{Variable: variable}.hash(), 16))
+}
 
 // Hidden has the deleted variables of a hand-in, by the names that stand for them.
 type Hidden map[wire.ID]wire.ID

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/zeebo/xxh3"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -31,7 +32,11 @@ type Tombstone struct {
 const maxCounts = 256 << 10
 
 func (s Sequence) hash() uint64 {
-	return xxh3.HashStringSeed(s.Variable.Key(), xxh3.HashStringSeed(s.Variable.Kind(), uint64(s.Opening)))
+	key := s.Variable.Key()
+	if s.Variable.Kind() == deletedKind {
+		key, _, _ = strings.Cut(key, "/") // see shortName
+	}
+	return xxh3.HashStringSeed(key, xxh3.HashStringSeed(s.Variable.Kind(), uint64(s.Opening)))
 }
 
 // Counts returns a function that says how many changes of a forgotten sequence were applied or refused.
@@ -45,7 +50,10 @@ func (t *Tombstone) Counts() func(Sequence) uint64 {
 		hash := binary.LittleEndian.Uint64(b)
 		all[hash], b = max(all[hash], count), b[8+n:]
 	}
-	return func(s Sequence) uint64 { return all[s.hash()] }
+	return func(s Sequence) uint64 {
+		deleted := Sequence{Opening: s.Opening, Variable: shortName(s.Variable)}
+		return max(all[s.hash()], all[deleted.hash()])
+	}
 }
 
 // Tombstone returns that of a device. The ledger need not have forgotten the device, or have heard of it. The result is
