@@ -186,6 +186,7 @@ func (s *run) serve(ctx context.Context) error {
 	}
 	s.life.Go(s.past.AskUptime)
 	s.life.Go(s.offers.Spread)
+	s.life.Go(s.hosts.FinishDeletions)
 	s.hosts.StartIndexes()
 	s.hosts.StartBackfill()
 	s.watchHealth()

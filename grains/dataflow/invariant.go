@@ -60,6 +60,7 @@ func Invariant[K comparable, H variable.Growing, L Limit[K]](name string, of var
 // limit is a threshold as it was read.
 type limit struct {
 	set     bool
+	deleted bool // its register is, so a crossing may be pending although it is not set
 	n       uint64
 	written int64 // the timestamp of its register; 0: it is a constant
 }
@@ -79,6 +80,9 @@ func limitOf[K comparable, L Limit[K]](threshold L, t *Turn, k K) func(context.C
 			l.n, l.set = r.Get()
 			l.written = r.Timestamp()
 		})
+		if silo, ok := t.engine.(siloTurn); ok && !l.set {
+			l.deleted = silo.IsDeleted(register.ID())
+		}
 		return l, err
 	}
 }
@@ -87,7 +91,7 @@ func limitOf[K comparable, L Limit[K]](threshold L, t *Turn, k K) func(context.C
 // of the ID.
 func enforce(ctx context.Context, f wire.Fenced, amount uint64, read func(context.Context) (limit, error), act func(Crossing) error) error {
 	l, err := read(ctx)
-	if err != nil || !l.set {
+	if err != nil || !l.set && !l.deleted {
 		return err
 	}
 	b, err := f.Load(ctx)
@@ -104,7 +108,7 @@ func enforce(ctx context.Context, f wire.Fenced, amount uint64, read func(contex
 			err = f.Finish(ctx, r.encode())
 			continue
 		}
-		if r.after(amount, l) == r {
+		if l.deleted || r.after(amount, l) == r {
 			return nil
 		}
 		// The copy on this silo may be old.

@@ -23,6 +23,8 @@ import (
 //
 // An action that fails is repeated until it succeeds. Its context ends after a minute, so leave long work to a durable method.
 // Actions wait while the silos have no majority. Calls and writes through c fail on a silo that has lost the key.
+//
+// Deleting a variable ends its trigger, even if an action has not succeeded yet. An action that is under way may read the empty value.
 func TriggerEach[K comparable, H any](name string, of variable.Family[K, H], action func(ctx context.Context, c grains.Caller, k K) error) Rule {
 	r := ForEach(name, of, func(ctx context.Context, t *Turn, k K) error {
 		return trigger(ctx, t, wire.NewID(of.Name, t.key), func(c grains.Caller) error { return action(ctx, c, k) })
@@ -46,6 +48,8 @@ type siloTurn interface {
 	// Align returns the hash of a state of the variable that all replicas that are up have. It includes this silo's copy.
 	// absent stands for the replicas that are down. Unless it is 0, the process runs again when they may have changed.
 	Align(ctx context.Context, variable wire.ID) (hash, absent uint64, err error)
+	// IsDeleted says whether this silo knows that a variable is deleted.
+	IsDeleted(variable wire.ID) bool
 }
 
 // trigger acts unless the record says that the variable's state was handled. No queue is needed: the variable and the record
@@ -69,7 +73,7 @@ func trigger(ctx context.Context, t *Turn, id wire.ID, act func(grains.Caller) e
 	}
 	caller := wire.NewCaller(silo.Caller()) // from here on, waiting takes no worker from other keys
 	// The copy here may be behind the record. And a grain that read a replica without the change would never hear of it again.
-	if now.hash, now.absent, err = silo.Align(ctx, id); err != nil || last.covers(now) {
+	if now.hash, now.absent, err = silo.Align(ctx, id); err != nil || last.covers(now) || silo.IsDeleted(id) {
 		return err
 	}
 	if err := act(caller); err != nil {

@@ -7,6 +7,8 @@ import (
 	"iter"
 	"path/filepath"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -46,6 +48,17 @@ func requireSet(t *testing.T, set *variable.SetHandle[int64], want ...int64) {
 	all, err := probe.Sorted(set.All(t.Context()))
 	require.NoError(t, err)
 	require.ElementsMatch(t, want, all)
+}
+
+// restore replaces the cluster by that of a backup.
+func (c *onDisks) restore(backup string) {
+	c.kill(0, 1, 2)
+	for i := range c.configs {
+		c.configs[i].DataDir = filepath.Join(c.dir, "restored", fmt.Sprint(i))
+	}
+	_, err := cluster.RestoreBackup(filepath.Join(c.dir, backup), c.configs[0].DataDir)
+	require.NoError(c, err)
+	c.start(0, 1, 2)
 }
 
 func TestNoFileHasAnErasedVariable(t *testing.T) {
@@ -122,15 +135,20 @@ func TestNoFileHasAnErasedVariable(t *testing.T) {
 		requireDeleted()
 		require.Empty(t, c.search("data", texts...))
 
-		c.kill(0, 1, 2)
-		for i := range c.configs {
-			c.configs[i].DataDir = filepath.Join(c.dir, "restored", fmt.Sprint(i))
-		}
-		_, err = cluster.RestoreBackup(filepath.Join(c.dir, "after"), c.configs[0].DataDir)
-		require.NoError(t, err)
-		c.start(0, 1, 2)
+		c.restore("after")
 		requireDeleted()
 	})
+}
+
+// shredder is a notebook that deletes the copies of a key instead of noting it.
+type shredder struct {
+	grains.Implements[shop.Notebook]
+}
+
+func (*shredder) Lines(context.Context) ([]shop.Line, error) { return nil, nil }
+
+func (s *shredder) Note(ctx context.Context, _ int64, key string) error {
+	return shop.Copies.Delete(ctx, s, key)
 }
 
 func TestADeletedVariableLeavesViewsProcessesAndDevices(t *testing.T) {
@@ -142,6 +160,7 @@ func TestADeletedVariableLeavesViewsProcessesAndDevices(t *testing.T) {
 		})
 		ctx, used := t.Context(), []string{"tags", "steps", "copies", "copying", "positive", "sums", "chart"}
 		kinds := slices.DeleteFunc(shop.Grains(), func(k grains.Kind) bool { return !slices.Contains(used, k.Name()) })
+		kinds = append(kinds, wire.NewKind("shop.Notebook", wire.KindOptions{}, func(*wire.Grain) *shredder { return new(shredder) }, shop.NotebookMethods()...))
 		c := graintest.StartWith(t, graintest.Config{Grains: append(kinds, listing.Kind()), Silos: 4, Seed: 1})
 		s, tags := c.Silo(0), shop.Tags.At(c, ada.key)
 		require.NoError(t, errors.Join(tags.Add(ctx, 1), shop.Tags.At(c, bob.key).Add(ctx, 2)))
@@ -186,9 +205,13 @@ func TestADeletedVariableLeavesViewsProcessesAndDevices(t *testing.T) {
 		requireDerived(entry{Key: bob.key, Value: 2}, entry{Key: bob.key, Value: -1})
 		requireSet(t, shop.Copies.At(c, ada.key))
 
-		// A process goes on although its output is deleted.
-		require.NoError(t, errors.Join(shop.Copies.Delete(ctx, s, bob.key), shop.Tags.At(c, bob.key).Add(ctx, 3)))
+		// A process goes on although a grain has deleted its output.
+		shred := func(ctx context.Context) error { return shop.GetNotebook(c, "shredder").Note(ctx, 0, bob.key) }
+		require.ErrorIs(t, txn.Atomic(ctx, c, shred), wire.ErrUnsupported)
+		requireSet(t, shop.Copies.At(c, bob.key), 2)
+		require.NoError(t, errors.Join(shred(ctx), shop.Tags.At(c, bob.key).Add(ctx, 3)))
 		requireDerived(entry{Key: bob.key, Value: 5}, entry{Key: bob.key, Value: -1})
+		require.ErrorIs(t, shop.Copies.At(c, bob.key).Add(ctx, 1), variable.ErrDeleted)
 
 		// A validated read does not outlast a deletion, which a silo misses.
 		c.Kill(3)
@@ -204,5 +227,48 @@ func TestADeletedVariableLeavesViewsProcessesAndDevices(t *testing.T) {
 		for key, err := range shop.Tags.Keys(ctx, c) {
 			t.Error("a key is left:", key, err)
 		}
+	})
+}
+
+func TestAnErasedOutputLeavesTheRecordOfItsProcess(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var broken atomic.Bool
+		offering := dataflow.Process("offering", func(ctx context.Context, t *dataflow.Turn) error {
+			if broken.Load() {
+				return errors.New("broken")
+			}
+			return shop.Copies.At(t, ada.key).Assign(ctx, slices.Values([]int64{ada.number}))
+		})
+		c := startSomeOnDisks(t, silo.Config{Grains: append(shop.Grains(), offering.Kind())}, `^(copies|offering)$`)
+		requireSet(t, shop.Copies.At(c.silos[0], ada.key), ada.number)
+		broken.Store(true)
+		_, err := c.erase(ada.keys("copies"))
+		require.ErrorContains(t, err, "process offering still has a record")
+		broken.Store(false)
+		_, err = c.erase(ada.keys("copies"))
+		require.NoError(t, err)
+		require.Empty(t, c.searchBackup("after", ada.texts()...))
+	})
+}
+
+func TestAnInvariantRetiresAfterARestore(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		stuck := dataflow.Invariant("stuck", shop.Poured, variable.AtLeast(1), func(ctx context.Context, _ grains.Caller, _ string) error {
+			<-ctx.Done()
+			return ctx.Err()
+		})
+		c := startSomeOnDisks(t, silo.Config{Grains: append(shop.Grains(), stuck.Kind())}, `^(poured|stuck)$`)
+		longest := person{key: ada.key + strings.Repeat("a", 4096-len("poured"+ada.key))}
+		require.NoError(t, shop.Poured.At(c.silos[0], longest.key).Add(t.Context(), 1))
+		time.Sleep(time.Second)
+		require.NoError(t, shop.Poured.Delete(t.Context(), c.silos[0], longest.key))
+		require.NotEmpty(t, c.searchBackup("before", ada.key))
+		c.restore("before")
+		time.Sleep(10 * time.Second)
+		require.Empty(t, c.searchBackup("after", ada.key))
+		_, err := c.erase(longest.keys("poured"))
+		require.NoError(t, err)
 	})
 }

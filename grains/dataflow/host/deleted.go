@@ -11,8 +11,8 @@ import (
 )
 
 // When a variable is deleted, its elements leave the views, and the processes of its key retire. Each takes back what it has
-// assigned, and deletes its records. The record of its outputs goes last. So that names the key after a crash, and its deletion
-// tells all silos that the process is done.
+// assigned, and deletes its records. The record of its outputs goes last. Its deletion tells all silos that the process is
+// done. After a crash that record names the key. For a process that acts, a silo finds its other records and repeats the deletion.
 
 func (h *Host) isDeleted(id wire.ID) bool { return h.config.IsDeleted != nil && h.config.IsDeleted(id) }
 
@@ -95,6 +95,8 @@ func (t *turn) retire(ctx context.Context) error {
 	entries, err := record.Read(wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Level = wire.Majority }), t.engine, p.name, key)
 	if err == nil {
 		err = record.TakeBack(ctx, t, entries)
+	} else if t.s.host.config.CheckID(wire.NewID(record.Name, record.Key(p.name, key))) != nil {
+		err = nil // the key is too long to have a record
 	}
 	if err == nil && p.kind.Acts {
 		if _, err = t.Load(ctx); err == nil && t.version != "" {
@@ -103,6 +105,46 @@ func (t *turn) retire(ctx context.Context) error {
 	}
 	for i := 0; i < len(records) && err == nil; i++ {
 		err = fenced{t.engine, t}.DeleteVariable(ctx, records[i])
+	}
+	return err
+}
+
+// IsDeleted is for triggers and invariants.
+func (t *turn) IsDeleted(variable wire.ID) bool { return t.s.host.isDeleted(variable) }
+
+// forgetDeleted takes deleted variables off the record of a job. The job runs again when another one there is deleted.
+func (t *turn) forgetDeleted(ctx context.Context) (err error) {
+	s, j := t.s, t.job
+	if j.p.kind.Acts || j.p.kind.Stays || s.host.config.IsDeleted == nil {
+		return nil
+	}
+	if j.outputs == nil { // it has assigned nothing on this silo
+		recorded := false
+		err = s.host.variables.ReadCopy(wire.NewID(record.Name, record.Key(j.p.name, j.key)), func(o wire.Object) { recorded = o.Hash() != 0 })
+		if recorded {
+			j.outputs, err = record.Read(ctx, t.engine, j.p.name, j.key)
+		}
+	}
+	deleted, some := map[wire.ID]bool{}, false
+	for entry := range j.outputs {
+		id, _, _ := record.Element(entry)
+		if _, seen := deleted[id]; !seen {
+			s.mu.Lock()
+			note(s, j, id, struct{}{}, j.read.outputs, j.fresh.outputs, s.byOutput)
+			s.mu.Unlock()
+			deleted[id] = s.host.isDeleted(id)
+			some = some || deleted[id]
+		}
+	}
+	if !some {
+		return err
+	}
+	err = t.removeEntries(ctx, func(entry string) bool { // it needs no lease: nobody uses these entries
+		id, _, _ := record.Element(entry)
+		return deleted[id]
+	})
+	if err != nil {
+		j.outputs = nil // the next run reads what is left
 	}
 	return err
 }

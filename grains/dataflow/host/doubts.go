@@ -108,10 +108,18 @@ func (t *turn) Forget(ctx context.Context, variable wire.ID, elems []string) err
 	for _, e := range elems {
 		outputs[record.Output(variable, e)] = true
 	}
+	return t.removeEntries(ctx, func(entry string) bool {
+		mark, output, _ := record.Parse(entry)
+		return mark == record.Doubtful && outputs[output]
+	})
+}
+
+// removeEntries takes some of the entries that the job knows off its record.
+func (t *turn) removeEntries(ctx context.Context, goes func(entry string) bool) error {
 	var writes [][]string
 	size := forgetBytes
 	for entry := range t.job.outputs {
-		if mark, output, _ := record.Parse(entry); mark == record.Doubtful && outputs[output] {
+		if _, output, _ := record.Parse(entry); goes(entry) {
 			if size += len(entry) + entryOverhead; size > forgetBytes {
 				writes, size = append(writes, nil), len(entry)
 			}

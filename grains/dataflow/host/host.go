@@ -60,6 +60,8 @@ type Config struct {
 	CrossingSuffix func() string
 	// IsDeleted says whether a variable is deleted. It may be nil.
 	IsDeleted func(wire.ID) bool
+	// CheckID says why no variable can have a name. IsDeleted requires it.
+	CheckID func(wire.ID) error
 	// Indexes feeds the sources that are states of grains, and Records keeps what invariants have done.
 	Indexes Indexes
 	Records state.Provider

@@ -65,6 +65,7 @@ type reads struct {
 	concerns  map[wire.ID]wire.Concern // variables of which only some changes matter
 	families  map[string]struct{}      // whose keys were listed
 	views     map[string]struct{}
+	outputs   map[wire.ID]struct{} // variables that its record names: only their deletion matters
 }
 
 // shared is a value that runs of a process share.
@@ -129,7 +130,10 @@ func (s *scheduler) run(ctx context.Context, j *job) (err error) {
 	if s.host.isDeleted(wire.NewID(j.p.kind.Of, j.key)) {
 		return t.retire(ctx)
 	}
-	return j.p.kind.Run(ctx, t, j.key)
+	if err := j.p.kind.Run(ctx, t, j.key); err != nil {
+		return err
+	}
+	return t.forgetDeleted(ctx)
 }
 
 // stay runs j on a goroutine of its own, and again after each failure, until the silo loses it.

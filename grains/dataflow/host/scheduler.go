@@ -37,6 +37,7 @@ type scheduler struct {
 
 	byVariable map[wire.ID]map[*job]struct{}
 	byConcern  map[wire.ID]map[*job]struct{} // of those to whom only some changes of a variable matter
+	byOutput   map[wire.ID]map[*job]struct{}
 	byFamily   map[string]map[*job]struct{}
 	byView     map[string]map[*job]struct{}
 	sharedBy   map[string]map[*shared]struct{} // by view
@@ -46,7 +47,7 @@ func newScheduler(h *Host, workers int) *scheduler {
 	s := &scheduler{
 		host: h, workers: workers, processes: map[string]*process{}, of: map[string][]*process{}, keys: map[string]map[string]struct{}{},
 		byVariable: map[wire.ID]map[*job]struct{}{}, byConcern: map[wire.ID]map[*job]struct{}{}, byFamily: map[string]map[*job]struct{}{}, byView: map[string]map[*job]struct{}{},
-		sharedBy: map[string]map[*shared]struct{}{}, logged: map[string]bool{}, began: map[*job]time.Time{},
+		sharedBy: map[string]map[*shared]struct{}{}, logged: map[string]bool{}, began: map[*job]time.Time{}, byOutput: map[wire.ID]map[*job]struct{}{},
 	}
 	s.work = sync.NewCond(&s.mu)
 	for name, k := range h.config.Kinds {
@@ -394,6 +395,11 @@ func (s *scheduler) variableChanged(id wire.ID, novelty []byte) {
 			s.enqueue(j)
 		}
 	}
+	if novelty == nil && s.host.isDeleted(id) {
+		for j := range s.byOutput[id] {
+			s.enqueue(j)
+		}
+	}
 	delete(s.byVariable, id)
 	delete(s.byFamily, id.Kind())
 	for j := range s.byConcern[id] {
@@ -427,7 +433,7 @@ func (s *scheduler) viewChanged(name string) {
 }
 
 func newReads() reads {
-	return reads{map[wire.ID]struct{}{}, map[wire.ID]wire.Concern{}, map[string]struct{}{}, map[string]struct{}{}}
+	return reads{map[wire.ID]struct{}{}, map[wire.ID]wire.Concern{}, map[string]struct{}{}, map[string]struct{}{}, map[wire.ID]struct{}{}}
 }
 
 // note says that the present run of j reads something, and how; it comes before the reading.
@@ -451,6 +457,7 @@ func (s *scheduler) forget(j *job, old, now reads) {
 	drop(j, old.variables, now.variables, s.byVariable)
 	drop(j, old.concerns, now.concerns, s.byConcern)
 	drop(j, old.families, now.families, s.byFamily)
+	drop(j, old.outputs, now.outputs, s.byOutput)
 	drop(j, old.views, now.views, s.byView)
 }
 

@@ -107,18 +107,24 @@ func Variables(delta []byte) ([]wire.ID, error) {
 	var all []wire.ID
 	seen := map[wire.ID]bool{}
 	for entry := range set.All() {
-		_, output, _ := Parse(entry)
-		kind, rest, hasKind := cutText(output)
-		key, _, hasKey := cutText(rest)
-		if !hasKind || !hasKey {
+		id, _, ok := Element(entry)
+		if !ok {
 			return nil, fmt.Errorf("the record of a process: %w: an entry names no variable", wire.ErrDecode)
 		}
-		if id := wire.NewID(kind, key); !seen[id] {
+		if !seen[id] {
 			seen[id] = true
 			all = append(all, id)
 		}
 	}
 	return all, nil
+}
+
+// Element returns the variable and the element that an entry names.
+func Element(entry string) (variable wire.ID, elem string, ok bool) {
+	_, output, _ := Parse(entry)
+	kind, rest, _ := cutText(output)
+	key, elem, ok := cutText(rest)
+	return wire.NewID(kind, key), elem, ok
 }
 
 // cutText takes a text with its length off the front of s.

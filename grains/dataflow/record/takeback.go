@@ -13,13 +13,10 @@ func TakeBack(ctx context.Context, e wire.Engine, entries map[string]struct{}) e
 	place := wire.NewPlace(encoded{e, Kind()})
 	writes, bytes := map[wire.ID][][]string{}, map[wire.ID]int{}
 	for entry := range entries {
-		_, output, _ := Parse(entry)
-		kind, rest, _ := cutText(output)
-		key, elem, ok := cutText(rest)
-		if _, declared := e.Hosted(kind); !ok || !declared {
+		id, elem, ok := Element(entry)
+		if _, declared := e.Hosted(id.Kind()); !ok || !declared {
 			continue
 		}
-		id := wire.NewID(kind, key)
 		if bytes[id] += len(entry); writes[id] == nil || bytes[id] > takeBackBytes {
 			writes[id], bytes[id] = append(writes[id], nil), len(entry)
 		}

@@ -3,8 +3,13 @@ package hosts
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
+	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -19,6 +24,8 @@ func (s *Hosts) CheckDeletion(id wire.ID) error {
 		return fmt.Errorf("%s is a variable without keys, and could never be used again. Remove its elements: %w", id.Kind(), wire.ErrUnsupported)
 	case !s.Blocks.Deletes():
 		return fmt.Errorf("a silo has a release that cannot delete variables. Finish the upgrade, or remove that silo: %w", wire.ErrUnsupported)
+	case id.Kind() == record.Name: // its name is longer than that of its variable, which may be at the limit
+		return nil
 	}
 	return variables.CheckID(id)
 }
@@ -39,4 +46,62 @@ func (s *Hosts) DeleteVariable(ctx context.Context, id wire.ID) error {
 		return fmt.Errorf("deleting variable %v: %s. Delete it again: %w", id, wire.WithoutFate(err.Error()), wire.ErrUnknown)
 	}
 	return nil
+}
+
+// FinishDeletions repeats the deletions whose invariants, triggers and moves had not retired when the silo stopped. Only their
+// records still have the key, and the silo that runs the process may keep none of them. A deletion tells the key to all silos.
+func (s *Hosts) FinishDeletions() {
+	ctx := s.Life.Context()
+	var left map[wire.ID]bool
+	for pause := 2 * time.Second; backoff.Sleep(ctx, pause); pause = backoff.Next(pause, time.Minute) {
+		if left == nil {
+			if left = s.deletedWithRecords(ctx); left == nil {
+				continue
+			}
+		}
+		maps.DeleteFunc(left, func(id wire.ID, _ bool) bool {
+			records, _ := s.Flows.RecordsOf(id)
+			return len(slices.DeleteFunc(records, s.Variables.IsDeleted)) == 0
+		})
+		if len(left) == 0 {
+			return
+		}
+		for id := range left {
+			if s.DeleteVariable(ctx, id) != nil {
+				break // until the next round
+			}
+		}
+	}
+}
+
+// deletedWithRecords returns the deleted variables for which this silo keeps a record of a process that acts, or nil if it cannot tell.
+func (s *Hosts) deletedWithRecords(ctx context.Context) map[wire.ID]bool {
+	found := map[wire.ID]bool{}
+	for name, k := range s.Kinds {
+		p := k.Process()
+		if p == nil || !p.Acts || !s.Shelf.Ledger.HasDeleted(p.Of) {
+			continue
+		}
+		if s.Leaders.CatchUp(ctx) != nil { // or an erased key could get into the log again
+			return nil
+		}
+		note := func(key string) {
+			if id := wire.NewID(p.Of, key); s.Variables.IsDeleted(id) {
+				found[id] = true
+			}
+		}
+		for _, r := range s.Shelf.All() {
+			if r.Ledger.Scan(commit.OfKind(name), func(w commit.Write) bool { note(w.Key.Grain.Key()); return ctx.Err() == nil }) != nil {
+				return nil
+			}
+		}
+		if p.Progress != "" {
+			s.Variables.Names(record.Name, func(id wire.ID) {
+				if of, key, _ := record.Split(id.Key()); of == p.Progress {
+					note(key)
+				}
+			})
+		}
+	}
+	return found
 }

@@ -3,10 +3,12 @@ package operations
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -49,5 +51,30 @@ func (e *erasing) purgeVariables(ctx context.Context) error {
 			all, e.grains = append(append(all, id), records...), append(e.grains, owners...)
 		}
 	}
+	if len(all) > 0 {
+		e.awaitWriters(ctx, all)
+	}
 	return e.Hosts.Variables.Purge(ctx, all)
+}
+
+// awaitWriters waits until no record on this silo has elements of some variables. It reports the processes that keep them.
+func (e *erasing) awaitWriters(ctx context.Context, erased []wire.ID) {
+	var left []wire.ID
+	e.Hosts.Variables.Names(record.Name, func(id wire.ID) { left = append(left, id) })
+	isClean := func(id wire.ID) bool {
+		var named []wire.ID
+		err := e.Hosts.Variables.ReadCopy(id, func(o wire.Object) { named, _ = record.Variables(o.State()) }) // that of a move names none
+		return err == nil && !slices.ContainsFunc(named, func(v wire.ID) bool { return slices.Contains(erased, v) })
+	}
+	left = slices.DeleteFunc(left, isClean)
+	for began := time.Now(); len(left) > 0 && time.Since(began) < retireTime && backoff.Sleep(ctx, retirePause); {
+		left = slices.DeleteFunc(left, isClean)
+	}
+	for _, id := range left {
+		process, _, _ := record.Split(id.Key())
+		text := fmt.Sprintf("process %s still has a record of what it assigned to one of the variables: look at siloctl status, and erase again", process)
+		if !slices.Contains(e.Remains, text) {
+			e.Remains = append(e.Remains, text)
+		}
+	}
 }
