@@ -30,13 +30,18 @@ type refusal struct{ error }
 
 // ServeRecords is the handler of link.ServiceRecords.
 func (s *Admin) ServeRecords(ctx context.Context, from actor.Peer, payload []byte) ([]byte, error) {
-	if !s.Operators.Operates(from) {
+	var r records.Request
+	operates := s.Operators.Operates(from)
+	if operates || from.Silo {
+		if err := json.Unmarshal(payload, &r); err != nil {
+			return nil, err
+		}
+	}
+	if r.Events != nil { // applications delete events, also in a cluster that has no operators
+		r = records.Request{Events: r.Events}
+	} else if !operates {
 		s.Self.Log.Warn("refused: stored values for somebody who has not shown to be an operator", "from", from.Addr, "principal", from.Principal)
 		return json.Marshal(records.Reply{Status: link.AdminDenied, Detail: s.Operators.Denial(from)})
-	}
-	var r records.Request
-	if err := json.Unmarshal(payload, &r); err != nil {
-		return nil, err
 	}
 	reply, err := s.answerRecords(ctx, from, r)
 	if reply.Status = link.AdminOK; err != nil {
