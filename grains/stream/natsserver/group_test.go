@@ -123,4 +123,15 @@ func TestABackupFailsIfExpiryOvertakesIt(t *testing.T) {
 
 	require.NoError(t, stream.DeleteMsg(ctx, 5))
 	require.NoError(t, (&tap{backup: b, stream: "s", to: io.Discard}).copyEvents(ctx, 6), "the first have expired, and an operator has deleted one")
+
+	passed := &tap{backup: b, stream: "s", to: io.Discard, events: true}
+	_, err = passed.copy(ctx, 6)
+	require.NoError(t, err)
+	passed.stop()
+	publish()
+	require.NoError(t, stream.DeleteMsg(ctx, 8))
+	require.NoError(t, passed.copyEvents(ctx, 9), "expiry has reached the first hole only after the copy did")
+	publish()
+	publish()
+	require.ErrorIs(t, passed.copyEvents(ctx, 15), errOvertaken, "later holes count too")
 }

@@ -14,6 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
+// judgeEvery bounds the requests about a stream that has many holes.
+const judgeEvery = 10 * time.Millisecond
+
+var errOvertaken = errors.New("its events expire faster than they are copied. Back up when fewer are published, or raise MaxAge or MaxBytes")
+
 // tap copies the messages of a stream into a backup, while the stream is used.
 type tap struct {
 	*backup
@@ -21,7 +26,10 @@ type tap struct {
 	to     io.Writer
 	at     uint64 // all up to this sequence were copied, or are gone
 	copied bool   // any
-	hole   uint64 // the first sequence that was gone after one was copied
+
+	events bool   // holes are judged
+	hole   uint64 // the first sequence that was gone after one was copied, and is not judged yet
+	judged time.Time
 
 	messages  jetstream.MessagesContext // nil if there is no consumer
 	delivered uint64                    // by that consumer
@@ -42,11 +50,14 @@ func (t *tap) copy(ctx context.Context, upTo uint64) (gap bool, _ error) {
 			t.skip(upTo)
 			t.ahead, gap = e, true
 		default:
+			gap = gap || e.seq != t.at+1
+			t.skip(e.seq - 1)
+			if t.events && time.Since(t.judged) > judgeEvery && errors.Is(t.judge(ctx), errOvertaken) { // after other errors the hole stays
+				return gap, errOvertaken
+			}
 			if err := e.write(t.to); err != nil {
 				return gap, err
 			}
-			gap = gap || e.seq != t.at+1
-			t.skip(e.seq - 1)
 			t.at, t.copied, progress = e.seq, true, time.Now()
 		}
 	}
@@ -65,19 +76,32 @@ func (t *tap) skip(upTo uint64) {
 // hole. They are told of events that are missing at its beginning.
 func (t *tap) copyEvents(ctx context.Context, upTo uint64) error {
 	defer t.stop()
+	t.events = true
 	gap, err := t.copy(ctx, upTo)
-	if err != nil || !gap {
+	if err != nil {
 		return err
 	}
-	if t.hole == 0 {
+	if gap && t.hole == 0 && t.judged.IsZero() {
 		t.logger.Warn("the oldest events of a stream have expired before the backup got them", slog.String("stream", t.stream))
+	}
+	return t.judge(ctx)
+}
+
+// judge forgets the holes so far if the stream still has an older event, because then deletions have made them. It has to ask
+// soon, before that event expires.
+func (t *tap) judge(ctx context.Context) error {
+	if t.hole == 0 {
 		return nil
 	}
 	info, err := t.info(ctx, t.stream)
-	if err == nil && (info == nil || info.State.FirstSeq > t.hole) { // or else an operator has deleted a message
-		err = errors.New("its events expire faster than they are copied. Back up when fewer are published, or raise MaxAge or MaxBytes")
+	if t.judged = time.Now(); err != nil {
+		return err
 	}
-	return err
+	if info == nil || info.State.FirstSeq > t.hole {
+		return errOvertaken
+	}
+	t.hole = 0
+	return nil
 }
 
 // next returns the next message, or nil if the stream has none.
