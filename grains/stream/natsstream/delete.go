@@ -18,8 +18,9 @@ const codePurgeFailed jetstream.ErrorCode = 10110
 // file for each event, and still leave them in the Raft log of the stream.
 func (l *log) Delete(ctx context.Context, from, key string) (stream.Deleted, error) {
 	var cause error
+	var sent unanswered
 	for try := 0; ; try++ {
-		done, err := l.purge(ctx, from, key)
+		done, err := l.purge(ctx, from, key, &sent)
 		if err == nil || lasts(err) || codeOf(err) == codePurgeFailed {
 			return done, err
 		}
@@ -32,8 +33,14 @@ func (l *log) Delete(ctx context.Context, from, key string) (stream.Deleted, err
 	}
 }
 
+// unanswered is a try that may have deleted events, although no answer came.
+type unanswered struct {
+	before compared
+	events uint64
+}
+
 // purge is one try. It names a sequence, so a request that arrives late deletes no later event.
-func (l *log) purge(ctx context.Context, from, key string) (none stream.Deleted, _ error) {
+func (l *log) purge(ctx context.Context, from, key string, sent *unanswered) (none stream.Deleted, _ error) {
 	subject := l.subject(from, key)
 	last, err := l.get(ctx, from, request{LastFor: subject}) // only a leader answers that
 	if err != nil && codeOf(err) != jetstream.JSErrCodeStreamNotFound {
@@ -47,18 +54,31 @@ func (l *log) purge(ctx context.Context, from, key string) (none stream.Deleted,
 	if last != nil {
 		upTo = max(upTo, last.Seq)
 	}
+	var counted struct {
+		State jetstream.StreamState `json:"state"`
+	}
+	if err := l.call(ctx, "STREAM.INFO."+l.name(from), map[string]string{"subjects_filter": subject}, &counted); err != nil {
+		return none, err
+	}
 	var said struct {
 		Error  *jetstream.APIError `json:"error"`
 		Purged uint64              `json:"purged"`
 	}
 	if err := l.call(ctx, "STREAM.PURGE."+l.name(from), jetstream.StreamPurgeRequest{Subject: subject, Sequence: upTo + 1}, &said); err != nil {
+		if events := counted.State.Subjects[subject]; events > 0 {
+			*sent = unanswered{before, events}
+		}
 		return none, err
 	}
 	if said.Error != nil {
 		return none, fmt.Errorf("stream %s of NATS refuses a purge. Check its settings: %w", l.name(from), said.Error)
 	}
+	was := before
+	if said.Purged == 0 {
+		was, said.Purged = sent.before, sent.events
+	}
 	if said.Purged > 0 {
-		l.noteHead(ctx, from, before, said.Purged)
+		l.noteHead(ctx, from, was, said.Purged)
 	}
 	return stream.Deleted{UpTo: before.Shifts.position(upTo), Events: int(said.Purged)}, nil
 }

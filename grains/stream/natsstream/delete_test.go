@@ -1,8 +1,11 @@
 package natsstream_test
 
 import (
+	"bytes"
+	"net"
 	"testing"
 
+	"github.com/nats-io/nats.go"
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/grains"
@@ -11,12 +14,31 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// garbling spoils the answer to a purge of three events.
+type garbling struct{ net.Conn }
+
+func (garbling) Dial(network, address string) (net.Conn, error) {
+	conn, err := net.Dial(network, address)
+	return garbling{conn}, err
+}
+
+func (g garbling) Read(b []byte) (int, error) {
+	n, err := g.Conn.Read(b)
+	if at := bytes.Index(b[:n], []byte(`"purged":3`)); at >= 0 {
+		b[at] = '!'
+	}
+	return n, err
+}
+
 func TestLogsDeleteTheEventsOfAKey(t *testing.T) {
 	t.Parallel()
 	const bound = 64 << 10
 	for name, p := range map[string]grains.EventProvider{
 		"memory":    stream.NewMemoryWith(stream.Retention{MaxBytes: bound}),
 		"JetStream": natsstream.New(natsstream.Config{URL: broker(t).ClientURL(), MaxBytes: bound}),
+		"a lost answer": natsstream.New(natsstream.Config{
+			URL: broker(t).ClientURL(), MaxBytes: bound, Options: []nats.Option{nats.SetCustomDialer(garbling{})},
+		}),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
