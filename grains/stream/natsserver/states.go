@@ -152,11 +152,14 @@ func (s *node) limitMarkers(ctx context.Context, js jetstream.JetStream) {
 	bucket, err := js.Stream(ctx, bucketStream)
 	if err == nil {
 		config := bucket.CachedInfo().Config
-		if config.SubjectDeleteMarkerTTL != 0 || config.Replicas != copies(len(*s.servers.Load())) {
-			return
+		switch {
+		case config.SubjectDeleteMarkerTTL != 0:
+		case config.Replicas != copies(len(*s.servers.Load())):
+			err = errors.New("its number of copies is about to change")
+		default:
+			config.AllowMsgTTL, config.SubjectDeleteMarkerTTL = true, markerTTL
+			_, err = js.UpdateStream(ctx, config)
 		}
-		config.AllowMsgTTL, config.SubjectDeleteMarkerTTL = true, markerTTL
-		_, err = js.UpdateStream(ctx, config)
 	}
 	if err != nil {
 		s.at.Logger.Warn("the bucket of states may keep the keys of deleted states until this silo starts again", slog.Any("error", err))
