@@ -1,11 +1,10 @@
 package reminder
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
@@ -13,48 +12,66 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// AwaitCalls waits until a replica has lost the durable calls to a grain that grains of some kinds keep now.
+// AwaitCalls waits until a replica has lost the durable calls to a grain that grains of some kinds keep now. It notes all before
+// it waits, so later calls do not prolong that.
 func AwaitCalls(ctx context.Context, l *commit.Ledger, kinds iter.Seq[string], to wire.ID) error {
+	keepers := map[wire.ID][]uint64{to: nil} // the list of its own calls names no kind
 	for kind := range kinds {
-		q := commit.ListQuery{Kind: kind, State: wire.ReminderState}
-		all, err := l.List(q)
+		if err := findKeepers(ctx, l, kind, to.Kind(), keepers); err != nil {
+			return err
+		}
+	}
+	for keeper := range keepers {
+		_, value, err := l.Load(remindersOf(keeper))
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return fmt.Errorf("reading the calls of %d grains: %w", len(keepers), err)
+		}
+		calls, _ := wire.ReminderCodec.Decode(value) // nobody makes calls that cannot be read
+		for _, r := range calls {
+			if r.Post && (&entry{Reminder: r, grain: keeper}).to() == to {
+				keepers[keeper] = append(keepers[keeper], r.ID)
+			}
+		}
+	}
+	for keeper, calls := range keepers {
+		if err := awaitCallsOf(ctx, l, keeper, calls); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// findKeepers adds the grains of a kind that keep calls to another kind.
+func findKeepers(ctx context.Context, l *commit.Ledger, kind, to string, keepers map[wire.ID][]uint64) error {
+	q := commit.ListQuery{Kind: kind, State: wire.ReminderState, Size: 1024}
+	page, err := l.List(q)
+	for _, of := range page.Lengths {
+		if sampleOf(kind, of.List).To.Kind() == to {
+			q.Lists = append(q.Lists, of.List)
+		}
+	}
+	for more := len(q.Lists) > 0; more && err == nil && ctx.Err() == nil; more = page.More {
+		page, err = l.List(q)
+		for _, s := range page.States {
+			keepers[wire.NewID(kind, s.Key)] = nil
+			q.After(s)
+		}
+	}
+	return cmp.Or(err, ctx.Err())
+}
+
+func awaitCallsOf(ctx context.Context, l *commit.Ledger, keeper wire.ID, calls []uint64) error {
+	for try := 0; len(calls) > 0; try++ {
+		_, value, err := l.Load(remindersOf(keeper))
 		if err != nil {
 			return err
 		}
-		for _, of := range all.Lengths {
-			if of.List == awake || strings.HasSuffix(of.List, " "+to.Kind()) {
-				q.Lists, q.Size = append(q.Lists, of.List), 1024
-			}
-		}
-		for more := len(q.Lists) > 0; more; {
-			page, err := l.List(q)
-			for i := 0; i < len(page.States) && err == nil; i++ {
-				err = awaitCallsOf(ctx, l, wire.NewID(kind, page.States[i].Key), to)
-				q.After(page.States[i])
-			}
-			if more = page.More; err != nil {
-				return err
-			}
-		}
-	}
-	return awaitCallsOf(ctx, l, to, to)
-}
-
-func awaitCallsOf(ctx context.Context, l *commit.Ledger, keeper, to wire.ID) error {
-	_, value, err := l.Load(remindersOf(keeper))
-	calls, _ := wire.ReminderCodec.Decode(value) // nobody makes calls that cannot be read
-	calls = slices.DeleteFunc(calls, func(r wire.Reminder) bool { return !r.Post || (&entry{Reminder: r, grain: keeper}).to() != to })
-	for try := 0; err == nil && len(calls) > 0; try++ {
-		if !backoff.Sleep(ctx, backoff.Doubled(time.Millisecond, try, soonest)) {
-			return fmt.Errorf("a grain of the kind %s still keeps %d: %w", keeper.Kind(), len(calls), ctx.Err())
-		}
-		_, value, err = l.Load(remindersOf(keeper))
-		for len(calls) > 0 && !has(value, calls[0].ID) {
+		for len(calls) > 0 && !has(value, calls[0]) {
 			calls = calls[1:]
 		}
+		if len(calls) > 0 && !backoff.Sleep(ctx, backoff.Doubled(time.Millisecond, try, soonest)) {
+			return fmt.Errorf("a grain of the kind %s still keeps %d. Check that a silo hosts that kind: %w", keeper.Kind(), len(calls), ctx.Err())
+		}
 	}
-	if err != nil {
-		return err
-	}
-	return ctx.Err()
+	return nil
 }

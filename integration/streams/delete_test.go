@@ -81,7 +81,20 @@ func TestADeletionDuringTheLastTryLeavesNoLetter(t *testing.T) {
 type shutLog struct {
 	wire.EventLog
 	stream.Deleter
-	shut atomic.Bool
+	shut, backingUp atomic.Bool
+	told            atomic.Int32
+}
+
+func (l *shutLog) BeforeDelete() error {
+	if l.backingUp.Load() {
+		return errBad
+	}
+	return nil
+}
+
+func (l *shutLog) AfterDelete(context.Context) error {
+	l.told.Add(1)
+	return nil
 }
 
 func (l *shutLog) Open(wire.EventSite) (wire.EventLog, error) { return l, nil }
@@ -121,4 +134,46 @@ func TestADeletionWaitsForTheEventsOfBlocks(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestADeletionWaitsForABackup(t *testing.T) {
+	memory := stream.NewMemory()
+	log := &shutLog{EventLog: memory.(wire.EventLog), Deleter: memory.(stream.Deleter)}
+	atDesk(t, graintest.Config{Silos: 3, Streams: log}, nil, func(t *testing.T, d *desk) {
+		key := d.Key("a")
+		d.publish(inbox.Notes, key, "captured")
+		log.backingUp.Store(true)
+		done := make(chan error, 1)
+		go func() { done <- inbox.Notes.At(d.Silo(0), key).Delete(t.Context()) }()
+		time.Sleep(time.Second)
+		require.Equal(t, []string{"captured"}, d.stored(inbox.Notes, key))
+		log.backingUp.Store(false)
+		require.NoError(t, <-done)
+		require.Empty(t, d.stored(inbox.Notes, key))
+		require.EqualValues(t, 3, log.told.Load())
+	})
+}
+
+// The keys are in several ledgers.
+func TestADeletionWaitsForAKindThatNoSiloHosts(t *testing.T) {
+	memory := stream.NewMemory()
+	log := &shutLog{EventLog: memory.(wire.EventLog), Deleter: memory.(stream.Deleter)}
+	atDesk(t, graintest.Config{Ledgers: 2, Streams: log}, nil, func(t *testing.T, d *desk) {
+		log.shut.Store(true)
+		for _, n := range numbers(6) {
+			require.NoError(t, inbox.GetInbox(d, d.Key(n)).Send(t.Context(), 1, true))
+		}
+		d.Upgrade(0, inbox.Shared())
+		log.shut.Store(false)
+		for _, n := range numbers(6) {
+			soon, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			require.ErrorContains(t, inbox.Notes.At(d.Silo(0), d.Key(n)).Delete(soon), "Inbox still keeps 1")
+			cancel()
+		}
+		d.Upgrade(0, inbox.Grains())
+		for _, n := range numbers(6) {
+			require.NoError(t, inbox.Notes.At(d.Silo(0), d.Key(n)).Delete(t.Context()))
+			require.Empty(t, d.stored(inbox.Notes, d.Key(n)))
+		}
+	})
 }

@@ -82,11 +82,18 @@ func (s *node) Prepare(ctx context.Context) (capture func(context.Context) (writ
 		return nil, fmt.Errorf("natsserver: copy the states: %w", s.explain(err))
 	}
 	return func(held context.Context) (func(io.Writer) error, error) {
+		s.captures.Add(1)
+		release := sync.OnceFunc(func() { s.captures.Add(-1) })
+		context.AfterFunc(ctx, release)
 		all, err := b.capture(held)
 		if err != nil {
+			release()
 			return nil, fmt.Errorf("natsserver: %w", s.explain(err))
 		}
-		return func(to io.Writer) error { return b.write(ctx, all, to) }, nil
+		return func(to io.Writer) error {
+			defer release()
+			return b.write(ctx, all, to)
+		}, nil
 	}, nil
 }
 

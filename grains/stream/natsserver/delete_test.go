@@ -112,3 +112,25 @@ func TestADeletionLeavesNoRemovedFileListed(t *testing.T) {
 	require.NoError(t, err)
 	require.False(t, listed())
 }
+
+func TestABackupHoldsDeletionsBack(t *testing.T) {
+	t.Parallel()
+	a := withBucket(t, newCluster(), 0)
+	check := a.log.(interface{ BeforeDelete() error }).BeforeDelete
+	ctx, abandon := context.WithCancel(t.Context())
+	defer abandon()
+	capture, err := a.log.(keeper).Prepare(ctx)
+	require.NoError(t, err)
+	require.NoError(t, check())
+	write, err := capture(ctx)
+	require.NoError(t, err)
+	require.ErrorContains(t, check(), "backup")
+	require.NoError(t, write(new(bytes.Buffer)))
+	require.NoError(t, check())
+
+	_, err = capture(ctx)
+	require.NoError(t, err)
+	require.Error(t, check())
+	abandon()
+	require.Eventually(t, func() bool { return check() == nil }, time.Minute, time.Millisecond)
+}

@@ -114,7 +114,8 @@ type node struct {
 	gone    map[string]time.Time          // since when servers have been of no silo
 	archive func() (io.ReadCloser, error) // of a backup, until it is loaded
 
-	familiar sync.Map // the ids of servers that were found to be of this cluster
+	familiar sync.Map     // the ids of servers that were found to be of this cluster
+	captures atomic.Int32 // of backups whose events are not copied yet
 	adapting wire.Failing
 	emptied  atomic.Pointer[emptied]
 	servers  atomic.Pointer[[]string]       // of the group
@@ -215,10 +216,27 @@ func (s *node) Delete(ctx context.Context, from, key string) (stream.Deleted, er
 		return stream.Deleted{}, err
 	}
 	done, err := log.(stream.Deleter).Delete(ctx, from, key)
-	if up := s.serving.Load(); up != nil && err == nil {
-		err = awaitList(ctx, filepath.Dir(up.StoreDir()))
+	if err == nil {
+		err = s.AfterDelete(ctx)
 	}
 	return done, s.explain(err)
+}
+
+// BeforeDelete is for silos. A deletion waits until it has returned nil on each, or a backup would lack events of its moment.
+func (s *node) BeforeDelete() error {
+	if s.captures.Load() > 0 {
+		return errors.New("a backup has yet to copy the events. Wait for its end")
+	}
+	return nil
+}
+
+// AfterDelete is for silos, which all call it. It keeps a crash from putting back files that this server has purged. A server
+// that is behind still has the purge in its Raft log, which it replays.
+func (s *node) AfterDelete(ctx context.Context) error {
+	if up := s.serving.Load(); up != nil {
+		return awaitList(ctx, filepath.Dir(up.StoreDir()))
+	}
+	return nil
 }
 
 // opens returns the log if it was ever opened, and does not wait.

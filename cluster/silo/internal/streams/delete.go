@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/internal/builds"
 	"github.com/martinelli-go/martinelli/cluster/internal/deadletter"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
 	"github.com/martinelli-go/martinelli/cluster/link"
@@ -37,6 +38,12 @@ type Deletions struct {
 
 	mu       sync.Mutex // before those of watchers
 	watchers map[wire.EventQuery]map[*watcher]struct{}
+}
+
+// embedded is a log whose servers run in the silos.
+type embedded interface {
+	BeforeDelete() error
+	AfterDelete(context.Context) error
 }
 
 type watcher = func(key string, upTo uint64)
@@ -67,7 +74,7 @@ func (d *Deletions) Delete(ctx context.Context, from, key string) (done stream.D
 	}
 	order := records.DeleteEvents{Topic: records.Grain{Kind: from, Key: []byte(key)}}
 	if err := d.insist(ctx, order); err != nil {
-		return done, fmt.Errorf("waiting for the events of blocks: %w", err)
+		return done, fmt.Errorf("waiting for the silos: %w", err)
 	}
 	if done, err = d.of.Events.(stream.Deleter).Delete(ctx, from, key); err != nil {
 		return done, err
@@ -149,8 +156,14 @@ func (d *Deletions) Answer(ctx context.Context, order records.DeleteEvents) (awa
 	ctx, cancel := context.WithTimeout(ctx, askWithin-time.Second) // so that the asker learns why
 	defer cancel()
 	topic := wire.NewID(order.Topic.Kind, string(order.Topic.Key))
+	server, inSilo := d.of.Events.(embedded)
 	if order.Done {
 		d.tell(topic, order.UpTo)
+		if inSilo {
+			if err := server.AfterDelete(ctx); err != nil {
+				return nil, err
+			}
+		}
 		return nil, d.alone(ctx, func() error { return nil }) // a letter may be on its way
 	}
 	for _, r := range d.shelf.All() {
@@ -161,6 +174,9 @@ func (d *Deletions) Answer(ctx context.Context, order records.DeleteEvents) (awa
 			return nil, err
 		}
 		awaited = append(awaited, r.Number)
+	}
+	if inSilo {
+		return awaited, server.BeforeDelete()
 	}
 	return awaited, nil
 }
@@ -174,10 +190,20 @@ func (d *Deletions) awaitBlocks(ctx context.Context, r *ledgers.Replica, topic w
 	if err == nil {
 		err = r.Ledger.AwaitPrepared(ctx)
 	}
+	if err == nil && r.Number != 0 {
+		err = d.leaders.CatchUp(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	known, err := builds.Read(d.shelf.Ledger.Get)
 	if err != nil {
 		return err
 	}
 	kinds := map[string]bool{}
+	for kind := range known.Kinds { // their silos may be away
+		kinds[kind] = true
+	}
 	for _, m := range d.of.Self.Views.Current().Members {
 		for _, kind := range m.Kinds {
 			kinds[kind] = true
