@@ -160,7 +160,11 @@ func (s *Service) lacks(c *cursor, id wire.ID, listed commit.Listed) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := entry{Reminder: wire.Reminder{Method: r.method, Set: set}, grain: id, mark: commit.Mark{Order: listed.Order}}
-	return secondAfter(p, s.slotOf(id, grant).covered(&e)) < r.until
+	after := set
+	if o := s.slotOf(id, grant); !o.newcomers.isNew(&e) {
+		after = o.covered(&e)
+	}
+	return secondAfter(p, after) < r.until
 }
 
 // count notes a tick. It returns false if the span is too full, and cannot get shorter.
@@ -212,14 +216,15 @@ func (s *Service) evict() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for e := range s.resting {
-		if e.due.Unix() <= s.horizon.at+1 || e.place < 0 || e.try > 0 || e.missed > 0 || e.failed > 0 {
+		r := e.list.round // it is beyond the horizon if learn was slow
+		if e.due.Unix() < max(s.horizon.at+2, r.done, r.until) || e.place < 0 || e.try > 0 || e.missed > 0 || e.failed > 0 {
 			delete(s.resting, e)
 			continue
 		}
 		if p := e.slot.claimed(now); e.slot.partial || !p.implies(e, e.after, e.due) {
 			continue
 		}
-		e.list.round.first = min(e.list.round.first, e.due.Unix())
+		r.first = min(r.first, e.due.Unix())
 		s.drop(e)
 		s.hold(e.grain, slices.DeleteFunc(s.held[e.grain], func(other *entry) bool { return other == e }))
 	}

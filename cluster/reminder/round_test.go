@@ -156,3 +156,44 @@ func TestErasingTakesAKeyOutOfAClaim(t *testing.T) {
 	require.True(t, named)
 	require.NotContains(t, string(left), "ada")
 }
+
+func TestASlowLoopLosesNoTick(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, ticks, pause := unstarted(0, wire.Schedule{}), 0, 3*time.Second
+		s.learn()
+		s.Holds = func(wire.ID) (view.Grant, bool) {
+			time.Sleep(pause)
+			pause = 0
+			return view.Grant{Kind: "Till"}, true
+		}
+		s.note(s.store("ada", time.Now(), wire.Schedule{Period: 62 * time.Second}))
+		s.deliverSome(0, nil)
+		time.Sleep(time.Minute)
+		s.deliverSome(1, func(*entry, wire.Tick) { ticks++ })
+		require.Equal(t, 1, ticks)
+	})
+}
+
+func TestABlockThatCommitsLateLosesNoTick(t *testing.T) {
+	t.Parallel()
+	for _, told := range []wire.ID{wire.NewID("Till", "late"), {}} {
+		synctest.Test(t, func(t *testing.T) {
+			when, set, ignore := wire.Schedule{Period: time.Hour}, time.Now(), func(*entry, wire.Tick) {}
+			s := unstarted(1, when)
+			time.Sleep(150 * time.Minute)
+			require.Equal(t, 1, s.deliverSome(9, ignore))
+			late := s.store("late", set, when)
+			s.note(told)
+			require.Equal(t, 1, s.deliverSome(9, func(_ *entry, tick wire.Tick) { require.EqualValues(t, 1, tick.Missed) }))
+			require.Empty(t, s.held)
+			s.note(told)
+			require.Zero(t, s.deliverSome(9, ignore))
+			require.Zero(t, s.successor().deliverSome(9, ignore))
+
+			s.source = unstarted(1, when).source // as if it were cleared
+			s.refresh(late, nil)
+			require.Len(t, s.slots[place{kind: "Till"}].newcomers.ticked, 1)
+		})
+	}
+}

@@ -391,6 +391,9 @@ func (s *Service) refresh(id wire.ID, by *cursor) {
 		}
 		s.drop(e)
 	}
+	if o := s.slots[place{grant.Kind, grant.Slot}]; o != nil && ok && err == nil {
+		o.newcomers.keepOnly(id, set)
+	}
 	full := map[*cursor]bool{}
 	for _, r := range set {
 		if !fresh[r.ID] {
@@ -428,8 +431,10 @@ func (s *Service) adopt(e *entry) *entry {
 	e.plan, e.queue, e.tries = s.storedPlan(e), s.queueOf(e), s.triesOf(e)
 	e.slot.entries[e] = struct{}{}
 	before := e.slot.tries[e.name()]
-	claimed := e.slot.claimed(time.Now())
-	e.after, e.try = later(e.slot.covered(e), claimed.covered(e)), before.count
+	if e.after, e.try = e.Set, before.count; !e.slot.newcomers.isNew(e) {
+		claimed := e.slot.claimed(time.Now())
+		e.after = later(e.slot.covered(e), claimed.covered(e))
+	}
 	if e.Post { // it may have been postponed
 		e.try = max(e.try, -int64(e.Schedule.Tries))
 	}
@@ -465,6 +470,7 @@ func (s *Service) adopt(e *entry) *entry {
 func (s *Service) drop(e *entry) {
 	delete(e.slot.entries, e)
 	delete(s.resting, e)
+	e.slot.newcomers.remember(e)
 	e.unfetch()
 	e.slot.dirty = e.slot.dirty || e.named
 	e.recovers()
@@ -493,6 +499,7 @@ func (s *Service) slotOf(id wire.ID, g view.Grant) *slot {
 	s.partial = append(s.partial, o)
 	if before != nil && before.token == g.Token { // it was not given away after all
 		o.progress, o.version, o.current, o.dirty = *before.frozen, before.version, before.current, true
+		o.newcomers = before.newcomers
 		s.slots[at] = o
 		return o
 	}
@@ -506,6 +513,7 @@ func (s *Service) slotOf(id wire.ID, g view.Grant) *slot {
 	for _, c := range o.claims {
 		o.current = later(o.current, c.heard)
 	}
+	o.newcomers = &newcomers{since: o.current}
 	s.slots[at] = o
 	return o
 }

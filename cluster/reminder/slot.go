@@ -25,6 +25,8 @@ type slot struct {
 	frozenAt time.Time
 	partial  bool // the reminders that its progress names, and those that never sleep, may still be unread
 
+	newcomers *newcomers
+
 	// These change only while the silo serves the slot.
 	reach    []claim   // of the rounds of its kind; nil while it is partial
 	current  time.Time // all its reminders that were committed by then are known
