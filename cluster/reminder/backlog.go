@@ -2,14 +2,16 @@ package reminder
 
 import "time"
 
-// Backlog is what one silo has to deliver, without what sleeps in the ledger.
+// Backlog is what one silo has to deliver, without the ticks that sleep.
 type Backlog struct {
-	Reminders, Calls int           // calls of durable methods
+	Reminders, Calls int           // in memory; calls of durable methods
+	Sleeping         int           // the other calls, as of the last census
 	Overdue          time.Duration // of the oldest tick or call that has not succeeded
 }
 
 // Backlog costs a look at each reminder.
 func (s *Service) Backlog() (b Backlog) {
+	b.Sleeping = int(s.census.calls.Load())
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()

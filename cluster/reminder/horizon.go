@@ -31,6 +31,8 @@ type horizon struct {
 	cursors  map[[2]string]*cursor
 	heard    time.Time // the news of all commits before it were taken in
 	advanced bool      // heard or a round has, and the slots do not know yet
+
+	postponed bool // such a call was seen since the last census began
 }
 
 // cursor is how far a list was read since the membership has changed.
@@ -73,6 +75,7 @@ func (h *horizon) beyond(list string, order int64) bool {
 	limit := h.limit(list)
 	if order > limit {
 		h.first = min(h.first, order+(h.at-limit)/2)
+		h.postponed = h.postponed || strings.HasPrefix(list, callList)
 	}
 	return order > limit
 }

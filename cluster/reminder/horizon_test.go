@@ -20,7 +20,7 @@ func TestTheMarksOfReminders(t *testing.T) {
 	set := time.Unix(1000, 5)
 	brief := func(r wire.Reminder) string { return string(wire.ReminderCodec.Append(nil, wire.Reminders{r})) }
 	require.Equal(t, []commit.Mark{
-		{List: "awake"}, {List: "c5 ", Order: 1000}, {List: "c5 Mail", Order: 2000},
+		{List: "awake"}, {List: "c5 ", Order: 1000, Brief: "2"}, {List: "c5 Mail", Order: 2000},
 		{List: "r3", Order: 3600<<31 | 1000, Brief: brief(wire.Reminder{Set: set, Schedule: wire.Schedule{Period: time.Hour}})},
 		{List: "r4", Order: -8662748206494560097, Brief: brief(wire.Reminder{Schedule: wire.Schedule{Cron: "@daily"}})},
 		{List: "t1", Order: 1060}, {List: "t2", Order: 1000},

@@ -28,6 +28,8 @@ const (
 // Marks returns the places of a grain's encoded reminders in the ledger's lists.
 func Marks(record []byte) (marks []commit.Mark) {
 	var last wire.Reminder
+	var lastMark commit.Mark
+	calls := map[commit.Mark]int{}
 	err := wire.EachField(record, func(f wire.Field) error {
 		if f.Number != 1 {
 			return nil
@@ -35,8 +37,9 @@ func Marks(record []byte) (marks []commit.Mark) {
 		_, one := f.Raw()
 		if r, err := skim(one, last.To); err != nil || r.Post {
 			if !last.Post || r.Method != last.Method || r.To != last.To || secondOf(r) != secondOf(last) {
-				marks, last = append(marks, markOf(r)), r
+				last, lastMark = r, markOf(r)
 			}
+			calls[lastMark]++
 			return err
 		}
 		set, err := wire.ReminderCodec.Decode(wire.AppendBytes(nil, 1, one))
@@ -48,8 +51,20 @@ func Marks(record []byte) (marks []commit.Mark) {
 	if err != nil {
 		return []commit.Mark{{List: awake}}
 	}
+	for m, n := range calls {
+		if n > 1 {
+			m.Brief = strconv.Itoa(n)
+		}
+		marks = append(marks, m)
+	}
 	slices.SortFunc(marks, commit.Mark.Compare)
 	return slices.CompactFunc(marks, func(a, b commit.Mark) bool { return a.List == b.List && a.Order == b.Order })
+}
+
+// callsOf returns for how many durable calls a mark stands.
+func callsOf(brief string) int {
+	n, _ := strconv.Atoi(brief) // it is empty for one
+	return max(n, 1)
 }
 
 // skim decodes what the mark of a durable call needs. Each replica does that for up to 1,024 calls in each write, so it allocates

@@ -123,6 +123,20 @@ func (q *queue) unpark(e *entry) {
 	q.tidy(e.to())
 }
 
+// unparkAll is unpark for those of some calls that are parked. It goes through each lane once.
+func unparkAll(calls []*entry) {
+	lanes := map[*lane]*entry{}
+	for _, e := range calls {
+		if e.parked {
+			e.parked, lanes[e.queue.lanes[e.to()]] = false, e
+		}
+	}
+	for l, e := range lanes {
+		l.parked = slices.DeleteFunc(l.parked, func(o *entry) bool { return !o.parked })
+		e.queue.tidy(e.to())
+	}
+}
+
 // leave ends what enter began.
 func (q *queue) leave(e *entry) {
 	q.lanes[e.to()].calls--

@@ -2,6 +2,8 @@ package reminder
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -34,24 +36,37 @@ func (s *Service) surplus(now time.Time) map[wire.ID]map[uint64]wire.Schedule {
 	defer s.mu.Unlock()
 	all := map[wire.ID]map[uint64]wire.Schedule{}
 	for _, c := range s.horizon.cursors {
-		over := c.stuckLoad - mostFetched
-		for one := range c.stuck {
-			if over <= 0 {
-				break
+		calls := s.surplusOf(c)
+		unparkAll(calls)
+		for _, e := range calls {
+			if all[e.grain] == nil {
+				all[e.grain] = map[uint64]wire.Schedule{}
 			}
-			if all[one.grain] != nil {
-				continue
-			}
-			all[one.grain] = map[uint64]wire.Schedule{}
-			for _, e := range s.held[one.grain] { // one write serves all
-				if _, stuck := c.stuck[e]; stuck {
-					all[e.grain][e.ID] = s.delay(e, now)
-					over -= e.weight()
-				}
-			}
+			all[e.grain][e.ID] = s.delay(e, now)
 		}
 	}
 	return all
+}
+
+// surplusOf chooses the youngest calls, so that the old ones keep their places in their lanes. s.mu is held.
+func (s *Service) surplusOf(c *cursor) (calls []*entry) {
+	over := c.stuckLoad - mostFetched
+	if over <= 0 {
+		return nil
+	}
+	chosen := map[wire.ID]bool{}
+	for _, one := range slices.SortedFunc(maps.Keys(c.stuck), func(a, b *entry) int { return b.Set.Compare(a.Set) }) {
+		if over <= 0 || chosen[one.grain] {
+			continue
+		}
+		chosen[one.grain] = true
+		for _, e := range s.held[one.grain] { // one write serves all
+			if _, stuck := c.stuck[e]; stuck {
+				calls, over = append(calls, e), over-e.weight()
+			}
+		}
+	}
+	return calls
 }
 
 // delay has a call wait for as long as it has so far. If it is still in memory because a write has failed, it keeps its time.
@@ -61,6 +76,8 @@ func (s *Service) delay(e *entry, now time.Time) wire.Schedule {
 		at := later(e.next, now.Add(min(max(now.Sub(e.Set), postponeStep), longestPause)))
 		e.Schedule = wire.Schedule{At: at.Add(postponeStep - 1).Truncate(postponeStep), Tries: -int(e.try)}
 		e.unqueue()
+	}
+	if e.place < 0 {
 		s.plan(e, e.Schedule.At)
 	}
 	return e.Schedule

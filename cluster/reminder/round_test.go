@@ -3,6 +3,7 @@ package reminder
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -196,4 +197,20 @@ func TestABlockThatCommitsLateLosesNoTick(t *testing.T) {
 			require.Len(t, s.slots[place{kind: "Till"}].newcomers.ticked, 1)
 		})
 	}
+}
+
+func TestTheYoungestCallsArePostponed(t *testing.T) {
+	SetRoom(t, 10)
+	s, q, to := unstarted(0, wire.Schedule{}), &queue{lanes: map[wire.ID]*lane{}}, wire.NewID("Till", "busy")
+	var all []*entry
+	for i := range int64(30) {
+		e := &entry{grain: wire.NewID("Till", fmt.Sprint(i)), queue: q, list: s.cursorOf("Till", "c1 Till"), place: -1}
+		e.Post, e.To, e.Set = true, to, time.Unix(i, 0)
+		q.enter(e, 0)
+		e.stick()
+		all, s.held[e.grain] = append(all, e), []*entry{e}
+	}
+	require.Len(t, s.surplus(time.Now()), 20)
+	require.True(t, slices.Equal(all[:10], q.lanes[to].parked))
+	require.Equal(t, 20, q.Len())
 }

@@ -72,6 +72,7 @@ type Service struct {
 	news      news
 	view      uint64 // in which the loop last began to read all lists
 	horizon   horizon
+	census    census
 	warnings  warnings
 	finished  finished
 	positions positions
@@ -241,6 +242,7 @@ func (s *Service) run() {
 			}
 			s.listen()
 			s.postpone()
+			s.takeCensus()
 			if s.flushing.CompareAndSwap(false, true) { // ticks do not wait for the ledger
 				notes := s.notes()
 				s.running.Go(func() { s.write(s.life, notes); s.flushing.Store(false) })

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -64,16 +65,18 @@ func TestTicksSleepOutsideOfMemoryAndComeOnce(t *testing.T) {
 }
 
 // gauge returns the greatest value that one of three silos has.
-func gauge(c *graintest.Cluster, name string) (most int) {
+func gauge(c *graintest.Cluster, name string) int { return slices.Max(gauges(c, name)) }
+
+func gauges(c *graintest.Cluster, name string) (all []int) {
 	for i := range 3 {
 		metrics := httptest.NewRecorder()
 		c.Silo(i).Handler().ServeHTTP(metrics, httptest.NewRequest("GET", "/metrics", nil))
 		_, rest, _ := strings.Cut(metrics.Body.String(), "\nmartinelli_"+name+" ")
 		n := math.MaxInt
 		_, _ = fmt.Sscan(rest, &n)
-		most = max(most, n)
+		all = append(all, n)
 	}
-	return most
+	return all
 }
 
 func TestRemindersThatRecurSleepBetweenTheirTicks(t *testing.T) {
@@ -136,7 +139,7 @@ func TestCallsThatAreStuckLeaveMemoryAndHoldUpNoOthers(t *testing.T) {
 		post(90, func(i int) string { return fmt.Sprint("bad", i) })
 		for range 5 {
 			time.Sleep(3 * time.Second)
-			require.LessOrEqual(t, gauge(c, "durable_calls_pending"), 12)
+			require.LessOrEqual(t, gauge(c, "durable_calls_in_memory"), 12)
 		}
 		post(80, func(int) string { return "slow" })
 		post(20, func(i int) string { return fmt.Sprint("good", i) })
@@ -148,4 +151,26 @@ func TestCallsThatAreStuckLeaveMemoryAndHoldUpNoOthers(t *testing.T) {
 		require.EqualValues(t, 190, made.Load())
 		require.Zero(t, gauge(c, "durable_calls_pending"))
 	})
+}
+
+func TestPostponedCallsLookLikeOthers(t *testing.T) {
+	reminder.SetRoom(t, 4)
+	for _, ledgers := range []int{0, 2} {
+		synctest.Test(t, func(t *testing.T) {
+			send := method(1, "Send", wire.Traits{Durable: true}, wire.EmptyCodec)
+			send.Do = func(context.Context, any, struct{}) (struct{}, error) {
+				return struct{}{}, errors.New("no such address")
+			}
+			kinds := []grains.Kind{wire.NewKind("Mail", wire.KindOptions{}, func(*wire.Grain) *clock { return &clock{} }, send)}
+			c := graintest.StartWith(t, graintest.Config{Silos: 3, Ledgers: ledgers, Grains: kinds})
+			for i := range 60 {
+				require.NoError(t, wire.Post(t.Context(), wire.NewRef(c, "Mail", fmt.Sprint(i/3)), send, struct{}{}))
+			}
+			time.Sleep(time.Minute)
+			require.Eventually(t, func() bool { // the count is exact while no call comes into memory or leaves it
+				n := gauges(c, "durable_calls_pending")
+				return n[0]+n[1]+n[2] == 60 && gauge(c, "durable_calls_in_memory") <= 4
+			}, 10*time.Minute, 7*time.Second)
+		})
+	}
 }

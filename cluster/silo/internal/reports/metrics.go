@@ -43,7 +43,8 @@ func (s *Reporter) Measure(out Sheet) {
 	s.measureMigrations(out)
 	due := s.Hosts.Reminders.Backlog()
 	out.Gauge("martinelli_reminders", "Reminders that this silo has in memory: those that are nearly due, or whose ticks fail.", float64(due.Reminders))
-	out.Gauge("martinelli_durable_calls_pending", "Durable calls that this silo has in memory, and that have not succeeded yet.", float64(due.Calls))
+	out.Gauge("martinelli_durable_calls_pending", "Durable calls that this silo makes and that have not succeeded yet.", float64(due.Calls+due.Sleeping))
+	out.Gauge("martinelli_durable_calls_in_memory", "Pending durable calls that this silo has in memory.", float64(due.Calls))
 	out.Gauge("martinelli_background_overdue_seconds", "For how long the oldest tick or durable call here has been due.", due.Overdue.Seconds())
 	b := s.Record.BlockCounts()
 	const blocks = "Atomic blocks that were begun here and have ended, by outcome. Unknown: they may have committed."
