@@ -56,8 +56,6 @@ type deleting interface {
 	Deleter
 	// WatchDeletions has f told of those in the key or the part that a query selects. F must not wait.
 	WatchDeletions(q wire.EventQuery, f func(key string, upTo uint64)) (cancel func())
-	// GiveUpUnless is GiveUp. A deletion either makes deleted true in time, or finds the letter.
-	GiveUpUnless(ctx context.Context, l wire.Letter, deleted func() bool) error
 }
 
 // behindSuffix ends the name of the full record of progress.

@@ -341,7 +341,7 @@ func keep(ctx context.Context, events wire.EventService, l wire.Letter, stream s
 	l.Stream, l.Position, l.Due, l.Tries, l.Error = stream, e.Position, e.Time, tries, fmt.Sprint(cause)
 	for n := 0; ; n++ {
 		storing, cancel := context.WithTimeout(ctx, publishTimeout)
-		err := events.(deleting).GiveUpUnless(storing, l, deleted)
+		err := events.GiveUp(storing, l, deleted)
 		if cancel(); err == nil || ctx.Err() != nil {
 			return err == nil
 		}

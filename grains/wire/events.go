@@ -84,7 +84,8 @@ type EventService interface {
 	// MaxMessage is that of the silo's Config.
 	MaxMessage() int
 	// GiveUp stores a dead letter. After an error the event has to be kept.
-	GiveUp(ctx context.Context, l Letter) error
+	// A deletion of the event either makes deleted true in time, or finds the letter.
+	GiveUp(ctx context.Context, l Letter, deleted func() bool) error
 	Subscriptions() *Subscriptions
 	Notes() EventNotes
 	// Life ends when the silo closes.

@@ -239,8 +239,8 @@ func (d *Deletions) tell(topic wire.ID, upTo uint64) {
 	}
 }
 
-// GiveUpUnless keeps the letter of an event that was not deleted.
-func (d *Deletions) GiveUpUnless(ctx context.Context, l wire.Letter, deleted func() bool) error {
+// GiveUp keeps the letter of an event that was not deleted.
+func (d *Deletions) GiveUp(ctx context.Context, l wire.Letter, deleted func() bool) error {
 	return d.alone(ctx, func() error {
 		if deleted() {
 			return nil

@@ -143,11 +143,6 @@ func (s *eventService) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wi
 // MaxMessage implements wire.EventService.
 func (s *eventService) MaxMessage() int { return s.of.MaxMessage }
 
-// GiveUp implements wire.EventService.
-func (s *eventService) GiveUp(ctx context.Context, l wire.Letter) error {
-	return s.letters().Keep(ctx, l)
-}
-
 // Subscriptions implements wire.EventService.
 func (s *eventService) Subscriptions() *wire.Subscriptions { return &s.subscriptions }
 
