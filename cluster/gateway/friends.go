@@ -84,6 +84,11 @@ func (d *holder) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
 	if n.Authority, n.Bulletin, err = config.Office(ctx); err == nil {
 		answer, err = n.Answer(r)
 	}
+	if err == nil && len(r.Parcels) > 0 {
+		if err = config.Ledger.Halted(); err != nil { // receipts may have been missing
+			answer = friend.Answer{}
+		}
+	}
 	if config.Tally.Count(r, answer, n.Forged); !errors.Is(ctx.Err(), context.Canceled) { // that is a device which has left
 		config.Tally.Served(err)
 	}

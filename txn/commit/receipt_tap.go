@@ -15,17 +15,31 @@ func TagOf(id wire.ID) Tag {
 	return Tag(sum[:])
 }
 
-// Receipts returns those of all principals for the variable of a tag, in no order.
+// Receipts returns those of all principals for the variable of a tag, in no order. Some may be missing if the ledger has halted.
 func (l *Ledger) Receipts(tag Tag) []Owned {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return l.receipts(tag)
+	var all []Owned
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for {
+		generation := l.generation
+		l.readUnlocked(func(d capturedDevices, rows CapturedRows) { all = d.receiptsOf(rows, tag) })
+		if l.generation == generation { // else the store may have closed meanwhile
+			return all
+		}
+	}
 }
 
-func (l *Ledger) receipts(tag Tag) (all []Owned) {
-	d := &l.devices
-	rows := d.rows.CaptureRows()
+// readUnlocked lets read see the receipts as they are now. l.mu is held, but not during read, so Apply does not wait for the disk.
+func (l *Ledger) readUnlocked(read func(capturedDevices, CapturedRows)) {
+	d, rows := l.devices.capture(), l.devices.rows.CaptureRows()
+	defer l.devices.all.release() // of this table, even if a snapshot replaces it
+	l.mu.Unlock()
+	defer l.mu.Lock()
 	defer rows.Release()
+	read(d, rows)
+}
+
+func (d capturedDevices) receiptsOf(rows CapturedRows, tag Tag) (all []Owned) {
 	eachReceipt(rows, tag.rows(), func(r receiptRecord) {
 		of, known := d.all.get(r.deviceKey())
 		if !known {
@@ -66,12 +80,17 @@ func (l *Ledger) Tap(variables []wire.ID, room int) (after uint64, end func() Ta
 			return Tapped{Position: l.pos}
 		}
 		for id, trace := range t.traces {
-			tag := TagOf(id)
-			trace.Receipts, trace.Ties = l.receipts(tag), l.ties(tag)
+			trace.Ties = l.ties(TagOf(id))
 		}
-		if l.storeErr() != nil { // receipts may be missing
+		pos := l.pos
+		l.readUnlocked(func(d capturedDevices, rows CapturedRows) {
+			for id, trace := range t.traces {
+				trace.Receipts = d.receiptsOf(rows, TagOf(id))
+			}
+		})
+		if l.generation != generation || l.storeErr() != nil { // receipts may be missing
 			return Tapped{Position: l.pos}
 		}
-		return Tapped{l.pos, t.traces}
+		return Tapped{pos, t.traces}
 	}
 }

@@ -95,6 +95,8 @@ type view[K comparable, V any] struct {
 	over map[K]change[V]
 }
 
+func (v view[K, V]) get(k K) (V, bool) { return (&table[K, V]{base: v.base, over: v.over}).get(k) }
+
 func (v view[K, V]) all(yield func(K, V) bool) {
 	for k, b := range v.base {
 		if _, changed := v.over[k]; changed {
