@@ -171,6 +171,12 @@ func TestPostponedCallsLookLikeOthers(t *testing.T) {
 				n := gauges(c, "durable_calls_pending")
 				return n[0]+n[1]+n[2] == 60 && gauge(c, "durable_calls_in_memory") <= 4
 			}, 10*time.Minute, 7*time.Second)
+			for i := range 20 {
+				calls, err := grains.Reminders(t.Context(), wire.NewRef(c, "Mail", fmt.Sprint(i)))
+				require.NoError(t, err)
+				require.Len(t, calls, 3)
+				require.Zero(t, calls[0].Schedule)
+			}
 		})
 	}
 }

@@ -261,6 +261,9 @@ func (all Reminders) listed() Reminders {
 	told := slices.Clone(all)
 	for i := range told {
 		told[i].Args, told[i].Values = nil, nil
+		if told[i].Post { // silos note there that they have postponed it
+			told[i].Schedule = Schedule{}
+		}
 	}
 	return told
 }
