@@ -27,7 +27,7 @@ The exit code is 0 only if all silos have done it. Otherwise the command says wh
 
 ` + notErased + "\n"
 
-const notErased = "Not erased: devices that stay offline, the bytes of events at their provider, copies in other grains, older backups and exports, and directories of removed silos."
+const notErased = "Not erased: devices that stay offline, the keys and events of streams in the files of NATS, copies in other grains, older backups and exports, and directories of removed silos."
 
 func eraseFlags(f *flag.FlagSet, o *dataOptions) {
 	f.BoolVar(&o.yes, "yes", false, "confirm that this cannot be undone")
@@ -71,6 +71,8 @@ func erase(ctx context.Context, r *dataRun) error {
 	}
 	if done.Erased {
 		fmt.Fprintf(r.stdout, "Erased from the logs, snapshots and tables of %s.\n%s\n", printable(strings.Join(done.Silos, ", ")), notErased)
+	} else if len(done.Silos) > 0 {
+		fmt.Fprintf(r.stdout, "These silos have replaced the files of their ledgers and variables: %s.\n", printable(strings.Join(done.Silos, ", ")))
 	}
 	return err
 }

@@ -146,6 +146,8 @@ func TestAFileThatNATSHasRemovedIsNoLoss(t *testing.T) {
 	require.NoError(t, err)
 	_, err = a.server.States().Save(t.Context(), pinned, field, state.Record{Version: small[0].Version, Value: []byte("new")})
 	require.NoError(t, err)
+	_, err = a.server.States().Save(t.Context(), state.Owner{Grain: statetest.ID("third"), Token: 1}, field, state.Record{Value: []byte("x")})
+	require.NoError(t, err, "a first save writes the record of the slot again")
 	require.NoFileExists(t, first)
 	a.stop(t)
 	require.NoError(t, os.CopyFS(filepath.Join(a.dir, "1.links"), os.DirFS(filepath.Join(earlier, "1.links"))))

@@ -81,6 +81,7 @@ func TestATableAsPeopleSaveIt(t *testing.T) {
 		"old Mac":                with("\n", "\r"),
 		"semicolons":             "sep=;\n" + with(",", ";", "1.5", "1,5", date, "13.02.2026"),
 		"spaces":                 with(",", ", "),
+		"a title with key":       "Sorted by,key,,\n" + header + row,
 		"a title and empty rows": "Members, \"as of today\n,,\n\n" + header + ",,,\n" + row + " ,\n",
 		"other names":            with("key", "KEY ", "home.town", "Home.Town", "active", "Value.Active", "\n", ",,\n"),
 		"other spellings":        with("true", "YES", "-5", "-5.0", "1.5", "15E-1", date, "2/13/2026 12:00 am"),

@@ -159,10 +159,10 @@ func ReadTable(text *bufio.Reader, t Table, s Spelling) iter.Seq2[Row, error] {
 	}
 }
 
-// findHeader skips the lines above the first that has a cell "key" and another one. It opens r.csv there.
-func (r *tableReader) findHeader(text *bufio.Reader) error {
+// findHeader opens r.csv at the first line that has a cell "key", and one that fits.
+func (r *tableReader) findHeader(text *bufio.Reader, fits func(cell string) bool) error {
 	head, _ := text.Peek(sample)
-	skipped := 0
+	skipped, above := 0, 0
 	for line := range strings.Lines(string(head)) {
 		for _, separator := range ",;\t|" {
 			open := func(from io.Reader) *csv.Reader {
@@ -172,13 +172,14 @@ func (r *tableReader) findHeader(text *bufio.Reader) error {
 				return cells
 			}
 			cells, _ := open(strings.NewReader(line)).Read() // a title need not be CSV
-			if len(cells) > 1 && slices.ContainsFunc(cells, func(cell string) bool { return plain(cell) == keyColumn }) {
+			if len(cells) > 1 && slices.ContainsFunc(cells, func(cell string) bool { return plain(cell) == keyColumn }) && slices.ContainsFunc(cells, fits) {
+				r.above += above
 				r.csv, r.Decimal = open(text), cmp.Or(r.Decimal, map[rune]string{',': ".", ';': ","}[separator])
 				_, err := text.Discard(skipped)
 				return err
 			}
 		}
-		r.above, skipped = r.above+1, skipped+len(line)
+		above, skipped = above+1, skipped+len(line)
 	}
 	return fmt.Errorf("no line is a header: it needs the columns %s and %s, separated by commas, semicolons or tabs", keyColumn, r.names())
 }
@@ -192,14 +193,19 @@ func (r *tableReader) names() string {
 }
 
 func (r *tableReader) readHeader(text *bufio.Reader) error {
-	if err := r.findHeader(text); err != nil {
-		return err
+	r.key, r.tag, r.cells = -1, -1, slices.Repeat([]int{-1}, len(r.columns()))
+	isColumn := func(name string) bool {
+		return plain(name) != keyColumn && r.cellOf(strings.TrimPrefix(name, guard)) != nil
+	}
+	if r.findHeader(text, isColumn) != nil { // a title may have the word "key" too
+		if err := r.findHeader(text, func(string) bool { return true }); err != nil { // the error will name a wrong column
+			return err
+		}
 	}
 	header, line, err := r.read()
 	if err != nil {
 		return err
 	}
-	r.key, r.tag, r.cells = -1, -1, slices.Repeat([]int{-1}, len(r.columns()))
 	for at, name := range header {
 		switch cell := r.cellOf(strings.TrimPrefix(name, guard)); {
 		case plain(name) == "":
