@@ -134,7 +134,7 @@ func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaRe
 		if err := g.store(ctx, r); err != nil {
 			return sagaReply{}, err
 		}
-		if at, ok := r.next(); ok && op == opStart { // a new run has no call to cancel, and nobody waits for it
+		if at, ok := r.next(); ok && op == opStart && g.flight == nil { // no call has to be cancelled, and nobody waits for the run
 			return sagaReply{}, g.remind(ctx, later(at, now))
 		}
 		return sagaReply{}, g.remind(ctx, now)

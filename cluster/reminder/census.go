@@ -61,6 +61,9 @@ func (s *Service) countSleeping() (sum int64, failed error) {
 		n, err := s.countIn(ledger)
 		sum, failed = sum+n, errors.Join(failed, err)
 	}
+	if r, ok := s.source.(*remote); ok && r.lacksLedger() { // Holds hides its calls
+		return sum, errLost
+	}
 	return sum, failed
 }
 

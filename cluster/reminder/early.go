@@ -2,6 +2,7 @@ package reminder
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -18,6 +19,8 @@ const (
 // early saves round trips to one ledger. The service loads one grain after the other, so each request also asks for others that
 // it has heard of. Their records wait here for one load. Dropping any of them is safe. The zero value is ready.
 type early struct {
+	used atomic.Bool // by a load, since the last news that were empty
+
 	mu       sync.Mutex
 	expected map[wire.ID]struct{}
 	records  map[wire.ID]*earlyRecord
@@ -70,6 +73,7 @@ func (e *early) load(grain wire.ID, read func([]commit.StateKey) ([]link.Stored,
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	defer e.drop(grain) // also if another request has it: that may be older than what this load returns
+	e.used.Store(true)
 	delete(e.expected, grain)
 	if r := e.records[grain]; r != nil && r.size > 0 {
 		return r.Stored, nil

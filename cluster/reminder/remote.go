@@ -89,11 +89,18 @@ func (r *remote) choosesSlot(grain wire.ID) bool {
 func (r *remote) holds(grain wire.ID) (view.Grant, bool) {
 	g, ok := r.Holds(grain)
 	if ok && r.choosesSlot(grain) {
-		for i := range r.ledgers {
-			ok = ok && !r.ledgers[i].isLost()
-		}
+		ok = !r.lacksLedger()
 	}
 	return g, ok && !r.of(grain).isLost()
+}
+
+func (r *remote) lacksLedger() bool {
+	for i := range r.ledgers {
+		if r.ledgers[i].isLost() {
+			return true
+		}
+	}
+	return false
 }
 
 // view is Config.View for the service.
@@ -184,7 +191,10 @@ func (r *remote) hear(l *followed) (uint64, error) {
 	if len(reply.States) > 0 {
 		return reply.Position, r.tell(l, reply.States)
 	}
-	if l.early.clear(); reply.Lost {
+	if used := l.early.used.Swap(false); !used || reply.Lost || err != nil {
+		l.early.clear()
+	}
+	if reply.Lost {
 		r.miss(l)
 	}
 	return reply.Position, err
@@ -193,10 +203,8 @@ func (r *remote) hear(l *followed) (uint64, error) {
 // catchUp returns when the service has heard of all that was committed before. Another ledger may have committed what is only
 // prepared in the grain's. So it skips no lost ledger: that may come back with such a prepare.
 func (r *remote) catchUp(ctx context.Context) error {
-	for i := range r.ledgers {
-		if r.ledgers[i].isLost() {
-			return errLost
-		}
+	if r.lacksLedger() {
+		return errLost
 	}
 	var asking errgroup.Group
 	for i := range r.ledgers {

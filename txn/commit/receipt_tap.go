@@ -29,9 +29,19 @@ func (l *Ledger) Receipts(tag Tag) []Owned {
 	}
 }
 
+// mostCopied bounds the changed devices that a read of receipts copies. They pile up while other captures last.
+const mostCopied = 1024
+
 // readUnlocked lets read see the receipts as they are now. l.mu is held, but not during read, so Apply does not wait for the disk.
+// It stays held if a capture would cost more than that.
 func (l *Ledger) readUnlocked(read func(capturedDevices, CapturedRows)) {
-	d, rows := l.devices.capture(), l.devices.rows.CaptureRows()
+	rows := l.devices.rows.CaptureRows()
+	if all := l.devices.all; len(all.over) > mostCopied {
+		defer rows.Release()
+		read(capturedDevices{all: view[deviceKey, device]{all.base, all.over}, times: l.devices.times}, rows)
+		return
+	}
+	d := l.devices.capture()
 	defer l.devices.all.release() // of this table, even if a snapshot replaces it
 	l.mu.Unlock()
 	defer l.mu.Lock()

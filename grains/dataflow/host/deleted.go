@@ -124,6 +124,8 @@ func (t *turn) forgetDeleted(ctx context.Context) (err error) {
 		if recorded {
 			j.outputs, err = record.Read(ctx, t.engine, j.p.name, j.key)
 		}
+	} else if !t.hasRead { // a former silo may have added entries
+		_, _, err = t.Outputs(ctx, wire.ID{})
 	}
 	deleted, some := map[wire.ID]bool{}, false
 	for entry := range j.outputs {

@@ -21,7 +21,7 @@ func (t *turn) Outputs(ctx context.Context, variable wire.ID) (written, doubtful
 		return nil, nil, err
 	}
 	t.job.doubts.read(t.job.outputs, all)
-	t.job.outputs = all
+	t.job.outputs, t.hasRead = all, true
 	written, doubtful = record.Outputs(all, variable)
 	return written, doubtful, nil
 }

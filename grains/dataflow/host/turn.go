@@ -18,6 +18,7 @@ type turn struct {
 	s       *scheduler
 	job     *job
 	run     string // names this run in the record; "" before it has put anything there
+	hasRead bool   // it has read the record of its outputs
 	version string // of the record that it has loaded: see fenced.go
 }
 
