@@ -55,6 +55,9 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "Results", func(rs []Result) []byte { return EncodeResults(rs)[1:] },
 		func(b []byte) ([]Result, error) { return DecodeResults(append([]byte{formatV1}, b...)) })
 	decodetest.Golden(t, "Tombstone", (*Tombstone).Append, DecodeTombstone)
+	decodetest.Golden(t, "DeviceRecord", func() []byte {
+		return deviceRecord{deviceKey{id: 7}, device{openings: []opening{{name: crdt.FirstOpening, bytes: 90, denied: 1}}}, true}.body(nil)
+	}, func(b []byte) (r deviceRecord, err error) { err = takeDeviceRecord(b, &r); return r, err })
 	decodetest.Golden(t, "Ties", (*Ties).Append, DecodeTies)
 	decodetest.Golden(t, "ListQuery", (*ListQuery).Append, DecodeListQuery)
 	decodetest.Golden(t, "ListPage", (*ListPage).Append, DecodeListPage)
