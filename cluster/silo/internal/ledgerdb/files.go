@@ -37,7 +37,7 @@ func (s *store) openDB(checkpoint string) (err error) {
 		FS: s.files, Cache: s.of.blockCache(), Logger: events{s}, FormatMajorVersion: tableFormat,
 		DisableWAL:          true,
 		ErrorIfNotExists:    checkpoint != "",
-		MemTableSize:        uint64(min(max(s.of.share.Load()/8, 256<<10), 8<<20)), // pebble takes them from the cache of blocks
+		MemTableSize:        uint64(min(max(s.of.share.Load()/5, 256<<10), 8<<20)), // pebble takes them from the cache of blocks
 		MaxManifestFileSize: 256 << 10,                                             // each checkpoint copies it
 		EventListener: &pebble.EventListener{
 			DataCorruption:  func(i pebble.DataCorruptionInfo) { s.fail(fmt.Errorf("%s: %w", i.Path, i.Details)) },

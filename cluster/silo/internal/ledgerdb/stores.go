@@ -143,14 +143,15 @@ func (s *Stores) remove(gone *store) {
 	s.divide()
 }
 
-// divide gives pebble's blocks as much of the cache as one generation of all stores. s.mu is held.
-func (s *Stores) divide() { s.share.Store(int64(s.Cache / (generations + 1) / max(1, len(s.open)))) }
+// divide gives half of the cache to the generations of all stores. Pebble's blocks get the other half, because a read
+// from disk is much slower if it must load filters and indexes too. s.mu is held.
+func (s *Stores) divide() { s.share.Store(int64(s.Cache / 2 / generations / max(1, len(s.open)))) }
 
 func (s *Stores) blockCache() *pebble.Cache {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.blocks == nil {
-		s.blocks = pebble.NewCache(int64(s.Cache / (generations + 1)))
+		s.blocks = pebble.NewCache(int64(s.Cache / 2))
 	}
 	return s.blocks
 }
