@@ -152,6 +152,25 @@ func TestCancelEndsACallThatIsUnderWay(t *testing.T) {
 	})
 }
 
+func TestARunThatIsStartedAnewEndsTheOldCall(t *testing.T) {
+	s := txn.Saga("s", payStep.After(5*time.Second).Timeout(time.Hour))
+	with(t, 1, sagas{s}, func(t *testing.T, b *bench) {
+		calls := make(chan context.Context, 1)
+		b.answer(func(ctx context.Context, _, _ string) error {
+			calls <- ctx
+			<-ctx.Done()
+			return ctx.Err()
+		})
+		run := b.start(s, "a", Trip{})
+		call := <-calls
+		require.NoError(t, txn.Atomic(t.Context(), b, func(ctx context.Context) error {
+			return errors.Join(run.Abandon(ctx), run.Delete(ctx), run.Start(ctx, Trip{}))
+		}))
+		time.Sleep(time.Second)
+		require.ErrorIs(t, call.Err(), context.Canceled)
+	})
+}
+
 func TestARunIsNotCompensatedAfterItsPivot(t *testing.T) {
 	s := txn.Saga("s", txn.Step(seat, unseat), txn.Call(pay, refund).Pivot(), txn.Step(room, unroom)).Timeout(2 * time.Second)
 	with(t, 1, sagas{s}, func(t *testing.T, b *bench) {
