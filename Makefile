@@ -276,7 +276,7 @@ bench-tunings: ## measure each mechanism that exists for speed, on and off, and 
 	$(GO) run -tags faults ./integration/bench tunings $(ARGS)
 
 .PHONY: bench-disk
-bench-disk: ## measure three silos with ten million states and a million sleeping sagas: memory, purchases, a restart, a join, a backup (over 15 minutes, 20 GB of disk)
+bench-disk: ## measure three silos with ten million states and a million sleeping sagas: memory, purchases, a restart, a join, a backup (40 minutes, 20 GB of disk)
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench disk $(ARGS)
 
 .PHONY: life
