@@ -45,8 +45,8 @@ func (p *progress) add(c claim) {
 	}
 }
 
-// committing is the time that a progress allows a reminder from its Set to its commit. The holder of the slot finds one that
-// takes longer among its newcomers, and names it.
+// committing is the time that a progress allows a reminder from its Set to its commit. One that takes longer is among the
+// drafts or the newcomers of its slot.
 const committing = 10 * time.Second
 
 // knows says whether a silo knows a reminder, if it has heard of all commits up to a time.

@@ -67,8 +67,8 @@ func callsOf(brief string) int {
 	return max(n, 1)
 }
 
-// skim decodes what the mark of a durable call needs. Each replica does that for up to 1,024 calls in each write, so it allocates
-// nothing if the receiver has the kind of likely.
+// skim decodes what a draft or the mark of a durable call needs. Each replica does that for up to 1,024 calls in each write, so it
+// allocates nothing if the receiver has the kind of likely.
 func skim(one []byte, likely wire.ID) (r wire.Reminder, err error) {
 	var f wire.Field
 	for off := 0; off < len(one) && err == nil; {
@@ -80,6 +80,8 @@ func skim(one []byte, likely wire.ID) (r wire.Reminder, err error) {
 			r.Method = uint32(n)
 		case 3:
 			r.Set, err = f.Time()
+		case 4:
+			r.ID = n
 		case 7:
 			r.Schedule.At, err = f.Time()
 		case 11:

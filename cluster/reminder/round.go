@@ -161,7 +161,7 @@ func (s *Service) lacks(c *cursor, id wire.ID, listed commit.Listed) bool {
 	defer s.mu.Unlock()
 	e := entry{Reminder: wire.Reminder{Method: r.method, Set: set}, grain: id, mark: commit.Mark{Order: listed.Order}}
 	after := set
-	if o := s.slotOf(id, grant); !o.newcomers.isNew(&e) {
+	if o := s.slotOf(id, grant); !o.newcomers.isNew(&e) && !o.mayBeDraft(set) {
 		after = o.covered(&e)
 	}
 	return secondAfter(p, after) < r.until

@@ -214,3 +214,37 @@ func TestTheYoungestCallsArePostponed(t *testing.T) {
 	require.True(t, slices.Equal(all[:10], q.lanes[to].parked))
 	require.Equal(t, 20, q.Len())
 }
+
+func TestADraftOutlivesTheHoldersOfItsSlot(t *testing.T) {
+	t.Parallel()
+	for moves := range 3 {
+		synctest.Test(t, func(t *testing.T) {
+			when, ignore := wire.Schedule{Period: time.Hour}, func(*entry, wire.Tick) {}
+			s, late := unstarted(1, when), wire.NewID("Till", "late")
+			record := func(id uint64) []byte {
+				return wire.ReminderCodec.Append(nil, wire.Reminders{{Method: 1, ID: id, Set: time.Now(), Schedule: when}})
+			}
+			drafted, never := record(3), func(uint64) bool { return false }
+			require.Nil(t, s.Drafted(late, 0, drafted, func(uint64) bool { return true }))
+			s.Drafted(late, 0, drafted, never)
+			decideOther := s.Drafted(wire.NewID("Till", "aborted"), 0, record(5), never)
+			s.learn()
+			require.Empty(t, s.notes(), "a quick block costs no note")
+			time.Sleep(time.Second)
+			require.Len(t, s.notes(), 1)
+			decideOther(false)
+			time.Sleep(150 * time.Minute)
+			require.Equal(t, 1, s.deliverSome(9, ignore))
+			for range moves {
+				s = s.successor()
+				require.Zero(t, s.deliverSome(9, ignore))
+			}
+			create(s.Ledger, remindersOf(late), drafted)
+			s = s.successor()
+			require.Equal(t, 1, s.deliverSome(9, func(_ *entry, tick wire.Tick) { require.EqualValues(t, 1, tick.Missed) }))
+			s = s.successor()
+			require.Zero(t, s.deliverSome(9, ignore))
+			require.Empty(t, s.slots[place{kind: "Till"}].open)
+		})
+	}
+}

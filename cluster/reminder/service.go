@@ -99,9 +99,10 @@ type news struct {
 	heard   atomic.Pointer[time.Time] // all commits before it were told
 
 	mu       sync.Mutex
-	grains   map[wire.ID]struct{} // whose reminders have changed
-	all      bool                 // other grains may be served here, or restored is set
-	restored bool                 // the reminders of any grain may have changed
+	grains   map[wire.ID]struct{}  // whose reminders have changed
+	drafts   map[uint64]*openDraft // that no slot has yet
+	all      bool                  // other grains may be served here, or restored is set
+	restored bool                  // the reminders of any grain may have changed
 }
 
 // take returns what has changed since the last time.
@@ -168,7 +169,8 @@ func (e *entry) to() wire.ID {
 
 func newService(c Config) *Service {
 	return &Service{
-		Config: c, source: replica{c.Ledger}, news: news{changed: make(chan struct{}, 1), grains: map[wire.ID]struct{}{}, all: true},
+		Config: c, source: replica{c.Ledger},
+		news:   news{changed: make(chan struct{}, 1), grains: map[wire.ID]struct{}{}, drafts: map[uint64]*openDraft{}, all: true},
 		queues: map[called]*queue{}, unreadable: map[wire.ID]error{}, slots: map[place]*slot{}, held: map[wire.ID][]*entry{},
 		ticks: map[ticked]int{}, resting: map[*entry]struct{}{}, horizon: horizon{cursors: map[[2]string]*cursor{}},
 	}
@@ -269,6 +271,7 @@ func (s *Service) learn() {
 		s.addStale(news, restored)
 		s.rewind()
 	}
+	s.takeDrafts()
 	s.refreshAll(news)
 	if all {
 		s.fetch(false)
@@ -433,7 +436,9 @@ func (s *Service) adopt(e *entry) *entry {
 	e.plan, e.queue, e.tries = s.storedPlan(e), s.queueOf(e), s.triesOf(e)
 	e.slot.entries[e] = struct{}{}
 	before := e.slot.tries[e.name()]
-	if e.after, e.try = e.Set, before.count; !e.slot.newcomers.isNew(e) {
+	s.news.dropDraft(e.ID)
+	drafted := e.slot.endDrafts(func(d *openDraft) bool { return d.id == e.ID })
+	if e.after, e.try = e.Set, before.count; !drafted && !e.slot.newcomers.isNew(e) {
 		claimed := e.slot.claimed(time.Now())
 		e.after = later(e.slot.covered(e), claimed.covered(e))
 	}
@@ -501,7 +506,7 @@ func (s *Service) slotOf(id wire.ID, g view.Grant) *slot {
 	s.partial = append(s.partial, o)
 	if before != nil && before.token == g.Token { // it was not given away after all
 		o.progress, o.version, o.current, o.dirty = *before.frozen, before.version, before.current, true
-		o.newcomers = before.newcomers
+		o.newcomers, o.open = before.newcomers, before.open
 		s.slots[at] = o
 		return o
 	}
@@ -516,6 +521,9 @@ func (s *Service) slotOf(id wire.ID, g view.Grant) *slot {
 		o.current = later(o.current, c.heard)
 	}
 	o.newcomers = &newcomers{since: o.current}
+	for _, d := range o.drafts {
+		o.open = append(o.open, &openDraft{draft: d, noted: true})
+	}
 	s.slots[at] = o
 	return o
 }

@@ -17,9 +17,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/reminder"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn"
 )
 
 func TestTicksSleepOutsideOfMemoryAndComeOnce(t *testing.T) {
@@ -177,6 +179,37 @@ func TestPostponedCallsLookLikeOthers(t *testing.T) {
 				require.Len(t, calls, 3)
 				require.Zero(t, calls[0].Schedule)
 			}
+		})
+	}
+}
+
+func TestABlockThatOutlivesTheSiloOfItsReminderLosesNoTick(t *testing.T) {
+	for _, ledgers := range []int{0, 2} {
+		synctest.Test(t, func(t *testing.T) {
+			var due atomic.Int64
+			kinds, run := job(&due)
+			c := graintest.StartWith(t, graintest.Config{Silos: 3, Ledgers: ledgers, Grains: kinds})
+			late, neighbour := wire.NewID("Job", "late"), 0
+			for view.Slot(wire.NewID("Job", fmt.Sprint(neighbour))) != view.Slot(late) {
+				neighbour++
+			}
+			set := func(ctx context.Context, key string) error {
+				return wire.SetReminder(ctx, wire.NewRef(c, "Job", key), run, grains.Each(40*time.Second))
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+			defer cancel()
+			require.NoError(t, set(ctx, fmt.Sprint(neighbour))) // its ticks move the slot's progress
+			require.NoError(t, txn.Atomic(ctx, c, func(ctx context.Context) error {
+				require.Zero(t, due.Load(), "the block runs once")
+				err := set(ctx, late.Key())
+				time.Sleep(45 * time.Second)
+				owner, _ := c.View().Owner(late)
+				c.Kill(slices.IndexFunc([]int{0, 1, 2}, func(i int) bool { return c.Silo(i).Addr() == owner.Addr }))
+				time.Sleep(15 * time.Second)
+				return err
+			}))
+			time.Sleep(30 * time.Second)
+			require.EqualValues(t, 4, due.Load())
 		})
 	}
 }
