@@ -2,10 +2,14 @@ package backfill
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -18,6 +22,8 @@ type Copying struct {
 	Field state.Field
 	// Round returns that of a Goal, or the silos that may save without a copy.
 	Round func(context.Context) (round uint64, others []string, err error)
+	// Doubt leaves the copy of a grain to the holder of its slot, which goes on trying and reports it. It takes no turn.
+	Doubt func(context.Context, state.Owner) error
 }
 
 // copiesKey names a record that backups leave out. The provider of a restored cluster may have other values than the copies.
@@ -34,7 +40,7 @@ func Copied(ledger *commit.Ledger, kind string, field uint32) uint64 {
 func (s *Service) newCopying(c Copying) *job {
 	j := &job{
 		Service: s, key: copiesKey(c.Kind, c.Field.Number), now: waitFor("the silo to start"),
-		title: link.Migration{Kind: c.Kind, Part: c.Field.Name}, advice: "The index has all values of the provider",
+		title: link.Migration{Kind: c.Kind, Part: c.Field.Name}, advice: "The index has the values of the provider. siloctl status shows any that it cannot load",
 	}
 	records := func(at state.Provider, number uint32) *durable {
 		return &durable{Service: s, kind: c.Kind, at: at, name: c.Field.Name, field: number, has: func(record uint32) bool { return record == number }}
@@ -56,7 +62,8 @@ func (s *Service) newCopying(c Copying) *job {
 			}
 		}
 		own := records(at, c.Field.Number)
-		return plan{goal: Goal{1, round}, source: copied{own, append(all, own), c.Field.Number}}, nil
+		goal := Goal{1, round}
+		return plan{goal: goal, source: copied{own, append(all, own), c, func() progress { return j.progress().towards(goal) }}}, nil
 	}
 	return j
 }
@@ -64,8 +71,9 @@ func (s *Service) newCopying(c Copying) *job {
 // copied is a field of the grains that any of several lists has.
 type copied struct {
 	*durable
-	all   []*durable
-	field uint32
+	all      []*durable
+	of       Copying
+	progress func() progress
 }
 
 func (c copied) isCheap() bool { return false }
@@ -81,9 +89,36 @@ func (c copied) prepare(ctx context.Context, of share) error {
 
 func (c copied) list(ctx context.Context, of share, each func(int, state.Entry)) error {
 	for _, d := range c.all {
-		if err := d.list(ctx, of, func(slot int, e state.Entry) { each(slot, state.Entry{Grain: e.Grain, Field: c.field}) }); err != nil {
+		if err := d.list(ctx, of, func(slot int, e state.Entry) { each(slot, state.Entry{Grain: e.Grain, Field: c.of.Field.Number}) }); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// do gives up the grains that fail in a slot that has failed before, so that the index does not wait for them. It does wait for a
+// provider that is down.
+func (c copied) do(ctx context.Context, of share, records []state.Entry) []outcome {
+	loading, cancel := context.WithTimeout(ctx, stepTime)
+	outcomes := c.durable.do(loading, of, records)
+	cancel()
+	ctx, cancel = context.WithTimeout(ctx, stepTime)
+	defer cancel()
+	before := sync.OnceValue(c.progress)
+	isUp := sync.OnceValue(func() bool {
+		return !slices.ContainsFunc(c.all, func(d *durable) bool {
+			p, pings := d.at.(state.Pinger)
+			return pings && p.Ping(ctx) != nil
+		})
+	})
+	for i, o := range outcomes {
+		if o.err == nil || errors.As(o.err, new(*view.Refusal)) || errors.Is(o.err, wire.ErrFenced) {
+			continue
+		}
+		grain := records[i].Grain
+		if slot := c.States.Host.Slot(grain); before().Failed[slot] > 0 && isUp() {
+			outcomes[i] = outcome{err: c.of.Doubt(ctx, state.Owner{Grain: grain, Slot: slot, Token: of.tokens[slot]})}
+		}
+	}
+	return outcomes
 }

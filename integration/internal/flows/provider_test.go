@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"log/slog"
 	"os"
@@ -27,14 +28,18 @@ import (
 
 // database is a provider whose next save of an order can go wrong, and whose data can be replaced.
 type database struct {
-	data  atomic.Pointer[state.Memory]
-	next  atomic.Pointer[func(ctx context.Context, save func())]
-	lists atomic.Int64
+	data   atomic.Pointer[state.Memory]
+	next   atomic.Pointer[func(ctx context.Context, save func())]
+	lists  atomic.Int64
+	spoilt atomic.Bool // order 2 cannot be loaded
 }
 
 func (d *database) Ping(context.Context) error { return nil }
 
 func (d *database) Load(ctx context.Context, by state.Owner, fields []state.Field) ([]state.Record, error) {
+	if d.spoilt.Load() && by.Grain == wire.NewID("flows.Order", "2") {
+		return nil, errors.New("the row is damaged")
+	}
 	return d.data.Load().Load(ctx, by, fields)
 }
 
@@ -209,5 +214,45 @@ func TestCopiesGoWithTheirIndex(t *testing.T) {
 		c.Upgrade(0, without("flows.Order.details", "open", "newest", "latest"))
 		time.Sleep(70 * time.Second)
 		require.False(t, backedUp())
+	})
+}
+
+func TestAGrainHoldsUpOnlyItsOwnRow(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		db := newDatabase()
+		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: Grains(), States: db})
+		place(t, c, "north", 1)
+		requireNorth(t, c, 1)
+		hanging, release := context.WithCancel(t.Context())
+		defer release()
+		db.next.Store(new(func(context.Context, func()) { <-hanging.Done() }))
+		go func() { _ = GetOrder(c, 1).Clear(t.Context()) }()
+		time.Sleep(15 * time.Second)
+
+		other := &state.Memory{} // it lacks the stamp, so a round begins
+		for _, key := range []int64{2, 3} {
+			r := state.Record{Value: codecDetails.Append(nil, Details{Shop: "north", Open: true, Placed: time.UnixMicro(key)})}
+			_, err := other.Save(t.Context(), state.Owner{Grain: wire.NewID("flows.Order", fmt.Sprint(key))}, state.Field{Number: 1}, r)
+			require.NoError(t, err)
+		}
+		db.spoilt.Store(true)
+		db.data.Store(other)
+		troubles := func() string {
+			report, err := c.Operator().Inspect(t.Context(), cluster.Inspection{})
+			require.NoError(t, err)
+			return fmt.Sprint(report.Troubles)
+		}
+		time.Sleep(time.Minute)
+		requireNorth(t, c, 3, 1)
+		require.Contains(t, troubles(), "that row may be old or missing")
+		db.spoilt.Store(false)
+		time.Sleep(15 * time.Second)
+		requireNorth(t, c, 3, 2, 1)
+		require.Regexp(t, "that row may be old or missing.*flows.Order/1", troubles())
+		release()
+		time.Sleep(5 * time.Second)
+		requireNorth(t, c, 3, 2)
+		require.NotContains(t, troubles(), "that row may be old or missing")
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
@@ -33,7 +34,7 @@ type CopiesConfig struct {
 type Copies struct {
 	CopiesConfig
 	fields   map[field]*copied
-	saving   sync.Map // has the state.Entry of each save that is under way
+	saving   sync.Map // when each save that is under way began, by state.Entry
 	watches  sync.Map // has each *watch
 	enrolled atomic.Bool
 	entering chan struct{} // one: a lock, held while the run enrols
@@ -105,11 +106,11 @@ func (c *Copies) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 		return c.Providers.Save(ctx, by, f, r)
 	}
 	entry := state.Entry{Grain: by.Grain, Field: f.Number}
-	c.saving.Store(entry, true)
+	c.saving.Store(entry, time.Now())
 	defer c.saving.Delete(entry)
 	kept, err := c.open(ctx, by, f.Number)
 	if err == nil { // also if it is in doubt already: a write that would end that may be on its way
-		err = kept.save(ctx, ledgers.Copy{Value: ledgers.DecodeCopy(kept.Value).Value, InDoubt: true}.Encode())
+		err = kept.save(ctx, kept.inDoubt().Encode())
 	}
 	if err != nil {
 		return "", fmt.Errorf("its index: %w", err)
@@ -123,6 +124,15 @@ func (c *Copies) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 		return "", errors.New("the provider has the value, but its index may not show it yet: " + err.Error())
 	}
 	return version, nil
+}
+
+// doubt is backfill.Copying.Doubt.
+func (c *Copies) doubt(ctx context.Context, by state.Owner, number uint32) error {
+	kept, err := c.open(ctx, by, number)
+	if err != nil {
+		return err
+	}
+	return kept.replace(ctx, kept.inDoubt())
 }
 
 // record is that of one copy. The ledger fences its owners as those of any saved state.
@@ -151,8 +161,18 @@ func (r *record) replace(ctx context.Context, with ledgers.Copy) error {
 	return nil
 }
 
-func (r *record) save(ctx context.Context, value []byte) (err error) {
-	r.Value = value
-	r.Version, err = r.ledger.Save(ctx, r.by, r.field, r.Record)
+func (r *record) inDoubt() ledgers.Copy {
+	return ledgers.Copy{Value: ledgers.DecodeCopy(r.Value).Value, InDoubt: true}
+}
+
+func (r *record) save(ctx context.Context, value []byte) error {
+	version, err := r.ledger.Save(ctx, r.by, r.field, state.Record{Version: r.Version, Value: value})
+	if errors.Is(err, state.ErrChanged) && !ledgers.DecodeCopy(r.Value).InDoubt { // Copies.doubt takes no turn, and may have come between
+		if found, unread := r.ledger.Load(ctx, r.by, []state.Field{r.field}); unread == nil && bytes.Equal(found[0].Value, r.inDoubt().Encode()) {
+			r.Record = found[0]
+			return r.replace(ctx, ledgers.DecodeCopy(value))
+		}
+	}
+	r.Record = state.Record{Version: version, Value: value}
 	return err
 }

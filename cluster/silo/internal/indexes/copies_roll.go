@@ -128,7 +128,8 @@ func (c *Copies) Backfills() (all []backfill.Copying) {
 	for _, f := range c.fields {
 		if c.Kinds[f.Kind].Grain() != nil {
 			round := func(ctx context.Context) (uint64, []string, error) { return c.round(ctx, f.field) }
-			all = append(all, backfill.Copying{Kind: f.Kind, Field: state.Field{Number: f.Number, Name: f.name}, Round: round})
+			doubt := func(ctx context.Context, by state.Owner) error { return c.doubt(ctx, by, f.Number) }
+			all = append(all, backfill.Copying{Kind: f.Kind, Field: state.Field{Number: f.Number, Name: f.name}, Round: round, Doubt: doubt})
 		}
 	}
 	slices.SortFunc(all, func(a, b backfill.Copying) int {

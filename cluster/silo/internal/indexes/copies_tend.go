@@ -36,10 +36,11 @@ func (c *Copies) Start() {
 	repeat(tendEvery, c.checkWatches)
 }
 
-// mend loads the values whose copies a failed save or a dead silo has left in doubt.
+// mend loads the values whose copies a failed save, a dead silo or the backfill has left in doubt.
 func (c *Copies) mend(f *copied) error {
 	return c.eachOwn(f.field, ledgers.CopiesInDoubt, func(ctx context.Context, r *record) error {
-		if _, saving := c.saving.Load(state.Entry{Grain: r.by.Grain, Field: f.Number}); saving || !ledgers.DecodeCopy(r.Value).InDoubt {
+		began, saving := c.saving.Load(state.Entry{Grain: r.by.Grain, Field: f.Number})
+		if saving && time.Since(began.(time.Time)) < copyTime || !ledgers.DecodeCopy(r.Value).InDoubt {
 			return nil
 		}
 		return c.Providers.Host.Rewrite(ctx, r.by.Grain, state.Field{Number: f.Number, Name: f.name}, func([]byte) ([]byte, error) { return nil, nil })
@@ -99,7 +100,7 @@ func (c *Copies) Examine(to *wire.Findings) {
 			Area: wire.AreaView, Name: "index of " + f.Kind, What: "its pages wait, and its views do not follow", Next: "Finish the deployment, and wait for the backfill",
 		})
 		f.mending.Report(to, wire.Trouble{
-			Area: wire.AreaView, Name: "index of " + f.Kind, What: "it cannot find out what became of a save, so a row may be old",
+			Area: wire.AreaView, Name: "index of " + f.Kind, What: "it cannot load a value, so that row may be old or missing",
 			Next: "See whether the storage of Config.States works, and whether the grain that the cause names hangs",
 		})
 	}
