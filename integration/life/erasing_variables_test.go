@@ -249,6 +249,32 @@ func TestAnErasedOutputLeavesTheRecordOfItsProcess(t *testing.T) {
 		_, err = c.erase(ada.keys("copies"))
 		require.NoError(t, err)
 		require.Empty(t, c.searchBackup("after", ada.texts()...))
+		require.Empty(t, c.search("data", ada.texts()...))
+	})
+}
+
+func TestNoFileHasWhatAProcessAssignedToAnErasedVariable(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var offer atomic.Int64
+		offering := dataflow.Process("offering", func(ctx context.Context, t *dataflow.Turn) error {
+			return errors.Join(shop.Copies.At(t, ada.key).Assign(ctx, slices.Values([]int64{ada.number})),
+				shop.Copies.At(t, bob.key).Assign(ctx, slices.Values([]int64{offer.Load()})))
+		})
+		c := startSomeOnDisks(t, silo.Config{Grains: append(shop.Grains(), offering.Kind()), IdleAfter: time.Second}, `^(copies|offering)$`)
+		requireSet(t, shop.Copies.At(c.silos[0], ada.key), ada.number)
+		for _, p := range []person{{key: "nobody"}, ada} { // the first brings the record into a table
+			_, err := c.erase(p.keys("copies"))
+			require.NoError(t, err)
+		}
+		require.Empty(t, c.search("data", ada.texts()...))
+
+		c.kill(0, 1, 2)
+		offer.Store(1)
+		c.start(0, 1, 2)
+		time.Sleep(10 * time.Second)
+		requireSet(t, shop.Copies.At(c.silos[0], bob.key), 1) // the record has kept what there is to take back
+		require.Empty(t, c.search("data", ada.texts()...))
 	})
 }
 

@@ -33,6 +33,8 @@ type Purge struct {
 	Err func() error // says why the database has failed
 	// Mixed spans have living records too, and Gone ones must have none.
 	Mixed, Gone []pebble.KeyRange
+	// Replaced spans have records whose old values must go. No tombstone shows those, so all their tables are written anew.
+	Replaced []pebble.KeyRange
 	// Logs is the file system of a database that writes logs.
 	Logs *FS
 }
@@ -50,6 +52,9 @@ func (p Purge) Run(ctx context.Context) error {
 			open := p.DB.Metrics().Snapshots
 			return open.Count == 0 || open.EarliestSeqNum > before, nil
 		})
+	}
+	for i := 0; i < len(p.Replaced) && err == nil; i++ {
+		err = p.mergeAll(ctx, p.Replaced[i])
 	}
 	for i := 0; i < len(spans) && err == nil; i++ {
 		err = p.repeat(ctx, func() (bool, error) { return p.merge(ctx, spans[i], i >= len(p.Mixed), before) })
@@ -75,24 +80,43 @@ func (p Purge) repeat(ctx context.Context, step func() (done bool, err error)) e
 
 // merge has the tables of a span written anew, unless it is clean.
 func (p Purge) merge(ctx context.Context, span pebble.KeyRange, gone bool, before pebble.SeqNum) (clean bool, err error) {
-	db := p.DB
-	if clean, err = isClean(ctx, db, span, gone, before); clean || err != nil {
+	if clean, err = isClean(ctx, p.DB, span, gone, before); clean || err != nil {
 		return clean, err
 	}
-	// Pebble leaves a table as it is if nothing above overlaps it. This does, and deletes nothing: a store has no range keys.
-	if err := db.RangeKeyDelete(span.Start, span.End, pebble.NoSync); err != nil {
-		return false, err
+	return false, p.sink(ctx, span)
+}
+
+// sink compacts a span. Pebble leaves a table as it is if nothing above overlaps it. A deletion of range keys does, and deletes
+// nothing: a store has none.
+func (p Purge) sink(ctx context.Context, span pebble.KeyRange) error {
+	if err := p.DB.RangeKeyDelete(span.Start, span.End, pebble.NoSync); err != nil {
+		return err
 	}
-	return false, db.Compact(ctx, span.Start, span.End, false)
+	return p.DB.Compact(ctx, span.Start, span.End, false)
+}
+
+// mergeAll has all tables of a span written anew.
+func (p Purge) mergeAll(ctx context.Context, span pebble.KeyRange) error {
+	return p.repeat(ctx, func() (bool, error) {
+		if err := p.sink(ctx, span); err != nil {
+			return false, err
+		}
+		return hasSunk(p.DB, span)
+	})
+}
+
+// hasSunk says that no table of a span has a range key.
+func hasSunk(db *pebble.DB, span pebble.KeyRange) (bool, error) {
+	levels, err := db.SSTables(pebble.WithProperties(), pebble.WithKeyRangeFilter(span.Start, span.End))
+	return !slices.ContainsFunc(slices.Concat(levels...), func(t pebble.SSTableInfo) bool { return t.Properties.NumRangeKeys() > 0 }), err
 }
 
 // isClean says whether a span has no tombstone from before a sequence number. One that is gone must have nothing at all.
 func isClean(ctx context.Context, db *pebble.DB, span pebble.KeyRange, gone bool, before pebble.SeqNum) (bool, error) {
-	levels, err := db.SSTables(pebble.WithProperties(), pebble.WithKeyRangeFilter(span.Start, span.End))
+	clean, err := hasSunk(db, span)
 	if err != nil {
 		return false, err
 	}
-	clean := !slices.ContainsFunc(slices.Concat(levels...), func(t pebble.SSTableInfo) bool { return t.Properties.NumRangeKeys() > 0 })
 	err = db.ScanInternal(ctx, 0, span.Start, span.End,
 		func(key *pebble.InternalKey, _ pebble.LazyValue, _ pebble.IteratorLevel) error {
 			switch lives := key.Kind() == pebble.InternalKeyKindSet || key.Kind() == pebble.InternalKeyKindSetWithDelete; {

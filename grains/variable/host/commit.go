@@ -384,15 +384,21 @@ func (h *Host) compact(batch []*entry) error {
 		if v.log <= v.base+logMin || h.closeGaps(v) {
 			continue
 		}
-		// The state holds everything that the log says, since what is durable is joined. It may hold more
-		// that arrived meanwhile and is queued; it holds no dot of this store that is not durable.
-		state := v.State()
-		_ = b.Set(part(v.id, partBase), state, nil)
-		_ = b.DeleteRange(logKey(v.id, v.first), logKey(v.id, v.next), nil)
-		v.base, v.log, v.first = len(state), 0, v.next
+		v.rebase(b)
 	}
 	if b.Empty() {
 		return b.Close()
 	}
 	return h.store.commit(b, o)
+}
+
+// rebase replaces the stored base and log by the state. That holds everything that the log says, since what is durable is joined.
+// It may hold more that arrived meanwhile and is queued; it holds no dot of this store that is not durable.
+func (v *variable) rebase(b *pebble.Batch) {
+	state := v.State()
+	_ = b.Set(part(v.id, partBase), state, nil) // a batch in memory cannot fail
+	if v.first < v.next {
+		_ = b.DeleteRange(logKey(v.id, v.first), logKey(v.id, v.next), nil)
+	}
+	v.base, v.log, v.first = len(state), 0, v.next
 }

@@ -195,8 +195,8 @@ func (ts *trails) end(id wire.ID) {
 	}
 }
 
-// Purge replaces the files that have anything of some deleted variables.
-func (h *Host) Purge(ctx context.Context, ids []wire.ID) error {
+// Purge replaces the files that have anything of some deleted variables, or what was removed from the variables of a kind.
+func (h *Host) Purge(ctx context.Context, ids []wire.ID, kind string) error {
 	s := h.store
 	p := pebblefs.Purge{DB: s.db, On: h.cfg.FS, Dir: s.dir, Err: s.err, Logs: s.files}
 	for _, id := range ids {
@@ -208,5 +208,30 @@ func (h *Host) Purge(ctx context.Context, ids []wire.ID) error {
 	if len(ids) == 0 {
 		return nil
 	}
+	if err := h.rebaseAll(ctx, kind); err != nil {
+		return err
+	}
+	p.Replaced = []pebble.KeyRange{{Start: kindPrefix(kind), End: kindEnd(kind)}}
 	return s.reading(func() error { return p.Run(ctx) })
+}
+
+// rebaseAll stores the variables of a kind as their present states. Writers wait for a few at a time.
+func (h *Host) rebaseAll(ctx context.Context, kind string) error {
+	var all []wire.ID
+	h.Names(kind, func(id wire.ID) { all = append(all, id) })
+	for some := range slices.Chunk(all, restBatch) {
+		err := h.betweenBatches(func() error {
+			b := h.store.db.NewBatch()
+			for _, id := range some {
+				if v := h.table.get(id); v != nil {
+					v.rebase(b)
+				}
+			}
+			return h.store.commit(b, pebble.NoSync)
+		})
+		if err = firstOf(err, h.table.err(), ctx.Err()); err != nil {
+			return err
+		}
+	}
+	return nil
 }

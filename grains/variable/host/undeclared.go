@@ -95,8 +95,7 @@ func (h *Host) UndeclaredKinds() (kinds []string, err error) {
 			if !h.declares(id.Kind()) {
 				kinds = append(kinds, id.Kind())
 			}
-			// The length of a key follows the prefix, and no length of a key begins like this.
-			ok = it.SeekGE(append(kindPrefix(id.Kind()), 0xff, 0xff))
+			ok = it.SeekGE(kindEnd(id.Kind()))
 		}
 		return it.Close()
 	})
@@ -107,3 +106,6 @@ func (h *Host) UndeclaredKinds() (kinds []string, err error) {
 func kindPrefix(kind string) []byte {
 	return append(binary.AppendUvarint(append([]byte(nil), variablesFrom...), uint64(len(kind))), kind...)
 }
+
+// kindEnd is after all those records. The length of a key follows the prefix, and no length of a key begins like this.
+func kindEnd(kind string) []byte { return append(kindPrefix(kind), 0xff, 0xff) }
