@@ -2,7 +2,12 @@ package natsstream_test
 
 import (
 	"bytes"
+	"context"
+	"errors"
+	"log/slog"
 	"net"
+	"slices"
+	"sync/atomic"
 	"testing"
 
 	"github.com/nats-io/nats.go"
@@ -68,4 +73,56 @@ func TestLogsDeleteTheEventsOfAKey(t *testing.T) {
 			require.Equal(t, wire.MarkExpiredBefore, take(t, log, late, 1)[0].Mark, "and hides none")
 		})
 	}
+}
+
+// stalling is a ledger that calls functions before and after a deletion writes its note, and fails from then on.
+type stalling struct {
+	*past
+	first, then func()
+	failed      atomic.Bool
+}
+
+func (s *stalling) Open(ctx context.Context, id wire.ID) ([]byte, func(context.Context, []byte) error, error) {
+	if s.failed.Load() {
+		return nil, nil, errors.New("no majority")
+	}
+	note, write, err := s.past.Open(ctx, id)
+	return note, func(ctx context.Context, b []byte) error {
+		deletes := bytes.Contains(b, []byte(`"deleted"`))
+		if deletes {
+			s.first()
+		}
+		err := write(ctx, b)
+		if err == nil && deletes && !s.failed.Swap(true) {
+			s.then()
+		}
+		return err
+	}, err
+}
+
+func TestDeletionsThatOverlapAreNoExpiry(t *testing.T) {
+	p := newPast(t)
+	other := p.silo("shop")
+	var at []uint64
+	for _, key := range append(slices.Repeat([]string{"ada", "ada", "bob"}, 15), "kept", "bob") {
+		position, err := other.Append(t.Context(), "s", wire.Event{Key: key})
+		require.NoError(t, err)
+		at = append(at, position)
+	}
+	requireNoExpiry := func() {
+		got := take(t, other, wire.EventQuery{Stream: "s", Key: "kept", After: at[0], Marks: true}, 1)
+		require.Zero(t, got[0].Mark)
+	}
+	remove := func(log wire.EventLog, key string, events int) {
+		done, err := log.(stream.Deleter).Delete(t.Context(), "s", key)
+		require.NoError(t, err)
+		require.Equal(t, events, done.Events)
+		requireNoExpiry()
+	}
+	notes := &stalling{past: p, first: requireNoExpiry, then: func() { remove(other, "bob", 16) }}
+	log, err := natsstream.New(natsstream.Config{URL: p.server.ClientURL()}).Open(wire.EventSite{Cluster: "shop", Notes: notes, Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, log.Close(context.Background())) }()
+	remove(log, "ada", 30)
+	require.True(t, notes.failed.Load())
 }

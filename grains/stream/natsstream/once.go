@@ -262,9 +262,10 @@ type request struct {
 }
 
 type stored struct {
-	Header []byte    `json:"hdrs"`
-	Seq    uint64    `json:"seq"`
-	Time   time.Time `json:"time"`
+	Subject string    `json:"subject"`
+	Header  []byte    `json:"hdrs"`
+	Seq     uint64    `json:"seq"`
+	Time    time.Time `json:"time"`
 }
 
 // get asks the leader of a stream for a message, and returns nil if there is none. The client of NATS would ask any server

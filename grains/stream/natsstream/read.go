@@ -147,7 +147,9 @@ func (r *reader) open(ctx context.Context) (string, error) {
 	if r.Part != 0 {
 		config.FilterSubject = r.Prefix + "." + r.Stream + "." + strconv.Itoa(r.Part-1) + ".*"
 	}
-	switch expired := r.deleted.expired(info.State); {
+	expired, err := r.expired(ctx, info.State)
+	switch {
+	case err != nil:
 	case r.After == wire.NoEvent:
 		r.begun = true
 		err = r.mark(wire.MarkPassed, info.State.LastSeq)
@@ -343,15 +345,11 @@ func (c *consumer) expiredBefore(ctx context.Context, e wire.Event) error {
 	if err != nil {
 		return err
 	}
-	if c.course != nil && c.deleted.expired(info.State) > c.After {
-		if t, _, err := c.openNote(ctx, c.Stream); err == nil {
-			c.deleted = t.Deleted
-		}
-	}
-	if expired := min(c.deleted.expired(info.State), skipped); expired > c.After {
+	expired, err := c.expired(ctx, info.State)
+	if expired = min(expired, skipped); expired > c.After {
 		return c.mark(wire.MarkExpired, expired)
 	}
-	return nil
+	return err
 }
 
 // take yields an event or a MarkPassed.

@@ -104,6 +104,8 @@ type course struct {
 	seen reached // by its readers, in this turn
 
 	awaits wire.Failing // its readers wait for the upgrade
+
+	announcing chan struct{} // one: a lock, so that the deletions of this silo do not compete for the record
 }
 
 func (k *course) now() (timeline, reached) {
@@ -141,7 +143,7 @@ func (l *log) adopt(stream string, t timeline) {
 	defer l.mu.Unlock()
 	k := l.timelines[stream]
 	if k == nil {
-		k = &course{}
+		k = &course{announcing: make(chan struct{}, 1)}
 		l.timelines[stream] = k
 	}
 	k.mu.Lock()

@@ -1,0 +1,158 @@
+package natsstream
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// NATS does not say why the oldest events of a stream are gone. So a deletion notes how far it may move the first sequence, before
+// it purges. Readers look at that note after they have asked the server.
+
+// head says that the events from one sequence up to another, without that, are deleted or about to be.
+type head struct {
+	From uint64 `json:"from"`
+	To   uint64 `json:"to"`
+	// Pending has the last sequence of each key whose deletion may be under way. The record names no key.
+	Pending []uint64 `json:"pending,omitempty"`
+}
+
+func (h head) covers(first uint64) bool { return h.From <= first && first <= h.To }
+
+// expired returns the sequence up to which events may have expired.
+func (h head) expired(s jetstream.StreamState) uint64 {
+	if h.covers(s.FirstSeq) {
+		s.FirstSeq = h.From
+	}
+	return max(s.FirstSeq, 1) - 1
+}
+
+// expired is head.expired by a note that is not older than the state, if that matters.
+func (r *reader) expired(ctx context.Context, s jetstream.StreamState) (uint64, error) {
+	if r.course != nil && r.After != 0 && r.deleted.expired(s) > r.After {
+		t, _, err := r.openNote(ctx, r.Stream)
+		if err != nil {
+			return 0, err
+		}
+		r.deleted = t.Deleted
+	}
+	return r.deleted.expired(s), nil
+}
+
+// doomed says for some subjects up to which sequence their events are about to be deleted.
+type doomed map[string]uint64
+
+// announce notes the deletion of a subject's events, and returns the sequence of the last.
+func (l *log) announce(ctx context.Context, stream, subject string) (uint64, error) {
+	last, err := l.get(ctx, stream, request{LastFor: subject})
+	if last == nil {
+		return 0, err
+	}
+	select {
+	case l.timelineOf(stream).announcing <- struct{}{}:
+		defer func() { <-l.timelineOf(stream).announcing }()
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	}
+	before, _, err := l.openNote(ctx, stream)
+	if err != nil {
+		return 0, err
+	}
+	next, err := l.nextHead(ctx, stream, before.Deleted, doomed{subject: last.Seq})
+	if err != nil {
+		return 0, err
+	}
+	t, replace, err := l.openNote(ctx, stream) // anew: the rest of the record changes every few seconds
+	if err != nil {
+		return 0, err
+	}
+	if t.Turn != before.Turn || t.Deleted.To != before.Deleted.To || !slices.Equal(t.Deleted.Pending, before.Deleted.Pending) {
+		return 0, errOvertaken
+	}
+	t.Deleted = next
+	if err = replace(t); err == nil {
+		l.adopt(stream, t)
+	}
+	return last.Seq, err
+}
+
+var errOvertaken = errors.New("other silos delete events of the stream too")
+
+// nextHead adds deletions to a head.
+func (l *log) nextHead(ctx context.Context, stream string, h head, all doomed) (next head, _ error) {
+	for _, seq := range h.Pending {
+		if m, err := l.get(ctx, stream, request{Seq: seq}); err != nil {
+			return next, err
+		} else if m != nil {
+			all[m.Subject] = max(all[m.Subject], seq)
+		}
+	}
+	next.Pending = slices.Sorted(maps.Values(all))
+	info, err := l.ask(ctx, stream)
+	if err != nil {
+		return next, err
+	}
+	if next.To = info.State.FirstSeq; h.covers(next.To) {
+		next.To = h.To
+	}
+	if next.To, err = l.firstKept(ctx, stream, next.To, info.State.LastSeq, all); err != nil {
+		return next, err
+	}
+	if info, err = l.ask(ctx, stream); err != nil { // what has expired meanwhile has looked as if it were deleted
+		return next, err
+	}
+	next.From = h.expired(info.State) + 1
+	return next, nil
+}
+
+// singleGets is after how many requests for one event a consumer is cheaper.
+const singleGets = 16
+
+// firstKept returns the first sequence from at on whose event is there and not doomed, or else one after last.
+func (l *log) firstKept(ctx context.Context, stream string, at, last uint64, all doomed) (uint64, error) {
+	for gets := 1; ; gets++ {
+		m, err := l.get(ctx, stream, request{Seq: at, NextFor: l.Prefix + "." + stream + ".>"})
+		if m == nil {
+			return max(at, last+1), err
+		}
+		if m.Seq > all[m.Subject] {
+			return m.Seq, nil
+		}
+		if at = m.Seq + 1; gets%singleGets == 0 {
+			at = l.skipDoomed(ctx, stream, at, all)
+		}
+	}
+}
+
+// skipDoomed is a short cut of firstKept. It stops early if anything fails.
+func (l *log) skipDoomed(ctx context.Context, stream string, at uint64, all doomed) uint64 {
+	ctx, cancel := context.WithTimeout(ctx, ackTimeout)
+	defer cancel()
+	name := rand.Text()
+	c, err := l.js().CreateOrUpdateConsumer(ctx, l.name(stream), jetstream.ConsumerConfig{
+		Name: name, AckPolicy: jetstream.AckNonePolicy, Replicas: 1, MemoryStorage: true, InactiveThreshold: abandonedAfter,
+		HeadersOnly: true, DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: at,
+	})
+	if err != nil {
+		return at
+	}
+	defer l.remove(stream, name)
+	for asked, got := uint64(0), uint64(0); got == asked && ctx.Err() == nil; asked += pullEvents {
+		batch, err := c.FetchNoWait(pullEvents)
+		if err != nil {
+			break
+		}
+		for m := range batch.Messages() {
+			about, err := m.Metadata()
+			if got++; err != nil || about.Sequence.Consumer != got || about.Sequence.Stream > all[m.Subject()] {
+				return at
+			}
+			at = about.Sequence.Stream + 1
+		}
+	}
+	return at
+}
