@@ -22,6 +22,8 @@ import (
 // any goroutine, and require a majority of the silos. They fail with *NoSilo, or *Refused with ErrNotOperator or ErrNotNow.
 type Data struct {
 	Catalog
+	// Elsewhere are the kinds whose grains.State and journals another provider than the ledger keeps. Backups lack those.
+	Elsewhere []string
 
 	operator *Operator
 	ledgers  int // beside ledger 0
@@ -42,6 +44,11 @@ func (o *Operator) Data(ctx context.Context) (*Data, error) {
 		return nil, fmt.Errorf("cluster: the schemas: %w", err)
 	}
 	d.Catalog, d.ledgers = Catalog{records.NewCatalog(known)}, reply.Ledgers
+	for _, k := range d.Kinds() {
+		if slices.Contains(reply.Outside, k.Name) && slices.ContainsFunc(k.States, func(s StoredState) bool { return s.Is != "txn.State" }) {
+			d.Elsewhere = append(d.Elsewhere, k.Name)
+		}
+	}
 	return d, nil
 }
 
@@ -71,7 +78,7 @@ func (d *Data) Keys(ctx context.Context, q KeyQuery) (KeyPage, error) {
 
 // Get yields what is stored under a key: of a grain its states, reminders and durable calls, and then the events of its journals.
 // Each is read by itself, so a block may commit between two. A variable is read at a majority of its replicas. Get activates no
-// grain. An error is the last thing that it yields.
+// grain. An error is the last thing that it yields. That of a deleted variable is a variable.ErrDeleted.
 func (d *Data) Get(ctx context.Context, kind, key string) iter.Seq2[Record, error] {
 	return d.reader().Get(ctx, kind, key)
 }

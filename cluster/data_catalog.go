@@ -95,7 +95,7 @@ func storedState(p *records.Part) StoredState {
 // Checked is a record that can be put. It has the whole names of its kind and its state.
 type Checked struct {
 	Record Record
-	// Lacks is the path of a part that its JSON leaves out, such as "value.address.town". Such a record can only make a state.
+	// Lacks names the parts that its JSON leaves out, such as "value.age, value.address.town". Such a record can only make a state.
 	Lacks string
 }
 

@@ -124,7 +124,7 @@ func (p program) local(c localCommand, args []string) int {
 		}
 	}
 	if len(names) != c.arguments {
-		return p.misused("%s takes %s, and was given %d arguments", c.name, c.argument, len(names))
+		return p.misused("%s takes %s, and was given %s", c.name, c.argument, counted(len(names), "argument"))
 	}
 	o.argument = names[0]
 	came, err := c.run(names)

@@ -39,7 +39,8 @@ const (
 	listHelp = `KIND may leave out its package. Keys are sorted by their bytes. To read all values of a kind, use siloctl export.
 `
 	getHelp = `Prints the states, events, reminders and durable calls of a grain as JSON, or a variable, or the run of a saga.
-The fields of a struct key are joined by commas. A single variable has no key. The exit code is 1 if nothing is stored.
+The fields of a struct key are joined by commas. A single variable has no key. The exit code is 1 if nothing is stored,
+or if the variable was deleted.
 `
 	putHelp = `Read the state with siloctl get, and give its tag to --if. JSON is the whole new value, or - for standard input.
 Write -- before a value that begins with a minus. The silo logs the order with your name.
@@ -96,7 +97,7 @@ func (p program) data(ctx context.Context, c dataCommand, args []string) int {
 	case err != nil:
 		return p.misused("%v", err)
 	case len(r.words) < c.least || len(r.words) > c.most:
-		return p.misused("%s takes %s, and was given %d arguments", c.name, c.argument, len(r.words))
+		return p.misused("%s takes %s, and was given %s", c.name, c.argument, counted(len(r.words), "argument"))
 	case r.timeout <= 0:
 		return p.misused("--timeout %v is no time to wait", r.timeout)
 	}

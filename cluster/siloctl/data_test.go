@@ -20,7 +20,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/integration/bank"
+	sample "github.com/martinelli-go/martinelli/samples/bank"
 )
 
 // bankWith starts a bank. It returns a function that runs a command there, requires an exit code, and returns the output.
@@ -29,7 +31,12 @@ func bankWith(t *testing.T) (*silo.Silo, func(code int, args ...string) string) 
 }
 
 func bankOn(t *testing.T, network *silo.Network) (*silo.Silo, func(code int, args ...string) string) {
-	s, err := silo.Start(t.Context(), silo.Config{Grains: bank.Grains(), Network: network, Logger: slog.New(slog.DiscardHandler)})
+	return siloWith(t, silo.Config{Grains: bank.Grains(), Network: network})
+}
+
+func siloWith(t *testing.T, config silo.Config) (*silo.Silo, func(code int, args ...string) string) {
+	config.Logger = slog.New(slog.DiscardHandler)
+	s, err := silo.Start(t.Context(), config)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Stop(context.Background())) })
 	return s, func(code int, args ...string) string {
@@ -37,7 +44,7 @@ func bankOn(t *testing.T, network *silo.Network) (*silo.Silo, func(code int, arg
 		var out bytes.Buffer
 		p := program{stdin: strings.NewReader("12\n"), stdout: &out, stderr: &out, getenv: func(string) string { return "" },
 			operate: func(ctx context.Context, c cluster.Config, secret string) (operator, error) {
-				c.Listen, c.Network = "operator:1", network.Messages
+				c.Listen, c.Network = "operator:1", config.Network.Messages
 				return cluster.Operate(ctx, c, secret)
 			}}
 		require.Equal(t, code, p.run(t.Context(), append([]string{args[0], "--silos", s.Addr()}, args[1:]...)), out.String())
@@ -70,6 +77,8 @@ func TestListGetAndPut(t *testing.T) {
 		requireBalance(t, s, "ada", -3)
 
 		require.Contains(t, siloctl(exitUnhealthy, "get", "Account", "nobody"), "has stored nothing")
+		require.NoError(t, bank.Sent.Delete(t.Context(), s, "ada"))
+		require.Contains(t, siloctl(exitUnhealthy, "get", bank.Sent.At(s, "ada").ID().Kind(), "ada"), "the variable was deleted")
 		require.Contains(t, siloctl(exitUnhealthy, "get", "Acount", "ada"), "siloctl list shows all")
 		require.Contains(t, siloctl(exitUsage, "put", "Account", "ada", "4"), "--if")
 		require.Contains(t, siloctl(exitUsage, "get", "Account"), "give a key")
@@ -147,8 +156,23 @@ func TestExportAndImport(t *testing.T) {
 		require.NoError(t, os.WriteFile(lines, []byte(moved+`{"kind":"Account","key":"eve","value":5}`), 0o600))
 		require.Contains(t, siloctl(exitUnhealthy, "import", lines, "--kind", "Account"), "line 2: --kind is for a file of one kind")
 		require.NoError(t, os.WriteFile(lines, []byte(moved), 0o600))
-		require.Contains(t, siloctl(exitHealthy, "import", lines, "--kind", "Account"), "1 created")
+		require.Contains(t, siloctl(exitHealthy, "import", lines, "--kind", "Account"), "1 state: 1 created")
 		require.Contains(t, siloctl(exitUsage, "export", filepath.Join(dir, "all.XLSX")), "no workbook")
+	})
+}
+
+func TestAnExportLeavesNoProviderOutUnsaid(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		db := &state.Memory{}
+		_, siloctl := siloWith(t, silo.Config{Grains: sample.Grains(), Network: silo.NewNetwork(), States: db})
+		require.Contains(t, siloctl(exitUnhealthy, "export", "-"), "of bank.Account are missing", "an earlier cluster may have left states there")
+		siloctl(exitHealthy, "put", "Account", "ada", `"Ada L."`, "--state", "owner", "--if", "none")
+		siloctl(exitHealthy, "put", "Account", "ada", `{}`, "--state", "book", "--if", "none")
+		require.Regexp(t, `(?s)exported 1 record,.*with --providers`, siloctl(exitUnhealthy, "export", "-"))
+		require.Regexp(t, `(?s)"book".*"Ada L.".*exported 2 records.*read later`, siloctl(exitHealthy, "export", "-", "--providers"))
+		require.Contains(t, siloctl(exitHealthy, "export", "-", "--providers", "--kind", "Account", "--state", "owner", "--format", "csv"), "ada,Ada L.,t")
+		siloctl(exitUsage, "export", "-", "--providers", "--backup", t.TempDir())
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"iter"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,10 +22,14 @@ FILE, and removes that afterwards. So all silos must be up, and the disk needs r
 JSON Lines has a line for each state, event, reminder, durable call, variable and run. CSV has one state of one
 --kind, with a column for each field. An apostrophe stands before a text that a spreadsheet would run or change.
 
-States that Config.States keeps outside of the ledger are not exported. The exit code is 1 if any are missing.
+States that Config.States keeps outside of the ledger are exported only with --providers. They are read one by one
+after the backup, so they are not of its moment. The exit code is 1 if any are missing.
 `
 
-type exportOptions struct{ backup, format string }
+type exportOptions struct {
+	backup, format string
+	providers      bool
+}
 
 func exportFlags(f *flag.FlagSet, o *dataOptions) {
 	f.Func("kind", "export only the kind of this `name`; give it again for more", func(name string) error {
@@ -33,6 +38,7 @@ func exportFlags(f *flag.FlagSet, o *dataOptions) {
 	})
 	f.StringVar(&o.state, "state", "", "export only the field of this `name`, of one --kind")
 	f.StringVar(&o.backup, "backup", "", "read the backup in this `directory`, and ask no silo")
+	f.BoolVar(&o.providers, "providers", false, "also read the states that are outside of the ledger, each at its own moment")
 	f.StringVar(&o.format, "format", "", "`jsonl` or csv (default: csv if FILE ends with .csv)")
 }
 
@@ -42,6 +48,7 @@ type exported struct {
 	Encoded  int      `json:"encoded"` // of those, how many have no JSON, or JSON that leaves something out
 	Position uint64   `json:"position"`
 	Missing  []string `json:"missing,omitempty"` // kinds
+	Later    []string `json:"later,omitempty"`   // the kinds whose provider was read after that position
 }
 
 func export(ctx context.Context, r *dataRun) error {
@@ -56,6 +63,8 @@ func export(ctx context.Context, r *dataRun) error {
 		return misuse(fmt.Sprintf("--format %.50q is neither jsonl nor csv", r.format))
 	case (r.format == "csv" || r.state != "") && len(r.kinds) != 1:
 		return misuse("CSV and --state are for one kind: give --kind once")
+	case r.providers && r.backup != "":
+		return misuse("--providers asks the silos, and --backup asks none: leave one out")
 	case name == "-":
 		done, err := r.exportTo(ctx, r.stdout, os.TempDir())
 		return r.reportExport(r.stderr, done, err)
@@ -81,13 +90,16 @@ func (r *dataRun) reportExport(to io.Writer, done exported, err error) error {
 	if r.json {
 		err = printJSON(to, done)
 	} else {
-		_, err = fmt.Fprintf(to, "exported %d records, as of position %d of the ledger\n", done.Records, done.Position)
+		_, err = fmt.Fprintf(to, "exported %s, as of position %d of the ledger\n", counted(done.Records, "record"), done.Position)
+	}
+	if len(done.Later) > 0 {
+		fmt.Fprintf(r.stderr, "siloctl: the saved states and journals of %s were read later, each at its own moment\n", printable(strings.Join(done.Later, ", ")))
 	}
 	if done.Encoded > 0 {
 		fmt.Fprintf(r.stderr, "siloctl: warning: %d of them have no JSON, or JSON that leaves out stored fields. In JSON Lines, each has its bytes, and says why under \"problem\"\n", done.Encoded)
 	}
 	if err == nil && len(done.Missing) > 0 {
-		err = fmt.Errorf("the saved states and journals of %s are missing, because Config.States keeps them outside of the ledger. siloctl get shows them", strings.Join(done.Missing, ", "))
+		err = fmt.Errorf("the saved states and journals of %s are missing, because Config.States keeps them outside of the ledger. Export from the cluster with --providers", strings.Join(done.Missing, ", "))
 	}
 	return err
 }
@@ -111,13 +123,13 @@ func (r *dataRun) selection(c cluster.Catalog) (kinds []string, t files.Table, e
 
 // exportTo writes all records. A backup that it takes is below a directory meanwhile.
 func (r *dataRun) exportTo(ctx context.Context, to io.Writer, scratch string) (done exported, err error) {
-	dir := r.backup
+	dir, live := r.backup, &cluster.Data{}
 	if dir == "" {
 		if dir, err = os.MkdirTemp(scratch, "siloctl-export-"); err != nil {
 			return done, err
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-		if err := r.takeBackup(ctx, dir); err != nil {
+		if live, err = r.takeBackup(ctx, dir); err != nil {
 			return done, err
 		}
 	}
@@ -136,10 +148,14 @@ func (r *dataRun) exportTo(ctx context.Context, to io.Writer, scratch string) (d
 		}
 	}
 	done.Position = b.Backup.Position
-	done.Missing = slices.DeleteFunc(b.Elsewhere, func(kind string) bool {
+	done.Missing = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(append(b.Elsewhere, live.Elsewhere...)))), func(kind string) bool {
 		return len(kinds) > 0 && !slices.Contains(kinds, kind) || t.State.Is == "txn.State"
 	})
-	for record, err := range b.Records(kinds...) {
+	all := b.Records(kinds...)
+	if r.providers {
+		all, done.Later, done.Missing = withProviders(ctx, all, live, done.Missing), done.Missing, nil
+	}
+	for record, err := range all {
 		if err == nil {
 			err = context.Cause(ctx)
 		}
@@ -152,12 +168,12 @@ func (r *dataRun) exportTo(ctx context.Context, to io.Writer, scratch string) (d
 		if err != nil {
 			return done, err
 		}
-		r.tell("%d records are written", done.Records)
+		r.tell("wrote %s", counted(done.Records, "record"))
 	}
 	return done, w.Flush()
 }
 
-func (r *dataRun) takeBackup(ctx context.Context, dir string) error {
+func (r *dataRun) takeBackup(ctx context.Context, dir string) (*cluster.Data, error) {
 	d, err := r.open(ctx)
 	if err == nil {
 		_, _, err = r.selection(d.Catalog) // a wrong name is found before the long part
@@ -165,5 +181,38 @@ func (r *dataRun) takeBackup(ctx context.Context, dir string) error {
 	if err == nil {
 		_, err = r.operator.Backup(ctx, dir, cluster.BackupOptions{Progress: func(bytes int64) { r.tell("%s are fetched", sizeText(bytes)) }})
 	}
-	return err
+	return d, err
+}
+
+// withProviders adds the saved states and journals of some kinds to the records of a backup, which has a part of them during a move.
+func withProviders(ctx context.Context, backedUp iter.Seq2[cluster.Record, error], d *cluster.Data, kinds []string) iter.Seq2[cluster.Record, error] {
+	return func(yield func(cluster.Record, error) bool) {
+		pass := func(some iter.Seq2[cluster.Record, error], outside bool) bool {
+			for r, err := range some {
+				isOutside := (r.Is == "grains.State" || r.Is == "grains.Journal") && slices.Contains(kinds, r.Kind)
+				if (err != nil || isOutside == outside) && !yield(r, err) {
+					return false
+				}
+			}
+			return true
+		}
+		if !pass(backedUp, false) {
+			return
+		}
+		for _, kind := range kinds {
+			for q, more := (cluster.KeyQuery{Kind: kind, Limit: 10_000}), true; more; {
+				page, err := d.Keys(ctx, q)
+				if err != nil {
+					yield(cluster.Record{}, err)
+					return
+				}
+				for _, key := range page.Keys {
+					if !pass(d.Get(ctx, kind, key), true) {
+						return
+					}
+				}
+				q.From, more = page.Next, page.Next != ""
+			}
+		}
+	}
 }

@@ -153,9 +153,10 @@ func (in *importing) report() (err error) {
 	case in.json:
 		err = printJSON(in.stdout, d)
 	case in.check:
-		_, err = fmt.Fprintf(in.stdout, "%d states can be imported; %d other records would be skipped\n", d.States, d.Skipped)
+		_, err = fmt.Fprintf(in.stdout, "%s can be imported; %s would be skipped\n", counted(d.States, "state"), counted(d.Skipped, "other record"))
 	default:
-		_, err = fmt.Fprintf(in.stdout, "%d states: %d created, %d replaced, %d unchanged, %d kept; %d other records skipped\n", d.States, d.Created, d.Replaced, d.Unchanged, d.Kept, d.Skipped)
+		_, err = fmt.Fprintf(in.stdout, "%s: %d created, %d replaced, %d unchanged, %d kept; %s skipped\n",
+			counted(d.States, "state"), d.Created, d.Replaced, d.Unchanged, d.Kept, counted(d.Skipped, "other record"))
 	}
 	return err
 }
@@ -164,8 +165,12 @@ func (in *importing) explain(err error) error {
 	switch d := in.done; {
 	case err != nil:
 		return fmt.Errorf("%s: %w. Run the command again to go on, and keep %s until then", in.words[0], err, in.progress.file.Name())
+	case len(d.InDoubt) == 1:
+		return errors.New("an answer was lost, and 1 line is in doubt. All others are done. Look at that state, and import the line from a new file if it is still needed")
 	case len(d.InDoubt) > 0:
 		return fmt.Errorf("answers were lost, and %d lines are in doubt. All others are done. Look at those states, and import the lines that are still needed from a new file", len(d.InDoubt))
+	case d.Kept == 1:
+		return errors.New("1 state was kept as it is. Export it again, or give the flag that its line names")
 	case d.Kept > 0:
 		return fmt.Errorf("%d states were kept as they are. Export them again, or give the flag that their lines name", d.Kept)
 	}
@@ -278,7 +283,7 @@ func (in *importing) checkAll(ctx context.Context) error {
 			fmt.Fprintf(in.stderr, "siloctl: warning: line %d lacks %s. A new state gets zero there, and a stored one is not replaced\n", row.Line, printable(checked.Lacks))
 		}
 		in.done.States++
-		in.tell("%d states are checked", in.done.States)
+		in.tell("checked %s", counted(in.done.States, "state"))
 		return nil
 	})
 	if err == nil && in.done.States+in.done.Skipped == 0 {
@@ -370,6 +375,6 @@ func (in *importing) store(ctx context.Context, rows []files.Row) error {
 	if wrong, ok := errors.AsType[*cluster.RecordError](err); ok {
 		return &files.LineError{Line: rows[wrong.Index].Line, Err: wrong.Err}
 	}
-	in.tell("%d of %d states are done", d.Created+d.Replaced+d.Unchanged+d.Kept, d.States)
+	in.tell("done with %d of %s", d.Created+d.Replaced+d.Unchanged+d.Kept, counted(d.States, "state"))
 	return err
 }

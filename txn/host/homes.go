@@ -40,6 +40,13 @@ func HomeOf(w commit.Write) (kind string, ok bool) {
 	return w.Key.Grain.Key(), w.Key.Grain.Kind() == homesKind && w.Key.State == wire.PlaceState && string(w.Value) != inLedger
 }
 
+// MayBeOutside says whether a provider may have states of a kind. That includes those of an earlier cluster, before the first load.
+func (p *Providers) MayBeOutside(kind string) bool {
+	home, _ := p.home(kind)
+	from, _ := Ends(p.configured, kind)
+	return home != inLedger && (home != "" || from != state.Ledger)
+}
+
 // roll says which silos may use the states of a kind, and which of them would move them.
 type roll struct {
 	// View has every member that has used the states. A move begins by this view or a later one, so it overlooks nobody.

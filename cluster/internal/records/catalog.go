@@ -154,19 +154,28 @@ func (c *Catalog) Find(name string) (*Kind, error) {
 	}
 	switch len(found) {
 	case 0:
-		return nil, noSuchKind(name)
+		return nil, c.unknown(name)
 	case 1:
 		return found[0], nil
 	}
 	return nil, fmt.Errorf("%q may be %s: give the whole name", name, strings.Join(names, " or "))
 }
 
-// noSuchKind is a wire.ErrNoSuchKind.
+// unknown returns the error for a name that Find does not know.
+func (c *Catalog) unknown(name string) error {
+	for _, full := range slices.Sorted(maps.Keys(c.kinds)) {
+		if c.kinds[full].Schema.Is == wire.IsStream && strings.EqualFold(full, strings.TrimPrefix(name, StreamPrefix)) {
+			return noSuchKind(fmt.Sprintf("%s is a stream, and its events are not shown here. Read them with Topic.Events, see those that have failed with "+
+				"siloctl dead-letters, or delete them with siloctl erase %s%[1]s KEY", full, StreamPrefix))
+		}
+	}
+	return noSuchKind(fmt.Sprintf("no grain, variable or saga is called %.100q. siloctl list shows all whose generated code has a schema", name))
+}
+
+// noSuchKind is a wire.ErrNoSuchKind with its own text.
 type noSuchKind string
 
-func (n noSuchKind) Error() string {
-	return fmt.Sprintf("no grain, variable or saga is called %.100q. siloctl list shows all whose generated code has a schema", string(n))
-}
+func (n noSuchKind) Error() string { return string(n) }
 
 func (noSuchKind) Unwrap() error { return wire.ErrNoSuchKind }
 

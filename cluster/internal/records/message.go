@@ -71,6 +71,11 @@ type Reply struct {
 	Puts   []Done   `json:"puts,omitempty"`
 	Erased *Erased  `json:"erased,omitempty"`
 
+	// Deleted says that the variable of a Load is.
+	Deleted bool `json:"deleted,omitempty"`
+	// Outside comes with Known. It has the kinds whose durable states, if they have any, are not all in the ledger.
+	Outside []string `json:"outside,omitempty"`
+
 	Feed *FeedReply `json:"feed,omitempty"`
 }
 

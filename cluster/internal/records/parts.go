@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
@@ -62,26 +63,44 @@ func sorted(t *transcode.Type, value []byte) []byte {
 	return slices.Concat(value[:1], bytes.Join(parts, []byte(",")), value[len(value)-1:])
 }
 
-// lacks returns the path of a part that valid JSON leaves out, or gives as null although it cannot be nil. at is the path of the value.
-func lacks(t *transcode.Type, value []byte, at string) (path string) {
-	if value = bytes.TrimSpace(value); string(value) == "null" {
-		if t.Nullable() || t.Class == transcode.Slice || t.Class == transcode.Map || t.Class == transcode.Bytes {
-			return ""
+// mostLacking is how many missing parts of a value are named.
+const mostLacking = 20
+
+// lacks names the parts that valid JSON leaves out, or gives as null although they cannot be nil.
+func lacks(t *transcode.Type, value []byte) string {
+	var paths []string
+	more := 0
+	eachLacking(t, value, "value", func(path string) {
+		if len(paths) < mostLacking {
+			paths = append(paths, path)
+		} else {
+			more++
 		}
-		return at
+	})
+	if more > 0 {
+		paths = append(paths, "and "+strconv.Itoa(more)+" more")
+	}
+	return strings.Join(paths, ", ")
+}
+
+// eachLacking calls found with the paths of those parts. at is the path of the value.
+func eachLacking(t *transcode.Type, value []byte, at string, found func(path string)) {
+	if value = bytes.TrimSpace(value); string(value) == "null" {
+		if !t.Nullable() && t.Class != transcode.Slice && t.Class != transcode.Map && t.Class != transcode.Bytes {
+			found(at)
+		}
+		return
 	}
 	t = pointedTo(t)
 	given, n := map[int]bool{}, 0
 	hasParts := eachPart(t, value, func(name string, of *transcode.Type, part []byte) {
-		if given[t.FieldIndex(name)] = true; path == "" {
-			path = lacks(of, part, at+"."+cmp.Or(name, strconv.Itoa(n)))
-		}
+		given[t.FieldIndex(name)] = true
+		eachLacking(of, part, at+"."+cmp.Or(name, strconv.Itoa(n)), found)
 		n++
 	})
 	for i, f := range t.Fields {
-		if hasParts && path == "" && !given[i] {
-			path = at + "." + f.Name
+		if hasParts && !given[i] {
+			found(at + "." + f.Name)
 		}
 	}
-	return path
 }

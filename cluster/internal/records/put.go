@@ -16,7 +16,7 @@ const mostJSON = 64 << 20
 type Encoded struct {
 	Part  *Part
 	Value []byte
-	// Lacks is the path of a part that the JSON has left out, which is zero in Value; "" if it has all.
+	// Lacks names the parts that the JSON has left out, which are zero in Value; "" if it has all.
 	Lacks string
 }
 
@@ -42,7 +42,7 @@ func (k *Kind) Encode(r Record) (e Encoded, err error) {
 	}
 	t := p.types[version]
 	if e.Value, err = t.FromJSON([]byte{}, r.Value, transcode.Options{MaxSize: mostJSON, MaxDepth: 4000}); err == nil {
-		e.Lacks = lacks(t, r.Value, "value")
+		e.Lacks = lacks(t, r.Value)
 	}
 	return e, err
 }

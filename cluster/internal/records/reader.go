@@ -2,6 +2,7 @@ package records
 
 import (
 	"context"
+	"fmt"
 	"iter"
 	"slices"
 
@@ -115,6 +116,9 @@ func (g *getting) load(ctx context.Context, l Load) bool {
 	}
 	l.Kind, l.Key, l.Group = g.id.Kind(), []byte(g.id.Key()), g.group
 	reply, err := g.Ask(ctx, "get", g.id.String(), "", Request{Load: &l})
+	if err == nil && reply.Deleted {
+		err = fmt.Errorf("%.300v: %w", g.id, wire.ErrDeleted)
+	}
 	if err != nil {
 		g.yield(Record{}, err)
 		g.ended = true

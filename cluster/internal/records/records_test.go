@@ -92,6 +92,7 @@ func TestWhatJSONLacksIsFoundAtAnyDepth(t *testing.T) {
 	for value, want := range map[string]string{
 		` {"lines":[{"item":"a","count":1}],"gifts":{"x":null}}`: "",
 		`{"lines":null,"gifts":null}`:                            "",
+		`{"lines":[{}]}`:                                         "value.lines.0.item, value.lines.0.count, value.gifts",
 		`{"lines":[]}`:                                           "value.gifts",
 		`{"lines":[{"item":"a"}],"gifts":{}}`:                    "value.lines.0.count",
 		`{"lines":[{"item":"a","count":null}],"gifts":{}}`:       "value.lines.0.count",
@@ -118,4 +119,15 @@ func TestFieldsOfAnotherBuildAreNotLostUnasked(t *testing.T) {
 	outcome, err := Rule{DropUnknown: true}.Judge(e, TagOf(stored.Value), stored.Value, true)
 	require.NoError(t, err)
 	require.Equal(t, Replaced, outcome)
+}
+
+func TestAStreamIsNamedAsOne(t *testing.T) {
+	t.Parallel()
+	c := &Catalog{map[string]*Kind{"sales": kindOf("sales", wire.IsStream, wire.PartSchema{}, nil)}}
+	for _, name := range []string{"sales", "stream:sales", "Sales"} {
+		_, err := c.Find(name)
+		require.ErrorContains(t, err, "siloctl erase stream:sales KEY")
+	}
+	_, err := c.Erasable("sales")
+	require.NoError(t, err)
 }

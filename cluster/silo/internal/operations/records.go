@@ -73,6 +73,8 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 		reply.Awaited, err = s.Hosts.Deletions.Answer(ctx, *r.Events)
 	case r.List != nil:
 		reply.Keys, err = s.list(ctx, *r.List)
+	case r.Load != nil && r.Load.Variable:
+		return s.loadVariable(ctx, wire.NewID(r.Load.Kind, string(r.Load.Key)))
 	case r.Load != nil:
 		reply.Values, err = s.load(ctx, *r.Load)
 	case r.Put != nil:
@@ -82,19 +84,24 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 		*reply.Erased, err = s.erase(ctx, from, *r.Erase)
 	default:
 		reply.Ledgers = s.Shelf.Layout.Count
-		if reply.Known, err = s.schemas(ctx); err == nil && r.Feed != nil {
+		if reply.Known, reply.Outside, err = s.schemas(ctx); err == nil && r.Feed != nil {
 			reply.Feed, err = s.Feeds.Answer(ctx, *r.Feed)
 		}
 	}
 	return reply, err
 }
 
-func (s *Admin) schemas(ctx context.Context) ([]byte, error) {
+func (s *Admin) schemas(ctx context.Context) (encoded []byte, outside []string, _ error) {
 	if err := s.Hosts.Leaders.CatchUp(ctx); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	known, err := builds.Read(s.Shelf.Ledger.Get)
-	return known.Encode(), err
+	for kind := range known.Kinds {
+		if s.Backfill.States.MayBeOutside(kind) {
+			outside = append(outside, kind)
+		}
+	}
+	return known.Encode(), outside, err
 }
 
 // holds returns an [elsewhere] unless this silo has the slot of a grain.
@@ -242,16 +249,20 @@ func (s *Admin) listProviders(ctx context.Context, p *page) error {
 	return nil
 }
 
+func (s *Admin) loadVariable(ctx context.Context, id wire.ID) (reply records.Reply, err error) {
+	sure := wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Level = wire.Majority })
+	if err = s.Hosts.Engine.Read(sure, id, func(o wire.Object) { reply.Values = [][]byte{o.State()} }); err == nil {
+		err = s.Hosts.Leaders.CatchUp(ctx) // the replicas may have heard of a deletion first
+	}
+	reply.Deleted = s.Shelf.Ledger.IsDeleted(id)
+	return reply, err
+}
+
 // mostLoaded bounds the records of one request.
 const mostLoaded = 2048
 
 func (s *Admin) load(ctx context.Context, l records.Load) (values [][]byte, err error) {
 	id := wire.NewID(l.Kind, string(l.Key))
-	if l.Variable {
-		sure := wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Level = wire.Majority })
-		err := s.Hosts.Engine.Read(sure, id, func(o wire.Object) { values = [][]byte{o.State()} })
-		return values, err
-	}
 	if len(l.Numbers) > mostLoaded {
 		return nil, refusal{fmt.Errorf("a request may load %d records", mostLoaded)}
 	}
