@@ -202,14 +202,14 @@ func TestABlockThatOutlivesTheSiloOfItsReminderLosesNoTick(t *testing.T) {
 			require.NoError(t, txn.Atomic(ctx, c, func(ctx context.Context) error {
 				require.Zero(t, due.Load(), "the block runs once")
 				err := set(ctx, late.Key())
-				time.Sleep(45 * time.Second)
+				time.Sleep(85 * time.Second) // the note of the second tick covers all that was set at the start
 				owner, _ := c.View().Owner(late)
 				c.Kill(slices.IndexFunc([]int{0, 1, 2}, func(i int) bool { return c.Silo(i).Addr() == owner.Addr }))
 				time.Sleep(15 * time.Second)
 				return err
 			}))
 			time.Sleep(30 * time.Second)
-			require.EqualValues(t, 4, due.Load())
+			require.EqualValues(t, 6, due.Load())
 		})
 	}
 }
