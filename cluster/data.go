@@ -83,6 +83,42 @@ func (d *Data) Get(ctx context.Context, kind, key string) iter.Seq2[Record, erro
 	return d.reader().Get(ctx, kind, key)
 }
 
+// ErrNoProvider is an error of [Data.All].
+var ErrNoProvider = errors.New("no silo hosts the kind with its saved states and their schema")
+
+// All is Get for each key of a kind in Elsewhere. It ends with ErrNoProvider where Get would show only what the ledger has.
+func (d *Data) All(ctx context.Context, kind string) iter.Seq2[Record, error] {
+	reader := d.reader()
+	reader.Ask = func(ctx context.Context, order, about, first string, r records.Request) (records.Reply, error) {
+		reply, err := d.ask(ctx, order, about, first, r)
+		if err == nil && reply.LedgerOnly {
+			err = ErrNoProvider
+		}
+		return reply, err
+	}
+	return func(yield func(Record, error) bool) {
+		if _, err := d.Kind(kind); err != nil {
+			yield(Record{}, fmt.Errorf("%w: %w", ErrNoProvider, err))
+			return
+		}
+		for from, more := "", true; more; {
+			keys, next, err := reader.Keys(ctx, kind, "", from, records.MostKeys)
+			if err != nil {
+				yield(Record{}, err)
+				return
+			}
+			for _, key := range keys {
+				for r, err := range reader.Get(ctx, kind, key) {
+					if !yield(r, err) || err != nil {
+						return
+					}
+				}
+			}
+			from, more = next, next != ""
+		}
+	}
+}
+
 func (d *Data) reader() records.Reader {
 	return records.Reader{Catalog: d.kinds, Ledgers: d.ledgers, Ask: d.ask}
 }

@@ -176,6 +176,22 @@ func TestAnExportLeavesNoProviderOutUnsaid(t *testing.T) {
 	})
 }
 
+func TestAnExportNamesAProviderThatNoSiloCanRead(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		config := silo.Config{Grains: sample.Grains(), Advertise: "silo:1", Network: silo.NewNetwork(), Memory: silo.NewMemory(), States: &state.Memory{}}
+		s, siloctl := siloWith(t, config)
+		siloctl(exitHealthy, "put", "Account", "ada", `"Ada L."`, "--state", "owner", "--if", "none")
+		siloctl(exitHealthy, "put", "Account", "ada", `{}`, "--state", "book", "--if", "none")
+		require.NoError(t, s.Stop(t.Context()))
+		config.Grains = sample.Grains()[1:] // without accounts
+		_, siloctl = siloWith(t, config)
+		out := siloctl(exitUnhealthy, "export", "-", "--providers")
+		require.Regexp(t, `(?s)exported 1 record,.*of bank.Account are missing`, out)
+		require.NotContains(t, out, "read later")
+	})
+}
+
 func TestErase(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -99,7 +99,8 @@ func (r *dataRun) reportExport(to io.Writer, done exported, err error) error {
 		fmt.Fprintf(r.stderr, "siloctl: warning: %d of them have no JSON, or JSON that leaves out stored fields. In JSON Lines, each has its bytes, and says why under \"problem\"\n", done.Encoded)
 	}
 	if err == nil && len(done.Missing) > 0 {
-		err = fmt.Errorf("the saved states and journals of %s are missing, because Config.States keeps them outside of the ledger. Export from the cluster with --providers", strings.Join(done.Missing, ", "))
+		err = fmt.Errorf("the saved states and journals of %s are missing, because Config.States keeps them outside of the ledger. "+
+			"Export from the cluster with --providers, while a silo hosts those states", strings.Join(done.Missing, ", "))
 	}
 	return err
 }
@@ -153,7 +154,7 @@ func (r *dataRun) exportTo(ctx context.Context, to io.Writer, scratch string) (d
 	})
 	all := b.Records(kinds...)
 	if r.providers {
-		all, done.Later, done.Missing = withProviders(ctx, all, live, done.Missing), done.Missing, nil
+		all = done.withProviders(ctx, all, live)
 	}
 	for record, err := range all {
 		if err == nil {
@@ -184,35 +185,30 @@ func (r *dataRun) takeBackup(ctx context.Context, dir string) (*cluster.Data, er
 	return d, err
 }
 
-// withProviders adds the saved states and journals of some kinds to the records of a backup, which has a part of them during a move.
-func withProviders(ctx context.Context, backedUp iter.Seq2[cluster.Record, error], d *cluster.Data, kinds []string) iter.Seq2[cluster.Record, error] {
+// withProviders adds the saved states and journals of the missing kinds to the records of a backup, which has a part of them during a
+// move. A kind stays missing unless its provider was read to the end.
+func (e *exported) withProviders(ctx context.Context, backedUp iter.Seq2[cluster.Record, error], d *cluster.Data) iter.Seq2[cluster.Record, error] {
+	kinds := e.Missing
+	isOutside := func(r cluster.Record) bool {
+		return (r.Is == "grains.State" || r.Is == "grains.Journal") && slices.Contains(kinds, r.Kind)
+	}
 	return func(yield func(cluster.Record, error) bool) {
-		pass := func(some iter.Seq2[cluster.Record, error], outside bool) bool {
-			for r, err := range some {
-				isOutside := (r.Is == "grains.State" || r.Is == "grains.Journal") && slices.Contains(kinds, r.Kind)
-				if (err != nil || isOutside == outside) && !yield(r, err) {
-					return false
-				}
+		for r, err := range backedUp {
+			if (err != nil || !isOutside(r)) && !yield(r, err) {
+				return
 			}
-			return true
 		}
-		if !pass(backedUp, false) {
-			return
-		}
+		e.Missing = nil
 		for _, kind := range kinds {
-			for q, more := (cluster.KeyQuery{Kind: kind, Limit: 10_000}), true; more; {
-				page, err := d.Keys(ctx, q)
-				if err != nil {
-					yield(cluster.Record{}, err)
+			among := &e.Later
+			for r, err := range d.All(ctx, kind) {
+				if errors.Is(err, cluster.ErrNoProvider) {
+					among = &e.Missing
+				} else if (err != nil || isOutside(r)) && !yield(r, err) {
 					return
 				}
-				for _, key := range page.Keys {
-					if !pass(d.Get(ctx, kind, key), true) {
-						return
-					}
-				}
-				q.From, more = page.Next, page.Next != ""
 			}
+			*among = append(*among, kind)
 		}
 	}
 }

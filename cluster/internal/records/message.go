@@ -73,6 +73,8 @@ type Reply struct {
 
 	// Deleted says that the variable of a Load is.
 	Deleted bool `json:"deleted,omitempty"`
+	// LedgerOnly says of a List or a Load that no provider was asked, because no silo hosts the durable states of the kind.
+	LedgerOnly bool `json:"ledgerOnly,omitempty"`
 	// Outside comes with Known. It has the kinds whose durable states, if they have any, are not all in the ledger.
 	Outside []string `json:"outside,omitempty"`
 

@@ -73,10 +73,12 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 		reply.Awaited, err = s.Hosts.Deletions.Answer(ctx, *r.Events)
 	case r.List != nil:
 		reply.Keys, err = s.list(ctx, *r.List)
+		reply.LedgerOnly = r.List.Ledger == 0 && s.lacksProvider(r.List.Kind)
 	case r.Load != nil && r.Load.Variable:
 		return s.loadVariable(ctx, wire.NewID(r.Load.Kind, string(r.Load.Key)))
 	case r.Load != nil:
 		reply.Values, err = s.load(ctx, *r.Load)
+		reply.LedgerOnly = r.Load.Durable && s.lacksProvider(r.Load.Kind)
 	case r.Put != nil:
 		reply.Puts, err = s.putAll(ctx, from, *r.Put)
 	case r.Erase != nil:
@@ -134,6 +136,12 @@ func (s *Admin) providers(ctx context.Context, kind string) ([]state.Provider, e
 		return nil, err
 	}
 	return s.outside(ctx, kind)
+}
+
+// lacksProvider says that providers knows none of a kind, wherever its states are.
+func (s *Admin) lacksProvider(kind string) bool {
+	own, _ := s.hosts(kind)
+	return !own || len(s.Backfill.States.DurableFields(kind)) == 0
 }
 
 // outside is providers for a kind that this silo hosts, and that has or had durable states.
