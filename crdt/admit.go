@@ -43,6 +43,10 @@ type Admission struct {
 	Promised uint64
 	// Minted says that those dots of Maker up to it are lost which the state lacks.
 	Minted uint64
+	// Earlier is what the writes before this one have inserted into sequences, and the state may lack. It may be nil.
+	Earlier *Context
+	// InBlock says that the write is of an atomic block, whose earlier writes the state lacks.
+	InBlock bool
 
 	// The remaining fields are results. Refused is nil if the write is admitted.
 	Refused *Inadmissible
@@ -56,6 +60,8 @@ type Admission struct {
 	Last uint64
 	// Block is what the write has observed under the name of BlockActor.
 	Block Context
+	// Made is what the write inserts into sequences.
+	Made Context
 	// Work counts what the comparison has cost beyond a walk over the write. A unit is about a small element.
 	Work int
 
@@ -70,6 +76,8 @@ type Inadmissible struct {
 	// Actor is the replica whose changes are Unseen.
 	Actor  Actor
 	Reason string
+	// Orphan says that a character or an element of a sequence is Unseen. No certain replica has those.
+	Orphan bool
 }
 
 // Error says why, and what to do.

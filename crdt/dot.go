@@ -53,6 +53,7 @@ type Minter struct {
 
 	rules draftRules // of drafts that take effect in this name
 	draft bool       // it mints for drafts, whose actor is nobody else's
+	pen   *Pen       // names what a draft inserts into sequences
 	mute  string     // the type without Effect that this is the draft's minter of; see NewDraftOf
 }
 

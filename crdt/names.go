@@ -51,6 +51,8 @@ type Findings struct {
 	Rows, Stamps bool
 	// Observed says that it has observed changes under the name of a device.
 	Observed bool
+	// Sequences has its changes of texts and lists, whose names stay as they are.
+	Sequences []Footprint
 	// Online says why the change cannot be made under one name and take effect under another; "" if it can. The delta
 	// is incomplete then.
 	Online string

@@ -1,0 +1,163 @@
+package crdt
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"sync"
+	"sync/atomic"
+)
+
+// The characters of a text, and the elements of a list, keep the names that their writer gives them. A translation would break
+// runs, swap siblings and invalidate cursors. So the draft of a sequence is its delta already, and repeating it changes nothing.
+// The draft also has a signature, which shows that its maker may use those names.
+
+// Signature is what the name of a writer is a hash of. Drafts have it and states do not, so no reader can write under that name.
+type Signature struct {
+	// Owner is a hash of the principal whose devices alone may use the name: their friends see their drafts. If it is 0, the
+	// seed is a secret between the writer and the replicas.
+	Owner uint64
+	Seed  uint64
+}
+
+// IsZero says that there is no signature.
+func (s Signature) IsZero() bool { return s == Signature{} }
+
+// Name returns the writer's name.
+func (s Signature) Name() Actor {
+	var b [16]byte
+	binary.BigEndian.PutUint64(b[:], s.Owner)
+	binary.BigEndian.PutUint64(b[8:], s.Seed)
+	return min(Actor(shortHash(b[:])), BlockActor-1)
+}
+
+func shortHash(b []byte) uint64 {
+	sum := sha256.Sum256(b)
+	return max(1, binary.BigEndian.Uint64(sum[:]))
+}
+
+// Pen names what one writer inserts into the texts and lists of one variable. It is never stored: after a crash or a restore, a
+// new seed gives new names. It is safe for concurrent use. Handles of variables have their own; applications do not need it.
+type Pen struct {
+	principal string
+	last      atomic.Uint64
+
+	hashed    sync.Once // at the first use, so that a page without sequences links no SHA-256
+	signature Signature
+	name      Actor
+}
+
+// NewPen returns a pen whose counters follow last. The seed must be random, and not 0. principal is that of the device which hands
+// the drafts in, and "" if they go to a replica or into an atomic block.
+func NewPen(principal string, seed, last uint64) *Pen {
+	p := &Pen{principal: principal, signature: Signature{Seed: seed}}
+	p.last.Store(last)
+	return p
+}
+
+// Draft is [NewDraft] for a draft that may change texts and lists.
+func (p *Pen) Draft() *Minter { return &Minter{Actor: draftActor, draft: true, pen: p} }
+
+// Take uses up n consecutive ids, and returns the first.
+func (p *Pen) Take(n int) (first Dot, _ Signature) {
+	p.hashed.Do(func() {
+		if p.principal != "" {
+			p.signature.Owner = shortHash([]byte("clients " + p.principal)) // as the ledger names owners
+		}
+		p.name = p.signature.Name()
+	})
+	return Dot{p.name, p.last.Add(uint64(n)) - uint64(n) + 1}, p.signature
+}
+
+// names returns the first of n consecutive ids for a sequence, and the signature that its delta has to carry. m may be nil if n is 0.
+func (m *Minter) names(n int) (first Dot, _ Signature) {
+	switch {
+	case m != nil && m.pen != nil:
+		return m.pen.Take(n)
+	case n > 0:
+		first = m.Mint()
+		m.Next += uint64(n - 1)
+	}
+	return first, Signature{}
+}
+
+// Footprint is the ids in the draft of a text or a list.
+type Footprint struct {
+	Signature
+	// Made is those that it inserts. Needs is those that it follows, deletes or moves.
+	Made, Needs Context
+}
+
+var (
+	errUnsigned = errors.New("crdt: a change of a text or a list has no writer: make it with the minter that Mutate or variable.Draft gives")
+	// ErrOtherWriter says that a change uses the names of a device, which has not handed it in.
+	ErrOtherWriter = errors.New("crdt: the change of a text or a list is in the name of another writer: make it again")
+)
+
+// forged refuses ids that are not the writer's.
+func (f *Footprint) forged() error {
+	if f.Made.IsEmpty() {
+		return nil
+	}
+	name := f.Name()
+	for r := range f.Made.Runs() {
+		switch {
+		case r.Actor == draftActor:
+			return errUnsigned
+		case r.Actor != name || f.IsZero():
+			return &ForeignChange{r.Actor}
+		}
+	}
+	return nil
+}
+
+// signed says whether the draft of a sequence takes effect, as it is. Without an error, m only visits it.
+func (m *Minter) signed(f Footprint) (bool, error) {
+	if m != nil && m.rules.walk != nil {
+		return false, nil
+	}
+	if err := f.forged(); err != nil || m != nil && m.rules.check {
+		return false, err
+	}
+	if n := m.naming(); n != nil {
+		n.Found.Sequences = append(n.Found.Sequences, f)
+	} else if f.Owner != 0 {
+		return false, ErrOtherWriter
+	}
+	return true, nil
+}
+
+// OwnedBy says whether a principal may use the names in a change. owner is the ledger's name for it. With secret, that includes
+// names which have no owner.
+func (f *Findings) OwnedBy(owner [16]byte, secret bool) bool {
+	for _, s := range f.Sequences {
+		if s.Owner != binary.BigEndian.Uint64(owner[:]) && (s.Owner != 0 || !secret && !s.IsZero()) {
+			return false
+		}
+	}
+	return true
+}
+
+// sequence admits the draft of a sequence. has says whether the state has all ids of a run. Without what it needs, an insertion
+// would never show, and a deletion would hit what is typed later.
+func (a *Admission) sequence(f Footprint, has func(Run) bool, contradicts bool) {
+	a.Depends = true
+	a.Work += f.Made.NumRuns() + f.Needs.NumRuns()
+	if err := f.forged(); err != nil || contradicts {
+		a.Refuse(Hopeless, "the change inserts under names that are taken: read the variable, and make the change again")
+		return
+	}
+	if a.Made.Join(&f.Made); !a.Stranger {
+		return
+	}
+	lacking := f.Needs.minus(&f.Made)
+	if a.Earlier != nil {
+		lacking = lacking.minus(a.Earlier)
+	}
+	for r := range lacking.Runs() {
+		if !has(r) && !(a.InBlock && r.Actor == f.Name()) && a.Refused == nil {
+			a.Refuse(Unseen, "the change builds on an insertion that was refused, or has not arrived: make it again after that one")
+			a.Refused.Orphan = true
+		}
+	}
+}
