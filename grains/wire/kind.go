@@ -76,6 +76,8 @@ type GrainKind struct {
 	Of *Interface
 	// Delivery brings the grains the events of streams, nil where they are subscribed to none.
 	Delivery *Delivery
+
+	presence any // see Kind.Presence
 }
 
 // Method returns the method of that number, nil if there is none.
