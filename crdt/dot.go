@@ -51,10 +51,11 @@ type Minter struct {
 	// Next is the counter of the last dot that was minted, or 0 before the first. The next dot is above it.
 	Next uint64
 
-	rules draftRules // of drafts that take effect in this name
-	draft bool       // it mints for drafts, whose actor is nobody else's
-	pen   *Pen       // names what a draft inserts into sequences
-	mute  string     // the type without Effect that this is the draft's minter of; see NewDraftOf
+	rules   draftRules // of drafts that take effect in this name
+	draft   bool       // it mints for drafts, whose actor is nobody else's
+	pen     *Pen       // names what a draft inserts into sequences
+	inserts bool       // that has named something
+	mute    string     // the type without Effect that this is the draft's minter of; see NewDraftOf
 }
 
 // Mint returns the next dot. It panics if Actor is 0 or 2^64-1, or if the counter is used up.

@@ -73,6 +73,7 @@ func (p *Pen) Take(n int) (first Dot, _ Signature) {
 func (m *Minter) names(n int) (first Dot, _ Signature) {
 	switch {
 	case m != nil && m.pen != nil:
+		m.inserts = m.inserts || n > 0
 		return m.pen.Take(n)
 	case n > 0:
 		first = m.Mint()
@@ -81,12 +82,21 @@ func (m *Minter) names(n int) (first Dot, _ Signature) {
 	return first, Signature{}
 }
 
+// Inserts says whether the minter of a pen has named anything.
+func (m *Minter) Inserts() bool { return m.inserts }
+
 // Footprint is the ids in the draft of a text or a list.
 type Footprint struct {
 	Signature
 	// Made is those that it inserts. Needs is those that it follows, deletes or moves.
 	Made, Needs Context
 }
+
+// BuildsOn says whether the draft needs any of some ids.
+func (f *Footprint) BuildsOn(ids *Context) bool { return ids.meets(&f.Needs) }
+
+// Orphaned is the reason for refusing a draft that needs what the variable lacks.
+const Orphaned = "the change builds on an insertion that was refused, or has not arrived: make it again after that one"
 
 var (
 	errUnsigned = errors.New("crdt: a change of a text or a list has no writer: make it with the minter that Mutate or variable.Draft gives")
@@ -121,7 +131,7 @@ func (m *Minter) signed(f Footprint) (bool, error) {
 	}
 	if n := m.naming(); n != nil {
 		n.Found.Sequences = append(n.Found.Sequences, f)
-	} else if f.Owner != 0 {
+	} else if f.Owner != 0 && !f.Made.IsEmpty() {
 		return false, ErrOtherWriter
 	}
 	return true, nil
@@ -147,7 +157,7 @@ func (a *Admission) sequence(f Footprint, has func(Run) bool, contradicts bool) 
 		a.Refuse(Hopeless, "the change inserts under names that are taken: read the variable, and make the change again")
 		return
 	}
-	if a.Made.Join(&f.Made); !a.Stranger {
+	if a.Made.Join(&f.Made); a.InBlock && !a.Stranger { // its earlier writes may have the pens of other silos
 		return
 	}
 	lacking := f.Needs.minus(&f.Made)
@@ -156,7 +166,7 @@ func (a *Admission) sequence(f Footprint, has func(Run) bool, contradicts bool) 
 	}
 	for r := range lacking.Runs() {
 		if !has(r) && !(a.InBlock && r.Actor == f.Name()) && a.Refused == nil {
-			a.Refuse(Unseen, "the change builds on an insertion that was refused, or has not arrived: make it again after that one")
+			a.Refuse(Unseen, Orphaned)
 			a.Refused.Orphan = true
 		}
 	}

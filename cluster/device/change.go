@@ -55,6 +55,11 @@ func (m *Machine) renewOpening() {
 	}
 }
 
+// Writer returns who names the characters that this device inserts.
+func (m *Machine) Writer() wire.Writer {
+	return wire.Writer{Principal: m.meta.principal, Opening: uint64(m.opening.Name)}
+}
+
 // dots returns the last dot that this opening has used in a variable.
 func (m *Machine) dots(id wire.ID) uint64 {
 	if s := m.made[commit.Sequence{Opening: m.opening.Name, Variable: id}]; s != nil {

@@ -26,13 +26,15 @@ func (f *Friends) admits(l *friendLink, p *parcel, now int64) bool {
 	if f.refusedHere(p) {
 		return false
 	}
+	for _, one := range p.members { // before any is decoded
+		if wire.WeighOperation(f.m.lattice(one.Variable), one.Op, meter.For(f.m.meta.maxMessage)) != nil {
+			return false
+		}
+	}
 	for _, one := range p.members {
 		v := f.m.variables[one.Variable]
 		if v == nil {
 			v = &variable{id: one.Variable, lattice: f.m.lattice(one.Variable)}
-		}
-		if wire.WeighOperation(v.lattice, one.Op, meter.For(f.m.meta.maxMessage)) != nil {
-			return false
 		}
 		if lead := leadOf(v, one, now); lead > 0 {
 			if due := f.ticks + int(lead/TickTime); l.due == 0 || due < l.due {
@@ -80,7 +82,8 @@ func leadOf(v *variable, one member, now int64) (lead time.Duration) {
 func (f *Friends) fits(v *variable, one member, now int64) bool {
 	if base, ok := v.baseState().(admitting); ok {
 		a := crdt.Admission{Maker: one.strand.alias, Now: now, Stranger: true, Handed: true, Member: func(crdt.Actor) bool { return true }}
-		if _, err := base.Admit(one.Op, &a); err != nil || a.Refused != nil {
+		a.Earlier = f.insertedBefore(one)
+		if _, err := base.Admit(one.Op, &a); err != nil || a.Refused != nil || !f.ownedBy(one, one.parcel.owner) {
 			return false
 		}
 		if one.parcel.Amount += a.Amount; a.Amount > 0 && !f.affords(one.parcel) {

@@ -98,7 +98,13 @@ func (f *Friends) hurryCut(waiting []*common) {
 
 // namesCome says that the statement which waits has all changes of friends that a change of a log has observed.
 func (f *Friends) namesCome(c *common, one member) bool {
-	return c.next != nil && !slices.ContainsFunc(f.m.variables[c.id].observed(one.Op, false), func(run crdt.Run) bool {
+	lacks := func(in insertion) bool {
+		return in.by.parcel.ofFriend() && in.by.Number > c.latest().receipt(in.by.strand.alias).Count
+	}
+	if c.next == nil || slices.ContainsFunc(f.foundations(one), lacks) {
+		return false
+	}
+	return !slices.ContainsFunc(f.m.variables[c.id].observed(one.Op, false), func(run crdt.Run) bool {
 		return slices.ContainsFunc(f.strands[strand{one.strand.variable, run.Actor}], func(of member) bool {
 			return of.parcel.ofFriend() && of.After < run.To && of.Number > c.latest().receipt(run.Actor).Count
 		})

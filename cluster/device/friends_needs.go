@@ -28,11 +28,19 @@ func (f *Friends) causes(one member) (all []member) {
 			all = append(all, f.find(s, func(c member) bool { return c.Last >= to }))
 		}
 	}
+	for _, in := range f.foundations(one) {
+		if in.by.strand != one.strand {
+			all = append(all, in.by)
+		}
+	}
 	return all
 }
 
 // observesFriend says whether a change of a log has observed one in the layer.
 func (f *Friends) observesFriend(one member) bool {
+	if slices.ContainsFunc(f.foundations(one), func(in insertion) bool { return in.by.parcel.ofFriend() }) {
+		return true
+	}
 	return slices.ContainsFunc(f.m.variables[one.Variable].observed(one.Op, false), func(run crdt.Run) bool {
 		return slices.ContainsFunc(f.strands[strand{one.strand.variable, run.Actor}], func(c member) bool {
 			return c.parcel.ofFriend() && c.After < run.To && c.Last >= run.From

@@ -20,6 +20,8 @@ type parcel struct {
 	kept    bool     // see keepWhole
 	friend.Carried
 
+	sequences [][]crdt.Footprint // of its first members; see Friends.sequences
+
 	*friend.Opened // nil for one in the logs; the rest is about a friend's
 	owner          commit.Owner
 	turn           uint64
@@ -58,6 +60,8 @@ type shelf struct {
 	bytes    map[commit.Owner]int
 	total    int
 	amounts  map[commit.Owner]uint64 // see maxAmounts
+
+	insertions map[writer][]insertion // of the strands, by their ends
 }
 
 // decline is a change that the silo has not taken from this device. Friends cannot bring it back: in this run if it is final, and
@@ -77,7 +81,7 @@ const (
 func newShelf() shelf {
 	return shelf{
 		declined: map[strand]decline{}, strands: map[strand][]member{}, wrapping: map[*entry]*parcel{}, bytes: map[commit.Owner]int{},
-		amounts: map[commit.Owner]uint64{},
+		amounts: map[commit.Owner]uint64{}, insertions: map[writer][]insertion{},
 	}
 }
 
@@ -106,6 +110,7 @@ func (f *Friends) shelve(p *parcel) {
 func (f *Friends) thread(one member) {
 	all := f.strands[one.strand]
 	f.strands[one.strand] = slices.Insert(all, sort.Search(len(all), func(i int) bool { return all[i].Number > one.Number }), one)
+	f.noteInsertions(one)
 }
 
 // find returns the first change of a strand that is far enough. Its parcel is nil if there is none.
@@ -163,7 +168,7 @@ func (f *Friends) sign(p *parcel, now int64) {
 	var used []int
 	for _, one := range p.members {
 		at := f.judge.Allows(f.grants, one.Variable, true, now)
-		if at < 0 || one.Refusal != 0 || one.entry.hidden || len(f.m.variables[one.Variable].back) > 0 {
+		if at < 0 || one.Refusal != 0 || one.entry.hidden || len(f.m.variables[one.Variable].back) > 0 || !f.ownedBy(one, f.owner) {
 			return
 		}
 		if !slices.Contains(used, at) {
@@ -355,6 +360,7 @@ func (f *Friends) stays(p *parcel) bool {
 // sift takes out the parcels that are over, and makes the layers and the indexes of the rest anew.
 func (f *Friends) sift() {
 	clear(f.strands)
+	clear(f.insertions)
 	clear(f.wrapping)
 	clear(f.bytes)
 	clear(f.amounts)

@@ -128,7 +128,7 @@ func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	if err := ctx.Err(); err != nil {
 		return named(id, fmt.Errorf("%w: %w", err, wire.ErrNotExecuted))
 	}
-	if how := wire.ConsistencyOf(ctx); demanding(how) || wire.BlockOf(ctx) != nil || how.Once != nil && how.Once.Silo != "" {
+	if writesAtSilo(ctx) {
 		return e.mutateAtSilo(ctx, id, op, nil)
 	}
 	var stored <-chan error
@@ -146,6 +146,21 @@ func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 		err = <-stored
 	}
 	return named(id, asFull(err))
+}
+
+func writesAtSilo(ctx context.Context) bool {
+	how := wire.ConsistencyOf(ctx)
+	return demanding(how) || wire.BlockOf(ctx) != nil || how.Once != nil && how.Once.Silo != ""
+}
+
+// Writer is for wire.WriterOf.
+func (e *engine) Writer(ctx context.Context) wire.Writer {
+	if writesAtSilo(ctx) {
+		return wire.Writer{}
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.machine.Writer()
 }
 
 // asFull makes an ErrFull of the errors of Config.MaxPending.

@@ -68,7 +68,7 @@ func (n *Node) Refused() (all []*Refusal) {
 	defer n.mu.Unlock()
 	for _, r := range n.machine.Refused() {
 		shown := still{wire.Of(place{}), n, r.Variable, func(m *device.Machine) (wire.Object, error) { return m.Undelivered(r), nil }}
-		all = append(all, &Refusal{wire.NewPlace(shown), r.Variable, n.machine.Removes(r), r.Group.ID, r})
+		all = append(all, &Refusal{wire.NewPlace(stillChange{shown}), r.Variable, n.machine.Removes(r), r.Group.ID, r})
 	}
 	return all
 }
@@ -141,6 +141,12 @@ type still struct {
 	variable wire.ID
 	state    func(*device.Machine) (wire.Object, error)
 }
+
+// stillChange is the engine of a Refusal.
+type stillChange struct{ still }
+
+// ShowsChange has handles of texts and lists show what was inserted.
+func (stillChange) ShowsChange() bool { return true }
 
 func (s still) Hosted(name string) (wire.Kind, bool) { return (*engine)(s.node).Hosted(name) }
 

@@ -34,17 +34,18 @@ var errOutdated = errors.New("earlier changes have to be committed first")
 // ordered is a hand-in that has groups. No change overtakes another in it.
 type ordered struct {
 	*holder
-	entry   commit.HandIn    // has not gone to the ledger yet
-	changed map[wire.ID]bool // by that
-	handed  commit.Handed
-	over    map[wire.ID]error // quotas
-	work    int
+	entry    commit.HandIn                  // has not gone to the ledger yet
+	changed  map[wire.ID]bool               // by that
+	inserted map[wire.ID]variables.Inserted // likewise
+	handed   commit.Handed
+	over     map[wire.ID]error // quotas
+	work     int
 }
 
 // proposeInOrder is propose for a hand-in that begins with a group. It ends before the first group that has to wait, and before
 // the first other change that is not applied. The device sends those again, at the front of a hand-in.
 func (d *holder) proposeInOrder(ctx context.Context, h commit.HandIn) (commit.Handed, error) {
-	o := &ordered{holder: d, entry: h, changed: map[wire.ID]bool{}, over: map[wire.ID]error{}}
+	o := &ordered{holder: d, entry: h, changed: map[wire.ID]bool{}, inserted: map[wire.ID]variables.Inserted{}, over: map[wire.ID]error{}}
 	o.entry.Changes = slices.Clone(h.Changes)
 	_, later := d.guest.share.handIn(o.entry)
 	for _, a := range later {
@@ -110,6 +111,7 @@ func (o *ordered) flush(ctx context.Context) error {
 	join(&o.handed, part)
 	o.entry.Changes, o.entry.Now = nil, time.Now().UnixNano()
 	clear(o.changed)
+	clear(o.inserted)
 	return err
 }
 
@@ -207,14 +209,18 @@ func (d *holder) became(id wire.ID, earlier []commit.Change, run crdt.Run, each 
 
 // admitAll has replicas check all changes of a unit, and correct them.
 func (o *ordered) admitAll(ctx context.Context, unit []commit.Change) error {
-	before := o.work
+	before, ofUnit := o.work, map[wire.ID]variables.Inserted{}
 	for i := range unit {
 		c := &unit[i]
 		if c.Refusal, c.Reason = 0, ""; o.work-before > maxGroupWork {
 			return &refusal{commit.CauseInvalid, "checking its group takes too long. Make several"}
 		}
+		inserted, again := ofUnit[c.Variable]
+		if !again {
+			inserted = o.inserted[c.Variable]
+		}
 		bounded, cancel := context.WithTimeout(ctx, admitTime)
-		work, err := o.holds.config.Variables.AdmitChanges(bounded, c.Variable, o.entry.Now, []*commit.Change{c})
+		work, err := o.holds.config.Variables.AdmitAfter(bounded, c.Variable, o.entry.Now, &inserted, []*commit.Change{c})
 		cancel()
 		if o.work += work; err != nil {
 			return err
@@ -222,6 +228,8 @@ func (o *ordered) admitAll(ctx context.Context, unit []commit.Change) error {
 		if c.Refusal != 0 {
 			return &refusal{commit.CauseInvalid, fmt.Sprintf("%.100v: %s", c.Variable, c.Reason)}
 		}
+		ofUnit[c.Variable] = inserted
 	}
+	maps.Copy(o.inserted, ofUnit)
 	return nil
 }

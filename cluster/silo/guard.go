@@ -49,16 +49,19 @@ func (s *run) guard(views *view.Holder) {
 			}
 			return s.variables.ReadAt(ctx, id, after, use)
 		},
-		CatchUp: func(ctx context.Context) (uint64, error) {
-			if !s.membership.IsServing() {
-				return 0, errTooEarly
-			}
-			pos, err := s.hosts.Blocks.Position(ctx, 0)
-			if err != nil {
-				return 0, err
-			}
-			return pos, s.shelf.Group.WaitApplied(ctx, pos)
-		},
+		CatchUp: s.catchUp,
 	}
 	s.config.Authorize, s.config.AuthorizeRead = g.Hooks()
+}
+
+// catchUp waits until this silo has all that is committed now, and returns that position of the ledger.
+func (s *run) catchUp(ctx context.Context) (uint64, error) {
+	if !s.membership.IsServing() {
+		return 0, errTooEarly
+	}
+	pos, err := s.hosts.Blocks.Position(ctx, 0)
+	if err != nil {
+		return 0, err
+	}
+	return pos, s.shelf.Group.WaitApplied(ctx, pos)
 }

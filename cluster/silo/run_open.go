@@ -163,7 +163,7 @@ func (s *run) found(ctx context.Context) error {
 		Replicas: link.Transport{Peers: s.self.Peers.With(link.ServiceReplicas)},
 		Repairs:  link.Transport{Peers: s.self.Peers.With(link.ServiceRepairs)}, RepairLimit: repairLimit,
 		Dir: s.config.dataDir().Below("variables"), FS: s.files(), Limit: s.config.MaxMessage + link.Overhead/2,
-		Now: time.Now, Logger: s.self.Log, Fatal: s.life.Fail,
+		Now: time.Now, Logger: s.self.Log, Fatal: s.life.Fail, CatchUp: s.catchUp,
 		Zoned: s.markZoned, Heir: heir, Stores: ledger.Silos, FirstView: func() uint64 { return history.History().Founding().View },
 		MayChange: s.builds.MayChange, MayApply: s.builds.MayApply, LedgerKeeps: ledger.Keeps, BlindWriters: s.config.AuthorizeRead != nil,
 		IdleAfter: s.config.IdleAfter, Short: func() bool { return grainhost.MemoryShort(s.config.MemoryLimit) },

@@ -127,6 +127,26 @@ func Delete[K, M, V comparable](v Declared[K, *variable.MapHandle[M, V]], who Wh
 	return partial("Delete", v, takes, who, which, variable.Entries[M, V])
 }
 
+// Sequence is the handle of a variable.List or a MovableList, or of a Text if E is string.
+type Sequence[E any] interface {
+	Append(context.Context, ...E) error
+}
+
+// Insert allows inserting into a text or a list. Moving an element requires Cut too.
+func Insert[K, E comparable, H Sequence[E]](v Declared[K, H], who Who[K], which ...Which[K, E]) Rule {
+	return partial("Insert", v, gives, who, which, edits[E])
+}
+
+// Cut allows removing from a text or a list.
+func Cut[K, E comparable, H Sequence[E]](v Declared[K, H], who Who[K], which ...Which[K, E]) Rule {
+	return partial("Cut", v, takes, who, which, edits[E])
+}
+
+func edits[E comparable](ctx context.Context) (inserted, removed []E, err error) {
+	e, err := variable.Edited[E](ctx)
+	return append(e.Inserted, e.Moved...), append(e.Removed, e.Moved...), err
+}
+
 // Follow allows reading and holding a whole view, with all its groups and pages.
 func Follow[E any](view flow.Node[E], who Who[Single]) Rule {
 	return keyed[Single, any]("Follow", view.Spec().Name, always(follows), who)

@@ -21,6 +21,11 @@ const (
 	askOn    question = 5 // of a flag
 	askCount question = 6 // of a bounded counter
 	askSum   question = 7 // of a grow-only counter
+
+	askTextLen question = 8  // of a text
+	askSplice  question = 9  // of a text: the probe at a position that deletes so many; see sequence.go
+	askTextEnd question = 10 // of a text: the probe at its end
+	askListEnd question = 11 // of a list: likewise
 )
 
 // inquiry is a question on its way.

@@ -10,8 +10,8 @@
 //	err := Favorites.At(c, "alice").Add(ctx, "100062")
 //
 // Besides [Set], [Counter], [Register] and [Map] there are [EWFlag], [DWFlag], [MVRegister], [GSet], [RWSet],
-// [GCounter], [BoundedCounter] and [ORMap]. [Of] declares a variable of any other type of package crdt, of a composition, or of
-// a type of your own.
+// [GCounter], [BoundedCounter], [ORMap], [Text], [List] and [MovableList]. [Of] declares a variable of any other type of
+// package crdt, of a composition, or of a type of your own.
 //
 // A declaration only names the variable and its type; grainc lists it among the package's kinds. On (of a single
 // variable) and At (of a family) return a handle on any [Place]: a client, a silo, a grain, or the turn of a process.

@@ -26,6 +26,8 @@ type typed[L crdt.Lattice[L], O any] struct {
 	mask func() string
 	// dotsOnly says that the hash of a state leaves out elements that may have fields.
 	dotsOnly bool
+	// sequences says that the type may contain texts or lists.
+	sequences bool
 	// fields is those of the structs of lattices in the type, and changes returns those of an operation. Both may be nil.
 	fields  []string
 	changes func(op []byte) []string

@@ -92,11 +92,7 @@ func (h *Handle[L]) Mutate(ctx context.Context, change func(l L, as *crdt.Minter
 const staleTries = 3
 
 func (h *Handle[L]) mutate(ctx context.Context, change func(l L, as *crdt.Minter) (delta L, err error)) error {
-	state, err := h.Value(ctx)
-	if err != nil {
-		return err
-	}
-	delta, err := change(state, crdt.NewDraftOf[L]())
+	delta, err := h.draft(ctx, wire.WriterOf(ctx, h.engine), change)
 	if err != nil {
 		return err
 	}
@@ -105,6 +101,24 @@ func (h *Handle[L]) mutate(ctx context.Context, change func(l L, as *crdt.Minter
 		return h.engine.Mutate(ctx, h.id, l.ops.Append(nil, delta))
 	}
 	return h.Join(ctx, delta)
+}
+
+// draft calls change with a copy of the state, and with the pen of a writer.
+func (h *Handle[L]) draft(ctx context.Context, w wire.Writer, change func(l L, as *crdt.Minter) (L, error)) (delta L, _ error) {
+	state, err := h.Value(ctx)
+	if err != nil {
+		return delta, err
+	}
+	l, err := lattice[*drafts[L]](h.base)
+	if err != nil || !l.sequences || !performs[L]() {
+		return change(state, crdt.NewDraftOf[L]())
+	}
+	as := penOf(h.id, w).Draft()
+	delta, err = change(state, as)
+	if err == nil && w.Principal != "" && as.Inserts() && l.Sequences(l.ops.Append(nil, delta)).Online != "" {
+		return h.draft(ctx, wire.Writer{}, change) // it goes to a replica, which takes no names of a device
+	}
+	return delta, err
 }
 
 // Join sends a delta that was made without the state: one of a type whose deltas need no identity, or a draft that
@@ -190,6 +204,7 @@ func newDrafts[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
 // newOf returns a lattice of which nothing is known but its codec.
 func newOf[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
 	l := newDrafts(codec).withDots(true)
+	l.sequences = true
 	l.fields, l.changes = crdt.Fields[L](), func(op []byte) []string {
 		draft, err := codec.Decode(op)
 		if err != nil {

@@ -97,6 +97,11 @@ func open[L any](h base, c *Cursor) (l watchable[L], state L, err error) {
 
 // watch yields what step makes of each delta. step joins the delta into the state, and says whether a reader would notice.
 func watch[L crdt.Lattice[L], V any](ctx context.Context, h base, at *Cursor, step func(state, delta L) (V, bool)) iter.Seq2[V, error] {
+	return watchWith(ctx, h, at, step, func(l watchable[L], c *Cursor, whole L) (L, V, bool) { return replace(l, c, whole, step) })
+}
+
+// watchWith is watch with another function in place of replace.
+func watchWith[L crdt.Lattice[L], V any](ctx context.Context, h base, at *Cursor, step func(state, delta L) (V, bool), reset func(watchable[L], *Cursor, L) (L, V, bool)) iter.Seq2[V, error] {
 	return func(yield func(V, error) bool) {
 		c := cmp.Or(at, new(Cursor))
 		l, state, err := open[L](h, c)
@@ -110,7 +115,7 @@ func watch[L crdt.Lattice[L], V any](ctx context.Context, h base, at *Cursor, st
 			var changed bool
 			if c.tail.Reset {
 				c.tail.Reset = false
-				state, v, changed = replace(l, c, delta, step)
+				state, v, changed = reset(l, c, delta)
 			} else {
 				v, changed = step(state, delta)
 			}

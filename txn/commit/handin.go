@@ -96,6 +96,7 @@ type handing struct {
 	observed receiptRecord // the last that became has read
 	deltas   map[wire.ID][][]byte
 	changed  []wire.ID // in the order of their first deltas
+	failed   map[wire.ID]*failures
 }
 
 type answering struct {
@@ -120,6 +121,7 @@ func (l *Ledger) handIn(c HandIn) Result {
 		if l.halt() != nil { // a receipt may have been missed
 			return Result{}
 		}
+		h.noteFailures(unit)
 	}
 	answer := Handed{Pos: l.pos, Deltas: h.joined()}
 	l.emit(effects{deltas: answer.Deltas})
@@ -268,6 +270,10 @@ func (h *handing) effectOf(c *Change, own []byte) effect {
 		return effect{cause: CauseInvalid, reason: err.Error()}
 	case found.Online != "":
 		return effect{cause: CauseInvalid, reason: found.Online}
+	case !found.OwnedBy(h.Owner, true):
+		return effect{cause: CauseInvalid, reason: crdt.ErrOtherWriter.Error()}
+	case h.orphaned(c.Variable, found.Sequences):
+		return effect{cause: CauseInvalid, reason: crdt.Orphaned}
 	case found.Last-found.First != c.Last-c.After:
 		return effect{cause: CauseInvalid, reason: "it has another number of dots than on its device"}
 	}

@@ -176,12 +176,12 @@ func (c *checker) variable(v *types.Var, call *ast.CallExpr) string {
 	case "Handle":
 		m.Func = "OfKind"
 		m.Lattices = c.lattices(c.lattice(v.Pos(), "the type of "+v.Name(), of[0]))
-	case "EWFlagHandle", "DWFlagHandle", "BoundedCounterHandle", "GCounterHandle":
+	case "EWFlagHandle", "DWFlagHandle", "BoundedCounterHandle", "GCounterHandle", "TextHandle":
 		m.Func = strings.TrimSuffix(handle.Obj().Name(), "Handle") + "Kind"
 	case "MVRegisterHandle":
 		m.Func = "MVRegisterKind"
 		m.Codecs = []*Type{c.element(v.Pos(), "the value of "+v.Name(), of[0])}
-	case "GSetHandle", "RWSetHandle":
+	case "GSetHandle", "RWSetHandle", "ListHandle", "MovableListHandle":
 		m.Func = strings.TrimSuffix(handle.Obj().Name(), "Handle") + "Kind"
 		m.Codecs = []*Type{c.element(v.Pos(), "an element of "+v.Name(), of[0])}
 	case "ORMapHandle":

@@ -56,6 +56,7 @@ var (
 		"Set": "e", "RWSet": "e", "GSet": "e", "TwoPhaseSet": "e",
 		"RegisterMap": "ev", "ORMap": "es", "GMap": "el",
 		"Graph": "e", "TwoPhaseGraph": "e", "PartialOrder": "e",
+		"Text": "", "List": "v", "MovableList": "v",
 		"Pair": "ll", "LexPair": "ll",
 	}
 	crdtStores = map[string]string{"SetStore": "e", "ValueStore": "v", "CounterStore": "", "FlagStore": "", "MapStore": "es"}

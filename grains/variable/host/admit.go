@@ -52,7 +52,7 @@ type admission struct {
 }
 
 func (h *Host) admission(ctx context.Context, t target, maker crdt.Actor) *admission {
-	a := &admission{crdt.Admission{Maker: maker}, t}
+	a := &admission{crdt.Admission{Maker: maker, InBlock: maker == ledger}, t}
 	if ctx.Value(strangerKey{}) != nil {
 		a.Stranger, a.Member = true, h.isMember
 	}
@@ -184,6 +184,14 @@ const MaxWork = 1 << 17
 //
 // A replica on another silo is asked only about those that depend on the state. One of an earlier release admits all.
 func (h *Host) AdmitChanges(ctx context.Context, id wire.ID, now int64, changes []*commit.Change) (work int, _ error) {
+	return h.AdmitAfter(ctx, id, now, new(Inserted), changes)
+}
+
+// Inserted is what admitted changes have inserted into the texts and lists of a variable: an encoded crdt.Context, or nothing.
+type Inserted []byte
+
+// AdmitAfter is AdmitChanges for changes that follow others in the same entry of the ledger. It adds to what those have inserted.
+func (h *Host) AdmitAfter(ctx context.Context, id wire.ID, now int64, inserted *Inserted, changes []*commit.Change) (work int, _ error) {
 	k, err := kindOf(h.cfg.Kinds, id.Kind())
 	if err != nil {
 		return 0, err
@@ -201,14 +209,14 @@ func (h *Host) AdmitChanges(ctx context.Context, id wire.ID, now int64, changes 
 	if len(changes) == 0 {
 		return 0, nil
 	}
-	r := request{op: opAdmit, kind: id.Kind(), key: id.Key(), amount: uint64(now), applied: h.remote.known.of(id)}
+	r := request{op: opAdmit, kind: id.Kind(), key: id.Key(), amount: uint64(now), applied: h.remote.known.of(id), body: *inserted}
 	here := func(at *placing) error {
 		answer, err := h.admitHere(ctx, target{at, k, id}, r.with(changes))
-		work += int(answer.version)
+		work, *inserted = work+int(answer.version), answer.body
 		return firstOf(err, answer.correct(changes))
 	}
 	elsewhere := func() error {
-		for rest := changes; len(rest) > 0; {
+		for r, rest := r, changes; len(rest) > 0; {
 			n, size := 1, len(rest[0].Op)
 			for ; n < len(rest) && size+len(rest[n].Op) < h.cfg.Limit/2; n++ {
 				size += len(rest[n].Op) + 16
@@ -217,7 +225,7 @@ func (h *Host) AdmitChanges(ctx context.Context, id wire.ID, now int64, changes 
 			if err != nil && !errors.Is(err, wire.ErrUnsupported) {
 				return err
 			}
-			work += int(answer.version)
+			work, r.body, *inserted = work+int(answer.version), answer.body, answer.body
 			if err := answer.correct(rest[:n]); err != nil || answer.more {
 				return err
 			}
@@ -257,6 +265,7 @@ func (r request) with(changes []*commit.Change) request {
 
 // admitHere answers opAdmit. It has an item for each change that is not admitted as it is: hash is its place from 1 on, key the
 // reason of a refusal, and delta the corrected operation. Version is the work. With more, only the first at changes were checked.
+// The bodies of request and answer are an Inserted.
 //
 // A request that is resumed has found no replica with all that it names. Then a dot that the ledger has made counts as lost, if
 // this replica lacks it although it has applied that part of the log. One that is not made yet may go to another's element.
@@ -268,25 +277,55 @@ func (h *Host) admitHere(ctx context.Context, t target, r request) (reply, error
 		}
 	}
 	lags := h.position.now() < r.applied
-	answer, err := h.admitNow(t, r, minted)
+	answer, err := h.admitNow(t, r, minted, false)
 	if lags && notExecuted(err) && h.position.await(ctx, r.applied) { // the device may name what its last hand-in has made
-		return h.admitNow(t, r, minted)
+		answer, err = h.admitNow(t, r, minted, false)
+	}
+	if why, ok := errors.AsType[*crdt.Inadmissible](err); ok && why.Orphan && r.resumed && h.learnAll(ctx, t) {
+		return h.admitNow(t, r, minted, true)
 	}
 	return answer, err
 }
 
-// admitNow locks the variable for each change, so that other writers get their turns.
-func (h *Host) admitNow(t target, r request, minted uint64) (answer reply, _ error) {
+// learnAll has this replica catch up with the ledger, and with the other replicas: with a majority, if one is down. It says
+// whether that has worked.
+func (h *Host) learnAll(ctx context.Context, t target) bool {
+	if h.cfg.CatchUp != nil {
+		if pos, err := h.cfg.CatchUp(ctx); err != nil || !h.position.await(ctx, pos) {
+			return false
+		}
+	}
+	level := wire.All
+	if slices.ContainsFunc(t.replicas(), func(m view.Member) bool { return !m.Alive() }) {
+		level = wire.Majority
+	}
+	return h.Read(wire.WithConsistency(ctx, func(c *wire.Consistency) { *c = wire.Consistency{Level: level} }), t.id, func(wire.Object) {}) == nil
+}
+
+// admitNow locks the variable for each change, so that other writers get their turns. With sure, a character that the state
+// lacks counts as refused or lost.
+func (h *Host) admitNow(t target, r request, minted uint64, sure bool) (answer reply, err error) {
+	var earlier crdt.Context
+	if len(r.body) > 0 {
+		if earlier, err = crdt.DecodeContext(r.body); err != nil {
+			return reply{}, err
+		}
+	}
 	for i, change := range r.items {
 		if answer.version >= MaxWork {
 			answer.more, answer.at = true, uint64(i)
 			break
 		}
-		a := &admission{crdt.Admission{Maker: ledger, Now: int64(r.amount), Stranger: true, Handed: true, Member: h.isMember, Minted: minted}, t}
+		a := &admission{crdt.Admission{Maker: ledger, Now: int64(r.amount), Stranger: true, Handed: true, Member: h.isMember, Minted: minted, Earlier: &earlier}, t}
 		var op []byte
 		var refusal error
 		if err := h.readHere(t.kind, t.id, func(o wire.Object) { op, refusal = h.prepare(o, change.delta, a) }); err != nil {
 			return reply{}, err
+		}
+		if refusal == nil {
+			earlier.Join(&a.Made)
+		} else if sure && a.Refused != nil && a.Refused.Orphan {
+			refusal = errors.New(crdt.Orphaned)
 		}
 		if notExecuted(refusal) || a.Refused != nil && a.Refused.Fault == crdt.Early {
 			if answer.version < MaxWork/64 { // else the next replica would repeat much work, and nobody would count it
@@ -304,6 +343,9 @@ func (h *Host) admitNow(t target, r request, minted uint64) (answer reply, _ err
 	}
 	if err := h.table.err(); err != nil {
 		return reply{}, err
+	}
+	if !earlier.IsEmpty() {
+		answer.body = earlier.Append(nil)
 	}
 	return answer, nil
 }

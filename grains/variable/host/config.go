@@ -68,6 +68,8 @@ type Config struct {
 	MayApply func(variable wire.ID, op []byte) error
 	// LedgerKeeps returns what this silo's replica of the ledger keeps of a variable, and its position. It may be nil.
 	LedgerKeeps func(variable wire.ID) (own []byte, pos uint64)
+	// CatchUp returns a position of the ledger that includes all that was committed before the call. It may be nil.
+	CatchUp func(context.Context) (pos uint64, err error)
 	// Heir returns who gets the rights of an actor to bounded counters, the same for good. It is zero unless the actor is a
 	// store that is gone and takes nothing any more. Stores returns those of the cluster. Nil: no rights return.
 	Heir   func(ctx context.Context, of crdt.Actor) (crdt.Actor, error)

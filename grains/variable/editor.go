@@ -1,0 +1,289 @@
+package variable
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// TextEditor is a copy of a text for one user. Its edits return at once, and are sent in the background, each once. Those of others
+// enter the copy only in Pull. So a position always means what the user sees. It is safe for concurrent use.
+//
+// The editor stops when a write is denied, or when no replica has answered for half a minute. Edits, Pull and Flush return why.
+// The copy keeps what was typed. On a device, a change that is refused later leaves the copy in a Pull, and the editor goes on.
+type TextEditor struct {
+	handle  *TextHandle
+	life    context.Context
+	stop    context.CancelCauseFunc
+	workers sync.WaitGroup
+	// Both have capacity one: that there is something is enough.
+	changed, queued chan struct{}
+
+	sending sync.Mutex // held while a batch is on its way; taken before mu
+
+	mu      sync.Mutex
+	text    *crdt.Text
+	history crdt.History[*crdt.Text]
+	unsent  []*batch
+	news    *crdt.Text // for Pull
+	whole   bool       // news replaces the text
+}
+
+// batch is edits that are sent as one change.
+type batch struct {
+	pen   *crdt.Pen // nil when it takes no more
+	delta *crdt.Text
+	bytes int
+	sent  chan struct{}
+}
+
+// batchBytes bounds a batch of several edits.
+const batchBytes = 16 << 10
+
+// ErrEditorClosed is the error of using a [TextEditor] after Close.
+var ErrEditorClosed = errors.New("the editor is closed: call Edit again")
+
+// Edit returns an editor, which works until ctx ends or it is closed. Atomic blocks and processes cannot have one.
+func (h *TextHandle) Edit(ctx context.Context) (*TextEditor, error) {
+	at := new(Cursor)
+	l, _, err := open[*crdt.Text](h.base, at)
+	if err != nil {
+		return nil, err
+	}
+	text, err := nextDelta(ctx, h.base, l, at)
+	if err != nil {
+		return nil, err
+	}
+	e := &TextEditor{handle: h, text: text, news: crdt.NewText(), changed: make(chan struct{}, 1), queued: make(chan struct{}, 1)}
+	e.life, e.stop = context.WithCancelCause(ctx)
+	e.workers.Go(func() { e.stop(e.sendAll()) })
+	e.workers.Go(func() {
+		e.stop(e.follow(l, at))
+		close(e.changed)
+	})
+	return e, nil
+}
+
+// Value returns the copy's text.
+func (e *TextEditor) Value() (text string) {
+	e.Read(func(t *crdt.Text) { text = t.Value() })
+	return text
+}
+
+// Read calls use with the copy, for cursors and slices. use must not change or keep it, nor call the editor.
+func (e *TextEditor) Read(use func(*crdt.Text)) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	use(e.text)
+}
+
+// Splice deletes remove code points at pos, and inserts a string there. It begins a step for Undo.
+func (e *TextEditor) Splice(pos, remove int, insert string) error {
+	return e.splice(crdt.Splice{Pos: pos, Delete: remove, Insert: insert}, false)
+}
+
+// Continue is Splice as a part of the last step, such as a further letter of a word.
+func (e *TextEditor) Continue(pos, remove int, insert string) error {
+	return e.splice(crdt.Splice{Pos: pos, Delete: remove, Insert: insert}, true)
+}
+
+func (e *TextEditor) splice(s crdt.Splice, merge bool) error {
+	_, err := e.apply(func(as *crdt.Minter) (*crdt.Text, error) {
+		delta, err := e.text.Prepare(as, s)
+		if err == nil && !delta.IsEmpty() {
+			e.history.Record(e.text, delta, merge)
+		}
+		return delta, err
+	})
+	return err
+}
+
+// Undo takes back this editor's last step, and leaves what others have written. It returns how the copy has changed.
+func (e *TextEditor) Undo() ([]crdt.TextChange, error) {
+	return e.apply(func(as *crdt.Minter) (*crdt.Text, error) { return e.history.Undo(e.text, as), nil })
+}
+
+// Redo takes back the last Undo.
+func (e *TextEditor) Redo() ([]crdt.TextChange, error) {
+	return e.apply(func(as *crdt.Minter) (*crdt.Text, error) { return e.history.Redo(e.text, as), nil })
+}
+
+func (e *TextEditor) apply(prepare func(*crdt.Minter) (*crdt.Text, error)) ([]crdt.TextChange, error) {
+	if err := context.Cause(e.life); err != nil {
+		return nil, err
+	}
+	pen := e.handle.pen(e.life)
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	delta, err := prepare(pen.Draft())
+	if err != nil || delta.IsEmpty() {
+		return nil, err
+	}
+	if e.enqueue(pen, delta); e.whole {
+		e.news.Join(delta)
+	}
+	changes, _ := joinChanges(e.text, delta)
+	return changes, nil
+}
+
+func (e *TextEditor) enqueue(pen *crdt.Pen, delta *crdt.Text) {
+	bytes := len(delta.Append(nil))
+	if n := len(e.unsent); n == 0 || e.unsent[n-1].pen != pen || e.unsent[n-1].bytes+bytes > batchBytes {
+		e.unsent = append(e.unsent, &batch{pen: pen, delta: crdt.NewText(), sent: make(chan struct{})})
+	}
+	last := e.unsent[len(e.unsent)-1]
+	last.delta.Join(delta)
+	last.bytes += bytes
+	signal(e.queued)
+}
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// Changed has a value when Pull may have something. It is closed when the editor stops.
+func (e *TextEditor) Changed() <-chan struct{} { return e.changed }
+
+// Pull brings the edits of others into the copy, and returns them. Apply them one after another. It does not wait.
+func (e *TextEditor) Pull() (changes []crdt.TextChange, _ error) {
+	if err := context.Cause(e.life); err != nil {
+		return nil, err
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.whole {
+		changes, e.text = e.text.Changes(e.news), e.news
+	} else {
+		changes, _ = joinChanges(e.text, e.news)
+	}
+	e.news, e.whole = crdt.NewText(), false
+	return changes, nil
+}
+
+// Flush waits until the edits so far are on the disk of a replica, or of the device.
+func (e *TextEditor) Flush(ctx context.Context) error {
+	e.mu.Lock()
+	unsent := slices.Clone(e.unsent)
+	e.mu.Unlock()
+	for _, b := range unsent {
+		select {
+		case <-b.sent:
+		case <-e.life.Done():
+			return context.Cause(e.life)
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// Close flushes the editor, and stops it. After an error, the last edits may be only in the copy.
+func (e *TextEditor) Close() error {
+	err := e.Flush(context.Background())
+	e.stop(fmt.Errorf("variable %s: %w", e.handle.id, ErrEditorClosed))
+	e.workers.Wait()
+	return err
+}
+
+// sendAll returns why it cannot go on.
+func (e *TextEditor) sendAll() error {
+	for {
+		select {
+		case <-e.queued:
+		case <-e.life.Done():
+			return nil
+		}
+		if err := e.sendFirst(); err != nil {
+			return err
+		}
+	}
+}
+
+func (e *TextEditor) sendFirst() error {
+	e.sending.Lock()
+	defer e.sending.Unlock()
+	e.mu.Lock()
+	if len(e.unsent) == 0 {
+		e.mu.Unlock()
+		return nil
+	}
+	first := e.unsent[0]
+	first.pen = nil
+	e.mu.Unlock()
+	if err := e.write(first.delta.Append(nil)); err != nil {
+		return err
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	close(first.sent)
+	e.unsent = slices.Delete(e.unsent, 0, 1)
+	signal(e.queued)
+	return nil
+}
+
+// write repeats an operation while that may help.
+func (e *TextEditor) write(op []byte) error {
+	ctx, cancel := context.WithTimeout(e.life, watchPatience)
+	defer cancel()
+	for unknown := false; ; {
+		err := e.handle.engine.Mutate(ctx, e.handle.id, op)
+		passing := errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, wire.ErrUnknown)
+		unknown = unknown || errors.Is(err, wire.ErrUnknown)
+		if passing && !errors.Is(err, wire.ErrTooLarge) && !errors.Is(err, wire.ErrDenied) {
+			if backoff.Sleep(ctx, watchPause); ctx.Err() == nil {
+				continue
+			}
+		}
+		if err != nil && unknown {
+			return fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), wire.ErrUnknown)
+		}
+		return err
+	}
+}
+
+// follow gathers news, and returns why it cannot go on.
+func (e *TextEditor) follow(l watchable[*crdt.Text], at *Cursor) error {
+	for {
+		at.tail.Reset = false
+		delta, err := nextDelta(e.life, e.handle.base, l, at)
+		if err != nil {
+			return err
+		}
+		if !at.tail.Reset {
+			e.mu.Lock()
+			e.news.Join(delta)
+			e.mu.Unlock()
+		} else if err := e.reload(); err != nil {
+			return err
+		}
+		signal(e.changed)
+	}
+}
+
+// reload follows a device that may have taken something back. No batch is on its way meanwhile. So an edit that is neither in
+// the state nor unsent was refused.
+func (e *TextEditor) reload() error {
+	e.sending.Lock()
+	defer e.sending.Unlock()
+	state, err := e.handle.Handle.Value(e.life)
+	if err != nil {
+		return err
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, b := range e.unsent {
+		state.Join(b.delta)
+	}
+	e.news, e.whole = state, true
+	return nil
+}

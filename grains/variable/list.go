@@ -1,0 +1,187 @@
+package variable
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// ListHandle is a handle on a list that several writers edit at once. It may hold equal elements.
+//
+// Positions are those of the nearest replica at that moment. An edit outside the list fails with a *crdt.BadEdit.
+type ListHandle[E comparable] struct{ listHandle[*crdt.List[E], E] }
+
+// MovableListHandle is a [ListHandle] whose elements can be moved. One that is moved twice at the same time ends in one of the two
+// places. A removal wins over a move.
+type MovableListHandle[E comparable] struct {
+	listHandle[*crdt.MovableList[E], E]
+}
+
+// List declares a list.
+func List[E comparable](name string, options ...Option) Var[*ListHandle[E]] {
+	return declare(name, options, func(h Handle[*crdt.List[E]]) *ListHandle[E] {
+		return &ListHandle[E]{listHandle: listHandle[*crdt.List[E], E]{h, crdt.ListOf[E]}}
+	})
+}
+
+// MovableList declares a list whose elements can be moved.
+func MovableList[E comparable](name string, options ...Option) Var[*MovableListHandle[E]] {
+	return declare(name, options, func(h Handle[*crdt.MovableList[E]]) *MovableListHandle[E] {
+		return &MovableListHandle[E]{listHandle: listHandle[*crdt.MovableList[E], E]{h, crdt.MovableListOf[E]}}
+	})
+}
+
+// ListKind returns the kind of a list, for generated code.
+func ListKind[E comparable](v Var[*ListHandle[E]], elem wire.Codec[E]) wire.Kind {
+	return kindOf(v, newList(crdt.ListCodec(elem), elem))
+}
+
+// ListKindBy returns the kind of a family of lists, for generated code.
+func ListKindBy[K, E comparable](f Family[K, *ListHandle[E]], elem wire.Codec[E]) wire.Kind {
+	return kindBy(f, newList(crdt.ListCodec(elem), elem))
+}
+
+// MovableListKind returns the kind of a movable list, for generated code.
+func MovableListKind[E comparable](v Var[*MovableListHandle[E]], elem wire.Codec[E]) wire.Kind {
+	return kindOf(v, newList(crdt.MovableListCodec(elem), elem))
+}
+
+// MovableListKindBy returns the kind of a family of movable lists, for generated code.
+func MovableListKindBy[K, E comparable](f Family[K, *MovableListHandle[E]], elem wire.Codec[E]) wire.Kind {
+	return kindBy(f, newList(crdt.MovableListCodec(elem), elem))
+}
+
+// anyList is a list of either kind.
+type anyList[L, E any] interface {
+	sequence[L, E, crdt.ListChange[E]]
+	Values() []E
+	All() iter.Seq2[crdt.Dot, E]
+	Inserted() []E
+	Prepare(as *crdt.Minter, pos, remove int, insert ...E) (L, error)
+	PrepareEdits(as *crdt.Minter, edits ...crdt.ListEdit[E]) (L, error)
+}
+
+// newList answers no question about positions: the replica's build may show other elements than the asker's.
+func newList[L anyList[L, E], E any](codec wire.Codec[L], elem wire.Codec[E]) *drafts[L] {
+	l := newSequence(codec)
+	l.arguments, l.answers = elem, func(list L, q question, _ [][]byte, _ string) ([]byte, error) {
+		if q != askListEnd {
+			return nil, errUnasked
+		}
+		probe, err := probeEnd(list)
+		if err != nil {
+			return nil, err
+		}
+		return codec.Append(nil, probe), nil
+	}
+	return l
+}
+
+func probeEnd[L anyList[L, E], E any](list L) (L, error) {
+	var placeholder E
+	return list.Prepare(crdt.NewDraft(), list.Len(), 0, placeholder)
+}
+
+// listHandle has the methods of both kinds.
+type listHandle[L anyList[L, E], E any] struct {
+	Handle[L]
+	build func(crdt.Shape[E], wire.Codec[E]) (L, error)
+}
+
+// All returns the elements, in order. At an edge.Refusal it returns those that the change has inserted.
+func (h *listHandle[L, E]) All(ctx context.Context) (iter.Seq[E], error) {
+	var all []E
+	show := L.Values
+	if h.showsChange() {
+		show = L.Inserted
+	}
+	err := h.Read(ctx, func(list L) { all = show(list) })
+	return slices.Values(all), err
+}
+
+// Len returns the number of elements.
+func (h *listHandle[L, E]) Len(ctx context.Context) (n int, err error) {
+	err = h.Read(ctx, func(list L) { n = list.Len() })
+	return n, err
+}
+
+// Insert inserts elements at pos, as one change.
+func (h *listHandle[L, E]) Insert(ctx context.Context, pos int, es ...E) error {
+	return edit(ctx, h.base, func(list L, as *crdt.Minter) (L, error) { return list.Prepare(as, pos, 0, es...) })
+}
+
+// Append inserts elements at the end, as one change. It does not transfer the list.
+func (h *listHandle[L, E]) Append(ctx context.Context, es ...E) error {
+	l, err := lattice[*drafts[L]](h.base)
+	if err != nil || len(es) == 0 {
+		return err
+	}
+	elem, ok := l.arguments.(wire.Codec[E])
+	if !ok {
+		return &otherType{h.id, "a list", "variable.Of"}
+	}
+	shape, id, signature, err := probed(ctx, h.base, askListEnd, nil, probeEnd[L, E], len(es))
+	if err != nil {
+		return err
+	}
+	for _, e := range es {
+		shape.Contents = append(shape.Contents, crdt.Content[E]{ID: id, Value: e})
+		id.Counter++
+	}
+	delta, err := h.build(shape, elem)
+	if err != nil {
+		return fmt.Errorf("variable %s: %w", h.id, err)
+	}
+	return send(ctx, h.base, delta.Signed(signature))
+}
+
+// Remove removes n elements at pos. Prefer RemoveFunc if others may have changed the list since it was read.
+func (h *listHandle[L, E]) Remove(ctx context.Context, pos, n int) error {
+	return edit(ctx, h.base, func(list L, as *crdt.Minter) (L, error) { return list.Prepare(as, pos, n) })
+}
+
+// RemoveFunc removes all elements that match. match must not use variables.
+func (h *listHandle[L, E]) RemoveFunc(ctx context.Context, match func(E) bool) error {
+	return edit(ctx, h.base, func(list L, as *crdt.Minter) (L, error) {
+		var ids []crdt.Dot
+		for id, e := range list.All() {
+			if match(e) {
+				ids = append(ids, id)
+			}
+		}
+		return list.PrepareEdits(as, crdt.ListEdit[E]{Delete: ids})
+	})
+}
+
+// Watch yields insertions and removals; see [Cursor]. Apply them one after another, beginning with an empty list. A move is
+// a removal and an insertion with the same id.
+func (h *listHandle[L, E]) Watch(ctx context.Context, at *Cursor) iter.Seq2[[]crdt.ListChange[E], error] {
+	return watchSequence[L](ctx, h.base, at)
+}
+
+// Move moves the element at from, so that it is at to. Prefer MoveFunc if others may have changed the list since it was read.
+func (h *MovableListHandle[E]) Move(ctx context.Context, from, to int) error {
+	return edit(ctx, h.base, func(list *crdt.MovableList[E], as *crdt.Minter) (*crdt.MovableList[E], error) {
+		return list.PrepareMove(as, from, to)
+	})
+}
+
+// ErrNoElement says that a list has no element that matches.
+var ErrNoElement = errors.New("the list has no such element: read it again")
+
+// MoveFunc moves the first element that matches, so that it is at to, or last in a shorter list. match must not use variables.
+// Without such an element it fails with [ErrNoElement].
+func (h *MovableListHandle[E]) MoveFunc(ctx context.Context, match func(E) bool, to int) error {
+	return edit(ctx, h.base, func(list *crdt.MovableList[E], as *crdt.Minter) (*crdt.MovableList[E], error) {
+		from := slices.IndexFunc(list.Values(), match)
+		if from < 0 {
+			return nil, ErrNoElement
+		}
+		return list.PrepareMove(as, from, min(to, list.Len()-1))
+	})
+}

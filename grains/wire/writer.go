@@ -1,0 +1,19 @@
+package wire
+
+import "context"
+
+// Writer is who hands a change in; see crdt.Pen. It is zero for a change that goes to a replica, or into an atomic block.
+type Writer struct {
+	// Principal is "" until the device has been online.
+	Principal string
+	// Opening changes when the device has to stop using its names.
+	Opening uint64
+}
+
+// WriterOf returns the writer of the changes that e makes with ctx.
+func WriterOf(ctx context.Context, e Engine) Writer {
+	if device, ok := e.(interface{ Writer(context.Context) Writer }); ok {
+		return device.Writer(ctx)
+	}
+	return Writer{}
+}

@@ -1,0 +1,67 @@
+package commit
+
+import (
+	"bytes"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A replica admits a change of a text that builds on an earlier change of the same entry. Only the ledger knows whether that one
+// takes effect: it may have been refused before, and its answer lost. What was typed onto it would never show.
+
+// failures is the changes of one variable that were admitted, and have had no effect.
+type failures struct {
+	unread   [][]byte
+	inserted crdt.Context
+}
+
+// noteFailures follows the taking of some changes.
+func (h *handing) noteFailures(changes []Change) {
+	for i := range changes {
+		c := &changes[i]
+		if len(c.Op) == 0 || h.tookEffect(c) {
+			continue
+		}
+		if h.failed == nil {
+			h.failed = map[wire.ID]*failures{}
+		}
+		if h.failed[c.Variable] == nil {
+			h.failed[c.Variable] = &failures{}
+		}
+		f := h.failed[c.Variable]
+		f.unread = append(f.unread, c.Op)
+	}
+}
+
+func (h *handing) tookEffect(c *Change) bool {
+	a := h.answers[c.Sequence()]
+	if a == nil || a.Stop != 0 || !a.Receipt.has(c) {
+		return false
+	}
+	_, refused := a.Receipt.Refused(c.Number)
+	return !refused
+}
+
+// orphaned says whether a change builds on one that has failed.
+func (h *handing) orphaned(variable wire.ID, found []crdt.Footprint) bool {
+	f := h.failed[variable]
+	if f == nil || len(found) == 0 {
+		return false
+	}
+	for _, op := range f.unread {
+		var n crdt.Naming
+		own, _ := h.ledger.own.get(variable)
+		_, _, _ = h.ledger.config.EffectAs(variable, own, bytes.Clone(op), &n) // what it has found until an error counts too
+		for _, s := range n.Found.Sequences {
+			f.inserted.Join(&s.Made)
+		}
+	}
+	f.unread = nil
+	for _, s := range found {
+		if s.BuildsOn(&f.inserted) {
+			return true
+		}
+	}
+	return false
+}
