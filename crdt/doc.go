@@ -9,6 +9,7 @@
 //	sets         [Set] (add wins), [RWSet] (remove wins), [GSet] (grows), [TwoPhaseSet]
 //	maps         [ORMap] (add wins, nested to any depth), [GMap] (of lattices), [RegisterMap]
 //	graphs       [Graph] (add wins), [TwoPhaseGraph], [PartialOrder]
+//	sequences    [Text], [List], [MovableList]; with a [Cursor], and a [History] for undo
 //	composition  [Pair], [LexPair], structs by a [Layout]
 //
 // Each is a [Lattice]. Every change returns a delta, a small state of the same type. Joining the delta into
@@ -39,7 +40,7 @@
 // The size of a state depends on what it holds and on the number of replicas, not on how many changes there were: of what
 // was removed, the causal context ([Context]) remembers one run of dots for each replica. If one Minter serves several
 // parts of a composition, their contexts get gaps, which cost 2 bytes for each change. [Effect] closes them, and so does
-// [CloseGaps].
+// [CloseGaps]. Sequences are the exception: they keep a few bytes for each passage that was ever inserted.
 //
 // The values of an [ORMap] share its context, so they are not lattices but dot stores, whose mutators change
 // nothing and return a [Change]. Update hands one the value and takes its change; maps in maps nest the

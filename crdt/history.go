@@ -1,0 +1,192 @@
+package crdt
+
+import (
+	"cmp"
+	"slices"
+)
+
+// Sequence is implemented by *[Text], *[List] and *[MovableList].
+type Sequence[L any] interface {
+	Lattice[L]
+	// inverse returns the step that takes back a delta which the receiver has not joined yet.
+	inverse(delta L) (step L)
+	// revert returns the delta of a step, or nil. It tells the other steps the new ids of what it restores.
+	revert(m *Minter, step L, others []L) (delta L, err error)
+}
+
+// History takes back the changes of one writer to a text or a list, and leaves those of others alone. An undo is a new
+// change: it deletes what the writer has inserted, and inserts again what the writer has deleted, under new ids. A move is
+// taken back unless somebody has moved the element since.
+//
+// A History holds deleted text, in memory only. Its zero value is ready for use. It is not safe for concurrent use.
+type History[L Sequence[L]] struct {
+	// Limit is how many steps can be undone. 0 means 1,000.
+	Limit int
+
+	// A step is a sequence without places. Its dead ids are to be deleted, and its elements to be restored. So the join of two
+	// steps takes back both.
+	undo, redo []L
+	open       bool // the last thing that happened was Record
+}
+
+// Record notes a change of the writer, and forgets what could be redone. Call it with the result of Prepare, before state
+// joins that. With merge, this change and the one that was recorded just before are undone together.
+func (h *History[L]) Record(state, delta L, merge bool) {
+	if delta.IsEmpty() {
+		return
+	}
+	if step := state.inverse(delta); merge && h.open {
+		h.undo[len(h.undo)-1].Join(step)
+	} else {
+		h.undo = append(h.undo, step)
+	}
+	if over := len(h.undo) - cmp.Or(max(h.Limit, 0), 1000); over > 0 {
+		clear(h.undo[:over])
+		h.undo = h.undo[over:]
+	}
+	h.redo, h.open = nil, true
+}
+
+// Undo returns the delta that takes back the last step. It does not change state: join the delta, and send it. Steps of which
+// others have left nothing are skipped. The delta is nil if no step is left, or if m has no unused dots.
+func (h *History[L]) Undo(state L, m *Minter) (delta L) { return h.step(state, m, &h.undo, &h.redo) }
+
+// Redo returns the delta that takes back the last Undo, in the same way.
+func (h *History[L]) Redo(state L, m *Minter) (delta L) { return h.step(state, m, &h.redo, &h.undo) }
+
+// CanUndo says whether there is a step to undo.
+func (h *History[L]) CanUndo() bool { return len(h.undo) > 0 }
+
+// CanRedo says whether there is a step to redo.
+func (h *History[L]) CanRedo() bool { return len(h.redo) > 0 }
+
+func (h *History[L]) step(state L, m *Minter, from, to *[]L) (none L) {
+	h.open = false
+	for last := len(*from) - 1; last >= 0; last-- {
+		delta, err := state.revert(m, (*from)[last], slices.Concat((*from)[:last], *to))
+		if err != nil {
+			break
+		}
+		if *from = slices.Delete(*from, last, last+1); !delta.IsEmpty() {
+			*to = append(*to, state.inverse(delta))
+			return delta
+		}
+	}
+	return none
+}
+
+func (s *sequence[E]) inverse(delta *sequence[E]) *sequence[E] {
+	step := &sequence[E]{}
+	for d := range delta.dead.all {
+		step.copyElements(s, d.Run)
+	}
+	for chunk := range delta.live.all {
+		step.kill(chunk.Run)
+	}
+	return step
+}
+
+// revert returns the delta of a step, and the first new id of each run that it restores.
+func (s *sequence[E]) revert(m *Minter, step *sequence[E]) (delta *sequence[E], renamed spans[Dot], err error) {
+	e, o := s.edit(), s.outline()
+	for d := range step.dead.all {
+		s.live.inside(d.Run, func(r Run, _ *span[[]E]) {
+			e.delta.kill(r)
+			for id := r.head(); len(o.moved) > 0 && id.Counter <= r.To; id.Counter++ {
+				e.forgetMoves(id)
+			}
+		})
+	}
+	// Ids of one leaf have nothing between them, so their elements come back together, directly before their old places.
+	var last *stretch
+	for d, element := range step.contents {
+		switch leaf := o.leaf(d); {
+		case leaf == nil || s.dead.at(d) == nil || !e.mayMoveBack(element.moves(), step):
+		case leaf == last && renamed.last().To+1 == d.Counter:
+			renamed.last().To++
+		default:
+			renamed.insert(d.run(), Dot{})
+			last = leaf
+		}
+	}
+	for old := range renamed.all {
+		var elements []E
+		step.live.inside(old.Run, func(r Run, chunk *span[[]E]) { elements = append(elements, elementsOf(chunk, r)...) })
+		e.insert(Cursor{old.head(), true}, elements)
+	}
+	if delta, err = e.finish(m); err != nil || renamed.n == 0 {
+		return delta, spans[Dot]{}, err
+	}
+	next := delta.places.first[0].head()
+	for old := range renamed.all {
+		old.v = next
+		next.Counter += old.length()
+	}
+	return delta, renamed, nil
+}
+
+// mayMoveBack says whether a step restores an earlier move of an element. It is true for the zero id.
+func (e *editing[E]) mayMoveBack(id Dot, step *sequence[E]) bool {
+	if id.IsZero() || step.live.at(id) != nil {
+		return true
+	}
+	if w := e.state.outline().moved[id]; w != nil && !w.places.ids().LessOrEqual(step.dead.ids()) {
+		return false
+	}
+	return e.state.live.at(id) != nil && step.dead.at(id) == nil
+}
+
+// follow has a step delete the restored copies of what it deletes.
+func (s *sequence[E]) follow(renamed *spans[Dot]) {
+	if renamed.n == 0 {
+		return
+	}
+	for _, dead := range s.dead.ids().runs {
+		renamed.inside(dead, func(r Run, old *span[Dot]) { s.kill(runOf(renamedID(old, r.head()), int(r.length()))) })
+	}
+}
+
+func renamedID(old *span[Dot], d Dot) Dot { return Dot{old.v.Actor, old.v.Counter + d.Counter - old.From} }
+
+// followMoves has moves name the restored copies of their elements.
+func followMoves(s *sequence[listItem], renamed *spans[Dot]) {
+	for d, i := range s.contents {
+		if old := renamed.at(i.element); old != nil {
+			move := listItem{element: renamedID(old, i.element)}
+			s.hash += d.hashWith(move.hash()) - d.hashWith(i.hash())
+			elementsOf(s.live.at(d), d.run())[0] = move
+		}
+	}
+}
+
+func (t *Text) inverse(delta *Text) *Text { return textOf(t.core().inverse(delta.core())) }
+
+func (t *Text) revert(m *Minter, step *Text, others []*Text) (*Text, error) {
+	delta, renamed, err := t.core().revert(m, step.core())
+	for _, other := range others {
+		other.core().follow(&renamed)
+	}
+	return textOf(delta), err
+}
+
+func (l *List[T]) inverse(delta *List[T]) *List[T] { return l.with(l.core().inverse(delta.core())) }
+
+func (l *List[T]) revert(m *Minter, step *List[T], others []*List[T]) (*List[T], error) {
+	delta, renamed, err := l.core().revert(m, step.core())
+	if renamed.n > 0 {
+		followMoves(delta, &renamed)
+		for _, other := range others {
+			other.core().follow(&renamed)
+			followMoves(other.core(), &renamed)
+		}
+	}
+	return l.with(delta), err
+}
+
+func (l *MovableList[T]) inverse(delta *MovableList[T]) *MovableList[T] {
+	return movableOf(l.list().inverse(delta.list()))
+}
+
+func (l *MovableList[T]) revert(m *Minter, step *MovableList[T], others []*MovableList[T]) (*MovableList[T], error) {
+	return movableResult(l.list().revert(m, step.list(), slices.Collect(converted(slices.Values(others), (*MovableList[T]).list))))
+}

@@ -1,0 +1,104 @@
+package crdt
+
+import (
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/crdt/meter"
+)
+
+// ListCodec is the Codec of lists.
+func ListCodec[T any](elements Codec[T]) Codec[*List[T]] {
+	return CodecOf(func(b []byte) (*List[T], error) { return DecodeList(b, elements) })
+}
+
+// MovableListCodec is the Codec of movable lists.
+func MovableListCodec[T any](elements Codec[T]) Codec[*MovableList[T]] {
+	return CodecOf(func(b []byte) (*MovableList[T], error) { return DecodeMovableList(b, elements) })
+}
+
+// Append appends the canonical encoding, message Sequence of crdt.proto.
+func (l *List[T]) Append(b []byte) []byte { return appendItems(b, l.core()) }
+
+func appendItems(b []byte, s *sequence[listItem]) []byte {
+	var moves []byte
+	var values uint64 // since the last move
+	for _, i := range s.contents {
+		if i.element.IsZero() {
+			values++
+		} else {
+			moves, values = appendPacked(appendPacked(appendPacked(moves, values), uint64(i.element.Actor)), i.element.Counter), 0
+		}
+	}
+	if b = s.appendHead(b); len(moves) > 0 {
+		b = appendBytes(b, movesField, moves)
+	}
+	for _, i := range s.contents {
+		if i.element.IsZero() {
+			b = protowire.AppendString(protowire.AppendTag(b, valuesField, protowire.BytesType), i.value)
+		}
+	}
+	return b
+}
+
+// DecodeList reads a list that fills b. Other bytes give a *DecodeError.
+func DecodeList[T any](b []byte, codec Codec[T]) (*List[T], error) {
+	return decodeList(b, codec, false)
+}
+
+// DecodeMovableList reads a movable list that fills b. Other bytes give a *DecodeError.
+func DecodeMovableList[T any](b []byte, codec Codec[T]) (*MovableList[T], error) {
+	return movableResult(decodeList(b, codec, true))
+}
+
+func decodeList[T any](b []byte, codec Codec[T], movable bool) (*List[T], error) {
+	s, err := decodeItems(b, movable, func(raw []byte) (bool, error) {
+		k, err := keep(Codec[T]{Decode: codec.Decode}, raw)
+		return k.as.hides(), err
+	})
+	return NewList(codec).with(s), err
+}
+
+func decodeItems(b []byte, movable bool, check func(raw []byte) (hidden bool, err error)) (*sequence[listItem], error) {
+	r, n := readSequence[listItem](b), 0
+	moves, values := reader{message: "Sequence.moves"}, r.reader
+	for r.next(valuesField) {
+		switch {
+		case r.num == valuesField:
+			r.bytes()
+			n++
+			continue
+		case r.num == movesField && movable:
+			if moves.b = r.bytes(); len(moves.b) == 0 {
+				r.fail("field %d is empty and should be left out", r.num)
+			}
+			n += varints(moves.b) / 3
+		default:
+			r.head()
+		}
+		values = r.reader // it reads the values again, when their number is known
+	}
+	var since uint64 // values since the last move
+	r.elements(n, func() listItem {
+		if ahead := moves; moves.off < len(moves.b) && ahead.varint() == since {
+			moves, since = ahead, 0
+			id := Dot{Actor(moves.varint()), moves.varint()}
+			if !id.run().nameable() {
+				r.fail("a move names no element")
+			}
+			return listItem{element: id}
+		}
+		if since++; r.err != nil || !values.next(valuesField) {
+			r.fail("a move comes after more values than there are")
+			return listItem{}
+		}
+		raw := values.bytes()
+		meter.Take(raw, 1, 8) // the least that a string takes
+		hidden, err := check(raw)
+		if err != nil {
+			r.failWith(err, "element")
+		}
+		return listItem{value: string(raw), hidden: hidden}
+	})
+	r.inner(&moves)
+	return finished(&r.reader, r.s)
+}

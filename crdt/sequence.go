@@ -1,0 +1,382 @@
+package crdt
+
+import (
+	"cmp"
+	"slices"
+	"sync/atomic"
+)
+
+// sequence is the state of a Text, a List or a MovableList: the tree of Fugue (Weidner and Kleppmann, "The Art of the
+// Fugue", 2023). It knows two things of each id, which are joined apart from each other and may arrive in any order:
+//
+//	its place     unknown < the anchors, in their order
+//	its content   unknown < the elements, in their order < deleted
+//
+// An honest writer gives an id one anchor and one element. Their orders make replicas agree if a writer does not.
+type sequence[E element[E]] struct {
+	places spans[anchor]   // maximal runs; the anchor is that of the first id, and the others are chained
+	live   spans[[]E]      // chunks, cut anywhere
+	dead   spans[struct{}] // maximal runs
+	filled int             // how many ids are live
+	hash   uint64          // a sum over ids, so it does not depend on cuts
+
+	signature Signature
+	index     atomic.Pointer[outline] // nil until somebody reads positions
+}
+
+// element is what an id holds. The methods that take the live chunks ignore their receiver.
+type element[E any] interface {
+	compare(E) int
+	hash() uint64
+	// moves returns the element of a MovableList whose new place this is, or zero.
+	moves() Dot
+	// show tells an outline that the ids r have got their place or their elements, or are about to lose the elements.
+	show(o *outline, live *spans[[]E], r Run, elements []E, on bool)
+	// settle follows the calls of show for one delta.
+	settle(o *outline, live *spans[[]E])
+	// read appends what readers see at the shown ids r.
+	read(to []E, live *spans[[]E], r Run) []E
+}
+
+const (
+	// maxCounter is the greatest counter of an id. JavaScript can count that far.
+	maxCounter = 1<<53 - 1
+	// chunkLength bounds what a change copies, and the memory that one element can keep from being freed.
+	chunkLength = 256
+)
+
+// nameable says whether a sequence can have these ids.
+func (r Run) nameable() bool {
+	return r.Actor != 0 && r.From != 0 && r.From <= r.To && r.To <= maxCounter
+}
+
+// anchor is the place of an id in the tree. The zero Dot is the root, which has only right children.
+type anchor struct {
+	parent Dot
+	left   bool
+}
+
+// chained is the anchor of an id that was typed directly after the id before it.
+func chained(d Dot) anchor { return anchor{parent: Dot{d.Actor, d.Counter - 1}} }
+
+func anchorAt(in *span[anchor], d Dot) anchor {
+	if d.Counter == in.From {
+		return in.v
+	}
+	return chained(d)
+}
+
+func (a anchor) valid() bool { return a == anchor{} || a.parent.run().nameable() }
+
+func (a anchor) compare(b anchor) int {
+	return cmp.Or(a.parent.Compare(b.parent), boolInt(a.left)-boolInt(b.left))
+}
+
+// The hashes are part of digests, and must not change between releases.
+
+// hashWith is the hash of an id with a number.
+func (d Dot) hashWith(v uint64) uint64 { return Dot{Actor(d.hash()), v}.hash() }
+
+// hashAll is a difference, so the hashes of adjacent runs add up to that of the whole.
+func (r Run) hashAll(salt uint64) uint64 {
+	return Dot{r.Actor, r.To + 1 + salt}.hash() - Dot{r.Actor, r.From + salt}.hash()
+}
+
+const placedSalt, deadSalt = 1 << 60, 1 << 61
+
+func (a anchor) hash(r Run) uint64 {
+	if a == chained(r.head()) {
+		return r.hashAll(placedSalt)
+	}
+	return r.hashAll(placedSalt) + r.head().hashWith(a.parent.hash()+uint64(boolInt(a.left)))
+}
+
+func hashElements[E element[E]](d Dot, elements []E) (sum uint64) {
+	for _, e := range elements {
+		sum += d.hashWith(e.hash())
+		d.Counter++
+	}
+	return sum
+}
+
+// elementsOf returns a part of a chunk.
+func elementsOf[E any](chunk *span[[]E], part Run) []E {
+	return chunk.v[part.From-chunk.From : part.To-chunk.From+1]
+}
+
+func elementAt[E any](live *spans[[]E], d Dot) (e E, ok bool) {
+	if chunk := live.at(d); chunk != nil {
+		return chunk.v[d.Counter-chunk.From], true
+	}
+	return e, false
+}
+
+// place gives a place to ids that have none.
+func (s *sequence[E]) place(r Run, a anchor) {
+	s.hash += a.hash(r)
+	after := Dot{r.Actor, r.To + 1}
+	if next := s.places.at(after); next != nil && next.v == chained(after) {
+		r.To = next.To
+		s.places.remove(after)
+	}
+	if a == chained(r.head()) {
+		if before := s.places.at(a.parent); before != nil {
+			before.To = r.To
+			return
+		}
+	}
+	s.places.insert(r, a)
+}
+
+// unplace takes the places of r away.
+func (s *sequence[E]) unplace(r Run) {
+	s.places.inside(r, func(part Run, in *span[anchor]) {
+		was := *in
+		s.hash -= anchorAt(in, part.head()).hash(part)
+		if s.places.remove(part.head()); was.From < part.From {
+			s.places.insert(Run{r.Actor, was.From, part.From - 1}, was.v)
+		}
+		if rest := (Run{r.Actor, part.To + 1, was.To}); rest.From <= rest.To {
+			s.places.insert(rest, chained(rest.head()))
+		}
+	})
+}
+
+// fill copies elements to the ids from d on, which are neither live nor dead.
+func (s *sequence[E]) fill(d Dot, elements []E) {
+	if chunk := s.live.at(Dot{d.Actor, d.Counter - 1}); chunk != nil && len(chunk.v)+len(elements) <= chunkLength {
+		chunk.v, chunk.To = append(chunk.v, elements...), chunk.To+uint64(len(elements))
+		s.hash, s.filled = s.hash+hashElements(d, elements), s.filled+len(elements)
+		return
+	}
+	for ; len(elements) > 0; d.Counter += chunkLength {
+		n := min(len(elements), chunkLength)
+		s.adopt(d, slices.Clone(elements[:n]))
+		elements = elements[n:]
+	}
+}
+
+// adopt is fill for one chunk, which it keeps.
+func (s *sequence[E]) adopt(d Dot, chunk []E) {
+	s.live.insert(runOf(d, len(chunk)), chunk)
+	s.hash, s.filled = s.hash+hashElements(d, chunk), s.filled+len(chunk)
+}
+
+// unfill erases the elements of r.
+func (s *sequence[E]) unfill(r Run) {
+	s.live.inside(r, func(part Run, chunk *span[[]E]) {
+		gone := elementsOf(chunk, part)
+		s.hash, s.filled = s.hash-hashElements(part.head(), gone), s.filled-len(gone)
+		clear(gone)
+		head, tail := slices.Clip(chunk.v[:part.From-chunk.From]), chunk.v[part.To-chunk.From+1:]
+		if len(head)+len(tail) < len(gone) {
+			head, tail = slices.Clone(head), slices.Clone(tail)
+		}
+		if len(head) > 0 {
+			chunk.v, chunk.To = head, part.From-1
+		} else {
+			s.live.remove(part.head())
+		}
+		if len(tail) > 0 {
+			s.live.insert(runOf(Dot{r.Actor, part.To + 1}, len(tail)), tail)
+		}
+	})
+}
+
+// kill deletes ids. Some may be dead already.
+func (s *sequence[E]) kill(r Run) {
+	s.unfill(r)
+	s.dead.outside(r, func(part Run) {
+		s.hash += part.hashAll(deadSalt)
+		before, next := s.dead.at(Dot{r.Actor, part.From - 1}), s.dead.at(Dot{r.Actor, part.To + 1})
+		switch {
+		case before != nil && next != nil:
+			to := next.To
+			s.dead.remove(next.head())
+			s.dead.at(Dot{r.Actor, part.From - 1}).To = to
+		case before != nil:
+			before.To = part.To
+		case next != nil:
+			next.From = part.From
+		default:
+			s.dead.insert(part, struct{}{})
+		}
+	})
+}
+
+// news is the result of comparing a delta with a state.
+type news[E element[E]] struct {
+	*sequence[E]      // what the state lacks
+	differs      bool // an id has another anchor or element in the state
+	overrules    bool // and one of those loses
+}
+
+// wins notes how an anchor or element of the delta compares with that of the state.
+func (n *news[E]) wins(order int) bool {
+	n.differs, n.overrules = n.differs || order != 0, n.overrules || order > 0
+	return order > 0
+}
+
+// lacks compares a delta with s.
+func (s *sequence[E]) lacks(delta *sequence[E]) news[E] {
+	n := news[E]{sequence: &sequence[E]{}}
+	for theirs := range delta.places.all {
+		s.places.walk(theirs.Run, func(part Run, mine *span[anchor]) {
+			d := part.head() // the ids after it are chained on both sides
+			if a := anchorAt(theirs, d); mine == nil {
+				n.place(part, a)
+			} else if n.wins(a.compare(anchorAt(mine, d))) {
+				n.place(d.run(), a)
+			}
+		})
+	}
+	for theirs := range delta.dead.all {
+		s.dead.outside(theirs.Run, n.kill)
+	}
+	for theirs := range delta.live.all {
+		s.live.walk(theirs.Run, func(part Run, mine *span[[]E]) {
+			if mine == nil {
+				s.dead.outside(part, func(r Run) { n.fill(r.head(), elementsOf(theirs, r)) })
+				return
+			}
+			offered := elementsOf(theirs, part)
+			for i, e := range elementsOf(mine, part) {
+				if n.wins(offered[i].compare(e)) {
+					n.fill(Dot{part.Actor, part.From + uint64(i)}, offered[i:i+1])
+				}
+			}
+		})
+	}
+	return n
+}
+
+// join returns the novelty, or nil. If log is not nil, it gets what has changed for readers.
+func (s *sequence[E]) join(delta *sequence[E], log *changeLog[E]) *sequence[E] {
+	n := s.lacks(delta)
+	if n.isEmpty() {
+		return nil
+	}
+	s.signature = cmp.Or(delta.signature, s.signature)
+	switch {
+	case n.overrules && log != nil:
+		before := s.clone()
+		s.overrule(n.sequence)
+		*log = before.changes(s)
+	case n.overrules:
+		s.overrule(n.sequence)
+	case log != nil:
+		o := s.outline()
+		o.trace = func(r Run, at offset, on bool) { log.add(s, r, at, on) }
+		s.apply(n.sequence)
+		o.trace = nil
+	default:
+		s.apply(n.sequence)
+	}
+	return n.sequence
+}
+
+// overrule is apply for a novelty that replaces anchors or elements. The next reader builds the outline anew.
+func (s *sequence[E]) overrule(novelty *sequence[E]) {
+	s.index.Store(nil)
+	for p := range novelty.places.all {
+		s.unplace(p.Run)
+	}
+	for chunk := range novelty.live.all {
+		s.unfill(chunk.Run)
+	}
+	s.apply(novelty)
+}
+
+// apply adds a novelty, which may be nil.
+func (s *sequence[E]) apply(novelty *sequence[E]) {
+	if novelty == nil {
+		return
+	}
+	var kind E
+	o := s.index.Load()
+	for d := range novelty.dead.all {
+		if o != nil {
+			s.show(o, d.Run, false)
+		}
+		s.kill(d.Run)
+	}
+	for chunk := range novelty.live.all {
+		if s.fill(chunk.head(), chunk.v); o != nil {
+			kind.show(o, &s.live, chunk.Run, chunk.v, true)
+		}
+	}
+	for p := range novelty.places.all {
+		s.place(p.Run, p.v)
+	}
+	if o != nil {
+		s.attach(o, &novelty.places)
+	}
+}
+
+func (s *sequence[E]) show(o *outline, r Run, on bool) {
+	var kind E
+	s.live.inside(r, func(part Run, chunk *span[[]E]) { kind.show(o, &s.live, part, elementsOf(chunk, part), on) })
+}
+
+// attach gives an outline those places of s that it lacks.
+func (s *sequence[E]) attach(o *outline, places *spans[anchor]) {
+	for p := range places.all {
+		o.attach(*p, func(r Run) { s.show(o, r, true) })
+	}
+	var kind E
+	kind.settle(o, &s.live)
+}
+
+// outline returns the order of the ids. Several readers may ask at once.
+func (s *sequence[E]) outline() *outline {
+	if s.index.Load() == nil {
+		o := newOutline(&s.places)
+		s.attach(o, &s.places)
+		s.index.CompareAndSwap(nil, o)
+	}
+	return s.index.Load()
+}
+
+func (s *sequence[E]) isEmpty() bool { return s == nil || s.places.n+s.live.n+s.dead.n == 0 }
+
+func (s *sequence[E]) orNil() *sequence[E] {
+	if s.isEmpty() {
+		return nil
+	}
+	return s
+}
+
+func (s *sequence[E]) size() int { return max(s.filled, s.places.n) }
+
+func (s *sequence[E]) lessOrEqual(o *sequence[E]) bool { return o.lacks(s).isEmpty() }
+
+func (s *sequence[E]) equal(o *sequence[E]) bool {
+	return s.hash == o.hash && s.lessOrEqual(o) && o.lessOrEqual(s)
+}
+
+func (s *sequence[E]) clone() *sequence[E] {
+	out := &sequence[E]{
+		places: s.places.clone(), live: s.live.clone(), dead: s.dead.clone(),
+		filled: s.filled, hash: s.hash, signature: s.signature,
+	}
+	for chunk := range out.live.all {
+		chunk.v = slices.Clone(chunk.v)
+	}
+	return out
+}
+
+// copyElements fills the ids of r with the elements that another sequence has there.
+func (s *sequence[E]) copyElements(from *sequence[E], r Run) {
+	from.live.inside(r, func(part Run, chunk *span[[]E]) { s.fill(part.head(), elementsOf(chunk, part)) })
+}
+
+// contents yields the live ids in ascending order, with their elements.
+func (s *sequence[E]) contents(yield func(Dot, E) bool) {
+	for chunk := range s.live.all {
+		for i, e := range chunk.v {
+			if !yield(Dot{chunk.Actor, chunk.From + uint64(i)}, e) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,104 @@
+package crdt
+
+import (
+	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt/internal/order"
+)
+
+// changeLog is what has changed for the readers of a sequence. Each change refers to the result of those before it.
+type changeLog[E element[E]] []loggedChange[E]
+
+type loggedChange[E any] struct {
+	at       offset
+	inserts  bool
+	id       Dot // of the first element; inserted ones have consecutive ids
+	elements []E
+}
+
+// add notes that ids of s appear or disappear.
+func (l *changeLog[E]) add(s *sequence[E], r Run, at offset, inserts bool) {
+	if len(*l) == 0 || !(*l)[len(*l)-1].continues(r.head(), at.pos, inserts) {
+		*l = append(*l, loggedChange[E]{at: at, inserts: inserts, id: r.head()})
+	}
+	last := &(*l)[len(*l)-1]
+	last.elements = s.read(last.elements, r)
+}
+
+func (c *loggedChange[E]) continues(d Dot, pos int, inserts bool) bool {
+	if n := len(c.elements); inserts {
+		return c.inserts && pos == c.at.pos+n && d == Dot{c.id.Actor, c.id.Counter + uint64(n)}
+	}
+	return !c.inserts && pos == c.at.pos
+}
+
+// read appends what readers see at the shown ids r.
+func (s *sequence[E]) read(to []E, r Run) []E {
+	var kind E
+	return kind.read(to, &s.live, r)
+}
+
+// offsetAt returns a position with its units of UTF-16. It is at most the length.
+func (o *outline) offsetAt(pos int) offset {
+	if pos >= o.len() {
+		return o.root.total
+	}
+	leaf, d := o.find(pos, false)
+	return leaf.offsetOf(d.Counter)
+}
+
+// changes returns what turns the value of s into that of any other sequence. It leaves alone the ids that both show.
+func (s *sequence[E]) changes(to *sequence[E]) (log changeLog[E]) {
+	o := to.outline()
+	old, now, pos := s.outline().ids(0, s.outline().len()), o.ids(0, o.len()), 0
+	take := func(runs *[]Run, n int) Run {
+		first := &(*runs)[0]
+		r := runOf(first.head(), n)
+		if first.From = r.To + 1; first.From > first.To {
+			*runs = (*runs)[1:]
+		}
+		return r
+	}
+	comes := func(d Dot) bool { return o.shows(d) && o.leaf(d).offsetOf(d.Counter).pos >= pos }
+	var was, is []E
+	for len(old)+len(now) > 0 {
+		switch {
+		case len(old) > 0 && len(now) > 0 && old[0].head() == now[0].head():
+			n := int(min(old[0].length(), now[0].length(), chunkLength))
+			r := take(&old, n)
+			was, is = s.read(was[:0], r), to.read(is[:0], take(&now, n))
+			if slices.CompareFunc(was, is, E.compare) != 0 {
+				log.add(s, r, o.offsetAt(pos), false)
+				log.add(to, r, o.offsetAt(pos), true)
+			}
+			pos += n
+		case len(old) > 0 && !comes(old[0].head()):
+			log.add(s, take(&old, 1), o.offsetAt(pos), false)
+		default:
+			log.add(to, take(&now, 1), o.offsetAt(pos), true)
+			pos++
+		}
+	}
+	return log
+}
+
+// doomed returns the live ids that a delta would delete, in their order. Those that are not in the order come last.
+func (s *sequence[E]) doomed(delta *sequence[E]) (runs []Run) {
+	var all []span[int]
+	for d := range delta.dead.all {
+		s.live.inside(d.Run, func(live Run, _ *span[[]E]) {
+			s.outline().leaves.walk(live, func(part Run, in *span[*stretch]) {
+				pos := s.outline().len()
+				if in != nil {
+					pos = in.v.offsetOf(part.From).pos
+				}
+				all = append(all, span[int]{pos, part})
+			})
+		})
+	}
+	order.StableBy(all, func(a, b span[int]) int { return a.v - b.v })
+	for _, part := range all {
+		runs = append(runs, part.Run)
+	}
+	return runs
+}

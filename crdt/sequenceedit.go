@@ -1,0 +1,155 @@
+package crdt
+
+import "fmt"
+
+// BadEdit says why a [Text] or a list cannot be edited in that way. Nothing has changed.
+type BadEdit struct {
+	Reason string
+	// Unknown says that the edit names an id which this replica lacks. It may succeed later.
+	Unknown bool
+}
+
+// Error says why, and what to do.
+func (e *BadEdit) Error() string { return "crdt: " + e.Reason }
+
+func badEdit(format string, args ...any) error {
+	return &BadEdit{Reason: fmt.Sprintf(format, args...)}
+}
+
+func unknownID(d Dot) error {
+	return &BadEdit{fmt.Sprintf("the edit names ids from %v on that are not known here: try again when this replica has caught up", d), true}
+}
+
+// editing collects the delta of a change. It does not change the state, and takes ids only when all edits were possible.
+type editing[E element[E]] struct {
+	state, delta *sequence[E]
+	first        insertion[E] // most changes have no other
+	more         []insertion[E]
+	count        int
+	err          error
+}
+
+type insertion[E any] struct {
+	anchor
+	elements []E
+}
+
+func (s *sequence[E]) edit() editing[E] { return editing[E]{state: s, delta: &sequence[E]{}} }
+
+func (e *editing[E]) fail(err error) {
+	if e.err == nil {
+		e.err = err
+	}
+}
+
+// spans checks that the state has n positions from pos on.
+func (e *editing[E]) spans(pos, n int) bool {
+	if length := e.state.outline().len(); pos < 0 || n < 0 || n > length-pos {
+		e.fail(badEdit("position %d with a count of %d is outside the length %d: read the value again, or use a cursor", pos, n, length))
+	}
+	return e.err == nil
+}
+
+func (e *editing[E]) splice(pos, remove int, insert []E) {
+	if !e.spans(pos, remove) {
+		return
+	}
+	o := e.state.outline()
+	o.each(pos, remove, func(r Run) bool {
+		e.delta.kill(r)
+		return true
+	})
+	if len(insert) > 0 {
+		e.insert(o.cursor(pos, false), insert)
+	}
+}
+
+// insert keeps the slice.
+func (e *editing[E]) insert(at Cursor, elements []E) {
+	switch a, ok := e.state.outline().anchor(at); {
+	case len(elements) == 0:
+	case !ok:
+		e.fail(unknownID(at.ID))
+	case e.count == 0:
+		e.first = insertion[E]{a, elements}
+	default:
+		e.more = append(e.more, insertion[E]{a, elements})
+	}
+	e.count += len(elements)
+}
+
+// knows checks that the state has the places of r.
+func (e *editing[E]) knows(r Run) bool {
+	if !r.nameable() {
+		e.fail(badEdit("%v is no run of ids: pass ids that the value has returned", r))
+	} else if !e.state.places.covers(r) {
+		e.fail(unknownID(r.head()))
+	}
+	return e.err == nil
+}
+
+func (e *editing[E]) delete(r Run) {
+	if e.knows(r) {
+		e.state.dead.outside(r, e.delta.kill)
+	}
+}
+
+// finish names the insertions, in their order, and returns the delta or nil.
+func (e *editing[E]) finish(m *Minter) (*sequence[E], error) {
+	if e.err != nil {
+		return nil, e.err
+	}
+	if e.count == 0 {
+		return e.delta.orNil(), nil
+	}
+	d, signature := m.names(e.count)
+	if r, s := runOf(d, e.count), e.state; !r.nameable() {
+		return nil, badEdit("writer %d has no ids left below 2^53: continue under a new name", d.Actor)
+	} else if s.places.meeting(r) != nil || s.live.meeting(r) != nil || s.dead.meeting(r) != nil {
+		return nil, &DotReused{d}
+	}
+	e.delta.signature = signature
+	for in, more := e.first, e.more; ; in, more = more[0], more[1:] {
+		if e.delta.place(runOf(d, len(in.elements)), in.anchor); len(in.elements) <= chunkLength {
+			e.delta.adopt(d, in.elements)
+		} else {
+			e.delta.fill(d, in.elements)
+		}
+		if d.Counter += uint64(len(in.elements)); len(more) == 0 {
+			return e.delta, nil
+		}
+	}
+}
+
+// footprint returns the ids that a delta makes, and those that it names.
+func (s *sequence[E]) footprint() Footprint {
+	var named []Dot
+	for p := range s.places.all {
+		named = append(named, p.v.parent)
+	}
+	for chunk := range s.live.all {
+		for _, e := range chunk.v {
+			if moved := e.moves(); !moved.IsZero() {
+				named = append(named, moved)
+			}
+		}
+	}
+	f := Footprint{Signature: s.signature, Made: *s.places.ids(), Needs: contextOf(named)}
+	f.Made.Join(s.live.ids())
+	f.Needs.Join(s.dead.ids())
+	return f
+}
+
+// effect returns the delta of an operation: the same without its signature.
+func (s *sequence[E]) effect(m *Minter) (*sequence[E], error) {
+	if ok, err := m.signed(s.footprint()); !ok {
+		return nil, err
+	}
+	delta := s.clone()
+	delta.signature = Signature{}
+	return delta, nil
+}
+
+func (s *sequence[E]) admit(state *sequence[E], a *Admission) {
+	a.sequence(s.footprint(), state.places.covers, state.lacks(s).differs)
+}

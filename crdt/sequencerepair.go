@@ -1,0 +1,120 @@
+package crdt
+
+import (
+	"iter"
+	"slices"
+)
+
+// digest is message SequenceDigest of crdt.proto.
+func (s *sequence[E]) digest() []byte {
+	dead, known := s.dead.ids(), s.live.ids()
+	known.Join(dead)
+	b := appendIDs(appendIDs(appendIDs(appendVersion(nil), 2, s.places.ids()), 3, known), 4, dead)
+	return appendFixed64(b, 5, s.hash)
+}
+
+// since is exact, unless a writer has used an id twice. The hash shows that once both sides have the same ids, and then the
+// answer is the whole state.
+func (s *sequence[E]) since(digest []byte) (*sequence[E], error) {
+	var placed, known, dead Context
+	var hash uint64
+	r := reader{message: "SequenceDigest", b: digest}
+	for r.version(); r.next(); {
+		switch r.num {
+		case 2:
+			placed = r.context()
+		case 3:
+			known = r.context()
+		case 4:
+			dead = r.context()
+		case 5:
+			hash = r.fixed64()
+		}
+	}
+	if r.num != 5 {
+		r.fail("the hash is missing")
+	}
+	if err := r.finish(); err != nil {
+		return nil, err
+	}
+	out := &sequence[E]{}
+	for _, lacking := range s.places.ids().minus(&placed).runs {
+		s.places.inside(lacking, func(part Run, in *span[anchor]) { out.place(part, anchorAt(in, part.head())) })
+	}
+	for _, lacking := range s.dead.ids().minus(&dead).runs {
+		out.kill(lacking)
+	}
+	for _, lacking := range s.live.ids().minus(&known).runs {
+		out.copyElements(s, lacking)
+	}
+	if out.isEmpty() && hash != s.hash {
+		if mine := s.digest(); slices.Equal(mine[:len(mine)-8], digest[:len(digest)-8]) {
+			out.apply(s)
+		}
+	}
+	return out.orNil(), nil
+}
+
+// divide implements divisible: first places, then elements, then deletions. A run without elements counts like one element.
+func (s *sequence[E]) divide(n func() int) iter.Seq[*sequence[E]] {
+	return func(yield func(*sequence[E]) bool) {
+		piece, room := &sequence[E]{}, max(1, n())
+		took := func(some int) bool {
+			if room -= some; room > 0 {
+				return true
+			}
+			ok := yield(piece)
+			piece, room = &sequence[E]{}, max(1, n())
+			return ok
+		}
+		for p := range s.places.all {
+			if piece.place(p.Run, p.v); !took(1) {
+				return
+			}
+		}
+		for chunk := range s.live.all {
+			for from, some := 0, 0; from < len(chunk.v); from += some {
+				some = min(room, len(chunk.v)-from)
+				if piece.fill(Dot{chunk.Actor, chunk.From + uint64(from)}, chunk.v[from:from+some]); !took(some) {
+					return
+				}
+			}
+		}
+		for d := range s.dead.all {
+			if piece.kill(d.Run); !took(1) {
+				return
+			}
+		}
+		if !piece.isEmpty() {
+			yield(piece)
+		}
+	}
+}
+
+// mostParts is up to how many irreducible parts Parts returns. Pieces divides a struct by the Parts of its fields, and a few
+// bytes can name 2^53 ids.
+const mostParts = 4096
+
+// parts returns the irreducible parts, or pieces of so many elements if those are too many.
+func (s *sequence[E]) parts(coarse int) iter.Seq[*sequence[E]] {
+	if addSaturated(addSaturated(s.places.ids().count(), s.dead.ids().count()), uint64(s.filled)) > mostParts {
+		return s.divide(func() int { return coarse })
+	}
+	var all []*sequence[E]
+	each := func(r Run, put func(part *sequence[E], d Dot)) {
+		for d := r.head(); d.Counter <= r.To; d.Counter++ {
+			all = append(all, &sequence[E]{})
+			put(all[len(all)-1], d)
+		}
+	}
+	for p := range s.places.all {
+		each(p.Run, func(part *sequence[E], d Dot) { part.place(d.run(), anchorAt(p, d)) })
+	}
+	for chunk := range s.live.all {
+		each(chunk.Run, func(part *sequence[E], d Dot) { part.copyElements(s, d.run()) })
+	}
+	for dead := range s.dead.all {
+		each(dead.Run, func(part *sequence[E], d Dot) { part.kill(d.run()) })
+	}
+	return slices.Values(all)
+}

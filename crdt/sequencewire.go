@@ -1,0 +1,264 @@
+package crdt
+
+import (
+	"encoding/binary"
+	"slices"
+	"unsafe"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/martinelli-go/martinelli/crdt/meter"
+)
+
+// Message Sequence of crdt.proto. This file has the fields that texts and lists share.
+const (
+	signatureField protowire.Number = iota + 2
+	writersField
+	placesField
+	deletedField
+	filledField
+	textField
+	movesField
+	valuesField
+)
+
+// The low bits of the length of a run.
+const leftFlag, foreignFlag, flagBits = 1, 2, 2
+
+func appendIDs(b []byte, num protowire.Number, ids *Context) []byte {
+	if ids.IsEmpty() {
+		return b
+	}
+	return appendNested(b, num, ids.Append)
+}
+
+// appendHead appends all but the elements.
+func (s *sequence[E]) appendHead(b []byte) []byte {
+	b = appendVersion(b)
+	var signer Actor
+	if s.signature != (Signature{}) {
+		signer = s.signature.Name()
+		b = appendWords(b, signatureField, []uint64{uint64(s.signature.Owner), s.signature.Seed})
+	}
+	if s.places.n > 0 {
+		b = appendPlaces(b, &s.places, signer)
+	}
+	if s.dead.n > 0 {
+		b = appendIDs(b, deletedField, s.dead.ids())
+	}
+	if s.filled > 0 && !s.regular() {
+		b = appendIDs(b, filledField, s.live.ids())
+	}
+	return b
+}
+
+// regular says whether the live ids are just those that are placed and not deleted.
+func (s *sequence[E]) regular() bool {
+	covered, n := true, uint64(0)
+	for p := range s.places.all {
+		s.dead.outside(p.Run, func(r Run) { covered, n = covered && s.live.covers(r), n+r.length() })
+	}
+	return covered && n == uint64(s.filled)
+}
+
+func appendPlaces(b []byte, places *spans[anchor], signer Actor) []byte {
+	writers := make([]uint64, 0, 4)
+	for p := range places.all {
+		for _, a := range [...]Actor{p.v.parent.Actor, p.Actor} {
+			if a != 0 && (len(writers) == 0 || writers[len(writers)-1] != uint64(a)) {
+				writers = append(writers, uint64(a))
+			}
+		}
+	}
+	slices.Sort(writers)
+	writers = slices.Compact(writers)
+	b = appendNested(b, writersField, func(b []byte) []byte {
+		for _, w := range writers {
+			if Actor(w) == signer {
+				w = 0
+			}
+			b = appendPacked(b, w)
+		}
+		return b
+	})
+	return appendNested(b, placesField, func(b []byte) []byte {
+		at, last := 0, uint64(0)
+		for p := range places.all {
+			for ; Actor(writers[at]) != p.Actor; at++ {
+				b, last = append(b, 0), 0
+			}
+			b, last = appendPacked(b, p.From-last), p.To
+			length, parent := (p.To-p.From)<<flagBits|uint64(boolInt(p.v.left)), p.v.parent
+			switch parent.Actor {
+			case p.Actor:
+				b = appendPacked(appendPacked(b, length), zigzag(int64(p.From-parent.Counter)))
+			case 0:
+				b = append(appendPacked(b, length|foreignFlag), 0)
+			default:
+				i, _ := slices.BinarySearch(writers, uint64(parent.Actor))
+				b = appendPacked(appendPacked(appendPacked(b, length|foreignFlag), uint64(i+1)), parent.Counter)
+			}
+		}
+		return b
+	})
+}
+
+// sequenceReader reads message Sequence.
+type sequenceReader[E element[E]] struct {
+	reader
+	s      *sequence[E]
+	filled Context
+}
+
+func readSequence[E element[E]](b []byte) sequenceReader[E] {
+	r := sequenceReader[E]{reader: reader{message: "Sequence", b: b}, s: &sequence[E]{}}
+	meter.Take(b, 1, unsafe.Sizeof(*r.s))
+	r.version()
+	return r
+}
+
+// countSpan counts a further span of a list. The first page grows by doubling, and the others are made whole.
+func countSpan[V any](b []byte, list *spans[V]) {
+	size := unsafe.Sizeof(span[V]{}) + 4
+	if list.n < spansPerPage {
+		size *= 4
+	}
+	meter.Take(b, 1, size)
+}
+
+// head reads the field at hand, if appendHead writes it.
+func (r *sequenceReader[E]) head() {
+	switch r.num {
+	case signatureField:
+		if b := r.bytes(); len(b) == 16 {
+			r.s.signature = Signature{Owner: binary.LittleEndian.Uint64(b), Seed: binary.LittleEndian.Uint64(b[8:])}
+		}
+		if r.s.signature == (Signature{}) {
+			r.fail("it is no signature")
+		}
+	case writersField:
+		r.places(r.writers())
+	case deletedField:
+		for _, run := range r.ids().runs {
+			countSpan(r.b, &r.s.dead)
+			r.s.kill(run)
+		}
+	case filledField:
+		r.filled = r.ids()
+	}
+}
+
+func (r *sequenceReader[E]) ids() Context {
+	c := r.context()
+	if slices.ContainsFunc(c.runs, func(run Run) bool { return !run.nameable() }) {
+		r.fail("a counter is not below 2^53")
+		return Context{}
+	}
+	return c
+}
+
+type listedWriter struct {
+	Actor
+	used bool
+}
+
+func (r *sequenceReader[E]) writers() []listedWriter {
+	var signer, last Actor
+	if r.s.signature != (Signature{}) {
+		signer = r.s.signature.Name()
+	}
+	in := reader{message: "Sequence.writers", b: r.bytes()}
+	writers := meter.Grow(r.b, []listedWriter(nil), varints(in.b))
+	for in.err == nil && in.off < len(in.b) {
+		w := Actor(in.varint())
+		switch w {
+		case 0:
+			w = signer
+		case signer:
+			in.fail("the signer should be written as 0")
+		}
+		if w <= last {
+			in.fail("writer %d after %d", w, last)
+		}
+		writers, last = append(writers, listedWriter{Actor: w}), w
+	}
+	r.inner(&in)
+	return writers
+}
+
+func (r *sequenceReader[E]) places(writers []listedWriter) {
+	in := r.packed(int32(placesField), "Sequence.places")
+	writer := func(i uint64) Actor {
+		if i >= uint64(len(writers)) {
+			in.fail("there is no writer number %d", i)
+			return 0
+		}
+		writers[i].used = true
+		return writers[i].Actor
+	}
+	var at, last uint64
+	for more := true; more && in.err == nil; more = in.off < len(in.b) {
+		step := in.varint()
+		for ; step == 0 && in.err == nil; step = in.varint() {
+			at, last = at+1, 0
+		}
+		from, length := in.sum(last, step), in.varint()
+		run, a := Run{writer(at), from, in.sum(from, length>>flagBits)}, anchor{left: length&leftFlag != 0}
+		if parent := in.varint(); length&foreignFlag == 0 {
+			a.parent = Dot{run.Actor, from - uint64(unzigzag(parent))}
+		} else if parent == at+1 {
+			in.fail("the parent has the same writer")
+		} else if parent != 0 {
+			a.parent = Dot{writer(parent - 1), in.varint()}
+		}
+		switch {
+		case !run.nameable() || !a.valid():
+			in.fail("a run or its parent is out of range")
+		case step == 1 && a == chained(run.head()):
+			in.fail("a run continues the one before it")
+		case in.err == nil:
+			countSpan(r.b, &r.s.places)
+			r.s.place(run, a)
+		}
+		last = run.To
+	}
+	if slices.ContainsFunc(writers, func(w listedWriter) bool { return !w.used }) {
+		in.fail("a writer is not used")
+	}
+	r.inner(&in)
+}
+
+// elements gives the live ids their elements, after the last field. The message has n, which next returns in order.
+func (r *sequenceReader[E]) elements(n int, next func() E) {
+	fill := func(run Run) {
+		if run.length() > uint64(n) {
+			r.fail("fewer elements than ids")
+		}
+		for ; r.err == nil && run.From <= run.To; run.From += chunkLength {
+			countSpan(r.b, &r.s.live)
+			some := int(min(run.length(), chunkLength))
+			chunk := meter.Grow(r.b, []E(nil), some)[:some]
+			for i := range chunk {
+				chunk[i] = next()
+			}
+			r.s.adopt(run.head(), chunk)
+			n -= some
+		}
+	}
+	for _, run := range r.filled.runs {
+		if r.s.dead.meeting(run) != nil {
+			r.fail("a deleted id has an element")
+		}
+		fill(run)
+	}
+	if r.filled.IsEmpty() && n > 0 {
+		for p := range r.s.places.all {
+			r.s.dead.outside(p.Run, fill)
+		}
+	}
+	if n > 0 {
+		r.fail("more elements than ids")
+	} else if !r.filled.IsEmpty() && r.s.regular() {
+		r.fail("field %d follows from the others and should be left out", filledField)
+	}
+}

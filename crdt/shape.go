@@ -1,0 +1,124 @@
+package crdt
+
+// Shape is the structure of a text or a list, or of a delta of one. It is for replicas in other languages; applications do
+// not need it. Message Sequence of crdt.proto says which order it stands for.
+type Shape[V any] struct {
+	Places   []Placement
+	Contents []Content[V]
+	Deleted  []Run
+}
+
+// Placement gives ids their places. The first is a child of Parent, and each other is the right child of the id before it.
+type Placement struct {
+	Run
+	// Parent is zero for the root, which has no left children.
+	Parent Dot
+	Left   bool
+}
+
+// Content is characters of a text, from ID on, or what one place of a list holds.
+type Content[V any] struct {
+	ID    Dot
+	Value V
+	// Moved is the element that has moved to this place, which then has no Value. It is zero otherwise.
+	Moved Dot
+}
+
+func shapeWith[V any, E element[E]](s *sequence[E], contents []Content[V]) Shape[V] {
+	shape := Shape[V]{Contents: contents, Deleted: s.dead.ids().runs}
+	for p := range s.places.all {
+		shape.Places = append(shape.Places, Placement{p.Run, p.v.parent, p.v.left})
+	}
+	return shape
+}
+
+// Shape returns the structure, sorted by ids.
+func (t *Text) Shape() Shape[string] {
+	var contents []Content[string]
+	for _, r := range t.core().live.ids().runs {
+		contents = append(contents, Content[string]{ID: r.head(), Value: string(t.core().read(nil, r))})
+	}
+	return shapeWith(t.core(), contents)
+}
+
+// Shape returns the structure, sorted by ids. It lacks the contents that this build cannot decode.
+func (l *List[T]) Shape() Shape[T] {
+	var contents []Content[T]
+	for d, i := range l.core().contents {
+		if i.readable() {
+			contents = append(contents, Content[T]{ID: d, Value: l.value(i)})
+		} else if !i.hidden {
+			contents = append(contents, Content[T]{ID: d, Moved: i.element})
+		}
+	}
+	return shapeWith(l.core(), contents)
+}
+
+// TextOf reverses [Text.Shape]. The lists may have any order. The error is a *BadEdit.
+func TextOf(shape Shape[string]) (*Text, error) {
+	s, err := sequenceOf(shape, func(c Content[string]) ([]char, error) {
+		if c.Moved != (Dot{}) {
+			return nil, badEdit("a Text cannot move characters: delete and insert them")
+		}
+		return charsOf(c.Value)
+	})
+	return textOf(s), err
+}
+
+// ListOf reverses [List.Shape], as TextOf does.
+func ListOf[T any](shape Shape[T], codec Codec[T]) (*List[T], error) {
+	for _, c := range shape.Contents {
+		if c.Moved != (Dot{}) {
+			return nil, cannotMove()
+		}
+	}
+	l, err := MovableListOf(shape, codec)
+	return l.list(), err
+}
+
+// MovableListOf reverses [MovableList.Shape], as TextOf does.
+func MovableListOf[T any](shape Shape[T], codec Codec[T]) (*MovableList[T], error) {
+	l := NewList(codec)
+	s, err := sequenceOf(shape, func(c Content[T]) ([]listItem, error) {
+		switch {
+		case c.Moved == Dot{}:
+			return l.items(c.Value)
+		case !c.Moved.run().nameable():
+			return nil, badShape("move", c.ID)
+		}
+		return []listItem{{element: c.Moved}}, nil
+	})
+	return movableOf(l.with(s)), err
+}
+
+func badShape(what string, d Dot) error {
+	return badEdit("the %s of %v is not valid: name each id once, with a writer and a counter from 1 to 2^53-1", what, d)
+}
+
+func sequenceOf[V any, E element[E]](shape Shape[V], elementsOf func(Content[V]) ([]E, error)) (*sequence[E], error) {
+	s := &sequence[E]{}
+	for _, p := range shape.Places {
+		a := anchor{p.Parent, p.Left}
+		if !p.nameable() || !a.valid() || s.places.meeting(p.Run) != nil {
+			return nil, badShape("place", p.head())
+		}
+		s.place(p.Run, a)
+	}
+	for _, c := range shape.Contents {
+		elements, err := elementsOf(c)
+		if err != nil {
+			return nil, err
+		}
+		if r := runOf(c.ID, len(elements)); !r.nameable() || s.live.meeting(r) != nil {
+			return nil, badShape("content", c.ID)
+		}
+		s.fill(c.ID, elements)
+	}
+	for _, r := range shape.Deleted {
+		if !r.nameable() {
+			return nil, badShape("deletion", r.head())
+		}
+		s.kill(r)
+	}
+	return s, nil
+}

@@ -1,0 +1,202 @@
+package crdt
+
+import "slices"
+
+// span is a run of ids with a value.
+type span[V any] struct {
+	v V
+	Run
+}
+
+func (r Run) head() Dot      { return Dot{r.Actor, r.From} }
+func (r Run) length() uint64 { return r.To - r.From + 1 }
+func (d Dot) run() Run       { return Run{d.Actor, d.Counter, d.Counter} }
+
+// runOf returns n ids from d on.
+func runOf(d Dot, n int) Run { return Run{d.Actor, d.Counter, d.Counter + uint64(n) - 1} }
+
+func (r *Run) endsBefore(d Dot) bool {
+	return r.Actor < d.Actor || r.Actor == d.Actor && r.To < d.Counter
+}
+
+// spans is a sorted list of spans that do not overlap. It has pages, so an insertion moves few of them. A pointer to a span
+// is valid until the next insertion or removal. Counters are at most maxCounter.
+type spans[V any] struct {
+	first []span[V] // a page of its own saves small deltas an allocation
+	rest  [][]span[V]
+	n     int
+}
+
+const spansPerPage = 64
+
+func (s *spans[V]) page(p int) *[]span[V] {
+	if p == 0 {
+		return &s.first
+	}
+	return &s.rest[p-1]
+}
+
+// seek returns page and index of the first span that does not end before d, or the end of the last page.
+func (s *spans[V]) seek(d Dot) (p, i int) {
+	p = len(s.rest)
+	page := *s.page(p)
+	if len(page) == 0 || page[len(page)-1].endsBefore(d) {
+		return p, len(page)
+	}
+	if !page[0].endsBefore(d) {
+		for low := 0; low < p; {
+			mid := (low + p) / 2
+			if other := *s.page(mid); other[len(other)-1].endsBefore(d) {
+				low = mid + 1
+			} else {
+				p, page = mid, other
+			}
+		}
+	}
+	for high := len(page) - 1; i < high; {
+		if mid := (i + high) / 2; page[mid].endsBefore(d) {
+			i = mid + 1
+		} else {
+			high = mid
+		}
+	}
+	return p, i
+}
+
+// meeting returns the first span that has an id of r, or nil.
+func (s *spans[V]) meeting(r Run) *span[V] {
+	p, i := s.seek(r.head())
+	if page := *s.page(p); i < len(page) && page[i].Actor == r.Actor && page[i].From <= r.To {
+		return &page[i]
+	}
+	return nil
+}
+
+// at returns the span that has d, or nil.
+func (s *spans[V]) at(d Dot) *span[V] { return s.meeting(d.run()) }
+
+// before returns the last span that ends before d, or nil.
+func (s *spans[V]) before(d Dot) *span[V] {
+	p, i := s.seek(d)
+	if i == 0 {
+		if p--; p < 0 {
+			return nil
+		}
+		i = len(*s.page(p))
+	}
+	return &(*s.page(p))[i-1]
+}
+
+// last returns the last span. There must be one.
+func (s *spans[V]) last() *span[V] {
+	page := *s.page(len(s.rest))
+	return &page[len(page)-1]
+}
+
+// insert adds ids that no span has.
+func (s *spans[V]) insert(r Run, v V) {
+	p, i := s.seek(r.head())
+	if page := *s.page(p); len(page) == spansPerPage {
+		stay := spansPerPage / 2
+		if i == spansPerPage { // ascending insertions leave full pages
+			stay = i
+		}
+		s.rest = slices.Insert(s.rest, p, append(make([]span[V], 0, spansPerPage), page[stay:]...))
+		*s.page(p) = slices.Delete(page, stay, len(page))
+		if i >= stay {
+			p, i = p+1, i-stay
+		}
+	}
+	page := append(*s.page(p), span[V]{})
+	copy(page[i+1:], page[i:])
+	page[i] = span[V]{v, r}
+	*s.page(p) = page
+	s.n++
+}
+
+// remove drops the span that has d. There must be one.
+func (s *spans[V]) remove(d Dot) {
+	p, i := s.seek(d)
+	page := s.page(p)
+	*page = slices.Delete(*page, i, i+1)
+	if s.n--; len(*page) > 0 || len(s.rest) == 0 {
+		return
+	}
+	if p == 0 {
+		s.first, p = s.rest[0], 1
+	}
+	s.rest = slices.Delete(s.rest, p-1, p)
+}
+
+// all yields the spans in order. None may be inserted or removed meanwhile.
+func (s *spans[V]) all(yield func(*span[V]) bool) {
+	for p := 0; p <= len(s.rest); p++ {
+		page := *s.page(p)
+		for i := range page {
+			if !yield(&page[i]) {
+				return
+			}
+		}
+	}
+}
+
+// walk divides r into parts that lie in one span or in none, and calls f with each in order. f may change the list.
+func (s *spans[V]) walk(r Run, f func(part Run, in *span[V])) {
+	for r.From <= r.To {
+		part, in := r, s.meeting(r)
+		switch {
+		case in == nil:
+		case in.From > r.From:
+			part.To, in = in.From-1, nil
+		default:
+			part.To = min(r.To, in.To)
+		}
+		f(part, in)
+		r.From = part.To + 1
+	}
+}
+
+// inside is walk for the parts that lie in a span, and outside for the others.
+func (s *spans[V]) inside(r Run, f func(part Run, in *span[V])) {
+	s.walk(r, func(part Run, in *span[V]) {
+		if in != nil {
+			f(part, in)
+		}
+	})
+}
+
+func (s *spans[V]) outside(r Run, f func(part Run)) {
+	s.walk(r, func(part Run, in *span[V]) {
+		if in == nil {
+			f(part)
+		}
+	})
+}
+
+// covers says whether each id of r is in a span.
+func (s *spans[V]) covers(r Run) bool {
+	for in := s.at(r.head()); in != nil; in = s.at(Dot{r.Actor, in.To + 1}) {
+		if in.To >= r.To {
+			return true
+		}
+	}
+	return false
+}
+
+// ids returns the ids of all spans.
+func (s *spans[V]) ids() *Context {
+	c := &Context{}
+	for in := range s.all {
+		c.push(in.Run)
+	}
+	return c
+}
+
+// clone copies the list, but not what its values point to.
+func (s *spans[V]) clone() spans[V] {
+	out := spans[V]{slices.Clone(s.first), slices.Clone(s.rest), s.n}
+	for p, page := range out.rest {
+		out.rest[p] = slices.Clone(page)
+	}
+	return out
+}

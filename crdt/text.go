@@ -1,0 +1,316 @@
+package crdt
+
+import (
+	"cmp"
+	"encoding/json"
+	"iter"
+	"slices"
+	"strconv"
+	"unicode/utf8"
+)
+
+// Text is a string that several writers edit at once. Every insertion and deletion survives. Passages that are typed at
+// one position at the same time do not interleave, forwards or backwards. The zero Text is empty and ready for use.
+//
+// Positions count code points. Each character has an id, a [Dot] of its writer. A deleted character leaves the state. Its id
+// and its place stay, which takes a few bytes for each passage. A character that arrives before the one at which it was typed
+// is hidden until that one arrives.
+//
+// An edit or a join costs O(log n) for each passage that it changes. The first read after Clone or DecodeText builds an index.
+type Text sequence[char]
+
+// Splice deletes Delete characters at Pos, and inserts Insert there.
+type Splice struct {
+	Pos, Delete int
+	Insert      string
+}
+
+// TextEdit is an edit that names characters by their ids, so it still fits after others have edited.
+type TextEdit struct {
+	// At is where Insert goes. Its character may be deleted.
+	At     Cursor
+	Insert string
+	// Delete is the characters to delete; see [Text.IDs].
+	Delete []Run
+}
+
+// TextChange is a splice that has happened. It either deletes or inserts.
+type TextChange struct {
+	Splice
+	// PosUTF16 and DeleteUTF16 are Pos and Delete in units of UTF-16.
+	PosUTF16, DeleteUTF16 int
+	// ID names the first inserted character. The others have the counters after it.
+	ID Dot
+}
+
+// char is the element of a Text.
+type char rune
+
+func (c char) compare(o char) int            { return cmp.Compare(c, o) }
+func (c char) hash() uint64                  { return uint64(c) }
+func (c char) wide() bool                    { return c > 0xffff }
+func (char) moves() Dot                      { return Dot{} }
+func (char) settle(*outline, *spans[[]char]) {}
+
+func (char) show(o *outline, _ *spans[[]char], r Run, chars []char, on bool) { o.mark(r, on, chars) }
+
+func (char) read(to []char, live *spans[[]char], r Run) []char {
+	live.inside(r, func(part Run, chunk *span[[]char]) { to = append(to, elementsOf(chunk, part)...) })
+	return to
+}
+
+func charsOf(text string) ([]char, error) {
+	if !utf8.ValidString(text) {
+		return nil, badEdit("the text is not valid UTF-8: mend it with strings.ToValidUTF8")
+	}
+	return []char(text), nil
+}
+
+func appendChars(b []byte, chars []char) []byte {
+	for _, c := range chars {
+		b = utf8.AppendRune(b, rune(c))
+	}
+	return b
+}
+
+// NewText returns an empty text.
+func NewText() *Text { return &Text{} }
+
+func textOf(s *sequence[char]) *Text { return (*Text)(s) }
+
+// core returns the sequence for reading, also of nil.
+func (t *Text) core() *sequence[char] {
+	if t == nil {
+		return &sequence[char]{}
+	}
+	return (*sequence[char])(t)
+}
+
+// Len returns the number of code points.
+func (t *Text) Len() int { return t.core().outline().len() }
+
+// Value returns the text.
+func (t *Text) Value() string { return t.Slice(0, t.Len()) }
+
+// Slice returns the n characters from pos on, as far as there are any.
+func (t *Text) Slice(pos, n int) string {
+	s, b := t.core(), make([]byte, 0, max(0, min(n, t.Len())))
+	var chars []char
+	s.outline().each(pos, n, func(r Run) bool {
+		chars = s.read(chars[:0], r)
+		b = appendChars(b, chars)
+		return true
+	})
+	return string(b)
+}
+
+// LenUTF16 returns the length in units of UTF-16, as JavaScript counts.
+func (t *Text) LenUTF16() int { return t.core().outline().root.total.units }
+
+// ToUTF16 returns how many units of UTF-16 come before a position.
+func (t *Text) ToUTF16(pos int) int { return t.core().outline().offsetAt(max(pos, 0)).units }
+
+// FromUTF16 reverses ToUTF16. The error is a *BadEdit if that is outside the text, or inside a surrogate pair.
+func (t *Text) FromUTF16(units int) (pos int, err error) {
+	o := t.core().outline()
+	at := o.root.total
+	if units >= 0 && units < at.units {
+		leaf, d := o.find(units, true)
+		at = leaf.offsetOf(d.Counter)
+	}
+	if at.units != units {
+		return 0, badEdit("no character begins at unit %d of %d in UTF-16: use a position between characters", units, t.LenUTF16())
+	}
+	return at.pos, nil
+}
+
+// Splice deletes remove characters at pos, inserts a text there, and returns the delta. Each inserted character takes one
+// dot of m. Errors: *BadEdit, and *DotReused if the text has one of these dots.
+func (t *Text) Splice(m *Minter, pos, remove int, insert string) (*Text, error) {
+	delta, err := t.Prepare(m, Splice{pos, remove, insert})
+	(*sequence[char])(t).apply((*sequence[char])(delta))
+	return delta, err
+}
+
+// Prepare returns the delta of splices, and does not change t. All positions refer to t as it is. The splices must ascend, and
+// must not overlap. The errors are those of Splice.
+func (t *Text) Prepare(m *Minter, splices ...Splice) (*Text, error) {
+	e, end := t.core().edit(), 0
+	for _, s := range splices {
+		chars, err := charsOf(s.Insert)
+		e.fail(err)
+		if e.splice(s.Pos, s.Delete, chars); s.Pos < end {
+			e.fail(badEdit("a splice at %d follows one that ends at %d: sort them, and merge those that overlap", s.Pos, end))
+		}
+		end = s.Pos + s.Delete
+	}
+	delta, err := e.finish(m)
+	return textOf(delta), err
+}
+
+// PrepareEdits is Prepare for edits that were made against an earlier state. t must have the ids that they name.
+func (t *Text) PrepareEdits(m *Minter, edits ...TextEdit) (*Text, error) {
+	e := t.core().edit()
+	for _, edit := range edits {
+		chars, err := charsOf(edit.Insert)
+		e.fail(err)
+		e.insert(edit.At, chars)
+		for _, r := range edit.Delete {
+			e.delete(r)
+		}
+	}
+	delta, err := e.finish(m)
+	return textOf(delta), err
+}
+
+// Inserted returns the characters that a delta holds, in the order of their ids.
+func (t *Text) Inserted() string { return string(t.appendLive(nil)) }
+
+func (t *Text) appendLive(b []byte) []byte {
+	b = slices.Grow(b, t.core().filled)
+	for chunk := range t.core().live.all {
+		b = appendChars(b, chunk.v)
+	}
+	return b
+}
+
+// Removed returns the characters of t that a delta would delete, in their order. Hidden ones come last.
+func (t *Text) Removed(delta *Text) string {
+	var chars []char
+	for _, r := range t.core().doomed(delta.core()) {
+		chars = t.core().read(chars, r)
+	}
+	return string(chars)
+}
+
+// Join implements Lattice.
+func (t *Text) Join(delta *Text) *Text { return t.JoinTrace(delta, nil) }
+
+// JoinTrace is a Join that reports what has changed, after t has taken the delta. Each change refers to the result of those
+// before it. each may be nil.
+func (t *Text) JoinTrace(delta *Text, each func(TextChange)) (novelty *Text) {
+	if each == nil {
+		return textOf((*sequence[char])(t).join(delta.core(), nil))
+	}
+	var log changeLog[char]
+	novelty = textOf((*sequence[char])(t).join(delta.core(), &log))
+	for _, c := range log {
+		each(textChange(c))
+	}
+	return novelty
+}
+
+// Changes returns what turns t into any other state, as JoinTrace reports it. It costs O(n).
+func (t *Text) Changes(to *Text) []TextChange {
+	return slices.Collect(converted(slices.Values(t.core().changes(to.core())), textChange))
+}
+
+func textChange(c loggedChange[char]) TextChange {
+	out := TextChange{Splice: Splice{Pos: c.at.pos}, PosUTF16: c.at.units}
+	if c.inserts {
+		out.Insert, out.ID = string(c.elements), c.id
+		return out
+	}
+	for _, gone := range c.elements {
+		out.Delete, out.DeleteUTF16 = out.Delete+1, out.DeleteUTF16+1+boolInt(gone.wide())
+	}
+	return out
+}
+
+// Append appends the canonical encoding, message Sequence of crdt.proto.
+func (t *Text) Append(b []byte) []byte {
+	if b = t.core().appendHead(b); t.core().filled == 0 {
+		return b
+	}
+	return appendNested(b, textField, t.appendLive)
+}
+
+// DecodeText reads a text that fills b. Other bytes give a *DecodeError.
+func DecodeText(b []byte) (*Text, error) {
+	var text []byte
+	r := readSequence[char](b)
+	for r.next() {
+		if r.num != textField {
+			r.head()
+		} else if text = r.bytes(); len(text) == 0 || !utf8.Valid(text) {
+			r.fail("the text is empty, or not valid UTF-8")
+		}
+	}
+	r.elements(utf8.RuneCount(text), func() char {
+		c, size := utf8.DecodeRune(text)
+		text = text[size:]
+		return char(c)
+	})
+	return finished(&r.reader, textOf(r.s))
+}
+
+// String prints the text in quotes, for logs. Use Value for the text itself.
+func (t *Text) String() string { return strconv.Quote(t.Value()) }
+
+// MarshalJSON writes the text as a string. It is for reading and cannot be decoded.
+func (t *Text) MarshalJSON() ([]byte, error) { return json.Marshal(t.Value()) }
+
+// IDs returns the ids of the n characters from pos on, as far as there are any.
+func (t *Text) IDs(pos, n int) []Run { return t.core().outline().ids(pos, n) }
+
+// Cursor returns the cursor at pos that stays behind the character before it. It takes the nearest position that there is.
+func (t *Text) Cursor(pos int) Cursor { return t.core().outline().cursor(pos, false) }
+
+// CursorBefore returns the cursor at pos that stays before the character behind it.
+func (t *Text) CursorBefore(pos int) Cursor { return t.core().outline().cursor(pos, true) }
+
+// Position returns where a cursor is now, or false if its character has not arrived.
+func (t *Text) Position(c Cursor) (pos int, ok bool) { return t.core().outline().position(c) }
+
+// LessOrEqual implements Lattice.
+func (t *Text) LessOrEqual(o *Text) bool { return t.core().lessOrEqual(o.core()) }
+
+// Equal implements Lattice.
+func (t *Text) Equal(o *Text) bool { return t.core().equal(o.core()) }
+
+// Clone implements Lattice.
+func (t *Text) Clone() *Text { return textOf(t.core().clone()) }
+
+// IsEmpty implements Lattice. It is false after everything was deleted: use Len.
+func (t *Text) IsEmpty() bool { return t == nil || t.core().isEmpty() }
+
+// Size implements Lattice. It counts the characters that are not deleted, or the runs of ids if those are more.
+func (t *Text) Size() int { return t.core().size() }
+
+// Hash implements Lattice. It costs O(1).
+func (t *Text) Hash() uint64 { return t.core().hash }
+
+// Digest implements Lattice. It has a few bytes for each writer, and for each run of deleted ids.
+func (t *Text) Digest() []byte { return t.core().digest() }
+
+// Since implements Lattice. The answer is exact. An id that was used twice takes a second exchange, of the whole state.
+func (t *Text) Since(digest []byte) (*Text, error) {
+	lacking, err := t.core().since(digest)
+	return textOf(lacking), err
+}
+
+// Parts implements Lattice. If there are more than 4,096, it returns larger pieces whose join is the state.
+func (t *Text) Parts() []*Text { return slices.Collect(converted(t.core().parts(64), textOf)) }
+
+// Effect implements Operation. The ids stay as their writer has made them; see [Pen].
+func (t *Text) Effect(m *Minter, own *Text) (*Text, error) {
+	if t.IsEmpty() || visited(t, own, m) {
+		return nil, nil
+	}
+	delta, err := t.core().effect(m)
+	return textOf(delta), err
+}
+
+// Signed gives a delta the signature of its writer, and returns it; see [Pen].
+func (t *Text) Signed(s Signature) *Text {
+	if !t.IsEmpty() {
+		t.core().signature = s
+	}
+	return t
+}
+
+func (t *Text) footprint() Footprint { return t.core().footprint() }
+
+func (t *Text) admit(state *Text, a *Admission) { t.core().admit(state.core(), a) }
+
+func (t *Text) divide(n func() int) iter.Seq[*Text] { return converted(t.core().divide(n), textOf) }
