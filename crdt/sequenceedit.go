@@ -99,16 +99,15 @@ func (e *editing[E]) finish(m *Minter) (*sequence[E], error) {
 	if e.err != nil {
 		return nil, e.err
 	}
-	if e.count == 0 {
+	d, signature := m.names(e.count)
+	if e.delta.signature = signature; e.count == 0 {
 		return e.delta.orNil(), nil
 	}
-	d, signature := m.names(e.count)
 	if r, s := runOf(d, e.count), e.state; !r.nameable() {
 		return nil, badEdit("writer %d has no ids left below 2^53: continue under a new name", d.Actor)
 	} else if s.places.meeting(r) != nil || s.live.meeting(r) != nil || s.dead.meeting(r) != nil {
 		return nil, &DotReused{d}
 	}
-	e.delta.signature = signature
 	for in, more := e.first, e.more; ; in, more = more[0], more[1:] {
 		if e.delta.place(runOf(d, len(in.elements)), in.anchor); len(in.elements) <= chunkLength {
 			e.delta.adopt(d, in.elements)

@@ -36,9 +36,9 @@ func appendIDs(b []byte, num protowire.Number, ids *Context) []byte {
 func (s *sequence[E]) appendHead(b []byte) []byte {
 	b = appendVersion(b)
 	var signer Actor
-	if s.signature != (Signature{}) {
+	if !s.signature.IsZero() {
 		signer = s.signature.Name()
-		b = appendWords(b, signatureField, []uint64{uint64(s.signature.Owner), s.signature.Seed})
+		b = appendWords(b, signatureField, []uint64{s.signature.Owner, s.signature.Seed})
 	}
 	if s.places.n > 0 {
 		b = appendPlaces(b, &s.places, signer)
@@ -133,7 +133,7 @@ func (r *sequenceReader[E]) head() {
 		if b := r.bytes(); len(b) == 16 {
 			r.s.signature = Signature{Owner: binary.LittleEndian.Uint64(b), Seed: binary.LittleEndian.Uint64(b[8:])}
 		}
-		if r.s.signature == (Signature{}) {
+		if r.s.signature.IsZero() {
 			r.fail("it is no signature")
 		}
 	case writersField:
@@ -164,7 +164,7 @@ type listedWriter struct {
 
 func (r *sequenceReader[E]) writers() []listedWriter {
 	var signer, last Actor
-	if r.s.signature != (Signature{}) {
+	if !r.s.signature.IsZero() {
 		signer = r.s.signature.Name()
 	}
 	in := reader{message: "Sequence.writers", b: r.bytes()}
