@@ -51,6 +51,17 @@ func (e *engine) Persist(ctx context.Context) error {
 	return w.sync(ctx)
 }
 
+// Pull implements embedded.Node.
+func (e *engine) Pull(id wire.ID, at *wire.Tail) (state []byte, err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	object, err := e.machine.Pull(id, at)
+	if object != nil {
+		state = object.State()
+	}
+	return state, named(id, err)
+}
+
 // Overtake implements embedded.Node.
 func (e *engine) Overtake(ctx context.Context, id wire.ID) error {
 	lacking, err := e.readWidely(ctx, id)

@@ -52,7 +52,7 @@ func (s *service) refusals(ctx context.Context) []byte {
 		}
 		refused := s.data
 		refused.Engine = wire.Of(r)
-		if value, err := refused.Read(ctx, &front.Request{Name: r.Variable.Kind(), Key: r.Variable.Key()}); err == nil { // This build may lack it.
+		if value, err := refused.Wrote(ctx, &front.Request{Name: r.Variable.Kind(), Key: r.Variable.Key()}); err == nil { // This build may lack it.
 			o = o.Raw("value", value)
 		}
 		all = append(all, string(o.End()))

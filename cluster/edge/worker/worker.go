@@ -62,3 +62,12 @@ func EWFlag() Type { return Type{"EWFlag", front.EWFlag} }
 
 // DWFlag is the type of variable.DWFlag.
 func DWFlag() Type { return Type{"DWFlag", front.DWFlag} }
+
+// Text is the type of variable.Text.
+func Text() Type { return Type{"Text", front.Text} }
+
+// List is the type of variable.List.
+func List() Type { return Type{"List", front.List} }
+
+// MovableList is the type of variable.MovableList.
+func MovableList() Type { return Type{"MovableList", front.MovableList} }

@@ -45,7 +45,7 @@ func plainPart(class string) (Shape, func(*write) []byte) {
 		return GCounter, draftGCounter
 	case "Register":
 		return Register, draftRegister
-	case "GSet", "BoundedCounter", "MVRegister", "EWFlag", "DWFlag":
+	case "GSet", "BoundedCounter", "MVRegister", "EWFlag", "DWFlag", "Text", "List", "MovableList":
 		shape := AllShapes()[class]
 		return shape, shape.operation // These are drafts anyway.
 	}

@@ -129,7 +129,7 @@ func signal(c chan<- struct{}) {
 func (c *Conn) begin(r *Request, size int) (err error) {
 	data := c.config.Data
 	var v *variable
-	if k := data.Table.Kind(r.Name); r.Op == "write" || r.Op == "watch" && k != nil && k.Is == wire.IsVariable {
+	if k := data.Table.Kind(r.Name); r.Op == "write" || r.Op == "watch" && r.Method != deltasMethod && k != nil && k.Is == wire.IsVariable {
 		if v, err = data.variable(r); err != nil {
 			return err
 		}

@@ -84,12 +84,25 @@ func (d *Data) source(r *Request) (source, error) {
 	switch {
 	case err != nil:
 		return nil, err
+	case r.Method == deltasMethod:
+		return d.deltas(r)
 	case k.Is == wire.IsVariable:
 		return d.variable(r)
 	case r.Size != 0:
 		return d.page(k, r)
 	}
 	return d.view(k, r)
+}
+
+func (d *Data) deltas(r *Request) (source, error) {
+	v, err := d.variable(r)
+	if err != nil {
+		return nil, err
+	}
+	if s, ok := v.shape.(sequential); ok {
+		return s.deltas(v, r.After), nil
+	}
+	return nil, Wrong("method", "%s is no text and no list. Leave the method out", r.Name)
 }
 
 // Target names the variable, the view or the group that a request is about.
@@ -108,6 +121,18 @@ func (d *Data) Read(ctx context.Context, r *Request) ([]byte, error) {
 		return nil, err
 	}
 	return s.read(ctx)
+}
+
+// Wrote is Read for an engine that has only one change of a variable. Of a text or a list, it returns what that inserts.
+func (d *Data) Wrote(ctx context.Context, r *Request) ([]byte, error) {
+	v, err := d.variable(r)
+	if err != nil {
+		return nil, err
+	}
+	if s, ok := v.shape.(sequential); ok {
+		return s.wrote(ctx, v)
+	}
+	return v.read(ctx)
 }
 
 // Watch emits what Read returns, and then its changes, until there is an error. A slow reader gets several changes as one.

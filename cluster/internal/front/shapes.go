@@ -38,6 +38,9 @@ var (
 	MVRegister     mvRegister
 	EWFlag         ewFlag
 	DWFlag         dwFlag
+	Text           sequence[*crdt.Text, textForm]
+	List           sequence[plainList, listForm]
+	MovableList    sequence[movableList, movableForm]
 )
 
 // AllShapes returns a shape for every type.
@@ -45,7 +48,7 @@ func AllShapes() Shapes {
 	return Shapes{
 		"Set": Set, "RWSet": RWSet, "GSet": GSet, "Map": Map, "Counter": Counter, "GCounter": GCounter, "BoundedCounter": BoundedCounter,
 		"Register": Register, "MVRegister": MVRegister, "EWFlag": EWFlag, "DWFlag": DWFlag,
-		"ORMap": composed{"ORMap"}, "Of": composed{"Of"},
+		"Text": Text, "List": List, "MovableList": MovableList, "ORMap": composed{"ORMap"}, "Of": composed{"Of"},
 	}
 }
 

@@ -86,9 +86,12 @@ func (v *variable) watch(ctx context.Context, emit Emit) error {
 	}
 }
 
-// contents is a variable as JSON, and how it has changed since the last flush. It has either a value or elements.
+// contents is a variable as JSON, and how it has changed since the last flush. It has a value, a sequence or elements.
 type contents struct {
 	value, flushed string
+
+	sequence spliced
+	replaced bool // the sequence is not that of the last flush
 
 	counts map[string]int  // of each element: several dots or encodings may look alike
 	had    map[string]bool // of those that were touched, whether they were there at the last flush
@@ -141,6 +144,9 @@ func (c *contents) add(element string, n int) {
 
 // all returns the value, or the elements in the order of their texts.
 func (c *contents) all() []byte {
+	if c.sequence != nil {
+		return c.sequence.all()
+	}
 	if c.value != "" {
 		return []byte(c.value)
 	}
@@ -152,6 +158,14 @@ func (c *contents) whole() Update { return c.sum.whole(c.all()) }
 
 // flush returns what has changed since the last flush.
 func (c *contents) flush() (_ Update, changed bool) {
+	if c.sequence != nil {
+		var splices []string
+		if splices, c.sum = c.sequence.flush(); c.replaced {
+			c.replaced = false
+			return c.whole(), true
+		}
+		return c.sum.update(Object{}.Raw("splices", array(splices))), len(splices) > 0
+	}
 	if c.value != "" {
 		changed, c.flushed, c.sum = c.value != c.flushed, c.value, digestOf(c.value)
 		return c.whole(), changed
@@ -172,7 +186,7 @@ func (c *contents) flush() (_ Update, changed bool) {
 // shows says whether the contents have the leaves of a write.
 func (c *contents) shows(leaves map[string]bool) bool {
 	for e, present := range leaves {
-		has := c.counts[e] > 0
+		has := c.counts[e] > 0 || c.sequence != nil && c.sequence.has(e) // Its leaf is the operation.
 		if !present && c.hasKey != nil { // A deletion from a map names only the key.
 			has = c.hasKey(e)
 		}

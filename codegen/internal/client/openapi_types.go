@@ -104,6 +104,13 @@ func (d *document) latticeSchemas(l *check.Lattice) (value, change object) {
 	switch l.Class() {
 	case "Set", "RWSet", "SetStore":
 		return array(first()), object{"add": array(first()), "remove": array(first())}
+	case "Text":
+		return typed("string"), object{"set": typed("string"), "splices": splices(typed("string"), "UTF-16 units")}
+	case "List":
+		return array(first()), object{"splices": splices(array(first()), "elements")}
+	case "MovableList":
+		move := record(object{"from": position("The index of an element."), "to": position("Its index afterwards.")}, "from", "to")
+		return array(first()), object{"splices": splices(array(first()), "elements"), "moves": array(move)}
 	case "GSet":
 		return array(first()), object{"add": array(first())}
 	case "ORMap", "MapStore":
@@ -132,6 +139,15 @@ func (d *document) latticeSchemas(l *check.Lattice) (value, change object) {
 		values[f.JSON], changes[f.JSON], names = value, record(change), append(names, f.JSON)
 	}
 	return record(values, names...), changes
+}
+
+func splices(insert object, unit string) object {
+	at, remove := position("How many "+unit+" come before it. The default is all."), position("How many "+unit+" it removes.")
+	return described(array(record(object{"at": at, "remove": remove, "insert": insert})), "They are made one after another.")
+}
+
+func position(doc string) object {
+	return described(object{"type": "integer", "minimum": 0, "examples": []int{0}}, doc)
 }
 
 func typed(name string) object   { return object{"type": name} }

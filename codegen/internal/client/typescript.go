@@ -121,10 +121,11 @@ func (s *script) data(m *check.Model) {
 	}
 }
 
-// makers are the runtime's functions for the variables whose writes it predicts.
+// makers are the runtime's functions for the variables without parts.
 var makers = map[string]string{
 	"Set": "set", "RWSet": "set", "GSet": "growingSet", "Map": "mapVariable", "Register": "register", "MVRegister": "multiRegister",
 	"Counter": "counter", "GCounter": "counter", "BoundedCounter": "boundedCounter", "EWFlag": "flag", "DWFlag": "flag",
+	"Text": "text", "List": "list", "MovableList": "movableList",
 }
 
 func (s *script) variable(v *check.Variable) string {

@@ -8,9 +8,18 @@ func (s *script) latticeCodecs(l *check.Lattice, indent string) (value, change s
 	firsts := func() string { return call("array", arg(0)) }
 	entries := func(of string) string { return call("entries", arg(0), of) }
 	someOf := func(members ...string) string { return call("someOf", braced(members, ", ")) }
+	splices := func(insert string) string {
+		return "splices: " + call("array", someOf("at: $.smallInt", "remove: $.smallInt", "insert: "+insert))
+	}
 	switch l.Class() {
 	case "Set", "RWSet", "SetStore":
 		return firsts(), someOf("add: "+firsts(), "remove: "+firsts())
+	case "Text":
+		return "$.string", someOf("set: $.string", splices("$.string"))
+	case "List":
+		return firsts(), someOf(splices(firsts()))
+	case "MovableList":
+		return firsts(), someOf(splices(firsts()), "moves: "+call("array", call("struct", "() => ({ from: $.smallInt, to: $.smallInt })")))
 	case "GSet":
 		return firsts(), someOf("add: " + firsts())
 	case "ORMap", "MapStore":

@@ -20,6 +20,8 @@ type Node interface {
 	// Overtake waits until the node shows all that any replica of a variable has now. If a replica is out of reach, it asks a
 	// majority, and without one the nearest.
 	Overtake(ctx context.Context, id wire.ID) error
+	// Pull is a read with a wire.Tail that does not wait. It returns the encoded state, unless at gets novelties.
+	Pull(id wire.ID, at *wire.Tail) (state []byte, err error)
 	// NameOf returns a name of an *edge.Refusal that stays the same in all openings of the store.
 	NameOf(refusal error) string
 	// Prefix is edge.Prefix for a family whose type of keys is not known.

@@ -1,0 +1,195 @@
+package front
+
+import (
+	"context"
+	"encoding/binary"
+	"strconv"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// An editor has a replica of its own, and names what it inserts. So the front keeps nothing for it, and only translates deltas.
+// A write may be repeated at any silo or worker. docs/editors.md has the format.
+
+// deltasMethod is the method of an editor's watch.
+const deltasMethod = "deltas"
+
+// deltaFeed is the source of an editor.
+type deltaFeed struct {
+	*variable
+	after  string // the position of a read
+	toJSON func(delta []byte) (string, error)
+}
+
+func (s sequence[L, F]) deltas(v *variable, after string) source {
+	codec := s.form.codec(v)
+	return &deltaFeed{v, after, func(b []byte) (string, error) {
+		delta, err := codec.Decode(b)
+		if err != nil {
+			return "", err
+		}
+		return shapeJSON(delta.Shape(), func(content string) string { return s.form.show(v, content) }), nil
+	}}
+}
+
+// read returns what follows a position, and does not wait. A worker reads between two writes, so that tabs know their order.
+func (f *deltaFeed) read(context.Context) ([]byte, error) {
+	node, ok := f.Engine.(interface {
+		Pull(wire.ID, *wire.Tail) ([]byte, error)
+	})
+	if !ok {
+		return nil, Wrong("method", "a silo sends deltas only in a watch")
+	}
+	var n news
+	n.at.Trail, n.at.Number, _ = numberPair(f.after) // Any other text asks for the whole state.
+	n.state, n.err = node.Pull(f.id, &n.at)
+	return f.update(n)
+}
+
+func (f *deltaFeed) watch(ctx context.Context, emit Emit) error {
+	for n := f.ask(ctx, wire.Tail{}); ; n = f.await(ctx, wire.Tail{Trail: n.at.Trail, Number: n.at.Number}) {
+		json, err := f.update(n)
+		if err == nil {
+			err = emit(Update{JSON: json})
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// update has a seed if it has the whole state. The editor may write under that.
+func (f *deltaFeed) update(n news) ([]byte, error) {
+	if n.err != nil {
+		return nil, n.err
+	}
+	release, err := f.hold(indexBytes * len(n.state))
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	o, encoded := Object{}.Text("at", decimal(n.at.Trail)+"."+decimal(n.at.Number)), n.at.Novelties
+	if n.state != nil {
+		var random [8]byte
+		wire.ReadRandom(random[:])
+		signature := crdt.Signature{Seed: binary.BigEndian.Uint64(random[:]) | 1}
+		o, encoded = o.Text("seed", decimal(signature.Seed)).Text("writer", decimal(uint64(signature.Name()))), append(encoded, n.state)
+	}
+	deltas := make([]string, len(encoded))
+	for i, b := range encoded {
+		if deltas[i], err = f.toJSON(b); err != nil {
+			return nil, err
+		}
+	}
+	return o.Raw("deltas", array(deltas)).End(), nil
+}
+
+func decimal(n uint64) string { return strconv.FormatUint(n, 10) }
+
+func numberPair(text string) (a, b uint64, ok bool) {
+	first, second, _ := strings.Cut(text, ".")
+	a, badA := strconv.ParseUint(first, 10, 64)
+	b, badB := strconv.ParseUint(second, 10, 64)
+	return a, b, badA == nil && badB == nil
+}
+
+func shapeJSON(s crdt.Shape[string], show func(content string) string) string {
+	id := func(d crdt.Dot) string { return `"` + decimal(uint64(d.Actor)) + "." + decimal(d.Counter) + `"` }
+	run := func(r crdt.Run) string { return id(crdt.Dot{Actor: r.Actor, Counter: r.From}) + "," + decimal(r.To-r.From+1) }
+	var places, contents, moves, deleted []string
+	for _, p := range s.Places {
+		places = append(places, "["+run(p.Run)+","+id(p.Parent)+","+strconv.FormatBool(p.Left)+"]")
+	}
+	for _, c := range s.Contents {
+		if !c.Moved.IsZero() {
+			moves = append(moves, "["+id(c.ID)+","+id(c.Moved)+"]")
+		} else if json := show(c.Value); json != "" {
+			contents = append(contents, "["+id(c.ID)+","+json+"]")
+		}
+	}
+	for _, r := range s.Deleted {
+		deleted = append(deleted, "["+run(r)+"]")
+	}
+	o := Object{}.Raw("places", array(places)).Raw("contents", array(contents))
+	return string(o.Raw("moves", array(moves)).Raw("deleted", array(deleted)).End())
+}
+
+// signedDelta returns the operation of an editor's write. It reads no state.
+func (s sequence[L, F]) signedDelta(w *write) []byte {
+	var shape crdt.Shape[string]
+	w.inside("delta", &transcode.Type{Of: w.types}, w.take("delta"), func(part *write) { shape = part.deltaShape(s.form.parse) })
+	text, _ := transcode.Text(w.take("seed")) // Anything else is no number either.
+	seed, err := strconv.ParseUint(text, 10, 64)
+	if err != nil || seed == 0 {
+		w.fail(Wrong("seed", "give the seed that a watch of the deltas has sent"))
+	}
+	if w.check() != nil {
+		return nil
+	}
+	delta, err := s.form.build(shape)
+	if w.fail(misfit("delta", err)); err != nil || delta.IsEmpty() {
+		return nil
+	}
+	op := s.form.codec(w.variable).Append(nil, delta.Signed(crdt.Signature{Seed: seed}))
+	w.note(string(op))
+	return op
+}
+
+func (w *write) deltaShape(parse func(w *write, path string, json []byte) string) (s crdt.Shape[string]) {
+	w.tuples("places", 4, func(path string, t [][]byte) {
+		left := string(t[3]) == "true"
+		if !left && string(t[3]) != "false" {
+			w.fail(Wrong(path, "the side is true or false"))
+		}
+		s.Places = append(s.Places, crdt.Placement{Run: w.run(path, t[0], t[1]), Parent: w.dot(path, t[2]), Left: left})
+	})
+	w.tuples("contents", 2, func(path string, t [][]byte) {
+		s.Contents = append(s.Contents, crdt.Content[string]{ID: w.dot(path, t[0]), Value: parse(w, path, t[1])})
+	})
+	w.tuples("moves", 2, func(path string, t [][]byte) {
+		element := w.dot(path, t[1])
+		if element.IsZero() {
+			w.fail(Wrong(path, "a move names an element"))
+		}
+		s.Contents = append(s.Contents, crdt.Content[string]{ID: w.dot(path, t[0]), Moved: element})
+	})
+	w.tuples("deleted", 2, func(path string, t [][]byte) { s.Deleted = append(s.Deleted, w.run(path, t[0], t[1])) })
+	return s
+}
+
+// tuples visits the arrays in a member, which all have one size.
+func (w *write) tuples(name string, size int, visit func(path string, tuple [][]byte)) {
+	w.each(name, func(path string, json []byte) {
+		var tuple [][]byte
+		err := transcode.Elements(json, func(value []byte) error {
+			tuple = append(tuple[:min(len(tuple), size)], value)
+			return nil
+		})
+		if err != nil || len(tuple) != size {
+			w.fail(Wrong(path, "expected an array of %d values", size))
+			return
+		}
+		visit(path, tuple)
+	})
+}
+
+func (w *write) dot(path string, json []byte) crdt.Dot {
+	text, _ := transcode.Text(json) // Anything else is no pair either.
+	writer, counter, ok := numberPair(text)
+	if !ok {
+		w.fail(Wrong(path, `an id is a writer and a counter, such as "7.12"`))
+	}
+	return crdt.Dot{Actor: crdt.Actor(writer), Counter: counter}
+}
+
+func (w *write) run(path string, first, length []byte) crdt.Run {
+	d := w.dot(path, first)
+	n, err := transcode.Integer(length)
+	if err != nil || n < 1 {
+		w.fail(Wrong(path, "a length is a positive number"))
+	}
+	return crdt.Run{Actor: d.Actor, From: d.Counter, To: d.Counter + uint64(n) - 1}
+}

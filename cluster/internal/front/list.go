@@ -1,0 +1,97 @@
+package front
+
+import "github.com/martinelli-go/martinelli/crdt"
+
+// listState is either type of list.
+type listState[L any] interface {
+	Len() int
+	Values() []string
+	Inserted() []string
+	Splice(m *crdt.Minter, pos, remove int, insert ...string) (L, error)
+	JoinTrace(L, func(crdt.ListChange[string])) L
+}
+
+// arrayForm shows a list as an array.
+type arrayForm[L listState[L]] struct{}
+
+// legible is the codec of elements that stay encoded. Those that only another build can read have no position, as in Go.
+func (v *variable) legible() crdt.Codec[string] {
+	return crdt.Codec[string]{Append: verbatim.Append, Decode: func(b []byte) (string, error) {
+		_, err := v.types[0].ToJSON(nil, b)
+		return string(b), err
+	}}
+}
+
+func (v *variable) inOrder(elements []string) []byte {
+	texts := make([]string, len(elements))
+	for i, e := range elements {
+		texts[i] = v.element(e)
+	}
+	return array(texts)
+}
+
+func (arrayForm[L]) value(v *variable, l L) []byte           { return v.inOrder(l.Values()) }
+func (arrayForm[L]) inserted(v *variable, l L) []byte        { return v.inOrder(l.Inserted()) }
+func (arrayForm[L]) show(v *variable, content string) string { return v.element(content) }
+
+func (arrayForm[L]) parse(w *write, path string, json []byte) string { return w.encode(0, path, json) }
+
+func (arrayForm[L]) trace(v *variable, state, delta L) (splices []string) {
+	state.JoinTrace(delta, func(c crdt.ListChange[string]) {
+		splices = append(splices, spliceJSON(c.Pos, len(c.Removed), v.inOrder(c.Insert)))
+	})
+	return splices
+}
+
+func (arrayForm[L]) edits(w *write) (all []edit[L]) {
+	w.objects("splices", func(path string, part *write) {
+		span, insert := part.span(path), part.elements("insert", true)
+		all = append(all, func(l L, as *crdt.Minter) (delta L, _ error) {
+			from, to, err := span.within(l.Len())
+			if err != nil {
+				return delta, err
+			}
+			delta, err = l.Splice(as, from, to-from, insert...)
+			return delta, misfit(path, err)
+		})
+	})
+	return all
+}
+
+type (
+	plainList   = *crdt.List[string]
+	movableList = *crdt.MovableList[string]
+)
+
+type listForm struct{ arrayForm[plainList] }
+
+func (listForm) codec(v *variable) crdt.Codec[plainList] { return crdt.ListCodec(v.legible()) }
+
+func (listForm) build(s crdt.Shape[string]) (plainList, error) {
+	return crdt.ListOf(s, verbatim)
+}
+
+type movableForm struct{ arrayForm[movableList] }
+
+func (movableForm) codec(v *variable) crdt.Codec[movableList] {
+	return crdt.MovableListCodec(v.legible())
+}
+
+func (movableForm) build(s crdt.Shape[string]) (movableList, error) {
+	return crdt.MovableListOf(s, verbatim)
+}
+
+func (f movableForm) edits(w *write) []edit[movableList] {
+	all := f.arrayForm.edits(w)
+	w.objects("moves", func(path string, part *write) {
+		from, to := part.position("from"), part.position("to")
+		if part.check() == nil && min(from, to) < 0 {
+			w.fail(Wrong(path, "a move requires from and to"))
+		}
+		all = append(all, func(l movableList, as *crdt.Minter) (movableList, error) {
+			delta, err := l.Move(as, from, to)
+			return delta, misfit(path, err)
+		})
+	})
+	return all
+}

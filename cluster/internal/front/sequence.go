@@ -1,0 +1,191 @@
+package front
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// sequence is the shape of texts and lists. Plain callers see a value and splices. Editors exchange deltas: see deltas.go.
+type sequence[L sequenceState[L], F sequenceForm[L]] struct{ form F }
+
+// sequenceState is a text, or a list whose elements stay encoded.
+type sequenceState[L any] interface {
+	crdt.Lattice[L]
+	Shape() crdt.Shape[string]
+	Signed(crdt.Signature) L
+}
+
+// sequenceForm is what differs between texts and lists.
+type sequenceForm[L any] interface {
+	codec(*variable) crdt.Codec[L]
+	build(crdt.Shape[string]) (L, error)
+	// value returns a state as JSON, and inserted what a delta inserts.
+	value(*variable, L) []byte
+	inserted(*variable, L) []byte
+	// show returns characters or an element as JSON, and parse is its inverse.
+	show(v *variable, content string) string
+	parse(w *write, path string, json []byte) string
+	// trace joins a delta, and returns the splices that it makes.
+	trace(v *variable, state, delta L) []string
+	// edits reads the members of a write.
+	edits(*write) []edit[L]
+}
+
+// edit changes a state, and returns the delta.
+type edit[L any] func(L, *crdt.Minter) (L, error)
+
+// sequential is what only the shapes of sequences do. A page without one links none of it.
+type sequential interface {
+	deltas(v *variable, after string) source
+	wrote(context.Context, *variable) ([]byte, error)
+}
+
+// spliced is the contents of a sequence.
+type spliced interface {
+	all() []byte
+	// flush returns the splices since the last flush, and the hash of the state.
+	flush() (splices []string, _ digest)
+	has(op string) bool
+}
+
+type sequenceCopy[L sequenceState[L]] struct {
+	of      *variable
+	form    sequenceForm[L]
+	state   L
+	splices []string
+	watched bool
+}
+
+// indexBytes is about what a byte of an encoded sequence takes in memory.
+const indexBytes = 16
+
+func (s sequence[L, F]) open(v *variable, c *contents) joiner {
+	codec, measured := s.form.codec(v), 0
+	held := &sequenceCopy[L]{of: v, form: s.form, state: crdt.EmptyState(codec)}
+	c.sequence, c.replaced, c.bytes = held, c.sequence != nil, 0
+	return func(b []byte) error {
+		delta, err := codec.Decode(b)
+		switch {
+		case err != nil:
+			return err
+		case held.watched:
+			held.splices = append(held.splices, s.form.trace(v, held.state, delta)...)
+		default:
+			held.state.Join(delta)
+		}
+		if c.bytes += indexBytes * len(b); held.watched && c.bytes > measured+measured/2 { // Deltas repeat and delete.
+			measured = indexBytes * len(codec.Append(nil, held.state))
+			c.bytes = measured
+		}
+		return nil
+	}
+}
+
+func (c *sequenceCopy[L]) all() []byte { return c.form.value(c.of, c.state) }
+
+func (c *sequenceCopy[L]) flush() (splices []string, _ digest) {
+	splices, c.splices, c.watched = c.splices, nil, true
+	return splices, digest(c.state.Hash())
+}
+
+func (c *sequenceCopy[L]) has(op string) bool {
+	delta, err := c.form.codec(c.of).Decode([]byte(op))
+	return err == nil && delta.LessOrEqual(c.state)
+}
+
+func spliceJSON(at, remove int, insert []byte) string {
+	return string(Object{}.Int("at", int64(at)).Int("remove", int64(remove)).Raw("insert", insert).End())
+}
+
+func (s sequence[L, F]) wrote(ctx context.Context, v *variable) ([]byte, error) {
+	b, err := v.state(ctx)
+	if err != nil {
+		return nil, err
+	}
+	delta, err := s.form.codec(v).Decode(b)
+	if err != nil {
+		return nil, err
+	}
+	return s.form.inserted(v, delta), nil
+}
+
+func (s sequence[L, F]) operation(w *write) (op []byte) {
+	if w.members["delta"] != nil {
+		op = s.signedDelta(w)
+	} else {
+		op = s.byPositions(w)
+	}
+	w.leaves = map[string]bool{string(op): true}
+	return op
+}
+
+// byPositions makes the edits of a write, one after another, on the state that it reads.
+func (s sequence[L, F]) byPositions(w *write) []byte {
+	codec, edits := s.form.codec(w.variable), s.form.edits(w)
+	w.effect = Counts
+	return drafted(w, codec, func(state L, _ *crdt.Minter) L {
+		draft, as := crdt.EmptyState(codec), wire.WriterOf(w.ctx, w.Engine).Draft(w.id)
+		for _, edit := range edits {
+			delta, err := edit(state, as)
+			if err != nil {
+				w.unclear = err
+				return crdt.EmptyState(codec)
+			}
+			draft.Join(delta)
+		}
+		return draft
+	})
+}
+
+// objects visits the objects in a member.
+func (w *write) objects(name string, visit func(path string, part *write)) {
+	w.each(name, func(path string, json []byte) {
+		w.inside(path, &transcode.Type{Of: w.types}, json, func(part *write) { visit(path, part) })
+	})
+}
+
+// position returns a member that counts characters or elements, or -1 if it is missing.
+func (w *write) position(name string) int {
+	missing := cmp.Or(string(w.members[name]), null) == null
+	n := w.integer(name)
+	if n < 0 || n >= 1<<30 {
+		w.fail(Wrong(name, "give a number from 0 to the length"))
+	}
+	if missing {
+		w.note("missing")
+		return -1
+	}
+	return int(n)
+}
+
+// span is what a splice removes. Without a position it is at the end.
+type span struct {
+	path       string
+	at, remove int
+}
+
+func (w *write) span(path string) span {
+	return span{path, w.position("at"), max(w.position("remove"), 0)}
+}
+
+func (s span) within(length int) (from, to int, err error) {
+	if from = s.at; from < 0 {
+		from = length
+	}
+	if to = from + s.remove; to > length {
+		err = Wrong(s.path, "the splice ends at %d, and the length is %d. Read again", to, length)
+	}
+	return from, to, err
+}
+
+// misfit makes a problem of the error of an edit.
+func misfit(path string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return Wrong(path, "%v", err)
+}
