@@ -132,7 +132,7 @@ func (s sequence[L, F]) byPositions(w *write) []byte {
 		for _, edit := range edits {
 			delta, err := edit(state, as)
 			if err != nil {
-				w.unclear = err
+				w.unread = err
 				return crdt.EmptyState(codec)
 			}
 			draft.Join(delta)

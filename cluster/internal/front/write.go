@@ -22,8 +22,8 @@ type write struct {
 
 	before  []byte       // the state, once it is read
 	as      *crdt.Minter // of its draft
-	unread  error        // why a state that it requires could not be read
-	unclear error        // why a removal is not clear in that state, or a splice does not fit it
+	unread  error        // why a state that it requires could not be read, or does not fit a splice
+	unclear error        // why a removal is not clear in that state
 
 	content []byte // as in Once
 	effect  Effect

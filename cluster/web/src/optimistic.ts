@@ -78,10 +78,12 @@ export class OptimisticValue {
     this.#isCurrent = false;
   }
 
-  receive({ value, added = [], removed = [] }: Update, acknowledged?: Layer): void {
-    const { identify } = this.#source;
+  receive({ value, added = [], removed = [], splices }: Update, acknowledged?: Layer): void {
+    const { identify, splice } = this.#source;
     if (value !== undefined) {
       this.#latest = identify ? new Map((value as Json[]).map((element) => [identify(element), element])) : value;
+    } else if (splices && splice) {
+      this.#latest = splices.reduce(splice, this.#latest as Json);
     } else if (this.#latest instanceof Map) {
       apply(this.#latest, patchOf(this.#source, { add: added, remove: removed }));
     }

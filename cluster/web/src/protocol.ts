@@ -1,4 +1,5 @@
 import type { Json } from "./codec.js";
+import type { Splice } from "./sequences.js";
 
 /** A request as the WebSocket carries it. Over HTTP its fields become the path, the query and the body. */
 export interface Request {
@@ -27,6 +28,7 @@ export interface Update {
   value?: Json;
   added?: Json[];
   removed?: Json[];
+  splices?: Splice<Json>[];
   /** The position and the time of an event. */
   at?: string;
   time?: string;
@@ -48,6 +50,10 @@ export type Change = {
   increment?: Json;
   take?: Json;
   set?: Json;
+  splices?: Json[];
+  moves?: Json[];
+  /** An edit of an open text or list. */
+  delta?: Json;
   /** The whole body of a write of an `ORMap` or a struct. It is kept apart, because a field may have any of the names above. */
   parts?: Json;
 };
@@ -63,6 +69,8 @@ export interface Target {
   /** The text of a variable's key, or the group of a view. */
   key?: Json;
   page?: { limit: number; after?: string | undefined };
+  /** Asks the offline node for the deltas of a text or a list. */
+  deltas?: boolean;
 }
 
 export function requestFor(op: "read" | "watch" | "write", { kind, name, key, page }: Target): Request {

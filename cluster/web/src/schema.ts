@@ -3,6 +3,7 @@ import type { Codec, Json } from "./codec.js";
 import { MartinelliError } from "./errors.js";
 
 export * from "./codec.js";
+export * from "./sequences.js";
 export * from "./variables.js";
 
 /** A method of a grain or an observer. */

@@ -58,7 +58,7 @@ const longestPatience = 80_000;
 /** How many results of an iterator may wait for a slow reader. */
 const resultsAhead = 256;
 
-function closed(): MartinelliError {
+export function closed(): MartinelliError {
   return new MartinelliError({ code: "Closed", message: "The client is closed. Create a new one", fate: "not-run" });
 }
 

@@ -2,6 +2,7 @@ import type { Json } from "./codec.js";
 import type { MartinelliError } from "./errors.js";
 import type { Change, Target } from "./protocol.js";
 import type { CallOptions, Policy } from "./retry.js";
+import type { Splice } from "./sequences.js";
 
 export type { Change, Target };
 
@@ -10,6 +11,8 @@ export interface Source {
   readonly target: Target;
   /** Returns a text that is the same for equal elements, or for entries with equal keys. Only collections have it. */
   readonly identify?: (element: Json) => string;
+  /** Only texts and lists have it. */
+  readonly splice?: (whole: Json, splice: Splice<Json>) => Json;
 }
 
 /** Reads, watches and writes variables and views, as JSON. */
@@ -33,5 +36,5 @@ export function counts(change: Change): boolean {
  * arrive, and undo a later write although both have succeeded.
  */
 export function writePolicy(change: Change, options?: CallOptions): Policy {
-  return { ...options, idempotencyKey: options?.idempotencyKey ?? (counts(change) || undefined) };
+  return { ...options, idempotencyKey: options?.idempotencyKey ?? (counts(change) || change.splices || change.moves ? true : undefined) };
 }

@@ -69,7 +69,7 @@ export interface QueryRef<R> {
 }
 
 /** Decodes each object once. Elements that have not changed then stay the same objects, and React can skip their rows. */
-function remembering<T>(codec: Codec<T>): (json: Json) => T {
+export function remembering<T>(codec: Codec<T>): (json: Json) => T {
   const known = new WeakMap<object, T>();
   return (json) => {
     if (typeof json !== "object" || json === null) return codec.decode(json);

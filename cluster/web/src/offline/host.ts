@@ -8,6 +8,8 @@ interface Task {
   id: string;
   tab: string;
   life: AbortController;
+  /** How far a watch of deltas has come. */
+  after?: string | undefined;
 }
 
 /** The codes after which a watch waits for a silo. */
@@ -211,11 +213,13 @@ export class Host {
     this.#due.clear();
     const values = new Map<string, { ids: string[]; json: string }>();
     for (const [task, target] of due) {
-      const read = () => this.#node({ op: "read", ...named(target) }, AbortSignal.timeout(turnTime));
+      const [id, method] = target.deltas ? [task.id, "deltas"] : [idOf(target)];
+      const read = () => this.#node({ op: "read", ...named(target), method, after: task.after }, AbortSignal.timeout(turnTime));
       try {
-        const value = values.get(idOf(target)) ?? { ids: [], json: await read() };
+        const value = values.get(id) ?? { ids: [], json: await read() };
         value.ids.push(task.id);
-        values.set(idOf(target), value);
+        values.set(id, value);
+        if (method) task.after = /"at":"(.*?)"/.exec(value.json)?.[1];
       } catch (error) {
         const problem = problemOf(error);
         if (!passing.has(problem.name)) this.#end(task, { problem });

@@ -27,7 +27,8 @@ function staleError(): MartinelliError {
 /** The offline store as one tab sees it. It does no I/O but through its line and the thin store. */
 export class Tab implements OfflineStore {
   readonly #thin: Store;
-  readonly #requests: Requests;
+  /** Open texts and lists use it too. */
+  readonly requests: Requests;
   readonly #timeout: number | undefined;
   readonly #life = new AbortController();
   readonly #topics = new Map<string, Topic>();
@@ -48,7 +49,7 @@ export class Tab implements OfflineStore {
   constructor(thin: Store, line: Line, timeout?: number) {
     this.#thin = thin;
     this.#timeout = timeout;
-    this.#requests = new Requests(line);
+    this.requests = new Requests(line);
     line.open(
       { message: (message) => this.#receive(message), down: (error) => this.#down(error), erased: () => this.#close(closedError()) },
       this.#life.signal,
@@ -180,7 +181,7 @@ export class Tab implements OfflineStore {
   async #ask(ask: Ask, options?: CallOptions): Promise<Json> {
     if (this.#failure) throw this.#failure;
     return bounded(this.#limits(options), (resolve, reject) => {
-      const stop = this.#requests.begin(ask, {
+      const stop = this.requests.begin(ask, {
         end: (error, json) => (error ? reject(error) : resolve(JSON.parse(json || "null") as Json)),
       });
       return () => {
@@ -196,7 +197,7 @@ export class Tab implements OfflineStore {
     if (known) return known.add(watcher);
     const topic: Topic = new Topic(source, {
       thin: this.#thin,
-      requests: this.#requests,
+      requests: this.requests,
       unsaved: () => this.#writes.of(id),
       inDoubt: () => this.#writes.first?.state === "repeated" && this.#writes.first.edits.some((edit) => edit.id === id),
       isAlone: () => this.#failure !== undefined,
@@ -274,7 +275,7 @@ export class Tab implements OfflineStore {
         finish();
       }
     };
-    const stop = this.#requests.begin({ op: "watch", target: source.target, overtake: true }, { value: proceed, end: proceed, missing });
+    const stop = this.requests.begin({ op: "watch", target: source.target, overtake: true }, { value: proceed, end: proceed, missing });
     if (this.#state() === "offline") missing();
   }
 
@@ -319,14 +320,14 @@ export class Tab implements OfflineStore {
       }
       this.#remove(write);
     };
-    this.#requests.begin({ op: "write", number: ++this.#lastWrite, edits }, { end });
+    this.requests.begin({ op: "write", number: ++this.#lastWrite, edits }, { end });
   }
 
   #receive(message: FromHost): void {
-    if (message.type === "end" && !this.#requests.has(message.id)) {
+    if (message.type === "end" && !this.requests.has(message.id)) {
       for (const { target, change } of message.stored ?? []) this.#topics.get(idOf(target))?.overheard(change);
     }
-    this.#requests.receive(message);
+    this.requests.receive(message);
     if (message.type !== "host" && message.type !== "status") return;
     this.#node = message.status;
     this.#hasHost = true;
@@ -347,7 +348,7 @@ export class Tab implements OfflineStore {
     this.#failure ??= failure;
     if (this.#writes.first?.state === "sent") this.#writes.first.state = "repeated";
     if (failure) {
-      this.#requests.abandon(failure);
+      this.requests.abandon(failure);
       for (const write of this.#writes.takeAll()) {
         write.state = "sent";
         this.#writeThin(write, failure).then(() => write.resolve(null), write.reject);

@@ -1,0 +1,144 @@
+import type { Extension, Range } from "@codemirror/state";
+import { Decoration, type DecorationSet, EditorView, ViewPlugin, type ViewUpdate, WidgetType } from "@codemirror/view";
+
+import type { Cursor, SharedText } from "../editing/index.js";
+import type { Peer, Presence } from "../presence.js";
+
+/** A selection. In Go it is a struct with the strings Anchor and Head. */
+export interface Caret {
+  anchor: Cursor;
+  head: Cursor;
+}
+
+export interface CaretOptions<V> {
+  /** Returns the name at another's caret. The default is the principal. */
+  label?: ((peer: Peer<V>) => string) | undefined;
+  /** Returns a hue from 0 to 360. The default depends on the principal. */
+  hue?: ((peer: Peer<V>) => number) | undefined;
+}
+
+class CaretWidget extends WidgetType {
+  constructor(
+    readonly label: string,
+    readonly hue: number,
+  ) {
+    super();
+  }
+
+  override eq({ label, hue }: CaretWidget): boolean {
+    return label === this.label && hue === this.hue;
+  }
+
+  toDOM(view: EditorView): HTMLElement {
+    const caret = view.dom.ownerDocument.createElement("span");
+    caret.className = "cm-peerCaret";
+    caret.setAttribute("aria-hidden", "true");
+    caret.setAttribute("data-label", this.label);
+    caret.style.setProperty("--hue", String(this.hue));
+    return caret;
+  }
+}
+
+const theme = EditorView.baseTheme({
+  ".cm-content": { paddingTop: "1.1em" }, // for the labels of the first line
+  ".cm-peerSelection": { backgroundColor: "hsl(var(--hue) 80% 50% / 25%)" },
+  ".cm-peerCaret": { position: "relative", borderLeft: "2px solid hsl(var(--hue) 70% 40%)", margin: "0 -1px", pointerEvents: "none" },
+  ".cm-peerCaret::after": {
+    content: "attr(data-label)",
+    position: "absolute",
+    left: "-2px",
+    bottom: "100%",
+    maxWidth: "12em",
+    overflow: "hidden",
+    padding: "0 3px",
+    font: "0.75em/1.3 sans-serif",
+    whiteSpace: "nowrap",
+    color: "white",
+    backgroundColor: "hsl(var(--hue) 70% 30%)",
+  },
+});
+
+function hueOf({ principal, id }: Peer<unknown>): number {
+  return Array.from(principal || id).reduce((hue, character) => (hue * 31 + 137 * character.charCodeAt(0)) % 359, 0);
+}
+
+class Carets<V extends Caret> {
+  readonly #stop: () => void;
+  #isDestroyed = false;
+  #sent = "";
+  /** The last carets of the others whose characters have arrived. A caret travels faster than the text. */
+  #placed = new Map<string, Caret>();
+  decorations: DecorationSet;
+
+  constructor(
+    readonly view: EditorView,
+    readonly text: SharedText,
+    readonly presence: Presence<V>,
+    readonly fields: Omit<V, keyof Caret>,
+    readonly options: CaretOptions<V>,
+  ) {
+    // Presence may report while the view is updated.
+    this.#stop = presence.onOthers(() => queueMicrotask(() => this.#isDestroyed || view.dispatch({})));
+    this.decorations = this.#draw();
+  }
+
+  update({ selectionSet, docChanged, focusChanged, transactions }: ViewUpdate): void {
+    if (transactions.length > 0) this.decorations = this.#draw();
+    // Who has only looked at the text has no caret.
+    if (selectionSet || focusChanged || (docChanged && this.#sent)) this.#send();
+  }
+
+  destroy(): void {
+    this.#isDestroyed = true;
+    this.#stop();
+    this.presence.set(null);
+  }
+
+  get #isCurrent(): boolean {
+    return this.view.state.doc.length === this.text.length;
+  }
+
+  #send(): void {
+    if (!this.#isCurrent) return;
+    const { anchor, head, to } = this.view.state.selection.main;
+    const cursor = (at: number) => this.text.cursor(at, at < to ? "before" : "behind");
+    const caret = { anchor: cursor(anchor), head: cursor(head) };
+    if (this.#sent === caret.anchor + caret.head) return;
+    this.#sent = caret.anchor + caret.head;
+    this.presence.set({ ...this.fields, ...caret } as V);
+  }
+
+  #draw(): DecorationSet {
+    if (!this.#isCurrent) return Decoration.none;
+    const [before, ranges] = [this.#placed, [] as Range<Decoration>[]];
+    this.#placed = new Map();
+    for (const peer of this.presence.others) {
+      for (const caret of [peer.value, before.get(peer.id) ?? peer.value]) {
+        const [anchor, head] = [this.text.position(caret.anchor), this.text.position(caret.head)];
+        if (anchor === undefined || head === undefined) continue;
+        this.#placed.set(peer.id, caret);
+        ranges.push(...this.#decorate(peer, anchor, head));
+        break;
+      }
+    }
+    return Decoration.set(ranges, true);
+  }
+
+  #decorate(peer: Peer<V>, anchor: number, head: number): Range<Decoration>[] {
+    const hue = Math.round((this.options.hue ?? hueOf)(peer));
+    const caret = Decoration.widget({ widget: new CaretWidget(this.options.label?.(peer) ?? peer.principal, hue), side: 1 }).range(head);
+    if (anchor === head) return [caret];
+    const selection = Decoration.mark({ class: "cm-peerSelection", attributes: { style: `--hue: ${hue}` } });
+    return [caret, selection.range(Math.min(anchor, head), Math.max(anchor, head))];
+  }
+}
+
+/** Shows the selections of the others, and tells them this editor's. `fields` are the rest of the value that it sets. */
+export function sharedCarets<V extends Caret>(
+  text: SharedText,
+  presence: Presence<V>,
+  fields: NoInfer<Omit<V, keyof Caret>>,
+  options: CaretOptions<V> = {},
+): Extension {
+  return [theme, ViewPlugin.define((view) => new Carets(view, text, presence, fields, options), { decorations: (all) => all.decorations })];
+}

@@ -1,0 +1,2 @@
+export { type Caret, type CaretOptions, sharedCarets } from "./carets.js";
+export { sharedText } from "./text.js";

@@ -1,0 +1,87 @@
+import type { Json } from "../codec.js";
+import { type Delta, type Id, idAfter, rootId, type Run } from "./delta.js";
+import { jsonOf, type Replica, type Trace } from "./replica.js";
+import { countPoints } from "./unicode.js";
+
+/** Names what a page inserts. */
+export interface Pen {
+  readonly seed: string;
+  readonly writer: string;
+  last: number;
+}
+
+/** What undo has to know of an edit. */
+export type Act =
+  | { kind: "insert"; run: Run }
+  | { kind: "remove"; run: Run; value: Json; place: Id }
+  | { kind: "move"; from: Id; to: Id };
+
+/** One change that is being made. Each of its edits is in the replica at once. */
+export class Draft {
+  readonly deltas: Partial<Delta>[] = [];
+  readonly acts: Act[] = [];
+  readonly trace: Trace = [];
+  readonly #pen: Pen;
+
+  constructor(
+    readonly replica: Replica,
+    pen: Pen,
+  ) {
+    this.#pen = pen;
+  }
+
+  /** Returns the id that shows before a position. */
+  before(position: number): Id {
+    return position === 0 ? rootId : this.replica.idAt(position - 1);
+  }
+
+  /** `values` are strings of a text, or elements. */
+  splice(at: number, remove: number, values: Json[]): void {
+    for (const run of this.replica.runsAt(at, at + remove)) this.remove(run);
+    let last = this.before(at);
+    for (const value of values) {
+      const [first, length] = this.insert(last, value);
+      last = idAfter(first, length - 1);
+    }
+  }
+
+  insert(behind: Id, value: Json): Run {
+    const run = this.#name(this.replica.isText ? countPoints(value as string) : 1);
+    this.acts.push({ kind: "insert", run });
+    this.#apply({ places: [[...run, ...this.replica.behind(behind)]], contents: [[run[0], value]] });
+    return run;
+  }
+
+  /** Removes what is left of some characters or elements. A place stands for its element. */
+  remove(run: Run): void {
+    const deleted: Run[] = [];
+    for (const piece of this.replica.pieces(...run).map((place) => place.moved ?? place)) {
+      const place = this.replica.placeOf(piece);
+      if (place.shown === undefined) continue;
+      this.acts.push({ kind: "remove", run: [piece.id, piece.length], value: jsonOf(place.shown), place: place.lastId });
+      for (const { id, length, block } of [piece, ...(piece.moves ?? [])]) if (block) deleted.push([id, length]);
+    }
+    if (deleted.length > 0) this.#apply({ deleted });
+  }
+
+  /** Returns the element's new place. */
+  move(element: Id, behind: Id): Id {
+    const piece = this.replica.piece(element);
+    const deleted = (piece.moves ?? []).filter(({ block }) => block).map(({ id }): Run => [id, 1]);
+    const [to] = this.#name(1);
+    this.acts.push({ kind: "move", from: this.replica.placeOf(piece).id, to });
+    this.#apply({ places: [[to, 1, ...this.replica.behind(behind)]], moves: [[to, element]], deleted });
+    return to;
+  }
+
+  #name(length: number): Run {
+    const first = `${this.#pen.writer}.${this.#pen.last + 1}`;
+    this.#pen.last += length;
+    return [first, length];
+  }
+
+  #apply(delta: Partial<Delta>): void {
+    this.deltas.push(delta);
+    this.replica.join(delta, this.trace);
+  }
+}

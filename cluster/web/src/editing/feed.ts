@@ -1,0 +1,147 @@
+import { type MartinelliError, typed } from "../errors.js";
+import type { Tab } from "../offline/tab.js";
+import { requestFor, type Session, type Target } from "../protocol.js";
+import { onAbort, sessionChanged } from "../retry.js";
+import { closed, type Socket } from "../socket.js";
+import type { Batch } from "./delta.js";
+
+/** The ways to a variable. */
+export class Routes {
+  #session: Session | undefined;
+
+  constructor(
+    readonly target: Target,
+    readonly socket: Socket,
+    readonly tab: Tab | undefined,
+  ) {}
+
+  /** The offline node, unless it cannot run. */
+  get node(): Tab | undefined {
+    return this.tab?.status.state === "unavailable" ? undefined : this.tab;
+  }
+
+  /** Throws if the socket has come back as another user, or to another cluster. */
+  checkSession(): void {
+    this.#session ??= this.socket.session;
+    if (this.socket.session && this.#session !== this.socket.session) throw sessionChanged();
+  }
+}
+
+export interface Reader {
+  /** A whole state replaces the copy, unless `mayBeOlder`. */
+  receive(batch: Batch, mayBeOlder: boolean): void;
+  fail(error: MartinelliError): void;
+  /** Resolves when the node has answered the writes so far. */
+  stored(): Promise<unknown>;
+}
+
+/**
+ * Brings the deltas of a variable: from the offline node, or else from a silo.
+ *
+ * The page paints from the silo while the node loads. It then joins both, until the node has overtaken the silos.
+ */
+export class Feed {
+  readonly #routes: Routes;
+  readonly #reader: Reader;
+  readonly #life: AbortSignal;
+  #phase = "";
+  #stopSilo: (() => void) | undefined;
+  #nodeWatches = new AbortController();
+  /** Where the copy is from. */
+  #source: "silo" | "node" | undefined;
+
+  constructor(routes: Routes, reader: Reader, life: AbortSignal) {
+    this.#routes = routes;
+    this.#reader = reader;
+    this.#life = life;
+  }
+
+  start(): void {
+    const { socket, tab } = this.#routes;
+    const adapt = () => this.#phase === this.#phaseNow() || this.restart();
+    const forget = tab ? tab.onStatus(adapt) : socket.listen(adapt);
+    onAbort(this.#life, () => {
+      forget();
+      this.#leaveSilo();
+      this.#nodeWatches.abort();
+    });
+    this.restart();
+  }
+
+  /** Asks for the whole state again. */
+  restart(): void {
+    if (this.#life.aborted) return;
+    this.#nodeWatches.abort();
+    const { signal } = (this.#nodeWatches = new AbortController());
+    this.#phase = this.#phaseNow();
+    if (this.#phase === "closed") {
+      this.#reader.fail(closed());
+    } else if (this.#phase === "running") {
+      // A state from before the answer to a repeated write would not tell whether that was refused since.
+      void this.#reader.stored().then(() => signal.aborted || this.#watchNode(signal, false));
+    } else if (this.#phase === "unavailable" || this.#source !== "node") {
+      this.#watchSilo();
+    }
+  }
+
+  #phaseNow(): string {
+    const { socket, tab } = this.#routes;
+    const state = tab?.status.state ?? (socket.connection.status === "closed" ? "closed" : "unavailable");
+    return ["connecting", "online", "offline"].includes(state) ? "running" : state;
+  }
+
+  #watchSilo(): void {
+    const routes = this.#routes;
+    this.#leaveSilo();
+    this.#stopSilo = routes.socket.follow({
+      begin() {
+        routes.checkSession();
+        return { ...requestFor("watch", routes.target), method: "deltas" };
+      },
+      update: (update) => {
+        const isFirst = this.#source !== "silo";
+        this.#source = "silo";
+        if (isFirst && this.#phase === "running") this.restart(); // The node has to overtake this.
+        this.#reader.receive(update as Batch, routes.node !== undefined);
+      },
+      // The node may still have what Silo.API does not serve.
+      fail: (error) => (!routes.node || error.code === "Denied") && this.#reader.fail(error),
+    });
+  }
+
+  #leaveSilo(): void {
+    this.#stopSilo?.();
+    this.#stopSilo = undefined;
+  }
+
+  #watchNode(signal: AbortSignal, mayBeOlder: boolean): void {
+    let overtake = this.#source === "silo" && !mayBeOlder;
+    const meanwhile = new AbortController();
+    const stop = this.#routes.tab?.requests.begin(
+      { op: "watch", target: { ...this.#routes.target, deltas: true }, overtake },
+      {
+        value: (json) => {
+          if (!mayBeOlder) {
+            meanwhile.abort();
+            this.#leaveSilo();
+            this.#source = "node";
+          }
+          try {
+            this.#reader.receive(JSON.parse(json) as Batch, mayBeOlder);
+          } catch (error) {
+            this.#reader.fail(typed(error));
+          }
+        },
+        missing: () => {
+          if (overtake && !meanwhile.signal.aborted) this.#watchNode(meanwhile.signal, true);
+          overtake = false;
+        },
+        end: (error) => this.#reader.fail(error ?? closed()),
+      },
+    );
+    onAbort(signal, () => {
+      meanwhile.abort();
+      stop?.();
+    });
+  }
+}

@@ -1,0 +1,176 @@
+import { isTransient, MartinelliError, typed } from "../errors.js";
+import { writeOf } from "../protocol.js";
+import { backoff, sleep } from "../retry.js";
+import { type Delta, merged } from "./delta.js";
+import type { Routes } from "./feed.js";
+
+/** A change of this page that is not saved yet. */
+export interface Write {
+  readonly change: { seed: string; delta: Delta };
+  /** It waits for a silo, and not for the node. */
+  isDirect?: boolean;
+  /** A try has ended without an answer. */
+  inDoubt?: boolean;
+}
+
+export interface Author {
+  /** Says whether the copy has all that a delta builds on. */
+  supports(delta: Delta): boolean;
+  saved(writes: Write[]): void;
+  refused(writes: Write[], error: MartinelliError): void;
+  /** The silos keep putting a write off. They may have lost what it builds on. */
+  stuck(): void;
+}
+
+/** The characters of JSON up to which waiting writes leave as one. */
+const largestBatch = 64 << 10;
+/** For how many milliseconds a saved write is sent again if the next replica lacks it. */
+const repairTime = 5 * 60_000;
+/** How many pauses a write waits for what it builds on: about half a minute. */
+const orphanPauses = 13;
+
+/**
+ * Saves the changes of one variable. Repeating one is harmless, so they wait for a connection without a time limit.
+ *
+ * The offline node gets each at once, in order with the tab's other writes. A silo gets one request at a time, with all that waits.
+ */
+export class Outbox {
+  readonly #routes: Routes;
+  readonly #author: Author;
+  readonly #life: AbortSignal;
+  /** What a replica has confirmed lately. It may die before the others have it. */
+  #recent: { write: Write; time: number }[] = [];
+  #isSending = false;
+  writes = new Set<Write>();
+  /** Resolves when the node has answered the writes so far. */
+  stored: Promise<unknown> = Promise.resolve();
+
+  constructor(routes: Routes, author: Author, life: AbortSignal) {
+    this.#routes = routes;
+    this.#author = author;
+    this.#life = life;
+  }
+
+  add(write: Write): void {
+    const { node, target } = this.#routes;
+    this.writes.add(write);
+    if (!node || this.#isSending) {
+      this.#sendDirectly(write);
+      return;
+    }
+    this.stored = node.write({ target }, write.change, { timeout: Infinity }).then(
+      () => this.#save([write]),
+      (thrown: unknown) => {
+        const error = typed(thrown);
+        write.inDoubt = error.fate === "unknown";
+        if (write.inDoubt && !this.#routes.node) this.#sendDirectly(write);
+        else this.refuse([write], error);
+      },
+    );
+  }
+
+  /** Adds a write that a group carries. */
+  addGrouped(write: Write, done: Promise<void>): void {
+    this.writes.add(write);
+    this.stored = done.then(
+      () => this.#save([write]),
+      (error: unknown) => this.refuse([write], typed(error)),
+    );
+  }
+
+  /** Sends again what a silo has confirmed, and a new state lacks. */
+  repair(has: (delta: Delta) => boolean): void {
+    this.#forgetOld();
+    const lost = this.#recent.map(({ write }) => write).filter(({ change }) => !has(change.delta));
+    this.writes = new Set([...lost, ...this.writes]);
+    this.#recent = this.#recent.filter(({ write }) => !this.writes.has(write));
+    for (const write of lost) this.#sendDirectly(Object.assign(write, { inDoubt: true }));
+  }
+
+  /** Returns the writes that wait for a silo. */
+  direct(): Write[] {
+    return [...this.writes].filter(({ isDirect }) => isDirect);
+  }
+
+  refuse(writes: Write[], error: MartinelliError): void {
+    const open = writes.filter((write) => this.writes.delete(write));
+    const fate = open.some(({ inDoubt }) => inDoubt) ? "unknown" : error.fate;
+    const { code, message, status, field } = error;
+    if (open.length > 0) this.#author.refused(open, new MartinelliError({ code, message, status, field, fate }));
+  }
+
+  #save(writes: Write[]): void {
+    this.#author.saved(writes.filter((write) => this.writes.delete(write)));
+  }
+
+  #forgetOld(): void {
+    while (this.#recent[0] && Date.now() - this.#recent[0].time > repairTime) this.#recent.shift();
+  }
+
+  #sendDirectly(write: Write): void {
+    write.isDirect = true;
+    if (!this.#isSending) void this.#sendAll();
+  }
+
+  async #sendAll(): Promise<void> {
+    this.#isSending = true;
+    for (let failures = 0, putOff = 0; this.direct().length > 0 && !this.#life.aborted; ) {
+      // Writes also wait while the login is refused.
+      const error = await this.#routes.socket.ready(this.#life).then(() => this.#sendBatch(), typed);
+      if (!error) {
+        failures = putOff = 0;
+        continue;
+      }
+      putOff = this.#routes.socket.connection.status === "online" ? putOff + 1 : 0;
+      if (putOff % orphanPauses === 3) this.#author.stuck();
+      if (putOff > orphanPauses) this.refuse(this.orphans(), orphaned());
+      await sleep(backoff(failures++, error), this.#life);
+    }
+    this.#isSending = false;
+  }
+
+  /** Returns the writes for a silo that build on what the copy no longer has. */
+  orphans(): Write[] {
+    return this.direct().filter(({ change }) => !this.#author.supports(change.delta));
+  }
+
+  /** Returns the error after which to try again. */
+  async #sendBatch(): Promise<MartinelliError | undefined> {
+    const batch = this.#nextBatch();
+    if (!batch[0]) return orphaned();
+    const change = { seed: batch[0].change.seed, delta: merged(batch.map(({ change }) => change.delta)) };
+    const certain = batch.filter(({ inDoubt }) => !inDoubt);
+    try {
+      this.#routes.checkSession();
+      for (const write of certain) write.inDoubt = true;
+      await this.#routes.socket.send(writeOf(this.#routes.target, change), this.#life);
+    } catch (thrown) {
+      const error = typed(thrown);
+      for (const write of certain) write.inDoubt = error.fate === "unknown";
+      if (isTransient(error)) return error;
+      this.refuse(batch, error);
+      return undefined;
+    }
+    this.#forgetOld();
+    for (const write of batch) this.#recent.push({ write, time: Date.now() });
+    this.#save(batch);
+    return undefined;
+  }
+
+  #nextBatch(): Write[] {
+    const batch = [];
+    let size = 0;
+    for (const write of this.direct()) {
+      if (!this.#author.supports(write.change.delta)) continue;
+      size += JSON.stringify(write.change.delta).length;
+      if (batch.length > 0 && size > largestBatch) break;
+      batch.push(write);
+    }
+    return batch;
+  }
+}
+
+function orphaned(): MartinelliError {
+  const message = "The edit builds on an insertion that the silos do not have. Make it again";
+  return new MartinelliError({ code: "Lost", message, fate: "not-run" });
+}

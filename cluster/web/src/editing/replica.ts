@@ -1,0 +1,336 @@
+import type { Json } from "../codec.js";
+import type { Splice } from "../sequences.js";
+import { type Delta, type Id, idAfter, merged, parseId, type Run } from "./delta.js";
+import { type Content, Order, Piece, widthOf } from "./order.js";
+import { countPoints, unitsOf } from "./unicode.js";
+
+/** Splices, to be made one after another. `end` is the position behind what one inserts. */
+export type Trace = (Splice<Content[]> & { end: number })[];
+
+/** Bounds the code points that finding a position in a piece has to count. */
+const longestPiece = 512;
+
+/**
+ * A page's copy of a text or a list: Fugue (Weidner and Kleppmann, "The Art of the Fugue", 2023), by the rules of package crdt.
+ *
+ * Ids form a tree. The order is left children, the id, right children, and siblings go by their ids. The place, the content and
+ * the deletion of an id may arrive in any order, and more than once. Trees are deep, so nothing recurses. It does no I/O.
+ */
+export class Replica {
+  readonly order = new Order();
+  /** The pieces of each writer, by their counters. */
+  readonly #writers = new Map([[this.order.root.writer, [this.order.root]]]);
+  /** The pieces that the present join has changed. */
+  readonly #touched = new Set<Piece>();
+  /** A writer has used an id twice. Only a new state tells what the silos have made of that. */
+  isContradicted = false;
+
+  constructor(readonly isText: boolean) {}
+
+  join({ places = [], contents = [], moves = [], deleted = [] }: Partial<Delta>, trace?: Trace): void {
+    for (const place of places) this.#place(...place);
+    for (const piece of deleted.flatMap((run) => this.pieces(...run))) {
+      piece.isDeleted = true;
+      piece.content = undefined;
+      this.#touched.add(piece);
+    }
+    for (const [id, value] of contents) {
+      if (this.isText) this.#fillText(id, value as string);
+      else this.#fill(this.piece(id), { id, json: value });
+    }
+    for (const [place, element] of moves) this.#move(this.piece(place), this.piece(element));
+    for (const piece of this.#touched) this.#refresh(piece.moved ?? piece, trace);
+    for (const piece of this.#touched) this.#mergeBack(piece);
+    this.#touched.clear();
+  }
+
+  /** Returns pieces that have exactly these ids. It makes empty ones for unknown ids. They are valid until the next join. */
+  pieces(first: Id, length: number): Piece[] {
+    const [writer, from] = parseId(first);
+    const end = from + length;
+    const all = this.#piecesOf(writer);
+    this.#cut(all, end);
+    const found = [];
+    for (let counter = from, index = this.#cut(all, from); counter < end; index++) {
+      let piece = all[index];
+      if (piece?.counter !== counter) {
+        piece = new Piece(writer, counter, Math.min(end, piece?.counter ?? end) - counter);
+        all.splice(index, 0, piece);
+      }
+      found.push(piece);
+      counter = piece.end;
+    }
+    return found;
+  }
+
+  piece(id: Id): Piece {
+    return this.pieces(id, 1)[0] as Piece;
+  }
+
+  /** Returns where an element shows: at the greatest place that it was moved to, or else at its first. */
+  placeOf(element: Piece): Piece {
+    const places = element.moves?.filter(({ block, isDeleted }) => block && !isDeleted) ?? [];
+    return places.reduce((a, b) => (a.precedes(b) ? b : a), places[0] ?? element);
+  }
+
+  /** Returns the place for an insertion right behind an id. */
+  behind(id: Id): [parent: Id, isLeft: boolean] {
+    const [child] = this.#edge(id, false).rights;
+    return child ? [outermost(child, "lefts").id, true] : [id, false];
+  }
+
+  /** Returns the id that shows at a position. */
+  idAt(position: number): Id {
+    const [{ id, shown }, offset] = this.order.find(position);
+    return typeof shown === "string" ? idAfter(id, countPoints(shown.slice(0, offset + 1)) - 1) : id;
+  }
+
+  /** Returns the ids that show between two positions. */
+  runsAt(from: number, to: number): Run[] {
+    const runs: Run[] = [];
+    for (let at = from; at < to; ) {
+      const [{ shown }, offset] = this.order.find(at);
+      const width = Math.min(widthOf(shown) - offset, to - at);
+      runs.push([this.idAt(at), typeof shown === "string" ? countPoints(shown.slice(offset, offset + width)) : 1]);
+      at += width;
+    }
+    return runs;
+  }
+
+  /** Returns the position before or behind an id, if that has arrived. */
+  positionOf(id: Id, isBefore: boolean): number | undefined {
+    const [writer, counter] = parseId(id);
+    const all = this.#writers.get(writer) ?? [];
+    const piece = all[search(all, counter)];
+    if (!piece?.block || piece.counter > counter) return undefined;
+    const points = counter - piece.counter + (isBefore ? 0 : 1);
+    return this.order.positionOf(piece) + (typeof piece.shown === "string" ? unitsOf(piece.shown, points) : points * widthOf(piece.shown));
+  }
+
+  /** Says whether joining a delta would add nothing. */
+  has({ places, deleted }: Delta): boolean {
+    const isKnown = (piece: Piece) => piece.parent !== undefined && (piece.isDeleted || (piece.content ?? piece.moved) !== undefined);
+    const hasPlaces = places.every(([id, length]) => this.pieces(id, length).every(isKnown));
+    return hasPlaces && deleted.every((run) => this.pieces(...run).every(({ isDeleted }) => isDeleted));
+  }
+
+  /** Says whether all is here that a delta builds on. */
+  supports({ places, moves, deleted }: Delta): boolean {
+    const needed = [...places.map(([, , parent]) => parent), ...moves.map(([, element]) => element)];
+    const hasNeeded = needed.every((id) => this.positionOf(id, true) !== undefined);
+    return hasNeeded && deleted.every((run) => this.pieces(...run).every(({ block }) => block));
+  }
+
+  state(): Delta {
+    const state = merged([]);
+    for (const { id, length, parent, isLeft, content, moved, isDeleted } of [...this.#writers.values()].flat()) {
+      if (parent !== undefined) state.places.push([id, length, parent, isLeft]);
+      if (isDeleted) state.deleted.push([id, length]);
+      else if (moved) state.moves.push([id, moved.id]);
+      else if (content !== undefined) state.contents.push([id, jsonOf(content)]);
+    }
+    return state;
+  }
+
+  /** Returns the splices that lead to any other state. They go by ids, so an editor's caret stays at its character. */
+  splicesTo(next: Replica): Trace {
+    for (const { id, length } of this.order.shown()) next.pieces(id, length);
+    for (const { id, length } of next.order.shown()) this.pieces(id, length);
+    const coming = next.order.shown();
+    const indexes = new Map(coming.map(({ id }, index) => [id, index]));
+    const trace: Trace = [];
+    let [at, done] = [0, 0];
+    const insertUpTo = (index: number) => {
+      for (const { shown } of coming.slice(done, index)) {
+        record(trace, at, 0, shown);
+        at += widthOf(shown);
+      }
+      done = index + 1;
+    };
+    for (const { id, shown } of this.order.shown()) {
+      const index = indexes.get(id) ?? -1;
+      if (index >= done && isSame(shown, coming[index]?.shown)) {
+        insertUpTo(index);
+        at += widthOf(shown);
+      } else {
+        record(trace, at, widthOf(shown), undefined);
+      }
+    }
+    insertUpTo(coming.length);
+    return trace;
+  }
+
+  #piecesOf(writer: string): Piece[] {
+    const all = this.#writers.get(writer) ?? [];
+    this.#writers.set(writer, all);
+    return all;
+  }
+
+  /** Splits the piece that goes on at a counter. It returns the index of the first piece from there on. */
+  #cut(all: Piece[], counter: number): number {
+    const index = search(all, counter);
+    const head = all[index];
+    if (!head || head.counter >= counter) return index;
+    const tail = new Piece(head.writer, counter, head.end - counter);
+    all.splice(index + 1, 0, tail);
+    head.length -= tail.length;
+    tail.isDeleted = head.isDeleted;
+    tail.rights = head.rights;
+    tail.parent = head.parent && head.lastId;
+    head.rights = head.parent ? [tail] : [];
+    [head.content, tail.content] = halves(head.content, head.length);
+    if (head.block) {
+      const [first, second] = halves(head.shown, head.length);
+      this.order.insert(tail, head, "after");
+      this.order.show(head, first);
+      this.order.show(tail, second);
+    }
+    if (this.#touched.has(head)) this.#touched.add(tail);
+    return index + 1;
+  }
+
+  /** Undoes a cut, so that a line of typing is one piece. */
+  #mergeBack(tail: Piece): void {
+    const all = this.#piecesOf(tail.writer);
+    const index = search(all, tail.counter);
+    const head = all[index - 1];
+    if (typeof head?.shown !== "string" || typeof tail.shown !== "string" || head.length + tail.length > longestPiece) return;
+    if (head.end !== tail.counter || head.rights.length !== 1 || head.rights[0] !== tail || tail.lefts.length > 0) return;
+    head.length += tail.length;
+    head.rights = tail.rights;
+    head.content = head.shown + tail.shown;
+    this.order.show(head, head.content);
+    this.order.remove(tail);
+    all.splice(index, 1);
+  }
+
+  /** Returns the piece that begins or ends with an id. */
+  #edge(id: Id, begins: boolean): Piece {
+    const [writer, counter] = parseId(id);
+    const all = this.#piecesOf(writer);
+    this.#cut(all, begins ? counter : counter + 1);
+    const piece = all[search(all, counter)];
+    return piece && piece.counter <= counter ? piece : this.piece(id);
+  }
+
+  #place(first: Id, length: number, parent: Id, isLeft: boolean): void {
+    this.#edge(parent, isLeft); // It must not cut one of the pieces later.
+    for (const piece of this.pieces(first, length)) {
+      this.#touched.add(piece);
+      if (piece.parent === undefined) this.#adopt(this.#edge(parent, isLeft), Object.assign(piece, { parent, isLeft }));
+      else if (piece.parent !== parent || piece.isLeft !== isLeft) this.isContradicted = true;
+      [parent, isLeft] = [piece.lastId, false];
+    }
+  }
+
+  #adopt(parent: Piece, child: Piece): void {
+    const siblings = child.isLeft ? parent.lefts : parent.rights;
+    const index = siblings.findLastIndex((sibling) => sibling.precedes(child)) + 1;
+    const [before, after] = [siblings[index - 1], siblings[index]];
+    siblings.splice(index, 0, child);
+    if (!parent.block) return;
+    if (after) this.#enter(child, outermost(after, "lefts"), "before");
+    else if (child.isLeft) this.#enter(child, parent, "before");
+    else this.#enter(child, before ? outermost(before, "rights") : parent, "after");
+  }
+
+  /** Puts a piece into the order, with all that has waited for it. */
+  #enter(top: Piece, neighbor: Piece, side: "before" | "after"): void {
+    this.order.insert(top, neighbor, side);
+    const entered = [top];
+    for (const piece of entered) {
+      this.#touched.add(piece);
+      for (const child of [...piece.lefts, ...piece.rights.toReversed()]) {
+        this.order.insert(child, piece, child.isLeft ? "before" : "after");
+        entered.push(child);
+      }
+    }
+  }
+
+  #fillText(first: Id, text: string): void {
+    const length = countPoints(text);
+    for (let done = 0; done < length; done += longestPiece) {
+      for (const piece of this.pieces(idAfter(first, done), Math.min(length - done, longestPiece))) {
+        const units = unitsOf(text, piece.length);
+        this.#fill(piece, text.slice(0, units));
+        text = text.slice(units);
+      }
+    }
+  }
+
+  /** The last content counts. Go may have rounded an element of this page. */
+  #fill(piece: Piece, content: Content): void {
+    if (piece.isDeleted) return;
+    if (piece.moved) this.isContradicted = true;
+    else if (!isSame(piece.content, content)) piece.content = content;
+    this.#touched.add(piece);
+  }
+
+  #move(place: Piece, element: Piece): void {
+    if (place.isDeleted || place.moved === element) return;
+    if (place.moved || place.content !== undefined) {
+      this.isContradicted = true;
+      return;
+    }
+    place.moved = element;
+    (element.moves ??= []).push(place);
+    this.#touched.add(place);
+  }
+
+  #refresh(piece: Piece, trace: Trace | undefined): void {
+    if (piece.moved) return; // A place is no element.
+    const place = this.placeOf(piece);
+    for (const other of [piece, ...(piece.moves ?? [])]) if (other !== place) this.#show(other, undefined, trace);
+    this.#show(place, piece.content, trace);
+    piece.moves = piece.moves?.filter(({ isDeleted }) => !isDeleted);
+  }
+
+  #show(piece: Piece, content: Content | undefined, trace: Trace | undefined): void {
+    if (!piece.block || piece.shown === content) return;
+    if (trace) record(trace, this.order.positionOf(piece), widthOf(piece.shown), content);
+    this.order.show(piece, content);
+  }
+}
+
+export function jsonOf(content: Content): Json {
+  return typeof content === "string" ? content : content.json;
+}
+
+export function isSame(a: Content | undefined, b: Content | undefined): boolean {
+  return a === b || (typeof a === "object" && JSON.stringify(a) === JSON.stringify(b));
+}
+
+function halves(content: Content | undefined, points: number): [string?, string?] {
+  if (typeof content !== "string") return [];
+  const units = unitsOf(content, points);
+  return [content.slice(0, units), content.slice(units)];
+}
+
+/** Returns the index of the first piece that ends after a counter. */
+function search(all: Piece[], counter: number): number {
+  let [low, high] = [0, all.length];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if ((all[middle] as Piece).end > counter) high = middle;
+    else low = middle + 1;
+  }
+  return low;
+}
+
+/** Returns the first or the last piece of a subtree. */
+function outermost(piece: Piece, side: "lefts" | "rights"): Piece {
+  for (;;) {
+    const child = piece[side].at(side === "lefts" ? 0 : -1);
+    if (!child) return piece;
+    piece = child;
+  }
+}
+
+/** Adds a splice, or extends the last one if it goes on there. */
+function record(trace: Trace, at: number, remove: number, content: Content | undefined): void {
+  let last = trace.at(-1);
+  if (!last || last.end !== at) trace.push((last = { at, remove: 0, insert: [], end: at }));
+  last.remove += remove;
+  last.end += widthOf(content);
+  if (content !== undefined) last.insert.push(content);
+}
