@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"github.com/martinelli-go/martinelli/crdt"
+	handles "github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
@@ -128,7 +129,7 @@ func (s sequence[L, F]) byPositions(w *write) []byte {
 	codec, edits := s.form.codec(w.variable), s.form.edits(w)
 	w.effect = Counts
 	return drafted(w, codec, func(state L, _ *crdt.Minter) L {
-		draft, as := crdt.EmptyState(codec), wire.WriterOf(w.ctx, w.Engine).Draft(w.id)
+		draft, as := crdt.EmptyState(codec), handles.Draft(w.ctx, wire.NewPlace(w.Engine), w.id)
 		for _, edit := range edits {
 			delta, err := edit(state, as)
 			if err != nil {

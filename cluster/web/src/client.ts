@@ -40,7 +40,11 @@ export interface Client<S = Store | undefined> extends HttpClient {
   close(): void;
   /** The store that the option `offline` has made. */
   readonly offline: S;
+  readonly [socketKey]?: unknown;
 }
+
+/** The key of a client's socket, for the other entries of this package. */
+export const socketKey = Symbol();
 
 /** Creates a client with live data. It connects at its first use. */
 export function createClient<S extends Store | undefined = undefined>(
@@ -53,6 +57,7 @@ export function createClient<S extends Store | undefined = undefined>(
   const watches = new Watches(store);
   return {
     ...callsOver(options, socket, store),
+    [socketKey]: socket,
     watch: (ref, onValue, onError = logError) => watches.add(ref, { onValue, onError }),
     peek: (ref) => watches.peek(ref),
     subscribe: (ref, onEvent, settings) => subscribe(socket, ref, onEvent, settings),

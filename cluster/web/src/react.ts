@@ -3,7 +3,7 @@
 import { type DependencyList, useCallback, useEffect, useMemo, useRef, useState, useSyncExternalStore } from "react";
 
 import type { Client } from "./client.js";
-import { useClient } from "./context.js";
+import { useClient, useStable } from "./context.js";
 import type { MartinelliError } from "./errors.js";
 import type { CallOptions } from "./retry.js";
 import type { GrainRef, Observer, StreamRef } from "./schema.js";
@@ -23,12 +23,6 @@ export interface LiveResult<T> {
 const loading: LiveResult<never> = {};
 const connecting: Connection = { status: "connecting" };
 const largestPage = 10_000;
-
-/** Keeps one reference while renders make new ones that name the same thing. */
-function useStable<R extends { target: object } | null>(ref: R): R {
-  // eslint-disable-next-line react-hooks/exhaustive-deps -- the target is the reference's identity
-  return useMemo(() => ref, [JSON.stringify(ref?.target)]);
-}
 
 /** Holds the last result of a subscription for React. */
 function resultStore<T>(first: T | undefined, begin: (report: (result: LiveResult<T>) => void) => (() => void) | null) {

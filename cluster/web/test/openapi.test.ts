@@ -18,6 +18,7 @@ interface Schema {
   anyOf?: Schema[];
   type?: string;
   format?: string;
+  examples?: unknown[];
   items?: Schema;
   properties?: Record<string, Schema>;
 }
@@ -72,6 +73,7 @@ test("a Python script with the standard library calls grains", async () => {
 /** Makes a value from nothing but its schema. */
 function example(schema: Schema = {}): unknown {
   if (schema.$ref) return example(components.schemas[schema.$ref.replace(/.*\//, "")]);
+  if (schema.examples) return schema.examples[0];
   if (schema.anyOf) return example(schema.anyOf[0]);
   switch (schema.type) {
     case "object":

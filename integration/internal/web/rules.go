@@ -18,6 +18,9 @@ func Rules() []rules.Rule {
 	}
 	unlocked := func(_ context.Context, r rules.Request[string]) (bool, error) { return r.Key != "vault", nil }
 	return []rules.Rule{
+		rules.List(Texts, rules.Anybody), rules.List(Columns, rules.Anybody),
+		rules.Read(Texts, unlocked), rules.Insert(Texts, unlocked, calm), rules.Cut(Texts, unlocked),
+		rules.Read(Columns, unlocked), rules.Insert(Columns, unlocked, calm), rules.Cut(Columns, unlocked),
 		rules.Read(Notes, owner),
 		rules.Add(Notes, owner, decent),
 		rules.Remove(Notes, owner),

@@ -11,6 +11,8 @@ export interface Write {
   isDirect?: boolean;
   /** A try has ended without an answer. */
   inDoubt?: boolean;
+  /** It was refused together with others, and may not be the cause. */
+  goesAlone?: boolean;
 }
 
 export interface Author {
@@ -148,7 +150,8 @@ export class Outbox {
       const error = typed(thrown);
       for (const write of certain) write.inDoubt = error.fate === "unknown";
       if (isTransient(error)) return error;
-      this.refuse(batch, error);
+      for (const write of batch) write.goesAlone = true;
+      if (batch.length === 1) this.refuse(batch, error);
       return undefined;
     }
     this.#forgetOld();
@@ -165,6 +168,7 @@ export class Outbox {
       size += JSON.stringify(write.change.delta).length;
       if (batch.length > 0 && size > largestBatch) break;
       batch.push(write);
+      if (write.goesAlone) break;
     }
     return batch;
   }

@@ -29,11 +29,7 @@ export class Replica {
 
   join({ places = [], contents = [], moves = [], deleted = [] }: Partial<Delta>, trace?: Trace): void {
     for (const place of places) this.#place(...place);
-    for (const piece of deleted.flatMap((run) => this.pieces(...run))) {
-      piece.isDeleted = true;
-      piece.content = undefined;
-      this.#touched.add(piece);
-    }
+    for (const run of deleted) this.#delete(run);
     for (const [id, value] of contents) {
       if (this.isText) this.#fillText(id, value as string);
       else this.#fill(this.piece(id), { id, json: value });
@@ -244,6 +240,14 @@ export class Replica {
         this.order.insert(child, piece, child.isLeft ? "before" : "after");
         entered.push(child);
       }
+    }
+  }
+
+  #delete(run: Run): void {
+    for (const piece of this.pieces(...run)) {
+      piece.isDeleted = true;
+      piece.content = undefined;
+      this.#touched.add(piece);
     }
   }
 

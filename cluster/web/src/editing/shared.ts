@@ -1,5 +1,4 @@
-import type { Client } from "../client.js";
-import { socketOf } from "../client.js";
+import { type Client, socketKey } from "../client.js";
 import type { Json } from "../codec.js";
 import { MartinelliError } from "../errors.js";
 import { idOf } from "../offline/messages.js";
@@ -7,6 +6,7 @@ import type { Tab } from "../offline/tab.js";
 import type { Target } from "../protocol.js";
 import { onAbort } from "../retry.js";
 import type { Splice } from "../sequences.js";
+import type { Socket } from "../socket.js";
 import { logError, type OnError } from "../subscriptions.js";
 import { rootId } from "./delta.js";
 import { type Cause, Document, type News } from "./document.js";
@@ -46,7 +46,7 @@ export function documentOf(client: Client, target: Target, isText: boolean): Doc
   documents.set(client, all);
   const known = all.get(idOf(target));
   if (known) return known;
-  const document = new Document(new Routes(target, socketOf(client), client.offline as Tab | undefined), isText);
+  const document = new Document(new Routes(target, client[socketKey] as Socket, client.offline as Tab | undefined), isText);
   all.set(idOf(target), document);
   onAbort(document.ended, () => all.delete(idOf(target)));
   return document;

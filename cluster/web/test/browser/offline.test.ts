@@ -3,7 +3,9 @@ import { cp, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { after, afterEach, before, test } from "node:test";
 
-import { Items, Likes, Notes, Prices, Title } from "../app.js";
+import type { Page } from "puppeteer-core";
+
+import { Columns, Items, Likes, Notes, Prices, Texts, Title } from "../app.js";
 import { eventually, startSilo } from "../cluster.js";
 import { neverWentBack, paintsBeforeTheNode, threeTabs } from "./bars.js";
 import { becomes, isFirefox, shows, World } from "./world.js";
@@ -293,4 +295,73 @@ test("a full store refuses a write, takes it back, and has room again when the s
   await tab.evaluate(() => app.client.offline.flush());
   await add("c");
   await shows(tab, "online, 0 pending, 0 likes, 3 items");
+});
+
+async function openEditor(query: string, key: string): Promise<Page> {
+  const tab = await world.open(`/?${query}`);
+  await tab.evaluate((key) => app.edit(key), key);
+  return tab;
+}
+
+async function type(tab: Page, at: number, keys: string): Promise<void> {
+  await tab.bringToFront();
+  await tab.evaluate((anchor) => {
+    editor.view.focus();
+    editor.view.dispatch({ selection: { anchor } });
+  }, at);
+  await tab.keyboard.type(keys);
+}
+
+const edits = (tab: Page, text: string) => becomes(tab, () => editor.view.state.doc.toString(), text);
+
+test("tabs type in one text: before the node runs, offline, after its tab has crashed, and with a refusal", async () => {
+  const silos = world.elsewhere("eve");
+  await silos.variable(Texts("note")).set("wine");
+  const release = world.delayNode();
+  const first = await openEditor("user=tess&next", "note");
+  await type(first, 0, "red ");
+  release();
+  await eventually(async () => assert.equal(await silos.get(Texts("note")), "red wine"));
+  const second = await openEditor("user=tess&next", "note");
+  await becomes(second, () => document.querySelector(".cm-peerCaret")?.getAttribute("data-label"), "tess");
+  await becomes(second, async () => (await navigator.locks.query()).pending?.some(({ name }) => name?.includes(" office ")), true);
+
+  world.cut();
+  await silos.variable(Texts("note")).splice(0, 0, "🍷 ");
+  await type(first, 8, " and");
+  await edits(second, "red wine and");
+  await world.kill(first);
+  await type(second, 12, " tea!?");
+  await second.evaluate(() => editor.text.flush());
+  await edits(second, "red wine and tea!?");
+  world.mend();
+  await edits(second, "🍷 red wine and tea");
+  await becomes(second, async () => (await app.client.get(app.Refusals)).map((r) => r.wrote(app.web.Texts("note"))).join(""), "!?");
+  await second.keyboard.down("Control");
+  for (let n = 0; n < 6; n++) await second.keyboard.press("z");
+  await eventually(async () => assert.equal(await silos.get(Texts("note")), "🍷 red wine and"));
+});
+
+test("a card goes from one list to another, or stays", async () => {
+  const silos = world.elsewhere("eve");
+  await silos.variable(Columns("board/todo")).append("a", "b", "c");
+  const tab = await openEditor("user=uma", "board");
+  const columns = () => `${editor.todo.value.join()} | ${editor.done.value.join()}`;
+  await becomes(tab, columns, "a,b,c | ");
+  await tab.evaluate(() => app.client.offline.hold(app.web.Columns("board/todo"), app.web.Columns("board/done")));
+  world.cut();
+  await tab.evaluate(async () => {
+    editor.todo.move(2, 0);
+    for (const card of ["a", "b!"]) {
+      await editor.together(app.client.offline, (group) => {
+        editor.todo.remove(1);
+        editor.done.append(card);
+        group.variable(app.web.Likes("uma")).add(1);
+      });
+    }
+  });
+  await becomes(tab, columns, "c | a,b!");
+  world.mend();
+  await becomes(tab, columns, "c,b | a");
+  await eventually(async () => assert.deepEqual([await silos.get(Columns("board/todo")), await silos.get(Likes("uma"))], [["c", "b"], 1]));
 });

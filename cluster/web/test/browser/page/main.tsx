@@ -42,6 +42,7 @@ const exposed = {
   writes: [] as Promise<void>[],
   like: () => client.variable(web.Likes(user)).add(1),
   codeOf: (request: Promise<unknown>) => request.then(String, (error: unknown) => (error as { code: string }).code),
+  edit: async (key: string) => (await import("./editor.js")).edit(client, key),
   unmount: () => root.unmount(),
   /** Loses what the present host says from now on. */
   deafen: () => (ignoredHost = host),

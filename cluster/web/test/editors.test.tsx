@@ -1,0 +1,168 @@
+// Open texts and lists, their hooks and CodeMirror, against three silos.
+import assert from "node:assert/strict";
+import { after, test, type TestContext } from "node:test";
+import { setTimeout } from "node:timers/promises";
+
+import { EditorView, runScopeHandlers } from "@codemirror/view";
+import { Window } from "happy-dom";
+import { StrictMode } from "react";
+import { flushSync } from "react-dom";
+import { createRoot } from "react-dom/client";
+
+import { sharedCarets, sharedText } from "../src/codemirror/index.js";
+import { openList, openText } from "../src/editing/index.js";
+import { useList, useProperty, useText } from "../src/editing/react.js";
+import { createClient, createHttpClient } from "../src/node.js";
+import { enter } from "../src/presence.js";
+import { MartinelliProvider } from "../src/react.js";
+import { Carets, Columns, Sheets, Steps, Texts } from "./app.js";
+import { eventually, startCluster } from "./cluster.js";
+import { checkSplices, editList, editText, randomSplice, seeded } from "./editing.js";
+
+const window = new Window();
+Object.assign(globalThis, { window, Window, document: window.document, MutationObserver: window.MutationObserver });
+
+const silos = await startCluster();
+const urls = silos.map(({ url }) => url);
+const http = createHttpClient({ url: urls, token: "eve", timeout: 60_000 });
+after(() => Promise.all([window.happyDOM.close(), ...silos.map((silo) => silo.kill())]));
+
+function connect(t: TestContext, token: string, silo = 0) {
+  const client = createClient({ url: [...urls.slice(silo), ...urls], token, timeout: 60_000 });
+  t.after(() => client.close());
+  return client;
+}
+
+async function editor(t: TestContext, key: string, name: string, silo: number) {
+  const client = connect(t, name, silo);
+  const refused: string[] = [];
+  const text = await openText(client, Texts(key), { onRefusal: (_, inserted) => refused.push(inserted) });
+  const carets = sharedCarets(text, enter(client, Carets(key)), { name });
+  const view = new EditorView({ parent: document.body, extensions: [sharedText(text), carets, EditorView.exceptionSink.of(assert.ifError)] });
+  t.after(() => view.destroy());
+  return {
+    ...{ client, text, view, refused },
+    shows: (value: string) => eventually(() => assert.equal(view.state.doc.toString(), value)),
+    press: (key: string) => runScopeHandlers(view, { key, ctrlKey: true } as KeyboardEvent, "editor"),
+  };
+}
+
+test("texts and lists are plain variables too", async (t) => {
+  const client = connect(t, "ada");
+  for (const ref of [Texts("plain"), Columns("plain")]) client.watch<unknown>(ref, () => undefined);
+  const [text, list] = [client.variable(Texts("plain")), client.variable(Columns("plain"))];
+  await Promise.all([text.set("🍷 red"), text.append(" wine"), text.splice(3, 3, "rosé"), list.append("a", "b", "c"), list.move(0, 2)]);
+  await assert.rejects(text.splice(1, 0, "x"), { code: "BadRequest" });
+  await assert.rejects(list.splice(NaN, 0, ["x"]), { code: "NotSent" });
+  await eventually(() => assert.deepEqual([client.peek(Texts("plain")), client.peek(Columns("plain"))], ["🍷 rosé wine", ["b", "c", "a"]]));
+  await http.variable(Sheets("plain")).change({ title: { set: "t" }, rows: { splices: [{ insert: ["r"] }] } });
+  await eventually(async () => assert.deepEqual(await http.get(Sheets("plain")), { title: "t", rows: ["r"] }));
+  await assert.rejects(openText(client, Texts("vault")), { code: "Denied" });
+});
+
+test("hooks show edits at once, and those of others", async (t) => {
+  const card = { owner: "", title: "own", open: true };
+  function Task({ id }: { id: string }) {
+    const [title, text] = useText(Texts(id));
+    const [items, list] = useList(Steps(id));
+    const unsaved = useProperty(list, "unsaved");
+    if (!text || !list) return "loading";
+    const edit = () => {
+      text.set(`${title}tea`);
+      list.append(card);
+    };
+    return <button onClick={edit}>{`${title} [${items.map(({ value }) => value.title).join()}] ${String(unsaved)}`}</button>;
+  }
+  const [element, client] = [document.createElement("div"), connect(t, "ada")];
+  const root = createRoot(element);
+  t.after(() => root.unmount());
+  const render = (id: string) =>
+    root.render(
+      <StrictMode>
+        <MartinelliProvider client={client}>
+          <Task id={id} />
+        </MartinelliProvider>
+      </StrictMode>,
+    );
+  const shows = (text: string) => eventually(() => assert.equal(element.textContent, text));
+  render("hooks");
+  await shows(" [] 0");
+  flushSync(() => element.querySelector("button")?.click());
+  assert.equal(element.textContent, "tea [own] 1");
+  await shows("tea [own] 0");
+  const list = await openList(client, Steps("hooks"));
+  const [own] = list.items;
+  await http.variable(Steps("hooks")).append({ ...card, title: "other" });
+  await shows("tea [own,other] 0");
+  assert.equal(list.items[0], own);
+  flushSync(() => render("next"));
+  assert.equal(element.textContent, "loading");
+  await shows(" [] 0");
+});
+
+test("CodeMirror shows the others' selections, and undoes only its own typing", async (t) => {
+  await http.variable(Texts("cm")).set("a\r\n🍷 wine");
+  const [ada, bob] = await Promise.all([editor(t, "cm", "ada", 0), editor(t, "cm", "bob", 1)]);
+  await Promise.all([ada.shows("a\r\n🍷 wine"), bob.shows("a\r\n🍷 wine")]);
+  bob.view.dispatch({ changes: { from: 10, insert: "s" }, selection: { anchor: 6, head: 11 } });
+  ada.view.dispatch({ changes: { from: 6, insert: "red " } });
+  await bob.shows("a\r\n🍷 red wines");
+  await eventually(() => assert.equal(ada.view.dom.querySelector(".cm-peerSelection")?.textContent, "wines"));
+  assert.equal(ada.view.dom.querySelector(".cm-peerCaret")?.getAttribute("data-label"), "bob");
+  ada.press("z");
+  await bob.shows("a\r\n🍷 wines");
+  ada.view.dispatch({ changes: { from: 0, to: 3, insert: "No!" } });
+  await ada.shows("a\r\n🍷 wines");
+  assert.deepEqual(ada.refused, ["No!"]);
+  ada.view.dispatch({ changes: { from: 0, to: 4 } }); // half of the glass
+  await Promise.all([ada.shows("\ufffd wines"), bob.shows("\ufffd wines")]);
+  ada.client.close();
+  await eventually(() => assert.ok(ada.view.state.readOnly));
+});
+
+test("random edits converge, through lost connections and refusals", async (t) => {
+  const below = seeded(1);
+  const users = await Promise.all(
+    ["ada", "bob", "cy"].map(async (name, silo) => {
+      const user = await editor(t, "random", name, silo);
+      const list = await openList(user.client, Columns("random"), { onRefusal: () => undefined });
+      [user.text, list].forEach(checkSplices);
+      for (const ref of [Texts("random"), Columns("random")]) user.client.watch<unknown>(ref, () => undefined);
+      return { ...user, list };
+    }),
+  );
+  for (let round = 0; round < 150; round++) {
+    for (const { client, text, list, view } of users) {
+      const splices = [randomSplice(text.value, below), randomSplice(text.value, below)];
+      view.dispatch({ changes: splices.map(({ at, remove, insert }) => ({ from: at, to: at + remove, insert })) });
+      editText(text, below);
+      editList(list, below);
+      assert.equal(view.state.doc.toString(), text.value);
+      if (below(40) === 0) client.reconnect();
+    }
+    if (round % 30 === 0) await Promise.all([http.variable(Texts("random")).append("Go"), http.variable(Columns("random")).append("Go")]);
+    await setTimeout(below(10));
+  }
+  await eventually(async () => {
+    const expected = await Promise.all([http.get(Texts("random")), http.get(Columns("random"))]);
+    for (const { client, text, list, view } of users) {
+      assert.equal(text.unsaved + list.unsaved, 0);
+      assert.deepEqual([view.state.doc.toString(), list.value], expected);
+      assert.deepEqual([client.peek(Texts("random")), client.peek(Columns("random"))], expected);
+    }
+  });
+});
+
+test("no keystroke is lost or doubled when a silo is killed", async (t) => {
+  const client = connect(t, "ada", 2);
+  const keys = ["a", "b", "c", "d", "e", "f"]; // Some have their replica on that silo.
+  const texts = await Promise.all(keys.map((key) => openText(client, Texts(key))));
+  const line = "the quick brown fox";
+  for (const letter of line) {
+    for (const text of texts) text.splice(text.length, 0, letter);
+    await (letter === "b" ? silos[2].kill() : setTimeout(10));
+  }
+  await Promise.all(texts.map((text) => text.flush()));
+  for (const key of keys) await eventually(async () => assert.equal(await http.get(Texts(key)), line));
+  for (const text of texts) assert.equal(text.value, line);
+});
