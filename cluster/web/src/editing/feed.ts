@@ -8,6 +8,8 @@ import type { Batch } from "./delta.js";
 /** The ways to a variable. */
 export class Routes {
   #session: Session | undefined;
+  /** Where the copy is from. */
+  source: "silo" | "node" | undefined;
 
   constructor(
     readonly target: Target,
@@ -47,8 +49,6 @@ export class Feed {
   #phase = "";
   #stopSilo: (() => void) | undefined;
   #nodeWatches = new AbortController();
-  /** Where the copy is from. */
-  #source: "silo" | "node" | undefined;
 
   constructor(routes: Routes, reader: Reader, life: AbortSignal) {
     this.#routes = routes;
@@ -79,7 +79,7 @@ export class Feed {
     } else if (this.#phase === "running") {
       // A state from before the answer to a repeated write would not tell whether that was refused since.
       void this.#reader.stored().then(() => signal.aborted || this.#watchNode(signal, false));
-    } else if (this.#phase === "unavailable" || this.#source !== "node") {
+    } else if (this.#phase === "unavailable" || this.#routes.source !== "node") {
       this.#watchSilo();
     }
   }
@@ -99,8 +99,8 @@ export class Feed {
         return { ...requestFor("watch", routes.target), method: "deltas" };
       },
       update: (update) => {
-        const isFirst = this.#source !== "silo";
-        this.#source = "silo";
+        const isFirst = this.#routes.source !== "silo";
+        this.#routes.source = "silo";
         if (isFirst && this.#phase === "running") this.restart(); // The node has to overtake this.
         this.#reader.receive(update as Batch, routes.node !== undefined);
       },
@@ -115,7 +115,7 @@ export class Feed {
   }
 
   #watchNode(signal: AbortSignal, mayBeOlder: boolean): void {
-    let overtake = this.#source === "silo" && !mayBeOlder;
+    let overtake = this.#routes.source === "silo" && !mayBeOlder;
     const meanwhile = new AbortController();
     const stop = this.#routes.tab?.requests.begin(
       { op: "watch", target: { ...this.#routes.target, deltas: true }, overtake },
@@ -124,7 +124,7 @@ export class Feed {
           if (!mayBeOlder) {
             meanwhile.abort();
             this.#leaveSilo();
-            this.#source = "node";
+            this.#routes.source = "node";
           }
           try {
             this.#reader.receive(JSON.parse(json) as Batch, mayBeOlder);

@@ -65,7 +65,9 @@ export class Outbox {
       (thrown: unknown) => {
         const error = typed(thrown);
         write.inDoubt = error.fate === "unknown";
-        if (write.inDoubt && !this.#routes.node) this.#sendDirectly(write);
+        // The page may have the variable from the socket, while the node has no copy or an older one.
+        const nodeLags = this.#routes.source === "silo" && (isTransient(error) || error.code === "NotHeld" || error.code === "Offline");
+        if (nodeLags || (write.inDoubt && !this.#routes.node)) this.#sendDirectly(write);
         else this.refuse([write], error);
       },
     );
