@@ -37,7 +37,7 @@ TESTED = $(patsubst $(shell $(GO) list -m)/%,./%,$(shell $(GO) list -e -tags fau
 
 # The tests of the packages for applications, which docs/stability.md lists. Those of grains/rules are in permissions.
 QUICK := ./grains/stream/natsserver ./cluster/silo ./crdt ./crdt/crdttest ./crdt/flow ./cluster ./grains ./grains/variable ./grains/dataflow \
-	./txn ./grains/graintest ./integration/internal/permissions ./grains/telemetry ./grains/wire ./grains/stream ./grains/stream/natsstream \
+	./txn ./grains/graintest ./integration/internal/permissions ./grains/telemetry ./grains/wire ./grains/presence ./grains/stream ./grains/stream/natsstream \
 	./grains/state ./grains/state/local ./grains/state/natskv ./cluster/discovery ./cluster/edge ./cluster/edge/store ./cluster/edge/worker ./cluster/edge/qr ./codegen/wasm \
 	./cluster/overlay ./cluster/overlay/host ./cluster/mesh ./cluster/overlay/deltasync ./cluster/machine/sim ./cluster/machine/omit
 

@@ -41,6 +41,7 @@ var house = []struct {
 	{path: "grains/state/natskv"},
 	{path: "grains/stream", wasm: true},
 	{path: "grains/stream/natsstream"},
+	{path: "grains/presence", wasm: true},
 	{path: "grains/variable", wasm: true},
 	{path: "txn", wasm: true},
 	{path: "grains/dataflow/record", wasm: true},

@@ -29,6 +29,7 @@
 //     also needs Effect(m *crdt.Minter, own *T) (*T, error) of crdt.Operation, which returns the receiver if the
 //     deltas of T need no identity.
 //   - Package-level variables of type variable.Var, variable.Family, flow.Node and dataflow.Rule.
+//   - Package-level rooms: presence.Of and presence.By. Their value is a struct that does not contain itself.
 //   - Package-level sagas and signals: txn.Saga and txn.Signal. The lock file keeps the steps of each version.
 //   - Exported errors of a package with grain interfaces or sagas: variables Err… of type error, and structs that
 //     are errors, by value or by pointer.

@@ -556,7 +556,12 @@ var _ = variable.Counter("e")
 var F variable.Var[*variable.CounterHandle]
 var G = make()
 func make() variable.Var[*variable.CounterHandle] { return A }`,
-		[]string{"A and B both have the name \"a\": names are unique in a cluster", "the name of C must be a constant", "D has an empty name", "assigned to _ cannot be hosted: give it a name", "F is not declared by a call of its own", "G must be declared by a direct call of package variable, flow, dataflow or stream"}},
+		[]string{"A and B both have the name \"a\": names are unique in a cluster", "the name of C must be a constant", "D has an empty name", "assigned to _ cannot be hosted: give it a name", "F is not declared by a call of its own", "G must be declared by a direct call of package variable, flow, dataflow, stream or presence"}},
+	{"rooms", `import "github.com/martinelli-go/martinelli/grains/presence"
+type Tree struct{ Below []Tree }
+var A = presence.Of[string]("a")
+var B = presence.By[string](presence.Of[Tree]("b/c"))`,
+		[]string{"the value of A (string) is no struct", "the value of B has a type that contains itself", "the name of a room has up to 64 letters"}},
 	{"captures", `import "github.com/martinelli-go/martinelli/grains/variable"
 import "github.com/martinelli-go/martinelli/crdt/flow"
 var least = 3

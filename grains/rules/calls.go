@@ -108,7 +108,7 @@ func InBlock[K comparable, G Grain](get func(grains.Caller, K) G, who Who[K]) Ru
 func InBlockOf[K comparable, T any](v Declared[K, T], who Who[K]) Rule {
 	name, _, _ := v.Declaration()
 	return keyed[K, any]("InBlockOf", name, func(k wire.Kind) ([]action, error) {
-		if k.Grain() == nil {
+		if k.Grain() == nil || k.Presence() != nil {
 			return nil, errors.New("that is no saga and no stream. A variable needs no rule for blocks")
 		}
 		return []action{locks}, nil

@@ -12,13 +12,15 @@ import (
 )
 
 // Read allows reading, watching and holding a variable. For a stream it allows reading events. For a saga it allows Status,
-// Data and Wait of a run.
+// Data and Wait of a run. For a room of package presence it allows seeing the others.
 func Read[K comparable, T any](v Declared[K, T], who Who[K]) Rule {
 	name, _, _ := v.Declaration()
 	return keyed[K, any]("Read", name, func(k wire.Kind) ([]action, error) {
 		switch {
 		case k.Events() != nil:
 			return []action{"Events"}, nil
+		case k.Presence() != nil:
+			return []action{"Watch"}, nil
 		case k.Grain() != nil:
 			return []action{"Status", "Data", "Wait"}, nil
 		case k.Variable() != nil && !k.Variable().Family: // as the source of a view it shows the same

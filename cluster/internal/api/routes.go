@@ -134,7 +134,8 @@ func (c *caller) routeCall(to *route, method string) error {
 	if to.posts && len(to.Body) > 0 {
 		return front.Wrong("args", "a POST has its arguments in the body")
 	}
-	if to.accepted, to.iterates = m.OneWay || m.Durable, m.Stream; !m.ReadOnly { // Any page can cause a GET with the user's cookies.
+	to.accepted, to.iterates = m.OneWay || m.Durable, m.Stream
+	if k, _ := c.visitor.Hosted(to.Name); !m.ReadOnly || k.Presence() != nil { // Any page can cause a GET with the user's cookies.
 		to.allow = onlyPost
 	}
 	return nil

@@ -79,13 +79,27 @@ func (g *Guard) makeRounds() {
 
 // Hooks returns what the silo asks in place of the application's hooks. One is nil if it would allow everything.
 func (g *Guard) Hooks() (write func(context.Context, wire.Access) error, read func(context.Context, wire.Reading) error) {
-	if g.Rules != nil || g.WriteHook != nil || g.Events {
+	if g.Rules != nil || g.WriteHook != nil || g.Events || g.ReadHook != nil && g.hasRooms() {
 		write = g.mayAccess
 	}
 	if g.Rules != nil || g.ReadHook != nil {
 		read = g.mayRead
 	}
 	return write, read
+}
+
+func (g *Guard) hasRooms() bool {
+	for _, k := range g.Kinds {
+		if k.Presence() != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// isReading says whether ReadHook is asked about a call too.
+func (g *Guard) isReading(k wire.Kind, method string) bool {
+	return g.Events && k.Events() != nil && method == "Events" || g.ReadHook != nil && k.Presence() != nil && method == "Watch"
 }
 
 func (g *Guard) mayAccess(ctx context.Context, access wire.Access) error {
@@ -97,7 +111,7 @@ func (g *Guard) mayAccess(ctx context.Context, access wire.Access) error {
 		if err == nil && g.WriteHook != nil {
 			err = g.WriteHook(ctx, access)
 		}
-		if err == nil && g.Events && a.Kind.Events() != nil && access.Method == "Events" {
+		if err == nil && g.isReading(a.Kind, access.Method) {
 			err = g.ReadHook(ctx, wire.Reading{Principal: access.Principal, Variable: access.Grain})
 		}
 		return err

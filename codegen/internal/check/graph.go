@@ -42,6 +42,8 @@ func (c *checker) variables() {
 			called = c.node(v, call)
 		case load.IsSaga(t), load.IsSignal(t):
 			called = c.saga(v, call)
+		case load.IsRoom(t):
+			called = c.room(v, call)
 		case load.IsStream(t):
 			called = c.events(v, call)
 		default:
@@ -77,7 +79,7 @@ func (c *checker) declaration(v *types.Var) *ast.CallExpr {
 	case *ast.CallExpr:
 		if f := callee(c.p.Info, x); f != nil && f.Pkg() != nil {
 			switch f.Pkg().Path() {
-			case variablePath, flowPath, dataflowPath, streamPath, txnPath:
+			case variablePath, flowPath, dataflowPath, streamPath, presencePath, txnPath:
 				return x
 			}
 		}
@@ -86,7 +88,7 @@ func (c *checker) declaration(v *types.Var) *ast.CallExpr {
 		c.report(init.Pos(), "%s must be declared by a direct call of package txn, so that its name can be read", v.Name())
 		return nil
 	}
-	c.report(init.Pos(), "%s must be declared by a direct call of package variable, flow, dataflow or stream, so that its name and functions can be read", v.Name())
+	c.report(init.Pos(), "%s must be declared by a direct call of package variable, flow, dataflow, stream or presence, so that its name and functions can be read", v.Name())
 	return nil
 }
 

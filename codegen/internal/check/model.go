@@ -26,6 +26,7 @@ type Model struct {
 	Errors     []*ErrorDef
 	Variables  []*Variable
 	Streams    []*Stream
+	Rooms      []*Room
 	Nodes      []*Node
 	Rules      []*Rule
 	Sagas      []*Saga
@@ -45,7 +46,7 @@ func (m *Model) Empty() bool {
 
 // Lists says whether the package has the functions Grains and Shared.
 func (m *Model) Lists() bool {
-	return len(m.Impls) > 0 || len(m.Variables) > 0 || len(m.Streams) > 0 || len(m.Nodes) > 0 || len(m.Rules) > 0 || len(m.Sagas) > 0
+	return len(m.Impls) > 0 || len(m.Variables) > 0 || len(m.Streams) > 0 || len(m.Rooms) > 0 || len(m.Nodes) > 0 || len(m.Rules) > 0 || len(m.Sagas) > 0
 }
 
 // Described says whether the package has the function GrainSchema.

@@ -43,6 +43,7 @@ func (m *Model) Number(f *lock.File, previous string) []load.Problem {
 		n.subscriptions(i)
 	}
 	n.shared()
+	n.rooms()
 	n.sagas()
 	n.errors()
 	n.orphans()

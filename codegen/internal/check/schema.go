@@ -44,6 +44,9 @@ func (m *Model) Schema(f *lock.File) *wire.Schema {
 	for _, o := range m.Observers {
 		d.iface("observer ", o, wire.InterfaceSchema{Name: o.Kind, Is: wire.IsObserver, Ref: o.Name + "Ref"})
 	}
+	for _, r := range m.Rooms {
+		d.room(r)
+	}
 	for _, e := range m.Errors {
 		d.table.Errors = append(d.table.Errors, wire.FieldSchema{Number: e.Number, Name: e.JSON, Type: d.typ(e.Type)})
 	}

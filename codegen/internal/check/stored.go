@@ -68,6 +68,9 @@ func (m *Model) sentTypes() (all []*Type) {
 			all = append(all, method.types()...)
 		}
 	}
+	for _, r := range m.Rooms {
+		all = append(all, r.Value)
+	}
 	for _, e := range m.Errors {
 		all = append(all, e.Type)
 	}

@@ -37,29 +37,35 @@ type Receiver struct {
 
 // events reads a stream.Stream or stream.Family, and returns its declared name.
 func (c *checker) events(v *types.Var, call *ast.CallExpr) string {
-	args, single := load.Is(v.Type(), streamPath, "Stream")
-	inner, key := call, types.Type(nil)
-	if !single {
-		args, _ = load.Is(v.Type(), streamPath, "Family")
-		c.keyType(v.Pos(), "the key of "+v.Name(), args[0])
-		key, args = args[0], args[1:]
-		if len(call.Args) == 1 {
-			in, ok := ast.Unparen(call.Args[0]).(*ast.CallExpr)
-			if !ok {
-				c.report(call.Args[0].Pos(), "%s must be declared in one go, stream.By[K](stream.Of[E](\"name\")), so that its name can be read", v.Name())
-				return ""
-			}
-			inner = in
-		}
+	called, key, of := c.keyedDeclaration(v, call, "stream", "stream", "sales")
+	if of == nil {
+		return ""
 	}
-	called := c.declaredName(v, inner)
-	if called != "" && !isStreamName(called) {
-		c.report(inner.Args[0].Pos(), "the name of %s is %q: the name of a stream has up to 64 letters, digits, hyphens and underscores: stream.Of[%s](\"sales\")", v.Name(), called, c.show(args[0]))
-	}
-	if elem := c.stored(v.Pos(), "an event of "+v.Name(), args[0]); elem != nil {
+	if elem := c.stored(v.Pos(), "an event of "+v.Name(), of); elem != nil {
 		c.m.Streams = append(c.m.Streams, &Stream{Name: v.Name(), Called: called, Pos: v.Pos(), Elem: elem, Key: key})
 	}
 	return called
+}
+
+// keyedDeclaration reads pkg.Of[E]("name"), or pkg.By[K] of that. Of is E, or nil after a report.
+func (c *checker) keyedDeclaration(v *types.Var, call *ast.CallExpr, pkg, noun, example string) (called string, key, of types.Type) {
+	args := types.Unalias(v.Type()).(*types.Named).TypeArgs()
+	if of = args.At(args.Len() - 1); args.Len() > 1 {
+		key = args.At(0)
+		c.keyType(v.Pos(), "the key of "+v.Name(), key)
+		if len(call.Args) == 1 {
+			inner, ok := ast.Unparen(call.Args[0]).(*ast.CallExpr)
+			if !ok {
+				c.report(call.Args[0].Pos(), "%s must be declared in one go, %s.By[K](%[2]s.Of[E](\"name\")), so that its name can be read", v.Name(), pkg)
+				return "", nil, nil
+			}
+			call = inner
+		}
+	}
+	if called = c.declaredName(v, call); called != "" && !isStreamName(called) {
+		c.report(call.Args[0].Pos(), "the name of %s is %q: the name of a %s has up to 64 letters, digits, hyphens and underscores: %s.Of[%s](%q)", v.Name(), called, noun, pkg, c.show(of), example)
+	}
+	return called, key, of
 }
 
 func isStreamName(name string) bool {

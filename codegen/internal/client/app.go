@@ -73,6 +73,7 @@ func (f filter) apply(m check.Model) *check.Model {
 	m.Variables = keep(m.Variables, func(v *check.Variable) bool { return f.serves(v.Called) })
 	m.Nodes = keep(m.Nodes, func(n *check.Node) bool { return f.serves(n.Called) })
 	m.Streams = keep(m.Streams, func(s *check.Stream) bool { return f.serves(s.Called, "*") })
+	m.Rooms = keep(m.Rooms, func(r *check.Room) bool { return f.serves(r.Called, "*") })
 	m.Sagas = keep(m.Sagas, func(s *check.Saga) bool { return f.serves("saga:"+s.Called, "*") })
 	// A struct and the pointer to it are one error.
 	m.Errors = slices.CompactFunc(slices.Clone(m.Errors), func(a, b *check.ErrorDef) bool { return a.JSON == b.JSON })

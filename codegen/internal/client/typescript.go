@@ -112,6 +112,9 @@ func (s *script) data(m *check.Model) {
 	for _, e := range m.Streams {
 		export(e.Pos, e.Name, e.Key, call("stream", quote(e.Called), s.form(e.Elem).codec))
 	}
+	for _, r := range m.Rooms {
+		export(r.Pos, r.Name, r.Key, call("presence", quote(r.Called), s.form(r.Value).codec))
+	}
 	for _, saga := range m.Sagas {
 		var signals []string
 		for _, signal := range m.Signals {

@@ -35,7 +35,7 @@ func (e *emitter) lists() {
 	e.declare("Shared")
 	e.p("// Shared returns its variables and operators: what clients need of it.")
 	e.p("func Shared() []%s.Kind {", e.grains())
-	others := len(e.m.Variables) > 0 || len(e.m.Nodes) > 0 || len(e.m.Streams) > 0
+	others := len(e.m.Variables) > 0 || len(e.m.Nodes) > 0 || len(e.m.Streams) > 0 || len(e.m.Rooms) > 0
 	switch {
 	case len(e.m.Sagas) > 0:
 		e.p("return %s.Concat(", e.use("slices", "slices"))
@@ -66,6 +66,9 @@ func (e *emitter) shared(before, after string) {
 		e.p("%s.%s(%s).WithCode(%#016x),", e.use(varPath, "variable"), v.Func, strings.Join(args, ", "), e.m.Code(v.Name))
 	}
 	e.streams()
+	for _, r := range e.m.Rooms {
+		e.p("%s.Kind(%s),", r.Name, e.codec(r.Value))
+	}
 	for _, n := range e.m.Nodes {
 		if n.Index != nil {
 			e.indexKind(n)

@@ -124,7 +124,7 @@ func Lower(s string) string {
 // IsShared says whether a package-level variable of that type belongs in Shared.
 func IsShared(t types.Type) bool {
 	p, n, _ := named(t)
-	return p == variablePath && (n == "Var" || n == "Family") || p == flowPath && n == "Node" || IsStream(t) || IsSaga(t)
+	return p == variablePath && (n == "Var" || n == "Family") || p == flowPath && n == "Node" || IsStream(t) || IsRoom(t) || IsSaga(t)
 }
 
 // IsSaga says whether a package-level variable of that type is a saga.
@@ -143,6 +143,12 @@ func IsSignal(t types.Type) bool {
 func IsStream(t types.Type) bool {
 	p, n, _ := named(t)
 	return p == Module+"/grains/stream" && (n == "Stream" || n == "Family")
+}
+
+// IsRoom says whether a package-level variable of that type is a room of package presence, or a family of them.
+func IsRoom(t types.Type) bool {
+	p, n, _ := named(t)
+	return p == Module+"/grains/presence" && (n == "Room" || n == "Family")
 }
 
 // IsRule says whether a package-level variable of that type is a process.

@@ -7,7 +7,7 @@ import (
 )
 
 // Rules keep Notes and the groups of ByOwner to their owners, unless these are in Banned. Nobody adds the note "forbidden",
-// and nobody calls the room "vault". All else is allowed.
+// and nobody calls the room "vault". The same words are kept out of Carets, and the banned write no Drafts. All else is allowed.
 func Rules() []rules.Rule {
 	owner := func(ctx context.Context, r rules.Request[string]) (bool, error) {
 		banned, err := Banned.On(r).Contains(ctx, r.Principal)
@@ -26,6 +26,13 @@ func Rules() []rules.Rule {
 		rules.Remove(Notes, owner),
 		rules.Group(ByOwner, owner),
 		rules.CallAll(GetRoom, unlocked),
+		rules.Read(Carets, unlocked),
+		rules.Show(Carets, unlocked, func(ctx context.Context, r rules.Request[string], c Caret) (bool, error) { return decent(ctx, r, c.Name) }),
+		rules.Read(Drafts, rules.Anybody),
+		rules.Write(Drafts, func(ctx context.Context, r rules.Request[string]) (bool, error) {
+			banned, err := Banned.On(r).Contains(ctx, r.Principal)
+			return !banned, err
+		}),
 		rules.Others(rules.Anybody),
 	}
 }

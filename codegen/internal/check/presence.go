@@ -1,0 +1,85 @@
+package check
+
+import (
+	"go/ast"
+	"go/token"
+	"go/types"
+
+	"github.com/martinelli-go/martinelli/codegen/internal/load"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+const presencePath = load.Module + "/grains/presence"
+
+// Room is a package-level presence.Room or presence.Family.
+type Room struct {
+	Name   string // of the Go variable
+	Called string
+	Pos    token.Pos
+	Value  *Type
+	Key    types.Type // nil for a single room
+}
+
+// room reads a Room, and returns its declared name.
+func (c *checker) room(v *types.Var, call *ast.CallExpr) string {
+	called, key, of := c.keyedDeclaration(v, call, "presence", "room", "cursors")
+	if of == nil {
+		return ""
+	}
+	value := c.stored(v.Pos(), "the value of "+v.Name(), of)
+	if value == nil {
+		return called
+	}
+	if value.Class != Struct {
+		c.report(v.Pos(), "the value of %s (%s) is no struct of yours: declare one, with a field of that type", v.Name(), c.show(of))
+	}
+	for t := range reach([]*Type{value}) {
+		if reach(parts(t))[t] { // One value that is too deep for JSON would end the watches of all pages.
+			c.report(v.Pos(), "the value of %s has a type that contains itself: use a list instead", v.Name())
+			break
+		}
+	}
+	c.m.Rooms = append(c.m.Rooms, &Room{Name: v.Name(), Called: called, Pos: v.Pos(), Value: value, Key: key})
+	return called
+}
+
+// rooms locks keys and values, because two builds meet in a room. Nothing is stored, so a room may go.
+func (n *numberer) rooms() {
+	for _, r := range n.m.Rooms {
+		s := n.f.Section("room " + r.Called)
+		fix := another("room", r.Called)
+		n.key(r.Pos, s, r.Key, fix)
+		n.take(s, "room "+r.Called+": its ", []numbered{{pos: r.Pos, name: "value", shape: n.m.Types.Shape(r.Value), fix: fix}})
+	}
+	for _, s := range n.f.Unused("room ") {
+		n.f.Remove(s)
+	}
+}
+
+// room describes the grain of package presence as an interface with the application's value in it.
+func (d describer) room(r *Room) {
+	fields := func(namesAndTypes ...string) (all []wire.FieldSchema) {
+		for i := 0; i < len(namesAndTypes); i += 2 {
+			all = append(all, wire.FieldSchema{Number: uint32(len(all) + 1), Name: namesAndTypes[i], Type: namesAndTypes[i+1]})
+		}
+		return all
+	}
+	listOf := func(element string) string {
+		d.table.Types["[]"+element] = wire.TypeSchema{Class: "slice", Of: []string{element}}
+		return "[]" + element
+	}
+	value := d.typ(r.Value)
+	peer, news := "presence.Peer["+value+"]", "presence.News["+value+"]"
+	d.table.Types[peer] = wire.TypeSchema{Class: "struct", Fields: fields("ID", "string", "Principal", "string", "Value", value)}
+	d.table.Types[news] = wire.TypeSchema{Class: "struct", Fields: fields("Version", "uint64", "Whole", "bool", "Peers", listOf(peer), "Gone", listOf("string"))}
+	traits := wire.Traits{ReadOnly: true}
+	s := wire.InterfaceSchema{Name: r.Called, Is: wire.IsGrain, Ref: r.Name, KeyFields: keyFields(r.Key), Methods: []wire.MethodSchema{
+		{Number: 1, Name: "Show", Traits: traits, Args: fields("member", "string", "number", "uint64", "value", value)},
+		{Number: 2, Name: "Hide", Traits: traits, Args: fields("member", "string", "number", "uint64")},
+		{Number: 3, Name: "Watch", Traits: traits, Args: fields("member", "string", "after", "uint64"), Result: news},
+	}}
+	if r.Key != nil {
+		s.Key = keyForm(r.Key)
+	}
+	d.table.Interfaces = append(d.table.Interfaces, s)
+}

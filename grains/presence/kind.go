@@ -1,0 +1,93 @@
+package presence
+
+import (
+	"context"
+	"runtime"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// grainc describes these methods and messages in the schema table (codegen/internal/check/presence.go). So Silo.API serves a
+// room as it does any grain.
+
+// showing is the argument of Show and Hide.
+//
+//pb:options decode=decodeShowing
+type showing struct {
+	// Member is random, and other members never learn it.
+	Member string `pb:"1"`
+	// Number grows with each call of the member, so that a late call undoes nothing.
+	Number uint64 `pb:"2"`
+	Value  []byte `pb:"3,copy"`
+}
+
+// Carried implements wire.Carrier.
+func (s showing) Carried(k wire.Kind) (encoded []byte, codec any) { return s.Value, k.Presence() }
+
+// watching is the argument of Watch.
+//
+//pb:options decode=decodeWatching
+type watching struct {
+	Member string `pb:"1"` // is left out of the answer
+	After  uint64 `pb:"2"` // the version of the last answer, or 0
+}
+
+// news is what has changed in a room.
+//
+//pb:options decode=decodeNews
+type news struct {
+	Version uint64   `pb:"1"`
+	Whole   bool     `pb:"2"` // all but Peers are gone
+	Peers   []peer   `pb:"3"`
+	Gone    []string `pb:"4"`
+}
+
+type peer struct {
+	ID        string `pb:"1"`
+	Principal string `pb:"2"`
+	Value     []byte `pb:"3,copy"`
+}
+
+var (
+	showingCodec  = wire.Codec[showing]{Append: func(b []byte, v showing) []byte { return putShowing(b, &v) }, Decode: decodeShowing}
+	watchingCodec = wire.Codec[watching]{Append: func(b []byte, v watching) []byte { return putWatching(b, &v) }, Decode: decodeWatching}
+	newsCodec     = wire.Codec[news]{Append: func(b []byte, v news) []byte { return putNews(b, &v) }, Decode: decodeNews}
+)
+
+// server is a *room. The methods reach it through this interface, so that pages do not link it.
+type server interface {
+	show(context.Context, showing) error
+	hide(context.Context, showing) error
+	watch(context.Context, watching) (news, error)
+}
+
+// All methods are ReadOnly, because they store nothing and may be repeated. The room has a lock of its own.
+var (
+	show = wire.Method[showing, struct{}]{
+		Number: 1, Name: "Show", Traits: wire.Traits{ReadOnly: true}, Args: showingCodec, Result: wire.EmptyCodec,
+		Do: func(ctx context.Context, r any, s showing) (struct{}, error) { return struct{}{}, r.(server).show(ctx, s) },
+	}
+	hide = wire.Method[showing, struct{}]{
+		Number: 2, Name: "Hide", Traits: wire.Traits{ReadOnly: true}, Args: showingCodec, Result: wire.EmptyCodec,
+		Do: func(ctx context.Context, r any, s showing) (struct{}, error) { return struct{}{}, r.(server).hide(ctx, s) },
+	}
+	watch = wire.Method[watching, news]{
+		Number: 3, Name: "Watch", Traits: wire.Traits{ReadOnly: true}, Args: watchingCodec, Result: newsCodec,
+		Do: func(ctx context.Context, r any, w watching) (news, error) { return r.(server).watch(ctx, w) },
+	}
+)
+
+func kindOf[V any](name string, codec wire.Codec[V]) wire.Kind {
+	if runtime.GOOS == "js" { // No silo runs there.
+		return wire.NewPresenceKind(name, nil, codec)
+	}
+	shared := &rooms{recode: func(b []byte) ([]byte, error) {
+		v, err := codec.Decode(b)
+		if err != nil {
+			return nil, err
+		}
+		return codec.Append([]byte{}, v), nil
+	}}
+	k := wire.NewKind(name, wire.KindOptions{Sealed: true, IdleAfter: 2 * lease}, shared.open, &show, &hide, &watch)
+	return wire.NewPresenceKind(name, k.Grain(), codec)
+}

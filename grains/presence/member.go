@@ -1,0 +1,222 @@
+package presence
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+const (
+	pace       = 50 * time.Millisecond // between two changes that a member sends, and two that it fetches
+	retryPause = time.Second
+	leaveTime  = time.Second
+)
+
+// ErrLeft is the error of [Member.Set] after the member has left.
+var ErrLeft = errors.New("the member has left the room. Enter it again")
+
+// Peer is what another member shows.
+type Peer[V any] struct {
+	// ID stays the same from Enter to Leave. A principal with two devices is two peers.
+	ID string
+	// Principal is set by the silos, as in grains.OriginOf.
+	Principal string
+	Value     V
+}
+
+// Member is one visit of a room. Its methods may be called from any goroutine.
+type Member[V any] struct {
+	room  wire.Ref
+	id    string
+	codec wire.Codec[V]
+	life  context.Context
+	end   context.CancelFunc
+	due   chan struct{} // one: the room may lack the value
+	left  chan struct{} // closed when run has returned
+
+	mu    sync.Mutex
+	value []byte // nil: it shows nothing
+	err   error
+}
+
+func enter[V any](ctx context.Context, c grains.Caller, name, key string) (*Member[V], error) {
+	k, _ := wire.Of(c).Hosted(name)
+	codec, ok := k.Presence().(wire.Codec[V])
+	if !ok {
+		return nil, fmt.Errorf("this node does not know the room %s. Run go generate, and add the Shared() of its package to Config.Grains: %w", name, wire.ErrNoSuchKind)
+	}
+	id := make([]byte, 16)
+	wire.ReadRandom(id)
+	m := &Member[V]{room: wire.NewRef(c, name, key), id: hex.EncodeToString(id), codec: codec, due: make(chan struct{}, 1), left: make(chan struct{})}
+	m.life, m.end = context.WithCancel(wire.WithBlock(ctx, nil))
+	go m.run()
+	return m, nil
+}
+
+// Set shows a value in place of the last. It does not wait: the newest value is sent when a silo can be reached, and
+// [Member.Err] tells of a refusal. The error is grains.ErrTooLarge or [ErrLeft].
+func (m *Member[V]) Set(v V) error {
+	if m.life.Err() != nil {
+		return ErrLeft
+	}
+	value := m.codec.Append([]byte{}, v)
+	err := checkSize(value)
+	if err == nil {
+		m.replace(value)
+	}
+	return err
+}
+
+// Hide takes the value away. The member still sees the others.
+func (m *Member[V]) Hide() { m.replace(nil) }
+
+// Err says why the last try to send the value has failed, or is nil. The member goes on trying.
+func (m *Member[V]) Err() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.err
+}
+
+// Leave takes the value away, and ends all loops over Others. It waits up to a second for the room.
+func (m *Member[V]) Leave() {
+	m.end()
+	<-m.left
+}
+
+func (m *Member[V]) replace(value []byte) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.value = value
+	m.wake()
+}
+
+func (m *Member[V]) wake() {
+	select {
+	case m.due <- struct{}{}:
+	default:
+	}
+}
+
+// run sends and renews the value until the member leaves.
+func (m *Member[V]) run() {
+	defer close(m.left)
+	s, mayShow := showing{Member: m.id}, false
+	send := func(ctx context.Context, limit time.Duration) (err error) {
+		method := &show
+		if s.Value == nil {
+			if method = &hide; !mayShow {
+				return nil
+			}
+		}
+		ctx, cancel := context.WithTimeout(ctx, limit)
+		defer cancel()
+		s.Number++
+		_, err = wire.Call(ctx, m.room, method, s)
+		mayShow = s.Value != nil || passes(err)
+		return err
+	}
+	for pause := beat; m.await(pause); backoff.Sleep(m.life, pace) {
+		m.mu.Lock()
+		s.Value = m.value
+		m.mu.Unlock()
+		err := send(m.life, beat)
+		m.mu.Lock()
+		m.err = err
+		m.mu.Unlock()
+		if pause = beat; passes(err) {
+			pause = retryPause
+		}
+	}
+	s.Value = nil
+	_ = send(context.WithoutCancel(m.life), leaveTime) // Otherwise the value expires.
+}
+
+// await waits until the value is due, and says whether the member is still there.
+func (m *Member[V]) await(longest time.Duration) bool {
+	select {
+	case <-m.due:
+	case <-time.After(longest):
+	case <-m.life.Done():
+	}
+	return m.life.Err() == nil
+}
+
+// passes says whether a call has failed for a reason that may go away by itself.
+func passes(err error) bool {
+	lost := errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, wire.ErrUnknown) || errors.Is(err, context.DeadlineExceeded)
+	return lost && !errors.Is(err, wire.ErrTooLarge)
+}
+
+// Others yields what the other members show, ordered by ID: at first, and after each change. A slow loop gets several changes
+// as one. While the room cannot be reached, nobody shows. Do not change the values: later elements share them.
+//
+// The loop ends without an error when ctx ends or the member leaves. A refusal, such as grains.ErrDenied, is its last element.
+func (m *Member[V]) Others(ctx context.Context) iter.Seq2[[]Peer[V], error] {
+	return func(yield func([]Peer[V], error) bool) {
+		ctx, cancel := context.WithCancel(wire.WithBlock(ctx, nil))
+		defer cancel()
+		defer context.AfterFunc(m.life, cancel)()
+		peers, after := map[string]Peer[V]{}, uint64(0)
+		for first := true; ; first = false {
+			n, err := m.fetch(ctx, after)
+			pause := pace
+			switch {
+			case ctx.Err() != nil || m.life.Err() != nil:
+				return
+			case passes(err):
+				n, pause = news{Whole: true}, retryPause
+			case err != nil:
+				yield(nil, err)
+				return
+			case n.Whole: // The room may be a new activation.
+				m.wake()
+			}
+			after = n.Version
+			if changed := m.apply(peers, n); (changed || first) && !yield(ordered(peers), nil) {
+				return
+			}
+			backoff.Sleep(ctx, pause)
+		}
+	}
+}
+
+func (m *Member[V]) fetch(ctx context.Context, after uint64) (news, error) {
+	ctx, cancel := context.WithTimeout(ctx, lease)
+	defer cancel()
+	return wire.Call(ctx, m.room, &watch, watching{m.id, after})
+}
+
+func (m *Member[V]) apply(peers map[string]Peer[V], n news) (changed bool) {
+	had := len(peers)
+	if n.Whole {
+		clear(peers)
+	}
+	for _, id := range n.Gone {
+		delete(peers, id)
+	}
+	for _, p := range n.Peers {
+		if v, err := m.codec.Decode(p.Value); err == nil {
+			peers[p.ID] = Peer[V]{p.ID, p.Principal, v}
+		} else { // A later build may have wider integers.
+			delete(peers, p.ID)
+		}
+	}
+	return len(n.Peers) > 0 || len(peers) != had
+}
+
+func ordered[V any](peers map[string]Peer[V]) (all []Peer[V]) {
+	for _, id := range slices.Sorted(maps.Keys(peers)) {
+		all = append(all, peers[id])
+	}
+	return all
+}

@@ -1,0 +1,57 @@
+// Package presence has short-lived values in rooms, such as cursors and who is online. They pass neither the ledger nor a disk.
+//
+//	var Cursors = presence.By[string](presence.Of[Cursor]("cursors"))
+//
+//	me, err := Cursors.Enter(ctx, client, "doc-17")
+//	defer me.Leave()
+//	err = me.Set(Cursor{Line: 3})
+//	for others, err := range me.Others(ctx) { … }
+//
+// A room is a grain that keeps the values in memory. Each member renews its own, so a room that has moved fills again.
+// docs/presence.md has the limits.
+package presence
+
+import (
+	"context"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Room is a declared room. Each member shows at most one value of the struct type V.
+type Room[V any] struct{ name string }
+
+// Of declares a room. The name is unique in the cluster: up to 64 letters, digits, hyphens and underscores.
+func Of[V any](name string) Room[V] { return Room[V]{name} }
+
+// Enter makes a member that lasts until [Member.Leave], or until ctx ends. It makes no call, so it works offline.
+func (r Room[V]) Enter(ctx context.Context, c grains.Caller) (*Member[V], error) {
+	return enter[V](ctx, c, r.name, "")
+}
+
+// Declaration returns the room's name and types, for package rules.
+func (r Room[V]) Declaration() (name string, key struct{}, value V) { return r.name, key, value }
+
+// Kind is for generated code.
+func (r Room[V]) Kind(codec wire.Codec[V]) wire.Kind { return kindOf(r.name, codec) }
+
+// Family has a room for each key.
+type Family[K comparable, V any] struct{ name string }
+
+// By declares a room for each key. K is any type that the key of a grain may have.
+func By[K comparable, V any](r Room[V]) Family[K, V] { return Family[K, V](r) }
+
+// Enter is [Room.Enter] for the room of a key.
+func (f Family[K, V]) Enter(ctx context.Context, c grains.Caller, key K) (*Member[V], error) {
+	keys, err := wire.KeyCodecFor[K]()
+	if err != nil {
+		return nil, err
+	}
+	return enter[V](ctx, c, f.name, keys.Text(key))
+}
+
+// Declaration returns the family's name and types, for package rules.
+func (f Family[K, V]) Declaration() (name string, key K, value V) { return f.name, key, value }
+
+// Kind is for generated code.
+func (f Family[K, V]) Kind(codec wire.Codec[V]) wire.Kind { return kindOf(f.name, codec) }

@@ -1,0 +1,71 @@
+package presence
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+func as(principal any) context.Context {
+	return wire.WithOrigin(context.Background(), wire.Origin{Principal: fmt.Sprint(principal), Session: true})
+}
+
+func TestSeatsAreBoundedAndFreed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		all := &rooms{recode: func(b []byte) ([]byte, error) { return b, nil }}
+		fill := func(r *room, principal any) (n int) {
+			for n <= maxSeats && r.show(as(principal), showing{Member: fmt.Sprint(n), Value: make([]byte, maxValue)}) == nil {
+				n++
+			}
+			return n
+		}
+		r := all.open(nil)
+		require.Equal(t, maxSeats/2, fill(r, "greedy"))
+		for i := range maxSeats / 2 / few {
+			require.Equal(t, few, fill(r, i))
+		}
+		require.Zero(t, fill(r, "late"))
+		n, err := r.watch(as("late"), watching{})
+		require.NoError(t, err)
+		require.Len(t, n.Peers, maxSeats)
+		require.Less(t, len(newsCodec.Append(nil, n)), 1<<20)
+
+		held := maxSeats / 2
+		for range 40 {
+			held += fill(all.open(nil), "greedy")
+		}
+		require.Equal(t, maxHeld, held)
+
+		time.Sleep(2*lease + time.Second)
+		synctest.Wait()
+		require.Empty(t, r.seats)
+		require.Empty(t, r.seated.of)
+		require.Empty(t, all.held.of)
+	})
+}
+
+func TestWatchersAreBoundedAndFreed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := new(rooms).open(nil)
+		try := func(principal string, after uint64) error {
+			_, err := r.watch(as(principal), watching{After: after})
+			return err
+		}
+		for range maxWatchers / 2 {
+			go try("greedy", r.version)
+		}
+		synctest.Wait()
+		require.ErrorIs(t, try("greedy", 0), errWatchers)
+		require.NoError(t, try("modest", 0))
+		time.Sleep(beat + time.Second)
+		require.NoError(t, try("greedy", 0))
+	})
+}

@@ -1,0 +1,26 @@
+package rules
+
+import (
+	"context"
+	"errors"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Show allows showing values in a room of package presence, and taking one's own away. [Read] allows seeing those of others.
+func Show[K comparable, V any](room Declared[K, V], who Who[K], which ...Which[K, V]) Rule {
+	name, _, _ := room.Declaration()
+	r := keyed("Show", name, func(k wire.Kind) ([]action, error) {
+		if k.Presence() == nil {
+			return nil, errors.New("that is no room of package presence")
+		}
+		return []action{"Show", "Hide"}, nil
+	}, who, which...)
+	r.parts = func(ctx context.Context) (given, taken []any, err error) {
+		if len(which) == 0 || wire.AskedOf(ctx).Method.Info().Name == "Hide" {
+			return nil, nil, nil
+		}
+		return arguments[V](ctx)
+	}
+	return r
+}
