@@ -5,6 +5,7 @@ import { type DependencyList, useCallback, useEffect, useMemo, useRef, useState,
 import type { Client } from "./client.js";
 import { useClient, useStable } from "./context.js";
 import type { MartinelliError } from "./errors.js";
+import { enter, type Peer, type Presence, type PresenceRef } from "./presence.js";
 import type { CallOptions } from "./retry.js";
 import type { GrainRef, Observer, StreamRef } from "./schema.js";
 import type { Connection } from "./socket.js";
@@ -175,6 +176,40 @@ export function useObserver<I>(kind: Observer<I>, handlers: NoInfer<I>, options:
     // eslint-disable-next-line react-hooks/exhaustive-deps -- the caller names what the registration depends on
   }, [client, kind, options.renew, ...deps]);
   if (failure) throw failure.error;
+}
+
+/**
+ * Is in a room while the component is mounted. It returns what the others show, and a function that shows a value or null.
+ * Another room begins without a value. Without `onError`, errors go to the console: a page works without presence.
+ */
+export function usePresence<V>(
+  ref: PresenceRef<V> | null,
+  { onError = console.error }: Pick<SubscribeOptions, "onError"> = {},
+): [others: readonly Peer<V>[], set: (value: V | null) => void] {
+  const client = useClient();
+  const stable = useStable(ref);
+  const latest = useRef(onError);
+  useEffect(() => {
+    latest.current = onError;
+  });
+  const store = useMemo(() => {
+    let member: Presence<V> | undefined;
+    let own: V | null = null; // The effects of children run before the subscription.
+    return {
+      get: () => member?.others ?? none,
+      set: (value: V | null) => {
+        member?.set(value);
+        own = value;
+      },
+      subscribe: (changed: () => void) => {
+        if (stable) member = enter(client, stable, { onError: (error) => latest.current(error) });
+        member?.onOthers(changed);
+        member?.set(own);
+        return () => member?.leave();
+      },
+    };
+  }, [client, stable]);
+  return [useSyncExternalStore(store.subscribe, store.get, () => none), store.set];
 }
 
 /** Returns the state of the connection. */

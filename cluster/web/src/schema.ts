@@ -80,6 +80,16 @@ export function stream<E>(name: string, event: Codec<E>): StreamRef<E> {
   return { target: { name }, event };
 }
 
+/** Names a room of short-lived values. Join it by `enter` of `@martinelli/client/presence`. */
+export interface PresenceRef<V> {
+  readonly target: { name: string; key?: string };
+  readonly value: Codec<V>;
+}
+
+export function presence<V>(name: string, value: Codec<V>): PresenceRef<V> {
+  return { target: { name }, value };
+}
+
 /** One variable, stream or group of a view for each key. */
 export interface Family<K, R> {
   (key: K): R;

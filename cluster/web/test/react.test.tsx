@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { after, test, type TestContext } from "node:test";
 
 import { parseHTML } from "linkedom";
-import { Component, type ReactNode, StrictMode } from "react";
+import { Component, type ReactNode, StrictMode, useEffect } from "react";
 import { flushSync } from "react-dom";
 import { createRoot } from "react-dom/client";
 import { renderToString } from "react-dom/server";
@@ -17,9 +17,10 @@ import {
   useLiveResult,
   useObserver,
   usePages,
+  usePresence,
   useVariable,
 } from "../src/react.js";
-import { ByOwner, Cards, Items, Listener, Notes, Room, Sales } from "./app.js";
+import { ByOwner, Cards, Carets, Items, Listener, Notes, Room, Sales } from "./app.js";
 import { eventually, startSilo } from "./cluster.js";
 import { problem, scripted } from "./scripted.js";
 
@@ -189,4 +190,17 @@ test("an observer follows its dependencies", async (t) => {
   }
   page.render(<Ear at="vault" />);
   await page.shows("Denied");
+});
+
+test("usePresence is in a room while it is mounted", async (t) => {
+  function Who({ room, name }: { room: string; name: string }) {
+    const [others, set] = usePresence(Carets(room));
+    useEffect(() => set({ anchor: "", head: "", name }), [set, name]);
+    return `with ${others.map(({ value }) => value.name).join()}`;
+  }
+  const [one, two] = [mount(t, <Who room="a" name="one" />), mount(t, <Who room="a" name="two" />)];
+  await Promise.all([one.shows("with two"), two.shows("with one")]);
+  two.render(<Who room="b" name="two" />);
+  assert.equal(two.text(), "with ");
+  await one.shows("with ");
 });

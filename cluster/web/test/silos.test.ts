@@ -6,6 +6,7 @@ import WebSocket from "ws";
 import { type Client, type ClientOptions, createClient, createHttpClient, type LiveRef } from "../src/node.js";
 import * as app from "./app.js";
 import { eventually, startCluster, startSilo } from "./cluster.js";
+import { beforeKill, testTogether } from "./together.js";
 
 const silos = await startCluster();
 const [first, second, third] = silos;
@@ -249,6 +250,8 @@ test("events come once and in order over many connections", async (t) => {
   await eventually(() => assert.deepEqual(counts, upTo(30)));
 });
 
+testTogether(silos);
+
 test("the client's silo is killed: all counts once, and watches, sagas and observers go on", async (t) => {
   const url = silos.map((silo) => silo.url);
   const [client, http] = [connect(t, { url }), createHttpClient({ url, token: "ada", timeout: 60_000 })];
@@ -266,6 +269,7 @@ test("the client's silo is killed: all counts once, and watches, sagas and obser
   const run = client.saga(app.Checkout("kill"));
   await run.start({ account: "kill", item: "tea", price: 0n, approvedBy: "" });
   const finished = run.wait();
+  const afterKill = await beforeKill(client, connect(t, { url: second.url }));
 
   const rounds = 30;
   const repeat = async (act: (round: number) => Promise<unknown>) => {
@@ -281,6 +285,7 @@ test("the client's silo is killed: all counts once, and watches, sagas and obser
   await http.variable(app.Items("kill")).add("after");
   await eventually(() => assert.deepEqual(items.at(-1), ["after"]));
   await hears("after");
+  await afterKill();
   await run.signal("approved", "bob");
   assert.equal((await finished).approvedBy, "bob");
 });

@@ -4,8 +4,10 @@ import { tmpdir } from "node:os";
 import { after, afterEach, before, test } from "node:test";
 
 import type { Page } from "puppeteer-core";
+import { Doc } from "yjs";
 
-import { Columns, Items, Likes, Notes, Prices, Texts, Title } from "../app.js";
+import { YjsProvider } from "../../src/yjs/index.js";
+import { Awareness, Columns, Drafts, Items, Likes, Notes, Prices, Texts, Title } from "../app.js";
 import { eventually, startSilo } from "../cluster.js";
 import { neverWentBack, paintsBeforeTheNode, threeTabs } from "./bars.js";
 import { becomes, isFirefox, shows, World } from "./world.js";
@@ -364,4 +366,30 @@ test("a card goes from one list to another, or stays", async () => {
   world.mend();
   await becomes(tab, columns, "c,b | a");
   await eventually(async () => assert.deepEqual([await silos.get(Columns("board/todo")), await silos.get(Likes("uma"))], [["c", "b"], 1]));
+});
+
+test("a document of Yjs is edited and merged offline, outlasts its tab, and meets the edits of others", async (t) => {
+  const client = world.connect("yan");
+  const other = new YjsProvider(client, Drafts("yan"), new Doc(), { room: Awareness("yan") });
+  t.after(() => client.close());
+  const first = await world.open("/?user=yan");
+  await first.evaluate(() => app.client.offline.hold(app.web.Drafts("yan")));
+  world.cut(/^\/(edge|api)/);
+  await becomes(first, () => app.client.offline.status.state, "offline");
+  other.doc.getText().insert(0, "online");
+  await first.evaluate(async () => {
+    const draft = await app.draft();
+    for (let i = 0; i < 50; i++) {
+      draft.doc.getText().insert(i, "x");
+      await draft.flush();
+    }
+  });
+  await first.close();
+  const second = await world.open("/?user=yan");
+  assert.equal(await second.evaluate(async () => (await app.draft()).doc.getText().length), 50);
+  world.mend();
+  await eventually(() => assert.deepEqual([other.doc.getText().length, other.awareness.getStates().size], [56, 2]));
+  assert.ok((await world.elsewhere("yan").get(Drafts("yan"))).length < 32);
+  await second.close();
+  await eventually(() => assert.equal(other.awareness.getStates().size, 1));
 });

@@ -10,6 +10,7 @@ import type { Duplex } from "node:stream";
 import { createHttpClient, type HttpClient } from "@martinelli/client";
 import { type Browser, launch, type Page } from "puppeteer-core";
 
+import { type Client, createClient } from "../../src/node.js";
 import { eventually, type Silo, startCluster } from "../cluster.js";
 
 export const isFirefox = process.env.TEST_BROWSER === "firefox";
@@ -124,6 +125,11 @@ export class World {
   /** Returns a client whose network is never cut. */
   elsewhere(token: string): HttpClient {
     return createHttpClient({ url: this.#standIn?.url ?? this.#silos.map(({ url }) => url), token });
+  }
+
+  /** The same with a socket. Close it. */
+  connect(token: string): Client {
+    return createClient({ url: this.#silos.map(({ url }) => url), token });
   }
 
   async open(path: string): Promise<Page> {

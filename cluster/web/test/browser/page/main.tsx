@@ -43,6 +43,8 @@ const exposed = {
   like: () => client.variable(web.Likes(user)).add(1),
   codeOf: (request: Promise<unknown>) => request.then(String, (error: unknown) => (error as { code: string }).code),
   edit: async (key: string) => (await import("./editor.js")).edit(client, key),
+  /** Only the test of Yjs loads it. */
+  draft: async () => (await import("./draft.js")).draftOf(client, user),
   unmount: () => root.unmount(),
   /** Loses what the present host says from now on. */
   deafen: () => (ignoredHost = host),

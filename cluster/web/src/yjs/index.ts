@@ -1,0 +1,215 @@
+import { Awareness } from "y-protocols/awareness";
+import * as Y from "yjs";
+
+import type { Client } from "../client.js";
+import { isTransient, MartinelliError, notify, typed } from "../errors.js";
+import type { OfflineStore } from "../offline/types.js";
+import { enter, type PresenceRef } from "../presence.js";
+import type { Change } from "../protocol.js";
+import { backoff, sessionChanged, sleep } from "../retry.js";
+import { logError, type OnError } from "../subscriptions.js";
+import type { SetWriter, VariableRef } from "../variables.js";
+import { type AwarenessValue, Bridge } from "./awareness.js";
+import { fitting, newPiece, Pieces, updateOf } from "./pieces.js";
+
+export type { AwarenessValue };
+
+/** A `variable.Set[string]` that holds one document, and nothing else. */
+export type UpdatesRef = VariableRef<readonly string[], SetWriter<string>>;
+
+export interface YjsOptions {
+  /** The room that carries `awareness`. Without one, it stays in this page. */
+  room?: PresenceRef<AwarenessValue> | undefined;
+  /** Receives refusals, and elements that are no updates. The default is the console. */
+  onError?: OnError | undefined;
+  /** Bounds the bytes of updates in a write that merges them. The default of 700,000 is two thirds of the silos' MaxMessage. */
+  maxBytes?: number | undefined;
+}
+
+/** Keeps a document of Yjs equal to a variable. */
+export class YjsProvider {
+  readonly doc: Y.Doc;
+  readonly awareness: Awareness;
+  /** Resolves when the document has the variable's first value. It rejects if that may not be read, or after `destroy`. */
+  readonly loaded: Promise<void>;
+
+  readonly #write: (change: Change) => Promise<void>;
+  readonly #onError: OnError;
+  readonly #maxBytes: number;
+  readonly #pieces: Pieces;
+  readonly #bridge: Bridge | undefined;
+  readonly #life = new AbortController();
+  /** It aborts before a write that waits for the connection is made for another user. */
+  readonly #sameUser = new AbortController();
+  readonly #stops: (() => void)[] = [];
+  readonly #unsaved: Uint8Array[] = [];
+  /** The last value. What it has beyond `#pieces` is no update, and is left alone. */
+  #elements: ReadonlySet<string> | undefined;
+  /** The variable may lack something of the document that is not in `#unsaved`. Later edits show nowhere without that. */
+  #inDoubt: boolean;
+  #mayMerge = true;
+  #saving: Promise<void> | undefined;
+
+  constructor(client: Client, updates: UpdatesRef, doc: Y.Doc, { room, onError = logError, maxBytes = 700_000 }: YjsOptions = {}) {
+    this.doc = doc;
+    this.awareness = new Awareness(doc);
+    const write = client.variable({ ...updates, writer: (write) => write }, { signal: this.#sameUser.signal });
+    this.#write = (change) => write(() => change); // It can add and remove in one write.
+    this.#onError = (error) => notify(() => onError(error));
+    this.#maxBytes = maxBytes;
+    this.#pieces = new Pieces(doc);
+    this.#bridge = room && new Bridge(this.awareness, enter(client, room, { onError }));
+    this.#inDoubt = doc.store.clients.size > 0;
+    this.loaded = this.#watch(client, updates);
+    this.loaded.catch(() => undefined); // onError has it
+    this.#noticeLosses(client);
+    doc.on("update", this.#edited);
+    doc.on("destroy", this.destroy);
+  }
+
+  /** Returns who shows a state of `awareness`, as the silos say. */
+  principalOf(clientID: number): string | undefined {
+    return this.#bridge?.peers.get(clientID)?.principal;
+  }
+
+  /** Waits until a silo or the offline store has all edits. It rejects if one is refused, and the next call or edit tries again. */
+  async flush(): Promise<void> {
+    if (this.#inDoubt && !this.#elements) await this.loaded;
+    await this.#save();
+  }
+
+  /** Leaves the room, and stops following. Edits that wait get one more try: await `flush` first to be sure of them. */
+  readonly destroy = (): void => {
+    if (this.#life.signal.aborted) return;
+    this.#life.abort();
+    this.doc.off("update", this.#edited);
+    this.doc.off("destroy", this.destroy);
+    for (const stop of this.#stops) stop();
+    this.awareness.destroy();
+  };
+
+  #watch(client: Client, updates: UpdatesRef): Promise<void> {
+    const hasOwn = this.#inDoubt;
+    return new Promise((resolve, reject) => {
+      const take = (elements: readonly string[]) => {
+        if (hasOwn && !this.#elements) void this.#save();
+        resolve();
+        this.#take(new Set(elements));
+      };
+      const fail = (error: MartinelliError) => {
+        reject(error);
+        this.destroy();
+        this.#onError(error);
+      };
+      this.#stops.push(client.watch(updates, take, fail), () =>
+        reject(new MartinelliError({ code: "Closed", message: "The provider was destroyed. Create a new one", fate: "not-run" })),
+      );
+    });
+  }
+
+  /** A write that has succeeded can still go: with its silo, by a restore, or if the offline node's is refused later. */
+  #noticeLosses(client: Client): void {
+    let user = client.connection.principal;
+    this.#stops.push(
+      client.onConnection(({ status, principal = user }) => {
+        this.#inDoubt ||= this.#elements !== undefined;
+        user ??= principal;
+        if (status === "closed") this.destroy();
+        if (principal === user) return;
+        this.#sameUser.abort();
+        this.destroy();
+        this.#onError(sessionChanged());
+      }),
+    );
+    if (!client.offline || !("onStatus" in client.offline)) return;
+    const store = client.offline as OfflineStore;
+    let { refused } = store.status;
+    this.#stops.push(
+      store.onStatus((status) => {
+        this.#inDoubt ||= status.refused !== refused;
+        refused = status.refused;
+      }),
+    );
+  }
+
+  #take(elements: ReadonlySet<string>): void {
+    const { all } = this.#pieces;
+    const fresh = [...elements].filter((piece) => !this.#elements?.has(piece));
+    const gone = [...all.keys()].filter((piece) => !elements.has(piece));
+    for (const piece of gone) all.delete(piece);
+    this.#inDoubt ||= gone.length > 0 && fresh.length === 0; // That was no merge.
+    this.#elements = elements;
+    const apply = () => {
+      for (const piece of fresh) {
+        try {
+          const update = updateOf(piece);
+          Y.applyUpdate(this.doc, update, this);
+          all.set(piece, update);
+        } catch (cause) {
+          const message = `The element that begins with ${piece.slice(0, 16)} is no update of Yjs, and is skipped. Remove it from the variable`;
+          queueMicrotask(() => this.#onError(new MartinelliError({ code: "BadResponse", message, fate: "run", cause })));
+        }
+      }
+    };
+    if (fresh.length > 0) Y.transact(this.doc, apply, this, false);
+  }
+
+  readonly #edited = (update: Uint8Array, origin: unknown): void => {
+    if (origin === this) return;
+    this.#unsaved.push(update);
+    void this.#save();
+  };
+
+  /** One write is under way at a time, and the next has all edits that were made meanwhile. */
+  #save(): Promise<void> {
+    if (!this.#saving) {
+      this.#saving = Promise.resolve().then(() => this.#drain()); // after the transaction
+      this.#saving.catch((error: unknown) => this.#onError(typed(error)));
+    }
+    return this.#saving;
+  }
+
+  async #drain(): Promise<void> {
+    let hasCompared = false;
+    try {
+      for (;;) {
+        if (this.#unsaved.length === 0 && this.#inDoubt && this.#elements && !hasCompared && !this.#life.signal.aborted) {
+          this.#unsaved.push(...this.#pieces.lacking());
+          this.#inDoubt = false;
+          hasCompared = true;
+        }
+        if (this.#unsaved.length === 0) return;
+        const some = fitting(this.#unsaved, this.#maxBytes / 8);
+        await this.#insist(Y.mergeUpdates(some));
+        this.#unsaved.splice(0, some.length);
+        await this.#merge();
+      }
+    } finally {
+      this.#saving = undefined;
+    }
+  }
+
+  /** Repeats a write until it succeeds or is refused. Yjs ignores what comes twice. */
+  async #insist(update: Uint8Array): Promise<void> {
+    for (let failures = 0; ; failures++) {
+      const isLast = this.#life.signal.aborted;
+      const error = await this.#write({ add: [newPiece(update)] }).then(() => undefined, typed);
+      if (!error) return;
+      if (isLast || !(isTransient(error) || error.code === "Timeout")) throw error;
+      await sleep(backoff(failures, error), this.#life.signal);
+    }
+  }
+
+  /** Nothing is lost if this fails, and the next edit tries again. */
+  async #merge(): Promise<void> {
+    if (!this.#mayMerge || this.#life.signal.aborted) return;
+    try {
+      const merge = this.#pieces.merge(this.#maxBytes);
+      if (merge) await this.#write(merge);
+    } catch (thrown) {
+      const error = typed(thrown);
+      this.#mayMerge = !["Denied", "TooLarge", "BadResponse"].includes(error.code);
+      if (!this.#mayMerge) this.#onError(error);
+    }
+  }
+}
