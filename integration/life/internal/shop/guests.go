@@ -78,7 +78,7 @@ func (g *usher) Rounds(context.Context) ([]int64, error) { return g.heard.Rounds
 
 func guests() []probe.Feature {
 	const lost = "owner of a lost device"
-	return []probe.Feature{{
+	return []probe.Feature{meeting, {
 		Name: "origin of an event", Of: "event", Want: probe.Each, Lags: true, Single: true,
 		Read: func(ctx context.Context, u probe.Use) ([]int64, error) { return GetUsher(u, u.Key).Rounds(ctx) },
 	}, {
