@@ -98,7 +98,9 @@ func numberPair(text string) (a, b uint64, ok bool) {
 
 func shapeJSON(s crdt.Shape[string], show func(content string) string) string {
 	id := func(d crdt.Dot) string { return `"` + decimal(uint64(d.Actor)) + "." + decimal(d.Counter) + `"` }
-	run := func(r crdt.Run) string { return id(crdt.Dot{Actor: r.Actor, Counter: r.From}) + "," + decimal(r.To-r.From+1) }
+	run := func(r crdt.Run) string {
+		return id(crdt.Dot{Actor: r.Actor, Counter: r.From}) + "," + decimal(r.To-r.From+1)
+	}
 	var places, contents, moves, deleted []string
 	for _, p := range s.Places {
 		places = append(places, "["+run(p.Run)+","+id(p.Parent)+","+strconv.FormatBool(p.Left)+"]")

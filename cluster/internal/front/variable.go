@@ -187,7 +187,7 @@ func (c *contents) flush() (_ Update, changed bool) {
 func (c *contents) shows(leaves map[string]bool) bool {
 	for e, present := range leaves {
 		has := c.counts[e] > 0 || c.sequence != nil && c.sequence.has(e) // Its leaf is the operation.
-		if !present && c.hasKey != nil { // A deletion from a map names only the key.
+		if !present && c.hasKey != nil {                                 // A deletion from a map names only the key.
 			has = c.hasKey(e)
 		}
 		if has != present {
