@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/crdt"
