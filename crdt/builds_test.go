@@ -408,3 +408,22 @@ func TestAStructKeepsAFieldThatItsBuildLacks(t *testing.T) {
 	_, err = before.Effect(before.Observe(old, foreign, 1), &crdt.Minter{Actor: 1}, before.New())
 	require.Equal(t, &crdt.UnknownField{Struct: "board", Number: 3}, err)
 }
+
+func TestListsKeepElementsOfOtherBuilds(t *testing.T) {
+	t.Parallel()
+	m, codec := &crdt.Minter{Actor: 1}, crdt.MovableListCodec[chore]
+	l := crdt.NewMovableList(wide)
+	_, err := l.Splice(m, 0, 0, rent2, tax1, tax)
+	require.NoError(t, err)
+	_, err = l.Move(m, 0, 1)
+	require.NoError(t, err)
+	require.True(t, l.Equal(via(t, via(t, l, codec(wide), codec(lacking)), codec(lacking), codec(wide))))
+
+	old := via(t, l, codec(wide), codec(narrow))
+	require.Equal(t, []chore{tax1, tax}, old.Values())
+	require.True(t, crdt.Hides(old) && !crdt.Hides(l))
+	require.Equal(t, l.Digest(), old.Digest())
+	_, err = old.Splice(m, 0, 2)
+	require.NoError(t, err)
+	require.Equal(t, []chore{rent2}, via(t, old, codec(narrow), codec(wide)).Values())
+}

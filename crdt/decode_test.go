@@ -85,6 +85,10 @@ func decoders(t require.TestingT) map[string]func([]byte) (any, error) {
 		"Graph":             func(b []byte) (any, error) { return DecodeGraph(b, str) },
 		"TwoPhaseGraph":     func(b []byte) (any, error) { return DecodeTwoPhaseGraph(b, str) },
 		"PartialOrder":      func(b []byte) (any, error) { return DecodePartialOrder(b, str) },
+		"Text":              func(b []byte) (any, error) { return DecodeText(b) },
+		"List":              func(b []byte) (any, error) { return DecodeList(b, str) },
+		"MovableList":       func(b []byte) (any, error) { return DecodeMovableList(b, str) },
+		"SequenceDigest":    func(b []byte) (any, error) { return NewText().Since(b) },
 		"Pair":              func(b []byte) (any, error) { return DecodePair(b, gcounterPart(), SetCodec(str)) },
 		"PairDigest":        func(b []byte) (any, error) { return pairSample().Since(b) },
 		"LexPair":           func(b []byte) (any, error) { return DecodeLexPair(b, gcounterPart(), gcounterPart()) },
@@ -198,6 +202,7 @@ func dense(t require.TestingT, n int) map[string][]byte {
 		})
 	}
 	out["SetHashes"], out["RegisterMapDigest"], out["KeyDigest"] = appendWords(list, 2, words), mapList, keyList
+	denseSequences(out, n)
 	return out
 }
 

@@ -128,5 +128,7 @@
 //	a remove that must win gets no dot          TestRemovesOfRWSetWin, TestRWSetMeansRemoveWins,
 //	                                              TestDWFlagMeansDisableWins
 //	an atomic block records a counter's delta   TestBlocksRecordCounterOperations
+//	concurrent typing interleaves, or           TestConcurrentTypingDoesNotInterleave, TestTextMeansFugue,
+//	concurrent moves leave an element twice       TestConcurrentMovesLeaveAnElementOnce
 //	a few bytes make a decoder allocate much    TestDecodersAllocateInProportion
 package crdt

@@ -1,6 +1,6 @@
 package crdt
 
-// Hides says whether a set, a register or a map holds an element, a key or a value that this build cannot decode, and so does
+// Hides says whether a set, a register, a list or a map holds an element, a key or a value that this build cannot decode, and so does
 // not show. Another build has written it, with a wider integer for example. The values of an ORMap, and all other types, are
 // not looked at. It costs O(n).
 func Hides[L any](state L) bool {
