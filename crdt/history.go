@@ -146,7 +146,9 @@ func (s *sequence[E]) follow(renamed *spans[Dot]) {
 	}
 }
 
-func renamedID(old *span[Dot], d Dot) Dot { return Dot{old.v.Actor, old.v.Counter + d.Counter - old.From} }
+func renamedID(old *span[Dot], d Dot) Dot {
+	return Dot{old.v.Actor, old.v.Counter + d.Counter - old.From}
+}
 
 // followMoves has moves name the restored copies of their elements.
 func followMoves(s *sequence[listItem], renamed *spans[Dot]) {

@@ -187,8 +187,11 @@ func (l *List[T]) prepareEdits(m *Minter, edits []ListEdit[T]) (*List[T], error)
 		} else if !i.element.IsZero() {
 			e.fail(badEdit("%v is a place, not an element: pass what ID or All returns", id))
 		}
+		if e.err != nil || e.state.dead.at(id) != nil {
+			return false
+		}
 		e.forgetMoves(id)
-		return e.err == nil && e.state.dead.at(id) == nil
+		return true
 	}
 	for _, edit := range edits {
 		items, err := l.items(edit.Insert...)
@@ -342,4 +345,6 @@ func (l *List[T]) footprint() Footprint { return l.core().footprint() }
 
 func (l *List[T]) admit(state *List[T], a *Admission) { l.core().admit(state.core(), a) }
 
-func (l *List[T]) divide(n func() int) iter.Seq[*List[T]] { return converted(l.core().divide(n), l.with) }
+func (l *List[T]) divide(n func() int) iter.Seq[*List[T]] {
+	return converted(l.core().divide(n), l.with)
+}

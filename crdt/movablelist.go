@@ -14,7 +14,7 @@ type MovableList[T any] List[T]
 // NewMovableList returns an empty list.
 func NewMovableList[T any](codec Codec[T]) *MovableList[T] { return movableOf(NewList(codec)) }
 
-func (l *MovableList[T]) list() *List[T]           { return (*List[T])(l) }
+func (l *MovableList[T]) list() *List[T]          { return (*List[T])(l) }
 func movableOf[T any](l *List[T]) *MovableList[T] { return (*MovableList[T])(l) }
 
 func movableResult[T any](l *List[T], err error) (*MovableList[T], error) { return movableOf(l), err }

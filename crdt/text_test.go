@@ -196,9 +196,11 @@ func TestHostileTreesAreCheap(t *testing.T) {
 		place func(a Actor) Placement
 		order int // of the writers in the text; 0: none is shown
 	}{
-		"siblings":     {func(a Actor) Placement { return Placement{Run: Run{a, 1, 1}} }, 1},
-		"left spine":   {func(a Actor) Placement { return Placement{Run{a, 1, 1}, Dot{a - 1, min(uint64(a-1), 1)}, a > 1} }, -1},
-		"beyond 2^64":  {func(a Actor) Placement { return Placement{Run{a, 1, huge}, Dot{a - 1, min(uint64(a-1), 1) * huge}, false} }, 1},
+		"siblings":   {func(a Actor) Placement { return Placement{Run: Run{a, 1, 1}} }, 1},
+		"left spine": {func(a Actor) Placement { return Placement{Run{a, 1, 1}, Dot{a - 1, min(uint64(a-1), 1)}, a > 1} }, -1},
+		"beyond 2^64": {func(a Actor) Placement {
+			return Placement{Run{a, 1, huge}, Dot{a - 1, min(uint64(a-1), 1) * huge}, false}
+		}, 1},
 		"a long cycle": {func(a Actor) Placement { return Placement{Run{a, 1, huge}, Dot{a%n + 1, 7}, false} }, 0},
 	} {
 		text := NewText()
