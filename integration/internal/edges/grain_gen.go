@@ -63,6 +63,71 @@ func (g *clerk) Key() string {
 	return g.GrainID().Key()
 }
 
+var layoutCard = crdt.NewLayout("Card",
+	crdt.Field(2, "Title", func(s *Card) **crdt.Text { return &s.Title }, crdt.CodecOf(crdt.DecodeText)),
+	crdt.Field(3, "Steps", func(s *Card) **crdt.List[string] { return &s.Steps }, crdt.ListCodec(codecString)),
+	crdt.Field(4, "Tags", func(s *Card) **crdt.Set[string] { return &s.Tags }, crdt.SetCodec(codecString)),
+	crdt.Field(5, "Views", func(s *Card) **crdt.ResetCounter { return &s.Views }, crdt.CodecOf(crdt.DecodeResetCounter)),
+)
+
+func _(v *Card) { type runGoGenerate Card; _ = runGoGenerate{v.Title, v.Steps, v.Tags, v.Views} } // fails if there is a new field
+
+var _ crdt.Lattice[*Card] = (*Card)(nil)
+
+// NewCard returns an empty Card, whose fields are not nil.
+func NewCard() *Card { return layoutCard.New() }
+
+// DecodeCard reads a Card that fills b. Other bytes give a *crdt.DecodeError.
+func DecodeCard(b []byte) (*Card, error) { return layoutCard.Decode(b) }
+
+// Join joins delta into s and returns the novelty.
+func (s *Card) Join(delta *Card) *Card { return layoutCard.Join(s, delta) }
+
+// LessOrEqual implements crdt.Lattice.
+func (s *Card) LessOrEqual(o *Card) bool { return layoutCard.LessOrEqual(s, o) }
+
+// Equal implements crdt.Lattice.
+func (s *Card) Equal(o *Card) bool { return layoutCard.Equal(s, o) }
+
+// Clone implements crdt.Lattice.
+func (s *Card) Clone() *Card { return layoutCard.Clone(s) }
+
+// IsEmpty says whether all fields are empty.
+func (s *Card) IsEmpty() bool { return layoutCard.IsEmpty(s) }
+
+// Size returns the sum of the fields' sizes.
+func (s *Card) Size() int { return layoutCard.Size(s) }
+
+// Hash implements crdt.Lattice.
+func (s *Card) Hash() uint64 { return layoutCard.Hash(s) }
+
+// Digest implements crdt.Lattice.
+func (s *Card) Digest() []byte { return layoutCard.Digest(s) }
+
+// Since returns what a replica with that Digest lacks.
+func (s *Card) Since(digest []byte) (*Card, error) { return layoutCard.Since(s, digest) }
+
+// Parts implements crdt.Lattice.
+func (s *Card) Parts() []*Card { return layoutCard.Parts(s) }
+
+// String implements crdt.Lattice.
+func (s *Card) String() string { return layoutCard.String(s) }
+
+// MarshalJSON is for reading, there is no way back.
+func (s *Card) MarshalJSON() ([]byte, error) { return layoutCard.JSON(s) }
+
+// Append appends the canonical encoding.
+func (s *Card) Append(b []byte) []byte { return layoutCard.Append(b, s) }
+
+// EncodedSize returns the length of the encoding in bytes. It encodes.
+func (s *Card) EncodedSize() int { return layoutCard.EncodedSize(s) }
+
+// Observe implements crdt.Observer.
+func (s *Card) Observe(draft *Card, now int64) *Card { return layoutCard.Observe(s, draft, now) }
+
+// Effect implements crdt.Operation.
+func (s *Card) Effect(m *crdt.Minter, own *Card) (*Card, error) { return layoutCard.Effect(s, m, own) }
+
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
@@ -86,6 +151,11 @@ func Shared() []grains.Kind {
 		variable.BoundedCounterKindBy(Seats).WithCode(0xa269dea64b6ef030),
 		variable.BoundedCounterKind(Stock).WithCode(0xcb856997df1a5a65),
 		variable.SetKind(Prices, codecInt64).WithCode(0x2983747ad22e687b),
+		variable.TextKind(Essay).WithCode(0xebdc62f2ad1e27f2),
+		variable.TextKindBy(Memos).WithCode(0x2ae0d82209fe160b),
+		variable.ListKind(Remarks, codecString).WithCode(0xd77b976166af4085),
+		variable.MovableListKind(Column, codecString).WithCode(0x17d3a4ff0f53aa14),
+		variable.OfKind(TheCard, crdt.CodecOf(DecodeCard)).WithCode(0x91e8b48f22c0462e),
 		wire.NewNode(Cheap, codecInt64, 0x74d1c81564675340).WithCode(0x7dc2e6db15154b20),
 		wire.NewNode(Popular, codecElementFlowEntryOfStringAndInt64, 0x4e79a88feba5ff04).WithCode(0xdf9bfd75e53c09d4),
 	}
@@ -106,19 +176,34 @@ func GrainSchema() *wire.Schema {
 			{Name: "seats", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.BoundedCounter"}}}},
 			{Name: "stock", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.BoundedCounter"}}}},
 			{Name: "prices", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
+			{Name: "essay", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Text"}}}},
+			{Name: "memos", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Text"}}}},
+			{Name: "remarks", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.List[string]"}}}},
+			{Name: "column", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MovableList[string]"}}}},
+			{Name: "card", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[*Card]"}}}},
 			{Name: "cheap", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"int64"}}}},
 			{Name: "popular", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},
 			{Name: "shout", Is: "process"},
 		},
 		Interfaces: []wire.InterfaceSchema{{Name: "edges.Clerk", Is: "grain", Ref: "Clerk", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Note", Args: []wire.FieldSchema{{Number: 1, Name: "text", Type: "string"}}}}}},
 		Types: map[string]wire.TypeSchema{
+			"*Card": {Class: "lattice", Fields: []wire.FieldSchema{
+				{Number: 2, Name: "Title", Type: "crdt.Text"},
+				{Number: 3, Name: "Steps", Type: "crdt.List[string]"},
+				{Number: 4, Name: "Tags", Type: "crdt.Set[string]"},
+				{Number: 5, Name: "Views", Type: "crdt.ResetCounter"},
+			}},
 			"crdt.BoundedCounter":        {Class: "BoundedCounter"},
 			"crdt.Counter":               {Class: "Counter"},
+			"crdt.List[string]":          {Class: "List", Of: []string{"string"}},
+			"crdt.MovableList[string]":   {Class: "MovableList", Of: []string{"string"}},
+			"crdt.Of[*Card]":             {Class: "Of", Of: []string{"*Card"}},
 			"crdt.Of[crdt.ResetCounter]": {Class: "Of", Of: []string{"crdt.ResetCounter"}},
 			"crdt.Register[string]":      {Class: "Register", Of: []string{"string"}},
 			"crdt.ResetCounter":          {Class: "ResetCounter"},
 			"crdt.Set[int64]":            {Class: "Set", Of: []string{"int64"}},
 			"crdt.Set[string]":           {Class: "Set", Of: []string{"string"}},
+			"crdt.Text":                  {Class: "Text"},
 			"entry[string,int64]":        {Class: "entry", Of: []string{"string", "int64"}},
 		},
 	}

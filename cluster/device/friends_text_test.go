@@ -1,0 +1,50 @@
+package device
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/friend"
+	"github.com/martinelli-go/martinelli/crdt"
+	declared "github.com/martinelli-go/martinelli/grains/variable"
+)
+
+func (t traced) Sequences(op []byte) crdt.Findings {
+	_, op = untrace(op)
+	return t.inner.(sequencing).Sequences(op)
+}
+
+func textScene() scene {
+	p := newParty(1, &subject{kind: declared.TextKind(declared.Text("text"))}, partyPlan{maxBytes: 1 << 20})
+	p.gather()
+	p.steady, p.shaken = true, true
+	return scene{p}
+}
+
+func typedAs(principal string) []byte {
+	return trace(0, must(crdt.NewText().Splice(crdt.NewPen(principal, 7, 0).Draft(), 0, 0, "x")).Append(nil))
+}
+
+func TestAFriendTypesOnlyInItsOwnName(t *testing.T) {
+	t.Parallel()
+	ahead := must(crdt.TextOf(crdt.Shape[string]{Deleted: []crdt.Run{{Actor: 7, From: 1, To: 99}}}))
+	for i, op := range [][]byte{typedAs("mallory"), typedAs("alice"), typedAs(""), trace(0, ahead.Append(nil))} {
+		s := textScene()
+		c, _ := s.firstChange(s.newOpening(), forAll[0], op)
+		s.tellBob(friend.Message{Parcels: s.byMallory(s.mallory.f.identity.Certificate, s.mallory.f.signed, c)})
+		require.Equal(t, i == 0, s.bob.Count() == 1, i)
+	}
+}
+
+func TestASecretPenGoesToNoFriend(t *testing.T) {
+	t.Parallel()
+	for _, principal := range []string{"alice", ""} {
+		s := textScene()
+		s.meet(s.alice, s.bob)
+		s.alice.drafts = []Record{must(s.alice.Make(forAll[0], typedAs(principal)))}
+		s.act(s.alice)
+		s.drain()
+		require.Equal(t, principal == "", s.alice.f.parcels[0].Signed == nil)
+	}
+}
