@@ -38,7 +38,10 @@ async function editor(t: TestContext, key: string, name: string, silo: number) {
   const refused: string[] = [];
   const text = await openText(client, Texts(key), { onRefusal: (_, inserted) => refused.push(inserted) });
   const carets = sharedCarets(text, enter(client, Carets(key)), { name });
-  const view = new EditorView({ parent: document.body, extensions: [sharedText(text), carets, EditorView.exceptionSink.of(assert.ifError)] });
+  const view = new EditorView({
+    parent: document.body,
+    extensions: [sharedText(text), carets, EditorView.exceptionSink.of(assert.ifError)],
+  });
   t.after(() => view.destroy());
   return {
     ...{ client, text, view, refused },

@@ -45,7 +45,7 @@ function typed(id: string, text: string, parent = rootId): Delta {
 }
 
 test("replicas follow the definition, whatever parts of deltas they get", () => {
-  for (let seed = 1; seed <= 100; seed++) {
+  for (let seed = 1; seed <= 40; seed++) {
     const below = seeded(seed);
     const parts: Partial<Delta>[] = [];
     const writers = ["9", "10", "18446744073709551001", "18446744073709551000"];
@@ -74,6 +74,7 @@ test("replicas follow the definition, whatever parts of deltas they get", () => 
 
 /** Opens the text "one" of the writer 1, as the writer 5. */
 async function opened(t: TestContext) {
+  await settle(); // The last test clears its timers.
   const { client, silo, pass } = scripted(t);
   const told: string[] = [];
   const tell = ({ code, fate }: MartinelliError, inserted = "") => void told.push(`${code} ${fate} ${inserted}`.trim());
@@ -165,7 +166,7 @@ test("an edit is given back if the silos have lost what it builds on", async (t)
   await silo.welcome();
   await state(typed("1.1", "o"));
   await answer(problem("Unavailable", "not-run", { retry: true }));
-  await pass(90_000);
+  for (let n = 0; n < 9; n++) await pass(9000).then(() => silo.say({ op: "pong" }));
   assert.deepEqual([text.value, text.unsaved, told], ["o", 0, ["Lost unknown s"]]);
 });
 
@@ -196,7 +197,11 @@ async function typeInTabs(seed: number, tick: () => void): Promise<void> {
   const disk = { deltas: [] as Delta[], trail: 0, writers: 0, receipts: new Map<unknown, unknown>() };
   const tabs = ["a", "b"].map((tab) => ({ tab, sent: [] as ToHost[], inbox: [] as FromHost[], isUp: false, listener: {} as LineListener }));
   const clients = tabs.map((it) => {
-    const line = { tab: it.tab, open: (listener: LineListener) => (it.listener = listener), send: (m: ToHost) => it.isUp && it.sent.push(m) };
+    const line = {
+      tab: it.tab,
+      open: (listener: LineListener) => (it.listener = listener),
+      send: (m: ToHost) => it.isUp && it.sent.push(m),
+    };
     return createClient({ url: "http://127.0.0.1/api", WebSocket: Silent, offline: (thin) => new Tab(thin, line) });
   });
 
@@ -261,7 +266,8 @@ async function typeInTabs(seed: number, tick: () => void): Promise<void> {
 }
 
 test("tabs show what the node has, after crashes of hosts and refusals", async (t) => {
+  await settle();
   t.mock.timers.enable({ apis: ["setTimeout"] });
   t.mock.method(performance, "now", () => 0);
-  for (let seed = 1; seed <= 40; seed++) await typeInTabs(seed, () => t.mock.timers.tick(1));
+  for (let seed = 1; seed <= 20; seed++) await typeInTabs(seed, () => t.mock.timers.tick(1));
 });

@@ -11,10 +11,7 @@ export interface Pen {
 }
 
 /** What undo has to know of an edit. */
-export type Act =
-  | { kind: "insert"; run: Run }
-  | { kind: "remove"; run: Run; value: Json; place: Id }
-  | { kind: "move"; from: Id; to: Id };
+export type Act = { kind: "insert"; run: Run } | { kind: "remove"; run: Run; value: Json; place: Id } | { kind: "move"; from: Id; to: Id };
 
 /** One change that is being made. Each of its edits is in the replica at once. */
 export class Draft {

@@ -118,7 +118,7 @@ export class Outbox {
 
   async #sendAll(): Promise<void> {
     this.#isSending = true;
-    for (let failures = 0, putOff = 0; this.direct().length > 0 && !this.#life.aborted; ) {
+    for (let failures = 0, putOff = 0; this.direct().length > 0 && !this.#life.aborted;) {
       // Writes also wait while the login is refused.
       const error = await this.#routes.socket.ready(this.#life).then(() => this.#sendBatch(), typed);
       if (!error) {

@@ -57,7 +57,10 @@ function useOpen<V, R extends { target: object }, S extends Shared<V>>(
 }
 
 /** Returns a property of an open text or list, such as `unsaved` or `canUndo`, and renders again when it changes. */
-export function useProperty<S extends Pick<Shared<unknown>, "subscribe">, K extends keyof S>(shared: S | undefined, name: K): S[K] | undefined {
+export function useProperty<S extends Pick<Shared<unknown>, "subscribe">, K extends keyof S>(
+  shared: S | undefined,
+  name: K,
+): S[K] | undefined {
   const subscribe = useCallback((changed: () => void) => shared?.subscribe(changed) ?? (() => undefined), [shared]);
   return useSyncExternalStore(
     subscribe,

@@ -84,7 +84,7 @@ export class Replica {
   /** Returns the ids that show between two positions. */
   runsAt(from: number, to: number): Run[] {
     const runs: Run[] = [];
-    for (let at = from; at < to; ) {
+    for (let at = from; at < to;) {
       const [{ shown }, offset] = this.order.find(at);
       const width = Math.min(widthOf(shown) - offset, to - at);
       runs.push([this.idAt(at), typeof shown === "string" ? countPoints(shown.slice(offset, offset + width)) : 1]);
