@@ -39,6 +39,8 @@ type TextChange struct {
 	Splice
 	// PosUTF16 and DeleteUTF16 are Pos and Delete in units of UTF-16.
 	PosUTF16, DeleteUTF16 int
+	// Removed is the characters that it deletes.
+	Removed string
 	// ID names the first inserted character. The others have the counters after it.
 	ID Dot
 }
@@ -211,6 +213,7 @@ func textChange(c loggedChange[char]) TextChange {
 		out.Insert, out.ID = string(c.elements), c.id
 		return out
 	}
+	out.Removed = string(c.elements)
 	for _, gone := range c.elements {
 		out.Delete, out.DeleteUTF16 = out.Delete+1, out.DeleteUTF16+1+boolInt(gone.wide())
 	}

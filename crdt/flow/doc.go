@@ -63,10 +63,10 @@
 //
 // # Sources
 //
-// Elements says which collection a type of package crdt holds: the elements of a set, the one value of a counter or
-// register, the entries or keys of a map. NewFeed and NewFeedBy make feeds, which turn deltas of the type into
-// batches. Without a cluster, an Input takes these batches. Each of these feeds is a HashedFeed: a host compares
-// their hashes to find out that two instances of a graph have the same input.
+// Elements says which collection a type of package crdt holds: the elements of a set or list, the lines of a text,
+// the one value of a counter or register, the entries or keys of a map. NewFeed and NewFeedBy make feeds,
+// which turn deltas of the type into batches. Without a cluster, an Input takes these batches. Each of these feeds is a
+// HashedFeed: a host compares their hashes to find out that two instances of a graph have the same input.
 //
 // # Running
 //

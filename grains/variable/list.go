@@ -8,18 +8,23 @@ import (
 	"slices"
 
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // ListHandle is a handle on a list that several writers edit at once. It may hold equal elements.
 //
 // Positions are those of the nearest replica at that moment. An edit outside the list fails with a *crdt.BadEdit.
-type ListHandle[E comparable] struct{ listHandle[*crdt.List[E], E] }
+type ListHandle[E comparable] struct {
+	listHandle[*crdt.List[E], E]
+	flow.Of[E]
+}
 
 // MovableListHandle is a [ListHandle] whose elements can be moved. One that is moved twice at the same time ends in one of the two
 // places. A removal wins over a move.
 type MovableListHandle[E comparable] struct {
 	listHandle[*crdt.MovableList[E], E]
+	flow.Of[E]
 }
 
 // List declares a list.
@@ -38,22 +43,22 @@ func MovableList[E comparable](name string, options ...Option) Var[*MovableListH
 
 // ListKind returns the kind of a list, for generated code.
 func ListKind[E comparable](v Var[*ListHandle[E]], elem wire.Codec[E]) wire.Kind {
-	return kindOf(v, newList(crdt.ListCodec(elem), elem))
+	return source(v, newList(crdt.ListCodec(elem), elem), flow.ListElements(elem))
 }
 
 // ListKindBy returns the kind of a family of lists, for generated code.
 func ListKindBy[K, E comparable](f Family[K, *ListHandle[E]], elem wire.Codec[E]) wire.Kind {
-	return kindBy(f, newList(crdt.ListCodec(elem), elem))
+	return sourceBy(f, newList(crdt.ListCodec(elem), elem), flow.ListElements(elem))
 }
 
 // MovableListKind returns the kind of a movable list, for generated code.
 func MovableListKind[E comparable](v Var[*MovableListHandle[E]], elem wire.Codec[E]) wire.Kind {
-	return kindOf(v, newList(crdt.MovableListCodec(elem), elem))
+	return source(v, newList(crdt.MovableListCodec(elem), elem), flow.MovableListElements(elem))
 }
 
 // MovableListKindBy returns the kind of a family of movable lists, for generated code.
 func MovableListKindBy[K, E comparable](f Family[K, *MovableListHandle[E]], elem wire.Codec[E]) wire.Kind {
-	return kindBy(f, newList(crdt.MovableListCodec(elem), elem))
+	return sourceBy(f, newList(crdt.MovableListCodec(elem), elem), flow.MovableListElements(elem))
 }
 
 // anyList is a list of either kind.

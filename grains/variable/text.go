@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -16,7 +17,10 @@ import (
 // replica has it at that moment. For positions in what a user sees, use [TextHandle.Edit].
 //
 // An edit outside the text, or with invalid UTF-8, fails with a *crdt.BadEdit.
-type TextHandle struct{ Handle[*crdt.Text] }
+type TextHandle struct {
+	Handle[*crdt.Text]
+	flow.Of[string]
+}
 
 // Text declares a text.
 func Text(name string, options ...Option) Var[*TextHandle] {
@@ -24,10 +28,14 @@ func Text(name string, options ...Option) Var[*TextHandle] {
 }
 
 // TextKind returns the kind of a text, for generated code.
-func TextKind(v Var[*TextHandle]) wire.Kind { return kindOf(v, newText()) }
+func TextKind(v Var[*TextHandle]) wire.Kind { return source(v, newText(), textLines()) }
 
 // TextKindBy returns the kind of a family of texts, for generated code.
-func TextKindBy[K comparable](f Family[K, *TextHandle]) wire.Kind { return kindBy(f, newText()) }
+func TextKindBy[K comparable](f Family[K, *TextHandle]) wire.Kind {
+	return sourceBy(f, newText(), textLines())
+}
+
+func textLines() flow.Elements[*crdt.Text, string] { return flow.TextLines(wire.StringCodec[string]()) }
 
 func newText() *drafts[*crdt.Text] {
 	l := newSequence(crdt.CodecOf(crdt.DecodeText))
