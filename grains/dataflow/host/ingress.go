@@ -129,7 +129,7 @@ func (s *station) beginIngress(ctx context.Context) error {
 	case v == nil:
 		return fmt.Errorf("source %q (%s) is no variable that this silo was given: add the Shared() of its package to Config.Grains", info.Source, info.Place)
 	case v.NewFeed == nil:
-		return fmt.Errorf("source %q (%s) is a variable whose type is no collection that graphs read: sets, counters, registers and maps are", info.Source, info.Place)
+		return fmt.Errorf("source %q (%s) is a variable whose type is no collection that graphs read: sets, counters, registers, maps, texts and lists are", info.Source, info.Place)
 	default:
 		s.source, from = v.NewFeed(), replicasOf(s)
 	}

@@ -24,7 +24,7 @@ func TestWhatIsNoSourceIsRefusedWithTheReason(t *testing.T) {
 	_, err := compile(kinds(shout))
 	require.ErrorContains(t, err, "the variable that it reads is no source here")
 	_, err = compile(kinds(shout, wire.NewVariable("odd-one", wire.VariableKind{Lattice: set.Lattice})))
-	require.ErrorContains(t, err, "sets, counters, registers and maps are")
+	require.ErrorContains(t, err, "sets, counters, registers, maps, texts and lists are")
 
 	fed := wire.NewVariable("odd-one", wire.VariableKind{Lattice: set.Lattice, Source: wire.BindNode(from, text, 0)})
 	w := newWorld(t, 1, 1, shout, fed)
