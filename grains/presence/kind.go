@@ -65,11 +65,15 @@ type server interface {
 var (
 	show = wire.Method[showing, struct{}]{
 		Number: 1, Name: "Show", Traits: wire.Traits{ReadOnly: true}, Args: showingCodec, Result: wire.EmptyCodec,
-		Do: func(ctx context.Context, r any, s showing) (struct{}, error) { return struct{}{}, r.(server).show(ctx, s) },
+		Do: func(ctx context.Context, r any, s showing) (struct{}, error) {
+			return struct{}{}, r.(server).show(ctx, s)
+		},
 	}
 	hide = wire.Method[showing, struct{}]{
 		Number: 2, Name: "Hide", Traits: wire.Traits{ReadOnly: true}, Args: showingCodec, Result: wire.EmptyCodec,
-		Do: func(ctx context.Context, r any, s showing) (struct{}, error) { return struct{}{}, r.(server).hide(ctx, s) },
+		Do: func(ctx context.Context, r any, s showing) (struct{}, error) {
+			return struct{}{}, r.(server).hide(ctx, s)
+		},
 	}
 	watch = wire.Method[watching, news]{
 		Number: 3, Name: "Watch", Traits: wire.Traits{ReadOnly: true}, Args: watchingCodec, Result: newsCodec,

@@ -27,7 +27,9 @@ func Rules() []rules.Rule {
 		rules.Group(ByOwner, owner),
 		rules.CallAll(GetRoom, unlocked),
 		rules.Read(Carets, unlocked),
-		rules.Show(Carets, unlocked, func(ctx context.Context, r rules.Request[string], c Caret) (bool, error) { return decent(ctx, r, c.Name) }),
+		rules.Show(Carets, unlocked, func(ctx context.Context, r rules.Request[string], c Caret) (bool, error) {
+			return decent(ctx, r, c.Name)
+		}),
 		rules.Read(Drafts, rules.Anybody),
 		rules.Write(Drafts, func(ctx context.Context, r rules.Request[string]) (bool, error) {
 			banned, err := Banned.On(r).Contains(ctx, r.Principal)
