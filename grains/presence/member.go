@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
-	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -49,15 +49,15 @@ type Member[V any] struct {
 	err   error
 }
 
-func enter[V any](ctx context.Context, c grains.Caller, name, key string) (*Member[V], error) {
-	k, _ := wire.Of(c).Hosted(name)
+func enter[V any](ctx context.Context, p variable.Place, name, key string) (*Member[V], error) {
+	k, _ := wire.Of(p).Hosted(name)
 	codec, ok := k.Presence().(wire.Codec[V])
 	if !ok {
 		return nil, fmt.Errorf("this node does not know the room %s. Run go generate, and add the Shared() of its package to Config.Grains: %w", name, wire.ErrNoSuchKind)
 	}
 	id := make([]byte, 16)
 	wire.ReadRandom(id)
-	m := &Member[V]{room: wire.NewRef(c, name, key), id: hex.EncodeToString(id), codec: codec, due: make(chan struct{}, 1), left: make(chan struct{})}
+	m := &Member[V]{room: wire.NewRef(wire.NewCaller(wire.Of(p)), name, key), id: hex.EncodeToString(id), codec: codec, due: make(chan struct{}, 1), left: make(chan struct{})}
 	m.life, m.end = context.WithCancel(wire.WithBlock(ctx, nil))
 	go m.run()
 	return m, nil

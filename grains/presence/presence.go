@@ -14,7 +14,7 @@ package presence
 import (
 	"context"
 
-	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -25,8 +25,8 @@ type Room[V any] struct{ name string }
 func Of[V any](name string) Room[V] { return Room[V]{name} }
 
 // Enter makes a member that lasts until [Member.Leave], or until ctx ends. It makes no call, so it works offline.
-func (r Room[V]) Enter(ctx context.Context, c grains.Caller) (*Member[V], error) {
-	return enter[V](ctx, c, r.name, "")
+func (r Room[V]) Enter(ctx context.Context, p variable.Place) (*Member[V], error) {
+	return enter[V](ctx, p, r.name, "")
 }
 
 // Declaration returns the room's name and types, for package rules.
@@ -42,12 +42,12 @@ type Family[K comparable, V any] struct{ name string }
 func By[K comparable, V any](r Room[V]) Family[K, V] { return Family[K, V](r) }
 
 // Enter is [Room.Enter] for the room of a key.
-func (f Family[K, V]) Enter(ctx context.Context, c grains.Caller, key K) (*Member[V], error) {
+func (f Family[K, V]) Enter(ctx context.Context, p variable.Place, key K) (*Member[V], error) {
 	keys, err := wire.KeyCodecFor[K]()
 	if err != nil {
 		return nil, err
 	}
-	return enter[V](ctx, c, f.name, keys.Text(key))
+	return enter[V](ctx, p, f.name, keys.Text(key))
 }
 
 // Declaration returns the family's name and types, for package rules.

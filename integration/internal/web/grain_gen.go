@@ -428,6 +428,71 @@ func (g *account) Key() string {
 	return g.GrainID().Key()
 }
 
+var layoutSheet = crdt.NewLayout("Sheet",
+	crdt.Field(2, "Title", func(s *Sheet) **crdt.Text { return &s.Title }, crdt.CodecOf(crdt.DecodeText)),
+	crdt.Field(3, "Rows", func(s *Sheet) **crdt.MovableList[string] { return &s.Rows }, crdt.MovableListCodec(codecString)),
+)
+
+func _(v *Sheet) { type runGoGenerate Sheet; _ = runGoGenerate{v.Title, v.Rows} } // fails if there is a new field
+
+var _ crdt.Lattice[*Sheet] = (*Sheet)(nil)
+
+// NewSheet returns an empty Sheet, whose fields are not nil.
+func NewSheet() *Sheet { return layoutSheet.New() }
+
+// DecodeSheet reads a Sheet that fills b. Other bytes give a *crdt.DecodeError.
+func DecodeSheet(b []byte) (*Sheet, error) { return layoutSheet.Decode(b) }
+
+// Join joins delta into s and returns the novelty.
+func (s *Sheet) Join(delta *Sheet) *Sheet { return layoutSheet.Join(s, delta) }
+
+// LessOrEqual implements crdt.Lattice.
+func (s *Sheet) LessOrEqual(o *Sheet) bool { return layoutSheet.LessOrEqual(s, o) }
+
+// Equal implements crdt.Lattice.
+func (s *Sheet) Equal(o *Sheet) bool { return layoutSheet.Equal(s, o) }
+
+// Clone implements crdt.Lattice.
+func (s *Sheet) Clone() *Sheet { return layoutSheet.Clone(s) }
+
+// IsEmpty says whether all fields are empty.
+func (s *Sheet) IsEmpty() bool { return layoutSheet.IsEmpty(s) }
+
+// Size returns the sum of the fields' sizes.
+func (s *Sheet) Size() int { return layoutSheet.Size(s) }
+
+// Hash implements crdt.Lattice.
+func (s *Sheet) Hash() uint64 { return layoutSheet.Hash(s) }
+
+// Digest implements crdt.Lattice.
+func (s *Sheet) Digest() []byte { return layoutSheet.Digest(s) }
+
+// Since returns what a replica with that Digest lacks.
+func (s *Sheet) Since(digest []byte) (*Sheet, error) { return layoutSheet.Since(s, digest) }
+
+// Parts implements crdt.Lattice.
+func (s *Sheet) Parts() []*Sheet { return layoutSheet.Parts(s) }
+
+// String implements crdt.Lattice.
+func (s *Sheet) String() string { return layoutSheet.String(s) }
+
+// MarshalJSON is for reading, there is no way back.
+func (s *Sheet) MarshalJSON() ([]byte, error) { return layoutSheet.JSON(s) }
+
+// Append appends the canonical encoding.
+func (s *Sheet) Append(b []byte) []byte { return layoutSheet.Append(b, s) }
+
+// EncodedSize returns the length of the encoding in bytes. It encodes.
+func (s *Sheet) EncodedSize() int { return layoutSheet.EncodedSize(s) }
+
+// Observe implements crdt.Observer.
+func (s *Sheet) Observe(draft *Sheet, now int64) *Sheet { return layoutSheet.Observe(s, draft, now) }
+
+// Effect implements crdt.Operation.
+func (s *Sheet) Effect(m *crdt.Minter, own *Sheet) (*Sheet, error) {
+	return layoutSheet.Effect(s, m, own)
+}
+
 var layoutTeam = crdt.NewLayout("Team",
 	crdt.Field(2, "Name", func(s *Team) **crdt.Register[string] { return &s.Name }, crdt.RegisterCodec(codecString)),
 	crdt.Field(3, "Motto", func(s *Team) **crdt.MVRegister[string] { return &s.Motto }, crdt.MVRegisterCodec(codecString)),
@@ -593,6 +658,11 @@ func Grains() []grains.Kind {
 func Shared() []grains.Kind {
 	return slices.Concat(
 		[]grains.Kind{
+			variable.TextKindBy(Texts).WithCode(0x2ae0d82209fe160b),
+			variable.ListKindBy(Steps, codecCard).WithCode(0x5ec495aff0209c7b),
+			variable.MovableListKindBy(Columns, codecString).WithCode(0x59776569088fa23c),
+			variable.OfKindBy(Sheets, crdt.CodecOf(DecodeSheet)).WithCode(0xde1eb25b8d3590f7),
+			variable.SetKindBy(Drafts, codecString).WithCode(0x69cb33084ac1b36b),
 			variable.OfKindBy(Teams, crdt.CodecOf(DecodeTeam)).WithCode(0x7f005ae1331ccb82),
 			variable.OfKind(Launched, crdt.CodecOf(crdt.DecodeGFlag)).WithCode(0x6160d9dd4d27eb7e),
 			variable.SetKindBy(Items, codecString).WithCode(0x69cb33084ac1b36b),
@@ -611,6 +681,9 @@ func Shared() []grains.Kind {
 			variable.ORMapKind(Baskets, codecString, crdt.CounterStoreCodec()).WithCode(0x7ca1f9227091c65f),
 			variable.SetKind(Banned, codecString).WithCode(0xa0ba8c63591dc158),
 			stream.KindBy(Sales, codecSale),
+			Carets.Kind(codecCaret),
+			Lobby.Kind(codecCaret),
+			Awareness.Kind(codecYState),
 			wire.NewNode(Open, codecCard, 0xa7b29afe428d9a4c).WithCode(0xf764953d7d5de82b),
 			wire.NewNode(ByOwner, codecElementFlowEntryOfStringAndCard, 0x71ec7ed01cf5306d).WithCode(0x5f9ba9ec5ed07a41),
 		},
@@ -640,6 +713,11 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 2, Name: "Purchase"},
 				{Is: "method", Number: 3, Name: "Balance"},
 			}},
+			{Name: "texts", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Text"}}}},
+			{Name: "steps", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.List[Card]"}}}},
+			{Name: "columns", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MovableList[string]"}}}},
+			{Name: "sheets", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[*Sheet]"}}}},
+			{Name: "drafts", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "teams", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[*Team]"}}}},
 			{Name: "launched", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[crdt.GFlag]"}}}},
 			{Name: "items", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
@@ -692,6 +770,51 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "who", Type: "string"},
 				{Number: 2, Name: "text", Type: "string"},
 			}}}},
+			{Name: "carets", Is: "grain", Ref: "Carets", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Show", Traits: wire.Traits{ReadOnly: true}, Args: []wire.FieldSchema{
+					{Number: 1, Name: "member", Type: "string"},
+					{Number: 2, Name: "number", Type: "uint64"},
+					{Number: 3, Name: "value", Type: "Caret"},
+				}},
+				{Number: 2, Name: "Hide", Traits: wire.Traits{ReadOnly: true}, Args: []wire.FieldSchema{
+					{Number: 1, Name: "member", Type: "string"},
+					{Number: 2, Name: "number", Type: "uint64"},
+				}},
+				{Number: 3, Name: "Watch", Traits: wire.Traits{ReadOnly: true}, Result: "presence.News[Caret]", Args: []wire.FieldSchema{
+					{Number: 1, Name: "member", Type: "string"},
+					{Number: 2, Name: "after", Type: "uint64"},
+				}},
+			}},
+			{Name: "lobby", Is: "grain", Ref: "Lobby", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Show", Traits: wire.Traits{ReadOnly: true}, Args: []wire.FieldSchema{
+					{Number: 1, Name: "member", Type: "string"},
+					{Number: 2, Name: "number", Type: "uint64"},
+					{Number: 3, Name: "value", Type: "Caret"},
+				}},
+				{Number: 2, Name: "Hide", Traits: wire.Traits{ReadOnly: true}, Args: []wire.FieldSchema{
+					{Number: 1, Name: "member", Type: "string"},
+					{Number: 2, Name: "number", Type: "uint64"},
+				}},
+				{Number: 3, Name: "Watch", Traits: wire.Traits{ReadOnly: true}, Result: "presence.News[Caret]", Args: []wire.FieldSchema{
+					{Number: 1, Name: "member", Type: "string"},
+					{Number: 2, Name: "after", Type: "uint64"},
+				}},
+			}},
+			{Name: "awareness", Is: "grain", Ref: "Awareness", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Show", Traits: wire.Traits{ReadOnly: true}, Args: []wire.FieldSchema{
+					{Number: 1, Name: "member", Type: "string"},
+					{Number: 2, Name: "number", Type: "uint64"},
+					{Number: 3, Name: "value", Type: "YState"},
+				}},
+				{Number: 2, Name: "Hide", Traits: wire.Traits{ReadOnly: true}, Args: []wire.FieldSchema{
+					{Number: 1, Name: "member", Type: "string"},
+					{Number: 2, Name: "number", Type: "uint64"},
+				}},
+				{Number: 3, Name: "Watch", Traits: wire.Traits{ReadOnly: true}, Result: "presence.News[YState]", Args: []wire.FieldSchema{
+					{Number: 1, Name: "member", Type: "string"},
+					{Number: 2, Name: "after", Type: "uint64"},
+				}},
+			}},
 		},
 		Errors: []wire.FieldSchema{
 			{Number: 1, Name: "web.ErrSoldOut"},
@@ -705,6 +828,10 @@ func GrainSchema() *wire.Schema {
 				{Number: 4, Name: "Seats", Type: "crdt.BoundedCounter"},
 				{Number: 5, Name: "Lit", Type: "crdt.EWFlag"},
 				{Number: 6, Name: "Armed", Type: "crdt.DWFlag"},
+			}},
+			"*Sheet": {Class: "lattice", Fields: []wire.FieldSchema{
+				{Number: 2, Name: "Title", Type: "crdt.Text"},
+				{Number: 3, Name: "Rows", Type: "crdt.MovableList[string]"},
 			}},
 			"*Team": {Class: "lattice", Fields: []wire.FieldSchema{
 				{Number: 2, Name: "Name", Type: "crdt.Register[string]"},
@@ -725,6 +852,11 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "Owner", Type: "string"},
 				{Number: 2, Name: "Title", Type: "string"},
 				{Number: 3, Name: "Open", Type: "bool"},
+			}},
+			"Caret": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Anchor", Type: "string"},
+				{Number: 2, Name: "Head", Type: "string"},
+				{Number: 3, Name: "Name", Type: "string"},
 			}},
 			"ListenerRef": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "ObserverRef", Type: "github.com/martinelli-go/martinelli/grains/wire.ObserverRef"}}},
 			"Order": {Class: "struct", Fields: []wire.FieldSchema{
@@ -747,8 +879,14 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "Item", Type: "string"},
 				{Number: 2, Name: "Count", Type: "int64"},
 			}},
-			"TooPoor":                              {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Lacks", Type: "int64"}}},
+			"TooPoor": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Lacks", Type: "int64"}}},
+			"YState": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Client", Type: "int64"},
+				{Number: 2, Name: "State", Type: "string"},
+			}},
 			"[]Card":                               {Class: "slice", Of: []string{"Card"}},
+			"[]presence.Peer[Caret]":               {Class: "slice", Of: []string{"presence.Peer[Caret]"}},
+			"[]presence.Peer[YState]":              {Class: "slice", Of: []string{"presence.Peer[YState]"}},
 			"[]string":                             {Class: "slice", Of: []string{"string"}},
 			"crdt.BoundedCounter":                  {Class: "BoundedCounter"},
 			"crdt.Counter":                         {Class: "Counter"},
@@ -759,13 +897,16 @@ func GrainSchema() *wire.Schema {
 			"crdt.GCounter":                        {Class: "GCounter"},
 			"crdt.GFlag":                           {Class: "GFlag"},
 			"crdt.GSet[string]":                    {Class: "GSet", Of: []string{"string"}},
+			"crdt.List[Card]":                      {Class: "List", Of: []string{"Card"}},
 			"crdt.MVRegister[string]":              {Class: "MVRegister", Of: []string{"string"}},
 			"crdt.MapStore[string,crdt.FlagStore]": {Class: "MapStore", Of: []string{"string", "crdt.FlagStore"}},
 			"crdt.Map[string,int64]":               {Class: "Map", Of: []string{"string", "int64"}},
+			"crdt.MovableList[string]":             {Class: "MovableList", Of: []string{"string"}},
 			"crdt.ORMap[string,crdt.CounterStore]": {Class: "ORMap", Of: []string{"string", "crdt.CounterStore"}},
 			"crdt.ORMap[string,crdt.MapStore[string,crdt.FlagStore]]": {Class: "ORMap", Of: []string{"string", "crdt.MapStore[string,crdt.FlagStore]"}},
 			"crdt.ORMap[string,crdt.SetStore[Card]]":                  {Class: "ORMap", Of: []string{"string", "crdt.SetStore[Card]"}},
 			"crdt.ORMap[string,crdt.ValueStore[string]]":              {Class: "ORMap", Of: []string{"string", "crdt.ValueStore[string]"}},
+			"crdt.Of[*Sheet]":                {Class: "Of", Of: []string{"*Sheet"}},
 			"crdt.Of[*Team]":                 {Class: "Of", Of: []string{"*Team"}},
 			"crdt.Of[crdt.GFlag]":            {Class: "Of", Of: []string{"crdt.GFlag"}},
 			"crdt.RWSet[Card]":               {Class: "RWSet", Of: []string{"Card"}},
@@ -774,6 +915,7 @@ func GrainSchema() *wire.Schema {
 			"crdt.SetStore[Card]":            {Class: "SetStore", Of: []string{"Card"}},
 			"crdt.Set[Card]":                 {Class: "Set", Of: []string{"Card"}},
 			"crdt.Set[string]":               {Class: "Set", Of: []string{"string"}},
+			"crdt.Text":                      {Class: "Text"},
 			"crdt.ValueStore[string]":        {Class: "ValueStore", Of: []string{"string"}},
 			"entry[string,Card]":             {Class: "entry", Of: []string{"string", "Card"}},
 			"github.com/martinelli-go/martinelli/grains/wire.ObserverRef": {Class: "struct", Fields: []wire.FieldSchema{
@@ -782,6 +924,28 @@ func GrainSchema() *wire.Schema {
 				{Number: 3, Name: "Number", Type: "uint64"},
 			}},
 			"map[string]int32": {Class: "map", Of: []string{"string", "int32"}},
+			"presence.News[Caret]": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Version", Type: "uint64"},
+				{Number: 2, Name: "Whole", Type: "bool"},
+				{Number: 3, Name: "Peers", Type: "[]presence.Peer[Caret]"},
+				{Number: 4, Name: "Gone", Type: "[]string"},
+			}},
+			"presence.News[YState]": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Version", Type: "uint64"},
+				{Number: 2, Name: "Whole", Type: "bool"},
+				{Number: 3, Name: "Peers", Type: "[]presence.Peer[YState]"},
+				{Number: 4, Name: "Gone", Type: "[]string"},
+			}},
+			"presence.Peer[Caret]": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "ID", Type: "string"},
+				{Number: 2, Name: "Principal", Type: "string"},
+				{Number: 3, Name: "Value", Type: "Caret"},
+			}},
+			"presence.Peer[YState]": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "ID", Type: "string"},
+				{Number: 2, Name: "Principal", Type: "string"},
+				{Number: 3, Name: "Value", Type: "YState"},
+			}},
 		},
 	}
 }
@@ -993,6 +1157,78 @@ func readSale(b []byte, v *Sale) error {
 			v.Item = r.Text()
 		case 0x10: // Sale.Count
 			v.Count = wire.ReadInt[int64](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func _(v *Caret) { type runGoGenerate Caret; _ = runGoGenerate{v.Anchor, v.Head, v.Name} } // fails if there is a new field
+
+func appendCaret(b []byte, v *Caret) []byte {
+	if len(v.Anchor) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.Anchor)
+	}
+	if len(v.Head) > 0 {
+		b = wire.AppendText(append(b, 0x12), v.Head)
+	}
+	if len(v.Name) > 0 {
+		b = wire.AppendText(append(b, 0x1a), v.Name)
+	}
+	return b
+}
+
+var fieldsOfCaret = wire.Fields{
+	{0x0a, "Caret.Anchor"},
+	{0x12, "Caret.Head"},
+	{0x1a, "Caret.Name"},
+}
+
+func readCaret(b []byte, v *Caret) error {
+	r := wire.NewReader(b, fieldsOfCaret)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Caret.Anchor
+			v.Anchor = r.Text()
+		case 0x12: // Caret.Head
+			v.Head = r.Text()
+		case 0x1a: // Caret.Name
+			v.Name = r.Text()
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func _(v *YState) { type runGoGenerate YState; _ = runGoGenerate{v.Client, v.State} } // fails if there is a new field
+
+func appendYState(b []byte, v *YState) []byte {
+	if v.Client != 0 {
+		b = wire.AppendVarint(append(b, 0x08), wire.ZigZag(v.Client))
+	}
+	if len(v.State) > 0 {
+		b = wire.AppendText(append(b, 0x12), v.State)
+	}
+	return b
+}
+
+var fieldsOfYState = wire.Fields{
+	{0x08, "YState.Client"},
+	{0x12, "YState.State"},
+}
+
+func readYState(b []byte, v *YState) error {
+	r := wire.NewReader(b, fieldsOfYState)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x08: // YState.Client
+			v.Client = wire.ReadInt[int64](&r)
+		case 0x12: // YState.State
+			v.State = r.Text()
 		default:
 			r.Skip()
 		}
@@ -1228,6 +1464,38 @@ func decodePointerToTooPoor(b []byte) (v *TooPoor, err error) {
 	return v, nil
 }
 
+func encodeCaret(b []byte, v Caret) []byte {
+	if b != nil {
+		return appendCaret(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendCaret(s.Bytes(), &v))
+}
+
+func decodeCaret(b []byte) (v Caret, err error) {
+	if err := readCaret(b, &v); err != nil {
+		var none Caret // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+func encodeYState(b []byte, v YState) []byte {
+	if b != nil {
+		return appendYState(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendYState(s.Bytes(), &v))
+}
+
+func decodeYState(b []byte) (v YState, err error) {
+	if err := readYState(b, &v); err != nil {
+		var none YState // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 func encodeOrder(b []byte, v Order) []byte {
 	if b != nil {
 		return appendOrder(b, &v)
@@ -1262,6 +1530,7 @@ func decodeSale(b []byte) (v Sale, err error) {
 
 var (
 	codecCard                            = wire.Codec[Card]{Append: encodeCard, Decode: decodeCard}
+	codecCaret                           = wire.Codec[Caret]{Append: encodeCaret, Decode: decodeCaret}
 	codecElementFlowEntryOfStringAndCard = flow.EntryCodec(codecString, codecCard)
 	codecInt32                           = wire.IntCodec[int32]()
 	codecInt64                           = wire.IntCodec[int64]()
@@ -1272,4 +1541,5 @@ var (
 	codecSale                            = wire.Codec[Sale]{Append: encodeSale, Decode: decodeSale}
 	codecSliceOfString                   = wire.Codec[[]string]{Append: encodeSliceOfString, Decode: decodeSliceOfString, Clone: cloneSliceOfString}
 	codecString                          = wire.StringCodec[string]()
+	codecYState                          = wire.Codec[YState]{Append: encodeYState, Decode: decodeYState}
 )

@@ -47,6 +47,28 @@ const $Sale: $.Codec<Sale> = /* @__PURE__ */ $.struct<Sale>(() => ({
   count: $.bigint,
 }));
 
+/** Caret is somebody's selection in a text. */
+export interface Caret {
+  anchor: string;
+  head: string;
+  name: string;
+}
+const $Caret: $.Codec<Caret> = /* @__PURE__ */ $.struct<Caret>(() => ({
+  anchor: $.string,
+  head: $.string,
+  name: $.string,
+}));
+
+/** YState is the awareness of one client of Yjs. */
+export interface YState {
+  client: bigint;
+  state: string;
+}
+const $YState: $.Codec<YState> = /* @__PURE__ */ $.struct<YState>(() => ({
+  client: $.bigint,
+  state: $.string,
+}));
+
 /** Order is the data of a checkout. */
 export interface Order {
   account: string;
@@ -116,6 +138,22 @@ export interface Listener {
 export const Listener: $.Observer<Listener> = /* @__PURE__ */ $.observer("web.Listener", () => ({
   said: { name: "Said", params: { who: $.string, text: $.string } },
 }));
+
+export const Texts = /* @__PURE__ */ (() => $.by($.string, $.text("texts")))();
+
+export const Steps = /* @__PURE__ */ (() => $.by($.string, $.list("steps", $Card)))();
+
+export const Columns = /* @__PURE__ */ (() => $.by($.string, $.movableList("columns", $.string)))();
+
+export const Sheets = /* @__PURE__ */ (() => $.by($.string, $.composed("sheets", $.struct(() => ({
+  title: $.string,
+  rows: $.array($.string),
+})), $.someOf({
+  title: $.someOf({ set: $.string, splices: $.array($.someOf({ at: $.smallInt, remove: $.smallInt, insert: $.string })) }),
+  rows: $.someOf({ splices: $.array($.someOf({ at: $.smallInt, remove: $.smallInt, insert: $.array($.string) })), moves: $.array($.struct(() => ({ from: $.smallInt, to: $.smallInt }))) }),
+}))))();
+
+export const Drafts = /* @__PURE__ */ (() => $.by($.string, $.set("drafts", $.string)))();
 
 export const Teams = /* @__PURE__ */ (() => $.by($.string, $.composed("teams", $.struct(() => ({
   name: $.nullable($.string),
@@ -191,6 +229,12 @@ export const ByOwner = /* @__PURE__ */ (() => $.by($.string, $.query("by-owner",
 
 /** Sales has the events of each shop. */
 export const Sales = /* @__PURE__ */ (() => $.by($.string, $.stream("sales", $Sale)))();
+
+export const Carets = /* @__PURE__ */ (() => $.by($.string, $.presence("carets", $Caret)))();
+
+export const Lobby = /* @__PURE__ */ (() => $.presence("lobby", $Caret))();
+
+export const Awareness = /* @__PURE__ */ (() => $.by($.string, $.presence("awareness", $YState)))();
 
 export const Checkout = /* @__PURE__ */ (() => $.saga("checkout", $Order, { approved: $.string }))();
 

@@ -18,10 +18,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/presence"
 	"github.com/martinelli-go/martinelli/grains/rules"
+	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/integration/internal/web"
 )
 
-func (w *world) enter(c grains.Caller, key, name string) *presence.Member[web.Caret] {
+func (w *world) enter(c variable.Place, key, name string) *presence.Member[web.Caret] {
 	m, err := web.Carets.Enter(w.t.Context(), c, key)
 	require.NoError(w.t, err)
 	w.t.Cleanup(m.Leave)
