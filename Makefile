@@ -103,9 +103,9 @@ TYPESCRIPT := cluster/web/src cluster/web/test samples/chat/web/*.tsx
 web-tools: cluster/web/node_modules ## install the tools of the npm package in cluster/web
 	@ln -sfn ../../../cluster/web/node_modules samples/chat/web/node_modules
 
-cluster/web/node_modules: cluster/web/package-lock.json
+%/node_modules: %/package-lock.json
 	@.ci/npm
-	cd cluster/web && npm install --no-save --ignore-scripts
+	cd $* && npm install --no-save --ignore-scripts
 	@touch $@
 
 .PHONY: lint-web
@@ -361,6 +361,10 @@ bench-fair: ## measure 20 users beside a principal who floods the silos, and wha
 bench-web: web-tools ## measure JSON calls, purchases by HTTP while silos are killed, and the TypeScript client, against their bars (some minutes)
 	@.ci/chromium
 	$(GO) run ./integration/bench/web $(ARGS)
+
+.PHONY: bench-text
+bench-text: integration/bench/text/peers/node_modules ## measure texts beside Yjs and Loro, and on devices and silos, against their bars (some minutes; requires ../shared/data/traces)
+	$(GO) run ./integration/bench/text $(ARGS)
 
 .PHONY: bench-work
 bench-work: ## measure what simulated months cost a test, and how far a key that fails slows a stream, against their bars (some minutes)
