@@ -82,6 +82,15 @@ var limits = []limit{{
 		return len(value) == size, err
 	},
 }, {
+	name: "paste", at: mib - encoding, over: mib + 2*envelope,
+	give: func(ctx context.Context, c grains.Caller, key string, size int) error {
+		return shop.Minutes.At(c, key).Set(ctx, text(size))
+	},
+	arrived: func(ctx context.Context, c grains.Caller, key string, size int) (bool, error) {
+		n, err := shop.Minutes.At(c, key).Len(probe.Sure(ctx))
+		return n >= size, err // two tries may be concurrent
+	},
+}, {
 	name: "event", at: mib - encoding, over: mib + 1, arrived: reported,
 	give: func(ctx context.Context, c grains.Caller, key string, size int) error {
 		return shop.Sales.At(c, key).Publish(ctx, shop.Sale{Padding: make([]byte, size)})

@@ -1884,6 +1884,74 @@ func (s *Card) Observe(draft *Card, now int64) *Card { return layoutCard.Observe
 // Effect implements crdt.Operation.
 func (s *Card) Effect(m *crdt.Minter, own *Card) (*Card, error) { return layoutCard.Effect(s, m, own) }
 
+var layoutRecipe = crdt.NewLayout("Recipe",
+	crdt.Field(2, "Title", func(s *Recipe) **crdt.Text { return &s.Title }, crdt.CodecOf(crdt.DecodeText)),
+	crdt.Field(3, "Steps", func(s *Recipe) **crdt.List[int64] { return &s.Steps }, crdt.ListCodec(codecInt64)),
+	crdt.Field(4, "Order", func(s *Recipe) **crdt.MovableList[int64] { return &s.Order }, crdt.MovableListCodec(codecInt64)),
+)
+
+func _(v *Recipe) { type runGoGenerate Recipe; _ = runGoGenerate{v.Title, v.Steps, v.Order} } // fails if there is a new field
+
+var _ crdt.Lattice[*Recipe] = (*Recipe)(nil)
+
+// NewRecipe returns an empty Recipe, whose fields are not nil.
+func NewRecipe() *Recipe { return layoutRecipe.New() }
+
+// DecodeRecipe reads a Recipe that fills b. Other bytes give a *crdt.DecodeError.
+func DecodeRecipe(b []byte) (*Recipe, error) { return layoutRecipe.Decode(b) }
+
+// Join joins delta into s and returns the novelty.
+func (s *Recipe) Join(delta *Recipe) *Recipe { return layoutRecipe.Join(s, delta) }
+
+// LessOrEqual implements crdt.Lattice.
+func (s *Recipe) LessOrEqual(o *Recipe) bool { return layoutRecipe.LessOrEqual(s, o) }
+
+// Equal implements crdt.Lattice.
+func (s *Recipe) Equal(o *Recipe) bool { return layoutRecipe.Equal(s, o) }
+
+// Clone implements crdt.Lattice.
+func (s *Recipe) Clone() *Recipe { return layoutRecipe.Clone(s) }
+
+// IsEmpty says whether all fields are empty.
+func (s *Recipe) IsEmpty() bool { return layoutRecipe.IsEmpty(s) }
+
+// Size returns the sum of the fields' sizes.
+func (s *Recipe) Size() int { return layoutRecipe.Size(s) }
+
+// Hash implements crdt.Lattice.
+func (s *Recipe) Hash() uint64 { return layoutRecipe.Hash(s) }
+
+// Digest implements crdt.Lattice.
+func (s *Recipe) Digest() []byte { return layoutRecipe.Digest(s) }
+
+// Since returns what a replica with that Digest lacks.
+func (s *Recipe) Since(digest []byte) (*Recipe, error) { return layoutRecipe.Since(s, digest) }
+
+// Parts implements crdt.Lattice.
+func (s *Recipe) Parts() []*Recipe { return layoutRecipe.Parts(s) }
+
+// String implements crdt.Lattice.
+func (s *Recipe) String() string { return layoutRecipe.String(s) }
+
+// MarshalJSON is for reading, there is no way back.
+func (s *Recipe) MarshalJSON() ([]byte, error) { return layoutRecipe.JSON(s) }
+
+// Append appends the canonical encoding.
+func (s *Recipe) Append(b []byte) []byte { return layoutRecipe.Append(b, s) }
+
+// EncodedSize returns the length of the encoding in bytes. It encodes.
+func (s *Recipe) EncodedSize() int { return layoutRecipe.EncodedSize(s) }
+
+// Observe implements crdt.Observer.
+func (s *Recipe) Observe(draft *Recipe, now int64) *Recipe {
+	return layoutRecipe.Observe(s, draft, now)
+}
+
+// Effect implements crdt.Operation.
+func (s *Recipe) Effect(m *crdt.Minter, own *Recipe) (*Recipe, error) {
+	return layoutRecipe.Effect(s, m, own)
+}
+
 // CubbyHeldRow is what is indexed of the state held of one grain.
 type CubbyHeldRow struct {
 	Key   string
@@ -2074,6 +2142,11 @@ func Shared() []grains.Kind {
 			variable.OfKindBy(Roads, crdt.GraphCodec(codecInt64)).WithCode(0x91aa1a35a3a28d5d),
 			variable.OfKindBy(Rails, crdt.TwoPhaseGraphCodec(codecInt64)).WithCode(0xff3cd774c0e23c2b),
 			variable.OfKindBy(Agenda, crdt.PartialOrderCodec(codecInt64)).WithCode(0x0d3f22b0a69b896c),
+			variable.TextKindBy(Minutes).WithCode(0x2ae0d82209fe160b),
+			variable.TextKind(Memo).WithCode(0xebdc62f2ad1e27f2),
+			variable.ListKindBy(Queue, codecInt64).WithCode(0x4b5220967b11e6fb),
+			variable.MovableListKindBy(Column, codecInt64).WithCode(0x08b3abf38e46763c),
+			variable.OfKindBy(Recipes, crdt.CodecOf(DecodeRecipe)).WithCode(0xdca645f059f4807c),
 			variable.RegisterKindBy(Due, codecInt64).WithCode(0xd954c58742238b8b),
 			variable.RegisterKind(Closing, codecInt64).WithCode(0x6834b35371e58ce9),
 			variable.SetKindBy(Tags, codecInt64).WithCode(0xa68d7e8893ca16b5),
@@ -2092,6 +2165,7 @@ func Shared() []grains.Kind {
 			stream.KindBy(Bookings, codecSale),
 			stream.KindBy(Sales, codecSale),
 			stream.KindBy(Parcels, codecSale),
+			Aisles.Kind(codecShopper),
 			wire.NewIndex(CubbyHeldIndex, codecCubbyHeldRow, 0x7261e8fd9a09023a, wire.Index{Grain: "shop.Cubby", State: 1, Durable: false}, codecInt64,
 				func(key string, state int64) CubbyHeldRow { return CubbyHeldRow{key, state} }).WithCode(0x5230ea170403df2a),
 			wire.NewIndex(OrderBookedIndex, codecOrderBookedRow, 0x56d4fd90969e44c0, wire.Index{Grain: "shop.Order", State: 1, Durable: false}, codecPlaced,
@@ -2105,6 +2179,9 @@ func Shared() []grains.Kind {
 			wire.NewNode(Tasted, codecString, 0x42f6cc3f22d0f043).WithCode(0xd2ec9bc5e40c4a47),
 			wire.NewNode(Booked, codecElementFlowEntryOfStringAndOrderBookedRow, 0x80cb57ce7be15231).WithCode(0x2e9803d946af35ce),
 			wire.NewNode(Saved, codecElementFlowEntryOfStringAndOrderSavedRow, 0x416f0908013e02bf).WithCode(0x2e9803d946af35ce),
+			wire.NewNode(Minuted, codecElementFlowEntryOfStringAndInt64, 0x207531aef8cf7f68).WithCode(0xc93df930cab7be35),
+			wire.NewNode(Memorised, codecInt64, 0x61916068a9fa2c44).WithCode(0xe6da073b29efa271),
+			wire.NewNode(Lined, codecElementFlowEntryOfStringAndInt64, 0xa90dc80cd8f37ca4).WithCode(0x9971d363d0225581),
 		},
 		txn.SagaKinds(Tidy, codecChore, errorTable, Approved.Codec(codecBool)),
 		txn.SagaKinds(Buy, codecPurchase, errorTable, Approved.Codec(codecBool)),
@@ -2254,6 +2331,11 @@ func GrainSchema() *wire.Schema {
 			{Name: "roads", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[crdt.Graph[int64]]"}}}},
 			{Name: "rails", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[crdt.TwoPhaseGraph[int64]]"}}}},
 			{Name: "agenda", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[crdt.PartialOrder[int64]]"}}}},
+			{Name: "minutes", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Text"}}}},
+			{Name: "memo", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Text"}}}},
+			{Name: "queue", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.List[int64]"}}}},
+			{Name: "column", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MovableList[int64]"}}}},
+			{Name: "recipes", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[*Recipe]"}}}},
 			{Name: "due", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[int64]"}}}},
 			{Name: "closing", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[int64]"}}}},
 			{Name: "tags", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
@@ -2282,6 +2364,9 @@ func GrainSchema() *wire.Schema {
 			{Name: "tasted", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"string"}}}},
 			{Name: "booked", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,OrderBookedRow]"}}}},
 			{Name: "saved", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,OrderSavedRow]"}}}},
+			{Name: "minuted", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},
+			{Name: "memorised", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"int64"}}}},
+			{Name: "lined", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},
 			{Name: "charting", Is: "process"},
 			{Name: "copying", Is: "process"},
 			{Name: "enough", Is: "process"},
@@ -2400,6 +2485,21 @@ func GrainSchema() *wire.Schema {
 				{Number: 6, Name: "Jubilee", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
 			}},
 			{Name: "shop.Listener", Is: "observer", Ref: "ListenerRef", Methods: []wire.MethodSchema{{Number: 1, Name: "Said", Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}}}},
+			{Name: "aisles", Is: "grain", Ref: "Aisles", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Show", Traits: wire.Traits{ReadOnly: true}, Args: []wire.FieldSchema{
+					{Number: 1, Name: "member", Type: "string"},
+					{Number: 2, Name: "number", Type: "uint64"},
+					{Number: 3, Name: "value", Type: "Shopper"},
+				}},
+				{Number: 2, Name: "Hide", Traits: wire.Traits{ReadOnly: true}, Args: []wire.FieldSchema{
+					{Number: 1, Name: "member", Type: "string"},
+					{Number: 2, Name: "number", Type: "uint64"},
+				}},
+				{Number: 3, Name: "Watch", Traits: wire.Traits{ReadOnly: true}, Result: "presence.News[Shopper]", Args: []wire.FieldSchema{
+					{Number: 1, Name: "member", Type: "string"},
+					{Number: 2, Name: "after", Type: "uint64"},
+				}},
+			}},
 		},
 		Errors: []wire.FieldSchema{{Number: 1, Name: "shop.ErrShut"}},
 		Types: map[string]wire.TypeSchema{
@@ -2410,6 +2510,11 @@ func GrainSchema() *wire.Schema {
 			"*Card": {Class: "lattice", Fields: []wire.FieldSchema{
 				{Number: 2, Name: "Last", Type: "crdt.Register[int64]"},
 				{Number: 3, Name: "Visits", Type: "crdt.Set[int64]"},
+			}},
+			"*Recipe": {Class: "lattice", Fields: []wire.FieldSchema{
+				{Number: 2, Name: "Title", Type: "crdt.Text"},
+				{Number: 3, Name: "Steps", Type: "crdt.List[int64]"},
+				{Number: 4, Name: "Order", Type: "crdt.MovableList[int64]"},
 			}},
 			"Chore": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Key", Type: "string"}}},
 			"CubbyHeldRow": {Class: "struct", Fields: []wire.FieldSchema{
@@ -2454,9 +2559,11 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "Round", Type: "int64"},
 				{Number: 2, Name: "Padding", Type: "bytes"},
 			}},
-			"[]Line": {Class: "slice", Of: []string{"Line"}},
+			"Shopper": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Round", Type: "int64"}}},
+			"[]Line":  {Class: "slice", Of: []string{"Line"}},
 			"[]github.com/martinelli-go/martinelli/grains.Subscription[ListenerRef]": {Class: "slice", Of: []string{"github.com/martinelli-go/martinelli/grains.Subscription[ListenerRef]"}},
 			"[]int64":                            {Class: "slice", Of: []string{"int64"}},
+			"[]presence.Peer[Shopper]":           {Class: "slice", Of: []string{"presence.Peer[Shopper]"}},
 			"[]string":                           {Class: "slice", Of: []string{"string"}},
 			"crdt.BoundedCounter":                {Class: "BoundedCounter"},
 			"crdt.Counter":                       {Class: "Counter"},
@@ -2469,18 +2576,21 @@ func GrainSchema() *wire.Schema {
 			"crdt.Graph[int64]":                  {Class: "Graph", Of: []string{"int64"}},
 			"crdt.IVar[int64]":                   {Class: "IVar", Of: []string{"int64"}},
 			"crdt.LexCounter":                    {Class: "LexCounter"},
-			"crdt.LexPair[crdt.MaxRegister[int64],crdt.GSet[int64]]":            {Class: "LexPair", Of: []string{"crdt.MaxRegister[int64]", "crdt.GSet[int64]"}},
-			"crdt.MVRegister[int64]":                                            {Class: "MVRegister", Of: []string{"int64"}},
-			"crdt.Map[int64,int64]":                                             {Class: "Map", Of: []string{"int64", "int64"}},
-			"crdt.MaxRegister[int64]":                                           {Class: "MaxRegister", Of: []string{"int64"}},
-			"crdt.MinRegister[int64]":                                           {Class: "MinRegister", Of: []string{"int64"}},
-			"crdt.ORMap[int64,crdt.SetStore[int64]]":                            {Class: "ORMap", Of: []string{"int64", "crdt.SetStore[int64]"}},
-			"crdt.Of[*Card]":                                                    {Class: "Of", Of: []string{"*Card"}},
-			"crdt.Of[crdt.GFlag]":                                               {Class: "Of", Of: []string{"crdt.GFlag"}},
-			"crdt.Of[crdt.GMap[string,crdt.GSet[int64]]]":                       {Class: "Of", Of: []string{"crdt.GMap[string,crdt.GSet[int64]]"}},
-			"crdt.Of[crdt.Graph[int64]]":                                        {Class: "Of", Of: []string{"crdt.Graph[int64]"}},
-			"crdt.Of[crdt.IVar[int64]]":                                         {Class: "Of", Of: []string{"crdt.IVar[int64]"}},
-			"crdt.Of[crdt.LexCounter]":                                          {Class: "Of", Of: []string{"crdt.LexCounter"}},
+			"crdt.LexPair[crdt.MaxRegister[int64],crdt.GSet[int64]]": {Class: "LexPair", Of: []string{"crdt.MaxRegister[int64]", "crdt.GSet[int64]"}},
+			"crdt.List[int64]":                            {Class: "List", Of: []string{"int64"}},
+			"crdt.MVRegister[int64]":                      {Class: "MVRegister", Of: []string{"int64"}},
+			"crdt.Map[int64,int64]":                       {Class: "Map", Of: []string{"int64", "int64"}},
+			"crdt.MaxRegister[int64]":                     {Class: "MaxRegister", Of: []string{"int64"}},
+			"crdt.MinRegister[int64]":                     {Class: "MinRegister", Of: []string{"int64"}},
+			"crdt.MovableList[int64]":                     {Class: "MovableList", Of: []string{"int64"}},
+			"crdt.ORMap[int64,crdt.SetStore[int64]]":      {Class: "ORMap", Of: []string{"int64", "crdt.SetStore[int64]"}},
+			"crdt.Of[*Card]":                              {Class: "Of", Of: []string{"*Card"}},
+			"crdt.Of[*Recipe]":                            {Class: "Of", Of: []string{"*Recipe"}},
+			"crdt.Of[crdt.GFlag]":                         {Class: "Of", Of: []string{"crdt.GFlag"}},
+			"crdt.Of[crdt.GMap[string,crdt.GSet[int64]]]": {Class: "Of", Of: []string{"crdt.GMap[string,crdt.GSet[int64]]"}},
+			"crdt.Of[crdt.Graph[int64]]":                  {Class: "Of", Of: []string{"crdt.Graph[int64]"}},
+			"crdt.Of[crdt.IVar[int64]]":                   {Class: "Of", Of: []string{"crdt.IVar[int64]"}},
+			"crdt.Of[crdt.LexCounter]":                    {Class: "Of", Of: []string{"crdt.LexCounter"}},
 			"crdt.Of[crdt.LexPair[crdt.MaxRegister[int64],crdt.GSet[int64]]]":   {Class: "Of", Of: []string{"crdt.LexPair[crdt.MaxRegister[int64],crdt.GSet[int64]]"}},
 			"crdt.Of[crdt.MaxRegister[int64]]":                                  {Class: "Of", Of: []string{"crdt.MaxRegister[int64]"}},
 			"crdt.Of[crdt.MinRegister[int64]]":                                  {Class: "Of", Of: []string{"crdt.MinRegister[int64]"}},
@@ -2500,6 +2610,7 @@ func GrainSchema() *wire.Schema {
 			"crdt.Set[entry[string,int64]]":                                     {Class: "Set", Of: []string{"entry[string,int64]"}},
 			"crdt.Set[int64]":                                                   {Class: "Set", Of: []string{"int64"}},
 			"crdt.Set[string]":                                                  {Class: "Set", Of: []string{"string"}},
+			"crdt.Text":                                                         {Class: "Text"},
 			"crdt.TwoPhaseGraph[int64]":                                         {Class: "TwoPhaseGraph", Of: []string{"int64"}},
 			"crdt.TwoPhaseSet[int64]":                                           {Class: "TwoPhaseSet", Of: []string{"int64"}},
 			"entry[string,CubbyHeldRow]":                                        {Class: "entry", Of: []string{"string", "CubbyHeldRow"}},
@@ -2522,6 +2633,17 @@ func GrainSchema() *wire.Schema {
 				{Number: 3, Name: "Try", Type: "int64"},
 			}},
 			"map[int64]Nest": {Class: "map", Of: []string{"int64", "Nest"}},
+			"presence.News[Shopper]": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Version", Type: "uint64"},
+				{Number: 2, Name: "Whole", Type: "bool"},
+				{Number: 3, Name: "Peers", Type: "[]presence.Peer[Shopper]"},
+				{Number: 4, Name: "Gone", Type: "[]string"},
+			}},
+			"presence.Peer[Shopper]": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "ID", Type: "string"},
+				{Number: 2, Name: "Principal", Type: "string"},
+				{Number: 3, Name: "Value", Type: "Shopper"},
+			}},
 		},
 	}
 }
@@ -2954,6 +3076,33 @@ func readSale(b []byte, v *Sale) error {
 func cloneSale(v Sale) Sale {
 	v.Padding = wire.CloneBytes[[]byte](v.Padding)
 	return v
+}
+
+func _(v *Shopper) { type runGoGenerate Shopper; _ = runGoGenerate{v.Round} } // fails if there is a new field
+
+func appendShopper(b []byte, v *Shopper) []byte {
+	if v.Round != 0 {
+		b = wire.AppendVarint(append(b, 0x08), wire.ZigZag(v.Round))
+	}
+	return b
+}
+
+var fieldsOfShopper = wire.Fields{
+	{0x08, "Shopper.Round"},
+}
+
+func readShopper(b []byte, v *Shopper) error {
+	r := wire.NewReader(b, fieldsOfShopper)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x08: // Shopper.Round
+			v.Round = wire.ReadInt[int64](&r)
+		default:
+			r.Skip()
+		}
+	}
 }
 
 func _(v *CubbyHeldRow) { type runGoGenerate CubbyHeldRow; _ = runGoGenerate{v.Key, v.Value} } // fails if there is a new field
@@ -3522,6 +3671,22 @@ func decodeChore(b []byte) (v Chore, err error) {
 	return v, nil
 }
 
+func encodeShopper(b []byte, v Shopper) []byte {
+	if b != nil {
+		return appendShopper(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendShopper(s.Bytes(), &v))
+}
+
+func decodeShopper(b []byte) (v Shopper, err error) {
+	if err := readShopper(b, &v); err != nil {
+		var none Shopper // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 func encodePurchase(b []byte, v Purchase) []byte {
 	if b != nil {
 		return appendPurchase(b, &v)
@@ -3559,6 +3724,7 @@ var (
 	codecPlaced                                    = wire.Codec[Placed]{Append: encodePlaced, Decode: decodePlaced}
 	codecPurchase                                  = wire.Codec[Purchase]{Append: encodePurchase, Decode: decodePurchase, Clone: clonePurchase}
 	codecSale                                      = wire.Codec[Sale]{Append: encodeSale, Decode: decodeSale, Clone: cloneSale}
+	codecShopper                                   = wire.Codec[Shopper]{Append: encodeShopper, Decode: decodeShopper}
 	codecSliceOfInt64                              = wire.Codec[[]int64]{Append: encodeSliceOfInt64, Decode: decodeSliceOfInt64, Clone: cloneSliceOfInt64}
 	codecSliceOfLine                               = wire.Codec[[]Line]{Append: encodeSliceOfLine, Decode: decodeSliceOfLine, Clone: cloneSliceOfLine}
 	codecSliceOfString                             = wire.Codec[[]string]{Append: encodeSliceOfString, Decode: decodeSliceOfString, Clone: cloneSliceOfString}

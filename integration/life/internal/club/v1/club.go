@@ -27,6 +27,7 @@ type Card struct {
 // The variables. The next build moves Badges and Euros, and drops Taps.
 var (
 	Members = variable.By[string](variable.Set[Card]("members"))
+	Ranks   = variable.MovableList[Card]("ranks")
 	Badges  = variable.By[string](variable.GSet[int64]("badges"))
 	Euros   = variable.Counter("euros")
 	Taps    = variable.By[string](variable.GSet[int64]("taps"))

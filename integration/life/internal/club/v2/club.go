@@ -34,6 +34,7 @@ type Card struct {
 // The variables. Medals take the place of Badges, and Cents that of Euros.
 var (
 	Members = variable.By[string](variable.Set[Card]("members"))
+	Ranks   = variable.MovableList[Card]("ranks")
 	Badges  = variable.By[string](variable.GSet[int64]("badges"))
 	Euros   = variable.Counter("euros")
 	Medals  = variable.By[string](variable.Set[int64]("medals"))

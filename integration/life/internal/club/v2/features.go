@@ -33,6 +33,23 @@ func Features() []probe.Feature {
 			return probe.Sorted(slices.Values(rounds), nil)
 		},
 	}, {
+		Name: "list whose elements change", Want: probe.Each, Single: true,
+		Write: func(ctx context.Context, u probe.Use) error {
+			return Ranks.On(u).Append(probe.Sure(ctx), Card{Round: u.Round(), Holder: u.Key, Points: 7})
+		},
+		Read: func(ctx context.Context, u probe.Use) (rounds []int64, _ error) {
+			cards, err := Ranks.On(u).All(probe.Sure(ctx))
+			if err != nil {
+				return nil, err
+			}
+			for c := range cards {
+				if c.Holder == u.Key {
+					rounds = probe.With(rounds, c.Round) // a Write may be repeated
+				}
+			}
+			return rounds, nil
+		},
+	}, {
 		Name: "view whose function changes", Of: element, Want: probe.Times(2), Lags: true,
 		Read: func(ctx context.Context, u probe.Use) ([]int64, error) {
 			return probe.ValuesAt(ctx, dataflow.On(u, Dues).All, u.Key)
