@@ -15,7 +15,7 @@ func (textForm) codec(*variable) crdt.Codec[*crdt.Text] { return crdt.CodecOf(cr
 
 func (textForm) build(s crdt.Shape[string]) (*crdt.Text, error) { return crdt.TextOf(s) }
 
-func (textForm) value(_ *variable, t *crdt.Text) []byte { return transcode.AppendText(nil, t.String()) }
+func (textForm) value(_ *variable, t *crdt.Text) []byte { return transcode.AppendText(nil, t.Value()) }
 
 func (textForm) inserted(_ *variable, t *crdt.Text) []byte {
 	return transcode.AppendText(nil, t.Inserted())
@@ -67,7 +67,7 @@ func (f textForm) edits(w *write) (all []edit[*crdt.Text]) {
 // replacing keeps the beginning and the end that two texts have in common.
 func replacing(text string) edit[*crdt.Text] {
 	return func(t *crdt.Text, as *crdt.Minter) (*crdt.Text, error) {
-		old, now, at := []rune(t.String()), []rune(text), 0
+		old, now, at := []rune(t.Value()), []rune(text), 0
 		for at < min(len(old), len(now)) && old[at] == now[at] {
 			at++
 		}
