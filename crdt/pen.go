@@ -126,6 +126,7 @@ func (m *Minter) signed(f Footprint) (bool, error) {
 	if m != nil && m.rules.walk != nil {
 		return false, nil
 	}
+	m.depends(true) // its positions may mean other ids in a later state
 	if err := f.forged(); err != nil || m != nil && m.rules.check {
 		return false, err
 	}

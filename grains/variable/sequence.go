@@ -34,13 +34,22 @@ func edit[L crdt.Lattice[L]](ctx context.Context, h base, prepare func(state L, 
 	var delta L
 	var bad error
 	as := h.pen(ctx).Draft()
-	if err := read(ctx, h, func(state L) { delta, bad = prepare(state, as) }); err != nil {
+	if err := read(current(ctx), h, func(state L) { delta, bad = prepare(state, as) }); err != nil {
 		return unread(err)
 	}
 	if bad != nil {
 		return fmt.Errorf("variable %s: %w", h.id, bad)
 	}
 	return send(ctx, h, delta)
+}
+
+// current has an atomic block run again if the state that an edit reads is old. Otherwise an edit that finds nothing to do
+// there, or fails, would not follow the blocks before it.
+func current(ctx context.Context) context.Context {
+	if wire.BlockOf(ctx) == nil {
+		return ctx
+	}
+	return wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Validated = true })
 }
 
 // unread is the error of an edit whose read has failed.
@@ -75,7 +84,7 @@ func probed[L sequence[L, V, C], V, C any](ctx context.Context, h base, q questi
 		return s, first, crdt.Signature{}, err
 	}
 	var bad error
-	delta, err := ask(ctx, h, q, encodedInts(arguments...), func(state L) (delta L) {
+	delta, err := ask(current(ctx), h, q, encodedInts(arguments...), func(state L) (delta L) {
 		delta, bad = probe(state)
 		return delta
 	}, l.states.Decode)

@@ -1,11 +1,14 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"iter"
 	"net/http/httptest"
 	"path/filepath"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,9 +18,12 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
+	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/integration/life/internal/shop"
+	"github.com/martinelli-go/martinelli/txn"
 )
 
 func valuesOf(t *testing.T, records iter.Seq2[cluster.Record, error]) (values []string) {
@@ -77,5 +83,54 @@ func TestOperatorsSeeAndEraseTextsAndLists(t *testing.T) {
 		require.Empty(t, c.search("data", ada.key, ada.name))
 		require.Empty(t, c.searchBackup("after", ada.key, ada.name))
 		require.ErrorIs(t, text.Append(ctx, "again"), variable.ErrDeleted)
+	})
+}
+
+// Some blocks run at a silo that has not heard of the one before.
+func TestABlockEditsWhatTheBlockBeforeHasLeft(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		used := []string{"minutes", "column", "recipes"}
+		kinds := slices.DeleteFunc(shop.Grains(), func(k grains.Kind) bool { return !slices.Contains(used, k.Name()) })
+		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: kinds})
+		for i := range 3 {
+			c.Delay(i, (i+1)%3, 20*time.Millisecond)
+			c.Delay(i, (i+2)%3, 100*time.Millisecond)
+		}
+		const last = 12
+		inARow := func(edit func(ctx context.Context, s *silo.Silo, n int64) error) {
+			for n := range int64(last + 1) {
+				s := c.Silo([]int{0, 1, 2, 0, 2, 1}[n%6])
+				require.NoError(t, txn.Atomic(t.Context(), s, func(ctx context.Context) error { return edit(ctx, s, n) }))
+			}
+			time.Sleep(time.Second)
+		}
+
+		inARow(func(ctx context.Context, s *silo.Silo, n int64) error {
+			return shop.Minutes.At(s, "k").Splice(ctx, int(n), 0, string(rune('a'+n)))
+		})
+		text, err := shop.Minutes.At(c, "k").Value(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, "abcdefghijklm", text)
+
+		inARow(func(ctx context.Context, s *silo.Silo, n int64) error { // a card goes from column to column
+			from, to := shop.Column.At(s, fmt.Sprint(n-1)), shop.Column.At(s, fmt.Sprint(n))
+			return errors.Join(from.RemoveFunc(ctx, func(card int64) bool { return card == 7 }), to.Append(ctx, 7))
+		})
+		for n := range last + 1 {
+			cards, err := shop.Column.At(c, fmt.Sprint(n)).Len(t.Context())
+			require.NoError(t, err)
+			require.Equal(t, n/last, cards, "column %d", n)
+		}
+
+		inARow(func(ctx context.Context, s *silo.Silo, _ int64) error {
+			return shop.Recipes.At(s, "k").Mutate(ctx, func(r *shop.Recipe, as *crdt.Minter) (*shop.Recipe, error) {
+				steps, err := r.Steps.Splice(as, 0, 0, int64(r.Steps.Len()))
+				return &shop.Recipe{Steps: steps}, err
+			})
+		})
+		recipe, err := shop.Recipes.At(c, "k").Value(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, []int64{12, 11, 10, 9, 8, 7, 6, 5, 4, 3, 2, 1, 0}, recipe.Steps.Values())
 	})
 }
