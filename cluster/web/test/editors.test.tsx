@@ -90,6 +90,7 @@ test("hooks show edits at once, and those of others", async (t) => {
   const shows = (text: string) => eventually(() => assert.equal(element.textContent, text));
   render("hooks");
   await shows(" [] 0");
+  flushSync(() => render("hooks")); // React subscribes in an effect.
   flushSync(() => element.querySelector("button")?.click());
   assert.equal(element.textContent, "tea [own] 1");
   await shows("tea [own] 0");
