@@ -10,7 +10,6 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 	"github.com/martinelli-go/martinelli/cluster/internal/grant"
-	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -141,8 +140,8 @@ func (f *Friends) awaitsNames(one member) bool {
 	switch {
 	case one.entry.left || c == nil:
 		return false
-	case c.doubts > 0 && f.expectsStatement(c) && !v.dormant:
-		return slices.ContainsFunc(v.observed(one.Op, false), func(r crdt.Run) bool { return !r.Actor.IsOpening() })
+	case c.doubts > 0 && f.expectsStatement(c) && !v.dormant && slices.ContainsFunc(v.observed(one.Op, false), isAlias):
+		return true
 	}
 	return c.tied && f.observesFriend(one) && !f.namesCome(c, one)
 }

@@ -346,6 +346,44 @@ func TestTextBetweenFriends(t *testing.T) {
 	})
 }
 
+func TestTextOfFriendsWhoComeAndGo(t *testing.T) {
+	inNewsroom(t, graintest.Config{Lag: 20 * time.Millisecond}, func(t *testing.T, ctx context.Context, r *newsroom) {
+		all := []*graintest.Device{r.friend("ada"), r.friend("bob"), r.friend("eve"), r.friend("bob")}
+		random, part, typed := rand.New(rand.NewPCG(rand.Uint64(), 2)), func() {}, 0
+		for range 200 {
+			i := random.IntN(len(all))
+			switch d, what := all[i], random.IntN(20); {
+			case what == 0:
+				d.Connect()
+			case what == 1:
+				d.Restart()
+			case what < 5:
+				d.Disconnect()
+			case what < 9:
+				part()
+				part = must(d.Pipe(all[(i+1+random.IntN(3))%4].Node))
+			case what == 9:
+				r.do(d.Group(ctx, func(ctx context.Context) error {
+					return errors.Join(Essay.On(d).Append(ctx, "g"), Essay.On(d).Append(ctx, "g"))
+				}))
+				typed += 2
+			default:
+				r.do(Essay.On(d).Append(ctx, fmt.Sprint(i)))
+				typed++
+			}
+			time.Sleep(time.Duration(random.IntN(60)) * time.Millisecond)
+		}
+		part()
+		r.handIn(ctx, all...)
+		text := must(Essay.On(r).Value(ctx))
+		for i, d := range all {
+			require.Empty(t, d.Refused(), "device %d", i)
+			r.reads(text, d)
+		}
+		require.Len(t, text, typed)
+	})
+}
+
 func TestTextInAnothersNameIsRefused(t *testing.T) {
 	inNewsroom(t, graintest.Config{}, func(t *testing.T, ctx context.Context, r *newsroom) {
 		eve, id := r.writer("eve"), Essay.On(r).ID()
