@@ -349,7 +349,7 @@ func TestTextBetweenFriends(t *testing.T) {
 func TestTextOfFriendsWhoComeAndGo(t *testing.T) {
 	inNewsroom(t, graintest.Config{Lag: 20 * time.Millisecond}, func(t *testing.T, ctx context.Context, r *newsroom) {
 		all := []*graintest.Device{r.friend("ada"), r.friend("bob"), r.friend("eve"), r.friend("bob")}
-		random, part, typed := rand.New(rand.NewPCG(rand.Uint64(), 2)), func() {}, 0
+		random, part, typed := rand.New(rand.NewPCG(1, 2)), func() {}, 0
 		for range 200 {
 			i := random.IntN(len(all))
 			switch d, what := all[i], random.IntN(20); {
