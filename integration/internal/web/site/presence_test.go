@@ -131,26 +131,26 @@ func TestPresenceByHTTPAndItsRules(t *testing.T) {
 			POST /grains/carets/k/Show {"member": "gone", "number": 1, "value": {"name": "late"}} => 204
 			POST /grains/carets/k/Show {"member": "m", "number": 3, "value": {"name": "forbidden"}} => 403 Denied not-run
 			POST /grains/carets/k/Show {"member": "m", "number": 3, "value": {"name": "` + strings.Repeat("x", 2046) + `"}} => 413 TooLarge run
-			POST /grains/carets/other/Show {"value": {"name": "` + strings.Repeat("x", 2045) + `"}} => 204
+			POST /grains/carets/other/Show {"member": "m", "number": 1, "value": {"name": "` + strings.Repeat("x", 2045) + `"}} => 204
 			GET /grains/carets/k/Show?args={} => 405 MethodNotAllowed not-run
-			POST /grains/carets/vault/Show {} => 403 Denied not-run
-			POST /grains/carets/vault/Watch {} => 403 Denied not-run`)
+			POST /grains/carets/vault/Show ["m", 1, {}] => 403 Denied not-run
+			POST /grains/carets/vault/Watch ["w", 0] => 403 Denied not-run`)
 		u.as("eve").does(`POST /grains/carets/k/Hide {"member": "m", "number": 9} => 204`)
 		w.sight(ada)(time.Second, "alice:new")
 		require.ErrorIs(t, ada.Err(), grains.ErrDenied)
 		require.ErrorIs(t, ada.Set(web.Caret{Name: strings.Repeat("x", 2046)}), grains.ErrTooLarge)
 		require.Regexp(t, `^200 {"version":\d+,"whole":true,"peers":\[{"id":"\w+","principal":"alice","value":{"anchor":"","head":"","name":"new"}}\],"gone":\[\]}$`,
-			u.ask(`POST /grains/carets/k/Watch {}`).short)
+			u.ask(`POST /grains/carets/k/Watch ["w", 0]`).short)
 		w.serve(0, silo.APIConfig{Serve: []string{"lobby"}}).does(`
-			POST /grains/lobby/-/Show?key= {} => 204
-			POST /grains/carets/k/Watch {} => 404 NotFound not-run`)
+			POST /grains/lobby/-/Show?key= ["m", 1, {}] => 204
+			POST /grains/carets/k/Watch ["w", 0] => 404 NotFound not-run`)
 	})
 }
 
 func TestPresenceIsClosedWithoutARule(t *testing.T) {
 	simulate(t, graintest.Config{Grains: web.Grains(), Rules: []rules.Rule{rules.Read(web.Lobby, rules.Anybody)}}, func(t *testing.T, w *world) {
 		w.sight(w.enter(w, "k", ""))(time.Second, "denied")
-		w.at(0).does(`POST /grains/lobby/-/Show?key= {} => 403 Denied not-run`)
+		w.at(0).does(`POST /grains/lobby/-/Show?key= ["m", 1, {}] => 403 Denied not-run`)
 	})
 }
 
