@@ -124,6 +124,10 @@ export function testTogether([first, second, third]: [Silo, Silo, Silo]): void {
     const codes: string[] = [];
     await reads(provide(connect(t, first, "bob"), "c", { onError: ({ code }) => codes.push(code) }), "lost and found");
     assert.deepEqual(codes, ["BadResponse"]);
+
+    client.reconnect();
+    await client.variable(Drafts("c")).remove(...(await client.get(Drafts("c"))));
+    await reads(provide(connect(t, first, "cy"), "c"), "lost and found");
   });
 
   test("yjs: edits are not written for the next user", async (t) => {

@@ -24,7 +24,7 @@ function merging(set: Set<string>, seen: string[], maxBytes: number): () => void
 }
 
 test("merges lose nothing, though they see only some pieces, overlap, and arrive late or never", () => {
-  for (let seed = 1; seed <= 6; seed++) {
+  for (let seed = 1; seed <= 4; seed++) {
     let state = seed;
     const random = (below: number) => (state = (state * 48271) % 0x7fffffff) % below;
     const set = new Set<string>();

@@ -47,6 +47,9 @@ export class YjsProvider {
   #elements: ReadonlySet<string> | undefined;
   /** The variable may lack something of the document that is not in `#unsaved`. Later edits show nowhere without that. */
   #inDoubt: boolean;
+  #hasWritten = false;
+  /** The next replica may lack what the last has confirmed. That is mended without an edit, once for each connection. */
+  #hasMoved = false;
   #mayMerge = true;
   #saving: Promise<void> | undefined;
 
@@ -113,6 +116,7 @@ export class YjsProvider {
     this.#stops.push(
       client.onConnection(({ status, principal = user }) => {
         this.#inDoubt ||= this.#elements !== undefined;
+        this.#hasMoved = this.#hasWritten;
         user ??= principal;
         if (status === "closed") this.destroy();
         if (principal === user) return;
@@ -139,6 +143,11 @@ export class YjsProvider {
     for (const piece of gone) all.delete(piece);
     this.#inDoubt ||= gone.length > 0 && fresh.length === 0; // That was no merge.
     this.#elements = elements;
+    if (this.#hasMoved && gone.length > 0) {
+      this.#hasMoved = false;
+      this.#inDoubt = true;
+      void this.#save();
+    }
     const apply = () => {
       for (const piece of fresh) {
         try {
@@ -170,18 +179,18 @@ export class YjsProvider {
   }
 
   async #drain(): Promise<void> {
-    let hasCompared = false;
+    let comparisons = 0; // They are bounded, because each refusal of the offline node brings new doubt.
     try {
       for (;;) {
-        if (this.#unsaved.length === 0 && this.#inDoubt && this.#elements && !hasCompared && !this.#life.signal.aborted) {
+        if (this.#unsaved.length === 0 && this.#inDoubt && this.#elements && !this.#life.signal.aborted && comparisons++ < 3) {
           this.#unsaved.push(...this.#pieces.lacking());
           this.#inDoubt = false;
-          hasCompared = true;
         }
         if (this.#unsaved.length === 0) return;
         const some = fitting(this.#unsaved, this.#maxBytes / 8);
         await this.#insist(Y.mergeUpdates(some));
         this.#unsaved.splice(0, some.length);
+        this.#hasWritten = true;
         await this.#merge();
       }
     } finally {
