@@ -20,7 +20,10 @@ export function randomSplice(value: string, below: Random, words = ["a", "bc", "
 
 /** Makes an edit, and checks that it shows at once. Silos refuse an exclamation mark. */
 export function editText(text: SharedText, below: Random): void {
-  if (below(6) === 0) return void (below(3) ? text.undo() : text.redo());
+  if (below(6) === 0) {
+    text[below(3) ? "undo" : "redo"]();
+    return;
+  }
   const { value } = text;
   const { at, remove, insert } = randomSplice(value, below, below(25) ? undefined : ["!"]);
   text.splice(at, remove, insert, { undo: below(2) ? "merge" : "step" });
@@ -28,14 +31,17 @@ export function editText(text: SharedText, below: Random): void {
 }
 
 export function editList(list: SharedMovableList<string>, below: Random): void {
-  if (below(6) === 0) return void (below(3) ? list.undo() : list.redo());
+  if (below(6) === 0) {
+    list[below(3) ? "undo" : "redo"]();
+    return;
+  }
   const expected = [...list.value];
   const [from, to] = [below(list.length + 1), below(list.length || 1)];
   if (from === list.length || below(4) === 0) {
     const element = below(25) ? String(below(1e9)) : "!";
     list.insert(from, element);
     expected.splice(from, 0, element);
-  } else if (below(4) === 0) {
+  } else if (below(5) === 0) {
     list.remove(from);
     expected.splice(from, 1);
   } else {

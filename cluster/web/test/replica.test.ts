@@ -245,7 +245,10 @@ async function typeInTabs(seed: number, tick: () => void): Promise<void> {
     await settle();
   };
   const rest = async () => {
-    for (let idle = 0; idle < 3; await step()) idle = term.steps.length || tabs.some((tab) => tab.sent[0] ?? tab.inbox[0]) ? 0 : idle + 1;
+    for (let idle = 0; idle < 3;) {
+      await step();
+      idle = term.steps.length || tabs.some((tab) => tab.sent[0] ?? tab.inbox[0]) ? 0 : idle + 1;
+    }
   };
   const opening = Promise.all(clients.map((client) => openText(client, Texts("k"))));
   await rest();
