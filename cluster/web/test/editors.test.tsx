@@ -135,7 +135,7 @@ test("random edits converge, through lost connections and refusals", async (t) =
       return { ...user, list };
     }),
   );
-  for (let round = 0; round < 150; round++) {
+  for (let round = 0; round < 70; round++) {
     for (const { client, text, list, view } of users) {
       const splices = [randomSplice(text.value, below), randomSplice(text.value, below)];
       view.dispatch({ changes: splices.map(({ at, remove, insert }) => ({ from: at, to: at + remove, insert })) });

@@ -191,6 +191,28 @@ class Silent {
   close = () => undefined;
 }
 
+test("an edit whose host has ended is taken back if the next host's state lacks it", async (t) => {
+  let tab!: LineListener;
+  const sent: ToHost[] = [];
+  const line = { tab: "a", open: (listener: LineListener) => (tab = listener), send: (message: ToHost) => sent.push(message) };
+  const client = createClient({ url: "http://127.0.0.1/api", WebSocket: Silent, offline: (thin) => new Tab(thin, line) });
+  t.after(() => client.close());
+  const json = JSON.stringify({ seed: "s", writer: "5", deltas: [typed("1.1", "one")] });
+  const serve = async () => {
+    sent.length = 0;
+    tab.message({ type: "host", build: "", since: 0, status: { pending: 0, refused: 0 } });
+    for (await settle(); sent.length > 0; await settle()) {
+      const { id, ask } = sent.pop() as ToHost & { type: "ask" }; // The last request is answered first.
+      tab.message(ask.op === "watch" ? { type: "values", values: [{ ids: [id], json }] } : { type: "end", id });
+    }
+  };
+  const [text] = await Promise.all([openText(client, Texts("k")), serve()]);
+  text.splice(3, 0, "!");
+  tab.down();
+  await serve();
+  assert.deepEqual([text.value, text.unsaved], ["one", 0]);
+});
+
 /** Two tabs type over a model of the node, while hosts crash and stored edits are refused. test/browser has the real node. */
 async function typeInTabs(seed: number, tick: () => void): Promise<void> {
   const below = seeded(seed);

@@ -11,8 +11,6 @@ export interface Write {
   isDirect?: boolean;
   /** A try has ended without an answer. */
   inDoubt?: boolean;
-  /** It was refused together with others, and may not be the cause. */
-  goesAlone?: boolean;
 }
 
 export interface Author {
@@ -43,6 +41,8 @@ export class Outbox {
   /** What a replica has confirmed lately. It may die before the others have it. */
   #recent: { write: Write; time: number }[] = [];
   #isSending = false;
+  /** A refused batch is halved until one write is found to be the cause. */
+  #mostWrites = Infinity;
   writes = new Set<Write>();
   /** Resolves when the node has answered the writes so far. */
   stored: Promise<unknown> = Promise.resolve();
@@ -152,12 +152,13 @@ export class Outbox {
       const error = typed(thrown);
       for (const write of certain) write.inDoubt = error.fate === "unknown";
       if (isTransient(error)) return error;
-      for (const write of batch) write.goesAlone = true;
+      this.#mostWrites = Math.floor(batch.length / 2) || Infinity;
       if (batch.length === 1) this.refuse(batch, error);
       return undefined;
     }
     this.#forgetOld();
     for (const write of batch) this.#recent.push({ write, time: Date.now() });
+    this.#mostWrites++; // There may be no such write.
     this.#save(batch);
     return undefined;
   }
@@ -169,8 +170,7 @@ export class Outbox {
       if (!this.#author.supports(write.change.delta)) continue;
       size += JSON.stringify(write.change.delta).length;
       if (batch.length > 0 && size > largestBatch) break;
-      batch.push(write);
-      if (write.goesAlone) break;
+      if (batch.push(write) === this.#mostWrites) break;
     }
     return batch;
   }

@@ -74,10 +74,11 @@ func TestAnEditorExchangesDeltas(t *testing.T) {
 			w.at(silo).does(named(`SEND ` + delta + `} => 204`))
 		}
 		require.Contains(t, editor.next(), named(`"deltas":[`+delta+`]`))
+		for _, taken := range []string{`{"places": [["7.3", 1, "W.1", false]], "contents": [["7.3", "x"]]}`, `{"contents": [["W.1", "x"]]}`} {
+			require.Contains(t, w.at(1).ask(named(`SEND `+taken+`}`)).problem.Detail, "names that are taken")
+		}
 		w.at(1).does(named(`
 			SEND {"places": [["W.3", 1, "W.9", false]], "contents": [["W.3", "x"]]}} => 503 Unavailable not-run
-			SEND {"places": [["7.3", 1, "W.1", false]], "contents": [["7.3", "x"]]}} => 400 BadRequest not-run
-			SEND {"contents": [["W.1", "x"]]}} => 400 BadRequest not-run
 			SEND {"places": [["W.3", 1]]}} => 400 BadRequest not-run delta.places[0]
 			SEND {"deleted": [["W.1", 0]]}} => 400 BadRequest not-run delta.deleted[0]
 			SEND {"deleted": [["W.18446744073709551615", 9]]}} => 400 BadRequest not-run delta
