@@ -6,13 +6,14 @@ import { type Delta, idAfter, merged, parseId, rootId } from "../src/editing/del
 import { Draft } from "../src/editing/draft.js";
 import { openList, openText } from "../src/editing/index.js";
 import { Replica } from "../src/editing/replica.js";
-import { createClient, type MartinelliError } from "../src/index.js";
+import { createClient, MartinelliError } from "../src/index.js";
 import { Host } from "../src/offline/host.js";
 import type { LineListener } from "../src/offline/line.js";
 import type { FromHost, ToHost } from "../src/offline/messages.js";
 import type { EdgeNode } from "../src/offline/program.js";
 import { Tab } from "../src/offline/tab.js";
 import { onAbort } from "../src/retry.js";
+import type { Store } from "../src/store.js";
 import { Columns, Texts } from "./app.js";
 import { checkSplices, editText, randomSplice, seeded } from "./editing.js";
 import { problem, scripted, settle } from "./scripted.js";
@@ -73,9 +74,9 @@ test("replicas follow the definition, whatever parts of deltas they get", () => 
 });
 
 /** Opens the text "one" of the writer 1, as the writer 5. */
-async function opened(t: TestContext) {
+async function opened(t: TestContext, options: object = {}) {
   await settle(); // The last test clears its timers.
-  const { client, silo, pass } = scripted(t);
+  const { client, silo, pass } = scripted(t, options);
   const told: string[] = [];
   const tell = ({ code, fate }: MartinelliError, inserted = "") => void told.push(`${code} ${fate} ${inserted}`.trim());
   const opening = openText(client, Texts("k"), { onRefusal: tell, onError: tell });
@@ -166,8 +167,71 @@ test("an edit is given back if the silos have lost what it builds on", async (t)
   await silo.welcome();
   await state(typed("1.1", "o"));
   await answer(problem("Unavailable", "not-run", { retry: true }));
-  for (let n = 0; n < 9; n++) await pass(9000).then(() => silo.say({ op: "pong" }));
-  assert.deepEqual([text.value, text.unsaved, told], ["o", 0, ["Lost unknown s"]]);
+  for (const letter of "olleh") {
+    text.splice(0, 0, letter); // Other edits do not put that off.
+    await pass(9000);
+    await answer();
+  }
+  assert.deepEqual([text.value, text.unsaved, told], ["helloo", 0, ["Lost unknown s"]]);
+});
+
+test("edits outlast a silo whose build lacks the variable", async (t) => {
+  const { silo, text, told, state, answer, pass } = await opened(t);
+  await silo.cut();
+  text.splice(3, 0, "s");
+  await silo.welcome();
+  const error = problem("NotFound", "not-run");
+  await silo.say({ id: (await silo.take("watch")).id, error });
+  await answer(error);
+  await pass(6000);
+  await state(typed("1.1", "one"));
+  assert.deepEqual([await answer(), text.value, told], ["s", "ones", []]);
+});
+
+/** Opens the text "one" from the socket of a client whose node is still loading. */
+async function beforeTheNode(t: TestContext) {
+  let tab!: LineListener;
+  const sent: ToHost[] = [];
+  const line = { tab: "a", open: (listener: LineListener) => (tab = listener), send: (message: ToHost) => sent.push(message) };
+  const page = await opened(t, { offline: (thin: Store) => new Tab(thin, line) });
+  const start = (status: object = {}) => tab.message({ type: "host", build: "", since: 0, status: { pending: 0, refused: 0, ...status } });
+  const last = async (op: string) => {
+    await settle();
+    return sent.findLast((message) => message.type === "ask" && message.ask.op === op)?.id ?? "";
+  };
+  return { ...page, tab, start, last };
+}
+
+test("a node that comes late stores the edits that wait for a silo", async (t) => {
+  const { silo, text, tab, start, last } = await beforeTheNode(t);
+  await silo.cut();
+  tab.down(new MartinelliError({ code: "NodeFailed", message: "", fate: "not-run" }));
+  text.splice(3, 0, "s");
+  start();
+  const json = JSON.stringify({ seed: "s", writer: "6", deltas: [typed("1.1", "one")] });
+  tab.message({ type: "values", values: [{ ids: [await last("watch")], json }] });
+  text.splice(4, 0, "elf");
+  for (let n = 0; n < 2; n++) tab.message({ type: "end", id: await last("write") });
+  await settle();
+  assert.deepEqual([text.value, text.unsaved], ["oneself", 0]);
+});
+
+test("a text stays with the socket if the node lacks its type", async (t) => {
+  const { text, told, tab, start, last, state, answer } = await beforeTheNode(t);
+  text.splice(3, 0, "s");
+  start();
+  for (const op of ["write", "watch"])
+    tab.message({ type: "end", id: await last(op), problem: { name: "Unsupported", detail: "", fate: "not-run" } });
+  await state(typed("1.1", "one"));
+  assert.deepEqual([await answer(), text.value, told], ["s", "ones", []]);
+});
+
+test("a splice by position is not made on a copy that is older than what was shown", async (t) => {
+  const { client, silo, start } = await beforeTheNode(t);
+  client.watch(Columns("k"), () => undefined);
+  await silo.say({ id: (await silo.take("watch")).id, update: { value: ["new", "old"] } });
+  start({ offline: problem("Offline", "not-run") });
+  await assert.rejects(client.variable(Columns("k")).splice(0, 1), { code: "NotHeld" });
 });
 
 test("edits are not sent as the next user", async (t) => {

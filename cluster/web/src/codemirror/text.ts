@@ -15,6 +15,16 @@ function linesOf(text: string): Text {
   return Text.of(text.split("\n"));
 }
 
+/** Composes splices by halves. One by one would take quadratic time. */
+function changesOf(splices: readonly Splice<string>[], length: number): ChangeSet {
+  if (splices.length < 2) {
+    const specs = splices.map(({ at, remove, insert }) => ({ from: at, to: at + remove, insert: linesOf(insert) }));
+    return ChangeSet.of(specs, length);
+  }
+  const first = changesOf(splices.slice(0, splices.length >> 1), length);
+  return first.compose(changesOf(splices.slice(splices.length >> 1), first.newLength));
+}
+
 /** Keeps the document of a view equal to a text. Both change in the same step, so no position is ever stale. */
 class Binding {
   readonly #view: EditorView;
@@ -86,11 +96,8 @@ class Binding {
   }
 
   #dispatch(splices: readonly Splice<string>[], movesCaret: boolean): void {
-    let changes = ChangeSet.empty(this.#view.state.doc.length);
+    const changes = changesOf(splices, this.#view.state.doc.length);
     let anchor = 0;
-    for (const { at, remove, insert } of splices) {
-      changes = changes.compose(ChangeSet.of({ from: at, to: at + remove, insert: linesOf(insert) }, changes.newLength));
-    }
     changes.iterChangedRanges((_from, _to, _at, end) => (anchor = end));
     const annotations = [fromText.of(this.#text.isOpen), Transaction.remote.of(true), Transaction.addToHistory.of(false)];
     this.#view.dispatch({ changes, annotations, filter: false, ...(movesCaret && { selection: { anchor }, scrollIntoView: true }) });

@@ -71,7 +71,10 @@ export class Document implements Reader, Author {
     if (this.error || !this.#pen) throw this.error ?? closed();
     const draft = new Draft(this.replica, this.#pen);
     make(draft);
-    if (draft.deltas.length === 0) return false;
+    if (draft.deltas.length === 0) {
+      if (cause !== "edit") this.#tell({}); // The history may have lost steps.
+      return false;
+    }
     const write = { change: { seed: this.#pen.seed, delta: merged(draft.deltas) } };
     const group = joinGroup(this.#routes, write.change);
     if (group) this.outbox.addGrouped(write, group);
@@ -95,6 +98,7 @@ export class Document implements Reader, Author {
       this.#shortenLog();
     }
     this.#tell({ change: { trace, cause: "remote" } });
+    if (seed && this.#routes.source === "node") this.outbox.handOver();
   }
 
   fail(error: MartinelliError): void {

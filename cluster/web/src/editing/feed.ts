@@ -1,15 +1,19 @@
 import { type MartinelliError, typed } from "../errors.js";
 import type { Tab } from "../offline/tab.js";
 import { requestFor, type Session, type Target } from "../protocol.js";
-import { onAbort, sessionChanged } from "../retry.js";
+import { onAbort, sessionChanged, sleep } from "../retry.js";
 import { closed, type Socket } from "../socket.js";
 import type { Batch } from "./delta.js";
+
+const retryTime = 5000;
 
 /** The ways to a variable. */
 export class Routes {
   #session: Session | undefined;
   /** Where the copy is from. */
   source: "silo" | "node" | undefined;
+  /** The node was built without this type of variables. */
+  isUnsupported = false;
 
   constructor(
     readonly target: Target,
@@ -19,7 +23,7 @@ export class Routes {
 
   /** The offline node, unless it cannot run. */
   get node(): Tab | undefined {
-    return this.tab?.status.state === "unavailable" ? undefined : this.tab;
+    return this.isUnsupported || this.tab?.status.state === "unavailable" ? undefined : this.tab;
   }
 
   /** Throws if the socket has come back as another user, or to another cluster. */
@@ -48,7 +52,8 @@ export class Feed {
   readonly #life: AbortSignal;
   #phase = "";
   #stopSilo: (() => void) | undefined;
-  #nodeWatches = new AbortController();
+  /** It aborts at the next restart. */
+  #attempt = new AbortController();
 
   constructor(routes: Routes, reader: Reader, life: AbortSignal) {
     this.#routes = routes;
@@ -63,7 +68,7 @@ export class Feed {
     onAbort(this.#life, () => {
       forget();
       this.#leaveSilo();
-      this.#nodeWatches.abort();
+      this.#attempt.abort();
     });
     this.restart();
   }
@@ -71,8 +76,8 @@ export class Feed {
   /** Asks for the whole state again. */
   restart(): void {
     if (this.#life.aborted) return;
-    this.#nodeWatches.abort();
-    const { signal } = (this.#nodeWatches = new AbortController());
+    this.#attempt.abort();
+    const { signal } = (this.#attempt = new AbortController());
     this.#phase = this.#phaseNow();
     if (this.#phase === "closed") {
       this.#reader.fail(closed());
@@ -87,6 +92,7 @@ export class Feed {
   #phaseNow(): string {
     const { socket, tab } = this.#routes;
     const state = tab?.status.state ?? (socket.connection.status === "closed" ? "closed" : "unavailable");
+    if (this.#routes.isUnsupported && state !== "closed") return "unavailable";
     return ["connecting", "online", "offline"].includes(state) ? "running" : state;
   }
 
@@ -104,9 +110,18 @@ export class Feed {
         if (isFirst && this.#phase === "running") this.restart(); // The node has to overtake this.
         this.#reader.receive(update as Batch, routes.node !== undefined);
       },
-      // The node may still have what Silo.API does not serve.
-      fail: (error) => (!routes.node || error.code === "Denied") && this.#reader.fail(error),
+      fail: (error) => this.#siloFailed(error),
     });
+  }
+
+  #siloFailed(error: MartinelliError): void {
+    const { node, source } = this.#routes;
+    if (node && error.code !== "Denied") return; // It may still have what Silo.API does not serve.
+    // Other errors may pass, as in a rolling upgrade, and must not cost unsaved edits.
+    const isFinal = !source || ["Denied", "Deleted", "SessionChanged"].includes(error.code);
+    const { signal } = this.#attempt;
+    if (isFinal) this.#reader.fail(error);
+    else void sleep(retryTime, signal).then(() => signal.aborted || this.restart());
   }
 
   #leaveSilo(): void {
@@ -136,7 +151,11 @@ export class Feed {
           if (overtake && !meanwhile.signal.aborted) this.#watchNode(meanwhile.signal, true);
           overtake = false;
         },
-        end: (error) => this.#reader.fail(error ?? closed()),
+        end: (error) => {
+          this.#routes.isUnsupported = error?.code === "Unsupported";
+          if (this.#routes.isUnsupported) this.restart();
+          else this.#reader.fail(error ?? closed());
+        },
       },
     );
     onAbort(signal, () => {

@@ -11,6 +11,8 @@ export interface Write {
   isDirect?: boolean;
   /** A try has ended without an answer. */
   inDoubt?: boolean;
+  /** Since when the silos lack what it builds on. */
+  orphaned?: number | undefined;
 }
 
 export interface Author {
@@ -26,8 +28,8 @@ export interface Author {
 const largestBatch = 64 << 10;
 /** For how many milliseconds a saved write is sent again if the next replica lacks it. */
 const repairTime = 5 * 60_000;
-/** How many pauses a write waits for what it builds on: about half a minute. */
-const orphanPauses = 13;
+/** For how many milliseconds a write waits for what it builds on. */
+const orphanTime = 30_000;
 
 /**
  * Saves the changes of one variable. Repeating one is harmless, so they wait for a connection without a time limit.
@@ -56,7 +58,7 @@ export class Outbox {
   add(write: Write): void {
     const { node, target } = this.#routes;
     this.writes.add(write);
-    if (!node || this.#isSending) {
+    if (!node || (this.#isSending && this.#routes.source !== "node")) {
       this.#sendDirectly(write);
       return;
     }
@@ -64,13 +66,19 @@ export class Outbox {
       () => this.#save([write]),
       (thrown: unknown) => {
         const error = typed(thrown);
-        write.inDoubt = error.fate === "unknown";
+        write.inDoubt ||= error.fate === "unknown";
         // The page may have the variable from the socket, while the node has no copy or an older one.
-        const nodeLags = this.#routes.source === "silo" && (isTransient(error) || error.code === "NotHeld" || error.code === "Offline");
+        const nodeLags =
+          this.#routes.source === "silo" && (isTransient(error) || ["NotHeld", "Offline", "Unsupported"].includes(error.code));
         if (nodeLags || (write.inDoubt && !this.#routes.node)) this.#sendDirectly(write);
         else this.refuse([write], error);
       },
     );
+  }
+
+  /** Gives the node all that waits for a silo. */
+  handOver(): void {
+    for (const write of this.direct()) this.add(Object.assign(write, { isDirect: false }));
   }
 
   /** Adds a write that a group carries. */
@@ -121,16 +129,23 @@ export class Outbox {
     for (let failures = 0, putOff = 0; this.direct().length > 0 && !this.#life.aborted;) {
       // Writes also wait while the login is refused.
       const error = await this.#routes.socket.ready(this.#life).then(() => this.#sendBatch(), typed);
+      this.#expireOrphans();
       if (!error) {
         failures = putOff = 0;
         continue;
       }
-      putOff = this.#routes.socket.connection.status === "online" ? putOff + 1 : 0;
-      if (putOff % orphanPauses === 3) this.#author.stuck();
-      if (putOff > orphanPauses) this.refuse(this.orphans(), orphaned());
-      await sleep(backoff(failures++, error), this.#life);
+      if (error.code === "Unavailable" && ++putOff % 10 === 3) this.#author.stuck();
+      await sleep(backoff(error.code === "Lost" ? 2 : failures++, error), this.#life);
     }
     this.#isSending = false;
+  }
+
+  #expireOrphans(): void {
+    const now = Date.now();
+    const orphans = new Set(this.#routes.socket.connection.status === "online" ? this.orphans() : []);
+    for (const write of this.writes) write.orphaned = orphans.has(write) ? (write.orphaned ?? now) : undefined;
+    const expired = [...orphans].filter((write) => now - (write.orphaned ?? now) > orphanTime);
+    if (expired.length > 0) this.refuse(expired, orphaned());
   }
 
   /** Returns the writes for a silo that build on what the copy no longer has. */
@@ -151,7 +166,8 @@ export class Outbox {
     } catch (thrown) {
       const error = typed(thrown);
       for (const write of certain) write.inDoubt = error.fate === "unknown";
-      if (isTransient(error)) return error;
+      // The next build of the silo may have the variable.
+      if (isTransient(error) || error.code === "NotFound" || error.code === "Unsupported") return error;
       this.#mostWrites = Math.floor(batch.length / 2) || Infinity;
       if (batch.length === 1) this.refuse(batch, error);
       return undefined;

@@ -35,7 +35,7 @@ export class Replica {
       else this.#fill(this.piece(id), { id, json: value });
     }
     for (const [place, element] of moves) this.#move(this.piece(place), this.piece(element));
-    for (const piece of this.#touched) this.#refresh(piece.moved ?? piece, trace);
+    for (const piece of new Set(Array.from(this.#touched, (place) => place.moved ?? place))) this.#refresh(piece, trace);
     for (const piece of this.#touched) this.#mergeBack(piece);
     this.#touched.clear();
   }

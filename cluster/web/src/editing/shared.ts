@@ -35,7 +35,7 @@ export interface EditOptions {
 /** Gets splices to be made one after another. */
 export type Watcher<V> = (splices: readonly Splice<V>[], about: { cause: Cause; origin: unknown }) => void;
 
-/** A place that stays at its character or element. It is the text form of Go's `crdt.Cursor`. */
+/** A place that stays at its character or element, but does not follow a move. It is the text form of Go's `crdt.Cursor`. */
 export type Cursor = string;
 
 const documents = /* @__PURE__ */ new WeakMap<Client, Map<string, Document>>();
@@ -124,7 +124,9 @@ export abstract class Shared<V> {
 
   /** Calls the listener when any property may have changed, until the result is called. */
   subscribe(listener: () => void): () => void {
-    return this.#listen(() => listener());
+    const tell = () => listener();
+    const stops = [this.#listen(tell), onAbort(this.#closed.signal, tell)];
+    return () => stops.forEach((stop) => stop());
   }
 
   /** Returns a cursor that stays behind what precedes a position, or before what follows it. */

@@ -263,7 +263,10 @@ export class Tab implements OfflineStore {
     };
     const missing = () => {
       stop();
-      const doubtful = [...writes].filter(([edit]) => edit.isAhead && undoes(edit.change)).map(([, write]) => write);
+      // Positions in a text or a list would mean something else in that copy.
+      const doubtful = [...writes]
+        .filter(([edit]) => edit.isAhead && (undoes(edit.change) || edit.source.splice))
+        .map(([, write]) => write);
       const { identify, target } = source;
       if (this.#topics.get(id)?.changesOver) {
         finish(doubtful);
