@@ -191,10 +191,13 @@ func TestNames(t *testing.T) {
 	for name, want := range map[string]string{"A": "a", "ID": "id", "IDs": "ids", "URLsByID": "urlsByID", "HTTPPort": "httpPort", "IPAssigned": "ipAssigned", "SHA256": "sha256", "Äpfel": "äpfel"} {
 		require.Equal(t, want, transcode.LowerCamel(name))
 	}
-	types := map[string]wire.TypeSchema{"Users": {Class: "Set", Of: []string{"User"}}, "User": {Class: "struct", Fields: []wire.FieldSchema{
+	types := map[string]wire.TypeSchema{"User": {Class: "struct", Fields: []wire.FieldSchema{
 		{Number: 1, Name: "Title", Was: []string{"Name"}, Type: "int8"}, {Number: 2, Name: "Mail", JSON: "e-mail", Type: "int8"}, {Number: 3, Name: "Hash", JSON: "-", Type: "int8"},
 	}}}
-	require.ErrorContains(t, refusal(stored(wire.IsValue, types, "Users").Of[0], `{}`), "cannot tell its values apart")
+	for _, class := range []string{"Set", "List", "MovableList"} {
+		types["Users"] = wire.TypeSchema{Class: class, Of: []string{"User"}}
+		require.ErrorContains(t, refusal(stored(wire.IsValue, types, "Users").Of[0], `{}`), "cannot tell its values apart")
+	}
 	user := stored(wire.IsValue, types, "User")
 	b := wire.AppendInt(wire.AppendInt(encode(t, user, `{"title":1,"mail":2}`), 3, 3), 99, 4)
 	require.Equal(t, `{"name":1,"e-mail":2}`, decode(t, user, b))

@@ -212,7 +212,8 @@ func (r resolver) typ(name string) *Type {
 	default:
 		t.Class, t.Lattice = Lattice, s.Class
 		canRemove := slices.Contains([]string{"Set", "RWSet", "SetStore", "Map", "RegisterMap", "ORMap", "MapStore"}, s.Class)
-		if canRemove && t.Of[0].HidesFields() {
+		canRestore := s.Class == "List" || s.Class == "MovableList" // An undo inserts the JSON of an element again.
+		if (canRemove || canRestore) && t.Of[0].HidesFields() {
 			t.Of[0] = new(*t.Of[0])
 			t.Of[0].ambiguous = true
 		}

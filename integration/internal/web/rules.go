@@ -30,6 +30,7 @@ func Rules() []rules.Rule {
 		rules.Show(Carets, unlocked, func(ctx context.Context, r rules.Request[string], c Caret) (bool, error) {
 			return decent(ctx, r, c.Name)
 		}),
+		rules.List(Drafts, rules.Anybody),
 		rules.Read(Drafts, rules.Anybody),
 		rules.Write(Drafts, func(ctx context.Context, r rules.Request[string]) (bool, error) {
 			banned, err := Banned.On(r).Contains(ctx, r.Principal)
