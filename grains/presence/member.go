@@ -158,7 +158,8 @@ func passes(err error) bool {
 }
 
 // Others yields what the other members show, ordered by ID: at first, and after each change. A slow loop gets several changes
-// as one. While the room cannot be reached, nobody shows. Do not change the values: later elements share them.
+// as one. While the room cannot be reached or has too many watchers, nobody shows.
+// Do not change the values: later elements share them.
 //
 // The loop ends without an error when ctx ends or the member leaves. A refusal, such as grains.ErrDenied, is its last element.
 func (m *Member[V]) Others(ctx context.Context) iter.Seq2[[]Peer[V], error] {
@@ -173,7 +174,7 @@ func (m *Member[V]) Others(ctx context.Context) iter.Seq2[[]Peer[V], error] {
 			switch {
 			case ctx.Err() != nil || m.life.Err() != nil:
 				return
-			case passes(err):
+			case passes(err), errors.As(err, new(*wire.RemoteError)): // The only error of the method is errWatchers.
 				n, pause = news{Whole: true}, retryPause
 			case err != nil:
 				yield(nil, err)

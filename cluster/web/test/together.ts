@@ -138,10 +138,33 @@ export function testTogether([first, second, third]: [Silo, Silo, Silo]): void {
     user = "bob";
     client.reconnect();
     await assert.rejects(type(writer, "of ada"), { code: "Cancelled" });
+    await assert.rejects(type(writer, "more"), { code: "Closed" });
+    user = "bad";
+    client.reconnect();
+    const signedOut = provide(client, "d", { onError: () => undefined });
+    await assert.rejects(type(signedOut, "of bob"), { code: "Unauthenticated" });
+    user = "cy";
+    client.reconnect();
+    await assert.rejects(signedOut.flush());
     assert.deepEqual(await client.get(Drafts("d")), []);
   });
 
-  test("yjs: awareness follows the room, and nobody takes another's state over", async (t) => {
+  test("yjs: saving goes on when too large a paste is deleted, and a cache adds only what is new", async (t) => {
+    const client = connect(t, first, "ada");
+    const writer = provide(client, "f", { onError: () => undefined });
+    await writer.loaded;
+    await assert.rejects(type(writer, "x".repeat(1 << 20)), { code: "TooLarge" });
+    writer.doc.getText().delete(0, 1 << 20);
+    await type(writer, "small");
+    await reads(provide(connect(t, first, "bob"), "f"), "small");
+    const { length } = await client.get(Drafts("f"));
+    const cached = provide(connect(t, first, "cy"), "f");
+    Y.applyUpdate(cached.doc, Y.encodeStateAsUpdate(writer.doc));
+    await cached.flush();
+    assert.equal((await client.get(Drafts("f"))).length, length);
+  });
+
+  test("yjs: awareness follows the room, and a later claim displaces no state", async (t) => {
     const [ada, bob] = [provide(connect(t, first, "ada"), "e"), provide(connect(t, second, "bob"), "e")];
     const { clientID } = ada.doc;
     const shows = (id: number, state?: object) => eventually(() => assert.deepEqual(bob.awareness.getStates().get(id), state));

@@ -3,7 +3,10 @@ import { test } from "node:test";
 
 import * as Y from "yjs";
 
+import { YjsProvider } from "../src/yjs/index.js";
 import { newPiece, Pieces, updateOf } from "../src/yjs/pieces.js";
+import { Drafts } from "./app.js";
+import { scripted } from "./scripted.js";
 
 function documentOf(pieces: Iterable<string>): Y.Doc {
   const doc = new Y.Doc();
@@ -56,10 +59,22 @@ test("merges lose nothing, though they see only some pieces, overlap, and arrive
   }
 });
 
+test("a provider ends when another cluster answers", async (t) => {
+  const { client, silo } = scripted(t);
+  const codes: string[] = [];
+  const provider = new YjsProvider(client, Drafts("a"), new Y.Doc(), { onError: ({ code }) => codes.push(code) });
+  await silo.welcome();
+  await silo.cut();
+  await silo.welcome("ada", "another");
+  assert.deepEqual(codes, ["SessionChanged"]);
+  await assert.rejects(provider.flush(), { code: "Closed" });
+});
+
 test("history leaves the set, also beside a piece that is too large to merge", () => {
   const set = new Set<string>();
   const doc = new Y.Doc();
   doc.on("update", (update) => set.add(newPiece(update)));
+  doc.getText("earlier").insert(0, "w");
   doc.getText("large").insert(0, "x".repeat(6000));
   for (let round = 1; round <= 1000; round++) {
     doc.getText().insert(doc.getText().length, "y".repeat(100));

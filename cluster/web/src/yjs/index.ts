@@ -1,12 +1,13 @@
 import { Awareness } from "y-protocols/awareness";
 import * as Y from "yjs";
 
-import type { Client } from "../client.js";
+import { type Client, socketKey } from "../client.js";
 import { isTransient, MartinelliError, notify, typed } from "../errors.js";
 import type { OfflineStore } from "../offline/types.js";
 import { enter, type PresenceRef } from "../presence.js";
 import type { Change } from "../protocol.js";
 import { backoff, sessionChanged, sleep } from "../retry.js";
+import type { Socket } from "../socket.js";
 import { logError, type OnError } from "../subscriptions.js";
 import type { SetWriter, VariableRef } from "../variables.js";
 import { type AwarenessValue, Bridge } from "./awareness.js";
@@ -26,6 +27,10 @@ export interface YjsOptions {
   maxBytes?: number | undefined;
 }
 
+function ended(): MartinelliError {
+  return new MartinelliError({ code: "Closed", message: "The provider has ended, and saves nothing. Create a new one", fate: "not-run" });
+}
+
 /** Keeps a document of Yjs equal to a variable. */
 export class YjsProvider {
   readonly doc: Y.Doc;
@@ -39,7 +44,7 @@ export class YjsProvider {
   readonly #pieces: Pieces;
   readonly #bridge: Bridge | undefined;
   readonly #life = new AbortController();
-  /** It aborts before a write that waits for the connection is made for another user. */
+  /** It aborts before a write that waits for the connection is made for another user, or at another cluster. */
   readonly #sameUser = new AbortController();
   readonly #stops: (() => void)[] = [];
   readonly #unsaved: Uint8Array[] = [];
@@ -77,14 +82,17 @@ export class YjsProvider {
 
   /** Waits until a silo or the offline store has all edits. It rejects if one is refused, and the next call or edit tries again. */
   async flush(): Promise<void> {
+    const { signal } = this.#life;
+    signal.throwIfAborted();
     if (this.#inDoubt && !this.#elements) await this.loaded;
     await this.#save();
+    if (this.#inDoubt) signal.throwIfAborted();
   }
 
   /** Leaves the room, and stops following. Edits that wait get one more try: await `flush` first to be sure of them. */
   readonly destroy = (): void => {
     if (this.#life.signal.aborted) return;
-    this.#life.abort();
+    this.#life.abort(ended());
     this.doc.off("update", this.#edited);
     this.doc.off("destroy", this.destroy);
     for (const stop of this.#stops) stop();
@@ -92,10 +100,9 @@ export class YjsProvider {
   };
 
   #watch(client: Client, updates: UpdatesRef): Promise<void> {
-    const hasOwn = this.#inDoubt;
     return new Promise((resolve, reject) => {
       const take = (elements: readonly string[]) => {
-        if (hasOwn && !this.#elements) void this.#save();
+        if (this.#inDoubt && !this.#elements) void this.#save();
         resolve();
         this.#take(new Set(elements));
       };
@@ -104,22 +111,22 @@ export class YjsProvider {
         this.destroy();
         this.#onError(error);
       };
-      this.#stops.push(client.watch(updates, take, fail), () =>
-        reject(new MartinelliError({ code: "Closed", message: "The provider was destroyed. Create a new one", fate: "not-run" })),
-      );
+      this.#stops.push(client.watch(updates, take, fail), () => reject(ended()));
     });
   }
 
   /** A write that has succeeded can still go: with its silo, by a restore, or if the offline node's is refused later. */
   #noticeLosses(client: Client): void {
-    let user = client.connection.principal;
+    const socket = client[socketKey] as Socket;
+    const { login } = socket;
+    let { session } = socket;
     this.#stops.push(
-      client.onConnection(({ status, principal = user }) => {
+      client.onConnection(({ status }) => {
         this.#inDoubt ||= this.#elements !== undefined;
         this.#hasMoved = this.#hasWritten;
-        user ??= principal;
+        if (login === socket.login) session ??= socket.session;
         if (status === "closed") this.destroy();
-        if (principal === user) return;
+        if (status !== "online" || session === socket.session) return;
         this.#sameUser.abort();
         this.destroy();
         this.#onError(sessionChanged());
@@ -130,7 +137,9 @@ export class YjsProvider {
     let { refused } = store.status;
     this.#stops.push(
       store.onStatus((status) => {
-        this.#inDoubt ||= status.refused !== refused;
+        if (status.refused === refused) return;
+        this.#inDoubt = true;
+        this.#mayMerge = status.refused < refused; // The refusal may be that of a merge.
         refused = status.refused;
       }),
     );
@@ -163,8 +172,12 @@ export class YjsProvider {
     if (fresh.length > 0) Y.transact(this.doc, apply, this, false);
   }
 
-  readonly #edited = (update: Uint8Array, origin: unknown): void => {
+  readonly #edited = (update: Uint8Array, origin: unknown, _: Y.Doc, { local }: Y.Transaction): void => {
     if (origin === this) return;
+    if (!local && !this.#elements) {
+      this.#inDoubt = true; // A cache mostly brings what the variable has.
+      return;
+    }
     this.#unsaved.push(update);
     void this.#save();
   };
@@ -193,6 +206,12 @@ export class YjsProvider {
         this.#hasWritten = true;
         await this.#merge();
       }
+    } catch (error) {
+      if (typed(error).code === "TooLarge") {
+        this.#unsaved.length = 0; // A comparison leaves out what is deleted by then.
+        this.#inDoubt = true;
+      }
+      throw error;
     } finally {
       this.#saving = undefined;
     }

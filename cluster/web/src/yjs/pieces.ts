@@ -50,6 +50,7 @@ function worthMerging(ascending: Uint8Array[]): Uint8Array[] {
 export class Pieces {
   readonly all = new Map<string, Uint8Array>();
   readonly #doc: Y.Doc;
+  readonly #ranges = new WeakMap<Uint8Array, ReturnType<typeof Y.parseUpdateMeta>>();
 
   constructor(doc: Y.Doc) {
     this.#doc = doc;
@@ -66,7 +67,7 @@ export class Pieces {
 
   /** Returns a merge if one is due. Its write carries the old pieces and the new one, so large pieces stay as they are. */
   merge(maxBytes: number): { add: string[]; remove: string[] } | undefined {
-    const small = [...this.all].filter(([, update]) => sizeOf(update) <= maxBytes / 4);
+    const small = this.#mergeable(maxBytes / 4);
     if (small.length < crowd) return undefined;
     const ascending = small.sort(([, a], [, b]) => a.length - b.length).map(([, update]) => update);
     const some = worthMerging(fitting(ascending, maxBytes / 2));
@@ -74,6 +75,20 @@ export class Pieces {
     const merged = Y.mergeUpdates(some);
     const isThorough = some.length === small.length || sizeOf(merged) > maxBytes / 4;
     return { add: [newPiece(isThorough ? this.#purged(merged) : merged)], remove: small.slice(0, some.length).map(([piece]) => piece) };
+  }
+
+  /** Leaves out large pieces, and what their writers have made before them: a merge with that could never be purged. */
+  #mergeable(largest: number): [string, Uint8Array][] {
+    const ends = [...this.all.values()].filter((update) => sizeOf(update) > largest).map((update) => this.#rangeOf(update).to);
+    const isEarlier = (update: Uint8Array) =>
+      ends.some((end) => [...this.#rangeOf(update).from].some(([writer, clock]) => clock < (end.get(writer) ?? 0)));
+    return [...this.all].filter(([, update]) => sizeOf(update) <= largest && !isEarlier(update));
+  }
+
+  #rangeOf(update: Uint8Array): ReturnType<typeof Y.parseUpdateMeta> {
+    const range = this.#ranges.get(update) ?? Y.parseUpdateMeta(update);
+    this.#ranges.set(update, range);
+    return range;
   }
 
   /** Drops deleted content. Only a whole document can do that, so it returns all that each writer has made from this update on. */
