@@ -157,7 +157,7 @@ func TestTextsAtClientsAndInBlocks(t *testing.T) {
 func TestTextsAndListsMergeAfterBeingOffline(t *testing.T) {
 	inNewsroom(t, graintest.Config{}, func(t *testing.T, ctx context.Context, r *newsroom) {
 		r.do(Essay.On(r).Append(ctx, "[]"), Column.On(r).Append(ctx, "a", "b", "c"), Column.On(r).Insert(ctx, 3, "d"))
-		r.Settle()
+		time.Sleep(time.Second)
 		ada, bob := r.writer("ada"), r.writer("bob")
 		ada.Disconnect()
 		bob.Disconnect()
@@ -215,13 +215,13 @@ func TestTextsInAStruct(t *testing.T) {
 			})
 		}
 		r.do(write(r, "a", false))
-		r.Settle()
+		time.Sleep(time.Second)
 		ada := r.writer("ada")
 		ada.Disconnect()
 		r.do(write(ada, "b", false), write(ada, "c", false))
 		r.handIn(ctx, ada)
 		r.do(write(ada, "d", true))
-		r.Settle()
+		time.Sleep(time.Second)
 		for _, p := range []variable.Place{r, ada} {
 			card := must(TheCard.On(p).Value(ctx))
 			require.Equal(t, "a.b.c.d. [d c b a] 4", fmt.Sprintf("%s %v %d", card.Title.Value(), card.Steps.Values(), card.Tags.Len()))
@@ -393,7 +393,7 @@ func TestTextInAnothersNameIsRefused(t *testing.T) {
 		for range 2 {
 			r.do(wire.Of(r).Mutate(ctx, id, insert(crdt.NewPen("", 7, 0).Draft(), "a")))
 		}
-		r.Settle()
+		time.Sleep(time.Second)
 		other := insert(crdt.NewPen("", 7, 0).Draft(), "b")
 		for i, op := range [][]byte{ofAda, ahead, other, insert(&crdt.Minter{Actor: 7}, "x"), insert(crdt.NewDraft(), "x")} {
 			require.Error(t, wire.Of(eve).Mutate(variable.WithLevel(ctx, variable.Majority), id, op), i)
@@ -419,7 +419,7 @@ func TestTextRulesSeeElements(t *testing.T) {
 	}}, func(t *testing.T, ctx context.Context, r *newsroom) {
 		r.free.Store(true)
 		r.do(Column.On(r).Append(ctx, "bob1", "bob2"))
-		r.Settle()
+		time.Sleep(time.Second)
 		ada := r.writer("ada")
 		ada.Disconnect()
 		column := Column.On(ada)
