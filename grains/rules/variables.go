@@ -134,7 +134,7 @@ type Sequence[E any] interface {
 	Append(context.Context, ...E) error
 }
 
-// Insert allows inserting into a text or a list. Moving an element requires Cut too.
+// Insert allows inserting into a text or a list. Moving an element requires Cut too. Neither holds in a client's atomic block.
 func Insert[K, E comparable, H Sequence[E]](v Declared[K, H], who Who[K], which ...Which[K, E]) Rule {
 	return partial("Insert", v, gives, who, which, edits[E])
 }
@@ -145,6 +145,10 @@ func Cut[K, E comparable, H Sequence[E]](v Declared[K, H], who Who[K], which ...
 }
 
 func edits[E comparable](ctx context.Context) (inserted, removed []E, err error) {
+	// Until a block commits, its writer could use the same ids elsewhere, and so move what others have attached to them.
+	if wire.AskedOf(ctx).InBlock {
+		return nil, nil, errors.New("an edit in an atomic block requires rules.Write. Use a group, or a grain's method")
+	}
 	e, err := variable.Edited[E](ctx)
 	return append(e.Inserted, e.Moved...), append(e.Removed, e.Moved...), err
 }

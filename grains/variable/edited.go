@@ -3,6 +3,7 @@ package variable
 import (
 	"context"
 	"errors"
+	"fmt"
 	"reflect"
 
 	"github.com/martinelli-go/martinelli/crdt"
@@ -10,6 +11,7 @@ import (
 )
 
 // Edits is what a write does to a list. For a text, E is string, and each slice has one string at most.
+// Inserted is in the order of typing.
 type Edits[E any] struct{ Inserted, Removed, Moved []E }
 
 // Edited returns what the write of a [Text], a [List] or a [MovableList] does. Give it the context of Config.Authorize. It reads the
@@ -45,7 +47,10 @@ func unlessEmpty(s string) []string {
 	return []string{s}
 }
 
-var errHidden = errors.New("the list has an element that this build cannot read: upgrade the silos")
+var (
+	errHidden = fmt.Errorf("the list has an element that this build cannot read. Upgrade the silos: %w", wire.ErrNotExecuted)
+	errCycle  = errors.New("the change attaches an insertion to itself, or to a later one")
+)
 
 // compare calls use with a write, and with a state that has all which that removes or moves.
 func compare[L sequence[L, V, C], V, C any](ctx context.Context, a *wire.Asked, l *drafts[L], use func(state, draft L)) error {
@@ -57,6 +62,11 @@ func compare[L sequence[L, V, C], V, C any](ctx context.Context, a *wire.Asked, 
 		return errHidden
 	}
 	shape := draft.Shape()
+	for _, p := range shape.Places {
+		if p.Parent.Actor == p.Actor && p.Parent.Counter >= p.From {
+			return errCycle
+		}
+	}
 	onlyInserts := len(shape.Deleted) == 0
 	for _, c := range shape.Contents {
 		onlyInserts = onlyInserts && c.Moved.IsZero()

@@ -15,8 +15,10 @@ import (
 // TextEditor is a copy of a text for one user. Its edits return at once, and are sent in the background, each once. Those of others
 // enter the copy only in Pull. So a position always means what the user sees. It is safe for concurrent use.
 //
-// The editor stops when a write is denied, or when no replica has answered for half a minute. Edits, Pull and Flush return why.
-// The copy keeps what was typed. On a device, a change that is refused later leaves the copy in a Pull, and the editor goes on.
+// The editor stops when a write fails for good, or when no replica has answered for half a minute. Edits, Pull and Flush return
+// why. The copy keeps what was typed.
+//
+// On a device, a change that is refused later leaves the copy in a Pull, and the editor goes on.
 type TextEditor struct {
 	handle  *TextHandle
 	life    context.Context
@@ -61,7 +63,7 @@ func (h *TextHandle) Edit(ctx context.Context) (*TextEditor, error) {
 		return nil, err
 	}
 	e := &TextEditor{handle: h, text: text, news: crdt.NewText(), changed: make(chan struct{}, 1), queued: make(chan struct{}, 1)}
-	e.life, e.stop = context.WithCancelCause(ctx)
+	e.life, e.stop = context.WithCancelCause(context.WithValue(ctx, wire.StreamKey{}, nil)) // its goroutines have no turn to give away
 	e.workers.Go(func() { e.stop(e.sendAll()) })
 	e.workers.Go(func() {
 		e.stop(e.follow(l, at))

@@ -27,10 +27,14 @@ func penOf(id wire.ID, w wire.Writer) *crdt.Pen {
 		if held != nil && held.writer == w {
 			return held.Pen
 		}
-		var seed [8]byte
-		wire.ReadRandom(seed[:])
-		slot.CompareAndSwap(held, &writersPen{crdt.NewPen(w.Principal, max(1, binary.BigEndian.Uint64(seed[:])), 0), w})
+		slot.CompareAndSwap(held, &writersPen{crdt.NewPen(w.Principal, newSeed(), 0), w})
 	}
+}
+
+func newSeed() uint64 {
+	var seed [8]byte
+	wire.ReadRandom(seed[:])
+	return max(1, binary.BigEndian.Uint64(seed[:]))
 }
 
 // pen must not be called during a read, which may hold the node's lock.
@@ -45,7 +49,8 @@ func (t *typed[L, O]) Sequences(op []byte) crdt.Findings {
 		return crdt.Findings{}
 	}
 	var n crdt.Naming
-	if _, _, err := t.EffectAs(crdt.FirstOpening, nil, op, &n); err != nil {
+	trial := crdt.FirstOpening | crdt.Actor(newSeed()>>2) // an operation that knew this name could fail only here
+	if _, _, err := t.EffectAs(trial, nil, op, &n); err != nil {
 		return crdt.Findings{}
 	}
 	return n.Found

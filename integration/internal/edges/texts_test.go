@@ -432,6 +432,12 @@ func TestTextRulesSeeElements(t *testing.T) {
 		require.Len(t, refused, 4)
 		require.Equal(t, []string{"bob3"}, slices.Collect(must(Column.On(refused[0]).All(ctx))))
 		require.True(t, !refused[0].Removes && refused[3].Removes)
+
+		online := must(ada.Online(ctx))
+		require.ErrorIs(t, txn.Atomic(ctx, online, func(ctx context.Context) error { return Essay.On(online).Append(ctx, "x") }), grains.ErrDenied)
+		id, signature := crdt.NewPen("", 7, 0).Take(1)
+		cycle := must(crdt.TextOf(crdt.Shape[string]{Places: []crdt.Placement{{Run: crdt.Run{Actor: id.Actor, From: 1, To: 2}, Parent: crdt.Dot{Actor: id.Actor, Counter: 2}}}}))
+		require.ErrorIs(t, Essay.On(ada).Join(variable.WithLevel(ctx, variable.Majority), cycle.Signed(signature)), grains.ErrDenied)
 	})
 }
 
