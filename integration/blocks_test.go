@@ -2,6 +2,7 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -30,6 +31,9 @@ var (
 	inBounded  = variable.BoundedCounter("order.bounded")
 	inORMap    = variable.ORMap[string, *crdt.CounterStore]("order.ormap")
 	inDraft    = variable.Of[*crdt.Set[string]]("order.draft")
+	inText     = variable.Text("order.text")
+	inList     = variable.List[string]("order.list")
+	inMovable  = variable.MovableList[string]("order.movable")
 	inCounter  = variable.Counter("order.counter")
 )
 
@@ -40,6 +44,7 @@ func orderKinds() []grains.Kind {
 		variable.MapKind(inMap, text, text), variable.MVRegisterKind(inMV, text), variable.EWFlagKind(inEW), variable.DWFlagKind(inDW),
 		variable.OfKind(inReset, crdt.CodecOf(crdt.DecodeResetCounter)), variable.BoundedCounterKind(inBounded),
 		variable.ORMapKind(inORMap, text, crdt.CounterStoreCodec()), variable.OfKind(inDraft, crdt.SetCodec(text)), variable.CounterKind(inCounter),
+		variable.TextKind(inText), variable.ListKind(inList, text), variable.MovableListKind(inMovable, text),
 	}
 }
 
@@ -120,6 +125,23 @@ func changes() []change {
 			s, err := inDraft.On(at).Value(ctx)
 			return fmt.Sprint(s.Len()), err
 		}, "1", "0"},
+		{"text", func(ctx context.Context, at variable.Place) error { return inText.On(at).Append(ctx, "xy") },
+			func(ctx context.Context, at variable.Place) error { return inText.On(at).Splice(ctx, 0, 2, "") },
+			func(ctx context.Context, at variable.Place) (string, error) { return inText.On(at).Value(ctx) }, "xy", ""},
+		{"list", func(ctx context.Context, at variable.Place) error { return inList.On(at).Append(ctx, "x") },
+			func(ctx context.Context, at variable.Place) error { return inList.On(at).Remove(ctx, 0, 1) },
+			func(ctx context.Context, at variable.Place) (string, error) {
+				l, err := inList.On(at).Value(ctx)
+				return l.String(), err
+			}, "[x]", "[]"},
+		{"movable", func(ctx context.Context, at variable.Place) error {
+			return errors.Join(inMovable.On(at).Append(ctx, "x", "y"), inMovable.On(at).Move(ctx, 0, 1))
+		}, func(ctx context.Context, at variable.Place) error {
+			return inMovable.On(at).RemoveFunc(ctx, func(string) bool { return true })
+		}, func(ctx context.Context, at variable.Place) (string, error) {
+			l, err := inMovable.On(at).Value(ctx)
+			return l.String(), err
+		}, "[y x]", "[]"},
 	}
 }
 

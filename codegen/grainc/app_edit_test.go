@@ -460,7 +460,7 @@ func (d *draft) reorderDeclarations() bool {
 func (d *draft) changeSort() bool {
 	other := map[string]string{
 		txnState: savedState, savedState: journalSort, journalSort: txnState,
-		"Set[%s]": "Register[%s]", "GSet[%s]": "RWSet[%s]", "Counter": "GCounter", "EWFlag": "DWFlag",
+		"Set[%s]": "Register[%s]", "GSet[%s]": "RWSet[%s]", "Counter": "GCounter", "EWFlag": "DWFlag", "List[%s]": "MovableList[%s]",
 	}
 	switch t := d.t; {
 	case t.sort == callSort:

@@ -11,11 +11,11 @@ var (
 	flatScalars = []string{"bool", "string", "int8", "int16", "int32", "int64", "uint16", "uint32", "uint64"}
 	allScalars  = append([]string{"float32", "float64", "[]byte", "time.Time"}, flatScalars...)
 
-	latticeForms  = []string{"Register[%s]", "Set[%s]", "TwoPhaseSet[%s]", "IVar[%s]", "RegisterMap[%s, %s]", "GMap[%s, *crdt.GSet[%s]]", "GCounter"}
+	latticeForms  = []string{"Register[%s]", "Set[%s]", "TwoPhaseSet[%s]", "IVar[%s]", "RegisterMap[%s, %s]", "GMap[%s, *crdt.GSet[%s]]", "GCounter", "Text", "MovableList[%s]"}
 	variableForms = []string{
 		"Set[%s]", "GSet[%s]", "RWSet[%s]", "Register[%s]", "MVRegister[%s]", "Map[%s, %s]", "ORMap[%s, *crdt.SetStore[%s]]",
 		"Of[*crdt.TwoPhaseSet[%s]]", "Of[*crdt.Graph[%s]]", "Of[*crdt.Pair[*crdt.IVar[%s], *crdt.Set[%s]]]",
-		"Counter", "GCounter", "BoundedCounter", "EWFlag", "DWFlag",
+		"Counter", "GCounter", "BoundedCounter", "EWFlag", "DWFlag", "Text", "List[%s]", "MovableList[%s]",
 	}
 )
 
