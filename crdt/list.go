@@ -341,8 +341,6 @@ func (l *List[T]) Signed(s Signature) *List[T] {
 	return l
 }
 
-func (l *List[T]) footprint() Footprint { return l.core().footprint() }
-
 func (l *List[T]) admit(state *List[T], a *Admission) { l.core().admit(state.core(), a) }
 
 func (l *List[T]) divide(n func() int) iter.Seq[*List[T]] {

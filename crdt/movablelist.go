@@ -161,8 +161,6 @@ func (l *MovableList[T]) Effect(m *Minter, own *MovableList[T]) (*MovableList[T]
 // Signed is as [List.Signed].
 func (l *MovableList[T]) Signed(s Signature) *MovableList[T] { return movableOf(l.list().Signed(s)) }
 
-func (l *MovableList[T]) footprint() Footprint { return l.list().footprint() }
-
 func (l *MovableList[T]) admit(state *MovableList[T], a *Admission) { l.list().admit(state.list(), a) }
 
 func (l *MovableList[T]) divide(n func() int) iter.Seq[*MovableList[T]] {

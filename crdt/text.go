@@ -312,8 +312,6 @@ func (t *Text) Signed(s Signature) *Text {
 	return t
 }
 
-func (t *Text) footprint() Footprint { return t.core().footprint() }
-
 func (t *Text) admit(state *Text, a *Admission) { t.core().admit(state.core(), a) }
 
 func (t *Text) divide(n func() int) iter.Seq[*Text] { return converted(t.core().divide(n), textOf) }
