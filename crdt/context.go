@@ -110,10 +110,16 @@ func (c *Context) Join(o *Context) {
 		return
 	}
 	if len(o.runs) <= 8+len(c.runs)/16 {
-		for _, r := range o.runs {
-			c.AddRun(r)
+		rest := o.runs
+		for budget := 32 * len(c.runs); len(rest) > 0 && budget >= 0; rest = rest[1:] { // moving more runs costs more than a merge
+			n := len(c.runs)
+			if c.AddRun(rest[0]); len(c.runs) != n && len(o.runs) > 32 {
+				budget -= len(c.runs) - c.seek(rest[0].head())
+			}
 		}
-		return
+		if len(rest) == 0 {
+			return
+		}
 	}
 	merged := Context{runs: make([]Run, 0, len(c.runs)+len(o.runs))}
 	a, b := c.runs, o.runs

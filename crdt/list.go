@@ -321,7 +321,7 @@ func (l *List[T]) Since(digest []byte) (*List[T], error) {
 	return l.with(lacking), err
 }
 
-// Parts implements Lattice. If there are more than 4,096, it returns larger pieces whose join is the state.
+// Parts implements Lattice. With over 4,096 parts, or long deleted runs, it returns larger pieces whose join is the state.
 func (l *List[T]) Parts() []*List[T] { return slices.Collect(converted(l.core().parts(1), l.with)) }
 
 // Effect implements Operation. The ids stay as their writer has made them; see [Pen].

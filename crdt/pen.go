@@ -165,8 +165,12 @@ func (a *Admission) sequence(f Footprint, has func(Run) bool, contradicts bool) 
 	if a.Earlier != nil {
 		lacking = lacking.minus(a.Earlier)
 	}
+	var own Actor // of the block's earlier writes. A signature with an owner proves nothing here, because friends know it
+	if a.InBlock && f.Owner == 0 {
+		own = f.Name()
+	}
 	for r := range lacking.Runs() {
-		if !has(r) && !(a.InBlock && r.Actor == f.Name()) && a.Refused == nil {
+		if r.Actor != own && a.Refused == nil && !has(r) {
 			a.Refuse(Unseen, Orphaned)
 			a.Refused.Orphan = true
 		}

@@ -150,5 +150,34 @@ func (s *sequence[E]) effect(m *Minter) (*sequence[E], error) {
 }
 
 func (s *sequence[E]) admit(state *sequence[E], a *Admission) {
-	a.sequence(s.footprint(), state.places.covers, state.lacks(s).differs)
+	if a.Stranger && s.adrift(state) {
+		a.Depends = true
+		a.Refuse(Hopeless, "the change inserts something without a position: read the variable, and make the change again")
+		return
+	}
+	f := s.footprint()
+	for _, ids := range [...][]Run{f.Made.runs, f.Needs.runs} {
+		for _, r := range ids { // one run can cover many of the state
+			state.places.inside(r, func(Run, *span[anchor]) { a.Work++ })
+		}
+	}
+	n := state.lacks(s)
+	if a.Earlier != nil && a.Earlier.meets(&f.Made) && !n.isEmpty() {
+		// It may contradict an earlier write. Then each reader builds the outline anew.
+		a.Work += state.size() + int(min(a.Earlier.count(), 1<<20))
+	}
+	a.sequence(f, state.places.covers, n.differs)
+}
+
+// adrift says whether a draft has an element without a place, or may have a cycle. Others could not delete those. An honest
+// writer names a parent before its children.
+func (s *sequence[E]) adrift(state *sequence[E]) (found bool) {
+	for p := range s.places.all {
+		parent := p.v.parent
+		found = found || parent.Actor == p.Actor && parent.Counter >= p.From && s.places.at(parent) != nil
+	}
+	for chunk := range s.live.all {
+		s.places.outside(chunk.Run, func(r Run) { found = found || !state.places.covers(r) })
+	}
+	return found
 }

@@ -92,12 +92,13 @@ func (s *sequence[E]) divide(n func() int) iter.Seq[*sequence[E]] {
 }
 
 // mostParts is up to how many irreducible parts Parts returns. Pieces divides a struct by the Parts of its fields, and a few
-// bytes can name 2^53 ids.
-const mostParts = 4096
+// bytes can name 2^53 ids. A map can have many sequences, so partsPerRun bounds them for each run or element too.
+const mostParts, partsPerRun = 4096, 64
 
 // parts returns the irreducible parts, or pieces of so many elements if those are too many.
 func (s *sequence[E]) parts(coarse int) iter.Seq[*sequence[E]] {
-	if addSaturated(addSaturated(s.places.ids().count(), s.dead.ids().count()), uint64(s.filled)) > mostParts {
+	most := min(mostParts, partsPerRun*uint64(s.places.n+s.dead.n+s.filled))
+	if addSaturated(addSaturated(s.places.ids().count(), s.dead.ids().count()), uint64(s.filled)) > most {
 		return s.divide(func() int { return coarse })
 	}
 	var all []*sequence[E]

@@ -292,7 +292,7 @@ func (t *Text) Since(digest []byte) (*Text, error) {
 	return textOf(lacking), err
 }
 
-// Parts implements Lattice. If there are more than 4,096, it returns larger pieces whose join is the state.
+// Parts implements Lattice. With over 4,096 parts, or long deleted runs, it returns larger pieces whose join is the state.
 func (t *Text) Parts() []*Text { return slices.Collect(converted(t.core().parts(64), textOf)) }
 
 // Effect implements Operation. The ids stay as their writer has made them; see [Pen].
