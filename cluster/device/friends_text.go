@@ -32,11 +32,7 @@ type sequencing interface {
 func (f *Friends) sequences(one member) []crdt.Footprint {
 	p := one.parcel
 	for _, next := range p.members[len(p.sequences):] {
-		var found crdt.Findings
-		if l, ok := f.m.lattice(next.Variable).(sequencing); ok {
-			found = l.Sequences(next.Op)
-		}
-		p.sequences = append(p.sequences, found.Sequences)
+		p.sequences = append(p.sequences, f.m.footprints(next.Change))
 	}
 	if i := slices.IndexFunc(p.members, func(o member) bool { return o.Change == one.Change }); i >= 0 {
 		return p.sequences[i]

@@ -29,7 +29,7 @@ type grouping struct {
 	moot     ids             // their variable was like a new one after them, so the empty state shows them
 	in       map[wire.ID]ids // the changes of each variable
 	released ids             // a device has released their variable since
-	spared   ids             // they are denied only because of their groups
+	spared   ids             // they are denied only because of their groups, or of what they build on
 	stuck    wire.ID         // its changes have to wait
 	born     bool            // the silos have had a change of the new variable
 	oldSilo  bool            // the next sessions are with a build without groups

@@ -53,6 +53,7 @@ type faults struct {
 	noMarks        mutations.Switch // marks are not kept
 	sameDots       mutations.Switch // dots are taken to mean the same after the cluster has gone back
 	fixedOffset    mutations.Switch // jumps of the clock are ignored
+	hastyEdits     mutations.Switch // an edit is handed in with the change of another opening that it builds on
 
 	showsRest   mutations.Switch // a refusal takes back only its own change of a group
 	hastyGroups mutations.Switch // a group is handed in before changes that wait

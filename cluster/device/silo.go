@@ -215,6 +215,7 @@ func (m *Machine) gather() {
 	l := m.silo
 	l.window.last, l.probing = 0, false
 	limit := min(max(l.window.size, leastWindow), batchBytes, m.meta.maxMessage)
+	var inserts inserting
 	take := func(e *entry) bool {
 		switch n := len(l.handing); {
 		case n > 0 && e.Group.Follows(l.handing[n-1].Group):
@@ -222,11 +223,14 @@ func (m *Machine) gather() {
 			return false
 		case n == 0:
 			l.probing = l.doubts(e)
+		case m.buildsOnOthers(e, inserts) && !m.config.faults.hastyEdits.On():
+			return false
 		default:
 			if changes, bytes := m.unit(e); n+changes > MaxChanges || l.window.last+bytes > limit || l.probing || l.doubts(e) {
 				return false
 			}
 		}
+		inserts.add(e.Sequence(), m.footprints(&e.Change))
 		m.noteAhead(e, 0)
 		e.exposed = true
 		l.handing, l.window.last = append(l.handing, e), l.window.last+e.Size()

@@ -100,6 +100,8 @@ func (w *world) change(d *simDevice) {
 	w.events, d.drafts = append(w.events, e), append(d.drafts, draft{Record: record, id: e.id})
 	if w.r.IntN(10) == 0 {
 		w.denied |= 1 << e.id
+	} else if w.needs(1<<e.id)&w.denied != 0 {
+		w.denied, w.spared = w.denied|1<<e.id, w.spared|1<<e.id
 	}
 	if w.mutated.answersEarly {
 		w.acknowledged |= 1 << e.id
@@ -270,7 +272,9 @@ func (w *world) finish() {
 	w.say("all come to rest")
 	w.rest()
 	final := w.replicas[0].state.(*tracedState)
-	w.require(final.ids == w.applied && bytes.Equal(final.State(), w.replicas[1].state.State()), "the replicas differ")
+	w.require(final.ids == w.applied, "a replica has %b, and %b were applied", final.ids, w.applied)
+	w.require(w.needs(w.applied)&^w.applied == 0, "changes were applied without %b, which they build on", w.needs(w.applied)&^w.applied)
+	w.require(bytes.Equal(final.State(), w.replicas[1].state.State()), "the replicas differ")
 	w.require(w.wrong(final, true) == "", "a replica %s", w.wrong(final, true))
 	var refused ids
 	for _, d := range w.devices {
@@ -280,6 +284,10 @@ func (w *world) finish() {
 			id, _ := untrace(r.Op)
 			if refused |= id; r.Reason == ErrLost.Error() || w.lostEra != 0 && r.Refusal == commit.CauseTooOld {
 				w.require(w.lostEra != 0 && (w.applied&id == 0 || w.copies || w.peers), "%s has a wrong refusal: %+v", d.name, r)
+				continue
+			}
+			if r.Reason == crdt.Orphaned {
+				w.require(w.needs(id)&^w.applied != 0, "%s has a needless refusal of %b: all that it builds on was applied", d.name, id)
 				continue
 			}
 			w.require(w.denied&id != 0 || r.Refusal == commit.CauseForgotten || r.Refusal == commit.CauseTooOld, "%s has a refusal without a reason: %+v", d.name, r)
@@ -309,7 +317,7 @@ func (w *world) finish() {
 	w.require(w.applied&w.denied == 0, "changes %b were denied and applied", w.applied&w.denied)
 	w.require(bytes.Equal(snapshotOf(w.ledger), snapshotOf(w.follower)), "the snapshots of the ledgers differ")
 	for _, name := range namesIn(final.inner.State()) {
-		w.require(!name.OnDevice(), "a replica has the name of a device: %v", final)
+		w.require(!name.OnDevice() || w.subject.builds, "a replica has the name of a device: %v", final)
 	}
 }
 

@@ -21,6 +21,7 @@ type subject struct {
 	// writes says which key of a last-writer-wins type an action writes, and whether it removes it; nil for other types.
 	writes func(a action) (key int, removes bool)
 	counts bool // each action adds its amount
+	builds bool // a sequence: it keeps the names of its writers, and an action fails with those that it builds on
 }
 
 // action is a random change. Its amount is a digit of its own in base 4, so a sum shows how often each has counted.

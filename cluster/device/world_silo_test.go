@@ -45,11 +45,12 @@ func (w *world) ledgerConfig(leads bool) commit.Config {
 	return commit.Config{
 		Object: func(wire.ID) wire.Object { return w.lattice.New() },
 		EffectAs: func(_ wire.ID, own, op []byte, n *crdt.Naming) ([]byte, []byte, error) {
+			looks := w.subject.builds && n.Became == nil // for the ids of a change that has failed
 			if w.mutated.untranslated {
 				n.Became = nil
 			}
 			delta, own, err := w.lattice.EffectAs(commit.Actor, own, op, n)
-			if id, _ := untrace(op); leads && err == nil {
+			if id, _ := untrace(op); leads && err == nil && !looks {
 				w.require(w.applied&id == 0, "the ledger applies change %d twice", bits.TrailingZeros32(uint32(id)))
 				w.handedBack += bits.OnesCount32(uint32(w.everApplied & id))
 				w.applied, w.everApplied = w.applied|id, w.everApplied|id
@@ -177,6 +178,9 @@ func (w *world) handIn(s *simSession) {
 			h.Changes[i].Op, h.Changes[i].Refusal, h.Changes[i].Reason = nil, commit.CauseInvalid, ErrLost.Error()
 		}
 	}
+	if w.subject.builds {
+		w.admitEdits(h.Changes, sent)
+	}
 	handed := must(commit.DecodeHanded(w.apply(commit.EncodeEntry(h)).Reply))
 	w.say("the ledger takes %d changes from %s: %+v", len(h.Changes), s.device.name, handed.Sequences)
 	w.noteRefusals(sent, handed.Sequences)
@@ -226,7 +230,7 @@ func (w *world) apply(entry []byte) commit.Result {
 	if made == nil {
 		made = []commit.Delta{{}}
 	}
-	if made[len(made)-1].Pos = pos; w.mutated.groups { // the rest was only tried
+	if made[len(made)-1].Pos = pos; w.mutated.groups || w.subject.builds { // the rest was only tried
 		w.applied, w.everApplied = applied, everApplied|applied
 	}
 	for _, r := range w.replicas {

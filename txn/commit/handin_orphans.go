@@ -9,6 +9,9 @@ import (
 
 // A replica admits a change of a text that builds on an earlier change of the same entry. Only the ledger knows whether that one
 // takes effect: it may have been refused before, and its answer lost. What was typed onto it would never show.
+//
+// A change of a forgotten opening counts as failed too, because it may never be applied. Devices wait for its answer before they
+// hand in what other openings have typed onto it.
 
 // failures is the changes of one variable that were admitted, and have had no effect.
 type failures struct {
