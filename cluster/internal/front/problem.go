@@ -162,6 +162,9 @@ func classify(err error) *Problem {
 			return p
 		}
 	}
+	if r, ok := errors.AsType[*crdt.Inadmissible](err); ok && r.Fault == crdt.Hopeless && !errors.As(err, new(Ran)) {
+		return as(BadRequest)
+	}
 	p := as(Internal)
 	p.Fate = Unknown
 	return p

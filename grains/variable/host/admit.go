@@ -100,9 +100,18 @@ func (h *Host) prepare(o wire.Object, op []byte, a *admission) ([]byte, error) {
 		return nil, fmt.Errorf("%w: %w: %w", r, wire.ErrTooLarge, wire.ErrNotExecuted)
 	case r.Fault == crdt.Full, r.Fault == crdt.TooMuch:
 		return nil, fmt.Errorf("%w: %w", r, wire.ErrTooLarge)
+	case r.Fault == crdt.Hopeless:
+		return nil, hopeless{r}
 	}
 	return nil, a.Refused
 }
+
+// hopeless is the error of a write that no replica admits. Another silo gets its text, and errHopeless as its cause.
+type hopeless struct{ error }
+
+var errHopeless = &crdt.Inadmissible{Fault: crdt.Hopeless, Reason: "no replica admits the write"}
+
+func (e hopeless) Unwrap() []error { return []error{e.error, errHopeless} }
 
 // promises are the large amounts of strangers that this replica has admitted lately. Its state shows them only later, and many
 // at once must not get the same room. Its lock is a leaf.

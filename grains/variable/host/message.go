@@ -185,7 +185,7 @@ var refusals = &wire.ErrorTable{Errors: []wire.ErrorEntry{
 	wire.ErrorStruct(1, wire.Codec[*crdt.NoRights]{Append: putNoRights, Decode: decodeNoRights}),
 	wire.ErrorStruct(2, wire.Codec[*NotCounted]{Append: putNotCounted, Decode: decodeNotCounted}),
 	wire.ErrorStruct(3, wire.Codec[*wire.NotEverywhere]{Append: putNotEverywhere, Decode: decodeNotEverywhere}),
-	wire.Sentinel(4, wire.ErrBehind), wire.Sentinel(5, wire.ErrSessionLost),
+	wire.Sentinel(4, wire.ErrBehind), wire.Sentinel(5, wire.ErrSessionLost), wire.Sentinel(6, errHopeless),
 }}
 
 // errorReply is an error that the other side answered with.

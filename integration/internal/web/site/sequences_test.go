@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/integration/internal/web"
 )
 
@@ -93,5 +94,26 @@ func TestAnEditorExchangesDeltas(t *testing.T) {
 		require.NoError(t, web.Texts.At(w, "k").Read(t.Context(), func(text *crdt.Text) {
 			require.Equal(t, named(">W.1 <W.2"), fmt.Sprint(text.Cursor(1), text.CursorBefore(1)), "as pages write cursors")
 		}))
+	})
+}
+
+func TestADeltaUnderTakenIDsIsABadRequest(t *testing.T) {
+	simulate(t, graintest.Config{Silos: 4}, func(t *testing.T, w *world) { // One silo has no replica.
+		writer := fmt.Sprint(uint64(crdt.Signature{Seed: 81}.Name()))
+		named := strings.NewReplacer("W", writer, "SEND", `POST /variables/texts/k {"seed": "81", "delta":`).Replace
+		for silo := range 4 {
+			w.at(silo).does(named(`SEND {"places": [["W.1", 2, "0.0", false]], "contents": [["W.1", "ab"]]}} => 204`))
+		}
+		for silo := range 4 {
+			for _, taken := range []string{
+				`{"places": [["7.3", 1, "W.1", false]], "contents": [["7.3", "x"]]}`, // of another writer
+				`{"contents": [["W.1", "x"]]}`,
+			} {
+				request := named(`SEND ` + taken + `} => 400 BadRequest not-run`)
+				w.at(silo).does(request)
+				w.at(silo).key(fmt.Sprint(silo, "-", len(taken))).does(request)
+			}
+			w.at(silo).does(`GET /variables/texts/k => 200 "ab"`)
+		}
 	})
 }
