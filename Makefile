@@ -22,7 +22,7 @@ demo-edge: ## run the wine shop in headless browsers, for one customer and for f
 # Debug information costs an eighth of the compiler's time, and half of the linker's.
 # Fewer collections of garbage save a quarter of the time.
 # Without cgo no C is compiled, and no second linker runs. The race detector turns it on again.
-CHECKS := test test-all test-quick test-rest test-deploy test-routers test-postgres test-sqlfeed test-wasm test-web test-offline test-browser test-ledgers test-omissions \
+CHECKS := test test-all test-quick test-rest test-deploy test-routers test-postgres test-sqlfeed test-wasm test-web test-offline test-board test-browser test-ledgers test-omissions \
 	test-overlay test-mesh test-devices test-friends test-seeds test-random test-edits test-zones test-sync test-protoc cover race race-short lint
 $(CHECKS): export GOFLAGS := $(shell $(GO) env GOFLAGS) -tags=faults -gcflags=all=-dwarf=false -ldflags=-w
 $(CHECKS): export GOGC ?= 400
@@ -97,11 +97,12 @@ test-wasm: ## run the tests of crdt/... in WebAssembly, under Node.js, which apt
 	GOOS=js GOARCH=wasm $(GO) test -vet=off -exec 'env -i PATH="$(PATH)" HOME="$(HOME)" GOGC="$(GOGC)" RAPID_CHECKS=20 $(shell $(GO) env GOROOT)/lib/wasm/go_js_wasm_exec' ./crdt/...
 
 NPM_BIN := cluster/web/node_modules/.bin
-TYPESCRIPT := cluster/web/src cluster/web/test samples/chat/web/*.tsx
+TYPESCRIPT := cluster/web/src cluster/web/test samples/chat/web/*.tsx samples/board/web/*.ts samples/board/web/*.tsx
 
 .PHONY: web-tools
 web-tools: cluster/web/node_modules ## install the tools of the npm package in cluster/web
 	@ln -sfn ../../../cluster/web/node_modules samples/chat/web/node_modules
+	@ln -sfn ../../../cluster/web/node_modules samples/board/web/node_modules
 
 %/node_modules: %/package-lock.json
 	@.ci/npm
@@ -141,6 +142,20 @@ chat-page: web-tools ## build the React page of samples/chat
 .PHONY: demo-chat
 demo-chat: chat-page ## serve the chat with its React page at http://127.0.0.1:8080
 	CHAT_SECRET=$${CHAT_SECRET:-$$(node -p 'crypto.randomUUID()')} $(GO) run ./samples/chat/cmd/chat serve --react samples/chat/web/dist $(ARGS)
+
+.PHONY: board-page
+board-page: web-tools ## build the page of samples/board, with its offline node
+	cd samples/board/web && node_modules/.bin/vite build
+
+.PHONY: demo-board
+demo-board: board-page ## serve a task board that works offline at http://127.0.0.1:8080 (it keeps its data in bin/board-data)
+	@echo building... && mkdir -p bin && $(GO) build -o bin/board ./samples/board/cmd/board
+	@bin/board $(ARGS)
+
+.PHONY: test-board
+test-board: board-page ## test the task board in two profiles of Chromium (SCREENSHOTS=/some/directory saves pictures)
+	@.ci/chromium
+	MARTINELLI_BROWSER=1 $(GO) test -vet=off -count=1 ./samples/board/cmd/board
 
 .PHONY: test-browser
 test-browser: ## run the tests of the edge and of the live page in Chromium, which apt-get installs if it is missing

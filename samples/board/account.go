@@ -1,0 +1,171 @@
+package board
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+// ErrErased is the error for a user whose account is erased.
+var ErrErased = errors.New("this account is erased: choose another name")
+
+// Export is what the application knows about a user.
+type Export struct {
+	User    string
+	Boards  []BoardExport
+	Notices []Notice
+}
+
+// BoardExport is what one board has about a user.
+type BoardExport struct {
+	ID, Name string
+	Role     Role            // empty if the user has left
+	Cards    map[string]Card // those that are assigned to the user
+	Comments []Comment
+}
+
+// Account is a user. Its key is the user's name.
+type Account interface {
+	grains.Keyed[string]
+	// Check returns ErrName or ErrErased if nobody can use this account.
+	//
+	//grain:readonly
+	Check(ctx context.Context) error
+	// Export returns the user's data, also from boards that the user has left.
+	//
+	//grain:readonly
+	Export(ctx context.Context) (Export, error)
+	// Erase closes the account for good, and starts its erasure.
+	//
+	//grain:idempotent
+	Erase(ctx context.Context) error
+}
+
+type account struct {
+	grains.Implements[Account]
+	erased txn.State[bool]
+}
+
+func (a *account) Check(ctx context.Context) error {
+	if err := CheckName(a.Key()); err != nil {
+		return err
+	}
+	erased, err := txn.AtomicValue(ctx, a, a.erased.Read)
+	if err == nil && erased {
+		return ErrErased
+	}
+	return err
+}
+
+func (a *account) Export(ctx context.Context) (Export, error) {
+	boards, errBoards := entries(ctx, Boards.At(a, a.Key()))
+	notices, errNotices := Inbox.At(a, a.Key()).All(ctx)
+	if err := errors.Join(errBoards, errNotices); err != nil {
+		return Export{}, err
+	}
+	all := Export{User: a.Key(), Notices: slices.Collect(notices)}
+	for _, id := range slices.Sorted(maps.Keys(boards)) {
+		role, _, errRole := Roles.At(a, id).Get(ctx, a.Key())
+		cards, errCards := readCards(ctx, a, id)
+		comments, errComments := Comments.At(a, id).All(ctx)
+		if err := errors.Join(errRole, errCards, errComments); err != nil {
+			return Export{}, err
+		}
+		maps.DeleteFunc(cards, func(_ string, c Card) bool { return c.Assignee != a.Key() })
+		own := slices.DeleteFunc(slices.Collect(comments), func(c Comment) bool { return c.Author != a.Key() })
+		all.Boards = append(all.Boards, BoardExport{ID: id, Name: boards[id].Name, Role: role, Cards: cards, Comments: own})
+	}
+	return all, nil
+}
+
+func (a *account) Erase(ctx context.Context) error {
+	return txn.Atomic(ctx, a, func(ctx context.Context) error {
+		if erased, err := a.erased.Read(ctx); erased || err != nil {
+			return err
+		}
+		// A board that admits the user at this moment is either in this list, or fails at Check.
+		boards, err := entries(txn.Validate(ctx), Boards.At(a, a.Key()))
+		if err != nil {
+			return err
+		}
+		return errors.Join(
+			a.erased.Update(ctx, func(erased *bool) error { *erased = true; return nil }),
+			Erasure.At(a, a.Key()).Start(ctx, Leaver{User: a.Key(), Boards: slices.Sorted(maps.Keys(boards))}),
+		)
+	})
+}
+
+// Leaver is a user who is being erased.
+type Leaver struct {
+	User   string
+	Boards []string
+	Closed []string // those that have no member left
+}
+
+// Erasure removes a user from all boards, whichever silos die meanwhile. The id of a run is the user's name.
+var Erasure = txn.Saga("erasure", txn.Call(leave, nil).Pivot(), txn.Call(scrub, nil).Timeout(time.Hour)).Keep(time.Hour)
+
+// leave takes all rights away first, so that the user adds nothing behind scrub.
+func leave(ctx context.Context, c grains.Caller, l *Leaver) error {
+	l.Closed = nil
+	for _, id := range l.Boards {
+		closed, err := GetBoard(c, id).Forget(ctx, l.User)
+		if err != nil {
+			return err
+		}
+		if closed {
+			l.Closed = append(l.Closed, id)
+		}
+	}
+	return GetDoor(c, l.User).Revoke(ctx)
+}
+
+func scrub(ctx context.Context, c grains.Caller, l *Leaver) error {
+	for _, id := range l.Boards {
+		var err error
+		if slices.Contains(l.Closed, id) {
+			err = deleteBoard(ctx, c, id)
+		} else {
+			err = removeTraces(ctx, c, id, l.User)
+		}
+		if err != nil && !errors.Is(err, variable.ErrDeleted) { // the erasure of the last member may have been quicker
+			return err
+		}
+	}
+	return errors.Join(Inbox.Delete(ctx, c, l.User), Boards.Delete(ctx, c, l.User))
+}
+
+func removeTraces(ctx context.Context, c grains.Caller, id, user string) error {
+	ctx = variable.WithLevel(ctx, variable.All) // a comment may be on one replica only
+	cards, err := entries(ctx, Assignees.At(c, id))
+	if err != nil {
+		return err
+	}
+	maps.DeleteFunc(cards, func(_, assignee string) bool { return assignee != user })
+	if err := Assignees.At(c, id).Remove(ctx, slices.Collect(maps.Keys(cards))...); err != nil {
+		return err
+	}
+	return Comments.At(c, id).RemoveFunc(ctx, func(c Comment) bool { return c.Author == user })
+}
+
+func deleteBoard(ctx context.Context, c grains.Caller, id string) error {
+	for key, err := range Descriptions.Keys(ctx, c) {
+		if err == nil && boardOf(key) == id {
+			err = Descriptions.Delete(ctx, c, key)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return errors.Join(
+		Layout.Delete(ctx, c, id), Titles.Delete(ctx, c, id), Assignees.Delete(ctx, c, id), Due.Delete(ctx, c, id),
+		Done.Delete(ctx, c, id), Comments.Delete(ctx, c, id), Roles.Delete(ctx, c, id), Plans.Delete(ctx, c, id),
+		rearm(ctx, c, id), // the alarm forgets whom it has told
+	)
+}

@@ -1,0 +1,72 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync/atomic"
+
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/samples/board"
+)
+
+// who takes the token for the user's name. A real server checks a login here.
+func who(r *http.Request) (string, error) {
+	name := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
+	return name, board.CheckName(name)
+}
+
+// newSite serves the page that is built in dir, and all that it calls.
+func newSite(s *silo.Silo, dir string) http.Handler {
+	api := s.API(who, silo.APIConfig{Serve: []string{
+		"board.Account", "board.Board", "saga:purchase", "boards", "roles", "plans", "inbox", "open-cards",
+		"layout", "titles", "assignees", "due", "done", "comments", "descriptions", "visits", "carets",
+	}})
+	files := http.FileServer(http.Dir(dir))
+	mux := http.NewServeMux()
+	mux.Handle("/api/", http.StripPrefix("/api", api))
+	mux.Handle("/edge", s.Edges(who, silo.EdgeConfig{NoBlocks: true}))
+	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, ".wasm") && strings.Contains(r.Header.Get("Accept-Encoding"), "br") {
+			w.Header().Set("Content-Type", "application/wasm")
+			w.Header().Set("Content-Encoding", "br")
+			w.Header().Set("Vary", "Accept-Encoding")
+			r = r.Clone(r.Context())
+			r.URL.Path += ".br"
+		}
+		files.ServeHTTP(w, r)
+	})
+	return mux
+}
+
+// ownSilo gives grains and hooks their silo, which starts after they are made.
+type ownSilo struct{ atomic.Pointer[silo.Silo] }
+
+// Revoke implements board.Sessions.
+func (o *ownSilo) Revoke(ctx context.Context, principal string) error {
+	s := o.Load()
+	if s == nil {
+		return fmt.Errorf("the silo is still starting: %w", grains.ErrNotExecuted)
+	}
+	return s.Revoke(ctx, principal)
+}
+
+func (o *ownSilo) grant(ctx context.Context, s silo.Sharing) (write bool, err error) {
+	return board.MayEdit(ctx, o.Load(), s.Principal, s.Variable.Key())
+}
+
+// playMoney is a payment service that takes nothing. It declines all cards but 4242.
+type playMoney struct{}
+
+// Charge implements board.Payments.
+func (playMoney) Charge(_ context.Context, _, token string, _ int64) error {
+	if token != "4242" {
+		return board.ErrDeclined
+	}
+	return nil
+}
+
+// Refund implements board.Payments.
+func (playMoney) Refund(context.Context, string) error { return nil }

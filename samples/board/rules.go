@@ -1,0 +1,96 @@
+package board
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/rules"
+	"github.com/martinelli-go/martinelli/grains/variable"
+)
+
+type request = rules.Request[string]
+
+// Rules says what users may do. The silos deny all else.
+func Rules() []rules.Rule {
+	member, editor, owner := has(Viewer, Editor, Owner), has(Editor, Owner), has(Owner)
+	wholeBoard := func(ctx context.Context, r request) (bool, error) {
+		if !strings.HasSuffix(r.Key, "/") { // the range "a" would have the cards of the board "ab"
+			return false, nil
+		}
+		return member(ctx, r)
+	}
+	return []rules.Rule{
+		rules.Read(Layout, member), rules.Write(Layout, editor),
+		rules.Read(Titles, member), rules.Put(Titles, editor, validTitle), rules.Delete(Titles, editor),
+		rules.Read(Assignees, member), rules.Put(Assignees, editor, toMember), rules.Delete(Assignees, editor),
+		rules.Read(Due, member), rules.Put(Due, editor, validDate), rules.Delete(Due, editor),
+		rules.Read(Done, member), rules.Write(Done, editor),
+		rules.Read(Descriptions, member), rules.Prefix(Descriptions, wholeBoard), rules.Write(Descriptions, editor),
+		rules.Read(Comments, member), rules.Insert(Comments, editor, ownComment),
+		rules.Cut(Comments, member, ownComment), rules.Cut(Comments, owner),
+		rules.Read(Visits, member), rules.Show(Visits, member),
+		rules.Read(Carets, member), rules.Show(Carets, member),
+
+		rules.Read(Roles, member),
+		rules.Call(GetBoard, Board.Found, rules.SignedIn),
+		rules.Call(GetBoard, Board.SetRole, owner),
+		rules.Call(GetBoard, Board.Remove, owner), rules.CallWith(GetBoard, Board.Remove, member, oneself),
+		rules.Read(Plans, member), rules.Start(Purchase, owner, sameBoard), rules.Read(Purchase, owner),
+
+		rules.CallAll(GetAccount, rules.Owner),
+		rules.Read(Boards, rules.Owner),
+		rules.Read(Inbox, rules.Owner), rules.Remove(Inbox, rules.Owner),
+		rules.Group(OpenCards, rules.Owner),
+	}
+}
+
+// MayEdit says whether a user may change what has this key. It answers silo.Friends.Grant, and fails for a stranger.
+func MayEdit(ctx context.Context, p variable.Place, user, key string) (bool, error) {
+	role, isMember, err := Roles.At(p, boardOf(key)).Get(ctx, user)
+	if err == nil && !isMember {
+		err = ErrNoBoard
+	}
+	return role == Editor || role == Owner, err
+}
+
+func has(roles ...Role) rules.Who[string] {
+	return func(ctx context.Context, r request) (bool, error) {
+		role, _, err := Roles.At(r, boardOf(r.Key)).Get(ctx, r.Principal)
+		return slices.Contains(roles, role), err
+	}
+}
+
+func validTitle(_ context.Context, _ request, e flow.Entry[string, string]) (bool, error) {
+	return true, errors.Join(CheckName(e.Key), checkTitle(e.Value))
+}
+
+func validDate(_ context.Context, _ request, e flow.Entry[string, int64]) (bool, error) {
+	const year2100 = 4102444800
+	if e.Value <= 0 || e.Value >= year2100 {
+		return false, errors.New("a due date lies between 1970 and 2099")
+	}
+	return true, nil
+}
+
+func toMember(ctx context.Context, r request, e flow.Entry[string, string]) (bool, error) {
+	_, isMember, err := Roles.At(r, r.Key).Get(ctx, e.Value)
+	return isMember, err
+}
+
+func ownComment(_ context.Context, r request, c Comment) (bool, error) {
+	if !fits(c.Text, 2000) {
+		return false, errors.New("a comment has 1 to 2,000 characters")
+	}
+	return c.Author == r.Principal, nil
+}
+
+func oneself(_ context.Context, r request, user string) (bool, error) {
+	return user == r.Principal, nil
+}
+
+func sameBoard(_ context.Context, r request, o Order) (bool, error) {
+	return o.Board == boardOf(r.Key), nil
+}

@@ -1,0 +1,223 @@
+package board
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+// Errors of boards. A call that returns one has changed nothing.
+var (
+	ErrName      = errors.New("a name has 1 to 40 small letters, digits and hyphens, such as ada")
+	ErrTitle     = errors.New("a title has 1 to 200 characters")
+	ErrRole      = errors.New("a role is owner, editor or viewer")
+	ErrTaken     = errors.New("another board has this id: choose a random one")
+	ErrNoBoard   = errors.New("there is no such board")
+	ErrFull      = errors.New("a free board has up to three members: buy the team plan")
+	ErrLastOwner = errors.New("a board needs an owner: make somebody else an owner first")
+)
+
+// CheckName returns ErrName for what cannot be the name of a user, or the id of a board or a card.
+func CheckName(name string) error {
+	if !fits(name, 40) || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-") != "" {
+		return ErrName
+	}
+	return nil
+}
+
+func checkTitle(title string) error {
+	if !fits(title, 200) {
+		return ErrTitle
+	}
+	return nil
+}
+
+func fits(s string, most int) bool {
+	return utf8.ValidString(s) && strings.TrimSpace(s) != "" && utf8.RuneCountInString(s) <= most
+}
+
+// Role says what a member may do.
+type Role string
+
+// Each role may do all that the one before it may.
+const (
+	Viewer Role = "viewer" // reads
+	Editor Role = "editor" // changes cards, and comments
+	Owner  Role = "owner"  // gives roles, and pays
+)
+
+// Membership is a board in a user's list.
+type Membership struct {
+	Name string
+	Left bool // the user is no member any more, but may still have comments there
+}
+
+// Only a board's grain writes these, in the block that changes its team. Rules and pages read them.
+var (
+	// Roles has the members of each board.
+	Roles = variable.By[string](variable.Map[string, Role]("roles", variable.Everywhere))
+	// Boards has the boards of each user.
+	Boards = variable.By[string](variable.Map[string, Membership]("boards"))
+)
+
+// Team is what a board stores.
+type Team struct {
+	Name   string
+	Roles  map[string]Role
+	Plan   Plan
+	Closed bool // the last member was erased
+}
+
+func (t *Team) hasOwner() bool { return slices.Contains(slices.Collect(maps.Values(t.Roles)), Owner) }
+
+// Board keeps the members and the plan of a board. Its key is a random id.
+type Board interface {
+	grains.Keyed[string]
+	// Found makes the caller the owner of a new board with three columns.
+	Found(ctx context.Context, name string) error
+	// SetRole adds a member, or gives one another role.
+	SetRole(ctx context.Context, user string, role Role) error
+	// Remove takes the board away from a member.
+	Remove(ctx context.Context, user string) error
+	// Forget is Remove for a user who is erased. The first member by name succeeds the last owner.
+	Forget(ctx context.Context, user string) (closed bool, err error)
+	// ChangePlan is for the steps of a purchase. It fails with ErrBought unless the board has the plan from.
+	ChangePlan(ctx context.Context, from, to Plan) error
+}
+
+type board struct {
+	grains.Implements[Board]
+	team txn.State[Team]
+}
+
+// change runs f in an atomic block.
+func (b *board) change(ctx context.Context, f func(context.Context, *Team) error) error {
+	return txn.Atomic(ctx, b, func(ctx context.Context) error {
+		return b.team.Update(ctx, func(t *Team) error { return f(ctx, t) })
+	})
+}
+
+func (b *board) Found(ctx context.Context, name string) error {
+	if err := errors.Join(CheckName(b.Key()), checkTitle(name)); err != nil {
+		return err
+	}
+	return b.change(ctx, func(ctx context.Context, t *Team) error {
+		if t.hasOwner() || t.Closed {
+			return ErrTaken
+		}
+		*t = Team{Name: name, Roles: map[string]Role{}, Plan: Free}
+		titles := Titles.At(b, b.Key())
+		return errors.Join(
+			b.admit(ctx, t, grains.OriginOf(ctx).Principal, Owner),
+			Layout.At(b, b.Key()).Append(ctx, Item{"ideas", true}, Item{"next", true}, Item{"doing", true}),
+			titles.Set(ctx, "ideas", "Ideas"), titles.Set(ctx, "next", "Up next"), titles.Set(ctx, "doing", "In progress"),
+		)
+	})
+}
+
+func (b *board) SetRole(ctx context.Context, user string, role Role) error {
+	if role != Owner && role != Editor && role != Viewer {
+		return ErrRole
+	}
+	return b.change(ctx, func(ctx context.Context, t *Team) error {
+		before := t.Roles[user]
+		switch {
+		case !t.hasOwner():
+			return ErrNoBoard
+		case before == "" && t.Plan != Paid && len(t.Roles) >= freeMembers:
+			return ErrFull
+		}
+		if err := b.admit(ctx, t, user, role); err != nil {
+			return err
+		}
+		if !t.hasOwner() {
+			return ErrLastOwner
+		}
+		if before != "" && role == Viewer { // friends would go on showing this user's changes
+			return GetDoor(b, user).RevokeSoon(ctx)
+		}
+		return nil
+	})
+}
+
+func (b *board) Remove(ctx context.Context, user string) error {
+	return b.change(ctx, func(ctx context.Context, t *Team) error {
+		if t.Roles[user] == "" {
+			return nil
+		}
+		if err := b.expel(ctx, t, user); err != nil {
+			return err
+		}
+		if !t.hasOwner() {
+			return ErrLastOwner
+		}
+		return GetDoor(b, user).RevokeSoon(ctx)
+	})
+}
+
+func (b *board) Forget(ctx context.Context, user string) (closed bool, err error) {
+	err = b.change(ctx, func(ctx context.Context, t *Team) error {
+		if t.Roles[user] != "" {
+			if err := b.expel(ctx, t, user); err != nil {
+				return err
+			}
+		}
+		closed = len(t.Roles) == 0
+		switch {
+		case closed:
+			*t = Team{Closed: true}
+		case !t.hasOwner():
+			heir := slices.Min(slices.Collect(maps.Keys(t.Roles)))
+			t.Roles[heir] = Owner
+			return Roles.At(b, b.Key()).Set(ctx, heir, Owner)
+		}
+		return nil
+	})
+	return closed, err
+}
+
+func (b *board) admit(ctx context.Context, t *Team, user string, role Role) error {
+	if err := GetAccount(b, user).Check(ctx); err != nil {
+		return err
+	}
+	t.Roles[user] = role
+	return errors.Join(Roles.At(b, b.Key()).Set(ctx, user, role), Boards.At(b, user).Set(ctx, b.Key(), Membership{Name: t.Name}))
+}
+
+func (b *board) expel(ctx context.Context, t *Team, user string) error {
+	delete(t.Roles, user)
+	return errors.Join(Roles.At(b, b.Key()).Remove(ctx, user), Boards.At(b, user).Set(ctx, b.Key(), Membership{Name: t.Name, Left: true}))
+}
+
+// Sessions is the part of a silo that takes rights away.
+type Sessions interface {
+	Revoke(ctx context.Context, principal string) error
+}
+
+// Door ends the sessions of the user who is its key. The user's devices then drop what they may no longer read.
+type Door interface {
+	grains.Keyed[string]
+	// Revoke returns when the sessions have ended.
+	Revoke(ctx context.Context) error
+	// RevokeSoon ends them if the caller's block commits, even if a silo dies in between.
+	//
+	//grain:durable
+	RevokeSoon(ctx context.Context) error
+}
+
+type door struct {
+	grains.Implements[Door]
+	sessions Sessions
+}
+
+func newDoor(sessions Sessions) *door { return &door{sessions: sessions} }
+
+func (d *door) Revoke(ctx context.Context) error     { return d.sessions.Revoke(ctx, d.Key()) }
+func (d *door) RevokeSoon(ctx context.Context) error { return d.Revoke(ctx) }

@@ -1,0 +1,87 @@
+import { type OfflineStatus, type Refusal, Refusals } from "@martinelli/client/offline";
+import { useLive, useLiveResult, useOffline, useOfflineStatus } from "@martinelli/client/react";
+import { useEffect, useState } from "react";
+
+import { Boards, Comments, Descriptions, Inbox, OpenCards, Titles } from "../grain_gen.js";
+import { partsOf } from "./board.js";
+import { Cross, explain, report, Reported } from "./parts.js";
+import { me } from "./session.js";
+
+function describe({ state, pending, unsaved }: OfflineStatus): string {
+  if (state === "unavailable" || state === "closed") return "This browser stores nothing";
+  if (state === "loading" || state === "connecting") return "Connecting…";
+  if (unsaved > 0 || (state === "online" && pending > 0)) return "Saving…";
+  if (state === "online") return "All saved";
+  return pending === 0 ? "Offline" : `Offline, ${pending} ${pending === 1 ? "change waits" : "changes wait"}`;
+}
+
+/** Keeps all boards of the user in the browser, and shows what is saved. */
+export function Sync() {
+  const store = useOffline();
+  const status = useOfflineStatus();
+  const boards = useLive(Boards(me));
+  const [held, setHeld] = useState<typeof boards>();
+  const isOnline = status.state === "online";
+  useEffect(() => {
+    if (!boards || !isOnline) return;
+    let isCurrent = true;
+    const each = [...boards].map(([id, { left }]) => (left ? store.release(...partsOf(id)) : store.hold(...partsOf(id))));
+    Promise.all([store.hold(Boards(me), Inbox(me), OpenCards.group(me)), ...each]).then(
+      () => {
+        if (isCurrent) setHeld(boards);
+      },
+      (error: unknown) => console.warn("Some boards are not stored until the next connection:", error),
+    );
+    return () => {
+      isCurrent = false;
+    };
+  }, [store, boards, isOnline]);
+  return (
+    <div>
+      <p id="sync" className={status.state}>
+        {describe(status)}
+      </p>
+      {boards && held === boards && <small id="held">Your boards work offline</small>}
+    </div>
+  );
+}
+
+/** Returns what the user has typed in a refused change, so that it can be copied. */
+function typedIn(refusal: Refusal): string {
+  const titles = refusal.wrote(Titles(refusal.key))?.values() ?? [];
+  const comments = refusal.wrote(Comments(refusal.key))?.map(({ text }) => text) ?? [];
+  return refusal.wrote(Descriptions(refusal.key)) ?? [...titles, ...comments].map((line) => `\n${line}\n`).join("");
+}
+
+export function Problems() {
+  const store = useOffline();
+  const { state, error } = useOfflineStatus();
+  const refusals = useLiveResult(Refusals).value ?? [];
+  const recover = () => (error?.code === "WentBack" ? store.handBack() : store.startOver());
+  return (
+    <div className="problems">
+      <Reported />
+      {state === "unavailable" && (
+        <div className="problem" role="alert">
+          Cards cannot be added or deleted in this browser. {explain(error)}
+        </div>
+      )}
+      {(error?.code === "WentBack" || error?.code === "OtherCluster") && (
+        <div className="problem" role="alert">
+          <span>The server has other data than at your last visit.</span>
+          <button onClick={() => void recover().catch(report)}>Go on</button>
+        </div>
+      )}
+      {refusals[0] && (
+        <div className="problem" role="alert">
+          <div>
+            <strong>Some changes were taken back.</strong> {explain(refusals[0].error)}
+            <blockquote>{refusals.map(typedIn).join("").trim()}</blockquote>
+          </div>
+          <button onClick={() => void store.redo(...refusals).catch(report)}>Try again</button>
+          <Cross label="Dismiss" onClick={() => void store.dismiss(...refusals).catch(report)} />
+        </div>
+      )}
+    </div>
+  );
+}

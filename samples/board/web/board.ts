@@ -1,0 +1,92 @@
+import { type Item as ListItem, together } from "@martinelli/client/editing";
+import { useList } from "@martinelli/client/editing/react";
+import { keysOf } from "@martinelli/client/offline";
+import { useLive, useOffline, useVariable } from "@martinelli/client/react";
+
+import { Assignees, Comments, Descriptions, Done, Due, type Item, Layout, Plans, Roles, Titles } from "../grain_gen.js";
+import { report, secondsOf } from "./parts.js";
+import { me } from "./session.js";
+
+/** All that a page needs to show a board offline. */
+export function partsOf(id: string) {
+  return [Layout(id), Titles(id), Assignees(id), Due(id), Done(id), Comments(id), Roles(id), Plans(id), keysOf(Descriptions, `${id}/`)];
+}
+
+export interface Column {
+  id: string;
+  cards: string[];
+}
+
+function columnsOf(items: readonly ListItem<Item>[]): Column[] {
+  const columns: Column[] = [];
+  const cards: string[] = [];
+  for (const { value } of items) {
+    if (value.column) columns.push({ id: value.id, cards: cards.splice(0) });
+    else cards.push(value.id);
+  }
+  columns.at(-1)?.cards.push(...cards); // Somebody has deleted their column meanwhile.
+  return columns;
+}
+
+export type OpenBoard = NonNullable<ReturnType<typeof useBoard>>;
+
+/** Returns a live board with all that changes it, or undefined while it loads. Each change works offline. */
+export function useBoard(id: string) {
+  const store = useOffline();
+  const [items, layout] = useList(Layout(id), { onRefusal: report });
+  const [comments, thread] = useList(Comments(id), { onRefusal: report });
+  const [titles, writeTitles] = useVariable(Titles(id));
+  const [assignees, writeAssignees] = useVariable(Assignees(id));
+  const [due, writeDue] = useVariable(Due(id));
+  const [done, writeDone] = useVariable(Done(id));
+  const roles = useLive(Roles(id));
+  if (!layout || !thread || !titles || !assignees || !due || !done || !roles) return undefined;
+
+  const isOwner = roles.get(me) === "owner";
+  const indexOf = (item: string) => layout.value.findIndex((other) => other.id === item);
+  const add = (at: number, title: string, column: boolean) =>
+    together(store, (group) => {
+      const item = crypto.randomUUID();
+      layout.insert(at, { id: item, column });
+      group.variable(Titles(id)).set(item, title);
+    });
+
+  return {
+    id,
+    roles,
+    isOwner,
+    canEdit: isOwner || roles.get(me) === "editor",
+    columns: columnsOf(items),
+    titleOf: (item: string) => titles.get(item) ?? "",
+    assigneeOf: (card: string) => [...roles.keys()].find((user) => user === assignees.get(card)),
+    dueOf: (card: string) => due.get(card),
+    isDone: (card: string) => done.includes(card),
+    commentsOn: (card: string) => comments.filter(({ value }) => value.card === card),
+
+    addColumn: (title: string) => add(layout.length, title, true),
+    addCard: (column: string, title: string) => add(indexOf(column), title, false),
+    rename: writeTitles.set,
+    assign: (card: string, user: string) => (user ? writeAssignees.set(card, user) : writeAssignees.remove(card)),
+    setDue: (card: string, date: Date | null) => (date ? writeDue.set(card, secondsOf(date)) : writeDue.remove(card)),
+    setDone: (card: string, isDone: boolean) => (isDone ? writeDone.add(card) : writeDone.remove(card)),
+    comment: (card: string, text: string) => thread.append({ card, author: me, text, sent: secondsOf(new Date()) }),
+    removeComment: (comment: string) => thread.remove(comment),
+
+    /** Puts a card before another card, or at the end of a column. */
+    move: (card: string, before: string) => {
+      const [from, to] = [indexOf(card), indexOf(before)];
+      if (from >= 0 && to >= 0) layout.move(from, to > from ? to - 1 : to);
+    },
+
+    /** Deletes a card or a column. The edits of `also` are a part of the same change. */
+    remove: (item: string, also?: () => void) =>
+      together(store, (group) => {
+        layout.remove(indexOf(item));
+        if (titles.has(item)) group.variable(Titles(id)).remove(item);
+        if (assignees.has(item)) group.variable(Assignees(id)).remove(item);
+        if (due.has(item)) group.variable(Due(id)).remove(item);
+        if (done.includes(item)) group.variable(Done(id)).remove(item);
+        also?.();
+      }),
+  };
+}
