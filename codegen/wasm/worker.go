@@ -21,11 +21,20 @@ import (
 // packages. They are named as for go build, and those for which grainc has generated nothing are left out. The build tag
 // martinelli_worker is set, which leaves out the code for peers.
 func BuildWorker(ctx context.Context, packages []string, dir string, tags ...string) error {
-	tags = append([]string{"martinelli_worker"}, tags...)
+	return buildWorker(ctx, packages, dir, append([]string{"martinelli_worker"}, tags...), false)
+}
+
+// BuildWorkerWithFriends is BuildWorker for a node that has peers and friends.
+func BuildWorkerWithFriends(ctx context.Context, packages []string, dir string, tags ...string) error {
+	return buildWorker(ctx, packages, dir, tags, true)
+}
+
+func buildWorker(ctx context.Context, packages []string, dir string, tags []string, friends bool) error {
 	app, err := findApplication(ctx, packages, tags)
 	if err != nil {
 		return err
 	}
+	app.Friends = friends
 	var source bytes.Buffer
 	if err := workerMain.Execute(&source, app); err != nil {
 		return err
@@ -50,6 +59,9 @@ var workerMain = template.Must(template.New("").Parse(`package main
 
 import (
 	"github.com/martinelli-go/martinelli/cluster/edge/worker"
+{{- if .Friends}}
+	"github.com/martinelli-go/martinelli/cluster/edge/friends"
+{{- end}}
 {{- range $i, $path := .Packages}}
 	app{{$i}} "{{$path}}"
 {{- end}}
@@ -59,6 +71,9 @@ func main() {
 	c := worker.Config{Types: []worker.Type{ {{- range .Types}}worker.{{.}}(), {{end -}} }}
 {{- range $i, $path := .Packages}}
 	c.Grains, c.Schemas = append(c.Grains, app{{$i}}.Shared()...), append(c.Schemas, app{{$i}}.GrainSchema())
+{{- end}}
+{{- if .Friends}}
+	c.Friends = friends.Enable(friends.Config{})
 {{- end}}
 	worker.Run(c)
 }
@@ -71,6 +86,7 @@ var workerTypes = strings.Fields("Set RWSet GSet Map Counter GCounter BoundedCou
 type application struct {
 	Packages []string // import paths
 	Types    []string // of their variables
+	Friends bool
 	home     string   // a directory of the main module
 }
 

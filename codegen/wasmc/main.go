@@ -29,6 +29,7 @@ flags:
   -quality N    of brotli, from 0 to 11 (default 11, which takes half a minute)
   -tags A,B     more build tags
   -worker       generate the main: the offline node of the TypeScript client, with the variables and views of the packages
+  -friends      with -worker: the node also exchanges changes with other browsers, by WebRTC
 
 Exit codes: 0 success, 1 errors, 2 wrong command line.
 `
@@ -45,7 +46,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	flags := flag.NewFlagSet("wasmc", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	dir, quality, tags := flags.String("o", "site", ""), flags.Int("quality", 11, ""), flags.String("tags", "", "")
-	worker := flags.Bool("worker", false, "")
+	worker, friends := flags.Bool("worker", false, ""), flags.Bool("friends", false, "")
 	err := flags.Parse(args)
 	switch {
 	case errors.Is(err, flag.ErrHelp):
@@ -53,6 +54,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		return 0
 	case err == nil && flags.NArg() > 1 && !*worker:
 		err = errors.New("name one package, after the flags")
+	case err == nil && *friends && !*worker:
+		err = errors.New("-friends requires -worker")
 	case err == nil && (*quality < 0 || *quality > 11):
 		err = errors.New("-quality must be from 0 to 11")
 	}
@@ -65,7 +68,10 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		packages = []string{"."}
 	}
 	compile := func() error {
-		if *worker {
+		switch {
+		case *friends:
+			return wasm.BuildWorkerWithFriends(ctx, packages, *dir, moreTags...)
+		case *worker:
 			return wasm.BuildWorker(ctx, packages, *dir, moreTags...)
 		}
 		return wasm.Build(ctx, packages[0], *dir, moreTags...)

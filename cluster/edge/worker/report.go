@@ -32,7 +32,7 @@ func about(variable wire.ID) front.Object {
 func (s *service) status() []byte {
 	status := s.node.Status()
 	o := front.Object{}.Int("pending", int64(status.Pending)).Int("refused", int64(status.Refused))
-	return o.Raw("offline", whyOffline(status.Offline)).Raw("storage", explain(status.Storage)).End()
+	return o.Text("waits", status.Waits).Raw("offline", whyOffline(status.Offline)).Raw("storage", explain(status.Storage)).End()
 }
 
 func (s *service) pending() []byte {

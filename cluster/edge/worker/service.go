@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/cluster/edge/internal/embedded"
 	"github.com/martinelli-go/martinelli/cluster/edge/store"
@@ -18,6 +19,7 @@ const (
 	statusName   = "offline:status"
 	pendingName  = "offline:pending"
 	refusalsName = "offline:refusals"
+	friendsName  = "offline:friends"
 	keysName     = "offline:keys:" // and the name of a family; the key is a prefix
 )
 
@@ -27,6 +29,7 @@ type service struct {
 	engine   embedded.Node
 	data     front.Data
 	receipts *receipts
+	meetings map[string]*edge.Meeting // nil without friends. Only browsers have meetings, and they have one thread
 }
 
 func open(ctx context.Context, app Config, c edge.Config, user string) (*service, error) {
@@ -34,17 +37,25 @@ func open(ctx context.Context, app Config, c edge.Config, user string) (*service
 	if err != nil {
 		return nil, err
 	}
-	s := &service{receipts: &receipts{Store: database, last: map[string]int64{}}}
-	c.Grains, c.Dir, c.Store = app.Grains, "", s.receipts
-	if s.node, err = edge.Open(context.WithValue(ctx, embedded.PrincipalKey{}, user), c); err != nil {
+	kept := &receipts{Store: database, last: map[string]int64{}}
+	c.Grains, c.Friends, c.Dir, c.Store = app.Grains, app.Friends, "", kept
+	node, err := edge.Open(context.WithValue(ctx, embedded.PrincipalKey{}, user), c)
+	if err != nil {
 		return nil, errors.Join(err, database.Close())
 	}
-	s.engine = wire.Of(s.node).(embedded.Node)
+	return newService(app, node, kept, user), nil
+}
+
+func newService(app Config, node *edge.Node, kept *receipts, user string) *service {
+	s := &service{node: node, engine: wire.Of(node).(embedded.Node), receipts: kept}
 	s.data = front.Data{Engine: s.engine, Table: transcode.New(app.Schemas...), Shapes: front.Shapes{}}
 	for _, t := range app.Types {
 		s.data.Shapes[t.name] = t.shape
 	}
-	return s, nil
+	if app.Friends != nil {
+		s.data.Friend, s.meetings = user, map[string]*edge.Meeting{}
+	}
+	return s
 }
 
 // serve answers a request. In a write, Once names the tab, and ID is the write's number.
@@ -70,6 +81,11 @@ func (s *service) serve(ctx context.Context, message []byte, changed func()) ([]
 		_ = s.engine.Persist(ctx) // The status says why copies are not stored.
 	case "hold", "create", "release":
 		err = s.hold(ctx, r)
+	case "share", "unshare", "invite", "accept", "met", "part":
+		if device.PeersLinked && s.meetings != nil {
+			return s.serveFriends(ctx, r)
+		}
+		err = front.Refuse(front.Unsupported, "the offline node has no friends. Set the plugin's option friends, or give wasmc -friends")
 	case "connect":
 		s.connect(ctx)
 	case "flush":
@@ -119,6 +135,8 @@ func (s *service) read(ctx context.Context, r *front.Request) ([]byte, error) {
 		return s.pending(), nil
 	case refusalsName:
 		return s.refusals(ctx), nil
+	case friendsName:
+		return texts(s.node.Friends()), nil
 	}
 	if keys := s.rangeOf(r); keys != nil {
 		all, err := keys.Keys(ctx)
@@ -137,7 +155,7 @@ func (s *service) rangeOf(r *front.Request) embedded.Range {
 
 // follow calls changed when the node has a copy, and after each change. It ends with an error.
 func (s *service) follow(ctx context.Context, r *front.Request, changed func()) error {
-	if r.Name == statusName || r.Name == pendingName || r.Name == refusalsName {
+	if r.Name == statusName || r.Name == pendingName || r.Name == refusalsName || r.Name == friendsName {
 		refused := -1
 		for status := range s.node.Watch(ctx) {
 			if r.Name != refusalsName || status.Refused != refused {
@@ -210,9 +228,8 @@ type holdable wire.ID
 
 func (h holdable) ID() wire.ID { return wire.ID(h) }
 
-func (s *service) hold(ctx context.Context, r *front.Request) error {
-	var all []edge.Holdable
-	err := s.each(r.Body, func(r *front.Request) error {
+func (s *service) holdables(array []byte) (all []edge.Holdable, err error) {
+	err = s.each(array, func(r *front.Request) error {
 		if keys := s.rangeOf(r); keys != nil {
 			all = append(all, keys)
 			return nil
@@ -221,6 +238,11 @@ func (s *service) hold(ctx context.Context, r *front.Request) error {
 		all = append(all, holdable(id))
 		return err
 	})
+	return all, err
+}
+
+func (s *service) hold(ctx context.Context, r *front.Request) error {
+	all, err := s.holdables(r.Body)
 	switch {
 	case err != nil:
 		return err

@@ -6,6 +6,7 @@
 package worker
 
 import (
+	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -19,6 +20,8 @@ type Config struct {
 	Schemas []*Schema
 	// Types are the types of the variables. Each makes the program larger. A page reads other variables from a silo.
 	Types []Type
+	// Friends is as in edge.Config. It requires a build without the tag martinelli_worker.
+	Friends *edge.Friends
 }
 
 // Schema is what a generated GrainSchema points to.

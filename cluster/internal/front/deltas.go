@@ -35,11 +35,14 @@ func (s sequence[L, F]) deltas(v *variable, after string) source {
 	}}
 }
 
+// puller is the engine of a device.
+type puller interface {
+	Pull(wire.ID, *wire.Tail) ([]byte, error)
+}
+
 // read returns what follows a position, and does not wait. A worker reads between two writes, so that tabs know their order.
 func (f *deltaFeed) read(context.Context) ([]byte, error) {
-	node, ok := f.Engine.(interface {
-		Pull(wire.ID, *wire.Tail) ([]byte, error)
-	})
+	node, ok := f.Engine.(puller)
 	if !ok {
 		return nil, Wrong("method", "a silo sends deltas only in a watch")
 	}
@@ -73,10 +76,10 @@ func (f *deltaFeed) update(n news) ([]byte, error) {
 	defer release()
 	o, encoded := Object{}.Text("at", decimal(n.at.Trail)+"."+decimal(n.at.Number)), n.at.Novelties
 	if n.state != nil {
-		var random [8]byte
-		wire.ReadRandom(random[:])
-		signature := crdt.Signature{Seed: binary.BigEndian.Uint64(random[:]) | 1}
-		o, encoded = o.Text("seed", decimal(signature.Seed)).Text("writer", decimal(uint64(signature.Name()))), append(encoded, n.state)
+		o, encoded = withPen(o, ""), append(encoded, n.state)
+		if f.Friend != "" {
+			o = o.Raw("shared", withPen(Object{}, f.Friend).End())
+		}
 	}
 	deltas := make([]string, len(encoded))
 	for i, b := range encoded {
@@ -85,6 +88,34 @@ func (f *deltaFeed) update(n news) ([]byte, error) {
 		}
 	}
 	return o.Raw("deltas", array(deltas)).End(), nil
+}
+
+// withPen adds a new seed and its writer. With a principal, the seed begins with its owner: see crdt.Signature.
+func withPen(o Object, principal string) Object {
+	var random [8]byte
+	wire.ReadRandom(random[:])
+	first, signature := crdt.NewPen(principal, binary.BigEndian.Uint64(random[:])|1, 0).Take(1)
+	seed := decimal(signature.Seed)
+	if signature.Owner != 0 {
+		seed = decimal(signature.Owner) + "." + seed
+	}
+	return o.Text("seed", seed).Text("writer", decimal(uint64(first.Actor)))
+}
+
+// signature reads the seed of a write. The ledger and friends check its owner.
+func (w *write) signature() crdt.Signature {
+	text, _ := transcode.Text(w.take("seed")) // Anything else is no number either.
+	if !strings.Contains(text, ".") {
+		text = "0." + text
+	}
+	owner, seed, ok := numberPair(text)
+	switch _, isDevice := w.Engine.(puller); {
+	case !ok || seed == 0:
+		w.fail(Wrong("seed", "give the seed that a watch of the deltas has sent"))
+	case owner != 0 && !isDevice:
+		w.fail(Wrong("seed", "only the offline node can save this edit, and it has failed. Make the edit again"))
+	}
+	return crdt.Signature{Owner: owner, Seed: seed}
 }
 
 func decimal(n uint64) string { return strconv.FormatUint(n, 10) }
@@ -123,11 +154,7 @@ func shapeJSON(s crdt.Shape[string], show func(content string) string) string {
 func (s sequence[L, F]) signedDelta(w *write) []byte {
 	var shape crdt.Shape[string]
 	w.inside("delta", &transcode.Type{Of: w.types}, w.take("delta"), func(part *write) { shape = part.deltaShape(s.form.parse) })
-	text, _ := transcode.Text(w.take("seed")) // Anything else is no number either.
-	seed, err := strconv.ParseUint(text, 10, 64)
-	if err != nil || seed == 0 {
-		w.fail(Wrong("seed", "give the seed that a watch of the deltas has sent"))
-	}
+	signature := w.signature()
 	if w.check() != nil {
 		return nil
 	}
@@ -135,7 +162,7 @@ func (s sequence[L, F]) signedDelta(w *write) []byte {
 	if w.fail(misfit("delta", err)); err != nil || delta.IsEmpty() {
 		return nil
 	}
-	op := s.form.codec(w.variable).Append(nil, delta.Signed(crdt.Signature{Seed: seed}))
+	op := s.form.codec(w.variable).Append(nil, delta.Signed(signature))
 	w.note(string(op))
 	return op
 }

@@ -31,6 +31,8 @@ type Data struct {
 	Sealer Sealer
 	// KeepsKeys says that Engine heeds the Once of a write.
 	KeepsKeys bool
+	// Friend is the principal of a device that has friends. Editors then get a second pen, whose edits friends may see.
+	Friend string
 }
 
 // Sealer encrypts rows of views, so that only silos read them. Ok is false for what Seal has not made for that view.

@@ -162,7 +162,9 @@ func classify(err error) *Problem {
 			return p
 		}
 	}
-	if r, ok := errors.AsType[*crdt.Inadmissible](err); ok && r.Fault == crdt.Hopeless && !errors.As(err, new(Ran)) {
+	r, inadmissible := errors.AsType[*crdt.Inadmissible](err)
+	hopeless := inadmissible && r.Fault == crdt.Hopeless || errors.As(err, new(*crdt.ForeignChange))
+	if hopeless && !errors.As(err, new(Ran)) {
 		return as(BadRequest)
 	}
 	p := as(Internal)

@@ -199,7 +199,7 @@ async function beforeTheNode(t: TestContext) {
     await settle();
     return sent.findLast((message) => message.type === "ask" && message.ask.op === op)?.id ?? "";
   };
-  return { ...page, tab, start, last };
+  return { ...page, tab, sent, start, last };
 }
 
 test("a node that comes late stores the edits that wait for a silo", async (t) => {
@@ -214,6 +214,19 @@ test("a node that comes late stores the edits that wait for a silo", async (t) =
   for (let n = 0; n < 2; n++) tab.message({ type: "end", id: await last("write") });
   await settle();
   assert.deepEqual([text.value, text.unsaved], ["oneself", 0]);
+});
+
+test("edits have the pen that friends may see, unless they go to a silo", async (t) => {
+  const { silo, text, tab, sent, start, last } = await beforeTheNode(t);
+  start();
+  const json = JSON.stringify({ seed: "s", writer: "6", shared: { seed: "9.8", writer: "7" }, deltas: [typed("1.1", "one")] });
+  tab.message({ type: "values", values: [{ ids: [await last("watch")], json }] });
+  text.splice(3, 0, "s");
+  tab.message({ type: "end", id: await last("write") });
+  assert.match(JSON.stringify(sent), /"seed":"9\.8".*\["7\.1","s"\]/);
+  tab.down(new MartinelliError({ code: "NodeFailed", message: "", fate: "not-run" }));
+  text.splice(0, 0, "t");
+  assert.match(JSON.stringify(await silo.take("write")), /"seed":"s".*\["5\.1","t"\]/);
 });
 
 test("a text stays with the socket if the node lacks its type", async (t) => {

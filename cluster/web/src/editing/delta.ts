@@ -26,6 +26,8 @@ export interface Batch {
   /** The secret that lets this page write as `writer`. */
   seed?: string;
   writer?: string;
+  /** From a node with friends: a seed that is bound to the user, so that friends may see it. Only the node takes its edits. */
+  shared?: { seed: string; writer: string };
 }
 
 export function parseId(id: Id): [writer: string, counter: number] {

@@ -37,6 +37,7 @@ export class Document implements Reader, Author {
   /** All but the unsaved writes. */
   #log: Delta[] = [];
   #pen: Pen | undefined;
+  #sharedPen: Pen | undefined;
   replica: Replica;
   /** Grows with each change that shows. */
   version = 0;
@@ -69,13 +70,14 @@ export class Document implements Reader, Author {
   /** Makes one change, and says whether that is anything. `make` must not throw once it has used the draft. */
   change(cause: Cause, make: (draft: Draft) => void, origin?: unknown): boolean {
     if (this.error || !this.#pen) throw this.error ?? closed();
-    const draft = new Draft(this.replica, this.#pen);
+    const pen = (this.outbox.node && this.#sharedPen) ?? this.#pen;
+    const draft = new Draft(this.replica, pen);
     make(draft);
     if (draft.deltas.length === 0) {
       if (cause !== "edit") this.#tell({}); // The history may have lost steps.
       return false;
     }
-    const write = { change: { seed: this.#pen.seed, delta: merged(draft.deltas) } };
+    const write = { change: { seed: pen.seed, delta: merged(draft.deltas) } };
     const group = joinGroup(this.#routes, write.change);
     if (group) this.outbox.addGrouped(write, group);
     else this.outbox.add(write);
@@ -83,7 +85,8 @@ export class Document implements Reader, Author {
     return true;
   }
 
-  receive({ deltas, seed, writer }: Batch, mayBeOlder: boolean): void {
+  receive({ deltas, seed, writer, shared }: Batch, mayBeOlder: boolean): void {
+    this.#sharedPen ??= shared && { ...shared, last: 0 };
     let trace: Trace = [];
     if (seed && writer && !(mayBeOlder && this.#pen)) {
       this.#log = deltas;

@@ -55,10 +55,16 @@ export class Outbox {
     this.#life = life;
   }
 
+  /** The node, if it gets the next write. */
+  get node(): Routes["node"] {
+    return this.#isSending && this.#routes.source !== "node" ? undefined : this.#routes.node;
+  }
+
   add(write: Write): void {
-    const { node, target } = this.#routes;
+    const { node } = this;
+    const { target } = this.#routes;
     this.writes.add(write);
-    if (!node || (this.#isSending && this.#routes.source !== "node")) {
+    if (!node) {
       this.#sendDirectly(write);
       return;
     }
@@ -180,12 +186,12 @@ export class Outbox {
   }
 
   #nextBatch(): Write[] {
-    const batch = [];
+    const batch: Write[] = [];
     let size = 0;
     for (const write of this.direct()) {
       if (!this.#author.supports(write.change.delta)) continue;
       size += JSON.stringify(write.change.delta).length;
-      if (batch.length > 0 && size > largestBatch) break;
+      if (batch[0] && (size > largestBatch || write.change.seed !== batch[0].change.seed)) break;
       if (batch.push(write) === this.#mostWrites) break;
     }
     return batch;

@@ -1,3 +1,5 @@
+import type { Relay } from "./rtc.js";
+
 /** The addresses of what `wasmc -worker` has written. */
 export interface NodeFiles {
   /** The address of main.wasm. It names the build, so it must change with the file. */
@@ -6,6 +8,8 @@ export interface NodeFiles {
   loader: string;
   /** A service worker to register when the node has loaded, relative to `wasm`. */
   serviceWorker?: string | undefined;
+  /** For a node that was built with `-friends`: `relay` of @martinelli/client/friends. */
+  relay?: Relay | undefined;
 }
 
 /** The Vite plugin replaces this module. */

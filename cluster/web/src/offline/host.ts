@@ -131,7 +131,7 @@ export class Host {
       json = await this.#node({ op: "read", ...named(ask.target) }, signal);
     } else {
       const body = "targets" in ask ? ask.targets.map(named) : "refusals" in ask ? ask.refusals : undefined;
-      json = await this.#node({ op: ask.op, body }, signal);
+      json = await this.#node({ op: ask.op, body, key: "key" in ask ? ask.key : undefined }, signal);
       this.#refresh(({ name }) => name.startsWith(ownPrefix));
       this.#wake();
       await this.#tellStatus();

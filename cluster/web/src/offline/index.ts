@@ -1,7 +1,7 @@
 import type { Offline } from "../client.js";
 import { addressesOf, tokenOf } from "../http.js";
 import { built, type NodeFiles } from "./files.js";
-import { BrowserLine } from "./line.js";
+import { BrowserLine, type Connect } from "./line.js";
 import { lockName } from "./locks.js";
 import type { Message, Settings } from "./messages.js";
 import { Tab } from "./tab.js";
@@ -26,6 +26,8 @@ export interface OfflineOptions extends StoreName {
   keep?: number | undefined;
   /** How many bytes of changes may wait for the silos. The default is 64 MiB. */
   maxPending?: number | undefined;
+  /** STUN and TURN servers, by which friends in different networks connect. The default is none. */
+  iceServers?: RTCIceServer[] | undefined;
   /** The default is what the Vite plugin has built. */
   node?: NodeFiles | undefined;
 }
@@ -38,7 +40,7 @@ function storeOf({ user, app = "" }: StoreName): string {
 
 /** The option `offline` of `createClient`: variables and views then live in the browser, and all tabs of the user share them. */
 export function offline(options: OfflineOptions): Offline<OfflineStore> {
-  const { user, keep = 0, maxPending = 0, node = built } = options;
+  const { user, keep = 0, maxPending = 0, iceServers = [], node = built } = options;
   const store = storeOf(options);
   if (!node) throw new TypeError("There is no node. Add martinelli() of @martinelli/client/vite to Vite's plugins, or set the option node");
   return (thin, client) => {
@@ -56,7 +58,9 @@ export function offline(options: OfflineOptions): Offline<OfflineStore> {
         console.warn("This page will not load offline, because its service worker has failed:", error);
       });
     };
-    const tab = new Tab(thin, new BrowserLine(settings, () => tokenOf(client), install), client.timeout);
+    const { relay } = node;
+    const connect: Connect | undefined = relay && ((port, life) => relay(port, iceServers, life));
+    const tab = new Tab(thin, new BrowserLine(settings, () => tokenOf(client), install, connect), client.timeout);
     guard(tab);
     return tab;
   };

@@ -19,6 +19,9 @@ export interface Line {
   send(message: ToHost): void;
 }
 
+/** Runs a connection of WebRTC for a worker, until `life` aborts. */
+export type Connect = (port: MessagePort, life: AbortSignal) => void;
+
 /** How often a tab starts a worker again whose node has crashed. */
 const mostCrashes = 3;
 const longestPause = 30_000;
@@ -29,20 +32,23 @@ export class BrowserLine implements Line {
   readonly #settings: Settings;
   readonly #token: () => Promise<string | undefined>;
   readonly #onLoaded: () => void;
+  readonly #connect: Connect | undefined;
   #listener!: LineListener;
   #life!: AbortSignal;
   #channel: BroadcastChannel | undefined;
   #host: string | undefined;
-  #worker: Worker | undefined;
+  /** Aborting it ends the worker and its connections. */
+  #worker: AbortController | undefined;
   #restart: ReturnType<typeof setTimeout> | undefined;
   readonly #failures = { download: 0, open: 0, run: 0 };
   /** Why this tab cannot be the host. */
   #error: MartinelliError | undefined;
 
-  constructor(settings: Settings, token: () => Promise<string | undefined>, onLoaded: () => void) {
+  constructor(settings: Settings, token: () => Promise<string | undefined>, onLoaded: () => void, connect?: Connect) {
     this.#settings = settings;
     this.#token = token;
     this.#onLoaded = onLoaded;
+    this.#connect = connect;
   }
 
   open(listener: LineListener, life: AbortSignal): void {
@@ -110,6 +116,8 @@ export class BrowserLine implements Line {
   #startWorker(): void {
     if (this.#worker || this.#life.aborted) return;
     const worker = new Worker(new URL("./worker.js", import.meta.url), { type: "module" });
+    const { signal } = (this.#worker = new AbortController());
+    onAbort(signal, () => worker.terminate());
     const tell = (message: ToWorker) => worker.postMessage(message);
     let stage: Stage = "download";
     worker.onerror = ({ message }) => {
@@ -119,6 +127,8 @@ export class BrowserLine implements Line {
     worker.onmessage = ({ data }: MessageEvent<FromWorker>) => {
       if (data.type === "failed") {
         this.#failed(data.stage, data.problem);
+      } else if (data.type === "connect") {
+        this.#connect?.(data.port, signal);
       } else if (data.type === "token") {
         this.#token().then(
           (token = "") => tell({ ...data, token, failure: "" }),
@@ -130,13 +140,12 @@ export class BrowserLine implements Line {
         this.#onLoaded();
       }
     };
-    this.#worker = worker;
-    tell({ type: "start", settings: this.#settings });
+    tell({ type: "start", settings: this.#settings, hasRelay: this.#connect !== undefined && "RTCPeerConnection" in globalThis });
   }
 
   #stopWorker(): void {
     clearTimeout(this.#restart);
-    this.#worker?.terminate();
+    this.#worker?.abort();
     this.#worker = undefined;
   }
 

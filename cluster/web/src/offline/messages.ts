@@ -14,7 +14,9 @@ export type Ask =
   | { op: "watch"; target: Target; overtake: boolean }
   /** A tab numbers its writes, and has one under way. Several edits are a group. */
   | { op: "write"; number: number; edits: Edit[] }
-  | { op: "hold" | "release" | "create"; targets: Target[] }
+  | { op: "hold" | "release" | "create" | "share" | "unshare"; targets: Target[] }
+  /** The key is the text to accept, or names a meeting. */
+  | { op: "invite" | "accept" | "met" | "part"; key: string }
   | { op: "redo" | "dismiss"; refusals: string[] }
   | { op: "flush" | "handBack" | "startOver" };
 
@@ -23,6 +25,7 @@ export interface NodeStatus {
   /** The first attempt to reach a silo has not ended. */
   connecting?: boolean;
   storage?: Problem;
+  waits?: string;
   pending: number;
   refused: number;
 }
@@ -62,11 +65,11 @@ export interface Settings {
   opened: number;
 }
 
-export type ToWorker = { type: "start"; settings: Settings } | { type: "token"; id: number; token: string; failure: string };
+export type ToWorker = { type: "start"; settings: Settings; hasRelay: boolean } | { type: "token"; id: number; token: string; failure: string };
 
 export type Stage = "download" | "open" | "run";
 
-export type FromWorker = { type: "loaded" } | { type: "token"; id: number } | { type: "failed"; stage: Stage; problem: Problem };
+export type FromWorker = { type: "loaded" } | { type: "connect"; port: MessagePort } | { type: "token"; id: number } | { type: "failed"; stage: Stage; problem: Problem };
 
 /** Begins the names of what only the node has, such as its refusals. */
 export const ownPrefix = "offline:";

@@ -173,9 +173,13 @@ export class Tab implements OfflineStore {
     return { signal: options?.signal, timeout: options?.timeout ?? this.#timeout };
   }
 
-  /** A command may have to wait for downloads of any size. */
+  /** Asks the node without a time limit: it may have to wait for downloads of any size, or for people. */
+  request(ask: Ask): Promise<Json> {
+    return this.#ask(ask, { timeout: Infinity });
+  }
+
   async #command(ask: Ask): Promise<void> {
-    await this.#ask(ask, { timeout: Infinity });
+    await this.request(ask);
   }
 
   async #ask(ask: Ask, options?: CallOptions): Promise<Json> {
@@ -271,7 +275,7 @@ export class Tab implements OfflineStore {
       if (this.#topics.get(id)?.changesOver) {
         finish(doubtful);
       } else if (identify && doubtful.length > 0) {
-        this.#ask({ op: "read", target }, { timeout: Infinity })
+        this.request({ op: "read", target })
           .then((copy) => missingTheirElements(writes, new Set((copy as Json[]).map(identify))))
           .then(finish, () => finish(doubtful));
       } else {
@@ -374,10 +378,10 @@ export class Tab implements OfflineStore {
   }
 
   #tellStatus(): void {
-    const { offline, storage, pending = 0, refused = 0 } = this.#node ?? {};
+    const { offline, storage, waits, pending = 0, refused = 0 } = this.#node ?? {};
     const error = this.#failure ?? (offline && this.#state() === "offline" ? fromProblem(offline) : undefined);
     const { unsaved } = this.#writes;
-    this.status = { state: this.#state(), error, storageError: storage && fromProblem(storage), unsaved, pending, refused };
+    this.status = { state: this.#state(), error, storageError: storage && fromProblem(storage), waits: waits || undefined, unsaved, pending, refused };
     for (const listener of this.#listeners) notify(() => listener(this.status));
   }
 }

@@ -18,6 +18,8 @@ export interface OfflineStatus {
   readonly error?: MartinelliError | undefined;
   /** Why copies cannot be stored now. They are kept in memory meanwhile. */
   readonly storageError?: MartinelliError | undefined;
+  /** Why a change is not handed in, a variable is not shared, or what a friend has sent does not show. */
+  readonly waits?: string | undefined;
   /** How many writes of this tab are not in the store yet. They may be lost if the tab closes. */
   readonly unsaved: number;
   /** How many changes of all tabs wait in the store for the silos. */

@@ -4,6 +4,7 @@ import { Host } from "./host.js";
 import { hold, lockName, onReleased } from "./locks.js";
 import type { FromHost, FromWorker, Message, Settings, Stage, ToWorker } from "./messages.js";
 import { download, type EdgeNode, problemOf, run, type TokenSource } from "./program.js";
+import { StandIn } from "./rtc.js";
 
 /** A worker that has its program. The name of its lock has its build, and when its tab was opened. */
 interface Candidate {
@@ -19,8 +20,8 @@ const tokens = new Map<number, Parameters<TokenSource>[0]>();
 let lastToken = 0;
 let stage: Stage = "download";
 
-function tell(message: FromWorker): void {
-  postMessage(message);
+function tell(message: FromWorker, ...transfer: Transferable[]): void {
+  postMessage(message, { transfer });
 }
 
 /** Ends the worker, which releases its locks even if its tab is busy. */
@@ -109,6 +110,7 @@ onunhandledrejection = ({ reason }) => fail(reason);
 
 onmessage = ({ data }: MessageEvent<ToWorker>) => {
   if (data.type === "start") {
+    if (data.hasRelay) Object.assign(globalThis, { RTCPeerConnection: StandIn.bind(null, (port) => tell({ type: "connect", port }, port)) });
     stand(data.settings).catch(fail);
   } else {
     tokens.get(data.id)?.(data.token, data.failure);

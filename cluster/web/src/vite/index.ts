@@ -23,6 +23,8 @@ export type NodeSource =
 export type PluginOptions = NodeSource & {
   /** Whether the build has a service worker, by which the page loads offline. Set it to false if you have your own. */
   serviceWorker?: boolean;
+  /** Whether the node has friends: see @martinelli/client/friends. That makes it larger. With `prebuilt`, give wasmc `-friends` too. */
+  friends?: boolean;
 };
 
 const serviceWorkerFile = "martinelli-sw.js";
@@ -37,14 +39,14 @@ function sibling(name: string): string {
 }
 
 /** Returns the directory that has the node. */
-async function compile(source: NodeSource, config: ResolvedConfig): Promise<string> {
+async function compile(source: PluginOptions, config: ResolvedConfig): Promise<string> {
   if ("prebuilt" in source) return path.resolve(config.root, source.prebuilt);
   const packages = [source.go].flat().map((dir) => path.resolve(config.root, dir));
   const out = path.join(config.cacheDir, "martinelli", config.command);
   const quality = config.command === "serve" ? 0 : (source.quality ?? 11);
   config.logger.info("building the offline node...");
   try {
-    const args = ["tool", "wasmc", "-worker", "-o", out, "-quality", String(quality), ...packages];
+    const args = ["tool", "wasmc", "-worker", ...(source.friends ? ["-friends"] : []), "-o", out, "-quality", String(quality), ...packages];
     const { stdout } = await promisify(execFile)("go", args, { cwd: packages[0] });
     config.logger.info(stdout.trim());
   } catch (cause) {
@@ -113,17 +115,18 @@ export function martinelli(options: PluginOptions): Plugin {
       if (ssr) return `export const built = { wasm: "", loader: "" };`; // A server runs no node.
       const dir = await (compiled ??= compile(options, config));
       const urlOf = (name: string) => JSON.stringify(`${normalizePath(path.join(dir, name))}?url`);
-      const loader = `import loader from ${urlOf("wasm_exec.js")};`;
+      const relay = options.friends ? `import { relay } from ${JSON.stringify(sibling("../friends/relay"))};` : "const relay = undefined;";
+      const head = `import loader from ${urlOf("wasm_exec.js")}; ${relay}`;
       const source = await readFile(path.join(dir, "main.wasm"));
       const hash = createHash("sha256").update(source).digest("hex").slice(0, 16);
       if (config.command === "serve") {
-        return `${loader} import wasm from ${urlOf("main.wasm")}; export const built = { wasm: wasm + "?build=${hash}", loader };`;
+        return `${head} import wasm from ${urlOf("main.wasm")}; export const built = { wasm: wasm + "?build=${hash}", loader, relay };`;
       }
       const fileName = path.posix.join(config.build.assetsDir, `node-${hash}.wasm`);
       const wasm = this.emitFile({ type: "asset", fileName, source });
       this.emitFile({ type: "asset", fileName: `${fileName}.br`, source: await readFile(path.join(dir, "main.wasm.br")) });
       const serviceWorker = installs() ? path.posix.relative(config.build.assetsDir, serviceWorkerFile) : "";
-      return `${loader} export const built = { wasm: import.meta.ROLLUP_FILE_URL_${wasm}, loader, serviceWorker: "${serviceWorker}" };`;
+      return `${head} export const built = { wasm: import.meta.ROLLUP_FILE_URL_${wasm}, loader, relay, serviceWorker: "${serviceWorker}" };`;
     },
     async writeBundle({ dir }, bundle) {
       if (installs() && dir) await listFiles(dir, [...Object.keys(bundle), ...(await publicFiles(config))]);

@@ -1,0 +1,51 @@
+import { ownPrefix } from "../offline/messages.js";
+import type { Tab } from "../offline/tab.js";
+import type { OfflineStore } from "../offline/types.js";
+import type { Source } from "../store.js";
+import type { LiveRef } from "../variables.js";
+
+export { relay } from "./relay.js";
+
+/** One side of an invitation between two browsers. */
+export interface Meeting {
+  /** What the other device must give to `accept`: the invitation, or the reply to it. It is empty if that needs nothing more. */
+  readonly text: string;
+  /** Resolves with the other's principal when the two are connected, or with "" for a device of this user. Nobody has to await it. */
+  readonly connected: Promise<string>;
+  /** Withdraws the invitation, or ends the connection that it has made. */
+  end(): void;
+}
+
+/** The other users whose devices are connected, sorted. Read and watch it like a variable. */
+export const Friends: LiveRef<readonly string[]> = {
+  target: { kind: "variable", name: `${ownPrefix}friends` },
+  decode: (whole) => whole as string[],
+};
+
+/** Holds variables and ranges of keys, and exchanges them with friends until `unshare`. The first time, this requires a silo. */
+export async function share(store: OfflineStore, ...refs: Source[]): Promise<void> {
+  await (store as Tab).request({ op: "share", targets: refs.map(({ target }) => target) });
+}
+
+/** Stops exchanging variables and ranges with friends. They stay held. */
+export async function unshare(store: OfflineStore, ...refs: Source[]): Promise<void> {
+  await (store as Tab).request({ op: "unshare", targets: refs.map(({ target }) => target) });
+}
+
+/** Makes an invitation for one other browser. It lasts for ten minutes, needs no silo, and gives no rights. */
+export function invite(store: OfflineStore): Promise<Meeting> {
+  return meet(store as Tab, "invite", "");
+}
+
+/** Takes another browser's invitation, or the reply to one of this browser. The text may be among other words. */
+export function accept(store: OfflineStore, text: string): Promise<Meeting> {
+  return meet(store as Tab, "accept", text);
+}
+
+async function meet(tab: Tab, op: "invite" | "accept", pasted: string): Promise<Meeting> {
+  const { key, text } = (await tab.request({ op, key: pasted })) as { key: string; text: string };
+  const connected = tab.request({ op: "met", key }) as Promise<string>;
+  connected.catch(() => undefined);
+  // A meeting that cannot be ended has ended already.
+  return { text, connected, end: () => void tab.request({ op: "part", key }).catch(() => undefined) };
+}

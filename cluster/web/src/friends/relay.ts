@@ -1,0 +1,57 @@
+import type { Order, Relay, Report } from "../offline/rtc.js";
+import { onAbort } from "../retry.js";
+
+/** The node has up to 2 MiB under way. More piles up only if the other side confirms what it has not read. */
+const mostBuffered = 8 << 20;
+
+/** Runs one connection of WebRTC for a worker, which has none itself. The Vite plugin passes this to `offline`. */
+export const relay: Relay = (port, iceServers, life) => {
+  const tell = (report: Report) => port.postMessage(report);
+  let connection: RTCPeerConnection | undefined;
+  let channel: RTCDataChannel | undefined;
+  /** Why the browser has made no connection. */
+  let refusal: unknown;
+  const end = () => {
+    connection?.close();
+    port.close();
+  };
+  const forget = onAbort(life, end);
+
+  function open(label: string, options: RTCDataChannelInit): void {
+    const made = (connection = new RTCPeerConnection({ iceServers }));
+    made.onicecandidate = ({ candidate }) => tell({ type: "icecandidate", candidate: candidate && { candidate: candidate.candidate } });
+    made.onconnectionstatechange = () => tell({ type: "connectionstatechange", state: made.connectionState });
+    channel = made.createDataChannel(label, options);
+    channel.binaryType = "arraybuffer";
+    channel.onopen = () => tell({ type: "open" });
+    channel.onclose = () => tell({ type: "close" });
+    channel.onmessage = ({ data }) => tell({ type: "message", data });
+  }
+
+  async function call({ id, method, argument }: Order & { type: "call" }): Promise<void> {
+    try {
+      if (!connection) throw refusal;
+      await connection[method](argument as never);
+      tell({ type: "return", id, sdp: connection.localDescription?.sdp });
+    } catch (error) {
+      tell({ type: "return", id, error: String(error) });
+    }
+  }
+
+  port.onmessage = ({ data: order }: MessageEvent<Order>) => {
+    try {
+      if (order.type === "open") open(order.label, order.options);
+      else if (order.type === "call") void call(order);
+      else if (order.type === "shut") channel?.close();
+      else if (order.type === "end") {
+        forget();
+        end();
+      } else if (channel && channel.bufferedAmount <= mostBuffered) channel.send(order.data as never);
+      else throw new RangeError("The other side does not read");
+    } catch (error) {
+      refusal ??= error;
+      connection?.close(); // Nothing may follow a frame that was dropped.
+      tell({ type: "close" });
+    }
+  };
+};
