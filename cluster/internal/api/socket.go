@@ -100,7 +100,7 @@ func (s *socket) run(r *http.Request, v *gateway.Visitor) *front.Problem {
 			}
 		},
 	})
-	s.ws.SetReadLimit(16 * int64(s.MaxBody+maxEnvelope))
+	s.ws.SetReadLimit(s.readLimit())
 	go func() {
 		defer conn.Close()
 		for conn.Context().Err() == nil && s.read(conn, v) == nil {
@@ -137,7 +137,11 @@ func awaitIsolation(ctx context.Context, v *gateway.Visitor) bool {
 	return false
 }
 
-// read passes one message on. It refuses one that it may not keep, by the id in its beginning.
+// readLimit is the size of a message that ends the connection.
+func (s *socket) readLimit() int64 { return 16 * int64(s.MaxBody+maxEnvelope) }
+
+// read passes one message on. It refuses one that it may not keep, by the id in its beginning. That happens well before the
+// readLimit, because a client that gets no answer sends the message again.
 func (s *socket) read(conn *front.Conn, v *gateway.Visitor) error {
 	_, r, err := s.ws.Reader(context.Background())
 	if err != nil {
@@ -159,7 +163,7 @@ func (s *socket) read(conn *front.Conn, v *gateway.Visitor) error {
 			message, refusal = append(message, rest...), s.tooLarge()
 		}
 		if len(message) == smallBody || len(message) == smallBody+s.MaxBody+maxEnvelope {
-			if dropped, err = io.Copy(io.Discard, r); err != nil {
+			if dropped, err = io.Copy(io.Discard, io.LimitReader(r, s.readLimit()/2)); err != nil {
 				return err
 			}
 		}
@@ -170,7 +174,11 @@ func (s *socket) read(conn *front.Conn, v *gateway.Visitor) error {
 	}
 	request, _ := front.ParseRequest(message) // It is cut short.
 	conn.Refuse(request, refusal)
-	return nil
+	if dropped == s.readLimit()/2 {
+		dropped, err = io.Copy(io.Discard, r)
+		v.Pace(conn.Context(), int(dropped))
+	}
+	return err
 }
 
 func (s *socket) send(message []byte) error {

@@ -63,6 +63,20 @@ test("texts and lists are plain variables too", async (t) => {
   await assert.rejects(openText(client, Texts("vault")), { code: "Denied" });
 });
 
+test("a paste that is too large is given back, and typing goes on", async (t) => {
+  const refused: [string, number][] = [];
+  const text = await openText(connect(t, "ada"), Texts("paste"), { onRefusal: ({ code }, { length }) => refused.push([code, length]) });
+  // The second is so large that the silo ends the connection.
+  for (const size of [2 << 20, 18 << 20]) {
+    text.splice(0, 0, "x".repeat(size));
+    await assert.rejects(text.flush(), { code: "TooLarge" });
+    assert.deepEqual(refused.splice(0), [["TooLarge", size]]);
+    text.splice(0, 0, "a");
+    await text.flush();
+  }
+  await eventually(async () => assert.deepEqual([text.value, await http.get(Texts("paste"))], ["aa", "aa"]));
+});
+
 test("hooks show edits at once, and those of others", async (t) => {
   const card = { owner: "", title: "own", open: true };
   function Task({ id }: { id: string }) {
