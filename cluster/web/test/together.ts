@@ -164,7 +164,7 @@ export function testTogether([first, second, third]: [Silo, Silo, Silo]): void {
     assert.equal((await client.get(Drafts("f"))).length, length);
   });
 
-  test("yjs: awareness follows the room, and a later claim displaces no state", async (t) => {
+  test("yjs: awareness follows the room, and nobody gets another's id or hides a state", async (t) => {
     const [ada, bob] = [provide(connect(t, first, "ada"), "e"), provide(connect(t, second, "bob"), "e")];
     const { clientID } = ada.doc;
     const shows = (id: number, state?: object) => eventually(() => assert.deepEqual(bob.awareness.getStates().get(id), state));
@@ -180,9 +180,12 @@ export function testTogether([first, second, third]: [Silo, Silo, Silo]): void {
     await eventually(() => assert.equal(witness.others.length, 5));
     ada.awareness.setLocalStateField("name", "still Ada");
     await shows(clientID, { name: "still Ada" });
-    assert.deepEqual([bob.principalOf(clientID), bob.awareness.getLocalState(), bob.awareness.getStates().size], ["ada", {}, 2]);
-    for (const member of claims) member.leave();
+    const late = provide(connect(t, first, "cy"), "e");
+    const named = (provider: YjsProvider) => [...provider.awareness.getStates().keys()].flatMap((id) => provider.principalOf(id) ?? []).sort();
+    await eventually(() => assert.deepEqual([named(bob), named(late)], [["ada", "cy", "eve"], ["ada", "bob", "eve", "eve"]]));
+    assert.deepEqual([bob.principalOf(clientID), bob.awareness.getLocalState(), late.principalOf(clientID)], ["ada", {}, undefined]);
     ada.doc.destroy();
-    await shows(clientID);
+    await shows(clientID); // Eve still claims it.
+    for (const member of claims) member.leave();
   });
 }

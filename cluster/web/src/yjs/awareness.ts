@@ -19,11 +19,18 @@ function stateOf({ value }: Peer<AwarenessValue>): object | null {
   }
 }
 
+/** The client ids of Yjs are below this. */
+const firstSubstitute = 2 ** 32;
+const mostOwners = 10_000;
+
 /** Keeps an awareness equal to a room. The room orders and expires states, so the clocks of the awareness protocol are not used. */
 export class Bridge {
   /** By the client ids of Yjs. */
   peers = new Map<number, Peer<AwarenessValue>>();
   readonly #awareness: Awareness;
+  /** Who has shown under each client id. Members choose their ids, so one can claim another's. */
+  readonly #owners = new Map<number, string>();
+  #lastSubstitute = firstSubstitute;
 
   constructor(awareness: Awareness, member: Presence<AwarenessValue>) {
     this.#awareness = awareness;
@@ -37,16 +44,29 @@ export class Bridge {
     show();
   }
 
+  /** Gives each new id to the principal who claims it, unless several do. */
+  #assign(others: readonly Peer<AwarenessValue>[]): void {
+    for (const { principal, value } of others) {
+      const client = Number(value.client);
+      if (this.#owners.has(client) || this.#owners.size === mostOwners || client >= firstSubstitute) continue;
+      if (others.every((peer) => peer.value.client !== value.client || peer.principal === principal)) this.#owners.set(client, principal);
+    }
+  }
+
   #take(others: readonly Peer<AwarenessValue>[]): void {
     const { states, meta, clientID } = this.#awareness;
     const before = this.peers;
     const change = { added: [] as number[], updated: [] as number[], removed: [] as number[] };
-    // A peer that shows under a client id keeps it, whoever else claims it.
+    const substitutes = new Map([...before].filter(([client]) => client >= firstSubstitute).map(([client, { id }]) => [id, client]));
+    this.#assign(others);
+    // Of one principal's peers, the one that shows under a client id keeps it.
     const holders = others.filter((peer) => before.get(Number(peer.value.client))?.id === peer.id);
     this.peers = new Map();
-    for (const peer of [...holders, ...others]) {
-      const client = Number(peer.value.client);
-      if (client === clientID || this.peers.has(client)) continue;
+    for (const peer of new Set([...holders, ...others])) {
+      const claimed = Number(peer.value.client);
+      if (claimed === clientID) continue;
+      const isOwn = this.#owners.get(claimed) === peer.principal && !this.peers.has(claimed);
+      const client = isOwn ? claimed : (substitutes.get(peer.id) ?? ++this.#lastSubstitute);
       if (before.get(client) !== peer) {
         const state = stateOf(peer);
         if (!state) continue;
