@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
@@ -45,7 +46,7 @@ func (c *caller) saga(ctx context.Context, r *front.Request) ([]byte, error) {
 	}
 	if failure, ok := errors.AsType[*txn.Failure](err); ok {
 		p := front.Refuse(sagaFailed, "%v", err)
-		p.Fate, p.Step = front.Run, failure.Step
+		p.Fate, p.Step, p.Reason = front.Run, failure.Step, fmt.Sprint(failure.Cause)
 		return nil, named(p, failure.Cause, k, c.program(k).Causes())
 	} else if err != nil {
 		return nil, err

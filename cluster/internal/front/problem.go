@@ -22,6 +22,8 @@ type Problem struct {
 	// Field is the path of what is wrong in the request, Step is where a saga has failed, and At is the position after
 	// which a reader of events goes on.
 	Field, Step, At string
+	// Reason is the message of what has made a saga fail.
+	Reason string
 	// Data is an error struct of the application, as JSON.
 	Data []byte
 	// Retry says that sending the same request again is safe, and may help. RetryAfter is how long to wait first.
@@ -71,7 +73,7 @@ func (p *Problem) Error() string { return p.Detail }
 func (p *Problem) Append(b []byte) []byte {
 	o := Object{}.Text("type", "urn:martinelli:problem:"+p.Name).Text("title", p.Name).Int("status", int64(p.Status))
 	o = o.Text("detail", p.Detail).Text("name", p.Name).Text("fate", p.Fate).Raw("data", p.Data)
-	for _, m := range []struct{ name, text string }{{"id", p.ID}, {"field", p.Field}, {"step", p.Step}, {"at", p.At}} {
+	for _, m := range []struct{ name, text string }{{"id", p.ID}, {"field", p.Field}, {"step", p.Step}, {"reason", p.Reason}, {"at", p.At}} {
 		if m.text != "" {
 			o = o.Text(m.name, m.text)
 		}

@@ -36,7 +36,7 @@ export type SagaStatus = {
 export interface SagaRun<D, S> {
   /** Stores the run. If the id is taken, it succeeds and ignores the data. */
   start(data: D): Promise<void>;
-  /** Returns the data when the run has completed. If it has failed, the error has a `step`. There is no default timeout. */
+  /** Returns the data when the run has completed. If it has failed, the error has a `step` and a `reason`. There is no default timeout. */
   wait(): Promise<D>;
   status(): Promise<SagaStatus>;
   /** Returns the data after the last step. */

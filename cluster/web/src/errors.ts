@@ -12,7 +12,7 @@ export type Fate = "not-run" | "run" | "unknown";
 /** What a {@link MartinelliError} is made of. */
 export type ErrorFields = Pick<
   MartinelliError,
-  "code" | "message" | "fate" | "status" | "id" | "field" | "data" | "step" | "at" | "retry" | "retryAfter" | "cause"
+  "code" | "message" | "fate" | "status" | "id" | "field" | "data" | "step" | "reason" | "at" | "retry" | "retryAfter" | "cause"
 >;
 
 /** The error of a request or a subscription. */
@@ -31,6 +31,8 @@ export class MartinelliError extends Error {
   declare readonly data?: Json | undefined;
   /** The step at which a saga failed. */
   declare readonly step?: string | undefined;
+  /** The message of what made a saga fail, without the names of the run and the step. */
+  declare readonly reason?: string | undefined;
   /** The position of an event that cannot be read. Subscribe after `BigInt(at)` to skip it. */
   declare readonly at?: string | undefined;
   /** Whether another try is safe, and may succeed. */

@@ -88,7 +88,7 @@ for (const by of ["http", "socket"]) {
     await run("good").signal("approved", "bob");
     assert.deepEqual(await run("good").wait(), { ...order, approvedBy: "bob" });
     await run("bad").start({ ...order, item: "unicorn" });
-    await assert.rejects(run("bad").wait(), { code: app.ErrSoldOut.code, step: "pay" });
+    await assert.rejects(run("bad").wait(), { code: app.ErrSoldOut.code, step: "pay", reason: "sold out" });
     for (const end of ["cancel", "abandon"] as const) {
       await run(end).start(order);
       await run(end)[end]();
